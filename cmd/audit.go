@@ -20,43 +20,44 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// historyOptions are the flags of the verbs that look back.
+// historyOptions are the flags of ebb audit and ebb report.
 type historyOptions struct {
 	selection
 	outputOptions
 	since string
-	html  string // of ebb report
+	html  string // ebb report only
 }
 
 // auditDocument is printed by ebb audit.
 type auditDocument struct {
 	envelope
-	// Operations are the changes, the latest last.
+	// Operations lists the commands that changed the cluster, oldest first.
 	Operations []state.Operation `json:"operations"`
-	// Stores says what became of each store whose scale-in was begun, with or without ebb.
+	// Stores has the outcome of every scale-in, including those that another tool started.
 	Stores []*storeHistory `json:"stores"`
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
 	Leaving []state.UndoRecord `json:"leaving"`
 	// Raised are the store limits that are raised at the moment.
 	Raised *tune.Raised `json:"raised,omitempty"`
-	// Hosts are those that still have to be cleaned.
+	// Hosts lists the hosts that still have to be cleaned.
 	Hosts []state.RemovedHost `json:"hosts"`
 }
 
-// storeHistory is what became of a store whose scale-in was begun.
+// StoreHistory is the outcome of the scale-in of one store.
 type storeHistory struct {
 	state.StoreRef
 	// State is Offline, Tombstone, "not clean", "removed", "destroyed", "Up again" or "not in PD".
 	State string `json:"state"`
-	// Begun and BegunBy are missing if ebb did not begin the scale-in.
+	// Begun and BegunBy are omitted if another tool started the scale-in.
 	Begun   time.Time `json:"begun,omitzero"`
 	BegunBy string    `json:"begun_by,omitempty"`
-	// Ended and EndedBy say when the host was seen clean or called destroyed, or the scale-in cancelled.
+	// Ended and EndedBy record when and by whom the host was cleaned or declared destroyed, or the
+	// scale-in was cancelled.
 	Ended   time.Time `json:"ended,omitzero"`
 	EndedBy string    `json:"ended_by,omitempty"`
 }
 
-// nextCommandByState are the states of a storeHistory that leave something to do, with the next command.
+// nextCommandByState maps each unfinished state of a store to a format that suggests the next command.
 var nextCommandByState = map[string]string{
 	cluster.StateOffline:   "To follow the scale-in of %s: ebb watch %s",
 	cluster.StateTombstone: "To delete the data of %s: ebb prune %s",
@@ -139,7 +140,8 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, since) })
 }
 
-// storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
+// storeHistories merges the audit log, the undo records and the host records with PD's current stores. The
+// result is sorted by store ID.
 func storeHistories(
 	snap *cluster.Snapshot, operations []state.Operation, begun state.UndoRecords, hosts state.RemovedHosts,
 ) []*storeHistory {
@@ -150,8 +152,8 @@ func storeHistories(
 		return all[id]
 	}
 
-	// Only the commands tell who removed a store by force, and who began and who cancelled the scale-in
-	// of a store that is Up again.
+	// Only the audit log shows who force-removed a store, and who started and cancelled the scale-in of a
+	// store that is Up again.
 	scaleIns := make(map[cluster.StoreID]state.Operation)
 
 	for _, o := range operations {
@@ -187,7 +189,7 @@ func storeHistories(
 		of(host.ID, host.Address)
 	}
 
-	delete(all, 0) // a node that never was a store
+	delete(all, 0) // ID 0 is a node that never registered as a store
 
 	for id, s := range all {
 		s.setState(snap.Store(id), hosts)
@@ -198,7 +200,7 @@ func storeHistories(
 	})
 }
 
-// setState says how far the store has come. now is PD's record of it; nil if PD has none.
+// setState derives the state from PD's current record of the store, which is nil if PD has none.
 func (s *storeHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 	switch host := hosts.Of(s.ID); {
 	case now != nil && now.State == cluster.Up:
@@ -218,12 +220,12 @@ func (s *storeHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 
 	case now != nil:
 		s.State = cluster.StateTombstone
-	default: // another tool has removed PD's record, or PD itself
+	default: // another tool, or PD itself, has deleted the record
 		s.State = "not in PD"
 	}
 }
 
-// resultLabels replace the names of exit codes that cannot be read alone.
+// resultLabels replaces the exit code names that are unclear in a table.
 var resultLabels = map[string]string{
 	"no":          "refused",
 	"usage":       "failed",
@@ -233,7 +235,7 @@ var resultLabels = map[string]string{
 	"unreachable": "no PD",
 }
 
-// write prints the tables, and on stderr what is still to do.
+// write prints the tables on stdout and the remaining work on stderr.
 func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	out, now := env.Streams.Out, env.Now()
 
@@ -261,7 +263,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	}
 
 	for _, h := range doc.Hosts {
-		if h.ID == 0 { // a node that never was a store
+		if h.ID == 0 { // a node that never registered as a store
 			env.printMessage(kindNote, nextCommandByState["not clean"], h.Address, flags)
 		}
 	}
@@ -306,7 +308,7 @@ func (e *Env) historyRow(s *storeHistory) []ui.Cell {
 	}
 }
 
-// formatDate writes a time in the zone of this machine; "" for none.
+// formatDate formats a time in the local time zone. It returns "" for the zero time.
 func (e *Env) formatDate(at time.Time) string {
 	if at.IsZero() {
 		return ""
@@ -315,7 +317,7 @@ func (e *Env) formatDate(at time.Time) string {
 	return at.In(e.Now().Location()).Format("2006-01-02 15:04")
 }
 
-// formatStores names several stores by their ids, and a single one by its address, too.
+// formatStores formats a single store with its address, and several stores as a list of IDs.
 func formatStores(stores ...state.StoreRef) string {
 	var ids []cluster.StoreID
 

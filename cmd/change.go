@@ -12,7 +12,7 @@ import (
 	"ebb/internal/session"
 )
 
-// changeOptions are the flags of every verb that changes something.
+// changeOptions are the flags shared by all commands that change a cluster.
 type changeOptions struct {
 	selection
 	outputOptions
@@ -22,13 +22,13 @@ type changeOptions struct {
 	reason  string
 	// reporter is set by run.
 	reporter *reporter
-	// picker is the list to choose from when -N names nothing; nil: the verb does without it.
+	// picker lets the user select stores if -N is missing. It is nil if the command does not require -N.
 	picker *storePicker
-	// keepsTopology is set for a verb that can do without an edit of the topology, and
-	// topologyRequiredReason says why a verb cannot do without the topology itself.
+	// keepsTopology is set if the command can run without editing the topology. topologyRequiredReason, if
+	// set, is the error message for a command that was started without a topology.
 	keepsTopology          bool
 	topologyRequiredReason string
-	// skipsInitialRead is set for a verb that needs no reading of the stores before it begins.
+	// skipsInitialRead is set if the command does not need a snapshot of the stores before it starts.
 	skipsInitialRead bool
 }
 
@@ -39,7 +39,7 @@ func (o *changeOptions) register(c *cobra.Command) {
 	c.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "also list the checks that passed")
 }
 
-// registerConfirm is register for verbs that do not take their nodes from -N.
+// registerConfirm adds the output and confirmation flags. Commands without -N call it instead of register.
 func (o *changeOptions) registerConfirm(c *cobra.Command) {
 	o.Mutating = true
 	o.outputOptions.register(c)
@@ -51,13 +51,13 @@ func (o *changeOptions) registerReason(c *cobra.Command) {
 	c.Flags().StringVar(&o.reason, "reason", "", "record this `TEXT` in the job and in the audit log")
 }
 
-// canPickStores reports whether the nodes can be chosen from a list: there is a terminal,
-// and no flag that scripts use.
+// canPickStores reports whether stores may be selected interactively. That requires a terminal, and none
+// of the flags that indicate a script.
 func (o *changeOptions) canPickStores(env *Env) bool {
 	return env.Streams.CanPrompt() && !o.yes && o.format == outputText && o.filter == ""
 }
 
-// checkConfirmable refuses to begin what could not be confirmed.
+// checkConfirmable fails early if the command will need a confirmation but cannot prompt for it.
 func (o *changeOptions) checkConfirmable(env *Env) error {
 	if !o.yes && !o.dryRun && !env.Streams.CanPrompt() {
 		return failure.InvalidInput.New(
@@ -69,7 +69,7 @@ func (o *changeOptions) checkConfirmable(env *Env) error {
 	return nil
 }
 
-// run runs a command that changes a cluster. do starts its operations.
+// run creates a reconciler, passes it to do, and records the result in the audit log.
 func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(context.Context, *reconcile.Reconciler) error) error {
 	if len(o.nodes) == 0 && o.picker != nil && !o.canPickStores(env) {
 		return failure.InvalidInput.New(
@@ -137,7 +137,8 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 	return sess, nil
 }
 
-// resolveNodeNames returns the values of -N, or asks at a terminal which of the eligible stores are meant.
+// resolveNodeNames returns the values of -N. If there are none, it prompts for a selection of the eligible
+// stores.
 func (o *changeOptions) resolveNodeNames(ctx context.Context, env *Env, sess *session.Session) ([]string, error) {
 	if len(o.nodes) > 0 {
 		return o.nodes, nil

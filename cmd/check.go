@@ -29,7 +29,7 @@ type checkOptions struct {
 	outputOptions
 	zones []string
 	lost  bool
-	// pick is the size of the largest set of stores to name.
+	// pick is the size of the largest set of stores to recommend.
 	pick int
 	// verbose also lists the checks that passed.
 	verbose bool
@@ -101,7 +101,8 @@ answered, and the exit code is that answer.` +
 	return c
 }
 
-// checkNamed answers both questions about the named stores, from one reading of their Regions.
+// checkNamed reports whether the named stores can be scaled in, and whether the cluster survives their
+// loss.
 func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.Session) error {
 	nodes, err := o.selectNodes(sess)
 	if err != nil {
@@ -153,7 +154,7 @@ func (o *checkOptions) view(sess *session.Session) change.View {
 	return change.View{Cluster: sess.Flags, Verbose: o.verbose}
 }
 
-// selectNodes returns the nodes of -N and those of --zone, each once.
+// selectNodes returns the nodes of -N and --zone, without duplicates.
 func (o *checkOptions) selectNodes(sess *session.Session) ([]topology.Node, error) {
 	names := o.nodes
 
@@ -176,7 +177,7 @@ func (o *checkOptions) selectNodes(sess *session.Session) ([]topology.Node, erro
 	return sess.FindStores(names)
 }
 
-// rankStores judges the stores that are Up alone, and then sets of them.
+// rankStores prints the stores and the sets of stores that are best to scale in.
 func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.Session) error {
 	nodes := sess.FilterNodes(scaleInPicker.isEligible)
 	if len(nodes) == 0 {
@@ -188,7 +189,8 @@ func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.S
 	restored := sess.IsAwaitingResume(ctx, sess.Snap)
 
 	judge := func(sets [][]cluster.StoreID) ([]*diagnose.Report, error) {
-		// A Region is in the lists of three stores, so those of a third are as long as that of all.
+		// With three replicas, the Region lists of a third of the stores are as long as the full list. For
+		// fewer stores it is cheaper to list Regions per store.
 		all := sess.AllRegions(ctx)
 		if 3*len(sets) < len(nodes) {
 			all = nil

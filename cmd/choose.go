@@ -16,12 +16,12 @@ import (
 	"ebb/topology"
 )
 
-// storePicker is what a verb offers at a terminal when -N names no node.
+// storePicker describes the list that a command shows on a terminal if -N is missing.
 type storePicker struct {
 	question string
-	// isEligible reports whether the verb may be meant for a store; now is PD's clock.
+	// isEligible reports whether the store belongs in the list. now is PD's time.
 	isEligible func(s *cluster.Store, now time.Time) bool
-	// emptyMessage says that no store is eligible, and ends the verb with kind.
+	// emptyMessage, emptyHint and emptyKind form the error for an empty list.
 	emptyMessage string
 	emptyHint    string
 	emptyKind    failure.Kind
@@ -45,7 +45,8 @@ var (
 	}
 )
 
-// newSilentStorePicker offers the stores that send no heartbeats, to a verb that only such are meant for.
+// newSilentStorePicker returns a picker for the stores that send no heartbeats. verb appears in its
+// messages.
 func newSilentStorePicker(verb string) *storePicker {
 	return &storePicker{
 		question:     "Which stores do you want to " + verb + "?",
@@ -56,8 +57,8 @@ func newSilentStorePicker(verb string) *storePicker {
 	}
 }
 
-// pickNodes lets the operator choose among nodes, and reads the cluster once more: an operator
-// takes time, and the plan is to be made of what is so now.
+// pickNodes prompts for a selection of nodes and returns their store IDs. It refreshes the session
+// afterwards, because the prompt can stay open for a long time.
 func pickNodes(
 	ctx context.Context, env *Env, sess *session.Session, question string, nodes []topology.Node,
 ) (names []string, err error) {
@@ -77,17 +78,17 @@ func pickNodes(
 
 	var shown []string
 	for _, i := range chosen {
-		names = append(names, nodes[i].Store.ID.String()) // never ambiguous, which an address may be
+		names = append(names, nodes[i].Store.ID.String()) // unlike an address, an ID is never ambiguous
 		shown = append(shown, nodes[i].Name())
 	}
 
-	env.chosenStores = strings.Join(names, ",") // what has an address can change
+	env.chosenStores = strings.Join(names, ",") // IDs, because an address can be reused
 	fmt.Fprintf(env.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
 
 	return names, sess.Refresh(ctx)
 }
 
-// emptyError ends a verb that has no store to offer.
+// emptyError returns the result of a command that has no eligible store.
 func (c *storePicker) emptyError(env *Env) error {
 	if c.emptyKind == failure.None {
 		fmt.Fprintln(env.Streams.Err, c.emptyMessage)
@@ -97,7 +98,8 @@ func (c *storePicker) emptyError(env *Env) error {
 	return c.emptyKind.New(c.emptyMessage, c.emptyHint)
 }
 
-// formatNodeOptions describes nodes that have a store on one line each. Empty columns are left out.
+// formatNodeOptions returns one aligned line per node, omitting empty columns. Every node must have a
+// store.
 func formatNodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
 	cell := func(text string) ui.Cell { return ui.Text("", 0, text).Optional() }
 

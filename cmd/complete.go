@@ -17,9 +17,9 @@ import (
 	"ebb/topology/file"
 )
 
-// registerCompletions gives all commands below c their completion. What fails offers
-// nothing and says nothing. --accept-risk and --cluster-id are left out on
-// purpose: whoever gives them shall have read the plan that names them.
+// registerCompletions sets up shell completion for c and its subcommands. A completion that fails returns
+// no candidates and prints nothing. --accept-risk and --cluster-id are deliberately not completed: the
+// user must take their values from the plan.
 func registerCompletions(env *Env, c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		registerCompletions(env, sub)
@@ -29,7 +29,7 @@ func registerCompletions(env *Env, c *cobra.Command) {
 		c.ValidArgsFunction = completeClusters
 	}
 
-	_ = c.RegisterFlagCompletionFunc("node", env.completeNodes) // not every command has it
+	_ = c.RegisterFlagCompletionFunc("node", env.completeNodes) // fails if the command has no such flag
 
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if takesFile(f) {
@@ -46,8 +46,8 @@ func completeValues(c *cobra.Command, flag string, values ...string) {
 
 const noFiles = cobra.ShellCompDirectiveNoFileComp
 
-// unsafeCompletion matches what an offer may not have. The scripts of the shells hand offers on to be
-// expanded, and names come from a cluster.
+// unsafeCompletion matches candidates that must be dropped. Completion scripts pass candidates through
+// shell expansion, and node names are untrusted input.
 var unsafeCompletion = regexp.MustCompile(`^[^\t]* |[^-\w.,:\[\]\t ]`)
 
 func completeClusters(_ *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
@@ -58,11 +58,12 @@ func completeClusters(_ *cobra.Command, args []string, _ string) (names []string
 	return slices.DeleteFunc(names, unsafeCompletion.MatchString), noFiles
 }
 
-// completionTimeout bounds what completion asks PD. At a prompt a late answer is as bad as none.
+// completionTimeout limits the requests to PD during completion, so that Tab never blocks the shell for
+// long.
 const completionTimeout = 900 * time.Millisecond
 
-// completeNodes completes the last of several nodes with commas between them. If PD does not answer,
-// it offers the names in the topology.
+// completeNodes completes the last element of a comma-separated list of nodes. If PD does not respond, it
+// falls back to the names in the topology.
 func (e *Env) completeNodes(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 	where := clusterOptions{session.Options{PDTimeout: completionTimeout}}
 	where.TopologyPath, _ = c.Flags().GetString("topology")
@@ -96,9 +97,9 @@ func (e *Env) completeNodes(c *cobra.Command, args []string, typed string) ([]st
 	return slices.DeleteFunc(offers, unsafeCompletion.MatchString), noFiles
 }
 
-// bashCompletionFallback takes the place of what the script calls of the package
-// bash-completion, where that is not installed: without it every Tab would print an
-// error. Words end at blanks alone; bash itself ends them at = and : as well.
+// bashCompletionFallback defines the helpers that cobra's script expects from the bash-completion package,
+// if that is not installed. Without them every Tab prints an error. It splits words only at white space,
+// whereas bash also splits at = and :.
 const bashCompletionFallback = `
 if ! declare -F _get_comp_words_by_ref >/dev/null; then
     __ebb_init_completion()

@@ -29,7 +29,7 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 		return err
 	}
 
-	if !onTerminal { // scripts may keep nothing but stderr
+	if !onTerminal { // a script may log only stderr
 		r.printWarnings(plan)
 	}
 

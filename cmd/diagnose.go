@@ -107,7 +107,7 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 	return errors.Join(err, o.diagnosisError(report.Result, "diagnose: "+report.Headline, report.Causes))
 }
 
-// loadEvidence reads the bundle, or else the cluster.
+// loadEvidence reads the evidence from the bundle of --from, or collects it from the cluster.
 func (o *diagnoseOptions) loadEvidence(
 	ctx context.Context, env *Env, args []string,
 ) (*diagnose.Evidence, error) {
@@ -151,7 +151,7 @@ func (o *diagnoseOptions) loadEvidence(
 	return ev, err
 }
 
-// collectEvidence reads the evidence on the stores of -N, or else on those of the question.
+// collectEvidence collects evidence on the stores of -N. Without -N it uses the stores in question.
 func (s *selection) collectEvidence(
 	ctx context.Context, sess *session.Session, question diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
@@ -167,7 +167,7 @@ func (s *selection) collectEvidence(
 	return sess.CollectEvidence(ctx, sess.Snap, question)
 }
 
-// writeBundle makes a new file, and never overwrites one.
+// writeBundle writes the evidence to a new file. It fails if the file exists.
 func writeBundle(env *Env, path string, ev *diagnose.Evidence) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
@@ -203,7 +203,8 @@ func readBundle(path string) (ev *diagnose.Evidence, err error) {
 	return ev, nil
 }
 
-// diagnosisError returns the exit code of a diagnosis, with the next command of the cause that decides.
+// diagnosisError converts the result of a diagnosis to an error. The hint is the advice of the top cause,
+// if that cause determines the result.
 func (o *outputOptions) diagnosisError(r finding.Result, text string, causes []finding.Finding) error {
 	hint := ""
 	if len(causes) > 0 && causes[0].Result == r {

@@ -99,8 +99,8 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	return cmp.Or(err, unread)
 }
 
-// filterNodes leaves the nodes that -N and -R name. -N takes whatever names a store, and the id or the
-// host of any other node. The error is about a name that nothing has.
+// filterNodes keeps only the nodes selected by -N and -R. -N accepts any name of a store, and the ID or
+// host of any other node. It returns an error for the first name that matches nothing.
 func (o *displayOptions) filterNodes(doc *render.Display, match *topology.Match) (unknown error) {
 	wanted := slices.Clone(o.nodes)
 
@@ -124,8 +124,8 @@ func (o *displayOptions) filterNodes(doc *render.Display, match *topology.Match)
 	return unknown
 }
 
-// readInventory asks PD and the other components in parallel. A PD that does
-// not answer is an error, and the inventory is then what the topology says.
+// readInventory queries PD and probes the other components concurrently. If PD cannot be read, it returns
+// the error together with an inventory of the topology.
 func readInventory(ctx context.Context, sess *session.Session) (*render.Inventory, error) {
 	inv := &render.Inventory{Cluster: sess.Name(), Flags: sess.Flags, Topology: sess.Topology}
 	inv.PortOpen = make(map[string]bool)
@@ -137,7 +137,7 @@ func readInventory(ctx context.Context, sess *session.Session) (*render.Inventor
 
 	defer wg.Wait()
 
-	// PD reports on itself and on the stores. Of the others, only the port tells.
+	// PD reports the status of its members and of the stores. For other components, probe the port.
 	for _, in := range cmp.Or(sess.Topology, new(topology.Topology)).Instances {
 		if in.Role.IsStore() || in.Role == topology.RolePD {
 			continue

@@ -13,11 +13,10 @@ import (
 	"ebb/internal/ui"
 )
 
-// ExitCode is the status that the program ends with. It is the same in every
-// output format.
+// ExitCode is the exit status of the program. It does not depend on the output format.
 type ExitCode int
 
-// The exit codes. 2 is never used: the Go runtime ends with it on a panic.
+// The exit codes. 2 is not used, because the Go runtime exits with 2 on a panic.
 const (
 	ExitDone        ExitCode = 0
 	ExitFailed      ExitCode = 1
@@ -33,7 +32,7 @@ const (
 	ExitInterrupted ExitCode = 130
 )
 
-// exitCodes has the name of each code in JSON errors, and what it means.
+// exitCodes has the name of each code in JSON errors, and its description in the help.
 var exitCodes = map[ExitCode]struct{ name, text string }{
 	ExitDone:        {"done", "done, or there was nothing to do"},
 	ExitFailed:      {"failed", "failed; stderr says what and why"},
@@ -51,10 +50,10 @@ var exitCodes = map[ExitCode]struct{ name, text string }{
 
 func (c ExitCode) String() string { return exitCodes[c].name }
 
-// exitTitle is where the exit codes begin in the help of a command.
+// exitTitle separates the description of a command from its exit codes in cobra's Long text.
 const exitTitle = "\n\nExit status:\n"
 
-// exitStatus is the end of a command's help.
+// exitStatus formats the exit status section of a command's help.
 func exitStatus(codes ...ExitCode) string {
 	var lines []string
 	for _, code := range slices.Compact(slices.Sorted(slices.Values(codes))) {
@@ -64,17 +63,17 @@ func exitStatus(codes ...ExitCode) string {
 	return exitTitle + strings.Join(lines, "\n")
 }
 
-// readExitStatus is exitStatus for a command that reads a cluster, with more codes of its own.
+// readExitStatus is exitStatus with the codes common to all commands that read a cluster.
 func readExitStatus(more ...ExitCode) string {
 	return exitStatus(append(more, ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted)...)
 }
 
-// changeExitStatus is readExitStatus for a command that plans a change, and asks.
+// changeExitStatus is exitStatus with the codes common to all commands that change a cluster.
 func changeExitStatus(more ...ExitCode) string {
 	return readExitStatus(append(more, ExitNo, ExitCannotTell, ExitDeclined, ExitPartly, ExitLocked)...)
 }
 
-// errSilent stands for what another program has said on stderr itself.
+// errSilent marks a failure that has already been reported. It sets the exit code but is not printed.
 var errSilent = errors.New("failed; why was said already")
 
 // exitCodeByKind maps each kind of error to its exit code.
@@ -99,7 +98,7 @@ type childExitError struct{ code ExitCode }
 func (e *childExitError) Error() string { return errSilent.Error() }
 func (e *childExitError) Unwrap() error { return errSilent }
 
-// exitCodeOf is the one place where errors become exit codes.
+// exitCodeOf maps an error to an exit code. No other function does.
 func exitCodeOf(err error) ExitCode {
 	if child, ok := errors.AsType[*childExitError](err); ok {
 		return child.code
@@ -108,25 +107,27 @@ func exitCodeOf(err error) ExitCode {
 	return exitCodeByKind[failure.KindOf(err)]
 }
 
-// hasErrorType reports whether there is an error of type E in err.
+// hasErrorType reports whether err's tree contains an error of type E.
 func hasErrorType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
 }
 
-// resumeHint says how to continue an operation. resume is the zero value if the same command does that.
+// resumeHint returns the hint for resuming an operation. resume is the zero value if repeating the command
+// is enough.
 func (e *Env) resumeHint(resume advice.Advice) string {
 	switch {
 	case !resume.IsZero():
 		return resume.Line()
-	case e.chosenStores != "": // the next list would not offer these stores
+	case e.chosenStores != "": // the picker would no longer list these stores
 		return "to go on, run the same command with -N " + e.chosenStores + " again"
 	}
 
 	return "to go on, run the same command again"
 }
 
-// sameCommand is the command line of this run, for the hint to run it again.
+// sameCommand returns the current command line, quoted for a shell, with -N added for stores that were
+// picked interactively.
 func (e *Env) sameCommand() string {
 	words := append([]string{"ebb"}, lists.Map(e.Args, shellword.Quote)...)
 
@@ -137,8 +138,8 @@ func (e *Env) sameCommand() string {
 	return strings.Join(words, " ")
 }
 
-// printError prints the error that has ended a command, and its hints. All lines but the first are
-// indented, so that a line break in a text that another machine sent begins no line of ebb.
+// printError prints the final error of a command and its hints. Continuation lines are indented, so that a
+// newline in text from a remote machine cannot forge a message from ebb.
 func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 	hints := failure.Hints(err)
 
@@ -153,7 +154,7 @@ func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 
 	label, indent := e.Streams.Err.Paint(ui.Red, "ebb: "), "     "
 	if code == ExitInProgress {
-		label, indent = "", "  " // to stop watching is no error
+		label, indent = "", "  " // detaching from a running scale-in is not an error
 	}
 
 	for line := range strings.SplitSeq(err.Error(), "\n") {

@@ -55,13 +55,13 @@ reason against each of the others.
 }
 
 func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error {
-	// The cluster may come first, as with the other commands.
+	// Accept the cluster name before or after the Region ID.
 	at := slices.IndexFunc(args, regexp.MustCompile(`^[1-9]\d{0,18}$`).MatchString)
 	if at < 0 || len(args) > 2 {
 		return failure.InvalidInput.New("want the id of one Region", "ebb explain REGION [CLUSTER]")
 	}
 
-	id, _ := strconv.ParseUint(args[at], 10, 64) // the pattern has checked it
+	id, _ := strconv.ParseUint(args[at], 10, 64) // validated by the pattern
 
 	sess, err := o.read(ctx, env, slices.Delete(args, at, at+1))
 	if err != nil {
@@ -90,7 +90,8 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 	return errors.Join(err, o.diagnosisError(e.Result, "explain: "+e.Headline, e.Causes))
 }
 
-// readRegion reads one Region. Some versions of PD panic over one without a leader; their lists are fine.
+// readRegion reads one Region. Some PD versions panic when asked for a Region without a leader, so it
+// falls back to scanning all Regions.
 func readRegion(ctx context.Context, sess *session.Session, id cluster.RegionID) (*cluster.Region, error) {
 	r, ok, err := sess.PD.Region(ctx, id)
 
@@ -105,7 +106,7 @@ func readRegion(ctx context.Context, sess *session.Session, id cluster.RegionID)
 
 	switch {
 	case err != nil || ok:
-	case sess.Snap.Store(cluster.StoreID(id)) != nil: // PD gives out each id once
+	case sess.Snap.Store(cluster.StoreID(id)) != nil: // stores and Regions share one ID space
 		err = failure.InvalidInput.New("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", sess.Flags, id))
 	default:
 		err = failure.Inconclusive.New("PD does not know it",

@@ -14,7 +14,7 @@ import (
 	"ebb/internal/session"
 )
 
-// fenceOptions are the flags of the verbs that fence.
+// fenceOptions are the flags of the commands that fence stores.
 type fenceOptions struct {
 	changeOptions
 	session.SSHOptions
@@ -86,7 +86,7 @@ func (o *fenceOptions) registerHook(c *cobra.Command) {
 		"watch for `DURATION` that PD receives no heartbeat (at least 20s)")
 }
 
-// check checks the flags.
+// validateFence checks --observe and --fence-hook.
 func (o *fenceOptions) validateFence() error {
 	if o.window < fence.MinWindow {
 		return failure.InvalidInput.Wrap(
@@ -95,7 +95,7 @@ func (o *fenceOptions) validateFence() error {
 		)
 	}
 
-	if _, err := exec.LookPath(o.hook); err != nil && o.hook != "" { // now, and not half way
+	if _, err := exec.LookPath(o.hook); err != nil && o.hook != "" { // fail before anything is changed
 		return failure.InvalidInput.Wrap(fmt.Errorf("fence hook: %w", err), "name an executable program")
 	}
 
@@ -111,7 +111,7 @@ func (o *fenceOptions) options(names []string) fence.Options {
 	}
 }
 
-// run checks the flags, finds the names of the stores, and calls do.
+// run validates the flags, resolves the names of the stores, and calls do.
 func (o *fenceOptions) run(
 	c *cobra.Command, env *Env, args []string, do func(context.Context, *reconcile.Reconciler, fence.Options) error,
 ) error {

@@ -44,7 +44,8 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
   ebb force-remove -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			// --yes alone must not remove a store of whatever cluster a script happens to point at.
+			// Require --cluster-id with --yes, so that a script that points at the wrong cluster cannot
+			// remove a store.
 			if opts.yes && !opts.dryRun && opts.ClusterID == 0 && opts.nodes != nil {
 				return failure.InvalidInput.New(
 					"--yes is not enough to remove stores by force",

@@ -15,8 +15,8 @@ import (
 	"ebb/internal/ui"
 )
 
-// newHelpCommand is cobra's help, which says yes to whatever it is asked: here a
-// command or topic that does not exist is a usage error.
+// newHelpCommand replaces cobra's help command, which succeeds for any argument. Here an unknown command
+// or topic is a usage error.
 func newHelpCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND]",
@@ -30,7 +30,7 @@ ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitD
 				return err
 			}
 
-			if env.inShell && about.HasExample() { // there is no pager, and the whole text would scroll away
+			if env.inShell && about.HasExample() { // the shell has no pager, so keep it short
 				env.Streams.Out.Printf("%s\n\n%s\n\nThe whole text, with all flags: %s --help\n",
 					about.Short, about.Example, about.CommandPath())
 
@@ -44,12 +44,12 @@ ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitD
 	}
 }
 
-// topicFiles have what ebb help lists in their first line, and then the text.
+// topicFiles has one file per help topic: a summary line, a blank line, and the text.
 //
 //go:embed topics
 var topicFiles embed.FS
 
-// newTopics returns the pages that are about no command.
+// newTopics returns the help topics.
 func newTopics() []*cobra.Command {
 	topics := []*cobra.Command{{
 		Use:   "exit-codes",
@@ -59,7 +59,7 @@ func newTopics() []*cobra.Command {
 			"\n\n2 is never used: it is what a crash of the program ends with.",
 	}}
 
-	files, _ := topicFiles.ReadDir("topics") // they are part of the program
+	files, _ := topicFiles.ReadDir("topics") // embedded, so it cannot fail
 	for _, file := range files {
 		text, _ := topicFiles.ReadFile("topics/" + file.Name())
 		short, long, _ := strings.Cut(strings.TrimSpace(string(text)), "\n\n")
@@ -72,7 +72,7 @@ func newTopics() []*cobra.Command {
 	return topics
 }
 
-// shortHelp lists the commands for a cluster of tiup, on one screen of 24 lines.
+// shortHelp returns the overview of the commands for tiup clusters. It fits a 24-line screen.
 func shortHelp(root *cobra.Command, inShell bool) string {
 	frame := `Usage: ebb COMMAND [CLUSTER] [flags]
 Inspect:
@@ -107,14 +107,14 @@ Examples: help COMMAND. All commands and topics: --help
 	return fmt.Sprintf(frame, strings.Join(inspect, ""), commandList(root, groupChange))
 }
 
-// shortHelpNamesOnly are the commands that the short help has no room to describe.
+// shortHelpNamesOnly are the commands that shortHelp lists without a description, to save space.
 var shortHelpNamesOnly = []string{"explain", "region", "report", "store"}
 
-// helpWidth is the widest that help gets.
+// helpWidth is the maximum width of the flag and exit status sections, in columns.
 const helpWidth = 100
 
-// helpText is what --help prints on a terminal of a width, 0 for none: first what a command
-// does and how to call it, the flags and the exit codes last.
+// helpText returns the output of --help, wrapped to width. A width of 0 means that the output is not a
+// terminal.
 func helpText(c *cobra.Command, width int) string {
 	about, exits, _ := strings.Cut(c.Long, exitTitle)
 	text := reflow(about, width) + "\n"
@@ -153,7 +153,7 @@ func helpText(c *cobra.Command, width int) string {
 	return text
 }
 
-// commandList has a line for each command of a group below c.
+// commandList returns one line for each subcommand of c in the group.
 func commandList(c *cobra.Command, group string) (list string) {
 	for _, sub := range c.Commands() {
 		of := sub.GroupID
@@ -169,11 +169,11 @@ func commandList(c *cobra.Command, group string) (list string) {
 	return list
 }
 
-// firstColumn matches what the text of a line hangs behind: the first of two columns, or blanks.
+// firstColumn matches the hanging indent of a line: the first of two columns, or leading spaces.
 var firstColumn = regexp.MustCompile(`^ *\S+(?: \S+)*?  +|^ *`)
 
-// reflow breaks the lines anew that are too long for a width, 0 for no limit. A line that begins
-// below the text of the one before continues it.
+// reflow rewraps the lines that exceed width, together with their continuation lines, which have the same
+// hanging indent. A width of 0 disables wrapping.
 func reflow(text string, width int) string {
 	var wrapped []string
 

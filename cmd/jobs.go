@@ -23,7 +23,7 @@ type jobsOptions struct {
 // jobsDocument is printed by ebb jobs.
 type jobsDocument struct {
 	envelope
-	// Jobs are the jobs, the oldest first.
+	// Jobs is sorted oldest first.
 	Jobs []reconcile.JobView `json:"jobs"`
 }
 
@@ -82,7 +82,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 	return o.show(ctx, env, doc, func(out *ui.Output) { render.Jobs(out, doc.Jobs, sess.Flags, env.Now()) })
 }
 
-// noteUnfinishedJobs points to ebb jobs if there is an unfinished one. An error is left to that command.
+// noteUnfinishedJobs prints a note for each unfinished job. It ignores errors, which ebb jobs reports.
 func noteUnfinishedJobs(ctx context.Context, sess *session.Session) {
 	jobs, err := reconcile.LoadJobs(ctx, sess)
 	if err != nil {

@@ -15,12 +15,13 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// commandLog is the log of the command that runs.
+// commandLog is the log of the running command.
 type commandLog struct {
 	*runlog.Log
 	started       time.Time
 	stopObserving func()
-	// isChange is set for a command whose purpose is a change. Its log is also saved if it fails early.
+	// isChange is set for a command that changes a cluster. Its log is saved even if it fails before the
+	// first change.
 	isChange bool
 }
 

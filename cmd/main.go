@@ -33,20 +33,20 @@ func Main(args []string, streams *ui.Streams) int {
 	return int(run(context.Background(), systemEnv(streams), args))
 }
 
-// interruptDebounce is how long further signals belong to the first one: timeout(1) sends one to
-// the program and another to its group.
+// interruptDebounce is the time in which further signals count as the first one. timeout(1) sends one
+// signal to the process and another to its group.
 const interruptDebounce = 200 * time.Millisecond
 
-// run executes one command line. The first interrupt cancels the context: what
-// runs ends in order and says what it leaves. A second one gets the default
-// action of the system, which ends the program at once.
+// run executes one command line. The first interrupt cancels the context, so that the command can clean up
+// and report what remains. A second interrupt gets the default action and kills the process.
 func run(ctx context.Context, env *Env, args []string) ExitCode {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 
 	context.AfterFunc(ctx, func() { time.AfterFunc(interruptDebounce, stop) })
 
-	// When the terminal closes, shells and the system send several signals. None ends the program.
+	// A closing terminal causes several SIGHUPs, from the shell and from the kernel. None of them may kill
+	// the process during cleanup.
 	if signals := hangUpSignals(); signals != nil {
 		var end func()
 
@@ -87,7 +87,7 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 		err = errors.New("interrupted; nothing was changed")
 	}
 
-	// A command line that could not be parsed can still ask for JSON.
+	// Honor -o json even if the command line could not be parsed.
 	flags, _, _ := strings.Cut(strings.Join(args, " "), " -- ")
 	env.printError(err, code, env.wantsJSON() || code == ExitUsage && jsonFlag.MatchString(flags))
 
@@ -96,7 +96,7 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 
 var jsonFlag = regexp.MustCompile(`(^| )(-o ?=?|--output[ =])json( |$)`)
 
-// hangUpSignals returns the signal that says that the terminal has closed. Under nohup it returns none.
+// hangUpSignals returns SIGHUP, or nil if the signal is ignored, as under nohup.
 func hangUpSignals() []os.Signal {
 	if signal.Ignored(syscall.SIGHUP) {
 		return nil
@@ -113,8 +113,7 @@ const (
 	groupTopics = "topics"
 )
 
-// newRoot builds a fresh command tree. Flag values live in it, so it is built
-// once per command line.
+// newRoot builds the command tree. The tree holds the flag values, so each command line needs a new one.
 func newRoot(env *Env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "ebb",
@@ -192,7 +191,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 	return root
 }
 
-// runE makes the RunE of a command.
+// runE adapts a function to cobra's RunE.
 func (e *Env) runE(verb func(context.Context, *Env, []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error { return verb(c.Context(), e, args) }
 }
@@ -206,28 +205,29 @@ func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command)
 	}
 }
 
-// Env is all that commands take from the outside. Tests replace parts of it.
+// Env holds the external dependencies of commands and the state of the running command. Tests replace
+// parts of it.
 type Env struct {
 	session.Env
 
 	Streams  *ui.Streams
 	Prompter ui.Prompter
-	// Run runs another program on the terminal of this one. With replace it takes the place of
-	// this one, and gets all signals.
+	// Run runs another program on the same terminal. If replace is set, the program replaces this process
+	// and so receives all signals.
 	Run func(ctx context.Context, path string, args []string, replace bool) error
 	// Args is the command line without the program name.
 	Args []string
-	// chosenStores names, for -N, what was chosen at a terminal.
+	// chosenStores has the IDs of the interactively picked stores, as a value for -N.
 	chosenStores string
 	// lastSession is the session that the command opened last.
 	lastSession *atomic.Pointer[session.Session]
 	// DetachAfter is passed to the reconciler.
 	DetachAfter time.Duration
-	// slowPDTracker is how long PD has kept this command waiting.
+	// slowPD records slow responses from PD during this command.
 	slowPD *slowPDTracker
-	// Printed, if set, is shown every JSON document, as it is before a jq program.
+	// Printed, if set, is called with every JSON document before --jq is applied. Tests use it.
 	Printed func(document []byte)
-	// inShell is set for the lines of a shell, and wide if that was started with --wide.
+	// inShell is set for commands run by ebb shell. wide is set if the shell was started with --wide.
 	inShell, wide bool
 	// debug is set by --debug. The lines of a shell inherit it.
 	debug bool
@@ -235,11 +235,11 @@ type Env struct {
 	commandLog *commandLog
 	// logPath is the log file of the command, or "". It is set when the command has ended.
 	logPath string
-	// shellCluster is that of the shell.
+	// shellCluster is the cluster that ebb shell was started with.
 	shellCluster session.Options
 	// keyring keeps the SSH keys whose passphrase was entered, for the life of the process.
 	keyring *sshexec.Keyring
-	// command is the one that runs.
+	// command is the running command.
 	command *cobra.Command
 }
 
@@ -286,10 +286,10 @@ func currentUser() *user.User {
 	return cmp.Or(u, &user.User{Username: "unknown"})
 }
 
-// stateDir is where ebb keeps what is of this machine only.
+// stateDir returns the directory for local state: logs, samples, backups and the shell history.
 func (e *Env) stateDir() string {
 	return filepath.Join(cmp.Or(e.Streams.Getenv("XDG_STATE_HOME"), e.home()+"/.local/state"), "ebb")
 }
 
-// home is the user's home directory. Under cron and systemd there may be no HOME.
+// home returns the user's home directory. HOME can be unset under cron and systemd.
 func (e *Env) home() string { return cmp.Or(e.Streams.Getenv("HOME"), currentUser().HomeDir, ".") }

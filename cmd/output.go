@@ -39,8 +39,8 @@ func (o *outputOptions) register(c *cobra.Command) {
 	c.Flags().BoolVarP(&o.raw, "raw-output", "r", false, "print strings that the jq program makes without quotes")
 	completeValues(c, "output", outputFormats...)
 	c.PreRunE = func(*cobra.Command, []string) error {
-		// With an error the format stays what it is: the caret under the mistake is for eyes, and would be
-		// unreadable inside a JSON string.
+		// If the program does not compile, keep the text format: the caret that marks the error would be
+		// unreadable in a JSON string.
 		err := o.validate(jq.Options{})
 		if o.program != nil {
 			o.format = outputJSON
@@ -76,7 +76,7 @@ func (o *outputOptions) validate(options jq.Options) (err error) {
 
 func (o *outputOptions) isJSON() bool { return o.format == outputJSON }
 
-// show prints a document, or a text in its place.
+// show prints the document if the format is JSON, and calls text otherwise.
 func (o *outputOptions) show(ctx context.Context, env *Env, document any, text func(*ui.Output)) error {
 	if o.isJSON() {
 		return o.print(ctx, env, document)
@@ -87,8 +87,7 @@ func (o *outputOptions) show(ctx context.Context, env *Env, document any, text f
 	return env.Streams.Out.Failure()
 }
 
-// print writes one JSON document on one line, or what the jq program makes of
-// it, one value per line.
+// print writes the document as one line of JSON. With --jq it writes one line per result instead.
 func (o *outputOptions) print(ctx context.Context, env *Env, document any) error {
 	data, err := jsonv2.Marshal(document, stdoutJSONOptions)
 	if err != nil {
@@ -112,7 +111,8 @@ func (o *outputOptions) print(ctx context.Context, env *Env, document any) error
 	return cmp.Or(out.writeLines(o.program.Run(ctx, data)), out.flush())
 }
 
-// silenceError keeps only the exit code of an answer that a person has read already.
+// silenceError marks an error whose content the text output has already shown, so that it only sets the
+// exit code. With JSON output it returns err unchanged.
 func (o *outputOptions) silenceError(err error) error {
 	if err == nil || o.isJSON() {
 		return err
@@ -121,50 +121,49 @@ func (o *outputOptions) silenceError(err error) error {
 	return failure.KindOf(err).Wrap(errSilent, "")
 }
 
-// envelope is the head of every JSON document.
+// envelope has the fields common to all JSON documents.
 type envelope struct {
-	// SchemaVersion is the version of all documents. Within one, fields are only added.
+	// SchemaVersion is shared by all documents. Within a version, fields are only added.
 	SchemaVersion int `json:"schema_version"`
-	// Type says what kind of document this is.
+	// Type identifies the kind of document.
 	Type string `json:"type"`
 }
 
 func newEnvelope(documentType string) envelope { return envelope{cluster.SchemaVersion, documentType} }
 
-// errorDocument is the form of an error on stderr with -o json, always the last
-// line there.
+// errorDocument is the final error of a command with -o json. It is always the last line on stderr.
 type errorDocument struct {
 	envelope
-	// Message says what was tried on which object and why it failed.
+	// Message describes the operation, its object, and why it failed.
 	Message string `json:"message"`
-	// Hints say what to do, mostly with the next command.
+	// Hints suggest what to do, usually with the next command.
 	Hints []string `json:"hints,omitempty"`
 	// Log is the path of the log file of the run, if it has one.
 	Log string `json:"log,omitempty"`
 	// Code is the name of the exit code.
 	Code string `json:"code"`
-	// ExitCode is the status that the program ends with; see ebb help exit-codes.
+	// ExitCode is the exit status of the program; see ebb help exit-codes.
 	ExitCode ExitCode `json:"exit_code"`
 }
 
-// messageDocument is the form of everything else on stderr with -o json.
+// messageDocument is a warning, note or hint on stderr with -o json.
 type messageDocument struct {
 	envelope
-	// Message is one line for people.
+	// Message is one line of human-readable text.
 	Message string `json:"message"`
 }
 
-// messageKind is how much a line on stderr matters.
+// messageKind is the severity of a message on stderr.
 type messageKind string
 
-// The kinds of messages, as types of documents and as labels of text.
+// The kinds of messages. The value is both the type of the JSON document and the label in text output.
 const (
-	kindWarning messageKind = "warning" // something is suspicious
-	kindNote    messageKind = "note"    // worth knowing
-	kindHint    messageKind = "hint"    // what could be done
+	kindWarning messageKind = "warning" // a possible problem
+	kindNote    messageKind = "note"    // information
+	kindHint    messageKind = "hint"    // a suggested action
 )
 
-// printMessage prints a message of one line on stderr, behind its kind, or as one object with -o json.
+// printMessage prints a labelled message on stderr, or a messageDocument with -o json.
 func (e *Env) printMessage(kind messageKind, format string, args ...any) {
 	switch text, screen := fmt.Sprintf(format, args...), e.Streams.Err; {
 	case e.wantsJSON():
@@ -218,21 +217,20 @@ func (n *notifier) StartRegionScan() (update func(regions int), done func()) {
 }
 
 func (e *Env) printJSONMessage(document any) {
-	line, _ := json.Marshal(document) // it is made of texts and numbers
+	line, _ := json.Marshal(document) // strings and numbers always marshal
 
 	e.notifyPrinted(line)
 	fmt.Fprintf(e.Streams.Err, "%s\n", line)
 }
 
-// notifyPrinted shows a document to the test that watches, if any.
+// notifyPrinted calls e.Printed, if it is set.
 func (e *Env) notifyPrinted(document []byte) {
 	if e.Printed != nil {
 		e.Printed(document)
 	}
 }
 
-// wantsJSON reports whether the command was asked for JSON. A jq program counts once it has been
-// compiled.
+// wantsJSON reports whether the output format is JSON. --jq counts only after its program has compiled.
 func (e *Env) wantsJSON() bool {
 	if e.command == nil {
 		return false
@@ -244,7 +242,7 @@ func (e *Env) wantsJSON() bool {
 	return output == outputJSON || format == outputJSON
 }
 
-// stdoutJSONOptions are the options of all documents on stdout: those of encoding/json, but no list
-// and no map is null, for readers that go through all of them.
+// stdoutJSONOptions match encoding/json, except that nil slices and maps are written as [] and {}, so that
+// consumers can iterate without a null check.
 var stdoutJSONOptions = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.FormatNilSliceAsNull(false),
 	jsonv2.FormatNilMapAsNull(false))

@@ -79,7 +79,8 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 }
 
-// save makes one backup. It reads the topology again, because PD can have moved since the last one.
+// save makes one backup. It rereads the topology, because the PD members can have changed since the last
+// backup.
 func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) error {
 	sess, err := o.open(env, args)
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 	"ebb/internal/failure"
 )
 
-// pdctlCommands match the beginnings of commands of pd-ctl, and say what does their work here. People
-// type them out of habit, most of all in ebb shell. The first match counts. ID stands for the number
-// that follows.
+// pdctlCommands maps prefixes of pd-ctl commands to a hint with the equivalent ebb command. Users type
+// them out of habit, especially in ebb shell. The first match wins. ID in a hint is replaced with the
+// number after the prefix.
 var pdctlCommands = []struct{ pattern, hint string }{
 	{"config|scheduler", "use pd-ctl; ebb diagnose names settings and schedulers that block a scale-in"},
 	{"member|health|ping", "did you mean ebb pd health?"},
@@ -33,7 +33,7 @@ var pdctlCommands = []struct{ pattern, hint string }{
 	{"unsafe", "did you mean ebb force-remove?"},
 }
 
-// explainPDCtlCommand replaces the usage error of a command line that was meant for pd-ctl.
+// explainPDCtlCommand replaces the usage error err with a better one if args look like a pd-ctl command.
 func explainPDCtlCommand(args []string, err error) error {
 	for _, c := range pdctlCommands {
 		pattern := regexp.MustCompile(`^(?:pd-ctl )?(` + c.pattern + `) (\d*)`)

@@ -48,8 +48,8 @@ even while the disk of the leader hangs.` +
 	opts.registerCluster(c)
 	opts.outputOptions.register(c)
 
-	// PD that is slow needs several seconds, and is not down. When a write takes longer than
-	// 3 to 5 s, its leader steps down.
+	// Use a longer timeout, so that a slow PD is not reported as down. Its leader steps down only when a
+	// write takes more than 3 to 5 s.
 	opts.PDTimeout = 10 * time.Second
 	c.Flags().Lookup("pd-timeout").DefValue = opts.PDTimeout.String()
 
@@ -78,8 +78,8 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 	return errors.Join(err, o.silenceError(resultError(h.Result, "pd health: "+h.Summary, h.Hint())))
 }
 
-// explainUnreachablePD puts what is wrong with PD, and what brings it back, before the error of a command that PD
-// did not answer. That command has waited in vain already, so the tests are short.
+// explainUnreachablePD runs a PD health check and prepends its findings and advice to err. The timeout is
+// short, because the command has already waited for PD.
 func (e *Env) explainUnreachablePD(ctx context.Context, err error) error {
 	sess := e.lastSession.Load()
 	if sess == nil || hasErrorType[*pdclient.GatewayOffError](err) {
@@ -92,7 +92,7 @@ func (e *Env) explainUnreachablePD(ctx context.Context, err error) error {
 	}
 
 	if len(h.In(pdhealth.Up, pdhealth.ReadOnly, pdhealth.Untested)) == 0 && sess.Topology == nil {
-		return err // the address can be wrong
+		return err // the address may simply be wrong
 	}
 
 	return failure.WithHint(

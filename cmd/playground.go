@@ -13,7 +13,7 @@ import (
 	"ebb/internal/failure"
 )
 
-// newPlaygroundCommand runs a program of its own, because that contains a whole PD.
+// newPlaygroundCommand delegates to ebb-playground, a separate program because it links a complete PD.
 func newPlaygroundCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:        "playground [flags]",
@@ -31,7 +31,7 @@ commands, see: ebb playground --help` +
 	}
 }
 
-// newKubeCommand runs a program of its own, because that contains a client for Kubernetes.
+// newKubeCommand delegates to ebb-kube, a separate program because it links a Kubernetes client.
 func newKubeCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:        "kube [flags]",
@@ -51,7 +51,8 @@ commands, see: ebb kube --help` +
 	}
 }
 
-// runProgram runs the program of a command, beside this one or on PATH. It says itself why it fails.
+// runProgram runs ebb-COMMAND from the directory of this executable, or from PATH. That program prints its
+// own errors.
 func (e *Env) runProgram(c *cobra.Command, args []string) error {
 	self, unknown := os.Executable()
 
@@ -75,7 +76,8 @@ func (e *Env) runProgram(c *cobra.Command, args []string) error {
 	return err
 }
 
-// runChild is Env.Run. An interrupt reaches both programs; the child decides when it ends.
+// runChild implements Env.Run. It does not kill the child when ctx is cancelled: the child receives the
+// interrupt too, and handles it.
 func (e *Env) runChild(ctx context.Context, path string, args []string, replace bool) error {
 	child := exec.CommandContext(context.WithoutCancel(ctx), path, args...)
 	if replace {

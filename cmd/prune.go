@@ -90,7 +90,7 @@ with its old data. PD drops a record by itself after 30 days.` +
 	c.Flags().StringArrayVar(&opts.confirmedDirs, "confirm-dir", nil,
 		"remove the directory `HOST:PATH` although nothing proves that it is the store's (repeatable)")
 
-	// Scripts still have the former name of --destroyed.
+	// Accept --host-gone, the former name of --destroyed, for existing scripts.
 	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "host-gone" {
 			return "destroyed"

@@ -23,12 +23,12 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// queryOptions is a verb that prints what PD says as it says it: region or store.
+// queryOptions implements ebb region and ebb store, which print PD's JSON unchanged.
 type queryOptions struct {
 	selection
 	outputOptions
 	noun  string
-	args  []string // of the jq program, as NAME=VALUE
+	args  []string // variables of the jq program, as NAME=VALUE
 	store uint64
 }
 
@@ -86,7 +86,7 @@ func (q *queryOptions) command(env *Env, c *cobra.Command) *cobra.Command {
 		"set $NAME of the jq program to a string, as in `NAME VALUE`; can be repeated")
 
 	c.Args = clusterAndID
-	c.PreRunE = nil // compile knows the arguments of the program
+	c.PreRunE = nil // run compiles the jq program itself, with --arg
 	c.RunE = func(c *cobra.Command, args []string) error { return q.run(c.Context(), env, args) }
 
 	return c
@@ -95,7 +95,7 @@ func (q *queryOptions) command(env *Env, c *cobra.Command) *cobra.Command {
 func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err error) {
 	var id uint64
 
-	// A number is an id, any other word the name of a cluster.
+	// A numeric argument is an ID. Anything else is a cluster name.
 	if last := len(args) - 1; last == 1 || last == 0 && strings.Trim(args[0], "0123456789") == "" {
 		if id, err = strconv.ParseUint(args[last], 10, 64); id == 0 || err != nil {
 			return failure.InvalidInput.Wrap(
@@ -142,7 +142,7 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 	return err
 }
 
-// compile checks the flags for the output, and reads the jq program if there is one.
+// compile validates the output flags and compiles the jq program, if there is one.
 func (q *queryOptions) compile(array string) error {
 	args := make(map[string]string)
 
@@ -165,8 +165,8 @@ func (q *queryOptions) compile(array string) error {
 	return q.validate(jq.Options{Args: args, Array: array})
 }
 
-// joinJQArgs makes one word of the name and the value behind --arg, as jq takes
-// them: a flag has one value. Names of variables contain no "=".
+// joinJQArgs rewrites jq's "--arg NAME VALUE" to "--arg NAME=VALUE", because a pflag flag takes only one
+// value. A variable name cannot contain "=".
 func joinJQArgs(words []string) []string {
 	words = slices.Clone(words)
 
@@ -179,7 +179,7 @@ func joinJQArgs(words []string) []string {
 	return words
 }
 
-// printOne prints one store or Region, or what the jq program makes of it.
+// printOne prints one store or Region, filtered by the jq program if there is one.
 func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *session.Session, id uint64) (err error) {
 	var text []byte
 
@@ -214,9 +214,9 @@ func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *sess
 	return out.writeLine(out.formatJSON(text))
 }
 
-// printList prints {ARRAY: [...], "count": N}, or what the jq program makes of it. The count comes
-// last, because it is not known before. An error leaves the document without its end, so that no
-// reader takes it for whole.
+// printList streams {ARRAY: [...], "count": N}, filtered by the jq program if there is one. The count
+// comes last because it is not known in advance. After an error the document is left unterminated, so that
+// no consumer mistakes it for complete.
 func (q *queryOptions) printList(
 	ctx context.Context, out *lineWriter, array string, elements iter.Seq2[[]byte, error],
 ) error {
@@ -260,8 +260,8 @@ func (q *queryOptions) printList(
 	return out.writeLine(fmt.Appendf(last, `],"count":%d}`, n))
 }
 
-// lineWriter writes whole lines, many at a time: half of an id would be another id
-// if ebb is killed. On a terminal each line comes at once.
+// lineWriter buffers output and writes only whole lines: if ebb is killed, a truncated ID would look like
+// a different ID. It does not buffer on a terminal.
 type lineWriter struct {
 	w         io.Writer
 	tty       bool
@@ -307,7 +307,7 @@ func (l *lineWriter) writeLines(results iter.Seq2[[]byte, error]) error {
 	return nil
 }
 
-// formatJSON spreads valid JSON over lines on a terminal, as pd-ctl does, and else puts it on one.
+// formatJSON indents valid JSON on a terminal, as pd-ctl does. Otherwise it compacts it to one line.
 func (l *lineWriter) formatJSON(text []byte) []byte {
 	var b bytes.Buffer
 

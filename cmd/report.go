@@ -27,7 +27,7 @@ import (
 type reportDocument struct {
 	envelope
 	ClusterID uint64 `json:"cluster_id"`
-	// ScaleIns are in order of their beginning. A store can have several.
+	// ScaleIns is sorted by start time. A store can appear more than once.
 	ScaleIns []*report.ScaleIn `json:"scale_ins"`
 }
 
@@ -99,8 +99,9 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 	})
 }
 
-// filterScaleIns returns the scale-ins of the stores that -N names. The samples have no other ports of a store,
-// such as that of an alert: if no store has one of the names, their hosts count.
+// filterScaleIns returns the scale-ins of the named stores, or all if names is nil. Samples do not record
+// secondary ports, such as the status port that alerts show. So if no name matches, the names are retried
+// without their ports.
 func filterScaleIns(all []*report.ScaleIn, names []string) []*report.ScaleIn {
 	found := lists.Where(all, func(s *report.ScaleIn) bool {
 		own := []string{s.StoreID.String(), s.Address, s.Node, cluster.HostOf(s.Address)}
@@ -117,8 +118,8 @@ func filterScaleIns(all []*report.ScaleIn, names []string) []*report.ScaleIn {
 	return found
 }
 
-// resolveClusterID is the id of the cluster that is meant; 0 if nothing was recorded. PD is asked only
-// if this machine does not know it.
+// resolveClusterID returns the ID of the selected cluster, or 0 if this machine has no samples. It queries
+// PD only if the ID is not known locally.
 func (o *historyOptions) resolveClusterID(ctx context.Context, env *Env, args []string) (uint64, error) {
 	recorded, _ := os.ReadDir(filepath.Dir(env.SamplesDir(0)))
 	if len(recorded) == 0 {
@@ -148,7 +149,7 @@ func (o *historyOptions) resolveClusterID(ctx context.Context, env *Env, args []
 	return members.ClusterID, nil
 }
 
-// writePage writes a report as HTML. It overwrites a file only if that is a report.
+// writePage writes the report as HTML. It refuses to overwrite a file that is not a report.
 func writePage(path, name string, scaleIns []*report.ScaleIn) error {
 	if old, _ := os.ReadFile(path); len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
 		return failure.InvalidInput.New(
@@ -160,12 +161,12 @@ func writePage(path, name string, scaleIns []*report.ScaleIn) error {
 	var page bytes.Buffer
 	err := render.Page(&page, name, scaleIns)
 
-	return cmp.Or(err, os.WriteFile(path, page.Bytes(), 0o600)) // it names hosts
+	return cmp.Or(err, os.WriteFile(path, page.Bytes(), 0o600)) // private, because it contains host names
 }
 
 const sinceUsage = "leave out what is older: `TIME` is a date, or an age such as 7d"
 
-// parseTime reads a time as people write it: a date, or an age. Nothing is the zero time.
+// parseTime parses a date, or an age relative to now. It returns the zero time for "".
 func parseTime(text string, now time.Time) (time.Time, error) {
 	number, inDays := strings.CutSuffix(text, "d")
 	if days, err := strconv.ParseUint(number, 10, 16); err == nil && inDays {

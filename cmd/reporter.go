@@ -37,17 +37,17 @@ type reporter struct {
 
 	// mu serializes Report.
 	mu sync.Mutex
-	// frame is nil until there is progress to show: it hides the cursor, which
-	// plans and prompts need.
+	// frame is nil until there is progress to show, because a live frame would interfere with plans and
+	// prompts.
 	frame       *ui.Frame
 	lastLine    map[cluster.StoreID]time.Time
 	printedOnce []string
-	hasEmitted  bool            // an event was printed
-	watch       *progress.Watch // of the stores that the command has waited for
-	writeErr    error           // the first failure to print
-	// endChange has, for each running plan, the function that lets a closed pipe end the program again.
+	hasEmitted  bool            // at least one JSON event was written
+	watch       *progress.Watch // the stores that the command waited for
+	writeErr    error           // the first error from writing an event
+	// endChange has, for each running plan, the function that restores the default handling of SIGPIPE.
 	endChange map[*change.Plan]func()
-	// hostSteps collects the steps of a prune on each host, which are summed up in one line.
+	// hostSteps collects the prune steps of each host, which are printed as one summary line.
 	hostSteps map[string][]change.Outcome
 }
 
@@ -105,14 +105,14 @@ func (r *reporter) Report(event any) {
 	case fence.HookFailed:
 		r.env.noteUnlogged(e.Program + " printed:\n" + e.Output)
 	case fence.Alternatives:
-		if !r.opts.isJSON() { // in JSON the plan has them
+		if !r.opts.isJSON() { // in JSON they are part of the plan
 			render.Alternatives(r.env.Streams.Out, e.List)
 		}
 	}
 }
 
-// finish closes the events of a command that has printed one, and returns its final error. changed says
-// whether the command has changed something.
+// finish emits the summary event and returns the final error of the command, with a hint on how to resume.
+// changed is set if the command changed the cluster.
 func (r *reporter) finish(err error, changed bool) error {
 	resumable, isResumable := errors.AsType[*reconcile.ResumableError](err)
 
@@ -153,14 +153,14 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// printLine says something in passing; JSON readers do not need it.
+// printLine prints an informational line on stderr. It prints nothing with JSON output.
 func (r *reporter) printLine(format string, args ...any) {
 	if !r.opts.isJSON() {
 		r.env.Streams.Err.Hang("", fmt.Sprintf(format, args...))
 	}
 }
 
-// markPrinted reports whether a text was not said in this run yet, and notes it as said.
+// markPrinted records a message and reports whether this is its first occurrence.
 func (r *reporter) markPrinted(text string) bool {
 	if slices.Contains(r.printedOnce, text) {
 		return false
@@ -180,7 +180,7 @@ func (r *reporter) emit(e render.Event) {
 	}
 }
 
-// show emits an event, or prints a text in its place.
+// show emits e with JSON output, and otherwise calls text on stderr.
 func (r *reporter) show(e render.Event, text func(*ui.Output)) {
 	if r.opts.isJSON() {
 		r.emit(e)
@@ -190,7 +190,7 @@ func (r *reporter) show(e render.Event, text func(*ui.Output)) {
 	text(r.env.Streams.Err)
 }
 
-// showPlan prints what will be done. Without it nothing is done.
+// showPlan prints a plan on stdout. If it fails, the caller must not apply the plan.
 func (r *reporter) showPlan(document any, text func(*ui.Output)) error {
 	if r.opts.isJSON() {
 		r.emit(render.Event{Type: "plan", Plan: document})
@@ -202,8 +202,8 @@ func (r *reporter) showPlan(document any, text func(*ui.Output)) error {
 	return r.env.Streams.Out.Failure()
 }
 
-// printWarnings says on stderr what a plan warns of: scripts may keep nothing else, and a step that can
-// be undone goes ahead.
+// printWarnings repeats the warnings of a plan on stderr. They do not stop a reversible step, and a script
+// may log only stderr.
 func (r *reporter) printWarnings(p *change.Plan) {
 	for i := range p.Findings {
 		if f := &p.Findings[i]; f.Result == finding.Warning && !f.Accepted {
@@ -212,16 +212,16 @@ func (r *reporter) printWarnings(p *change.Plan) {
 	}
 }
 
-// reportStep prints the outcome of a step, in the detail that suits its plan.
+// reportStep prints the outcome of a step, unless the plan's command summarizes or omits such steps.
 func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	host := o.Step.Host
 
 	switch {
 	case o.Step.Kind == scalein.StepSetSpeed && (plan.Verb != scalein.VerbTuneRestore || !r.opts.isJSON()):
-		return // the speed has an event of its own
+		return // reported by the speed event
 
 	case plan.Verb == orphans.VerbApply && o.Result == change.NotTried:
-		return // thousands can come at once, and the end counts them
+		return // there can be thousands, and the summary counts them
 
 	case plan.Verb != change.OpPrune || r.opts.isJSON():
 
@@ -230,7 +230,7 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 			return
 		}
 
-	case r.hostSteps[host] != nil: // the note on the host is its last step
+	case r.hostSteps[host] != nil: // the host record is the last step of a host
 		render.Cleaned(r.env.Streams.Err, r.hostSteps[host])
 		delete(r.hostSteps, host)
 
@@ -248,16 +248,16 @@ func (r *reporter) showOutcome(o change.Outcome) {
 	})
 }
 
-// pipeInterval is the time between two progress lines of one store where the screen cannot be redrawn.
+// pipeInterval is the minimum time between two progress lines for a store if the output cannot be redrawn.
 const pipeInterval = 30 * time.Second
 
-// showProgress shows the events of one reading.
+// showProgress prints the events of one poll and updates the live frame.
 func (r *reporter) showProgress(p drain.Progress) {
 	screen, w := r.env.Streams.Err, p.Watch
 	r.watch = w
 
 	if r.frame == nil && !r.opts.isJSON() && !w.Done() {
-		if !screen.IsTerminal() { // else the table begins with it
+		if !screen.IsTerminal() { // on a terminal, the frame has the headline
 			r.printLine("%s", render.Headline(w))
 		}
 
@@ -291,7 +291,7 @@ func (r *reporter) showProgress(p drain.Progress) {
 	}
 }
 
-// showEvent emits an event, or prints the time and a text in its place, if there is one.
+// showEvent emits e with JSON output. Otherwise it prints text with a timestamp, unless text is empty.
 func (r *reporter) showEvent(e render.Event, text string) {
 	r.show(e, func(o *ui.Output) {
 		if text != "" {
@@ -300,13 +300,13 @@ func (r *reporter) showEvent(e render.Event, text string) {
 	})
 }
 
-// showSpeed says how many times faster than PD's own speed a scale-in goes from now on, and why.
+// showSpeed reports a new speed, as a multiple of PD's own speed, and the reason for the change.
 func (r *reporter) showSpeed(times float64, why string) {
 	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: times, Why: why}}
 	r.showEvent(e, tune.DescribeSpeed(times)+": "+why)
 }
 
-// showContact says that PD does not answer any more, or with nil that it does again.
+// showContact reports that PD has stopped responding or, if err is nil, that it responds again.
 func (r *reporter) showContact(err error) {
 	if err == nil {
 		r.showEvent(render.Event{Type: "contact-regained"}, "PD answers again")
@@ -317,7 +317,7 @@ func (r *reporter) showContact(err error) {
 	r.showEvent(render.Event{Type: "contact-lost", Error: err.Error()}, text)
 }
 
-// closeFrame ends the progress. If the scale-in continues, the last counts stay on the screen.
+// closeFrame closes the live frame. The last progress stays on the screen if the scale-in continues.
 func (r *reporter) closeFrame(err error) {
 	if r.frame == nil {
 		return
@@ -331,23 +331,23 @@ func (r *reporter) closeFrame(err error) {
 	r.frame = nil
 }
 
-// showDiagnosis shows what a store that has stalled most likely waits for.
+// showDiagnosis prints the most likely causes of a stall.
 func (r *reporter) showDiagnosis(stalled *progress.StoreWatch, report *diagnose.Report) {
 	causes := render.Likeliest(report)
 
 	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, causes.Write)
 }
 
-// slowPDTracker remembers how slow PD was, which is the reason why a command takes long. PD that is
-// slow is not down: ebb waits for it, says so, and judges nothing by it.
+// slowPDTracker records slow responses from PD, to explain why a command takes long. It only informs the
+// user: a slow PD is not treated as down.
 type slowPDTracker struct {
 	mu        sync.Mutex
-	hasWarned bool // that was said
+	hasWarned bool // the note about waiting was printed
 	path      string
 	longest   time.Duration
 }
 
-// newCallback returns what the client of PD calls for a slow answer.
+// newCallback returns the function that the PD client calls for a slow request.
 func (s *slowPDTracker) newCallback(env *Env) func(path string, took time.Duration, answered bool) {
 	return func(path string, took time.Duration, answered bool) {
 		s.mu.Lock()
@@ -368,7 +368,7 @@ func (s *slowPDTracker) newCallback(env *Env) func(path string, took time.Durati
 	}
 }
 
-// printSummary says at the end of a command how long an answer took.
+// printSummary reports the slowest response, if there was a slow one.
 func (s *slowPDTracker) printSummary(env *Env) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -378,17 +378,17 @@ func (s *slowPDTracker) printSummary(env *Env) {
 	}
 }
 
-// hostWaitNoticeDelay is how long a command may wait for hosts without a word.
+// hostWaitNoticeDelay is how long a command waits for a host before it prints a notice.
 const hostWaitNoticeDelay = 2 * time.Second
 
-// hostWaitTracker says for which hosts a command waits, and what for, once that takes long: again and again,
-// in ever longer intervals.
+// hostWaitTracker prints which hosts a command is waiting for, and why. It repeats the notice at growing
+// intervals.
 type hostWaitTracker struct {
 	notify func(text string)
 
 	mu      sync.Mutex
 	pending []*hostWait
-	// hasTimer is set while there is a timer, said is the time of the last line.
+	// hasTimer is set while a tick is scheduled.
 	hasTimer   bool
 	lastNotice time.Time
 }
@@ -398,7 +398,7 @@ type hostWait struct {
 	since        time.Time
 }
 
-// track notes that the command waits for a host to do something, until end is called.
+// track records that the command is waiting for host to complete action, until end is called.
 func (w *hostWaitTracker) track(host, doing string) (end func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -417,7 +417,8 @@ func (w *hostWaitTracker) track(host, doing string) (end func()) {
 	}
 }
 
-// tick says what is late, if that is due.
+// tick prints a notice about the oldest wait if one is due, and reschedules itself while any wait is
+// pending.
 func (w *hostWaitTracker) tick() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -59,7 +59,7 @@ fast as disks and networks can: for a cluster that is not in use.` +
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --prune
   ebb scale-in -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --evict-leader --dry-run`,
 		Args: func(c *cobra.Command, args []string) error {
-			if opts.tune != "" && slices.Contains(args, tuneMax) { // cobra takes the value only with "="
+			if opts.tune != "" && slices.Contains(args, tuneMax) { // an optional flag value requires "="
 				return failure.InvalidInput.Wrap(
 					fmt.Errorf("--tune %s: the value needs an equals sign", tuneMax),
 					"write --tune="+tuneMax,

@@ -13,7 +13,7 @@ import (
 // clusterOptions holds the flags that name a cluster.
 type clusterOptions struct{ session.Options }
 
-// selection is how a command line names a cluster and nodes in it.
+// selection holds the flags that select a cluster and nodes in it.
 type selection struct {
 	clusterOptions
 	nodes []string
@@ -25,7 +25,7 @@ func (s *selection) register(c *cobra.Command) {
 		"`NODE`s: host:port, store id, or a host for all its stores")
 }
 
-// registerCluster is register for verbs that are not about nodes.
+// registerCluster adds the cluster flags. Commands without -N call it instead of register.
 func (s *clusterOptions) registerCluster(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVarP(&s.TopologyPath, "topology", "t", "",
@@ -42,8 +42,8 @@ func (s *clusterOptions) registerCluster(c *cobra.Command) {
 		"work on the cluster with this `ID` only, and remember that for the topology")
 }
 
-// withDefaultCluster returns the cluster that the flags and the arguments of a command line name. If they name
-// none, it is that of the shell, of $EBB_CLUSTER, or the only one of tiup.
+// withDefaultCluster returns s with the cluster argument applied. If no cluster is named, it falls back to
+// the cluster of ebb shell, then to $EBB_CLUSTER, then to the only tiup cluster.
 func withDefaultCluster(env *Env, s session.Options, args ...string) session.Options {
 	if len(args) == 1 {
 		s.Cluster = args[0]
@@ -91,7 +91,7 @@ func (e *Env) openSession(opts session.Options) (*session.Session, error) {
 	return sess, nil
 }
 
-// read opens the cluster and reads it.
+// read opens the cluster and takes a snapshot.
 func (s *clusterOptions) read(ctx context.Context, env *Env, args []string) (*session.Session, error) {
 	sess, err := s.open(env, args)
 	if err != nil {

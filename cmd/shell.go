@@ -56,7 +56,7 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 		env.wide = env.Streams.Out.Wide()
 		name := "ebb"
 
-		if env.shellCluster.IsNamed() { // an error in the topology is found before the first line
+		if env.shellCluster.IsNamed() { // report a bad topology before the first prompt
 			sess, err := where.open(env, args)
 			if err != nil {
 				return err
@@ -78,11 +78,11 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 	return c
 }
 
-// runShell runs what an operator types. Each command has the interrupts of its
-// own: the first one cancels that command, and the second one ends the program,
-// as without a shell. Between commands an interrupt drops the line.
+// runShell reads and runs command lines until the user exits. Each command handles interrupts as it does
+// outside the shell: the first cancels the command, and the second kills the process. At the prompt, an
+// interrupt discards the line.
 func (e *Env) runShell(ctx context.Context, prompt string) error {
-	// The first interrupt cancels ctx for good, but a shell survives it.
+	// Detach from ctx, which the first interrupt cancels permanently.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), append(hangUpSignals(), syscall.SIGTERM)...)
 	defer stop()
 
@@ -96,7 +96,7 @@ func (e *Env) runShell(ctx context.Context, prompt string) error {
 	for {
 		reading, done := signal.NotifyContext(ctx, syscall.SIGINT)
 		if e.Streams.Err.CanRedraw() {
-			reading = ctx // Ctrl-C is a key there, and a signal is one that the command before has left
+			reading = ctx // in raw mode Ctrl-C is a key, so any SIGINT is left over from the last command
 		}
 
 		line, err := editor.ReadLine(reading, prompt)
@@ -117,23 +117,27 @@ func (e *Env) runShell(ctx context.Context, prompt string) error {
 		case command == "help", command == "?":
 			run(ctx, new(*e), []string{}) // the short help
 		case command != "":
-			run(ctx, new(*e), words) // on a copy: each command notes there what its own flags say
+			run(ctx, new(*e), words) // on a copy, because a command stores its state in the Env
 		}
 	}
 }
 
-// maxLineLength is what every terminal passes on. What stands behind it is lost without a word.
+// maxLineLength is the longest line, in bytes, that every terminal delivers. In canonical mode the rest is
+// silently dropped.
 const maxLineLength = 4094
 
 var (
-	// quoting matches what is literal (1), what stands in double quotes (2), and comments.
+	// quoting matches escapes and single-quoted text (group 1), double-quoted text (group 2), and
+	// comments.
 	quoting = regexp.MustCompile(`(?s)(\\.|'[^']*')|("(?:\\.|[^"\\])*")|(?:^|\s)#[^\n]*`)
 
-	// expansion matches what other shells replace, also within double quotes.
+	// expansion matches variable and command substitution, which POSIX shells also perform inside double
+	// quotes.
 	expansion = regexp.MustCompile("\\$[A-Za-z_({]|`")
 )
 
-// unsupportedSyntax has what this shell does not do outside quotes. $0 is what was found.
+// unsupportedSyntax lists the patterns that are rejected outside quotes. $0 in a message is replaced with
+// the match.
 var unsupportedSyntax = []struct{ pattern, why, hint string }{
 	{`\|`, "there are no pipes here", "filter with --jq 'PROGRAM', or run the line outside ebb shell"},
 	{`[;&<>]`, "$0 is not supported here", "write one command a line; text with this character needs quotes"},
@@ -150,9 +154,9 @@ var unsupportedSyntax = []struct{ pattern, why, hint string }{
 	},
 }
 
-// splitLine returns the words of a line as other shells do, without a comment. A line that
-// would mean something else there, or that cannot be read to its end, is an error: it could
-// lack the very flag that keeps data.
+// splitLine splits a line into words as a POSIX shell does, and drops comments. It rejects a line that is
+// incomplete or that a real shell would interpret differently, because the misread part could be a flag
+// such as --keep-data.
 func splitLine(line string) ([]string, error) {
 	notRun := func(why, hint string) ([]string, error) {
 		return nil, failure.InvalidInput.New("not run: "+why, hint)
@@ -178,19 +182,19 @@ func splitLine(line string) ([]string, error) {
 		}
 	}
 
-	if len(words) > 0 && words[0] == "ebb" { // hints have it, and people copy them
+	if len(words) > 0 && words[0] == "ebb" { // allow commands pasted from hints
 		words = words[1:]
 	}
 
 	return words, nil
 }
 
-// completeLine asks cobra what the last word of a line can become, as other shells do.
+// completeLine returns cobra's completions for the last word of a line.
 func (e *Env) completeLine(line string) (offers []string) {
 	at := strings.LastIndex(line, " ") + 1
 
 	words, err := splitLine(line[:at])
-	if err != nil { // within quotes
+	if err != nil { // for example, inside quotes
 		return nil
 	}
 
@@ -203,9 +207,9 @@ func (e *Env) completeLine(line string) (offers []string) {
 	root.SetOut(&out)
 	root.SetErr(io.Discard)
 	root.SetArgs(slices.Concat([]string{cobra.ShellCompRequestCmd}, words, []string{line[at:]}))
-	_ = root.Execute() // with an error there is no output
+	_ = root.Execute() // an error means no completions
 
-	// The last line, which begins with a colon, tells a shell what the others are.
+	// Skip the last line, which starts with a colon and has cobra's directive for the shell.
 	for offer := range strings.Lines(out.String()) {
 		if strings.HasPrefix(offer, line[at:]) && offer[0] != ':' {
 			offers = append(offers, strings.TrimSpace(offer))

@@ -46,8 +46,8 @@ type sshDialer struct {
 	env *Env
 }
 
-// newSSHDialer logs in as tiup does: as the topology's user, with the key that tiup made for the
-// cluster, and then with the user's own.
+// newSSHDialer returns a dialer that logs in as tiup does: as the topology's user, first with the
+// cluster's key and then with the user's own keys.
 func (e *Env) newSSHDialer(sess *session.Session, opts *session.SSHOptions) session.Dialer {
 	var prompting atomic.Bool
 

@@ -16,7 +16,7 @@ import (
 	"ebb/internal/lists"
 )
 
-// noArgs refuses arguments.
+// noArgs rejects positional arguments.
 func noArgs(c *cobra.Command, args []string) error {
 	switch {
 	case len(args) == 0:
@@ -28,7 +28,7 @@ func noArgs(c *cobra.Command, args []string) error {
 	return argsError(c, args, "%s takes no argument: %s", c.CommandPath(), strings.Join(args, " "))
 }
 
-// clusterArg takes at most one argument, the name of a tiup cluster.
+// clusterArg accepts at most one argument, the name of a tiup cluster.
 func clusterArg(c *cobra.Command, args []string) error {
 	if len(args) <= 1 {
 		return nil
@@ -37,7 +37,7 @@ func clusterArg(c *cobra.Command, args []string) error {
 	return argsError(c, args, "more than one cluster name: %s", strings.Join(args, " "))
 }
 
-// clusterAndID takes the name of a cluster, an id, or both.
+// clusterAndID accepts a cluster name, an ID, or both.
 func clusterAndID(c *cobra.Command, args []string) error {
 	if len(args) <= 2 {
 		return nil
@@ -46,8 +46,8 @@ func clusterAndID(c *cobra.Command, args []string) error {
 	return argsError(c, args, "give a cluster name and one id: %s", strings.Join(args, " "))
 }
 
-// argsError returns the error for arguments that c does not take. Its hint names the commands that
-// the first one can be meant for.
+// argsError returns the usage error for unexpected arguments. Its hint suggests commands that are similar
+// to the first argument.
 func argsError(c *cobra.Command, args []string, format string, values ...any) error {
 	hint := "see " + c.CommandPath() + " --help"
 	c.SuggestionsMinimumDistance = 2
@@ -63,10 +63,10 @@ func argsError(c *cobra.Command, args []string, format string, values ...any) er
 	return failure.InvalidInput.Wrap(fmt.Errorf(format, values...), hint)
 }
 
-// flagError says what is wrong with a flag.
+// flagError converts an error from pflag to a usage error with a hint.
 func flagError(c *cobra.Command, err error) error {
 	if words := c.Flags().Args(); len(words) > 0 && c.Flags().Lookup("output") == nil && c.HasSubCommands() {
-		return noArgs(c, words) // of a command that does not exist no flag is known
+		return noArgs(c, words) // the real mistake is the unknown command
 	}
 
 	hint := "see " + c.CommandPath() + " --help"
@@ -75,7 +75,7 @@ func flagError(c *cobra.Command, err error) error {
 	case err.Error() == "unknown flag: --force":
 		hint = "no flag skips the checks; a refusal that can be overridden names its --accept-risk; " +
 			"for lost hosts, use ebb force-remove"
-	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // with a password, perhaps
+	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // do not echo a URL that may contain a password
 		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
 	case isInvalid && invalid.GetFlag().Value.Type() == "duration":
 		hint = "a time is a number with a unit, as in 90s, 10m or 1h30m"
@@ -84,16 +84,16 @@ func flagError(c *cobra.Command, err error) error {
 	return failure.InvalidInput.Wrap(err, hint)
 }
 
-// minInterval is the shortest time between two readings of PD, as with watch(1).
+// minInterval is the smallest value of --interval, as in watch(1).
 const minInterval = 100 * time.Millisecond
 
 const emptyHint = "leave it out, or set the variable that it comes from"
 
 func isBlank(word string) bool { return strings.Trim(word, "\" \t\n") == "" }
 
-// checkValues refuses the values that are slips in every command: most come from
-// a script in which a variable is not set. It looks at the words themselves: a list
-// no longer shows that an empty element was given. args are those of the program.
+// checkValues rejects values that are mistakes in every command, and typically come from an unset variable
+// in a script. It parses args, the program's arguments, a second time, because a parsed list no longer
+// shows an empty element.
 func checkValues(c *cobra.Command, args []string) error {
 	_, words, err := c.Root().Find(joinJQArgs(args))
 
@@ -107,15 +107,15 @@ func checkValues(c *cobra.Command, args []string) error {
 	return c.Flags().ParseAll(words, checkValue)
 }
 
-// checkValue checks one value of a flag. Zero is a good number where it is the default. Numbers
-// without a sign are ids, and none of those is 0.
+// checkValue validates one value of a flag. A signed number or duration must be positive unless it equals
+// the default. Unsigned flags are IDs, which are never 0.
 func checkValue(f *pflag.Flag, value string) error {
 	refuse := func(why, hint string) error {
 		return failure.InvalidInput.Wrap(fmt.Errorf("--%s %s: %s", f.Name, value, why), hint)
 	}
 
 	kind := f.Value.Type()
-	parsed := strings.Trim(f.Value.String(), "[]") // 0s for 0h, and 0 for 0x0
+	parsed := strings.Trim(f.Value.String(), "[]") // normalizes 0h to 0s, and 0x0 to 0
 	duration, _ := time.ParseDuration(parsed)
 
 	elements := []string{value}
@@ -127,7 +127,7 @@ func checkValue(f *pflag.Flag, value string) error {
 	case slices.ContainsFunc(elements, isBlank):
 		value = strconv.Quote(value)
 		return refuse("a value is empty", emptyHint)
-	case strings.HasPrefix(value, "--"): // the command would run without that flag, such as --dry-run
+	case strings.HasPrefix(value, "--"): // the next flag, such as --dry-run, was consumed as the value
 		return refuse("the value is missing, and a flag stands in its place", emptyHint)
 	case takesFile(f) && slices.ContainsFunc(elements, func(path string) bool { return isUnboundedFile(f, path) }):
 		return refuse("this is not a regular file, or far too large",
@@ -146,9 +146,9 @@ func checkValue(f *pflag.Flag, value string) error {
 
 func takesFile(f *pflag.Flag) bool { return strings.Contains(f.Usage, "`FILE`") }
 
-// isUnboundedFile reports whether the file of a flag could not be read to its end. A missing file is left to
-// the command, and /dev/null is what people give to ssh to know no host. A bundle has a limit of its
-// own, and a report is only written.
+// isUnboundedFile reports whether path is a pipe, a device or too large to read. It accepts a missing
+// file, which the command reports, and /dev/null, which is the usual way to give ssh no known hosts. The
+// size limit does not apply to --from, which has its own, or to --html, which is an output.
 func isUnboundedFile(f *pflag.Flag, path string) bool {
 	const largest = 16 << 20
 
@@ -160,7 +160,7 @@ func isUnboundedFile(f *pflag.Flag, path string) bool {
 	return !info.Mode().IsRegular() || info.Size() > largest && f.Name != "from" && f.Name != "html"
 }
 
-// oneOfHint is a hint for a word that is none of the choices.
+// oneOfHint returns a hint that lists the valid choices.
 func oneOfHint[S ~string](choices []S) string {
 	return "use one of: " + strings.ReplaceAll(strings.Trim(fmt.Sprint(choices), "[]"), " ", ", ")
 }

@@ -19,11 +19,11 @@ var (
 // versionDocument is printed by ebb version.
 type versionDocument struct {
 	envelope
-	// Version is that of ebb, "dev" for a build without one.
+	// Version is the version of ebb, or "dev" for an unversioned build.
 	Version string `json:"version"`
-	// Commit is what it was built from.
+	// Commit is the Git commit that ebb was built from.
 	Commit string `json:"commit,omitempty"`
-	// Date is that of the commit, as in RFC 3339.
+	// Date is the commit date in RFC 3339 format.
 	Date string `json:"date,omitempty"`
 	// Go is the version of the Go toolchain that built it.
 	Go string `json:"go"`

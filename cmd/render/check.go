@@ -15,7 +15,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Check prints both answers about a set of stores.
+// Check prints whether a set of stores can be scaled in, and whether the cluster survives their loss.
 func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
 	name := formatPlannedStores(r.Stores)
 	possible := r.Leave.Answer == cluster.Yes
@@ -61,7 +61,7 @@ func printNext(o *ui.Output, stores []change.PlannedStore, view change.View) {
 	o.Hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+joinStoreIDs(stores))
 }
 
-// Loss prints what the loss of the stores at this moment would do.
+// Loss prints the consequences of losing the stores now.
 func Loss(o *ui.Output, r *scalein.CheckReport) {
 	head, style := "Cannot tell what the loss of %s does", ui.Red
 
@@ -90,8 +90,8 @@ func Loss(o *ui.Output, r *scalein.CheckReport) {
 	}
 }
 
-// Choice prints which stores are best to scale in, and a row for each store, the best first.
-// size is the largest set that was asked for. Unless view is verbose, it shows only the first few rows.
+// Choice prints the best sets of up to size stores to scale in, and a ranked table of stores. The table is
+// cut after a few rows unless view.Verbose is set.
 func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 	also := printBest(o, c, size)
 
@@ -139,8 +139,8 @@ func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 	}
 }
 
-// printBest prints the best store, the best two, and so on, or why none can leave. It returns the
-// common findings that are still to be said.
+// printBest prints the best set of each size, or the reason why no store can be scaled in. It returns the
+// common findings that it did not print.
 func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
 	all := humanize.Counted(len(c.Stores), "store")
 
@@ -192,12 +192,12 @@ func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
 	return c.Common
 }
 
-// formatLoad says how full the receivers of a scale-in are afterwards.
+// formatLoad formats the disk usage and Region count of the target stores after a scale-in.
 func formatLoad(l placement.Load) string {
 	return formatDiskUsage(l.Disk) + ", " + humanize.Counted(l.Regions, "Region")
 }
 
-// candidateRow has the columns of check.
+// candidateRow defines the columns of ebb check.
 func candidateRow(c scalein.RatedStore) []ui.Cell {
 	var took, receivers string
 

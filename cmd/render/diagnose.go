@@ -14,7 +14,7 @@ import (
 	"ebb/internal/ui"
 )
 
-// headlineStyles colour the answer, and causeStyles the name of a finding.
+// headlineStyles and causeStyles are the colors of the headline and of the name of a finding.
 var (
 	headlineStyles = map[finding.Result]ui.Style{
 		finding.OK:      ui.Green,
@@ -28,11 +28,11 @@ var (
 	}
 )
 
-// maxListed is how many facts of a cause, or stores, a screen has room for.
+// maxListed limits the lines of evidence per cause, and the stores that are listed individually.
 const maxListed = 4
 
-// Diagnose prints the answer first, then what to do, for one screen. With all it also lists the
-// notes, and what every check said.
+// Diagnose prints the headline, then the causes with their advice. If all is set, it also prints the notes
+// and the result of every check.
 func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 	o.Line(headlineStyles[r.Result], capitalize(r.Headline))
 
@@ -70,7 +70,8 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 	o.Line(ui.Faint, footer)
 }
 
-// dropRepeats removes the facts and the advice that were printed before, and adds the others to printed.
+// dropRepeats removes evidence and advice that are already in printed from c, and adds the rest to
+// printed.
 func dropRepeats(c *finding.Finding, printed map[string]bool) {
 	c.Evidence = lists.Without(c.Evidence, func(fact string) bool { return printed[fact] })
 
@@ -88,7 +89,7 @@ func dropRepeats(c *finding.Finding, printed map[string]bool) {
 	}
 }
 
-// printRemaining says what is still on the stores: one line, or one for each of a few stores.
+// printRemaining prints the data left on each store, or a total if there are many stores.
 func printRemaining(o *ui.Output, r *diagnose.Report) {
 	o.Blank()
 
@@ -121,9 +122,10 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 	}
 }
 
-// printChecks says each reason once for which checks could not run. With all it lists what each one said.
+// printChecks prints each distinct reason why checks could not run. If all is set, it also lists every
+// check with its result.
 func printChecks(o *ui.Output, rules []diagnose.Judged, all bool) {
-	said := map[string]bool{"": true} // without a reason, a cause says what is undecided
+	said := map[string]bool{"": true} // a check without a reason is already reported as a cause
 
 	for _, j := range rules {
 		if j.Result != finding.Unknown || said[j.Reason] {
@@ -149,7 +151,7 @@ func printChecks(o *ui.Output, rules []diagnose.Judged, all bool) {
 	}
 }
 
-// Catalog lists the causes that are known.
+// Catalog prints a table of all known causes.
 func Catalog(o *ui.Output, causes []diagnose.Cause) {
 	o.Table(lists.Map(causes, func(c diagnose.Cause) []ui.Cell {
 		return []ui.Cell{
@@ -160,7 +162,7 @@ func Catalog(o *ui.Output, causes []diagnose.Cause) {
 	}))
 }
 
-// Causes are the likeliest of a report, for a place that has no room for all.
+// Causes is a short form of a diagnosis, with only the most likely causes.
 type Causes struct {
 	Result   finding.Result    `json:"result"`
 	Headline string            `json:"headline"`
@@ -187,7 +189,8 @@ func (c *Causes) Write(o *ui.Output) {
 	}
 }
 
-// printCause prints a finding. The summary of the one in the headline is not repeated.
+// printCause prints a finding. If headline is set, it omits the summary, which the caller has already
+// printed.
 func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 	name := "  " + o.Paint(causeStyles[c.Result], strings.TrimSpace(c.ID+" "+c.Name))
 
@@ -195,7 +198,7 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 
 	if !headline {
 		o.Hang(name+"  ", c.Summary)
-	} else if c.ID != "" { // a name without an id has no page, and would read as a statement
+	} else if c.ID != "" { // a name without an ID has no documentation page, and would be mistaken for a statement
 		o.Printf("%s\n", name)
 	}
 
@@ -215,7 +218,8 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 	}
 }
 
-// printEvidence prints its first lines; -o json has all, and the keys of Regions.
+// printEvidence prints the first maxListed lines without their Region keys. The JSON output has the full
+// evidence.
 func printEvidence(o *ui.Output, head string, lines []string) {
 	for _, line := range lines[:min(len(lines), maxListed)] {
 		line, _, _ = strings.Cut(line, ", keys ")

@@ -19,47 +19,47 @@ import (
 	"ebb/topology"
 )
 
-// Inventory is what was read for display.
+// Inventory is the raw data from which a Report is built.
 type Inventory struct {
 	Cluster string
-	// Flags name the cluster in commands.
+	// Flags are the arguments that select the cluster in suggested commands.
 	Flags string
-	// Topology is nil when only PD was asked.
+	// Topology is nil if the cluster was named only by its PD endpoints.
 	Topology *topology.Topology
 	// Snapshot is nil when PD could not be read.
 	Snapshot *cluster.Snapshot
 	Match    topology.Match
-	// PortOpen says for components that are no stores whether their port accepts
-	// connections.
+	// PortOpen records by node ID whether a component accepts connections. Stores and PD members are not
+	// probed.
 	PortOpen map[string]bool
 	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
 	Leaving *progress.Watch
-	// EarlyTombstones has the regions that are still on stores that are Tombstone.
+	// EarlyTombstones has the Tombstone stores that still have Regions.
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone
-	// Uncleaned says of removed stores whether ebb prune has left their hosts for later.
+	// Uncleaned has an entry for each removed store. It is true if the host still has to be cleaned.
 	Uncleaned map[cluster.StoreID]bool
-	// Hosts say why stores send no heartbeats.
+	// Hosts has the state of the process of each store that sends no heartbeats.
 	Hosts map[cluster.StoreID]diagnose.Process
 }
 
-// Display is the JSON document of display, and what its table is made of.
+// Report describes all nodes of a cluster. It is printed by ebb display.
 type Display struct {
 	SchemaVersion int            `json:"schema_version"`
 	Type          string         `json:"type"` // "display"
 	Cluster       DisplayCluster `json:"cluster"`
 	Nodes         []DisplayNode  `json:"nodes"`
 
-	// Zones sum up the live stores; with what follows from the scale-ins that run, if forecast is set.
+	// Zones summarizes the live stores by zone, including the forecast for running scale-ins.
 	Zones    []placement.Zone `json:"zones,omitempty"`
 	forecast bool
-	// Notes are what the nodes together call for, one sentence each.
+	// Notes describe problems, scale-in progress, and differences between the topology and PD.
 	Notes []string `json:"notes"`
 
-	// Headline says what moves while stores are being scaled in.
+	// Headline summarizes the running scale-ins, if there are any.
 	Headline string `json:"headline,omitempty"`
 }
 
-// DisplayCluster is the head of display.
+// Cluster identifies the cluster of a Report.
 type DisplayCluster struct {
 	Name      string     `json:"name,omitempty"`
 	ID        uint64     `json:"id,omitempty"`
@@ -69,7 +69,7 @@ type DisplayCluster struct {
 	ReadAt    *time.Time `json:"read_at"`
 }
 
-// DisplayNode is one line of display.
+// Node is a component in the topology, a store in PD, or both.
 type DisplayNode struct {
 	ID        string   `json:"id"`
 	Role      string   `json:"role"`
@@ -81,18 +81,19 @@ type DisplayNode struct {
 	DeployDir string   `json:"deploy_dir,omitempty"`
 	Offline   bool     `json:"offline,omitempty"`
 
-	// InTopology and InPD are both true but where the two drift apart.
+	// InTopology and InPD tell where the node is listed. For a store, they differ only if the topology and
+	// PD have drifted apart.
 	InTopology bool `json:"in_topology"`
 	InPD       bool `json:"in_pd"`
 
-	// Store is nil for components that are no stores, and where PD has no record.
+	// Store is omitted for other components, and if PD has no record of the store.
 	Store *StoreInfo `json:"store,omitempty"`
 
-	// Candidates are the ids of all stores that PD has at its address, when there are several.
+	// Candidates has the IDs of the stores at the node's address, if PD has more than one.
 	Candidates []cluster.StoreID `json:"candidates,omitempty"`
 }
 
-// StoreInfo is what PD says of the store of a node.
+// StoreInfo is PD's record of the store of a node.
 type StoreInfo struct {
 	ID             cluster.StoreID `json:"id"`
 	Address        string          `json:"address"`
@@ -106,26 +107,27 @@ type StoreInfo struct {
 	DiskUsed       float64         `json:"disk_used,omitempty"` // 0 to 1
 	Version        string          `json:"version,omitempty"`
 	Labels         []cluster.Label `json:"labels,omitempty"`
-	Zone           string          `json:"zone,omitempty"` // by the location labels
+	Zone           string          `json:"zone,omitempty"` // derived from the location labels
 	HeartbeatAge   *float64        `json:"heartbeat_age_seconds"`
 
-	// Live is false for a store that cannot be counted on: no heartbeat for 20 s, or
-	// Tombstone. PD's own state does not tell for a store that is being scaled in.
+	// Live is false if the store is Tombstone or has sent no heartbeat for 20 s. State does not show this
+	// for a store that is being scaled in.
 	Live    bool                `json:"live"`
 	Leaving *LeavingInfo        `json:"leaving,omitempty"`
 	Limit   *cluster.StoreLimit `json:"limit,omitempty"`
 }
 
-// LeavingInfo is how far a leaving store has come.
+// LeavingInfo is the progress of a store that is being scaled in.
 type LeavingInfo struct {
-	// Fraction is 0..1, absent while its beginning is not known.
+	// Fraction is the share of Regions moved, from 0 to 1. It is null if the initial count is unknown or
+	// nothing has moved.
 	Fraction         *float64 `json:"fraction"`
 	RegionsPerSecond *float64 `json:"regions_per_second"`
 	ETASeconds       *float64 `json:"eta_seconds"`
 }
 
-// NewDisplay makes the document. Its nodes are sorted by role, host and port, as tiup sorts them;
-// what only PD knows stands last.
+// NewReport builds the report. Nodes are sorted by role, host and port, as in tiup. Stores that are not in
+// the topology come last.
 func NewDisplay(inv *Inventory) *Display {
 	d := &Display{
 		SchemaVersion: cluster.SchemaVersion,
@@ -184,7 +186,7 @@ func NewDisplay(inv *Inventory) *Display {
 	return d
 }
 
-// newNode joins what the topology and PD say of a node, and finds its status.
+// newNode merges the topology's and PD's view of a node, and derives its status.
 func (inv *Inventory) newNode(node topology.Node) DisplayNode {
 	in, s := node.Instance, node.Store
 	n := DisplayNode{
@@ -203,7 +205,7 @@ func (inv *Inventory) newNode(node topology.Node) DisplayNode {
 		n.DeployDir = in.DeployDir
 		n.Offline = in.Offline
 	} else if address, port, err := net.SplitHostPort(s.Address); err == nil {
-		number, _ := strconv.Atoi(port) // the address of a store is valid or empty
+		number, _ := strconv.Atoi(port) // a store address is either valid or empty
 		n.Host = address
 		n.Ports = []int{number}
 	}
@@ -240,10 +242,11 @@ func (inv *Inventory) newNode(node topology.Node) DisplayNode {
 	return n
 }
 
-// memberStatus is tiup's word for a PD: "Up|L" leads, "|UI" serves the dashboard.
+// memberStatus returns the status of a PD member in tiup's notation: "|L" marks the leader, and "|UI" the
+// member that serves the dashboard.
 func (inv *Inventory) memberStatus(in *topology.Instance) string {
 	if inv.Snapshot == nil || inv.Snapshot.Members == nil {
-		return "N/A" // PD was not heard, which does not make it dead
+		return "N/A" // PD could not be read, but the member may still be up
 	}
 
 	at := "//" + topology.JoinHostPort(in.Host, in.Port)
@@ -276,7 +279,7 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 	return "N/A"
 }
 
-// newStoreInfo returns what PD says of a store, and how far its scale-in has come.
+// newStoreInfo converts PD's record of a store, and adds the progress of its scale-in.
 func (inv *Inventory) newStoreInfo(s *cluster.Store) *StoreInfo {
 	snap := inv.Snapshot
 	info := &StoreInfo{
@@ -317,7 +320,7 @@ func (inv *Inventory) newStoreInfo(s *cluster.Store) *StoreInfo {
 	return info
 }
 
-// positiveOrNil is nil for a figure that is not known yet.
+// positiveOrNil returns nil for a value that has not been measured yet.
 func positiveOrNil(figure float64) *float64 {
 	if figure <= 0 {
 		return nil
@@ -326,10 +329,10 @@ func positiveOrNil(figure float64) *float64 {
 	return &figure
 }
 
-// Write prints the table. Where a terminal has no room for all nodes, the zones stand in for those
-// that are Up. While a scale-in changes the zones, they are also shown if there is room.
+// Display prints the table of nodes. If the terminal is too short, it replaces the nodes that are Up with
+// a summary by zone. During a scale-in it also prints the zone forecast, if there is room.
 func (d *Display) Write(o *ui.Output) {
-	const spareRows = 8 // around the table and the notes
+	const spareRows = 8 // rows needed around the table and the notes
 
 	if !o.IsTerminal() {
 		o.Table(lists.Map(d.Nodes, nodeRow))
@@ -361,8 +364,8 @@ func (d *Display) Write(o *ui.Output) {
 	}
 }
 
-// writeSummary counts the nodes that are Up, and lists the others. If these need more than room, it
-// also counts the stores that leave or have left without trouble.
+// printNodeSummary lists the nodes that are not Up, and counts the rest. If the list needs more than room
+// rows, live Offline stores and Tombstone stores are also only counted.
 func (d *Display) writeSummary(o *ui.Output, room int) {
 	const leastRoom = 4
 
@@ -395,7 +398,7 @@ func (d *Display) writeSummary(o *ui.Output, room int) {
 	}
 }
 
-// nodeRow has the columns of display: tiup's, with PD's figures after the status.
+// nodeRow defines the columns of ebb display: tiup's columns, with PD's statistics after the status.
 func nodeRow(n DisplayNode) []ui.Cell {
 	s := cmp.Or(n.Store, new(StoreInfo))
 	status := ui.Text("Status", 0, n.Status).In(statusStyle(n.Status))
@@ -411,7 +414,7 @@ func nodeRow(n DisplayNode) []ui.Cell {
 
 	case s.Live || s.State == cluster.StateTombstone:
 
-	case s.State == cluster.StateOffline: // PD says so of a dead one, too
+	case s.State == cluster.StateOffline: // PD reports Offline even if the store is dead
 		status.Text += " (no heartbeat)"
 		status = status.In(ui.Red)
 		heartbeat = heartbeat.In(ui.Red)

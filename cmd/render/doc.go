@@ -1,7 +1,6 @@
-// Package render turns values (nodes, plans, findings, events) into tables,
-// lines and JSON documents. Everything here is a pure function of its
-// arguments: it reads nothing and knows no clock.
+// Package render formats nodes, plans, findings and events for output. Its functions depend only on their
+// arguments: they perform no requests and do not read the clock.
 //
-// Each table has one function that makes a row, such as nodeRow; its cells name their columns.
-// What prints returns no error: the caller asks the output for its Failure at the end.
+// Each table is defined by one function that returns a row, such as nodeRow. Functions that print do not
+// return write errors. The caller checks ui.Output.Failure afterwards.
 package render

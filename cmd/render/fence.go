@@ -10,7 +10,7 @@ import (
 	"ebb/internal/ui"
 )
 
-// Fence prints how the fencing of one store ended, and what speaks against it.
+// Fence prints the result of fencing one store, and the checks that did not pass.
 func Fence(o *ui.Output, r *fence.Report) {
 	open := lists.Without(r.Checks, func(f finding.Finding) bool {
 		return f.Result == finding.OK
@@ -36,7 +36,7 @@ func Fence(o *ui.Output, r *fence.Report) {
 	}
 }
 
-// Alternatives prints what a person can do where force-remove refuses.
+// Alternatives prints the options that remain when force-remove refuses.
 func Alternatives(o *ui.Output, list []fence.Alternative) {
 	if len(list) > 0 {
 		o.Title("Other ways")

@@ -54,7 +54,7 @@ func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
 	}
 }
 
-// jobOptions returns the flags that a spec stands for.
+// jobOptions returns the flags that correspond to a spec.
 func jobOptions(spec *job.Spec) []string {
 	var options []string
 

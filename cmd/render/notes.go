@@ -13,7 +13,7 @@ import (
 	"ebb/topology"
 )
 
-// describeConditions says what keeps stores from doing their part.
+// describeConditions returns a note for each problem that affects the stores.
 func (inv *Inventory) describeConditions() (notes []string) {
 	silent := lists.Where(inv.Snapshot.With(cluster.Silent), func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && s.RegionCount > 0
@@ -50,7 +50,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 	return notes
 }
 
-// describeProgress says how far the scale-ins have come.
+// describeProgress returns the note on the running scale-ins.
 func (inv *Inventory) describeProgress() string {
 	var stores []cluster.StoreID
 	for _, s := range inv.Leaving.Leaving() {
@@ -59,7 +59,7 @@ func (inv *Inventory) describeProgress() string {
 
 	all := sumOf(inv.Leaving)
 
-	// Of how many is known only where ebb saw the beginning.
+	// The total is known only if ebb recorded the initial Region count.
 	how := humanize.Counted(all.Regions, "Region") + " left"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
 		how = humanize.Count(moved) + " of " + humanize.Counted(all.InitialRegions, "Region") + " moved"
@@ -74,7 +74,7 @@ func (inv *Inventory) describeProgress() string {
 		cluster.StoresText(stores), how, verb, inv.Flags)
 }
 
-// describeDrift says each way in which the topology and PD differ once, with its nodes.
+// describeDrift returns one note for each kind of difference between the topology and PD.
 func (inv *Inventory) describeDrift() (notes []string) {
 	for _, nodes := range lists.Groups(inv.Match.All(), inv.driftTemplate) {
 		names := lists.Map(nodes, func(n topology.Node) string {
@@ -88,8 +88,8 @@ func (inv *Inventory) describeDrift() (notes []string) {
 	return notes
 }
 
-// driftTemplate says where the topology and PD differ on a node, and what follows; "" where they agree.
-// NODES stands for the names of all nodes of which the same is said.
+// driftTemplate describes how the topology and PD differ on a node, or returns "" if they agree. The
+// caller replaces NODES with the names of all nodes that share the template.
 func (inv *Inventory) driftTemplate(n topology.Node) string {
 	s, in := n.Store, n.Instance
 	marked := in != nil && in.Offline
@@ -107,7 +107,7 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	}
 
 	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
-	case inv.EarlyTombstones[s.ID].Regions > 0: // a note of its own says what to do
+	case inv.EarlyTombstones[s.ID].Regions > 0: // reported by describeConditions
 
 	case in == nil && uncleaned:
 		return "host not cleaned yet: NODES. If it comes back: ebb prune " + inv.Flags

@@ -16,8 +16,8 @@ var orphanStyles = map[string]ui.Style{
 	operators.Refuse: ui.Red,
 }
 
-// Orphans prints a title, and a line for each reason with some of its Regions and what to do. It prints
-// nothing without orphans.
+// Orphans prints a title and the orphans grouped by reason, with example Regions and advice. It prints
+// nothing if there are no orphans.
 func Orphans(o *ui.Output, title string, orphans []operators.Orphan) {
 	if len(orphans) > 0 {
 		o.Line(ui.Bold, title)

@@ -16,7 +16,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// printScaleIn prints the outlook of a scale-in, and what its confirmation starts.
+// printScaleIn prints the forecast of a scale-in and the actions that confirming it will start.
 func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	are := humanize.Word(len(plan.Stores), "store is", "stores are")
 
@@ -43,7 +43,7 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	o.Hang("", text+" "+cmp.Or(plan.View.Then, "Nothing is stopped or deleted."))
 }
 
-// printFact prints each sentence on a line of its own, the first behind a label.
+// printFact prints one sentence per line, with a label before the first.
 func printFact(o *ui.Output, label string, sentences ...string) {
 	for _, text := range sentences {
 		o.Hang(fmt.Sprintf("  %-12s", label), text)
@@ -51,7 +51,8 @@ func printFact(o *ui.Output, label string, sentences ...string) {
 	}
 }
 
-// printOutlook prints what a person decides a scale-in by, and how full the zones are afterwards.
+// printOutlook prints the forecast of a scale-in: data size, duration, fault tolerance and the usage of
+// each zone.
 func printOutlook(
 	o *ui.Output,
 	stores []change.PlannedStore,
@@ -97,7 +98,8 @@ func printOutlook(
 	}
 }
 
-// describeDuration says how long a scale-in takes, also with --tune where that can be much less, and why.
+// describeDuration returns the estimated duration of a scale-in and its basis. It adds the estimate with
+// --tune if that is much shorter.
 func describeDuration(o *placement.Outlook, tuned bool) []string {
 	const until = " until the cause above is gone"
 
@@ -128,7 +130,7 @@ func describeDuration(o *placement.Outlook, tuned bool) []string {
 		return []string{most, own.Basis}
 	}
 
-	if _, unit := humanize.RoundEstimate(own.TimeLeft); unit != "" { // both are in minutes
+	if _, unit := humanize.RoundEstimate(own.TimeLeft); unit != "" { // both have the same unit, so print it once
 		least, _ = humanize.RoundEstimate(best)
 	}
 
@@ -140,15 +142,15 @@ func describeDuration(o *placement.Outlook, tuned bool) []string {
 	return []string{between, own.Basis}
 }
 
-// formatEstimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
+// formatEstimate formats a rounded duration for a context that already marks it as an estimate.
 func formatEstimate(d time.Duration) string {
 	amount, unit := humanize.RoundEstimate(d)
 
 	return amount + unit
 }
 
-// describeFaultTolerance says what one more failure would do to the Regions that move. What is worse than
-// today is left to the warnings.
+// describeFaultTolerance describes the effect of one more failure on the moved Regions. It omits anything
+// that gets worse, because the plan has a warning for that.
 func describeFaultTolerance(o *placement.Outlook, engines map[cluster.Engine]bool) (sentences []string) {
 	var safe []string
 

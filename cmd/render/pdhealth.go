@@ -10,7 +10,7 @@ import (
 	"ebb/internal/ui"
 )
 
-// PDHealth prints the answer, why and what to do, and a row for each member.
+// PDHealth prints the result of a health check, its evidence and advice, and a table of members.
 func PDHealth(o *ui.Output, h *pdhealth.Health) {
 	o.Line(headlineStyles[h.Result], h.Summary)
 
@@ -22,7 +22,7 @@ func PDHealth(o *ui.Output, h *pdhealth.Health) {
 	o.Table(lists.Map(h.Members, memberRow))
 }
 
-// memberRow has the columns of pd health.
+// memberRow defines the columns of ebb pd health.
 func memberRow(m pdhealth.Probe) []ui.Cell {
 	var write, size string
 

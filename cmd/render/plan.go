@@ -17,7 +17,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// planTitleFormats say what a verb does to its stores.
+// planTitleFormats has the title of each command's plan. %s is the stores.
 var planTitleFormats = map[string]string{
 	change.OpScaleIn:       "scale in %s",
 	change.OpCancelOffline: "cancel the scale-in of %s",
@@ -26,8 +26,8 @@ var planTitleFormats = map[string]string{
 	change.OpForceRemove:   "remove %s by force",
 }
 
-// Plan prints the answer first, then what a person decides by: what is changed, how long
-// it takes and how it is undone.
+// Plan prints the result of the preflight checks. If they allow the plan, it also prints the changes,
+// their duration and how to undo them.
 func Plan(o *ui.Output, plan *change.Plan) {
 	pending := lists.Without(plan.Steps, func(s change.Step) bool {
 		return s.Done
@@ -36,7 +36,7 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	what := describePurpose(plan, pending)
 	title := capitalize(what)
 
-	if plan.Verb == change.OpForceRemove { // --cluster-id asks for it
+	if plan.Verb == change.OpForceRemove { // the user needs the ID for --cluster-id
 		title += fmt.Sprint(" from cluster ", plan.ClusterID)
 	} else if plan.Topology != "" {
 		title += " of " + cmp.Or(change.ClusterOf(plan.Topology), plan.Topology)
@@ -65,7 +65,7 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	}
 }
 
-// describePurpose says what a plan is to do: "prune store 4".
+// describePurpose returns a verb phrase for the plan, such as "prune store 4".
 func describePurpose(plan *change.Plan, pending []change.Step) string {
 	if len(plan.Stores) == 0 {
 		return cmp.Or(plan.View.Title, "clean up after stores that were removed")
@@ -84,7 +84,7 @@ func isOfflineStep(s change.Step) bool {
 	return s.Kind == change.StepDeleteStore
 }
 
-// formatPlannedStores names one store in full, and several by their ids.
+// formatPlannedStores formats a single store in detail, and several stores as a list of IDs.
 func formatPlannedStores(stores []change.PlannedStore) string {
 	if len(stores) != 1 {
 		return fmt.Sprintf("%d stores (%s)", len(stores), cluster.IDList(change.IDsOf(stores)))
@@ -96,12 +96,13 @@ func formatPlannedStores(stores []change.PlannedStore) string {
 	return fmt.Sprintf("store %d (%s, %s)", s.ID, s.Address, kind)
 }
 
-// joinStoreIDs is the value of -N for stores.
+// joinStoreIDs formats stores as a value for -N.
 func joinStoreIDs(stores []change.PlannedStore) string {
 	return humanize.Join(change.IDsOf(stores), ",")
 }
 
-// trimStoreName takes the name of a store out of a sentence, for places that have named it already.
+// trimStoreName removes the store's name from the start of a sentence, for output that has already named
+// the store. Any other sentence is returned unchanged.
 func trimStoreName(sentence string, s *change.PlannedStore) string {
 	if rest, ok := strings.CutPrefix(sentence, s.Name()+" "); ok {
 		return "the store " + rest
@@ -110,8 +111,8 @@ func trimStoreName(sentence string, s *change.PlannedStore) string {
 	return strings.TrimPrefix(sentence, s.Name()+": ")
 }
 
-// printVerdict prints what the checks found, and reports whether they allow the change. Then title is
-// the first line, and else that ebb cannot do what was asked, and why.
+// printVerdict prints the findings and reports whether they allow the change. The first line is title if
+// they do. Otherwise it is a refusal of what, which is a verb phrase.
 func printVerdict(
 	o *ui.Output,
 	title, what string,
@@ -179,7 +180,7 @@ func printVerdict(
 	return against == nil
 }
 
-// printRefusal prints the findings that stand in the way, the worst in the first line.
+// printRefusal prints the blocking findings, worst first.
 func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, against []finding.Finding) {
 	slices.SortStableFunc(against, finding.WorstFirst)
 
@@ -204,8 +205,8 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 	}
 }
 
-// printSteps lists what will be done: the first steps of each kind, and the number of others. Then it
-// says how the first kind that can be undone is undone, for each of its steps.
+// printSteps lists the first few pending steps of each kind and counts the rest. It then prints the undo
+// instructions for all steps of the first reversible kind.
 func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	const most = 2
 
@@ -236,9 +237,9 @@ func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	printUndo(o, plan, undo)
 }
 
-// printUndo says how the steps of a plan are taken back.
+// printUndo prints how to undo a plan.
 func printUndo(o *ui.Output, plan *change.Plan, undo []string) {
-	if slices.Contains(undo, change.NoUndo) { // a plan with a final step is final
+	if slices.Contains(undo, change.NoUndo) { // one irreversible step makes the whole plan irreversible
 		o.Printf("This cannot be undone.\n")
 		return
 	}
@@ -252,17 +253,17 @@ func printUndo(o *ui.Output, plan *change.Plan, undo []string) {
 	}
 }
 
-// storeArgs ends a command about the stores of a plan.
+// storeArgs returns the arguments that select the cluster and the stores of a plan, with a leading space.
 func storeArgs(plan *change.Plan) string {
 	return " " + plan.View.Cluster + " -N " + joinStoreIDs(plan.Stores)
 }
 
-// Outcome prints what came of one step.
+// Outcome prints the result of one step.
 func Outcome(o *ui.Output, outcome change.Outcome) {
 	text := outcome.Step.Text
 
 	if outcome.Result == change.Skipped {
-		text = outcome.Note // the text would say what did not happen
+		text = outcome.Note // the step's text describes an action that was not taken
 	} else if outcome.Note != "" {
 		text += " (" + outcome.Note + ")"
 	}
@@ -270,12 +271,12 @@ func Outcome(o *ui.Output, outcome change.Outcome) {
 	printResult(o, outcome.Result, text)
 }
 
-// printResult prints a line of progress, behind a column with the result.
+// printResult prints a progress line with the result in the first column.
 func printResult(o *ui.Output, result change.StepResult, text string) {
 	o.Hang(fmt.Sprintf("%-8s ", result), text)
 }
 
-// capitalize begins a sentence.
+// capitalize converts the first letter to upper case.
 func capitalize(text string) string {
 	first, size := utf8.DecodeRuneInString(text)
 	return string(unicode.ToUpper(first)) + text[size:]

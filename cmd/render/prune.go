@@ -15,21 +15,21 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// removal sums up the steps of a prune.
+// removal summarizes the steps of a prune.
 type removal struct {
-	// dirs are the steps that delete or rename a directory, on hosts.
+	// dirs are the steps that delete or rename a directory, and hosts are their hosts.
 	dirs  []change.Step
 	hosts []string
 
-	// units are stopped and removed.
+	// units are the systemd units to stop and remove.
 	units []string
 
-	// bytes is the size of dirs, and renames is set if their data is kept.
+	// bytes is the total size of dirs. renames is set if the data is kept.
 	bytes   uint64
 	renames bool
 }
 
-// summarizeRemoval sums up the steps that remove something from a host.
+// summarizeRemoval summarizes the steps that remove something from a host.
 func summarizeRemoval(steps []change.Step) (r removal) {
 	for _, s := range steps {
 		switch s.Kind {
@@ -51,13 +51,13 @@ func summarizeRemoval(steps []change.Step) (r removal) {
 	return r
 }
 
-// hostOf returns the host of a step without the port of SSH.
+// hostOf returns the host of a step without the SSH port.
 func hostOf(s *change.Step) string {
 	return cmp.Or(cluster.HostOf(s.Host), s.Host)
 }
 
-// printDeletions says what a prune removes. It lists every directory once, however many hosts have it,
-// the largest first.
+// printDeletions prints everything that a prune will remove. Directories are sorted by size, and a path
+// that exists on several hosts is listed once.
 func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	all := summarizeRemoval(pending)
 
@@ -125,7 +125,7 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	}
 }
 
-// printProofs prints the evidence for the directories of each store, one line for each.
+// printProofs prints the proof of directory ownership, one line per store.
 func printProofs(o *ui.Output, plan *change.Plan) {
 	const most = 5
 
@@ -142,7 +142,7 @@ func printProofs(o *ui.Output, plan *change.Plan) {
 	}
 }
 
-// Cleaned prints in one line what came of the steps on the host of a store.
+// Cleaned prints a one-line summary of the prune steps on one host. outcomes must not be empty.
 func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 	var made []change.Step
 

@@ -77,7 +77,7 @@ func silent(age time.Duration, name string) func(*cluster.Store) {
 	return func(s *cluster.Store) { s.LastHeartbeat, s.StateName = now.Add(-age), name }
 }
 
-// newTestInventory is a cluster in which there is something to say about every node.
+// newTestInventory returns a cluster in which every node has a different status.
 func newTestInventory(t *testing.T) *Inventory {
 	t.Helper()
 
@@ -115,7 +115,7 @@ func newTestInventory(t *testing.T) *Inventory {
 	}
 }
 
-// showEscapes makes colours readable in a file.
+// showEscapes makes color codes readable in a golden file.
 func showEscapes(s string) string { return strings.ReplaceAll(s, "\x1b", "␛") }
 
 func TestDisplay(t *testing.T) {
@@ -130,7 +130,7 @@ func TestDisplay(t *testing.T) {
 	golden.Check(t, "display-colour.txt", []byte(showEscapes(strings.Join(ui.TableLines(lists.Map(doc.Nodes, nodeRow), 200, true), "\n")+"\n")))
 }
 
-// However many stores leave, the one in trouble is on the first screen.
+// A store with a problem stays on the first screen, however many stores are being scaled in.
 func TestDisplayOfManyStores(t *testing.T) {
 	d := &Display{Nodes: []DisplayNode{{ID: "dead", Status: "Down", Store: &StoreInfo{}}}}
 
@@ -150,7 +150,7 @@ func TestDisplayOfManyStores(t *testing.T) {
 	}
 }
 
-// Each host that is fenced has its own way back.
+// Fencing needs a separate undo command for each host.
 func TestPlanListsEachUndo(t *testing.T) {
 	streams := ui.Test("")
 
@@ -165,8 +165,8 @@ func TestPlanListsEachUndo(t *testing.T) {
 	}
 }
 
-// A plan shows warnings and accepted risks, and a refusal begins with its worst finding. Nothing
-// that PD sends reaches the terminal as an escape sequence.
+// A plan shows warnings and accepted risks, and a refusal starts with its worst finding. Escape sequences
+// from PD must not reach the terminal.
 func TestPlan(t *testing.T) {
 	ok := finding.Finding{Name: "pd", Result: finding.OK}
 	warning := finding.Finding{Name: "space", Result: finding.Warning, Summary: "space is tight"}
@@ -208,7 +208,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// newPrunePlan cleans n stores, each on a host of its own.
+// newPrunePlan returns a plan that prunes n stores on separate hosts.
 func newPrunePlan(n int) *change.Plan {
 	p := &change.Plan{
 		Verb: change.OpPrune, Topology: "topology.yaml", View: change.View{Cluster: "topology.yaml"},
@@ -245,7 +245,7 @@ func newPrunePlan(n int) *change.Plan {
 	return p
 }
 
-// What is deleted for good fits on a screen, for one store and for many.
+// The list of deletions fits on one screen for any number of stores.
 func TestPrunePlan(t *testing.T) {
 	for _, n := range []int{1, 5, 90} {
 		streams := ui.Test("")
@@ -257,7 +257,7 @@ func TestPrunePlan(t *testing.T) {
 	}
 }
 
-// Each store is one line, whatever was to be done on its host.
+// The summary of a host is one line, however many steps have completed.
 func TestCleaned(t *testing.T) {
 	streams, steps := ui.Test(""), newPrunePlan(1).Steps[:6]
 	slices.SortStableFunc(steps, func(a, b change.Step) int { return cmp.Compare(a.Path, b.Path) })
@@ -279,7 +279,7 @@ func TestCleaned(t *testing.T) {
 	golden.Check(t, "cleaned.txt", []byte(streams.ErrBuf.String()))
 }
 
-// A person reads words in place of the verdict of JSON.
+// The text output does not show the raw JSON verdict.
 func TestFenceDryRun(t *testing.T) {
 	streams := ui.Test("")
 	Fence(streams.Out, &fence.Report{StoreID: 4, Verdict: fence.Fenceable})

@@ -23,11 +23,11 @@ var outcomeLabels = map[string]string{
 	"came-back":              "Up again",
 }
 
-// reportRow has the columns of a report, on the screen and on the page.
+// reportRow defines the columns of ebb report, for both text and HTML.
 func reportRow(s *report.ScaleIn) []ui.Cell {
 	var latencies []time.Duration
 	for _, p := range s.Points {
-		if p.Latency > 0 { // only a wait measures it
+		if p.Latency > 0 { // measured only while ebb waits for the store
 			latencies = append(latencies, p.Latency.Round(100*time.Microsecond))
 		}
 	}
@@ -50,12 +50,12 @@ func reportRow(s *report.ScaleIn) []ui.Cell {
 	}
 }
 
-// formatReportTime writes a time in UTC, without the year.
+// formatReportTime formats a time in UTC, without the year.
 func formatReportTime(at time.Time) string {
 	return at.UTC().Format(time.Stamp)
 }
 
-// describeStalls has a sentence for each time in which no Region moved.
+// describeStalls returns one line for each period in which no Region moved.
 func describeStalls(s *report.ScaleIn) (lines []string) {
 	for _, stall := range s.Stalls {
 		text := fmt.Sprintf("%s  store %d: %s did not move for %s",
@@ -74,7 +74,7 @@ func describeStalls(s *report.ScaleIn) (lines []string) {
 	return lines
 }
 
-// Report prints past scale-ins: a row for each to o, and the stalls to prose.
+// Report prints a table of past scale-ins to o, and their stalls to prose.
 func Report(o, prose *ui.Output, scaleIns []*report.ScaleIn) {
 	o.Table(lists.Map(scaleIns, reportRow))
 
@@ -85,13 +85,13 @@ func Report(o, prose *ui.Output, scaleIns []*report.ScaleIn) {
 	}
 }
 
-// PageMark is at the beginning of every page.
+// PageMark appears in every page that Page writes, and identifies a file as a report.
 const PageMark = `<meta name="generator" content="ebb report">`
 
 //go:embed report.html
 var pageText string
 
-// Page writes the scale-ins of a cluster as one HTML page, which loads nothing and runs no script.
+// Page writes the scale-ins as a self-contained HTML page without scripts. scaleIns must not be empty.
 func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 	to := slices.MaxFunc(scaleIns, func(a, b *report.ScaleIn) int {
 		return a.LastSeen.Compare(b.LastSeen)
@@ -122,14 +122,14 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 	})
 }
 
-// chart has a line for each scale-in, in percent of its width and height.
+// chart has one SVG path per scale-in. Coordinates are percentages of the chart's size.
 type chart struct {
 	Title string
 	Top   float64
 	Lines []string
 }
 
-// newChart draws one value of the scale-ins, from the beginning of the first one until to.
+// newChart plots one measurement of the scale-ins, from the start of the first until to.
 func newChart(
 	title string,
 	scaleIns []*report.ScaleIn,

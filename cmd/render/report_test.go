@@ -9,8 +9,8 @@ import (
 	"ebb/internal/report"
 )
 
-// The page loads nothing and runs nothing, whatever the names in it are. Its lines fill the chart, and
-// have a gap where ebb was not watching.
+// The page loads no resources and runs no scripts, even with hostile names. Its lines span the chart, with
+// a gap where no samples were recorded.
 func TestPageIsSelfContained(t *testing.T) {
 	const evil = `"></svg><img src=x onerror=alert(1)><script>`
 

@@ -9,8 +9,8 @@ import (
 	"ebb/internal/ui"
 )
 
-// zoneLines is the table of how full the zones are, for a screen with so many columns. With
-// forecast it also shows what changes with the scale-in.
+// zoneLines returns the table of zone usage, fitted to width. If forecast is set, it also shows the usage
+// after the scale-in.
 func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 	const most = 6
 
@@ -36,7 +36,7 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 	return lines
 }
 
-// zoneRow has the columns of a zone, with an arrow for each figure that changes.
+// zoneRow defines the columns of the zone table.
 func zoneRow(z placement.Zone) []ui.Cell {
 	stores := formatChange(z.Now.Stores, z.After.Stores, humanize.Count)
 	regions := formatChange(z.Now.Regions, z.After.Regions, humanize.Count)
@@ -54,7 +54,7 @@ func zoneRow(z placement.Zone) []ui.Cell {
 	}
 }
 
-// formatChange writes "3 -> 2", or "3" where nothing changes.
+// formatChange returns "3 -> 2", or "3" if both values format the same.
 func formatChange[T any](now, after T, write func(T) string) string {
 	if write(now) == write(after) {
 		return write(now)
@@ -63,7 +63,7 @@ func formatChange[T any](now, after T, write func(T) string) string {
 	return write(now) + " -> " + write(after)
 }
 
-// formatDiskUsage writes how full a disk is, "-" where that is not known.
+// formatDiskUsage formats a share of 0 to 1 as a percentage. It returns "-" for 0, which means unknown.
 func formatDiskUsage(share float64) string {
 	if share == 0 {
 		return "-"
@@ -72,7 +72,7 @@ func formatDiskUsage(share float64) string {
 	return humanize.Percent(share)
 }
 
-// statusStyle gives a status the colour that tiup gives it.
+// statusStyle returns the color that tiup uses for a status.
 func statusStyle(status string) ui.Style {
 	switch {
 	case strings.HasPrefix(status, "Up|L"):

@@ -13,17 +13,17 @@ import (
 	"ebb/internal/ui"
 )
 
-// Event is the JSON form of everything that a long verb reports, one object a
-// line. Type says which of the other fields are set.
+// Event is one line of the JSON output of a long-running command. Type determines which other fields are
+// set.
 type Event struct {
 	SchemaVersion int       `json:"schema_version"`
 	Type          string    `json:"type"`
 	Time          time.Time `json:"time"`
 
-	Plan  any                  `json:"plan,omitempty"`  // type "plan": the verb's plan
+	Plan  any                  `json:"plan,omitempty"`  // type "plan": the plan of the command
 	Step  *change.Outcome      `json:"step,omitempty"`  // type "step"
 	Store *progress.StoreWatch `json:"store,omitempty"` // types of progress.Event
-	Fence *fence.Report        `json:"fence,omitempty"` // type "fence": how the fencing of one store ended
+	Fence *fence.Report        `json:"fence,omitempty"` // type "fence": the result of fencing one store
 	Speed *SpeedEvent          `json:"speed,omitempty"` // type "speed"
 
 	// Diagnosis is set for type "diagnosis", which follows "stalled".
@@ -33,23 +33,22 @@ type Event struct {
 	Summary *Summary `json:"summary,omitempty"` // type "summary", always the last
 }
 
-// Summary closes the events of a verb.
+// Summary is the last event of a command.
 type Summary struct {
 	Result   string                `json:"result"`
 	ExitCode int                   `json:"exit_code"`
 	Stores   []progress.StoreWatch `json:"stores,omitempty"`
 }
 
-// SpeedEvent is a new speed, and why.
+// SpeedEvent reports a change of speed and its reason.
 type SpeedEvent struct {
-	// Times is how many times faster than PD's own speed it is; 0 is unlimited.
+	// Times is the speed as a multiple of PD's own speed. 0 means unlimited.
 	Times float64 `json:"times"`
 	Why   string  `json:"why"`
 }
 
-// Watch is the live picture of stores that are being scaled in, for a screen with so many
-// columns: their total where there are several, and a row for each. Those that stand still
-// are first, as the screen can be too short.
+// Watch returns the lines of the live progress table, fitted to width. It has one row per store, and a
+// total if there are several. Stalled stores come first, in case the screen is too short.
 func Watch(w *progress.Watch, width int, color bool) []string {
 	var standing, moving, rows [][]ui.Cell
 
@@ -71,7 +70,7 @@ func Watch(w *progress.Watch, width int, color bool) []string {
 	return append(headline, table...)
 }
 
-// watchRow has the columns of watch, for a store or the sum of all.
+// watchRow defines the columns of ebb watch, for one store or the total.
 func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 	var moved, speed string
 
@@ -98,12 +97,12 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 	}
 }
 
-// Headline is the first line on scale-ins that are running.
+// Headline returns a one-line summary of the running scale-ins.
 func Headline(w *progress.Watch) string {
 	return ui.Clean(capitalize(w.Headline()))
 }
 
-// sumOf is all stores together, also those that have come to an end.
+// Total returns the sum of the counters of all stores, including those that have finished.
 func sumOf(w *progress.Watch) (all progress.StoreWatch) {
 	for _, s := range w.Stores {
 		all.Regions += s.Regions
@@ -116,7 +115,7 @@ func sumOf(w *progress.Watch) (all progress.StoreWatch) {
 	return all
 }
 
-// doneShare is the part of the regions that has left: 0..1.
+// MovedShare returns the share of the store's Regions that has moved, from 0 to 1.
 func doneShare(s *progress.StoreWatch) float64 {
 	if s.InitialRegions <= s.Regions {
 		return 0
@@ -125,7 +124,7 @@ func doneShare(s *progress.StoreWatch) float64 {
 	return float64(s.InitialRegions-s.Regions) / float64(s.InitialRegions)
 }
 
-// watchNote says what is special about a store.
+// watchNote returns the text and color of the Note column.
 func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 	switch {
 	case s.NoHeartbeat:
@@ -144,7 +143,7 @@ func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 	return "", ""
 }
 
-// StoreLine is the progress of one store for a person: what is left, and whether it moves.
+// StoreLine returns the progress of one store as a single line.
 func StoreLine(s *progress.StoreWatch) string {
 	line := fmt.Sprintf("store %d (%s) %s: %s, %s, %s left",
 		s.ID, s.Address, s.State,

@@ -12,7 +12,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// newTestWatch has three stores: one that leaves steadily, one that stands still, one that is Tombstone.
+// newTestWatch returns three stores: one making progress, one stalled, and one Tombstone.
 func newTestWatch() *progress.Watch {
 	return &progress.Watch{Stores: []progress.StoreWatch{
 		{

@@ -15,26 +15,26 @@ import (
 	"golang.org/x/term"
 )
 
-// Editor reads lines at a terminal. They can be edited, completed with Tab, and taken from a
-// history with the arrow keys or Ctrl-R. On a terminal that cannot redraw it reads plain lines.
+// Editor is a line editor built on [term.Terminal]. It adds Tab completion, a persistent history and
+// Ctrl-R search. On a dumb terminal it reads plain lines.
 type Editor struct {
 	Streams *Streams
 	History *History
 
-	// Complete returns the words that the last word of a line can become, each with a tab and a
-	// description behind it if it has one.
+	// Complete returns the candidates for the last word of a line. A candidate may be followed by a tab
+	// and a description.
 	Complete func(line string) []string
 }
 
-// pastedNewline stands for a line break in pasted text. The break does not end the line: a
-// command that was wrapped somewhere must not run without its second half.
+// pastedNewline represents a newline in pasted text. The newline must not submit the line, or a wrapped
+// command would run without its second half.
 const pastedNewline = "␊"
 
-// errSearch ends the editing of a line for Ctrl-R.
+// errSearch makes edit return when the user presses Ctrl-R.
 var errSearch = errors.New("search the history")
 
-// ReadLine reads one line. [ErrInterrupted] stands for Ctrl-C, which drops the
-// line, and [io.EOF] for Ctrl-D on an empty one.
+// ReadLine reads one line. It returns [ErrInterrupted] for Ctrl-C, and [io.EOF] for Ctrl-D on an empty
+// line.
 func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 	if !e.Streams.Err.CanRedraw() {
 		return e.Streams.readPlainLine(ctx, prompt)
@@ -42,7 +42,7 @@ func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 
 	line, err := e.edit(ctx, prompt, "")
 
-	// The line that is chosen from the history can be edited before it runs.
+	// A line selected from the history can be edited before it is submitted.
 	for errors.Is(err, errSearch) {
 		p, lines, chosen := terminalPrompter{e.Streams}, e.History.lines, 0
 		list := &survey.Select{Message: "History:", Options: p.truncateOptions(lines)}
@@ -55,7 +55,7 @@ func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 	return strings.ReplaceAll(line, pastedNewline, "\n"), err
 }
 
-// edit lets the operator edit a line that begins as text.
+// edit reads a line in raw mode, with text as its initial content.
 func (e *Editor) edit(ctx context.Context, prompt, text string) (string, error) {
 	before, err := term.MakeRaw(unix.Stdin)
 	if err != nil {
@@ -86,7 +86,7 @@ func (e *Editor) edit(ctx context.Context, prompt, text string) (string, error) 
 		return "", 0, false
 	}
 
-	_ = t.SetSize(screen.Width(), screen.Height()) // fails with the output only, which shows soon enough
+	_ = t.SetSize(screen.Width(), screen.Height()) // fails only on a write error, which ReadLine reports too
 
 	line, err := t.ReadLine()
 	if err != nil {
@@ -96,7 +96,8 @@ func (e *Editor) edit(ctx context.Context, prompt, text string) (string, error) 
 	return line, err
 }
 
-// complete returns a line with what is certain filled in. If nothing more is, it lists the choices.
+// complete extends the last word to the common prefix of its candidates. If that adds nothing, it lists
+// the candidates.
 func (e *Editor) complete(t *term.Terminal, line string) string {
 	offers := e.Complete(line)
 	if offers == nil {
@@ -125,17 +126,17 @@ func (e *Editor) complete(t *term.Terminal, line string) string {
 	return completed
 }
 
-// editorScreen is the terminal that a term.Terminal works on. It hands on one
-// byte at a time: what was typed ahead, or pasted behind the end of the line, is
-// still there for the next line or for the program that the line starts.
+// editorScreen is the io.ReadWriter of a term.Terminal. It reads one byte at a time, so that input after
+// the end of the line remains available to the next line or to a child process.
 type editorScreen struct {
 	*Output
 	keys    keyboard
-	prefill string // comes before the keys
+	prefill string // returned before any keyboard input
 	typed   string
 }
 
-// Read implements [io.Reader]. Pasted tabs and breaks are text, and neither complete nor end a line.
+// Read implements [io.Reader]. It replaces pasted tabs and newlines, so that they do not trigger
+// completion or submit the line.
 func (s *editorScreen) Read(p []byte) (int, error) {
 	if s.prefill != "" {
 		n := copy(p, s.prefill)
@@ -147,7 +148,7 @@ func (s *editorScreen) Read(p []byte) (int, error) {
 	n, err := s.keys.Read(p[:1])
 	s.typed += string(p[:n])
 
-	// A terminal puts these around pasted text.
+	// These sequences start and end a bracketed paste.
 	pasting := strings.LastIndex(s.typed, "\x1b[200~") > strings.LastIndex(s.typed, "\x1b[201~")
 
 	switch {
@@ -161,21 +162,21 @@ func (s *editorScreen) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// historyLines is how many lines are kept from one run to the next.
+// historyLines is the number of lines kept between runs.
 const historyLines = 1000
 
-// History are the lines of this and earlier runs, the latest first.
+// History is a persistent [term.History]. Index 0 is the most recent line.
 type History struct {
 	path  string
 	lines []string
 }
 
-// OpenHistory reads a history and cuts its file. With an error lines are still remembered, as long
-// as the program runs.
+// OpenHistory loads a history file and truncates it to historyLines. If it returns an error, the History
+// is still usable, but is not saved.
 func OpenHistory(path string) (*History, error) {
 	h := &History{path: path}
 
-	data, _ := os.ReadFile(path) // whether it can be written is seen below
+	data, _ := os.ReadFile(path) // the write below reports an unusable file
 	for line := range strings.Lines(string(data)) {
 		h.remember(Clean(strings.TrimSpace(line)))
 	}
@@ -183,7 +184,7 @@ func OpenHistory(path string) (*History, error) {
 	lines := slices.Clone(h.lines[:min(len(h.lines), historyLines)])
 	slices.Reverse(lines)
 
-	_ = os.MkdirAll(filepath.Dir(path), 0o700) // the next call fails, too
+	_ = os.MkdirAll(filepath.Dir(path), 0o700) // WriteFile reports the failure
 
 	return h, os.WriteFile(path, []byte(strings.Join(append(lines, ""), "\n")), 0o600)
 }
@@ -194,11 +195,12 @@ func (h *History) Len() int { return len(h.lines) }
 // At implements [term.History].
 func (h *History) At(index int) string { return h.lines[index] }
 
-// unsavedLine matches lines that are not remembered: those that are blank, begin with a blank,
-// or can hold a password.
+// unsavedLine matches lines that are kept out of the history: empty lines, lines with a leading space, and
+// lines that may contain a password.
 var unsavedLine = regexp.MustCompile(`^\s|^$|--pass|://.*@`)
 
-// Add implements [term.History]. It appends to the file, which other shells write, too.
+// Add implements [term.History]. It appends to the file, because other shells may be using it
+// concurrently.
 func (h *History) Add(line string) {
 	if unsavedLine.MatchString(line) {
 		return
@@ -207,12 +209,12 @@ func (h *History) Add(line string) {
 	h.remember(line)
 
 	if f, err := os.OpenFile(h.path, os.O_APPEND|os.O_WRONLY, 0); err == nil {
-		fmt.Fprintln(f, line) // OpenHistory has told whether the file can be written
+		fmt.Fprintln(f, line) // OpenHistory has already reported an unwritable file
 		f.Close()
 	}
 }
 
-// remember makes a line the latest one. A line is kept once.
+// remember moves or adds a line to the front of the history.
 func (h *History) remember(line string) {
 	others := slices.DeleteFunc(h.lines, func(other string) bool { return other == line })
 	h.lines = slices.Insert(others, 0, line)

@@ -18,24 +18,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Prompter asks the questions that stand before a change. An answer that is not
-// a clear yes is a no.
+// Prompter asks the user for confirmations and selections. Anything but an explicit yes counts as no.
 type Prompter interface {
 	// Confirm asks a yes-or-no question. Enter alone means no.
 	Confirm(ctx context.Context, question string) (bool, error)
 
-	// TypedConfirm asks the operator to type expected, exactly, in order to do
-	// what ("delete the data of store 4"). One mistake may be corrected; the
-	// second means no.
+	// TypedConfirm requires the user to type expected exactly. what describes the action, such as "delete
+	// the data of store 4". The user gets two attempts.
 	TypedConfirm(ctx context.Context, what, expected string) (bool, error)
 
-	// Choose lets the operator mark some of the options and returns their indices
-	// in rising order. Empty means that nothing was chosen. Typing narrows the list.
+	// Choose shows a filterable multi-select list and returns the selected indices in ascending order. The
+	// result is empty if nothing was selected.
 	Choose(ctx context.Context, question string, options []string) ([]int, error)
 }
 
-// ErrInterrupted is returned for Ctrl-D at a question, and for Ctrl-C where the terminal sends no
-// SIGINT for it. Elsewhere the context ends. It matches context.Canceled in errors.Is.
+// ErrInterrupted is returned for Ctrl-D at a prompt, and for Ctrl-C in raw mode, where the terminal sends
+// no SIGINT. It matches context.Canceled in errors.Is.
 var ErrInterrupted error = interruptedError{}
 
 type interruptedError struct{}
@@ -43,8 +41,8 @@ type interruptedError struct{}
 func (interruptedError) Error() string        { return "interrupted" }
 func (interruptedError) Is(target error) bool { return target == context.Canceled }
 
-// NewPrompter returns the prompter for the terminal behind s. It reads from
-// stdin and writes to stderr, and never asks when [Streams.CanPrompt] is false.
+// NewPrompter returns a Prompter that reads from stdin and writes to stderr. Its methods fail if
+// [Streams.CanPrompt] is false.
 func NewPrompter(s *Streams) Prompter { return terminalPrompter{s} }
 
 type terminalPrompter struct{ *Streams }
@@ -57,7 +55,7 @@ func (p terminalPrompter) Confirm(ctx context.Context, question string) (bool, e
 }
 
 func (p terminalPrompter) TypedConfirm(ctx context.Context, what, expected string) (bool, error) {
-	if expected == "" || Clean(expected) != expected { // Enter alone would match, or nothing would
+	if expected == "" || Clean(expected) != expected { // Enter alone would match, or no input could
 		return false, fmt.Errorf("cannot ask to type %q", expected)
 	}
 
@@ -92,7 +90,7 @@ func (p terminalPrompter) Choose(ctx context.Context, question string, options [
 	return chosen, err
 }
 
-// truncateOptions returns the lines of a list as the terminal can show them beside survey's marks.
+// truncateOptions cleans the lines and truncates them to leave room for survey's markers.
 func (p terminalPrompter) truncateOptions(lines []string) (shown []string) {
 	for _, line := range lines {
 		shown = append(shown, truncate(Clean(line), max(p.Err.Width()-8, 20)))
@@ -101,7 +99,7 @@ func (p terminalPrompter) truncateOptions(lines []string) (shown []string) {
 	return shown
 }
 
-// showList shows a list of survey.
+// showList runs a survey prompt and stores the selection in answer.
 func (p terminalPrompter) showList(ctx context.Context, list survey.Prompt, answer any) error {
 	if !p.Err.CanRedraw() {
 		return errors.New("this terminal cannot show a list (TERM=dumb)")
@@ -115,13 +113,13 @@ func (p terminalPrompter) showList(ctx context.Context, list survey.Prompt, answ
 	core.DisableColor = !p.Err.Color()
 
 	return survey.AskOne(list, answer,
-		survey.WithStdio(&keyboard{ctx: ctx}, os.Stderr, os.Stderr), // its default is stdout, which is for data
+		survey.WithStdio(&keyboard{ctx: ctx}, os.Stderr, os.Stderr), // survey defaults to stdout, which is reserved for data
 		survey.WithPageSize(max(p.Err.Height()-4, 5)),
-		survey.WithKeepFilter(true), // else the list grows at each mark, and the cursor is on another option
+		survey.WithKeepFilter(true), // clearing the filter after a selection would move the cursor to another option
 	)
 }
 
-// promptLine asks for a line. The terminal echoes and edits it, and sends a signal for Ctrl-C.
+// promptLine reads a line in canonical mode, where the terminal handles echo, editing and Ctrl-C.
 func (p terminalPrompter) promptLine(ctx context.Context, prompt string) (string, error) {
 	if err := cmp.Or(ctx.Err(), p.prepareTerminal()); err != nil {
 		return "", err
@@ -170,7 +168,7 @@ func (s *Streams) ReadPassphrase(ctx context.Context, prompt string) (string, er
 	return passphrase, err
 }
 
-// prepareTerminal prepares the terminal for a question. What was typed before is no answer, and is thrown away.
+// prepareTerminal enables echo and discards type-ahead, which must not count as a confirmation.
 func (p terminalPrompter) prepareTerminal() error {
 	if !p.CanPrompt() || p.In != os.Stdin {
 		return errors.New("cannot ask for confirmation: stdin and stderr must be terminals")
@@ -179,7 +177,8 @@ func (p terminalPrompter) prepareTerminal() error {
 	return p.setEcho(true, setTermiosFlush)
 }
 
-// readPlainLine reads from a terminal in line mode, which hands on no more than a line at a time.
+// readPlainLine prints the prompt and reads one line. In canonical mode a read never returns more than one
+// line.
 func (s *Streams) readPlainLine(ctx context.Context, prompt string) (string, error) {
 	fmt.Fprint(s.Err, Clean(prompt))
 
@@ -197,14 +196,14 @@ func (s *Streams) readPlainLine(ctx context.Context, prompt string) (string, err
 	return text, nil
 }
 
-// keyboard reads what is typed on the terminal. The end of a context ends the wait for a key,
-// and Ctrl-C is an error of its own: package term takes it for the end of the input.
+// keyboard is a reader of stdin that stops when ctx is cancelled. It returns ErrInterrupted for Ctrl-C,
+// which package term would report as io.EOF.
 type keyboard struct {
 	ctx context.Context
-	err error // once set, there is nothing more to read
+	err error // sticky: every later Read returns it
 }
 
-// Fd is what survey changes the terminal's mode through.
+// Fd returns the descriptor that survey uses to change the terminal mode.
 func (k *keyboard) Fd() uintptr { return os.Stdin.Fd() }
 
 // Read implements [io.Reader].
@@ -218,16 +217,16 @@ func (k *keyboard) Read(p []byte) (int, error) {
 			continue
 		}
 
-		// Ctrl-C makes the terminal throw its input away, also after it was found ready: a read that
-		// waits would then not notice the interrupt until Enter is pressed. The shell that has started
-		// ebb shares the flag.
+		// Ctrl-C flushes the terminal's input, possibly after Poll has returned. A blocking read would
+		// then miss the interrupt until the next Enter. Reset the flag immediately, because the parent
+		// shell shares it.
 		_ = unix.SetNonblock(unix.Stdin, true)
 		n, err := unix.Read(unix.Stdin, p)
 		_ = unix.SetNonblock(unix.Stdin, false)
 
 		switch {
 		case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EINTR):
-			time.Sleep(10 * time.Millisecond) // it may be a terminal that cannot be polled
+			time.Sleep(10 * time.Millisecond) // avoid spinning on a terminal that cannot be polled
 		case n <= 0:
 			k.err = cmp.Or(err, io.EOF)
 		case bytes.IndexByte(p[:n], ctrlC) >= 0:

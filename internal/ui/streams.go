@@ -1,15 +1,14 @@
-// Package ui holds the terminal primitives of ebb: the three standard streams,
-// prompts, tables, live progress and the formatting of numbers. It knows nothing of TiKV.
+// Package ui provides terminal primitives: the standard streams, prompts, a line editor, tables and live
+// progress. It has no knowledge of TiKV.
 //
-// The rules that everything here follows:
+// It follows these rules:
 //
-//   - stdout is data; progress, prompts and hints go to stderr.
-//   - Nothing asks a question unless stdin and stderr are terminals.
-//   - Off a terminal there is no colour and no cursor control.
-//   - Text that came from a cluster is cleaned of control characters before it
-//     reaches a terminal (see [Clean]).
+//   - stdout is for data. Progress, prompts and hints go to stderr.
+//   - Prompts require stdin and stderr to be terminals.
+//   - Colors and cursor control are used only on a terminal.
+//   - Control characters in text from a cluster are escaped (see [Clean]).
 //
-// The package is written for Unix terminals.
+// The package supports only Unix terminals.
 package ui
 
 import (
@@ -29,9 +28,8 @@ import (
 	"golang.org/x/term"
 )
 
-// Streams are the standard streams of one run together with what is known about
-// the terminals behind them. Tests get them from [Test], the program from
-// [System]; nothing else touches os.Stdout.
+// Streams are the standard streams and the properties of their terminals. The program gets them from
+// [System], and tests from [Test]. No other code uses os.Stdout.
 type Streams struct {
 	In       io.Reader
 	Out, Err *Output
@@ -40,8 +38,8 @@ type Streams struct {
 	inTTY           bool
 	wide            bool
 	ignorePipeCount atomic.Int32
-	frame           atomic.Pointer[Frame]      // the one that is live
-	mode            atomic.Pointer[term.State] // of the terminal, while it is changed
+	frame           atomic.Pointer[Frame]      // the live frame, or nil
+	mode            atomic.Pointer[term.State] // the terminal mode to restore, or nil
 	observer        atomic.Pointer[func(text string)]
 }
 
@@ -54,11 +52,11 @@ func System() *Streams {
 	return s
 }
 
-// CanPrompt reports whether a question can be asked: stdin and stderr are both
-// terminals. stdout may be redirected, because it carries only data.
+// CanPrompt reports whether stdin and stderr are both terminals. stdout may be redirected, because it
+// carries only data.
 func (s *Streams) CanPrompt() bool { return s.inTTY && s.Err.tty }
 
-// SetWide makes tables show all columns and cut nothing, also where lines then wrap.
+// SetWide makes tables show all columns in full, even if lines wrap.
 func (s *Streams) SetWide(wide bool) { s.wide = wide }
 
 // Observe calls f with each message that [Output.Hang] or [Output.Line] prints, unwrapped and without
@@ -74,14 +72,14 @@ func (s *Streams) notifyObserver(text string) {
 	}
 }
 
-// Hint prints advice on stderr. An error says what is wrong, a hint says what to do about it.
+// Hint prints a suggested action on stderr.
 func (s *Streams) Hint(format string, args ...any) {
 	s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", fmt.Sprintf(format, args...))
 }
 
-// Outlive lets the program live on when the reader of its output ends, as head does after
-// ten lines. What is written then is dropped. Otherwise the system ends the program at its
-// next line, even in the middle of a change. end takes that back.
+// Outlive keeps the process running if the reader of its output exits, as head(1) does, and discards
+// further output. Otherwise SIGPIPE would kill the process, possibly in the middle of a change. Calling
+// end restores the default.
 func (s *Streams) Outlive() (end func()) {
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, syscall.SIGPIPE)
@@ -93,14 +91,13 @@ func (s *Streams) Outlive() (end func()) {
 	}
 }
 
-// Connect gives the streams themselves to a child process, so that it sees the
-// same terminals. A frame must not be live meanwhile.
+// Connect attaches a child process directly to the underlying streams, so that it sees the same terminal.
+// No frame may be live while the child runs.
 func (s *Streams) Connect(child *exec.Cmd) {
 	child.Stdin, child.Stdout, child.Stderr = s.In, s.Out.w, s.Err.w
 }
 
-// setEcho says whether the terminal shows what is typed, until [Streams.Restore]. request is the way
-// to set it.
+// setEcho turns terminal echo on or off until [Streams.Restore]. request is setTermios or setTermiosFlush.
 func (s *Streams) setEcho(on bool, request uint) error {
 	mode, err := unix.IoctlGetTermios(unix.Stdin, getTermios)
 	if err != nil {
@@ -118,21 +115,21 @@ func (s *Streams) setEcho(on bool, request uint) error {
 	return unix.IoctlSetTermios(unix.Stdin, request, mode)
 }
 
-// Restore puts the terminal back as it was. It may be called from any goroutine and more than once.
+// Restore restores the original terminal mode. It is idempotent and safe for concurrent use.
 func (s *Streams) Restore() {
 	if mode := s.mode.Swap(nil); mode != nil && s.isInForeground() {
-		_ = term.Restore(unix.Stdin, mode) // nothing is left to do if this fails
+		_ = term.Restore(unix.Stdin, mode) // there is no way to recover
 	}
 }
 
-// isInForeground reports whether the terminal does not belong to another program: to change it
-// then would stop this one.
+// isInForeground reports whether the process owns the terminal. A background process that changes the
+// terminal mode is stopped by SIGTTOU.
 func (s *Streams) isInForeground() bool {
 	group, err := unix.IoctlGetInt(unix.Stdin, unix.TIOCGPGRP)
 	return s.In == os.Stdin && (err != nil || group == unix.Getpgrp())
 }
 
-// Output is stdout or stderr: a writer that knows whether a terminal is behind it.
+// Output is stdout or stderr, with the properties of its terminal.
 type Output struct {
 	streams *Streams
 	w       io.Writer
@@ -140,10 +137,10 @@ type Output struct {
 	tty     bool
 	failed  atomic.Pointer[error] // see Failure
 
-	width, height int // where the terminal does not tell its own
+	width, height int // used if the terminal does not report its size
 }
 
-// Write implements [io.Writer]. While a [Frame] is live, what goes to the terminal stands above it.
+// Write implements [io.Writer]. While a [Frame] is live, terminal output appears above it.
 func (o *Output) Write(p []byte) (int, error) {
 	if frame := o.streams.frame.Load(); frame != nil && o.tty {
 		frame.mu.Lock()
@@ -167,8 +164,7 @@ func (o *Output) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Failure returns an error if something could not be written since the last call. So what prints
-// need not look at each line.
+// Failure returns and clears the last write error, so that callers do not have to check every write.
 func (o *Output) Failure() error {
 	if err := o.failed.Swap(nil); err != nil {
 		return fmt.Errorf("write output: %w", *err)
@@ -183,7 +179,7 @@ func (o *Output) Printf(format string, args ...any) { fmt.Fprintf(o, format, arg
 // Blank prints an empty line.
 func (o *Output) Blank() { fmt.Fprintln(o) }
 
-// Hang cleans text and prints it wrapped to the width of the output: see [HangLines].
+// Hang cleans text and prints it after head, wrapped with a hanging indent. See [HangLines].
 func (o *Output) Hang(head, text string) {
 	o.streams.notifyObserver(head + text)
 	o.HangUnobserved(head, text)
@@ -196,7 +192,7 @@ func (o *Output) HangUnobserved(head, text string) {
 	}
 }
 
-// Line is Hang for a sentence in a style.
+// Line cleans text and prints it wrapped, in a style.
 func (o *Output) Line(style Style, text string) {
 	o.streams.notifyObserver(text)
 
@@ -205,33 +201,33 @@ func (o *Output) Line(style Style, text string) {
 	}
 }
 
-// Title begins a section.
+// Title prints a blank line and a section heading.
 func (o *Output) Title(text string) {
 	o.Blank()
 	o.Line(Bold, text)
 }
 
-// Paragraph prints lines, if there are any, below an empty one.
+// Paragraph prints a blank line followed by lines. It prints nothing if lines is empty.
 func (o *Output) Paragraph(lines []string) {
 	if len(lines) > 0 {
 		o.Printf("\n%s\n", strings.Join(lines, "\n"))
 	}
 }
 
-// IsTerminal reports whether a terminal is behind this output.
+// IsTerminal reports whether the output is a terminal.
 func (o *Output) IsTerminal() bool { return o.tty }
 
-// Wide reports whether everything is to be shown, also where lines then wrap.
+// Wide returns the value set by [Streams.SetWide].
 func (o *Output) Wide() bool { return o.streams.wide }
 
-// CanRedraw reports whether the cursor can be moved: a terminal, and not one
-// that calls itself dumb (serial consoles, editors' shells, some CI logs).
+// CanRedraw reports whether the output supports cursor movement. It is false for pipes and for TERM=dumb
+// (serial consoles, shells in editors, some CI logs).
 func (o *Output) CanRedraw() bool { return o.tty && o.streams.Getenv("TERM") != "dumb" }
 
-// Color reports whether colour is wanted (https://no-color.org).
+// Color reports whether colors are enabled (see https://no-color.org).
 func (o *Output) Color() bool { return o.CanRedraw() && o.streams.Getenv("NO_COLOR") == "" }
 
-// Width is the number of columns of the terminal now. It is 0 when there is none: no limit.
+// Width returns the current number of columns, or 0 if the output is not a terminal.
 func (o *Output) Width() int {
 	if !o.tty {
 		return 0
@@ -242,16 +238,16 @@ func (o *Output) Width() int {
 	return cmp.Or(width, o.width, 80)
 }
 
-// Height is the number of rows of a terminal.
+// Height returns the current number of rows. It defaults to 24.
 func (o *Output) Height() int {
 	_, height, _ := term.GetSize(o.fd)
 	return cmp.Or(height, o.height, 24)
 }
 
-// Style is a colour code of terminals. tiup uses the same colours for the same states.
+// Style is an ANSI SGR parameter. States have the same colors as in tiup.
 type Style string
 
-// The styles. The empty one changes nothing.
+// The styles. The zero Style leaves text unchanged.
 const (
 	BrightGreen Style = "92" // tiup: the PD leader, "Up|L"
 	Green       Style = "32" // tiup: Up
@@ -262,7 +258,7 @@ const (
 	Faint       Style = "2"
 )
 
-// Paint returns text in a style, or unchanged where colour is off. It does not [Clean] the text.
+// Paint applies a style to text if colors are enabled. It does not [Clean] the text.
 func (o *Output) Paint(style Style, text string) string { return style.paint(text, o.Color()) }
 
 func (s Style) paint(text string, color bool) string {
@@ -273,9 +269,8 @@ func (s Style) paint(text string, color bool) string {
 	return "\x1b[" + string(s) + "m" + text + "\x1b[0m"
 }
 
-// Frame is a block of lines at the bottom of the terminal that is rewritten in
-// place: progress, or a table that refreshes. Where the cursor cannot be
-// moved (a pipe, a dumb terminal) a frame draws nothing. Always close it.
+// Frame is a block of lines at the bottom of the terminal that is redrawn in place, for live progress. It
+// draws nothing on a pipe or a dumb terminal. The caller must close it.
 type Frame struct {
 	streams *Streams
 
@@ -294,7 +289,7 @@ func (s *Streams) NewFrame() *Frame {
 	}
 
 	if f.Live() && s.isInForeground() {
-		_ = s.setEcho(false, setTermios) // a key that is shown moves the cursor, and with it the frame
+		_ = s.setEcho(false, setTermios) // an echoed key would move the cursor and displace the frame
 	}
 
 	return f
@@ -303,8 +298,8 @@ func (s *Streams) NewFrame() *Frame {
 // Live reports whether Update draws anything.
 func (f *Frame) Live() bool { return f.streams.frame.Load() == f }
 
-// Update replaces the lines of the frame. Their colours are kept, other control characters are
-// made visible. No lines at all erase the frame.
+// Update replaces the content of the frame. It keeps color codes and escapes other control characters.
+// With no lines it erases the frame.
 func (f *Frame) Update(lines ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -335,8 +330,7 @@ func (f *Frame) setHidden(hidden bool) {
 	f.draw(f.lines)
 }
 
-// draw writes lines over those that are on the screen. Each line is erased only
-// behind its end, so that the terminal does not flicker.
+// draw overwrites the lines on the screen. To avoid flicker, it erases only the remainder of each line.
 func (f *Frame) draw(lines []string) {
 	if !f.Live() || f.hidden {
 		return
@@ -346,11 +340,11 @@ func (f *Frame) draw(lines []string) {
 	width := screen.Width()
 
 	var b strings.Builder
-	for _, drawn := range f.drawn { // a terminal that became narrower has wrapped what no longer fits
+	for _, drawn := range f.drawn { // if the terminal was narrowed, a line now occupies several rows
 		fmt.Fprintf(&b, "\r\x1b[%dA", (drawn-1)/width+1)
 	}
 
-	// One row stays free for the cursor, and one column, so that no terminal wraps.
+	// Keep one row free for the cursor, and one column so that no terminal wraps.
 	if rows := max(screen.Height()-2, 0); len(lines) > rows+1 {
 		lines = append(lines[:rows:rows], fmt.Sprintf("… %d more lines", len(lines)-rows))
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/olekukonko/tablewriter/tw"
 )
 
-// Cell is one value in a row of a table, with all that describes its column. So a new column is one
-// more cell, in the function that makes a row.
+// Cell is one value in a table row. It also carries the properties of its column, so adding a column means
+// adding one Cell to the function that builds a row.
 type Cell struct {
 	Name, Text string
 
@@ -23,11 +23,12 @@ type Cell struct {
 	optional  bool
 }
 
-// Wide shows a column only with --wide. It stands in place of the order in which columns give way.
+// Wide is the drop order of a column that is shown only with --wide.
 const Wide = -1
 
-// Text returns a cell of the column with this name. On a narrow terminal the column with the highest
-// drop gives way first; one with 0 always stays. If the columns have no names, there is no header.
+// Text returns a left-aligned cell of the named column. If the table is too wide, the column with the
+// highest drop order is removed first, and a column with 0 is never removed. A table whose columns have no
+// names has no header.
 func Text(name string, drop int, text string) Cell {
 	if text == "" && name != "" {
 		text = "-"
@@ -36,7 +37,7 @@ func Text(name string, drop int, text string) Cell {
 	return Cell{Name: name, Text: Clean(text), dropOrder: drop, align: tw.AlignLeft}
 }
 
-// Figure is Text, aligned to the right.
+// Figure is like Text, but aligns to the right.
 func Figure(name string, drop int, text string) Cell {
 	c := Text(name, drop, text)
 	c.align = tw.AlignRight
@@ -44,26 +45,27 @@ func Figure(name string, drop int, text string) Cell {
 	return c
 }
 
-// In gives the cell a colour.
+// In returns the cell with a style.
 func (c Cell) In(style Style) Cell {
 	c.style = style
 	return c
 }
 
-// Optional leaves the column out if no row has a value.
+// Optional omits the column if no row has a value.
 func (c Cell) Optional() Cell {
 	c.optional = true
 	return c
 }
 
-// Shrinks lets the column become as narrow as least. Its text is then wrapped, and long words are cut.
+// Shrinks allows the column to be narrowed to least columns. Its text is then wrapped, and long words are
+// truncated.
 func (c Cell) Shrinks(least int) Cell {
 	c.minWidth = least
 	return c
 }
 
-// Table prints rows in aligned columns, and below them what the terminal has no room for. In a pipe
-// nothing is cut.
+// Table prints rows in aligned columns, followed by the names of any columns that did not fit. Output to a
+// pipe is never truncated.
 func (o *Output) Table(rows [][]Cell) {
 	width := o.Width()
 	if o.Wide() {
@@ -81,23 +83,24 @@ func (o *Output) Table(rows [][]Cell) {
 	}
 }
 
-// TableLines renders rows for a terminal of a width (0: no limit), as a [Frame] wants them.
+// TableLines renders rows as lines for a [Frame]. A width of 0 means no limit.
 func TableLines(rows [][]Cell, width int, color bool) []string {
 	shown, _ := fitColumns(buildColumns(rows, false), width)
 	return renderColumns(shown, width, color)
 }
 
-// column is the cells of a table that stand below each other.
+// column is one column of a table, including its header.
 type column struct {
-	Cell  // the first one, which describes the column
+	Cell  // the cell of the first row, which has the column's properties
 	cells []Cell
 	width int
 }
 
-// columnGap stands between two columns.
+// columnGap separates two columns.
 const columnGap = "  "
 
-// buildColumns returns the columns that a terminal without a limit shows, with their headers.
+// buildColumns transposes rows into columns and adds the headers. It omits empty optional columns, and
+// Wide columns unless wide is set.
 func buildColumns(rows [][]Cell, wide bool) (columns []column) {
 	if len(rows) == 0 {
 		return nil
@@ -123,13 +126,13 @@ func buildColumns(rows [][]Cell, wide bool) (columns []column) {
 	return columns
 }
 
-// shrinkableWidth is how much narrower the column can become.
+// shrinkableWidth returns by how much the column can be narrowed.
 func (c *column) shrinkableWidth() int {
 	return max(c.width-cmp.Or(c.minWidth, c.width), 0)
 }
 
-// fitColumns makes columns fit a width, 0 for no limit. Whole columns go until it is enough to shrink the
-// others. missing has the names of those that are left out or cut.
+// fitColumns drops columns until the rest can be shrunk to width. A width of 0 means no limit. missing has
+// the names of the dropped and truncated columns.
 func fitColumns(columns []column, width int) (_ []column, missing []string) {
 	if width <= 0 {
 		return columns, nil
@@ -137,7 +140,7 @@ func fitColumns(columns []column, width int) (_ []column, missing []string) {
 
 	excess := -len(columnGap) - width
 	spare := 0
-	next := 0 // of those that matter least, the rightmost
+	next := 0 // the rightmost column with the highest drop order
 
 	for i, c := range columns {
 		excess += len(columnGap) + c.width
@@ -170,7 +173,7 @@ func fitColumns(columns []column, width int) (_ []column, missing []string) {
 	return columns, missing
 }
 
-// wrap breaks the cells into lines of the column's width, and reports whether it had to cut a word.
+// wrap wraps the cells to the column's width, and reports whether it truncated a word.
 func (c *column) wrap() (cut bool) {
 	for i, cell := range c.cells {
 		lines := Wrap(cell.Text, c.width)
@@ -186,12 +189,10 @@ func (c *column) wrap() (cut bool) {
 	return cut
 }
 
-// redundantReset is a colour reset that resets nothing: tablewriter adds one after the padding of
-// every coloured cell.
+// redundantReset matches the second color reset that tablewriter adds after the padding of a colored cell.
 var redundantReset = regexp.MustCompile(`(\x1b\[0m *)\x1b\[0m`)
 
-// renderColumns lays columns out with blanks between them. It turns off what tablewriter does by default:
-// lines, wrapping, rewritten and trimmed text.
+// renderColumns formats the columns with tablewriter, with its borders, wrapping and trimming disabled.
 func renderColumns(columns []column, width int, color bool) (lines []string) {
 	var align tw.Alignment
 	var rows [][]string
@@ -221,7 +222,7 @@ func renderColumns(columns []column, width int, color bool) (lines []string) {
 		tablewriter.WithAlignment(align),
 	)
 
-	_ = table.Bulk(rows) // memory takes all
+	_ = table.Bulk(rows) // writing to a strings.Builder cannot fail
 	_ = table.Render()
 
 	for line := range strings.Lines(redundantReset.ReplaceAllString(b.String(), "$1")) {

@@ -7,8 +7,8 @@ import (
 	"ebb/internal/golden"
 )
 
-// storeTable is a table as display prints it: mixed widths, Chinese labels,
-// colours, and a hostile label.
+// storeTable returns a table like that of ebb display, with mixed widths, Chinese labels, colors and a
+// hostile label.
 func storeTable() [][]Cell {
 	row := func(style Style, line string) []Cell {
 		v := strings.Split(line, "|")
@@ -53,8 +53,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// Whatever the width, no line wraps, and as much is shown as on any narrower
-// terminal.
+// No line exceeds the width, and a wider terminal never shows fewer columns.
 func TestTableFitsEveryWidth(t *testing.T) {
 	before := 0
 	for width := 1; width <= 220; width++ {

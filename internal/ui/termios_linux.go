@@ -2,8 +2,7 @@ package ui
 
 import "golang.org/x/sys/unix"
 
-// The requests that read and write the mode of a terminal. The last one also throws away what
-// was typed before.
+// The ioctl requests that get and set the terminal mode. setTermiosFlush also discards pending input.
 const (
 	getTermios      = unix.TCGETS
 	setTermios      = unix.TCSETS

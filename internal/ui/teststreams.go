@@ -5,9 +5,8 @@ import (
 	"sync"
 )
 
-// TestStreams are streams over buffers, for tests. They start as no terminal
-// at all, 80 columns by 24 rows once one is switched on, and with an empty
-// environment. Set them up before they are used.
+// TestStreams are Streams backed by buffers. By default they are not terminals and have an empty
+// environment. The default terminal size is 80 by 24. Configure them before use.
 type TestStreams struct {
 	*Streams
 	OutBuf, ErrBuf *Buffer
@@ -27,7 +26,7 @@ func Test(stdin string) *TestStreams {
 	return t
 }
 
-// SetTTY says which of the three streams are terminals.
+// SetTTY sets which of the three streams are terminals.
 func (t *TestStreams) SetTTY(in, out, err bool) { t.inTTY, t.Out.tty, t.Err.tty = in, out, err }
 
 // SetSize sets the size of the terminal in columns and rows.
@@ -36,10 +35,10 @@ func (t *TestStreams) SetSize(width, height int) {
 	t.Err.width, t.Err.height = width, height
 }
 
-// Setenv sets a variable of the environment that the streams see.
+// Setenv sets a variable for Streams.Getenv.
 func (t *TestStreams) Setenv(key, value string) { t.env[key] = value }
 
-// Buffer keeps what is written to it. Several goroutines may use it at once.
+// Buffer is a byte buffer that is safe for concurrent use.
 type Buffer struct {
 	mu   sync.Mutex
 	data []byte
@@ -55,7 +54,7 @@ func (b *Buffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String returns what has been written so far.
+// String returns the contents of the buffer.
 func (b *Buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -63,7 +62,7 @@ func (b *Buffer) String() string {
 	return string(b.data)
 }
 
-// Reset forgets what has been written.
+// Reset empties the buffer.
 func (b *Buffer) Reset() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -12,20 +12,19 @@ import (
 	"github.com/olekukonko/tablewriter/pkg/twwidth"
 )
 
-func init() { twwidth.SetEastAsian(false) } // otherwise LANG decides how wide "…" is
+func init() { twwidth.SetEastAsian(false) } // otherwise the width of "…" depends on LANG
 
-// unsafeRunes move the cursor, change the state of the terminal, break a line, reorder or hide their
-// neighbours, or cannot be seen themselves: two labels that differ must look different.
+// unsafeRunes are the characters that control the terminal, break lines, reorder or hide other text, or
+// are invisible. Two different labels must never look the same.
 var unsafeRunes = []*unicode.RangeTable{
 	unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp,
 	unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point,
 }
 
-// Clean makes text from outside safe to print on a terminal. A store's labels,
-// addresses and versions are whatever the machine that registered them said, so
-// an escape sequence in one could rewrite what the operator reads just before
-// confirming. Unsafe characters and invalid UTF-8 become visible escapes (\n, \x1b); the result
-// is one line.
+// Clean makes untrusted text safe to print on a terminal. A store reports its own labels, address and
+// version, so an escape sequence in them could alter the plan that the user is about to confirm. Clean
+// replaces unsafe characters and invalid UTF-8 with visible escapes (\n, \x1b). The result is a single
+// line.
 func Clean(s string) string {
 	var b strings.Builder
 
@@ -40,10 +39,10 @@ func Clean(s string) string {
 	return b.String()
 }
 
-// colorCode is a sequence that changes the colour, and nothing else.
+// colorCode matches an ANSI SGR sequence.
 var colorCode = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// cleanColored is Clean for a line that the program has composed itself: its colours stay.
+// cleanColored is like Clean, but keeps color codes. Use it only for lines that the program composed.
 func cleanColored(s string) string {
 	at := colorCode.FindStringIndex(s)
 	if at == nil {
@@ -53,11 +52,11 @@ func cleanColored(s string) string {
 	return Clean(s[:at[0]]) + s[at[0]:at[1]] + cleanColored(s[at[1]:])
 }
 
-// Width is the number of terminal columns that s takes: a Chinese character takes two, a
-// combining mark none, a colour none.
+// Width returns the number of terminal columns that s occupies. A Chinese character counts as two, and
+// combining marks and color codes as zero.
 func Width(s string) int { return twwidth.Width(s) }
 
-// truncate shortens s to a width, 0 for no limit, and marks the cut.
+// truncate shortens s to width, ending it with an ellipsis. A width of 0 means no limit.
 func truncate(s string, width int) string {
 	if width <= 0 || Width(s) <= width {
 		return s
@@ -66,8 +65,8 @@ func truncate(s string, width int) string {
 	return twwidth.Truncate(s, width, "…")
 }
 
-// Wrap breaks text at blanks into lines of a width, 0 for no limit. A word that is longer keeps a
-// line of its own.
+// Wrap breaks text at spaces into lines of at most width columns. A longer word gets its own line. A width
+// of 0 means no limit.
 func Wrap(text string, width int) (lines []string) {
 	if width <= 0 || Width(text) <= width {
 		return []string{text}
@@ -84,17 +83,16 @@ func Wrap(text string, width int) (lines []string) {
 	return lines
 }
 
-// trailingCommand is the end of a text that is to be copied: all behind the last colon, or all
-// of the text.
+// trailingCommand matches a shell command that follows the last colon of a text, or is the whole text.
 var trailingCommand = regexp.MustCompile(
 	`^(.*: |- |)((?:ebb|pd-ctl|tiup|cp|curl|diff|loginctl|ssh-keygen|systemctl|ALTER TABLE) .*)$`)
 
-// minWrapWidth is the least number of columns that are worth wrapping into.
+// minWrapWidth is the width at or below which text is not wrapped.
 const minWrapWidth = 20
 
-// HangLines wraps text to a width, 0 for no limit: the first line stands behind head, the
-// others are indented by as many columns. A command at the end of the text is not broken:
-// where there is no room for it, it gets a line of its own.
+// HangLines wraps text to width with a hanging indent: the first line follows head, and the others are
+// aligned with it. A width of 0 means no limit. A trailing shell command is never wrapped, so that it can
+// be copied. If it does not fit, it gets its own line.
 func HangLines(head, text string, width int) (lines []string) {
 	indent := strings.Repeat(" ", Width(head))
 	room := width - len(indent)
@@ -119,8 +117,9 @@ func HangLines(head, text string, width int) (lines []string) {
 	return lines
 }
 
-// Share prints a part of 1 with one decimal, rounded down: "61.7%". "100.0%" means all.
+// Share formats a fraction as a percentage with one decimal, such as "61.7%". It rounds down, so that
+// "100.0%" means complete.
 func Share(part float64) string {
-	tenths := math.Floor(part*1000 + 1e-9) // a share of floats may be a hair below
+	tenths := math.Floor(part*1000 + 1e-9) // compensate for floating-point error
 	return fmt.Sprintf("%.1f%%", tenths/10)
 }

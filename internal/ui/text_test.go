@@ -19,7 +19,7 @@ func TestClean(t *testing.T) {
 		"\u009b2J":         `\u009b2J`,
 		"\xff":             `\xff`,
 		"a\u202eb\u200bc":  `a\u202eb\u200bc`,
-		"❤\ufe0f":          `❤\ufe0f`, // how wide it is drawn, no two terminals agree on
+		"❤\ufe0f":          `❤\ufe0f`, // terminals disagree on its width
 		"r1\u3164":         `r1\u3164`,
 	} {
 		if got := Clean(in); got != want {
@@ -37,7 +37,7 @@ func TestClean(t *testing.T) {
 	}
 }
 
-// A command is to be copied, so it never breaks; the text before it does.
+// A trailing command is never wrapped, so that it can be copied.
 func TestHangLines(t *testing.T) {
 	tests := []struct {
 		head, text string
@@ -110,8 +110,8 @@ func TestOutput(t *testing.T) {
 	}
 }
 
-// What is written while a frame is live stands above it. The frame fits the terminal, also after that
-// has become narrower and wrapped its lines.
+// Output appears above a live frame. The frame fits the terminal, even after a resize has wrapped its
+// lines.
 func TestFrame(t *testing.T) {
 	s := Test("")
 	s.NewFrame().Update("not in a pipe")

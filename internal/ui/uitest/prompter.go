@@ -1,5 +1,4 @@
-// Package uitest provides a scripted prompter for tests of code that asks
-// before it acts.
+// Package uitest provides a scripted ui.Prompter for tests.
 package uitest
 
 import (
@@ -11,37 +10,37 @@ import (
 	"ebb/internal/ui"
 )
 
-// Reply is one prompt that a test expects and how it is answered.
+// Reply is an expected prompt and the response to it.
 type Reply struct {
-	asked  string // a part of the question
+	asked  string // a substring of the prompt
 	yes    bool
-	choice []string // parts of the options to mark, or what is to be typed
+	choice []string // substrings of the options to select, or the expected phrase
 	err    error
 }
 
-// Confirm expects a yes-or-no question whose text contains the given part.
+// Confirm expects a yes-or-no prompt that contains the given text.
 func Confirm(contains string, yes bool) Reply { return Reply{asked: contains, yes: yes} }
 
-// Typed expects a question that wants the text expected, for an act whose description contains the
-// given part. The operator types typed.
+// Typed expects a typed confirmation of the phrase expected, for an action that contains the given text.
+// The user enters typed.
 func Typed(contains, expected, typed string) Reply {
 	return Reply{asked: contains, choice: []string{expected}, yes: typed == expected}
 }
 
-// Choose expects to be offered options, and marks those that contain one of the parts.
+// Choose expects a list, and selects the options that contain one of parts.
 func Choose(contains string, parts ...string) Reply { return Reply{asked: contains, choice: parts} }
 
-// Fails expects a question of any kind that ends with err.
+// Fails expects any kind of prompt, and makes it return err.
 func Fails(contains string, err error) Reply { return Reply{asked: contains, err: err} }
 
-// scripted answers from a script, in order.
+// scripted returns the replies of a script in order.
 type scripted struct {
 	t      testing.TB
 	script []Reply
 }
 
-// NewPrompter returns a prompter with a script. A question that is not the next one of the script
-// fails the test and is answered with no. An answer that was not asked for fails the test, too.
+// NewPrompter returns a prompter that follows script. An unexpected prompt fails the test and is declined.
+// Replies that remain unused also fail the test.
 func NewPrompter(t testing.TB, script ...Reply) ui.Prompter {
 	p := &scripted{t, script}
 
