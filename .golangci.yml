@@ -217,6 +217,9 @@ linters:
             - "**/internal/tune/*.go"
             - "**/internal/orphans/*.go"
             - "**/internal/pdrecover/*.go"
+            - "**/internal/inventory/*.go"
+            - "**/internal/audit/*.go"
+            - "**/internal/bundle/*.go"
             - "!$test"
           deny:
             - pkg: ebb/cmd

@@ -1,9 +1,7 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,11 +10,8 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/change"
-	"ebb/internal/diagnose"
 	"ebb/internal/failure"
-	"ebb/internal/fence"
 	"ebb/internal/humanize"
-	"ebb/internal/lists"
 	"ebb/internal/scalein"
 	"ebb/internal/session"
 	"ebb/internal/ui"
@@ -109,31 +104,10 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 		return err
 	}
 
-	ids := session.StoreIDs(nodes)
-	losses, add := fence.NewLosses(sess.Snap, ids, cluster.JudgeSuddenLoss)
-
-	ev, err := sess.CollectEvidence(ctx, sess.Snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
+	report, err := scalein.EvaluateStores(ctx, sess, nodes, scalein.EvaluateOptions{CheckNetwork: o.lost})
 	if err != nil {
 		return err
 	}
-
-	if text, failed := ev.Unread[diagnose.FieldRegions]; failed {
-		losses.Err = errors.New(text)
-	} else if text, failed := ev.Unread[diagnose.FieldRegionGaps]; failed && losses.Lost == 0 {
-		losses.Err = failure.WithHint(
-			errors.New(text),
-			"run the command again in a minute: stores report their Regions to a new PD leader",
-		)
-	}
-
-	losses.ResolveUnsized(ctx, sess.Snap, sess.PD.ReportedEmpty)
-
-	if o.lost {
-		losses.Unreached = sess.PartitionedStores(ctx, sess.Snap, losses.RequiredStores())
-	}
-
-	tables := sess.TableNames(ctx, losses.Tables())
-	report := scalein.NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, sess.NewRequest(nodes))
 
 	findings := report.Leave.Findings
 	text := func(out *ui.Output) { render.Check(out, report, o.view(sess)) }
@@ -142,12 +116,16 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 		findings, text = report.Loss.Findings, func(out *ui.Output) { render.Loss(out, report) }
 	}
 
+	if err := o.show(ctx, env, report, text); err != nil {
+		return err
+	}
+
 	refused := change.Err(change.OpCheck, findings)
 	if env.Streams.Out.IsTerminal() {
 		refused = o.silenceError(refused)
 	}
 
-	return cmp.Or(o.show(ctx, env, report, text), refused)
+	return refused
 }
 
 func (o *checkOptions) view(sess *session.Session) change.View {
@@ -184,29 +162,7 @@ func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.S
 		return scaleInPicker.emptyError(env)
 	}
 
-	worked := *sess.Snap
-	worked.Limits = sess.RaisedLimits(ctx, sess.Snap).In(sess.Snap.Limits)
-	restored := sess.IsAwaitingResume(ctx, sess.Snap)
-
-	judge := func(sets [][]cluster.StoreID) ([]*diagnose.Report, error) {
-		// With three replicas, the Region lists of a third of the stores are as long as the full list. For
-		// fewer stores it is cheaper to list Regions per store.
-		all := sess.AllRegions(ctx)
-		if 3*len(sets) < len(nodes) {
-			all = nil
-		}
-
-		each, err := diagnose.CollectEach(ctx, sess.PD, all, &worked, sets)
-
-		return lists.Map(each, func(ev *diagnose.Evidence) *diagnose.Report {
-			ev.Restored = restored
-			sess.Describe(ctx, ev)
-
-			return diagnose.Run(ev)
-		}), err
-	}
-
-	choice, err := scalein.Choose(sess.Snap, sess.NewRequest(nodes), o.pick, o.verbose || o.isJSON(), judge)
+	choice, err := scalein.RankStores(ctx, sess, nodes, scalein.RankOptions{MaxSetSize: o.pick, All: o.verbose || o.isJSON()})
 	if err != nil {
 		return err
 	}
@@ -214,6 +170,9 @@ func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.S
 	err = o.show(ctx, env, choice, func(out *ui.Output) {
 		render.Choice(out, choice, o.pick, o.view(sess))
 	})
+	if err != nil {
+		return err
+	}
 
-	return cmp.Or(err, o.silenceError(change.Err(change.OpCheck, choice.Stores[0].Findings)))
+	return o.silenceError(change.Err(change.OpCheck, choice.Stores[0].Findings))
 }

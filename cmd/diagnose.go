@@ -3,16 +3,14 @@ package cmd
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/bundle"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
-	"ebb/internal/finding"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 )
@@ -90,12 +88,16 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 
 	ev, err := o.loadEvidence(ctx, env, args)
-	if err == nil && o.bundle != "" {
-		err = writeBundle(env, o.bundle, ev)
-	}
-
 	if err != nil {
 		return err
+	}
+
+	if o.bundle != "" {
+		if err := bundle.Write(o.bundle, ev); err != nil {
+			return err
+		}
+
+		env.printMessage(kindNote, "wrote %s, without Region keys, hosts and names", o.bundle)
 	}
 
 	report := diagnose.Run(ev)
@@ -119,7 +121,7 @@ func (o *diagnoseOptions) loadEvidence(
 			)
 		}
 
-		return readBundle(o.from)
+		return bundle.Read(o.from)
 	}
 
 	sess, err := o.open(env, args)
@@ -140,90 +142,15 @@ func (o *diagnoseOptions) loadEvidence(
 		}
 	}
 
-	question := diagnose.CollectOptions{Stores: diagnose.Leaving(sess.Snap), For: o.sampleInterval}
+	opts := diagnose.CollectOptions{Stores: diagnose.Leaving(sess.Snap), For: o.sampleInterval}
 
-	ev, err := o.collectEvidence(ctx, sess, question)
-	if err == nil {
-		sess.Env.SampleLeavingStores(sess.Snap)
-		ev.Returned = sess.ReturnedStores(ctx)
-	}
-
-	return ev, err
-}
-
-// collectEvidence collects evidence on the stores of -N. Without -N it uses the stores in question.
-func (s *selection) collectEvidence(
-	ctx context.Context, sess *session.Session, question diagnose.CollectOptions,
-) (*diagnose.Evidence, error) {
-	if len(s.nodes) > 0 {
-		nodes, err := sess.FindStores(s.nodes)
-		if err != nil {
-			return nil, err
-		}
-
-		question.Stores = session.StoreIDs(nodes)
-	}
-
-	return sess.CollectEvidence(ctx, sess.Snap, question)
-}
-
-// writeBundle writes the evidence to a new file. It fails if the file exists.
-func writeBundle(env *Env, path string, ev *diagnose.Evidence) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if errors.Is(err, os.ErrExist) {
-		return failure.InvalidInput.Wrap(err, "name a file that does not exist yet")
-	} else if err != nil {
-		return failure.InvalidInput.Wrap(err, "name a file in a directory that you can write to")
-	}
-
-	if err := errors.Join(diagnose.Export(f, ev), f.Close()); err != nil {
-		return fmt.Errorf("write bundle %s: %w", path, err)
-	}
-
-	env.printMessage(kindNote, "wrote %s, without Region keys, hosts and names", path)
-
-	return nil
-}
-
-func readBundle(path string) (ev *diagnose.Evidence, err error) {
-	f, err := os.Open(path)
-	if err == nil {
-		defer f.Close()
-
-		ev, err = diagnose.Import(f)
-	}
-
+	ev, err := o.collectEvidence(ctx, sess, opts)
 	if err != nil {
-		return nil, failure.InvalidInput.Wrap(
-			fmt.Errorf("read bundle %s: %w", path, err),
-			"write one with ebb diagnose --bundle FILE",
-		)
+		return nil, err
 	}
+
+	sess.Env.SampleLeavingStores(sess.Snap)
+	ev.Returned = sess.ReturnedStores(ctx)
 
 	return ev, nil
-}
-
-// diagnosisError converts the result of a diagnosis to an error. The hint is the advice of the top cause,
-// if that cause determines the result.
-func (o *outputOptions) diagnosisError(r finding.Result, text string, causes []finding.Finding) error {
-	hint := ""
-	if len(causes) > 0 && causes[0].Result == r {
-		hint = causes[0].Hint()
-	}
-
-	return o.silenceError(resultError(r, text, hint))
-}
-
-// resultError converts a result to an error of the matching kind.
-func resultError(r finding.Result, text, hint string) error {
-	kind := failure.Refused
-
-	switch r {
-	case finding.OK:
-		return nil
-	case finding.Unknown:
-		kind = failure.Inconclusive
-	}
-
-	return kind.New(text, hint)
 }

@@ -1,21 +1,16 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/diagnose"
 	"ebb/internal/failure"
-	"ebb/internal/host"
-	"ebb/internal/session"
+	"ebb/internal/inventory"
 	"ebb/internal/ui"
-	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
@@ -67,9 +62,9 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 
 	sess.WarnScaleOut()
 
-	inv, unread := readInventory(ctx, sess)
-	if unread != nil && sess.Topology == nil {
-		return unread
+	inv, pdErr := inventory.Collect(ctx, sess)
+	if pdErr != nil && sess.Topology == nil {
+		return pdErr
 	}
 
 	if inv.Snapshot != nil {
@@ -80,7 +75,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 
 	doc := render.NewDisplay(inv)
 
-	if err := o.filterNodes(doc, &inv.Match); err != nil && unread == nil {
+	if err := doc.Filter(&inv.Match, o.nodes, o.roles); err != nil && pdErr == nil {
 		return err
 	}
 
@@ -89,103 +84,15 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 			env.Streams.Err.Hang("", doc.Headline)
 		}
 
-		doc.Write(out)
+		render.Display(out, doc)
 
 		for _, note := range doc.Notes {
 			env.printMessage(kindNote, "%s", note)
 		}
 	})
-
-	return cmp.Or(err, unread)
-}
-
-// filterNodes keeps only the nodes selected by -N and -R. -N accepts any name of a store, and the ID or
-// host of any other node. It returns an error for the first name that matches nothing.
-func (o *displayOptions) filterNodes(doc *render.Display, match *topology.Match) (unknown error) {
-	wanted := slices.Clone(o.nodes)
-
-	for _, name := range o.nodes {
-		nodes, err := match.Select([]string{name})
-		for _, n := range nodes {
-			wanted = append(wanted, n.Name())
-		}
-
-		called := func(n render.DisplayNode) bool { return n.ID == name || n.Host == name }
-		if !slices.ContainsFunc(doc.Nodes, called) {
-			unknown = cmp.Or(unknown, err)
-		}
-	}
-
-	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.DisplayNode) bool {
-		return len(o.roles) > 0 && !slices.Contains(o.roles, n.Role) ||
-			len(wanted) > 0 && !slices.Contains(wanted, n.ID) && !slices.Contains(wanted, n.Host)
-	})
-
-	return unknown
-}
-
-// readInventory queries PD and probes the other components concurrently. If PD cannot be read, it returns
-// the error together with an inventory of the topology.
-func readInventory(ctx context.Context, sess *session.Session) (*render.Inventory, error) {
-	inv := &render.Inventory{Cluster: sess.Name(), Flags: sess.Flags, Topology: sess.Topology}
-	inv.PortOpen = make(map[string]bool)
-
-	var (
-		mu sync.Mutex
-		wg sync.WaitGroup
-	)
-
-	defer wg.Wait()
-
-	// PD reports the status of its members and of the stores. For other components, probe the port.
-	for _, in := range cmp.Or(sess.Topology, new(topology.Topology)).Instances {
-		if in.Role.IsStore() || in.Role == topology.RolePD {
-			continue
-		}
-
-		wg.Go(func() {
-			state := sess.Env.ProbePort(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
-
-			mu.Lock()
-			defer mu.Unlock()
-
-			inv.PortOpen[in.ID] = state == host.PortOpen
-		})
-	}
-
-	snap, err := sess.Snapshot(ctx)
 	if err != nil {
-		inv.Match = topology.MatchStores(sess.Topology, nil)
-		return inv, err
+		return err
 	}
 
-	sess.Snap = snap
-	wg.Go(func() { inv.Hosts = sess.InspectSilentStores(ctx, snap) })
-
-	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)
-	inv.Leaving = sess.ScaleInProgress(ctx)
-	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap)
-	inv.Uncleaned = findUncleaned(ctx, sess)
-
-	return inv, nil
-}
-
-// findUncleaned reports for each removed store whether its host is still to be cleaned.
-func findUncleaned(ctx context.Context, sess *session.Session) map[cluster.StoreID]bool {
-	if sess.Snap.Members == nil {
-		return nil
-	}
-
-	hosts, err := sess.RemovedHosts(ctx)
-	if err != nil {
-		sess.Env.Warnf("%v", err)
-		return nil
-	}
-
-	list := make(map[cluster.StoreID]bool)
-	for _, h := range hosts {
-		list[h.ID] = !h.Clean && !h.Destroyed
-	}
-
-	return list
+	return pdErr
 }

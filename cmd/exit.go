@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/failure"
+	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/shellword"
 	"ebb/internal/ui"
@@ -165,4 +166,18 @@ func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 	for _, hint := range hints {
 		e.Streams.Hint("%s", hint)
 	}
+}
+
+// resultError converts a result to an error of the matching kind.
+func resultError(r finding.Result, text, hint string) error {
+	kind := failure.Refused
+
+	switch r {
+	case finding.OK:
+		return nil
+	case finding.Unknown:
+		kind = failure.Inconclusive
+	}
+
+	return kind.New(text, hint)
 }

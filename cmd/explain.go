@@ -13,9 +13,7 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
-	"ebb/internal/session"
 	"ebb/internal/ui"
-	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
@@ -68,7 +66,7 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 		return err
 	}
 
-	r, err := readRegion(ctx, sess, cluster.RegionID(id))
+	r, err := sess.ReadRegion(ctx, cluster.RegionID(id))
 	if err != nil {
 		return fmt.Errorf("explain Region %d: %w", id, err)
 	}
@@ -88,30 +86,4 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 	})
 
 	return errors.Join(err, o.diagnosisError(e.Result, "explain: "+e.Headline, e.Causes))
-}
-
-// readRegion reads one Region. Some PD versions panic when asked for a Region without a leader, so it
-// falls back to scanning all Regions.
-func readRegion(ctx context.Context, sess *session.Session, id cluster.RegionID) (*cluster.Region, error) {
-	r, ok, err := sess.PD.Region(ctx, id)
-
-	if errors.Is(err, pdclient.ErrPanicked) {
-		for r, err = range sess.PD.Regions(ctx, pdclient.RegionScan{}) {
-			ok = r.ID == id
-			if ok || err != nil {
-				break
-			}
-		}
-	}
-
-	switch {
-	case err != nil || ok:
-	case sess.Snap.Store(cluster.StoreID(id)) != nil: // stores and Regions share one ID space
-		err = failure.InvalidInput.New("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", sess.Flags, id))
-	default:
-		err = failure.Inconclusive.New("PD does not know it",
-			"another Region can have merged with it; after a change of the PD leader, try again in a minute")
-	}
-
-	return &r, err
 }

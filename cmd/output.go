@@ -14,6 +14,7 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/failure"
+	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/ui"
 	"ebb/jq"
@@ -246,3 +247,14 @@ func (e *Env) wantsJSON() bool {
 // consumers can iterate without a null check.
 var stdoutJSONOptions = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.FormatNilSliceAsNull(false),
 	jsonv2.FormatNilMapAsNull(false))
+
+// diagnosisError converts the result of a diagnosis to an error. The hint is the advice of the top cause,
+// if that cause determines the result.
+func (o *outputOptions) diagnosisError(r finding.Result, text string, causes []finding.Finding) error {
+	hint := ""
+	if len(causes) > 0 && causes[0].Result == r {
+		hint = causes[0].Hint()
+	}
+
+	return o.silenceError(resultError(r, text, hint))
+}

@@ -16,11 +16,9 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/failure"
-	"ebb/internal/lists"
 	"ebb/internal/report"
 	"ebb/internal/state"
 	"ebb/internal/ui"
-	"ebb/pdclient/cluster"
 )
 
 // reportDocument is printed by ebb report.
@@ -75,7 +73,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 		return err
 	}
 
-	scaleIns := slices.DeleteFunc(filterScaleIns(report.ScaleIns(samples, env.Now()), o.nodes), func(s *report.ScaleIn) bool {
+	scaleIns := slices.DeleteFunc(report.Filter(report.ScaleIns(samples, env.Now()), o.nodes), func(s *report.ScaleIn) bool {
 		return s.LastSeen.Before(since)
 	})
 
@@ -97,25 +95,6 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 	return o.show(ctx, env, reportDocument{newEnvelope("report"), id, scaleIns}, func(out *ui.Output) {
 		render.Report(out, env.Streams.Err, scaleIns)
 	})
-}
-
-// filterScaleIns returns the scale-ins of the named stores, or all if names is nil. Samples do not record
-// secondary ports, such as the status port that alerts show. So if no name matches, the names are retried
-// without their ports.
-func filterScaleIns(all []*report.ScaleIn, names []string) []*report.ScaleIn {
-	found := lists.Where(all, func(s *report.ScaleIn) bool {
-		own := []string{s.StoreID.String(), s.Address, s.Node, cluster.HostOf(s.Address)}
-
-		return names == nil || slices.ContainsFunc(names, func(name string) bool {
-			return name != "" && slices.Contains(own, name)
-		})
-	})
-
-	if hosts := lists.Map(names, cluster.HostOf); found == nil && !slices.Equal(hosts, names) {
-		return filterScaleIns(all, hosts)
-	}
-
-	return found
 }
 
 // resolveClusterID returns the ID of the selected cluster, or 0 if this machine has no samples. It queries

@@ -25,6 +25,7 @@ import (
 	"ebb/internal/fence"
 	"ebb/internal/finding"
 	"ebb/internal/golden"
+	"ebb/internal/inventory"
 	"ebb/internal/job"
 	"ebb/internal/placement"
 	"ebb/internal/scalein"
@@ -35,7 +36,7 @@ import (
 // jsonTypes are the types of the JSON documents, by the value of "type". Every
 // other document with a time is a render.Event.
 var jsonTypes = map[string]reflect.Type{
-	"display":        reflect.TypeFor[render.Display](),
+	"display":        reflect.TypeFor[inventory.Report](),
 	"check":          reflect.TypeFor[scalein.CheckReport](),
 	"check-stores":   reflect.TypeFor[scalein.Choice](),
 	"diagnose":       reflect.TypeFor[diagnosisDocument](),

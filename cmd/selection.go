@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/diagnose"
 	"ebb/internal/session"
 	"ebb/topology/file"
 )
@@ -99,4 +100,20 @@ func (s *clusterOptions) read(ctx context.Context, env *Env, args []string) (*se
 	}
 
 	return sess, sess.Read(ctx)
+}
+
+// collectEvidence collects evidence on the stores of -N. Without -N it uses the stores of opts.
+func (s *selection) collectEvidence(
+	ctx context.Context, sess *session.Session, opts diagnose.CollectOptions,
+) (*diagnose.Evidence, error) {
+	if len(s.nodes) > 0 {
+		nodes, err := sess.FindStores(s.nodes)
+		if err != nil {
+			return nil, err
+		}
+
+		opts.Stores = session.StoreIDs(nodes)
+	}
+
+	return sess.CollectEvidence(ctx, sess.Snap, opts)
 }

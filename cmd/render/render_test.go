@@ -16,6 +16,7 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/golden"
 	"ebb/internal/humanize"
+	"ebb/internal/inventory"
 	"ebb/internal/lists"
 	"ebb/internal/progress"
 	"ebb/internal/ui"
@@ -78,7 +79,7 @@ func silent(age time.Duration, name string) func(*cluster.Store) {
 }
 
 // newTestInventory returns a cluster in which every node has a different status.
-func newTestInventory(t *testing.T) *Inventory {
+func newTestInventory(t *testing.T) *inventory.Inventory {
 	t.Helper()
 
 	topo, err := topology.Parse("topology.yaml", []byte(inventoryYAML))
@@ -103,7 +104,7 @@ func newTestInventory(t *testing.T) *Inventory {
 		Limits: cluster.StoreLimits{1: {AddPeer: 15, RemovePeer: 15}},
 	}
 
-	return &Inventory{
+	return &inventory.Inventory{
 		Cluster: "prod", Topology: topo, Snapshot: snap, Match: topology.MatchStores(topo, snap.Stores),
 		PortOpen: map[string]bool{"10.0.1.1:4000": true},
 		Leaving: &progress.Watch{Stores: []progress.StoreWatch{{
@@ -132,17 +133,17 @@ func TestDisplay(t *testing.T) {
 
 // A store with a problem stays on the first screen, however many stores are being scaled in.
 func TestDisplayOfManyStores(t *testing.T) {
-	d := &Display{Nodes: []DisplayNode{{ID: "dead", Status: "Down", Store: &StoreInfo{}}}}
+	d := &inventory.Report{Nodes: []inventory.Node{{ID: "dead", Status: "Down", Store: &inventory.StoreInfo{}}}}
 
 	for range 30 {
 		for _, status := range []string{"Up", "Offline"} {
-			d.Nodes = append(d.Nodes, DisplayNode{Status: status, Store: &StoreInfo{Live: true}})
+			d.Nodes = append(d.Nodes, inventory.Node{Status: status, Store: &inventory.StoreInfo{Live: true}})
 		}
 	}
 
 	streams := ui.Test("")
 	streams.SetTTY(true, true, true)
-	d.Write(streams.Out)
+	Display(streams.Out, d)
 
 	screen := streams.OutBuf.String()
 	if strings.Count(screen, "\n") > 5 || !strings.Contains(screen, "dead") || !strings.Contains(screen, "30 nodes are Offline") {

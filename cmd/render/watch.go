@@ -61,7 +61,7 @@ func Watch(w *progress.Watch, width int, color bool) []string {
 	}
 
 	if len(w.Leaving()) > 1 {
-		rows = append(rows, watchRow(sumOf(w), "all"))
+		rows = append(rows, watchRow(progress.Total(w), "all"))
 	}
 
 	headline := ui.HangLines("", Headline(w), width)
@@ -75,7 +75,7 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 	var moved, speed string
 
 	if s.InitialRegions > 0 {
-		moved = ui.Share(doneShare(&s))
+		moved = ui.Share(progress.MovedShare(&s))
 	}
 
 	if s.Movement.PerSecond > 0 {
@@ -100,28 +100,6 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 // Headline returns a one-line summary of the running scale-ins.
 func Headline(w *progress.Watch) string {
 	return ui.Clean(capitalize(w.Headline()))
-}
-
-// Total returns the sum of the counters of all stores, including those that have finished.
-func sumOf(w *progress.Watch) (all progress.StoreWatch) {
-	for _, s := range w.Stores {
-		all.Regions += s.Regions
-		all.Leaders += s.Leaders
-		all.RegionSizeMiB += s.RegionSizeMiB
-		all.InitialRegions += s.InitialRegions
-		all.Movement.PerSecond += s.Movement.PerSecond
-	}
-
-	return all
-}
-
-// MovedShare returns the share of the store's Regions that has moved, from 0 to 1.
-func doneShare(s *progress.StoreWatch) float64 {
-	if s.InitialRegions <= s.Regions {
-		return 0
-	}
-
-	return float64(s.InitialRegions-s.Regions) / float64(s.InitialRegions)
 }
 
 // watchNote returns the text and color of the Note column.
@@ -151,7 +129,7 @@ func StoreLine(s *progress.StoreWatch) string {
 		humanize.Counted(s.Leaders, "leader"),
 		humanize.FormatMiB(s.RegionSizeMiB))
 
-	if done := doneShare(s); done > 0 {
+	if done := progress.MovedShare(s); done > 0 {
 		line += ", " + ui.Share(done) + " moved"
 	}
 

@@ -1,4 +1,4 @@
-package render
+package inventory
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/internal/progress"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -57,7 +58,7 @@ func (inv *Inventory) describeProgress() string {
 		stores = append(stores, s.ID)
 	}
 
-	all := sumOf(inv.Leaving)
+	all := progress.Total(inv.Leaving)
 
 	// The total is known only if ebb recorded the initial Region count.
 	how := humanize.Counted(all.Regions, "Region") + " left"

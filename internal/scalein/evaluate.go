@@ -1,0 +1,91 @@
+package scalein
+
+import (
+	"context"
+	"errors"
+
+	"ebb/internal/diagnose"
+	"ebb/internal/failure"
+	"ebb/internal/fence"
+	"ebb/internal/lists"
+	"ebb/internal/session"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// EvaluateOptions are the options of EvaluateStores.
+type EvaluateOptions struct {
+	// CheckNetwork also verifies that the surviving stores can reach each other.
+	CheckNetwork bool
+}
+
+// EvaluateStores reports whether the nodes can be scaled in together, and whether the cluster survives
+// their sudden loss. Both results come from one scan of their Regions. It changes nothing.
+func EvaluateStores(
+	ctx context.Context, sess *session.Session, nodes []topology.Node, opts EvaluateOptions,
+) (*CheckReport, error) {
+	ids := session.StoreIDs(nodes)
+	losses, add := fence.NewLosses(sess.Snap, ids, cluster.JudgeSuddenLoss)
+
+	ev, err := sess.CollectEvidence(ctx, sess.Snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
+	if err != nil {
+		return nil, err
+	}
+
+	if text, failed := ev.Unread[diagnose.FieldRegions]; failed {
+		losses.Err = errors.New(text)
+	} else if text, failed := ev.Unread[diagnose.FieldRegionGaps]; failed && losses.Lost == 0 {
+		losses.Err = failure.WithHint(
+			errors.New(text),
+			"run the command again in a minute: stores report their Regions to a new PD leader",
+		)
+	}
+
+	losses.ResolveUnsized(ctx, sess.Snap, sess.PD.ReportedEmpty)
+
+	if opts.CheckNetwork {
+		losses.Unreached = sess.PartitionedStores(ctx, sess.Snap, losses.RequiredStores())
+	}
+
+	tables := sess.TableNames(ctx, losses.Tables())
+
+	return NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, sess.NewRequest(nodes)), nil
+}
+
+// RankOptions are the options of RankStores.
+type RankOptions struct {
+	// MaxSetSize is the size of the largest set of stores to recommend.
+	MaxSetSize int
+	// All evaluates every store. Otherwise, in a large cluster, one store represents all similar ones.
+	All bool
+}
+
+// RankStores evaluates the scale-in of each node alone, and then of growing sets of nodes. It changes
+// nothing.
+func RankStores(
+	ctx context.Context, sess *session.Session, nodes []topology.Node, opts RankOptions,
+) (*Choice, error) {
+	effective := *sess.Snap
+	effective.Limits = sess.RaisedLimits(ctx, sess.Snap).In(sess.Snap.Limits)
+	restored := sess.IsAwaitingResume(ctx, sess.Snap)
+
+	evaluate := func(sets [][]cluster.StoreID) ([]*diagnose.Report, error) {
+		// With three replicas, the Region lists of a third of the stores are as long as the full list. For
+		// fewer stores it is cheaper to list Regions per store.
+		all := sess.AllRegions(ctx)
+		if 3*len(sets) < len(nodes) {
+			all = nil
+		}
+
+		each, err := diagnose.CollectEach(ctx, sess.PD, all, &effective, sets)
+
+		return lists.Map(each, func(ev *diagnose.Evidence) *diagnose.Report {
+			ev.Restored = restored
+			sess.Describe(ctx, ev)
+
+			return diagnose.Run(ev)
+		}), err
+	}
+
+	return Choose(sess.Snap, sess.NewRequest(nodes), opts.MaxSetSize, opts.All, evaluate)
+}
