@@ -18,14 +18,6 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// historyOptions are the flags of ebb audit and ebb report.
-type historyOptions struct {
-	selection
-	outputOptions
-	since string
-	html  string // ebb report only
-}
-
 // auditDocument is printed by ebb audit.
 type auditDocument struct {
 	envelope

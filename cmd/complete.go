@@ -29,7 +29,10 @@ func registerCompletions(env *Env, c *cobra.Command) {
 		c.ValidArgsFunction = completeClusters
 	}
 
-	_ = c.RegisterFlagCompletionFunc("node", env.completeNodes) // fails if the command has no such flag
+	nodes := func(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+		return completeNodes(env, c, args, typed)
+	}
+	_ = c.RegisterFlagCompletionFunc("node", nodes) // fails if the command has no such flag
 
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if takesFile(f) {
@@ -64,12 +67,12 @@ const completionTimeout = 900 * time.Millisecond
 
 // completeNodes completes the last element of a comma-separated list of nodes. If PD does not respond, it
 // falls back to the names in the topology.
-func (e *Env) completeNodes(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+func completeNodes(env *Env, c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 	where := clusterOptions{session.Options{PDTimeout: completionTimeout}}
 	where.TopologyPath, _ = c.Flags().GetString("topology")
 	where.PDEndpoints, _ = c.Flags().GetStringSlice("pd")
 
-	sess, err := where.open(e, args)
+	sess, err := where.open(env, args)
 	if err != nil {
 		return nil, noFiles
 	}

@@ -6,12 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"ebb/internal/advice"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
-	"ebb/internal/lists"
-	"ebb/internal/shellword"
-	"ebb/internal/ui"
 )
 
 // ExitCode is the exit status of the program. It does not depend on the output format.
@@ -112,60 +108,6 @@ func exitCodeOf(err error) ExitCode {
 func hasErrorType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
-}
-
-// resumeHint returns the hint for resuming an operation. resume is the zero value if repeating the command
-// is enough.
-func (e *Env) resumeHint(resume advice.Advice) string {
-	switch {
-	case !resume.IsZero():
-		return resume.Line()
-	case e.chosenStores != "": // the picker would no longer list these stores
-		return "to go on, run the same command with -N " + e.chosenStores + " again"
-	}
-
-	return "to go on, run the same command again"
-}
-
-// sameCommand returns the current command line, quoted for a shell, with -N added for stores that were
-// picked interactively.
-func (e *Env) sameCommand() string {
-	words := append([]string{"ebb"}, lists.Map(e.Args, shellword.Quote)...)
-
-	if e.chosenStores != "" {
-		words = append(words, "-N", e.chosenStores)
-	}
-
-	return strings.Join(words, " ")
-}
-
-// printError prints the final error of a command and its hints. Continuation lines are indented, so that a
-// newline in text from a remote machine cannot forge a message from ebb.
-func (e *Env) printError(err error, code ExitCode, asJSON bool) {
-	hints := failure.Hints(err)
-
-	if asJSON {
-		e.printJSONMessage(errorDocument{newEnvelope("error"), err.Error(), hints, e.logPath, code.String(), code})
-		return
-	}
-
-	if code != ExitInProgress {
-		e.printLogPath()
-	}
-
-	label, indent := e.Streams.Err.Paint(ui.Red, "ebb: "), "     "
-	if code == ExitInProgress {
-		label, indent = "", "  " // detaching from a running scale-in is not an error
-	}
-
-	for line := range strings.SplitSeq(err.Error(), "\n") {
-		e.Streams.Err.Hang(label, line)
-		label = indent
-	}
-
-	for _, hint := range hints {
-		e.Streams.Hint("%s", hint)
-	}
 }
 
 // resultError converts a result to an error of the matching kind.

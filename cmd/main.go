@@ -3,29 +3,20 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"os"
 	"os/signal"
-	"os/user"
-	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"ebb/internal/failure"
-	"ebb/internal/session"
 	"ebb/internal/ui"
-	"ebb/pdclient"
-	"ebb/sshexec"
 )
 
 // Main runs the program and returns its exit code.
@@ -82,7 +73,7 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	case code == ExitUsage:
 		err = explainPDCtlCommand(args, err)
 	case code == ExitUnreachable:
-		err = env.explainUnreachablePD(ctx, err)
+		err = explainUnreachablePD(ctx, env, err)
 	case code == ExitInterrupted && !failure.HasKind(err):
 		err = errors.New("interrupted; nothing was changed")
 	}
@@ -191,11 +182,6 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 	return root
 }
 
-// runE adapts a function to cobra's RunE.
-func (e *Env) runE(verb func(context.Context, *Env, []string) error) func(*cobra.Command, []string) error {
-	return func(c *cobra.Command, args []string) error { return verb(c.Context(), e, args) }
-}
-
 func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: id, Title: title})
 
@@ -204,92 +190,3 @@ func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command)
 		root.AddCommand(c)
 	}
 }
-
-// Env holds the external dependencies of commands and the state of the running command. Tests replace
-// parts of it.
-type Env struct {
-	session.Env
-
-	Streams  *ui.Streams
-	Prompter ui.Prompter
-	// Run runs another program on the same terminal. If replace is set, the program replaces this process
-	// and so receives all signals.
-	Run func(ctx context.Context, path string, args []string, replace bool) error
-	// Args is the command line without the program name.
-	Args []string
-	// chosenStores has the IDs of the interactively picked stores, as a value for -N.
-	chosenStores string
-	// lastSession is the session that the command opened last.
-	lastSession *atomic.Pointer[session.Session]
-	// DetachAfter is passed to the reconciler.
-	DetachAfter time.Duration
-	// slowPD records slow responses from PD during this command.
-	slowPD *slowPDTracker
-	// Printed, if set, is called with every JSON document before --jq is applied. Tests use it.
-	Printed func(document []byte)
-	// inShell is set for commands run by ebb shell. wide is set if the shell was started with --wide.
-	inShell, wide bool
-	// debug is set by --debug. The lines of a shell inherit it.
-	debug bool
-	// commandLog is nil until the flags have been parsed.
-	commandLog *commandLog
-	// logPath is the log file of the command, or "". It is set when the command has ended.
-	logPath string
-	// shellCluster is the cluster that ebb shell was started with.
-	shellCluster session.Options
-	// keyring keeps the SSH keys whose passphrase was entered, for the life of the process.
-	keyring *sshexec.Keyring
-	// command is the running command.
-	command *cobra.Command
-}
-
-func systemEnv(streams *ui.Streams) *Env {
-	host, _ := os.Hostname()
-
-	env := &Env{
-		Streams:  streams,
-		Prompter: ui.NewPrompter(streams),
-		Env: session.Env{
-			Now:     time.Now,
-			Sleep:   pdclient.Sleep,
-			NewPD:   pdclient.New,
-			Dial:    new(net.Dialer).DialContext,
-			Lookup:  net.DefaultResolver.LookupHost,
-			Actor:   currentUser().Username + "@" + host,
-			PID:     os.Getpid(),
-			Version: Version,
-		},
-		DetachAfter: time.Second,
-		keyring:     new(sshexec.Keyring),
-	}
-
-	env.Hosts, env.Run = env.newSSHDialer, env.runChild
-	env.resetForCommand()
-
-	return env
-}
-
-// resetForCommand creates the state of one command and binds it to e. The shell runs each line on a
-// copy of its Env, which must not report through the original.
-func (e *Env) resetForCommand() {
-	e.slowPD = new(slowPDTracker)
-	e.lastSession = new(atomic.Pointer[session.Session])
-	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
-	e.PinnedClusterID = new(atomic.Uint64)
-	e.OnSlowPD = e.slowPD.newCallback(e)
-	e.Notifier = &notifier{env: e}
-	e.StateDir = e.stateDir()
-}
-
-func currentUser() *user.User {
-	u, _ := user.Current()
-	return cmp.Or(u, &user.User{Username: "unknown"})
-}
-
-// stateDir returns the directory for local state: logs, samples, backups and the shell history.
-func (e *Env) stateDir() string {
-	return filepath.Join(cmp.Or(e.Streams.Getenv("XDG_STATE_HOME"), e.home()+"/.local/state"), "ebb")
-}
-
-// home returns the user's home directory. HOME can be unset under cron and systemd.
-func (e *Env) home() string { return cmp.Or(e.Streams.Getenv("HOME"), currentUser().HomeDir, ".") }

@@ -74,10 +74,6 @@ func (o *orphansOptions) options() orphans.Options {
 	return orphans.Options{Stores: toStoreIDs(o.stores), SkipNetworkCheck: slices.Contains(o.risks, fence.RiskNetwork)}
 }
 
-func toStoreIDs(ids []uint) []cluster.StoreID {
-	return lists.Map(ids, func(id uint) cluster.StoreID { return cluster.StoreID(id) })
-}
-
 func newOrphansCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:        "orphans [CLUSTER]",
@@ -230,15 +226,4 @@ func (o *orphansOptions) apply(c *cobra.Command, args []string) error {
 			},
 		})
 	})
-}
-
-func printOrphansPlan(out *ui.Output, plan orphans.Plan) {
-	title := fmt.Sprintf("Remove %s from cluster %d", humanize.Counted(len(plan.Removed), "orphan peer"), plan.ClusterID)
-	render.Orphans(out, title, plan.Removed)
-
-	if len(plan.Removed) > 0 {
-		fmt.Fprintf(out, "\n%s\n\n", strings.Join(ui.Wrap(plan.Consequences, out.Width()), "\n"))
-	}
-
-	render.Orphans(out, humanize.Counted(len(plan.Kept), "peer")+" not removed", plan.Kept)
 }

@@ -3,7 +3,6 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -164,30 +163,6 @@ const (
 	kindHint    messageKind = "hint"    // a suggested action
 )
 
-// printMessage prints a labelled message on stderr, or a messageDocument with -o json.
-func (e *Env) printMessage(kind messageKind, format string, args ...any) {
-	switch text, screen := fmt.Sprintf(format, args...), e.Streams.Err; {
-	case e.wantsJSON():
-		e.Log.Info("message", "text", string(kind)+": "+text)
-		e.printJSONMessage(messageDocument{newEnvelope(string(kind)), text})
-	case kind == kindHint:
-		e.Streams.Hint("%s", text)
-	default:
-		label := screen.Paint(ui.Yellow, string(kind)+":")
-		screen.Hang(label+" ", text)
-	}
-}
-
-// noteUnlogged shows a note that can contain secrets, and keeps it out of the log.
-func (e *Env) noteUnlogged(text string) {
-	if e.wantsJSON() {
-		e.printJSONMessage(messageDocument{newEnvelope(string(kindNote)), text})
-		return
-	}
-
-	e.Streams.Err.HangUnobserved(e.Streams.Err.Paint(ui.Yellow, string(kindNote)+":")+" ", text)
-}
-
 // notifier implements session.Notifier on stderr.
 type notifier struct {
 	mu  sync.Mutex
@@ -215,32 +190,6 @@ func (n *notifier) StartRegionScan() (update func(regions int), done func()) {
 	}
 
 	return update, done
-}
-
-func (e *Env) printJSONMessage(document any) {
-	line, _ := json.Marshal(document) // strings and numbers always marshal
-
-	e.notifyPrinted(line)
-	fmt.Fprintf(e.Streams.Err, "%s\n", line)
-}
-
-// notifyPrinted calls e.Printed, if it is set.
-func (e *Env) notifyPrinted(document []byte) {
-	if e.Printed != nil {
-		e.Printed(document)
-	}
-}
-
-// wantsJSON reports whether the output format is JSON. --jq counts only after its program has compiled.
-func (e *Env) wantsJSON() bool {
-	if e.command == nil {
-		return false
-	}
-
-	output, _ := e.command.Flags().GetString("output")
-	format, _ := e.command.Flags().GetString("format") // of a script
-
-	return output == outputJSON || format == outputJSON
 }
 
 // stdoutJSONOptions match encoding/json, except that nil slices and maps are written as [] and {}, so that

@@ -56,12 +56,6 @@ owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one fi
 	return c
 }
 
-func registerDir(c *cobra.Command, dir *string) {
-	c.Flags().StringVar(dir, "dir", "",
-		"`DIRECTORY` of the backups (default ~/.local/state/ebb/metadata)")
-	_ = c.MarkFlagDirname("dir") // the flag exists
-}
-
 func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) error {
 	for {
 		err := o.save(ctx, env, args)

@@ -80,8 +80,8 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 
 // explainUnreachablePD runs a PD health check and prepends its findings and advice to err. The timeout is
 // short, because the command has already waited for PD.
-func (e *Env) explainUnreachablePD(ctx context.Context, err error) error {
-	sess := e.lastSession.Load()
+func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
+	sess := env.lastSession.Load()
 	if sess == nil || hasErrorType[*pdclient.GatewayOffError](err) {
 		return err
 	}

@@ -2,13 +2,11 @@ package cmd
 
 import (
 	"context"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ebb/internal/pdrecover"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 )
 
 // pdRestoreOptions are the flags of ebb pd restore.
@@ -60,11 +58,6 @@ An interrupted restore can be started again with the same command.` +
 	return c
 }
 
-func registerRisks(c *cobra.Command, risks *[]string) {
-	c.Flags().StringSliceVar(risks, "accept-risk", nil,
-		"go on in spite of the refusal that names this `RISK`")
-}
-
 func (o *pdRestoreOptions) restore(ctx context.Context, env *Env, args []string) error {
 	if err := o.checkConfirmable(env); err != nil {
 		return err
@@ -92,23 +85,4 @@ func (o *pdRestoreOptions) restore(ctx context.Context, env *Env, args []string)
 	}
 
 	return err
-}
-
-// printManualSteps prints the steps of a restore so that an operator can paste them on the hosts.
-func printManualSteps(out *ui.Output, manual pdrecover.ManualSteps) {
-	out.Title("By hand, as " + manual.User + ". Finish each step on all hosts before the next one.")
-
-	for _, step := range manual.Steps {
-		if step.IsLocal {
-			out.Printf("\n# %s: here, run the same command without --dry-run, until it succeeds\n", step.Text)
-			continue
-		}
-
-		out.Blank()
-		out.Printf("# %s\n", step.Text)
-
-		for _, s := range step.Scripts {
-			out.Printf("# on %s:\n%s\n", strings.Join(s.Hosts, ", "), s.Script)
-		}
-	}
 }

@@ -1,12 +1,10 @@
 package cmd
 
 import (
-	"context"
 	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -27,7 +25,7 @@ commands, see: ebb playground --help` +
 		Example: `  ebb playground --stores 5 --tiflash 1 --regions 2000
   ebb playground stop --all`,
 		DisableFlagParsing: true,
-		RunE:               env.runProgram,
+		RunE:               func(c *cobra.Command, args []string) error { return runProgram(env, c, args) },
 	}
 }
 
@@ -47,17 +45,17 @@ commands, see: ebb kube --help` +
   ebb kube check basic-tikv-2 -n tidb
   ebb kube run basic -n tidb -- diagnose`,
 		DisableFlagParsing: true,
-		RunE:               env.runProgram,
+		RunE:               func(c *cobra.Command, args []string) error { return runProgram(env, c, args) },
 	}
 }
 
 // runProgram runs ebb-COMMAND from the directory of this executable, or from PATH. That program prints its
 // own errors.
-func (e *Env) runProgram(c *cobra.Command, args []string) error {
-	self, unknown := os.Executable()
+func runProgram(env *Env, c *cobra.Command, args []string) error {
+	self, selfErr := os.Executable()
 
 	path, err := exec.LookPath(filepath.Dir(self) + "/ebb-" + c.Name())
-	if err != nil || unknown != nil {
+	if err != nil || selfErr != nil {
 		path, err = exec.LookPath("ebb-" + c.Name())
 	}
 
@@ -66,25 +64,12 @@ func (e *Env) runProgram(c *cobra.Command, args []string) error {
 	}
 
 	args, _ = cutDebugFlag(args)
-	e.Log.Info("run program", "path", path)
+	env.Log.Info("run program", "path", path)
 
-	err = e.Run(c.Context(), path, args, !e.inShell)
+	err = env.Run(c.Context(), path, args, !env.inShell)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		return &childExitError{ExitCode(exit.ExitCode())}
 	}
 
 	return err
-}
-
-// runChild implements Env.Run. It does not kill the child when ctx is cancelled: the child receives the
-// interrupt too, and handles it.
-func (e *Env) runChild(ctx context.Context, path string, args []string, replace bool) error {
-	child := exec.CommandContext(context.WithoutCancel(ctx), path, args...)
-	if replace {
-		return syscall.Exec(path, child.Args, os.Environ())
-	}
-
-	e.Streams.Connect(child)
-
-	return child.Run()
 }

@@ -1,15 +1,11 @@
 package cmd
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -17,7 +13,6 @@ import (
 
 	"ebb/internal/failure"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/jq"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -165,20 +160,6 @@ func (q *queryOptions) compile(array string) error {
 	return q.validate(jq.Options{Args: args, Array: array})
 }
 
-// joinJQArgs rewrites jq's "--arg NAME VALUE" to "--arg NAME=VALUE", because a pflag flag takes only one
-// value. A variable name cannot contain "=".
-func joinJQArgs(words []string) []string {
-	words = slices.Clone(words)
-
-	for i := 0; i+2 < len(words) && words[i] != "--"; i++ {
-		if words[i] == "--arg" && !strings.Contains(words[i+1], "=") {
-			words = slices.Replace(words, i+1, i+3, words[i+1]+"="+words[i+2])
-		}
-	}
-
-	return words
-}
-
 // printOne prints one store or Region, filtered by the jq program if there is one.
 func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *session.Session, id uint64) (err error) {
 	var text []byte
@@ -258,67 +239,4 @@ func (q *queryOptions) printList(
 	}
 
 	return out.writeLine(fmt.Appendf(last, `],"count":%d}`, n))
-}
-
-// lineWriter buffers output and writes only whole lines: if ebb is killed, a truncated ID would look like
-// a different ID. It does not buffer on a terminal.
-type lineWriter struct {
-	w         io.Writer
-	tty       bool
-	lines     []byte
-	hasOutput bool
-}
-
-func newLineWriter(o *ui.Output) *lineWriter { return &lineWriter{w: o, tty: o.IsTerminal()} }
-
-func (l *lineWriter) writeLine(text []byte) error {
-	l.hasOutput = true
-	l.lines = append(append(l.lines, text...), '\n')
-
-	if len(l.lines) < 64<<10 && !l.tty {
-		return nil
-	}
-
-	return l.flush()
-}
-
-func (l *lineWriter) flush() error {
-	_, err := l.w.Write(l.lines)
-	l.lines = l.lines[:0]
-
-	if err != nil {
-		return fmt.Errorf("write output: %w", err)
-	}
-
-	return nil
-}
-
-func (l *lineWriter) writeLines(results iter.Seq2[[]byte, error]) error {
-	for line, err := range results {
-		if err == nil {
-			err = l.writeLine(line)
-		}
-
-		if err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
-// formatJSON indents valid JSON on a terminal, as pd-ctl does. Otherwise it compacts it to one line.
-func (l *lineWriter) formatJSON(text []byte) []byte {
-	var b bytes.Buffer
-
-	switch {
-	case l.tty:
-		_ = json.Indent(&b, text, "", "  ")
-	case bytes.ContainsRune(text, '\n'):
-		_ = json.Compact(&b, text)
-	default:
-		return text
-	}
-
-	return b.Bytes()
 }

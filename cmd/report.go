@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -141,29 +140,4 @@ func writePage(path, name string, scaleIns []*report.ScaleIn) error {
 	err := render.Page(&page, name, scaleIns)
 
 	return cmp.Or(err, os.WriteFile(path, page.Bytes(), 0o600)) // private, because it contains host names
-}
-
-const sinceUsage = "leave out what is older: `TIME` is a date, or an age such as 7d"
-
-// parseTime parses a date, or an age relative to now. It returns the zero time for "".
-func parseTime(text string, now time.Time) (time.Time, error) {
-	number, inDays := strings.CutSuffix(text, "d")
-	if days, err := strconv.ParseUint(number, 10, 16); err == nil && inDays {
-		return now.AddDate(0, 0, -int(days)), nil
-	}
-
-	if age, err := time.ParseDuration(text); err == nil && age >= 0 {
-		return now.Add(-age), nil
-	}
-
-	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly, "2006-01"} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil || text == "" {
-			return t, nil
-		}
-	}
-
-	return now, failure.InvalidInput.Wrap(
-		fmt.Errorf("%q is no time", text),
-		"write it as 2026-12-21 or '2026-12-21 02:10', or as an age such as 90m or 7d",
-	)
 }

@@ -80,18 +80,6 @@ func (s *clusterOptions) open(env *Env, args []string) (*session.Session, error)
 	return env.openSession(s.Options)
 }
 
-// openSession opens a session and remembers it for explainUnreachablePD. It is safe for concurrent use.
-func (e *Env) openSession(opts session.Options) (*session.Session, error) {
-	sess, err := session.Open(e.Env, opts)
-	if err != nil {
-		return nil, err
-	}
-
-	e.lastSession.Store(sess)
-
-	return sess, nil
-}
-
 // read opens the cluster and takes a snapshot.
 func (s *clusterOptions) read(ctx context.Context, env *Env, args []string) (*session.Session, error) {
 	sess, err := s.open(env, args)

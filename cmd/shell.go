@@ -70,7 +70,7 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 			}
 		}
 
-		return env.runShell(c.Context(), name+"> ")
+		return runShell(c.Context(), env, name+"> ")
 	}
 
 	where.registerCluster(c)
@@ -81,28 +81,29 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 // runShell reads and runs command lines until the user exits. Each command handles interrupts as it does
 // outside the shell: the first cancels the command, and the second kills the process. At the prompt, an
 // interrupt discards the line.
-func (e *Env) runShell(ctx context.Context, prompt string) error {
+func runShell(ctx context.Context, env *Env, prompt string) error {
 	// Detach from ctx, which the first interrupt cancels permanently.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), append(hangUpSignals(), syscall.SIGTERM)...)
 	defer stop()
 
-	history, err := ui.OpenHistory(filepath.Join(e.StateDir, "history"))
+	history, err := ui.OpenHistory(filepath.Join(env.StateDir, "history"))
 	if err != nil {
-		e.printMessage(kindWarning, "lines are remembered only until you leave: %v", err)
+		env.printMessage(kindWarning, "lines are remembered only until you leave: %v", err)
 	}
 
-	editor := &ui.Editor{Streams: e.Streams, History: history, Complete: e.completeLine}
+	complete := func(line string) []string { return completeLine(env, line) }
+	editor := &ui.Editor{Streams: env.Streams, History: history, Complete: complete}
 
 	for {
 		reading, done := signal.NotifyContext(ctx, syscall.SIGINT)
-		if e.Streams.Err.CanRedraw() {
+		if env.Streams.Err.CanRedraw() {
 			reading = ctx // in raw mode Ctrl-C is a key, so any SIGINT is left over from the last command
 		}
 
 		line, err := editor.ReadLine(reading, prompt)
 		done()
 
-		words, wrong := splitLine(line)
+		words, syntaxErr := splitLine(line)
 
 		switch command := strings.Join(words, " "); {
 		case ctx.Err() != nil:
@@ -112,12 +113,12 @@ func (e *Env) runShell(ctx context.Context, prompt string) error {
 		case exitCodeOf(err) == ExitInterrupted:
 		case err != nil:
 			return err
-		case wrong != nil:
-			e.printError(wrong, ExitUsage, false)
+		case syntaxErr != nil:
+			env.printError(syntaxErr, ExitUsage, false)
 		case command == "help", command == "?":
-			run(ctx, new(*e), []string{}) // the short help
+			run(ctx, new(*env), []string{}) // the short help
 		case command != "":
-			run(ctx, new(*e), words) // on a copy, because a command stores its state in the Env
+			run(ctx, new(*env), words) // on a copy, because a command stores its state in the Env
 		}
 	}
 }
@@ -190,7 +191,7 @@ func splitLine(line string) ([]string, error) {
 }
 
 // completeLine returns cobra's completions for the last word of a line.
-func (e *Env) completeLine(line string) (offers []string) {
+func completeLine(env *Env, line string) (offers []string) {
 	at := strings.LastIndex(line, " ") + 1
 
 	words, err := splitLine(line[:at])
@@ -200,10 +201,10 @@ func (e *Env) completeLine(line string) (offers []string) {
 
 	var out strings.Builder
 
-	env := new(*e)
-	env.resetForCommand() // each line can name another cluster
+	lineEnv := new(*env)
+	lineEnv.resetForCommand() // each line can name another cluster
 
-	root := newRoot(env)
+	root := newRoot(lineEnv)
 	root.SetOut(&out)
 	root.SetErr(io.Discard)
 	root.SetArgs(slices.Concat([]string{cobra.ShellCompRequestCmd}, words, []string{line[at:]}))

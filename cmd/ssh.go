@@ -48,42 +48,42 @@ type sshDialer struct {
 
 // newSSHDialer returns a dialer that logs in as tiup does: as the topology's user, first with the
 // cluster's key and then with the user's own keys.
-func (e *Env) newSSHDialer(sess *session.Session, opts *session.SSHOptions) session.Dialer {
+func newSSHDialer(env *Env, sess *session.Session, opts *session.SSHOptions) session.Dialer {
 	var prompting atomic.Bool
 
 	w := &hostWaitTracker{notify: func(text string) {
 		if !opts.Quiet && !prompting.Load() {
-			e.printMessage(kindNote, "%s", text)
+			env.printMessage(kindNote, "%s", text)
 		}
 	}}
 
 	options := sshexec.PoolOptions{
-		Transport:      opts.Transport(e.Streams.Getenv, sess.Topology.Global),
+		Transport:      opts.Transport(env.Streams.Getenv, sess.Topology.Global),
 		User:           cmp.Or(opts.User, sess.Topology.User),
 		Identities:     opts.IdentityFiles,
 		KnownHosts:     opts.KnownHostsFiles,
 		ClusterKey:     sess.File.SSHKey,
-		Home:           e.home(),
+		Home:           env.home(),
 		ConnectTimeout: opts.ConnectTimeout,
 		Waits:          w.track,
-		Keyring:        e.keyring,
+		Keyring:        env.keyring,
 		Logger:         sess.Env.Log,
 	}
 
-	if opts.MayPrompt && e.Streams.CanPrompt() {
+	if opts.MayPrompt && env.Streams.CanPrompt() {
 		options.Passphrase = func(ctx context.Context, file string, isRetry bool) (string, error) {
 			prompting.Store(true)
 			defer prompting.Store(false)
 
 			if isRetry {
-				e.Streams.Err.Printf("Wrong passphrase.\n")
+				env.Streams.Err.Printf("Wrong passphrase.\n")
 			}
 
-			return e.Streams.ReadPassphrase(ctx, "Enter passphrase for key "+file+": ")
+			return env.Streams.ReadPassphrase(ctx, "Enter passphrase for key "+file+": ")
 		}
 	}
 
-	return sshDialer{sshexec.NewPool(options), e}
+	return sshDialer{sshexec.NewPool(options), env}
 }
 
 func (d sshDialer) Host(ctx context.Context, address string, sudo bool) (host.Runner, error) {

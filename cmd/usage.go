@@ -164,3 +164,27 @@ func isUnboundedFile(f *pflag.Flag, path string) bool {
 func oneOfHint[S ~string](choices []S) string {
 	return "use one of: " + strings.ReplaceAll(strings.Trim(fmt.Sprint(choices), "[]"), " ", ", ")
 }
+
+// cutDebugFlag removes --debug from the arguments before "--", for commands whose flags ebb does not parse.
+func cutDebugFlag(args []string) (rest []string, found bool) {
+	i := slices.IndexFunc(args, func(arg string) bool { return arg == "--debug" || arg == "--" })
+	if i < 0 || args[i] == "--" {
+		return args, false
+	}
+
+	return slices.Concat(args[:i], args[i+1:]), true
+}
+
+// joinJQArgs rewrites jq's "--arg NAME VALUE" to "--arg NAME=VALUE", because a pflag flag takes only one
+// value. A variable name cannot contain "=".
+func joinJQArgs(words []string) []string {
+	words = slices.Clone(words)
+
+	for i := 0; i+2 < len(words) && words[i] != "--"; i++ {
+		if words[i] == "--arg" && !strings.Contains(words[i+1], "=") {
+			words = slices.Replace(words, i+1, i+3, words[i+1]+"="+words[i+2])
+		}
+	}
+
+	return words
+}

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"ebb/cmd/render"
 	"ebb/internal/failure"
+	"ebb/internal/humanize"
 	"ebb/internal/orphans"
+	"ebb/internal/pdrecover"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
 	"ebb/internal/tune"
@@ -86,4 +89,34 @@ func (r *reporter) promptConfirmation(ctx context.Context, c *reconcile.Confirma
 	}
 
 	return true, nil
+}
+
+func printOrphansPlan(out *ui.Output, plan orphans.Plan) {
+	title := fmt.Sprintf("Remove %s from cluster %d", humanize.Counted(len(plan.Removed), "orphan peer"), plan.ClusterID)
+	render.Orphans(out, title, plan.Removed)
+
+	if len(plan.Removed) > 0 {
+		fmt.Fprintf(out, "\n%s\n\n", strings.Join(ui.Wrap(plan.Consequences, out.Width()), "\n"))
+	}
+
+	render.Orphans(out, humanize.Counted(len(plan.Kept), "peer")+" not removed", plan.Kept)
+}
+
+// printManualSteps prints the steps of a restore so that an operator can paste them on the hosts.
+func printManualSteps(out *ui.Output, manual pdrecover.ManualSteps) {
+	out.Title("By hand, as " + manual.User + ". Finish each step on all hosts before the next one.")
+
+	for _, step := range manual.Steps {
+		if step.IsLocal {
+			out.Printf("\n# %s: here, run the same command without --dry-run, until it succeeds\n", step.Text)
+			continue
+		}
+
+		out.Blank()
+		out.Printf("# %s\n", step.Text)
+
+		for _, s := range step.Scripts {
+			out.Printf("# on %s:\n%s\n", strings.Join(s.Hosts, ", "), s.Script)
+		}
+	}
 }

@@ -1,6 +1,8 @@
 package cmd
 
 import (
+	"encoding/json"
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -9,11 +11,91 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/failure"
 	"ebb/internal/runlog"
 	"ebb/internal/shellword"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 )
+
+// printMessage prints a labelled message on stderr, or a messageDocument with -o json.
+func (e *Env) printMessage(kind messageKind, format string, args ...any) {
+	switch text, screen := fmt.Sprintf(format, args...), e.Streams.Err; {
+	case e.wantsJSON():
+		e.Log.Info("message", "text", string(kind)+": "+text)
+		e.printJSONMessage(messageDocument{newEnvelope(string(kind)), text})
+	case kind == kindHint:
+		e.Streams.Hint("%s", text)
+	default:
+		label := screen.Paint(ui.Yellow, string(kind)+":")
+		screen.Hang(label+" ", text)
+	}
+}
+
+// noteUnlogged shows a note that can contain secrets, and keeps it out of the log.
+func (e *Env) noteUnlogged(text string) {
+	if e.wantsJSON() {
+		e.printJSONMessage(messageDocument{newEnvelope(string(kindNote)), text})
+		return
+	}
+
+	e.Streams.Err.HangUnobserved(e.Streams.Err.Paint(ui.Yellow, string(kindNote)+":")+" ", text)
+}
+
+// printError prints the final error of a command and its hints. Continuation lines are indented, so that a
+// newline in text from a remote machine cannot forge a message from ebb.
+func (e *Env) printError(err error, code ExitCode, asJSON bool) {
+	hints := failure.Hints(err)
+
+	if asJSON {
+		e.printJSONMessage(errorDocument{newEnvelope("error"), err.Error(), hints, e.logPath, code.String(), code})
+		return
+	}
+
+	if code != ExitInProgress {
+		e.printLogPath()
+	}
+
+	label, indent := e.Streams.Err.Paint(ui.Red, "ebb: "), "     "
+	if code == ExitInProgress {
+		label, indent = "", "  " // detaching from a running scale-in is not an error
+	}
+
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		e.Streams.Err.Hang(label, line)
+		label = indent
+	}
+
+	for _, hint := range hints {
+		e.Streams.Hint("%s", hint)
+	}
+}
+
+func (e *Env) printJSONMessage(document any) {
+	line, _ := json.Marshal(document) // strings and numbers always marshal
+
+	e.notifyPrinted(line)
+	fmt.Fprintf(e.Streams.Err, "%s\n", line)
+}
+
+// notifyPrinted calls e.Printed, if it is set.
+func (e *Env) notifyPrinted(document []byte) {
+	if e.Printed != nil {
+		e.Printed(document)
+	}
+}
+
+// wantsJSON reports whether the output format is JSON. --jq counts only after its program has compiled.
+func (e *Env) wantsJSON() bool {
+	if e.command == nil {
+		return false
+	}
+
+	output, _ := e.command.Flags().GetString("output")
+	format, _ := e.command.Flags().GetString("format") // of a script
+
+	return output == outputJSON || format == outputJSON
+}
 
 // commandLog is the log of the running command.
 type commandLog struct {
@@ -90,16 +172,6 @@ func (e *Env) endLog(code ExitCode, err error) string {
 	}
 
 	return path
-}
-
-// cutDebugFlag removes --debug from the arguments before "--", for commands whose flags ebb does not parse.
-func cutDebugFlag(args []string) (rest []string, found bool) {
-	i := slices.IndexFunc(args, func(arg string) bool { return arg == "--debug" || arg == "--" })
-	if i < 0 || args[i] == "--" {
-		return args, false
-	}
-
-	return slices.Concat(args[:i], args[i+1:]), true
 }
 
 // printLogPath names the log file, if there is one. The path is never wrapped, so that it can be copied.

@@ -1,0 +1,173 @@
+package cmd
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"ebb/internal/advice"
+	"ebb/internal/lists"
+	"ebb/internal/session"
+	"ebb/internal/shellword"
+	"ebb/internal/ui"
+	"ebb/pdclient"
+	"ebb/sshexec"
+)
+
+// Env holds the external dependencies of commands and the state of the running command. Tests replace
+// parts of it.
+type Env struct {
+	session.Env
+
+	Streams  *ui.Streams
+	Prompter ui.Prompter
+	// Run runs another program on the same terminal. If replace is set, the program replaces this process
+	// and so receives all signals.
+	Run func(ctx context.Context, path string, args []string, replace bool) error
+	// Args is the command line without the program name.
+	Args []string
+	// chosenStores has the IDs of the interactively picked stores, as a value for -N.
+	chosenStores string
+	// lastSession is the session that the command opened last.
+	lastSession *atomic.Pointer[session.Session]
+	// DetachAfter is passed to the reconciler.
+	DetachAfter time.Duration
+	// slowPD records slow responses from PD during this command.
+	slowPD *slowPDTracker
+	// Printed, if set, is called with every JSON document before --jq is applied. Tests use it.
+	Printed func(document []byte)
+	// inShell is set for commands run by ebb shell. wide is set if the shell was started with --wide.
+	inShell, wide bool
+	// debug is set by --debug. The lines of a shell inherit it.
+	debug bool
+	// commandLog is nil until the flags have been parsed.
+	commandLog *commandLog
+	// logPath is the log file of the command, or "". It is set when the command has ended.
+	logPath string
+	// shellCluster is the cluster that ebb shell was started with.
+	shellCluster session.Options
+	// keyring keeps the SSH keys whose passphrase was entered, for the life of the process.
+	keyring *sshexec.Keyring
+	// command is the running command.
+	command *cobra.Command
+}
+
+func systemEnv(streams *ui.Streams) *Env {
+	host, _ := os.Hostname()
+
+	env := &Env{
+		Streams:  streams,
+		Prompter: ui.NewPrompter(streams),
+		Env: session.Env{
+			Now:     time.Now,
+			Sleep:   pdclient.Sleep,
+			NewPD:   pdclient.New,
+			Dial:    new(net.Dialer).DialContext,
+			Lookup:  net.DefaultResolver.LookupHost,
+			Actor:   currentUser().Username + "@" + host,
+			PID:     os.Getpid(),
+			Version: Version,
+		},
+		DetachAfter: time.Second,
+		keyring:     new(sshexec.Keyring),
+	}
+
+	env.Hosts = func(sess *session.Session, opts *session.SSHOptions) session.Dialer {
+		return newSSHDialer(env, sess, opts)
+	}
+	env.Run = env.runChild
+	env.resetForCommand()
+
+	return env
+}
+
+// resetForCommand creates the state of one command and binds it to e. The shell runs each line on a
+// copy of its Env, which must not report through the original.
+func (e *Env) resetForCommand() {
+	e.slowPD = new(slowPDTracker)
+	e.lastSession = new(atomic.Pointer[session.Session])
+	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
+	e.PinnedClusterID = new(atomic.Uint64)
+	e.OnSlowPD = e.slowPD.newCallback(e)
+	e.Notifier = &notifier{env: e}
+	e.StateDir = e.stateDir()
+}
+
+func currentUser() *user.User {
+	u, _ := user.Current()
+	return cmp.Or(u, &user.User{Username: "unknown"})
+}
+
+// stateDir returns the directory for local state: logs, samples, backups and the shell history.
+func (e *Env) stateDir() string {
+	return filepath.Join(cmp.Or(e.Streams.Getenv("XDG_STATE_HOME"), e.home()+"/.local/state"), "ebb")
+}
+
+// home returns the user's home directory. HOME can be unset under cron and systemd.
+func (e *Env) home() string { return cmp.Or(e.Streams.Getenv("HOME"), currentUser().HomeDir, ".") }
+
+// runE adapts a function to cobra's RunE.
+func (e *Env) runE(verb func(context.Context, *Env, []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error { return verb(c.Context(), e, args) }
+}
+
+// openSession opens a session and remembers it for explainUnreachablePD. It is safe for concurrent use.
+func (e *Env) openSession(opts session.Options) (*session.Session, error) {
+	sess, err := session.Open(e.Env, opts)
+	if err != nil {
+		return nil, err
+	}
+
+	e.lastSession.Store(sess)
+
+	return sess, nil
+}
+
+// runChild implements Env.Run. It does not kill the child when ctx is cancelled: the child receives the
+// interrupt too, and handles it.
+func (e *Env) runChild(ctx context.Context, path string, args []string, replace bool) error {
+	child := exec.CommandContext(context.WithoutCancel(ctx), path, args...)
+	if replace {
+		return syscall.Exec(path, child.Args, os.Environ())
+	}
+
+	e.Streams.Connect(child)
+
+	return child.Run()
+}
+
+// resumeHint returns the hint for resuming an operation. resume is the zero value if repeating the command
+// is enough.
+func (e *Env) resumeHint(resume advice.Advice) string {
+	switch {
+	case !resume.IsZero():
+		return resume.Line()
+	case e.chosenStores != "": // the picker would no longer list these stores
+		return "to go on, run the same command with -N " + e.chosenStores + " again"
+	}
+
+	return "to go on, run the same command again"
+}
+
+// sameCommand returns the current command line, quoted for a shell, with -N added for stores that were
+// picked interactively.
+func (e *Env) sameCommand() string {
+	words := append([]string{"ebb"}, lists.Map(e.Args, shellword.Quote)...)
+
+	if e.chosenStores != "" {
+		words = append(words, "-N", e.chosenStores)
+	}
+
+	return strings.Join(words, " ")
+}
