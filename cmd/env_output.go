@@ -48,7 +48,14 @@ func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 	hints := failure.Hints(err)
 
 	if asJSON {
-		e.printJSONMessage(errorDocument{newEnvelope("error"), err.Error(), hints, e.logPath, code.String(), code})
+		e.printJSONMessage(errorDocument{
+			envelope: newEnvelope("error"),
+			Message:  err.Error(),
+			Hints:    hints,
+			Log:      e.logPath,
+			Code:     code.String(),
+			ExitCode: code,
+		})
 		return
 	}
 

@@ -45,11 +45,11 @@ func (l *lineWriter) flush() error {
 
 func (l *lineWriter) writeLines(results iter.Seq2[[]byte, error]) error {
 	for line, err := range results {
-		if err == nil {
-			err = l.writeLine(line)
+		if err != nil {
+			return err
 		}
 
-		if err != nil {
+		if err := l.writeLine(line); err != nil {
 			return err
 		}
 	}
@@ -71,4 +71,15 @@ func (l *lineWriter) formatJSON(text []byte) []byte {
 	}
 
 	return b.Bytes()
+}
+
+// finish flushes the buffered lines, even if producing the output failed with err. It returns err, or
+// else the error of the flush.
+func (l *lineWriter) finish(err error) error {
+	flushErr := l.flush()
+	if err != nil {
+		return err
+	}
+
+	return flushErr
 }

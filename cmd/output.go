@@ -1,7 +1,6 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -108,7 +107,7 @@ func (o *outputOptions) print(ctx context.Context, env *Env, document any) error
 
 	out := newLineWriter(w)
 
-	return cmp.Or(out.writeLines(o.program.Run(ctx, data)), out.flush())
+	return out.finish(out.writeLines(o.program.Run(ctx, data)))
 }
 
 // silenceError marks an error whose content the text output has already shown, so that it only sets the
@@ -129,7 +128,9 @@ type envelope struct {
 	Type string `json:"type"`
 }
 
-func newEnvelope(documentType string) envelope { return envelope{cluster.SchemaVersion, documentType} }
+func newEnvelope(documentType string) envelope {
+	return envelope{SchemaVersion: cluster.SchemaVersion, Type: documentType}
+}
 
 // errorDocument is the final error of a command with -o json. It is always the last line on stderr.
 type errorDocument struct {

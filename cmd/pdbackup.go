@@ -68,7 +68,7 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 		}
 
 		if env.Sleep(ctx, o.every) != nil {
-			return nil //nolint:nilerr // an interrupt is how this command ends
+			return nil //nolint:nilerr // an interrupt is the normal way to stop --every
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,7 +129,7 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 		err = q.printList(ctx, out, array, sess.PD.RawRegions(ctx, cluster.StoreID(q.store)))
 	}
 
-	if err = cmp.Or(err, out.flush()); err != nil && out.hasOutput {
+	if err = out.finish(err); err != nil && out.hasOutput {
 		return fmt.Errorf("the output is incomplete: %w", err)
 	}
 
@@ -223,11 +222,11 @@ func (q *queryOptions) printList(
 			last = append(last, ',')
 		}
 
-		if err == nil {
-			err = out.writeLine(last)
+		if err != nil {
+			return err
 		}
 
-		if err != nil {
+		if err := out.writeLine(last); err != nil {
 			return err
 		}
 

@@ -162,7 +162,7 @@ func isUnboundedFile(f *pflag.Flag, path string) bool {
 
 // oneOfHint returns a hint that lists the valid choices.
 func oneOfHint[S ~string](choices []S) string {
-	return "use one of: " + strings.ReplaceAll(strings.Trim(fmt.Sprint(choices), "[]"), " ", ", ")
+	return "use one of: " + strings.Join(lists.Map(choices, func(s S) string { return string(s) }), ", ")
 }
 
 // cutDebugFlag removes --debug from the arguments before "--", for commands whose flags ebb does not parse.

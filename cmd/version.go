@@ -51,7 +51,12 @@ toolchain that built it, and the platform that it was built for.` + exitStatus(E
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			v := versionDocument{
-				newEnvelope("version"), Version, Commit, Date, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH,
+				envelope: newEnvelope("version"),
+				Version:  Version,
+				Commit:   Commit,
+				Date:     Date,
+				Go:       runtime.Version(),
+				Platform: runtime.GOOS + "/" + runtime.GOARCH,
 			}
 
 			return out.show(c.Context(), env, v, v.write)

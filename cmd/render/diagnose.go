@@ -125,18 +125,18 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 // printChecks prints each distinct reason why checks could not run. If all is set, it also lists every
 // check with its result.
 func printChecks(o *ui.Output, rules []diagnose.Judged, all bool) {
-	said := map[string]bool{"": true} // a check without a reason is already reported as a cause
+	seen := map[string]bool{"": true} // a check without a reason is already reported as a cause
 
 	for _, j := range rules {
-		if j.Result != finding.Unknown || said[j.Reason] {
+		if j.Result != finding.Unknown || seen[j.Reason] {
 			continue
 		}
 
-		if len(said) == 1 {
+		if len(seen) == 1 {
 			o.Title("Checks that could not run")
 		}
 
-		said[j.Reason] = true
+		seen[j.Reason] = true
 
 		o.Hang("  "+o.Paint(ui.Yellow, j.ID+" "+j.Name)+"  ", j.Reason)
 	}
@@ -145,8 +145,12 @@ func printChecks(o *ui.Output, rules []diagnose.Judged, all bool) {
 		o.Title("Checks")
 
 		for _, j := range rules {
-			o.Hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID),
-				strings.TrimSuffix(j.Title+": "+j.Reason, ": "))
+			text := j.Title
+			if j.Reason != "" {
+				text += ": " + j.Reason
+			}
+
+			o.Hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID), text)
 		}
 	}
 }

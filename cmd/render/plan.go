@@ -91,7 +91,11 @@ func formatPlannedStores(stores []change.PlannedStore) string {
 	}
 
 	s := stores[0]
-	kind := strings.TrimSuffix(s.Engine.Name()+", zone "+s.Zone, ", zone ")
+
+	kind := s.Engine.Name()
+	if s.Zone != "" {
+		kind += ", zone " + s.Zone
+	}
 
 	return fmt.Sprintf("store %d (%s, %s)", s.ID, s.Address, kind)
 }

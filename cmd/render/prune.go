@@ -73,7 +73,10 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	var rows [][]ui.Cell
 
 	for _, d := range dirs {
-		path := strings.TrimSuffix(d.dirs[0].Path+" to "+d.dirs[0].To, " to ")
+		path := d.dirs[0].Path
+		if to := d.dirs[0].To; to != "" {
+			path += " to " + to
+		}
 
 		where := ""
 		if len(all.hosts) > 1 {

@@ -190,7 +190,11 @@ func (s *Streams) readPlainLine(ctx context.Context, prompt string) (string, err
 	text, entered := strings.CutSuffix(string(line[:n]), "\n")
 	if !entered {
 		fmt.Fprintln(s.Err)
-		return "", cmp.Or(err, io.EOF)
+		if err != nil {
+			return "", err
+		}
+
+		return "", io.EOF
 	}
 
 	return text, nil
@@ -227,8 +231,10 @@ func (k *keyboard) Read(p []byte) (int, error) {
 		switch {
 		case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EINTR):
 			time.Sleep(10 * time.Millisecond) // avoid spinning on a terminal that cannot be polled
-		case n <= 0:
-			k.err = cmp.Or(err, io.EOF)
+		case err != nil:
+			k.err = err
+		case n == 0:
+			k.err = io.EOF
 		case bytes.IndexByte(p[:n], ctrlC) >= 0:
 			k.err = ErrInterrupted
 		default:

@@ -17,7 +17,7 @@ type TestStreams struct {
 // Test returns streams over buffers, with the given text on stdin.
 func Test(stdin string) *TestStreams {
 	s := &Streams{In: strings.NewReader(stdin)}
-	t := &TestStreams{s, new(Buffer), new(Buffer), make(map[string]string)}
+	t := &TestStreams{Streams: s, OutBuf: new(Buffer), ErrBuf: new(Buffer), env: make(map[string]string)}
 
 	s.Out = &Output{streams: s, w: t.OutBuf, fd: -1}
 	s.Err = &Output{streams: s, w: t.ErrBuf, fd: -1}
