@@ -2,9 +2,9 @@ package cmd
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -84,7 +84,8 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 	}
 
 	if o.html != "" {
-		if err := writePage(o.html, fmt.Sprint("cluster ", id), scaleIns); err != nil {
+		page := func(w io.Writer) error { return render.Page(w, fmt.Sprint("cluster ", id), scaleIns) }
+		if err := writePage(o.html, page); err != nil {
 			return err
 		}
 
@@ -127,8 +128,9 @@ func (o *historyOptions) resolveClusterID(ctx context.Context, env *Env, args []
 	return members.ClusterID, nil
 }
 
-// writePage writes the report as HTML. It refuses to overwrite a file that is not a report.
-func writePage(path, name string, scaleIns []*report.ScaleIn) error {
+// writePage writes the report as HTML. It refuses to overwrite a file that is not a report,
+// and leaves the file untouched if renderPage fails.
+func writePage(path string, renderPage func(io.Writer) error) error {
 	if old, _ := os.ReadFile(path); len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
 		return failure.InvalidInput.New(
 			path+" exists, and is not a report of ebb",
@@ -137,7 +139,9 @@ func writePage(path, name string, scaleIns []*report.ScaleIn) error {
 	}
 
 	var page bytes.Buffer
-	err := render.Page(&page, name, scaleIns)
+	if err := renderPage(&page); err != nil {
+		return err
+	}
 
-	return cmp.Or(err, os.WriteFile(path, page.Bytes(), 0o600)) // private, because it contains host names
+	return os.WriteFile(path, page.Bytes(), 0o600) // private, because it contains host names
 }

@@ -2,7 +2,6 @@ package ui
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,7 +120,11 @@ func (p terminalPrompter) showList(ctx context.Context, list survey.Prompt, answ
 
 // promptLine reads a line in canonical mode, where the terminal handles echo, editing and Ctrl-C.
 func (p terminalPrompter) promptLine(ctx context.Context, prompt string) (string, error) {
-	if err := cmp.Or(ctx.Err(), p.prepareTerminal()); err != nil {
+	if err := ctx.Err(); err != nil {
+		return "", err
+	}
+
+	if err := p.prepareTerminal(); err != nil {
 		return "", err
 	}
 	defer p.Restore()
