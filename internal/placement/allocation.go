@@ -48,7 +48,7 @@ type flow struct {
 
 // dependsOn reports whether the flow has too few target stores without the given ones.
 func (f *flow) dependsOn(some storeSet) bool {
-	return len([]rune(f.to.without(some))) < max(f.rivals, 1)
+	return f.to.without(some).size() < max(f.rivals, 1)
 }
 
 // flows keeps flows in insertion order, which makes the forecast deterministic.
@@ -114,7 +114,7 @@ func (m *Model) allocate(list []*flow, capacity func(*filteredStore) float64, we
 	}
 
 	list = lists.Where(list, func(f *flow) bool {
-		return f.to != "" && weigh(f) > 0
+		return !f.to.isEmpty() && weigh(f) > 0
 	})
 
 	given := make([]float64, len(list))
@@ -144,10 +144,10 @@ func (m *Model) allocate(list []*flow, capacity func(*filteredStore) float64, we
 }
 
 // emptiest returns the target stores for the next piece of a flow, one per new peer of a Region.
-func (alloc *allocation) emptiest(f *flow) (to []rune) {
+func (alloc *allocation) emptiest(f *flow) (to []int) {
 	for range max(f.rivals, 1) {
-		best, least := rune(-1), 0.0
-		for _, at := range f.to {
+		best, least := -1, 0.0
+		for at := range f.to.positions() {
 			if fill := alloc.nextFill(at); (best < 0 || fill < least) && !slices.Contains(to, at) {
 				best, least = at, fill
 			}
@@ -162,7 +162,7 @@ func (alloc *allocation) emptiest(f *flow) (to []rune) {
 }
 
 // fill returns a store's ratio of load to capacity. It is 0 without load, even if the capacity is 0.
-func (alloc *allocation) fill(at rune) float64 {
+func (alloc *allocation) fill(at int) float64 {
 	if alloc.load[at] == 0 {
 		return 0
 	}
@@ -171,7 +171,7 @@ func (alloc *allocation) fill(at rune) float64 {
 }
 
 // nextFill returns a store's fill after one more piece.
-func (alloc *allocation) nextFill(at rune) float64 {
+func (alloc *allocation) nextFill(at int) float64 {
 	return (alloc.load[at] + alloc.piece) / alloc.capacity[at]
 }
 
@@ -186,7 +186,7 @@ func (alloc *allocation) findBottleneck(m *Model, list []*flow) {
 		// Cap the level at the fullest store. Another piece may far exceed the capacity of a nearly full
 		// store, even though its actual load fits.
 		reached := 0.0
-		for _, at := range f.to {
+		for at := range f.to.positions() {
 			reached = max(reached, alloc.fill(at))
 		}
 
@@ -204,7 +204,7 @@ func (alloc *allocation) findBottleneck(m *Model, list []*flow) {
 		alloc.fullest = max(alloc.fullest, fill)
 
 		if fill <= level*near && level <= alloc.nextFill(s.at)*near {
-			alloc.full += storeSet(s.at)
+			alloc.full = alloc.full.union(setOf(s))
 			alloc.Need += alloc.load[s.at]
 			alloc.Have += alloc.capacity[s.at]
 			regions += alloc.regions[s.at]

@@ -25,7 +25,7 @@ func (s *Survey) forecastTime(o *Outlook) {
 
 	// Exclude Regions that are already moving, which appear to need yet another store.
 	queue := lists.Where(s.best.list, func(f *flow) bool {
-		return !f.moving && f.to != ""
+		return !f.moving && !f.to.isEmpty()
 	})
 
 	targets := s.m.filter(s.m.all, func(one *filteredStore) bool {
@@ -152,7 +152,7 @@ func (s *Survey) dependsOnOrder(schedule *allocation) bool {
 	waiting := 0.0
 
 	for _, f := range s.best.list {
-		if f.asked && f.to != "" && f.dependsOn(schedule.full) {
+		if f.asked && !f.to.isEmpty() && f.dependsOn(schedule.full) {
 			waiting += f.regions
 		}
 	}

@@ -15,8 +15,6 @@ import (
 	"maps"
 	"math/bits"
 	"slices"
-	"strings"
-	"unicode/utf8"
 
 	"ebb/pdclient/cluster"
 )
@@ -114,7 +112,7 @@ type Model struct {
 // filteredStore is a store and the Region-independent filters that it fails.
 type filteredStore struct {
 	*cluster.Store
-	at    rune // position in the model
+	at    int // position in the model
 	fails Filter
 }
 
@@ -123,33 +121,6 @@ func (s *filteredStore) stays() bool { return s.fails&(Removing|Removed) == 0 }
 
 // unknownStore is the sentinel for a store that PD has no record of.
 var unknownStore = &filteredStore{Store: &cluster.Store{}, at: -1, fails: Removed}
-
-// storeSet is a set of stores, encoded with one rune per position in Model.stores. It is a string because
-// sets of any size must be comparable: they are part of the map keys search and flowKey, which are looked
-// up for every Region. + adds a disjoint set. Sets compared with == must be in ascending order.
-type storeSet string
-
-func (set storeSet) contains(s *filteredStore) bool {
-	return strings.ContainsRune(string(set), s.at)
-}
-
-func (set storeSet) intersects(other storeSet) bool {
-	return strings.ContainsAny(string(set), string(other))
-}
-
-// isSubsetOf reports whether other contains every store of set.
-func (set storeSet) isSubsetOf(other storeSet) bool {
-	return strings.Trim(string(set), string(other)) == ""
-}
-
-func (set storeSet) without(other storeSet) storeSet {
-	for _, at := range other {
-		before, after, _ := strings.Cut(string(set), string(at))
-		set = storeSet(before + after)
-	}
-
-	return set
-}
 
 // New returns a model of snap in which the stores in leaving are treated as Offline. running are PD's
 // current operators and may be nil.
@@ -175,11 +146,11 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 
 	for at, id := range slices.Sorted(maps.Keys(m.records)) {
 		s := newStore(snap, m.records[id], slices.Contains(leaving, id))
-		s.at = rune(at)
+		s.at = at
 
 		m.byID[id] = s
 		m.stores = append(m.stores, s)
-		m.all += storeSet(s.at)
+		m.all = m.all.union(setOf(s))
 	}
 
 	m.barred = m.filter(m.all, func(s *filteredStore) bool {
@@ -236,19 +207,19 @@ func (m *Model) store(id cluster.StoreID) *filteredStore {
 
 // filter returns the stores of set for which keep returns true.
 func (m *Model) filter(set storeSet, keep func(*filteredStore) bool) storeSet {
-	kept := make([]byte, 0, 128)
-	for _, at := range set {
+	kept := make(setBuilder, 0, usualBitmapSize)
+	for at := range set.positions() {
 		if keep(m.stores[at]) {
-			kept = utf8.AppendRune(kept, at)
+			kept = kept.with(at)
 		}
 	}
 
-	return storeSet(kept)
+	return kept.build()
 }
 
-// ids returns the sorted, distinct IDs of the stores in set.
+// ids returns the sorted IDs of the stores in set.
 func (m *Model) ids(set storeSet) (ids []cluster.StoreID) {
-	for _, at := range m.filter(m.all, set.contains) {
+	for at := range set.positions() {
 		ids = append(ids, m.stores[at].ID)
 	}
 

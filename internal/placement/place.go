@@ -117,7 +117,7 @@ func (m *Model) place(wanted search) *Place {
 	p := &Place{m: m, search: wanted}
 	m.places[wanted] = p
 
-	p.passing = p.accepted.without(m.barred + p.taken)
+	p.passing = p.accepted.without(m.barred.union(p.taken))
 	if p.cell != nil {
 		p.passing = m.filter(p.passing, func(s *filteredStore) bool {
 			return !p.violatesIsolation(s)
@@ -127,7 +127,7 @@ func (m *Model) place(wanted search) *Place {
 	scores := p.scores()
 	top := -1.0 // the highest score of a store that is known to pass
 
-	for _, at := range p.passing.without(m.unsure) {
+	for at := range p.passing.without(m.unsure).positions() {
 		top = max(top, scores[at])
 	}
 
@@ -139,7 +139,7 @@ func (m *Model) place(wanted search) *Place {
 	p.unsure = top < 0 || p.best.intersects(m.waiting) && p.best.intersects(m.unsure)
 	p.twice = p.movesTwice()
 
-	if p.busy || p.best == "" {
+	if p.busy || p.best.isEmpty() {
 		p.obstacle, p.rejected = p.findObstacle()
 	}
 
@@ -150,7 +150,7 @@ func (m *Model) place(wanted search) *Place {
 func (p *Place) scores() []float64 {
 	scores := make([]float64, len(p.distance))
 
-	for _, other := range p.apart {
+	for other := range p.apart.positions() {
 		for at, d := range p.distance[other] {
 			scores[at] += d
 		}
@@ -162,11 +162,11 @@ func (p *Place) scores() []float64 {
 // violatesIsolation reports whether the isolation level rejects a store. It rejects every store if there
 // is no other peer to compare with (filter.isolationFilter).
 func (w *search) violatesIsolation(s *filteredStore) bool {
-	sameCell := func(other rune) bool {
+	sameCell := func(other int) bool {
 		return w.cell[other] == w.cell[s.at]
 	}
 
-	return w.cell != nil && (w.apart == "" || strings.ContainsFunc(string(w.apart), sameCell))
+	return w.cell != nil && (w.apart.isEmpty() || slices.ContainsFunc(slices.Collect(w.apart.positions()), sameCell))
 }
 
 // failedFilters returns all filters that reject a store.
@@ -201,7 +201,7 @@ func (p *Place) Candidates() []Candidate {
 		})
 
 		fails := p.failedFilters(s)
-		unknown := LowSpace.when(p.m.unsure.contains(s)) | BestLocation.when(p.best.contains(s) && better != "")
+		unknown := LowSpace.when(p.m.unsure.contains(s)) | BestLocation.when(p.best.contains(s) && !better.isEmpty())
 
 		c := Candidate{
 			Store:    s.ID,
@@ -229,7 +229,7 @@ func (p *Place) Candidates() []Candidate {
 func (p *Place) findObstacle() (Filter, storeSet) {
 	m := p.m
 	if p.busy {
-		first := m.stores[[]rune(p.best)[0]].fails.list()[0]
+		first := m.stores[p.best.first()].fails.list()[0]
 
 		return first, m.filter(p.best, func(s *filteredStore) bool {
 			return s.fails&first != 0
@@ -245,14 +245,14 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 			}
 
 			return p.failedFilters(s)&permanent == f && (f != Removing || !m.dead.contains(s)) &&
-				m.filter(p.accepted, alike) != ""
+				!m.filter(p.accepted, alike).isEmpty()
 		})
-		if curable != "" {
+		if !curable.isEmpty() {
 			return f, curable
 		}
 	}
 
-	return HasPeer, ""
+	return HasPeer, storeSet{}
 }
 
 // movesTwice reports whether PD may move the new peer again. PD first isolates the peers within each rule,
@@ -261,11 +261,11 @@ func (p *Place) movesTwice() bool {
 	others := p.m.filter(p.taken.without(p.apart), func(s *filteredStore) bool {
 		return s.fails&gone == 0 && p.accepted.contains(s)
 	})
-	if others == "" {
+	if others.isEmpty() {
 		return false
 	}
 
-	better := p.m.place(search{p.ruleScope, p.apart + others, p.taken}).best
+	better := p.m.place(search{p.ruleScope, p.apart.union(others), p.taken}).best
 
-	return better != "" && !p.best.isSubsetOf(better)
+	return !better.isEmpty() && !p.best.isSubsetOf(better)
 }

@@ -3,7 +3,6 @@ package placement
 import (
 	"cmp"
 	"slices"
-	"unicode/utf8"
 
 	"ebb/internal/lists"
 	"ebb/pdclient/cluster"
@@ -108,17 +107,12 @@ type newPeer struct {
 
 // storesOf returns the stores of the peers, omitting those unknown to PD.
 func storesOf(peers []*placedPeer) storeSet {
-	positions := make([]rune, 0, maxPeers)
-
+	b := make(setBuilder, 0, usualBitmapSize)
 	for _, p := range peers {
-		if p.on != unknownStore {
-			positions = append(positions, p.on.at)
-		}
+		b = b.with(p.on.at)
 	}
 
-	slices.Sort(positions)
-
-	return storeSet(positions)
+	return b.build()
 }
 
 // planNewPeers finds a store for each new peer of a Region, in PD's order. kept are the peers that stay
@@ -140,7 +134,7 @@ func (l *layout) planNewPeers(fits []ruleFit, kept []*placedPeer) (needs []*newP
 		for _, old := range append(slices.Repeat([]*placedPeer{missingPeer}, fit.lacks), going...) {
 			later := l.placeReplacement(then, old)
 
-			n := &newPeer{rule: fit.rule, old: old, place: later, short: later.passing == ""}
+			n := &newPeer{rule: fit.rule, old: old, place: later, short: later.passing.isEmpty()}
 			needs = append(needs, n)
 
 			switch {
@@ -160,8 +154,8 @@ func (l *layout) planNewPeers(fits []ruleFit, kept []*placedPeer) (needs []*newP
 					n.place = first
 				}
 
-				then.apart = then.apart.without(storeSet(old.on.at)) + to
-				then.taken += to
+				then.apart = then.apart.without(setOf(old.on)).union(to)
+				then.taken = then.taken.union(to)
 			}
 		}
 	}
@@ -171,7 +165,7 @@ func (l *layout) planNewPeers(fits []ruleFit, kept []*placedPeer) (needs []*newP
 
 // placeReplacement returns the target stores for the peer that replaces old.
 func (l *layout) placeReplacement(w search, old *placedPeer) *Place {
-	if others := w.apart.without(storeSet(old.on.at)); others != "" || !l.singleApart {
+	if others := w.apart.without(setOf(old.on)); !others.isEmpty() || !l.singleApart {
 		w.apart = others
 	}
 
@@ -184,9 +178,7 @@ func (l *layout) leastWanted(set storeSet) storeSet {
 		set = cmp.Or(set.without(l.scopeOf(&l.applying[i]).accepted), set)
 	}
 
-	first, _ := utf8.DecodeRuneInString(string(set))
-
-	return storeSet(first)
+	return setOf(l.stores[set.first()])
 }
 
 // decisionFor derives the decision for p from the Region's new peers. An extra peer is not replaced; PD
@@ -255,7 +247,7 @@ func (l *layout) noTargetReason(own *newPeer, needs, awaited []*newPeer) Reason 
 		return n.met && !slices.Contains(awaited, n)
 	})
 
-	if own.place.cell != nil && (own.place.apart == "" && companyComes || othersMove) {
+	if own.place.cell != nil && (own.place.apart.isEmpty() && companyComes || othersMove) {
 		return Undecided
 	}
 
@@ -296,7 +288,7 @@ func (l *layout) checkLeaderTransfer(p *placedPeer, needs []*newPeer) Reason {
 			return Waiting
 		}
 
-		doubt = doubt || leaders != ""
+		doubt = doubt || !leaders.isEmpty()
 	}
 
 	switch {

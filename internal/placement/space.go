@@ -21,7 +21,7 @@ func (s *Survey) forecastSpace(o *Outlook) {
 	o.Room, o.Full = best, crowded.Bottleneck
 	o.Zones = s.m.zones(crowded)
 
-	needsOthers := func(f *flow) bool { return f.dependsOn("") }
+	needsOthers := func(f *flow) bool { return f.dependsOn(storeSet{}) }
 	if crowded.fullest <= nearlyFull && !slices.ContainsFunc(s.best.list, needsOthers) {
 		return
 	}
@@ -35,7 +35,7 @@ func (s *Survey) forecastSpace(o *Outlook) {
 
 	// Other Regions may fill the only target stores of this flow.
 	for _, f := range s.anywhere.list {
-		if f.to != "" && f.to.isSubsetOf(crowded.full) {
+		if !f.to.isEmpty() && f.to.isSubsetOf(crowded.full) {
 			o.Room, o.Full = cluster.CannotTell, crowded.Bottleneck
 		}
 	}

@@ -120,7 +120,7 @@ func (m *Model) exposure(level cluster.Level) Exposure {
 
 	for _, s := range m.stores {
 		for i, place := range level.With[s.ID] {
-			members[place] += storeSet(s.at)
+			members[place] = members[place].union(setOf(s))
 
 			if i == 0 && s.stays() && s.Engine() == cluster.TiKV {
 				staying[place] = true
@@ -185,7 +185,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 		voter := s.m.store(p.StoreID)
 		today = append(today, voter)
 
-		if p.StoreID == id && to != "" {
+		if p.StoreID == id && !to.isEmpty() {
 			targets = to
 		} else {
 			after = append(after, voter)
@@ -197,7 +197,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 
 	for i := range s.exposed {
 		e := &s.exposed[i]
-		if s.m.losesQuorum(e, today, "") {
+		if s.m.losesQuorum(e, today, storeSet{}) {
 			e.Today.Add(r.ID)
 		}
 
@@ -210,7 +210,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 // losesQuorum reports whether the failure of one domain costs the voters their quorum. If targets is not
 // empty, one more voter is assumed on the worst of those stores.
 func (m *Model) losesQuorum(e *Exposure, voters []*filteredStore, targets storeSet) bool {
-	comes := min(len(targets), 1)
+	comes := min(targets.size(), 1)
 	need := cluster.Majority(len(voters) + comes)
 
 	survivors := func(failed storeSet) (n int) {
@@ -231,7 +231,7 @@ func (m *Model) losesQuorum(e *Exposure, voters []*filteredStore, targets storeS
 		}
 	}
 
-	return comes > 0 && survivors("") < need // the target store fails
+	return comes > 0 && survivors(storeSet{}) < need // the target store fails
 }
 
 // AddLacking counts an under-replicated Region under store ID 0. It ignores Regions with enough peers.
@@ -298,7 +298,7 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 
 	p := f.Place
 	if p == nil {
-		return ""
+		return storeSet{}
 	}
 
 	if p.twice {
@@ -317,9 +317,9 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 	way.to = p.best.without(s.m.dead)
 	s.best.add(way, size)
 
-	if way.to == "" && p.best != "" {
+	if way.to.isEmpty() && !p.best.isEmpty() {
 		s.stranded++
-		s.awaited += p.best.without(s.awaited)
+		s.awaited = s.awaited.union(p.best)
 	}
 
 	return way.to
