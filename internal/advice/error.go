@@ -9,7 +9,8 @@ type hinted interface {
 	Hint() string
 }
 
-// FromError is what an error advises, or else another advice.
+// FromError returns the hint of the first error in err's chain that has a Hint method. It returns
+// otherwise if there is no such error, or if the hint is empty.
 func FromError(err error, otherwise Advice) Advice {
 	if h, ok := errors.AsType[hinted](err); ok {
 		return Text(h.Hint()).Or(otherwise)

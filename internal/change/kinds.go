@@ -1,9 +1,9 @@
 package change
 
-// The verbs, as plans, errors and the record name them.
+// Names of the operations, as they appear in plans, errors and the audit log.
 const (
 	OpScaleIn       = "scale-in"
-	OpWatch         = "watch" // which finishes a scale-in
+	OpWatch         = "watch" // completes a scale-in
 	OpCancelOffline = "cancel-offline"
 	OpPrune         = "prune"
 	OpFence         = "fence"
@@ -11,7 +11,7 @@ const (
 	OpCheck         = "check"
 )
 
-// The changes that scale-in and cancel-offline make.
+// Step kinds of scale-in and cancel-offline.
 const (
 	StepDeleteStore   Kind = "delete-store"
 	StepEvictLeader   Kind = "evict-leader"
@@ -24,24 +24,24 @@ const (
 	StepMoveRegion    Kind = "move-region"
 )
 
-// StepFence keeps a store from running.
+// StepFence stops a store and prevents it from restarting.
 const StepFence Kind = "fence"
 
 // StepForceDelete marks a store as physically destroyed in PD.
 const StepForceDelete Kind = "force-delete-store"
 
-// Changes of prune.
+// Step kinds of prune.
 const (
 	StepStopUnit        Kind = "stop-unit"
 	StepVerifyStopped   Kind = "verify-stopped"
 	StepRemoveUnitFile  Kind = "remove-unit-file"
 	StepDelete          Kind = "delete"
-	StepEmpty           Kind = "empty" // a mount point: its contents
+	StepEmpty           Kind = "empty" // deletes the contents of a mount point
 	StepRename          Kind = "rename"
 	StepCleanLater      Kind = "clean-later"
-	StepCleaned         Kind = "cleaned" // nothing is left to do on the host
+	StepCleaned         Kind = "cleaned" // records that the host is clean
 	StepRemoveTombstone Kind = "remove-tombstone"
 )
 
-// StepRemoveFromTopology is the last change of prune and force-remove to a node.
+// StepRemoveFromTopology removes nodes from the topology file. Both prune and force-remove use it.
 const StepRemoveFromTopology Kind = "remove-from-topology"

@@ -1,3 +1,4 @@
+// Package clustertest builds stores, Regions and snapshots for tests of plans.
 package clustertest
 
 import (
@@ -12,11 +13,12 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+// Now is the time of all snapshots.
 var Now = time.Unix(1_790_000_000, 0).UTC()
 
 const tib = 1 << 40
 
-// TiKV is a healthy TiKV store, 1 TiB of which 60 GiB are used.
+// TiKV returns a healthy TiKV store that uses 60 GiB of 1 TiB, with the given modifications.
 func TiKV(id cluster.StoreID, change ...func(*cluster.Store)) cluster.Store {
 	s := cluster.Store{
 		ID: id, Address: fmt.Sprintf("10.0.0.%d:20160", id), StateName: cluster.StateUp, NodeState: cluster.Serving,
@@ -34,6 +36,7 @@ func TiKV(id cluster.StoreID, change ...func(*cluster.Store)) cluster.Store {
 	return s
 }
 
+// TiFlash returns a healthy TiFlash store.
 func TiFlash(id cluster.StoreID) cluster.Store {
 	return TiKV(id, func(s *cluster.Store) {
 		s.Address = fmt.Sprintf("10.0.1.%d:3930", id)
@@ -42,18 +45,23 @@ func TiFlash(id cluster.StoreID) cluster.Store {
 	})
 }
 
+// Dead makes a store silent for a minute.
 func Dead(s *cluster.Store) {
 	s.LastHeartbeat, s.StateName = Now.Add(-time.Minute), cluster.StateDisconnected
 }
+
+// Offline puts a store into the Offline state.
 func Offline(s *cluster.Store) {
 	s.State, s.StateName, s.NodeState = cluster.Offline, cluster.StateOffline, cluster.Removing
 }
+
+// Tombstone makes a store an empty Tombstone whose last heartbeat was an hour ago.
 func Tombstone(s *cluster.Store) {
 	s.State, s.StateName, s.NodeState = cluster.Tombstone, cluster.StateTombstone, cluster.Removed
 	s.LeaderCount, s.RegionCount, s.RegionSizeMiB, s.LastHeartbeat = 0, 0, 0, Now.Add(-time.Hour)
 }
 
-// Snapshot is a healthy cluster with PD's default settings.
+// Snapshot returns a healthy cluster with PD's default settings.
 func Snapshot(stores ...cluster.Store) *cluster.Snapshot {
 	snap := &cluster.Snapshot{
 		ReadAt: Now, PDVersion: "v8.5.0", Stores: stores,
@@ -79,14 +87,15 @@ func Snapshot(stores ...cluster.Store) *cluster.Snapshot {
 	return snap
 }
 
-// lostError is a change whose answer was lost.
+// lostError is the error of a write whose response was lost.
 type lostError struct{ error }
 
 func (lostError) OutcomeUnknown() bool { return true }
 
+// ErrLost simulates a write with an unknown outcome.
 var ErrLost error = lostError{errors.New("reply lost")}
 
-// Region has voters on stores, of which the first leads.
+// Region returns a Region with a voter on each store. The first is the leader.
 func Region(id cluster.RegionID, stores ...cluster.StoreID) cluster.Region {
 	r := cluster.Region{ID: id, StartKey: []byte{byte(id)}, EndKey: []byte{byte(id + 1)}}
 	for _, s := range stores {
@@ -98,6 +107,7 @@ func Region(id cluster.RegionID, stores ...cluster.StoreID) cluster.Region {
 	return r
 }
 
+// ExpectFinding fails the test unless a finding has the wanted result and contains summary.
 func ExpectFinding(t *testing.T, findings []finding.Finding, want finding.Result, summary string) {
 	t.Helper()
 

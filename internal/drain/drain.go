@@ -22,11 +22,11 @@ import (
 
 // Monitor follows the stores of one operation until they are Tombstone. Its tasks share its state.
 type Monitor struct {
-	// Operation is the command that may step in where PD is stuck; "" for one that only watches.
+	// Operation is the name of the command that may unblock PD, or empty if it only watches.
 	Operation string
-	// Interval is the time between two readings of PD.
+	// Interval is the polling interval.
 	Interval time.Duration
-	// Resume says how to continue after an interrupt; see [reconcile.Operation].
+	// Resume is the advice for continuing after an interrupt; see [reconcile.Operation].
 	Resume advice.Advice
 
 	watch   progress.Watch
@@ -34,7 +34,8 @@ type Monitor struct {
 	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
 	latest *cluster.Snapshot
 
-	// leaders are those that PD has had during a standstill, in order. The last one came at electedAt.
+	// leaders lists the PD leaders during the current stall, in order. The last one was first seen at
+	// electedAt.
 	leaders   []string
 	electedAt time.Time
 
@@ -43,15 +44,15 @@ type Monitor struct {
 	nextDiagnosis time.Time
 	// unexplained are the stores that have stalled, until the causes were reported.
 	unexplained map[cluster.StoreID]bool
-	// remediation makes PD continue where it would not by itself for a long time; nil if none is due.
-	// remediable is set if the latest diagnosis has found one.
+	// remediation is the pending plan that unblocks PD, or nil. remediable is set if the latest diagnosis
+	// produced one.
 	remediation *change.Plan
 	remediable  bool
 }
 
 // The events of a monitor.
 type (
-	// Progress is one reading of the stores.
+	// Progress is the result of one poll.
 	Progress struct {
 		Watch  *progress.Watch
 		Events []progress.Event
@@ -145,7 +146,7 @@ func (m *Monitor) addWatches(ctx context.Context, p *reconcile.Pass) {
 	m.watch.Stores = append(m.watch.Stores, p.Session.StoreWatches(ctx, started.Nodes())...)
 }
 
-// observe reports what has happened between the last reading of the stores and this one.
+// observe updates the watch with a new snapshot and reports the events.
 func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) error {
 	// A queued store that someone else has taken offline is watched too, so that a cancellation is seen.
 	p.Advance(job.Offline, p.Unfinished().In(job.Pending).Where(func(s reconcile.Store) bool {
@@ -200,8 +201,8 @@ func haltReason(w *progress.StoreWatch) error {
 // maxElections is how many leaders PD may have in a row while the stores stand still.
 const maxElections = 3
 
-// checkLeaderIsStable returns an error while the stores stand still and PD's leader keeps changing.
-// Each new leader starts over, and needs ten seconds even to make an empty store Tombstone.
+// checkLeaderIsStable returns an error if the stores are stalled and the PD leader keeps changing. Each
+// new leader starts over, and needs ten seconds even to mark an empty store Tombstone.
 func (m *Monitor) checkLeaderIsStable(ctx context.Context, sess *session.Session) error {
 	stalled := slices.ContainsFunc(m.watch.Leaving(), func(w progress.StoreWatch) bool { return w.IsStalled() })
 
@@ -235,8 +236,8 @@ const (
 	diagnosisPauseFactor = 20
 )
 
-// diagnose finds out what the leaving stores wait for, if that is due. After an error the next
-// diagnosis tries again.
+// diagnose refreshes the diagnosis of the leaving stores if it is due. Errors are retried with the next
+// diagnosis.
 func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) {
 	sess := p.Session
 	leaving := slices.DeleteFunc(diagnose.Leaving(now), func(id cluster.StoreID) bool { return !m.watch.Has(id) })

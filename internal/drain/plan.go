@@ -10,7 +10,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// planUnblock plans what a wait can do itself for stores that are being removed.
+// planUnblock returns a plan with the remediation for the stalls in a diagnosis.
 func planUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd preflight.PDClient) *change.Plan {
 	p := preflight.NewBuilder(verb, snap, &preflight.Request{PD: pd})
 	p.AddRemediation(report)
@@ -18,8 +18,8 @@ func planUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, p
 	return p.Plan
 }
 
-// planEvictLeaderRemoval plans what is left to do for stores that have become Tombstone:
-// they need no evict-leader any more, and PD would keep it (4.0 to master).
+// planEvictLeaderRemoval returns a plan that removes Tombstone stores from the evict-leader scheduler. PD
+// (4.0 to master) would keep them there forever.
 func planEvictLeaderRemoval(snap *cluster.Snapshot, ids []cluster.StoreID, pd preflight.PDClient) *change.Plan {
 	req := preflight.Request{PD: pd}
 	for _, id := range ids {

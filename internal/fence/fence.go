@@ -1,5 +1,5 @@
-// Package fence has the operations for stores that have failed: to keep them from running, and to remove
-// them by force.
+// Package fence implements the operations for failed stores. [Run] prevents stores from running, and
+// [ForceRemove] also removes them from the cluster. Both use a [Fencer], which holds the checks and steps.
 package fence
 
 import (
@@ -17,13 +17,13 @@ import (
 	"ebb/topology"
 )
 
-// Options say how stores are fenced. None of them is stored in a job.
+// Options configure fencing. They are not stored in a job.
 type Options struct {
 	// Names are the names that selected the stores. A hook powers off a host outside the topology only
 	// if they name it.
 	Names []string
 	Hook  Hook
-	// Window is how long to watch that PD receives no heartbeat; at least MinWindow.
+	// Window is how long heartbeats are observed. It must be at least MinWindow.
 	Window time.Duration
 	SSH    *session.SSHOptions
 }
@@ -72,7 +72,7 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 
 	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.Window)
 
-	// For a store that is known to run, a watch would only show that it does.
+	// Skip the observation window for a store that is known to be running.
 	if p.IsDryRun() && plan.Err() == nil && !f.StopsLiveStore() {
 		f.Site.Notify(watching)
 

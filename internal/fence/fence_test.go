@@ -29,9 +29,9 @@ type fencing struct {
 	ctx       context.Context
 	dryRun    bool
 	occupants host.Occupants
-	// unreported is a Region of which PD's leader has had no heartbeat.
+	// unreported is a Region that has sent no heartbeat to the PD leader.
 	unreported cluster.RegionID
-	// verdicts and reports are what was told of the stores.
+	// verdicts and reports accumulate the results for the stores.
 	verdicts, reports string
 }
 
@@ -89,7 +89,7 @@ func (f *fencing) losses(
 	return l
 }
 
-// fence ends with the verdicts, if it comes so far.
+// fence runs ebb fence. The outcome is the verdicts, if there are any.
 func (f *fencing) fence() (ended, said string) {
 	f.Nodes = f.NodesOf(f.ids...)
 
@@ -99,7 +99,7 @@ func (f *fencing) fence() (ended, said string) {
 	}
 
 	if f.dryRun {
-		_ = f.Fencer.Run(f.ctx) // the verdict says it
+		_ = f.Fencer.Run(f.ctx) // the test checks the verdict
 		return f.verdicts, f.reports
 	}
 
@@ -118,10 +118,10 @@ func (f *fencing) fence() (ended, said string) {
 // beat lets store 4 send a heartbeat.
 func (f *fencing) beat() { f.Store.LastHeartbeat = f.Clock }
 
-// hooked takes the power of the machine, and names a hook.
+// hooked makes the machine unreachable and configures a hook.
 func (f *fencing) hooked() { f.PowerOff(); f.Hook = "hook" }
 
-// secondDead adds store 5, of whose machine nothing is known.
+// secondDead adds store 5, which is dead and not in the topology.
 func (f *fencing) secondDead() {
 	clustertest.Dead(&f.AllStores[4])
 	f.ids = append(f.ids, 5)
@@ -132,7 +132,7 @@ const (
 	duplicated = `log [2026/12/22 01:50:00.123 +00:00] [FATAL] [server.rs:1] ["duplicated store address: id:9 address:, already registered by id:4`
 )
 
-// Nothing is done to a store that sends heartbeats, and its silence has to prove something.
+// A store that sends heartbeats is left alone, and silence counts only if PD's data is current.
 func TestFenceWatchesHeartbeats(t *testing.T) {
 	runCases(t, newFencing, (*fencing).fence, []testCase{
 		{"all is well", func(*fencing) {}, "FENCED", "mask", "after 30s"},
@@ -165,7 +165,7 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 	})
 }
 
-// The machine has to be that of the store, and nothing of it may run there afterwards.
+// The machine must be the store's, and nothing of the store may be running afterwards.
 func TestFenceAsksTheHost(t *testing.T) {
 	afterMask := func(key, value string) func(*fencing) {
 		return func(f *fencing) { f.After["mask"] = func() { f.Unit[key] = value } }
@@ -253,7 +253,7 @@ func TestFenceAsksTheHost(t *testing.T) {
 	})
 }
 
-// A hook is for a machine that is known not to answer, and proves nothing by itself.
+// The hook runs only for a machine that is known to be unreachable, and its success is verified.
 func TestFenceByHook(t *testing.T) {
 	const off = "off 10.0.0.4"
 
@@ -312,7 +312,7 @@ func TestFenceByHook(t *testing.T) {
 	})
 }
 
-// A store that runs is stopped only if no Region loses its majority by that.
+// A running store is stopped only if every Region keeps its majority.
 func TestFenceKeepsTheMajority(t *testing.T) {
 	const lost = "would have no majority"
 
@@ -415,8 +415,8 @@ func TestFenceDistrustsPD(t *testing.T) {
 	})
 }
 
-// The unit file is kept, however often and wherever masking was cut off. It says what the unit ran,
-// also when systemd has forgotten the unit.
+// Masking is idempotent and preserves the unit file, which still identifies the program after systemd has
+// unloaded the unit.
 func TestMaskKeepsTheUnitFile(t *testing.T) {
 	h, d := hosttest.NewLocal(t, `case $2 in
 show) printf 'LoadState=not-found\nActiveState=inactive\n' ;;
@@ -441,7 +441,7 @@ esac`), hosttest.DeployedIn()
 	}
 }
 
-// rejectWarnings stands for a job that accepts no warning.
+// rejectWarnings simulates a job that has approved no warnings.
 func rejectWarnings(findings []finding.Finding) []finding.Finding {
 	findings = slices.Clone(findings)
 

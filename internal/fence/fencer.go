@@ -17,59 +17,60 @@ import (
 	"ebb/topology"
 )
 
-// MinWindow is the shortest watch that counts: longer than an election of a Region (TiKV
-// raft-base-tick-interval 1s x raft-max-election-timeout-ticks 20), and two of the heartbeats that
-// a store sends every 10 s. DefaultWindow adds a third.
+// MinWindow is the shortest observation that proves a store silent. It covers a Raft election (TiKV
+// raft-base-tick-interval 1s x raft-max-election-timeout-ticks 20) and two store heartbeats, which are 10
+// s apart. DefaultWindow covers three.
 const (
 	MinWindow     = 20 * time.Second
 	DefaultWindow = 30 * time.Second
 )
 
-// Fencer keeps stores from running, for fence and for force-remove.
+// A Fencer plans and performs the fencing of a set of stores, for fence and force-remove. It is used for
+// one plan.
 type Fencer struct {
 	Site  *host.Site
 	Nodes []topology.Node
-	// Returned are the stores that were removed, and are back with their old data.
+	// Returned are the removed stores that are running again with their old data.
 	Returned map[cluster.StoreID]int
 
-	// Dial tries to connect from here. Living are addresses of stores that live, to see whether
-	// the cluster can be reached at all.
+	// Dial probes a port from this machine. LiveAddresses belong to live stores, and show whether the
+	// cluster is reachable at all.
 	Dial          func(ctx context.Context, address string) host.PortState
 	LiveAddresses []string
 
-	// Hook names the program for machines that do not answer, "" if there is none. SwitchOff runs it.
+	// Hook is the name of the program that powers off unreachable machines, or empty. SwitchOff runs it.
 	Hook      string
 	SwitchOff func(ctx context.Context, machine string, s *cluster.Store) error
 	// Occupants returns what else is on the machine of a node, given a snapshot of PD. The stores
 	// in fenced are stopped together with the node, and so are no obstacle.
 	Occupants func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants
-	// Named are the nodes as the operator wrote them on the command line.
+	// Named are the node names from the command line.
 	Named []string
 
-	// Window is how long heartbeats are watched: MinWindow or longer.
+	// Window is how long heartbeats are observed. It must be at least MinWindow.
 	Window time.Duration
-	// Losses judges every Region that has a peer on one of the stores.
+	// Losses evaluates every Region that has a peer on one of the stores.
 	Losses func(context.Context, *cluster.Snapshot, []cluster.StoreID, LossFunc) *Losses
-	// WithLock calls a function with the lock of the cluster held. The lock is not held while the
-	// heartbeats are watched.
+	// WithLock calls a function while holding the cluster lock. The lock is not held during the
+	// observation window.
 	WithLock func(context.Context, func(context.Context)) error
 	// RejectNewWarnings turns the warnings that were not approved into problems.
 	RejectNewWarnings func([]finding.Finding) []finding.Finding
-	// OnResult is told how it ended for each store.
+	// OnResult receives the report for each store.
 	OnResult func(*Report)
 
 	builder *preflight.Builder
-	// all has a fence for each node, and open those that PD has not written off yet.
+	// all has one entry per node. pending omits the stores that force-remove has already deleted in PD.
 	all, pending []*storeFence
-	// approved is set once the plan is agreed to. Before, nothing is changed.
+	// approved is set when the first step runs. Until then, Run changes nothing.
 	approved bool
-	// lockErr is why Run could not take the lock, and has changed nothing.
+	// lockErr is set if Run could not take the lock, and therefore changed nothing.
 	lockErr error
-	// unfenced are the stores for which a person takes the risk that they still run.
+	// unfenced are the stores for which the user accepted RiskUnfenced.
 	unfenced []cluster.StoreID
 }
 
-// storeFence is the fencing of one store.
+// storeFence is a deployment that is being fenced.
 type storeFence struct {
 	host.Deployment
 	fencer *Fencer
@@ -77,50 +78,54 @@ type storeFence struct {
 
 	// stopsAlive is set for a store that is stopped although it sends heartbeats.
 	stopsAlive bool
-	// canLogIn is set if a topology says how to log in, and indirect if that takes a jump host.
+	// canLogIn is set if there are SSH settings for the host. indirect is set if the login uses a jump
+	// host.
 	canLogIn, indirect bool
 	// inTopology is set if the topology has the address that PD reports. Otherwise the host, the
 	// unit and the directories come from PD, to which anyone on its network can write.
 	inTopology bool
-	// source is the node of the store, and occupants is what else its machine has.
+	// source is the store's node. occupants is what else runs on its machine.
 	source    topology.Node
 	occupants host.Occupants
 
-	// runner, seen and proc are set once the machine is proven to be that of the store.
+	// runner and proc are set only once the machine is proven to be the store's. facts is the latest
+	// inspection.
 	runner host.Runner
 	facts  *host.Facts
 	proc   diagnose.Process
 
-	// responds says whether the machine answers from here, and why. served are the addresses of the
-	// store that accept connections.
+	// These are the results of probeMachine. openPorts are the store's addresses that accept connections.
 	responds                 cluster.Answer
 	probeEvidence, openPorts []string
 
-	// progress says what was changed, for a fence that is cut off; "" for nothing.
+	// progress describes the changes made so far, for the report after an interrupt. It is empty if there
+	// are none.
 	progress string
-	// needsHook is set if the hook is to switch the machine off.
+	// needsHook is set if the hook must power off the machine.
 	needsHook bool
-	// poweredOff is set when the hook says that it has switched the machine off.
+	// poweredOff is set once the hook has reported success.
 	poweredOff bool
-	// lastHeartbeat is the heartbeat that did not change while it was watched; zero if that is not proven.
+	// lastHeartbeat is the heartbeat that stayed unchanged during the window, or zero if silence was not
+	// proven.
 	lastHeartbeat time.Time
 	verdict       Verdict
 }
 
-// isReplaced reports whether the disk of the store was replaced: there is nothing to stop, and the
-// TiKV that waits for its address is to go on.
+// isReplaced reports whether the store's disk was replaced. There is then nothing to stop, and the new
+// TiKV that is waiting for the address must keep running.
 func (f *storeFence) isReplaced() bool { return f.proc.Replaced(f.StoreID) }
 
-// runStep says how the fencing of the store ended. The first call fences all stores, with one watch.
+// runStep returns the result of fencing this store. The first call fences all stores, so that they share
+// one observation window.
 func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 	all := f.fencer
 	if !all.approved {
 		all.approved = true
-		_ = all.Run(ctx) // each step has its own part of the error
+		_ = all.Run(ctx) // each step reports its own findings below
 	}
 
 	switch err = change.Err(change.OpFence, f.Findings); {
-	case ctx.Err() != nil: // what was cut off is no verdict
+	case ctx.Err() != nil: // an interrupted run has no verdict
 		note, err = f.progress, ctx.Err()
 
 	case all.lockErr != nil:
@@ -148,17 +153,19 @@ func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 	return note, err
 }
 
-// isCleared reports whether the store is fenced, or a person has taken the risk. That does not cover
-// a store that runs, or whose silence is not proven.
+// isCleared reports whether force-remove may delete the store: it is fenced, or the user accepted the
+// risk. The risk never covers a store that is alive or whose silence is not proven.
 func (f *storeFence) isCleared() bool {
 	accepted := slices.Contains(f.fencer.unfenced, f.StoreID)
 	return !f.lastHeartbeat.IsZero() && f.verdict != Alive && (f.verdict != NotFenced || accepted)
 }
 
-// Run fences the stores of the plan together; in a dry run it changes nothing. Evidence is taken in
-// this order: the identity of the machine; its unit stopped, disabled and masked, or the machine
-// switched off by the hook; then PD's heartbeats over the window; and only after that, so that what
-// woke up meanwhile is seen, what runs on the machine, and what answers from here.
+// Run fences all stores of the plan. Before the plan is approved, as in a dry run, it only collects
+// evidence.
+//
+// The order matters. Run identifies each machine, then stops, disables and masks the unit or powers the
+// machine off, then observes PD's heartbeats for the window. Only then does it inspect the machine and
+// probe its ports, to detect anything that restarted in the meantime.
 func (f *Fencer) Run(ctx context.Context) error {
 	host.ForEach(ctx, f.pending, (*storeFence).identify)
 
@@ -179,7 +186,7 @@ func (f *Fencer) Run(ctx context.Context) error {
 	f.watchHeartbeats(ctx, silent)
 	host.ForEach(ctx, f.pending, (*storeFence).verify)
 
-	if ctx.Err() != nil { // what an interrupt has cut off says nothing of the store
+	if ctx.Err() != nil { // interrupted checks are no evidence
 		return ctx.Err()
 	}
 
@@ -201,8 +208,8 @@ func (f *Fencer) Run(ctx context.Context) error {
 	return change.Err(change.OpFence, checks)
 }
 
-// maskUnits stops and masks the stores on their hosts, except those that Regions have come to need
-// since the plan. It returns the stores with which fencing continues.
+// maskUnits stops and masks the units, except for stores whose votes Regions have come to need since the
+// plan. It returns the stores that are still being fenced.
 func (f *Fencer) maskUnits(ctx context.Context, fences []*storeFence) []*storeFence {
 	if slices.ContainsFunc(fences, (*storeFence).canVote) {
 		refusals := f.recheckMajority(ctx, fences, nil)
@@ -242,11 +249,11 @@ func (f *storeFence) setVerdict() {
 	}
 }
 
-// verify asks the machine, and then asks from here: a hook that ended with 0 proves nothing.
+// verify inspects the machine and probes its ports. A hook's exit status alone proves nothing.
 func (f *storeFence) verify(ctx context.Context) {
 	const next = "find out what answers there, and run the command again"
 
-	if finding.Verdict(f.Findings) == finding.Problem { // it sends heartbeats, and is to be left alone
+	if finding.Verdict(f.Findings) == finding.Problem { // the store is alive; leave it alone
 		return
 	}
 

@@ -17,16 +17,16 @@ import (
 	"ebb/topology"
 )
 
-// RemoveOptions say how stores are removed by force.
+// RemoveOptions configure [ForceRemove].
 type RemoveOptions struct {
 	Fence Options
 	// Risks name the refusals to override.
 	Risks []string
-	// Timeout ends the wait for PD; 0 means never. Interval is the time between two readings of PD.
+	// Timeout limits the wait for PD; 0 means no limit. Interval is the polling interval.
 	Timeout, Interval time.Duration
 }
 
-// Alternatives is the event with what an operator can do instead of a removal that was not approved.
+// Alternatives is the event that lists the recovery options after a refused removal.
 type Alternatives struct{ List []Alternative }
 
 // removal is one run of force-remove.
@@ -205,12 +205,12 @@ func checkVotersKnown(ctx context.Context, sess *session.Session) error {
 
 // removeFromTopology removes the nodes once PD has replaced all peers.
 func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) reconcile.Result {
-	if err := p.Halted(); err != nil { // the topology says where the data is that Regions still need
+	if err := p.Halted(); err != nil { // keep the nodes: Regions still need their data
 		return reconcile.Fail(err)
 	}
 
 	if o.plan.Forget.Changes() > 0 {
-		if err := p.Session.File.Reload(); err != nil { // on a small cluster, PD has waited for a new node
+		if err := p.Session.File.Reload(); err != nil { // a node may have been added to the file during the wait
 			return reconcile.Retry(err)
 		}
 	}

@@ -16,25 +16,25 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// RiskUnfenced is the risk that a store whose machine cannot be asked still runs, or will again. It
-// then serves stale reads to whoever still knows it, and what took over its address has a double.
+// RiskUnfenced is the risk that a store on an unreachable machine is running or will restart. It could
+// then serve stale reads, and duplicate a store that has taken over its address.
 const RiskUnfenced = "unfenced"
 
-// ForceRemovePlan is what force-remove will do, with what it was decided from.
+// A ForceRemovePlan is the plan of force-remove with the evidence for it.
 type ForceRemovePlan struct {
 	*change.Plan
 	Losses *Losses `json:"losses"`
 	// Unfenced are the stores for which the risk was accepted.
 	Unfenced []cluster.StoreID `json:"unfenced_accepted,omitempty"`
-	// Instead is what a person can do when Regions would be lost.
+	// Instead lists the alternatives if Regions would be lost.
 	Instead []Alternative `json:"instead,omitempty"`
 
-	// WriteOff are the steps until PD replaces the peers, and Forget those after that.
+	// WriteOff has the steps that run before PD replaces the peers, and Forget those that run afterwards.
 	WriteOff change.Plan `json:"-"`
 	Forget   change.Plan `json:"-"`
 }
 
-// Alternative is what a person can do where force-remove refuses. None of it is done here.
+// An Alternative is a manual recovery procedure that force-remove suggests when it refuses.
 type Alternative struct {
 	Title   string        `json:"title"`
 	How     advice.Advice `json:"how"`
@@ -42,10 +42,9 @@ type Alternative struct {
 	Command string        `json:"command,omitempty"`
 }
 
-// PlanForceRemove looks at the machines of dead stores and at all Regions, and plans to write the
-// stores off. The order is that of the risk: fence all of them, then delete them in PD, which
-// replaces their peers, and the topology last, so that a run which is cut short still finds the
-// nodes there. Several stores are one decision. pdctl begins a command for pd-ctl.
+// PlanForceRemove inspects the machines and all Regions, and returns one plan for all stores. It fences
+// all of them, then marks them as destroyed in PD, and edits the topology last so that an interrupted run
+// still finds the nodes. pdctl is the pd-ctl command line to use in advice.
 func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemovePlan, error) {
 	f.startPlan(ctx, change.OpForceRemove)
 
@@ -64,7 +63,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 
 	p.Unfenced = f.unfenced
 
-	if f.pending == nil { // a run that was cut short has told PD
+	if f.pending == nil { // an interrupted run has already deleted the stores
 		p.Unmoved = nil
 	}
 
@@ -81,7 +80,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 			Do:   preflight.StepFunc(f.Site.Request.PD.ForceDeleteStore, one.StoreID),
 		}
 
-		if !s.Done && one == f.pending[0] { // no step is made after one that has failed
+		if !s.Done && one == f.pending[0] { // a failure also prevents all later steps
 			s.Guard = f.recheckBeforeDelete
 		}
 
@@ -102,7 +101,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	return p, ctx.Err()
 }
 
-// checkState: force-remove is for stores that send no heartbeats.
+// checkState checks that the store is silent and has not completed a regular scale-in.
 func (f *storeFence) checkState() finding.Finding {
 	s, running := f.store, f.checkHeartbeatAge(f.store, f.Site.Snap.ReadAt)
 	found := finding.Finding{
@@ -129,11 +128,11 @@ func (f *storeFence) checkState() finding.Finding {
 	return found
 }
 
-// checkLosses: every Region has to survive without the stores.
+// checkLosses checks that every Region keeps its majority without the stores.
 func (f *Fencer) checkLosses(p *ForceRemovePlan, pdctl string) {
 	next, isDead := f.adviseOnLoss()
 
-	// Where a store is only cut off, the data is there.
+	// A partitioned store still has its data, so no recovery is needed.
 	if isDead && p.Losses.Lost > 0 && len(p.Losses.CutOff) == 0 {
 		p.Instead = f.alternatives(p.Losses, pdctl)
 	}
@@ -159,8 +158,8 @@ func (f *Fencer) checkBystanders(ctx context.Context) {
 	}
 }
 
-// adviseOnLoss is what keeps Regions from being lost. To recover without a store that runs would lose what
-// it commits, so isDead reports whether none of the stores runs.
+// adviseOnLoss returns the advice for Regions that would be lost. isDead reports whether none of the
+// stores is running; a recovery without a running store would lose the writes that it commits.
 func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
 	for _, one := range f.all {
 		switch {
@@ -175,7 +174,7 @@ func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
 	return advice.Text("start one of the dead stores, or see the other ways below"), true
 }
 
-// acceptRisks says whether each store can be fenced, and lets through what --accept-risk names.
+// acceptRisks adds the fencing findings of each store to the plan, and applies --accept-risk.
 func (f *Fencer) acceptRisks() {
 	for _, one := range f.pending {
 		f.addFindings(one.Findings...)
@@ -186,13 +185,13 @@ func (f *Fencer) acceptRisks() {
 	}
 
 	unused := preflight.AcceptRisks(f.builder.Plan.Findings, f.Site.Request.Risks)
-	if len(f.pending) == len(f.all) { // else a run that was cut short has taken them
+	if len(f.pending) == len(f.all) { // otherwise an interrupted run may have used them
 		f.addFindings(unused...)
 	}
 }
 
-// warnUnreplaced warns when PD will not replace the peers. The stores are dead either way: writing
-// them off makes it no worse.
+// warnUnreplaced warns if PD will not replace the lost peers. This is not a refusal, because the stores
+// are dead either way.
 func (f *Fencer) warnUnreplaced() {
 	var short string
 
@@ -205,7 +204,7 @@ func (f *Fencer) warnUnreplaced() {
 			short = fmt.Sprintf("rule %s asks for %s, and %s could hold one",
 				r.Name(), humanize.Plural(r.Count, string(r.Role)), humanize.Plural(len(places), "live store"))
 
-			break // more rules would say the same
+			break // one rule is enough
 		}
 	}
 
@@ -225,8 +224,8 @@ func (f *Fencer) warnUnreplaced() {
 	}
 }
 
-// recheckBeforeDelete comes before the first store is deleted: each is cleared, none has sent a heartbeat
-// since, and the Regions still survive without all of them.
+// recheckBeforeDelete runs before the first store is deleted. It verifies that every store is cleared and
+// still silent, and that all Regions still keep their majority.
 func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 	if err := f.builder.Revalidate(ctx); err != nil {
 		return err
@@ -236,7 +235,7 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 	findings := losses.findings(advice.Text("start one of the dead stores"))
 	preflight.AcceptRisks(findings, f.Site.Request.Risks)
 
-	now := f.Site.ReadStores(ctx) // last: reading all Regions can take minutes
+	now := f.Site.ReadStores(ctx) // read last, because the Region scan can take minutes
 	if now.Err != nil {
 		return now.Err
 	}
@@ -246,7 +245,7 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 			return fmt.Errorf("delete store %d by force: it is not fenced", one.StoreID)
 		}
 
-		// A new PD leader knows the heartbeats that were saved, which can be older.
+		// A new PD leader can report an older heartbeat, so any difference counts.
 		for _, s := range []*cluster.Store{f.builder.Snap.Store(one.StoreID), now.Stores[one.StoreID]} {
 			if s == nil || !s.LastHeartbeat.Equal(one.lastHeartbeat) {
 				moved := one.String() + " has sent a heartbeat, or PD has another leader"
@@ -261,8 +260,8 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 	return change.Err(change.OpForceRemove, f.RejectNewWarnings(findings))
 }
 
-// SaveHostRecords records where the data of the stores is, so that prune finds it when the hosts are
-// back.
+// SaveHostRecords records the location of the stores' data, so that prune can find it when the hosts
+// return.
 func (f *Fencer) SaveHostRecords(ctx context.Context) error {
 	for _, one := range f.all {
 		if one.Finished {
@@ -277,9 +276,9 @@ func (f *Fencer) SaveHostRecords(ctx context.Context) error {
 	return nil
 }
 
-// alternatives are the ways out where Regions would be lost with dead stores, the cheapest first.
+// alternatives returns the recovery options for Regions that would be lost, least costly first.
 func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
-	// A store that has just registered is not dead: unsafe recovery would remove it.
+	// Exclude stores that have only just registered: unsafe recovery would remove them.
 	others := cluster.StoresThat(f.Site.Snap.Stores, func(s *cluster.Store) bool {
 		return !s.Gone() && !f.builder.IsTarget[s.ID] && !s.Live(f.Site.Snap.ReadAt) && !s.Unheard()
 	})
@@ -301,7 +300,7 @@ func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
 	}
 }
 
-// unsafeRecovery is the last way out. Its costs are what PD's documentation says, in one sentence.
+// unsafeRecovery returns the last resort. Costs summarizes PD's documentation.
 func (f *Fencer) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative {
 	ids := humanize.Join(cluster.StoreIDs(dead), ",")
 

@@ -23,21 +23,21 @@ func (f *fencing) forceRemove() (ended, said string) {
 	}
 
 	if ended, said = f.Execute(f.ctx, &plan.WriteOff); ended == done {
-		// It shows in what was done.
+		// A failure shows in the recorded changes.
 		_, _ = plan.Forget.Run(f.ctx, func(*change.Step) error { return nil }, nil)
 	}
 
 	return ended, fmt.Sprintln(said, plan.Instead)
 }
 
-// accepted takes the power of the machine, and the risk of that.
+// accepted makes the machine unreachable and accepts RiskUnfenced.
 func (f *fencing) accepted() { f.PowerOff(); f.Site.Request.Risks = []string{RiskUnfenced} }
 
 func writtenOff(s *cluster.Store) { clustertest.Offline(s); s.PhysicallyDestroyed = true }
 
 const forced = "force 4, topology"
 
-// Nothing is deleted in PD unless every Region was seen to survive, also after the fencing.
+// No store is deleted in PD unless every Region keeps its majority, both before and after fencing.
 func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 	lose := func(f *fencing) { f.Regions = append(f.Regions, clustertest.Region(9, 1, 4)) }
 	longDead := func(f *fencing) { lose(f); f.Store.LastHeartbeat = clustertest.Now.Add(-time.Hour) }
@@ -105,7 +105,7 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 	})
 }
 
-// The risk covers a machine that cannot be asked, and never a store that runs.
+// RiskUnfenced covers an unreachable machine, but never a running store.
 func TestForceRemoveWithTheRisk(t *testing.T) {
 	accepted := func(b *hosttest.Bench) *fencing {
 		f := newFencing(b)

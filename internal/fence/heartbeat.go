@@ -16,15 +16,15 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// adviseReconnecting is the advice for a store that runs, and sends no heartbeats.
+// adviseReconnecting returns the advice for a store that is running but sends no heartbeats.
 func (f *storeFence) adviseReconnecting() advice.Advice {
 	return advice.Text("repair the connection between PD and store " + f.StoreID.String() + ", whose process runs. " +
 		"If it is still starting, wait; if it hangs, stop it on its host")
 }
 
-// checkHeartbeatAge refuses a store that has sent a heartbeat lately, or may have. A store that runs has a
-// verb that loses nothing, and one that has just died is known to be silent after
-// DisconnectedAfter. s is its record as PD had it at some time.
+// checkHeartbeatAge returns a refusal unless the store has been silent for cluster.DisconnectedAfter or is
+// meant to be stopped alive. A running store can be scaled in without loss instead. s is PD's record at
+// the time at.
 func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding.Finding {
 	found := finding.Finding{
 		Name:   "store-state",
@@ -65,14 +65,14 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 	return []finding.Finding{found}
 }
 
-// filterSilent returns those of the stores that send no heartbeats now. Nothing is done to the others.
+// filterSilent returns the stores that are silent now, and adds a refusal to the others.
 func (f *Fencer) filterSilent(ctx context.Context, fences []*storeFence) []*storeFence {
 	now := f.Site.ReadStores(ctx)
 
 	return lists.Where(fences, func(one *storeFence) bool { return one.checkSilent(now) })
 }
 
-// checkSilent reports whether PD has clearly received no heartbeat from the store for a while.
+// checkSilent reports whether the store passes checkHeartbeatAge in now. Otherwise it adds a finding.
 func (f *storeFence) checkSilent(now host.StoreList) bool {
 	s := now.Stores[f.StoreID]
 	if s == nil {
@@ -90,9 +90,9 @@ func (f *storeFence) checkSilent(now host.StoreList) bool {
 	return running == nil
 }
 
-// watchHeartbeats sees to it that no heartbeat of the stores arrives at PD during the window. PD keeps the
-// last heartbeat of every store, so none between two readings can be missed. The window is measured
-// by our own clock, which does not change with PD's leader.
+// watchHeartbeats checks that PD receives no heartbeat from the stores during the window. PD keeps the
+// last heartbeat of each store, so polling misses none. The window is measured on the local clock, which a
+// PD leader change does not affect.
 func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
 	first, end := f.Site.ReadStores(ctx), f.Site.Now().Add(f.Window)
 	last := first
@@ -100,14 +100,14 @@ func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
 	for f.Site.Now().Before(end) && f.Site.Sleep(ctx, min(5*time.Second, end.Sub(f.Site.Now()))) == nil {
 		last = f.Site.ReadStores(ctx)
 
-		// A new PD leader knows the heartbeats as they were last saved (every 5 minutes; PD 4.0 to
-		// master): nothing seen so far counts.
+		// A new PD leader reports the heartbeats that were last persisted (every 5 minutes; PD 4.0 to
+		// master), so the window starts over.
 		if slices.ContainsFunc(fences, func(one *storeFence) bool { return last.HeartbeatAdvance(first, one.StoreID) < 0 }) {
 			first, end = last, f.Site.Now().Add(f.Window)
 		}
 	}
 
-	others := false // have sent one meanwhile: else what PD says may be old
+	others := false // unless some store sent a heartbeat, PD's data may be stale
 	for id := range last.Stores {
 		others = others || last.HeartbeatAdvance(first, id) > 0
 	}

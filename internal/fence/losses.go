@@ -20,35 +20,35 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// RiskNetwork is the risk that a store whose replicas count is cut off from the others.
+// RiskNetwork is the risk that a store whose votes are counted is partitioned from the others.
 const RiskNetwork = "network"
 
-// LossFunc says whether a Region survives without some stores: cluster.JudgeLoss for dead ones,
-// cluster.JudgeSuddenLoss for those that still run.
+// A LossFunc decides whether a Region survives the loss of some stores. Use cluster.JudgeLoss for dead
+// stores and cluster.JudgeSuddenLoss for running ones.
 type LossFunc func(*cluster.Region, cluster.Stores, map[cluster.StoreID]bool, time.Time) cluster.LossVerdict
 
-// Losses is what the loss of some stores would do to the Regions that have a peer on one of them:
-// counts and a few examples, so that its size does not grow with the Regions.
+// Losses summarizes the effect of losing some stores on the Regions that have a peer on them. It keeps
+// counts and a few examples instead of the Regions.
 type Losses struct {
 	Stores []cluster.StoreID `json:"stores"`
-	// Err is why the Regions could not be read to the end; the counts then prove nothing.
+	// Err is set if the Region scan was incomplete. The counts then prove nothing.
 	Err     error `json:"-"`
 	Regions int   `json:"regions"`
 	Lost    int   `json:"would_be_lost"`
-	// Groups puts the Regions together by reason, in the order in which they came up.
+	// Groups counts the Regions by reason, in order of first occurrence.
 	Groups []*LossGroup `json:"groups,omitempty"`
 	// LastTiFlash are the Regions that lose their last TiFlash replica.
 	LastTiFlash LossGroup `json:"last_tiflash"`
-	// CutOff are stores that the others do not reach: their replicas do not count, and Regions
-	// would be lost without them.
+	// CutOff are partitioned stores. Their votes are not counted, and Regions would be lost without them.
 	CutOff []cluster.StoreID `json:"cut_off,omitempty"`
-	// Unreached are stores whose replicas count, though the others may not reach them.
+	// Unreached are stores whose votes are counted although they may be partitioned.
 	Unreached []cluster.StoreID `json:"unreached,omitempty"`
 
-	// voters are the stores of the other voters; true if a Region would be lost.
+	// voters has the stores of the remaining voters. The value is true if one of their Regions would be
+	// lost.
 	voters map[cluster.StoreID]bool
-	// unsized are Regions that would survive, and have the size 0 in PD. untold is their number
-	// if PD does not tell which of them it has heard of.
+	// unsized are the surviving Regions whose size in PD is 0; see ResolveUnsized. unverified is their
+	// number if PD cannot report which of them have sent a heartbeat.
 	unsized    []evaluatedRegion
 	unverified int
 }
@@ -58,7 +58,7 @@ type evaluatedRegion struct {
 	cluster.LossVerdict
 }
 
-// LossGroup is a number of Regions to which the same happens.
+// A LossGroup counts the Regions that have the same outcome.
 type LossGroup struct {
 	Reason   cluster.LossReason `json:"reason,omitempty"`
 	Answer   cluster.Answer     `json:"answer"`
@@ -66,17 +66,17 @@ type LossGroup struct {
 	Examples []LossExample      `json:"examples,omitempty"` // the first cluster.MaxExamples
 }
 
-// LossExample is one Region, with what finds it again when it is gone.
+// A LossExample identifies a Region by its key range, which remains useful after the Region is gone.
 type LossExample struct {
 	RegionID cluster.RegionID    `json:"region_id"`
-	StartKey string              `json:"start_key"` // hex, upper case, as PD writes it
+	StartKey string              `json:"start_key"` // upper-case hex, as in PD
 	EndKey   string              `json:"end_key"`   // "" is the end of the key space
 	TableID  int64               `json:"table_id,omitempty"`
 	Verdict  cluster.LossVerdict `json:"verdict"`
 }
 
-// NewLosses counts what the loss of some stores at this moment would do. add takes the Regions in
-// the list of a store, from several goroutines if need be. Settle comes after it.
+// NewLosses returns empty Losses for a set of stores. Call add for each Region in the list of each store,
+// and then [Losses.ResolveUnsized]. add is safe for concurrent use.
 func NewLosses(
 	snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc,
 ) (l *Losses, add func(r *cluster.Region, store cluster.StoreID)) {
@@ -94,7 +94,7 @@ func NewLosses(
 	var mu sync.Mutex
 
 	return l, func(r *cluster.Region, store cluster.StoreID) {
-		if store == 0 || store != l.firstStore(r) { // the list of that store has it, too
+		if store == 0 || store != l.firstStore(r) { // count each Region only once
 			return
 		}
 
@@ -111,7 +111,7 @@ func NewLosses(
 	}
 }
 
-// firstStore is the first of the stores on which a Region has a peer; 0 for none.
+// firstStore returns the first lost store that has a peer of r, or 0.
 func (l *Losses) firstStore(r *cluster.Region) cluster.StoreID {
 	for _, id := range l.Stores {
 		if r.PeerOn(id) != nil {
@@ -122,8 +122,8 @@ func (l *Losses) firstStore(r *cluster.Region) cluster.StoreID {
 	return 0
 }
 
-// ScanLosses is NewLosses over all Regions: PD's lists by store can be incomplete for minutes
-// (8.5.7, after an unsafe recovery).
+// ScanLosses is like NewLosses, but scans all Regions. PD's per-store lists can be incomplete for minutes
+// (seen in 8.5.7 after an unsafe recovery).
 func ScanLosses(
 	snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc, all iter.Seq2[cluster.Region, error],
 ) *Losses {
@@ -142,11 +142,12 @@ func ScanLosses(
 	return l
 }
 
-// ResolveUnsized counts the Regions with the size 0. Some are empty. Of the others, this PD leader has no
-// report: it has them from the leader before, without their down peers (pkg/syncer/client.go). One
-// that has lost its majority since then never reports again.
+// ResolveUnsized counts the Regions whose size is 0. Such a Region is either empty or has not reported to
+// the current PD leader, which then inherited it without its down peers (pkg/syncer/client.go). A Region
+// that has lost its majority in the meantime never reports again.
 //
-// reported returns the smallest Regions of which it has had a heartbeat; nil if PD does not tell.
+// reported returns the smallest Regions that have sent a heartbeat to this leader, or nil if PD cannot
+// report that.
 func (l *Losses) ResolveUnsized(
 	ctx context.Context,
 	snap *cluster.Snapshot,
@@ -175,7 +176,8 @@ func (l *Losses) ResolveUnsized(
 	})
 }
 
-// RequiredStores are the stores whose votes the Regions survive with; see Unreached.
+// RequiredStores returns the stores whose votes keep the Regions available. It returns nil if Regions
+// would be lost or the scan failed.
 func (l *Losses) RequiredStores() []cluster.StoreID {
 	if l.Err != nil || l.Lost > 0 {
 		return nil
@@ -239,7 +241,7 @@ func (g *LossGroup) addExamplesTo(f *finding.Finding) {
 	}
 }
 
-// lossTexts say what happens to the Regions of a group.
+// lossTexts describe the outcome for each reason.
 var lossTexts = map[cluster.LossReason]string{
 	cluster.LossNoMajority: "would have no majority of voters left",
 	cluster.LossNoOldMajority: "are in a joint configuration " +
@@ -256,7 +258,7 @@ var lossTexts = map[cluster.LossReason]string{
 		"so it does not know which of their replicas are down",
 }
 
-// lossAdvice say what to do where it is not known what happens.
+// lossAdvice has the advice for the inconclusive reasons.
 var lossAdvice = map[cluster.LossReason]string{
 	cluster.LossNotHeard:  "run the command again in 10s",
 	cluster.LossMalformed: "look at one with pd-ctl region ID",
@@ -268,7 +270,7 @@ var lossAdvice = map[cluster.LossReason]string{
 		"one that still has sent none has probably lost its majority: start the stores of its replicas",
 }
 
-// findings say whether the Regions survive. cure is what to do for those that would not.
+// findings returns the results of the majority checks. cure is the advice for Regions that would be lost.
 func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
 	add := func(result finding.Result, name, summary string, next advice.Advice, evidence ...string) *finding.Finding {
 		list = append(list, finding.Finding{
@@ -344,7 +346,8 @@ func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
 	return list
 }
 
-// SuddenLossFindings words the losses for stores that still run. dead are those to start first.
+// SuddenLossFindings returns the findings for the loss of running stores. The advice is to start those of
+// the dead stores that the Regions need.
 func (l *Losses) SuddenLossFindings(
 	clusterArgs string, tables map[int64]diagnose.TableInfo, dead []*cluster.Store,
 ) []finding.Finding {
@@ -376,14 +379,14 @@ func (l *Losses) SuddenLossFindings(
 	return findings
 }
 
-// filterNeeded are those of the stores without which Regions would be lost.
+// filterNeeded returns the stores that are in l.Stores or have a voter of a Region that would be lost.
 func (l *Losses) filterNeeded(stores []*cluster.Store) []*cluster.Store {
 	return lists.Without(stores, func(s *cluster.Store) bool {
 		return !l.voters[s.ID] && !slices.Contains(l.Stores, s.ID)
 	})
 }
 
-// Tables are those of the examples that would be lost, or lose their last TiFlash replica.
+// Tables returns the table IDs of the examples that may be lost or lose their last TiFlash replica.
 func (l *Losses) Tables() (ids []int64) {
 	for _, g := range append(slices.Clone(l.Groups), &l.LastTiFlash) {
 		for _, e := range g.Examples {

@@ -101,7 +101,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*storeFence) []finding.Finding {
 	snap, err := f.Site.Request.PD.Snapshot(ctx)
 	if err == nil && hooked != nil {
-		err = snap.Unread[cluster.FieldHealth] // which PD members are on the machines
+		err = snap.Unread[cluster.FieldHealth] // needed to find the PD members on the machines
 	}
 
 	if err != nil {

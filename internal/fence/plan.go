@@ -17,14 +17,14 @@ import (
 	"ebb/topology"
 )
 
-// startPlan looks at the machines, and plans to fence the stores. The check of each on whether it can
-// be fenced is left to the verb.
+// startPlan inspects the machines and adds a fence step for each store. The caller decides how the
+// findings of each store enter the plan.
 func (f *Fencer) startPlan(ctx context.Context, verb string) {
 	for _, n := range f.Nodes {
 		one := f.newFence(verb, n)
 
-		// That PD has written a store off cannot be taken back (PD 5.0 to master), so a run of
-		// force-remove that was cut short goes on from there.
+		// Marking a store as destroyed is irreversible (PD 5.0 to master), so an interrupted force-remove
+		// resumes after that step.
 		if verb == change.OpFence || !n.Store.PhysicallyDestroyed && !n.Store.Gone() {
 			f.pending = append(f.pending, one)
 		}
@@ -48,7 +48,7 @@ func (f *Fencer) startPlan(ctx context.Context, verb string) {
 func (f *Fencer) newFence(verb string, n topology.Node) *storeFence {
 	_, returned := f.Returned[n.Store.ID]
 
-	// The record of a removed host only says where to log in, which ebb does for a returned store.
+	// Use the stored host record only for a returned store, and only to log in.
 	site := *f.Site
 	if !returned {
 		site.Removed = nil
@@ -73,9 +73,9 @@ func (f *Fencer) addFindings(findings ...finding.Finding) {
 	f.builder.Plan.Findings = append(f.builder.Plan.Findings, findings...)
 }
 
-// PlanFence looks at the machines of the stores, and plans their fencing.
+// PlanFence inspects the machines of the stores and returns the plan of ebb fence.
 func (f *Fencer) PlanFence(ctx context.Context) (*change.Plan, error) {
-	f.Site.Request.Topology = "" // which stays as it is
+	f.Site.Request.Topology = "" // fence does not edit the topology
 	f.startPlan(ctx, change.OpFence)
 
 	for _, one := range f.all {
@@ -90,7 +90,7 @@ func (f *Fencer) PlanFence(ctx context.Context) (*change.Plan, error) {
 				found.Result = finding.Unknown
 			}
 
-			found.Risk = "" // there is none to take: either it is fenced or not
+			found.Risk = "" // fence has no --accept-risk
 			f.addFindings(found)
 		}
 	}
@@ -98,8 +98,8 @@ func (f *Fencer) PlanFence(ctx context.Context) (*change.Plan, error) {
 	return f.builder.Plan, ctx.Err()
 }
 
-// UnreachableReports returns a report on each store for which the plan of PlanFence is refused because its host
-// does not answer the login. There are none if another check has answered no: that is a no for all.
+// UnreachableReports returns a report for each store whose unreachable host blocks the plan of PlanFence.
+// It returns nil if another check has failed, because that refuses all stores.
 func (f *Fencer) UnreachableReports() (reports []*Report) {
 	others := f.builder.Plan.Findings
 
@@ -124,8 +124,8 @@ func (f *Fencer) StopsLiveStore() bool {
 	return slices.ContainsFunc(f.all, func(one *storeFence) bool { return one.stopsAlive })
 }
 
-// preview leaves one check, which says whether the store can be fenced; none for a store that
-// sends heartbeats, which checkHeartbeatAge refuses.
+// preview sets one finding that reports whether the store can be fenced. A live store gets none, because
+// checkHeartbeatAge refuses it.
 func (f *storeFence) preview(ctx context.Context) {
 	f.identify(ctx)
 
@@ -143,7 +143,7 @@ func (f *storeFence) preview(ctx context.Context) {
 	}
 }
 
-// previewStop says what fencing does on a machine that is the store's.
+// previewStop reports what fencing will do on a machine that was identified as the store's.
 func (f *storeFence) previewStop() {
 	switch running, _ := f.facts.Running(); {
 	case f.isReplaced():
@@ -177,7 +177,7 @@ func (f *storeFence) step() change.Step {
 		Done:    !slices.Contains(f.fencer.pending, f),
 		Do:      f.runStep,
 
-		// One watch shows how it ended for all stores.
+		// All stores share one observation window.
 		Waits:  true,
 		Aside:  true,
 		Always: true,

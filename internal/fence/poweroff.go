@@ -13,14 +13,15 @@ import (
 	"ebb/topology"
 )
 
-// previewHook says what is left to try for a store that cannot be stopped on its machine.
+// previewHook reports the remaining options for a store that cannot be stopped over SSH. identity is the
+// failed result of identify.
 func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) {
 	obstacle, next := f.hookObstacle(ctx)
 	evidence := slices.Concat([]string{identity.Summary}, identity.Evidence, f.probeEvidence, f.occupants.Obstacles)
 	replace := advice.New("PD can replace it: %v", f.Command(advice.ScaleIn))
 
 	switch {
-	case f.openPorts != nil: // no risk covers that
+	case f.openPorts != nil: // --accept-risk cannot override this
 		f.AddFinding(finding.Problem, "fencing", f.String()+" may be running: something answers on its ports",
 			advice.OneOf(
 				advice.Text("if it is the store, repair its connection to PD"), advice.New("if it is something else, %v", replace)),
@@ -37,7 +38,7 @@ func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) 
 		f.AddWarning("fencing", "switch-off",
 			f.Instance.ManageHost+" does not answer; "+f.fencer.Hook+" will switch it off", advice.Advice{}, evidence...)
 
-		if !slices.Contains(f.Site.Request.Risks, RiskUnfenced) { // else it is taken, in case the hook fails
+		if !slices.Contains(f.Site.Request.Risks, RiskUnfenced) { // an accepted risk applies if the hook fails
 			return
 		}
 
@@ -59,8 +60,9 @@ func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) 
 	}
 }
 
-// hookObstacle says why no hook may switch the machine off, "" if it may. A machine that answers
-// is not known to be the store's, or it can be asked to stop the store.
+// hookObstacle returns the reason why the hook must not power off the machine, or "" if it may. A machine
+// that responds is never powered off: either it is not known to be the store's, or the store can be
+// stopped over SSH.
 func (f *storeFence) hookObstacle(ctx context.Context) (obstacle, next string) {
 	f.probeMachine(ctx)
 
@@ -106,8 +108,8 @@ func (f *storeFence) isHostNamed() bool {
 	})
 }
 
-// switchOffHosts calls the hook for those of the stores that could not be stopped on their hosts. The
-// plan need not have expected that, so all checks run again.
+// switchOffHosts runs the hook for the stores that could not be stopped over SSH. The plan may not have
+// foreseen that, so the checks are repeated.
 func (f *Fencer) switchOffHosts(ctx context.Context, fences []*storeFence) {
 	for _, one := range fences {
 		one.needsHook = f.Hook != "" && finding.Verdict(one.Findings) != finding.OK
@@ -132,7 +134,7 @@ func (f *Fencer) switchOffHosts(ctx context.Context, fences []*storeFence) {
 	}
 }
 
-// switchOff calls the hook for a store that could not be stopped on its machine.
+// switchOff runs the hook unless there is an obstacle.
 func (f *storeFence) switchOff(ctx context.Context) {
 	next := advice.New("switch the machine off by hand, then: %v",
 		f.Command(advice.ForceRemove).With(advice.AcceptRisk(RiskUnfenced)))
@@ -162,7 +164,7 @@ func (f *storeFence) switchOff(ctx context.Context) {
 		return
 	}
 
-	// What could not be asked on the machine does not matter any more.
+	// The earlier failures to inspect the machine no longer matter.
 	f.poweredOff, f.runner, f.Findings = true, nil, nil
 	f.AddFinding(finding.OK, "hook", hook+" says that "+f.Instance.ManageHost+" is off", advice.Advice{})
 }

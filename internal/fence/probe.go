@@ -12,16 +12,16 @@ import (
 	"ebb/topology"
 )
 
-// portTexts follow an address that is not silent.
+// portTexts describe a port state after its address.
 var portTexts = map[host.PortState]string{
 	host.PortUnknown: " could not be asked",
 	host.PortClosed:  " refuses connections",
 	host.PortOpen:    " accepts connections",
 }
 
-// probeMachine dials the SSH port, and the ports of the store and of the services beside it. One answer
-// is a yes, and a refused connection is an answer. It is a no only when every address was asked and
-// none has answered, while a store that lives does.
+// probeMachine dials the SSH port and the ports of the store and of other services on its machine. Any
+// response, including a refused connection, shows that the machine is up. It counts as down only if every
+// dial was conclusive and silent, while a live store is reachable.
 func (f *storeFence) probeMachine(ctx context.Context) {
 	addresses := []string{f.SSHAddress}
 	byPD := []string{f.Address, f.store.PeerAddress, f.store.StatusAddress}
@@ -36,7 +36,7 @@ func (f *storeFence) probeMachine(ctx context.Context) {
 
 	own := len(addresses)
 
-	for _, in := range f.occupants.Services { // a firewall can admit their clients only
+	for _, in := range f.occupants.Services { // a firewall may admit only their clients
 		addresses = append(addresses, topology.JoinHostPort(in.Host, in.Port))
 	}
 
@@ -57,7 +57,7 @@ func (f *storeFence) probeMachine(ctx context.Context) {
 	case slices.Max(states) > host.PortSilent:
 		f.responds = cluster.Yes
 
-	case f.probeEvidence != nil, f.indirect: // it might have answered
+	case f.probeEvidence != nil, f.indirect: // inconclusive
 
 	case len(living) > 0 && slices.Max(f.fencer.dialAll(ctx, living)) <= host.PortSilent:
 		f.probeEvidence = []string{"no store that lives answers either, so this machine may not reach the cluster"}
@@ -67,8 +67,8 @@ func (f *storeFence) probeMachine(ctx context.Context) {
 	}
 }
 
-// isLocalAddress reports an address that leads to this machine. A store that listens everywhere may have
-// told PD such a one.
+// isLocalAddress reports whether dialing address would reach this machine. A store that listens on all
+// interfaces may have registered such an address with PD.
 func isLocalAddress(address string) bool {
 	host := cluster.HostOf(address)
 	ip, _ := netip.ParseAddr(host)

@@ -5,30 +5,31 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Verdict is how the fencing of a store ended.
+// A Verdict is the result of fencing a store.
 type Verdict string
 
-// Verdicts: a host that does not answer and a store that sends no heartbeat are unknown, not dead.
+// An unreachable host and missing heartbeats do not prove that a store is dead; that case is NotFenced.
 const (
-	// FencedByHost: the store does not run, and nothing on its machine starts it again.
+	// FencedByHost means that the store is stopped and nothing on its machine can restart it.
 	FencedByHost Verdict = "FENCED"
-	// FencedByHook: the fence hook says that the machine is off, PD receives no heartbeat, and the
-	// machine does not answer.
+	// FencedByHook means that the hook powered off the machine, PD receives no heartbeat, and the machine
+	// does not respond.
 	FencedByHook Verdict = "FENCED-BY-HOOK"
-	// Alive: something of the store still runs, or its machine answers although it was switched off.
+	// Alive means that part of the store is still running, or that its machine responds after being
+	// powered off.
 	Alive Verdict = "ALIVE"
-	// NotFenced: it is not known whether the store still runs.
+	// NotFenced means that the store may still be running.
 	NotFenced Verdict = "UNREACHABLE-NOT-FENCED"
-	// Fenceable comes up in a dry run only: the store could be fenced on its machine.
+	// Fenceable means that the store could be fenced on its machine. It occurs only in a dry run.
 	Fenceable Verdict = "FENCEABLE"
 )
 
-// Report is what fencing has found out about one store.
+// A Report holds the verdict and the evidence for one store.
 type Report struct {
 	StoreID cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`
 	Verdict Verdict         `json:"verdict"`
-	// Changed: ebb has begun to stop and mask the unit, or has called the hook.
+	// Changed is set if ebb started to stop the unit or ran the hook.
 	Changed bool              `json:"changed"`
 	Checks  []finding.Finding `json:"checks"`
 }

@@ -32,8 +32,8 @@ func (f *storeFence) addressRival() *cluster.Store {
 	return nil
 }
 
-// identify logs in and proves that the machine is the store's. The SSH layer has refused a changed
-// host key, but accepts one that it has never seen, so unit and program are compared as well.
+// identify logs in and verifies that the machine is the store's. SSH rejects a changed host key but
+// accepts an unknown one, so the unit and its command are checked as well.
 func (f *storeFence) identify(ctx context.Context) {
 	f.Findings, f.runner, f.proc, f.needsHook = nil, nil, diagnose.Process{}, false
 
@@ -74,9 +74,9 @@ func (f *storeFence) identify(ctx context.Context) {
 	f.runner, f.proc = h, f.Process(f.facts, f.Site.Now())
 }
 
-// unitMismatch says why the unit on a machine is not the one that runs the store, "" if it is. tiup
-// gives every store of a port the same unit and directory, on whatever machine. If its disk hangs,
-// the unit has to do.
+// unitMismatch returns the reason why the unit may not be this store's, or "" if it is. tiup uses the same
+// unit name and directory for a port on every machine, so the name proves nothing. If the disk hangs, only
+// the unit itself can be checked.
 func (f *storeFence) unitMismatch() string {
 	deployed, program, started := f.store.DeployPath, f.facts.Unit.Program(), f.facts.Value("started")
 	// TiKV reports its path without symbolic links.
@@ -119,10 +119,10 @@ func (f *storeFence) isRunScript(program string) bool {
 	return slices.Contains(words, script)
 }
 
-// maskUnitScript stops, disables and masks the unit $1. systemd masks by a link at the place where tiup
-// puts the unit file, and refuses when a file is there ("already exists", also with --force;
-// systemd 252 src/shared/install.c create_symlink), so that file is moved aside. It is what the way
-// back needs: a link, which is the mask of an earlier run, must not take its place.
+// maskUnitScript stops, disables and masks the unit $1. systemd masks a unit with a symbolic link at the
+// path of tiup's unit file, and refuses if a file exists there, even with --force (systemd 252,
+// src/shared/install.c, create_symlink). The script therefore moves the file aside. Undoing the fence
+// needs that file, so the link from an earlier run must never overwrite it.
 const maskUnitScript = host.StopUnitScript + `file=$units/$1
 if [ -f "$file" ] && [ ! -L "$file" ]; then
   ctl disable -- "$1" && mv -T -- "$file" "$file.ebb-fenced" || exit
@@ -131,7 +131,7 @@ ctl mask -- "$1"`
 
 const maskByHand = "end it and mask its unit by hand, and run the command again"
 
-// mask keeps the store from running on its machine.
+// mask stops and masks the store's unit.
 func (f *storeFence) mask(ctx context.Context) {
 	if f.runner == nil || f.isReplaced() || f.facts.Unit.IsMasked() && !f.facts.Unit.IsActive() {
 		return
@@ -139,7 +139,7 @@ func (f *storeFence) mask(ctx context.Context) {
 
 	seconds := host.StopSeconds
 
-	// TiKV does not answer SIGTERM while its disk hangs. Without it the others elect leaders.
+	// TiKV ignores SIGTERM while its disk hangs. Killing it lets the other stores elect leaders.
 	if f.stopsAlive && f.store.Hangs {
 		seconds = "0"
 	}
@@ -161,8 +161,8 @@ func (f *storeFence) mask(ctx context.Context) {
 	f.progress = "the unit is stopped and masked; not checked yet"
 }
 
-// verifyUnit asks the machine what of the store runs, and whether it can start again. It reports a
-// process that only waits for its disk to end.
+// verifyUnit checks that the store is not running and cannot restart. It reports whether a killed process
+// is still blocked on its disk.
 func (f *storeFence) verifyUnit(ctx context.Context) bool {
 	now, err := f.Inspect(ctx, f.runner, host.InspectFailure)
 	if err != nil {
@@ -175,7 +175,7 @@ func (f *storeFence) verifyUnit(ctx context.Context) bool {
 	}
 
 	f.facts = now
-	if f.isReplaced() { // the old disk can be back by now
+	if f.isReplaced() { // the old disk may have been put back
 		f.proc = f.Process(now, f.Site.Now())
 	}
 

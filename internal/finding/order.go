@@ -4,7 +4,8 @@ import (
 	"slices"
 )
 
-// WorstFirst orders findings: problems, what could not be checked, warnings, and all others.
+// WorstFirst is a comparison function that sorts findings by severity: problems, inconclusive checks,
+// warnings, and then the rest.
 func WorstFirst(a, b Finding) int {
 	order := []Result{Warning, Unknown, Problem}
 	return slices.Index(order, b.Result) - slices.Index(order, a.Result)

@@ -21,26 +21,27 @@ import (
 	"ebb/topology"
 )
 
-// Deployment is a store on its host, with what the guards have found about it.
+// A Deployment is a store as installed on its host, together with the findings of the checks on it.
 type Deployment struct {
 	Site     *Site
 	Instance *topology.Instance
 
-	StoreID    cluster.StoreID // 0 for a node of which PD has no record
+	StoreID    cluster.StoreID // 0 if PD has no record of the node
 	Address    string
-	Node       string // "" if the topology does not have it, or no longer
-	SSHAddress string // "host:port", the same for all stores on a machine
+	Node       string // tiup ID; empty if the store is not in the topology
+	SSHAddress string // "host:port", shared by all stores on a machine
 
-	// OwnDirs are the directories that only the processes of the store use.
+	// OwnDirs are the directories that only the store's processes use.
 	OwnDirs  []string
 	Findings []finding.Finding
-	// Unreachable is set if the host was asked, and did not answer.
+	// Unreachable is set if an attempt to inspect the host got no response.
 	Unreachable bool
-	// Finished is set once its node may leave the topology.
+	// Finished is set once the node may be removed from the topology.
 	Finished bool
 }
 
-// DeploymentOf says where the store of a node runs.
+// DeploymentOf returns the deployment of a node. For a store outside the topology, the instance is derived
+// from PD and the stored host record, and is not trustworthy.
 func (s *Site) DeploymentOf(n *topology.Node) Deployment {
 	d := Deployment{Site: s, Instance: n.Instance, Address: n.Address()}
 
@@ -56,7 +57,7 @@ func (s *Site) DeploymentOf(n *topology.Node) Deployment {
 
 	d.SSHAddress = topology.JoinHostPort(d.Instance.ManageHost, d.Instance.SSHPort)
 
-	// inspect.sh reads the log in each directory, so none may come twice.
+	// Remove duplicates, or inspect.sh would read a log twice.
 	dirs := slices.Concat([]string{d.Instance.DeployDir, d.Instance.LogDir}, d.Instance.DataDirs, d.Instance.OtherDirs)
 	d.OwnDirs = slices.Compact(slices.Sorted(slices.Values(dirs)))
 	d.OwnDirs = slices.DeleteFunc(d.OwnDirs, func(dir string) bool { return dir == "" })
@@ -64,8 +65,8 @@ func (s *Site) DeploymentOf(n *topology.Node) Deployment {
 	return d
 }
 
-// storedInstance returns the instance of a store that the topology does not have, from ebb's keys if they
-// have one. They can add addresses and ports to those that PD knows, but cannot hide any from the checks.
+// storedInstance returns the instance of a store outside the topology, preferring the stored host record.
+// The record can add addresses and ports to those in PD, but cannot hide any from the checks.
 func (s *Site) storedInstance(store *cluster.Store) *topology.Instance {
 	known, stored := s.instanceFromPD(store), s.Removed.Of(store.ID).Instance
 	if stored == nil {
@@ -79,7 +80,7 @@ func (s *Site) storedInstance(store *cluster.Store) *topology.Instance {
 	return &in
 }
 
-// instanceFromPD returns a store as the topology would have it, as far as PD knows.
+// instanceFromPD derives an instance from PD's record of a store.
 func (s *Site) instanceFromPD(store *cluster.Store) *topology.Instance {
 	host := cluster.HostOf(store.Address)
 
@@ -109,7 +110,7 @@ func (s *Site) instanceFromPD(store *cluster.Store) *topology.Instance {
 		in.DeployDir = path.Clean(dir)
 	}
 
-	for _, other := range s.Inventory.Instances { // its neighbours know how to log in
+	for _, other := range s.Inventory.Instances { // reuse the SSH address of instances on the same host
 		if other.Host == host {
 			in.ManageHost, in.SSHPort = other.ManageHost, other.SSHPort
 		}
@@ -120,12 +121,12 @@ func (s *Site) instanceFromPD(store *cluster.Store) *topology.Instance {
 
 func (d *Deployment) String() string { return cluster.StoreName(d.StoreID, d.Address) }
 
-// DefaultUnit is the name that tiup gives the unit of the store.
+// DefaultUnit returns the name that tiup gives the store's systemd unit.
 func (d *Deployment) DefaultUnit() string {
 	return fmt.Sprintf("%s-%s.service", d.Instance.Role, d.Address[strings.LastIndex(d.Address, ":")+1:])
 }
 
-// AddFinding notes what a guard has found.
+// AddFinding records the result of a check on the store.
 func (d *Deployment) AddFinding(result finding.Result, name, summary string, next advice.Advice, evidence ...string) {
 	d.Findings = append(d.Findings, finding.Finding{
 		Name:     name,
@@ -148,19 +149,21 @@ func (d *Deployment) Command(action advice.Action) advice.Command {
 	return action.On(d.Site.Request.Cluster, d.StoreID)
 }
 
+// HasUserUnits reports whether the cluster runs as systemd user units.
 func (d *Deployment) HasUserUnits() bool {
 	return d.Site.Inventory.Global.SystemdMode == topology.UserUnits
 }
 
-// Connect logs in with the rights that managing the unit takes.
+// Connect logs in to the host, with sudo unless the cluster uses systemd user units.
 func (d *Deployment) Connect(ctx context.Context) (Runner, error) {
 	return d.Site.LogIn(ctx, d.SSHAddress, !d.HasUserUnits())
 }
 
-// noBusPattern matches what the versions of systemctl say where the systemd of the user does not run.
+// noBusPattern matches the errors of various systemctl versions when the user's systemd instance is not
+// running.
 var noBusPattern = regexp.MustCompile(`Failed to (connect to (user scope )?bus|get D-Bus connection)`)
 
-// AdviseOnLogin returns what to do about a host that could not be asked.
+// AdviseOnLogin returns the advice for an error from Connect or Inspect.
 func (d *Deployment) AdviseOnLogin(err error) advice.Advice {
 	if d.HasUserUnits() && noBusPattern.MatchString(err.Error()) {
 		return advice.Text("the deploy user has no systemd on " + d.SSHAddress + "; run there, as that user: " +
@@ -174,12 +177,13 @@ func (d *Deployment) AdviseOnLogin(err error) advice.Advice {
 	return advice.FromError(err, advice.Text("name a key with -i FILE, or repair the login, and run the command again"))
 }
 
-// IsWithin reports whether a path is a directory or lies below it.
+// IsWithin reports whether p is dir or lies below it. The comparison is lexical.
 func IsWithin(p, dir string) bool {
 	return strings.HasPrefix(path.Clean(p)+"/", strings.TrimSuffix(dir, "/")+"/")
 }
 
-// SaveHostRecord records what became of the host.
+// SaveHostRecord completes h with the identity of the store and writes it to the state storage. Unless the
+// host is clean, the record includes the instance, so that a later prune can find the data.
 func (d *Deployment) SaveHostRecord(ctx context.Context, h state.RemovedHost) error {
 	h.ID, h.Address, h.Node, h.Addresses = d.StoreID, d.Address, d.Instance.ID, d.Instance.Addresses()
 	h.Actor, h.Since = d.Site.Actor, d.Site.Now().UTC()
@@ -191,8 +195,8 @@ func (d *Deployment) SaveHostRecord(ctx context.Context, h state.RemovedHost) er
 	return h.Write(ctx, d.Site.State)
 }
 
-// CheckAddressFree is an error if another store has the address of this one, or the address that is started
-// from its directory: the data of that store would be in the same directories.
+// CheckAddressFree returns an error if another store now has this store's address, or the address started,
+// which comes from the start script on the host. That store would use the same directories.
 func (d *Deployment) CheckAddressFree(stores cluster.Stores, started string) error {
 	for _, s := range stores {
 		there := topology.SameAddress(s.Address, d.Address) ||

@@ -2,7 +2,7 @@ package host
 
 import (
 	"context"
-	_ "embed" // for the script
+	_ "embed" // for inspect.sh
 	"fmt"
 	"net/netip"
 	"slices"
@@ -17,36 +17,38 @@ import (
 //go:embed inspect.sh
 var inspectScript string
 
-// What a look at a host is for, in the words of the script.
+// Modes of [Deployment.Inspect]. Every mode reports the units, processes and ports.
 const (
 	InspectProcesses = "stop"
-	InspectFailure   = "why"  // also why PD receives no heartbeats from the store
-	InspectSizes     = "size" // also what would be deleted
+	InspectFailure   = "why"  // also collects the causes of missing heartbeats
+	InspectSizes     = "size" // also measures the directories
 )
 
-// Facts is what a host says about a store.
+// Facts is the parsed output of inspect.sh for one store.
 type Facts struct {
-	// Lines has the lines of inspect.sh by their first word.
+	// Lines maps the first word of each output line to the rest of those lines.
 	Lines map[string][]string
 	Units map[string]Unit
-	Unit  Unit // of the store
+	Unit  Unit // the store's own unit
 	Dirs  map[string]Dir
-	// Ports are those of the store on which something listens.
+	// Ports are the store's ports that have a listener.
 	Ports []int
-	// sockets are the inodes of the sockets that listen on ports, in the same order.
+	// sockets are the inodes of the listening sockets, in the order of Ports.
 	sockets []string
 }
 
-// Dir is a directory on a host.
+// Dir describes a directory on a host.
 type Dir struct {
-	Resolved string // with all symbolic links followed
+	Resolved string // the path with all symbolic links resolved
 	Exists   bool
-	Bytes    uint64 // on this file system only, as du counts
-	// HasData is set if a store has its data right there.
+	Bytes    uint64 // disk usage on this file system only (du -x)
+	// HasData is set if the directory is the data directory of a store.
 	HasData bool
 }
 
-// Inspect asks a host about the store, with one command. more are further arguments of inspect.sh.
+// Inspect gathers facts about the store with one read-only command. aim is one of the Inspect modes, and
+// more are additional arguments for inspect.sh. Incomplete output is an error. A hung disk is an error
+// only with InspectSizes; otherwise see [Facts.IsDiskHung].
 func (d *Deployment) Inspect(ctx context.Context, h Runner, aim string, more ...string) (*Facts, error) {
 	asked := slices.Concat([]string{d.Instance.Unit}, d.OwnDirs, more)
 
@@ -54,7 +56,7 @@ func (d *Deployment) Inspect(ctx context.Context, h Runner, aim string, more ...
 	c.ReadOnly = true
 
 	if aim == InspectSizes {
-		c.Timeout = 15 * time.Minute // a store has millions of small files at worst
+		c.Timeout = 15 * time.Minute // a store can have millions of small files
 	}
 
 	out, err := h.Run(ctx, c)
@@ -98,7 +100,7 @@ func parseFacts(out string) *Facts {
 			current = Unit{}
 			v.Units[value] = current
 
-		case key == "dir" && len(fields) == 5 && v.isMissing(fields[0]): // the first one has the size
+		case key == "dir" && len(fields) == 5 && v.isMissing(fields[0]): // only the first line for a directory has its size
 			v.Dirs[fields[0]] = Dir{
 				Resolved: fields[1],
 				Exists:   fields[2] != "",
@@ -123,7 +125,7 @@ var (
 	EscapeMount   = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
 )
 
-// parseInt is 0 for what the host did not say.
+// parseInt returns 0 for a missing or malformed number.
 func parseInt(text string) int {
 	n, _ := strconv.Atoi(strings.TrimSpace(text))
 	return n
@@ -131,13 +133,14 @@ func parseInt(text string) int {
 
 func parseKiB(text string) uint64 { return uint64(parseInt(text)) << 10 }
 
-// Value is that of a line which comes once; "" if it did not.
+// Value returns the value of a key that occurs once in the output, or "" if it is absent.
 func (v *Facts) Value(key string) string { return strings.Join(v.Lines[key], " ") }
 
-// IsDiskHung reports that what is on the disks is not known.
+// IsDiskHung reports whether the script timed out reading the disks. The facts about files are then
+// incomplete.
 func (v *Facts) IsDiskHung() bool { return v.Lines["end"] == nil }
 
-// isComplete reports whether the host has told of its mounts and of all units.
+// isComplete reports whether the output includes the mounts and the state of every unit.
 func (v *Facts) isComplete() bool {
 	for _, u := range v.Units {
 		if u["LoadState"] == "" || u["ActiveState"] == "" {
@@ -148,14 +151,14 @@ func (v *Facts) isComplete() bool {
 	return v.Unit != nil && v.Lines["mount"] != nil
 }
 
-// isMissing reports whether nothing was said of an argument of inspect.sh.
+// isMissing reports whether the output has no entry for an argument of inspect.sh.
 func (v *Facts) isMissing(arg string) bool {
 	_, told := v.Dirs[strings.TrimLeft(arg, "+=")]
 	return !told && v.Units[arg] == nil
 }
 
-// UnmountedDisk returns where /etc/fstab has a disk for one of the directories that is not mounted; "" if
-// it has none.
+// UnmountedDisk returns a mount point from /etc/fstab that contains one of dirs and is not mounted, or ""
+// if there is none.
 func (v *Facts) UnmountedDisk(dirs []string) string {
 	for _, mount := range v.Lines["unmounted"] {
 		if slices.ContainsFunc(dirs, func(dir string) bool { return IsWithin(dir, mount) }) {
@@ -166,10 +169,10 @@ func (v *Facts) UnmountedDisk(dirs []string) string {
 	return ""
 }
 
-// readListeners finds the open ports of a store, and reports whether all lines could be read.
+// readListeners sets Ports from the "listener" lines, and reports whether all of them could be parsed.
 //
-// They have the form "0100007F:1F90 18426": the address as 32-bit words in the byte order of the
-// machine (little endian wherever TiKV runs), the port, and the inode of the socket.
+// A line has the form "0100007F:1F90 18426": the address as 32-bit words in host byte order (little endian
+// on every platform that TiKV supports), the port, and the inode of the socket.
 func (v *Facts) readListeners(in *topology.Instance) bool {
 	for _, text := range v.Lines["listener"] {
 		var raw []byte
@@ -187,7 +190,7 @@ func (v *Facts) readListeners(in *topology.Instance) bool {
 			return false
 		}
 
-		here := func(host string) bool { // a name is not resolved, and can be any address
+		here := func(host string) bool { // names are not resolved, so they match any address
 			ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
 			return err != nil || at.Unmap().IsUnspecified() || at.Unmap() == ip.Unmap()
 		}
@@ -200,10 +203,11 @@ func (v *Facts) readListeners(in *topology.Instance) bool {
 	return true
 }
 
-// Running names what of the store still runs, "" if nothing does. killed reports a process that
-// only waits for its disk to end; Linux keeps its ports open.
+// Running describes the unit, process or listener of the store that is still running, or returns "" if
+// there is none. killed reports a process that was killed but is blocked on its disk; Linux keeps its
+// ports open.
 func (v *Facts) Running() (what string, killed bool) {
-	stopping := v.Unit["ActiveState"] == "deactivating" // which starts nothing
+	stopping := v.Unit["ActiveState"] == "deactivating" // a deactivating unit starts no process
 	if v.Unit.IsActive() && !stopping {
 		return "its unit is " + v.Unit["ActiveState"], false
 	}
@@ -248,8 +252,8 @@ func (v *Facts) isSocketAbandoned(inode string, storeKilled bool) bool {
 	return abandoned
 }
 
-// UsesForeignPD reports whether the store is started with PDs that this cluster does not have: neither
-// among the members of PD, nor among the nodes of the topology.
+// UsesForeignPD reports whether the store's start script names PD endpoints of which none is a member of
+// this cluster or a node of its topology.
 func (d *Deployment) UsesForeignPD(v *Facts) bool {
 	pds := strings.Fields(strings.ReplaceAll(v.Value("pds"), ",", " "))
 

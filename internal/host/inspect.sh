@@ -1,7 +1,8 @@
 : ebb-looks-at-a-store
-# Prints what a host knows of a store. $1 is "why" to find out why it sends no heartbeats, or "size" to
-# measure its directories, $2 its deploy directory. Units follow, its directories, those of exporters
-# with "+" in front, and others with "=".
+# Prints facts about a store, one per line. $1 is the mode: "stop" reports what is running, "why" also
+# collects the causes of missing heartbeats, and "size" also measures the directories. $2 is the deploy
+# directory. The other arguments are unit names, the store's directories, exporter directories prefixed
+# with "+", and other directories prefixed with "=".
 what=$1 deploy=$2
 export EBB_SCRIPT=ebb-looks-at-a-store
 shift 2
@@ -9,12 +10,12 @@ say() { printf '%s\n' "$*"; }
 
 echo "now $(date '+%F %T')"
 echo "units $units"
-# This stays with a machine, also when it gets another name or address. Copies of a virtual machine can
-# share the first id, and only root can read the second one.
+# The machine ID survives changes of name and address. It combines two sources: clones of a virtual
+# machine can share the first, and only root can read the second.
 echo "machine $(cat /etc/machine-id /sys/class/dmi/id/product_uuid 2>/dev/null | sha256sum | cut -c 1-16)"
 awk '{ print "mount " $5 }' /proc/self/mountinfo || exit
 
-# A host can have a hundred thousand connections, and no IPv6.
+# Filter here, because a host can have 100,000 connections. IPv6 may be disabled.
 listeners='$2 == "local_address" { ok = 1 } $4 == "0A" { print "listener " $2 " " $10 } END { exit !ok }'
 awk "$listeners" /proc/net/tcp || exit
 [ ! -e /proc/net/tcp6 ] || awk "$listeners" /proc/net/tcp6 || exit
@@ -60,7 +61,7 @@ exiting=$(cat /proc/[0-9]*/stat 2>/dev/null | awk "$thread_stat"' killed && (sta
     args=$(tr '\000' '\n' 2>/dev/null <"$thread/cmdline")
     [ -z "$args" ] || break
   done
-  # This script does not count, nor what it has started, nor the readers of an earlier one whose disk hangs.
+  # Skip this script, its children, and the readers that an earlier run left blocked on a hung disk.
   ! grep -qsF $EBB_SCRIPT "$thread/cmdline" "$thread/environ" || continue
   hit=
   [ "$pid" != "$main" ] || hit=1
@@ -93,9 +94,9 @@ open_files() {
   done
 }
 
-# Who holds each listening socket: "owner INODE runs|killed PID". "owner INODE none" is a socket that no
-# process has open: one that is blocked while it closes its files has given up all descriptors. Only
-# root can tell that of another user's socket.
+# Report the owner of each listening socket as "owner INODE runs|killed PID". "owner INODE none" means
+# that no process has the socket open: a process that blocks while closing its files has already released
+# all descriptors. Only root can establish that for another user's socket.
 if [ -n "$exiting" ]; then
   { cat /proc/net/tcp /proc/net/tcp6; open_files; } 2>/dev/null | awk -v me="$(id -u)" '
     $1 ~ /^[0-9]+:$/ && $4 == "0A" && $10 != 0 { uid[$10] = $8 }
@@ -110,11 +111,11 @@ if [ -n "$exiting" ]; then
   done
 fi
 
-# Where the deploy directory is without symbolic links. disks() reports that too late if the data disk hangs.
+# Resolve the deploy directory now: disks() would not get that far if the data disk hangs.
 [ "$what" != why ] || (exec 2>/dev/null; readlink -m -- "$deploy" &) | timeout 2 sed 's/^/deploy /; q'
 
-# In which state threads of the process and its children are for a second without any progress: T is
-# stopped, D waits for a disk. tiup's script has a child until it becomes TiKV.
+# Report threads of the main process and its children that make no progress for a second, with their
+# state: T is stopped, D is blocked on a disk. tiup's start script has a child until it execs TiKV.
 stuck() {
   for pid in "$main" $(cat "/proc/$main/task/$main/children" 2>/dev/null); do cat "/proc/$pid"/task/*/stat; done 2>/dev/null |
     sed -n 's/^\([0-9]*\) (.*) \([DTt]\) \(\([-0-9]* \)\{12\}\).*/\2 \1 \3/p'
@@ -123,15 +124,15 @@ if [ "$what" = why ] && [ "${main:-0}" != 0 ]; then
   { stuck; sleep 1; stuck; } | sort | uniq -d | sed 's/^\(.\).*/stuck \1/' | sort -u
 fi
 
-# What was started from the deploy directory: the scripts of TiKV have it, and the configuration of
-# TiFlash.
+# Prints a setting from the deploy directory: the flag $1 of TiKV's start script, or the key $2 of
+# TiFlash's configuration.
 started() {
   sed -n "s/.*--$1[= ]*\"\{0,1\}\([^\" ]*\).*/\1/p" "$deploy"/scripts/run_*.sh
   sed -n "s/^ *$2 *= *\"\(.*\)\".*/\1/p" "$deploy/conf/tiflash.toml"
 }
 
-# In which lines of its log a start has ended, and the last line of its standard error if nothing was
-# logged after it: a TiKV that cannot write its log says why there.
+# Prints the log lines that record the result of a start, and the last line of standard error if it is
+# newer than the log. A TiKV that cannot write its log reports the reason there.
 logs() {
   for log in "$1/tikv.log" "$1/tiflash_tikv.log"; do
     [ ! -f "$log" ] || tail -c 30000000 "$log" | grep -a -e 'TiKV is ready to serve' -e FATAL | tail -n 500 | cut -c 1-1500 | sed 's/^/log /'
@@ -172,8 +173,8 @@ disks() {
   echo end
 }
 
-# A disk that hangs holds up its readers for good, and nothing can end them. So no one waits for them,
-# and they hold nothing open but the pipe.
+# Reads from a hung disk block forever and cannot be killed. They therefore run in the background, with
+# nothing open but the pipe.
 limit=5
 [ "$what" != size ] || limit=600
 (exec 2>/dev/null; disks "$@" &) | timeout $limit sed -u '/^end$/q'

@@ -32,9 +32,9 @@ func start(t *testing.T, args ...string) int {
 }
 
 func TestLookForProcesses(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "tikv 20160 $x'") // what a shell would trip over
+	dir := filepath.Join(t.TempDir(), "tikv 20160 $x'") // contains shell metacharacters
 	pid := start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir="+dir+"/db")
-	start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir", dir+"0") // of another store
+	start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir", dir+"0") // belongs to another store
 
 	listener, err := net.Listen("tcp", "127.0.77.1:0")
 	if err != nil {
@@ -60,7 +60,7 @@ func TestLookForProcesses(t *testing.T) {
 	}
 }
 
-// A process that got SIGSTOP is told from one that runs.
+// A process stopped by SIGSTOP is distinguished from a running one.
 func TestLookAtAStoppedProcess(t *testing.T) {
 	for _, stopped := range []bool{false, true} {
 		pid := start(t, "sleep", "60")
@@ -75,7 +75,7 @@ func TestLookAtAStoppedProcess(t *testing.T) {
 	}
 }
 
-// The log tells how often a store has tried to start since it was ready, and why in vain.
+// The log yields the number of failed starts since the store was last ready, and the last error.
 func TestLookAtTheLog(t *testing.T) {
 	line := func(ago time.Duration, level, message string) string {
 		return fmt.Sprintf("[%s +08:00] [%s] [server.rs:1] [%q] [thread_id=1]\n",
@@ -132,7 +132,7 @@ type fixedOutput string
 
 func (s fixedOutput) Run(context.Context, sshexec.Cmd) (string, error) { return string(s), nil }
 
-// An answer that is not complete says nothing.
+// Incomplete output is an error.
 func TestLookWithoutAnAnswer(t *testing.T) {
 	whole := hosttest.NewBench(t).InspectOutput([]string{hosttest.TiKVUnit, hosttest.TiKVData})
 
@@ -151,8 +151,8 @@ func TestLookWithoutAnAnswer(t *testing.T) {
 	}
 }
 
-// A disk that hangs does not hold up the answer, which has what was read before. The readers that
-// are left behind are no processes of the store.
+// A hung disk does not block the inspection, which returns the facts gathered so far. The blocked readers
+// that it leaves behind do not count as processes of the store.
 func TestLookAtADiskThatHangs(t *testing.T) {
 	t.Parallel()
 

@@ -1,13 +1,13 @@
 package host
 
-// PortState is what a dial from here says about a port.
+// A PortState is the result of dialing a port from the machine that runs ebb.
 type PortState int
 
-// States of a port. The zero value says nothing about the machine: its name was not found, or the
-// dial did not get out of this machine.
+// PortUnknown, the zero value, is no evidence about the remote machine: its name did not resolve, or the
+// dial failed locally.
 const (
 	PortUnknown PortState = iota
-	PortSilent            // no answer in time, or no route to the machine
-	PortClosed            // refused, which takes a machine that is up
+	PortSilent            // timeout, or no route to the host
+	PortClosed            // connection refused, so the machine is up
 	PortOpen
 )

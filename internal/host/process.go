@@ -14,7 +14,7 @@ import (
 	"ebb/topology"
 )
 
-// InspectProcess asks the host of an instance why PD receives no heartbeats from it.
+// InspectProcess inspects the host of an instance to find out why PD receives no heartbeats from it.
 func InspectProcess(
 	ctx context.Context, h Runner, t *topology.Topology, in *topology.Instance, now time.Time,
 ) (diagnose.Process, error) {
@@ -29,7 +29,8 @@ func InspectProcess(
 	return d.Process(v, now), nil
 }
 
-// Process says what the process of the store does, at the time of the reader.
+// Process derives the state of the store's process from facts. Timestamps are converted to the local
+// clock, whose current time is now.
 func (d *Deployment) Process(v *Facts, now time.Time) diagnose.Process {
 	p := diagnose.Process{
 		Name:      d.Instance.ManageHost,
@@ -64,14 +65,14 @@ func (d *Deployment) Process(v *Facts, now time.Time) diagnose.Process {
 
 	v.readLog(&p, now)
 
-	// A process that has given up its disk, and is still there, waits for it.
+	// A process that still exists after logging a disk probe timeout is blocked on the disk.
 	gaveUp := p.Running && !p.Since.After(p.LastTry) && strings.Contains(p.LastError, "disk probe timed out")
 	p.DiskHangs = gaveUp || v.IsDiskHung() || strings.Contains(v.Value("stuck"), "D")
 
 	return p
 }
 
-// readLog counts the starts that have failed since the store was last ready.
+// readLog counts the failed starts since the store was last ready.
 func (v *Facts) readLog(p *diagnose.Process, now time.Time) {
 	for _, line := range v.Lines["log"] {
 		entry := parseLog(line)
@@ -91,7 +92,7 @@ func (v *Facts) readLog(p *diagnose.Process, now time.Time) {
 		}
 	}
 
-	p.LastError = cmp.Or(p.LastError, v.Value("stderr")) // which is newer than the log
+	p.LastError = cmp.Or(p.LastError, v.Value("stderr")) // only reported if newer than the log
 
 	if p.Outdated(now) {
 		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
@@ -100,7 +101,8 @@ func (v *Facts) readLog(p *diagnose.Process, now time.Time) {
 
 var localTime = regexp.MustCompile(`\d+-\d+-\d+ \d+:\d+:\d+`)
 
-// parseTime translates a local time of the host, whose zone does not matter, into that of the reader.
+// parseTime converts a timestamp of the host to the local clock by its distance from the host's current
+// time, so time zones and clock skew do not matter. It returns the zero time on errors.
 func (v *Facts) parseTime(text string, now time.Time) time.Time {
 	at, err := time.Parse(time.DateTime, localTime.FindString(strings.ReplaceAll(text, "/", "-")))
 
@@ -114,8 +116,8 @@ func (v *Facts) parseTime(text string, now time.Time) time.Time {
 
 type logEntry struct{ Time, Level, Message string }
 
-// parseLog reads a line of TiKV's log in JSON, or as [time] [LEVEL] [file:line] [message] ..., of
-// which the end may be missing.
+// parseLog parses a TiKV log line in JSON or in the format "[time] [LEVEL] [file:line] [message] ...". The
+// line may be truncated.
 func parseLog(line string) (entry logEntry) {
 	parts := strings.SplitN(line, "] [", 4)
 	if json.Unmarshal([]byte(line), &entry) == nil || len(parts) < 4 {

@@ -1,3 +1,5 @@
+// Package host inspects and controls the deployment of a store on its machine: its systemd unit, processes,
+// ports and directories. Packages prune and fence decide what to do with these facts.
 package host
 
 import (
@@ -18,38 +20,40 @@ import (
 	"ebb/topology"
 )
 
-// Runner runs commands on one machine, and returns their standard output.
+// A Runner runs commands on one machine and returns their standard output.
 type Runner interface {
 	Run(ctx context.Context, c sshexec.Cmd) (string, error)
 }
 
-// MaxConcurrency is how many hosts are worked on at the same time.
+// MaxConcurrency is the maximum number of hosts that ebb works on concurrently.
 const MaxConcurrency = 16
 
+// ForEach calls do for each item, at most MaxConcurrency at a time, and waits for all calls.
 func ForEach[T any](ctx context.Context, list []T, do func(T, context.Context)) {
 	parallel.ForEach(MaxConcurrency, list, func(_ int, item T) { do(item, ctx) })
 }
 
-// Site is a cluster with its hosts: what prune, fence and force-remove work on.
+// A Site is a cluster together with access to its hosts. It is the common input of prune, fence and
+// force-remove.
 type Site struct {
 	Request preflight.Request
 	Snap    *cluster.Snapshot
 
-	// Inventory is the topology of the cluster, and Tenants are those of the other clusters of
-	// this tiup. TenantsErr says why they are not known.
+	// Inventory is the topology of the cluster. Tenants are the topologies of the other clusters that the
+	// same tiup manages, and TenantsErr is the error from reading them.
 	Inventory  *topology.Topology
 	Tenants    []*topology.Topology
 	TenantsErr error
 
-	// State is where ebb keeps its notes, in the name of Actor. Removed are those on the hosts
-	// of stores that have left the topology.
+	// State is the state storage, and Actor the user@host that is written to its records. Removed holds
+	// the host records of stores that have left the topology.
 	State   state.Keys
 	Actor   string
 	Removed state.RemovedHosts
 
-	// LogIn connects to "host:port". It is nil without a topology, which says how.
+	// LogIn connects to "host:port". It is nil without a topology, which supplies the SSH settings.
 	LogIn func(ctx context.Context, address string, sudo bool) (Runner, error)
-	// PruneWith is the command that prunes this cluster with the same login, for advice.
+	// PruneWith is the prune command with the current cluster and SSH flags. It is used in advice.
 	PruneWith advice.Command
 
 	Now    func() time.Time
@@ -57,13 +61,14 @@ type Site struct {
 	Notify func(text string)
 }
 
-// StoreList is one reading of PD's stores.
+// A StoreList is the result of one request for PD's stores.
 type StoreList struct {
 	Stores cluster.Stores
-	ReadAt time.Time // PD's clock
+	ReadAt time.Time // on PD's clock
 	Err    error
 }
 
+// ReadStores reads the current stores from PD. An error is returned in the Err field.
 func (s *Site) ReadStores(ctx context.Context) StoreList {
 	stores, readAt, err := s.Request.PD.Stores(ctx)
 	if err != nil {
@@ -73,8 +78,9 @@ func (s *Site) ReadStores(ctx context.Context) StoreList {
 	return StoreList{Stores: cluster.IndexStores(stores), ReadAt: readAt}
 }
 
-// AddTopologyRemoval plans to take nodes out of the topology: those that are finished by then, unless
-// another store is there.
+// AddTopologyRemoval adds a step that removes nodes from the topology file. When it runs, the step skips
+// deployments that are not Finished or whose address another store has taken. when is a prefix for the
+// text of the step.
 func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Deployment) {
 	step := change.Step{
 		Kind:   change.StepRemoveFromTopology,
@@ -139,24 +145,24 @@ func (s *Site) PDEndpoints() []string {
 	return endpoints
 }
 
-// SnapshotStores returns the stores of the snapshot that the plan is made from.
+// SnapshotStores returns the stores in Snap.
 func (s *Site) SnapshotStores() StoreList {
 	return StoreList{Stores: cluster.IndexStores(s.Snap.Stores), ReadAt: s.Snap.ReadAt}
 }
 
-// Occupants is what a fence hook would switch off together with a store.
+// Occupants describes what a fence hook would power off together with a store.
 type Occupants struct {
-	// Obstacles describe the stores and PD members that forbid switching the machine off.
+	// Obstacles describe the stores and PD members that forbid powering off the machine.
 	Obstacles []string
-	// Stores are the other stores there that are no obstacle. A store without heartbeats can still
-	// vote, so the majority check counts them as lost.
+	// Stores are the other stores on the machine that are not obstacles. A store without heartbeats can
+	// still vote, so the majority check counts them as lost.
 	Stores []cluster.StoreID
-	// Services are the other instances of the topology there, such as TiDB servers.
+	// Services are the other instances on the machine, such as TiDB servers.
 	Services []*topology.Instance
 }
 
-// HeartbeatAdvance returns how much later the last heartbeat of a store is than in an earlier reading; 0 if
-// one of them does not have the store.
+// HeartbeatAdvance returns how far the last heartbeat of a store has advanced since an earlier list. It
+// can be negative after a PD leader change, and is 0 if either list lacks the store.
 func (l StoreList) HeartbeatAdvance(earlier StoreList, id cluster.StoreID) time.Duration {
 	if l.Stores[id] == nil || earlier.Stores[id] == nil {
 		return 0
@@ -165,7 +171,7 @@ func (l StoreList) HeartbeatAdvance(earlier StoreList, id cluster.StoreID) time.
 	return l.Stores[id].LastHeartbeat.Sub(earlier.Stores[id].LastHeartbeat)
 }
 
-// IsUnreachable reports whether an error says that a host is down or hangs, which can pass.
+// IsUnreachable reports whether err means that a host is down or not responding, which may be temporary.
 func IsUnreachable(err error) bool {
 	return errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrNoAnswer)
 }

@@ -8,7 +8,8 @@ import (
 	"ebb/sshexec"
 )
 
-// The beginnings of all scripts: units is the directory of unit files, and ctl their systemctl.
+// Every script starts with one of these preludes. They define $units, the directory of unit files, and
+// ctl, the matching systemctl command.
 const (
 	systemPrelude = `units=/etc/systemd/system
 ctl() { systemctl "$@"; }
@@ -18,9 +19,9 @@ ctl() { XDG_RUNTIME_DIR=${XDG_RUNTIME_DIR:-/run/user/$(id -u)} systemctl --user 
 `
 )
 
-// StopUnitScript stops the unit $1. It does not leave the waiting to systemd, which waits for three
-// minutes: a process that has not ended after $2 seconds is killed. Where its disk hangs, it is
-// there until the disk answers.
+// StopUnitScript stops the unit $1, and kills its processes after $2 seconds instead of waiting for
+// systemd's timeout of three minutes. A process that is blocked on a hung disk survives until the disk
+// responds.
 const StopUnitScript = `stopped() {
   case $(ctl show --property=ActiveState -- "$1") in *=inactive | *=failed) ;; *) false ;; esac
 }
@@ -37,10 +38,11 @@ stop() {
 stop "$1" "$2" || exit
 `
 
-// StopSeconds is how long a process has to end in order.
+// StopSeconds is the grace period for StopUnitScript.
 const StopSeconds = "20"
 
-// Script is a command that runs a shell script. name is for the log, and doing says what the host is waited for.
+// Script returns a command that runs a shell script after the systemd prelude. name identifies the command
+// in the log, and doing describes it in progress messages.
 func (d *Deployment) Script(name, doing, text string, args ...string) sshexec.Cmd {
 	head := systemPrelude
 	if d.HasUserUnits() {
@@ -54,20 +56,22 @@ func (d *Deployment) Script(name, doing, text string, args ...string) sshexec.Cm
 	}
 }
 
-// Unit has the properties of a systemd unit.
+// A Unit holds the properties of a systemd unit, as printed by systemctl show.
 type Unit map[string]string
 
-func (u Unit) Exists() bool   { return u["LoadState"] != "not-found" }
+// Exists reports whether systemd knows the unit.
+func (u Unit) Exists() bool { return u["LoadState"] != "not-found" }
+
+// IsMasked reports whether the unit is masked.
 func (u Unit) IsMasked() bool { return u["LoadState"] == "masked" }
 
-// IsActive reports whether the unit runs or is about to. Only a clear word for the contrary counts
-// as stopped.
+// IsActive reports whether the unit may be running. Only the states inactive and failed count as stopped.
 func (u Unit) IsActive() bool {
 	return u.Exists() && u["ActiveState"] != "inactive" && u["ActiveState"] != "failed"
 }
 
-// Program is what the unit runs. That of a fenced unit is in the file beside the mask, and a fence
-// can be cut off before the mask.
+// Program returns the unit's ExecStart. For a fenced unit it comes from the saved unit file, also if
+// fencing was interrupted before the unit was masked.
 func (u Unit) Program() string {
 	if u["Fenced"] != "" && (u.IsMasked() || !u.Exists()) {
 		return u["Fenced"]
@@ -76,8 +80,8 @@ func (u Unit) Program() string {
 	return u["ExecStart"]
 }
 
-// RunsPath reports whether the command of the unit has a path that starts with prefix. A substring would
-// not do: "/tikv/scripts/" also occurs in the unit of a store in "/deploy/tikv".
+// RunsPath reports whether the unit's command contains a path that starts with prefix. A substring match
+// is not enough: "/tikv/scripts/" also occurs in the unit of a store in "/deploy/tikv".
 func (u Unit) RunsPath(prefix string) bool {
 	command := " " + u.Program()
 

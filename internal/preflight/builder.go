@@ -1,3 +1,4 @@
+// Package preflight has the request, the checks and the steps that the plans of several operations share.
 package preflight
 
 import (
@@ -10,16 +11,18 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Builder makes a plan, with the checks before it.
+// A Builder collects the findings and steps of a plan. Its methods are the checks and steps that more than
+// one operation needs.
 type Builder struct {
 	Plan    *change.Plan
 	Request *Request
-	Snap    *cluster.Snapshot // read again before the first step
-	// Targets are the stores that the change is about and that PD knows.
+	Snap    *cluster.Snapshot // replaced by Revalidate
+	// Targets are the requested stores that PD has a record of. IsTarget also contains the others.
 	Targets  []*cluster.Store
 	IsTarget map[cluster.StoreID]bool
 }
 
+// NewBuilder starts a plan for the targets of req. The plan calls [Builder.Revalidate] before its first step.
 func NewBuilder(verb string, snap *cluster.Snapshot, req *Request) *Builder {
 	p := &Builder{
 		Plan: &change.Plan{
@@ -75,9 +78,9 @@ func NewBuilder(verb string, snap *cluster.Snapshot, req *Request) *Builder {
 	return p
 }
 
-// Revalidate reads the cluster before a change, and refuses when it is no longer that of the
-// plan. Region counts and the PD leader move all the time and do not matter; another cluster,
-// another state or another process behind the same id do.
+// Revalidate refreshes Snap immediately before a change, and returns an error if the plan is stale: the
+// cluster ID differs, a target has restarted or changed its address or state, or a store that the plan
+// relies on is no longer Up. Region counts and the PD leader change constantly and are ignored.
 func (p *Builder) Revalidate(ctx context.Context) error {
 	snap, err := p.Request.PD.Snapshot(ctx)
 	if err != nil {
@@ -106,7 +109,7 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 			changed("%s is unknown to PD now", s.Name())
 		case now.Address != s.Address:
 			changed("store %d has address %s, had %s", s.ID, now.Address, s.Address)
-		case p.Plan.Verb == change.OpScaleIn && s.State == cluster.Offline && now.Gone(): // as it should
+		case p.Plan.Verb == change.OpScaleIn && s.State == cluster.Offline && now.Gone(): // the expected transition
 		case now.State != s.State:
 			changed("%s is %s, was %s", s.Name(), now.State, s.State)
 		case !now.StartTime.Equal(s.StartTime):

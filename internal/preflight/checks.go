@@ -11,7 +11,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Unreadable makes a finding of what could not be read.
+// Unreadable returns the inconclusive result of a check whose snapshot field could not be read. what
+// describes the field to the user.
 func (p *Builder) Unreadable(check string, field cluster.Field, what string) finding.Finding {
 	return finding.Finding{
 		Name:     check,
@@ -23,8 +24,8 @@ func (p *Builder) Unreadable(check string, field cluster.Field, what string) fin
 	}
 }
 
-// CheckPD checks that a majority of the PD members answers, and that one of them leads. Without that a
-// change may be lost, and nothing is scheduled.
+// CheckPD checks that PD has a quorum of healthy members and a leader. Otherwise a change can be lost, and
+// PD schedules nothing.
 func (p *Builder) CheckPD() finding.Finding {
 	f := finding.Finding{Name: "pd", Result: finding.Problem}
 
@@ -65,17 +66,18 @@ func (p *Builder) CheckPD() finding.Finding {
 	return f
 }
 
+// HasPDLeader reports whether the snapshot shows a PD leader.
 func HasPDLeader(snap *cluster.Snapshot) bool {
 	return snap.Members != nil && (snap.Members.Leader.Name != "" || snap.Members.Leader.ID != 0)
 }
 
-// AcceptRisks marks the refusals whose risk is named in risks. To accept a risk that is not there is
-// more likely a mistake than a wish, so it returns a refusal for each of these.
+// AcceptRisks marks the findings whose risk is listed in risks as accepted. It returns a refusal for each
+// listed risk that no finding has, because that is most likely a mistake.
 func AcceptRisks(findings []finding.Finding, risks []string) (unused []finding.Finding) {
 	for _, risk := range risks {
 		used := false
 		for i := range findings {
-			if risk != "" && findings[i].Risk == risk { // "" is that of refusals which nothing overrides
+			if risk != "" && findings[i].Risk == risk { // a finding without a risk cannot be overridden
 				findings[i].Accepted, used = true, true
 			}
 		}

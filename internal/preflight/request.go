@@ -8,26 +8,26 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// PDClient is what is read of PD, and changed there. A nil error of a change means that PD accepted
-// it, or that it had been made already.
+// PDClient is the part of the PD API that plans use. A write returns nil if PD accepted the change or had
+// already applied it.
 type PDClient interface {
-	// Snapshot reads PD once, in one round of requests.
+	// Snapshot reads the state of the cluster in one round of requests.
 	Snapshot(ctx context.Context) (*cluster.Snapshot, error)
-	// Stores reads the stores in all states, with PD's clock.
+	// Stores returns the stores in all states, and the time on PD's clock.
 	Stores(ctx context.Context) ([]cluster.Store, time.Time, error)
 	StoreLimits(ctx context.Context) (cluster.StoreLimits, error)
-	// RegionsOfStore streams the regions with a peer on a store, also of a store that
-	// PD has no record of.
+	// RegionsOfStore streams the Regions that have a peer on a store, even if PD has no record of the
+	// store.
 	RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error]
-	// RegionGap is an error if PD does not know all regions.
+	// RegionGap returns an error if the Regions that PD knows do not cover the key space.
 	RegionGap(ctx context.Context) error
-	// RegionStats counts the peers of all regions by store.
+	// RegionStats returns the peer counts of all Regions by store.
 	RegionStats(ctx context.Context) (*cluster.RegionStats, error)
-	// Operators are those that run.
+	// Operators returns the running operators.
 	Operators(ctx context.Context) ([]cluster.Operator, error)
 
 	DeleteStore(ctx context.Context, id cluster.StoreID) error
-	// ForceDeleteStore marks a store as physically destroyed. It cannot be taken back.
+	// ForceDeleteStore marks a store as physically destroyed. This is irreversible.
 	ForceDeleteStore(ctx context.Context, id cluster.StoreID) error
 	SetStoreUp(ctx context.Context, id cluster.StoreID) error
 	SetStoreLimit(ctx context.Context, id cluster.StoreID, limit cluster.LimitType, perMinute float64) error
@@ -36,11 +36,11 @@ type PDClient interface {
 	CancelOperator(ctx context.Context, id cluster.RegionID) error
 	// MoveRegion creates an operator that moves a peer to another store.
 	MoveRegion(ctx context.Context, id cluster.RegionID, from, to cluster.StoreID) error
-	// RemoveTombstones removes the records of all Tombstone stores; PD cannot do it for one.
+	// RemoveTombstones removes the records of all Tombstone stores. PD has no API to remove a single one.
 	RemoveTombstones(ctx context.Context) error
 }
 
-// TopologyEditor edits the topology file. note says what was changed, and where the backup is.
+// A TopologyEditor edits the topology file. The returned note describes the edit and names the backup.
 type TopologyEditor interface {
 	// MarkOffline sets or clears tiup's offline flag.
 	MarkOffline(nodes []string, offline bool) (note string, err error)
@@ -50,28 +50,28 @@ type TopologyEditor interface {
 // Target is a store that the user named.
 type Target struct {
 	StoreID cluster.StoreID
-	// Node is the tiup ID (host:port) of the node in the topology, "" when the
-	// store is in PD only.
+	// Node is the tiup ID (host:port) of the store, or empty if the store is not in the topology.
 	Node string
 	// Marked is set if the node has tiup's offline flag in the topology.
 	Marked bool
 }
 
-// Request is what the user asks for, and what it is done with.
+// A Request holds the user's choices for an operation, and the clients that its steps use.
 type Request struct {
 	PD      PDClient
 	Targets []Target
-	// Cluster names the cluster on a command line, for advice.
+	// Cluster holds the command-line arguments that select the cluster. It is used in advice.
 	Cluster string
-	// EvictLeader also puts the stores under PD's evict-leader scheduler.
+	// EvictLeader adds the stores to PD's evict-leader scheduler.
 	EvictLeader bool
-	// Risks are the names given with --accept-risk. Once a scale-in has begun, those that it
-	// named may have passed.
+	// Risks are the values of --accept-risk. Begun is set if the scale-in has already started; a risk that
+	// no longer applies is then not an error.
 	Risks []string
 	Begun bool
-	// Watched is set where the caller waits for the scale-in, and uses planUnblock meanwhile.
+	// Watched is set if the caller waits for the scale-in and unblocks PD while it waits. The plan then
+	// has no remediation steps.
 	Watched bool
-	// Topology is the path of the topology file, "" when there is none to edit.
+	// Topology is the path of the topology file, or empty if there is no file to edit.
 	Topology string
 	Editor   TopologyEditor
 }

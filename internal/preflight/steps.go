@@ -12,13 +12,13 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// StepFunc makes a step of a change in PD.
+// StepFunc adapts a PD call on one store or Region to the Do function of a step.
 func StepFunc[ID any](do func(context.Context, ID) error, id ID) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) { return "", do(ctx, id) }
 }
 
-// AddRemediation plans what makes PD go on where it would not by itself: to cancel operators that wait
-// in vain, and to move some Regions by hand.
+// AddRemediation adds the steps that unblock PD's scheduling: it cancels operators that cannot finish, and
+// creates operators for Regions that PD has stopped moving.
 func (p *Builder) AddRemediation(report *diagnose.Report) {
 	p.AddOperatorCancellations(report.Futile)
 
@@ -37,8 +37,8 @@ func (p *Builder) AddRemediation(report *diagnose.Report) {
 	}
 }
 
-// AddOperatorCancellations plans to cancel the operators that wait for a store which cannot do its part. PD
-// cancels them itself, after ten minutes or more.
+// AddOperatorCancellations adds steps that cancel the operators waiting for a store that cannot respond.
+// PD would cancel them only after ten minutes or more.
 func (p *Builder) AddOperatorCancellations(futile []diagnose.Futile) {
 	for _, f := range futile {
 		p.Plan.Add(change.Step{
@@ -55,8 +55,9 @@ func (p *Builder) AddOperatorCancellations(futile []diagnose.Futile) {
 	}
 }
 
-// AddStopEviction removes evict-leader unless the store had it before. On a store that is Up and
-// of which nothing is recorded, it is of another tool.
+// AddStopEviction adds a step that removes a store from the evict-leader scheduler, unless the undo record
+// shows that it was there before the scale-in. An Up store without an undo record is left alone, because
+// another tool added it.
 func (p *Builder) AddStopEviction(s *change.PlannedStore, before state.UndoRecord, recorded bool) {
 	if s.EvictLeader && !(recorded && before.EvictLeader) && (recorded || s.State != cluster.Up) {
 		p.Plan.Add(change.Step{

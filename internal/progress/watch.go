@@ -1,3 +1,5 @@
+// Package progress tracks leaving stores from one PD snapshot to the next, and turns the differences into
+// events.
 package progress
 
 import (
@@ -13,99 +15,102 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Phase is where a watched store stands.
+// A Phase is the state of a watched store.
 type Phase string
 
-// The phases. All but PhaseLeaving are final.
+// All phases except PhaseLeaving are final.
 const (
 	PhaseLeaving Phase = "leaving"
-	// PhaseTombstone: PD says Tombstone, and no Region has a peer on the store.
+	// PhaseTombstone means that the store is Tombstone and no Region has a peer on it.
 	PhaseTombstone Phase = "tombstone"
-	// PhaseEarlyTombstone: PD is done with the store, but Regions still have a peer on it
-	// (9.0-beta.2 and master decide by Region size, which is 0 after a restart).
+	// PhaseEarlyTombstone means that the store is Tombstone or unknown to PD although Regions still have a
+	// peer on it. PD 9.0-beta.2 and master decide by Region size, which is 0 after a restart.
 	PhaseEarlyTombstone Phase = "tombstone-with-regions"
-	// PhaseCameBack: the store is Up again; the scale-in was cancelled.
+	// PhaseCameBack means that the store is Up again because the scale-in was cancelled.
 	PhaseCameBack Phase = "came-back"
-	// PhaseGone: PD has no record of the store any more.
+	// PhaseGone means that PD no longer has a record of the store.
 	PhaseGone Phase = "gone"
 )
 
-// IsFinal reports whether the phase ends the watching of the store.
+// IsFinal reports whether a store in this phase is no longer polled.
 func (p Phase) IsFinal() bool { return p != PhaseLeaving }
 
-// Event is what has happened to a watched store.
+// An Event reports the progress or a state change of a watched store.
 type Event struct {
-	// Type is one of those in docs/json.md: a final Phase, EventProgress, or a turn on the way.
+	// Type is a final Phase or another event type listed in docs/json.md.
 	Type  string
 	At    time.Time
 	Store *StoreWatch
-	// Text says it, with the store as its subject; "" for mere progress.
+	// Text is a sentence without its subject, the store. It is empty for EventProgress.
 	Text string
 }
 
-// Types of a Event that callers act on.
+// Event types that callers act on.
 const (
-	EventProgress = "progress" // comes with each reading of a store that is still leaving
-	EventStalled  = "stalled"  // no Region leaves the store any more
-	EventMoving   = "moving"   // Regions leave it again
+	EventProgress = "progress" // sent on every update while the store is leaving
+	EventStalled  = "stalled"  // Regions have stopped leaving the store
+	EventMoving   = "moving"   // Regions are leaving the store again
 )
 
-// Watch follows stores until they have left.
+// A Watch tracks the progress of leaving stores. It is not safe for concurrent use.
 type Watch struct {
 	Stores []StoreWatch
-	// Report is the latest diagnosis of the stores, nil before the first.
+	// Report is the latest diagnosis of the stores, or nil if there is none yet.
 	Report *diagnose.Report
 }
 
-// StoreWatch is how far one store has come.
+// A StoreWatch is the progress of one store.
 type StoreWatch struct {
 	ID      cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`
 	Node    string          `json:"node,omitempty"`
 	Phase   Phase           `json:"phase"`
-	// State is PD's own word; "" if PD has no record of the store.
+	// State is PD's state name, or empty if PD has no record of the store.
 	State string `json:"state"`
-	// NoHeartbeat is set when PD has received none for 20 s. PD calls a dead store Offline, too.
+	// NoHeartbeat is set if PD has received no heartbeat for 20 s. State does not show this: a dead store
+	// stays Offline.
 	NoHeartbeat   bool  `json:"no_heartbeat"`
 	Regions       int   `json:"regions"`
 	Leaders       int   `json:"leaders"`
 	RegionSizeMiB int64 `json:"region_size_mib"`
-	// InitialRegions is the count when the scale-in began, or else when the watching began.
+	// InitialRegions is the Region count at the start of the scale-in or, if that is unknown, of the
+	// watch.
 	InitialRegions int               `json:"initial_regions"`
 	Movement       diagnose.Movement `json:"movement"`
-	// Stuck is the number of Regions that stay until something is changed, nil when it is not known.
+	// Stuck is the number of Regions that cannot leave without intervention, or nil if unknown.
 	Stuck *int `json:"stuck,omitempty"`
 
-	// Remaining are the Regions of PhaseEarlyTombstone.
+	// Remaining describes the Regions that are left in PhaseEarlyTombstone.
 	Remaining cluster.EarlyTombstone `json:"-"`
 
 	track diagnose.Track
-	// perRegion is the time that the store limits need for a Region, according to report.
+	// perRegion is the minimum time per Region that the store limits allow, according to report.
 	perRegion time.Duration
 	report    *diagnose.Report
-	// seen is set after the first reading.
+	// seen is set after the first update.
 	seen bool
-	// lastHeartbeat is the latest heartbeat that PD has shown, and forgot when it began to show an earlier one.
+	// lastHeartbeat is the newest heartbeat that PD has reported. staleSince is when PD started to report
+	// an older one, or zero.
 	lastHeartbeat, staleSince time.Time
 }
 
-// IsStalled reports whether no Region leaves the store.
+// IsStalled reports whether Regions have stopped leaving the store.
 func (s *StoreWatch) IsStalled() bool { return s.Movement.State == diagnose.Standing }
 
-// Has reports whether a store is watched, or was until its end.
+// Has reports whether the watch contains a store, in any phase.
 func (w *Watch) Has(id cluster.StoreID) bool {
 	return slices.ContainsFunc(w.Stores, func(s StoreWatch) bool { return s.ID == id })
 }
 
-// Leaving returns the stores that have not come to an end.
+// Leaving returns the stores that have not reached a final phase.
 func (w *Watch) Leaving() []StoreWatch {
 	return lists.Without(w.Stores, func(s StoreWatch) bool { return s.Phase.IsFinal() })
 }
 
-// Done reports whether every store has come to an end.
+// Done reports whether all stores have reached a final phase.
 func (w *Watch) Done() bool { return len(w.Leaving()) == 0 }
 
-// Headline says what moves, and if nothing does, why not.
+// Headline summarizes the migration in one line, including the cause of a stall.
 func (w *Watch) Headline() string {
 	var moves []diagnose.Movement
 	for _, s := range w.Leaving() {
@@ -117,9 +122,9 @@ func (w *Watch) Headline() string {
 	return diagnose.Headline(diagnose.Together(moves), report.Causes)
 }
 
-// Update takes a reading of the stores at the time now, by the watcher's own clock, and returns what
-// has happened. The error says that the Regions of a store that PD is done with could not be
-// read; that store is still leaving then.
+// Update applies a snapshot and returns the resulting events. now is the local time. If the Regions of a
+// Tombstone store cannot be read, that store stays in PhaseLeaving, the others are still updated, and
+// Update returns the first such error.
 func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster.Snapshot, now time.Time) (events []Event, err error) {
 	for i := range w.Stores {
 		s := &w.Stores[i]
@@ -168,8 +173,8 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 // newLeaderDelay is how long a new PD leader may take to receive a heartbeat of each store.
 const newLeaderDelay = 30 * time.Second
 
-// isStale reports whether PD knows less of the store than before: after a change of its leader, the
-// store seems to be silent and empty until its next heartbeat.
+// isStale records the store's heartbeat and reports whether PD's record is older than one seen before.
+// After a PD leader change, a store appears silent and empty until its next heartbeat.
 func (s *StoreWatch) isStale(store *cluster.Store, now time.Time) bool {
 	switch {
 	case store.Gone():
@@ -184,7 +189,8 @@ func (s *StoreWatch) isStale(store *cluster.Store, now time.Time) bool {
 	return now.Sub(s.staleSince) < newLeaderDelay
 }
 
-// finish finds out whether Regions still have a peer on a store that PD is done with.
+// finish sets the final phase of a store that is Tombstone or unknown to PD, depending on whether Regions
+// still have a peer on it.
 func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cluster.Snapshot) (err error) {
 	s.Movement, s.Stuck = diagnose.Movement{}, nil
 
@@ -209,7 +215,7 @@ func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cl
 	return nil
 }
 
-// measure follows the number of Regions. At first, the report says how they have left so far.
+// measure updates the migration rate. The first call seeds the history from the diagnosis.
 func (s *StoreWatch) measure(r *diagnose.Report, now time.Time, first bool) {
 	if first {
 		s.InitialRegions = max(s.InitialRegions, s.Regions)
@@ -228,7 +234,8 @@ func (s *StoreWatch) measure(r *diagnose.Report, now time.Time, first bool) {
 	s.Movement = s.track.Movement(s.ID, s.perRegion*time.Duration(s.Regions))
 }
 
-// describeTransition returns the Type and Text of a change of state since the reading before; "" if there is none.
+// describeTransition returns the event type and text for a state change since the previous update. kind is
+// empty if nothing has changed.
 func (s *StoreWatch) describeTransition(before *StoreWatch) (kind, text string) {
 	switch {
 	case s.Phase == PhaseTombstone:

@@ -9,14 +9,14 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// A store has 300 Regions, of which some leave every ten seconds.
+// The store starts with 300 Regions and is polled every ten seconds.
 func TestWatchSaysHowLongItTakes(t *testing.T) {
 	const limits = 20 * time.Minute
 
 	for _, tt := range []struct {
 		name           string
 		each, readings int
-		limits, left   time.Duration // 0: not known
+		limits, left   time.Duration // 0 if unknown
 		state          diagnose.MovementState
 	}{
 		{"nothing to go by", 0, 1, 0, 0, diagnose.Begun},

@@ -18,7 +18,7 @@ import (
 	"ebb/topology"
 )
 
-// runChecks asks PD and the host, and then every guard.
+// runChecks inspects the host and runs all preflight checks for the store.
 func (c *Teardown) runChecks(ctx context.Context) {
 	runner, err := c.inspect(ctx)
 	c.Findings = append(c.Findings, c.checkDrained(ctx, c.planner.counts))
@@ -32,7 +32,7 @@ func (c *Teardown) runChecks(ctx context.Context) {
 
 	failures := c.proveDeletions()
 
-	if failures != nil && c.planner.Destroyed { // another machine, or another disk, has taken its place
+	if failures != nil && c.planner.Destroyed { // the machine or its disk has been replaced
 		c.facts = nil
 		c.AddFinding(finding.Warning, "host",
 			fmt.Sprintf("nothing on %s is stopped or deleted: %v", c.SSHAddress, failures[0]), advice.Advice{})
@@ -43,7 +43,7 @@ func (c *Teardown) runChecks(ctx context.Context) {
 	c.reportOwnership(failures)
 	c.keepUnprovenExporters()
 
-	if c.Site.Snap.Store(c.StoreID).Gone() { // of a store in use it was said that it holds Regions
+	if c.Site.Snap.Store(c.StoreID).Gone() { // otherwise checkDrained has already refused
 		c.checkProcess(ctx, runner)
 	}
 
@@ -78,8 +78,8 @@ func (c *Teardown) refuse(name, summary string, next advice.Advice, evidence ...
 	c.AddFinding(finding.Problem, name, c.name()+": "+summary, next, evidence...)
 }
 
-// isStoreFound reports whether this is the machine of the store: an address alone can lead to another one
-// by now, on which nothing is left to delete either.
+// isStoreFound reports whether the inspected machine is the store's. The address alone is no proof: it may
+// now belong to another machine, which would also look clean.
 func (c *Teardown) isStoreFound() bool {
 	switch {
 	case c.facts == nil:
@@ -104,7 +104,7 @@ func (c *Teardown) hasUnits() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(c.facts.Units)), host.Unit.Exists)
 }
 
-// isResuming reports whether an earlier run has begun to delete on this very machine.
+// isResuming reports whether an earlier run started deleting on the same machine.
 func (c *Teardown) isResuming() bool {
 	return c.startedOn != "" && c.startedOn == c.facts.Value("machine")
 }
@@ -113,7 +113,7 @@ func (c *Teardown) hasData() bool {
 	return slices.ContainsFunc(c.Instance.DataDirs, func(dir string) bool { return c.facts.Dirs[dir].HasData })
 }
 
-// reportUninspected says what becomes of a host that could not be asked.
+// reportUninspected adds the finding for a host that could not be inspected.
 func (c *Teardown) reportUninspected(err error, loggedIn bool) {
 	result, summary := finding.Unknown, fmt.Sprintf("could not inspect host %s of %s", c.SSHAddress, c.name())
 	prune := c.Site.PruneWith.WithNodes(c.name())
@@ -124,7 +124,7 @@ func (c *Teardown) reportUninspected(err error, loggedIn bool) {
 		advice.New("if the machine was destroyed: %v", prune.With(advice.Destroyed)))
 
 	switch unknown := errors.Is(err, errNoDeployDir); {
-	// Another machine, with another key, can have its address.
+	// A failed login is expected: another machine with another host key may have the address.
 	case c.planner.Destroyed && (!loggedIn || unknown):
 		result, next = finding.Warning, advice.Advice{}
 		summary = "nothing of " + c.name() + " is deleted, because ebb cannot inspect its host"
@@ -135,14 +135,14 @@ func (c *Teardown) reportUninspected(err error, loggedIn bool) {
 		next = advice.Text("delete its service and its data there. When the hosts of all Tombstone stores are clean, " +
 			"pd-ctl store remove-tombstone removes their records")
 
-	case !errors.Is(err, sshexec.ErrUnreachable): // a host that answers wrongly is not down
+	case !errors.Is(err, sshexec.ErrUnreachable): // the host is up, so it cannot be skipped
 		next = c.AdviseOnLogin(err)
 
-	case c.planner.SkipUnreachable, c.Node == "": // without a node: an earlier run has left it for later
+	case c.planner.SkipUnreachable, c.Node == "": // a store without a node was deferred by an earlier run
 		result, next = finding.Warning, advice.Advice{}
 		summary = fmt.Sprintf("%s is still to be cleaned: its host %s cannot be reached", c.name(), c.SSHAddress)
 
-		if c.StoreID != 0 && c.Site.Snap.Store(c.StoreID) == nil { // else the finding on PD's records says it
+		if c.StoreID != 0 && c.Site.Snap.Store(c.StoreID) == nil { // otherwise addTombstoneRemoval gives this advice
 			next = advice.New("if the machine was destroyed: %v", c.Command(advice.Prune).With(advice.Destroyed))
 		}
 	}
@@ -150,10 +150,10 @@ func (c *Teardown) reportUninspected(err error, loggedIn bool) {
 	c.AddFinding(result, "host", summary, next, err.Error())
 }
 
-// byHand is the way forward where ebb cannot tell whose data is in the directories.
+// byHand is the advice when ebb cannot determine who owns the directories.
 const byHand = "find out whose data is there, then delete it by hand"
 
-// checkOtherClaims: no other store, and no other cluster, may have a claim to the directories.
+// checkOtherClaims refuses if another store or cluster may own the directories.
 func (c *Teardown) checkOtherClaims() {
 	for _, other := range c.candidates {
 		c.refuse("paths",
@@ -192,8 +192,9 @@ func (c *Teardown) checkOtherClaims() {
 	}
 }
 
-// checkUnit: a unit of this name that runs something else belongs to others, who reused the name
-// or the host. Whoever else uses the directories or the ports is not stopped with the unit.
+// checkUnit refuses if the unit runs something else, as when its name or the host was reused. It also
+// refuses if a process outside the unit uses the directories or ports, because stopping the unit would not
+// end it.
 func (c *Teardown) checkUnit() {
 	const whose = "find out whose unit that is"
 
@@ -241,11 +242,12 @@ func (c *Teardown) checkDataMounted() {
 	isMissing := func(dir string) bool { return !c.facts.Dirs[dir].Exists && slices.Contains(c.OwnDirs, dir) }
 
 	disk := c.facts.UnmountedDisk(c.Instance.DataDirs)
-	if !c.isResuming() { // a new operating system does not know which disk has the data
+	if !c.isResuming() { // after a reinstallation, fstab no longer lists the data disk
 		disk = cmp.Or(disk, c.facts.Value("disk"))
 	}
 
-	// prune removes the unit first, so it was not ebb that deleted a directory while the unit is there.
+	// prune removes the unit before any directory, so ebb cannot have deleted data while the unit file
+	// exists.
 	partial := c.facts.Unit["FragmentPath"] != "" && slices.ContainsFunc(c.Instance.DataDirs, isMissing)
 
 	if c.StoreID != 0 && disk != "" && (partial || !c.hasData()) {
@@ -254,7 +256,8 @@ func (c *Teardown) checkDataMounted() {
 	}
 }
 
-// checkDir: a directory that goes must be where it seems to be, and no one else may use it.
+// checkDir refuses to remove a directory that is reached through a symbolic link, contains a mount, or is
+// used by a remaining instance.
 func (c *Teardown) checkDir(dir topology.Directory) {
 	seen, at := c.facts.Dirs[dir.Path], fmt.Sprintf("%s directory %s", dir.Why, dir.Path)
 	if !seen.Exists {
@@ -286,7 +289,7 @@ func (c *Teardown) checkDir(dir topology.Directory) {
 	}
 }
 
-// checkSharedDirs: what another store has left for this one to delete stays while that store has to wait.
+// checkSharedDirs refuses to remove a directory that is shared with a postponed store.
 func (c *Teardown) checkSharedDirs() {
 	for _, other := range c.planner.Teardowns {
 		if other.Postponed == nil || other.SSHAddress != c.SSHAddress {

@@ -19,26 +19,25 @@ import (
 )
 
 const (
-	// minHeartbeatAge is how old the last heartbeat of a Tombstone store has to be: PD accepts none
-	// from it, and TiKV sends one every 10 s.
+	// minHeartbeatAge is the minimum age of a Tombstone store's last heartbeat. PD rejects heartbeats from
+	// such a store, and a live TiKV sends one every 10 s.
 	minHeartbeatAge = 12 * time.Second
 	// regionReportDelay is how long a Region may take to report its leader to a PD leader that is new
 	// (TiKV pd-heartbeat-tick-interval, 60 s).
 	regionReportDelay = 65 * time.Second
 )
 
-// peerCounts is PD's count of the peers on all stores: the second opinion before a byte is deleted.
-// PD makes a store Tombstone when its cache holds nothing on it (by Region count through 8.5, by
-// size in 9.0-beta.2 and master), and a PD leader that was just elected knows its Regions only
-// from storage.
+// peerCounts holds PD's peer counts for all stores, which must confirm the Tombstone state before anything
+// is deleted. PD marks a store Tombstone when its cache has nothing on it (by Region count through 8.5, by
+// size in 9.0-beta.2 and master), but a newly elected PD leader knows the Regions only from storage.
 type peerCounts struct {
-	host.StoreList // its err is also why the count is not complete
+	host.StoreList // Err is also set if the counts are incomplete
 	cluster.RegionStats
 }
 
 func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCounts {
 	c := &peerCounts{StoreList: stores}
-	if c.Err != nil { // every peer would seem to be on a store that PD does not know
+	if c.Err != nil { // without the stores, every peer would look orphaned
 		return c
 	}
 
@@ -52,10 +51,10 @@ func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCo
 	return c
 }
 
-// waitForStableCounts waits while PD's word on stores that have left may be too new to judge, and then takes a
-// census. A store that became Tombstone a moment ago looks like one that still sends heartbeats,
-// and a PD leader that was just started or elected does not know the leaders of all Regions: some
-// have none for good when no more of them report.
+// waitForStableCounts waits until PD's data is old enough to evaluate, and sets p.counts. A store that has
+// just become Tombstone still has a recent heartbeat, and a new PD leader does not yet know the leaders of
+// all Regions. Once the number of leaderless Regions stops falling, the rest are considered permanently
+// leaderless.
 func (p *Planner) waitForStableCounts(ctx context.Context) error {
 	var wait time.Duration
 
@@ -76,7 +75,7 @@ func (p *Planner) waitForStableCounts(ctx context.Context) error {
 
 		p.counts = p.countPeers(ctx, stores)
 
-		// With more than before, PD's leader has changed meanwhile.
+		// An increase means that the PD leader has changed again.
 		before, n := p.leaderless, p.counts.Regions-p.counts.Leaders()
 		p.leaderless = min(n, before)
 		if n == 0 || n >= before {
@@ -90,8 +89,7 @@ func (p *Planner) waitForStableCounts(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// checkDrained judges whether the store has left: PD says Tombstone, or has no record of it, and
-// nothing contradicts that.
+// checkDrained checks that the store is Tombstone or unknown to PD, and that no evidence contradicts this.
 func (c *Teardown) checkDrained(ctx context.Context, now *peerCounts) finding.Finding {
 	summary, next, err := c.findUse(ctx, now)
 	f := finding.Finding{
@@ -128,12 +126,11 @@ func (c *Teardown) checkDrained(ctx context.Context, now *peerCounts) finding.Fi
 	return f
 }
 
-// findUse says what contradicts that the store has left, "" for nothing: its state, a Region that
-// names it, by its list or by the count over all Regions, or a heartbeat.
+// findUse describes any evidence that the store is still in use: its state, a peer in its Region list or
+// in the peer counts, or a recent heartbeat. summary is empty if there is none.
 //
-// The counts in PD's record of the store prove nothing: they are copies of those over all Regions,
-// taken under another lock, so that an old copy can replace a new one and then stays (PD 8.1,
-// BasicCluster.UpdateStoreStatus).
+// The counts in PD's store record are not used. They are copied under a different lock, so a stale copy
+// can permanently overwrite a newer one (PD 8.1, BasicCluster.UpdateStoreStatus).
 func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string, next advice.Advice, err error) {
 	keep := advice.New("keep its data, and restart its process: it registers with PD again; "+
 		"%v judges each peer", advice.Orphans.On(c.Site.Request.Cluster))
@@ -148,7 +145,7 @@ func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string
 		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), next, nil
 	}
 
-	if c.StoreID == 0 { // it can be any store that PD does not know
+	if c.StoreID == 0 { // the node could be any store that PD has no record of
 		for other, peers := range now.PeerCount {
 			if now.Stores[other] == nil && peers > 0 {
 				return fmt.Sprintf(
@@ -187,8 +184,8 @@ func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string
 	return summary, next, errors.Join(now.Err, err)
 }
 
-// checkProcess: the store itself must agree that it has left. PD may have called it Tombstone too
-// early, and whoever is between here and PD may say anything.
+// checkProcess verifies with the store's own process that it holds no Regions. PD may have marked it
+// Tombstone too early, and responses from PD can be forged.
 func (c *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	var s *statusapi.StoreStatus
 	if c.Instance.StatusAddress != "" {
@@ -196,7 +193,7 @@ func (c *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	}
 
 	if s == nil {
-		// A TiKV that PD calls Tombstone ends right after each start, and serves nothing.
+		// A Tombstone TiKV exits right after each start, so open ports are suspicious.
 		if c.facts.Unit["ActiveState"] == "active" && c.facts.Ports != nil {
 			c.AddFinding(finding.Unknown, "drained",
 				c.name()+" still runs, and could not be asked whether it leads Regions: "+
@@ -227,7 +224,7 @@ func (c *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	switch {
 	case s.Regions == 0 && s.Leaders == 0:
 
-	case c.StoreID == 0: // it can be a store that PD knows under another address
+	case c.StoreID == 0: // PD may know this store under another address
 		c.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
 			advice.New("let it run, and find its store with %v", advice.Display.On(c.Site.Request.Cluster)))
 

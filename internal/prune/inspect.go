@@ -15,10 +15,11 @@ import (
 	"ebb/topology"
 )
 
-// errNoDeployDir is the error for a store that was not deployed as tiup does it.
+// errNoDeployDir is returned for a store that does not have tiup's directory layout.
 var errNoDeployDir = errors.New("PD does not know where it was deployed")
 
-// inspect asks the host about all that is to go. It returns the host if it could log in.
+// inspect gathers the facts and the ownership evidence for everything that is to be removed. It returns a
+// non-nil runner if the login succeeded, even with an error.
 func (c *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 	if c.successor != nil {
 		return nil, fmt.Errorf("%s has its address", c.successor)
@@ -36,7 +37,7 @@ func (c *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 	}
 
 	now := c.planner.counts.StoreList
-	if now.Stores == nil { // the check of the census is inconclusive then
+	if now.Stores == nil { // checkDrained is inconclusive in this case
 		now = c.Site.SnapshotStores()
 	}
 
@@ -61,8 +62,8 @@ func (c *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 	return h, err
 }
 
-// findScript prints the unit and the data of the store in the deploy directory $1. The scripts of
-// TiKV name the data directory, and so does the configuration of TiFlash.
+// findScript prints the unit and the data directories of the store deployed in $1. It reads TiKV's start
+// script and TiFlash's configuration.
 const findScript = `for f in /etc/systemd/system/*.service "$HOME"/.config/systemd/user/*.service; do
   [ ! -f "$f" ] || ! grep '^ExecStart=' "$f" | grep -qF -- "$1/scripts/" || printf 'unit\t%s\n' "${f##*/}"
 done
@@ -74,8 +75,8 @@ done
 [ ! -d "$1" ] || ls "$1"/scripts/run_*.sh >/dev/null 2>&1 || echo unknown
 echo end`
 
-// findInstance asks the host for what PD does not know of a store outside the topology. A host on
-// which nothing of it is left has a unit that does not exist.
+// findInstance discovers the unit and the data directories of a store outside the topology. If the host
+// has no unit for the store, it assumes tiup's default name.
 func (c *Teardown) findInstance(ctx context.Context, h host.Runner) error {
 	if c.Instance.DeployDir == "" {
 		return errNoDeployDir

@@ -24,7 +24,7 @@ import (
 // If it passes, its summary is the evidence.
 const CheckOwnership = "ownership"
 
-// HostDir is a directory on a host, which a person confirms where ebb finds no proof.
+// A HostDir is a directory on a host, as given to --confirm-dir.
 type HostDir struct {
 	// Host is a name or an address without brackets, and Path is absolute and clean.
 	Host, Path string
@@ -51,8 +51,8 @@ func (c *Teardown) isInTopology() bool { return c.Node != "" }
 
 func (c *Teardown) diskRecord() state.Disk { return c.planner.Disks.Of(c.StoreID, c.Address) }
 
-// inspectOwnership collects the evidence in every directory that the store is known to have had.
-// now is a reading of PD's stores from just before.
+// inspectOwnership collects the evidence in every directory that the store is known to have had. now must
+// have been read immediately before.
 func (c *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
 	evidence, err := ownership.Inspect(ctx, h, c.knownDirs())
 	if err != nil {

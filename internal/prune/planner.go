@@ -17,44 +17,44 @@ import (
 	"ebb/topology"
 )
 
-// Planner cleans up after stores that have left.
+// A Planner builds the plan that removes Tombstone stores from their hosts, the topology and PD. Call
+// Select, and then Plan or Preview.
 type Planner struct {
 	Site      *host.Site
 	Teardowns []*Teardown
 
-	// SkipUnreachable takes nodes whose host cannot be reached out of the topology, and leaves
-	// their cleaning for later.
+	// SkipUnreachable removes the nodes of unreachable hosts from the topology and defers their teardown.
 	SkipUnreachable bool
-	// Destroyed is the word of a person that the machines do not exist any more. Where one answers
-	// all the same and has the store on it, it is cleaned.
+	// Destroyed is the user's statement that the machines no longer exist. A machine that responds and has
+	// the store is still cleaned.
 	Destroyed bool
-	// PostponeAll leaves out all stores that cannot be cleaned now, in place of refusing the others.
-	// Without it, only those are left out whose hosts do not answer while another one does.
+	// PostponeAll postpones every store that cannot be torn down now, instead of refusing the plan.
+	// Otherwise a store is postponed only if its host is unreachable while another host responds.
 	PostponeAll bool
 
-	// Scopes say what may be removed with each store, by [Cleaning.Key].
+	// Scopes limit what may be removed with each store. The key is [Teardown.Key].
 	Scopes map[string]Scope
-	// Approved is set if nobody will see the plan, because an earlier approval covers it.
+	// Approved is set if an earlier approval covers the plan, which is then not shown.
 	Approved bool
-	// Concurrent are stores that this process is cleaning with other plans.
+	// Concurrent are the stores that other plans of this process are tearing down.
 	Concurrent []cluster.StoreID
 
-	// Disks are the data directories that earlier runs have seen.
+	// Disks are the data directories that earlier runs recorded.
 	Disks state.Disks
 	// Confirmed are the directories that are removed although evidence is missing.
 	Confirmed []HostDir
 
-	// Status asks the process of a store what it holds; nil if it does not answer.
+	// Status queries the status port of a store. It returns nil if there is no response.
 	Status func(ctx context.Context, h host.Runner, address string) *statusapi.StoreStatus
 
 	builder *preflight.Builder
 	counts  *peerCounts
-	// leaderless is how many Regions have no leader, however long PD waits.
+	// leaderless is the number of Regions that still had no leader after waitForStableCounts.
 	leaderless int
 }
 
-// Select adds the nodes of which something can be on a host. They are cleaned in this order: a
-// directory that two of them share goes with the last.
+// Select adds a teardown for each node that may have files on a host. Teardowns run in this order, and a
+// shared directory is removed with the last store that uses it.
 func (p *Planner) Select(nodes []topology.Node) {
 	gone := make(map[*topology.Instance]bool)
 
@@ -71,7 +71,8 @@ func (p *Planner) Select(nodes []topology.Node) {
 			c.removedFirst = maps.Clone(gone)
 			c.selectDeletions()
 		} else {
-			// The host of a store with a successor is not asked, but can be called destroyed.
+			// If another store has taken the address, the host is not inspected. It can still be declared
+			// destroyed.
 			c.successor = topology.Successor(p.Site.Snap.Stores, n.Store)
 			if p.Site.Removed.CleanOf(n.Store) {
 				continue
@@ -90,8 +91,8 @@ func (p *Planner) Select(nodes []topology.Node) {
 	}
 }
 
-// Leftover says why the host of a selected node is not clean after all steps of the plan. It returns "" if
-// the host is clean, or was declared destroyed.
+// Leftover returns the reason why the host of a selected node will not be clean after the plan, or "" if
+// it will be clean or was declared destroyed.
 func (p *Planner) Leftover(n topology.Node) string {
 	for _, c := range p.Teardowns {
 		if n.Store != nil && c.StoreID == n.Store.ID || n.Store == nil && c.Node == n.Instance.ID {
@@ -106,12 +107,12 @@ func (p *Planner) Leftover(n topology.Node) string {
 	return "another store has its address, so ebb cannot find its disk"
 }
 
-// Plan asks PD and the hosts, and plans the cleaning: first the machines, side by side, then the
-// topology, and PD's records last. They are the lock on the door: a TiKV whose record is gone joins
-// the cluster again with its old data. So they stay until the host of every Tombstone store was
-// seen clean, whatever was said about it.
+// Plan inspects PD and the hosts and returns the plan. It cleans the hosts concurrently, then edits the
+// topology, and removes PD's Tombstone records last. Those records keep an old TiKV from rejoining with
+// its data, so they stay until the host of every Tombstone store was verified clean, regardless of any
+// flag.
 //
-// A store whose step fails stays in the topology and in PD; the other machines go on.
+// If a step fails, its store stays in the topology and in PD, and the other hosts continue.
 func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 	if err := p.waitForStableCounts(ctx); err != nil {
 		return nil, err
@@ -121,7 +122,7 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 	plan.Plan.SideBySide, plan.Plan.Findings = host.MaxConcurrency, []finding.Finding{plan.CheckPD()}
 	p.builder = plan
 
-	running, _ := p.Site.Request.PD.Operators(ctx) // else PD cancels them itself, some minutes later
+	running, _ := p.Site.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
 	futile := diagnose.WaitForDead(running, p.counts.Stores, p.counts.ReadAt)
 
 	plan.AddOperatorCancellations(slices.DeleteFunc(futile, func(f diagnose.Futile) bool {
@@ -135,7 +136,7 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 
 	someAnswer := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.facts != nil })
 
-	// Where each store is refused before anything was agreed to, a person has to act: time cures nothing.
+	// If every store fails its checks before any approval, refuse the plan: waiting would not help.
 	anyWaits := p.PostponeAll && (p.Approved || slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool {
 		return finding.Verdict(c.Findings) != finding.Problem
 	}))
@@ -160,7 +161,7 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 		}
 	}
 
-	if !p.PostponeAll { // they get a plan of their own
+	if !p.PostponeAll { // postponed stores get a separate plan
 		plan.Plan.Stores = slices.DeleteFunc(plan.Plan.Stores, func(s change.PlannedStore) bool {
 			return slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.StoreID == s.ID && c.Postponed != nil })
 		})
@@ -176,7 +177,8 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 	return plan.Plan, ctx.Err()
 }
 
-// postpone lets a refusal stop this store only.
+// postpone moves the store's refusals into Postponed and downgrades its findings to warnings, so that they
+// do not block the other stores.
 func (c *Teardown) postpone() {
 	c.Postponed = change.Err(change.OpPrune, slices.Clone(c.Findings))
 

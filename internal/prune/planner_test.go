@@ -21,7 +21,7 @@ import (
 	"ebb/topology"
 )
 
-// pruning is a bench on which store 4 is Tombstone, and no Region names it.
+// pruning is a bench on which store 4 is Tombstone and has no peers.
 type pruning struct {
 	*hosttest.Bench
 	Planner
@@ -57,7 +57,7 @@ var keepData = map[string]Scope{"4": {KeepData: true}, hosttest.TiKVAddress: {Ke
 // successor gives the address of store 4 to another one.
 func (p *pruning) successor() { p.AllStores[6].Address = hosttest.TiKVAddress }
 
-// unrecorded lets PD lose its record of store 4.
+// unrecorded removes PD's record of store 4.
 func (p *pruning) unrecorded() { p.AllStores[3] = clustertest.TiKV(8) }
 
 const (
@@ -66,7 +66,7 @@ const (
 	pruned   = onHost + ", topology, records"
 )
 
-// Nothing is deleted before PD, the Regions and the process agree that the store has left.
+// Nothing is deleted until PD, the Regions and the process all confirm that the store is drained.
 func TestPruneWantsTheStoreDrained(t *testing.T) {
 	runCases(t, newPruning, (*pruning).prune, []testCase{
 		{"all is well", func(*pruning) {}, done, pruned, "after 0s"},
@@ -125,7 +125,7 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 	})
 }
 
-// Nothing is deleted that can be of another store, instance or cluster.
+// Nothing is deleted that may belong to another store, instance or cluster.
 func TestPruneWantsItsOwn(t *testing.T) {
 	runCases(t, newPruning, (*pruning).prune, []testCase{
 		{"the unit runs something else", func(p *pruning) {
@@ -205,7 +205,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 	})
 }
 
-// forge makes store 4 one that only a key in PD locates, with the instance of the topology as the template.
+// forge removes store 4 from the topology, and stores a modified copy of its instance as a host record.
 func (p *pruning) forge(change func(*topology.Instance)) {
 	in := *p.Site.Inventory.Instance(hosttest.TiKVAddress)
 	change(&in)
@@ -280,7 +280,7 @@ func TestPruneWantsProof(t *testing.T) {
 	})
 }
 
-// PD's records stay until the disk of every Tombstone store was seen clean.
+// PD's records stay until the host of every Tombstone store was verified clean.
 func TestPruneKeepsTheRecords(t *testing.T) {
 	runCases(t, newPruning, (*pruning).prune, []testCase{
 		{"its host is down", (*pruning).PowerOff, inconclusive, "", "--skip-unreachable"},
@@ -353,7 +353,7 @@ func TestPruneTidiesUp(t *testing.T) {
 	})
 }
 
-// A store whose step fails stays in the topology and in PD, and the next run does the rest.
+// A store whose step fails stays in the topology and in PD, and the next run completes the teardown.
 func TestPruneGoesOn(t *testing.T) {
 	for _, at := range []string{"stop", "remove", "delete " + hosttest.TiKVData, "delete " + hosttest.TiKVRoot} {
 		p := newPruning(hosttest.NewBench(t))
@@ -371,7 +371,7 @@ func TestPruneGoesOn(t *testing.T) {
 	}
 }
 
-// memoryKeys is a record that later runs read.
+// memoryKeys is a state storage that persists between the runs of a test.
 type memoryKeys struct {
 	state.Keys
 	values map[string][]byte
@@ -392,8 +392,8 @@ func (m memoryKeys) List(_ context.Context, prefix string, each func(string, []b
 	return nil
 }
 
-// After an interrupt behind any step, the next run makes the other steps, and no step twice. The host
-// has a spare disk, which is no reason to doubt that ebb itself has deleted the data.
+// After an interrupt at any step, the next run performs exactly the remaining steps. The host's spare disk
+// must not be mistaken for missing data.
 func TestPruneIsInterrupted(t *testing.T) {
 	for steps := 1; ; steps++ {
 		p := newPruning(hosttest.NewBench(t))
@@ -435,7 +435,7 @@ func TestPruneIsInterrupted(t *testing.T) {
 	}
 }
 
-// A directory that two stores share goes with the last one, but not while the first has to wait.
+// A shared directory is not removed while one of its stores is postponed.
 func TestPruneSparesPostponedNeighbour(t *testing.T) {
 	p := newPruning(hosttest.NewBench(t))
 	p.PostponeAll = true
@@ -461,7 +461,7 @@ func TestPruneSparesPostponedNeighbour(t *testing.T) {
 	}
 }
 
-// A connection that breaks while the hosts are tried out is no reason not to begin a night.
+// A connection that breaks during the preview does not prevent an unattended run.
 func TestPreviewOutlastsALostAnswer(t *testing.T) {
 	p := newPruning(hosttest.NewBench(t))
 	p.Site.LogIn = func(context.Context, string, bool) (host.Runner, error) { return unresponsiveHost{}, nil }
@@ -478,7 +478,7 @@ func (unresponsiveHost) Run(context.Context, sshexec.Cmd) (string, error) {
 	return "", sshexec.ErrNoAnswer
 }
 
-// The scripts of tiup say where a store that the topology does not have keeps its data.
+// The data directories of a store outside the topology are read from tiup's scripts.
 func TestFindInstance(t *testing.T) {
 	h, deploy := hosttest.NewLocal(t, ""), t.TempDir()
 	h.WriteFile(deploy+"/scripts/run_tikv.sh", "exec bin/tikv-server --data-dir \"/data/kv\"\n")

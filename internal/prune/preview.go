@@ -13,11 +13,11 @@ import (
 	"ebb/sshexec"
 )
 
-// Preview adds to the plan of a scale-in what will stay on the hosts, and logs in to each: a login
-// that is refused is found out now, and not hours later. It returns the hosts that do not answer,
-// which can do so by then.
+// Preview adds warnings about files that will remain to the plan of a scale-in. It logs in to every host,
+// so that a rejected login is an error now instead of hours later. Unreachable hosts may recover by then,
+// and are returned in silent.
 //
-// It also collects the evidence while the stores run; see [Prune.SaveDisks].
+// Preview also collects ownership evidence while the stores are still running; see [Planner.SaveDisks].
 func (p *Planner) Preview(
 	ctx context.Context, plan *change.Plan, timeout time.Duration,
 ) (silent []string, err error) {

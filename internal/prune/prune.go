@@ -1,5 +1,8 @@
-// Package prune is the operation that cleans up after Tombstone stores: it tears down their services and
-// data on the hosts, and removes them from the topology and from PD.
+// Package prune removes Tombstone stores: it tears down their services and data on the hosts, and removes
+// them from the topology and from PD.
+//
+// A [Pruner] connects the operation to the reconciler and decides the approved [Scope]. A [Planner] runs
+// the checks and builds the plan, with one [Teardown] per store.
 package prune
 
 import (
@@ -17,7 +20,7 @@ import (
 	"ebb/topology"
 )
 
-// Options are the choices of the operator.
+// Options configure [Run].
 type Options struct {
 	// Names are the names that selected the stores; nil for all Tombstone stores.
 	Names []string
@@ -51,7 +54,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		nodes = reconcile.WithoutCancelled(r.Session(), request.Previous, nodes)
 	}
 
-	// A person sees the plan, and whoever names a store means all of its directories.
+	// The user confirms the plan, and naming a store selects all of its directories.
 	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
 
 	err = t.run(ctx, r, nodes)
@@ -94,8 +97,8 @@ func (t *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topol
 	return err
 }
 
-// OfferWithheld asks a person about the files that the latest operation has left because they were not
-// approved at its start. It does nothing if no person answers the confirmations.
+// OfferWithheld offers to delete the files that the last operation retained because they were not approved
+// at its start. It does nothing unless the session is interactive.
 func OfferWithheld(ctx context.Context, r *reconcile.Reconciler, ssh *session.SSHOptions) error {
 	withheld := r.Stores().Where(func(s reconcile.Store) bool { return s.Withheld })
 	if len(withheld) == 0 || !r.IsInteractive() {
@@ -114,7 +117,7 @@ func OfferWithheld(ctx context.Context, r *reconcile.Reconciler, ssh *session.SS
 	return failure.Partial.Wrap(err, "")
 }
 
-// RemindOfMonitoring says what is left to do for tiup after nodes were removed.
+// RemindOfMonitoring prints the tiup commands that remain to be run after nodes were removed.
 func RemindOfMonitoring(r *reconcile.Reconciler) {
 	t := r.Session().Topology
 	if len(t.WithRole("prometheus")) == 0 {
@@ -129,7 +132,8 @@ func RemindOfMonitoring(r *reconcile.Reconciler) {
 	r.SayOnce("Prometheus still asks the removed nodes. Last step: tiup cluster reload " + name + " -R prometheus")
 }
 
-// reportNothingToPrune says why PD still lists Tombstone stores, and what else can be left of a scale-in.
+// reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
+// left.
 func reportNothingToPrune(p *reconcile.Pass, whyListed string) {
 	p.Sayf("nothing to prune: no node of the topology is Tombstone")
 

@@ -21,7 +21,7 @@ import (
 // Pruner removes Tombstone stores from their hosts, the topology and PD.
 type Pruner struct {
 	Options Options
-	// Request is that of the operation.
+	// Request is the request of the running operation.
 	Request *reconcile.JobRequest
 	// Interactive is set if a person confirms the plan. It implies MayWiden.
 	Interactive bool
@@ -77,7 +77,7 @@ func (t *Pruner) Propose(ctx context.Context, p *reconcile.Pass) error {
 // keyOf returns the [Teardown.Key] of a store.
 func keyOf(s reconcile.Store) string { return session.NodeName(s.Node) }
 
-// storesOf returns the stores that a cleaning is for.
+// storesOf returns the stores that a teardown removes.
 func storesOf(c *Teardown, stores reconcile.Stores) reconcile.Stores {
 	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == c.Key() })
 }
@@ -124,7 +124,7 @@ func (t *Pruner) prepare(
 	return prune, p.CheckEditable(p.Stores, true)
 }
 
-// apply plans and makes the teardown, and records how far each store came.
+// apply plans and runs the teardowns, and records the phase that each store reached.
 func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) error {
 	removedEarlier := len(p.Stores) == 0 && len(t.Options.Names) > 0
 
@@ -138,7 +138,7 @@ func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) e
 		return nil
 	}
 
-	if hosts, _ := locations(prune.Teardowns); hosts != nil { // that can take long
+	if hosts, _ := locations(prune.Teardowns); hosts != nil { // the inspection can be slow
 		p.SayOnce("looking at " + humanize.SomeOf(hosts) + " …")
 	}
 
@@ -297,7 +297,7 @@ func keepsAllData(cleanings []*Teardown) bool {
 	return !slices.ContainsFunc(cleanings, func(c *Teardown) bool { return !c.KeepsData() })
 }
 
-// locations returns the hosts and the directories of cleanings, each once.
+// locations returns the distinct hosts and directories of teardowns.
 func locations(cleanings []*Teardown) (hosts, dirs []string) {
 	for _, c := range cleanings {
 		hosts, dirs = lists.AppendNew(hosts, c.Instance.Host), lists.AppendNew(dirs, c.DeletedDirs()...)

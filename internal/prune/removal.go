@@ -11,19 +11,18 @@ import (
 	"ebb/sshexec"
 )
 
-// removalCommand deletes the directory of a proof, or what is in it, or renames it. It is the only command of ebb
-// that removes data of a store, and it fails if the directory is no longer the one that was inspected.
-// The evidence is deleted last, so that a deletion that is interrupted or fails can be resumed.
+// removalCommand returns the command that deletes, empties or renames the directory of a proof. It is the
+// only command in ebb that removes store data, and it fails if the directory has changed since it was
+// inspected. The evidence is deleted last, so that an interrupted or failed deletion can be resumed.
 //
-// The command stays on one file system and
-// follows no symbolic link: whoever owns a directory above could put one there at any moment, and root
-// must not follow it. So it changes into the directory, and compares where that leads: the kernel names
-// the working directory without symbolic links. What follows acts on names in there. A bind mount of the
-// same file system would be followed, as rm and find tell file systems by their device. And a
-// disk that is to be emptied must still be mounted.
+// The command never follows a symbolic link: the owner of a parent directory could insert one at any time,
+// and the command runs as root. It changes into the parent, verifies the working directory against
+// /proc/self/cwd, and then uses only relative names. It also stays on one file system. rm and find compare
+// device numbers and would enter a bind mount of the same file system, so the command first verifies the
+// mounts; a disk that is to be emptied must still be mounted.
 //
-// Nothing can end a deletion on a disk that hangs, and it has hours. So a small write comes first, for
-// which no one waits longer than 20 s.
+// A deletion on a hung disk cannot be killed, and its timeout is hours. The command therefore starts with
+// a small write that must complete within 20 s.
 func removalCommand(kind change.Kind, proof ownership.Proof, to string) sshexec.Cmd {
 	const enter = `[ -n "$1" ] || { echo "no proof of ownership" >&2; exit 1; }
 mounted=$(while read -r _ _ _ _ at _; do

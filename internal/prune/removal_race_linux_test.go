@@ -11,8 +11,8 @@ import (
 	"ebb/internal/host/hosttest"
 )
 
-// The owner of a directory above the one that goes swaps it for a symbolic link,
-// again and again. Root must never touch what the link leads to.
+// The owner of a parent directory keeps swapping it for a symbolic link. The removal must never touch the
+// target of the link.
 func TestRemovalIgnoresSwappedParents(t *testing.T) {
 	const tries = 20
 	for _, kind := range []change.Kind{change.StepDelete, change.StepRename} {
@@ -41,7 +41,7 @@ func TestRemovalIgnoresSwappedParents(t *testing.T) {
 				proof := h.Confirm(dir)
 
 				stop := swapForever(t, own, link)
-				// An error is right as well: the directory may be away at that moment.
+				// An error is acceptable: the directory may be swapped out at that moment.
 				_, _ = h.Run(t.Context(), removalCommand(kind, proof, dir+".kept"))
 				stop()
 

@@ -14,7 +14,7 @@ import (
 	"ebb/internal/ownership"
 )
 
-// The scripts that look and those that delete, on real directories.
+// This test runs the inspection and removal scripts on real directories.
 func TestRealDirectories(t *testing.T) {
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
@@ -154,7 +154,7 @@ func TestRemovalDeletesIdentityAfterConfig(t *testing.T) {
 	}
 }
 
-// A disk that is mounted at a directory is emptied. One that is mounted below it keeps all from going.
+// A mount point is emptied. A mount below a directory prevents its removal.
 func TestRealMounts(t *testing.T) {
 	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {
 		t.Skipf("no mounts of our own: %v %s", err, out)
@@ -182,7 +182,7 @@ func TestRealMounts(t *testing.T) {
 	}
 }
 
-// A disk that is frozen can be read. No deletion begins there: nothing could end it.
+// A frozen disk is still readable. The deletion must not start there, because it could not be killed.
 func TestRemovalOnAFrozenDisk(t *testing.T) {
 	h := hosttest.NewLocal(t, "")
 	dir, _ := filepath.EvalSymlinks(t.TempDir())

@@ -17,7 +17,7 @@ import (
 	"ebb/topology"
 )
 
-// addSteps plans what is done on the host, and reports whether it is clean then.
+// addSteps adds the steps on the host, and reports whether the host will be clean afterwards.
 func (c *Teardown) addSteps() bool {
 	found := c.isStoreFound()
 
@@ -31,7 +31,7 @@ func (c *Teardown) addSteps() bool {
 		}
 	}
 
-	// An old TiKV could start with data that stays.
+	// An old TiKV could restart with any data that remains.
 	endsClean := found && c.Retained == nil && len(c.remainingDataDirs()) == 0
 	endsClean = endsClean && !slices.ContainsFunc(c.deletionPlan.Refused, func(kept topology.Refusal) bool {
 		return kept.Why == topology.DataDir && c.facts.Dirs[kept.Path].HasData
@@ -59,7 +59,7 @@ func (c *Teardown) addSteps() bool {
 			err = state.DeleteDisk(ctx, c.Site.State, c.ownership.Fingerprints().StoreID)
 		}
 
-		c.Finished = err == nil // no step of a host is made after one that has failed
+		c.Finished = err == nil // this step runs only if all earlier steps on the host succeeded
 
 		return err
 	})
@@ -78,7 +78,7 @@ func (c *Teardown) describeLeftover(found bool) string {
 	return "some of its files remain on " + c.SSHAddress
 }
 
-// addStep plans a step for the host. The steps of one machine are made one after the other.
+// addStep adds a step for the host. Steps on the same machine run sequentially.
 func (c *Teardown) addStep(s change.Step, do func(context.Context) error) {
 	s.StoreID, s.Host = c.StoreID, c.SSHAddress
 	s.Group, s.Aside = "host "+c.SSHAddress, true
@@ -87,7 +87,7 @@ func (c *Teardown) addStep(s change.Step, do func(context.Context) error) {
 	c.planner.builder.Plan.Add(s)
 }
 
-// addCommand plans a command on the host.
+// addCommand adds a step that runs a command on the host.
 func (c *Teardown) addCommand(s change.Step, command sshexec.Cmd) {
 	c.addStep(s, func(ctx context.Context) error {
 		if err := c.prepareHost(ctx); err != nil {
@@ -102,8 +102,9 @@ func (c *Teardown) addCommand(s change.Step, command sshexec.Cmd) {
 	})
 }
 
-// prepareHost comes before the first step on the host. It takes the census again, and notes the machine:
-// a later run that finds nothing then knows whether this was the right one.
+// prepareHost runs once, before the first change on the host. It repeats the checks against PD and the
+// host, and records the machine ID, so that a later run that finds no files can verify that it is on the
+// same machine.
 func (c *Teardown) prepareHost(ctx context.Context) error {
 	if c.runner != nil {
 		return nil
@@ -143,8 +144,8 @@ func (c *Teardown) prepareHost(ctx context.Context) error {
 	return nil
 }
 
-// removeUnitScript disables the unit $1, and removes its file. Only root, or the login user itself, can
-// put a link there. A mask is one.
+// removeUnitScript disables the unit $1 and removes its file. A symbolic link there, such as a mask, is
+// safe to remove: only root or the login user can have created it.
 const removeUnitScript = `[ -L "$units/$1" ] || [ ! -e "$units/$1" ] || ctl disable -- "$1" || exit
 rm -f -- "$units/$1" && ctl daemon-reload`
 
@@ -176,7 +177,7 @@ func (c *Teardown) addUnitSteps(name string) {
 	}, c.Script("remove-unit", "", removeUnitScript, name))
 }
 
-// verifyStopped waits half a minute for the processes and ports of the store to go.
+// verifyStopped waits up to 30 seconds for the store's processes to exit and its ports to close.
 func (c *Teardown) verifyStopped(ctx context.Context) error {
 	err := c.prepareHost(ctx)
 

@@ -18,42 +18,44 @@ import (
 type Scope struct {
 	// KeepData renames directories instead of deleting them.
 	KeepData bool
-	// Limited withholds all but Deletions, which are directories and the units of exporters on the host
-	// with the SSH address Host.
+	// Limited restricts the teardown to Deletions, which lists directories and exporter units on the host
+	// with the SSH address Host. Everything else is retained.
 	Limited   bool
 	Host      string
 	Deletions []string
 }
 
-// Teardown is the pruning of one store.
+// A Teardown is a deployment that is being removed from its host.
 type Teardown struct {
 	host.Deployment
 	planner *Planner
 
-	// Retained are the directories and exporters that stay only because they were not agreed to.
+	// Retained are the directories and exporter units that remain only because they were not approved.
 	Retained []string
-	// Postponed says why the store cannot be cleaned now; see Prune.PostponeAll.
+	// Postponed is the reason why the store cannot be torn down now; see Planner.PostponeAll.
 	Postponed error
 
 	deletionPlan topology.DeletionPlan
-	// removedFirst are the instances that do not remain on the host: this one, and those cleaned before it.
+	// removedFirst contains this instance and those that are torn down before it.
 	removedFirst map[*topology.Instance]bool
-	// candidates are other records of PD at its address, and successor is the store that has it now.
+	// candidates are PD's other records with the same address. successor is the store that has the address
+	// now.
 	candidates []cluster.Store
 	successor  *cluster.Store
 
-	// ownership is nil if the host could not be inspected. proofs has the directories of goes, by path.
+	// ownership is nil if the host could not be inspected. proofs has the proofs for deletionPlan, by
+	// path.
 	ownership *ownership.Report
 	proofs    map[string]ownership.Proof
 
-	facts *host.Facts // nil if the host could not be asked
-	// leftover says why the host is not clean after the plan; "" if it is.
+	facts *host.Facts // nil if the host could not be inspected
+	// leftover is the reason why the host will not be clean after the plan, or empty.
 	leftover  string
-	startedOn string      // the machine on which a run has begun to delete
-	runner    host.Runner // nil before the first step there
+	startedOn string      // ID of the machine on which a run started deleting
+	runner    host.Runner // set by prepareHost
 }
 
-// Key is the id of the store, or its node where PD has no record of it.
+// Key returns the store ID, or the node ID if PD has no record of the store.
 func (c *Teardown) Key() string {
 	if c.StoreID == 0 {
 		return c.Node
@@ -62,11 +64,11 @@ func (c *Teardown) Key() string {
 	return c.StoreID.String()
 }
 
-// name is the node, or the address of a store that the topology does not have.
+// name returns the node ID, or the address of a store outside the topology.
 func (c *Teardown) name() string { return cmp.Or(c.Node, c.Address) }
 
-// selectDeletions decides what goes with the store: what no instance needs but those that are gone, as far
-// as that was agreed to.
+// selectDeletions sets deletionPlan to the directories and exporters that no remaining instance needs,
+// limited to the approved scope.
 func (c *Teardown) selectDeletions() {
 	c.deletionPlan = topology.PlanDeletion(c.Site.Inventory, c.Instance, c.removedFirst, c.Site.Tenants)
 	c.OwnDirs, c.Retained = nil, nil
@@ -84,8 +86,8 @@ func (c *Teardown) selectDeletions() {
 	}
 }
 
-// limitDeletions withholds what is not among the parts. Of a directory that is withheld, the parts inside
-// it go.
+// limitDeletions retains everything that parts does not cover. Approved parts inside a retained directory
+// are still deleted.
 func (c *Teardown) limitDeletions(parts []string) {
 	dirs, units := c.deletionPlan.Deletions, c.deletionPlan.ExporterUnits
 	c.deletionPlan.Deletions, c.deletionPlan.ExporterUnits = nil, nil
@@ -114,7 +116,7 @@ func (c *Teardown) limitDeletions(parts []string) {
 	}
 }
 
-// warnKept says what stays on the host.
+// warnKept adds a warning for everything that will remain on the host.
 func (c *Teardown) warnKept() {
 	for _, kept := range c.deletionPlan.Refused {
 		c.AddFinding(finding.Warning, "paths",
@@ -129,7 +131,7 @@ func (c *Teardown) warnKept() {
 	}
 }
 
-// DeletedDirs are the directories that go with the store, also those of exporters.
+// DeletedDirs returns the directories that are removed with the store, including those of exporters.
 func (c *Teardown) DeletedDirs() []string {
 	return lists.Map(c.deletionPlan.Deletions, func(dir topology.Directory) string { return dir.Path })
 }
@@ -152,8 +154,9 @@ func (c *Teardown) IsDeferred() bool {
 	return c.facts == nil && c.isInTopology() && !c.planner.Destroyed
 }
 
-// ShownScope returns the scope that approves what a plan with the cleanings in shown lists for the host.
-// A directory that two stores share is removed with the last one, whichever that is.
+// ShownScope returns the scope that approves everything that a plan with the teardowns in shown lists for
+// this host. It includes the other stores' directories, because a shared directory is removed with
+// whichever store is last.
 func (c *Teardown) ShownScope(shown []*Teardown) Scope {
 	scope := Scope{KeepData: c.KeepsData(), Limited: true, Host: c.SSHAddress}
 

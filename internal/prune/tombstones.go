@@ -14,8 +14,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// addTombstoneRemoval plans to remove PD's records, or says why they stay. late are the stores of this run
-// whose hosts will not be clean.
+// addTombstoneRemoval adds the step that removes PD's Tombstone records, or a warning that explains why
+// they must stay. late are the stores of this plan whose hosts will not be clean.
 func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 	// Whichever concurrent plan finishes last removes the records.
 	isConcurrent := func(s *cluster.Store) bool { return slices.Contains(p.Concurrent, s.ID) }
@@ -32,7 +32,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 			f.Summary += "; PD lists the clean stores for 30 days, too, as it can only drop all at once"
 		}
 
-		// A refusal has its own advice, and so has a store that waits.
+		// Refused and postponed stores already have their own advice.
 		waits := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.Postponed != nil })
 
 		if len(late) > 0 && !p.Destroyed && p.builder.Plan.Err() == nil && !waits {
@@ -59,8 +59,8 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 	})
 }
 
-// removeTombstones looks again: deleting may have taken hours, and other stores may have become
-// Tombstone since.
+// removeTombstones repeats the check before it removes the records. The deletions may have taken hours,
+// during which other stores can have become Tombstone.
 func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 	stores, _, err := p.Site.Request.PD.Stores(ctx)
 	if err != nil {
@@ -78,8 +78,8 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 	return "", p.Site.Request.PD.RemoveTombstones(ctx)
 }
 
-// uncleanStores are the Tombstone stores whose hosts were not seen clean, but for those of this run. PD
-// removes the records of all Tombstone stores at once.
+// uncleanStores returns the Tombstone stores outside this plan whose hosts were not verified clean. They
+// matter because PD can only remove all Tombstone records at once.
 func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 	return cluster.StoresThat(stores, func(s *cluster.Store) bool {
 		mine := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool {
@@ -90,8 +90,8 @@ func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 	})
 }
 
-// CanRemoveTombstones reports whether PD has records that can go, as after a run that was cut off between the
-// topology and PD. Else it says why they stay, if there are any.
+// CanRemoveTombstones reports whether PD has Tombstone records that can be removed, as after a run that
+// was interrupted before its last step. If records must stay, stay is the reason.
 func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
 	if unclean := p.uncleanStores(p.Site.Snap.Stores); len(unclean) > 0 {
 		return false, p.describeKeptTombstones(unclean)

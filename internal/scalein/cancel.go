@@ -142,7 +142,7 @@ func currentSteps(ctx context.Context, p *reconcile.Pass, returning reconcile.St
 	return nil, &reconcile.StalePlanError{Err: fresh.Err()}
 }
 
-// replanCancel plans again on a new reading: a scale-in that held the lock can have made further steps.
+// replanCancel plans again on a new snapshot: a scale-in that held the lock may have run further steps.
 func replanCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*change.Plan, error) {
 	sess := p.Session
 

@@ -13,17 +13,15 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// buildCancelPlan plans the way back of stores that are leaving: Up in PD, and then
-// everything around it that scale-in or PD itself had changed. It is planned
-// for stores that are Up again as well, so that a cancel that was cut short, or
-// was made by another tool, can be completed. tombstones has the regions that are still
-// on stores that are Tombstone, as far as they could be read.
+// buildCancelPlan returns the plan that sets leaving stores Up and restores the settings that the scale-in
+// or PD changed. It accepts stores that are already Up, to complete a cancellation that was interrupted or
+// done with another tool. tombstones has an entry for each Tombstone store whose Regions could be read.
 func buildCancelPlan(
 	snap *cluster.Snapshot, tombstones map[cluster.StoreID]cluster.EarlyTombstone, req preflight.Request, history state.UndoRecords,
 ) *change.Plan {
 	p := newPlanner(change.OpCancelOffline, snap, &req)
 	pd := p.CheckPD()
-	if pd.Result == finding.Problem && preflight.HasPDLeader(snap) { // PD takes the change or it does not
+	if pd.Result == finding.Problem && preflight.HasPDLeader(snap) { // the request is safe to attempt
 		pd.Result = finding.Warning
 	}
 
@@ -57,7 +55,7 @@ func buildCancelPlan(
 
 	p.addOfflineMark(false)
 
-	for i := range p.Plan.Findings { // the store goes on losing Regions meanwhile
+	for i := range p.Plan.Findings { // a refusal would let the store keep losing Regions
 		if f := &p.Plan.Findings[i]; f.Result == finding.Unknown && preflight.HasPDLeader(snap) {
 			f.Result = finding.Warning
 		}
@@ -66,7 +64,7 @@ func buildCancelPlan(
 	return p.Plan
 }
 
-// checkCancellable says for one store whether there is a way back.
+// checkCancellable checks that a store can be set Up again. read reports whether early is valid.
 func (p *planner) checkCancellable(s *cluster.Store, early cluster.EarlyTombstone, read bool) finding.Finding {
 	f := finding.Finding{Name: "store-state", Result: finding.Problem, Stores: []cluster.StoreID{s.ID}}
 	switch {
@@ -93,10 +91,9 @@ func (p *planner) checkCancellable(s *cluster.Store, early cluster.EarlyTombston
 	return f
 }
 
-// addRestoreLimit puts the store's limits back. PD remembers them only in the memory
-// of the leader that took the delete, and before 6.1 not at all, so a value of
-// our own record comes first; without one the limits of the other stores are
-// the best guess, and they are only used where PD left the store unlimited.
+// addRestoreLimit adds a step that restores the store limits. PD keeps the old limits only in the memory
+// of the leader that deleted the store, and before 6.1 not at all, so the undo record takes precedence.
+// Without a record, the limits of the other stores are used, but only if PD leaves the store unlimited.
 func (p *planner) addRestoreLimit(s *change.PlannedStore, before state.UndoRecord, recorded bool) {
 	step := change.Step{Kind: change.StepRestoreLimit, StoreID: s.ID}
 	switch {
@@ -130,8 +127,8 @@ func (p *planner) addRestoreLimit(s *change.PlannedStore, before state.UndoRecor
 	p.Plan.Add(step)
 }
 
-// restoreLimit sets only what differs: PD puts the old limit back by itself as
-// long as its leader has not changed since the delete.
+// restoreLimit sets only the limits that differ. PD restores the old limit itself unless its leader has
+// changed since the store was deleted.
 func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step) error {
 	limits, err := pd.StoreLimits(ctx)
 	if err != nil {
@@ -152,8 +149,8 @@ func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step)
 	return nil
 }
 
-// mostCommonLimit is the limit that most other Up stores of the engine have, the
-// default of PD when there is none.
+// mostCommonLimit returns the most common limit among the other Up stores of the same engine, or PD's
+// default if there is none.
 func (p *planner) mostCommonLimit(s *change.PlannedStore) cluster.StoreLimit {
 	votes := make(map[cluster.StoreLimit]int)
 	best := cluster.DefaultStoreLimit(s.Engine)

@@ -14,7 +14,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// CheckHead says which cluster was asked, and when.
+// CheckHead identifies the cluster and the time of a check.
 type CheckHead struct {
 	SchemaVersion int       `json:"schema_version"`
 	Type          string    `json:"type"` // "check" or "check-stores"
@@ -24,35 +24,33 @@ type CheckHead struct {
 	ReadAt        time.Time `json:"read_at"`
 }
 
-// CheckReport answers two questions about a set of stores: can it leave, and what if it
-// was lost now.
+// A CheckReport is the result of ebb check. It reports whether a set of stores can be scaled in, and
+// whether the cluster would survive losing them now.
 type CheckReport struct {
 	CheckHead
-	// Stores are those that are asked about.
+	// Stores are the checked stores.
 	Stores []change.PlannedStore `json:"stores"`
 	Leave  LeaveReport           `json:"leave"`
 	Loss   LossReport            `json:"loss"`
 }
 
-// LeaveReport says whether the stores can leave in order. Its findings are those of a
-// scale-in.
+// A LeaveReport holds the results of the preflight checks of a scale-in.
 type LeaveReport struct {
 	Answer   cluster.Answer      `json:"answer"`
 	Findings []finding.Finding   `json:"findings"`
-	Outlook  *placement.Outlook  `json:"outlook,omitempty"` // nil when the regions were not read
+	Outlook  *placement.Outlook  `json:"outlook,omitempty"` // nil if the Regions were not read
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 }
 
-// LossReport says what would be if the stores were lost together at this moment,
-// whatever else is dead already.
+// A LossReport describes the effect of losing all the stores now, in addition to any that are already
+// dead.
 type LossReport struct {
 	Answer   cluster.Answer    `json:"answer"`
 	Findings []finding.Finding `json:"findings"`
 	Losses   *fence.Losses     `json:"losses"`
 }
 
-// NewCheckReport answers both questions. It is pure. tables are the names of the tables
-// of losses.Tables, as far as they are known.
+// NewCheckReport builds the report without any I/O. tables holds the known names of losses.Tables.
 func NewCheckReport(
 	snap *cluster.Snapshot,
 	report *diagnose.Report,
@@ -96,8 +94,8 @@ func answerOf(findings []finding.Finding) cluster.Answer {
 	return cluster.CannotTell
 }
 
-// checkLeaving is all that is checked before stores leave. The stores get the numbers that were counted,
-// in place of those of PD's list.
+// checkLeaving runs all preflight checks of a scale-in. It also replaces the Region and leader counts in
+// the plan, which come from PD's store list, with those that the diagnosis counted.
 func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
 	r := LeaveReport{Findings: []finding.Finding{p.CheckPD()}, Outlook: report.Outlook}
 
@@ -123,7 +121,7 @@ func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
 	return r
 }
 
-// checkStoreState checks that a store is in a state from which it can leave.
+// checkStoreState checks that the state of a store allows a scale-in.
 func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 	const copies = "; PD copies the Regions that keep a majority from their other replicas"
 

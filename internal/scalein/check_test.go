@@ -12,7 +12,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// What is checked beside the findings of diagnose: PD itself, and the state of the stores.
+// In addition to the diagnosis, a scale-in checks PD's health and the state of the stores.
 func TestScaleInChecks(t *testing.T) {
 	given := func(want finding.Result, says string, change func(*cluster.Snapshot)) {
 		snap := fourStores()

@@ -17,53 +17,54 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Choice says which stores are best to scale in.
+// A Choice ranks stores as candidates for a scale-in.
 type Choice struct {
 	CheckHead
-	// Best are the best store, the best two, and so on. The list ends where no more can leave.
+	// Best[i] is the best set of i+1 stores. The list ends early if no further store can leave.
 	Best []Scenario `json:"best"`
-	// Stores are judged each alone, the best first.
+	// Stores are the candidates, each evaluated alone, best first.
 	Stores []RatedStore `json:"stores"`
-	// Zones are as they are now.
+	// Zones is the current load of the zones.
 	Zones []placement.Zone `json:"zones"`
-	// Up is the number of all stores that could be meant, also of those that were not judged.
+	// Up is the number of candidates, including those that were not evaluated.
 	Up int `json:"-"`
-	// Common was found for most stores: it is about the cluster, whichever store leaves. Each
-	// finding has one of these stores as its Stores.
+	// Common holds the findings that most candidates share, and that therefore concern the cluster. The
+	// Stores field of each names one such candidate.
 	Common []finding.Finding `json:"-"`
 }
 
-// Scenario is what follows if some stores leave together. Its findings are without the checks that
-// passed, the worst first.
+// A Scenario is the forecast for scaling in a set of stores together. Its findings are sorted by severity
+// and omit the checks that passed.
 type Scenario struct {
 	Stores []change.PlannedStore `json:"stores,omitempty"`
 	LeaveReport
-	// Receivers is the highest load afterwards among the zones that receive Regions.
+	// Receivers is the highest resulting load among the zones that receive Regions.
 	Receivers placement.Load `json:"receivers"`
-	// Objection is the worst finding that is not Common; "" if there is none.
+	// Objection is the summary of the worst finding that is not in Common, or empty.
 	Objection string `json:"objection,omitempty"`
 
-	// live is how many of the stores are live, and lacking how many dead ones remain in their zones.
+	// live counts the live stores in the set. deadNeighbors counts the dead stores that remain in their
+	// zones.
 	live, deadNeighbors int
 }
 
-// RatedStore is one store as an option.
+// A RatedStore is a candidate with the forecast for scaling it in alone.
 type RatedStore struct {
 	change.PlannedStore
 	Scenario
 }
 
-// WhatIf returns a report for each set of stores: what if these left together?
+// A WhatIf function diagnoses the scale-in of each set of stores, and returns one report per set.
 type WhatIf func(sets [][]cluster.StoreID) ([]*diagnose.Report, error)
 
-// FewStores is the number of stores that a person takes in at a glance.
+// FewStores is the largest number of candidates that are all evaluated and listed by default.
 const FewStores = 12
 
-// Choose judges the stores of the request alone. It then adds one store after the other to the best
-// set, until that has size stores or no more can leave.
+// Choose evaluates each store of the request alone. It then extends the best set greedily until the set
+// has size stores or no further store can leave.
 //
-// To judge a store means to read all its Regions. So of many stores, only one of each kind is judged,
-// unless each is set or one of these cannot leave.
+// Evaluating a store reads all its Regions. With more than FewStores candidates, Choose therefore
+// evaluates one store per group of similar stores, unless each is set or one of those stores cannot leave.
 func Choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, judge WhatIf) (*Choice, error) {
 	p := newPlanner(change.OpCheck, snap, &req)
 	c := &Choice{CheckHead: p.newHeader("check-stores"), Best: []Scenario{}, Zones: placement.Zones(snap)}
@@ -81,7 +82,7 @@ func Choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, 
 		options := lists.Map(reports, p.newScenario)
 		refused := slices.ContainsFunc(options, func(o *Scenario) bool { return o.Answer != cluster.Yes })
 
-		if refused && len(c.Best) == 0 && len(kinds) < c.Up { // the others of its kind can differ after all
+		if refused && len(c.Best) == 0 && len(kinds) < c.Up { // a similar store may still be able to leave
 			return Choose(snap, req, size, true, judge)
 		}
 
@@ -98,8 +99,8 @@ func Choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, 
 	return c, nil
 }
 
-// groupSimilarStores groups the stores that are alike in zone, engine, disk and health, each group with its
-// smallest store first. With each, no two are alike.
+// groupSimilarStores groups the targets by zone, engine, disk and health, and sorts each group by size. If
+// each is set, every store forms its own group.
 func (p *planner) groupSimilarStores(each bool) [][]cluster.StoreID {
 	groups := lists.Groups(p.Targets, func(s *cluster.Store) string {
 		if each {
@@ -121,10 +122,10 @@ func (p *planner) groupSimilarStores(each bool) [][]cluster.StoreID {
 	return lists.Map(groups, cluster.StoreIDs)
 }
 
-// topLevelZone returns a zone without its racks.
+// topLevelZone returns the first component of a location such as "zone/rack".
 func topLevelZone(zone string) string { return strings.Split(zone, "/")[0] }
 
-// newScenario says what follows from the report on some stores of the request.
+// newScenario builds the scenario for the stores of a diagnosis.
 func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 	targets := lists.Where(p.Request.Targets, func(t preflight.Target) bool {
 		return slices.ContainsFunc(report.Stores, func(s diagnose.StoreSummary) bool {
@@ -163,8 +164,8 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 	return o
 }
 
-// extendSet returns the few sets with one more store that are worth reading: with the best other store
-// of each zone, and then with the next best ones.
+// extendSet returns up to three sets that add one store to set. It prefers the best remaining store of
+// each zone.
 func (c *Choice) extendSet(set []change.PlannedStore, kinds [][]cluster.StoreID) [][]cluster.StoreID {
 	var first, next [][]cluster.StoreID
 
@@ -190,8 +191,8 @@ func (c *Choice) extendSet(set []change.PlannedStore, kinds [][]cluster.StoreID)
 	return first[:min(len(first), 3)]
 }
 
-// rank sorts the options, the best first. The first ones are the single stores, which also show
-// what is Common.
+// rank sorts options, best first. The first call receives the single stores, and also fills in Stores and
+// Common.
 func (c *Choice) rank(options []*Scenario) {
 	single := c.Stores == nil
 	if single && len(options) > 1 {
@@ -200,7 +201,7 @@ func (c *Choice) rank(options []*Scenario) {
 
 	for _, o := range options {
 		for _, f := range o.Findings {
-			// A warning is about the cluster also where only its cause is common.
+			// A warning counts as common if its cause is, even if the summary differs.
 			if !slices.ContainsFunc(c.Common, func(common finding.Finding) bool {
 				return common.ID == f.ID && (f.Result == finding.Warning || common.Summary == f.Summary)
 			}) {
@@ -239,9 +240,9 @@ func (c *Choice) findCommon(options []*Scenario) {
 	slices.SortStableFunc(c.Common, finding.WorstFirst)
 }
 
-// costs are what options are compared by, the weightiest first. Small differences are rounded
-// away, so that the next one decides. A dead store goes before a live one, and a zone that has
-// lost a store keeps its others.
+// costs returns the sort key of a scenario, most significant element first. Values are rounded so that
+// small differences leave the decision to the next element. Dead stores rank before live ones, and stores
+// in a zone that already has a dead store rank lower.
 func (o *Scenario) costs() []int {
 	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
 

@@ -19,7 +19,7 @@ func fourStores() *cluster.Snapshot {
 	return clustertest.Snapshot(clustertest.TiKV(1), clustertest.TiKV(2), clustertest.TiKV(3), clustertest.TiKV(4))
 }
 
-// passed is a report in which every check passed.
+// passed returns a diagnosis in which every check passed.
 func passed() *diagnose.Report {
 	return &diagnose.Report{Rules: []diagnose.Judged{
 		{Cause: diagnose.Cause{ID: "D01", Name: "not-enough-stores"}, Result: finding.OK},
@@ -35,8 +35,7 @@ func request(ids ...cluster.StoreID) preflight.Request {
 	return req
 }
 
-// fakePD is a strict fake: every write must have been announced, and every
-// announced write must be made.
+// fakePD fails the test unless it receives exactly the expected writes.
 type fakePD struct {
 	preflight.PDClient
 	t       *testing.T
@@ -101,7 +100,7 @@ func (f *fakePD) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2
 	}
 }
 
-// fakeRecord has the steps that have begun.
+// fakeRecord records the steps that were started.
 type fakeRecord struct {
 	steps  []string
 	before map[string]any
@@ -132,7 +131,7 @@ func nameOf(s *change.Step) string {
 	return fmt.Sprintf("%s/%d", s.Kind, s.StoreID)
 }
 
-// fakeTopology notes which nodes were marked and removed.
+// fakeTopology records which nodes were marked and removed.
 type fakeTopology struct {
 	marked, removed []string
 	fail            error

@@ -119,7 +119,7 @@ func (o *operation) addWarningsOfNext(ctx context.Context, p *reconcile.Pass, pl
 	return nil
 }
 
-// spec returns what the options ask for.
+// spec returns the desired state that the options describe.
 func (o *operation) spec(stores reconcile.Stores) job.Spec {
 	return job.Spec{
 		Stores:        stores.Specs(o.Target),
@@ -298,8 +298,8 @@ func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req prefligh
 	return plan.Findings, nil
 }
 
-// verifyLeaving returns an error if PD shows one of the stores as Up. PD has accepted the change, so an
-// error of this reading is ignored.
+// verifyLeaving returns an error if PD shows one of the stores as Up. PD has accepted the change, so a
+// read error is ignored.
 func verifyLeaving(ctx context.Context, p *reconcile.Pass, stores reconcile.Stores) error {
 	records, _, _ := p.Session.PD.Stores(ctx)
 

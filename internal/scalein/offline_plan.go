@@ -22,8 +22,8 @@ func newPlanner(operation string, snap *cluster.Snapshot, req *preflight.Request
 	return &planner{preflight.NewBuilder(operation, snap, req)}
 }
 
-// buildOfflinePlan plans the leaving of the targets. report is that of ebb diagnose for them.
-// The plan is returned with all findings also when they refuse it.
+// buildOfflinePlan returns the plan that takes the targets offline. report is their diagnosis. The plan
+// contains all findings even if some of them refuse it.
 func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request) *change.Plan {
 	p := newPlanner(change.OpScaleIn, snap, &req)
 	leave := p.checkLeaving(report)
@@ -52,7 +52,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 		})
 	}
 
-	// Where all stores are Offline already, nothing refuses: to wait for them can do no harm.
+	// If all stores are already Offline, refusals become warnings: waiting for the stores does no harm.
 	switch unused := preflight.AcceptRisks(p.Plan.Findings, req.Risks); {
 	case p.Plan.Changes() == 0:
 		for i, f := range p.Plan.Findings {
@@ -65,7 +65,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 	}
 
 	for _, s := range p.Plan.Stores {
-		if req.EvictLeader && s.Engine == cluster.TiKV { // TiFlash leads nothing
+		if req.EvictLeader && s.Engine == cluster.TiKV { // TiFlash has no leaders
 			p.addEvictLeader(&s)
 		}
 	}
@@ -80,7 +80,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 	return p.Plan
 }
 
-// dropOwnAdvice takes from the findings the advice to run this very command for its cure.
+// dropOwnAdvice removes advice to run this same scale-in, since it already performs the remediation.
 func (p *planner) dropOwnAdvice(report *diagnose.Report) {
 	if len(report.Futile)+len(report.Stuck) == 0 {
 		return
@@ -117,7 +117,7 @@ func (p *planner) addEvictLeader(s *change.PlannedStore) {
 	})
 }
 
-// addOfflineMark keeps tiup's offline flag in step with PD.
+// addOfflineMark adds a step that sets or clears tiup's offline flag in the topology.
 func (p *planner) addOfflineMark(offline bool) {
 	var nodes []string
 	done := true

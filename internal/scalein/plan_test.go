@@ -85,7 +85,7 @@ func TestApplyRefusesWhenTheWorldMoved(t *testing.T) {
 	}
 }
 
-// Who cannot read the members does not know whether this is still the cluster.
+// Without the member list, the cluster ID cannot be verified.
 func TestApplyCannotTell(t *testing.T) {
 	pd := newFakePD(t, fourStores())
 	plan := scaleInPlan(pd, new(fakeTopology), 4)
@@ -174,8 +174,8 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-// In the seconds after a change of its leader PD calls healthy members
-// unhealthy. That must not prevent the cancelling of a scale-in.
+// PD reports healthy members as unhealthy for some seconds after a leader change. That must not block a
+// cancellation.
 func TestCancelInSpiteOfUnhealthyMembers(t *testing.T) {
 	snap := clustertest.Snapshot(clustertest.TiKV(1), clustertest.TiKV(4, clustertest.Offline))
 	snap.Health = []cluster.MemberHealth{

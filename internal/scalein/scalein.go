@@ -1,5 +1,5 @@
-// Package scalein has the operations of a scale-in: to start one, to watch it, to change its speed, and to
-// cancel it.
+// Package scalein implements the operations of a scale-in: checking and choosing stores, and starting,
+// watching, speeding up and cancelling the scale-in.
 package scalein
 
 import (
@@ -20,7 +20,7 @@ import (
 	"ebb/topology"
 )
 
-// Options are the choices of the operator.
+// Options configure [Run].
 type Options struct {
 	// Names are the names that selected the stores.
 	Names []string
@@ -54,7 +54,7 @@ type operation struct {
 	teardown *prune.Pruner
 }
 
-// tasks declares the life of a store in a scale-in. The reconciler stops at the target phase.
+// tasks returns the tasks of a scale-in, in order. The reconciler stops at the target phase.
 func (o *operation) tasks() []reconcile.Task {
 	return []reconcile.Task{
 		{Name: "set-offline", Due: o.nextToLeave, Run: reconcile.Retrying(o.setOffline), Refresh: true},
@@ -87,7 +87,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		nodes = withoutNewStores(r.Session(), previous, reconcile.WithoutCancelled(r.Session(), previous, nodes))
 	}
 
-	// A command that stops earlier must not take away from a job that another process is running.
+	// A command with an earlier target phase must not narrow a job that another process is running.
 	if previous != nil && (&job.Spec{Stores: jobs.Remaining(previous)}).Target() <= opts.Target {
 		request.Previous = previous
 	}
@@ -186,7 +186,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	return o.conclude(ctx, r, started)
 }
 
-// conclude says what is left to do after the stores have reached the target.
+// conclude prints the next steps after the stores have reached the target phase.
 func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, started time.Time) error {
 	sess, stores := r.Session(), r.Stores().In(o.Target)
 

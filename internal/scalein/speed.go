@@ -109,7 +109,7 @@ func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Con
 	return &reconcile.Change{Plan: plan, Unlocked: true, Housekeeping: true}
 }
 
-// describeSpeed says in a plan how the speed will be set. slow are the stores that limit it.
+// describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
 func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID) string {
 	snap := sess.Snap
 	err := tune.CheckTunable(snap, unlimited)
@@ -143,11 +143,11 @@ type tuner struct {
 	// scope is nil until a diagnosis has found the target stores.
 	scope *tune.Scope
 	pace  tune.Pace
-	// baseline is the reading at which the speed was last changed, and decidedAt the time of the last decision.
+	// baseline is the snapshot from the last change of speed. decidedAt is the time of the last decision.
 	baseline  *cluster.Snapshot
 	decidedAt time.Time
 
-	// raised is what is in force; nil before the first change.
+	// raised holds the limits in force, or nil before the first change.
 	raised *tune.Raised
 	// why is the reason for the speed, until it was reported.
 	why string
@@ -257,12 +257,12 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 	}))
 }
 
-// decide returns the speed for the latest reading of the stores. first is the snapshot of the session.
+// decide returns the speed for the latest snapshot of the stores. first is the snapshot of the session.
 func (t *tuner) decide(first *cluster.Snapshot) float64 {
 	report, diagnosed := t.monitor.Diagnosis()
 
-	// The target stores change. That there are none is news only if Regions are blocked: there are none at
-	// the very end either, or when the Regions could not be read.
+	// Refresh the target stores. An empty set matters only if Regions are blocked: it is also empty at the
+	// very end, and when the Regions could not be read.
 	outlook := cmp.Or(report.Outlook, new(placement.Outlook))
 	if t.scope == nil || len(outlook.Receivers) > 0 || outlook.Stay(0) > 0 {
 		t.scope = tune.NewScope(diagnosed, outlook)

@@ -13,10 +13,11 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// checkTolerance warns where one more failure will do more harm than it would today.
+// checkTolerance warns if the failure of one host or zone would make more Regions unavailable after the
+// scale-in than now.
 func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 	o := report.Outlook
-	if o.Misplaced > 0 { // which low-space warns of
+	if o.Misplaced > 0 { // reported by the low-space check
 		return nil
 	}
 
@@ -31,7 +32,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 	})
 
 	for _, e := range o.Exposed {
-		// Regions that stay where they are can depend on one place too, so this is no total.
+		// Report the increase only: some Regions may already depend on a single host or zone.
 		more := e.After.Count - e.Today.Count
 		if more <= 0 {
 			continue
@@ -60,7 +61,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 	return append([]finding.Finding{f}, p.checkTiFlashTolerance(o)...)
 }
 
-// checkTiFlashTolerance warns where one store, or one machine, will have all that TiFlash holds.
+// checkTiFlashTolerance warns if all TiFlash replicas would end up on one store or one machine.
 func (p *planner) checkTiFlashTolerance(o *placement.Outlook) []finding.Finding {
 	all := cluster.StoresThat(p.Snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiFlash && !s.Gone() && !p.Snap.Has(s, cluster.Silent)
@@ -87,8 +88,8 @@ func (p *planner) checkTiFlashTolerance(o *placement.Outlook) []finding.Finding 
 	return []finding.Finding{f}
 }
 
-// adviseOnZones names why the Regions cannot stay in the zone of their store: the stores that
-// remain there are full or dead, or there is none. label is the zone's location label.
+// adviseOnZones explains in f why Regions cannot stay in their zone: the remaining stores there are full
+// or dead, or there are none. label is the location label of the zone.
 func (p *planner) adviseOnZones(f *finding.Finding, label string) {
 	f.Next = advice.Text("add a store in another " + label)
 
@@ -129,5 +130,5 @@ func (p *planner) adviseOnZones(f *finding.Finding, label string) {
 	}
 }
 
-// checkFaultTolerance names the finding that the failure of a host or zone stops more Regions afterwards.
+// checkFaultTolerance is the name of the findings of checkTolerance.
 const checkFaultTolerance = "fault-tolerance"

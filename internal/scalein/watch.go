@@ -103,7 +103,7 @@ func resumeWatching(sess *session.Session, nodes []topology.Node) advice.Advice 
 // minReportedWait is how long a wait has to be for a report to show more than its last line.
 const minReportedWait = time.Minute
 
-// reportTombstones says what is left to do for the stores that have become Tombstone.
+// reportTombstones prints the next steps for the stores that have become Tombstone.
 func reportTombstones(r *reconcile.Reconciler, started time.Time) {
 	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
 		r.Sayf("details: %v", advice.Report.On(sess.Flags).With(advice.HTML("report.html")))
@@ -112,7 +112,7 @@ func reportTombstones(r *reconcile.Reconciler, started time.Time) {
 	remindToPrune(r, r.Stores().In(job.Tombstone).IDs())
 }
 
-// remindToPrune says why Tombstone stores should not stay for long: tiup would wait for them to start.
+// remindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start.
 func remindToPrune(r *reconcile.Reconciler, ids []cluster.StoreID) {
 	if sess := r.Session(); sess.File != nil {
 		r.Sayf("Before the cluster is restarted, run: %v", advice.Prune.On(sess.Flags, ids...))

@@ -9,26 +9,26 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// UndoRecord is the state of a store before the first change to it.
+// An UndoRecord holds the settings of a store from before its scale-in, so that they can be restored.
 type UndoRecord struct {
 	StoreID cluster.StoreID     `json:"store_id"`
 	Address string              `json:"address"`
 	State   string              `json:"state"`
 	Limit   *cluster.StoreLimit `json:"limit,omitempty"`
-	// EvictLeader is set when the store was under evict-leader before; it then
-	// stays so when the store comes back.
+	// EvictLeader is set if the store was already in the evict-leader scheduler. Cancelling the scale-in
+	// then leaves it there.
 	EvictLeader bool `json:"evict_leader"`
-	// Regions is how many there were, for the progress of the scale-in.
+	// Regions is the initial Region count, from which progress is computed.
 	Regions int `json:"regions,omitempty"`
-	// Since is when its scale-in began, and Actor who began it, as user@host.
+	// Since is the start time of the scale-in. Actor is the user@host that started it.
 	Since time.Time `json:"since"`
 	Actor string    `json:"actor"`
 }
 
-// UndoRecords has what stores were like before ebb took them offline.
+// UndoRecords indexes undo records by store ID.
 type UndoRecords map[cluster.StoreID]UndoRecord
 
-// Validate implements [state.Value].
+// Validate implements [Value].
 func (u *UndoRecord) Validate(id string) error {
 	if id != u.StoreID.String() {
 		return ErrKeyMismatch

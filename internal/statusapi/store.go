@@ -1,8 +1,8 @@
 package statusapi
 
-// StoreStatus is what the process behind a store's status port says.
+// StoreStatus is the state that a store process reports on its status port.
 type StoreStatus struct {
-	DataDir string // "" when it did not say
+	DataDir string // empty if not reported
 	Regions int
-	Leaders int // 0 as well when it did not say
+	Leaders int // 0 if not reported
 }

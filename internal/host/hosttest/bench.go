@@ -1,3 +1,4 @@
+// Package hosttest provides fake and local hosts for the tests of packages host, prune and fence.
 package hosttest
 
 import (
@@ -23,8 +24,8 @@ import (
 	"ebb/topology"
 )
 
-// Bench is a cluster of seven stores with a clock, of which store 4 has been silent for a minute.
-// Its machine answers, its process hangs, and every Region survives without it.
+// A Bench is a fake cluster of seven stores with a simulated clock. Store 4 has sent no heartbeat for a
+// minute. Its machine is reachable, its process hangs, and every Region keeps its majority without it.
 type Bench struct {
 	preflight.PDClient
 	state.Keys
@@ -32,25 +33,28 @@ type Bench struct {
 	Machine
 
 	Input     *host.Site
-	Store     *cluster.Store // 4
+	Store     *cluster.Store // store 4
 	AllStores []cluster.Store
 	Regions   []cluster.Region
 	Clock     time.Time
-	// Events happen at their time since the start, and between when the plan is agreed to.
+	// Events run when their offset from the start has elapsed. AfterApproval runs between planning and
+	// execution.
 	Events        map[time.Duration]func()
 	AfterApproval func()
 
 	LoginErr error
 	Ports    map[string]host.PortState
-	// StoresErr is the error of PD's stores. With stale, it says the same again and again.
+	// StoresErr is returned by Stores. If Stale is set, no heartbeat advances.
 	StoresErr error
 	Stale     bool
-	// Leaderless is the number of such Regions in each count, peers those of the stores.
+	// Leaderless is the number of leaderless Regions in successive calls of RegionStats; the last value
+	// repeats.
 	Leaderless       []int
 	PeerCounts       map[cluster.StoreID]int
 	RunningOperators []cluster.Operator
 }
 
+// NewBench returns a bench in its initial state.
 func NewBench(t *testing.T) *Bench {
 	b := &Bench{
 		T:             t,
@@ -106,6 +110,7 @@ func NewBench(t *testing.T) *Bench {
 	return b
 }
 
+// ParseTopology parses the server sections of a topology with the bench's directories.
 func (b *Bench) ParseTopology(servers string) *topology.Topology {
 	t, err := topology.Parse("topology.yaml",
 		[]byte("global: {deploy_dir: /deploy, data_dir: /data}\n"+servers))
@@ -127,18 +132,20 @@ func (b *Bench) sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// PowerOff takes the power of the machine.
+// PowerOff makes the machine of store 4 unreachable.
 func (b *Bench) PowerOff() {
 	b.LoginErr = fmt.Errorf("%w: no route to host", sshexec.ErrUnreachable)
 	b.SetPorts(host.PortSilent)
 }
 
+// SetPorts sets the state of all ports of the machine.
 func (b *Bench) SetPorts(state host.PortState) {
 	for address := range b.Ports {
 		b.Ports[address] = state
 	}
 }
 
+// Stores implements [preflight.PDClient].
 func (b *Bench) Stores(context.Context) ([]cluster.Store, time.Time, error) {
 	stores := slices.Clone(b.AllStores)
 
@@ -151,6 +158,7 @@ func (b *Bench) Stores(context.Context) ([]cluster.Store, time.Time, error) {
 	return stores, b.Clock, b.StoresErr
 }
 
+// Snapshot implements [preflight.PDClient].
 func (b *Bench) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	snap := *b.Input.Snap
 	snap.Stores, snap.ReadAt, _ = b.Stores(ctx)
@@ -158,6 +166,7 @@ func (b *Bench) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	return &snap, nil
 }
 
+// RegionStats implements [preflight.PDClient].
 func (b *Bench) RegionStats(context.Context) (*cluster.RegionStats, error) {
 	n := len(b.Regions)
 	leaders := map[cluster.StoreID]int{1: n - b.Leaderless[0]}
@@ -166,7 +175,7 @@ func (b *Bench) RegionStats(context.Context) (*cluster.RegionStats, error) {
 	return &cluster.RegionStats{Regions: n, PeerCount: b.PeerCounts, LeaderCount: leaders}, nil
 }
 
-// RegionsOfStore takes 0 for all Regions.
+// RegionsOfStore yields the Regions of a store, or all Regions if id is 0.
 func (b *Bench) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
 	return func(yield func(cluster.Region, error) bool) {
 		for _, r := range b.Regions {
@@ -177,7 +186,7 @@ func (b *Bench) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2[
 	}
 }
 
-// RecordChange adds a change in PD or in the topology to those of the host.
+// RecordChange appends a change in PD or the topology to Changes, and returns its entry in Errors.
 func (b *Bench) RecordChange(words ...any) error {
 	what := strings.TrimSpace(fmt.Sprintln(words...))
 	b.Changes = append(b.Changes, what)
@@ -185,20 +194,33 @@ func (b *Bench) RecordChange(words ...any) error {
 	return b.Errors[what]
 }
 
+// RegionGap implements [preflight.PDClient].
 func (b *Bench) RegionGap(context.Context) error { return b.Errors["gap"] }
+
+// Operators implements [preflight.PDClient].
 func (b *Bench) Operators(context.Context) ([]cluster.Operator, error) {
 	return b.RunningOperators, nil
 }
+
+// CancelOperator implements [preflight.PDClient].
 func (b *Bench) CancelOperator(context.Context, cluster.RegionID) error {
 	return b.RecordChange("cancel")
 }
+
+// RemoveEvictLeader implements [preflight.PDClient].
 func (b *Bench) RemoveEvictLeader(context.Context, cluster.StoreID) error {
 	return b.RecordChange("unevict")
 }
+
+// RemoveTombstones implements [preflight.PDClient].
 func (b *Bench) RemoveTombstones(context.Context) error { return b.RecordChange("records") }
+
+// ForceDeleteStore implements [preflight.PDClient].
 func (b *Bench) ForceDeleteStore(_ context.Context, id cluster.StoreID) error {
 	return b.RecordChange("force", id)
 }
+
+// List implements [state.Keys].
 func (b *Bench) List(_ context.Context, prefix string, yield func(string, []byte)) error {
 	for key, host := range b.Input.Removed {
 		value, _ := json.Marshal(host)
@@ -207,6 +229,8 @@ func (b *Bench) List(_ context.Context, prefix string, yield func(string, []byte
 
 	return nil
 }
+
+// Write implements [state.Keys].
 func (b *Bench) Write(context.Context, string, []byte) error { return b.Errors["note"] }
 
 type editor struct {
@@ -216,7 +240,7 @@ type editor struct {
 
 func (e editor) RemoveNodes([]string) (string, error) { return "", e.b.RecordChange("topology") }
 
-// NodesOf are stores as the topology and PD have them now.
+// NodesOf refreshes the snapshot and returns the nodes of stores.
 func (b *Bench) NodesOf(ids ...cluster.StoreID) (nodes []topology.Node) {
 	b.Input.Snap.Stores, b.Input.Request.Targets = slices.Clone(b.AllStores), nil
 
@@ -228,7 +252,7 @@ func (b *Bench) NodesOf(ids ...cluster.StoreID) (nodes []topology.Node) {
 	return nodes
 }
 
-// How a verb ends.
+// Outcomes of [Bench.Execute].
 const (
 	Refused      = "refused"
 	Inconclusive = "cannot tell"
@@ -236,7 +260,8 @@ const (
 	Done         = "done"
 )
 
-// Execute makes a plan unless it is refused. It returns how that ended, and all that was said.
+// Execute runs a plan unless its findings refuse it. It returns the outcome, and the findings and error as
+// text.
 func (b *Bench) Execute(ctx context.Context, plan *change.Plan) (ended, said string) {
 	said = b.Describe(plan.Findings)
 
@@ -256,7 +281,7 @@ func (b *Bench) Execute(ctx context.Context, plan *change.Plan) (ended, said str
 	return Done, said
 }
 
-// Describe wants a way forward from all findings that stop a verb.
+// Describe formats findings, and fails the test if a refusal has no advice.
 func (b *Bench) Describe(findings []finding.Finding) (said string) {
 	for _, f := range findings {
 		said += fmt.Sprintln(f.Name, f.Summary, f.Evidence, f.Next)

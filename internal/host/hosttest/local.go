@@ -18,15 +18,16 @@ import (
 	"ebb/topology"
 )
 
-// Local runs the commands on this machine, so that the scripts meet a real shell and a real /proc.
-// systemctl is a script.
+// Local is a [host.Runner] that runs commands on this machine, to test scripts against a real shell and
+// /proc. Only systemctl is faked.
 type Local struct {
 	t   *testing.T
 	Bin string
-	// Prefix is a command that runs the commands.
+	// Prefix is prepended to every command line.
 	Prefix []string
 }
 
+// NewLocal returns a host whose systemctl is the given shell script.
 func NewLocal(t *testing.T, systemctl string) Local {
 	h := Local{t: t, Bin: t.TempDir()}
 	h.WriteFile(filepath.Join(h.Bin, "systemctl"), "#!/bin/sh\n"+systemctl)
@@ -34,6 +35,7 @@ func NewLocal(t *testing.T, systemctl string) Local {
 	return h
 }
 
+// WriteFile writes an executable file, and creates its directory.
 func (h Local) WriteFile(file, text string) {
 	h.t.Helper()
 
@@ -42,6 +44,7 @@ func (h Local) WriteFile(file, text string) {
 	}
 }
 
+// Run implements [host.Runner].
 func (h Local) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
 	argv := slices.Concat(h.Prefix, c.Argv)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
@@ -69,12 +72,13 @@ func (h Local) Confirm(dir string) ownership.Proof {
 	return proof
 }
 
-// DeployedIn is a store with these directories, and a unit of its user.
+// DeployedIn returns a deployment with the given directories and a systemd user unit.
 func DeployedIn(dirs ...string) *host.Deployment {
 	site := &host.Site{Inventory: &topology.Topology{Global: topology.Global{SystemdMode: topology.UserUnits}}}
 	return &host.Deployment{Site: site, Instance: &topology.Instance{Unit: TiKVUnit}, OwnDirs: dirs}
 }
 
+// Inspect inspects a deployment, and fails the test on an error.
 func (h Local) Inspect(d *host.Deployment, aim string, more ...string) *host.Facts {
 	seen, err := d.Inspect(h.t.Context(), h, aim, more...)
 	if err != nil {
@@ -84,7 +88,7 @@ func (h Local) Inspect(d *host.Deployment, aim string, more ...string) *host.Fac
 	return seen
 }
 
-// Process is what the host says of a store that is silent.
+// Process inspects the host and returns the state of the store's process.
 func (h Local) Process(d *host.Deployment) diagnose.Process {
 	return d.Process(h.Inspect(d, host.InspectFailure), clustertest.Now)
 }

@@ -16,7 +16,7 @@ import (
 	"ebb/sshexec"
 )
 
-// Store 4 as tiup has deployed it.
+// The deployment of store 4.
 const (
 	TiKVAddress = "10.0.0.4:20160"
 	TiKVUnit    = "tikv-20160.service"
@@ -24,37 +24,43 @@ const (
 	TiKVRoot    = "/deploy/tikv-20160"
 )
 
+// ErrExit simulates a failed command.
 var ErrExit = errors.New("exit status 1")
 
-// Machine is the machine of store 4. It knows the commands of this package.
+// Machine is a [host.Runner] that simulates the host of store 4. It recognizes the scripts of prune and
+// fence.
 type Machine struct {
 	Unit host.Unit
-	// Process is the command line of one that uses the data.
+	// Process is the command line of a process that uses the store's directories.
 	Process   string
 	Listens   bool
-	DiskHangs bool           // its disk
+	DiskHangs bool
 	Dirs      map[string]int // size in KiB
 	Links     map[string]string
-	// StartAddress and pds are what the deploy directory starts, more are further lines of inspect.sh.
+	// StartAddress and PDs are the values in the start script. ExtraLines are appended to the output of
+	// inspect.sh.
 	StartAddress, PDs string
 	ExtraLines        []string
-	// DataAge is how long ago the data was created; 0 for a day.
+	// DataAge is the age of the data; 0 means one day.
 	DataAge time.Duration
 	// Owner is the store that the files of the host identify.
 	Owner ownershiptest.Store
 	// LogsRotated is set if no log has the last start.
 	LogsRotated bool
-	// ExporterDir is where the exporters run from; "" for the directory in the topology.
+	// ExporterDir overrides the directory that the exporters run from.
 	ExporterDir string
 
-	// Changes are the changes, in order. Those in fail are refused, and after is what happens behind one.
+	// Changes lists the attempted changes in order. Errors makes a change fail, and After runs a callback
+	// after it.
 	Changes []string
 	Errors  map[string]error
 	After   map[string]func()
 }
 
+// NoUnit returns the properties of a unit that does not exist.
 func NoUnit() host.Unit { return host.Unit{"LoadState": "not-found", "ActiveState": "inactive"} }
 
+// Run implements [host.Runner].
 func (h *Machine) Run(_ context.Context, c sshexec.Cmd) (string, error) {
 	script, args := c.Argv[2], c.Argv[4:]
 	what, change := "delete "+args[0], func() { delete(h.Dirs, args[0]) }
@@ -104,7 +110,7 @@ func (h *Machine) files() ownershiptest.Files {
 	return files
 }
 
-// InspectOutput answers as inspect.sh does.
+// InspectOutput returns what inspect.sh would print for args.
 func (h *Machine) InspectOutput(args []string) string {
 	lines := []string{"now 2026-12-22 01:55:00", "units /etc/systemd/system", "machine 7f3a", "mount /"}
 	lines = append(lines, "started "+h.StartAddress, "pds "+h.PDs)
