@@ -11,8 +11,8 @@ import (
 )
 
 // planUnblock returns a plan with the remediation for the stalls in a diagnosis.
-func planUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd preflight.PDClient) *change.Plan {
-	p := preflight.NewBuilder(verb, snap, &preflight.Request{PD: pd})
+func planUnblock(operation string, snap *cluster.Snapshot, report *diagnose.Report, pd preflight.PDClient) *change.Plan {
+	p := preflight.NewBuilder(operation, snap, &preflight.Request{PD: pd})
 	p.AddRemediation(report)
 
 	return p.Plan

@@ -90,7 +90,7 @@ func (f *fencing) losses(
 }
 
 // fence runs ebb fence. The outcome is the verdicts, if there are any.
-func (f *fencing) fence() (ended, said string) {
+func (f *fencing) fence() (outcome, output string) {
 	f.Nodes = f.NodesOf(f.ids...)
 
 	plan, err := f.PlanFence(f.ctx)
@@ -103,16 +103,16 @@ func (f *fencing) fence() (ended, said string) {
 		return f.verdicts, f.reports
 	}
 
-	ended, said = f.Execute(f.ctx, plan)
-	if fenced := f.verdicts == "FENCED" || f.verdicts == "FENCED-BY-HOOK"; fenced != (ended == done) {
-		f.Errorf("%s with the verdict %q", ended, f.verdicts)
+	outcome, output = f.Execute(f.ctx, plan)
+	if fenced := f.verdicts == "FENCED" || f.verdicts == "FENCED-BY-HOOK"; fenced != (outcome == done) {
+		f.Errorf("%s with the verdict %q", outcome, f.verdicts)
 	}
 
 	if f.verdicts != "" {
-		ended = f.verdicts
+		outcome = f.verdicts
 	}
 
-	return ended, fmt.Sprintln(said, f.reports, "after", f.Clock.Sub(clustertest.Now))
+	return outcome, fmt.Sprintln(output, f.reports, "after", f.Clock.Sub(clustertest.Now))
 }
 
 // beat lets store 4 send a heartbeat.
@@ -166,7 +166,7 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 }
 
 // The machine must be the store's, and nothing of the store may be running afterwards.
-func TestFenceAsksTheHost(t *testing.T) {
+func TestFenceInspectsHost(t *testing.T) {
 	afterMask := func(key, value string) func(*fencing) {
 		return func(f *fencing) { f.After["mask"] = func() { f.Unit[key] = value } }
 	}

@@ -14,7 +14,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-func (f *fencing) forceRemove() (ended, said string) {
+func (f *fencing) forceRemove() (outcome, output string) {
 	f.Nodes = f.NodesOf(f.ids...)
 
 	plan, err := f.PlanForceRemove(f.ctx, "pd-ctl")
@@ -22,12 +22,12 @@ func (f *fencing) forceRemove() (ended, said string) {
 		f.Fatal(err)
 	}
 
-	if ended, said = f.Execute(f.ctx, &plan.WriteOff); ended == done {
+	if outcome, output = f.Execute(f.ctx, &plan.WriteOff); outcome == done {
 		// A failure shows in the recorded changes.
 		_, _ = plan.Forget.Run(f.ctx, func(*change.Step) error { return nil }, nil)
 	}
 
-	return ended, fmt.Sprintln(said, plan.Instead)
+	return outcome, fmt.Sprintln(output, plan.Instead)
 }
 
 // accepted makes the machine unreachable and accepts RiskUnfenced.

@@ -270,8 +270,8 @@ var lossAdvice = map[cluster.LossReason]string{
 		"one that still has sent none has probably lost its majority: start the stores of its replicas",
 }
 
-// findings returns the results of the majority checks. cure is the advice for Regions that would be lost.
-func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
+// findings returns the results of the majority checks. lossRemedy is the advice for Regions that would be lost.
+func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 	add := func(result finding.Result, name, summary string, next advice.Advice, evidence ...string) *finding.Finding {
 		list = append(list, finding.Finding{
 			Name: name, Result: result, Stores: l.Stores, Summary: summary, Next: next, Evidence: evidence,
@@ -306,7 +306,7 @@ func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
 			refuse(finding.Unknown, advice.Text(lossAdvice[g.Reason]))
 
 		case g.Answer == cluster.No && len(l.CutOff) == 0:
-			refuse(finding.Problem, cure)
+			refuse(finding.Problem, lossRemedy)
 
 		case g.Answer == cluster.No:
 			refuse(finding.Problem, advice.Text("repair the network of "+cutOff),

@@ -19,13 +19,13 @@ import (
 
 // startPlan inspects the machines and adds a fence step for each store. The caller decides how the
 // findings of each store enter the plan.
-func (f *Fencer) startPlan(ctx context.Context, verb string) {
+func (f *Fencer) startPlan(ctx context.Context, operation string) {
 	for _, n := range f.Nodes {
-		one := f.newFence(verb, n)
+		one := f.newFence(operation, n)
 
 		// Marking a store as destroyed is irreversible (PD 5.0 to master), so an interrupted force-remove
 		// resumes after that step.
-		if verb == change.OpFence || !n.Store.PhysicallyDestroyed && !n.Store.Gone() {
+		if operation == change.OpFence || !n.Store.PhysicallyDestroyed && !n.Store.Gone() {
 			f.pending = append(f.pending, one)
 		}
 
@@ -33,7 +33,7 @@ func (f *Fencer) startPlan(ctx context.Context, verb string) {
 		f.Site.Request.Targets = append(f.Site.Request.Targets, preflight.Target{StoreID: one.StoreID, Node: one.Node})
 	}
 
-	f.builder = preflight.NewBuilder(verb, f.Site.Snap, &f.Site.Request)
+	f.builder = preflight.NewBuilder(operation, f.Site.Snap, &f.Site.Request)
 	f.addFindings(f.builder.CheckPD())
 	f.addFindings(diagnose.Check(f.Site.Snap, f.Site.Request.Cluster, "invalid-address")...)
 
@@ -45,7 +45,7 @@ func (f *Fencer) startPlan(ctx context.Context, verb string) {
 	}
 }
 
-func (f *Fencer) newFence(verb string, n topology.Node) *storeFence {
+func (f *Fencer) newFence(operation string, n topology.Node) *storeFence {
 	_, returned := f.Returned[n.Store.ID]
 
 	// Use the stored host record only for a returned store, and only to log in.
@@ -59,7 +59,7 @@ func (f *Fencer) newFence(verb string, n topology.Node) *storeFence {
 		fencer:     f,
 		store:      n.Store,
 		source:     n,
-		stopsAlive: returned || verb == change.OpFence && n.Store.Hangs,
+		stopsAlive: returned || operation == change.OpFence && n.Store.Hangs,
 		canLogIn:   n.Instance != nil || returned && f.Site.LogIn != nil,
 		inTopology: n.Instance != nil && topology.SameAddress(n.Instance.StoreAddress, n.Store.Address),
 	}

@@ -46,16 +46,16 @@ type Dir struct {
 	HasData bool
 }
 
-// Inspect gathers facts about the store with one read-only command. aim is one of the Inspect modes, and
+// Inspect gathers facts about the store with one read-only command. mode is one of the Inspect modes, and
 // more are additional arguments for inspect.sh. Incomplete output is an error. A hung disk is an error
 // only with InspectSizes; otherwise see [Facts.IsDiskHung].
-func (d *Deployment) Inspect(ctx context.Context, h Runner, aim string, more ...string) (*Facts, error) {
+func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ...string) (*Facts, error) {
 	asked := slices.Concat([]string{d.Instance.Unit}, d.OwnDirs, more)
 
-	c := d.Script("inspect-process", "", inspectScript, append([]string{aim, d.Instance.DeployDir}, asked...)...)
+	c := d.Script("inspect-process", "", inspectScript, append([]string{mode, d.Instance.DeployDir}, asked...)...)
 	c.ReadOnly = true
 
-	if aim == InspectSizes {
+	if mode == InspectSizes {
 		c.Timeout = 15 * time.Minute // a store can have millions of small files
 	}
 
@@ -69,7 +69,7 @@ func (d *Deployment) Inspect(ctx context.Context, h Runner, aim string, more ...
 	case !v.isComplete() || !v.readListeners(d.Instance):
 		err = fmt.Errorf("the answer is not complete: %q", out)
 
-	case aim == InspectSizes && (v.IsDiskHung() || slices.ContainsFunc(asked, v.isMissing)):
+	case mode == InspectSizes && (v.IsDiskHung() || slices.ContainsFunc(asked, v.isMissing)):
 		err = ownership.ErrDiskHung
 
 	default:

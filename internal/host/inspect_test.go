@@ -31,7 +31,7 @@ func start(t *testing.T, args ...string) int {
 	return c.Process.Pid
 }
 
-func TestLookForProcesses(t *testing.T) {
+func TestInspectFindsProcesses(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tikv 20160 $x'") // contains shell metacharacters
 	pid := start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir="+dir+"/db")
 	start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir", dir+"0") // belongs to another store
@@ -61,7 +61,7 @@ func TestLookForProcesses(t *testing.T) {
 }
 
 // A process stopped by SIGSTOP is distinguished from a running one.
-func TestLookAtAStoppedProcess(t *testing.T) {
+func TestInspectStoppedProcess(t *testing.T) {
 	for _, stopped := range []bool{false, true} {
 		pid := start(t, "sleep", "60")
 		if stopped {
@@ -76,7 +76,7 @@ func TestLookAtAStoppedProcess(t *testing.T) {
 }
 
 // The log yields the number of failed starts since the store was last ready, and the last error.
-func TestLookAtTheLog(t *testing.T) {
+func TestInspectReadsLog(t *testing.T) {
 	line := func(ago time.Duration, level, message string) string {
 		return fmt.Sprintf("[%s +08:00] [%s] [server.rs:1] [%q] [thread_id=1]\n",
 			time.Now().Add(-ago).Format("2006/01/02 15:04:05.000"), level, message)
@@ -133,7 +133,7 @@ type fixedOutput string
 func (s fixedOutput) Run(context.Context, sshexec.Cmd) (string, error) { return string(s), nil }
 
 // Incomplete output is an error.
-func TestLookWithoutAnAnswer(t *testing.T) {
+func TestInspectRejectsIncompleteOutput(t *testing.T) {
 	whole := hosttest.NewBench(t).InspectOutput([]string{hosttest.TiKVUnit, hosttest.TiKVData})
 
 	for _, out := range []string{
@@ -153,7 +153,7 @@ func TestLookWithoutAnAnswer(t *testing.T) {
 
 // A hung disk does not block the inspection, which returns the facts gathered so far. The blocked readers
 // that it leaves behind do not count as processes of the store.
-func TestLookAtADiskThatHangs(t *testing.T) {
+func TestInspectHungDisk(t *testing.T) {
 	t.Parallel()
 
 	h, d := hosttest.NewLocal(t, fmt.Sprintf(hosttest.ShowUnit, 0)), hosttest.DeployedIn(t.TempDir())

@@ -23,11 +23,11 @@ type Builder struct {
 }
 
 // NewBuilder starts a plan for the targets of req. The plan calls [Builder.Revalidate] before its first step.
-func NewBuilder(verb string, snap *cluster.Snapshot, req *Request) *Builder {
+func NewBuilder(operation string, snap *cluster.Snapshot, req *Request) *Builder {
 	p := &Builder{
 		Plan: &change.Plan{
 			SchemaVersion: cluster.SchemaVersion,
-			Verb:          verb,
+			Verb:          operation,
 			PDVersion:     snap.PDVersion,
 			ReadAt:        snap.ReadAt,
 			Topology:      req.Topology,

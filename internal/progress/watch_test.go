@@ -10,7 +10,7 @@ import (
 )
 
 // The store starts with 300 Regions and is polled every ten seconds.
-func TestWatchSaysHowLongItTakes(t *testing.T) {
+func TestWatchEstimatesTimeLeft(t *testing.T) {
 	const limits = 20 * time.Minute
 
 	for _, tt := range []struct {

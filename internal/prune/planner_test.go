@@ -38,7 +38,7 @@ func newPruning(b *hosttest.Bench) *pruning {
 	return p
 }
 
-func (p *pruning) prune() (ended, said string) {
+func (p *pruning) prune() (outcome, output string) {
 	p.Teardowns = nil
 	p.Select(p.NodesOf(4))
 
@@ -47,9 +47,9 @@ func (p *pruning) prune() (ended, said string) {
 		p.Fatalf("the plan has done %q: %v", p.Changes, err)
 	}
 
-	ended, said = p.Execute(p.Context(), plan)
+	outcome, output = p.Execute(p.Context(), plan)
 
-	return ended, fmt.Sprintln(said, "after", p.Clock.Sub(clustertest.Now))
+	return outcome, fmt.Sprintln(output, "after", p.Clock.Sub(clustertest.Now))
 }
 
 var keepData = map[string]Scope{"4": {KeepData: true}, hosttest.TiKVAddress: {KeepData: true}}
@@ -354,19 +354,19 @@ func TestPruneTidiesUp(t *testing.T) {
 }
 
 // A store whose step fails stays in the topology and in PD, and the next run completes the teardown.
-func TestPruneGoesOn(t *testing.T) {
+func TestPruneResumesAfterFailure(t *testing.T) {
 	for _, at := range []string{"stop", "remove", "delete " + hosttest.TiKVData, "delete " + hosttest.TiKVRoot} {
 		p := newPruning(hosttest.NewBench(t))
 		p.Errors[at] = clustertest.ErrLost
 
-		if ended, said := p.prune(); ended != stopped || p.Changes[len(p.Changes)-1] != at {
-			t.Errorf("%s: %s after %q: %s", at, ended, p.Changes, said)
+		if outcome, output := p.prune(); outcome != stopped || p.Changes[len(p.Changes)-1] != at {
+			t.Errorf("%s: %s after %q: %s", at, outcome, p.Changes, output)
 		}
 
 		p.Errors, p.Changes = nil, nil
 
-		if ended, said := p.prune(); ended != done || p.Unit.Exists() || len(p.Dirs) > 0 || p.Changes[len(p.Changes)-1] != "records" {
-			t.Errorf("%s, second run: %s after %q: %s", at, ended, p.Changes, said)
+		if outcome, output := p.prune(); outcome != done || p.Unit.Exists() || len(p.Dirs) > 0 || p.Changes[len(p.Changes)-1] != "records" {
+			t.Errorf("%s, second run: %s after %q: %s", at, outcome, p.Changes, output)
 		}
 	}
 }
@@ -428,9 +428,9 @@ func TestPruneIsInterrupted(t *testing.T) {
 		p.Changes = nil
 		p.Site.Removed, _ = state.ReadHosts(p.Context(), p.Site.State)
 
-		ended, said := p.prune()
-		if did := strings.Join(append(first, p.Changes...), ", "); err == nil || ended != done || did != pruned {
-			t.Errorf("after step %d: %v, then %s after %q: %s", steps, err, ended, did, said)
+		outcome, output := p.prune()
+		if did := strings.Join(append(first, p.Changes...), ", "); err == nil || outcome != done || did != pruned {
+			t.Errorf("after step %d: %v, then %s after %q: %s", steps, err, outcome, did, output)
 		}
 	}
 }
@@ -456,13 +456,13 @@ func TestPruneSparesPostponedNeighbour(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, said := p.Execute(p.Context(), plan); p.Changes != nil {
-		t.Errorf("did %q: %s", p.Changes, said)
+	if _, output := p.Execute(p.Context(), plan); p.Changes != nil {
+		t.Errorf("did %q: %s", p.Changes, output)
 	}
 }
 
 // A connection that breaks during the preview does not prevent an unattended run.
-func TestPreviewOutlastsALostAnswer(t *testing.T) {
+func TestPreviewToleratesLostResponse(t *testing.T) {
 	p := newPruning(hosttest.NewBench(t))
 	p.Site.LogIn = func(context.Context, string, bool) (host.Runner, error) { return unresponsiveHost{}, nil }
 	p.Select(p.NodesOf(4))

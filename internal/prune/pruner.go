@@ -152,16 +152,16 @@ func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) e
 		c.Confirmation = t.confirmation(p.Stores, prune, plan)
 	}
 
-	for _, cleaning := range prune.Teardowns {
-		switch waiting := storesOf(cleaning, p.Stores); {
-		case cleaning.Postponed == nil:
+	for _, teardown := range prune.Teardowns {
+		switch waiting := storesOf(teardown, p.Stores); {
+		case teardown.Postponed == nil:
 		case prune.Approved:
-			p.Postpone(cleaning.Postponed, waiting)
+			p.Postpone(teardown.Postponed, waiting)
 		case t.Unattended:
 			p.Advance(job.Tombstone, waiting)
-			p.LeaveOut(cleaning.Postponed, waiting)
+			p.LeaveOut(teardown.Postponed, waiting)
 		default:
-			p.LeaveOut(cleaning.Postponed, waiting)
+			p.LeaveOut(teardown.Postponed, waiting)
 		}
 	}
 
@@ -293,13 +293,13 @@ func (t *Pruner) Preview(
 	return entries(p.Stores, prune, prune.Teardowns), prune.SaveDisks, ctx.Err()
 }
 
-func keepsAllData(cleanings []*Teardown) bool {
-	return !slices.ContainsFunc(cleanings, func(c *Teardown) bool { return !c.KeepsData() })
+func keepsAllData(teardowns []*Teardown) bool {
+	return !slices.ContainsFunc(teardowns, func(c *Teardown) bool { return !c.KeepsData() })
 }
 
 // locations returns the distinct hosts and directories of teardowns.
-func locations(cleanings []*Teardown) (hosts, dirs []string) {
-	for _, c := range cleanings {
+func locations(teardowns []*Teardown) (hosts, dirs []string) {
+	for _, c := range teardowns {
 		hosts, dirs = lists.AppendNew(hosts, c.Instance.Host), lists.AppendNew(dirs, c.DeletedDirs()...)
 	}
 
@@ -307,13 +307,13 @@ func locations(cleanings []*Teardown) (hosts, dirs []string) {
 }
 
 // describeDeletions ends a sentence about a later teardown.
-func describeDeletions(cleanings []*Teardown) string {
+func describeDeletions(teardowns []*Teardown) string {
 	action := "the data will be deleted for good"
-	if len(cleanings) > 0 && keepsAllData(cleanings) {
+	if len(teardowns) > 0 && keepsAllData(teardowns) {
 		action = "the directories will be renamed"
 	}
 
-	hosts, dirs := locations(cleanings)
+	hosts, dirs := locations(teardowns)
 
 	return fmt.Sprintf("%s on %s: %s.", action, strings.Join(hosts, ", "), strings.Join(dirs, ", "))
 }

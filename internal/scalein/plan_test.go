@@ -58,7 +58,7 @@ func TestApplyToAStoreThatHasLeft(t *testing.T) {
 	}
 }
 
-func TestApplyRefusesWhenTheWorldMoved(t *testing.T) {
+func TestApplyRefusesStalePlan(t *testing.T) {
 	tests := map[string]func(*cluster.Snapshot){
 		"state":                    func(s *cluster.Snapshot) { clustertest.Offline(&s.Stores[3]) },
 		"another store leaves too": func(s *cluster.Snapshot) { clustertest.Offline(&s.Stores[0]) },
@@ -86,7 +86,7 @@ func TestApplyRefusesWhenTheWorldMoved(t *testing.T) {
 }
 
 // Without the member list, the cluster ID cannot be verified.
-func TestApplyCannotTell(t *testing.T) {
+func TestApplyIsInconclusiveWithoutMembers(t *testing.T) {
 	pd := newFakePD(t, fourStores())
 	plan := scaleInPlan(pd, new(fakeTopology), 4)
 	pd.snap = fourStores()

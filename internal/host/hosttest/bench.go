@@ -262,36 +262,36 @@ const (
 
 // Execute runs a plan unless its findings refuse it. It returns the outcome, and the findings and error as
 // text.
-func (b *Bench) Execute(ctx context.Context, plan *change.Plan) (ended, said string) {
-	said = b.Describe(plan.Findings)
+func (b *Bench) Execute(ctx context.Context, plan *change.Plan) (outcome, output string) {
+	output = b.Describe(plan.Findings)
 
 	switch finding.Verdict(plan.Findings) {
 	case finding.Problem:
-		return Refused, said
+		return Refused, output
 	case finding.Unknown:
-		return Inconclusive, said
+		return Inconclusive, output
 	}
 
 	b.AfterApproval()
 
 	if _, err := plan.Run(ctx, func(*change.Step) error { return nil }, nil); err != nil {
-		return Stopped, said + err.Error()
+		return Stopped, output + err.Error()
 	}
 
-	return Done, said
+	return Done, output
 }
 
 // Describe formats findings, and fails the test if a refusal has no advice.
-func (b *Bench) Describe(findings []finding.Finding) (said string) {
+func (b *Bench) Describe(findings []finding.Finding) (output string) {
 	for _, f := range findings {
-		said += fmt.Sprintln(f.Name, f.Summary, f.Evidence, f.Next)
+		output += fmt.Sprintln(f.Name, f.Summary, f.Evidence, f.Next)
 
 		if f.Next.IsZero() && (f.Result == finding.Problem || f.Result == finding.Unknown) {
 			b.Errorf("no way forward: %s", f.Summary)
 		}
 	}
 
-	return said
+	return output
 }
 
 // Expect runs a command and compares its outcome, its changes (joined by ", ") and a part of its output.

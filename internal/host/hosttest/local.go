@@ -79,8 +79,8 @@ func DeployedIn(dirs ...string) *host.Deployment {
 }
 
 // Inspect inspects a deployment, and fails the test on an error.
-func (h Local) Inspect(d *host.Deployment, aim string, more ...string) *host.Facts {
-	seen, err := d.Inspect(h.t.Context(), h, aim, more...)
+func (h Local) Inspect(d *host.Deployment, mode string, more ...string) *host.Facts {
+	seen, err := d.Inspect(h.t.Context(), h, mode, more...)
 	if err != nil {
 		h.t.Fatal(err)
 	}
