@@ -1,9 +1,7 @@
 package fence
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -76,10 +74,15 @@ func (f *Fencer) filterSilent(ctx context.Context, fences []*storeFence) []*stor
 func (f *storeFence) checkSilent(now host.StoreList) bool {
 	s := now.Stores[f.StoreID]
 	if s == nil {
+		reason := "PD has no record of it"
+		if now.Err != nil {
+			reason = now.Err.Error()
+		}
+
 		f.AddFinding(finding.Unknown, "heartbeat",
 			"cannot read the heartbeats of "+f.String()+" from PD",
 			advice.Text("run the command again"),
-			fmt.Sprint(cmp.Or(now.Err, errors.New("PD has no record of it"))))
+			reason)
 
 		return false
 	}

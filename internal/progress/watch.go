@@ -143,7 +143,9 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 
 		switch {
 		case store.Gone():
-			err = cmp.Or(err, s.finish(ctx, pd, snap))
+			if finishErr := s.finish(ctx, pd, snap); err == nil {
+				err = finishErr
+			}
 		case store.State == cluster.Up:
 			s.Phase = PhaseCameBack
 		default:
@@ -151,7 +153,7 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		}
 
 		if kind, text := s.describeTransition(&before); kind != "" {
-			events = append(events, Event{kind, now, s, text})
+			events = append(events, Event{Type: kind, At: now, Store: s, Text: text})
 		}
 
 		switch {
@@ -159,12 +161,12 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 			continue
 		case s.IsStalled() && !before.IsStalled():
 			text := "is standing still with " + humanize.Plural(s.Regions, "Region")
-			events = append(events, Event{EventStalled, now, s, text})
+			events = append(events, Event{Type: EventStalled, At: now, Store: s, Text: text})
 		case before.IsStalled() && !s.IsStalled():
-			events = append(events, Event{EventMoving, now, s, "is moving Regions again"})
+			events = append(events, Event{Type: EventMoving, At: now, Store: s, Text: "is moving Regions again"})
 		}
 
-		events = append(events, Event{EventProgress, now, s, ""})
+		events = append(events, Event{Type: EventProgress, At: now, Store: s})
 	}
 
 	return events, err

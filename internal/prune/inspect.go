@@ -1,7 +1,6 @@
 package prune
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,8 +85,12 @@ func (c *Teardown) findInstance(ctx context.Context, h host.Runner) error {
 	find.ReadOnly = true
 
 	out, err := h.Run(ctx, find)
-	if err != nil || !strings.HasSuffix(out, "end\n") {
-		return cmp.Or(err, fmt.Errorf("find %s on its host: the answer is not complete: %q", c.Instance.ID, out))
+	if err != nil {
+		return err
+	}
+
+	if !strings.HasSuffix(out, "end\n") {
+		return fmt.Errorf("find %s on its host: the answer is not complete: %q", c.Instance.ID, out)
 	}
 
 	c.Instance.Unit = c.DefaultUnit()

@@ -1,7 +1,6 @@
 package prune
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -112,10 +111,11 @@ func (c *Teardown) prepareHost(ctx context.Context) error {
 
 	now := c.planner.countPeers(ctx, c.Site.ReadStores(ctx))
 
-	err := cmp.Or(
-		change.Err(change.OpPrune, []finding.Finding{c.checkDrained(ctx, now)}),
-		c.CheckAddressFree(now.Stores, c.facts.Value("started")))
-	if err != nil {
+	if err := change.Err(change.OpPrune, []finding.Finding{c.checkDrained(ctx, now)}); err != nil {
+		return err
+	}
+
+	if err := c.CheckAddressFree(now.Stores, c.facts.Value("started")); err != nil {
 		return err
 	}
 
