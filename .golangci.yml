@@ -80,160 +80,190 @@ linters:
         - pattern: ^shellquote\.Join$
           msg: use shellword, the one quoting function; this package only splits the lines of ebb shell
     depguard:
-      # Values and arithmetic at the bottom, domain packages that know neither the
-      # terminal nor the network, cmd on top. Tests may join what the code keeps apart.
+      # The layers of ARCHITECTURE.md. A package imports its own layer and those below it, and the
+      # compiler rules out cycles within a layer. Tests may import anything.
       rules:
-        cluster:
-          list-mode: lax
-          files: ["**/pdclient/cluster/*.go", "!$test"]
-          deny:
-            - pkg: ebb
-              desc: the shared values and their quorum arithmetic depend on nothing
-            - pkg: os$
-              desc: a decision that reads files cannot be planned, shown and tested as a value
-            - pkg: net/http
-              desc: a decision must not depend on what a network answers while it is made
-            - pkg: golang.org/x/sys
-              desc: a decision does not speak to the system
-            - pkg: github.com/spf13
-              desc: flags are parsed in cmd
-            - pkg: github.com/AlecAivazis/survey
-              desc: questions are asked by internal/ui
-            - pkg: github.com/olekukonko/tablewriter
-              desc: tables are drawn by internal/ui
-        topology:
-          list-mode: lax
-          files: ["**/topology/*.go", "!$test"]
-          allow: [ebb/pdclient/cluster, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
-          deny:
-            - pkg: ebb
-              desc: an inventory is parsed, edited as bytes and matched to stores; it decides nothing
-            - pkg: os$
-              desc: a decision that reads files cannot be planned, shown and tested as a value
-            - pkg: net/http
-              desc: a decision must not depend on what a network answers while it is made
-            - pkg: golang.org/x/sys
-              desc: a decision does not speak to the system
-            - pkg: github.com/spf13
-              desc: flags are parsed in cmd
-            - pkg: github.com/AlecAivazis/survey
-              desc: questions are asked by internal/ui
-            - pkg: github.com/olekukonko/tablewriter
-              desc: tables are drawn by internal/ui
-        domain:
-          list-mode: lax
-          files: ["**/operators/*.go", "**/internal/diagnose/*.go", "**/internal/placement/*.go", "**/internal/change/*.go", "!$test"]
-          allow: [ebb/internal/advice, ebb/internal/change, ebb/pdclient/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
-          deny:
-            - pkg: ebb
-              desc: these packages decide from values; cmd joins them with the outside
-            - pkg: os$
-              desc: a decision that reads files cannot be planned, shown and tested as a value
-            - pkg: net/http
-              desc: a decision must not depend on what a network answers while it is made
-            - pkg: golang.org/x/sys
-              desc: a decision does not speak to the system
-            - pkg: github.com/spf13
-              desc: flags are parsed in cmd
-            - pkg: github.com/AlecAivazis/survey
-              desc: questions are asked by internal/ui
-            - pkg: github.com/olekukonko/tablewriter
-              desc: tables are drawn by internal/ui
-        decommission:
-          list-mode: lax
-          files: ["**/internal/decommission/*.go", "**/internal/tune/*.go", "!$test"]
-          allow: [ebb/internal/advice, ebb/internal/change, ebb/pdclient/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/ownership, ebb/internal/state, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
-          deny:
-            - pkg: ebb
-              desc: plans act through interfaces that cmd supplies
-            - pkg: os$
-              desc: a decision that reads files cannot be planned, shown and tested as a value
-            - pkg: net/http
-              desc: a decision must not depend on what a network answers while it is made
-            - pkg: golang.org/x/sys
-              desc: a decision does not speak to the system
-            - pkg: github.com/spf13
-              desc: flags are parsed in cmd
-            - pkg: github.com/AlecAivazis/survey
-              desc: questions are asked by internal/ui
-            - pkg: github.com/olekukonko/tablewriter
-              desc: tables are drawn by internal/ui
-        pdclient:
-          list-mode: lax
-          files: ["**/pdclient/*.go", "!$test"]
-          allow: [ebb/pdclient/cluster, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
-          deny:
-            - pkg: ebb
-              desc: the wire shapes of PD come out as cluster values
-            - pkg: github.com/spf13
-              desc: flags are parsed in cmd
-            - pkg: github.com/AlecAivazis/survey
-              desc: questions are asked by internal/ui
-            - pkg: github.com/olekukonko/tablewriter
-              desc: tables are drawn by internal/ui
         foundations:
           list-mode: lax
-          files: ["**/sshexec/*.go", "**/jq/*.go", "!$test"]
-          allow: [ebb/internal/shellword, ebb/internal/validate]
+          files:
+            - "**/internal/humanize/*.go"
+            - "**/internal/lists/*.go"
+            - "**/internal/parallel/*.go"
+            - "**/internal/shellword/*.go"
+            - "**/internal/validate/*.go"
+            - "**/internal/ui/*.go"
+            - "**/internal/runlog/*.go"
+            - "!$test"
           deny:
             - pkg: ebb
-              desc: commands on hosts, JSON programs and the journal know nothing of stores
-            - pkg: github.com/spf13
-              desc: flags are parsed in cmd
-            - pkg: github.com/AlecAivazis/survey
-              desc: questions are asked by internal/ui
-            - pkg: github.com/olekukonko/tablewriter
-              desc: tables are drawn by internal/ui
-        ui:
+              desc: these packages know nothing about clusters
+        libraries:
           list-mode: lax
-          files: ["**/internal/ui/*.go", "!$test"]
+          files:
+            - "**/topology/*.go"
+            - "**/topology/file/*.go"
+            - "**/pdclient/*.go"
+            - "**/pdclient/cluster/*.go"
+            - "**/sshexec/*.go"
+            - "**/jq/*.go"
+            - "!$test"
+          allow:
+            - ebb/internal/humanize
+            - ebb/internal/lists
+            - ebb/internal/parallel
+            - ebb/internal/shellword
+            - ebb/internal/validate
+            - ebb/pdclient/cluster
+            - ebb/topology$
           deny:
             - pkg: ebb
-              desc: terminal primitives know nothing of TiKV
-            - pkg: github.com/spf13
-              desc: flags are parsed in cmd
-        render:
+              desc: a public package depends only on the foundations
+        decisions:
           list-mode: lax
-          files: ["**/cmd/render/**/*.go", "!$test"]
+          files:
+            - "**/internal/advice/*.go"
+            - "**/internal/finding/*.go"
+            - "**/internal/placement/*.go"
+            - "**/internal/diagnose/*.go"
+            - "**/internal/change/*.go"
+            - "**/internal/pdhealth/*.go"
+            - "**/operators/*.go"
+            - "!$test"
+          allow:
+            - ebb/internal/humanize
+            - ebb/internal/lists
+            - ebb/internal/parallel
+            - ebb/internal/shellword
+            - ebb/internal/validate
+            - ebb/pdclient/cluster
+            - ebb/internal/advice
+            - ebb/internal/finding
+            - ebb/internal/placement
+            - ebb/internal/diagnose
+            - ebb/internal/change
           deny:
-            - pkg: ebb/pdclient
-              desc: rendering turns values into text and fetches nothing
-            - pkg: ebb/sshexec
-              desc: rendering turns values into text and fetches nothing
-            - pkg: github.com/spf13
-              desc: rendering is the same for a command and a test
+            - pkg: ebb
+              desc: decisions are computed from values
+        plans:
+          list-mode: lax
+          files:
+            - "**/internal/host/*.go"
+            - "**/internal/progress/*.go"
+            - "**/internal/tune/*.go"
+            - "**/internal/preflight/*.go"
+            - "**/internal/ownership/*.go"
+            - "**/internal/state/*.go"
+            - "!$test"
+          allow:
+            - ebb/internal/humanize
+            - ebb/internal/lists
+            - ebb/internal/parallel
+            - ebb/internal/shellword
+            - ebb/internal/validate
+            - ebb/pdclient/cluster
+            - ebb/internal/advice
+            - ebb/internal/finding
+            - ebb/internal/placement
+            - ebb/internal/diagnose
+            - ebb/internal/change
+            - ebb/internal/host
+            - ebb/internal/progress
+            - ebb/internal/tune
+            - ebb/internal/preflight
+            - ebb/internal/ownership
+            - ebb/internal/state
+            - ebb/operators
+            - ebb/sshexec
+            - ebb/topology$
+          deny:
+            - pkg: ebb
+              desc: plans reach PD and the hosts through interfaces
+        no-io:
+          list-mode: lax
+          files:
+            - "**/pdclient/cluster/*.go"
+            - "**/topology/*.go"
+            - "**/operators/*.go"
+            - "**/internal/advice/*.go"
+            - "**/internal/finding/*.go"
+            - "**/internal/placement/*.go"
+            - "**/internal/diagnose/*.go"
+            - "**/internal/change/*.go"
+            - "**/internal/preflight/*.go"
+            - "**/internal/progress/*.go"
+            - "**/internal/tune/*.go"
+            - "**/internal/host/*.go"
+            - "!$test"
+          deny:
+            - pkg: os$
+              desc: a decision that reads files cannot be tested as a value
+            - pkg: net/http
+              desc: a decision must not depend on the network
         engine:
           list-mode: lax
           files:
+            - "**/internal/reconcile/*.go"
+            - "**/internal/job/*.go"
             - "**/internal/session/*.go"
             - "**/internal/statusapi/*.go"
+            - "**/internal/metadata/*.go"
             - "**/internal/failure/*.go"
-            - "**/internal/job/*.go"
-            - "**/internal/drain/*.go"
-            - "**/internal/reconcile/*.go"
-            - "**/internal/scalein/*.go"
-            - "**/internal/prune/*.go"
-            - "**/internal/fence/*.go"
-            - "**/internal/tune/*.go"
-            - "**/internal/orphans/*.go"
-            - "**/internal/pdrecover/*.go"
-            - "**/internal/inventory/*.go"
-            - "**/internal/audit/*.go"
-            - "**/internal/bundle/*.go"
             - "!$test"
+          deny:
+            - pkg: ebb/internal/scalein
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/fence
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/prune
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/drain
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/orphans
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/pdrecover
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/inventory
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/audit
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/bundle
+              desc: the operations depend on the engine, not the reverse
+        no-terminal:
+          list-mode: lax
+          files: ["$all", "!$test", "!**/cmd/**", "!**/internal/ui/**", "!**/playground/**", "!**/kube/**"]
           deny:
             - pkg: ebb/cmd
               desc: the command line depends on the engine, not the reverse
             - pkg: ebb/internal/ui
-              desc: the engine reports through interfaces and does not use the terminal
+              desc: report events to a frontend instead
+            - pkg: github.com/spf13
+              desc: flags are parsed in cmd
+            - pkg: github.com/AlecAivazis/survey
+              desc: prompts belong to internal/ui
+            - pkg: github.com/olekukonko/tablewriter
+              desc: tables belong to internal/ui
+        render:
+          list-mode: lax
+          files:
+            - "**/cmd/render/*.go"
+            - "!$test"
+          deny:
+            - pkg: ebb/pdclient$
+              desc: rendering fetches nothing
+            - pkg: ebb/sshexec
+              desc: rendering fetches nothing
+            - pkg: ebb/internal/session
+              desc: rendering fetches nothing
             - pkg: github.com/spf13
               desc: flags are parsed in cmd
         fakes:
           list-mode: lax
-          files: ["**/cmd/**/*.go", "!$test", "!**/playground/**"]
+          files:
+            - "**/cmd/*.go"
+            - "!$test"
           deny:
             - pkg: ebb/pdclient/pdtest
-              desc: a PD in memory belongs into tests
+              desc: the in-memory PD is for tests
     nolintlint:
       require-explanation: true
       require-specific: true
