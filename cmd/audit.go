@@ -46,7 +46,7 @@ A scale-in that tiup or pd-ctl began is listed too, but without a date: PD keeps
 
 The record is in PD's etcd, below /ebb/. It has the last 100 commands of 90 days, and
 all stores that ebb has removed.` +
-			readExitStatus(ExitCannotTell),
+			readExitStatus(ExitInconclusive),
 		Example: `  ebb audit prod --since 30d
   ebb audit prod --jq '.stores[] | select(.state == "removed")'`,
 		Args: clusterArg,
@@ -124,7 +124,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 		}
 	}
 
-	if r := doc.Raised; r.Faster() {
+	if r := doc.Raised; r.IsAboveDefault() {
 		env.printMessage(kindNote, "%s has sped up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
 		env.printMessage(kindHint, "return to PD's own speed with: ebb tune restore %s", flags)
 	}
@@ -136,15 +136,15 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 func operationRow(o state.Operation, zone *time.Location) []ui.Cell {
 	result, style := resultLabels[o.Result], ui.Yellow
 	if o.Result == ExitDone.String() {
-		result, style = o.Goal, ui.Green
+		result, style = o.TargetPhase, ui.Green
 	}
 
 	return []ui.Cell{
 		ui.Text("When", 0, formatDate(o.Began, zone)),
-		ui.Text("Who", 0, o.Actor).Shrinks(12),
-		ui.Text("What", 0, o.Verb),
-		ui.Text("Store", 0, formatStores(o.Stores...)).Shrinks(20),
-		ui.Text("Result", 0, cmp.Or(result, o.Result)).In(style),
+		ui.Text("Who", 0, o.Actor).WithMinWidth(12),
+		ui.Text("What", 0, o.Command),
+		ui.Text("Store", 0, formatStores(o.Stores...)).WithMinWidth(20),
+		ui.Text("Result", 0, cmp.Or(result, o.Result)).WithStyle(style),
 		ui.Text("Note", 1, cmp.Or(o.Error, o.Note, o.Reason)).Optional(),
 	}
 }
@@ -158,7 +158,7 @@ func historyRow(s *audit.StoreHistory, zone *time.Location) []ui.Cell {
 
 	return []ui.Cell{
 		ui.Text("Store", 0, formatStores(s.StoreRef)),
-		ui.Text("Now", 0, s.State).In(style),
+		ui.Text("Now", 0, s.State).WithStyle(style),
 		ui.Text("Begun", 0, formatDate(s.Begun, zone)),
 		ui.Text("By", 0, cmp.Or(s.BegunBy, "not ebb")),
 		ui.Text("Ended", 1, formatDate(s.Ended, zone)).Optional(),

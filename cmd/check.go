@@ -53,7 +53,7 @@ live majority.
 
 The exit code is the answer to the first question. With --lost, only the second one is
 answered, and the exit code is that answer.` +
-			readExitStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  ebb check prod
   ebb check prod --pick 3
   ebb check prod -N 10.0.1.7:20160,10.0.1.8:20160
@@ -120,7 +120,7 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 		return err
 	}
 
-	refused := change.Err(change.OpCheck, findings)
+	refused := change.CheckFindings(change.OpCheck, findings)
 	if env.Streams.Out.IsTerminal() {
 		refused = o.silenceError(refused)
 	}
@@ -139,7 +139,7 @@ func (o *checkOptions) selectNodes(sess *session.Session) ([]topology.Node, erro
 	for _, zone := range o.zones {
 		key, value, _ := strings.Cut(zone, "=")
 
-		inZone := cluster.StoresThat(sess.Snap.Stores, func(s *cluster.Store) bool {
+		inZone := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool {
 			return !s.Gone() && s.Label(key) == value
 		})
 		if value == "" || len(inZone) == 0 {
@@ -174,5 +174,5 @@ func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.S
 		return err
 	}
 
-	return o.silenceError(change.Err(change.OpCheck, choice.Stores[0].Findings))
+	return o.silenceError(change.CheckFindings(change.OpCheck, choice.Stores[0].Findings))
 }

@@ -111,7 +111,7 @@ func formatNodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
 
 		return lists.Map([]string{
 			n.Name(), "store " + s.ID.String(), snap.Zone(s), s.StateName,
-			humanize.Counted(s.RegionCount, "Region"), humanize.FormatMiB(s.RegionSizeMiB), silent,
+			humanize.CountWithNoun(s.RegionCount, "Region"), humanize.FormatMiB(s.RegionSizeMiB), silent,
 		}, cell)
 	})
 

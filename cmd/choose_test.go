@@ -21,7 +21,7 @@ import (
 // runWithReplies runs the program with a scripted operator.
 func runWithReplies(t *testing.T, answers []uitest.Reply, args ...string) (ExitCode, *ui.TestStreams) {
 	t.Helper()
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	streams.SetTTY(true, true, true)
 	streams.Setenv("XDG_STATE_HOME", t.TempDir())
 	streams.Setenv("HOME", t.TempDir())
@@ -72,7 +72,7 @@ func TestChooseNodes(t *testing.T) {
 	given("scale-in", nil, ExitDeclined, "the space bar marks", uitest.Choose(which))
 	given("scale-in", nil, ExitInterrupted, "nothing was changed", uitest.Fails(which, ui.ErrInterrupted))
 	given("scale-in", nil, ExitFailed, "broken", uitest.Fails(which, errors.New("broken")))
-	given("scale-in", setOffline(1, 2, 3, 4, 5), ExitNo, "no store is Up")
+	given("scale-in", setOffline(1, 2, 3, 4, 5), ExitRefused, "no store is Up")
 
 	// The preflight checks use PD's state after the selection, not before it.
 	meanwhile := func(pd *pdtest.PD) { pd.Inject(pdtest.Fault{On: "GET /stores", Then: setOffline(4)}) }
@@ -82,14 +82,14 @@ func TestChooseNodes(t *testing.T) {
 	// A single candidate needs no selection.
 	given("cancel-offline", setOffline(4), ExitDone, "", uitest.Confirm("Up again?", true))
 	pd.ExpectWrites(t, "POST /store/4/state?state=Up")
-	given("fence", silent, ExitCannotTell, "chosen: -N ")
+	given("fence", silent, ExitInconclusive, "chosen: -N ")
 
 	given("cancel-offline", nil, ExitDone, "no store is Offline")
-	given("fence", nil, ExitNo, "every store sends heartbeats")
+	given("fence", nil, ExitRefused, "every store sends heartbeats")
 	given("force-remove", func(pd *pdtest.PD) {
 		silent(pd)
 		pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Tombstone })
-	}, ExitNo, "nothing to remove")
+	}, ExitRefused, "nothing to remove")
 }
 
 func setOffline(ids ...cluster.StoreID) func(*pdtest.PD) {

@@ -52,7 +52,7 @@ cause comes first.
 values. --from diagnoses such a file on any machine.
 
 --list names all causes. docs/causes (installed in share/doc/ebb) describes them.` +
-			readExitStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  ebb diagnose prod
   ebb diagnose prod -N 10.0.1.7:20160 --for 30s
   ebb diagnose -u http://10.0.1.2:2379 --bundle night.json
@@ -142,7 +142,7 @@ func (o *diagnoseOptions) loadEvidence(
 		}
 	}
 
-	opts := diagnose.CollectOptions{Stores: diagnose.Leaving(sess.Snap), For: o.sampleInterval}
+	opts := diagnose.CollectOptions{Stores: diagnose.LeavingStores(sess.Snap), For: o.sampleInterval}
 
 	ev, err := o.collectEvidence(ctx, sess, opts)
 	if err != nil {

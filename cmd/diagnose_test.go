@@ -45,12 +45,12 @@ func TestDiagnoseEveryVersion(t *testing.T) {
 			pd := leavingCluster(t, p)
 			stdout, stderr, code := ebb(t, "diagnose", "-u", strings.Join(pd.URLs(), ","), "-o", "json")
 
-			var r struct{ Outlook placement.Outlook }
+			var r struct{ Outlook placement.Forecast }
 			if err := json.Unmarshal([]byte(stdout), &r); code != ExitDone || err != nil {
 				t.Fatalf("exit %d, %v\n%s%s", code, err, stdout, stderr)
 			}
 
-			if len(r.Outlook.Holds) != 1 || r.Outlook.Holds[0].Reason != placement.Waiting {
+			if len(r.Outlook.Blocked) != 1 || r.Outlook.Blocked[0].Reason != placement.Waiting {
 				t.Errorf("outlook %+v", r.Outlook)
 			}
 
@@ -160,7 +160,7 @@ func TestSilentStoreHostIsInspected(t *testing.T) {
 			t.Parallel()
 			pd := leavingCluster(t, pdtest.V8_5)
 			pd.Silence(2, 5*time.Minute)
-			streams := ui.Test("")
+			streams := ui.NewTestStreams("")
 			streams.Setenv("HOME", t.TempDir())
 			env := systemEnv(streams.Streams)
 			watchJSON(t, env)

@@ -168,7 +168,7 @@ func (e *Env) endLog(code ExitCode, err error) string {
 
 	e.Log.Info("command ended", attrs...)
 
-	failures := []ExitCode{ExitFailed, ExitCannotTell, ExitPartly, ExitUnreachable, ExitLocked}
+	failures := []ExitCode{ExitFailed, ExitInconclusive, ExitPartial, ExitUnreachable, ExitLocked}
 	if log.isChange && slices.Contains(failures, code) {
 		log.Save()
 	}

@@ -169,7 +169,7 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 		pd.Inject(*fault)
 	}
 
-	streams, home := ui.Test(""), t.TempDir()
+	streams, home := ui.NewTestStreams(""), t.TempDir()
 	streams.Setenv("HOME", home)
 
 	path := filepath.Join(home, "topology.yaml")

@@ -102,7 +102,7 @@ func exampleFiles(t *testing.T) string {
 
 func runExample(t *testing.T, dir, line string) {
 	args := exampleCommand(t, line)
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	streams.SetTTY(true, true, true)
 	streams.Setenv("HOME", dir)
 	env := systemEnv(streams.Streams)

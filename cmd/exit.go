@@ -15,34 +15,34 @@ type ExitCode int
 
 // The exit codes. 2 is not used, because the Go runtime exits with 2 on a panic.
 const (
-	ExitDone        ExitCode = 0
-	ExitFailed      ExitCode = 1
-	ExitNo          ExitCode = 3
-	ExitUsage       ExitCode = 4
-	ExitCannotTell  ExitCode = 5
-	ExitDeclined    ExitCode = 6
-	ExitInProgress  ExitCode = 7
-	ExitPartly      ExitCode = 8
-	ExitUnreachable ExitCode = 9
-	ExitLocked      ExitCode = 10
-	ExitCancelled   ExitCode = 11
-	ExitInterrupted ExitCode = 130
+	ExitDone         ExitCode = 0
+	ExitFailed       ExitCode = 1
+	ExitRefused      ExitCode = 3
+	ExitUsage        ExitCode = 4
+	ExitInconclusive ExitCode = 5
+	ExitDeclined     ExitCode = 6
+	ExitInProgress   ExitCode = 7
+	ExitPartial      ExitCode = 8
+	ExitUnreachable  ExitCode = 9
+	ExitLocked       ExitCode = 10
+	ExitCancelled    ExitCode = 11
+	ExitInterrupted  ExitCode = 130
 )
 
 // exitCodes has the name of each code in JSON errors, and its description in the help.
 var exitCodes = map[ExitCode]struct{ name, text string }{
-	ExitDone:        {"done", "done, or there was nothing to do"},
-	ExitFailed:      {"failed", "failed; stderr says what and why"},
-	ExitNo:          {"no", "no: refused as unsafe, with nothing changed, or a problem was found"},
-	ExitUsage:       {"usage", "wrong flags or arguments, or an invalid file; nothing was changed"},
-	ExitCannotTell:  {"cannot-tell", "inconclusive: a check could not run; nothing was changed"},
-	ExitDeclined:    {"declined", "declined at the prompt; nothing was changed"},
-	ExitInProgress:  {"in-progress", "in progress: timed out or detached; the scale-in continues"},
-	ExitPartly:      {"partly", "partly done; stderr lists what is left, and the same command continues"},
-	ExitUnreachable: {"unreachable", "PD could not be reached in time"},
-	ExitLocked:      {"locked", "another operation holds the lock"},
-	ExitCancelled:   {"cancelled", "the scale-in was cancelled half way; see ebb jobs before you run it again"},
-	ExitInterrupted: {"interrupted", "interrupted before anything was changed"},
+	ExitDone:         {"done", "done, or there was nothing to do"},
+	ExitFailed:       {"failed", "failed; stderr says what and why"},
+	ExitRefused:      {"no", "no: refused as unsafe, with nothing changed, or a problem was found"},
+	ExitUsage:        {"usage", "wrong flags or arguments, or an invalid file; nothing was changed"},
+	ExitInconclusive: {"cannot-tell", "inconclusive: a check could not run; nothing was changed"},
+	ExitDeclined:     {"declined", "declined at the prompt; nothing was changed"},
+	ExitInProgress:   {"in-progress", "in progress: timed out or detached; the scale-in continues"},
+	ExitPartial:      {"partly", "partly done; stderr lists what is left, and the same command continues"},
+	ExitUnreachable:  {"unreachable", "PD could not be reached in time"},
+	ExitLocked:       {"locked", "another operation holds the lock"},
+	ExitCancelled:    {"cancelled", "the scale-in was cancelled half way; see ebb jobs before you run it again"},
+	ExitInterrupted:  {"interrupted", "interrupted before anything was changed"},
 }
 
 func (c ExitCode) String() string { return exitCodes[c].name }
@@ -67,7 +67,7 @@ func readExitStatus(more ...ExitCode) string {
 
 // changeExitStatus is exitStatus with the codes common to all commands that change a cluster.
 func changeExitStatus(more ...ExitCode) string {
-	return readExitStatus(append(more, ExitNo, ExitCannotTell, ExitDeclined, ExitPartly, ExitLocked)...)
+	return readExitStatus(append(more, ExitRefused, ExitInconclusive, ExitDeclined, ExitPartial, ExitLocked)...)
 }
 
 // errSilent marks a failure that has already been reported. It sets the exit code but is not printed.
@@ -77,12 +77,12 @@ var errSilent = errors.New("failed; why was said already")
 var exitCodeByKind = map[failure.Kind]ExitCode{
 	failure.None:         ExitDone,
 	failure.Failed:       ExitFailed,
-	failure.Refused:      ExitNo,
+	failure.Refused:      ExitRefused,
 	failure.InvalidInput: ExitUsage,
-	failure.Inconclusive: ExitCannotTell,
+	failure.Inconclusive: ExitInconclusive,
 	failure.Declined:     ExitDeclined,
 	failure.InProgress:   ExitInProgress,
-	failure.Partial:      ExitPartly,
+	failure.Partial:      ExitPartial,
 	failure.Unreachable:  ExitUnreachable,
 	failure.Locked:       ExitLocked,
 	failure.Cancelled:    ExitCancelled,

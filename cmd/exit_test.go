@@ -17,7 +17,7 @@ import (
 
 func TestExitCodeOf(t *testing.T) {
 	plain := errors.New("plain")
-	unreachable := &pdclient.UnreachableError{Tries: []pdclient.Try{{
+	unreachable := &pdclient.UnreachableError{Tries: []pdclient.ServerError{{
 		Endpoint: "http://a:1", Err: context.DeadlineExceeded,
 	}}}
 
@@ -32,28 +32,28 @@ func TestExitCodeOf(t *testing.T) {
 		{"plain", plain, ExitFailed},
 		{"usage", failure.InvalidInput.Wrap(plain, ""), ExitUsage},
 		{"coded", failure.Locked.Wrap(plain, ""), ExitLocked},
-		{"coded over all else", failure.Refused.Wrap(failure.InvalidInput.Wrap(plain, ""), ""), ExitNo},
+		{"coded over all else", failure.Refused.Wrap(failure.InvalidInput.Wrap(plain, ""), ""), ExitRefused},
 		{"declined", failure.ErrDeclined, ExitDeclined},
 		{"unknown node", topology.ErrNode, ExitUsage},
 		{"tls file", pdclient.ErrTLSFile, ExitUsage},
 		{"joined nodes", errors.Join(topology.ErrNode, topology.ErrNode), ExitUsage},
-		{"refused", &change.RefusedError{}, ExitNo},
-		{"moved", &change.MovedError{}, ExitNo},
-		{"cannot tell", &change.RefusedError{Findings: []finding.Finding{{}}}, ExitCannotTell},
+		{"refused", &change.RefusedError{}, ExitRefused},
+		{"moved", &change.ClusterChangedError{}, ExitRefused},
+		{"cannot tell", &change.RefusedError{Findings: []finding.Finding{{}}}, ExitInconclusive},
 		{"Ctrl-C at a prompt", ui.ErrInterrupted, ExitInterrupted},
 		{"Ctrl-C elsewhere", context.Canceled, ExitInterrupted},
 		{"unreachable", unreachable, ExitUnreachable},
 		{"no leader", pdclient.ErrNoLeader, ExitUnreachable},
 		{"deadline", context.DeadlineExceeded, ExitUnreachable},
-		{"outcome unknown", unknownOutcome, ExitPartly},
-		{"partly", &change.PartialError{Err: plain}, ExitPartly},
-		{"partly, then refused", &change.PartialError{Err: failure.Inconclusive.Wrap(plain, "")}, ExitPartly},
-		{"partly, then interrupted", &change.PartialError{Err: context.Canceled}, ExitPartly},
-		{"partly, then unreachable", &change.PartialError{Err: unreachable}, ExitPartly},
+		{"outcome unknown", unknownOutcome, ExitPartial},
+		{"partly", &change.PartialError{Err: plain}, ExitPartial},
+		{"partly, then refused", &change.PartialError{Err: failure.Inconclusive.Wrap(plain, "")}, ExitPartial},
+		{"partly, then interrupted", &change.PartialError{Err: context.Canceled}, ExitPartial},
+		{"partly, then unreachable", &change.PartialError{Err: unreachable}, ExitPartial},
 		{"file locked", file.ErrLocked, ExitLocked},
 		{"tiup's lock", file.ErrScaleOut, ExitLocked},
-		{"file changed", file.ErrChanged, ExitNo},
-		{"file changed, partly", &change.PartialError{Err: file.ErrChanged}, ExitPartly},
+		{"file changed", file.ErrChanged, ExitRefused},
+		{"file changed, partly", &change.PartialError{Err: file.ErrChanged}, ExitPartial},
 		{"pd said no", &pdclient.StatusError{Status: 400}, ExitFailed},
 	}
 

@@ -39,7 +39,7 @@ stores, what PD does with it now, and which stores PD could move it to, with the
 reason against each of the others.
 
 -N asks about another store. One that is Up is judged as if it were scaled in now.` +
-			readExitStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  ebb explain 4711 prod
   ebb explain 4711 -u http://10.0.1.2:2379 -N 5 -o json --jq '.stores[].candidates[]'`,
 		Args: cobra.ArbitraryArgs,
@@ -71,7 +71,7 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 		return fmt.Errorf("explain Region %d: %w", id, err)
 	}
 
-	leaving := slices.DeleteFunc(diagnose.Leaving(sess.Snap), func(id cluster.StoreID) bool {
+	leaving := slices.DeleteFunc(diagnose.LeavingStores(sess.Snap), func(id cluster.StoreID) bool {
 		return r.PeerOn(id) == nil
 	})
 

@@ -44,7 +44,7 @@ type forceCommand struct {
 }
 
 func newForceCommand(t *testing.T) *forceCommand {
-	f := &forceCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), streams: ui.Test("")}
+	f := &forceCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), streams: ui.NewTestStreams("")}
 	f.pd.AddStores(1, 2, 3, 4, 5)
 
 	for id, stores := range map[cluster.RegionID][]cluster.StoreID{1: {1, 2, 4}, 2: {2, 3, 5}, 3: {1, 2, 3}} {
@@ -199,7 +199,7 @@ func TestPruneRetainsFilesOfOtherInstances(t *testing.T) {
 			ExitDone,
 			"of cluster sync",
 		},
-		{"dm/clusters/sync/meta.yaml", "topology: [", ExitNo, "the topology of cluster sync cannot be read"},
+		{"dm/clusters/sync/meta.yaml", "topology: [", ExitRefused, "the topology of cluster sync cannot be read"},
 	} {
 		f := newForceCommand(t)
 		f.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
@@ -275,7 +275,7 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 			f.pd.EditStore(4, func(s *cluster.Store) { s.Address = tt.dead })
 			f.pd.EditStore(5, func(s *cluster.Store) { s.Address = tt.live })
 			f.pd.Revive(5)
-			f.run(ExitCannotTell, "fence", "-N", "4", "--yes", "--fence-hook", "false")
+			f.run(ExitInconclusive, "fence", "-N", "4", "--yes", "--fence-hook", "false")
 			f.wantText(tt.wantText)
 		})
 	}

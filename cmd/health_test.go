@@ -72,7 +72,7 @@ func TestNewPDIsGivenTimeForHeartbeats(t *testing.T) {
 				})
 			}
 
-			streams := ui.Test("")
+			streams := ui.NewTestStreams("")
 			env := systemEnv(streams.Streams)
 			env.Sleep = func(ctx context.Context, _ time.Duration) error {
 				pd.Revive(1)

@@ -27,7 +27,7 @@ func commands(t *testing.T) []*cobra.Command {
 		}
 	}
 
-	add(newRoot(systemEnv(ui.Test("").Streams)))
+	add(newRoot(systemEnv(ui.NewTestStreams("").Streams)))
 
 	return list
 }
@@ -53,7 +53,7 @@ func TestHelp(t *testing.T) {
 				help = append([]string{"help"}, args...)
 			}
 
-			streams := ui.Test("")
+			streams := ui.NewTestStreams("")
 			env := systemEnv(streams.Streams)
 			if code := run(t.Context(), env, help); code != ExitDone {
 				t.Errorf("exit code %d", code)

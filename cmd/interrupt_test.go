@@ -221,7 +221,7 @@ func (f *forceCommand) interrupted(ctx context.Context, args []string, complete 
 		wrong = "the exit code says the opposite of what it did"
 	case code == ExitDone && after != complete:
 		wrong = "it says that all is done"
-	case code == ExitPartly && after == complete && args[0] != "fence" && args[0] != "orphans": // these must also verify the result
+	case code == ExitPartial && after == complete && args[0] != "fence" && args[0] != "orphans": // these must also verify the result
 		wrong = "it says that something is left"
 	}
 

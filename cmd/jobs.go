@@ -39,7 +39,7 @@ shows each unfinished job from any machine: who approved it, when and why, wheth
 process is running it, the phase of each store, and what the store waits for.
 
 Continue a job with ebb resume. Take a store out of it with ebb cancel-offline.` +
-			readExitStatus(ExitCannotTell),
+			readExitStatus(ExitInconclusive),
 		Example: `  ebb jobs prod
   ebb jobs prod --all --jq '.jobs[] | {id, state, reason}'`,
 		Args: clusterArg,

@@ -241,7 +241,7 @@ func (s *script) dial(_ context.Context, _, address string) (net.Conn, error) {
 }
 
 func runLapse(ts *testscript.TestScript, _ bool, args []string) {
-	s, streams := scriptOf(ts), ui.Test("")
+	s, streams := scriptOf(ts), ui.NewTestStreams("")
 	began, start := s.pass(0), time.Now()
 
 	streams.Setenv("HOME", ts.Getenv("HOME"))

@@ -55,7 +55,7 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	env.command, _, _ = root.Find(joinJQArgs(args))
 
 	if c := env.command; c.GroupID == groupChange || c.HasParent() && c.Parent().GroupID == groupChange {
-		defer env.Streams.Outlive()()
+		defer env.Streams.IgnoreBrokenPipe()()
 	}
 
 	err := root.ExecuteContext(ctx)

@@ -134,7 +134,7 @@ func setUpScript(env *testscript.Env, s *script) error {
 			env.T().Fatal(fmt.Sprint("never happened: ", s.planned))
 		}
 
-		if problems := append(s.pd.Violations(), s.pd.Unused()...); len(problems) > 0 {
+		if problems := append(s.pd.Violations(), s.pd.UnusedFaults()...); len(problems) > 0 {
 			env.T().Fatal("pd: " + strings.Join(problems, "\npd: "))
 		}
 	})

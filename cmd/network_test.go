@@ -50,13 +50,13 @@ func TestIrreversibleStepVerifiesReplicas(t *testing.T) {
 		},
 		"store 2 does not": {
 			func(t *testing.T, id cluster.StoreID) string { return statusPort(t, id != 2) }, "unfenced",
-			ExitCannotTell,
+			ExitInconclusive,
 			"cannot tell whether the other stores reach store 2: PD tells only since 8.5.5",
 		},
 		"no status port answers": {
 			func(*testing.T, cluster.StoreID) string { return "127.0.0.1:1" },
 			"unfenced",
-			ExitCannotTell,
+			ExitInconclusive,
 			"continue anyway with --accept-risk=network",
 		},
 		"a person knows better": {
@@ -86,7 +86,7 @@ func TestDisabledNetworkCheck(t *testing.T) {
 		f.pd.EditStore(id, func(s *cluster.Store) { s.StatusAddress = statusPort(t, id != 2) })
 	}
 
-	f.run(ExitCannotTell, "force-remove", "-N", "4", "--dry-run", "--accept-risk", "unfenced")
+	f.run(ExitInconclusive, "force-remove", "-N", "4", "--dry-run", "--accept-risk", "unfenced")
 	f.wantText("cannot tell whether the other stores reach store 2")
 	f.pd.ExpectWrites(t)
 }

@@ -92,7 +92,7 @@ for up to 90 seconds. Exit status 0 means that there are no orphans, 3 that ther
 
 ebb orphans script writes the safe removals as commands, with a line for each other orphan.
 ebb orphans apply removes the safe orphans.` +
-			readExitStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  ebb orphans prod --store 97,98
   ebb orphans -t topology.yaml -o json --jq '.orphans[] | select(.verdict == "refuse")'`,
 	}
@@ -107,7 +107,7 @@ checked when the command was written, and pd-ctl does not check it again: run th
 within minutes. Orphans that are left alone are comments with their reasons.
 
 Exit status 3 means that there are orphans, but none that is safe to remove.` +
-			readExitStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  ebb orphans script prod
   ebb orphans script prod --store 97 > remove.sh`,
 	}
@@ -143,17 +143,17 @@ orphans remain, 3 that none was safe.` +
 
 func (o *orphansOptions) list(ctx context.Context, _ *session.Session, survey *orphans.Survey) error {
 	report := survey.Report
-	peers := humanize.Counted(len(report.Orphans), "orphan peer")
+	peers := humanize.CountWithNoun(len(report.Orphans), "orphan peer")
 
 	err := o.show(ctx, o.env, orphansDocument{newEnvelope("orphans"), report}, func(out *ui.Output) {
 		if len(report.Orphans) == 0 {
-			all := humanize.Counted(report.Regions, "Region")
+			all := humanize.CountWithNoun(report.Regions, "Region")
 			out.Line(ui.Green, "No orphan peers: none of "+all+" has a peer on a removed store.")
 
 			return
 		}
 
-		ids := lists.Map(report.Stores, func(g operators.GoneStore) cluster.StoreID { return g.ID })
+		ids := lists.Map(report.Stores, func(g operators.RemovedStore) cluster.StoreID { return g.ID })
 		render.Orphans(out, peers+" on "+cluster.StoresText(ids), report.Orphans)
 	})
 
@@ -190,7 +190,7 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 		case orphan.Verdict != operators.Safe:
 			// The texts can quote PD. A line break in them would end the comment.
 			text = fmt.Appendf(text, "# %s: %s: %s; %s\n",
-				strings.ToUpper(orphan.Verdict), peer, ui.Clean(orphan.Text), ui.Clean(orphan.Instead))
+				strings.ToUpper(orphan.Verdict), peer, ui.Clean(orphan.Text), ui.Clean(orphan.Remediation))
 
 		case orphan.RegionID == changed:
 			text = fmt.Appendf(text,

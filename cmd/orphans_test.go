@@ -91,7 +91,7 @@ func TestOrphansApplyProbesStoresAgain(t *testing.T) {
 	pd.AddStores(97)
 	pd.EditStore(97, func(s *cluster.Store) { s.State = cluster.Tombstone })
 
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	streams.Setenv("HOME", t.TempDir())
 	env := systemEnv(streams.Streams)
 	var back atomic.Bool
@@ -116,7 +116,7 @@ func TestOrphansApplyProbesStoresAgain(t *testing.T) {
 	}
 
 	code := run(t.Context(), env, []string{"orphans", "apply", "-u", pd.URLs()[0], "--yes"})
-	if said := streams.ErrBuf.String(); code != ExitPartly || !strings.Contains(said, "keeps its peer on store 97") {
+	if said := streams.ErrBuf.String(); code != ExitPartial || !strings.Contains(said, "keeps its peer on store 97") {
 		t.Errorf("exit %d: %s", code, said)
 	}
 }
@@ -131,7 +131,7 @@ func TestOrphansApplyNeedsReachableVoters(t *testing.T) {
 	}
 
 	args := []string{"orphans", "apply", "-u", pd.URLs()[0], "--dry-run"}
-	if stdout, stderr, code := ebb(t, args...); code != ExitNo {
+	if stdout, stderr, code := ebb(t, args...); code != ExitRefused {
 		t.Errorf("exit %d, want a refusal: %s%s", code, stdout, stderr)
 	}
 

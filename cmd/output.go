@@ -83,7 +83,7 @@ func (o *outputOptions) show(ctx context.Context, env *Env, document any, text f
 
 	text(env.Streams.Out)
 
-	return env.Streams.Out.Failure()
+	return env.Streams.Out.TakeWriteError()
 }
 
 // print writes the document as one line of JSON. With --jq it writes one line per result instead.

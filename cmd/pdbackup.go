@@ -36,7 +36,7 @@ report them.
 
 Run it on a machine that is not lost together with PD. The files are readable for their
 owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one file.` +
-			readExitStatus(ExitNo),
+			readExitStatus(ExitRefused),
 		Example: `  ebb pd backup prod --dir /var/lib/ebb
   ebb pd backup prod --dir /var/lib/ebb --every 1m`,
 		Args: clusterArg,

@@ -38,7 +38,7 @@ behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5
 
 PD's own health check only tests whether the HTTP ports answer. It reports a healthy PD
 even while the disk of the leader hangs.` +
-			readExitStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  ebb pd health prod
   ebb pd health -u http://10.0.1.1:2379 --jq '.members[] | {name, state}'`,
 		Args: clusterArg,
@@ -91,7 +91,7 @@ func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
 		return err
 	}
 
-	if len(h.In(pdhealth.Up, pdhealth.ReadOnly, pdhealth.Untested)) == 0 && sess.Topology == nil {
+	if len(h.MembersIn(pdhealth.Up, pdhealth.ReadOnly, pdhealth.Untested)) == 0 && sess.Topology == nil {
 		return err // the address may simply be wrong
 	}
 

@@ -80,7 +80,7 @@ func (o *pdRestoreOptions) restore(ctx context.Context, env *Env, args []string)
 	})
 
 	// The operator must not paste commands that were printed only in part.
-	if writeErr := env.Streams.Out.Failure(); writeErr != nil && (err == nil || o.dryRun) {
+	if writeErr := env.Streams.Out.TakeWriteError(); writeErr != nil && (err == nil || o.dryRun) {
 		return writeErr
 	}
 

@@ -178,7 +178,7 @@ func (c *lostPDs) Confirm(context.Context, string) (bool, error) {
 
 // ebb runs a command without real sleeps and returns the exit code and the output on one line.
 func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	streams.Setenv("XDG_STATE_HOME", c.dir+"/state")
 	streams.SetTTY(true, false, true)
 
@@ -416,7 +416,7 @@ func TestPDResumeRefreshesAfterConfirmation(t *testing.T) {
 	pd.Put(metadata.SchedulingKey, []byte("{}"))
 	c.meanwhile = func() { pd.Silence(2, time.Hour) }
 
-	if code, said := c.ebb("pd", "resume", "-u", pd.URLs()[0]); code != ExitNo || !strings.Contains(said, "cluster changed") {
+	if code, said := c.ebb("pd", "resume", "-u", pd.URLs()[0]); code != ExitRefused || !strings.Contains(said, "cluster changed") {
 		t.Errorf("exit %d: %s", code, said)
 	}
 }

@@ -40,7 +40,7 @@ why a Backup, Restore or scale-in of TiDB Operator does not end.
 
 This runs the program ebb-kube, which is installed beside ebb or on PATH. For its
 commands, see: ebb kube --help` +
-			readExitStatus(ExitNo, ExitCannotTell, ExitDeclined),
+			readExitStatus(ExitRefused, ExitInconclusive, ExitDeclined),
 		Example: `  ebb kube display -n tidb
   ebb kube check basic-tikv-2 -n tidb
   ebb kube run basic -n tidb -- diagnose`,

@@ -17,7 +17,7 @@ import (
 // ebb runs one command line inside the test process, without a terminal.
 func ebb(t *testing.T, args ...string) (stdout, stderr string, code ExitCode) {
 	t.Helper()
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	streams.Setenv("HOME", t.TempDir())
 
 	return ebbWith(t, streams, args...)
@@ -49,7 +49,7 @@ func TestEveryVersion(t *testing.T) {
 
 			ebb := func(args ...string) string {
 				t.Helper()
-				streams := ui.Test("")
+				streams := ui.NewTestStreams("")
 				streams.Setenv("HOME", home)
 				args = append(args, "-u", strings.Join(pd.URLs(), ","))
 				stdout, stderr, code := ebbWith(t, streams, args...)

@@ -41,7 +41,7 @@ Other programs get the whole document, up to 64 MiB.
 All Regions are read in pages, in the order of their keys. This is no snapshot: a Region
 that splits or merges meanwhile is printed once, as PD had it last. If keys belong to no
 Region, or an answer breaks off, the output ends with an error.` +
-			readExitStatus(ExitCannotTell),
+			readExitStatus(ExitInconclusive),
 		Example: `  ebb region -u http://10.0.1.4:2379 1042
   ebb region prod --jq '.regions[] | select(any(.peers[]; .store_id == 4)) | .id'
   ebb region prod --store 4 --jq '.regions[].id'

@@ -190,7 +190,7 @@ func (r *reader) runOne(t *testing.T, command string) {
 		r.finish()
 	}
 
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	streams.Setenv("HOME", r.dir)
 
 	env := systemEnv(streams.Streams)

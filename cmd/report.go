@@ -40,7 +40,7 @@ Regions and the writes over time. The page loads nothing and runs no script.
 
 ebb records the stores when it begins a scale-in and while it waits for one, on this
 machine, for 30 days.` +
-			readExitStatus(ExitCannotTell),
+			readExitStatus(ExitInconclusive),
 		Example: `  ebb report
   ebb report prod -N 10.0.1.7:20160 --html report.html
   ebb report -o json --jq '.scale_ins[] | [.store_id, .began, .last_seen]'`,

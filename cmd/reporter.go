@@ -70,7 +70,7 @@ func (r *reporter) Report(event any) {
 			r.printLine("%s", e.Text)
 		}
 	case reconcile.ChangeStarted:
-		r.endChange[e.Plan] = r.env.Streams.Outlive()
+		r.endChange[e.Plan] = r.env.Streams.IgnoreBrokenPipe()
 	case reconcile.ChangeFinished:
 		r.endChange[e.Plan]()
 		delete(r.endChange, e.Plan)
@@ -120,7 +120,7 @@ func (r *reporter) finish(err error, changed bool) error {
 		err = failure.Partial.New("interrupted", "to go on: "+r.env.sameCommand())
 	case isResumable && !resumable.HasSummary:
 		err = failure.WithHint(err, r.env.resumeHint(resumable.Resume))
-	case isResumable, exitCodeOf(err) == ExitPartly && r.env.chosenStores != "":
+	case isResumable, exitCodeOf(err) == ExitPartial && r.env.chosenStores != "":
 		err = failure.WithHint(err, "to go on: "+r.env.sameCommand())
 	}
 
@@ -196,7 +196,7 @@ func (r *reporter) showPlan(document any, text func(*ui.Output)) error {
 
 	text(r.env.Streams.Out)
 
-	return r.env.Streams.Out.Failure()
+	return r.env.Streams.Out.TakeWriteError()
 }
 
 // printWarnings repeats the warnings of a plan on stderr. They do not stop a reversible step, and a script
@@ -214,13 +214,13 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	host := o.Step.Host
 
 	switch {
-	case o.Step.Kind == scalein.StepSetSpeed && (plan.Verb != scalein.VerbTuneRestore || !r.opts.isJSON()):
+	case o.Step.Kind == scalein.StepSetSpeed && (plan.Command != scalein.VerbTuneRestore || !r.opts.isJSON()):
 		return // reported by the speed event
 
-	case plan.Verb == orphans.VerbApply && o.Result == change.NotTried:
+	case plan.Command == orphans.VerbApply && o.Result == change.NotTried:
 		return // there can be thousands, and the summary counts them
 
-	case plan.Verb != change.OpPrune || r.opts.isJSON():
+	case plan.Command != change.OpPrune || r.opts.isJSON():
 
 	case o.Step.Unit != "" || o.Step.Path != "":
 		if r.hostSteps[host] = append(r.hostSteps[host], o); o.Err == nil {
@@ -228,7 +228,7 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 		}
 
 	case r.hostSteps[host] != nil: // the host record is the last step of a host
-		render.Cleaned(r.env.Streams.Err, r.hostSteps[host])
+		render.HostSummary(r.env.Streams.Err, r.hostSteps[host])
 		delete(r.hostSteps, host)
 
 		if o.Step.Kind == change.StepCleaned && o.Err == nil {
@@ -258,7 +258,7 @@ func (r *reporter) showProgress(p drain.Progress) {
 			r.printLine("%s", render.Headline(w))
 		}
 
-		waiting := "waiting until " + humanize.Agree(len(w.Leaving()), "store", "is", "are") + " Tombstone. Ctrl-C is safe"
+		waiting := "waiting until " + humanize.PluralWithVerb(len(w.Leaving()), "store", "is", "are") + " Tombstone. Ctrl-C is safe"
 		if p.Changes {
 			waiting += "; " + r.env.resumeHint(p.Resume)
 		}
@@ -284,7 +284,7 @@ func (r *reporter) showProgress(p drain.Progress) {
 	case w.Done():
 		r.closeFrame(nil)
 	case r.frame != nil:
-		r.frame.Update(render.Watch(w, screen.Width()-1, screen.Color())...)
+		r.frame.Update(render.Watch(w, screen.Width()-1, screen.HasColor())...)
 	}
 }
 
@@ -330,7 +330,7 @@ func (r *reporter) closeFrame(err error) {
 
 // showDiagnosis prints the most likely causes of a stall.
 func (r *reporter) showDiagnosis(stalled *progress.StoreWatch, report *diagnose.Report) {
-	causes := render.Likeliest(report)
+	causes := render.NewCauses(report)
 
 	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, causes.Write)
 }

@@ -37,14 +37,14 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 	}
 
 	switch refused := plan.Err(); {
-	case refused != nil && onTerminal && !plan.View.Late:
+	case refused != nil && onTerminal && !plan.View.AfterChanges:
 		return r.opts.silenceError(refused)
 	case refused != nil:
 		return refused
 	case r.opts.dryRun:
 		r.printLine("dry run: nothing was changed")
 		return reconcile.ErrDryRun
-	case plan.Changes() == 0 && plan.View.Then == "":
+	case plan.PendingSteps() == 0 && plan.View.FollowUp == "":
 		r.printLine("nothing to change now")
 		return nil
 	case r.opts.yes:
@@ -92,14 +92,14 @@ func (r *reporter) promptConfirmation(ctx context.Context, c *reconcile.Confirma
 }
 
 func printOrphansPlan(out *ui.Output, plan orphans.Plan) {
-	title := fmt.Sprintf("Remove %s from cluster %d", humanize.Counted(len(plan.Removed), "orphan peer"), plan.ClusterID)
+	title := fmt.Sprintf("Remove %s from cluster %d", humanize.CountWithNoun(len(plan.Removed), "orphan peer"), plan.ClusterID)
 	render.Orphans(out, title, plan.Removed)
 
 	if len(plan.Removed) > 0 {
 		fmt.Fprintf(out, "\n%s\n\n", strings.Join(ui.Wrap(plan.Consequences, out.Width()), "\n"))
 	}
 
-	render.Orphans(out, humanize.Counted(len(plan.Kept), "peer")+" not removed", plan.Kept)
+	render.Orphans(out, humanize.CountWithNoun(len(plan.Kept), "peer")+" not removed", plan.Kept)
 }
 
 // printManualSteps prints the steps of a restore so that an operator can paste them on the hosts.

@@ -254,7 +254,7 @@ func checkJSON(args []string, document []byte) error {
 
 // commandNameOf returns the command name in a command line, such as "tune apply".
 func commandNameOf(args []string) string {
-	c, _, err := newRoot(systemEnv(ui.Test("").Streams)).Find(joinJQArgs(args))
+	c, _, err := newRoot(systemEnv(ui.NewTestStreams("").Streams)).Find(joinJQArgs(args))
 	if err != nil {
 		return ""
 	}

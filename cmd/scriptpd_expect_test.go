@@ -12,12 +12,12 @@ import (
 // times since the start.
 func awaitCalls(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	n, pattern := w.int(), w.next()
-	eventually(ts, fmt.Sprintf("%d calls %q", n, pattern), func() bool { return pd.Made(pattern) >= n })
+	eventually(ts, fmt.Sprintf("%d calls %q", n, pattern), func() bool { return pd.CountCalls(pattern) >= n })
 }
 
 // awaitFaults waits until every fault has hit a request.
 func awaitFaults(ts *testscript.TestScript, pd *scriptPD, _ *words) {
-	eventually(ts, "the faults to happen", func() bool { return len(pd.Unused()) == 0 })
+	eventually(ts, "the faults to happen", func() bool { return len(pd.UnusedFaults()) == 0 })
 }
 
 func expectWrites(ts *testscript.TestScript, pd *scriptPD, w *words) {
@@ -44,7 +44,7 @@ func expectNothing(ts *testscript.TestScript, pd *scriptPD, _ *words) {
 func expectCalls(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	for !w.empty() {
 		pattern, not := strings.CutPrefix(w.next(), "!")
-		if n := pd.Made(pattern); (n == 0) != not {
+		if n := pd.CountCalls(pattern); (n == 0) != not {
 			ts.Fatalf("pd got %d calls %q", n, pattern)
 		}
 	}

@@ -53,7 +53,7 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 		}
 
 		env.inShell, env.shellCluster = true, withDefaultCluster(env, where.Options, args...)
-		env.wide = env.Streams.Out.Wide()
+		env.wide = env.Streams.Out.IsWide()
 		name := "ebb"
 
 		if env.shellCluster.IsNamed() { // report a bad topology before the first prompt

@@ -11,7 +11,7 @@ import (
 // A line that selects a cluster with any flag inherits none of the shell's cluster flags.
 func TestDefaultCluster(t *testing.T) {
 	in := func(variable string, cluster session.Options) *Env {
-		streams := ui.Test("")
+		streams := ui.NewTestStreams("")
 		streams.Setenv("EBB_CLUSTER", variable)
 		env := systemEnv(streams.Streams)
 		env.shellCluster = cluster

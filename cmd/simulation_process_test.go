@@ -74,7 +74,7 @@ func (w *world) startProcess(line step, index int) *process {
 	ctx, cancel := context.WithCancel(w.ctx)
 	p := &process{
 		world: w, name: fmt.Sprintf("%s[%d]", line.operator(), len(w.processes)+1), step: index, line: line,
-		streams: ui.Test(""), cancel: cancel, done: make(chan struct{}), counts: map[string]int{}, lastOutput: time.Now(),
+		streams: ui.NewTestStreams(""), cancel: cancel, done: make(chan struct{}), counts: map[string]int{}, lastOutput: time.Now(),
 		clockSkew: w.plan.clockSkew + time.Duration(len(w.processes))*time.Millisecond,
 	}
 	p.streams.Setenv("HOME", filepath.Join(w.dir, line.operator()))

@@ -35,7 +35,7 @@ func TestSnapshotCount(t *testing.T) {
 			pd.Silence(6, time.Hour)
 			pd.Silence(7, time.Hour)
 			pd.EditStore(7, func(s *cluster.Store) { s.State, s.DeployPath = cluster.Tombstone, "/home/root/deploy/tikv-20160/bin" })
-			streams := ui.Test("")
+			streams := ui.NewTestStreams("")
 			streams.Setenv("HOME", t.TempDir())
 			env := systemEnv(streams.Streams)
 			env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
@@ -55,7 +55,7 @@ func TestSnapshotCount(t *testing.T) {
 			}
 
 			code := run(t.Context(), env, args)
-			if code != ExitDone && code != ExitNo {
+			if code != ExitDone && code != ExitRefused {
 				t.Fatalf("exit code %d: %s", code, streams.ErrBuf.String())
 			}
 

@@ -65,7 +65,7 @@ func newSSHDialer(env *Env, sess *session.Session, opts *session.SSHOptions) ses
 		ClusterKey:     sess.File.SSHKey,
 		Home:           env.home(),
 		ConnectTimeout: opts.ConnectTimeout,
-		Waits:          w.track,
+		OnWait:         w.track,
 		Keyring:        env.keyring,
 		Logger:         sess.Env.Log,
 	}

@@ -103,10 +103,10 @@ func TestPassphrasePrompt(t *testing.T) {
 		code     ExitCode
 		loggedIn bool
 	}{
-		"corrected":   {[]string{prompt, "secrex\r", "Wrong passphrase", "", prompt, "secret\r"}, ExitCannotTell, true},
-		"skipped":     {[]string{prompt, "\r", "ssh-add", ""}, ExitCannotTell, false},
+		"corrected":   {[]string{prompt, "secrex\r", "Wrong passphrase", "", prompt, "secret\r"}, ExitInconclusive, true},
+		"skipped":     {[]string{prompt, "\r", "ssh-add", ""}, ExitInconclusive, false},
 		"Ctrl-C":      {[]string{prompt, "secre" + ctrlC}, ExitInterrupted, false},
-		"no terminal": {nil, ExitCannotTell, false},
+		"no terminal": {nil, ExitInconclusive, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

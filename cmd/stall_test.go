@@ -29,7 +29,7 @@ func TestFlappingPDLeader(t *testing.T) {
 		pd.Put(fmt.Sprintf("/pd/%d/leader", pd.ClusterID), []byte("a new one"))
 	}})
 
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	env := systemEnv(streams.Streams)
 	now := time.Unix(1_700_000_000, 0)
 	env.Now = func() time.Time { return now }

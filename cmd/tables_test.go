@@ -70,7 +70,7 @@ var tableRuns = map[string]string{
 // newTableEnv returns an environment whose state storage has two operations and pending undo records.
 func newTableEnv(t *testing.T, pd *pdtest.PD, home string) (*Env, *ui.TestStreams) {
 	t.Helper()
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	streams.Setenv("HOME", home)
 	streams.Setenv("XDG_STATE_HOME", home)
 	streams.Setenv("TERM", "xterm")

@@ -36,7 +36,7 @@ func TestInvalidCommandLines(t *testing.T) {
 
 func wantUsageError(t *testing.T, args []string, wantText string) {
 	t.Helper()
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	env := systemEnv(streams.Streams)
 
 	env.NewPD = func(pdclient.Config) (*pdclient.Client, error) {
@@ -89,7 +89,7 @@ func TestOutOfRangeFlagValues(t *testing.T) {
 }
 
 func TestNoKnownHosts(t *testing.T) {
-	prune, _, _ := newRoot(systemEnv(ui.Test("").Streams)).Find([]string{"prune"})
+	prune, _, _ := newRoot(systemEnv(ui.NewTestStreams("").Streams)).Find([]string{"prune"})
 	if err := checkValue(prune.Flags().Lookup("known-hosts"), os.DevNull); err != nil {
 		t.Error(err)
 	}

@@ -25,7 +25,7 @@ has a peer on the stores. This works from any machine. Without -N all such store
 are followed. When a store is Tombstone, its evict-leader scheduler is removed.
 
 Ctrl-C is safe: the scale-in continues.` +
-			readExitStatus(ExitNo, ExitCannotTell, ExitInProgress, ExitPartly, ExitLocked, ExitCancelled),
+			readExitStatus(ExitRefused, ExitInconclusive, ExitInProgress, ExitPartial, ExitLocked, ExitCancelled),
 		Example: `  ebb watch prod
   ebb watch -t topology.yaml -N 10.0.1.7:20160 --timeout 2h -o json`,
 		Args: clusterArg,

@@ -175,7 +175,7 @@ func (b *backup) explainDeletion() *finding {
 	case busy != nil:
 		f.conclude(waiting, "%s is being deleted, and waits for %s.", b, busy)
 		if busy.Status.Failed > 0 {
-			f.Summary += " It has failed " + humanize.Counted(busy.Status.Failed, "time") + " so far."
+			f.Summary += " It has failed " + humanize.CountWithNoun(busy.Status.Failed, "time") + " so far."
 		}
 
 	case b.namespaceTerminating:

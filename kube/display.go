@@ -79,7 +79,7 @@ func (k *kube) display(ctx context.Context, args []string) error {
 		}
 
 		k.Out.Table(table)
-		err = k.Out.Failure()
+		err = k.Out.TakeWriteError()
 	}
 
 	for _, gap := range v.unread {
@@ -130,13 +130,13 @@ func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
 	return row, []ui.Cell{
 		ui.Text("Pod", 0, row.Pod),
 		ui.Text("Node", 1, row.Node),
-		ui.Text("Node state", 0, row.NodeState).In(stateStyles[row.NodeState]),
+		ui.Text("Node state", 0, row.NodeState).WithStyle(stateStyles[row.NodeState]),
 		ui.Text("Volume", 3, strings.Join(row.Volumes, ", ")),
-		ui.Figure("Store", 0, id),
-		ui.Text("State", 0, row.State).In(stateStyles[row.State]),
-		ui.Figure("Regions", 0, regions),
-		ui.Figure("Heartbeat", 2, heartbeat),
-		ui.Text("Problem", 0, row.Problem).Shrinks(20).Optional(),
+		ui.Number("Store", 0, id),
+		ui.Text("State", 0, row.State).WithStyle(stateStyles[row.State]),
+		ui.Number("Regions", 0, regions),
+		ui.Number("Heartbeat", 2, heartbeat),
+		ui.Text("Problem", 0, row.Problem).WithMinWidth(20).Optional(),
 	}
 }
 
@@ -165,7 +165,7 @@ func (v *view) problem(s *store) string {
 	case s.nodeState() == silent:
 		return "only the kubelet is silent, the store is alive"
 	case s.pd.Leaving():
-		return "is being scaled in: " + humanize.Counted(s.pd.RegionCount, "Region") + " left"
+		return "is being scaled in: " + humanize.CountWithNoun(s.pd.RegionCount, "Region") + " left"
 	}
 
 	return ""

@@ -97,5 +97,5 @@ func (f *finding) show(o *ui.Output) error {
 		}
 	}
 
-	return o.Failure()
+	return o.TakeWriteError()
 }

@@ -60,7 +60,7 @@ func newFixture(t *testing.T, manifest string, edits ...string) *fixture {
 		kinds[of] = of.Resource + "List"
 	}
 
-	w := &fixture{T: t, TestStreams: ui.Test(""), pd: pdtest.New(t, pdtest.V8_5)}
+	w := &fixture{T: t, TestStreams: ui.NewTestStreams(""), pd: pdtest.New(t, pdtest.V8_5)}
 	w.pd.StopClock()
 	w.fake = fake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), kinds, objects...)
 	w.kube = kube{Streams: w.Streams, dynamic: w.fake}

@@ -27,7 +27,7 @@ Other finalizers stay. The exit code is 0 only if the finalizer was removed.`,
 		Example: k.examples("release backup/nightly -n tidb"),
 		Args:    cobra.ExactArgs(1),
 		RunE: k.withConnection(func(ctx context.Context, args []string) error {
-			defer k.Outlive()()
+			defer k.IgnoreBrokenPipe()()
 			return k.release(ctx, args[0], assumeYes)
 		}),
 	}
@@ -67,7 +67,7 @@ func (k *kube) release(ctx context.Context, object string, assumeYes bool) error
 		k.Out.Hang("", fmt.Sprintf("Released %s from TiDB Operator. It is still held by %s.", b, b.finalizerList()))
 	}
 
-	return k.Out.Failure()
+	return k.Out.TakeWriteError()
 }
 
 // findBackup reads the Backup that object names in kubectl's notation, and lists its storage.

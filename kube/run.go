@@ -34,7 +34,7 @@ The exit code is that of the command.`,
 }
 
 func (k *kube) run(ctx context.Context, args []string) error {
-	defer k.Outlive()() // keep the tunnel open until the child exits
+	defer k.IgnoreBrokenPipe()() // keep the tunnel open until the child exits
 
 	name, words := args[0], args[1:]
 

@@ -69,13 +69,13 @@ func (c *contents) String() string {
 		return "no objects and no unfinished uploads"
 	}
 
-	text := humanize.Counted(c.objects, "object") + ", " + humanize.FormatBytes(c.bytes)
+	text := humanize.CountWithNoun(c.objects, "object") + ", " + humanize.FormatBytes(c.bytes)
 	if c.more {
 		text = "more than " + text
 	}
 
 	if c.uploads > 0 {
-		text += ", " + humanize.Counted(c.uploads, "unfinished upload")
+		text += ", " + humanize.CountWithNoun(c.uploads, "unfinished upload")
 	}
 
 	if c.meta {

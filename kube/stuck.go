@@ -95,7 +95,7 @@ func (k *kube) printFindings(found []*finding) error {
 
 	if len(found) == 0 {
 		k.Out.Hang("", "No Backup, Restore or scale-in is stuck in namespace "+k.namespace+".")
-		return k.Out.Failure()
+		return k.Out.TakeWriteError()
 	}
 
 	for i, f := range found {
@@ -292,7 +292,7 @@ func (k *kube) diagnoseLeavingStores(ctx context.Context, v *view) (*finding, er
 		return nil, err
 	}
 
-	leaving := diagnose.Leaving(snap)
+	leaving := diagnose.LeavingStores(snap)
 	if len(leaving) == 0 {
 		return nil, nil
 	}

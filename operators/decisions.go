@@ -4,16 +4,16 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Ruling is the decision whether an orphan can be removed.
-type Ruling struct {
+// Decision is the decision whether an orphan can be removed.
+type Decision struct {
 	// Verdict is [Safe], [Wait], [Hold] or [Refuse].
 	Verdict string `json:"verdict"`
 	// Reason is a stable identifier, such as "no-majority".
 	Reason string `json:"reason"`
 	// Text explains the reason.
 	Text string `json:"-"`
-	// Instead describes what to do instead of the removal. It is "" if the verdict is Safe.
-	Instead string `json:"-"`
+	// Remediation describes what to do instead of the removal. It is "" if the verdict is Safe.
+	Remediation string `json:"-"`
 }
 
 // Values of [Ruling.Verdict].
@@ -27,7 +27,7 @@ const (
 // Values of [Ruling.Reason] that a caller can resolve with its own checks or options.
 const (
 	ReasonPDRepairs   = "pd-repairs-it"   // PD will replace the peer
-	ReasonNetwork     = "network"         // a voter is in [Judge.Unreached]
+	ReasonNetwork     = "network"         // a voter is in [Judge.Partitioned]
 	ReasonProcessRuns = "process-answers" // [GoneStore.Runs] is set
 )
 
@@ -37,146 +37,146 @@ const (
 )
 
 // decisionsByQuorum maps the result of the majority check to a decision. The caller sets Reason.
-var decisionsByQuorum = map[cluster.RemovalReason]Ruling{
+var decisionsByQuorum = map[cluster.RemovalReason]Decision{
 	cluster.RemovalKeepsMajority: {
 		Verdict: Safe,
 		Text:    "the other voters are a live majority",
 	},
 
 	cluster.RemovalNotHeard: {
-		Verdict: Hold,
-		Text:    "it depends on stores that have not sent a heartbeat to PD's leader yet",
-		Instead: "look again in ten seconds",
+		Verdict:     Hold,
+		Text:        "it depends on stores that have not sent a heartbeat to PD's leader yet",
+		Remediation: "look again in ten seconds",
 	},
 
 	cluster.RemovalMalformed: {
-		Verdict: Hold,
-		Text:    "PD's record of the Region contradicts itself",
-		Instead: "inspect the Region",
+		Verdict:     Hold,
+		Text:        "PD's record of the Region contradicts itself",
+		Remediation: "inspect the Region",
 	},
 
 	cluster.RemovalStoreKnown: {
-		Verdict: Refuse,
-		Text:    "PD has a record of the store",
-		Instead: "take the store out",
+		Verdict:     Refuse,
+		Text:        "PD has a record of the store",
+		Remediation: "take the store out",
 	},
 
 	cluster.RemovalJoint: {
-		Verdict: Refuse,
-		Text:    "a change of its peers is half done",
-		Instead: "wait a minute",
+		Verdict:     Refuse,
+		Text:        "a change of its peers is half done",
+		Remediation: "wait a minute",
 	},
 
 	cluster.RemovalIsLeader: {
-		Verdict: Refuse,
-		Text:    "PD names it as the leader",
-		Instead: restart + "if the store is lost, start the stores of the other peers",
+		Verdict:     Refuse,
+		Text:        "PD names it as the leader",
+		Remediation: restart + "if the store is lost, start the stores of the other peers",
 	},
 
 	cluster.RemovalLeaderDead: {
-		Verdict: Refuse,
-		Text:    "the leader that PD names is not live",
-		Instead: "start the leader's store, or wait for an election",
+		Verdict:     Refuse,
+		Text:        "the leader that PD names is not live",
+		Remediation: "start the leader's store, or wait for an election",
 	},
 
 	cluster.RemovalNoLeader: {
-		Verdict: Refuse,
-		Text:    "the Region has no leader",
-		Instead: startOthers,
+		Verdict:     Refuse,
+		Text:        "the Region has no leader",
+		Remediation: startOthers,
 	},
 	cluster.RemovalNoMajority: {
-		Verdict: Refuse,
-		Text:    "too few live voters to commit the removal",
-		Instead: startOthers,
+		Verdict:     Refuse,
+		Text:        "too few live voters to commit the removal",
+		Remediation: startOthers,
 	},
 }
 
 // Decisions that do not depend on the majority check.
 var (
-	pdRepairs = Ruling{
-		Verdict: Wait,
-		Reason:  ReasonPDRepairs,
-		Text:    "PD repairs such a Region by itself within a minute",
-		Instead: "look again then",
+	pdRepairs = Decision{
+		Verdict:     Wait,
+		Reason:      ReasonPDRepairs,
+		Text:        "PD repairs such a Region by itself within a minute",
+		Remediation: "look again then",
 	}
 
-	recovering = Ruling{
-		Verdict: Hold,
-		Reason:  "unsafe-recovery-runs",
-		Text:    "an unsafe recovery is running",
-		Instead: "wait until it has ended",
+	recovering = Decision{
+		Verdict:     Hold,
+		Reason:      "unsafe-recovery-runs",
+		Text:        "an unsafe recovery is running",
+		Remediation: "wait until it has ended",
 	}
 
-	starting = Ruling{
-		Verdict: Hold,
-		Reason:  "pd-leader-fresh",
-		Text:    "PD's leader has just started and does not know all leaders yet",
-		Instead: "look again in five minutes",
+	starting = Decision{
+		Verdict:     Hold,
+		Reason:      "pd-leader-fresh",
+		Text:        "PD's leader has just started and does not know all leaders yet",
+		Remediation: "look again in five minutes",
 	}
 
-	operatorRuns = Ruling{
-		Verdict: Hold,
-		Reason:  "operator-runs",
-		Text:    "PD is changing the Region",
-		Instead: "look again when the operator has ended",
+	operatorRuns = Decision{
+		Verdict:     Hold,
+		Reason:      "operator-runs",
+		Text:        "PD is changing the Region",
+		Remediation: "look again when the operator has ended",
 	}
 
-	peersUnhealthy = Ruling{
-		Verdict: Hold,
-		Reason:  "other-peers-down-or-pending",
-		Text:    "another peer is down or waits for data",
-		Instead: "wait until that peer is healthy, or PD has replaced it",
+	peersUnhealthy = Decision{
+		Verdict:     Hold,
+		Reason:      "other-peers-down-or-pending",
+		Text:        "another peer is down or waits for data",
+		Remediation: "wait until that peer is healthy, or PD has replaced it",
 	}
 
-	unreached = Ruling{
-		Verdict: Hold,
-		Reason:  ReasonNetwork,
-		Text:    "this PD does not tell whether the stores of the other peers reach each other",
-		Instead: "check the network between these stores",
+	unreached = Decision{
+		Verdict:     Hold,
+		Reason:      ReasonNetwork,
+		Text:        "this PD does not tell whether the stores of the other peers reach each other",
+		Remediation: "check the network between these stores",
 	}
 
-	processRuns = Ruling{
-		Verdict: Refuse,
-		Reason:  ReasonProcessRuns,
-		Text:    "its process answers; it can hold the newest data",
-		Instead: restart + "take the store out",
+	processRuns = Decision{
+		Verdict:     Refuse,
+		Reason:      ReasonProcessRuns,
+		Text:        "its process answers; it can hold the newest data",
+		Remediation: restart + "take the store out",
 	}
 
 	// An unsafe recovery leaves such learners. A Region that the process still leads then exists twice.
-	learnerRuns = Ruling{
+	learnerRuns = Decision{
 		Verdict: Refuse,
 		Reason:  "learner-answers",
 		Text: "its process answers, and the peer has no vote: " +
 			"TiFlash, or a TiKV that an unsafe recovery has removed",
-		Instead: "for TiFlash, " + restart + "for TiKV, stop it and keep its data",
+		Remediation: "for TiFlash, " + restart + "for TiKV, stop it and keep its data",
 	}
 
-	inTopology = Ruling{
+	inTopology = Decision{
 		Verdict: Refuse,
 		Reason:  "store-in-topology",
 		Text:    "the topology has a store that PD does not know, and it can be this one",
-		Instead: restart + "if its machine is lost, take the node out of the topology first: " +
+		Remediation: restart + "if its machine is lost, take the node out of the topology first: " +
 			"tiup cluster scale-in --force",
 	}
 
-	tombstoneEarly = Ruling{
-		Verdict: Refuse,
-		Reason:  "tombstone-too-early",
-		Text:    "its store became Tombstone too early, and its process can still lead the Region",
-		Instead: cluster.StopProcess,
+	tombstoneEarly = Decision{
+		Verdict:     Refuse,
+		Reason:      "tombstone-too-early",
+		Text:        "its store became Tombstone too early, and its process can still lead the Region",
+		Remediation: cluster.StopProcess,
 	}
 
-	tombstoneNeeded = Ruling{
-		Verdict: Refuse,
-		Reason:  "tombstone-needed",
-		Text:    "its store became Tombstone too early, and Regions need its process",
-		Instead: cluster.KeepProcess,
+	tombstoneNeeded = Decision{
+		Verdict:     Refuse,
+		Reason:      "tombstone-needed",
+		Text:        "its store became Tombstone too early, and Regions need its process",
+		Remediation: cluster.KeepProcess,
 	}
 
-	recovered = Ruling{
-		Verdict: Refuse,
-		Reason:  "removed-by-unsafe-recovery",
-		Text:    "an unsafe recovery has removed its store, and its process can still lead the Region",
-		Instead: cluster.KeepOff,
+	recovered = Decision{
+		Verdict:     Refuse,
+		Reason:      "removed-by-unsafe-recovery",
+		Text:        "an unsafe recovery has removed its store, and its process can still lead the Region",
+		Remediation: cluster.KeepOff,
 	}
 )

@@ -22,7 +22,7 @@ type Reader interface {
 //
 // The verdicts rely on PD alone. PD cannot tell whether the process of a removed store still runs,
 // or whether the other voters reach each other. Before a removal, check both, and pass the results
-// to a [Judge] in [GoneStore.Runs] and [Judge.Unreached], as "ebb orphans" does.
+// to a [Evaluator] in [GoneStore.Runs] and [Judge.Partitioned], as "ebb orphans" does.
 func FindOrphans(ctx context.Context, pd Reader) ([]Orphan, error) {
 	stats, err := pd.RegionStats(ctx)
 	if err != nil {
@@ -38,8 +38,8 @@ func FindOrphans(ctx context.Context, pd Reader) ([]Orphan, error) {
 		return nil, fmt.Errorf("find orphan peers: %w", err)
 	}
 
-	j := Judge{Gone: GoneStores(stats, snap.Stores)}
-	if err := j.Read(snap); err != nil {
+	j := Evaluator{Gone: RemovedStores(stats, snap.Stores)}
+	if err := j.SetSnapshot(snap); err != nil {
 		return nil, err
 	}
 

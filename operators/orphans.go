@@ -22,14 +22,14 @@ import (
 type Orphan struct {
 	RegionID cluster.RegionID `json:"region_id"`
 	StoreID  cluster.StoreID  `json:"store_id"`
-	Ruling
+	Decision
 	// Votes counts the voters of the Region without the orphan.
 	Votes cluster.QuorumReport `json:"votes"`
 }
 
-// GoneStore is a store that PD has no record of, or that is Tombstone, while Regions still have
+// RemovedStore is a store that PD has no record of, or that is Tombstone, while Regions still have
 // peers on it.
-type GoneStore struct {
+type RemovedStore struct {
 	ID cluster.StoreID `json:"store_id"`
 	// State is the state in PD, or StateUnknown if PD has no record of the store.
 	State   string `json:"state"`
@@ -38,9 +38,9 @@ type GoneStore struct {
 	Peers int `json:"peers"`
 	// Runs reports that the process of the store accepts connections. The caller sets it.
 	Runs bool `json:"runs,omitempty"`
-	// Awaited reports that the topology has a store that is unknown to PD and could be this one. The
+	// MayBeInTopology reports that the topology has a store that is unknown to PD and could be this one. The
 	// caller sets it.
-	Awaited bool `json:"-"`
+	MayBeInTopology bool `json:"-"`
 
 	needed bool // a Region may lose its majority without this store
 }
@@ -48,13 +48,13 @@ type GoneStore struct {
 // StateUnknown is the state of a store of which PD has no record.
 const StateUnknown = "unknown"
 
-// GoneStores returns the removed stores on which PD still counts peers, sorted by ID. stores must include
+// RemovedStores returns the removed stores on which PD still counts peers, sorted by ID. stores must include
 // Tombstone stores. Read them after stats, or a store that joins in between appears removed.
-func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []GoneStore) {
+func RemovedStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []RemovedStore) {
 	index := cluster.IndexStores(stores)
 
 	for _, id := range slices.Sorted(maps.Keys(stats.PeerCount)) {
-		g := GoneStore{ID: id, State: StateUnknown, Peers: stats.PeerCount[id]}
+		g := RemovedStore{ID: id, State: StateUnknown, Peers: stats.PeerCount[id]}
 		if s := index[id]; s != nil {
 			g.State, g.Address = s.StateName, s.Address
 		}
@@ -67,18 +67,18 @@ func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []Gone
 	return gone
 }
 
-// Judge decides whether orphans can be removed. It does no I/O. Set its fields and call [Judge.Read]
+// Evaluator decides whether orphans can be removed. It does no I/O. Set its fields and call [Judge.SetSnapshot]
 // before [Judge.Orphans].
-type Judge struct {
-	// Gone are the stores whose peers are evaluated; see [GoneStores].
-	Gone []GoneStore
+type Evaluator struct {
+	// Gone are the stores whose peers are evaluated; see [RemovedStores].
+	Gone []RemovedStore
 	// Operators are the operators that are running in PD.
 	Operators []cluster.Operator
 	// Starting reports that the PD leader has just started, and has not yet received the heartbeats of all
 	// Regions.
 	Starting bool
-	// Unreached are the stores that may be partitioned from the others.
-	Unreached []cluster.StoreID
+	// Partitioned are the stores that may be partitioned from the others.
+	Partitioned []cluster.StoreID
 
 	snap      *cluster.Snapshot
 	stores    cluster.Stores
@@ -87,8 +87,8 @@ type Judge struct {
 	placementMu *sync.Mutex
 }
 
-// Read replaces the snapshot. It returns an error if the snapshot lacks a part on which decisions depend.
-func (j *Judge) Read(snap *cluster.Snapshot) error {
+// SetSnapshot replaces the snapshot. It returns an error if the snapshot lacks a part on which decisions depend.
+func (j *Evaluator) SetSnapshot(snap *cluster.Snapshot) error {
 	for _, field := range []cluster.Field{
 		cluster.FieldMembers, cluster.FieldUnsafeRecovery, cluster.FieldReplication, cluster.FieldSchedule,
 		cluster.FieldRules, cluster.FieldRuleGroups, cluster.FieldPausedCheckers,
@@ -98,7 +98,7 @@ func (j *Judge) Read(snap *cluster.Snapshot) error {
 		}
 	}
 
-	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+	silent := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return !s.Live(snap.ReadAt)
 	})
 	j.snap, j.stores = snap, cluster.IndexStores(snap.Stores)
@@ -109,7 +109,7 @@ func (j *Judge) Read(snap *cluster.Snapshot) error {
 
 // Orphans evaluates the peers on the stores in Gone. regions[i] must contain the Regions of Gone[i]. The
 // result is sorted by Region, and then in the order of Gone.
-func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
+func (j *Evaluator) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 	for i := range j.Gone {
 		g := &j.Gone[i]
 		g.needed = g.State != StateUnknown && slices.ContainsFunc(regions[i], func(r cluster.Region) bool {
@@ -131,8 +131,8 @@ func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 }
 
 // evaluate decides on the peer of r on the store g.
-func (j *Judge) evaluate(r *cluster.Region, g *GoneStore) Orphan {
-	removal := cluster.JudgeRemoval(r, g.ID, j.stores, j.snap.ReadAt)
+func (j *Evaluator) evaluate(r *cluster.Region, g *RemovedStore) Orphan {
+	removal := cluster.EvaluateRemoval(r, g.ID, j.stores, j.snap.ReadAt)
 
 	decision := decisionsByQuorum[removal.Reason]
 	decision.Verdict, decision.Reason = cmp.Or(decision.Verdict, Hold), string(removal.Reason)
@@ -151,12 +151,12 @@ func (j *Judge) evaluate(r *cluster.Region, g *GoneStore) Orphan {
 		}
 	}
 
-	return Orphan{RegionID: r.ID, StoreID: g.ID, Ruling: decision, Votes: removal.Votes}
+	return Orphan{RegionID: r.ID, StoreID: g.ID, Decision: decision, Votes: removal.Votes}
 }
 
 // checkStoreRisk returns a decision that forbids the removal regardless of the majority, or the zero value
 // if there is none.
-func (j *Judge) checkStoreRisk(r *cluster.Region, g *GoneStore, votes cluster.RemovalReason) Ruling {
+func (j *Evaluator) checkStoreRisk(r *cluster.Region, g *RemovedStore, votes cluster.RemovalReason) Decision {
 	// PD ignores the heartbeats of a Tombstone store, so its process can lead the Region unnoticed.
 	leads := votes == cluster.RemovalNoLeader || votes == cluster.RemovalIsLeader
 	tooEarly := j.stores[g.ID] != nil && (g.Runs || leads && !j.Starting)
@@ -180,16 +180,16 @@ func (j *Judge) checkStoreRisk(r *cluster.Region, g *GoneStore, votes cluster.Re
 	case g.Runs:
 		return processRuns
 
-	case g.Awaited:
+	case g.MayBeInTopology:
 		return inTopology
 	}
 
-	return Ruling{}
+	return Decision{}
 }
 
 // checkDelay returns a decision that delays a removal although it keeps the majority, or the zero value if
 // there is none.
-func (j *Judge) checkDelay(r *cluster.Region, orphan cluster.StoreID) Ruling {
+func (j *Evaluator) checkDelay(r *cluster.Region, orphan cluster.StoreID) Decision {
 	if hasOperator(j.Operators, r.ID) {
 		return operatorRuns
 	}
@@ -200,13 +200,13 @@ func (j *Judge) checkDelay(r *cluster.Region, orphan cluster.StoreID) Ruling {
 		case !j.stores[p.StoreID].Gone() && (r.IsDown(p.ID) || r.IsPending(p.ID)):
 			return peersUnhealthy
 
-		case p.Role != cluster.Learner && slices.Contains(j.Unreached, p.StoreID):
+		case p.Role != cluster.Learner && slices.Contains(j.Partitioned, p.StoreID):
 			return unreached
 		}
 	}
 
-	if j.snap.Stopped() != "" {
-		return Ruling{}
+	if j.snap.SchedulingStopReason() != "" {
+		return Decision{}
 	}
 
 	j.placementMu.Lock()
@@ -214,11 +214,11 @@ func (j *Judge) checkDelay(r *cluster.Region, orphan cluster.StoreID) Ruling {
 
 	// PD finds a store for every peer that the rules require, and then removes the orphan as an extra
 	// peer (rule checker, 5.0 to master).
-	if peer := j.placement.Judge(r, orphan); peer.Missing == 0 && slices.Contains(repairable, peer.Reason) {
+	if peer := j.placement.Decide(r, orphan); peer.Missing == 0 && slices.Contains(repairable, peer.Reason) {
 		return pdRepairs
 	}
 
-	return Ruling{}
+	return Decision{}
 }
 
 var repairable = []placement.Reason{
@@ -232,7 +232,7 @@ func hasOperator(running []cluster.Operator, id cluster.RegionID) bool {
 
 // Tally counts the orphans that have the same reason. Ruling is that of the first one.
 type Tally struct {
-	Ruling
+	Decision
 	cluster.RegionCount
 }
 
@@ -242,7 +242,7 @@ func Tallies(orphans []Orphan) (tallies []Tally) {
 	for _, o := range orphans {
 		at := slices.IndexFunc(tallies, func(t Tally) bool { return t.Reason == o.Reason })
 		if at < 0 {
-			at, tallies = len(tallies), append(tallies, Tally{Ruling: o.Ruling})
+			at, tallies = len(tallies), append(tallies, Tally{Decision: o.Decision})
 		}
 
 		t := &tallies[at]

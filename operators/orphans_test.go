@@ -15,7 +15,7 @@ import (
 // fakeCluster has the stores 1 to 4, the Tombstone store 8, and peers on store 9, which is unknown to PD.
 // Scheduling is halted. An operator completes when its Region is next read.
 type fakeCluster struct {
-	Judge
+	Evaluator
 	cluster.Snapshot
 	region  cluster.Region
 	running []cluster.Operator
@@ -29,7 +29,7 @@ type fakeCluster struct {
 // newFakeCluster returns a cluster with one Region that has voters on stores. The first is the leader.
 func newFakeCluster(stores ...cluster.StoreID) *fakeCluster {
 	s, now := new(fakeCluster), time.Now()
-	s.Gone = []GoneStore{{ID: 8, State: cluster.StateTombstone}, {ID: 9, State: StateUnknown}}
+	s.Gone = []RemovedStore{{ID: 8, State: cluster.StateTombstone}, {ID: 9, State: StateUnknown}}
 
 	s.Snapshot = cluster.Snapshot{
 		ReadAt:      now,
@@ -56,7 +56,7 @@ func newFakeCluster(stores ...cluster.StoreID) *fakeCluster {
 
 // orphan returns the last orphan of the Region.
 func (s *fakeCluster) orphan() Orphan {
-	_ = s.Read(&s.Snapshot)
+	_ = s.SetSnapshot(&s.Snapshot)
 	orphans := s.Orphans([][]cluster.Region{{s.region}, {s.region}})
 
 	return orphans[len(orphans)-1]
@@ -75,15 +75,15 @@ func TestVerdicts(t *testing.T) {
 		{"safe keeps-majority", usual, nil},
 		{"safe keeps-majority", on{1, 2, 8}, nil},
 		{"safe keeps-majority", usual, func(s *fakeCluster) { s.region.Pending = s.region.Peers[2:] }},
-		{"safe keeps-majority", usual, func(s *fakeCluster) { s.Judge.Operators = []cluster.Operator{{RegionID: 2}} }},
+		{"safe keeps-majority", usual, func(s *fakeCluster) { s.Evaluator.Operators = []cluster.Operator{{RegionID: 2}} }},
 		{"safe keeps-majority", usual, func(s *fakeCluster) { s.Schedule.HaltScheduling, s.Rules[0].Count = false, 5 }},
 		{"wait pd-repairs-it", usual, func(s *fakeCluster) { s.Schedule.HaltScheduling = false }},
 
 		{"hold unsafe-recovery-runs", usual, func(s *fakeCluster) { s.UnsafeRecovery = "runs" }},
 		{"hold pd-leader-fresh", usual, func(s *fakeCluster) { s.Starting, s.region.Leader = true, cluster.Peer{} }},
-		{"hold operator-runs", usual, func(s *fakeCluster) { s.Judge.Operators = []cluster.Operator{{RegionID: 1}} }},
+		{"hold operator-runs", usual, func(s *fakeCluster) { s.Evaluator.Operators = []cluster.Operator{{RegionID: 1}} }},
 		{"hold other-peers-down-or-pending", on{1, 2, 3, 4, 9}, func(s *fakeCluster) { s.region.Pending = s.region.Peers[1:2] }},
-		{"hold network", usual, func(s *fakeCluster) { s.Unreached = on{2} }},
+		{"hold network", usual, func(s *fakeCluster) { s.Partitioned = on{2} }},
 
 		{"refuse no-majority", on{1, 9}, nil}, // the vote of the orphan never counts
 		{"refuse no-majority", on{1, 2, 8, 9}, nil},
@@ -91,7 +91,7 @@ func TestVerdicts(t *testing.T) {
 		{"refuse no-leader", usual, func(s *fakeCluster) { s.region.Leader = cluster.Peer{} }},
 		{"refuse process-answers", usual, func(s *fakeCluster) { s.Gone[1].Runs = true }},
 		{"refuse learner-answers", usual, func(s *fakeCluster) { s.Gone[1].Runs, s.region.Peers[2].Role = true, cluster.Learner }},
-		{"refuse store-in-topology", usual, func(s *fakeCluster) { s.Gone[1].Awaited = true }},
+		{"refuse store-in-topology", usual, func(s *fakeCluster) { s.Gone[1].MayBeInTopology = true }},
 		{"refuse tombstone-too-early", on{1, 2, 8}, func(s *fakeCluster) { s.Gone[0].Runs = true }},
 		{"refuse tombstone-needed", on{1, 8}, func(s *fakeCluster) { s.Gone[0].Runs = true }},
 		{"refuse removed-by-unsafe-recovery", on{1, 2, 8}, func(s *fakeCluster) { s.Gone[0].Runs, s.Recovered = true, on{8} }},
@@ -101,16 +101,16 @@ func TestVerdicts(t *testing.T) {
 			tt.edit(s)
 		}
 
-		if o := s.orphan(); o.Verdict+" "+o.Reason != tt.want || (o.Instead == "") != (o.Verdict == Safe) {
-			t.Errorf("on %v: %+v, want %s", tt.stores, o.Ruling, tt.want)
+		if o := s.orphan(); o.Verdict+" "+o.Reason != tt.want || (o.Remediation == "") != (o.Verdict == Safe) {
+			t.Errorf("on %v: %+v, want %s", tt.stores, o.Decision, tt.want)
 		}
 	}
 }
 
-func (s *fakeCluster) Latest(context.Context) (Judge, error) {
-	err := s.Read(&s.Snapshot)
+func (s *fakeCluster) Latest(context.Context) (Evaluator, error) {
+	err := s.SetSnapshot(&s.Snapshot)
 
-	return s.Judge, err
+	return s.Evaluator, err
 }
 
 func (s *fakeCluster) Operators(context.Context) ([]cluster.Operator, error) { return s.running, nil }

@@ -13,8 +13,8 @@ import (
 
 // Remover is the access to PD that the removal of an orphan needs.
 type Remover interface {
-	// Latest returns a [Judge] whose snapshot is at most a few seconds old.
-	Latest(ctx context.Context) (Judge, error)
+	// Latest returns a [Evaluator] whose snapshot is at most a few seconds old.
+	Latest(ctx context.Context) (Evaluator, error)
 	// Operators returns the running operators.
 	Operators(ctx context.Context) ([]cluster.Operator, error)
 	// Region returns a Region. ok is false if PD has no record of it.
@@ -77,7 +77,7 @@ func (o Orphan) PrepareRemoval(ctx context.Context, pd Remover) (*Removal, error
 		return &Removal{done: true}, nil
 	}
 
-	at := slices.IndexFunc(j.Gone, func(g GoneStore) bool { return g.ID == o.StoreID })
+	at := slices.IndexFunc(j.Gone, func(g RemovedStore) bool { return g.ID == o.StoreID })
 	if at < 0 {
 		return nil, o.keptError("the store is not among the removed stores")
 	}

@@ -134,7 +134,7 @@ func TestUnreachableErrorReportsCause(t *testing.T) {
 		t.Errorf("%v is not ErrUnreachable", err)
 	}
 
-	wantError(t, &UnreachableError{[]Try{{"http://pd:2380", err}}}, "2380 is usually PD's peer port")
+	wantError(t, &UnreachableError{[]ServerError{{"http://pd:2380", err}}}, "2380 is usually PD's peer port")
 
 	for status, want := range map[int]string{404: "is not PD", 302: "give the url that it redirects to"} {
 		pd, c := newPD(t, pdtest.V8_5, 1)

@@ -190,7 +190,7 @@ func (c conformance) evictLeader(t *testing.T) {
 // Regions compares the counts of PD with the Regions. These can move meanwhile, so it can need
 // several attempts.
 func (c conformance) regions(t *testing.T) {
-	must(t, c.RegionGap(t.Context()))
+	must(t, c.CheckRegionGaps(t.Context()))
 
 	for attempt := 1; ; attempt++ {
 		all := scanAll(t, c.Client, 3)

@@ -27,8 +27,8 @@ var (
 	ErrUnreachable = errors.New("pd unreachable")
 	// ErrNoLeader means that a PD server responded but has no leader.
 	ErrNoLeader = errors.New("pd has no leader")
-	// ErrNoAnswer means that a PD server accepted the connection but did not respond in time.
-	ErrNoAnswer = errors.New("no answer in time")
+	// ErrNoResponse means that a PD server accepted the connection but did not respond in time.
+	ErrNoResponse = errors.New("no answer in time")
 	// ErrNotFound means that the object does not exist in PD.
 	ErrNotFound = errors.New("not found")
 	// ErrNotSupported means that this version of PD lacks the API.
@@ -58,19 +58,19 @@ func (outcomeUnknownError) Hint() string {
 
 // UnreachableError means that no PD server returned a usable response before the retries ended.
 type UnreachableError struct {
-	Tries []Try // the last failure of each server, in order of first contact
+	Tries []ServerError // the last failure of each server, in order of first contact
 }
 
-// Try is a failed request to one server.
-type Try struct {
+// ServerError is a failed request to one server.
+type ServerError struct {
 	Endpoint string
 	Err      error
 }
 
 // add records the failures of one attempt. It keeps the latest failure of each server.
-func (e *UnreachableError) add(tries []Try) {
+func (e *UnreachableError) add(tries []ServerError) {
 	for _, t := range tries {
-		i := slices.IndexFunc(e.Tries, func(before Try) bool { return before.Endpoint == t.Endpoint })
+		i := slices.IndexFunc(e.Tries, func(before ServerError) bool { return before.Endpoint == t.Endpoint })
 		if i < 0 {
 			e.Tries = append(e.Tries, t)
 		} else if !errors.Is(t.Err, context.DeadlineExceeded) { // the earlier error is more informative
@@ -83,9 +83,9 @@ func (e *UnreachableError) add(tries []Try) {
 // case no election can succeed. Only configured endpoints count as down, because an advertised address may
 // just be unreachable from here.
 func (e *UnreachableError) lacksMajority(endpoints []string) bool {
-	down := lists.Where(e.Tries, func(t Try) bool {
+	down := lists.Where(e.Tries, func(t ServerError) bool {
 		_, responded := errors.AsType[*StatusError](t.Err)
-		runs := responded || errors.Is(t.Err, ErrNoAnswer) || errors.Is(t.Err, ErrNoLeader)
+		runs := responded || errors.Is(t.Err, ErrNoResponse) || errors.Is(t.Err, ErrNoLeader)
 
 		return !runs && slices.Contains(endpoints, t.Endpoint)
 	})
@@ -117,7 +117,7 @@ func (e *UnreachableError) Unwrap() []error {
 
 // WrongScheme reports whether all servers behave as if only one side used TLS.
 func (e *UnreachableError) WrongScheme() bool {
-	return len(e.Tries) > 0 && !slices.ContainsFunc(e.Tries, func(t Try) bool { return !isWrongScheme(t.Err) })
+	return len(e.Tries) > 0 && !slices.ContainsFunc(e.Tries, func(t ServerError) bool { return !isWrongScheme(t.Err) })
 }
 
 // isWrongScheme reports whether err suggests that only one side uses TLS. PD closes or resets the connection

@@ -364,7 +364,7 @@ func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 
 	type result struct {
 		members []cluster.Member
-		Try
+		ServerError
 	}
 
 	servers := c.candidates()
@@ -373,7 +373,7 @@ func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 	for _, base := range servers {
 		go func() {
 			members, err := c.membersAt(ctx, base)
-			results <- result{members, Try{base, err}}
+			results <- result{members, ServerError{base, err}}
 		}()
 	}
 
@@ -385,7 +385,7 @@ func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 			return r.members, r.Err
 		}
 
-		failed.Tries = append(failed.Tries, r.Try)
+		failed.Tries = append(failed.Tries, r.ServerError)
 	}
 
 	return nil, failed
@@ -440,7 +440,7 @@ func (c *Client) AllKeys(ctx context.Context) (all []KV, revision int64, err err
 				return all, revision, err
 			}
 
-			failed.Tries = append(failed.Tries, Try{base, err})
+			failed.Tries = append(failed.Tries, ServerError{base, err})
 		}
 	}
 

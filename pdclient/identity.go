@@ -89,7 +89,7 @@ func (c *Client) verifyServer(ctx context.Context, base string, wait time.Durati
 		return err
 	}
 
-	return &UnreachableError{[]Try{{base, err}}}
+	return &UnreachableError{[]ServerError{{base, err}}}
 }
 
 // KeysOf is like [Client.Keys], for an etcd whose cluster ID differs from the one that PD reports.

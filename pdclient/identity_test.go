@@ -46,7 +46,7 @@ func TestAnotherClusterAtTheSameURLIsRefused(t *testing.T) {
 
 			pd.ExpectWrites(t)
 
-			if n := pd.Made("POST /v3/lease/*"); n > 0 {
+			if n := pd.CountCalls("POST /v3/lease/*"); n > 0 {
 				t.Errorf("the other cluster got %d lease requests", n)
 			}
 		})

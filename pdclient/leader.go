@@ -63,7 +63,7 @@ func (c *Client) discoverLeader(ctx context.Context, wait time.Duration) (string
 			return "", err
 		}
 
-		failed.Tries = append(failed.Tries, Try{base, err})
+		failed.Tries = append(failed.Tries, ServerError{base, err})
 		if ctx.Err() != nil {
 			break
 		}

@@ -58,7 +58,7 @@ func (c *Client) MoveRegion(ctx context.Context, id cluster.RegionID, from, to c
 
 	return c.write(ctx, "POST", "/operators", body, func() (bool, error) {
 		op, _, err := c.Operator(ctx, id)
-		return op.TakesOff(from), err
+		return op.RemovesPeerFrom(from), err
 	})
 }
 

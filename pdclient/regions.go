@@ -75,9 +75,9 @@ func (c *Client) stream(
 	})
 }
 
-// LackingPeers returns the Regions that have fewer peers than their placement rules require. PD updates
+// RegionsMissingPeers returns the Regions that have fewer peers than their placement rules require. PD updates
 // this list from leader heartbeats, so it can be a minute old.
-func (c *Client) LackingPeers(ctx context.Context) iter.Seq2[cluster.Region, error] {
+func (c *Client) RegionsMissingPeers(ctx context.Context) iter.Seq2[cluster.Region, error] {
 	return sequence(regionOf, func(each func(*rawRegion) error) error {
 		return c.stream(ctx, "/regions/check/miss-peer", false, nil, each)
 	})
@@ -324,10 +324,10 @@ func (c *Client) countBefore(ctx context.Context, end []byte) (*cluster.RegionSt
 	return stats, nil
 }
 
-// RegionGap returns a *RegionGapError if PD's Regions do not cover the key space, as happens for a minute
-// after an unsafe recovery or a restore. A missing Region can have a peer on any store. RegionGap does not
+// CheckRegionGaps returns a *RegionGapError if PD's Regions do not cover the key space, as happens for a minute
+// after an unsafe recovery or a restore. A missing Region can have a peer on any store. CheckRegionGaps does not
 // scan the Regions.
-func (c *Client) RegionGap(ctx context.Context) error {
+func (c *Client) CheckRegionGaps(ctx context.Context) error {
 	seen := make(map[string]int) // how often a hole began at a key
 
 	for attempt := 1; ; attempt++ {

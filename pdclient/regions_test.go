@@ -129,11 +129,11 @@ func TestRegionGapsAreReported(t *testing.T) {
 		all, err := collect(c.Regions(t.Context(), RegionScan{10}))
 		checkEqual(t, len(all), hole-1000)
 		checkEqual(t, err, &RegionGapError{missing.StartKey, missing.EndKey})
-		checkEqual(t, c.RegionGap(t.Context()), err)
+		checkEqual(t, c.CheckRegionGaps(t.Context()), err)
 
 		// A gap that closes is not reported.
 		pd.Inject(pdtest.Fault{Skip: 1, Then: func(pd *pdtest.PD) { pd.AddRegion(missing) }})
-		must(t, c.RegionGap(t.Context()))
+		must(t, c.CheckRegionGaps(t.Context()))
 	}
 }
 
@@ -143,7 +143,7 @@ func TestScanEnds(t *testing.T) {
 		break
 	}
 
-	if n := pd.Made("GET /regions/key"); n > 3 {
+	if n := pd.CountCalls("GET /regions/key"); n > 3 {
 		t.Errorf("read %d pages for one Region", n)
 	}
 
@@ -237,7 +237,7 @@ func TestDecodeRegion(t *testing.T) {
 	stubResponse(pd, "GET /regions/check/*", 200, `{"count":1,"regions":[`+printedRegion+`]}`)
 
 	one, _, err := c.Region(t.Context(), 7)
-	list, listErr := collect(c.LackingPeers(t.Context()))
+	list, listErr := collect(c.RegionsMissingPeers(t.Context()))
 	must(t, errors.Join(err, listErr))
 	checkEqual(t, append(list, one), []cluster.Region{want, want})
 

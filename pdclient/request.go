@@ -201,7 +201,7 @@ func (c *Client) exchange(
 		}
 
 		c.minTimeout.Store(int64(4 * wait)) // a server that is slow needs more time, not another attempt
-		cancel(fmt.Errorf("%w (%v)", ErrNoAnswer, wait))
+		cancel(fmt.Errorf("%w (%v)", ErrNoResponse, wait))
 	})
 
 	start := time.Now()

@@ -94,7 +94,7 @@ func (c *Client) attempt(ctx, bounded context.Context, r apiRequest, round int) 
 	case errors.Is(err, ErrOtherCluster):
 		c.markFailed(base, err)
 	case c.canRetry(base, r, err):
-		err = &UnreachableError{[]Try{{base, err}}}
+		err = &UnreachableError{[]ServerError{{base, err}}}
 	}
 
 	return a, err
@@ -168,7 +168,7 @@ func (e *UnreachableError) maxAttempts() int {
 	limit := minAttempts
 
 	for _, t := range e.Tries {
-		if errors.Is(t.Err, ErrNoLeader) || errors.Is(t.Err, ErrNoAnswer) {
+		if errors.Is(t.Err, ErrNoLeader) || errors.Is(t.Err, ErrNoResponse) {
 			return untilTimeout
 		}
 

@@ -104,7 +104,7 @@ func (c *Client) checkStores(ctx context.Context, base string) error {
 	a, err := c.send(ctx, base, apiRequest{path: allStores}, c.config.Timeout)
 	if err != nil {
 		c.markFailed(base, err)
-		return &UnreachableError{[]Try{{base, err}}}
+		return &UnreachableError{[]ServerError{{base, err}}}
 	}
 
 	stores, err := decodeStores(a)

@@ -60,7 +60,7 @@ func call(cmd *cobra.Command, method string, request, answer any) error {
 }
 
 func newFaultCmd() *cobra.Command {
-	cmd := fault.NewCommand(func(cmd *cobra.Command, order fault.Order) error {
+	cmd := fault.NewCommand(func(cmd *cobra.Command, order fault.Request) error {
 		var note string
 		err := call(cmd, "Fault", order, &note)
 		fmt.Fprint(os.Stderr, note)
@@ -73,7 +73,7 @@ func newFaultCmd() *cobra.Command {
 }
 
 // Fault injects a fault and sets note to a message for the user.
-func (r *Remote) Fault(order fault.Order, note *string) (err error) {
-	*note, err = order.Do(r.ctx, r.playground)
+func (r *Remote) Fault(order fault.Request, note *string) (err error) {
+	*note, err = order.Inject(r.ctx, r.playground)
 	return err
 }

@@ -24,7 +24,7 @@ func newStatusCmd() *cobra.Command {
 		Short: "Show stores, Regions and clients as they truly are, whatever PD knows",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var truth local.Truth
+			var truth local.State
 			if err := call(cmd, "Status", true, &truth); err != nil {
 				return err
 			}
@@ -40,7 +40,7 @@ func newStatusCmd() *cobra.Command {
 }
 
 // Status returns the actual state of the playground.
-func (r *Remote) Status(_ bool, truth *local.Truth) error {
-	*truth = r.playground.Truth(r.ctx)
+func (r *Remote) Status(_ bool, truth *local.State) error {
+	*truth = r.playground.State(r.ctx)
 	return nil
 }

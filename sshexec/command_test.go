@@ -126,7 +126,7 @@ func testQuestionWithoutAnswer(t *testing.T, transport sshexec.Transport) {
 	question := sshexec.Cmd{Argv: []string{"sleep", "60"}, Timeout: time.Second, ReadOnly: true}
 
 	_, err := s.poolWith(t, transport).login(s.address, false).Run(t.Context(), question)
-	if !errors.Is(err, sshexec.ErrNoAnswer) || errors.Is(err, sshexec.ErrOutcomeUnknown) {
+	if !errors.Is(err, sshexec.ErrNoResponse) || errors.Is(err, sshexec.ErrOutcomeUnknown) {
 		t.Error(err)
 	}
 }
@@ -194,7 +194,7 @@ func TestLogOmitsScriptAndOutput(t *testing.T) {
 	pool := sshexec.NewPool(sshexec.PoolOptions{
 		Transport: sshexec.Local,
 		User:      currentUserName(t),
-		Waits:     func(string, string) func() { return func() {} },
+		OnWait:    func(string, string) func() { return func() {} },
 		Logger:    slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	defer pool.Close()

@@ -36,8 +36,8 @@ var (
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrUnreachable means that no connection could be established. The host may still be running.
 	ErrUnreachable = errors.New("host unreachable over ssh")
-	// ErrNoAnswer means that the result of a read-only command was lost or timed out.
-	ErrNoAnswer = errors.New("does not answer")
+	// ErrNoResponse means that the result of a read-only command was lost or timed out.
+	ErrNoResponse = errors.New("does not answer")
 	// ErrIndirect accompanies a login failure that is no evidence about the host, because the host is
 	// behind a proxy or its route is unknown.
 	ErrIndirect = errors.New("its silence proves nothing, because it is reached through a jump host")
@@ -111,10 +111,10 @@ type PoolOptions struct {
 	Home string
 	// ConnectTimeout limits one login attempt; 0 means 10 seconds.
 	ConnectTimeout time.Duration
-	// Waits is called when the pool starts to wait for a host, and end when the wait is over. doing is
-	// [Cmd.Doing], or "" for a login.
+	// OnWait is called when the pool starts to wait for a host, and end when the wait is over. doing is
+	// [Cmd.Activity], or "" for a login.
 	// It may be nil.
-	Waits func(host, doing string) (end func())
+	OnWait func(host, doing string) (end func())
 	// Passphrase prompts for the passphrase of a key file; isRetry is true after a wrong one. Calls
 	// do not overlap. If it is nil, an encrypted key can be used only through the agent or Keyring.
 	Passphrase func(ctx context.Context, file string, isRetry bool) (string, error)
@@ -159,8 +159,8 @@ func NewPool(options PoolOptions) *Pool {
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
 	p.life, p.end = context.WithCancel(context.Background())
 
-	if p.Waits == nil {
-		p.Waits = func(string, string) func() { return func() {} }
+	if p.OnWait == nil {
+		p.OnWait = func(string, string) func() { return func() {} }
 	}
 
 	if p.Home == "" {
@@ -260,7 +260,7 @@ func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, e
 
 	p.mu.Unlock()
 
-	defer p.Waits(m.host, "")()
+	defer p.OnWait(m.host, "")()
 
 	login := Login{m, sudo && p.User != "root"}
 	if p.Transport == Local {
@@ -293,7 +293,7 @@ func (l Login) Dial(ctx context.Context, network, address string) (net.Conn, err
 // Run runs a command and returns its standard output. The command is never retried. Commands on one host
 // run sequentially.
 func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
-	defer l.Waits(l.host, cmd.Doing)()
+	defer l.OnWait(l.host, cmd.Activity)()
 	defer func(started time.Time) { l.logCommand(ctx, cmd, time.Since(started), err) }(time.Now())
 
 	select {

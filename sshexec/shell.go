@@ -23,10 +23,10 @@ type Cmd struct {
 	Name string
 	// Timeout is the time after which the host terminates the command; 0 means one minute.
 	Timeout time.Duration
-	// Doing describes the action for progress messages, such as "stop tikv-20160.service". It is "" for a
+	// Activity describes the action for progress messages, such as "stop tikv-20160.service". It is "" for a
 	// query.
-	Doing string
-	// ReadOnly marks a command that changes nothing. If its result is lost, the error is [ErrNoAnswer]
+	Activity string
+	// ReadOnly marks a command that changes nothing. If its result is lost, the error is [ErrNoResponse]
 	// instead of [ErrOutcomeUnknown].
 	ReadOnly bool
 }
@@ -194,7 +194,7 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 	if cmd.ReadOnly {
 		return "", &failure{
 			fmt.Errorf("ask %s: %w", s, a.err),
-			ErrNoAnswer,
+			ErrNoResponse,
 			"the question has changed nothing on the host; run the command again",
 		}
 	}

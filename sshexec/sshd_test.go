@@ -122,7 +122,7 @@ type pool struct {
 
 func newPool(t *testing.T, options sshexec.PoolOptions) pool {
 	options.User, options.Home = strings.TrimSpace(run(t, "id", "-un")), t.TempDir()
-	options.Waits = func(string, string) func() { return func() {} }
+	options.OnWait = func(string, string) func() { return func() {} }
 
 	p := pool{sshexec.NewPool(options), t}
 	t.Cleanup(func() { p.Close() })

@@ -264,7 +264,7 @@ func FuzzEdit(f *testing.F) {
 			if marked, _, err := SetOffline("t.yaml", data, []string{in.ID}, true); err == nil {
 				after := mustParse(t, "t.yaml", string(marked))
 
-				if !after.Instance(in.ID).Offline || !after.OnlyLacks(before) || !before.OnlyLacks(after) ||
+				if !after.Instance(in.ID).Offline || !after.IsSubsetOf(before) || !before.IsSubsetOf(after) ||
 					!subsequence(data, marked) && !bytes.Contains(data, []byte("offline")) {
 					t.Errorf("mark %s: %q", in.ID, marked)
 				}
@@ -274,7 +274,7 @@ func FuzzEdit(f *testing.F) {
 				after := mustParse(t, "t.yaml", string(rest))
 
 				if after.Instance(in.ID) != nil || len(after.Instances) != len(before.Instances)-1 ||
-					!after.OnlyLacks(before) || !subsequence(rest, data) {
+					!after.IsSubsetOf(before) || !subsequence(rest, data) {
 					t.Errorf("remove %s: %q", in.ID, rest)
 				}
 			}

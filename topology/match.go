@@ -65,8 +65,8 @@ type Match struct {
 	// PDOnly are the stores whose addresses are not in the topology, sorted by ID.
 	PDOnly []Node
 
-	// TombstonesToo makes Select include the Tombstone stores of a host that also has other stores.
-	TombstonesToo bool
+	// IncludeTombstones makes Select include the Tombstone stores of a host that also has other stores.
+	IncludeTombstones bool
 
 	topology *Topology
 }
@@ -259,7 +259,7 @@ func (m *Match) resolveName(name string) ([]Node, error) {
 	// The Tombstone stores of a host count only if it has no others.
 	if slices.ContainsFunc(onHost, func(n Node) bool { return !n.isTombstone() }) {
 		onHost = slices.DeleteFunc(onHost, func(n Node) bool {
-			return n.isTombstone() && (!m.TombstonesToo || n.Instance == nil)
+			return n.isTombstone() && (!m.IncludeTombstones || n.Instance == nil)
 		})
 	}
 

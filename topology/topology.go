@@ -179,9 +179,9 @@ func (t *Topology) allInstances() []*Instance {
 	return all
 }
 
-// OnlyLacks reports whether t equals before, an earlier version of the same file, except for removed
+// IsSubsetOf reports whether t equals before, an earlier version of the same file, except for removed
 // instances and offline marks.
-func (t *Topology) OnlyLacks(before *Topology) bool {
+func (t *Topology) IsSubsetOf(before *Topology) bool {
 	earlier := slices.Concat(before.Instances, before.Unknown)
 
 	for _, in := range t.allInstances() {

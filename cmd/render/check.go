@@ -27,11 +27,11 @@ func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
 
 	o.Blank()
 
-	these := humanize.Word(len(r.Stores), "this store", "these stores")
+	these := humanize.PluralWord(len(r.Stores), "this store", "these stores")
 
 	switch l := r.Loss.Losses; {
 	case r.Loss.Answer == cluster.No && l.Err == nil:
-		regions := humanize.Counted(l.Lost, "Region")
+		regions := humanize.CountWithNoun(l.Lost, "Region")
 
 		warning := "Do not just switch " + these + " off: " + regions + " would stop."
 		if possible {
@@ -108,7 +108,7 @@ func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 	o.Table(lists.Map(shown, candidateRow))
 
 	if rest := c.Up - len(shown); rest > 0 {
-		o.Printf("and %s (-v judges and shows all)\n", humanize.Counted(rest, "more store"))
+		o.Printf("and %s (-v judges and shows all)\n", humanize.CountWithNoun(rest, "more store"))
 	}
 
 	objection := func(s scalein.RatedStore) string {
@@ -142,11 +142,11 @@ func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 // printBest prints the best set of each size, or the reason why no store can be scaled in. It returns the
 // common findings that it did not print.
 func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
-	all := humanize.Counted(len(c.Stores), "store")
+	all := humanize.CountWithNoun(len(c.Stores), "store")
 
 	if len(c.Best) == 0 {
 		head := "None of the " + all + " can be scaled in now"
-		if c.Stores[0].Answer == cluster.CannotTell {
+		if c.Stores[0].Answer == cluster.Inconclusive {
 			head = "Cannot tell which store can be scaled in"
 		}
 
@@ -166,7 +166,7 @@ func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
 	})
 
 	if len(c.Stores) < c.Up {
-		all = humanize.Counted(len(c.Stores), "judged store")
+		all = humanize.CountWithNoun(len(c.Stores), "judged store")
 	}
 
 	o.Line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
@@ -194,7 +194,7 @@ func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
 
 // formatLoad formats the disk usage and Region count of the target stores after a scale-in.
 func formatLoad(l placement.Load) string {
-	return formatDiskUsage(l.Disk) + ", " + humanize.Counted(l.Regions, "Region")
+	return formatDiskUsage(l.Disk) + ", " + humanize.CountWithNoun(l.Regions, "Region")
 }
 
 // candidateRow defines the columns of ebb check.
@@ -207,7 +207,7 @@ func candidateRow(c scalein.RatedStore) []ui.Cell {
 	case c.Answer == cluster.No:
 		possible, style = "no", ui.Red
 
-	case c.Answer == cluster.CannotTell:
+	case c.Answer == cluster.Inconclusive:
 		possible, style = "cannot tell", ui.Yellow
 
 	case c.Objection != "":
@@ -228,12 +228,12 @@ func candidateRow(c scalein.RatedStore) []ui.Cell {
 
 	return []ui.Cell{
 		ui.Text("ID", 1, cmp.Or(c.Node, c.Address)),
-		ui.Figure("Store", 0, c.ID.String()),
+		ui.Number("Store", 0, c.ID.String()),
 		ui.Text("Role", ui.Wide, string(c.Engine)),
 		ui.Text("Zone", 0, c.Zone).Optional(),
-		ui.Figure("Regions", ui.Wide, humanize.Count(c.Regions)),
-		ui.Figure("Disk", 0, formatDiskUsage(c.DiskUsed)),
-		ui.Text("Possible", 0, possible).In(style),
+		ui.Number("Regions", ui.Wide, humanize.Count(c.Regions)),
+		ui.Number("Disk", 0, formatDiskUsage(c.DiskUsed)),
+		ui.Text("Possible", 0, possible).WithStyle(style),
 		ui.Text("Time", 0, took),
 		ui.Text("Receivers afterwards", 0, receivers).Optional(),
 	}

@@ -124,7 +124,7 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 
 // printChecks prints each distinct reason why checks could not run. If all is set, it also lists every
 // check with its result.
-func printChecks(o *ui.Output, rules []diagnose.Judged, all bool) {
+func printChecks(o *ui.Output, rules []diagnose.CauseResult, all bool) {
 	seen := map[string]bool{"": true} // a check without a reason is already reported as a cause
 
 	for _, j := range rules {
@@ -161,7 +161,7 @@ func Catalog(o *ui.Output, causes []diagnose.Cause) {
 		return []ui.Cell{
 			ui.Text("ID", 0, c.ID),
 			ui.Text("Name", 0, c.Name),
-			ui.Text("Title", 0, c.Title).Shrinks(30),
+			ui.Text("Title", 0, c.Title).WithMinWidth(30),
 		}
 	}))
 }
@@ -173,9 +173,9 @@ type Causes struct {
 	Causes   []finding.Finding `json:"causes"`
 }
 
-// Likeliest returns the causes to show when a store stalls.
-func Likeliest(r *diagnose.Report) *Causes {
-	return &Causes{r.Result, r.Headline, diagnose.Likeliest(r)}
+// NewCauses returns the causes to show when a store stalls.
+func NewCauses(r *diagnose.Report) *Causes {
+	return &Causes{r.Result, r.Headline, diagnose.TopBlockingCauses(r)}
 }
 
 // Write prints the causes, each with the next command.

@@ -47,7 +47,7 @@ func Display(o *ui.Output, d *inventory.Report) {
 	zones := zoneLines(d.Zones, d.HasForecast, o.Width())
 	room := o.Height() - len(d.Notes) - spareRows
 
-	if len(d.Nodes) > room && !o.Wide() {
+	if len(d.Nodes) > room && !o.IsWide() {
 		printNodeSummary(o, d, room-len(zones))
 		o.Paragraph(zones)
 
@@ -56,7 +56,7 @@ func Display(o *ui.Output, d *inventory.Report) {
 
 	o.Table(lists.Map(d.Nodes, nodeRow))
 
-	if d.HasForecast && (len(d.Nodes)+len(zones) <= room || o.Wide()) {
+	if d.HasForecast && (len(d.Nodes)+len(zones) <= room || o.IsWide()) {
 		o.Paragraph(zones)
 	}
 }
@@ -90,7 +90,7 @@ func printNodeSummary(o *ui.Output, d *inventory.Report, room int) {
 			first = "All"
 		}
 
-		are := humanize.Agree(len(nodes), "node", "is", "are")
+		are := humanize.PluralWithVerb(len(nodes), "node", "is", "are")
 		o.Printf("%s %s %s (--wide lists them)\n", first, are, ui.Clean(status(nodes[0])))
 	}
 }
@@ -98,8 +98,8 @@ func printNodeSummary(o *ui.Output, d *inventory.Report, room int) {
 // nodeRow defines the columns of ebb display: tiup's columns, with PD's statistics after the status.
 func nodeRow(n inventory.Node) []ui.Cell {
 	s := cmp.Or(n.Store, new(inventory.StoreInfo))
-	status := ui.Text("Status", 0, n.Status).In(statusStyle(n.Status))
-	heartbeat := ui.Figure("Heartbeat", 4, "none yet")
+	status := ui.Text("Status", 0, n.Status).WithStyle(statusStyle(n.Status))
+	heartbeat := ui.Number("Heartbeat", 4, "none yet")
 
 	if s.HeartbeatAge != nil {
 		heartbeat.Text = humanize.Age(time.Duration(*s.HeartbeatAge) * time.Second)
@@ -113,11 +113,11 @@ func nodeRow(n inventory.Node) []ui.Cell {
 
 	case s.State == cluster.StateOffline: // PD reports Offline even if the store is dead
 		status.Text += " (no heartbeat)"
-		status = status.In(ui.Red)
-		heartbeat = heartbeat.In(ui.Red)
+		status = status.WithStyle(ui.Red)
+		heartbeat = heartbeat.WithStyle(ui.Red)
 
 	case s.HeartbeatAge != nil:
-		heartbeat = heartbeat.In(ui.Red)
+		heartbeat = heartbeat.WithStyle(ui.Red)
 	}
 
 	var labels []string
@@ -128,11 +128,11 @@ func nodeRow(n inventory.Node) []ui.Cell {
 	slices.Sort(labels)
 
 	ofStore := []ui.Cell{
-		ui.Figure("Store", 0, s.ID.String()),
-		ui.Figure("Leaders", 6, humanize.Count(s.Leaders)),
-		ui.Figure("Regions", 2, humanize.Count(s.Regions)),
-		ui.Figure("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
-		ui.Figure("Disk", 1, formatDiskUsage(s.DiskUsed)),
+		ui.Number("Store", 0, s.ID.String()),
+		ui.Number("Leaders", 6, humanize.Count(s.Leaders)),
+		ui.Number("Regions", 2, humanize.Count(s.Regions)),
+		ui.Number("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
+		ui.Number("Disk", 1, formatDiskUsage(s.DiskUsed)),
 		heartbeat,
 		ui.Text("Zone", 1, s.Zone).Optional(),
 		ui.Text("Labels", ui.Wide, strings.Join(labels, ",")),

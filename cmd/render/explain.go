@@ -24,7 +24,7 @@ func WriteExplanation(o *ui.Output, e *diagnose.Explanation) {
 	o.Blank()
 	o.Table(lists.Map(e.Peers, func(peer diagnose.ExplainedPeer) []ui.Cell {
 		return []ui.Cell{
-			ui.Figure("Store", 0, peer.Store.String()),
+			ui.Number("Store", 0, peer.Store.String()),
 			ui.Text("Address", 1, peer.Address),
 			ui.Text("State", 0, peer.State),
 			ui.Text("Role", 2, peer.Role),
@@ -43,7 +43,7 @@ func WriteExplanation(o *ui.Output, e *diagnose.Explanation) {
 		o.Title("PD's operator")
 		o.Hang("  ", cmp.Or(op.Status, "RUNNING")+" "+op.Desc+" "+op.Brief)
 
-		for _, step := range op.StepsAhead() {
+		for _, step := range op.RemainingSteps() {
 			o.Hang("  to do: ", step)
 		}
 	}

@@ -28,7 +28,7 @@ func Fence(o *ui.Output, r *fence.Report) {
 		style = ui.Red
 	}
 
-	passed := humanize.Counted(len(r.Checks)-len(open), "check")
+	passed := humanize.CountWithNoun(len(r.Checks)-len(open), "check")
 	o.Line(style, fmt.Sprintf("store %d (%s): %s, %s passed", r.StoreID, r.Address, verdict, passed))
 
 	for _, f := range open {

@@ -91,6 +91,6 @@ func jobRow(s reconcile.StoreView) []ui.Cell {
 		ui.Text("Store", 0, strings.TrimPrefix(s.String(), "store ")),
 		ui.Text("Phase", 0, s.Phase.String()),
 		ui.Text("Target", 0, target),
-		ui.Text("Waits for", 0, note).Optional().Shrinks(24),
+		ui.Text("Waits for", 0, note).Optional().WithMinWidth(24),
 	}
 }

@@ -28,10 +28,10 @@ func Orphans(o *ui.Output, title string, orphans []operators.Orphan) {
 
 		o.Blank()
 		o.Hang("  "+o.Paint(orphanStyles[t.Verdict], verdict)+"  ",
-			fmt.Sprintf("%s: %s (Region %s)", humanize.Counted(t.Count, "peer"), t.Text, t.RegionCount))
+			fmt.Sprintf("%s: %s (Region %s)", humanize.CountWithNoun(t.Count, "peer"), t.Text, t.RegionCount))
 
-		if t.Instead != "" {
-			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Instead)
+		if t.Remediation != "" {
+			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Remediation)
 		}
 	}
 }

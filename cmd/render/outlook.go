@@ -18,9 +18,9 @@ import (
 
 // printScaleIn prints the forecast of a scale-in and the actions that confirming it will start.
 func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	are := humanize.Word(len(plan.Stores), "store is", "stores are")
+	are := humanize.PluralWord(len(plan.Stores), "store is", "stores are")
 
-	printOutlook(o, plan.Stores, plan.Outlook, plan.View,
+	printOutlook(o, plan.Stores, plan.Forecast, plan.View,
 		"until the "+are+" Tombstone:",
 		"ebb cancel-offline"+storeArgs(plan))
 
@@ -35,12 +35,12 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 			text += fmt.Sprintf(" Leaders leave store %d first (evict-leader).", s.StoreID)
 
 		case change.StepMarkOffline:
-			text += " The topology marks " + humanize.Counted(len(s.Nodes), "node") + " as offline."
+			text += " The topology marks " + humanize.CountWithNoun(len(s.Nodes), "node") + " as offline."
 		}
 	}
 
 	o.Blank()
-	o.Hang("", text+" "+cmp.Or(plan.View.Then, "Nothing is stopped or deleted."))
+	o.Hang("", text+" "+cmp.Or(plan.View.FollowUp, "Nothing is stopped or deleted."))
 }
 
 // printFact prints one sentence per line, with a label before the first.
@@ -56,21 +56,21 @@ func printFact(o *ui.Output, label string, sentences ...string) {
 func printOutlook(
 	o *ui.Output,
 	stores []change.PlannedStore,
-	ahead *placement.Outlook,
+	ahead *placement.Forecast,
 	view change.View,
 	undo ...string,
 ) {
 	if ahead == nil {
-		ahead = new(placement.Outlook)
+		ahead = new(placement.Forecast)
 	} else {
-		regions := humanize.Counted(ahead.Regions, "Region")
+		regions := humanize.CountWithNoun(ahead.Regions, "Region")
 
 		printFact(o, "Data", regions+", "+humanize.FormatMiB(ahead.MiB))
 		printFact(o, "Duration", describeDuration(ahead, view.Speed != "")...)
 	}
 
-	if view.Turns > 1 && ahead.AtLeast > 0 && ahead.Stay(0) == 0 {
-		inTurns := ahead.AtLeast * time.Duration(view.Turns)
+	if view.SequentialStores > 1 && ahead.AtLeast > 0 && ahead.CountBlocked(0) == 0 {
+		inTurns := ahead.AtLeast * time.Duration(view.SequentialStores)
 		printFact(o, "", "that is for all at once; one by one up to "+formatEstimate(inTurns))
 	}
 
@@ -100,12 +100,12 @@ func printOutlook(
 
 // describeDuration returns the estimated duration of a scale-in and its basis. It adds the estimate with
 // --tune if that is much shorter.
-func describeDuration(o *placement.Outlook, tuned bool) []string {
+func describeDuration(o *placement.Forecast, tuned bool) []string {
 	const until = " until the cause above is gone"
 
 	own := placement.EstimateOf(o.AtLeast, o.Slowest)
 
-	switch stay := o.Stay(0); {
+	switch stay := o.CountBlocked(0); {
 	case o.Regions == 0:
 		return []string{"no Region has to move"}
 
@@ -115,14 +115,14 @@ func describeDuration(o *placement.Outlook, tuned bool) []string {
 	case stay > 0:
 		return []string{fmt.Sprintf("never ends: %d of %d Regions stay"+until, stay, o.Regions)}
 
-	case o.Untimed != "":
-		return []string{"not known: " + o.Untimed}
+	case o.UnknownTimeReason != "":
+		return []string{"not known: " + o.UnknownTimeReason}
 
 	case own == nil:
 		return []string{"as long as disks and networks need; no store limit slows it down"}
 	}
 
-	best := tune.AtBest(own.TimeLeft, o.AtBest)
+	best := tune.BestCaseDuration(own.TimeLeft, o.AtBest)
 	most := formatEstimate(own.TimeLeft)
 	least := formatEstimate(best)
 
@@ -151,14 +151,14 @@ func formatEstimate(d time.Duration) string {
 
 // describeFaultTolerance describes the effect of one more failure on the moved Regions. It omits anything
 // that gets worse, because the plan has a warning for that.
-func describeFaultTolerance(o *placement.Outlook, engines map[cluster.Engine]bool) (sentences []string) {
+func describeFaultTolerance(o *placement.Forecast, engines map[cluster.Engine]bool) (sentences []string) {
 	var safe []string
 
 	for _, e := range o.Exposed {
 		if n := e.After.Count; n == 0 {
 			safe = append(safe, e.Of)
 		} else if n <= e.Today.Count {
-			stop := humanize.Word(n, "Region stops", "Regions stop")
+			stop := humanize.PluralWord(n, "Region stops", "Regions stop")
 			sentences = append(sentences,
 				fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n, stop))
 		}

@@ -44,8 +44,8 @@ func memberRow(m pdhealth.Probe) []ui.Cell {
 	return []ui.Cell{
 		ui.Text("Member", 0, m.Name),
 		ui.Text("Address", 2, m.Address),
-		ui.Text("Status", 0, status).In(style),
-		ui.Figure("Write", 0, write),
-		ui.Figure("Database", 1, size),
+		ui.Text("Status", 0, status).WithStyle(style),
+		ui.Number("Write", 0, write),
+		ui.Number("Database", 1, size),
 	}
 }

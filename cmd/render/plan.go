@@ -36,28 +36,28 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	what := describePurpose(plan, pending)
 	title := capitalize(what)
 
-	if plan.Verb == change.OpForceRemove { // the user needs the ID for --cluster-id
+	if plan.Command == change.OpForceRemove { // the user needs the ID for --cluster-id
 		title += fmt.Sprint(" from cluster ", plan.ClusterID)
 	} else if plan.Topology != "" {
 		title += " of " + cmp.Or(change.ClusterOf(plan.Topology), plan.Topology)
 	}
 
-	if plan.View.Late {
+	if plan.View.AfterChanges {
 		o.Blank()
 	}
 
 	allowed := printVerdict(o, title, what, plan.Stores, plan.Findings, plan.View)
 
 	switch {
-	case !allowed && plan.View.Late:
+	case !allowed && plan.View.AfterChanges:
 
 	case !allowed:
 		o.Printf("\nNothing was changed.\n")
 
-	case plan.Verb == change.OpScaleIn:
+	case plan.Command == change.OpScaleIn:
 		printScaleIn(o, plan, pending)
 
-	case plan.Verb == change.OpPrune:
+	case plan.Command == change.OpPrune:
 		printDeletions(o, plan, pending)
 
 	default:
@@ -71,7 +71,7 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 		return cmp.Or(plan.View.Title, "clean up after stores that were removed")
 	}
 
-	words := planTitleFormats[plan.Verb]
+	words := planTitleFormats[plan.Command]
 	if plan.View.Speed != "" && !slices.ContainsFunc(pending, isOfflineStep) {
 		words = "speed up the scale-in of %s"
 	}
@@ -145,7 +145,7 @@ func printVerdict(
 		}
 	}
 
-	checks := humanize.Counted(len(passed), "check") + " passed"
+	checks := humanize.CountWithNoun(len(passed), "check") + " passed"
 
 	switch {
 	case against != nil:
@@ -153,7 +153,7 @@ func printVerdict(
 
 	case warnings != nil:
 		o.Line(ui.Bold, title)
-		o.Line(ui.Yellow, "Possible, with "+humanize.Counted(len(warnings), "warning")+"; "+checks+".")
+		o.Line(ui.Yellow, "Possible, with "+humanize.CountWithNoun(len(warnings), "warning")+"; "+checks+".")
 
 	case !view.Verbose:
 		checks += " (-v lists them)"
@@ -249,7 +249,7 @@ func printUndo(o *ui.Output, plan *change.Plan, undo []string) {
 	}
 
 	for _, how := range undo {
-		if plan.Verb == change.OpCancelOffline {
+		if plan.Command == change.OpCancelOffline {
 			how += storeArgs(plan)
 		}
 

@@ -81,21 +81,21 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		where := ""
 		if len(all.hosts) > 1 {
 			n := len(d.hosts)
-			where = "on " + humanize.Word(n, d.hosts[0], humanize.Counted(n, "host"))
+			where = "on " + humanize.PluralWord(n, d.hosts[0], humanize.CountWithNoun(n, "host"))
 		}
 
 		rows = append(rows, []ui.Cell{
 			ui.Text("", 0, "  "+path),
-			ui.Figure("", 0, humanize.FormatBytes(d.bytes)),
+			ui.Number("", 0, humanize.FormatBytes(d.bytes)),
 			ui.Text("", 0, where).Optional(),
 		})
 	}
 
 	if all.renames {
-		o.Hang("", "Will be renamed on "+humanize.SomeOf(all.hosts)+":")
+		o.Hang("", "Will be renamed on "+humanize.AbbreviateList(all.hosts)+":")
 		o.Table(rows)
 	} else if dirs != nil {
-		o.Hang("", "Will be deleted for good on "+humanize.SomeOf(all.hosts)+":")
+		o.Hang("", "Will be deleted for good on "+humanize.AbbreviateList(all.hosts)+":")
 		o.Table(rows)
 		o.Hang("  ", "--keep-data renames the directories instead.")
 	}
@@ -103,7 +103,7 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	printProofs(o, plan)
 
 	if all.units != nil {
-		o.Hang("Will be stopped and removed: ", humanize.SomeOf(all.units))
+		o.Hang("Will be stopped and removed: ", humanize.AbbreviateList(all.units))
 	}
 
 	var records []string
@@ -111,7 +111,7 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	for _, s := range pending {
 		switch s.Kind {
 		case change.StepRemoveFromTopology:
-			records = append(records, humanize.Counted(len(s.Nodes), "node")+" from "+
+			records = append(records, humanize.CountWithNoun(len(s.Nodes), "node")+" from "+
 				change.TopologyName(plan.Topology)+" (a backup is kept)")
 
 		case change.StepRemoveTombstone, change.StepStopEviction:
@@ -123,8 +123,8 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		o.Hang("Will be removed: ", strings.Join(records, ", "))
 	}
 
-	if plan.View.Then != "" {
-		o.Hang("", plan.View.Then)
+	if plan.View.FollowUp != "" {
+		o.Hang("", plan.View.FollowUp)
 	}
 }
 
@@ -141,12 +141,12 @@ func printProofs(o *ui.Output, plan *change.Plan) {
 	}
 
 	if len(proofs) > most {
-		o.Hang("Proof for ", humanize.Counted(len(proofs)-most, "more store")+": -v lists it")
+		o.Hang("Proof for ", humanize.CountWithNoun(len(proofs)-most, "more store")+": -v lists it")
 	}
 }
 
-// Cleaned prints a one-line summary of the prune steps on one host. outcomes must not be empty.
-func Cleaned(o *ui.Output, outcomes []change.Outcome) {
+// HostSummary prints a one-line summary of the prune steps on one host. outcomes must not be empty.
+func HostSummary(o *ui.Output, outcomes []change.Outcome) {
 	var made []change.Step
 
 	undone := 0
@@ -154,7 +154,7 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 	for _, outcome := range outcomes {
 		if outcome.Result == change.Done {
 			made = append(made, outcome.Step)
-		} else if outcome.Result != change.Already {
+		} else if outcome.Result != change.AlreadyDone {
 			undone++
 		}
 	}
@@ -164,7 +164,7 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 	r := summarizeRemoval(made)
 
 	if r.units != nil {
-		parts = append(parts, humanize.Counted(len(r.units), "service")+" removed")
+		parts = append(parts, humanize.CountWithNoun(len(r.units), "service")+" removed")
 	}
 
 	if dirs := humanize.Plural(len(r.dirs), "directory"); r.renames {
@@ -176,7 +176,7 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 	result := change.Done
 	if undone > 0 {
 		result = change.NotTried
-		parts = append(parts, humanize.Count(undone)+" of "+humanize.Counted(len(outcomes), "step")+" left")
+		parts = append(parts, humanize.Count(undone)+" of "+humanize.CountWithNoun(len(outcomes), "step")+" left")
 	}
 
 	first := &outcomes[0].Step

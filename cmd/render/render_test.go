@@ -141,7 +141,7 @@ func TestDisplayOfManyStores(t *testing.T) {
 		}
 	}
 
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	streams.SetTTY(true, true, true)
 	Display(streams.Out, d)
 
@@ -153,7 +153,7 @@ func TestDisplayOfManyStores(t *testing.T) {
 
 // Fencing needs a separate undo command for each host.
 func TestPlanListsEachUndo(t *testing.T) {
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 
 	Plan(streams.Out, &change.Plan{Steps: []change.Step{
 		{Kind: "mask", Undo: "on a"},
@@ -189,12 +189,12 @@ func TestPlan(t *testing.T) {
 		"refused": {ok, warning, unknown, refused},
 		"unknown": {ok, unknown},
 	} {
-		streams := ui.Test("")
+		streams := ui.NewTestStreams("")
 		streams.SetTTY(true, true, true)
 		streams.Setenv("TERM", "xterm")
 
 		Plan(streams.Out, &change.Plan{
-			Verb:     change.OpScaleIn,
+			Command:  change.OpScaleIn,
 			Topology: "/root/.tiup/storage/cluster/clusters/prod/meta.yaml",
 			Stores:   []change.PlannedStore{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
 			Steps:    []change.Step{{Kind: change.StepDeleteStore}},
@@ -212,7 +212,7 @@ func TestPlan(t *testing.T) {
 // newPrunePlan returns a plan that prunes n stores on separate hosts.
 func newPrunePlan(n int) *change.Plan {
 	p := &change.Plan{
-		Verb: change.OpPrune, Topology: "topology.yaml", View: change.View{Cluster: "topology.yaml"},
+		Command: change.OpPrune, Topology: "topology.yaml", View: change.View{Cluster: "topology.yaml"},
 		Findings: []finding.Finding{{Name: "host", Result: finding.OK}},
 	}
 
@@ -249,7 +249,7 @@ func newPrunePlan(n int) *change.Plan {
 // The list of deletions fits on one screen for any number of stores.
 func TestPrunePlan(t *testing.T) {
 	for _, n := range []int{1, 5, 90} {
-		streams := ui.Test("")
+		streams := ui.NewTestStreams("")
 		streams.SetTTY(true, true, true)
 		streams.SetSize(80, 40)
 
@@ -260,7 +260,7 @@ func TestPrunePlan(t *testing.T) {
 
 // The summary of a host is one line, however many steps have completed.
 func TestCleaned(t *testing.T) {
-	streams, steps := ui.Test(""), newPrunePlan(1).Steps[:6]
+	streams, steps := ui.NewTestStreams(""), newPrunePlan(1).Steps[:6]
 	slices.SortStableFunc(steps, func(a, b change.Step) int { return cmp.Compare(a.Path, b.Path) })
 
 	for done := range 7 {
@@ -274,7 +274,7 @@ func TestCleaned(t *testing.T) {
 			outcomes = append(outcomes, change.Outcome{Step: s, Result: result})
 		}
 
-		Cleaned(streams.Err, outcomes)
+		HostSummary(streams.Err, outcomes)
 	}
 
 	golden.Check(t, "cleaned.txt", []byte(streams.ErrBuf.String()))
@@ -282,7 +282,7 @@ func TestCleaned(t *testing.T) {
 
 // The text output does not show the raw JSON verdict.
 func TestFenceDryRun(t *testing.T) {
-	streams := ui.Test("")
+	streams := ui.NewTestStreams("")
 	Fence(streams.Out, &fence.Report{StoreID: 4, Verdict: fence.Fenceable})
 
 	if screen := streams.OutBuf.String(); !strings.Contains(screen, "can be fenced") {

@@ -40,13 +40,13 @@ func reportRow(s *report.ScaleIn) []ui.Cell {
 	}
 
 	return []ui.Cell{
-		ui.Figure("Store", 0, s.StoreID.String()),
+		ui.Number("Store", 0, s.StoreID.String()),
 		ui.Text("Address", 3, s.Address),
 		ui.Text("Outcome", 0, outcomeLabels[s.Outcome]),
 		ui.Text("Began (UTC)", 1, formatReportTime(s.Began)),
-		ui.Figure("Took", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Began))),
-		ui.Figure("Moved", 0, humanize.Count(s.Moved())),
-		ui.Figure("Writes took", 2, writes),
+		ui.Number("Took", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Began))),
+		ui.Number("Moved", 0, humanize.Count(s.Moved())),
+		ui.Number("Writes took", 2, writes),
 	}
 }
 
@@ -61,7 +61,7 @@ func describeStalls(s *report.ScaleIn) (lines []string) {
 		text := fmt.Sprintf("%s  store %d: %s did not move for %s",
 			formatReportTime(stall.From),
 			s.StoreID,
-			humanize.Counted(stall.Regions, "Region"),
+			humanize.CountWithNoun(stall.Regions, "Region"),
 			humanize.FormatDuration(stall.To.Sub(stall.From)))
 
 		for _, c := range stall.Causes {

@@ -75,7 +75,7 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 	var moved, speed string
 
 	if s.InitialRegions > 0 {
-		moved = ui.Share(progress.MovedShare(&s))
+		moved = ui.FormatShare(progress.MovedShare(&s))
 	}
 
 	if s.Movement.PerSecond > 0 {
@@ -85,15 +85,15 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 	note, style := watchNote(&s)
 
 	return []ui.Cell{
-		ui.Figure("Store", 0, name),
+		ui.Number("Store", 0, name),
 		ui.Text("Address", 3, s.Address),
-		ui.Text("State", 4, s.State).In(statusStyle(s.State)),
-		ui.Figure("Regions", 0, humanize.Count(s.Regions)),
-		ui.Figure("Leaders", 6, humanize.Count(s.Leaders)),
-		ui.Figure("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
-		ui.Figure("Moved", 0, moved),
-		ui.Figure("Rate", 2, speed),
-		ui.Text("Note", 0, note).In(style).Optional(),
+		ui.Text("State", 4, s.State).WithStyle(statusStyle(s.State)),
+		ui.Number("Regions", 0, humanize.Count(s.Regions)),
+		ui.Number("Leaders", 6, humanize.Count(s.Leaders)),
+		ui.Number("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
+		ui.Number("Moved", 0, moved),
+		ui.Number("Rate", 2, speed),
+		ui.Text("Note", 0, note).WithStyle(style).Optional(),
 	}
 }
 
@@ -125,12 +125,12 @@ func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 func StoreLine(s *progress.StoreWatch) string {
 	line := fmt.Sprintf("store %d (%s) %s: %s, %s, %s left",
 		s.ID, s.Address, s.State,
-		humanize.Counted(s.Regions, "Region"),
-		humanize.Counted(s.Leaders, "leader"),
+		humanize.CountWithNoun(s.Regions, "Region"),
+		humanize.CountWithNoun(s.Leaders, "leader"),
 		humanize.FormatMiB(s.RegionSizeMiB))
 
 	if done := progress.MovedShare(s); done > 0 {
-		line += ", " + ui.Share(done) + " moved"
+		line += ", " + ui.FormatShare(done) + " moved"
 	}
 
 	if note, _ := watchNote(s); note != "" {

@@ -28,7 +28,7 @@ type History struct {
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
 	Leaving []state.UndoRecord `json:"leaving"`
 	// Raised are the store limits that are raised at the moment.
-	Raised *tune.Raised `json:"raised,omitempty"`
+	Raised *tune.RaisedLimits `json:"raised,omitempty"`
 	// Hosts lists the hosts that still have to be cleaned.
 	Hosts []state.RemovedHost `json:"hosts"`
 }
@@ -111,16 +111,16 @@ func storeHistories(
 			now := snap.Store(ref.ID)
 
 			switch up := now != nil && now.State == cluster.Up; {
-			case o.Verb == change.OpScaleIn:
+			case o.Command == change.OpScaleIn:
 				scaleIns[ref.ID] = o
 
-			case o.Verb == change.OpCancelOffline && up:
+			case o.Command == change.OpCancelOffline && up:
 				first := scaleIns[ref.ID]
 				byID[ref.ID] = &StoreHistory{
 					StoreRef: ref, Begun: first.Began, BegunBy: first.Actor, Ended: o.Began, EndedBy: o.Actor,
 				}
 
-			case o.Verb == change.OpForceRemove && !up && byID[ref.ID] == nil:
+			case o.Command == change.OpForceRemove && !up && byID[ref.ID] == nil:
 				byID[ref.ID] = &StoreHistory{StoreRef: ref, Begun: o.Began, BegunBy: o.Actor}
 			}
 		}
@@ -161,7 +161,7 @@ func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 	case now != nil && now.State == cluster.Offline:
 		s.State = cluster.StateOffline
 
-	case host.Clean && (now == nil || hosts.CleanOf(now)):
+	case host.Clean && (now == nil || hosts.IsClean(now)):
 		s.State, s.Ended, s.EndedBy = "removed", host.Since, host.Actor
 
 	case host.Destroyed:

@@ -16,7 +16,7 @@ import (
 // RefusedError reports that a preflight check has failed or was inconclusive. Findings also includes the
 // checks that passed.
 type RefusedError struct {
-	Verb     string
+	Command  string
 	Findings []finding.Finding
 }
 
@@ -27,23 +27,23 @@ func (e *RefusedError) Error() string {
 	}
 
 	text := strings.Join(names, ", ")
-	if !e.CannotTell() {
-		return fmt.Sprintf("%s: refused by %s", e.Verb, text)
+	if !e.IsInconclusive() {
+		return fmt.Sprintf("%s: refused by %s", e.Command, text)
 	}
 
 	if len(e.Findings) == 1 {
 		text += ": " + e.Findings[0].Summary
 	}
 
-	return fmt.Sprintf("%s: cannot tell: could not check %s", e.Verb, text)
+	return fmt.Sprintf("%s: cannot tell: could not check %s", e.Command, text)
 }
 
-// CannotTell reports whether no check has failed, but at least one was inconclusive.
-func (e *RefusedError) CannotTell() bool { return finding.Verdict(e.Findings) == finding.Unknown }
+// IsInconclusive reports whether no check has failed, but at least one was inconclusive.
+func (e *RefusedError) IsInconclusive() bool { return finding.Verdict(e.Findings) == finding.Unknown }
 
-// Why returns the summary and first evidence of the first blocking finding, for output that omits the
+// Reason returns the summary and first evidence of the first blocking finding, for output that omits the
 // plan.
-func (e *RefusedError) Why() string {
+func (e *RefusedError) Reason() string {
 	f := e.blockingFindings()[0]
 	if len(f.Evidence) > 0 {
 		return f.Summary + ": " + f.Evidence[0]
@@ -52,14 +52,14 @@ func (e *RefusedError) Why() string {
 	return f.Summary
 }
 
-// About returns a refusal with only the findings that concern the given store or the whole cluster, or nil
+// ForStore returns a refusal with only the findings that concern the given store or the whole cluster, or nil
 // if none of them blocks. e may be nil.
-func (e *RefusedError) About(id cluster.StoreID) error {
+func (e *RefusedError) ForStore(id cluster.StoreID) error {
 	if e == nil {
 		return nil
 	}
 
-	return Err(e.Verb, lists.Where(e.Findings, func(f finding.Finding) bool {
+	return CheckFindings(e.Command, lists.Where(e.Findings, func(f finding.Finding) bool {
 		return f.Stores == nil || slices.Contains(f.Stores, id)
 	}))
 }
@@ -93,7 +93,7 @@ func (e *RefusedError) Hint() string {
 
 // PartialError reports that a plan was only partly applied.
 type PartialError struct {
-	Verb     string
+	Command  string
 	Outcomes []Outcome
 	// Err is the reason why the remaining steps did not complete.
 	Err error
@@ -103,7 +103,7 @@ func (e *PartialError) Error() string {
 	done, partly, unknown, all := 0, 0, 0, len(e.Outcomes)
 	for i := range e.Outcomes {
 		switch o := &e.Outcomes[i]; {
-		case o.Result == Done, o.Result == Already:
+		case o.Result == Done, o.Result == AlreadyDone:
 			done++
 		case o.Result == Unknown:
 			unknown++
@@ -114,7 +114,7 @@ func (e *PartialError) Error() string {
 		}
 	}
 
-	text := fmt.Sprintf("%s: %d of %s made", e.Verb, done, humanize.Plural(all, "step"))
+	text := fmt.Sprintf("%s: %d of %s made", e.Command, done, humanize.Plural(all, "step"))
 	for _, rest := range []struct {
 		count int
 		label string
@@ -139,18 +139,18 @@ func (e *PartialError) Hint() string {
 	return "run the same command again: what is done is skipped, the rest continues"
 }
 
-// MovedError reports that the cluster has changed since the plan was made. Changes describes each
+// ClusterChangedError reports that the cluster has changed since the plan was made. Changes describes each
 // difference.
-type MovedError struct {
-	Verb    string
+type ClusterChangedError struct {
+	Command string
 	Changes []string
 }
 
-func (e *MovedError) Error() string {
-	return fmt.Sprintf("%s: the cluster changed after the plan was made: %s", e.Verb, strings.Join(e.Changes, "; "))
+func (e *ClusterChangedError) Error() string {
+	return fmt.Sprintf("%s: the cluster changed after the plan was made: %s", e.Command, strings.Join(e.Changes, "; "))
 }
 
 // Hint returns how to get a new plan.
-func (e *MovedError) Hint() string {
+func (e *ClusterChangedError) Hint() string {
 	return "run the command again for a new plan"
 }

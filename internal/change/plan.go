@@ -16,33 +16,33 @@ import (
 // Plan is a list of steps, with the cluster state and the findings that they are based on.
 type Plan struct {
 	SchemaVersion int            `json:"schema_version"`
-	Verb          string         `json:"verb"`
+	Command       string         `json:"verb"`
 	ClusterID     uint64         `json:"cluster_id"`
 	PDVersion     string         `json:"pd_version"`
 	PDLeader      string         `json:"pd_leader,omitempty"`
 	ReadAt        time.Time      `json:"read_at"`
 	Topology      string         `json:"topology,omitempty"`
 	Stores        []PlannedStore `json:"stores,omitempty"`
-	// CountsOn lists the remaining Up stores. The preflight checks of a scale-in rely on them, so the plan
+	// RemainingStores lists the remaining Up stores. The preflight checks of a scale-in rely on them, so the plan
 	// is stale if one of them starts to leave.
-	CountsOn []cluster.StoreID `json:"counts_on,omitempty"`
-	Steps    []Step            `json:"steps,omitempty"`
-	Findings []finding.Finding `json:"findings,omitempty"`
-	// Outlook is the forecast of a scale-in: the target stores and the minimum duration. It is nil for
+	RemainingStores []cluster.StoreID `json:"counts_on,omitempty"`
+	Steps           []Step            `json:"steps,omitempty"`
+	Findings        []finding.Finding `json:"findings,omitempty"`
+	// Forecast is the forecast of a scale-in: the target stores and the minimum duration. It is nil for
 	// other commands.
-	Outlook *placement.Outlook `json:"outlook,omitempty"`
+	Forecast *placement.Forecast `json:"outlook,omitempty"`
 	// Estimate is nil if no store limit constrains the scale-in.
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 
 	// View controls how the plan is displayed.
 	View View `json:"-"`
-	// Unmoved, if set, is called before the first step. It reads the cluster again, and returns an error
+	// Revalidate, if set, is called before the first step. It reads the cluster again, and returns an error
 	// if the plan is stale.
-	Unmoved func(context.Context) error `json:"-"`
-	// BeforeGuard, if set, is called before the Guard of each step. An error stops the run.
-	BeforeGuard func(*Step) error `json:"-"`
-	// SideBySide is the maximum number of groups that run concurrently.
-	SideBySide int `json:"-"`
+	Revalidate func(context.Context) error `json:"-"`
+	// BeforePrecondition, if set, is called before the Guard of each step. An error stops the run.
+	BeforePrecondition func(*Step) error `json:"-"`
+	// Concurrency is the maximum number of groups that run concurrently.
+	Concurrency int `json:"-"`
 }
 
 // PlannedStore is the state of a store at the time of planning.
@@ -75,15 +75,15 @@ type View struct {
 	Cluster string
 	// Verbose also lists the checks that passed.
 	Verbose bool
-	// Then describes the work that follows the steps of the plan.
-	Then string
-	// Late is set if the command has already changed something before this plan.
-	Late bool
+	// FollowUp describes the work that follows the steps of the plan.
+	FollowUp string
+	// AfterChanges is set if the command has already changed something before this plan.
+	AfterChanges bool
 	// Speed describes the speed of a scale-in with --tune.
 	Speed string
-	// Turns is the number of stores that are scaled in one by one. The forecast assumes that they leave
+	// SequentialStores is the number of stores that are scaled in one by one. The forecast assumes that they leave
 	// together.
-	Turns int
+	SequentialStores int
 }
 
 // ClusterOf returns the name of the cluster if path is a meta.yaml in tiup's directory, else "".
@@ -109,7 +109,7 @@ func TopologyName(path string) string {
 func NewPlan(command string, snap *cluster.Snapshot) *Plan {
 	return &Plan{
 		SchemaVersion: cluster.SchemaVersion,
-		Verb:          command,
+		Command:       command,
 		ClusterID:     snap.ClusterID(),
 		PDVersion:     snap.PDVersion,
 		ReadAt:        snap.ReadAt,
@@ -119,8 +119,8 @@ func NewPlan(command string, snap *cluster.Snapshot) *Plan {
 // Add appends a step.
 func (p *Plan) Add(s Step) { p.Steps = append(p.Steps, s) }
 
-// Changes returns the number of steps that are not done yet.
-func (p *Plan) Changes() int {
+// PendingSteps returns the number of steps that are not done yet.
+func (p *Plan) PendingSteps() int {
 	return len(lists.Without(p.Steps, func(s Step) bool { return s.Done }))
 }
 
@@ -133,14 +133,14 @@ func IDsOf(stores []PlannedStore) []cluster.StoreID {
 }
 
 // Err returns a [*RefusedError] if the findings of the plan forbid applying it, and nil otherwise.
-func (p *Plan) Err() error { return Err(p.Verb, p.Findings) }
+func (p *Plan) Err() error { return CheckFindings(p.Command, p.Findings) }
 
-// Err returns a [*RefusedError] for a command if a finding has failed or is inconclusive and was not
+// CheckFindings returns a [*RefusedError] for a command if a finding has failed or is inconclusive and was not
 // accepted. Otherwise it returns nil.
-func Err(command string, findings []finding.Finding) error {
+func CheckFindings(command string, findings []finding.Finding) error {
 	if finding.Verdict(findings) == finding.OK {
 		return nil
 	}
 
-	return &RefusedError{Verb: command, Findings: findings}
+	return &RefusedError{Command: command, Findings: findings}
 }

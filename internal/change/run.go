@@ -22,8 +22,8 @@ import (
 // returns an error, the step does not run and the run stops. notify, which may be nil, receives each
 // outcome; its calls are serialized.
 func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Outcome)) ([]Outcome, error) {
-	if p.Unmoved != nil {
-		if err := p.Unmoved(ctx); err != nil {
+	if p.Revalidate != nil {
+		if err := p.Revalidate(ctx); err != nil {
 			return nil, cmp.Or(ctx.Err(), err) // an interrupted read does not prove that the plan is stale
 		}
 	}
@@ -31,14 +31,14 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 
-	r := &runner{begin: begin, beforeGuard: p.BeforeGuard, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
+	r := &runner{begin: begin, beforeGuard: p.BeforePrecondition, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
 	for rest := p.Steps; len(rest) > 0; {
 		n := 1
 		for rest[0].Group != "" && n < len(rest) && rest[n].Group != "" {
 			n++
 		}
 
-		r.runStage(ctx, rest[:n], p.SideBySide)
+		r.runStage(ctx, rest[:n], p.Concurrency)
 		rest = rest[n:]
 	}
 
@@ -48,7 +48,7 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 	}
 
 	if err != nil && r.changed {
-		err = &PartialError{Verb: p.Verb, Outcomes: r.outcomes, Err: err}
+		err = &PartialError{Command: p.Command, Outcomes: r.outcomes, Err: err}
 	}
 
 	return r.outcomes, err
@@ -105,17 +105,17 @@ func (r *runner) runGroup(ctx context.Context, steps []*Step, failed bool) {
 func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 	o := Outcome{Step: *s, Result: Done}
 	if s.Done {
-		o.Result = Already
+		o.Result = AlreadyDone
 		return o
 	}
 
 	// The lock can be lost during a Guard that takes minutes, so begin is called after it.
-	if s.Guard != nil {
+	if s.Precondition != nil {
 		if r.beforeGuard != nil && !canStart(ctx, r.beforeGuard, s, &o) {
 			return o
 		}
 
-		o.setResult("", s.Guard(ctx))
+		o.setResult("", s.Precondition(ctx))
 
 		if ctx.Err() != nil {
 			o.Result, o.Err = NotTried, ctx.Err()
@@ -132,7 +132,7 @@ func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 
 	if !s.Waits {
 		var end func()
-		ctx, end = SeeThrough(ctx)
+		ctx, end = WithGracePeriod(ctx)
 		defer end()
 	}
 
@@ -160,9 +160,9 @@ func canStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome)
 // is waiting.
 const gracePeriod = 700 * time.Millisecond
 
-// SeeThrough returns a context that ends shortly after ctx does, so that a change in progress can complete
+// WithGracePeriod returns a context that ends shortly after ctx does, so that a change in progress can complete
 // after an interrupt. The caller must call end to release it.
-func SeeThrough(ctx context.Context) (graceCtx context.Context, end func()) {
+func WithGracePeriod(ctx context.Context) (graceCtx context.Context, end func()) {
 	graceCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		select {
@@ -177,13 +177,13 @@ func SeeThrough(ctx context.Context) (graceCtx context.Context, end func()) {
 
 func (o *Outcome) setResult(note string, err error) {
 	o.Note = note
-	_, o.partlyApplied = errors.AsType[*HalfError](err)
+	_, o.partlyApplied = errors.AsType[*PartialStepError](err)
 
 	skip, skipped := errors.AsType[*SkipError](err)
 	switch {
 	case err == nil:
 	case skipped:
-		o.Result, o.Note = Skipped, skip.Why
+		o.Result, o.Note = Skipped, skip.Reason
 	case OutcomeUnknown(err), o.partlyApplied && errors.Is(err, context.Canceled):
 		o.Result, o.Err = Unknown, err
 	default:

@@ -45,7 +45,7 @@ func TestRunStepResults(t *testing.T) {
 	}{
 		{"done", new(fakeAuditLog), nil, true, Done, nil},
 		{"outcome unknown", new(fakeAuditLog), errLost, true, Unknown, []error{errLost}},
-		{"skipped", new(fakeAuditLog), &SkipError{Why: "noted"}, true, Skipped, nil},
+		{"skipped", new(fakeAuditLog), &SkipError{Reason: "noted"}, true, Skipped, nil},
 		{"the audit log cannot be written", &fakeAuditLog{err: errFull}, nil, false, Failed, []error{errFull}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -93,7 +93,7 @@ func TestRun(t *testing.T) {
 		},
 		{
 			"a step is skipped",
-			map[string]error{"a1": &SkipError{Why: "why"}},
+			map[string]error{"a1": &SkipError{Reason: "why"}},
 			"a1 skipped, a2 done, b1 done, b2 done, last done, always done",
 			nil,
 		},
@@ -111,20 +111,20 @@ func TestRun(t *testing.T) {
 		},
 		{
 			"a step is partly applied",
-			map[string]error{"a1": &StopError{&HalfError{errFull}}},
+			map[string]error{"a1": &StopError{&PartialStepError{errFull}}},
 			"a1 failed, a2 left, b1 left, b2 left, last left, always left",
 			errFull,
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			p := Plan{Verb: "test", SideBySide: 1}
+			p := Plan{Command: "test", Concurrency: 1}
 			for _, name := range []string{"a1", "a2", "b1", "b2", "last", "always"} {
 				s := Step{Text: name, Always: name == "always"}
 				if len(name) == 2 {
 					s.Group = name[:1]
 				}
 
-				s.Guard = func(context.Context) error { return tt.fails["guard "+name] }
+				s.Precondition = func(context.Context) error { return tt.fails["guard "+name] }
 				s.Do = func(context.Context) (string, error) { return "", tt.fails[name] }
 				p.Add(s)
 			}
@@ -142,7 +142,7 @@ func TestRun(t *testing.T) {
 			}
 
 			_, partial := errors.AsType[*PartialError](err)
-			_, half := errors.AsType[*HalfError](tt.fails["a1"])
+			_, half := errors.AsType[*PartialStepError](tt.fails["a1"])
 			if changed := half || slices.ContainsFunc(outcomes, func(o Outcome) bool { return o.Result == Done }); partial != (changed &&
 				err != nil) {
 				t.Errorf("error %T", err)
@@ -158,7 +158,7 @@ func TestRun(t *testing.T) {
 // No step runs if the cluster has changed since the plan was made.
 func TestRunRejectsStalePlan(t *testing.T) {
 	p := Plan{Steps: []Step{{Do: func(context.Context) (string, error) { t.Error("a step was made"); return "", nil }}}}
-	p.Unmoved = func(context.Context) error { return errFull }
+	p.Revalidate = func(context.Context) error { return errFull }
 	if outcomes, err := p.Run(t.Context(), new(fakeAuditLog).Begin, nil); !errors.Is(err, errFull) ||
 		len(outcomes) > 0 {
 		t.Errorf("%v, %v", outcomes, err)
@@ -167,7 +167,7 @@ func TestRunRejectsStalePlan(t *testing.T) {
 
 // Groups run concurrently, up to the limit.
 func TestRunGroupsConcurrently(t *testing.T) {
-	p := Plan{SideBySide: 2}
+	p := Plan{Concurrency: 2}
 	both := make(chan bool)
 	for i := range 4 {
 		p.Add(Step{Group: fmt.Sprint(i), Do: func(context.Context) (string, error) {

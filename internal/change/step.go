@@ -43,17 +43,17 @@ type Step struct {
 
 	// Before is the state that is needed to revert the step later.
 	Before any `json:"-"`
-	// Guard, if set, checks the preconditions again immediately before the step. If it returns an error,
+	// Precondition, if set, checks the preconditions again immediately before the step. If it returns an error,
 	// the step does not run.
-	Guard func(context.Context) error `json:"-"`
+	Precondition func(context.Context) error `json:"-"`
 	// Do applies the step, and can return a note for the user. Unless Waits is set, its context has a
-	// grace period after an interrupt; see [SeeThrough].
+	// grace period after an interrupt; see [WithGracePeriod].
 	Do func(context.Context) (note string, err error) `json:"-"`
 	// Waits is set for a step that mostly waits. An interrupt cancels such a step immediately.
 	Waits bool `json:"-"`
-	// Aside is set for a step that can take hours. It runs without the cluster lock, so other operators
+	// ReleasesLock is set for a step that can take hours. It runs without the cluster lock, so other operators
 	// can change the cluster meanwhile.
-	Aside bool `json:"-"`
+	ReleasesLock bool `json:"-"`
 	// Group names a sequence of dependent steps, such as those on one host; see [Plan.Run].
 	Group string `json:"-"`
 	// Always is set for a step that runs even after earlier steps have failed.
@@ -61,15 +61,15 @@ type Step struct {
 }
 
 // SkipError is returned by Guard or Do to skip a step without failing the run.
-type SkipError struct{ Why string }
+type SkipError struct{ Reason string }
 
-func (e *SkipError) Error() string { return e.Why }
+func (e *SkipError) Error() string { return e.Reason }
 
-// HalfError wraps the error of a step that has changed something although it failed or was skipped.
-type HalfError struct{ Err error }
+// PartialStepError wraps the error of a step that has changed something although it failed or was skipped.
+type PartialStepError struct{ Err error }
 
-func (e *HalfError) Error() string { return e.Err.Error() }
-func (e *HalfError) Unwrap() error { return e.Err }
+func (e *PartialStepError) Error() string { return e.Err.Error() }
+func (e *PartialStepError) Unwrap() error { return e.Err }
 
 // StopError wraps an error that stops all groups of a run, because they would fail in the same way.
 type StopError struct{ Err error }
@@ -82,12 +82,12 @@ type StepResult string
 
 // Results of a step.
 const (
-	Done     StepResult = "done"
-	Already  StepResult = "already" // the step was done before the run
-	Skipped  StepResult = "skipped" // not applied, but not a failure; the note has the reason
-	Failed   StepResult = "failed"  // the step returned an error
-	Unknown  StepResult = "unknown" // the request was sent, but may not have been applied
-	NotTried StepResult = "left"    // an earlier step failed, or the run was interrupted
+	Done        StepResult = "done"
+	AlreadyDone StepResult = "already" // the step was done before the run
+	Skipped     StepResult = "skipped" // not applied, but not a failure; the note has the reason
+	Failed      StepResult = "failed"  // the step returned an error
+	Unknown     StepResult = "unknown" // the request was sent, but may not have been applied
+	NotTried    StepResult = "left"    // an earlier step failed, or the run was interrupted
 )
 
 // Outcome is a step with its result.
@@ -96,5 +96,5 @@ type Outcome struct {
 	Result        StepResult `json:"result"`
 	Err           error      `json:"-"`
 	Note          string     `json:"note,omitempty"`
-	partlyApplied bool       // see HalfError
+	partlyApplied bool       // see PartialStepError
 }

@@ -14,8 +14,8 @@ import (
 
 // evaluate checks one cause and appends its findings to a.found. Findings are valid even if data is
 // missing, but the cause is ruled out only if all required data was read.
-func (a *analyzer) evaluate(st *stage, c Cause) *Judged {
-	a.current = &Judged{Cause: c, Result: finding.OK, stage: st}
+func (a *analyzer) evaluate(st *stage, c Cause) *CauseResult {
+	a.current = &CauseResult{Cause: c, Result: finding.OK, stage: st}
 
 	if st.requirement != "" && !st.refuses && len(a.subjects) == 0 {
 		a.skip("no store is leaving")
@@ -128,7 +128,7 @@ func (a *analyzer) summarize(r *Report) (finding.Result, string) {
 		top = r.Causes[0]
 	}
 
-	unchecked := len(lists.Where(r.Rules, func(j Judged) bool {
+	unchecked := len(lists.Where(r.Rules, func(j CauseResult) bool {
 		return j.Result == undecided
 	}))
 
@@ -193,7 +193,7 @@ type analyzer struct {
 	started, stalled bool
 
 	// current is the cause being checked.
-	current *Judged
+	current *CauseResult
 
 	found        []*findingBuilder
 	inconclusive []finding.Finding
@@ -215,7 +215,7 @@ func newAnalyzer(ev *Evidence) *analyzer {
 		release:     cluster.ParseRelease(ev.PDVersion),
 		schedule:    cmp.Or(ev.Schedule, &defaultSchedule),
 		replication: cmp.Or(ev.Replication, &cluster.ReplicationConfig{EnablePlacementRules: true}),
-		blocked:     ev.Outlook.Holds,
+		blocked:     ev.Forecast.Blocked,
 		all:         ev.stores(slices.Sorted(maps.Keys(cluster.IndexStores(ev.Stores)))...),
 		subjects:    ev.stores(ev.Asked...),
 	}
@@ -232,7 +232,7 @@ func newAnalyzer(ev *Evidence) *analyzer {
 
 	a.tracks, a.movement = ev.buildTracks()
 	a.started = a.movement.State != ""
-	a.stalled = a.movement.State == Standing
+	a.stalled = a.movement.State == Stalled
 
 	return a
 }

@@ -35,7 +35,7 @@ func Import(r io.Reader) (*Evidence, error) {
 			ev.Format, evidenceFormat)
 	case err != nil:
 		return nil, err
-	case ev.Snapshot == nil || ev.Outlook == nil:
+	case ev.Snapshot == nil || ev.Forecast == nil:
 		return nil, errors.New("it was not written by ebb diagnose --bundle")
 	}
 

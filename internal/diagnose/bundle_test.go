@@ -141,7 +141,7 @@ func FuzzImport(f *testing.F) {
 			return
 		}
 
-		if r := Run(ev); ev.Outlook == nil && r.Result == finding.OK {
+		if r := Run(ev); ev.Forecast == nil && r.Result == finding.OK {
 			t.Error(r.Headline)
 		}
 

@@ -297,7 +297,7 @@ func formatFinding(r *Report, cause string) string {
 		}
 	}
 
-	return lists.Where(r.Rules, func(j Judged) bool { return j.ID == cause })[0].Result.String()
+	return lists.Where(r.Rules, func(j CauseResult) bool { return j.ID == cause })[0].Result.String()
 }
 
 func TestCauses(t *testing.T) {

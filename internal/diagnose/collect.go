@@ -29,14 +29,14 @@ type Reader interface {
 	// in because it is expensive for PD to compute.
 	CountedRegionsOfStore(ctx context.Context, id cluster.StoreID, peers int) iter.Seq2[cluster.Region, error]
 
-	// RegionGap returns an error if PD's Regions do not cover the whole key space.
-	RegionGap(context.Context) error
+	// CheckRegionGaps returns an error if PD's Regions do not cover the whole key space.
+	CheckRegionGaps(context.Context) error
 
 	// Region returns false if PD does not know the Region.
 	Region(context.Context, cluster.RegionID) (cluster.Region, bool, error)
 
-	// LackingPeers returns the Regions with fewer peers than their rules require.
-	LackingPeers(context.Context) iter.Seq2[cluster.Region, error]
+	// RegionsMissingPeers returns the Regions with fewer peers than their rules require.
+	RegionsMissingPeers(context.Context) iter.Seq2[cluster.Region, error]
 }
 
 // CollectOptions configures [Collect].
@@ -44,8 +44,8 @@ type CollectOptions struct {
 	// Stores are the subject stores.
 	Stores []cluster.StoreID
 
-	// Before skips the data that is relevant only to a running scale-in.
-	Before bool
+	// Preflight skips the data that is relevant only to a running scale-in.
+	Preflight bool
 
 	// Region restricts the diagnosis to one Region. If nil, all Regions of Stores are examined.
 	Region *cluster.Region
@@ -54,7 +54,7 @@ type CollectOptions struct {
 	Each func(*cluster.Region, cluster.StoreID)
 
 	// Past is ebb's own history of each scale-in.
-	Past map[cluster.StoreID]Past
+	Past map[cluster.StoreID]History
 
 	// For is the interval between two samples of the Region counts. If it is 0, a second sample is taken
 	// only when there is no other evidence of progress.
@@ -103,7 +103,7 @@ func Collect(
 		c.readRegions(ctx, one, 0)
 		c.readLacking(one)
 	} else {
-		c.wg.Go(func() { c.readLacking(pd.LackingPeers(ctx)) })
+		c.wg.Go(func() { c.readLacking(pd.RegionsMissingPeers(ctx)) })
 		c.readRegions(ctx, nil, sharedMachineReplicaLimit)
 		c.wg.Wait()
 	}
@@ -127,7 +127,7 @@ func CollectEach(
 	ctx context.Context, pd Reader, all iter.Seq2[cluster.Region, error], snap *cluster.Snapshot,
 	sets [][]cluster.StoreID,
 ) (each []*Evidence, _ error) {
-	c := newCollector(pd, snap, CollectOptions{Stores: slices.Concat(sets...), Before: true})
+	c := newCollector(pd, snap, CollectOptions{Stores: slices.Concat(sets...), Preflight: true})
 	c.readClusterState(ctx)
 
 	subjects := make([]Subjects, len(sets))
@@ -152,12 +152,12 @@ func CollectEach(
 	return each, ctx.Err()
 }
 
-// Lacking returns the problem that keeps Regions under-replicated. It returns nil if there are no such
+// CheckUnderReplicated returns the problem that keeps Regions under-replicated. It returns nil if there are no such
 // Regions or nothing is known to prevent PD from adding the replicas.
-func Lacking(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags string) *finding.Finding {
+func CheckUnderReplicated(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags string) *finding.Finding {
 	c := newCollector(pd, snap, CollectOptions{})
 	c.Cluster = flags
-	c.readLacking(pd.LackingPeers(ctx))
+	c.readLacking(pd.RegionsMissingPeers(ctx))
 
 	for _, f := range Run(c.Evidence).Causes {
 		if f.Name == "too-few-replicas" && f.Result == problem {
@@ -179,7 +179,7 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 	c.Past = opts.Past
 	c.byID = cluster.IndexStores(c.simulateScaleIn(nil).Stores)
 
-	if opts.Before {
+	if opts.Preflight {
 		const later = "it matters only while stores leave"
 		c.Absent = map[cluster.Field]string{fieldStatus: later, fieldLacking: later}
 	}
@@ -256,7 +256,7 @@ func (c *collector) readClusterState(ctx context.Context) {
 	})
 
 	c.startRead(FieldRegionGaps, func() error {
-		return c.pd.RegionGap(ctx)
+		return c.pd.CheckRegionGaps(ctx)
 	})
 
 	c.readStats(ctx)
@@ -282,7 +282,7 @@ func EarlyTombstones(
 	ctx context.Context, pd Reader, snap *cluster.Snapshot,
 ) map[cluster.StoreID]cluster.EarlyTombstone {
 	c := newCollector(pd, snap, CollectOptions{})
-	if cluster.StoresThat(snap.Stores, (*cluster.Store).Gone) != nil {
+	if cluster.FilterStores(snap.Stores, (*cluster.Store).Gone) != nil {
 		c.readStats(ctx)
 	}
 
@@ -302,7 +302,7 @@ func (c *collector) readStats(ctx context.Context) {
 			continue
 		}
 
-		if early, err := cluster.JudgeTombstone(c.regionsOn(ctx, id), id, stores, c.ReadAt); err == nil {
+		if early, err := cluster.EvaluateTombstone(c.regionsOn(ctx, id), id, stores, c.ReadAt); err == nil {
 			early.Recovered = slices.Contains(c.Recovered, id)
 			c.EarlyTombstones[id] = early
 		}
@@ -318,14 +318,14 @@ func (c *collector) findFreeMoves(ctx context.Context) {
 
 	taken := map[cluster.StoreID]bool{}
 
-	for _, h := range blockedList(c.Outlook.Holds).withReason(placement.Waiting).onStores(Leaving(c.Snapshot)...) {
+	for _, h := range blockedList(c.Forecast.Blocked).withReason(placement.Waiting).onStores(LeavingStores(c.Snapshot)...) {
 		for _, id := range h.Regions.Examples {
 			r, _, err := c.pd.Region(ctx, id)
 			if err != nil {
 				return
 			}
 
-			decision := c.today.Judge(&r, h.Store)
+			decision := c.today.Decide(&r, h.Store)
 			if decision.Reason != placement.Waiting || decision.Place == nil {
 				continue
 			}
@@ -368,7 +368,7 @@ func (c *collector) readWaits(ctx context.Context) {
 func (c *collector) readSecondSample(ctx context.Context) {
 	after := c.opts.For
 
-	if after <= 0 && !c.opts.Before && c.Region == 0 && c.opts.Sleep != nil {
+	if after <= 0 && !c.opts.Preflight && c.Region == 0 && c.opts.Sleep != nil {
 		tracks, _ := c.buildTracks()
 
 		for id, t := range tracks {
@@ -384,8 +384,8 @@ func (c *collector) readSecondSample(ctx context.Context) {
 
 	stores, _, _ := c.pd.Stores(ctx)
 
-	c.Later = map[cluster.StoreID]Count{}
+	c.Later = map[cluster.StoreID]Sample{}
 	for _, s := range stores {
-		c.Later[s.ID] = Count{c.ReadAt.Add(after), s.RegionCount}
+		c.Later[s.ID] = Sample{c.ReadAt.Add(after), s.RegionCount}
 	}
 }

@@ -84,16 +84,16 @@ func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Regio
 	}
 
 	if op, ok := c.overdue[r.ID]; ok {
-		count(&q.TimedOut, op.TakesOff(id))
+		count(&q.TimedOut, op.RemovesPeerFrom(id))
 		count(&q.HalfDone, r.InJointState() &&
-			(op.TakesOff(id) || op.Desc == leaveJointState))
+			(op.RemovesPeerFrom(id) || op.Desc == leaveJointState))
 	}
 
 	down := slices.ContainsFunc(r.Down, func(d cluster.DownPeer) bool {
 		return d.Peer.StoreID != id
 	})
 
-	count(&q.Fragile, down && cluster.JudgeLoss(r, c.byID, nil, c.ReadAt).Answer != cluster.No)
+	count(&q.Fragile, down && cluster.EvaluateLoss(r, c.byID, nil, c.ReadAt).Answer != cluster.No)
 	count(&q.Big, r.ApproximateSizeMiB >= bigRegionMiB)
 
 	count(&q.Orphaned, slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool {
@@ -127,7 +127,7 @@ func (c *collector) countUnavailable(stores storeList, unsure bool) *cluster.Reg
 				return
 			}
 
-			survives := cluster.JudgeSuddenLoss(r, c.byID, failed, c.ReadAt).Answer
+			survives := cluster.EvaluateSuddenLoss(r, c.byID, failed, c.ReadAt).Answer
 			if survives == cluster.No ||
 				unsure && survives != cluster.Yes && failed[r.Leader.StoreID] {
 				stops.Add(r.ID)
@@ -182,7 +182,7 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	}
 
 	slices.Sort(lost.Examples)
-	c.Lost, c.Dead = *lost, survey.Outlook().Holds
+	c.Lost, c.Dead = *lost, survey.Forecast().Blocked
 }
 
 // visitRegions passes each Region in list to the visitors of the given stores.
@@ -234,7 +234,7 @@ var transientReasons = []placement.Reason{
 // finishSurvey computes the forecast and refreshes the example Regions of each group in a transient state.
 // If all examples have left that state, the whole group is assumed to be moving.
 func (c *collector) finishSurvey(ctx context.Context, q *Subjects) {
-	q.Outlook = new(q.survey.Outlook())
+	q.Forecast = new(q.survey.Forecast())
 
 	for i, s := range c.stores(q.Asked...) {
 		if sum := &q.Summaries[i]; !c.wasRead(FieldRegions) {
@@ -244,7 +244,7 @@ func (c *collector) finishSurvey(ctx context.Context, q *Subjects) {
 		}
 	}
 
-	if blockedList(q.Outlook.Holds).withReason(transientReasons...) == nil {
+	if blockedList(q.Forecast.Blocked).withReason(transientReasons...) == nil {
 		return
 	}
 
@@ -256,19 +256,19 @@ func (c *collector) finishSurvey(ctx context.Context, q *Subjects) {
 	c.Running = running
 	model := c.newModel(q.Asked...)
 
-	for i := range q.Outlook.Holds {
-		h := &q.Outlook.Holds[i]
+	for i := range q.Forecast.Blocked {
+		h := &q.Forecast.Blocked[i]
 		if !slices.Contains(transientReasons, h.Reason) {
 			continue
 		}
 
 		stay := lists.Where(h.Regions.Examples, func(id cluster.RegionID) bool {
 			r, ok, err := c.pd.Region(ctx, id)
-			return err != nil || ok && model.Judge(&r, h.Store).Reason == h.Reason
+			return err != nil || ok && model.Decide(&r, h.Store).Reason == h.Reason
 		})
 
 		if stay == nil {
-			*h = placement.Hold{Store: h.Store, Reason: placement.Moving, Regions: h.Regions, MiB: h.MiB}
+			*h = placement.BlockedRegions{Store: h.Store, Reason: placement.Moving, Regions: h.Regions, MiB: h.MiB}
 		} else {
 			h.Regions.Count -= len(h.Regions.Examples) - len(stay)
 			h.Regions.Examples = stay
@@ -315,5 +315,5 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 		survey.AddLacking(&r)
 	}
 
-	c.Lacking = survey.Outlook().Holds
+	c.Lacking = survey.Forecast().Blocked
 }

@@ -41,7 +41,7 @@ func TestLongRegionListIsSkipped(t *testing.T) {
 	} {
 		c := newCollector(nil, healthy(5, 0).snap, CollectOptions{})
 		c.Stats = cluster.RegionStats{Regions: tt.regions, PeerCount: map[cluster.StoreID]int{1: tt.replicas}}
-		c.readLacking(healthy(5, 0).LackingPeers(t.Context()))
+		c.readLacking(healthy(5, 0).RegionsMissingPeers(t.Context()))
 
 		if got := c.Absent[fieldLacking] != ""; got != tt.long {
 			t.Errorf("%s: long %t, want %t", tt.name, got, tt.long)

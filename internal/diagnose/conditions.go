@@ -109,7 +109,7 @@ func (a *analyzer) describeHeartbeat(s *cluster.Store) string {
 
 // describeLoad describes the metrics that PD reports for a slow or busy store.
 func (a *analyzer) describeLoad(s *cluster.Store) string {
-	return "reports " + cmp.Or(strings.Join(a.Load(s), ", "), fmt.Sprint("slow_score ", s.SlowScore))
+	return "reports " + cmp.Or(strings.Join(a.OverloadIndicators(s), ", "), fmt.Sprint("slow_score ", s.SlowScore))
 }
 
 func describeSpace(s *cluster.Store) string {
@@ -139,17 +139,17 @@ func checkInvalidAddresses(a *analyzer) {
 func checkReturnedStores(a *analyzer) {
 	for _, s := range a.all {
 		if leaders, back := a.Returned[s.ID]; back {
-			a.report(problem, "%s", Returned(s, leaders)).
+			a.report(problem, "%s", DescribeReturnedStore(s, leaders)).
 				withStores(storeList{s}, a.describeHeartbeat).
 				withEvidence("status port: it leads %s", regions(leaders)).
-				withAdvice(TakeOut(s, leaders, a.flags()).Advice())
+				withAdvice(RemovalCommand(s, leaders, a.flags()).Advice())
 		}
 	}
 }
 
-// Returned describes a removed store that has rejoined the cluster. leaders is the number of leaders that
+// DescribeReturnedStore describes a removed store that has rejoined the cluster. leaders is the number of leaders that
 // the store itself reports.
-func Returned(s *cluster.Store, leaders int) string {
+func DescribeReturnedStore(s *cluster.Store, leaders int) string {
 	text := s.String() + " was removed from the cluster and is back with its old data"
 	if leaders > s.LeaderCount {
 		text += ": it leads " + regions(leaders) +
@@ -159,9 +159,9 @@ func Returned(s *cluster.Store, leaders int) string {
 	return text
 }
 
-// TakeOut returns the command that removes a rejoined store. The store is fenced if it has leaders unknown
+// RemovalCommand returns the command that removes a rejoined store. The store is fenced if it has leaders unknown
 // to PD or has no Regions. Otherwise it is scaled in, so that PD migrates its Regions.
-func TakeOut(s *cluster.Store, leaders int, flags string) advice.Command {
+func RemovalCommand(s *cluster.Store, leaders int, flags string) advice.Command {
 	if leaders <= s.LeaderCount && s.RegionCount > 0 {
 		return advice.ScaleIn.On(flags, s.ID)
 	}
@@ -264,7 +264,7 @@ func checkProcesses(a *analyzer) {
 	allSurvive := unclear == nil &&
 		a.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
 
-	for _, explained := range Silent(a.Hosts, a.flags()) {
+	for _, explained := range ExplainSilentStores(a.Hosts, a.flags()) {
 		stores := a.stores(explained.Stores...)
 		first := explained.Stores[0]
 

@@ -52,20 +52,20 @@ type Report struct {
 	// Causes are the findings, most severe first.
 	Causes []finding.Finding `json:"causes"`
 
-	// Outlook is the forecast for the subject stores. It is nil if their Regions could not be read.
-	Outlook *placement.Outlook `json:"outlook,omitempty"`
+	// Forecast is the forecast for the subject stores. It is nil if their Regions could not be read.
+	Forecast *placement.Forecast `json:"outlook,omitempty"`
 
 	// Movement is nil when no store is being scaled in.
 	Movement *Movement `json:"movement,omitempty"`
 
 	// Futile lists the operators that are waiting for an unresponsive store.
-	Futile []Futile `json:"futile_operators,omitempty"`
+	Futile []FutileOperators `json:"futile_operators,omitempty"`
 
 	// Stuck lists manual moves that restart PD's scheduling after it has stalled with nothing blocking it.
 	Stuck []Transfer `json:"stuck_moves,omitempty"`
 
 	// Rules holds the result of every cause, sorted by ID.
-	Rules []Judged `json:"rules"`
+	Rules []CauseResult `json:"rules"`
 
 	// Tracks holds the progress history of each store being scaled in.
 	Tracks map[cluster.StoreID]Track `json:"-"`
@@ -75,8 +75,8 @@ type Report struct {
 	preflightFindings, inconclusive []finding.Finding
 }
 
-// Judged is the result of checking one cause.
-type Judged struct {
+// CauseResult is the result of checking one cause.
+type CauseResult struct {
 	Cause
 	Result finding.Result `json:"result"`
 
@@ -100,14 +100,14 @@ func Run(ev *Evidence) *Report {
 	}
 
 	if a.wasRead(FieldRegions) {
-		r.Outlook = a.Outlook
+		r.Forecast = a.Forecast
 	}
 
 	if a.started {
 		r.Movement = &a.movement
 	}
 
-	results := map[string]*Judged{}
+	results := map[string]*CauseResult{}
 
 	for _, st := range stages {
 		for _, c := range st.causes {
@@ -150,9 +150,9 @@ func compareSeverity(a, b finding.Result) int {
 	return slices.Index(severityOrder, a) - slices.Index(severityOrder, b)
 }
 
-// Holds reports whether a finding keeps Regions on the stores being scaled in. Other findings do not
+// IsBlocking reports whether a finding keeps Regions on the stores being scaled in. Other findings do not
 // explain a stall.
-func Holds(c *finding.Finding) bool {
+func IsBlocking(c *finding.Finding) bool {
 	return c.Result >= warning && (c.Blocked > 0 || c.ID == standstillID)
 }
 
@@ -171,9 +171,9 @@ func (f findingBuilder) asPreflight() finding.Finding {
 	return f.Finding
 }
 
-// Before returns the report as preflight checks for a scale-in: the findings, the causes that were ruled
+// PreflightChecks returns the report as preflight checks for a scale-in: the findings, the causes that were ruled
 // out, and the stages that could not be checked.
-func (r *Report) Before() []finding.Finding {
+func (r *Report) PreflightChecks() []finding.Finding {
 	list := slices.Clone(r.preflightFindings)
 
 	for _, j := range r.Rules {
@@ -186,7 +186,7 @@ func (r *Report) Before() []finding.Finding {
 }
 
 // asFinding returns the finding for a cause that was ruled out or was inconclusive.
-func (j *Judged) asFinding() finding.Finding {
+func (j *CauseResult) asFinding() finding.Finding {
 	f := finding.Finding{ID: j.ID, Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
 	if j.Result == undecided {
 		f.Result, f.Variant = undecided, finding.Inconclusive

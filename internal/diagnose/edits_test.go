@@ -230,7 +230,7 @@ func moved(ago time.Duration) edit { return ended(ago, toStore4, "SUCCESS") }
 
 // counted adds an earlier sample of the Region count of store 5.
 func counted(ago time.Duration, regions int) edit {
-	return func(f *fakePD) { f.past.Counts = append(f.past.Counts, Count{noon.Add(-ago), regions}) }
+	return func(f *fakePD) { f.past.Counts = append(f.past.Counts, Sample{noon.Add(-ago), regions}) }
 }
 
 // standing simulates ten minutes without progress.

@@ -69,8 +69,8 @@ type Evidence struct {
 	Region cluster.RegionID `json:"region,omitempty"`
 
 	// Past is ebb's own history of each scale-in. Later is an optional second sample of the Region counts.
-	Past  map[cluster.StoreID]Past  `json:"past,omitempty"`
-	Later map[cluster.StoreID]Count `json:"later,omitempty"`
+	Past  map[cluster.StoreID]History `json:"past,omitempty"`
+	Later map[cluster.StoreID]Sample  `json:"later,omitempty"`
 
 	// The remaining fields do not come from PD. The caller of Collect sets them.
 
@@ -83,7 +83,7 @@ type Evidence struct {
 	Tables map[int64]TableInfo `json:"tables"`
 
 	// Nodes lists the store instances of the topology. It is nil if no topology was read.
-	Nodes []Listed `json:"nodes"`
+	Nodes []TopologyNode `json:"nodes"`
 
 	// Returned maps each removed store that is running again to the number of leaders that the store
 	// itself reports.
@@ -96,9 +96,9 @@ type Evidence struct {
 // Subjects holds the stores under diagnosis and statistics of their Regions. A subject store that is still
 // Up is evaluated as if it were being scaled in.
 type Subjects struct {
-	Asked     []cluster.StoreID  `json:"asked"`
-	Summaries []StoreSummary     `json:"summaries"`
-	Outlook   *placement.Outlook `json:"outlook,omitempty"`
+	Asked     []cluster.StoreID   `json:"asked"`
+	Summaries []StoreSummary      `json:"summaries"`
+	Forecast  *placement.Forecast `json:"outlook,omitempty"`
 
 	// TimedOut counts Regions whose last move timed out, and HalfDone those stuck in a joint state. Big
 	// Regions may exceed PD's operator timeout. Fragile Regions have a majority but a down peer on another
@@ -131,8 +131,8 @@ type TableInfo struct {
 	Gone bool `json:"gone,omitempty"`
 }
 
-// Listed is a TiKV or TiFlash instance in the topology.
-type Listed struct {
+// TopologyNode is a TiKV or TiFlash instance in the topology.
+type TopologyNode struct {
 	Address string          `json:"address"`
 	StoreID cluster.StoreID `json:"store_id,omitempty"` // 0 if PD has no such store
 	Offline bool            `json:"offline,omitempty"`  // tiup's offline flag
@@ -158,7 +158,7 @@ func newEvidence(snap *cluster.Snapshot) *Evidence {
 	ev := &Evidence{
 		Format:     evidenceFormat,
 		Snapshot:   snap,
-		Subjects:   Subjects{Outlook: new(placement.Outlook)},
+		Subjects:   Subjects{Forecast: new(placement.Forecast)},
 		Unread:     map[cluster.Field]string{},
 		Absent:     map[cluster.Field]string{},
 		Bound:      map[cluster.StoreID]*cluster.RegionCount{},
@@ -216,9 +216,9 @@ func (ev *Evidence) nonVotingStores() storeList {
 	return slices.Concat(ev.With(cluster.Silent), ev.With(cluster.Hanging), ev.With(cluster.CutOff))
 }
 
-// Leaving returns the sorted IDs of the stores that PD is draining.
-func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
-	ids := cluster.StoreIDs(cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving))
+// LeavingStores returns the sorted IDs of the stores that PD is draining.
+func LeavingStores(snap *cluster.Snapshot) []cluster.StoreID {
+	ids := cluster.StoreIDs(cluster.FilterStores(snap.Stores, (*cluster.Store).Leaving))
 	slices.Sort(ids) // PD lists them in any order
 
 	return ids

@@ -84,7 +84,7 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 	found := false // suffix describes a store that has a peer of the Region
 
 	for _, id := range ev.Asked {
-		decision := model.Judge(r, id)
+		decision := model.Decide(r, id)
 
 		s := ExplainedStore{Store: id, Reason: decision.Reason}
 		if decision.Place != nil {
@@ -96,7 +96,7 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 			suffix = fmt.Sprintf(" on store %d: %s", id, cmp.Or(reasonTexts[s.Reason], string(s.Reason)))
 		}
 
-		if s.Reason.Lasts() == cluster.CannotTell {
+		if s.Reason.IsPermanent() == cluster.Inconclusive {
 			e.Result = finding.Unknown
 		}
 

@@ -40,7 +40,7 @@ type fakePD struct {
 
 	// asked are the subject stores. If nil, the leaving stores are used.
 	asked []id
-	past  Past
+	past  History
 	// beside adds the evidence that does not come from PD.
 	beside []func(*Evidence)
 }
@@ -117,11 +117,11 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 	}
 
 	if f.asked == nil {
-		f.asked = Leaving(f.snap)
+		f.asked = LeavingStores(f.snap)
 	}
 
 	ev, err := Collect(t.Context(), f, f.snap, CollectOptions{
-		Stores: f.asked, Past: map[id]Past{5: f.past},
+		Stores: f.asked, Past: map[id]History{5: f.past},
 		Sleep: func(context.Context, time.Duration) error { return nil },
 	})
 	if err != nil {
@@ -130,7 +130,7 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 
 	ev.Tables, ev.Hosts = make(map[int64]TableInfo), make(map[id]Process)
 	for _, s := range f.snap.Stores {
-		ev.Nodes = append(ev.Nodes, Listed{Address: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
+		ev.Nodes = append(ev.Nodes, TopologyNode{Address: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
 	}
 
 	for _, add := range f.beside {
@@ -165,7 +165,7 @@ func (f *fakePD) CountedRegionsOfStore(_ context.Context, store id, peers int) i
 	return f.list(func(r cluster.Region) bool { return r.PeerOn(store) != nil })
 }
 
-func (f *fakePD) LackingPeers(context.Context) iter.Seq2[cluster.Region, error] {
+func (f *fakePD) RegionsMissingPeers(context.Context) iter.Seq2[cluster.Region, error] {
 	return f.list(func(r cluster.Region) bool { return len(f.snap.Rules) > 0 && len(r.Peers) < f.snap.Rules[0].Count })
 }
 
@@ -208,4 +208,4 @@ func (f *fakePD) Status(context.Context) (cluster.PDStatus, error) {
 	return cluster.PDStatus{StartTime: f.started}, nil
 }
 
-func (f *fakePD) RegionGap(context.Context) error { return f.gap }
+func (f *fakePD) CheckRegionGaps(context.Context) error { return f.gap }

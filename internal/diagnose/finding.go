@@ -16,7 +16,7 @@ import (
 // findingBuilder builds a finding through chained calls.
 type findingBuilder struct {
 	finding.Finding
-	cause *Judged
+	cause *CauseResult
 
 	// alternatives are the remediations, of which the user must apply as many as needed specifies.
 	alternatives []advice.Advice
@@ -131,7 +131,7 @@ var inflectionPattern = regexp.MustCompile(`\{([^{|]*)\|([^}]*)\}`)
 
 // inflect replaces each "{singular|plural}" in text with the form for n.
 func inflect(n int, text string) string {
-	return inflectionPattern.ReplaceAllString(text, humanize.Word(n, "$1", "$2"))
+	return inflectionPattern.ReplaceAllString(text, humanize.PluralWord(n, "$1", "$2"))
 }
 
 // regions returns "1 Region" or "2 Regions".

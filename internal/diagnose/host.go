@@ -260,32 +260,32 @@ func unwrapLogLine(line string) string {
 	return fmt.Sprintf("%.160s", strings.TrimRight(errorWrapping.ReplaceAllString(line, ""), ") "))
 }
 
-// Outdated reports whether LastError no longer describes the process: the unit has since been stopped, or
+// IsErrorOutdated reports whether LastError no longer describes the process: the unit has since been stopped, or
 // the process has been running for longer than it would in a crash loop. Only transient errors become
 // outdated; others apply until the store is ready.
-func (h *Process) Outdated(now time.Time) bool {
+func (h *Process) IsErrorOutdated(now time.Time) bool {
 	again := h.Running && h.Since.After(h.LastTry) &&
 		(h.Tries <= 1 || now.Sub(h.Since) > time.Minute)
 
-	return h.LastError != "" && classifyStartError(h.LastError).transient && (h.Down() || again)
+	return h.LastError != "" && classifyStartError(h.LastError).transient && (h.IsDown() || again)
 }
 
-// Down reports whether systemd will not restart the process. tiup's units always restart unless they were
+// IsDown reports whether systemd will not restart the process. tiup's units always restart unless they were
 // stopped. A unit is "failed" if its process had to be killed during the stop.
-func (h *Process) Down() bool {
+func (h *Process) IsDown() bool {
 	return h.State == "inactive" || h.State == "failed" || h.State == "masked"
 }
 
-// Serves reports whether the process appears healthy, so that its replicas are available even though PD
+// IsServing reports whether the process appears healthy, so that its replicas are available even though PD
 // receives no heartbeats. It returns false for a nil Process.
-func (h *Process) Serves() bool {
+func (h *Process) IsServing() bool {
 	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs &&
 		h.LastError == ""
 }
 
-// Replaced reports whether the host now runs a new TiKV with an empty disk, which PD rejects because store
+// IsReplaced reports whether the host now runs a new TiKV with an empty disk, which PD rejects because store
 // id still has the address. A disk that is merely unmounted does not count.
-func (h *Process) Replaced(id cluster.StoreID) bool {
+func (h *Process) IsReplaced(id cluster.StoreID) bool {
 	_, refused, found := strings.Cut(h.LastError, "duplicated store address: id:")
 
 	return found && h.Unmounted == "" && !strings.HasPrefix(refused, id.String()+" ") &&
@@ -322,7 +322,7 @@ func (h *Process) fault() processFault {
 
 	case h.DiskHangs:
 		return processFault{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not answer", checkDisk}
-	case h.Unmounted != "" && !h.Serves():
+	case h.Unmounted != "" && !h.IsServing():
 		return processFault{
 			"{does|do} not start: " + h.Unmounted + " is not mounted on HOST",
 			manual("on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT"),
@@ -355,7 +355,7 @@ func (h *Process) fault() processFault {
 			manual("free memory on HOST, or lower storage.block-cache.capacity"),
 		}
 
-	case h.Down():
+	case h.IsDown():
 		return processFault{"{is|are} down: UNIT on HOST was stopped at SINCE" + by,
 			manual("on HOST: SYSTEMCTL start UNIT")}
 	}
@@ -366,9 +366,9 @@ func (h *Process) fault() processFault {
 	}
 }
 
-// Silent returns findings that explain why stores send no heartbeats, one per distinct fault, with the
+// ExplainSilentStores returns findings that explain why stores send no heartbeats, one per distinct fault, with the
 // fastest remediation first. flags selects the cluster in advice.
-func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Finding) {
+func ExplainSilentStores(hosts map[cluster.StoreID]Process, flags string) (list []finding.Finding) {
 	alike := func(id cluster.StoreID) string {
 		h := hosts[id]
 		if h.State == "" {
@@ -446,7 +446,7 @@ func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Proces
 		at = since.UTC().Format("15:04 UTC")
 	}
 
-	tries := humanize.Word(max(first.Tries, 1), "at ", fmt.Sprint(first.Tries, " times since ")) + at
+	tries := humanize.PluralWord(max(first.Tries, 1), "at ", fmt.Sprint(first.Tries, " times since ")) + at
 
 	ctl, units := "systemctl", "/etc/systemd/system"
 	if first.UserUnits {
@@ -459,8 +459,8 @@ func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Proces
 		"SYSTEMCTL", ctl, "UNITS", units, "UNIT", first.Unit, "SINCE", at, "TRIES", tries)
 }
 
-// Unasked returns a one-line message about hosts that could not be inspected, or "" if there are none.
-func Unasked(hosts map[cluster.StoreID]Process) string {
+// DescribeInspectionErrors returns a one-line message about hosts that could not be inspected, or "" if there are none.
+func DescribeInspectionErrors(hosts map[cluster.StoreID]Process) string {
 	ids := lists.Where(slices.Sorted(maps.Keys(hosts)), func(id cluster.StoreID) bool {
 		return hosts[id].Err != "" && hosts[id].Name != ""
 	})

@@ -11,18 +11,18 @@ import (
 )
 
 // blockedList lists groups of blocked Regions, largest first.
-type blockedList []placement.Hold
+type blockedList []placement.BlockedRegions
 
 // withReason returns the groups blocked for any of the reasons.
 func (l blockedList) withReason(reasons ...placement.Reason) blockedList {
-	return lists.Where(l, func(h placement.Hold) bool {
+	return lists.Where(l, func(h placement.BlockedRegions) bool {
 		return slices.Contains(reasons, h.Reason)
 	})
 }
 
 // onStores returns the groups on any of the stores.
 func (l blockedList) onStores(stores ...cluster.StoreID) blockedList {
-	return lists.Where(l, func(h placement.Hold) bool {
+	return lists.Where(l, func(h placement.BlockedRegions) bool {
 		return slices.Contains(stores, h.Store)
 	})
 }

@@ -16,26 +16,26 @@ type MovementState string
 
 // Values of MovementState.
 const (
-	// Standing means that the scale-in has stalled; see [Standstill]. This is always a problem.
-	Standing MovementState = "standing-still"
+	// Stalled means that the scale-in has stalled; see [StallThreshold]. This is always a problem.
+	Stalled MovementState = "standing-still"
 
 	// Moving means that a Region left recently.
 	Moving MovementState = "moving"
 
-	// Unmoved means that no Region left during the observation, and there is no earlier history.
-	Unmoved MovementState = "unmoved"
+	// NoProgress means that no Region left during the observation, and there is no earlier history.
+	NoProgress MovementState = "unmoved"
 
-	// Begun means that the scale-in just started and no Region has left yet.
-	Begun MovementState = "begun"
+	// Started means that the scale-in just started and no Region has left yet.
+	Started MovementState = "begun"
 
 	// Emptied means that no Region is left and PD is about to set Tombstone.
 	Emptied MovementState = "emptied"
 )
 
 const (
-	// Standstill is the time without progress after which a scale-in counts as stalled. PD's checkers
+	// StallThreshold is the time without progress after which a scale-in counts as stalled. PD's checkers
 	// visit each Region within seconds. With low store limits, up to five times as long is allowed.
-	Standstill = time.Minute
+	StallThreshold = time.Minute
 
 	// rateWarmup is how long the rate must be measured before it is trusted, because PD starts with a
 	// burst or a pause.
@@ -63,21 +63,21 @@ type Movement struct {
 	TimeLeft time.Duration `json:"left_ns"`
 }
 
-// Count is a sample of the number of Regions on a store.
-type Count struct {
+// Sample is a sample of the number of Regions on a store.
+type Sample struct {
 	At      time.Time `json:"at"`
 	Regions int       `json:"regions"`
 }
 
-// Past is ebb's own history of a scale-in: its start time and earlier samples.
-type Past struct {
+// History is ebb's own history of a scale-in: its start time and earlier samples.
+type History struct {
 	Began  time.Time `json:"began,omitzero"`
-	Counts []Count   `json:"counts,omitempty"`
+	Counts []Sample  `json:"counts,omitempty"`
 }
 
 // Track is the recent history of a store's Region count. It is immutable; With returns an updated copy.
 type Track struct {
-	counts []Count       // samples of the last minute, plus the one before
+	counts []Sample      // samples of the last minute, plus the one before
 	since  time.Time     // when a Region last left, or the time of the first sample
 	moved  bool          // a Region has left since the first sample
 	late   bool          // the samples do not reach back to the start of the scale-in
@@ -93,11 +93,11 @@ func (t Track) With(at time.Time, regions int) Track {
 	}
 
 	from := max(len(t.counts)-1, 0)
-	for from > 0 && at.Sub(t.counts[from].At) < Standstill {
+	for from > 0 && at.Sub(t.counts[from].At) < StallThreshold {
 		from--
 	}
 
-	t.counts = append(slices.Clone(t.counts[from:]), Count{at, regions})
+	t.counts = append(slices.Clone(t.counts[from:]), Sample{at, regions})
 
 	return t
 }
@@ -106,7 +106,7 @@ func (t Track) With(at time.Time, regions int) Track {
 // during a long gap, the time of the drop is unknown, so the track restarts.
 func (t Track) withSparseSample(at time.Time, regions int) Track {
 	if n := len(t.counts); n > 0 && regions < t.counts[n-1].Regions &&
-		at.Sub(t.counts[n-1].At) > Standstill {
+		at.Sub(t.counts[n-1].At) > StallThreshold {
 		t = Track{late: true}
 	}
 
@@ -128,7 +128,7 @@ func (t *Track) isConclusive() bool {
 // It bounds the estimate, because most Regions may leave quickly while the last ones queue for one target
 // store.
 func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
-	m := Movement{State: Begun, Stores: []cluster.StoreID{id}}
+	m := Movement{State: Started, Stores: []cluster.StoreID{id}}
 	if len(t.counts) == 0 {
 		return m
 	}
@@ -138,20 +138,20 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	m.For = max(last.At.Sub(t.since), 0) // the first samples may come from another clock
 
 	// A store with few Regions loses one only occasionally while other stores lose many.
-	threshold := min(max(Standstill, 5*limits/time.Duration(max(last.Regions, 1))), 5*Standstill)
+	threshold := min(max(StallThreshold, 5*limits/time.Duration(max(last.Regions, 1))), 5*StallThreshold)
 
 	switch {
-	case last.Regions == 0 && m.For < Standstill:
+	case last.Regions == 0 && m.For < StallThreshold:
 		m.State = Emptied
 	case m.For >= threshold:
-		m.State = Standing
+		m.State = Stalled
 	case t.moved:
 		m.State = Moving
 	case t.late:
-		m.State = Unmoved
+		m.State = NoProgress
 	}
 
-	if m.State != Begun && m.State != Moving {
+	if m.State != Started && m.State != Moving {
 		return m
 	}
 
@@ -169,10 +169,10 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	return m
 }
 
-// Together combines the progress of several stores. It includes only the stores in the most significant
+// CombineMovements combines the progress of several stores. It includes only the stores in the most significant
 // state; a stalled store takes precedence.
-func Together(moves []Movement) (all Movement) {
-	for _, state := range []MovementState{Standing, Moving, Unmoved, Begun, Emptied} {
+func CombineMovements(moves []Movement) (all Movement) {
+	for _, state := range []MovementState{Stalled, Moving, NoProgress, Started, Emptied} {
 		for _, m := range moves {
 			switch {
 			case m.State != state:
@@ -199,9 +199,9 @@ func (m Movement) String() string {
 	switch {
 	case m.State == Emptied:
 		return "no Region is left on " + stores + ", and PD sets Tombstone within ten seconds"
-	case m.State == Unmoved:
+	case m.State == NoProgress:
 		return "no Region has left " + stores + " for " + span
-	case m.State == Standing:
+	case m.State == Stalled:
 		if m.For < time.Hour {
 			span = fmt.Sprint(int(m.For.Minutes()), " min")
 		}
@@ -225,7 +225,7 @@ func (m Movement) String() string {
 // endangers data or availability, or blocks no Region.
 func Headline(m Movement, causes []finding.Finding) string {
 	if len(causes) == 0 || causes[0].Result != problem {
-		if m.State == Unmoved {
+		if m.State == NoProgress {
 			return m.String() + "; look again in a minute"
 		}
 
@@ -235,9 +235,9 @@ func Headline(m Movement, causes []finding.Finding) string {
 	m.TimeLeft = 0 // some Regions may never leave
 
 	switch top := causes[0]; {
-	case !Holds(&top) || slices.Contains(harmfulCauses, top.Name):
+	case !IsBlocking(&top) || slices.Contains(harmfulCauses, top.Name):
 		return top.Summary + "; " + m.String()
-	case m.State == Standing || m.State == Unmoved:
+	case m.State == Stalled || m.State == NoProgress:
 		return m.String() + ": " + top.Summary
 	default:
 		return m.String() + ", but " + top.Summary
@@ -257,7 +257,7 @@ func PerMinute(perSecond float64) string {
 func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 	var limits time.Duration
 	if ev.Limits != nil {
-		limits = ev.Outlook.AtLeast
+		limits = ev.Forecast.AtLeast
 	}
 
 	var moves []Movement
@@ -282,7 +282,7 @@ func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 		moves = append(moves, t.Movement(s.ID, limits))
 	}
 
-	return tracks, Together(moves)
+	return tracks, CombineMovements(moves)
 }
 
 // buildTrack reconstructs the track of a store from its current Region count. PD's operator records cover
@@ -293,7 +293,7 @@ func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) Track {
 	var moves []time.Time
 
 	for _, op := range slices.Concat(ev.Records, ev.Running) {
-		if op.CreatedAt.IsZero() || !op.TakesOff(id) ||
+		if op.CreatedAt.IsZero() || !op.RemovesPeerFrom(id) ||
 			op.CreatedAt.Before(past.Began) {
 			continue
 		}

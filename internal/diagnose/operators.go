@@ -61,12 +61,12 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 	}
 
 	received := slices.ContainsFunc(ev.Records, func(op cluster.Operator) bool {
-		return op.Status == "SUCCESS" && ev.ReadAt.Sub(op.FinishedAt) < Standstill &&
+		return op.Status == "SUCCESS" && ev.ReadAt.Sub(op.FinishedAt) < StallThreshold &&
 			slices.Contains(matchStoreIDs(stepTargets, op.Steps...), w.Store)
 	})
 
 	// The leader generates the whole snapshot before sending it, at 20 MiB/s on a slow disk.
-	threshold := Standstill + time.Duration(r.ApproximateSizeMiB/20)*time.Second
+	threshold := StallThreshold + time.Duration(r.ApproximateSizeMiB/20)*time.Second
 	s := ev.Store(w.Store)
 
 	w.Ignored = w.Data && w.For >= threshold &&
@@ -77,9 +77,9 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 	return w
 }
 
-// Futile lists the operators waiting for one unresponsive store. PD cancels them after ten minutes or
+// FutileOperators lists the operators waiting for one unresponsive store. PD cancels them after ten minutes or
 // more. Until then they block their Regions and can exhaust replica-schedule-limit.
-type Futile struct {
+type FutileOperators struct {
 	Store cluster.StoreID `json:"store_id"`
 
 	// Dead is set if the store is silent or Tombstone. Otherwise the other stores send it no data.
@@ -88,19 +88,19 @@ type Futile struct {
 }
 
 // groupFutileByStore converts waiting to a list sorted by store ID.
-func groupFutileByStore(waiting map[cluster.StoreID][]cluster.RegionID, dead bool) []Futile {
-	return lists.Map(slices.Sorted(maps.Keys(waiting)), func(id cluster.StoreID) Futile {
-		return Futile{id, dead, waiting[id]}
+func groupFutileByStore(waiting map[cluster.StoreID][]cluster.RegionID, dead bool) []FutileOperators {
+	return lists.Map(slices.Sorted(maps.Keys(waiting)), func(id cluster.StoreID) FutileOperators {
+		return FutileOperators{id, dead, waiting[id]}
 	})
 }
 
-// WaitForDead returns the operators that depend on a silent or Tombstone store, grouped by store.
-func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Time) []Futile {
+// FindOperatorsOnDeadStores returns the operators that depend on a silent or Tombstone store, grouped by store.
+func FindOperatorsOnDeadStores(running []cluster.Operator, stores cluster.Stores, now time.Time) []FutileOperators {
 	waiting := map[cluster.StoreID][]cluster.RegionID{}
 
 	for _, op := range running {
 		// If PD reports no steps, fall back to the brief, which omits intermediate leaders.
-		awaited := matchStoreIDs(stepTargets, op.StepsAhead()...)
+		awaited := matchStoreIDs(stepTargets, op.RemainingSteps()...)
 		if matchStoreIDs(stepTargets, op.Steps...) == nil {
 			awaited = matchStoreIDs(briefTargets, op.Brief)
 		}
@@ -120,7 +120,7 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 }
 
 // checkFutileOperators returns the operators waiting for a dead or ignored store, grouped by store.
-func (ev *Evidence) futileOperators() []Futile {
+func (ev *Evidence) futileOperators() []FutileOperators {
 	ignored := map[cluster.StoreID][]cluster.RegionID{}
 
 	for _, w := range ev.Waits {
@@ -129,7 +129,7 @@ func (ev *Evidence) futileOperators() []Futile {
 		}
 	}
 
-	return append(WaitForDead(ev.Running, cluster.IndexStores(ev.Stores), ev.ReadAt), groupFutileByStore(ignored, false)...)
+	return append(FindOperatorsOnDeadStores(ev.Running, cluster.IndexStores(ev.Stores), ev.ReadAt), groupFutileByStore(ignored, false)...)
 }
 
 // Strings in PD's operator descriptions (5.0 to master).
@@ -151,7 +151,7 @@ func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
 	}
 
 	for _, op := range ev.Running {
-		forDead := WaitForDead([]cluster.Operator{op}, stores, ev.ReadAt) != nil // reported as a futile operator instead
+		forDead := FindOperatorsOnDeadStores([]cluster.Operator{op}, stores, ev.ReadAt) != nil // reported as a futile operator instead
 		if op.Desc == leaveJointState && ev.operatorAge(op) >= time.Minute && !forDead {
 			last[op.RegionID] = op
 		}
@@ -167,7 +167,7 @@ func (ev *Evidence) operatorAge(op cluster.Operator) time.Duration {
 
 // drainsSubject reports whether an operator removes a peer from a subject store.
 func (ev *Evidence) drainsSubject(op cluster.Operator) bool {
-	return slices.ContainsFunc(ev.Asked, op.TakesOff)
+	return slices.ContainsFunc(ev.Asked, op.RemovesPeerFrom)
 }
 
 // addsReplica reports whether an operator was created by a checker rather than a balancer.
@@ -184,7 +184,7 @@ func (ev *Evidence) isReplicaLimitReached() bool {
 
 // currentStep returns the operator's next unfinished step, or its brief if there is none.
 func currentStep(op cluster.Operator) string {
-	return cmp.Or(cmp.Or(op.StepsAhead()...), op.Brief)
+	return cmp.Or(cmp.Or(op.RemainingSteps()...), op.Brief)
 }
 
 // These patterns capture the stores that receive a peer or the leadership, in a step (operator.OpStep, 4.0

@@ -43,7 +43,7 @@ func TestBlockedRegionsAlwaysYieldProblem(t *testing.T) {
 		edits := obstacles(rnd, id(n))
 		r := Run(healthy(n, 1+rnd.IntN(60)).collect(t, edits[rnd.IntN(len(edits))], edits[rnd.IntN(len(edits))]))
 
-		stay := r.Outlook.Stay(0)
+		stay := r.Forecast.CountBlocked(0)
 		for _, f := range r.Causes {
 			if f.Result == finding.Problem && !f.Next.IsZero() {
 				stay -= f.Blocked
@@ -52,7 +52,7 @@ func TestBlockedRegionsAlwaysYieldProblem(t *testing.T) {
 		}
 
 		if stay > 0 {
-			t.Errorf("seed %d: no problem names %d Regions: %s\n%+v", seed, stay, r.Headline, r.Outlook.Holds)
+			t.Errorf("seed %d: no problem names %d Regions: %s\n%+v", seed, stay, r.Headline, r.Forecast.Blocked)
 		}
 	}
 
@@ -89,7 +89,7 @@ func TestTransientStatesAreNotProblems(t *testing.T) {
 			t.Fatalf("seed %d: %s\n%+v", seed, r.Headline, r.Causes)
 		}
 
-		if list := Run(f.collect(t, upAgain)).Before(); finding.Verdict(list) != finding.OK {
+		if list := Run(f.collect(t, upAgain)).PreflightChecks(); finding.Verdict(list) != finding.OK {
 			t.Fatalf("seed %d, before the scale-in: %+v", seed, list)
 		}
 	}

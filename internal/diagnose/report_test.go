@@ -97,7 +97,7 @@ func TestPreflightChecks(t *testing.T) {
 		given("no list of another that leaves", `unknown D02 unknown stuck-regions$`, leaving(6), noList(6)),
 		given("the list breaks off", `unknown D02 unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
 	} {
-		list := Run(healthy(5, 40).collect(t, append(e.edits, planned(5))...)).Before()
+		list := Run(healthy(5, 40).collect(t, append(e.edits, planned(5))...)).PreflightChecks()
 		got := finding.Verdict(list).String()
 		for _, f := range list {
 			if f.Result != finding.OK {
@@ -113,7 +113,7 @@ func TestPreflightChecks(t *testing.T) {
 
 func TestLimitsThatStopOneStoreRefuseTheNext(t *testing.T) {
 	asked := func(f *fakePD) { f.asked = []id{4, 5} }
-	list := Run(healthy(5, 40).collect(t, only(5, 1, 2), standing, addPeers(0.001, 1, 2, 3, 4), asked)).Before()
+	list := Run(healthy(5, 40).collect(t, only(5, 1, 2), standing, addPeers(0.001, 1, 2, 3, 4), asked)).PreflightChecks()
 	if f := list[0]; f.ID != "D03" || f.Result != finding.Problem || f.Risk != RiskStuckRegions {
 		t.Errorf("the first finding is %+v", f)
 	}
@@ -127,9 +127,9 @@ func TestStallThresholdFollowsStoreLimits(t *testing.T) {
 		limits  time.Duration
 		want    MovementState
 	}{
-		"15 a minute":                  {30, 2 * time.Minute, Standing},
+		"15 a minute":                  {30, 2 * time.Minute, Stalled},
 		"one in two minutes":           {30, time.Hour, Moving},
-		"empty, and not yet Tombstone": {0, 0, Standing},
+		"empty, and not yet Tombstone": {0, 0, Stalled},
 	} {
 		track := Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute),
 			c.regions)

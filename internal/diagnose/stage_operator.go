@@ -39,7 +39,7 @@ const standstillID = "P20"
 // checkFutileOperators reports operators waiting for an unresponsive store. They block their Regions until
 // they time out after 10 to 30 minutes (pd#11143).
 func checkFutileOperators(a *analyzer) {
-	alike := func(f Futile) string {
+	alike := func(f FutileOperators) string {
 		return fmt.Sprint(f.Dead)
 	}
 
@@ -49,7 +49,7 @@ func checkFutileOperators(a *analyzer) {
 }
 
 // reportFutile adds one finding for a group of operators whose stores are either all dead or all live.
-func (a *analyzer) reportFutile(group []Futile) {
+func (a *analyzer) reportFutile(group []FutileOperators) {
 	var (
 		awaited storeList
 		all     cluster.RegionCount
@@ -176,7 +176,7 @@ func (a *analyzer) reportSlowOperators(all []Wait) {
 
 	report := func(text string) *findingBuilder {
 		f := a.reportRegions(problem, some, "%[3]s not end; %[1]s "+text, store,
-			humanize.Agree(len(all), "operator", "does", "do"))
+			humanize.PluralWithVerb(len(all), "operator", "does", "do"))
 
 		f.Stores, f.Blocked = store.ids(), a.remaining
 
@@ -216,7 +216,7 @@ func (a *analyzer) reportNoOperator() {
 	f.Regions = a.blocked.countRegions().Examples
 
 	justMoved := slices.ContainsFunc(slices.Concat(a.Running, a.Records), func(op cluster.Operator) bool {
-		return a.isManualMove(op) && a.ReadAt.Sub(op.CreatedAt) < Standstill
+		return a.isManualMove(op) && a.ReadAt.Sub(op.CreatedAt) < StallThreshold
 	})
 
 	switch {
@@ -239,7 +239,7 @@ func (a *analyzer) reportNoOperator() {
 
 // adviseLastResort adds the remediation for Regions that PD ignores for no visible reason. Changing the PD
 // leader helps only unblocked Regions, and can set a store to Tombstone too early while a Region has no
-// leader; see [cluster.KeepPDLeader].
+// leader; see [cluster.PDLeaderWarning].
 func (a *analyzer) adviseLastResort(f *findingBuilder, groups blockedList) {
 	leaderless := a.hasOutage() ||
 		a.Lacking.withReason(placement.NoLeader, placement.NoMajority) != nil

@@ -113,7 +113,7 @@ func checkUnavailableRegions(a *analyzer) {
 	}
 
 	if leaderless.Count > 0 {
-		f.withDanger(cluster.KeepPDLeader(a.PDVersion))
+		f.withDanger(cluster.PDLeaderWarning(a.PDVersion))
 	}
 }
 
@@ -156,7 +156,7 @@ func checkOrphanPeers(a *analyzer) {
 	f.Next = a.command(advice.Orphans).Advice()
 
 	// This happens after PD is restored from a backup that predates the store.
-	if forgotten := lists.Where(a.Nodes, func(n Listed) bool {
+	if forgotten := lists.Where(a.Nodes, func(n TopologyNode) bool {
 		return n.StoreID == 0 && !n.Offline
 	}); forgotten != nil {
 		n := forgotten[0]
@@ -214,7 +214,7 @@ func checkUnderReplicated(a *analyzer) {
 
 	adds := slices.ContainsFunc(a.Running, addsReplica) ||
 		slices.ContainsFunc(a.Records, func(op cluster.Operator) bool {
-			return addsReplica(op) && a.ReadAt.Sub(op.FinishedAt) < Standstill
+			return addsReplica(op) && a.ReadAt.Sub(op.FinishedAt) < StallThreshold
 		})
 
 	switch h := append(a.Lacking.withReason(placement.NoTarget), a.Lacking...)[0]; { // prefer a permanent reason

@@ -71,11 +71,11 @@ func (a *analyzer) hasStoreLimits() bool {
 // checkAddPeerLimit reports when the add-peer limits of the target stores determine the speed. If Regions
 // move far more slowly than the limits allow, or not at all, the limits are not the cause.
 func checkAddPeerLimit(a *analyzer) {
-	least := a.Outlook.AtLeast
-	slowest := a.Outlook.Slowest
+	least := a.Forecast.AtLeast
+	slowest := a.Forecast.Slowest
 	stores := a.stores(slowest.Stores...)
 
-	crawls := least >= Standstill*time.Duration(a.remaining) // less than a Region a minute
+	crawls := least >= StallThreshold*time.Duration(a.remaining) // less than a Region a minute
 	if !a.hasStoreLimits() || least < time.Second || slowest.Leaving || stores == nil ||
 		a.stalled && !crawls {
 		return
@@ -110,7 +110,7 @@ func checkAddPeerLimit(a *analyzer) {
 		f.withAdviceText("look at disk, CPU and network of " + stores.String())
 	case a.Tuned:
 	case a.release.Reached(26, 3) != cluster.No ||
-		!a.TellsLatency(): // ebb tune does not change the limits in these cases
+		!a.HasWriteLatency(): // ebb tune does not change the limits in these cases
 		f.withAdviceText(raise(stores, 2*limit)).
 			withDanger(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
 				moreLoad, limit))
@@ -133,7 +133,7 @@ func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.
 
 // checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
 func checkRemovePeerLimit(a *analyzer) {
-	slowest := a.Outlook.Slowest
+	slowest := a.Forecast.Slowest
 	if !a.hasStoreLimits() || !slowest.Leaving {
 		return
 	}

@@ -96,7 +96,7 @@ var causeByFilter = map[string]string{
 }
 
 // causeOf returns the name of the single cause to which a group without a target store is attributed.
-func (a *analyzer) causeOf(h placement.Hold) string {
+func (a *analyzer) causeOf(h placement.BlockedRegions) string {
 	switch {
 	case causeByFilter[h.Filter] != "":
 		return causeByFilter[h.Filter]
@@ -123,11 +123,11 @@ func (a *analyzer) causeOf(h placement.Hold) string {
 // checkNoTarget reports the Regions that have no target store because of the current cause. Regions of
 // dropped tables need no target and get a separate finding.
 func checkNoTarget(a *analyzer) {
-	own := lists.Where(a.blocked.withReason(placement.NoTarget, placement.TargetBusy), func(h placement.Hold) bool {
+	own := lists.Where(a.blocked.withReason(placement.NoTarget, placement.TargetBusy), func(h placement.BlockedRegions) bool {
 		return a.causeOf(h) == a.current.Name
 	})
 
-	for _, groups := range lists.Groups(own, func(h placement.Hold) string {
+	for _, groups := range lists.Groups(own, func(h placement.BlockedRegions) string {
 		return fmt.Sprint(a.Tables[tableOf(h)].Gone)
 	}) {
 		some := blockedList(groups).countRegions()
@@ -169,7 +169,7 @@ func (a *analyzer) cancelScaleInAdvice() advice.Advice {
 func (a *analyzer) describeShare(groups blockedList) string {
 	switch n := groups.countRegions().Count; {
 	case a.isEveryRegion(groups):
-		return humanize.Word(n, "the only Region", "all "+regions(n))
+		return humanize.PluralWord(n, "the only Region", "all "+regions(n))
 	case len(groups.onStores(a.Asked...)) < len(groups): // includes other stores that are already being drained
 		return regions(n)
 	default:
@@ -199,8 +199,8 @@ func checkTooFewStores(a *analyzer) {
 // checkCapacity reports data that does not fit on the target stores, or fits only in the same location as
 // another replica.
 func (a *analyzer) checkCapacity() {
-	o := a.Outlook
-	if o.MiB == 0 || len(o.Holds) == 0 {
+	o := a.Forecast
+	if o.MiB == 0 || len(o.Blocked) == 0 {
 		return
 	}
 
@@ -217,7 +217,7 @@ func (a *analyzer) checkCapacity() {
 			need, humanize.FormatBytes(uint64(max(0, o.Full.Have)))).
 			withVariant("does-not-fit")
 
-	case o.Room == cluster.CannotTell && stores != nil:
+	case o.Room == cluster.Inconclusive && stores != nil:
 		f = a.reportStores(warning, stores, describeSpace,
 			"space is tight: %[2]s only just fit on %[1]s, if at all",
 			need).
@@ -247,7 +247,7 @@ func (a *analyzer) checkCapacity() {
 	more := max(1, int(math.Ceil(excess/largest/a.schedule.LowSpaceRatio)))
 
 	f.Risk = RiskLowSpace
-	f.withAdviceText(a.addTargetAdvice(o.Holds[0], more, true), "free space on "+stores.String()).
+	f.withAdviceText(a.addTargetAdvice(o.Blocked[0], more, true), "free space on "+stores.String()).
 		withAdvice(a.cancelScaleInAdvice())
 }
 

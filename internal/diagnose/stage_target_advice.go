@@ -74,7 +74,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 
 // waitForDownAdvice recommends waiting for max-store-down-time if PD would then select other stores.
 // Otherwise it returns "".
-func (a *analyzer) waitForDownAdvice(h placement.Hold) string {
+func (a *analyzer) waitForDownAdvice(h placement.BlockedRegions) string {
 	dead := a.filterByCondition(cluster.Silent, a.stores(h.Targets...))
 	if dead == nil || !h.Others {
 		return ""
@@ -87,7 +87,7 @@ func (a *analyzer) waitForDownAdvice(h placement.Hold) string {
 // isPersistent reports whether the Regions have no target store, or only stores that have been silent for
 // longer than a restart takes. PD waits for those until max-store-down-time, even if other stores are
 // eligible.
-func (a *analyzer) isPersistent(h placement.Hold) bool {
+func (a *analyzer) isPersistent(h placement.BlockedRegions) bool {
 	return h.Reason == placement.NoTarget ||
 		!slices.ContainsFunc(a.stores(h.Targets...), func(s *cluster.Store) bool {
 			age, _ := s.HeartbeatAge(a.ReadAt)
@@ -104,7 +104,7 @@ func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string
 	f.withAdvice(a.recoveryAdvice(a.staying.withEngine(engine).filter(a.isSilent))...).
 		withAdvice(a.keepStoreAdvice(h, n)...)
 
-	f.withAdviceText(a.addTargetAdvice(h, 1, false) + humanize.Word(n, "", " (each one counts)"))
+	f.withAdviceText(a.addTargetAdvice(h, 1, false) + humanize.PluralWord(n, "", " (each one counts)"))
 
 	if a.causeOf(h) == "several-leaving" {
 		leaving := len(a.all.withEngine(engine).without(a.staying).without(a.all.filter((*cluster.Store).Gone)))
@@ -133,7 +133,7 @@ func mostMissing(groups blockedList) int {
 
 // describeMissing returns a phrase such as "2 TiKV stores are missing".
 func (a *analyzer) describeMissing(groups blockedList) string {
-	return humanize.Agree(mostMissing(groups),
+	return humanize.PluralWithVerb(mostMissing(groups),
 		a.engineFor(groups[0]).Name()+" store", "is", "are") + " missing"
 }
 
@@ -203,7 +203,7 @@ func (a *analyzer) clearIsolationAdvice(rule *cluster.Rule) string {
 var tableRule = regexp.MustCompile(`^(?:tiflash/table-|TiDB_DDL_\d+/(?:table|partition)_rule_)(\d+)[-_]`)
 
 // tableOf returns the ID of the table or partition whose rule blocks the Regions, or 0 for other rules.
-func tableOf(h placement.Hold) (id int64) {
+func tableOf(h placement.BlockedRegions) (id int64) {
 	if m := tableRule.FindStringSubmatch(h.Rule); m != nil {
 		id, _ = strconv.ParseInt(m[1], 10, 64) // the pattern matches only digits
 	}
@@ -214,7 +214,7 @@ func tableOf(h placement.Hold) (id int64) {
 // NamedTables returns the IDs of the tables that a report may mention. The caller looks them up in TiDB to
 // fill Evidence.Tables.
 func NamedTables(ev *Evidence) (ids []int64) {
-	for _, h := range slices.Concat(ev.Outlook.Holds, ev.Lacking) {
+	for _, h := range slices.Concat(ev.Forecast.Blocked, ev.Lacking) {
 		if id := tableOf(h); id != 0 {
 			ids = lists.AppendNew(ids, id)
 		}
@@ -224,7 +224,7 @@ func NamedTables(ev *Evidence) (ids []int64) {
 }
 
 // ruleName returns the name of the blocking rule, followed by its table if it has one.
-func (a *analyzer) ruleName(h placement.Hold) string {
+func (a *analyzer) ruleName(h placement.BlockedRegions) string {
 	if tableOf(h) != 0 {
 		return h.Rule + " (" + a.tableName(h) + ")"
 	}
@@ -233,13 +233,13 @@ func (a *analyzer) ruleName(h placement.Hold) string {
 }
 
 // tableName returns a phrase such as "table shop.orders", using the ID if the name is unknown.
-func (a *analyzer) tableName(h placement.Hold) string {
+func (a *analyzer) tableName(h placement.BlockedRegions) string {
 	id := tableOf(h)
 	return "table " + cmp.Or(a.Tables[id].Name, fmt.Sprint("or partition ", id))
 }
 
 // deleteRuleCommand returns the command that deletes the rule of a dropped table or partition.
-func (a *analyzer) deleteRuleCommand(h placement.Hold) string {
+func (a *analyzer) deleteRuleCommand(h placement.BlockedRegions) string {
 	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); a.ruleFor(h).GroupID == group { // the group belongs to this table alone
 		return a.curl("DELETE", "config/placement-rule/"+group)
 	}
@@ -286,7 +286,7 @@ func (a *analyzer) explainTiFlashReplicas(f *findingBuilder, groups blockedList)
 const defaultRule = "pd/default"
 
 // ruleFor returns the blocking rule, or else the rule implied by PD's replication settings.
-func (a *analyzer) ruleFor(h placement.Hold) *cluster.Rule {
+func (a *analyzer) ruleFor(h placement.BlockedRegions) *cluster.Rule {
 	for i := range a.Rules {
 		if a.Rules[i].Name() == h.Rule {
 			return &a.Rules[i]
@@ -297,12 +297,12 @@ func (a *analyzer) ruleFor(h placement.Hold) *cluster.Rule {
 }
 
 // sourceStore returns the store that the replicas leave, or a zero store for missing replicas.
-func (a *analyzer) sourceStore(h placement.Hold) *cluster.Store {
+func (a *analyzer) sourceStore(h placement.BlockedRegions) *cluster.Store {
 	return cmp.Or(a.Store(h.Store), new(cluster.Store))
 }
 
 // engineFor returns the engine of the target store that the replicas need.
-func (a *analyzer) engineFor(h placement.Hold) cluster.Engine {
+func (a *analyzer) engineFor(h placement.BlockedRegions) cluster.Engine {
 	if a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup {
 		return cluster.TiFlash
 	}
@@ -317,7 +317,7 @@ func addStoresAdvice(n int, engine cluster.Engine) string {
 // addTargetAdvice recommends adding n stores with those labels of the source store that matter to the
 // rule. If near is set, it includes the zone even without an isolation level, because PD prefers a store
 // there.
-func (a *analyzer) addTargetAdvice(h placement.Hold, n int, near bool) string {
+func (a *analyzer) addTargetAdvice(h placement.BlockedRegions, n int, near bool) string {
 	rule := a.ruleFor(h)
 	depth := slices.Index(rule.LocationLabels, rule.IsolationLevel) + 1
 
@@ -361,7 +361,7 @@ func (a *analyzer) fewerReplicasAdvice(missing int) string {
 
 // keepStoreAdvice recommends keeping a leaving store as a target for the others. The candidates are the
 // last subjects, as many as are missing, and any other store being drained.
-func (a *analyzer) keepStoreAdvice(h placement.Hold, missing int) (ways []advice.Advice) {
+func (a *analyzer) keepStoreAdvice(h placement.BlockedRegions, missing int) (ways []advice.Advice) {
 	asked := a.subjects.withEngine(a.engineFor(h))
 	spare := asked[min(len(asked), max(1, len(asked)-max(1, missing))):]
 	others := a.all.withEngine(a.engineFor(h)).filter((*cluster.Store).Leaving).without(asked)

@@ -72,7 +72,7 @@ func (a *analyzer) describeReplacement(dead storeList) string {
 		return s.Unheard() || all == 0 && s.RegionCount > 0
 	})
 
-	switch stopped := a.Stopped(); {
+	switch stopped := a.SchedulingStopReason(); {
 	case uncounted || !a.wasRead(targetNeeds...) || a.Region != 0:
 		return "{its|their} replicas are down"
 	case all == 0:

@@ -13,7 +13,7 @@ import (
 )
 
 // topologyNode returns the topology entry of a store, or nil.
-func (a *analyzer) topologyNode(s *cluster.Store) *Listed {
+func (a *analyzer) topologyNode(s *cluster.Store) *TopologyNode {
 	for i := range a.Nodes {
 		if a.Nodes[i].StoreID == s.ID {
 			return &a.Nodes[i]
@@ -141,7 +141,7 @@ func checkSharedMachines(a *analyzer) {
 
 	harm := "PD can put two replicas of a Region on " + worst.Host
 	if stops.Count > 0 {
-		harm = "if " + worst.Host + " fails, " + humanize.Agree(stops.Count, "Region", "stops", "stop")
+		harm = "if " + worst.Host + " fails, " + humanize.PluralWithVerb(stops.Count, "Region", "stops", "stop")
 	}
 
 	labels := func(s *cluster.Store) string {
@@ -158,7 +158,7 @@ func checkSharedMachines(a *analyzer) {
 	f.Regions, f.Concerns = stops.Examples, affected
 
 	if more := len(commands) - 1; more > 0 {
-		f.Summary += "; " + humanize.Agree(more, "more machine", "is", "are") + " like it"
+		f.Summary += "; " + humanize.PluralWithVerb(more, "more machine", "is", "are") + " like it"
 	}
 }
 

@@ -186,7 +186,7 @@ func haltReason(w *progress.StoreWatch) error {
 		return nil
 
 	case w.State == "":
-		regions := humanize.Agree(w.Regions, "Region", "still has", "still have")
+		regions := humanize.PluralWithVerb(w.Regions, "Region", "still has", "still have")
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
 
 		return failure.Refused.Wrap(err,
@@ -240,7 +240,7 @@ const (
 // diagnosis.
 func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) {
 	sess := p.Session
-	leaving := slices.DeleteFunc(diagnose.Leaving(now), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
+	leaving := slices.DeleteFunc(diagnose.LeavingStores(now), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
 
 	started := sess.Env.Now()
 	if len(leaving) == 0 || started.Before(m.nextDiagnosis) {
@@ -269,7 +269,7 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.
 	// A stall that a remediation is about to end is explained only if it lasts until the next diagnosis.
 	plan, attempted := planUnblock(m.Operation, snap, report, sess.PD), m.remediable
 
-	m.remediable = m.Operation != "" && plan.Changes() > 0
+	m.remediable = m.Operation != "" && plan.PendingSteps() > 0
 	if m.remediable {
 		m.remediation = plan
 	}

@@ -74,7 +74,7 @@ func KindOf(err error) Kind {
 		return InvalidInput
 	case isPartial:
 		return Partial
-	case isRefused && !refused.CannotTell(), is[*change.MovedError](err), errors.Is(err, file.ErrChanged):
+	case isRefused && !refused.IsInconclusive(), is[*change.ClusterChangedError](err), errors.Is(err, file.ErrChanged):
 		return Refused
 	case isRefused, is[*pdclient.RegionGapError](err):
 		return Inconclusive

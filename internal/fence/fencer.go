@@ -113,7 +113,7 @@ type storeFence struct {
 
 // isReplaced reports whether the store's disk was replaced. There is then nothing to stop, and the new
 // TiKV that is waiting for the address must keep running.
-func (f *storeFence) isReplaced() bool { return f.proc.Replaced(f.StoreID) }
+func (f *storeFence) isReplaced() bool { return f.proc.IsReplaced(f.StoreID) }
 
 // runStep returns the result of fencing this store. The first call fences all stores, so that they share
 // one observation window.
@@ -124,7 +124,7 @@ func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 		_ = all.Run(ctx) // each step reports its own findings below
 	}
 
-	switch err = change.Err(change.OpFence, f.Findings); {
+	switch err = change.CheckFindings(change.OpFence, f.Findings); {
 	case ctx.Err() != nil: // an interrupted run has no verdict
 		note, err = f.progress, ctx.Err()
 
@@ -139,7 +139,7 @@ func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 
 	case f.isCleared():
 		err = &change.SkipError{
-			Why: fmt.Sprintf("store %d was not fenced, and can still run (risk accepted)", f.StoreID),
+			Reason: fmt.Sprintf("store %d was not fenced, and can still run (risk accepted)", f.StoreID),
 		}
 
 	default:
@@ -147,7 +147,7 @@ func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 	}
 
 	if slices.ContainsFunc(all.pending, func(other *storeFence) bool { return other.progress != "" }) {
-		err = &change.HalfError{Err: err}
+		err = &change.PartialStepError{Err: err}
 	}
 
 	return note, err
@@ -205,7 +205,7 @@ func (f *Fencer) Run(ctx context.Context) error {
 		checks = append(checks, one.Findings...)
 	}
 
-	return change.Err(change.OpFence, checks)
+	return change.CheckFindings(change.OpFence, checks)
 }
 
 // maskUnits stops and masks the units, except for stores whose votes Regions have come to need since the
@@ -275,7 +275,7 @@ func (f *storeFence) verify(ctx context.Context) {
 		f.AddFinding(finding.Problem, "ports-from-here",
 			f.Instance.ManageHost+" answers, although "+f.fencer.Hook+" says that it is off", advice.Text(next), f.probeEvidence...)
 
-	case f.poweredOff && f.responds == cluster.CannotTell:
+	case f.poweredOff && f.responds == cluster.Inconclusive:
 		f.AddFinding(finding.Unknown, "ports-from-here",
 			"cannot tell whether "+f.Instance.ManageHost+" answers",
 			advice.Text(next),

@@ -209,7 +209,7 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 		return reconcile.Fail(err)
 	}
 
-	if o.plan.Forget.Changes() > 0 {
+	if o.plan.Forget.PendingSteps() > 0 {
 		if err := p.Session.File.Reload(); err != nil { // a node may have been added to the file during the wait
 			return reconcile.Retry(err)
 		}

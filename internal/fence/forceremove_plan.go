@@ -49,7 +49,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	f.startPlan(ctx, change.OpForceRemove)
 
 	p := &ForceRemovePlan{Plan: f.builder.Plan}
-	p.Losses = f.Losses(ctx, f.Site.Snap, p.StoreIDs(), cluster.JudgeLoss)
+	p.Losses = f.Losses(ctx, f.Site.Snap, p.StoreIDs(), cluster.EvaluateLoss)
 
 	for _, one := range f.all {
 		f.addFindings(one.checkState())
@@ -64,7 +64,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	p.Unfenced = f.unfenced
 
 	if f.pending == nil { // an interrupted run has already deleted the stores
-		p.Unmoved = nil
+		p.Revalidate = nil
 	}
 
 	var forgotten []*host.Deployment
@@ -81,7 +81,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 		}
 
 		if !s.Done && one == f.pending[0] { // a failure also prevents all later steps
-			s.Guard = f.recheckBeforeDelete
+			s.Precondition = f.recheckBeforeDelete
 		}
 
 		p.Add(s)
@@ -96,7 +96,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	f.Site.AddTopologyRemoval(f.builder, "when PD has replaced all peers: ", forgotten)
 
 	p.Forget = *p.Plan
-	p.Forget.Steps, p.Forget.Unmoved = p.Steps[len(p.WriteOff.Steps):], nil
+	p.Forget.Steps, p.Forget.Revalidate = p.Steps[len(p.WriteOff.Steps):], nil
 
 	return p, ctx.Err()
 }
@@ -166,7 +166,7 @@ func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
 		case one.store.Live(f.Site.Snap.ReadAt):
 			return advice.Text("leave the store running"), false
 
-		case one.proc.Serves():
+		case one.proc.IsServing():
 			return one.adviseReconnecting(), false
 		}
 	}
@@ -196,7 +196,7 @@ func (f *Fencer) warnUnreplaced() {
 	var short string
 
 	for _, r := range f.Site.Snap.Rules {
-		places := cluster.StoresThat(f.Site.Snap.Stores, func(s *cluster.Store) bool {
+		places := cluster.FilterStores(f.Site.Snap.Stores, func(s *cluster.Store) bool {
 			return !f.builder.IsTarget[s.ID] && s.State == cluster.Up && f.Site.Snap.Can(s, cluster.Vote) && r.Accepts(s)
 		})
 
@@ -209,7 +209,7 @@ func (f *Fencer) warnUnreplaced() {
 	}
 
 	for _, why := range []struct{ variant, text string }{
-		{"scheduling-stopped", f.Site.Snap.Stopped()},
+		{"scheduling-stopped", f.Site.Snap.SchedulingStopReason()},
 		{"too-few-stores", short},
 	} {
 		if why.text != "" {
@@ -231,7 +231,7 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 		return err
 	}
 
-	losses := f.Losses(ctx, f.builder.Snap, f.builder.Plan.StoreIDs(), cluster.JudgeLoss)
+	losses := f.Losses(ctx, f.builder.Snap, f.builder.Plan.StoreIDs(), cluster.EvaluateLoss)
 	findings := losses.findings(advice.Text("start one of the dead stores"))
 	preflight.AcceptRisks(findings, f.Site.Request.Risks)
 
@@ -249,15 +249,15 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 		for _, s := range []*cluster.Store{f.builder.Snap.Store(one.StoreID), now.Stores[one.StoreID]} {
 			if s == nil || !s.LastHeartbeat.Equal(one.lastHeartbeat) {
 				moved := one.String() + " has sent a heartbeat, or PD has another leader"
-				return &change.MovedError{
-					Verb:    change.OpForceRemove,
+				return &change.ClusterChangedError{
+					Command: change.OpForceRemove,
 					Changes: []string{moved},
 				}
 			}
 		}
 	}
 
-	return change.Err(change.OpForceRemove, f.RejectNewWarnings(findings))
+	return change.CheckFindings(change.OpForceRemove, f.RejectNewWarnings(findings))
 }
 
 // SaveHostRecords records the location of the stores' data, so that prune can find it when the hosts
@@ -279,7 +279,7 @@ func (f *Fencer) SaveHostRecords(ctx context.Context) error {
 // alternatives returns the recovery options for Regions that would be lost, least costly first.
 func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
 	// Exclude stores that have only just registered: unsafe recovery would remove them.
-	others := cluster.StoresThat(f.Site.Snap.Stores, func(s *cluster.Store) bool {
+	others := cluster.FilterStores(f.Site.Snap.Stores, func(s *cluster.Store) bool {
 		return !s.Gone() && !f.builder.IsTarget[s.ID] && !s.Live(f.Site.Snap.ReadAt) && !s.Unheard()
 	})
 

@@ -23,8 +23,8 @@ import (
 // RiskNetwork is the risk that a store whose votes are counted is partitioned from the others.
 const RiskNetwork = "network"
 
-// A LossFunc decides whether a Region survives the loss of some stores. Use cluster.JudgeLoss for dead
-// stores and cluster.JudgeSuddenLoss for running ones.
+// A LossFunc decides whether a Region survives the loss of some stores. Use cluster.EvaluateLoss for dead
+// stores and cluster.EvaluateSuddenLoss for running ones.
 type LossFunc func(*cluster.Region, cluster.Stores, map[cluster.StoreID]bool, time.Time) cluster.LossVerdict
 
 // Losses summarizes the effect of losing some stores on the Regions that have a peer on them. It keeps
@@ -164,7 +164,7 @@ func (l *Losses) ResolveUnsized(
 
 	for _, u := range l.unsized {
 		if heard != nil && !heard[u.ID] {
-			u.Answer, u.Reason = cluster.CannotTell, cluster.LossNotReported
+			u.Answer, u.Reason = cluster.Inconclusive, cluster.LossNotReported
 		}
 
 		l.add(&u.Region, u.LossVerdict)
@@ -302,7 +302,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 		case g.Reason == cluster.LossElects:
 			elect = fmt.Sprintf("; %d elect another leader", g.Count)
 
-		case g.Answer == cluster.CannotTell:
+		case g.Answer == cluster.Inconclusive:
 			refuse(finding.Unknown, advice.Text(lossAdvice[g.Reason]))
 
 		case g.Answer == cluster.No && len(l.CutOff) == 0:

@@ -85,7 +85,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 	next = next.Or(advice.New("let PD move these Regions away first: %v", advice.ScaleIn.On(f.Site.Request.Cluster, back...)))
 
 	slices.Sort(stopped)
-	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.JudgeSuddenLoss).findings(next)
+	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.EvaluateSuddenLoss).findings(next)
 
 	for i := range findings {
 		if findings[i].Result == finding.Unknown && back == nil {

@@ -178,9 +178,9 @@ func (f *storeFence) step() change.Step {
 		Do:      f.runStep,
 
 		// All stores share one observation window.
-		Waits:  true,
-		Aside:  true,
-		Always: true,
+		Waits:        true,
+		ReleasesLock: true,
+		Always:       true,
 	}
 
 	if f.isReplaced() {

@@ -70,7 +70,7 @@ func (f *storeFence) hookObstacle(ctx context.Context) (obstacle, next string) {
 	case f.responds == cluster.Yes:
 		obstacle = "%s answers, but ebb cannot stop %s there; it can still be running"
 
-	case f.responds == cluster.CannotTell:
+	case f.responds == cluster.Inconclusive:
 		obstacle = "cannot tell whether %s answers, so %s can still be running"
 		next = "run the command on a machine that reaches the cluster without a jump host"
 
@@ -150,7 +150,7 @@ func (f *storeFence) switchOff(ctx context.Context) {
 		return
 	}
 
-	ctx, end := change.SeeThrough(ctx)
+	ctx, end := change.WithGracePeriod(ctx)
 	defer end()
 
 	f.progress = "the fence hook was called: the machine can be off"

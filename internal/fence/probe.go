@@ -41,7 +41,7 @@ func (f *storeFence) probeMachine(ctx context.Context) {
 	}
 
 	states := f.fencer.dialAll(ctx, addresses)
-	f.responds, f.probeEvidence, f.openPorts = cluster.CannotTell, nil, nil
+	f.responds, f.probeEvidence, f.openPorts = cluster.Inconclusive, nil, nil
 
 	for i, address := range addresses {
 		if states[i] != host.PortSilent {

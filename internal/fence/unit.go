@@ -144,7 +144,7 @@ func (f *storeFence) mask(ctx context.Context) {
 		seconds = "0"
 	}
 
-	ctx, end := change.SeeThrough(ctx)
+	ctx, end := change.WithGracePeriod(ctx)
 	defer end()
 
 	f.progress = "the unit was told to stop, and is not masked: it can start again"

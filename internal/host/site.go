@@ -111,7 +111,7 @@ func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Dep
 
 		if nodes == nil {
 			return "", &change.SkipError{
-				Why: "the topology stays as it is: no host is clean, or other stores are there by now",
+				Reason: "the topology stays as it is: no host is clean, or other stores are there by now",
 			}
 		}
 
@@ -173,5 +173,5 @@ func (l StoreList) HeartbeatAdvance(earlier StoreList, id cluster.StoreID) time.
 
 // IsUnreachable reports whether err means that a host is down or not responding, which may be temporary.
 func IsUnreachable(err error) bool {
-	return errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrNoAnswer)
+	return errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrNoResponse)
 }

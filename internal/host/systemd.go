@@ -50,9 +50,9 @@ func (d *Deployment) Script(name, doing, text string, args ...string) sshexec.Cm
 	}
 
 	return sshexec.Cmd{
-		Argv:  append([]string{"sh", "-c", head + text, "sh"}, args...),
-		Name:  name,
-		Doing: doing,
+		Argv:     append([]string{"sh", "-c", head + text, "sh"}, args...),
+		Name:     name,
+		Activity: doing,
 	}
 }
 

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Plural returns a count with its noun: "1 region", "2 regions", "0 entries". See also [Counted].
+// Plural returns a count with its noun: "1 region", "2 regions", "0 entries". See also [CountWithNoun].
 func Plural(n int, noun string) string {
-	return strconv.Itoa(n) + " " + Word(n, noun, pluralOf(noun))
+	return strconv.Itoa(n) + " " + PluralWord(n, noun, pluralOf(noun))
 }
 
 func pluralOf(noun string) string {
@@ -20,13 +20,13 @@ func pluralOf(noun string) string {
 	return noun + "s"
 }
 
-// Agree returns a count with its noun and the matching verb form: "1 store is", "2 stores are".
-func Agree(n int, noun, one, many string) string {
-	return Plural(n, noun) + " " + Word(n, one, many)
+// PluralWithVerb returns a count with its noun and the matching verb form: "1 store is", "2 stores are".
+func PluralWithVerb(n int, noun, one, many string) string {
+	return Plural(n, noun) + " " + PluralWord(n, one, many)
 }
 
-// Word returns one if n is 1, and many otherwise.
-func Word(n int, one, many string) string {
+// PluralWord returns one if n is 1, and many otherwise.
+func PluralWord(n int, one, many string) string {
 	if n == 1 {
 		return one
 	}

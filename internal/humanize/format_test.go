@@ -9,7 +9,7 @@ import (
 func TestFormats(t *testing.T) {
 	for want, got := range map[string]string{
 		"2 entries":  Plural(2, "entry"),
-		"1 store is": Agree(1, "store", "is", "are"),
+		"1 store is": PluralWithVerb(1, "store", "is", "are"),
 		"953.4 GiB":  FormatBytes(1023719768064),
 		"1 TiB":      FormatBytes(1<<40 - 1),
 		"16 EiB":     FormatBytes(math.MaxUint64),

@@ -17,9 +17,9 @@ func Count[N int | int64](n N) string {
 	return text
 }
 
-// Counted is like [Plural] with thousands separators: "1 Region", "1,200 Regions".
-func Counted(n int, noun string) string {
-	return Count(n) + " " + Word(n, noun, pluralOf(noun))
+// CountWithNoun is like [Plural] with thousands separators: "1 Region", "1,200 Regions".
+func CountWithNoun(n int, noun string) string {
+	return Count(n) + " " + PluralWord(n, noun, pluralOf(noun))
 }
 
 // Age formats a duration in a single unit, rounded down: "12s", "4m", "2h", "3d".
@@ -36,8 +36,8 @@ func Age(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/time.Hour/24)
 }
 
-// SomeOf joins up to six names with commas. It abbreviates a longer list to five names and "and N more".
-func SomeOf(names []string) string {
+// AbbreviateList joins up to six names with commas. It abbreviates a longer list to five names and "and N more".
+func AbbreviateList(names []string) string {
 	const most = 6
 
 	if len(names) <= most {
@@ -46,5 +46,5 @@ func SomeOf(names []string) string {
 
 	first := names[:most-1]
 
-	return fmt.Sprintf("%s and %d more", SomeOf(first), len(names)-len(first))
+	return fmt.Sprintf("%s and %d more", AbbreviateList(first), len(names)-len(first))
 }

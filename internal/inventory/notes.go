@@ -28,7 +28,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 	findings := diagnose.Check(inv.Snapshot, inv.Flags,
 		"hanging-disk", "cut-off-store", "low-space", "invalid-address")
 
-	for _, f := range slices.Concat(findings, diagnose.Silent(inv.Hosts, "")) {
+	for _, f := range slices.Concat(findings, diagnose.ExplainSilentStores(inv.Hosts, "")) {
 		if f.Result == finding.Warning || f.Result == finding.Problem {
 			notes = append(notes, f.Summary)
 		}
@@ -38,7 +38,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 		notes[len(notes)-1] += ". Details: ebb diagnose " + inv.Flags
 	}
 
-	if unasked := diagnose.Unasked(inv.Hosts); unasked != "" {
+	if unasked := diagnose.DescribeInspectionErrors(inv.Hosts); unasked != "" {
 		notes = append(notes, unasked)
 	}
 
@@ -61,9 +61,9 @@ func (inv *Inventory) describeProgress() string {
 	all := progress.Total(inv.Leaving)
 
 	// The total is known only if ebb recorded the initial Region count.
-	how := humanize.Counted(all.Regions, "Region") + " left"
+	how := humanize.CountWithNoun(all.Regions, "Region") + " left"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = humanize.Count(moved) + " of " + humanize.Counted(all.InitialRegions, "Region") + " moved"
+		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, "Region") + " moved"
 	}
 
 	verb := "watch"
@@ -82,7 +82,7 @@ func (inv *Inventory) describeDrift() (notes []string) {
 			return n.Name()
 		})
 
-		note := strings.Replace(inv.driftTemplate(nodes[0]), "NODES", humanize.SomeOf(names), 1)
+		note := strings.Replace(inv.driftTemplate(nodes[0]), "NODES", humanize.AbbreviateList(names), 1)
 		notes = append(notes, note)
 	}
 

@@ -148,8 +148,8 @@ func NewReport(inv *Inventory) *Report {
 	if w := inv.Leaving; !w.Done() {
 		r.Notes = append(r.Notes, inv.describeProgress())
 
-		if w.Report != nil && w.Report.Outlook != nil {
-			r.Zones = w.Report.Outlook.Zones
+		if w.Report != nil && w.Report.Forecast != nil {
+			r.Zones = w.Report.Forecast.Zones
 			r.HasForecast = true
 		}
 	}

@@ -181,7 +181,7 @@ func TestRestoreHaltsScheduling(t *testing.T) {
 		true:  "map[schedule.halt-scheduling:false schedule.leader-schedule-limit:4] [4] <nil>",
 		false: "map[schedule.leader-schedule-limit:4] [4] <nil>",
 	} {
-		if got := fmt.Sprint(ReadHeld(again[SchedulingKey], knowsHalt)); got != want {
+		if got := fmt.Sprint(ParseSavedScheduling(again[SchedulingKey], knowsHalt)); got != want {
 			t.Errorf("to be set again: %s, want %s", got, want)
 		}
 	}

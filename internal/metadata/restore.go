@@ -251,12 +251,12 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 	return err
 }
 
-// ReadHeld parses the value of SchedulingKey. It returns the settings in the form of PD's config API, and
+// ParseSavedScheduling parses the value of SchedulingKey. It returns the settings in the form of PD's config API, and
 // the stores that were Offline. Unless supportsHalt is set, it omits halt-scheduling, which such a PD
 // would reject.
 //
 // It returns an error if the value has a setting that a restore does not change.
-func ReadHeld(value []byte, supportsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
+func ParseSavedScheduling(value []byte, supportsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
 	var held struct{ Leaving []cluster.StoreID }
 
 	if err := json.Unmarshal(value, &settings); err != nil {
@@ -294,24 +294,24 @@ func (e *invalidHeldError) Hint() string {
 		"; then delete the key " + SchedulingKey + " from PD's etcd"
 }
 
-// Tenant describes the cluster that is stored in PD's etcd.
-type Tenant struct {
+// StoredCluster describes the cluster that is stored in PD's etcd.
+type StoredCluster struct {
 	ID           uint64
 	Bootstrapped bool   // the cluster has a store
 	Mark         string // the value of RestoredKey, or ""
 }
 
-// ReadTenant reads the cluster from etcd. PD's own API would return the ID that the process started with.
+// ReadStoredCluster reads the cluster from etcd. PD's own API would return the ID that the process started with.
 //
 // After an error, the result has the fields that were read before it. Callers rely on this, so that a
 // PD that has responded is not treated as lost.
-func ReadTenant(ctx context.Context, etcd *pdclient.Etcd) (Tenant, error) {
+func ReadStoredCluster(ctx context.Context, etcd *pdclient.Etcd) (StoredCluster, error) {
 	id, err := etcd.Value(ctx, ClusterIDKey)
 	if err != nil {
-		return Tenant{}, err
+		return StoredCluster{}, err
 	}
 
-	tenant := Tenant{ID: decodeUint64(id)}
+	tenant := StoredCluster{ID: decodeUint64(id)}
 
 	raft, err := etcd.Value(ctx, RaftKey(tenant.ID))
 	if err != nil {
@@ -333,7 +333,7 @@ func ReadTenant(ctx context.Context, etcd *pdclient.Etcd) (Tenant, error) {
 // bootstrapped, and that RestoredKey has the mark of this run. Of two concurrent restores, the later one
 // wins.
 func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, err error) {
-	fresh, err := ReadTenant(ctx, etcd)
+	fresh, err := ReadStoredCluster(ctx, etcd)
 	if err != nil {
 		return false, err
 	}
@@ -373,7 +373,7 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 
 	// If the response to the last transaction was lost, the retry has failed although the restore is
 	// complete.
-	now, err := ReadTenant(ctx, etcd)
+	now, err := ReadStoredCluster(ctx, etcd)
 
 	return now.ID == r.ClusterID && now.Mark == string(mark), err
 }

@@ -30,5 +30,5 @@ func (s *Survey) advise(o *operators.Orphan) advice.Advice {
 		return advice.New("restart its process, which then registers with PD again; %v", takeOut)
 	}
 
-	return advice.Text(o.Instead)
+	return advice.Text(o.Remediation)
 }

@@ -57,7 +57,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	plan, total := s.planRemoval(opts.IncludeWait), len(s.Report.Orphans)
 	if len(plan.Steps) == 0 {
 		if total == 0 {
-			r.Sayf("no Region has a peer on a removed store")
+			r.Reportf("no Region has a peer on a removed store")
 		}
 
 		if err := opts.ShowEmptyPlan(plan); err != nil {
@@ -82,14 +82,14 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	}
 
 	return failure.Partial.New(
-		fmt.Sprintf("%s: %s removed, %d remain", plan.Verb, humanize.Counted(removed, "orphan peer"), total-removed),
+		fmt.Sprintf("%s: %s removed, %d remain", plan.Command, humanize.CountWithNoun(removed, "orphan peer"), total-removed),
 		"run the same command again: it checks the remaining peers, and continues")
 }
 
 // apply runs a plan once the user has typed the number of its peers. It returns how many were removed.
 func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int, err error) {
 	peers := len(plan.Removed)
-	phrase := reconcile.Phrase{Action: "remove " + humanize.Counted(peers, "peer"), Text: strconv.Itoa(peers)}
+	phrase := reconcile.Phrase{Action: "remove " + humanize.CountWithNoun(peers, "peer"), Text: strconv.Itoa(peers)}
 
 	c := &reconcile.Change{
 		Plan:         plan.Plan,
@@ -111,7 +111,7 @@ func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int
 
 func (s *Survey) planRemoval(includeWait bool) Plan {
 	plan := Plan{Plan: change.NewPlan(VerbApply, s.snap), Consequences: s.describeConsequences()}
-	plan.SideBySide = concurrentRemovals
+	plan.Concurrency = concurrentRemovals
 
 	rm := &remover{survey: s, mu: reconcile.NewMutex()}
 
@@ -130,12 +130,12 @@ func (s *Survey) planRemoval(includeWait bool) Plan {
 func (s *Survey) describeConsequences() string {
 	text := "This cannot be undone. "
 
-	if slices.ContainsFunc(s.Report.Stores, func(g operators.GoneStore) bool { return g.Address == "" }) {
+	if slices.ContainsFunc(s.Report.Stores, func(g operators.RemovedStore) bool { return g.Address == "" }) {
 		text += "ebb lacks addresses of these stores, and cannot tell whether they still run. " +
 			"The majority is counted without them. "
 	}
 
-	if why := s.snap.Stopped(); why != "" {
+	if why := s.snap.SchedulingStopReason(); why != "" {
 		return text + "PD adds no new replicas: " + why + "."
 	}
 
@@ -154,7 +154,7 @@ type remover struct {
 
 // Latest refreshes the facts that are too old: a confirmation can take hours, and thousands of removals
 // take minutes. It reads PD last, so that a slow probe does not age the snapshot.
-func (r *remover) Latest(ctx context.Context) (operators.Judge, error) {
+func (r *remover) Latest(ctx context.Context) (operators.Evaluator, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -176,7 +176,7 @@ func (r *remover) Latest(ctx context.Context) (operators.Judge, error) {
 		return s.judge, err
 	}
 
-	if err := s.judge.Read(snap); err != nil {
+	if err := s.judge.SetSnapshot(snap); err != nil {
 		return s.judge, err
 	}
 

@@ -27,11 +27,11 @@ func newRemovalStep(o operators.Orphan, pd operators.Remover) change.Step {
 		Group:   o.RegionID.String(),
 		Waits:   true,
 
-		Guard: func(ctx context.Context) (err error) {
+		Precondition: func(ctx context.Context) (err error) {
 			removal, err = o.PrepareRemoval(ctx, pd)
 
 			if kept, ok := errors.AsType[*operators.KeptError](err); ok {
-				return &change.SkipError{Why: kept.Text}
+				return &change.SkipError{Reason: kept.Text}
 			}
 
 			if unread, ok := errors.AsType[*operators.ClusterReadError](err); ok {

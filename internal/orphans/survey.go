@@ -34,8 +34,8 @@ type Report struct {
 	ClusterID uint64    `json:"cluster_id"`
 	ReadAt    time.Time `json:"read_at"`
 	// Regions is the number of all Regions.
-	Regions int                   `json:"regions"`
-	Stores  []operators.GoneStore `json:"stores"`
+	Regions int                      `json:"regions"`
+	Stores  []operators.RemovedStore `json:"stores"`
 	// Summary counts the orphans by their verdicts.
 	Summary map[string]int     `json:"summary"`
 	Orphans []operators.Orphan `json:"orphans"`
@@ -48,7 +48,7 @@ type Survey struct {
 	opts  Options
 	sess  *session.Session
 	snap  *cluster.Snapshot
-	judge operators.Judge
+	judge operators.Evaluator
 	// apply is the command that removes the safe orphans of this survey.
 	apply advice.Command
 	// voters are the stores that must be able to reach each other.
@@ -85,7 +85,7 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 		return nil, failure.Inconclusive.Wrap(err, "")
 	}
 
-	if err := s.judge.Read(s.snap); err != nil {
+	if err := s.judge.SetSnapshot(s.snap); err != nil {
 		return nil, failure.Inconclusive.Wrap(err, "")
 	}
 
@@ -98,7 +98,7 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 
 	orphans := s.judge.Orphans(regions)
 	for i := range orphans {
-		orphans[i].Instead = s.advise(&orphans[i]).Line()
+		orphans[i].Remediation = s.advise(&orphans[i]).Line()
 	}
 
 	s.Report = Report{
@@ -163,7 +163,7 @@ func (s *Survey) selectStores() error {
 func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([][]cluster.Region, error) {
 	var byStore [][]cluster.Region
 
-	for _, g := range operators.GoneStores(stats, s.snap.Stores) {
+	for _, g := range operators.RemovedStores(stats, s.snap.Stores) {
 		if len(s.opts.Stores) > 0 && !slices.Contains(s.opts.Stores, g.ID) {
 			continue
 		}
@@ -236,7 +236,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 		addresses := []string{g.Address}
 		if g.Address == "" {
-			addresses, g.Awaited = unknown, len(s.sess.UnregisteredNodes(s.snap)) > 0
+			addresses, g.MayBeInTopology = unknown, len(s.sess.UnregisteredNodes(s.snap)) > 0
 		}
 
 		wg.Go(func() { g.Runs = g.Runs || slices.ContainsFunc(addresses, isRunning) })
@@ -244,7 +244,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 	wg.Wait()
 
-	s.judge.Unreached = s.sess.PartitionedStores(ctx, s.snap, s.voters)
+	s.judge.Partitioned = s.sess.PartitionedStores(ctx, s.snap, s.voters)
 }
 
 // CheckEmpty returns nil if there are no orphans. Otherwise it returns an error of the kind
@@ -256,7 +256,7 @@ func (s *Survey) CheckEmpty(text string) error {
 
 	hint := "remove the safe ones with: " + s.apply.String()
 	if first := operators.Tallies(s.Report.Orphans)[0]; first.Verdict != operators.Safe {
-		hint = first.Text + ": " + first.Instead
+		hint = first.Text + ": " + first.Remediation
 	}
 
 	return failure.Refused.New(text, hint)
@@ -267,7 +267,7 @@ func (s *Survey) NoneSafeError() error { return s.CheckEmpty("no orphan is safe 
 
 // WarnMissingReplicas warns if Regions lack replicas that PD cannot add, as can happen after a removal.
 func (s *Survey) WarnMissingReplicas(ctx context.Context) {
-	if f := diagnose.Lacking(ctx, s.sess.PD, s.snap, s.sess.Flags); f != nil {
+	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.sess.Flags); f != nil {
 		s.sess.Env.Warnf("%s", f.Summary)
 		s.sess.Env.Hintf("%s", f.Hint())
 	}

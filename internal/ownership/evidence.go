@@ -32,8 +32,8 @@ type Host interface {
 }
 
 // ErrDiskHung is returned by [Inspect] if a directory could not be read in time.
-// It wraps [sshexec.ErrNoAnswer].
-var ErrDiskHung = fmt.Errorf("its disk %w", sshexec.ErrNoAnswer)
+// It wraps [sshexec.ErrNoResponse].
+var ErrDiskHung = fmt.Errorf("its disk %w", sshexec.ErrNoResponse)
 
 // ShellFunctions defines the shell function "stamp DIR", which prints a digest of the inode of a directory,
 // of whether it is empty, and of the databases in it. A script that removes a directory compares the

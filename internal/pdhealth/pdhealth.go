@@ -14,24 +14,24 @@ import (
 	"ebb/internal/lists"
 )
 
-// Rung is the state of a member, as determined by a sequence of probes.
-type Rung string
+// MemberState is the state of a member, as determined by a sequence of probes.
+type MemberState string
 
 // The states, in the order of the probes that detect them.
 const (
-	Unreachable Rung = "Unreachable"
-	Down        Rung = "Down"
-	Silent      Rung = "No answer"
-	Untested    Rung = "Not tested"
-	ReadOnly    Rung = "Cannot write"
-	Up          Rung = "Up"
+	Unreachable MemberState = "Unreachable"
+	Down        MemberState = "Down"
+	NoResponse  MemberState = "No answer"
+	Untested    MemberState = "Not tested"
+	ReadOnly    MemberState = "Cannot write"
+	Up          MemberState = "Up"
 )
 
 // Probe is the result of probing one PD member.
 type Probe struct {
-	Name     string `json:"name"`
-	Endpoint string `json:"endpoint"`
-	State    Rung   `json:"state"`
+	Name     string      `json:"name"`
+	Endpoint string      `json:"endpoint"`
+	State    MemberState `json:"state"`
 	// Leader is set for the etcd leader, which is also the PD leader.
 	Leader bool `json:"leader"`
 	// Write is how long a write through this member took.
@@ -47,7 +47,7 @@ type Probe struct {
 }
 
 // Health is the result of a health check. The caller sets Clock and Members, and then calls
-// [Health.Judge].
+// [Health.Evaluate].
 type Health struct {
 	finding.Finding
 	Clock struct {
@@ -59,21 +59,21 @@ type Health struct {
 	Members []Probe `json:"members"`
 }
 
-// In returns the members in one of the states.
-func (h *Health) In(states ...Rung) []Probe {
+// MembersIn returns the members in one of the states.
+func (h *Health) MembersIn(states ...MemberState) []Probe {
 	return lists.Without(h.Members, func(m Probe) bool {
 		return !slices.Contains(states, m.State)
 	})
 }
 
-// Judge sets the finding to the most important cause, and adds evidence for each member that is not Up.
-func (h *Health) Judge() {
+// Evaluate sets the finding to the most important cause, and adds evidence for each member that is not Up.
+func (h *Health) Evaluate() {
 	switch {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
 		h.setOutage("no-space", "PD cannot write: its database has reached the quota",
 			advice.Text("shrink the database and end the alarm: docs/metadata.md has the commands"))
 
-	case len(h.In(Up)) == 0:
+	case len(h.MembersIn(Up)) == 0:
 		h.evaluateUnwritable()
 
 	default:
@@ -91,14 +91,14 @@ const checkLoad = "check the load of the hosts of PD, their disks and the networ
 
 // evaluateUnwritable sets the finding if no member has accepted a write.
 func (h *Health) evaluateUnwritable() {
-	silent, untested := h.In(Unreachable, Down, Silent), h.In(Untested)
+	silent, untested := h.MembersIn(Unreachable, Down, NoResponse), h.MembersIn(Untested)
 	total := len(h.Members)
 	needed := len(silent) - (total-1)/2 // to regain quorum
 	_, fixes := describe(silent)
 	leader := slices.IndexFunc(h.Members, func(m Probe) bool { return m.Leader })
 
 	switch {
-	case h.Clock.Advances && len(h.In(Silent, ReadOnly)) > 0:
+	case h.Clock.Advances && len(h.MembersIn(NoResponse, ReadOnly)) > 0:
 		h.setFinding(finding.Warning, "slow",
 			"PD works, but slowly: it saves its timestamps, but answers no write in time", advice.Text(checkLoad))
 
@@ -110,7 +110,7 @@ func (h *Health) evaluateUnwritable() {
 			fmt.Sprintf("PD cannot write: %d of its %d members do not answer", len(silent), total),
 			advice.Choose(needed, fixes...))
 
-	case len(h.In(ReadOnly)) == 0:
+	case len(h.MembersIn(ReadOnly)) == 0:
 		h.setFinding(finding.Unknown, "untested", "Cannot tell whether PD can write", advice.Text(untested[0].Fix))
 
 	case leader < 0:
@@ -126,7 +126,7 @@ func (h *Health) evaluateUnwritable() {
 
 // evaluateWritable sets the finding if a member has accepted a write, which proves that PD has quorum.
 func (h *Health) evaluateWritable() {
-	failed, untested := h.In(Unreachable, Down, Silent, ReadOnly), h.In(Untested)
+	failed, untested := h.MembersIn(Unreachable, Down, NoResponse, ReadOnly), h.MembersIn(Untested)
 	names, fixes := describe(failed)
 	quorum := len(h.Members)/2 + 1
 	slowest := slices.MaxFunc(h.Members, func(a, b Probe) int {
@@ -147,7 +147,7 @@ func (h *Health) evaluateWritable() {
 			advice.Text("read the log of PD's leader, or of the TSO servers if there are any; "+
 				"another member of PD takes over with: pd-ctl member leader resign"))
 
-	case len(h.In(Up, ReadOnly, Untested)) < quorum:
+	case len(h.MembersIn(Up, ReadOnly, Untested)) < quorum:
 		h.setFinding(finding.Unknown, "unreached", "PD works, but "+names+" cannot be reached from here",
 			advice.Text("run this on a host that reaches all members"))
 

@@ -12,7 +12,7 @@ var probes = map[rune]Probe{
 	'U': {State: Up},
 	'W': {State: Up, Write: 2 * time.Second},
 	'D': {State: Down},
-	'H': {State: Silent},
+	'H': {State: NoResponse},
 	'X': {State: Unreachable},
 	'T': {State: Untested},
 	'R': {State: ReadOnly},
@@ -50,7 +50,7 @@ func TestJudge(t *testing.T) {
 
 		h.Clock.Advances = strings.HasSuffix(letters, "+")
 		h.Clock.Behind = time.Duration(strings.Count(letters, "<")) * time.Minute
-		h.Judge()
+		h.Evaluate()
 
 		if got := fmt.Sprintf("%s %s: %s; %s", h.Result, h.Name, h.Summary, h.Hint()); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: %s\nwant %s", letters, got, want)

@@ -110,7 +110,7 @@ func (r *restorer) newHostStep(
 		for _, pd := range r.pds {
 			for _, command := range commands(r, pd) {
 				if _, err := r.runOn(ctx, pd, command); err != nil {
-					return "", &change.HalfError{Err: fmt.Errorf("%s: %w", pd.ManageHost, err)}
+					return "", &change.PartialStepError{Err: fmt.Errorf("%s: %w", pd.ManageHost, err)}
 				}
 			}
 		}

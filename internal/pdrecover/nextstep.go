@@ -50,7 +50,7 @@ func (r *restorer) findNextStep(ctx context.Context) (int, error) {
 
 // findStepForNewPDs returns the step that is due if a PD responds at the new port.
 func (r *restorer) findStepForNewPDs(
-	ctx context.Context, pd *pdclient.Client, tenant metadata.Tenant,
+	ctx context.Context, pd *pdclient.Client, tenant metadata.StoredCluster,
 ) (int, error) {
 	if tenant.ID == r.restore.ClusterID {
 		// A restored PD reports its previous cluster ID until it is restarted.

@@ -139,7 +139,7 @@ func (r *restorer) apply(ctx context.Context) error {
 	keys := &state.FileKeys{
 		Path: filepath.Join(r.env.StateDir, "record", fmt.Sprint(r.restore.ClusterID)),
 	}
-	onWait := func(other *state.Holder) { r.reportf("waiting for %s of %s", other.Verb, other.Actor) }
+	onWait := func(other *state.Holder) { r.reportf("waiting for %s of %s", other.Command, other.Actor) }
 
 	ctx, release, err := state.Lock(
 		ctx,
@@ -219,7 +219,7 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 	r.token = b.Time.UTC().Format("ebb-20060102T150405")
 	r.plan = &change.Plan{
 		SchemaVersion: cluster.SchemaVersion,
-		Verb:          verbRestore,
+		Command:       verbRestore,
 		ClusterID:     b.ClusterID,
 		Findings:      r.restore.Findings,
 		View: change.View{
@@ -347,7 +347,7 @@ func (r *restorer) addSteps(first int) {
 	steps[stepWrite].Do = r.writeBackup
 
 	// A concurrent restore can have emptied the PDs again. Every TiKV would panic on contact with them.
-	steps[stepStartRestored].Guard = func(ctx context.Context) error {
+	steps[stepStartRestored].Precondition = func(ctx context.Context) error {
 		found, err := r.findData(ctx)
 		if err == nil && len(found.copies) <= len(r.pds)/2 {
 			return errConcurrentRestore
@@ -363,10 +363,10 @@ func (r *restorer) addSteps(first int) {
 		}
 	}
 
-	r.plan.Unmoved = func(ctx context.Context) error {
+	r.plan.Revalidate = func(ctx context.Context) error {
 		current, err := r.findNextStep(ctx)
 		if err == nil && current != first {
-			return &change.MovedError{Verb: verbRestore, Changes: []string{"another step is due"}}
+			return &change.ClusterChangedError{Command: verbRestore, Changes: []string{"another step is due"}}
 		}
 
 		return err
@@ -375,7 +375,7 @@ func (r *restorer) addSteps(first int) {
 
 // readTenant reads which cluster the PDs at the endpoints contain. It creates a client for each call,
 // because a client is pinned to the first cluster ID that it sees, and the ID of new PDs can change.
-func (r *restorer) readTenant(ctx context.Context, endpoints []string) (*pdclient.Client, metadata.Tenant, error) {
+func (r *restorer) readTenant(ctx context.Context, endpoints []string) (*pdclient.Client, metadata.StoredCluster, error) {
 	pd, err := r.env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
 		Logger:    r.env.Log,
@@ -384,10 +384,10 @@ func (r *restorer) readTenant(ctx context.Context, endpoints []string) (*pdclien
 		UseProxy:  r.opts.Cluster.UseProxy,
 	})
 	if err != nil {
-		return nil, metadata.Tenant{}, err
+		return nil, metadata.StoredCluster{}, err
 	}
 
-	tenant, err := metadata.ReadTenant(ctx, pd.Keys())
+	tenant, err := metadata.ReadStoredCluster(ctx, pd.Keys())
 
 	return pd, tenant, err
 }

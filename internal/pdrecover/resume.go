@@ -52,7 +52,7 @@ func (r *resumer) propose(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	if plan == nil {
-		p.Sayf("PD is not held back by a restore: nothing to do")
+		p.Reportf("PD is not held back by a restore: nothing to do")
 		return nil
 	}
 
@@ -61,7 +61,7 @@ func (r *resumer) propose(ctx context.Context, p *reconcile.Pass) error {
 		return err
 	}
 
-	p.Sayf("PD schedules again.")
+	p.Reportf("PD schedules again.")
 
 	return nil
 }
@@ -89,7 +89,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 		return nil, err
 	}
 
-	settings, leaving, err := metadata.ReadHeld(held, snap.Schedule.HaltScheduling)
+	settings, leaving, err := metadata.ParseSavedScheduling(held, snap.Schedule.HaltScheduling)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 	plan := change.NewPlan(string(advice.PDResume), snap)
 	plan.View.Title = "let PD schedule again"
 	plan.Findings = findings
-	plan.Unmoved = func(ctx context.Context) error { return r.checkUnchanged(ctx, sess, plan) }
+	plan.Revalidate = func(ctx context.Context) error { return r.checkUnchanged(ctx, sess, plan) }
 
 	mustLeave := r.planDropped(plan, sess, dropped, leaving, hasAllRegions)
 
@@ -123,7 +123,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 				if plan.Findings[0].Result != finding.OK {
 					why := fmt.Sprintf("not all Regions are back; later: %v", advice.ScaleIn.On(sess.Flags, id))
 
-					return "", &change.SkipError{Why: why}
+					return "", &change.SkipError{Reason: why}
 				}
 
 				return "", sess.PD.DeleteStore(ctx, id)
@@ -158,14 +158,14 @@ func (r *resumer) checkUnchanged(ctx context.Context, sess *session.Session, sho
 	}
 
 	if current == nil {
-		return &change.MovedError{Verb: shown.Verb, Changes: []string{"PD schedules"}}
+		return &change.ClusterChangedError{Command: shown.Command, Changes: []string{"PD schedules"}}
 	}
 
 	for _, f := range current.Findings {
 		covers := func(old finding.Finding) bool { return old.Key().Covers(f.Key()) }
 
 		if f.Result != finding.OK && !slices.ContainsFunc(shown.Findings, covers) {
-			return &change.MovedError{Verb: shown.Verb, Changes: []string{f.Summary}}
+			return &change.ClusterChangedError{Command: shown.Command, Changes: []string{f.Summary}}
 		}
 	}
 
@@ -194,7 +194,7 @@ func (r *resumer) checkStores(
 
 	stats, err := sess.PD.RegionStats(ctx)
 	if err == nil {
-		err = sess.PD.RegionGap(ctx)
+		err = sess.PD.CheckRegionGaps(ctx)
 	}
 
 	if _, isGap := errors.AsType[*pdclient.RegionGapError](err); err != nil && !isGap {
@@ -227,7 +227,7 @@ func (r *resumer) checkStores(
 		addProblem("unknown-node:"+n.Name(), n.Name()+" is not known to PD", advice.Text(sess.RestartAdvice(&n)))
 	}
 
-	for _, g := range operators.GoneStores(stats, snap.Stores) {
+	for _, g := range operators.RemovedStores(stats, snap.Stores) {
 		if g.State == operators.StateUnknown {
 			addProblem("unknown-store", fmt.Sprintf("Regions have peers on store %d, which PD does not know", g.ID),
 				advice.New(`restart it, one store at a time. If it ends with "duplicated store address", `+

@@ -52,11 +52,11 @@ const (
 	Waiting Reason = "waiting"
 )
 
-// Lasts reports whether the Region stays blocked until someone intervenes.
-func (r Reason) Lasts() cluster.Answer {
+// IsPermanent reports whether the Region stays blocked until someone intervenes.
+func (r Reason) IsPermanent() cluster.Answer {
 	switch r {
 	case Unknown, Undecided, LeaderUndecided, MajorityUnknown:
-		return cluster.CannotTell
+		return cluster.Inconclusive
 	case NoMajority, NoLeader, UnknownStore, NoTarget, NoNewLeader:
 		return cluster.Yes
 	}
@@ -64,8 +64,8 @@ func (r Reason) Lasts() cluster.Answer {
 	return cluster.No
 }
 
-// Fate is the predicted scheduling decision for one peer on a leaving store.
-type Fate struct {
+// Decision is the predicted scheduling decision for one peer on a leaving store.
+type Decision struct {
 	Reason Reason
 	// Rule is the placement rule that requires the peer, or that keeps an extra peer because it lacks
 	// another. It is nil if there is none or the evaluation ended earlier.
@@ -134,15 +134,15 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 	return l
 }
 
-// Judge predicts PD's decision for the Region's peer on store id.
-func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
+// Decide predicts PD's decision for the Region's peer on store id.
+func (m *Model) Decide(r *cluster.Region, id cluster.StoreID) Decision {
 	l := m.layoutOf(r)
 
 	at := slices.IndexFunc(l.peers, func(p *placedPeer) bool {
 		return p.StoreID == id
 	})
 	if at < 0 {
-		return Fate{Reason: NotHere}
+		return Decision{Reason: NotHere}
 	}
 
 	return l.decide(r, l.peers[at])
@@ -150,16 +150,16 @@ func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 
 // decide predicts PD's decision for p. If p is missingPeer, it does so for the first peer the Region
 // lacks.
-func (l *layout) decide(r *cluster.Region, p *placedPeer) Fate {
-	switch quorum := cluster.JudgeLoss(r, l.records, nil, l.snap.ReadAt); {
+func (l *layout) decide(r *cluster.Region, p *placedPeer) Decision {
+	switch quorum := cluster.EvaluateLoss(r, l.records, nil, l.snap.ReadAt); {
 	case quorum.Reason == cluster.LossMalformed:
-		return Fate{Reason: MajorityUnknown}
+		return Decision{Reason: MajorityUnknown}
 	case quorum.Answer == cluster.No:
-		return Fate{Reason: NoMajority}
+		return Decision{Reason: NoMajority}
 	case !r.HasLeader() || quorum.Reason == cluster.LossLeaderGone:
-		return Fate{Reason: NoLeader}
-	case quorum.Answer == cluster.CannotTell:
-		return Fate{Reason: MajorityUnknown}
+		return Decision{Reason: NoLeader}
+	case quorum.Answer == cluster.Inconclusive:
+		return Decision{Reason: MajorityUnknown}
 	}
 
 	f := l.findReplacement(p)
@@ -184,8 +184,8 @@ func (l *layout) decide(r *cluster.Region, p *placedPeer) Fate {
 // operators must not mask why the Region is blocked. It deletes the peers that op removes from l.peers.
 func (l *layout) isUnblockedBy(op *cluster.Operator, p *placedPeer) bool {
 	l.peers = lists.Without(l.peers, func(other *placedPeer) bool {
-		return op.TakesOff(other.StoreID)
+		return op.RemovesPeerFrom(other.StoreID)
 	})
 
-	return op.TakesOff(p.StoreID) || l.findReplacement(p).Reason != NoTarget
+	return op.RemovesPeerFrom(p.StoreID) || l.findReplacement(p).Reason != NoTarget
 }

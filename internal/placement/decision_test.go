@@ -118,7 +118,7 @@ func TestJudge(t *testing.T) {
 	given := func(name string, want Reason, best ids, edits ...edit) {
 		s := newScene("abcabc", edits...)
 
-		f := New(s.Snapshot, ids{1}, s.running).Judge(s.region, 1)
+		f := New(s.Snapshot, ids{1}, s.running).Decide(s.region, 1)
 		if f.Reason != want || best != nil && !slices.Equal(f.Place.Stores(), best) {
 			t.Errorf("%s: %s, %+v, want %s, %v", name, f.Reason, f.Place, want, best)
 		}
@@ -179,7 +179,7 @@ func TestSeveralLeave(t *testing.T) {
 		m := New(s.Snapshot, ids{1, 2}, nil)
 
 		for id, want := range map[cluster.StoreID]Reason{1: first, 2: second} {
-			if f := m.Judge(s.region, id); f.Reason != want || f.Missing != missing {
+			if f := m.Decide(s.region, id); f.Reason != want || f.Missing != missing {
 				t.Errorf("%s: store %d %s, %d missing, want %s and %d", zones, id, f.Reason, f.Missing, want, missing)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // forecastTime estimates the duration under the current store limits and under the highest useful ones.
-func (s *Survey) forecastTime(o *Outlook) {
+func (s *Survey) forecastTime(o *Forecast) {
 	// snapshotMiB is the Region size that a TiKV can receive per minute. server.snap-io-max-bytes-per-sec
 	// is 100 MiB/s, and a snapshot is half the Region size that PD reports.
 	const snapshotMiB = 2 * 100 * 60
@@ -36,13 +36,13 @@ func (s *Survey) forecastTime(o *Outlook) {
 
 	own := s.m.allocateTime(queue, 0)
 
-	o.Receivers = s.m.ids(targets)
+	o.TargetStores = s.m.ids(targets)
 	o.AtLeast = own.duration()
 	o.Slowest = own.Bottleneck
 	o.AtBest = s.m.allocateTime(queue, o.Fastest).duration()
 
-	o.Untimed = s.unknownTimeReason(o, own)
-	if o.Untimed != "" {
+	o.UnknownTimeReason = s.unknownTimeReason(o, own)
+	if o.UnknownTimeReason != "" {
 		o.AtLeast = 0
 	}
 }
@@ -94,7 +94,7 @@ func (alloc *allocation) duration() time.Duration {
 }
 
 // unknownTimeReason explains why the store limits do not predict the duration, or returns "" if they do.
-func (s *Survey) unknownTimeReason(o *Outlook, schedule *allocation) string {
+func (s *Survey) unknownTimeReason(o *Forecast, schedule *allocation) string {
 	const maxElsewhere = 8 // unrelated operators that have no noticeable effect
 
 	many := int(s.total.regions) / 5
@@ -107,7 +107,7 @@ func (s *Survey) unknownTimeReason(o *Outlook, schedule *allocation) string {
 		return s.fails&(Disconnected|Down) == Disconnected
 	}
 
-	awaitsPeer := func(h Hold) bool { return h.Reason == OtherPeer }
+	awaitsPeer := func(h BlockedRegions) bool { return h.Reason == OtherPeer }
 
 	swaps := func(op *cluster.Operator) bool {
 		return strings.Contains(op.Desc, "swap-fit")
@@ -117,15 +117,15 @@ func (s *Survey) unknownTimeReason(o *Outlook, schedule *allocation) string {
 	case s.total.regions == 0:
 	case s.stranded > 0:
 		return fmt.Sprintf("%s for %s, which cannot receive Regions now",
-			humanize.Agree(s.stranded, "Region", "waits", "wait"),
+			humanize.PluralWithVerb(s.stranded, "Region", "waits", "wait"),
 			cluster.StoresText(s.m.ids(s.awaited)))
 	case s.unsized > many:
 		return "PD has no size yet of " + humanize.Plural(s.unsized, "Region")
 	case o.Misplaced > 0:
 		return cluster.StoresText(o.Crowded) + " will fill up on the way"
-	case slices.ContainsFunc(o.Receivers, isBusy):
+	case slices.ContainsFunc(o.TargetStores, isBusy):
 		return "a store that can take Regions is busy, and PD sends it none"
-	case slices.ContainsFunc(o.Holds, awaitsPeer) && slices.ContainsFunc(s.m.stores, isSilent):
+	case slices.ContainsFunc(o.Blocked, awaitsPeer) && slices.ContainsFunc(s.m.stores, isSilent):
 		return "Regions wait for a replica on a store that is silent"
 	case s.twice > many:
 		return "PD can move " + humanize.Plural(s.twice, "Region") +
@@ -189,7 +189,7 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 		return nil
 	}
 
-	verb := humanize.Word(len(slowest.Stores), "takes", "together take")
+	verb := humanize.PluralWord(len(slowest.Stores), "takes", "together take")
 	if slowest.Leaving {
 		verb = "gives away"
 	}

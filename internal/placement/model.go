@@ -1,8 +1,8 @@
 // Package placement predicts where PD will move the Regions of leaving stores, and what blocks them.
 //
 // A [Model] holds the input of PD's checkers and finds the [Place] for a new peer (model.go, place.go).
-// [Model.Judge] predicts the decision for one peer (decision.go). A [Survey] aggregates the decisions for
-// many Regions into an [Outlook] (survey.go). To do so, it allocates the Regions to their target stores
+// [Model.Decide] predicts the decision for one peer (decision.go). A [Survey] aggregates the decisions for
+// many Regions into an [Forecast] (survey.go). To do so, it allocates the Regions to their target stores
 // (allocation.go) and forecasts disk usage (space.go) and duration (duration.go).
 //
 // The filters, their order and their arithmetic are those of PD's rule checker and replica checker
@@ -164,7 +164,7 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 	})
 
 	m.unsure = m.filter(m.all, func(s *filteredStore) bool {
-		return s.LowSpace(snap.Schedule) == cluster.CannotTell
+		return s.LowSpace(snap.Schedule) == cluster.Inconclusive
 	})
 
 	switch {

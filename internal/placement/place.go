@@ -213,7 +213,7 @@ func (p *Place) Candidates() []Candidate {
 		if fails != 0 {
 			c.Eligible = cluster.No
 		} else if unknown != 0 {
-			c.Eligible = cluster.CannotTell
+			c.Eligible = cluster.Inconclusive
 		}
 
 		if !s.Gone() {

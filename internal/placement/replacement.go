@@ -9,12 +9,12 @@ import (
 )
 
 // findReplacement determines the target stores for the peer that replaces p.
-func (l *layout) findReplacement(p *placedPeer) Fate {
+func (l *layout) findReplacement(p *placedPeer) Decision {
 	switch {
 	case l.rules == nil || len(l.peers) > maxPeers:
-		return Fate{Reason: Unknown}
+		return Decision{Reason: Unknown}
 	case len(l.applying) == 0:
-		return Fate{Reason: Split}
+		return Decision{Reason: Split}
 	case l.rulesOff && p != missingPeer:
 		return l.findReplacementWithoutRules(p)
 	}
@@ -68,7 +68,7 @@ func (l *layout) findReplacement(p *placedPeer) Fate {
 
 // findReplacementWithoutRules is findReplacement for clusters with placement rules off. The replica
 // checker replaces peers before it adds missing ones.
-func (l *layout) findReplacementWithoutRules(p *placedPeer) Fate {
+func (l *layout) findReplacementWithoutRules(p *placedPeer) Decision {
 	// PD looks at expired peers first.
 	order := lists.Where(l.peers, func(p *placedPeer) bool { return p.expired })
 	slices.Reverse(order)
@@ -80,9 +80,9 @@ func (l *layout) findReplacementWithoutRules(p *placedPeer) Fate {
 	for i, other := range order {
 		switch {
 		case other.on == unknownStore && i <= slices.Index(order, p):
-			return Fate{Reason: UnknownStore}
+			return Decision{Reason: UnknownStore}
 		case other.Role == cluster.Learner && !p.expired:
-			return Fate{Reason: OtherPeer}
+			return Decision{Reason: OtherPeer}
 		case other.on == unknownStore:
 		case other.mustMove && extra > 0:
 			extra-- // PD drops it
@@ -183,8 +183,8 @@ func (l *layout) leastWanted(set storeSet) storeSet {
 
 // decisionFor derives the decision for p from the Region's new peers. An extra peer is not replaced; PD
 // removes it once no peer is missing.
-func (l *layout) decisionFor(p *placedPeer, needs []*newPeer) Fate {
-	f := Fate{Reason: l.checkLeaderTransfer(p, needs)}
+func (l *layout) decisionFor(p *placedPeer, needs []*newPeer) Decision {
+	f := Decision{Reason: l.checkLeaderTransfer(p, needs)}
 
 	awaited := lists.Where(needs, func(n *newPeer) bool {
 		return n.old == missingPeer

@@ -16,7 +16,7 @@ const nearlyFull = 0.85
 
 // forecastSpace determines whether the data fits. PD fills the best-isolated stores until they are low on
 // space, then uses stores in the same location as another peer.
-func (s *Survey) forecastSpace(o *Outlook) {
+func (s *Survey) forecastSpace(o *Forecast) {
 	best, crowded := s.allocateSpace(s.best)
 	o.Room, o.Full = best, crowded.Bottleneck
 	o.Zones = s.m.zones(crowded)
@@ -36,7 +36,7 @@ func (s *Survey) forecastSpace(o *Outlook) {
 	// Other Regions may fill the only target stores of this flow.
 	for _, f := range s.anywhere.list {
 		if !f.to.isEmpty() && f.to.isSubsetOf(crowded.full) {
-			o.Room, o.Full = cluster.CannotTell, crowded.Bottleneck
+			o.Room, o.Full = cluster.Inconclusive, crowded.Bottleneck
 		}
 	}
 
@@ -80,7 +80,7 @@ func (s *Survey) allocateSpace(all flows) (cluster.Answer, *allocation) {
 		return cluster.No, alloc
 	}
 
-	return cluster.CannotTell, alloc
+	return cluster.Inconclusive, alloc
 }
 
 // usableSpace returns a lower bound on the bytes a store can receive, since PD rounds its figures. PD's
@@ -169,7 +169,7 @@ func (l *Load) add(s *filteredStore, regions, bytes float64) {
 
 // Zones returns the current load of each zone, TiKV first.
 func Zones(snap *cluster.Snapshot) []Zone {
-	return New(snap, nil, nil).NewSurvey().Outlook().Zones
+	return New(snap, nil, nil).NewSurvey().Forecast().Zones
 }
 
 func (m *Model) zones(alloc *allocation) (zones []Zone) {
@@ -204,7 +204,7 @@ func (m *Model) zones(alloc *allocation) (zones []Zone) {
 }
 
 // TiFlash counts the live TiFlash stores in zones where TiFlash has replicas.
-func (o *Outlook) TiFlash() (now, after int) {
+func (o *Forecast) TiFlash() (now, after int) {
 	for _, z := range o.Zones {
 		if z.Engine == cluster.TiFlash && z.Now.Regions+z.After.Regions > 0 {
 			now += z.Now.Stores

@@ -14,7 +14,7 @@ import (
 type Survey struct {
 	m       *Model
 	batch   []queuedRegion
-	groups  []Hold
+	groups  []BlockedRegions
 	exposed []Exposure
 
 	// best groups the Regions by their live best target stores. anywhere also includes the stores that PD
@@ -30,14 +30,14 @@ type Survey struct {
 	awaited storeSet
 }
 
-// Outlook is the forecast for draining the stores of a [Survey].
-type Outlook struct {
+// Forecast is the forecast for draining the stores of a [Survey].
+type Forecast struct {
 	Regions int   `json:"regions"`
 	MiB     int64 `json:"size_mib"`
 	// Stopped is the reason PD moves no Regions at all, or "" if scheduling is running.
 	Stopped string `json:"-"`
-	// Holds groups the Regions by what they are waiting for, largest group first.
-	Holds []Hold `json:"holds"`
+	// Blocked groups the Regions by what they are waiting for, largest group first.
+	Blocked []BlockedRegions `json:"holds"`
 
 	// Room reports whether the data fits on the target stores. Full describes the limiting stores: the
 	// bytes only they can take, and the bytes available until they are low on space.
@@ -58,17 +58,17 @@ type Outlook struct {
 	Slowest Bottleneck    `json:"slowest"`
 	// AtBest is the duration under the highest limits that TiKV can use.
 	AtBest time.Duration `json:"at_best_ns"`
-	// Receivers are the target stores. Fastest is the highest add-peer limit that a TiKV can use. Cost is
+	// TargetStores are the target stores. Fastest is the highest add-peer limit that a TiKV can use. Cost is
 	// the mean cost of a Region against a limit.
-	Receivers []cluster.StoreID `json:"-"`
-	Fastest   float64           `json:"-"`
-	Cost      float64           `json:"-"`
-	// Untimed, if not empty, explains why the duration is unknown. AtLeast is then 0.
-	Untimed string `json:"time_unknown,omitempty"`
+	TargetStores []cluster.StoreID `json:"-"`
+	Fastest      float64           `json:"-"`
+	Cost         float64           `json:"-"`
+	// UnknownTimeReason, if not empty, explains why the duration is unknown. AtLeast is then 0.
+	UnknownTimeReason string `json:"time_unknown,omitempty"`
 }
 
-// Hold is a group of Regions on one store that are waiting for the same reason.
-type Hold struct {
+// BlockedRegions is a group of Regions on one store that are waiting for the same reason.
+type BlockedRegions struct {
 	Store  cluster.StoreID `json:"store_id"` // the source store; 0 for missing replicas
 	Reason Reason          `json:"reason"`
 	// Rule is the name of the placement rule whose peer has no target store, or "".
@@ -172,7 +172,7 @@ func (s *Survey) flush() {
 func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 	var targets storeSet
 
-	to := s.count(r, id, s.m.Judge(r, id), true)
+	to := s.count(r, id, s.m.Decide(r, id), true)
 
 	today := make([]*filteredStore, 0, maxPeers)
 	after := make([]*filteredStore, 0, maxPeers)
@@ -261,14 +261,14 @@ func (s *Survey) AddLacking(r *cluster.Region) {
 // for space and store limits. A blocked Region is reported only if the store is Offline and the reason
 // differs in today, the model without this scale-in.
 func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, today *Model) {
-	f := s.m.Judge(r, id)
+	f := s.m.Decide(r, id)
 
 	switch {
 	case f.Reason == Staying:
 		return
 	case f.Reason == Waiting || f.Reason == Moving:
-	case s.m.store(id).State != cluster.Up && today.Judge(r, id).Reason != f.Reason:
-	case f.Reason.Lasts() != cluster.No:
+	case s.m.store(id).State != cluster.Up && today.Decide(r, id).Reason != f.Reason:
+	case f.Reason.IsPermanent() != cluster.No:
 		return
 	default:
 		f.Reason = Waiting
@@ -278,7 +278,7 @@ func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, today *Model) {
 }
 
 // count adds a Region to the totals and returns its live best target stores.
-func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool) storeSet {
+func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Decision, asked bool) storeSet {
 	s.addToGroup(r, id, f)
 
 	size := amountOf(r)
@@ -326,8 +326,8 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 }
 
 // addToGroup adds a Region to the group that is waiting for the same reason.
-func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Fate) {
-	h := Hold{Store: id, Reason: f.Reason}
+func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Decision) {
+	h := BlockedRegions{Store: id, Reason: f.Reason}
 
 	if f.Reason == NoTarget || f.Reason == TargetBusy {
 		h.Filter, h.Targets, h.Missing = f.Place.obstacle.String(), s.m.ids(f.Place.rejected), f.Missing
@@ -338,7 +338,7 @@ func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Fate) {
 		}
 	}
 
-	at := slices.IndexFunc(s.groups, func(o Hold) bool {
+	at := slices.IndexFunc(s.groups, func(o BlockedRegions) bool {
 		return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule &&
 			o.Filter == h.Filter && o.Missing == h.Missing && o.Others == h.Others
 	})
@@ -354,19 +354,19 @@ func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Fate) {
 	slices.Sort(same.Targets)
 }
 
-// Outlook returns the forecast for the Regions added so far.
-func (s *Survey) Outlook() Outlook {
+// Forecast returns the forecast for the Regions added so far.
+func (s *Survey) Forecast() Forecast {
 	s.flush()
 
-	o := Outlook{
+	o := Forecast{
 		Regions: int(s.asked.regions),
 		MiB:     int64(s.asked.mib),
-		Stopped: s.m.snap.Stopped(),
-		Holds:   slices.Clone(s.groups),
+		Stopped: s.m.snap.SchedulingStopReason(),
+		Blocked: slices.Clone(s.groups),
 		Exposed: slices.Clone(s.exposed),
 	}
 
-	slices.SortStableFunc(o.Holds, func(a, b Hold) int {
+	slices.SortStableFunc(o.Blocked, func(a, b BlockedRegions) int {
 		return cmp.Or(b.Regions.Count-a.Regions.Count, cmp.Compare(a.Store, b.Store))
 	})
 
@@ -376,11 +376,11 @@ func (s *Survey) Outlook() Outlook {
 	return o
 }
 
-// Stay returns the number of Regions that are blocked until someone intervenes, on store id or, if id is
+// CountBlocked returns the number of Regions that are blocked until someone intervenes, on store id or, if id is
 // 0, on all stores.
-func (o *Outlook) Stay(id cluster.StoreID) (n int) {
-	for _, h := range o.Holds {
-		if (id == 0 || h.Store == id) && (o.Stopped != "" || h.Reason.Lasts() == cluster.Yes) {
+func (o *Forecast) CountBlocked(id cluster.StoreID) (n int) {
+	for _, h := range o.Blocked {
+		if (id == 0 || h.Store == id) && (o.Stopped != "" || h.Reason.IsPermanent() == cluster.Yes) {
 			n += h.Regions.Count
 		}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // forecast returns the forecast for the leaving stores with n copies of the scene's Region.
-func (s *scene) forecast(n int, leaving ...cluster.StoreID) Outlook {
+func (s *scene) forecast(n int, leaving ...cluster.StoreID) Forecast {
 	survey := New(s.Snapshot, leaving, nil).NewSurvey()
 	for _, id := range leaving {
 		for range n {
@@ -17,12 +17,12 @@ func (s *scene) forecast(n int, leaving ...cluster.StoreID) Outlook {
 		}
 	}
 
-	return survey.Outlook()
+	return survey.Forecast()
 }
 
 // Each store takes 40 GiB until it is low on space, and 500 Regions have 46.9 GiB.
 func TestRoom(t *testing.T) {
-	given := func(name string, o Outlook, want cluster.Answer, misplacedGiB int64) {
+	given := func(name string, o Forecast, want cluster.Answer, misplacedGiB int64) {
 		if o.Room != want || o.Misplaced/gib != misplacedGiB {
 			t.Errorf("%s: room %v, %d bytes misplaced, full %+v", name, o.Room, o.Misplaced, o.Full)
 		}
@@ -41,9 +41,9 @@ func TestRoom(t *testing.T) {
 	large := func(s *scene) { s.Store(5).Available.Bytes, s.Store(6).Available.Bytes = 900*gib, 900*gib }
 
 	given("too much", newScene("abca").forecast(500, 1), cluster.No, 0)
-	given("close", newScene("abca").forecast(400, 1), cluster.CannotTell, 0)
+	given("close", newScene("abca").forecast(400, 1), cluster.Inconclusive, 0)
 	given("compressed", newScene("abca", compressed).forecast(500, 1), cluster.Yes, 0)
-	given("not compressed, as only the store that leaves shows", newScene("abca", bloated).forecast(330, 1), cluster.CannotTell, 0)
+	given("not compressed, as only the store that leaves shows", newScene("abca", bloated).forecast(330, 1), cluster.Inconclusive, 0)
 	given("the rest goes to another zone", newScene("abcab").forecast(500, 1), cluster.Yes, 6)
 
 	// Each of three new stores gets a replica of everything.
@@ -70,7 +70,7 @@ func TestRoomBesideNearlyFullStore(t *testing.T) {
 	s.region.ApproximateSizeMiB = 1
 	survey.Add(s.region, 2)
 
-	if o := survey.Outlook(); o.Room != cluster.No {
+	if o := survey.Forecast(); o.Room != cluster.No {
 		t.Errorf("room %v, full %+v", o.Room, o.Full)
 	}
 }
@@ -80,7 +80,7 @@ func TestTime(t *testing.T) {
 	given := func(zones, want string, edits ...edit) {
 		o := newScene(zones, edits...).forecast(60, 1)
 
-		got := o.Untimed
+		got := o.UnknownTimeReason
 		if e := EstimateOf(o.AtLeast, o.Slowest); e != nil {
 			got = fmt.Sprint(e.TimeLeft, ", ", e.Basis)
 		}
@@ -127,7 +127,7 @@ func TestTimeBesideOtherWork(t *testing.T) {
 			survey.AddOther(s.region, 4, New(s.Snapshot, nil, nil))
 		}
 
-		if got := survey.Outlook().Untimed; got != want {
+		if got := survey.Forecast().UnknownTimeReason; got != want {
 			t.Errorf("%d beside %d: %q, want %q", asked, others, got, want)
 		}
 	}
@@ -142,7 +142,7 @@ func TestTimeBesideOtherWork(t *testing.T) {
 // The reported filter is the only one that rejects a target store.
 func TestBlockedRegions(t *testing.T) {
 	given := func(want string, edits ...edit) {
-		h := newScene("abca", edits...).forecast(1, 1).Holds[0]
+		h := newScene("abca", edits...).forecast(1, 1).Blocked[0]
 		if got := fmt.Sprint(h.Reason, " ", h.Filter, " ", h.Targets, h.Missing); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
@@ -162,7 +162,7 @@ func TestLackingReplicas(t *testing.T) {
 		survey := New(s.Snapshot, nil, nil).NewSurvey()
 		survey.AddLacking(s.region)
 
-		if h := survey.Outlook().Holds[0]; h.Reason != NoTarget || h.Missing != 2 {
+		if h := survey.Forecast().Blocked[0]; h.Reason != NoTarget || h.Missing != 2 {
 			t.Errorf("%+v, want 2 stores to be missing", h)
 		}
 	}
@@ -192,7 +192,7 @@ func TestExposureOfMovingRegion(t *testing.T) {
 	survey := New(s.Snapshot, ids{1}, s.running).NewSurvey()
 	survey.Add(s.region, 1)
 
-	if e := survey.Outlook().Exposed[0]; e.After.Count != 0 {
+	if e := survey.Forecast().Exposed[0]; e.After.Count != 0 {
 		t.Errorf("%+v", e)
 	}
 }

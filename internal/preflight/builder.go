@@ -27,7 +27,7 @@ func NewBuilder(operation string, snap *cluster.Snapshot, req *Request) *Builder
 	p := &Builder{
 		Plan: &change.Plan{
 			SchemaVersion: cluster.SchemaVersion,
-			Verb:          operation,
+			Command:       operation,
 			PDVersion:     snap.PDVersion,
 			ReadAt:        snap.ReadAt,
 			Topology:      req.Topology,
@@ -38,7 +38,7 @@ func NewBuilder(operation string, snap *cluster.Snapshot, req *Request) *Builder
 		IsTarget: make(map[cluster.StoreID]bool),
 	}
 
-	p.Plan.Unmoved = p.Revalidate
+	p.Plan.Revalidate = p.Revalidate
 	if m := snap.Members; m != nil {
 		p.Plan.ClusterID, p.Plan.PDLeader = m.ClusterID, m.Leader.Name
 	}
@@ -84,7 +84,7 @@ func NewBuilder(operation string, snap *cluster.Snapshot, req *Request) *Builder
 func (p *Builder) Revalidate(ctx context.Context) error {
 	snap, err := p.Request.PD.Snapshot(ctx)
 	if err != nil {
-		return fmt.Errorf("%s: read the cluster again before the change: %w", p.Plan.Verb, err)
+		return fmt.Errorf("%s: read the cluster again before the change: %w", p.Plan.Command, err)
 	}
 
 	p.Snap = snap
@@ -92,7 +92,7 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 		unread := p.CheckPD()
 		unread.Summary += ": " + unread.Evidence[0]
 
-		return change.Err(p.Plan.Verb, []finding.Finding{unread})
+		return change.CheckFindings(p.Plan.Command, []finding.Finding{unread})
 	}
 
 	var changes []string
@@ -109,7 +109,7 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 			changed("%s is unknown to PD now", s.Name())
 		case now.Address != s.Address:
 			changed("store %d has address %s, had %s", s.ID, now.Address, s.Address)
-		case p.Plan.Verb == change.OpScaleIn && s.State == cluster.Offline && now.Gone(): // the expected transition
+		case p.Plan.Command == change.OpScaleIn && s.State == cluster.Offline && now.Gone(): // the expected transition
 		case now.State != s.State:
 			changed("%s is %s, was %s", s.Name(), now.State, s.State)
 		case !now.StartTime.Equal(s.StartTime):
@@ -117,7 +117,7 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 		}
 	}
 
-	for _, id := range p.Plan.CountsOn {
+	for _, id := range p.Plan.RemainingStores {
 		if s := snap.Store(id); s == nil {
 			changed("store %d, which the plan needs, is unknown to PD now", id)
 		} else if s.State != cluster.Up {
@@ -126,7 +126,7 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 	}
 
 	if changes != nil {
-		return &change.MovedError{Verb: p.Plan.Verb, Changes: changes}
+		return &change.ClusterChangedError{Command: p.Plan.Command, Changes: changes}
 	}
 
 	return nil

@@ -19,8 +19,8 @@ type PDClient interface {
 	// RegionsOfStore streams the Regions that have a peer on a store, even if PD has no record of the
 	// store.
 	RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error]
-	// RegionGap returns an error if the Regions that PD knows do not cover the key space.
-	RegionGap(ctx context.Context) error
+	// CheckRegionGaps returns an error if the Regions that PD knows do not cover the key space.
+	CheckRegionGaps(ctx context.Context) error
 	// RegionStats returns the peer counts of all Regions by store.
 	RegionStats(ctx context.Context) (*cluster.RegionStats, error)
 	// Operators returns the running operators.

@@ -39,7 +39,7 @@ func (p *Builder) AddRemediation(report *diagnose.Report) {
 
 // AddOperatorCancellations adds steps that cancel the operators waiting for a store that cannot respond.
 // PD would cancel them only after ten minutes or more.
-func (p *Builder) AddOperatorCancellations(futile []diagnose.Futile) {
+func (p *Builder) AddOperatorCancellations(futile []diagnose.FutileOperators) {
 	for _, f := range futile {
 		p.Plan.Add(change.Step{
 			Kind:    change.StepCancelWaiting,
@@ -47,7 +47,7 @@ func (p *Builder) AddOperatorCancellations(futile []diagnose.Futile) {
 			Regions: f.Regions,
 			Undo:    change.NoUndo,
 			Text: fmt.Sprintf("cancel %s for store %d and cannot finish; PD creates new ones",
-				humanize.Agree(len(f.Regions), "operator", "that waits", "that wait"), f.Store),
+				humanize.PluralWithVerb(len(f.Regions), "operator", "that waits", "that wait"), f.Store),
 			Do: func(ctx context.Context) (string, error) {
 				return "", operators.CancelAll(ctx, p.Request.PD, f.Regions)
 			},

@@ -95,7 +95,7 @@ type StoreWatch struct {
 }
 
 // IsStalled reports whether Regions have stopped leaving the store.
-func (s *StoreWatch) IsStalled() bool { return s.Movement.State == diagnose.Standing }
+func (s *StoreWatch) IsStalled() bool { return s.Movement.State == diagnose.Stalled }
 
 // Has reports whether the watch contains a store, in any phase.
 func (w *Watch) Has(id cluster.StoreID) bool {
@@ -119,7 +119,7 @@ func (w *Watch) Headline() string {
 
 	report := cmp.Or(w.Report, new(diagnose.Report))
 
-	return diagnose.Headline(diagnose.Together(moves), report.Causes)
+	return diagnose.Headline(diagnose.CombineMovements(moves), report.Causes)
 }
 
 // Update applies a snapshot and returns the resulting events. now is the local time. If the Regions of a
@@ -198,7 +198,7 @@ func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cl
 
 	regions := pd.RegionsOfStore(ctx, s.ID)
 
-	s.Remaining, err = cluster.JudgeTombstone(regions, s.ID, cluster.IndexStores(snap.Stores), snap.ReadAt)
+	s.Remaining, err = cluster.EvaluateTombstone(regions, s.ID, cluster.IndexStores(snap.Stores), snap.ReadAt)
 	if err != nil {
 		return err
 	}
@@ -227,9 +227,9 @@ func (s *StoreWatch) measure(r *diagnose.Report, now time.Time, first bool) {
 		}
 	}
 
-	if r != s.report && r.Outlook != nil {
-		s.report, s.Stuck = r, new(r.Outlook.Stay(s.ID))
-		s.perRegion = r.Outlook.AtLeast / time.Duration(max(s.Regions, 1))
+	if r != s.report && r.Forecast != nil {
+		s.report, s.Stuck = r, new(r.Forecast.CountBlocked(s.ID))
+		s.perRegion = r.Forecast.AtLeast / time.Duration(max(s.Regions, 1))
 	}
 
 	s.track = s.track.With(now, s.Regions)

@@ -19,19 +19,19 @@ func TestWatchEstimatesTimeLeft(t *testing.T) {
 		limits, left   time.Duration // 0 if unknown
 		state          diagnose.MovementState
 	}{
-		{"nothing to go by", 0, 1, 0, 0, diagnose.Begun},
-		{"the limits", 10, 1, limits, limits, diagnose.Begun},
+		{"nothing to go by", 0, 1, 0, 0, diagnose.Started},
+		{"the limits", 10, 1, limits, limits, diagnose.Started},
 		{"too early to measure", 10, 3, limits, limits * 280 / 300, diagnose.Moving},
 		{"slower than the limits", 1, 7, limits, 2940 * time.Second, diagnose.Moving},
 		{"the rest waits for one store", 30, 5, limits, limits * 180 / 300, diagnose.Moving},
 		{"no limits", 30, 2, 0, 90 * time.Second, diagnose.Moving},
-		{"it grows", -10, 5, 0, 0, diagnose.Begun},
+		{"it grows", -10, 5, 0, 0, diagnose.Started},
 		{"the last has left", 100, 4, limits, 0, diagnose.Emptied},
-		{"standing still", 0, 7, limits, 0, diagnose.Standing},
+		{"standing still", 0, 7, limits, 0, diagnose.Stalled},
 	} {
 		w := Watch{
 			Stores: []StoreWatch{{ID: 4, Phase: PhaseLeaving}},
-			Report: &diagnose.Report{Outlook: &placement.Outlook{AtLeast: tt.limits}},
+			Report: &diagnose.Report{Forecast: &placement.Forecast{AtLeast: tt.limits}},
 		}
 
 		for i := range tt.readings {

@@ -43,7 +43,7 @@ func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCo
 
 	stats, err := p.Site.Request.PD.RegionStats(ctx)
 	if err == nil {
-		c.RegionStats, err = *stats, p.Site.Request.PD.RegionGap(ctx)
+		c.RegionStats, err = *stats, p.Site.Request.PD.CheckRegionGaps(ctx)
 	}
 
 	c.Err = err
@@ -158,7 +158,7 @@ func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string
 		return "", advice.Advice{}, now.Err
 	}
 
-	early, err := cluster.JudgeTombstone(c.Site.Request.PD.RegionsOfStore(ctx, c.StoreID), c.StoreID, now.Stores, now.ReadAt)
+	early, err := cluster.EvaluateTombstone(c.Site.Request.PD.RegionsOfStore(ctx, c.StoreID), c.StoreID, now.Stores, now.ReadAt)
 
 	switch {
 	case early.Regions > 0 && s != nil:
@@ -166,7 +166,7 @@ func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string
 
 	case early.Regions > 0:
 		return fmt.Sprintf("%s a peer on store %d, of which PD has no record",
-			humanize.Agree(early.Regions, "Region", "still has", "still have"), c.StoreID), keep, nil
+			humanize.PluralWithVerb(early.Regions, "Region", "still has", "still have"), c.StoreID), keep, nil
 
 	case now.PeerCount[c.StoreID] > 0:
 		summary = "a Region has got a peer on " + c.String() + " during this check"

@@ -61,13 +61,13 @@ func FindUnremoved(ctx context.Context, sess *session.Session, jobs *reconcile.J
 	}
 
 	match := sess.Match(sess.Snap)
-	match.TombstonesToo = true
+	match.IncludeTombstones = true
 
 	var present []string
 
 	for _, name := range names {
 		_, unknown := match.Select([]string{name})
-		host, removed := hosts.Removed(name)
+		host, removed := hosts.FindRemoved(name)
 		entry := findInJobs(jobs, name)
 
 		switch {
@@ -127,5 +127,5 @@ func droppedByPD(snap *cluster.Snapshot, hosts state.RemovedHosts) []topology.No
 
 // canHaveData reports whether something of a removed store can be at its address.
 func canHaveData(snap *cluster.Snapshot, hosts state.RemovedHosts, s *cluster.Store) bool {
-	return !hosts.CleanOf(s) && topology.Successor(snap.Stores, s) == nil
+	return !hosts.IsClean(s) && topology.Successor(snap.Stores, s) == nil
 }

@@ -79,7 +79,7 @@ func (c *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now host
 // the plan was made for. A confirmation and a wait for the lock can have taken hours.
 func (c *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now host.StoreList) error {
 	changed := func(what string) error {
-		return &change.MovedError{Verb: change.OpPrune, Changes: []string{what + " on " + c.SSHAddress + " has changed"}}
+		return &change.ClusterChangedError{Command: change.OpPrune, Changes: []string{what + " on " + c.SSHAddress + " has changed"}}
 	}
 
 	view, err := c.Inspect(ctx, h, host.InspectProcesses)

@@ -64,7 +64,7 @@ func (p *Planner) Select(nodes []topology.Node) {
 			planner:    p,
 			candidates: n.Candidates,
 		}
-		c.startedOn = p.Site.Removed.Of(c.StoreID).BegunOn
+		c.startedOn = p.Site.Removed.Of(c.StoreID).StartedOn
 
 		if n.Instance != nil {
 			gone[n.Instance] = true
@@ -74,7 +74,7 @@ func (p *Planner) Select(nodes []topology.Node) {
 			// If another store has taken the address, the host is not inspected. It can still be declared
 			// destroyed.
 			c.successor = topology.Successor(p.Site.Snap.Stores, n.Store)
-			if p.Site.Removed.CleanOf(n.Store) {
+			if p.Site.Removed.IsClean(n.Store) {
 				continue
 			}
 
@@ -100,7 +100,7 @@ func (p *Planner) Leftover(n topology.Node) string {
 		}
 	}
 
-	if p.Site.Removed.CleanOf(n.Store) {
+	if p.Site.Removed.IsClean(n.Store) {
 		return ""
 	}
 
@@ -119,13 +119,13 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 	}
 
 	plan := preflight.NewBuilder(change.OpPrune, p.Site.Snap, &p.Site.Request)
-	plan.Plan.SideBySide, plan.Plan.Findings = host.MaxConcurrency, []finding.Finding{plan.CheckPD()}
+	plan.Plan.Concurrency, plan.Plan.Findings = host.MaxConcurrency, []finding.Finding{plan.CheckPD()}
 	p.builder = plan
 
 	running, _ := p.Site.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
-	futile := diagnose.WaitForDead(running, p.counts.Stores, p.counts.ReadAt)
+	futile := diagnose.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
 
-	plan.AddOperatorCancellations(slices.DeleteFunc(futile, func(f diagnose.Futile) bool {
+	plan.AddOperatorCancellations(slices.DeleteFunc(futile, func(f diagnose.FutileOperators) bool {
 		return !plan.IsTarget[f.Store]
 	}))
 
@@ -180,7 +180,7 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 // postpone moves the store's refusals into Postponed and downgrades its findings to warnings, so that they
 // do not block the other stores.
 func (c *Teardown) postpone() {
-	c.Postponed = change.Err(change.OpPrune, slices.Clone(c.Findings))
+	c.Postponed = change.CheckFindings(change.OpPrune, slices.Clone(c.Findings))
 
 	for i := range c.Findings {
 		if f := &c.Findings[i]; f.Result != finding.OK {

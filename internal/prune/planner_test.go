@@ -199,7 +199,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"disk /dev/sdb"}
 		}, refused, "", "/dev/sdb"},
 		{"the same after a run that was cut off", func(p *pruning) {
-			p.Site.Removed["4"] = state.RemovedHost{ID: 4, BegunOn: "7f3a"}
+			p.Site.Removed["4"] = state.RemovedHost{ID: 4, StartedOn: "7f3a"}
 			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"unmounted /data"}
 		}, refused, "", "not mounted: /data"},
 	})
@@ -210,7 +210,7 @@ func (p *pruning) forge(change func(*topology.Instance)) {
 	in := *p.Site.Inventory.Instance(hosttest.TiKVAddress)
 	change(&in)
 
-	p.Site.Removed["4"] = state.RemovedHost{ID: 4, Address: hosttest.TiKVAddress, Instance: &in, BegunOn: "7f3a"}
+	p.Site.Removed["4"] = state.RemovedHost{ID: 4, Address: hosttest.TiKVAddress, Instance: &in, StartedOn: "7f3a"}
 	p.Site.Inventory = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
 }
 
@@ -475,7 +475,7 @@ func TestPreviewToleratesLostResponse(t *testing.T) {
 type unresponsiveHost struct{}
 
 func (unresponsiveHost) Run(context.Context, sshexec.Cmd) (string, error) {
-	return "", sshexec.ErrNoAnswer
+	return "", sshexec.ErrNoResponse
 }
 
 // The data directories of a store outside the topology are read from tiup's scripts.

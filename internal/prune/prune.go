@@ -129,16 +129,16 @@ func RemindOfMonitoring(r *reconcile.Reconciler) {
 		name = "<cluster-name>"
 	}
 
-	r.SayOnce("Prometheus still asks the removed nodes. Last step: tiup cluster reload " + name + " -R prometheus")
+	r.ReportOnce("Prometheus still asks the removed nodes. Last step: tiup cluster reload " + name + " -R prometheus")
 }
 
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
 // left.
 func reportNothingToPrune(p *reconcile.Pass, whyListed string) {
-	p.Sayf("nothing to prune: no node of the topology is Tombstone")
+	p.Reportf("nothing to prune: no node of the topology is Tombstone")
 
 	if whyListed != "" {
-		p.Sayf("%s", whyListed)
+		p.Reportf("%s", whyListed)
 	}
 }
 
@@ -153,7 +153,7 @@ func reportUnknownNodes(r *reconcile.Reconciler, pruned []topology.Node) {
 		switch {
 		case !n.Missing() || slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() }):
 		case n.Instance.Offline:
-			r.Sayf("%s was scaled in, and PD has no record of it any more; to prune it: %v",
+			r.Reportf("%s was scaled in, and PD has no record of it any more; to prune it: %v",
 				n.Instance.ID, advice.Prune.On(sess.Flags).WithNodes(n.Instance.ID))
 		default:
 			unmarked = append(unmarked, n.Instance.ID)
@@ -161,6 +161,6 @@ func reportUnknownNodes(r *reconcile.Reconciler, pruned []topology.Node) {
 	}
 
 	if len(unmarked) > 0 {
-		r.Sayf("in the topology but not in PD, and not deleted unless -N names it: %s", humanize.SomeOf(unmarked))
+		r.Reportf("in the topology but not in PD, and not deleted unless -N names it: %s", humanize.AbbreviateList(unmarked))
 	}
 }

@@ -139,7 +139,7 @@ func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) e
 	}
 
 	if hosts, _ := locations(prune.Teardowns); hosts != nil { // the inspection can be slow
-		p.SayOnce("looking at " + humanize.SomeOf(hosts) + " …")
+		p.ReportOnce("looking at " + humanize.AbbreviateList(hosts) + " …")
 	}
 
 	plan, err := prune.Plan(ctx)
@@ -219,7 +219,7 @@ func (t *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *cha
 	}
 
 	if len(later) > 0 {
-		plan.View.Then = "When ebb reaches the host again, " + describeDeletions(later)
+		plan.View.FollowUp = "When ebb reaches the host again, " + describeDeletions(later)
 	}
 
 	c := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
@@ -283,12 +283,12 @@ func (t *Pruner) Preview(
 		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
 	}
 
-	then := plan.View.Then + " Once Tombstone, " + describeDeletions(prune.Teardowns)
+	then := plan.View.FollowUp + " Once Tombstone, " + describeDeletions(prune.Teardowns)
 	if unreachable != nil {
-		then += " " + humanize.SomeOf(unreachable) + " cannot be reached now: ebb tries again later."
+		then += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now: ebb tries again later."
 	}
 
-	plan.View.Then = strings.TrimSpace(then)
+	plan.View.FollowUp = strings.TrimSpace(then)
 
 	return entries(p.Stores, prune, prune.Teardowns), prune.SaveDisks, ctx.Err()
 }

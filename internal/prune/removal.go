@@ -64,8 +64,8 @@ delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
 			"sh", "-c", ownership.ShellFunctions + enter + script, "sh",
 			dir, parent, name, mount, path.Base(to), host.EscapeMount.Replace(dir), proof.Stamp(),
 		},
-		Name:    string(kind),
-		Timeout: 6 * time.Hour, // terabytes on a slow disk
-		Doing:   fmt.Sprintf("%s %s", kind, dir),
+		Name:     string(kind),
+		Timeout:  6 * time.Hour, // terabytes on a slow disk
+		Activity: fmt.Sprintf("%s %s", kind, dir),
 	}
 }

@@ -53,7 +53,7 @@ func (c *Teardown) addSteps() bool {
 	}
 
 	c.addStep(s, func(ctx context.Context) error {
-		err := c.SaveHostRecord(ctx, state.RemovedHost{Clean: endsClean, Destroyed: destroyed, BegunOn: c.startedOn})
+		err := c.SaveHostRecord(ctx, state.RemovedHost{Clean: endsClean, Destroyed: destroyed, StartedOn: c.startedOn})
 		if err == nil && endsClean {
 			err = state.DeleteDisk(ctx, c.Site.State, c.ownership.Fingerprints().StoreID)
 		}
@@ -80,7 +80,7 @@ func (c *Teardown) describeLeftover(found bool) string {
 // addStep adds a step for the host. Steps on the same machine run sequentially.
 func (c *Teardown) addStep(s change.Step, do func(context.Context) error) {
 	s.StoreID, s.Host = c.StoreID, c.SSHAddress
-	s.Group, s.Aside = "host "+c.SSHAddress, true
+	s.Group, s.ReleasesLock = "host "+c.SSHAddress, true
 	s.Do = func(ctx context.Context) (string, error) { return "", do(ctx) }
 
 	c.planner.builder.Plan.Add(s)
@@ -111,7 +111,7 @@ func (c *Teardown) prepareHost(ctx context.Context) error {
 
 	now := c.planner.countPeers(ctx, c.Site.ReadStores(ctx))
 
-	if err := change.Err(change.OpPrune, []finding.Finding{c.checkDrained(ctx, now)}); err != nil {
+	if err := change.CheckFindings(change.OpPrune, []finding.Finding{c.checkDrained(ctx, now)}); err != nil {
 		return err
 	}
 
@@ -134,7 +134,7 @@ func (c *Teardown) prepareHost(ctx context.Context) error {
 
 	if machine := c.facts.Value("machine"); c.StoreID != 0 && c.startedOn != machine {
 		c.startedOn = machine
-		if err := c.SaveHostRecord(ctx, state.RemovedHost{BegunOn: machine}); err != nil {
+		if err := c.SaveHostRecord(ctx, state.RemovedHost{StartedOn: machine}); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 			Summary: p.describeKeptTombstones(unclean),
 		}
 
-		if gone := cluster.StoresThat(p.Site.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
+		if gone := cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
 			f.Summary += "; PD lists the clean stores for 30 days, too, as it can only drop all at once"
 		}
 
@@ -47,7 +47,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 		return
 	}
 
-	ids := cluster.StoreIDs(cluster.StoresThat(p.Site.Snap.Stores, (*cluster.Store).Gone))
+	ids := cluster.StoreIDs(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone))
 	object := cluster.StoresText(ids) + " from PD"
 
 	p.builder.Plan.Add(change.Step{
@@ -72,7 +72,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 	}
 
 	if others := p.uncleanStores(stores); len(others) > 0 {
-		return "", &change.SkipError{Why: p.describeKeptTombstones(others)}
+		return "", &change.SkipError{Reason: p.describeKeptTombstones(others)}
 	}
 
 	return "", p.Site.Request.PD.RemoveTombstones(ctx)
@@ -81,12 +81,12 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 // uncleanStores returns the Tombstone stores outside this plan whose hosts were not verified clean. They
 // matter because PD can only remove all Tombstone records at once.
 func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
-	return cluster.StoresThat(stores, func(s *cluster.Store) bool {
+	return cluster.FilterStores(stores, func(s *cluster.Store) bool {
 		mine := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool {
 			return c.StoreID == s.ID
 		})
 
-		return s.Gone() && !mine && !p.Site.Removed.CleanOf(s)
+		return s.Gone() && !mine && !p.Site.Removed.IsClean(s)
 	})
 }
 
@@ -97,7 +97,7 @@ func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
 		return false, p.describeKeptTombstones(unclean)
 	}
 
-	return len(cluster.StoresThat(p.Site.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
+	return len(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
 }
 
 // tombstoneRetention is how long PD keeps the record of a Tombstone store after its last heartbeat
@@ -113,7 +113,7 @@ func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
 		}
 	}
 
-	text := humanize.Word(len(stores),
+	text := humanize.PluralWord(len(stores),
 		"%s stays listed as Tombstone%s, so that its old disk cannot join again",
 		"%s stay listed as Tombstone%s, so that their old disks cannot join again")
 

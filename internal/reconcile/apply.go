@@ -54,7 +54,7 @@ func (p *Pass) Apply(ctx context.Context, c *Change) error {
 		return err
 	}
 
-	if c.Plan == nil || c.Plan.Changes() == 0 {
+	if c.Plan == nil || c.Plan.PendingSteps() == 0 {
 		return nil
 	}
 
@@ -62,15 +62,15 @@ func (p *Pass) Apply(ctx context.Context, c *Change) error {
 	defer p.Report(ChangeFinished{c.Plan})
 
 	r := p.r
-	if err := r.audit.begin(ctx, cmp.Or(r.op.Name, c.Plan.Verb), r.op.Target, r.Stores(), r.jobID()); err != nil {
+	if err := r.audit.begin(ctx, cmp.Or(r.op.Name, c.Plan.Command), r.op.Target, r.Stores(), r.jobID()); err != nil {
 		return err
 	}
 
 	if c.Announce != "" {
-		p.Sayf("%s", c.Announce)
+		p.Reportf("%s", c.Announce)
 	}
 
-	lock := p.newLock(c.Plan.Verb, c.LockKey)
+	lock := p.newLock(c.Plan.Command, c.LockKey)
 	defer lock.release(ctx)
 
 	if !c.Unlocked {
@@ -100,8 +100,8 @@ func (p *Pass) runSteps(ctx context.Context, c *Change, lock *clusterLock) error
 	}
 
 	plan := *c.Plan
-	plan.Unmoved = nil
-	plan.BeforeGuard = func(step *change.Step) error { return p.admitStep(ctx, c, lock, step) }
+	plan.Revalidate = nil
+	plan.BeforePrecondition = func(step *change.Step) error { return p.admitStep(ctx, c, lock, step) }
 
 	if c.Replan != nil {
 		var err error
@@ -141,7 +141,7 @@ func (p *Pass) approve(ctx context.Context, c *Change) error {
 // preflight refreshes the state, runs the checks and compares the result with the spec.
 func (p *Pass) preflight(ctx context.Context, c *Change) error {
 	if err := p.Session.CheckTopologyUnchanged(c.Plan); err != nil {
-		return fmt.Errorf("%s: %w", c.Plan.Verb, p.r.audit.noteUnchanged(err))
+		return fmt.Errorf("%s: %w", c.Plan.Command, p.r.audit.noteUnchanged(err))
 	}
 
 	if !c.Housekeeping {
@@ -150,8 +150,8 @@ func (p *Pass) preflight(ctx context.Context, c *Change) error {
 		}
 	}
 
-	if c.Plan.Unmoved != nil && c.Replan == nil {
-		if err := c.Plan.Unmoved(ctx); err != nil {
+	if c.Plan.Revalidate != nil && c.Replan == nil {
+		if err := c.Plan.Revalidate(ctx); err != nil {
 			return err
 		}
 	}
@@ -167,7 +167,7 @@ func (p *Pass) preflight(ctx context.Context, c *Change) error {
 
 	p.r.logFindings(ctx, "recheck", findings)
 
-	if err := change.Err(c.Plan.Verb, p.RejectNewWarnings(findings)); err != nil {
+	if err := change.CheckFindings(c.Plan.Command, p.RejectNewWarnings(findings)); err != nil {
 		return &StalePlanError{err}
 	}
 
@@ -206,7 +206,7 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 
 // admitStep holds the lock if the step needs it, and compares the step with the spec.
 func (p *Pass) admitStep(ctx context.Context, c *Change, lock *clusterLock, step *change.Step) error {
-	if step.Aside {
+	if step.ReleasesLock {
 		lock.release(ctx)
 	} else if err := lock.acquire(ctx); err != nil {
 		return err
@@ -246,7 +246,7 @@ func (p *Pass) finishStep(c *Change, o change.Outcome) {
 // recordOutcome notes whether the steps of a plan have changed something, and returns their error.
 func (p *Pass) recordOutcome(err error) error {
 	_, isPartial := errors.AsType[*change.PartialError](err)
-	moved, isMoved := errors.AsType[*change.MovedError](err)
+	moved, isMoved := errors.AsType[*change.ClusterChangedError](err)
 
 	switch {
 	case err == nil, isPartial:

@@ -71,17 +71,17 @@ func (r *Reconciler) jobID() string {
 
 // confirm asks for the approval of a plan, and stores it.
 func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Confirmation) error {
-	c.Plan.View.Late = r.HasChanged()
+	c.Plan.View.AfterChanges = r.HasChanged()
 
 	err := r.config.Frontend.Confirm(ctx, c)
-	r.log.InfoContext(ctx, "confirmation", "operation", c.Plan.Verb, "interactive", r.config.Interactive, "error", err)
+	r.log.InfoContext(ctx, "confirmation", "operation", c.Plan.Command, "interactive", r.config.Interactive, "error", err)
 
 	if err != nil {
 		return err
 	}
 
 	if err := r.extendApproval(ctx, sess, c); err != nil {
-		return fmt.Errorf("%s: %w", c.Plan.Verb, r.audit.noteUnchanged(err))
+		return fmt.Errorf("%s: %w", c.Plan.Command, r.audit.noteUnchanged(err))
 	}
 
 	r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
@@ -114,7 +114,7 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 	confirmed := r.confirmedSpec(c)
 	a.spec = overlay(a.spec, confirmed)
 
-	if request == nil || a.job == nil && c.Plan.Changes() == 0 && c.Plan.View.Then == "" {
+	if request == nil || a.job == nil && c.Plan.PendingSteps() == 0 && c.Plan.View.FollowUp == "" {
 		return nil
 	}
 

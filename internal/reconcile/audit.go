@@ -46,7 +46,7 @@ func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, s
 	operation.Job, operation.Reason = jobID, a.reason
 
 	if name == change.OpScaleIn {
-		operation.Goal = goals[target]
+		operation.TargetPhase = goals[target]
 	}
 
 	release, err := operation.Begin(ctx, a.keys, holder)

@@ -79,7 +79,7 @@ func (r *Reconciler) countFinished(err error) error {
 
 	stores := r.Stores()
 
-	return fmt.Errorf("%d of %s finished", len(stores.In(r.op.Target)), humanize.Agree(len(stores), "store", "is", "are"))
+	return fmt.Errorf("%d of %s finished", len(stores.In(r.op.Target)), humanize.PluralWithVerb(len(stores), "store", "is", "are"))
 }
 
 // summarize adds a line for each store to an error.
@@ -98,7 +98,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 
 	for _, s := range r.Stores() {
 		if !r.op.Unattended && !s.dropped { // the last plan has checked the store again
-			s.Err = refused.About(s.ID)
+			s.Err = refused.ForStore(s.ID)
 		}
 
 		lines = append(lines, fmt.Errorf("%s %s", s, r.describe(s, cluster.IndexStores(records)[s.ID], readErr)))
@@ -161,7 +161,7 @@ func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) str
 // reasonOf returns the cause of an error in one line, without the operation that was attempted.
 func reasonOf(err error) string {
 	if refused, ok := errors.AsType[*change.RefusedError](err); ok {
-		return refused.Why()
+		return refused.Reason()
 	}
 
 	if partial, ok := errors.AsType[*change.PartialError](err); ok {

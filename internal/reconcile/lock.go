@@ -20,7 +20,7 @@ const cleanupTimeout = 30 * time.Second
 // CleanupContext returns a context for work that must be done also after an interrupt. It outlives ctx
 // by a moment, because the operator is waiting, and expires after 30 seconds.
 func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, release := change.SeeThrough(ctx)
+	ctx, release := change.WithGracePeriod(ctx)
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 
 	return ctx, func() {
@@ -69,7 +69,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, started)
 
 	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, r.env.Sleep, func(other *state.Holder) {
-		r.SayOnce(fmt.Sprintf("waiting for %s of %s", other.Verb, other.Actor))
+		r.ReportOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
 	})
 	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
 

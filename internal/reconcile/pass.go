@@ -40,7 +40,7 @@ func (p *Pass) Site(ctx context.Context, ssh *session.SSHOptions) (*host.Site, e
 	}
 
 	site, err := p.Session.Site(ctx, p.dialer, ssh)
-	site.Notify = p.SayOnce
+	site.Notify = p.ReportOnce
 
 	return site, err
 }
@@ -65,11 +65,11 @@ func (p *Pass) HasChanged() bool { return p.r.HasChanged() }
 // Report passes an event to the frontend.
 func (p *Pass) Report(event any) { p.r.config.Frontend.Report(event) }
 
-// Sayf reports a [Message].
-func (p *Pass) Sayf(format string, args ...any) { p.r.Sayf(format, args...) }
+// Reportf reports a [Message].
+func (p *Pass) Reportf(format string, args ...any) { p.r.Reportf(format, args...) }
 
-// SayOnce reports a [Message] that is not repeated.
-func (p *Pass) SayOnce(text string) { p.r.SayOnce(text) }
+// ReportOnce reports a [Message] that is not repeated.
+func (p *Pass) ReportOnce(text string) { p.r.ReportOnce(text) }
 
 // WarnOnce shows a warning, unless this command has shown it before.
 func (p *Pass) WarnOnce(text string) { p.r.warnOnce(text) }

@@ -120,13 +120,15 @@ func (r *Reconciler) Stores() Stores {
 	return slices.Clone(r.stores)
 }
 
-// Sayf reports a [Message].
-func (r *Reconciler) Sayf(format string, args ...any) {
+// Reportf reports a [Message].
+func (r *Reconciler) Reportf(format string, args ...any) {
 	r.config.Frontend.Report(Message{Text: fmt.Sprintf(format, args...)})
 }
 
-// SayOnce reports a [Message] that is not repeated.
-func (r *Reconciler) SayOnce(text string) { r.config.Frontend.Report(Message{Text: text, Once: true}) }
+// ReportOnce reports a [Message] that is not repeated.
+func (r *Reconciler) ReportOnce(text string) {
+	r.config.Frontend.Report(Message{Text: text, Once: true})
+}
 
 // Run takes the stores of nodes, which must be from the latest session, to the target of an operation.
 // It returns nil only if each store has reached the target, or was cancelled before it had started.

@@ -48,7 +48,7 @@ func (r *Reconciler) PrepareResume(ctx context.Context, id, digest string) (*Job
 
 	if r.config.DryRun {
 		request.Preapproved = true // the plan has to show what the digest approves
-		r.Sayf("to approve this job without a prompt: %v",
+		r.Reportf("to approve this job without a prompt: %v",
 			advice.Resume.On(r.flags).With(advice.Job(j.ID), advice.Yes, advice.Digest(j.Digest())))
 	}
 
@@ -76,7 +76,7 @@ func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
 			"select one with --job; "+list)
 
 	case slices.ContainsFunc(jobs.All, hasID):
-		r.Sayf("nothing to resume: job %s is finished", id)
+		r.Reportf("nothing to resume: job %s is finished", id)
 
 	case len(jobs.Invalid) > 0:
 		return nil, failure.Inconclusive.Wrap(fmt.Errorf("resume: key %s is not a valid job", jobs.Invalid[0]),
@@ -86,7 +86,7 @@ func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
 		return nil, failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", id), list)
 
 	default:
-		r.Sayf("nothing to resume: no job is unfinished")
+		r.Reportf("nothing to resume: no job is unfinished")
 	}
 
 	return nil, nil

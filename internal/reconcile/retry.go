@@ -173,7 +173,7 @@ func (r *Reconciler) idleDelay() time.Duration {
 	if now.Sub(r.waitingReportedAt) >= waitingReportInterval {
 		r.waitingReportedAt = now
 		r.env.Notef("ebb tries %s again until %s, and Ctrl-C is safe: %s",
-			humanize.SomeOf(lists.Map(waiting, Store.String)), deadlineOf(waiting).Format("15:04"), reasonOf(waiting[0].Err))
+			humanize.AbbreviateList(lists.Map(waiting, Store.String)), deadlineOf(waiting).Format("15:04"), reasonOf(waiting[0].Err))
 	}
 
 	next := slices.MinFunc(waiting, func(a, b Store) int { return a.retryAt.Compare(b.retryAt) })

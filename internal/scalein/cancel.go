@@ -57,7 +57,7 @@ func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error 
 	}, nodes)
 
 	if late := lists.Where(nodes, isTooLate); err == nil && len(late) > 0 {
-		names := humanize.SomeOf(lists.Map(late, func(n topology.Node) string { return n.Name() }))
+		names := humanize.AbbreviateList(lists.Map(late, func(n topology.Node) string { return n.Name() }))
 
 		return failure.Partial.Wrap(
 			fmt.Errorf("%s cannot be set Up again after it has left; ebb has only cancelled the deletion of its data", names),
@@ -98,7 +98,7 @@ func cancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, return
 	p.Advance(job.Up, p.Stores)
 	sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
 
-	if plan.Changes() == 0 || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
+	if plan.PendingSteps() == 0 || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
 		return nil //nolint:nilerr // the same command can still need the undo records
 	}
 
@@ -128,14 +128,14 @@ func currentSteps(ctx context.Context, p *reconcile.Pass, returning reconcile.St
 	fresh, err := replanCancel(ctx, p, returning)
 	if err != nil { // the stores keep losing Regions, so the first plan is better than none
 		p.Session.Env.Warnf("%v; run the command again to verify that everything was restored", err)
-		return confirmed.Steps, confirmed.Unmoved(ctx)
+		return confirmed.Steps, confirmed.Revalidate(ctx)
 	}
 
 	if fresh.Err() == nil {
 		return fresh.Steps, nil
 	}
 
-	if err := confirmed.Unmoved(ctx); err != nil { // it reports what has changed
+	if err := confirmed.Revalidate(ctx); err != nil { // it reports what has changed
 		return nil, err
 	}
 

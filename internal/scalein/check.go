@@ -38,7 +38,7 @@ type CheckReport struct {
 type LeaveReport struct {
 	Answer   cluster.Answer      `json:"answer"`
 	Findings []finding.Finding   `json:"findings"`
-	Outlook  *placement.Outlook  `json:"outlook,omitempty"` // nil if the Regions were not read
+	Outlook  *placement.Forecast `json:"outlook,omitempty"` // nil if the Regions were not read
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 }
 
@@ -60,7 +60,7 @@ func NewCheckReport(
 ) *CheckReport {
 	p := newPlanner(change.OpCheck, snap, &req)
 
-	loss := losses.SuddenLossFindings(req.Cluster, tables, cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+	loss := losses.SuddenLossFindings(req.Cluster, tables, cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
 	}))
 
@@ -91,13 +91,13 @@ func answerOf(findings []finding.Finding) cluster.Answer {
 		return cluster.No
 	}
 
-	return cluster.CannotTell
+	return cluster.Inconclusive
 }
 
 // checkLeaving runs all preflight checks of a scale-in. It also replaces the Region and leader counts in
 // the plan, which come from PD's store list, with those that the diagnosis counted.
 func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
-	r := LeaveReport{Findings: []finding.Finding{p.CheckPD()}, Outlook: report.Outlook}
+	r := LeaveReport{Findings: []finding.Finding{p.CheckPD()}, Outlook: report.Forecast}
 
 	for i, s := range p.Targets {
 		r.Findings = append(r.Findings, p.checkStoreState(s))
@@ -109,9 +109,9 @@ func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
 		}
 	}
 
-	r.Findings = append(r.Findings, report.Before()...)
+	r.Findings = append(r.Findings, report.PreflightChecks()...)
 
-	if o := report.Outlook; o != nil {
+	if o := report.Forecast; o != nil {
 		r.Findings = append(r.Findings, p.checkTolerance(report)...)
 		r.Estimate = placement.EstimateOf(o.AtLeast, o.Slowest)
 	}

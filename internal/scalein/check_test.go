@@ -57,8 +57,8 @@ func TestZoneWarningKeys(t *testing.T) {
 		}
 
 		report := passed()
-		report.Outlook = &placement.Outlook{Exposed: []placement.Exposure{{Of: of}}}
-		report.Outlook.Exposed[0].After.Count = 1
+		report.Forecast = &placement.Forecast{Exposed: []placement.Exposure{{Of: of}}}
+		report.Forecast.Exposed[0].After.Count = 1
 
 		for _, f := range buildOfflinePlan(snap, report, request(leaving...)).Findings {
 			if f.Name == checkFaultTolerance {

@@ -141,7 +141,7 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 	})
 	slices.SortStableFunc(o.Findings, finding.WorstFirst)
 
-	for _, z := range cmp.Or(o.Outlook, new(placement.Outlook)).Zones {
+	for _, z := range cmp.Or(o.Outlook, new(placement.Forecast)).Zones {
 		if z.Receives {
 			o.Receivers.Stores += z.After.Stores
 			o.Receivers.Disk = max(o.Receivers.Disk, z.After.Disk)
@@ -246,11 +246,11 @@ func (c *Choice) findCommon(options []*Scenario) {
 func (o *Scenario) costs() []int {
 	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
 
-	outlook := cmp.Or(o.Outlook, &placement.Outlook{Untimed: "not read"})
+	outlook := cmp.Or(o.Outlook, &placement.Forecast{UnknownTimeReason: "not read"})
 	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute}
 
 	return []int{
-		slices.Index([]cluster.Answer{cluster.Yes, cluster.CannotTell, cluster.No}, o.Answer),
+		slices.Index([]cluster.Answer{cluster.Yes, cluster.Inconclusive, cluster.No}, o.Answer),
 		slices.Index(engines, o.Stores[0].Engine),
 		o.live,
 		o.deadNeighbors,
@@ -258,7 +258,7 @@ func (o *Scenario) costs() []int {
 		min(o.Receivers.Stores, 1),
 		int(math.Round(o.Receivers.Disk * 20)),
 		coarse(float64(o.Receivers.Regions)),
-		min(len(outlook.Untimed), 1),
+		min(len(outlook.UnknownTimeReason), 1),
 		coarse(outlook.AtLeast.Round(time.Minute).Minutes()),
 		coarse(float64(outlook.MiB)),
 		o.Receivers.Regions,

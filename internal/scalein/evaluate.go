@@ -25,9 +25,9 @@ func EvaluateStores(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, opts EvaluateOptions,
 ) (*CheckReport, error) {
 	ids := session.StoreIDs(nodes)
-	losses, add := fence.NewLosses(sess.Snap, ids, cluster.JudgeSuddenLoss)
+	losses, add := fence.NewLosses(sess.Snap, ids, cluster.EvaluateSuddenLoss)
 
-	ev, err := sess.CollectEvidence(ctx, sess.Snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
+	ev, err := sess.CollectEvidence(ctx, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Each: add})
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func RankStores(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, opts RankOptions,
 ) (*Choice, error) {
 	effective := *sess.Snap
-	effective.Limits = sess.RaisedLimits(ctx, sess.Snap).In(sess.Snap.Limits)
+	effective.Limits = sess.RaisedLimits(ctx, sess.Snap).EffectiveLimits(sess.Snap.Limits)
 	restored := sess.IsAwaitingResume(ctx, sess.Snap)
 
 	evaluate := func(sets [][]cluster.StoreID) ([]*diagnose.Report, error) {

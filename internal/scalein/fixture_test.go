@@ -21,7 +21,7 @@ func fourStores() *cluster.Snapshot {
 
 // passed returns a diagnosis in which every check passed.
 func passed() *diagnose.Report {
-	return &diagnose.Report{Rules: []diagnose.Judged{
+	return &diagnose.Report{Rules: []diagnose.CauseResult{
 		{Cause: diagnose.Cause{ID: "D01", Name: "not-enough-stores"}, Result: finding.OK},
 	}}
 }
@@ -88,7 +88,7 @@ func (f *fakePD) CancelOperator(_ context.Context, id cluster.RegionID) error {
 func (f *fakePD) RemoveEvictLeader(_ context.Context, id cluster.StoreID) error {
 	return f.write("unevict %d", id)
 }
-func (*fakePD) RegionGap(context.Context) error { return nil }
+func (*fakePD) CheckRegionGaps(context.Context) error { return nil }
 
 func (f *fakePD) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
 	return func(yield func(cluster.Region, error) bool) {

@@ -53,7 +53,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 	case o.Target == job.Removed:
 		return o.teardown.Propose(ctx, p)
 	case o.Target == job.Tombstone:
-		p.Sayf("%s already", humanize.Agree(len(all), "store", "is Tombstone", "are Tombstone"))
+		p.Reportf("%s already", humanize.PluralWithVerb(len(all), "store", "is Tombstone", "are Tombstone"))
 
 		if p.IsDryRun() {
 			return reconcile.ErrDryRun
@@ -137,14 +137,14 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 		question = "Go on with the scale-in"
 
 		if o.Speed != job.DefaultSpeed {
-			plan.View.Then = "ebb sets the speed until the scale-in is finished."
+			plan.View.FollowUp = "ebb sets the speed until the scale-in is finished."
 		} else if o.Target > job.Offline {
-			plan.View.Then = "ebb waits, and steps in if PD stops moving Regions for no reason."
+			plan.View.FollowUp = "ebb waits, and steps in if PD stops moving Regions for no reason."
 		}
 	}
 
 	if o.OneByOne && len(leaving) > 1 {
-		plan.View.Then, plan.View.Turns = "One store leaves after the other.", len(leaving)
+		plan.View.FollowUp, plan.View.SequentialStores = "One store leaves after the other.", len(leaving)
 		question += ", one by one"
 	}
 
@@ -253,7 +253,7 @@ func (o *operation) planOffline(
 
 // plan runs the preflight checks on the snapshot of the session.
 func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.Request) (*change.Plan, error) {
-	sess, opts := p.Session, diagnose.CollectOptions{Before: true}
+	sess, opts := p.Session, diagnose.CollectOptions{Preflight: true}
 	for _, target := range req.Targets {
 		opts.Stores = append(opts.Stores, target.StoreID)
 	}
@@ -264,7 +264,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	}
 
 	plan := buildOfflinePlan(sess.Snap, diagnose.Run(evidence), req)
-	outlook, unlimited := cmp.Or(plan.Outlook, new(placement.Outlook)), o.Speed == job.MaxSpeed
+	outlook, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
 
 	if tune.CheckTunable(sess.Snap, unlimited) != nil {
 		outlook.AtBest = outlook.AtLeast

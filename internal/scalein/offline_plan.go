@@ -27,9 +27,9 @@ func newPlanner(operation string, snap *cluster.Snapshot, req *preflight.Request
 func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request) *change.Plan {
 	p := newPlanner(change.OpScaleIn, snap, &req)
 	leave := p.checkLeaving(report)
-	p.Plan.Findings, p.Plan.Outlook, p.Plan.Estimate = leave.Findings, leave.Outlook, leave.Estimate
+	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = leave.Findings, leave.Outlook, leave.Estimate
 
-	p.Plan.CountsOn = cluster.StoreIDs(cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+	p.Plan.RemainingStores = cluster.StoreIDs(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.State == cluster.Up && !p.IsTarget[s.ID]
 	}))
 
@@ -54,13 +54,13 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 
 	// If all stores are already Offline, refusals become warnings: waiting for the stores does no harm.
 	switch unused := preflight.AcceptRisks(p.Plan.Findings, req.Risks); {
-	case p.Plan.Changes() == 0:
+	case p.Plan.PendingSteps() == 0:
 		for i, f := range p.Plan.Findings {
 			if f.Result == finding.Problem || f.Result == finding.Unknown {
 				p.Plan.Findings[i].Result = finding.Warning
 			}
 		}
-	case p.Plan.Changes() == len(p.Plan.Stores) && !req.Begun:
+	case p.Plan.PendingSteps() == len(p.Plan.Stores) && !req.Begun:
 		p.Plan.Findings = append(p.Plan.Findings, unused...)
 	}
 
@@ -106,9 +106,9 @@ func (p *planner) addEvictLeader(s *change.PlannedStore) {
 		Done:    s.EvictLeader,
 		Undo:    "ebb cancel-offline; it is removed by itself when the store is Tombstone",
 		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
-		Guard: func(context.Context) error {
+		Precondition: func(context.Context) error {
 			if now := p.Snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {
-				return &change.SkipError{Why: "the store is Tombstone already"}
+				return &change.SkipError{Reason: "the store is Tombstone already"}
 			}
 
 			return nil

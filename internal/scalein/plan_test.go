@@ -77,7 +77,7 @@ func TestApplyRefusesStalePlan(t *testing.T) {
 			edit(pd.snap)
 			_, err := plan.Run(t.Context(), j.Begin, nil)
 
-			var moved *change.MovedError
+			var moved *change.ClusterChangedError
 			if !errors.As(err, &moved) || len(j.steps) != 0 {
 				t.Errorf("Run() = %v, record %q", err, j.steps)
 			}
@@ -93,7 +93,7 @@ func TestApplyIsInconclusiveWithoutMembers(t *testing.T) {
 	pd.snap.Members, pd.snap.Unread = nil, cluster.Unread{cluster.FieldMembers: clustertest.ErrLost}
 
 	_, err := plan.Run(t.Context(), new(fakeRecord).Begin, nil)
-	if refused, ok := errors.AsType[*change.RefusedError](err); !ok || !refused.CannotTell() {
+	if refused, ok := errors.AsType[*change.RefusedError](err); !ok || !refused.IsInconclusive() {
 		t.Errorf("Run() = %v", err)
 	}
 }

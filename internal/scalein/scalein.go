@@ -147,7 +147,7 @@ func (o *Options) isUnattended() bool { return o.Target == job.Removed || o.OneB
 
 func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
 	if len(nodes) == 0 {
-		r.Sayf("nothing is left to do")
+		r.Reportf("nothing is left to do")
 		return nil
 	}
 
@@ -158,7 +158,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 
 	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval, Resume: resume}
 	if o.Speed != job.DefaultSpeed {
-		o.monitor.Interval = min(o.Interval, tune.ReadEvery)
+		o.monitor.Interval = min(o.Interval, tune.ObserveInterval)
 	}
 
 	o.tuner = newTuner(&r.Session().Env, o.monitor, o.name, o.Speed)
@@ -200,7 +200,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 		}
 
 		sess.Env.SampleStores(report.ScalingIn, sess.Snap, stores.IDs())
-		r.Sayf("the scale-in %s; follow it with: %v", state, watchCommand(sess, stores.Nodes()))
+		r.Reportf("the scale-in %s; follow it with: %v", state, watchCommand(sess, stores.Nodes()))
 
 	case o.Target == job.Tombstone:
 		reportTombstones(r, started)

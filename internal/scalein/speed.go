@@ -36,7 +36,7 @@ type SpeedChanged struct {
 // RestorePlan is the plan of [RestoreSpeed].
 type RestorePlan struct {
 	*change.Plan
-	Raised *tune.Raised `json:"-"`
+	Raised *tune.RaisedLimits `json:"-"`
 }
 
 // SpeedUp sets the speed of the running scale-ins until they are finished. It creates no job: the limits
@@ -72,7 +72,7 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	if raised == nil {
-		p.Sayf("nothing to restore: no run of ebb has raised the speed")
+		p.Reportf("nothing to restore: no run of ebb has raised the speed")
 		return nil
 	}
 
@@ -90,7 +90,7 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 		return err
 	}
 
-	p.Sayf("PD's own speed is back")
+	p.Reportf("PD's own speed is back")
 
 	return nil
 }
@@ -99,11 +99,11 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Context) error) *reconcile.Change {
 	plan := change.NewPlan(verb, snap)
 	plan.Add(change.Step{
-		Kind:  StepSetSpeed,
-		Text:  text,
-		Aside: true,
-		Waits: true, // the limits expire if an interrupt leaves them
-		Do:    func(ctx context.Context) (string, error) { return "", set(ctx) },
+		Kind:         StepSetSpeed,
+		Text:         text,
+		ReleasesLock: true,
+		Waits:        true, // the limits expire if an interrupt leaves them
+		Do:           func(ctx context.Context) (string, error) { return "", set(ctx) },
 	})
 
 	return &reconcile.Change{Plan: plan, Unlocked: true, Housekeeping: true}
@@ -113,11 +113,11 @@ func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Con
 func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID) string {
 	snap := sess.Snap
 	err := tune.CheckTunable(snap, unlimited)
-	byHand := tune.CheckSupported(snap) != nil || !snap.TellsLatency()
+	byHand := tune.CheckSupported(snap) != nil || !snap.HasWriteLatency()
 
 	switch {
 	case err != nil && byHand && len(slow) > 0 && snap.LeaderURL() != "":
-		own := tune.OwnLimit(snap, slow[0]).AddPeer
+		own := tune.ConfiguredLimit(snap, slow[0]).AddPeer
 
 		return fmt.Sprintf("not raised: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
 			err, own, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*own)
@@ -148,7 +148,7 @@ type tuner struct {
 	decidedAt time.Time
 
 	// raised holds the limits in force, or nil before the first change.
-	raised *tune.Raised
+	raised *tune.RaisedLimits
 	// why is the reason for the speed, until it was reported.
 	why string
 	// stopped is set once another command has restored the speed, or the job no longer approves it.
@@ -172,7 +172,7 @@ func (t *tuner) task() reconcile.Task {
 		Name: "control-speed",
 		Mode: reconcile.Optional,
 		Due: func(stores reconcile.Stores) reconcile.Stores {
-			if t.stopped || t.monitor.Latest() == nil || t.env.Now().Sub(t.decidedAt) < tune.ReadEvery {
+			if t.stopped || t.monitor.Latest() == nil || t.env.Now().Sub(t.decidedAt) < tune.ObserveInterval {
 				return nil
 			}
 
@@ -228,7 +228,7 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 
 	speed := t.decide(p.Session.Snap)
 
-	isInForce := t.raised != nil && t.raised.Speed == speed && now.Sub(t.raised.Until) < tune.RenewEvery-tune.Life
+	isInForce := t.raised != nil && t.raised.Speed == speed && now.Sub(t.raised.Until) < tune.RenewInterval-tune.LimitTTL
 	if isInForce && t.why == "" {
 		return nil
 	}
@@ -246,7 +246,7 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 		return nil
 
 	case stored != nil && (stored.ID != t.id || stored.Restoring):
-		p.SayOnce(stored.Actor + " sets the speed already; this command takes over when that run ends")
+		p.ReportOnce(stored.Actor + " sets the speed already; this command takes over when that run ends")
 		t.raised, t.pace = nil, tune.NewPace(now)
 
 		return nil
@@ -263,10 +263,10 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 
 	// Refresh the target stores. An empty set matters only if Regions are blocked: it is also empty at the
 	// very end, and when the Regions could not be read.
-	outlook := cmp.Or(report.Outlook, new(placement.Outlook))
-	if t.scope == nil || len(outlook.Receivers) > 0 || outlook.Stay(0) > 0 {
+	outlook := cmp.Or(report.Forecast, new(placement.Forecast))
+	if t.scope == nil || len(outlook.TargetStores) > 0 || outlook.CountBlocked(0) > 0 {
 		t.scope = tune.NewScope(diagnosed, outlook)
-		if report.Outlook == nil {
+		if report.Forecast == nil {
 			t.scope.Err = errors.New("the Regions could not be read")
 		}
 	}
@@ -275,7 +275,7 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 
 	if t.baseline == nil {
 		var movedUntil time.Time // an earlier speed can still affect the latency
-		if len(diagnose.Leaving(first)) > 0 {
+		if len(diagnose.LeavingStores(first)) > 0 {
 			movedUntil = t.decidedAt
 		}
 
@@ -307,12 +307,12 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, spee
 	now, sess := t.decidedAt, p.Session
 	_, diagnosed := t.monitor.Diagnosis()
 
-	before := cmp.Or(t.raised, &tune.Raised{Since: now})
-	t.raised = &tune.Raised{
+	before := cmp.Or(t.raised, &tune.RaisedLimits{Since: now})
+	t.raised = &tune.RaisedLimits{
 		ID:      t.id,
 		Actor:   t.env.Actor,
 		Since:   before.Since,
-		Until:   now.Add(tune.Life),
+		Until:   now.Add(tune.LimitTTL),
 		Speed:   speed,
 		AddPeer: t.scope.Limits(speed),
 	}
@@ -361,8 +361,8 @@ func (t *tuner) release(ctx context.Context, p *reconcile.Pass, why string) erro
 		switch err := t.raised.Release(ctx, sess.State, sess.PD, diagnosed, t.env.Now()); {
 		case errors.Is(err, tune.ErrTaken):
 		case err != nil:
-			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.Life, err)
-		case t.raised.Faster():
+			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.LimitTTL, err)
+		case t.raised.IsAboveDefault():
 			p.Report(SpeedChanged{1, why})
 		}
 

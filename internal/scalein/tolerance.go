@@ -16,7 +16,7 @@ import (
 // checkTolerance warns if the failure of one host or zone would make more Regions unavailable after the
 // scale-in than now.
 func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
-	o := report.Outlook
+	o := report.Forecast
 	if o.Misplaced > 0 { // reported by the low-space check
 		return nil
 	}
@@ -41,7 +41,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 		f.Result, f.Regions = finding.Warning, e.After.Examples
 		f.Variant, f.Concerns = e.Of, cluster.StoreIDs(p.Targets)
 		f.Summary = fmt.Sprintf("afterwards, if one %s fails, up to %d more %s than today", e.Of, more,
-			humanize.Word(more, "Region stops", "Regions stop"))
+			humanize.PluralWord(more, "Region stops", "Regions stop"))
 
 		switch {
 		case e.Of != "host":
@@ -62,8 +62,8 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 }
 
 // checkTiFlashTolerance warns if all TiFlash replicas would end up on one store or one machine.
-func (p *planner) checkTiFlashTolerance(o *placement.Outlook) []finding.Finding {
-	all := cluster.StoresThat(p.Snap.Stores, func(s *cluster.Store) bool {
+func (p *planner) checkTiFlashTolerance(o *placement.Forecast) []finding.Finding {
+	all := cluster.FilterStores(p.Snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiFlash && !s.Gone() && !p.Snap.Has(s, cluster.Silent)
 	})
 
@@ -98,7 +98,7 @@ func (p *planner) adviseOnZones(f *finding.Finding, label string) {
 
 	for _, leaving := range p.Targets {
 		zone := leaving.Label(label)
-		rest := cluster.StoresThat(p.Snap.Stores, func(s *cluster.Store) bool {
+		rest := cluster.FilterStores(p.Snap.Stores, func(s *cluster.Store) bool {
 			return s.State == cluster.Up && !p.IsTarget[s.ID] && s.Engine() == leaving.Engine() &&
 				s.Label(label) == zone
 		})

@@ -27,7 +27,7 @@ func Watch(ctx context.Context, r *reconcile.Reconciler, names []string, runtime
 	}
 
 	if len(nodes) == 0 {
-		r.Sayf("no scale-in is running")
+		r.Reportf("no scale-in is running")
 
 		unpruned := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
 		unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
@@ -106,7 +106,7 @@ const minReportedWait = time.Minute
 // reportTombstones prints the next steps for the stores that have become Tombstone.
 func reportTombstones(r *reconcile.Reconciler, started time.Time) {
 	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
-		r.Sayf("details: %v", advice.Report.On(sess.Flags).With(advice.HTML("report.html")))
+		r.Reportf("details: %v", advice.Report.On(sess.Flags).With(advice.HTML("report.html")))
 	}
 
 	remindToPrune(r, r.Stores().In(job.Tombstone).IDs())
@@ -115,8 +115,8 @@ func reportTombstones(r *reconcile.Reconciler, started time.Time) {
 // remindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start.
 func remindToPrune(r *reconcile.Reconciler, ids []cluster.StoreID) {
 	if sess := r.Session(); sess.File != nil {
-		r.Sayf("Before the cluster is restarted, run: %v", advice.Prune.On(sess.Flags, ids...))
+		r.Reportf("Before the cluster is restarted, run: %v", advice.Prune.On(sess.Flags, ids...))
 	} else {
-		r.Sayf("Before the cluster is restarted, run on the machine that has its topology: %v", advice.Prune.On("CLUSTER", ids...))
+		r.Reportf("Before the cluster is restarted, run on the machine that has its topology: %v", advice.Prune.On("CLUSTER", ids...))
 	}
 }

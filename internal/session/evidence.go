@@ -76,7 +76,7 @@ func (sess *Session) InspectSilentStores(
 	})
 
 	for i, h := range answers {
-		if h.Down() {
+		if h.IsDown() {
 			operations, _ := history() // without it the name is missing
 			h.StoppedBy = findStopper(ids[i], h.Since, operations)
 		}
@@ -115,14 +115,14 @@ func inspectProcess(
 // has no such operation.
 func findStopper(id cluster.StoreID, at time.Time, history []state.Operation) (who string) {
 	for _, o := range history {
-		stops := o.Verb == change.OpFence ||
-			o.Verb == change.OpForceRemove
+		stops := o.Command == change.OpFence ||
+			o.Command == change.OpForceRemove
 
 		after := at.Sub(o.Began)
 
 		for _, s := range o.Stores {
 			if stops && s.ID == id && after > -time.Second && after < maxStopDuration {
-				who = fmt.Sprintf("%s (ebb %s)", o.Actor, o.Verb)
+				who = fmt.Sprintf("%s (ebb %s)", o.Actor, o.Command)
 			}
 		}
 	}
@@ -136,10 +136,10 @@ func (sess *Session) CollectEvidence(
 ) (*diagnose.Evidence, error) {
 	worked := *snap
 	raised := sess.RaisedLimits(ctx, snap)
-	worked.Limits = raised.In(snap.Limits)
+	worked.Limits = raised.EffectiveLimits(snap.Limits)
 	opts.Sleep = sess.Env.Sleep
 
-	if begun := diagnose.Leaving(snap); len(begun) > 0 {
+	if begun := diagnose.LeavingStores(snap); len(begun) > 0 {
 		opts.Past = sess.scaleInHistory(ctx, snap, begun)
 	}
 
@@ -152,7 +152,7 @@ func (sess *Session) CollectEvidence(
 	}
 
 	ev.Hosts = <-hosts
-	ev.Tuned = raised.Faster()
+	ev.Tuned = raised.IsAboveDefault()
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)
 	sess.Describe(ctx, ev)
 
@@ -170,10 +170,10 @@ func (sess *Session) Describe(ctx context.Context, ev *diagnose.Evidence) {
 	}
 
 	ev.Tables = sess.TableNames(ctx, diagnose.NamedTables(ev))
-	ev.Nodes = []diagnose.Listed{}
+	ev.Nodes = []diagnose.TopologyNode{}
 
 	for _, n := range topology.MatchStores(sess.Topology, ev.Stores).Nodes {
-		listed := diagnose.Listed{Address: n.Instance.ID,
+		listed := diagnose.TopologyNode{Address: n.Instance.ID,
 			Offline: n.Instance.Offline, Restart: sess.RestartAdvice(&n)}
 		if n.Store != nil {
 			listed.StoreID = n.Store.ID
@@ -216,7 +216,7 @@ func (sess *Session) DiagnoseLeaving(
 
 // RaisedLimits returns the store limits that ebb has raised, which PD does not show. Read errors are
 // ignored, so the result can be nil.
-func (sess *Session) RaisedLimits(ctx context.Context, snap *cluster.Snapshot) *tune.Raised {
+func (sess *Session) RaisedLimits(ctx context.Context, snap *cluster.Snapshot) *tune.RaisedLimits {
 	if snap.Members == nil {
 		return nil
 	}

@@ -42,7 +42,7 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 		return cmp.Compare(a.Name, b.Name)
 	})
 
-	writes := len(h.In(pdhealth.Up)) > 0
+	writes := len(h.MembersIn(pdhealth.Up)) > 0
 	if !writes {
 		stop() // it is known by now whether the clock was saved
 	}
@@ -56,11 +56,11 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 	}
 
 	// If no endpoint responds like PD, the address may belong to another service.
-	if unknown != nil && len(h.In(pdhealth.Down, pdhealth.Silent)) == 0 {
+	if unknown != nil && len(h.MembersIn(pdhealth.Down, pdhealth.NoResponse)) == 0 {
 		return nil, cmp.Or(ctx.Err(), unknown)
 	}
 
-	h.Judge()
+	h.Evaluate()
 
 	return h, ctx.Err()
 }
@@ -129,8 +129,8 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 	case port != host.PortOpen:
 		p.Error, p.Fix = "its host does not answer", "check the host of "+p.Address+", and the network to it"
 
-	case errors.Is(err, pdclient.ErrNoAnswer), errors.Is(err, context.DeadlineExceeded):
-		p.State, p.Error = pdhealth.Silent, "its port is open, but PD does not answer"
+	case errors.Is(err, pdclient.ErrNoResponse), errors.Is(err, context.DeadlineExceeded):
+		p.State, p.Error = pdhealth.NoResponse, "its port is open, but PD does not answer"
 
 	default:
 		p.State, p.Error, p.Fix = pdhealth.Untested, err.Error(), strings.Join(failure.Hints(err), "; ")

@@ -96,7 +96,7 @@ func TestTableNames(t *testing.T) {
 	}
 
 	ev := &diagnose.Evidence{Snapshot: new(cluster.Snapshot)}
-	ev.Outlook = &placement.Outlook{Holds: []placement.Hold{
+	ev.Forecast = &placement.Forecast{Blocked: []placement.BlockedRegions{
 		{Rule: "tiflash/table-45-r"},
 		{Rule: "TiDB_DDL_46/table_rule_46_0"},
 		{Rule: "TiDB_DDL_46/partition_rule_47_0"},

@@ -42,7 +42,7 @@ func (sess *Session) ReturnedStores(ctx context.Context) map[cluster.StoreID]int
 	sess.returnedStores = make(map[cluster.StoreID]int)
 	stats := sync.OnceValues(func() (*cluster.RegionStats, error) { return sess.PD.RegionStats(ctx) })
 
-	suspects := cluster.StoresThat(sess.Snap.Stores, func(s *cluster.Store) bool {
+	suspects := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool {
 		return mayHaveReturned(sess.Snap, hosts, s) && topology.Successor(sess.Snap.Stores, s) == nil // which would answer for it
 	})
 	for i, claim := range sess.readClaims(ctx, suspects) {
@@ -115,7 +115,7 @@ func (c regionClaim) contradicts(stats *cluster.RegionStats, id cluster.StoreID)
 func (sess *Session) WarnReturnedStores(ctx context.Context) {
 	back := sess.ReturnedStores(ctx)
 	for _, id := range slices.Sorted(maps.Keys(back)) {
-		sess.Env.Warnf("%s", diagnose.Returned(sess.Snap.Store(id), back[id]))
-		sess.Env.Hintf("take it out again: %s", diagnose.TakeOut(sess.Snap.Store(id), back[id], sess.Flags))
+		sess.Env.Warnf("%s", diagnose.DescribeReturnedStore(sess.Snap.Store(id), back[id]))
+		sess.Env.Hintf("take it out again: %s", diagnose.RemovalCommand(sess.Snap.Store(id), back[id], sess.Flags))
 	}
 }

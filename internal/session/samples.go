@@ -86,7 +86,7 @@ func (s *Sampler) ObserveLatency(stores []cluster.Store, at time.Time) {
 
 // ObserveDiagnosis keeps the likeliest causes of a stall for the store's next sample.
 func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
-	for _, c := range diagnose.Likeliest(found) {
+	for _, c := range diagnose.TopBlockingCauses(found) {
 		s.causes[id] = append(s.causes[id], report.StallCause{ID: c.ID, Sentence: c.Summary})
 	}
 }
@@ -95,17 +95,17 @@ func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
 // clock. Read errors are ignored.
 func (sess *Session) scaleInHistory(
 	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID,
-) map[cluster.StoreID]diagnose.Past {
-	past := make(map[cluster.StoreID]diagnose.Past)
+) map[cluster.StoreID]diagnose.History {
+	past := make(map[cluster.StoreID]diagnose.History)
 	shift := snap.ReadAt.Sub(sess.Env.Now())
 	begun, _ := sess.UndoRecords(ctx)
 
 	for _, id := range ids {
 		if undo, ok := begun[id]; ok {
 			began := undo.Since.Add(shift)
-			past[id] = diagnose.Past{
+			past[id] = diagnose.History{
 				Began:  began,
-				Counts: []diagnose.Count{{At: began, Regions: undo.Regions}},
+				Counts: []diagnose.Sample{{At: began, Regions: undo.Regions}},
 			}
 		}
 	}
@@ -121,7 +121,7 @@ func (sess *Session) scaleInHistory(
 			p.Counts = nil // what comes next is another scale-in
 
 		case at.After(p.Began):
-			p.Counts = append(p.Counts, diagnose.Count{At: at, Regions: s.Regions})
+			p.Counts = append(p.Counts, diagnose.Sample{At: at, Regions: s.Regions})
 		}
 
 		past[s.StoreID] = p
@@ -132,7 +132,7 @@ func (sess *Session) scaleInHistory(
 
 // SampleLeavingStores records a sample of each store that is being scaled in, for later commands.
 func (e *Env) SampleLeavingStores(snap *cluster.Snapshot) {
-	leaving := cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving)
+	leaving := cluster.FilterStores(snap.Stores, (*cluster.Store).Leaving)
 	e.SampleStores(report.ScalingIn, snap, cluster.StoreIDs(leaving))
 }
 

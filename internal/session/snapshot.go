@@ -127,7 +127,7 @@ func (sess *Session) isAwaitingHeartbeats(ctx context.Context, snap *cluster.Sna
 // It reports whether the result is final. A store that does not respond may have exited just now, so
 // PD's view of it is trusted only after it has sent a newer heartbeat than the one in doubted.
 func (sess *Session) probeSuspectStores(ctx context.Context, snap, doubted *cluster.Snapshot) bool {
-	suspects := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+	suspects := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.CanHang(snap.ReadAt) || snap.Has(s, cluster.CutOff)
 	})
 
@@ -162,7 +162,7 @@ func (sess *Session) RetryOnRegionGap(ctx context.Context, read func() error) er
 	for start, told := sess.Env.Now(), false; ; told = true {
 		var gap error
 		var wg sync.WaitGroup
-		wg.Go(func() { gap = sess.PD.RegionGap(ctx) })
+		wg.Go(func() { gap = sess.PD.CheckRegionGaps(ctx) })
 		err := read()
 		wg.Wait()
 

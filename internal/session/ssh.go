@@ -124,7 +124,7 @@ func (sess *Session) SystemctlCommand(verb string, in *topology.Instance) []stri
 // Tenants returns the topologies of the other clusters that the local tiup manages, including pending
 // scale-outs. They can share hosts and directories with this cluster. It requires a topology.
 func (sess *Session) Tenants() (others []*topology.Topology, err error) {
-	paths, err := file.Tenants()
+	paths, err := file.InventoryFiles()
 	if err != nil {
 		return nil, fmt.Errorf("the other clusters of this tiup cannot be listed: %w", err)
 	}

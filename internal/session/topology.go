@@ -76,11 +76,11 @@ func (sess *Session) CheckEditable(nodes []topology.Node, removed bool) error {
 // CheckTopologyUnchanged returns an error if the plan edits the topology file and the file has changed
 // since the plan was made.
 func (sess *Session) CheckTopologyUnchanged(p *change.Plan) error {
-	if p.Topology == "" || p.Verb == change.OpCancelOffline { // the file is no reason to stay Offline
+	if p.Topology == "" || p.Command == change.OpCancelOffline { // the file is no reason to stay Offline
 		return nil
 	}
 
-	err := sess.File.Follow()
+	err := sess.File.RefreshForWrite()
 	if errors.Is(err, file.ErrChanged) {
 		return failure.WithHint(err, "run the command again for a new plan")
 	}
@@ -119,7 +119,7 @@ func (e *fileEditor) RemoveNodes(nodes []string) (note string, err error) {
 func (e *fileEditor) edit(
 	change func(path string, data []byte) ([]byte, []string, error),
 ) (changed []string, note string, _ error) {
-	if err := e.file.Follow(); err != nil {
+	if err := e.file.RefreshForWrite(); err != nil {
 		return nil, "", err
 	}
 

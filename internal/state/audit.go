@@ -13,10 +13,10 @@ import (
 
 // Operation is an entry of the audit log: one run of a command that changed the cluster, or tried to.
 type Operation struct {
-	ID     string     `json:"id"` // starts with the time, so IDs sort chronologically
-	Verb   string     `json:"verb"`
-	Actor  string     `json:"actor"` // user@host
-	Stores []StoreRef `json:"stores,omitempty"`
+	ID      string     `json:"id"` // starts with the time, so IDs sort chronologically
+	Command string     `json:"verb"`
+	Actor   string     `json:"actor"` // user@host
+	Stores  []StoreRef `json:"stores,omitempty"`
 	// Job is the ID of the job that the command has run, and Reason the value of --reason.
 	Job    string `json:"job,omitempty"`
 	Reason string `json:"reason,omitempty"`
@@ -26,8 +26,8 @@ type Operation struct {
 	// Result is the name of the exit code, or Running or CutOff.
 	Result string `json:"result,omitempty"`
 	Error  string `json:"error,omitempty"`
-	// Goal is the target phase of a scale-in: "begun", "Tombstone" or "removed".
-	Goal string `json:"goal,omitempty"`
+	// TargetPhase is the target phase of a scale-in: "begun", "Tombstone" or "removed".
+	TargetPhase string `json:"goal,omitempty"`
 	// Note records a decision of the user that no check could verify, or the speed that was restored.
 	Note string `json:"note,omitempty"`
 }
@@ -49,11 +49,11 @@ const idTimeLayout = "20060102T150405.000"
 // NewOperation returns an operation of the process h that starts at h.Since.
 func NewOperation(h Holder, stores []StoreRef) *Operation {
 	return &Operation{
-		ID:     fmt.Sprintf("%s-%d", h.Since.Format(idTimeLayout), h.PID),
-		Verb:   h.Verb,
-		Actor:  h.Actor,
-		Stores: stores,
-		Began:  h.Since.Truncate(time.Second),
+		ID:      fmt.Sprintf("%s-%d", h.Since.Format(idTimeLayout), h.PID),
+		Command: h.Command,
+		Actor:   h.Actor,
+		Stores:  stores,
+		Began:   h.Since.Truncate(time.Second),
 	}
 }
 

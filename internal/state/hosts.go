@@ -26,9 +26,9 @@ type RemovedHost struct {
 	// Destroyed is set if Actor has declared that the machine no longer exists. ebb then stops trying to
 	// reach it. The host is still not Clean, because its disk may exist elsewhere.
 	Destroyed bool `json:"destroyed,omitempty"`
-	// BegunOn identifies the machine, and is set before ebb deletes the first file of the store there. A
+	// StartedOn identifies the machine, and is set before ebb deletes the first file of the store there. A
 	// later run that finds no files uses it to verify that it has reached the same machine.
-	BegunOn string `json:"begun_on,omitempty"`
+	StartedOn string `json:"begun_on,omitempty"`
 	// Instance is the store's entry in the topology, which is needed to tear down the host later.
 	Instance *topology.Instance `json:"instance,omitempty"`
 	Actor    string             `json:"actor"` // user@host
@@ -48,14 +48,14 @@ func (h *RemovedHost) key() string {
 // Of returns the record of a store, or the zero RemovedHost.
 func (h RemovedHosts) Of(id cluster.StoreID) RemovedHost { return h[id.String()] }
 
-// CleanOf reports whether the host of a store was verified clean after the store's last heartbeat.
-func (h RemovedHosts) CleanOf(store *cluster.Store) bool {
+// IsClean reports whether the host of a store was verified clean after the store's last heartbeat.
+func (h RemovedHosts) IsClean(store *cluster.Store) bool {
 	host := h.Of(store.ID)
 	return host.Clean && !store.LastHeartbeat.After(host.Since)
 }
 
-// Removed returns a clean record that matches name, which can be an address, a store ID or a host.
-func (h RemovedHosts) Removed(name string) (RemovedHost, bool) {
+// FindRemoved returns a clean record that matches name, which can be an address, a store ID or a host.
+func (h RemovedHosts) FindRemoved(name string) (RemovedHost, bool) {
 	isName := func(other string) bool { return topology.SameAddress(other, name) }
 	for _, host := range h {
 		machine := cluster.HostOf(host.Address)

@@ -23,17 +23,17 @@ const (
 
 // Holder identifies the process that holds a key.
 type Holder struct {
-	Verb  string    `json:"verb"`
-	Actor string    `json:"actor"`
-	PID   int       `json:"pid"`
-	Since time.Time `json:"since"`
+	Command string    `json:"verb"`
+	Actor   string    `json:"actor"`
+	PID     int       `json:"pid"`
+	Since   time.Time `json:"since"`
 	// Machine identifies the PID namespace in which PID is valid.
 	Machine string `json:"machine"`
 }
 
 // NewHolder returns a Holder for a process on this machine.
 func NewHolder(command, actor string, pid int, since time.Time) Holder {
-	return Holder{Verb: command, Actor: actor, PID: pid, Since: since.UTC(), Machine: machineID()}
+	return Holder{Command: command, Actor: actor, PID: pid, Since: since.UTC(), Machine: machineID()}
 }
 
 func (h Holder) encode() []byte {
@@ -71,7 +71,7 @@ func (e *LockedError) Error() string {
 	}
 
 	return fmt.Sprintf("wait for the lock: %s of %s (pid %d) has been running since %s",
-		e.Holder.Verb, e.Holder.Actor, e.Holder.PID, e.Holder.Since.Local().Format(time.DateTime))
+		e.Holder.Command, e.Holder.Actor, e.Holder.PID, e.Holder.Since.Local().Format(time.DateTime))
 }
 
 // Hint returns how to get the lock released.

@@ -57,7 +57,7 @@ func TestStateIsSharedBetweenProcesses(t *testing.T) {
 			must(t, host.Write(t.Context(), bob))
 
 			seen := read(t, ann)
-			if !seen.CleanOf(&cluster.Store{ID: 4, Address: host.Address, LastHeartbeat: now.Add(-time.Hour)}) {
+			if !seen.IsClean(&cluster.Store{ID: 4, Address: host.Address, LastHeartbeat: now.Add(-time.Hour)}) {
 				t.Errorf("ann sees %+v", seen)
 			}
 
@@ -65,7 +65,7 @@ func TestStateIsSharedBetweenProcesses(t *testing.T) {
 				{ID: 4, LastHeartbeat: now.Add(time.Hour)}, {ID: 5, LastHeartbeat: now.Add(-time.Hour)},
 			} {
 				later.Address = host.Address
-				if seen.CleanOf(&later) {
+				if seen.IsClean(&later) {
 					t.Errorf("a store has run there since, and the host counts as clean: %+v", later)
 				}
 			}
@@ -88,7 +88,7 @@ func TestReadHostsWithAddressKeys(t *testing.T) {
 	known := read(t, keys)
 	for id, want := range map[cluster.StoreID]bool{4: true, 3: false, 5: false, 0: false} {
 		for _, address := range []string{"10.0.1.4:20160", "10.0.1.5:20160"} {
-			if got := known.CleanOf(&cluster.Store{ID: id, Address: address}); got != want {
+			if got := known.IsClean(&cluster.Store{ID: id, Address: address}); got != want {
 				t.Errorf("store %d at %s is clean: %t", id, address, got)
 			}
 		}
@@ -156,7 +156,7 @@ func TestOperations(t *testing.T) {
 
 			var got []string
 			for _, o := range list {
-				got = append(got, fmt.Sprint(o.Verb, " ", o.Actor, " ", o.Stores[0].ID, " ", o.Result, " ", o.Error))
+				got = append(got, fmt.Sprint(o.Command, " ", o.Actor, " ", o.Stores[0].ID, " ", o.Result, " ", o.Error))
 			}
 
 			if want := []string{"killed ann@a 4 cut off ", "ended ann@a 4 failed first", "runs ann@a 4 running "}; !slices.Equal(got,
@@ -197,8 +197,8 @@ func TestOldOperationsAreDeleted(t *testing.T) {
 		begin()
 	}
 
-	if got := begin(); len(got) != 100 || got[0].Verb != "03:15:05" || got[99].Verb != "04:54:05" {
-		t.Errorf("%d operations, %s to %s", len(got), got[0].Verb, got[len(got)-1].Verb)
+	if got := begin(); len(got) != 100 || got[0].Command != "03:15:05" || got[99].Command != "04:54:05" {
+		t.Errorf("%d operations, %s to %s", len(got), got[0].Command, got[len(got)-1].Command)
 	}
 
 	now = now.AddDate(0, 0, 91)

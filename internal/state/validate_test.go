@@ -32,7 +32,7 @@ type stored struct {
 	hosts      state.RemovedHosts
 	operations []state.Operation
 	undo       []state.UndoRecord
-	raised     *tune.Raised
+	raised     *tune.RaisedLimits
 }
 
 func readAll(ctx context.Context, keys state.Keys) (s stored, err error) {

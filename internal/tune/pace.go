@@ -10,8 +10,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Reading is an observation of the stores during a scale-in.
-type Reading struct {
+// Observation is an observation of the stores during a scale-in.
+type Observation struct {
 	// Latency is the write latency of each TiKV store.
 	Latency map[cluster.StoreID]time.Duration
 	// Unknown is the reason why a latency is missing, or "" if none is.
@@ -20,12 +20,12 @@ type Reading struct {
 	Queued int
 	// Used is the largest fraction of its store limit that a target store has recently used, from 0 to 1.
 	Used float64
-	// Most is the highest speed that TiKV can sustain. It depends on the set of target stores.
-	Most float64
+	// MaxSpeed is the highest speed that TiKV can sustain. It depends on the set of target stores.
+	MaxSpeed float64
 }
 
-// ReadEvery is the interval of store heartbeats, and therefore of observations.
-const ReadEvery = 10 * time.Second
+// ObserveInterval is the interval of store heartbeats, and therefore of observations.
+const ObserveInterval = 10 * time.Second
 
 // Parameters of the controller. They are fitted to the model in pace_test.go.
 const (
@@ -106,16 +106,16 @@ func NewPace(since time.Time) Pace {
 	return Pace{speed: 1, since: since, measuring: true}
 }
 
-// AtBest returns the duration of a scale-in during which no store slows down. own is the duration at speed
+// BestCaseDuration returns the duration of a scale-in during which no store slows down. own is the duration at speed
 // 1, and fastest the duration at the highest speed that TiKV can sustain.
-func AtBest(own, fastest time.Duration) time.Duration {
+func BestCaseDuration(own, fastest time.Duration) time.Duration {
 	most := float64(own) / float64(max(fastest, time.Second))
 	begin, timeLeft := time.Time{}.Add(time.Hour), own
 
 	p := NewPace(time.Time{})
-	for at := time.Duration(0); ; at += ReadEvery {
-		p, _ = p.Step(begin.Add(at), Reading{Used: 1, Most: most})
-		step := time.Duration(p.Speed() * float64(ReadEvery))
+	for at := time.Duration(0); ; at += ObserveInterval {
+		p, _ = p.Step(begin.Add(at), Observation{Used: 1, MaxSpeed: most})
+		step := time.Duration(p.Speed() * float64(ObserveInterval))
 		if timeLeft <= step || at > time.Hour {
 			return at + time.Duration(float64(timeLeft)/p.Speed())
 		}
@@ -129,7 +129,7 @@ func (p *Pace) Speed() float64 { return p.speed }
 
 // Step evaluates an observation and returns the next state. why explains a change of speed to the user,
 // and can be empty.
-func (p Pace) Step(at time.Time, r Reading) (next Pace, why string) {
+func (p Pace) Step(at time.Time, r Observation) (next Pace, why string) {
 	if r.Unknown != "" {
 		p.missing++
 		if p.missing == maxMissing {
@@ -161,7 +161,7 @@ func (p *Pace) backOff(at time.Time, trigger slowdown) {
 }
 
 // measureBaseline collects one sample. When there are enough, it sets the baseline and the next speed.
-func (p *Pace) measureBaseline(at time.Time, r Reading) (why string) {
+func (p *Pace) measureBaseline(at time.Time, r Observation) (why string) {
 	if at.Sub(p.since) < settleTime || r.Queued >= fewQueued {
 		return ""
 	}
@@ -257,7 +257,7 @@ func targetSpeed(speed, ratio float64) float64 {
 }
 
 // adjustSpeed compares the latencies with the baseline, and raises the speed, keeps it or backs off.
-func (p *Pace) adjustSpeed(at time.Time, r Reading) (why string) {
+func (p *Pace) adjustSpeed(at time.Time, r Observation) (why string) {
 	worst, ratio, minRatio := p.updateLatencies(at, r)
 	if minRatio >= quietRatio {
 		p.lastBusy = at
@@ -287,12 +287,12 @@ func (p *Pace) adjustSpeed(at time.Time, r Reading) (why string) {
 		return ""
 	}
 
-	speed, reports := min(r.Most, targetSpeed(p.speed, ratio)), 1
+	speed, reports := min(r.MaxSpeed, targetSpeed(p.speed, ratio)), 1
 	if !p.lastHarm.IsZero() {
 		speed, reports = min(speed, p.speed*smallStep), manyReports
 	}
 
-	if p.reports < reports || speed <= p.speed || speed < min(p.speed*smallStep, r.Most) {
+	if p.reports < reports || speed <= p.speed || speed < min(p.speed*smallStep, r.MaxSpeed) {
 		return ""
 	}
 
@@ -303,7 +303,7 @@ func (p *Pace) adjustSpeed(at time.Time, r Reading) (why string) {
 
 // updateLatencies updates the moving averages. It returns the store with the highest ratio of latency to
 // baseline, that ratio, and the lowest ratio, which is at most 1.
-func (p *Pace) updateLatencies(at time.Time, r Reading) (worst cluster.StoreID, ratio, minRatio float64) {
+func (p *Pace) updateLatencies(at time.Time, r Observation) (worst cluster.StoreID, ratio, minRatio float64) {
 	minRatio = 1
 	if at.Sub(p.since) >= settleTime {
 		p.reports++

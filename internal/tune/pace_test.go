@@ -110,10 +110,10 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 		}
 
 		switch {
-		case at%ReadEvery != 0:
+		case at%ObserveInterval != 0:
 			continue
 		case m.dead != nil && m.dead(at):
-			if p = NewPace(begin.Add(at)); at-alive > Life {
+			if p = NewPace(begin.Add(at)); at-alive > LimitTTL {
 				limit = own
 			}
 
@@ -125,13 +125,13 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 			mean += float64(l) / float64(len(m.last)) // with 8 % of noise
 		}
 
-		reading := Reading{
-			Most:    most / own,
-			Latency: latencies{4: time.Duration(mean), 5: noiseFloor}, Queued: int(m.queue), Used: got * 6 / limit,
+		reading := Observation{
+			MaxSpeed: most / own,
+			Latency:  latencies{4: time.Duration(mean), 5: noiseFloor}, Queued: int(m.queue), Used: got * 6 / limit,
 		}
 
 		if m.missing != nil && m.missing(at) {
-			reading = Reading{Unknown: "PD has no latency of store 4"}
+			reading = Observation{Unknown: "PD has no latency of store 4"}
 		}
 
 		next, why := p.Step(begin.Add(at), reading)
@@ -270,7 +270,7 @@ func TestPaceBacksOffWithoutLatencies(t *testing.T) {
 	}
 
 	m.missing = func(at time.Duration) bool { return at >= 30*time.Minute }
-	if r := m.run(time.Hour, 1); r.times[len(r.times)-1] != 30*time.Minute+2*ReadEvery {
+	if r := m.run(time.Hour, 1); r.times[len(r.times)-1] != 30*time.Minute+2*ObserveInterval {
 		t.Errorf("it said %q at %s", r.said, r.times)
 	}
 }
@@ -285,7 +285,7 @@ func TestPaceToleratesChangingStores(t *testing.T) {
 			l = latencies{cluster.StoreID(i / 10): 9 * time.Millisecond}
 		}
 
-		next, why := p.Step(begin.Add(time.Duration(i)*ReadEvery), Reading{Latency: l, Used: 1, Most: 8})
+		next, why := p.Step(begin.Add(time.Duration(i)*ObserveInterval), Observation{Latency: l, Used: 1, MaxSpeed: 8})
 		if next.Speed() < p.Speed() || next.Speed() > 8 {
 			t.Fatalf("from %.1f to %.1f: %s", p.Speed(), next.Speed(), why)
 		}

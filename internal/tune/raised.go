@@ -15,18 +15,18 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Life is the TTL of a raised limit in PD. RenewEvery is the interval at which ebb renews it.
+// LimitTTL is the TTL of a raised limit in PD. RenewInterval is the interval at which ebb renews it.
 const (
-	Life       = 3 * time.Minute
-	RenewEvery = time.Minute
+	LimitTTL      = 3 * time.Minute
+	RenewInterval = time.Minute
 )
 
 // key is the key of Raised in the state storage.
 const key = state.Prefix + "speed"
 
-// Raised describes the store limits that a run of ebb has raised. It is kept in the state storage, because
+// RaisedLimits describes the store limits that a run of ebb has raised. It is kept in the state storage, because
 // PD does not report limits that have a TTL.
-type Raised struct {
+type RaisedLimits struct {
 	// ID identifies the run.
 	ID    string    `json:"id"`
 	Actor string    `json:"actor"` // user@host
@@ -42,7 +42,7 @@ type Raised struct {
 }
 
 // Validate implements [state.Value].
-func (r *Raised) Validate(id string) error {
+func (r *RaisedLimits) Validate(id string) error {
 	if id != "" {
 		return state.ErrKeyMismatch
 	}
@@ -61,8 +61,8 @@ func (r *Raised) Validate(id string) error {
 }
 
 // ReadRaised returns the raised limits, or nil if there are none or they have expired.
-func ReadRaised(ctx context.Context, keys state.Keys, now time.Time) (raised *Raised, err error) {
-	err = state.Read(ctx, keys, key, func(_ string, r Raised) {
+func ReadRaised(ctx context.Context, keys state.Keys, now time.Time) (raised *RaisedLimits, err error) {
+	err = state.Read(ctx, keys, key, func(_ string, r RaisedLimits) {
 		if r.Until.After(now) {
 			raised = &r
 		}
@@ -71,12 +71,12 @@ func ReadRaised(ctx context.Context, keys state.Keys, now time.Time) (raised *Ra
 	return raised, err
 }
 
-// Faster reports whether any limit is raised. A run also stores a Raised while it is at speed 1. r may be
+// IsAboveDefault reports whether any limit is raised. A run also stores a Raised while it is at speed 1. r may be
 // nil.
-func (r *Raised) Faster() bool { return r != nil && len(r.AddPeer) > 0 }
+func (r *RaisedLimits) IsAboveDefault() bool { return r != nil && len(r.AddPeer) > 0 }
 
-// In returns the effective limits, given those that PD reports. It does not modify limits. r may be nil.
-func (r *Raised) In(limits cluster.StoreLimits) cluster.StoreLimits {
+// EffectiveLimits returns the effective limits, given those that PD reports. It does not modify limits. r may be nil.
+func (r *RaisedLimits) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits {
 	if r == nil || limits == nil { // they could not be read
 		return limits
 	}
@@ -118,14 +118,14 @@ const maxConflicts = 5
 
 // update replaces the stored limits with compare-and-swap. edit gets those that are in force, or nil, and
 // returns nil to delete them.
-func update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Raised) (*Raised, error)) error {
+func update(ctx context.Context, keys state.Keys, now time.Time, edit func(*RaisedLimits) (*RaisedLimits, error)) error {
 	for range maxConflicts {
 		old, err := state.Get(ctx, keys, key)
 		if err != nil {
 			return err
 		}
 
-		stored := new(Raised)
+		stored := new(RaisedLimits)
 		if json.Unmarshal(old, stored) != nil || stored.Validate("") != nil || !stored.Until.After(now) {
 			stored = nil
 		}
@@ -152,12 +152,12 @@ func update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Rais
 
 // Replace replaces the limits of r with those of next, in the state storage and in PD. isOwner is set if
 // the caller last saw the limits of r in the storage. snap has PD's configured limits.
-func (r *Raised) Replace(
-	ctx context.Context, next *Raised, isOwner bool, keys state.Keys, pd Limiter, snap *cluster.Snapshot,
+func (r *RaisedLimits) Replace(
+	ctx context.Context, next *RaisedLimits, isOwner bool, keys state.Keys, pd Limiter, snap *cluster.Snapshot,
 ) error {
-	now := next.Until.Add(-Life)
+	now := next.Until.Add(-LimitTTL)
 
-	err := update(ctx, keys, now, func(stored *Raised) (*Raised, error) {
+	err := update(ctx, keys, now, func(stored *RaisedLimits) (*RaisedLimits, error) {
 		switch {
 		case isOwner && (stored == nil || stored.Restoring):
 			return nil, ErrRestored
@@ -190,7 +190,7 @@ func (r *Raised) Replace(
 }
 
 // Release restores PD's own limits at the end of the run that has raised r.
-func (r *Raised) Release(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
+func (r *RaisedLimits) Release(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
 	stored, err := ReadRaised(ctx, keys, now)
 	if err != nil {
 		return err
@@ -204,10 +204,10 @@ func (r *Raised) Release(ctx context.Context, keys state.Keys, pd Limiter, snap 
 }
 
 // release restores PD's own limits, and deletes the stored ones unless another run has replaced them.
-func (r *Raised) release(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
+func (r *RaisedLimits) release(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
 	setErr := setAllLimits(ctx, pd, snap, r.ownRates())
 
-	return errors.Join(setErr, update(ctx, keys, now, func(stored *Raised) (*Raised, error) {
+	return errors.Join(setErr, update(ctx, keys, now, func(stored *RaisedLimits) (*RaisedLimits, error) {
 		if stored != nil && stored.ID != r.ID {
 			return stored, nil
 		}
@@ -219,9 +219,9 @@ func (r *Raised) release(ctx context.Context, keys state.Keys, pd Limiter, snap 
 // Restore restores PD's configured limits, regardless of which run has raised them. That run then stops
 // tuning.
 func Restore(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
-	var raised *Raised
+	var raised *RaisedLimits
 
-	err := update(ctx, keys, now, func(stored *Raised) (*Raised, error) {
+	err := update(ctx, keys, now, func(stored *RaisedLimits) (*RaisedLimits, error) {
 		if raised = stored; stored != nil {
 			stored.Restoring = true
 		}
@@ -236,7 +236,7 @@ func Restore(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Sna
 }
 
 // ownRates returns the rates that restore PD's own limits on the stores of r.
-func (r *Raised) ownRates() map[cluster.StoreID]float64 {
+func (r *RaisedLimits) ownRates() map[cluster.StoreID]float64 {
 	rates := make(map[cluster.StoreID]float64)
 	for id := range r.AddPeer {
 		rates[id] = 0
@@ -257,19 +257,19 @@ func setAllLimits(ctx context.Context, pd Limiter, snap *cluster.Snapshot, rates
 	return cmp.Or(failed...)
 }
 
-// setLimits raises the limits of a store to rate for [Life]. A rate of 0 restores the configured limits.
+// setLimits raises the limits of a store to rate for [LimitTTL]. A rate of 0 restores the configured limits.
 // The remove-peer limit is raised too, because moving a leader leaves a learner on the target store that
 // PD has to remove.
 func setLimits(
 	ctx context.Context, pd Limiter, snap *cluster.Snapshot, id cluster.StoreID, rate float64,
 ) (failed error) {
-	life := Life
+	life := LimitTTL
 	if rate == 0 {
 		life = minTTL
 	}
 
 	for _, limit := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
-		own := OwnLimit(snap, id).Rate(limit)
+		own := ConfiguredLimit(snap, id).Rate(limit)
 		if own <= 0 || snap.Store(id).Gone() {
 			continue // it has no limit
 		}

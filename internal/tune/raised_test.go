@@ -43,7 +43,7 @@ func runOnce(hook *func()) {
 }
 
 // newTuningFixture returns a fixture in which the run "first" has raised the limit to 30.
-func newTuningFixture(t *testing.T) (*tuningFixture, *Raised) {
+func newTuningFixture(t *testing.T) (*tuningFixture, *RaisedLimits) {
 	t.Helper()
 
 	f := &tuningFixture{
@@ -55,7 +55,7 @@ func newTuningFixture(t *testing.T) (*tuningFixture, *Raised) {
 	}
 
 	first := f.raised("first", 30)
-	if err := new(Raised).Replace(t.Context(), first, false, f.keys, f, f.snap); err != nil {
+	if err := new(RaisedLimits).Replace(t.Context(), first, false, f.keys, f, f.snap); err != nil {
 		t.Fatal(err)
 	}
 
@@ -74,8 +74,8 @@ func (f *tuningFixture) SetStoreLimitTTL(_ context.Context, _ cluster.StoreID, l
 	return nil
 }
 
-func (f *tuningFixture) raised(id string, rate float64) *Raised {
-	return &Raised{ID: id, Until: f.now.Add(Life), AddPeer: map[cluster.StoreID]float64{1: rate}}
+func (f *tuningFixture) raised(id string, rate float64) *RaisedLimits {
+	return &RaisedLimits{ID: id, Until: f.now.Add(LimitTTL), AddPeer: map[cluster.StoreID]float64{1: rate}}
 }
 
 func (f *tuningFixture) restore() {
@@ -94,7 +94,7 @@ func (f *tuningFixture) expect(limit float64, owner string) {
 	}
 
 	if stored == nil {
-		stored = new(Raised)
+		stored = new(RaisedLimits)
 	}
 
 	if f.addPeer != limit || stored.ID != owner {
@@ -137,7 +137,7 @@ func TestSecondRunLeavesLimitsToFirst(t *testing.T) {
 	f, _ := newTuningFixture(t)
 	second := f.raised("second", 60)
 
-	if err := new(Raised).Replace(t.Context(), second, false, f.keys, f, f.snap); !errors.Is(err, ErrTaken) {
+	if err := new(RaisedLimits).Replace(t.Context(), second, false, f.keys, f, f.snap); !errors.Is(err, ErrTaken) {
 		t.Errorf("Replace = %v, want ErrTaken", err)
 	}
 
@@ -150,10 +150,10 @@ func TestSecondRunLeavesLimitsToFirst(t *testing.T) {
 
 func TestSecondRunTakesOverExpiredLimits(t *testing.T) {
 	f, _ := newTuningFixture(t)
-	f.now = f.now.Add(Life)
+	f.now = f.now.Add(LimitTTL)
 	second := f.raised("second", 60)
 
-	if err := new(Raised).Replace(t.Context(), second, false, f.keys, f, f.snap); err != nil {
+	if err := new(RaisedLimits).Replace(t.Context(), second, false, f.keys, f, f.snap); err != nil {
 		t.Fatal(err)
 	}
 

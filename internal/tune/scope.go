@@ -2,7 +2,7 @@
 //
 // PD moves Regions as fast as the store limits allow, by default 15 per minute to each TiKV store. ebb
 // raises the add-peer limits of the target stores with a TTL of a few minutes, so a killed run leaves
-// nothing behind. PD does not report such limits, so ebb keeps them in its state storage; see [Raised].
+// nothing behind. PD does not report such limits, so ebb keeps them in its state storage; see [RaisedLimits].
 package tune
 
 import (
@@ -25,16 +25,16 @@ type Scope struct {
 	maxSpeed float64
 	// own has the configured add-peer limit of each target store that is not unlimited.
 	own      map[cluster.StoreID]float64
-	forecast *placement.Outlook
+	forecast *placement.Forecast
 }
 
 // NewScope returns the scope for a snapshot and the forecast of the scale-in.
-func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
+func NewScope(snap *cluster.Snapshot, o *placement.Forecast) *Scope {
 	s := &Scope{maxSpeed: 1, Err: CheckSupported(snap), own: make(map[cluster.StoreID]float64), forecast: o}
 
-	for _, id := range o.Receivers {
+	for _, id := range o.TargetStores {
 		// PD also treats 0 as unlimited.
-		if own := OwnLimit(snap, id).AddPeer; own > 0 && own < cluster.LimitUnlimited {
+		if own := ConfiguredLimit(snap, id).AddPeer; own > 0 && own < cluster.LimitUnlimited {
 			s.own[id] = own
 			s.maxSpeed = max(s.maxSpeed, o.Fastest/own)
 		}
@@ -44,7 +44,7 @@ func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
 		return s
 	}
 
-	if stay := o.Stay(0); stay > 0 {
+	if stay := o.CountBlocked(0); stay > 0 {
 		s.Err = fmt.Errorf("%s cannot leave; ebb diagnose names the cause", humanize.Plural(stay, "Region"))
 	} else {
 		s.Err = errors.New("no store limit slows down the scale-in")
@@ -53,8 +53,8 @@ func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
 	return s
 }
 
-// OwnLimit returns the configured limit of a store, or the default for its engine if PD lists none.
-func OwnLimit(snap *cluster.Snapshot, id cluster.StoreID) cluster.StoreLimit {
+// ConfiguredLimit returns the configured limit of a store, or the default for its engine if PD lists none.
+func ConfiguredLimit(snap *cluster.Snapshot, id cluster.StoreID) cluster.StoreLimit {
 	limit, listed := snap.Limits[id]
 	if s := snap.Store(id); !listed && s != nil {
 		limit = cluster.DefaultStoreLimit(s.Engine())
@@ -146,9 +146,9 @@ const worstLatency = 500 * time.Millisecond
 
 // Measure returns the observation for [Pace.Step]. speed must have been in force between the two
 // snapshots.
-func (s *Scope) Measure(since, now *cluster.Snapshot, speed float64) (r Reading) {
+func (s *Scope) Measure(since, now *cluster.Snapshot, speed float64) (r Observation) {
 	r.Latency, r.Unknown = Latencies(now.Stores, now.ReadAt)
-	r.Most = s.maxSpeed
+	r.MaxSpeed = s.maxSpeed
 
 	if s.Err != nil {
 		r.Unknown = s.Err.Error()

@@ -25,15 +25,15 @@ func (s *Streams) NewFrame() *Frame {
 		s.frame.Store(f)
 	}
 
-	if f.Live() && s.isInForeground() {
+	if f.IsLive() && s.isInForeground() {
 		_ = s.setEcho(false, setTermios) // an echoed key would move the cursor and displace the frame
 	}
 
 	return f
 }
 
-// Live reports whether Update draws anything.
-func (f *Frame) Live() bool { return f.streams.frame.Load() == f }
+// IsLive reports whether Update draws anything.
+func (f *Frame) IsLive() bool { return f.streams.frame.Load() == f }
 
 // Update replaces the content of the frame. It keeps color codes and escapes other control characters.
 // With no lines it erases the frame.
@@ -69,7 +69,7 @@ func (f *Frame) setHidden(hidden bool) {
 
 // draw overwrites the lines on the screen. To avoid flicker, it erases only the remainder of each line.
 func (f *Frame) draw(lines []string) {
-	if !f.Live() || f.hidden {
+	if !f.IsLive() || f.hidden {
 		return
 	}
 

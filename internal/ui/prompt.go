@@ -109,7 +109,7 @@ func (p terminalPrompter) showList(ctx context.Context, list survey.Prompt, answ
 	}
 	defer p.Restore()
 
-	core.DisableColor = !p.Err.Color()
+	core.DisableColor = !p.Err.HasColor()
 
 	return survey.AskOne(list, answer,
 		survey.WithStdio(&keyboard{ctx: ctx}, os.Stderr, os.Stderr), // survey defaults to stdout, which is reserved for data

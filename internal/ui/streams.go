@@ -28,7 +28,7 @@ import (
 )
 
 // Streams are the standard streams and the properties of their terminals. The program gets them from
-// [System], and tests from [Test]. No other code uses os.Stdout.
+// [System], and tests from [NewTestStreams]. No other code uses os.Stdout.
 type Streams struct {
 	In       io.Reader
 	Out, Err *Output
@@ -76,10 +76,10 @@ func (s *Streams) Hint(format string, args ...any) {
 	s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", fmt.Sprintf(format, args...))
 }
 
-// Outlive keeps the process running if the reader of its output exits, as head(1) does, and discards
+// IgnoreBrokenPipe keeps the process running if the reader of its output exits, as head(1) does, and discards
 // further output. Otherwise SIGPIPE would kill the process, possibly in the middle of a change. Calling
 // end restores the default.
-func (s *Streams) Outlive() (end func()) {
+func (s *Streams) IgnoreBrokenPipe() (end func()) {
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, syscall.SIGPIPE)
 	s.ignorePipeCount.Add(1)
@@ -163,8 +163,8 @@ func (o *Output) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Failure returns and clears the last write error, so that callers do not have to check every write.
-func (o *Output) Failure() error {
+// TakeWriteError returns and clears the last write error, so that callers do not have to check every write.
+func (o *Output) TakeWriteError() error {
 	if err := o.failed.Swap(nil); err != nil {
 		return fmt.Errorf("write output: %w", *err)
 	}
@@ -216,15 +216,15 @@ func (o *Output) Paragraph(lines []string) {
 // IsTerminal reports whether the output is a terminal.
 func (o *Output) IsTerminal() bool { return o.tty }
 
-// Wide returns the value set by [Streams.SetWide].
-func (o *Output) Wide() bool { return o.streams.wide }
+// IsWide returns the value set by [Streams.SetWide].
+func (o *Output) IsWide() bool { return o.streams.wide }
 
 // CanRedraw reports whether the output supports cursor movement. It is false for pipes and for TERM=dumb
 // (serial consoles, shells in editors, some CI logs).
 func (o *Output) CanRedraw() bool { return o.tty && o.streams.Getenv("TERM") != "dumb" }
 
-// Color reports whether colors are enabled (see https://no-color.org).
-func (o *Output) Color() bool { return o.CanRedraw() && o.streams.Getenv("NO_COLOR") == "" }
+// HasColor reports whether colors are enabled (see https://no-color.org).
+func (o *Output) HasColor() bool { return o.CanRedraw() && o.streams.Getenv("NO_COLOR") == "" }
 
 // Width returns the current number of columns, or 0 if the output is not a terminal.
 func (o *Output) Width() int {
@@ -258,7 +258,7 @@ const (
 )
 
 // Paint applies a style to text if colors are enabled. It does not [Clean] the text.
-func (o *Output) Paint(style Style, text string) string { return style.paint(text, o.Color()) }
+func (o *Output) Paint(style Style, text string) string { return style.paint(text, o.HasColor()) }
 
 func (s Style) paint(text string, color bool) string {
 	if !color || s == "" || text == "" {

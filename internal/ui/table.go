@@ -37,16 +37,16 @@ func Text(name string, drop int, text string) Cell {
 	return Cell{Name: name, Text: Clean(text), dropOrder: drop, align: tw.AlignLeft}
 }
 
-// Figure is like Text, but aligns to the right.
-func Figure(name string, drop int, text string) Cell {
+// Number is like Text, but aligns to the right.
+func Number(name string, drop int, text string) Cell {
 	c := Text(name, drop, text)
 	c.align = tw.AlignRight
 
 	return c
 }
 
-// In returns the cell with a style.
-func (c Cell) In(style Style) Cell {
+// WithStyle returns the cell with a style.
+func (c Cell) WithStyle(style Style) Cell {
 	c.style = style
 	return c
 }
@@ -57,9 +57,9 @@ func (c Cell) Optional() Cell {
 	return c
 }
 
-// Shrinks allows the column to be narrowed to least columns. Its text is then wrapped, and long words are
+// WithMinWidth allows the column to be narrowed to least columns. Its text is then wrapped, and long words are
 // truncated.
-func (c Cell) Shrinks(least int) Cell {
+func (c Cell) WithMinWidth(least int) Cell {
 	c.minWidth = least
 	return c
 }
@@ -68,13 +68,13 @@ func (c Cell) Shrinks(least int) Cell {
 // pipe is never truncated.
 func (o *Output) Table(rows [][]Cell) {
 	width := o.Width()
-	if o.Wide() {
+	if o.IsWide() {
 		width = 0
 	}
 
-	shown, missing := fitColumns(buildColumns(rows, o.Wide()), width)
+	shown, missing := fitColumns(buildColumns(rows, o.IsWide()), width)
 
-	for _, line := range renderColumns(shown, width, o.Color()) {
+	for _, line := range renderColumns(shown, width, o.HasColor()) {
 		o.Printf("%s\n", line)
 	}
 

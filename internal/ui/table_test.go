@@ -15,15 +15,15 @@ func storeTable() [][]Cell {
 
 		return []Cell{
 			Text("ID", 0, v[0]),
-			Figure("Store", 1, v[1]),
+			Number("Store", 1, v[1]),
 			Text("Role", 2, v[2]),
-			Text("Status", 0, v[3]).In(style),
-			Figure("Heartbeat", 4, v[4]),
-			Figure("Leaders", 2, v[5]),
-			Figure("Regions", 0, v[6]),
-			Figure("Size", 3, v[7]),
+			Text("Status", 0, v[3]).WithStyle(style),
+			Number("Heartbeat", 4, v[4]),
+			Number("Leaders", 2, v[5]),
+			Number("Regions", 0, v[6]),
+			Number("Size", 3, v[7]),
 			Text("Labels", 6, v[8]),
-			Text("Data Dir", 0, v[9]).Shrinks(12),
+			Text("Data Dir", 0, v[9]).WithMinWidth(12),
 		}
 	}
 
@@ -40,7 +40,7 @@ func storeTable() [][]Cell {
 
 func TestTable(t *testing.T) {
 	for name, width := range map[string]int{"40": 40, "80-color": 80, "200": 200} {
-		streams := Test("")
+		streams := NewTestStreams("")
 		streams.SetTTY(true, true, true)
 		streams.SetSize(width, 24)
 

@@ -14,8 +14,8 @@ type TestStreams struct {
 	env map[string]string
 }
 
-// Test returns streams over buffers, with the given text on stdin.
-func Test(stdin string) *TestStreams {
+// NewTestStreams returns streams over buffers, with the given text on stdin.
+func NewTestStreams(stdin string) *TestStreams {
 	s := &Streams{In: strings.NewReader(stdin)}
 	t := &TestStreams{Streams: s, OutBuf: new(Buffer), ErrBuf: new(Buffer), env: make(map[string]string)}
 

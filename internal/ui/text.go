@@ -117,9 +117,9 @@ func HangLines(head, text string, width int) (lines []string) {
 	return lines
 }
 
-// Share formats a fraction as a percentage with one decimal, such as "61.7%". It rounds down, so that
+// FormatShare formats a fraction as a percentage with one decimal, such as "61.7%". It rounds down, so that
 // "100.0%" means complete.
-func Share(part float64) string {
+func FormatShare(part float64) string {
 	tenths := math.Floor(part*1000 + 1e-9) // compensate for floating-point error
 	return fmt.Sprintf("%.1f%%", tenths/10)
 }

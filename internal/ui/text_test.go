@@ -76,10 +76,10 @@ func TestHangLines(t *testing.T) {
 func TestNumbers(t *testing.T) {
 	for got, want := range map[string]string{
 		humanize.Count(999): "999", humanize.Count(1234567): "1,234,567", humanize.Count(-1000): "-1,000", humanize.Count(-12): "-12",
-		humanize.Counted(1, "Region"): "1 Region", humanize.Counted(1200, "Region"): "1,200 Regions",
+		humanize.CountWithNoun(1, "Region"): "1 Region", humanize.CountWithNoun(1200, "Region"): "1,200 Regions",
 		humanize.Age(3900 * time.Millisecond): "3s", humanize.Age(4 * time.Minute): "4m", humanize.Age(5 * time.Hour): "5h",
 		humanize.Age(80 * time.Hour): "3d",
-		Share(0.99999):               "99.9%", Share(0.29): "29.0%", Share(1): "100.0%",
+		FormatShare(0.99999):         "99.9%", FormatShare(0.29): "29.0%", FormatShare(1): "100.0%",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)
@@ -88,7 +88,7 @@ func TestNumbers(t *testing.T) {
 }
 
 func TestOutput(t *testing.T) {
-	s := Test("")
+	s := NewTestStreams("")
 	if s.Out.Width() != 0 || s.Out.Paint(Green, "Up") != "Up" {
 		t.Error("a pipe has a size or colours")
 	}
@@ -102,7 +102,7 @@ func TestOutput(t *testing.T) {
 	for key, value := range map[string]string{"NO_COLOR": "1", "TERM": "dumb"} {
 		s.Setenv(key, value)
 
-		if s.Out.Color() {
+		if s.Out.HasColor() {
 			t.Errorf("colour with %s=%s", key, value)
 		}
 
@@ -113,7 +113,7 @@ func TestOutput(t *testing.T) {
 // Output appears above a live frame. The frame fits the terminal, even after a resize has wrapped its
 // lines.
 func TestFrame(t *testing.T) {
-	s := Test("")
+	s := NewTestStreams("")
 	s.NewFrame().Update("not in a pipe")
 
 	s.SetTTY(true, true, true)

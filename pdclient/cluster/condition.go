@@ -44,9 +44,9 @@ var (
 	Full = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
 		return s.hasRecentHeartbeat(now) && s.LowSpace(snap.Schedule) == Yes
 	}}
-	// Busy stores are overloaded; see Snapshot.Load.
+	// Busy stores are overloaded; see Snapshot.OverloadIndicators.
 	Busy = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
-		return s.hasRecentHeartbeat(now) && len(snap.Load(s)) > 0
+		return s.hasRecentHeartbeat(now) && len(snap.OverloadIndicators(s)) > 0
 	}}
 	// Evicted stores are in PD's evict-leader scheduler.
 	Evicted = Condition{Lead, func(s *Store, _ time.Time, snap *Snapshot) bool {
@@ -63,7 +63,7 @@ func (s *Snapshot) Has(store *Store, c Condition) bool {
 
 // With returns the stores that have a condition.
 func (s *Snapshot) With(c Condition) []*Store {
-	return StoresThat(s.Stores, func(store *Store) bool { return s.Has(store, c) })
+	return FilterStores(s.Stores, func(store *Store) bool { return s.Has(store, c) })
 }
 
 // Can reports whether a store is neither gone nor destroyed, and no condition bars the ability.
@@ -84,8 +84,8 @@ var emptySnapshot Snapshot
 // see connected.
 func (s *Store) canVote(now time.Time) bool { return s.can(Vote, now, &emptySnapshot) }
 
-// Load returns the indicators of overload on a store, named as in PD.
-func (s *Snapshot) Load(store *Store) (signs []string) {
+// OverloadIndicators returns the indicators of overload on a store, named as in PD.
+func (s *Snapshot) OverloadIndicators(store *Store) (signs []string) {
 	if store.IsBusy {
 		signs = append(signs, "is_busy")
 	}
@@ -161,12 +161,12 @@ func (m Stores) isConnected(a, b StoreID) bool {
 // isCutOff reports whether a live store cannot reach most of the other TiKV stores. It only identifies the
 // faulty store; quorum verdicts use connected.
 func (s *Store) isCutOff(now time.Time, snap *Snapshot) bool {
-	missed := StoresThat(snap.Stores, func(other *Store) bool { return s.hasLostContact(other) || other.hasLostContact(s) })
+	missed := FilterStores(snap.Stores, func(other *Store) bool { return s.hasLostContact(other) || other.hasLostContact(s) })
 	if len(missed) == 0 || !s.Live(now) {
 		return false
 	}
 
-	others := StoresThat(snap.Stores, func(other *Store) bool {
+	others := FilterStores(snap.Stores, func(other *Store) bool {
 		return other.ID != s.ID && other.Engine() == TiKV && other.Live(now)
 	})
 

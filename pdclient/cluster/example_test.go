@@ -19,7 +19,7 @@ func Example() {
 	region := &cluster.Region{ID: 10, Peers: peers, Leader: peers[0]}
 
 	for _, lost := range []map[cluster.StoreID]bool{{3: true}, {2: true, 3: true}} {
-		verdict := cluster.JudgeLoss(region, stores, lost, now)
+		verdict := cluster.EvaluateLoss(region, stores, lost, now)
 		fmt.Printf("%d lost: %s (%s)\n", len(lost), verdict.Answer, verdict.Reason)
 	}
 	// Output:

@@ -77,7 +77,7 @@ func (s *Store) isUpTiKV() bool { return s.State == Up && s.Engine() == TiKV }
 
 // machines are the hosts on which several TiKV stores are Up, each with its stores by id.
 func (s *Snapshot) machines() (shared []Machine) {
-	up := StoresThat(s.Stores, (*Store).isUpTiKV)
+	up := FilterStores(s.Stores, (*Store).isUpTiKV)
 	slices.SortFunc(up, func(a, b *Store) int { return cmp.Compare(a.ID, b.ID) })
 
 	on := make(map[string][]*Store)
@@ -103,7 +103,7 @@ func (s *Snapshot) machines() (shared []Machine) {
 // machine as several and may put two replicas of a Region on it. A machine that runs all stores is
 // omitted, because labels make no difference there.
 func (s *Snapshot) Misplaced() []Machine {
-	labels, up := s.LocationLabels(), StoresThat(s.Stores, (*Store).isUpTiKV)
+	labels, up := s.LocationLabels(), FilterStores(s.Stores, (*Store).isUpTiKV)
 
 	return slices.DeleteFunc(s.machines(), func(m Machine) bool {
 		place := m.Stores[0].Location(labels)

@@ -52,7 +52,7 @@ type LossVerdict struct {
 	LastTiFlash bool `json:"last_tiflash,omitempty"`
 }
 
-// JudgeLoss evaluates whether a Region survives the permanent loss of every store in lost. Of the other
+// EvaluateLoss evaluates whether a Region survives the permanent loss of every store in lost. Of the other
 // stores, only live ones count.
 //
 // The result is Yes only if a majority of the voters in each half of the configuration is live and not
@@ -62,9 +62,9 @@ type LossVerdict struct {
 // last entries, the remaining peer with data cannot win an election. A leader has all entries.
 //
 // A store counts as dead if it is unknown to PD, Tombstone, destroyed, Disconnected or Down, whether or
-// not it is in lost. The result is CannotTell if it depends on stores that have not yet sent a heartbeat
+// not it is in lost. The result is Inconclusive if it depends on stores that have not yet sent a heartbeat
 // to this PD leader.
-func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
+func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
 	v := LossVerdict{Joint: r.InJointState(), LastTiFlash: losesTiFlash(r, stores, lost, now)}
 	var lead *Peer
 
@@ -80,7 +80,7 @@ func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) L
 		v.Answer, v.Reason = Yes, LossKeepsMajority
 		switch {
 		case !isLeader(r, lead):
-			v.Answer, v.Reason = CannotTell, LossLeaderGone
+			v.Answer, v.Reason = Inconclusive, LossLeaderGone
 		case !slices.ContainsFunc(r.Peers, func(p Peer) bool { return lost[p.StoreID] && p.Role != Learner }):
 			v.Reason = LossLearnersOnly
 		}
@@ -170,12 +170,12 @@ func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 	return !heard || s.canVote(now)
 }
 
-// JudgeSuddenLoss is like JudgeLoss for stores that are still running and fail now. If the lost leader is
+// EvaluateSuddenLoss is like EvaluateLoss for stores that are still running and fail now. If the lost leader is
 // live, PD's record of the Region is current and the remaining majority has every committed entry (Raft
 // section 5.4), so it elects another leader. Witnesses vote but store no entries, so with witnesses the
-// result is CannotTell.
-func JudgeSuddenLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
-	v := JudgeLoss(r, stores, lost, now)
+// result is Inconclusive.
+func EvaluateSuddenLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
+	v := EvaluateLoss(r, stores, lost, now)
 	if v.Reason != LossLeaderGone || !lost[r.Leader.StoreID] || !LeaderLive(r, stores, now) || hasWitness(r) {
 		return v
 	}
@@ -189,9 +189,9 @@ func JudgeSuddenLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.T
 	return v
 }
 
-// KeepPDLeader returns a warning for scale-ins with leaderless Regions, or "" for versions
+// PDLeaderWarning returns a warning for scale-ins with leaderless Regions, or "" for versions
 // of PD that keep such a store Offline.
-func KeepPDLeader(pdVersion string) string {
+func PDLeaderWarning(pdVersion string) string {
 	if !ParseRelease(pdVersion).AtLeast(9, 0) {
 		return ""
 	}
@@ -212,9 +212,9 @@ type EarlyTombstone struct {
 	Recovered bool `json:"recovered,omitempty"`
 }
 
-// JudgeTombstone counts the Regions that remain on a Tombstone store, and those that may need it for their
+// EvaluateTombstone counts the Regions that remain on a Tombstone store, and those that may need it for their
 // quorum. It stops at the first error in Regions.
-func JudgeTombstone(
+func EvaluateTombstone(
 	regions iter.Seq2[Region, error], id StoreID, stores Stores, now time.Time,
 ) (EarlyTombstone, error) {
 	var e EarlyTombstone
@@ -237,7 +237,7 @@ func JudgeTombstone(
 // stopped. The leader can be on that store, because PD ignores reports of a Tombstone
 // store. The other peers then elect a leader, unless only a witness has the last entries.
 func ServesWithout(r *Region, id StoreID, stores Stores, now time.Time) bool {
-	v := JudgeLoss(r, stores, map[StoreID]bool{id: true}, now)
+	v := EvaluateLoss(r, stores, map[StoreID]bool{id: true}, now)
 	return v.Answer == Yes || v.Reason == LossLeaderGone && !hasWitness(r)
 }
 
@@ -266,11 +266,11 @@ func (e *EarlyTombstone) Advice() string {
 func (e *EarlyTombstone) Sentence(s *Store) string {
 	if e.Recovered {
 		return fmt.Sprintf("an unsafe recovery has removed %s; %s a replica on it", s,
-			humanize.Agree(e.Regions, "Region", "still has", "still have"))
+			humanize.PluralWithVerb(e.Regions, "Region", "still has", "still have"))
 	}
 
 	text := fmt.Sprintf("PD calls %s Tombstone, but %s a peer on it", s,
-		humanize.Agree(e.Regions, "Region", "still has", "still have"))
+		humanize.PluralWithVerb(e.Regions, "Region", "still has", "still have"))
 
 	if e.Needed.Count > 0 {
 		text += fmt.Sprintf("; %d can have no live majority without it", e.Needed.Count)

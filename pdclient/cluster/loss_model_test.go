@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// This file has an independent model of JudgeLoss that simulates Raft elections. It shares no code with
-// JudgeLoss.
+// This file has an independent model of EvaluateLoss that simulates Raft elections. It shares no code with
+// EvaluateLoss.
 
 // condition is the state of a peer in the model.
 type condition int
@@ -170,7 +170,7 @@ func modelRegion(peers []modelPeer, leader int) *Region {
 	return r
 }
 
-// lossProof compares JudgeLoss with the model for many Regions.
+// lossProof compares EvaluateLoss with the model for many Regions.
 type lossProof struct {
 	t      *testing.T
 	stores Stores
@@ -191,7 +191,7 @@ func (l *lossProof) check(peers []modelPeer) {
 			known = -1
 		}
 
-		v := JudgeLoss(modelRegion(peers, leader), l.stores, l.lost, testNow)
+		v := EvaluateLoss(modelRegion(peers, leader), l.stores, l.lost, testNow)
 		l.cases.Add(1)
 
 		switch v.Answer {
@@ -253,7 +253,7 @@ func modelOptions(roles []PeerRole, witnesses bool, in ...condition) []modelPeer
 }
 
 // TestJudgeLossAgainstRaft checks all small Regions. The result must not be Yes if the Region could lose
-// data or become unavailable, No if it could survive, or CannotTell if it would certainly survive.
+// data or become unavailable, No if it could survive, or Inconclusive if it would certainly survive.
 func TestJudgeLossAgainstRaft(t *testing.T) {
 	all := []PeerRole{Voter, Learner, IncomingVoter, DemotingVoter}
 	voting := []PeerRole{Voter, IncomingVoter, DemotingVoter}

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Answer is a three-valued result. The zero value is CannotTell, so that an unset result is never Yes.
+// Answer is a three-valued result. The zero value is Inconclusive, so that an unset result is never Yes.
 type Answer int
 
 // The values of Answer.
 const (
-	CannotTell Answer = iota
+	Inconclusive Answer = iota
 	Yes
 	No
 )
@@ -22,7 +22,7 @@ func (a Answer) String() string { return answerNames[a] }
 // MarshalText encodes a as "yes", "no" or "cannot tell".
 func (a Answer) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-// UnmarshalText is the inverse of MarshalText. Unknown text decodes as CannotTell.
+// UnmarshalText is the inverse of MarshalText. Unknown text decodes as Inconclusive.
 func (a *Answer) UnmarshalText(text []byte) error {
 	*a = Answer(max(slices.Index(answerNames, string(text)), 0))
 	return nil

@@ -102,14 +102,14 @@ func TestJudgeRemoval(t *testing.T) {
 			"live* live !live",
 			"live* live !unheard",
 		}},
-		{CannotTell, RemovalNotHeard, []string{
+		{Inconclusive, RemovalNotHeard, []string{
 			"live* unheard orphan",
 			"live live unheard* orphan",
 		}},
 	} {
 		for _, peers := range tt.regions {
 			r, going := regionOf(peers)
-			if v := JudgeRemoval(r, going[0], reportedStores(), testNow); v.Answer != tt.want || v.Reason != tt.reason {
+			if v := EvaluateRemoval(r, going[0], reportedStores(), testNow); v.Answer != tt.want || v.Reason != tt.reason {
 				t.Errorf("%s: %+v, want %v, %s", peers, v, tt.want, tt.reason)
 			}
 		}
@@ -129,11 +129,11 @@ func TestMalformedRegionIsNeverSafe(t *testing.T) {
 		r, going := regionOf("live* live live orphan live live")
 		stubResponse(r)
 
-		if v := JudgeRemoval(r, going[0], reportedStores(), testNow); v.Answer == Yes {
+		if v := EvaluateRemoval(r, going[0], reportedStores(), testNow); v.Answer == Yes {
 			t.Errorf("%s: removal %+v", name, v)
 		}
 
-		if v := JudgeLoss(r, reportedStores(), lossOf(going...), testNow); v.Answer != CannotTell {
+		if v := EvaluateLoss(r, reportedStores(), lossOf(going...), testNow); v.Answer != Inconclusive {
 			t.Errorf("%s: loss %+v", name, v)
 		}
 	}
@@ -155,16 +155,16 @@ func TestJudgeLoss(t *testing.T) {
 		{"witness-live witness-live !live*", No, LossOnlyWitnesses, ""},
 		{"live* incoming-live incoming-live !demoting-live !demoting-live", No, LossNoOldMajority, ""},
 		{"live* !incoming-live !incoming-live demoting-live demoting-live", No, LossNoNewMajority, ""},
-		{"live* unheard !live", CannotTell, LossNotHeard, ""},
-		{"!live* live live", CannotTell, LossLeaderGone, LossElects},
-		{"!live live live", CannotTell, LossLeaderGone, ""},
-		{"!disconnected* live live", CannotTell, LossLeaderGone, ""},
-		{"!down* live live", CannotTell, LossLeaderGone, ""},
-		{"!learner-live* live live", CannotTell, LossLeaderGone, ""},
-		{"!live* live witness-live", CannotTell, LossLeaderGone, ""},
+		{"live* unheard !live", Inconclusive, LossNotHeard, ""},
+		{"!live* live live", Inconclusive, LossLeaderGone, LossElects},
+		{"!live live live", Inconclusive, LossLeaderGone, ""},
+		{"!disconnected* live live", Inconclusive, LossLeaderGone, ""},
+		{"!down* live live", Inconclusive, LossLeaderGone, ""},
+		{"!learner-live* live live", Inconclusive, LossLeaderGone, ""},
+		{"!live* live witness-live", Inconclusive, LossLeaderGone, ""},
 	} {
 		r, going := regionOf(tt.peers)
-		if v := JudgeLoss(r, reportedStores(), lossOf(going...), testNow); v.Answer != tt.want || v.Reason != tt.reason {
+		if v := EvaluateLoss(r, reportedStores(), lossOf(going...), testNow); v.Answer != tt.want || v.Reason != tt.reason {
 			t.Errorf("%s: %+v, want %v, %s", tt.peers, v, tt.want, tt.reason)
 		}
 
@@ -172,7 +172,7 @@ func TestJudgeLoss(t *testing.T) {
 			tt.want, tt.reason = Yes, tt.sudden
 		}
 
-		v := JudgeSuddenLoss(r, reportedStores(), lossOf(going...), testNow)
+		v := EvaluateSuddenLoss(r, reportedStores(), lossOf(going...), testNow)
 		if v.Answer != tt.want || v.Reason != tt.reason {
 			t.Errorf("%s, suddenly: %+v, want %v, %s", tt.peers, v, tt.want, tt.reason)
 		}
@@ -193,7 +193,7 @@ func TestTheLastTiFlashReplica(t *testing.T) {
 			stores[p.StoreID].Labels = []Label{{EngineLabel, "tiflash"}}
 		}
 
-		if v := JudgeLoss(r, stores, lossOf(going...), testNow); v.Answer != Yes || v.LastTiFlash != want {
+		if v := EvaluateLoss(r, stores, lossOf(going...), testNow); v.Answer != Yes || v.LastTiFlash != want {
 			t.Errorf("%s: %+v", peers, v)
 		}
 	}
@@ -208,7 +208,7 @@ func TestQuorumUnderNetworkPartition(t *testing.T) {
 		{"live* live live", "02 12", Yes},
 		{"live* live live", "20 21", Yes},
 		{"live* live live", "02", Yes},
-		{"live live live*", "02 12", CannotTell},
+		{"live live live*", "02 12", Inconclusive},
 		{"live* !live live", "02", No},
 		{"live* live live live live", "03 04 13 14 23 24", Yes},
 		{"live* live live live", "02 03 12 13", No},
@@ -226,11 +226,11 @@ func TestQuorumUnderNetworkPartition(t *testing.T) {
 			stores[r.Peers[cut[0]-'0'].StoreID].NetworkSlowScore[r.Peers[cut[1]-'0'].StoreID] = 100
 		}
 
-		if v := JudgeLoss(r, stores, lossOf(going...), testNow); v.Answer != tt.want {
+		if v := EvaluateLoss(r, stores, lossOf(going...), testNow); v.Answer != tt.want {
 			t.Errorf("%s, cut %s: %+v, want %v", tt.peers, tt.cuts, v, tt.want)
 		}
 
-		if going != nil && JudgeRemoval(r, going[0], stores, testNow).Answer != No {
+		if going != nil && EvaluateRemoval(r, going[0], stores, testNow).Answer != No {
 			t.Errorf("%s, cut %s: the peer may be removed", tt.peers, tt.cuts)
 		}
 	}
@@ -256,7 +256,7 @@ func TestJudgeTombstone(t *testing.T) {
 		for _, cutOff := range []error{nil, io.ErrUnexpectedEOF} {
 			list := func(yield func(Region, error) bool) { yield(*r, cutOff) }
 
-			e, err := JudgeTombstone(list, going[0], reportedStores(), testNow)
+			e, err := EvaluateTombstone(list, going[0], reportedStores(), testNow)
 			if !errors.Is(err, cutOff) || err == nil && e.Advice() != want {
 				t.Errorf("%s: %s, %v", peers, e.Advice(), err)
 			}

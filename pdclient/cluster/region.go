@@ -234,17 +234,17 @@ type Operator struct {
 	Text        string        `json:"text"`
 }
 
-// TakesOff reports whether the operator takes the Region's peer off a store: "mv peer:
+// RemovesPeerFrom reports whether the operator takes the Region's peer off a store: "mv peer:
 // store [4] to [5]" or "rm peer: store [4]" (operator.Builder, PD 4.0 to master).
-func (o *Operator) TakesOff(store StoreID) bool {
+func (o *Operator) RemovesPeerFrom(store StoreID) bool {
 	change, list, _ := strings.Cut(o.Brief, " peer: store [")
 	list, _, _ = strings.Cut(list, "]")
 
 	return (change == "mv" || change == "rm") && slices.Contains(strings.Fields(list), store.String())
 }
 
-// StepsAhead returns the steps from the current one on.
-func (o *Operator) StepsAhead() []string {
+// RemainingSteps returns the steps from the current one on.
+func (o *Operator) RemainingSteps() []string {
 	return o.Steps[min(max(o.CurrentStep, 0), len(o.Steps)):]
 }
 

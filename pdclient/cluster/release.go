@@ -33,14 +33,14 @@ func (r Release) AtLeast(major, minor int) bool {
 	return cmp.Or(r.Major-major, r.Minor-minor) >= 0
 }
 
-// Reached reports whether PD has a feature that was added in 26.3 or later. The result is CannotTell for
+// Reached reports whether PD has a feature that was added in 26.3 or later. The result is Inconclusive for
 // an unknown release and for 9.0 betas, because all builds of the master branch have that version too.
 func (r Release) Reached(major, minor int) Answer {
 	switch {
 	case r.AtLeast(major, minor):
 		return Yes
 	case !r.Known() || r.Major == 9:
-		return CannotTell
+		return Inconclusive
 	}
 
 	return No

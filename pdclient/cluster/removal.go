@@ -46,7 +46,7 @@ type RemovalVerdict struct {
 	Votes QuorumReport `json:"votes"`
 }
 
-// JudgeRemoval evaluates whether a Region's peer on a removed store can be removed such that the change is
+// EvaluateRemoval evaluates whether a Region's peer on a removed store can be removed such that the change is
 // certain to commit and the Region stays available.
 //
 // The result is Yes only if the store is unknown to PD or Tombstone, the Region is not in a joint state,
@@ -58,7 +58,7 @@ type RemovalVerdict struct {
 // voter and such an orphan: the live voter and the orphan could commit the removal, which would leave one
 // live and one dead voter. A majority of the old size is also a majority of the new size, so under this
 // rule the Region stays writable.
-func JudgeRemoval(r *Region, store StoreID, stores Stores, now time.Time) RemovalVerdict {
+func EvaluateRemoval(r *Region, store StoreID, stores Stores, now time.Time) RemovalVerdict {
 	p := r.PeerOn(store)
 	lead, votes, _ := elect(r, stores, func(other *Peer) bool {
 		return other.StoreID != store && PeerLive(r, other, stores, now)
@@ -87,13 +87,13 @@ func JudgeRemoval(r *Region, store StoreID, stores Stores, now time.Time) Remova
 	return v
 }
 
-// explainRemovalRefusal returns no, or CannotTell if stores that have not sent a heartbeat to this
+// explainRemovalRefusal returns no, or Inconclusive if stores that have not sent a heartbeat to this
 // PD leader yet can turn out to be live.
 func explainRemovalRefusal(r *Region, store StoreID, stores Stores, now time.Time, sure QuorumReport) (Answer, RemovalReason) {
 	lead, _, _ := elect(r, stores, func(p *Peer) bool { return p.StoreID != store && peerMayLive(r, p, stores, now) })
 	switch {
 	case isLeader(r, lead):
-		return CannotTell, RemovalNotHeard
+		return Inconclusive, RemovalNotHeard
 	case !sure.OK():
 		return No, RemovalNoMajority
 	}

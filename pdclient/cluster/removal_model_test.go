@@ -2,8 +2,8 @@ package cluster
 
 import "math/bits"
 
-// This file has an independent model of JudgeRemoval that tries all sets of running processes. It uses
-// only the rules of Raft and shares no code with JudgeRemoval.
+// This file has an independent model of EvaluateRemoval that tries all sets of running processes. It uses
+// only the rules of Raft and shares no code with EvaluateRemoval.
 
 // processState describes whether the process of a peer is running.
 type processState uint8

@@ -144,7 +144,7 @@ type space struct {
 	most, mostLearners int
 }
 
-// TestJudgeRemovalAgainstRaft compares JudgeRemoval with the model for many Regions,
+// TestJudgeRemovalAgainstRaft compares EvaluateRemoval with the model for many Regions,
 // leaders and peers to remove. EBB_EXHAUSTIVE=1 takes all Regions with up to five voters
 // and two learners, which needs about 20 minutes of CPU time.
 func TestJudgeRemovalAgainstRaft(t *testing.T) {
@@ -209,13 +209,13 @@ func TestJudgeRemovalAgainstRaft(t *testing.T) {
 	proof.report()
 }
 
-// allowedRefusals are the reasons for which JudgeRemoval may refuse a removal that Raft
+// allowedRefusals are the reasons for which EvaluateRemoval may refuse a removal that Raft
 // allows. Any other such refusal is an error. For orphans, all of them are.
 var allowedRefusals = map[RemovalReason]string{
 	RemovalStoreKnown: "no orphan: PD moves the peers of a store that it knows itself, and never below the majority",
 }
 
-// removalProof compares JudgeRemoval with the model.
+// removalProof compares EvaluateRemoval with the model.
 type removalProof struct {
 	t      *testing.T
 	stores Stores
@@ -243,7 +243,7 @@ func newRemovalProof(t *testing.T) *removalProof {
 
 func newRemovalCount() removalCount {
 	return removalCount{
-		verdicts: map[Answer]map[RemovalReason]int{Yes: {}, No: {}, CannotTell: {}},
+		verdicts: map[Answer]map[RemovalReason]int{Yes: {}, No: {}, Inconclusive: {}},
 		refusals: make(map[RemovalReason]int),
 	}
 }
@@ -279,7 +279,7 @@ func (p *removalProof) report() {
 		{No, []RemovalReason{
 			RemovalStoreKnown, RemovalJoint, RemovalIsLeader, RemovalNoLeader, RemovalLeaderDead, RemovalNoMajority,
 		}},
-		{CannotTell, []RemovalReason{RemovalNotHeard}},
+		{Inconclusive, []RemovalReason{RemovalNotHeard}},
 	} {
 		got := p.total.verdicts[expect.answer]
 		p.t.Logf("%v: %v", expect.answer, got)
@@ -373,7 +373,7 @@ func first(peers []reportedPeer, i, leader int) int {
 
 func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim int) {
 	run.cases++
-	v := JudgeRemoval(r, r.Peers[victim].StoreID, run.stores, testNow)
+	v := EvaluateRemoval(r, r.Peers[victim].StoreID, run.stores, testNow)
 	run.verdicts[v.Answer][v.Reason]++
 	worst, best := run.model(peers, leader, victim)
 
@@ -456,7 +456,7 @@ func (run *removalRun) sequence(r *Region, peers []reportedPeer, leader, victim 
 
 		more = true
 
-		v := JudgeRemoval(&next, next.Peers[i].StoreID, run.stores, testNow)
+		v := EvaluateRemoval(&next, next.Peers[i].StoreID, run.stores, testNow)
 		if worst, _ := run.model(left, leader, i); v.Answer != Yes || !worst {
 			run.fail("an orphan is stuck after another was removed", v, left, leader, i)
 			continue

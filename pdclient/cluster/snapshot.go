@@ -101,8 +101,8 @@ func (s *Snapshot) LeaderURL() string {
 	return cmp.Or(s.Members.Leader.ClientURLs...)
 }
 
-// TellsLatency reports whether any store reports its write latency, which needs PD and TiKV 6.6.
-func (s *Snapshot) TellsLatency() bool {
+// HasWriteLatency reports whether any store reports its write latency, which needs PD and TiKV 6.6.
+func (s *Snapshot) HasWriteLatency() bool {
 	return slices.ContainsFunc(s.Stores, func(store Store) bool { return store.WriteLatency != nil })
 }
 
@@ -136,8 +136,8 @@ func (s *Snapshot) Zone(store *Store) string {
 	return strings.Join(parts, "/")
 }
 
-// Stopped returns the reason why PD's checkers schedule nothing, or "" if the snapshot shows none.
-func (s *Snapshot) Stopped() string {
+// SchedulingStopReason returns the reason why PD's checkers schedule nothing, or "" if the snapshot shows none.
+func (s *Snapshot) SchedulingStopReason() string {
 	checker := "rule"
 	if s.Replication != nil && !s.Replication.EnablePlacementRules {
 		checker = "replica"

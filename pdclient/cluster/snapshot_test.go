@@ -61,13 +61,13 @@ func TestParseRelease(t *testing.T) {
 
 	// PD 8.5 keeps a store with Regions Offline, whoever leads.
 	for text, want := range map[string]Answer{
-		"v26.3.1": Yes, "v27.1.0": Yes, "v8.5.7": No, "v9.0.0-beta.2.pre": CannotTell, "None": CannotTell,
+		"v26.3.1": Yes, "v27.1.0": Yes, "v8.5.7": No, "v9.0.0-beta.2.pre": Inconclusive, "None": Inconclusive,
 	} {
 		if got := ParseRelease(text).Reached(26, 3); got != want {
 			t.Errorf("%q has reached 26.3: %v, want %v", text, got, want)
 		}
 
-		if warns := KeepPDLeader(text) != ""; warns != (want != No && text != "None") {
+		if warns := PDLeaderWarning(text) != ""; warns != (want != No && text != "None") {
 			t.Errorf("%q: warning of a new PD leader: %t", text, warns)
 		}
 	}

@@ -234,8 +234,8 @@ func (s *Store) Gone() bool { return s == nil || s.State == Tombstone }
 // Leaving reports whether PD is moving Regions off the store.
 func (s *Store) Leaving() bool { return s.State == Offline }
 
-// StoresThat returns the stores that keep accepts. It does not copy them.
-func StoresThat(list []Store, keep func(*Store) bool) []*Store {
+// FilterStores returns the stores that keep accepts. It does not copy them.
+func FilterStores(list []Store, keep func(*Store) bool) []*Store {
 	var kept []*Store
 	for i := range list {
 		if keep(&list[i]) {
@@ -312,12 +312,12 @@ const (
 // LowSpace reports whether PD stops sending Regions to the store because available/capacity is less than 1
 // - low-space-ratio (core.StoreInfo.IsLowSpace, PD 4.0 to master).
 //
-// PD uses exact sizes but returns rounded ones. The result is CannotTell if it depends on the rounding, if
+// PD uses exact sizes but returns rounded ones. The result is Inconclusive if it depends on the rounding, if
 // conf is nil, or if PD has no capacity for the store. PD accepts such a store until it receives a
 // heartbeat.
 func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
 	if !s.Capacity.Known || s.Capacity.Bytes == 0 || !s.Available.Known {
-		return CannotTell
+		return Inconclusive
 	}
 
 	few := s.RegionCount < FewRegions
@@ -326,7 +326,7 @@ func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
 	}
 
 	if conf == nil {
-		return CannotTell
+		return Inconclusive
 	}
 
 	free := 1 - conf.LowSpaceRatio
@@ -338,7 +338,7 @@ func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
 	case certainly && !excused:
 		return Yes
 	case maybe:
-		return CannotTell
+		return Inconclusive
 	}
 
 	return No

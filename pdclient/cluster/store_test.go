@@ -70,19 +70,19 @@ func TestLowSpace(t *testing.T) {
 		{"at the threshold", 1000, exactly(400 * gib), exactly(100 * gib), conf, No},
 		{"a byte below it", 1000, exactly(400 * gib), exactly(100*gib - 1), conf, Yes},
 
-		{"within the rounding of what is available", 1000, exactly(400 * gib), about(100*gib, 1), conf, CannotTell},
-		{"within the rounding of the capacity", 1000, about(400*gib, 4), exactly(100 * gib), conf, CannotTell},
+		{"within the rounding of what is available", 1000, exactly(400 * gib), about(100*gib, 1), conf, Inconclusive},
+		{"within the rounding of the capacity", 1000, about(400*gib, 4), exactly(100 * gib), conf, Inconclusive},
 		{"rounded, below", 1000, about(400*gib, 4*gib), about(97*gib, gib), conf, Yes},
 
 		{"few Regions and 8 GiB", 99, exactly(400 * gib), exactly(8*gib + 1), conf, No},
 		{"few Regions, not above 8 GiB", 99, exactly(400 * gib), exactly(8 * gib), conf, Yes},
 		{"100 Regions are not few", 100, exactly(400 * gib), exactly(8*gib + 1), conf, Yes},
-		{"few Regions, 8 GiB within the rounding", 99, exactly(400 * gib), about(8*gib, 1), conf, CannotTell},
+		{"few Regions, 8 GiB within the rounding", 99, exactly(400 * gib), about(8*gib, 1), conf, Inconclusive},
 		{"few Regions, less than 8 GiB is enough", 0, exactly(16 * gib), exactly(4 * gib), conf, No},
 
-		{"no capacity", 1000, exactly(0), exactly(0), conf, CannotTell},
-		{"what is available not known", 1000, exactly(400 * gib), Size{}, conf, CannotTell},
-		{"ratio not known", 1000, exactly(400 * gib), exactly(200 * gib), nil, CannotTell},
+		{"no capacity", 1000, exactly(0), exactly(0), conf, Inconclusive},
+		{"what is available not known", 1000, exactly(400 * gib), Size{}, conf, Inconclusive},
+		{"ratio not known", 1000, exactly(400 * gib), exactly(200 * gib), nil, Inconclusive},
 		{"ratio not known, few Regions and 8 GiB", 99, exactly(400 * gib), exactly(9 * gib), nil, No},
 	} {
 		s := &Store{RegionCount: tt.regions, Capacity: tt.capacity, Available: tt.available}

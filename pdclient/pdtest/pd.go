@@ -323,8 +323,8 @@ func (pd *PD) Calls() []Call {
 	return slices.Clone(pd.calls)
 }
 
-// Made counts the calls that match a pattern such as "GET /regions/*".
-func (pd *PD) Made(pattern string) int {
+// CountCalls counts the calls that match a pattern such as "GET /regions/*".
+func (pd *PD) CountCalls(pattern string) int {
 	return len(slices.DeleteFunc(pd.Calls(), func(c Call) bool { return !c.matches(pattern) }))
 }
 

@@ -56,8 +56,8 @@ func (pd *PD) Inject(f Fault) {
 	pd.faults = append(pd.faults, &f)
 }
 
-// Unused lists the faults that never hit a request.
-func (pd *PD) Unused() (unused []string) {
+// UnusedFaults lists the faults that never hit a request.
+func (pd *PD) UnusedFaults() (unused []string) {
 	defer pd.lock()()
 
 	for _, f := range pd.faults {

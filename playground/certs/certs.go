@@ -28,8 +28,8 @@ type Files struct {
 	Key  string `json:"key"`
 }
 
-// Make creates dir and writes a certificate that is valid for the given IP addresses.
-func Make(dir string, hosts []string) (*Files, error) {
+// Generate creates dir and writes a certificate that is valid for the given IP addresses.
+func Generate(dir string, hosts []string) (*Files, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: "playground"},
 		NotBefore:             time.Now().Add(-time.Hour),

@@ -189,8 +189,8 @@ func (b *bench) play(args ...string) {
 }
 
 func (b *bench) fault(args ...string) {
-	cmd := fault.NewCommand(func(cmd *cobra.Command, order fault.Order) error {
-		note, err := order.Do(cmd.Context(), b.Playground)
+	cmd := fault.NewCommand(func(cmd *cobra.Command, order fault.Request) error {
+		note, err := order.Inject(cmd.Context(), b.Playground)
 		b.print(note)
 
 		return err
@@ -202,7 +202,7 @@ func (b *bench) fault(args ...string) {
 	must(cmd.Execute())
 }
 
-func (b *bench) truth(...string) { b.print(string(sure(json.Marshal(b.Truth(context.Background()))))) }
+func (b *bench) truth(...string) { b.print(string(sure(json.Marshal(b.State(context.Background()))))) }
 
 // store returns the actual state of a store, which may differ from PD's view.
 func (b *bench) store(id string) store.StoreState {

@@ -178,7 +178,7 @@ func (b *bench) emptied(ids ...string) {
 			}
 		}
 
-		want(voters >= 3 && r.Majority, "Region %d has %d live voters: %+v", r.ID, voters, r.Peers)
+		want(voters >= 3 && r.HasMajority, "Region %d has %d live voters: %+v", r.ID, voters, r.Peers)
 	}
 }
 

@@ -33,7 +33,7 @@ func (u *disturber) run(ctx context.Context) {
 		case 2:
 			u.PD.TransferLeader(ctx, "")
 		case 3: // from idle to far more than the disks can take
-			u.Fleet.BusyClients([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
+			u.Fleet.SetClientLoad([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
 
 		}
 	}

@@ -92,7 +92,7 @@ func (w *world) drain(t *testing.T) *drainer {
 		d.pd.change(id, core.PauseLeaderTransfer())
 	}
 
-	offline := cluster.StoreIDs(cluster.StoresThat(w.snap.Stores, (*cluster.Store).Leaving))
+	offline := cluster.StoreIDs(cluster.FilterStores(w.snap.Stores, (*cluster.Store).Leaving))
 	d.stay = w.peersOn(offline...)
 
 	// While nothing moves, buckets only fill, so PD need not patrol until another one opens.

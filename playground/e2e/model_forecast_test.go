@@ -56,8 +56,8 @@ const (
 func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	w := randomWorld(t, seed)
 	report := w.diagnose(t)
-	findings := slices.DeleteFunc(report.Before(), func(f checks.Finding) bool { return f.Result == checks.OK })
-	reported := checks.Verdict(report.Before())
+	findings := slices.DeleteFunc(report.PreflightChecks(), func(f checks.Finding) bool { return f.Result == checks.OK })
+	reported := checks.Verdict(report.PreflightChecks())
 
 	w.setOffline(w.leaver)
 	pd := w.drain(t)
@@ -82,14 +82,14 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 		t.Fatalf("ebb refuses, and PD is done after %s", pd.took)
 	case stuck:
 		t.Fatalf("ebb calls it safe, and %d peers stay", pd.stay)
-	case report.Outlook.Untimed != "":
-		limits := report.Outlook.Slowest
-		t.Logf("the limits need %.0f s, PD takes %s: %s", 60*limits.Need/limits.Have, pd.took, report.Outlook.Untimed)
+	case report.Forecast.UnknownTimeReason != "":
+		limits := report.Forecast.Slowest
+		t.Logf("the limits need %.0f s, PD takes %s: %s", 60*limits.Need/limits.Have, pd.took, report.Forecast.UnknownTimeReason)
 
 		return "as foretold, time not known"
 	}
 
-	wantAbout(t, report.Outlook.AtLeast, pd.took, 10*time.Second)
+	wantAbout(t, report.Forecast.AtLeast, pd.took, 10*time.Second)
 
 	return safeAndDone
 }
@@ -146,7 +146,7 @@ func TestEstimateMatchesPD(t *testing.T) {
 				survey.Add(&r, w.leaver)
 			}
 
-			reported := survey.Outlook().AtLeast
+			reported := survey.Forecast().AtLeast
 
 			pd := w.drain(t)
 			if pd.stay > 0 {
@@ -162,7 +162,7 @@ func TestEstimateMatchesPD(t *testing.T) {
 // diagnose returns ebb's findings before the scale-in starts.
 func (w *world) diagnose(t *testing.T) *diagnose.Report {
 	w.snap.Members = &cluster.Members{Leader: cluster.Member{Name: "pd-1"}}
-	question := diagnose.CollectOptions{Stores: []cluster.StoreID{w.leaver}, Before: true}
+	question := diagnose.CollectOptions{Stores: []cluster.StoreID{w.leaver}, Preflight: true}
 
 	ev, err := diagnose.Collect(t.Context(), worldPD{w: w, pd: w.checker(t)}, w.snap, question)
 	if err != nil {
@@ -219,8 +219,8 @@ func (worldPD) OperatorRecords(context.Context, time.Time) ([]cluster.Operator, 
 
 func (worldPD) RegionLabelRules(context.Context) ([]cluster.RegionLabelRule, error) { return nil, nil }
 
-func (worldPD) RegionGap(context.Context) error { return nil }
+func (worldPD) CheckRegionGaps(context.Context) error { return nil }
 
-func (worldPD) LackingPeers(context.Context) iter.Seq2[cluster.Region, error] {
+func (worldPD) RegionsMissingPeers(context.Context) iter.Seq2[cluster.Region, error] {
 	return func(func(cluster.Region, error) bool) {}
 }

@@ -67,7 +67,7 @@ type comparison struct {
 	seed  uint64
 	g     *generated
 	r     *cluster.Region
-	fates map[cluster.StoreID]placement.Fate
+	fates map[cluster.StoreID]placement.Decision
 	// leaving is how many peers have to go.
 	leaving int
 	// passing is set if a peer is temporarily down or pending. PD handles such peers last.
@@ -96,7 +96,7 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 	}
 
 	m, mLater := placement.New(g.snap, nil, nil), placement.New(withoutTransientFaults.snap, nil, nil)
-	if g.snap.Stopped() != "" {
+	if g.snap.SchedulingStopReason() != "" {
 		return
 	}
 
@@ -119,7 +119,7 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 			seed:    seed,
 			g:       g,
 			r:       &r,
-			fates:   make(map[cluster.StoreID]placement.Fate),
+			fates:   make(map[cluster.StoreID]placement.Decision),
 			passing: len(rest.Down)+len(rest.Pending) < len(r.Down)+len(r.Pending),
 		}
 		if !c.judge(m) {
@@ -148,7 +148,7 @@ func (c *comparison) judge(m *placement.Model) bool {
 	c.n.regions++
 
 	for _, p := range c.r.Peers {
-		f := m.Judge(c.r, p.StoreID)
+		f := m.Decide(c.r, p.StoreID)
 		c.fates[p.StoreID] = f
 		c.n.fates[f.Reason]++
 
@@ -198,7 +198,7 @@ func (c *comparison) watch(m *placement.Model, favourite cluster.StoreID) func(*
 			return
 		}
 
-		f := m.Judge(before, did.removes)
+		f := m.Decide(before, did.removes)
 		switch {
 		case f.Reason == placement.NoMajority || f.Reason == placement.NoLeader:
 			c.aside = true // PD has moved the region into that
@@ -229,7 +229,7 @@ func (c *comparison) compare(soon, late *cluster.Region) {
 	lasting := make(map[cluster.Answer]int)
 	for store, f := range c.fates {
 		if f.Reason != placement.Staying {
-			lasting[f.Reason.Lasts()]++
+			lasting[f.Reason.IsPermanent()]++
 		}
 
 		if first[f.Reason] != "" && !strings.Contains(strings.Join(c.path, ""), first[f.Reason]) {

@@ -235,7 +235,7 @@ func (w *world) placeRegions(t *testing.T, count int, sizes []int64) {
 
 // addFault disturbs a store other than the leaver in six worlds of ten.
 func (w *world) addFault() {
-	others := cluster.StoreIDs(cluster.StoresThat(w.snap.Stores, func(s *cluster.Store) bool { return s.ID != w.leaver }))
+	others := cluster.StoreIDs(cluster.FilterStores(w.snap.Stores, func(s *cluster.Store) bool { return s.ID != w.leaver }))
 	other := others[w.rand.IntN(len(others))]
 
 	switch w.rand.IntN(10) {

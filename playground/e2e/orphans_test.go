@@ -82,7 +82,7 @@ func TestOrphans(t *testing.T) {
 		for i, now := range b.Fleet.Regions() {
 			was, removed := before[i], strings.Count(strings.Join(safe, ""), fmt.Sprintf("[%d,", now.ID))
 
-			want(now.Majority == was.Majority, "Region %d has lost its majority: %+v", now.ID, now.Peers)
+			want(now.HasMajority == was.HasMajority, "Region %d has lost its majority: %+v", now.ID, now.Peers)
 			want(now.ConfVer == was.ConfVer+uint64(removed) && len(now.Peers) == len(was.Peers)-removed,
 				"Region %d was %+v, and is %+v", now.ID, was, now)
 		}

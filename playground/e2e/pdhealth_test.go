@@ -26,7 +26,7 @@ type barePD struct {
 func startBarePD(t testing.TB, members int, settings map[string]any) *barePD {
 	t.Helper()
 
-	network, err := loopback.Hold(pd.DefaultPeerPort)
+	network, err := loopback.Reserve(pd.DefaultPeerPort)
 	if err != nil {
 		t.Fatal(err)
 	}

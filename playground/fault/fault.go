@@ -41,8 +41,8 @@ const faultExample = `  # a TiKV dies; twenty seconds later PD calls the store D
   # the power of a host fails, with its SSH server and all that runs there
   ebb-playground fault host-down tikv-1`
 
-// Order is a parsed fault command. It is sent to the playground process, which executes it.
-type Order struct {
+// Request is a parsed fault command. It is sent to the playground process, which executes it.
+type Request struct {
 	Fault int // index in faults
 	Args  []string
 
@@ -53,7 +53,7 @@ type Order struct {
 }
 
 // flags returns the flags of all faults. Each fault lists the ones that it accepts.
-func (o *Order) flags() *pflag.FlagSet {
+func (o *Request) flags() *pflag.FlagSet {
 	flags := new(pflag.FlagSet)
 	flags.BoolVar(&o.Undo, "undo", false, "mend it")
 	flags.IntVar(&o.Count, "count", 1, "`number` of Regions")
@@ -69,7 +69,7 @@ func (o *Order) flags() *pflag.FlagSet {
 }
 
 // NewCommand returns the "fault" command. Its subcommands pass their parsed arguments to send.
-func NewCommand(send func(*cobra.Command, Order) error) *cobra.Command {
+func NewCommand(send func(*cobra.Command, Request) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "fault",
 		Short:   "Break something in a running playground, or mend it",
@@ -79,7 +79,7 @@ func NewCommand(send func(*cobra.Command, Order) error) *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 
-	var order Order
+	var order Request
 	flags := order.flags()
 
 	for i, f := range faults {
@@ -122,7 +122,7 @@ func (f fault) argKinds() []string { return strings.Fields(f.use)[1:] }
 
 // injection contains the resolved arguments of a fault and the playground to inject it into.
 type injection struct {
-	Order
+	Request
 	*local.Playground
 	ctx context.Context //nolint:containedctx // of the one call of Do
 
@@ -136,11 +136,11 @@ type injection struct {
 	note string // output for the user, such as the IDs that the fault chose
 }
 
-// Do injects the fault into p and returns a message for the user.
-func (o Order) Do(ctx context.Context, p *local.Playground) (note string, err error) {
+// Inject injects the fault into p and returns a message for the user.
+func (o Request) Inject(ctx context.Context, p *local.Playground) (note string, err error) {
 	f := faults[o.Fault]
 	kinds := f.argKinds()
-	t := &injection{Order: o, Playground: p, ctx: ctx}
+	t := &injection{Request: o, Playground: p, ctx: ctx}
 
 	for rest := o.Args; ; rest = rest[1:] { // repeat the fault for each additional store
 		for i := range min(len(kinds), len(rest)) {

@@ -27,7 +27,7 @@ var faults = []fault{
 	{
 		use:    "new-address STORE ADDRESS",
 		short:  "Restart a TiKV under another IP address or name in PD, which the topology does not have",
-		inject: func(t *injection) error { return t.Fleet.NewAddress(t.store, t.text) },
+		inject: func(t *injection) error { return t.Fleet.ChangeAddress(t.store, t.text) },
 	},
 	{
 		use:    "register",
@@ -38,13 +38,13 @@ var faults = []fault{
 		use:    "busy STORE",
 		flags:  "undo",
 		short:  "Let a store report that it is busy: PD sends it no new peers",
-		inject: func(t *injection) error { return t.Fleet.BusyStore(t.store, !t.Undo) },
+		inject: func(t *injection) error { return t.Fleet.SetStoreBusy(t.store, !t.Undo) },
 	},
 	{
 		use:   "load FRACTION",
 		short: "Let clients take this fraction of what all stores can do; 0.03 at first",
 		inject: func(t *injection) error {
-			t.Fleet.BusyClients(t.fraction)
+			t.Fleet.SetClientLoad(t.fraction)
 			return nil
 		},
 	},
@@ -68,7 +68,7 @@ var faults = []fault{
 		use:    "full-disk STORE",
 		flags:  "undo",
 		short:  "Fill a store's disk up: its process ends at every start",
-		inject: func(t *injection) error { return t.Fleet.FullDisk(t.store, !t.Undo) },
+		inject: func(t *injection) error { return t.Fleet.SetDiskFull(t.store, !t.Undo) },
 	},
 	{
 		use:    "hang-disk STORE",
@@ -84,7 +84,7 @@ var faults = []fault{
 	{
 		use:    "new-disk STORE",
 		short:  "Replace a store's disk by an empty one: its data is gone, its address stays",
-		inject: func(t *injection) error { return t.noteStore(t.Fleet.NewDisk(t.ctx, t.store)) },
+		inject: func(t *injection) error { return t.noteStore(t.Fleet.ReplaceDisk(t.ctx, t.store)) },
 	},
 
 	// Regions
@@ -92,7 +92,7 @@ var faults = []fault{
 		use:    "orphan",
 		flags:  "count store region replace learner alive",
 		short:  "Give Regions a peer on a store id that PD does not know",
-		inject: func(t *injection) error { return t.noteRegions(t.Fleet.OrphanPeers(t.ctx, t.Orphan, t.Count)) },
+		inject: func(t *injection) error { return t.noteRegions(t.Fleet.AddOrphanPeers(t.ctx, t.Orphan, t.Count)) },
 	},
 	{
 		use:    "lose-majority STORE",
@@ -103,17 +103,17 @@ var faults = []fault{
 	{
 		use:    "pending REGION STORE",
 		short:  "Let a Region's peer wait for a snapshot that never comes",
-		inject: func(t *injection) error { return t.Fleet.PendingPeer(t.region, t.store) },
+		inject: func(t *injection) error { return t.Fleet.MakePeerPending(t.region, t.store) },
 	},
 	{
 		use:    "down-peer REGION STORE",
 		short:  "Silence a Region's peer on a store that runs",
-		inject: func(t *injection) error { return t.Fleet.DownPeer(t.region, t.store) },
+		inject: func(t *injection) error { return t.Fleet.MakePeerDown(t.region, t.store) },
 	},
 	{
 		use:    "joint REGION",
 		short:  "Hold a Region in a joint state",
-		inject: func(t *injection) error { return t.Fleet.JointStuck(t.ctx, t.region) },
+		inject: func(t *injection) error { return t.Fleet.HoldJointState(t.ctx, t.region) },
 	},
 	{
 		use:    "resize REGION SIZE",
@@ -174,7 +174,7 @@ var faults = []fault{
 		use:    "sudo-password HOST",
 		flags:  "undo",
 		short:  "Let sudo on a host ask for a password",
-		inject: func(t *injection) error { return t.host.AskForPassword(!t.Undo) },
+		inject: func(t *injection) error { return t.host.RequireSudoPassword(!t.Undo) },
 	},
 	{
 		use:    "sudo-slow HOST",

@@ -27,8 +27,10 @@ func (h *Host) HangSSH(hangs bool) error {
 	return nil
 }
 
-// AskForPassword sets whether sudo requires a password.
-func (h *Host) AskForPassword(asks bool) error { return h.setFaultFile("password", "playground", asks) }
+// RequireSudoPassword sets whether sudo requires a password.
+func (h *Host) RequireSudoPassword(asks bool) error {
+	return h.setFaultFile("password", "playground", asks)
+}
 
 // SlowSudo delays each sudo, as on a host that cannot resolve its own name. Zero removes the delay.
 func (h *Host) SlowSudo(takes time.Duration) error {

@@ -47,7 +47,7 @@ func (h *Host) install() error {
 func (h *Host) Up() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.Running() {
+	if h.IsRunning() {
 		return nil
 	}
 	h.releasePorts()
@@ -100,7 +100,7 @@ func (h *Host) boot() error {
 func (h *Host) Down() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.Running() {
+	if !h.IsRunning() {
 		return nil
 	}
 	return errors.Join(h.kill(), h.blockPorts())
@@ -119,14 +119,14 @@ func (h *Host) shutdown() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.releasePorts()
-	if !h.Running() {
+	if !h.IsRunning() {
 		return nil
 	}
 	return h.kill()
 }
 
-// Running reports whether the host is up.
-func (h *Host) Running() bool { return h.pid.Load() != 0 }
+// IsRunning reports whether the host is up.
+func (h *Host) IsRunning() bool { return h.pid.Load() != 0 }
 
 func (h *Host) isIsolated() bool { return h.set.cfg.Namespaces != 0 }
 
@@ -166,7 +166,7 @@ func (h *Host) command(argv ...string) *exec.Cmd {
 
 // systemctl runs systemctl on the host without SSH.
 func (h *Host) systemctl(verb string, args ...string) error {
-	if !h.Running() {
+	if !h.IsRunning() {
 		return fmt.Errorf("%s %v on host %s: the host is down", verb, args, h.IP)
 	}
 	argv := []string{"sudo", "systemctl", verb}

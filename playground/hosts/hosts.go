@@ -51,9 +51,9 @@ type Machine struct {
 	Stores []store.Spec
 	// PD contains the arguments of the host's pd-server, or nil if it has none.
 	PD []string
-	// OnlyVia is the IP address of a jump host. If it is set, SSH connections from other addresses are
+	// JumpHost is the IP address of a jump host. If it is set, SSH connections from other addresses are
 	// rejected.
-	OnlyVia string
+	JumpHost string
 }
 
 // Set contains all hosts of a playground.
@@ -194,7 +194,7 @@ func (s *Set) StartStore(spec store.Spec) error {
 // does nothing if the host is down.
 func (s *Set) KillStore(spec store.Spec) error {
 	return s.onHost(spec, func(h *Host) error {
-		if !h.Running() {
+		if !h.IsRunning() {
 			return nil
 		}
 

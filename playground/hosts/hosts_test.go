@@ -25,7 +25,7 @@ func startHost(t *testing.T) *Host {
 		t.Skip("this machine allows no namespaces")
 	}
 
-	network, err := loopback.Hold()
+	network, err := loopback.Reserve()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -76,7 +76,7 @@ func (s *server) admitConn(conn net.Conn) bool {
 	from, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.listener == nil || s.host.OnlyVia != "" && s.host.OnlyVia != from {
+	if s.listener == nil || s.host.JumpHost != "" && s.host.JumpHost != from {
 		return false
 	}
 	s.conns[conn] = true

@@ -103,7 +103,7 @@ type Playground struct {
 // Start starts a playground and returns when PD has received all Regions. ctx applies only to the startup.
 func Start(ctx context.Context, cfg Config) (*Playground, error) {
 	// Probe the peer port, because a PD that is shutting down releases it last.
-	network, err := loopback.Hold(pd.DefaultPeerPort, layout.TiKVPort)
+	network, err := loopback.Reserve(pd.DefaultPeerPort, layout.TiKVPort)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (p *Playground) start(ctx context.Context) (err error) {
 			return err
 		}
 
-		go p.PD.FollowUnits(p.Hosts.PDProcesses)
+		go p.PD.ServeUnits(p.Hosts.PDProcesses)
 	}
 
 	if err := p.startStores(ctx); err != nil || p.cfg.StoreLimit == 0 {
@@ -190,7 +190,7 @@ func (p *Playground) writeTopology(isolated bool) (err error) {
 			addresses = append(addresses, spec.Host)
 		}
 
-		p.Certs, err = certs.Make(filepath.Join(p.cfg.Dir, "tls"), addresses)
+		p.Certs, err = certs.Generate(filepath.Join(p.cfg.Dir, "tls"), addresses)
 	}
 
 	return errors.Join(err, os.WriteFile(p.Topology(), text, 0o644))
@@ -229,7 +229,7 @@ func (p *Playground) machines() []hosts.Machine {
 		m := at(ip, p.PD.Members()[i])
 
 		if p.cfg.TopologyFile == "" { // an adopted topology has different directories for PD
-			m.PD = p.PD.Command(i)
+			m.PD = p.PD.ServerArgs(i)
 		}
 	}
 
@@ -244,7 +244,7 @@ func (p *Playground) machines() []hosts.Machine {
 	if p.cfg.JumpHost != 0 {
 		jump := p.Network.Host(p.cfg.JumpHost)
 		for i := range machines {
-			machines[i].OnlyVia = jump
+			machines[i].JumpHost = jump
 		}
 
 		at(jump, "jump")
@@ -311,8 +311,8 @@ func (p *Playground) Close() (err error) {
 // Topology returns the path of the topology file.
 func (p *Playground) Topology() string { return filepath.Join(p.cfg.Dir, "topology.yaml") }
 
-// Truth is the actual state of a playground. PD's view may be stale.
-type Truth struct {
+// State is the actual state of a playground. PD's view may be stale.
+type State struct {
 	PDLeader string             `json:"pd_leader"` // empty if there is none
 	Stores   []store.StoreState `json:"stores"`
 
@@ -322,8 +322,8 @@ type Truth struct {
 	Unanswered []uint64 `json:"unanswered"` // client requests block
 }
 
-// Truth returns the current state of the playground.
-func (p *Playground) Truth(ctx context.Context) Truth {
+// State returns the current state of the playground.
+func (p *Playground) State(ctx context.Context) State {
 	regions := p.Fleet.Regions()
 	those := func(have func(store.RegionState) bool) []uint64 {
 		ids := []uint64{}
@@ -338,11 +338,11 @@ func (p *Playground) Truth(ctx context.Context) Truth {
 
 	leader, _ := p.PD.Leader(ctx) // an empty name shows that there is no leader
 
-	return Truth{
+	return State{
 		PDLeader:   leader,
 		Stores:     p.Fleet.Stores(),
-		NoMajority: those(func(r store.RegionState) bool { return !r.Majority }),
+		NoMajority: those(func(r store.RegionState) bool { return !r.HasMajority }),
 		TwoLeaders: those(func(r store.RegionState) bool { return r.TwoLeaders }),
-		Unanswered: those(func(r store.RegionState) bool { return !r.Answers }),
+		Unanswered: those(func(r store.RegionState) bool { return !r.Available }),
 	}
 }

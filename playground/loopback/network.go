@@ -25,9 +25,9 @@ type Network struct {
 	number int
 }
 
-// Hold reserves the first free network in 127.41.0.0/16. The given ports must be free on its first host,
+// Reserve reserves the first free network in 127.41.0.0/16. The given ports must be free on its first host,
 // which detects processes that listen on all addresses.
-func Hold(ports ...int) (*Network, error) {
+func Reserve(ports ...int) (*Network, error) {
 	var err error
 
 	for number := 1; number < 255; number++ {

@@ -40,7 +40,7 @@ type Cluster struct {
 	running map[string]member
 
 	shutdownMu sync.RWMutex // read-locked while a member shuts down with its unit
-	// unitConns tracks the connections from unit processes; see FollowUnits.
+	// unitConns tracks the connections from unit processes; see ServeUnits.
 	unitConns sync.WaitGroup
 }
 

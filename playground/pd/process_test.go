@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 func TestServerProcesses(t *testing.T) {
 	t.Setenv(asServer, "1")
 
-	network, err := loopback.Hold(DefaultPeerPort)
+	network, err := loopback.Reserve(DefaultPeerPort)
 	if err != nil {
 		t.Fatal(err)
 	}

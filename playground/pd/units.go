@@ -10,8 +10,8 @@ import (
 	"sync"
 )
 
-// Command returns the arguments of a member's pd-server, as tiup writes them.
-func (c *Cluster) Command(index int) (args []string) {
+// ServerArgs returns the arguments of a member's pd-server, as tiup writes them.
+func (c *Cluster) ServerArgs(index int) (args []string) {
 	flags := c.flags(c.endpoints[index])
 
 	for _, name := range []string{"name", "client-urls", "advertise-client-urls", "peer-urls", "advertise-peer-urls", "data-dir", "initial-cluster"} {
@@ -21,9 +21,9 @@ func (c *Cluster) Command(index int) (args []string) {
 	return args
 }
 
-// FollowUnits runs each member for as long as its unit's process runs on a simulated host. That process
-// connects to reports and sends its pd-server arguments. FollowUnits returns when reports is closed.
-func (c *Cluster) FollowUnits(reports net.Listener) {
+// ServeUnits runs each member for as long as its unit's process runs on a simulated host. That process
+// connects to reports and sends its pd-server arguments. ServeUnits returns when reports is closed.
+func (c *Cluster) ServeUnits(reports net.Listener) {
 	units := make(map[string]*sync.Mutex)
 	for _, e := range c.endpoints {
 		units[e.name] = new(sync.Mutex)

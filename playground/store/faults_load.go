@@ -45,8 +45,8 @@ func (m *sim) unreachableStores(s *simStore) []uint64 {
 	return ids
 }
 
-// BusyClients sets the client load as a fraction (0 to 1) of the total capacity of the stores.
-func (f *Fleet) BusyClients(share float64) {
+// SetClientLoad sets the client load as a fraction (0 to 1) of the total capacity of the stores.
+func (f *Fleet) SetClientLoad(share float64) {
 	f.withSim(func(m *sim) { m.clientLoad = share })
 }
 
@@ -90,8 +90,8 @@ func (f *Fleet) setDisk(id uint64, fault DiskFault, has bool) error {
 	return f.cfg.Machines.SetDisk(s.Spec, fault, has)
 }
 
-// FullDisk sets whether the disk of a store is full. While it is, the store fails at every start.
-func (f *Fleet) FullDisk(id uint64, full bool) error {
+// SetDiskFull sets whether the disk of a store is full. While it is, the store fails at every start.
+func (f *Fleet) SetDiskFull(id uint64, full bool) error {
 	used, message := 0.0, ""
 	if full {
 		used, message = 0.94, fullDiskMessage // TiKV still reports some space

@@ -22,9 +22,9 @@ type Orphan struct {
 	Alive bool
 }
 
-// OrphanPeers adds an orphan peer to count Regions that have a leader, and returns their IDs. PD learns of
+// AddOrphanPeers adds an orphan peer to count Regions that have a leader, and returns their IDs. PD learns of
 // the peers from heartbeats.
-func (f *Fleet) OrphanPeers(ctx context.Context, o Orphan, count int) ([]uint64, error) {
+func (f *Fleet) AddOrphanPeers(ctx context.Context, o Orphan, count int) ([]uint64, error) {
 	if s, _ := f.Store(o.Store); o.Store == 0 || s.Running {
 		return nil, fmt.Errorf("make orphan peers: %d is no id of a store that is gone", o.Store)
 	}

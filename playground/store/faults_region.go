@@ -41,15 +41,15 @@ func (f *Fleet) LoseMajority(store uint64, count int) ([]uint64, error) {
 	return ids, nil
 }
 
-// PendingPeer makes the peer of a region on a store fall so far behind that it
+// MakePeerPending makes the peer of a region on a store fall so far behind that it
 // needs a snapshot, which never arrives. Its vote is lost meanwhile.
-func (f *Fleet) PendingPeer(region, store uint64) error {
+func (f *Fleet) MakePeerPending(region, store uint64) error {
 	return f.onPeer(region, store, func(p *peer) { p.pending, p.stuck = true, true })
 }
 
-// DownPeer makes one peer unresponsive while its store keeps running. The leader reports it as down
+// MakePeerDown makes one peer unresponsive while its store keeps running. The leader reports it as down
 // immediately.
-func (f *Fleet) DownPeer(region, store uint64) error {
+func (f *Fleet) MakePeerDown(region, store uint64) error {
 	return f.onPeer(region, store, func(p *peer) {
 		p.dead, p.silentSince = true, time.Now().Add(-f.sim.timing.DownPeerAfter)
 	})
@@ -108,9 +108,9 @@ func (f *Fleet) HealRegion(id uint64) error {
 	})
 }
 
-// JointStuck puts a Region into a joint state in which one voter is being replaced by a new peer. PD's
+// HoldJointState puts a Region into a joint state in which one voter is being replaced by a new peer. PD's
 // requests to leave that state are dropped until HealRegion is called.
-func (f *Fleet) JointStuck(ctx context.Context, id uint64) error {
+func (f *Fleet) HoldJointState(ctx context.Context, id uint64) error {
 	peerID, err := f.pd.allocID(ctx)
 	if err != nil {
 		return err

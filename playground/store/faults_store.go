@@ -116,9 +116,9 @@ func (f *Fleet) FailStart(id uint64, message string) error {
 	return err
 }
 
-// NewDisk replaces the disk of a store with an empty one and returns the new store ID. PD rejects the new
+// ReplaceDisk replaces the disk of a store with an empty one and returns the new store ID. PD rejects the new
 // store as a duplicate address until the old one is Tombstone.
-func (f *Fleet) NewDisk(ctx context.Context, id uint64) (uint64, error) {
+func (f *Fleet) ReplaceDisk(ctx context.Context, id uint64) (uint64, error) {
 	old, err := f.usableStore(id)
 	if err != nil {
 		return 0, err
@@ -160,9 +160,9 @@ func (f *Fleet) restartOnEmptyDisk(ctx context.Context, old *simStore) (*simStor
 	return next, err
 }
 
-// NewAddress restarts a TiKV with a different advertised address, as after a change of its IP address. It
+// ChangeAddress restarts a TiKV with a different advertised address, as after a change of its IP address. It
 // keeps listening on the address in the topology.
-func (f *Fleet) NewAddress(id uint64, host string) error {
+func (f *Fleet) ChangeAddress(id uint64, host string) error {
 	s, err := f.usableStore(id)
 	if err != nil {
 		return err
@@ -209,8 +209,8 @@ func (f *Fleet) RegisterStore(ctx context.Context) (uint64, error) {
 	return s.id, f.pd.putStore(ctx, f.storeMeta(s))
 }
 
-// BusyStore sets whether a store reports is_busy. PD schedules no new peers to a busy store.
-func (f *Fleet) BusyStore(id uint64, busy bool) error {
+// SetStoreBusy sets whether a store reports is_busy. PD schedules no new peers to a busy store.
+func (f *Fleet) SetStoreBusy(id uint64, busy bool) error {
 	return f.withStore(id, func(s *simStore) { s.busy = busy })
 }
 

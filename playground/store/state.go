@@ -43,12 +43,12 @@ type RegionState struct {
 	// accepts writes that the other never sees.
 	TwoLeaders bool
 
-	// Answers reports whether clients can read and write.
-	Answers bool
-	// Majority reports whether the Region can commit: in both halves of a joint configuration, a majority
+	// Available reports whether clients can read and write.
+	Available bool
+	// HasMajority reports whether the Region can commit: in both halves of a joint configuration, a majority
 	// of the voters are running and have the log.
-	Majority bool
-	Peers    []PeerState
+	HasMajority bool
+	Peers       []PeerState
 }
 
 // PeerState is the actual state of one replica.
@@ -120,15 +120,15 @@ func (m *sim) storeState(s *simStore) StoreState {
 
 func (m *sim) regionState(r *region) RegionState {
 	state := RegionState{
-		ID:       r.id,
-		StartKey: fmt.Sprintf("%X", r.start),
-		ConfVer:  r.confVer,
-		Majority: m.canCommit(r),
+		ID:          r.id,
+		StartKey:    fmt.Sprintf("%X", r.start),
+		ConfVer:     r.confVer,
+		HasMajority: m.canCommit(r),
 	}
 
 	if s := m.leaderStore(r); s != nil {
 		state.LeaderStore = s.id
-		state.Answers = s.canWrite() && m.hasQuorum(r, *r.leaderPeer())
+		state.Available = s.canWrite() && m.hasQuorum(r, *r.leaderPeer())
 	}
 
 	for _, s := range m.stores {

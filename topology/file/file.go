@@ -169,9 +169,9 @@ func ClusterNames() (names []string, err error) {
 	return names, err
 }
 
-// Tenants returns the paths of all tiup files that list instances: the meta.yaml of each cluster,
+// InventoryFiles returns the paths of all tiup files that list instances: the meta.yaml of each cluster,
 // including DM clusters, and the node lists of unfinished scale-outs.
-func Tenants() ([]string, error) {
+func InventoryFiles() ([]string, error) {
 	own, err := clusterFiles("cluster", metaName, scaleOutLock)
 	dm, dmErr := clusterFiles("dm", metaName, scaleOutLock)
 
@@ -218,14 +218,14 @@ func (f *File) setContent(data []byte, t *topology.Topology) {
 	f.Data, f.Topology = data, t
 }
 
-// Follow reads the file again and checks that it can be written. It returns the error that Write would
+// RefreshForWrite reads the file again and checks that it can be written. It returns the error that Write would
 // return. Call it before an edit, and before any other change that requires a later edit.
 //
 // Follow accepts offline marks and removed nodes, which a concurrent scale-in causes. Any other change is
 // [ErrChanged], because it can invalidate the caller's plan: a new node may use a directory that is about
 // to be deleted.
-func (f *File) Follow() error {
-	if now, err := Load(f.Path); err == nil && now.Topology.OnlyLacks(f.Topology) {
+func (f *File) RefreshForWrite() error {
+	if now, err := Load(f.Path); err == nil && now.Topology.IsSubsetOf(f.Topology) {
 		f.setContent(now.Data, now.Topology)
 	}
 

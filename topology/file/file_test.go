@@ -72,7 +72,7 @@ func TestWriteKeepsBackupModeOwnerAndLink(t *testing.T) {
 	var before, after syscall.Stat_t
 
 	f := load(t, "link")
-	must(t, syscall.Stat("t.yaml", &before), f.Follow())
+	must(t, syscall.Stat("t.yaml", &before), f.RefreshForWrite())
 
 	backup, err := f.Write([]byte(edited), now)
 	must(t, err)
@@ -116,14 +116,14 @@ func TestChangedFile(t *testing.T) {
 			t.Errorf("%q: written: %v", text, err)
 		}
 
-		if err := f.Follow(); !errors.Is(err, want) {
+		if err := f.RefreshForWrite(); !errors.Is(err, want) {
 			t.Errorf("%q: %v, want %v", text, err, want)
 		}
 
 		wantFiles(t, "t.yaml", text)
 		must(t, os.Remove("t.yaml"))
 
-		if err := f.Follow(); !errors.Is(err, ErrChanged) {
+		if err := f.RefreshForWrite(); !errors.Is(err, ErrChanged) {
 			t.Errorf("removed: %v", err)
 		}
 	}
@@ -134,7 +134,7 @@ func TestConcurrentWriters(t *testing.T) {
 	chdirTempHome(t)
 	write(t, "t.yaml", sample)
 
-	if err := load(t, "t.yaml").withLock(load(t, "t.yaml").Follow); !errors.Is(err, ErrLocked) {
+	if err := load(t, "t.yaml").withLock(load(t, "t.yaml").RefreshForWrite); !errors.Is(err, ErrLocked) {
 		t.Errorf("locked twice: %v", err)
 	}
 
@@ -271,7 +271,7 @@ func TestTenants(t *testing.T) {
 		write(t, path, "")
 	}
 
-	if got, err := Tenants(); err != nil || !slices.Equal(got, want) {
+	if got, err := InventoryFiles(); err != nil || !slices.Equal(got, want) {
 		t.Errorf("%q, %v", got, err)
 	}
 

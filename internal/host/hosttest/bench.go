@@ -194,8 +194,8 @@ func (b *Bench) RecordChange(words ...any) error {
 	return b.Errors[what]
 }
 
-// RegionGap implements [preflight.PDClient].
-func (b *Bench) RegionGap(context.Context) error { return b.Errors["gap"] }
+// CheckRegionGaps implements [preflight.PDClient].
+func (b *Bench) CheckRegionGaps(context.Context) error { return b.Errors["gap"] }
 
 // Operators implements [preflight.PDClient].
 func (b *Bench) Operators(context.Context) ([]cluster.Operator, error) {
