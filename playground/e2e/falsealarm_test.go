@@ -10,38 +10,127 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"ebb/playground/store"
 )
 
-// disturber generates the normal disturbances of a cluster: store restarts, PD elections and changing load.
+// disturber generates the normal disturbances of a cluster: store restarts, PD elections, changing load,
+// scale-outs, rebalancing, and stores that lose their last leader. All stores lag.
 type disturber struct {
 	*bench
 	t *testing.T
 
 	mu   sync.Mutex
 	away map[uint64]time.Time // when a store came back; zero while it is down
-
 }
+
+// The cluster starts with initialStores stores, and scale-outs grow it to maxStores.
+const initialStores, maxStores = 4, 8
 
 // recoveryLag is how long PD may still show a recovered store as down or slow.
 const recoveryLag = 15 * time.Second
 
 func (u *disturber) run(ctx context.Context) {
-	for wait(ctx, time.Duration(5+rand.IntN(20))*time.Second) {
-		switch rand.IntN(4) {
-		case 0, 1:
-			u.restart(ctx)
-		case 2:
-			u.PD.TransferLeader(ctx, "")
-		case 3: // from idle to far more than the disks can take
-			u.Fleet.SetClientLoad([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
+	disturbances := []struct {
+		name  string
+		apply func(context.Context)
+	}{
+		{"restart", u.restart},
+		{"PD election", func(ctx context.Context) { u.PD.TransferLeader(ctx, "") }},
+		{"load change", u.changeLoad},
+		{"scale-out", u.scaleOut},
+		{"rebalancing", u.rebalance},
+		{"loss of the last leader", u.dropLeaders},
+	}
 
+	// Each round applies every disturbance once, so that a short run covers them all.
+	for {
+		for _, i := range rand.Perm(len(disturbances)) {
+			u.changeLags()
+
+			if !wait(ctx, time.Duration(5+rand.IntN(20))*time.Second) {
+				return
+			}
+
+			u.t.Logf("%s %s", time.Now().Format(time.TimeOnly), disturbances[i].name)
+			disturbances[i].apply(ctx)
 		}
 	}
 }
 
+// changeLags delays the metrics of each store by 10 to 20 seconds and, independently, its Region
+// heartbeats by up to 15 seconds.
+func (u *disturber) changeLags() {
+	for _, s := range u.Fleet.Stores() {
+		lag := store.Lag{
+			Metrics:    10*time.Second + rand.N(10*time.Second),
+			Heartbeats: []time.Duration{0, 0, 10 * time.Second, 15 * time.Second}[rand.IntN(4)],
+		}
+		if err := u.Fleet.SetLag(s.ID, lag); err != nil {
+			u.t.Error(err)
+		}
+	}
+}
+
+// changeLoad sets a client load between idle and far more than the disks can take.
+func (u *disturber) changeLoad(context.Context) {
+	u.Fleet.SetClientLoad([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
+}
+
+// scaleOut adds a store, unless the cluster has reached its maximum size.
+func (u *disturber) scaleOut(ctx context.Context) {
+	n := len(u.Fleet.Stores())
+	if n == maxStores {
+		return
+	}
+
+	host := u.Network.Host(200 + n)
+
+	_, err := u.Fleet.AddStore(ctx, store.Spec{Host: host, Labels: map[string]string{"host": host}})
+	if err != nil && ctx.Err() == nil {
+		u.t.Error(err)
+	}
+}
+
+// rebalance changes the weights of a store, so that PD moves Regions and leaders to it or away from it.
+func (u *disturber) rebalance(ctx context.Context) {
+	u.setWeights(ctx, u.randomStore(), 1, []float64{0.1, 1, 3}[rand.IntN(3)])
+}
+
+// dropLeaders transfers all leaders of a store to other stores while PD moves its Regions away. For a
+// while, the metrics of the store then show leaders and replicas that PD no longer lists.
+func (u *disturber) dropLeaders(ctx context.Context) {
+	id := u.randomStore()
+	u.setWeights(ctx, id, 0, 0.1)
+
+	for _, r := range u.Fleet.Regions() {
+		i := slices.IndexFunc(r.Peers, func(p store.PeerState) bool { return p.Votes && p.Store != id })
+		if r.LeaderStore == id && i >= 0 { // PD refuses the transfer if the Region has an operator
+			u.PD.Post(ctx, "/operators",
+				map[string]any{"name": "transfer-leader", "region_id": r.ID, "to_store_id": r.Peers[i].Store})
+		}
+	}
+
+	wait(ctx, 20*time.Second)
+	u.setWeights(ctx, id, 1, 1)
+}
+
+func (u *disturber) setWeights(ctx context.Context, id uint64, leader, region float64) {
+	err := u.PD.Post(ctx, fmt.Sprintf("/store/%d/weight", id), map[string]any{"leader": leader, "region": region})
+	if err != nil && ctx.Err() == nil {
+		u.t.Logf("set the weights of store %d: %v", id, err)
+	}
+}
+
+func (u *disturber) randomStore() uint64 {
+	stores := u.Fleet.Stores()
+
+	return stores[rand.IntN(len(stores))].ID
+}
+
 // restart stops a store for up to 40 seconds, the startup time of a large TiKV.
 func (u *disturber) restart(ctx context.Context) {
-	s := u.Fleet.Stores()[rand.IntN(4)]
+	s := u.Fleet.Stores()[rand.IntN(initialStores)]
 	u.note(s.ID, time.Time{})
 
 	if err := u.Fleet.StopStore(s.ID); err != nil {
@@ -97,12 +186,12 @@ func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 	})
 }
 
-// Rolling restarts, PD elections and temporary overload are not problems. Users disable an alert that
-// fires for them. EBB_SOAK is the duration of the test, such as 1h.
+// Rolling restarts, PD elections, temporary overload, scale-outs and rebalancing are not problems. Users
+// disable an alert that fires for them. EBB_SOAK is the duration of the test, such as 1h.
 func TestNoFalseAlarm(t *testing.T) {
 	long := sure(time.ParseDuration(cmp.Or(os.Getenv("EBB_SOAK"), "3m")))
 
-	runOnPlayground(t, "--pd-count 3 --stores 4 --speed 1", func(b *bench) {
+	runOnPlayground(t, fmt.Sprint("--pd-count 3 --speed 1 --stores ", initialStores), func(b *bench) {
 		u := &disturber{bench: b, t: t, away: make(map[uint64]time.Time)}
 
 		var wg sync.WaitGroup

@@ -110,7 +110,7 @@ func (m *sim) metrics(s *simStore) string {
 		s.written = m.now().UnixMilli()
 	}
 
-	replicas, _ := m.diskUsage(s)
+	counts := m.publishedGauges(s)
 
-	return fmt.Sprintf(metricsText, replicas, m.reportedLeaders(s), s.received, s.written)
+	return fmt.Sprintf(metricsText, counts.replicas, counts.leaders, s.received, s.written)
 }

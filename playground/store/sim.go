@@ -59,6 +59,9 @@ type simStore struct {
 
 	sending, receiving, applying int
 
+	lag       Lag
+	published *gauges // the delayed counts in /metrics; nil before the first setLag
+
 	health       health
 	measuredAt   time.Time
 	diskHangs    bool

@@ -62,6 +62,18 @@ func (p *process) stream(ctx context.Context) error {
 			return nil
 		case <-p.store.notify:
 		}
+
+		var lag time.Duration
+
+		p.fleet.withSim(func(*sim) { lag = p.store.lag.Heartbeats })
+
+		if lag == 0 {
+			continue
+		}
+
+		if err := sleep(ctx, lag); err != nil {
+			return err
+		}
 	}
 }
 
