@@ -3,6 +3,7 @@ package cmd
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -45,6 +46,9 @@ func newDiagnoseCommand(env *Env) *cobra.Command {
 		Long: `Explain what keeps Regions on the stores that are being scaled in, or what limits the
 speed. The first line is the answer. The causes follow, each with what to do. The worst
 cause comes first.
+
+If hosts or PD members are slow to respond, a first answer from PD alone goes to stderr,
+followed by what each host reports. Only the complete report gives advice.
 
 -N asks about other stores: one that is Up is judged as if it were scaled in now.
 
@@ -132,6 +136,9 @@ func (o *diagnoseOptions) loadEvidence(
 	sess.WarnScaleOut()
 	sess.SSH = o.SSHOptions
 
+	stop := o.startPreliminary(ctx, env)
+	defer stop()
+
 	if err := sess.Refresh(ctx); err != nil {
 		return nil, err
 	}
@@ -153,4 +160,34 @@ func (o *diagnoseOptions) loadEvidence(
 	ev.Returned = sess.ReturnedStores(ctx)
 
 	return ev, nil
+}
+
+// firstAnswerDelay leaves about two seconds for a preliminary diagnosis that is due after three.
+const firstAnswerDelay = 750 * time.Millisecond
+
+// startPreliminary prints a preliminary diagnosis as notes, unless stop is called within
+// env.FirstAnswerAfter. Nothing is printed after stop has returned.
+func (o *diagnoseOptions) startPreliminary(ctx context.Context, env *Env) (stop func()) {
+	if env.FirstAnswerAfter == 0 {
+		return func() {}
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(env.FirstAnswerAfter):
+		}
+
+		// The complete diagnosis meets the same errors, and reports them.
+		_ = session.ReportPreliminary(ctx, env.Env, o.Options, o.SSHOptions, env.Notifier.Note)
+	})
+
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }

@@ -43,6 +43,8 @@ type Env struct {
 	lastSession *atomic.Pointer[session.Session]
 	// DetachAfter is passed to the reconciler.
 	DetachAfter time.Duration
+	// FirstAnswerAfter is how long diagnose runs before it starts a preliminary diagnosis. 0 means never.
+	FirstAnswerAfter time.Duration
 	// slowPD records slow responses from PD during this command.
 	slowPD *slowPDTracker
 	// Printed, if set, is called with every JSON document before --jq is applied. Tests use it.

@@ -21,7 +21,10 @@ import (
 
 // Main runs the program and returns its exit code.
 func Main(args []string, streams *ui.Streams) int {
-	return int(run(context.Background(), systemEnv(streams), args))
+	env := systemEnv(streams)
+	env.FirstAnswerAfter = firstAnswerDelay
+
+	return int(run(context.Background(), env, args))
 }
 
 // interruptDebounce is the time in which further signals count as the first one. timeout(1) sends one

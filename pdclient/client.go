@@ -48,6 +48,9 @@ type Config struct {
 	// Timeout limits the time until a response starts, including all retries, and then each wait for more
 	// data. The default is 30 s. Calls that make PD scan its Regions get four times as long to start.
 	Timeout time.Duration
+	// FirstAttemptTimeout is how long the first attempt of a read waits for a server before the next one
+	// is tried. It doubles with each retry. The default is 2 s.
+	FirstAttemptTimeout time.Duration
 	// Slow, if set, reports slow requests, from any goroutine. It is called with answered false when a
 	// call has been pending for 2 s or a single request for 5 s, and with answered true when a response
 	// took at least 2 s (5 s for Regions).
@@ -127,7 +130,7 @@ func New(config Config) (*Client, error) {
 	c := &Client{
 		config:         config,
 		clusterID:      config.ClusterID,
-		initialTimeout: 2 * time.Second,
+		initialTimeout: cmp.Or(max(config.FirstAttemptTimeout, 0), 2*time.Second),
 		discoveryLock:  make(chan struct{}, 1),
 		failedAt:       make(map[string]time.Time),
 		reads: &http.Transport{

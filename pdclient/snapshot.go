@@ -19,6 +19,14 @@ import (
 // Snapshot reads the state of the cluster in parallel requests. It fails only if the stores
 // cannot be read. Other parts that could not be read are in Unread.
 func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
+	return c.SnapshotWithout(ctx)
+}
+
+// errOmitted marks the parts of a snapshot that the caller did not request.
+var errOmitted = errors.New("not requested")
+
+// SnapshotWithout is like [Client.Snapshot], but does not request the given parts. They are in Unread.
+func (c *Client) SnapshotWithout(ctx context.Context, omitted ...cluster.Field) (*cluster.Snapshot, error) {
 	// Look up the leader once, not in each request below.
 	if _, err := c.do(ctx, apiRequest{}); err != nil {
 		return nil, fmt.Errorf("read stores: %w", err)
@@ -31,7 +39,13 @@ func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 		wg sync.WaitGroup
 	)
 
-	for field, read := range c.snapshotReaders(ctx, s) {
+	readers := c.snapshotReaders(ctx, s)
+	for _, field := range omitted {
+		delete(readers, field)
+		s.Unread[field] = errOmitted
+	}
+
+	for field, read := range readers {
 		wg.Go(func() {
 			if err := read(); err != nil {
 				mu.Lock()

@@ -242,12 +242,29 @@ func checkHungDisks(a *analyzer) {
 
 		f.withEvidence("all of its Regions have a majority without this store, and elect leaders once it has ended")
 
-		if a.topologyNode(s) != nil {
-			f.withAdvice(a.command(advice.Fence, s).Advice())
-		} else { // ebb cannot log in
-			f.withAdviceText("on " + cluster.HostOf(s.Address) + ": end the process of the store with kill -9")
+		if s.HangUnconfirmed {
+			f.withEvidence("its status port did not respond, so ebb could not rule out an overloaded disk")
 		}
+
+		f.withAdvice(a.hungDiskAdvice(s))
 	}
+}
+
+// hungDiskAdvice returns how to end the process of a store whose disk hangs. If ebb could not confirm the
+// hang, the user has to confirm it first.
+func (a *analyzer) hungDiskAdvice(s *cluster.Store) advice.Advice {
+	host := cluster.HostOf(s.Address)
+
+	var condition string
+	if s.HangUnconfirmed {
+		condition = "check the disk on " + host + " with iostat -x 1; only if it completes no writes: "
+	}
+
+	if a.topologyNode(s) == nil { // ebb cannot log in
+		return advice.Text(condition + "on " + host + ": end the process of the store with kill -9")
+	}
+
+	return advice.New("%s%v", condition, a.command(advice.Fence, s))
 }
 
 // checkProcesses reports the silent stores for which host inspection found a reason.

@@ -64,7 +64,12 @@ func (sess *Session) InspectSilentStores(
 	}
 
 	answers := parallel.Map(nodes, func(n topology.Node) diagnose.Process {
-		return inspectProcess(ctx, dialer, sess, n.Instance, snap.ReadAt)
+		p := inspectProcess(ctx, dialer, sess, n.Instance, snap.ReadAt)
+		if sess.onInspected != nil {
+			sess.onInspected(n.Store.ID, p)
+		}
+
+		return p
 	})
 
 	sess.inspected.of = ids

@@ -88,6 +88,8 @@ type Session struct {
 		at    time.Time
 		hosts map[cluster.StoreID]diagnose.Process
 	}
+	// onInspected, if set, receives each result of InspectSilentStores as it arrives. Calls can overlap.
+	onInspected func(cluster.StoreID, diagnose.Process)
 	// removedHosts and returnedStores cache the results of the methods of the same names.
 	removedHosts   state.RemovedHosts
 	returnedStores map[cluster.StoreID]int

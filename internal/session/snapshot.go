@@ -150,6 +150,8 @@ func (sess *Session) probeSuspectStores(ctx context.Context, snap, doubted *clus
 			old.LastHeartbeat.Equal(s.LastHeartbeat) {
 			s.Hangs, settled = false, false
 		}
+
+		s.HangUnconfirmed = s.Hangs && untold
 	}
 
 	return settled

@@ -112,7 +112,9 @@ type Store struct {
 	WriteLatency *time.Duration `json:"write_latency_ns,omitempty"`
 	// Hangs is set by the caller if it observed that the store's disk completes no writes. PD does not
 	// report this.
-	Hangs              bool `json:"hangs,omitempty"`
+	Hangs bool `json:"hangs,omitempty"`
+	// HangUnconfirmed is set with Hangs if the store could not be asked, so that only PD's metrics suggest it.
+	HangUnconfirmed    bool `json:"hang_unconfirmed,omitempty"`
 	SendingSnapCount   int  `json:"sending_snap_count,omitempty"`
 	ReceivingSnapCount int  `json:"receiving_snap_count,omitempty"`
 	ApplyingSnapCount  int  `json:"applying_snap_count,omitempty"`

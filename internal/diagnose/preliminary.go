@@ -1,0 +1,58 @@
+package diagnose
+
+import (
+	"slices"
+
+	"ebb/pdclient/cluster"
+)
+
+// HasFaultyStores reports whether PD shows a store that is silent or partitioned, or whose disk may hang.
+func HasFaultyStores(snap *cluster.Snapshot) bool {
+	return snap.With(cluster.Silent) != nil || snap.With(cluster.CutOff) != nil ||
+		slices.ContainsFunc(snap.Stores, func(s cluster.Store) bool { return s.CanHang(snap.ReadAt) })
+}
+
+// Preliminary summarizes evidence that comes from PD alone, most severe fault first. It returns at least
+// one line. It gives no advice and rules nothing out, because the hosts and status ports can still
+// contradict PD.
+func Preliminary(ev *Evidence) (lines []string) {
+	a := newAnalyzer(ev)
+
+	for _, s := range a.all {
+		if s.CanHang(ev.ReadAt) {
+			lines = append(lines, "the disk of "+s.String()+" may hang: the store "+a.describeLoad(s))
+		}
+	}
+
+	var problems []string
+	var named []cluster.StoreID
+
+	for _, f := range Run(ev).Causes {
+		if f.Result == problem && len(problems) < maxListed {
+			problems, named = append(problems, f.Summary), append(named, f.Stores...)
+		}
+	}
+
+	lines = append(problems, lines...)
+
+	if rest := ev.nonVotingStores().without(ev.stores(named...)); len(rest) > 0 {
+		lines = append(lines, rest.format("%s {is|are} disconnected"))
+	}
+
+	if lines == nil {
+		return []string{"no cause found so far; the other checks are still running"}
+	}
+
+	return lines
+}
+
+// DescribeProcess returns the result of inspecting the host of one silent store, without advice. It
+// returns "" if no inspection was attempted.
+func DescribeProcess(id cluster.StoreID, p Process) string {
+	hosts := map[cluster.StoreID]Process{id: p}
+	if explained := ExplainSilentStores(hosts, ""); len(explained) > 0 {
+		return explained[0].Summary
+	}
+
+	return DescribeInspectionErrors(hosts)
+}
