@@ -174,7 +174,7 @@ func TestCommandsOfCauses(t *testing.T) {
 		spelling[string(m[1])] = string(m[2])
 	}
 
-	used := regexp.MustCompile(`d\.command\(advice\.(\w+)(?:.*\.With\(advice\.(\w+)\))?`)
+	used := regexp.MustCompile(`a\.command\(advice\.(\w+)(?:.*\.With\(advice\.(\w+)\))?`)
 
 	found := 0
 	for _, file := range files {

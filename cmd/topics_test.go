@@ -64,7 +64,7 @@ func TestEnvironmentTopic(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && d.Name() == "playground":
+		case d.IsDir() && (d.Name() == "playground" || strings.HasSuffix(d.Name(), "test")):
 			return fs.SkipDir
 		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 			return nil

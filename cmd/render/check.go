@@ -22,7 +22,7 @@ func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
 
 	title := "Can be scaled in: " + name
 	if printVerdict(o, title, "scale in "+name, r.Stores, r.Leave.Findings, view) {
-		printOutlook(o, r.Stores, r.Leave.Outlook, view)
+		printOutlook(o, r.Stores, r.Leave.Forecast, view)
 	}
 
 	o.Blank()
