@@ -64,7 +64,7 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 	if unanswered := f.UnreachableReports(); len(unanswered) > 0 && len(unanswered) < len(p.Stores) {
 		for _, report := range unanswered {
 			f.OnResult(report)
-			p.LeaveOut(change.CheckFindings(change.OpFence, report.Checks), p.Stores.WithID(report.StoreID))
+			p.RequeueSilently(change.CheckFindings(change.OpFence, report.Checks), p.Stores.WithID(report.StoreID))
 		}
 
 		return o.fence(ctx, p)

@@ -66,8 +66,8 @@ type Request struct {
 	EvictLeader bool
 	// Risks are the values of --accept-risk. Begun is set if the scale-in has already started; a risk that
 	// no longer applies is then not an error.
-	Risks []string
-	Begun bool
+	Risks   []string
+	Started bool
 	// Watched is set if the caller waits for the scale-in and unblocks PD while it waits. The plan then
 	// has no remediation steps.
 	Watched bool

@@ -90,16 +90,16 @@ func (p *Planner) waitForStableCounts(ctx context.Context) error {
 }
 
 // checkDrained checks that the store is Tombstone or unknown to PD, and that no evidence contradicts this.
-func (c *Teardown) checkDrained(ctx context.Context, now *peerCounts) finding.Finding {
-	summary, next, err := c.findUse(ctx, now)
+func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) finding.Finding {
+	summary, next, err := td.findUse(ctx, counts)
 	f := finding.Finding{
 		Name:   "drained",
 		Result: finding.Unknown,
-		Stores: []cluster.StoreID{c.StoreID},
+		Stores: []cluster.StoreID{td.StoreID},
 	}
 	f.Next = advice.Text("run the command again in a minute, when the Regions have reported")
 
-	switch leaderless := now.Regions - now.Leaders(); {
+	switch leaderless := counts.Regions - counts.Leaders(); {
 	case summary != "":
 		f.Result, f.Summary, f.Next = finding.Problem, summary, next
 
@@ -107,19 +107,19 @@ func (c *Teardown) checkDrained(ctx context.Context, now *peerCounts) finding.Fi
 		f.Summary, f.Next = "could not count the peers of all Regions", advice.FromError(err, f.Next)
 		f.Evidence = []string{err.Error()}
 
-	case now.Regions == 0:
+	case counts.Regions == 0:
 		f.Summary = "PD knows no Region: its cache can be empty"
 
-	case leaderless > c.planner.leaderless:
+	case leaderless > td.planner.leaderless:
 		f.Summary = fmt.Sprintf("%d of %d Regions have no leader in PD's cache: its leader can be new",
-			leaderless, now.Regions)
+			leaderless, counts.Regions)
 
 	default:
 		f.Result, f.Next = finding.OK, advice.Advice{}
-		f.Summary = fmt.Sprintf("%s has left, and no Region of %d names it", c.name(), now.Regions)
+		f.Summary = fmt.Sprintf("%s has left, and no Region of %d names it", td.name(), counts.Regions)
 	}
 
-	if f.Result != finding.OK && slices.Contains(c.Site.Snap.Recovered, c.StoreID) {
+	if f.Result != finding.OK && slices.Contains(td.Site.Snap.Recovered, td.StoreID) {
 		f.Next = advice.Text(cluster.KeepOff + "; then run the command again")
 	}
 
@@ -131,23 +131,23 @@ func (c *Teardown) checkDrained(ctx context.Context, now *peerCounts) finding.Fi
 //
 // The counts in PD's store record are not used. They are copied under a different lock, so a stale copy
 // can permanently overwrite a newer one (PD 8.1, BasicCluster.UpdateStoreStatus).
-func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string, next advice.Advice, err error) {
+func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary string, next advice.Advice, err error) {
 	keep := advice.New("keep its data, and restart its process: it registers with PD again; "+
-		"%v judges each peer", advice.Orphans.On(c.Site.Request.Cluster))
+		"%v judges each peer", advice.Orphans.On(td.Site.Request.Cluster))
 
-	s := now.Stores[c.StoreID]
+	s := counts.Stores[td.StoreID]
 	if !s.Gone() {
-		next = advice.New("take it offline first: %v", c.Command(advice.ScaleIn))
+		next = advice.New("take it offline first: %v", td.Command(advice.ScaleIn))
 		if s.Leaving() {
-			next = advice.New("wait until PD has moved its Regions: %v", advice.Watch.On(c.Site.Request.Cluster))
+			next = advice.New("wait until PD has moved its Regions: %v", advice.Watch.On(td.Site.Request.Cluster))
 		}
 
 		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), next, nil
 	}
 
-	if c.StoreID == 0 { // the node could be any store that PD has no record of
-		for other, peers := range now.PeerCount {
-			if now.Stores[other] == nil && peers > 0 {
+	if td.StoreID == 0 { // the node could be any store that PD has no record of
+		for other, peers := range counts.PeerCount {
+			if counts.Stores[other] == nil && peers > 0 {
 				return fmt.Sprintf(
 					"PD has no record of this node, and Regions have %s on store %d, "+
 						"which PD does not know either",
@@ -155,10 +155,10 @@ func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string
 			}
 		}
 
-		return "", advice.Advice{}, now.Err
+		return "", advice.Advice{}, counts.Err
 	}
 
-	early, err := cluster.EvaluateTombstone(c.Site.Request.PD.RegionsOfStore(ctx, c.StoreID), c.StoreID, now.Stores, now.ReadAt)
+	early, err := cluster.EvaluateTombstone(td.Site.Request.PD.RegionsOfStore(ctx, td.StoreID), td.StoreID, counts.Stores, counts.ReadAt)
 
 	switch {
 	case early.Regions > 0 && s != nil:
@@ -166,14 +166,14 @@ func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string
 
 	case early.Regions > 0:
 		return fmt.Sprintf("%s a peer on store %d, of which PD has no record",
-			humanize.PluralWithVerb(early.Regions, "Region", "still has", "still have"), c.StoreID), keep, nil
+			humanize.PluralWithVerb(early.Regions, "Region", "still has", "still have"), td.StoreID), keep, nil
 
-	case now.PeerCount[c.StoreID] > 0:
-		summary = "a Region has got a peer on " + c.String() + " during this check"
+	case counts.PeerCount[td.StoreID] > 0:
+		summary = "a Region has got a peer on " + td.String() + " during this check"
 		next = advice.Text("run the command again")
 
 	case s != nil:
-		if age, heard := s.HeartbeatAge(now.ReadAt); heard && age < minHeartbeatAge {
+		if age, heard := s.HeartbeatAge(counts.ReadAt); heard && age < minHeartbeatAge {
 			summary = fmt.Sprintf("PD calls %s Tombstone, but received a heartbeat from it %s ago",
 				s, age.Round(time.Second))
 			next = advice.Text("keep its data, and check that this is the right PD; " +
@@ -181,40 +181,40 @@ func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string
 		}
 	}
 
-	return summary, next, errors.Join(now.Err, err)
+	return summary, next, errors.Join(counts.Err, err)
 }
 
 // checkProcess verifies with the store's own process that it holds no Regions. PD may have marked it
 // Tombstone too early, and responses from PD can be forged.
-func (c *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
+func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	var s *statusapi.StoreStatus
-	if c.Instance.StatusAddress != "" {
-		s = c.planner.Status(ctx, runner, c.Instance.StatusAddress)
+	if td.Instance.StatusAddress != "" {
+		s = td.planner.Status(ctx, runner, td.Instance.StatusAddress)
 	}
 
 	if s == nil {
 		// A Tombstone TiKV exits right after each start, so open ports are suspicious.
-		if c.facts.Unit["ActiveState"] == "active" && c.facts.Ports != nil {
-			c.AddFinding(finding.Unknown, "drained",
-				c.name()+" still runs, and could not be asked whether it leads Regions: "+
+		if td.facts.Unit["ActiveState"] == "active" && td.facts.Ports != nil {
+			td.AddFinding(finding.Unknown, "drained",
+				td.name()+" still runs, and could not be asked whether it leads Regions: "+
 					"its status port does not answer",
 				advice.New(
 					"let this machine reach %s; or stop the process with systemctl stop %s, "+
 						"and run the command again",
-					cmp.Or(c.Instance.StatusAddress, "its status port"), c.Instance.Unit))
+					cmp.Or(td.Instance.StatusAddress, "its status port"), td.Instance.Unit))
 		}
 
 		return
 	}
 
-	own := slices.Concat(c.OwnDirs, c.Instance.DataDirs, c.Retained)
-	for _, kept := range c.deletionPlan.Refused {
+	own := slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.Retained)
+	for _, kept := range td.deletionPlan.Refused {
 		own = append(own, kept.Path)
 	}
 
 	its := slices.ContainsFunc(own, func(dir string) bool { return host.IsWithin(s.DataDir, dir) })
 	if s.DataDir != "" && !its {
-		c.refuse("identity",
+		td.refuse("identity",
 			"the process at its status port uses "+s.DataDir+", which is none of its directories",
 			advice.Text("another store can run at this address: find out which"))
 	}
@@ -224,12 +224,12 @@ func (c *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	switch {
 	case s.Regions == 0 && s.Leaders == 0:
 
-	case c.StoreID == 0: // PD may know this store under another address
-		c.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
-			advice.New("let it run, and find its store with %v", advice.Display.On(c.Site.Request.Cluster)))
+	case td.StoreID == 0: // PD may know this store under another address
+		td.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
+			advice.New("let it run, and find its store with %v", advice.Display.On(td.Site.Request.Cluster)))
 
 	default:
-		c.refuse("drained", "PD says Tombstone, but its process still holds "+holds,
+		td.refuse("drained", "PD says Tombstone, but its process still holds "+holds,
 			advice.Text("check that this is the right PD; if it is, stop the process, keep its data, "+
 				"and run the command again in two minutes"))
 	}

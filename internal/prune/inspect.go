@@ -19,44 +19,44 @@ var errNoDeployDir = errors.New("PD does not know where it was deployed")
 
 // inspect gathers the facts and the ownership evidence for everything that is to be removed. It returns a
 // non-nil runner if the login succeeded, even with an error.
-func (c *Teardown) inspect(ctx context.Context) (host.Runner, error) {
-	if c.successor != nil {
-		return nil, fmt.Errorf("%s has its address", c.successor)
+func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
+	if td.successor != nil {
+		return nil, fmt.Errorf("%s has its address", td.successor)
 	}
 
-	h, err := c.Connect(ctx)
+	h, err := td.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	if c.Instance.Unit == "" {
-		if err := c.findInstance(ctx, h); err != nil {
+	if td.Instance.Unit == "" {
+		if err := td.findInstance(ctx, h); err != nil {
 			return h, err
 		}
 	}
 
-	now := c.planner.counts.StoreList
+	now := td.planner.counts.StoreList
 	if now.Stores == nil { // checkDrained is inconclusive in this case
-		now = c.Site.SnapshotStores()
+		now = td.Site.SnapshotStores()
 	}
 
-	if err := c.inspectOwnership(ctx, h, now); err != nil {
+	if err := td.inspectOwnership(ctx, h, now); err != nil {
 		return h, err
 	}
 
-	more := slices.Clone(c.deletionPlan.ExporterUnits)
+	more := slices.Clone(td.deletionPlan.ExporterUnits)
 
-	for _, dir := range c.deletionPlan.Deletions {
+	for _, dir := range td.deletionPlan.Deletions {
 		if dir.Why == topology.ExporterDir {
 			more = append(more, "+"+dir.Path)
 		}
 	}
 
-	for _, dir := range slices.Concat(c.deletionPlan.Others, c.Instance.DataDirs) {
+	for _, dir := range slices.Concat(td.deletionPlan.Others, td.Instance.DataDirs) {
 		more = append(more, "="+dir)
 	}
 
-	c.facts, err = c.Inspect(ctx, h, host.InspectSizes, more...)
+	td.facts, err = td.Inspect(ctx, h, host.InspectSizes, more...)
 
 	return h, err
 }
@@ -76,12 +76,12 @@ echo end`
 
 // findInstance discovers the unit and the data directories of a store outside the topology. If the host
 // has no unit for the store, it assumes tiup's default name.
-func (c *Teardown) findInstance(ctx context.Context, h host.Runner) error {
-	if c.Instance.DeployDir == "" {
+func (td *Teardown) findInstance(ctx context.Context, h host.Runner) error {
+	if td.Instance.DeployDir == "" {
 		return errNoDeployDir
 	}
 
-	find := c.Script("find-files", "", findScript, c.Instance.DeployDir)
+	find := td.Script("find-files", "", findScript, td.Instance.DeployDir)
 	find.ReadOnly = true
 
 	out, err := h.Run(ctx, find)
@@ -90,32 +90,32 @@ func (c *Teardown) findInstance(ctx context.Context, h host.Runner) error {
 	}
 
 	if !strings.HasSuffix(out, "end\n") {
-		return fmt.Errorf("find %s on its host: the answer is not complete: %q", c.Instance.ID, out)
+		return fmt.Errorf("find %s on its host: the answer is not complete: %q", td.Instance.ID, out)
 	}
 
-	c.Instance.Unit = c.DefaultUnit()
+	td.Instance.Unit = td.DefaultUnit()
 
 	for line := range strings.Lines(out) {
 		switch kind, value, _ := strings.Cut(strings.TrimSpace(line), "\t"); kind {
 		case "unit":
 			if validate.Unit(value) == nil {
-				c.Instance.Unit = value
+				td.Instance.Unit = value
 			}
 
 		case "unknown":
-			c.refuse("paths",
-				c.Instance.DeployDir+" has no scripts of tiup, so its data cannot be found", advice.Text(byHand))
+			td.refuse("paths",
+				td.Instance.DeployDir+" has no scripts of tiup, so its data cannot be found", advice.Text(byHand))
 
 		case "data":
 			for dir := range strings.SplitSeq(value, ",") {
 				if dir = path.Clean(dir); validate.Path(dir) == nil {
-					c.Instance.DataDirs = append(c.Instance.DataDirs, dir)
+					td.Instance.DataDirs = append(td.Instance.DataDirs, dir)
 				}
 			}
 		}
 	}
 
-	c.selectDeletions()
+	td.selectDeletions()
 
 	return nil
 }

@@ -47,59 +47,59 @@ func (d HostDir) String() string { return net.JoinHostPort(d.Host, d.Path) }
 
 // isInTopology reports whether the topology describes the store. Otherwise its instance comes from PD or
 // from ebb's keys in PD, and is only a hint where to look.
-func (c *Teardown) isInTopology() bool { return c.Node != "" }
+func (td *Teardown) isInTopology() bool { return td.Node != "" }
 
-func (c *Teardown) diskRecord() state.Disk { return c.planner.Disks.Of(c.StoreID, c.Address) }
+func (td *Teardown) diskRecord() state.Disk { return td.planner.Disks.Of(td.StoreID, td.Address) }
 
 // inspectOwnership collects the evidence in every directory that the store is known to have had. now must
 // have been read immediately before.
-func (c *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
-	evidence, err := ownership.Inspect(ctx, h, c.knownDirs())
+func (td *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
+	evidence, err := ownership.Inspect(ctx, h, td.knownDirs())
 	if err != nil {
-		return fmt.Errorf("inspect %s on its host: %w", c.Instance.ID, err)
+		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
 	}
 
-	c.ownership = evidence.Check(c.claim(now))
+	td.ownership = evidence.Check(td.claim(now))
 
 	// The store can have data where the topology no longer points, after an edit of data_dir.
-	in := *c.Instance
-	for _, dir := range c.ownership.DataDirs() {
-		if _, err := c.ownership.Prove(dir); err == nil && !slices.Contains(in.DataDirs, dir) {
+	in := *td.Instance
+	for _, dir := range td.ownership.DataDirs() {
+		if _, err := td.ownership.Prove(dir); err == nil && !slices.Contains(in.DataDirs, dir) {
 			in.DataDirs = append(slices.Clone(in.DataDirs), dir)
 		}
 	}
 
-	c.Instance = &in
-	c.selectDeletions()
+	td.Instance = &in
+	td.selectDeletions()
 
 	return nil
 }
 
 // verifyHostUnchanged returns an error if the machine, the unit or a directory is no longer the one that
 // the plan was made for. A confirmation and a wait for the lock can have taken hours.
-func (c *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now host.StoreList) error {
+func (td *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now host.StoreList) error {
 	changed := func(what string) error {
-		return &change.ClusterChangedError{Command: change.OpPrune, Changes: []string{what + " on " + c.SSHAddress + " has changed"}}
+		return &change.ClusterChangedError{Command: change.OpPrune, Changes: []string{what + " on " + td.SSHAddress + " has changed"}}
 	}
 
-	view, err := c.Inspect(ctx, h, host.InspectProcesses)
+	view, err := td.Inspect(ctx, h, host.InspectProcesses)
 	if err != nil {
 		return err
 	}
 
-	if view.Value("machine") != c.facts.Value("machine") || view.Value("started") != c.facts.Value("started") {
+	if view.Value("machine") != td.facts.Value("machine") || view.Value("started") != td.facts.Value("started") {
 		return changed("the machine or its deployment")
 	}
 
-	evidence, err := ownership.Inspect(ctx, h, c.knownDirs())
+	evidence, err := ownership.Inspect(ctx, h, td.knownDirs())
 	if err != nil {
-		return fmt.Errorf("inspect %s on its host: %w", c.Instance.ID, err)
+		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
 	}
 
-	report := evidence.Check(c.claim(now))
+	report := evidence.Check(td.claim(now))
 
-	for _, dir := range c.DeletedDirs() {
-		if proof, err := report.Prove(dir); err != nil || proof.Stamp() != c.proofs[dir].Stamp() {
+	for _, dir := range td.DeletedDirs() {
+		if proof, err := report.Prove(dir); err != nil || proof.Stamp() != td.proofs[dir].Stamp() {
 			return changed(dir)
 		}
 	}
@@ -108,38 +108,38 @@ func (c *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now h
 }
 
 // knownDirs returns every directory that the store is known to have had.
-func (c *Teardown) knownDirs() []string {
-	m := c.Site.Inventory.Monitored
+func (td *Teardown) knownDirs() []string {
+	m := td.Site.Inventory.Monitored
 
-	return slices.Concat([]string{c.Instance.DeployDir, c.Instance.LogDir, m.DeployDir, m.DataDir, m.LogDir},
-		c.Instance.DataDirs, c.Instance.OtherDirs, c.diskRecord().DataDirs, c.scope().Deletions)
+	return slices.Concat([]string{td.Instance.DeployDir, td.Instance.LogDir, m.DeployDir, m.DataDir, m.LogDir},
+		td.Instance.DataDirs, td.Instance.OtherDirs, td.diskRecord().DataDirs, td.scope().Deletions)
 }
 
-func (c *Teardown) claim(now host.StoreList) ownership.Claim {
-	disk := c.diskRecord()
+func (td *Teardown) claim(now host.StoreList) ownership.Claim {
+	disk := td.diskRecord()
 	claim := ownership.Claim{
-		ClusterID:   c.Site.Snap.ClusterID(),
-		StoreID:     c.StoreID,
-		TiFlash:     c.Instance.Role == topology.RoleTiFlash,
-		Addresses:   append(c.Instance.Addresses(), c.Address, c.Instance.StoreAddress),
+		ClusterID:   td.Site.Snap.ClusterID(),
+		StoreID:     td.StoreID,
+		TiFlash:     td.Instance.Role == topology.RoleTiFlash,
+		Addresses:   append(td.Instance.Addresses(), td.Address, td.Instance.StoreAddress),
 		Stores:      now.Stores,
 		ReadAt:      now.ReadAt,
-		PDs:         c.Site.PDEndpoints(),
-		DeployDir:   c.Instance.DeployDir,
-		ExporterDir: c.Site.Inventory.Monitored.DeployDir,
+		PDs:         td.Site.PDEndpoints(),
+		DeployDir:   td.Instance.DeployDir,
+		ExporterDir: td.Site.Inventory.Monitored.DeployDir,
 		Recorded:    ownership.Fingerprints{StoreID: disk.StoreID, Digests: disk.Fingerprints},
 	}
 
-	if s := now.Stores[c.StoreID]; s != nil {
+	if s := now.Stores[td.StoreID]; s != nil {
 		claim.Addresses = append(claim.Addresses, s.PeerAddress)
 	}
 
-	if c.isInTopology() {
-		claim.TopologyDirs = c.Instance.DataDirs
+	if td.isInTopology() {
+		claim.TopologyDirs = td.Instance.DataDirs
 	}
 
-	for _, dir := range c.planner.Confirmed {
-		if topology.SameAddress(dir.Host, c.Instance.ManageHost) || c.isInTopology() && topology.SameAddress(dir.Host, c.Instance.Host) {
+	for _, dir := range td.planner.Confirmed {
+		if topology.SameAddress(dir.Host, td.Instance.ManageHost) || td.isInTopology() && topology.SameAddress(dir.Host, td.Instance.Host) {
 			claim.Confirmed = append(claim.Confirmed, dir.Path)
 		}
 	}
@@ -149,27 +149,27 @@ func (c *Teardown) claim(now host.StoreList) ownership.Claim {
 
 // proveDeletions obtains the proof for each directory that is to be removed. It returns the errors of
 // those without one, and of data directories that stay but belong to another store.
-func (c *Teardown) proveDeletions() []error {
+func (td *Teardown) proveDeletions() []error {
 	var failures []error
 
-	c.proofs = make(map[string]ownership.Proof)
+	td.proofs = make(map[string]ownership.Proof)
 
-	for _, dir := range c.deletionPlan.Deletions {
-		proof, err := c.ownership.Prove(dir.Path)
+	for _, dir := range td.deletionPlan.Deletions {
+		proof, err := td.ownership.Prove(dir.Path)
 
 		switch {
 		case err == nil:
-			c.proofs[dir.Path] = proof
+			td.proofs[dir.Path] = proof
 		case dir.Why != topology.ExporterDir: // see keepUnprovenExporters
 			failures = append(failures, err)
 		}
 	}
 
-	for _, dir := range append(slices.Clone(c.Instance.DataDirs), c.Instance.DeployDir) {
-		isDeleted := slices.ContainsFunc(c.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
-		isShared := slices.ContainsFunc(c.deletionPlan.Others, func(other string) bool { return host.IsWithin(other, dir) })
+	for _, dir := range append(slices.Clone(td.Instance.DataDirs), td.Instance.DeployDir) {
+		isDeleted := slices.ContainsFunc(td.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
+		isShared := slices.ContainsFunc(td.deletionPlan.Others, func(other string) bool { return host.IsWithin(other, dir) })
 
-		if err := c.ownership.Conflict(dir); err != nil && !isDeleted && !isShared {
+		if err := td.ownership.Conflict(dir); err != nil && !isDeleted && !isShared {
 			failures = append(failures, err)
 		}
 	}
@@ -179,15 +179,15 @@ func (c *Teardown) proveDeletions() []error {
 
 // reportOwnership adds the result of proveDeletions to the checks. Conflicting evidence fails the check,
 // and missing evidence makes it inconclusive.
-func (c *Teardown) reportOwnership(failures []error) {
-	prune := c.Site.PruneWith.WithNodes(cmp.Or(c.Node, c.Key()))
+func (td *Teardown) reportOwnership(failures []error) {
+	prune := td.Site.PruneWith.WithNodes(cmp.Or(td.Node, td.Key()))
 	destroyed := advice.New("if the disk of the store is gone, leave this host as it is: %v",
 		prune.With(advice.Destroyed))
 
 	for _, err := range failures {
 		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
-			c.refuse(CheckOwnership,
-				fmt.Sprintf("%s on %s is not this store's: %s", conflict.Dir, c.Instance.ManageHost, conflict.Reason),
+			td.refuse(CheckOwnership,
+				fmt.Sprintf("%s on %s is not this store's: %s", conflict.Dir, td.Instance.ManageHost, conflict.Reason),
 				advice.OneOf(destroyed, advice.Text("if you know that the data is not needed, delete it by hand first")))
 
 			return
@@ -203,44 +203,44 @@ func (c *Teardown) reportOwnership(failures []error) {
 	}
 
 	if unproven == nil {
-		c.reportProofs()
+		td.reportProofs()
 		return
 	}
 
-	c.AddFinding(finding.Unknown, CheckOwnership,
-		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", c.name(), c.Instance.ManageHost, strings.Join(unproven, ", ")),
-		advice.OneOf(c.adviseConfirming(prune, unproven), destroyed),
+	td.AddFinding(finding.Unknown, CheckOwnership,
+		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", td.name(), td.Instance.ManageHost, strings.Join(unproven, ", ")),
+		advice.OneOf(td.adviseConfirming(prune, unproven), destroyed),
 		reasons...)
 }
 
 // adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
-func (c *Teardown) adviseConfirming(prune advice.Command, dirs []string) advice.Advice {
-	if c.KeepsData() {
+func (td *Teardown) adviseConfirming(prune advice.Command, dirs []string) advice.Advice {
+	if td.KeepsData() {
 		prune = prune.With(advice.KeepData)
 	}
 
-	for _, dir := range c.DeletedDirs() {
-		if c.proofs[dir].Basis() == ownership.Confirmation {
+	for _, dir := range td.DeletedDirs() {
+		if td.proofs[dir].Basis() == ownership.Confirmation {
 			dirs = append(dirs, dir)
 		}
 	}
 
 	for _, dir := range dirs {
-		prune = prune.With(advice.ConfirmDir(HostDir{c.Instance.ManageHost, dir}.String()))
+		prune = prune.With(advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String()))
 	}
 
 	return advice.New("if you have verified that it does: %v", prune)
 }
 
 // reportProofs names the most significant evidence, and each directory that a person has confirmed.
-func (c *Teardown) reportProofs() {
+func (td *Teardown) reportProofs() {
 	var best ownership.Proof
 
-	for _, dir := range c.DeletedDirs() {
-		switch proof := c.proofs[dir]; {
+	for _, dir := range td.DeletedDirs() {
+		switch proof := td.proofs[dir]; {
 		case proof.Basis() == ownership.Confirmation:
-			c.AddFinding(finding.Warning, CheckOwnership,
-				fmt.Sprintf("%s on %s is removed without proof, as --confirm-dir names it", dir, c.Instance.ManageHost),
+			td.AddFinding(finding.Warning, CheckOwnership,
+				fmt.Sprintf("%s on %s is removed without proof, as --confirm-dir names it", dir, td.Instance.ManageHost),
 				advice.Advice{}, proof.String())
 		case proof.Basis() > best.Basis():
 			best = proof
@@ -248,55 +248,55 @@ func (c *Teardown) reportProofs() {
 	}
 
 	if best.Basis() != ownership.Empty {
-		c.AddFinding(finding.OK, CheckOwnership, c.name()+": "+best.String(), advice.Advice{})
+		td.AddFinding(finding.OK, CheckOwnership, td.name()+": "+best.String(), advice.Advice{})
 	}
 }
 
 // keepUnprovenExporters leaves the exporters on the host unless they are deployed as the topology says.
 // They hold no data, so that is no reason to refuse.
-func (c *Teardown) keepUnprovenExporters() {
-	dir := c.Site.Inventory.Monitored.DeployDir
+func (td *Teardown) keepUnprovenExporters() {
+	dir := td.Site.Inventory.Monitored.DeployDir
 
 	isForeign := func(name string) bool {
-		u := c.facts.Units[name]
+		u := td.facts.Units[name]
 		return u.Exists() && !u.IsMasked() && !u.RunsPath(dir+"/scripts/")
 	}
 	isExporter := func(d topology.Directory) bool { return d.Why == topology.ExporterDir }
-	isUnproven := func(d topology.Directory) bool { return isExporter(d) && c.proofs[d.Path].Dir() == "" }
+	isUnproven := func(d topology.Directory) bool { return isExporter(d) && td.proofs[d.Path].Dir() == "" }
 
-	if slices.ContainsFunc(c.deletionPlan.ExporterUnits, isForeign) || slices.ContainsFunc(c.deletionPlan.Deletions, isUnproven) {
-		c.AddFinding(finding.Warning, "paths",
-			fmt.Sprintf("the exporters stay on %s: they are not deployed in %s as the topology says", c.Instance.ManageHost, dir),
+	if slices.ContainsFunc(td.deletionPlan.ExporterUnits, isForeign) || slices.ContainsFunc(td.deletionPlan.Deletions, isUnproven) {
+		td.AddFinding(finding.Warning, "paths",
+			fmt.Sprintf("the exporters stay on %s: they are not deployed in %s as the topology says", td.Instance.ManageHost, dir),
 			advice.Text("if no other cluster uses them, remove them by hand"))
 
-		c.deletionPlan.ExporterUnits, c.deletionPlan.Deletions = nil, lists.Without(c.deletionPlan.Deletions, isExporter)
+		td.deletionPlan.ExporterUnits, td.deletionPlan.Deletions = nil, lists.Without(td.deletionPlan.Deletions, isExporter)
 	}
 }
 
 // remainingDataDirs returns the data directories that can hold data of the store after the prune.
-func (c *Teardown) remainingDataDirs() []string {
-	return lists.Without(c.ownership.DataDirs(), func(dir string) bool {
-		return slices.ContainsFunc(c.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
+func (td *Teardown) remainingDataDirs() []string {
+	return lists.Without(td.ownership.DataDirs(), func(dir string) bool {
+		return slices.ContainsFunc(td.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
 	})
 }
 
 // warnRemaining names the data directories that stay and that no other warning names.
-func (c *Teardown) warnRemaining() {
-	for _, dir := range c.remainingDataDirs() {
+func (td *Teardown) warnRemaining() {
+	for _, dir := range td.remainingDataDirs() {
 		isKept := func(kept topology.Refusal) bool { return host.IsWithin(dir, kept.Path) }
 		isWithheld := func(part string) bool { return host.IsWithin(dir, part) }
 
-		if !slices.ContainsFunc(c.deletionPlan.Refused, isKept) && !slices.ContainsFunc(c.Retained, isWithheld) {
-			c.AddFinding(finding.Warning, "paths",
-				fmt.Sprintf("%s stays on %s: it can hold data of %s, but nothing proves that", dir, c.Instance.ManageHost, c.name()),
-				c.adviseConfirming(c.Site.PruneWith.WithNodes(c.Key()), []string{dir}))
+		if !slices.ContainsFunc(td.deletionPlan.Refused, isKept) && !slices.ContainsFunc(td.Retained, isWithheld) {
+			td.AddFinding(finding.Warning, "paths",
+				fmt.Sprintf("%s stays on %s: it can hold data of %s, but nothing proves that", dir, td.Instance.ManageHost, td.name()),
+				td.adviseConfirming(td.Site.PruneWith.WithNodes(td.Key()), []string{dir}))
 		}
 	}
 }
 
 // deletionOrder returns the directories in the order of their removal. Each is removed before the
 // directory that has the evidence for it, so that an interrupted prune can be resumed.
-func (c *Teardown) deletionOrder() []topology.Directory {
+func (td *Teardown) deletionOrder() []topology.Directory {
 	rank := func(dir topology.Directory) int {
 		switch {
 		case dir.Why == topology.ExporterDir:
@@ -305,39 +305,39 @@ func (c *Teardown) deletionOrder() []topology.Directory {
 			return 4
 		case dir.Why == topology.LogDir:
 			return 3
-		case c.proofs[dir.Path].Basis() == ownership.Database:
+		case td.proofs[dir.Path].Basis() == ownership.Database:
 			return 2
 		}
 
 		return 1
 	}
 
-	return slices.SortedStableFunc(slices.Values(c.deletionPlan.Deletions), func(a, b topology.Directory) int {
+	return slices.SortedStableFunc(slices.Values(td.deletionPlan.Deletions), func(a, b topology.Directory) int {
 		return cmp.Compare(rank(a), rank(b))
 	})
 }
 
 // saveDisk records where the data of the store is, and how to recognize it without logs or PD's record.
-func (c *Teardown) saveDisk(ctx context.Context) error {
-	disk := c.diskRecord()
-	disk.StoreID, disk.Address = cmp.Or(c.StoreID, disk.StoreID), c.Address
+func (td *Teardown) saveDisk(ctx context.Context) error {
+	disk := td.diskRecord()
+	disk.StoreID, disk.Address = cmp.Or(td.StoreID, disk.StoreID), td.Address
 
-	if c.ownership == nil {
-		disk.DataDirs = lists.AppendNew(disk.DataDirs, c.Instance.DataDirs...)
+	if td.ownership == nil {
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, td.Instance.DataDirs...)
 	} else {
-		f := c.ownership.Fingerprints()
+		f := td.ownership.Fingerprints()
 		disk.StoreID, disk.Fingerprints = f.StoreID, f.Digests
-		disk.DataDirs = lists.AppendNew(disk.DataDirs, c.ownership.DataDirs()...)
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, td.ownership.DataDirs()...)
 	}
 
 	if disk.StoreID == 0 {
 		return nil
 	}
 
-	return disk.Write(ctx, c.Site.State)
+	return disk.Write(ctx, td.Site.State)
 }
 
-// SaveDisks records the data directories that [Prune.Preview] has found, with their fingerprints.
+// SaveDisks records the data directories that [Planner.Preview] has found, with their fingerprints.
 func (p *Planner) SaveDisks(ctx context.Context) error {
 	for _, c := range p.Teardowns {
 		if err := c.saveDisk(ctx); err != nil {

@@ -179,11 +179,11 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 
 // postpone moves the store's refusals into Postponed and downgrades its findings to warnings, so that they
 // do not block the other stores.
-func (c *Teardown) postpone() {
-	c.Postponed = change.CheckFindings(change.OpPrune, slices.Clone(c.Findings))
+func (td *Teardown) postpone() {
+	td.Postponed = change.CheckFindings(change.OpPrune, slices.Clone(td.Findings))
 
-	for i := range c.Findings {
-		if f := &c.Findings[i]; f.Result != finding.OK {
+	for i := range td.Findings {
+		if f := &td.Findings[i]; f.Result != finding.OK {
 			f.Result = finding.Warning
 		}
 	}

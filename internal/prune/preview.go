@@ -50,10 +50,10 @@ func (p *Planner) Preview(
 }
 
 // previewOwnership warns now if the directories could not be removed later.
-func (c *Teardown) previewOwnership() {
-	for _, err := range c.proveDeletions() {
-		c.AddFinding(finding.Warning, CheckOwnership,
-			fmt.Sprintf("%s will not be pruned without your help: on %s, %v", c.name(), c.Instance.ManageHost, err),
+func (td *Teardown) previewOwnership() {
+	for _, err := range td.proveDeletions() {
+		td.AddFinding(finding.Warning, CheckOwnership,
+			fmt.Sprintf("%s will not be pruned without your help: on %s, %v", td.name(), td.Instance.ManageHost, err),
 			advice.Text("check the directories of the node in the topology"))
 	}
 }

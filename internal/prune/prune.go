@@ -76,17 +76,17 @@ func Resume(
 	return t.run(ctx, r, nodes)
 }
 
-func (t *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
+func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
 	err := r.Run(ctx, reconcile.Operation{
 		Name:    change.OpPrune,
 		Target:  job.Removed,
-		Job:     t.Request,
-		Propose: t.Propose,
+		Job:     pr.Request,
+		Propose: pr.Propose,
 
 		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
 		// their own. That terminates, because a plan is refused if none of its hosts responds.
 		Tasks: []reconcile.Task{
-			{Name: "teardown", Due: reconcile.InPhase(job.Pending), Run: reconcile.Retrying(t.Propose), Refresh: true},
+			{Name: "teardown", Due: reconcile.InPhase(job.Pending), Run: reconcile.Retrying(pr.Propose), Refresh: true},
 		},
 	}, nodes)
 
@@ -97,10 +97,10 @@ func (t *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topol
 	return err
 }
 
-// OfferWithheld offers to delete the files that the last operation retained because they were not approved
+// OfferRetained offers to delete the files that the last operation retained because they were not approved
 // at its start. It does nothing unless the session is interactive.
-func OfferWithheld(ctx context.Context, r *reconcile.Reconciler, ssh *session.SSHOptions) error {
-	withheld := r.Stores().Where(func(s reconcile.Store) bool { return s.Withheld })
+func OfferRetained(ctx context.Context, r *reconcile.Reconciler, ssh *session.SSHOptions) error {
+	withheld := r.Stores().Where(func(s reconcile.Store) bool { return s.HasRetainedFiles })
 	if len(withheld) == 0 || !r.IsInteractive() {
 		return nil
 	}

@@ -33,7 +33,7 @@ type Pruner struct {
 }
 
 // Task returns the task that tears down Tombstone stores in the background, as far as the spec approves.
-func (t *Pruner) Task() reconcile.Task {
+func (pr *Pruner) Task() reconcile.Task {
 	return reconcile.Task{
 		Name: "teardown",
 		Mode: reconcile.Background,
@@ -41,7 +41,7 @@ func (t *Pruner) Task() reconcile.Task {
 		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
 			spec := p.Spec()
 
-			prune, err := t.prepare(ctx, p, func(s reconcile.Store) (Scope, error) {
+			prune, err := pr.prepare(ctx, p, func(s reconcile.Store) (Scope, error) {
 				return approvedScope(&spec, s), nil
 			})
 			if err != nil {
@@ -50,7 +50,7 @@ func (t *Pruner) Task() reconcile.Task {
 
 			prune.Approved = true
 
-			return t.apply(ctx, p, prune)
+			return pr.apply(ctx, p, prune)
 		}),
 	}
 }
@@ -65,13 +65,13 @@ func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
 }
 
 // Propose inspects the hosts, shows what will be deleted, asks for confirmation, and tears the stores down.
-func (t *Pruner) Propose(ctx context.Context, p *reconcile.Pass) error {
-	prune, err := t.prepare(ctx, p, t.proposedScope)
+func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) error {
+	prune, err := pr.prepare(ctx, p, pr.proposedScope)
 	if err != nil {
 		return err
 	}
 
-	return t.apply(ctx, p, prune)
+	return pr.apply(ctx, p, prune)
 }
 
 // keyOf returns the [Teardown.Key] of a store.
@@ -83,7 +83,7 @@ func storesOf(c *Teardown, stores reconcile.Stores) reconcile.Stores {
 }
 
 // prepare selects what is to be deleted with each store of a pass.
-func (t *Pruner) prepare(
+func (pr *Pruner) prepare(
 	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) (Scope, error),
 ) (*Planner, error) {
 	sess := p.Session
@@ -91,7 +91,7 @@ func (t *Pruner) prepare(
 		return nil, fmt.Errorf("read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers])
 	}
 
-	site, err := p.Site(ctx, t.Options.SSH)
+	site, err := p.Site(ctx, pr.Options.SSH)
 	if err != nil {
 		return nil, err
 	}
@@ -104,12 +104,12 @@ func (t *Pruner) prepare(
 	prune := &Planner{
 		Site:            site,
 		Scopes:          make(map[string]Scope),
-		SkipUnreachable: t.Options.SkipUnreachable,
-		Destroyed:       t.Options.Destroyed,
-		PostponeAll:     t.Unattended,
+		SkipUnreachable: pr.Options.SkipUnreachable,
+		Destroyed:       pr.Options.Destroyed,
+		PostponeAll:     pr.Unattended,
 		Concurrent:      p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
 		Disks:           disks,
-		Confirmed:       t.Options.Confirmed,
+		Confirmed:       pr.Options.Confirmed,
 		Status:          sess.Status.StoreStatusVia,
 	}
 
@@ -125,15 +125,15 @@ func (t *Pruner) prepare(
 }
 
 // apply plans and runs the teardowns, and records the phase that each store reached.
-func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) error {
-	removedEarlier := len(p.Stores) == 0 && len(t.Options.Names) > 0
+func (pr *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) error {
+	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
 
 	if removable, whyListed := prune.CanRemoveTombstones(); removedEarlier || len(prune.Teardowns) == 0 && !removable {
 		if !prune.Approved {
 			reportNothingToPrune(p, whyListed)
 		}
 
-		t.finish(p, prune)
+		pr.finish(p, prune)
 
 		return nil
 	}
@@ -149,19 +149,19 @@ func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) e
 
 	c := &reconcile.Change{Plan: plan, Irreversible: true}
 	if !prune.Approved {
-		c.Confirmation = t.confirmation(p.Stores, prune, plan)
+		c.Confirmation = pr.confirmation(p.Stores, prune, plan)
 	}
 
 	for _, teardown := range prune.Teardowns {
 		switch waiting := storesOf(teardown, p.Stores); {
 		case teardown.Postponed == nil:
 		case prune.Approved:
-			p.Postpone(teardown.Postponed, waiting)
-		case t.Unattended:
+			p.Requeue(teardown.Postponed, waiting)
+		case pr.Unattended:
 			p.Advance(job.Tombstone, waiting)
-			p.LeaveOut(teardown.Postponed, waiting)
+			p.RequeueSilently(teardown.Postponed, waiting)
 		default:
-			p.LeaveOut(teardown.Postponed, waiting)
+			p.RequeueSilently(teardown.Postponed, waiting)
 		}
 	}
 
@@ -173,7 +173,7 @@ func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) e
 		return err
 	}
 
-	t.finish(p, prune)
+	pr.finish(p, prune)
 
 	return nil
 }
@@ -181,40 +181,40 @@ func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) e
 func isReady(c *Teardown) bool { return c.Postponed == nil }
 
 // finish advances the stores of a pass whose steps have succeeded.
-func (t *Pruner) finish(p *reconcile.Pass, prune *Planner) {
+func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
 	// For a node that has left the topology, the plan only records that its host is not clean.
 	for _, c := range lists.Where(prune.Teardowns, isReady) {
-		if t.Unattended && c.IsUnreachable() {
-			p.Postpone(fmt.Errorf("its host %s cannot be reached", c.Instance.Host), storesOf(c, p.Stores))
+		if pr.Unattended && c.IsUnreachable() {
+			p.Requeue(fmt.Errorf("its host %s cannot be reached", c.Instance.Host), storesOf(c, p.Stores))
 		}
 	}
 
 	for _, s := range p.Stores {
 		if leftover := prune.Leftover(s.Node); leftover != "" {
-			p.Defer(leftover, reconcile.Stores{s})
+			p.DeferTeardown(leftover, reconcile.Stores{s})
 		} else {
 			p.Advance(job.Removed, reconcile.Stores{s})
 		}
 	}
 
 	for _, c := range lists.Where(prune.Teardowns, isReady) {
-		if t.Unattended && c.Retained != nil { // nobody has seen this plan
+		if pr.Unattended && c.Retained != nil { // nobody has seen this plan
 			env := &p.Session.Env
 			env.Warnf("not deleted on %s, as it was not on the list that was agreed to: %s", c.Instance.Host, strings.Join(c.Retained, ", "))
 			env.Hintf("to delete that as well: %v", advice.Prune.On(p.Session.Flags).WithNodes(c.Key()))
-			p.Withhold(storesOf(c, p.Stores))
+			p.MarkRetained(storesOf(c, p.Stores))
 		}
 	}
 }
 
 // confirmation asks for the name of what is deleted, or for a yes if nothing is.
-func (t *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *change.Plan) *reconcile.Confirmation {
+func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *change.Plan) *reconcile.Confirmation {
 	now := lists.Where(prune.Teardowns, isReady)
 	shown := lists.Where(now, (*Teardown).IsInspected)
 
 	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
 	later := lists.Where(now, (*Teardown).IsDeferred)
-	if t.Unattended {
+	if pr.Unattended {
 		now, later = prune.Teardowns, lists.Without(prune.Teardowns, isReady)
 	}
 
@@ -224,8 +224,8 @@ func (t *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *cha
 
 	c := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
 		Stores:          entries(stores, prune, slices.Concat(shown, later)),
-		SkipUnreachable: t.Options.SkipUnreachable,
-		Destroyed:       t.Options.Destroyed,
+		SkipUnreachable: pr.Options.SkipUnreachable,
+		Destroyed:       pr.Options.Destroyed,
 	}}
 
 	_, laterDirs := locations(later)
@@ -248,7 +248,7 @@ func (t *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *cha
 	case len(now) == 0:
 		c.Question = "Remove the records of the Tombstone stores from PD?"
 
-	case t.Options.Destroyed:
+	case pr.Options.Destroyed:
 		c.Question = "Give up the search for the data of " + nodes + "?"
 
 	default:
@@ -261,7 +261,7 @@ func (t *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *cha
 // Preview adds to the plan of a scale-in what will be deleted once the stores of a pass are Tombstone.
 // It logs in to their hosts, so that a refused login is found now. It returns the entries that approve the
 // deletions, and a function to call after the approval, which records the identity of the data.
-func (t *Pruner) Preview(
+func (pr *Pruner) Preview(
 	ctx context.Context, p *reconcile.Pass, plan *change.Plan,
 ) (approved []job.StoreSpec, recordIdentity func(context.Context) error, err error) {
 	for _, s := range p.Stores {
@@ -272,12 +272,12 @@ func (t *Pruner) Preview(
 		}
 	}
 
-	prune, err := t.prepare(ctx, p, t.proposedScope)
+	prune, err := pr.prepare(ctx, p, pr.proposedScope)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	unreachable, err := prune.Preview(ctx, plan, t.Options.SSH.ConnectTimeout)
+	unreachable, err := prune.Preview(ctx, plan, pr.Options.SSH.ConnectTimeout)
 	if err != nil {
 		ways := append(failure.Hints(err), "without --prune the store can be scaled in all the same")
 		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))

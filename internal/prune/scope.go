@@ -24,12 +24,12 @@ func approvedScope(spec *job.Spec, s reconcile.Store) Scope {
 
 // proposedScope returns the scope of a plan that is still to be confirmed. Earlier jobs narrow it: the
 // choice to keep the data always holds, and their lists hold unless the command may widen them.
-func (t *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
-	if t.Request.Preapproved {
-		return approvedScope(&t.Request.Previous.Spec, s), nil
+func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
+	if pr.Request.Preapproved {
+		return approvedScope(&pr.Request.Previous.Spec, s), nil
 	}
 
-	jobs, scope := t.Request.Jobs, Scope{KeepData: t.Options.KeepData}
+	jobs, scope := pr.Request.Jobs, Scope{KeepData: pr.Options.KeepData}
 
 	for _, j := range jobs.All {
 		if entry := s.In(&j.Spec); entry != nil && entry.KeepData {
@@ -37,13 +37,13 @@ func (t *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 		}
 	}
 
-	if i := slices.IndexFunc(jobs.Invalid, job.CanKeepData); i >= 0 && !t.Interactive && !scope.KeepData {
+	if i := slices.IndexFunc(jobs.Invalid, job.CanKeepData); i >= 0 && !pr.Interactive && !scope.KeepData {
 		return scope, failure.Inconclusive.Wrap(
 			fmt.Errorf("the invalid key %s can limit what may be deleted with %s", jobs.Invalid[i], s),
 			"confirm the plan at a terminal, or delete the key")
 	}
 
-	if t.Interactive || t.MayWiden {
+	if pr.Interactive || pr.MayWiden {
 		return scope, nil
 	}
 

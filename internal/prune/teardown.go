@@ -56,112 +56,112 @@ type Teardown struct {
 }
 
 // Key returns the store ID, or the node ID if PD has no record of the store.
-func (c *Teardown) Key() string {
-	if c.StoreID == 0 {
-		return c.Node
+func (td *Teardown) Key() string {
+	if td.StoreID == 0 {
+		return td.Node
 	}
 
-	return c.StoreID.String()
+	return td.StoreID.String()
 }
 
 // name returns the node ID, or the address of a store outside the topology.
-func (c *Teardown) name() string { return cmp.Or(c.Node, c.Address) }
+func (td *Teardown) name() string { return cmp.Or(td.Node, td.Address) }
 
 // selectDeletions sets deletionPlan to the directories and exporters that no remaining instance needs,
 // limited to the approved scope.
-func (c *Teardown) selectDeletions() {
-	c.deletionPlan = topology.PlanDeletion(c.Site.Inventory, c.Instance, c.removedFirst, c.Site.Tenants)
-	c.OwnDirs, c.Retained = nil, nil
+func (td *Teardown) selectDeletions() {
+	td.deletionPlan = topology.PlanDeletion(td.Site.Inventory, td.Instance, td.removedFirst, td.Site.Tenants)
+	td.OwnDirs, td.Retained = nil, nil
 
-	if scope := c.scope(); scope.Limited && scope.Host == c.SSHAddress {
-		c.limitDeletions(scope.Deletions)
+	if scope := td.scope(); scope.Limited && scope.Host == td.SSHAddress {
+		td.limitDeletions(scope.Deletions)
 	} else if scope.Limited {
-		c.limitDeletions(nil)
+		td.limitDeletions(nil)
 	}
 
-	for _, dir := range c.deletionPlan.Deletions {
+	for _, dir := range td.deletionPlan.Deletions {
 		if dir.Why != topology.ExporterDir {
-			c.OwnDirs = append(c.OwnDirs, dir.Path)
+			td.OwnDirs = append(td.OwnDirs, dir.Path)
 		}
 	}
 }
 
 // limitDeletions retains everything that parts does not cover. Approved parts inside a retained directory
 // are still deleted.
-func (c *Teardown) limitDeletions(parts []string) {
-	dirs, units := c.deletionPlan.Deletions, c.deletionPlan.ExporterUnits
-	c.deletionPlan.Deletions, c.deletionPlan.ExporterUnits = nil, nil
+func (td *Teardown) limitDeletions(parts []string) {
+	dirs, units := td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits
+	td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits = nil, nil
 
 	for _, dir := range dirs {
 		if slices.ContainsFunc(parts, func(part string) bool { return host.IsWithin(dir.Path, part) }) {
-			c.deletionPlan.Deletions = append(c.deletionPlan.Deletions, dir)
+			td.deletionPlan.Deletions = append(td.deletionPlan.Deletions, dir)
 			continue
 		}
 
-		c.Retained = append(c.Retained, dir.Path)
+		td.Retained = append(td.Retained, dir.Path)
 
 		for _, part := range parts {
 			if host.IsWithin(part, dir.Path) {
-				c.deletionPlan.Deletions = append(c.deletionPlan.Deletions, topology.Directory{Path: part, Why: dir.Why})
+				td.deletionPlan.Deletions = append(td.deletionPlan.Deletions, topology.Directory{Path: part, Why: dir.Why})
 			}
 		}
 	}
 
 	for _, name := range units {
 		if slices.Contains(parts, name) {
-			c.deletionPlan.ExporterUnits = append(c.deletionPlan.ExporterUnits, name)
+			td.deletionPlan.ExporterUnits = append(td.deletionPlan.ExporterUnits, name)
 		} else {
-			c.Retained = append(c.Retained, name)
+			td.Retained = append(td.Retained, name)
 		}
 	}
 }
 
 // warnKept adds a warning for everything that will remain on the host.
-func (c *Teardown) warnKept() {
-	for _, kept := range c.deletionPlan.Refused {
-		c.AddFinding(finding.Warning, "paths",
+func (td *Teardown) warnKept() {
+	for _, kept := range td.deletionPlan.Refused {
+		td.AddFinding(finding.Warning, "paths",
 			kept.Reason,
 			advice.Text("delete by hand what is left of this store there"))
 	}
 
-	for _, part := range c.Retained {
-		c.AddFinding(finding.Warning, "paths",
-			fmt.Sprintf("%s stays on %s: it was not on the list that was agreed to", part, c.Instance.Host),
-			advice.New("to delete it as well: %v", c.Site.PruneWith.WithNodes(c.name())))
+	for _, part := range td.Retained {
+		td.AddFinding(finding.Warning, "paths",
+			fmt.Sprintf("%s stays on %s: it was not on the list that was agreed to", part, td.Instance.Host),
+			advice.New("to delete it as well: %v", td.Site.PruneWith.WithNodes(td.name())))
 	}
 }
 
 // DeletedDirs returns the directories that are removed with the store, including those of exporters.
-func (c *Teardown) DeletedDirs() []string {
-	return lists.Map(c.deletionPlan.Deletions, func(dir topology.Directory) string { return dir.Path })
+func (td *Teardown) DeletedDirs() []string {
+	return lists.Map(td.deletionPlan.Deletions, func(dir topology.Directory) string { return dir.Path })
 }
 
-func (c *Teardown) scope() Scope { return c.planner.Scopes[c.Key()] }
+func (td *Teardown) scope() Scope { return td.planner.Scopes[td.Key()] }
 
 // KeepsData reports whether the directories are renamed instead of deleted.
-func (c *Teardown) KeepsData() bool { return c.scope().KeepData }
+func (td *Teardown) KeepsData() bool { return td.scope().KeepData }
 
 // IsInspected reports whether the plan has steps for the files on the host.
-func (c *Teardown) IsInspected() bool { return c.facts != nil }
+func (td *Teardown) IsInspected() bool { return td.facts != nil }
 
 // IsUnreachable reports whether the host did not respond, and was not declared destroyed.
-func (c *Teardown) IsUnreachable() bool {
-	return c.Unreachable && !c.planner.Destroyed && !c.planner.Site.Removed.Of(c.StoreID).Destroyed
+func (td *Teardown) IsUnreachable() bool {
+	return td.Unreachable && !td.planner.Destroyed && !td.planner.Site.Removed.Of(td.StoreID).Destroyed
 }
 
 // IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
-func (c *Teardown) IsDeferred() bool {
-	return c.facts == nil && c.isInTopology() && !c.planner.Destroyed
+func (td *Teardown) IsDeferred() bool {
+	return td.facts == nil && td.isInTopology() && !td.planner.Destroyed
 }
 
 // ShownScope returns the scope that approves everything that a plan with the teardowns in shown lists for
 // this host. It includes the other stores' directories, because a shared directory is removed with
 // whichever store is last.
-func (c *Teardown) ShownScope(shown []*Teardown) Scope {
-	scope := Scope{KeepData: c.KeepsData(), Limited: true, Host: c.SSHAddress}
+func (td *Teardown) ShownScope(shown []*Teardown) Scope {
+	scope := Scope{KeepData: td.KeepsData(), Limited: true, Host: td.SSHAddress}
 
 	for _, other := range shown {
-		if other.SSHAddress == c.SSHAddress {
+		if other.SSHAddress == td.SSHAddress {
 			scope.Deletions = slices.Concat(scope.Deletions, other.DeletedDirs(), other.deletionPlan.ExporterUnits)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 // Change is a plan together with the conditions under which it may be applied.
 type Change struct {
-	// Plan is nil for a change that consists of its confirmation.
+	// Plan is nil to obtain only the approval, for changes that tasks will make later.
 	Plan *change.Plan
 	// Confirmation is nil if the approved spec has to cover the change.
 	Confirmation *Confirmation
@@ -259,7 +259,7 @@ func (p *Pass) recordOutcome(err error) error {
 }
 
 // WithLock calls do with the lock of the cluster held, if the spec still covers the stores of the task.
-// It is for a step that mostly waits, and makes its change in between. The step must be Aside.
+// It is for a step that mostly waits, and makes its change in between. The step must set ReleasesLock.
 func (p *Pass) WithLock(ctx context.Context, operation string, do func(context.Context)) error {
 	lock := p.newLock(operation, "")
 	defer lock.release(ctx)

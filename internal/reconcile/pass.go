@@ -10,7 +10,7 @@ import (
 	"ebb/internal/session"
 )
 
-// Pass is one run of one task. It is valid until the task returns.
+// Pass is the view that one task has of one pass of the reconciler. It is valid until the task returns.
 type Pass struct {
 	// Session belongs to this task while it runs.
 	Session *session.Session
@@ -89,15 +89,18 @@ func (p *Pass) Advance(phase job.Phase, stores Stores) {
 	})
 }
 
-// Defer records that stores have left the topology, but that their hosts are not clean. They count as
+// DeferTeardown records that stores have left the topology, but that their hosts are not clean. They count as
 // [job.Removed] for this command, and stay in the job with the reason.
-func (p *Pass) Defer(reason string, stores Stores) {
+func (p *Pass) DeferTeardown(reason string, stores Stores) {
 	p.r.update(stores, func(s *Store) { s.leftover = reason })
 	p.Advance(job.Removed, stores)
 }
 
-// Withhold sets [Store.Withheld].
-func (p *Pass) Withhold(stores Stores) { p.r.update(stores, func(s *Store) { s.Withheld = true }) }
+// MarkRetained records that unapproved files of the stores stay on their hosts, so that the command can offer
+// to delete them at its end.
+func (p *Pass) MarkRetained(stores Stores) {
+	p.r.update(stores, func(s *Store) { s.HasRetainedFiles = true })
+}
 
 // IsDryRun reports whether the operation ends after its plan.
 func (p *Pass) IsDryRun() bool { return p.r.config.DryRun }
@@ -112,14 +115,14 @@ func (p *Pass) CheckEditable(stores Stores, removed bool) error {
 	return nil
 }
 
-// Postpone records a failure of some of the stores, and warns of it. The task continues with the others.
-func (p *Pass) Postpone(err error, stores Stores) { p.leaveOut(err, stores, true) }
+// Requeue records a failure of some of the stores, and warns of it. The task continues with the others.
+func (p *Pass) Requeue(err error, stores Stores) { p.leaveOut(err, stores, true) }
 
-// LeaveOut is like Postpone for stores whose failure the plan shows. It does not warn.
-func (p *Pass) LeaveOut(err error, stores Stores) { p.leaveOut(err, stores, false) }
+// RequeueSilently is like Postpone for stores whose failure the plan shows. It does not warn.
+func (p *Pass) RequeueSilently(err error, stores Stores) { p.leaveOut(err, stores, false) }
 
 func (p *Pass) leaveOut(err error, stores Stores, announce bool) {
-	p.r.postpone(err, stores, announce)
+	p.r.requeue(err, stores, announce)
 
 	p.Stores = p.Stores.Except(func(s Store) bool {
 		return slices.ContainsFunc(stores, func(other Store) bool { return other.index == s.index })

@@ -184,7 +184,7 @@ func (r *Reconciler) propose(ctx context.Context) error {
 		r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
 	case errors.Is(err, errStoreCancelled) && len(r.op.Tasks) > 0: // the tasks continue with the other stores
 	case ctx.Err() == nil && r.mayRetry() && !isFatal(err):
-		p.Postpone(err, p.Stores)
+		p.Requeue(err, p.Stores)
 	default:
 		return err
 	}

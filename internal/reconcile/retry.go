@@ -53,7 +53,7 @@ func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, resul
 		r.update(stores, func(s *Store) { r.failLocked(s, err) })
 
 	default:
-		r.postpone(err, stores, true)
+		r.requeue(err, stores, true)
 	}
 
 	return nil
@@ -73,8 +73,8 @@ func (r *Reconciler) mayRetry() bool {
 	return r.HasChanged() || r.env.Now().Sub(r.approvedAt) >= RetryDelay
 }
 
-// postpone records a failure of stores, and schedules their retry.
-func (r *Reconciler) postpone(err error, stores Stores, announce bool) {
+// requeue records a failure of stores, and schedules their retry.
+func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 	now := r.env.Now()
 
 	var first Stores

@@ -24,8 +24,8 @@ type Store struct {
 	Err error
 	// Busy is set while a background task works on the store.
 	Busy bool
-	// Withheld is set if files stay on its host only because they were not approved.
-	Withheld bool
+	// HasRetainedFiles is set if files stay on its host only because they were not approved.
+	HasRetainedFiles bool
 
 	// index is the position in Reconciler.stores, and nodeID the node when the operation began.
 	index  int

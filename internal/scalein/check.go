@@ -38,7 +38,7 @@ type CheckReport struct {
 type LeaveReport struct {
 	Answer   cluster.Answer      `json:"answer"`
 	Findings []finding.Finding   `json:"findings"`
-	Outlook  *placement.Forecast `json:"outlook,omitempty"` // nil if the Regions were not read
+	Forecast *placement.Forecast `json:"outlook,omitempty"` // nil if the Regions were not read
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 }
 
@@ -97,7 +97,7 @@ func answerOf(findings []finding.Finding) cluster.Answer {
 // checkLeaving runs all preflight checks of a scale-in. It also replaces the Region and leader counts in
 // the plan, which come from PD's store list, with those that the diagnosis counted.
 func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
-	r := LeaveReport{Findings: []finding.Finding{p.CheckPD()}, Outlook: report.Forecast}
+	r := LeaveReport{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
 
 	for i, s := range p.Targets {
 		r.Findings = append(r.Findings, p.checkStoreState(s))

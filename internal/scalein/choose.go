@@ -141,7 +141,7 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 	})
 	slices.SortStableFunc(o.Findings, finding.WorstFirst)
 
-	for _, z := range cmp.Or(o.Outlook, new(placement.Forecast)).Zones {
+	for _, z := range cmp.Or(o.Forecast, new(placement.Forecast)).Zones {
 		if z.Receives {
 			o.Receivers.Stores += z.After.Stores
 			o.Receivers.Disk = max(o.Receivers.Disk, z.After.Disk)
@@ -246,7 +246,7 @@ func (c *Choice) findCommon(options []*Scenario) {
 func (o *Scenario) costs() []int {
 	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
 
-	outlook := cmp.Or(o.Outlook, &placement.Forecast{UnknownTimeReason: "not read"})
+	outlook := cmp.Or(o.Forecast, &placement.Forecast{UnknownTimeReason: "not read"})
 	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute}
 
 	return []int{

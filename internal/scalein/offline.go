@@ -225,7 +225,7 @@ func (o *operation) planOffline(
 	sess := p.Session
 
 	req := sess.NewRequest(stores.Nodes())
-	req.EvictLeader, req.Risks, req.Watched, req.Begun = spec.EvictLeader, spec.AcceptedRisks, o.Target > job.Offline, !isFirstRun
+	req.EvictLeader, req.Risks, req.Watched, req.Started = spec.EvictLeader, spec.AcceptedRisks, o.Target > job.Offline, !isFirstRun
 
 	if o.request == nil {
 		req.Topology = ""
@@ -288,7 +288,7 @@ func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req prefligh
 		return nil, err
 	}
 
-	req.Begun = true
+	req.Started = true
 
 	plan, err := o.plan(ctx, p, req)
 	if err != nil {

@@ -27,7 +27,7 @@ func newPlanner(operation string, snap *cluster.Snapshot, req *preflight.Request
 func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request) *change.Plan {
 	p := newPlanner(change.OpScaleIn, snap, &req)
 	leave := p.checkLeaving(report)
-	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = leave.Findings, leave.Outlook, leave.Estimate
+	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = leave.Findings, leave.Forecast, leave.Estimate
 
 	p.Plan.RemainingStores = cluster.StoreIDs(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.State == cluster.Up && !p.IsTarget[s.ID]
@@ -60,7 +60,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 				p.Plan.Findings[i].Result = finding.Warning
 			}
 		}
-	case p.Plan.PendingSteps() == len(p.Plan.Stores) && !req.Begun:
+	case p.Plan.PendingSteps() == len(p.Plan.Stores) && !req.Started:
 		p.Plan.Findings = append(p.Plan.Findings, unused...)
 	}
 

@@ -207,7 +207,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 
 	default:
 		prune.RemindOfMonitoring(r)
-		return prune.OfferWithheld(ctx, r, o.SSH)
+		return prune.OfferRetained(ctx, r, o.SSH)
 	}
 
 	return nil
