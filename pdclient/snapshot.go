@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"regexp"
 	"strings"
 	"sync"
@@ -89,6 +90,11 @@ func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[c
 		cluster.FieldPDVersion: func() error {
 			wire, err := get[struct{ Version string }](ctx, c, "/version", "version")
 			s.PDVersion = wire.Version // "None" for a build without release information
+
+			if err == nil && cluster.ParseRelease(s.PDVersion).Reached(26, 3) != cluster.No {
+				status, _ := c.Status(ctx) // no check depends on the kernel type
+				s.KernelType = status.KernelType
+			}
 
 			return err
 		},
@@ -273,4 +279,19 @@ func (c *Client) Clock(ctx context.Context) (time.Time, error) {
 	}
 
 	return a.date, err
+}
+
+// Keyspace returns the keyspace with the given name (PD 6.6 and later, server/apiv2/handlers/keyspace.go).
+// For the empty name it returns the zero Keyspace without a request.
+func (c *Client) Keyspace(ctx context.Context, name string) (cluster.Keyspace, error) {
+	if name == "" {
+		return cluster.Keyspace{}, nil
+	}
+
+	wire, err := get[struct{ ID uint32 }](ctx, c, "/pd/api/v2/keyspaces/"+url.PathEscape(name), "id")
+	if err != nil {
+		return cluster.Keyspace{}, err
+	}
+
+	return cluster.Keyspace{ID: wire.ID, Valid: true}, nil
 }

@@ -40,6 +40,7 @@ var components = []component{
 	{"tidb_dashboard_servers", "tidb-dashboard", []port{{"port", 12333}}},
 	{"tiproxy_servers", "tiproxy", []port{{"port", 6000}, {"status_port", 3080}}},
 	{"tikv_servers", RoleTiKV, []port{{"port", 20160}, {"status_port", 20180}}},
+	{"tikv_worker_servers", "tikv-worker", []port{{"port", 19000}}},
 	{"pump_servers", "pump", []port{{"port", 8250}}},
 	{"tidb_servers", RoleTiDB, []port{{"port", 4000}, {"status_port", 10080}}},
 	{"tiflash_servers", RoleTiFlash, []port{

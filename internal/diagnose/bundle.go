@@ -69,7 +69,7 @@ func Export(w io.Writer, ev *Evidence) error {
 
 // publicFields are the JSON fields whose values reveal nothing about the cluster's owner.
 var publicFields = strings.Fields(`
-	tool pd_version version binary_version store_limit_version absent
+	tool pd_version kernel_type version binary_version store_limit_version absent
 	state state_name engine result paused_checkers
 	id group_id rule role key op location_labels isolation_level
 	reason filter room of time_unknown desc kinds status`)

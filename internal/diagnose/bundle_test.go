@@ -47,7 +47,7 @@ func secretive(t *testing.T) (*Evidence, []string) {
 	split.Text, split.Steps = "split with 6b712d736563726574", []string{"split region with policy USEKEY 6b712d736563726574"}
 	f.running, f.records = []cluster.Operator{split}, []cluster.Operator{split}
 	ev := f.collect(t)
-	ev.Tables[45] = TableInfo{Name: "secret.orders"}
+	ev.Tables[cluster.Table{ID: 45}] = TableInfo{Name: "secret.orders"}
 
 	ev.Hosts[5] = Process{
 		Name:      "db3.corp.secret",

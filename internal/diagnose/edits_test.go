@@ -244,7 +244,9 @@ func inspected(store id, h Process) edit {
 	return beside(func(ev *Evidence) { ev.Hosts[store] = h })
 }
 
-func table(t TableInfo) edit { return beside(func(ev *Evidence) { ev.Tables[45] = t }) }
+func table(t TableInfo) edit {
+	return beside(func(ev *Evidence) { ev.Tables[cluster.Table{ID: 45}] = t })
+}
 
 // unlisted takes store 2 out of the topology.
 var unlisted = beside(func(ev *Evidence) { ev.Nodes = slices.Delete(ev.Nodes, 1, 2) })

@@ -80,7 +80,7 @@ type Evidence struct {
 	Restored bool `json:"restored,omitempty"`
 
 	// Tables maps table IDs to the information that a TiDB server returned.
-	Tables map[int64]TableInfo `json:"tables"`
+	Tables map[cluster.Table]TableInfo `json:"tables"`
 
 	// Nodes lists the store instances of the topology. It is nil if no topology was read.
 	Nodes []TopologyNode `json:"nodes"`

@@ -128,7 +128,7 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 		t.Fatal(err)
 	}
 
-	ev.Tables, ev.Hosts = make(map[int64]TableInfo), make(map[id]Process)
+	ev.Tables, ev.Hosts = make(map[cluster.Table]TableInfo), make(map[id]Process)
 	for _, s := range f.snap.Stores {
 		ev.Nodes = append(ev.Nodes, TopologyNode{Address: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
 	}

@@ -82,7 +82,7 @@ func checkAddPeerLimit(a *analyzer) {
 	}
 
 	first := stores[0]
-	limit := a.Limits[first.ID].AddPeer
+	limit := a.LimitOf(first).AddPeer
 	usual := cluster.DefaultStoreLimit(first.Engine()).AddPeer
 
 	f := a.report(warning, inflect(len(stores),

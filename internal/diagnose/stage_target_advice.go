@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -157,9 +156,14 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 		f.withAdviceText(add, "change the placement policy or the rule").
 			withDanger("with another policy, data lies where it was not allowed before")
 
-		if id := tableOf(h); id != 0 && a.Tables[id].Name == "" {
-			f.withAdviceText(fmt.Sprintf("if no TiDB knows /db-table/%d on its status port, it was dropped: %s",
-				id, a.deleteRuleCommand(h)))
+		if table := tableOf(h); table.ID != 0 && a.Tables[table].Name == "" {
+			server := "TiDB"
+			if table.Keyspace.Valid {
+				server = fmt.Sprint("TiDB of keyspace ", table.Keyspace.ID)
+			}
+
+			f.withAdviceText(fmt.Sprintf("if no %s knows /db-table/%d on its status port, it was dropped: %s",
+				server, table.ID, a.deleteRuleCommand(h)))
 		}
 
 		return "no other store has the labels that rule " + a.ruleName(h) + " asks for"
@@ -200,32 +204,33 @@ func (a *analyzer) clearIsolationAdvice(rule *cluster.Rule) string {
 
 // tableRule matches the names of the rules that TiDB creates for the TiFlash replicas or placement policy
 // of a table or partition.
-var tableRule = regexp.MustCompile(`^(?:tiflash/table-|TiDB_DDL_\d+/(?:table|partition)_rule_)(\d+)[-_]`)
+var tableRule = regexp.MustCompile(
+	`^(?:tiflash/(?:keyspace-(\d+)-)?table-|TiDB_DDL_\d+/(?:table|partition)_rule_)(\d+)[-_]`)
 
-// tableOf returns the ID of the table or partition whose rule blocks the Regions, or 0 for other rules.
-func tableOf(h placement.BlockedRegions) (id int64) {
+// tableOf returns the table or partition whose rule blocks the Regions. Its ID is 0 for other rules.
+func tableOf(h placement.BlockedRegions) (table cluster.Table) {
 	if m := tableRule.FindStringSubmatch(h.Rule); m != nil {
-		id, _ = strconv.ParseInt(m[1], 10, 64) // the pattern matches only digits
+		table, _ = cluster.ParseTable(m[2], m[1]) // a rule with IDs out of range is not TiDB's
 	}
 
-	return id
+	return table
 }
 
-// NamedTables returns the IDs of the tables that a report may mention. The caller looks them up in TiDB to
-// fill Evidence.Tables.
-func NamedTables(ev *Evidence) (ids []int64) {
+// NamedTables returns the tables that a report may mention. The caller looks them up in TiDB to fill
+// Evidence.Tables.
+func NamedTables(ev *Evidence) (tables []cluster.Table) {
 	for _, h := range slices.Concat(ev.Forecast.Blocked, ev.Lacking) {
-		if id := tableOf(h); id != 0 {
-			ids = lists.AppendNew(ids, id)
+		if table := tableOf(h); table.ID != 0 {
+			tables = lists.AppendNew(tables, table)
 		}
 	}
 
-	return ids
+	return tables
 }
 
 // ruleName returns the name of the blocking rule, followed by its table if it has one.
 func (a *analyzer) ruleName(h placement.BlockedRegions) string {
-	if tableOf(h) != 0 {
+	if tableOf(h).ID != 0 {
 		return h.Rule + " (" + a.tableName(h) + ")"
 	}
 
@@ -234,13 +239,19 @@ func (a *analyzer) ruleName(h placement.BlockedRegions) string {
 
 // tableName returns a phrase such as "table shop.orders", using the ID if the name is unknown.
 func (a *analyzer) tableName(h placement.BlockedRegions) string {
-	id := tableOf(h)
-	return "table " + cmp.Or(a.Tables[id].Name, fmt.Sprint("or partition ", id))
+	table := tableOf(h)
+
+	name := a.Tables[table].Name
+	if name != "" && table.Keyspace.Valid {
+		name += fmt.Sprint(" in keyspace ", table.Keyspace.ID)
+	}
+
+	return "table " + cmp.Or(name, "or partition "+table.String())
 }
 
 // deleteRuleCommand returns the command that deletes the rule of a dropped table or partition.
 func (a *analyzer) deleteRuleCommand(h placement.BlockedRegions) string {
-	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); a.ruleFor(h).GroupID == group { // the group belongs to this table alone
+	if group := fmt.Sprint("TiDB_DDL_", tableOf(h).ID); a.ruleFor(h).GroupID == group { // the group belongs to this table alone
 		return a.curl("DELETE", "config/placement-rule/"+group)
 	}
 

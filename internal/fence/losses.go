@@ -68,11 +68,23 @@ type LossGroup struct {
 
 // A LossExample identifies a Region by its key range, which remains useful after the Region is gone.
 type LossExample struct {
-	RegionID cluster.RegionID    `json:"region_id"`
-	StartKey string              `json:"start_key"` // upper-case hex, as in PD
-	EndKey   string              `json:"end_key"`   // "" is the end of the key space
-	TableID  int64               `json:"table_id,omitempty"`
-	Verdict  cluster.LossVerdict `json:"verdict"`
+	RegionID cluster.RegionID `json:"region_id"`
+	StartKey string           `json:"start_key"` // upper-case hex, as in PD
+	EndKey   string           `json:"end_key"`   // "" is the end of the key space
+	TableID  int64            `json:"table_id,omitempty"`
+	// KeyspaceID is the keyspace of the table, or nil outside all keyspaces.
+	KeyspaceID *uint32             `json:"keyspace_id,omitempty"`
+	Verdict    cluster.LossVerdict `json:"verdict"`
+}
+
+// table returns the table of the Region. Its ID is 0 if the Region has other data.
+func (e *LossExample) table() cluster.Table {
+	table := cluster.Table{ID: e.TableID}
+	if e.KeyspaceID != nil {
+		table.Keyspace = cluster.Keyspace{ID: *e.KeyspaceID, Valid: true}
+	}
+
+	return table
 }
 
 // NewLosses returns empty Losses for a set of stores. Call add for each Region in the list of each store,
@@ -216,10 +228,15 @@ func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 func (g *LossGroup) add(r *cluster.Region, v cluster.LossVerdict) {
 	g.Count++
 	if g.Count <= cluster.MaxExamples {
-		table, _ := cluster.TableID(r.StartKey)
+		table, _ := cluster.TableOfKey(r.StartKey)
 		start, end := fmt.Sprintf("%X", r.StartKey), fmt.Sprintf("%X", r.EndKey)
 
-		g.Examples = append(g.Examples, LossExample{RegionID: r.ID, StartKey: start, EndKey: end, TableID: table, Verdict: v})
+		example := LossExample{RegionID: r.ID, StartKey: start, EndKey: end, TableID: table.ID, Verdict: v}
+		if table.Keyspace.Valid {
+			example.KeyspaceID = &table.Keyspace.ID
+		}
+
+		g.Examples = append(g.Examples, example)
 	}
 }
 
@@ -228,7 +245,7 @@ func (g *LossGroup) addExamplesTo(f *finding.Finding) {
 	for _, e := range g.Examples {
 		text, v := "Region "+e.RegionID.String(), e.Verdict
 		if e.TableID != 0 {
-			text += fmt.Sprintf(" of table %d", e.TableID)
+			text += " of table " + e.table().String()
 		}
 
 		text += fmt.Sprintf(": %d of %s left", v.Old.Live, humanize.Plural(v.Old.Voters, "voter"))
@@ -349,7 +366,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 // SuddenLossFindings returns the findings for the loss of running stores. The advice is to start those of
 // the dead stores that the Regions need.
 func (l *Losses) SuddenLossFindings(
-	clusterArgs string, tables map[int64]diagnose.TableInfo, dead []*cluster.Store,
+	clusterArgs string, tables map[cluster.Table]diagnose.TableInfo, dead []*cluster.Store,
 ) []finding.Finding {
 	next := advice.New("do not switch them off; a scale-in moves the Regions first: %v",
 		advice.ScaleIn.On(clusterArgs, l.Stores...))
@@ -364,7 +381,7 @@ func (l *Losses) SuddenLossFindings(
 
 	for _, id := range l.Tables() {
 		if name := tables[id].Name; name != "" {
-			names = append(names, fmt.Sprintf("%s (table %d)", name, id))
+			names = append(names, fmt.Sprintf("%s (table %s)", name, id))
 		}
 	}
 
@@ -386,12 +403,12 @@ func (l *Losses) filterNeeded(stores []*cluster.Store) []*cluster.Store {
 	})
 }
 
-// Tables returns the table IDs of the examples that may be lost or lose their last TiFlash replica.
-func (l *Losses) Tables() (ids []int64) {
+// Tables returns the tables of the examples that may be lost or lose their last TiFlash replica.
+func (l *Losses) Tables() (ids []cluster.Table) {
 	for _, g := range append(slices.Clone(l.Groups), &l.LastTiFlash) {
 		for _, e := range g.Examples {
 			if e.TableID != 0 && g.Answer != cluster.Yes {
-				ids = lists.AppendNew(ids, e.TableID)
+				ids = lists.AppendNew(ids, e.table())
 			}
 		}
 	}

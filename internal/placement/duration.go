@@ -55,7 +55,7 @@ func (m *Model) allocateTime(queue []*flow, least float64) *allocation {
 	}
 
 	rate := func(s *filteredStore) float64 {
-		limit := m.snap.Limits.Of(s.Store).AddPeer
+		limit := m.snap.LimitOf(s.Store).AddPeer
 
 		return max(least, cmp.Or(limit, cluster.LimitUnlimited)) // PD treats 0 as unlimited
 	}

@@ -153,7 +153,7 @@ func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step)
 // default if there is none.
 func (p *planner) mostCommonLimit(s *change.PlannedStore) cluster.StoreLimit {
 	votes := make(map[cluster.StoreLimit]int)
-	best := cluster.DefaultStoreLimit(s.Engine)
+	best := p.Snap.DefaultLimit(s.Engine)
 	for i := range p.Snap.Stores {
 		other := &p.Snap.Stores[i]
 		limit, ok := p.Snap.Limits[other.ID]

@@ -55,7 +55,7 @@ func NewCheckReport(
 	snap *cluster.Snapshot,
 	report *diagnose.Report,
 	losses *fence.Losses,
-	tables map[int64]diagnose.TableInfo,
+	tables map[cluster.Table]diagnose.TableInfo,
 	req preflight.Request,
 ) *CheckReport {
 	p := newPlanner(change.OpCheck, snap, &req)

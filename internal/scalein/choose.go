@@ -247,7 +247,7 @@ func (o *Scenario) costs() []int {
 	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
 
 	outlook := cmp.Or(o.Forecast, &placement.Forecast{UnknownTimeReason: "not read"})
-	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute}
+	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute, cluster.UnknownEngine}
 
 	return []int{
 		slices.Index([]cluster.Answer{cluster.Yes, cluster.Inconclusive, cluster.No}, o.Answer),

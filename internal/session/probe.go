@@ -128,7 +128,7 @@ func (sess *Session) PartitionedStores(
 
 // TableNames resolves table IDs through the TiDB servers of the topology. It returns nil without a
 // topology, and omits tables that no server resolves in time.
-func (sess *Session) TableNames(ctx context.Context, ids []int64) map[int64]diagnose.TableInfo {
+func (sess *Session) TableNames(ctx context.Context, tables []cluster.Table) map[cluster.Table]diagnose.TableInfo {
 	if sess.Topology == nil {
 		return nil
 	}
@@ -137,5 +137,5 @@ func (sess *Session) TableNames(ctx context.Context, ids []int64) map[int64]diag
 		return in.StatusAddress
 	})
 
-	return sess.Status.TableNames(ctx, servers, ids)
+	return sess.Status.TableNames(ctx, servers, tables, sess.PD.Keyspace)
 }

@@ -16,7 +16,9 @@ import (
 	"ebb/internal/host"
 	"ebb/internal/placement"
 	"ebb/internal/statusapi"
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
+	"ebb/pdclient/pdtest"
 	"ebb/topology"
 )
 
@@ -82,6 +84,11 @@ func TestTableNames(t *testing.T) {
 	asked := 0
 
 	works := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/settings" {
+			fmt.Fprint(w, `{"port":4000}`)
+			return
+		}
+
 		asked++
 
 		switch r.URL.Path {
@@ -104,25 +111,72 @@ func TestTableNames(t *testing.T) {
 
 	tidbs(t, broken, notTiDB, works).Describe(t.Context(), ev)
 
-	want := map[int64]diagnose.TableInfo{45: {Name: "Shop.Orders"}, 46: {Gone: true}, 47: {Gone: true}}
+	want := map[cluster.Table]diagnose.TableInfo{
+		{ID: 45}: {Name: "Shop.Orders"}, {ID: 46}: {Gone: true}, {ID: 47}: {Gone: true},
+	}
 	if !maps.Equal(ev.Tables, want) {
 		t.Errorf("names %+v, want %+v", ev.Tables, want)
 	}
 
 	// The owner is unknown: no names, and no error either.
-	if got := tidbs(t, broken).TableNames(t.Context(), []int64{45}); len(got) != 0 {
+	if got := tidbs(t, broken).TableNames(t.Context(), []cluster.Table{{ID: 45}}); len(got) != 0 {
 		t.Errorf("names %+v", got)
 	}
 
-	if got := new(Session).TableNames(t.Context(), []int64{45}); len(got) != 0 {
+	if got := new(Session).TableNames(t.Context(), []cluster.Table{{ID: 45}}); len(got) != 0 {
 		t.Errorf("names %+v without a topology", got)
 	}
 
-	many := make([]int64, 1000)
+	many := make([]cluster.Table, 1000)
 	asked = 0
 	tidbs(t, works).TableNames(t.Context(), many)
 
 	if asked != statusapi.MaxTableNames {
 		t.Errorf("asked %d times, want %d", asked, statusapi.MaxTableNames)
+	}
+}
+
+// A TiDB of another keyspace reports a table as missing, which must not count as dropped.
+func TestTableNamesInKeyspaces(t *testing.T) {
+	serving := func(keyspace string) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Path == "/settings":
+				fmt.Fprintf(w, `{"keyspace-name":%q}`, keyspace)
+			case r.URL.Path == "/db-table/45" && keyspace == "shop":
+				fmt.Fprint(w, `{"db_info":{"db_name":{"O":"Shop"}},"table_info":{"name":{"O":"Orders"}}}`)
+			default:
+				w.WriteHeader(http.StatusNotFound)
+			}
+		}
+	}
+
+	pd := pdtest.New(t, pdtest.V26_3)
+	pd.Inject(pdtest.Fault{On: "GET /pd/api/v2/keyspaces/shop", Status: 200, Body: `{"id":7}`})
+	pd.Inject(pdtest.Fault{On: "GET /pd/api/v2/keyspaces/blog", Status: 200, Body: `{"id":8}`})
+	pd.Inject(pdtest.Fault{On: "GET /pd/api/v2/keyspaces/lost", Status: 500, Body: `"keyspace does not exist"`})
+
+	client, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs()})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	sess := tidbs(t, http.NotFound, serving(""), serving("lost"), serving("blog"), serving("shop"))
+	sess.PD = client
+
+	ev := &diagnose.Evidence{Snapshot: new(cluster.Snapshot)}
+	ev.Forecast = &placement.Forecast{Blocked: []placement.BlockedRegions{
+		{Rule: "tiflash/keyspace-7-table-45-r"},
+		{Rule: "tiflash/keyspace-8-table-45-r"},
+		{Rule: "tiflash/keyspace-0-table-45-r"}, // no TiDB serves it
+	}}
+	sess.Describe(t.Context(), ev)
+
+	want := map[cluster.Table]diagnose.TableInfo{
+		{Keyspace: cluster.Keyspace{ID: 7, Valid: true}, ID: 45}: {Name: "Shop.Orders"},
+		{Keyspace: cluster.Keyspace{ID: 8, Valid: true}, ID: 45}: {Gone: true},
+	}
+	if !maps.Equal(ev.Tables, want) {
+		t.Errorf("names %+v, want %+v", ev.Tables, want)
 	}
 }

@@ -79,6 +79,8 @@ type Session struct {
 	// Reopened suppresses the messages about the topology that an earlier session has already shown.
 	Reopened bool
 
+	// hasNotedUntested is set once noteUntested has run.
+	hasNotedUntested bool
 	// matchedStores is the number of stores when MatchAddresses last ran.
 	matchedStores int
 	// inspected caches the result of InspectSilentStores.

@@ -69,6 +69,7 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 		case !sess.isAwaitingHeartbeats(ctx, snap):
 			sess.MatchAddresses(ctx, snap)
 			sess.addHostAliases(snap)
+			sess.noteUntested(snap)
 
 			readings++
 			if readings <= 2 {

@@ -18,6 +18,7 @@ import (
 
 	"ebb/internal/diagnose"
 	"ebb/internal/host"
+	"ebb/internal/lists"
 	"ebb/internal/parallel"
 	"ebb/pdclient/cluster"
 )
@@ -183,34 +184,80 @@ func (c Client) Counters(
 	return counted
 }
 
-// TableNames resolves table and partition IDs with GET /db-table (TiDB 3.0 to master). It tries the
-// status addresses in servers in order, and omits the IDs that no server resolves within three seconds.
-func (c Client) TableNames(ctx context.Context, servers []string, ids []int64) map[int64]diagnose.TableInfo {
+// TableNames resolves tables and partitions with GET /db-table (TiDB 3.0 to master). It tries the status
+// addresses in servers in order, and omits the tables that no server resolves within three seconds.
+//
+// A TiDB serves one keyspace and reports the tables of all others as missing, so it is asked only about
+// its own. findKeyspace returns the keyspace with a given name.
+func (c Client) TableNames(
+	ctx context.Context, servers []string, tables []cluster.Table,
+	findKeyspace func(ctx context.Context, name string) (cluster.Keyspace, error),
+) map[cluster.Table]diagnose.TableInfo {
 	ctx, cancel := context.WithTimeout(ctx, tableNamesTimeout)
 	defer cancel()
 
-	names := map[int64]diagnose.TableInfo{}
+	names := map[cluster.Table]diagnose.TableInfo{}
+	pending := tables[:min(len(tables), MaxTableNames)]
 
-	for ids = ids[:min(len(ids), MaxTableNames)]; len(ids) > 0 && len(servers) > 0; {
-		var wire struct { // O is the name as the user wrote it
-			DB struct {
-				Name struct{ O string } `json:"db_name"`
-			} `json:"db_info"`
-			Table struct{ Name struct{ O string } } `json:"table_info"`
+	for _, server := range servers {
+		if len(pending) == 0 {
+			break
 		}
 
-		body, status := c.get(ctx, servers[0], fmt.Sprint("/db-table/", ids[0]))
-		switch {
-		case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
-			names[ids[0]] = diagnose.TableInfo{Gone: true}
-			ids = ids[1:]
-		case json.Unmarshal(body, &wire) == nil && wire.Table.Name.O != "":
-			names[ids[0]] = diagnose.TableInfo{Name: wire.DB.Name.O + "." + wire.Table.Name.O}
-			ids = ids[1:]
-		default: // it does not answer, or not as a TiDB does
-			servers = servers[1:]
+		name, ok := c.keyspaceName(ctx, server)
+		if !ok {
+			continue
 		}
+
+		keyspace, err := findKeyspace(ctx, name)
+		if err != nil {
+			continue
+		}
+
+		for _, table := range lists.Where(pending, func(t cluster.Table) bool { return t.Keyspace == keyspace }) {
+			info, ok := c.tableInfo(ctx, server, table.ID)
+			if !ok {
+				break
+			}
+
+			names[table] = info
+		}
+
+		pending = lists.Where(pending, func(t cluster.Table) bool { return names[t] == diagnose.TableInfo{} })
 	}
 
 	return names
+}
+
+// keyspaceName returns the keyspace-name of a TiDB, which is "" if it serves no keyspace. ok is false if
+// its settings could not be read.
+func (c Client) keyspaceName(ctx context.Context, server string) (name string, ok bool) {
+	var settings struct {
+		KeyspaceName string `json:"keyspace-name"`
+	}
+
+	body, _ := c.get(ctx, server, "/settings")
+	err := json.Unmarshal(body, &settings)
+
+	return settings.KeyspaceName, err == nil
+}
+
+// tableInfo looks up one table. ok is false if the server does not respond as a TiDB does.
+func (c Client) tableInfo(ctx context.Context, server string, id int64) (info diagnose.TableInfo, ok bool) {
+	var wire struct { // O is the name as the user wrote it
+		DB struct {
+			Name struct{ O string } `json:"db_name"`
+		} `json:"db_info"`
+		Table struct{ Name struct{ O string } } `json:"table_info"`
+	}
+
+	body, status := c.get(ctx, server, fmt.Sprint("/db-table/", id))
+	switch {
+	case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
+		return diagnose.TableInfo{Gone: true}, true
+	case json.Unmarshal(body, &wire) == nil && wire.Table.Name.O != "":
+		return diagnose.TableInfo{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, true
+	}
+
+	return diagnose.TableInfo{}, false
 }

@@ -57,7 +57,7 @@ func NewScope(snap *cluster.Snapshot, o *placement.Forecast) *Scope {
 func ConfiguredLimit(snap *cluster.Snapshot, id cluster.StoreID) cluster.StoreLimit {
 	limit, listed := snap.Limits[id]
 	if s := snap.Store(id); !listed && s != nil {
-		limit = cluster.DefaultStoreLimit(s.Engine())
+		limit = snap.DefaultLimit(s.Engine())
 	}
 
 	return limit

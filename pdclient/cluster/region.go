@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"encoding/binary"
 	"slices"
 	"strconv"
 	"strings"
@@ -167,22 +166,6 @@ func (r *RegionLabelRule) DeniesScheduling() bool {
 	return slices.ContainsFunc(r.Labels, func(l RegionLabel) bool {
 		return l.Key == "schedule" && strings.EqualFold(l.Value, "deny")
 	})
-}
-
-// TableID returns the table of a Region key. In TiDB, keys begin with "t" and the table id
-// as a 64-bit big-endian number with the sign bit flipped (tidb tablecodec). Region keys
-// are encoded in groups of eight bytes, each followed by 0xFF minus the number of padding
-// bytes (tidb util/codec EncodeBytes). ok is false for other keys: metadata of TiDB, raw
-// or keyspaced data, the ends of the key space.
-func TableID(key []byte) (id int64, ok bool) {
-	const group = 8 // the last byte of the id is the first one of the second group
-	if len(key) < 2*(group+1) || key[0] != 't' || key[group] != 0xFF || key[2*group+1] <= 0xFF-group {
-		return 0, false
-	}
-
-	raw := slices.Concat(key[1:group], key[group+1:])
-
-	return int64(binary.BigEndian.Uint64(raw) ^ 1<<63), true
 }
 
 // RegionStats has the number of peers on each store, including stores that PD has no

@@ -49,6 +49,8 @@ type Snapshot struct {
 	Members   *Members       `json:"members,omitempty"`
 	Health    []MemberHealth `json:"health,omitempty"`
 	PDVersion string         `json:"pd_version,omitempty"`
+	// KernelType is as in [PDStatus], or "" if it could not be read.
+	KernelType string `json:"kernel_type,omitempty"`
 	// DashboardURL is the client URL of the PD member that serves TiDB Dashboard, if there
 	// is one.
 	DashboardURL string             `json:"dashboard_url,omitempty"`
@@ -203,6 +205,10 @@ const CollectTimeout = 5 * time.Minute
 type PDStatus struct {
 	Version string `json:"version"`
 
+	// KernelType distinguishes the classic kernel from that of TiDB X, whose stores keep their data in
+	// object storage. It is "" in PD 8.5 and earlier.
+	KernelType string `json:"kernel_type,omitempty"`
+
 	// StartTime is the start of the process, which can be earlier than its election as
 	// leader; zero if PD did not return it.
 	StartTime time.Time `json:"start_time"`
@@ -252,6 +258,9 @@ type ScheduleConfig struct {
 	StoreLimitVersion       string        `json:"store_limit_version,omitempty"`
 	EnableJointConsensus    *bool         `json:"enable_joint_consensus,omitempty"`
 	PatrolRegionWorkerCount *int          `json:"patrol_region_worker_count,omitempty"` // 8.5 and later
+
+	// DefaultStoreLimit applies to the TiKV stores without a limit of their own (master, tikv/pd#10900).
+	DefaultStoreLimit *StoreLimit `json:"default_store_limit,omitempty"`
 }
 
 // ReplicationConfig is the replicate section.
@@ -303,7 +312,8 @@ func (l StoreLimit) Rate(t LimitType) float64 {
 	return l.RemovePeer
 }
 
-// DefaultStoreLimit returns the limit of a new store (4.0 to master).
+// DefaultStoreLimit returns PD's built-in limit of a new store (4.0 to master). See also
+// [Snapshot.DefaultLimit].
 func DefaultStoreLimit(engine Engine) StoreLimit {
 	if engine == TiFlash {
 		return StoreLimit{AddPeer: 30, RemovePeer: 30}
@@ -324,11 +334,21 @@ const (
 // does not show.
 type StoreLimits map[StoreID]StoreLimit
 
-// Of returns the limit of a store.
-func (l StoreLimits) Of(s *Store) StoreLimit {
-	if limit, ok := l[s.ID]; ok {
+// LimitOf returns the configured limit of a store.
+func (s *Snapshot) LimitOf(store *Store) StoreLimit {
+	if limit, ok := s.Limits[store.ID]; ok {
 		return limit
 	}
 
-	return DefaultStoreLimit(s.Engine())
+	return s.DefaultLimit(store.Engine())
+}
+
+// DefaultLimit returns the limit of a store that has none of its own: schedule.default-store-limit if PD
+// has that setting, and otherwise the built-in limit. The setting does not apply to TiFlash.
+func (s *Snapshot) DefaultLimit(engine Engine) StoreLimit {
+	if engine == TiFlash || s.Schedule == nil || s.Schedule.DefaultStoreLimit == nil {
+		return DefaultStoreLimit(engine)
+	}
+
+	return *s.Schedule.DefaultStoreLimit
 }

@@ -74,18 +74,25 @@ func TestParseRelease(t *testing.T) {
 }
 
 // The keys are encoded by hand, following the codec of TiDB.
-func TestTableID(t *testing.T) {
-	for text, want := range map[string]int64{
-		"7480000000000000FF2D00000000000000F8":                   45,
-		"7480000000000001FFC35F698000000000FF0000010000000000FA": 451,
-		"6D44444C4A6F624C69FF7374000000000000F9":                 0, // metadata
-		"7480000000000000FF":                                     0,
-		"7480000000000000FF0000000000000000F7":                   0, // the id is cut off
-		"7480000000000000002D00000000000000F8":                   0, // raw data
+func TestTableOfKey(t *testing.T) {
+	for text, want := range map[string]Table{
+		"7480000000000000FF2D00000000000000F8":                   {ID: 45},
+		"7480000000000001FFC35F698000000000FF0000010000000000FA": {ID: 451},
+		"7800000774800000FF000000002D000000FC":                   {Keyspace{7, true}, 45},
+		"7800000074800000FF000000002D5F7200FE":                   {Keyspace{0, true}, 45},
+		"7800000700000000FB":                                     {}, // the start of a keyspace
+		"7200000774800000FF000000002D000000FC":                   {}, // raw data in a keyspace
+		"6D44444C4A6F624C69FF7374000000000000F9":                 {}, // metadata
+		"7480000000000000FF":                                     {},
+		"7480000000000000FF0000000000000000F7":                   {}, // the id is cut off
+		"7480000000000000002D00000000000000F8":                   {}, // raw data
+		"7430303030303030FF3100000000000000F8":                   {}, // "t00000001" of another client
+		"74C3A96C6570686FFF6E00000000000000F8":                   {}, // UTF-8 text
+		"7480000000000000FF2D41000000000000F9":                   {}, // neither a row nor an index
 	} {
 		key, _ := hex.DecodeString(text)
-		if id, ok := TableID(key); id != want || ok != (want != 0) {
-			t.Errorf("%s is of table %d, %t, want %d", text, id, ok, want)
+		if got, ok := TableOfKey(key); got != want || ok != (want != Table{}) {
+			t.Errorf("%s is of table %v, %t, want %v", text, got, ok, want)
 		}
 	}
 }

@@ -152,23 +152,31 @@ const (
 	TiKV           Engine = "tikv"
 	TiFlash        Engine = "tiflash"
 	TiFlashCompute Engine = "tiflash_compute"
+	// UnknownEngine stands for any other value of the label.
+	UnknownEngine Engine = "unknown"
 )
 
 // Name returns the display name of the engine, such as "TiKV".
 func (e Engine) Name() string {
-	return map[Engine]string{TiKV: "TiKV", TiFlash: "TiFlash", TiFlashCompute: "TiFlash compute"}[e]
+	return map[Engine]string{
+		TiKV: "TiKV", TiFlash: "TiFlash", TiFlashCompute: "TiFlash compute", UnknownEngine: "unknown-engine",
+	}[e]
 }
 
 // EngineLabel is the label of TiFlash stores. TiKV stores do not have it.
 const EngineLabel = "engine"
 
-// Engine returns the kind of the store, from its engine label.
+// Engine returns the kind of the store, from its engine label. PD takes a store for TiKV only if the
+// label is empty or "tikv" (master, pkg/core/store.go).
 func (s *Store) Engine() Engine {
-	if e := Engine(s.Label(EngineLabel)); e == TiFlash || e == TiFlashCompute {
+	switch e := Engine(s.Label(EngineLabel)); e {
+	case "":
+		return TiKV
+	case TiKV, TiFlash, TiFlashCompute:
 		return e
 	}
 
-	return TiKV
+	return UnknownEngine
 }
 
 // HeartbeatAge returns the time since the last heartbeat. now must be the time of PD. ok

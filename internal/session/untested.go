@@ -1,0 +1,29 @@
+package session
+
+import (
+	"strings"
+
+	"ebb/pdclient/cluster"
+)
+
+// noteUntested reports, once per session, the parts of a cluster that ebb was not tested with.
+func (sess *Session) noteUntested(snap *cluster.Snapshot) {
+	if sess.Reopened || sess.hasNotedUntested {
+		return
+	}
+
+	sess.hasNotedUntested = true
+
+	if snap.KernelType != "" && !strings.EqualFold(snap.KernelType, "classic") {
+		sess.Env.Notef("ebb was not tested on PD's kernel type %q: estimates of size and time may be wrong",
+			snap.KernelType)
+	}
+
+	unknown := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+		return s.Engine() == cluster.UnknownEngine && !s.Gone()
+	})
+	if len(unknown) > 0 {
+		sess.Env.Notef("ebb does not know the engine of %s; like PD, it does not count that engine as TiKV",
+			cluster.StoresText(cluster.StoreIDs(unknown)))
+	}
+}
