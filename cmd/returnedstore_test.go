@@ -1,12 +1,16 @@
 package cmd
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
@@ -56,6 +60,70 @@ func TestReturnedStoreDetection(t *testing.T) {
 				t.Errorf("display says:\n%s", said)
 			}
 		})
+	}
+}
+
+// TiKV's metrics and PD's counts lag independently. A healthy store that has just lost its last leader
+// therefore contradicts PD for a while, and must not be reported or fenced as a removed store.
+func TestLaggingMetricsAreNotAReturnedStore(t *testing.T) {
+	const claim = "was removed from the cluster"
+
+	for _, test := range []struct {
+		name    string
+		lag     time.Duration
+		fails   bool // the status port fails after the lag
+		want    string
+		reports bool
+	}{
+		{name: "usual lag", lag: 10 * time.Second},
+		{name: "long lag", lag: 40 * time.Second},
+		{name: "status port fails", lag: 10 * time.Second, fails: true, want: "could not verify"},
+		{name: "contradiction persists", lag: time.Hour, reports: true},
+	} {
+		for _, command := range []string{"display", "diagnose"} {
+			t.Run(test.name+"/"+command, func(t *testing.T) {
+				var elapsed atomic.Int64
+
+				metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					count := 1
+					if time.Duration(elapsed.Load()) > test.lag {
+						count = 0
+					}
+
+					if count == 0 && test.fails {
+						w.WriteHeader(http.StatusServiceUnavailable)
+						return
+					}
+
+					fmt.Fprintf(w, "{}\ntikv_raftstore_region_count{type=\"leader\"} %d\n"+
+						"tikv_raftstore_region_count{type=\"region\"} %[1]d\n", count)
+				}))
+				defer metrics.Close()
+
+				pd := pdtest.New(t, pdtest.V8_5)
+				pd.AddStores(1, 2, 3, 4)
+				pd.AddRegions(12, 1, 2, 4)
+				pd.EditStore(3, func(s *cluster.Store) { s.StatusAddress = strings.TrimPrefix(metrics.URL, "http://") })
+
+				streams := ui.NewTestStreams("")
+				streams.Setenv("XDG_STATE_HOME", t.TempDir())
+				streams.Setenv("HOME", t.TempDir())
+
+				env := systemEnv(streams.Streams)
+				env.Sleep = func(ctx context.Context, d time.Duration) error {
+					elapsed.Add(int64(d))
+					return ctx.Err()
+				}
+
+				run(t.Context(), env, []string{command, "-u", pd.URLs()[0]})
+
+				got := strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
+				if strings.Contains(got, claim) != test.reports || strings.Contains(got, "ebb fence") != test.reports ||
+					!strings.Contains(got, test.want) {
+					t.Errorf("want a returned store: %t, and %q; got:\n%s", test.reports, test.want, got)
+				}
+			})
+		}
 	}
 }
 

@@ -1,18 +1,28 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/diagnose"
 	"ebb/internal/parallel"
 	"ebb/internal/state"
-	"ebb/internal/statusapi"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
+)
+
+const (
+	// contradictionWindow is how long a store must contradict PD before it counts as returned without a
+	// record of its removal. TiKV's metrics and PD's counts lag independently by ten seconds or more, and
+	// a partitioned store reports its former leaders for 40 seconds (measured on TiKV 8.5).
+	contradictionWindow = 45 * time.Second
+
+	// contradictionInterval is the time between two observations within contradictionWindow.
+	contradictionInterval = 3 * time.Second
 )
 
 // RemovedHosts returns the removed stores and their hosts from the state storage. A successful result
@@ -30,9 +40,10 @@ func (sess *Session) RemovedHosts(ctx context.Context) (state.RemovedHosts, erro
 	return hosts, err
 }
 
-// ReturnedStores finds removed stores that are running again with their old data: those whose hosts
-// were never cleaned, and those that claim to lead Regions for which PD has other leaders. The map
-// values count these Regions. Read errors are ignored, and the result is cached.
+// ReturnedStores finds removed stores that are running again with their old data: those whose removal
+// is on record, and those that keep claiming to lead Regions for which PD has other leaders. The map
+// values are the leader counts that the stores report. Verifying such a claim blocks for up to
+// contradictionWindow. A store that cannot be read is omitted. The result is cached.
 func (sess *Session) ReturnedStores(ctx context.Context) map[cluster.StoreID]int {
 	if sess.returnedStores != nil || sess.Snap.Members == nil {
 		return sess.returnedStores
@@ -45,20 +56,72 @@ func (sess *Session) ReturnedStores(ctx context.Context) map[cluster.StoreID]int
 	suspects := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool {
 		return mayHaveReturned(sess.Snap, hosts, s) && topology.Successor(sess.Snap.Stores, s) == nil // which would answer for it
 	})
+
+	var unverified []*cluster.Store
+
 	for i, claim := range sess.readClaims(ctx, suspects) {
 		s := suspects[i]
 		recorded := hosts.Of(s.ID).ID != 0 || slices.Contains(sess.Snap.Recovered, s.ID)
 		switch {
 		case isSeenAfterRemoval(sess.Snap, hosts, s) && !s.Gone(), claim.leaders > 0 && recorded:
 			sess.returnedStores[s.ID] = claim.leaders
-		case claim.leaders > 0:
+		case claim.leaders > 0 && !s.Hangs: // the metrics of a hung store can stay stale indefinitely
 			if counts, err := stats(); err == nil && claim.contradicts(counts, s.ID) {
-				sess.returnedStores[s.ID] = claim.leaders
+				unverified = append(unverified, s)
 			}
 		}
 	}
 
+	maps.Copy(sess.returnedStores, sess.verifyContradictions(ctx, unverified))
+
 	return sess.returnedStores
+}
+
+// verifyContradictions returns the leader counts of the stores that contradict PD in every observation
+// during contradictionWindow. It returns early when no such store is left, and warns of each store that
+// it could not observe.
+func (sess *Session) verifyContradictions(ctx context.Context, stores []*cluster.Store) map[cluster.StoreID]int {
+	if len(stores) == 0 {
+		return nil
+	}
+
+	sess.Env.Notef("PD does not list the leaders reported by %s; checking for up to %s whether the counts only lag",
+		cluster.StoresText(cluster.StoreIDs(stores)), contradictionWindow)
+
+	leaders := make(map[cluster.StoreID]int)
+
+	for waited := time.Duration(0); waited < contradictionWindow && len(stores) > 0; waited += contradictionInterval {
+		if sess.Env.Sleep(ctx, contradictionInterval) != nil {
+			return nil
+		}
+
+		counts, err := sess.PD.RegionStats(ctx)
+
+		var remaining []*cluster.Store
+
+		clear(leaders)
+
+		for i, claim := range sess.readClaims(ctx, stores) {
+			switch s := stores[i]; {
+			case err != nil:
+				sess.warnUnverified(s, err.Error())
+			case !claim.read:
+				sess.warnUnverified(s, "its status port did not respond")
+			case claim.contradicts(counts, s.ID):
+				remaining = append(remaining, s)
+				leaders[s.ID] = claim.leaders
+			}
+		}
+
+		stores = remaining
+	}
+
+	return leaders
+}
+
+func (sess *Session) warnUnverified(s *cluster.Store, reason string) {
+	sess.Env.Warnf("could not verify the leaders of %s: %s", s, reason)
+	sess.Env.Hintf("check again in a minute: %v", advice.Diagnose.On(sess.Flags))
 }
 
 // isSeenAfterRemoval reports whether a store has sent a heartbeat since ebb removed it, or is still
@@ -86,15 +149,21 @@ func mayHaveReturned(snap *cluster.Snapshot, hosts state.RemovedHosts, s *cluste
 }
 
 // regionClaim holds the replica and leader counts that a store reports about itself.
-type regionClaim struct{ replicas, leaders int }
+type regionClaim struct {
+	replicas, leaders int
+	read              bool // the status port responded
+}
 
 // readClaims queries the status ports of the stores. The claim of a store that does not respond is
 // zero.
 func (sess *Session) readClaims(ctx context.Context, stores []*cluster.Store) []regionClaim {
 	return parallel.Map(stores, func(s *cluster.Store) regionClaim {
-		status := cmp.Or(sess.Status.StoreStatus(ctx, s.StatusAddress), new(statusapi.StoreStatus))
+		status := sess.Status.StoreStatus(ctx, s.StatusAddress)
+		if status == nil {
+			return regionClaim{}
+		}
 
-		return regionClaim{replicas: status.Regions, leaders: status.Leaders}
+		return regionClaim{replicas: status.Regions, leaders: status.Leaders, read: true}
 	})
 }
 
