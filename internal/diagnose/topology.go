@@ -47,7 +47,8 @@ func checkMissingFromTopology(a *analyzer) {
 		return
 	}
 
-	way := a.command(advice.ScaleIn, extra...).Advice()
+	// tiup starts the stores of a scale-out before it saves the topology.
+	way := advice.New("if no scale-out is running and the topology is current: %v", a.command(advice.ScaleIn, extra...))
 
 	// A node without a store suggests an outdated topology or a changed address, so the store may be in
 	// use.
