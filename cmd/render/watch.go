@@ -114,6 +114,9 @@ func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 	case s.IsStalled():
 		return "standing still", ui.Yellow
 
+	case s.Movement.State == diagnose.NoProgress && s.Movement.For >= diagnose.MinPause:
+		return "no progress for " + humanize.FormatDuration(s.Movement.For), ""
+
 	case s.Regions == 0 && s.ID != 0:
 		return "empty, done in 10s", ""
 	}

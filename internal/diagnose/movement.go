@@ -22,7 +22,8 @@ const (
 	// Moving means that a Region left recently.
 	Moving MovementState = "moving"
 
-	// NoProgress means that no Region left during the observation, and there is no earlier history.
+	// NoProgress means that no Region has left recently, but the scale-in does not count as stalled yet:
+	// either there is no earlier history, or the pause is long for the previous rate.
 	NoProgress MovementState = "unmoved"
 
 	// Started means that the scale-in just started and no Region has left yet.
@@ -41,6 +42,10 @@ const (
 	// burst or a pause.
 	rateWarmup = 30 * time.Second
 
+	// MinPause is the shortest time without progress that is reported as a standstill. It exceeds the lag
+	// of PD's Region counts.
+	MinPause = 20 * time.Second
+
 	// sampleInterval is the default delay before a second sample of the Region counts.
 	sampleInterval = 3 * time.Second
 
@@ -56,7 +61,7 @@ type Movement struct {
 	// For is the time since a Region last left, or since the first sample.
 	For time.Duration `json:"for_ns"`
 
-	// PerSecond is the rate at which Regions left during the last minute.
+	// PerSecond is the rate at which Regions left during the last minute. It is 0 unless State is Moving.
 	PerSecond float64 `json:"regions_per_second"`
 
 	// TimeLeft is the estimated remaining time, or 0 if unknown.
@@ -124,6 +129,21 @@ func (t *Track) isConclusive() bool {
 	return t.moved || !t.late || t.counts[len(t.counts)-1].At.Sub(t.since) >= sampleInterval
 }
 
+// isPaused reports whether no Region has left within the track's last minute, or for three times the
+// previous interval between two Regions and at least MinPause.
+func (t *Track) isPaused() bool {
+	first, last := t.counts[0], t.counts[len(t.counts)-1]
+	pause := last.At.Sub(t.since)
+
+	if pause < MinPause {
+		return false
+	}
+
+	gone := first.Regions - last.Regions
+
+	return gone <= 0 || pause >= 3*t.since.Sub(first.At)/time.Duration(gone)
+}
+
 // Movement returns the progress of store id. limits is the minimum remaining time under the store limits.
 // It bounds the estimate, because most Regions may leave quickly while the last ones queue for one target
 // store.
@@ -145,9 +165,9 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 		m.State = Emptied
 	case m.For >= threshold:
 		m.State = Stalled
-	case t.moved:
+	case t.moved && !t.isPaused():
 		m.State = Moving
-	case t.late:
+	case t.moved, t.late:
 		m.State = NoProgress
 	}
 

@@ -128,7 +128,7 @@ func TestStallThresholdFollowsStoreLimits(t *testing.T) {
 		want    MovementState
 	}{
 		"15 a minute":                  {30, 2 * time.Minute, Stalled},
-		"one in two minutes":           {30, time.Hour, Moving},
+		"one in two minutes":           {30, time.Hour, NoProgress},
 		"empty, and not yet Tombstone": {0, 0, Stalled},
 	} {
 		track := Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute),
