@@ -14,6 +14,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 type diagnoseOptions struct {
@@ -149,6 +150,9 @@ func (o *diagnoseOptions) loadEvidence(
 		}
 	}
 
+	unwritable := make(chan []string, 1)
+	go func(snap *cluster.Snapshot) { unwritable <- sess.FindUnwritableMembers(ctx, snap) }(sess.Snap)
+
 	opts := diagnose.CollectOptions{Stores: diagnose.LeavingStores(sess.Snap), For: o.sampleInterval}
 
 	ev, err := o.collectEvidence(ctx, sess, opts)
@@ -158,6 +162,7 @@ func (o *diagnoseOptions) loadEvidence(
 
 	sess.Env.SampleLeavingStores(sess.Snap)
 	ev.Returned = sess.ReturnedStores(ctx)
+	ev.Unwritable, ev.MembersProbed = <-unwritable, true
 
 	return ev, nil
 }

@@ -68,9 +68,10 @@ type etcdResponse struct {
 	Result          struct {
 		TTL int64 `json:",string"` // of a lease that was renewed
 	}
-	Leader  uint64 `json:",string"`
-	DBSize  int64  `json:",string"`
-	Members []struct {
+	Leader   uint64 `json:",string"`
+	DBSize   int64  `json:",string"`
+	RaftTerm uint64 `json:"raftTerm,string"`
+	Members  []struct {
 		ID         uint64 `json:",string"`
 		Name       string
 		ClientURLs []string
@@ -346,14 +347,16 @@ func (e *Etcd) Write(ctx context.Context, key string, value []byte) (err error) 
 
 // EtcdStatus is the local state of one etcd member.
 type EtcdStatus struct {
+	// Leads is the view of the member. One with a frozen disk still reports it after it was replaced.
 	Leads bool
-	Size  int64 // of the database file in bytes; it never shrinks by itself
+	Term  uint64 // the Raft term; each election raises it
+	Size  int64  // of the database file in bytes; it never shrinks by itself
 }
 
 // Status returns the member's own status. It works even if the member cannot write.
 func (e *Etcd) Status(ctx context.Context) (EtcdStatus, error) {
 	out, err := e.call(ctx, "maintenance/status", object{})
-	return EtcdStatus{out.Leader != 0 && out.Leader == out.Header.MemberID, out.DBSize}, err
+	return EtcdStatus{Leads: out.Leader != 0 && out.Leader == out.Header.MemberID, Term: out.RaftTerm, Size: out.DBSize}, err
 }
 
 // EtcdMembers returns PD's members, even if PD has no leader. It queries all known servers concurrently

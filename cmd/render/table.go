@@ -81,7 +81,7 @@ func statusStyle(status string) ui.Style {
 	case strings.HasPrefix(status, "Up"):
 		return ui.Green
 
-	case strings.HasPrefix(status, "Down"), status == "Ambiguous":
+	case strings.HasPrefix(status, "Down"), strings.HasPrefix(status, "Cannot write"), status == "Ambiguous":
 		return ui.Red
 	}
 

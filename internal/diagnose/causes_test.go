@@ -59,6 +59,8 @@ var examples = []example{
 	given("D24 alive", `note 0: .* -N 2; or to keep it, add .* meta.yaml`, unlisted),
 	given("D35 a line break", `problem 0: .* of store 2 `,
 		stores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),
+	given("D41 a frozen disk", `warning 0: PD member pd-2 responds, but cannot write`,
+		beside(func(ev *Evidence) { ev.Unwritable, ev.MembersProbed = []string{"pd-2"}, true })),
 	given("D36 it leads", `problem 0: .* leads 243 Regions beside .* => ebb fence`,
 		beside(func(ev *Evidence) { ev.Returned = map[id]int{2: 243} })),
 	given("D37 cut off", `problem 0: store 5 .* do not reach it`,

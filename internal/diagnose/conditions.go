@@ -72,6 +72,12 @@ var storeConditions = stage{causes: []Cause{
 		check: checkSharedMachines,
 	},
 	{
+		ID:    "D41",
+		Name:  "pd-cannot-write",
+		Title: "A PD member responds, but cannot write",
+		check: checkUnwritableMembers,
+	},
+	{
 		ID:    "D08",
 		Name:  "not-pruned",
 		Title: "A Tombstone store is not pruned yet",
@@ -355,4 +361,22 @@ func checkLeadersOnLeaving(a *analyzer) {
 				sum.Leaders, regions(sum.Regions))
 		}
 	}
+}
+
+// checkUnwritableMembers reports the PD members that failed a test write. PD's own health check passes for
+// them. The result is a warning, because one write cannot distinguish a frozen disk from a slow one.
+func checkUnwritableMembers(a *analyzer) {
+	if !a.MembersProbed {
+		a.skip("no test write was made")
+		return
+	}
+
+	if len(a.Unwritable) == 0 {
+		return
+	}
+
+	a.report(warning, inflect(len(a.Unwritable), "PD {member|members} %s {responds|respond}, but cannot write"),
+		strings.Join(a.Unwritable, ", ")).
+		withEvidence("etcd: a test write failed or did not complete in time").
+		withAdvice(advice.New("check the disk of each such member; for details: %v", a.command(advice.PDHealth)))
 }

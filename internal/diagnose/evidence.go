@@ -89,6 +89,11 @@ type Evidence struct {
 	// itself reports.
 	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
 
+	// Unwritable has the names of the PD members that respond, but complete no write. MembersProbed is set
+	// if that was tested.
+	Unwritable    []string `json:"unwritable_members,omitempty"`
+	MembersProbed bool     `json:"members_probed,omitempty"`
+
 	// Hosts holds the inspected process state of the stores that send no heartbeats.
 	Hosts map[cluster.StoreID]Process `json:"hosts,omitempty"`
 }

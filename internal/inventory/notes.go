@@ -38,6 +38,10 @@ func (inv *Inventory) describeConditions() (notes []string) {
 		notes[len(notes)-1] += ". Details: ebb diagnose " + inv.Flags
 	}
 
+	for _, name := range inv.Unwritable {
+		notes = append(notes, "PD member "+name+" responds, but cannot write. Details: ebb pd health "+inv.Flags)
+	}
+
 	if unasked := diagnose.DescribeInspectionErrors(inv.Hosts); unasked != "" {
 		notes = append(notes, unasked)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/lists"
+	"ebb/internal/pdhealth"
 	"ebb/internal/placement"
 	"ebb/internal/progress"
 	"ebb/pdclient/cluster"
@@ -234,7 +235,9 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 		}
 
 		status := "Down"
-		if m.Healthy {
+		if slices.Contains(inv.Unwritable, m.Name) {
+			status = string(pdhealth.ReadOnly)
+		} else if m.Healthy {
 			status = "Up"
 		}
 

@@ -42,6 +42,7 @@ type Probe struct {
 	Error string `json:"error,omitempty"`
 
 	Address string `json:"-"` // HOST:PORT
+	Term    uint64 `json:"-"` // the Raft term that the member reports
 	NoSpace bool   `json:"-"` // the write was rejected because the quota is exceeded
 	Fix     string `json:"-"` // how to recover the member
 }
@@ -68,6 +69,8 @@ func (h *Health) MembersIn(states ...MemberState) []Probe {
 
 // Evaluate sets the finding to the most important cause, and adds evidence for each member that is not Up.
 func (h *Health) Evaluate() {
+	h.clearStaleLeaders()
+
 	switch {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
 		h.setOutage("no-space", "PD cannot write: its database has reached the quota",
@@ -83,6 +86,19 @@ func (h *Health) Evaluate() {
 	for _, m := range h.Members {
 		if m.State != Up {
 			h.Evidence = append(h.Evidence, m.Name+": "+m.Error)
+		}
+	}
+}
+
+// clearStaleLeaders clears Leader for a member that has missed an election. Raft has at most one leader
+// in a term.
+func (h *Health) clearStaleLeaders() {
+	for i, m := range h.Members {
+		replaced := slices.ContainsFunc(h.Members, func(other Probe) bool {
+			return other.Term > m.Term && (other.Leader || other.State == Up)
+		})
+		if replaced {
+			h.Members[i].Leader = false
 		}
 	}
 }

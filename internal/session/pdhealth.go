@@ -65,6 +65,42 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 	return h, ctx.Err()
 }
 
+// writeProbeTimeout bounds FindUnwritableMembers. A healthy PD writes in a few milliseconds.
+const writeProbeTimeout = 2 * time.Second
+
+// FindUnwritableMembers returns the names of the PD members that snap shows as healthy, and that respond
+// but complete no write. It leaves out a member that ebb cannot reach, because the cause can be the network
+// of ebb. It returns within 2 seconds.
+func (sess *Session) FindUnwritableMembers(ctx context.Context, snap *cluster.Snapshot) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, writeProbeTimeout)
+	defer cancel()
+
+	unwritable := parallel.Map(snap.Health, func(m cluster.MemberHealth) bool {
+		if !m.Healthy || len(m.ClientURLs) == 0 {
+			return false
+		}
+
+		// Both requests get the whole time, so that a slow network does not fail only the write.
+		responds := make(chan bool, 1)
+		go func() {
+			_, err := sess.PD.Etcd(m.ClientURLs[0]).Status(ctx)
+			responds <- err == nil
+		}()
+
+		_, err := sess.PD.Etcd(m.ClientURLs[0]).GrantLease(ctx, 5*time.Second)
+
+		return <-responds && err != nil
+	})
+
+	for i, m := range snap.Health {
+		if unwritable[i] {
+			names = append(names, m.Name)
+		}
+	}
+
+	return names
+}
+
 // listMembers returns PD's members. If no member responds, it returns the endpoints that were tried,
 // together with the error.
 func listMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, error) {
@@ -107,6 +143,7 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 	if err == nil {
 		began := time.Now()
 		_, err = etcd.GrantLease(ctx, 5*time.Second)
+		p.Term = status.Term
 		p.Leader, p.Size, p.NoSpace = status.Leads, status.Size, errors.Is(err, pdclient.ErrNoSpace)
 
 		if err != nil {
