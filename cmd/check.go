@@ -3,6 +3,7 @@ package cmd
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
+	"ebb/internal/lists"
 	"ebb/internal/scalein"
 	"ebb/internal/session"
 	"ebb/internal/ui"
@@ -49,7 +51,9 @@ room for the data, a leader for each Region, and PD free to move them. The answe
 shows how full each zone is afterwards, and what one more failure would do then.
 
 What happens if they die now? ebb checks that every Region with a peer there keeps a
-live majority.
+live majority. If -N names a host, or --zone has all stores of a host, the whole machine
+is lost: PD must keep its quorum, and a TiDB server must remain. With --lost, the host
+need not have a store.
 
 The exit code is the answer to the first question. With --lost, only the second one is
 answered, and the exit code is that answer.` +
@@ -99,12 +103,22 @@ answered, and the exit code is that answer.` +
 // checkNamed reports whether the named stores can be scaled in, and whether the cluster survives their
 // loss.
 func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.Session) error {
-	nodes, err := o.selectNodes(sess)
+	hosts, names := o.selectHosts(ctx, sess)
+
+	nodes, err := o.selectNodes(sess, names)
 	if err != nil {
 		return err
 	}
 
-	report, err := scalein.EvaluateStores(ctx, sess, nodes, scalein.EvaluateOptions{CheckNetwork: o.lost})
+	if len(o.zones) > 0 {
+		hosts = appendCoveredHosts(ctx, sess, hosts, nodes)
+	}
+
+	if len(nodes)+len(hosts) == 0 {
+		return failure.InvalidInput.New("-N names no node", "give a store ID, host:port or a host")
+	}
+
+	report, err := scalein.EvaluateStores(ctx, sess, nodes, scalein.EvaluateOptions{CheckNetwork: o.lost, Hosts: hosts})
 	if err != nil {
 		return err
 	}
@@ -132,10 +146,59 @@ func (o *checkOptions) view(sess *session.Session) change.View {
 	return change.View{Cluster: sess.Flags, Verbose: o.verbose}
 }
 
-// selectNodes returns the nodes of -N and --zone, without duplicates.
-func (o *checkOptions) selectNodes(sess *session.Session) ([]topology.Node, error) {
-	names := o.nodes
+// selectHosts returns the values of -N that name a machine of the cluster, and the names of the stores to
+// check. With --lost, a machine stands for the stores that it has under any of its names, if any.
+func (o *checkOptions) selectHosts(ctx context.Context, sess *session.Session) (hosts, names []string) {
+	for _, name := range o.nodes {
+		name = strings.TrimSpace(name)
+		if !isHostName(name) {
+			names = append(names, name)
+			continue
+		}
 
+		m := sess.FindMachines(ctx, name)
+		hasServices := len(m.Members)+len(m.Services) > 0
+
+		if hasServices || len(m.Stores) > 0 {
+			hosts = lists.AppendNew(hosts, name)
+		}
+
+		if o.lost && (hasServices || len(m.Stores) > 0) {
+			names = append(names, lists.Map(m.Stores, cluster.StoreID.String)...)
+		}
+
+		// If the name selects nodes, selectNodes must see it, to reject a node that PD does not know.
+		if _, err := sess.FindNodes([]string{name}); err == nil || !o.lost || !slices.Contains(hosts, name) {
+			names = append(names, name)
+		}
+	}
+
+	return hosts, names
+}
+
+// isHostName reports whether a value of -N is neither a store ID nor host:port.
+func isHostName(name string) bool {
+	_, _, err := net.SplitHostPort(name)
+	return err != nil && strings.Trim(name, "0123456789") != ""
+}
+
+// appendCoveredHosts appends the machines of which every store is among the nodes.
+func appendCoveredHosts(ctx context.Context, sess *session.Session, hosts []string, nodes []topology.Node) []string {
+	ids := session.StoreIDs(nodes)
+	isOther := func(id cluster.StoreID) bool { return !slices.Contains(ids, id) }
+
+	for i := range nodes {
+		host := session.MachineNames(&nodes[i])[0]
+		if !slices.Contains(hosts, host) && !slices.ContainsFunc(sess.FindMachines(ctx, host).Stores, isOther) {
+			hosts = append(hosts, host)
+		}
+	}
+
+	return hosts
+}
+
+// selectNodes returns the nodes of names and --zone, without duplicates.
+func (o *checkOptions) selectNodes(sess *session.Session, names []string) ([]topology.Node, error) {
 	for _, zone := range o.zones {
 		key, value, _ := strings.Cut(zone, "=")
 

@@ -30,7 +30,7 @@ func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
 	these := humanize.PluralWord(len(r.Stores), "this store", "these stores")
 
 	switch l := r.Loss.Losses; {
-	case r.Loss.Answer == cluster.No && l.Err == nil:
+	case r.Loss.Answer == cluster.No && l.Err == nil && l.Lost > 0:
 		regions := humanize.CountWithNoun(l.Lost, "Region")
 
 		warning := "Do not just switch " + these + " off: " + regions + " would stop."
@@ -40,7 +40,7 @@ func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
 
 		o.Line(ui.Yellow, warning)
 
-	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0:
+	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0 && !r.Loss.StopsServices():
 		o.Hang("", "If "+these+" died now, all data would stay available.")
 
 		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
@@ -73,11 +73,18 @@ func Loss(o *ui.Output, r *scalein.CheckReport) {
 		head = "The cluster does not survive the loss of %s"
 	}
 
+	lost := formatPlannedStores(r.Stores)
+	if hosts := humanize.AbbreviateList(r.Loss.Hosts); len(r.Stores) == 0 {
+		lost = hosts
+	} else if r.Loss.StopsServices() && hosts != "" {
+		lost = hosts + " with " + lost
+	}
+
 	findings := slices.SortedStableFunc(slices.Values(r.Loss.Findings), finding.WorstFirst)
 
 	for i, f := range findings {
 		if i == 0 {
-			o.Line(style, fmt.Sprintf(head, formatPlannedStores(r.Stores))+": "+f.Summary)
+			o.Line(style, fmt.Sprintf(head, lost)+": "+f.Summary)
 		} else {
 			o.Hang("  ", f.Summary)
 		}

@@ -35,6 +35,7 @@ func (f *Fencer) startPlan(ctx context.Context, operation string) {
 
 	f.builder = preflight.NewBuilder(operation, f.Site.Snap, &f.Site.Request)
 	f.addFindings(f.builder.CheckPD())
+	f.addFindings(f.builder.WarnOfComputeNodes()...)
 	f.addFindings(diagnose.Check(f.Site.Snap, f.Site.Request.Cluster, "invalid-address")...)
 
 	f.findOccupants(ctx, f.Site.Snap, f.pending)

@@ -66,6 +66,52 @@ func (p *Builder) CheckPD() finding.Finding {
 	return f
 }
 
+// ComputeNodesCheck is the name of the finding of [Builder.CheckComputeNodes].
+const ComputeNodesCheck = "compute-nodes"
+
+// RiskLastComputeNode is the risk that no TiFlash compute node remains.
+const RiskLastComputeNode = "last-compute-node"
+
+// CheckComputeNodes returns a refusal if the targets include a TiFlash compute node and no live one
+// remains. A compute node has no Regions, so it is Tombstone within seconds, too soon to cancel.
+func (p *Builder) CheckComputeNodes() []finding.Finding {
+	var leaving []cluster.StoreID
+
+	for _, s := range p.Snap.Stores {
+		switch {
+		case s.Engine() != cluster.TiFlashCompute || s.State != cluster.Up:
+		case p.IsTarget[s.ID]:
+			leaving = append(leaving, s.ID)
+		case s.Live(p.Snap.ReadAt):
+			return nil
+		}
+	}
+
+	if len(leaving) == 0 {
+		return nil
+	}
+
+	return []finding.Finding{{
+		Name:    ComputeNodesCheck,
+		Result:  finding.Problem,
+		Summary: "no live TiFlash compute node would remain, so queries on TiFlash would fail",
+		Stores:  leaving,
+		Next:    advice.Text("add or start another TiFlash compute node first"),
+		Risk:    RiskLastComputeNode,
+	}}
+}
+
+// WarnOfComputeNodes is like [Builder.CheckComputeNodes], but returns a warning. It is for stores that
+// fail or are fenced.
+func (p *Builder) WarnOfComputeNodes() []finding.Finding {
+	list := p.CheckComputeNodes()
+	for i := range list {
+		list[i].Result, list[i].Risk = finding.Warning, ""
+	}
+
+	return list
+}
+
 // HasPDLeader reports whether the snapshot shows a PD leader.
 func HasPDLeader(snap *cluster.Snapshot) bool {
 	return snap.Members != nil && (snap.Members.Leader.Name != "" || snap.Members.Leader.ID != 0)

@@ -48,6 +48,8 @@ type LossReport struct {
 	Answer   cluster.Answer    `json:"answer"`
 	Findings []finding.Finding `json:"findings"`
 	Losses   *fence.Losses     `json:"losses"`
+	// Hosts are the machines that are lost as a whole. It is empty if only stores are lost.
+	Hosts []string `json:"hosts,omitempty"`
 }
 
 // NewCheckReport builds the report without any I/O. tables holds the known names of losses.Tables.
@@ -63,6 +65,9 @@ func NewCheckReport(
 	loss := losses.SuddenLossFindings(req.Cluster, tables, cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
 	}))
+
+	// As with the last TiFlash replica, the cluster survives: TiKV still serves all data.
+	loss = append(loss, p.WarnOfComputeNodes()...)
 
 	return &CheckReport{
 		CheckHead: p.newHeader("check"),
@@ -109,6 +114,7 @@ func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
 		}
 	}
 
+	r.Findings = append(r.Findings, p.CheckComputeNodes()...)
 	r.Findings = append(r.Findings, report.PreflightChecks()...)
 
 	if o := report.Forecast; o != nil {

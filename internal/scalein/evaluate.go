@@ -17,6 +17,9 @@ import (
 type EvaluateOptions struct {
 	// CheckNetwork also verifies that the surviving stores can reach each other.
 	CheckNetwork bool
+	// Hosts are the machines that are lost as a whole, with their PD members and other services. Their
+	// stores must be among the nodes.
+	Hosts []string
 }
 
 // EvaluateStores reports whether the nodes can be scaled in together, and whether the cluster survives
@@ -24,6 +27,13 @@ type EvaluateOptions struct {
 func EvaluateStores(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, opts EvaluateOptions,
 ) (*CheckReport, error) {
+	if len(nodes) == 0 {
+		report := newStorelessReport(sess)
+		report.Loss.addMachines(ctx, sess, opts.Hosts)
+
+		return report, nil
+	}
+
 	ids := session.StoreIDs(nodes)
 	losses, add := fence.NewLosses(sess.Snap, ids, cluster.EvaluateSuddenLoss)
 
@@ -49,7 +59,12 @@ func EvaluateStores(
 
 	tables := sess.TableNames(ctx, losses.Tables())
 
-	return NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, sess.NewRequest(nodes)), nil
+	report := NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, sess.NewRequest(nodes))
+	if len(opts.Hosts) > 0 {
+		report.Loss.addMachines(ctx, sess, opts.Hosts)
+	}
+
+	return report, nil
 }
 
 // RankOptions are the options of RankStores.

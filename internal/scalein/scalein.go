@@ -207,6 +207,8 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 
 	default:
 		prune.RemindOfMonitoring(r)
+		reportRemainingServices(ctx, r, stores.Nodes())
+
 		return prune.OfferRetained(ctx, r, o.SSH)
 	}
 
