@@ -219,8 +219,34 @@ var examples = []example{
 		absent(2, 3, 4, 5), labelled("engine", "tiflash", 9)),
 	given("D25 since 26.3", `ok`, planned(9), absent(3, 4, 5), labelled("engine", "tiflash", 9), version("v26.3.1")),
 	given("D25 enough", `ok`, planned(5)),
+	given("D26 no scale-in",
+		`warning 0: placement rule pd/readonly matches no store => restore .* STORE_ID '\$mode' readonly; or delete .*/rule/pd/readonly$`,
+		planned(), learnersOn4, readOnlyRule),
+	given("D26 its learners occupy the target store", `problem 40: .* can leave: placement rule pd/readonly matches no store`,
+		learnersOn4, readOnlyRule),
+	given("D01 a rule matches no store", `ok`, learnersOn4, readOnlyRule),
+	given("D26 other stores are free", `warning 0`, readOnlyRule),
+	given("D26 a store has the label", `ok`, readOnlyRule, labelled("$mode", "readonly", 6)),
+	given("D26 only a Tombstone has the label", `warning 0`, readOnlyRule, tombstone, labelled("$mode", "readonly", 8)),
+	given("D26 overridden", `ok`, readOnlyRule, func(f *fakePD) { f.snap.Rules[0].Index, f.snap.Rules[0].Override = 1, true }),
+	given("D26 a voter rule is not deleted", `warning 0: .*; or change the label constraints of the rule$`, planned(),
+		policy("pd/default")),
+	given("D28 no location label", `warning 0: stores 6 and 7 will receive no Regions: .* store label 6 zone VALUE$`,
+		zoned("abcde"), empty(6, 7), planned(5)),
+	given("D28 no store has labels", `ok`, empty(6, 7), planned(5)),
+	given("D28 the target stores fill up", `ok`, zoned("abcde"), empty(6, 7), planned(5), free(1<<20, 1, 2, 3, 4)),
+	given("D28 reserved", `note 0: store 6 .* will receive no Regions`, empty(6), labelled("specialUse", "reserved", 6)),
+	given("D28 a new store in another zone", `note 0: store 3 `, only(5, 1, 2), zoned("abacc"), empty(3)),
+	given("D28 an old store in another zone", `ok`, only(5, 1, 2), zoned("abacc")),
 
 	// Speed stage.
+	given("D27 learners of a deleted rule",
+		`warning 0: store 4 .* surplus peers of 40 Regions; .* 15 Regions a minute => .* store limit 4 200 remove-peer$`,
+		learnersOn4, removePeers(15, 4)),
+	given("D03 surplus peers set the speed", `ok`, learnersOn4, removePeers(15, 4), moved(2*second), moved(40*second)),
+	given("D27 the limit is high", `ok`, learnersOn4, removePeers(500, 4)),
+	given("D27 near zero", `problem 40`, learnersOn4, removePeers(0.01, 4), standing),
+	given("D27 stalled for another reason", `ok`, learnersOn4, removePeers(15, 4), standing),
 	given("D03 default limits", `warning 0: store limit: .* together take 60 Regions a minute => for id in 1 2 3 4; do pd-ctl .* 30 add-peer; done$`),
 	given("D03 ebb can raise them", `warning 0: .* => ebb tune apply CLUSTER$`, slow(1, 1, 0)),
 	given("D03 raised already", `warning 0: .* => $`, beside(func(ev *Evidence) { ev.Tuned = true })),
@@ -327,6 +353,18 @@ func TestAdviceIsNotCircular(t *testing.T) {
 			if f.Next.Recommends(advice.Explain) || f.Next.Recommends(advice.Diagnose) {
 				t.Errorf("%s: %s", e.name, f.Next)
 			}
+		}
+	}
+}
+
+func TestSpeedAndBalanceDoNotRefuse(t *testing.T) {
+	for cause, edits := range map[string][]edit{
+		"D27": {learnersOn4, removePeers(0.01, 4), planned(5)},
+		"D28": {zoned("abcde"), empty(6, 7), planned(5)},
+	} {
+		r := Run(healthy(5, 40).collect(t, edits...))
+		if formatFinding(r, cause) == "ok" || finding.Verdict(r.PreflightChecks()) != finding.OK {
+			t.Errorf("%s: want a finding that does not refuse, got %+v", cause, r.Causes)
 		}
 	}
 }

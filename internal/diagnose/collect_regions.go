@@ -235,6 +235,7 @@ var transientReasons = []placement.Reason{
 // If all examples have left that state, the whole group is assumed to be moving.
 func (c *collector) finishSurvey(ctx context.Context, q *Subjects) {
 	q.Forecast = new(q.survey.Forecast())
+	q.TargetStores = q.Forecast.TargetStores
 
 	for i, s := range c.stores(q.Asked...) {
 		if sum := &q.Summaries[i]; !c.wasRead(FieldRegions) {

@@ -130,6 +130,39 @@ func policy(name string, ids ...id) edit {
 	}
 }
 
+// readOnlyRule adds a learner rule for the stores with the label $mode=readonly.
+func readOnlyRule(f *fakePD) {
+	f.snap.Rules = append(f.snap.Rules, cluster.Rule{
+		GroupID: "pd", ID: "readonly", Role: cluster.RoleLearner, Count: 1,
+		LabelConstraints: []cluster.LabelConstraint{{Key: "$mode", Op: "in", Values: []string{"readonly"}}},
+	})
+}
+
+// learnersOn4 leaves store 4 as the only target store, and gives it a learner of each of 40 Regions.
+func learnersOn4(f *fakePD) {
+	absent(3)(f)
+
+	f.regions = nil
+	for range 40 {
+		f.add(5, 1, 2, 4).Peers[3].Role = cluster.Learner
+	}
+}
+
+func removePeers(rate float64, store id) edit {
+	return func(f *fakePD) { f.snap.Limits[store] = cluster.StoreLimit{AddPeer: 200, RemovePeer: rate} }
+}
+
+// empty adds stores without Regions.
+func empty(ids ...id) edit { return stores(func(s *cluster.Store) { s.RegionCount = 0 }, ids...) }
+
+// zoned is like isolated without an isolation level.
+func zoned(zones string) edit {
+	return func(f *fakePD) {
+		isolated(zones)(f)
+		f.snap.Replication.IsolationLevel, f.snap.Rules[0].IsolationLevel = "", ""
+	}
+}
+
 // tiflash gives table 45 two TiFlash replicas, and lets one of their stores leave.
 func tiflash(f *fakePD) {
 	labelled("engine", "tiflash", 91, 92)(f)

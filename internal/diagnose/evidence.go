@@ -105,6 +105,9 @@ type Subjects struct {
 	Summaries []StoreSummary      `json:"summaries"`
 	Forecast  *placement.Forecast `json:"outlook,omitempty"`
 
+	// TargetStores repeats Forecast.TargetStores, which the JSON of a forecast omits.
+	TargetStores []cluster.StoreID `json:"target_stores,omitempty"`
+
 	// TimedOut counts Regions whose last move timed out, and HalfDone those stuck in a joint state. Big
 	// Regions may exceed PD's operator timeout. Fragile Regions have a majority but a down peer on another
 	// store. Orphaned Regions have a peer on a store unknown to PD. Denied Regions overlap a key range

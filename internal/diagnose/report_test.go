@@ -42,7 +42,7 @@ func TestHeadline(t *testing.T) {
 			only(5, 1, 2), leaderless),
 		given("it is close", `unknown: cannot tell: space is tight: 3.8 GiB only just fit`, planned(5),
 			free(1<<30, 1, 2, 3, 4)),
-		given("not read", `unknown: cannot tell: 2 checks could not run$`, planned(5), unreadLimits),
+		given("not read", `unknown: cannot tell: 3 checks could not run$`, planned(5), unreadLimits),
 	} {
 		r := Run(healthy(5, 40).collect(t, e.edits...))
 		if got := fmt.Sprint(r.Result, ": ", r.Headline); !regexp.MustCompile("^" + e.want).MatchString(got) {

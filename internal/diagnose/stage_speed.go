@@ -32,6 +32,12 @@ var speedStage = stage{
 			check: checkRemovePeerLimit,
 		},
 		{
+			ID:    "D27",
+			Name:  "surplus-peers",
+			Title: "A store must first drop surplus peers",
+			check: checkSurplusPeers,
+		},
+		{
 			ID:    "P08",
 			Name:  "old-limits",
 			Title: "Settings from before PD 5.3 slow down the scale-in",
@@ -76,7 +82,7 @@ func checkAddPeerLimit(a *analyzer) {
 	stores := a.stores(slowest.Stores...)
 
 	crawls := least >= StallThreshold*time.Duration(a.remaining) // less than a Region a minute
-	if !a.hasStoreLimits() || least < time.Second || slowest.Leaving || stores == nil ||
+	if !a.hasStoreLimits() || least < time.Second || slowest.Leaving || slowest.Surplus || stores == nil ||
 		a.stalled && !crawls {
 		return
 	}
@@ -146,6 +152,37 @@ func checkRemovePeerLimit(a *analyzer) {
 		speedOnly().
 		withEvidence("stores/limit; setting the limit of all stores at once does that (pd#7091)").
 		withAdviceText(a.setLimitCommand(low, cluster.LimitUnlimited, cluster.RemovePeer))
+}
+
+// checkSurplusPeers reports a remaining store whose remove-peer limit is the bottleneck, because it holds
+// peers that no placement rule requires.
+func checkSurplusPeers(a *analyzer) {
+	slowest := a.Forecast.Slowest
+	if !a.hasStoreLimits() || !slowest.Surplus {
+		return
+	}
+
+	// A limit that allows a Region a minute does not explain a stall.
+	if a.stalled && slowest.PerMinute() >= 1 {
+		return
+	}
+
+	stores := a.stores(slowest.Stores...)
+	limit := a.Limits[slowest.Stores[0]]
+
+	f := a.reportStores(warning, stores, a.describeHeartbeat,
+		"%s must first drop its surplus peers of %s; its remove-peer limit allows %s a minute",
+		regions(slowest.Regions), slowest.Rate()).
+		speedOnly().
+		withEvidence("stores/limit: remove-peer of store %d is %g", slowest.Stores[0], limit.RemovePeer)
+
+	if a.stalled && a.planned == nil { // a limit must not refuse a new scale-in
+		f.Blocked = slowest.Regions
+	}
+
+	rate := max(2*limit.RemovePeer, limit.AddPeer, cluster.DefaultStoreLimit(cluster.TiKV).RemovePeer)
+	f.withAdviceText(a.setLimitCommand(stores, rate, cluster.RemovePeer)).
+		withDanger(fmt.Sprintf("PD keeps the limit until you set it back to %g", limit.RemovePeer))
 }
 
 // checkOldDefaults reports old default settings retained by a cluster upgraded from before 5.3.

@@ -53,6 +53,12 @@ var targetStage = stage{
 			check: checkNoTarget,
 		},
 		{
+			ID:    "D26",
+			Name:  unmatchedRuleCause,
+			Title: "A placement rule matches no store",
+			check: checkUnmatchedRules,
+		},
+		{
 			ID:    "D20",
 			Name:  "dead-store",
 			Title: "A store is dead",
@@ -82,6 +88,12 @@ var targetStage = stage{
 			Title: "PD refuses to take the stores offline",
 			check: checkRefusedByPD,
 		},
+		{
+			ID:    "D28",
+			Name:  "unused-stores",
+			Title: "New stores will receive no Regions",
+			check: checkUnusedStores,
+		},
 	},
 }
 
@@ -98,6 +110,8 @@ var causeByFilter = map[string]string{
 // causeOf returns the name of the single cause to which a group without a target store is attributed.
 func (a *analyzer) causeOf(h placement.BlockedRegions) string {
 	switch {
+	case h.Rule != "" && a.isUnmatched(a.ruleFor(h)):
+		return unmatchedRuleCause
 	case causeByFilter[h.Filter] != "":
 		return causeByFilter[h.Filter]
 	case h.Reason == placement.TargetBusy:

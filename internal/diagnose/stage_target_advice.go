@@ -44,6 +44,8 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 
 		f.withAdviceText("wait for TiDB's GC", a.deleteRuleCommand(h)).
 			withDanger("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
+	case cause == unmatchedRuleCause:
+		f.Summary = cannot + a.explainUnmatchedRule(f, h)
 	case cause == "dead-store":
 		explainUnhealthy("{sends|send} no heartbeats", a.describeHeartbeat, a.recoveryAdvice(stores)...)
 		f.withAdviceText(a.waitForDownAdvice(h))
@@ -66,8 +68,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	}
 
 	if h.Reason == placement.NoTarget {
-		asks := append([]string{humanize.Plural(rule.Count, string(rule.Role))}, rule.Conditions()...)
-		f.withEvidence("config/rules: %s asks for %s", a.ruleName(h), strings.Join(asks, ", "))
+		f.withEvidence("config/rules: %s asks for %s", a.ruleName(h), describeRule(rule))
 	}
 }
 

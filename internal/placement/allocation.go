@@ -82,6 +82,9 @@ type Bottleneck struct {
 	Regions int `json:"regions,omitempty"`
 	// Leaving is set if Stores are source stores, whose remove-peer limit is the bottleneck.
 	Leaving bool `json:"leaving,omitempty"`
+	// Surplus is set if Stores must first drop extra peers of the Regions, and their remove-peer limit is
+	// the bottleneck.
+	Surplus bool `json:"surplus,omitempty"`
 }
 
 // allocation is the load that each store receives if PD always selects the emptiest eligible store. The

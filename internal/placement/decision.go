@@ -78,6 +78,8 @@ type Decision struct {
 	Needs, Missing int
 	// rivals is the number of new peers, including this one, that compete for the same stores.
 	rivals int
+	// surplus are the stores whose extra peers PD removes before it replaces this peer.
+	surplus storeSet
 }
 
 // layout is one Region as PD's checkers see it.

@@ -34,12 +34,12 @@ func (s *Survey) forecastTime(o *Forecast) {
 		})
 	})
 
-	own := s.m.allocateTime(queue, 0)
+	own := s.allocateTime(queue, 0)
 
 	o.TargetStores = s.m.ids(targets)
 	o.AtLeast = own.duration()
 	o.Slowest = own.Bottleneck
-	o.AtBest = s.m.allocateTime(queue, o.Fastest).duration()
+	o.AtBest = s.allocateTime(queue, o.Fastest).duration()
 
 	o.UnknownTimeReason = s.unknownTimeReason(o, own)
 	if o.UnknownTimeReason != "" {
@@ -47,9 +47,10 @@ func (s *Survey) forecastTime(o *Forecast) {
 	}
 }
 
-// allocateTime allocates the queue under the store limits, so that a store's fill is in minutes. Add-peer
-// limits below least are raised to least.
-func (m *Model) allocateTime(queue []*flow, least float64) *allocation {
+// allocateTime allocates the queue under the store limits, so that a store's fill is in minutes. Limits
+// of the remaining stores below least are raised to least.
+func (s *Survey) allocateTime(queue []*flow, least float64) *allocation {
+	m := s.m
 	if conf := m.snap.Schedule; conf != nil && conf.StoreLimitVersion == "v2" {
 		return new(allocation) // v2 limits snapshots by store load instead
 	}
@@ -85,7 +86,35 @@ func (m *Model) allocateTime(queue []*flow, least float64) *allocation {
 		}
 	}
 
+	s.limitBySurplus(alloc, least)
+
 	return alloc
+}
+
+// limitBySurplus makes a store the bottleneck if dropping its extra peers takes longer than the moves. PD
+// removes the extra peers of a Region before it replaces another peer (RuleChecker.Check, PD 5.0 to master).
+func (s *Survey) limitBySurplus(alloc *allocation, least float64) {
+	const negligible = 10 * time.Second // a few extra peers are left by moves that have just ended
+
+	for at, sum := range s.surplus {
+		store := s.m.stores[at]
+
+		limit := s.m.snap.Limits[store.ID].RemovePeer
+		if limit <= 0 || !store.stays() || s.m.dead.contains(store) {
+			continue
+		}
+
+		limit = max(limit, least)
+		if sum.cost/limit > max(alloc.duration(), negligible).Minutes() {
+			alloc.Bottleneck = Bottleneck{
+				Stores:  []cluster.StoreID{store.ID},
+				Need:    sum.cost,
+				Have:    limit,
+				Regions: int(math.Round(sum.regions)),
+				Surplus: true,
+			}
+		}
+	}
 }
 
 // duration returns the time that the bottleneck needs, or 0 if no limit applies.
@@ -192,6 +221,8 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 	verb := humanize.PluralWord(len(slowest.Stores), "takes", "together take")
 	if slowest.Leaving {
 		verb = "gives away"
+	} else if slowest.Surplus {
+		verb = "drops the surplus peers of"
 	}
 
 	stores := cluster.StoresText(slowest.Stores)

@@ -42,7 +42,15 @@ func (l *layout) findReplacement(p *placedPeer) Decision {
 		return n.old == missingPeer && (!n.met || n.place.unsure)
 	})
 
-	if extras == 0 || !unwell && !incomplete {
+	if extras == 0 {
+		return f
+	}
+
+	if !unwell && !incomplete {
+		if slices.Contains(fitted, p) {
+			f.surplus = storesOf(l.peers).without(storesOf(fitted))
+		}
+
 		return f
 	}
 
@@ -61,9 +69,26 @@ func (l *layout) findReplacement(p *placedPeer) Decision {
 		f.Reason = Undecided
 	case unwell && freed:
 		f.Reason = OtherPeer
+	case freed:
+		f.Rule = cmp.Or(l.findUnmatchedRule(), f.Rule)
 	}
 
 	return f
+}
+
+// findUnmatchedRule returns a rule of the Region that matches no store, or nil. It ignores TiFlash rules,
+// which depend on the number of stores and not on their labels.
+func (l *layout) findUnmatchedRule() *cluster.Rule {
+	exists := func(s *filteredStore) bool { return !s.Gone() }
+
+	for i := range l.applying {
+		r := &l.applying[i]
+		if r.GroupID != cluster.TiFlashRuleGroup && l.filter(l.scopeOf(r).accepted, exists).isEmpty() {
+			return r
+		}
+	}
+
+	return nil
 }
 
 // findReplacementWithoutRules is findReplacement for clusters with placement rules off. The replica

@@ -147,20 +147,36 @@ type Zone struct {
 // Load describes the data on the stores of a zone.
 type Load struct {
 	Stores int `json:"stores"`
-	// Regions is the mean number of Regions per store.
+	// Regions is the mean number of Regions per store. In the forecast for a zone that receives Regions,
+	// it counts only the stores that receive some.
 	Regions int `json:"regions_per_store"`
 	// Disk is the used fraction of the fullest disk, and Fullest is its store. Both are 0 if unknown.
 	Disk    float64         `json:"disk_used"`
 	Fullest cluster.StoreID `json:"fullest_store,omitempty"`
 
-	regions float64 // total over all stores
+	idle, receiving regionTotal
+}
+
+// regionTotal is the number of Regions on a number of stores.
+type regionTotal struct{ regions, stores float64 }
+
+// add includes a store with the given number of Regions and returns the new mean.
+func (t *regionTotal) add(regions float64) int {
+	t.regions += regions
+	t.stores++
+
+	return int(math.Round(t.regions / t.stores))
 }
 
 // add includes a store that receives the given number of additional Regions and bytes.
 func (l *Load) add(s *filteredStore, regions, bytes float64) {
 	l.Stores++
-	l.regions += float64(s.RegionCount) + regions
-	l.Regions = int(math.Round(l.regions / float64(l.Stores)))
+
+	if total := float64(s.RegionCount) + regions; regions > 0 {
+		l.Regions = l.receiving.add(total)
+	} else if l.receiving.stores == 0 {
+		l.Regions = l.idle.add(total)
+	}
 
 	if disk := s.DiskUsed(bytes); disk > l.Disk {
 		l.Disk, l.Fullest = disk, s.ID

@@ -28,6 +28,9 @@ type Survey struct {
 	unsized, twice, moving, stranded int
 	// awaited are the dead stores that the stranded Regions are waiting for.
 	awaited storeSet
+	// surplus measures the extra peers that each store must drop before the subject Regions can move. It
+	// is indexed by store position, and is nil if there are none.
+	surplus []amount
 }
 
 // Forecast is the forecast for draining the stores of a [Survey].
@@ -305,6 +308,10 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Decision, asked 
 		s.twice++
 	}
 
+	if !f.surplus.isEmpty() && asked && f.Reason == Waiting {
+		s.addSurplus(f, size)
+	}
+
 	way := flowKey{
 		from:   s.m.store(id),
 		to:     p.passing.without(s.m.dead),
@@ -323,6 +330,19 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Decision, asked 
 	}
 
 	return way.to
+}
+
+// addSurplus counts the extra peers of a Region. A Region is added once for each of its leaving peers, so
+// each call counts only a share.
+func (s *Survey) addSurplus(f Decision, size amount) {
+	if s.surplus == nil {
+		s.surplus = make([]amount, len(s.m.stores))
+	}
+
+	n := float64(max(f.Needs, 1))
+	for at := range f.surplus.positions() {
+		s.surplus[at].add(amount{size.regions / n, size.mib / n, size.cost / n})
+	}
 }
 
 // addToGroup adds a Region to the group that is waiting for the same reason.

@@ -208,6 +208,17 @@ func TestZones(t *testing.T) {
 	}
 }
 
+// A store that receives nothing must not hide the load of the store that receives everything.
+func TestZoneForecastCountsOnlyTargetStores(t *testing.T) {
+	s := newScene("abcaa")
+	s.Store(5).RegionCount = 0
+	s.Store(5).Labels = append(s.Store(5).Labels, cluster.Label{Key: "specialUse", Value: "reserved"})
+
+	if after := s.forecast(320, 1).Zones[0].After; after.Stores != 2 || after.Regions != 1320 {
+		t.Errorf("got %+v, want 2 stores and 1320 Regions", after)
+	}
+}
+
 // BenchmarkSurvey evaluates 30,000 Regions of one store among 90 in three zones.
 func BenchmarkSurvey(b *testing.B) {
 	s := newScene(strings.Repeat("abc", 30))

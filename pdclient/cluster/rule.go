@@ -78,6 +78,17 @@ func (r *Rule) Accepts(s *Store) bool {
 		!slices.ContainsFunc(r.LabelConstraints, func(c LabelConstraint) bool { return !c.matches(s) })
 }
 
+// MatchesAny reports whether the rule accepts any of the stores that is not Tombstone.
+func (r *Rule) MatchesAny(stores []Store) bool {
+	for i := range stores {
+		if !stores[i].Gone() && r.Accepts(&stores[i]) {
+			return true
+		}
+	}
+
+	return false
+}
+
 func (c *LabelConstraint) matches(s *Store) bool {
 	value := s.Label(c.Key)
 	has := value != "" // to PD, an empty label is a missing one
@@ -149,6 +160,19 @@ func NewRuleIndex(rules []Rule, groups []RuleGroup) *RuleIndex {
 	}
 
 	return x
+}
+
+// Applies reports whether the rule applies to any key, that is, other rules do not override it everywhere.
+func (x *RuleIndex) Applies(r *Rule) bool {
+	isSame := func(other Rule) bool { return other.GroupID == r.GroupID && other.ID == r.ID }
+
+	for i := x.segment(r.StartKey); i < len(x.starts) && x.endsAfter(r.EndKey, i); i++ {
+		if slices.ContainsFunc(x.rules[i], isSame) {
+			return true
+		}
+	}
+
+	return false
 }
 
 // segment returns the position of the segment that has a key.
