@@ -37,6 +37,17 @@ type recordingHost struct {
 func (h *recordingHost) Host(context.Context, string, bool) (host.Runner, error) { return h, nil }
 func (h *recordingHost) Close()                                                  {}
 
+// clone returns a host in the same state that has recorded nothing.
+func (h *recordingHost) clone() *recordingHost {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	return &recordingHost{
+		runs: h.runs, strays: h.strays, byHand: h.byHand, empty: h.empty, machine: h.machine, fails: h.fails,
+		files: h.files, stopped: h.stopped,
+	}
+}
+
 func (h *recordingHost) Run(_ context.Context, c sshexec.Cmd) (out string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -256,7 +256,13 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	env.Now = func() time.Time { return start.Add(s.pass(0)) }
 	env.Printed = func(document []byte) { ts.Check(checkJSON(env.Args, document)) }
 
+	// Advice is verified before the clock advances, in the state for which it was given.
+	verifier := &adviceVerifier{args: args[1:], getenv: ts.Getenv, now: env.Now, script: s}
+	streams.Tee(&verifier.output)
+
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
+		ts.Check(verifier.verify())
+
 		if s.pass(0)-began > 3*time.Hour {
 			ts.Fatalf("it does not end:\n%s", streams.ErrBuf)
 		}
@@ -279,6 +285,8 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 
 	code := run(context.Background(), env, line)
 	s.took = s.pass(0) - began
+
+	ts.Check(verifier.verify())
 
 	fmt.Fprint(ts.Stdout(), streams.OutBuf)
 	fmt.Fprint(ts.Stderr(), streams.ErrBuf)

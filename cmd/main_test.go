@@ -67,6 +67,9 @@ func printSSHConfig(args []string) {
 //	expand FILE      replaces $VARIABLES in a file
 //	tidy             makes the last output comparable: no times, no ports, no paths
 //	pretty           the same, and spreads the lines of JSON over many lines
+//
+// Every command of ebb that a script prints as advice must parse, and its dry run must not be refused.
+// See adviceVerifier.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 
@@ -77,14 +80,48 @@ func TestScripts(t *testing.T) {
 	}
 	maps.Copy(verbs, lapseCommands)
 
+	tally := &adviceTally{counts: make(map[string]int)}
+	t.Cleanup(func() { t.Logf("recommended commands: %v", tally.counts) })
+
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		UpdateScripts:       golden.Update(),
 		Cmds:                verbs,
-		Setup:               func(env *testscript.Env) error { return setUpScript(env, &script{verbs: verbs}) },
+		Setup: func(env *testscript.Env) error {
+			if err := setUpAdviceReport(env, tally); err != nil {
+				return err
+			}
+
+			return setUpScript(env, &script{verbs: verbs})
+		},
 	})
+}
+
+// setUpAdviceReport creates the report outside the script's directory, and fails the script at its end
+// if the report has wrong advice.
+func setUpAdviceReport(env *testscript.Env, tally *adviceTally) error {
+	f, err := os.CreateTemp("", "ebb-advice")
+	if err != nil {
+		return err
+	}
+
+	env.Setenv(adviceReportVar, f.Name())
+	env.Defer(func() {
+		defer os.Remove(f.Name())
+
+		report, err := os.ReadFile(f.Name())
+		if err != nil {
+			env.T().Fatal(err)
+		}
+
+		if wrong := tally.add(string(report)); len(wrong) > 0 {
+			env.T().Fatal("wrong advice; fix it, or give a reason in adviceExemptions:\n" + strings.Join(wrong, ""))
+		}
+	})
+
+	return f.Close()
 }
 
 // script is the state that the commands of one script share.

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/google/jsonschema-go/jsonschema"
@@ -285,7 +286,21 @@ func scriptMain(args []string) int {
 		}
 	}
 
+	verifier := &adviceVerifier{args: args, getenv: os.Getenv, now: time.Now}
+
+	verifiesAdvice := os.Getenv(adviceReportVar) != ""
+	if verifiesAdvice {
+		env.Streams.Tee(&verifier.output)
+	}
+
 	code := int(run(context.Background(), env, args))
+
+	if verifiesAdvice {
+		if err := verifier.verify(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			wrong.Store(true)
+		}
+	}
 
 	if wrong.Load() {
 		return 99

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"io"
 	"strings"
 	"sync"
 )
@@ -68,4 +69,9 @@ func (b *Buffer) Reset() {
 	defer b.mu.Unlock()
 
 	b.data = nil
+}
+
+// Tee copies all further output of both streams to b. Tests call it before the streams are in use.
+func (s *Streams) Tee(b *Buffer) {
+	s.Out.w, s.Err.w = io.MultiWriter(b, s.Out.w), io.MultiWriter(b, s.Err.w)
 }

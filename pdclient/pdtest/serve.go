@@ -101,6 +101,15 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 		Body:   string(text),
 	}
 
+	if lead, err := time.ParseDuration(r.Header.Get(observerHeader)); err == nil {
+		status, body := pd.respondToObserver(call, member, lead)
+		w.Header().Set("Date", pd.Now().Add(lead).UTC().Format(http.TimeFormat))
+		w.WriteHeader(status)
+		_, _ = w.Write(body)
+
+		return
+	}
+
 	f := pd.findFault(call, member)
 	if f.Hang {
 		f.Delay = time.Hour
@@ -146,7 +155,10 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 // respond applies a call and returns the response.
 func (pd *PD) respond(call Call, member int) (status int, body []byte) {
 	defer pd.lock()()
+	return pd.respondLocked(call, member)
+}
 
+func (pd *PD) respondLocked(call Call, member int) (status int, body []byte) {
 	var value any
 
 	switch {
