@@ -109,7 +109,10 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	todo := make(map[string][]cluster.StoreID)
 
 	for _, s := range doc.Stores {
-		if next := nextCommandByState[s.State]; next != "" {
+		if s.ReplacedBy != 0 {
+			env.printMessage(kindNote, "store %d now has the address of store %d, so there is nothing to prune there",
+				s.ReplacedBy, s.ID)
+		} else if next := nextCommandByState[s.State]; next != "" {
 			todo[next] = append(todo[next], s.ID)
 		}
 	}

@@ -25,6 +25,7 @@ type recordingHost struct {
 	empty   bool   // the host has no files of the store
 	machine string // distinguishes machines with the same address
 	fails   error  // if set, every command returns it
+	fatal   string // the error with which the store fails to start
 
 	// files returns the evidence on the host; without it, the host has none.
 	files func() ownershiptest.Files
@@ -44,7 +45,7 @@ func (h *recordingHost) clone() *recordingHost {
 
 	return &recordingHost{
 		runs: h.runs, strays: h.strays, byHand: h.byHand, empty: h.empty, machine: h.machine, fails: h.fails,
-		files: h.files, stopped: h.stopped,
+		fatal: h.fatal, files: h.files, stopped: h.stopped,
 	}
 }
 
@@ -85,6 +86,10 @@ func (h *recordingHost) look(args []string) string {
 
 	if h.runs && h.stopped == "" {
 		out += "listener 00000000:4EC0\n" // 20160
+	}
+
+	if h.fatal != "" {
+		out += `log [2024/01/01 00:00:00.000 +00:00] [FATAL] [server.rs:1] ["` + h.fatal + "\"]\n"
 	}
 
 	if h.strays {

@@ -55,6 +55,8 @@ import (
 //	host N then VERB    runs a command as when does, during the next deletion
 //	host N login VERB   the same, at the next login
 //	host N fails TEXT   lets each command fail
+//	host N refuses TEXT lets the next deletion fail with this message
+//	host N new-disk     has an empty disk, so that PD rejects the TiKV there
 //	[!] deleted N [DIR] expects something to be deleted on a host
 var lapseCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"lapse": runLapse,
@@ -399,6 +401,11 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 			scriptOf(ts).verbs[args[2]](ts, false, args[3:])
 			return nil
 		}
+	case "refuses":
+		h.onDelete = func() error { return &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]} }
+	case "new-disk":
+		h.fatal = fmt.Sprintf("duplicated store address: id:99 address:%s, already registered by id:%s address:%[1]s",
+			h.store.Address, args[0])
 	case "fails":
 		h.fails = &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]}
 	default:

@@ -162,7 +162,11 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 			pd.Edit(func(s *pdtest.State) { s.Maintenance = task })
 		}
 	},
-	"etcd":          func(pd *pdtest.PD, w *words) { pd.Edit(func(s *pdtest.State) { editEtcd(&s.Etcd, w) }) },
+	"etcd": func(pd *pdtest.PD, w *words) { pd.Edit(func(s *pdtest.State) { editEtcd(&s.Etcd, w) }) },
+	"recovered": func(pd *pdtest.PD, w *words) {
+		first := "Unsafe recovery enters collect report stage\nfailed stores " + strings.Join(w.rest(), ", ")
+		pd.Edit(func(s *pdtest.State) { s.Recovery = []string{first, "Unsafe recovery Finished"} })
+	},
 	"stop-clock":    func(pd *pdtest.PD, _ *words) { pd.StopClock() },
 	"end-scale-ins": func(pd *pdtest.PD, _ *words) { pd.EndScaleIns() },
 	"obey":          func(pd *pdtest.PD, _ *words) { pd.Edit(func(s *pdtest.State) { s.Obey = true }) },

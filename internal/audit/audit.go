@@ -86,6 +86,9 @@ type StoreHistory struct {
 	// scale-in was cancelled.
 	Ended   time.Time `json:"ended,omitzero"`
 	EndedBy string    `json:"ended_by,omitempty"`
+	// ReplacedBy is the store that now has the address of this Tombstone store, or 0. The directories in
+	// the topology are then the new store's, so there is nothing to prune.
+	ReplacedBy cluster.StoreID `json:"replaced_by,omitzero"`
 }
 
 // storeHistories merges the audit log, the undo records and the host records with PD's current stores. The
@@ -145,6 +148,12 @@ func storeHistories(
 
 	for id, s := range byID {
 		s.setState(snap.Store(id), hosts)
+
+		for _, other := range snap.Stores {
+			if s.State == cluster.StateTombstone && !other.Gone() && other.Address == s.Address {
+				s.ReplacedBy = other.ID
+			}
+		}
 	}
 
 	return slices.SortedFunc(maps.Values(byID), func(a, b *StoreHistory) int {
@@ -179,5 +188,6 @@ func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 
 // IsUnfinished reports whether the store is still being scaled in, or still has to be pruned.
 func (s *StoreHistory) IsUnfinished() bool {
-	return s.State == cluster.StateOffline || s.State == cluster.StateTombstone || s.State == StateNotClean
+	return s.State == cluster.StateOffline || s.State == StateNotClean ||
+		s.State == cluster.StateTombstone && s.ReplacedBy == 0
 }

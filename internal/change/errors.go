@@ -136,8 +136,25 @@ func (e *PartialError) Unwrap() error { return e.Err }
 
 // Hint returns how to resume.
 func (e *PartialError) Hint() string {
+	if persistent, ok := errors.AsType[*PersistentError](e.Err); ok {
+		return persistent.Hint()
+	}
+
 	return "run the same command again: what is done is skipped, the rest continues"
 }
+
+// PersistentError is the failure of a step that will fail again until the operator acts.
+type PersistentError struct {
+	Err error
+	// Remediation replaces the advice to run the same command again.
+	Remediation string
+}
+
+func (e *PersistentError) Error() string { return e.Err.Error() }
+func (e *PersistentError) Unwrap() error { return e.Err }
+
+// Hint returns the remediation.
+func (e *PersistentError) Hint() string { return e.Remediation }
 
 // ClusterChangedError reports that the cluster has changed since the plan was made. Changes describes each
 // difference.

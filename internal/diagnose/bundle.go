@@ -36,7 +36,7 @@ func Import(r io.Reader) (*Evidence, error) {
 	case err != nil:
 		return nil, err
 	case ev.Snapshot == nil || ev.Forecast == nil:
-		return nil, errors.New("it was not written by ebb diagnose --bundle")
+		return nil, errors.New("it was not written by ebb diagnose --bundle FILE")
 	}
 
 	return &ev, nil

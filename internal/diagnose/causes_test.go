@@ -120,7 +120,7 @@ var examples = []example{
 	given("D02 malformed", `unknown`, region(5, 1, 1)),
 	given("D02 an election in between", `ok`, func(f *fakePD) { f.reread[1039] = f.regions[39] }, leaderless),
 	given("D02 the soonest cure first",
-		`problem .* => on h3: systemctl start .*; or ebb force-remove CLUSTER -N 2`,
+		`problem .* => on h3: systemctl start .*; or if its data is lost .* unsafe recovery.* CLUSTER -N 2 --dry-run`,
 		silent(hour, 2, 3), inspected(2, Process{State: "not-found"}), inspected(3, Process{State: "inactive"})),
 	given("D07 elsewhere", `problem 0: 3 peers on 2 stores`, region(1, 2, 99), region(1, 99, 98)),
 	given("D07 without rules", `problem 1`, noRules, region(99, 1, 5)),

@@ -303,7 +303,7 @@ func (c *collector) readStats(ctx context.Context) {
 		}
 
 		if early, err := cluster.EvaluateTombstone(c.regionsOn(ctx, id), id, stores, c.ReadAt); err == nil {
-			early.Recovered = slices.Contains(c.Recovered, id)
+			early.SetRecovery(c.Snapshot, id)
 			c.EarlyTombstones[id] = early
 		}
 	}

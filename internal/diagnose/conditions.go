@@ -182,21 +182,25 @@ func checkEarlyTombstones(a *analyzer) {
 
 	for _, s := range a.all.filter((*cluster.Store).Gone) {
 		early, read := a.EarlyTombstones[s.ID]
-		early.Recovered = slices.Contains(a.Recovered, s.ID)
+		early.SetRecovery(a.Snapshot, s.ID)
 		early.Regions = max(early.Regions, a.Stats.PeerCount[s.ID])
 
 		if early.Regions == 0 {
 			continue
 		}
 
-		next := early.Advice()
-		if !read && !early.Recovered { // any of its Regions may need the store
-			next = cluster.KeepProcess
+		next := advice.Text(early.Advice())
+
+		switch {
+		case early.Recovered && early.Stopped != "":
+			next = a.adviseAfterRecovery(early)
+		case !read && !early.Recovered: // any of its Regions may need the store
+			next = advice.Text(cluster.KeepProcess)
 		}
 
 		f := a.report(problem, "%s", early.Sentence(s)).
 			withEvidence("stats/region: store_peer_count of store %d is %d", s.ID, early.Regions).
-			withAdviceText(next).
+			withAdvice(next).
 			withDanger("PD refuses a Tombstone store that starts again; its data can be the last copy")
 
 		f.Stores = []cluster.StoreID{s.ID}
@@ -206,6 +210,22 @@ func checkEarlyTombstones(a *analyzer) {
 			f.Blocked = early.Regions
 		}
 	}
+}
+
+// adviseAfterRecovery returns the steps that repair the Regions of an unsafe recovery while PD does not
+// schedule. Only PD can add voters, so that step comes first.
+func (a *analyzer) adviseAfterRecovery(early cluster.EarlyTombstone) advice.Advice {
+	resume := advice.Text("let PD schedule again")
+
+	switch {
+	case a.Restored:
+		resume = a.command(advice.PDResume).Advice()
+	case a.schedule.ReplicaScheduleLimit == 0:
+		resume = advice.Text(a.pdctl("config set replica-schedule-limit 64"))
+	}
+
+	return advice.New("keep its host off. PD adds no voters and removes no replicas while %s. First: %v; "+
+		"then remove the replicas that remain: %v", early.Stopped, resume, a.command(advice.OrphansApply))
 }
 
 // checkForcedStores reports running stores that were force-deleted, which bypasses PD's checks. If such a
@@ -300,7 +320,10 @@ func checkProcesses(a *analyzer) {
 		case a.UnsafeRecovery != "" &&
 			(len(a.Recovered) == 0 || slices.Contains(a.Recovered, first)):
 			f.Next = advice.Text("keep it off: an unsafe recovery is removing dead stores")
-		case a.UnsafeRecovery != "" || a.hasOutage():
+		case a.UnsafeRecovery != "":
+		case a.hasOutage():
+			f.Next = a.adviseDuringOutage(f.Next, stores)
+
 		case up == nil:
 			f.Result = note
 			f.Summary += inflect(len(stores), needNotStart)
@@ -314,6 +337,25 @@ func checkProcesses(a *analyzer) {
 			f.withEvidence("%s", inflect(len(up), a.describeReplacement(up)))
 		}
 	}
+}
+
+// adviseDuringOutage replaces the advice to force-remove stores while Regions have no majority, because
+// force-remove then refuses. Its dry run shows the losses and the steps of the recovery.
+func (a *analyzer) adviseDuringOutage(next advice.Advice, stores storeList) advice.Advice {
+	if alternatives := next.Alternatives(); alternatives != nil {
+		return advice.OneOf(lists.Map(alternatives, func(way advice.Advice) advice.Advice {
+			return a.adviseDuringOutage(way, stores)
+		})...)
+	}
+
+	if !slices.ContainsFunc(next.Commands(), func(c advice.Command) bool {
+		return c.Action == advice.ForceRemove && !c.Has(advice.DryRun)
+	}) {
+		return next
+	}
+
+	return advice.New("if its data is lost for good, Regions without a majority need an unsafe recovery. "+
+		"To see the steps: %v", a.command(advice.ForceRemove, stores...).With(advice.DryRun))
 }
 
 const needNotStart = "; PD copies {its|their} Regions from their other replicas, so {it|they} need not be started"

@@ -56,8 +56,12 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 		explainUnhealthy("{is|are} busy", a.describeLoad, advice.Text("check disk and CPU of "+stores.String()))
 	case cause == "labels-or-isolation":
 		f.Summary = cannot + a.explainLabels(f, groups)
-	case cause == "tiflash-replicas":
+	case a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
 		f.Summary = cannot + a.explainTiFlashReplicas(f, groups)
+
+		if mostMissing(groups) == 1 { // otherwise one store that stays is not enough
+			f.withAdvice(a.keepStoreAdvice(h, 1)...)
+		}
 	default:
 		f.Summary = cannot + a.explainShortage(f, groups)
 	}
@@ -283,7 +287,7 @@ func (a *analyzer) explainTiFlashReplicas(f *findingBuilder, groups blockedList)
 			"FROM information_schema.tiflash_replica WHERE replica_count > ", places)
 	}
 
-	f.withAdviceText(sql, a.addTargetAdvice(h, 1, false)).
+	f.withAdviceText(sql, a.addTargetAdvice(h, mostMissing(groups), false)).
 		withDanger("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
 
 	if len(rules) > 1 {
@@ -382,7 +386,7 @@ func (a *analyzer) keepStoreAdvice(h placement.BlockedRegions, missing int) (way
 		if s.Leaving() {
 			ways = append(ways, a.command(advice.CancelOffline, s).Advice())
 		} else {
-			ways = append(ways, advice.New("take out store %d later", s.ID))
+			ways = append(ways, advice.New("keep store %d", s.ID))
 		}
 	}
 

@@ -70,13 +70,15 @@ func checkPruneState(a *analyzer) {
 		return
 	}
 
-	var tombstones, back, unmarked storeList
+	var tombstones, back, inherited, unmarked storeList
 
 	for _, s := range a.unreported(a.all) {
 		switch n := a.topologyNode(s); {
 		case n == nil:
 		case s.Gone():
 			tombstones = append(tombstones, s)
+		case n.Offline && slices.Contains(a.staying, s) && a.hasPredecessor(s):
+			inherited = append(inherited, s)
 		case n.Offline && slices.Contains(a.staying, s):
 			back = append(back, s)
 		case !n.Offline && s.Leaving():
@@ -90,13 +92,23 @@ func checkPruneState(a *analyzer) {
 	a.reportStores(warning, back, a.describeHeartbeat,
 		"%s {is|are} Up again, though the topology says that a scale-in has begun").
 		withVariant("up-again").
-		withAdvice(advice.New("take it out again: %v", a.command(advice.ScaleIn, back...)),
+		withAdvice(advice.New("take it out again: %v", a.scaleInAdvice(back)),
 			advice.New("keep it: %v", a.command(advice.CancelOffline, back...)))
+
+	a.reportStores(warning, inherited, a.describeHeartbeat,
+		"%s {has|have} the address of a Tombstone store, which the topology still marks as offline").
+		withVariant("inherited-mark").
+		withAdvice(advice.New("delete the mark: %v", a.command(advice.CancelOffline, inherited...)))
 
 	a.reportStores(note, unmarked, a.describeHeartbeat,
 		"the topology does not mark %s as offline, so tiup cluster prune will skip them").
 		withAdvice(advice.New("when Tombstone: %v",
 			a.command(advice.Prune, unmarked...)))
+}
+
+// hasPredecessor reports whether a Tombstone store had the address of s.
+func (a *analyzer) hasPredecessor(s *cluster.Store) bool {
+	return slices.ContainsFunc(a.all, func(old *cluster.Store) bool { return old.Gone() && old.Address == s.Address })
 }
 
 // checkSharedMachines reports machines on which PD may place the majority of a Region, because PD isolates

@@ -171,7 +171,18 @@ func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
 		}
 	}
 
+	if f.hasOnlyEmptyDisks() {
+		return advice.Text("the data is no longer on the host: put the old disk back, " +
+			"or run the unsafe recovery below"), true
+	}
+
 	return advice.Text("start one of the dead stores, or see the other ways below"), true
+}
+
+// hasOnlyEmptyDisks reports whether every store was replaced by a TiKV with an empty disk, so that starting
+// it cannot help.
+func (f *Fencer) hasOnlyEmptyDisks() bool {
+	return !slices.ContainsFunc(f.all, func(one *storeFence) bool { return !one.isReplaced() })
 }
 
 // acceptRisks adds the fencing findings of each store to the plan, and applies --accept-risk.
@@ -284,11 +295,12 @@ func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
 	})
 
 	start := "one more live voter makes a majority; then scale in the other stores one at a time"
-	if needed := l.filterNeeded(others); len(needed) > 0 {
+	needed := l.filterNeeded(others)
+	if len(needed) > 0 {
 		start += "; also dead: " + humanize.Join(needed, ", ")
 	}
 
-	return []Alternative{
+	ways := []Alternative{
 		{Title: "Start one of the dead stores again", How: advice.Text(start), Costs: "nothing is lost"},
 		{
 			Title: "Move the data directory to another host",
@@ -298,6 +310,12 @@ func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
 		},
 		f.unsafeRecovery(slices.Concat(f.builder.Targets, others), pdctl),
 	}
+
+	if f.hasOnlyEmptyDisks() && len(needed) == 0 { // no store can be started
+		return ways[1:]
+	}
+
+	return ways
 }
 
 // unsafeRecovery returns the last resort. Costs summarizes PD's documentation.

@@ -120,7 +120,8 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 	}
 
 	if f.Result != finding.OK && slices.Contains(td.Site.Snap.Recovered, td.StoreID) {
-		f.Next = advice.Text(cluster.KeepOff + "; then run the command again")
+		early := cluster.EarlyTombstone{Recovered: true, Stopped: td.Site.Snap.SchedulingStopReason()}
+		f.Next = advice.Text(early.Advice() + "; then run the command again")
 	}
 
 	return f
@@ -159,6 +160,7 @@ func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 	}
 
 	early, err := cluster.EvaluateTombstone(td.Site.Request.PD.RegionsOfStore(ctx, td.StoreID), td.StoreID, counts.Stores, counts.ReadAt)
+	early.SetRecovery(td.Site.Snap, td.StoreID)
 
 	switch {
 	case early.Regions > 0 && s != nil:

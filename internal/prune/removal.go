@@ -1,13 +1,17 @@
 package prune
 
 import (
+	"errors"
 	"fmt"
 	"path"
+	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/host"
 	"ebb/internal/ownership"
+	"ebb/internal/shellword"
 	"ebb/sshexec"
 )
 
@@ -68,4 +72,36 @@ delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
 		Timeout:  6 * time.Hour, // terabytes on a slow disk
 		Activity: fmt.Sprintf("%s %s", kind, dir),
 	}
+}
+
+// explainRemovalError adds a remediation to the error of a step if the file system refuses to remove a
+// directory. It returns other errors unchanged.
+func (td *Teardown) explainRemovalError(s change.Step, err error) error {
+	exit, ok := errors.AsType[*sshexec.ExitError](err)
+	if !ok || s.Path == "" || s.Unit != "" {
+		return err
+	}
+
+	var next advice.Advice
+
+	switch {
+	case strings.Contains(exit.Stderr, "Read-only file system"):
+		next = advice.New("on %s, make the file system of %s writable, then run the same command again",
+			td.Instance.ManageHost, s.Path)
+
+	case strings.Contains(exit.Stderr, "Operation not permitted"):
+		next = advice.New("on %s, find immutable or append-only files with lsattr -Ra %s, "+
+			"clear the attribute with chattr -ia FILE, then run the same command again",
+			td.Instance.ManageHost, shellword.Quote(s.Path))
+
+		if s.Kind == change.StepDelete { // a directory can be renamed with such files in it, but a mount point cannot
+			next = advice.OneOf(next,
+				advice.New("keep the remaining files: %v", td.Command(advice.Prune).With(advice.KeepData)))
+		}
+
+	default:
+		return err
+	}
+
+	return &change.PersistentError{Err: err, Remediation: next.Line()}
 }

@@ -94,7 +94,7 @@ func (td *Teardown) addCommand(s change.Step, command sshexec.Cmd) {
 		}
 
 		if _, err := td.runner.Run(ctx, command); err != nil {
-			return fmt.Errorf("%s: %w", s.Text, err)
+			return td.explainRemovalError(s, fmt.Errorf("%s: %w", s.Text, err))
 		}
 
 		return nil

@@ -210,6 +210,17 @@ type EarlyTombstone struct {
 	Needed RegionCount `json:"needed"`
 	// Recovered: an unsafe recovery has removed the store.
 	Recovered bool `json:"recovered,omitempty"`
+	// SingleVoter counts the Regions that have only one voter outside removed stores.
+	SingleVoter int `json:"single_voter,omitzero"`
+	// Stopped is the result of [Snapshot.SchedulingStopReason] if Recovered is set.
+	Stopped string `json:"stopped,omitempty"`
+}
+
+// SetRecovery sets Recovered and Stopped for the store with the given ID.
+func (e *EarlyTombstone) SetRecovery(snap *Snapshot, id StoreID) {
+	if e.Recovered = slices.Contains(snap.Recovered, id); e.Recovered {
+		e.Stopped = snap.SchedulingStopReason()
+	}
 }
 
 // EvaluateTombstone counts the Regions that remain on a Tombstone store, and those that may need it for their
@@ -228,9 +239,25 @@ func EvaluateTombstone(
 		if !ServesWithout(&r, id, stores, now) {
 			e.Needed.Add(r.ID)
 		}
+
+		if hasSingleVoter(&r, stores) {
+			e.SingleVoter++
+		}
 	}
 
 	return e, nil
+}
+
+func hasSingleVoter(r *Region, stores Stores) bool {
+	voters := 0
+
+	for _, p := range r.Peers {
+		if p.Role != Learner && !stores[p.StoreID].Gone() {
+			voters++
+		}
+	}
+
+	return voters == 1
 }
 
 // ServesWithout reports whether a Region certainly survives if the process of a store is
@@ -245,7 +272,7 @@ func ServesWithout(r *Region, id StoreID, stores Stores, now time.Time) bool {
 const (
 	StopProcess = "stop its process and keep its data; " +
 		"the other replicas then elect leaders, and PD removes the peers on it"
-	KeepOff     = "keep its host off: PD removes these replicas within minutes"
+	KeepOff     = "keep its host off: PD removes these replicas unless its scheduling is stopped"
 	KeepProcess = "keep its process running and keep its data, since Regions need it for their majority; " +
 		"start the stores of their other replicas"
 )
@@ -253,6 +280,9 @@ const (
 // Advice returns the remediation for the store's process and data.
 func (e *EarlyTombstone) Advice() string {
 	switch {
+	case e.Recovered && e.Stopped != "":
+		return "keep its host off, and let PD schedule again: it adds no voters and removes no replicas while " +
+			e.Stopped
 	case e.Recovered:
 		return KeepOff
 	case e.Needed.Count > 0:
@@ -265,8 +295,14 @@ func (e *EarlyTombstone) Advice() string {
 // Sentence describes the problem.
 func (e *EarlyTombstone) Sentence(s *Store) string {
 	if e.Recovered {
-		return fmt.Sprintf("an unsafe recovery has removed %s; %s a replica on it", s,
+		text := fmt.Sprintf("an unsafe recovery has removed %s; %s a replica on it", s,
 			humanize.PluralWithVerb(e.Regions, "Region", "still has", "still have"))
+
+		if e.SingleVoter > 0 {
+			text = humanize.PluralWithVerb(e.SingleVoter, "Region", "has", "have") + " only one voter: " + text
+		}
+
+		return text
 	}
 
 	text := fmt.Sprintf("PD calls %s Tombstone, but %s a peer on it", s,
