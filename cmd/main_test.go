@@ -69,7 +69,7 @@ func printSSHConfig(args []string) {
 //	pretty           the same, and spreads the lines of JSON over many lines
 //
 // Every command of ebb that a script prints as advice must parse, and its dry run must not be refused.
-// See adviceVerifier.
+// -short skips the dry runs. See adviceVerifier.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 
@@ -105,6 +105,10 @@ func setUpAdviceReport(env *testscript.Env, tally *adviceTally) error {
 	f, err := os.CreateTemp("", "ebb-advice")
 	if err != nil {
 		return err
+	}
+
+	if testing.Short() {
+		env.Setenv(adviceParseOnlyVar, "1")
 	}
 
 	env.Setenv(adviceReportVar, f.Name())
