@@ -1,7 +1,7 @@
 package host
 
 import (
-	_ "embed"
+	_ "embed" // for the script
 	"slices"
 	"strings"
 

@@ -12,11 +12,11 @@ import (
 
 // ReadRegion reads one Region. Some PD versions panic when asked for a Region without a leader, so it
 // falls back to scanning all Regions.
-func (s *Session) ReadRegion(ctx context.Context, id cluster.RegionID) (*cluster.Region, error) {
-	r, ok, err := s.PD.Region(ctx, id)
+func (sess *Session) ReadRegion(ctx context.Context, id cluster.RegionID) (*cluster.Region, error) {
+	r, ok, err := sess.PD.Region(ctx, id)
 
 	if errors.Is(err, pdclient.ErrPanicked) {
-		for r, err = range s.PD.Regions(ctx, pdclient.RegionScan{}) {
+		for r, err = range sess.PD.Regions(ctx, pdclient.RegionScan{}) {
 			ok = r.ID == id
 			if ok || err != nil {
 				break
@@ -26,8 +26,8 @@ func (s *Session) ReadRegion(ctx context.Context, id cluster.RegionID) (*cluster
 
 	switch {
 	case err != nil || ok:
-	case s.Snap.Store(cluster.StoreID(id)) != nil: // stores and Regions share one ID space
-		err = failure.InvalidInput.New("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", s.Flags, id))
+	case sess.Snap.Store(cluster.StoreID(id)) != nil: // stores and Regions share one ID space
+		err = failure.InvalidInput.New("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", sess.Flags, id))
 	default:
 		err = failure.Inconclusive.New("PD does not know it",
 			"another Region can have merged with it; after a change of the PD leader, try again in a minute")
