@@ -20,6 +20,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -80,13 +81,34 @@ func (s *Streams) Hint(format string, args ...any) {
 // further output. Otherwise SIGPIPE would kill the process, possibly in the middle of a change. Calling
 // end restores the default.
 func (s *Streams) IgnoreBrokenPipe() (end func()) {
-	broken := make(chan os.Signal, 1)
-	signal.Notify(broken, syscall.SIGPIPE)
+	sigpipe.add(1)
 	s.ignorePipeCount.Add(1)
 
 	return func() {
-		signal.Stop(broken)
+		sigpipe.add(-1)
 		s.ignorePipeCount.Add(-1)
+	}
+}
+
+// sigpipe is shared by the whole process, as the signal is. A channel that a caller made inside a bubble of
+// testing/synctest would crash the process when any closed socket raises the signal.
+var sigpipe = pipeHandler{signals: make(chan os.Signal, 1)}
+
+// pipeHandler catches SIGPIPE while it has users.
+type pipeHandler struct {
+	mu      sync.Mutex
+	users   int
+	signals chan os.Signal
+}
+
+func (h *pipeHandler) add(users int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if h.users += users; h.users > 0 {
+		signal.Notify(h.signals, syscall.SIGPIPE)
+	} else {
+		signal.Stop(h.signals)
 	}
 }
 
