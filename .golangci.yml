@@ -150,6 +150,7 @@ linters:
             - "**/internal/host/*.go"
             - "**/internal/progress/*.go"
             - "**/internal/tune/*.go"
+            - "**/internal/throttle/*.go"
             - "**/internal/preflight/*.go"
             - "**/internal/ownership/*.go"
             - "**/internal/state/*.go"
@@ -169,6 +170,7 @@ linters:
             - ebb/internal/host
             - ebb/internal/progress
             - ebb/internal/tune
+            - ebb/internal/window
             - ebb/internal/preflight
             - ebb/internal/ownership
             - ebb/internal/state

@@ -10,6 +10,7 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/failure"
 	"ebb/internal/inventory"
+	"ebb/internal/scalein"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -71,6 +72,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		sess.WarnReturnedStores(ctx)
 		sess.WarnTruncatedTopology()
 		defer noteUnfinishedJobs(ctx, sess)
+		defer scalein.NoteThrottles(ctx, sess)
 	}
 
 	doc := render.NewDisplay(inv)

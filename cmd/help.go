@@ -92,23 +92,25 @@ Examples: help COMMAND. All commands and topics: --help
 `
 	}
 
-	var inspect, also []string
+	return fmt.Sprintf(frame, shortList(root, groupRead), shortList(root, groupChange))
+}
 
-	for line := range strings.Lines(commandList(root, groupRead)) {
-		if name := strings.Fields(line)[0]; slices.Contains(shortHelpNamesOnly, name) {
+// namedOnly are the commands that the short help has no room to describe.
+var namedOnly = []string{"audit", "explain", "region", "report", "store", "throttle", "unpause"}
+
+func shortList(root *cobra.Command, group string) (list string) {
+	var also []string
+
+	for line := range strings.Lines(commandList(root, group)) {
+		if name := strings.Fields(line)[0]; slices.Contains(namedOnly, name) {
 			also = append(also, name)
 		} else {
-			inspect = append(inspect, line)
+			list += line
 		}
 	}
 
-	inspect = append(inspect, "  also: "+strings.Join(also, ", ")+"\n")
-
-	return fmt.Sprintf(frame, strings.Join(inspect, ""), commandList(root, groupChange))
+	return list + "  also: " + strings.Join(also, ", ") + "\n"
 }
-
-// shortHelpNamesOnly are the commands that shortHelp lists without a description, to save space.
-var shortHelpNamesOnly = []string{"explain", "region", "report", "store"}
 
 // helpWidth is the maximum width of the flag and exit status sections, in columns.
 const helpWidth = 100

@@ -31,6 +31,7 @@ import (
 //	lapse N ARGS        runs ebb, expects exit code N. Its clock jumps whenever it sleeps, and stores
 //	                    without Regions become Tombstone meanwhile. -u is added
 //	took MIN MAX        expects the last lapse to have taken so long
+//	clock 21:50         sets the clock forward to that time of day in UTC
 //	when 15m VERB ...   runs pd, host, copy or lapse once, when ebb sleeps at that time of a lapse
 //	when 5 Offline ...  the same, when it sleeps while that store has that state
 //	when prompt ...     the same, before the next answer is typed
@@ -68,6 +69,13 @@ var lapseCommands = map[string]func(*testscript.TestScript, bool, []string){
 
 	"forge":   runForge,
 	"capture": runCapture,
+
+	"clock": func(ts *testscript.TestScript, _ bool, args []string) {
+		s := scriptOf(ts)
+		now := time.Now().Add(s.pass(0)).UTC()
+		then, _ := parseFutureTime(args[0], now)
+		s.pass(then.Sub(now))
+	},
 
 	"when": func(ts *testscript.TestScript, _ bool, args []string) {
 		scriptOf(ts).planned = append(scriptOf(ts).planned, args)

@@ -17,13 +17,16 @@ import (
 type scaleInOptions struct {
 	changeOptions
 	waitOptions
-	ssh         session.SSHOptions
-	prune       bool
-	oneByOne    bool
-	evictLeader bool
-	wait        bool
-	risks       []string
-	tune        string
+	ssh           session.SSHOptions
+	prune         bool
+	oneByOne      bool
+	evictLeader   bool
+	wait          bool
+	risks         []string
+	tune          string
+	to            []string
+	scheduleFlags scheduleFlags
+	schedule      scalein.Schedule
 }
 
 func newScaleInCommand(env *Env) *cobra.Command {
@@ -50,6 +53,11 @@ If a host does not respond, the other stores continue. ebb retries the host for 
 30 minutes, and then reports how far each store came. After Ctrl-C, --timeout or a crash,
 only the stores that are leaving continue; ebb resume or the same command does the rest.
 
+--window and --rate limit when and how fast Regions move; see ebb throttle. --to names the
+stores that replace the leaving ones, so that each replica is copied once. All three imply
+--wait, and lower store limits. ebb lifts these limits while Regions need a repair. If ebb
+dies, they expire within 3 minutes, and the migration continues.
+
 With --tune, the scale-in goes as fast as the stores can beside their queries; see ebb
 tune. At the end, on Ctrl-C and after a crash, PD's own speed is back. --tune=max goes as
 fast as disks and networks can: for a cluster that is not in use.` +
@@ -69,7 +77,12 @@ fast as disks and networks can: for a cluster that is not in use.` +
 			return clusterArg(c, args)
 		},
 		RunE: func(c *cobra.Command, args []string) error {
-			opts.wait = opts.wait || opts.prune || opts.oneByOne
+			var err error
+			if opts.schedule, err = opts.scheduleFlags.parse(); err != nil {
+				return err
+			}
+
+			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.schedule != scalein.Schedule{}
 			if opts.prune {
 				opts.topologyRequiredReason = pruneNeedsTopology
 			}
@@ -93,6 +106,8 @@ fast as disks and networks can: for a cluster that is not in use.` +
 	completeValues(c, "tune", tuneAuto, tuneMax)
 	c.Flags().BoolVar(&opts.prune, "prune", false, "wait, and then delete the services and the data of the stores")
 	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "wait for each store before the next one begins")
+	c.Flags().StringSliceVar(&opts.to, "to", nil, "wait, and send the Regions to these `NODES` where the placement rules allow")
+	opts.scheduleFlags.register(c)
 	registerRisks(c, &opts.risks)
 	registerSSHFlags(c, &opts.ssh)
 
@@ -136,6 +151,8 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 		OneByOne:    o.oneByOne,
 		EvictLeader: o.evictLeader,
 		Speed:       job.Speed(o.tune),
+		Schedule:    o.schedule,
+		ToNames:     o.to,
 		Risks:       o.risks,
 		Runtime:     o.runtime(&o.ssh),
 	}

@@ -31,6 +31,7 @@ import (
 	"ebb/internal/placement"
 	"ebb/internal/scalein"
 	"ebb/internal/ui"
+	"ebb/internal/window"
 	"ebb/pdclient/cluster"
 )
 
@@ -56,6 +57,9 @@ var jsonTypes = map[string]reflect.Type{
 
 	"plan of scale-in":       reflect.TypeFor[scalein.PruningPlan](),
 	"plan of cancel-offline": reflect.TypeFor[change.Plan](),
+	"plan of pause":          reflect.TypeFor[change.Plan](),
+	"plan of unpause":        reflect.TypeFor[change.Plan](),
+	"plan of throttle":       reflect.TypeFor[change.Plan](),
 	"plan of fence":          reflect.TypeFor[change.Plan](),
 	"plan of prune":          reflect.TypeFor[change.Plan](),
 	"plan of force-remove":   reflect.TypeFor[fence.ForceRemovePlan](),
@@ -68,6 +72,7 @@ var jsonTypes = map[string]reflect.Type{
 // schemaOptions override the schemas of types whose JSON form differs from their Go type.
 var schemaOptions = &jsonschema.ForOptions{TypeSchemas: map[reflect.Type]*jsonschema.Schema{
 	reflect.TypeFor[advice.Advice]():   {Type: "string"},
+	reflect.TypeFor[window.Window]():   {Type: "string"},
 	reflect.TypeFor[job.Phase]():       {Type: "string"},
 	reflect.TypeFor[finding.Result]():  {Type: "string"},
 	reflect.TypeFor[json.RawMessage](): {},

@@ -86,6 +86,7 @@ var events = []*event{
 	{name: "tune-restore", apply: func(at *injection) bool {
 		return strings.Contains(at.process.line.args, "tune") && at.run("tune restore --yes")
 	}},
+	{name: "pause", apply: func(at *injection) bool { return at.run("pause --for 2m --yes") }},
 	{name: "lock-held", apply: func(at *injection) bool { return holdLock(at, lockHolder, 40*time.Second) }},
 	{name: "lock-held-long", apply: func(at *injection) bool { return holdLock(at, lockHolder, at.duration) }},
 	{name: "topology-edited", apply: removePDFromTopology},

@@ -19,7 +19,7 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 		return !slices.ContainsFunc(w.storeIDs, func(id storeID) bool { return !now.isUp(id) && !now.isRemoved(id) })
 	case id == 0 && command == "pd resume":
 		return w.pd.Config("schedule.halt-scheduling") == "false" || w.tampered
-	case id == 0:
+	case id == 0, command == "pause", command == "unpause":
 		return true
 	case command == "cancel-offline":
 		return now.isUp(id)
@@ -134,7 +134,27 @@ func (o *oracle) checkLongRun(p *process) {
 	}
 }
 
-// checkSpeed verifies that no raised store limit is in effect.
+// checkRepairsFirst verifies that no store limit stays stopped for longer than its TTL while a store is dead.
+func (o *oracle) checkRepairsFirst() {
+	w, now := o.world, o.world.snapshot()
+
+	isDead := func(id storeID) bool { return !now.isLive(id) && !now.isRemoved(id) }
+	isStopped := func(id storeID) bool {
+		limit := w.pd.EffectiveLimit(id)
+		return !now.isRemoved(id) && min(limit.AddPeer, limit.RemovePeer) < 1
+	}
+
+	switch {
+	case !slices.ContainsFunc(slices.Concat(now.voters[:]...), isDead) || !slices.ContainsFunc(w.storeIDs, isStopped):
+		o.throttledSince = time.Time{}
+	case o.throttledSince.IsZero():
+		o.throttledSince = time.Now()
+	case time.Since(o.throttledSince) > 4*time.Minute:
+		o.report(w.processes[0], invariantRestore, "a store limit stays stopped although a store is dead")
+	}
+}
+
+// checkSpeed verifies that no raised or lowered store limit is in effect.
 func (o *oracle) checkSpeed(p *process) {
 	now := o.world.snapshot()
 

@@ -50,6 +50,8 @@ type approval struct {
 }
 
 type oracle struct {
+	// throttledSince is when a limit was first seen stopped while a store with peers was dead.
+	throttledSince time.Time
 	// maybeCancelled are the stores of a successful cancel-offline. It can have withdrawn an approval that
 	// was stored, but was not binding yet.
 	maybeCancelled map[storeID]bool

@@ -123,6 +123,17 @@ var scenarios = []*scenario{
 		{args: "scale-in -N 6 --evict-leader --yes"},
 		{args: "cancel-offline -N 6 -u $PD", byOther: true, before: func(w *world) { w.pd.Elect(1) }},
 	}},
+	{name: "replace", stores: []storeID{5, 6}, steps: []step{
+		{args: "scale-in -N 5,6 --one-by-one --to 2 --rate 10 --interval 20s --yes"},
+	}},
+	{name: "window", stores: []storeID{6}, steps: []step{
+		{args: "scale-in -N 6 --window 00:00-01:00;01:02-24:00 --interval 20s --yes"},
+	}},
+	{name: "pause", stores: []storeID{6}, setUp: setOffline, steps: []step{
+		{args: "pause --for 3m -u $PD"},
+		{args: "scale-in -N 6 --wait --interval 20s --yes", killAfter: 30 * time.Second},
+		{args: "unpause --yes", byOther: true},
+	}},
 	{name: "tune-max", stores: []storeID{6}, steps: []step{{args: "scale-in -N 6 --wait --tune=max --interval 10s --yes"}}},
 	{name: "tune-apply", stores: []storeID{6}, setUp: setOffline, steps: []step{
 		{args: "tune apply --max --interval 10s -u $PD"},

@@ -263,7 +263,8 @@ func (w *world) schedule() {
 			if w.pd.Config("schedule.halt-scheduling") != "true" {
 				before := w.snapshot()
 				for _, id := range w.storeIDs {
-					if s, known := before.stores[id]; known && s.state == cluster.Offline && id != w.stalledStore {
+					if s, known := before.stores[id]; known && s.state == cluster.Offline && id != w.stalledStore &&
+						w.pd.EffectiveLimit(id).RemovePeer >= 1 {
 						w.movePeer(id)
 					}
 				}
@@ -271,6 +272,7 @@ func (w *world) schedule() {
 
 			w.pd.EndScaleIns()
 			w.pd.ExpireStaleLeases()
+			w.oracle.checkRepairsFirst()
 		})
 	}
 }
@@ -295,7 +297,7 @@ func (w *world) movePeer(from storeID) bool {
 	for i, voters := range now.voters {
 		region, _ := w.pd.Region(regionID(i))
 		targets := slices.DeleteFunc(slices.Sorted(maps.Keys(now.stores)), func(id storeID) bool {
-			return !now.canReceive(id) || region.PeerOn(id) != nil || now.stores[id].tiflash != now.stores[from].tiflash
+			return !now.canReceive(id) || w.pd.EffectiveLimit(id).AddPeer < 1 || region.PeerOn(id) != nil || now.stores[id].tiflash != now.stores[from].tiflash
 		})
 
 		if region.PeerOn(from) == nil || len(targets) == 0 || !now.hasMajority(voters, 0) {

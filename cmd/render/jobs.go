@@ -11,6 +11,7 @@ import (
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/reconcile"
+	"ebb/internal/shellword"
 	"ebb/internal/ui"
 )
 
@@ -32,6 +33,7 @@ func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
 
 		o.Line(ui.Bold, fmt.Sprintf("Job %s: %s, %s", j.ID, j.Operation, state))
 		JobApproval(o, j.Job, now)
+		printSchedule(o, j.Stores)
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		if j.State == reconcile.JobInterrupted || j.State == reconcile.JobStopped {
@@ -54,6 +56,25 @@ func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
 	}
 }
 
+// printSchedule prints each distinct window and rate cap of the stores.
+func printSchedule(o *ui.Output, stores []reconcile.StoreView) {
+	var limits []string
+
+	for _, s := range stores {
+		if s.Throttle.Window != nil {
+			limits = lists.AppendNew(limits, "--window "+shellword.Quote(s.Throttle.Window.String()))
+		}
+
+		if s.Throttle.Rate > 0 {
+			limits = lists.AppendNew(limits, fmt.Sprintf("--rate %g", s.Throttle.Rate))
+		}
+	}
+
+	if limits != nil {
+		o.Hang("  Schedule  ", strings.Join(limits, " "))
+	}
+}
+
 // jobOptions returns the flags that correspond to a spec.
 func jobOptions(spec *job.Spec) []string {
 	var options []string
@@ -65,6 +86,7 @@ func jobOptions(spec *job.Spec) []string {
 		{spec.OneByOne, "--one-by-one"},
 		{spec.EvictLeader, "--evict-leader"},
 		{spec.Speed != job.DefaultSpeed, "--tune=" + string(spec.Speed)},
+		{spec.To != nil, advice.To(spec.To...).String()},
 		{spec.SkipUnreachable, "--skip-unreachable"},
 		{spec.Destroyed, "--destroyed"},
 		{spec.AcceptedRisks != nil, "--accept-risk=" + strings.Join(spec.AcceptedRisks, ",")},

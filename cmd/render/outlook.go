@@ -78,6 +78,9 @@ func printOutlook(
 		printFact(o, "Speed", view.Speed)
 	}
 
+	printFact(o, "Schedule", view.Schedule...)
+	printFact(o, "Targets", view.Targets...)
+
 	engines := make(map[cluster.Engine]bool)
 	for _, s := range stores {
 		engines[s.Engine] = true

@@ -108,6 +108,9 @@ func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 	case s.NoHeartbeat:
 		return "no heartbeat", ui.Red
 
+	case s.Movement.Hold != "":
+		return "paused", ui.Yellow
+
 	case s.IsStalled() && s.Stuck != nil && *s.Stuck > 0:
 		return humanize.Count(*s.Stuck) + " stuck", ui.Yellow
 

@@ -37,6 +37,7 @@ const (
 	ScaleIn       Action = "scale-in"
 	TuneApply     Action = "tune apply"
 	TuneRestore   Action = "tune restore"
+	Unpause       Action = "unpause"
 	Watch         Action = "watch"
 )
 
@@ -162,6 +163,9 @@ func HTML(file string) Option { return Option{"--html ", file, true} }
 func Offline(stores ...cluster.StoreID) Option {
 	return Option{"--offline ", humanize.Join(stores, ","), true}
 }
+
+// To returns the option that names the target stores of a scale-in.
+func To(stores ...cluster.StoreID) Option { return Option{"--to ", humanize.Join(stores, ","), true} }
 
 // OnlyStore returns the option that limits orphans to the peers on one store.
 func OnlyStore(id cluster.StoreID) Option { return Option{"--store ", id.String(), true} }

@@ -34,6 +34,9 @@ type Plan struct {
 	// Estimate is nil if no store limit constrains the scale-in.
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 
+	// FinishAt is the earliest end of a scale-in that has a window, a rate cap or a pause.
+	FinishAt time.Time `json:"finish_at,omitzero"`
+
 	// View controls how the plan is displayed.
 	View View `json:"-"`
 	// Revalidate, if set, is called before the first step. It reads the cluster again, and returns an error
@@ -81,6 +84,9 @@ type View struct {
 	AfterChanges bool
 	// Speed describes the speed of a scale-in with --tune.
 	Speed string
+	// Schedule describes the window and the rate cap of a scale-in, and Targets the stores that receive its
+	// Regions. Each has one sentence per element.
+	Schedule, Targets []string
 	// SequentialStores is the number of stores that are scaled in one by one. The forecast assumes that they leave
 	// together.
 	SequentialStores int

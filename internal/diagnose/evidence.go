@@ -74,6 +74,9 @@ type Evidence struct {
 
 	// The remaining fields do not come from PD. The caller of Collect sets them.
 
+	// Schedules has the pauses, windows and rate caps of the stores.
+	Schedules map[cluster.StoreID]Schedule `json:"schedules,omitempty"`
+
 	// Tuned is set while ebb has raised the store limits. Restored is set between ebb pd restore and ebb
 	// pd resume.
 	Tuned    bool `json:"tuned,omitempty"`

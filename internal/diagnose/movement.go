@@ -29,6 +29,9 @@ const (
 	// Started means that the scale-in just started and no Region has left yet.
 	Started MovementState = "begun"
 
+	// Paused means that ebb has stopped the migration on request.
+	Paused MovementState = "paused"
+
 	// Emptied means that no Region is left and PD is about to set Tombstone.
 	Emptied MovementState = "emptied"
 )
@@ -66,6 +69,12 @@ type Movement struct {
 
 	// TimeLeft is the estimated remaining time, or 0 if unknown.
 	TimeLeft time.Duration `json:"left_ns"`
+
+	// Hold says who has paused the scale-in and until when, if State is Paused.
+	Hold string `json:"hold,omitempty"`
+
+	// FinishAt is the estimated end of a scale-in that has a window or a pause.
+	FinishAt time.Time `json:"finish_at,omitzero"`
 }
 
 // Sample is a sample of the number of Regions on a store.
@@ -189,10 +198,33 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	return m
 }
 
+// Schedule is how ebb restricts the scale-in of one store. The zero value is no restriction.
+type Schedule struct {
+	// Hold says why no Region may leave now; "" if they may.
+	Hold string `json:"hold,omitempty"`
+	// IsCapped is set if ebb has lowered the remove-peer limit.
+	IsCapped bool `json:"capped,omitempty"`
+	// Finish, if set, returns when an amount of work ends, given the window and the pause.
+	Finish func(work time.Duration) time.Time `json:"-"`
+}
+
+// Under returns the movement under a schedule. work is the least time that the remaining Regions need.
+func (m Movement) Under(s Schedule, work time.Duration) Movement {
+	if s.Hold != "" && m.State != Emptied {
+		m = Movement{State: Paused, Stores: m.Stores, Hold: s.Hold, TimeLeft: work.Round(time.Second)}
+	}
+
+	if s.Finish != nil && m.TimeLeft > 0 {
+		m.FinishAt = s.Finish(m.TimeLeft).Truncate(time.Second)
+	}
+
+	return m
+}
+
 // CombineMovements combines the progress of several stores. It includes only the stores in the most significant
 // state; a stalled store takes precedence.
 func CombineMovements(moves []Movement) (all Movement) {
-	for _, state := range []MovementState{Stalled, Moving, NoProgress, Started, Emptied} {
+	for _, state := range []MovementState{Stalled, Moving, Paused, NoProgress, Started, Emptied} {
 		for _, m := range moves {
 			switch {
 			case m.State != state:
@@ -203,6 +235,10 @@ func CombineMovements(moves []Movement) (all Movement) {
 				all.PerSecond += m.PerSecond
 				all.For = min(all.For, m.For)
 				all.TimeLeft = max(all.TimeLeft, m.TimeLeft)
+
+				if m.FinishAt.After(all.FinishAt) {
+					all.FinishAt = m.FinishAt
+				}
 			}
 		}
 	}
@@ -219,6 +255,8 @@ func (m Movement) String() string {
 	switch {
 	case m.State == Emptied:
 		return "no Region is left on " + stores + ", and PD sets Tombstone within ten seconds"
+	case m.State == Paused:
+		text = "the scale-in of " + stores + " is " + m.Hold
 	case m.State == NoProgress:
 		return "no Region has left " + stores + " for " + span
 	case m.State == Stalled:
@@ -232,6 +270,10 @@ func (m Movement) String() string {
 		text = PerMinute(m.PerSecond) + " Regions a minute leave " + stores
 	case m.State == Moving:
 		text = "Regions are leaving " + stores
+	}
+
+	if !m.FinishAt.IsZero() {
+		return text + "; finished about " + m.FinishAt.Format("Mon 2006-01-02 15:04 MST")
 	}
 
 	if m.TimeLeft > 0 {
@@ -252,7 +294,7 @@ func Headline(m Movement, causes []finding.Finding) string {
 		return m.String()
 	}
 
-	m.TimeLeft = 0 // some Regions may never leave
+	m.TimeLeft, m.FinishAt = 0, time.Time{} // some Regions may never leave
 
 	switch top := causes[0]; {
 	case !IsBlocking(&top) || slices.Contains(harmfulCauses, top.Name):
@@ -299,7 +341,7 @@ func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 		}
 
 		tracks[s.ID] = t
-		moves = append(moves, t.Movement(s.ID, limits))
+		moves = append(moves, t.Movement(s.ID, limits).Under(ev.Schedules[s.ID], limits))
 	}
 
 	return tracks, CombineMovements(moves)

@@ -140,7 +140,7 @@ func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.
 // checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
 func checkRemovePeerLimit(a *analyzer) {
 	slowest := a.Forecast.Slowest
-	if !a.hasStoreLimits() || !slowest.Leaving {
+	if !a.hasStoreLimits() || !slowest.Leaving || a.Schedules[cmp.Or(slowest.Stores...)].IsCapped {
 		return
 	}
 

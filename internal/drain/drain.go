@@ -167,7 +167,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 			p.Halt(err, p.AllStores().WithID(e.Store.ID))
 		}
 
-		if e.Type == progress.EventStalled || e.Type == progress.EventMoving { // the causes have changed
+		if e.Type == progress.EventStalled || e.Type == progress.EventMoving || e.Type == progress.EventUnpaused { // the causes have changed
 			m.nextDiagnosis, m.unexplained[e.Store.ID] = time.Time{}, e.Store.IsStalled()
 		}
 	}

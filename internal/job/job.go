@@ -75,6 +75,8 @@ type Spec struct {
 	OneByOne    bool  `json:"one_by_one,omitempty"`
 	EvictLeader bool  `json:"evict_leader,omitempty"`
 	Speed       Speed `json:"speed,omitempty"`
+	// To are the stores that should receive the Regions; empty to let PD choose.
+	To []cluster.StoreID `json:"to,omitempty"`
 	// SkipUnreachable removes the nodes of unreachable hosts from the topology, and defers their teardown.
 	SkipUnreachable bool `json:"skip_unreachable,omitempty"`
 	// Destroyed is the statement of the operator that the machines of the stores no longer exist.
@@ -234,6 +236,11 @@ func (s *Spec) Narrow(other *Spec) Spec {
 		Speed:            speeds[max(0, min(slices.Index(speeds, s.Speed), slices.Index(speeds, other.Speed)))],
 		SkipUnreachable:  s.SkipUnreachable && other.SkipUnreachable,
 		Destroyed:        s.Destroyed && other.Destroyed,
+	}
+
+	// Fewer targets would close more stores, so any difference drops the restriction.
+	if slices.Equal(s.To, other.To) {
+		narrowed.To = slices.Clone(s.To)
 	}
 
 	for _, store := range s.Stores {

@@ -36,6 +36,12 @@ func (s *Survey) forecastTime(o *Forecast) {
 
 	own := s.allocateTime(queue, 0)
 
+	for _, f := range s.best.list {
+		if f.asked && !f.moving && !f.to.isEmpty() {
+			o.TargetGroups = append(o.TargetGroups, TargetGroup{Stores: s.m.ids(f.to)})
+		}
+	}
+
 	o.TargetStores = s.m.ids(targets)
 	o.AtLeast = own.duration()
 	o.Slowest = own.Bottleneck

@@ -61,6 +61,8 @@ type Forecast struct {
 	Slowest Bottleneck    `json:"slowest"`
 	// AtBest is the duration under the highest limits that TiKV can use.
 	AtBest time.Duration `json:"at_best_ns"`
+	// TargetGroups lists each set of stores that some Regions can go to.
+	TargetGroups []TargetGroup `json:"-"`
 	// TargetStores are the target stores. Fastest is the highest add-peer limit that a TiKV can use. Cost is
 	// the mean cost of a Region against a limit.
 	TargetStores []cluster.StoreID `json:"-"`
@@ -86,6 +88,11 @@ type BlockedRegions struct {
 	Missing int                 `json:"missing,omitempty"`
 	Regions cluster.RegionCount `json:"regions"`
 	MiB     int64               `json:"size_mib"`
+}
+
+// TargetGroup is the stores that PD selects from for some Regions.
+type TargetGroup struct {
+	Stores []cluster.StoreID
 }
 
 // Exposure counts the Regions of the leaving stores that lose quorum if one failure domain fails, now and

@@ -48,13 +48,17 @@ type Event struct {
 // Event types that callers act on.
 const (
 	EventProgress = "progress" // sent on every update while the store is leaving
+	EventPaused   = "paused"   // a pause or a closed window stops the migration
+	EventUnpaused = "unpaused" // it no longer does
 	EventStalled  = "stalled"  // Regions have stopped leaving the store
 	EventMoving   = "moving"   // Regions are leaving the store again
 )
 
 // A Watch tracks the progress of leaving stores. It is not safe for concurrent use.
 type Watch struct {
-	Stores []StoreWatch
+	// Schedules has the pauses and windows of the stores.
+	Schedules map[cluster.StoreID]diagnose.Schedule
+	Stores    []StoreWatch
 	// Report is the latest diagnosis of the stores, or nil if there is none yet.
 	Report *diagnose.Report
 }
@@ -149,7 +153,7 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		case store.State == cluster.Up:
 			s.Phase = PhaseCameBack
 		default:
-			s.measure(w.Report, now, !before.seen)
+			s.measure(w.Report, w.Schedules[s.ID], now, !before.seen)
 		}
 
 		if kind, text := s.describeTransition(&before); kind != "" {
@@ -159,6 +163,10 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		switch {
 		case s.Phase.IsFinal():
 			continue
+		case s.Movement.Hold != before.Movement.Hold && s.Movement.Hold != "":
+			events = append(events, Event{Type: EventPaused, At: now, Store: s, Text: "is " + s.Movement.Hold})
+		case s.Movement.Hold != before.Movement.Hold:
+			events = append(events, Event{Type: EventUnpaused, At: now, Store: s, Text: "is no longer paused"})
 		case s.IsStalled() && !before.IsStalled():
 			text := "is standing still with " + humanize.Plural(s.Regions, "Region")
 			events = append(events, Event{Type: EventStalled, At: now, Store: s, Text: text})
@@ -218,7 +226,7 @@ func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cl
 }
 
 // measure updates the migration rate. The first call seeds the history from the diagnosis.
-func (s *StoreWatch) measure(r *diagnose.Report, now time.Time, first bool) {
+func (s *StoreWatch) measure(r *diagnose.Report, schedule diagnose.Schedule, now time.Time, first bool) {
 	if first {
 		s.InitialRegions = max(s.InitialRegions, s.Regions)
 
@@ -232,8 +240,13 @@ func (s *StoreWatch) measure(r *diagnose.Report, now time.Time, first bool) {
 		s.perRegion = r.Forecast.AtLeast / time.Duration(max(s.Regions, 1))
 	}
 
+	if schedule.Hold != "" { // the time of a pause must not count as a stall afterwards
+		s.track = diagnose.Track{}
+	}
+
+	work := s.perRegion * time.Duration(s.Regions)
 	s.track = s.track.With(now, s.Regions)
-	s.Movement = s.track.Movement(s.ID, s.perRegion*time.Duration(s.Regions))
+	s.Movement = s.track.Movement(s.ID, work).Under(schedule, work)
 }
 
 // describeTransition returns the event type and text for a state change since the previous update. kind is

@@ -36,6 +36,8 @@ type Change struct {
 	// Housekeeping is set for a change that needs no approval for its stores, such as the removal of a
 	// scheduler that ebb has added.
 	Housekeeping bool
+	// Temporary is set for a change that the operation undoes at its end. It does not count for [Pass.HasChanged].
+	Temporary bool
 	// Unlocked is set for a change that has to work at once, whatever else runs.
 	Unlocked bool
 	// LockKey, if set, replaces the lock of the cluster.
@@ -83,7 +85,12 @@ func (p *Pass) Apply(ctx context.Context, c *Change) error {
 		p.Session.BackUpBeforeChange(ctx)
 	}
 
-	if err := p.recordOutcome(p.runSteps(ctx, c, lock)); err != nil || c.Verify == nil {
+	err := p.runSteps(ctx, c, lock)
+	if !c.Temporary {
+		err = p.recordOutcome(err)
+	}
+
+	if err != nil || c.Verify == nil {
 		return err
 	}
 

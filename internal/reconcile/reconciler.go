@@ -56,6 +56,8 @@ type Reconciler struct {
 	// contactErr is why PD is unreachable, since lostAt; nil while it responds.
 	contactErr error
 	lostAt     time.Time
+	// isHeld is set if a task of the last pass keeps stores waiting on request, so that no deadline applies.
+	isHeld bool
 	// waitingReportedAt is the time of the last note about stores that wait for a retry.
 	waitingReportedAt time.Time
 	// warned has the warnings that were shown, as keys.
@@ -244,6 +246,7 @@ func (r *Reconciler) outcome() error {
 // pass runs each task that is due. It returns the shortest delay that a task has asked for, or 0.
 func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) {
 	contactErr := r.compareWithJob(ctx)
+	r.isHeld = false
 
 	for _, task := range r.op.Tasks {
 		stores := r.due(task)
@@ -256,6 +259,8 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 		if result.delay > 0 {
 			delay = min(cmp.Or(delay, result.delay), result.delay)
 		}
+
+		r.isHeld = r.isHeld || task.Mode != Monitor && result.kind == resultWait
 
 		if task.Mode == Monitor {
 			r.setDraining(result.kind != resultDone)

@@ -133,8 +133,9 @@ func (r *Reconciler) pause(ctx context.Context, delay time.Duration) error {
 		return err
 	}
 
-	if delay == 0 {
-		delay = r.idleDelay()
+	if delay == 0 || !r.isDraining() && !r.isHeld && r.contactErr == nil {
+		idle := r.idleDelay()
+		delay = min(cmp.Or(delay, idle), idle)
 	}
 
 	if r.op.Timeout > 0 {
@@ -207,7 +208,7 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	case r.contactErr != nil && (outage >= ProgressDeadline || outage >= contactTimeout && !r.op.Unattended):
 		return failure.Unreachable.Wrap(fmt.Errorf("watch: PD has not answered for %s: %w", outage, r.contactErr), "")
 
-	case r.contactErr != nil, r.isDraining(), r.detached > 0:
+	case r.contactErr != nil, r.isDraining(), r.isHeld, r.detached > 0:
 		return nil //nolint:nilerr // an outage is an error only once it has lasted too long
 
 	case len(waiting) == 0 || !now.Before(deadlineOf(waiting)):
@@ -219,7 +220,11 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 
 // stopped returns the error of an operation that ends early: err, or why if PD continues the work.
 func (r *Reconciler) stopped(err error, why string) error {
-	if !r.isDraining() {
+	switch {
+	case r.isDraining():
+	case r.isHeld:
+		return failure.InProgress.New(why+"; the queued stores wait", "")
+	default:
 		return err
 	}
 

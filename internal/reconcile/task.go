@@ -89,14 +89,14 @@ func (k resultKind) String() string { return [...]string{"done", "wait", "retry"
 // Done reports that the task has done its work.
 func Done() Result { return Result{kind: resultDone} }
 
-// Wait reports that the cluster is still working. The next pass starts after at most delay.
+// Wait reports that the cluster is still working, or that stores are held on request. The next pass starts after at most delay.
 func Wait(delay time.Duration) Result { return Result{kind: resultWait, delay: delay} }
 
 // Retry reports a failure that can be temporary. An unattended operation runs the task again after a
 // delay; any other operation ends with err.
 func Retry(err error) Result { return Result{kind: resultRetry, err: err} }
 
-// After sets the time until the next pass, for the failure of a [Monitor] task.
+// After sets the longest time until the next pass.
 func (r Result) After(delay time.Duration) Result {
 	r.delay = delay
 	return r

@@ -2,9 +2,11 @@ package reconcile
 
 import (
 	"slices"
+	"time"
 
 	"ebb/internal/job"
 	"ebb/internal/state"
+	"ebb/internal/throttle"
 )
 
 // The states of a job.
@@ -34,10 +36,12 @@ type StoreView struct {
 	Phase job.Phase `json:"phase"`
 	// WaitingFor says what has to happen next; it is missing for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
+	// Throttle has the pause, the window and the rate cap of the store.
+	Throttle throttle.Settings `json:"throttle,omitzero"`
 }
 
 // View returns the progress of a job. commands are the entries of the audit log.
-func (j *Jobs) View(one *job.Job, commands []state.Operation) JobView {
+func (j *Jobs) View(one *job.Job, commands []state.Operation, throttles *throttle.Record, now time.Time) JobView {
 	view, remaining := JobView{Job: one, State: JobInterrupted, Digest: one.Digest()}, j.Remaining(one)
 	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
 
@@ -57,6 +61,11 @@ func (j *Jobs) View(one *job.Job, commands []state.Operation) JobView {
 
 		if s.Cancelled == nil && store.Phase < s.Target {
 			store.WaitingFor = view.waitingFor(&store, ahead)
+			store.Throttle = throttles.Settings[s.ID]
+
+			if hold := store.Throttle.DescribeHold(now); hold != "" && store.Phase < job.Tombstone {
+				store.WaitingFor = hold
+			}
 
 			if store.Phase < job.Tombstone {
 				ahead = &one.Spec.Stores[i]

@@ -18,6 +18,7 @@ import (
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/state"
+	"ebb/internal/throttle"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -119,6 +120,7 @@ func planCancel(
 	plan := buildCancelPlan(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, history)
 	plan.View.Title = "cancel the deletion of the data"
 	planJobEdits(plan, p, jobs)
+	planUnthrottle(ctx, plan, sess, session.StoreIDs(returning))
 
 	return plan
 }
@@ -171,6 +173,25 @@ func replanCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.St
 	}
 
 	return planCancel(ctx, p, jobs, nodes, history), nil
+}
+
+// planUnthrottle adds a step that deletes the pause, the window and the rate cap of stores, if they have any.
+func planUnthrottle(ctx context.Context, plan *change.Plan, sess *session.Session, ids []cluster.StoreID) {
+	record := sess.Throttles(ctx, sess.Snap)
+	isTheirs := func(l throttle.Limit) bool { return slices.Contains(ids, l.Store) }
+	hasSettings := func(id cluster.StoreID) bool { return record.Settings[id] != throttle.Settings{} }
+
+	if !slices.ContainsFunc(record.Lowered, isTheirs) && !slices.ContainsFunc(ids, hasSettings) {
+		return
+	}
+
+	plan.Add(change.Step{
+		Kind: StepSetThrottle,
+		Text: "lift the limits that ebb has lowered on " + cluster.StoresText(ids),
+		Do: func(ctx context.Context) (string, error) {
+			return "", liftLimits(ctx, sess, ids, func(s *throttle.Settings) { *s = throttle.Settings{} }, isTheirs)
+		},
+	})
 }
 
 // planJobEdits puts the steps that edit jobs first, so that no job takes a store offline again.

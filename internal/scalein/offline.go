@@ -17,6 +17,7 @@ import (
 	"ebb/internal/placement"
 	"ebb/internal/preflight"
 	"ebb/internal/reconcile"
+	"ebb/internal/throttle"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 )
@@ -86,7 +87,10 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 		}
 	}
 
-	if o.OneByOne && len(leaving) > 1 {
+	o.addSchedule(ctx, p, c.Confirmation, leaving)
+
+	// The limits are lowered, and the window is checked, before a store starts.
+	if o.Target > job.Offline && (o.OneByOne && len(leaving) > 1 || o.isHeld || o.lowersLimits()) {
 		return p.Apply(ctx, &reconcile.Change{Confirmation: c.Confirmation})
 	}
 
@@ -127,6 +131,7 @@ func (o *operation) spec(stores reconcile.Stores) job.Spec {
 		OneByOne:      o.OneByOne,
 		EvictLeader:   o.EvictLeader,
 		Speed:         o.Speed,
+		To:            o.To,
 	}
 }
 
@@ -184,6 +189,7 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
 	queued := stores.In(job.Pending).Except(reconcile.Store.HasLeft)
 	started := queued.Except(reconcile.Store.IsUp)
+	queued = queued.Where(func(s reconcile.Store) bool { return !s.IsUp() || o.throttler.MayStart(s) })
 
 	switch {
 	case !o.OneByOne || len(queued) == 0:
@@ -263,7 +269,14 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		return nil, err
 	}
 
-	plan := buildOfflinePlan(sess.Snap, diagnose.Run(evidence), req)
+	var extra []finding.Finding
+	if o.lowersLimits() || slices.Contains(req.Risks, throttle.RiskPermanent) {
+		extra = append(extra, checkCanLower(sess.Snap))
+	}
+
+	plan := buildOfflinePlan(sess.Snap, diagnose.Run(evidence), req, extra...)
+	slowDownForTargets(sess.Snap, plan, o.To)
+
 	outlook, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
 
 	if tune.CheckTunable(sess.Snap, unlimited) != nil {

@@ -24,10 +24,10 @@ func newPlanner(operation string, snap *cluster.Snapshot, req *preflight.Request
 
 // buildOfflinePlan returns the plan that takes the targets offline. report is their diagnosis. The plan
 // contains all findings even if some of them refuse it.
-func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request) *change.Plan {
+func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request, extra ...finding.Finding) *change.Plan {
 	p := newPlanner(change.OpScaleIn, snap, &req)
 	leave := p.checkLeaving(report)
-	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = leave.Findings, leave.Forecast, leave.Estimate
+	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = append(leave.Findings, extra...), leave.Forecast, leave.Estimate
 
 	p.Plan.RemainingStores = cluster.StoreIDs(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.State == cluster.Up && !p.IsTarget[s.ID]

@@ -4,6 +4,7 @@ package scalein
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -29,6 +30,11 @@ type Options struct {
 	OneByOne    bool
 	EvictLeader bool
 	Speed       job.Speed
+	// Schedule sets the window and the rate cap.
+	Schedule Schedule
+	// ToNames select the stores that should receive the Regions, and Run resolves them to To.
+	ToNames []string
+	To      []cluster.StoreID
 	// Risks name the refusals to override.
 	Risks []string
 
@@ -48,15 +54,19 @@ type operation struct {
 	// name is the command. request is nil for one that only changes the speed.
 	name    string
 	request *reconcile.JobRequest
+	// isHeld is set if a window or a pause can keep the stores from starting at once.
+	isHeld bool
 
-	monitor  *drain.Monitor
-	tuner    *tuner
-	teardown *prune.Pruner
+	monitor   *drain.Monitor
+	throttler *drain.Throttler
+	tuner     *tuner
+	teardown  *prune.Pruner
 }
 
 // tasks returns the tasks of a scale-in, in order. The reconciler stops at the target phase.
 func (o *operation) tasks() []reconcile.Task {
 	return []reconcile.Task{
+		o.throttler.Task(),
 		{Name: "set-offline", Due: o.nextToLeave, Run: reconcile.Retrying(o.setOffline), Refresh: true},
 		o.monitor.WaitForTombstone(o.Target),
 		o.monitor.Unblock(),
@@ -77,6 +87,10 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 
 	nodes, err := opts.find(ctx, r.Session(), jobs)
 	if err != nil {
+		return err
+	}
+
+	if opts.To, err = findTargets(r.Session(), opts.ToNames, nodes); err != nil {
 		return err
 	}
 
@@ -117,6 +131,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 		OneByOne:    spec.OneByOne,
 		EvictLeader: spec.EvictLeader,
 		Speed:       spec.Speed,
+		To:          spec.To,
 		Risks:       spec.AcceptedRisks,
 		Runtime:     runtime,
 	}
@@ -143,7 +158,9 @@ func withoutNewStores(sess *session.Session, previous *job.Job, nodes []topology
 	})
 }
 
-func (o *Options) isUnattended() bool { return o.Target == job.Removed || o.OneByOne }
+func (o *Options) isUnattended() bool {
+	return o.Target == job.Removed || o.OneByOne || o.lowersLimits()
+}
 
 func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
 	if len(nodes) == 0 {
@@ -161,7 +178,9 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		o.monitor.Interval = min(o.Interval, tune.ObserveInterval)
 	}
 
+	o.throttler = drain.NewThrottler(&r.Session().Env, o.monitor)
 	o.tuner = newTuner(&r.Session().Env, o.monitor, o.name, o.Speed)
+	o.tuner.isCordoned = o.throttler.IsCordoned
 	o.teardown = &prune.Pruner{
 		Options: prune.Options{SSH: o.SSH}, Request: o.request, Interactive: r.IsInteractive(), Unattended: true,
 	}
@@ -174,7 +193,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		Job:        o.request,
 		Propose:    o.propose,
 		Tasks:      o.tasks(),
-		Cleanup:    o.tuner.restore,
+		Cleanup:    o.restoreLimits,
 		Unattended: o.isUnattended(),
 		Timeout:    o.Timeout,
 		Resume:     resume,
@@ -184,6 +203,11 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	}
 
 	return o.conclude(ctx, r, started)
+}
+
+// restoreLimits returns to PD's own store limits at the end of the command.
+func (o *operation) restoreLimits(ctx context.Context, p *reconcile.Pass) error {
+	return errors.Join(o.throttler.Release(ctx, p), o.tuner.restore(ctx, p))
 }
 
 // conclude prints the next steps after the stores have reached the target phase.

@@ -14,6 +14,7 @@ import (
 	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/job"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
@@ -139,6 +140,8 @@ type tuner struct {
 	speed     job.Speed
 	env       *session.Env
 	monitor   *drain.Monitor
+	// isCordoned reports whether a store is to receive no Regions, so that its limits must not be raised.
+	isCordoned func(cluster.StoreID) bool
 
 	// scope is nil until a diagnosis has found the target stores.
 	scope *tune.Scope
@@ -265,7 +268,10 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 	// very end, and when the Regions could not be read.
 	outlook := cmp.Or(report.Forecast, new(placement.Forecast))
 	if t.scope == nil || len(outlook.TargetStores) > 0 || outlook.CountBlocked(0) > 0 {
-		t.scope = tune.NewScope(diagnosed, outlook)
+		open := *outlook
+		open.TargetStores = lists.Without(outlook.TargetStores, t.isCordoned)
+
+		t.scope = tune.NewScope(diagnosed, &open)
 		if report.Forecast == nil {
 			t.scope.Err = errors.New("the Regions could not be read")
 		}

@@ -15,6 +15,7 @@ import (
 	"ebb/internal/parallel"
 	"ebb/internal/progress"
 	"ebb/internal/state"
+	"ebb/internal/throttle"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -140,8 +141,8 @@ func (sess *Session) CollectEvidence(
 	ctx context.Context, snap *cluster.Snapshot, opts diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
 	worked := *snap
-	raised := sess.RaisedLimits(ctx, snap)
-	worked.Limits = raised.EffectiveLimits(snap.Limits)
+	raised, lowered := sess.RaisedLimits(ctx, snap), sess.Throttles(ctx, snap)
+	worked.Limits = lowered.EffectiveLimits(raised.EffectiveLimits(snap.Limits))
 	opts.Sleep = sess.Env.Sleep
 
 	if begun := diagnose.LeavingStores(snap); len(begun) > 0 {
@@ -157,6 +158,7 @@ func (sess *Session) CollectEvidence(
 	}
 
 	ev.Hosts = <-hosts
+	ev.Schedules = lowered.Schedules(sess.Env.Now())
 	ev.Tuned = raised.IsAboveDefault()
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)
 	sess.Describe(ctx, ev)
@@ -231,6 +233,17 @@ func (sess *Session) RaisedLimits(ctx context.Context, snap *cluster.Snapshot) *
 	return raised
 }
 
+// Throttles returns the pauses, windows and lowered limits, which PD does not show. It is empty after an error.
+func (sess *Session) Throttles(ctx context.Context, snap *cluster.Snapshot) *throttle.Record {
+	if snap.Members == nil {
+		return new(throttle.Record)
+	}
+
+	record, _ := throttle.Read(ctx, sess.State, sess.Env.Now())
+
+	return record
+}
+
 // StoreWatches returns a watch for each leaving node. If ebb started the scale-in, the initial Region
 // count comes from the undo record.
 func (sess *Session) StoreWatches(
@@ -262,6 +275,7 @@ func (sess *Session) ScaleInProgress(ctx context.Context) *progress.Watch {
 
 	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
 		w.Stores = sess.StoreWatches(ctx, nodes)
+		w.Schedules = sess.Throttles(ctx, sess.Snap).Schedules(sess.Env.Now())
 		w.Report, _ = sess.DiagnoseLeaving(ctx, sess.Snap, StoreIDs(nodes)) // nil if it cannot be read
 		_, _ = w.Update(ctx, sess.PD, sess.Snap, sess.Env.Now())            // fails only for a store that has left
 	}

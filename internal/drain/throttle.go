@@ -1,0 +1,291 @@
+package drain
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/change"
+	"ebb/internal/job"
+	"ebb/internal/lists"
+	"ebb/internal/placement"
+	"ebb/internal/progress"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/internal/throttle"
+	"ebb/pdclient/cluster"
+)
+
+// StepThrottle lowers or lifts store limits.
+const StepThrottle change.Kind = "throttle"
+
+// throttleInterval is the longest time for which a lowered limit stays once PD reports the need for a repair.
+const throttleInterval = 5 * time.Second
+
+// Throttler applies the pauses, windows, rate caps and cordons of the stores that a monitor follows.
+// For a monitor that only watches, it lowers nothing, but still lifts limits for a repair.
+type Throttler struct {
+	monitor *Monitor
+	// owner identifies this process in the record.
+	owner string
+
+	// record is the latest one that was read, at readAt and for the stores in progress; nil before the first.
+	record   *throttle.Record
+	readAt   time.Time
+	progress string
+	// isActive is set if there was a setting, a cordon or a lowered limit in the latest pass.
+	isActive bool
+	// repair is the last reason for lifting the limits that was reported.
+	repair string
+	// uncordoned are the stores during whose migration the cordon was given up, because they stalled.
+	uncordoned []cluster.StoreID
+}
+
+// NewThrottler returns the throttler of a monitor.
+func NewThrottler(env *session.Env, monitor *Monitor) *Throttler {
+	return &Throttler{monitor: monitor, owner: fmt.Sprintf("%s %d %d", env.Actor, env.PID, env.Now().UnixNano())}
+}
+
+// MayStart reports whether a queued store may start to leave. It may not before the settings were read.
+func (t *Throttler) MayStart(s reconcile.Store) bool {
+	return t.record != nil && t.record.Settings[s.ID].DescribeHold(t.readAt) == ""
+}
+
+// IsCordoned reports whether a store's add-peer limit is lowered, by any process.
+func (t *Throttler) IsCordoned(id cluster.StoreID) bool {
+	return t.record != nil && t.record.Find(id, cluster.AddPeer) != nil
+}
+
+// Task returns the task that keeps the limits in step with the settings. It must precede the one that
+// starts stores.
+func (t *Throttler) Task() reconcile.Task {
+	return reconcile.Task{
+		Name: "throttle",
+		Mode: reconcile.Optional,
+		Due:  func(stores reconcile.Stores) reconcile.Stores { return stores },
+		Run:  t.run,
+	}
+}
+
+func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	now := p.Session.Env.Now()
+
+	if progress := fmt.Sprint(p.Stores.In(job.Pending).IDs(), p.Stores.In(job.Offline).IDs()); progress != t.progress ||
+		now.Sub(t.readAt) >= throttleInterval {
+		err := t.sync(ctx, p, now)
+		if partial, ok := errors.AsType[*change.PartialError](err); ok {
+			err = partial.Err
+		}
+
+		if t.progress, t.readAt = progress, now; err != nil {
+			t.warn(ctx, p, err)
+		}
+	}
+
+	if t.record == nil {
+		return reconcile.Wait(throttleInterval)
+	}
+
+	if held := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp).Except(t.MayStart); len(held) > 0 {
+		p.ReportOnce(fmt.Sprintf("%s is queued, and %s", held[0], t.record.Settings[held[0].ID].DescribeHold(t.readAt)))
+		return reconcile.Wait(throttleInterval)
+	}
+
+	if len(t.record.Lowered) > 0 {
+		return reconcile.Done().After(throttleInterval)
+	}
+
+	return reconcile.Done()
+}
+
+// warn reports a failure. It must not become the result of the task, which says whether stores are held.
+func (t *Throttler) warn(ctx context.Context, p *reconcile.Pass, err error) {
+	if first, _, _ := strings.Cut(err.Error(), "\n"); ctx.Err() == nil && (t.record == nil || t.isActive) {
+		p.WarnOnce("could not update the lowered store limits: " + first + "; ebb tries again")
+	}
+}
+
+// sync reads the settings, lowers the limits that they ask for, and lifts the others.
+func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) error {
+	record, err := throttle.Read(ctx, p.Session.State, now)
+	if err != nil {
+		return err
+	}
+
+	t.setRecord(record, now)
+
+	cordon := t.cordon(p)
+	if t.isActive = len(record.Settings)+len(record.Lowered)+len(cordon.Queued)+len(cordon.To) > 0; !t.isActive {
+		return nil
+	}
+
+	// If this fails, nothing is renewed, and the limits expire.
+	repair, stores, err := throttle.FindRepair(ctx, p.Session.PD)
+	if err != nil {
+		return err
+	}
+
+	want := t.wantedLimits(p, cordon, stores, now)
+	if t.reportRepair(p, repair, len(want)+len(record.Lowered) > 0); repair != "" {
+		return t.write(ctx, p, record.Lowered, nil)
+	}
+
+	if t.monitor.Operation == "" {
+		return nil
+	}
+
+	lift := lists.Where(record.Lowered, func(l throttle.Limit) bool {
+		isWanted := slices.ContainsFunc(want, func(w throttle.Limit) bool { return w.Store == l.Store && w.Type == l.Type })
+		return !isWanted && (l.Owner == t.owner || len(p.AllStores().WithID(l.Store)) > 0 && l.Cause != throttle.Cordoned)
+	})
+
+	return t.write(ctx, p, lift, lists.Where(want, func(l throttle.Limit) bool { return record.NeedsWrite(l, now) }))
+}
+
+func (t *Throttler) setRecord(record *throttle.Record, now time.Time) {
+	t.record, t.readAt = record, now
+	t.monitor.watch.Schedules = record.Schedules(now)
+}
+
+// cordon returns the stores to keep Regions off. It is empty if there are none, or if PD lacks the means.
+func (t *Throttler) cordon(p *reconcile.Pass) throttle.Cordon {
+	spec, all := p.Spec(), p.AllStores()
+	queued := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp)
+	hasStarted := len(all.In(job.Pending)) < len(all)
+
+	if len(queued)+len(p.Stores.In(job.Offline)) == 0 || !canLower(p.Session.Snap, slices.Contains(spec.AcceptedRisks, throttle.RiskPermanent)) ||
+		!hasStarted && (len(spec.To) == 0 || len(queued.Where(t.MayStart)) == 0) {
+		return throttle.Cordon{}
+	}
+
+	// The forecast can be wrong about the stores that a Region may use, and the drain must not hang.
+	for _, w := range t.monitor.watch.Leaving() {
+		if w.IsStalled() && len(queued)+len(spec.To) > 0 && !slices.Contains(t.uncordoned, w.ID) {
+			t.uncordoned = append(t.uncordoned, w.ID)
+			p.Reportf("store %d has stalled, so every store may receive its Regions", w.ID)
+		}
+	}
+
+	if slices.ContainsFunc(t.monitor.watch.Leaving(), func(w progress.StoreWatch) bool { return slices.Contains(t.uncordoned, w.ID) }) {
+		return throttle.Cordon{}
+	}
+
+	return throttle.Cordon{Queued: queued.IDs(), To: spec.To}
+}
+
+func canLower(snap *cluster.Snapshot, acceptsPermanent bool) bool {
+	err := throttle.CheckSupported(snap)
+	return err == nil || errors.Is(err, throttle.ErrNoTTL) && acceptsPermanent
+}
+
+func (t *Throttler) wantedLimits(p *reconcile.Pass, cordon throttle.Cordon, stores cluster.Stores, now time.Time) []throttle.Limit {
+	var groups []placement.TargetGroup
+	if report := t.monitor.watch.Report; report != nil && report.Forecast != nil {
+		groups = report.Forecast.TargetGroups
+	}
+
+	want := cordon.Limits(stores, groups)
+
+	for _, s := range p.Stores {
+		settings := t.record.Settings[s.ID]
+		isLeaving := !stores[s.ID].Gone() && stores[s.ID].Leaving()
+
+		if l, ok := settings.Limit(s.ID, now); ok && isLeaving && canLower(p.Session.Snap, settings.AcceptsPermanent) {
+			want = append(want, l)
+		}
+	}
+
+	for i := range want {
+		want[i].Owner, want[i].Until = t.owner, now.Add(throttle.TTL)
+	}
+
+	return want
+}
+
+func (t *Throttler) reportRepair(p *reconcile.Pass, repair string, hasLimits bool) {
+	switch {
+	case repair != "" && t.repair == "" && hasLimits:
+		t.repair = repair
+		p.Session.Env.Warnf("%s, so ebb lifts every store limit that it has lowered: repairs come first", repair)
+	case repair == "" && t.repair != "":
+		t.repair = ""
+		p.Reportf("no Region needs a repair any more")
+	}
+}
+
+func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []throttle.Limit) error {
+	if len(lift)+len(lower) == 0 {
+		return nil
+	}
+
+	w := NewWriter(p.Session)
+	plan := change.NewPlan(cmp.Or(t.monitor.Operation, change.OpWatch), p.Session.Snap)
+
+	plan.Add(change.Step{
+		Kind:         StepThrottle,
+		Text:         fmt.Sprintf("lower %d store limits, and lift %d", len(lower), len(lift)),
+		ReleasesLock: true,
+		Do: func(ctx context.Context) (string, error) {
+			err := errors.Join(w.Lift(ctx, lift), w.Lower(ctx, lower))
+
+			if record, readErr := throttle.Read(ctx, w.Keys, w.Now); readErr == nil {
+				t.setRecord(record, w.Now)
+			}
+
+			return "", err
+		},
+	})
+
+	// Nothing may delay a repair, so this takes no lock.
+	return p.Apply(ctx, &reconcile.Change{Plan: plan, Unlocked: true, Housekeeping: true, Temporary: true})
+}
+
+// NewWriter returns a writer of limits for a session that has a snapshot.
+func NewWriter(sess *session.Session) throttle.Writer {
+	permanent := errors.Is(throttle.CheckSupported(sess.Snap), throttle.ErrNoTTL)
+	return throttle.Writer{PD: sess.PD, Keys: sess.State, Permanent: permanent, Now: sess.Env.Now()}
+}
+
+// Release lifts the limits of this process at the end of an operation, and deletes the settings of the stores
+// that have left. A pause outlasts the process, so its limit is extended to the end of the pause.
+func (t *Throttler) Release(ctx context.Context, p *reconcile.Pass) error {
+	if t.record == nil || len(t.record.Settings)+len(t.record.Lowered) == 0 {
+		return nil
+	}
+
+	w := NewWriter(p.Session)
+	left := p.AllStores().Where(func(s reconcile.Store) bool { return s.Phase >= job.Tombstone }).IDs()
+
+	var lift, extend []throttle.Limit
+
+	err := throttle.Update(ctx, w.Keys, w.Now, func(r *throttle.Record) {
+		r.Edit(left, func(s *throttle.Settings) { *s = throttle.Settings{} })
+		lift, extend = nil, nil
+
+		for _, l := range lists.Where(r.Lowered, func(l throttle.Limit) bool { return l.Owner == t.owner }) {
+			if pause := r.Settings[l.Store].Pause; pause != nil && l.Cause == throttle.Paused {
+				l.Owner, l.Until = "", pause.Until
+				extend = append(extend, l)
+			} else {
+				lift = append(lift, l)
+			}
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("lift the lowered store limits: %w", err)
+	}
+
+	if len(extend) > 0 {
+		p.Session.Env.Warnf("the pause continues without ebb, and can delay repairs until %s", throttle.FormatTime(extend[0].Until, w.Now))
+	}
+
+	if slices.ContainsFunc(lift, func(l throttle.Limit) bool { return l.Cause != throttle.Cordoned && !slices.Contains(left, l.Store) }) {
+		p.Session.Env.Warnf("without ebb, PD migrates the Regions outside the window and at its own speed")
+	}
+
+	return errors.Join(w.Lift(ctx, lift), w.Lower(ctx, extend))
+}

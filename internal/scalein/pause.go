@@ -1,0 +1,388 @@
+package scalein
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/drain"
+	"ebb/internal/failure"
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/job"
+	"ebb/internal/lists"
+	"ebb/internal/preflight"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/internal/throttle"
+	"ebb/internal/window"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// The names of the operations that change the throttle settings of a scale-in.
+const (
+	OpPause    = "pause"
+	OpUnpause  = "unpause"
+	OpThrottle = "throttle"
+)
+
+// StepSetThrottle stores throttle settings, and applies those that need no running process.
+const StepSetThrottle change.Kind = "set-throttle"
+
+// Schedule changes the window and the rate cap of a scale-in. The zero value changes neither.
+type Schedule struct {
+	// Window replaces the window if SetWindow is set; nil removes it.
+	Window    *window.Window
+	SetWindow bool
+	// Rate replaces the cap if SetRate is set; see [throttle.Settings].
+	Rate    float64
+	SetRate bool
+}
+
+func (s Schedule) applyTo(settings *throttle.Settings) {
+	if s.SetWindow {
+		settings.Window = s.Window
+	}
+
+	if s.SetRate {
+		settings.Rate = s.Rate
+	}
+}
+
+// isRestrictive reports whether the schedule sets a window or a cap.
+func (s Schedule) isRestrictive() bool { return s.Window != nil || s.Rate > 0 }
+
+// PauseOptions configure [Pause].
+type PauseOptions struct {
+	// Names select the stores; nil for all that are leaving or queued.
+	Names  []string
+	Until  time.Time
+	Reason string
+	Risks  []string
+}
+
+// Pause stops the migration of stores until a time, and keeps queued stores from starting. It refuses while
+// Regions need a repair.
+func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) error {
+	return changeThrottle(ctx, r, OpPause, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) error {
+		sess, ids := p.Session, p.Stores.IDs()
+		until := throttle.FormatTime(opts.Until, sess.Env.Now())
+
+		plan.Findings = []finding.Finding{checkCanLower(sess.Snap), checkNoRepair(ctx, sess), checkGuarded(ctx, p, until)}
+		plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
+		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
+
+		var limits []throttle.Limit
+
+		for _, s := range p.Stores.Except(reconcile.Store.IsUp) {
+			limits = append(limits, throttle.Limit{
+				Store: s.ID, Type: cluster.RemovePeer, Rate: throttle.Stopped, Cause: throttle.Paused, Until: opts.Until,
+			})
+		}
+
+		plan.Add(change.Step{
+			Kind:         StepSetThrottle,
+			Text:         fmt.Sprintf("pause %s until %s; the Regions that have moved stay where they are", cluster.StoresText(ids), until),
+			Undo:         advice.Unpause.On(sess.Flags, ids...).String(),
+			ReleasesLock: true,
+			Do: func(ctx context.Context) (string, error) {
+				err := editSettings(ctx, sess, ids, opts.Risks, func(s *throttle.Settings) {
+					s.Pause = &throttle.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: opts.Until.UTC()}
+				})
+				if err != nil {
+					return "", err
+				}
+
+				return "", drain.NewWriter(sess).Lower(ctx, limits)
+			},
+		})
+
+		return p.Apply(ctx, &reconcile.Change{
+			Plan:         plan,
+			Confirmation: &reconcile.Confirmation{Plan: plan, Question: "Pause the scale-in?"},
+			Unlocked:     true,
+			Housekeeping: true,
+			Recheck: func(ctx context.Context) ([]finding.Finding, error) {
+				return []finding.Finding{checkNoRepair(ctx, sess)}, nil
+			},
+		})
+	})
+}
+
+// Unpause ends the pause of the named stores; without names, of all. Without names it also restores every
+// limit that a process has left lowered on a PD without TTLs.
+func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error {
+	sess := r.Session()
+
+	nodes, err := sess.FindStores(names)
+	if err != nil {
+		return err
+	}
+
+	record, err := throttle.Read(ctx, sess.State, sess.Env.Now())
+	if err != nil {
+		return failure.Inconclusive.Wrap(err, "")
+	}
+
+	isSelected := func(id cluster.StoreID) bool { return len(names) == 0 || slices.Contains(session.StoreIDs(nodes), id) }
+	isLifted := func(l throttle.Limit) bool {
+		return isSelected(l.Store) && (l.Cause == throttle.Paused || l.IsPermanent())
+	}
+
+	var ids []cluster.StoreID
+
+	for _, s := range sess.Snap.Stores {
+		hasLimit := slices.ContainsFunc(record.Lowered, func(l throttle.Limit) bool { return l.Store == s.ID && isLifted(l) })
+		if hasLimit || isSelected(s.ID) && record.Settings[s.ID].Pause != nil {
+			ids = append(ids, s.ID)
+		}
+	}
+
+	if len(ids) == 0 {
+		r.Reportf("nothing to unpause: no scale-in is paused")
+		return nil
+	}
+
+	plan := change.NewPlan(OpUnpause, sess.Snap)
+	plan.View.Title = "end the pause of " + cluster.StoresText(ids)
+	plan.Add(change.Step{
+		Kind:         StepSetThrottle,
+		Text:         "end the pause of " + cluster.StoresText(ids) + ", and restore PD's store limits",
+		ReleasesLock: true,
+		Do: func(ctx context.Context) (string, error) {
+			return "", liftLimits(ctx, sess, ids, func(s *throttle.Settings) { s.Pause = nil }, isLifted)
+		},
+	})
+
+	return r.Run(ctx, reconcile.Operation{Name: OpUnpause, Propose: func(ctx context.Context, p *reconcile.Pass) error {
+		confirmation := &reconcile.Confirmation{Plan: plan, Question: "End the pause?"}
+		return p.Apply(ctx, &reconcile.Change{Plan: plan, Confirmation: confirmation, Unlocked: true, Housekeeping: true})
+	}}, sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return slices.Contains(ids, s.ID) }))
+}
+
+// Throttle changes the window and the rate cap of the named stores; without names, of all that are leaving or
+// queued. A running process applies them within seconds.
+func Throttle(ctx context.Context, r *reconcile.Reconciler, names []string, schedule Schedule, risks []string) error {
+	return changeThrottle(ctx, r, OpThrottle, names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) error {
+		sess, ids := p.Session, p.Stores.IDs()
+
+		if schedule.isRestrictive() {
+			plan.Findings = []finding.Finding{checkCanLower(sess.Snap), checkEnforced(ctx, p)}
+			plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, risks)...)
+		}
+
+		plan.View.Title = "change the schedule of " + cluster.StoresText(ids)
+		plan.Add(change.Step{
+			Kind:         StepSetThrottle,
+			Text:         fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), schedule.describe()),
+			ReleasesLock: true,
+			Do: func(ctx context.Context) (string, error) {
+				return "", editSettings(ctx, sess, ids, risks, schedule.applyTo)
+			},
+		})
+
+		confirmation := &reconcile.Confirmation{Plan: plan, Question: "Change the schedule?"}
+
+		return p.Apply(ctx, &reconcile.Change{Plan: plan, Confirmation: confirmation, Unlocked: true, Housekeeping: true})
+	})
+}
+
+func (s Schedule) describe() string {
+	var parts []string
+
+	switch {
+	case s.Window != nil:
+		parts = append(parts, "only during "+s.Window.String())
+	case s.SetWindow:
+		parts = append(parts, "at any time")
+	}
+
+	switch {
+	case s.Rate > 0:
+		parts = append(parts, fmt.Sprintf("at no more than %g a minute from each store", s.Rate))
+	case s.SetRate:
+		parts = append(parts, "without a rate cap")
+	}
+
+	return strings.Join(parts, ", ")
+}
+
+// changeThrottle runs an operation on stores that are leaving or queued.
+func changeThrottle(
+	ctx context.Context, r *reconcile.Reconciler, name string, names []string,
+	propose func(context.Context, *reconcile.Pass, *change.Plan) error,
+) error {
+	sess := r.Session()
+
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil {
+		return err
+	}
+
+	isActive := func(s *cluster.Store, _ time.Time) bool {
+		return s.Leaving() || s.State == cluster.Up && slices.ContainsFunc(jobs.Containing(topology.Node{Store: s}),
+			func(j *job.Job) bool { return j.Operation == change.OpScaleIn })
+	}
+
+	nodes := sess.FilterNodes(isActive)
+	if len(names) > 0 {
+		if nodes, err = sess.FindStores(names); err != nil {
+			return err
+		}
+	}
+
+	hint := advice.New("see what is running with: %v", advice.Display.On(sess.Flags)).Line()
+
+	for _, n := range nodes {
+		if !isActive(n.Store, sess.Snap.ReadAt) {
+			return failure.Refused.Wrap(fmt.Errorf("%s: %s is %s, and is not queued for a scale-in", name, n.Store, n.Store.StateName), hint)
+		}
+	}
+
+	if len(nodes) == 0 {
+		return failure.Refused.New(name+": no scale-in is running", hint)
+	}
+
+	return r.Run(ctx, reconcile.Operation{Name: name, Propose: func(ctx context.Context, p *reconcile.Pass) error {
+		return propose(ctx, p, change.NewPlan(name, sess.Snap))
+	}}, nodes)
+}
+
+func editSettings(ctx context.Context, sess *session.Session, ids []cluster.StoreID, risks []string, edit func(*throttle.Settings)) error {
+	return throttle.Update(ctx, sess.State, sess.Env.Now(), func(r *throttle.Record) {
+		r.Edit(ids, func(s *throttle.Settings) {
+			edit(s)
+			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(risks, throttle.RiskPermanent)
+		})
+	})
+}
+
+// liftLimits edits the settings of stores, and then lifts the selected limits.
+func liftLimits(
+	ctx context.Context, sess *session.Session, ids []cluster.StoreID, edit func(*throttle.Settings), isLifted func(throttle.Limit) bool,
+) error {
+	var lift []throttle.Limit
+
+	err := throttle.Update(ctx, sess.State, sess.Env.Now(), func(r *throttle.Record) {
+		r.Edit(ids, edit)
+		lift = lists.Where(r.Lowered, isLifted)
+	})
+	if err != nil {
+		return err
+	}
+
+	return drain.NewWriter(sess).Lift(ctx, lift)
+}
+
+// checkCanLower checks that PD can lower a store limit for a limited time.
+func checkCanLower(snap *cluster.Snapshot) finding.Finding {
+	f := finding.Finding{Name: "limit-ttl", Result: finding.Problem}
+
+	switch err := throttle.CheckSupported(snap); {
+	case err == nil:
+		f.Result, f.Summary = finding.OK, "PD drops a lowered store limit by itself"
+	case errors.Is(err, throttle.ErrNoTTL):
+		f.Summary, f.Risk = err.Error(), throttle.RiskPermanent
+		f.Next = advice.New("if you accept that: such a limit is listed by ebb display, and restored by %v", advice.Unpause.On(""))
+	default:
+		f.Summary, f.Next = err.Error(), advice.Text("set store-limit-version to v1, or let PD set the speed")
+	}
+
+	return f
+}
+
+// checkNoRepair checks that no lowered limit would delay a repair now.
+func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
+	f := finding.Finding{Name: "repair", Next: advice.New("find the cause with: %v", advice.Diagnose.On(sess.Flags))}
+
+	switch why, _, err := throttle.FindRepair(ctx, sess.PD); {
+	case err != nil:
+		f.Result, f.Summary = finding.Unknown, "could not find out whether Regions need a repair: "+err.Error()
+	case why != "":
+		f.Result, f.Summary = finding.Problem, why+", and a pause would delay the repair of Regions"
+	default:
+		f.Result, f.Summary, f.Next = finding.OK, "no Region needs a repair", advice.Advice{}
+	}
+
+	return f
+}
+
+// checkGuarded warns if no process would lift a pause for a repair.
+func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
+	unguarded := unfollowedStores(ctx, p, p.Stores.Except(reconcile.Store.IsUp))
+	if len(unguarded) == 0 {
+		return finding.Finding{Name: "guard", Result: finding.OK, Summary: "a running ebb lifts the pause for a repair; if it dies, the migration continues"}
+	}
+
+	if throttle.CheckSupported(p.Session.Snap) != nil {
+		until = "ebb unpause is run"
+	}
+
+	return finding.Finding{
+		Name:    "guard",
+		Result:  finding.Warning,
+		Stores:  unguarded,
+		Summary: "no ebb process runs this scale-in: if a store dies, the pause can delay repairs until " + until,
+		Next:    advice.New("to lift the pause as soon as a repair is needed, keep this running: %v", advice.Watch.On(p.Session.Flags)),
+	}
+}
+
+// checkEnforced warns if no process would apply a window or a cap.
+func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
+	unfollowed := unfollowedStores(ctx, p, p.Stores)
+	if len(unfollowed) == 0 {
+		return finding.Finding{Name: "guard", Result: finding.OK, Summary: "a running ebb applies the schedule; if it dies, the migration continues"}
+	}
+
+	return finding.Finding{
+		Name:    "guard",
+		Result:  finding.Warning,
+		Stores:  unfollowed,
+		Summary: "the schedule applies only while ebb runs the scale-in, and no process runs that of " + cluster.StoresText(unfollowed),
+		Next:    advice.ScaleIn.On(p.Session.Flags, unfollowed...).With(advice.Wait).Advice(),
+	}
+}
+
+// unfollowedStores returns the stores for which the audit log shows no running scale-in. If the log cannot be
+// read, that is all of them.
+func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.Stores) []cluster.StoreID {
+	operations, _ := state.Operations(ctx, p.Session.State)
+
+	return lists.Without(stores.IDs(), func(id cluster.StoreID) bool {
+		return slices.ContainsFunc(operations, func(o state.Operation) bool {
+			return o.Result == state.Running && o.Command == change.OpScaleIn &&
+				slices.ContainsFunc(o.Stores, func(s state.StoreRef) bool { return s.ID == id })
+		})
+	})
+}
+
+// NoteThrottles reports what a table of the stores does not show: limits without a TTL, which stay until they are
+// restored, and settings that are not in force. Read errors are ignored.
+func NoteThrottles(ctx context.Context, sess *session.Session) {
+	now := sess.Env.Now()
+	record, _ := throttle.Read(ctx, sess.State, now)
+
+	var permanent []cluster.StoreID
+
+	for _, l := range lists.Where(record.Lowered, throttle.Limit.IsPermanent) {
+		permanent = lists.AppendNew(permanent, l.Store)
+	}
+
+	if len(permanent) > 0 {
+		sess.Env.Warnf("ebb has lowered %s of %s, which PD does not restore by itself; to restore: %v",
+			humanize.PluralWord(len(permanent), "a limit", "limits"), cluster.StoresText(permanent), advice.Unpause.On(sess.Flags))
+	}
+
+	for _, n := range sess.LeavingNodes() {
+		if hold := record.Settings[n.Store.ID].DescribeHold(now); hold != "" && record.Holds(now)[n.Store.ID] == "" {
+			sess.Env.Warnf("%s should be %s, but its Regions move: a repair is needed, or no ebb runs the scale-in", n.Store, hold)
+		}
+	}
+}

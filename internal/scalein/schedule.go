@@ -1,0 +1,237 @@
+package scalein
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/failure"
+	"ebb/internal/humanize"
+	"ebb/internal/lists"
+	"ebb/internal/placement"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/internal/throttle"
+	"ebb/internal/tune"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// This file adds the window, the rate cap and the target stores to the plan of a scale-in.
+
+// lowersLimits reports whether the options ask for a lowered limit.
+func (o *Options) lowersLimits() bool { return o.Schedule.isRestrictive() || len(o.To) > 0 }
+
+// findTargets resolves the names of the stores that are to receive the Regions of the leaving nodes.
+func findTargets(sess *session.Session, names []string, leaving []topology.Node) ([]cluster.StoreID, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+
+	nodes, err := sess.FindStores(names)
+	if err != nil {
+		return nil, failure.InvalidInput.Wrap(fmt.Errorf("find the target stores: %w", err), "")
+	}
+
+	for _, n := range nodes {
+		var why string
+
+		switch s := n.Store; {
+		case slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store != nil && l.Store.ID == s.ID }):
+			why = "it is scaled in itself"
+		case s.State != cluster.Up:
+			why = "it is " + s.StateName
+		case !slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store == nil || l.Store.Engine() == s.Engine() }):
+			why = "no " + s.Engine().Name() + " store is scaled in"
+		default:
+			continue
+		}
+
+		return nil, failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: %s", n.Store, why),
+			advice.New("name Up stores that stay; %v lists them", advice.Display.On(sess.Flags)).Line())
+	}
+
+	return session.StoreIDs(nodes), nil
+}
+
+// addSchedule describes the throttling in the plan of a confirmation, and stores the settings on approval.
+// A new job starts without the window and the cap of an earlier, cancelled scale-in of its stores.
+func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation, leaving reconcile.Stores) {
+	sess, plan := p.Session, c.Plan
+
+	record := sess.Throttles(ctx, sess.Snap) // the throttler reads it again before a store starts
+
+	isNew := func(s reconcile.Store) bool { return s.IsUp() && o.request != nil && o.request.Previous == nil }
+	edit := func(r *throttle.Record) {
+		r.Edit(leaving.Where(isNew).IDs(), func(s *throttle.Settings) { *s = throttle.Settings{} })
+		r.Edit(leaving.IDs(), func(s *throttle.Settings) {
+			o.Schedule.applyTo(s)
+			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, throttle.RiskPermanent)
+		})
+	}
+
+	isStored := len(record.Settings) > 0
+	if !isStored {
+		record.Settings = make(map[cluster.StoreID]throttle.Settings)
+	}
+
+	edit(record)
+
+	settings := record.Settings[leaving[0].ID]
+	o.isHeld = settings.Window != nil || settings.Pause != nil
+	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
+	plan.View.Targets = o.describeTargets(sess, plan, leaving)
+
+	if !isStored && !o.Schedule.isRestrictive() {
+		return
+	}
+
+	next := c.OnApproved
+	c.OnApproved = func(ctx context.Context) error {
+		if err := throttle.Update(ctx, sess.State, sess.Env.Now(), edit); err != nil || next == nil {
+			return err
+		}
+
+		return next(ctx)
+	}
+}
+
+func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings throttle.Settings) (lines []string) {
+	now := sess.Env.Now()
+
+	if schedule := (Schedule{Window: settings.Window, Rate: settings.Rate}); schedule.isRestrictive() {
+		lines = append(lines, "Regions move "+schedule.describe())
+	}
+
+	if hold := settings.DescribeHold(now); hold != "" {
+		lines = append(lines, hold)
+	}
+
+	if lines == nil {
+		return nil
+	}
+
+	if f := plan.Forecast; f != nil && f.UnknownTimeReason == "" && f.CountBlocked(0) == 0 {
+		work := max(f.AtLeast, o.durationAtRate(plan, settings.Rate))
+		plan.FinishAt = settings.Finish(now, work).UTC().Truncate(time.Second)
+
+		lines = append(lines, fmt.Sprintf("finished on %s at the earliest, after %s of migration",
+			throttle.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
+	}
+
+	return append(lines, "ebb lifts these limits for a repair; if ebb dies, the migration continues")
+}
+
+// durationAtRate returns how long the stores of a plan need under a rate cap; 0 without one.
+func (o *operation) durationAtRate(plan *change.Plan, rate float64) time.Duration {
+	if rate == 0 {
+		return 0
+	}
+
+	regions := 0
+
+	for _, s := range plan.Stores {
+		if o.OneByOne {
+			regions += s.Regions
+		} else {
+			regions = max(regions, s.Regions)
+		}
+	}
+
+	return time.Duration(float64(regions) * plan.Forecast.Cost / rate * float64(time.Minute))
+}
+
+func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, leaving reconcile.Stores) (lines []string) {
+	canLower := throttle.CheckSupported(sess.Snap) == nil || slices.Contains(o.Risks, throttle.RiskPermanent)
+
+	switch fresh := emptyTargets(sess.Snap, plan); {
+	case len(o.To) > 0:
+		lines = append(lines, cluster.StoresText(o.To)+"; other stores only where a placement rule or a repair needs them")
+
+		if needed := neededBesides(sess.Snap, plan, o.To); len(needed) > 0 {
+			lines = append(lines, "the placement rules also need "+cluster.StoresText(needed))
+		}
+
+		return append(lines, "the other stores are not balanced meanwhile; if ebb dies, PD chooses the targets again")
+
+	case len(fresh) > 0 && canLower && o.request != nil:
+		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",
+			cluster.StoresText(fresh), humanize.PluralWord(len(fresh), "is", "are"), advice.To(fresh...)))
+	}
+
+	switch {
+	case !o.OneByOne || len(leaving) < 2:
+	case canLower:
+		lines = append(lines, "queued stores receive no Regions while ebb runs")
+	default:
+		lines = append(lines, "queued stores can receive Regions: "+throttle.CheckSupported(sess.Snap).Error())
+	}
+
+	return lines
+}
+
+// emptyShare is the share of a leaving store's Regions below which a store counts as new.
+const emptyShare = 0.2
+
+// minRegionsForAdvice is the number of Regions below which copying some of them twice does not matter.
+const minRegionsForAdvice = 50
+
+// emptyTargets returns the target stores of a plan that have almost no Regions, if others would receive too.
+func emptyTargets(snap *cluster.Snapshot, plan *change.Plan) []cluster.StoreID {
+	f := plan.Forecast
+	if f == nil || f.Regions < minRegionsForAdvice {
+		return nil
+	}
+
+	fresh := lists.Where(f.TargetStores, func(id cluster.StoreID) bool {
+		return float64(snap.Store(id).RegionCount) < emptyShare*float64(f.Regions)/float64(len(plan.Stores))
+	})
+	if len(fresh) == len(f.TargetStores) {
+		return nil
+	}
+
+	return fresh
+}
+
+// neededBesides returns the stores that have to receive Regions although they are not among the targets.
+func neededBesides(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.StoreID) []cluster.StoreID {
+	if plan.Forecast == nil {
+		return nil
+	}
+
+	closed := throttle.Cordon{To: targets}.Limits(cluster.IndexStores(snap.Stores), plan.Forecast.TargetGroups)
+
+	return lists.Without(plan.Forecast.TargetStores, func(id cluster.StoreID) bool {
+		return slices.Contains(targets, id) || slices.ContainsFunc(closed, func(l throttle.Limit) bool { return l.Store == id })
+	})
+}
+
+// slowDownForTargets corrects the duration in a plan for the stores that will receive nothing.
+func slowDownForTargets(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.StoreID) {
+	f := plan.Forecast
+	if f == nil || len(targets) == 0 {
+		return
+	}
+
+	open, perMinute := slices.Concat(targets, neededBesides(snap, plan, targets)), 0.0
+
+	for _, id := range open {
+		limit := tune.ConfiguredLimit(snap, id).AddPeer
+		if limit <= 0 {
+			return // unlimited
+		}
+
+		perMinute += limit
+	}
+
+	need := float64(f.Regions) * f.Cost
+	if duration := time.Duration(need / perMinute * float64(time.Minute)); duration > f.AtLeast && f.UnknownTimeReason == "" {
+		f.AtLeast = duration
+		f.AtBest = max(f.AtBest, time.Duration(need/max(perMinute, f.Fastest*float64(len(open)))*float64(time.Minute)))
+		f.Slowest = placement.Bottleneck{Stores: open, Need: need, Have: perMinute, Regions: f.Regions}
+		plan.Estimate = placement.EstimateOf(f.AtLeast, f.Slowest)
+	}
+}
