@@ -20,6 +20,9 @@ import (
 // registerCompletions sets up shell completion for c and its subcommands. A completion that fails returns
 // no candidates and prints nothing. --accept-risk and --cluster-id are deliberately not completed: the
 // user must take their values from the plan.
+//
+// Call it only to answer a completion request: cobra keeps the functions, and with them the whole command, in a
+// global map for the life of the process.
 func registerCompletions(env *Env, c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		registerCompletions(env, sub)
@@ -35,7 +38,9 @@ func registerCompletions(env *Env, c *cobra.Command) {
 	_ = c.RegisterFlagCompletionFunc("node", nodes) // fails if the command has no such flag
 
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if takesFile(f) {
+		if values := f.Annotations[valuesAnnotation]; values != nil {
+			_ = c.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(values, noFiles))
+		} else if takesFile(f) {
 			_ = c.RegisterFlagCompletionFunc(f.Name,
 				cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault))
 		}
@@ -44,8 +49,10 @@ func registerCompletions(env *Env, c *cobra.Command) {
 
 // completeValues completes a flag from a fixed list.
 func completeValues(c *cobra.Command, flag string, values ...string) {
-	_ = c.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, noFiles)) // the flag exists
+	_ = c.Flags().SetAnnotation(flag, valuesAnnotation, values) // the flag exists
 }
+
+const valuesAnnotation = "ebb_values"
 
 const noFiles = cobra.ShellCompDirectiveNoFileComp
 

@@ -54,6 +54,10 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	env.resetForCommand()
 
 	root := newRoot(env)
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		registerCompletions(env, root)
+	}
+
 	root.SetArgs(joinJQArgs(args))
 	env.command, _, _ = root.Find(joinJQArgs(args))
 
@@ -182,8 +186,6 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 	root.SetHelpCommand(help)
 	root.AddCommand(help, newKubeCommand(env), newShellCommand(env), newVersionCommand(env), newCompletionCommand(env))
 	root.AddCommand(newTopics()...)
-
-	registerCompletions(env, root)
 
 	return root
 }

@@ -205,6 +205,7 @@ func completeLine(env *Env, line string) (offers []string) {
 	lineEnv.resetForCommand() // each line can name another cluster
 
 	root := newRoot(lineEnv)
+	registerCompletions(lineEnv, root)
 	root.SetOut(&out)
 	root.SetErr(io.Discard)
 	root.SetArgs(slices.Concat([]string{cobra.ShellCompRequestCmd}, words, []string{line[at:]}))

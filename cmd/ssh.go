@@ -31,8 +31,7 @@ func registerSSHFlags(c *cobra.Command, s *session.SSHOptions) {
 
 	f := c.Flags()
 	f.Var((*sshTypeFlag)(&s.Type), "ssh", "SSH `TYPE`: builtin, system or none (default: the topology's ssh_type)")
-	_ = c.RegisterFlagCompletionFunc("ssh", // fails only for an unknown flag
-		cobra.FixedCompletions([]string{"builtin", "system", "none"}, cobra.ShellCompDirectiveNoFileComp))
+	completeValues(c, "ssh", "builtin", "system", "none")
 	f.StringVar(&s.User, "ssh-user", "", "log in as this `USER` (default: the topology's user)")
 	f.StringSliceVarP(&s.IdentityFiles, "identity-file", "i", nil, "private key `FILE`s to log in with")
 	f.StringSliceVar(
