@@ -42,7 +42,6 @@ const (
 	adviceAccepted = "accepted" // its dry run has succeeded
 	adviceExempt   = "exempt"   // it parses, and adviceExemptions has a reason not to run it
 	adviceUnknown  = "unknown"  // its dry run needs a PD or a host that does not respond
-	adviceKnown    = "known"    // its dry run is refused, and knownRefusals lists that
 	adviceWrong    = "wrong"
 )
 
@@ -59,24 +58,6 @@ var adviceExemptions = []struct {
 	{regexp.MustCompile(`^ {14}COMMAND$`), "a plan offers it until the store is Tombstone, which the same run awaits"},
 	{regexp.MustCompile(`if all PDs have lost their data: COMMAND`), "its condition does not hold"},
 	{regexp.MustCompile(`if it was removed after the backup, .* COMMAND`), "its condition does not hold"},
-}
-
-// knownRefusals lists advice that ebb gives although the command is refused. Each entry is a defect to
-// fix; do not add any. A pattern matches the line, a newline, and the output of the dry run.
-var knownRefusals = []*regexp.Regexp{
-	// With -u alone, the advice to prune or resume lacks the topology.
-	regexp.MustCompile(`prune needs the topology`),
-	// The advice to scale in does not run the preflight checks first.
-	regexp.MustCompile(`(PD can replace it|permanently lost|without loss|offline first|take it out with|Regions first): COMMAND`),
-	// ebb check does not test whether the topology can be edited.
-	regexp.MustCompile(`(?s)^Next \(asks first\): COMMAND.*(list in brackets|middle of a scale-out)`),
-	// The advice lacks -N, or the proof that the command will ask for.
-	regexp.MustCompile(`(?s)start with: COMMAND.*no node given`),
-	regexp.MustCompile(`(?s)(to delete that as well|to clean up): COMMAND.*could not check (ownership|host)`),
-	// The advice to fence does not inspect the hosts first.
-	regexp.MustCompile(`(?s)(never start them again|hint: take it out again): COMMAND.*ebb: fence: `),
-	// The job has been cancelled by the time the command is run.
-	regexp.MustCompile(`(?s)^  COMMAND\n.*resume: there is no job`),
 }
 
 // recommendation is a command of ebb that was found in the output.
@@ -267,14 +248,7 @@ func (v *adviceVerifier) evaluate(r recommendation) (outcome, detail string) {
 		}
 	}
 
-	outcome, detail = v.dryRun(r.args)
-	if outcome == adviceWrong && slices.ContainsFunc(knownRefusals, func(known *regexp.Regexp) bool {
-		return known.MatchString(r.line + "\n" + detail)
-	}) {
-		return adviceKnown, detail
-	}
-
-	return outcome, detail
+	return v.dryRun(r.args)
 }
 
 // dryRun runs a command with --dry-run, on a copy of the local state and with a clock of its own.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/advice"
 	"ebb/internal/audit"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
@@ -24,11 +25,15 @@ type auditDocument struct {
 	audit.History
 }
 
-// nextCommandByState maps each unfinished state of a store to a format that suggests the next command.
-var nextCommandByState = map[string]string{
-	cluster.StateOffline:   "To follow the scale-in of %s: ebb watch %s",
-	cluster.StateTombstone: "To delete the data of %s: ebb prune %s",
-	audit.StateNotClean:    "The host of %s is not clean. If it comes back: ebb prune %s",
+// nextCommandByState maps each unfinished state of a store to the next command, and to a format that
+// takes the stores and that command.
+var nextCommandByState = map[string]struct {
+	format string
+	action advice.Action
+}{
+	cluster.StateOffline:   {"To follow the scale-in of %s: %v", advice.Watch},
+	cluster.StateTombstone: {"To delete the data of %s: %v", advice.Prune},
+	audit.StateNotClean:    {"The host of %s is not clean. If it comes back: %v", advice.Prune},
 }
 
 func newAuditCommand(env *Env) *cobra.Command {
@@ -107,23 +112,26 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	}
 
 	todo := make(map[string][]cluster.StoreID)
+	commands := make(map[string]advice.Command)
 
 	for _, s := range doc.Stores {
 		if s.ReplacedBy != 0 {
 			env.printMessage(kindNote, "store %d now has the address of store %d, so there is nothing to prune there",
 				s.ReplacedBy, s.ID)
-		} else if next := nextCommandByState[s.State]; next != "" {
-			todo[next] = append(todo[next], s.ID)
+		} else if next, ok := nextCommandByState[s.State]; ok {
+			todo[next.format] = append(todo[next.format], s.ID)
+			commands[next.format] = next.action.On(flags)
 		}
 	}
 
 	for _, next := range slices.Sorted(maps.Keys(todo)) {
-		env.Streams.Err.Hang("", fmt.Sprintf(next, cluster.StoresText(todo[next]), flags))
+		env.Streams.Err.Hang("", fmt.Sprintf(next, cluster.StoresText(todo[next]), commands[next]))
 	}
 
 	for _, h := range doc.Hosts {
 		if h.ID == 0 { // a node that never registered as a store
-			env.printMessage(kindNote, nextCommandByState[audit.StateNotClean], h.Address, flags)
+			next := nextCommandByState[audit.StateNotClean]
+			env.printMessage(kindNote, next.format, h.Address, next.action.On(flags))
 		}
 	}
 

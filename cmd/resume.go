@@ -9,7 +9,6 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/fence"
-	"ebb/internal/job"
 	"ebb/internal/prune"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
@@ -74,7 +73,7 @@ func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) err
 		opts := fence.RemoveOptions{Fence: o.options(nil), Timeout: o.timeout, Interval: o.interval}
 		return fence.ResumeRemoval(ctx, r, request, opts, nodes)
 
-	case r.Session().File == nil && j.Spec.Target() == job.Removed:
+	case r.Session().File == nil && j.NeedsTopology():
 		return failure.InvalidInput.New(pruneNeedsTopology, "name a tiup cluster, or use -t topology.yaml")
 
 	case j.Operation == change.OpPrune:

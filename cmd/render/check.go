@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ebb/internal/change"
+	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
@@ -52,12 +53,22 @@ func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
 	}
 
 	if possible {
-		printNext(o, r.Stores, view)
+		printNext(o, r.Stores, r.TopologyErr, view)
 	}
 }
 
-// printNext prints the command that scales in the stores.
-func printNext(o *ui.Output, stores []change.PlannedStore, view change.View) {
+// printNext prints the command that scales in the stores, or why it could not edit the topology.
+func printNext(o *ui.Output, stores []change.PlannedStore, topologyErr error, view change.View) {
+	if topologyErr != nil {
+		o.Line(ui.Yellow, "A scale-in cannot edit the topology yet: "+topologyErr.Error())
+
+		for _, hint := range failure.Hints(topologyErr) {
+			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", hint)
+		}
+
+		return
+	}
+
 	o.Hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+joinStoreIDs(stores))
 }
 
@@ -142,7 +153,7 @@ func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 
 	if len(c.Best) > 0 {
 		o.Blank()
-		printNext(o, c.Best[0].Stores, view)
+		printNext(o, c.Best[0].Stores, c.TopologyErr, view)
 	}
 }
 

@@ -37,7 +37,7 @@ func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		if j.State == reconcile.JobInterrupted || j.State == reconcile.JobStopped {
-			o.Hang("", advice.New("To continue: %v", advice.Resume.On(flags).With(advice.Job(j.ID))).Line())
+			o.Hang("", advice.New("To continue: %v", j.ResumeCommand(flags)).Line())
 		}
 	}
 }

@@ -47,12 +47,25 @@ func (a Action) On(clusterArgs string, stores ...cluster.StoreID) Command {
 	return Command{Action: a, Cluster: clusterArgs, Stores: stores}
 }
 
+// CheckScaleIn returns the advice to use in place of [ScaleIn] for stores whose preflight checks have not
+// run. ebb check runs them, and prints either the scale-in command or what prevents it.
+func CheckScaleIn(clusterArgs string, stores ...cluster.StoreID) Advice {
+	return New("check the scale-in with %v", Check.On(clusterArgs, stores...))
+}
+
+// CheckFence returns the advice to use in place of [Fence] for stores whose hosts have not been inspected.
+// The dry run inspects them, and prints what to do about a store that ebb cannot stop.
+func CheckFence(clusterArgs string, stores ...cluster.StoreID) Advice {
+	return New("%v, then the same without %v", Fence.On(clusterArgs, stores...).With(DryRun), DryRun)
+}
+
 // Command is a command line of ebb.
 type Command struct {
 	Action Action
 
 	// Cluster holds the arguments with which this run selected the cluster and logged in to its
-	// hosts, such as "prod --ssh system". They are opaque, and already quoted for a shell.
+	// hosts, such as "prod --ssh system". They are already quoted for a shell, and begin with -u only
+	// if they name no topology.
 	Cluster string
 
 	// Args are positional arguments other than the cluster, such as the ID of a Region.
@@ -63,6 +76,10 @@ type Command struct {
 	Nodes  []string
 
 	Options []Option
+
+	// NeedsTopology is set if the command needs the topology for a reason that its action and options do
+	// not show, such as the job that it resumes.
+	NeedsTopology bool
 }
 
 // With returns a copy of the command with more options.
@@ -95,8 +112,21 @@ func (c Command) Has(option Option) bool { return slices.Contains(c.Options, opt
 // Advice returns advice that consists of the command alone.
 func (c Command) Advice() Advice { return New("%v", c) }
 
-// String returns the command line, quoted for a POSIX shell.
+// lacksTopology reports whether the command deletes data, but selects the cluster by its PD alone. Only the
+// topology has the directories of a store.
+func (c Command) lacksTopology() bool {
+	needsTopology := c.NeedsTopology || c.Action == Prune || c.Has(ThenPrune)
+	return needsTopology && strings.HasPrefix(c.Cluster, "-u ")
+}
+
+// String returns the command line, quoted for a POSIX shell. If the command needs a topology that this run
+// does not have, the line has a placeholder for the cluster, and is followed by where to run it.
 func (c Command) String() string {
+	if c.lacksTopology() {
+		c.Cluster = "CLUSTER"
+		return c.String() + " (on the machine that has the topology)"
+	}
+
 	words := []string{"ebb", string(c.Action), c.Cluster, shellword.Join(c.Args...)}
 
 	var selected []string

@@ -51,7 +51,7 @@ var examples = []example{
 		inspected(2, Process{State: "not-found"}), inspected(3, Process{State: "inactive"})),
 	given("D23 two on one machine", `problem .* => on h2: systemctl start tikv.service$`, silent(hour, 2, 3),
 		inspected(2, Process{State: "inactive"}), inspected(3, Process{State: "inactive", Name: "h2", Unit: "other.service"})),
-	given("D23 damaged, and not needed", `problem .* damaged => ebb scale-in CLUSTER -N 2 --prune$`,
+	given("D23 damaged, and not needed", `problem .* damaged => .* ebb check CLUSTER -N 2, then: ebb scale-in CLUSTER -N 2 --prune$`,
 		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "Corruption"})),
 	given("D23 damaged, and PD lacks Regions", `problem .* damaged => keep its disk`, gap,
 		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "Corruption"})),

@@ -148,7 +148,7 @@ func checkReturnedStores(a *analyzer) {
 			a.report(problem, "%s", DescribeReturnedStore(s, leaders)).
 				withStores(storeList{s}, a.describeHeartbeat).
 				withEvidence("status port: it leads %s", regions(leaders)).
-				withAdvice(RemovalCommand(s, leaders, a.flags()).Advice())
+				withAdvice(RemovalAdvice(s, leaders, a.flags()))
 		}
 	}
 }
@@ -165,14 +165,14 @@ func DescribeReturnedStore(s *cluster.Store, leaders int) string {
 	return text
 }
 
-// RemovalCommand returns the command that removes a rejoined store. The store is fenced if it has leaders unknown
+// RemovalAdvice returns how to remove a rejoined store. The store is fenced if it has leaders unknown
 // to PD or has no Regions. Otherwise it is scaled in, so that PD migrates its Regions.
-func RemovalCommand(s *cluster.Store, leaders int, flags string) advice.Command {
+func RemovalAdvice(s *cluster.Store, leaders int, flags string) advice.Advice {
 	if leaders <= s.LeaderCount && s.RegionCount > 0 {
-		return advice.ScaleIn.On(flags, s.ID)
+		return advice.CheckScaleIn(flags, s.ID)
 	}
 
-	return advice.Fence.On(flags, s.ID)
+	return advice.CheckFence(flags, s.ID)
 }
 
 // checkEarlyTombstones reports Tombstone stores that still have peers. PD 9.0 and later set Tombstone

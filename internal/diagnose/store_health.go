@@ -116,13 +116,19 @@ var nonVotingCauses = []string{"hanging-disk", "process-state", "cut-off-store"}
 
 // scaleInAdvice recommends scaling in the stores, after adding one if necessary. PD refuses a scale-in
 // that leaves fewer Up stores, dead ones included, than replicas (ErrStoresNotEnough, 4.0 to master).
+// The other preflight checks have not run for these stores, so ebb check comes first.
 func (a *analyzer) scaleInAdvice(stores storeList, options ...advice.Option) advice.Advice {
 	command := a.command(advice.ScaleIn, stores...).With(options...)
 	if len(a.staying.withEngine(cluster.TiKV).without(stores)) < a.replication.MaxReplicas {
 		return advice.New("add a TiKV store, then: %v", command)
 	}
 
-	return command.Advice()
+	check := advice.CheckScaleIn(a.flags(), stores.ids()...)
+	if len(options) == 0 {
+		return check
+	}
+
+	return advice.New("%v, then: %v", check, command)
 }
 
 // checkFullStores reports Regions blocked by a full store, data that does not fit, and stores that are low

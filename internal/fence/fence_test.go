@@ -136,7 +136,7 @@ const (
 func TestFenceWatchesHeartbeats(t *testing.T) {
 	runCases(t, newFencing, (*fencing).fence, []testCase{
 		{"all is well", func(*fencing) {}, "FENCED", "mask", "after 30s"},
-		{"recent", func(f *fencing) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb scale-in"},
+		{"recent", func(f *fencing) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
 		{"none yet", func(f *fencing) {
 			f.Store.LastHeartbeat = time.Time{}
 		}, inconclusive, "", "no heartbeat yet"},
@@ -353,7 +353,7 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 		}, "FENCED", "mask", "can be stopped and masked"},
 		{"it was removed, and is back", func(f *fencing) {
 			*f.Store, f.Returned = clustertest.TiKV(4), map[cluster.StoreID]int{4: 0}
-		}, refused, "", "ebb scale-in prod -N 4"},
+		}, refused, "", "ebb check prod -N 4"},
 	})
 }
 

@@ -328,7 +328,7 @@ func (f *Fencer) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative
 			"name all dead TiKV and TiFlash stores at once. First make sure that none of them runs, "+
 				"and never start them again: %v. Follow the recovery with: "+
 				"%s unsafe remove-failed-stores show",
-			advice.Fence.On(f.Site.Request.Cluster, cluster.StoreIDs(dead)...), pdctl),
+			advice.CheckFence(f.Site.Request.Cluster, cluster.StoreIDs(dead)...), pdctl),
 		Costs: "recent writes to these Regions can be lost, a Region without any copy becomes empty, " +
 			"and indexes can differ from rows. Run ADMIN CHECK TABLE afterwards, " +
 			"or restore the tables from a backup. This cannot be undone",

@@ -44,7 +44,7 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 
 	runCases(t, newFencing, (*fencing).forceRemove, []testCase{
 		{"all is well", func(*fencing) {}, done, "mask, " + forced, "none of 2 Regions"},
-		{"Up", func(f *fencing) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb scale-in"},
+		{"Up", func(f *fencing) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
 		{"Tombstone", func(f *fencing) { clustertest.Tombstone(f.Store) }, refused, "", "ebb prune"},
 		{"Offline after the plan", func(f *fencing) {
 			f.AfterApproval = func() { clustertest.Offline(f.Store) }

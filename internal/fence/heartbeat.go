@@ -34,20 +34,20 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 	switch {
 	case s.Address == "" && !s.PhysicallyDestroyed:
 		found.Summary = s.String() + " cannot be fenced: PD has no valid address of it"
-		found.Next = advice.New("let PD replace its peers, which takes no address: %v", f.Command(advice.ScaleIn))
+		found.Next = advice.New("let PD replace its peers, which takes no address: %v", f.CheckScaleIn())
 
 	case !heard:
 		found.Result = finding.Unknown
 		found.Summary = s.String() + ": PD has received no heartbeat yet, " +
 			"so it is unknown how long the store has been down"
 		found.Next = advice.New("wait a minute and run the command again; "+
-			"if the store never starts, take it offline: %v", f.Command(advice.ScaleIn))
+			"if the store never starts, take it offline: %v", f.CheckScaleIn())
 
 	case age > cluster.DisconnectedAfter, s.Disconnected(), f.stopsAlive:
 		return nil
 
 	default:
-		instead := advice.New("take it offline without loss: %v", f.Command(advice.ScaleIn))
+		instead := advice.New("take it offline without loss: %v", f.CheckScaleIn())
 		if s.Leaving() {
 			instead = advice.New("follow its scale-in, which loses nothing: %v", advice.Watch.On(f.Site.Request.Cluster))
 		}
@@ -121,8 +121,8 @@ func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
 
 		case last.HeartbeatAdvance(first, one.StoreID) != 0:
 			one.AddFinding(finding.Problem, "heartbeat", one.String()+" sent a heartbeat while it was watched",
-				advice.New("run the command again; if the store runs, take it offline with %v",
-					one.Command(advice.ScaleIn)))
+				advice.New("run the command again; if the store runs, take it offline: %v",
+					one.CheckScaleIn()))
 
 		case !others:
 			one.AddFinding(finding.Unknown, "heartbeat",

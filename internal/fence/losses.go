@@ -364,12 +364,17 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 }
 
 // SuddenLossFindings returns the findings for the loss of running stores. The advice is to start those of
-// the dead stores that the Regions need.
+// the dead stores that the Regions need, or else to scale in. canLeave is set if the preflight checks of
+// that scale-in have passed.
 func (l *Losses) SuddenLossFindings(
-	clusterArgs string, tables map[cluster.Table]diagnose.TableInfo, dead []*cluster.Store,
+	clusterArgs string, canLeave bool, tables map[cluster.Table]diagnose.TableInfo, dead []*cluster.Store,
 ) []finding.Finding {
 	next := advice.New("do not switch them off; a scale-in moves the Regions first: %v",
 		advice.ScaleIn.On(clusterArgs, l.Stores...))
+	if !canLeave {
+		next = advice.New("do not switch them off; to see what prevents a scale-in: %v", advice.Check.On(clusterArgs, l.Stores...))
+	}
+
 	dead = l.filterNeeded(dead)
 	if len(dead) > 0 {
 		next = advice.Text("start " + humanize.Join(dead, ", ") + "; until then, do not switch off any other store")

@@ -82,7 +82,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 		return nil
 	}
 
-	next = next.Or(advice.New("let PD move these Regions away first: %v", advice.ScaleIn.On(f.Site.Request.Cluster, back...)))
+	next = next.Or(advice.New("let PD move these Regions away first: %v", advice.CheckScaleIn(f.Site.Request.Cluster, back...)))
 
 	slices.Sort(stopped)
 	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.EvaluateSuddenLoss).findings(next)

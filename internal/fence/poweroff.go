@@ -18,7 +18,7 @@ import (
 func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) {
 	obstacle, next := f.hookObstacle(ctx)
 	evidence := slices.Concat([]string{identity.Summary}, identity.Evidence, f.probeEvidence, f.occupants.Obstacles)
-	replace := advice.New("PD can replace it: %v", f.Command(advice.ScaleIn))
+	replace := advice.New("PD can replace it: %v", f.CheckScaleIn())
 
 	switch {
 	case f.openPorts != nil: // --accept-risk cannot override this

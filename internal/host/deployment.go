@@ -149,6 +149,11 @@ func (d *Deployment) Command(action advice.Action) advice.Command {
 	return action.On(d.Site.Request.Cluster, d.StoreID)
 }
 
+// CheckScaleIn returns the advice to check whether the store can be scaled in.
+func (d *Deployment) CheckScaleIn() advice.Advice {
+	return advice.CheckScaleIn(d.Site.Request.Cluster, d.StoreID)
+}
+
 // HasUserUnits reports whether the cluster runs as systemd user units.
 func (d *Deployment) HasUserUnits() bool {
 	return d.Site.Inventory.Global.SystemdMode == topology.UserUnits

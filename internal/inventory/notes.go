@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/advice"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
@@ -115,10 +116,10 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	case inv.EarlyTombstones[s.ID].Regions > 0: // reported by describeConditions
 
 	case in == nil && uncleaned:
-		return "host not cleaned yet: NODES. If it comes back: ebb prune " + inv.Flags
+		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.Flags).String()
 
 	case in != nil && s.Gone():
-		return "Tombstone: NODES. Delete data and services: ebb prune " + inv.Flags
+		return "Tombstone: NODES. Delete data and services: " + advice.Prune.On(inv.Flags).String()
 
 	case in != nil && s.Leaving() && !marked && byTiup:
 		return "Offline in PD, but not marked offline in the topology: NODES. ebb scale-in marks it"
@@ -136,7 +137,7 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 		return "removed, and nothing is left to do: NODES. PD lists such stores as Tombstone for 30 days"
 
 	case topology.Successor(inv.Snapshot.Stores, s) == nil:
-		return "Tombstone in PD, but not in the topology: NODES. Clean its host: ebb prune " + inv.Flags
+		return "Tombstone in PD, but not in the topology: NODES. Clean its host: " + advice.Prune.On(inv.Flags).String()
 	}
 
 	return ""

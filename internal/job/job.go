@@ -18,6 +18,8 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
+	"ebb/internal/change"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/pdclient/cluster"
@@ -273,6 +275,19 @@ func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 func (s *Spec) Covers(other *Spec) bool {
 	common := other.Narrow(s)
 	return encode(&common) == encode(new(other.Clone()))
+}
+
+// NeedsTopology reports whether the job deletes data, which it cannot find without the topology.
+func (j *Job) NeedsTopology() bool {
+	return j.Operation != change.OpForceRemove && j.Spec.Target() == Removed
+}
+
+// ResumeCommand returns the command that resumes the job. See [advice.Command] for clusterArgs.
+func (j *Job) ResumeCommand(clusterArgs string) advice.Command {
+	c := advice.Resume.On(clusterArgs).With(advice.Job(j.ID))
+	c.NeedsTopology = j.NeedsTopology()
+
+	return c
 }
 
 // Digest identifies what a job approves: 32 hexadecimal digits of a SHA-256 sum. It changes when a store

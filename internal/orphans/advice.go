@@ -10,7 +10,7 @@ import (
 func (s *Survey) advise(o *operators.Orphan) advice.Advice {
 	flags, region := s.apply.Cluster, o.RegionID.String()
 	apply := advice.OrphansApply.On(flags).With(s.apply.Options...)
-	takeOut := advice.New("take the store out with %v", advice.ScaleIn.On(flags, o.StoreID))
+	takeOut := advice.New("take the store out: %v", advice.CheckScaleIn(flags, o.StoreID))
 
 	switch o.Reason {
 	case string(cluster.RemovalMalformed):

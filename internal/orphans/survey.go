@@ -150,7 +150,7 @@ func (s *Survey) selectStores() error {
 		if store := s.snap.Store(id); !store.Gone() {
 			return failure.InvalidInput.New(
 				fmt.Sprintf("%v: the store is %s in PD, so its peers are no orphans", advice.OnlyStore(id), store.StateName),
-				fmt.Sprintf("take it out with: %v", advice.ScaleIn.On(s.sess.Flags, id)))
+				fmt.Sprintf("take it out: %v", advice.CheckScaleIn(s.sess.Flags, id)))
 		}
 
 		s.apply = s.apply.With(advice.OnlyStore(id))

@@ -217,7 +217,7 @@ func (r *resumer) checkStores(
 		next := advice.New("start it; if it was removed after the backup, remove it again with %v",
 			advice.ForceRemove.On(sess.Flags, s.ID))
 		if !gap && stats.PeerCount[s.ID] == 0 {
-			next = advice.New("no Region has a peer there, so do not start it: %v", advice.ScaleIn.On(sess.Flags, s.ID))
+			next = advice.New("no Region has a peer there, so do not start it: %v", advice.CheckScaleIn(sess.Flags, s.ID))
 		}
 
 		addProblem("silent", fmt.Sprint("no heartbeats from store ", s.ID), next, s.ID)

@@ -74,4 +74,6 @@ type Request struct {
 	// Topology is the path of the topology file, or empty if there is no file to edit.
 	Topology string
 	Editor   TopologyEditor
+	// TopologyErr is why the topology cannot be edited. Only ebb check sets it; other commands refuse.
+	TopologyErr error
 }

@@ -138,7 +138,7 @@ func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 
 	s := counts.Stores[td.StoreID]
 	if !s.Gone() {
-		next = advice.New("take it offline first: %v", td.Command(advice.ScaleIn))
+		next = advice.New("take it offline first: %v", td.CheckScaleIn())
 		if s.Leaving() {
 			next = advice.New("wait until PD has moved its Regions: %v", advice.Watch.On(td.Site.Request.Cluster))
 		}

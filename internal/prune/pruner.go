@@ -201,7 +201,8 @@ func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
 		if pr.Unattended && c.Retained != nil { // nobody has seen this plan
 			env := &p.Session.Env
 			env.Warnf("not deleted on %s, as it was not on the list that was agreed to: %s", c.Instance.Host, strings.Join(c.Retained, ", "))
-			env.Hintf("to delete that as well: %v", advice.Prune.On(p.Session.Flags).WithNodes(c.Key()))
+			env.Hintf("to see whether ebb can delete that as well: %v",
+				advice.Prune.On(p.Session.Flags).WithNodes(c.Key()).With(advice.DryRun))
 			p.MarkRetained(storesOf(c, p.Stores))
 		}
 	}

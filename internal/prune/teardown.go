@@ -127,7 +127,7 @@ func (td *Teardown) warnKept() {
 	for _, part := range td.Retained {
 		td.AddFinding(finding.Warning, "paths",
 			fmt.Sprintf("%s stays on %s: it was not on the list that was agreed to", part, td.Instance.Host),
-			advice.New("to delete it as well: %v", td.Site.PruneWith.WithNodes(td.name())))
+			advice.New("to see whether ebb can delete it as well: %v", td.Site.PruneWith.WithNodes(td.name()).With(advice.DryRun)))
 	}
 }
 

@@ -197,8 +197,8 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 	findings = slices.Clone(findings)
 
 	next := advice.Text("run the command again to see and approve the new warning")
-	if id := p.r.jobID(); id != "" && p.r.op.Unattended {
-		next = advice.New("see and approve the new warning: %v", advice.Resume.On(p.Session.Flags).With(advice.Job(id)))
+	if j := p.r.approvedJob(); j != nil && p.r.op.Unattended {
+		next = advice.New("see and approve the new warning: %v", j.ResumeCommand(p.Session.Flags))
 	}
 
 	for i := range findings {

@@ -69,6 +69,22 @@ func (r *Reconciler) jobID() string {
 	return r.approval.job.ID
 }
 
+// approvedJob returns a copy of the job with the spec that this process has approved, or nil if the approval
+// is not stored in PD.
+func (r *Reconciler) approvedJob() *job.Job {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.approval.job == nil {
+		return nil
+	}
+
+	approved := *r.approval.job
+	approved.Spec = r.approval.spec
+
+	return &approved
+}
+
 // confirm asks for the approval of a plan, and stores it.
 func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	c.Plan.View.AfterChanges = r.HasChanged()
@@ -338,7 +354,7 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 			s.cancelled = true
 
 			if r.stopQueueLocked() {
-				r.halted = cmp.Or(r.halted, r.cancelledError(stored, entry))
+				r.halted = cmp.Or(r.halted, r.cancelledError(entry))
 			}
 
 		case s.Phase == job.Pending && !entry.Cancelled.StopsQueue && r.op.Name == change.OpScaleIn:
@@ -346,24 +362,24 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 			cancelled = append(cancelled, *entry)
 
 		default:
-			r.haltLocked(s, r.cancelledError(stored, entry))
+			r.haltLocked(s, r.cancelledError(entry))
 		}
 	}
 
 	// The store can have been cancelled before this process started.
 	if stopper := stored.Spec.QueueStopper(); stopper != nil && r.stopQueueLocked() {
-		r.halted = cmp.Or(r.halted, r.cancelledError(stored, stopper))
+		r.halted = cmp.Or(r.halted, r.cancelledError(stopper))
 	}
 
 	return !r.approval.spec.Covers(&before), cancelled
 }
 
-func (r *Reconciler) cancelledError(j *job.Job, entry *job.StoreSpec) error {
-	resume := advice.Resume.On(r.flags).With(advice.Job(j.ID))
-
+// cancelledError reports the cancellation that stops a job. The hint is not ebb resume, because the job may
+// be finished or deleted when this run ends; ebb jobs prints that command for a job that remains.
+func (r *Reconciler) cancelledError(entry *job.StoreSpec) error {
 	return failure.Cancelled.Wrap(
 		fmt.Errorf("%s has cancelled %s, which stops the job", actorOf(entry.Cancelled), entry),
-		advice.New("to continue with the queued stores, if there are any: %v", resume).Line())
+		advice.New("to continue with the queued stores, if there are any, see: %v", advice.Jobs.On(r.flags)).Line())
 }
 
 func (r *Reconciler) haltLocked(s *Store, err error) {

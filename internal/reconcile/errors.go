@@ -110,7 +110,8 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 
 	if rest := session.NodeNames(r.unfinished().Nodes()); len(rest) > 0 {
 		last := len(lines) - 1
-		cleanUp := advice.New("to clean up: %v", advice.Prune.On(r.session.Flags).WithNodes(rest...))
+		cleanUp := advice.New("to clean up: resolve what is reported above, then run %v",
+			advice.Prune.On(r.session.Flags).WithNodes(rest...))
 		lines[last] = failure.WithHint(lines[last], cleanUp.Line())
 	}
 

@@ -236,7 +236,7 @@ func (r *Reconciler) outcome() error {
 	if stopper := r.approval.spec.QueueStopper(); r.halted == nil && slices.ContainsFunc(r.stores, isLeftOut) {
 		r.halted = errStoresFailed
 		if stopper != nil {
-			r.halted = r.cancelledError(r.approval.job, stopper)
+			r.halted = r.cancelledError(stopper)
 		}
 	}
 

@@ -49,7 +49,7 @@ func (r *Reconciler) PrepareResume(ctx context.Context, id, digest string) (*Job
 	if r.config.DryRun {
 		request.Preapproved = true // the plan has to show what the digest approves
 		r.Reportf("to approve this job without a prompt: %v",
-			advice.Resume.On(r.flags).With(advice.Job(j.ID), advice.Yes, advice.Digest(j.Digest())))
+			j.ResumeCommand(r.flags).With(advice.Yes, advice.Digest(j.Digest())))
 	}
 
 	nodes, err := jobs.RemainingNodes(r.session, j)
@@ -95,7 +95,7 @@ func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
 // verifyApproval returns an error unless the digest, or else this machine, proves that a job was approved.
 func (r *Reconciler) verifyApproval(jobs *Jobs, j *job.Job, digest string) error {
 	review := advice.New("confirm the plan at a terminal, or review it and its digest with: %v",
-		advice.Resume.On(r.flags).With(advice.Job(j.ID), advice.DryRun)).Line()
+		j.ResumeCommand(r.flags).With(advice.DryRun)).Line()
 
 	if digest == j.Digest() {
 		return nil

@@ -32,6 +32,8 @@ type CheckReport struct {
 	Stores []change.PlannedStore `json:"stores"`
 	Leave  LeaveReport           `json:"leave"`
 	Loss   LossReport            `json:"loss"`
+	// TopologyErr is why the stores cannot be marked offline in the topology, or nil.
+	TopologyErr error `json:"-"`
 }
 
 // A LeaveReport holds the results of the preflight checks of a scale-in.
@@ -62,18 +64,22 @@ func NewCheckReport(
 ) *CheckReport {
 	p := newPlanner(change.OpCheck, snap, &req)
 
-	loss := losses.SuddenLossFindings(req.Cluster, tables, cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+	leave := p.checkLeaving(report)
+
+	dead := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
-	}))
+	})
+	loss := losses.SuddenLossFindings(req.Cluster, leave.Answer == cluster.Yes && req.TopologyErr == nil, tables, dead)
 
 	// As with the last TiFlash replica, the cluster survives: TiKV still serves all data.
 	loss = append(loss, p.WarnOfComputeNodes()...)
 
 	return &CheckReport{
-		CheckHead: p.newHeader("check"),
-		Stores:    p.Plan.Stores,
-		Leave:     p.checkLeaving(report),
-		Loss:      LossReport{Answer: answerOf(loss), Findings: loss, Losses: losses},
+		CheckHead:   p.newHeader("check"),
+		Stores:      p.Plan.Stores,
+		Leave:       leave,
+		TopologyErr: req.TopologyErr,
+		Loss:        LossReport{Answer: answerOf(loss), Findings: loss, Losses: losses},
 	}
 }
 

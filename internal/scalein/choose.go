@@ -31,6 +31,8 @@ type Choice struct {
 	// Common holds the findings that most candidates share, and that therefore concern the cluster. The
 	// Stores field of each names one such candidate.
 	Common []finding.Finding `json:"-"`
+	// TopologyErr is why the best store cannot be marked offline in the topology, or nil.
+	TopologyErr error `json:"-"`
 }
 
 // A Scenario is the forecast for scaling in a set of stores together. Its findings are sorted by severity

@@ -59,7 +59,10 @@ func EvaluateStores(
 
 	tables := sess.TableNames(ctx, losses.Tables())
 
-	report := NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, sess.NewRequest(nodes))
+	req := sess.NewRequest(nodes)
+	req.TopologyErr = checkTopology(sess, nodes)
+
+	report := NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
 	if len(opts.Hosts) > 0 {
 		report.Loss.addMachines(ctx, sess, opts.Hosts)
 	}
@@ -102,5 +105,28 @@ func RankStores(
 		}), err
 	}
 
-	return Choose(sess.Snap, sess.NewRequest(nodes), opts.MaxSetSize, opts.All, evaluate)
+	choice, err := Choose(sess.Snap, sess.NewRequest(nodes), opts.MaxSetSize, opts.All, evaluate)
+	if err != nil {
+		return nil, err
+	}
+
+	if len(choice.Best) > 0 {
+		best := lists.Where(nodes, func(n topology.Node) bool { return n.Store.ID == choice.Best[0].Stores[0].ID })
+		choice.TopologyErr = checkTopology(sess, best)
+	}
+
+	return choice, nil
+}
+
+// checkTopology returns the error with which a scale-in of the nodes would refuse to edit the topology.
+func checkTopology(sess *session.Session, nodes []topology.Node) error {
+	if sess.File == nil {
+		return nil
+	}
+
+	if err := sess.File.CheckScaleOut(); err != nil {
+		return err
+	}
+
+	return sess.CheckEditable(nodes, false)
 }

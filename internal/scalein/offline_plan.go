@@ -80,7 +80,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 	return p.Plan
 }
 
-// dropOwnAdvice removes advice to run this same scale-in, since it already performs the remediation.
+// dropOwnAdvice removes advice to run or check this same scale-in, since it already performs the remediation.
 func (p *planner) dropOwnAdvice(report *diagnose.Report) {
 	if len(report.Futile)+len(report.Stuck) == 0 {
 		return
@@ -88,7 +88,9 @@ func (p *planner) dropOwnAdvice(report *diagnose.Report) {
 
 	isOther := func(id cluster.StoreID) bool { return !p.IsTarget[id] }
 	isOwn := func(c advice.Command) bool {
-		return c.Action == advice.ScaleIn && !slices.ContainsFunc(c.Stores, isOther) &&
+		isScaleIn := c.Action == advice.ScaleIn || c.Action == advice.Check && len(c.Stores) > 0
+
+		return isScaleIn && !slices.ContainsFunc(c.Stores, isOther) &&
 			(p.Request.EvictLeader || !c.Has(advice.EvictLeader))
 	}
 

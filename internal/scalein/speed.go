@@ -45,7 +45,7 @@ type RestorePlan struct {
 func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runtime Runtime) error {
 	nodes := r.Session().LeavingNodes()
 	if len(nodes) == 0 {
-		start := advice.ScaleIn.On(r.Session().Flags).With(advice.Wait, advice.Tune)
+		start := advice.ScaleIn.On(r.Session().Flags).WithNodes("NODE").With(advice.Wait, advice.Tune)
 		return failure.Refused.New("tune apply: no scale-in is running", advice.New("start with: %v", start).Line())
 	}
 

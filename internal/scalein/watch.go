@@ -85,7 +85,7 @@ func findLeaving(ctx context.Context, sess *session.Session, names []string) ([]
 	}
 
 	if len(leaving) == 0 && err != nil {
-		start := advice.New("start with: %v", advice.ScaleIn.On(sess.Flags, session.StoreIDs(nodes)...))
+		start := advice.New("to start one, %v", advice.CheckScaleIn(sess.Flags, session.StoreIDs(nodes)...))
 		return nil, failure.Refused.Wrap(fmt.Errorf("watch: %w", err), start.Line())
 	}
 
@@ -114,9 +114,5 @@ func reportTombstones(r *reconcile.Reconciler, started time.Time) {
 
 // remindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start.
 func remindToPrune(r *reconcile.Reconciler, ids []cluster.StoreID) {
-	if sess := r.Session(); sess.File != nil {
-		r.Reportf("Before the cluster is restarted, run: %v", advice.Prune.On(sess.Flags, ids...))
-	} else {
-		r.Reportf("Before the cluster is restarted, run on the machine that has its topology: %v", advice.Prune.On("CLUSTER", ids...))
-	}
+	r.Reportf("Before the cluster is restarted, run: %v", advice.Prune.On(r.Session().Flags, ids...))
 }

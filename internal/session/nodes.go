@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/failure"
 	"ebb/internal/host"
 	"ebb/internal/lists"
@@ -46,8 +47,8 @@ func (sess *Session) FindStores(names []string) ([]topology.Node, error) {
 		if nodes[i].Store == nil {
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
-				fmt.Sprintf("restart it if it is to join; to remove it: ebb prune %s -N %s",
-					sess.Flags, nodes[i].Name()),
+				fmt.Sprintf("restart it if it is to join; to remove it: %v",
+					advice.Prune.On(sess.Flags).WithNodes(nodes[i].Name())),
 			)
 		}
 	}

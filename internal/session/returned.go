@@ -185,6 +185,6 @@ func (sess *Session) WarnReturnedStores(ctx context.Context) {
 	back := sess.ReturnedStores(ctx)
 	for _, id := range slices.Sorted(maps.Keys(back)) {
 		sess.Env.Warnf("%s", diagnose.DescribeReturnedStore(sess.Snap.Store(id), back[id]))
-		sess.Env.Hintf("take it out again: %s", diagnose.RemovalCommand(sess.Snap.Store(id), back[id], sess.Flags))
+		sess.Env.Hintf("take it out again: %s", diagnose.RemovalAdvice(sess.Snap.Store(id), back[id], sess.Flags))
 	}
 }

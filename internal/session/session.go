@@ -156,7 +156,8 @@ func (o *Options) IsNamed() bool {
 	return o.Cluster != "" || o.TopologyPath != "" || len(o.PDEndpoints) > 0
 }
 
-// Flags returns the shell-quoted arguments that name the same cluster, for use in hints.
+// Flags returns the shell-quoted arguments that name the same cluster, for use in hints. The
+// topology comes first, which package advice relies on.
 func (o *Options) Flags() string {
 	flags := formatFlag("", o.Cluster) + formatFlag(" -t", o.TopologyPath) + formatFlag(" -u", strings.Join(o.PDEndpoints, ","))
 	if o.UseProxy {
