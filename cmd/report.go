@@ -3,8 +3,10 @@ package cmd
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -131,7 +133,12 @@ func (o *historyOptions) resolveClusterID(ctx context.Context, env *Env, args []
 // writePage writes the report as HTML. It refuses to overwrite a file that is not a report,
 // and leaves the file untouched if renderPage fails.
 func writePage(path string, renderPage func(io.Writer) error) error {
-	if old, _ := os.ReadFile(path); len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
+	old, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrPermission) { // it need not be a report
+		return err
+	}
+
+	if len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
 		return failure.InvalidInput.New(
 			path+" exists, and is not a report of ebb",
 			"name another file, or delete this one first",
