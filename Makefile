@@ -155,7 +155,7 @@ uninstall: ## remove the installed files
 	rm -f $(MANDIR)/man1/ebb.1 $(MANDIR)/man1/ebb-*.1 $(MANDIR)/man7/ebb-*.7
 
 deps: ## install the Debian packages that are missing for the tests and the demo
-	@.ci/deps git jq tmux ssh sshd sudo $(if $(RACE),gcc)
+	@.ci/deps git jq tmux ssh sshd sudo curl prometheus promtool prometheus-alertmanager $(if $(RACE),gcc)
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

@@ -13,7 +13,8 @@ import (
 type forceRemoveOptions struct {
 	fenceOptions
 	waitOptions
-	risks []string
+	risks          []string
+	keepMonitoring bool
 }
 
 func newForceRemoveCommand(env *Env) *cobra.Command {
@@ -56,6 +57,7 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler, f fence.Options) error {
 				return fence.ForceRemove(ctx, r, fence.RemoveOptions{
 					Fence: f, Risks: opts.risks, Timeout: opts.timeout, Interval: opts.interval,
+					KeepMonitoring: opts.keepMonitoring,
 				})
 			})
 		},
@@ -63,6 +65,7 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 
 	opts.fenceOptions.register(c)
 	opts.waitOptions.register(c)
+	registerKeepMonitoring(c, &opts.keepMonitoring)
 	registerRisks(c, &opts.risks)
 
 	return c

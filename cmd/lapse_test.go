@@ -183,6 +183,9 @@ func (s *script) Close() {}
 
 func (s *script) Host(_ context.Context, address string, _ bool) (host.Runner, error) {
 	name, _, _ := strings.Cut(address, ":")
+	if name == prometheusHostName {
+		return new(prometheusHost), nil
+	}
 
 	h := s.hosts[name]
 	if h != nil && h.onLogin != nil {

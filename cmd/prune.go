@@ -16,6 +16,7 @@ import (
 type pruneOptions struct {
 	changeOptions
 	session.SSHOptions
+	keepMonitoring  bool
 	keepData        bool
 	skipUnreachable bool
 	destroyed       bool
@@ -79,6 +80,7 @@ with its old data. PD drops a record by itself after 30 days.` +
 
 	opts.changeOptions.register(c)
 	registerSSHFlags(c, &opts.SSHOptions)
+	registerKeepMonitoring(c, &opts.keepMonitoring)
 	c.Flags().BoolVar(&opts.keepData, "keep-data", false, "rename the directories instead of deleting them")
 
 	c.Flags().BoolVar(&opts.skipUnreachable, "skip-unreachable", false,
@@ -102,6 +104,10 @@ with its old data. PD drops a record by itself after 30 days.` +
 	return c
 }
 
+func registerKeepMonitoring(c *cobra.Command, keep *bool) {
+	c.Flags().BoolVar(keep, "keep-monitoring", false, "do not remove the targets of the stores from Prometheus")
+}
+
 // parseConfirmedDirs parses the values of --confirm-dir.
 func (o *pruneOptions) parseConfirmedDirs() ([]prune.HostDir, error) {
 	var dirs []prune.HostDir
@@ -121,6 +127,7 @@ func (o *pruneOptions) parseConfirmedDirs() ([]prune.HostDir, error) {
 func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconciler, confirmed []prune.HostDir) error {
 	opts := prune.Options{
 		Names:           o.nodes,
+		KeepMonitoring:  o.keepMonitoring,
 		KeepData:        o.keepData,
 		SkipUnreachable: o.skipUnreachable,
 		Destroyed:       o.destroyed,

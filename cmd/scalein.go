@@ -27,6 +27,8 @@ type scaleInOptions struct {
 	to            []string
 	scheduleFlags scheduleFlags
 	schedule      scalein.Schedule
+
+	keepMonitoring bool
 }
 
 func newScaleInCommand(env *Env) *cobra.Command {
@@ -87,6 +89,10 @@ fast as disks and networks can: for a cluster that is not in use.` +
 				opts.topologyRequiredReason = pruneNeedsTopology
 			}
 
+			if opts.keepMonitoring && !opts.prune {
+				return failure.InvalidInput.New("--keep-monitoring has no effect without --prune", "add --prune, or leave the flag out")
+			}
+
 			if err := opts.checkTune(); err != nil {
 				return err
 			}
@@ -108,6 +114,7 @@ fast as disks and networks can: for a cluster that is not in use.` +
 	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "wait for each store before the next one begins")
 	c.Flags().StringSliceVar(&opts.to, "to", nil, "wait, and send the Regions to these `NODES` where the placement rules allow")
 	opts.scheduleFlags.register(c)
+	registerKeepMonitoring(c, &opts.keepMonitoring)
 	registerRisks(c, &opts.risks)
 	registerSSHFlags(c, &opts.ssh)
 
@@ -146,6 +153,8 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 	}
 
 	opts := scalein.Options{
+		KeepMonitoring: o.keepMonitoring,
+
 		Names:       names,
 		Target:      job.Offline,
 		OneByOne:    o.oneByOne,

@@ -123,9 +123,17 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		o.Hang("Will be removed: ", strings.Join(records, ", "))
 	}
 
+	for _, s := range lists.Where(pending, isMonitoringStep) {
+		o.Hang("Will be removed from Prometheus: ", s.Object)
+	}
+
 	if plan.View.FollowUp != "" {
 		o.Hang("", plan.View.FollowUp)
 	}
+}
+
+func isMonitoringStep(s change.Step) bool {
+	return s.Kind == change.StepRemoveTargets || s.Kind == change.StepRemoveStaleTargets
 }
 
 // printProofs prints the proof of directory ownership, one line per store.
@@ -154,7 +162,7 @@ func HostSummary(o *ui.Output, outcomes []change.Outcome) {
 	for _, outcome := range outcomes {
 		if outcome.Result == change.Done {
 			made = append(made, outcome.Step)
-		} else if outcome.Result != change.AlreadyDone {
+		} else if outcome.Result != change.AlreadyDone && !isMonitoringStep(outcome.Step) { // that has its own warning
 			undone++
 		}
 	}

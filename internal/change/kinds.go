@@ -43,5 +43,11 @@ const (
 	StepRemoveTombstone Kind = "remove-tombstone"
 )
 
+// Step kinds that remove targets from Prometheus.
+const (
+	StepRemoveTargets      Kind = "remove-targets"
+	StepRemoveStaleTargets Kind = "remove-stale-targets" // retries the step of an earlier run
+)
+
 // StepRemoveFromTopology removes nodes from the topology file. Both prune and force-remove use it.
 const StepRemoveFromTopology Kind = "remove-from-topology"

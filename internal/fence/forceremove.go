@@ -22,6 +22,8 @@ type RemoveOptions struct {
 	Fence Options
 	// Risks name the refusals to override.
 	Risks []string
+	// KeepMonitoring leaves the configuration of Prometheus unchanged.
+	KeepMonitoring bool
 	// Timeout limits the wait for PD; 0 means no limit. Interval is the polling interval.
 	Timeout, Interval time.Duration
 }
@@ -34,6 +36,8 @@ type removal struct {
 	RemoveOptions
 	// plan is nil before the stores were checked.
 	plan *ForceRemovePlan
+	// earlier is the spec of the job that this run continues, unless a person confirms the plan.
+	earlier *job.Spec
 }
 
 // ForceRemove fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
@@ -66,6 +70,7 @@ func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconc
 	}
 
 	opts.Risks = request.Previous.Spec.AcceptedRisks
+	opts.KeepMonitoring = !request.Previous.Spec.RemovesTargets()
 
 	return (&removal{RemoveOptions: opts}).run(ctx, r, request, nodes)
 }
@@ -73,6 +78,10 @@ func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconc
 func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, nodes []topology.Node) error {
 	resume := advice.New("to go on: %v", advice.ForceRemove.On(r.Session().Flags, session.StoreIDs(nodes)...))
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
+
+	if request.Previous != nil && (request.Preapproved || !r.IsInteractive()) {
+		o.earlier = &request.Previous.Spec
+	}
 
 	return r.Run(ctx, reconcile.Operation{
 		Name:    change.OpForceRemove,
@@ -117,6 +126,8 @@ func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	confirmation, approved := o.confirmation(p.Stores), false
+	o.addTargetSteps(p, f.Site, &confirmation.Spec)
+
 	confirmation.OnApproved = func(context.Context) error {
 		approved = true
 		return nil
@@ -208,6 +219,8 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 	if err := p.Halted(); err != nil { // keep the nodes: Regions still need their data
 		return reconcile.Fail(err)
 	}
+
+	o.dropUnapprovedTargetSteps(new(p.Spec()))
 
 	if o.plan.Forget.PendingSteps() > 0 {
 		if err := p.Session.File.Reload(); err != nil { // a node may have been added to the file during the wait

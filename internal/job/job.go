@@ -100,6 +100,8 @@ type StoreSpec struct {
 	Deletions []string `json:"deletions,omitempty"`
 	// KeepData renames the directories instead of deleting them.
 	KeepData bool `json:"keep_data,omitempty"`
+	// RemoveTargets approves the removal of the store, and of the exporters in Deletions, from Prometheus.
+	RemoveTargets bool `json:"remove_targets,omitempty"`
 	// Cancelled is set once the store was taken out of the job.
 	Cancelled *Cancellation `json:"cancelled,omitempty"`
 }
@@ -213,6 +215,11 @@ func (s *Spec) Target() Phase {
 	return target
 }
 
+// RemovesTargets reports whether the removal from Prometheus is approved for any store.
+func (s *Spec) RemovesTargets() bool {
+	return slices.ContainsFunc(s.Stores, func(store StoreSpec) bool { return store.RemoveTargets })
+}
+
 // QueueStopper returns the store whose cancellation has stopped the queue, or nil.
 func (s *Spec) QueueStopper() *StoreSpec {
 	for i, store := range s.Stores {
@@ -258,6 +265,7 @@ func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 	narrowed := *s
 	narrowed.Target = min(s.Target, other.Target)
 	narrowed.KeepData = s.KeepData || other.KeepData
+	narrowed.RemoveTargets = s.RemoveTargets && other.RemoveTargets
 	narrowed.Deletions = nil
 
 	if s.Host == other.Host {

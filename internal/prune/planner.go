@@ -10,6 +10,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/host"
+	"ebb/internal/monitoring"
 	"ebb/internal/preflight"
 	"ebb/internal/state"
 	"ebb/internal/statusapi"
@@ -43,6 +44,9 @@ type Planner struct {
 	Disks state.Disks
 	// Confirmed are the directories that are removed although evidence is missing.
 	Confirmed []HostDir
+
+	// Monitoring is required if a scope has RemoveTargets.
+	Monitoring *monitoring.Editor
 
 	// Status queries the status port of a store. It returns nil if there is no response.
 	Status func(ctx context.Context, h host.Runner, address string) *statusapi.StoreStatus

@@ -15,6 +15,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
+	"ebb/internal/monitoring"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/topology"
@@ -26,6 +27,8 @@ type Options struct {
 	Names []string
 	// KeepData renames the directories instead of deleting them.
 	KeepData bool
+	// KeepMonitoring leaves the configuration of Prometheus unchanged.
+	KeepMonitoring bool
 	// SkipUnreachable removes the nodes of unreachable hosts from the topology, and defers their teardown.
 	SkipUnreachable bool
 	// Destroyed states that the machines no longer exist.
@@ -71,6 +74,7 @@ func Resume(
 ) error {
 	spec := &request.Previous.Spec
 	opts := Options{SkipUnreachable: spec.SkipUnreachable, Destroyed: spec.Destroyed, SSH: ssh}
+	opts.KeepMonitoring = !spec.RemovesTargets()
 	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive()}
 
 	return t.run(ctx, r, nodes)
@@ -91,7 +95,7 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topo
 	}, nodes)
 
 	if r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
-		RemindOfMonitoring(r)
+		pr.RemindOfMonitoring(r)
 	}
 
 	return err
@@ -99,7 +103,7 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topo
 
 // OfferRetained offers to delete the files that the last operation retained because they were not approved
 // at its start. It does nothing unless the session is interactive.
-func OfferRetained(ctx context.Context, r *reconcile.Reconciler, ssh *session.SSHOptions) error {
+func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) error {
 	withheld := r.Stores().Where(func(s reconcile.Store) bool { return s.HasRetainedFiles })
 	if len(withheld) == 0 || !r.IsInteractive() {
 		return nil
@@ -107,7 +111,7 @@ func OfferRetained(ctx context.Context, r *reconcile.Reconciler, ssh *session.SS
 
 	err := r.Reopen(ctx)
 	if err == nil {
-		err = Run(ctx, r, Options{Names: session.NodeNames(withheld.Nodes()), SSH: ssh})
+		err = Run(ctx, r, Options{Names: session.NodeNames(withheld.Nodes()), KeepMonitoring: pr.Options.KeepMonitoring, SSH: pr.Options.SSH})
 	}
 
 	if err == nil || errors.Is(err, failure.ErrDeclined) {
@@ -117,10 +121,10 @@ func OfferRetained(ctx context.Context, r *reconcile.Reconciler, ssh *session.SS
 	return failure.Partial.Wrap(err, "")
 }
 
-// RemindOfMonitoring prints the tiup commands that remain to be run after nodes were removed.
-func RemindOfMonitoring(r *reconcile.Reconciler) {
+// RemindOfMonitoring prints the tiup command that updates Prometheus, if nodes were removed without that edit.
+func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
 	t := r.Session().Topology
-	if len(t.WithRole("prometheus")) == 0 {
+	if !pr.keptTargets.Load() || !monitoring.IsDeployed(t) {
 		return
 	}
 
@@ -129,7 +133,7 @@ func RemindOfMonitoring(r *reconcile.Reconciler) {
 		name = "<cluster-name>"
 	}
 
-	r.ReportOnce("Prometheus still asks the removed nodes. Last step: tiup cluster reload " + name + " -R prometheus")
+	r.ReportOnce("Prometheus still scrapes the removed nodes; to remove them: tiup cluster reload " + name + " -R prometheus")
 }
 
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have

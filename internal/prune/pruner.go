@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
@@ -12,6 +13,7 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/job"
 	"ebb/internal/lists"
+	"ebb/internal/monitoring"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -30,6 +32,9 @@ type Pruner struct {
 	// Unattended postpones each store that cannot be torn down now, instead of refusing all. One
 	// confirmation then covers all stores.
 	Unattended bool
+
+	// keptTargets is set once a node was removed without the approval to edit Prometheus.
+	keptTargets atomic.Bool
 }
 
 // Task returns the task that tears down Tombstone stores in the background, as far as the spec approves.
@@ -108,15 +113,20 @@ func (pr *Pruner) prepare(
 		Destroyed:       pr.Options.Destroyed,
 		PostponeAll:     pr.Unattended,
 		Concurrent:      p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
+		Monitoring:      &monitoring.Editor{Site: site, Warn: p.WarnOnce},
 		Disks:           disks,
 		Confirmed:       pr.Options.Confirmed,
 		Status:          sess.Status.StoreStatusVia,
 	}
 
 	for _, s := range p.Stores {
-		if prune.Scopes[keyOf(s)], err = scopeOf(s); err != nil {
+		scope, err := scopeOf(s)
+		if err != nil {
 			return nil, err
 		}
+
+		scope.RemoveTargets = scope.RemoveTargets && !pr.Options.KeepMonitoring && monitoring.IsDeployed(sess.Topology)
+		prune.Scopes[keyOf(s)] = scope
 	}
 
 	prune.Select(p.Stores.Nodes())
@@ -127,13 +137,18 @@ func (pr *Pruner) prepare(
 // apply plans and runs the teardowns, and records the phase that each store reached.
 func (pr *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) error {
 	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
+	retries := pr.retrySteps(ctx, prune)
 
 	if removable, whyListed := prune.CanRemoveTombstones(); removedEarlier || len(prune.Teardowns) == 0 && !removable {
+		pr.finish(p, prune)
+
+		if retries != nil {
+			return applyRetries(ctx, p, retries)
+		}
+
 		if !prune.Approved {
 			reportNothingToPrune(p, whyListed)
 		}
-
-		pr.finish(p, prune)
 
 		return nil
 	}
@@ -146,6 +161,8 @@ func (pr *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) 
 	if err != nil {
 		return err
 	}
+
+	plan.Steps = append(plan.Steps, retries...)
 
 	c := &reconcile.Change{Plan: plan, Irreversible: true}
 	if !prune.Approved {
@@ -190,6 +207,10 @@ func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
 	}
 
 	for _, s := range p.Stores {
+		if s.Node.Instance != nil && !prune.Scopes[keyOf(s)].RemoveTargets {
+			pr.keptTargets.Store(true)
+		}
+
 		if leftover := prune.Leftover(s.Node); leftover != "" {
 			p.DeferTeardown(leftover, reconcile.Stores{s})
 		} else {
@@ -220,7 +241,7 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *ch
 	}
 
 	if len(later) > 0 {
-		plan.View.FollowUp = "When ebb reaches the host again, " + describeDeletions(later)
+		plan.View.FollowUp = "When ebb reaches the host again, " + describeDeletions(later) + prune.describeTargets(later)
 	}
 
 	c := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
@@ -284,7 +305,7 @@ func (pr *Pruner) Preview(
 		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
 	}
 
-	then := plan.View.FollowUp + " Once Tombstone, " + describeDeletions(prune.Teardowns)
+	then := plan.View.FollowUp + " Once Tombstone, " + describeDeletions(prune.Teardowns) + prune.describeTargets(prune.Teardowns)
 	if unreachable != nil {
 		then += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now: ebb tries again later."
 	}

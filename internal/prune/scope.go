@@ -19,7 +19,7 @@ func approvedScope(spec *job.Spec, s reconcile.Store) Scope {
 		return Scope{Limited: true}
 	}
 
-	return Scope{Limited: true, Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData}
+	return Scope{Limited: true, Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData, RemoveTargets: entry.RemoveTargets}
 }
 
 // proposedScope returns the scope of a plan that is still to be confirmed. Earlier jobs narrow it: the
@@ -29,7 +29,7 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 		return approvedScope(&pr.Request.Previous.Spec, s), nil
 	}
 
-	jobs, scope := pr.Request.Jobs, Scope{KeepData: pr.Options.KeepData}
+	jobs, scope := pr.Request.Jobs, Scope{KeepData: pr.Options.KeepData, RemoveTargets: true}
 
 	for _, j := range jobs.All {
 		if entry := s.In(&j.Spec); entry != nil && entry.KeepData {
@@ -57,6 +57,7 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 	for _, j := range jobs.Containing(s.Node) {
 		if entry := reconcile.EntryOf(&j.Spec, s.Node); entry.Host != "" {
 			scope.Limited, scope.Host, scope.Deletions = true, entry.Host, entry.Deletions
+			scope.RemoveTargets = entry.RemoveTargets
 		}
 	}
 
@@ -70,6 +71,7 @@ func entries(stores reconcile.Stores, p *Planner, shown []*Teardown) []job.Store
 
 	for i, s := range stores {
 		scope := p.Scopes[keyOf(s)]
+		specs[i].RemoveTargets = scope.RemoveTargets
 
 		if at := slices.IndexFunc(shown, func(c *Teardown) bool { return c.Key() == keyOf(s) }); at >= 0 {
 			scope = shown[at].ShownScope(shown)

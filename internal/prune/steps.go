@@ -20,8 +20,13 @@ import (
 func (td *Teardown) addSteps() bool {
 	found := td.isStoreFound()
 
+	td.addTargetStep(td.storeTargets(), found)
+
 	if found {
-		for _, name := range append([]string{td.Instance.Unit}, td.deletionPlan.ExporterUnits...) {
+		td.addUnitSteps(td.Instance.Unit)
+		td.addTargetStep(td.hostTargets(), found)
+
+		for _, name := range td.deletionPlan.ExporterUnits {
 			td.addUnitSteps(name)
 		}
 

@@ -14,10 +14,12 @@ import (
 	"ebb/topology"
 )
 
-// Scope limits what is removed with a store. The zero value deletes all that belongs to it.
+// Scope limits what is removed with a store. The zero value deletes all that belongs to it on its host.
 type Scope struct {
 	// KeepData renames directories instead of deleting them.
 	KeepData bool
+	// RemoveTargets also removes the store and its exporters from Prometheus.
+	RemoveTargets bool
 	// Limited restricts the teardown to Deletions, which lists directories and exporter units on the host
 	// with the SSH address Host. Everything else is retained.
 	Limited   bool

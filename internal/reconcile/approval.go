@@ -453,6 +453,8 @@ func covers(entry *job.StoreSpec, step *change.Step) bool {
 	switch step.Kind {
 	case change.StepDelete, change.StepEmpty:
 		return !entry.KeepData && entry.CoversPath(step.Host, step.Path)
+	case change.StepRemoveTargets:
+		return entry.RemoveTargets
 	case change.StepRename:
 		return entry.CoversPath(step.Host, step.Path)
 	case change.StepStopUnit, change.StepRemoveUnitFile, change.StepForceDelete:

@@ -35,6 +35,8 @@ type Options struct {
 	// ToNames select the stores that should receive the Regions, and Run resolves them to To.
 	ToNames []string
 	To      []cluster.StoreID
+	// KeepMonitoring leaves the configuration of Prometheus unchanged.
+	KeepMonitoring bool
 	// Risks name the refusals to override.
 	Risks []string
 
@@ -135,6 +137,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 		Risks:       spec.AcceptedRisks,
 		Runtime:     runtime,
 	}
+	opts.KeepMonitoring = !spec.RemovesTargets()
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
 }
@@ -182,7 +185,8 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	o.tuner = newTuner(&r.Session().Env, o.monitor, o.name, o.Speed)
 	o.tuner.isCordoned = o.throttler.IsCordoned
 	o.teardown = &prune.Pruner{
-		Options: prune.Options{SSH: o.SSH}, Request: o.request, Interactive: r.IsInteractive(), Unattended: true,
+		Options: prune.Options{KeepMonitoring: o.KeepMonitoring, SSH: o.SSH},
+		Request: o.request, Interactive: r.IsInteractive(), Unattended: true,
 	}
 
 	started := r.Session().Env.Now()
@@ -230,10 +234,10 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 		reportTombstones(r, started)
 
 	default:
-		prune.RemindOfMonitoring(r)
+		o.teardown.RemindOfMonitoring(r)
 		reportRemainingServices(ctx, r, stores.Nodes())
 
-		return prune.OfferRetained(ctx, r, o.SSH)
+		return o.teardown.OfferRetained(ctx, r)
 	}
 
 	return nil

@@ -1,0 +1,247 @@
+package monitoring
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ebb/internal/host"
+	"ebb/sshexec"
+	"ebb/topology"
+)
+
+// localHost runs commands on this machine, with bin first in PATH.
+type localHost struct{ bin string }
+
+func (h localHost) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
+	var stderr strings.Builder
+
+	command := exec.CommandContext(ctx, c.Argv[0], c.Argv[1:]...)
+	command.Env, command.Stderr = append(os.Environ(), "PATH="+h.bin+":"+os.Getenv("PATH")), &stderr
+
+	out, err := command.Output()
+	if err != nil {
+		return "", &sshexec.ExitError{Host: "localhost", Status: command.ProcessState.ExitCode(), Stderr: stderr.String()}
+	}
+
+	return string(out), nil
+}
+
+func requireProgram(t *testing.T, name string) {
+	t.Helper()
+
+	if _, err := exec.LookPath(name); err != nil {
+		t.Skipf("%v; make deps installs it", err)
+	}
+}
+
+// start runs a server on a free port of the loopback interface until the test ends.
+func start(t *testing.T, program string, args ...string) (address string, pid int) {
+	t.Helper()
+	requireProgram(t, program)
+
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	must(t, listener.Close())
+
+	address = listener.Addr().String()
+	command := exec.Command(program, append(args, "--web.listen-address="+address)...)
+	must(t, command.Start())
+
+	t.Cleanup(func() {
+		_ = command.Process.Kill()
+		_ = command.Wait()
+	})
+
+	waitFor(t, "http://"+address+"/-/ready", "")
+
+	return address, command.Process.Pid
+}
+
+// waitFor polls a URL until the response contains text, and returns that response.
+func waitFor(t *testing.T, url, text string) string {
+	t.Helper()
+
+	for range 1200 {
+		if body, err := getDirectly(t.Context(), url); err == nil && strings.Contains(string(body), text) {
+			return string(body)
+		}
+
+		time.Sleep(100 * time.Millisecond)
+	}
+
+	t.Fatalf("%s has not responded with %q", url, text)
+
+	return ""
+}
+
+func writeFile(t *testing.T, name, text string, mode os.FileMode) {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(name), 0o755))
+	must(t, os.WriteFile(name, []byte(text), mode))
+}
+
+// deploy starts a real Prometheus in tiup's layout. Its systemctl can only send SIGHUP.
+func deploy(t *testing.T, config, rules string) *server {
+	t.Helper()
+
+	dir := t.TempDir()
+	in := &topology.Instance{DeployDir: dir, Unit: "prometheus-9090.service"}
+	writeFile(t, configPath(in), config, 0o640)
+	writeFile(t, dir+"/conf/rules.yml", rules, 0o644)
+
+	if os.Getuid() == 0 { // as on a real host, the files belong to another user
+		must(t, os.Chmod(filepath.Dir(dir), 0o755))
+		must(t, exec.Command("chown", "-R", "nobody:", dir).Run())
+	}
+
+	address, pid := start(t, "prometheus", "--config.file="+configPath(in), "--storage.tsdb.path="+dir+"/data")
+	in.ID = address
+	writeFile(t, dir+"/bin/systemctl", fmt.Sprintf("#!/bin/sh\n[ \"$*\" = 'reload -- %s' ] && kill -HUP %d\n", in.Unit, pid), 0o755)
+
+	return &server{Deployment: host.Deployment{Instance: in, Site: &host.Site{
+		Inventory: new(topology.Topology),
+		LogIn:     func(context.Context, string, bool) (host.Runner, error) { return localHost{dir + "/bin"}, nil },
+		Sleep: func(_ context.Context, d time.Duration) error {
+			time.Sleep(d / 5)
+			return nil
+		},
+	}}}
+}
+
+func ownerAndMode(t *testing.T, name string) string {
+	t.Helper()
+
+	var stat syscall.Stat_t
+	must(t, syscall.Stat(name, &stat))
+
+	return fmt.Sprintf("%d:%d %o", stat.Uid, stat.Gid, stat.Mode)
+}
+
+const loopbackConfig = `scrape_configs:
+- job_name: tikv
+  static_configs:
+  - targets:
+    - '127.0.0.1:1'
+    - '127.0.0.1:2' # stays
+`
+
+func TestRemoveFromRealPrometheus(t *testing.T) {
+	const target, line = "127.0.0.1:1", "    - '127.0.0.1:1'\n"
+
+	edited := strings.Replace(loopbackConfig, line, "", 1)
+
+	tests := []struct {
+		name     string
+		isHidden bool
+		// files are written to the deploy directory after the start.
+		files   map[string]string
+		wantErr string
+	}{
+		{name: "API is reachable"},
+		{name: "API is reachable only from the host", isHidden: true},
+		{name: "earlier run did not reload", files: map[string]string{"conf/prometheus.yml": edited}},
+		{name: "promtool rejects", files: map[string]string{"conf/rules.yml": "{"}, wantErr: "edit "},
+		{name: "systemd fails", files: map[string]string{"bin/systemctl": "#!/bin/sh\nexit 1"}, wantErr: "was restored"},
+		{
+			name:    "Prometheus rejects",
+			files:   map[string]string{"conf/rules.yml": "{", "bin/prometheus/promtool": "#!/bin/sh\n"},
+			wantErr: "has not loaded the new configuration; the previous file was restored",
+		},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+
+			const rules = "rule_files: [rules.yml]\n"
+
+			s := deploy(t, loopbackConfig+rules, "")
+			s.isHidden = test.isHidden
+			file := configPath(s.Instance)
+			before := ownerAndMode(t, file)
+
+			for name, text := range test.files {
+				writeFile(t, filepath.Join(s.Instance.DeployDir, name), strings.Replace(text, edited, edited+rules, 1), 0o755)
+			}
+
+			err, want := s.remove(t.Context(), []string{target}), loopbackConfig
+			if test.wantErr == "" {
+				must(t, err)
+
+				want = edited
+
+				if loaded := waitFor(t, "http://"+s.Instance.ID+"/api/v1/status/config", ""); strings.Contains(loaded, target) {
+					t.Errorf("Prometheus still has the target: %s", loaded)
+				}
+			} else if err == nil || !strings.Contains(err.Error(), test.wantErr) {
+				t.Errorf("got error %v, want %q", err, test.wantErr)
+			}
+
+			if got := readFile(t, file); got != want+rules {
+				t.Errorf("got file\n%s\nwant\n%s", got, want+rules)
+			}
+
+			if after := ownerAndMode(t, file); after != before {
+				t.Errorf("owner and mode changed from %s to %s", before, after)
+			}
+		})
+	}
+}
+
+func TestReplaceKeepsConcurrentEdit(t *testing.T) {
+	s := &server{Deployment: host.Deployment{Instance: &topology.Instance{DeployDir: t.TempDir()}}, runner: localHost{"/bin"}}
+	writeFile(t, configPath(s.Instance), loopbackConfig, 0o644)
+
+	_, err := s.runConfigScript(t.Context(), "replace", checksum([]byte("read earlier")), checksum(nil), "0:0")
+	if !isConcurrentEdit(err) || readFile(t, configPath(s.Instance)) != loopbackConfig {
+		t.Errorf("got error %v, want a concurrent edit and an unchanged file", err)
+	}
+}
+
+func TestOnlyDeadStoreAlerts(t *testing.T) {
+	t.Parallel()
+
+	dir := t.TempDir()
+	writeFile(t, dir+"/am.yml", "{route: {receiver: blackhole}, receivers: [{name: blackhole}]}", 0o644)
+	alertmanager, _ := start(t, "prometheus-alertmanager", "--config.file="+dir+"/am.yml", "--storage.path="+dir, "--cluster.listen-address=")
+
+	metrics := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	removed, dead := httptest.NewServer(metrics), httptest.NewServer(metrics)
+	removedTarget, deadTarget := removed.Listener.Addr().String(), dead.Listener.Addr().String()
+
+	s := deploy(t, fmt.Sprintf(`global: {scrape_interval: 1s, evaluation_interval: 1s}
+rule_files: [rules.yml]
+alerting: {alertmanagers: [{static_configs: [{targets: ['%s']}]}]}
+scrape_configs: [{job_name: tikv, static_configs: [{targets: ['%s', '%s']}]}]
+`, alertmanager, removedTarget, deadTarget), "groups: [{name: g, rules: [{alert: Down, expr: up == 0, for: 10s}]}]")
+
+	waitFor(t, "http://"+s.Instance.ID+"/api/v1/query?query=sum(up)", `"2"`)
+	must(t, s.remove(t.Context(), []string{removedTarget}))
+	removed.Close()
+	dead.Close()
+
+	alerts := waitFor(t, "http://"+alertmanager+"/api/v2/alerts", deadTarget)
+	pending := waitFor(t, "http://"+s.Instance.ID+"/api/v1/alerts", deadTarget)
+
+	if strings.Contains(alerts+pending, removedTarget) {
+		t.Errorf("the removed store has an alert:\n%s\n%s", alerts, pending)
+	}
+}
+
+func TestStalledScaleInRule(t *testing.T) {
+	requireProgram(t, "promtool")
+
+	if out, err := exec.Command("promtool", "test", "rules", "testdata/rules_test.yml").CombinedOutput(); err != nil {
+		t.Errorf("promtool: %v\n%s", err, out)
+	}
+}

@@ -1,0 +1,90 @@
+package prune
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/change"
+	"ebb/internal/lists"
+	"ebb/internal/monitoring"
+	"ebb/internal/reconcile"
+)
+
+// storeTargets returns the targets of the store that the plan removes from Prometheus. A store outside the
+// topology has none: its ports would come from etcd, and its targets were removed with its node.
+func (td *Teardown) storeTargets() []string {
+	if !td.scope().RemoveTargets || td.Node == "" {
+		return nil
+	}
+
+	return monitoring.StoreTargets(td.Instance)
+}
+
+// hostTargets returns the targets of the exporters that are removed with the store.
+func (td *Teardown) hostTargets() []string {
+	if !td.scope().RemoveTargets {
+		return nil
+	}
+
+	return monitoring.HostTargets(td.Site.Inventory, td.Instance.Host, td.deletionPlan.ExporterUnits)
+}
+
+// addTargetStep adds the step that removes targets from Prometheus. It precedes the step that stops their
+// processes, so that no alert can fire in between. If the store was found on its host, the last checks
+// come first: a store that fails them stays monitored.
+func (td *Teardown) addTargetStep(targets []string, found bool) {
+	if len(targets) == 0 {
+		return
+	}
+
+	step := td.planner.Monitoring.Step(&td.Deployment, targets)
+
+	td.addStep(step, func(ctx context.Context) error {
+		if found {
+			if err := td.prepareHost(ctx); err != nil {
+				return err
+			}
+		}
+
+		_, err := step.Do(ctx)
+
+		return err
+	})
+}
+
+// describeTargets returns a sentence about the targets that later teardowns remove, after a space, or "".
+func (p *Planner) describeTargets(teardowns []*Teardown) string {
+	var targets []string
+	for _, td := range teardowns {
+		targets = lists.AppendNew(targets, slices.Concat(td.storeTargets(), td.hostTargets())...)
+	}
+
+	if len(targets) == 0 {
+		return ""
+	}
+
+	return fmt.Sprintf(" The Prometheus targets %s will be removed from %s.", strings.Join(targets, ", "), p.Monitoring.Files())
+}
+
+// retrySteps returns the steps that repeat failed edits of Prometheus. Only the plan of a prune has them,
+// because no job approves them.
+func (pr *Pruner) retrySteps(ctx context.Context, prune *Planner) []change.Step {
+	if pr.Unattended || pr.Options.KeepMonitoring || pr.Request.Preapproved {
+		return nil
+	}
+
+	return prune.Monitoring.RetrySteps(ctx)
+}
+
+// applyRetries applies the steps of retrySteps if there is nothing else to prune.
+func applyRetries(ctx context.Context, p *reconcile.Pass, steps []change.Step) error {
+	plan := change.NewPlan(change.OpPrune, p.Session.Snap)
+	plan.Steps, plan.View.Title = steps, "update Prometheus"
+
+	return p.Apply(ctx, &reconcile.Change{
+		Plan:         plan,
+		Confirmation: &reconcile.Confirmation{Plan: plan, Question: "Remove the targets from Prometheus?"},
+	})
+}
