@@ -52,15 +52,36 @@ func argsError(c *cobra.Command, args []string, format string, values ...any) er
 	hint := "see " + c.CommandPath() + " --help"
 	c.SuggestionsMinimumDistance = 2
 
-	if near := slices.Compact(c.SuggestionsFor(args[0])); len(near) > 0 {
-		hint = "did you mean " + strings.Join(near, " or ") + "?"
-	} else if c.Flags().Lookup("node") != nil {
+	similar := slices.Compact(c.SuggestionsFor(args[0]))
+	safe := lists.Where(similar, func(name string) bool { return canSuggest(c, name, args[0]) })
+
+	switch {
+	case len(safe) > 0:
+		hint = "did you mean " + strings.Join(safe, " or ") + "?"
+	case len(similar) > 0: // a list of the subcommands would suggest the destructive one too
+	case c.Flags().Lookup("node") != nil:
 		hint += "; nodes are given with -N, with commas between them"
-	} else if c.HasParent() && c.HasSubCommands() {
+	case c.HasParent() && c.HasSubCommands():
 		hint = oneOfHint(lists.Map(c.Commands(), (*cobra.Command).Name))
 	}
 
 	return failure.InvalidInput.Wrap(fmt.Errorf(format, values...), hint)
+}
+
+// destructiveCommands are never suggested for a typo: the user may have meant a harmless command, and
+// may run the suggestion without reading about it.
+var destructiveCommands = []string{"ebb prune", "ebb force-remove", "ebb fence", "ebb orphans apply", "ebb pd restore"}
+
+// canSuggest reports whether the subcommand name of parent may be suggested for the word that the user
+// typed. A destructive command is suggested only for one of its synonyms.
+func canSuggest(parent *cobra.Command, name, typed string) bool {
+	if !slices.Contains(destructiveCommands, parent.CommandPath()+" "+name) {
+		return true
+	}
+
+	return slices.ContainsFunc(parent.Commands(), func(c *cobra.Command) bool {
+		return c.Name() == name && slices.Contains(c.SuggestFor, typed)
+	})
 }
 
 // flagError converts an error from pflag to a usage error with a hint.
