@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,14 +21,16 @@ type changeOptions struct {
 	dryRun  bool
 	verbose bool
 	reason  string
+	// notifyProgram is the value of --notify, or "".
+	notifyProgram string
 	// reporter is set by run.
 	reporter *reporter
 	// picker lets the user select stores if -N is missing. It is nil if the command does not require -N.
 	picker *storePicker
-	// keepsTopology is set if the command can run without editing the topology. topologyRequiredReason, if
-	// set, is the error message for a command that was started without a topology.
-	keepsTopology          bool
-	topologyRequiredReason string
+	// keepsTopology is set if the command can run without editing the topology. prunes is set if it
+	// deletes the data of stores, which requires a topology.
+	keepsTopology bool
+	prunes        bool
 	// skipsInitialRead is set if the command does not need a snapshot of the stores before it starts.
 	skipsInitialRead bool
 }
@@ -82,8 +85,14 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 		return err
 	}
 
+	if err := o.checkNotify(); err != nil {
+		return err
+	}
+
 	o.Options = withDefaultCluster(env, o.Options, args...)
 	o.reporter = newReporter(env, o)
+	o.reporter.clusterName = strings.Join(args, " ")
+	o.reporter.startHook(c.Context())
 
 	r, err := reconcile.New(c.Context(), reconcile.Config{
 		Open: func(ctx context.Context, previous *session.Session) (*session.Session, error) {
@@ -96,12 +105,18 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 		DetachAfter: env.DetachAfter,
 	})
 	if err != nil {
-		return o.reporter.finish(err, false)
+		err = o.reporter.finish(err, false)
+		o.reporter.closeHook(c.Context(), err, false)
+
+		return err
 	}
+
+	o.reporter.clusterName = r.Session().Flags
 
 	err = do(c.Context(), r)
 	err = o.reporter.finish(err, r.HasChanged())
 	r.Close(c.Context(), exitCodeOf(err).String(), err)
+	o.reporter.closeHook(c.Context(), err, r.HasChanged())
 
 	return err
 }
@@ -113,8 +128,8 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 		return nil, err
 	}
 
-	if sess.File == nil && o.topologyRequiredReason != "" {
-		return nil, failure.InvalidInput.New(o.topologyRequiredReason, "name a tiup cluster, or use -t topology.yaml")
+	if sess.File == nil && o.prunes {
+		return nil, newPruneTopologyError()
 	}
 
 	if sess.File != nil && !o.keepsTopology {

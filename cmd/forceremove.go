@@ -66,6 +66,7 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 	opts.fenceOptions.register(c)
 	opts.waitOptions.register(c)
 	registerKeepMonitoring(c, &opts.keepMonitoring)
+	opts.registerNotify(c)
 	registerRisks(c, &opts.risks)
 
 	return c

@@ -17,7 +17,7 @@ var pdctlCommands = []struct{ pattern, hint string }{
 	{"member|health|ping", "did you mean ebb pd health?"},
 	{"cluster|label", "did you mean ebb display --wide?"},
 	{"hot|keyspace|tso|store (label|weight)", "use pd-ctl"},
-	{"operator add", "did you mean ebb orphans apply?"},
+	{"operator add", "use pd-ctl; for peers on a store that is gone, see ebb orphans --help"},
 	{"operator check", "did you mean ebb explain ID?"},
 	{"operator", "did you mean ebb diagnose?"},
 	{"region store", "did you mean ebb region --store ID?"},
@@ -29,8 +29,11 @@ var pdctlCommands = []struct{ pattern, hint string }{
 	{"store cancel-delete", "did you mean ebb cancel-offline -N ID?"},
 	{"store delete", "did you mean ebb scale-in -N ID?"},
 	{"store limit", "did you mean ebb tune apply?"},
-	{"store remove-tombstone", "did you mean ebb prune?"},
-	{"unsafe", "did you mean ebb force-remove?"},
+	{
+		"store remove-tombstone",
+		"stop the process of each Tombstone store and delete its data (with a topology, ebb prune does both); " + keepTombstoneRecordHint,
+	},
+	{"unsafe", "for stores that are permanently lost, read ebb force-remove --help"},
 }
 
 // explainPDCtlCommand replaces the usage error err with a better one if args look like a pd-ctl command.

@@ -23,10 +23,19 @@ type pruneOptions struct {
 	confirmedDirs   []string
 }
 
-const pruneNeedsTopology = "prune needs the topology: PD does not know where a store keeps its data"
+// keepTombstoneRecordHint explains why the last step of a manual cleanup is not remove-tombstone.
+const keepTombstoneRecordHint = "leave the Tombstone record in PD: it keeps the old store out of the cluster, and expires after 30 days"
+
+// newPruneTopologyError returns the error for a prune without a topology. Its hint covers clusters that tiup
+// does not manage.
+func newPruneTopologyError() error {
+	return failure.InvalidInput.New("prune needs the topology: PD does not know where a store keeps its data",
+		"name a tiup cluster, or use -t topology.yaml; without tiup, wait until the store is Tombstone and no Region "+
+			"has a peer on it, then disable its service, stop its process and delete its data; "+keepTombstoneRecordHint)
+}
 
 func newPruneCommand(env *Env) *cobra.Command {
-	opts := pruneOptions{changeOptions: changeOptions{topologyRequiredReason: pruneNeedsTopology}}
+	opts := pruneOptions{changeOptions: changeOptions{prunes: true}}
 	c := &cobra.Command{
 		Use:        "prune [CLUSTER] [-N NODE[,NODE]]",
 		Short:      "Delete the data and services of Tombstone stores",
@@ -79,6 +88,7 @@ with its old data. PD drops a record by itself after 30 days.` +
 	}
 
 	opts.changeOptions.register(c)
+	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	registerKeepMonitoring(c, &opts.keepMonitoring)
 	c.Flags().BoolVar(&opts.keepData, "keep-data", false, "rename the directories instead of deleting them")

@@ -31,6 +31,9 @@ import (
 type reporter struct {
 	env  *Env
 	opts *changeOptions
+	// hook is nil without --notify. clusterName identifies the cluster in its events.
+	hook        *notifyHook
+	clusterName string
 
 	// mu serializes Report.
 	mu sync.Mutex
@@ -83,6 +86,10 @@ func (r *reporter) Report(event any) {
 		}
 	case reconcile.CleanupFailed:
 		r.env.printError(e.Err, ExitFailed, r.opts.isJSON())
+	case reconcile.NeedsAttention:
+		event := render.Event{Type: eventNeedsAttention, Message: e.Store + " cannot continue: " + e.Reason}
+		r.showEvent(event, "") // the text output has a warning or the final error
+		r.notify(event, event.Message)
 	case reconcile.ContactChanged:
 		r.showContact(e.Err)
 	case reconcile.Finished:
@@ -125,14 +132,7 @@ func (r *reporter) finish(err error, changed bool) error {
 	}
 
 	if r.opts.isJSON() && (r.hasEmitted || err == nil) {
-		code := exitCodeOf(err)
-		e := render.Event{
-			Type:    "summary",
-			Summary: &render.Summary{Result: code.String(), ExitCode: int(code), Stores: r.watch.Stores},
-			Error:   errorText(err),
-		}
-
-		r.emit(e)
+		r.emit(r.newSummary(err, changed))
 	}
 
 	if err == nil && r.writeErr != nil {
@@ -140,6 +140,16 @@ func (r *reporter) finish(err error, changed bool) error {
 	}
 
 	return err
+}
+
+func (r *reporter) newSummary(err error, changed bool) render.Event {
+	code := exitCodeOf(err)
+
+	return render.Event{
+		Type:    "summary",
+		Summary: &render.Summary{Result: code.String(), ExitCode: int(code), Changed: changed, Stores: r.watch.Stores},
+		Error:   errorText(err),
+	}
 }
 
 func errorText(err error) string {
@@ -281,13 +291,17 @@ func (r *reporter) showProgress(p drain.Progress) {
 		}
 
 		r.showEvent(render.Event{Type: e.Type, Store: e.Store}, text)
+
+		if slices.Contains(notifiedEvents, e.Type) {
+			r.notify(render.Event{Type: e.Type, Store: e.Store}, text)
+		}
 	}
 
-	switch {
+	switch width := screen.Width() - 1; {
 	case w.Done():
 		r.closeFrame(nil)
 	case r.frame != nil:
-		r.frame.Update(render.Watch(w, screen.Width()-1, screen.HasColor())...)
+		r.frame.Update(append(render.Watch(w, width, screen.HasColor()), render.Queue(p.Queued, width)...)...)
 	}
 }
 

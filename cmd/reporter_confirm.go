@@ -78,6 +78,8 @@ func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 }
 
 func (r *reporter) promptConfirmation(ctx context.Context, c *reconcile.Confirmation) (bool, error) {
+	r.notifyPrompt(c.Question)
+
 	if len(c.Phrases) == 0 {
 		return r.env.Prompter.Confirm(ctx, c.Question)
 	}

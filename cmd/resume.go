@@ -53,6 +53,7 @@ A job contains no programs, SSH options or --confirm-dir. Pass these again if ne
 	opts.registerConfirm(c)
 	opts.registerReason(c)
 	opts.waitOptions.register(c)
+	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	opts.registerHook(c)
 	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
@@ -74,7 +75,7 @@ func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) err
 		return fence.ResumeRemoval(ctx, r, request, opts, nodes)
 
 	case r.Session().File == nil && j.NeedsTopology():
-		return failure.InvalidInput.New(pruneNeedsTopology, "name a tiup cluster, or use -t topology.yaml")
+		return newPruneTopologyError()
 
 	case j.Operation == change.OpPrune:
 		return prune.Resume(ctx, r, request, &o.SSHOptions, nodes)

@@ -86,7 +86,7 @@ fast as disks and networks can: for a cluster that is not in use.` +
 
 			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.schedule != scalein.Schedule{}
 			if opts.prune {
-				opts.topologyRequiredReason = pruneNeedsTopology
+				opts.prunes = true
 			}
 
 			if opts.keepMonitoring && !opts.prune {
@@ -105,6 +105,7 @@ fast as disks and networks can: for a cluster that is not in use.` +
 
 	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
+	opts.registerNotify(c)
 	c.Flags().BoolVar(&opts.evictLeader, "evict-leader", false, "also move the leaders away at once")
 	c.Flags().BoolVar(&opts.wait, "wait", false, "wait until the stores are Tombstone")
 	c.Flags().StringVar(&opts.tune, "tune", "", "with --wait: as fast as queries allow; =max: as fast as disks allow")

@@ -70,6 +70,7 @@ answer meanwhile. That is for a cluster that is not in use.` +
 	opts.selection.registerCluster(c)
 	opts.registerConfirm(c)
 	opts.waitOptions.register(c)
+	opts.registerNotify(c)
 	c.Flags().BoolVar(&unlimited, "max", false, "as fast as disks and networks can: for a cluster that is not in use")
 
 	return c

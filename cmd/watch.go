@@ -38,6 +38,7 @@ Ctrl-C is safe: the scale-in continues.` +
 
 	opts.selection.register(c)
 	opts.waitOptions.register(c)
+	opts.registerNotify(c)
 	opts.outputOptions.register(c)
 
 	return c

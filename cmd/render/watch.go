@@ -3,6 +3,7 @@ package render
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"ebb/internal/change"
@@ -20,6 +21,11 @@ type Event struct {
 	Type          string    `json:"type"`
 	Time          time.Time `json:"time"`
 
+	// Cluster has the arguments that select the cluster, usually its name. It is set only for --notify.
+	Cluster string `json:"cluster,omitempty"`
+	// Message describes the event for people. It is set for type "needs-attention", and for --notify.
+	Message string `json:"message,omitempty"`
+
 	Plan  any                  `json:"plan,omitempty"`  // type "plan": the plan of the command
 	Step  *change.Outcome      `json:"step,omitempty"`  // type "step"
 	Store *progress.StoreWatch `json:"store,omitempty"` // types of progress.Event
@@ -35,9 +41,11 @@ type Event struct {
 
 // Summary is the last event of a command.
 type Summary struct {
-	Result   string                `json:"result"`
-	ExitCode int                   `json:"exit_code"`
-	Stores   []progress.StoreWatch `json:"stores,omitempty"`
+	Result   string `json:"result"`
+	ExitCode int    `json:"exit_code"`
+	// Changed is set if the command changed the cluster, its hosts or the topology.
+	Changed bool                  `json:"changed"`
+	Stores  []progress.StoreWatch `json:"stores,omitempty"`
 }
 
 // SpeedEvent reports a change of speed and its reason.
@@ -91,10 +99,31 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 		ui.Number("Regions", 0, humanize.Count(s.Regions)),
 		ui.Number("Leaders", 6, humanize.Count(s.Leaders)),
 		ui.Number("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
+		ui.Text("Progress", 1, progressBar(progress.MovedShare(&s))),
 		ui.Number("Moved", 0, moved),
 		ui.Number("Rate", 2, speed),
 		ui.Text("Note", 0, note).WithStyle(style).Optional(),
 	}
+}
+
+// progressBar draws a share from 0 to 1, and is full only at 1. It uses ASCII, because block characters
+// are twice as wide on some East Asian terminals.
+func progressBar(share float64) string {
+	const cells = 10
+
+	filled := int(share * cells)
+
+	return "[" + strings.Repeat("#", filled) + strings.Repeat(".", cells-filled) + "]"
+}
+
+// Queue returns the lines below the progress table that list the stores that have not started, fitted to
+// width. It returns nil if there are none.
+func Queue(stores []string, width int) []string {
+	if len(stores) == 0 {
+		return nil
+	}
+
+	return ui.HangLines("Queued: ", ui.Clean(humanize.AbbreviateList(stores)), width)
 }
 
 // Headline returns a one-line summary of the running scale-ins.

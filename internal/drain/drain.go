@@ -34,6 +34,10 @@ type Monitor struct {
 	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
 	latest *cluster.Snapshot
 
+	// jobs were read at jobsReadAt, for the queue of a command that only watches.
+	jobs       []*job.Job
+	jobsReadAt time.Time
+
 	// leaders lists the PD leaders during the current stall, in order. The last one was first seen at
 	// electedAt.
 	leaders   []string
@@ -56,6 +60,8 @@ type (
 	Progress struct {
 		Watch  *progress.Watch
 		Events []progress.Event
+		// Queued names the stores that have not started yet, in the order of their job.
+		Queued []string
 		// Changes is set if the operation does more than watch. Resume is then that of the monitor.
 		Changes bool
 		Resume  advice.Advice
@@ -158,7 +164,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 	m.sampler.ObserveLatency(now.Stores, now.ReadAt)
 
 	events, err := m.watch.Update(ctx, p.Session.PD, now, p.Session.Env.Now())
-	p.Report(Progress{Watch: &m.watch, Events: events, Changes: m.Operation != "", Resume: m.Resume})
+	p.Report(Progress{Watch: &m.watch, Events: events, Queued: m.listQueued(ctx, p, now), Changes: m.Operation != "", Resume: m.Resume})
 
 	for _, e := range events {
 		m.sampler.RecordEvent(e)

@@ -64,6 +64,10 @@ type (
 	// CleanupFailed reports an error that the operator should know of, and that does not fail the operation.
 	CleanupFailed struct{ Err error }
 
+	// NeedsAttention reports that a store is unlikely to continue without a person: it was refused, has
+	// failed for good, or has been retried for some minutes. It is sent once in each phase of the store.
+	NeedsAttention struct{ Store, Reason string }
+
 	// ContactChanged reports that PD has become unreachable or, if Err is nil, reachable again.
 	ContactChanged struct{ Err error }
 

@@ -83,6 +83,7 @@ func (p *Pass) Advance(phase job.Phase, stores Stores) {
 		if s.Phase < phase {
 			p.r.log.Info("phase", "store", s.String(), "from", s.Phase.String(), "to", phase.String())
 			s.Phase, s.Err, s.failingSince, s.retryAt = phase, nil, time.Time{}, time.Time{}
+			s.escalated = false
 		}
 
 		p.r.draining = p.r.draining || phase == job.Offline

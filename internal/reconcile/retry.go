@@ -26,6 +26,8 @@ const (
 	contactTimeout = 5 * time.Minute
 	// contactRetryDelay is the pause between two passes while PD is unreachable and no task sets one.
 	contactRetryDelay = 10 * time.Second
+	// escalationDelay is how long a store is retried before it needs attention.
+	escalationDelay = 5 * time.Minute
 	// waitingReportInterval is the time between two notes about stores that wait for a retry.
 	waitingReportInterval = 5 * time.Minute
 )
@@ -51,6 +53,7 @@ func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, resul
 
 	case result.kind == resultFail:
 		r.update(stores, func(s *Store) { r.failLocked(s, err) })
+		r.escalate(err, stores)
 
 	default:
 		r.requeue(err, stores, true)
@@ -100,6 +103,28 @@ func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 		if announce {
 			r.env.Warnf("%s has to wait, and ebb tries again: %s", s, reasonOf(err))
 		}
+	}
+
+	if r.op.Unattended {
+		r.escalate(err, stores)
+	}
+}
+
+// escalate reports [NeedsAttention] for the failed stores that a retry is unlikely to help.
+func (r *Reconciler) escalate(err error, stores Stores) {
+	now, isRefused := r.env.Now(), failure.KindOf(err) == failure.Refused
+
+	var due Stores
+
+	r.update(stores, func(s *Store) {
+		if s.Err != nil && !s.escalated && (isRefused || s.dropped || now.Sub(s.failingSince) >= escalationDelay) {
+			s.escalated = true
+			due = append(due, *s)
+		}
+	})
+
+	for _, s := range due {
+		r.config.Frontend.Report(NeedsAttention{Store: s.String(), Reason: reasonOf(err)})
 	}
 }
 

@@ -34,6 +34,8 @@ type Store struct {
 	dropped bool
 	// cancelled is set if it was taken out of the job.
 	cancelled bool
+	// escalated is set once [NeedsAttention] was reported in the current phase.
+	escalated bool
 	// leftover says what remains to be done on the host of a store that has left the topology.
 	leftover string
 	// failingSince is the time of the first failure in the current phase.
