@@ -273,5 +273,6 @@ func (a *analyzer) unblockingMoves() []Transfer {
 		return nil
 	}
 
-	return a.Free
+	// PD exempts such a move from the store limits, which are all that holds a paused store.
+	return slices.DeleteFunc(slices.Clone(a.Free), func(t Transfer) bool { return a.Schedules[t.From].Hold != "" })
 }

@@ -30,7 +30,7 @@ const throttleInterval = 5 * time.Second
 // For a monitor that only watches, it lowers nothing, but still lifts limits for a repair.
 type Throttler struct {
 	monitor *Monitor
-	// owner identifies this process in the record.
+	// owner identifies the job in the record, so that its next run takes over the limits; without a job, the process.
 	owner string
 
 	// record is the latest one that was read, at readAt and for the stores in progress; nil before the first.
@@ -64,15 +64,25 @@ func (t *Throttler) IsCordoned(id cluster.StoreID) bool {
 // starts stores.
 func (t *Throttler) Task() reconcile.Task {
 	return reconcile.Task{
-		Name: "throttle",
-		Mode: reconcile.Optional,
-		Due:  func(stores reconcile.Stores) reconcile.Stores { return stores },
-		Run:  t.run,
+		Name:   "throttle",
+		Mode:   reconcile.Optional,
+		Urgent: true,
+		Due:    func(stores reconcile.Stores) reconcile.Stores { return stores },
+		Run:    t.run,
 	}
+}
+
+// LiftForRepair returns a task that lowers nothing, and lifts the limits of all scale-ins while a repair is needed.
+func LiftForRepair(env *session.Env) reconcile.Task {
+	task := NewThrottler(env, new(Monitor)).Task()
+	task.Due = reconcile.InPhase(job.Offline)
+
+	return task
 }
 
 func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result {
 	now := p.Session.Env.Now()
+	t.owner = cmp.Or(p.JobID(), t.owner)
 
 	if progress := fmt.Sprint(p.Stores.In(job.Pending).IDs(), p.Stores.In(job.Offline).IDs()); progress != t.progress ||
 		now.Sub(t.readAt) >= throttleInterval {
@@ -95,7 +105,7 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 		return reconcile.Wait(throttleInterval)
 	}
 
-	if len(t.record.Lowered) > 0 {
+	if len(t.record.Settings)+len(t.record.Lowered) > 0 {
 		return reconcile.Done().After(throttleInterval)
 	}
 
@@ -113,7 +123,7 @@ func (t *Throttler) warn(ctx context.Context, p *reconcile.Pass, err error) {
 func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) error {
 	record, err := throttle.Read(ctx, p.Session.State, now)
 	if err != nil {
-		return err
+		return errors.Join(err, t.liftLastKnown(ctx, p))
 	}
 
 	t.setRecord(record, now)
@@ -131,11 +141,17 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 
 	want := t.wantedLimits(p, cordon, stores, now)
 	if t.reportRepair(p, repair, len(want)+len(record.Lowered) > 0); repair != "" {
-		return t.write(ctx, p, record.Lowered, nil)
+		if err := t.write(ctx, p, record.Lowered, nil); err != nil { // the audit log needs etcd, and the repair does not
+			return errors.Join(err, NewWriter(p.Session).Lift(ctx, t.record.Lowered))
+		}
+
+		return nil
 	}
 
-	if t.monitor.Operation == "" {
-		return nil
+	if t.monitor.Operation == "" { // on a PD without TTLs, a pause does not end by itself
+		return t.write(ctx, p, lists.Where(record.Lowered, func(l throttle.Limit) bool {
+			return l.Cause == throttle.Paused && l.Owner == "" && record.Settings[l.Store].Pause == nil
+		}), nil)
 	}
 
 	lift := lists.Where(record.Lowered, func(l throttle.Limit) bool {
@@ -144,6 +160,23 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 	})
 
 	return t.write(ctx, p, lift, lists.Where(want, func(l throttle.Limit) bool { return record.NeedsWrite(l, now) }))
+}
+
+// liftLastKnown lifts the limits of the last record that could be read, if a repair is needed.
+func (t *Throttler) liftLastKnown(ctx context.Context, p *reconcile.Pass) error {
+	if t.record == nil || len(t.record.Lowered) == 0 {
+		return nil
+	}
+
+	repair, _, err := throttle.FindRepair(ctx, p.Session.PD)
+	if err != nil || repair == "" {
+		return err
+	}
+
+	t.reportRepair(p, repair, true)
+	t.monitor.watch.Schedules = nil
+
+	return NewWriter(p.Session).Lift(ctx, t.record.Lowered)
 }
 
 func (t *Throttler) setRecord(record *throttle.Record, now time.Time) {
@@ -260,13 +293,15 @@ func (t *Throttler) Release(ctx context.Context, p *reconcile.Pass) error {
 	w := NewWriter(p.Session)
 	left := p.AllStores().Where(func(s reconcile.Store) bool { return s.Phase >= job.Tombstone }).IDs()
 
+	isOwn := func(l throttle.Limit) bool { return l.Owner == t.owner }
+
 	var lift, extend []throttle.Limit
 
 	err := throttle.Update(ctx, w.Keys, w.Now, func(r *throttle.Record) {
 		r.Edit(left, func(s *throttle.Settings) { *s = throttle.Settings{} })
 		lift, extend = nil, nil
 
-		for _, l := range lists.Where(r.Lowered, func(l throttle.Limit) bool { return l.Owner == t.owner }) {
+		for _, l := range lists.Where(r.Lowered, isOwn) {
 			if pause := r.Settings[l.Store].Pause; pause != nil && l.Cause == throttle.Paused {
 				l.Owner, l.Until = "", pause.Until
 				extend = append(extend, l)
@@ -275,12 +310,17 @@ func (t *Throttler) Release(ctx context.Context, p *reconcile.Pass) error {
 			}
 		}
 	})
-	if err != nil {
-		return fmt.Errorf("lift the lowered store limits: %w", err)
+	if err != nil { // PD can still restore its limits
+		return errors.Join(fmt.Errorf("record the end of the lowered store limits: %w", err), w.Lift(ctx, lists.Where(t.record.Lowered, isOwn)))
 	}
 
 	if len(extend) > 0 {
-		p.Session.Env.Warnf("the pause continues without ebb, and can delay repairs until %s", throttle.FormatTime(extend[0].Until, w.Now))
+		until := throttle.FormatTime(extend[0].Until, w.Now)
+		if w.Permanent {
+			until = "ebb unpause is run"
+		}
+
+		p.Session.Env.Warnf("the pause continues without ebb, and can delay repairs until %s", until)
 	}
 
 	if slices.ContainsFunc(lift, func(l throttle.Limit) bool { return l.Cause != throttle.Cordoned && !slices.Contains(left, l.Store) }) {

@@ -89,6 +89,7 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *rec
 		Job:     request,
 		Propose: o.markDestroyed,
 		Tasks: []reconcile.Task{
+			drain.LiftForRepair(&r.Session().Env),
 			monitor.WaitForTombstone(job.Removed),
 			monitor.Unblock(),
 			monitor.RemoveEvictLeader(),

@@ -265,6 +265,9 @@ func (p *Pass) recordOutcome(err error) error {
 	return err
 }
 
+// JobID returns the ID of the job that the operation runs, or "" if it has none.
+func (p *Pass) JobID() string { return p.r.jobID() }
+
 // WithLock calls do with the lock of the cluster held, if the spec still covers the stores of the task.
 // It is for a step that mostly waits, and makes its change in between. The step must set ReleasesLock.
 func (p *Pass) WithLock(ctx context.Context, operation string, do func(context.Context)) error {

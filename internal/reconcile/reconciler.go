@@ -250,7 +250,9 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 
 	for _, task := range r.op.Tasks {
 		stores := r.due(task)
-		if len(stores) == 0 || ctx.Err() != nil || contactErr != nil && task.Mode != Monitor {
+		needsContact := task.Mode != Monitor && (!task.Urgent || isFatal(contactErr))
+
+		if len(stores) == 0 || ctx.Err() != nil || contactErr != nil && needsContact {
 			continue
 		}
 

@@ -44,7 +44,9 @@ type Task struct {
 	Run func(context.Context, *Pass) Result
 	// Refresh gives the task a new session, with a new reading of the topology and of PD.
 	Refresh bool
-	Mode    Mode
+	// Urgent runs the task even while the job cannot be read. It must need no approval.
+	Urgent bool
+	Mode   Mode
 }
 
 // Mode is how the reconciler runs a task, and how it treats a failure.

@@ -90,7 +90,8 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 	o.addSchedule(ctx, p, c.Confirmation, leaving)
 
 	// The limits are lowered, and the window is checked, before a store starts.
-	if o.Target > job.Offline && (o.OneByOne && len(leaving) > 1 || o.isHeld || o.lowersLimits()) {
+	if o.isHeld && slices.ContainsFunc(leaving, reconcile.Store.IsUp) ||
+		o.Target > job.Offline && (o.OneByOne && len(leaving) > 1 || o.isHeld || o.lowersLimits()) {
 		return p.Apply(ctx, &reconcile.Change{Confirmation: c.Confirmation})
 	}
 

@@ -318,7 +318,8 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
 	unguarded := unfollowedStores(ctx, p, p.Stores.Except(reconcile.Store.IsUp))
 	if len(unguarded) == 0 {
-		return finding.Finding{Name: "guard", Result: finding.OK, Summary: "a running ebb lifts the pause for a repair; if it dies, the migration continues"}
+		summary := "a running ebb lifts the pause for a repair; " + describeCrash(p.Session.Snap, "the migration continues")
+		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
 	}
 
 	if throttle.CheckSupported(p.Session.Snap) != nil {
@@ -338,7 +339,8 @@ func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.
 func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 	unfollowed := unfollowedStores(ctx, p, p.Stores)
 	if len(unfollowed) == 0 {
-		return finding.Finding{Name: "guard", Result: finding.OK, Summary: "a running ebb applies the schedule; if it dies, the migration continues"}
+		summary := "a running ebb applies the schedule; " + describeCrash(p.Session.Snap, "the migration continues")
+		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
 	}
 
 	return finding.Finding{
@@ -363,11 +365,17 @@ func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.S
 	})
 }
 
-// NoteThrottles reports what a table of the stores does not show: limits without a TTL, which stay until they are
-// restored, and settings that are not in force. Read errors are ignored.
+// NoteThrottles reports what a table of the stores does not show: limits that delay a repair, limits without a TTL,
+// which stay until they are restored, and settings that are not in force. Read errors are ignored.
 func NoteThrottles(ctx context.Context, sess *session.Session) {
 	now := sess.Env.Now()
 	record, _ := throttle.Read(ctx, sess.State, now)
+
+	if len(record.Lowered) > 0 {
+		if why, _, _ := throttle.FindRepair(ctx, sess.PD); why != "" {
+			sess.Env.Warnf("%s, and the limits that ebb has lowered can delay the repair; to end a pause: %v", why, advice.Unpause.On(sess.Flags))
+		}
+	}
 
 	var permanent []cluster.StoreID
 

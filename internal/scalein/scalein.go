@@ -106,6 +106,11 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	// A command with an earlier target phase must not narrow a job that another process is running.
 	if previous != nil && (&job.Spec{Stores: jobs.Remaining(previous)}).Target() <= opts.Target {
 		request.Previous = previous
+
+		if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 {
+			r.Session().Env.Warnf("an earlier run sent the Regions to %s, and this one lets PD choose; to keep that, add %v",
+				cluster.StoresText(to), advice.To(to...))
+		}
 	}
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
@@ -171,8 +176,10 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		return nil
 	}
 
-	var resume advice.Advice // ebb watch would not start stores, prune them or set the speed
-	if !o.isUnattended() && o.Speed == job.DefaultSpeed {
+	isUnattended := o.isUnattended() || isThrottled(ctx, r.Session(), nodes)
+
+	var resume advice.Advice // ebb watch would not start stores, prune them, apply a schedule or set the speed
+	if !isUnattended && o.Speed == job.DefaultSpeed {
 		resume = resumeWatching(r.Session(), nodes)
 	}
 
@@ -198,7 +205,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		Propose:    o.propose,
 		Tasks:      o.tasks(),
 		Cleanup:    o.restoreLimits,
-		Unattended: o.isUnattended(),
+		Unattended: isUnattended,
 		Timeout:    o.Timeout,
 		Resume:     resume,
 	}, nodes)

@@ -25,6 +25,22 @@ import (
 // lowersLimits reports whether the options ask for a lowered limit.
 func (o *Options) lowersLimits() bool { return o.Schedule.isRestrictive() || len(o.To) > 0 }
 
+// isThrottled reports whether a stored setting needs a running process: a window or a cap of a leaving store, or
+// the pause of a queued one.
+func isThrottled(ctx context.Context, sess *session.Session, nodes []topology.Node) bool {
+	settings := sess.Throttles(ctx, sess.Snap).Settings
+
+	return slices.ContainsFunc(nodes, func(n topology.Node) bool {
+		if n.Store == nil {
+			return false
+		}
+
+		s := settings[n.Store.ID]
+
+		return s.Window != nil || s.Rate > 0 || s.Pause != nil && !n.Store.Leaving()
+	})
+}
+
 // findTargets resolves the names of the stores that are to receive the Regions of the leaving nodes.
 func findTargets(sess *session.Session, names []string, leaving []topology.Node) ([]cluster.StoreID, error) {
 	if len(names) == 0 {
@@ -58,7 +74,7 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 }
 
 // addSchedule describes the throttling in the plan of a confirmation, and stores the settings on approval.
-// A new job starts without the window and the cap of an earlier, cancelled scale-in of its stores.
+// A new job starts without the window and the cap of an earlier scale-in of its stores. It keeps a pause.
 func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation, leaving reconcile.Stores) {
 	sess, plan := p.Session, c.Plan
 
@@ -66,7 +82,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 	isNew := func(s reconcile.Store) bool { return s.IsUp() && o.request != nil && o.request.Previous == nil }
 	edit := func(r *throttle.Record) {
-		r.Edit(leaving.Where(isNew).IDs(), func(s *throttle.Settings) { *s = throttle.Settings{} })
+		r.Edit(leaving.Where(isNew).IDs(), func(s *throttle.Settings) { *s = throttle.Settings{Pause: s.Pause} })
 		r.Edit(leaving.IDs(), func(s *throttle.Settings) {
 			o.Schedule.applyTo(s)
 			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, throttle.RiskPermanent)
@@ -81,7 +97,9 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	edit(record)
 
 	settings := record.Settings[leaving[0].ID]
-	o.isHeld = settings.Window != nil || settings.Pause != nil
+	o.isHeld = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
+		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
+	})
 	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
 	plan.View.Targets = o.describeTargets(sess, plan, leaving)
 
@@ -122,7 +140,16 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 			throttle.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
 	}
 
-	return append(lines, "ebb lifts these limits for a repair; if ebb dies, the migration continues")
+	return append(lines, "ebb lifts these limits for a repair; "+describeCrash(sess.Snap, "the migration continues"))
+}
+
+// describeCrash says what becomes of lowered limits if ebb dies. expired is what follows once PD has dropped them.
+func describeCrash(snap *cluster.Snapshot, expired string) string {
+	if throttle.CheckSupported(snap) != nil {
+		return "if ebb dies, the limits stay until ebb resume or ebb unpause"
+	}
+
+	return "if ebb dies, " + expired
 }
 
 // durationAtRate returns how long the stores of a plan need under a rate cap; 0 without one.
@@ -155,7 +182,7 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 			lines = append(lines, "the placement rules also need "+cluster.StoresText(needed))
 		}
 
-		return append(lines, "the other stores are not balanced meanwhile; if ebb dies, PD chooses the targets again")
+		return append(lines, "the other stores are not balanced meanwhile; "+describeCrash(sess.Snap, "PD chooses the targets again"))
 
 	case len(fresh) > 0 && canLower && o.request != nil:
 		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",

@@ -136,6 +136,8 @@ func (w Writer) Lift(ctx context.Context, limits []Limit) error {
 			return w.set(ctx, l, rateOf(own, l), liftTTL)
 		case rateOf(own, l) > l.Rate: // someone else has raised it since
 			return nil
+		case rateOf(own, l) >= l.Original: // anyone can write the record, and lifting must never lower
+			return nil
 		}
 
 		return w.set(ctx, l, l.Original, 0)

@@ -76,7 +76,7 @@ type Limit struct {
 	// Until is when PD drops the limit. It is zero on a PD without TTLs, and Original is then the rate to restore.
 	Until    time.Time `json:"until,omitzero"`
 	Original float64   `json:"original,omitempty"`
-	// Owner identifies the process that renews the limit. It is empty if none does.
+	// Owner identifies the job or the process that renews the limit. It is empty if none does.
 	Owner string `json:"owner,omitempty"`
 	// Unconfirmed is set until PD has accepted the limit.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
@@ -288,7 +288,7 @@ func (r *Record) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits
 			limit.AddPeer = l.Rate
 		case capped > 0:
 			limit.RemovePeer = capped
-		case l.IsPermanent():
+		case l.IsPermanent() && r.Settings[l.Store] != Settings{}: // else it is left over, and has to be diagnosed
 			limit.RemovePeer = l.Original
 		}
 
