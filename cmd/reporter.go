@@ -98,6 +98,14 @@ func (r *reporter) Report(event any) {
 		r.showProgress(e)
 	case drain.Stalled:
 		r.showDiagnosis(e.Store, e.Report)
+	default:
+		r.reportOperationEvent(event)
+	}
+}
+
+// reportOperationEvent shows the events that only one operation has. r.mu must be held.
+func (r *reporter) reportOperationEvent(event any) {
+	switch e := event.(type) {
 	case pdrecover.ManualSteps:
 		if !r.opts.isJSON() {
 			printManualSteps(r.env.Streams.Out, e)
