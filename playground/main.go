@@ -40,7 +40,7 @@ func run() int {
 	context.AfterFunc(ctx, stop)
 
 	root := newUpCmd()
-	root.AddCommand(newStopCmd(), newListCmd(), newStatusCmd(), newFaultCmd())
+	root.AddCommand(newStopCmd(), newListCmd(), newStatusCmd(), newFaultCmd(), newScaleOutCmd())
 	root.SilenceErrors = true
 	root.SilenceUsage = true
 	root.CompletionOptions.HiddenDefaultCmd = true

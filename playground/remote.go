@@ -14,7 +14,7 @@ import (
 	"ebb/playground/local"
 )
 
-// Remote is the RPC service of a playground process. The fault and status commands call it.
+// Remote is the RPC service of a playground process. The fault, scale-out and status commands call it.
 type Remote struct {
 	ctx        context.Context //nolint:containedctx // net/rpc passes none to its methods
 	playground *local.Playground

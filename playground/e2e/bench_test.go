@@ -20,6 +20,7 @@ import (
 
 	"ebb/playground/fault"
 	"ebb/playground/hosts"
+	"ebb/playground/layout"
 	"ebb/playground/local"
 	"ebb/playground/pd"
 	"ebb/playground/store"
@@ -36,6 +37,7 @@ func scriptCommands() map[string]func(*bench, ...string) {
 		"fault":     (*bench).fault,     // as ebb playground fault
 		"truth":     (*bench).truth,     // as ebb playground status
 		"add-store": (*bench).addStore,  // [KEY=VALUE...]: one more, with these labels
+		"scale-out": (*bench).scaleOut,  // as ebb playground scale-out -o json
 		"tiup":      (*bench).tiup,      // NAME: register the cluster with tiup
 		"elsewhere": (*bench).elsewhere, // continue from another control machine
 
@@ -225,6 +227,17 @@ func (b *bench) addStore(labels ...string) {
 	id := sure(b.Fleet.AddStore(context.Background(), spec))
 	b.line("pd-ctl store limit %d %s add-peer", id, unthrottledLimit)
 	b.print(fmt.Sprint(id))
+}
+
+func (b *bench) scaleOut(args ...string) {
+	var (
+		request layout.ScaleOut
+		flags   pflag.FlagSet
+	)
+
+	local.AddScaleOutFlags(&flags, &request)
+	must(flags.Parse(args))
+	b.print(string(sure(json.Marshal(sure(b.ScaleOut(context.Background(), request))))))
 }
 
 func (b *bench) tiup(name ...string) {

@@ -18,8 +18,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -65,7 +67,9 @@ type Set struct {
 
 	cfg           Config
 	authorizedKey ssh.PublicKey // the only authorized key
-	hosts         []*Host
+
+	mu    sync.Mutex // guards hosts
+	hosts []*Host
 }
 
 //go:embed programs/boot
@@ -118,7 +122,7 @@ func Start(cfg Config) (s *Set, err error) {
 	}
 
 	for _, m := range cfg.Machines {
-		s.hosts = append(s.hosts, &Host{Machine: m, set: s, root: filepath.Join(cfg.Dir, "hosts", m.IP)})
+		s.register(m)
 	}
 
 	if err := s.forEachHost((*Host).install); err != nil {
@@ -126,6 +130,27 @@ func Start(cfg Config) (s *Set, err error) {
 	}
 
 	return s, nil
+}
+
+// Add writes the files of one more host and boots it.
+func (s *Set) Add(m Machine) error { return s.register(m).install() }
+
+// register adds a host to the set without installing it.
+func (s *Set) register(m Machine) *Host {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	h := &Host{Machine: m, set: s, root: filepath.Join(s.cfg.Dir, "hosts", m.IP)}
+	s.hosts = append(s.hosts, h)
+
+	return h
+}
+
+func (s *Set) list() []*Host {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return slices.Clone(s.hosts)
 }
 
 // writePrograms installs the scripts in the first directory of the hosts' PATH.
@@ -144,7 +169,7 @@ func (s *Set) writePrograms() error {
 // forEachHost calls do for all hosts concurrently and returns the first error.
 func (s *Set) forEachHost(do func(*Host) error) error {
 	var group errgroup.Group
-	for _, h := range s.hosts {
+	for _, h := range s.list() {
 		group.Go(func() error { return do(h) })
 	}
 
@@ -169,7 +194,7 @@ func (s *Set) Find(text string) (*Host, error) {
 		return nil, errors.New("this playground has no hosts")
 	}
 
-	for _, h := range s.hosts {
+	for _, h := range s.list() {
 		if text == h.IP || text == h.Name {
 			return h, nil
 		}

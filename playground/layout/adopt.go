@@ -1,7 +1,6 @@
 package layout
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -37,13 +36,7 @@ func Adopt(file string, host func(int) string, shared string) ([]byte, error) {
 		return nil, err
 	}
 
-	var moved bytes.Buffer
-
-	encoder := yaml.NewEncoder(&moved)
-	encoder.SetIndent(2)
-	err = errors.Join(encoder.Encode(&document), encoder.Close())
-
-	return moved.Bytes(), err
+	return encode(&document)
 }
 
 // rewriter rewrites the values of a topology.

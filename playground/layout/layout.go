@@ -20,6 +20,7 @@ import (
 // The ports on every host. Except for SSHPort, they are tiup's defaults.
 const (
 	TiKVPort             = 20160
+	tikvStatusPort       = 20180
 	TiFlashTCPPort       = 9000
 	NodeExporterPort     = 9100
 	BlackboxExporterPort = 9115
@@ -62,13 +63,13 @@ type server struct {
 	Host          string `yaml:"host"`
 	Port          int    `yaml:"port"`
 	StatusPort    int    `yaml:"status_port"`
-	ClientPort    int    `yaml:"client_port"`
-	TCPPort       int    `yaml:"tcp_port"`
+	ClientPort    int    `yaml:"client_port,omitempty"`
+	TCPPort       int    `yaml:"tcp_port,omitempty"`
 	DeployDir     string `yaml:"deploy_dir"`
 	DataDir       string `yaml:"data_dir"`
-	LogDir        string `yaml:"log_dir"`
+	LogDir        string `yaml:"log_dir,omitempty"`
 	Config        config `yaml:"config"`
-	LearnerConfig config `yaml:"learner_config"`
+	LearnerConfig config `yaml:"learner_config,omitempty"`
 }
 
 // Read parses a topology. It returns an error if the playground cannot run it.
@@ -115,7 +116,7 @@ func Read(text []byte) (*Layout, error) {
 
 // spec converts a server entry to a store, applying tiup's defaults.
 func (f *topologyFile) spec(s server, tiflash bool) (store.Spec, error) {
-	spec := store.Spec{Host: s.Host, Engine: store.TiKV, Port: cmp.Or(s.Port, TiKVPort), StatusPort: cmp.Or(s.StatusPort, 20180)}
+	spec := store.Spec{Host: s.Host, Engine: store.TiKV, Port: cmp.Or(s.Port, TiKVPort), StatusPort: cmp.Or(s.StatusPort, tikvStatusPort)}
 	labels := lookupSetting(s.Config, "server.labels")
 
 	if tiflash {

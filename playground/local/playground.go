@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/docker/go-units"
 	"github.com/spf13/pflag"
@@ -97,7 +98,9 @@ type Playground struct {
 	Certs     *certs.Files // nil without TLS
 
 	cfg    Config
-	layout *layout.Layout
+	layout *layout.Layout // as at the start
+
+	scaleOutMu sync.Mutex // serializes scale-outs
 }
 
 // Start starts a playground and returns when PD has received all Regions. ctx applies only to the startup.

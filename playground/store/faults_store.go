@@ -198,6 +198,22 @@ func (f *Fleet) AddStore(ctx context.Context, spec Spec) (uint64, error) {
 	return s.id, f.join(ctx, s)
 }
 
+// AddHostedStore is like AddStore for a store on a host. It calls deploy, which must start the store's process.
+func (f *Fleet) AddHostedStore(ctx context.Context, spec Spec, deploy func() error) (uint64, error) {
+	spec.Hosted = true
+
+	s, err := f.allocStore(ctx, spec)
+	if err != nil {
+		return 0, err
+	}
+
+	if err := deploy(); err != nil {
+		return 0, err
+	}
+
+	return s.id, f.join(ctx, s)
+}
+
 // RegisterStore registers a new store with PD without starting it, so PD has no heartbeat from it.
 // StartStore completes the start.
 func (f *Fleet) RegisterStore(ctx context.Context) (uint64, error) {
