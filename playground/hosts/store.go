@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -10,7 +11,7 @@ import (
 )
 
 // storeProgram stands in for tikv-server and tiflash. writeStore puts the variables report,
-// listen, unit and log before it, and for TiFlash also the settings that TiKV takes as flags.
+// listen, unit, logs and log before it, and for TiFlash also the settings that TiKV takes as flags.
 //
 // The program leaves the files that identify a real store. Like TiKV 8.5 (src/config/mod.rs),
 // it resolves symbolic links in the data directory, writes last_tikv.toml even if the start
@@ -32,7 +33,7 @@ exec 3<>"/dev/tcp/$report" || exit 1
 
 empty=
 [ -e "$data/db" ] || empty=" empty"
-mkdir -p log "$data"/{db,import,raft-engine,snap} "${directories[@]}" || exit 1
+mkdir -p "$logs" "$data"/{db,import,raft-engine,snap} "${directories[@]}" || exit 1
 data=$(cd "$data" && pwd -P) || exit 1
 for file in LOCK rocksdb.info raftdb.info space_placeholder_file; do : >>"$data/$file"; done
 [ -e "$data/db/IDENTITY" ] || printf %s "$(</proc/sys/kernel/random/uuid)" >"$data/db/IDENTITY"
@@ -45,7 +46,7 @@ level = \"info\"
 format = \"text\"
 
 [log.file]
-filename = \"$PWD/log/$log\"
+filename = \"$logs/$log\"
 max-size = 300
 
 [server]
@@ -96,12 +97,12 @@ fi
 
 {
 	echo "$listen$empty"
-	printf '{"log":{"level":"info","format":"text","file":{"filename":"%s"}},' "$PWD/log/$log"
+	printf '{"log":{"level":"info","format":"text","file":{"filename":"%s"}},' "$logs/$log"
 	printf '"server":{"addr":"%s","advertise-addr":"%s","status-addr":"%s","advertise-status-addr":"%s"},' "$addr" "$advertise" "$status" "$status"
 	printf '"storage":{"data-dir":"%s","engine":"raft-kv"},"pd":{"endpoints":["%s"]},' "$data" "${pd//,/\",\"}"
 	printf '"raftstore":{"raftdb-path":"%s/raft"},"rocksdb":{"wal-dir":""},"raft-engine":{"enable":true,"dir":"%s/raft-engine"}}\n' "$data" "$data"
 } >&3
-while IFS= read -r line; do printf '%s\n' "$line"; done <&3 >>"log/$log"
+while IFS= read -r line; do printf '%s\n' "$line"; done <&3 >>"$logs/$log"
 while [ -e "$EBB_HOST/run/$unit.hangs" ]; do sleep 0.1; done # no process ends while its disk hangs
 exit 1
 `
@@ -176,7 +177,9 @@ func (h *Host) writeTiFlash(spec store.Spec) error {
 // assignments that depend on the engine.
 func (h *Host) writeStoreProgram(spec store.Spec, path, settings string) error {
 	report := strings.Replace(h.set.Processes.Addr().String(), ":", "/", 1)
-	header := fmt.Sprintf("#!%s\nreport=%q listen=%q unit=%q\n%s\n", shell, report, joinPort(spec.Host, spec.Port), unitName(spec), settings)
+	logs := cmp.Or(spec.LogDir, filepath.Join(spec.DeployDir, "log"))
+	header := fmt.Sprintf("#!%s\nreport=%q listen=%q unit=%q logs=%q\n%s\n",
+		shell, report, joinPort(spec.Host, spec.Port), unitName(spec), logs, settings)
 
 	return writeFile(h.localPath(filepath.Join(spec.DeployDir, path)), header+storeProgram, 0o755)
 }

@@ -19,7 +19,10 @@ import (
 //   - Each IP address keeps its last octet, which host maps to a new address.
 //   - An absolute directory /d becomes <shared>/d, which is a separate directory
 //     on each host.
+//   - A relative or default deploy_dir is first resolved as tiup does, in the user's home directory.
 //   - The SSH user and port become those of the playground.
+//
+// The error lists all settings that the playground cannot run.
 func Adopt(file string, host func(int) string, shared string) ([]byte, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -31,12 +34,34 @@ func Adopt(file string, host func(int) string, shared string) ([]byte, error) {
 		return nil, err
 	}
 
+	if len(document.Content) == 0 || document.Content[0].Kind != yaml.MappingNode {
+		return nil, fmt.Errorf("%s is not a tiup topology", file)
+	}
+
+	setGlobalDefaults(document.Content[0])
+
 	m := rewriter{host: host, shared: shared, originalHosts: map[string]string{}}
-	if err := m.rewriteNode(&document, false); err != nil {
+	rewriteErr := m.rewriteNode(&document, false)
+
+	if text, err = encode(&document); err != nil {
 		return nil, err
 	}
 
-	return encode(&document)
+	_, readErr := Read(text)
+
+	return text, errors.Join(rewriteErr, readErr)
+}
+
+// setGlobalDefaults sets the SSH user and port in the global section of root, and tiup's default deploy_dir.
+func setGlobalDefaults(root *yaml.Node) {
+	global := ensureKey(root, "global")
+	if global.Kind != yaml.MappingNode {
+		*global = yaml.Node{Kind: yaml.MappingNode}
+	}
+
+	setKey(global, "user", User)
+	setKey(global, "ssh_port", strconv.Itoa(SSHPort))
+	setKey(global, "deploy_dir", cmp.Or(ensureKey(global, "deploy_dir").Value, "deploy"))
 }
 
 // rewriter rewrites the values of a topology.
@@ -48,16 +73,16 @@ type rewriter struct {
 
 // rewriteNode rewrites all values below node. Inside a config section, "host" is a label and is left unchanged.
 func (m rewriter) rewriteNode(node *yaml.Node, inConfig bool) error {
+	var errs []error
+
 	for i, child := range node.Content {
 		var err error
 
 		switch key := keyOf(node, i); {
-		case key == "global" && child.Kind == yaml.MappingNode:
-			setKey(child, "user", User)
-			setKey(child, "ssh_port", strconv.Itoa(SSHPort))
-			err = m.rewriteNode(child, false)
-		case key == "systemd_mode":
-			err = errors.New("systemd_mode is not supported")
+		case key == "systemd_mode" && child.Value != "system":
+			err = fmt.Errorf("systemd_mode %q: only system is supported", child.Value)
+		case key == "deploy_dir" && child.Value != "" && !filepath.IsAbs(child.Value):
+			child.Value = m.rewriteDirs(filepath.Join("/home", User, child.Value))
 		case key == "ssh_port":
 			child.Value = strconv.Itoa(SSHPort)
 		case !inConfig && (key == "host" || key == "manage_host"):
@@ -68,12 +93,10 @@ func (m rewriter) rewriteNode(node *yaml.Node, inConfig bool) error {
 			err = m.rewriteNode(child, inConfig || strings.Contains(key, "config"))
 		}
 
-		if err != nil {
-			return err
-		}
+		errs = append(errs, err)
 	}
 
-	return nil
+	return errors.Join(errs...)
 }
 
 // rewriteHost maps an address by its last octet. It returns an error if two hosts map to the same address.
@@ -114,14 +137,22 @@ func keyOf(node *yaml.Node, i int) string {
 	return node.Content[i-1].Value
 }
 
-// setKey sets a key of a mapping, adding the key if necessary.
-func setKey(mapping *yaml.Node, key, value string) {
+// ensureKey returns the value of a key in a mapping. It adds the key with an empty value if necessary.
+func ensureKey(mapping *yaml.Node, key string) *yaml.Node {
 	for i, child := range mapping.Content {
 		if keyOf(mapping, i) == key {
-			child.Value = value
-			return
+			return child
 		}
 	}
 
-	mapping.Content = append(mapping.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, &yaml.Node{Kind: yaml.ScalarNode, Value: value})
+	value := &yaml.Node{Kind: yaml.ScalarNode}
+	mapping.Content = append(mapping.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, value)
+
+	return value
+}
+
+// setKey sets a key of a mapping, adding the key if necessary.
+func setKey(mapping *yaml.Node, key, value string) {
+	node := ensureKey(mapping, key)
+	node.Tag, node.Value = "", value
 }

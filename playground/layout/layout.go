@@ -50,6 +50,7 @@ type topologyFile struct {
 		TLS       bool   `yaml:"enable_tls"`
 		DeployDir string `yaml:"deploy_dir"`
 		DataDir   string `yaml:"data_dir"`
+		LogDir    string `yaml:"log_dir"`
 	} `yaml:"global"`
 	ServerConfigs struct {
 		PD config `yaml:"pd"`
@@ -94,9 +95,11 @@ func Read(text []byte) (*Layout, error) {
 	replicas, _ := l.PDSettings["replication.max-replicas"].(int)
 	l.Replicas = cmp.Or(replicas, 3)
 
+	var errs []error
+
 	for _, s := range f.PD {
 		if s.ClientPort != 0 && s.ClientPort != 2379 {
-			return nil, fmt.Errorf("PD %s: only the default client_port is supported", s.Host)
+			errs = append(errs, fmt.Errorf("PD %s: only the default client_port is supported", s.Host))
 		}
 
 		l.PDHosts = append(l.PDHosts, s.Host)
@@ -105,13 +108,15 @@ func Read(text []byte) (*Layout, error) {
 	for i, s := range slices.Concat(f.TiKV, f.TiFlash) {
 		spec, err := f.spec(s, i >= len(f.TiKV))
 		if err != nil {
-			return nil, fmt.Errorf("store on %s: %w", s.Host, err)
+			errs = append(errs, fmt.Errorf("store on %s: %w", s.Host, err))
 		}
 
 		l.Stores = append(l.Stores, spec)
 	}
 
-	return l, Shape{PD: len(f.PD), TiKV: len(f.TiKV), TiFlash: len(f.TiFlash), Replicas: l.Replicas}.Validate()
+	shape := Shape{PD: len(f.PD), TiKV: len(f.TiKV), TiFlash: len(f.TiFlash), Replicas: l.Replicas}
+
+	return l, errors.Join(append(errs, shape.Validate())...)
 }
 
 // spec converts a server entry to a store, applying tiup's defaults.
@@ -134,19 +139,31 @@ func (f *topologyFile) spec(s server, tiflash bool) (store.Spec, error) {
 	}
 
 	spec.DeployDir = cmp.Or(s.DeployDir, filepath.Join(f.Global.DeployDir, Instance(spec)))
-	spec.DataDir = cmp.Or(s.storageDirs(), s.DataDir, filepath.Join(f.Global.DataDir, Instance(spec)))
-	relative := func(dir string) bool { return !filepath.IsAbs(dir) }
+	spec.DataDir = resolveDirs(spec, cmp.Or(s.storageDirs(), s.DataDir), f.Global.DataDir, "data")
+	spec.LogDir = resolveDirs(spec, s.LogDir, f.Global.LogDir, "log")
 
-	switch {
-	case s.TCPPort != 0 && s.TCPPort != TiFlashTCPPort:
+	if s.TCPPort != 0 && s.TCPPort != TiFlashTCPPort {
 		return spec, errors.New("only the default ports of TiFlash are supported")
-	case s.LogDir != "":
-		return spec, errors.New("log_dir is not supported")
-	case relative(spec.DeployDir) || slices.ContainsFunc(strings.Split(spec.DataDir, ","), relative):
-		return spec, errors.New("want absolute paths as deploy_dir and data_dir")
 	}
 
 	return spec, nil
+}
+
+// resolveDirs returns the data or log directories of a store, separated by commas, from its own setting, the global
+// one and tiup's default. Relative ones are in the deploy directory (tiup 1.16, spec/parse_topology.go).
+func resolveDirs(spec store.Spec, own, global, fallback string) string {
+	if filepath.IsAbs(global) {
+		global = filepath.Join(global, Instance(spec))
+	}
+
+	dirs := strings.Split(cmp.Or(own, global, fallback), ",")
+	for i, dir := range dirs {
+		if !filepath.IsAbs(dir) {
+			dirs[i] = filepath.Join(spec.DeployDir, dir)
+		}
+	}
+
+	return strings.Join(dirs, ",")
 }
 
 // Instance is the name that tiup gives to the unit and the directories of a store.

@@ -99,6 +99,7 @@ func (o ScaleOut) newSpec(host, dir string, labels map[string]string) store.Spec
 	spec := store.Spec{Host: host, Engine: store.TiKV, Port: TiKVPort, StatusPort: tikvStatusPort, Labels: labels}
 	spec.DeployDir = filepath.Join(dir, "hosts", host, "deploy", Instance(spec))
 	spec.DataDir = filepath.Join(dir, "hosts", host, "data", Instance(spec))
+	spec.LogDir = filepath.Join(spec.DeployDir, "log")
 
 	return spec
 }
@@ -108,7 +109,7 @@ func encodeTiKV(spec store.Spec) (*yaml.Node, error) {
 	entry := new(yaml.Node)
 	err := entry.Encode(server{
 		Host: spec.Host, Port: spec.Port, StatusPort: spec.StatusPort, DeployDir: spec.DeployDir, DataDir: spec.DataDir,
-		Config: config{"server.labels": spec.Labels},
+		LogDir: spec.LogDir, Config: config{"server.labels": spec.Labels},
 	})
 
 	return entry, err

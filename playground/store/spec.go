@@ -40,6 +40,8 @@ type Spec struct {
 	// be a comma-separated list.
 	DeployDir string `json:"deploy_dir,omitempty"`
 	DataDir   string `json:"data_dir,omitempty"`
+	// LogDir is where the process of a hosted store writes its log. Empty means log in DeployDir.
+	LogDir string `json:"log_dir,omitempty"`
 
 	// Hosted is set by the fleet if the store's lifetime is tied to a process on a simulated host.
 	Hosted bool `json:"-"`
