@@ -26,6 +26,9 @@ const StepThrottle change.Kind = "throttle"
 // throttleInterval is the longest time for which a lowered limit stays once PD reports the need for a repair.
 const throttleInterval = 5 * time.Second
 
+// maxHeartbeatWait is the longest time for which PD elections can explain why stores appear silent.
+const maxHeartbeatWait = time.Minute
+
 // Throttler applies the pauses, windows, rate caps and cordons of the stores that a monitor follows.
 // For a monitor that only watches, it lowers nothing, but still lifts limits for a repair.
 type Throttler struct {
@@ -41,6 +44,8 @@ type Throttler struct {
 	isActive bool
 	// repair is the last reason for lifting the limits that was reported.
 	repair string
+	// silentSince is when stores began to appear silent; zero if none does.
+	silentSince time.Time
 	// uncordoned are the stores during whose migration the cordon was given up, because they stalled.
 	uncordoned []cluster.StoreID
 }
@@ -134,13 +139,17 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 	}
 
 	// If this fails, nothing is renewed, and the limits expire.
-	repair, stores, err := throttle.FindRepair(ctx, p.Session.PD)
+	repair, err := throttle.FindRepair(ctx, p.Session.PD)
 	if err != nil {
 		return err
 	}
 
-	want := t.wantedLimits(p, cordon, stores, now)
-	if t.reportRepair(p, repair, len(want)+len(record.Lowered) > 0); repair != "" {
+	if t.isAwaitingHeartbeats(ctx, p.Session, repair, now) {
+		return nil
+	}
+
+	want := t.wantedLimits(p, cordon, repair.Stores, now)
+	if t.reportRepair(p, repair.Reason, len(want)+len(record.Lowered) > 0); repair.Reason != "" {
 		if err := t.write(ctx, p, record.Lowered, nil); err != nil { // the audit log needs etcd, and the repair does not
 			return errors.Join(err, NewWriter(p.Session).Lift(ctx, t.record.Lowered))
 		}
@@ -168,15 +177,30 @@ func (t *Throttler) liftLastKnown(ctx context.Context, p *reconcile.Pass) error 
 		return nil
 	}
 
-	repair, _, err := throttle.FindRepair(ctx, p.Session.PD)
-	if err != nil || repair == "" {
+	repair, err := throttle.FindRepair(ctx, p.Session.PD)
+	if err != nil || repair.Reason == "" || t.isAwaitingHeartbeats(ctx, p.Session, repair, p.Session.Env.Now()) {
 		return err
 	}
 
-	t.reportRepair(p, repair, true)
+	t.reportRepair(p, repair.Reason, true)
 	t.monitor.watch.Schedules = nil
 
 	return NewWriter(p.Session).Lift(ctx, t.record.Lowered)
+}
+
+// isAwaitingHeartbeats reports whether the limits should stay as they are, because stores may appear silent only
+// to a new PD leader. Otherwise every election would end a pause for some seconds, at PD's full speed.
+func (t *Throttler) isAwaitingHeartbeats(ctx context.Context, sess *session.Session, repair throttle.Repair, now time.Time) bool {
+	if !repair.IsSilence {
+		t.silentSince = time.Time{}
+		return false
+	}
+
+	if t.silentSince.IsZero() {
+		t.silentSince = now
+	}
+
+	return now.Sub(t.silentSince) < maxHeartbeatWait && sess.IsPDLeaderNew(ctx, sess.Snap.ClusterID(), repair.ReadAt)
 }
 
 func (t *Throttler) setRecord(record *throttle.Record, now time.Time) {

@@ -302,11 +302,11 @@ func checkCanLower(snap *cluster.Snapshot) finding.Finding {
 func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 	f := finding.Finding{Name: "repair", Next: advice.New("find the cause with: %v", advice.Diagnose.On(sess.Flags))}
 
-	switch why, _, err := throttle.FindRepair(ctx, sess.PD); {
+	switch repair, err := throttle.FindRepair(ctx, sess.PD); {
 	case err != nil:
 		f.Result, f.Summary = finding.Unknown, "could not find out whether Regions need a repair: "+err.Error()
-	case why != "":
-		f.Result, f.Summary = finding.Problem, why+", and a pause would delay the repair of Regions"
+	case repair.Reason != "":
+		f.Result, f.Summary = finding.Problem, repair.Reason+", and a pause would delay the repair of Regions"
 	default:
 		f.Result, f.Summary, f.Next = finding.OK, "no Region needs a repair", advice.Advice{}
 	}
@@ -372,8 +372,8 @@ func NoteThrottles(ctx context.Context, sess *session.Session) {
 	record, _ := throttle.Read(ctx, sess.State, now)
 
 	if len(record.Lowered) > 0 {
-		if why, _, _ := throttle.FindRepair(ctx, sess.PD); why != "" {
-			sess.Env.Warnf("%s, and the limits that ebb has lowered can delay the repair; to end a pause: %v", why, advice.Unpause.On(sess.Flags))
+		if repair, _ := throttle.FindRepair(ctx, sess.PD); repair.Reason != "" {
+			sess.Env.Warnf("%s, and the limits that ebb has lowered can delay the repair; to end a pause: %v", repair.Reason, advice.Unpause.On(sess.Flags))
 		}
 	}
 

@@ -105,7 +105,13 @@ func (sess *Session) isAwaitingHeartbeats(ctx context.Context, snap *cluster.Sna
 		return false
 	}
 
-	etcd, id := sess.PD.Keys(), snap.ClusterID()
+	return sess.IsPDLeaderNew(ctx, snap.ClusterID(), snap.ReadAt)
+}
+
+// IsPDLeaderNew reports whether, at the time now on PD's clock, the leader of cluster id is too new to have a
+// heartbeat from every live store. It is false if that cannot be read.
+func (sess *Session) IsPDLeaderNew(ctx context.Context, id uint64, now time.Time) bool {
+	etcd := sess.PD.Keys()
 
 	leader, _, _ := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
 	if len(leader) == 0 {
@@ -114,14 +120,14 @@ func (sess *Session) isAwaitingHeartbeats(ctx context.Context, snap *cluster.Sna
 
 	// PD saves its time every few seconds, so that of the leader's election is in etcd.
 	clock, _, _ := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
-	if len(clock) > 0 && snap.ReadAt.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatInterval+2*time.Second {
+	if len(clock) > 0 && now.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatInterval+2*time.Second {
 		return true
 	}
 
 	// After all members were down, that time is an old one, and the stores have to connect first.
 	status, _ := sess.PD.Status(ctx)
 
-	return snap.ReadAt.Sub(status.StartTime).Abs() < cluster.DisconnectedAfter
+	return now.Sub(status.StartTime).Abs() < cluster.DisconnectedAfter
 }
 
 // probeSuspectStores checks on their status ports whether suspect stores still write, and sets Hangs.

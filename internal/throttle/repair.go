@@ -15,33 +15,46 @@ type RepairReader interface {
 	RegionsMissingPeers(ctx context.Context) iter.Seq2[cluster.Region, error]
 }
 
-// FindRepair returns why PD may have to repair Regions, so that no limit may be lowered; "" if it need not.
-// It also returns the stores that it has read.
+// Repair is the result of [FindRepair].
+type Repair struct {
+	// Reason says why PD may have to repair Regions, so that no limit may be lowered. It is empty if PD need not.
+	Reason string
+	// IsSilence is set if the reason is a lack of heartbeats, which a new PD leader also reports for live stores.
+	IsSilence bool
+	// Stores were read at ReadAt, on PD's clock.
+	Stores cluster.Stores
+	ReadAt time.Time
+}
+
+// FindRepair reads whether PD may have to repair Regions.
 //
 // A silent store counts long before PD replaces its peers. PD repairs only the first down or offline peer of a
 // Region (fixRulePeer in rule_checker.go), so the peer on a paused store can hide the one on a dead store.
-func FindRepair(ctx context.Context, pd RepairReader) (why string, stores cluster.Stores, err error) {
+func FindRepair(ctx context.Context, pd RepairReader) (Repair, error) {
 	list, readAt, err := pd.Stores(ctx)
 	if err != nil {
-		return "", nil, fmt.Errorf("read the stores: %w", err)
+		return Repair{}, fmt.Errorf("read the stores: %w", err)
 	}
 
-	stores = cluster.IndexStores(list)
+	repair := Repair{Stores: cluster.IndexStores(list), ReadAt: readAt}
 
 	silent := cluster.FilterStores(list, func(s *cluster.Store) bool {
 		return s.RegionCount > 0 && !s.Gone() && (s.Silent(readAt) || s.Unheard() || s.PhysicallyDestroyed)
 	})
 	if len(silent) > 0 {
-		return "PD receives no heartbeats from " + cluster.StoresText(cluster.StoreIDs(silent)), stores, nil
+		repair.Reason, repair.IsSilence = "PD receives no heartbeats from "+cluster.StoresText(cluster.StoreIDs(silent)), true
+		return repair, nil
 	}
 
 	for region, err := range pd.RegionsMissingPeers(ctx) {
 		if err != nil {
-			return "", stores, fmt.Errorf("read the Regions that lack a replica: %w", err)
+			return Repair{}, fmt.Errorf("read the Regions that lack a replica: %w", err)
 		}
 
-		return fmt.Sprintf("Region %d lacks a replica", region.ID), stores, nil
+		repair.Reason = fmt.Sprintf("Region %d lacks a replica", region.ID)
+
+		break
 	}
 
-	return "", stores, nil
+	return repair, nil
 }
