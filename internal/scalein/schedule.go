@@ -229,10 +229,12 @@ func neededBesides(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.
 		return nil
 	}
 
-	closed := throttle.Cordon{To: targets}.Limits(cluster.IndexStores(snap.Stores), plan.Forecast.TargetGroups)
+	cordon, stores := throttle.Cordon{To: targets}, cluster.IndexStores(snap.Stores)
+	closed, needed := cordon.Limits(stores, nil), cordon.NeededStores(stores, plan.Forecast.TargetGroups)
 
 	return lists.Without(plan.Forecast.TargetStores, func(id cluster.StoreID) bool {
-		return slices.Contains(targets, id) || slices.ContainsFunc(closed, func(l throttle.Limit) bool { return l.Store == id })
+		isClosed := slices.ContainsFunc(closed, func(l throttle.Limit) bool { return l.Store == id })
+		return slices.Contains(targets, id) || isClosed && !slices.Contains(needed, id)
 	})
 }
 

@@ -19,31 +19,66 @@ type Cordon struct {
 // Limits returns the limits of the cordon. groups are those of the Regions that are leaving now.
 //
 // PD waits for a store with the best isolation, and does not fall back to a worse one when that store is out of
-// tokens (SelectStoreToAdd in replica_strategy.go). So a store stays open if some Regions need it; a
+// tokens (SelectStoreToAdd in replica_strategy.go). So a store is opened if some Regions need it; a
 // queued store only if no other store can take them.
 func (c Cordon) Limits(stores cluster.Stores, groups []placement.TargetGroup) (limits []Limit) {
-	closed := c.closedStores(stores)
-	isQueued := func(id cluster.StoreID) bool { return slices.Contains(c.Queued, id) }
-
-	for _, g := range groups {
-		for _, candidates := range [][]cluster.StoreID{lists.Without(g.Stores, isQueued), g.Stores} {
-			open := lists.Without(g.Stores, func(id cluster.StoreID) bool { return slices.Contains(closed, id) })
-			if len(open) == 0 {
-				closed = lists.Without(closed, func(id cluster.StoreID) bool { return slices.Contains(candidates, id) })
-			}
-		}
-	}
-
-	for _, id := range closed {
+	for _, id := range c.openNeededStores(c.closedStores(stores), groups) {
 		limits = append(limits, Limit{Store: id, Type: cluster.AddPeer, Rate: Stopped, Cause: Cordoned})
 
 		// PD would balance Regions from a store that stays to the empty ones, and move others back afterwards.
-		if !isQueued(id) {
+		if !c.isQueued(id) {
 			limits = append(limits, Limit{Store: id, Type: cluster.RemovePeer, Rate: Stopped, Cause: Cordoned})
 		}
 	}
 
 	return limits
+}
+
+// NeededStores returns the cordoned stores that [Cordon.Limits] opens for the groups, at once or later.
+func (c Cordon) NeededStores(stores cluster.Stores, groups []placement.TargetGroup) []cluster.StoreID {
+	cordoned := c.closedStores(stores)
+
+	closed := cordoned
+	for _, g := range groups {
+		closed = c.openNeededStores(closed, []placement.TargetGroup{g})
+	}
+
+	return lists.Without(cordoned, func(id cluster.StoreID) bool { return slices.Contains(closed, id) })
+}
+
+func (c Cordon) isQueued(id cluster.StoreID) bool { return slices.Contains(c.Queued, id) }
+
+// openNeededStores returns closed without the stores that are needed by Regions which have no open target.
+//
+// A store limit applies to all Regions. So a store stays closed while it would also attract Regions that do have an
+// open target, and the Regions that need it move last. Otherwise one Region that already has a peer on the only
+// new store would open every old one.
+func (c Cordon) openNeededStores(closed []cluster.StoreID, groups []placement.TargetGroup) []cluster.StoreID {
+	hasOpenTarget := func(g placement.TargetGroup) bool {
+		return slices.ContainsFunc(g.Stores, func(id cluster.StoreID) bool { return !slices.Contains(closed, id) })
+	}
+
+	var deferred []cluster.StoreID
+	for _, g := range lists.Where(groups, hasOpenTarget) {
+		deferred = append(deferred, g.Stores...)
+	}
+
+	for _, g := range groups {
+		if hasOpenTarget(g) {
+			continue
+		}
+
+		needed := lists.Without(g.Stores, c.isQueued)
+		if len(needed) == 0 {
+			needed = g.Stores
+		}
+
+		closed = lists.Without(closed, func(id cluster.StoreID) bool {
+			return slices.Contains(needed, id) && !slices.Contains(deferred, id)
+		})
+	}
+
+	return closed
 }
 
 func (c Cordon) closedStores(stores cluster.Stores) (closed []cluster.StoreID) {
