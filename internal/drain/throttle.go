@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/change"
+	"ebb/internal/diagnose"
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
@@ -29,6 +30,9 @@ const throttleInterval = 5 * time.Second
 // maxHeartbeatWait is the longest time for which PD elections can explain why stores appear silent.
 const maxHeartbeatWait = time.Minute
 
+// idleRefreshDelay is how long no Region leaves before the stores that the remaining ones need are determined again.
+const idleRefreshDelay = 15 * time.Second
+
 // Throttler applies the pauses, windows, rate caps and cordons of the stores that a monitor follows.
 // For a monitor that only watches, it lowers nothing, but still lifts limits for a repair.
 type Throttler struct {
@@ -46,6 +50,9 @@ type Throttler struct {
 	repair string
 	// silentSince is when stores began to appear silent; zero if none does.
 	silentSince time.Time
+	// remaining is the number of Regions on the leaving stores. If it stays the same, a diagnosis is due at refreshAt.
+	remaining int
+	refreshAt time.Time
 	// uncordoned are the stores during whose migration the cordon was given up, because they stalled.
 	uncordoned []cluster.StoreID
 }
@@ -241,11 +248,14 @@ func canLower(snap *cluster.Snapshot, acceptsPermanent bool) bool {
 
 func (t *Throttler) wantedLimits(p *reconcile.Pass, cordon throttle.Cordon, stores cluster.Stores, now time.Time) []throttle.Limit {
 	var groups []placement.TargetGroup
-	if report := t.monitor.watch.Report; report != nil && report.Forecast != nil {
-		groups = report.Forecast.TargetGroups
+	if len(cordon.Queued)+len(cordon.To) > 0 {
+		groups = t.targetGroups(stores)
 	}
 
 	want := cordon.Limits(stores, groups)
+
+	needed := cordon.NeededStores(stores, groups)
+	t.refreshWhenIdle(slices.ContainsFunc(want, func(l throttle.Limit) bool { return slices.Contains(needed, l.Store) }), now)
 
 	for _, s := range p.Stores {
 		settings := t.record.Settings[s.ID]
@@ -261,6 +271,39 @@ func (t *Throttler) wantedLimits(p *reconcile.Pass, cordon throttle.Cordon, stor
 	}
 
 	return want
+}
+
+// targetGroups returns the stores that the leaving Regions can go to. It is empty until the diagnosis covers a
+// store that is leaving now: the last Regions of the previous store must not open stores for the next one.
+func (t *Throttler) targetGroups(stores cluster.Stores) []placement.TargetGroup {
+	report, snap := t.monitor.Diagnosis()
+	if report == nil || report.Forecast == nil {
+		return nil
+	}
+
+	isLeaving := func(id cluster.StoreID) bool { return !stores[id].Gone() && stores[id].Leaving() }
+	if !slices.ContainsFunc(diagnose.LeavingStores(snap), isLeaving) {
+		t.monitor.nextDiagnosis = time.Time{}
+		return nil
+	}
+
+	return report.Forecast.TargetGroups
+}
+
+// refreshWhenIdle requests one diagnosis when no Region has left for a while, and some wait for a cordoned store.
+// They may be the last ones, and the regular diagnosis can come so late that the wait is reported as a stall.
+func (t *Throttler) refreshWhenIdle(hasWaitingRegions bool, now time.Time) {
+	remaining := 0
+	for _, w := range t.monitor.watch.Leaving() {
+		remaining += w.Regions
+	}
+
+	switch {
+	case remaining != t.remaining:
+		t.remaining, t.refreshAt = remaining, now.Add(idleRefreshDelay)
+	case hasWaitingRegions && !t.refreshAt.IsZero() && !now.Before(t.refreshAt):
+		t.monitor.nextDiagnosis, t.refreshAt = time.Time{}, time.Time{}
+	}
 }
 
 func (t *Throttler) reportRepair(p *reconcile.Pass, repair string, hasLimits bool) {
