@@ -185,7 +185,7 @@ func (t *Throttler) liftLastKnown(ctx context.Context, p *reconcile.Pass) error 
 	}
 
 	repair, err := throttle.FindRepair(ctx, p.Session.PD)
-	if err != nil || repair.Reason == "" || t.isAwaitingHeartbeats(ctx, p.Session, repair, p.Session.Env.Now()) {
+	if err != nil || repair.Reason == "" {
 		return err
 	}
 
