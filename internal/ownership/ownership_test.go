@@ -272,7 +272,7 @@ func TestProve(t *testing.T) {
 			s.Created = time.Now()
 		})}, "conflict: the data is newer than the last heartbeat"},
 		{"data that is older than the cluster", []edit{logsRotatedAway, otherStore("/data", func(s *ownershiptest.Store) {
-			s.Created = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+			s.Created = time.Date(2020, 1, 1, 12, 0, 0, 0, time.UTC) // ages are measured, and can be a second off
 		})}, "conflict: the data is from 2020-01-01"},
 
 		{"the deploy directory", []edit{prove("/deploy")}, "proof: its deploy directory is configured"},
