@@ -157,11 +157,7 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 
 	want := t.wantedLimits(p, cordon, repair.Stores, now)
 	if t.reportRepair(p, repair.Reason, len(want)+len(record.Lowered) > 0); repair.Reason != "" {
-		if err := t.write(ctx, p, record.Lowered, nil); err != nil { // the audit log needs etcd, and the repair does not
-			return errors.Join(err, NewWriter(p.Session).Lift(ctx, t.record.Lowered))
-		}
-
-		return nil
+		return t.liftForRepair(ctx, p)
 	}
 
 	if t.monitor.Operation == "" { // on a PD without TTLs, a pause does not end by itself
@@ -315,6 +311,19 @@ func (t *Throttler) reportRepair(p *reconcile.Pass, repair string, hasLimits boo
 		t.repair = ""
 		p.Reportf("no Region needs a repair any more")
 	}
+}
+
+// liftForRepair lifts all lowered limits. It bypasses Pass.Apply, whose audit entry would make the repair wait
+// for etcd.
+func (t *Throttler) liftForRepair(ctx context.Context, p *reconcile.Pass) error {
+	w := NewWriter(p.Session)
+	if err := w.Lift(ctx, t.record.Lowered); err != nil {
+		return err
+	}
+
+	t.setRecord(&throttle.Record{Settings: t.record.Settings}, t.readAt)
+
+	return nil
 }
 
 func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []throttle.Limit) error {
