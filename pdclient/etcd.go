@@ -24,6 +24,8 @@ type Etcd struct {
 	err    error  // of the endpoint
 	// clusterID replaces the pinned ID of the client, unless it is 0.
 	clusterID uint64
+	// unverified turns the checks of the cluster ID off.
+	unverified bool
 }
 
 // Etcd returns the etcd of the member with this client URL. It sends nothing.
@@ -35,6 +37,15 @@ func (c *Client) Etcd(endpoint string) *Etcd {
 // Keys returns the etcd of any available member. Unlike writes to PD's own API, its transactions are
 // retried, so they must be idempotent.
 func (c *Client) Keys() *Etcd { return &Etcd{client: c} }
+
+// Unverified returns a copy that does not check the cluster ID around its requests. It is for health probes,
+// which would otherwise measure those checks too.
+func (e *Etcd) Unverified() *Etcd {
+	unverified := *e
+	unverified.unverified = true
+
+	return &unverified
+}
 
 // URL returns the client URL to which a request would go first, for use in advice.
 func (e *Etcd) URL() string {

@@ -98,6 +98,10 @@ func (c *Client) KeysOf(clusterID uint64) *Etcd { return &Etcd{client: c, cluste
 
 // verify checks that the etcd of a server belongs to the pinned cluster now. It needs no quorum.
 func (e *Etcd) verify(ctx context.Context, base string, wait time.Duration) error {
+	if e.unverified {
+		return nil
+	}
+
 	request := newEtcdRequest("kv/range", object{"key": []byte(clusterIDKey), "serializable": true})
 
 	a, err := e.client.send(ctx, base, request, wait)

@@ -49,8 +49,8 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 
 	h.Clock.Advances = <-advances
 	if writes && !h.Clock.Advances {
+		saved := metadata.SavedClock(ctx, sess.PD.Keys().Unverified()) // first, so that latency does not look like lag
 		if clock, err := sess.PD.Clock(ctx); err == nil {
-			saved := metadata.SavedClock(ctx, sess.PD.Keys())
 			h.Clock.Behind = max(0, saved.Sub(clock).Truncate(time.Second))
 		}
 	}
@@ -87,7 +87,7 @@ func (sess *Session) FindUnwritableMembers(ctx context.Context, snap *cluster.Sn
 			responds <- err == nil
 		}()
 
-		_, err := sess.PD.Etcd(m.ClientURLs[0]).GrantLease(ctx, 5*time.Second)
+		_, err := sess.PD.Etcd(m.ClientURLs[0]).Unverified().GrantLease(ctx, 5*time.Second)
 
 		return <-responds && err != nil
 	})
@@ -137,7 +137,7 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 	_, p.Address, _ = strings.Cut(p.Endpoint, "://")
 	p.Fix = "check the disk and the PD process of " + p.Address + ", then restart PD there"
 
-	etcd := sess.PD.Etcd(p.Endpoint)
+	etcd := sess.PD.Etcd(p.Endpoint).Unverified()
 
 	status, err := etcd.Status(ctx)
 	if err == nil {
@@ -181,7 +181,7 @@ func awaitClockAdvance(ctx context.Context, pd *pdclient.Client) bool {
 	var first int64 // 0 until PD has answered
 
 	for ctx.Err() == nil {
-		saved := metadata.SavedClock(ctx, pd.Keys()).UnixNano()
+		saved := metadata.SavedClock(ctx, pd.Keys().Unverified()).UnixNano()
 		first = cmp.Or(first, saved)
 		if saved > first {
 			return true
