@@ -64,7 +64,7 @@ test-kube:
 e2e: deps build ## run every end-to-end test against a real PD (PD_SERVER=FILE for another one)
 	go test ./pdclient/cluster ./operators
 	go test ./cmd -run '^TestSimulation$$' -v -sim.cover kinds -timeout 30m
-	go test ./cmd -run '^TestScripts$$/slow'
+	go test ./cmd -parallel 12 -run '^TestScripts$$'
 	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' go test $(if $(RACE),-race) -count=1 -p 1 -timeout 60m ./e2e/...
 
 # The timeout includes building Kubernetes and TiDB Operator.

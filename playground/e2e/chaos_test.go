@@ -34,6 +34,9 @@ var chaosFaults = [][2]string{
 	{"exitcode 0,3,4,5,9,10 ebb cancel-offline -N STORE --yes", "truth"}, // another operator, who may be too late
 }
 
+// exitCancelled is the exit code of a job whose queue a cancellation has stopped.
+const exitCancelled = 11
+
 func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 	leavers := []string{"4", "5", "6"}
 	command := fmt.Sprintf("ebb scale-in -N %s,%s,%s --one-by-one --prune --yes --interval 500ms --ssh-timeout 5s",
@@ -59,6 +62,8 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 	b.remember()
 	b.line("start %s", command)
 
+	mayBeCancelled := false
+
 	for range 7 {
 		injectFault, id := chaosFaults[rng.IntN(len(chaosFaults))], leavers[rng.IntN(len(leavers))]
 
@@ -68,6 +73,8 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 			line = strings.NewReplacer("HOST", "tikv-"+id, "STORE", id).Replace(line)
 			t.Log(time.Now().Format(time.TimeOnly), line)
 			b.line("%s", line)
+
+			mayBeCancelled = mayBeCancelled || strings.Contains(line, "cancel-offline")
 		}
 
 		if b.job.hasExited() {
@@ -76,12 +83,27 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 		}
 	}
 
-	for tries := 0; b.job.wait() != 0; tries++ { // a connection can still be cut, once for each host
-		t.Logf("exit code %d\n%s", b.job.wait(), b.job)
-		want(tries < 5, "the command does not come to its end")
+	// finish repeats a command until it succeeds. A connection can still be cut, once for each host.
+	finish := func(command string) {
+		for tries := 0; b.job.wait() != 0 && (!mayBeCancelled || b.job.wait() != exitCancelled); tries++ {
+			t.Logf("exit code %d\n%s", b.job.wait(), b.job)
+			want(tries < 5, "the command does not come to its end")
 
-		pass()
-		b.line("start %s", command)
+			pass()
+			b.line("start %s", command)
+		}
+	}
+
+	finish(command)
+
+	// The same command never adds a cancelled store back. A command of its own does.
+	for _, id := range leavers {
+		if mayBeCancelled && b.stateOf(id) != "none" {
+			single := fmt.Sprintf("ebb scale-in -N %s --prune --yes --interval 500ms --ssh-timeout 5s", id)
+
+			b.line("start %s", single)
+			finish(single)
+		}
 	}
 
 	b.last = b.job

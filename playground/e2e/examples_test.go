@@ -9,11 +9,16 @@ import (
 	"testing"
 )
 
-// examples/README.md lists every example, and a script runs it. One script runs all jq recipes.
+// examples/README.md lists every example, and a script or a Go test runs it. One script runs all jq recipes.
 func TestEveryExampleIsListedAndRun(t *testing.T) {
 	var scripts []byte
-	for _, file := range sure(filepath.Glob("testdata/example_*.txtar")) {
-		scripts = append(scripts, sure(os.ReadFile(file))...)
+
+	for _, pattern := range []string{
+		"testdata/example_*.txtar", root + "/examples/*_test.go", root + "/internal/monitoring/testdata/*_test.yml",
+	} {
+		for _, file := range sure(filepath.Glob(pattern)) {
+			scripts = append(scripts, sure(os.ReadFile(file))...)
+		}
 	}
 
 	examples := os.DirFS(root + "/examples")
