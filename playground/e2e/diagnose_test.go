@@ -99,6 +99,12 @@ var (
 
 // perform runs an action and reports whether it can be automated.
 func (b *bench) perform(action string) bool {
+	// ebb check prints the scale-in command if the checks pass.
+	if args, ok := strings.CutPrefix(action, "check the scale-in with ebb check "); ok {
+		b.line("ebb check %s", args)
+		return b.perform("ebb scale-in " + args)
+	}
+
 	words := strings.Fields(action)
 	names, _, _ := strings.Cut(action, " (") // "start store 1 (10.0.1.1:20160)", "start stores 1 and 3"
 	numbers := strings.Join(regexp.MustCompile(`\d+`).FindAllString(names, -1), " ")
