@@ -126,7 +126,7 @@ func (o *oracle) start(p *process) {
 			p.audit.withdraws = append(p.audit.withdraws, id)
 		case command == "prune" && !p.line.has("-N") && now.isRemoved(id) && !o.abandoned[id]:
 			p.audit.targets = append(p.audit.targets, id)
-		case command == "resume" && a.binding && a.offline && !o.world.tampered && !o.setUpByHand[id]:
+		case command == "resume" && a.binding && a.offline && !o.world.tampered && !o.setUpByHand[id] && !o.maybeCancelled[id]:
 			p.audit.targets = append(p.audit.targets, id)
 		}
 	}

@@ -47,6 +47,8 @@ var regressions = []string{
 	"cancel,1,POST /schedulers,1,cancel-first",
 	"scale-in,1,prompt,1,store-dies",
 	"unknown-node,1,ssh login,2,store-revives",
+	"replace,1,DELETE /store/N,1,killed-after",
+	"three-stores,1,ssh delete,6,tiup-prune",
 	"url-only,1,etcd kv/range /ebb/host,1,same-command",
 }
 

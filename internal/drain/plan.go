@@ -1,6 +1,8 @@
 package drain
 
 import (
+	"context"
+	"fmt"
 	"slices"
 
 	"ebb/internal/change"
@@ -35,5 +37,28 @@ func planEvictLeaderRemoval(snap *cluster.Snapshot, ids []cluster.StoreID, pd pr
 		p.AddStopEviction(&p.Plan.Stores[i], state.UndoRecord{}, false)
 	}
 
+	for _, id := range ids {
+		if snap.Store(id) == nil && slices.Contains(snap.EvictLeader, id) {
+			p.Plan.Add(stopEvictingDroppedStore(id, pd))
+		}
+	}
+
 	return p.Plan
+}
+
+// stopEvictingDroppedStore returns the step for a store whose record another tool has removed. If PD rejects
+// the request for such a store, that must not keep the store from being pruned.
+func stopEvictingDroppedStore(id cluster.StoreID, pd preflight.PDClient) change.Step {
+	return change.Step{
+		Kind:    change.StepStopEviction,
+		StoreID: id,
+		Text:    fmt.Sprintf("remove store %d from the evict-leader scheduler", id),
+		Do: func(ctx context.Context) (string, error) {
+			if err := pd.RemoveEvictLeader(ctx, id); err != nil {
+				return "", &change.SkipError{Reason: fmt.Sprintf("store %d stays in the evict-leader scheduler: %v", id, err)}
+			}
+
+			return "", nil
+		},
+	}
 }
