@@ -11,6 +11,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
 	"ebb/internal/host"
+	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/parallel"
 	"ebb/internal/progress"
@@ -142,6 +143,11 @@ func (sess *Session) CollectEvidence(
 ) (*diagnose.Evidence, error) {
 	worked := *snap
 	raised, lowered := sess.RaisedLimits(ctx, snap), sess.Throttles(ctx, snap)
+
+	if opts.Preflight { // a cordon must not refuse a scale-in, because ebb opens the stores that Regions need
+		lowered.Lowered = lists.Without(lowered.Lowered, func(l throttle.Limit) bool { return l.Cause == throttle.Cordoned })
+	}
+
 	worked.Limits = lowered.EffectiveLimits(raised.EffectiveLimits(snap.Limits))
 	opts.Sleep = sess.Env.Sleep
 

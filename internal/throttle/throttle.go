@@ -271,9 +271,8 @@ func (r *Record) Schedules(now time.Time) map[cluster.StoreID]diagnose.Schedule 
 	return schedules
 }
 
-// EffectiveLimits returns a copy of PD's limits with the rate caps applied. A store that is held keeps the
-// limit that it has afterwards, so that a forecast measures the work that remains. Cordons are left out, because
-// ebb opens a store when Regions need it.
+// EffectiveLimits returns a copy of PD's limits with the rate caps and the cordons applied. A store that is
+// held keeps the limit that it has afterwards, so that a forecast measures the work that remains.
 func (r *Record) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits {
 	if limits == nil { // they could not be read
 		return nil
@@ -286,7 +285,7 @@ func (r *Record) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits
 
 		switch capped := r.Settings[l.Store].Rate; {
 		case l.Type == cluster.AddPeer:
-			continue
+			limit.AddPeer = l.Rate
 		case capped > 0:
 			limit.RemovePeer = capped
 		case l.IsPermanent() && r.Settings[l.Store] != Settings{}: // else it is left over, and has to be diagnosed
