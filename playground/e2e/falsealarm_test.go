@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -15,17 +16,21 @@ import (
 )
 
 // disturber generates the normal disturbances of a cluster: store restarts, PD elections, changing load,
-// scale-outs, rebalancing, and stores that lose their last leader. All stores lag.
+// scale-outs, scale-ins, rebalancing, and stores that lose their last leader. All stores lag.
 type disturber struct {
 	*bench
 	t *testing.T
+
+	// added holds the stores of scale-outs that are Up, oldest first. Only these are scaled in.
+	added chan uint64
 
 	mu   sync.Mutex
 	away map[uint64]time.Time // when a store came back; zero while it is down
 }
 
-// The cluster starts with initialStores stores, and scale-outs grow it to maxStores.
-const initialStores, maxStores = 4, 8
+// The cluster starts with initialStores stores. Scale-outs add up to maxAdded more, besides one that is
+// being scaled in.
+const initialStores, maxAdded = 4, 3
 
 // recoveryLag is how long PD may still show a recovered store as down or slow.
 const recoveryLag = 15 * time.Second
@@ -52,7 +57,7 @@ func (u *disturber) run(ctx context.Context) {
 				return
 			}
 
-			u.t.Logf("%s %s", time.Now().Format(time.TimeOnly), disturbances[i].name)
+			u.logf("%s", disturbances[i].name)
 			disturbances[i].apply(ctx)
 		}
 	}
@@ -77,19 +82,122 @@ func (u *disturber) changeLoad(context.Context) {
 	u.Fleet.SetClientLoad([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
 }
 
-// scaleOut adds a store, unless the cluster has reached its maximum size.
+// scaleOut adds a store, unless the cluster has reached its maximum size. In a long run, it reuses the
+// addresses of pruned stores.
 func (u *disturber) scaleOut(ctx context.Context) {
-	n := len(u.Fleet.Stores())
-	if n == maxStores {
+	if len(u.added) >= maxAdded {
 		return
 	}
 
-	host := u.Network.Host(200 + n)
+	host := u.Network.Host(200 + len(u.Fleet.Stores())%20)
 
-	_, err := u.Fleet.AddStore(ctx, store.Spec{Host: host, Labels: map[string]string{"host": host}})
-	if err != nil && ctx.Err() == nil {
+	id, err := u.Fleet.AddStore(ctx, store.Spec{Host: host, Labels: map[string]string{"host": host}})
+	if err != nil {
+		if ctx.Err() == nil {
+			u.t.Error(err)
+		}
+
+		return
+	}
+
+	// With PD's default limit, the store would hold few Regions when it is scaled in.
+	u.send(ctx, http.MethodPost, fmt.Sprintf("/store/%d/limit", id), `{"rate": `+unthrottledLimit+`}`)
+	u.added <- id
+}
+
+// runScaleIns scales in the added stores one after the other, concurrently with the other disturbances.
+// It cancels every third scale-in, unless the store is Tombstone by then.
+func (u *disturber) runScaleIns(ctx context.Context) {
+	for n := 1; ; n++ {
+		var id uint64
+
+		select {
+		case <-ctx.Done():
+			return
+		case id = <-u.added:
+		}
+
+		if !wait(ctx, 30*time.Second+rand.N(40*time.Second)) { // the store receives Regions and leaders
+			return
+		}
+
+		u.logf("scale-in of store %d", id)
+		u.send(ctx, http.MethodDelete, fmt.Sprint("/store/", id), "")
+
+		if n%3 == 0 && wait(ctx, rand.N(10*time.Second)) && u.cancelScaleIn(ctx, id) {
+			u.logf("scale-in of store %d cancelled", id)
+			u.added <- id
+
+			continue
+		}
+
+		u.pruneWhenTombstone(ctx, id)
+	}
+}
+
+// cancelScaleIn sets a store Up again, and reports whether it did so before the store became Tombstone.
+func (u *disturber) cancelScaleIn(ctx context.Context, id uint64) bool {
+	for ctx.Err() == nil && !u.hasState(id, "Tombstone") {
+		if u.PD.Post(ctx, fmt.Sprintf("/store/%d/state?state=Up", id), nil) == nil {
+			return true
+		}
+
+		wait(ctx, time.Second)
+	}
+
+	return false
+}
+
+// pruneWhenTombstone waits until a store is Tombstone. It then stops the store and deletes its record, with
+// pauses in which a diagnosis sees each intermediate state.
+func (u *disturber) pruneWhenTombstone(ctx context.Context, id uint64) {
+	for !u.hasState(id, "Tombstone") {
+		// A new PD leader, or the end of the store's preparation, can undo the request (tikv/pd#8997).
+		if u.hasState(id, "Up") {
+			u.send(ctx, http.MethodDelete, fmt.Sprint("/store/", id), "")
+		}
+
+		if !wait(ctx, time.Second) {
+			return
+		}
+	}
+
+	u.logf("store %d is Tombstone", id)
+	wait(ctx, rand.N(25*time.Second))
+
+	if err := u.Fleet.StopStore(id); err != nil {
 		u.t.Error(err)
 	}
+
+	wait(ctx, rand.N(10*time.Second))
+	u.send(ctx, http.MethodDelete, "/stores/remove-tombstone", "")
+	u.logf("store %d is pruned", id)
+}
+
+// hasState reports whether PD responds and shows the store in a state.
+func (u *disturber) hasState(id uint64, state string) (has bool) {
+	return try(func() { has = u.stateOf(fmt.Sprint(id)) == state }) == nil && has
+}
+
+// send repeats a request until PD accepts it, because PD can be in an election.
+func (u *disturber) send(ctx context.Context, method, path, body string) {
+	var err error
+
+	for range 60 {
+		err = try(func() {
+			status, response := u.sendRequest(method, path, body)
+			want(status == http.StatusOK, "%s %s: PD responds %d %s", method, path, status, response)
+		})
+		if err == nil || !wait(ctx, time.Second) {
+			return
+		}
+	}
+
+	u.t.Error(err)
+}
+
+func (u *disturber) logf(format string, args ...any) {
+	u.t.Logf("%s %s", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
 // rebalance changes the weights of a store, so that PD moves Regions and leaders to it or away from it.
@@ -122,8 +230,9 @@ func (u *disturber) setWeights(ctx context.Context, id uint64, leader, region fl
 	}
 }
 
+// randomStore returns a running store.
 func (u *disturber) randomStore() uint64 {
-	stores := u.Fleet.Stores()
+	stores := slices.DeleteFunc(u.Fleet.Stores(), func(s store.StoreState) bool { return !s.Running })
 
 	return stores[rand.IntN(len(stores))].ID
 }
@@ -176,7 +285,7 @@ func (u *disturber) wasDown(id uint64, began time.Time) bool {
 func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 	return len(c.Stores) > 0 && !slices.ContainsFunc(c.Stores, func(id uint64) bool {
 		switch c.ID {
-		case "D20", "D23":
+		case "D19", "D20", "D23":
 			return !u.wasDown(id, began)
 		case "D18":
 			return u.store(fmt.Sprint(id)).SlowScore == 1 && !u.wasDown(id, began) // it was slow when it ended
@@ -186,13 +295,13 @@ func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 	})
 }
 
-// Rolling restarts, PD elections, temporary overload, scale-outs and rebalancing are not problems. Users
+// Rolling restarts, PD elections, temporary overload, scaling and rebalancing are not problems. Users
 // disable an alert that fires for them. EBB_SOAK is the duration of the test, such as 1h.
 func TestNoFalseAlarm(t *testing.T) {
 	long := sure(time.ParseDuration(cmp.Or(os.Getenv("EBB_SOAK"), "3m")))
 
 	runOnPlayground(t, fmt.Sprint("--pd-count 3 --speed 1 --stores ", initialStores), func(b *bench) {
-		u := &disturber{bench: b, t: t, away: make(map[uint64]time.Time)}
+		u := &disturber{bench: b, t: t, added: make(chan uint64, maxAdded+1), away: make(map[uint64]time.Time)}
 
 		var wg sync.WaitGroup
 		defer wg.Wait()
@@ -200,7 +309,9 @@ func TestNoFalseAlarm(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), long)
 		defer cancel()
 
+		u.scaleOut(ctx) // so that a short run includes a scale-in
 		wg.Go(func() { u.run(ctx) })
+		wg.Go(func() { u.runScaleIns(ctx) })
 
 		for wait(ctx, 3*time.Second) {
 			began := time.Now()
