@@ -62,6 +62,13 @@ func (c *Client) MoveRegion(ctx context.Context, id cluster.RegionID, from, to c
 	})
 }
 
+// TransferLeader creates an operator that makes the voter on a store the leader of a Region. It replaces a
+// running operator that PD itself has created. A nil error means that it was created, not that it has finished.
+func (c *Client) TransferLeader(ctx context.Context, id cluster.RegionID, to cluster.StoreID) error {
+	body := fmt.Sprintf(`{"name":"transfer-leader","region_id":%d,"to_store_id":%d}`, id, to)
+	return c.write(ctx, "POST", "/operators", body, nil)
+}
+
 // CancelOperator cancels the operator of a Region. PD makes another one if the Region still
 // needs it. It is no error if there is none.
 func (c *Client) CancelOperator(ctx context.Context, id cluster.RegionID) error {

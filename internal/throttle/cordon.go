@@ -16,6 +16,19 @@ type Cordon struct {
 	To []cluster.StoreID
 }
 
+// CordonRate returns the limit of a cordoned store, in peers a minute.
+//
+// If ebb dies, PD can keep applying an expired cordon until the store gets its next token (see
+// [Writer.refreshBuckets]). For TiKV, the wait and the [TTL] add up to less than the 30 minutes after which PD
+// replaces the peers of a dead store. ebb cannot refresh the bucket of a TiFlash store, so that wait is shorter.
+func CordonRate(engine cluster.Engine) float64 {
+	if engine == cluster.TiKV {
+		return 0.04 // one in 25 minutes
+	}
+
+	return 0.5
+}
+
 // Limits returns the limits of the cordon. groups are those of the Regions that are leaving now.
 //
 // PD waits for a store with the best isolation, and does not fall back to a worse one when that store is out of
@@ -23,11 +36,12 @@ type Cordon struct {
 // queued store only if no other store can take them.
 func (c Cordon) Limits(stores cluster.Stores, groups []placement.TargetGroup) (limits []Limit) {
 	for _, id := range c.openNeededStores(c.closedStores(stores), groups) {
-		limits = append(limits, Limit{Store: id, Type: cluster.AddPeer, Rate: Stopped, Cause: Cordoned})
+		rate := CordonRate(stores[id].Engine())
+		limits = append(limits, Limit{Store: id, Type: cluster.AddPeer, Rate: rate, Cause: Cordoned})
 
 		// PD would balance Regions from a store that stays to the empty ones, and move others back afterwards.
 		if !c.isQueued(id) {
-			limits = append(limits, Limit{Store: id, Type: cluster.RemovePeer, Rate: Stopped, Cause: Cordoned})
+			limits = append(limits, Limit{Store: id, Type: cluster.RemovePeer, Rate: rate, Cause: Cordoned})
 		}
 	}
 

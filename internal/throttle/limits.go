@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
 	"ebb/internal/lists"
 	"ebb/internal/parallel"
 	"ebb/internal/state"
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
@@ -44,6 +46,10 @@ func CheckSupported(snap *cluster.Snapshot) error {
 
 // PD has the requests that a [Writer] needs.
 type PD interface {
+	Stores(ctx context.Context) ([]cluster.Store, time.Time, error)
+	Regions(ctx context.Context, scan pdclient.RegionScan) iter.Seq2[cluster.Region, error]
+	Operator(ctx context.Context, id cluster.RegionID) (cluster.Operator, bool, error)
+	TransferLeader(ctx context.Context, id cluster.RegionID, to cluster.StoreID) error
 	StoreLimits(ctx context.Context) (cluster.StoreLimits, error)
 	SetStoreLimit(ctx context.Context, id cluster.StoreID, t cluster.LimitType, perMinute float64) error
 	SetStoreLimitTTL(ctx context.Context, id cluster.StoreID, t cluster.LimitType, perMinute float64, ttl time.Duration) error
@@ -143,6 +149,8 @@ func (w Writer) Lift(ctx context.Context, limits []Limit) error {
 		return w.set(ctx, l, l.Original, 0)
 	})
 
+	refreshErr := w.refreshCordoned(ctx, limits)
+
 	err = Update(ctx, w.Keys, w.Now, func(r *Record) {
 		for i, l := range limits {
 			if errs[i] == nil {
@@ -151,7 +159,28 @@ func (w Writer) Lift(ctx context.Context, limits []Limit) error {
 		}
 	})
 
-	return errors.Join(append(errs, err)...)
+	return errors.Join(append(errs, refreshErr, err)...)
+}
+
+// refreshCordoned refreshes the token buckets of the stores that the limits have cordoned.
+func (w Writer) refreshCordoned(ctx context.Context, limits []Limit) error {
+	stale := make(map[cluster.StoreID]bool)
+
+	for _, l := range limits {
+		if l.Cause == Cordoned {
+			stale[l.Store] = true
+		}
+	}
+
+	if len(stale) == 0 {
+		return nil
+	}
+
+	if err := w.refreshBuckets(ctx, stale); err != nil {
+		return fmt.Errorf("make PD apply the restored limits: %w", err)
+	}
+
+	return nil
 }
 
 func (w Writer) set(ctx context.Context, l Limit, rate float64, ttl time.Duration) error {

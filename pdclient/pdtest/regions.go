@@ -295,6 +295,8 @@ func (pd *PD) addOperator(r *parsedCall) any {
 	switch {
 	case region == nil:
 		return refuse(500, "[PD:region:ErrRegionNotFound]region %d not found", r.in.RegionID)
+	case r.in.Name == "transfer-leader":
+		return transferLeader(region, to)
 	case region.PeerOn(from) == nil || region.PeerOn(to) != nil:
 		return refuse(500, "region has no peer in store %d", from)
 	case !region.HasLeader() || region.InJointState() || to == 0 && len(region.Peers) == 1:
@@ -314,6 +316,18 @@ func (pd *PD) addOperator(r *parsedCall) any {
 		movePeer(region, from, to)
 		pd.operators[region.ID].Status = "SUCCESS"
 	}
+
+	return "The operator is created."
+}
+
+// transferLeader finishes at once, as it copies no data.
+func transferLeader(region *cluster.Region, to cluster.StoreID) any {
+	peer := region.PeerOn(to)
+	if peer == nil || peer.Role != cluster.Voter {
+		return refuse(500, "region has no voter in store %d", to)
+	}
+
+	region.Leader = *peer
 
 	return "The operator is created."
 }
