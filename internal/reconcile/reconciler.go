@@ -352,7 +352,24 @@ func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stor
 		}
 	}
 
-	return r.call(ctx, task, r.newPass(r.session, stores))
+	p := r.newPass(r.session, stores)
+	p.isForeground = !task.Urgent
+
+	return r.call(ctx, task, p)
+}
+
+// runUrgentTasks runs the urgent tasks while another task waits in the foreground. It ignores their results,
+// because they run again in the next pass.
+func (r *Reconciler) runUrgentTasks(ctx context.Context) {
+	for _, task := range r.op.Tasks {
+		if !task.Urgent {
+			continue
+		}
+
+		if stores := r.due(task); len(stores) > 0 {
+			r.runInForeground(ctx, task, stores)
+		}
+	}
 }
 
 func (r *Reconciler) runInOwnSession(ctx context.Context, task Task, stores Stores, previous *session.Session) Result {

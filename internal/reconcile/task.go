@@ -44,7 +44,8 @@ type Task struct {
 	Run func(context.Context, *Pass) Result
 	// Refresh gives the task a new session, with a new reading of the topology and of PD.
 	Refresh bool
-	// Urgent runs the task even while the job cannot be read. It must need no approval.
+	// Urgent runs the task even while the job cannot be read, or another task waits for the lock. It must need
+	// neither approval nor the lock.
 	Urgent bool
 	Mode   Mode
 }
