@@ -50,6 +50,8 @@ type Throttler struct {
 	repair string
 	// silentSince is when stores began to appear silent; zero if none does.
 	silentSince time.Time
+	// blindSince is when the check for repairs began to fail; zero if it works.
+	blindSince time.Time
 	// remaining is the number of Regions on the leaving stores. If it stays the same, a diagnosis is due at refreshAt.
 	remaining int
 	refreshAt time.Time
@@ -145,11 +147,12 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 		return nil
 	}
 
-	// If this fails, nothing is renewed, and the limits expire.
 	repair, err := throttle.FindRepair(ctx, p.Session.PD)
 	if err != nil {
-		return err
+		return errors.Join(err, t.expirePermanentLimits(ctx, p, now))
 	}
+
+	t.blindSince = time.Time{}
 
 	if t.isAwaitingHeartbeats(ctx, p.Session, repair, now) {
 		return nil
@@ -172,6 +175,23 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 	})
 
 	return t.write(ctx, p, lift, lists.Where(want, func(l throttle.Limit) bool { return record.NeedsWrite(l, now) }))
+}
+
+// expirePermanentLimits lifts the limits that have no TTL, once the check for repairs has failed for as long as
+// a TTL lasts. The other limits are not renewed meanwhile, and expire by themselves.
+func (t *Throttler) expirePermanentLimits(ctx context.Context, p *reconcile.Pass, now time.Time) error {
+	if t.blindSince.IsZero() {
+		t.blindSince = now
+	}
+
+	permanent := lists.Where(t.record.Lowered, throttle.Limit.IsPermanent)
+	if len(permanent) == 0 || now.Sub(t.blindSince) < throttle.TTL {
+		return nil
+	}
+
+	p.WarnOnce("ebb cannot check whether Regions need a repair, so it lifts the store limits that it has lowered")
+
+	return NewWriter(p.Session).Lift(ctx, permanent)
 }
 
 // liftLastKnown lifts the limits of the last record that could be read, if a repair is needed.
