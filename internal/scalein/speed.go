@@ -18,6 +18,7 @@ import (
 	"ebb/internal/placement"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
+	"ebb/internal/throttle"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 )
@@ -83,7 +84,7 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 		ctx, end := reconcile.CleanupContext(ctx)
 		defer end()
 
-		return tune.Restore(ctx, sess.State, sess.PD, sess.Snap, sess.Env.Now())
+		return tune.Restore(ctx, sess.State, newLimiter(ctx, sess), sess.Snap, sess.Env.Now())
 	})
 	c.Confirmation = &reconcile.Confirmation{Plan: c.Plan, Document: RestorePlan{c.Plan, raised}, Question: "Return to PD's own speed?"}
 
@@ -94,6 +95,26 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 	p.Reportf("PD's own speed is back")
 
 	return nil
+}
+
+// limiter sets the store limits that are not lowered. PD keeps one temporary value for each limit, so raising or
+// restoring a lowered limit would end a cordon or a pause.
+type limiter struct {
+	pd      tune.Limiter
+	lowered *throttle.Record
+}
+
+func newLimiter(ctx context.Context, sess *session.Session) limiter {
+	return limiter{sess.PD, sess.Throttles(ctx, sess.Snap)}
+}
+
+// SetStoreLimitTTL implements [tune.Limiter].
+func (l limiter) SetStoreLimitTTL(ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64, ttl time.Duration) error {
+	if l.lowered.Find(id, t) != nil {
+		return nil
+	}
+
+	return l.pd.SetStoreLimitTTL(ctx, id, t, rate, ttl)
 }
 
 // speedChange returns a change that sets store limits. It takes no lock, so that nothing can delay it.
@@ -323,7 +344,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, spee
 		AddPeer: t.scope.Limits(speed),
 	}
 
-	switch err := before.Replace(ctx, t.raised, isOwner, sess.State, sess.PD, diagnosed); {
+	switch err := before.Replace(ctx, t.raised, isOwner, sess.State, newLimiter(ctx, sess), diagnosed); {
 	case errors.Is(err, tune.ErrRestored):
 		p.Report(SpeedChanged{1, "it was restored by another command"})
 		t.stopped = true
@@ -364,7 +385,7 @@ func (t *tuner) release(ctx context.Context, p *reconcile.Pass, why string) erro
 		ctx, end := reconcile.CleanupContext(ctx) // there is no second attempt after an interrupt
 		defer end()
 
-		switch err := t.raised.Release(ctx, sess.State, sess.PD, diagnosed, t.env.Now()); {
+		switch err := t.raised.Release(ctx, sess.State, newLimiter(ctx, sess), diagnosed, t.env.Now()); {
 		case errors.Is(err, tune.ErrTaken):
 		case err != nil:
 			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.LimitTTL, err)
