@@ -27,11 +27,9 @@ const (
 )
 
 var (
-	hostPattern   = regexp.MustCompile(`^[\pL\pN_][\pL\pN\pM_.-]*$`)
-	zonePattern   = regexp.MustCompile(`^[\w.-]*$`)
-	unitPattern   = regexp.MustCompile(`^[a-z][a-z0-9_-]*-\d{1,5}\.service$`)
-	memberPattern = regexp.MustCompile(`^[\pL\pN_][\pL\pN\pM_.:%@+-]*$`)
-	userPattern   = regexp.MustCompile(`^\w[\w.@-]*$`)
+	zonePattern = regexp.MustCompile(`^[\w.-]*$`)
+	unitPattern = regexp.MustCompile(`^[a-z][a-z0-9_-]*-\d{1,5}\.service$`)
+	userPattern = regexp.MustCompile(`^\w[\w.@-]*$`)
 )
 
 // invalid returns the error for a value. A long value is truncated.
@@ -43,6 +41,10 @@ func invalid(kind, value, reason string) error {
 // UTF-8, control characters, and zero-width and bidirectional marks.
 func isPrintable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool {
+		if r < utf8.RuneSelf {
+			return !unicode.IsGraphic(r)
+		}
+
 		return !unicode.IsGraphic(r) ||
 			unicode.In(r, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point)
 	})
@@ -51,6 +53,22 @@ func isPrintable(s string) bool {
 // isName reports whether s matches pattern, is printable and is not too long.
 func isName(pattern *regexp.Regexp, s string) bool {
 	return len(s) <= maxNameBytes && pattern.MatchString(s) && isPrintable(s)
+}
+
+// isUnicodeName reports whether s is printable, is not too long, and consists of letters, numbers and '_'.
+// After the first character, it can also contain marks and the characters in punctuation. A regular expression
+// with these classes would add a millisecond to the start of every command.
+func isUnicodeName(s, punctuation string) bool {
+	for i, r := range s {
+		isWord := unicode.IsLetter(r) || unicode.IsNumber(r) || r == '_'
+		isInner := unicode.IsMark(r) || strings.ContainsRune(punctuation, r)
+
+		if !isWord && (i == 0 || !isInner) {
+			return false
+		}
+	}
+
+	return s != "" && len(s) <= maxNameBytes && isPrintable(s)
 }
 
 // Text checks free text that is only displayed, such as the name of a user in the audit log.
@@ -65,7 +83,7 @@ func Text(s string) error {
 // Host checks a host name, an IPv4 address, or an IPv6 address without brackets.
 // No character of a valid host is special to a shell, so it is safe as %h in a ProxyCommand.
 func Host(s string) error {
-	if isName(hostPattern, s) {
+	if isUnicodeName(s, ".-") {
 		return nil
 	}
 
@@ -140,7 +158,7 @@ func Path(s string) error {
 // MemberName checks the name of a PD member. tiup's default is "pd-HOST-PORT", also for an IPv6
 // host. The name is written into PD's start script, in the list "NAME=URL,NAME=URL".
 func MemberName(s string) error {
-	if !isName(memberPattern, s) {
+	if !isUnicodeName(s, ".:%@+-") {
 		return invalid("PD member name", s, `want a letter or digit, followed by letters, digits or any of "_.:%@+-"`)
 	}
 
