@@ -18,7 +18,7 @@ import (
 // Only the line of the mark is added or removed. It is an error if that would also change another entry,
 // or if the entry is in a flow-style list.
 func SetOffline(name string, data []byte, ids []string, offline bool) ([]byte, []string, error) {
-	return edit(name, data, ids, &offline)
+	return edit(nil, name, data, ids, &offline)
 }
 
 // Remove removes the instances with the given ids from a topology. It returns the new text
@@ -28,15 +28,23 @@ func SetOffline(name string, data []byte, ids []string, offline bool) ([]byte, [
 // The lines of the entries are removed, with the comments in them and directly above them.
 // Errors are those of SetOffline.
 func Remove(name string, data []byte, ids []string) ([]byte, []string, error) {
-	return edit(name, data, ids, nil)
+	return edit(nil, name, data, ids, nil)
 }
 
-// edit marks instances, or removes them if offline is nil.
-func edit(name string, data []byte, ids []string, offline *bool) (_ []byte, changed []string, _ error) {
+// CheckSetOffline returns the error that [SetOffline] would return for marking the instances. data must be
+// the text that t was parsed from.
+func (t *Topology) CheckSetOffline(data []byte, ids []string) error {
+	_, _, err := edit(t, t.File, data, ids, new(true))
+	return err
+}
+
+// edit marks instances, or removes them if offline is nil. t is the parsed data, or nil.
+func edit(t *Topology, name string, data []byte, ids []string, offline *bool) (_ []byte, changed []string, err error) {
 	for _, id := range ids {
-		t, err := Parse(name, data) // the previous edit has moved lines
-		if err != nil {
-			return nil, nil, err
+		if t == nil {
+			if t, err = Parse(name, data); err != nil {
+				return nil, nil, err
+			}
 		}
 
 		if offline == nil && t.Instance(id) == nil {
@@ -57,6 +65,7 @@ func edit(name string, data []byte, ids []string, offline *bool) (_ []byte, chan
 		}
 
 		changed = append(changed, in.ID)
+		t = nil // the edit has moved lines
 	}
 
 	return data, changed, nil

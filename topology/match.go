@@ -83,8 +83,11 @@ func MatchStores(t *Topology, stores []cluster.Store) Match {
 	})
 
 	records := make(map[string][]cluster.Store)
-	for _, s := range stores {
-		records[normalizeAddress(s.Address)] = append(records[normalizeAddress(s.Address)], s)
+	addresses := make([]string, len(stores))
+
+	for i, s := range stores {
+		addresses[i] = normalizeAddress(s.Address)
+		records[addresses[i]] = append(records[addresses[i]], s)
 	}
 
 	inTopology := make(map[string]bool)
@@ -95,9 +98,9 @@ func MatchStores(t *Topology, stores []cluster.Store) Match {
 		m.Nodes = append(m.Nodes, newNode(in, records[address]))
 	}
 
-	for _, s := range stores {
-		if !inTopology[normalizeAddress(s.Address)] {
-			m.PDOnly = append(m.PDOnly, Node{Store: &s})
+	for i := range stores {
+		if !inTopology[addresses[i]] {
+			m.PDOnly = append(m.PDOnly, Node{Store: &stores[i]})
 		}
 	}
 

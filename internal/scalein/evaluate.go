@@ -34,6 +34,10 @@ func EvaluateStores(
 		return report, nil
 	}
 
+	// The check parses the file twice, which takes about as long as PD needs to count its Regions.
+	topologyErr := make(chan error, 1)
+	go func() { topologyErr <- checkTopology(sess, nodes) }()
+
 	ids := session.StoreIDs(nodes)
 	losses, add := fence.NewLosses(sess.Snap, ids, cluster.EvaluateSuddenLoss)
 
@@ -60,7 +64,7 @@ func EvaluateStores(
 	tables := sess.TableNames(ctx, losses.Tables())
 
 	req := sess.NewRequest(nodes)
-	req.TopologyErr = checkTopology(sess, nodes)
+	req.TopologyErr = <-topologyErr
 
 	report := NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
 	if len(opts.Hosts) > 0 {

@@ -63,7 +63,7 @@ func (sess *Session) CheckEditable(nodes []topology.Node, removed bool) error {
 	if removed {
 		_, _, err = topology.Remove(sess.File.Path, sess.File.Data, ids)
 	} else {
-		_, _, err = topology.SetOffline(sess.File.Path, sess.File.Data, ids, true)
+		err = sess.File.Topology.CheckSetOffline(sess.File.Data, ids)
 	}
 
 	if err != nil {
