@@ -153,6 +153,9 @@ func (o *diagnoseOptions) loadEvidence(
 	unwritable := make(chan []string, 1)
 	go func(snap *cluster.Snapshot) { unwritable <- sess.FindUnwritableMembers(ctx, snap) }(sess.Snap)
 
+	returned := make(chan map[cluster.StoreID]int, 1)
+	go func() { returned <- sess.ReturnedStores(ctx) }()
+
 	opts := diagnose.CollectOptions{Stores: diagnose.LeavingStores(sess.Snap), For: o.sampleInterval}
 
 	ev, err := o.collectEvidence(ctx, sess, opts)
@@ -161,7 +164,7 @@ func (o *diagnoseOptions) loadEvidence(
 	}
 
 	sess.Env.SampleLeavingStores(sess.Snap)
-	ev.Returned = sess.ReturnedStores(ctx)
+	ev.Returned = <-returned
 	ev.Unwritable, ev.MembersProbed = <-unwritable, true
 
 	return ev, nil

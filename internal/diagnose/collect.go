@@ -53,6 +53,10 @@ type CollectOptions struct {
 	// Each, if not nil, is called for every Region of Stores. Calls do not overlap.
 	Each func(*cluster.Region, cluster.StoreID)
 
+	// Limits, if not nil, returns the store limits that replace those of the snapshot. It is called
+	// concurrently with the first requests to PD.
+	Limits func() cluster.StoreLimits
+
 	// Past is ebb's own history of each scale-in.
 	Past map[cluster.StoreID]History
 
@@ -153,10 +157,13 @@ func CollectEach(
 }
 
 // CheckUnderReplicated returns the problem that keeps Regions under-replicated. It returns nil if there are no such
-// Regions or nothing is known to prevent PD from adding the replicas.
-func CheckUnderReplicated(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags string) *finding.Finding {
+// Regions or nothing is known to prevent PD from adding the replicas. It also returns nil if stats show that PD
+// would have to list too many Regions.
+func CheckUnderReplicated(
+	ctx context.Context, pd Reader, snap *cluster.Snapshot, stats *cluster.RegionStats, flags string,
+) *finding.Finding {
 	c := newCollector(pd, snap, CollectOptions{})
-	c.Cluster = flags
+	c.Cluster, c.Stats = flags, *stats
 	c.readLacking(pd.RegionsMissingPeers(ctx))
 
 	for _, f := range Run(c.Evidence).Causes {
@@ -259,9 +266,15 @@ func (c *collector) readClusterState(ctx context.Context) {
 		return c.pd.CheckRegionGaps(ctx)
 	})
 
+	effective := *c.Snapshot
+	if c.opts.Limits != nil {
+		c.wg.Go(func() { effective.Limits = c.opts.Limits() })
+	}
+
 	c.readStats(ctx)
 	c.wg.Wait()
 
+	c.Snapshot = &effective
 	c.today = c.newModel()
 	c.overdue = c.overdueOperators()
 }

@@ -75,6 +75,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	ctx, end := reconcile.CleanupContext(ctx)
 	defer end()
 
+	s.stats = new(cluster.RegionStats) // the earlier counts include the removed peers
 	s.WarnMissingReplicas(ctx)
 
 	if removed == total {

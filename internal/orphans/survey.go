@@ -48,6 +48,7 @@ type Survey struct {
 	opts  Options
 	sess  *session.Session
 	snap  *cluster.Snapshot
+	stats *cluster.RegionStats
 	judge operators.Evaluator
 	// apply is the command that removes the safe orphans of this survey.
 	apply advice.Command
@@ -66,6 +67,8 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 	if err != nil {
 		return nil, err
 	}
+
+	s.stats = stats
 
 	// Read the stores after the counts, so that a store that joins in between is not taken for removed.
 	if s.snap, err = sess.Snapshot(ctx); err != nil {
@@ -267,7 +270,7 @@ func (s *Survey) NoneSafeError() error { return s.CheckEmpty("no orphan is safe 
 
 // WarnMissingReplicas warns if Regions lack replicas that PD cannot add, as can happen after a removal.
 func (s *Survey) WarnMissingReplicas(ctx context.Context) {
-	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.sess.Flags); f != nil {
+	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.stats, s.sess.Flags); f != nil {
 		s.sess.Env.Warnf("%s", f.Summary)
 		s.sess.Env.Hintf("%s", f.Hint())
 	}

@@ -141,15 +141,19 @@ func findStopper(id cluster.StoreID, at time.Time, history []state.Operation) (w
 func (sess *Session) CollectEvidence(
 	ctx context.Context, snap *cluster.Snapshot, opts diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
-	worked := *snap
-	raised, lowered := sess.RaisedLimits(ctx, snap), sess.Throttles(ctx, snap)
+	var raised *tune.RaisedLimits
+	var lowered *throttle.Record
 
-	if opts.Preflight { // a cordon must not refuse a scale-in, because ebb opens the stores that Regions need
-		lowered.Lowered = lists.Without(lowered.Lowered, func(l throttle.Limit) bool { return l.Cause == throttle.Cordoned })
-	}
-
-	worked.Limits = lowered.EffectiveLimits(raised.EffectiveLimits(snap.Limits))
 	opts.Sleep = sess.Env.Sleep
+	opts.Limits = func() cluster.StoreLimits {
+		raised, lowered = sess.RaisedLimits(ctx, snap), sess.Throttles(ctx, snap)
+
+		if opts.Preflight { // a cordon must not refuse a scale-in, because ebb opens the stores that Regions need
+			lowered.Lowered = lists.Without(lowered.Lowered, func(l throttle.Limit) bool { return l.Cause == throttle.Cordoned })
+		}
+
+		return lowered.EffectiveLimits(raised.EffectiveLimits(snap.Limits))
+	}
 
 	if begun := diagnose.LeavingStores(snap); len(begun) > 0 {
 		opts.Past = sess.scaleInHistory(ctx, snap, begun)
@@ -158,7 +162,7 @@ func (sess *Session) CollectEvidence(
 	hosts := make(chan map[cluster.StoreID]diagnose.Process, 1)
 	go func() { hosts <- sess.InspectSilentStores(ctx, snap) }()
 
-	ev, err := diagnose.Collect(ctx, sess.PD, &worked, opts)
+	ev, err := diagnose.Collect(ctx, sess.PD, snap, opts)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"sync"
+	"sync/atomic"
 
 	"ebb/internal/shellword"
 	"ebb/internal/state"
@@ -11,14 +12,14 @@ import (
 )
 
 // StateStorage implements state.Keys on PD's etcd. It falls back to a local file if PD does not serve
-// its keys.
+// its keys. It is safe for concurrent use.
 type StateStorage struct {
 	pd   *pdclient.Etcd
 	file state.FileKeys
 	env  *Env
 	// gatewayErr is the reason for the fallback, or nil. warned is set once the user was told.
-	gatewayErr error
-	warned     bool
+	gatewayErr atomic.Pointer[error]
+	warned     atomic.Bool
 
 	// tls is used for the commands in hints.
 	tls pdclient.TLSConfig
@@ -48,7 +49,7 @@ func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 
 	k.env.Warnf("ebb ignores an invalid value in its state storage: %v", err)
 
-	if k.gatewayErr != nil {
+	if k.isLocal() {
 		k.env.Hintf("unless a newer ebb wrote the key, delete it from %s", k.file.Path)
 		return
 	}
@@ -58,27 +59,29 @@ func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 		certificateFlags(k.tls), shellword.Join(k.pd.URL()+"/v3/kv/deleterange", "-d", request))
 }
 
+// isLocal reports whether the local file is in use.
+func (k *StateStorage) isLocal() bool { return k.gatewayErr.Load() != nil }
+
 // fallBack switches to the local file if err says that PD does not serve its keys. It reports whether
 // the file is in use.
 func (k *StateStorage) fallBack(err error) bool {
 	if hasError[*pdclient.GatewayOffError](err) {
-		k.gatewayErr = err
+		k.gatewayErr.Store(&err)
 	}
 
-	return k.gatewayErr != nil
+	return k.isLocal()
 }
 
 // WarnIfLocal warns, once, if the state is kept in a local file. Read-only commands need not call it.
 func (k *StateStorage) WarnIfLocal() {
-	if k.gatewayErr != nil && !k.warned {
-		k.warned = true
-		k.env.Warnf("%v: ebb keeps its record on this machine, and other machines do not see it", k.gatewayErr)
+	if reason := k.gatewayErr.Load(); reason != nil && !k.warned.Swap(true) {
+		k.env.Warnf("%v: ebb keeps its record on this machine, and other machines do not see it", *reason)
 	}
 }
 
 // List implements state.Keys.
 func (k *StateStorage) List(ctx context.Context, prefix string, each func(key string, value []byte)) error {
-	if k.gatewayErr == nil {
+	if !k.isLocal() {
 		if err := k.pd.List(ctx, prefix, each); !k.fallBack(err) {
 			return err
 		}
@@ -89,7 +92,7 @@ func (k *StateStorage) List(ctx context.Context, prefix string, each func(key st
 
 // Write implements state.Keys.
 func (k *StateStorage) Write(ctx context.Context, key string, value []byte) error {
-	if k.gatewayErr == nil {
+	if !k.isLocal() {
 		if err := k.pd.Write(ctx, key, value); !k.fallBack(err) {
 			return err
 		}
@@ -105,7 +108,7 @@ func (k *StateStorage) Write(ctx context.Context, key string, value []byte) erro
 func (k *StateStorage) Hold(
 	ctx context.Context, key string, value, was []byte,
 ) (held context.Context, release func(), ok bool, err error) {
-	if k.gatewayErr == nil {
+	if !k.isLocal() {
 		if held, release, ok, err = k.pd.Hold(ctx, key, value, was); !k.fallBack(err) {
 			return held, release, ok, err
 		}
@@ -116,7 +119,7 @@ func (k *StateStorage) Hold(
 
 // Swap implements state.Keys.
 func (k *StateStorage) Swap(ctx context.Context, key string, old, value []byte) (ok bool, err error) {
-	if k.gatewayErr == nil {
+	if !k.isLocal() {
 		if ok, err = k.pd.Swap(ctx, key, old, value); !k.fallBack(err) {
 			return ok, err
 		}
