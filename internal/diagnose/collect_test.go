@@ -1,6 +1,8 @@
 package diagnose
 
 import (
+	"context"
+	"iter"
 	"testing"
 
 	"ebb/pdclient/cluster"
@@ -45,6 +47,28 @@ func TestLongRegionListIsSkipped(t *testing.T) {
 
 		if got := c.Absent[fieldLacking] != ""; got != tt.long {
 			t.Errorf("%s: long %t, want %t", tt.name, got, tt.long)
+		}
+	}
+}
+
+// listCountingPD counts how often the under-replicated Regions are read.
+type listCountingPD struct {
+	*fakePD
+	lists int
+}
+
+func (pd *listCountingPD) RegionsMissingPeers(context.Context) iter.Seq2[cluster.Region, error] {
+	return func(func(cluster.Region, error) bool) { pd.lists++ }
+}
+
+func TestCheckUnderReplicatedSkipsLongList(t *testing.T) {
+	for regions, want := range map[int]int{1000: 1, 1_000_000: 0} {
+		pd := &listCountingPD{fakePD: healthy(5, 0)}
+		stats := &cluster.RegionStats{Regions: regions, PeerCount: map[cluster.StoreID]int{1: 2 * regions}}
+		CheckUnderReplicated(t.Context(), pd, pd.snap, stats, "")
+
+		if pd.lists != want {
+			t.Errorf("%d Regions: read the list %d times, want %d", regions, pd.lists, want)
 		}
 	}
 }
