@@ -48,8 +48,9 @@ func newDiagnoseCommand(env *Env) *cobra.Command {
 speed. The first line is the answer. The causes follow, each with what to do. The worst
 cause comes first.
 
-If hosts or PD members are slow to respond, a first answer from PD alone goes to stderr,
-followed by what each host reports. Only the complete report gives advice.
+If an outage delays the report, a first answer goes to stderr. It names the failed PD
+members and stores, and is followed by what each host reports. Only the complete report
+recommends changes.
 
 -N asks about other stores: one that is Up is judged as if it were scaled in now.
 
@@ -140,7 +141,7 @@ func (o *diagnoseOptions) loadEvidence(
 	stop := o.startPreliminary(ctx, env)
 	defer stop()
 
-	if err := sess.Refresh(ctx); err != nil {
+	if err := sess.RefreshWithoutDelay(ctx); err != nil {
 		return nil, err
 	}
 
@@ -170,8 +171,8 @@ func (o *diagnoseOptions) loadEvidence(
 	return ev, nil
 }
 
-// firstAnswerDelay leaves about two seconds for a preliminary diagnosis that is due after three.
-const firstAnswerDelay = 750 * time.Millisecond
+// firstAnswerDelay leaves over two seconds for a preliminary diagnosis that is due after three.
+const firstAnswerDelay = 500 * time.Millisecond
 
 // startPreliminary prints a preliminary diagnosis as notes, unless stop is called within
 // env.FirstAnswerAfter. Nothing is printed after stop has returned.

@@ -36,7 +36,7 @@ func (s *slowPDTracker) newCallback(env *Env) func(path string, took time.Durati
 
 		if !s.hasWarned {
 			s.hasWarned = true
-			env.printMessage(kindNote, "PD has not answered for %s; ebb goes on waiting", took)
+			env.printMessage(kindNote, "no response from PD for %s; still waiting", took)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"slices"
 
 	"ebb/pdclient/cluster"
@@ -36,6 +37,7 @@ func Preliminary(ev *Evidence) (lines []string) {
 	lines = append(problems, lines...)
 
 	if rest := ev.nonVotingStores().without(ev.stores(named...)); len(rest) > 0 {
+		slices.SortFunc(rest, func(a, b *cluster.Store) int { return cmp.Compare(a.ID, b.ID) })
 		lines = append(lines, rest.format("%s {is|are} disconnected"))
 	}
 

@@ -90,6 +90,31 @@ func (h *Health) Evaluate() {
 	}
 }
 
+// Preliminary summarizes probes that had only the given time, and needs only their names and states. It
+// returns "" unless a member is Unreachable or ReadOnly.
+func (h *Health) Preliminary(timeout time.Duration) string {
+	silent, failed := h.MembersIn(Unreachable), h.MembersIn(Unreachable, ReadOnly)
+	silentNames, _ := describe(silent)
+	failedNames, _ := describe(failed)
+	total := len(h.Members)
+
+	switch {
+	case len(failed) == 0:
+		return ""
+	case len(h.MembersIn(Up)) > 0 && len(failed) == len(silent):
+		return fmt.Sprintf("PD works, but %s did not respond within %s", silentNames, timeout)
+	case len(h.MembersIn(Up)) > 0:
+		return fmt.Sprintf("PD works, but %s completed no write within %s", failedNames, timeout)
+	case len(silent) > (total-1)/2:
+		return fmt.Sprintf("PD may have lost its quorum: %d of its %d members did not respond within %s (%s)",
+			len(silent), total, timeout, silentNames)
+	case len(silent) > 0:
+		return fmt.Sprintf("PD completed no write within %s, and %s did not respond", timeout, silentNames)
+	}
+
+	return fmt.Sprintf("PD responds, but completed no write within %s", timeout)
+}
+
 // clearStaleLeaders clears Leader for a member that has missed an election. Raft has at most one leader
 // in a term.
 func (h *Health) clearStaleLeaders() {

@@ -2,9 +2,16 @@ package session
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
+	"ebb/internal/parallel"
+	"ebb/internal/pdhealth"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -14,11 +21,13 @@ const (
 	preliminaryAttemptTimeout = 300 * time.Millisecond
 	// preliminaryCollectTimeout bounds the reading of Regions for a preliminary diagnosis.
 	preliminaryCollectTimeout = time.Second
+	// preliminaryProbeTimeout bounds the listing of PD's members, and then the probes of the members.
+	preliminaryProbeTimeout = time.Second
 )
 
-// ReportPreliminary diagnoses a cluster from PD alone, and calls report with each line of the result. It
-// then inspects the hosts of silent stores, and reports each as it responds. The lines contain no advice.
-// report must be safe for concurrent use.
+// ReportPreliminary diagnoses an outage from PD alone, and calls report with each line of the result. It
+// then inspects the hosts of silent stores, and reports each as it responds. It reports nothing if it finds
+// no fault. The lines recommend no change. report must be safe for concurrent use.
 //
 // It opens a session of its own and prints nothing else, so that it can run beside a complete diagnosis.
 func ReportPreliminary(ctx context.Context, env Env, opts Options, ssh SSHOptions, report func(line string)) error {
@@ -34,6 +43,88 @@ func ReportPreliminary(ctx context.Context, env Env, opts Options, ssh SSHOption
 		return err
 	}
 
+	sess.SSH = ssh
+	sess.onInspected = func(id cluster.StoreID, p diagnose.Process) {
+		if line := diagnose.DescribeProcess(id, p); line != "" && ctx.Err() == nil {
+			report(line)
+		}
+	}
+
+	var mu sync.Mutex
+	label := "first answer: "
+
+	reportFault := func(line string) {
+		mu.Lock()
+		defer mu.Unlock()
+
+		if ctx.Err() == nil {
+			report(label + line)
+			label = "also: "
+		}
+	}
+
+	// A PD without quorum returns no snapshot, so the members are probed concurrently.
+	var wg sync.WaitGroup
+	defer wg.Wait()
+
+	wg.Go(func() {
+		if line := sess.describePDOutage(ctx); line != "" {
+			reportFault(line + "; details: ebb pd health " + sess.Flags)
+		}
+	})
+
+	return sess.reportFaultyStores(ctx, reportFault)
+}
+
+// describePDOutage names the PD members that do not respond or cannot write. It returns "" if all members
+// work, or if ebb cannot test them.
+func (sess *Session) describePDOutage(ctx context.Context) string {
+	listing, cancel := context.WithTimeout(ctx, preliminaryProbeTimeout)
+	defer cancel()
+
+	members, err := listMembers(listing, sess.PD)
+	if len(members) == 0 {
+		return ""
+	}
+
+	slices.SortFunc(members, func(a, b cluster.Member) int { return strings.Compare(a.Name, b.Name) })
+
+	if err != nil {
+		addresses := lists.Map(members, func(m cluster.Member) string { return m.Name })
+		return fmt.Sprintf("ebb could not reach PD at %s within %s", strings.Join(addresses, ", "), preliminaryProbeTimeout)
+	}
+
+	probing, cancel := context.WithTimeout(ctx, preliminaryProbeTimeout)
+	defer cancel()
+
+	health := pdhealth.Health{Members: parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
+		return pdhealth.Probe{Name: m.Name, State: sess.probeMemberState(probing, m)}
+	})}
+
+	return health.Preliminary(preliminaryProbeTimeout)
+}
+
+// probeMemberState is a short form of probeMember that returns when ctx ends. It does not determine why a
+// member does not respond.
+func (sess *Session) probeMemberState(ctx context.Context, m cluster.Member) pdhealth.MemberState {
+	if len(m.ClientURLs) == 0 {
+		return pdhealth.Untested
+	}
+
+	etcd := sess.PD.Etcd(m.ClientURLs[0]).Unverified()
+	if _, err := etcd.Status(ctx); err != nil {
+		return pdhealth.Unreachable
+	}
+
+	if _, err := etcd.GrantLease(ctx, 5*time.Second); err != nil {
+		return pdhealth.ReadOnly
+	}
+
+	return pdhealth.Up
+}
+
+// reportFaultyStores reports the faults of stores that PD shows, and then inspects the hosts.
+func (sess *Session) reportFaultyStores(ctx context.Context, report func(line string)) error {
 	// To report the health of its members, PD waits for each one that hangs.
 	snap, err := sess.PD.SnapshotWithout(ctx, cluster.FieldHealth)
 	if err != nil {
@@ -41,36 +132,24 @@ func ReportPreliminary(ctx context.Context, env Env, opts Options, ssh SSHOption
 	}
 
 	if sess.isAwaitingHeartbeats(ctx, snap) {
-		report("first answer: PD's leader is new, and has not received the heartbeats of all stores yet")
+		report("PD's leader is new, and has not received the heartbeats of all stores yet")
 		return nil
 	}
 
-	lines := sess.diagnosePreliminary(ctx, snap)
-	if err := ctx.Err(); err != nil {
-		return err
+	for _, line := range sess.diagnosePreliminary(ctx, snap) {
+		report(line)
 	}
 
-	report("first answer: " + lines[0])
-	for _, line := range lines[1:] {
-		report("also: " + line)
-	}
-
-	sess.SSH = ssh
-	sess.onInspected = func(id cluster.StoreID, p diagnose.Process) {
-		if line := diagnose.DescribeProcess(id, p); line != "" && ctx.Err() == nil {
-			report(line)
-		}
-	}
 	sess.InspectSilentStores(ctx, snap)
 
 	return ctx.Err()
 }
 
-// diagnosePreliminary returns at least one line. It reads Regions only during an outage, because the
-// complete diagnosis reads them too, and a large cluster should not be scanned twice without need.
+// diagnosePreliminary returns nil unless PD shows a faulty store, because the complete diagnosis reads the
+// Regions too, and a large cluster should not be scanned twice without need.
 func (sess *Session) diagnosePreliminary(ctx context.Context, snap *cluster.Snapshot) []string {
 	if !diagnose.HasFaultyStores(snap) {
-		return []string{"PD reports no faulty store so far; the other checks are still running"}
+		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, preliminaryCollectTimeout)

@@ -34,14 +34,25 @@ const (
 
 // Refresh replaces Snap with a new snapshot. It retries a few times while PD reports an unhealthy
 // member.
-func (sess *Session) Refresh(ctx context.Context) (err error) {
+func (sess *Session) Refresh(ctx context.Context) error {
+	return sess.refresh(ctx, func() bool { return true })
+}
+
+// RefreshWithoutDelay is like Refresh, but retries only after a recent election. It is for commands that
+// report an unhealthy member and do not refuse because of it.
+func (sess *Session) RefreshWithoutDelay(ctx context.Context) error {
+	return sess.refresh(ctx, func() bool { return sess.IsPDLeaderNew(ctx, sess.Snap.ClusterID(), sess.Snap.ReadAt) })
+}
+
+// refresh replaces Snap. While PD reports an unhealthy member, it retries if mayRecover returns true.
+func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) (err error) {
 	for attempt := 1; ; attempt++ {
 		if sess.Snap, err = sess.Snapshot(ctx); err != nil {
 			return err
 		}
 
 		unwell := slices.ContainsFunc(sess.Snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
-		if !unwell || attempt >= refreshAttempts {
+		if !unwell || attempt >= refreshAttempts || !mayRecover() {
 			return nil
 		}
 

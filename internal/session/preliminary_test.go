@@ -1,0 +1,127 @@
+package session
+
+import (
+	"io"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"ebb/pdclient"
+	"ebb/pdclient/pdtest"
+)
+
+// roundTripFunc adapts a function to http.RoundTripper.
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// newThreeMembers returns a PD with the members pd-1 to pd-3, at the hosts a, b and c.
+func newThreeMembers(t *testing.T) *pdtest.PD {
+	pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379", "http://b:2379", "http://c:2379"))
+	pd.AddStores(1, 2, 3)
+
+	return pd
+}
+
+func newTestEnv(t *testing.T, transport roundTripFunc) Env {
+	return Env{
+		Now:   time.Now,
+		Sleep: pdclient.Sleep,
+		NewPD: func(config pdclient.Config) (*pdclient.Client, error) {
+			config.Transport = transport
+			return pdclient.New(config)
+		},
+		Notifier:        discardNotifier{},
+		Log:             slog.New(slog.DiscardHandler),
+		PinnedClusterID: new(atomic.Uint64),
+		StateDir:        t.TempDir(),
+	}
+}
+
+func TestPreliminaryReportsPDOutage(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		// hung are the prefixes of the host and path of the requests that get no response.
+		hung []string
+		want string
+	}{
+		{name: "healthy"},
+		{"frozen member", []string{"b:2379"}, "PD works, but pd-2 did not respond within 1s"},
+		{"frozen disk", []string{"b:2379/v3/lease"}, "PD works, but pd-2 completed no write within 1s"},
+		{
+			"no quorum", []string{"a:2379/v3/lease", "a:2379/pd", "b:2379", "c:2379"},
+			"PD may have lost its quorum: 2 of its 3 members did not respond within 1s (pd-2 and pd-3)",
+		},
+		{
+			"election", []string{"a:2379", "b:2379/v3/lease", "c:2379/v3/lease"},
+			"PD completed no write within 1s, and pd-1 did not respond",
+		},
+		{
+			"no leader", []string{"a:2379/v3/lease", "b:2379/v3/lease", "c:2379/v3/lease"},
+			"PD responds, but completed no write within 1s",
+		},
+		{"unreachable", []string{""}, "ebb could not reach PD at a:2379, b:2379, c:2379 within 1s"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pd := newThreeMembers(t)
+				env := newTestEnv(t, func(r *http.Request) (*http.Response, error) {
+					if slices.ContainsFunc(tt.hung, func(p string) bool { return strings.HasPrefix(r.URL.Host+r.URL.Path, p) }) {
+						<-r.Context().Done()
+						return nil, r.Context().Err()
+					}
+
+					return pd.RoundTrip(r)
+				})
+
+				var got, want []string
+
+				opts := Options{PDEndpoints: pd.URLs()}
+				if tt.want != "" {
+					want = []string{"first answer: " + tt.want + "; details: ebb pd health " + opts.Flags()}
+				}
+
+				// The snapshot fails in some of the cases.
+				_ = ReportPreliminary(t.Context(), env, opts, SSHOptions{}, func(line string) { got = append(got, line) })
+
+				if !slices.Equal(got, want) {
+					t.Errorf("got %q, want %q", got, want)
+				}
+			})
+		})
+	}
+}
+
+func TestRefreshWithoutDelayDoesNotAwaitDeadMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pd := newThreeMembers(t)
+		env := newTestEnv(t, func(r *http.Request) (*http.Response, error) {
+			resp, err := pd.RoundTrip(r)
+			if err == nil && strings.HasSuffix(r.URL.Path, "/health") {
+				resp.Body = io.NopCloser(strings.NewReader(`[{"name":"pd-2","member_id":2,"health":false}]`))
+			}
+
+			return resp, err
+		})
+
+		sess, err := Open(env, Options{PDEndpoints: pd.URLs()})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		time.Sleep(time.Minute) // the leader is no longer new
+
+		if err := sess.RefreshWithoutDelay(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		if n := pd.CountCalls("GET /health"); n != 1 {
+			t.Errorf("read the health of the members %d times, want 1", n)
+		}
+	})
+}
