@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -97,8 +98,10 @@ func TestTableNames(t *testing.T) {
 				`{"db_info":{"id":1,"db_name":{"O":"Shop","L":"shop"}},"table_info":{"id":45,"name":{"O":"Orders","L":"orders"},"cols":[{}]},"schema_version":7}`)
 		case "/db-table/46":
 			http.Error(w, "[schema:1146]Table which ID = 46 does not exist.", http.StatusBadRequest)
+		case "/db-table/47":
+			http.Error(w, "[schema:1146]Table which ID = 47 does not exist.", http.StatusNotFound)
 		default:
-			w.WriteHeader(http.StatusNotFound)
+			http.Error(w, "[tikv:9001]PD server timeout", http.StatusBadRequest)
 		}
 	}
 
@@ -123,11 +126,16 @@ func TestTableNames(t *testing.T) {
 		t.Errorf("names %+v", got)
 	}
 
+	// Neither another error of TiDB nor the 404 of another server shows that a table was dropped.
+	if got := tidbs(t, works, http.NotFound).TableNames(t.Context(), []cluster.Table{{ID: 48}}); len(got) != 0 {
+		t.Errorf("names %+v", got)
+	}
+
 	if got := new(Session).TableNames(t.Context(), []cluster.Table{{ID: 45}}); len(got) != 0 {
 		t.Errorf("names %+v without a topology", got)
 	}
 
-	many := make([]cluster.Table, 1000)
+	many := slices.Repeat([]cluster.Table{{ID: 45}}, 1000)
 	asked = 0
 	tidbs(t, works).TableNames(t.Context(), many)
 
@@ -146,7 +154,7 @@ func TestTableNamesInKeyspaces(t *testing.T) {
 			case r.URL.Path == "/db-table/45" && keyspace == "shop":
 				fmt.Fprint(w, `{"db_info":{"db_name":{"O":"Shop"}},"table_info":{"name":{"O":"Orders"}}}`)
 			default:
-				w.WriteHeader(http.StatusNotFound)
+				http.Error(w, "[schema:1146]Table which ID = 45 does not exist.", http.StatusNotFound)
 			}
 		}
 	}

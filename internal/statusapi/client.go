@@ -57,6 +57,16 @@ type Client struct {
 // get returns the body and the status code of a response. The code is 0 if there was no response, and
 // the body is nil unless the code is 200 and the read succeeded.
 func (c Client) get(ctx context.Context, address, path string) ([]byte, int) {
+	body, status := c.fetch(ctx, address, path)
+	if status != http.StatusOK {
+		return nil, status
+	}
+
+	return body, status
+}
+
+// fetch is like get, but also returns the body of an error response.
+func (c Client) fetch(ctx context.Context, address, path string) ([]byte, int) {
 	client := http.Client{
 		Timeout:   statusTimeout,
 		Transport: &http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true, DialContext: c.dial},
@@ -80,7 +90,7 @@ func (c Client) get(ctx context.Context, address, path string) ([]byte, int) {
 	defer resp.Body.Close()
 
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatusBody))
-	if err != nil || resp.StatusCode != http.StatusOK {
+	if err != nil {
 		return nil, resp.StatusCode
 	}
 
@@ -251,10 +261,12 @@ func (c Client) tableInfo(ctx context.Context, server string, id int64) (info di
 		Table struct{ Name struct{ O string } } `json:"table_info"`
 	}
 
-	body, status := c.get(ctx, server, fmt.Sprint("/db-table/", id))
+	body, status := c.fetch(ctx, server, fmt.Sprint("/db-table/", id))
 	switch {
 	case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
-		return diagnose.TableInfo{Gone: true}, true
+		// TiDB also responds with 400 if it cannot load the schema, and any other server with 404.
+		gone := bytes.Contains(body, fmt.Appendf(nil, "Table which ID = %d does not exist", id))
+		return diagnose.TableInfo{Gone: gone}, gone
 	case json.Unmarshal(body, &wire) == nil && wire.Table.Name.O != "":
 		return diagnose.TableInfo{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, true
 	}
