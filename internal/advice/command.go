@@ -56,7 +56,25 @@ func CheckScaleIn(clusterArgs string, stores ...cluster.StoreID) Advice {
 // CheckFence returns the advice to use in place of [Fence] for stores whose hosts have not been inspected.
 // The dry run inspects them, and prints what to do about a store that ebb cannot stop.
 func CheckFence(clusterArgs string, stores ...cluster.StoreID) Advice {
-	return New("%v, then the same without %v", Fence.On(clusterArgs, stores...).With(DryRun), DryRun)
+	return CheckFirst(Fence.On(clusterArgs, stores...))
+}
+
+// CheckFirst returns advice to run a command whose preflight checks have not run. If the command stops or
+// removes stores, the advice begins with the read-only command that runs those checks.
+func CheckFirst(c Command) Advice {
+	switch {
+	case !c.IsDisruptive():
+		return c.Advice()
+	case c.Action != ScaleIn:
+		a := New("%v, then the same without %v", c.With(DryRun), DryRun)
+		a.commands = append(a.commands, c)
+
+		return a
+	case len(c.Options) == 0:
+		return CheckScaleIn(c.Cluster, c.Stores...)
+	}
+
+	return New("%v, then: %v", CheckScaleIn(c.Cluster, c.Stores...), c)
 }
 
 // Command is a command line of ebb.
@@ -108,6 +126,11 @@ func (c Command) WithArgs(args ...string) Command {
 
 // Has reports whether the command has an option.
 func (c Command) Has(option Option) bool { return slices.Contains(c.Options, option) }
+
+// IsDisruptive reports whether the command stops or removes stores.
+func (c Command) IsDisruptive() bool {
+	return slices.Contains([]Action{Fence, ForceRemove, Prune, ScaleIn}, c.Action) && !c.Has(DryRun)
+}
 
 // Advice returns advice that consists of the command alone.
 func (c Command) Advice() Advice { return New("%v", c) }
@@ -161,6 +184,7 @@ var (
 	EvictLeader     = Option{prefix: "--evict-leader"}
 	IncludeWait     = Option{prefix: "--include-wait"}
 	KeepData        = Option{prefix: "--keep-data"}
+	Lost            = Option{prefix: "--lost"}
 	OneByOne        = Option{prefix: "--one-by-one"}
 	SkipUnreachable = Option{prefix: "--skip-unreachable"}
 	ThenPrune       = Option{prefix: "--prune"}

@@ -33,7 +33,10 @@ var examples = []example{
 		silent(hour, 5), forced(5), region(5)),
 	given("D06 still alive", `problem 0: .* still sends heartbeats => keep store 5 .* running`, forced(5)),
 	given("D06 dead, and not needed", `ok`, silent(hour, 5), forced(5)),
-	given("D08 a Tombstone", `note 0: .* can be pruned => ebb prune CLUSTER -N 8$`, tombstone),
+	given("D08 a Tombstone", `note 0: .* can be pruned => ebb prune CLUSTER -N 8 --dry-run, then`, tombstone),
+	given("D08 PD lacks Regions", `note 0: .* could not check .* => keep the data`, tombstone, gap),
+	given("D08 the peers are not counted", `note 0: .* could not check .* => keep the data`, tombstone,
+		beside(func(ev *Evidence) { ev.Unread[fieldStats] = "broken" })),
 	given("D08 a Tombstone with a peer", `ok`, tombstone, region(8, 1, 2)),
 	given("D08 no mark of tiup", `note 0: .* prune will skip them`,
 		beside(func(ev *Evidence) { ev.Nodes[4].Offline = false })),
@@ -47,6 +50,14 @@ var examples = []example{
 	given("D23 it runs", `problem 0: store 2 runs on h2, but PD`, silent(hour, 2),
 		inspected(2, Process{State: "active", Running: true})),
 	given("D23 it leaves", `note 0: .* need not be started => $`, silent(hour, 5), inspected(5, Process{State: "inactive"})),
+	given("D23 it leaves, and its Regions are not read", `warning 0: .* was stopped at [^;]* => .*systemctl start`,
+		silent(hour, 5), noList(5), inspected(5, Process{State: "inactive"})),
+	given("D20 it leaves, and PD lacks Regions", `note 0: store 5 \S+ sends no heartbeats => start store 5`,
+		only(5, 1, 2), silent(hour, 5), gap),
+	given("D20 too few stores would remain", `warning 0: .* add a TiKV store, then: check the scale-in with`,
+		leaving(4), only(1, 2, 3), silent(hour, 2)),
+	given("D23 its disk was replaced", `problem 0: .* => ebb force-remove CLUSTER -N 2 --dry-run, then the same`,
+		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "duplicated store address"})),
 	given("D23 the soonest cure first", `problem 0: store 3 is down`, silent(hour, 2, 3),
 		inspected(2, Process{State: "not-found"}), inspected(3, Process{State: "inactive"})),
 	given("D23 two on one machine", `problem .* => on h2: systemctl start tikv.service$`, silent(hour, 2, 3),
@@ -68,9 +79,10 @@ var examples = []example{
 	given("D37 one bad connection", `ok`,
 		stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{2: 100, 3: 40} }, 1)),
 	given("D37 PD does not tell", `n/a`, version("v8.5.4")),
-	given("D38 it leads", `problem 0: .* clients wait for 1 Region => ebb fence CLUSTER -N 2$`, hanging, only(1, 2, 3)),
+	given("D38 it leads", `problem 0: .* clients wait for 1 Region => ebb fence CLUSTER -N 2 --dry-run, then`, hanging, only(1, 2, 3)),
+	given("D38 PD lacks Regions", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), gap),
 	given("D38 a Region needs it", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), silent(hour, 3)),
-	given("D38 another list fails", `problem 0: .* => ebb fence CLUSTER -N 2$`, hanging, only(1, 2, 3), noList(5)),
+	given("D38 another list fails", `problem 0: .* => ebb fence CLUSTER -N 2 `, hanging, only(1, 2, 3), noList(5)),
 	given("D38 its own list fails", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), noList(2)),
 	given("D38 it leads none", `problem 0: .* its disk hangs => check the disk`, hanging, only(2, 1, 3),
 		stores(func(s *cluster.Store) { s.LeaderCount = 0 }, 2)),
@@ -290,6 +302,8 @@ var examples = []example{
 		running(3*minute, toStore4, addOn4, removeFrom5)),
 	given("P20 the leader ignores PD", `problem 40: 1 operator does not end; 1 Region is led by store 1 .* Region 1000`,
 		running(3*minute, toStore4, addOn4, removeFrom5)),
+	given("P20 the leader of many ignores PD", `problem 4: .* => if ebb check CLUSTER -N 1 --lost passes: restart`,
+		only(5, 1, 2), region(5, 1, 2), region(5, 1, 2), region(5, 1, 2), allIgnored),
 	given("P20 a long snapshot", `problem 1: .* waits for data on store 4 `, only(5, 1, 2, 4), learner,
 		running(5*minute, toStore4, addOn4, removeFrom5),
 		stores(func(s *cluster.Store) { s.ReceivingSnapCount = 1 }, 4)),
@@ -354,6 +368,45 @@ func TestAdviceIsNotCircular(t *testing.T) {
 				t.Errorf("%s: %s", e.name, f.Next)
 			}
 		}
+	}
+}
+
+// A command that stops or removes stores is recommended only after the command that checks it. The only
+// exception is the scale-in that is being diagnosed.
+func TestDisruptiveAdviceIsCheckedFirst(t *testing.T) {
+	for _, e := range examples {
+		ev := healthy(5, 40).collect(t, e.edits...)
+		isOther := func(store id) bool { return !slices.Contains(ev.Asked, store) }
+
+		for _, f := range Run(ev).Causes {
+			commands := f.Next.Commands()
+
+			for i, c := range commands {
+				if !c.IsDisruptive() || c.Action == advice.ScaleIn && !slices.ContainsFunc(c.Stores, isOther) {
+					continue
+				}
+
+				if i == 0 || commands[i-1].String() != advice.CheckFirst(c).Commands()[0].String() {
+					t.Errorf("%s: %s recommends %v without a check", e.name, f.ID, c)
+				}
+			}
+		}
+	}
+}
+
+// PD does not show a store limit with a TTL, so a standstill without an operator can be its only sign.
+func TestStandstillNamesLimitWithTTL(t *testing.T) {
+	f := Run(healthy(5, 40).collect(t, standing)).Causes[0]
+	if !strings.Contains(strings.Join(f.Evidence, "\n"), "store limit that has a TTL") {
+		t.Errorf("evidence of %s: %q", f.ID, f.Evidence)
+	}
+}
+
+// allIgnored gives every Region an operator that its leader does not execute.
+func allIgnored(f *fakePD) {
+	for _, r := range f.regions {
+		running(3*minute, toStore4, addOn4, removeFrom5)(f)
+		f.running[len(f.running)-1].RegionID = r.ID
 	}
 }
 

@@ -261,7 +261,7 @@ func checkHungDisks(a *analyzer) {
 			f.Regions = bound.Examples
 		}
 
-		if s.LeaderCount == 0 || bound == nil || bound.Count > 0 {
+		if s.LeaderCount == 0 || bound == nil || bound.Count > 0 || !a.wasRead(FieldRegionGaps) {
 			f.withAdviceText("check the disk of " + s.String())
 			continue
 		}
@@ -290,7 +290,7 @@ func (a *analyzer) hungDiskAdvice(s *cluster.Store) advice.Advice {
 		return advice.Text(condition + "on " + host + ": end the process of the store with kill -9")
 	}
 
-	return advice.New("%s%v", condition, a.command(advice.Fence, s))
+	return advice.New("%s%v", condition, a.recommend(advice.Fence, storeList{s}))
 }
 
 // checkProcesses reports the silent stores for which host inspection found a reason.
@@ -299,13 +299,7 @@ func checkProcesses(a *analyzer) {
 		a.skip("PD receives heartbeats from every store")
 	}
 
-	// If some Regions could not be evaluated, a dead store may hold their last copy.
-	unclear := a.Dead.withReason(
-		placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown,
-	)
-
-	allSurvive := unclear == nil &&
-		a.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
+	allSurvive := a.canSpareDeadStores()
 
 	for _, explained := range ExplainSilentStores(a.Hosts, a.flags()) {
 		stores := a.stores(explained.Stores...)
@@ -324,6 +318,10 @@ func checkProcesses(a *analyzer) {
 		case a.hasOutage():
 			f.Next = a.adviseDuringOutage(f.Next, stores)
 
+		case up == nil && !allSurvive:
+			f.Result = warning
+			f.withEvidence(mayBeNeeded)
+
 		case up == nil:
 			f.Result = note
 			f.Summary += inflect(len(stores), needNotStart)
@@ -331,13 +329,25 @@ func checkProcesses(a *analyzer) {
 
 		case allSurvive && classifyStartError(a.Hosts[first].LastError).cause == damaged:
 			f.withEvidence("every Region has a live majority without it, so its data is not needed").
-				withAdvice(a.scaleInAdvice(stores, advice.ThenPrune))
+				withAdvice(a.recommend(advice.ScaleIn, stores, advice.ThenPrune))
 
 		default:
 			f.withEvidence("%s", inflect(len(up), a.describeReplacement(up)))
 		}
 	}
 }
+
+// canSpareDeadStores reports whether every Region was seen to have a leader and a majority without the
+// silent stores. If a Region could not be evaluated, a dead store may hold its last copy.
+func (a *analyzer) canSpareDeadStores() bool {
+	unclear := a.Dead.withReason(
+		placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown,
+	)
+
+	return unclear == nil && a.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
+}
+
+const mayBeNeeded = "ebb could not confirm that every Region has a live majority on other stores"
 
 // adviseDuringOutage replaces the advice to force-remove stores while Regions have no majority, because
 // force-remove then refuses. Its dry run shows the losses and the steps of the recovery.
@@ -355,7 +365,7 @@ func (a *analyzer) adviseDuringOutage(next advice.Advice, stores storeList) advi
 	}
 
 	return advice.New("if its data is lost for good, Regions without a majority need an unsafe recovery. "+
-		"To see the steps: %v", a.command(advice.ForceRemove, stores...).With(advice.DryRun))
+		"To see the steps: %v", a.recommend(advice.ForceRemove, stores, advice.DryRun))
 }
 
 const needNotStart = "; PD copies {its|their} Regions from their other replicas, so {it|they} need not be started"
@@ -394,8 +404,7 @@ func checkLeadersOnLeaving(a *analyzer) {
 		if busy := a.filterByCondition(cluster.Busy, stores); busy != nil && sum.Leaders > 0 {
 			a.reportStores(warning, busy, a.describeLoad,
 				"%s is overloaded, and moving its Regions adds to that").
-				withAdvice(advice.New("move its leaders away at once: %v",
-					a.command(advice.ScaleIn, busy...).With(advice.EvictLeader))).
+				withAdvice(advice.New("move its leaders away at once: %v", a.recommend(advice.ScaleIn, busy, advice.EvictLeader))).
 				withDanger("its leaders move to the other stores at once")
 		} else if sum.Leaders >= many {
 			a.reportStores(note, stores.without(a.planned), a.describeHeartbeat,

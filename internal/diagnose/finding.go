@@ -139,7 +139,43 @@ func regions(n int) string {
 	return humanize.Plural(n, "Region")
 }
 
-// command returns an ebb command for this cluster and the given stores.
+// recommend returns the advice to run a command on stores. All advice that stops or removes a store goes
+// through recommend or, if ebb has no command for it, through recommendRestart.
+//
+// A diagnosis inspects too little to predict the preflight checks of such a command, so the advice begins
+// with the read-only command that runs them. The exception is a scale-in of subject stores: ebb does not
+// refuse it if they are Offline, and otherwise this diagnosis is part of its preflight checks.
+func (a *analyzer) recommend(action advice.Action, stores storeList, options ...advice.Option) advice.Advice {
+	command := a.command(action, stores...).With(options...)
+
+	switch {
+	case action != advice.ScaleIn:
+	case stores.without(a.subjects) == nil && !command.Has(advice.ThenPrune):
+		return command.Advice()
+
+	// PD refuses a scale-in that leaves fewer Up stores, dead ones included, than replicas
+	// (ErrStoresNotEnough, 4.0 to master).
+	case stores.withEngine(cluster.TiKV) != nil &&
+		len(a.staying.withEngine(cluster.TiKV).without(stores)) < a.replication.MaxReplicas:
+		return advice.New("add a TiKV store, then: %v", advice.CheckFirst(command))
+	}
+
+	return advice.CheckFirst(command)
+}
+
+// recommendRestart returns advice for a manual restart, preceded by the check that every Region keeps its
+// majority meanwhile. store is nil if several stores are restarted in turn.
+func (a *analyzer) recommendRestart(restart string, store storeList) advice.Advice {
+	check := a.command(advice.Check, store...).With(advice.Lost)
+	if store == nil {
+		return advice.New("%s; restart a store only if this passes: %v", restart, check.WithNodes("STORE"))
+	}
+
+	return advice.New("if %v passes: %s", check, restart)
+}
+
+// command returns an ebb command for this cluster and the given stores. For a command that stops or
+// removes them, use recommend.
 func (a *analyzer) command(action advice.Action, stores ...*cluster.Store) advice.Command {
 	return action.On(a.flags(), cluster.StoreIDs(stores)...)
 }

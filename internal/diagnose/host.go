@@ -93,7 +93,7 @@ func (r remedy) expand(filled *strings.Replacer, flags string, ids []cluster.Sto
 		r.command.Stores = ids
 	}
 
-	return advice.New("%s%v%s", filled.Replace(r.text), r.command, r.after)
+	return advice.New("%s%v%s", filled.Replace(r.text), advice.CheckFirst(r.command), r.after)
 }
 
 // startError is a known TiKV startup failure.

@@ -76,7 +76,7 @@ func (a *analyzer) reportFutile(group []FutileOperators) {
 		state = "{gets|get} no data from the other stores"
 		next = a.ignoredStoreAdvice(awaited)
 	case a.started:
-		next = advice.New("cancel them: %v", a.command(advice.ScaleIn, a.subjects.without(a.planned)...))
+		next = advice.New("cancel them: %v", a.recommend(advice.ScaleIn, a.subjects.without(a.planned)))
 	}
 
 	if a.isReplicaLimitReached() && 2*all.Count >= a.schedule.ReplicaScheduleLimit {
@@ -121,11 +121,11 @@ func (a *analyzer) ignoredStoreAdvice(ignored storeList) advice.Advice {
 
 	if ignored.without(a.subjects) == nil || len(others) >= a.replication.MaxReplicas {
 		return advice.New("cancel them, and take %s out as well: %s",
-			ignored, a.command(advice.ScaleIn, ignored...))
+			ignored, a.recommend(advice.ScaleIn, ignored))
 	}
 
-	return advice.New("restart the other TiKV stores, one after the other; they ignore %s until then",
-		ignored)
+	return a.recommendRestart(
+		ignored.format("restart the other TiKV stores, one after the other, because they ignore %s until then"), nil)
 }
 
 // blockingWaits returns the slow operators on Regions of the stalled stores, or all slow operators if
@@ -189,7 +189,7 @@ func (a *analyzer) reportSlowOperators(all []Wait) {
 		strings.HasPrefix(first.Step, transferLeader): // PD keeps selecting the same store (pd#1649)
 		report("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
 			withAdvice(advice.New("let PD choose other stores: %v",
-				a.command(advice.ScaleIn, a.subjects.without(a.planned)...).With(advice.EvictLeader)))
+				a.recommend(advice.ScaleIn, a.subjects.without(a.planned), advice.EvictLeader)))
 
 	case first.Data:
 		report("{waits|wait} for data on %[2]s").
@@ -199,10 +199,11 @@ func (a *analyzer) reportSlowOperators(all []Wait) {
 			withAdviceText(searchLogsAdvice(some) + ": a Region can have lost its majority")
 	case 2*len(waits) < len(all):
 		report("{is|are} led by %[2]s, and others by other stores").
-			withAdviceText("check the network between PD and the TiKV stores, then restart these one after the other")
+			withAdvice(a.recommendRestart(
+				"check the network between PD and the TiKV stores, then restart these one after the other", nil))
 	default:
 		report("{is|are} led by %[2]s").
-			withAdviceText("restart the TiKV of " + store.String()).
+			withAdvice(a.recommendRestart("restart the TiKV of "+store.String(), store)).
 			withDanger("clients wait for some seconds until other stores lead its Regions")
 	}
 }
@@ -214,6 +215,11 @@ func (a *analyzer) reportNoOperator() {
 		withBlocked(a.remaining)
 
 	f.Regions = a.blocked.countRegions().Examples
+
+	if a.blocked.withReason(placement.Waiting) != nil && a.schedule.StoreLimitVersion != "v2" {
+		f.withEvidence("stores/limit: PD does not list a store limit that has a TTL; " +
+			"a low one stops the Regions until it expires")
+	}
 
 	justMoved := slices.ContainsFunc(slices.Concat(a.Running, a.Records), func(op cluster.Operator) bool {
 		return a.isManualMove(op) && a.ReadAt.Sub(op.CreatedAt) < StallThreshold
@@ -230,7 +236,7 @@ func (a *analyzer) reportNoOperator() {
 
 		f.withEvidence("before 8.5.6, PD does that after a store limit near 0 was raised (pd#10108)").
 			withAdvice(advice.New("move one by hand, after which PD goes on: %v",
-				a.command(advice.ScaleIn, a.stores(a.movement.Stores...)...)))
+				a.recommend(advice.ScaleIn, a.stores(a.movement.Stores...))))
 
 	default:
 		a.adviseLastResort(f, a.blocked)

@@ -108,8 +108,7 @@ func checkUnavailableRegions(a *analyzer) {
 	case failed == nil:
 		f.withAdviceText(searchLogsAdvice(both))
 	case len(a.filterByCondition(cluster.Silent, failed)) == len(failed): // a running store still has its data
-		f.withAdvice(advice.New("if the data is lost for good: %v",
-			a.command(advice.ForceRemove, failed...).With(advice.DryRun)))
+		f.withAdvice(advice.New("if the data is lost for good: %v", a.recommend(advice.ForceRemove, failed, advice.DryRun)))
 	}
 
 	if leaderless.Count > 0 {

@@ -32,7 +32,7 @@ func checkSilentStores(a *analyzer) {
 			"%s {sends|send} no heartbeats; "+a.describeReplacement(dead)).
 			withVariant("silent").
 			withAdviceText("start " + dead.String()).
-			withAdvice(advice.New("if the host is permanently lost: %v", a.scaleInAdvice(dead[:1])))
+			withAdvice(advice.New("if the host is permanently lost: %v", a.recommend(advice.ScaleIn, dead[:1])))
 	}
 
 	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,
@@ -43,6 +43,14 @@ func checkSilentStores(a *analyzer) {
 	leaving := unexplained.filter(func(s *cluster.Store) bool {
 		return s.Leaving() && !s.PhysicallyDestroyed && a.blocked.onStores(s.ID) != nil
 	})
+
+	if !a.canSpareDeadStores() {
+		a.reportStores(note, leaving, a.describeHeartbeat, "%s {sends|send} no heartbeats").
+			withEvidence(mayBeNeeded).
+			withAdviceText("start " + leaving.String())
+
+		return
+	}
 
 	a.reportStores(note, leaving, a.describeHeartbeat, "%s {sends|send} no heartbeats"+needNotStart)
 }
@@ -113,23 +121,6 @@ func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
 
 // nonVotingCauses are the names of the causes that prevent a store from voting.
 var nonVotingCauses = []string{"hanging-disk", "process-state", "cut-off-store"}
-
-// scaleInAdvice recommends scaling in the stores, after adding one if necessary. PD refuses a scale-in
-// that leaves fewer Up stores, dead ones included, than replicas (ErrStoresNotEnough, 4.0 to master).
-// The other preflight checks have not run for these stores, so ebb check comes first.
-func (a *analyzer) scaleInAdvice(stores storeList, options ...advice.Option) advice.Advice {
-	command := a.command(advice.ScaleIn, stores...).With(options...)
-	if len(a.staying.withEngine(cluster.TiKV).without(stores)) < a.replication.MaxReplicas {
-		return advice.New("add a TiKV store, then: %v", command)
-	}
-
-	check := advice.CheckScaleIn(a.flags(), stores.ids()...)
-	if len(options) == 0 {
-		return check
-	}
-
-	return advice.New("%v, then: %v", check, command)
-}
 
 // checkFullStores reports Regions blocked by a full store, data that does not fit, and stores that are low
 // on space.

@@ -40,7 +40,7 @@ func checkMissingFromTopology(a *analyzer) {
 
 	a.reportStores(problem, removed, a.describeHeartbeat,
 		"%s {was|were} removed without PD: not in the topology, and PD still waits for heartbeats").
-		withAdvice(a.scaleInAdvice(removed))
+		withAdvice(a.recommend(advice.ScaleIn, removed))
 
 	extra = extra.without(removed)
 	if extra == nil {
@@ -87,13 +87,12 @@ func checkPruneState(a *analyzer) {
 		}
 	}
 
-	a.reportStores(note, tombstones, a.describeHeartbeat, "%s {is|are} Tombstone and can be pruned").
-		withAdvice(a.command(advice.Prune, tombstones...).Advice())
+	a.reportTombstones(tombstones)
 
 	a.reportStores(warning, back, a.describeHeartbeat,
 		"%s {is|are} Up again, though the topology says that a scale-in has begun").
 		withVariant("up-again").
-		withAdvice(advice.New("take it out again: %v", a.scaleInAdvice(back)),
+		withAdvice(advice.New("take it out again: %v", a.recommend(advice.ScaleIn, back)),
 			advice.New("keep it: %v", a.command(advice.CancelOffline, back...)))
 
 	a.reportStores(warning, inherited, a.describeHeartbeat,
@@ -103,8 +102,22 @@ func checkPruneState(a *analyzer) {
 
 	a.reportStores(note, unmarked, a.describeHeartbeat,
 		"the topology does not mark %s as offline, so tiup cluster prune will skip them").
-		withAdvice(advice.New("when Tombstone: %v",
-			a.command(advice.Prune, unmarked...)))
+		withAdvice(advice.New("when Tombstone: %v", a.recommend(advice.Prune, unmarked)))
+}
+
+// reportTombstones reports Tombstone stores on which no peer was seen. That proves that they are empty only
+// if PD has counted the peers and knows all Regions.
+func (a *analyzer) reportTombstones(tombstones storeList) {
+	if !a.wasRead(fieldStats, FieldRegionGaps) {
+		a.reportStores(note, tombstones, a.describeHeartbeat,
+			"%s {is|are} Tombstone, but ebb could not check that no Region has a peer there").
+			withAdviceText("keep the data, and run the command again when PD lists all Regions")
+
+		return
+	}
+
+	a.reportStores(note, tombstones, a.describeHeartbeat, "%s {is|are} Tombstone and can be pruned").
+		withAdvice(a.recommend(advice.Prune, tombstones))
 }
 
 // hasPredecessor reports whether a Tombstone store had the address of s.
