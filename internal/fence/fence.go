@@ -74,6 +74,10 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 
 	// Skip the observation window for a store that is known to be running.
 	if p.IsDryRun() && plan.Err() == nil && !f.StopsLiveStore() {
+		for _, found := range f.clusterWarnings() {
+			p.Session.Env.Warnf("%s", found.Summary)
+		}
+
 		f.Site.Notify(watching)
 
 		if err := f.Run(ctx); err != nil {

@@ -99,6 +99,17 @@ func (f *Fencer) PlanFence(ctx context.Context) (*change.Plan, error) {
 	return f.builder.Plan, ctx.Err()
 }
 
+// clusterWarnings returns the warnings of the plan that do not come from the inspection of a host, and that
+// the report of a store therefore lacks.
+func (f *Fencer) clusterWarnings() []finding.Finding {
+	return lists.Where(f.builder.Plan.Findings, func(found finding.Finding) bool {
+		isSame := func(own finding.Finding) bool { return own.Name == found.Name && own.Summary == found.Summary }
+
+		return found.Result == finding.Warning &&
+			!slices.ContainsFunc(f.all, func(one *storeFence) bool { return slices.ContainsFunc(one.Findings, isSame) })
+	})
+}
+
 // UnreachableReports returns a report for each store whose unreachable host blocks the plan of PlanFence.
 // It returns nil if another check has failed, because that refuses all stores.
 func (f *Fencer) UnreachableReports() (reports []*Report) {
