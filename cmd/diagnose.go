@@ -152,7 +152,7 @@ func (o *diagnoseOptions) loadEvidence(
 	}
 
 	unwritable := make(chan []string, 1)
-	go func(snap *cluster.Snapshot) { unwritable <- sess.FindUnwritableMembers(ctx, snap) }(sess.Snap)
+	go func(snap *cluster.Snapshot) { unwritable <- sess.ProbeMembers(ctx, snap).Unwritable }(sess.Snap)
 
 	returned := make(chan map[cluster.StoreID]int, 1)
 	go func() { returned <- sess.ReturnedStores(ctx) }()

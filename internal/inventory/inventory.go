@@ -27,8 +27,8 @@ type Inventory struct {
 	// PortOpen records by node ID whether a component accepts connections. Stores and PD members are not
 	// probed.
 	PortOpen map[string]bool
-	// Unwritable has the names of the PD members that respond, but complete no write.
-	Unwritable []string
+	// Probe lists the PD members that completed no test write.
+	Probe session.MemberProbe
 	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
 	Leaving *progress.Watch
 	// EarlyTombstones has the Tombstone stores that still have Regions.
@@ -75,7 +75,7 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	}
 
 	sess.Snap = snap
-	wg.Go(func() { inv.Unwritable = sess.FindUnwritableMembers(ctx, snap) })
+	wg.Go(func() { inv.Probe = sess.ProbeMembers(ctx, snap) })
 	wg.Go(func() { inv.Hosts = sess.InspectSilentStores(ctx, snap) })
 
 	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)

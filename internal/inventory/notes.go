@@ -39,8 +39,13 @@ func (inv *Inventory) describeConditions() (notes []string) {
 		notes[len(notes)-1] += ". Details: ebb diagnose " + inv.Flags
 	}
 
-	for _, name := range inv.Unwritable {
+	for _, name := range inv.Probe.Unwritable {
 		notes = append(notes, "PD member "+name+" responds, but cannot write. Details: ebb pd health "+inv.Flags)
+	}
+
+	for _, name := range inv.Probe.Unreachable {
+		notes = append(notes, "ebb could not reach PD member "+name+", which PD shows as healthy. "+
+			"Details: ebb pd health "+inv.Flags)
 	}
 
 	if unasked := diagnose.DescribeInspectionErrors(inv.Hosts); unasked != "" {

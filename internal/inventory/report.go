@@ -235,9 +235,13 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 		}
 
 		status := "Down"
-		if slices.Contains(inv.Unwritable, m.Name) {
+
+		switch {
+		case slices.Contains(inv.Probe.Unwritable, m.Name):
 			status = string(pdhealth.ReadOnly)
-		} else if m.Healthy {
+		case slices.Contains(inv.Probe.Unreachable, m.Name):
+			status = "Unreachable"
+		case m.Healthy:
 			status = "Up"
 		}
 

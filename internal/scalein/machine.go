@@ -54,13 +54,19 @@ func newStorelessReport(sess *session.Session) *CheckReport {
 func (r *LossReport) addMachines(ctx context.Context, sess *session.Session, hosts []string) {
 	m := sess.FindMachines(ctx, hosts...)
 
+	var probe session.MemberProbe
+	if len(m.Members) > 0 {
+		probe = sess.ProbeMembers(ctx, sess.Snap)
+	}
+
 	r.Hosts = hosts
-	r.Findings = slices.Concat(r.Findings, checkMemberLoss(sess.Snap, m), checkServiceLoss(ctx, sess, m))
+	r.Findings = slices.Concat(r.Findings, checkMemberLoss(sess.Snap, m, probe), checkServiceLoss(ctx, sess, m))
 	r.Answer = answerOf(r.Findings)
 }
 
-// checkMemberLoss checks that PD keeps a quorum of healthy members without the machines.
-func checkMemberLoss(snap *cluster.Snapshot, m *session.Machines) []finding.Finding {
+// checkMemberLoss checks that PD keeps a quorum without the machines. A member counts only if it has
+// completed a test write. The result is inconclusive if the quorum needs a member that ebb cannot reach.
+func checkMemberLoss(snap *cluster.Snapshot, m *session.Machines, probe session.MemberProbe) []finding.Finding {
 	f := finding.Finding{Name: checkPDQuorum}
 
 	if err := snap.Unread[cluster.FieldHealth]; err != nil {
@@ -74,13 +80,19 @@ func checkMemberLoss(snap *cluster.Snapshot, m *session.Machines) []finding.Find
 		return nil
 	}
 
-	remaining, needed := 0, cluster.Majority(len(snap.Health))
+	remaining, unreachable, needed := 0, 0, cluster.Majority(len(snap.Health))
 	f.Next = advice.Text("add a PD member on another machine, and scale in the members on this one with tiup")
 
 	for _, member := range snap.Health {
 		switch {
 		case slices.ContainsFunc(m.Members, func(lost cluster.MemberHealth) bool { return lost.ID == member.ID }):
 			f.Evidence = append(f.Evidence, "PD member "+member.Name+" runs there")
+		case slices.Contains(probe.Unwritable, member.Name):
+			f.Evidence = append(f.Evidence, "PD member "+member.Name+" responds, but cannot write")
+			f.Next = advice.Text("check the disks of the PD members that cannot write, and run this check again")
+		case slices.Contains(probe.Unreachable, member.Name):
+			f.Evidence = append(f.Evidence, "ebb could not reach PD member "+member.Name)
+			unreachable++
 		case member.Healthy:
 			remaining++
 		default:
@@ -92,8 +104,12 @@ func checkMemberLoss(snap *cluster.Snapshot, m *session.Machines) []finding.Find
 	counts := fmt.Sprintf("%d of %d members would work, and PD needs %d", remaining, len(snap.Health), needed)
 	f.Result, f.Summary = finding.Problem, "PD would lose its quorum: "+counts
 
-	if remaining >= needed {
+	switch {
+	case remaining >= needed:
 		f.Result, f.Summary, f.Next = finding.Warning, "PD would keep its quorum: "+counts, advice.Advice{}
+	case remaining+unreachable >= needed:
+		f.Result, f.Summary = finding.Unknown, "could not check that PD would keep its quorum"
+		f.Next = advice.Text("run this check on a host that reaches all PD members")
 	}
 
 	return []finding.Finding{f}

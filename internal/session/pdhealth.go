@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/failure"
 	"ebb/internal/host"
+	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/parallel"
 	"ebb/internal/pdhealth"
@@ -65,19 +66,31 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 	return h, ctx.Err()
 }
 
-// writeProbeTimeout bounds FindUnwritableMembers. A healthy PD writes in a few milliseconds.
+// writeProbeTimeout bounds ProbeMembers. A healthy PD writes in a few milliseconds.
 const writeProbeTimeout = 2 * time.Second
 
-// FindUnwritableMembers returns the names of the PD members that snap shows as healthy, and that respond
-// but complete no write. It leaves out a member that ebb cannot reach, because the cause can be the network
-// of ebb. It returns within 2 seconds.
-func (sess *Session) FindUnwritableMembers(ctx context.Context, snap *cluster.Snapshot) (names []string) {
+// MemberProbe lists the PD members, by name, that PD shows as healthy but that completed no test write.
+type MemberProbe struct {
+	// Unwritable members respond to other requests.
+	Unwritable []string
+
+	// Unreachable members do not respond to ebb. The cause can be the network of ebb.
+	Unreachable []string
+}
+
+// ProbeMembers makes a test write on each PD member that snap shows as healthy. It leaves out a member
+// that has no client URL or no etcd gateway, because ebb cannot test it. It returns within 2 seconds.
+func (sess *Session) ProbeMembers(ctx context.Context, snap *cluster.Snapshot) (probe MemberProbe) {
 	ctx, cancel := context.WithTimeout(ctx, writeProbeTimeout)
 	defer cancel()
 
-	unwritable := parallel.Map(snap.Health, func(m cluster.MemberHealth) bool {
-		if !m.Healthy || len(m.ClientURLs) == 0 {
-			return false
+	type result struct{ responds, passes bool }
+
+	healthy := lists.Where(snap.Health, func(m cluster.MemberHealth) bool { return m.Healthy })
+
+	results := parallel.Map(healthy, func(m cluster.MemberHealth) result {
+		if len(m.ClientURLs) == 0 {
+			return result{passes: true}
 		}
 
 		// Both requests get the whole time, so that a slow network does not fail only the write.
@@ -89,16 +102,22 @@ func (sess *Session) FindUnwritableMembers(ctx context.Context, snap *cluster.Sn
 
 		_, err := sess.PD.Etcd(m.ClientURLs[0]).Unverified().GrantLease(ctx, 5*time.Second)
 
-		return <-responds && err != nil
+		_, untestable := errors.AsType[*pdclient.GatewayOffError](err)
+
+		return result{responds: <-responds, passes: err == nil || untestable}
 	})
 
-	for i, m := range snap.Health {
-		if unwritable[i] {
-			names = append(names, m.Name)
+	for i, m := range healthy {
+		switch {
+		case results[i].passes:
+		case results[i].responds:
+			probe.Unwritable = append(probe.Unwritable, m.Name)
+		default:
+			probe.Unreachable = append(probe.Unreachable, m.Name)
 		}
 	}
 
-	return names
+	return probe
 }
 
 // listMembers returns PD's members. If no member responds, it returns the endpoints that were tried,
