@@ -188,6 +188,32 @@ func Zones(snap *cluster.Snapshot) []Zone {
 	return New(snap, nil, nil).NewSurvey().Forecast().Zones
 }
 
+// ZonesWithTargets returns the Zones that result if Regions go to other stores than the targets only where
+// the placement rules need that. ok is false if the data does not fit that way.
+func (o *Forecast) ZonesWithTargets(targets []cluster.StoreID) (zones []Zone, ok bool) {
+	s := o.survey
+	if s == nil {
+		return o.Zones, true
+	}
+
+	var directed flows
+
+	for _, f := range s.best.list {
+		way := f.flowKey
+
+		named := s.m.filter(f.to, func(one *filteredStore) bool { return slices.Contains(targets, one.ID) })
+		if named.size() >= max(f.rivals, 1) {
+			way.to = named
+		}
+
+		directed.add(way, f.amount)
+	}
+
+	room, alloc := s.allocateSpace(directed)
+
+	return s.m.zones(alloc), room != cluster.No
+}
+
 func (m *Model) zones(alloc *allocation) (zones []Zone) {
 	for _, s := range lists.Where(m.stores, func(s *filteredStore) bool { return !s.Gone() }) {
 		name, _, _ := strings.Cut(m.snap.Zone(s.Store), "/")

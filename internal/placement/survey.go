@@ -70,6 +70,8 @@ type Forecast struct {
 	Cost         float64           `json:"-"`
 	// UnknownTimeReason, if not empty, explains why the duration is unknown. AtLeast is then 0.
 	UnknownTimeReason string `json:"time_unknown,omitempty"`
+
+	survey *Survey // nil unless the forecast comes from [Survey.Forecast]
 }
 
 // BlockedRegions is a group of Regions on one store that are waiting for the same reason.
@@ -391,6 +393,7 @@ func (s *Survey) Forecast() Forecast {
 		Stopped: s.m.snap.SchedulingStopReason(),
 		Blocked: slices.Clone(s.groups),
 		Exposed: slices.Clone(s.exposed),
+		survey:  s,
 	}
 
 	slices.SortStableFunc(o.Blocked, func(a, b BlockedRegions) int {

@@ -277,6 +277,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 
 	plan := buildOfflinePlan(sess.Snap, diagnose.Run(evidence), req, extra...)
 	slowDownForTargets(sess.Snap, plan, o.To)
+	directToTargets(plan, o.To)
 
 	outlook, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
 

@@ -100,6 +100,9 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	o.isHeld = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
 		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
 	})
+
+	slowDownForRate(plan, settings.Rate)
+
 	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
 	plan.View.Targets = o.describeTargets(sess, plan, leaving)
 
@@ -182,6 +185,10 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 			lines = append(lines, "the placement rules also need "+cluster.StoresText(needed))
 		}
 
+		if !hasRoomOnTargets(plan, o.To) {
+			lines = append(lines, "the target stores lack the space for all Regions, so other stores will receive some too")
+		}
+
 		return append(lines, "the other stores are not balanced meanwhile; "+describeCrash(sess.Snap, "PD chooses the targets again"))
 
 	case len(fresh) > 0 && canLower && o.request != nil:
@@ -236,6 +243,49 @@ func neededBesides(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.
 		isClosed := slices.ContainsFunc(closed, func(l throttle.Limit) bool { return l.Store == id })
 		return slices.Contains(targets, id) || isClosed && !slices.Contains(needed, id)
 	})
+}
+
+// slowDownForRate corrects the duration in a plan for a cap on the Regions that leave each store in a minute.
+// Like the forecast, it assumes that the stores leave concurrently.
+func slowDownForRate(plan *change.Plan, rate float64) {
+	f := plan.Forecast
+	if f == nil || rate == 0 || f.UnknownTimeReason != "" || len(plan.Stores) == 0 {
+		return
+	}
+
+	largest := slices.MaxFunc(plan.Stores, func(a, b change.PlannedStore) int { return a.Regions - b.Regions })
+	need := float64(largest.Regions) * f.Cost
+	duration := time.Duration(need / rate * float64(time.Minute))
+
+	f.AtBest = max(f.AtBest, duration)
+	if duration > f.AtLeast {
+		f.AtLeast = duration
+		f.Slowest = placement.Bottleneck{
+			Stores: []cluster.StoreID{largest.ID}, Need: need, Have: rate, Regions: largest.Regions, Leaving: true,
+		}
+		plan.Estimate = placement.EstimateOf(f.AtLeast, f.Slowest)
+	}
+}
+
+func hasRoomOnTargets(plan *change.Plan, targets []cluster.StoreID) bool {
+	if plan.Forecast == nil {
+		return true
+	}
+
+	_, ok := plan.Forecast.ZonesWithTargets(targets)
+
+	return ok
+}
+
+// directToTargets corrects the load of the zones in a plan for the stores that will receive nothing.
+func directToTargets(plan *change.Plan, targets []cluster.StoreID) {
+	if plan.Forecast == nil || len(targets) == 0 {
+		return
+	}
+
+	if zones, ok := plan.Forecast.ZonesWithTargets(targets); ok {
+		plan.Forecast.Zones = zones
+	}
 }
 
 // slowDownForTargets corrects the duration in a plan for the stores that will receive nothing.
