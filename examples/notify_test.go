@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -152,5 +153,27 @@ func TestScaleInUnitIsValid(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", path).CombinedOutput()
 	if err != nil || strings.Contains(string(out), "ebb-scale-in") {
 		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
+	}
+}
+
+// The variables are those that systemd sets for ExecStopPost; see systemd.exec(5).
+func TestScaleInUnitReportsWhatEbbCannot(t *testing.T) {
+	unit := readFile(t, "runbooks/ebb-scale-in.service")
+	event := regexp.MustCompile(`Environment='(FAILURE=.*)'`).FindStringSubmatch(unit)[1]
+	script := regexp.MustCompile(`ExecStopPost=-/bin/sh -c '(.*)'`).FindStringSubmatch(unit)[1]
+	script = strings.NewReplacer("$$", "$", "/usr/local/bin/ebb-chat", "/bin/cat").Replace(script)
+
+	for variables, wantEvent := range map[string]bool{
+		"SERVICE_RESULT=exit-code":                  true, // ExecStartPre has failed
+		"SERVICE_RESULT=oom-kill EXIT_CODE=killed":  true,
+		"SERVICE_RESULT=exit-code EXIT_CODE=exited": false,
+		"SERVICE_RESULT=success":                    false, // stopped before ebb started
+	} {
+		command := exec.CommandContext(t.Context(), "sh", "-c", script)
+		command.Env = append(strings.Fields(variables), event)
+
+		if out, err := command.Output(); err != nil || json.Valid(out) != wantEvent {
+			t.Errorf("%s: got %q and error %v, want an event: %t", variables, out, err, wantEvent)
+		}
 	}
 }
