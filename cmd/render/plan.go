@@ -155,6 +155,9 @@ func printVerdict(
 		o.Line(ui.Bold, title)
 		o.Line(ui.Yellow, "Possible, with "+humanize.CountWithNoun(len(warnings), "warning")+"; "+checks+".")
 
+	case passed == nil:
+		o.Line(ui.Bold, title)
+
 	case !view.Verbose:
 		checks += " (-v lists them)"
 
