@@ -15,7 +15,8 @@ import (
 const prometheusHostName = "127.9.9.100"
 
 // prometheusHost runs the real script that edits prometheus.yml, on local files. Its API reports the file
-// as loaded. A reload fails while the deploy directory has a file named "broken".
+// as loaded. A reload fails while the deploy directory has a file named "broken". The API
+// requires a login while it has one named "login".
 type prometheusHost struct{ deployDir string }
 
 func (h *prometheusHost) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
@@ -28,6 +29,10 @@ func (h *prometheusHost) Run(ctx context.Context, c sshexec.Cmd) (string, error)
 		return "", nil
 
 	case "query-prometheus":
+		if _, err := os.Stat(filepath.Join(h.deployDir, "login")); err == nil {
+			return "", &sshexec.ExitError{Status: 22, Stderr: "curl: (22) The requested URL returned error: 401"}
+		}
+
 		config, err := os.ReadFile(filepath.Join(h.deployDir, "conf/prometheus.yml"))
 		if err != nil {
 			return "", err

@@ -34,8 +34,9 @@ type Alternatives struct{ List []Alternative }
 // removal is one run of force-remove.
 type removal struct {
 	RemoveOptions
-	// plan is nil before the stores were checked.
-	plan *ForceRemovePlan
+	// fencer and plan are nil before the stores were checked.
+	fencer *Fencer
+	plan   *ForceRemovePlan
 	// earlier is the spec of the job that this run continues, unless a person confirms the plan.
 	earlier *job.Spec
 }
@@ -119,7 +120,7 @@ func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
-	f.Site.Request.Risks = o.Risks
+	f.Site.Request.Risks, o.fencer = o.Risks, f
 
 	var err error
 	if o.plan, err = f.PlanForceRemove(ctx, pdctl); err != nil {
@@ -127,7 +128,7 @@ func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	confirmation, approved := o.confirmation(p.Stores), false
-	o.addTargetSteps(p, f.Site, &confirmation.Spec)
+	o.addTargetSteps(p, f, &confirmation.Spec)
 
 	confirmation.OnApproved = func(context.Context) error {
 		approved = true
@@ -231,6 +232,10 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 
 	if err := p.Apply(ctx, &reconcile.Change{Plan: &o.plan.Forget, Irreversible: true}); err != nil {
 		return reconcile.Retry(err)
+	}
+
+	if reminder := o.fencer.describeKeptTargets(new(p.Spec())); reminder != "" {
+		p.ReportOnce(reminder)
 	}
 
 	p.Advance(job.Removed, p.Stores)

@@ -6,8 +6,10 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/host"
 	"ebb/internal/job"
+	"ebb/internal/lists"
 	"ebb/internal/monitoring"
 	"ebb/internal/reconcile"
+	"ebb/topology"
 )
 
 // removesTargets reports whether the plan removes the targets of a store from Prometheus. Only a person
@@ -26,15 +28,22 @@ func (o *removal) removesTargets(site *host.Site, s reconcile.Store) bool {
 	return entry == nil || entry.RemoveTargets
 }
 
+// leavesTopology reports whether the plan removes the node of a store. The node stays, and needs its targets, if
+// a new TiKV has its address.
+func (f *Fencer) leavesTopology(s reconcile.Store) bool {
+	return slices.ContainsFunc(f.all, func(one *storeFence) bool { return one.StoreID == s.ID && one.Finished })
+}
+
 // addTargetSteps adds the steps that remove the stores from Prometheus once they are Tombstone, and
 // approves them in spec. The exporters are not removed, so the targets of the hosts stay.
-func (o *removal) addTargetSteps(p *reconcile.Pass, site *host.Site, spec *job.Spec) {
-	editor := &monitoring.Editor{Site: site, Warn: p.WarnOnce}
+func (o *removal) addTargetSteps(p *reconcile.Pass, f *Fencer, spec *job.Spec) {
+	site := f.Site
+	editor := monitoring.NewEditor(site, p.WarnOnce)
 
 	var steps []change.Step
 
 	for _, s := range p.Stores {
-		if o.removesTargets(site, s) {
+		if f.leavesTopology(s) && o.removesTargets(site, s) {
 			d := site.DeploymentOf(&s.Node)
 			step := editor.Step(&d, monitoring.StoreTargets(d.Instance))
 			step.Text = "once Tombstone, " + step.Text
@@ -53,4 +62,33 @@ func (o *removal) dropUnapprovedTargetSteps(spec *job.Spec) {
 		entry := spec.Store(step.StoreID, "")
 		return step.Kind == change.StepRemoveTargets && (entry == nil || !entry.RemoveTargets)
 	})
+}
+
+// describeKeptTargets returns a reminder of what Prometheus still scrapes after the plan, or "".
+func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
+	t := f.Site.Inventory
+	if !monitoring.IsDeployed(t) {
+		return ""
+	}
+
+	var hosts []string
+
+	gone := make(map[*topology.Instance]bool)
+
+	for _, one := range lists.Where(f.all, func(one *storeFence) bool { return one.Finished }) {
+		if entry := spec.Store(one.StoreID, ""); entry == nil || !entry.RemoveTargets {
+			return monitoring.DescribeKeptNodes(t)
+		}
+
+		gone[one.Instance] = true
+		if topology.PlanDeletion(t, one.Instance, gone, f.Site.Tenants).ExporterUnits != nil {
+			hosts = append(hosts, one.Instance.Host)
+		}
+	}
+
+	if hosts == nil {
+		return ""
+	}
+
+	return monitoring.DescribeKeptHosts(t, hosts)
 }

@@ -21,7 +21,7 @@ var (
 	pingJob  = regexp.MustCompile(`^blackbox_exporter_(.+)_icmp$`)
 )
 
-var errLayout = errors.New("the targets cannot be removed without changing other content")
+var errLayout = errors.New("the targets are shared through a YAML alias, or have a layout that ebb cannot edit")
 
 // A span is the range of bytes from start up to, but not including, end.
 type span struct{ start, end int }
@@ -29,6 +29,7 @@ type span struct{ start, end int }
 // An edit collects the spans to delete from a configuration file.
 type edit struct {
 	text    []byte
+	doc     yaml.Node // the parsed text, without the deleted items
 	lines   [][]byte
 	targets []string
 	deleted []span
@@ -37,17 +38,43 @@ type edit struct {
 // removeTargets returns the spans of a prometheus.yml that remain without the targets, or nil if the file
 // has none of them. It parses the result, and returns errLayout unless only the targets are missing.
 func removeTargets(text []byte, targets []string) ([]span, error) {
-	var doc yaml.Node
-	if err := yaml.Unmarshal(text, &doc); err != nil {
+	e, err := newEdit(text, targets)
+	if err != nil {
 		return nil, err
 	}
 
-	if len(doc.Content) == 0 {
+	// An alias can hide a target, or share it with a job of the operator. The edit of a copy without aliases
+	// shows what the result must be.
+	expanded, err := expandAliases(text)
+	if err != nil {
+		return nil, err
+	}
+
+	want, err := newEdit(expanded, targets)
+	if err != nil || want.deleted == nil {
+		return nil, err
+	}
+
+	kept := e.keptSpans()
+	if !decodesAs(join(text, kept), &want.doc) {
+		return nil, errLayout
+	}
+
+	return kept, nil
+}
+
+// newEdit finds the targets in the jobs of tiup. It does not follow aliases.
+func newEdit(text []byte, targets []string) (*edit, error) {
+	e := &edit{text: text, lines: bytes.SplitAfter(text, []byte("\n")), targets: targets}
+	if err := yaml.Unmarshal(text, &e.doc); err != nil {
+		return nil, err
+	}
+
+	if len(e.doc.Content) == 0 {
 		return nil, errors.New("the configuration is empty")
 	}
 
-	e := &edit{text: text, lines: bytes.SplitAfter(text, []byte("\n")), targets: targets}
-	jobs := field(doc.Content[0], "scrape_configs")
+	jobs := field(e.doc.Content[0], "scrape_configs")
 
 	e.deleteItems(jobs, func(job *yaml.Node) bool {
 		match := pingJob.FindStringSubmatch(field(job, "job_name").Value)
@@ -64,16 +91,7 @@ func removeTargets(text []byte, targets []string) ([]span, error) {
 		}
 	}
 
-	if e.deleted == nil {
-		return nil, nil
-	}
-
-	kept := e.keptSpans()
-	if hasAlias(jobs) || !decodesAs(join(text, kept), &doc) { // an alias can share a list with another job
-		return nil, errLayout
-	}
-
-	return kept, nil
+	return e, nil
 }
 
 func (e *edit) isTarget(address string) bool {
@@ -103,10 +121,6 @@ func (e *edit) deleteItems(list *yaml.Node, matches func(*yaml.Node) bool) {
 
 		return true
 	})
-
-	if list.Kind == yaml.SequenceNode && len(list.Content) == 0 && !isFlow { // a key without items is null
-		*list = yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}
-	}
 }
 
 // flowSpan returns the span of a scalar in brackets, with the comma after it.
@@ -172,14 +186,45 @@ func field(mapping *yaml.Node, key string) *yaml.Node {
 	return new(yaml.Node)
 }
 
-func hasAlias(n *yaml.Node) bool {
-	return n.Kind == yaml.AliasNode || slices.ContainsFunc(n.Content, hasAlias)
+// expandAliases returns the same document without aliases and merge keys.
+func expandAliases(text []byte) ([]byte, error) {
+	var value any
+	if err := yaml.Unmarshal(text, &value); err != nil {
+		return nil, err
+	}
+
+	return yaml.Marshal(value)
 }
 
-// decodesAs reports whether text is valid YAML with the same value as doc.
+// decodesAs reports whether text is valid YAML with the same value as doc. An empty list equals null,
+// because a block list becomes null when its last item is deleted.
 func decodesAs(text []byte, doc *yaml.Node) bool {
 	var got, want any
-	return yaml.Unmarshal(text, &got) == nil && doc.Decode(&want) == nil && reflect.DeepEqual(got, want)
+	if yaml.Unmarshal(text, &got) != nil || doc.Decode(&want) != nil {
+		return false
+	}
+
+	return reflect.DeepEqual(clearEmptyLists(got), clearEmptyLists(want))
+}
+
+// clearEmptyLists replaces each empty list in a decoded value with nil.
+func clearEmptyLists(value any) any {
+	switch value := value.(type) {
+	case map[string]any:
+		for key, item := range value {
+			value[key] = clearEmptyLists(item)
+		}
+	case []any:
+		if len(value) == 0 {
+			return nil
+		}
+
+		for i, item := range value {
+			value[i] = clearEmptyLists(item)
+		}
+	}
+
+	return value
 }
 
 // formatSpans returns "start:length" for each span, as config.sh takes them.

@@ -12,6 +12,7 @@ import (
 
 func TestRemoveTargets(t *testing.T) {
 	const tikv = "scrape_configs:\n- job_name: tikv\n  static_configs:\n  - "
+	const probe = "- {job_name: tidb_port_probe, static_configs: [{targets: *t}]}"
 
 	tiup := readFile(t, "testdata/prometheus.yml")
 	edited := regexp.MustCompile(`(?m)^.*# removed\n`).ReplaceAllString(tiup, "")
@@ -26,6 +27,12 @@ func TestRemoveTargets(t *testing.T) {
 		{"no final newline", tikv + "targets:\n    - a:1\n    - 10.0.1.7:20180", tikv + "targets:\n    - a:1\n"},
 		{"item on two lines", tikv + "targets:\n    - a:1\n    -\n      10.0.1.7:20180\n", ""},
 		{"shared list", tikv + "targets: &t [10.0.1.7:20180]\n- static_configs: [{targets: *t}]", ""},
+		{"list of another job", "scrape_configs:\n- static_configs: [{targets: &t [10.0.1.7:20180]}]\n" +
+			"- {job_name: tikv, static_configs: [{targets: *t}]}", ""},
+		{"merged group", "group: &g {targets: [10.0.1.7:20180]}\n" + tikv + "<<: *g", ""},
+		{"alias elsewhere", tikv + "{targets: [10.0.1.7:20180], labels: &l {a: b}}\n  - labels: *l",
+			tikv + "{targets: [], labels: &l {a: b}}\n  - labels: *l"},
+		{"list shared by jobs of tiup", tikv + "targets: &t [10.0.1.7:20180, a:1]\n" + probe, tikv + "targets: &t [a:1]\n" + probe},
 		{"invalid YAML", "{", ""},
 		{"empty", "", ""},
 	}

@@ -7,15 +7,16 @@
 package monitoring
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"ebb/internal/change"
 	"ebb/internal/host"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
@@ -55,20 +56,41 @@ func HostTargets(t *topology.Topology, hostName string, units []string) (targets
 	return targets
 }
 
+// DescribeKeptNodes returns the reminder for nodes that have left t without an edit of Prometheus.
+func DescribeKeptNodes(t *topology.Topology) string {
+	return "Prometheus still scrapes the removed nodes; to remove them: " + regenerateCommand(t)
+}
+
+// DescribeKeptHosts returns the reminder for hosts that have left t while their exporters were not removed.
+func DescribeKeptHosts(t *topology.Topology, hosts []string) string {
+	return fmt.Sprintf("ebb did not remove the exporters on %s, so Prometheus still raises alerts for them; to end the alerts: %s",
+		humanize.AbbreviateList(hosts), regenerateCommand(t))
+}
+
+// regenerateCommand returns the command that writes the configuration of Prometheus from the topology.
+func regenerateCommand(t *topology.Topology) string {
+	return "tiup cluster reload " + cmp.Or(t.ClusterName, "<cluster-name>") + " -R prometheus"
+}
+
 // An Editor builds the steps of one plan. The steps can run concurrently.
 type Editor struct {
-	Site *host.Site
-	// Warn receives each failure.
-	Warn func(text string)
+	site *host.Site
+	warn func(text string)
 
-	mu sync.Mutex
+	// lock is held during an edit, and guards failed. It is a channel, so that the wait can be cancelled.
+	lock chan struct{}
 	// failed has the servers that are not tried again in this plan, by ID: each attempt delays a teardown.
 	failed map[string]error
 }
 
+// NewEditor returns an editor for the servers in the topology of site. warn receives each failure.
+func NewEditor(site *host.Site, warn func(text string)) *Editor {
+	return &Editor{site: site, warn: warn, lock: make(chan struct{}, 1), failed: make(map[string]error)}
+}
+
 // Files returns the configuration files that the steps edit, as "host:path, host:path".
 func (e *Editor) Files() string {
-	return strings.Join(lists.Map(e.Site.Inventory.WithRole(rolePrometheus), func(in *topology.Instance) string {
+	return strings.Join(lists.Map(e.site.Inventory.WithRole(rolePrometheus), func(in *topology.Instance) string {
 		return in.Host + ":" + configPath(in)
 	}), ", ")
 }
@@ -79,7 +101,7 @@ func (e *Editor) Step(d *host.Deployment, targets []string) change.Step {
 	step := e.newStep(change.StepRemoveTargets, targets)
 	step.StoreID = d.StoreID
 	step.Do = func(ctx context.Context) (string, error) {
-		now := e.Site.ReadStores(ctx)
+		now := e.site.ReadStores(ctx)
 		if now.Err != nil {
 			return "", fmt.Errorf("read the stores before Prometheus is changed: %w", now.Err)
 		}
@@ -97,13 +119,13 @@ func (e *Editor) Step(d *host.Deployment, targets []string) change.Step {
 // RetrySteps returns a step for the targets that earlier runs could not remove, or nil. It leaves out the
 // targets that the cluster uses, because an address can be reused and a record can be forged.
 func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
-	if !IsDeployed(e.Site.Inventory) {
+	if !IsDeployed(e.site.Inventory) {
 		return nil
 	}
 
-	stale, err := state.ReadStaleTargets(ctx, e.Site.State)
+	stale, err := state.ReadStaleTargets(ctx, e.site.State)
 	if err != nil {
-		e.Warn(fmt.Sprintf("could not look for targets to remove from Prometheus: %v", err))
+		e.warn(fmt.Sprintf("could not look for targets to remove from Prometheus: %v", err))
 	}
 
 	targets := lists.Without(stale, e.isInUse)
@@ -112,7 +134,19 @@ func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
 	}
 
 	step := e.newStep(change.StepRemoveStaleTargets, targets)
-	step.Do = func(ctx context.Context) (string, error) { return "", e.remove(ctx, targets) }
+	step.Do = func(ctx context.Context) (string, error) {
+		now := e.site.ReadStores(ctx)
+		if now.Err != nil {
+			return "", fmt.Errorf("read the stores before Prometheus is changed: %w", now.Err)
+		}
+
+		free := lists.Without(targets, func(target string) bool { return e.isUsedByStore(target, now.Stores) })
+		if len(free) == 0 {
+			return "", &change.SkipError{Reason: "a new store uses " + strings.Join(targets, ", ")}
+		}
+
+		return "", e.remove(ctx, free)
+	}
 
 	return []change.Step{step}
 }
@@ -129,36 +163,48 @@ func (e *Editor) newStep(kind change.Kind, targets []string) change.Step {
 	}
 }
 
-// isInUse reports whether a target belongs to an instance of the topology, to the host of one, or to a
-// store that is not Tombstone.
+// isInUse reports whether a target belongs to an instance of the topology, to a store that is not Tombstone,
+// or to the host of either.
 func (e *Editor) isInUse(target string) bool {
-	t := e.Site.Inventory
+	t := e.site.Inventory
 
-	var used []string
+	return e.isUsedByStore(target, cluster.IndexStores(e.site.Snap.Stores)) ||
+		slices.ContainsFunc(slices.Concat(t.Instances, t.Unknown), func(in topology.Instance) bool {
+			return e.isUsedOn(target, in.Host, in.Addresses()...)
+		})
+}
 
-	for _, in := range slices.Concat(t.Instances, t.Unknown) {
-		used = append(used, in.Addresses()...)
-		used = append(used, in.Host,
-			topology.JoinHostPort(in.Host, t.Monitored.NodeExporterPort),
-			topology.JoinHostPort(in.Host, t.Monitored.BlackboxExporterPort))
-	}
-
-	for _, s := range e.Site.Snap.Stores {
-		if s.State != cluster.Tombstone {
-			used = append(used, s.StatusAddress)
+func (e *Editor) isUsedByStore(target string, stores cluster.Stores) bool {
+	for _, s := range stores {
+		if s.State != cluster.Tombstone && e.isUsedOn(target, cluster.HostOf(s.Address), s.StatusAddress) {
+			return true
 		}
 	}
+
+	return false
+}
+
+// isUsedOn reports whether a target is one of the addresses, or one of the targets of a host.
+func (e *Editor) isUsedOn(target, hostName string, addresses ...string) bool {
+	ports := e.site.Inventory.Monitored
+	used := slices.Concat(addresses, []string{
+		hostName, topology.JoinHostPort(hostName, ports.NodeExporterPort), topology.JoinHostPort(hostName, ports.BlackboxExporterPort),
+	})
 
 	return slices.ContainsFunc(used, func(address string) bool { return topology.SameAddress(address, target) })
 }
 
 // remove removes targets from all servers. It returns a [*change.SkipError] after a failure.
 func (e *Editor) remove(ctx context.Context, targets []string) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	select {
+	case e.lock <- struct{}{}:
+		defer func() { <-e.lock }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 
 	// The records come first, so that an interrupted edit is retried too.
-	recordErr := state.WriteStaleTargets(ctx, e.Site.State, targets)
+	recordErr := state.WriteStaleTargets(ctx, e.site.State, targets)
 
 	err := e.removeFromServers(ctx, targets)
 	if ctx.Err() != nil {
@@ -166,40 +212,59 @@ func (e *Editor) remove(ctx context.Context, targets []string) error {
 	}
 
 	if err == nil {
-		if err := state.DeleteStaleTargets(ctx, e.Site.State, targets); err != nil {
-			e.Warn(fmt.Sprintf("the next prune will check Prometheus again: %v", err))
+		if err := state.DeleteStaleTargets(ctx, e.site.State, targets); err != nil {
+			e.warn(fmt.Sprintf("the next prune will check Prometheus again: %v", err))
 		}
 
 		return nil
 	}
 
-	next := fmt.Sprintf("to retry: %v", e.Site.PruneWith)
-	if recordErr != nil {
+	next := fmt.Sprintf("to retry: %v", e.site.PruneWith)
+
+	switch {
+	case recordErr != nil:
 		next = fmt.Sprintf("remove them by hand, because ebb cannot retry: %v", recordErr)
+	case errors.Is(err, errLayout):
+		next = fmt.Sprintf("to verify the result: %v", e.site.PruneWith)
 	}
 
-	e.Warn(fmt.Sprintf("Prometheus can still raise alerts for %s: %v; %s", strings.Join(targets, ", "), err, next))
+	e.warn(fmt.Sprintf("Prometheus can still raise alerts for %s: %v; %s", strings.Join(targets, ", "), err, next))
 
 	return &change.SkipError{Reason: "Prometheus can still have the targets " + strings.Join(targets, ", ")}
 }
 
 func (e *Editor) removeFromServers(ctx context.Context, targets []string) error {
-	if e.failed == nil {
-		e.failed = make(map[string]error)
-	}
-
 	var errs []error
 
-	for _, in := range e.Site.Inventory.WithRole(rolePrometheus) {
-		if e.failed[in.ID] == nil {
-			s := &server{Deployment: e.Site.DeploymentOf(&topology.Node{Instance: in})}
-			if err := s.remove(ctx, targets); err != nil {
-				e.failed[in.ID] = fmt.Errorf("update %s: %w", in.ID, err)
-			}
-		}
-
-		errs = append(errs, e.failed[in.ID])
+	for _, in := range e.site.Inventory.WithRole(rolePrometheus) {
+		errs = append(errs, e.removeFromServer(ctx, in, targets))
 	}
 
 	return errors.Join(errs...)
+}
+
+func (e *Editor) removeFromServer(ctx context.Context, in *topology.Instance, targets []string) error {
+	if err := e.failed[in.ID]; err != nil {
+		return err
+	}
+
+	s := &server{Deployment: e.site.DeploymentOf(&topology.Node{Instance: in})}
+
+	switch err := s.remove(ctx, targets); {
+	case err == nil:
+		return nil
+
+	case errors.Is(err, errProtected): // a retry could not confirm it either
+		e.warn(fmt.Sprintf("ebb removed %s from Prometheus %s, but could not confirm the reload: %v; "+
+			"verify that its page /targets no longer lists them", strings.Join(targets, ", "), in.ID, errProtected))
+
+		return nil
+
+	case errors.Is(err, errLayout): // other targets can still be removed
+		return fmt.Errorf("update %s: %w; delete them from the file by hand, and run on %s: %s", in.ID, err, in.Host, s.reloadCommand())
+
+	default:
+		e.failed[in.ID] = fmt.Errorf("update %s: %w", in.ID, err)
+		return e.failed[in.ID]
+	}
 }

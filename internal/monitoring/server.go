@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"path"
+	"regexp"
 	"time"
 
 	"ebb/internal/host"
@@ -31,7 +32,7 @@ PATH=$PATH:/usr/sbin:/sbin exec runuser -u "$owner" -- sh -c "$script" sh "$@"`
 
 // getScript prints the response to a GET of the URL $1.
 const getScript = `if command -v curl >/dev/null; then exec curl -fsSg --noproxy '*' -m 5 "$1"; fi
-exec wget -q --no-proxy -T 5 -t 1 -O - "$1"`
+LC_ALL=C exec wget -nv --no-proxy -T 5 -t 1 -O - "$1"`
 
 const (
 	// statusChanged is the exit status of config.sh if the file has changed since it was read.
@@ -46,7 +47,14 @@ const (
 	maxResponseSize = 16 << 20
 )
 
-var errNotLoaded = errors.New("the server has not loaded the new configuration")
+var (
+	errNotLoaded = errors.New("the server has not loaded the new configuration")
+	errProtected = errors.New("its API requires HTTPS or a login")
+)
+
+// protectedPattern matches how getDirectly, curl and wget report that a login is required, or status 400,
+// with which an HTTPS server responds to HTTP.
+var protectedPattern = regexp.MustCompile(`(?i)(^|error:? )40[013]\b|Authentication Failed`)
 
 // A server is one Prometheus of the topology.
 type server struct {
@@ -59,7 +67,8 @@ type server struct {
 func configPath(in *topology.Instance) string { return path.Join(in.DeployDir, "conf/prometheus.yml") }
 
 // remove removes targets from the file and from the running process. If the reload fails, it restores the
-// file. If the API does not respond, the result is unknown, and the validated file stays.
+// file. If the API does not respond, the result is unknown, and the validated file stays. The same
+// holds for errProtected.
 func (s *server) remove(ctx context.Context, targets []string) error {
 	var err error
 	if s.runner, err = s.Connect(ctx); err != nil {
@@ -140,6 +149,15 @@ func (s *server) reload(ctx context.Context) error {
 	return nil
 }
 
+// reloadCommand returns what an operator runs on the host for a reload.
+func (s *server) reloadCommand() string {
+	if s.HasUserUnits() {
+		return "systemctl --user reload " + s.Instance.Unit
+	}
+
+	return "sudo systemctl reload " + s.Instance.Unit
+}
+
 // restore undoes the edit that resulted in sum, and returns cause together with the result.
 func (s *server) restore(ctx context.Context, sum string, cause error) error {
 	if sum == "" {
@@ -205,11 +223,17 @@ func (s *server) checkLoaded(ctx context.Context, targets []string) error {
 	return nil
 }
 
-// get requests a URL from the control machine or, if that fails, from the host of the server.
+// get requests a URL from the control machine or, if that fails, from the host of the server. It returns
+// errProtected if the server rejects plain, anonymous requests.
 func (s *server) get(ctx context.Context, url string) ([]byte, error) {
 	if !s.isHidden {
-		if body, err := getDirectly(ctx, url); err == nil {
+		body, err := getDirectly(ctx, url)
+		if err == nil {
 			return body, nil
+		}
+
+		if protectedPattern.MatchString(err.Error()) {
+			return nil, errProtected
 		}
 
 		s.isHidden = true
@@ -218,6 +242,9 @@ func (s *server) get(ctx context.Context, url string) ([]byte, error) {
 	body, err := s.runner.Run(ctx, sshexec.Cmd{
 		Argv: []string{"sh", "-c", getScript, "sh", url}, Name: "query-prometheus", ReadOnly: true,
 	})
+	if exit, ok := errors.AsType[*sshexec.ExitError](err); ok && protectedPattern.MatchString(exit.Stderr) {
+		return nil, errProtected
+	}
 
 	return []byte(body), err
 }

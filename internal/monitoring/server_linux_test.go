@@ -2,7 +2,9 @@ package monitoring
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -152,6 +154,7 @@ func TestRemoveFromRealPrometheus(t *testing.T) {
 		{name: "earlier run did not reload", files: map[string]string{"conf/prometheus.yml": edited}},
 		{name: "promtool rejects", files: map[string]string{"conf/rules.yml": "{"}, wantErr: "edit "},
 		{name: "systemd fails", files: map[string]string{"bin/systemctl": "#!/bin/sh\nexit 1"}, wantErr: "was restored"},
+		{name: "signal is lost", files: map[string]string{"bin/systemctl": "#!/bin/sh\n"}, wantErr: "has not loaded"},
 		{
 			name:    "Prometheus rejects",
 			files:   map[string]string{"conf/rules.yml": "{", "bin/prometheus/promtool": "#!/bin/sh\n"},
@@ -198,9 +201,100 @@ func TestRemoveFromRealPrometheus(t *testing.T) {
 	}
 }
 
-func TestReplaceKeepsConcurrentEdit(t *testing.T) {
+// newStoppedServer returns a server that has a configuration file, but no process.
+func newStoppedServer(t *testing.T) *server {
+	t.Helper()
+
 	s := &server{Deployment: host.Deployment{Instance: &topology.Instance{DeployDir: t.TempDir()}}, runner: localHost{"/bin"}}
 	writeFile(t, configPath(s.Instance), loopbackConfig, 0o644)
+	writeFile(t, s.Instance.DeployDir+"/bin/prometheus/promtool", "#!/bin/sh\nid -un >promtool-user\n", 0o755)
+
+	return s
+}
+
+func TestReplaceRejectsIncompleteCopy(t *testing.T) {
+	s := newStoppedServer(t)
+
+	_, err := s.runConfigScript(t.Context(), "replace", checksum([]byte(loopbackConfig)), checksum([]byte(loopbackConfig[:20])), "0:16")
+	if err == nil || readFile(t, configPath(s.Instance)) != loopbackConfig {
+		t.Errorf("got error %v, want an error and an unchanged file", err)
+	}
+}
+
+func TestEditDoesNotDisturbReader(t *testing.T) {
+	s := newStoppedServer(t)
+
+	reader, err := os.Open(configPath(s.Instance))
+	must(t, err)
+
+	defer reader.Close()
+
+	_, err = s.editFile(t.Context(), []string{"127.0.0.1:1"})
+	must(t, err)
+
+	if text, err := io.ReadAll(reader); err != nil || string(text) != loopbackConfig {
+		t.Errorf("a reader of the old file got error %v and\n%s", err, text)
+	}
+}
+
+func TestEditRunsAsOwnerOfDeployDir(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can change the user")
+	}
+
+	s := newStoppedServer(t)
+	dir, file := s.Instance.DeployDir, configPath(s.Instance)
+	must(t, os.Chmod(filepath.Dir(dir), 0o755))
+	must(t, exec.Command("chown", "-R", "nobody:", dir).Run())
+
+	_, err := s.editFile(t.Context(), []string{"127.0.0.1:1"})
+	must(t, err)
+
+	if user := readFile(t, dir+"/conf/promtool-user"); user != "nobody\n" {
+		t.Errorf("promtool ran as %q, want nobody", user)
+	}
+
+	must(t, os.Chown(file, 0, 0))
+
+	if _, err := s.editFile(t.Context(), []string{"127.0.0.1:2"}); err == nil || !strings.Contains(err.Error(), "cannot preserve the owner") {
+		t.Errorf("got error %v for a file of another user, want a refusal", err)
+	}
+}
+
+func TestProtectedAPI(t *testing.T) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) })
+
+	for name, newAPI := range map[string]func(http.Handler) *httptest.Server{"login": httptest.NewServer, "HTTPS": httptest.NewTLSServer} {
+		for _, isHidden := range []bool{false, true} {
+			api, s := newAPI(handler), newStoppedServer(t)
+			s.Instance.ID, s.isHidden = api.Listener.Addr().String(), isHidden
+
+			if err := s.checkLoaded(t.Context(), nil); !errors.Is(err, errProtected) {
+				t.Errorf("%s, from the host: %t: got error %v, want %v", name, isHidden, err, errProtected)
+			}
+
+			api.Close()
+		}
+	}
+}
+
+// Prometheus reports the new configuration even if it could apply only a part of it.
+func TestFailedReloadIsNotConfirmed(t *testing.T) {
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"data": {"yaml": "scrape_configs: []", "reloadConfigSuccess": false}}`)
+	}))
+	defer api.Close()
+
+	s := newStoppedServer(t)
+	s.Instance.ID = api.Listener.Addr().String()
+
+	if err := s.checkLoaded(t.Context(), []string{"127.0.0.1:1"}); !errors.Is(err, errNotLoaded) {
+		t.Errorf("got error %v, want %v", err, errNotLoaded)
+	}
+}
+
+func TestReplaceKeepsConcurrentEdit(t *testing.T) {
+	s := newStoppedServer(t)
 
 	_, err := s.runConfigScript(t.Context(), "replace", checksum([]byte("read earlier")), checksum(nil), "0:0")
 	if !isConcurrentEdit(err) || readFile(t, configPath(s.Instance)) != loopbackConfig {

@@ -31,6 +31,18 @@ func (td *Teardown) hostTargets() []string {
 	return monitoring.HostTargets(td.Site.Inventory, td.Instance.Host, td.deletionPlan.ExporterUnits)
 }
 
+// hostsWithKeptTargets returns the hosts that the plan removes from the topology or declares destroyed without
+// removing their exporters, and whose targets therefore stay.
+func (p *Planner) hostsWithKeptTargets() (hosts []string) {
+	for _, td := range lists.Where(p.Teardowns, isReady) {
+		if (td.Node != "" || p.Destroyed) && len(td.hostTargets()) > 0 && !td.isStoreFound() {
+			hosts = lists.AppendNew(hosts, td.Instance.Host)
+		}
+	}
+
+	return hosts
+}
+
 // addTargetStep adds the step that removes targets from Prometheus. It precedes the step that stops their
 // processes, so that no alert can fire in between. If the store was found on its host, the last checks
 // come first: a store that fails them stays monitored.

@@ -123,17 +123,9 @@ func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) er
 
 // RemindOfMonitoring prints the tiup command that updates Prometheus, if nodes were removed without that edit.
 func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
-	t := r.Session().Topology
-	if !pr.keptTargets.Load() || !monitoring.IsDeployed(t) {
-		return
+	if t := r.Session().Topology; pr.keptTargets.Load() && monitoring.IsDeployed(t) {
+		r.ReportOnce(monitoring.DescribeKeptNodes(t))
 	}
-
-	name := t.ClusterName
-	if name == "" {
-		name = "<cluster-name>"
-	}
-
-	r.ReportOnce("Prometheus still scrapes the removed nodes; to remove them: tiup cluster reload " + name + " -R prometheus")
 }
 
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have

@@ -113,7 +113,7 @@ func (pr *Pruner) prepare(
 		Destroyed:       pr.Options.Destroyed,
 		PostponeAll:     pr.Unattended,
 		Concurrent:      p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
-		Monitoring:      &monitoring.Editor{Site: site, Warn: p.WarnOnce},
+		Monitoring:      monitoring.NewEditor(site, p.WarnOnce),
 		Disks:           disks,
 		Confirmed:       pr.Options.Confirmed,
 		Status:          sess.Status.StoreStatusVia,
@@ -204,6 +204,10 @@ func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
 		if pr.Unattended && c.IsUnreachable() {
 			p.Requeue(fmt.Errorf("its host %s cannot be reached", c.Instance.Host), storesOf(c, p.Stores))
 		}
+	}
+
+	if hosts := prune.hostsWithKeptTargets(); hosts != nil {
+		p.ReportOnce(monitoring.DescribeKeptHosts(prune.Site.Inventory, hosts))
 	}
 
 	for _, s := range p.Stores {
