@@ -46,7 +46,7 @@ type event struct {
 var (
 	remoteKinds = regexp.MustCompile(`^(GET|PUT|POST|DELETE|etcd|ssh) `)
 	pdKinds     = regexp.MustCompile(`^(GET|PUT|POST|DELETE|etcd) `)
-	writeKinds  = regexp.MustCompile(`^(PUT|POST|DELETE|etcd (put|delete|lease)|ssh (stop|mask|remove-unit|delete|rename))`)
+	writeKinds  = regexp.MustCompile(`^(PUT|POST|DELETE|etcd (put|delete|lease)|ssh (stop|mask|remove-unit|delete|rename|re(place|store|load)-))`)
 )
 
 var events = []*event{
@@ -68,6 +68,8 @@ var events = []*event{
 	{name: "host-hangs", apply: hangHost},
 	{name: "host-replaced", needsPerson: true, apply: func(at *injection) bool { return replaceHost(at, false) }},
 	{name: "host-redeployed", needsPerson: true, apply: func(at *injection) bool { return replaceHost(at, true) }},
+	{name: "prometheus-fails", kinds: prometheusKinds, apply: breakPrometheus},
+	{name: "prometheus-edited", kinds: prometheusKinds, apply: editPrometheus},
 
 	{name: "cancel-first", needsPerson: true, apply: func(at *injection) bool {
 		return at.run("cancel-offline --yes -N %d", at.first())
@@ -286,6 +288,7 @@ func pruneWithTiup(at *injection) (pruned bool) {
 			m.files.Remove(dirOf(id, "deploy"))
 			m.installed, m.active = false, false
 			w.deleteTopologyLines(dirOf(id, "deploy"))
+			w.dropTargets(id)
 		}
 	}
 

@@ -121,6 +121,10 @@ func (c *connection) isBroken() bool {
 
 // scriptName recognizes a command of ebb. The scripts have their own tests, with a real shell.
 func scriptName(command sshexec.Cmd) string {
+	if strings.Contains(command.Name, "-prometheus") {
+		return command.Name
+	}
+
 	text := strings.Join(command.Argv, " ")
 
 	for _, script := range []struct{ name, marker string }{
@@ -154,6 +158,7 @@ func (c *connection) Run(ctx context.Context, command sshexec.Cmd) (string, erro
 
 	name := scriptName(command)
 	detail := fmt.Sprint(hostOf(c.machine.host), " ", command.Argv[min(4, len(command.Argv)):min(5, len(command.Argv))])
+	detail, _, _ = strings.Cut(detail, "\n") // the argument can be a script
 
 	err := c.process.interact("ssh "+name, detail, func() error {
 		if c.isBroken() {
@@ -202,6 +207,8 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 		}
 	case "delete", "rename":
 		return "", c.removeDir(command, name == "rename")
+	case "read-prometheus-config", "replace-prometheus-config", "restore-prometheus-config", "reload-prometheus", "query-prometheus":
+		return c.runOnPrometheus(command)
 	default:
 		c.process.world.t.Errorf("the simulated hosts do not implement %q", command.Argv)
 	}

@@ -65,6 +65,8 @@ func (o *oracle) checkExit(p *process) {
 		}
 	}
 
+	o.checkNotBlocked(p)
+
 	if p.exitCode != 0 || w.otherPD != nil && !o.isSwapVisible(p) {
 		return
 	}

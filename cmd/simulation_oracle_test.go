@@ -32,6 +32,9 @@ const (
 	invariantRestore = "restore"
 	// Every run ends or reports what it waits for, and a rerun finishes the work once the faults are over.
 	invariantProgress = "progress"
+	// Prometheus loses only the targets of removed stores. Its failure blocks nothing, and a later prune
+	// finishes the edit.
+	invariantMonitoring = "monitoring"
 )
 
 // violation is a broken invariant. rule is the format of message, and so the same for similar violations.

@@ -169,6 +169,15 @@ var scenarios = []*scenario{
 	{name: "force-remove-unfenced", stores: []storeID{4}, setUp: loseMachine, steps: []step{
 		{args: forceRemove + " --accept-risk unfenced --cluster-id $ID --yes"},
 	}},
+	{name: "monitoring", stores: []storeID{5, 6}, setUp: addPrometheus, steps: []step{{args: unattended + " --yes"}}},
+	{name: "monitoring-retry", stores: []storeID{4, 5}, setUp: addPrometheus, steps: []step{
+		{args: "prune -N 4,5", before: func(w *world) { w.drain(4); w.drain(5); w.prometheus.broken = true }},
+		{args: "prune --yes", byOther: true, before: func(w *world) { w.prometheus.broken = false }},
+	}},
+	{name: "monitoring-force-remove", stores: []storeID{4}, setUp: func(w *world) { addPrometheus(w); cutOff(w) }, steps: []step{
+		{args: forceRemove},
+		{args: "prune -N 4 --yes", byOther: true},
+	}},
 	{name: "orphans", stores: []storeID{4}, setUp: addOrphans, steps: []step{{args: "orphans apply -u $PD"}}},
 	{name: "pd-resume", stores: []storeID{4}, setUp: haltScheduling, steps: []step{{args: "pd resume"}}},
 }

@@ -50,6 +50,10 @@ var regressions = []string{
 	"replace,1,DELETE /store/N,1,killed-after",
 	"three-stores,1,ssh delete,6,tiup-prune",
 	"url-only,1,etcd kv/range /ebb/host,1,same-command",
+	"monitoring-retry,2,etcd put /ebb/lock,1,host-redeployed",
+	"monitoring-force-remove,1,sleep,8,host-redeployed",
+	"monitoring,1,ssh reload-prometheus,1,prometheus-fails",
+	"monitoring,1,ssh replace-prometheus-config,1,killed-after",
 }
 
 // TestSimulation runs the commands that change a cluster against a simulated cluster, in virtual time.
@@ -404,6 +408,7 @@ func (w *world) play() {
 	}
 
 	w.waitForRecovery(5 * time.Minute) // PD drops a temporary limit after three minutes
+	w.finishMonitoringEdit()
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -416,6 +421,21 @@ func (w *world) play() {
 		w.oracle.checkFinalState(last)
 	case last.line.exitCodes == nil && !w.needsPerson && w.oracle.isWorkLeft(last):
 		w.oracle.report(last, invariantProgress, "it still exits with %d after the faults are over", last.exitCode)
+	}
+}
+
+// finishMonitoringEdit runs a prune if Prometheus still has the targets of removed stores.
+func (w *world) finishMonitoringEdit() {
+	var stale []storeID
+
+	w.locked(func() { stale = w.staleTargets() })
+
+	if stale == nil {
+		return
+	}
+
+	if p := w.runStep(step{args: "prune --skip-unreachable --yes"}, 0); p.exitCode == 0 {
+		w.locked(func() { w.oracle.checkNoStaleTargets(p) })
 	}
 }
 

@@ -84,6 +84,8 @@ type world struct {
 
 	stalledStore storeID // PD moves no peer off it
 
+	prometheus *prometheus // nil unless the scenario adds it
+
 	oracle oracle
 	trace  []string
 }
