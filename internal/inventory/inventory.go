@@ -31,7 +31,8 @@ type Inventory struct {
 	Probe session.MemberProbe
 	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
 	Leaving *progress.Watch
-	// EarlyTombstones has the Tombstone stores that still have Regions.
+	// EarlyTombstones has the Regions that each Tombstone store still has. It lacks a store whose Regions
+	// could not be read.
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone
 	// Uncleaned has an entry for each removed store. It is true if the host still has to be cleaned.
 	Uncleaned map[cluster.StoreID]bool

@@ -117,8 +117,13 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 		return "in the topology, but not in PD: NODES"
 	}
 
+	early, wasRead := inv.EarlyTombstones[s.ID]
+
 	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
-	case inv.EarlyTombstones[s.ID].Regions > 0: // reported by describeConditions
+	case early.Regions > 0: // reported by describeConditions
+
+	case s.Gone() && !wasRead:
+		return "Tombstone, but ebb could not check that no Region has a peer there: NODES"
 
 	case in == nil && uncleaned:
 		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.Flags).String()
