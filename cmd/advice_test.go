@@ -57,7 +57,6 @@ var adviceExemptions = []struct {
 	{regexp.MustCompile(`^Undo: COMMAND`), "it is for the time after the change"},
 	{regexp.MustCompile(`^ {14}COMMAND$`), "a plan offers it until the store is Tombstone, which the same run awaits"},
 	{regexp.MustCompile(`if all PDs have lost their data: COMMAND`), "its condition does not hold"},
-	{regexp.MustCompile(`if it was removed after the backup, .* COMMAND`), "its condition does not hold"},
 }
 
 // recommendation is a command of ebb that was found in the output.

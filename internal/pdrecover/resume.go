@@ -215,7 +215,7 @@ func (r *resumer) checkStores(
 		}
 
 		next := advice.New("start it; if it was removed after the backup, remove it again with %v",
-			advice.ForceRemove.On(sess.Flags, s.ID))
+			advice.CheckFirst(advice.ForceRemove.On(sess.Flags, s.ID)))
 		if !gap && stats.PeerCount[s.ID] == 0 {
 			next = advice.New("no Region has a peer there, so do not start it: %v", advice.CheckScaleIn(sess.Flags, s.ID))
 		}
@@ -232,7 +232,7 @@ func (r *resumer) checkStores(
 			addProblem("unknown-store", fmt.Sprintf("Regions have peers on store %d, which PD does not know", g.ID),
 				advice.New(`restart it, one store at a time. If it ends with "duplicated store address", `+
 					"PD has an older store at its address: remove that one with %v",
-					advice.ForceRemove.On(sess.Flags).WithNodes("ID")), g.ID)
+					advice.CheckFirst(advice.ForceRemove.On(sess.Flags).WithNodes("ID"))), g.ID)
 		}
 	}
 
