@@ -115,8 +115,7 @@ func checkAddPeerLimit(a *analyzer) {
 		f.Summary += " at most; fewer move, so the stores that receive them set the speed"
 		f.withAdviceText("look at disk, CPU and network of " + stores.String())
 	case a.Tuned:
-	case a.release.Reached(26, 3) != cluster.No ||
-		!a.HasWriteLatency(): // ebb tune does not change the limits in these cases
+	case !a.release.HasLimitTTL() || !a.HasWriteLatency(): // ebb tune does not change the limits in these cases
 		f.withAdviceText(raise(stores, 2*limit)).
 			withDanger(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
 				moreLoad, limit))

@@ -115,3 +115,45 @@ func Get(ctx context.Context, keys Keys, key string) (value []byte, err error) {
 
 	return value, err
 }
+
+// maxConflicts is how often Update retries while other processes change a value.
+const maxConflicts = 10
+
+// Update replaces the value of a key with compare-and-swap. edit receives the stored value, or nil if it is
+// missing or invalid, and returns the new one, or nil to delete the key. It can be called several times, and
+// its error ends the update.
+func Update[T any, P Value[T]](ctx context.Context, keys Keys, key string, edit func(*T) (*T, error)) error {
+	for range maxConflicts {
+		old, err := Get(ctx, keys, key)
+		if err != nil {
+			return err
+		}
+
+		stored := new(T)
+		if json.Unmarshal(old, stored) != nil || P(stored).Validate("") != nil {
+			stored = nil
+		}
+
+		next, err := edit(stored)
+		if err != nil {
+			return err
+		}
+
+		var value []byte
+		if next != nil {
+			if value, err = json.Marshal(next); err != nil {
+				return err
+			}
+		}
+
+		if old == nil && value == nil {
+			return nil
+		}
+
+		if swapped, err := keys.Swap(ctx, key, old, value); swapped || err != nil {
+			return err
+		}
+	}
+
+	return fmt.Errorf("update %s: other processes changed it %d times in a row", key, maxConflicts)
+}

@@ -37,7 +37,7 @@ func CheckSupported(snap *cluster.Snapshot) error {
 	switch {
 	case snap.Schedule != nil && snap.Schedule.StoreLimitVersion == "v2":
 		return errors.New("with store-limit-version v2, PD has no store limits that ebb can lower")
-	case cluster.ParseRelease(snap.PDVersion).Reached(26, 3) != cluster.No:
+	case !cluster.ParseRelease(snap.PDVersion).HasLimitTTL():
 		return ErrNoTTL
 	}
 

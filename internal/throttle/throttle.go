@@ -12,8 +12,6 @@ package throttle
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -136,20 +134,11 @@ func (r *Record) expire(now time.Time) {
 	})
 }
 
-// maxConflicts is how often Update retries while other processes change the record.
-const maxConflicts = 10
-
 // Update calls edit for the record, whose Settings are not nil, and stores the result with compare-and-swap.
 // edit can be called several times. An invalid record counts as empty.
 func Update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Record)) error {
-	for range maxConflicts {
-		old, err := state.Get(ctx, keys, key)
-		if err != nil {
-			return err
-		}
-
-		r := new(Record)
-		if json.Unmarshal(old, r) != nil || r.Validate("") != nil {
+	return state.Update(ctx, keys, key, func(r *Record) (*Record, error) {
+		if r == nil {
 			r = new(Record)
 		}
 
@@ -159,23 +148,12 @@ func Update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Reco
 
 		edit(r)
 
-		var value []byte
-		if r.expire(now); len(r.Settings)+len(r.Lowered) > 0 {
-			if value, err = json.Marshal(r); err != nil {
-				return err
-			}
+		if r.expire(now); len(r.Settings)+len(r.Lowered) == 0 {
+			return nil, nil
 		}
 
-		if old == nil && value == nil {
-			return nil
-		}
-
-		if swapped, err := keys.Swap(ctx, key, old, value); swapped || err != nil {
-			return err
-		}
-	}
-
-	return errors.New("store the throttle settings: other processes keep changing them")
+		return r, nil
+	})
 }
 
 // Edit calls edit for the settings of each of the stores. r.Settings must not be nil.

@@ -3,7 +3,6 @@ package tune
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -113,41 +112,16 @@ var (
 	ErrTaken = errors.New("another run sets the speed")
 )
 
-// maxConflicts is how often a write is retried while other processes change the stored limits.
-const maxConflicts = 5
-
 // update replaces the stored limits with compare-and-swap. edit gets those that are in force, or nil, and
 // returns nil to delete them.
 func update(ctx context.Context, keys state.Keys, now time.Time, edit func(*RaisedLimits) (*RaisedLimits, error)) error {
-	for range maxConflicts {
-		old, err := state.Get(ctx, keys, key)
-		if err != nil {
-			return err
-		}
-
-		stored := new(RaisedLimits)
-		if json.Unmarshal(old, stored) != nil || stored.Validate("") != nil || !stored.Until.After(now) {
+	return state.Update(ctx, keys, key, func(stored *RaisedLimits) (*RaisedLimits, error) {
+		if stored != nil && !stored.Until.After(now) {
 			stored = nil
 		}
 
-		next, err := edit(stored)
-		if err != nil {
-			return err
-		}
-
-		var value []byte
-		if next != nil {
-			if value, err = json.Marshal(next); err != nil {
-				return err
-			}
-		}
-
-		if swapped, err := keys.Swap(ctx, key, old, value); swapped || err != nil {
-			return err
-		}
-	}
-
-	return fmt.Errorf("store the speed: other processes changed it %d times in a row", maxConflicts)
+		return edit(stored)
+	})
 }
 
 // Replace replaces the limits of r with those of next, in the state storage and in PD. isOwner is set if

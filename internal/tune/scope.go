@@ -72,7 +72,7 @@ func CheckSupported(snap *cluster.Snapshot) error {
 		return errors.New("with store-limit-version v2, PD sets the speed by the snapshots of the stores")
 	case snap.Unread[cluster.FieldLimits] != nil:
 		return errors.New("the store limits could not be read")
-	case release.Reached(26, 3) != cluster.No:
+	case !release.HasLimitTTL():
 		return errors.New("since 26.3, PD keeps a raised store limit until it is set back")
 	}
 

@@ -46,6 +46,10 @@ func (r Release) Reached(major, minor int) Answer {
 	return No
 }
 
+// HasLimitTTL reports whether a store limit can expire. Since 26.3, PD ignores the TTL and keeps the limit.
+// The result is false for a release that may be as new as that.
+func (r Release) HasLimitTTL() bool { return r.Reached(26, 3) == No }
+
 // ReportsNetwork reports whether this release of PD or TiKV has network slow scores: 8.5.5 and later,
 // except the 9.0 betas.
 func (r Release) ReportsNetwork() bool {
