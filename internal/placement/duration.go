@@ -34,6 +34,7 @@ func (s *Survey) forecastTime(o *Forecast) {
 		})
 	})
 
+	queue = s.m.avoidLastResorts(queue)
 	own := s.allocateTime(queue, 0)
 
 	for _, f := range s.best.list {
@@ -51,6 +52,23 @@ func (s *Survey) forecastTime(o *Forecast) {
 	if o.UnknownTimeReason != "" {
 		o.AtLeast = 0
 	}
+}
+
+// avoidLastResorts returns the flows without the stores of last resort, except where a flow depends on them.
+func (m *Model) avoidLastResorts(queue []*flow) []*flow {
+	lastResorts := m.filter(m.all, func(s *filteredStore) bool { return m.snap.Limits[s.ID].LastResort })
+	if lastResorts.isEmpty() {
+		return queue
+	}
+
+	return lists.Map(queue, func(f *flow) *flow {
+		narrowed := *f
+		if !f.dependsOn(lastResorts) {
+			narrowed.to = f.to.without(lastResorts)
+		}
+
+		return &narrowed
+	})
 }
 
 // allocateTime allocates the queue under the store limits, so that a store's fill is in minutes. Limits

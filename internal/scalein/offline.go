@@ -265,7 +265,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		opts.Stores = append(opts.Stores, target.StoreID)
 	}
 
-	evidence, err := sess.CollectEvidence(ctx, sess.Snap, opts)
+	evidence, err := sess.CollectEvidence(ctx, withTargets(sess.Snap, o.To), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -276,7 +276,6 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	}
 
 	plan := buildOfflinePlan(sess.Snap, diagnose.Run(evidence), req, extra...)
-	slowDownForTargets(sess.Snap, plan, o.To)
 	directToTargets(plan, o.To)
 
 	outlook, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed

@@ -3,6 +3,7 @@ package scalein
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,7 +16,6 @@ import (
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/throttle"
-	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -288,29 +288,20 @@ func directToTargets(plan *change.Plan, targets []cluster.StoreID) {
 	}
 }
 
-// slowDownForTargets corrects the duration in a plan for the stores that will receive nothing.
-func slowDownForTargets(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.StoreID) {
-	f := plan.Forecast
-	if f == nil || len(targets) == 0 {
-		return
+// withTargets returns a snapshot whose forecast sends Regions to the targets where the rules allow that.
+func withTargets(snap *cluster.Snapshot, targets []cluster.StoreID) *cluster.Snapshot {
+	if len(targets) == 0 || snap.Limits == nil {
+		return snap
 	}
 
-	open, perMinute := slices.Concat(targets, neededBesides(snap, plan, targets)), 0.0
+	directed, stores := *snap, cluster.IndexStores(snap.Stores)
+	directed.Limits = maps.Clone(snap.Limits)
 
-	for _, id := range open {
-		limit := tune.ConfiguredLimit(snap, id).AddPeer
-		if limit <= 0 {
-			return // unlimited
-		}
-
-		perMinute += limit
+	for _, l := range (throttle.Cordon{To: targets}).Limits(stores, nil) {
+		limit := snap.LimitOf(stores[l.Store])
+		limit.LastResort = true
+		directed.Limits[l.Store] = limit
 	}
 
-	need := float64(f.Regions) * f.Cost
-	if duration := time.Duration(need / perMinute * float64(time.Minute)); duration > f.AtLeast && f.UnknownTimeReason == "" {
-		f.AtLeast = duration
-		f.AtBest = max(f.AtBest, time.Duration(need/max(perMinute, f.Fastest*float64(len(open)))*float64(time.Minute)))
-		f.Slowest = placement.Bottleneck{Stores: open, Need: need, Have: perMinute, Regions: f.Regions}
-		plan.Estimate = placement.EstimateOf(f.AtLeast, f.Slowest)
-	}
+	return &directed
 }

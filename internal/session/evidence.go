@@ -11,7 +11,6 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
 	"ebb/internal/host"
-	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/parallel"
 	"ebb/internal/progress"
@@ -147,10 +146,6 @@ func (sess *Session) CollectEvidence(
 	opts.Sleep = sess.Env.Sleep
 	opts.Limits = func() cluster.StoreLimits {
 		raised, lowered = sess.RaisedLimits(ctx, snap), sess.Throttles(ctx, snap)
-
-		if opts.Preflight { // a cordon must not refuse a scale-in, because ebb opens the stores that Regions need
-			lowered.Lowered = lists.Without(lowered.Lowered, func(l throttle.Limit) bool { return l.Cause == throttle.Cordoned })
-		}
 
 		return lowered.EffectiveLimits(raised.EffectiveLimits(snap.Limits))
 	}

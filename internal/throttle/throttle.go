@@ -11,6 +11,7 @@
 package throttle
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -250,7 +251,8 @@ func (r *Record) Schedules(now time.Time) map[cluster.StoreID]diagnose.Schedule 
 }
 
 // EffectiveLimits returns a copy of PD's limits with the rate caps and the cordons applied. A store that is
-// held keeps the limit that it has afterwards, so that a forecast measures the work that remains.
+// held keeps the limit that it has afterwards, so that a forecast measures the work that remains. So does
+// a cordoned store, because it is opened for the Regions that need it.
 func (r *Record) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits {
 	if limits == nil { // they could not be read
 		return nil
@@ -263,7 +265,7 @@ func (r *Record) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits
 
 		switch capped := r.Settings[l.Store].Rate; {
 		case l.Type == cluster.AddPeer:
-			limit.AddPeer = l.Rate
+			limit.AddPeer, limit.LastResort = cmp.Or(l.Original, limit.AddPeer), true
 		case capped > 0:
 			limit.RemovePeer = capped
 		case l.IsPermanent() && r.Settings[l.Store] != Settings{}: // else it is left over, and has to be diagnosed
