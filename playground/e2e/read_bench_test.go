@@ -73,6 +73,8 @@ func BenchmarkReading(b *testing.B) {
 		return ""
 	}
 
+	ebb("orphans")() // not measured: ebb waits for heartbeats while PD's leader is new
+
 	var byHand, orphans, region, pdAlone cost
 	for b.Loop() {
 		byHand.add(b, want, func() string { return pipelineByHand(b, address) })
