@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
+	"ebb/internal/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -375,6 +376,10 @@ func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) Track {
 	moves = slices.DeleteFunc(moves, first.After)
 	slices.SortFunc(moves, time.Time.Compare)
 
+	if ev.hasHiddenMoves(id, moves) {
+		return ev.buildTrackFromSamples(past, regions, moves)
+	}
+
 	seen := first.Before(ev.ReadAt)
 	t := Track{late: !seen && past.Began.IsZero()}
 
@@ -393,4 +398,37 @@ func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) Track {
 	}
 
 	return t.withSparseSample(ev.ReadAt, regions)
+}
+
+// hasHiddenMoves reports whether PD's records may lack most of the recent moves off a store. PD keeps one
+// record for each Region, and it often transfers the leader of a Region to a new store as soon as the peer has
+// arrived there.
+func (ev *Evidence) hasHiddenMoves(id cluster.StoreID, moves []time.Time) bool {
+	isRecent := func(at time.Time) bool { return ev.ReadAt.Sub(at) < StallThreshold }
+
+	transfers := lists.Where(ev.Records, func(op cluster.Operator) bool {
+		var from, to cluster.StoreID
+
+		_, err := fmt.Sscanf(op.Brief, "transfer leader: store %d to %d", &from, &to)
+
+		return err == nil && isRecent(op.FinishedAt) && from != id && slices.Contains(ev.Forecast.TargetStores, to)
+	})
+
+	return len(transfers) > len(lists.Where(moves, isRecent))
+}
+
+// buildTrackFromSamples is buildTrack for incomplete records. These prove progress, but neither a rate nor a stall.
+func (ev *Evidence) buildTrackFromSamples(past History, regions int, moves []time.Time) Track {
+	t := Track{late: past.Began.IsZero()}
+	for _, c := range past.Counts {
+		t = t.withSparseSample(c.At, c.Regions)
+	}
+
+	t = t.withSparseSample(ev.ReadAt, regions)
+
+	if n := len(moves); n > 0 && !t.moved && ev.ReadAt.Sub(moves[n-1]) < MinPause {
+		t.since, t.moved = moves[n-1], true
+	}
+
+	return t
 }

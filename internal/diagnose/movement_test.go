@@ -3,6 +3,9 @@ package diagnose
 import (
 	"testing"
 	"time"
+
+	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // A rate describes the recent past. A pause that is long for the previous pace is reported as a standstill.
@@ -33,6 +36,41 @@ func TestRateEndsWithTheMigration(t *testing.T) {
 			if moves := test.want == ""; (m.State == Moving) != moves || (m.PerSecond > 0) != moves ||
 				!moves && m.String() != test.want {
 				t.Errorf("got %+v (%s), want standstill %q", m, m, test.want)
+			}
+		})
+	}
+}
+
+// PD's record of a move is replaced when the leader of that Region follows to the new store.
+func TestReplacedRecordsAreNoStall(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	began := now.Add(-5 * time.Minute)
+
+	move := cluster.Operator{
+		Desc: "replace-rule-offline-peer", Brief: "mv peer: store [4] to [7]", Status: "SUCCESS",
+		CreatedAt: began.Add(time.Second), FinishedAt: began.Add(2 * time.Second),
+	}
+	transfer := cluster.Operator{Brief: "transfer leader: store 2 to 7", Status: "SUCCESS", FinishedAt: now.Add(-5 * time.Second)}
+
+	for _, test := range []struct {
+		name    string
+		records []cluster.Operator
+		samples []Sample
+		want    MovementState
+	}{
+		{"complete records", []cluster.Operator{move}, nil, Stalled},
+		{"replaced records", []cluster.Operator{move, transfer}, nil, NoProgress},
+		{"samples show progress", []cluster.Operator{move, transfer}, []Sample{{now.Add(-30 * time.Second), 108}}, Moving},
+		{"samples show a stall", []cluster.Operator{move, transfer}, []Sample{{now.Add(-2 * time.Minute), 100}}, Stalled},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}, Records: test.records}
+			ev.Forecast = &placement.Forecast{TargetStores: []cluster.StoreID{7}}
+			ev.Past = map[cluster.StoreID]History{4: {Began: began, Counts: append([]Sample{{began, 200}}, test.samples...)}}
+
+			track := ev.buildTrack(4, 100)
+			if got := track.Movement(4, 0).State; got != test.want {
+				t.Errorf("state = %s, want %s", got, test.want)
 			}
 		})
 	}
