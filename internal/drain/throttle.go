@@ -254,7 +254,7 @@ func (t *Throttler) cordon(p *reconcile.Pass) throttle.Cordon {
 		return throttle.Cordon{}
 	}
 
-	return throttle.Cordon{Queued: queued.IDs(), To: spec.To}
+	return throttle.Cordon{Queued: queued.IDs(), To: spec.To, Release: cluster.ParseRelease(p.Session.Snap.PDVersion)}
 }
 
 func canLower(snap *cluster.Snapshot, acceptsPermanent bool) bool {

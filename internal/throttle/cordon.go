@@ -14,15 +14,18 @@ type Cordon struct {
 	Queued []cluster.StoreID
 	// To, if not empty, are the only stores of their engine that should receive Regions.
 	To []cluster.StoreID
+	// Release is the release of PD, which decides how low the limits can safely be.
+	Release cluster.Release
 }
 
-// CordonRate returns the limit of a cordoned store, in peers a minute.
+// rate returns the limit of a cordoned store, in peers a minute.
 //
-// If ebb dies, PD can keep applying an expired cordon until the store gets its next token (see
-// [Writer.refreshBuckets]). For TiKV, the wait and the [TTL] add up to less than the 30 minutes after which PD
-// replaces the peers of a dead store. ebb cannot refresh the bucket of a TiFlash store, so that wait is shorter.
-func CordonRate(engine cluster.Engine) float64 {
-	if engine == cluster.TiKV {
+// PD can keep applying a cordon that has ended until the store gets its next token. If ebb can prevent that with
+// [Writer.refreshBuckets], the wait matters only after a crash. The wait and the [TTL] then add up to less than the
+// 30 minutes after which PD replaces the peers of a dead store. A leader transfer helps neither with TiFlash nor
+// before PD 7.1, so there the wait has to be short.
+func (c Cordon) rate(engine cluster.Engine) float64 {
+	if engine == cluster.TiKV && c.Release.AtLeast(7, 1) {
 		return 0.04 // one in 25 minutes
 	}
 
@@ -36,7 +39,7 @@ func CordonRate(engine cluster.Engine) float64 {
 // queued store only if no other store can take them.
 func (c Cordon) Limits(stores cluster.Stores, groups []placement.TargetGroup) (limits []Limit) {
 	for _, id := range c.openNeededStores(c.closedStores(stores), groups) {
-		rate := CordonRate(stores[id].Engine())
+		rate := c.rate(stores[id].Engine())
 		limits = append(limits, Limit{Store: id, Type: cluster.AddPeer, Rate: rate, Cause: Cordoned})
 
 		// PD would balance Regions from a store that stays to the empty ones, and move others back afterwards.

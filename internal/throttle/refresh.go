@@ -15,10 +15,11 @@ const maxRejectedTransfers = 3
 
 // refreshBuckets makes PD apply the current limits of stores whose cordon has been lifted.
 //
-// PD updates the token bucket of a store only when it creates or ends an operator that involves the store
-// (getOrCreateStoreLimit in operator_controller.go, 8.5.7), and it selects no store whose bucket is empty. A cordon
-// would thus outlast its limit. The cheapest operator is a leader transfer, which copies no data and involves two
-// stores. A store for which no transfer is possible recovers with its next token; see [CordonRate].
+// Before 8.5.6, PD updates the token bucket of a store only when it creates or ends an operator that involves the
+// store (pd#10108; getOrCreateStoreLimit in operator_controller.go), and it selects no store whose bucket is empty.
+// A cordon would thus outlast its limit.
+// The cheapest operator is a leader transfer, which copies no data and involves two stores.
+// A store for which no transfer is possible recovers with its next token; see [Cordon.rate].
 func (w Writer) refreshBuckets(ctx context.Context, stale map[cluster.StoreID]bool) error {
 	list, readAt, err := w.PD.Stores(ctx)
 	if err != nil {
