@@ -70,8 +70,9 @@ type object = map[string]any
 // etcdResponse is the union of the gateway's response types.
 type etcdResponse struct {
 	Header struct {
-		MemberID uint64 `json:"member_id,string"`
-		Revision int64  `json:",string"`
+		ClusterID uint64 `json:"cluster_id,string"` // etcd's own, not PD's
+		MemberID  uint64 `json:"member_id,string"`
+		Revision  int64  `json:",string"`
 	}
 	KVs             []KV
 	More, Succeeded bool
@@ -79,10 +80,16 @@ type etcdResponse struct {
 	Result          struct {
 		TTL int64 `json:",string"` // of a lease that was renewed
 	}
-	Leader   uint64 `json:",string"`
-	DBSize   int64  `json:",string"`
-	RaftTerm uint64 `json:"raftTerm,string"`
-	Members  []struct {
+	Leader      uint64   `json:",string"`
+	DBSize      int64    `json:",string"`
+	DBSizeInUse int64    `json:",string"`
+	RaftTerm    uint64   `json:"raftTerm,string"`
+	Errors      []string // of a status, such as "memberID:1 alarm:NOSPACE "
+	Alarms      []struct {
+		MemberID uint64 `json:",string"`
+		Alarm    string
+	}
+	Members []struct {
 		ID         uint64 `json:",string"`
 		Name       string
 		ClientURLs []string
@@ -134,7 +141,7 @@ func (e *Etcd) send(ctx context.Context, r apiRequest) (out etcdResponse, err er
 	case e.err != nil:
 		return out, e.err
 	case e.base != "":
-		a, err = e.client.sendVerified(ctx, e.base, r, e.client.config.Timeout)
+		a, err = e.client.sendVerified(ctx, e.base, r, e.client.config.Timeout+r.extraWait)
 	default:
 		a, err = e.client.do(ctx, r)
 	}
@@ -362,12 +369,28 @@ type EtcdStatus struct {
 	Leads bool
 	Term  uint64 // the Raft term; each election raises it
 	Size  int64  // of the database file in bytes; it never shrinks by itself
+	InUse int64  // the bytes of the file that hold keys and their history
+	// Revision is the latest one that the member has applied.
+	Revision int64
+	// NoSpace is set while any member has the NOSPACE alarm, which stops all writes.
+	NoSpace bool
 }
 
 // Status returns the member's own status. It works even if the member cannot write.
 func (e *Etcd) Status(ctx context.Context) (EtcdStatus, error) {
 	out, err := e.call(ctx, "maintenance/status", object{})
-	return EtcdStatus{Leads: out.Leader != 0 && out.Leader == out.Header.MemberID, Term: out.RaftTerm, Size: out.DBSize}, err
+	return out.status(), err
+}
+
+func (r *etcdResponse) status() EtcdStatus {
+	return EtcdStatus{
+		Leads:    r.Leader != 0 && r.Leader == r.Header.MemberID,
+		Term:     r.RaftTerm,
+		Size:     r.DBSize,
+		InUse:    r.DBSizeInUse,
+		Revision: r.Header.Revision,
+		NoSpace:  slices.ContainsFunc(r.Errors, func(text string) bool { return strings.Contains(text, noSpaceAlarm) }),
+	}
 }
 
 // EtcdMembers returns PD's members, even if PD has no leader. It queries all known servers concurrently

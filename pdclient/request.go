@@ -19,12 +19,15 @@ import (
 // apiRequest is an HTTP request that can be sent to any server.
 type apiRequest struct {
 	method string // GET if empty
-	path   string // with the query; below /pd/api/v1 unless it begins with /pd/ or /v3/
+	path   string // with the query; below /pd/api/v1 unless it begins with /pd/ or /v3/, or is metricsPath
 	body   string
 	// isWrite marks a write: its outcome is unknown if the response is lost.
 	isWrite bool
 	// atMostOnce is set if the request must not be sent again after it has left this machine.
 	atMostOnce bool
+	// extraWait is added to the timeout of a request to one etcd member. Such a request is expected to take
+	// long, so it is not reported as slow.
+	extraWait time.Duration
 	// stream leaves the response body unread. The caller must close it.
 	stream bool
 	// size is the initial capacity of the response buffer, in bytes.
@@ -67,7 +70,7 @@ const (
 // twice.
 func (c *Client) send(ctx context.Context, base string, r apiRequest, wait time.Duration) (*response, error) {
 	address := base + "/pd/api/v1" + r.path
-	if strings.HasPrefix(r.path, "/pd/") || strings.HasPrefix(r.path, "/v3/") {
+	if strings.HasPrefix(r.path, "/pd/") || strings.HasPrefix(r.path, "/v3/") || r.path == metricsPath {
 		address = base + r.path
 	}
 
@@ -193,7 +196,7 @@ func (c *Client) exchange(
 	}
 
 	path, _, _ := strings.Cut(r.path, "?")
-	silent := time.AfterFunc(silentAfter, func() { c.config.Slow(path, silentAfter, false) })
+	silent := time.AfterFunc(silentAfter+r.extraWait, func() { c.config.Slow(path, silentAfter+r.extraWait, false) })
 	late := time.AfterFunc(wait, func() {
 		if !connected.Load() {
 			cancel(fmt.Errorf("no connection in time (%v)", wait))
@@ -206,7 +209,7 @@ func (c *Client) exchange(
 
 	start := time.Now()
 	resp, err = c.transportFor(r).RoundTrip(req)
-	took := time.Since(start)
+	took := max(time.Since(start)-r.extraWait, 0)
 
 	silent.Stop()
 	late.Stop()

@@ -100,11 +100,14 @@ func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[c
 		},
 		cluster.FieldDashboardURL: func() error {
 			wire, err := get[struct {
-				PDServer struct{ DashboardAddress string }
+				PDServer          struct{ DashboardAddress string }
+				QuotaBackendBytes string
 			}](ctx, c, "/config")
 			if address := wire.PDServer.DashboardAddress; validate.URL(address) == nil { // or "auto", "none"
 				s.DashboardURL = address
 			}
+
+			s.EtcdQuota = parseQuota(wire.QuotaBackendBytes)
 
 			return err
 		},
@@ -147,6 +150,20 @@ func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[c
 		},
 		cluster.FieldUnsafeRecovery: func() error { return c.readRecovery(ctx, s) },
 	}
+}
+
+// parseQuota converts PD's quota-backend-bytes, such as "8GiB", to bytes. It returns 0 for invalid text.
+func parseQuota(text string) int64 {
+	size, err := parseSize(text)
+
+	switch {
+	case err != nil || !size.Known:
+		return 0
+	case size.Bytes == 0:
+		return 2 << 30 // etcd's default (etcd 3.4.31, etcdserver/quota.go)
+	}
+
+	return int64(size.Bytes)
 }
 
 // pausedCheckers returns the checkers that are paused, sorted.

@@ -51,6 +51,9 @@ type Snapshot struct {
 	PDVersion string         `json:"pd_version,omitempty"`
 	// KernelType is as in [PDStatus], or "" if it could not be read.
 	KernelType string `json:"kernel_type,omitempty"`
+	// EtcdQuota is the size in bytes at which the database of PD's leader stops accepting writes, to four
+	// digits. It is 0 if it could not be read.
+	EtcdQuota int64 `json:"etcd_quota_bytes,omitempty"`
 	// DashboardURL is the client URL of the PD member that serves TiDB Dashboard, if there
 	// is one.
 	DashboardURL string             `json:"dashboard_url,omitempty"`

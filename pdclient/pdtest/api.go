@@ -84,7 +84,10 @@ func (pd *PD) route(call Call) any {
 	case name == "GET /version", name == "GET /status":
 		return object{"version": pdVersions[pd.profile], "start_timestamp": pd.started.Unix()}
 	case name == "GET /config":
-		return object{"pd-server": object{"dashboard-address": "auto"}}
+		return object{
+			"pd-server":           object{"dashboard-address": "auto"},
+			"quota-backend-bytes": fmt.Sprint(pd.Etcd.Database.quota()>>20, "MiB"),
+		}
 	case name == "GET /config/schedule":
 		return pd.section("schedule.")
 	case name == "GET /config/replicate":

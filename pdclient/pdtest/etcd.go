@@ -17,6 +17,8 @@ type FakeEtcd struct {
 	Full bool // the quota is used up, which stops all writes
 	// GatewayOff makes a member return 404, as with enable-grpc-gateway in pd.toml.
 	GatewayOff bool
+	// Database has the sizes that the members report.
+	Database FakeDatabase
 
 	revision int64
 	versions map[string][]etcdKV  // of each key, oldest first; a deleted one has no Key
@@ -188,14 +190,21 @@ func (pd *PD) respondEtcd(call Call, member int) any {
 	case "/v3/lease/revoke":
 		e.revoke(in.ID)
 	case "/v3/maintenance/status":
-		out = object{"leader": fmt.Sprint(pd.leader + 1), "dbSize": "131072", "dbSizeInUse": "65536"}
+		out = pd.etcdStatus(member)
+	case "/v3/kv/compaction", "/v3/maintenance/defragment", "/v3/maintenance/transfer-leadership", "/v3/maintenance/alarm":
+		var failure string
+		if out, failure = pd.maintain(call, member); failure != "" {
+			return reply{400, object{"message": failure}}
+		}
 	case "/v3/cluster/member/list":
 		out["members"] = pd.etcdMembers()
 	default:
 		pd.violations = append(pd.violations, call.Path+": etcd has no such call")
 	}
 
-	out["header"] = object{"member_id": fmt.Sprint(member + 1), "revision": fmt.Sprint(e.revision)}
+	out["header"] = object{
+		"cluster_id": fmt.Sprint(e.Database.ClusterID), "member_id": fmt.Sprint(member + 1), "revision": fmt.Sprint(e.revision),
+	}
 	text, _ := json.Marshal(out) // with keys in base64, unlike PD's own API
 
 	return reply{200, plain(text)}

@@ -244,7 +244,10 @@ func (pd *PD) Stop(index int) {
 // is lost: operators, and the store limits to restore when a store is set Up.
 func (pd *PD) Elect(index int) {
 	defer pd.lock()()
+	pd.elect(index)
+}
 
+func (pd *PD) elect(index int) {
 	if index != pd.leader {
 		pd.leader, pd.started = index, pd.now()
 		clear(pd.previous)

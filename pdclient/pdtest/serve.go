@@ -74,7 +74,7 @@ func (pd *PD) UnusedFaults() (unused []string) {
 func (pd *PD) findFault(c Call, member int) Fault {
 	defer pd.lock()()
 
-	passesOn := !strings.HasPrefix(c.Path, "/v3/") // each member has an etcd of its own
+	passesOn := !strings.HasPrefix(c.Path, "/v3/") && c.Path != "/metrics" // each member has an etcd of its own
 
 	for _, f := range pd.faults {
 		at := cmp.Or(f.Member, pd.leader+1) - 1
@@ -165,9 +165,11 @@ func (pd *PD) respondLocked(call Call, member int) (status int, body []byte) {
 	case strings.HasPrefix(call.Path, "/v3/"):
 		pd.calls = append(pd.calls, call)
 		value = pd.respondEtcd(call, member)
+	case call.Path == "/metrics":
+		value = plain(fmt.Sprintf("etcd_server_quota_backend_bytes %g", float64(pd.Etcd.Database.quota())))
 	case pd.leader < 0 && pd.profile >= V26_3:
 		value = reply{503, plain("[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader")}
-	case pd.leader < 0:
+	case pd.leader < 0, pd.Etcd.Full && pd.Etcd.Database.StopsPD:
 		value = reply{503, plain("no leader")}
 	default:
 		pd.calls = append(pd.calls, call)
