@@ -141,6 +141,7 @@ linters:
             - ebb/internal/placement
             - ebb/internal/diagnose
             - ebb/internal/change
+            - ebb/internal/pdhealth
           deny:
             - pkg: ebb
               desc: decisions are computed from values
@@ -223,6 +224,8 @@ linters:
             - pkg: ebb/internal/orphans
               desc: the operations depend on the engine, not the reverse
             - pkg: ebb/internal/pdrecover
+              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/pddefrag
               desc: the operations depend on the engine, not the reverse
             - pkg: ebb/internal/inventory
               desc: the operations depend on the engine, not the reverse

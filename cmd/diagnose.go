@@ -151,8 +151,8 @@ func (o *diagnoseOptions) loadEvidence(
 		}
 	}
 
-	unwritable := make(chan []string, 1)
-	go func(snap *cluster.Snapshot) { unwritable <- sess.ProbeMembers(ctx, snap).Unwritable }(sess.Snap)
+	probed := make(chan session.MemberProbe, 1)
+	go func(snap *cluster.Snapshot) { probed <- sess.ProbeMembers(ctx, snap) }(sess.Snap)
 
 	returned := make(chan map[cluster.StoreID]int, 1)
 	go func() { returned <- sess.ReturnedStores(ctx) }()
@@ -166,7 +166,8 @@ func (o *diagnoseOptions) loadEvidence(
 
 	sess.Env.SampleLeavingStores(sess.Snap)
 	ev.Returned = <-returned
-	ev.Unwritable, ev.MembersProbed = <-unwritable, true
+	probe := <-probed
+	ev.Unwritable, ev.PDDatabase, ev.MembersProbed = probe.Unwritable, probe.Largest, true
 
 	return ev, nil
 }

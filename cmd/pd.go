@@ -7,7 +7,7 @@ import (
 func newPDCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "pd",
-		Short: "Back up, restore and check PD's metadata",
+		Short: "Back up, restore, check and defragment PD's metadata",
 		Long: `PD keeps what it knows of the cluster in etcd: stores, placement rules, limits,
 schedulers, and the timestamps (TSO).` + exitStatus(ExitDone, ExitUsage),
 		Example: "  ebb pd backup prod --dir /var/lib/ebb\n  ebb pd restore prod",
@@ -17,6 +17,7 @@ schedulers, and the timestamps (TSO).` + exitStatus(ExitDone, ExitUsage),
 
 	c.AddCommand(
 		newPDHealthCommand(env),
+		newPDDefragCommand(env),
 		newPDBackupCommand(env),
 		newPDRestoreCommand(env),
 		newPDResumeCommand(env),

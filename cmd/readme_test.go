@@ -33,6 +33,7 @@ var testedElsewhere = map[string]string{
 	"ebb playground": "example_quick_start in playground/e2e",
 	"mirror":         ".ci/package checks the archive",
 	"ebb pd restore": "example_all_pds_gone in playground/e2e",
+	"ebb pd defrag":  "TestPDDefragRecoversFullDatabase in playground/e2e",
 	"bin/pd-server":  "nothing: PD's own way, for one surviving data directory",
 	"pd-recover":     "nothing: as above",
 }

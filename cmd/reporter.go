@@ -17,6 +17,7 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/orphans"
+	"ebb/internal/pddefrag"
 	"ebb/internal/pdrecover"
 	"ebb/internal/progress"
 	"ebb/internal/reconcile"
@@ -110,6 +111,8 @@ func (r *reporter) reportOperationEvent(event any) {
 		if !r.opts.isJSON() {
 			printManualSteps(r.env.Streams.Out, e)
 		}
+	case pddefrag.Result:
+		r.show(render.Event{Type: "defrag", Defrag: &e}, func(o *ui.Output) { render.DefragResult(o, e) })
 	case scalein.SpeedChanged:
 		r.showSpeed(e.Times, e.Why)
 	case fence.Fenced:

@@ -11,6 +11,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/orphans"
+	"ebb/internal/pddefrag"
 	"ebb/internal/pdrecover"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
@@ -70,6 +71,8 @@ func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	case scalein.RestorePlan:
 		o.Hang("", fmt.Sprintf("%s has set the speed since %s: %s",
 			d.Raised.Actor, d.Raised.Since.Local().Format(time.TimeOnly), tune.DescribeSpeed(d.Raised.Speed)))
+	case pddefrag.Plan:
+		render.DefragPlan(o, d)
 	case orphans.Plan:
 		printOrphansPlan(o, d)
 	default:

@@ -28,6 +28,7 @@ import (
 	"ebb/internal/golden"
 	"ebb/internal/inventory"
 	"ebb/internal/job"
+	"ebb/internal/pddefrag"
 	"ebb/internal/placement"
 	"ebb/internal/scalein"
 	"ebb/internal/ui"
@@ -64,6 +65,7 @@ var jsonTypes = map[string]reflect.Type{
 	"plan of prune":          reflect.TypeFor[change.Plan](),
 	"plan of force-remove":   reflect.TypeFor[fence.ForceRemovePlan](),
 	"plan of orphans apply":  reflect.TypeFor[change.Plan](),
+	"plan of pd defrag":      reflect.TypeFor[pddefrag.Plan](),
 	"plan of pd restore":     reflect.TypeFor[change.Plan](),
 	"plan of pd resume":      reflect.TypeFor[change.Plan](),
 	"plan of tune apply":     reflect.TypeFor[change.Plan](),

@@ -34,6 +34,13 @@ func expectWrites(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	}
 }
 
+// expectEtcdMaintenance is "expect-etcd 'defragment pd-2'...": all maintenance since the last such line.
+func expectEtcdMaintenance(ts *testscript.TestScript, pd *scriptPD, w *words) {
+	if got, want := pd.TakeMaintenanceLog(), w.rest(); !slices.Equal(got, want) {
+		ts.Fatalf("etcd performed %q, want %q", got, want)
+	}
+}
+
 func expectNothing(ts *testscript.TestScript, pd *scriptPD, _ *words) {
 	if calls := pd.calls(); len(calls) > 0 {
 		ts.Fatalf("pd got %d requests, first %s", len(calls), calls[0])

@@ -183,6 +183,7 @@ var pdCommands = func() map[string]pdCommand {
 		"await":           awaitCalls,
 		"await-faults":    awaitFaults,
 		"expect-writes":   expectWrites,
+		"expect-etcd":     expectEtcdMaintenance,
 		"no-requests":     expectNothing,
 		"expect-calls":    expectCalls,
 		"expect-state":    expectState,
@@ -199,15 +200,43 @@ var pdCommands = func() map[string]pdCommand {
 	return verbs
 }()
 
-// editEtcd is "etcd full", "etcd writable" or "etcd gateway-off".
+// editEtcd is "etcd full", "etcd writable", "etcd gateway-off", "etcd revisions N", "etcd other-cluster" or
+// "etcd database ...".
 func editEtcd(e *pdtest.FakeEtcd, w *words) {
 	switch word := w.next(); word {
 	case "full", "writable":
 		e.Full = word == "full"
 	case "gateway-off":
 		e.GatewayOff = true
+	case "revisions":
+		e.SkipRevisions(int64(w.int()))
+	case "other-cluster":
+		e.Database.ClusterID++
+	case "database":
+		editDatabase(&e.Database, w)
 	default:
 		panic(scriptError("etcd: unknown word " + word))
+	}
+}
+
+// editDatabase is "database [quota N] [data N] [old N] [recent N] [files N,...] [stops-pd]", with sizes in MiB.
+func editDatabase(d *pdtest.FakeDatabase, w *words) {
+	sizes := map[string]*int64{"quota": &d.Quota, "data": &d.Data, "old": &d.OldHistory, "recent": &d.RecentHistory}
+
+	for !w.empty() {
+		switch word := w.next(); {
+		case sizes[word] != nil:
+			*sizes[word] = int64(w.int()) << 20
+		case word == "files":
+			d.FileSizes = map[int]int64{}
+			for i, size := range strings.Split(w.next(), ",") {
+				d.FileSizes[i] = int64((&words{[]string{size}}).int()) << 20
+			}
+		case word == "stops-pd":
+			d.StopsPD = true
+		default:
+			panic(scriptError("etcd database: unknown word " + word))
+		}
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"ebb/internal/finding"
-	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/pdhealth"
 	"ebb/internal/ui"
@@ -24,7 +23,7 @@ func PDHealth(o *ui.Output, h *pdhealth.Health) {
 
 // memberRow defines the columns of ebb pd health.
 func memberRow(m pdhealth.Probe) []ui.Cell {
-	var write, size string
+	var write string
 
 	status := string(m.State)
 	if m.Leader {
@@ -37,15 +36,13 @@ func memberRow(m pdhealth.Probe) []ui.Cell {
 		write = m.Write.Round(time.Millisecond).String()
 	}
 
-	if m.Size > 0 {
-		size = humanize.FormatBytes(uint64(m.Size))
-	}
-
 	return []ui.Cell{
 		ui.Text("Member", 0, m.Name),
 		ui.Text("Address", 2, m.Address),
 		ui.Text("Status", 0, status).WithStyle(style),
 		ui.Number("Write", 0, write),
-		ui.Number("Database", 1, size),
+		ui.Number("Database", 1, formatKnownBytes(m.Size)),
+		ui.Number("In use", 3, formatKnownBytes(m.InUse)),
+		ui.Number("Quota", 3, formatKnownBytes(m.Quota)),
 	}
 }

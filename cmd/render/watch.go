@@ -10,6 +10,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/fence"
 	"ebb/internal/humanize"
+	"ebb/internal/pddefrag"
 	"ebb/internal/progress"
 	"ebb/internal/ui"
 )
@@ -31,6 +32,9 @@ type Event struct {
 	Store *progress.StoreWatch `json:"store,omitempty"` // types of progress.Event
 	Fence *fence.Report        `json:"fence,omitempty"` // type "fence": the result of fencing one store
 	Speed *SpeedEvent          `json:"speed,omitempty"` // type "speed"
+
+	// Defrag is set for type "defrag": the sizes of PD's databases before and after.
+	Defrag *pddefrag.Result `json:"defrag,omitempty"`
 
 	// Diagnosis is set for type "diagnosis", which follows "stalled".
 	Diagnosis *Causes `json:"diagnosis,omitempty"`

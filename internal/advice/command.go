@@ -27,6 +27,7 @@ const (
 	Orphans       Action = "orphans"
 	OrphansApply  Action = "orphans apply"
 	PDBackup      Action = "pd backup"
+	PDDefrag      Action = "pd defrag"
 	PDHealth      Action = "pd health"
 	PDRestore     Action = "pd restore"
 	PDResume      Action = "pd resume"

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/internal/pdhealth"
 	"ebb/internal/placement"
 	"ebb/pdclient/cluster"
 )
@@ -76,6 +77,12 @@ var storeConditions = stage{causes: []Cause{
 		Name:  "pd-cannot-write",
 		Title: "A PD member responds, but cannot write",
 		check: checkUnwritableMembers,
+	},
+	{
+		ID:    "D42",
+		Name:  "pd-near-quota",
+		Title: "PD's database is near its quota",
+		check: checkPDQuota,
 	},
 	{
 		ID:    "D08",
@@ -430,4 +437,20 @@ func checkUnwritableMembers(a *analyzer) {
 		strings.Join(a.Unwritable, ", ")).
 		withEvidence("etcd: a test write failed or did not complete in time").
 		withAdvice(advice.New("check the disk of each such member; for details: %v", a.command(advice.PDHealth)))
+}
+
+// checkPDQuota reports a database of PD that is near the size at which etcd rejects all writes.
+func checkPDQuota(a *analyzer) {
+	if a.PDDatabase.Quota == 0 {
+		a.skip("the size and the quota of PD's database were not read")
+		return
+	}
+
+	if !a.PDDatabase.IsNearQuota() {
+		return
+	}
+
+	a.report(warning, "PD's database is at %s", a.PDDatabase.DescribeQuota()).
+		withEvidence(pdhealth.QuotaConsequence).
+		withAdvice(advice.New("shrink the database: %v", advice.PDDefrag.On(a.Cluster)))
 }

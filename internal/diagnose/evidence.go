@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ebb/internal/lists"
+	"ebb/internal/pdhealth"
 	"ebb/internal/placement"
 	"ebb/pdclient/cluster"
 )
@@ -96,6 +97,8 @@ type Evidence struct {
 	// if that was tested.
 	Unwritable    []string `json:"unwritable_members,omitempty"`
 	MembersProbed bool     `json:"members_probed,omitempty"`
+	// PDDatabase is the largest database among the PD members. It is zero if no member was probed.
+	PDDatabase pdhealth.Database `json:"pd_database,omitzero"`
 
 	// Hosts holds the inspected process state of the stores that send no heartbeats.
 	Hosts map[cluster.StoreID]Process `json:"hosts,omitempty"`

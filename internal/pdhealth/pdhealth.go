@@ -36,8 +36,7 @@ type Probe struct {
 	Leader bool `json:"leader"`
 	// Write is how long a write through this member took.
 	Write time.Duration `json:"write_ns,omitempty"`
-	// Size is the size of the database file in bytes.
-	Size int64 `json:"size_bytes,omitempty"`
+	Database
 	// Error is the error of the probe that failed.
 	Error string `json:"error,omitempty"`
 
@@ -47,7 +46,7 @@ type Probe struct {
 	Fix     string `json:"-"` // how to recover the member
 }
 
-// Health is the result of a health check. The caller sets Clock and Members, and then calls
+// Health is the result of a health check. The caller sets Clock, Members and Cluster, and then calls
 // [Health.Evaluate].
 type Health struct {
 	finding.Finding
@@ -58,6 +57,8 @@ type Health struct {
 		Behind time.Duration `json:"behind_ns,omitempty"`
 	} `json:"clock"`
 	Members []Probe `json:"members"`
+	// Cluster is the arguments that select the cluster in advice.
+	Cluster string `json:"-"`
 }
 
 // MembersIn returns the members in one of the states.
@@ -67,14 +68,15 @@ func (h *Health) MembersIn(states ...MemberState) []Probe {
 	})
 }
 
-// Evaluate sets the finding to the most important cause, and adds evidence for each member that is not Up.
+// Evaluate sets the finding to the most important cause, and adds evidence for each member that is not Up or is
+// near its quota.
 func (h *Health) Evaluate() {
 	h.clearStaleLeaders()
 
 	switch {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
 		h.setOutage("no-space", "PD cannot write: its database has reached the quota",
-			advice.Text("shrink the database and end the alarm: docs/metadata.md has the commands"))
+			advice.New("shrink the database and clear the alarm: %v", advice.PDDefrag.On(h.Cluster)))
 
 	case len(h.MembersIn(Up)) == 0:
 		h.evaluateUnwritable()
@@ -87,10 +89,14 @@ func (h *Health) Evaluate() {
 		if m.State != Up {
 			h.Evidence = append(h.Evidence, m.Name+": "+m.Error)
 		}
+
+		if m.IsNearQuota() {
+			h.Evidence = append(h.Evidence, m.Name+": the database is at "+m.DescribeQuota())
+		}
 	}
 }
 
-// Preliminary summarizes probes that had only the given time, and needs only their names and states. It
+// Preliminary summarizes probes that had only the given time, and needs only Name, State and NoSpace. It
 // returns "" unless a member is Unreachable or ReadOnly.
 func (h *Health) Preliminary(timeout time.Duration) string {
 	silent, failed := h.MembersIn(Unreachable), h.MembersIn(Unreachable, ReadOnly)
@@ -101,6 +107,8 @@ func (h *Health) Preliminary(timeout time.Duration) string {
 	switch {
 	case len(failed) == 0:
 		return ""
+	case slices.ContainsFunc(failed, func(m Probe) bool { return m.NoSpace }):
+		return "PD cannot write: its database has reached the quota"
 	case len(h.MembersIn(Up)) > 0 && len(failed) == len(silent):
 		return fmt.Sprintf("PD works, but %s did not respond within %s", silentNames, timeout)
 	case len(h.MembersIn(Up)) > 0:
@@ -196,6 +204,10 @@ func (h *Health) evaluateWritable() {
 		h.setFinding(finding.Problem, "member-failed", "PD works, but without "+names,
 			advice.Choose(len(failed), fixes...),
 			fmt.Sprintf("%d members work, and PD needs %d", len(h.Members)-len(failed), quorum))
+
+	case slices.ContainsFunc(h.Members, Probe.IsNearQuota):
+		h.setFinding(finding.Warning, "near-quota", "PD works, but its database is near the quota",
+			advice.New("shrink the database: %v", advice.PDDefrag.On(h.Cluster)), QuotaConsequence)
 
 	case len(untested) > 0:
 		h.setFinding(

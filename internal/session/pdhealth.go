@@ -35,7 +35,7 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 	advances := make(chan bool, 1)
 	go func() { advances <- awaitClockAdvance(testing, sess.PD) }()
 
-	h := new(pdhealth.Health)
+	h := &pdhealth.Health{Cluster: sess.Flags}
 	h.Members = parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
 		return sess.probeMember(testing, m)
 	})
@@ -76,6 +76,9 @@ type MemberProbe struct {
 
 	// Unreachable members do not respond to ebb. The cause can be the network of ebb.
 	Unreachable []string
+
+	// Largest is the largest database among the members that respond, with the quota of PD's leader.
+	Largest pdhealth.Database
 }
 
 // ProbeMembers makes a test write on each PD member that snap shows as healthy. It leaves out a member
@@ -84,7 +87,10 @@ func (sess *Session) ProbeMembers(ctx context.Context, snap *cluster.Snapshot) (
 	ctx, cancel := context.WithTimeout(ctx, writeProbeTimeout)
 	defer cancel()
 
-	type result struct{ responds, passes bool }
+	type result struct {
+		responds, passes bool
+		status           pdclient.EtcdStatus
+	}
 
 	healthy := lists.Where(snap.Health, func(m cluster.MemberHealth) bool { return m.Healthy })
 
@@ -94,20 +100,27 @@ func (sess *Session) ProbeMembers(ctx context.Context, snap *cluster.Snapshot) (
 		}
 
 		// Both requests get the whole time, so that a slow network does not fail only the write.
-		responds := make(chan bool, 1)
+		responded := make(chan result, 1)
 		go func() {
-			_, err := sess.PD.Etcd(m.ClientURLs[0]).Status(ctx)
-			responds <- err == nil
+			status, err := sess.PD.Etcd(m.ClientURLs[0]).Status(ctx)
+			responded <- result{responds: err == nil, status: status}
 		}()
 
 		_, err := sess.PD.Etcd(m.ClientURLs[0]).Unverified().GrantLease(ctx, 5*time.Second)
 
 		_, untestable := errors.AsType[*pdclient.GatewayOffError](err)
 
-		return result{responds: <-responds, passes: err == nil || untestable}
+		r := <-responded
+		r.passes = err == nil || untestable
+
+		return r
 	})
 
 	for i, m := range healthy {
+		if status := results[i].status; status.Size > probe.Largest.Size {
+			probe.Largest = pdhealth.Database{Size: status.Size, InUse: status.InUse, Quota: snap.EtcdQuota}
+		}
+
 		switch {
 		case results[i].passes:
 		case results[i].responds:
@@ -160,6 +173,12 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 
 	status, err := etcd.Status(ctx)
 	if err == nil {
+		quota := make(chan int64, 1)
+		go func() {
+			bytes, _ := etcd.Quota(ctx) // an unknown quota is shown as such
+			quota <- bytes
+		}()
+
 		began := time.Now()
 		_, err = etcd.GrantLease(ctx, 5*time.Second)
 		p.Term = status.Term
@@ -170,6 +189,8 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 		} else {
 			p.State, p.Write = pdhealth.Up, time.Since(began)
 		}
+
+		p.InUse, p.Quota = status.InUse, <-quota
 
 		return p
 	}

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -98,7 +99,8 @@ func (sess *Session) describePDOutage(ctx context.Context) string {
 	defer cancel()
 
 	health := pdhealth.Health{Members: parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
-		return pdhealth.Probe{Name: m.Name, State: sess.probeMemberState(probing, m)}
+		state, noSpace := sess.probeMemberState(probing, m)
+		return pdhealth.Probe{Name: m.Name, State: state, NoSpace: noSpace}
 	})}
 
 	return health.Preliminary(preliminaryProbeTimeout)
@@ -106,21 +108,21 @@ func (sess *Session) describePDOutage(ctx context.Context) string {
 
 // probeMemberState is a short form of probeMember that returns when ctx ends. It does not determine why a
 // member does not respond.
-func (sess *Session) probeMemberState(ctx context.Context, m cluster.Member) pdhealth.MemberState {
+func (sess *Session) probeMemberState(ctx context.Context, m cluster.Member) (_ pdhealth.MemberState, noSpace bool) {
 	if len(m.ClientURLs) == 0 {
-		return pdhealth.Untested
+		return pdhealth.Untested, false
 	}
 
 	etcd := sess.PD.Etcd(m.ClientURLs[0]).Unverified()
 	if _, err := etcd.Status(ctx); err != nil {
-		return pdhealth.Unreachable
+		return pdhealth.Unreachable, false
 	}
 
 	if _, err := etcd.GrantLease(ctx, 5*time.Second); err != nil {
-		return pdhealth.ReadOnly
+		return pdhealth.ReadOnly, errors.Is(err, pdclient.ErrNoSpace)
 	}
 
-	return pdhealth.Up
+	return pdhealth.Up, false
 }
 
 // reportFaultyStores reports the faults of stores that PD shows, and then inspects the hosts.

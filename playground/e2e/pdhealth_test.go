@@ -3,10 +3,11 @@ package e2e
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -79,9 +80,24 @@ func (p *barePD) wantHealth(name string, wantCode int) {
 	}
 }
 
-// TestPDHealthFindsFullDatabase fills PD's database up to its quota, which stops PD, and
-// brings it back with the commands of the documentation.
-func TestPDHealthFindsFullDatabase(t *testing.T) {
+// defrag runs ebb pd defrag, which must succeed, and returns its output.
+func (p *barePD) defrag(args ...string) string {
+	p.t.Helper()
+
+	started := time.Now()
+	out, messages, code := p.ebb(append([]string{"pd", "defrag", "--yes"}, args...)...)
+	p.t.Logf("pd defrag took %s:\n%s%s", time.Since(started).Round(time.Millisecond), out, messages)
+
+	if code != 0 {
+		p.t.Fatalf("exit code %d", code)
+	}
+
+	return out + messages
+}
+
+// TestPDDefragRecoversFullDatabase fills PD's database until ebb warns, and then until PD has lost its
+// leader. One command recovers PD. A second one defragments the PD that works.
+func TestPDDefragRecoversFullDatabase(t *testing.T) {
 	t.Parallel()
 	p := startBarePD(t, 3, map[string]any{"quota-backend-bytes": "16MiB"})
 	client, err := pdclient.New(pdclient.Config{Endpoints: p.Endpoints(), Timeout: eventually})
@@ -106,33 +122,63 @@ func TestPDHealthFindsFullDatabase(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	key, value := []byte("flood"), bytes.Repeat([]byte("x"), 1<<20)
-	for i := 0; err == nil; i++ {
+	flood := func() error {
+		return etcd.Write(t.Context(), "flood", bytes.Repeat([]byte("x"), 512<<10))
+	}
+
+	// etcd commits in batches, so the size of the file lags behind the writes.
+	for size := int64(0); size < 13<<20; time.Sleep(150 * time.Millisecond) {
+		if err := flood(); err != nil {
+			t.Fatal(err)
+		}
+
+		status, err := etcd.Status(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		size = status.Size
+	}
+
+	p.wantHealth("near-quota", 3)
+
+	for i := 0; !errors.Is(flood(), pdclient.ErrNoSpace); i++ {
 		if i > 100 {
 			t.Fatal("the quota has no effect")
 		}
-
-		_, err = etcd.Txn(t.Context(), nil, []pdclient.KV{{Key: key, Value: value}}, nil)
 	}
 
-	t.Log(err)
+	p.awaitNoLeader()
 	p.wantHealth("no-space", 3)
 
 	if out, messages, code := p.ebb("pd", "backup", "--dir", t.TempDir()); code != 0 {
 		t.Errorf("backup of a PD without a leader: exit code %d\n%s%s", code, out, messages)
 	}
 
-	doc, err := os.ReadFile(filepath.Join("..", "..", "docs", "metadata.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	_, cure, _ := strings.Cut(string(doc), "```bash\npds=(")
-	_, cure, _ = strings.Cut(cure, "\n")
-	cure, _, _ = strings.Cut(cure, "```")
-	if out, err := exec.Command("bash", "-euc", "pds=("+strings.Join(p.Endpoints(), " ")+")\n"+cure).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-
+	p.defrag("--min-fragmentation", "99")
 	p.wantHealth("healthy", 0)
+
+	if out := p.defrag(); !strings.Contains(out, "leadership transferred to") {
+		t.Error("the leader was defragmented without a transfer")
+	}
+}
+
+// awaitNoLeader waits until PD's own API is unavailable.
+func (p *barePD) awaitNoLeader() {
+	p.t.Helper()
+
+	for deadline := time.Now().Add(eventually); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+		resp, err := http.Get(p.Endpoints()[0] + "/pd/api/v1/version")
+		if err != nil {
+			p.t.Fatal(err)
+		}
+
+		resp.Body.Close()
+
+		if resp.StatusCode == http.StatusServiceUnavailable {
+			return
+		}
+	}
+
+	p.t.Fatal("PD still has a leader")
 }
