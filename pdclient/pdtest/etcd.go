@@ -20,9 +20,11 @@ type FakeEtcd struct {
 	// Database has the sizes that the members report.
 	Database FakeDatabase
 
-	revision int64
-	versions map[string][]etcdKV  // of each key, oldest first; a deleted one has no Key
-	leases   map[int64]*etcdLease // nil when they have ended
+	revision  int64
+	compacted int64                // the oldest revision that can be watched
+	written   int64                // the revision of the last put or delete
+	versions  map[string][]etcdKV  // of each key, oldest first; a deleted one has no Key
+	leases    map[int64]*etcdLease // nil when they have ended
 }
 
 type etcdLease struct {
@@ -61,7 +63,7 @@ func (e *FakeEtcd) at(revision int64, keys etcdRange) (found []etcdKV) {
 
 // set writes a version of a key in the current revision.
 func (e *FakeEtcd) set(key []byte, kv etcdKV) {
-	kv.Mod = e.revision
+	kv.Mod, e.written = e.revision, e.revision
 	e.versions[string(key)] = append(e.versions[string(key)], kv)
 }
 
@@ -74,6 +76,8 @@ func (e *FakeEtcd) revoke(lease int64) {
 			e.set(kv.Key, etcdKV{})
 		}
 	}
+
+	e.revision = e.written // only a change creates a revision
 }
 
 // Put writes a key as PD or another program would.
@@ -147,6 +151,9 @@ type etcdRequest struct {
 		Target     string
 		Key, Value []byte
 	}
+	Watch struct {
+		Start int64 `json:"start_revision,string"`
+	} `json:"create_request"`
 	Success []struct {
 		Put    *etcdKV   `json:"request_put"`
 		Delete etcdRange `json:"request_delete_range"`
@@ -177,6 +184,8 @@ func (pd *PD) respondEtcd(call Call, member int) any {
 	switch call.Path {
 	case "/v3/kv/range":
 		out = pd.readRange(&in)
+	case "/v3/watch":
+		return e.watch(in.Watch.Start)
 	case "/v3/kv/txn":
 		out["succeeded"] = e.commit(&in)
 	case "/v3/lease/grant":
@@ -260,6 +269,8 @@ func (e *FakeEtcd) commit(in *etcdRequest) bool {
 			e.set(kv.Key, etcdKV{})
 		}
 	}
+
+	e.revision = e.written // only a change creates a revision
 
 	return true
 }
