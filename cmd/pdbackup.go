@@ -6,8 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/failure"
 	"ebb/internal/metadata"
 	"ebb/internal/pdrecover"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 )
 
@@ -34,11 +36,15 @@ func newPDBackupCommand(env *Env) *cobra.Command {
 the changefeeds of TiCDC and more. It costs PD 50 ms. Regions are not saved: the stores
 report them.
 
+With --every, ebb runs until it is stopped. It takes a snapshot at that interval, and
+appends each change to the snapshot's file within seconds. ebb pd restore can then restore
+any moment. An idle cluster causes one small write a minute.
+
 Run it on a machine that is not lost together with PD. The files are readable for their
 owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one file.` +
-			readExitStatus(ExitRefused),
+			readExitStatus(ExitRefused, ExitLocked),
 		Example: `  ebb pd backup prod --dir /var/lib/ebb
-  ebb pd backup prod --dir /var/lib/ebb --every 1m`,
+  ebb pd backup prod --dir /var/lib/ebb --every 1h`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
 	}
@@ -49,7 +55,7 @@ owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one fi
 
 	f := c.Flags()
 	f.DurationVar(&opts.every, "every", 0,
-		"go on until stopped, with this time between two backups (0: make one)")
+		"save all changes until stopped, with a snapshot at this interval (0: one snapshot)")
 	f.DurationVar(&opts.keep, "keep", 7*24*time.Hour,
 		"delete files that are older; the newest one stays")
 
@@ -57,25 +63,23 @@ owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one fi
 }
 
 func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) error {
-	for {
-		err := o.save(ctx, env, args)
-		if o.every == 0 {
-			return err
-		}
-
-		if err != nil && ctx.Err() == nil {
-			env.printMessage(kindWarning, "%v; trying again in %s", err, o.every)
-		}
-
-		if env.Sleep(ctx, o.every) != nil {
-			return nil //nolint:nilerr // an interrupt is the normal way to stop --every
-		}
+	if o.every < 0 || o.keep < 0 {
+		return failure.InvalidInput.New("--every and --keep must not be negative", "for example: --every 1h --keep 168h")
 	}
-}
 
-// save makes one backup. It rereads the topology, because the PD members can have changed since the last
-// backup.
-func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) error {
+	show := func(saved metadata.Contents) error {
+		return o.show(ctx, env, pdBackupDocument{newEnvelope("pd-backup"), saved}, func(out *ui.Output) {
+			out.Hang("", "Saved PD's metadata in "+saved.String())
+		})
+	}
+
+	if o.every > 0 {
+		return pdrecover.Record(ctx, pdrecover.RecordOptions{
+			Dir: o.dir, Keep: o.keep, Every: o.every, Saved: show,
+			Open: func() (*session.Session, error) { return o.open(env, args) },
+		})
+	}
+
 	sess, err := o.open(env, args)
 	if err != nil {
 		return err
@@ -87,7 +91,5 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 		return err
 	}
 
-	return o.show(ctx, env, pdBackupDocument{newEnvelope("pd-backup"), saved}, func(out *ui.Output) {
-		out.Hang("", "Saved PD's metadata in "+saved.String())
-	})
+	return show(saved)
 }

@@ -14,6 +14,7 @@ type pdRestoreOptions struct {
 	changeOptions
 	session.SSHOptions
 	dir, file  string
+	until      string
 	portOffset int
 	risks      []string
 }
@@ -29,6 +30,9 @@ data. ebb takes the latest backup that it finds, shows the steps, and does them 
 of PD. --dry-run also shows their shell commands: run them by hand where ebb cannot log in.
 With -u, ebb only writes the backup into the new PDs at that address.
 
+By default, all saved changes are restored. --until selects an earlier moment, and lists
+what changed after it; with --dry-run, that also works while PD is running.
+
 The new PDs first use another port (12379 in place of 2379), because a running TiKV panics
 when it meets a PD with another cluster id. New ids and timestamps are higher than all
 earlier ones. PD moves and removes nothing until you run ebb pd resume.
@@ -36,7 +40,8 @@ earlier ones. PD moves and removes nothing until you run ebb pd resume.
 An interrupted restore can be started again with the same command.` +
 			changeExitStatus(),
 		Example: `  ebb pd restore prod --dry-run
-  ebb pd restore prod --dir /var/lib/ebb`,
+  ebb pd restore prod --dir /var/lib/ebb
+  ebb pd restore prod --until "1h ago" --dry-run`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			opts.reporter = newReporter(env, &opts.changeOptions)
@@ -50,8 +55,10 @@ An interrupted restore can be started again with the same command.` +
 	registerSSHFlags(c, &opts.SSHOptions)
 	registerDir(c, &opts.dir)
 	registerRisks(c, &opts.risks)
-	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
+	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed, and all later changes")
 	c.Flags().StringVar(&opts.file, "backup", "", "restore this `FILE` (default: the latest one)")
+	c.Flags().StringVar(&opts.until, "until", "",
+		"restore the state at this `TIME`: RFC 3339, \"2026-12-21 14:05:00\" (local), \"10m ago\" or latest")
 	c.Flags().IntVar(&opts.portOffset, "port-offset", 10000,
 		"the new PDs first use a port that is `N` above their own")
 
@@ -73,6 +80,8 @@ func (o *pdRestoreOptions) restore(ctx context.Context, env *Env, args []string)
 		SSH:         &o.SSHOptions,
 		File:        o.file,
 		Dir:         o.dir,
+		Until:       o.until,
+		Verbose:     o.verbose,
 		PortOffset:  o.portOffset,
 		Risks:       o.risks,
 		DryRun:      o.dryRun,

@@ -219,7 +219,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"it lacks the clock | --yes | 3 | last timestamp":                           func(c *lostPDs) { c.backup(lostBackups, 0, "timestamp") },
 		"it lacks the stores | --yes | 3 | no stores":                               func(c *lostPDs) { c.backup(lostBackups, 0, "raft/s/1") },
 
-		"the newest is empty | --yes | 3 | to take the one before it: --backup": func(c *lostPDs) {
+		"the newest is empty | --yes | 3 | the last moment that can be restored is": func(c *lostPDs) {
 			c.backup(lostBackups, 0)
 			_ = os.Truncate(c.path, 0)
 		},
@@ -229,6 +229,15 @@ func TestPDRestoreEvidence(t *testing.T) {
 		},
 		"that directory is not mounted | --yes | 5 | nfs, and there is no backup now": func(c *lostPDs) {
 			c.ebb("pd", "backup", "--dir", c.dir+"/nfs", "-u", c.net+"1:1")
+		},
+
+		// The moment.
+		"it is no time | --until noon --yes | 4 | is not a time":                                      nil,
+		"it is in the future | --until 2999-01-01T00:00 --yes | 4 | is in the future":                 nil,
+		"before the first backup | --until 1h --yes | 4 | first moment after that: ebb pd restore -t": nil,
+		"after the last backup | --until 1s --yes | 3 | known to be complete only up to":              nil,
+		"between two snapshots | --until 30m --yes | 3 | the backup has a gap from": func(c *lostPDs) {
+			c.backup(lostBackups, time.Hour)
 		},
 
 		// The cluster.
@@ -389,6 +398,38 @@ func TestPDRestoreRejectsInvalidNewPort(t *testing.T) {
 	code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes", "--port-offset=64000")
 	if code != ExitUsage || !strings.Contains(out, "cannot use port 66379") {
 		t.Errorf("exit %d: %s", code, out)
+	}
+}
+
+// A relative time means another moment in each run, so a second run must use that of the first.
+func TestPDRestoreResumesWithSameMoment(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+	for ago := 2 * time.Hour; ago > 2*time.Hour-10*time.Minute; ago -= 5 * time.Second {
+		c.backup(lostBackups, ago)
+	}
+
+	restore := []string{"pd", "restore", "-t", c.dir + "/topology.yaml"}
+
+	code, first := c.ebb(append(restore, "--until", "2h ago", "--yes")...) // the new PDs do not start
+	_, moment, _ := strings.Cut(first, "Restore the state of ")
+	moment, _, _ = strings.Cut(moment, ",")
+
+	if code != ExitPartial || moment == "" {
+		t.Fatalf("exit %d: %s", code, first)
+	}
+
+	for flags, want := range map[string]string{
+		"--until=2h ago": "Resuming the restore to ",
+		"--verbose":      "was interrupted",
+		"--until=latest": "It has no changes after the restored moment",
+	} {
+		_, out := c.ebb(append(restore, flags, "--dry-run")...)
+		if isResumed := strings.Contains(out, "state of "+moment); !strings.Contains(out, want) ||
+			isResumed != (flags == "--until=2h ago") {
+			t.Errorf("%s: want %q: %s", flags, want, out)
+		}
 	}
 }
 

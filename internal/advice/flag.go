@@ -8,4 +8,5 @@ const (
 	FlagDir        = "--dir"
 	FlagOffline    = "--offline"
 	FlagPortOffset = "--port-offset"
+	FlagUntil      = "--until"
 )

@@ -4,13 +4,10 @@ package metadata
 
 import (
 	"bytes"
-	"compress/gzip"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -18,11 +15,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/google/renameio/v2"
 
-	"ebb/internal/humanize"
 	"ebb/internal/validate"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -31,13 +28,16 @@ import (
 // format is the version of the file format.
 const format = 1
 
-// Backup is a snapshot of PD's etcd. It is stored as gzipped JSON.
+// Backup is the contents of PD's etcd at one revision.
 type Backup struct {
-	Format    int       `json:"format"`
-	ClusterID uint64    `json:"cluster_id"`
-	Time      time.Time `json:"time"`
-	Revision  int64     `json:"revision"` // of etcd
-	Keys      []Key     `json:"changes"`
+	Format    int
+	ClusterID uint64
+	Time      time.Time
+	Revision  int64 // of etcd
+	Keys      []Key
+
+	// countersAt is the time of the IDs and timestamps in Keys if they are from a later state, and otherwise zero.
+	countersAt time.Time
 }
 
 // Key is a key of etcd with its value.
@@ -46,7 +46,7 @@ type Key struct {
 	Value []byte `json:"value,omitempty"`
 	// Leased is set if the key has a lease, and therefore belongs to a running process.
 	Leased bool `json:"leased,omitempty"`
-	// Deleted occurs only in files of earlier versions of ebb. Read drops such keys.
+	// Deleted occurs only in the changes that follow a snapshot.
 	Deleted bool `json:"deleted,omitempty"`
 }
 
@@ -57,12 +57,15 @@ func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Back
 		return nil, err
 	}
 
-	b := &Backup{Format: format, Time: now(), Revision: revision}
+	return newSnapshot(pd.ClusterID(), found, revision, now())
+}
+
+// newSnapshot returns the keys as a backup. Unless id is 0, they must be of that cluster.
+func newSnapshot(id uint64, found []pdclient.KV, revision int64, at time.Time) (*Backup, error) {
+	b := &Backup{Format: format, Time: at, Revision: revision}
 
 	for _, kv := range found {
-		// Skip Regions, which are in etcd only if use-region-storage is off. There can be millions, and
-		// the stores report them again.
-		if !matches(string(kv.Key), "/pd/*/raft/r/*") {
+		if !isRegionKey(string(kv.Key)) {
 			b.Keys = append(b.Keys, Key{Key: kv.Key, Value: kv.Value, Leased: kv.Lease != 0})
 		}
 	}
@@ -72,8 +75,16 @@ func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Back
 		return nil, errors.New("PD has no cluster yet: there is nothing to save")
 	}
 
+	if id != 0 && id != b.ClusterID {
+		return nil, fmt.Errorf("read PD's metadata: %w: cluster id %d, expected %d", pdclient.ErrOtherCluster, b.ClusterID, id)
+	}
+
 	return b, nil
 }
+
+// isRegionKey reports whether a key is a Region, which is in etcd only if use-region-storage is off. Regions
+// are not saved: there can be millions, and the stores report them again.
+func isRegionKey(key string) bool { return matches(key, "/pd/*/raft/r/*") }
 
 // value returns the value of a key, or nil.
 func (b *Backup) value(key string) []byte {
@@ -86,12 +97,29 @@ func (b *Backup) value(key string) []byte {
 	return nil
 }
 
-// fileName returns the name of a backup file. The names of one cluster sort chronologically.
-func fileName(clusterID uint64, at time.Time) string {
-	return fmt.Sprintf("pd-%d-%s.json.gz", clusterID, at.UTC().Format("20060102T150405.000Z"))
+const (
+	snapshotSuffix = ".json.gz"     // of a file that has only a snapshot
+	logSuffix      = ".log.json.gz" // of a file that a Recorder appends to
+	nameTimeLayout = "20060102T150405.000Z"
+)
+
+// fileStem returns the name of a backup file without its suffix. The names of one cluster sort chronologically.
+func fileStem(clusterID uint64, at time.Time) string {
+	return fmt.Sprintf("pd-%d-%s", clusterID, at.UTC().Format(nameTimeLayout))
 }
 
-var fileNames = regexp.MustCompile(`^pd-\d+-\d{8}T[\d.]+Z\.json\.gz$`)
+var fileNames = regexp.MustCompile(`^pd-\d+-(\d{8}T[\d.]+Z)(\.log)?\.json\.gz$`)
+
+func isLog(path string) bool { return strings.HasSuffix(path, logSuffix) }
+
+// startOf returns the time in the name of a backup file, or the zero time for any other name.
+func startOf(path string) (start time.Time) {
+	if m := fileNames.FindStringSubmatch(filepath.Base(path)); m != nil {
+		start, _ = time.Parse("20060102T150405Z", m[1]) // accepts any fraction of a second
+	}
+
+	return start
+}
 
 // ClusterOf returns the cluster ID in the name of a backup file, or 0 for any other name.
 func ClusterOf(path string) (id uint64) {
@@ -103,97 +131,50 @@ func ClusterOf(path string) (id uint64) {
 // Write atomically writes the backup to a new file in dir and returns its path. Only the owner can read
 // the file, because it can contain passwords of TiCDC and BR.
 func (b *Backup) Write(dir string) (path string, err error) {
-	var text bytes.Buffer
+	path = filepath.Join(dir, fileStem(b.ClusterID, b.Time)+snapshotSuffix)
 
-	z := gzip.NewWriter(&text)
-	if err := json.NewEncoder(z).Encode(b); err != nil {
-		return "", err
-	}
-
-	if err := z.Close(); err != nil {
-		return "", err
-	}
-
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", err
-	}
-
-	path = filepath.Join(dir, fileName(b.ClusterID, b.Time))
-
-	return path, renameio.WriteFile(path, text.Bytes(), 0o600)
+	return path, b.writeFile(path, nil)
 }
 
-// Read reads a backup file. It verifies the gzip checksum before it parses the contents.
-func Read(path string) (*Backup, error) {
-	text, err := os.ReadFile(path)
+// writeFile writes the backup as the first record of a file. gap is the gap before it, or nil.
+func (b *Backup) writeFile(path string, gap *Gap) error {
+	snapshot := record{Format: b.Format, ClusterID: b.ClusterID, Time: b.Time, Revision: b.Revision, Gap: gap, Keys: b.Keys}
+
+	member, err := snapshot.encode()
 	if err != nil {
-		return nil, err
+		return err
 	}
 
-	return decode(text, maxBackupBytes)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+
+	if err := renameio.WriteFile(path, member, 0o600); err != nil {
+		return err
+	}
+
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+
+	// The sync makes the new name survive a power failure. Some network file systems do not support it.
+	if err := dir.Sync(); !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+
+	return nil
 }
 
-// maxBackupBytes limits the decompressed size of a backup. Regions are not saved, so the backup of a large
-// cluster has some megabytes.
-const maxBackupBytes = 1 << 30
-
-// decode parses the contents of a backup file that has at most limit bytes when it is decompressed.
-func decode(file []byte, limit int64) (*Backup, error) {
-	text, err := decompress(file, limit)
+// ReadClusterID returns the cluster ID in a backup file of any name, or 0 if the file is unusable.
+func ReadClusterID(path string) uint64 {
+	f, err := readFile(path)
 	if err != nil {
-		return nil, err
+		return 0
 	}
 
-	// Earlier versions of ebb appended later changes to the file. Such a file may be the only backup after
-	// all PD members are lost, so it is still supported.
-	b, keys := new(Backup), make(map[string]Key)
-
-	for d := json.NewDecoder(bytes.NewReader(text)); err == nil && d.More(); {
-		b.Keys = nil
-		err = d.Decode(b)
-
-		for _, k := range b.Keys {
-			keys[string(k.Key)] = k
-		}
-	}
-
-	if err != nil || b.Format != format {
-		return nil, errors.New("it is no backup of PD's metadata, or one of another version of ebb")
-	}
-
-	b.Keys = nil
-
-	for _, name := range slices.Sorted(maps.Keys(keys)) {
-		if !keys[name].Deleted {
-			b.Keys = append(b.Keys, keys[name])
-		}
-	}
-
-	return b, nil
-}
-
-// decompress measures the contents first, so that a file that is too large takes no memory.
-func decompress(file []byte, limit int64) ([]byte, error) {
-	z, err := gzip.NewReader(bytes.NewReader(file))
-	if err != nil {
-		return nil, err
-	}
-
-	size, err := io.Copy(io.Discard, io.LimitReader(z, limit+1))
-	if err != nil {
-		return nil, err
-	}
-
-	if size > limit {
-		return nil, fmt.Errorf("it is no backup of PD's metadata: it decompresses to more than %s",
-			humanize.FormatBytes(uint64(limit)))
-	}
-
-	if err := z.Reset(bytes.NewReader(file)); err != nil {
-		return nil, err
-	}
-
-	return io.ReadAll(z)
+	return f.records[0].ClusterID
 }
 
 // List returns the paths of a cluster's backups in dir, oldest first. If clusterID is 0, it returns those
@@ -214,13 +195,23 @@ func List(dir string, clusterID uint64) (paths []string, err error) {
 	return paths, err
 }
 
-// Expire deletes the cluster's backups that were taken before the given time, but always keeps the newest.
+// Expire deletes the cluster's backups that end before the given time, but always keeps the newest. A snapshot
+// and its changes are one file, so they expire together.
 func Expire(dir string, clusterID uint64, before time.Time) error {
 	paths, err := List(dir, clusterID)
 
-	for len(paths) > 1 && filepath.Base(paths[0]) < fileName(clusterID, before) {
-		err = errors.Join(err, os.Remove(paths[0]))
-		paths = paths[1:]
+	for _, path := range paths[:max(len(paths)-1, 0)] {
+		if !isAfter(before, startOf(path)) {
+			break
+		}
+
+		if info, statErr := os.Stat(path); isLog(path) && statErr == nil && !info.ModTime().Before(before) {
+			continue
+		}
+
+		if removeErr := os.Remove(path); !errors.Is(removeErr, fs.ErrNotExist) { // another process can be faster
+			err = errors.Join(err, removeErr)
+		}
 	}
 
 	return err
@@ -282,23 +273,56 @@ const (
 	storeID        = 1
 	storeAddress   = 2
 	storeState     = 3
+	storeLabels    = 4
+	storeHeartbeat = 11
 	storeDestroyed = 12
 	storeNodeState = 13
 )
 
-// parseStore decodes a metapb.Store, which has only varint and length-delimited fields. As in any protocol
-// buffer, the last value of a field wins.
+// protoField is a field of a protocol buffer.
+type protoField struct {
+	number uint64
+	value  uint64 // the varint, or the length of text
+	text   []byte // of a length-delimited field
+	raw    []byte // the whole encoded field
+}
+
+// parseFields splits a message that has only varint and length-delimited fields, such as metapb.Store.
+func parseFields(message []byte) (fields []protoField) {
+	for rest := bytes.NewBuffer(message); rest.Len() > 0; {
+		start := len(message) - rest.Len()
+		tag, _ := binary.ReadUvarint(rest) // the file has a checksum
+		n, _ := binary.ReadUvarint(rest)
+		f := protoField{number: tag >> 3, value: n}
+
+		if isText := tag&7 == 2; isText {
+			f.text = rest.Next(int(uint32(n)))
+		}
+
+		f.raw = message[start : len(message)-rest.Len()]
+		fields = append(fields, f)
+	}
+
+	return fields
+}
+
+// withoutHeartbeat returns a metapb.Store without the time of its last heartbeat, which PD saves every 5 minutes.
+func withoutHeartbeat(store []byte) (rest []byte) {
+	for _, f := range parseFields(store) {
+		if f.number != storeHeartbeat {
+			rest = append(rest, f.raw...)
+		}
+	}
+
+	return rest
+}
+
+// parseStore decodes a metapb.Store. As in any protocol buffer, the last value of a field wins.
 func parseStore(record []byte) cluster.Store {
 	numbers, texts := make(map[uint64]uint64), make(map[uint64]string)
 
-	for rest := bytes.NewBuffer(record); rest.Len() > 0; {
-		tag, _ := binary.ReadUvarint(rest) // the file has a checksum
-		n, _ := binary.ReadUvarint(rest)
-		numbers[tag>>3] = n
-
-		if isText := tag&7 == 2; isText {
-			texts[tag>>3] = string(rest.Next(int(uint32(n))))
-		}
+	for _, f := range parseFields(record) {
+		numbers[f.number], texts[f.number] = f.value, string(f.text)
 	}
 
 	s := cluster.Store{

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 // Earlier versions of ebb appended later changes to a backup. Here key a is updated and key b is deleted.
@@ -25,8 +26,22 @@ func TestReadsBackupWithChanges(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "backup")
 	os.WriteFile(path, text.Bytes(), 0o600)
 
-	b, err := Read(path)
+	b, err := FindPoint(nil, path, time.Time{})
 	if err != nil || b.ClusterID != 7 || b.Revision != 2 || len(b.Keys) != 1 || string(b.value("a")) != "2" {
 		t.Errorf("%+v, %v", b, err)
+	}
+}
+
+// The file was written by a version of ebb that took only snapshots.
+func TestReadsSnapshotOfEarlierVersion(t *testing.T) {
+	paths, _ := List("testdata", 0)
+
+	p, err := FindPoint(paths, "", time.Time{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := NewRestore(p.Backup, p.Time); err != nil || len(p.Stores()) != 5 {
+		t.Errorf("%d stores, %v", len(p.Stores()), err)
 	}
 }

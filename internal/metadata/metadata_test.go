@@ -75,7 +75,7 @@ func TestReadRejectsTruncatedFile(t *testing.T) {
 	for size := range len(whole) + 1 {
 		_ = os.WriteFile(path, whole[:size], 0o600)
 
-		if _, err := Read(path); (err == nil) != (size == len(whole)) {
+		if _, err := FindPoint(nil, path, time.Time{}); (err == nil) != (size == len(whole)) {
 			t.Fatalf("%d of %d bytes: %v", size, len(whole), err)
 		}
 	}

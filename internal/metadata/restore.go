@@ -98,22 +98,39 @@ type Restore struct {
 	puts, last []pdclient.KV
 }
 
+// markFormat formats the revision, the cluster ID and the time of a backup.
+const markFormat = "ebb restored %d of %d at %d"
+
+// MomentOf returns the moment that the value of RestoredKey names. It returns false for any other text.
+func MomentOf(mark string) (time.Time, bool) {
+	var revision, clusterID, nanoseconds uint64
+
+	_, err := fmt.Sscanf(mark, markFormat, &revision, &clusterID, &nanoseconds)
+
+	return time.Unix(0, int64(nanoseconds)), err == nil
+}
+
 // NewRestore computes the keys to write. It rejects a backup with which PD would allocate IDs or
 // timestamps twice. now is the local time.
 func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	r := &Restore{
 		ClusterID: b.ClusterID,
-		Mark: fmt.Sprintf("ebb restored %d of %d at %d",
-			b.Revision, b.ClusterID, b.Time.UnixNano()),
-		Findings: findingsOf(b),
+		Mark:      fmt.Sprintf(markFormat, b.Revision, b.ClusterID, b.Time.UnixNano()),
+		Findings:  findingsOf(b),
 	}
 
-	age, hasID, hasClock := now.Sub(b.Time), false, false
+	// The margins start at the latest known state, so that they are the same for every restored moment.
+	countersAt := b.Time
+	if b.countersAt.After(b.Time) {
+		countersAt = b.countersAt
+	}
+
+	age, hasID, hasClock := max(now.Sub(countersAt), 0), false, false
 
 	var leaving []cluster.StoreID
 
 	for _, k := range b.Keys {
-		name := strings.Replace(string(k.Key), root(b.ClusterID), "C/", 1) // C/ stands for the cluster's root
+		name := shortName(b.ClusterID, string(k.Key))
 		put := pdclient.KV{Key: k.Key, Value: k.Value}
 
 		switch {
@@ -132,8 +149,9 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 			put.Value, hasID = encodeUint64(nextID(decodeUint64(k.Value), age)), decodeUint64(k.Value) > 0
 
 		// PD saves a time 3 s ahead of its clock. A larger offset from the local clock is preserved.
-		case matches(name, "C/timestamp", "C/lta/*/timestamp", "/ms/*/tso/*/gta/timestamp"):
-			ahead := max(3*time.Second, Timestamp(k.Value).Sub(b.Time))
+		case matches(name, timestampKeys...):
+			saved := Timestamp(k.Value)
+			ahead := max(3*time.Second, saved.Sub(countersAt), saved.Sub(now))
 			put.Value, hasClock = encodeUint64(uint64(now.Add(ahead).UnixNano())), true
 
 		// PD changes an Offline store without Regions to Tombstone, and a new PD starts without Regions.
@@ -149,7 +167,7 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	}
 
 	switch {
-	case age < 0:
+	case now.Before(b.Time):
 		return nil, fmt.Errorf("it is from %s, but this machine's clock says %s",
 			b.Time.Local().Format(time.DateTime), now.Format(time.DateTime))
 

@@ -60,7 +60,7 @@ func FuzzBackup(f *testing.F) {
 		backupWith("/pd/7/raft/s/1", "\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"),
 		backupWith("/pd/7/config", `{"schedule":null}`),
 	} {
-		text, _ := json.Marshal(b)
+		text, _ := json.Marshal(record{Format: format, ClusterID: b.ClusterID, Time: b.Time, Keys: b.Keys})
 		f.Add(text)
 	}
 
@@ -71,10 +71,12 @@ func FuzzBackup(f *testing.F) {
 		z.Write(text)
 		z.Close()
 
-		b, err := decode(file.Bytes(), maxBackupBytes)
+		decoded, err := decode(file.Bytes(), maxBackupBytes)
 		if err != nil {
 			return
 		}
+
+		b := decoded.replay(time.Time{})
 
 		for _, s := range b.Stores() {
 			if err := validate.Address(s.Address); s.Address != "" && err != nil {

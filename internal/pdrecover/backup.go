@@ -15,21 +15,73 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/metadata"
 	"ebb/internal/session"
+	"ebb/pdclient"
 )
 
 // Backup saves PD's metadata in dir, and deletes the backups there that are older than keep. An empty dir
 // selects the default directory. Any other directory is linked from the default one, so that [Restore]
 // finds it.
 func Backup(ctx context.Context, sess *session.Session, dir string, keep time.Duration) (metadata.Contents, error) {
-	defaultDir := sess.Env.MetadataDir()
+	return sess.BackUpMetadata(ctx, prepareBackupDir(&sess.Env, dir), keep)
+}
 
-	if dir != "" {
-		if err := linkBackupDir(defaultDir, dir); err != nil && !errors.Is(err, os.ErrExist) {
-			sess.Env.Warnf("ebb %s will need %s %s: %v", advice.PDRestore, advice.FlagDir, dir, err)
-		}
+// RecordOptions are the options of [Record].
+type RecordOptions struct {
+	// Dir and Keep are as in [Backup].
+	Dir  string
+	Keep time.Duration
+	// Every is the time between two snapshots.
+	Every time.Duration
+	// Open opens the cluster. It is called for each snapshot, because the PD members can change.
+	Open func() (*session.Session, error)
+	// Saved is called for each snapshot.
+	Saved func(metadata.Contents) error
+}
+
+// Record saves snapshots of PD's metadata and the changes between them until ctx ends. It returns an error
+// only if the cluster cannot be opened at the start, or if another process records it in the same directory.
+func Record(ctx context.Context, opts RecordOptions) error {
+	sess, err := opts.Open()
+	if err != nil {
+		return err
 	}
 
-	return sess.BackUpMetadata(ctx, cmp.Or(dir, defaultDir), keep)
+	env, isFirst := &sess.Env, true
+
+	recorder := metadata.Recorder{
+		Dir: prepareBackupDir(env, opts.Dir), Every: opts.Every, Keep: opts.Keep,
+		Now: env.Now, Sleep: env.Sleep, Saved: opts.Saved, Warnf: env.Warnf,
+		Connect: func() *pdclient.Client {
+			if isFirst {
+				isFirst = false
+			} else if reopened, err := opts.Open(); err != nil {
+				env.Warnf("%v; using the PD members that are known", err)
+			} else {
+				sess = reopened
+			}
+
+			return sess.PD
+		},
+	}
+
+	if err := recorder.Run(ctx); err != nil {
+		return failure.Locked.Wrap(err, "stop the other process, or choose another directory with "+advice.FlagDir)
+	}
+
+	return nil
+}
+
+// prepareBackupDir returns the directory for new backups, and links it from the default one.
+func prepareBackupDir(env *session.Env, dir string) string {
+	if dir == "" {
+		return env.MetadataDir()
+	}
+
+	if err := linkBackupDir(env.MetadataDir(), dir); err != nil && !errors.Is(err, os.ErrExist) {
+		env.Warnf("ebb %s will need %s %s: %v", advice.PDRestore, advice.FlagDir, dir, err)
+	}
+
+	return dir
 }
 
 // linkBackupDir creates a symbolic link to dir in defaultDir. The name of the link starts with "_".

@@ -1,8 +1,10 @@
 package pdrecover
 
 import (
+	"ebb/internal/advice"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/internal/metadata"
 	"ebb/topology"
 )
 
@@ -50,6 +52,10 @@ func (r *restorer) reportManualSteps(first int) {
 // newManualStep groups the hosts that have the same commands.
 func (r *restorer) newManualStep(text string, commands func(*restorer, *topology.Instance) []argv) ManualStep {
 	if commands == nil {
+		if !r.until.IsZero() {
+			text += ", with " + advice.FlagUntil + " " + metadata.FormatTime(r.until)
+		}
+
 		return ManualStep{Text: text, IsLocal: true}
 	}
 

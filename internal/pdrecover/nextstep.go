@@ -62,8 +62,13 @@ func (r *restorer) findStepForNewPDs(
 			return stepStopAgain, nil
 		}
 
+		resume := "name it with " + advice.FlagBackup
+		if moment, ok := metadata.MomentOf(tenant.Mark); ok {
+			resume = "add " + advice.FlagUntil + " " + metadata.FormatTime(moment)
+		}
+
 		return 0, refuse(errors.New("the new PDs have this cluster already, and not from this backup"),
-			"to go on with that backup, name it with "+advice.FlagBackup+"; "+
+			"to go on with that backup, "+resume+"; "+
 				"to take this one, stop the new PDs and add "+advice.FlagAcceptRisk+" "+riskOldData)
 	}
 
@@ -105,6 +110,10 @@ func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
 		}
 	}
 
+	if !r.until.IsZero() {
+		return stepStop, r.refuseRollback()
+	}
+
 	if r.opts.DryRun {
 		r.reportf("PD has this cluster and needs no restore. After a loss of PD, the steps would be:")
 
@@ -112,7 +121,30 @@ func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
 	}
 
 	return 0, refuse(errors.New("PD has this cluster: there is nothing to restore"),
-		"if it was restored just now, switch scheduling on: "+advice.PDResume.On(r.sess.Flags).String())
+		"if it was restored just now, switch scheduling on: "+advice.PDResume.On(r.sess.Flags).String()+
+			"; to find a wrong change: "+r.commandFor("1h ago")+" "+advice.DryRun.String())
+}
+
+// refuseRollback refuses to restore an earlier moment while PD serves the cluster, because a restore replaces
+// all PD members. A dry run only reports that.
+func (r *restorer) refuseRollback() error {
+	way := fmt.Sprintf("undo single changes with pd-ctl, which needs no downtime. To roll back all of them, "+
+		"stop every PD (TiDB cannot work meanwhile), and run: %s %v",
+		r.commandFor(metadata.FormatTime(r.until)), advice.FlagAcceptRisk+" "+riskOldData)
+
+	if len(r.opts.Cluster.PDEndpoints) > 0 {
+		way = "undo single changes with pd-ctl, which needs no downtime. To roll back all of them, stop every PD, " +
+			"start empty PDs that no TiKV can reach, and restore into those with " +
+			advice.FlagUntil + " " + metadata.FormatTime(r.until)
+	}
+
+	if r.opts.DryRun {
+		r.reportf("PD is running, so ebb would refuse this restore. Instead, %s", way)
+		return nil
+	}
+
+	return refuse(errors.New("PD is running, and ebb restores only into new PDs"),
+		way+"; if PD was restored just now: "+advice.PDResume.On(r.sess.Flags).String())
 }
 
 // findStepForLostPDs returns the first step, and refuses if a host can still have PD's data. The exception

@@ -1,7 +1,6 @@
 package pdrecover
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +18,6 @@ import (
 	"ebb/internal/metadata"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
-	"ebb/internal/shellword"
 	"ebb/internal/state"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -43,6 +41,11 @@ type RestoreOptions struct {
 	File string
 	// Dir is the directory of the backups; empty means the default one.
 	Dir string
+	// Until is the moment to restore: RFC 3339, a local time, or a duration before now such as "10m ago".
+	// If it is empty or "latest", all changes are restored.
+	Until string
+	// Verbose lists all changes after the restored moment.
+	Verbose bool
 	// PortOffset is added to the client port of each PD until it has the metadata.
 	PortOffset int
 	// Risks are the names of the accepted risks.
@@ -64,6 +67,8 @@ type restorer struct {
 	file    string
 	restore *metadata.Restore
 	plan    *change.Plan
+	// until is the moment to restore; zero for all changes.
+	until time.Time
 	// token is the initial-cluster-token of the new PDs.
 	token string
 
@@ -155,11 +160,19 @@ func (r *restorer) apply(ctx context.Context) error {
 	}
 	defer release()
 
+	if err := r.saveMoment(); err != nil {
+		return fmt.Errorf("save the moment of the restore: %w", err)
+	}
+
 	noUndoRecord := func(*change.Step) error { return nil }
 	report := func(o change.Outcome) { r.frontend.Report(reconcile.StepFinished{Plan: r.plan, Outcome: o}) }
 
 	if _, err := r.plan.Run(ctx, noUndoRecord, report); err != nil {
 		return err
+	}
+
+	if err := r.deleteMoment(); err != nil {
+		r.env.Warnf("%v", err)
 	}
 
 	r.reportf("The backup is in PD. Go on:")
@@ -192,30 +205,19 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 		}
 	}
 
-	files := []string{r.opts.File}
-	if r.opts.File == "" {
-		if files, err = findBackups(cmp.Or(r.opts.Dir, r.env.MetadataDir()), id); err != nil {
-			return err
-		}
-	}
-
-	r.file = files[0]
-
-	b, err := metadata.Read(r.file)
-	if err == nil {
-		r.restore, err = metadata.NewRestore(b, r.env.Now())
-	}
-
+	point, err := r.findPoint(id)
 	if err != nil {
-		hint := "choose another one with " + advice.FlagBackup
-		if len(files) > 1 {
-			hint = "to take the one before it: " + advice.FlagBackup + " " + shellword.Quote(files[1])
-		}
-
-		return refuse(fmt.Errorf("%s cannot be used: %w", r.file, err), hint)
+		return err
 	}
 
-	age := humanize.Age(r.env.Now().Sub(b.Time))
+	b := point.Backup
+	r.file = point.File
+
+	if r.restore, err = metadata.NewRestore(b, r.env.Now()); err != nil {
+		return refuse(fmt.Errorf("%s cannot be used: %w", r.file, err), "choose another one with "+advice.FlagBackup)
+	}
+
+	age := humanize.Age(r.env.Now().Sub(point.Moment))
 	r.token = b.Time.UTC().Format("ebb-20060102T150405")
 	r.plan = &change.Plan{
 		SchemaVersion: cluster.SchemaVersion,
@@ -223,7 +225,8 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 		ClusterID:     b.ClusterID,
 		Findings:      r.restore.Findings,
 		View: change.View{
-			Title: fmt.Sprintf("restore a backup that is %s old: %s", age, b.Contents(r.file)),
+			Title: fmt.Sprintf("restore the state of %s, a backup that is %s old: %s",
+				metadata.FormatTime(point.Moment), age, b.Contents(r.file)),
 		},
 	}
 
@@ -232,6 +235,7 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 
 	switch {
 	case id == b.ClusterID, id == 0 && shared:
+		r.reportLaterChanges(point)
 		return nil
 
 	case id != 0:

@@ -1,0 +1,133 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"ebb/internal/metadata"
+	"ebb/pdclient"
+)
+
+// findPoint returns the state that the directory "backups" has for a moment.
+func (b *bench) findPoint(until time.Time) *metadata.Point {
+	return sure(metadata.FindPoint(sure(metadata.List(b.dir+"/backups", 0)), "", until))
+}
+
+// setRuleLabel changes the default placement rule, and waits until the continuous backup has the change.
+func (b *bench) setRuleLabel(label string) {
+	b.eventually("pd", "POST", "/config/rule",
+		fmt.Sprintf(`{"group_id": "pd", "id": "default", "role": "voter", "count": 3, "location_labels": [%q]}`, label))
+
+	poll(20*time.Millisecond, "the backup has the label "+label, func() bool {
+		return try(func() {
+			for _, k := range b.findPoint(time.Time{}).Keys {
+				if strings.Contains(string(k.Key), "/rules/") && strings.Contains(string(k.Value), label) {
+					return
+				}
+			}
+
+			want(false, "not yet")
+		}) == nil
+	})
+}
+
+// restoreLostPDs destroys all three members, restores into a new one, and expects the label in the default rule.
+func (b *bench) restoreLostPDs(label string, flags ...string) {
+	for _, name := range b.PD.Members() {
+		b.fault("pd-stop", name)
+	}
+
+	must(os.RemoveAll(b.dir + "/pd"))
+	b.newPD("12379")
+	b.ebb(append([]string{"pd", "restore", "--dir", "backups", "--yes", "--accept-risk", "missing-pds"}, flags...)...)
+	b.newPD("2379")
+	b.eventually("pd", "GET", "/config/rule/pd/default", "|", fmt.Sprintf(".location_labels == [%q]", label))
+}
+
+// The backup follows a rule through a frozen member, an election and a compaction, and the restore has the rule.
+func TestMetadataContinuousBackup(t *testing.T) {
+	runOnPlayground(t, "--pd-count 3", func(b *bench) {
+		var isFrozen atomic.Bool
+
+		// The embedded PD shares the test's process, so a proxy in front of the first member freezes instead.
+		member := httputil.NewSingleHostReverseProxy(sure(url.Parse(b.PD.Endpoints()[0])))
+		thaw := make(chan struct{})
+		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if isFrozen.Load() {
+				<-thaw
+			}
+
+			member.ServeHTTP(w, r)
+		}))
+
+		defer proxy.Close()
+		defer close(thaw)
+
+		b.start("ebb", "pd", "backup", "-u", proxy.URL, "--dir", "backups", "--every", "1h")
+		b.printed("Saved PD")
+		b.setRuleLabel("first")
+
+		isFrozen.Store(true)
+		b.setRuleLabel("frozen")
+
+		b.fault("pd-leader")
+		b.setRuleLabel("elected")
+
+		must(b.job.cmd.Process.Signal(syscall.SIGSTOP))
+		b.compactEtcd()
+		must(b.job.cmd.Process.Signal(syscall.SIGCONT))
+		b.printed("(etcd has compacted its history)")
+		b.setRuleLabel("compacted")
+
+		b.kill()
+		b.restoreLostPDs("compacted")
+	})
+}
+
+// compactEtcd writes some revisions, and drops the history before the last one.
+func (b *bench) compactEtcd() {
+	client := sure(pdclient.New(pdclient.Config{Endpoints: b.PD.Endpoints(), Timeout: eventually}))
+	defer client.Close()
+
+	for i := range 3 {
+		must(client.Keys().Write(context.Background(), "/filler", []byte{byte(i)}))
+	}
+
+	_, revision, err := client.Keys().Head(context.Background(), "/filler")
+	must(err)
+
+	b.exitcode("0", "curl", "-sSf", b.PD.Endpoints()[0]+"/v3/kv/compaction", "-d", fmt.Sprintf(`{"revision": "%d"}`, revision))
+}
+
+// An operator finds a wrong change with a dry run, and restores the moment before it.
+func TestMetadataRestoreBeforeWrongChange(t *testing.T) {
+	runOnPlayground(t, "--pd-count 3", func(b *bench) {
+		b.start("ebb", "pd", "backup", "--dir", "backups", "--every", "1h")
+		b.printed("Saved PD")
+		start := metadata.FormatTime(b.findPoint(time.Time{}).Moment)
+
+		b.setRuleLabel("right")
+		b.setRuleLabel("wrong")
+
+		b.exitcode("3", "ebb", "pd", "restore", "--until", start, "--yes")
+		b.says("PD is running", "--accept-risk old-data")
+
+		b.ebb("pd", "restore", "--until", start, "--dry-run", "-v")
+		listed := regexp.MustCompile(`(\S+) placement rule pd/default changed: location_labels \["right"\] -> \["wrong"\]`).
+			FindStringSubmatch(strings.Join(strings.Fields(b.last.String()), " "))
+		want(listed != nil, "the wrong change is not listed")
+
+		b.restoreLostPDs("right", "--until", listed[1])
+	})
+}
