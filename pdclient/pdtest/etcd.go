@@ -20,11 +20,10 @@ type FakeEtcd struct {
 	// Database has the sizes that the members report.
 	Database FakeDatabase
 
-	revision  int64
-	compacted int64                // the oldest revision that can be watched
-	written   int64                // the revision of the last put or delete
-	versions  map[string][]etcdKV  // of each key, oldest first; a deleted one has no Key
-	leases    map[int64]*etcdLease // nil when they have ended
+	revision int64
+	written  int64                // the revision of the last put or delete
+	versions map[string][]etcdKV  // of each key, oldest first; a deleted one has no Key
+	leases   map[int64]*etcdLease // nil when they have ended
 }
 
 type etcdLease struct {

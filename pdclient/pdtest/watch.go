@@ -11,13 +11,13 @@ import (
 func (pd *PD) CompactHistory() {
 	defer pd.lock()()
 
-	pd.Etcd.compacted = pd.Etcd.revision
+	pd.Etcd.Database.compacted = pd.Etcd.revision
 }
 
 // watch returns the response to a watch of all keys. Unlike that of etcd, it ends at the current revision.
 func (e *FakeEtcd) watch(start int64) reply {
-	result := object{"canceled": true, "compact_revision": fmt.Sprint(e.compacted)}
-	if start >= e.compacted {
+	result := object{"canceled": true, "compact_revision": fmt.Sprint(e.Database.compacted)}
+	if start >= e.Database.compacted {
 		result = object{"events": e.eventsFrom(start)}
 	}
 
