@@ -181,9 +181,14 @@ func (d *defragmenter) plan(selected members) *change.Plan {
 		})
 	}
 
-	if isFull {
+	switch {
+	case isFull:
 		plan.Add(change.Step{
 			Kind: "clear-alarm", Text: "clear the NOSPACE alarm if the databases are below the quota", Do: d.clearAlarm,
+		})
+	case d.planned.isNearQuota(), d.planned.needsSpace(): // a compaction makes the files grow at first
+		plan.Add(change.Step{
+			Kind: "clear-alarm", Text: "clear the NOSPACE alarm if etcd raises it meanwhile", Do: d.clearAlarm,
 		})
 	}
 

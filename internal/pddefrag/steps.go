@@ -131,6 +131,10 @@ func (d *defragmenter) prepareToPause(ctx context.Context, id uint64) (note stri
 	}
 
 	err = d.await(ctx, d.settleTimeout(), func(state members) error {
+		if state.isFull() { // PD will elect no leader
+			return d.checkPausable(state, id)
+		}
+
 		if state.find(id).Leader {
 			return errors.Join(fmt.Errorf("%s is still the etcd leader", m.Name), transferErr)
 		}
@@ -224,6 +228,10 @@ func (d *defragmenter) defragment(ctx context.Context, id uint64) (string, error
 func (d *defragmenter) clearAlarm(ctx context.Context) (string, error) {
 	if err := d.await(ctx, d.settleTimeout(), d.checkPlannedMembers); err != nil {
 		return "", err
+	}
+
+	if !d.latest.isFull() {
+		return "", &change.SkipError{Reason: "there is no alarm to clear"}
 	}
 
 	for _, m := range d.latest.healthy() {
