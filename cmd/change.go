@@ -39,7 +39,7 @@ func (o *changeOptions) register(c *cobra.Command) {
 	o.selection.register(c)
 	o.registerConfirm(c)
 	o.registerReason(c)
-	c.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "also list the checks that passed")
+	registerVerbose(c, &o.verbose, verboseUsage)
 }
 
 // registerConfirm adds the output and confirmation flags. Commands without -N call it instead of register.

@@ -93,7 +93,7 @@ answered, and the exit code is that answer.` +
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	c.Flags().StringArrayVar(&opts.zones, "zone", nil, "all stores with this label, `LABEL=VALUE`")
-	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed; without -N, judge every store")
+	registerVerbose(c, &opts.verbose, "also list the checks that passed; without -N, judge every store")
 	c.Flags().BoolVar(&opts.lost, "lost", false, "only say what happens if these stores die now")
 	c.Flags().IntVar(&opts.pick, "pick", 2, "without -N: name the best sets of up to `N` stores")
 

@@ -7,11 +7,56 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/pdclient/cluster"
 )
+
+// A flagGroup is a section of flags in the help. Its value is the title.
+type flagGroup string
+
+// The groups of flags. A flag without an annotation belongs to the operation.
+const (
+	operationFlags  flagGroup = "Flags:"
+	connectionFlags flagGroup = "Connection flags:"
+	sshFlags        flagGroup = "SSH flags:"
+	outputFlags     flagGroup = "Output flags:"
+	globalFlags     flagGroup = "Global flags:"
+)
+
+// flagGroups lists the groups in the order of the help.
+var flagGroups = []flagGroup{operationFlags, connectionFlags, sshFlags, outputFlags, globalFlags}
+
+const groupAnnotation = "ebb_group"
+
+// setFlagGroup assigns the named flags to a group.
+func setFlagGroup(flags *pflag.FlagSet, group flagGroup, names ...string) {
+	for _, name := range names {
+		_ = flags.SetAnnotation(name, groupAnnotation, []string{string(group)}) // the flag exists
+	}
+}
+
+// flagGroupOf returns the group in which the help lists f.
+func flagGroupOf(f *pflag.Flag) flagGroup {
+	if group := f.Annotations[groupAnnotation]; group != nil {
+		return flagGroup(group[0])
+	}
+
+	if f.Name == "help" { // cobra registers this flag
+		return globalFlags
+	}
+
+	return operationFlags
+}
+
+const verboseUsage = "also list the checks that passed"
+
+func registerVerbose(c *cobra.Command, verbose *bool, usage string) {
+	c.Flags().BoolVarP(verbose, "verbose", "v", false, usage)
+	setFlagGroup(c.Flags(), outputFlags, "verbose")
+}
 
 func registerRisks(c *cobra.Command, risks *[]string) {
 	c.Flags().StringSliceVar(risks, "accept-risk", nil,

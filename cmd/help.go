@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"ebb/internal/state"
 	"ebb/internal/ui"
@@ -147,12 +148,30 @@ func helpText(c *cobra.Command, width int) string {
 
 	block(ungrouped, commandList(c, ""))
 	block("Examples:", c.Example)
-	block("Flags:", c.LocalFlags().FlagUsagesWrapped(width))
-	block("Global flags:", c.InheritedFlags().FlagUsagesWrapped(width))
+
+	for _, group := range flagGroups {
+		block(string(group), reflow(flagList(c, group), width))
+	}
+
 	block("Exit status:", reflow(exits, width))
 	block("Topics, for ebb help:", commandList(c, groupTopics))
 
 	return text
+}
+
+// flagList returns one line for each flag of c in the group.
+func flagList(c *cobra.Command, group flagGroup) string {
+	members := pflag.NewFlagSet(string(group), pflag.ContinueOnError)
+	add := func(f *pflag.Flag) {
+		if flagGroupOf(f) == group {
+			members.AddFlag(f)
+		}
+	}
+
+	c.LocalFlags().VisitAll(add)
+	c.InheritedFlags().VisitAll(add)
+
+	return members.FlagUsages()
 }
 
 // commandList returns one line for each subcommand of c in the group.

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"ebb/internal/golden"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 )
 
@@ -123,6 +124,34 @@ func TestShorthandsAreConsistent(t *testing.T) {
 	}
 }
 
+// The help lists the connection, SSH, output and global flags apart from the flags of the operation.
+func TestSharedFlagsHaveAGroup(t *testing.T) {
+	registrations := map[flagGroup]func(*cobra.Command){
+		connectionFlags: new(clusterOptions).registerCluster,
+		sshFlags:        func(c *cobra.Command) { registerSSHFlags(c, new(session.SSHOptions)) },
+		outputFlags: func(c *cobra.Command) {
+			new(outputOptions).register(c)
+			registerVerbose(c, new(bool), verboseUsage)
+		},
+		globalFlags: func(c *cobra.Command) { c.Flags().AddFlagSet(commands(t)[0].PersistentFlags()) },
+	}
+
+	groups := make(map[string]flagGroup) // by flag name
+	for group, register := range registrations {
+		c := new(cobra.Command)
+		register(c)
+		c.Flags().VisitAll(func(f *pflag.Flag) { groups[f.Name] = group })
+	}
+
+	for _, c := range commands(t) {
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if want, isShared := groups[f.Name]; isShared && flagGroupOf(f) != want {
+				t.Errorf("%s: --%s is under %q, want %q", c.CommandPath(), f.Name, flagGroupOf(f), want)
+			}
+		})
+	}
+}
+
 // The short help leaves room for the prompt on a small terminal.
 func TestShortHelpFitsOneScreen(t *testing.T) {
 	for _, inShell := range []bool{false, true} {
@@ -140,9 +169,9 @@ func TestHelpOnANarrowTerminal(t *testing.T) {
 		c.InitDefaultHelpFlag()
 
 		text, rest, _ := strings.Cut(helpText(c, width), "\nExamples:\n")
-		_, exits, _ := strings.Cut(rest, "\nExit status:\n")
+		_, flagsAndExits, _ := strings.Cut(rest, "\n\n")
 
-		for line := range strings.Lines(text + exits) {
+		for line := range strings.Lines(text + flagsAndExits) {
 			if w := ui.Width(strings.TrimRight(line, "\n")); w > width && strings.Contains(strings.TrimSpace(line), " ") &&
 				!strings.Contains(line, "ebb ") {
 				t.Errorf("%s: %d columns: %s", c.CommandPath(), w, line)

@@ -151,6 +151,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 	root.Flags().Bool("version", false, "print the version")
 	root.PersistentFlags().Bool("debug", false, "print each PD request, remote command and decision on stderr")
 	root.PersistentFlags().Bool("wide", false, "show all columns of a table, even if lines wrap")
+	setFlagGroup(root.PersistentFlags(), globalFlags, "debug", "wide")
 
 	addGroup(root, groupRead, "Inspect:",
 		newDisplayCommand(env),

@@ -36,6 +36,7 @@ func (o *outputOptions) register(c *cobra.Command) {
 	c.Flags().StringVarP(&o.format, "output", "o", outputText, "output format: text or json")
 	c.Flags().StringVar(&o.filter, "jq", "", "filter the JSON with a jq `program` (implies -o json)")
 	c.Flags().BoolVarP(&o.raw, "raw-output", "r", false, "print strings that the jq program makes without quotes")
+	setFlagGroup(c.Flags(), outputFlags, "output", "jq", "raw-output")
 	completeValues(c, "output", outputFormats...)
 	c.PreRunE = func(*cobra.Command, []string) error {
 		// If the program does not compile, keep the text format: the caret that marks the error would be

@@ -67,7 +67,7 @@ command can run from a timer. The thresholds do not apply from 80% of the quota.
 	registerRisks(c, &opts.risks)
 
 	f := c.Flags()
-	f.BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
+	registerVerbose(c, &opts.verbose, verboseUsage)
 	f.UintVar(&opts.minPercent, "min-fragmentation", 0, "skip a member if less than `PERCENT` of its database is free")
 	f.Uint32Var(&opts.minSizeMiB, "min-size-mib", 0, "skip a member if its database is smaller than `N` MiB")
 	f.BoolVar(&opts.compact, "compact", false, "discard old history even if the space is not needed")

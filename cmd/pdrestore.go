@@ -55,7 +55,7 @@ An interrupted restore can be started again with the same command.` +
 	registerSSHFlags(c, &opts.SSHOptions)
 	registerDir(c, &opts.dir)
 	registerRisks(c, &opts.risks)
-	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed, and all later changes")
+	registerVerbose(c, &opts.verbose, "also list the checks that passed, and all later changes")
 	c.Flags().StringVar(&opts.file, "backup", "", "restore this `FILE` (default: the latest one)")
 	c.Flags().StringVar(&opts.until, "until", "",
 		"restore the state at this `TIME`: RFC 3339, \"2026-12-21 14:05:00\" (local), \"10m ago\" or latest")

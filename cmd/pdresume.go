@@ -52,7 +52,7 @@ Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
 	opts.registerCluster(c)
 	opts.registerConfirm(c)
 	registerRisks(c, &opts.risks)
-	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
+	registerVerbose(c, &opts.verbose, verboseUsage)
 	c.Flags().DurationVar(&opts.wait, "wait-stores", 3*time.Minute, "longest wait for the stores")
 	c.Flags().UintSliceVar(&opts.offline, "offline", nil,
 		"set the stores with these `IDS` Offline first; only for stores that the topology has dropped")

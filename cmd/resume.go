@@ -56,7 +56,7 @@ A job contains no programs, SSH options or --confirm-dir. Pass these again if ne
 	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	opts.registerHook(c)
-	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
+	registerVerbose(c, &opts.verbose, verboseUsage)
 	c.Flags().StringVar(&opts.jobID, "job", "", "resume the job with this `ID` (default: the only unfinished one)")
 	c.Flags().StringVar(&opts.digest, "digest", "", "with --yes: approve the job only if it has this `DIGEST`")
 

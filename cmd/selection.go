@@ -41,6 +41,8 @@ func (s *clusterOptions) registerCluster(c *cobra.Command) {
 
 	f.Uint64Var(&s.ClusterID, "cluster-id", 0,
 		"work on the cluster with this `ID` only, and remember that for the topology")
+
+	setFlagGroup(f, connectionFlags, "topology", "pd", "cacert", "cert", "key", "pd-timeout", "pd-proxy", "cluster-id")
 }
 
 // withDefaultCluster returns s with the cluster argument applied. If no cluster is named, it falls back to

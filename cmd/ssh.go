@@ -37,6 +37,8 @@ func registerSSHFlags(c *cobra.Command, s *session.SSHOptions) {
 	f.StringSliceVar(
 		&s.KnownHostsFiles, "known-hosts", nil, "known_hosts `FILE`s, in place of those of ssh_config")
 	f.DurationVar(&s.ConnectTimeout, "ssh-timeout", 10*time.Second, "longest wait for a connection to a host")
+
+	setFlagGroup(f, sshFlags, "ssh", "ssh-user", "identity-file", "known-hosts", "ssh-timeout")
 }
 
 // sshDialer is a session.Dialer over SSH.
