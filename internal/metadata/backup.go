@@ -195,12 +195,12 @@ func List(dir string, clusterID uint64) (paths []string, err error) {
 	return paths, err
 }
 
-// Expire deletes the cluster's backups that end before the given time, but always keeps the newest. A snapshot
-// and its changes are one file, so they expire together.
+// Expire deletes the cluster's backups that end before the given time, but always keeps the newest readable one.
+// A snapshot and its changes are one file, so they expire together.
 func Expire(dir string, clusterID uint64, before time.Time) error {
 	paths, err := List(dir, clusterID)
 
-	for _, path := range paths[:max(len(paths)-1, 0)] {
+	for _, path := range paths[:findNewestReadable(paths)] {
 		if !isAfter(before, startOf(path)) {
 			break
 		}
@@ -215,6 +215,17 @@ func Expire(dir string, clusterID uint64, before time.Time) error {
 	}
 
 	return err
+}
+
+// findNewestReadable returns the index of the last file with an intact snapshot, or else of the last file.
+func findNewestReadable(paths []string) int {
+	for i, path := range slices.Backward(paths) {
+		if _, err := readFile(path); err == nil {
+			return i
+		}
+	}
+
+	return max(len(paths)-1, 0)
 }
 
 // Contents summarizes a backup for the user.

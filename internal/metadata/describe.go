@@ -35,7 +35,7 @@ var subjects = []struct{ prefix, noun string }{
 // describeChange describes the change of a key, or returns "" if it is of no interest or is not rolled back.
 // name is the result of shortName. A nil key does not exist.
 func describeChange(name string, before, after *Key) string {
-	if isSameKey(before, after) || matches(name, slices.Concat(counterKeys, safePointKeys, progressKeys)...) ||
+	if isSameKey(before, after) || matches(name, slices.Concat(counterKeys, safePointKeys, gcKeys, progressKeys)...) ||
 		matches(name, "C/member/", "C/maintenance/", "/pd/", "/ebb/", "/topology/", "/tidb/ddl/") {
 		return ""
 	}

@@ -117,6 +117,14 @@ type backupFile struct {
 	path    string
 	records []record // at least the snapshot
 	damage  error    // why the rest of the file cannot be read; nil if there is no rest
+	// pdTime is the latest timestamp that PD had saved. Unlike the local clock, it never decreases.
+	pdTime time.Time
+}
+
+// supersedes reports whether f ends later than other according to PD, whatever the local clock was.
+func (f *backupFile) supersedes(other *backupFile) bool {
+	return f.pdTime.After(other.pdTime) &&
+		f.records[len(f.records)-1].Revision > other.records[len(other.records)-1].Revision
 }
 
 // end returns the last moment up to which the file is known to be complete.
@@ -158,6 +166,14 @@ func readFile(path string) (*backupFile, error) {
 	}
 
 	f.path = path
+
+	for _, r := range f.records {
+		for _, k := range r.Keys {
+			if matches(shortName(f.records[0].ClusterID, string(k.Key)), timestampKeys...) && Timestamp(k.Value).After(f.pdTime) {
+				f.pdTime = Timestamp(k.Value)
+			}
+		}
+	}
 
 	return f, nil
 }

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -64,7 +65,7 @@ func FindPoint(paths []string, only string, until time.Time) (*Point, error) {
 	}
 
 	p := &Point{Backup: s.best.replay(until), File: s.best.path, Moment: s.reach(s.best), Damage: s.damage}
-	walk := newTimeline(p)
+	walk := newTimeline(p, s.best)
 
 	for _, f := range slices.Backward(s.files) {
 		walk.add(f)
@@ -118,12 +119,30 @@ func (s *search) readCandidates(paths []string) {
 		case isAfter(startOf(path), s.until):
 			s.next = startOf(path)
 
-		case s.best == nil, isLog(path) && !hasLog[dir]:
+		case s.best == nil, isLog(path) && !hasLog[dir], s.canBeLatest(path):
 			if s.read(path) && isLog(path) {
 				hasLog[dir] = true
 			}
 		}
 	}
+}
+
+// canBeLatest reports whether a file with an earlier name can still be later than the best one. That happens
+// if the best file was named by a clock that was ahead, and has since been corrected.
+func (s *search) canBeLatest(path string) bool {
+	return s.until.IsZero() && !s.best.pdTime.IsZero() && startOf(path).After(s.best.pdTime.Add(-maxDelay))
+}
+
+// isBetter reports whether f comes at least as close to the moment as the best file.
+func (s *search) isBetter(f *backupFile) bool {
+	switch {
+	case s.best == nil, s.until.IsZero() && f.supersedes(s.best):
+		return true
+	case s.until.IsZero() && s.best.supersedes(f):
+		return false
+	}
+
+	return !s.reach(f).Before(s.reach(s.best))
 }
 
 // read considers a file, and reports whether it has a usable snapshot.
@@ -147,7 +166,7 @@ func (s *search) read(path string) bool {
 
 	s.files = append(s.files, f)
 
-	if s.best == nil || !s.reach(f).Before(s.reach(s.best)) {
+	if s.isBetter(f) {
 		s.best = f
 	}
 
@@ -231,11 +250,12 @@ func (s *search) newGapError(gap *Gap) error {
 // return to an earlier value.
 type timeline struct {
 	point *Point
-	keys  keySet // the state at point.End
+	base  *backupFile // the file that has the point
+	keys  keySet      // the state at point.End
 }
 
-func newTimeline(p *Point) *timeline {
-	t := &timeline{point: p, keys: make(keySet)}
+func newTimeline(p *Point, base *backupFile) *timeline {
+	t := &timeline{point: p, base: base, keys: make(keySet)}
 	t.keys.apply(p.Keys)
 	p.End = p.Moment
 
@@ -259,7 +279,7 @@ func (t *timeline) addPath(path string) {
 // add follows the records of a file that are later than all earlier ones. Files can overlap.
 func (t *timeline) add(f *backupFile) {
 	p := t.point
-	if f.records[0].ClusterID != p.ClusterID || !isAfter(f.end(), p.End) {
+	if f.records[0].ClusterID != p.ClusterID || !isAfter(f.end(), p.End) || t.base.supersedes(f) {
 		return
 	}
 
@@ -333,8 +353,11 @@ var (
 	counterKeys = append([]string{"C/alloc_id", "C/keyspaces/alloc_id", "C/raft/external_timestamp"}, timestampKeys...)
 	// safePointKeys describe the data that TiKV has already garbage-collected, which no restore brings back.
 	safePointKeys = []string{
-		"C/gc/", "C/keyspaces/gc_safe_point/", "C/keyspaces/service_safe_point/", "/tidb/store/gcworker/",
+		"C/gc/safe_point", "C/keyspaces/gc_safe_point/",
+		"/tidb/store/gcworker/saved_safe_point", "/keyspaces/tidb/*/tidb/store/gcworker/saved_safe_point",
 	}
+	// gcKeys are the other keys of GC, such as the safe points of services, which come and go.
+	gcKeys = []string{"C/gc/", "C/keyspaces/service_safe_point/", "/tidb/store/gcworker/"}
 )
 
 // advance takes the counters and the GC safe points from a later state, which was read at the given time.
@@ -352,12 +375,12 @@ func (b *Backup) advance(later keySet, at time.Time) {
 			}
 
 		// A PD that pd-recover has rebuilt lacks the safe point, or has a lower one.
-		case name == "C/gc/safe_point":
-			if parseSafePoint(k.Value) > parseSafePoint(keys[key].Value) {
+		case matches(name, safePointKeys...):
+			if parseSafePoint(name, k.Value) > parseSafePoint(name, keys[key].Value) {
 				keys[key] = k
 			}
 
-		case matches(name, safePointKeys...):
+		case matches(name, gcKeys...):
 			keys.apply([]Key{k})
 		}
 	}
@@ -365,8 +388,23 @@ func (b *Backup) advance(later keySet, at time.Time) {
 	b.Keys, b.countersAt = keys.sorted(), at
 }
 
-// parseSafePoint decodes the GC safe point, which PD saves as hexadecimal text. It returns 0 if there is none.
-func parseSafePoint(value []byte) uint64 {
-	n, _ := strconv.ParseUint(string(value), 16, 64)
+// parseSafePoint decodes the value of one of safePointKeys, or returns 0. PD saves the cluster's safe point as
+// hexadecimal text and a keyspace's as JSON. TiDB saves decimal text.
+func parseSafePoint(name string, value []byte) uint64 {
+	var keyspace struct {
+		SafePoint uint64 `json:"safe_point"`
+	}
+
+	if json.Unmarshal(value, &keyspace) == nil {
+		return keyspace.SafePoint
+	}
+
+	base := 10
+	if name == "C/gc/safe_point" {
+		base = 16
+	}
+
+	n, _ := strconv.ParseUint(string(value), base, 64)
+
 	return n
 }

@@ -63,6 +63,7 @@ type Recorder struct {
 	complete     time.Time // the backup has all changes up to this moment, except routine ones
 	nextSnapshot time.Time // when a snapshot is due
 	nextAttempt  time.Time // no snapshot is attempted before this time
+	snapshotErr  error     // why the last attempt failed, or nil
 	gapReason    string    // why the last file ended early, or ""
 	warnedAt     time.Time // zero unless the backup is failing
 }
@@ -116,6 +117,13 @@ func (r *Recorder) reportStatus(err error) {
 
 // step saves the latest changes, and a snapshot if one is due or the changes cannot be read.
 func (r *Recorder) step(ctx context.Context) (err error) {
+	// The times in one file must increase, or its moments could not be selected.
+	if r.log != nil && isAfter(r.log.readAt, r.Now()) {
+		r.Warnf("the clock was set back from %s to %s; starting a new file", FormatTime(r.log.readAt), FormatTime(r.Now()))
+		err = r.flush()
+		r.log = nil
+	}
+
 	if r.log != nil {
 		err = r.saveChanges(ctx)
 	}
@@ -123,17 +131,20 @@ func (r *Recorder) step(ctx context.Context) (err error) {
 	now := r.Now()
 	isDue := r.log == nil || r.log.size > maxLogBytes || !now.Before(r.nextSnapshot) || now.Sub(r.complete) > maxDelay
 
-	if !isDue || now.Before(r.nextAttempt) || ctx.Err() != nil {
+	if !isDue || ctx.Err() != nil {
 		return err
 	}
 
-	if err := r.saveSnapshot(ctx); err != nil {
-		r.nextAttempt = r.Now().Add(snapshotRetryDelay)
+	if !now.Before(r.nextAttempt) {
+		if r.snapshotErr = r.saveSnapshot(ctx); r.snapshotErr == nil {
+			r.nextAttempt = time.Time{}
+			return nil
+		}
 
-		return fmt.Errorf("save a snapshot of PD's metadata: %w", err)
+		r.nextAttempt = r.Now().Add(snapshotRetryDelay)
 	}
 
-	return nil
+	return fmt.Errorf("save a snapshot of PD's metadata: %w", r.snapshotErr)
 }
 
 func (r *Recorder) saveChanges(ctx context.Context) error {
@@ -151,8 +162,15 @@ func (r *Recorder) saveChanges(ctx context.Context) error {
 		return errors.Join(fmt.Errorf("read the changes of PD's metadata: %w", err), flushErr)
 	}
 
+	// After an outage, PD can run on an older copy of its data (--force-new-cluster) and reuse revisions. The
+	// watch cannot detect that, so only a new snapshot is reliable.
+	wasOutOfContact := r.log.readAt.Sub(r.complete) > maxDelay
+	if wasOutOfContact {
+		r.nextSnapshot = time.Time{}
+	}
+
 	if r.log.isUrgent {
-		if r.log.readAt.Sub(r.complete) > maxDelay {
+		if wasOutOfContact {
 			r.log.gap = &Gap{From: r.complete, To: r.log.readAt, Reason: "ebb could not read the changes in time"}
 			r.Warnf("%v", r.log.gap)
 		}
@@ -243,6 +261,10 @@ func (r *Recorder) refreshMembers(ctx context.Context) error {
 	return nil
 }
 
+// wallTime returns the time for a record. It has no monotonic reading, because that clock stops while the
+// machine is suspended, which would hide a gap.
+func (r *Recorder) wallTime() time.Time { return r.Now().Round(0) }
+
 // poll adds all changes up to the current revision to the log, or none.
 func (r *Recorder) poll(ctx context.Context, etcd *pdclient.Etcd) error {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
@@ -253,7 +275,7 @@ func (r *Recorder) poll(ctx context.Context, etcd *pdclient.Etcd) error {
 		return err
 	}
 
-	readAt := r.Now()
+	readAt := r.wallTime()
 
 	// A restored PD has the same cluster ID, but its revisions mean something else.
 	if revision < r.log.revision || !bytes.Equal(mark, r.log.keys[RestoredKey].Value) {
@@ -291,7 +313,7 @@ func (r *Recorder) saveSnapshot(ctx context.Context) error {
 	err := r.askMembers(func(etcd *pdclient.Etcd) error {
 		found, revision, err := etcd.Range(ctx, "\x00", "\x00", 0)
 		if err == nil {
-			b, err = newSnapshot(r.pd.ClusterID(), found, revision, r.Now())
+			b, err = newSnapshot(r.pd.ClusterID(), found, revision, r.wallTime())
 		}
 
 		return err
@@ -315,7 +337,7 @@ func (r *Recorder) saveSnapshot(ctx context.Context) error {
 		return err
 	}
 
-	r.log, r.complete, r.nextSnapshot, r.gapReason = newChangeLog(path, b), b.Time, b.Time.Add(r.Every), ""
+	r.log, r.complete, r.nextSnapshot, r.gapReason = newChangeLog(path, b), b.Time, r.Now().Add(r.Every), ""
 
 	if gap != nil {
 		r.Warnf("%v", gap)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,6 +26,7 @@ type recording struct {
 	dir      string
 	warnings chan string
 	stop     func()
+	skew     atomic.Int64 // how far the recorder's clock is ahead, in nanoseconds
 }
 
 func withRecording(t *testing.T, test func(*recording)) {
@@ -52,7 +54,8 @@ func (c *recording) newRecorder() *Recorder {
 	id := c.pd.ClusterID
 
 	return &Recorder{
-		Dir: c.dir, Every: time.Hour, Keep: 24 * time.Hour, Now: time.Now, Sleep: pdclient.Sleep,
+		Dir: c.dir, Every: time.Hour, Keep: 24 * time.Hour, Sleep: pdclient.Sleep,
+		Now:   func() time.Time { return time.Now().Add(time.Duration(c.skew.Load())) },
 		Saved: func(Contents) error { return nil },
 		Warnf: func(format string, args ...any) { c.warnings <- fmt.Sprintf(format, args...) },
 		Connect: func() *pdclient.Client {
@@ -406,4 +409,93 @@ func TestDamageNamesLastRestorableMoment(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The files that were written while the clock was ahead have the latest names, but not the latest state.
+func TestClockCorrectionDoesNotHideLaterFiles(t *testing.T) {
+	withRecording(t, func(c *recording) {
+		c.skew.Store(int64(48 * time.Hour))
+		time.Sleep(time.Minute)
+		c.skew.Store(0)
+		time.Sleep(time.Minute)
+		moment := time.Now()
+
+		c.put("timestamp", clock(time.Now()))
+		c.put(ruleKey, `{"count":5}`)
+		time.Sleep(5 * time.Second)
+
+		c.wantWarning("the clock was set back")
+		c.wantRule(moment, `{"count":3}`)
+		c.wantRule(time.Time{}, `{"count":5}`)
+
+		if p := c.point(time.Time{}); len(p.Later) > 0 || p.End.After(time.Now()) {
+			c.Errorf("the backup ends at %v, after the changes %v", p.End, p.Later)
+		}
+	})
+}
+
+// A PD that is restarted from an older copy of its data reuses revisions, so the watch can miss differences.
+func TestOutageIsFollowedBySnapshot(t *testing.T) {
+	withRecording(t, func(c *recording) {
+		c.pd.Elect(-1)
+		time.Sleep(time.Minute)
+		c.pd.Elect(1)
+		time.Sleep(10 * time.Second)
+
+		if files := c.files(); len(files) != 2 {
+			c.Errorf("got %q, want a second file", files)
+		}
+	})
+}
+
+func TestFailingSnapshotIsReportedOnceAMinute(t *testing.T) {
+	withRecording(t, func(c *recording) {
+		lock := filepath.Join(c.dir, fmt.Sprint(".lock-", c.pd.ClusterID))
+		os.Remove(lock)
+		os.Mkdir(lock, 0o700) // snapshots fail, and changes are still appended
+		time.Sleep(time.Hour + 50*time.Second)
+
+		if len(c.warnings) != 1 {
+			c.Errorf("got %d warnings, want 1", len(c.warnings))
+		}
+	})
+}
+
+func TestExpireKeepsNewestReadableFile(t *testing.T) {
+	withRecording(t, func(c *recording) {
+		c.stop()
+
+		readable := c.files()[0]
+		os.Chtimes(readable, time.Now(), time.Now())
+		os.WriteFile(filepath.Join(c.dir, fileStem(c.pd.ClusterID, time.Now())+snapshotSuffix), nil, 0o600)
+
+		if err := Expire(c.dir, c.pd.ClusterID, time.Now().Add(time.Hour)); err != nil || c.files()[0] != readable {
+			c.Errorf("%q remain, %v", c.files(), err)
+		}
+	})
+}
+
+// After pd-recover, the later backups lack the safe points or have lower ones.
+func TestSafePointsNeverDecrease(t *testing.T) {
+	for key, values := range map[string][2]string{
+		root(7) + "gc/safe_point":                                {"f", "10"},
+		root(7) + "keyspaces/gc_safe_point/00001":                {`{"safe_point":9}`, `{"safe_point":10}`},
+		"/tidb/store/gcworker/saved_safe_point":                  {"9", "10"},
+		"/keyspaces/tidb/1/tidb/store/gcworker/saved_safe_point": {"9", "10"},
+	} {
+		low, high := values[0], values[1]
+
+		for _, tt := range [][2]string{{low, high}, {high, low}, {high, ""}} {
+			b, later := &Backup{ClusterID: 7, Keys: []Key{{Key: []byte(key), Value: []byte(tt[0])}}}, make(keySet)
+			if tt[1] != "" {
+				later[key] = Key{Key: []byte(key), Value: []byte(tt[1])}
+			}
+
+			b.advance(later, time.Now())
+
+			if got := string(b.value(key)); got != high {
+				t.Errorf("%s was %q and later %q: got %q, want %q", key, tt[0], tt[1], got, high)
+			}
+		}
+	}
 }
