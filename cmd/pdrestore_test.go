@@ -228,7 +228,9 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.ebb("pd", "backup", "--dir", c.dir+"/nfs", "-u", c.net+"1:1")
 		},
 		"that directory is not mounted | --yes | 5 | nfs, and there is no backup now": func(c *lostPDs) {
+			c.backup("nfs", 0)
 			c.ebb("pd", "backup", "--dir", c.dir+"/nfs", "-u", c.net+"1:1")
+			os.RemoveAll(c.dir + "/nfs")
 		},
 
 		// The moment.

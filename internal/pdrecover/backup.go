@@ -22,7 +22,9 @@ import (
 // selects the default directory. Any other directory is linked from the default one, so that [Restore]
 // finds it.
 func Backup(ctx context.Context, sess *session.Session, dir string, keep time.Duration) (metadata.Contents, error) {
-	return sess.BackUpMetadata(ctx, prepareBackupDir(&sess.Env, dir), keep)
+	defer rememberBackupDir(&sess.Env, dir)
+
+	return sess.BackUpMetadata(ctx, cmp.Or(dir, sess.Env.MetadataDir()), keep)
 }
 
 // RecordOptions are the options of [Record].
@@ -46,12 +48,26 @@ func Record(ctx context.Context, opts RecordOptions) error {
 		return err
 	}
 
-	env, isFirst := &sess.Env, true
+	env, isFirst, hasSaved := &sess.Env, true, false
 
 	recorder := metadata.Recorder{
-		Dir: prepareBackupDir(env, opts.Dir), Every: opts.Every, Keep: opts.Keep,
-		Now: env.Now, Sleep: env.Sleep, Saved: opts.Saved, Warnf: env.Warnf,
+		Dir: cmp.Or(opts.Dir, env.MetadataDir()), Every: opts.Every, Keep: opts.Keep,
+		Now: env.Now, Sleep: env.Sleep,
+		Warnf: func(format string, args ...any) { warnWithHints(env, format, args...) },
+		Saved: func(saved metadata.Contents) error {
+			if !hasSaved {
+				hasSaved = true
+				rememberBackupDir(env, opts.Dir)
+			}
+
+			return opts.Saved(saved)
+		},
 		Connect: func() *pdclient.Client {
+			// An empty PD has a temporary cluster ID, which a restore replaces.
+			if !hasSaved {
+				env.PinnedClusterID.Store(0)
+			}
+
 			if isFirst {
 				isFirst = false
 			} else if reopened, err := opts.Open(); err != nil {
@@ -71,17 +87,29 @@ func Record(ctx context.Context, opts RecordOptions) error {
 	return nil
 }
 
-// prepareBackupDir returns the directory for new backups, and links it from the default one.
-func prepareBackupDir(env *session.Env, dir string) string {
-	if dir == "" {
-		return env.MetadataDir()
+// warnWithHints prints a warning, and the hints of the errors among its arguments.
+func warnWithHints(env *session.Env, format string, args ...any) {
+	env.Warnf(format, args...)
+
+	for _, arg := range args {
+		if err, ok := arg.(error); ok {
+			for _, hint := range failure.Hints(err) {
+				env.Hintf("%s", hint)
+			}
+		}
+	}
+}
+
+// rememberBackupDir links dir from the default directory, if dir has a backup. [Restore] refuses to continue
+// if a linked directory has none.
+func rememberBackupDir(env *session.Env, dir string) {
+	if paths, _ := metadata.List(dir, 0); len(paths) == 0 {
+		return
 	}
 
 	if err := linkBackupDir(env.MetadataDir(), dir); err != nil && !errors.Is(err, os.ErrExist) {
 		env.Warnf("ebb %s will need %s %s: %v", advice.PDRestore, advice.FlagDir, dir, err)
 	}
-
-	return dir
 }
 
 // linkBackupDir creates a symbolic link to dir in defaultDir. The name of the link starts with "_".
