@@ -268,7 +268,7 @@ func TestChangesSurviveClosedStdout(t *testing.T) {
 
 			c := exec.CommandContext(t.Context(), self, tt.args...)
 			c.Args = slices.Concat([]string{"ebb"}, tt.args, []string{"--yes", "-t", f.topology, "-u", f.pd.URLs()[0]})
-			c.Env = []string{"HOME=" + f.env.home()}
+			c.Env = childEnviron(f.env.home())
 			c.Stdout, c.Stderr = writer, writer
 			if err := c.Run(); err != nil {
 				t.Errorf("%v, want exit code 0", err)

@@ -21,6 +21,7 @@ import (
 	"ebb/internal/ownership/ownershiptest"
 	"ebb/internal/session"
 	"ebb/internal/ui"
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
@@ -253,6 +254,34 @@ func (s *script) dial(_ context.Context, _, address string) (net.Conn, error) {
 	return nil, syscall.ECONNREFUSED
 }
 
+// newPDClient returns a client that calls PD without a socket, because a lapse can send thousands of
+// requests.
+func (s *script) newPDClient(config pdclient.Config) (*pdclient.Client, error) {
+	backoff := &virtualBackoff{slept: make(map[context.Context]time.Duration)}
+	config.Transport, config.Sleep = s.pd.PD, backoff.sleep
+
+	return pdclient.New(config)
+}
+
+// virtualBackoff skips the pauses between the retries of a request, but counts them against its deadline.
+// Requests run concurrently, so they cannot use the clock of the lapse.
+type virtualBackoff struct {
+	mu    sync.Mutex
+	slept map[context.Context]time.Duration
+}
+
+func (b *virtualBackoff) sleep(ctx context.Context, d time.Duration) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	b.slept[ctx] += d
+	if deadline, ok := ctx.Deadline(); ok && b.slept[ctx] >= time.Until(deadline) {
+		return context.DeadlineExceeded
+	}
+
+	return ctx.Err()
+}
+
 func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	s, streams := scriptOf(ts), ui.NewTestStreams("")
 	began, start := s.pass(0), time.Now()
@@ -264,7 +293,7 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	env := systemEnv(streams.Streams)
 	env.Prompter = typist{script: s, ts: ts}
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return s }
-	env.Dial = s.dial
+	env.Dial, env.NewPD = s.dial, s.newPDClient
 	env.DetachAfter = 0 // the clock of a lapse serves one goroutine
 	env.Now = func() time.Time { return start.Add(s.pass(0)) }
 	env.Printed = func(document []byte) { ts.Check(checkJSON(env.Args, document)) }

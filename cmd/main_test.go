@@ -29,7 +29,7 @@ import (
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the tests allocate much and retain little
 
-	testscript.Main(m, map[string]func(){
+	testscript.Main(hermeticMain{m}, map[string]func(){
 		"ebb": func() { os.Exit(scriptMain(os.Args[1:])) },
 		"ssh": func() { printSSHConfig(os.Args[1:]) },
 	})
@@ -147,8 +147,7 @@ func setUpScript(env *testscript.Env, s *script) error {
 	for name, value := range map[string]string{
 		"HOME": env.WorkDir + "/home", "XDG_STATE_HOME": env.WorkDir + "/state", "TIUP_HOME": env.WorkDir + "/tiup",
 		"NO_COLOR": "", "TERM": "xterm", "TZ": "UTC",
-		// Under the race detector a program sleeps for a second before it ends.
-		"GORACE":     "atexit_sleep_ms=0",
+		"GORACE":     raceOptions,
 		"HTTP_PROXY": "", "HTTPS_PROXY": "", "PD": "", "PD1": "", "PD2": "", "PD3": "", "PORT1": "", "PORT2": "",
 		"PORT3": "",
 	} {

@@ -55,7 +55,7 @@ func TestScaleInUnitDoesNotRestartCancelledStore(t *testing.T) {
 	} {
 		line := strings.NewReplacer(" prod ", " -u "+url+" ", "${STORES}", "4,5").Replace(step.line)
 		c := exec.CommandContext(t.Context(), "sh", "-c", line)
-		c.Env = []string{"HOME=" + home, "PATH=" + os.Getenv("PATH")}
+		c.Env = childEnviron(home)
 
 		if out, err := c.CombinedOutput(); (err != nil) != step.fails {
 			t.Fatalf("%s: got error %v, want failure: %t\n%s", line, err, step.fails, out)

@@ -207,30 +207,48 @@ func addComments(comments map[string]string, pkg string, spec *ast.TypeSpec) {
 	}
 }
 
-// schemas reject unknown fields. Consumers must tolerate those, but in a test they indicate a bug.
-var schemas = sync.OnceValues(func() (map[string]*jsonschema.Resolved, error) {
-	all := make(map[string]*jsonschema.Resolved)
-	for name, of := range jsonTypes {
-		s, err := jsonschema.ForType(of, schemaOptions)
-		if err != nil {
-			return nil, err
-		}
+// schemas caches the results of schemaOf. Deriving all schemas would take most of the time of a command in
+// a script.
+var schemas sync.Map
 
-		if all[name], err = s.Resolve(nil); err != nil {
-			return nil, err
-		}
+// schemaOf returns the schema of a type in jsonTypes. It rejects unknown fields: consumers must tolerate
+// those, but in a test they indicate a bug.
+func schemaOf(name string) (*jsonschema.Resolved, error) {
+	if cached, ok := schemas.Load(name); ok {
+		return cached.(*jsonschema.Resolved), nil
 	}
 
-	return all, nil
-})
+	of, ok := jsonTypes[name]
+	if !ok {
+		return nil, fmt.Errorf("jsonTypes has no type %q", name)
+	}
 
-// checkJSON validates a document that a command has printed.
-func checkJSON(args []string, document []byte) error {
-	all, err := schemas()
+	s, err := jsonschema.ForType(of, schemaOptions)
+	if err != nil {
+		return nil, err
+	}
+
+	resolved, err := s.Resolve(nil)
+	if err != nil {
+		return nil, err
+	}
+
+	schemas.Store(name, resolved)
+
+	return resolved, nil
+}
+
+func validateJSON(name string, value any) error {
+	s, err := schemaOf(name)
 	if err != nil {
 		return err
 	}
 
+	return s.Validate(value)
+}
+
+// checkJSON validates a document that a command has printed.
+func checkJSON(args []string, document []byte) error {
 	var value map[string]any
 	if err := json.Unmarshal(document, &value); err != nil {
 		return fmt.Errorf("printed what is no JSON object: %w: %.200s", err, document)
@@ -239,21 +257,20 @@ func checkJSON(args []string, document []byte) error {
 	name, _ := value["type"].(string)
 	if plan, ok := value["plan"]; ok && name == "plan" {
 		verb := commandNameOf(args)
-		if s := all["plan of "+verb]; s == nil || s.Validate(plan) != nil {
-			return fmt.Errorf("the plan of %q does not fit its type in jsonTypes: %.2000s", verb, document)
+		if err := validateJSON("plan of "+verb, plan); err != nil {
+			return fmt.Errorf("the plan of %q does not fit its type in jsonTypes: %w: %.2000s", verb, err, document)
 		}
 	}
 
-	s := all[name]
 	switch {
-	case s != nil:
+	case jsonTypes[name] != nil:
 	case value["time"] != nil:
-		s = all["event"]
+		name = "event"
 	default:
-		s = all["message"]
+		name = "message"
 	}
 
-	if err := s.Validate(value); err != nil {
+	if err := validateJSON(name, value); err != nil {
 		return fmt.Errorf("printed a document that does not fit its type in jsonTypes: %w: %s", err, document)
 	}
 

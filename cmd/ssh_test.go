@@ -134,7 +134,7 @@ func TestPassphrasePrompt(t *testing.T) {
 
 			if tt.turns == nil {
 				command := exec.Command("ebb", args...)
-				command.Dir, command.Env = home, []string{"HOME=" + home, "PATH=" + os.Getenv("PATH")}
+				command.Dir, command.Env = home, childEnviron(home)
 
 				if out, _ := command.CombinedOutput(); !strings.Contains(string(out), "ssh-add id") {
 					t.Errorf("no advice to use the agent:\n%s", out)

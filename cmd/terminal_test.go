@@ -48,8 +48,7 @@ func startOnTerminal(t *testing.T, cols, rows int, home string, environ []string
 	master, tty := openTerminal(t, cols, rows)
 	m := &terminal{t: t, master: master, tty: tty, cmd: c, done: make(chan error, 1)}
 
-	c.Env = append([]string{"HOME=" + home, "TERM=xterm", "GORACE=atexit_sleep_ms=0", "PATH=" + os.Getenv("PATH")},
-		environ...)
+	c.Env = slices.Concat(childEnviron(home), []string{"TERM=xterm"}, environ)
 
 	c.Dir, c.Stdin, c.Stdout, c.Stderr = home, tty, tty, tty
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}

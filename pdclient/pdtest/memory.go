@@ -16,10 +16,10 @@ func InMemory(urls ...string) Option {
 }
 
 // RoundTrip implements [http.RoundTripper]. The member with the URL of the request serves it in the
-// calling goroutine. Other URLs refuse the connection.
+// calling goroutine. Other URLs and stopped members refuse the connection.
 func (pd *PD) RoundTrip(r *http.Request) (response *http.Response, err error) {
 	member := slices.Index(pd.urls, r.URL.Scheme+"://"+r.URL.Host)
-	if member < 0 {
+	if member < 0 || pd.isKilled(member) {
 		return nil, syscall.ECONNREFUSED
 	}
 
@@ -41,4 +41,9 @@ func (pd *PD) RoundTrip(r *http.Request) (response *http.Response, err error) {
 	pd.serve(recorder, r, member)
 
 	return recorder.Result(), nil
+}
+
+func (pd *PD) isKilled(member int) bool {
+	defer pd.lock()()
+	return slices.Contains(pd.killed, member)
 }

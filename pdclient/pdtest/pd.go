@@ -80,6 +80,7 @@ type PD struct {
 	mu         sync.Mutex
 	members    []cluster.Member // as they announce themselves
 	leader     int              // index into servers, -1 for none
+	killed     []int            // indexes into servers; see Stop
 	offset     time.Duration    // of PD's clock
 	stopped    time.Time        // when the clock was stopped, if it was
 	started    time.Time
@@ -228,6 +229,8 @@ func (pd *PD) Stop(index int) {
 	if pd.leader == index {
 		pd.leader = -1
 	}
+
+	pd.killed = append(pd.killed, index)
 
 	server := pd.servers[index]
 	_ = server.Config.Close()
