@@ -86,6 +86,7 @@ linters:
         foundations:
           list-mode: lax
           files:
+            - "**/internal/buildinfo/*.go"
             - "**/internal/humanize/*.go"
             - "**/internal/lists/*.go"
             - "**/internal/parallel/*.go"

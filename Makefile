@@ -9,7 +9,8 @@ COMMIT   := $(shell git rev-parse HEAD 2>/dev/null)
 DATE     := $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format=%cd 2>/dev/null)
 PREFIX   ?= /usr/local
 BIN      := bin
-LDFLAGS  := -s -w -X ebb/cmd.Version=$(VERSION) -X ebb/cmd.Commit=$(COMMIT) -X ebb/cmd.Date=$(DATE)
+INFO     := ebb/internal/buildinfo
+LDFLAGS  := -s -w -X $(INFO).version=$(VERSION) -X $(INFO).commit=$(COMMIT) -X $(INFO).date=$(DATE)
 # ebb uses only HTTP/1.1, as PD does.
 SMALLER  := -tags nethttpomithttp2
 GOBUILD  := CGO_ENABLED=0 go build -buildvcs=false -ldflags '$(LDFLAGS)'

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/advice"
+	"ebb/internal/buildinfo"
 	"ebb/internal/lists"
 	"ebb/internal/session"
 	"ebb/internal/shellword"
@@ -79,7 +80,7 @@ func systemEnv(streams *ui.Streams) *Env {
 			Lookup:  net.DefaultResolver.LookupHost,
 			Actor:   currentUser().Username + "@" + host,
 			PID:     os.Getpid(),
-			Version: Version,
+			Version: buildinfo.Read().Version,
 		},
 		DetachAfter: time.Second,
 		keyring:     new(sshexec.Keyring),

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/buildinfo"
 	"ebb/internal/failure"
 	"ebb/internal/ui"
 )
@@ -135,7 +136,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 		},
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Version:       Version,
+		Version:       buildinfo.Read().Version,
 	}
 
 	root.SetOut(env.Streams.Out)

@@ -6,14 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/buildinfo"
 	"ebb/internal/ui"
-)
-
-// Version, Commit and Date (of the commit, RFC 3339) are set by the linker.
-var (
-	Version = "dev"
-	Commit  string
-	Date    string
 )
 
 // versionDocument is printed by ebb version.
@@ -50,11 +44,12 @@ toolchain that built it, and the platform that it was built for.` + exitStatus(E
 		Example: "  ebb version\n  ebb version -o json",
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			build := buildinfo.Read()
 			v := versionDocument{
 				envelope: newEnvelope("version"),
-				Version:  Version,
-				Commit:   Commit,
-				Date:     Date,
+				Version:  build.Version,
+				Commit:   build.Commit,
+				Date:     build.Date,
 				Go:       runtime.Version(),
 				Platform: runtime.GOOS + "/" + runtime.GOARCH,
 			}

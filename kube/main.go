@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
+	"ebb/internal/buildinfo"
 	"ebb/internal/shellword"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
@@ -107,6 +108,7 @@ PD is reached through the Kubernetes API server; nothing has to be exposed. All 
 only read, except "release", which removes the finalizer of one Backup, and "run" with a
 command that changes PD.`,
 		Example:       k.examples("display -n tidb", "check basic-tikv-2 -n tidb"),
+		Version:       buildinfo.Read().Version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Annotations:   map[string]string{cobra.CommandDisplayNameAnnotation: k.self},

@@ -15,6 +15,8 @@ import (
 	"text/template"
 
 	"github.com/spf13/cobra"
+
+	"ebb/internal/buildinfo"
 )
 
 // The exit codes are the same as ebb's.
@@ -41,6 +43,7 @@ func run() int {
 
 	root := newUpCmd()
 	root.AddCommand(newStopCmd(), newListCmd(), newStatusCmd(), newFaultCmd(), newScaleOutCmd())
+	root.Version = buildinfo.Read().Version
 	root.SilenceErrors = true
 	root.SilenceUsage = true
 	root.CompletionOptions.HiddenDefaultCmd = true
