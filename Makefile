@@ -4,7 +4,8 @@
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 
-VERSION  ?= $(shell { git describe --tags --always --dirty 2>/dev/null || echo dev; } | sed 's/^v//')
+# Without a tag the version is 0.0.0-gCOMMIT, because the version of a Debian package must start with a digit.
+VERSION  ?= $(shell { git describe --tags --match 'v[0-9]*' --always --dirty 2>/dev/null || echo vdev; } | sed '/^v/!s/^/0.0.0-g/; s/^v//')
 COMMIT   := $(shell git rev-parse HEAD 2>/dev/null)
 DATE     := $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format=%cd 2>/dev/null)
 PREFIX   ?= /usr/local
@@ -15,8 +16,8 @@ LDFLAGS  := -s -w -X $(INFO).version=$(VERSION) -X $(INFO).commit=$(COMMIT) -X $
 SMALLER  := -tags nethttpomithttp2
 GOBUILD  := CGO_ENABLED=0 go build -buildvcs=false -ldflags '$(LDFLAGS)'
 
-# make dist TARGETS=linux-amd64
-TARGETS  ?= linux-amd64 linux-arm64 darwin-amd64 darwin-arm64
+# make dist PLATFORM=linux-amd64
+PLATFORM ?=
 
 # make e2e PD_SERVER=~/.tiup/components/pd/v8.5.7/pd-server
 PD_SERVER ?=
@@ -33,7 +34,7 @@ LINT_VERSION := v2.15.0
 LINT         := $(BIN)/golangci-lint-$(LINT_VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: build ebb playground kube test test-main test-playground test-kube e2e kube-e2e demo bench lint docs golden readme picture fmt clean completions dist install uninstall deps help
+.PHONY: build ebb playground kube test test-main test-playground test-kube e2e kube-e2e demo bench lint docs golden readme picture fmt clean install uninstall deps help
 
 build: ebb playground kube ## build bin/ebb, bin/ebb-playground and bin/ebb-kube
 
@@ -119,16 +120,48 @@ fmt: $(LINT) ## format all modules
 clean: ## remove the build output
 	rm -rf $(BIN) dist
 
-completions: ebb
-	@rm -rf $(BIN)/man
-	.ci/man $(BIN)/man
-	@mkdir -p $(BIN)/completions
-	$(BIN)/ebb completion bash >$(BIN)/completions/ebb.bash
-	$(BIN)/ebb completion zsh >$(BIN)/completions/_ebb
-	$(BIN)/ebb completion fish >$(BIN)/completions/ebb.fish
+# The files that are installed with the binaries. The go command ignores a directory that starts with "_".
+EXTRAS := $(BIN)/_extras
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 
-dist: completions ## build the archives of a release in dist/, for all platforms (TARGETS)
-	VERSION=$(VERSION) LDFLAGS='$(LDFLAGS)' SMALLER='$(SMALLER)' .ci/dist $(TARGETS)
+GORELEASER_VERSION := v2.11.2
+GORELEASER         ?= $(or $(shell command -v goreleaser),$(BIN)/goreleaser-$(GORELEASER_VERSION))
+# Concurrent builds would add the binaries to an archive in random order.
+RELEASE = VERSION=$(VERSION) DATE=$(DATE) SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) GO_LDFLAGS='$(LDFLAGS)' \
+	$(GORELEASER) release --clean --parallelism 1 --timeout 2h
+# GoReleaser has no flag that selects a platform for a release, so this edits the lists in its configuration.
+SELECT_PLATFORM = s/^\( *goos:\).*/\1 [$(word 1,$(subst -, ,$(PLATFORM)))]/; s/^\( *goarch:\).*/\1 [$(word 2,$(subst -, ,$(PLATFORM)))]/
+
+.PHONY: extras dist dist-test release
+
+extras: ebb
+	@rm -rf $(EXTRAS)
+	@mkdir -p $(EXTRAS)/completions $(EXTRAS)/doc
+	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) go run ./cmd/gen-man $(EXTRAS)/man
+	$(BIN)/ebb completion bash >$(EXTRAS)/completions/ebb.bash
+	$(BIN)/ebb completion zsh >$(EXTRAS)/completions/_ebb
+	$(BIN)/ebb completion fish >$(EXTRAS)/completions/ebb.fish
+	find LICENSE *.md docs examples -type f ! -name '*_test.go' -exec cp --parents -t $(EXTRAS)/doc {} +
+	chmod -R u=rwX,go=rX $(EXTRAS)
+
+dist: $(GORELEASER) extras ## build archives, deb and rpm packages and checksums in dist/ (PLATFORM=OS-ARCH for one platform)
+	sed '$(if $(PLATFORM),$(SELECT_PLATFORM))' .goreleaser.yaml >$(BIN)/goreleaser.yaml
+	$(RELEASE) --snapshot --config $(BIN)/goreleaser.yaml
+
+dist-test: ## build the archive and the packages for this machine twice, and test them
+	@.ci/deps zsh fish mandoc rpm
+	.ci/package --dist
+
+release: $(GORELEASER) extras ## build the current tag and upload it as a draft release (needs GITHUB_TOKEN)
+	awk '/^## / { found = index($$0, "## [$(VERSION)]") == 1; next } found' CHANGELOG.md >$(BIN)/release-notes.md
+	@[ -s $(BIN)/release-notes.md ] || { echo "CHANGELOG.md has no section for $(VERSION); see docs/releasing.md" >&2; exit 1; }
+	$(RELEASE) --release-notes $(BIN)/release-notes.md
+
+$(BIN)/goreleaser-$(GORELEASER_VERSION):
+	@echo "installing GoReleaser $(GORELEASER_VERSION): takes several minutes; a goreleaser on PATH is used instead"
+	@mkdir -p $(BIN)
+	GOBIN=$(CURDIR)/$(BIN) go install github.com/goreleaser/goreleaser/v2@$(GORELEASER_VERSION)
+	mv $(BIN)/goreleaser $@
 
 # The paths that make install creates and make uninstall removes.
 BINDIR  = $(DESTDIR)$(PREFIX)/bin
@@ -138,17 +171,17 @@ BASHDIR = $(DESTDIR)$(PREFIX)/share/bash-completion/completions
 ZSHDIR  = $(DESTDIR)$(PREFIX)/share/zsh/site-functions
 FISHDIR = $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d
 
-install: build completions ## install binaries, man pages, documents and completions below PREFIX (/usr/local)
+install: build extras ## install binaries, man pages, documents and completions below PREFIX (/usr/local)
 	rm -rf $(DOCDIR)
 	install -d $(BINDIR) $(MANDIR)/man1 $(MANDIR)/man7 $(DOCDIR) $(BASHDIR) $(ZSHDIR) $(FISHDIR)
 	install -m 755 $(BIN)/ebb $(BIN)/ebb-playground $(BIN)/ebb-kube $(BINDIR)/
-	install -m 644 $(BIN)/man/*.1 $(MANDIR)/man1/
-	install -m 644 $(BIN)/man/*.7 $(MANDIR)/man7/
-	find docs examples -type f ! -name '*.go' -exec cp --parents -t $(DOCDIR) {} +
+	install -m 644 $(EXTRAS)/man/*.1 $(MANDIR)/man1/
+	install -m 644 $(EXTRAS)/man/*.7 $(MANDIR)/man7/
+	cp -R $(EXTRAS)/doc/. $(DOCDIR)
 	chmod -R u=rwX,go=rX $(DOCDIR)
-	install -m 644 $(BIN)/completions/ebb.bash $(BASHDIR)/ebb
-	install -m 644 $(BIN)/completions/_ebb $(ZSHDIR)/
-	install -m 644 $(BIN)/completions/ebb.fish $(FISHDIR)/
+	install -m 644 $(EXTRAS)/completions/ebb.bash $(BASHDIR)/ebb
+	install -m 644 $(EXTRAS)/completions/_ebb $(ZSHDIR)/
+	install -m 644 $(EXTRAS)/completions/ebb.fish $(FISHDIR)/
 
 uninstall: ## remove the installed files
 	rm -f $(BINDIR)/ebb $(BINDIR)/ebb-playground $(BINDIR)/ebb-kube $(BASHDIR)/ebb $(ZSHDIR)/_ebb $(FISHDIR)/ebb.fish

@@ -112,6 +112,12 @@ const (
 	groupTopics = "topics"
 )
 
+// NewCommandTree returns the root command with all commands and help topics, for generating documentation.
+// To run a command, call [Main].
+func NewCommandTree() *cobra.Command {
+	return newRoot(systemEnv(ui.System()))
+}
+
 // newRoot builds the command tree. The tree holds the flag values, so each command line needs a new one.
 func newRoot(env *Env) *cobra.Command {
 	root := &cobra.Command{

@@ -4,7 +4,6 @@ package docs
 import (
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -124,33 +123,4 @@ func commands(text string) []string {
 	}
 
 	return lines
-}
-
-// TestManPages renders a man page at 80 columns.
-func TestManPages(t *testing.T) {
-	dir := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "../.ci/man", dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-
-	if _, err := exec.LookPath("groff"); err != nil {
-		t.Skip("there is no groff")
-	}
-
-	page, err := exec.CommandContext(t.Context(), "groff", "-man", "-Tascii", "-P-c", "-rLL=80n",
-		filepath.Join(dir, "ebb-scale-in.1")).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	text := regexp.MustCompile(".\b").ReplaceAllString(string(page), "")
-	for line := range strings.Lines(text) {
-		if len(line) > 81 {
-			t.Errorf("%d columns: %s", len(line)-1, line)
-		}
-	}
-
-	if !strings.Contains(text, "\nFLAGS\n") || !strings.Contains(text, "\n       --dry-run\n") {
-		t.Error(text)
-	}
 }
