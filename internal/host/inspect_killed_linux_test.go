@@ -42,23 +42,42 @@ int main(int argc, char **argv) {
 }
 `
 
-// runProgram runs a program that prepares a test, and skips the test if this machine cannot run it.
+// runProgram runs a program that prepares a test or cleans up after it.
 func runProgram(t *testing.T, args ...string) {
 	t.Helper()
 
 	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-		t.Skipf("%s: %v: %s", args[0], err, out)
+		t.Fatalf("%s: %v: %s", args[0], err, out)
 	}
 }
 
-// mountDisk mounts an empty ext4 file system that the test may freeze. That requires root.
+// requireProgram skips the test unless a program is installed.
+func requireProgram(t *testing.T, name string) {
+	t.Helper()
+
+	if _, err := exec.LookPath(name); err != nil {
+		t.Skip(err)
+	}
+}
+
+// runPrivileged runs a program that needs root and support from the kernel, and skips the test if it fails.
+func runPrivileged(t *testing.T, args ...string) {
+	t.Helper()
+
+	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+		t.Skipf("this machine does not allow %s: %v: %s", args[0], err, out)
+	}
+}
+
+// mountDisk mounts an empty ext4 file system that the test may freeze.
 func mountDisk(t *testing.T) string {
 	t.Helper()
 
 	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
 
+	requireProgram(t, "mkfs.ext4")
 	runProgram(t, "mkfs.ext4", "-q", image, "16M")
-	runProgram(t, "mount", "-o", "loop", image, dir)
+	runPrivileged(t, "mount", "-o", "loop", image, dir)
 	t.Cleanup(func() { runProgram(t, "umount", "--lazy", dir) })
 
 	return dir
@@ -68,7 +87,7 @@ func mountDisk(t *testing.T) string {
 func freezeDisk(t *testing.T, dir string) {
 	t.Helper()
 
-	runProgram(t, "fsfreeze", "--freeze", dir)
+	runPrivileged(t, "fsfreeze", "--freeze", dir)
 	t.Cleanup(func() { runProgram(t, "fsfreeze", "--unfreeze", dir) })
 }
 
@@ -85,6 +104,7 @@ func startStoreProcess(t *testing.T, mode, dir string) storeProcess {
 
 	program := filepath.Join(t.TempDir(), "tikv-server")
 	hosttest.NewLocal(t, "").WriteFile(program+".c", storeProgram)
+	requireProgram(t, "cc")
 	runProgram(t, "cc", "-w", "-pthread", "-o", program, program+".c")
 
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 77, 1)})

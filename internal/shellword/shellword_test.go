@@ -44,7 +44,7 @@ func FuzzJoin(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, a, b string) {
 		if strings.Contains(a+b, "\x00") || len(a+b) > 4096 {
-			t.Skip("not a valid argument")
+			return // not a valid argument
 		}
 
 		// An unquoted pattern would match this file.
