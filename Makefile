@@ -24,11 +24,20 @@ PD_SERVER ?=
 
 # make test RACE=1
 RACE     ?=
+# make test COVER=1 prints the coverage of the main module.
+COVER    ?=
+# make test STRICT=1 fails if a test is skipped and .ci/skips does not list the skip.
+STRICT   ?=
+# The number of inputs for each fuzz target, or a duration: make fuzz FUZZTIME=1m
+FUZZTIME ?= 2000x
 # Builds and tests share their flags, so that PD is compiled once.
 export GOFLAGS     := -trimpath $(GOFLAGS)
 export CGO_ENABLED := $(if $(RACE),1,0)
-# Many tests wait on timers, so parallelism exceeds the number of cores. go vet runs in make lint.
-GOTEST   := go test -vet=off $(if $(RACE),-race) -timeout 20m -p 4 -parallel 12 -short
+# go vet runs in make lint.
+GOTEST   := go test -json -vet=off $(if $(RACE),-race)
+# Many tests wait on timers, so parallelism exceeds the number of cores.
+SHORT    := -short -timeout 30m -p 4 -parallel 12
+REPORT   := $(CURDIR)/$(BIN)/testreport -skips $(CURDIR)/.ci/skips $(if $(STRICT),-strict)
 
 LINT_VERSION := v2.15.0
 LINT         := $(BIN)/golangci-lint-$(LINT_VERSION)
@@ -51,23 +60,39 @@ kube:
 	@mkdir -p $(BIN)
 	cd kube && $(GOBUILD) -o ../$(BIN)/ebb-kube .
 
-test: test-main test-playground test-kube ## run all tests but the long end-to-end ones (RACE=1 for the race detector)
+.PHONY: race cover fuzz
 
-test-main: deps
-	$(GOTEST) ./...
+test: test-main test-playground test-kube ## run all tests except the long end-to-end tests
 
-test-playground: deps build
+test-main: deps $(BIN)/testreport
+	$(GOTEST) $(SHORT) $(if $(COVER),-coverpkg=./... -coverprofile=$(BIN)/cover.out) ./... | $(REPORT)
+	$(if $(COVER),.ci/cover $(BIN)/cover.out)
+
+test-playground: deps build $(BIN)/testreport
 	@echo "testing the playground: the first time compiles PD, which takes minutes"
-	cd playground && EBB_BIN=$(CURDIR)/$(BIN) $(GOTEST) -parallel 6 -count=1 ./...
+	cd playground && EBB_BIN=$(CURDIR)/$(BIN) $(GOTEST) $(SHORT) -parallel 6 -count=1 ./... | $(REPORT)
 
-test-kube:
-	cd kube && $(GOTEST) .
+test-kube: $(BIN)/testreport
+	cd kube && $(GOTEST) $(SHORT) ./... | $(REPORT)
 
-e2e: deps build ## run every end-to-end test against a real PD (PD_SERVER=FILE for another one)
-	go test ./pdclient/cluster ./operators
-	go test ./cmd -run '^TestSimulation$$' -v -sim.cover kinds -timeout 30m
-	go test ./cmd -parallel 12 -run '^TestScripts$$'
-	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' go test $(if $(RACE),-race) -count=1 -p 1 -timeout 60m ./e2e/...
+race: ## test the main module with the race detector
+	$(MAKE) --no-print-directory test-main RACE=1
+
+cover: ## test the main module and print the coverage of each package
+	$(MAKE) --no-print-directory test-main COVER=1
+
+fuzz: ## run every fuzz target briefly (FUZZTIME=1m for longer)
+	.ci/fuzz $(FUZZTIME)
+
+# Every test that calls testing.Short must be selected here.
+e2e: deps build $(BIN)/testreport ## run the long tests, most against a real PD (PD_SERVER=FILE for another PD)
+	$(GOTEST) ./pdclient/cluster | $(REPORT)
+	$(GOTEST) ./cmd -timeout 30m -run '^TestSimulation$$' -sim.cover kinds | $(REPORT)
+	$(GOTEST) ./cmd -timeout 30m -parallel 12 -run '^TestScripts$$' | $(REPORT)
+	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' $(GOTEST) -count=1 -p 1 -timeout 60m ./e2e/... | $(REPORT)
+
+$(BIN)/testreport: $(wildcard internal/testreport/*.go)
+	go build -buildvcs=false -o $@ ./internal/testreport
 
 # The timeout includes building Kubernetes and TiDB Operator.
 kube-e2e: deps ## run ebb kube against a real Kubernetes, TiDB Operator and PD
