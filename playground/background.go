@@ -13,7 +13,7 @@ import (
 )
 
 // errChildFailed reports that the background process exited and has already printed the reason.
-var errChildFailed = errors.New("start in the background: the process has ended")
+var errChildFailed = errors.New("start in the background: the process exited")
 
 // startDetached runs this command again in a new session and copies its output. It returns when the child
 // closes its output, which signals that it is ready.

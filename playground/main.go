@@ -78,7 +78,7 @@ func (f *format) Type() string   { return "format" }
 
 func (f *format) Set(text string) error {
 	if text != "text" && text != "json" {
-		return errors.New("want text or json")
+		return errors.New("must be text or json")
 	}
 
 	*f = format(text)
@@ -87,7 +87,7 @@ func (f *format) Set(text string) error {
 }
 
 func (f *format) addFlag(cmd *cobra.Command) {
-	cmd.Flags().VarP(f, "output", "o", "text or json")
+	cmd.Flags().VarP(f, "output", "o", "output format: text or json")
 }
 
 // print writes value as JSON, or with the template text, in which tabs separate columns.

@@ -69,7 +69,7 @@ func register(name string) (*os.File, error) {
 
 	if err := unix.FcntlFlock(file.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
 		file.Close()
-		return nil, fmt.Errorf("start playground %q: one of that name runs\nhint: choose another --name, or: ebb playground stop --name %[1]s", name)
+		return nil, fmt.Errorf("start playground %q: a playground with this name is already running\nhint: choose another --name, or run: ebb playground stop --name %[1]s", name)
 	}
 
 	return file, file.Truncate(0)
@@ -101,7 +101,7 @@ func listRunning() []instance {
 
 // addNameFlag adds the flag that selectInstance reads.
 func addNameFlag(cmd *cobra.Command) {
-	cmd.PersistentFlags().String("name", "", "`name` of the playground (default the only one)")
+	cmd.PersistentFlags().String("name", "", "`name` of the playground (default: the only running one)")
 }
 
 // selectInstance returns the playground named by --name, or else the only one.
@@ -114,12 +114,12 @@ func selectInstance(cmd *cobra.Command) (instance, error) {
 
 	switch len(list) {
 	case 0:
-		return instance{}, errors.New("find playground: no such playground runs\nhint: ebb playground list")
+		return instance{}, errors.New("find playground: no such playground is running\nhint: ebb playground list")
 	case 1:
 		return list[0], nil
 	}
 
-	return instance{}, errors.New("find playground: several run\nhint: choose one of `ebb playground list` with --name")
+	return instance{}, errors.New("find playground: several playgrounds are running\nhint: choose one with --name; see ebb playground list")
 }
 
 const listText = `NAME	PID	PD	DIRECTORY
@@ -131,7 +131,7 @@ func newListCmd() *cobra.Command {
 
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the playgrounds that run",
+		Short: "List running playgrounds",
 		Args:  cobra.NoArgs,
 		RunE:  func(*cobra.Command, []string) error { return output.print(listRunning(), listText) },
 	}

@@ -12,13 +12,13 @@ import (
 
 const scaleOutLong = `Add empty TiKV stores to a running playground, as tiup cluster scale-out does.
 
-Each store gets a new host and an entry in topology.yaml. The new stores take the
-labels of the existing ones in turn, so three new stores go to three zones.`
+Each store gets a new host and an entry in topology.yaml. The new stores reuse the
+labels of the existing stores in rotation, so three new stores go to three zones.`
 
 const scaleOutExample = `  # three new machines
   ebb-playground scale-out --stores 3
 
-  # one in a new zone
+  # one store in a new zone
   ebb-playground scale-out --label zone=z4`
 
 const scaleOutText = `STORE	ADDRESS	LABELS
@@ -37,7 +37,7 @@ func newScaleOutCmd() *cobra.Command {
 		Example: scaleOutExample,
 		Args: cobra.MatchAll(cobra.NoArgs, func(*cobra.Command, []string) error {
 			if request.Stores < 1 {
-				return fmt.Errorf("check --stores %d: want 1 or more", request.Stores)
+				return fmt.Errorf("invalid --stores %d: must be at least 1", request.Stores)
 			}
 
 			return nil

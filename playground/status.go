@@ -8,10 +8,10 @@ import (
 
 const statusText = `STORE	ADDRESS	ENGINE	PROCESS	REGIONS	LEADERS	LATENCY	FAULTS
 {{range .Stores -}}
-{{.ID}}	{{.Address}}	{{.Engine}}	{{if .Running}}runs{{else}}stopped{{end}}	{{.Regions}}	{{.Leaders}}	{{.Latency.Round 100000}}	{{or (join .Faults ", ") "-"}}
+{{.ID}}	{{.Address}}	{{.Engine}}	{{if .Running}}running{{else}}stopped{{end}}	{{.Regions}}	{{.Leaders}}	{{.Latency.Round 100000}}	{{or (join .Faults ", ") "-"}}
 {{end}}
 PD leader: {{or .PDLeader "none"}}
-{{with .Unanswered}}Clients of {{len .}} Regions wait for an answer
+{{with .Unanswered}}Regions that do not respond to clients: {{len .}}
 {{end}}{{with .NoMajority}}Regions without a majority: {{.}}
 {{end}}{{with .TwoLeaders}}Regions with two leaders: {{.}}
 {{end}}`
@@ -21,7 +21,7 @@ func newStatusCmd() *cobra.Command {
 
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show stores, Regions and clients as they truly are, whatever PD knows",
+		Short: "Show the actual state of stores and Regions, independently of PD",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var truth local.State

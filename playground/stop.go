@@ -21,7 +21,7 @@ func newStopCmd() *cobra.Command {
 
 	cmd := &cobra.Command{
 		Use:   "stop",
-		Short: "Stop a playground; its directory is removed unless --dir named it",
+		Short: "Stop a playground and delete its temporary directory",
 		Args:  cobra.MatchAll(cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.ValidateFlagGroups() }),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if all {

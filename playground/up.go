@@ -19,18 +19,18 @@ import (
 )
 
 const upLong = `Run the storage layer of a TiDB cluster on this machine: a real PD, and simulated
-TiKV and TiFlash stores that obey its operators and can be broken on purpose.
+TiKV and TiFlash stores that execute its operators and support fault injection.
 
-It runs until Ctrl-C, or, with --background, until "ebb-playground stop". Nothing
-stays behind then, but for the directory if --dir named one.
+The playground runs until Ctrl-C or, with --background, until "ebb playground
+stop". It then deletes its files, unless you chose the directory with --dir.
 
-Every store has a host with a loopback address of its own, to log in to over SSH as
-with tiup: with directories, systemd units and a process that can be stopped. As
-root, or where the kernel lets users have namespaces, the rest of this machine is
-read-only there. Elsewhere it is not, and the units are those of a user, as with
-tiup's systemd_mode: user.
+Each store has a simulated host with its own loopback address, an SSH server,
+directories, systemd units and a process. If you are root or the kernel allows
+user namespaces, the rest of this machine is read-only on those hosts.
+Otherwise it is writable, and the units are user units, as with tiup's
+systemd_mode: user.
 
-Exit status: 0 done, 1 failed, 4 wrong usage, 130 interrupted.`
+Exit status: 0 done, 1 failed, 4 invalid usage, 130 interrupted.`
 
 const upExample = `  # five TiKV stores in three zones, one TiFlash store, one PD
   ebb-playground
@@ -38,7 +38,7 @@ const upExample = `  # five TiKV stores in three zones, one TiFlash store, one P
   # three PD members, in the background, for a script
   ebb-playground --pd-count 3 --background -o json
 
-  # the shape of a cluster of your own: 10.0.1.11 is then 127.41.7.11, or the like
+  # the layout of your own cluster; 10.0.1.11 becomes, for example, 127.41.7.11
   ebb-playground --topology topology.yaml
 
   # a large cluster
@@ -50,7 +50,7 @@ const readyText = `Playground "{{.Name}}" is ready: {{len .TiKV}} TiKV, {{len .T
   topology  {{.Topology}}
   logs      {{.Dir}}
 
-See the cluster:
+Show the cluster:
   ebb display {{.Cluster}}
 Scale in a store:
   ebb scale-in {{.Cluster}} -N {{index .TiKV 0}} --wait
@@ -60,9 +60,9 @@ Delete the data of a Tombstone store:
 Log in to a host:
   ssh -i {{.Key}} -o UserKnownHostsFile={{.KnownHosts}} -p {{.SSHPort}} {{.User}}@HOST
 {{- end}}
-Break something:
+Inject a fault:
   ebb playground fault --help
-Stop it:
+Stop the playground:
   ebb playground stop --name {{.Name}}
 `
 
@@ -100,8 +100,8 @@ func newUpCmd() *cobra.Command {
 	flags.SortFlags = false
 	o.AddFlags(flags)
 
-	flags.StringVar(&o.name, "name", "playground", "`name` of the playground, to run several")
-	flags.StringVar(&o.Dir, "dir", "", "`directory` for data, logs and topology.yaml (default a temporary one)")
+	flags.StringVar(&o.name, "name", "playground", "`name` of the playground; must be unique")
+	flags.StringVar(&o.Dir, "dir", "", "`directory` for data, logs and topology.yaml (default: temporary)")
 	flags.BoolVar(&o.background, "background", false, "return when the playground is ready and leave it running")
 	flags.BoolVar(&o.detached, "detached", false, "")
 	flags.Lookup("detached").Hidden = true
@@ -120,13 +120,13 @@ var validName = regexp.MustCompile(`^\w[\w.-]{0,63}$`)
 func (o *upOptions) validate(cmd *cobra.Command, _ []string) error {
 	switch {
 	case !validName.MatchString(o.name):
-		return fmt.Errorf("check --name %q: want letters, digits, '-', '_' and '.'", o.name)
+		return fmt.Errorf("invalid --name %q: use only letters, digits, '-', '_' and '.'", o.name)
 	case o.Regions < 1:
-		return fmt.Errorf("check --regions %d: want 1 or more", o.Regions)
+		return fmt.Errorf("invalid --regions %d: must be at least 1", o.Regions)
 	case !(o.Speed > 0 && o.Speed <= 1000):
-		return fmt.Errorf("check --speed %g: want more than 0, up to 1000", o.Speed)
+		return fmt.Errorf("invalid --speed %g: must be greater than 0 and at most 1000", o.Speed)
 	case o.StoreLimit < 0:
-		return fmt.Errorf("check --store-limit %g: want 0 or more", o.StoreLimit)
+		return fmt.Errorf("invalid --store-limit %g: must not be negative", o.StoreLimit)
 
 	}
 
@@ -187,12 +187,12 @@ func (o *upOptions) claimDir() (logFile *os.File, err error) {
 
 	log := filepath.Join(o.Dir, logName)
 	if _, err := os.Stat(log); err == nil {
-		return nil, fmt.Errorf("use directory %s: another playground has used it, and none can be resumed\n"+
-			"hint: name another directory, or remove this one", o.Dir)
+		return nil, fmt.Errorf("use directory %s: another playground has used it, and a playground cannot be restarted\n"+
+			"hint: choose another --dir, or delete this directory", o.Dir)
 	}
 
 	if there, _ := os.ReadDir(o.Dir); len(there) > 0 {
-		return nil, fmt.Errorf("use directory %s: it is not empty\nhint: name another one, which need not exist", o.Dir)
+		return nil, fmt.Errorf("use directory %s: it is not empty\nhint: pass a new or empty directory to --dir", o.Dir)
 	}
 
 	if err := os.MkdirAll(o.Dir, 0o755); err != nil {

@@ -22,23 +22,23 @@ import (
 	"ebb/playground/store"
 )
 
-const faultLong = `Break something in a running playground, or mend it.
+const faultLong = `Inject a fault into a running playground, or undo one.
 
-STORE is a store id, or an address as PD or tiup show it. REGION is a Region id.
+STORE is a store ID, or an address in PD or tiup. REGION is a Region ID.
 MEMBER is the name of a PD member, such as pd-1. HOST is an address, such as
 127.41.1.11, or a name, such as tikv-1.`
 
-const faultExample = `  # a TiKV dies; twenty seconds later PD calls the store Disconnected
+const faultExample = `  # kill a TiKV store; PD reports it as Disconnected after 20 seconds
   ebb-playground fault stop 4
 
-  # PD takes this store for well, but the other stores do not reach it
+  # disconnect a store from the other stores, while PD still reports it as Up
   ebb-playground fault cut-off 127.41.1.11:20160
   ebb-playground fault cut-off 127.41.1.11:20160 --undo
 
-  # ten Regions get a peer on a store that PD has no record of
+  # give ten Regions a peer on a store that PD has no record of
   ebb-playground fault orphan --count 10 --replace
 
-  # the power of a host fails, with its SSH server and all that runs there
+  # power off a host, including its SSH server and all its processes
   ebb-playground fault host-down tikv-1`
 
 // Request is a parsed fault command. It is sent to the playground process, which executes it.
@@ -55,15 +55,15 @@ type Request struct {
 // flags returns the flags of all faults. Each fault lists the ones that it accepts.
 func (o *Request) flags() *pflag.FlagSet {
 	flags := new(pflag.FlagSet)
-	flags.BoolVar(&o.Undo, "undo", false, "mend it")
+	flags.BoolVar(&o.Undo, "undo", false, "undo the fault")
 	flags.IntVar(&o.Count, "count", 1, "`number` of Regions")
-	flags.DurationVar(&o.Takes, "takes", 12*time.Second, "`duration` of each sudo; 0s for none")
+	flags.DurationVar(&o.Takes, "takes", 12*time.Second, "`duration` of each sudo call; 0s removes the delay")
 
-	flags.Uint64Var(&o.Orphan.Store, "store", 99, "the `id` that PD does not know, or that of a stopped store")
-	flags.Uint64Var(&o.Orphan.Region, "region", 0, "this `Region` instead of the first that qualify")
-	flags.BoolVar(&o.Orphan.Replace, "replace", false, "in the place of a peer, not beside the others")
-	flags.BoolVar(&o.Orphan.Learner, "learner", false, "as a learner, not a voter")
-	flags.BoolVar(&o.Orphan.Alive, "alive", false, "the process behind the id still runs and votes")
+	flags.Uint64Var(&o.Orphan.Store, "store", 99, "store `ID` of the peer: unknown to PD, or a stopped store")
+	flags.Uint64Var(&o.Orphan.Region, "region", 0, "Region `ID` (default: the first suitable Regions)")
+	flags.BoolVar(&o.Orphan.Replace, "replace", false, "replace an existing peer instead of adding one")
+	flags.BoolVar(&o.Orphan.Learner, "learner", false, "add a learner instead of a voter")
+	flags.BoolVar(&o.Orphan.Alive, "alive", false, "keep the peer's process running and voting")
 
 	return flags
 }
@@ -72,7 +72,7 @@ func (o *Request) flags() *pflag.FlagSet {
 func NewCommand(send func(*cobra.Command, Request) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "fault",
-		Short:   "Break something in a running playground, or mend it",
+		Short:   "Inject a fault into a running playground, or undo one",
 		Long:    faultLong,
 		Example: faultExample,
 		Args:    cobra.NoArgs,
@@ -145,7 +145,7 @@ func (o Request) Inject(ctx context.Context, p *local.Playground) (note string, 
 	for rest := o.Args; ; rest = rest[1:] { // repeat the fault for each additional store
 		for i := range min(len(kinds), len(rest)) {
 			if err := t.resolveArg(strings.Trim(kinds[i], "[]."), rest[i]); err != nil {
-				return "", fmt.Errorf("read %q: %w", rest[i], err)
+				return "", fmt.Errorf("invalid argument %q: %w", rest[i], err)
 			}
 		}
 
@@ -169,7 +169,7 @@ func (t *injection) resolveArg(kind, arg string) (err error) {
 	case "FRACTION":
 		t.fraction, err = strconv.ParseFloat(arg, 64)
 		if err != nil || !(t.fraction >= 0 && t.fraction <= 1) {
-			err = errors.New("want a number from 0 to 1")
+			err = errors.New("must be a number from 0 to 1")
 		}
 	default:
 		t.text = arg
@@ -201,7 +201,7 @@ func (t *injection) noteStore(id uint64, err error) error {
 	outcome := "is registered with PD"
 	if s.Refused > 0 {
 		reason, _, _ := strings.Cut(s.LastError, ": id:") // the rest is PD's dump of both stores
-		outcome = "ends at every start: " + reason
+		outcome = "fails to start: " + reason
 	}
 
 	t.note += fmt.Sprintf("store %d (%s) %s\n", id, s.Address, outcome)

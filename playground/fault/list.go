@@ -5,44 +5,44 @@ var faults = []fault{
 	// Stores
 	{
 		use:    "stop STORE...",
-		short:  "Kill a store's process, as kill -9 would, and keep it down",
+		short:  "Kill a store with SIGKILL and keep it stopped",
 		inject: func(t *injection) error { return t.Fleet.StopStore(t.store) },
 	},
 	{
 		use:    "start STORE...",
-		short:  "Start a stopped store's process again",
+		short:  "Start a stopped store",
 		inject: func(t *injection) error { return t.noteStore(t.store, t.Fleet.StartStore(t.store)) },
 	},
 	{
 		use:    "fail-start STORE [MESSAGE]",
-		short:  "End a store's process at every start with this message in its log; without one, no more",
+		short:  "Make a store fail to start with MESSAGE; omit MESSAGE to undo",
 		inject: func(t *injection) error { return t.Fleet.FailStart(t.store, t.text) },
 	},
 	{
 		use:    "cut-off STORE",
 		flags:  "undo",
-		short:  "Cut a store off from the other stores, but not from PD",
+		short:  "Disconnect a store from the other stores, but not from PD",
 		inject: func(t *injection) error { return t.Fleet.CutOff(t.store, !t.Undo) },
 	},
 	{
 		use:    "new-address STORE ADDRESS",
-		short:  "Restart a TiKV under another IP address or name in PD, which the topology does not have",
+		short:  "Restart a TiKV store with an address that is not in the topology",
 		inject: func(t *injection) error { return t.Fleet.ChangeAddress(t.store, t.text) },
 	},
 	{
 		use:    "register",
-		short:  "Register one more store that sends no heartbeat until it is started",
+		short:  "Register a new store that sends no heartbeats until started",
 		inject: func(t *injection) error { return t.noteStore(t.Fleet.RegisterStore(t.ctx)) },
 	},
 	{
 		use:    "busy STORE",
 		flags:  "undo",
-		short:  "Let a store report that it is busy: PD sends it no new peers",
+		short:  "Make a store report as busy, so that PD sends it no new peers",
 		inject: func(t *injection) error { return t.Fleet.SetStoreBusy(t.store, !t.Undo) },
 	},
 	{
 		use:   "load FRACTION",
-		short: "Let clients take this fraction of what all stores can do; 0.03 at first",
+		short: "Set the client load as a fraction of capacity (initially 0.03)",
 		inject: func(t *injection) error {
 			t.Fleet.SetClientLoad(t.fraction)
 			return nil
@@ -51,7 +51,7 @@ var faults = []fault{
 	{
 		use:   "ignore-operators [STORE]",
 		flags: "undo",
-		short: "Let the leaders on a store, or on all, ignore PD's operators",
+		short: "Make the leaders on one store or all stores ignore operators",
 		inject: func(t *injection) error {
 			t.Fleet.IgnoreOperators(t.store, !t.Undo)
 			return nil
@@ -61,29 +61,29 @@ var faults = []fault{
 	// Disks
 	{
 		use:    "fill STORE FRACTION",
-		short:  "Let a store report this fraction of its disk as used; 0 for what its Regions take",
+		short:  "Set the reported disk usage of a store; 0 restores the real one",
 		inject: func(t *injection) error { return t.Fleet.FillStore(t.store, t.fraction) },
 	},
 	{
 		use:    "full-disk STORE",
 		flags:  "undo",
-		short:  "Fill a store's disk up: its process ends at every start",
+		short:  "Fill a store's disk, so that the store fails to start",
 		inject: func(t *injection) error { return t.Fleet.SetDiskFull(t.store, !t.Undo) },
 	},
 	{
 		use:    "hang-disk STORE",
 		flags:  "undo",
-		short:  "Let a store's disk hang: it stays Up for a minute, changes nothing, and then ends",
+		short:  "Hang a store's disk; the store stays Up for a minute, then exits",
 		inject: func(t *injection) error { return t.Fleet.HangDisk(t.store, !t.Undo) },
 	},
 	{
 		use:    "damage-log STORE...",
-		short:  "Take away the newest file of a store's Raft log, as a power cut can",
+		short:  "Delete a store's newest Raft log file, as a power failure can",
 		inject: func(t *injection) error { return t.Fleet.DamageLog(t.store) },
 	},
 	{
 		use:    "new-disk STORE",
-		short:  "Replace a store's disk by an empty one: its data is gone, its address stays",
+		short:  "Replace a store's disk with an empty one, keeping its address",
 		inject: func(t *injection) error { return t.noteStore(t.Fleet.ReplaceDisk(t.ctx, t.store)) },
 	},
 
@@ -91,23 +91,23 @@ var faults = []fault{
 	{
 		use:    "orphan",
 		flags:  "count store region replace learner alive",
-		short:  "Give Regions a peer on a store id that PD does not know",
+		short:  "Add peers on a store that PD has no record of",
 		inject: func(t *injection) error { return t.noteRegions(t.Fleet.AddOrphanPeers(t.ctx, t.Orphan, t.Count)) },
 	},
 	{
 		use:    "lose-majority STORE",
 		flags:  "count",
-		short:  "Destroy most peers of Regions, but for the one on STORE, while all stores run",
+		short:  "Destroy a majority of a Region's peers, keeping the one on STORE",
 		inject: func(t *injection) error { return t.noteRegions(t.Fleet.LoseMajority(t.store, t.Count)) },
 	},
 	{
 		use:    "pending REGION STORE",
-		short:  "Let a Region's peer wait for a snapshot that never comes",
+		short:  "Make a peer wait forever for a snapshot",
 		inject: func(t *injection) error { return t.Fleet.MakePeerPending(t.region, t.store) },
 	},
 	{
 		use:    "down-peer REGION STORE",
-		short:  "Silence a Region's peer on a store that runs",
+		short:  "Make a peer unresponsive while its store keeps running",
 		inject: func(t *injection) error { return t.Fleet.MakePeerDown(t.region, t.store) },
 	},
 	{
@@ -134,52 +134,52 @@ var faults = []fault{
 	},
 	{
 		use:    "pd-start MEMBER",
-		short:  "Start a killed PD member again",
+		short:  "Start a stopped PD member",
 		inject: func(t *injection) error { return t.PD.StartMember(t.ctx, t.text) },
 	},
 	{
 		use:    "pd-leader [MEMBER]",
-		short:  "Move PD's leadership to a member, or to any other",
+		short:  "Transfer the PD leadership to MEMBER, or to any other member",
 		inject: func(t *injection) error { return t.PD.TransferLeader(t.ctx, t.text) },
 	},
 
 	// Hosts
 	{
 		use:    "host-down HOST",
-		short:  "Cut the power of a host: its processes and its SSH server are gone",
+		short:  "Power off a host, including its processes and SSH server",
 		inject: func(t *injection) error { return t.host.Down() },
 	},
 	{
 		use:    "host-up HOST",
-		short:  "Boot a host; its enabled units start",
+		short:  "Boot a host and start its enabled units",
 		inject: func(t *injection) error { return t.host.Up() },
 	},
 	{
 		use:    "ssh-hang HOST",
 		flags:  "undo",
-		short:  "Let a host accept SSH connections and say nothing",
+		short:  "Make a host accept SSH connections but never respond",
 		inject: func(t *injection) error { return t.host.HangSSH(!t.Undo) },
 	},
 	{
 		use:    "ssh-cut-next HOST",
-		short:  "Break the SSH connection when the next command has ended, so that its result is lost",
+		short:  "Drop the SSH connection after the next command, losing its result",
 		inject: func(t *injection) error { return t.host.CutNextCommand() },
 	},
 	{
 		use:    "ssh-new-key HOST",
-		short:  "Give a host another SSH key, as a new installation does",
+		short:  "Change the SSH host key, as a reinstallation does",
 		inject: func(t *injection) error { return t.host.ChangeKey() },
 	},
 	{
 		use:    "sudo-password HOST",
 		flags:  "undo",
-		short:  "Let sudo on a host ask for a password",
+		short:  "Make sudo on a host require a password",
 		inject: func(t *injection) error { return t.host.RequireSudoPassword(!t.Undo) },
 	},
 	{
 		use:    "sudo-slow HOST",
 		flags:  "takes",
-		short:  "Let each sudo take long, as where a host does not know its own name",
+		short:  "Delay sudo, as on a host that cannot resolve its own name",
 		inject: func(t *injection) error { return t.host.SlowSudo(t.Takes) },
 	},
 }

@@ -88,7 +88,7 @@ func (h *Host) boot() error {
 		return err
 	}
 	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil {
-		return errors.Join(errors.New("its first process has not come up"), first.Wait())
+		return errors.Join(errors.New("the init process did not start"), first.Wait())
 	}
 	h.initCmd, h.initStdin = first, life
 	h.pid.Store(int64(first.Process.Pid))

@@ -111,7 +111,7 @@ func (m rewriter) rewriteHost(node *yaml.Node, key string) error {
 	node.Value = m.host(int(ip.As4()[3]))
 
 	if other := cmp.Or(m.originalHosts[key+node.Value], old); other != old {
-		return fmt.Errorf("hosts %s and %s: they must differ in the last number of their address", other, old)
+		return fmt.Errorf("hosts %s and %s: the last octets of their addresses must differ", other, old)
 	}
 
 	m.originalHosts[key+node.Value] = old

@@ -33,7 +33,7 @@ func FreeHosts(count int, host func(int) string, used []string) ([]string, error
 	}
 
 	if count < 1 || count > len(free) {
-		return nil, fmt.Errorf("%d new stores, want 1 to %d", count, len(free))
+		return nil, fmt.Errorf("cannot add %d stores: the number must be from 1 to %d", count, len(free))
 	}
 
 	return free[:count], nil

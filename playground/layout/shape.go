@@ -35,15 +35,15 @@ func (s Shape) Validate() error {
 
 	switch {
 	case s.PD != 1 && s.PD != 3:
-		return fmt.Errorf("%d PD members, want 1 or 3", s.PD)
+		return fmt.Errorf("invalid number of PD members %d: must be 1 or 3", s.PD)
 	case s.TiKV < 1 || s.TiKV > maxTiKV:
-		return fmt.Errorf("%d TiKV stores, want 1 to %d", s.TiKV, maxTiKV)
+		return fmt.Errorf("invalid number of TiKV stores %d: must be from 1 to %d", s.TiKV, maxTiKV)
 	case s.TiFlash < 0 || s.TiFlash > maxTiFlash:
-		return fmt.Errorf("%d TiFlash stores, want 0 to %d", s.TiFlash, maxTiFlash)
+		return fmt.Errorf("invalid number of TiFlash stores %d: must be from 0 to %d", s.TiFlash, maxTiFlash)
 	case s.Zones < 0:
-		return fmt.Errorf("%d zones, want 0 or more", s.Zones)
+		return fmt.Errorf("invalid number of zones %d: must not be negative", s.Zones)
 	case s.Replicas < 1 || s.Replicas > s.TiKV:
-		return fmt.Errorf("%d replicas on %d TiKV stores", s.Replicas, s.TiKV)
+		return fmt.Errorf("invalid number of replicas %d: must be from 1 to the number of TiKV stores (%d)", s.Replicas, s.TiKV)
 	}
 
 	return nil

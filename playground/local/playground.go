@@ -59,15 +59,15 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&c.Shape.TiKV, "stores", 5, "`number` of TiKV stores")
 	flags.IntVar(&c.Shape.TiFlash, "tiflash", 1, "`number` of TiFlash stores")
 	flags.IntVar(&c.Shape.Zones, "zones", 3, "`number` of zones; 0 for no zone label")
-	flags.IntVar(&c.Shape.Replicas, "replicas", 3, "`voters` of each Region (PD's max-replicas)")
+	flags.IntVar(&c.Shape.Replicas, "replicas", 3, "`number` of voters per Region (PD's max-replicas)")
 	flags.IntVar(&c.Shape.PD, "pd-count", 1, "`number` of PD members, 1 or 3")
-	flags.BoolVar(&c.Hosts, "hosts", true, "give the stores hosts with SSH; false for a large cluster")
-	flags.StringVar(&c.TopologyFile, "topology", "", "take all of the above from the tiup topology in this `file`")
+	flags.BoolVar(&c.Hosts, "hosts", true, "simulate hosts with SSH; disable for a large cluster")
+	flags.StringVar(&c.TopologyFile, "topology", "", "read the layout from a tiup topology `file` instead of the flags above")
 	flags.IntVar(&c.Regions, "regions", 2000, "`number` of Regions")
-	flags.Var((*size)(&c.RegionSize), "region-size", "of each Region")
-	flags.Var((*size)(&c.Capacity), "capacity", "of each store's disk")
-	flags.Float64Var(&c.Speed, "speed", 1, "`factor` by which heartbeats, operators and snapshots are faster")
-	flags.Float64Var(&c.StoreLimit, "store-limit", 0, "`peers` that each store may add in a minute; 0 for PD's default")
+	flags.Var((*size)(&c.RegionSize), "region-size", "size of each Region")
+	flags.Var((*size)(&c.Capacity), "capacity", "disk capacity of each store")
+	flags.Float64Var(&c.Speed, "speed", 1, "speed up heartbeats, operators and snapshots by this `factor`")
+	flags.Float64Var(&c.StoreLimit, "store-limit", 0, "`number` of peers that each store may add per minute; 0 for PD's default")
 	flags.StringVar(&c.PDBinary, "pd-server", "", "run this pd-server `file` instead of the embedded PD")
 }
 
@@ -80,7 +80,7 @@ func (s *size) Type() string   { return "size" }
 func (s *size) Set(text string) error {
 	bytes, err := units.RAMInBytes(text)
 	if err != nil || bytes < units.MiB {
-		return errors.New("want a size from 1MiB on, such as 96MiB or 2TiB")
+		return errors.New("must be at least 1MiB, such as 96MiB or 2TiB")
 	}
 
 	*s = size(bytes)
@@ -168,7 +168,7 @@ func (p *Playground) writeTopology(isolated bool) (err error) {
 
 	switch {
 	case p.cfg.TopologyFile != "" && p.cfg.Hosts && !isolated:
-		err = errors.New("its hosts need file systems of their own, and this machine allows no namespaces")
+		err = errors.New("the hosts need separate file systems, but this machine does not allow namespaces")
 	case p.cfg.TopologyFile != "":
 		text, err = layout.Adopt(p.cfg.TopologyFile, p.Network.Host, hosts.SharedDir(p.cfg.Dir))
 	case isolated:

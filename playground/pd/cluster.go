@@ -156,7 +156,7 @@ func (c *Cluster) StopMember(name string) error {
 	c.mu.Unlock()
 
 	if m == nil {
-		return fmt.Errorf("stop PD member %q: none of that name runs", name)
+		return fmt.Errorf("stop PD member %q: no such member is running", name)
 	}
 
 	return m.kill()
@@ -197,6 +197,6 @@ func runWithTimeout(limit time.Duration, end func() error) error {
 	case err := <-done:
 		return err
 	case <-time.After(limit):
-		return fmt.Errorf("close PD: not finished after %v", limit)
+		return fmt.Errorf("close PD: timed out after %v", limit)
 	}
 }

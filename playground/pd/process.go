@@ -38,7 +38,7 @@ func startProcess(binary string, e endpoint, ended func(error)) (*process, error
 		started <- err
 		if err == nil {
 			_ = cmd.Wait() // the result is in cmd.ProcessState
-			ended(fmt.Errorf("%s ended with %s: %.500s\nhint: read %s", binary, cmd.ProcessState, &output, e.logFile))
+			ended(fmt.Errorf("%s exited with %s: %.500s\nhint: read %s", binary, cmd.ProcessState, &output, e.logFile))
 		}
 	}()
 

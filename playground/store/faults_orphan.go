@@ -26,7 +26,7 @@ type Orphan struct {
 // the peers from heartbeats.
 func (f *Fleet) AddOrphanPeers(ctx context.Context, o Orphan, count int) ([]uint64, error) {
 	if s, _ := f.Store(o.Store); o.Store == 0 || s.Running {
-		return nil, fmt.Errorf("make orphan peers: %d is no id of a store that is gone", o.Store)
+		return nil, fmt.Errorf("add orphan peers: %d is not the ID of an unknown or stopped store", o.Store)
 	}
 
 	var ids []uint64
@@ -48,7 +48,7 @@ func (f *Fleet) AddOrphanPeers(ctx context.Context, o Orphan, count int) ([]uint
 		})
 
 		if r == nil {
-			return ids, fmt.Errorf("make orphan peers: only %d of %d Regions could take one", len(ids), count)
+			return ids, fmt.Errorf("add orphan peers: only %d of %d Regions are suitable", len(ids), count)
 		}
 
 		ids = append(ids, r.id)

@@ -35,7 +35,7 @@ func (f *Fleet) LoseMajority(store uint64, count int) ([]uint64, error) {
 	}
 
 	if len(ids) == 0 {
-		return nil, errors.New("lose majority: no such Region has one")
+		return nil, errors.New("destroy majority: no matching Region has a majority")
 	}
 
 	return ids, nil
@@ -59,7 +59,7 @@ func (f *Fleet) onPeer(regionID, store uint64, change func(*peer)) error {
 	return f.onRegion(regionID, func(m *sim, r *region) error {
 		at := peerOnStore(r.peers, store)
 		if at < 0 {
-			return fmt.Errorf("find peer of Region %d on store %d: there is none", regionID, store)
+			return fmt.Errorf("find peer of Region %d on store %d: no such peer", regionID, store)
 		}
 
 		change(&r.peers[at])
@@ -124,7 +124,7 @@ func (f *Fleet) HoldJointState(ctx context.Context, id uint64) error {
 		}
 
 		if target == nil || !m.canCommit(r) || isJoint(r.peers) {
-			return fmt.Errorf("hold Region %d in a joint state: it needs a majority, and a running TiKV store without a peer of it", id)
+			return fmt.Errorf("hold Region %d in a joint state: it needs a majority, and a running TiKV store that has no peer of the Region", id)
 		}
 		next := slices.Clone(r.peers)
 		if at := m.findReplaceablePeer(r, Orphan{}); at >= 0 {

@@ -18,7 +18,7 @@ const pollInterval = 5 * time.Millisecond
 func await(what string, done func() bool) error {
 	for deadline := time.Now().Add(hostTimeout); !done(); time.Sleep(pollInterval) {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("wait for %s: it has not come after %v", what, hostTimeout)
+			return fmt.Errorf("wait for %s: timed out after %v", what, hostTimeout)
 		}
 	}
 
@@ -41,7 +41,7 @@ func (f *Fleet) StopStore(id uint64) error {
 		return err
 	}
 
-	return await("the end of the store's process", func() bool { return f.process(id) == nil })
+	return await("the store to exit", func() bool { return f.process(id) == nil })
 }
 
 // StartStore restarts a stopped store with its previous state. The store registers with PD (PutStore),
@@ -92,7 +92,7 @@ func (f *Fleet) usableStore(id uint64) (found *simStore, err error) {
 func (f *Fleet) awaitStart(s *simStore, refused int) error {
 	began := time.Now()
 
-	return await("the start of the store's process", func() bool {
+	return await("the store to start", func() bool {
 		now := f.state(s)
 		return now.Running || now.Refused > refused || time.Since(began) > rpcTimeout && f.process(s.id) != nil
 	})
@@ -169,7 +169,7 @@ func (f *Fleet) ChangeAddress(id uint64, host string) error {
 	}
 
 	if f.state(s).Engine != TiKV {
-		return fmt.Errorf("give store %d another address: it is no TiKV", id)
+		return fmt.Errorf("change the address of store %d: not a TiKV store", id)
 	}
 
 	if err := f.StopStore(id); err != nil {

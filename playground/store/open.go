@@ -48,7 +48,7 @@ func (f *Fleet) open(ctx context.Context) error {
 func (f *Fleet) allocStore(ctx context.Context, spec Spec) (s *simStore, err error) {
 	id, err := f.pd.allocID(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("get a store id: %w", err)
+		return nil, fmt.Errorf("allocate a store ID: %w", err)
 	}
 
 	spec.Engine = cmp.Or(spec.Engine, TiKV)

@@ -137,7 +137,7 @@ func (c *pdClient) currentLeader() (leaderConn, error) {
 	defer c.mu.Unlock()
 
 	if c.leader.PDClient == nil {
-		return leaderConn{}, errors.New("find PD leader: no member names one")
+		return leaderConn{}, errors.New("find PD leader: no member reports a leader")
 	}
 
 	return c.leader, nil
