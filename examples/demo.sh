@@ -23,49 +23,52 @@ refused() {
 }
 regions() { ebb display "$topology" -N "$1" --jq '.nodes[0].store.regions'; }
 
-say "A real PD with five TiKV stores in three zones and one TiFlash store."
+say "Start a cluster: a real PD, five simulated TiKV stores in three zones, and TiFlash."
 ebb playground --name demo --dir "$home/demo" --background --stores 5 --tiflash 1 --zones 3 \
-  --regions 500 --store-limit 600 --speed 10 -o json >"$home/demo.json"
+  --regions 500 --store-limit 600 --speed 10 >/dev/null
 cd "$home/demo"
 topology=topology.yaml
-tikv=$(ebb display "$topology" --jq '.nodes[] | select(.role == "tikv") | .id')
+tikv=$(ebb display "$topology" -R tikv -r --jq '.nodes[].id')
 a=$(sed -n 4p <<<"$tikv") b=$(sed -n 5p <<<"$tikv") c=$(sed -n 3p <<<"$tikv")
-flash=$(ebb display "$topology" --jq '.nodes[] | select(.role == "tiflash") | .id')
-a=${a//\"/} b=${b//\"/} c=${c//\"/} flash=${flash//\"/}
+flash=$(ebb display "$topology" -R tiflash -r --jq '.nodes[].id')
+# Read the cluster ID while all stores run. ebb display logs in to the host of a dead store, and would add
+# the host key to the user's own known_hosts.
+id=$(ebb display "$topology" --jq .cluster.id)
 ssh=(-i ssh/id_ed25519 --known-hosts ssh/known_hosts)
 run ebb display "$topology"
 
-say "Scale in the only TiFlash store? Refused: tables have a replica on it."
+say "ebb refuses to scale in the only TiFlash store, because tables have a replica on it."
 refused 3 ebb scale-in "$topology" -N "$flash" --yes
 
 say "Scale in a TiKV store."
 before=$(regions "$a")
 run ebb scale-in "$topology" -N "$a" --yes
 
-say "Is it stuck? What sets its speed?"
+say "Find out whether the scale-in is stuck, and what limits its speed."
 while [ "$(regions "$a")" -gt $((before * 3 / 4)) ]; do sleep 0.2; done
 run ebb diagnose "$topology"
 
-say "Cancel it, with half of its Regions moved."
+say "Cancel the scale-in after half of the Regions have migrated."
 while [ "$(regions "$a")" -gt $((before / 2)) ]; do sleep 0.2; done
 run ebb display "$topology" -N "$a"
 run ebb cancel-offline "$topology" -N "$a" --yes
 run ebb display "$topology" -N "$a"
 
-say "Scale in another store, and wait until it is done."
+say "Scale in another store, and wait until it is Tombstone."
 run ebb scale-in "$topology" -N "$b" --wait --yes
 
-say "Delete its service and its data, over SSH."
+say "Prune the store: delete its service and its data over SSH."
 run ebb prune "$topology" -N "$b" "${ssh[@]}" --yes
 
-say "A store dies."
+say "Kill a store, and wait 20 seconds until PD reports it as Disconnected."
 run ebb playground fault --name demo stop "$c"
-sleep 22 # PD calls a store Disconnected after 20 seconds
+sleep 22
 
-say "Remove the dead store: every Region is checked, and the host is fenced first."
-id=$(ebb display "$topology" --jq .cluster.id)
+say "Remove the dead store. ebb checks every Region and fences the store first."
 run ebb force-remove "$topology" -N "$c" "${ssh[@]}" --yes --cluster-id "$id"
+
+say "Show the cluster and the history of changes."
 run ebb display "$topology"
 run ebb audit "$topology"
 
-say "Done. The cluster is removed from this machine."
+say "Done. Stopping the cluster and deleting its files."

@@ -1,5 +1,5 @@
-# What stops a scale-in, the worst cause first: how many Regions it stops, and the next
-# command. Causes that only set the speed are left out.
+# The causes that block a scale-in, the most serious first, with the number of blocked
+# Regions and the next command. Causes that only limit the speed are omitted.
 #
 #   $ ebb diagnose prod --jq "$(cat causes.jq)"
 .causes[]

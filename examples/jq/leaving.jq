@@ -1,4 +1,5 @@
-# What is left on stores that are being scaled in. null means "not known yet".
+# The remaining Regions and leaders on stores that are being scaled in.
+# null means "not known yet".
 #
 #   $ ebb display prod --jq "$(cat leaving.jq)"
 .nodes[]

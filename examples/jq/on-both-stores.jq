@@ -1,5 +1,5 @@
-# Regions with voters on both of two stores. If both stores are lost, so is the majority.
-# To check all Regions for that: ebb check prod -N 1,2 --lost
+# Regions with voters on both of two stores. With three replicas, these Regions become
+# unavailable if both stores fail. For a complete check: ebb check prod -N 1,2 --lost
 #
 #   $ ebb region prod --arg a 1 --arg b 2 --jq "$(cat on-both-stores.jq)"
 ($a | tonumber) as $a | ($b | tonumber) as $b

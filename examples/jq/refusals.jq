@@ -1,4 +1,4 @@
-# Why stores cannot be scaled in, and what to do. Prints nothing if they can.
+# Why stores cannot be scaled in, and the fix. Prints nothing if all checks pass.
 #
 #   $ ebb check prod -N 1,2,3 --jq "$(cat refusals.jq)"
 .leave.findings[]

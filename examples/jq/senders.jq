@@ -1,5 +1,5 @@
-# Which stores lead the Regions of a store that is being scaled in. Leaders send the
-# snapshots, so a store with many of them limits the speed.
+# The stores that lead the Regions of a store that is being scaled in. Leaders send the
+# snapshots, so a store with many leaders limits the speed.
 #
 #   $ ebb region prod --store 4 --jq "$(cat senders.jq)"
 reduce .regions[] as $r ({}; .["\($r.leader.store_id // 0)"] += 1)

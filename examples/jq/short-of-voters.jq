@@ -1,7 +1,7 @@
-# Regions with fewer voters than max-replicas. PD adds the missing ones by itself; if the
-# list is the same minutes later, it cannot.
+# Regions with fewer voters than max-replicas. PD adds the missing voters automatically.
+# If the list does not shrink within minutes, PD is unable to add them.
 #
-# Dead voters are counted. ebb diagnose names the Regions that have no majority left.
+# Dead voters are counted. ebb diagnose lists the Regions that have lost their majority.
 #
 #   $ ebb region prod --arg want 3 --jq "$(cat short-of-voters.jq)"
 ($want | tonumber) as $want

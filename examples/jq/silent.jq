@@ -1,4 +1,4 @@
-# Stores that have sent no heartbeat for 20 seconds. Healthy ones send one every 10.
+# Stores that have sent no heartbeat for 20 seconds. The normal interval is 10 seconds.
 #
 #   $ ebb display prod --jq "$(cat silent.jq)"
 .nodes[]

@@ -1,4 +1,4 @@
-# What has to move off a store: Regions, MiB, and how many of the Regions it leads.
+# The data that must migrate off a store: Regions, MiB and leaders.
 #
 #   $ ebb region prod --store 4 --arg store 4 --jq "$(cat to-move.jq)"
 ($store | tonumber) as $store

@@ -1,4 +1,5 @@
-# Versions in the cluster, with their stores. More than one: an upgrade is not finished.
+# Versions in the cluster, with their stores. Several versions indicate an
+# unfinished upgrade.
 #
 #   $ ebb store prod --jq "$(cat versions.jq)"
 [.stores[].store | select(.state_name != "Tombstone")]

@@ -1,4 +1,4 @@
-# How many voters each zone has, and how many leaders.
+# The number of voters and leaders in each zone.
 #
 #   $ ebb region prod --arg zones "$(ebb store prod --arg label zone --jq "$(cat zone-of-store.jq)")" --jq "$(cat voters-per-zone.jq)"
 ($zones | fromjson) as $zone

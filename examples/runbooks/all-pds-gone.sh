@@ -10,19 +10,20 @@ set -euo pipefail
 # Settings. Command-line options override them.
 cluster=(prod)                  # name of the tiup cluster; -t FILE names a topology instead
 backups=(--dir /var/lib/ebb)    # where ebb pd backup writes, or a copy of that directory
-ssh=()                          # such as (-i ~/.ssh/id_ed25519), if tiup's own key is not on this machine
+ssh=()                          # such as (-i ~/.ssh/id_ed25519), if tiup's key is not on this machine
 
 usage() {
   cat <<'TEXT'
 usage: all-pds-gone.sh [-n] [-y] [-t FILE | -c CLUSTER] [-d DIR] [-i KEY] [-k KNOWN_HOSTS]
 
   -n  dry run: show the backup and the steps, change nothing
-  -y  go on without questions
+  -y  do not ask for confirmation
   -t  topology.yaml or meta.yaml      -c  name of the tiup cluster (prod)
   -d  directory of the backups (/var/lib/ebb)
-  -i  key to log in with              -k  known_hosts file
+  -i  SSH private key                 -k  known_hosts file
 
-Exit status: that of the ebb command it stopped at (ebb help exit-codes), 0 when PD works.
+Exit status: 0 if PD was recovered. Otherwise, the status of the ebb command that
+failed (see ebb help exit-codes).
 TEXT
 }
 
@@ -56,7 +57,7 @@ stop() {
   exit "$status"
 }
 
-printf '=== 1. New PDs, with the metadata from the backup\n'
+printf '=== 1. Restore the backup into new PD members\n'
 restore=(pd restore "${cluster[@]}" "${backups[@]}" ${ssh[@]+"${ssh[@]}"})
 if [[ $dry ]]; then
   run "${restore[@]}" --dry-run
@@ -66,13 +67,13 @@ fi
 run "${restore[@]}" ${yes[@]+"${yes[@]}"}
 case $status in
   0) ;;
-  3) stop "PD is there, or its data is: read the lines above. If PD was restored just now: ebb pd resume ${cluster[*]}" ;;
-  *) stop "read the error above; run this again to go on" ;;
+  3) stop "the restore was refused; see the reason above. If you have just restored PD, run: ebb pd resume ${cluster[*]}" ;;
+  *) stop "fix the error above; to resume, run the same command again" ;;
 esac
 
-printf '\n=== 2. The stores come back, and PD schedules again\n'
+printf '\n=== 2. Wait for the stores, and resume scheduling\n'
 run pd resume "${cluster[@]}" ${yes[@]+"${yes[@]}"}
-[[ $status -eq 0 ]] || stop "PD works, but moves nothing yet. Bring back what is missing, then: ebb pd resume ${cluster[*]}"
+[[ $status -eq 0 ]] || stop "PD is running, but scheduling has not resumed. Fix the problems above, then run: ebb pd resume ${cluster[*]}"
 
 printf '\n=== Done.\n'
 ebb display "${cluster[@]}"

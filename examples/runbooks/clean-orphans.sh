@@ -11,11 +11,11 @@ usage() {
 usage: clean-orphans.sh [-n] [-y] [-t FILE | -c CLUSTER]
 
   -n  dry run: list and show the plan; change nothing
-  -y  do not ask before the removal (needed without a terminal)
+  -y  do not ask for confirmation (required without a terminal)
   -t  topology.yaml or meta.yaml      -c  name of the tiup cluster (prod)
 
-Exit status: 0 if no orphan is left; 3 if none of them is safe to remove; 8 if some are
-left; otherwise that of the ebb command that failed (ebb help exit-codes).
+Exit status: 0 if no orphan peers remain, 3 if none is safe to remove, 8 if some remain.
+Otherwise, the status of the ebb command that failed (see ebb help exit-codes).
 TEXT
 }
 
@@ -54,44 +54,44 @@ stop() {
 otherwise() {
   case $status in
     4) stop "correct the command above" ;;
-    5) stop "a check could not run: solve what it says, then run this again" ;;
-    6 | 130) stop "run this again to continue" ;;
-    9) stop "PD does not answer: solve this first" ;;
-    10) stop "another operation is running (ebb audit); run this again when it is done" ;;
-    *) stop "solve the error above, then run this again" ;;
+    5) stop "a check was inconclusive; follow its hint, then run this script again" ;;
+    6 | 130) stop "to resume, run the same command again" ;;
+    9) stop "PD is not responding; fix PD, then run this script again" ;;
+    10) stop "another operation is running (see ebb audit); retry when it has finished" ;;
+    *) stop "fix the error above, then run this script again" ;;
   esac
 }
 
-say "1. Which Regions have a peer on a removed store?"
+say "1. List the orphan peers."
 run orphans "${cluster[@]}"
 case $status in
   0)
-    say "None. Nothing to do."
+    say "No orphan peers found. Nothing to do."
     exit 0
     ;;
   3) ;;
   *) otherwise ;;
 esac
 
-say "2. Remove the orphans that are safe to remove."
+say "2. Remove the orphan peers that are safe to remove."
 run orphans apply "${cluster[@]}" ${go[@]+"${go[@]}"}
 case $status in
   0 | 8) ;;
-  3) stop "none is safe to remove now; run this again to see why" ;;
+  3) stop "none is safe to remove now; see the verdicts above" ;;
   *) otherwise ;;
 esac
 if [[ $dry ]]; then
-  say "Nothing was changed. Run this without -n to make these changes."
+  say "Nothing was changed. To apply these changes, run the script without -n."
   exit 0
 fi
 
 say "3. Check all Regions again."
 run orphans "${cluster[@]}"
 case $status in
-  0) say "No orphan is left." ;;
+  0) say "No orphan peers remain." ;;
   3)
     status=8
-    stop "some are left. WAIT and HOLD: run this again in five minutes. REFUSE: see ebb help orphans"
+    stop "some orphan peers remain. For WAIT and HOLD, retry in five minutes. For REFUSE, see ebb help orphans"
     ;;
   *) otherwise ;;
 esac

@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Removes stores whose hosts are lost for good: checks that every Region survives without
-# them, makes sure that they are stopped, removes them, and looks for orphan peers.
+# Removes stores whose hosts are permanently lost: checks that every Region survives without
+# them, makes sure that they are stopped, removes them, and searches for orphan peers.
 #
 # This cannot be undone. If the host can come back within hours, wait: after 30 minutes PD
-# replaces its replicas by itself. Or use ebb scale-in, which can be cancelled.
+# replaces its replicas automatically. Or use ebb scale-in, which can be cancelled.
 #
-# Stops at the first problem. Run it again with the same arguments to continue.
+# The script stops at the first problem. To resume, run the same command again.
 set -euo pipefail
 
 # Settings. Command-line options override them.
 cluster=(prod) # name of the tiup cluster; -t FILE names a topology instead
-ssh=()         # such as (-i ~/.ssh/id_ed25519), if tiup's own key is not on this machine
-fencing=()     # such as (--fence-hook ./fence_ipmilan.sh), to switch off hosts without SSH access
+ssh=()         # such as (-i ~/.ssh/id_ed25519), if tiup's key is not on this machine
+fencing=()     # such as (--fence-hook ./fence_ipmilan.sh), to power off hosts without SSH access
 
 usage() {
   cat <<'TEXT'
@@ -19,16 +19,18 @@ usage: dead-host.sh [-n] [-C CLUSTER_ID] [-t FILE | -c CLUSTER] [-i KEY] [-k KNO
                     [-H HOOK | -U] NODE...
 
   -n  dry run: check and show the plan; change nothing
-  -C  id of the cluster (ebb display CLUSTER --jq .cluster.id): do not ask. Otherwise you
-      type the address of each store, at a terminal.
+  -C  cluster ID (ebb display CLUSTER --jq .cluster.id); skips the confirmation.
+      Without -C, you confirm by typing the address of each store.
   -t  topology.yaml or meta.yaml      -c  name of the tiup cluster (prod)
-  -i  key to log in with              -k  known_hosts file
-  -H  program that switches a host off (protocol of pacemaker's fence agents)
+  -i  SSH private key                 -k  known_hosts file
+  -H  program that powers off a host (Pacemaker fence agent protocol)
   -U  the host is unreachable, and you are sure that it is off. A removed store that
-      starts again can answer with old data.
+      starts again can serve stale data.
 
-NODE is an ID of ebb display. Name all dead stores at once. Exit status: 0 if all stores
-are removed, otherwise that of the ebb command that failed (ebb help exit-codes).
+NODE is an ID from ebb display. Name all dead stores in one command.
+
+Exit status: 0 if all stores were removed. Otherwise, the status of the ebb command that
+failed (see ebb help exit-codes).
 TEXT
 }
 
@@ -71,25 +73,25 @@ stop() {
 # otherwise handles the exit statuses that have the same meaning in every step.
 otherwise() {
   case $status in
-    4) stop "correct the command above; the nodes are in: ebb display ${cluster[*]}" ;;
-    6 | 130) stop "nothing was changed; run this again to continue" ;;
-    8) stop "run this again to continue" ;;
-    9) stop "PD does not answer: solve this first" ;;
-    10) stop "another operation is running (ebb audit); run this again when it is done" ;;
-    *) stop "solve the error above, then run this again" ;;
+    4) stop "correct the command above; to list the nodes, run: ebb display ${cluster[*]}" ;;
+    6 | 130) stop "nothing was changed; to resume, run the same command again" ;;
+    8) stop "to resume, run the same command again" ;;
+    9) stop "PD is not responding; fix PD, then run this script again" ;;
+    10) stop "another operation is running (see ebb audit); retry when it has finished" ;;
+    *) stop "fix the error above, then run this script again" ;;
   esac
 }
 
-say "1. Does every Region survive without these stores?"
+say "1. Check that every Region survives without these stores."
 run check "${cluster[@]}" -N "$nodes" --lost
 case $status in
   0) ;;
-  3) stop "Regions would lose their majority: restore one of the hosts or its disk. These Regions, and what else can be done: ebb force-remove ${cluster[*]} -N $nodes --dry-run" ;;
-  5) stop "a check could not run: solve what it says, then run this again" ;;
+  3) stop "Regions would lose their majority. Recover one of the hosts or its disk. To list the Regions and other options, run: ebb force-remove ${cluster[*]} -N $nodes --dry-run" ;;
+  5) stop "a check was inconclusive; follow its hint, then run this script again" ;;
   *) otherwise ;;
 esac
 
-say "2. Make sure that they are stopped."
+say "2. Fence the stores."
 fence=(fence "${cluster[@]}" -N "$nodes" ${ssh[@]+"${ssh[@]}"} ${fencing[@]+"${fencing[@]}"})
 if [[ $dry ]]; then
   fence+=(--dry-run)
@@ -100,16 +102,16 @@ run "${fence[@]}"
 risk=()
 case $status in
   0) ;;
-  3) stop "a store runs, or its host answers: do what ebb says above. If the store has just died, run this again in 20 s" ;;
+  3) stop "a store is running, or its host responds; follow the hint above. If the store has just died, retry in 20 seconds" ;;
   5)
-    [[ $unfenced ]] || stop "the host is unreachable: switch it off with -H HOOK, or make sure that it is off and pass -U"
-    echo "continuing, because -U says that the host is off"
+    [[ $unfenced ]] || stop "the host is unreachable: power it off with -H HOOK, or make sure that it is off and pass -U"
+    echo "continuing, because -U confirms that the host is off"
     risk=(--accept-risk unfenced)
     ;;
   *) otherwise ;;
 esac
 
-say "3. Remove them."
+say "3. Remove the stores."
 remove=(force-remove "${cluster[@]}" -N "$nodes" ${ssh[@]+"${ssh[@]}"} ${fencing[@]+"${fencing[@]}"} ${risk[@]+"${risk[@]}"})
 if [[ $dry ]]; then
   remove+=(--dry-run)
@@ -119,23 +121,23 @@ fi
 run "${remove[@]}"
 case $status in
   0) ;;
-  3) stop "no store was removed; solve what the checks say, then run this again" ;;
-  5) stop "no store was removed: a check could not run; solve what it says, then run this again" ;;
-  7) stop "the stores are removed, and PD is still replacing their replicas; run this again to follow it" ;;
+  3) stop "no store was removed; fix the failed checks, then run this script again" ;;
+  5) stop "no store was removed, because a check was inconclusive; follow its hint, then run this script again" ;;
+  7) stop "the stores were removed, and PD is still replacing their replicas; to resume, run the same command again" ;;
   *) otherwise ;;
 esac
 
-say "4. Are there orphan peers?"
+say "4. Search for orphan peers."
 run orphans "${cluster[@]}"
 case $status in
   0) ;;
   3) [[ $dry ]] || stop "remove the orphan peers with clean-orphans.sh" ;;
-  5) stop "run this again in five minutes: ebb orphans ${cluster[*]}" ;;
+  5) stop "the search was inconclusive; retry in five minutes: ebb orphans ${cluster[*]}" ;;
   *) otherwise ;;
 esac
 
 if [[ $dry ]]; then
-  say "Nothing was changed. Run this without -n to make these changes."
+  say "Nothing was changed. To apply these changes, run the script without -n."
 else
   say "Done."
   ebb display "${cluster[@]}"

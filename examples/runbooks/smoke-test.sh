@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Smoke test for CI: scales in, cancels and prunes a store of a playground, and tries what
-# must be refused. Checks exit statuses and JSON. Needs ebb and ebb-playground on PATH.
+# Smoke test for CI: scales in, cancels and prunes a store of a playground, and verifies
+# the refusals. Checks exit statuses and JSON. Needs ebb and ebb-playground on PATH.
 set -euo pipefail
 
 # Settings.
-name=smoke-$$                    # of the playground, so that several can run at once
+name=smoke-$$                    # playground name; unique, so that tests can run concurrently
 shape=(--stores 4 --tiflash 1 --regions 100 --speed 10 --store-limit 10000)
 
 usage() {
@@ -67,7 +67,7 @@ if [[ ! $dry ]]; then
   leaver=$(ebb display -t "$topology" -R tikv -r --jq '.nodes[-1].id')
 fi
 
-# Look at the cluster.
+# Inspect the cluster.
 expect 0 '4' ebb display -t "$topology" --jq '[.nodes[] | select(.role == "tikv" and .status == "Up")] | length'
 expect 0 '100' ebb region -t "$topology" --jq '[.regions[].id] | length'
 expect 0 '' ebb orphans -t "$topology" -o json

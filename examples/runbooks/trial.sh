@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tries ebb on real TiKV stores, and saves a report to send in. This is for a cluster
-# that is deployed for it and destroyed afterwards: stores are scaled in, killed and
-# deleted. After each step, all rows that were written before are read again. It takes ten
+# Tests ebb on real TiKV stores, and saves a report that you can submit. Run it only on a
+# disposable cluster: it scales in, kills and deletes stores. After each step, it
+# verifies all rows written so far. It takes ten
 # minutes, or half an hour when PD waits for a dead store.
 #
 # It needs six TiKV stores or more, without TLS. They can be on one machine:
@@ -19,7 +19,7 @@
 #     - {host: 10.0.1.1, port: 20160, status_port: 20180}
 #     - {host: 10.0.1.1, port: 20161, status_port: 20181}
 #
-# tiup playground is not enough: its stores are no services, which ebb could stop.
+# tiup playground is not enough: its stores are not systemd services, so ebb cannot stop them.
 set -euo pipefail
 
 # Settings.
@@ -32,12 +32,14 @@ usage: trial.sh [-n] CLUSTER [MYSQL OPTION...]
 
   -n  dry run: check the cluster, change nothing
 
-CLUSTER is its name in tiup. The options are for the mysql client: -h HOST -P 4000 -u root;
-a password goes into MYSQL_PWD. Needs ebb, tiup and mysql on PATH.
+CLUSTER is the name of a tiup cluster. The options are passed to the mysql client, such as
+-h HOST -P 4000 -u root. Put the password in MYSQL_PWD. Needs ebb, tiup and mysql on PATH.
 
-Exit status: 0 when every step passed; 1 when rows were lost, or tiup or mysql failed; else
-that of the ebb command that failed. The report has versions, times and what ebb printed,
-with the addresses of hosts. It has no rows and no passwords.
+Exit status: 0 if every step passed. 1 if rows were lost, or tiup or mysql failed.
+Otherwise, the status of the ebb command that failed.
+
+The report contains versions, timings and ebb's output, including host addresses. It
+contains no rows or passwords.
 TEXT
 }
 
@@ -65,7 +67,7 @@ refuse() {
 fail() {
   say "FAILED  $1"
   ebb diagnose "$cluster" -o json >>"$report" 2>&1 </dev/null || true
-  echo "Please send in $report" >&2
+  echo "Please submit $report" >&2
   exit "${2:-1}"
 }
 
@@ -105,7 +107,7 @@ write_rows() {
 read_rows() {
   local good
   good=$(sql 'SELECT COUNT(*) FROM ebb_trial.t WHERE v = REPEAT(SHA2(id, 256), 8)') || fail "$1: cannot read rows"
-  [[ $good == "$written" ]] || fail "$1: only $good of $written rows are as they were written"
+  [[ $good == "$written" ]] || fail "$1: only $good of $written rows are intact"
   write_rows "$1"
 }
 
@@ -129,21 +131,21 @@ kill_store() {
 up=$(ask '.nodes[] | select(.role == "tikv" and .store.state == "Up") | .id') || exit $?
 mapfile -t up <<<"$up"
 [[ ${#up[@]} -ge 6 ]] || refuse "the trial needs 6 TiKV stores that are Up, $cluster has ${#up[@]}"
-[[ ${#up[@]} -le 12 ]] || refuse "$cluster has ${#up[@]} TiKV stores, too many for a cluster to throw away"
+[[ ${#up[@]} -le 12 ]] || refuse "$cluster has ${#up[@]} TiKV stores, too many for a disposable cluster"
 databases=$(sql "SELECT schema_name FROM information_schema.schemata WHERE LOWER(schema_name) NOT IN ('ebb_trial',
   'information_schema', 'inspection_schema', 'metrics_schema', 'mysql', 'performance_schema', 'sys', 'test', 'workload_schema')") ||
-  refuse "mysql cannot read from TiDB; name it with -h, -P and -u"
+  refuse "mysql cannot read from TiDB; specify the server with -h, -P and -u"
 known=$(sql 'SELECT address FROM information_schema.tikv_store_status') || refuse "mysql cannot read the stores"
 for store in $(ask '.nodes[] | select(.role == "tikv" and .store.state == "Up") | .store.address'); do
   grep -qxF -- "$store" <<<"$known" || refuse "mysql is connected to another cluster: it does not have $store"
 done
-[[ -z $databases ]] || refuse "$cluster has databases of its own: ${databases//$'\n'/, }"
+[[ -z $databases ]] || refuse "$cluster contains user databases: ${databases//$'\n'/, }"
 leaver=${up[-1]} cancelled=${up[-2]} dead=${up[-3]} removed=${up[-4]}
 cat <<TEXT
 The trial will
   scale in $leaver, and delete its data
-  scale in $cancelled, and cancel that
-  kill $dead and $removed for good, and remove them
+  scale in $cancelled, and cancel the scale-in
+  permanently kill $dead and $removed, and remove them
 TEXT
 [[ -z $dry ]] || exit 0
 printf 'Type the name of the cluster to destroy these stores: '
@@ -162,10 +164,10 @@ for _ in {1..10}; do write_rows "first rows"; done
 
 step "scale in $leaver" scale-in "$cluster" -N "$leaver" --wait --timeout "$timeout" --yes
 step "start to scale in $cancelled" scale-in "$cluster" -N "$cancelled" --yes
-step "cancel that" cancel-offline "$cluster" -N "$cancelled" --yes
+step "cancel the scale-in of $cancelled" cancel-offline "$cluster" -N "$cancelled" --yes
 
 kill_store "$dead"
-step "remove the dead $dead" force-remove "$cluster" -N "$dead" --timeout "$timeout" --yes --cluster-id "$id"
+step "remove the dead store $dead" force-remove "$cluster" -N "$dead" --timeout "$timeout" --yes --cluster-id "$id"
 
 # PD's unsafe recovery makes a dead store Tombstone immediately. This leaves orphan peers, but no Region
 # loses its majority.
@@ -186,4 +188,4 @@ tombstones=$(ask '[.nodes[] | select(.in_topology and .store.state == "Tombstone
 step "prune $tombstones" prune "$cluster" -N "$tombstones" --yes
 run display "$cluster"
 sql 'DROP DATABASE ebb_trial'
-say "Every step passed, and all $written rows were there. Please send in $report"
+say "Every step passed, and all $written rows are intact. Please submit $report"

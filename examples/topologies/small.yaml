@@ -1,7 +1,7 @@
 # The smallest cluster in which a store can be scaled in: four TiKV stores for three
 # replicas. With three stores, ebb scale-in refuses.
 global:
-  user: tidb # logs in to the hosts, and has sudo without a password
+  user: tidb # the SSH user; needs passwordless sudo
   ssh_port: 22
   deploy_dir: /tidb-deploy # each instance has a directory here, such as tikv-20160
   data_dir: /tidb-data

@@ -1,5 +1,5 @@
-# A cluster with TLS. For a cluster by name (ebb display NAME), ebb finds the certificates
-# that tiup has made. With -t FILE you pass them:
+# A cluster with TLS. If you name a tiup cluster (ebb display NAME), ebb uses the
+# certificates that tiup generated. With -t FILE, pass them explicitly:
 #
 #   T=~/.tiup/storage/cluster/clusters/NAME/tls
 #   ebb display -t tls.yaml --cacert $T/ca.crt --cert $T/client.crt --key $T/client.pem

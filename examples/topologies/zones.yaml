@@ -2,8 +2,8 @@
 # Region in one zone. So the cluster survives the loss of a zone, but the last store of a
 # zone cannot be scaled in.
 #
-#   ebb check -t zones.yaml --zone zone=az-1          can all of az-1 be scaled in? no
-#   ebb check -t zones.yaml --zone zone=az-1 --lost   if it was lost now? nothing is lost
+#   ebb check -t zones.yaml --zone zone=az-1          refused: az-1 cannot be scaled in
+#   ebb check -t zones.yaml --zone zone=az-1 --lost   passes: all Regions survive without az-1
 global:
   user: tidb
   ssh_port: 22
