@@ -100,8 +100,8 @@ kube-e2e: deps ## run ebb kube against a real Kubernetes, TiDB Operator and PD
 	@echo "building Kubernetes and TiDB Operator: the first time takes about 15 minutes"
 	cd kube/e2e && go test -count=1 -v -timeout 60m .
 
-demo: build ## scale in stores of a local cluster, step by step
-	PATH="$(CURDIR)/$(BIN):$$PATH" bash examples/demo.sh
+demo: ebb playground ## scale in stores of a local cluster, step by step
+	@PATH="$(CURDIR)/$(BIN):$$PATH" bash examples/demo.sh
 
 bench: deps ## run the benchmarks of ebb and the playground (EBB_BENCH_REGIONS=N for the size of the large cluster)
 	go test -run xxx -bench . -benchmem ./...
@@ -130,7 +130,8 @@ golden: ## regenerate all expected output: tables, screens, help, schema, and th
 	go test ./cmd -short -parallel 12 -count=1 -update \
 		-run '^Test(Help|Schema|Tables|Moments|.*OnATerminal|WatchManyStores|Scripts)$$'
 
-readme: deps build ## rerun the demo for the transcript in both READMEs
+readme: ebb playground ## record a scale-in on a playground for the animation in both READMEs
+	@.ci/deps tmux jq termtosvg
 	PATH="$(CURDIR)/$(BIN):$$PATH" .ci/readme
 
 picture: deps build ## scale in stores of a playground for the picture in docs/reports.md
@@ -213,7 +214,7 @@ uninstall: ## remove the installed files
 	rm -rf $(DOCDIR)
 	rm -f $(MANDIR)/man1/ebb.1 $(MANDIR)/man1/ebb-*.1 $(MANDIR)/man7/ebb-*.7
 
-deps: ## install the Debian packages that are missing for the tests and the demo
+deps: ## install the Debian packages that are missing for the tests
 	@.ci/deps git jq tmux ssh sshd sudo curl prometheus promtool prometheus-alertmanager $(if $(RACE),gcc)
 
 help: ## list the targets

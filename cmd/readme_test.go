@@ -20,25 +20,27 @@ import (
 )
 
 // pages are the documents whose commands are run.
-var pages = []string{"../README.md", "../docs/*.md"}
+var pages = []string{"../README.md", "../docs/*.md", "../docs/guides/*.md"}
 
 // testedElsewhere maps the prefixes of commands that this test skips to the tests that run them.
 var testedElsewhere = map[string]string{
-	"make demo":      ".ci/run",
-	"make test":      ".ci/run",
-	"tmux":           "the shell",
-	"make install":   ".ci/package",
-	"make dist":      "make dist-test",
-	"sudo dpkg":      "make dist-test checks the package",
-	"sudo rpm":       "make dist-test checks the package",
-	"go install":     ".ci/package",
-	"cd /tmp/play":   "the shell",
-	"ebb playground": "example_quick_start in playground/e2e",
-	"mirror":         "make dist-test checks the archive",
-	"ebb pd restore": "example_all_pds_gone in playground/e2e",
-	"ebb pd defrag":  "TestPDDefragRecoversFullDatabase in playground/e2e",
-	"bin/pd-server":  "nothing: PD's own way, for one surviving data directory",
-	"pd-recover":     "nothing: as above",
+	"make demo":        ".ci/run",
+	"make test":        ".ci/run",
+	"tmux":             "the shell",
+	"make install":     ".ci/package",
+	"make dist":        "make dist-test",
+	"sudo dpkg":        "make dist-test checks the package",
+	"sudo rpm":         "make dist-test checks the package",
+	"go install":       ".ci/package",
+	"cd /tmp/play":     "the shell",
+	"ebb playground":   "example_quick_start in playground/e2e",
+	"mirror":           "make dist-test checks the archive",
+	"ebb pd restore":   "example_all_pds_gone in playground/e2e",
+	"ebb pd defrag":    "TestPDDefragRecoversFullDatabase in playground/e2e",
+	"bin/pd-server":    "nothing: PD's own way, for one surviving data directory",
+	"pd-recover":       "nothing: as above",
+	"ebb force-remove": "example_dead_host in playground/e2e",
+	"cluster ":         "nothing: tiup's own commands",
 }
 
 // TestReadme runs the commands in the documents, section by section, against the cluster that they
@@ -51,7 +53,7 @@ func TestReadme(t *testing.T) {
 			for line := range strings.Lines(body) {
 				command, ok := strings.CutPrefix(strings.TrimSpace(line), "$ ")
 				command = strings.TrimPrefix(command, "tiup ") // tiup ebb is ebb
-				command, _, _ = strings.Cut(strings.TrimPrefix(command, "nohup "), " >night.log")
+				command, _, _ = strings.Cut(strings.TrimPrefix(command, "nohup "), " >scale-in.log")
 				begins := func(with string) bool { return strings.HasPrefix(command, with) }
 				if ok && !slices.ContainsFunc(slices.Collect(maps.Keys(testedElsewhere)), begins) {
 					commands = append(commands, command)
@@ -65,8 +67,7 @@ func TestReadme(t *testing.T) {
 	}
 }
 
-// documents returns the pages by their path, without the transcript: it is the output
-// of the demo, which has a test of its own.
+// documents returns the pages by their path.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
 
@@ -83,22 +84,24 @@ func documents(t *testing.T) map[string]string {
 				t.Fatal(err)
 			}
 
-			texts[file] = regexp.MustCompile(`(?s)<!-- transcript -->.*<!-- /transcript -->`).ReplaceAllString(string(text),
-				"")
+			texts[file] = string(text)
 		}
 	}
 
 	return texts
 }
 
-// A command in a sentence or a table exists, with the flags that it is given.
+// A command in a sentence or a table exists, with the flags that it is given. The same goes for
+// force-remove in a code block, which TestReadme cannot run.
 func TestCommandsInText(t *testing.T) {
+	quoted := regexp.MustCompile("`(ebb [^`\n]*)`|\n\\$ (ebb force-remove .*)")
 	found := 0
 	for path, text := range documents(t) {
-		for _, m := range regexp.MustCompile("`(ebb [^`\n]*)`").FindAllStringSubmatch(text, -1) {
-			words, err := splitCommand(strings.ReplaceAll(m[1], "…", "1"))
+		for _, m := range quoted.FindAllStringSubmatch(text, -1) {
+			command := m[1] + m[2]
+			words, err := splitCommand(strings.ReplaceAll(command, "…", "1"))
 			if err != nil {
-				t.Errorf("%s: %s: %v", path, m[1], err)
+				t.Errorf("%s: %s: %v", path, command, err)
 				continue
 			}
 
