@@ -51,7 +51,7 @@ var adviceExemptions = []struct {
 	pattern *regexp.Regexp
 	reason  string
 }{
-	{regexp.MustCompile(`\b([Tt]hen|later|when Tombstone)\b[^.;]*COMMAND`), "it follows another step"},
+	{regexp.MustCompile(`\b([Tt]hen|later|once Tombstone)\b[^.;]*COMMAND`), "it follows another step"},
 	{regexp.MustCompile(`If it comes back: COMMAND`), "it is for the time when the host is reachable again"},
 	{regexp.MustCompile(`^hint: to go on: COMMAND`), "it repeats a command after its failure has been fixed"},
 	{regexp.MustCompile(`^Undo: COMMAND`), "it is for the time after the change"},

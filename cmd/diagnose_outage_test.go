@@ -115,7 +115,7 @@ func TestDiagnoseAnswersBeforeFrozenStore(t *testing.T) {
 
 	run(t.Context(), r.env, []string{"diagnose", "-u", pd.URLs()[0]})
 
-	if stdout := r.streams.OutBuf.String(); !strings.Contains(stdout, "do    on 10.0.1.2: end the process") {
+	if stdout := r.streams.OutBuf.String(); !strings.Contains(stdout, "do    on 10.0.1.2: stop the store's process") {
 		t.Errorf("the report does not confirm the first answer:\n%s", stdout)
 	}
 }

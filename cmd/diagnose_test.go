@@ -118,7 +118,7 @@ func TestSilentStoreHostIsInspected(t *testing.T) {
 		"tries": {
 			&unitStateHosts{unit: "ActiveState=activating", log: strings.Repeat(fmt.Sprintf(tried, "store is tombstone"),
 				3)},
-			"tore 2 does not start: 10.0.1.2 tried 3 times since ",
+			"tore 2 fails to start on 10.0.1.2 (3 attempts since ",
 		},
 		"unknown": {
 			&unitStateHosts{unit: "ActiveState=activating", log: fmt.Sprintf(tried, "the moon is full")},
@@ -136,7 +136,7 @@ func TestSilentStoreHostIsInspected(t *testing.T) {
 				"failed to get snapshot after 5 times"),
 				3),
 		},
-			"tore 2 does not start: /tidb-data on 10.0.1.2 is full, 0 B of 2.4 GiB free"},
+			"tore 2 fails to start: /tidb-data on 10.0.1.2 is full, 0 B of 2.4 GiB free"},
 		"damaged": {&unitStateHosts{
 			unit: "ActiveState=activating",
 			log: fmt.Sprintf(tried,
@@ -152,7 +152,7 @@ func TestSilentStoreHostIsInspected(t *testing.T) {
 				unit: "ActiveState=active\nMainPID=7",
 				log:  strings.Replace(fmt.Sprintf(tried, "disk probe timed out"), "09:16", "09:14", 1),
 			},
-			"tore 2 is starting since ",
+			"tore 2 has been starting since ",
 		},
 		"unreachable": {&unitStateHosts{err: errors.New("connection refused")}, "ssh: connection refused"},
 	} {

@@ -38,8 +38,8 @@ func TestCausePages(t *testing.T) {
 		}
 
 		for _, want := range []string{
-			"\nResult: ", "\n## What you see\n", "\n## Why\n",
-			"\n## How ebb sees it\n", "\n## What to do\n", "\nRisk: ", "\n## What ebb cannot see\n",
+			"\nResult: ", "\n## Symptoms\n", "\n## Cause\n",
+			"\n## Detection\n", "\n## Solution\n", "\nRisk: ", "\n## Limitations\n",
 		} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%s: has no %q", name, strings.TrimSpace(want))

@@ -287,7 +287,7 @@ func runFinish(ts *testscript.TestScript, neg bool, args []string) {
 	case err = <-j.done:
 	case <-time.After(waitTimeout):
 		j.cmd.Process.Kill()
-		ts.Fatalf("%v did not end; stderr: %s", j.args, j.err.String())
+		ts.Fatalf("%v did not finish; stderr: %s", j.args, j.err.String())
 	}
 
 	s.job.Store(nil)

@@ -114,7 +114,7 @@ func moments(n int) map[string]moment {
 			for id := range cluster.StoreID(n) {
 				pd.EditStore(id+1, func(s *cluster.Store) { s.IsBusy = s.State == cluster.Up })
 			}
-		}, []string{"diagnose", "topology.yaml"}, "(all: --rules)"},
+		}, []string{"diagnose", "topology.yaml"}, "(use --rules to show all)"},
 		"check":   {leave, []string{"check", "topology.yaml"}, "ebb scale-in topology.yaml -N"},
 		"display": {leave, []string{"display", "topology.yaml"}, "ebb watch topology.yaml"},
 	}

@@ -56,7 +56,7 @@ func TestReturnedStoreDetection(t *testing.T) {
 			pd.EditStore(3, func(s *cluster.Store) { s.StatusAddress = strings.TrimPrefix(metrics.URL, "http://") })
 
 			_, streams := runWithReplies(t, nil, "display", "-u", pd.URLs()[0])
-			if said := streams.ErrBuf.String(); strings.Contains(said, "leads 5 Regions beside the real leaders") != test.warns {
+			if said := streams.ErrBuf.String(); strings.Contains(said, "leads 5 Regions in parallel") != test.warns {
 				t.Errorf("display says:\n%s", said)
 			}
 		})

@@ -122,7 +122,7 @@ func (m *terminal) end(want ExitCode, before *term.State) {
 	select {
 	case <-m.done:
 	case <-time.After(waitTimeout):
-		m.t.Fatalf("the program did not end; the screen got %q", &m.screen)
+		m.t.Fatalf("the program did not finish; the screen got %q", &m.screen)
 	}
 
 	if got := m.cmd.ProcessState.ExitCode(); got != int(want) || *m.mode() != *before {

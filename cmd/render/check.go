@@ -34,18 +34,18 @@ func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
 	case r.Loss.Answer == cluster.No && l.Err == nil && l.Lost > 0:
 		regions := humanize.CountWithNoun(l.Lost, "Region")
 
-		warning := "Do not just switch " + these + " off: " + regions + " would stop."
+		warning := "Do not shut down " + these + ": " + regions + " would become unavailable."
 		if possible {
-			warning += " A scale-in moves the Regions first."
+			warning += " A scale-in migrates the Regions first."
 		}
 
 		o.Line(ui.Yellow, warning)
 
 	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0 && !r.Loss.StopsServices():
-		o.Hang("", "If "+these+" died now, all data would stay available.")
+		o.Hang("", "If "+these+" failed now, all data would stay available.")
 
 		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
-			o.Hang("", "This PD does not tell whether the stores reach each other; --lost checks that.")
+			o.Hang("", "This PD version does not report connectivity between stores. To check it, use --lost.")
 		}
 
 	default:
@@ -69,19 +69,19 @@ func printNext(o *ui.Output, stores []change.PlannedStore, topologyErr error, vi
 		return
 	}
 
-	o.Hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+joinStoreIDs(stores))
+	o.Hang("", "Next (asks for confirmation): ebb scale-in "+view.Cluster+" -N "+joinStoreIDs(stores))
 }
 
 // Loss prints the consequences of losing the stores now.
 func Loss(o *ui.Output, r *scalein.CheckReport) {
-	head, style := "Cannot tell what the loss of %s does", ui.Red
+	head, style := "Cannot tell whether the cluster would survive the loss of %s", ui.Red
 
 	switch r.Loss.Answer {
 	case cluster.Yes:
-		head, style = "The cluster survives the loss of %s", ui.Green
+		head, style = "The cluster would survive the loss of %s", ui.Green
 
 	case cluster.No:
-		head = "The cluster does not survive the loss of %s"
+		head = "The cluster would not survive the loss of %s"
 	}
 
 	lost := formatPlannedStores(r.Stores)
@@ -126,7 +126,7 @@ func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 	o.Table(lists.Map(shown, candidateRow))
 
 	if rest := c.Up - len(shown); rest > 0 {
-		o.Printf("and %s (-v judges and shows all)\n", humanize.CountWithNoun(rest, "more store"))
+		o.Printf("and %s (use -v to check and show all)\n", humanize.CountWithNoun(rest, "more store"))
 	}
 
 	objection := func(s scalein.RatedStore) string {
@@ -184,15 +184,15 @@ func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
 	})
 
 	if len(c.Stores) < c.Up {
-		all = humanize.CountWithNoun(len(c.Stores), "judged store")
+		all = humanize.CountWithNoun(len(c.Stores), "checked store")
 	}
 
-	o.Line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
+	o.Line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in individually.", len(possible), all))
 
 	for i, best := range c.Best {
 		outcome := "no Region has to move"
 		if best.Receivers.Stores > 0 {
-			outcome = "receivers afterwards " + formatLoad(best.Receivers)
+			outcome = "target stores would reach " + formatLoad(best.Receivers)
 		}
 
 		stores := cluster.StoresText(change.IDsOf(best.Stores))
@@ -204,7 +204,7 @@ func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
 	}
 
 	if len(c.Best) < size {
-		printFact(o, "Best "+humanize.Count(len(c.Best)+1), "none found that can leave together")
+		printFact(o, "Best "+humanize.Count(len(c.Best)+1), "found no stores that can be scaled in together")
 	}
 
 	return c.Common
@@ -238,7 +238,7 @@ func candidateRow(c scalein.RatedStore) []ui.Cell {
 		}
 
 		if c.Regions == 0 {
-			took = "at once"
+			took = "immediate"
 		} else if c.Estimate != nil {
 			took = formatEstimate(c.Estimate.TimeLeft)
 		}
@@ -253,6 +253,6 @@ func candidateRow(c scalein.RatedStore) []ui.Cell {
 		ui.Number("Disk", 0, formatDiskUsage(c.DiskUsed)),
 		ui.Text("Possible", 0, possible).WithStyle(style),
 		ui.Text("Time", 0, took),
-		ui.Text("Receivers afterwards", 0, receivers).Optional(),
+		ui.Text("Targets after", 0, receivers).Optional(),
 	}
 }

@@ -63,7 +63,7 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 		humanize.Plural(notes, "note"))
 
 	if !all {
-		footer += " (all: --rules)"
+		footer += " (use --rules to show all)"
 	}
 
 	o.Blank()
@@ -105,7 +105,7 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 		}
 
 		if len(r.Stores) <= maxListed {
-			text := fmt.Sprintf("%s, %s: %s, %s, %s left",
+			text := fmt.Sprintf("%s, %s: %s, %s, %s remaining",
 				s.Address,
 				s.State,
 				humanize.Plural(s.Regions, "Region"),
@@ -117,7 +117,7 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 	}
 
 	if len(r.Stores) > maxListed {
-		o.Hang("Left      ", fmt.Sprintf("%d Regions, %s on %d stores",
+		o.Hang("Remaining ", fmt.Sprintf("%d Regions, %s on %d stores",
 			regions, humanize.FormatMiB(mib), len(r.Stores)))
 	}
 }

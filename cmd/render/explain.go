@@ -34,7 +34,7 @@ func WriteExplanation(o *ui.Output, e *diagnose.Explanation) {
 
 	for _, s := range e.Stores {
 		if len(s.Candidates) > 0 {
-			o.Title(fmt.Sprintf("Where the replica on store %d can go", s.Store))
+			o.Title(fmt.Sprintf("Target stores for the replica on store %d", s.Store))
 			printCandidates(o, s.Candidates)
 		}
 	}
@@ -44,7 +44,7 @@ func WriteExplanation(o *ui.Output, e *diagnose.Explanation) {
 		o.Hang("  ", cmp.Or(op.Status, "RUNNING")+" "+op.Desc+" "+op.Brief)
 
 		for _, step := range op.RemainingSteps() {
-			o.Hang("  to do: ", step)
+			o.Hang("  pending: ", step)
 		}
 	}
 }

@@ -81,7 +81,7 @@ func (a *analyzer) markInconclusive(reason string) {
 	a.inconclusive = append(a.inconclusive, f)
 }
 
-var retryAdvice = advice.Text("run the command again when PD answers")
+var retryAdvice = advice.Text("run the command again when PD responds")
 
 // rankFindings adjusts severities and sorts the findings by severity, harm, number of blocked Regions and
 // stage.

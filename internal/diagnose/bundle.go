@@ -31,12 +31,12 @@ func Import(r io.Reader) (*Evidence, error) {
 
 	switch err := json.NewDecoder(io.LimitReader(r, maxBundle)).Decode(&ev); {
 	case ev.Format != 0 && ev.Format != evidenceFormat:
-		return nil, fmt.Errorf("it has format %d, this program knows %d",
+		return nil, fmt.Errorf("the bundle has format %d, but this version of ebb supports format %d",
 			ev.Format, evidenceFormat)
 	case err != nil:
 		return nil, err
 	case ev.Snapshot == nil || ev.Forecast == nil:
-		return nil, errors.New("it was not written by ebb diagnose --bundle FILE")
+		return nil, errors.New("the file was not written by ebb diagnose --bundle FILE")
 	}
 
 	return &ev, nil

@@ -187,7 +187,7 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 	c.byID = cluster.IndexStores(c.simulateScaleIn(nil).Stores)
 
 	if opts.Preflight {
-		const later = "it matters only while stores leave"
+		const later = "relevant only during a scale-in"
 		c.Absent = map[cluster.Field]string{fieldStatus: later, fieldLacking: later}
 	}
 

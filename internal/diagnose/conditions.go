@@ -21,7 +21,7 @@ var storeConditions = stage{causes: []Cause{
 	{
 		ID:    "D36",
 		Name:  "removed-store-back",
-		Title: "A store that was removed is back with its old data",
+		Title: "A removed store has rejoined with its old data",
 		check: checkReturnedStores,
 	},
 	{
@@ -33,7 +33,7 @@ var storeConditions = stage{causes: []Cause{
 	{
 		ID:    "D06",
 		Name:  "forced-too-early",
-		Title: "A store was removed by force while Regions still needed it",
+		Title: "A store was force-deleted while Regions still needed it",
 		check: checkForcedStores,
 	},
 	{
@@ -45,13 +45,13 @@ var storeConditions = stage{causes: []Cause{
 	{
 		ID:    "D23",
 		Name:  "process-state",
-		Title: "A store does not start, or hangs",
+		Title: "A store fails to start or hangs",
 		check: checkProcesses,
 	},
 	{
 		ID:    "D24",
 		Name:  "not-in-topology",
-		Title: "PD has a store that the topology does not have",
+		Title: "A store is missing from the topology",
 		check: checkMissingFromTopology,
 	},
 	{
@@ -63,13 +63,13 @@ var storeConditions = stage{causes: []Cause{
 	{
 		ID:    "D37",
 		Name:  "cut-off-store",
-		Title: "The other stores do not reach a store",
+		Title: "A store is unreachable from the other stores",
 		check: checkPartitionedStores,
 	},
 	{
 		ID:    "D40",
 		Name:  "one-machine",
-		Title: "PD takes one machine for several",
+		Title: "PD treats one machine as several",
 		check: checkSharedMachines,
 	},
 	{
@@ -87,7 +87,7 @@ var storeConditions = stage{causes: []Cause{
 	{
 		ID:    "D08",
 		Name:  "not-pruned",
-		Title: "A Tombstone store is not pruned yet",
+		Title: "A Tombstone store has not been pruned",
 		check: checkPruneState,
 	},
 	{
@@ -100,13 +100,13 @@ var storeConditions = stage{causes: []Cause{
 
 // describeHeartbeat describes a store's state, its last heartbeat, and any error from inspecting its host.
 func (a *analyzer) describeHeartbeat(s *cluster.Store) string {
-	text := "is " + s.StateName + ", and PD knows of no heartbeat"
+	text := "is " + s.StateName + ", and PD has recorded no heartbeat"
 	if age, ok := s.HeartbeatAge(a.ReadAt); ok {
 		text = "is " + s.StateName + ", last heartbeat " + age.Round(time.Second).String() + " ago"
 	}
 
 	if s.PhysicallyDestroyed {
-		text += "; it was deleted by force, which cannot be undone"
+		text += "; it was force-deleted, which cannot be undone"
 	}
 
 	if slices.Contains(a.Down, s.ID) && !a.isSilent(s) {
@@ -142,7 +142,7 @@ func checkInvalidAddresses(a *analyzer) {
 	})
 
 	a.reportStores(problem, invalid, address,
-		"PD has an address of %s that is not host:port; ebb does not use it").
+		"PD has an address for %s that is not host:port; ebb ignores the address").
 		withAdvice(advice.New("find out which process registered the store, and who can reach PD: %v",
 			a.command(advice.Display)))
 }
@@ -154,7 +154,7 @@ func checkReturnedStores(a *analyzer) {
 		if leaders, back := a.Returned[s.ID]; back {
 			a.report(problem, "%s", DescribeReturnedStore(s, leaders)).
 				withStores(storeList{s}, a.describeHeartbeat).
-				withEvidence("status port: it leads %s", regions(leaders)).
+				withEvidence("status port: the store leads %s", regions(leaders)).
 				withAdvice(RemovalAdvice(s, leaders, a.flags()))
 		}
 	}
@@ -163,10 +163,10 @@ func checkReturnedStores(a *analyzer) {
 // DescribeReturnedStore describes a removed store that has rejoined the cluster. leaders is the number of leaders that
 // the store itself reports.
 func DescribeReturnedStore(s *cluster.Store, leaders int) string {
-	text := s.String() + " was removed from the cluster and is back with its old data"
+	text := s.String() + " was removed from the cluster, but has rejoined with its old data"
 	if leaders > s.LeaderCount {
 		text += ": it leads " + regions(leaders) +
-			" beside the real leaders, and what is written there is lost"
+			" in parallel with the real leaders, and writes to it are lost"
 	}
 
 	return text
@@ -208,7 +208,7 @@ func checkEarlyTombstones(a *analyzer) {
 		f := a.report(problem, "%s", early.Sentence(s)).
 			withEvidence("stats/region: store_peer_count of store %d is %d", s.ID, early.Regions).
 			withAdvice(next).
-			withDanger("PD refuses a Tombstone store that starts again; its data can be the last copy")
+			withDanger("a Tombstone store cannot be restarted, and it may hold the last copy of some data")
 
 		f.Stores = []cluster.StoreID{s.ID}
 		f.Regions = early.Needed.Examples
@@ -222,7 +222,7 @@ func checkEarlyTombstones(a *analyzer) {
 // adviseAfterRecovery returns the steps that repair the Regions of an unsafe recovery while PD does not
 // schedule. Only PD can add voters, so that step comes first.
 func (a *analyzer) adviseAfterRecovery(early cluster.EarlyTombstone) advice.Advice {
-	resume := advice.Text("let PD schedule again")
+	resume := advice.Text("resume PD's scheduling")
 
 	switch {
 	case a.Restored:
@@ -231,8 +231,8 @@ func (a *analyzer) adviseAfterRecovery(early cluster.EarlyTombstone) advice.Advi
 		resume = advice.Text(a.pdctl("config set replica-schedule-limit 64"))
 	}
 
-	return advice.New("keep its host off. PD adds no voters and removes no replicas while %s. First: %v; "+
-		"then remove the replicas that remain: %v", early.Stopped, resume, a.command(advice.OrphansApply))
+	return advice.New("keep its host powered off. PD adds no voters and removes no replicas while %s. First: %v; "+
+		"then remove the remaining replicas: %v", early.Stopped, resume, a.command(advice.OrphansApply))
 }
 
 // checkForcedStores reports running stores that were force-deleted, which bypasses PD's checks. If such a
@@ -242,10 +242,10 @@ func checkForcedStores(a *analyzer) {
 		return s.PhysicallyDestroyed && !s.Gone() && !a.isSilent(s)
 	})
 
-	a.reportStores(problem, forced, a.describeHeartbeat, "%s {was|were} deleted by force but still {sends|send} heartbeats").
+	a.reportStores(problem, forced, a.describeHeartbeat, "%s {was|were} force-deleted but still {sends|send} heartbeats").
 		withAdvice(advice.New("%s: %v",
-			forced.format("keep %s running until {its|their} Regions have left"), a.command(advice.Watch, forced...))).
-		withDanger("stopping it now turns its Regions into lost copies")
+			forced.format("keep %s running until {its|their} Regions have migrated"), a.command(advice.Watch, forced...))).
+		withDanger("if you stop the store now, its replicas are lost")
 }
 
 // checkHungDisks reports stores whose disk hangs. Such a store serves no requests but keeps its leaders,
@@ -253,18 +253,18 @@ func checkForcedStores(a *analyzer) {
 // exits.
 func checkHungDisks(a *analyzer) {
 	for _, s := range a.filterByCondition(cluster.Hanging, a.all) {
-		f := a.reportStores(problem, storeList{s}, a.describeLoad, "%s does not write: its disk hangs").
+		f := a.reportStores(problem, storeList{s}, a.describeLoad, "%s cannot write: its disk hangs").
 			withBlocked(len(lists.Where(a.Waits, func(w Wait) bool {
 				return w.Store == s.ID && w.blocksAny(a.Asked)
 			})))
 
 		if s.LeaderCount > 0 {
-			f.Summary += ", and clients wait for " + regions(s.LeaderCount)
+			f.Summary += ", which blocks requests to " + regions(s.LeaderCount)
 		}
 
 		bound := a.Bound[s.ID]
 		if bound != nil && bound.Count > 0 {
-			f.withEvidence("no majority was seen without this store for Region %s", *bound)
+			f.withEvidence("without this store, ebb could not confirm a majority for Region %s", *bound)
 			f.Regions = bound.Examples
 		}
 
@@ -273,7 +273,7 @@ func checkHungDisks(a *analyzer) {
 			continue
 		}
 
-		f.withEvidence("all of its Regions have a majority without this store, and elect leaders once it has ended")
+		f.withEvidence("all of its Regions have a majority without this store, and will elect leaders when it stops")
 
 		if s.HangUnconfirmed {
 			f.withEvidence("its status port did not respond, so ebb could not rule out an overloaded disk")
@@ -294,7 +294,7 @@ func (a *analyzer) hungDiskAdvice(s *cluster.Store) advice.Advice {
 	}
 
 	if a.topologyNode(s) == nil { // ebb cannot log in
-		return advice.Text(condition + "on " + host + ": end the process of the store with kill -9")
+		return advice.Text(condition + "on " + host + ": stop the store's process with kill -9")
 	}
 
 	return advice.New("%s%v", condition, a.recommend(advice.Fence, storeList{s}))
@@ -320,7 +320,7 @@ func checkProcesses(a *analyzer) {
 		switch up := stores.filter(isUp); {
 		case a.UnsafeRecovery != "" &&
 			(len(a.Recovered) == 0 || slices.Contains(a.Recovered, first)):
-			f.Next = advice.Text("keep it off: an unsafe recovery is removing dead stores")
+			f.Next = advice.Text("keep it stopped: an unsafe recovery is removing dead stores")
 		case a.UnsafeRecovery != "":
 		case a.hasOutage():
 			f.Next = a.adviseDuringOutage(f.Next, stores)
@@ -371,11 +371,11 @@ func (a *analyzer) adviseDuringOutage(next advice.Advice, stores storeList) advi
 		return next
 	}
 
-	return advice.New("if its data is lost for good, Regions without a majority need an unsafe recovery. "+
+	return advice.New("if its data is permanently lost, Regions without a majority need an unsafe recovery. "+
 		"To see the steps: %v", a.recommend(advice.ForceRemove, stores, advice.DryRun))
 }
 
-const needNotStart = "; PD copies {its|their} Regions from their other replicas, so {it|they} need not be started"
+const needNotStart = "; PD copies {its|their} Regions from other replicas, so you do not need to start {it|them}"
 
 // hasOutage reports whether any Region is unavailable.
 func (a *analyzer) hasOutage() bool {
@@ -386,16 +386,16 @@ func (a *analyzer) hasOutage() bool {
 // checkPartitionedStores reports stores that send heartbeats to PD but that other stores cannot reach.
 func checkPartitionedStores(a *analyzer) {
 	if a.require(cluster.FieldPDVersion) && !a.release.ReportsNetwork() {
-		a.skip("PD " + a.PDVersion + " does not report which stores reach each other: 8.5.5 and later")
+		a.skip("PD " + a.PDVersion + " does not report connectivity between stores (requires 8.5.5 or later)")
 	}
 
 	cut := a.filterByCondition(cluster.CutOff, a.all)
 
 	a.reportStores(problem, cut, a.describeHeartbeat,
-		"%s {sends|send} heartbeats to PD, but the other stores do not reach {it: its|them: their} replicas do not count").
+		"%s {sends|send} heartbeats to PD, but the other stores cannot reach {it: its|them: their} replicas cannot vote").
 		withEvidence("network_slow_score between it and most other stores is 100").
 		withAdviceText(cut.format("check the network between %s and the other TiKV stores")).
-		withDanger("until then, another store that stops can take the majority from its Regions")
+		withDanger("until then, stopping another store can make Regions unavailable")
 }
 
 // checkLeadersOnLeaving reports subject stores with many leaders. The leader generates and sends the
@@ -410,12 +410,12 @@ func checkLeadersOnLeaving(a *analyzer) {
 
 		if busy := a.filterByCondition(cluster.Busy, stores); busy != nil && sum.Leaders > 0 {
 			a.reportStores(warning, busy, a.describeLoad,
-				"%s is overloaded, and moving its Regions adds to that").
-				withAdvice(advice.New("move its leaders away at once: %v", a.recommend(advice.ScaleIn, busy, advice.EvictLeader))).
-				withDanger("its leaders move to the other stores at once")
+				"%s is overloaded, and migrating its Regions adds more load").
+				withAdvice(advice.New("evict its leaders now: %v", a.recommend(advice.ScaleIn, busy, advice.EvictLeader))).
+				withDanger("all of its leaders move to the other stores immediately")
 		} else if sum.Leaders >= many {
 			a.reportStores(note, stores.without(a.planned), a.describeHeartbeat,
-				"%s still leads %d of its %s and has to send their data itself",
+				"%s still leads %d of its %s and must send their snapshots",
 				sum.Leaders, regions(sum.Regions))
 		}
 	}
@@ -425,7 +425,7 @@ func checkLeadersOnLeaving(a *analyzer) {
 // them. The result is a warning, because one write cannot distinguish a frozen disk from a slow one.
 func checkUnwritableMembers(a *analyzer) {
 	if !a.MembersProbed {
-		a.skip("no test write was made")
+		a.skip("ebb did not run a test write")
 		return
 	}
 
@@ -436,7 +436,7 @@ func checkUnwritableMembers(a *analyzer) {
 	a.report(warning, inflect(len(a.Unwritable), "PD {member|members} %s {responds|respond}, but cannot write"),
 		strings.Join(a.Unwritable, ", ")).
 		withEvidence("etcd: a test write failed or did not complete in time").
-		withAdvice(advice.New("check the disk of each such member; for details: %v", a.command(advice.PDHealth)))
+		withAdvice(advice.New("check the disk of each affected member; for details: %v", a.command(advice.PDHealth)))
 }
 
 // checkPDQuota reports a database of PD that is near the size at which etcd rejects all writes.

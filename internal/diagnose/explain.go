@@ -55,15 +55,15 @@ type ExplainedStore struct {
 
 // reasonTexts explain why a Region is still on a store when no cause applies.
 var reasonTexts = map[placement.Reason]string{
-	placement.NotHere:         "it has no peer there",
+	placement.NotHere:         "the Region has no peer on this store",
 	placement.Moving:          "PD is moving the Region",
-	placement.JointState:      "a change of replicas is half done; PD finishes it first",
-	placement.Split:           "PD first splits the Region, which crosses a rule boundary",
-	placement.Unknown:         "PD does not show enough to tell",
+	placement.JointState:      "PD must first complete a membership change",
+	placement.Split:           "PD must first split the Region, which crosses a rule boundary",
+	placement.Unknown:         "PD does not report enough to determine the cause",
 	placement.MajorityUnknown: "this PD leader has not received heartbeats from the stores of the Region yet",
-	placement.TargetBusy:      "the stores that could take the Region are busy",
-	placement.OtherPeer:       "PD first waits for another peer of the Region",
-	placement.Waiting:         "nothing is in the way; PD has not scheduled the Region yet",
+	placement.TargetBusy:      "the possible target stores are busy",
+	placement.OtherPeer:       "PD is waiting for another peer of the Region",
+	placement.Waiting:         "nothing blocks the move; PD has not scheduled the Region yet",
 }
 
 // singleRegionPrefix matches a headline whose cause repeats that it concerns one Region.
@@ -76,7 +76,7 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 
 	if !r.HasLeader() { // a new PD leader may not have the Region's heartbeat yet
 		e.Result = finding.Unknown
-		suffix = " has no leader that PD knows of"
+		suffix = " has no leader known to PD"
 	}
 
 	model := placement.New(ev.Snapshot, ev.Asked, ev.Running)
@@ -171,7 +171,7 @@ func explainPeer(snap *cluster.Snapshot, r *cluster.Region, p cluster.Peer) Expl
 	if p.IsWitness {
 		e.Role += ", witness"
 	} else if p.StoreID == r.Leader.StoreID {
-		e.Role += ", leads"
+		e.Role += ", leader"
 	}
 
 	switch {

@@ -72,7 +72,7 @@ func (f *findingBuilder) withStores(stores storeList, fact func(*cluster.Store) 
 
 	for i, s := range stores {
 		if i == maxListed {
-			return f.withEvidence("%d more stores like them", len(stores)-maxListed)
+			return f.withEvidence("%d more stores are affected", len(stores)-maxListed)
 		}
 
 		f.withEvidence("%s %s", s, fact(s))

@@ -120,9 +120,9 @@ var (
 	forceRemove = advice.Command{Action: advice.ForceRemove}
 
 	forceRemoveRemedy = []remedy{{command: forceRemove}}
-	checkDisk         = manual("check the disk, on HOST: dmesg | tail")
+	checkDisk         = manual("check the disk on HOST: dmesg | tail")
 	keepDisk          = []remedy{{
-		text:    "keep its disk: it can have the last copy of some data. What would be lost with it: ",
+		text:    "keep its disk, which may hold the last copy of some data. To see what would be lost: ",
 		command: forceRemove.With(advice.DryRun),
 	}}
 	moreFiles = manual("on HOST: set LimitNOFILE=1000000 in UNIT, " +
@@ -135,13 +135,13 @@ var startErrors = []startError{
 	{
 		pattern: "duplicated store address",
 		cause:   "duplicated store address",
-		detail:  "PD knows the store, but its data is gone: the disk was replaced, or the host reinstalled",
+		detail:  "PD knows the store, but its data is gone: the disk was replaced or the host was reinstalled",
 		next:    forceRemoveRemedy,
 	},
 	{
 		pattern: "store is tombstone",
 		cause:   "store is tombstone",
-		detail:  "its data is that of a store that was removed from the cluster",
+		detail:  "its data belongs to a store that was removed from the cluster",
 		next:    forceRemoveRemedy,
 	},
 	{
@@ -163,14 +163,14 @@ var startErrors = []startError{
 	{
 		pattern:   "disk probe timed out",
 		cause:     "disk probe timed out",
-		detail:    "its disk did not answer for a minute",
+		detail:    "its disk did not respond for a minute",
 		next:      checkDisk,
 		transient: true,
 	},
 	{
 		pattern:   "Read-only file system",
 		cause:     "read-only file system",
-		detail:    "Linux does that after disk errors",
+		detail:    "Linux remounts a file system read-only after disk errors",
 		next:      checkDisk,
 		transient: true,
 	},
@@ -183,7 +183,7 @@ var startErrors = []startError{
 	{
 		pattern: "cluster ID mismatch",
 		cause:   "cluster ID mismatch",
-		detail:  "its data is that of another cluster, or it was started with the PD of another cluster",
+		detail:  "its data belongs to another cluster, or it was started with the PD of another cluster",
 		next: []remedy{{
 			text:    "on HOST: compare --pd in scripts/run_tikv.sh with ",
 			command: advice.Command{Action: advice.PDHealth},
@@ -193,13 +193,13 @@ var startErrors = []startError{
 	{
 		pattern: "panic_mark_file",
 		cause:   damaged,
-		detail:  "TiKV found the damage earlier. Do not delete panic_mark_file: damaged data would be served",
+		detail:  "TiKV detected the damage earlier. Do not delete panic_mark_file, or TiKV will serve damaged data",
 		next:    keepDisk,
 	},
 	{
 		pattern: "validate state fail|may lose data|unexpected raft log index",
 		cause:   damaged,
-		detail:  "a part of its Raft log is missing, as after a power cut; later starts end in the same way",
+		detail:  "part of its Raft log is missing, for example after a power failure; restarting does not help",
 		next:    keepDisk,
 	},
 	{
@@ -216,12 +216,12 @@ var startErrors = []startError{
 	{
 		pattern: "ermission denied",
 		cause:   "permission denied",
-		next:    manual("on HOST: give the directories of the store to the user of UNIT"),
+		next:    manual("on HOST: make the user of UNIT the owner of the store's directories"),
 	},
 	{
 		pattern: "should compatible with version",
 		cause:   "its version is older than the cluster's",
-		next:    manual("upgrade TiKV on HOST to the version of the others"),
+		next:    manual("upgrade TiKV on HOST to the version of the other stores"),
 	},
 	{
 		pattern: "label configuration is incorrect|key matching the label was not found",
@@ -231,7 +231,7 @@ var startErrors = []startError{
 	{
 		pattern: "have been changed, former",
 		cause:   "its directories were changed",
-		next:    manual("set the directories back" + reload),
+		next:    manual("restore the previous directories" + reload),
 	},
 }
 
@@ -246,7 +246,7 @@ func classifyStartError(line string) startError {
 
 	return startError{
 		cause:     strconv.Quote(unwrapLogLine(line)),
-		next:      manual("look at the end of log/tikv.log in its deploy directory on HOST"),
+		next:      manual("check the end of log/tikv.log in its deploy directory on HOST"),
 		transient: true,
 	}
 }
@@ -303,7 +303,7 @@ func (h *Process) fault() processFault {
 		return processFault{
 			"{is|are} not fenced: UNIT is masked on HOST, but a process still runs there",
 			[]remedy{{
-				text:    "end the process on HOST; this command shows it: ",
+				text:    "stop the process on HOST; to identify it: ",
 				command: advice.Command{Action: advice.Fence}.With(advice.DryRun),
 			}},
 		}
@@ -311,7 +311,7 @@ func (h *Process) fault() processFault {
 	case h.State == "masked":
 		return processFault{
 			"cannot start: it was fenced" + by + ", and UNIT is masked on HOST",
-			[]remedy{{text: unfence}, {text: "if its data is of no use: ", command: forceRemove}},
+			[]remedy{{text: unfence}, {text: "if its data is no longer needed: ", command: forceRemove}},
 		}
 
 	case h.Stopped:
@@ -321,16 +321,16 @@ func (h *Process) fault() processFault {
 		}
 
 	case h.DiskHangs:
-		return processFault{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not answer", checkDisk}
+		return processFault{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not respond", checkDisk}
 	case h.Unmounted != "" && !h.IsServing():
 		return processFault{
-			"{does|do} not start: " + h.Unmounted + " is not mounted on HOST",
+			"{fails|fail} to start: " + h.Unmounted + " is not mounted on HOST",
 			manual("on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT"),
 		}
 
 	case h.Full != "" && e.transient:
 		return processFault{
-			fmt.Sprintf("{does|do} not start: %s on HOST is full, %s of %s free",
+			fmt.Sprintf("{fails|fail} to start: %s on HOST is full, %s of %s free",
 				h.Full, humanize.FormatBytes(h.FullFree), humanize.FormatBytes(h.FullSize)),
 			manual(fmt.Sprintf(
 				"free space in %s on HOST, but delete no files of the store, then: SYSTEMCTL start UNIT. "+
@@ -339,19 +339,19 @@ func (h *Process) fault() processFault {
 		}
 
 	case h.LastError != "":
-		return processFault{"{does|do} not start: HOST tried TRIES: " + e.cause, e.next}
+		return processFault{"{fails|fail} to start on HOST (TRIES): " + e.cause, e.next}
 	case h.Running && h.Ready.Before(h.Since):
 		return processFault{
-			"{is|are} starting since SINCE on HOST",
-			manual("wait, and look at log/tikv.log in its deploy directory on HOST"),
+			"{has|have} been starting since SINCE on HOST",
+			manual("wait, and check log/tikv.log in its deploy directory on HOST"),
 		}
 
 	case h.Running:
-		return processFault{"{runs|run} on HOST, but PD receives no heartbeats",
+		return processFault{"{is|are} running on HOST, but PD receives no heartbeats",
 			manual("check the network between HOST and PD")}
 	case h.Result == "oom-kill":
 		return processFault{
-			"{does|do} not stay up: HOST is out of memory",
+			"{keeps|keep} crashing: HOST is out of memory",
 			manual("free memory on HOST, or lower storage.block-cache.capacity"),
 		}
 
@@ -361,7 +361,7 @@ func (h *Process) fault() processFault {
 	}
 
 	return processFault{
-		"{does|do} not start: {its process on HOST exits, and its log names|their processes on HOST exit, and their logs name} no reason",
+		"{fails|fail} to start: {its process on HOST exits|their processes on HOST exit} without logging a reason",
 		manual("on HOST: journalctl -u UNIT -n 50"),
 	}
 }
@@ -441,12 +441,12 @@ func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Proces
 		since = cmp.Or(first.FirstTry, since)
 	}
 
-	at := "a time that is not known"
+	at := "an unknown time"
 	if !since.IsZero() {
 		at = since.UTC().Format("15:04 UTC")
 	}
 
-	tries := humanize.PluralWord(max(first.Tries, 1), "at ", fmt.Sprint(first.Tries, " times since ")) + at
+	tries := humanize.PluralWord(max(first.Tries, 1), "at ", fmt.Sprint(first.Tries, " attempts since ")) + at
 
 	ctl, units := "systemctl", "/etc/systemd/system"
 	if first.UserUnits {
@@ -468,5 +468,5 @@ func DescribeInspectionErrors(hosts map[cluster.StoreID]Process) string {
 		return ""
 	}
 
-	return "could not ask the host of " + cluster.StoresText(ids) + " why it is silent: " + hosts[ids[0]].Err
+	return "could not inspect the host of " + cluster.StoresText(ids) + ": " + hosts[ids[0]].Err
 }

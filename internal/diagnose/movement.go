@@ -251,11 +251,11 @@ func CombineMovements(moves []Movement) (all Movement) {
 func (m Movement) String() string {
 	stores := cluster.StoresText(m.Stores)
 	span := humanize.FormatDuration(m.For)
-	text := "the scale-in of " + stores + " has just begun"
+	text := "the scale-in of " + stores + " has just started"
 
 	switch {
 	case m.State == Emptied:
-		return "no Region is left on " + stores + ", and PD sets Tombstone within ten seconds"
+		return "no Region is left on " + stores + "; PD will set Tombstone within ten seconds"
 	case m.State == Paused:
 		text = "the scale-in of " + stores + " is " + m.Hold
 	case m.State == NoProgress:
@@ -265,20 +265,20 @@ func (m Movement) String() string {
 			span = fmt.Sprint(int(m.For.Minutes()), " min")
 		}
 
-		return stores + inflect(len(m.Stores), " {has|have} been standing still for ") + span
+		return stores + inflect(len(m.Stores), " {has|have} been stalled for ") + span
 
 	case m.State == Moving && m.PerSecond > 0:
-		text = PerMinute(m.PerSecond) + " Regions a minute leave " + stores
+		text = PerMinute(m.PerSecond) + " Regions per minute are leaving " + stores
 	case m.State == Moving:
 		text = "Regions are leaving " + stores
 	}
 
 	if !m.FinishAt.IsZero() {
-		return text + "; finished about " + m.FinishAt.Format("Mon 2006-01-02 15:04 MST")
+		return text + "; expected to finish around " + m.FinishAt.Format("Mon 2006-01-02 15:04 MST")
 	}
 
 	if m.TimeLeft > 0 {
-		text += "; " + humanize.FormatEstimate(m.TimeLeft) + " left"
+		text += "; " + humanize.FormatEstimate(m.TimeLeft) + " remaining"
 	}
 
 	return text
@@ -289,7 +289,7 @@ func (m Movement) String() string {
 func Headline(m Movement, causes []finding.Finding) string {
 	if len(causes) == 0 || causes[0].Result != problem {
 		if m.State == NoProgress {
-			return m.String() + "; look again in a minute"
+			return m.String() + "; check again in a minute"
 		}
 
 		return m.String()

@@ -17,17 +17,17 @@ func begun(f *fakePD) { f.past.Began = noon.Add(-7 * second) }
 // The headline reports progress from the first available source, then the blocking cause.
 func TestHeadline(t *testing.T) {
 	for _, e := range []example{
-		given("records", `ok: 2.9 Regions a minute leave store 5; about 14 min left$`, moved(40*second),
+		given("records", `ok: 2.9 Regions per minute are leaving store 5; about 14 min remaining$`, moved(40*second),
 			moved(20*second)),
-		given("old records", `problem: store 5 has been standing still for 4 min: `, moved(5*minute), moved(4*minute)),
-		given("an operator that does not end", `problem: store 5 has been standing still for 4 min: `,
+		given("old records", `problem: store 5 has been stalled for 4 min: `, moved(5*minute), moved(4*minute)),
+		given("an operator that does not end", `problem: store 5 has been stalled for 4 min: `,
 			running(4*minute, toStore4)),
-		given("begun from here", `ok: the scale-in of store 5 has just begun; about a minute left$`, begun),
-		given("moves from before that", `ok: the scale-in of store 5 has just begun`, begun, moved(3*minute)),
-		given("earlier readings", `problem: .* standing still for 2h00m: `, counted(3*hour, 44), counted(2*hour, 40)),
-		given("a reading from long ago", `ok: no Region has left store 5 for 3s; look again`, counted(9*hour, 1000)),
-		given("a recent reading", `ok: 60 Regions a minute leave store 5`, counted(50*second, 90)),
-		given("a second look", `ok: 200 Regions a minute leave store 5`, func(f *fakePD) {
+		given("begun from here", `ok: the scale-in of store 5 has just started; about a minute remaining$`, begun),
+		given("moves from before that", `ok: the scale-in of store 5 has just started`, begun, moved(3*minute)),
+		given("earlier readings", `problem: .* stalled for 2h00m: `, counted(3*hour, 44), counted(2*hour, 40)),
+		given("a reading from long ago", `ok: no Region has left store 5 for 3s; check again`, counted(9*hour, 1000)),
+		given("a recent reading", `ok: 60 Regions per minute are leaving store 5`, counted(50*second, 90)),
+		given("a second look", `ok: 200 Regions per minute are leaving store 5`, func(f *fakePD) {
 			f.later = []cluster.Store{{
 				ID: 5, RegionCount: 490,
 			}}
@@ -35,12 +35,12 @@ func TestHeadline(t *testing.T) {
 		given("empty", `ok: no Region is left on store 5`, only(1, 2, 3)),
 		given("Tombstone", `ok: store 8 is Tombstone, and no Region has a peer on it$`, tombstone, planned(8)),
 		given("the first gate", `problem: .*: the rule checker is paused`, standing, paused("rule"), isolated("ababc")),
-		given("the gate that holds most", `problem: .*: 20 of 40 Regions could go only to`, standing, denied,
+		given("the gate that holds most", `problem: .*: 20 of 40 Regions can go only to`, standing, denied,
 			version("v6.5.2"), full(2, 3, 4)),
-		given("harm comes first", `problem: 1 Region has no leader.*; store 5 has been standing still`, standing, halted, leaderless),
+		given("harm comes first", `problem: 1 Region has no leader.*; store 5 has been stalled`, standing, halted, leaderless),
 		given("leaders not reported yet", `problem: .*: the PD leader started`, restarted, moved(2*minute),
 			only(5, 1, 2), leaderless),
-		given("it is close", `unknown: cannot tell: space is tight: 3.8 GiB only just fit`, planned(5),
+		given("it is close", `unknown: cannot tell: space is tight: 3.8 GiB may not fit`, planned(5),
 			free(1<<30, 1, 2, 3, 4)),
 		given("not read", `unknown: cannot tell: 3 checks could not run$`, planned(5), unreadLimits),
 	} {

@@ -20,7 +20,7 @@ var operatorStage = stage{
 		{
 			ID:    "D19",
 			Name:  "dead-target",
-			Title: "Operators wait for a store that cannot do its part",
+			Title: "Operators are waiting for an unresponsive store",
 			check: checkFutileOperators,
 		},
 		{
@@ -69,24 +69,24 @@ func (a *analyzer) reportFutile(group []FutileOperators) {
 	}
 
 	state := "{sends|send} no heartbeats"
-	next := advice.Text("nothing: a scale-in cancels them")
+	next := advice.Text("no action needed: a scale-in cancels these operators")
 
 	switch {
 	case !group[0].Dead:
-		state = "{gets|get} no data from the other stores"
+		state = "{receives|receive} no data from the other stores"
 		next = a.ignoredStoreAdvice(awaited)
 	case a.started:
-		next = advice.New("cancel them: %v", a.recommend(advice.ScaleIn, a.subjects.without(a.planned)))
+		next = advice.New("cancel the operators: %v", a.recommend(advice.ScaleIn, a.subjects.without(a.planned)))
 	}
 
 	if a.isReplicaLimitReached() && 2*all.Count >= a.schedule.ReplicaScheduleLimit {
-		state = state + "; PD starts no others meanwhile"
+		state = state + "; PD cannot start other operators until they end"
 		blocked = a.remaining
 	}
 
 	if blocked > 0 {
 		a.reportRegions(warning, all,
-			"%[2]d {operator waits|operators wait} for %[3]s",
+			"%[2]d {operator is|operators are} waiting for %[3]s",
 			all.Count, awaited.format("%s, which "+state)).
 			withStores(awaited, a.describeHeartbeat).
 			withBlocked(blocked).
@@ -120,12 +120,12 @@ func (a *analyzer) ignoredStoreAdvice(ignored storeList) advice.Advice {
 	others := a.filterByAbility(cluster.Vote, a.staying.withEngine(cluster.TiKV)).without(ignored)
 
 	if ignored.without(a.subjects) == nil || len(others) >= a.replication.MaxReplicas {
-		return advice.New("cancel them, and take %s out as well: %s",
+		return advice.New("cancel the operators by also scaling in %s: %s",
 			ignored, a.recommend(advice.ScaleIn, ignored))
 	}
 
 	return a.recommendRestart(
-		ignored.format("restart the other TiKV stores, one after the other, because they ignore %s until then"), nil)
+		ignored.format("restart the other TiKV stores one at a time, because they ignore %s until they restart"), nil)
 }
 
 // blockingWaits returns the slow operators on Regions of the stalled stores, or all slow operators if
@@ -144,8 +144,8 @@ func checkStall(a *analyzer) {
 		a.reportSlowOperators(waits)
 	case a.isPDStarting(), !a.wasRead(FieldRegions):
 	case a.remaining == 0:
-		a.report(problem, "no Region is left, and PD does not set Tombstone").
-			withEvidence("PD shows Offline, and region_count 0").
+		a.report(problem, "no Region is left, but PD has not set Tombstone").
+			withEvidence("PD reports state Offline and region_count 0").
 			withAdviceText(searchPDLog)
 
 	default:
@@ -153,7 +153,7 @@ func checkStall(a *analyzer) {
 	}
 }
 
-const searchPDLog = "look for errors in the log of PD's leader"
+const searchPDLog = "check the log of the PD leader for errors"
 
 // reportSlowOperators reports the largest group of operators that wait for the same action of the same
 // store.
@@ -175,7 +175,7 @@ func (a *analyzer) reportSlowOperators(all []Wait) {
 	store := a.stores(first.Store)
 
 	report := func(text string) *findingBuilder {
-		f := a.reportRegions(problem, some, "%[3]s not end; %[1]s "+text, store,
+		f := a.reportRegions(problem, some, "%[3]s not finish; %[1]s "+text, store,
 			humanize.PluralWithVerb(len(all), "operator", "does", "do"))
 
 		f.Stores, f.Blocked = store.ids(), a.remaining
@@ -187,38 +187,38 @@ func (a *analyzer) reportSlowOperators(all []Wait) {
 	switch {
 	case first.Data &&
 		strings.HasPrefix(first.Step, transferLeader): // PD keeps selecting the same store (pd#1649)
-		report("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
+		report("{is|are} waiting for a new leader: PD has chosen %[2]s, which has no data yet").
 			withAdvice(advice.New("let PD choose other stores: %v",
 				a.recommend(advice.ScaleIn, a.subjects.without(a.planned), advice.EvictLeader)))
 
 	case first.Data:
-		report("{waits|wait} for data on %[2]s").
-			withAdviceText("check disk and network of " + store.String())
+		report("{is|are} waiting for data on %[2]s").
+			withAdviceText("check the disk and network of " + store.String())
 	case len(all) <= maxListed: // a few slow operators point to the Regions, many to the store
 		report("{is|are} led by %[2]s").
-			withAdviceText(searchLogsAdvice(some) + ": a Region can have lost its majority")
+			withAdviceText(searchLogsAdvice(some) + ": a Region may have lost its majority")
 	case 2*len(waits) < len(all):
 		report("{is|are} led by %[2]s, and others by other stores").
 			withAdvice(a.recommendRestart(
-				"check the network between PD and the TiKV stores, then restart these one after the other", nil))
+				"check the network between PD and the TiKV stores, then restart the stores one at a time", nil))
 	default:
 		report("{is|are} led by %[2]s").
-			withAdvice(a.recommendRestart("restart the TiKV of "+store.String(), store)).
-			withDanger("clients wait for some seconds until other stores lead its Regions")
+			withAdvice(a.recommendRestart("restart "+store.String(), store)).
+			withDanger("requests are delayed for a few seconds until its Regions elect new leaders")
 	}
 }
 
 // reportNoOperator reports that PD is not scheduling the remaining Regions.
 func (a *analyzer) reportNoOperator() {
-	f := a.report(problem, "PD runs no operator for %s", a.describeShare(a.blocked)).
-		withEvidence("operators: %d run, none of them on these stores for long", len(a.Running)).
+	f := a.report(problem, "PD is running no operator for %s", a.describeShare(a.blocked)).
+		withEvidence("operators: %d running, none of them long-running on these stores", len(a.Running)).
 		withBlocked(a.remaining)
 
 	f.Regions = a.blocked.countRegions().Examples
 
 	if a.blocked.withReason(placement.Waiting) != nil && a.schedule.StoreLimitVersion != "v2" {
 		f.withEvidence("stores/limit: PD does not list a store limit that has a TTL; " +
-			"a low one stops the Regions until it expires")
+			"a low limit blocks the migration until it expires")
 	}
 
 	justMoved := slices.ContainsFunc(slices.Concat(a.Running, a.Records), func(op cluster.Operator) bool {
@@ -227,15 +227,15 @@ func (a *analyzer) reportNoOperator() {
 
 	switch {
 	case justMoved:
-		f.withAdviceText("wait a minute: a Region was moved by hand, after which PD goes on")
+		f.withAdviceText("wait a minute: a Region was moved manually, which makes PD resume scheduling")
 	case len(a.unblockingMoves()) > 0:
 		free := a.blocked.withReason(placement.Waiting)
 		f.Blocked = free.countRegions().Count
-		f.Summary = "PD runs no operator for " + a.describeShare(free) + inflect(f.Blocked,
-			", though other stores can take {it|them}")
+		f.Summary = "PD is running no operator for " + a.describeShare(free) + inflect(f.Blocked,
+			", although other stores can accept {it|them}")
 
-		f.withEvidence("before 8.5.6, PD does that after a store limit near 0 was raised (pd#10108)").
-			withAdvice(advice.New("move one by hand, after which PD goes on: %v",
+		f.withEvidence("before 8.5.6, this happens after a store limit near 0 is raised (pd#10108)").
+			withAdvice(advice.New("move one Region so that PD resumes scheduling: %v",
 				a.recommend(advice.ScaleIn, a.stores(a.movement.Stores...))))
 
 	default:
@@ -257,8 +257,8 @@ func (a *analyzer) adviseLastResort(f *findingBuilder, groups blockedList) {
 		!a.wasRead(FieldRegions, fieldOperators):
 		f.withAdviceText(searchLogsAdvice(groups.countRegions()))
 	default:
-		f.withAdviceText("let another PD lead: " + a.pdctl("member leader resign")).
-			withDanger("PD moves no Region for up to 5 minutes after a change of its leader")
+		f.withAdviceText("change the PD leader: " + a.pdctl("member leader resign")).
+			withDanger("PD does not schedule for up to 5 minutes after a leader change")
 	}
 }
 

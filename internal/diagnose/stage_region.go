@@ -34,13 +34,13 @@ var regionStage = stage{
 		{
 			ID:    "D16",
 			Name:  "stuck-change",
-			Title: "A change of replicas does not finish",
+			Title: "A membership change does not finish",
 			check: checkStuckChanges,
 		},
 		{
 			ID:    "D39",
 			Name:  "too-few-replicas",
-			Title: "Regions have fewer replicas than a placement rule asks for",
+			Title: "Regions have fewer replicas than a placement rule requires",
 			check: checkUnderReplicated,
 		},
 	},
@@ -51,7 +51,7 @@ var regionStage = stage{
 func (a *analyzer) markInconclusiveIfBlocked(reason placement.Reason) {
 	if some := a.blocked.countRegions(reason); some.Count > 0 &&
 		a.current.Result == finding.OK {
-		a.markInconclusive(fmt.Sprintf("PD does not show enough of %s, such as Region %s",
+		a.markInconclusive(fmt.Sprintf("PD reports too little information about %s, such as Region %s",
 			regions(some.Count), some))
 	}
 }
@@ -84,7 +84,7 @@ func checkUnavailableRegions(a *analyzer) {
 			withVariant("no-leader")
 	case leaderless.Count == 0:
 		f = a.reportRegions(problem, minority,
-			"%s {has|have} lost the majority of replicas and cannot be read or written").
+			"%s {has|have} lost the majority of replicas and {is|are} unavailable").
 			withVariant("no-majority")
 	default:
 		f = a.reportRegions(problem, minority,
@@ -108,7 +108,7 @@ func checkUnavailableRegions(a *analyzer) {
 	case failed == nil:
 		f.withAdviceText(searchLogsAdvice(both))
 	case len(a.filterByCondition(cluster.Silent, failed)) == len(failed): // a running store still has its data
-		f.withAdvice(advice.New("if the data is lost for good: %v", a.recommend(advice.ForceRemove, failed, advice.DryRun)))
+		f.withAdvice(advice.New("if the data is permanently lost: %v", a.recommend(advice.ForceRemove, failed, advice.DryRun)))
 	}
 
 	if leaderless.Count > 0 {
@@ -118,7 +118,7 @@ func checkUnavailableRegions(a *analyzer) {
 
 // searchLogsAdvice refers the user to the TiKV logs, for faults that PD cannot see.
 func searchLogsAdvice(some cluster.RegionCount) string {
-	return "look for Region " + some.String() + inflect(some.Count, " in the logs of {its|their} stores")
+	return "search for Region " + some.String() + inflect(some.Count, " in the logs of {its|their} stores")
 }
 
 // checkOrphanPeers reports peers on stores unknown to PD. With placement rules, PD repairs such Regions.
@@ -162,9 +162,9 @@ func checkOrphanPeers(a *analyzer) {
 		f.Summary = "PD has no record of " + n.Address +
 			", and Regions have peers on a store that PD does not know"
 
-		f.withEvidence("queries on the Regions that it leads wait until it has registered again").
-			withAdviceText("restart " + n.Address + ", which then registers with PD again: " + n.Restart).
-			withDanger("do not remove these peers: the store can hold the newest data")
+		f.withEvidence("queries on the Regions that the store leads are blocked until it registers again").
+			withAdviceText("restart " + n.Address + " so that it registers with PD again: " + n.Restart).
+			withDanger("do not remove these peers: the store may hold the newest data")
 	}
 }
 
@@ -173,21 +173,21 @@ func checkOrphanPeers(a *analyzer) {
 func checkStuckChanges(a *analyzer) {
 	a.require(fieldOperators, fieldRecords)
 
-	const timedOut = "the last move of %s timed out; PD tries again"
+	const timedOut = "the last move of %s timed out; PD will retry"
 
 	var f *findingBuilder
 
 	switch {
 	case a.HalfDone.Count > 0:
 		f = a.reportRegions(problem, a.HalfDone,
-			"%s {is|are} stuck in the middle of a change of replicas").
+			"%s {is|are} stuck in a membership change").
 			withVariant("half-done").
 			withAdviceText(searchLogsAdvice(a.HalfDone))
 
 	case a.TimedOut.Count > 1:
 		f = a.reportRegions(warning, a.TimedOut, timedOut).
 			withVariant("timed-out").
-			withAdviceText("check disk and network of the stores that take the Regions")
+			withAdviceText("check the disk and network of the target stores")
 	default: // a single timeout is normal
 		f = a.reportRegions(note, a.TimedOut, timedOut).
 			withBlocked(0)
@@ -195,7 +195,7 @@ func checkStuckChanges(a *analyzer) {
 
 	if len(f.Regions) > 0 {
 		op := a.overdueOperators()[f.Regions[0]]
-		f.withEvidence("operators: Region %d: %s {%s} does not get past: %s",
+		f.withEvidence("operators: Region %d: %s {%s} is stuck at: %s",
 			op.RegionID, op.Desc, op.Brief, currentStep(op))
 	}
 }
@@ -208,7 +208,7 @@ func checkUnderReplicated(a *analyzer) {
 	}
 
 	f := a.reportRegions(problem, a.Lacking.countRegions(),
-		"%s {has|have} fewer replicas than a placement rule asks for").
+		"%s {has|have} fewer replicas than a placement rule requires").
 		withBlocked(0)
 
 	adds := slices.ContainsFunc(a.Running, addsReplica) ||
@@ -218,15 +218,15 @@ func checkUnderReplicated(a *analyzer) {
 
 	switch h := append(a.Lacking.withReason(placement.NoTarget), a.Lacking...)[0]; { // prefer a permanent reason
 	case a.stopped != nil:
-		f.Summary += ", and PD adds none: " + a.stopReason
+		f.Summary += ", and PD is not adding any: " + a.stopReason
 		f.Next = a.stopped.Next
 		f.Danger = a.stopped.Danger
 
 	case h.Reason == placement.NoTarget, h.Reason == placement.TargetBusy:
-		f.Summary += ", and new ones"
-		a.explainNoTarget(f, blockedList{h}, f.Summary+" find no store: ")
+		f.Summary += ", and new replicas"
+		a.explainNoTarget(f, blockedList{h}, f.Summary+" have no target store: ")
 	case h.Reason == placement.NoLeader, h.Reason == placement.NoMajority:
-		f.Summary += ", and no leader that could add them"
+		f.Summary += ", and no leader to add them"
 		f.withAdviceText(searchLogsAdvice(h.Regions))
 	case adds:
 		f.Result = note
@@ -234,6 +234,6 @@ func checkUnderReplicated(a *analyzer) {
 	default:
 		f.Result = warning
 		a.adviseLastResort(f, a.Lacking)
-		f.Next = advice.New("look again in a minute. If PD has not begun to add them, %v", f.Next)
+		f.Next = advice.New("check again in a minute. If PD has not started to add them, %v", f.Next)
 	}
 }

@@ -29,19 +29,19 @@ var schedulingStage = stage{
 		{
 			ID:    "P16",
 			Name:  "checker-paused",
-			Title: "A checker of PD is paused",
+			Title: "A PD checker is paused",
 			check: checkPausedCheckers,
 		},
 		{
 			ID:    "P07",
 			Name:  "replica-schedule-limit",
-			Title: "PD runs too few operators at once",
+			Title: "PD runs too few operators concurrently",
 			check: checkReplicaLimit,
 		},
 		{
 			ID:    "D31",
 			Name:  "replacing-off",
-			Title: "PD does not replace replicas on offline stores",
+			Title: "PD does not replace replicas on Offline stores",
 			check: checkReplaceOffline,
 		},
 		{
@@ -84,20 +84,20 @@ func checkUnsafeRecovery(a *analyzer) {
 		return
 	}
 
-	next := "wait for its end: " + a.pdctl("unsafe remove-failed-stores show")
+	next := "wait for the recovery to finish: " + a.pdctl("unsafe remove-failed-stores show")
 
 	if len(a.Recovered) > 0 {
-		next = "keep the hosts of " + cluster.StoresText(a.Recovered) + " off, and " + next
+		next = "keep the hosts of " + cluster.StoresText(a.Recovered) + " powered off, and " + next
 
 		if awaited := a.all.filter(a.isSilent).without(a.stores(a.Recovered...)); awaited != nil {
-			next = "start " + awaited.String() + ", for which the recovery waits; " + next
+			next = "start " + awaited.String() + ", which the recovery is waiting for; " + next
 		}
 	}
 
 	f := a.reportStopped("an unsafe recovery is running: "+a.UnsafeRecovery, "").
-		withEvidence("admin/unsafe/remove-failed-stores/show; PD moves no Region until it has ended").
+		withEvidence("admin/unsafe/remove-failed-stores/show; PD does not schedule until the recovery ends").
 		withAdviceText(next).
-		withDanger("a removed store that starts again can lead its Regions a second time")
+		withDanger("if a removed store restarts, its Regions can have two leaders")
 
 	f.Stores = a.Recovered
 }
@@ -109,16 +109,16 @@ func checkSchedulingHalted(a *analyzer) {
 		// An unsafe recovery also halts scheduling, and resumes it when done (7.2 and later).
 	case a.Restored && (halted || a.schedule.ReplicaScheduleLimit == 0):
 		// Reverting the setting manually would let PD replace replicas based on incomplete information.
-		a.reportStopped("PD was restored, and moves no Region until ebb pd resume", "").
+		a.reportStopped("PD was restored, and does not schedule until you run ebb pd resume", "").
 			withVariant("restored").
 			withEvidence("config/schedule: ebb pd restore has stopped scheduling").
 			withAdvice(a.command(advice.PDResume).Advice())
 
 	case halted:
-		f := a.reportStopped("scheduling is halted", "PD moves no Region")
+		f := a.reportStopped("scheduling is halted", "PD does not move any Region")
 
 		a.adviseSetting(f, "halt-scheduling", true, false).
-			withDanger("all of PD's scheduling starts again, balancing included; ask who stopped it first")
+			withDanger("all scheduling resumes, including balancing; first find out why it was halted")
 	}
 }
 
@@ -133,10 +133,10 @@ func checkPausedCheckers(a *analyzer) {
 
 		switch rules := a.replication.EnablePlacementRules; {
 		case name == "rule" && rules, name == "replica" && !rules:
-			f = a.reportStopped("the "+name+" checker is paused", "PD moves no Region off an offline store")
+			f = a.reportStopped("the "+name+" checker is paused", "PD does not migrate Regions off Offline stores")
 		case name == "joint-state":
 			f = a.report(problem,
-				"the joint-state checker is paused: PD does not finish changes of replicas").
+				"the joint-state checker is paused: PD does not complete membership changes").
 				withBlocked(a.blocked.countRegions(placement.JointState).Count)
 
 		default:
@@ -146,7 +146,7 @@ func checkPausedCheckers(a *analyzer) {
 		f.withVariant(name).
 			withEvidence("checker/%s: paused is true", name).
 			withAdviceText(a.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
-			withDanger("PD starts to repair Regions again; ask who paused it first")
+			withDanger("PD resumes repairing Regions; first find out why the checker was paused")
 	}
 }
 
@@ -156,10 +156,10 @@ func checkReplicaLimit(a *analyzer) {
 	switch limit := a.schedule.ReplicaScheduleLimit; {
 	case !a.require(cluster.FieldSchedule) || a.Restored:
 	case limit == 0:
-		f := a.reportStopped("replica-schedule-limit is 0", "PD moves no Region off an offline store")
+		f := a.reportStopped("replica-schedule-limit is 0", "PD does not migrate Regions off Offline stores")
 
 		a.adviseSetting(f, "replica-schedule-limit", 0, 64).
-			withDanger("Regions start to move; BR or an unsafe recovery can have set it: ask first")
+			withDanger("Regions start to move; first check whether BR or an unsafe recovery set the limit")
 
 		if a.subjects == nil {
 			f.Result = note
@@ -173,11 +173,11 @@ func checkReplicaLimit(a *analyzer) {
 			speedOnly()
 
 		a.adviseSetting(f, "replica-schedule-limit", limit, 2*limit).
-			withDanger(moreLoad + "; PD keeps the limit until you set it back")
+			withDanger(moreLoad + "; the limit stays until you restore it")
 	}
 }
 
-const moreLoad = "more load on stores that answer queries"
+const moreLoad = "more load on stores that serve queries"
 
 // checkReplaceOffline checks enable-replace-offline-replica, which only the replica checker uses (4.0 to
 // master).
@@ -185,14 +185,14 @@ func checkReplaceOffline(a *analyzer) {
 	switch {
 	case !a.require(cluster.FieldSchedule, cluster.FieldReplication):
 	case a.replication.EnablePlacementRules:
-		a.skip("placement rules are on")
+		a.skip("placement rules are enabled")
 	case !a.schedule.ReplaceOfflineReplica:
 		f := a.report(problem,
-			"enable-replace-offline-replica is false: PD moves no Region off an offline store")
+			"enable-replace-offline-replica is false: PD does not migrate Regions off Offline stores")
 
 		a.adviseSetting(f, "enable-replace-offline-replica", false, true).
 			withBlocked(a.remaining).
-			withDanger("Regions of every offline store start to move")
+			withDanger("the Regions of every Offline store start to migrate")
 	}
 }
 
@@ -209,25 +209,25 @@ func checkScheduleDenied(a *analyzer) {
 	case !a.require(cluster.FieldPDVersion) || blocks && !a.require(fieldLabels):
 		return
 	case !blocks && a.planned != nil:
-		a.skip("it does not keep this PD from emptying a store")
+		a.skip("schedule=deny does not block a scale-in in this PD version")
 		return
 	case len(a.DenyRules) == 0:
 		return
 	case blocks && a.Denied.Count > 0:
 		f = a.reportRegions(problem, a.Denied,
-			"%s {lies|lie} in key ranges with schedule=deny, which keeps PD %s from moving them at all",
+			"%s {is|are} in key ranges with schedule=deny, which prevents PD %s from moving {it|them}",
 			a.PDVersion)
 
 	default:
 		f = a.report(note,
-			"%s with schedule=deny: no merging or balancing there; backups and imports set it for a while",
+			"%s with schedule=deny: PD does not merge or balance there; backups and imports set this label temporarily",
 			humanize.Plural(len(a.DenyRules), "key range rule"))
 	}
 
 	remove := a.curl("DELETE", "config/region-label/rule/"+url.PathEscape(a.DenyRules[0]))
 
 	f.withEvidence("config/region-label/rules: %s", a.DenyRules[0]).
-		withAdviceText("wait until the backup or import has ended",
-			"left behind by a tool that died: "+remove).
-		withDanger("an import that still runs slows down or fails")
+		withAdviceText("wait for the backup or import to finish",
+			"if a failed tool left the rule behind: "+remove).
+		withDanger("an import that is still running slows down or fails")
 }

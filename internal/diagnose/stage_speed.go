@@ -22,7 +22,7 @@ var speedStage = stage{
 		{
 			ID:    "D03",
 			Name:  "add-peer-limit",
-			Title: "Store limits set the speed",
+			Title: "Store limits restrict the speed",
 			check: checkAddPeerLimit,
 		},
 		{
@@ -34,7 +34,7 @@ var speedStage = stage{
 		{
 			ID:    "D27",
 			Name:  "surplus-peers",
-			Title: "A store must first drop surplus peers",
+			Title: "A store must first remove surplus peers",
 			check: checkSurplusPeers,
 		},
 		{
@@ -46,7 +46,7 @@ var speedStage = stage{
 		{
 			ID:    "D17",
 			Name:  "big-regions",
-			Title: "Large Regions take long to move",
+			Title: "Large Regions are slow to move",
 			check: checkBigRegions,
 		},
 		{
@@ -67,7 +67,7 @@ var speedStage = stage{
 // hasStoreLimits reports whether store limits apply to the remaining Regions and could be read.
 func (a *analyzer) hasStoreLimits() bool {
 	if a.schedule.StoreLimitVersion == "v2" { // v2 adapts to store load (7.1 and later)
-		a.skip("store-limit-version is v2: PD has no limits per minute")
+		a.skip("store-limit-version is v2: PD has no per-minute limits")
 		return false
 	}
 
@@ -92,7 +92,7 @@ func checkAddPeerLimit(a *analyzer) {
 	usual := cluster.DefaultStoreLimit(first.Engine()).AddPeer
 
 	f := a.report(warning, inflect(len(stores),
-		"store limit: %s {takes|together take} %s a minute"), stores, slowest.Rate()).
+		"store limit: %s {accepts|together accept} %s per minute"), stores, slowest.Rate()).
 		withEvidence("stores/limit: add-peer of store %d is %g", first.ID, limit)
 
 	f.Stores, f.SpeedOnly = slowest.Stores, true
@@ -112,17 +112,17 @@ func checkAddPeerLimit(a *analyzer) {
 	case crawls && limit < usual:
 		f.withAdviceText(raise(a.staying.withEngine(first.Engine()), usual))
 	case a.movement.State == Moving && a.movement.TimeLeft > 2*least:
-		f.Summary += " at most; fewer move, so the stores that receive them set the speed"
-		f.withAdviceText("look at disk, CPU and network of " + stores.String())
+		f.Summary += " at most; the actual rate is lower, so the target stores are the bottleneck"
+		f.withAdviceText("check the disk, CPU and network of " + stores.String())
 	case a.Tuned:
 	case !a.release.HasLimitTTL() || !a.HasWriteLatency(): // ebb tune does not change the limits in these cases
 		f.withAdviceText(raise(stores, 2*limit)).
-			withDanger(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
+			withDanger(fmt.Sprintf("%s; the limit stays until you restore it to %.0f",
 				moreLoad, limit))
 
 	default:
 		f.withAdvice(a.command(advice.TuneApply).Advice()).
-			withDanger(moreLoad + "; it slows down when they answer slower")
+			withDanger(moreLoad + "; ebb lowers the limits if write latency rises")
 	}
 }
 
@@ -146,10 +146,10 @@ func checkRemovePeerLimit(a *analyzer) {
 	low := a.stores(slowest.Stores...)
 
 	a.reportStores(warning, low, a.describeHeartbeat,
-		"the remove-peer limit of %s is %.0f; PD had removed this limit",
+		"the remove-peer limit of %s is %.0f, although PD lifted it when the scale-in started",
 		a.Limits[cmp.Or(slowest.Stores...)].RemovePeer).
 		speedOnly().
-		withEvidence("stores/limit; setting the limit of all stores at once does that (pd#7091)").
+		withEvidence("stores/limit: this happens when the limit is set for all stores (pd#7091)").
 		withAdviceText(a.setLimitCommand(low, cluster.LimitUnlimited, cluster.RemovePeer))
 }
 
@@ -170,7 +170,7 @@ func checkSurplusPeers(a *analyzer) {
 	limit := a.Limits[slowest.Stores[0]]
 
 	f := a.reportStores(warning, stores, a.describeHeartbeat,
-		"%s must first drop its surplus peers of %s; its remove-peer limit allows %s a minute",
+		"%s must first remove its surplus peers of %s; its remove-peer limit allows %s per minute",
 		regions(slowest.Regions), slowest.Rate()).
 		speedOnly().
 		withEvidence("stores/limit: remove-peer of store %d is %g", slowest.Stores[0], limit.RemovePeer)
@@ -181,7 +181,7 @@ func checkSurplusPeers(a *analyzer) {
 
 	rate := max(2*limit.RemovePeer, limit.AddPeer, cluster.DefaultStoreLimit(cluster.TiKV).RemovePeer)
 	f.withAdviceText(a.setLimitCommand(stores, rate, cluster.RemovePeer)).
-		withDanger(fmt.Sprintf("PD keeps the limit until you set it back to %g", limit.RemovePeer))
+		withDanger(fmt.Sprintf("the limit stays until you restore it to %g", limit.RemovePeer))
 }
 
 // checkOldDefaults reports old default settings retained by a cluster upgraded from before 5.3.
@@ -218,11 +218,11 @@ func checkOldDefaults(a *analyzer) {
 // checkBigRegions reports Regions whose move can take hours and restarts after a failure. PD's step
 // timeout is six seconds per MiB (6.1.4 and later).
 func checkBigRegions(a *analyzer) {
-	a.reportRegions(warning, a.Big, "%s {is|are} far bigger than usual: 1 GiB or more").
+	a.reportRegions(warning, a.Big, "%s {is|are} much larger than usual: 1 GiB or more").
 		speedOnly().
-		withAdviceText("split it first: " + a.pdctl("operator add split-region %d --policy=scan",
+		withAdviceText("split the Region first: " + a.pdctl("operator add split-region %d --policy=scan",
 			cmp.Or(a.Big.Examples...))).
-		withDanger("reads the whole Region once to find the middle")
+		withDanger("TiKV scans the whole Region to find the split key")
 }
 
 // checkDownPeers reports Regions that are blocked by another of their peers, or are one failure away from
@@ -230,8 +230,8 @@ func checkBigRegions(a *analyzer) {
 func checkDownPeers(a *analyzer) {
 	if waiting := a.blocked.countRegions(placement.OtherPeer); waiting.Count > 0 {
 		a.reportRegions(warning, waiting,
-			"%s {waits|wait} for another replica of the same Region, which is down or not up to date").
-			withAdviceText("if the same Regions still wait in five minutes, " + searchLogsAdvice(waiting))
+			"%s {is|are} waiting for another replica that is down or lagging").
+			withAdviceText("if the same Regions are still waiting in five minutes, " + searchLogsAdvice(waiting))
 
 		return
 	}
@@ -261,11 +261,11 @@ func checkPDRestarted(a *analyzer) {
 	}
 
 	f := a.report(warning,
-		"the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
+		"the PD leader started %s ago: it does not schedule until most Regions have reported, for up to 5 minutes",
 		humanize.FormatDuration(max(a.ReadAt.Sub(a.PDStarted), 0))).
 		speedOnly().
 		withEvidence("status: start_timestamp %s", a.PDStarted.UTC().Format("15:04:05Z")).
-		withAdviceText("wait, and look again")
+		withAdviceText("wait, then check again")
 
 	if a.stalled {
 		f.Blocked = a.remaining

@@ -24,7 +24,7 @@ var targetNeeds = []cluster.Field{
 
 // targetStage checks that each Region has a target store.
 var targetStage = stage{
-	requirement: "other stores can take the Regions",
+	requirement: "other stores can accept the Regions",
 	refuses:     true,
 	needs:       targetNeeds,
 	causes: []Cause{
@@ -37,19 +37,19 @@ var targetStage = stage{
 		{
 			ID:    "D11",
 			Name:  "several-leaving",
-			Title: "Too many stores are scaled in at once",
+			Title: "Too many stores are being scaled in concurrently",
 			check: checkNoTarget,
 		},
 		{
 			ID:    "D04",
 			Name:  "tiflash-replicas",
-			Title: "A table needs more TiFlash replicas than stores remain",
+			Title: "Too few TiFlash stores remain for a table's replicas",
 			check: checkNoTarget,
 		},
 		{
 			ID:    "D14",
 			Name:  "labels-or-isolation",
-			Title: "No store has the labels or the location that a rule asks for",
+			Title: "No store has the labels or location that a rule requires",
 			check: checkNoTarget,
 		},
 		{
@@ -73,7 +73,7 @@ var targetStage = stage{
 		{
 			ID:    "D18",
 			Name:  "busy-targets",
-			Title: "Regions wait for busy stores",
+			Title: "Regions are waiting for busy stores",
 			check: checkBusyStores,
 		},
 		{
@@ -227,13 +227,13 @@ func (a *analyzer) checkCapacity() {
 	switch {
 	case o.Room == cluster.No && stores != nil:
 		f = a.reportStores(problem, stores, describeSpace,
-			"not enough space: %[2]s can go only to %[1]s, where %[3]s fit",
+			"not enough space: %[2]s can go only to %[1]s, with room for %[3]s",
 			need, humanize.FormatBytes(uint64(max(0, o.Full.Have)))).
 			withVariant("does-not-fit")
 
 	case o.Room == cluster.Inconclusive && stores != nil:
 		f = a.reportStores(warning, stores, describeSpace,
-			"space is tight: %[2]s only just fit on %[1]s, if at all",
+			"space is tight: %[2]s may not fit on %[1]s",
 			need).
 			withVariant("tight")
 		if a.planned != nil {
@@ -244,8 +244,8 @@ func (a *analyzer) checkCapacity() {
 		stores = a.stores(o.Crowded...)
 		excess = float64(o.Misplaced)
 		f = a.reportStores(warning, stores, describeSpace,
-			"%s {fills|fill} up: PD will put two replicas of %s of data into one location, "+
-				"and its loss can then lose data",
+			"%s will fill up: PD will put two replicas of %s of data in one location, "+
+				"so losing that location can lose data",
 			humanize.FormatBytes(uint64(o.Misplaced))).
 			withVariant("replicas-share-location")
 
@@ -283,26 +283,26 @@ func checkEvictLeader(a *analyzer) {
 	stuck := a.blocked.countRegions(placement.NoNewLeader)
 	some := a.blocked.countRegions(placement.LeaderUndecided)
 
-	with := "with evict-leader on " + cluster.StoresText(evicted)
+	with := "because of evict-leader on " + cluster.StoresText(evicted)
 	remedy := a.pdctl("scheduler remove evict-leader-scheduler")
-	danger := "the stores get leaders again; first check whether one is being restarted"
+	danger := "the stores receive leaders again; first check whether one is being restarted"
 
 	switch len(evicted) {
 	case 0:
-		with, danger = "by the placement rules", ""
-		remedy = "add a TiKV store with the labels that the rules ask of leaders, or change the policy"
+		with, danger = "because of the placement rules", ""
+		remedy = "add a TiKV store with the labels that the rules require for leaders, or change the policy"
 	case 1:
 		remedy += "-" + evicted[0].String()
 	}
 
-	const unsure = "%s could get stuck: PD can choose a store that may not lead {it|them}, %s"
+	const unsure = "%s could get stuck: PD may choose a store that cannot lead {it|them}, %s"
 
 	var f *findingBuilder
 
 	switch {
 	case stuck.Count > 0:
 		f = a.reportRegions(problem, stuck,
-			"%s cannot leave: no other store may lead {it|them}, %s",
+			"%s cannot leave: no other store can lead {it|them}, %s",
 			with).
 			withVariant("no-new-leader")
 
@@ -328,7 +328,7 @@ func checkEvictLeader(a *analyzer) {
 // stores count toward that number and are subject to the same check.
 func checkRefusedByPD(a *analyzer) {
 	if a.planned == nil {
-		a.skip("no store that is Up was asked about")
+		a.skip("none of the selected stores is Up")
 		return
 	}
 
@@ -357,7 +357,7 @@ func checkRefusedByPD(a *analyzer) {
 		return
 	}
 
-	f := a.report(problem, "PD %s refuses: %s would be Up, and max-replicas is %d",
+	f := a.report(problem, "PD %s will refuse the scale-in: %s would remain Up, but max-replicas is %d",
 		a.PDVersion, humanize.Plural(replicas-missing, "store"), replicas).
 		withEvidence("config/replicate: max-replicas is %d", replicas).
 		withAdviceText(addStoresAdvice(missing, cluster.TiKV), a.fewerReplicasAdvice(missing))

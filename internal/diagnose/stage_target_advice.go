@@ -31,7 +31,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	rule := a.ruleFor(h)
 
 	explainUnhealthy := func(state string, fact func(*cluster.Store) string, remedies ...advice.Advice) {
-		f.Summary += " could go only to " + stores.String() + ", which " + inflect(len(stores), state)
+		f.Summary += " can go only to " + stores.String() + ", which " + inflect(len(stores), state)
 
 		f.withStores(stores, fact).
 			withAdvice(remedies...).
@@ -40,10 +40,10 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 
 	switch cause := a.causeOf(h); {
 	case a.Tables[tableOf(h)].Gone:
-		f.Summary = cannot + "TiDB has dropped " + a.tableName(h) + ", and its rule is left"
+		f.Summary = cannot + "TiDB has dropped " + a.tableName(h) + ", but its placement rule remains"
 
 		f.withAdviceText("wait for TiDB's GC", a.deleteRuleCommand(h)).
-			withDanger("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
+			withDanger("if you delete the rule, RECOVER TABLE or FLASHBACK restores the table without it")
 	case cause == unmatchedRuleCause:
 		f.Summary = cannot + a.explainUnmatchedRule(f, h)
 	case cause == "dead-store":
@@ -53,7 +53,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 		explainUnhealthy("{is|are} low on space", describeSpace, advice.Text("free space on "+stores.String()))
 		f.Risk = RiskLowSpace
 	case cause == "busy-targets":
-		explainUnhealthy("{is|are} busy", a.describeLoad, advice.Text("check disk and CPU of "+stores.String()))
+		explainUnhealthy("{is|are} busy", a.describeLoad, advice.Text("check the disk and CPU of "+stores.String()))
 	case cause == "labels-or-isolation":
 		f.Summary = cannot + a.explainLabels(f, groups)
 	case a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
@@ -72,7 +72,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	}
 
 	if h.Reason == placement.NoTarget {
-		f.withEvidence("config/rules: %s asks for %s", a.ruleName(h), describeRule(rule))
+		f.withEvidence("config/rules: %s requires %s", a.ruleName(h), describeRule(rule))
 	}
 }
 
@@ -85,7 +85,7 @@ func (a *analyzer) waitForDownAdvice(h placement.BlockedRegions) string {
 	}
 
 	return "wait " + humanize.FormatDuration(a.timeUntilDown(dead)) +
-		": PD then takes other stores (max-store-down-time)"
+		": PD then selects other stores (max-store-down-time)"
 }
 
 // isPersistent reports whether the Regions have no target store, or only stores that have been silent for
@@ -108,14 +108,14 @@ func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string
 	f.withAdvice(a.recoveryAdvice(a.staying.withEngine(engine).filter(a.isSilent))...).
 		withAdvice(a.keepStoreAdvice(h, n)...)
 
-	f.withAdviceText(a.addTargetAdvice(h, 1, false) + humanize.PluralWord(n, "", " (each one counts)"))
+	f.withAdviceText(a.addTargetAdvice(h, 1, false) + humanize.PluralWord(n, "", " (each new store counts as one)"))
 
 	if a.causeOf(h) == "several-leaving" {
 		leaving := len(a.all.withEngine(engine).without(a.staying).without(a.all.filter((*cluster.Store).Gone)))
 
 		return fmt.Sprint(leaving, " ", engine.Name(),
 			inflect(leaving,
-				" {store that leaves is|stores at once are} too many for the stores that remain"))
+				" {store is|stores are} leaving, and too few stores remain"))
 	}
 
 	if a.ruleFor(h).Name() == defaultRule { // other rules have their own replica count
@@ -135,10 +135,10 @@ func mostMissing(groups blockedList) int {
 	return n
 }
 
-// describeMissing returns a phrase such as "2 TiKV stores are missing".
+// describeMissing returns a phrase such as "2 more TiKV stores are needed".
 func (a *analyzer) describeMissing(groups blockedList) string {
 	return humanize.PluralWithVerb(mostMissing(groups),
-		a.engineFor(groups[0]).Name()+" store", "is", "are") + " missing"
+		"more "+a.engineFor(groups[0]).Name()+" store", "is", "are") + " needed"
 }
 
 // explainLabels adds remediations for a label or isolation mismatch to f and returns the reason.
@@ -152,14 +152,14 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 	switch {
 	case h.Filter == placement.SpecialUse.String() && stores != nil:
 		f.withAdviceText(add, a.pdctl("store label %d specialUse none", stores[0].ID)).
-			withDanger("the label keeps the store free for something else")
+			withDanger("the label reserves the store for another purpose")
 
 		return stores.String() + inflect(len(stores),
 			" {is|are} reserved by the label specialUse")
 
 	case h.Filter != placement.Isolation.String():
 		f.withAdviceText(add, "change the placement policy or the rule").
-			withDanger("with another policy, data lies where it was not allowed before")
+			withDanger("a different policy can place data where it was not allowed before")
 
 		if table := tableOf(h); table.ID != 0 && a.Tables[table].Name == "" {
 			server := "TiDB"
@@ -167,11 +167,11 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 				server = fmt.Sprint("TiDB of keyspace ", table.Keyspace.ID)
 			}
 
-			f.withAdviceText(fmt.Sprintf("if no %s knows /db-table/%d on its status port, it was dropped: %s",
+			f.withAdviceText(fmt.Sprintf("if no %s finds /db-table/%d on its status port, the table was dropped: %s",
 				server, table.ID, a.deleteRuleCommand(h)))
 		}
 
-		return "no other store has the labels that rule " + a.ruleName(h) + " asks for"
+		return "no other store has the labels that rule " + a.ruleName(h) + " requires"
 
 	case rule.Count == 1:
 		f.withAdviceText(a.clearIsolationAdvice(rule))
@@ -188,9 +188,9 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 	}
 
 	f.withAdviceText(add, "clear isolation-level: "+a.clearIsolationAdvice(rule)).
-		withDanger("without isolation-level, PD can put two replicas of a Region into one " + level)
+		withDanger("without isolation-level, PD can put two replicas of a Region in one " + level)
 
-	return fmt.Sprintf("isolation-level %s keeps replicas apart, and no other %[1]s is free",
+	return fmt.Sprintf("isolation-level %s allows one replica per %[1]s, and no other %[1]s is available",
 		level)
 }
 
@@ -203,7 +203,7 @@ func (a *analyzer) clearIsolationAdvice(rule *cluster.Rule) string {
 		return a.curl("POST", "config") + ` -d '{"isolation-level":""}'`
 	}
 
-	return fmt.Sprintf("remove isolation_level of rule %s in rules.json, between: %s load; %[2]s save",
+	return fmt.Sprintf("export the rules with %[2]s load, remove isolation_level from rule %[1]s in rules.json, then: %[2]s save",
 		rule.Name(), a.pdctl("config placement-rules"))
 }
 
@@ -283,18 +283,18 @@ func (a *analyzer) explainTiFlashReplicas(f *findingBuilder, groups blockedList)
 
 	sql := strings.Join(statements[:min(len(statements), maxListed)], "; ")
 	if len(statements) > maxListed || hasUnnamed {
-		sql += fmt.Sprint(". Their names: SELECT table_schema, table_name ",
+		sql += fmt.Sprint(". To list the tables: SELECT table_schema, table_name ",
 			"FROM information_schema.tiflash_replica WHERE replica_count > ", places)
 	}
 
 	f.withAdviceText(sql, a.addTargetAdvice(h, mostMissing(groups), false)).
-		withDanger("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
+		withDanger("the table has fewer TiFlash replicas; with 0, all queries go to TiKV")
 
 	if len(rules) > 1 {
-		return "several tables have more TiFlash replicas than stores would be left"
+		return "too few TiFlash stores would remain for the replicas of several tables"
 	}
 
-	return fmt.Sprintf("%s has %s, and %s would be left",
+	return fmt.Sprintf("%s has %s, but %s would remain",
 		a.tableName(h), humanize.Plural(replicas, "TiFlash replica"), humanize.Plural(places, "TiFlash store"))
 }
 
@@ -369,7 +369,7 @@ func (a *analyzer) addTargetAdvice(h placement.BlockedRegions, n int, near bool)
 // least 3 and odd, since an even count adds no fault tolerance.
 func (a *analyzer) fewerReplicasAdvice(missing int) string {
 	if n := a.replication.MaxReplicas - missing; n >= 3 && n%2 == 1 {
-		return "keep fewer replicas of all data: " + a.pdctl("config set max-replicas %d", n)
+		return "reduce the replica count of all data: " + a.pdctl("config set max-replicas %d", n)
 	}
 
 	return ""

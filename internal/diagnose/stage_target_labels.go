@@ -56,7 +56,7 @@ func checkUnmatchedRules(a *analyzer) {
 	}
 
 	for _, r := range unmatched[:min(len(unmatched), maxListed)] {
-		f.withEvidence("config/rules: %s asks for %s", r.Name(), describeRule(&r))
+		f.withEvidence("config/rules: %s requires %s", r.Name(), describeRule(&r))
 	}
 }
 
@@ -128,7 +128,7 @@ func checkUnusedStores(a *analyzer) {
 			speedOnly().
 			withAdviceText(inflect(len(unlabeled), "set the label{| of each store}: ") +
 				a.pdctl("store label %d %s VALUE", unlabeled[0].ID, shellword.Quote(key))).
-			withDanger("the value must be the real location, or PD can put two replicas of a Region into one " + key)
+			withDanger("the value must be the real location, or PD can put two replicas of a Region in one " + key)
 	}
 
 	reason := func(s *cluster.Store) string {

@@ -36,9 +36,9 @@ func checkSilentStores(a *analyzer) {
 	}
 
 	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,
-		"this PD leader has received no heartbeat yet from %s").
+		"this PD leader has not yet received a heartbeat from %s").
 		withVariant("no-heartbeat-yet").
-		withAdviceText("look again in half a minute; if that lasts, look at the log of the store")
+		withAdviceText("check again in 30 seconds; if this persists, check the log of the store")
 
 	leaving := unexplained.filter(func(s *cluster.Store) bool {
 		return s.Leaving() && !s.PhysicallyDestroyed && a.blocked.onStores(s.ID) != nil
@@ -94,7 +94,7 @@ func (a *analyzer) describeReplacement(dead storeList) string {
 		return "PD is replacing {its|their} " + replicas
 	}
 
-	return fmt.Sprintf("PD replaces {its|their} %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
+	return fmt.Sprintf("PD will replace {its|their} %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
 }
 
 // recoveryAdvice returns remediations that let the stores vote again, fastest first. It reuses the advice
@@ -160,11 +160,11 @@ func checkBusyStores(a *analyzer) {
 
 	slow := spared.filter((*cluster.Store).Slow)
 
-	a.reportStores(warning, slow, a.describeLoad, "PD gives %s no leaders because {it is|they are} slow").
+	a.reportStores(warning, slow, a.describeLoad, "PD keeps leaders off %s because {it is|they are} slow").
 		withVariant("slow").
-		withAdviceText(slow.format("check disk and CPU of %s"))
+		withAdviceText(slow.format("check the disk and CPU of %s"))
 
-	a.reportStores(note, spared.without(slow), a.describeLoad, "PD gives %s no leaders because {it was|they were} slow").
+	a.reportStores(note, spared.without(slow), a.describeLoad, "PD keeps leaders off %s because {it was|they were} slow").
 		withAdviceText("wait until slow_score is 1, about 5 minutes after the last slow write")
 
 	if a.subjects != nil {

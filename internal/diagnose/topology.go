@@ -23,7 +23,7 @@ func (a *analyzer) topologyNode(s *cluster.Store) *TopologyNode {
 	return nil
 }
 
-const noTopology = "no topology was given"
+const noTopology = "no topology was specified"
 
 // checkMissingFromTopology reports stores unknown to tiup, such as after PD refused a deletion.
 func checkMissingFromTopology(a *analyzer) {
@@ -39,7 +39,7 @@ func checkMissingFromTopology(a *analyzer) {
 	removed := a.filterByCondition(cluster.Silent, extra.filter(isUp).without(a.subjects))
 
 	a.reportStores(problem, removed, a.describeHeartbeat,
-		"%s {was|were} removed without PD: not in the topology, and PD still waits for heartbeats").
+		"%s {was|were} removed from the topology but not from PD, which still expects heartbeats").
 		withAdvice(a.recommend(advice.ScaleIn, removed))
 
 	extra = extra.without(removed)
@@ -54,13 +54,13 @@ func checkMissingFromTopology(a *analyzer) {
 	// A node without a store suggests an outdated topology or a changed address, so the store may be in
 	// use.
 	if n := a.topologyNode(new(cluster.Store)); n != nil {
-		way = advice.New(`if it is %s of the topology, which PD does not know, write "host: %s" there`,
+		way = advice.New(`if this store is the topology's %s, which PD does not know, set "host: %s" in the topology`,
 			n.Address, cluster.HostOf(extra[0].Address))
 	}
 
 	a.reportStores(note, extra, a.describeHeartbeat, "%s {is|are} not in the topology").
 		withAdvice(way).
-		withAdviceText("to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
+		withAdviceText("to keep it, add its host, ports and directories to tiup's meta.yaml; tiup has no command for this")
 }
 
 // checkPruneState compares PD's store states with tiup's offline flags. tiup prunes only the instances
@@ -90,19 +90,19 @@ func checkPruneState(a *analyzer) {
 	a.reportTombstones(tombstones)
 
 	a.reportStores(warning, back, a.describeHeartbeat,
-		"%s {is|are} Up again, though the topology says that a scale-in has begun").
+		"%s {is|are} Up again, but still marked as offline in the topology").
 		withVariant("up-again").
-		withAdvice(advice.New("take it out again: %v", a.recommend(advice.ScaleIn, back)),
+		withAdvice(advice.New("scale it in again: %v", a.recommend(advice.ScaleIn, back)),
 			advice.New("keep it: %v", a.command(advice.CancelOffline, back...)))
 
 	a.reportStores(warning, inherited, a.describeHeartbeat,
 		"%s {has|have} the address of a Tombstone store, which the topology still marks as offline").
 		withVariant("inherited-mark").
-		withAdvice(advice.New("delete the mark: %v", a.command(advice.CancelOffline, inherited...)))
+		withAdvice(advice.New("clear the offline mark: %v", a.command(advice.CancelOffline, inherited...)))
 
 	a.reportStores(note, unmarked, a.describeHeartbeat,
-		"the topology does not mark %s as offline, so tiup cluster prune will skip them").
-		withAdvice(advice.New("when Tombstone: %v", a.recommend(advice.Prune, unmarked)))
+		"the topology does not mark %s as offline, so tiup cluster prune will skip {it|them}").
+		withAdvice(advice.New("once Tombstone: %v", a.recommend(advice.Prune, unmarked)))
 }
 
 // reportTombstones reports Tombstone stores on which no peer was seen. That proves that they are empty only
@@ -168,7 +168,7 @@ func checkSharedMachines(a *analyzer) {
 
 	harm := "PD can put two replicas of a Region on " + worst.Host
 	if stops.Count > 0 {
-		harm = "if " + worst.Host + " fails, " + humanize.PluralWithVerb(stops.Count, "Region", "stops", "stop")
+		harm = "if " + worst.Host + " fails, " + humanize.PluralWithVerb(stops.Count, "Region", "becomes", "become") + " unavailable"
 	}
 
 	labels := func(s *cluster.Store) string {
@@ -176,16 +176,16 @@ func checkSharedMachines(a *analyzer) {
 	}
 
 	f := a.reportStores(warning, worst.Stores, labels,
-		"%[2]s: %[1]s run there, but their labels do not say so",
+		"%[2]s: %[1]s share this machine, but their labels do not show it",
 		harm).
 		withAdviceText(strings.Join(slices.Compact(commands[:min(len(commands), cluster.MaxExamples)]), "\n")).
-		withDanger("PD then moves replicas; a TiKV sets its own labels again when it starts, " +
+		withDanger("PD then moves replicas; TiKV reapplies its configured labels when it starts, " +
 			"so change server.labels in the topology too")
 
 	f.Regions, f.Concerns = stops.Examples, affected
 
 	if more := len(commands) - 1; more > 0 {
-		f.Summary += "; " + humanize.PluralWithVerb(more, "more machine", "is", "are") + " like it"
+		f.Summary += "; " + humanize.PluralWithVerb(more, "more machine", "is", "are") + " affected"
 	}
 }
 
@@ -212,10 +212,10 @@ func (a *analyzer) relabelCommands(stores, labelled storeList) string {
 
 	switch {
 	case len(keys) == 0:
-		return "give each TiKV a label host with the name of its machine, then: " +
+		return "set the host label of each TiKV store to the name of its machine, then: " +
 			a.pdctl("config set location-labels host")
 	case labelled == nil:
-		return "give each TiKV all location labels, and those of one machine the same: " +
+		return "set all location labels on each TiKV store, with the same values for stores on one machine: " +
 			a.pdctl("store label ID KEY=VALUE")
 	}
 

@@ -299,7 +299,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 
 	if l.Err != nil {
 		add(finding.Unknown, "majority", "could not read all Regions",
-			advice.FromError(l.Err, advice.Text("run the command again when PD answers")), l.Err.Error()).Variant = finding.Inconclusive
+			advice.FromError(l.Err, advice.Text("run the command again when PD responds")), l.Err.Error()).Variant = finding.Inconclusive
 
 		return list
 	}

@@ -170,28 +170,28 @@ func (s *Survey) unknownTimeReason(o *Forecast, schedule *allocation) string {
 	case s.total.regions == 0:
 	case s.stranded > 0:
 		return fmt.Sprintf("%s for %s, which cannot receive Regions now",
-			humanize.PluralWithVerb(s.stranded, "Region", "waits", "wait"),
+			humanize.PluralWithVerb(s.stranded, "Region", "is waiting", "are waiting"),
 			cluster.StoresText(s.m.ids(s.awaited)))
 	case s.unsized > many:
-		return "PD has no size yet of " + humanize.Plural(s.unsized, "Region")
+		return "PD does not yet know the size of " + humanize.Plural(s.unsized, "Region")
 	case o.Misplaced > 0:
-		return cluster.StoresText(o.Crowded) + " will fill up on the way"
+		return cluster.StoresText(o.Crowded) + " will fill up during the migration"
 	case slices.ContainsFunc(o.TargetStores, isBusy):
-		return "a store that can take Regions is busy, and PD sends it none"
+		return "a target store is busy, so PD sends it no Regions"
 	case slices.ContainsFunc(o.Blocked, awaitsPeer) && slices.ContainsFunc(s.m.stores, isSilent):
-		return "Regions wait for a replica on a store that is silent"
+		return "Regions are waiting for a replica on a disconnected store"
 	case s.twice > many:
-		return "PD can move " + humanize.Plural(s.twice, "Region") +
+		return "PD may move " + humanize.Plural(s.twice, "Region") +
 			" twice, to keep the peers of several rules apart"
 	case atOnce > 0 && o.Slowest.PerMinute() > float64(60*atOnce): // each takes a second or more
 		return "PD moves only " + humanize.Plural(atOnce, "Region") +
-			" at the same time (replica-schedule-limit)"
+			" at a time (replica-schedule-limit)"
 	case elsewhere > maxElsewhere:
-		return "PD moves " + humanize.Plural(elsewhere, "other Region") + " elsewhere at the same time"
+		return "PD is also moving " + humanize.Plural(elsewhere, "other Region")
 	case slices.ContainsFunc(slices.Collect(maps.Values(s.m.running)), swaps):
-		return "PD moves replicas back and forth, because a placement rule lacks a store"
+		return "PD is moving replicas back and forth because a placement rule lacks a store"
 	case s.total != s.asked && s.dependsOnOrder(schedule):
-		return "stores that are leaving already need the same limits"
+		return "other stores that are being scaled in share the same store limits"
 	}
 
 	return ""
@@ -242,14 +242,14 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 		return nil
 	}
 
-	verb := humanize.PluralWord(len(slowest.Stores), "takes", "together take")
+	verb := humanize.PluralWord(len(slowest.Stores), "accepts", "together accept")
 	if slowest.Leaving {
-		verb = "gives away"
+		verb = "releases"
 	} else if slowest.Surplus {
-		verb = "drops the surplus peers of"
+		verb = "removes the surplus peers of"
 	}
 
 	stores := cluster.StoresText(slowest.Stores)
 
-	return &Estimate{d, fmt.Sprintf("store limit: %s %s %s a minute", stores, verb, slowest.Rate())}
+	return &Estimate{d, fmt.Sprintf("store limit: %s %s %s per minute", stores, verb, slowest.Rate())}
 }

@@ -97,18 +97,18 @@ func TestTime(t *testing.T) {
 	size := func(mib int64) edit { return func(s *scene) { s.region.ApproximateSizeMiB = mib } }
 	offline := func(s *scene) { s.Store(1).State, s.Store(1).StateName = cluster.Offline, cluster.StateOffline }
 
-	given("abcab", "4m0s, store limit: store 4 takes 15 Regions a minute")
-	given("abcaa", "1m0s, store limit: stores 4 and 5 together take 60 Regions a minute", limit(4, 45, 15))
-	given("abcaa", "4m0s, store limit: store 4 takes 15 Regions a minute", silent(5, cluster.StateDisconnected))
-	given("abca", "48s, store limit: store 4 takes 75 Regions a minute", size(20))
-	given("abca", "6m0s, store limit: store 1 gives away 10 Regions a minute", limit(1, 15, 10), offline)
-	given("abca", "4m0s, store limit: store 4 takes 15 Regions a minute", limit(1, 15, 10))
+	given("abcab", "4m0s, store limit: store 4 accepts 15 Regions per minute")
+	given("abcaa", "1m0s, store limit: stores 4 and 5 together accept 60 Regions per minute", limit(4, 45, 15))
+	given("abcaa", "4m0s, store limit: store 4 accepts 15 Regions per minute", silent(5, cluster.StateDisconnected))
+	given("abca", "48s, store limit: store 4 accepts 75 Regions per minute", size(20))
+	given("abca", "6m0s, store limit: store 1 releases 10 Regions per minute", limit(1, 15, 10), offline)
+	given("abca", "4m0s, store limit: store 4 accepts 15 Regions per minute", limit(1, 15, 10))
 
 	given("abca", "", size(1))
 	given("abca", "", func(s *scene) { s.Schedule.StoreLimitVersion = "v2" })
-	given("abca", "PD moves only 64 Regions at the same time (replica-schedule-limit)", limit(4, 0, 0))
-	given("abca", "PD has no size yet of 60 Regions", size(0))
-	given("abca", "60 Regions wait for store 4, which cannot receive Regions now", silent(4, cluster.StateDisconnected))
+	given("abca", "PD moves only 64 Regions at a time (replica-schedule-limit)", limit(4, 0, 0))
+	given("abca", "PD does not yet know the size of 60 Regions", size(0))
+	given("abca", "60 Regions are waiting for store 4, which cannot receive Regions now", silent(4, cluster.StateDisconnected))
 }
 
 // The duration is unknown if it depends on PD's other work.
@@ -135,8 +135,8 @@ func TestTimeBesideOtherWork(t *testing.T) {
 	swaps := func(s *scene) { s.running = []cluster.Operator{{RegionID: 7, Desc: "replace-rule-swap-fit-peer"}} }
 
 	given(40, 40, "")
-	given(2, 40, "stores that are leaving already need the same limits")
-	given(40, 0, "PD moves replicas back and forth, because a placement rule lacks a store", swaps)
+	given(2, 40, "other stores that are being scaled in share the same store limits")
+	given(40, 0, "PD is moving replicas back and forth because a placement rule lacks a store", swaps)
 }
 
 // The reported filter is the only one that rejects a target store.

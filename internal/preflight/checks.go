@@ -20,7 +20,7 @@ func (p *Builder) Unreadable(check string, field cluster.Field, what string) fin
 		Result:   finding.Unknown,
 		Summary:  "could not read " + what,
 		Evidence: []string{fmt.Sprint(p.Snap.Unread[field])},
-		Next:     advice.Text("run the command again when PD answers"),
+		Next:     advice.Text("run the command again when PD responds"),
 	}
 }
 

@@ -168,10 +168,10 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		case s.Movement.Hold != before.Movement.Hold:
 			events = append(events, Event{Type: EventUnpaused, At: now, Store: s, Text: "is no longer paused"})
 		case s.IsStalled() && !before.IsStalled():
-			text := "is standing still with " + humanize.Plural(s.Regions, "Region")
+			text := "is stalled with " + humanize.Plural(s.Regions, "Region")
 			events = append(events, Event{Type: EventStalled, At: now, Store: s, Text: text})
 		case before.IsStalled() && !s.IsStalled():
-			events = append(events, Event{Type: EventMoving, At: now, Store: s, Text: "is moving Regions again"})
+			events = append(events, Event{Type: EventMoving, At: now, Store: s, Text: "is migrating Regions again"})
 		}
 
 		events = append(events, Event{Type: EventProgress, At: now, Store: s})
@@ -258,7 +258,7 @@ func (s *StoreWatch) describeTransition(before *StoreWatch) (kind, text string) 
 	case s.Phase == PhaseGone:
 		return string(s.Phase), "was removed from PD, and no Region has a peer on it"
 	case s.Phase == PhaseEarlyTombstone:
-		state := cmp.Or(s.State, "not known to PD")
+		state := cmp.Or(s.State, "unknown to PD")
 		return string(s.Phase), "is " + state + ", but still has peers of " + humanize.Plural(s.Regions, "Region")
 	case s.Phase == PhaseCameBack:
 		return string(s.Phase), "is " + s.State + " again"

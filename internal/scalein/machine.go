@@ -71,7 +71,7 @@ func checkMemberLoss(snap *cluster.Snapshot, m *session.Machines, probe session.
 
 	if err := snap.Unread[cluster.FieldHealth]; err != nil {
 		f.Summary, f.Evidence = "could not read the health of the PD members", []string{err.Error()}
-		f.Next = advice.Text("run the command again when PD answers")
+		f.Next = advice.Text("run the command again when PD responds")
 
 		return []finding.Finding{f}
 	}

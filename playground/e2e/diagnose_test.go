@@ -79,7 +79,7 @@ func (b *bench) applyRemediation(args ...string) {
 
 	done := false
 	for i := range needed {
-		way, _, _ := strings.Cut(ways[(first+i)%len(ways)], ". Their names: ")
+		way, _, _ := strings.Cut(ways[(first+i)%len(ways)], ". To list the tables: ")
 
 		for action := range strings.SplitSeq(way, "; ") {
 			// An action can have a condition, as in "if it is not being restarted: pd-ctl ...".

@@ -36,13 +36,13 @@ var failedStarts = []struct{ log, says, next string }{
 	},
 	{"lock /data/db failed, maybe another instance is using this directory.", "another process uses", "ss -tlnp"},
 	{"failed to bind status server: Address already in use (os error 98)", "another process uses its port", "ss -tlnp"},
-	{"failed to create dir /data/snap: Permission denied (os error 13)", "permission denied", "give the directories"},
+	{"failed to create dir /data/snap: Permission denied (os error 13)", "permission denied", "the owner of the store's directories"},
 	{"version should compatible with version 8.5.0, got 7.5.0", "its version is older", "upgrade TiKV"},
 	{"label configuration is incorrect, need to specify the key: zone", "location-labels", "edit-config"},
 	{
 		"data dir have been changed, former data dir is /data, current data dir is /data2, please check if it is expected.",
 		"its directories were changed",
-		"set the directories back",
+		"restore the previous directories",
 	},
 	{"thread 'main' has an unheard-of problem", "an unheard-of problem", "log/tikv.log"},
 	{
@@ -60,7 +60,7 @@ func TestStoresThatDoNotStart(t *testing.T) {
 			b.silent("5")
 
 			b.eventually("diagnose", "|", fmt.Sprintf(
-				`(.headline | contains("does not start") and contains(%q)) and (cause("D23").next | contains(%q))`,
+				`(.headline | contains("fails to start") and contains(%q)) and (cause("D23").next | contains(%q))`,
 				start.says, start.next))
 		}
 
