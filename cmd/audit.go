@@ -33,7 +33,7 @@ var nextCommandByState = map[string]struct {
 }{
 	cluster.StateOffline:   {"To follow the scale-in of %s: %v", advice.Watch},
 	cluster.StateTombstone: {"To delete the data of %s: %v", advice.Prune},
-	audit.StateNotClean:    {"The host of %s is not clean. If it comes back: %v", advice.Prune},
+	audit.StateNotClean:    {"The host of %s has not been cleaned. When it is reachable again: %v", advice.Prune},
 }
 
 func newAuditCommand(env *Env) *cobra.Command {
@@ -41,18 +41,22 @@ func newAuditCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:        "audit [CLUSTER]",
-		Short:      "Show who changed what, and what became of each store",
+		Short:      "Show the audit log and the history of each store",
 		SuggestFor: []string{"history", "journal", "log", "logs"},
-		Long: `List the commands that have changed a cluster, from all machines, the latest last. Then
-list what became of each store: Offline, Tombstone, removed with its data, or Up again.
-For what is not finished, ebb names the next command.
+		Long: `List the commands that changed a cluster, from all machines, oldest first. Then
+list the current state of each affected store: Offline, Tombstone, removed with
+its data, or Up again. For unfinished work, ebb suggests the next command.
 
-A scale-in that tiup or pd-ctl began is listed too, but without a date: PD keeps none.
+Scale-ins started by tiup or pd-ctl are also listed. They have no date, because
+PD does not record one.
 
-The record is in PD's etcd, below /ebb/. It has the last 100 commands of 90 days, and
-all stores that ebb has removed.` +
+The audit log is stored in PD's etcd under /ebb/. It keeps up to 100 commands
+from the last 90 days, and all stores that ebb has removed.` +
 			readExitStatus(ExitInconclusive),
-		Example: `  ebb audit prod --since 30d
+		Example: `  # Show the last 30 days
+  ebb audit prod --since 30d
+
+  # List the stores that were removed
   ebb audit prod --jq '.stores[] | select(.state == "removed")'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.audit),
@@ -91,9 +95,9 @@ var resultLabels = map[string]string{
 	"no":          "refused",
 	"usage":       "failed",
 	"cannot-tell": "inconclusive",
-	"in-progress": "PD goes on",
+	"in-progress": "in progress",
 	"partly":      "partly done",
-	"unreachable": "no PD",
+	"unreachable": "PD unreachable",
 }
 
 // write prints the tables on stdout and the remaining work on stderr.
@@ -103,7 +107,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	out.Table(lists.Map(doc.Operations, func(o state.Operation) []ui.Cell { return operationRow(o, now.Location()) }))
 
 	if len(doc.Operations) == 0 {
-		env.printMessage(kindNote, "ebb has changed nothing here since %s", cmp.Or(formatDate(since, now.Location()), "90 days ago"))
+		env.printMessage(kindNote, "ebb has made no changes to this cluster since %s", cmp.Or(formatDate(since, now.Location()), "90 days ago"))
 	}
 
 	if len(doc.Stores) > 0 {
@@ -116,7 +120,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 
 	for _, s := range doc.Stores {
 		if s.ReplacedBy != 0 {
-			env.printMessage(kindNote, "store %d now has the address of store %d, so there is nothing to prune there",
+			env.printMessage(kindNote, "store %d has reused the address of store %d, so there is nothing to prune",
 				s.ReplacedBy, s.ID)
 		} else if next, ok := nextCommandByState[s.State]; ok {
 			todo[next.format] = append(todo[next.format], s.ID)
@@ -136,11 +140,11 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	}
 
 	if r := doc.Raised; r.IsAboveDefault() {
-		env.printMessage(kindNote, "%s has sped up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
-		env.printMessage(kindHint, "return to PD's own speed with: ebb tune restore %s", flags)
+		env.printMessage(kindNote, "%s has been speeding up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
+		env.printMessage(kindHint, "to restore PD's default speed: ebb tune restore %s", flags)
 	}
 
-	env.printMessage(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
+	env.printMessage(kindNote, "times are in %s; stores pruned by tiup or pd-ctl may be missing", now.Format("MST"))
 }
 
 // operationRow defines the columns of the table of commands.
@@ -170,7 +174,7 @@ func historyRow(s *audit.StoreHistory, zone *time.Location) []ui.Cell {
 	return []ui.Cell{
 		ui.Text("Store", 0, formatStores(s.StoreRef)),
 		ui.Text("Now", 0, s.State).WithStyle(style),
-		ui.Text("Begun", 0, formatDate(s.Begun, zone)),
+		ui.Text("Started", 0, formatDate(s.Begun, zone)),
 		ui.Text("By", 0, cmp.Or(s.BegunBy, "not ebb")),
 		ui.Text("Ended", 1, formatDate(s.Ended, zone)).Optional(),
 		ui.Text("Ended by", 2, s.EndedBy).Optional(),

@@ -15,19 +15,24 @@ func newCancelOfflineCommand(env *Env) *cobra.Command {
 		Use:        "cancel-offline [CLUSTER] -N NODE[,NODE]",
 		Short:      "Cancel a scale-in and set the stores Up again",
 		SuggestFor: []string{"cancel-delete", "recommission", "undo"},
-		Long: `Set stores that are Offline back to Up. Regions that are still on them stay there. ebb
-also restores what the scale-in changed: the store limits, which PD forgets when its
-leader changes, the evict-leader scheduler, and the offline mark in the topology. Without
--N, a terminal offers the Offline stores to choose from.
+		Long: `Set Offline stores back to Up. The Regions that have not migrated yet stay on
+them. Without -N, you can select the stores from a list in a terminal.
 
-The stores are also taken out of their jobs (see ebb jobs), whether or not a process is
-running them. Cancelling a queued store affects only that store. Cancelling a store that
-has started also stops the queue of its job.
+ebb also reverts the other changes of the scale-in. It restores the store
+limits, which PD loses when its leader changes. It removes the evict-leader
+scheduler and the offline mark in the topology.
 
-A store that is Tombstone, or was removed by force, cannot be set Up again. If a job is
-still to delete its data, ebb cancels that deletion and exits with 8.` +
+The stores are removed from their jobs (see ebb jobs), whether or not a process
+is running those jobs. Cancelling a queued store affects only that store.
+Cancelling a store that has started also stops the queue of its job.
+
+A store that is Tombstone or was force-removed cannot be set Up again. If a job
+is waiting to delete its data, ebb cancels the deletion and exits with status 8.` +
 			changeExitStatus(),
-		Example: `  ebb cancel-offline prod -N 10.0.1.7:20160
+		Example: `  # Cancel the scale-in of a store
+  ebb cancel-offline prod -N 10.0.1.7:20160
+
+  # Preview the cancellation for store 4, as JSON
   ebb cancel-offline -t topology.yaml -N 4 --dry-run -o json`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -46,12 +46,12 @@ func (o *changeOptions) register(c *cobra.Command) {
 func (o *changeOptions) registerConfirm(c *cobra.Command) {
 	o.Mutating = true
 	o.outputOptions.register(c)
-	c.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
-	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the plan and stop")
+	c.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip the confirmation")
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the plan without changing anything")
 }
 
 func (o *changeOptions) registerReason(c *cobra.Command) {
-	c.Flags().StringVar(&o.reason, "reason", "", "record this `TEXT` in the job and in the audit log")
+	c.Flags().StringVar(&o.reason, "reason", "", "record `TEXT` as the reason in the job and in the audit log")
 }
 
 // canPickStores reports whether stores may be selected interactively. That requires a terminal, and none
@@ -64,8 +64,8 @@ func (o *changeOptions) canPickStores(env *Env) bool {
 func (o *changeOptions) checkConfirmable(env *Env) error {
 	if !o.yes && !o.dryRun && !env.Streams.CanPrompt() {
 		return failure.InvalidInput.New(
-			"cannot ask for confirmation: this is no terminal",
-			"confirm with --yes, or look first with --dry-run",
+			"cannot ask for confirmation without a terminal",
+			"confirm with --yes, or preview the plan with --dry-run",
 		)
 	}
 
@@ -76,8 +76,8 @@ func (o *changeOptions) checkConfirmable(env *Env) error {
 func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(context.Context, *reconcile.Reconciler) error) error {
 	if len(o.nodes) == 0 && o.picker != nil && !o.canPickStores(env) {
 		return failure.InvalidInput.New(
-			"no node given",
-			"name the nodes with -N, as ebb display has them; see "+c.CommandPath()+" --help",
+			"no node specified",
+			"select nodes with -N, as listed by ebb display; see "+c.CommandPath()+" --help",
 		)
 	}
 
@@ -174,8 +174,8 @@ type waitOptions struct {
 }
 
 func (w *waitOptions) register(c *cobra.Command) {
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop waiting after this time (0: never); the scale-in continues")
-	c.Flags().DurationVar(&w.interval, "interval", 2*time.Second, "time between two readings of PD")
+	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop waiting after `DURATION` (0: no limit); the scale-in continues")
+	c.Flags().DurationVar(&w.interval, "interval", 2*time.Second, "poll PD every `DURATION`")
 }
 
 func (w *waitOptions) runtime(ssh *session.SSHOptions) scalein.Runtime {

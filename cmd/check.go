@@ -37,31 +37,50 @@ func newCheckCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check [CLUSTER] [-N NODE[,NODE]]",
 		Short: "Check which stores can be scaled in safely",
-		Long: `Without -N, name the best store to scale in, and the best two (or more, with --pick).
-Best is what leaves the cluster best: a dead store before a live one, no zone that has lost a
-store, no warning, the emptiest disks, the fewest Regions on a store, and then the shortest
-time. Each set is the one before it and one more store. Below that, each store is judged alone.
-Of more than 12 stores, only the smallest is judged of those that are alike in zone, disk and
-health; -v and -o json judge them all. Nothing is changed.
+		Long: `Check which stores can be scaled in safely. This command changes nothing.
 
-With -N or --zone, answer two questions about these stores:
+Without -N, ebb recommends the best store to scale in, and the best set of two
+stores (or more, with --pick). Each set adds one store to the previous set. The
+criteria are, in order:
+  - dead stores come before live stores
+  - no zone that has already lost a store is affected
+  - the checks report no warning
+  - the target stores end up with the lowest disk usage
+  - the target stores end up with the fewest Regions
+  - the migration is the shortest
 
-Can they be scaled in? These are the checks of scale-in: a store for every Region,
-room for the data, a leader for each Region, and PD free to move them. The answer also
-shows how full each zone is afterwards, and what one more failure would do then.
+ebb then checks each store separately. In a cluster of more than 12 stores, it
+groups the stores by zone, disk and health, and checks only the smallest store
+of each group. Use -v or -o json to check all stores.
 
-What happens if they die now? ebb checks that every Region with a peer there keeps a
-live majority. If -N names a host, or --zone has all stores of a host, the whole machine
-is lost: PD must keep its quorum, and a TiDB server must remain. With --lost, the host
-need not have a store.
+With -N or --zone, ebb answers two questions about the selected stores:
 
-The exit code is the answer to the first question. With --lost, only the second one is
-answered, and the exit code is that answer.` +
+Can they be scaled in?
+  ebb runs the preflight checks of scale-in. Every Region needs a target store
+  and a leader, the data must fit, and PD must be able to schedule. The result
+  also shows the disk usage of each zone afterwards, and the effect of one more
+  failure.
+
+What happens if they fail now?
+  Every Region with a peer on these stores must keep a live majority. If -N
+  names a host, or --zone covers all stores of a host, ebb assumes that the
+  whole machine is lost. PD must then keep its quorum, and a TiDB server must
+  remain. With --lost, you can also name a host that has no store.
+
+The exit status reflects the first question. With --lost, ebb answers only the
+second question, and the exit status reflects that one.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
-		Example: `  ebb check prod
+		Example: `  # Find the best stores to scale in
+  ebb check prod
   ebb check prod --pick 3
+
+  # Check whether two stores can be scaled in together
   ebb check prod -N 10.0.1.7:20160,10.0.1.8:20160
+
+  # Check whether the cluster would survive the loss of a zone
   ebb check -t topology.yaml --zone zone=eu-1 --lost
+
+  # Print one field of the JSON result
   ebb check -u http://10.0.1.1:2379 -N 4 --jq .leave.outlook.exposed`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -70,11 +89,11 @@ answered, and the exit code is that answer.` +
 			switch {
 			case opts.pick < 1 || named && c.Flags().Changed("pick"):
 				return failure.InvalidInput.New(
-					"--pick needs a number from 1 on, and no named stores",
-					"for instance ebb check prod --pick 3",
+					"--pick must be at least 1, and cannot be used with -N or --zone",
+					"for example: ebb check prod --pick 3",
 				)
 			case opts.lost && !named:
-				return failure.InvalidInput.New("--lost is for stores that are named", "name them with -N or --zone")
+				return failure.InvalidInput.New("--lost requires -N or --zone", "select the stores whose loss you want to check")
 			}
 
 			sess, err := opts.read(c.Context(), env, args)
@@ -92,10 +111,10 @@ answered, and the exit code is that answer.` +
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	c.Flags().StringArrayVar(&opts.zones, "zone", nil, "all stores with this label, `LABEL=VALUE`")
-	registerVerbose(c, &opts.verbose, "also list the checks that passed; without -N, judge every store")
-	c.Flags().BoolVar(&opts.lost, "lost", false, "only say what happens if these stores die now")
-	c.Flags().IntVar(&opts.pick, "pick", 2, "without -N: name the best sets of up to `N` stores")
+	c.Flags().StringArrayVar(&opts.zones, "zone", nil, "select all stores with the label `LABEL=VALUE`")
+	registerVerbose(c, &opts.verbose, "also list the checks that passed; without -N, check every store")
+	c.Flags().BoolVar(&opts.lost, "lost", false, "only check what happens if the stores fail now")
+	c.Flags().IntVar(&opts.pick, "pick", 2, "without -N, recommend the best sets of up to `N` stores")
 
 	return c
 }
@@ -115,7 +134,7 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 	}
 
 	if len(nodes)+len(hosts) == 0 {
-		return failure.InvalidInput.New("-N names no node", "give a store ID, host:port or a host")
+		return failure.InvalidInput.New("-N is empty", "specify a store ID, host:port or host")
 	}
 
 	report, err := scalein.EvaluateStores(ctx, sess, nodes, scalein.EvaluateOptions{CheckNetwork: o.lost, Hosts: hosts})
@@ -208,7 +227,7 @@ func (o *checkOptions) selectNodes(sess *session.Session, names []string) ([]top
 		if value == "" || len(inZone) == 0 {
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("no store has the label %s", zone),
-				"give LABEL=VALUE, for instance --zone zone=eu-1; see ebb display --wide",
+				"use LABEL=VALUE, such as --zone zone=eu-1; to list the labels: ebb display --wide",
 			)
 		}
 

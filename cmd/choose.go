@@ -51,7 +51,7 @@ func newSilentStorePicker(verb string) *storePicker {
 	return &storePicker{
 		question:     "Which stores do you want to " + verb + "?",
 		isEligible:   (*cluster.Store).Silent,
-		emptyMessage: "nothing to " + verb + ": every store sends heartbeats, or has never sent one",
+		emptyMessage: "nothing to " + verb + ": no store has stopped sending heartbeats",
 		emptyHint:    "take running stores offline with ebb scale-in",
 		emptyKind:    failure.Refused,
 	}
@@ -71,9 +71,9 @@ func pickNodes(
 	case errors.Is(err, ui.ErrInterrupted), ctx.Err() != nil:
 		return nil, err
 	case err != nil:
-		return nil, fmt.Errorf("ask which nodes are meant: %w", err)
+		return nil, fmt.Errorf("prompt for nodes: %w", err)
 	case len(chosen) == 0:
-		return nil, failure.WithHint(failure.ErrDeclined, "no line was marked: the space bar marks one")
+		return nil, failure.WithHint(failure.ErrDeclined, "nothing was selected; press Space to select a line")
 	}
 
 	var shown []string
@@ -83,7 +83,7 @@ func pickNodes(
 	}
 
 	env.chosenStores = strings.Join(names, ",") // IDs, because an address can be reused
-	fmt.Fprintf(env.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
+	fmt.Fprintf(env.Streams.Err, "selected: -N %s\n", ui.Clean(strings.Join(shown, ",")))
 
 	return names, sess.Refresh(ctx)
 }

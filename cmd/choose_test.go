@@ -63,13 +63,13 @@ func TestChooseNodes(t *testing.T) {
 
 	silent := func(pd *pdtest.PD) { pd.Silence(4, time.Hour) }
 
-	given("scale-in", nil, ExitDone, "chosen: -N ",
+	given("scale-in", nil, ExitDone, "selected: -N ",
 		uitest.Choose(which, "store 4", "store 5"), uitest.Confirm("Take stores 4 and 5 offline?", true))
 	pd.ExpectWrites(t, "DELETE /store/4", "DELETE /store/5")
 
 	given("scale-in", silent, ExitDeclined, "declined; nothing was changed",
 		uitest.Choose(which, "silent for"), uitest.Confirm("Take store 4 offline?", false))
-	given("scale-in", nil, ExitDeclined, "the space bar marks", uitest.Choose(which))
+	given("scale-in", nil, ExitDeclined, "press Space to select", uitest.Choose(which))
 	given("scale-in", nil, ExitInterrupted, "nothing was changed", uitest.Fails(which, ui.ErrInterrupted))
 	given("scale-in", nil, ExitFailed, "broken", uitest.Fails(which, errors.New("broken")))
 	given("scale-in", setOffline(1, 2, 3, 4, 5), ExitRefused, "no store is Up")
@@ -82,10 +82,10 @@ func TestChooseNodes(t *testing.T) {
 	// A single candidate needs no selection.
 	given("cancel-offline", setOffline(4), ExitDone, "", uitest.Confirm("Up again?", true))
 	pd.ExpectWrites(t, "POST /store/4/state?state=Up")
-	given("fence", silent, ExitInconclusive, "chosen: -N ")
+	given("fence", silent, ExitInconclusive, "selected: -N ")
 
 	given("cancel-offline", nil, ExitDone, "no store is Offline")
-	given("fence", nil, ExitRefused, "every store sends heartbeats")
+	given("fence", nil, ExitRefused, "no store has stopped sending heartbeats")
 	given("force-remove", func(pd *pdtest.PD) {
 		silent(pd)
 		pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Tombstone })
@@ -106,7 +106,7 @@ func TestChooseOnlyWhenInteractive(t *testing.T) {
 		for _, flags := range [][]string{{"--yes"}, {"-o", "json"}, {"--jq", "."}} {
 			pd := pdtest.New(t, pdtest.V8_5)
 			code, streams := runWithReplies(t, nil, append([]string{verb, "-u", pd.URLs()[0]}, flags...)...)
-			if code != ExitUsage || !strings.Contains(streams.ErrBuf.String(), "no node given") {
+			if code != ExitUsage || !strings.Contains(streams.ErrBuf.String(), "no node specified") {
 				t.Errorf("%s %s: exit code %d: %s", verb, flags, code, streams.ErrBuf)
 			}
 

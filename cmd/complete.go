@@ -135,16 +135,17 @@ func newCompletionCommand(env *Env) *cobra.Command {
 	shells := []string{"bash", "zsh", "fish"}
 	return &cobra.Command{
 		Use:   "completion SHELL",
-		Short: "Print the completion script for bash, zsh or fish",
-		Long: `Print a script that makes a shell complete ebb's commands, flags, clusters and nodes
-with Tab. ebb reads the nodes from PD, and waits less than a second for them. The script
-for bash needs bash 4.1 or later.
-
-The first three examples load the script into the running shell, the others install it.` + exitStatus(ExitDone,
+		Short: "Generate a completion script for bash, zsh or fish",
+		Long: `Generate a shell script that enables Tab completion of commands, flags, clusters
+and nodes. To complete nodes, ebb queries PD with a timeout of less than one
+second. The bash script requires bash 4.1 or later.` + exitStatus(ExitDone,
 			ExitFailed, ExitUsage),
-		Example: `  source <(ebb completion bash)
+		Example: `  # Enable completion in the current shell
+  source <(ebb completion bash)
   source <(ebb completion zsh)
   ebb completion fish | source
+
+  # Install completion permanently
   ebb completion bash > /usr/local/share/bash-completion/completions/ebb
   ebb completion zsh > /usr/local/share/zsh/site-functions/_ebb
   ebb completion fish > ~/.config/fish/completions/ebb.fish`,
@@ -160,7 +161,7 @@ The first three examples load the script into the running shell, the others inst
 				return c.Root().GenBashCompletionV2(out, true)
 			}
 
-			return failure.InvalidInput.New("which shell?", oneOfHint(shells))
+			return failure.InvalidInput.New("expected the name of one supported shell", oneOfHint(shells))
 		},
 	}
 }

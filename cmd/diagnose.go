@@ -44,24 +44,33 @@ func newDiagnoseCommand(env *Env) *cobra.Command {
 		Use:        "diagnose [CLUSTER] [-N NODE[,NODE]]",
 		Short:      "Explain why a scale-in is stuck or slow",
 		SuggestFor: []string{"doctor", "why"},
-		Long: `Explain what keeps Regions on the stores that are being scaled in, or what limits the
-speed. The first line is the answer. The causes follow, each with what to do. The worst
-cause comes first.
+		Long: `Explain why Regions remain on the stores that are being scaled in, or why the
+migration is slow. The first line is the conclusion. The causes follow, most
+severe first, each with a recommended fix.
 
-If an outage delays the report, a first answer goes to stderr. It names the failed PD
-members and stores, and is followed by what each host reports. Only the complete report
-recommends changes.
+If an outage delays the report, ebb prints a preliminary result to stderr. It
+lists the failed PD members and stores, followed by the status of each host.
+Only the complete report recommends changes.
 
--N asks about other stores: one that is Up is judged as if it were scaled in now.
+Use -N to diagnose specific stores. A store that is Up is evaluated as if its
+scale-in started now.
 
---bundle saves what ebb read to a file, without Region keys, hosts, names and label
-values. --from diagnoses such a file on any machine.
+--bundle saves the collected data to a file, without Region keys, hosts, names
+or label values. --from diagnoses a saved bundle on any machine.
 
---list names all causes. docs/causes (installed in share/doc/ebb) describes them.` +
+--list lists all causes that ebb can detect. They are described in docs/causes
+(installed in share/doc/ebb).` +
 			readExitStatus(ExitRefused, ExitInconclusive),
-		Example: `  ebb diagnose prod
+		Example: `  # Diagnose all running scale-ins
+  ebb diagnose prod
+
+  # Diagnose one store, and measure its migration rate for 30 seconds
   ebb diagnose prod -N 10.0.1.7:20160 --for 30s
+
+  # Save a bundle
   ebb diagnose -u http://10.0.1.2:2379 --bundle night.json
+
+  # List the causes found in a bundle
   ebb diagnose --from night.json -o json --jq '.causes[] | .id'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
@@ -72,14 +81,14 @@ values. --from diagnoses such a file on any machine.
 	registerSSHFlags(c, &opts.SSHOptions)
 	f := c.Flags()
 	f.DurationVar(&opts.sampleInterval, "for", 0,
-		"read the stores again after this time, to measure their rate (0: do not)")
+		"measure the migration rate for `DURATION` (0: do not measure)")
 
-	f.StringVar(&opts.bundle, "bundle", "", "keep what was read in a new `FILE`")
+	f.StringVar(&opts.bundle, "bundle", "", "save the collected data to a new `FILE`")
 	f.StringVar(&opts.from, "from", "",
-		"diagnose the bundle in this `FILE` instead of a cluster")
+		"diagnose the bundle in `FILE` instead of a cluster")
 
-	f.BoolVar(&opts.list, "list", false, "list the causes that are known, and stop")
-	f.BoolVar(&opts.rules, "rules", false, "also list the checks that found nothing")
+	f.BoolVar(&opts.list, "list", false, "list all known causes and exit")
+	f.BoolVar(&opts.rules, "rules", false, "also list the checks that found no problem")
 
 	return c
 }
@@ -103,7 +112,7 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 			return err
 		}
 
-		env.printMessage(kindNote, "wrote %s, without Region keys, hosts and names", o.bundle)
+		env.printMessage(kindNote, "wrote %s, without Region keys, hosts or names", o.bundle)
 	}
 
 	report := diagnose.Run(ev)
@@ -122,8 +131,8 @@ func (o *diagnoseOptions) loadEvidence(
 	if o.from != "" {
 		if len(args)+len(o.nodes) > 0 || o.IsNamed() || o.bundle != "" || o.sampleInterval != 0 {
 			return nil, failure.InvalidInput.New(
-				"--from reads a file",
-				"leave out the cluster, -N, --bundle and --for",
+				"--from cannot be used with a cluster, -N, --bundle or --for",
+				"to diagnose a bundle, pass only --from FILE",
 			)
 		}
 

@@ -27,16 +27,26 @@ func newDisplayCommand(env *Env) *cobra.Command {
 		Use:        "display [CLUSTER]",
 		Short:      "Show cluster nodes and scale-in progress",
 		SuggestFor: []string{"list", "ls", "show", "status"},
-		Long: `Show every node of the topology and every store in PD. "Pending Offline" is tiup's word
-for what PD calls Offline. Below the table stands what is wrong, how far a scale-in has
-come, and where the topology and PD differ. Disk is how full the disk of a store is. If the
-terminal has no room for all nodes, it lists those that need attention, and the zones. During a
-scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
+		Long: `Show all nodes in the topology and all stores in PD. "Pending Offline" is tiup's
+name for the state that PD calls Offline. The Disk column is the disk usage of
+the store.
+
+Below the table, ebb reports problems, the progress of any scale-in, and
+differences between the topology and PD.
+
+If the nodes do not fit in the terminal, ebb shows only those that need
+attention, and a summary of each zone. During a scale-in, "3 -> 2" gives the
+values of a zone now and after the scale-in.
 
 --wide shows all nodes, and adds hosts, ports, directories and labels.` +
 			readExitStatus(),
-		Example: `  ebb display prod
+		Example: `  # Show a tiup cluster
+  ebb display prod
+
+  # Show the cluster of a topology file
   ebb display topology.yaml
+
+  # List the nodes that are being scaled in
   ebb display -u http://10.0.1.2:2379 -o json --jq '.nodes[] | select(.store.leaving) | .id'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
@@ -44,7 +54,7 @@ scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	c.Flags().StringSliceVarP(&opts.roles, "role", "R", nil, "only nodes with these `ROLE`s, such as tikv")
+	c.Flags().StringSliceVarP(&opts.roles, "role", "R", nil, "show only nodes with these `ROLE`s, such as tikv")
 
 	return c
 }

@@ -157,10 +157,10 @@ func (e *Env) resumeHint(resume advice.Advice) string {
 	case !resume.IsZero():
 		return resume.Line()
 	case e.chosenStores != "": // the picker would no longer list these stores
-		return "to go on, run the same command with -N " + e.chosenStores + " again"
+		return "to resume, run the same command with -N " + e.chosenStores + " again"
 	}
 
-	return "to go on, run the same command again"
+	return "to resume, run the same command again"
 }
 
 // sameCommand returns the current command line, quoted for a shell, with -N added for stores that were

@@ -55,12 +55,19 @@ func splitCommand(line string) ([]string, error) {
 	return shellquote.Split(line)
 }
 
+// isExampleComment reports whether a line of the examples in the help is a comment or a separator.
+func isExampleComment(line string) bool { return line == "\n" || strings.HasPrefix(line, "  # ") }
+
 // TestExamples runs the examples in the help up to their first PD request, to check that all flags and
 // values are valid.
 func TestExamples(t *testing.T) {
 	dir := exampleFiles(t)
 	for _, c := range commands(t) {
 		for line := range strings.Lines(c.Example) {
+			if isExampleComment(line) {
+				continue
+			}
+
 			line = strings.TrimSpace(line)
 			t.Run(line, func(t *testing.T) {
 				t.Parallel() // they wait for a PD to come back

@@ -31,17 +31,17 @@ const (
 
 // exitCodes has the name of each code in JSON errors, and its description in the help.
 var exitCodes = map[ExitCode]struct{ name, text string }{
-	ExitDone:         {"done", "done, or there was nothing to do"},
-	ExitFailed:       {"failed", "failed; stderr says what and why"},
-	ExitRefused:      {"no", "no: refused as unsafe, with nothing changed, or a problem was found"},
-	ExitUsage:        {"usage", "wrong flags or arguments, or an invalid file; nothing was changed"},
+	ExitDone:         {"done", "success, or nothing to do"},
+	ExitFailed:       {"failed", "failed; see the error on stderr"},
+	ExitRefused:      {"no", "refused as unsafe (nothing was changed), or a problem was found"},
+	ExitUsage:        {"usage", "invalid flags, arguments or input file; nothing was changed"},
 	ExitInconclusive: {"cannot-tell", "inconclusive: a check could not run; nothing was changed"},
 	ExitDeclined:     {"declined", "declined at the prompt; nothing was changed"},
-	ExitInProgress:   {"in-progress", "in progress: timed out or detached; the scale-in continues"},
-	ExitPartial:      {"partly", "partly done; stderr lists what is left, and the same command continues"},
-	ExitUnreachable:  {"unreachable", "PD could not be reached in time"},
+	ExitInProgress:   {"in-progress", "still in progress after a timeout or Ctrl-C; the scale-in continues"},
+	ExitPartial:      {"partly", "partly done; see stderr, and run the same command again to resume"},
+	ExitUnreachable:  {"unreachable", "could not reach PD before the timeout"},
 	ExitLocked:       {"locked", "another operation holds the lock"},
-	ExitCancelled:    {"cancelled", "the scale-in was cancelled half way; see ebb jobs before you run it again"},
+	ExitCancelled:    {"cancelled", "the scale-in was cancelled midway; check ebb jobs before you retry"},
 	ExitInterrupted:  {"interrupted", "interrupted before anything was changed"},
 }
 
@@ -71,7 +71,7 @@ func changeExitStatus(more ...ExitCode) string {
 }
 
 // errSilent marks a failure that has already been reported. It sets the exit code but is not printed.
-var errSilent = errors.New("failed; why was said already")
+var errSilent = errors.New("failed; the error was already reported")
 
 // exitCodeByKind maps each kind of error to its exit code.
 var exitCodeByKind = map[failure.Kind]ExitCode{

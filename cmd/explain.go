@@ -34,13 +34,17 @@ func newExplainCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain REGION [CLUSTER] [-N NODE]",
 		Short: "Explain why a Region is still on a store",
-		Long: `Show what keeps one Region on the store that it should leave: its peers and their
-stores, what PD does with it now, and which stores PD could move it to, with the
-reason against each of the others.
+		Long: `Explain why one Region has not left a store that is being scaled in. The output
+shows the peers of the Region and their stores, PD's current operator, and the
+possible target stores. For each other store, it shows why PD cannot use it.
 
--N asks about another store. One that is Up is judged as if it were scaled in now.` +
+Use -N to select a different store. A store that is Up is evaluated as if its
+scale-in started now.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
-		Example: `  ebb explain 4711 prod
+		Example: `  # Explain why Region 4711 has not migrated
+  ebb explain 4711 prod
+
+  # List the candidate target stores for its peer on store 5
   ebb explain 4711 -u http://10.0.1.2:2379 -N 5 -o json --jq '.stores[].candidates[]'`,
 		Args: cobra.ArbitraryArgs,
 		RunE: env.runE(opts.run),
@@ -56,7 +60,7 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 	// Accept the cluster name before or after the Region ID.
 	at := slices.IndexFunc(args, regexp.MustCompile(`^[1-9]\d{0,18}$`).MatchString)
 	if at < 0 || len(args) > 2 {
-		return failure.InvalidInput.New("want the id of one Region", "ebb explain REGION [CLUSTER]")
+		return failure.InvalidInput.New("expected one Region ID", "usage: ebb explain REGION [CLUSTER]")
 	}
 
 	id, _ := strconv.ParseUint(args[at], 10, 64) // validated by the pattern

@@ -31,34 +31,49 @@ func newFenceCommand(env *Env) *cobra.Command {
 		Use:        "fence [CLUSTER] -N NODE[,NODE]",
 		Short:      "Stop and mask failed stores so they cannot restart",
 		SuggestFor: []string{"isolate", "mask"},
-		Long: `A store that sends no heartbeats to PD can still be running: its host may be cut
-off, hang, or come back. fence proves that the store is stopped. It checks that the
-host is the store's (unit, directories), and stops, disables and masks the
-unit. Then no process may use the store's directories, nothing may listen on its
-ports, and PD must receive no heartbeat for a while.
+		Long: `Stop failed stores, and verify that they cannot run again. A store that sends no
+heartbeats to PD may still be running: its host may be disconnected, frozen or
+about to restart.
 
-A store that can still be running is stopped only if every Region keeps its majority.
+ebb first verifies that the systemd unit and the directories on the host belong
+to the store. It stops, disables and masks the unit. It then verifies that no
+process uses the store's directories or listens on its ports, and that PD
+receives no heartbeat during --observe. A store that may still be running is
+stopped only if every Region keeps its majority.
 
---fence-hook is for hosts that do not answer. ebb does not call it if another store or a
-PD runs on the host, a store can be restarting there, or a Region needs any store on the
-host. If the topology does not have the store, -N must name its address. Afterwards, the
-host must not answer.
+ebb refuses to fence a store that sends heartbeats; use ebb scale-in instead.
+The exception is a removed store that has come back with its old data. Without
+-N, you can select from the stores without heartbeats in a terminal.
 
-The result for each store is FENCED, FENCED-BY-HOOK, ALIVE (exit 3) or
-UNREACHABLE-NOT-FENCED (exit 5): a host that does not answer can still run the store.
-The other stores are fenced first, and ebb then tries that host again (else exit 8).
-Where a store cannot run anyway, the result is "nothing to stop" (in JSON: FENCED).
-With --dry-run nothing is changed; a store that can be fenced is FENCEABLE in JSON.
-Stores that send heartbeats are refused, except one that was removed and is back with its
-old data. Take the others offline with ebb scale-in. Without -N, a terminal offers the
-stores without heartbeats to choose from.
+Use --fence-hook to power off a host that does not respond. Afterwards, the host
+must remain unreachable. If the store is not in the topology, -N must give its
+address. ebb does not run the hook in these cases:
+  - another store or a PD member runs on the host
+  - a store on the host may be restarting
+  - a Region needs a store on the host
 
-To undo it, unless the store was removed since, run on its host as root:
+Each store gets one of these results:
+  FENCED                  the store is stopped and masked. If it could not run
+                          anyway, the text output is "nothing to stop"
+  FENCED-BY-HOOK          the hook powered off the host
+  ALIVE                   the store is still running (exit status 3)
+  UNREACHABLE-NOT-FENCED  the host does not respond, and may still be running
+                          the store (exit status 5)
+  FENCEABLE               the store can be fenced (only in JSON, with --dry-run)
+
+If one of several hosts does not respond, ebb fences the other stores first and
+then retries that host. If it still does not respond, the exit status is 8.
+
+To undo the fencing of a store that has not been removed since, run these
+commands on its host as root:
   systemctl unmask UNIT
   mv /etc/systemd/system/UNIT.ebb-fenced /etc/systemd/system/UNIT
   systemctl daemon-reload && systemctl enable --now UNIT` +
 			changeExitStatus(),
-		Example: `  ebb fence prod -N 10.0.1.7:20160 --dry-run
+		Example: `  # Check whether a store can be fenced
+  ebb fence prod -N 10.0.1.7:20160 --dry-run
+
+  # Fence a store, and power off its host if the host does not respond
   ebb fence -t topology.yaml -N 10.0.1.7:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -80,23 +95,23 @@ func (o *fenceOptions) register(c *cobra.Command) {
 func (o *fenceOptions) registerHook(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.hook, "fence-hook", "",
-		"`PROGRAM` that switches a machine off which does not answer (protocol of pacemaker's fence agents)")
-	f.DurationVar(&o.hookTimeout, "fence-hook-timeout", 2*time.Minute, "longest run of the fence hook")
+		"run `PROGRAM` to power off a host that does not respond (Pacemaker fence agent protocol)")
+	f.DurationVar(&o.hookTimeout, "fence-hook-timeout", 2*time.Minute, "time out the fence hook after `DURATION`")
 	f.DurationVar(&o.window, "observe", fence.DefaultWindow,
-		"watch for `DURATION` that PD receives no heartbeat (at least 20s)")
+		"verify that PD receives no heartbeat for `DURATION`, at least 20s")
 }
 
 // validateFence checks --observe and --fence-hook.
 func (o *fenceOptions) validateFence() error {
 	if o.window < fence.MinWindow {
 		return failure.InvalidInput.Wrap(
-			fmt.Errorf("--observe %s is too short to prove anything", o.window),
-			"an election alone can take 20s",
+			fmt.Errorf("--observe %s is too short to verify that a store has stopped", o.window),
+			"use at least 20s, because an election can take that long",
 		)
 	}
 
 	if _, err := exec.LookPath(o.hook); err != nil && o.hook != "" { // fail before anything is changed
-		return failure.InvalidInput.Wrap(fmt.Errorf("fence hook: %w", err), "name an executable program")
+		return failure.InvalidInput.Wrap(fmt.Errorf("fence hook: %w", err), "specify an executable program")
 	}
 
 	return nil

@@ -60,12 +60,12 @@ func registerVerbose(c *cobra.Command, verbose *bool, usage string) {
 
 func registerRisks(c *cobra.Command, risks *[]string) {
 	c.Flags().StringSliceVar(risks, "accept-risk", nil,
-		"go on in spite of the refusal that names this `RISK`")
+		"override a refusal by accepting the `RISK` that it names")
 }
 
 func registerDir(c *cobra.Command, dir *string) {
 	c.Flags().StringVar(dir, "dir", "",
-		"`DIRECTORY` of the backups (default ~/.local/state/ebb/metadata)")
+		"backup `DIRECTORY` (default ~/.local/state/ebb/metadata)")
 	_ = c.MarkFlagDirname("dir") // the flag exists
 }
 
@@ -81,7 +81,7 @@ type historyOptions struct {
 	html  string // ebb report only
 }
 
-const sinceUsage = "leave out what is older: `TIME` is a date, or an age such as 7d"
+const sinceUsage = "show only entries since `TIME`: a date, or an age such as 7d"
 
 // parseTime parses a date, or an age relative to now. It returns the zero time for "".
 func parseTime(text string, now time.Time) (time.Time, error) {
@@ -101,7 +101,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	}
 
 	return now, failure.InvalidInput.Wrap(
-		fmt.Errorf("%q is no time", text),
-		"write it as 2026-12-21 or '2026-12-21 02:10', or as an age such as 90m or 7d",
+		fmt.Errorf("invalid time %q", text),
+		"use a date such as 2026-12-21 or '2026-12-21 02:10', or an age such as 90m or 7d",
 	)
 }

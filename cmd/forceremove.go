@@ -25,23 +25,31 @@ func newForceRemoveCommand(env *Env) *cobra.Command {
 		Use:        "force-remove [CLUSTER] -N NODE[,NODE]",
 		Short:      "Remove stores whose hosts are permanently lost",
 		SuggestFor: []string{"force", "unsafe", "unsafe-recovery"},
-		Long: `For stores that send no heartbeats and will not come back. Every Region with a peer
-on one of them is checked: without all of these stores it must keep a live majority
-and its leader. Every dead or disconnected store counts as dead, named or not. One
-Region that would lose its majority is enough to refuse; the plan then lists Regions,
-tables and keys, and what can be done instead.
+		Long: `Remove stores that send no heartbeats and will never come back. This cannot be
+undone. Without -N, you can select from the stores without heartbeats in a
+terminal.
 
-Then the stores are fenced (see ebb fence) and marked as physically destroyed in PD,
-which cannot be undone. PD replaces their peers, and the nodes are removed from the
-topology. A store whose host cannot be reached needs --fence-hook, or
---accept-risk=unfenced. The address of each store has to be typed; scripts pass --yes
-and --cluster-id.
+ebb first checks every Region that has a peer on these stores. Without the
+stores, each Region must keep a live majority and its leader. All dead or
+disconnected stores count as lost, including those that you did not select. If
+even one Region would lose its majority, ebb refuses. The plan then lists the
+affected Regions, tables and keys, and the alternatives.
 
-Without -N, a terminal offers the stores without heartbeats to choose from.
+Next, ebb fences the stores (see ebb fence) and marks them as physically
+destroyed in PD. PD replaces their peers, and ebb removes the nodes from the
+topology. If ebb cannot reach a host, you must pass --fence-hook or
+--accept-risk=unfenced.
 
-While PD replaces peers, Ctrl-C only stops the waiting. The same command continues.` +
+To confirm, type the address of each store. In a script, pass both --yes and
+--cluster-id.
+
+While PD replaces the peers, Ctrl-C only stops waiting. To resume, run the same
+command again.` +
 			changeExitStatus(ExitInProgress),
-		Example: `  ebb force-remove prod -N 10.0.1.7:20160 --dry-run
+		Example: `  # Check whether a lost store can be removed
+  ebb force-remove prod -N 10.0.1.7:20160 --dry-run
+
+  # Remove two stores, and power off their hosts if they do not respond
   ebb force-remove -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -49,8 +57,8 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 			// remove a store.
 			if opts.yes && !opts.dryRun && opts.ClusterID == 0 && opts.nodes != nil {
 				return failure.InvalidInput.New(
-					"--yes is not enough to remove stores by force",
-					"also name the cluster with --cluster-id; the first line of --dry-run has the id",
+					"force-remove --yes requires --cluster-id",
+					"add --cluster-id ID; the first line of the --dry-run output shows the ID",
 				)
 			}
 

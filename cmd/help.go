@@ -21,10 +21,15 @@ import (
 func newHelpCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND]",
-		Short: "Explain a command or a topic",
-		Long: `Explain a command, with its flags and examples, or one of the topics that
-ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitDone, ExitUsage),
-		Example: "  ebb help scale-in\n  ebb help tune apply\n  ebb help safety",
+		Short: "Show help for a command or a topic",
+		Long: `Show help for a command or a topic. Without an argument, list all commands and
+topics. ebb COMMAND --help prints the same text.` + exitStatus(ExitDone, ExitUsage),
+		Example: `  # Show help for a command
+  ebb help scale-in
+  ebb help tune apply
+
+  # Read a help topic
+  ebb help safety`,
 		RunE: func(c *cobra.Command, args []string) error {
 			about, rest, _ := c.Root().Find(args)
 			if err := noArgs(about, rest); err != nil {
@@ -32,7 +37,7 @@ ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitD
 			}
 
 			if env.inShell && about.HasExample() { // the shell has no pager, so keep it short
-				env.Streams.Out.Printf("%s\n\n%s\n\nThe whole text, with all flags: %s --help\n",
+				env.Streams.Out.Printf("%s\n\n%s\n\nFor the full help and all flags, run: %s --help\n",
 					about.Short, about.Example, about.CommandPath())
 
 				return nil
@@ -54,10 +59,10 @@ var topicFiles embed.FS
 func newTopics() []*cobra.Command {
 	topics := []*cobra.Command{{
 		Use:   "exit-codes",
-		Short: "List the exit codes",
-		Long: "Every command ends with one of these, in every output format:\n\n" +
+		Short: "Exit codes and their meanings",
+		Long: "Every command exits with one of these codes, regardless of the output format:\n\n" +
 			strings.TrimPrefix(exitStatus(slices.Collect(maps.Keys(exitCodes))...), exitTitle) +
-			"\n\n2 is never used: it is what a crash of the program ends with.",
+			"\n\nExit code 2 is not used. It indicates a crash.",
 	}}
 
 	files, _ := topicFiles.ReadDir("topics") // embedded, so it cannot fail
@@ -79,7 +84,7 @@ func shortHelp(root *cobra.Command, inShell bool) string {
 Inspect:
 %sChange:
 %s
-To try it without a cluster: ebb playground
+To try ebb on a local test cluster: ebb playground
 Details: ebb help COMMAND. All commands and topics: ebb --help
 `
 
@@ -88,7 +93,7 @@ Details: ebb help COMMAND. All commands and topics: ebb --help
 Inspect:
 %sChange:
 %s
-Tab completes, Ctrl-R searches the history, exit leaves.
+Tab completes commands. Ctrl-R searches the history. Type exit to leave.
 Examples: help COMMAND. All commands and topics: --help
 `
 	}
@@ -154,7 +159,7 @@ func helpText(c *cobra.Command, width int) string {
 	}
 
 	block("Exit status:", reflow(exits, width))
-	block("Topics, for ebb help:", commandList(c, groupTopics))
+	block("Help topics (ebb help TOPIC):", commandList(c, groupTopics))
 
 	return text
 }

@@ -80,6 +80,10 @@ func TestCommandsAreDocumented(t *testing.T) {
 			}
 
 			for line := range strings.Lines(c.Example) {
+				if isExampleComment(line) {
+					continue
+				}
+
 				if !strings.HasPrefix(line, "  ") || !strings.Contains(line, c.CommandPath()) {
 					t.Errorf("Example line %q does not show the command", line)
 				}

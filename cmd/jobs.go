@@ -32,15 +32,22 @@ func newJobsCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:        "jobs [CLUSTER]",
-		Short:      "List unfinished jobs, and what each store waits for",
+		Short:      "List unfinished jobs and their progress",
 		SuggestFor: []string{"job", "queue"},
-		Long: `scale-in, prune and force-remove store what was approved as a job in PD. This command
-shows each unfinished job from any machine: who approved it, when and why, whether a
-process is running it, the phase of each store, and what the store waits for.
+		Long: `List the unfinished jobs of a cluster, from any machine. scale-in, prune and
+force-remove store each approved plan as a job in PD.
 
-Continue a job with ebb resume. Take a store out of it with ebb cancel-offline.` +
+For each job, the output shows who approved it, when and why, and whether a
+process is running it. For each store, it shows the current phase and what the
+store is waiting for.
+
+To resume a job, run ebb resume. To remove a store from a job, run
+ebb cancel-offline.` +
 			readExitStatus(ExitInconclusive),
-		Example: `  ebb jobs prod
+		Example: `  # List the unfinished jobs
+  ebb jobs prod
+
+  # Include finished jobs, and print selected fields
   ebb jobs prod --all --jq '.jobs[] | {id, state, reason}'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
@@ -48,7 +55,7 @@ Continue a job with ebb resume. Take a store out of it with ebb cancel-offline.`
 
 	opts.registerCluster(c)
 	opts.outputOptions.register(c)
-	c.Flags().BoolVar(&opts.all, "all", false, "also list the latest finished jobs")
+	c.Flags().BoolVar(&opts.all, "all", false, "also list recently finished jobs")
 
 	return c
 }
@@ -91,6 +98,6 @@ func noteUnfinishedJobs(ctx context.Context, sess *session.Session) {
 	}
 
 	for _, j := range jobs.Unfinished() {
-		sess.Env.Notef("the %s of %s is unfinished: %v", j.Operation, j.Actor, advice.Jobs.On(sess.Flags))
+		sess.Env.Notef("the %s started by %s is unfinished: %v", j.Operation, j.Actor, advice.Jobs.On(sess.Flags))
 	}
 }

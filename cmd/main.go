@@ -123,13 +123,21 @@ func newRoot(env *Env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "ebb",
 		Short: "Scale in TiKV and TiFlash stores of a TiDB cluster",
-		Long: `ebb scales in TiKV and TiFlash stores of a TiDB cluster safely, and can cancel a
-scale-in. It reads a tiup topology and uses PD's HTTP API.
+		Long: `ebb safely scales in the TiKV and TiFlash stores of a TiDB cluster. It reads a
+tiup topology and uses PD's HTTP API.
 
-During a scale-in a store goes Up -> Offline (PD moves its Regions away) -> Tombstone.
-Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDone, ExitUsage),
-		Example: "  ebb playground --background\n  ebb display prod\n  ebb scale-in prod -N 10.0.1.7:20160 --dry-run",
-		Args:    noArgs,
+During a scale-in, a store changes from Up to Offline. PD migrates its Regions
+to other stores, and then sets it Tombstone. Until the store is Tombstone, you
+can cancel the scale-in with ebb cancel-offline.` + exitStatus(ExitDone, ExitUsage),
+		Example: `  # Start a local test cluster
+  ebb playground --background
+
+  # Show the nodes of the tiup cluster "prod"
+  ebb display prod
+
+  # Preview the scale-in of a store
+  ebb scale-in prod -N 10.0.1.7:20160 --dry-run`,
+		Args: noArgs,
 		Run: func(c *cobra.Command, _ []string) {
 			fmt.Fprint(env.Streams.Out, shortHelp(c, env.inShell))
 		},
@@ -156,8 +164,8 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 	})
 
 	root.Flags().Bool("version", false, "print the version")
-	root.PersistentFlags().Bool("debug", false, "print each PD request, remote command and decision on stderr")
-	root.PersistentFlags().Bool("wide", false, "show all columns of a table, even if lines wrap")
+	root.PersistentFlags().Bool("debug", false, "log PD requests, remote commands and decisions to stderr")
+	root.PersistentFlags().Bool("wide", false, "show all table columns, even if lines wrap")
 	setFlagGroup(root.PersistentFlags(), globalFlags, "debug", "wide")
 
 	addGroup(root, groupRead, "Inspect:",

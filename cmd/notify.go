@@ -35,7 +35,7 @@ var notifiedEvents = []string{progress.EventStalled, string(progress.PhaseCameBa
 
 func (o *changeOptions) registerNotify(c *cobra.Command) {
 	c.Flags().StringVar(&o.notifyProgram, "notify", "",
-		"run `PROGRAM` with a JSON event on stdin on a stall, when a person is needed, and at the end")
+		"run `PROGRAM` when the job stalls, needs attention or ends; it receives a JSON event on stdin")
 }
 
 // checkNotify rejects a program that cannot run, while the operator is still there to correct it.
@@ -45,7 +45,7 @@ func (o *changeOptions) checkNotify() error {
 	}
 
 	if _, err := exec.LookPath(o.notifyProgram); err != nil {
-		return failure.InvalidInput.Wrap(fmt.Errorf("--notify: %w", err), "name an executable program, without arguments")
+		return failure.InvalidInput.Wrap(fmt.Errorf("--notify: %w", err), "specify an executable program, without arguments")
 	}
 
 	return nil
@@ -93,7 +93,7 @@ func (h *notifyHook) send(e render.Event) {
 	select {
 	case h.queue <- e:
 	default:
-		h.warn(fmt.Errorf("%s event was not delivered: too many events wait for %s", e.Type, h.program), "")
+		h.warn(fmt.Errorf("%s event was not delivered: too many events are queued for %s", e.Type, h.program), "")
 	}
 }
 
@@ -182,7 +182,7 @@ func (r *reporter) notifyPrompt(question string) {
 	defer r.mu.Unlock()
 
 	if len(r.watch.Stores) > 0 {
-		r.notify(render.Event{Type: eventNeedsAttention}, "ebb waits for a confirmation at its terminal. "+question)
+		r.notify(render.Event{Type: eventNeedsAttention}, "ebb is waiting for confirmation in its terminal. "+question)
 	}
 }
 

@@ -41,7 +41,7 @@ type orphansDocument struct {
 func registerOrphansFlags(env *Env, c *cobra.Command) *orphansOptions {
 	o := &orphansOptions{changeOptions: changeOptions{keepsTopology: true, skipsInitialRead: true}, env: env}
 	o.registerCluster(c)
-	c.Flags().UintSliceVar(&o.stores, "store", nil, "only the peers on these store `ID`s")
+	c.Flags().UintSliceVar(&o.stores, "store", nil, "include only the peers on these store `ID`s")
 	c.Args = clusterArg
 
 	return o
@@ -79,21 +79,29 @@ func newOrphansCommand(env *Env) *cobra.Command {
 		Use:        "orphans [CLUSTER]",
 		Short:      "Find and remove peers on removed stores",
 		SuggestFor: []string{"remove-peer"},
-		Long: `A Region can still have a peer on a store that PD has no record of, or that is
-Tombstone. ebb calls such a peer an orphan, and judges each one:
+		Long: `List orphan peers. An orphan is a peer on a store that is Tombstone or unknown
+to PD. Each orphan gets one of these verdicts:
 
-  SAFE    the other voters are a live majority, so PD can commit the removal
-  WAIT    safe, but PD has a place for another peer and repairs the Region itself
-  HOLD    not now: an operator runs, another peer is not healthy, or PD has just started
-  REFUSE  no majority, no live leader, a joint state, or the store's process answers
+  SAFE    the other voters form a live majority, so the removal can be committed
+  WAIT    safe, but PD has a target store and will repair the Region
+          automatically
+  HOLD    not safe yet: an operator is running, another peer is unhealthy, or PD
+          has just started
+  REFUSE  the Region has no majority or no live leader, or is in a joint state,
+          or the store's process still responds
 
-Right after an unsafe recovery or a restore, PD does not know all Regions yet: ebb then waits
-for up to 90 seconds. Exit status 0 means that there are no orphans, 3 that there are some.
+Right after an unsafe recovery or a restore, PD does not know all Regions yet.
+In that case, ebb waits for up to 90 seconds.
 
-ebb orphans script writes the safe removals as commands, with a line for each other orphan.
-ebb orphans apply removes the safe orphans.` +
+To remove the SAFE orphans, run ebb orphans apply. To generate pd-ctl commands
+instead, run ebb orphans script.
+
+The exit status is 0 if there are no orphans, and 3 if there are any.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
-		Example: `  ebb orphans prod --store 97,98
+		Example: `  # List the orphans on stores 97 and 98
+  ebb orphans prod --store 97,98
+
+  # List the orphans that ebb refuses to remove
   ebb orphans -t topology.yaml -o json --jq '.orphans[] | select(.verdict == "refuse")'`,
 	}
 
@@ -101,14 +109,19 @@ ebb orphans apply removes the safe orphans.` +
 
 	script := &cobra.Command{
 		Use:   "script [CLUSTER]",
-		Short: "Write the safe removals as commands of pd-ctl",
-		Long: `Write a pd-ctl command for each SAFE orphan, for a machine without ebb. The majority was
-checked when the command was written, and pd-ctl does not check it again: run the commands
-within minutes. Orphans that are left alone are comments with their reasons.
+		Short: "Print pd-ctl commands that remove the safe orphans",
+		Long: `Print a pd-ctl command for each SAFE orphan, for use on a machine without ebb.
+The other orphans are listed in comments, with the reason why they are skipped.
 
-Exit status 3 means that there are orphans, but none that is safe to remove.` +
+Run the commands within minutes. ebb checks the majority of each Region only
+when it generates the script, and pd-ctl does not check it again.
+
+The exit status is 3 if there are orphans but none is safe to remove.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
-		Example: `  ebb orphans script prod
+		Example: `  # Print the commands for all safe orphans
+  ebb orphans script prod
+
+  # Save the commands for store 97 to a file
   ebb orphans script prod --store 97 > remove.sh`,
 	}
 
@@ -116,15 +129,22 @@ Exit status 3 means that there are orphans, but none that is safe to remove.` +
 
 	apply := &cobra.Command{
 		Use:   "apply [CLUSTER]",
-		Short: "Remove the orphans that are safe to remove",
-		Long: `Show which orphans will be removed, ask, and remove them. Before each removal, ebb reads the
-Region again and repeats the checks; then it waits until the peer is gone. A Region has one
-operator at a time. Operators of others are never cancelled.
+		Short: "Remove the safe orphans",
+		Long: `Show the orphans that are safe to remove, ask for confirmation, and remove them.
 
-Ctrl-C starts no more removals. The same command continues. Exit status 8 means that some
-orphans remain, 3 that none was safe.` +
+Before each removal, ebb reads the Region again and repeats the checks. It then
+waits until the peer is gone. A Region can have only one operator at a time, and
+ebb never cancels an operator that it did not create.
+
+After Ctrl-C, ebb starts no more removals. To resume, run the same command
+again.
+
+The exit status is 8 if some orphans remain, and 3 if none was safe to remove.` +
 			changeExitStatus(),
-		Example: `  ebb orphans apply prod --dry-run
+		Example: `  # Preview the removals
+  ebb orphans apply prod --dry-run
+
+  # Remove the safe orphans on store 97 from a script
   ebb orphans apply prod --store 97 --yes -o json`,
 	}
 
@@ -134,7 +154,7 @@ orphans remain, 3 that none was safe.` +
 	opts.registerConfirm(apply)
 	registerRisks(apply, &opts.risks)
 	apply.Flags().BoolVar(&opts.includeWait, "include-wait", false,
-		"also remove the WAIT peers, which PD would repair by itself")
+		"also remove the WAIT peers, which PD would repair automatically")
 
 	c.AddCommand(script, apply)
 
@@ -177,8 +197,8 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 	}
 
 	text := fmt.Appendf(nil, `# Orphan peers of cluster %d that were safe to remove at %s.
-# Run these commands within minutes: pd-ctl checks no majority. Each has to print Success!,
-# for pd-ctl ends with 0 also when PD refuses.
+# Run these commands within minutes: pd-ctl does not check majorities. Each command must
+# print "Success!". pd-ctl exits with status 0 even if PD rejects the command.
 `, survey.Report.ClusterID, survey.Report.ReadAt.UTC().Format(time.RFC3339))
 
 	var changed cluster.RegionID
@@ -194,7 +214,7 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 
 		case orphan.RegionID == changed:
 			text = fmt.Appendf(text,
-				"# LATER: %s: the removal above changes the Region; then run ebb again\n", peer)
+				"# LATER: %s: the removal above changes the Region; run ebb again afterwards\n", peer)
 
 		default:
 			// pd-ctl prefers the PD of its environment, and reads more arguments from its standard input.

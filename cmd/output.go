@@ -33,9 +33,9 @@ type outputOptions struct {
 }
 
 func (o *outputOptions) register(c *cobra.Command) {
-	c.Flags().StringVarP(&o.format, "output", "o", outputText, "output format: text or json")
-	c.Flags().StringVar(&o.filter, "jq", "", "filter the JSON with a jq `program` (implies -o json)")
-	c.Flags().BoolVarP(&o.raw, "raw-output", "r", false, "print strings that the jq program makes without quotes")
+	c.Flags().StringVarP(&o.format, "output", "o", outputText, "output `FORMAT`: text or json")
+	c.Flags().StringVar(&o.filter, "jq", "", "filter the output with a jq `PROGRAM` (implies -o json)")
+	c.Flags().BoolVarP(&o.raw, "raw-output", "r", false, "with --jq, print strings without quotes")
 	setFlagGroup(c.Flags(), outputFlags, "output", "jq", "raw-output")
 	completeValues(c, "output", outputFormats...)
 	c.PreRunE = func(*cobra.Command, []string) error {
@@ -59,8 +59,8 @@ func (o *outputOptions) validate(options jq.Options) (err error) {
 		return failure.InvalidInput.Wrap(fmt.Errorf("unknown output format %q", o.format), oneOfHint(outputFormats))
 	case o.filter == "" && o.raw:
 		return failure.InvalidInput.New(
-			"--raw-output without --jq",
-			"JSON is printed as it is without a jq program: give one with --jq",
+			"--raw-output requires --jq",
+			"add --jq PROGRAM, or remove --raw-output",
 		)
 	case o.filter == "":
 		return nil

@@ -30,20 +30,27 @@ func newPauseCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:        "pause [CLUSTER] [-N NODE[,NODE]]",
-		Short:      "Pause a scale-in for some time",
+		Short:      "Pause a scale-in for a limited time",
 		SuggestFor: []string{"hold", "stop", "suspend"},
-		Long: `Stop the migration of Regions until a given time. This works from any machine and for
-any scale-in, also one that tiup has started. The Regions that have moved stay where they
-are, and queued stores do not start. A few Regions still leave after the command, and
-empty Regions are not stopped. Without -N, all scale-ins are paused.
+		Long: `Pause the migration of Regions until a given time. You can pause any scale-in
+from any machine, including one started by tiup. Without -N, ebb pauses all
+scale-ins.
 
-A pause lowers a store limit, which can also delay the repair of a Region. So ebb refuses
-to pause while a store is down or a Region lacks a replica. A running ebb scale-in, resume
-or watch lifts the pause when that happens. Without such a process, the pause can delay
-repairs until it ends.
+Regions that have already migrated stay where they are, and queued stores do not
+start. A few more Regions migrate after the command returns. The pause does not
+apply to empty Regions.
 
-The pause ends at its time, or with ebb unpause. ebb resume does not end it.` + changeExitStatus(),
-		Example: `  ebb pause prod --for 2h --reason "flash sale"
+A pause lowers a store limit, which can also delay the repair of Regions. For
+this reason, ebb refuses to pause while a store is down or a Region is missing a
+replica. If that happens during the pause, a running ebb scale-in, resume or
+watch lifts the pause. If none of them is running, repairs can be delayed until
+the pause ends.
+
+To end the pause early, run ebb unpause. ebb resume does not end a pause.` + changeExitStatus(),
+		Example: `  # Pause all scale-ins for two hours
+  ebb pause prod --for 2h --reason "flash sale"
+
+  # Pause the scale-in of one store until 18:00
   ebb pause prod -N 10.0.1.7:20160 --until 18:00`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -60,8 +67,8 @@ The pause ends at its time, or with ebb unpause. ebb resume does not end it.` + 
 
 	opts.register(c)
 	registerRisks(c, &opts.risks)
-	c.Flags().DurationVar(&opts.duration, "for", time.Hour, "pause for this `DURATION`")
-	c.Flags().StringVar(&opts.until, "until", "", "pause until this `TIME`: 18:00, \"2026-03-02 18:00\" or RFC 3339")
+	c.Flags().DurationVar(&opts.duration, "for", time.Hour, "pause for `DURATION`")
+	c.Flags().StringVar(&opts.until, "until", "", "pause until `TIME`: 18:00, \"2026-03-02 18:00\" or RFC 3339")
 	c.MarkFlagsMutuallyExclusive("for", "until")
 
 	return c
@@ -73,14 +80,14 @@ func (o *pauseOptions) endTime(now time.Time) (time.Time, error) {
 	if o.until != "" {
 		var ok bool
 		if until, ok = parseFutureTime(o.until, now); !ok {
-			return until, failure.InvalidInput.Wrap(fmt.Errorf("invalid time --until %.40q", o.until),
-				`write it as 18:00, "2026-03-02 18:00" or 2026-03-02T18:00:00+08:00`)
+			return until, failure.InvalidInput.Wrap(fmt.Errorf("invalid --until time %.40q", o.until),
+				`use a time such as 18:00, "2026-03-02 18:00" or 2026-03-02T18:00:00+08:00`)
 		}
 	}
 
 	if length := until.Sub(now); length < 10*time.Second || length > maxPause {
 		return until, failure.InvalidInput.Wrap(fmt.Errorf("cannot pause until %s", throttle.FormatTime(until, now)),
-			"a pause lasts between 10 seconds and 7 days; to end the scale-in, use ebb cancel-offline")
+			"a pause must last between 10 seconds and 7 days; to cancel the scale-in, use ebb cancel-offline")
 	}
 
 	return until, nil
@@ -112,13 +119,17 @@ func newUnpauseCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "unpause [CLUSTER] [-N NODE[,NODE]]",
 		Short: "End the pause of a scale-in",
-		Long: `End a pause before its time, whoever has started it. A window and a rate cap stay in
-force; change them with ebb throttle. Without -N, all pauses end.
+		Long: `End a pause early, no matter who started it. Without -N, ebb ends all pauses.
+Any window or rate cap stays in effect; to change those, run ebb throttle.
 
-On a PD whose store limits do not expire, this also restores the limits that a killed
-ebb has left lowered.` + changeExitStatus(),
-		Example: "  ebb unpause prod\n  ebb unpause prod -N 10.0.1.7:20160 --yes",
-		Args:    clusterArg,
+On PD versions whose store limits do not expire, this command also restores the
+limits that a killed ebb process left lowered.` + changeExitStatus(),
+		Example: `  # End all pauses
+  ebb unpause prod
+
+  # End the pause of one store, without confirmation
+  ebb unpause prod -N 10.0.1.7:20160 --yes`,
+		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
 				return scalein.Unpause(ctx, r, opts.nodes)
@@ -142,18 +153,25 @@ func newThrottleCommand(env *Env) *cobra.Command {
 		Use:        "throttle [CLUSTER] [-N NODE[,NODE]]",
 		Short:      "Change the window or the rate cap of a scale-in",
 		SuggestFor: []string{"limit", "slow", "window"},
-		Long: `Change when and how fast the Regions of a running scale-in move. The ebb scale-in or
-ebb resume that runs it applies the change within seconds. The value none removes a
-window or a cap. Without -N, all scale-ins are changed.
+		Long: `Change when and how fast a running scale-in migrates Regions. The ebb scale-in
+or ebb resume process that runs it applies the change within seconds. Without
+-N, the change applies to all scale-ins. To remove a window or a rate cap, use
+the value "none".
 
-A window is "[DAYS] HH:MM-HH:MM [ZONE]". A period that runs over midnight belongs to the
-day on which it starts. Separate several periods with a semicolon. The zone defaults to
-that of this machine.
+The format of a window is "[DAYS] HH:MM-HH:MM [ZONE]". Separate multiple periods
+with semicolons. A period that crosses midnight belongs to the day on which it
+starts. The default time zone is the local one.
 
-ebb lifts the limits while a store is down or a Region lacks a replica. If ebb dies, PD
-returns to its own speed within 3 minutes, also outside the window.` + changeExitStatus(),
-		Example: `  ebb throttle prod --window "Mon-Fri 22:00-06:00 Asia/Shanghai"
+ebb lifts the limits while a store is down or a Region is missing a replica. If
+ebb is killed, PD returns to its default speed within 3 minutes, even outside
+the window.` + changeExitStatus(),
+		Example: `  # Migrate Regions only on weekday nights
+  ebb throttle prod --window "Mon-Fri 22:00-06:00 Asia/Shanghai"
+
+  # Migrate at most 5 Regions per minute from each store
   ebb throttle prod --rate 5
+
+  # Remove the window and the rate cap
   ebb throttle prod --window none --rate none`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -163,7 +181,7 @@ returns to its own speed within 3 minutes, also outside the window.` + changeExi
 			}
 
 			if schedule == (scalein.Schedule{}) {
-				return failure.InvalidInput.New("nothing to change", "give --window or --rate")
+				return failure.InvalidInput.New("nothing to change", "specify --window or --rate")
 			}
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
@@ -186,8 +204,8 @@ type scheduleFlags struct{ window, rate string }
 const noLimit = "none"
 
 func (f *scheduleFlags) register(c *cobra.Command) {
-	c.Flags().StringVar(&f.window, "window", "", "move Regions only in this `WINDOW`, such as \"Mon-Fri 22:00-06:00 Asia/Shanghai\"")
-	c.Flags().StringVar(&f.rate, "rate", "", "move at most this `NUMBER` of Regions a minute from each store")
+	c.Flags().StringVar(&f.window, "window", "", "migrate Regions only during `WINDOW`, such as \"Mon-Fri 22:00-06:00 Asia/Shanghai\"")
+	c.Flags().StringVar(&f.rate, "rate", "", "migrate at most `N` Regions per minute from each store")
 }
 
 func (f *scheduleFlags) parse() (s scalein.Schedule, err error) {
@@ -203,7 +221,7 @@ func (f *scheduleFlags) parse() (s scalein.Schedule, err error) {
 		rate, err := strconv.ParseUint(f.rate, 10, 20)
 		if err != nil || rate < throttle.MinRate {
 			return s, failure.InvalidInput.Wrap(fmt.Errorf("invalid rate %.40q", f.rate),
-				"give a whole number of Regions a minute, at least 1; to stop the migration, use ebb pause")
+				"specify a whole number of Regions per minute, at least 1; to stop the migration, use ebb pause")
 		}
 
 		s.Rate = float64(rate)

@@ -10,9 +10,13 @@ func newPDCommand(env *Env) *cobra.Command {
 		Short: "Back up, restore, check and defragment PD's metadata",
 		Long: `PD keeps what it knows of the cluster in etcd: stores, placement rules, limits,
 schedulers, and the timestamps (TSO).` + exitStatus(ExitDone, ExitUsage),
-		Example: "  ebb pd backup prod --dir /var/lib/ebb\n  ebb pd restore prod",
-		Args:    noArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
+		Example: `  # Back up PD's metadata
+  ebb pd backup prod --dir /var/lib/ebb
+
+  # Restore the latest backup
+  ebb pd restore prod`,
+		Args: noArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 
 	c.AddCommand(

@@ -31,7 +31,7 @@ func newPDBackupCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "backup [CLUSTER]",
-		Short: "Save PD's metadata, once or all the time",
+		Short: "Back up PD's metadata, once or continuously",
 		Long: `Save what PD keeps in its etcd: stores, placement rules, limits, schedulers, keyspaces,
 the changefeeds of TiCDC and more. It costs PD 50 ms. Regions are not saved: the stores
 report them.
@@ -43,7 +43,10 @@ any moment. An idle cluster causes one small write a minute.
 Run it on a machine that is not lost together with PD. The files are readable for their
 owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one file.` +
 			readExitStatus(ExitRefused, ExitLocked),
-		Example: `  ebb pd backup prod --dir /var/lib/ebb
+		Example: `  # Take one snapshot
+  ebb pd backup prod --dir /var/lib/ebb
+
+  # Back up continuously, with a new snapshot every hour
   ebb pd backup prod --dir /var/lib/ebb --every 1h`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
@@ -55,9 +58,9 @@ owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one fi
 
 	f := c.Flags()
 	f.DurationVar(&opts.every, "every", 0,
-		"save all changes until stopped, with a snapshot at this interval (0: one snapshot)")
+		"back up continuously, with a new snapshot every `DURATION` (0: only one snapshot)")
 	f.DurationVar(&opts.keep, "keep", 7*24*time.Hour,
-		"delete files that are older; the newest one stays")
+		"delete backups older than `DURATION`, except the newest one")
 
 	return c
 }

@@ -25,7 +25,7 @@ func newPDDefragCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "defrag [CLUSTER]",
-		Short: "Shrink PD's database, and recover PD when the database is full",
+		Short: "Shrink PD's database, or recover PD when it is full",
 		Long: `Defragment the database of PD's etcd, one member at a time. The followers come first. The
 leader transfers its leadership, and comes last. A member pauses for about 2 s for each
 100 MiB in use, so the command refuses if PD would lose its quorum without that member.
@@ -39,8 +39,13 @@ if half of the quota is in use, or with --compact.
 With --min-fragmentation or --min-size-mib, members below a threshold are skipped, so the
 command can run from a timer. The thresholds do not apply from 80% of the quota.` +
 			changeExitStatus(),
-		Example: `  ebb pd defrag prod --dry-run
+		Example: `  # Preview the defragmentation
+  ebb pd defrag prod --dry-run
+
+  # Defragment the PD members
   ebb pd defrag prod
+
+  # Skip members that are small or not fragmented enough
   ebb pd defrag prod --min-fragmentation 50 --min-size-mib 100 --yes`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {

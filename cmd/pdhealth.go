@@ -31,7 +31,7 @@ func newPDHealthCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "health [CLUSTER]",
-		Short: "Check whether PD can write and give out timestamps",
+		Short: "Check whether PD can write and allocate timestamps",
 		Long: `Test each member of PD: is its port open, does it answer, and can it write (etcd
 majority)? The write is a lease that ends after 5 s and leaves nothing
 behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5 s.
@@ -39,7 +39,10 @@ behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5
 PD's own health check only tests whether the HTTP ports answer. It reports a healthy PD
 even while the disk of the leader hangs.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
-		Example: `  ebb pd health prod
+		Example: `  # Check all PD members
+  ebb pd health prod
+
+  # Print the name and state of each member
   ebb pd health -u http://10.0.1.1:2379 --jq '.members[] | {name, state}'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),

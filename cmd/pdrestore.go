@@ -24,7 +24,7 @@ func newPDRestoreCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "restore [CLUSTER]",
-		Short: "Restore PD's metadata when all PDs are lost",
+		Short: "Restore PD's metadata after all PD members are lost",
 		Long: `Write a backup of PD's metadata into new, empty PDs. TiKV keeps running and keeps its
 data. ebb takes the latest backup that it finds, shows the steps, and does them on the hosts
 of PD. --dry-run also shows their shell commands: run them by hand where ebb cannot log in.
@@ -39,8 +39,13 @@ earlier ones. PD moves and removes nothing until you run ebb pd resume.
 
 An interrupted restore can be started again with the same command.` +
 			changeExitStatus(),
-		Example: `  ebb pd restore prod --dry-run
+		Example: `  # Preview the restore
+  ebb pd restore prod --dry-run
+
+  # Restore the latest backup in a directory
   ebb pd restore prod --dir /var/lib/ebb
+
+  # Preview a restore to the state of one hour ago
   ebb pd restore prod --until "1h ago" --dry-run`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -56,11 +61,11 @@ An interrupted restore can be started again with the same command.` +
 	registerDir(c, &opts.dir)
 	registerRisks(c, &opts.risks)
 	registerVerbose(c, &opts.verbose, "also list the checks that passed, and all later changes")
-	c.Flags().StringVar(&opts.file, "backup", "", "restore this `FILE` (default: the latest one)")
+	c.Flags().StringVar(&opts.file, "backup", "", "restore the backup in `FILE` (default: the latest backup)")
 	c.Flags().StringVar(&opts.until, "until", "",
-		"restore the state at this `TIME`: RFC 3339, \"2026-12-21 14:05:00\" (local), \"10m ago\" or latest")
+		"restore the state as of `TIME`: RFC 3339, \"2026-12-21 14:05:00\" (local), \"10m ago\" or latest")
 	c.Flags().IntVar(&opts.portOffset, "port-offset", 10000,
-		"the new PDs first use a port that is `N` above their own")
+		"start the new PD members on temporary ports, `N` above their configured ports")
 
 	return c
 }

@@ -23,7 +23,7 @@ func newPDResumeCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "resume [CLUSTER]",
-		Short: "Let PD schedule again after a restore",
+		Short: "Resume scheduling after a restore",
 		Long: `After ebb pd restore PD neither moves nor removes anything. This command waits until all
 stores send heartbeats and PD knows all Regions, and then sets the limits of scheduling as
 they were. Stores that were being scaled in are Up until then, and set Offline again.
@@ -35,7 +35,10 @@ PD has a store again that was removed after the backup, and would move Regions o
 The command refuses while PD has a store that the topology has dropped. Set such stores
 Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
 			changeExitStatus(),
-		Example: `  ebb pd resume prod
+		Example: `  # Resume scheduling
+  ebb pd resume prod
+
+  # Do the same with a topology file, without confirmation
   ebb pd resume -t topology.yaml --yes`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -53,9 +56,9 @@ Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
 	opts.registerConfirm(c)
 	registerRisks(c, &opts.risks)
 	registerVerbose(c, &opts.verbose, verboseUsage)
-	c.Flags().DurationVar(&opts.wait, "wait-stores", 3*time.Minute, "longest wait for the stores")
+	c.Flags().DurationVar(&opts.wait, "wait-stores", 3*time.Minute, "wait up to `DURATION` for the stores")
 	c.Flags().UintSliceVar(&opts.offline, "offline", nil,
-		"set the stores with these `IDS` Offline first; only for stores that the topology has dropped")
+		"set the stores with these `IDS` Offline first (only stores that are no longer in the topology)")
 
 	return c
 }

@@ -15,14 +15,17 @@ import (
 func newPlaygroundCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:        "playground [flags]",
-		Short:      "Run a local cluster to try everything on",
+		Short:      "Run a local test cluster",
 		SuggestFor: []string{"demo"},
 		Long: `Run a real PD with simulated TiKV and TiFlash stores on this machine.
 
-This runs the program ebb-playground, which is installed beside ebb or on PATH. For its
-commands, see: ebb playground --help` +
+This command runs ebb-playground, which must be in the same directory as ebb or
+on PATH. To list its commands, run: ebb playground --help` +
 			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitInterrupted),
-		Example: `  ebb playground --stores 5 --tiflash 1 --regions 2000
+		Example: `  # Start a cluster with 5 TiKV stores, 1 TiFlash store and 2,000 Regions
+  ebb playground --stores 5 --tiflash 1 --regions 2000
+
+  # Stop all playground clusters
   ebb playground stop --all`,
 		DisableFlagParsing: true,
 		RunE:               func(c *cobra.Command, args []string) error { return runProgram(env, c, args) },
@@ -33,16 +36,21 @@ commands, see: ebb playground --help` +
 func newKubeCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:        "kube [flags]",
-		Short:      "Explain what blocks a TiDB cluster on Kubernetes",
+		Short:      "Diagnose a TiDB cluster on Kubernetes",
 		SuggestFor: []string{"k8s", "kubectl", "kubernetes"},
-		Long: `Explain which pod, node and volume belong to a store, whether a pod can be replaced, and
-why a Backup, Restore or scale-in of TiDB Operator does not end.
+		Long: `Show the pod, node and volume of each store, check whether a pod can be
+replaced, and explain why a TiDB Operator Backup, Restore or scale-in is stuck.
 
-This runs the program ebb-kube, which is installed beside ebb or on PATH. For its
-commands, see: ebb kube --help` +
+This command runs ebb-kube, which must be in the same directory as ebb or on
+PATH. To list its commands, run: ebb kube --help` +
 			readExitStatus(ExitRefused, ExitInconclusive, ExitDeclined),
-		Example: `  ebb kube display -n tidb
+		Example: `  # Show the stores and their pods in the namespace "tidb"
+  ebb kube display -n tidb
+
+  # Check whether a pod can be replaced
   ebb kube check basic-tikv-2 -n tidb
+
+  # Run ebb diagnose on the cluster "basic"
   ebb kube run basic -n tidb -- diagnose`,
 		DisableFlagParsing: true,
 		RunE:               func(c *cobra.Command, args []string) error { return runProgram(env, c, args) },

@@ -30,7 +30,7 @@ const keepTombstoneRecordHint = "leave the Tombstone record in PD: it keeps the 
 // does not manage.
 func newPruneTopologyError() error {
 	return failure.InvalidInput.New("prune needs the topology: PD does not know where a store keeps its data",
-		"name a tiup cluster, or use -t topology.yaml; without tiup, wait until the store is Tombstone and no Region "+
+		"specify a tiup cluster, or use -t topology.yaml; without tiup, wait until the store is Tombstone and no Region "+
 			"has a peer on it, then disable its service, stop its process and delete its data; "+keepTombstoneRecordHint)
 }
 
@@ -40,39 +40,54 @@ func newPruneCommand(env *Env) *cobra.Command {
 		Use:        "prune [CLUSTER] [-N NODE[,NODE]]",
 		Short:      "Delete the data and services of Tombstone stores",
 		SuggestFor: []string{"clean", "cleanup", "destroy", "remove-tombstone"},
-		Long: `Clean up after stores that are Tombstone. For each node, ebb stops and disables the
-service, deletes its unit file and its directories, removes the node from the topology,
-and removes the store from PD. Without -N, prune takes all Tombstone nodes of the
-topology and of PD, and the hosts that an earlier run could not clean. At a terminal they
-can be chosen from a list. Until then, the process of a Tombstone store can still run.
+		Long: `Clean up Tombstone stores. For each node, ebb stops and disables the service,
+deletes the unit file and the directories, removes the node from the topology,
+and removes the store from PD. Until it is pruned, the process of a Tombstone
+store may still be running.
 
-Before it deletes anything, ebb checks that PD says Tombstone, that no Region has a peer
-on the store, that the store itself reports no Region, and that the unit, processes,
-ports and directories belong to the store. The plan lists every directory with its size.
-A directory that another instance uses is not deleted.
+Without -N, ebb prunes all Tombstone nodes in the topology and in PD, and the
+hosts that an earlier run could not clean. In a terminal, you can select them
+from a list.
 
-Each directory needs proof from the host that it belongs to this store of this cluster:
-the IDs in the store's log, the db/IDENTITY that ebb recorded earlier, or last_tikv.toml
-together with PD's Tombstone record. The plan names the proof. If there is none, ebb
-refuses, also with --yes. Verify the directory yourself, and name it with --confirm-dir.
-Evidence that a directory belongs to another store or cluster cannot be overridden.
+Before it deletes anything, ebb verifies that:
+  - the store is Tombstone in PD
+  - no Region has a peer on the store, and the store itself reports no Regions
+  - the unit, processes, ports and directories belong to the store
 
-If a host does not answer, the other stores go first, and ebb then tries it again.
---skip-unreachable removes its node from the topology and leaves the host for a later run.
-If the machine was destroyed, say so with --destroyed: ebb then asks no more about it.
+The plan lists every directory with its size. ebb does not delete a directory
+that another instance uses.
 
-PD can only remove the records of all Tombstone stores at once. So they stay until all
-their hosts were seen clean: without its record, an old TiKV could join the cluster again
-with its old data. PD drops a record by itself after 30 days.` +
+For each directory, ebb requires proof from the host that it belongs to this
+store and this cluster. The plan shows which proof was found:
+  - the IDs in the store's log
+  - the db/IDENTITY that ebb recorded earlier
+  - last_tikv.toml, together with PD's Tombstone record
+
+Without proof, ebb refuses, even with --yes. In that case, verify the directory
+manually and pass it to --confirm-dir. You cannot override evidence that a
+directory belongs to another store or cluster.
+
+If a host does not respond, ebb prunes the other stores first and then retries
+the host. --skip-unreachable removes the node from the topology, and leaves the
+host to be cleaned by a later run. If the machine no longer exists, pass
+--destroyed, and ebb stops trying to reach it.
+
+PD can only remove all Tombstone records together. ebb therefore keeps the
+records until it has verified that all of their hosts are clean. Without its
+record, an old TiKV could rejoin the cluster with stale data. PD removes a
+record automatically after 30 days.` +
 			changeExitStatus(),
-		Example: `  ebb prune prod --dry-run
+		Example: `  # Show what would be deleted
+  ebb prune prod --dry-run
+
+  # Prune one store, but rename its directories instead of deleting them
   ebb prune -t topology.yaml -N 10.0.1.7:20160 --keep-data`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			if opts.destroyed && len(opts.nodes) == 0 {
 				return failure.InvalidInput.New(
-					"--destroyed needs the nodes whose machines were destroyed",
-					"name them with -N",
+					"--destroyed requires -N",
+					"select the nodes whose machines were destroyed with -N",
 				)
 			}
 
@@ -94,13 +109,13 @@ with its old data. PD drops a record by itself after 30 days.` +
 	c.Flags().BoolVar(&opts.keepData, "keep-data", false, "rename the directories instead of deleting them")
 
 	c.Flags().BoolVar(&opts.skipUnreachable, "skip-unreachable", false,
-		"remove nodes with unreachable hosts too, and clean these hosts in a later run")
+		"also remove nodes whose hosts are unreachable; a later run cleans those hosts")
 
 	c.Flags().BoolVar(&opts.destroyed, "destroyed", false,
-		"the machines of -N were destroyed: remove the nodes, and ask no more about their hosts")
+		"remove the -N nodes and stop trying to reach their hosts, which no longer exist")
 
 	c.Flags().StringArrayVar(&opts.confirmedDirs, "confirm-dir", nil,
-		"remove the directory `HOST:PATH` although nothing proves that it is the store's (repeatable)")
+		"delete the directory `HOST:PATH` without proof that it belongs to the store (repeatable)")
 
 	// Accept --host-gone, the former name of --destroyed, for existing scripts.
 	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
@@ -115,7 +130,7 @@ with its old data. PD drops a record by itself after 30 days.` +
 }
 
 func registerKeepMonitoring(c *cobra.Command, keep *bool) {
-	c.Flags().BoolVar(keep, "keep-monitoring", false, "do not remove the targets of the stores from Prometheus")
+	c.Flags().BoolVar(keep, "keep-monitoring", false, "keep the stores in Prometheus's list of targets")
 }
 
 // parseConfirmedDirs parses the values of --confirm-dir.
@@ -125,7 +140,7 @@ func (o *pruneOptions) parseConfirmedDirs() ([]prune.HostDir, error) {
 	for _, value := range o.confirmedDirs {
 		dir, err := prune.ParseHostDir(value)
 		if err != nil {
-			return nil, failure.InvalidInput.Wrap(fmt.Errorf("--confirm-dir: %w", err), "write it as in 10.0.1.7:/data/tikv-20160")
+			return nil, failure.InvalidInput.Wrap(fmt.Errorf("--confirm-dir: %w", err), "use HOST:PATH, such as 10.0.1.7:/data/tikv-20160")
 		}
 
 		dirs = append(dirs, dir)

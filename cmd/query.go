@@ -30,27 +30,36 @@ func newRegionCommand(env *Env) *cobra.Command {
 	q := &queryOptions{noun: "Region"}
 	c := q.command(env, &cobra.Command{
 		Use:   "region [CLUSTER] [ID]",
-		Short: "Print Regions as JSON, as pd-ctl does",
-		Long: `Print all Regions, one Region, or those of a store. The JSON is PD's own. A list is
-printed as {"regions":[...],"count":N}.
+		Short: "Print Regions as JSON, like pd-ctl",
+		Long: `Print all Regions, one Region, or the Regions of one store, in PD's JSON format.
+A list is printed as {"regions":[...],"count":N}.
 
-With --jq, each result is one line. A program that begins with .regions[] and reads
-nothing else, such as those for pd-ctl, runs while Regions arrive, in constant memory.
-Other programs get the whole document, up to 64 MiB.
+With --jq, each result is printed on one line. A jq program that starts with
+.regions[] and reads no other field is streamed and uses constant memory. This
+covers the usual pd-ctl filters. Other programs load the whole document, up to
+64 MiB.
 
-All Regions are read in pages, in the order of their keys. This is no snapshot: a Region
-that splits or merges meanwhile is printed once, as PD had it last. If keys belong to no
-Region, or an answer breaks off, the output ends with an error.` +
+ebb reads the full list in pages, in key order, so the output is not a
+consistent snapshot. A Region that splits or merges during the scan is printed
+once, as PD last reported it. If a key range has no Region, or a response is
+truncated, the output ends with an error.` +
 			readExitStatus(ExitInconclusive),
-		Example: `  ebb region -u http://10.0.1.4:2379 1042
+		Example: `  # Print Region 1042
+  ebb region -u http://10.0.1.4:2379 1042
+
+  # List the IDs of the Regions with a peer on store 4
   ebb region prod --jq '.regions[] | select(any(.peers[]; .store_id == 4)) | .id'
   ebb region prod --store 4 --jq '.regions[].id'
+
+  # List the Regions that have a down peer and their leader on store 4
   ebb region prod --arg s 4 --jq '.regions[] | select(.down_peers and .leader.store_id == ($s | tonumber)) | .id'
+
+  # Print the first three Regions
   ebb region prod --jq 'limit(3; .regions[])'`,
 	})
 
 	c.Flags().Uint64Var(&q.store, "store", 0,
-		"Regions with a peer on the store `ID`, also when PD has no record of it")
+		"print the Regions with a peer on store `ID`, even if PD has no record of the store")
 
 	return c
 }
@@ -60,15 +69,20 @@ func newStoreCommand(env *Env) *cobra.Command {
 
 	return q.command(env, &cobra.Command{
 		Use:   "store [CLUSTER] [ID]",
-		Short: "Print stores as JSON, as pd-ctl does",
-		Long: `Print all stores or one of them. The JSON is PD's own. The list is printed as
-{"stores":[...],"count":N}. With --jq, each result is one line.
+		Short: "Print stores as JSON, like pd-ctl",
+		Long: `Print all stores or one store, in PD's JSON format. A list is printed as
+{"stores":[...],"count":N}. With --jq, each result is printed on one line.
 
-Unlike pd-ctl, the list includes Tombstone stores. To leave them out, use
+Unlike pd-ctl, ebb includes Tombstone stores in the list. To exclude them, use
 select(.store.state_name != "Tombstone").` +
 			readExitStatus(),
-		Example: `  ebb store -u http://10.0.1.4:2379 4
+		Example: `  # Print store 4
+  ebb store -u http://10.0.1.4:2379 4
+
+  # Print the ID, state and Region count of each store
   ebb store prod --jq '.stores[] | {id: .store.id, state: .store.state_name, regions: .status.region_count}'
+
+  # Print the address of each store, without quotes
   ebb store prod -r --jq '.stores[].store.address'`,
 	})
 }
@@ -77,7 +91,7 @@ func (q *queryOptions) command(env *Env, c *cobra.Command) *cobra.Command {
 	q.registerCluster(c)
 	q.outputOptions.register(c)
 	c.Flags().StringArrayVar(&q.args, "arg", nil,
-		"set $NAME of the jq program to a string, as in `NAME VALUE`; can be repeated")
+		"pass `NAME VALUE` to the jq program as the string variable $NAME (repeatable)")
 
 	c.Args = clusterAndID
 	c.PreRunE = nil // run compiles the jq program itself, with --arg
@@ -93,8 +107,8 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 	if last := len(args) - 1; last == 1 || last == 0 && strings.Trim(args[0], "0123456789") == "" {
 		if id, err = strconv.ParseUint(args[last], 10, 64); id == 0 || err != nil {
 			return failure.InvalidInput.Wrap(
-				fmt.Errorf("%q is no id of a %s", args[last], q.noun),
-				"an id is a number above 0, behind the name of the cluster; ebb display -N takes addresses",
+				fmt.Errorf("%q is not a valid %s ID", args[last], q.noun),
+				"put a positive number after the cluster name; to look up an address, use ebb display -N ADDRESS",
 			)
 		}
 
@@ -103,8 +117,8 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 
 	if id != 0 && q.store != 0 {
 		return failure.InvalidInput.New(
-			"an ID and --store cannot be given together",
-			"take one of them, and select the rest with --jq",
+			"an ID cannot be used with --store",
+			"use one of them, and filter the result with --jq",
 		)
 	}
 
@@ -145,7 +159,7 @@ func (q *queryOptions) compile(array string) error {
 		if !ok || name == "" {
 			return failure.InvalidInput.Wrap(
 				fmt.Errorf("--arg %s: no value", pair),
-				"give a name and a value: --arg store 4",
+				"specify a name and a value, such as --arg store 4",
 			)
 		}
 
@@ -153,7 +167,7 @@ func (q *queryOptions) compile(array string) error {
 	}
 
 	if q.filter == "" && len(args) > 0 {
-		return failure.InvalidInput.New("--arg without --jq", "an argument is for a jq program: give one with --jq")
+		return failure.InvalidInput.New("--arg requires --jq", "add --jq PROGRAM, or remove --arg")
 	}
 
 	return q.validate(jq.Options{Args: args, Array: array})
@@ -172,20 +186,20 @@ func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *sess
 	switch {
 	case errors.Is(err, pdclient.ErrNotFound):
 		return failure.WithHint(
-			fmt.Errorf("store %d: PD does not know it: %w", id, err),
-			"PD can have removed a Tombstone store; list the ids with: ebb display "+sess.Flags,
+			fmt.Errorf("store %d not found in PD: %w", id, err),
+			"PD may have removed its Tombstone record; to list the store IDs: ebb display "+sess.Flags,
 		)
 	case errors.Is(err, pdclient.ErrPanicked) && q.noun == "Region":
 		return failure.WithHint(
-			fmt.Errorf("read Region %d: this version of PD panics over a Region without leader", id),
-			fmt.Sprintf("look through all of them: ebb region %s --jq '.regions[] | select(.id == %d)'", sess.Flags, id),
+			fmt.Errorf("read Region %d: this version of PD panics on a Region that has no leader", id),
+			fmt.Sprintf("search the full list instead: ebb region %s --jq '.regions[] | select(.id == %d)'", sess.Flags, id),
 		)
 	case err != nil:
 		return err
 	case text == nil:
 		return failure.WithHint(
-			fmt.Errorf("read Region %d: PD does not know it", id),
-			"another Region can have merged with it; after a change of the PD leader, try again in a minute",
+			fmt.Errorf("read Region %d: not found in PD", id),
+			"it may have been merged into another Region; if the PD leader has just changed, retry in a minute",
 		)
 	case q.program != nil:
 		return out.writeLines(q.program.Run(ctx, text))
@@ -205,8 +219,8 @@ func (q *queryOptions) printList(
 		if errors.Is(err, jq.ErrTooLarge) {
 			return failure.InvalidInput.Wrap(
 				err,
-				"begin the program with ."+array+"[] and read nothing beside it, "+
-					"or leave out --jq and pipe the output into jq",
+				"start the program with ."+array+"[] and read no other field, "+
+					"or omit --jq and pipe the output into jq",
 			)
 		}
 

@@ -36,15 +36,22 @@ func newReportCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "report [CLUSTER]",
 		Short: "Report on past scale-ins",
-		Long: `Report how stores were scaled in: how long it took, when no Region moved and why, and
-how long writes took meanwhile. --html writes a page for a browser, which shows the
-Regions and the writes over time. The page loads nothing and runs no script.
+		Long: `Report on past scale-ins: how long each one took, when and why it stalled, and
+the write latency during the migration.
 
-ebb records the stores when it begins a scale-in and while it waits for one, on this
-machine, for 30 days.` +
+--html saves a web page with charts of the Region counts and the write latency.
+The page is self-contained and has no scripts.
+
+The report is based on samples that ebb records when it starts a scale-in and
+while it waits for one. The samples are kept on this machine for 30 days.` +
 			readExitStatus(ExitInconclusive),
-		Example: `  ebb report
+		Example: `  # Report on the scale-ins of the last two days
+  ebb report
+
+  # Save the report for one store as a web page
   ebb report prod -N 10.0.1.7:20160 --html report.html
+
+  # Print selected fields as JSON
   ebb report -o json --jq '.scale_ins[] | [.store_id, .began, .last_seen]'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.report),
@@ -53,7 +60,7 @@ machine, for 30 days.` +
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	c.Flags().StringVar(&opts.since, "since", "2d", sinceUsage)
-	c.Flags().StringVar(&opts.html, "html", "", "write a page for a browser to `FILE`")
+	c.Flags().StringVar(&opts.html, "html", "", "save the report as a web page in `FILE`")
 
 	return c
 }
@@ -80,8 +87,8 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 
 	if len(scaleIns) == 0 {
 		return failure.Inconclusive.New(
-			"no such scale-in was recorded on this machine",
-			"ebb records the scale-ins that it begins or watches; --since 30d shows all",
+			"no matching scale-in was recorded on this machine",
+			"ebb records only the scale-ins that it starts or watches; to show all of them, use --since 30d",
 		)
 	}
 
@@ -140,8 +147,8 @@ func writePage(path string, renderPage func(io.Writer) error) error {
 
 	if len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
 		return failure.InvalidInput.New(
-			path+" exists, and is not a report of ebb",
-			"name another file, or delete this one first",
+			path+" already exists and is not an ebb report",
+			"choose another file name, or delete the file first",
 		)
 	}
 

@@ -25,19 +25,27 @@ func newResumeCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:        "resume [CLUSTER]",
-		Short:      "Continue an unfinished job",
+		Short:      "Resume an unfinished job",
 		SuggestFor: []string{"continue", "retry"},
-		Long: `Continue a job of scale-in, prune or force-remove, from any machine and without its flags.
-ebb jobs lists the jobs. If there are several unfinished ones, select one with --job.
+		Long: `Resume a scale-in, prune or force-remove job. You can run this command from any
+machine, without repeating the original flags. If there are several unfinished
+jobs, list them with ebb jobs and select one with --job.
 
-Anyone who can write to PD can forge a job, so resume shows the plan and asks again.
---yes is enough only on the machine where the job was approved, or together with the
---digest that --dry-run prints. With --yes, a new warning makes a store wait, and a
-stopped queue stays stopped. resume never adds a cancelled store back.
+Anyone with write access to PD can forge a job, so ebb shows the plan and asks
+for confirmation again. --yes alone is accepted only on the machine where the
+job was approved. On other machines, also pass the --digest that --dry-run
+prints.
 
-A job contains no programs, SSH options or --confirm-dir. Pass these again if needed.` +
+With --yes, a store with a new warning waits for approval, and a stopped queue
+stays stopped. A cancelled store is never added back to the job.
+
+A job does not store programs (such as --fence-hook), SSH flags or
+--confirm-dir. Pass these flags again if you need them.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
-		Example: `  ebb resume prod
+		Example: `  # Resume the only unfinished job
+  ebb resume prod
+
+  # Show the plan and the digest of a specific job
   ebb resume prod --job 20261226-073800-k3qa --dry-run`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -58,7 +66,7 @@ A job contains no programs, SSH options or --confirm-dir. Pass these again if ne
 	opts.registerHook(c)
 	registerVerbose(c, &opts.verbose, verboseUsage)
 	c.Flags().StringVar(&opts.jobID, "job", "", "resume the job with this `ID` (default: the only unfinished one)")
-	c.Flags().StringVar(&opts.digest, "digest", "", "with --yes: approve the job only if it has this `DIGEST`")
+	c.Flags().StringVar(&opts.digest, "digest", "", "with --yes, approve the job only if it has this `DIGEST`")
 
 	return c
 }
@@ -85,6 +93,6 @@ func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) err
 
 	default:
 		return failure.Refused.Wrap(fmt.Errorf("resume job %s: unknown operation %s", j.ID, j.Operation),
-			"use the version of ebb that has created the job")
+			"use the version of ebb that created the job")
 	}
 }

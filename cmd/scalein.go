@@ -37,42 +37,66 @@ func newScaleInCommand(env *Env) *cobra.Command {
 		Use:        "scale-in [CLUSTER] -N NODE[,NODE]",
 		Short:      "Take TiKV and TiFlash stores offline",
 		SuggestFor: []string{"decommission", "delete", "drain", "offline", "remove"},
-		Long: `Check whether the stores can be scaled in together, show the plan, ask, and take them
-offline. PD then moves their Regions to other stores. The processes and their data stay:
-until a store is Tombstone, ebb cancel-offline sets it Up again. Without -N, a terminal
-offers the Up stores to choose from.
+		Long: `Take stores offline, so that PD migrates their Regions to other stores. ebb
+first checks that the stores can be scaled in together, shows the plan, and asks
+for confirmation. Without -N, you can select from the Up stores in a terminal.
 
-With --wait, the command reports progress until the stores are Tombstone. Ctrl-C is safe:
-the scale-in continues. Without --wait, exit status 0 only means that it has begun.
+By default, the processes keep running and no directory is deleted. Until a
+store is Tombstone, ebb cancel-offline can set it Up again.
 
-With --prune, ebb waits until a store is Tombstone, and then deletes its service and its
-data, as ebb prune does. With --one-by-one, the next store begins when the one before is
-Tombstone. ebb asks all questions at the beginning, and stores the approval as a job in PD
-(see ebb jobs). It deletes only the paths that you approved. To delete paths that were
-added later, run ebb prune -N STORE. A store with a new warning waits for your approval.
+Waiting
+  With --wait, ebb reports progress until the stores are Tombstone. Ctrl-C is
+  safe: the scale-in continues. Without --wait, exit status 0 only means that
+  the scale-in has started.
 
-If a host does not respond, the other stores continue. ebb retries the host for at least
-30 minutes, and then reports how far each store came. After Ctrl-C, --timeout or a crash,
-only the stores that are leaving continue; ebb resume or the same command does the rest.
+Unattended runs
+  With --prune, ebb waits until a store is Tombstone, and then deletes its
+  service and data, as ebb prune does. With --one-by-one, each store starts only
+  after the previous store is Tombstone.
 
---window and --rate limit when and how fast Regions move; see ebb throttle. --to names the
-stores that replace the leaving ones, so that each replica is copied once. All three imply
---wait, and lower store limits. ebb lifts these limits while Regions need a repair. If ebb
-dies, they expire within 3 minutes, and the migration continues.
+  ebb asks for all confirmations at the start, and stores the approval as a job
+  in PD (see ebb jobs). A store with a new warning waits for your approval. ebb
+  deletes only the paths that you approved. To delete paths that were added
+  later, run ebb prune -N STORE.
 
-With --tune, the scale-in goes as fast as the stores can beside their queries; see ebb
-tune. At the end, on Ctrl-C and after a crash, PD's own speed is back. --tune=max goes as
-fast as disks and networks can: for a cluster that is not in use.` +
+  If a host does not respond, the other stores continue. ebb retries the host
+  for at least 30 minutes, and then reports the state of each store.
+
+  After Ctrl-C, --timeout or a crash, only the stores that are already Offline
+  continue to migrate. To resume the rest of the job, run ebb resume or the same
+  command again.
+
+Controlling the migration
+  --window and --rate limit when and how fast Regions migrate (see
+  ebb throttle). --to names the stores that replace the leaving stores, so that
+  each replica is copied only once.
+
+  These three flags imply --wait, and work by lowering store limits. ebb lifts
+  the limits while Regions need repair. If ebb is killed, the limits expire
+  within 3 minutes and the migration continues.
+
+Speeding up
+  --tune raises the speed as long as the write latency stays normal (see
+  ebb tune). PD returns to its default speed when the scale-in ends, on Ctrl-C,
+  and after a crash. --tune=max migrates as fast as the disks and the network
+  allow. Use it only on an idle cluster.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
-		Example: `  ebb scale-in prod -N 10.0.1.7:20160 --wait
+		Example: `  # Scale in a store, and wait until it is Tombstone
+  ebb scale-in prod -N 10.0.1.7:20160 --wait
+
+  # Do the same, as fast as the workload allows
   ebb scale-in prod -N 10.0.1.7:20160 --wait --tune
+
+  # Scale in the stores of two hosts one by one, and delete their data
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --prune
+
+  # Preview a scale-in with leader eviction, using a topology file
   ebb scale-in -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --evict-leader --dry-run`,
 		Args: func(c *cobra.Command, args []string) error {
 			if opts.tune != "" && slices.Contains(args, tuneMax) { // an optional flag value requires "="
 				return failure.InvalidInput.Wrap(
-					fmt.Errorf("--tune %s: the value needs an equals sign", tuneMax),
-					"write --tune="+tuneMax,
+					fmt.Errorf("--tune %s: the value must follow an equals sign", tuneMax),
+					"use --tune="+tuneMax,
 				)
 			}
 
@@ -90,7 +114,7 @@ fast as disks and networks can: for a cluster that is not in use.` +
 			}
 
 			if opts.keepMonitoring && !opts.prune {
-				return failure.InvalidInput.New("--keep-monitoring has no effect without --prune", "add --prune, or leave the flag out")
+				return failure.InvalidInput.New("--keep-monitoring has no effect without --prune", "add --prune, or remove --keep-monitoring")
 			}
 
 			if err := opts.checkTune(); err != nil {
@@ -106,14 +130,14 @@ fast as disks and networks can: for a cluster that is not in use.` +
 	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
 	opts.registerNotify(c)
-	c.Flags().BoolVar(&opts.evictLeader, "evict-leader", false, "also move the leaders away at once")
+	c.Flags().BoolVar(&opts.evictLeader, "evict-leader", false, "also evict the Region leaders from the stores immediately")
 	c.Flags().BoolVar(&opts.wait, "wait", false, "wait until the stores are Tombstone")
-	c.Flags().StringVar(&opts.tune, "tune", "", "with --wait: as fast as queries allow; =max: as fast as disks allow")
+	c.Flags().StringVar(&opts.tune, "tune", "", "with --wait, speed up while latency stays normal; --tune=max ignores latency")
 	c.Flags().Lookup("tune").NoOptDefVal = tuneAuto
 	completeValues(c, "tune", tuneAuto, tuneMax)
-	c.Flags().BoolVar(&opts.prune, "prune", false, "wait, and then delete the services and the data of the stores")
-	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "wait for each store before the next one begins")
-	c.Flags().StringSliceVar(&opts.to, "to", nil, "wait, and send the Regions to these `NODES` where the placement rules allow")
+	c.Flags().BoolVar(&opts.prune, "prune", false, "wait until the stores are Tombstone, then delete their services and data")
+	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "start each store after the previous one is Tombstone")
+	c.Flags().StringSliceVar(&opts.to, "to", nil, "migrate the Regions to these `NODES` where the placement rules allow it (implies --wait)")
 	opts.scheduleFlags.register(c)
 	registerKeepMonitoring(c, &opts.keepMonitoring)
 	registerRisks(c, &opts.risks)
@@ -133,11 +157,11 @@ func (o *scaleInOptions) checkTune() error {
 	case o.tune != "" && o.tune != tuneAuto && o.tune != tuneMax:
 		return failure.InvalidInput.Wrap(
 			fmt.Errorf("unknown speed --tune=%s", o.tune),
-			"--tune goes as fast as queries allow, --tune=max as fast as disks allow",
+			"use --tune to speed up while latency stays normal, or --tune=max to ignore latency",
 		)
 	case o.tune != "" && !o.wait && !o.dryRun:
 		return failure.InvalidInput.New(
-			"--tune needs --wait: the speed has to be watched",
+			"--tune requires --wait, because ebb must monitor the stores",
 			"add --wait, or run ebb tune apply after ebb scale-in",
 		)
 	}

@@ -23,24 +23,24 @@ type selection struct {
 func (s *selection) register(c *cobra.Command) {
 	s.registerCluster(c)
 	c.Flags().StringSliceVarP(&s.nodes, "node", "N", nil,
-		"`NODE`s: host:port, store id, or a host for all its stores")
+		"select each `NODE` by host:port, store ID or host (comma-separated)")
 }
 
 // registerCluster adds the cluster flags. Commands without -N call it instead of register.
 func (s *clusterOptions) registerCluster(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVarP(&s.TopologyPath, "topology", "t", "",
-		"read the topology from `FILE` (tiup's topology.yaml or meta.yaml)")
+		"tiup topology `FILE` (topology.yaml or meta.yaml)")
 
-	f.StringSliceVarP(&s.PDEndpoints, "pd", "u", nil, "PD `URL`s, in place of those of the topology")
+	f.StringSliceVarP(&s.PDEndpoints, "pd", "u", nil, "PD `URL`s (default: from the topology)")
 	f.StringVar(&s.TLS.CACert, "cacert", "", "CA certificate `FILE` for PD")
 	f.StringVar(&s.TLS.Cert, "cert", "", "client certificate `FILE` for PD")
 	f.StringVar(&s.TLS.Key, "key", "", "client key `FILE` for PD")
-	f.DurationVar(&s.PDTimeout, "pd-timeout", session.DefaultPDTimeout, "longest wait for one answer of PD")
-	f.BoolVar(&s.UseProxy, "pd-proxy", false, "reach PD through HTTP_PROXY or HTTPS_PROXY")
+	f.DurationVar(&s.PDTimeout, "pd-timeout", session.DefaultPDTimeout, "time out each PD request after `DURATION`")
+	f.BoolVar(&s.UseProxy, "pd-proxy", false, "connect to PD through HTTP_PROXY or HTTPS_PROXY")
 
 	f.Uint64Var(&s.ClusterID, "cluster-id", 0,
-		"work on the cluster with this `ID` only, and remember that for the topology")
+		"require this cluster `ID`, and bind the topology to it")
 
 	setFlagGroup(f, connectionFlags, "topology", "pd", "cacert", "cert", "key", "pd-timeout", "pd-proxy", "cluster-id")
 }

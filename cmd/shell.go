@@ -24,19 +24,28 @@ func newShellCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "shell [CLUSTER]",
 		Short: "Start an interactive shell",
-		Long: `Run commands without typing ebb before each. A command that names no cluster (no
-CLUSTER, -t or -u) gets the one that is named here.
+		Long: `Start an interactive shell in which you can run commands without typing "ebb".
+The cluster that you name here is the default for commands that have no CLUSTER,
+-t or -u.
 
-Tab completes commands, flags and nodes. Ctrl-R searches the history. The history
-is kept in $XDG_STATE_HOME/ebb/history, except for lines that begin with a blank or
-contain a password. Ctrl-C drops the line, or interrupts the command that runs. To leave,
-type exit or quit, or press Ctrl-D.
+Keys:
+  Tab     complete commands, flags and nodes
+  Ctrl-R  search the history
+  Ctrl-C  discard the line, or interrupt the running command
+  Ctrl-D  leave the shell (or type exit or quit)
 
-Words are quoted as in a POSIX shell, and # begins a comment. There are no variables,
-pipes, redirections or several commands on a line: such a line is refused, and so is one with
-an open quote. Pasted text runs when you press Enter; its line breaks are shown as ␊.` +
+The history is saved in $XDG_STATE_HOME/ebb/history. Lines that start with a
+space or contain a password are not saved.
+
+Quoting works as in a POSIX shell, and # starts a comment. The shell rejects a
+line with variables, pipes, redirections, multiple commands or an unclosed
+quote. Pasted text runs only when you press Enter. Its line breaks are shown as
+␊.` +
 			readExitStatus(),
-		Example: `  ebb shell prod
+		Example: `  # Start a shell for a tiup cluster
+  ebb shell prod
+
+  # Start a shell for a PD address
   ebb shell -u http://10.0.1.4:2379`,
 		Args: clusterArg,
 	}
@@ -44,11 +53,11 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
 		case env.inShell:
-			return failure.InvalidInput.New("this is already a shell", "leave it with exit")
+			return failure.InvalidInput.New("already in ebb shell", "to leave the shell, type exit")
 		case !env.Streams.CanPrompt():
 			return failure.InvalidInput.New(
 				"cannot show a prompt: stdin and stderr must be terminals",
-				"in a script, write ebb before each command",
+				"in a script, run each command as: ebb COMMAND",
 			)
 		}
 
@@ -88,7 +97,7 @@ func runShell(ctx context.Context, env *Env, prompt string) error {
 
 	history, err := ui.OpenHistory(filepath.Join(env.StateDir, "history"))
 	if err != nil {
-		env.printMessage(kindWarning, "lines are remembered only until you leave: %v", err)
+		env.printMessage(kindWarning, "the history will not be saved: %v", err)
 	}
 
 	complete := func(line string) []string { return completeLine(env, line) }
@@ -140,18 +149,18 @@ var (
 // unsupportedSyntax lists the patterns that are rejected outside quotes. $0 in a message is replaced with
 // the match.
 var unsupportedSyntax = []struct{ pattern, why, hint string }{
-	{`\|`, "there are no pipes here", "filter with --jq 'PROGRAM', or run the line outside ebb shell"},
-	{`[;&<>]`, "$0 is not supported here", "write one command a line; text with this character needs quotes"},
-	{`(^|\s)~`, "~ is not expanded here", "write the whole path"},
+	{`\|`, "pipes are not supported", "filter with --jq 'PROGRAM', or run the line outside ebb shell"},
+	{`[;&<>]`, "$0 is not supported", "enter one command per line, or put this character in quotes"},
+	{`(^|\s)~`, "~ is not expanded", "use the full path"},
 	{
 		`[“”„‟‘’‚‛«»‐‑‒–—―−]`,
-		"$0 is neither a quote nor a dash of a command line",
-		`type ", ' or - in its place; chat programs change them`,
+		"$0 is not an ASCII quote or dash",
+		`type ", ' or - instead; chat programs often replace these characters`,
 	},
 	{
 		`[^\pL\pM\pN\pP\pS \t\n]`,
-		"the line has an invisible character",
-		"type the blanks again; chat programs change them",
+		"the line contains an invisible character",
+		"retype the spaces; chat programs often replace them",
 	},
 }
 
@@ -167,12 +176,12 @@ func splitLine(line string) ([]string, error) {
 
 	switch {
 	case len(line) > maxLineLength:
-		return notRun("the line is too long", "name fewer nodes at a time")
+		return notRun("the line is too long", "select fewer nodes at a time")
 	case err != nil:
-		return notRun(err.Error(), "complete the line: the arrow key up brings it back")
+		return notRun(err.Error(), "press the Up arrow key to edit the line")
 	case expansion.MatchString(quoting.ReplaceAllString(line, "$2 ")):
-		return notRun("variables are not expanded here",
-			"write the value itself; a jq program needs single quotes")
+		return notRun("variables are not expanded",
+			"type the value instead, and put jq programs in single quotes")
 	}
 
 	unquoted := quoting.ReplaceAllString(line, "_")

@@ -32,11 +32,11 @@ func registerSSHFlags(c *cobra.Command, s *session.SSHOptions) {
 	f := c.Flags()
 	f.Var((*sshTypeFlag)(&s.Type), "ssh", "SSH `TYPE`: builtin, system or none (default: the topology's ssh_type)")
 	completeValues(c, "ssh", "builtin", "system", "none")
-	f.StringVar(&s.User, "ssh-user", "", "log in as this `USER` (default: the topology's user)")
-	f.StringSliceVarP(&s.IdentityFiles, "identity-file", "i", nil, "private key `FILE`s to log in with")
+	f.StringVar(&s.User, "ssh-user", "", "log in as `USER` (default: the topology's user)")
+	f.StringSliceVarP(&s.IdentityFiles, "identity-file", "i", nil, "private key `FILE`s")
 	f.StringSliceVar(
-		&s.KnownHostsFiles, "known-hosts", nil, "known_hosts `FILE`s, in place of those of ssh_config")
-	f.DurationVar(&s.ConnectTimeout, "ssh-timeout", 10*time.Second, "longest wait for a connection to a host")
+		&s.KnownHostsFiles, "known-hosts", nil, "known_hosts `FILE`s (default: from ssh_config)")
+	f.DurationVar(&s.ConnectTimeout, "ssh-timeout", 10*time.Second, "time out each connection attempt after `DURATION`")
 
 	setFlagGroup(f, sshFlags, "ssh", "ssh-user", "identity-file", "known-hosts", "ssh-timeout")
 }

@@ -196,7 +196,7 @@ func TestDialogues(t *testing.T) {
 			`"10.0.1.3:20160"`, "help\r",
 			"Ctrl-R searches", "",
 			prompt, "help scale-in\r",
-			"with all flags: ebb scale-in --help", "",
+			"all flags, run: ebb scale-in --help", "",
 			prompt, ctrlR,
 			"History:", "nons",
 			"nons", "\r",

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -21,6 +22,9 @@ func TestTopicsMentionExistingCommands(t *testing.T) {
 		}
 	}
 
+	// In these phrases, ebb is the subject of a sentence.
+	verbs := []string{"changes", "edits", "queries", "refuses", "stores"}
+
 	topics := 0
 	for _, topic := range root.Commands() {
 		if topic.Runnable() || topic.HasSubCommands() {
@@ -31,7 +35,7 @@ func TestTopicsMentionExistingCommands(t *testing.T) {
 
 		for _, match := range regexp.MustCompile(`\bebb\s+([a-z][a-z-]+)((?: [a-z]+)?)`).FindAllStringSubmatch(topic.Long,
 			-1) {
-			if c, _, err := root.Find([]string{match[1]}); err != nil || c == root {
+			if c, _, err := root.Find([]string{match[1]}); (err != nil || c == root) && !slices.Contains(verbs, match[1]) {
 				t.Errorf("help %s: no command %q", topic.Name(), match[0])
 			}
 		}

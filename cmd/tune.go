@@ -13,24 +13,30 @@ import (
 func newTuneCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:        "tune",
-		Short:      "Speed up a scale-in while queries stay fast",
+		Short:      "Speed up a scale-in while monitoring latency",
 		SuggestFor: []string{"limit", "limits", "speed", "store-limit"},
-		Long: `PD moves 15 Regions a minute to each store by default, whatever the hardware. ebb tune
-apply goes faster while all stores answer as usual. ebb scale-in --wait --tune does
-the same from the beginning.
+		Long: `Speed up a scale-in as long as the write latency of the stores stays normal. By
+default, PD migrates 15 Regions per minute to each store, regardless of the
+hardware. For a running scale-in, use ebb tune apply. For a new one, use
+ebb scale-in --wait --tune.
 
-It starts at PD's own speed and measures how long writes take on each store. Then it
-raises the store limits of the receivers step by step. If a store becomes slower, it
-returns to PD's own speed, finds out whether the scale-in was the reason, and goes on.
+ebb starts at PD's default speed and measures the write latency of each store.
+It then raises the store limits of the target stores in steps. If a store slows
+down, ebb returns to the default speed, determines whether the scale-in was the
+cause, and continues.
 
-PD knows only how long a store takes to write. Slower reads and queries that wait for
-other reasons are not seen. Watch your application as well.
+PD reports only write latency. ebb cannot detect slower reads, or queries that
+are delayed for other reasons, so monitor your application as well.
 
-The limits are raised for 3 minutes at a time. If ebb is killed, PD returns to its own
-speed by itself.` + exitStatus(ExitDone, ExitUsage),
-		Example: "  ebb tune apply prod\n  ebb tune restore prod",
-		Args:    noArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
+Each raised limit expires after 3 minutes unless ebb renews it. If ebb is
+killed, PD returns to its default speed automatically.` + exitStatus(ExitDone, ExitUsage),
+		Example: `  # Speed up the running scale-in
+  ebb tune apply prod
+
+  # Return to PD's default speed
+  ebb tune restore prod`,
+		Args: noArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 
 	c.AddCommand(newTuneApplyCommand(env), newTuneRestoreCommand(env))
@@ -44,15 +50,20 @@ func newTuneApplyCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "apply [CLUSTER]",
-		Short: "Speed up a scale-in that is running",
-		Long: `Go as fast as the stores can beside their queries, until the scale-in is finished. The
-command keeps running: it watches the stores, and prints a line for each new speed.
-Ctrl-C returns to PD's own speed, and the scale-in continues.
+		Short: "Speed up a running scale-in",
+		Long: `Raise the speed of a running scale-in as long as the write latency stays normal.
+The command runs until the scale-in is finished. It monitors the stores, and
+prints a line each time it changes the speed.
 
-With --max, the scale-in goes as fast as disks and networks can, whatever the stores
-answer meanwhile. That is for a cluster that is not in use.` +
+Ctrl-C is safe: the scale-in continues at PD's default speed.
+
+With --max, Regions migrate as fast as the disks and the network allow,
+regardless of latency. Use it only on an idle cluster.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
-		Example: `  ebb tune apply prod
+		Example: `  # Speed up the running scale-in
+  ebb tune apply prod
+
+  # Use the maximum speed for up to two hours, without confirmation
   ebb tune apply -t topology.yaml --max --timeout 2h --yes`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -71,7 +82,7 @@ answer meanwhile. That is for a cluster that is not in use.` +
 	opts.registerConfirm(c)
 	opts.waitOptions.register(c)
 	opts.registerNotify(c)
-	c.Flags().BoolVar(&unlimited, "max", false, "as fast as disks and networks can: for a cluster that is not in use")
+	c.Flags().BoolVar(&unlimited, "max", false, "ignore latency and use the maximum speed (for idle clusters only)")
 
 	return c
 }
@@ -80,12 +91,17 @@ func newTuneRestoreCommand(env *Env) *cobra.Command {
 	opts := changeOptions{keepsTopology: true}
 	c := &cobra.Command{
 		Use:   "restore [CLUSTER]",
-		Short: "Return to PD's own speed",
-		Long: `Return a scale-in to PD's own speed at once, whoever has raised it and from which
-machine. The command that raised it goes on waiting and leaves the speed alone.` +
+		Short: "Restore PD's default speed",
+		Long: `Immediately return a scale-in to PD's default speed, no matter who raised the
+speed or from which machine. The command that raised it keeps waiting, but no
+longer changes the speed.` +
 			changeExitStatus(),
-		Example: "  ebb tune restore prod\n  ebb tune restore -u http://10.0.1.1:2379 --dry-run",
-		Args:    clusterArg,
+		Example: `  # Restore PD's default speed
+  ebb tune restore prod
+
+  # Preview the change, using a PD address
+  ebb tune restore -u http://10.0.1.1:2379 --dry-run`,
+		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, scalein.RestoreSpeed)
 		},

@@ -25,7 +25,7 @@ func noArgs(c *cobra.Command, args []string) error {
 		return argsError(c, args, "unknown command %q for %q", args[0], c.CommandPath())
 	}
 
-	return argsError(c, args, "%s takes no argument: %s", c.CommandPath(), strings.Join(args, " "))
+	return argsError(c, args, "%s takes no arguments: %s", c.CommandPath(), strings.Join(args, " "))
 }
 
 // clusterArg accepts at most one argument, the name of a tiup cluster.
@@ -43,7 +43,7 @@ func clusterAndID(c *cobra.Command, args []string) error {
 		return nil
 	}
 
-	return argsError(c, args, "give a cluster name and one id: %s", strings.Join(args, " "))
+	return argsError(c, args, "too many arguments, expected a cluster name and one ID: %s", strings.Join(args, " "))
 }
 
 // argsError returns the usage error for unexpected arguments. Its hint suggests commands that are similar
@@ -60,7 +60,7 @@ func argsError(c *cobra.Command, args []string, format string, values ...any) er
 		hint = "did you mean " + strings.Join(safe, " or ") + "?"
 	case len(similar) > 0: // a list of the subcommands would suggest the destructive one too
 	case c.Flags().Lookup("node") != nil:
-		hint += "; nodes are given with -N, with commas between them"
+		hint += "; to select nodes, use -N NODE[,NODE]"
 	case c.HasParent() && c.HasSubCommands():
 		hint = oneOfHint(lists.Map(c.Commands(), (*cobra.Command).Name))
 	}
@@ -94,12 +94,12 @@ func flagError(c *cobra.Command, err error) error {
 
 	switch invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err); {
 	case err.Error() == "unknown flag: --force":
-		hint = "no flag skips the checks; a refusal that can be overridden names its --accept-risk; " +
+		hint = "no flag skips the checks; if a refusal can be overridden, it names the risk for --accept-risk; " +
 			"for lost hosts, use ebb force-remove"
 	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // do not echo a URL that may contain a password
 		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
 	case isInvalid && invalid.GetFlag().Value.Type() == "duration":
-		hint = "a time is a number with a unit, as in 90s, 10m or 1h30m"
+		hint = "a duration needs a unit, such as 90s, 10m or 1h30m"
 	}
 
 	return failure.InvalidInput.Wrap(err, hint)
@@ -108,7 +108,7 @@ func flagError(c *cobra.Command, err error) error {
 // minInterval is the smallest value of --interval, as in watch(1).
 const minInterval = 100 * time.Millisecond
 
-const emptyHint = "leave it out, or set the variable that it comes from"
+const emptyHint = "omit it, or check that the shell variable is set"
 
 func isBlank(word string) bool { return strings.Trim(word, "\" \t\n") == "" }
 
@@ -149,17 +149,17 @@ func checkValue(f *pflag.Flag, value string) error {
 		value = strconv.Quote(value)
 		return refuse("a value is empty", emptyHint)
 	case strings.HasPrefix(value, "--"): // the next flag, such as --dry-run, was consumed as the value
-		return refuse("the value is missing, and a flag stands in its place", emptyHint)
+		return refuse("expected a value, but found another flag", emptyHint)
 	case takesFile(f) && slices.ContainsFunc(elements, func(path string) bool { return isUnboundedFile(f, path) }):
-		return refuse("this is not a regular file, or far too large",
-			"name the right file; a pipe or a device could not be read twice")
+		return refuse("the file is too large or not a regular file",
+			"check the path; pipes and devices are not supported")
 	case strings.HasPrefix(kind, "uint") && slices.Contains(strings.Split(parsed, ","), "0"):
-		return refuse("want an id, which is more than 0", emptyHint)
+		return refuse("the ID must be greater than 0", emptyHint)
 	case signed && parsed != f.DefValue && (parsed[0] == '-' || parsed[0] == '0'):
-		return refuse("want more than 0", "leave it out for the default")
+		return refuse("must be greater than 0", "omit the flag to use the default")
 	case f.Name == "interval" && duration < minInterval:
-		return refuse("want at least "+minInterval.String(),
-			"the stores send PD their figures every 10 seconds")
+		return refuse("must be at least "+minInterval.String(),
+			"stores report to PD only every 10 seconds")
 	}
 
 	return nil

@@ -47,7 +47,7 @@ func (s *slowPDTracker) printSummary(env *Env) {
 	defer s.mu.Unlock()
 
 	if s.longest > 0 {
-		env.printMessage(kindNote, "PD is slow: its answer to %s took %s", s.path, s.longest.Round(100*time.Millisecond))
+		env.printMessage(kindNote, "PD is slow: its response to %s took %s", s.path, s.longest.Round(100*time.Millisecond))
 	}
 }
 
@@ -126,7 +126,7 @@ func (w *hostWaitTracker) formatNotice(oldest *hostWait, age time.Duration) stri
 		names = fmt.Sprintf("%s and %d more hosts", strings.Join(hosts[:2], ", "), len(hosts)-2)
 	}
 
-	action := cmp.Or(oldest.action, "answer")
+	action := cmp.Or(oldest.action, "respond")
 
 	return fmt.Sprintf("waiting for %s to %s (%s)", names, action, age.Round(time.Second))
 }

@@ -32,7 +32,7 @@ func TestSlowPD(t *testing.T) {
 		{"scale-in -N 4 --dry-run", ExitDone, []string{
 			`^Safe: `,
 			`no response from PD for 2s; still waiting$`,
-			`PD is slow: its answer to /regions/store/4 took [12]\d(\.\d)?s$`,
+			`PD is slow: its response to /regions/store/4 took [12]\d(\.\d)?s$`,
 		}},
 	} {
 		t.Run(tt.line, func(t *testing.T) {

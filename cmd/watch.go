@@ -20,13 +20,19 @@ func newWatchCommand(env *Env) *cobra.Command {
 		Use:        "watch [CLUSTER]",
 		Short:      "Follow a scale-in until it is finished",
 		SuggestFor: []string{"monitor", "progress", "wait"},
-		Long: `Show the progress of a scale-in until it is finished: PD says Tombstone, and no Region
-has a peer on the stores. This works from any machine. Without -N all such stores
-are followed. When a store is Tombstone, its evict-leader scheduler is removed.
+		Long: `Show the progress of a scale-in until it is finished. A store is finished when
+it is Tombstone in PD and no Region has a peer on it. ebb then removes the
+store's evict-leader scheduler.
+
+You can run this command from any machine. Without -N, ebb follows all stores
+that are being scaled in.
 
 Ctrl-C is safe: the scale-in continues.` +
 			readExitStatus(ExitRefused, ExitInconclusive, ExitInProgress, ExitPartial, ExitLocked, ExitCancelled),
-		Example: `  ebb watch prod
+		Example: `  # Follow all running scale-ins
+  ebb watch prod
+
+  # Follow one store for up to two hours, with JSON output
   ebb watch -t topology.yaml -N 10.0.1.7:20160 --timeout 2h -o json`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
