@@ -117,12 +117,18 @@ func (t Track) With(at time.Time, regions int) Track {
 	return t
 }
 
-// withSparseSample is like With for a sample that has no matching operator record. If the count dropped
-// during a long gap, the time of the drop is unknown, so the track restarts.
+// withSparseSample is like With for a sample that has no matching operator record. The track restarts if the
+// count dropped during a long gap, because the time of the drop is unknown. It also restarts if the count rose
+// by more than splits explain: the store was Up in between, and the earlier samples are of a cancelled scale-in.
 func (t Track) withSparseSample(at time.Time, regions int) Track {
-	if n := len(t.counts); n > 0 && regions < t.counts[n-1].Regions &&
-		at.Sub(t.counts[n-1].At) > StallThreshold {
-		t = Track{late: true}
+	if n := len(t.counts); n > 0 {
+		last := t.counts[n-1]
+		hasDropped := regions < last.Regions && at.Sub(last.At) > StallThreshold
+		wasRefilled := regions > last.Regions+max(last.Regions/10, 1)
+
+		if hasDropped || wasRefilled {
+			t = Track{late: true}
+		}
 	}
 
 	return t.With(at, regions)
@@ -397,7 +403,16 @@ func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) Track {
 		t = t.With(at, regions+len(moves)-1-i)
 	}
 
-	return t.withSparseSample(ev.ReadAt, regions)
+	t = t.withSparseSample(ev.ReadAt, regions)
+
+	// A Region can leave long before its operator ends, so a sample can prove later progress than the records.
+	for _, c := range past.Counts {
+		if c.Regions > regions && c.At.After(t.since) {
+			t.since, t.moved = c.At, true
+		}
+	}
+
+	return t
 }
 
 // hasHiddenMoves reports whether PD's records may lack most of the recent moves off a store. PD keeps one

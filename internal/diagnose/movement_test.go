@@ -75,3 +75,30 @@ func TestReplacedRecordsAreNoStall(t *testing.T) {
 		})
 	}
 }
+
+func TestCancelledScaleInIsNoStall(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+
+	for regions, want := range map[int]MovementState{20: Stalled, 22: Stalled, 31: NoProgress} {
+		ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}}
+		ev.Past = map[cluster.StoreID]History{4: {Counts: []Sample{{now.Add(-4 * time.Minute), 20}}}}
+
+		track := ev.buildTrack(4, regions)
+		if got := track.Movement(4, 0).State; got != want {
+			t.Errorf("from 20 to %d Regions: state = %s, want %s", regions, got, want)
+		}
+	}
+}
+
+func TestSamplesProveProgressWhileOperatorsRun(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+
+	ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}, Forecast: new(placement.Forecast)}
+	ev.Running = []cluster.Operator{{Desc: "replace-rule-offline-peer", Brief: "mv peer: store [4] to [7]", CreatedAt: now.Add(-2 * time.Minute)}}
+	ev.Past = map[cluster.StoreID]History{4: {Counts: []Sample{{now.Add(-10 * time.Second), 29}}}}
+
+	track := ev.buildTrack(4, 27)
+	if got := track.Movement(4, 0).State; got != Moving {
+		t.Errorf("state = %s, want %s", got, Moving)
+	}
+}

@@ -287,7 +287,7 @@ func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 		switch c.ID {
 		case "D19", "D20", "D23":
 			return !u.wasDown(id, began)
-		case "D18":
+		case "D15", "D18":
 			return u.store(fmt.Sprint(id)).SlowScore == 1 && !u.wasDown(id, began) // it was slow when it ended
 		}
 
