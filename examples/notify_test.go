@@ -136,22 +136,31 @@ func runChatHook(t *testing.T, service, webhook string) (string, error) {
 	return string(out), err
 }
 
-func TestScaleInUnitIsValid(t *testing.T) {
+func TestUnitsAreValid(t *testing.T) {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip(err)
 	}
 
-	// systemd-analyze requires that the program exists.
-	unit := strings.ReplaceAll(readFile(t, "runbooks/ebb-scale-in.service"), "=/usr/local/bin/ebb ", "=/bin/true ")
-	path := filepath.Join(t.TempDir(), "ebb-scale-in.service")
+	dir := t.TempDir()
+	args := []string{"verify"}
 
-	if err := os.WriteFile(path, []byte(unit), 0o644); err != nil {
-		t.Fatal(err)
+	for _, file := range []string{
+		"runbooks/ebb-scale-in.service", "runbooks/ebb-pd-backup.service",
+		"runbooks/ebb-pd-defrag.service", "runbooks/ebb-pd-defrag.timer",
+	} {
+		// systemd-analyze requires that the program exists.
+		unit := strings.ReplaceAll(readFile(t, file), "=/usr/local/bin/ebb ", "=/bin/true ")
+		path := filepath.Join(dir, filepath.Base(file))
+		args = append(args, path)
+
+		if err := os.WriteFile(path, []byte(unit), 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
 
 	// An unknown setting is only a warning, which names the unit.
-	out, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", path).CombinedOutput()
-	if err != nil || strings.Contains(string(out), "ebb-scale-in") {
+	out, err := exec.CommandContext(t.Context(), "systemd-analyze", args...).CombinedOutput()
+	if err != nil || strings.Contains(string(out), "ebb-") {
 		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
 	}
 }
