@@ -93,7 +93,8 @@ func TestCancelledScaleInIsNoStall(t *testing.T) {
 func TestSamplesProveProgressWhileOperatorsRun(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 
-	ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}, Forecast: new(placement.Forecast)}
+	ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}}
+	ev.Forecast = new(placement.Forecast)
 	ev.Running = []cluster.Operator{{Desc: "replace-rule-offline-peer", Brief: "mv peer: store [4] to [7]", CreatedAt: now.Add(-2 * time.Minute)}}
 	ev.Past = map[cluster.StoreID]History{4: {Counts: []Sample{{now.Add(-10 * time.Second), 29}}}}
 
