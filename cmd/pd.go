@@ -8,8 +8,9 @@ func newPDCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "pd",
 		Short: "Back up, restore, check and defragment PD's metadata",
-		Long: `PD keeps what it knows of the cluster in etcd: stores, placement rules, limits,
-schedulers, and the timestamps (TSO).` + exitStatus(ExitDone, ExitUsage),
+		Long: `PD stores the metadata of the cluster in etcd: stores, placement rules, store limits,
+schedulers and timestamps (TSO). These commands check, maintain and recover that metadata.` +
+			exitStatus(ExitDone, ExitUsage),
 		Example: `  # Back up PD's metadata
   ebb pd backup prod --dir /var/lib/ebb
 

@@ -32,16 +32,16 @@ func newPDBackupCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup [CLUSTER]",
 		Short: "Back up PD's metadata, once or continuously",
-		Long: `Save what PD keeps in its etcd: stores, placement rules, limits, schedulers, keyspaces,
-the changefeeds of TiCDC and more. It costs PD 50 ms. Regions are not saved: the stores
-report them.
+		Long: `Back up the contents of PD's etcd, including stores, placement rules, store limits,
+schedulers, keyspaces and TiCDC changefeeds. A snapshot typically takes 50 ms. Regions are
+not saved, because the stores report them again after a restore.
 
 With --every, ebb runs until it is stopped. It takes a snapshot at that interval, and
 appends each change to the snapshot's file within seconds. ebb pd restore can then restore
 any moment. An idle cluster causes one small write a minute.
 
-Run it on a machine that is not lost together with PD. The files are readable for their
-owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one file.` +
+Keep the backups on a host that does not run PD. Each file is sufficient for a restore.
+Only the owner can read the files, because they can contain TiCDC and BR passwords.` +
 			readExitStatus(ExitRefused, ExitLocked),
 		Example: `  # Take one snapshot
   ebb pd backup prod --dir /var/lib/ebb

@@ -13,7 +13,7 @@ import (
 // them out of habit, especially in ebb shell. The first match wins. ID in a hint is replaced with the
 // number after the prefix.
 var pdctlCommands = []struct{ pattern, hint string }{
-	{"config|scheduler", "use pd-ctl; ebb diagnose names settings and schedulers that block a scale-in"},
+	{"config|scheduler", "use pd-ctl; ebb diagnose lists the settings and schedulers that block a scale-in"},
 	{"member|health|ping", "did you mean ebb pd health?"},
 	{"cluster|label", "did you mean ebb display --wide?"},
 	{"hot|keyspace|tso|store (label|weight)", "use pd-ctl"},
@@ -45,7 +45,7 @@ func explainPDCtlCommand(args []string, err error) error {
 			id := cmp.Or(found[len(found)-1], "ID")
 
 			return failure.InvalidInput.Wrap(
-				fmt.Errorf("%q is a command of pd-ctl, not of ebb", found[1]),
+				fmt.Errorf("%q is a pd-ctl command, not an ebb command", found[1]),
 				strings.Replace(c.hint, "ID", id, 1),
 			)
 		}

@@ -26,12 +26,12 @@ func newPDDefragCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "defrag [CLUSTER]",
 		Short: "Shrink PD's database, or recover PD when it is full",
-		Long: `Defragment the database of PD's etcd, one member at a time. The followers come first. The
-leader transfers its leadership, and comes last. A member pauses for about 2 s for each
+		Long: `Defragment the database of PD's etcd, one member at a time. The followers are first. The
+leader transfers its leadership, and is last. A member pauses for about 2 s for each
 100 MiB in use, so the command refuses if PD would lose its quorum without that member.
 
-If the database has reached its quota, PD has no leader and TiDB stops. The command works
-then too: it compacts etcd, defragments the members, and clears the NOSPACE alarm.
+If the database has reached its quota, PD has no leader and TiDB stops. In that case,
+the command compacts etcd, defragments the members, and clears the NOSPACE alarm.
 
 Compaction discards the history that watchers such as TiCDC resume from. ebb compacts only
 if half of the quota is in use, or with --compact.
@@ -51,7 +51,7 @@ command can run from a timer. The thresholds do not apply from 80% of the quota.
 		RunE: func(c *cobra.Command, args []string) error {
 			if opts.minPercent > 100 {
 				return failure.InvalidInput.New(
-					fmt.Sprintf("invalid --min-fragmentation %d", opts.minPercent), "give a percentage from 0 to 100")
+					fmt.Sprintf("invalid --min-fragmentation %d", opts.minPercent), "use a percentage from 0 to 100")
 			}
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {

@@ -32,12 +32,12 @@ func newPDHealthCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "health [CLUSTER]",
 		Short: "Check whether PD can write and allocate timestamps",
-		Long: `Test each member of PD: is its port open, does it answer, and can it write (etcd
-majority)? The write is a lease that ends after 5 s and leaves nothing
-behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5 s.
+		Long: `Check that each PD member accepts connections, responds, and can write to etcd. The test
+write is a lease that expires after 5 s and leaves no data. Then check that PD saves a new
+timestamp (TSO), which it does every 3 to 5 s.
 
-PD's own health check only tests whether the HTTP ports answer. It reports a healthy PD
-even while the disk of the leader hangs.` +
+PD's built-in health check only tests whether the HTTP ports respond. It reports PD as
+healthy even if the disk of the leader hangs.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  # Check all PD members
   ebb pd health prod

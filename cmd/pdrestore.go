@@ -26,18 +26,18 @@ func newPDRestoreCommand(env *Env) *cobra.Command {
 		Use:   "restore [CLUSTER]",
 		Short: "Restore PD's metadata after all PD members are lost",
 		Long: `Write a backup of PD's metadata into new, empty PDs. TiKV keeps running and keeps its
-data. ebb takes the latest backup that it finds, shows the steps, and does them on the hosts
-of PD. --dry-run also shows their shell commands: run them by hand where ebb cannot log in.
+data. ebb selects the latest backup, shows the plan, and runs it on the PD hosts over SSH.
+--dry-run also prints the shell commands, which you can run manually if ebb cannot log in.
 With -u, ebb only writes the backup into the new PDs at that address.
 
 By default, all saved changes are restored. --until selects an earlier moment, and lists
 what changed after it; with --dry-run, that also works while PD is running.
 
-The new PDs first use another port (12379 in place of 2379), because a running TiKV panics
-when it meets a PD with another cluster id. New ids and timestamps are higher than all
-earlier ones. PD moves and removes nothing until you run ebb pd resume.
+The new PDs start on a temporary port (12379 instead of 2379), because a running TiKV
+panics if it connects to a PD with a different cluster ID. New IDs and timestamps are higher
+than all earlier ones. Scheduling stays halted until you run ebb pd resume.
 
-An interrupted restore can be started again with the same command.` +
+To resume an interrupted restore, run the same command again.` +
 			changeExitStatus(),
 		Example: `  # Preview the restore
   ebb pd restore prod --dry-run

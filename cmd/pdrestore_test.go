@@ -210,10 +210,10 @@ func TestPDRestoreEvidence(t *testing.T) {
 
 	for text, prepare := range map[string]func(c *lostPDs){
 		// The backup.
-		"all is well | --dry-run | 0 | that is 60s old":                             nil,
+		"all is well | --dry-run | 0 | (60s ago) from":                              nil,
 		"it shows the commands | --dry-run | 0 | 3: systemctl stop pd-2379.service": nil,
 		"no backup | --dir none --yes | 4 | no backup":                              nil,
-		"there is a newer one | --dry-run | 0 | that is 20s old":                    func(c *lostPDs) { c.backup(lostBackups, 20*time.Second) },
+		"there is a newer one | --dry-run | 0 | (20s ago) from":                     func(c *lostPDs) { c.backup(lostBackups, 20*time.Second) },
 		"from the future | --yes | 3 | this machine's clock":                        func(c *lostPDs) { c.backup(lostBackups, -time.Hour) },
 		"it lacks the ids | --yes | 3 | alloc_id":                                   func(c *lostPDs) { c.backup(lostBackups, 0, "alloc_id") },
 		"it lacks the clock | --yes | 3 | last timestamp":                           func(c *lostPDs) { c.backup(lostBackups, 0, "timestamp") },
@@ -227,14 +227,14 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.backup("nfs", 0)
 			c.ebb("pd", "backup", "--dir", c.dir+"/nfs", "-u", c.net+"1:1")
 		},
-		"that directory is not mounted | --yes | 5 | nfs, and there is no backup now": func(c *lostPDs) {
+		"that directory is not mounted | --yes | 5 | nfs, but that directory now has none": func(c *lostPDs) {
 			c.backup("nfs", 0)
 			c.ebb("pd", "backup", "--dir", c.dir+"/nfs", "-u", c.net+"1:1")
 			os.RemoveAll(c.dir + "/nfs")
 		},
 
 		// The moment.
-		"it is no time | --until noon --yes | 4 | is not a time":                                      nil,
+		"it is no time | --until noon --yes | 4 | is not a valid time":                                nil,
 		"it is in the future | --until 2999-01-01T00:00 --yes | 4 | is in the future":                 nil,
 		"before the first backup | --until 1h --yes | 4 | first moment after that: ebb pd restore -t": nil,
 		"after the last backup | --until 1s --yes | 3 | known to be complete only up to":              nil,
@@ -258,7 +258,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.id = 5
 			c.backup(lostBackups, 0)
 		},
-		"this machine knows which one | --dry-run | 0 | that is 60s old": func(c *lostPDs) {
+		"this machine knows which one | --dry-run | 0 | (60s ago) from": func(c *lostPDs) {
 			c.id = 5
 			c.backup(lostBackups, 0)
 			_ = state.SetClusterOf(c.dir+"/state/ebb", c.dir+"/topology.yaml", lostID)
@@ -266,27 +266,27 @@ func TestPDRestoreEvidence(t *testing.T) {
 
 		// The hosts.
 		"one has PD's data | --yes | 3 | 2: PD's data is in":                            func(c *lostPDs) { c.data("2", lostData) },
-		"which is of no use | --dry-run --accept-risk old-data | 0 | PD empty":          func(c *lostPDs) { c.data("2", lostData) },
-		"cut off after the first write | --dry-run | 0 | start PD empty":                func(c *lostPDs) { c.simulateInterruptedRestore("123", "") },
-		"cut off after the last write | --yes | 0 | done start PD on its own":           func(c *lostPDs) { c.simulateInterruptedRestore("123", lostData) },
+		"which is of no use | --dry-run --accept-risk old-data | 0 | start empty PDs":   func(c *lostPDs) { c.data("2", lostData) },
+		"cut off after the first write | --dry-run | 0 | start empty PDs":               func(c *lostPDs) { c.simulateInterruptedRestore("123", "") },
+		"cut off after the last write | --yes | 0 | done start PD on its usual":         func(c *lostPDs) { c.simulateInterruptedRestore("123", lostData) },
 		"only one host has what was written | --yes | 3 | 1: PD's data is in":           func(c *lostPDs) { c.simulateInterruptedRestore("1", lostData) },
-		"the data cannot be read | --yes | 5 | look for PD's data on":                   func(c *lostPDs) { c.write("1/data/member/snap/db/x", "") },
-		"one does not answer | --yes | 5 | PD can still run there":                      func(c *lostPDs) { c.down = "3" },
+		"the data cannot be read | --yes | 5 | search for PD's data on":                 func(c *lostPDs) { c.write("1/data/member/snap/db/x", "") },
+		"one does not answer | --yes | 5 | PD may still be running":                     func(c *lostPDs) { c.down = "3" },
 		"a person can log in | --dry-run | 5 | systemctl start pd-2379.service # write": func(c *lostPDs) { c.down = "3" },
 		"it is lost | --dry-run --accept-risk missing-pds | 0 | replace 127.7.":         func(c *lostPDs) { c.down = "3" },
 
-		"only its PD answers | --yes --accept-risk missing-pds | 5 | repair the login": func(c *lostPDs) {
+		"only its PD answers | --yes --accept-risk missing-pds | 5 | fix the SSH login": func(c *lostPDs) {
 			c.pd("2379", emptyPD, 1)
 			c.down = "1"
 		},
-		"one has a PD that was started empty | --dry-run | 0 | start PD empty": func(c *lostPDs) {
+		"one has a PD that was started empty | --dry-run | 0 | start empty PDs": func(c *lostPDs) {
 			c.data("2", "/pd/5/raft\x10 "+lostRoot+"raft/s/1\x10")
 		},
 		"another backup was written | --yes | 3 | 1: PD's data is in": func(c *lostPDs) {
 			c.simulateInterruptedRestore("123", lostData)
 			c.backup(lostBackups, 0)
 		},
-		"another restore empties them again | --yes | 8 | another restore writes into the new PDs": func(c *lostPDs) {
+		"another restore empties them again | --yes | 8 | another restore is writing into the new PDs": func(c *lostPDs) {
 			c.simulateInterruptedRestore("123", lostData)
 			c.write("bin/systemctl", "rm -f "+c.dir+"/?/data/member/snap/db")
 		},
@@ -296,8 +296,8 @@ func TestPDRestoreEvidence(t *testing.T) {
 		},
 
 		// The PDs at the real ports.
-		"PD works | --yes | 3 | there is nothing to restore":                 func(c *lostPDs) { c.pd("2379", lostID, 1) },
-		"another cluster | --yes | 3 | PD is there, with another cluster: 5": func(c *lostPDs) { c.pd("2379", 5, 1) },
+		"PD works | --yes | 3 | there is nothing to restore": func(c *lostPDs) { c.pd("2379", lostID, 1) },
+		"another cluster | --yes | 3 | but serves cluster 5": func(c *lostPDs) { c.pd("2379", 5, 1) },
 
 		"PD may be slow | --dry-run --pd-timeout 2m | 0 | new PDs - stop PD again": func(c *lostPDs) {
 			c.Cleanup(func() {
@@ -315,7 +315,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"PD is back during the question |  | 3 | there is nothing to restore": func(c *lostPDs) {
 			c.meanwhile = func() { c.pd("2379", lostID, 1) }
 		},
-		"one is still at its new port | --dry-run | 0 | them). - start PD on its own port": func(c *lostPDs) {
+		"one is still at its new port | --dry-run | 0 | them). - start PD on its usual port": func(c *lostPDs) {
 			c.pd("2379", lostID, 1)
 			c.simulateInterruptedRestore("123", lostData)
 		},
@@ -323,10 +323,10 @@ func TestPDRestoreEvidence(t *testing.T) {
 		// The new PDs.
 		"they have another backup | --yes | 3 | not from this backup": func(c *lostPDs) { c.pd("12379", lostID, 1) },
 
-		"a TiKV has found them | --yes --port-offset 20000 | 3 | has a cluster already: 5": func(c *lostPDs) {
+		"a TiKV has found them | --yes --port-offset 20000 | 3 | already serves cluster 5": func(c *lostPDs) {
 			c.pd("22379", 5, 1)
 		},
-		"they are strangers | --yes | 3 | only 1 of the 3 new PDs have found each other": func(c *lostPDs) {
+		"they are strangers | --yes | 3 | only 1 of the 3 new PDs have joined the new cluster": func(c *lostPDs) {
 			c.pd("12379", emptyPD, 1)
 			c.down = "1"
 		},
@@ -350,7 +350,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.down = "1"
 		},
 		// An interrupted step is repeated on all hosts. The new PDs join only members with the same token.
-		"they do not start, twice | --yes | 8 | done start PD empty": func(c *lostPDs) {
+		"they do not start, twice | --yes | 8 | done move the old data aside": func(c *lostPDs) {
 			c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes")
 
 			c.Cleanup(func() {
@@ -415,8 +415,8 @@ func TestPDRestoreResumesWithSameMoment(t *testing.T) {
 	restore := []string{"pd", "restore", "-t", c.dir + "/topology.yaml"}
 
 	code, first := c.ebb(append(restore, "--until", "2h ago", "--yes")...) // the new PDs do not start
-	_, moment, _ := strings.Cut(first, "Restore the state of ")
-	moment, _, _ = strings.Cut(moment, ",")
+	_, moment, _ := strings.Cut(first, "Restore the state at ")
+	moment, _, _ = strings.Cut(moment, " ")
 
 	if code != ExitPartial || moment == "" {
 		t.Fatalf("exit %d: %s", code, first)
@@ -428,7 +428,7 @@ func TestPDRestoreResumesWithSameMoment(t *testing.T) {
 		"--until=latest": "It has no changes after the restored moment",
 	} {
 		_, out := c.ebb(append(restore, flags, "--dry-run")...)
-		if isResumed := strings.Contains(out, "state of "+moment); !strings.Contains(out, want) ||
+		if isResumed := strings.Contains(out, "state at "+moment); !strings.Contains(out, want) ||
 			isResumed != (flags == "--until=2h ago") {
 			t.Errorf("%s: want %q: %s", flags, want, out)
 		}

@@ -24,16 +24,16 @@ func newPDResumeCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "resume [CLUSTER]",
 		Short: "Resume scheduling after a restore",
-		Long: `After ebb pd restore PD neither moves nor removes anything. This command waits until all
-stores send heartbeats and PD knows all Regions, and then sets the limits of scheduling as
-they were. Stores that were being scaled in are Up until then, and set Offline again.
+		Long: `ebb pd restore leaves scheduling halted. This command waits until all stores and Regions
+have reported to PD, and then restores the scheduling limits. Stores that were being scaled
+in stay Up until then, and are set Offline again.
 
-PD does not know a store that joined after the backup, and would replace its peers.
-Restart that store first: it then registers with PD again.
+If a store joined after the backup, PD has no record of it and would replace its peers.
+Restart that store first, so that it registers with PD again.
 
-PD has a store again that was removed after the backup, and would move Regions onto it.
-The command refuses while PD has a store that the topology has dropped. Set such stores
-Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
+If a store was removed after the backup, PD has its record again and would move Regions
+onto it. The command refuses while PD has a store that is no longer in the topology. Set
+such stores Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
 			changeExitStatus(),
 		Example: `  # Resume scheduling
   ebb pd resume prod

@@ -109,11 +109,11 @@ func printOrphansPlan(out *ui.Output, plan orphans.Plan) {
 
 // printManualSteps prints the steps of a restore so that an operator can paste them on the hosts.
 func printManualSteps(out *ui.Output, manual pdrecover.ManualSteps) {
-	out.Title("By hand, as " + manual.User + ". Finish each step on all hosts before the next one.")
+	out.Title("Run these steps as " + manual.User + ". Finish each step on all hosts before the next one.")
 
 	for _, step := range manual.Steps {
 		if step.IsLocal {
-			out.Printf("\n# %s: here, run the same command without --dry-run, until it succeeds\n", step.Text)
+			out.Printf("\n# %s: on this machine, run the same command without --dry-run until it succeeds\n", step.Text)
 			continue
 		}
 

@@ -72,11 +72,11 @@ func newSnapshot(id uint64, found []pdclient.KV, revision int64, at time.Time) (
 
 	b.ClusterID = decodeUint64(b.value(ClusterIDKey))
 	if b.value(RaftKey(b.ClusterID)) == nil {
-		return nil, errors.New("PD has no cluster yet: there is nothing to save")
+		return nil, errors.New("PD has no cluster yet, so there is nothing to back up")
 	}
 
 	if id != 0 && id != b.ClusterID {
-		return nil, fmt.Errorf("read PD's metadata: %w: cluster id %d, expected %d", pdclient.ErrOtherCluster, b.ClusterID, id)
+		return nil, fmt.Errorf("read PD's metadata: %w: cluster ID %d, expected %d", pdclient.ErrOtherCluster, b.ClusterID, id)
 	}
 
 	return b, nil

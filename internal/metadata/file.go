@@ -152,7 +152,7 @@ func (f *backupFile) replay(until time.Time) *Backup {
 // cluster has some megabytes.
 const maxBackupBytes = 1 << 30
 
-var errNoBackup = errors.New("it is no backup of PD's metadata, or one of another version of ebb")
+var errNoBackup = errors.New("it is not a backup of PD's metadata, or it is from an incompatible version of ebb")
 
 func readFile(path string) (*backupFile, error) {
 	data, err := os.ReadFile(path)
@@ -251,7 +251,7 @@ func (d *decompressor) next() ([]byte, error) {
 	}
 
 	if d.size += size; d.size > d.limit {
-		return nil, fmt.Errorf("it is no backup of PD's metadata: it decompresses to more than %s",
+		return nil, fmt.Errorf("it is not a backup of PD's metadata: it decompresses to more than %s",
 			humanize.FormatBytes(uint64(d.limit)))
 	}
 

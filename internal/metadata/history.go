@@ -207,7 +207,7 @@ func (s *search) check() error {
 		}
 
 		return &MomentError{
-			Err:   fmt.Errorf("%s is before the first backup, of %s", FormatTime(s.until), FormatTime(s.next)),
+			Err:   fmt.Errorf("%s is before the first backup, which starts at %s", FormatTime(s.until), FormatTime(s.next)),
 			After: s.next, IsTooEarly: true,
 		}
 	}

@@ -30,7 +30,7 @@ const (
 )
 
 // ErrLocked means that another process saves the changes of the same cluster in the same directory.
-var ErrLocked = errors.New("another process backs up this cluster to the directory")
+var ErrLocked = errors.New("another process is already backing up this cluster to the directory")
 
 var errHistoryReplaced = errors.New("PD was restored or rebuilt")
 

@@ -66,23 +66,23 @@ func matches(key string, patterns ...string) bool {
 var warnings = []struct{ pattern, summary, next string }{
 	{
 		"member/*/leader_priority",
-		"the leader priorities of PD's members are not restored",
+		"the leader priorities of the PD members will not be restored",
 		"set the leader priorities again with pd-ctl member leader_priority",
 	},
 	{
 		"replication_mode/",
-		"the replication mode is that of the backup",
-		"if the replication mode says sync, check that both data centers are in sync",
+		"the replication mode in the backup can be outdated",
+		"if the replication state is sync, check that both data centers are in sync",
 	},
 	{
 		"keyspaces/alloc_id",
-		"keyspaces made after the backup are missing, and their ids will be given out again",
-		"check whether keyspaces were made after the backup",
+		"keyspaces created after the backup will be missing, and PD will reuse their IDs",
+		"check whether keyspaces were created after the backup",
 	},
 	{
 		"cluster/markers/",
-		"the backup says that PD was in the middle of a snapshot restore of its data (BR)",
-		"check whether the snapshot restore of BR has ended",
+		"the backup was taken during a BR snapshot restore",
+		"check whether the BR snapshot restore has finished",
 	},
 }
 
@@ -168,7 +168,7 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 
 	switch {
 	case now.Before(b.Time):
-		return nil, fmt.Errorf("it is from %s, but this machine's clock says %s",
+		return nil, fmt.Errorf("it was taken at %s, but this machine's clock shows %s",
 			b.Time.Local().Format(time.DateTime), now.Format(time.DateTime))
 
 	case len(r.last) < 2, len(b.Stores()) == 0:
@@ -180,14 +180,14 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 			b.ClusterID, decodeUint64(b.value(ClusterIDKey)))
 
 	case !hasID, !hasClock:
-		return nil, errors.New("it lacks the last id (alloc_id) or the last timestamp that PD has given out")
+		return nil, errors.New("it lacks the last ID (alloc_id) or the last timestamp that PD allocated")
 	}
 
 	return r, r.haltScheduling(b, leaving)
 }
 
 func findingsOf(b *Backup) []finding.Finding {
-	found := []finding.Finding{{Name: "backup", Result: finding.OK, Summary: "the backup is whole"}}
+	found := []finding.Finding{{Name: "backup", Result: finding.OK, Summary: "the backup is intact"}}
 
 	for _, w := range warnings {
 		if b.values(w.pattern) != nil {
@@ -238,7 +238,7 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 	key := root(b.ClusterID) + "config"
 	if json.Unmarshal(b.value(key), &config) != nil || json.Unmarshal(config["schedule"], &schedule) != nil ||
 		schedule == nil {
-		return errors.New("it has no configuration of PD")
+		return errors.New("it has no PD configuration")
 	}
 
 	wasHeld := string(schedule["leader-schedule-limit"]) == "0"
@@ -307,7 +307,7 @@ func (e *invalidHeldError) Error() string { return fmt.Sprintf("read %s: %v", Sc
 
 // Hint returns how to resume scheduling without the key.
 func (e *invalidHeldError) Hint() string {
-	return "when all stores are back, set these with pd-ctl config set: " +
+	return "when all stores are back, restore these settings with pd-ctl config set: " +
 		strings.Join(slices.Sorted(maps.Keys(haltedSettings)), ", ") +
 		"; then delete the key " + SchedulingKey + " from PD's etcd"
 }

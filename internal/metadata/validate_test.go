@@ -34,8 +34,8 @@ func backupWith(key, value string) *Backup {
 
 func TestNewRestoreRejectsInconsistentBackup(t *testing.T) {
 	for want, b := range map[string]*Backup{
-		"contains cluster 8": backupWith(ClusterIDKey, string(encodeUint64(8))),
-		"no configuration":   backupWith("/pd/7/config", `{"schedule":null}`),
+		"contains cluster 8":  backupWith(ClusterIDKey, string(encodeUint64(8))),
+		"no PD configuration": backupWith("/pd/7/config", `{"schedule":null}`),
 	} {
 		if _, err := NewRestore(b, time.Now()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got error %v, want %q", err, want)

@@ -76,7 +76,7 @@ func (d *defragmenter) probeTimeout() time.Duration { return min(d.opts.PDTimeou
 
 // discover finds the members, and reads their quotas and their state.
 func (d *defragmenter) discover(ctx context.Context) (err error) {
-	defer d.startProgress("inspect the members of PD")()
+	defer d.startProgress("inspect the PD members")()
 
 	if d.clients, err = d.sess.PD.FindEtcdMembers(ctx, d.probeTimeout()); err != nil {
 		return err
@@ -129,7 +129,7 @@ func (d *defragmenter) inspect(ctx context.Context) (members, error) {
 		}
 
 		if errors.Is(err, pdclient.ErrOtherCluster) {
-			m.fatal = failure.Refused.Wrap(err, "check where the address of "+m.Name+" leads")
+			m.fatal = failure.Refused.Wrap(err, "check which cluster serves the address of "+m.Name)
 		}
 
 		return m

@@ -188,7 +188,7 @@ func (d *defragmenter) plan(selected members) *change.Plan {
 		})
 	case d.planned.isNearQuota(), d.planned.needsSpace(): // a compaction makes the files grow at first
 		plan.Add(change.Step{
-			Kind: "clear-alarm", Text: "clear the NOSPACE alarm if etcd raises it meanwhile", Do: d.clearAlarm,
+			Kind: "clear-alarm", Text: "clear the NOSPACE alarm if etcd raises it during these steps", Do: d.clearAlarm,
 		})
 	}
 
@@ -218,7 +218,7 @@ func (d *defragmenter) checkQuorum(state members, isAccepted bool) finding.Findi
 
 	switch {
 	case healthy == 0:
-		f.Result, f.Summary, f.Next = finding.Problem, "no member of PD is healthy", repair
+		f.Result, f.Summary, f.Next = finding.Problem, "no PD member is healthy", repair
 
 	case state.isFull():
 		f.Summary = "PD cannot write anyway, so pausing a member interrupts nothing"
@@ -235,7 +235,7 @@ func (d *defragmenter) checkQuorum(state members, isAccepted bool) finding.Findi
 			f.Next = advice.Text("scale out PD to 3 members, or choose a time at which TiDB may stop")
 		}
 
-		f.Evidence = append(f.Evidence, "TiDB would get no timestamps meanwhile: about 2 s for each 100 MiB in use")
+		f.Evidence = append(f.Evidence, "TiDB would get no timestamps for about 2 s for each 100 MiB in use")
 	}
 
 	return f
@@ -249,10 +249,10 @@ func (d *defragmenter) checkMembers() (found []finding.Finding) {
 		switch {
 		case m.Error != "" && d.planned.isFull():
 			f.Name, f.Summary = "member-skipped", m.Name+" is not healthy, and its database can raise the alarm again"
-			f.Evidence, f.Next = []string{m.Error}, advice.Text("run this command again as soon as "+m.Name+" is back")
+			f.Evidence, f.Next = []string{m.Error}, advice.Text("run the same command again as soon as "+m.Name+" is back")
 		case m.Error != "":
 			f.Name, f.Summary = "member-skipped", m.Name+" is not healthy, and will not be defragmented"
-			f.Evidence, f.Next = []string{m.Error}, advice.Text("run this command again when "+m.Name+" is back")
+			f.Evidence, f.Next = []string{m.Error}, advice.Text("run the same command again when "+m.Name+" is back")
 		case m.Quota == 0:
 			f.Name, f.Summary = "quota-unknown", "ebb could not read the quota of "+m.Name+" from its /metrics"
 			f.Evidence = []string{"etcd still enforces the quota, and raises the alarm if the database exceeds it"}

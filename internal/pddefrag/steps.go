@@ -277,7 +277,7 @@ func (d *defragmenter) verify(ctx context.Context) (string, error) {
 
 	return "", &change.PersistentError{
 		Err: errors.New("etcd has raised the NOSPACE alarm, although the healthy members are below the quota"),
-		Remediation: fmt.Sprintf("run the same command again, on a host that reaches all members; for details: %v",
+		Remediation: fmt.Sprintf("run the same command again, on a host that can reach all members; for details: %v",
 			advice.PDHealth.On(d.sess.Flags)),
 	}
 }

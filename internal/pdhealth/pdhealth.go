@@ -136,7 +136,7 @@ func (h *Health) clearStaleLeaders() {
 	}
 }
 
-const checkLoad = "check the load of the hosts of PD, their disks and the network to them"
+const checkLoad = "check the load, disks and network of the PD hosts"
 
 // evaluateUnwritable sets the finding if no member has accepted a write.
 func (h *Health) evaluateUnwritable() {
@@ -149,27 +149,27 @@ func (h *Health) evaluateUnwritable() {
 	switch {
 	case h.Clock.Advances && len(h.MembersIn(NoResponse, ReadOnly)) > 0:
 		h.setFinding(finding.Warning, "slow",
-			"PD works, but slowly: it saves its timestamps, but answers no write in time", advice.Text(checkLoad))
+			"PD works, but slowly: it saves timestamps, but test writes time out", advice.Text(checkLoad))
 
 	case len(silent) == total:
-		h.setOutage("no-quorum", "PD does not answer", advice.Choose(needed, fixes...))
+		h.setOutage("no-quorum", "PD does not respond", advice.Choose(needed, fixes...))
 
 	case needed > 0:
 		h.setOutage("no-quorum",
-			fmt.Sprintf("PD cannot write: %d of its %d members do not answer", len(silent), total),
+			fmt.Sprintf("PD cannot write: %d of its %d members do not respond", len(silent), total),
 			advice.Choose(needed, fixes...))
 
 	case len(h.MembersIn(ReadOnly)) == 0:
-		h.setFinding(finding.Unknown, "untested", "Cannot tell whether PD can write", advice.Text(untested[0].Fix))
+		h.setFinding(finding.Unknown, "untested", "ebb could not check whether PD can write", advice.Text(untested[0].Fix))
 
 	case leader < 0:
-		h.setOutage("no-leader", "PD cannot write: its members answer, but they have no leader",
+		h.setOutage("no-leader", "PD cannot write: its members respond, but have no leader",
 			advice.Text("check the disks of the members, and the network between their peer ports (usually 2380)"))
 
 	default:
 		m := h.Members[leader]
-		h.setOutage("write-hangs", "PD cannot write: its leader "+m.Name+" answers, but stores nothing",
-			advice.Text("check the disk of "+m.Address+": is it full, or does it hang?"))
+		h.setOutage("write-hangs", "PD cannot write: its leader "+m.Name+" responds, but completes no write",
+			advice.Text("check whether the disk of "+m.Address+" is full or hung"))
 	}
 }
 
@@ -188,22 +188,22 @@ func (h *Health) evaluateWritable() {
 	case h.Clock.Behind > 5*time.Second:
 		h.setFinding(finding.Warning, "clock-behind",
 			fmt.Sprintf("PD works, but its clock is %s behind its timestamps", h.Clock.Behind),
-			advice.Text("check the time on the hosts of PD (NTP)"),
-			"locks of transactions that were cut off stay until the clock has caught up")
+			advice.Text("check the time on the PD hosts (NTP)"),
+			"locks of interrupted transactions remain until the clock catches up")
 
 	case !h.Clock.Advances:
-		h.setOutage("clock", "PD can write, but its clock stands still",
-			advice.Text("read the log of PD's leader, or of the TSO servers if there are any; "+
-				"another member of PD takes over with: pd-ctl member leader resign"))
+		h.setOutage("clock", "PD can write, but the TSO does not advance",
+			advice.Text("read the log of the PD leader, or of the TSO servers if there are any; "+
+				"to change the PD leader: pd-ctl member leader resign"))
 
 	case len(h.MembersIn(Up, ReadOnly, Untested)) < quorum:
-		h.setFinding(finding.Unknown, "unreached", "PD works, but "+names+" cannot be reached from here",
-			advice.Text("run this on a host that reaches all members"))
+		h.setFinding(finding.Unknown, "unreached", "PD works, but ebb could not reach "+names,
+			advice.Text("run the command on a host that can reach all PD members"))
 
 	case len(failed) > 0:
 		h.setFinding(finding.Problem, "member-failed", "PD works, but without "+names,
 			advice.Choose(len(failed), fixes...),
-			fmt.Sprintf("%d members work, and PD needs %d", len(h.Members)-len(failed), quorum))
+			fmt.Sprintf("%d members are healthy, and the quorum is %d", len(h.Members)-len(failed), quorum))
 
 	case slices.ContainsFunc(h.Members, Probe.IsNearQuota):
 		h.setFinding(finding.Warning, "near-quota", "PD works, but its database is near the quota",
@@ -213,7 +213,7 @@ func (h *Health) evaluateWritable() {
 		h.setFinding(
 			finding.Unknown,
 			"untested",
-			"PD works, but not all members can be tested",
+			"PD works, but ebb could not test all members",
 			advice.Text(untested[0].Fix),
 		)
 
@@ -249,7 +249,7 @@ func (h *Health) setOutage(name, summary string, next advice.Advice) {
 		name,
 		summary,
 		next,
-		"PD gives out no timestamps meanwhile, so TiDB stands still",
+		"PD cannot allocate timestamps, which stops TiDB",
 	)
 }
 

@@ -71,7 +71,7 @@ func Record(ctx context.Context, opts RecordOptions) error {
 			if isFirst {
 				isFirst = false
 			} else if reopened, err := opts.Open(); err != nil {
-				env.Warnf("%v; using the PD members that are known", err)
+				env.Warnf("%v; using the known PD members", err)
 			} else {
 				sess = reopened
 			}
@@ -136,7 +136,7 @@ func findBackups(dir string, clusterID uint64) ([]string, error) {
 	for _, link := range links {
 		target, _ := os.Readlink(link)
 		if all, _ := metadata.List(link, 0); len(all) == 0 && target != "" {
-			err = fmt.Errorf("ebb %s has saved to %s, and there is no backup now", advice.PDBackup, target)
+			err = fmt.Errorf("ebb %s saved backups to %s, but that directory now has none", advice.PDBackup, target)
 		}
 
 		linked, _ := metadata.List(target, clusterID)
@@ -145,18 +145,18 @@ func findBackups(dir string, clusterID uint64) ([]string, error) {
 
 	slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(filepath.Base(b), filepath.Base(a)) })
 
-	const hint = "name the backup with " + advice.FlagBackup + ", or its directory with " + advice.FlagDir
+	const hint = "specify the backup with " + advice.FlagBackup + ", or its directory with " + advice.FlagDir
 
 	switch {
 	case err != nil:
-		return nil, refuseInconclusive(err, "is it mounted? Otherwise "+hint)
+		return nil, refuseInconclusive(err, "mount the directory, or "+hint)
 
 	case len(paths) == 0:
 		return nil, failure.InvalidInput.New("no backup of this cluster in "+dir, hint)
 
 	case metadata.ClusterOf(paths[0]) != metadata.ClusterOf(paths[len(paths)-1]):
 		return nil, failure.InvalidInput.New(
-			"there are backups of several clusters", "choose one with "+advice.FlagBackup+" or "+advice.FlagClusterID)
+			"found backups of several clusters", "choose one with "+advice.FlagBackup+" or "+advice.FlagClusterID)
 	}
 
 	return paths, nil

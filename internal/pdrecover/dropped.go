@@ -14,7 +14,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-var errNotDropped = errors.New("not a store that PD has and the topology has dropped")
+var errNotDropped = errors.New("the store must be in PD, and removed from the topology")
 
 // droppedStores returns the stores that PD can move Regions onto after a restore, although the
 // topology no longer has them or tiup has marked them as scaled in. It returns nil without a topology.
@@ -40,7 +40,7 @@ func (r *resumer) checkOffline(sess *session.Session, snap *cluster.Snapshot) er
 	for _, id := range r.opts.Offline {
 		if s := snap.Store(id); s == nil || s.State == cluster.Up && !slices.Contains(dropped, id) {
 			return failure.InvalidInput.Wrap(fmt.Errorf("%s: store %d: %w", advice.FlagOffline, id, errNotDropped),
-				"name the cluster or its topology, and list these stores: "+advice.PDResume.On(sess.Flags).With(advice.DryRun).String())
+				"specify the cluster or its topology; to list such stores: "+advice.PDResume.On(sess.Flags).With(advice.DryRun).String())
 		}
 	}
 
@@ -57,7 +57,7 @@ func (r *resumer) planDropped(
 		plan.Findings = append(plan.Findings, finding.Finding{
 			Name:    riskDroppedStores,
 			Result:  finding.Warning,
-			Summary: "without a topology, ebb cannot tell whether a store was removed after the backup",
+			Summary: "without a topology, ebb cannot check whether a store was removed after the backup",
 			Next:    advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(sess.Flags)),
 			Variant: "no-topology",
 		})
@@ -90,7 +90,7 @@ func (r *resumer) planDropped(
 
 		case decided: // PD would make the store Tombstone while it has Regions that PD does not know
 			r.refuseDropped(&found, advice.Text("start the missing stores, and run the same command again"))
-			found.Evidence = append(found.Evidence, "it cannot be set Offline before PD knows all Regions")
+			found.Evidence = append(found.Evidence, "the store cannot be set Offline until all Regions have reported to PD")
 
 		default:
 			r.refuseDropped(&found, advice.OneOf(

@@ -39,7 +39,7 @@ const (
 const setAsideScript = `mkdir -p "$1" && cd "$1" || exit
 entries() { find . -mindepth 1 -maxdepth 1 ! -name "lost-*" ! -name lost+found "$@"; }
 if [ -n "$(entries)" ] && [ ! -d member ] && [ ! -d region-meta ] && [ ! -f join ]; then
-  printf "%s is not a data directory of PD: correct data_dir in the topology, or empty it\n" "$1" >&2
+  printf "%s is not a PD data directory: correct data_dir in the topology, or empty the directory\n" "$1" >&2
   exit 1
 fi
 chown --reference="$2" . && old=$(mktemp -d lost-XXXX) && entries -exec mv -t "$old" {} +`
@@ -175,7 +175,7 @@ func (r *restorer) checkNewPorts() error {
 		if port := r.newPort(pd); validate.Port(port) != nil || port == pd.Port {
 			return failure.InvalidInput.New(
 				fmt.Sprintf("%s %d: the new PD for %s cannot use port %d", advice.FlagPortOffset, r.opts.PortOffset, pd.ID, port),
-				"choose an offset that gives a free port up to 65535, other than PD's own")
+				"choose an offset that gives a free port up to 65535, other than PD's client port")
 		}
 	}
 
@@ -201,7 +201,7 @@ func (r *restorer) findData(ctx context.Context) (found pdData, err error) {
 		}
 
 		if err != nil {
-			return found, fmt.Errorf("look for PD's data on %s: %w", pd.ManageHost, err)
+			return found, fmt.Errorf("search for PD's data on %s: %w", pd.ManageHost, err)
 		}
 	}
 
@@ -225,7 +225,7 @@ func (d *pdData) add(pd *topology.Instance, out string) error {
 			isRestored = true
 		case isDisk && validate.Path(disk) == nil:
 			d.unmounted = errors.Join(d.unmounted,
-				fmt.Errorf("%s: %s is not mounted, and PD's data can be there", pd.ManageHost, disk))
+				fmt.Errorf("%s: %s is not mounted, and may contain PD's data", pd.ManageHost, disk))
 		default:
 			return fmt.Errorf("unexpected output %.200q", line)
 		}

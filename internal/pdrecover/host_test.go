@@ -125,7 +125,7 @@ func TestPDRestoreRefusesWhatIsNotThisPD(t *testing.T) {
 	t.Parallel()
 
 	for want, file := range map[string][2]string{
-		"is not a data directory of PD":   {"data/db/CURRENT", "of a TiKV"},
+		"is not a PD data directory":      {"data/db/CURRENT", "of a TiKV"},
 		"has no client URL with the port": {pdRunScript, "--client-urls=http://0.0.0.0:2479\n"},
 	} {
 		h := newPDHost(t)

@@ -38,7 +38,7 @@ func (r *restorer) reportManualSteps(first int) {
 
 	if first == stepStop {
 		event.Steps = append(event.Steps, r.newManualStep(
-			"mount PD's disk. If a host counts more than 0, it has PD's data: start PD there instead",
+			"mount PD's disk. A host that prints more than 0 still has PD's data: start PD there instead",
 			(*restorer).countData))
 	}
 

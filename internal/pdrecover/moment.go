@@ -29,7 +29,7 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 		return time.Time{}, nil
 	}
 
-	const hint = `write 2026-12-21T14:05:00+08:00, "2026-12-21 14:05:00" in local time, or "10m ago"`
+	const hint = `use 2026-12-21T14:05:00+08:00, "2026-12-21 14:05:00" in local time, or "10m ago"`
 
 	if d, err := time.ParseDuration(strings.TrimPrefix(strings.TrimSuffix(text, " ago"), "-")); err == nil && d > 0 {
 		return now.Add(-d), nil
@@ -41,14 +41,14 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 		switch {
 		case err != nil, moment.IsZero():
 		case moment.After(now):
-			return time.Time{}, failure.InvalidInput.New(fmt.Sprintf("%s %s is in the future: this machine's clock says %s",
+			return time.Time{}, failure.InvalidInput.New(fmt.Sprintf("%s %s is in the future: this machine's clock shows %s",
 				advice.FlagUntil, text, metadata.FormatTime(now)), hint)
 		default:
 			return moment, nil
 		}
 	}
 
-	return time.Time{}, failure.InvalidInput.New(fmt.Sprintf("%s %q is not a time", advice.FlagUntil, text), hint)
+	return time.Time{}, failure.InvalidInput.New(fmt.Sprintf("%s %q is not a valid time", advice.FlagUntil, text), hint)
 }
 
 // unfinishedRestore is stored on this machine while a restore to an earlier moment runs. Without it, a
@@ -84,7 +84,7 @@ func (r *restorer) resumeMoment(clusterID uint64, until time.Time) (time.Time, e
 	switch {
 	case err != nil:
 		return until, refuseInconclusive(fmt.Errorf("read the moment of an interrupted restore from %s: %w", path, err),
-			"delete the file, and name the moment with "+advice.FlagUntil)
+			"delete the file, and specify the moment with "+advice.FlagUntil)
 
 	case r.env.Now().Sub(saved.Started) > unfinishedLifetime:
 		return until, nil
@@ -95,7 +95,7 @@ func (r *restorer) resumeMoment(clusterID uint64, until time.Time) (time.Time, e
 
 	case r.opts.Until == "":
 		return until, refuse(fmt.Errorf("a restore to %s was interrupted", metadata.FormatTime(saved.Moment)),
-			fmt.Sprintf("to resume it: %s; to restore all changes instead: %s",
+			fmt.Sprintf("to resume: %s; to restore all changes instead: %s",
 				r.commandFor(metadata.FormatTime(saved.Moment)), r.commandFor(latestMoment)))
 	}
 
@@ -202,7 +202,7 @@ const maxListedChanges = 30
 func (r *restorer) reportLaterChanges(p *metadata.Point) {
 	for _, damage := range p.Damage {
 		r.addWarning("damaged-backup", damage.Error(),
-			advice.Text("check for changes of stores, rules and settings that the damaged file had"))
+			advice.Text("check for missing changes to stores, placement rules and settings"))
 	}
 
 	moment, end := metadata.FormatTime(p.Moment), metadata.FormatTime(p.End)
@@ -225,6 +225,6 @@ func (r *restorer) reportLaterChanges(p *metadata.Point) {
 
 	r.reportf("To restore the state just before a change, pass its time to %s.", advice.FlagUntil)
 	r.addWarning("later-changes",
-		fmt.Sprintf("the restore omits %s after %s", humanize.CountWithNoun(len(p.Later), "change"), moment),
-		advice.New("repeat the changes that you want to keep, before %v", advice.PDResume.On(r.sess.Flags)))
+		fmt.Sprintf("the restore will omit %s after %s", humanize.CountWithNoun(len(p.Later), "change"), moment),
+		advice.New("repeat the changes that you want to keep before you run %v", advice.PDResume.On(r.sess.Flags)))
 }

@@ -39,9 +39,9 @@ func (r *restorer) findNextStep(ctx context.Context) (int, error) {
 
 	case tenant.Bootstrapped:
 		return 0, refuse(
-			fmt.Errorf("PD is there, with another cluster: %d, not %d",
+			fmt.Errorf("PD is running, but serves cluster %d, not %d",
 				tenant.ID, r.restore.ClusterID),
-			"check the addresses of PD, and whether this is the right backup",
+			"check the PD addresses, and that this is the right backup",
 		)
 	}
 
@@ -62,20 +62,20 @@ func (r *restorer) findStepForNewPDs(
 			return stepStopAgain, nil
 		}
 
-		resume := "name it with " + advice.FlagBackup
+		resume := "specify it with " + advice.FlagBackup
 		if moment, ok := metadata.MomentOf(tenant.Mark); ok {
 			resume = "add " + advice.FlagUntil + " " + metadata.FormatTime(moment)
 		}
 
-		return 0, refuse(errors.New("the new PDs have this cluster already, and not from this backup"),
-			"to go on with that backup, "+resume+"; "+
-				"to take this one, stop the new PDs and add "+advice.FlagAcceptRisk+" "+riskOldData)
+		return 0, refuse(errors.New("the new PDs already contain this cluster, but not from this backup"),
+			"to resume the earlier restore, "+resume+"; "+
+				"to restore this backup instead, stop the new PDs and add "+advice.FlagAcceptRisk+" "+riskOldData)
 	}
 
 	if tenant.Bootstrapped {
-		return 0, refuse(fmt.Errorf("the PD at the new port has a cluster already: %d", tenant.ID),
-			"if that is another cluster's PD, choose a free port with "+advice.FlagPortOffset+"; "+
-				"if an empty TiKV has found the new PDs, stop both and run the command again")
+		return 0, refuse(fmt.Errorf("the PD on the temporary port already serves cluster %d", tenant.ID),
+			"if that PD belongs to another cluster, choose a free port with "+advice.FlagPortOffset+"; "+
+				"if an empty TiKV has connected to the new PDs, stop both and run the same command again")
 	}
 
 	members, err := pd.EtcdMembers(ctx)
@@ -96,9 +96,9 @@ func (r *restorer) findStepForNewPDs(
 		return stepWrite, nil
 	}
 
-	return 0, refuse(fmt.Errorf("only %d of the %d new PDs have found each other", started, all),
-		"empty their data directories, and start all with the same --initial-cluster; "+
-			"if a machine is lost: "+advice.FlagAcceptRisk+" "+riskMissingPDs)
+	return 0, refuse(fmt.Errorf("only %d of the %d new PDs have joined the new cluster", started, all),
+		"empty their data directories, and start all of them with the same --initial-cluster; "+
+			"if a host is permanently lost, add "+advice.FlagAcceptRisk+" "+riskMissingPDs)
 }
 
 // findStepForServingPDs returns the step that is due if PD serves the cluster. An interrupted restore
@@ -115,25 +115,25 @@ func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
 	}
 
 	if r.opts.DryRun {
-		r.reportf("PD has this cluster and needs no restore. After a loss of PD, the steps would be:")
+		r.reportf("PD is serving this cluster and needs no restore. After a loss of PD, the steps would be:")
 
 		return stepStop, nil
 	}
 
-	return 0, refuse(errors.New("PD has this cluster: there is nothing to restore"),
-		"if it was restored just now, switch scheduling on: "+advice.PDResume.On(r.sess.Flags).String()+
+	return 0, refuse(errors.New("PD is serving this cluster, so there is nothing to restore"),
+		"if you have just restored PD, resume scheduling: "+advice.PDResume.On(r.sess.Flags).String()+
 			"; to find a wrong change: "+r.commandFor("1h ago")+" "+advice.DryRun.String())
 }
 
 // refuseRollback refuses to restore an earlier moment while PD serves the cluster, because a restore replaces
 // all PD members. A dry run only reports that.
 func (r *restorer) refuseRollback() error {
-	way := fmt.Sprintf("undo single changes with pd-ctl, which needs no downtime. To roll back all of them, "+
-		"stop every PD (TiDB cannot work meanwhile), and run: %s %v",
+	way := fmt.Sprintf("undo individual changes with pd-ctl, which needs no downtime. To roll back all of them, "+
+		"stop every PD (this stops TiDB), and run: %s %v",
 		r.commandFor(metadata.FormatTime(r.until)), advice.FlagAcceptRisk+" "+riskOldData)
 
 	if len(r.opts.Cluster.PDEndpoints) > 0 {
-		way = "undo single changes with pd-ctl, which needs no downtime. To roll back all of them, stop every PD, " +
+		way = "undo individual changes with pd-ctl, which needs no downtime. To roll back all of them, stop every PD, " +
 			"start empty PDs that no TiKV can reach, and restore into those with " +
 			advice.FlagUntil + " " + metadata.FormatTime(r.until)
 	}
@@ -144,14 +144,14 @@ func (r *restorer) refuseRollback() error {
 	}
 
 	return refuse(errors.New("PD is running, and ebb restores only into new PDs"),
-		way+"; if PD was restored just now: "+advice.PDResume.On(r.sess.Flags).String())
+		way+"; if you have just restored PD: "+advice.PDResume.On(r.sess.Flags).String())
 }
 
 // findStepForLostPDs returns the first step, and refuses if a host can still have PD's data. The exception
 // is data that an interrupted restore of the same backup has written to a majority.
 func (r *restorer) findStepForLostPDs(ctx context.Context) (int, error) {
 	if r.hosts == nil {
-		hints := append(failure.Hints(r.loginErr), fmt.Sprintf("or make the steps by hand: %v shows their commands", advice.DryRun))
+		hints := append(failure.Hints(r.loginErr), fmt.Sprintf("or run the steps manually: %v prints the commands", advice.DryRun))
 
 		return 0, refuseInconclusive(r.loginErr, strings.Join(hints, "; "))
 	}
@@ -160,21 +160,21 @@ func (r *restorer) findStepForLostPDs(ctx context.Context) (int, error) {
 		return stepStop, nil
 	}
 
-	const override = "; if its data is of no use: " + advice.FlagAcceptRisk + " " + riskOldData
+	const override = "; to discard that data, add " + advice.FlagAcceptRisk + " " + riskOldData
 
 	switch found, err := r.findData(ctx); {
 	case err != nil:
-		return 0, refuseInconclusive(err, "look for it by hand"+override)
+		return 0, refuseInconclusive(err, "search for the data manually"+override)
 
 	case found.atNewPort && found.restored == len(found.copies) && found.restored > len(r.pds)/2:
 		return stepStopAgain, nil
 
 	case len(found.copies) > 0:
 		return 0, refuse(errors.New(strings.Join(found.copies, "; ")),
-			"start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"+override)
+			"start PD on that host: one copy is enough, and is newer than any backup (docs/metadata.md)"+override)
 
 	case found.unmounted != nil:
-		return 0, refuseInconclusive(found.unmounted, "mount it, and start PD"+override)
+		return 0, refuseInconclusive(found.unmounted, "mount the disk, and start PD"+override)
 	}
 
 	return stepStop, nil

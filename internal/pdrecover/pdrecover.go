@@ -48,7 +48,7 @@ func poll(
 			return err
 		}
 
-		report(reconcile.Message{Text: fmt.Sprintf("waiting for %s, %s at most", subject, timeout), Once: true})
+		report(reconcile.Message{Text: fmt.Sprintf("waiting up to %s for %s", timeout, subject), Once: true})
 
 		if err := env.Sleep(ctx, time.Second); err != nil {
 			return err

@@ -106,8 +106,8 @@ func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Fron
 
 		r.loginErr = r.logIn(ctx, hosts)
 		if r.loginErr != nil {
-			r.addWarning("no-login", "ebb cannot do the steps on the hosts: "+r.loginErr.Error(),
-				advice.Text("make the steps on the hosts by hand"))
+			r.addWarning("no-login", "ebb cannot run the steps on the hosts: "+r.loginErr.Error(),
+				advice.Text("run the steps on the hosts manually"))
 		}
 	}
 
@@ -144,7 +144,7 @@ func (r *restorer) apply(ctx context.Context) error {
 	keys := &state.FileKeys{
 		Path: filepath.Join(r.env.StateDir, "record", fmt.Sprint(r.restore.ClusterID)),
 	}
-	onWait := func(other *state.Holder) { r.reportf("waiting for %s of %s", other.Command, other.Actor) }
+	onWait := func(other *state.Holder) { r.reportf("waiting for %s, started by %s", other.Command, other.Actor) }
 
 	ctx, release, err := state.Lock(
 		ctx,
@@ -175,22 +175,22 @@ func (r *restorer) apply(ctx context.Context) error {
 		r.env.Warnf("%v", err)
 	}
 
-	r.reportf("The backup is in PD. Go on:")
+	r.reportf("The backup was written to PD. Next steps:")
 
 	if r.loginErr != nil {
 		r.reportManualSteps(stepStopAgain)
 	}
 
 	if len(r.opts.Cluster.PDEndpoints) > 0 {
-		r.env.Hintf("restart all PDs, and let the stores reach them")
+		r.env.Hintf("restart all PDs, and make them reachable for the stores")
 	}
 
 	for _, f := range r.plan.Findings[1:] {
 		r.env.Hintf("%s", f.Next)
 	}
 
-	r.env.Hintf("when the stores are back, let PD schedule again: %v", advice.PDResume.On(r.sess.Flags))
-	r.env.Hintf("then restart the TiDB servers one by one: they notice schema changes late")
+	r.env.Hintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(r.sess.Flags))
+	r.env.Hintf("then restart the TiDB servers one at a time; until then, they detect schema changes late")
 
 	return nil
 }
@@ -214,7 +214,7 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 	r.file = point.File
 
 	if r.restore, err = metadata.NewRestore(b, r.env.Now()); err != nil {
-		return refuse(fmt.Errorf("%s cannot be used: %w", r.file, err), "choose another one with "+advice.FlagBackup)
+		return refuse(fmt.Errorf("%s cannot be used: %w", r.file, err), "choose another backup with "+advice.FlagBackup)
 	}
 
 	age := humanize.Age(r.env.Now().Sub(point.Moment))
@@ -225,13 +225,13 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 		ClusterID:     b.ClusterID,
 		Findings:      r.restore.Findings,
 		View: change.View{
-			Title: fmt.Sprintf("restore the state of %s, a backup that is %s old: %s",
+			Title: fmt.Sprintf("restore the state at %s (%s ago) from %s",
 				metadata.FormatTime(point.Moment), age, b.Contents(r.file)),
 		},
 	}
 
 	shared := r.sess.Topology != nil && r.matchTopology(ctx, &cluster.Snapshot{Stores: b.Stores()})
-	hint := fmt.Sprintf("if it is the right one, add %v", advice.ClusterID(b.ClusterID))
+	hint := fmt.Sprintf("if this is the right backup, add %v", advice.ClusterID(b.ClusterID))
 
 	switch {
 	case id == b.ClusterID, id == 0 && shared:
@@ -239,17 +239,17 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 		return nil
 
 	case id != 0:
-		return refuse(fmt.Errorf("%s is of cluster %d, not %d", r.file, b.ClusterID, id), hint)
+		return refuse(fmt.Errorf("%s belongs to cluster %d, not %d", r.file, b.ClusterID, id), hint)
 
 	case r.sess.Topology == nil:
 		return refuseInconclusive(
-			fmt.Errorf("%s can be of any cluster: there is no topology to compare", r.file),
+			fmt.Errorf("cannot verify without a topology that %s belongs to this cluster", r.file),
 			hint,
 		)
 	}
 
 	return refuse(
-		fmt.Errorf("%s is of another cluster: none of its stores is in %s", r.file, r.sess.File.Path),
+		fmt.Errorf("%s belongs to another cluster: none of its stores is in %s", r.file, r.sess.File.Path),
 		hint,
 	)
 }
@@ -267,7 +267,7 @@ func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (
 		}
 
 		r.addWarning("newer-store",
-			"the backup lacks "+n.Name()+", and queries on its Regions fail until it is restarted",
+			"the backup lacks "+n.Name()+", so queries on its Regions will fail until you restart it",
 			advice.Text("when PD is back, "+r.sess.RestartAdvice(&n)))
 	}
 
@@ -297,14 +297,14 @@ func (r *restorer) logIn(ctx context.Context, hosts session.Dialer) error {
 			return err
 
 		case r.env.ProbePort(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == host.PortOpen:
-			return failure.WithHint(err, "PD runs there, and can have its data: repair the login")
+			return failure.WithHint(err, "PD is running on that host and may still have its data: fix the SSH login")
 
 		case !slices.Contains(r.opts.Risks, riskMissingPDs), i+1 == len(r.pds) && reached == nil:
-			return failure.WithHint(err, "PD can still run there. "+
-				"If the machine is lost, and another one is not: "+advice.FlagAcceptRisk+" "+riskMissingPDs)
+			return failure.WithHint(err, "PD may still be running on that host; "+
+				"if the host is permanently lost and another PD host is reachable, add "+advice.FlagAcceptRisk+" "+riskMissingPDs)
 
 		default:
-			r.addWarning("lost-pd", pd.ID+" does not answer, and is left out",
+			r.addWarning("lost-pd", pd.ID+" does not respond, and will be left out",
 				advice.Text("replace "+pd.ID+": tiup cluster scale-in --force, then scale-out"))
 		}
 	}
@@ -332,12 +332,12 @@ var restoreSteps = []struct {
 	{"stop-pd", "stop PD on all hosts", (*restorer).stop},
 	{
 		"start-empty-pd",
-		"start PD empty on another port, where TiKV does not find it; its old data is set aside",
+		"move the old data aside, and start empty PDs on a temporary port",
 		(*restorer).startEmpty,
 	},
 	{"write-backup", "write the backup into the new PDs", nil},
 	{"stop-new-pd", "stop PD again on all hosts", (*restorer).stop},
-	{"start-pd", "start PD on its own port", (*restorer).startRestored},
+	{"start-pd", "start PD on its usual port", (*restorer).startRestored},
 }
 
 // addSteps adds the steps from first on to the plan.
@@ -370,7 +370,7 @@ func (r *restorer) addSteps(first int) {
 	r.plan.Revalidate = func(ctx context.Context) error {
 		current, err := r.findNextStep(ctx)
 		if err == nil && current != first {
-			return &change.ClusterChangedError{Command: verbRestore, Changes: []string{"another step is due"}}
+			return &change.ClusterChangedError{Command: verbRestore, Changes: []string{"the restore is now at a different step"}}
 		}
 
 		return err
@@ -415,9 +415,9 @@ func (r *restorer) newPort(pd *topology.Instance) int { return pd.Port%50000 + r
 
 // errConcurrentRestore reports that the new PDs contain something other than the backup.
 var errConcurrentRestore = failure.Refused.New(
-	"another restore writes into the new PDs, or a TiKV has found them; "+
-		"this backup is not in PD",
-	"run the same command again to see what is left to do",
+	"this backup was not restored: another restore is writing into the new PDs, "+
+		"or a TiKV has connected to them",
+	"run the same command again to see the remaining steps",
 )
 
 // writeBackup waits until the new PDs have elected a leader, and writes the metadata.
@@ -439,10 +439,10 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 	// The restored timestamp is based on the local clock, and cannot be lowered. While it is ahead of
 	// PD's clock, PD allocates almost no timestamps.
 	if lag := r.env.Now().Sub(clock); lag > maxClockLag {
-		err := fmt.Errorf("the clocks of PD and of this machine differ by %s, and PD's timestamps "+
-			"depend on them: correct the one that is wrong", humanize.Age(lag))
+		err := fmt.Errorf("the clocks of PD and of this machine differ by %s, and the restored timestamps "+
+			"depend on both", humanize.Age(lag))
 
-		return "", failure.Inconclusive.Wrap(err, "")
+		return "", failure.Inconclusive.Wrap(err, "correct the wrong clock, and run the same command again")
 	}
 
 	done, err := r.restore.Write(ctx, pd.Keys())

@@ -52,16 +52,16 @@ func (r *resumer) propose(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	if plan == nil {
-		p.Reportf("PD is not held back by a restore: nothing to do")
+		p.Reportf("nothing to do: no restore has halted scheduling")
 		return nil
 	}
 
-	confirmation := &reconcile.Confirmation{Plan: plan, Question: "Let PD schedule again?"}
+	confirmation := &reconcile.Confirmation{Plan: plan, Question: "Resume scheduling?"}
 	if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Confirmation: confirmation}); err != nil {
 		return err
 	}
 
-	p.Reportf("PD schedules again.")
+	p.Reportf("Scheduling has resumed.")
 
 	return nil
 }
@@ -102,7 +102,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 	}
 
 	plan := change.NewPlan(string(advice.PDResume), snap)
-	plan.View.Title = "let PD schedule again"
+	plan.View.Title = "resume scheduling"
 	plan.Findings = findings
 	plan.Revalidate = func(ctx context.Context) error { return r.checkUnchanged(ctx, sess, plan) }
 
@@ -121,7 +121,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 			Do: func(ctx context.Context) (string, error) {
 				// PD would make the store Tombstone while it has Regions that PD does not know.
 				if plan.Findings[0].Result != finding.OK {
-					why := fmt.Sprintf("not all Regions are back; later: %v", advice.ScaleIn.On(sess.Flags, id))
+					why := fmt.Sprintf("some Regions are still missing; when they are back, run: %v", advice.ScaleIn.On(sess.Flags, id))
 
 					return "", &change.SkipError{Reason: why}
 				}
@@ -134,14 +134,14 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 	plan.Add(change.Step{
 		Kind:   "resume",
 		Always: len(mustLeave) == 0, // otherwise PD would move Regions onto a store that is still Up
-		Text:   "set the limits of scheduling as they were",
+		Text:   "restore the scheduling limits",
 		Do:     func(ctx context.Context) (string, error) { return "", sess.PD.SetConfig(ctx, settings) },
 	})
 
 	// The key is deleted last, so that the next run continues after a failure.
 	plan.Add(change.Step{
 		Kind: "end-restore",
-		Text: "note that the restore is over",
+		Text: "mark the restore as complete",
 		Do: func(ctx context.Context) (string, error) {
 			return "", sess.PD.Keys().Write(ctx, metadata.SchedulingKey, nil)
 		},
@@ -158,7 +158,7 @@ func (r *resumer) checkUnchanged(ctx context.Context, sess *session.Session, sho
 	}
 
 	if current == nil {
-		return &change.ClusterChangedError{Command: shown.Command, Changes: []string{"PD schedules"}}
+		return &change.ClusterChangedError{Command: shown.Command, Changes: []string{"scheduling has already resumed"}}
 	}
 
 	for _, f := range current.Findings {
@@ -183,7 +183,7 @@ func (r *resumer) checkStores(
 			Name:     riskMissingStores,
 			Result:   finding.Problem,
 			Summary:  summary,
-			Evidence: []string{"PD would replace the replicas that it misses"},
+			Evidence: []string{"PD would replace the missing replicas"},
 			Next:     next,
 			Variant:  variant,
 			Concerns: stores,
@@ -214,39 +214,39 @@ func (r *resumer) checkStores(
 			continue
 		}
 
-		next := advice.New("start it; if it was removed after the backup, remove it again with %v",
+		next := advice.New("start the store; if it was removed after the backup, remove it again with %v",
 			advice.CheckFirst(advice.ForceRemove.On(sess.Flags, s.ID)))
 		if !gap && stats.PeerCount[s.ID] == 0 {
-			next = advice.New("no Region has a peer there, so do not start it: %v", advice.CheckScaleIn(sess.Flags, s.ID))
+			next = advice.New("the store has no peers, so do not start it: %v", advice.CheckScaleIn(sess.Flags, s.ID))
 		}
 
 		addProblem("silent", fmt.Sprint("no heartbeats from store ", s.ID), next, s.ID)
 	}
 
 	for _, n := range sess.UnregisteredNodes(snap) {
-		addProblem("unknown-node:"+n.Name(), n.Name()+" is not known to PD", advice.Text(sess.RestartAdvice(&n)))
+		addProblem("unknown-node:"+n.Name(), n.Name()+" is not registered in PD", advice.Text(sess.RestartAdvice(&n)))
 	}
 
 	for _, g := range operators.RemovedStores(stats, snap.Stores) {
 		if g.State == operators.StateUnknown {
-			addProblem("unknown-store", fmt.Sprintf("Regions have peers on store %d, which PD does not know", g.ID),
-				advice.New(`restart it, one store at a time. If it ends with "duplicated store address", `+
-					"PD has an older store at its address: remove that one with %v",
+			addProblem("unknown-store", fmt.Sprintf("Regions have peers on store %d, which is not registered in PD", g.ID),
+				advice.New(`restart the store (one store at a time). If it exits with "duplicated store address", `+
+					"PD has an older store at that address: remove the older store with %v",
 					advice.CheckFirst(advice.ForceRemove.On(sess.Flags).WithNodes("ID"))), g.ID)
 		}
 	}
 
-	const retry = "start the missing stores, and run this again"
+	const retry = "start the missing stores, and run the same command again"
 
 	switch {
 	case gap:
-		addProblem("unreported-regions", "PD has not received heartbeats of all Regions yet", advice.Text(retry))
+		addProblem("unreported-regions", "PD has not received heartbeats from all Regions yet", advice.Text(retry))
 
 	case stats.Leaders() < stats.Regions:
 		addProblem("no-leader", "some Regions have no leader", advice.Text(retry))
 
 	case len(found) == 0:
-		summary := fmt.Sprintf("all stores are back, and PD knows all %d Regions", stats.Regions)
+		summary := fmt.Sprintf("all stores are back, and all %d Regions have reported to PD", stats.Regions)
 		found = append(found, finding.Finding{
 			Name:    "stores-back",
 			Result:  finding.OK,

@@ -159,7 +159,7 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 	p := pdhealth.Probe{Name: cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), State: pdhealth.Unreachable}
 
 	if len(m.ClientURLs) == 0 {
-		p.Error = "it has no address that can be used"
+		p.Error = "it has no usable address"
 		p.Fix = fmt.Sprint("if it never started, remove it: pd-ctl member delete id ", m.ID)
 
 		return p
@@ -185,7 +185,7 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 		p.Leader, p.Size, p.NoSpace = status.Leads, status.Size, errors.Is(err, pdclient.ErrNoSpace)
 
 		if err != nil {
-			p.State, p.Error = pdhealth.ReadOnly, "PD answers, but stores no write: "+err.Error()
+			p.State, p.Error = pdhealth.ReadOnly, "PD responds, but cannot write: "+err.Error()
 		} else {
 			p.State, p.Write = pdhealth.Up, time.Since(began)
 		}
@@ -204,10 +204,10 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 		}
 
 	case port != host.PortOpen:
-		p.Error, p.Fix = "its host does not answer", "check the host of "+p.Address+", and the network to it"
+		p.Error, p.Fix = "its host does not respond", "check the host of "+p.Address+", and the network to it"
 
 	case errors.Is(err, pdclient.ErrNoResponse), errors.Is(err, context.DeadlineExceeded):
-		p.State, p.Error = pdhealth.NoResponse, "its port is open, but PD does not answer"
+		p.State, p.Error = pdhealth.NoResponse, "its port is open, but PD does not respond"
 
 	default:
 		p.State, p.Error, p.Fix = pdhealth.Untested, err.Error(), strings.Join(failure.Hints(err), "; ")
