@@ -42,6 +42,8 @@ type lostPDs struct {
 	// meanwhile is called during the confirmation prompt.
 	meanwhile func()
 	client    pdclient.Config // the last one
+	// now is the time at which the next command starts. It does not depend on the speed of the test.
+	now time.Time
 }
 
 const (
@@ -53,7 +55,7 @@ const (
 var lostNets atomic.Int32
 
 func newLostPDs(t *testing.T) *lostPDs {
-	c := &lostPDs{T: t, dir: t.TempDir(), net: fmt.Sprintf("127.7.%d.", lostNets.Add(1)%256), id: lostID}
+	c := &lostPDs{T: t, dir: t.TempDir(), net: fmt.Sprintf("127.7.%d.", lostNets.Add(1)%256), id: lostID, now: time.Now()}
 	c.topology("{host: 10.0.1.11}")
 	c.write("bin/systemctl", "#!/bin/sh\n")
 	c.backup(lostBackups, time.Minute)
@@ -84,7 +86,7 @@ func pdNumber(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
 // backup writes a backup of the given age and returns its marker. The keys in lacks are omitted.
 func (c *lostPDs) backup(dir string, ago time.Duration, lacks ...string) (mark string) {
-	b := &metadata.Backup{Format: 1, ClusterID: c.id, Time: time.Now().Add(-ago)}
+	b := &metadata.Backup{Format: 1, ClusterID: c.id, Time: c.now.Add(-ago)}
 	b.Keys = []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: pdNumber(c.id)}}
 
 	for key, value := range map[string][]byte{
@@ -188,7 +190,7 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	env.Lookup = func(_ context.Context, host string) ([]string, error) {
 		return []string{strings.Replace(host, "kv", "10.0.1.", 1)}, nil
 	}
-	env.Now = func() time.Time { return time.Now().Add(slept) }
+	env.Now = func() time.Time { return c.now.Add(slept) }
 	env.Sleep = func(context.Context, time.Duration) error { slept += time.Minute; return nil }
 
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
@@ -199,6 +201,7 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	}
 
 	code := run(c.Context(), env, args)
+	c.now = c.now.Add(time.Second)
 
 	return code, strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
 }

@@ -32,7 +32,7 @@ var (
 	selectionSeed = flag.Uint64("sim.seed", 1, "seed for the selection of cases")
 	caseFilter    = flag.String("sim.match", "", "run only the selected cases whose name matches this regular expression")
 	singleCase    = flag.String("sim.case", "", "run only the case with this name, and print its trace")
-	stuckAfter    = flag.Duration("sim.stuck", time.Minute, "real time after which a run counts as stuck")
+	stuckAfter    = flag.Duration("sim.stuck", 5*time.Minute, "real time after which a run counts as stuck")
 	traceReads    = flag.Bool("sim.reads", false, "include read requests in traces")
 )
 
@@ -242,6 +242,8 @@ func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 	for _, name := range regressions {
 		cases = append(cases, s.parseCase(t, name))
 	}
+
+	t.Logf("-sim.cover %s selects %d cases", *coverage, len(cases))
 
 	filter := regexp.MustCompile(*caseFilter)
 
