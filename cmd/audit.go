@@ -31,7 +31,7 @@ var nextCommandByState = map[string]struct {
 	format string
 	action advice.Action
 }{
-	cluster.StateOffline:   {"To follow the scale-in of %s: %v", advice.Watch},
+	cluster.StateOffline:   {"To watch the scale-in of %s: %v", advice.Watch},
 	cluster.StateTombstone: {"To delete the data of %s: %v", advice.Prune},
 	audit.StateNotClean:    {"The host of %s has not been cleaned. When it is reachable again: %v", advice.Prune},
 }

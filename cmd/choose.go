@@ -106,7 +106,7 @@ func formatNodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
 	rows := lists.Map(nodes, func(n topology.Node) []ui.Cell {
 		s, silent := n.Store, ""
 		if age, _ := s.HeartbeatAge(snap.ReadAt); s.Silent(snap.ReadAt) {
-			silent = "silent for " + humanize.Age(age)
+			silent = "no heartbeat for " + humanize.Age(age)
 		}
 
 		return lists.Map([]string{

@@ -68,7 +68,7 @@ func TestChooseNodes(t *testing.T) {
 	pd.ExpectWrites(t, "DELETE /store/4", "DELETE /store/5")
 
 	given("scale-in", silent, ExitDeclined, "declined; nothing was changed",
-		uitest.Choose(which, "silent for"), uitest.Confirm("Take store 4 offline?", false))
+		uitest.Choose(which, "no heartbeat for"), uitest.Confirm("Take store 4 offline?", false))
 	given("scale-in", nil, ExitDeclined, "press Space to select", uitest.Choose(which))
 	given("scale-in", nil, ExitInterrupted, "nothing was changed", uitest.Fails(which, ui.ErrInterrupted))
 	given("scale-in", nil, ExitFailed, "broken", uitest.Fails(which, errors.New("broken")))

@@ -72,7 +72,7 @@ func TestDiagnoseAnswersBeforeSlowHosts(t *testing.T) {
 			r := newOutageRun(t)
 			r.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer {
 				return lateHosts{r, map[string]string{
-					"10.0.1.2:22": "first answer: ",
+					"10.0.1.2:22": "early result: ",
 					"10.0.1.3:22": "tikv-20160.service on 10.0.1.2 was stopped",
 				}}
 			}
@@ -116,7 +116,7 @@ func TestDiagnoseAnswersBeforeFrozenStore(t *testing.T) {
 	run(t.Context(), r.env, []string{"diagnose", "-u", pd.URLs()[0]})
 
 	if stdout := r.streams.OutBuf.String(); !strings.Contains(stdout, "do    on 10.0.1.2: stop the store's process") {
-		t.Errorf("the report does not confirm the first answer:\n%s", stdout)
+		t.Errorf("the report does not confirm the early result:\n%s", stdout)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestDiagnoseAnswersBeforeHungPDMember(t *testing.T) {
 			}
 
 			if strings.HasSuffix(req.URL.Path, "/health") {
-				r.awaitNote("first answer: ")
+				r.awaitNote("early result: ")
 			}
 
 			return pd.RoundTrip(req)

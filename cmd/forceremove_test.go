@@ -199,7 +199,7 @@ func TestPruneRetainsFilesOfOtherInstances(t *testing.T) {
 			ExitDone,
 			"of cluster sync",
 		},
-		{"dm/clusters/sync/meta.yaml", "topology: [", ExitRefused, "the topology of cluster sync cannot be read"},
+		{"dm/clusters/sync/meta.yaml", "topology: [", ExitRefused, "could not read the topology of cluster sync"},
 	} {
 		f := newForceCommand(t)
 		f.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
@@ -222,7 +222,7 @@ func TestPruneRetainsFilesOfOtherInstances(t *testing.T) {
 // A fence hook must not power off other services on the machine, even if they use another name for it.
 func TestFenceHookSparesNeighbours(t *testing.T) {
 	const pds, store1 = "pd_servers:\n  - host: " +
-		"127.0.0.1\ntikv_servers:\n  - host: 10.0.1.1\n", "store 5 (10.0.1.4:20161) is on "
+		"127.0.0.1\ntikv_servers:\n  - host: 10.0.1.1\n", "store 5 (10.0.1.4:20161) is also on "
 	for name, tt := range map[string]struct {
 		dead, live string // addresses of stores 4 and 5
 		topology   string
@@ -241,22 +241,22 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 		"both have the same manage_host": {
 			"10.0.1.4:20160", "10.0.1.5:20160",
 			"  - {host: 10.0.1.4, manage_host: 10.9.0.4}\n  - {host: 10.0.1.5, manage_host: 10.9.0.4}\n", "",
-			"store 5 (10.0.1.5:20160) is on 10.9.0.4, too",
+			"store 5 (10.0.1.5:20160) is also on 10.9.0.4",
 		},
 		"a name that leads to the address": {
 			"10.0.1.4:20160",
 			"tikv-5:20160",
 			"  - host: 10.0.1.4\n  - host: tikv-5\n",
 			"",
-			"store 5 (tikv-5:20160) is on 10.0.1.4, too",
+			"store 5 (tikv-5:20160) is also on 10.0.1.4",
 		},
 		"a PD member": {
-			"127.0.0.1:20160", "10.0.1.5:20160", "  - host: 127.0.0.1\n", "", "PD pd-1 is on 127.0.0.1, too",
+			"127.0.0.1:20160", "10.0.1.5:20160", "  - host: 127.0.0.1\n", "", "PD pd-1 is also on 127.0.0.1",
 		},
 		"another cluster": {
 			"10.0.1.4:20160", "10.0.1.5:20160", "  - host: 10.0.1.4\n",
 			"topology:\n  tikv_servers:\n  - {host: 10.0.1.4, port: 30160}\n",
-			"10.0.1.4:30160 of cluster other is on 10.0.1.4, too",
+			"10.0.1.4:30160 of cluster other is also on 10.0.1.4",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -37,7 +37,7 @@ func TestUnknownEngineIsNotTiKV(t *testing.T) {
 	})
 
 	stdout, stderr, _ := ebb(t, "check", "-u", pd.URLs()[0], "-N", "4", "--jq", ".stores[0].engine")
-	if stdout != "\"unknown\"\n" || !strings.Contains(stderr, "does not know the engine of store 4") {
+	if stdout != "\"unknown\"\n" || !strings.Contains(stderr, "does not recognize the engine of store 4") {
 		t.Errorf("got %s%s", stdout, stderr)
 	}
 }

@@ -194,7 +194,7 @@ func (r *reporter) closeHook(ctx context.Context, err error, changed bool) {
 
 	message := r.env.command.CommandPath() + " succeeded"
 	if err != nil {
-		ended := fmt.Sprintf("%s ended with exit status %d: %v", r.env.command.CommandPath(), exitCodeOf(err), err)
+		ended := fmt.Sprintf("%s exited with status %d: %v", r.env.command.CommandPath(), exitCodeOf(err), err)
 		message = strings.Join(append([]string{ended}, failure.Hints(err)...), "\n")
 	}
 

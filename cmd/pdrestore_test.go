@@ -312,7 +312,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"PD works, and is named | --yes | 3 | there is nothing to restore": func(c *lostPDs) {
 			c.args = []string{"-u", c.pd("2379", lostID, 1).URLs()[0]}
 		},
-		"PD does not serve its keys | --yes | 9 | its JSON gateway is off": func(c *lostPDs) {
+		"PD does not serve its keys | --yes | 9 | its JSON gateway is disabled": func(c *lostPDs) {
 			c.pd("2379", lostID, 1).Edit(func(s *pdtest.State) { s.Etcd.GatewayOff = true })
 		},
 		"PD is back during the question |  | 3 | there is nothing to restore": func(c *lostPDs) {

@@ -135,11 +135,11 @@ func (r *reporter) finish(err error, changed bool) error {
 	case errors.Is(err, reconcile.ErrDryRun):
 		err = nil
 	case exitCodeOf(err) == ExitInterrupted && changed:
-		err = failure.Partial.New("interrupted", "to go on: "+r.env.sameCommand())
+		err = failure.Partial.New("interrupted", "to resume: "+r.env.sameCommand())
 	case isResumable && !resumable.HasSummary:
 		err = failure.WithHint(err, r.env.resumeHint(resumable.Resume))
 	case isResumable, exitCodeOf(err) == ExitPartial && r.env.chosenStores != "":
-		err = failure.WithHint(err, "to go on: "+r.env.sameCommand())
+		err = failure.WithHint(err, "to resume: "+r.env.sameCommand())
 	}
 
 	if r.opts.isJSON() && (r.hasEmitted || err == nil) {
@@ -334,11 +334,11 @@ func (r *reporter) showSpeed(times float64, why string) {
 // showContact reports that PD has stopped responding or, if err is nil, that it responds again.
 func (r *reporter) showContact(err error) {
 	if err == nil {
-		r.showEvent(render.Event{Type: "contact-regained"}, "PD answers again")
+		r.showEvent(render.Event{Type: "contact-regained"}, "PD is responding again")
 		return
 	}
 
-	text := "PD does not answer, and ebb keeps trying: " + err.Error()
+	text := "no response from PD; retrying: " + err.Error()
 	r.showEvent(render.Event{Type: "contact-lost", Error: err.Error()}, text)
 }
 

@@ -69,7 +69,7 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	switch d := c.Document.(type) {
 	case scalein.RestorePlan:
-		o.Hang("", fmt.Sprintf("%s has set the speed since %s: %s",
+		o.Hang("", fmt.Sprintf("%s has controlled the speed since %s: %s",
 			d.Raised.Actor, d.Raised.Since.Local().Format(time.TimeOnly), tune.DescribeSpeed(d.Raised.Speed)))
 	case pddefrag.Plan:
 		render.DefragPlan(o, d)

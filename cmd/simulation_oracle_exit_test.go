@@ -46,9 +46,11 @@ func reportsLeftover(output string, id storeID) bool {
 	return false
 }
 
+var cancellationPattern = regexp.MustCompile(`cancelled (it|store |\d)`)
+
 func reportsCancellation(output string, id storeID) bool {
 	for line := range strings.Lines(output) {
-		if strings.Contains(line, "has cancelled") && mentionsStore(line, id) {
+		if cancellationPattern.MatchString(line) && mentionsStore(line, id) {
 			return true
 		}
 	}

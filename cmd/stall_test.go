@@ -45,8 +45,8 @@ func TestFlappingPDLeader(t *testing.T) {
 	code := run(ctx, env, []string{"watch", "-u", pd.URLs()[0]})
 
 	text := streams.ErrBuf.String()
-	if code != ExitUnreachable || !strings.Contains(text, "waiting for the heartbeats") ||
-		!strings.Contains(text, "PD's leader has changed again and again") {
+	if code != ExitUnreachable || !strings.Contains(text, "for store heartbeats") ||
+		!strings.Contains(text, "the PD leader has kept changing") {
 		t.Errorf("exit %d: %s", code, text)
 	}
 }

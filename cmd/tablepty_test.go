@@ -155,7 +155,7 @@ func TestWatchOnATerminal(t *testing.T) {
 		golden.Check(t, fmt.Sprintf("tables/watch-%d.txt", width), steady(m.awaitRedraw()))
 	}
 
-	m.talk("", ctrlC, "resume with: ebb watch -u", "")
+	m.talk("", ctrlC, "to resume: ebb watch -u", "")
 	m.end(ExitInProgress, initialTerminalMode(t))
 
 	if strings.Contains(m.screen.String(), "impatience") {

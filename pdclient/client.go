@@ -107,10 +107,10 @@ func New(config Config) (*Client, error) {
 	case err != nil:
 		return nil, err
 	case len(config.Endpoints) == 0:
-		return nil, errors.New("connect to pd: no endpoint given")
+		return nil, errors.New("connect to PD: no endpoint given")
 	case strings.Contains(strings.Join(config.Endpoints, ","), "@"):
 		// A password with a comma was split in two. The error repeats no part of it.
-		return nil, errors.New("connect to pd: an endpoint has no user name and no password; " +
+		return nil, errors.New("connect to PD: an endpoint must not contain a user name or password; " +
 			"write http://HOST:2379")
 	}
 
@@ -204,7 +204,7 @@ func (t TLSConfig) Load() (*tls.Config, error) {
 		}
 
 		if !out.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%w %q: no certificate in it", ErrTLSFile, t.CACert)
+			return nil, fmt.Errorf("%w %q: the file contains no certificate", ErrTLSFile, t.CACert)
 		}
 	}
 
@@ -234,10 +234,10 @@ func parseEndpoint(text string, secure bool) (string, error) {
 	m := endpointShape.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
 	switch {
 	case m == nil:
-		return "", fmt.Errorf("parse pd endpoint %q: want only scheme, host and port: %s://HOST:2379",
+		return "", fmt.Errorf("parse PD endpoint %q: want only scheme, host and port: %s://HOST:2379",
 			text, scheme)
 	case secure && m[1] == "http":
-		return "", fmt.Errorf("parse pd endpoint %q: http cannot use the tls files given", text)
+		return "", fmt.Errorf("parse PD endpoint %q: TLS files require https", text)
 	}
 
 	return cmp.Or(m[1], scheme) + "://" + m[2] + ":" + cmp.Or(m[3], "2379"), nil

@@ -111,13 +111,13 @@ func TestTLS(t *testing.T) {
 		{good, secure, "store 1 not found"},
 		{TLSConfig{pdtest.NewAuthority(t).File, cert, key}, secure, "unknown authority"},
 		{TLSConfig{pdtest.NewAuthority(t).File, cert, key}, secure, "with --cacert FILE"},
-		{TLSConfig{CACert: ca.File}, secure, "reach pd"},
+		{TLSConfig{CACert: ca.File}, secure, "reach PD"},
 		{TLSConfig{}, secure, "enable_tls: true in the topology, or -u https://" + secure},
 		{good, plain, "enable_tls: false in the topology, or -u http://" + plain},
-		{good, "http://" + plain, "http cannot use the tls files"},
-		{TLSConfig{CACert: "missing.pem"}, secure, `load tls file "missing.pem"`},
-		{TLSConfig{CACert: key}, secure, "no certificate in it"},
-		{TLSConfig{Cert: cert}, secure, "load tls file"},
+		{good, "http://" + plain, "TLS files require https"},
+		{TLSConfig{CACert: "missing.pem"}, secure, `load TLS file "missing.pem"`},
+		{TLSConfig{CACert: key}, secure, "the file contains no certificate"},
+		{TLSConfig{Cert: cert}, secure, "load TLS file"},
 	} {
 		c, err := New(Config{Endpoints: []string{tt.endpoint}, TLS: tt.tls, Sleep: noSleep})
 		if err == nil {
@@ -136,7 +136,7 @@ func TestUnreachableErrorReportsCause(t *testing.T) {
 
 	wantError(t, &UnreachableError{[]ServerError{{"http://pd:2380", err}}}, "2380 is usually PD's peer port")
 
-	for status, want := range map[int]string{404: "is not PD", 302: "give the url that it redirects to"} {
+	for status, want := range map[int]string{404: "is not PD", 302: "use the URL that it redirects to"} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
 		stubResponse(pd, "*", status, "a page")
 		wantError(t, readStores(t, c), want)
@@ -303,7 +303,7 @@ func TestSlowPDIsRetriedUntilTimeout(t *testing.T) {
 	// But not more.
 	c.config.Timeout = 500 * time.Millisecond
 	pd.Inject(pdtest.Fault{Hang: true, Times: -1})
-	wantError(t, readStores(t, c), "reach pd")
+	wantError(t, readStores(t, c), "reach PD")
 }
 
 // trickle is a body that has a byte each second.
@@ -319,7 +319,7 @@ func TestTrickleDoesNotExtendTheDeadline(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		n, _ := io.Copy(io.Discard, &minRateBody{trickle{ctx: ctx}, cancel, time.Minute, time.Minute})
 
-		if wantError(t, context.Cause(ctx), "too little arrived"); n > 62 {
+		if wantError(t, context.Cause(ctx), "the response stalled"); n > 62 {
 			t.Errorf("it went on for %d seconds", n)
 		}
 	})
@@ -341,7 +341,7 @@ func TestAdvertisedAddressIsTestedFirst(t *testing.T) {
 
 func TestWritesGoWhereTheStoresWereRead(t *testing.T) {
 	for want, change := range map[string]func(*pdtest.PD){
-		"another cluster: cluster id 42": func(pd *pdtest.PD) {
+		"another cluster: cluster ID 42": func(pd *pdtest.PD) {
 			pd.Edit(func(s *pdtest.State) { s.ClusterID = 42 })
 		},
 		// A restored copy of a cluster has the same id.
@@ -402,7 +402,7 @@ func TestWritesAreSentOnce(t *testing.T) {
 		// An unchanged state is inconclusive, because the write may still be applied.
 		for _, lost := range []pdtest.Fault{{On: on, Cut: true}, {On: on, Status: 504}} {
 			pd.Inject(lost)
-			wantError(t, w.call(c), "the request can still take effect")
+			wantError(t, w.call(c), "the request may still take effect")
 		}
 
 		pd.Inject(pdtest.Fault{On: on, LoseReply: true})

@@ -144,7 +144,7 @@ func (c conformance) refusals(t *testing.T) {
 		},
 	} {
 		for _, err := range errs {
-			wantError(t, err, "pd returned "+want)
+			wantError(t, err, "PD returned "+want)
 		}
 	}
 
@@ -163,7 +163,7 @@ func (c conformance) limits(t *testing.T) {
 
 	err := c.SetStoreLimitTTL(t.Context(), c.other, cluster.AddPeer, 50, 5*time.Second)
 	if c.profile >= pdtest.V26_3 {
-		wantError(t, err, "pd returned 400")
+		wantError(t, err, "PD returned 400")
 	} else {
 		must(t, err)
 	}

@@ -69,7 +69,7 @@ func decode[T any](a *response, required ...string) (T, error) {
 
 	for _, name := range required {
 		if members[name] == nil {
-			return none, a.invalid("no %s in it", name)
+			return none, a.invalid("%s is missing", name)
 		}
 	}
 
@@ -83,7 +83,7 @@ func (a *response) invalid(format string, args ...any) error {
 		err = errors.New("truncated JSON")
 	}
 
-	return fmt.Errorf("decode answer of %s: %w", a.name, err)
+	return fmt.Errorf("decode response of %s: %w", a.name, err)
 }
 
 // get reads a value; see decode.
@@ -104,7 +104,7 @@ func getNonEmpty[T any](ctx context.Context, c *Client, path string) ([]T, error
 	case hasStatus(err, http.StatusPreconditionFailed):
 		return nil, nil
 	case err == nil && len(list) == 0:
-		return nil, fmt.Errorf("GET %s: pd returned an empty list", path)
+		return nil, fmt.Errorf("GET %s: PD returned an empty list", path)
 	}
 
 	return list, err

@@ -24,25 +24,25 @@ var (
 	// may still do so.
 	ErrOutcomeUnknown error = outcomeUnknownError{}
 	// ErrUnreachable matches every *UnreachableError.
-	ErrUnreachable = errors.New("pd unreachable")
+	ErrUnreachable = errors.New("PD unreachable")
 	// ErrNoLeader means that a PD server responded but has no leader.
-	ErrNoLeader = errors.New("pd has no leader")
+	ErrNoLeader = errors.New("PD has no leader")
 	// ErrNoResponse means that a PD server accepted the connection but did not respond in time.
-	ErrNoResponse = errors.New("no answer in time")
+	ErrNoResponse = errors.New("no response in time")
 	// ErrNotFound means that the object does not exist in PD.
 	ErrNotFound = errors.New("not found")
 	// ErrNotSupported means that this version of PD lacks the API.
-	ErrNotSupported = errors.New("not supported by this pd")
+	ErrNotSupported = errors.New("not supported by this PD")
 	// ErrPanicked means that PD's handler panicked.
-	ErrPanicked = errors.New("pd panicked")
+	ErrPanicked = errors.New("PD panicked")
 	// ErrNoSpace means that etcd rejects writes because its database has reached the quota.
-	ErrNoSpace = errors.New("etcd's space quota is used up")
+	ErrNoSpace = errors.New("etcd's space quota is exceeded")
 	// ErrTLSFile means that a TLS file cannot be loaded.
-	ErrTLSFile = errors.New("load tls file")
+	ErrTLSFile = errors.New("load TLS file")
 	// ErrOtherCluster means that a PD server does not belong to the cluster to which the client is pinned.
 	ErrOtherCluster = errors.New("another cluster")
 
-	errTooOld = errors.New("pd is too old")
+	errTooOld = errors.New("PD is too old")
 )
 
 type outcomeUnknownError struct{}
@@ -53,7 +53,7 @@ func (outcomeUnknownError) Error() string { return "outcome unknown" }
 func (outcomeUnknownError) OutcomeUnknown() bool { return true }
 
 func (outcomeUnknownError) Hint() string {
-	return "the request can still take effect; check the state before you repeat it"
+	return "the request may still take effect; check the state before you retry"
 }
 
 // UnreachableError means that no PD server returned a usable response before the retries ended.
@@ -99,7 +99,7 @@ func (e *UnreachableError) Error() string {
 		failures = append(failures, t.Endpoint+": "+t.Err.Error())
 	}
 
-	return "reach pd: " + strings.Join(failures, "; ")
+	return "reach PD: " + strings.Join(failures, "; ")
 }
 
 // Unwrap returns ErrUnreachable and the error of each server. It omits a 404, which comes from a server
@@ -133,7 +133,7 @@ func isWrongScheme(err error) bool {
 var otherPorts = map[string]string{
 	"2380":  "PD's peer port",
 	"3000":  "Grafana's port",
-	"4000":  "TiDB's port for SQL",
+	"4000":  "TiDB's SQL port",
 	"9090":  "Prometheus's port",
 	"10080": "TiDB's status port",
 	"20160": "TiKV's port",
@@ -143,7 +143,7 @@ var otherPorts = map[string]string{
 // Hint names the mistake in an endpoint if the error or the port shows it.
 func (e *UnreachableError) Hint() string {
 	if errors.Is(e, ErrNoLeader) {
-		return "pd answers but has no leader: ebb pd health says why"
+		return "PD responds but has no leader; to find the cause: ebb pd health"
 	}
 
 	for _, t := range e.Tries {
@@ -164,9 +164,9 @@ func (e *UnreachableError) Hint() string {
 			return "if PD uses TLS, write enable_tls: true in the topology, or -u https://" + host +
 				" with the TLS files"
 		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
-			return "give the CA of the cluster with --cacert FILE; tiup has it in the cluster's tls/ca.crt"
+			return "specify the cluster's CA with --cacert FILE; tiup keeps it in the cluster's tls/ca.crt"
 		case strings.Contains(t.Err.Error(), "remote error: tls:"):
-			return "PD takes only clients with a certificate of the cluster: give --cert FILE and --key FILE"
+			return "PD requires a client certificate of the cluster: specify --cert FILE and --key FILE"
 		case errors.Is(t.Err, ErrNotSupported):
 			return host + " is not PD; PD's client port is usually 2379"
 		case responded && status.Hint() != "":
@@ -174,7 +174,7 @@ func (e *UnreachableError) Hint() string {
 		}
 	}
 
-	return "check the pd address, the network, and the tls files if pd uses tls; " +
+	return "check the PD address, the network, and the TLS files if PD uses TLS; " +
 		"ebb pd health tests each member"
 }
 
@@ -249,7 +249,7 @@ func (e *StatusError) Error() string {
 		text = "[" + e.Code + "] " + text
 	}
 
-	return fmt.Sprintf("%s: pd returned %d: %s", e.name, e.Status, text)
+	return fmt.Sprintf("%s: PD returned %d: %s", e.name, e.Status, text)
 }
 
 // Unwrap returns the matching sentinel error, or nil.
@@ -271,23 +271,23 @@ func (e *StatusError) isAmbiguous() bool {
 }
 
 var hintsByCode = map[string]string{
-	"PD:core:ErrStoresNotEnough":        "add a store or lower max-replicas before taking this one out",
+	"PD:core:ErrStoresNotEnough":        "add a store or lower max-replicas before you take this store offline",
 	"PD:core:ErrNoStoreForRegionLeader": "remove evict-leader or grant-leader from the remaining stores",
 	"PD:core:ErrStoreDestroyed":         "the store was removed by force, which cannot be cancelled",
-	"PD:cluster:ErrNotBootstrapped":     "pd has no bootstrapped cluster: is this the right pd?",
+	"PD:cluster:ErrNotBootstrapped":     "PD has no bootstrapped cluster; check the PD address",
 }
 
 // Hint returns the next step if it is obvious.
 func (e *StatusError) Hint() string {
 	switch {
 	case strings.HasPrefix(e.Message, "need to clean up TTL first"): // no code: see server/api/config.go
-		return "another tool (a backup or an import) set this for a time: wait until that has expired"
+		return "another tool (a backup or an import) set this temporarily; wait until the setting expires"
 	case errors.Is(e, ErrNoLeader):
-		return "pd has no leader: ebb pd health says why"
+		return "PD has no leader; to find the cause: ebb pd health"
 	case e.Status == http.StatusTooManyRequests:
-		return "pd limits the rate of this call: wait and try again"
+		return "PD is rate limiting this request; wait and retry"
 	case e.Status/100 == 3:
-		return "give the url that it redirects to as the pd address"
+		return "use the URL that it redirects to as the PD address"
 	}
 
 	return hintsByCode[e.Code]

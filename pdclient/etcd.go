@@ -151,7 +151,7 @@ func (e *Etcd) send(ctx context.Context, r apiRequest) (out etcdResponse, err er
 	case hasStatus(err, http.StatusNotFound) && errors.Is(err, ErrNotSupported):
 		return out, &GatewayOffError{status.base}
 	case err != nil && !responded && e.base != "":
-		return out, fmt.Errorf("ask etcd of %s: %w", e.base, err)
+		return out, fmt.Errorf("query etcd of %s: %w", e.base, err)
 	case err != nil:
 		return out, err
 	}
@@ -171,14 +171,14 @@ type GatewayOffError struct {
 }
 
 func (e *GatewayOffError) Error() string {
-	return fmt.Sprintf("read etcd of %s: its JSON gateway is off", e.Endpoint)
+	return fmt.Sprintf("read etcd of %s: its JSON gateway is disabled", e.Endpoint)
 }
 
 // Hint explains how to enable the gateway. PD's field has no toml tag, so a line in pd.toml suppresses the
 // default but its value is never read.
 func (e *GatewayOffError) Hint() string {
 	return "remove the line enable-grpc-gateway from pd.toml and restart this PD: " +
-		"the line switches the gateway off, even with the value true"
+		"the line disables the gateway, even if its value is true"
 }
 
 // Range returns the keys in [key, end) in order, as of a revision, and that revision. An empty end selects
@@ -283,7 +283,7 @@ func (e *Etcd) txn(ctx context.Context, compares []Compare, puts []KV, deletes [
 	case err != nil, out.Succeeded:
 		return out, err
 	case len(compares) == 0:
-		return out, fmt.Errorf("write to pd %s: %w: its cluster id has changed", e.URL(), ErrOtherCluster)
+		return out, fmt.Errorf("write to PD %s: %w: its cluster ID has changed", e.URL(), ErrOtherCluster)
 	}
 
 	return out, e.verifyNow(ctx) // etcd does not report which condition failed
@@ -344,7 +344,7 @@ func (e *Etcd) Swap(ctx context.Context, key string, old, value []byte) (ok bool
 	found, _, err := e.readRange(ctx, key, "", 0, true)
 	switch {
 	case err != nil:
-		return false, fmt.Errorf("write key %s: %w; read again: %w", key, ErrOutcomeUnknown, err)
+		return false, fmt.Errorf("write key %s: %w; verify the change: %w", key, ErrOutcomeUnknown, err)
 	case value == nil && len(found) == 0, value != nil && len(found) == 1 && bytes.Equal(found[0].Value, value):
 		return true, nil
 	}

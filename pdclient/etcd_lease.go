@@ -68,7 +68,7 @@ func (e *Etcd) Hold(
 	}
 
 	go keepLeaseAlive(renewing, granted, renew, func() {
-		lose(fmt.Errorf("%s was lost: PD has not answered for %s", strings.TrimPrefix(key, "/"), holdTTL))
+		lose(fmt.Errorf("%s was lost: no response from PD for %s", strings.TrimPrefix(key, "/"), holdTTL))
 	})
 
 	return held, release, true, nil

@@ -37,7 +37,7 @@ func (c *Client) FindEtcdMembers(ctx context.Context, wait time.Duration) ([]*Et
 	}
 
 	if len(known) == 0 || len(known[0].ClientURLs) == 0 {
-		return nil, errors.New("list the members of pd: the response names no usable member")
+		return nil, errors.New("list the PD members: the response contains no usable member")
 	}
 
 	first := c.Etcd(known[0].ClientURLs[0])
@@ -111,7 +111,7 @@ func (m *EtcdMember) read(ctx context.Context, path string, in object) (etcdResp
 	}
 
 	if out.Header.ClusterID != m.etcdClusterID || out.Header.MemberID != m.ID {
-		return out, fmt.Errorf("use pd %s: %w: it is member %d of etcd cluster %d, expected member %d of %d",
+		return out, fmt.Errorf("use PD %s: %w: it is member %d of etcd cluster %d, expected member %d of %d",
 			m.etcd.base, ErrOtherCluster, out.Header.MemberID, out.Header.ClusterID, m.ID, m.etcdClusterID)
 	}
 

@@ -83,7 +83,7 @@ func readEvents(stream *json.Decoder, after, through int64, each func(Event)) er
 		case out.Result.CompactRevision > 0:
 			return fmt.Errorf("%w up to revision %d", ErrCompacted, out.Result.CompactRevision)
 		case out.Result.Canceled, out.Error.Message != "":
-			return fmt.Errorf("etcd canceled the watch: %.200q", cmp.Or(out.Error.Message, out.Result.CancelReason))
+			return fmt.Errorf("etcd cancelled the watch: %.200q", cmp.Or(out.Error.Message, out.Result.CancelReason))
 		}
 
 		for _, event := range out.Result.Events {

@@ -34,7 +34,7 @@ func (c *Client) checkCluster(base string, id uint64) error {
 
 	if !c.accepted && c.config.Accept != nil {
 		if err := c.config.Accept(id); err != nil {
-			return fmt.Errorf("use pd %s: %w: %w", base, ErrOtherCluster, err)
+			return fmt.Errorf("use PD %s: %w: %w", base, ErrOtherCluster, err)
 		}
 	}
 
@@ -50,14 +50,14 @@ type otherClusterError struct {
 }
 
 func (e *otherClusterError) Error() string {
-	return fmt.Sprintf("use pd %s: %v: cluster id %d, expected %d", e.base, ErrOtherCluster, e.got, e.want)
+	return fmt.Sprintf("use PD %s: %v: cluster ID %d, expected %d", e.base, ErrOtherCluster, e.got, e.want)
 }
 
 func (e *otherClusterError) Unwrap() error { return ErrOtherCluster }
 
 // Hint returns how to continue in the right cluster.
 func (e *otherClusterError) Hint() string {
-	return fmt.Sprintf("check where %s leads, then run the command again with --cluster-id %d", e.base, e.want)
+	return fmt.Sprintf("check which cluster %s belongs to, then run the command again with --cluster-id %d", e.base, e.want)
 }
 
 // verifyServer checks that a server belongs to the pinned cluster now. It returns an
@@ -115,7 +115,7 @@ func (e *Etcd) verify(ctx context.Context, base string, wait time.Duration) erro
 	}
 
 	if len(out.KVs) != 1 || len(out.KVs[0].Value) != 8 {
-		return fmt.Errorf("use pd %s: %w: its etcd has no cluster id", base, ErrOtherCluster)
+		return fmt.Errorf("use PD %s: %w: its etcd has no cluster ID", base, ErrOtherCluster)
 	}
 
 	switch id := binary.BigEndian.Uint64(out.KVs[0].Value); {

@@ -23,7 +23,7 @@ func (c *Client) selectServer(ctx context.Context, round int, write bool) (base 
 	case c.discoveryLock <- struct{}{}:
 		defer func() { <-c.discoveryLock }()
 	case <-ctx.Done():
-		return "", fmt.Errorf("find the leader of pd: %w", context.Cause(ctx))
+		return "", fmt.Errorf("find the PD leader: %w", context.Cause(ctx))
 	}
 
 	c.mu.Lock()
@@ -138,7 +138,7 @@ func (c *Client) updateMembers(ctx context.Context, a *response) (*cluster.Membe
 	}
 
 	if r := cluster.ParseRelease(m.Leader.Version); r.Known() && !r.AtLeast(6, 1) {
-		return nil, fmt.Errorf("use pd %s: %w: %s; ebb needs 6.1 or later", a.base, errTooOld, m.Leader.Version)
+		return nil, fmt.Errorf("use PD %s: %w: %s; ebb needs 6.1 or later", a.base, errTooOld, m.Leader.Version)
 	}
 
 	if err := c.checkCluster(a.base, m.ClusterID); err != nil {

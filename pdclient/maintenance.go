@@ -23,7 +23,7 @@ func (e *MaintenanceBusyError) Error() string {
 
 // Hint returns how to wait for the task or release its lock.
 func (e *MaintenanceBusyError) Hint() string {
-	return "wait until it has ended; if it was cut off, release its lock: " +
+	return "wait for it to finish; if it was interrupted, release its lock: " +
 		shellword.Join("curl", "-X", "DELETE", e.base+taskPath(e.Task.Type, e.Task.ID))
 }
 

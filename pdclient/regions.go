@@ -18,9 +18,9 @@ import (
 )
 
 var (
-	errNoID      = errors.New("a Region without id")
+	errNoID      = errors.New("a Region has no ID")
 	errStopped   = errors.New("stopped by the reader")
-	errShortList = errors.New("the list does not have the Regions that pd counts")
+	errShortList = errors.New("the list does not match PD's Region count")
 )
 
 // sequence adapts walk to an iterator that yields part of each Region. An error ends the sequence.
@@ -223,7 +223,7 @@ func (c *Client) region(ctx context.Context, id cluster.RegionID) (none rawRegio
 		return rawRegion{w.Region, bytes.TrimSpace(a.body)}, nil
 	}
 
-	return none, a.invalid("asked for Region %d, got Region %d", id, w.ID)
+	return none, a.invalid("requested Region %d, got Region %d", id, w.ID)
 }
 
 func (c *Client) regionCount(ctx context.Context) (int, error) {
@@ -287,7 +287,7 @@ func (c *Client) lastRegion(ctx context.Context) (none cluster.Region, _ error) 
 		key = page[0].EndKey
 	}
 
-	return none, errors.New("find the last Region: the key space goes on and on")
+	return none, errors.New("find the last Region: the scan did not reach the end of the key space")
 }
 
 // countBefore counts the Regions before a key. There must be at least one, unless the key is empty. PD
@@ -313,7 +313,7 @@ func (c *Client) countBefore(ctx context.Context, end []byte) (*cluster.RegionSt
 	}
 
 	if wire.Count == 0 || len(wire.StorePeerCount) == 0 {
-		return nil, errors.New("GET /stats/region: pd counts no peers, but has Regions")
+		return nil, errors.New("GET /stats/region: PD reports Regions but no peers")
 	}
 
 	stats.Regions = wire.Count

@@ -144,7 +144,7 @@ func readKey(d *jsontext.Decoder, key *[]byte) error {
 	}
 
 	if text.Kind() != jsontext.KindString {
-		return errors.New("a key that is no string")
+		return errors.New("a key is not a string")
 	}
 
 	*key, err = hex.AppendDecode(nil, text[1:len(text)-1])
@@ -163,7 +163,7 @@ func (read elements) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	case token.Kind() == jsontext.KindNull:
 		return nil
 	case token.Kind() != jsontext.KindBeginArray:
-		return errors.New("no list")
+		return errors.New("not a list")
 	}
 
 	for d.PeekKind() != jsontext.KindEndArray {
@@ -202,9 +202,9 @@ func (a *response) readList(body io.Reader, counted func(int) error, read elemen
 	case err != nil:
 		return a.invalid("%w", err)
 	case list.Regions == nil:
-		return a.invalid("null in place of a list")
+		return a.invalid("null instead of a list")
 	case n != list.Count:
-		return a.invalid("count says %d Regions, the list has %d", list.Count, n)
+		return a.invalid("count is %d Regions, but the list has %d", list.Count, n)
 	case n == 0 && counted != nil:
 		return counted(0)
 	}

@@ -40,13 +40,13 @@ type RegionGapError struct {
 }
 
 func (e *RegionGapError) Error() string {
-	return fmt.Sprintf(`scan Regions: pd knows of no Region from key "%x" to "%x"`, e.Start, e.Before)
+	return fmt.Sprintf(`scan Regions: PD has no Region from key "%x" to "%x"`, e.Start, e.Before)
 }
 
 // Hint returns when to retry.
 func (e *RegionGapError) Hint() string {
-	return "after an unsafe recovery or a restore, PD knows all Regions within two minutes: " +
-		"run the command again then"
+	return "after an unsafe recovery or a restore, PD needs up to two minutes to load all Regions; " +
+		"then run the command again"
 }
 
 // Regions returns all Regions in the order of their keys. Pages are not one snapshot: if a Region
@@ -127,7 +127,7 @@ func findSuperseded(held, page []rawRegion) (int, error) {
 	for i := range held {
 		// A new PD leader can lack the last split or merge.
 		if r := &held[i]; r.ID == first.ID && r.Epoch.Version > first.Epoch.Version {
-			return -1, fmt.Errorf("scan Regions: pd has gone back to version %d of Region %d, after version %d",
+			return -1, fmt.Errorf("scan Regions: PD returned the older version %d of Region %d, after version %d",
 				first.Epoch.Version, r.ID, r.Epoch.Version)
 		}
 	}
@@ -229,7 +229,7 @@ func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]rawRegion, e
 		case r.ID == 0:
 			return errNoID
 		case len(r.EndKey) > 0 && bytes.Compare(r.EndKey, key) <= 0:
-			return fmt.Errorf("Region %d ends at key %X, before the key that was asked for", r.ID, r.EndKey)
+			return fmt.Errorf("Region %d ends at key %X, before the requested key", r.ID, r.EndKey)
 		}
 
 		r.text = bytes.TrimLeft(a.body[start:d.InputOffset()], ", \t\r\n")

@@ -101,8 +101,8 @@ func TestScanHandlesSplitsAndMergesBetweenPages(t *testing.T) {
 
 func TestScanWithInconsistentPages(t *testing.T) {
 	for region, want := range map[string]string{
-		`{"id":5,"end_key":"00"}`:           "before the key that was asked for",
-		`{"id":1009,"epoch":{"version":9}}`: "gone back to version 9 of Region 1009",
+		`{"id":5,"end_key":"00"}`:           "before the requested key",
+		`{"id":1009,"epoch":{"version":9}}`: "the older version 9 of Region 1009",
 	} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
 		pd.Inject(pdtest.Fault{
@@ -173,10 +173,10 @@ func TestBrokenRegionListIsAnError(t *testing.T) {
 		pd.Inject(fault)
 
 		_, err := collect(c.CountedRegionsOfStore(t.Context(), 4, 30))
-		wantError(t, err, "decode answer of GET")
+		wantError(t, err, "decode response of GET")
 
 		_, err = collect(c.RawRegions(t.Context(), 0))
-		wantError(t, err, "decode answer of GET")
+		wantError(t, err, "decode response of GET")
 	}
 }
 
@@ -242,7 +242,7 @@ func TestDecodeRegion(t *testing.T) {
 	checkEqual(t, append(list, one), []cluster.Region{want, want})
 
 	_, _, err = c.Region(t.Context(), 8)
-	wantError(t, err, "asked for Region 8, got Region 7")
+	wantError(t, err, "requested Region 8, got Region 7")
 }
 
 // BenchmarkPage decodes 1000 Regions. PD needs 2 ms of CPU time to print them.

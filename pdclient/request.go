@@ -258,7 +258,7 @@ type minRateBody struct {
 func (b *minRateBody) Read(p []byte) (int, error) {
 	start := time.Now()
 	late := time.AfterFunc(b.remaining, func() {
-		b.cancel(fmt.Errorf("too little arrived for %v", b.timeout))
+		b.cancel(fmt.Errorf("the response stalled for %v", b.timeout))
 	})
 	defer late.Stop()
 

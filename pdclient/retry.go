@@ -148,9 +148,9 @@ func (c *Client) write(ctx context.Context, method, path, body string, done func
 
 	switch made, unread := done(); {
 	case unread != nil:
-		return fmt.Errorf("%w; read again: %s", err, unread.Error())
+		return fmt.Errorf("%w; verify the change: %s", err, unread.Error())
 	case !made:
-		return fmt.Errorf("%w; read again: not done so far", err)
+		return fmt.Errorf("%w; the change has not taken effect yet", err)
 	}
 
 	return nil

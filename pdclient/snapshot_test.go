@@ -95,9 +95,9 @@ func TestSnapshotListsUnreadFields(t *testing.T) {
 
 func TestInvalidStoresAreAnError(t *testing.T) {
 	for body, want := range map[string]string{
-		`{"count":2,"stores":[{"store":{"id":1}}]}`: "count says 2 stores",
-		`{"count":1,"stores":[{"store":{}}]}`:       "a store without id",
-		`{"count":0}`:                               "no stores in it",
+		`{"count":2,"stores":[{"store":{"id":1}}]}`: "count is 2 stores",
+		`{"count":1,"stores":[{"store":{}}]}`:       "a store has no ID",
+		`{"count":0}`:                               "stores is missing",
 		`{"count":1,"stor`:                          "truncated JSON",
 	} {
 		pd, c := newPD(t, pdtest.V8_5, 1)

@@ -115,7 +115,7 @@ func (c *Client) checkStores(ctx context.Context, base string) error {
 	now := cluster.IndexStores(stores)
 	for _, s := range before {
 		if !s.Gone() && (now[s.ID] == nil || now[s.ID].Address != s.Address) {
-			return fmt.Errorf("use pd %s: %w: store %d is not at %s there, as pd %s said",
+			return fmt.Errorf("use PD %s: %w: store %d is not at %s there, although PD %s reported that",
 				base, ErrOtherCluster, s.ID, s.Address, at)
 		}
 	}
@@ -134,7 +134,7 @@ func storeTexts(a *response) ([]jsontext.Value, error) {
 	}
 
 	if list.Count != len(list.Stores) {
-		return nil, a.invalid("count says %d stores, the list has %d", list.Count, len(list.Stores))
+		return nil, a.invalid("count is %d stores, but the list has %d", list.Count, len(list.Stores))
 	}
 
 	return list.Stores, nil
@@ -181,7 +181,7 @@ func decodeStore(text []byte) (cluster.Store, error) {
 
 	err := json.Unmarshal(text, &struct{ Store, Status *wireStore }{&w, &w}, pdJSON)
 	if err == nil && w.ID == 0 {
-		err = errors.New("a store without id")
+		err = errors.New("a store has no ID")
 	}
 
 	s := w.Store
@@ -272,7 +272,7 @@ func (c *Client) store(ctx context.Context, id cluster.StoreID) (s cluster.Store
 	}
 
 	if s.ID != id {
-		return s, nil, a.invalid("asked for store %d, got store %d", id, s.ID)
+		return s, nil, a.invalid("requested store %d, got store %d", id, s.ID)
 	}
 
 	return s, bytes.TrimSpace(a.body), nil
@@ -307,7 +307,7 @@ func (c *Client) DeleteStore(ctx context.Context, id cluster.StoreID) error {
 		}
 	}
 
-	return fmt.Errorf("set store %d Offline: pd accepts it, and sets the store Up again each time", id)
+	return fmt.Errorf("set store %d Offline: PD accepts the request, but sets the store Up again each time", id)
 }
 
 // ForceDeleteStore marks a store as physically destroyed. This cannot be undone.

@@ -151,7 +151,7 @@ func (p *DeletionPlan) classifyDirs(id string, dirs []Directory) {
 
 		for j, inner := range dirs {
 			if reasons[j] != "" && isWithin(path.Clean(inner.Path), dir.Path) {
-				reason = cmp.Or(reason, "it contains "+displayPath(inner.Path)+", which is still used")
+				reason = cmp.Or(reason, "it contains "+displayPath(inner.Path)+", which is still in use")
 			}
 		}
 
@@ -272,19 +272,19 @@ func unsafePathReason(p string) string {
 	case !path.IsAbs(p):
 		return "it is not an absolute path"
 	case hasInvisible(p):
-		return "its name has characters that cannot be seen"
+		return "its name contains invisible characters"
 	case path.Clean(p) != p, slices.ContainsFunc(parts, isOdd):
-		return "its name is ambiguous: it has '~', '..', an extra slash, or a blank at an end"
+		return "its name is ambiguous: it contains '~', '..', an extra slash, or a leading or trailing space"
 	case len(parts) == 1:
-		return "it stands at the root, where only whole file systems and system directories do"
+		return "it is a top-level directory, which may be a whole file system or a system directory"
 	case systemTree.MatchString(top), top == "usr" && parts[1] != "local":
-		return "it belongs to the system"
+		return "it is a system directory"
 	case (top == "usr" || top == "var") && !productName.MatchString(p):
-		return "nothing in its name says that it is not another program's"
+		return "its name does not rule out that it belongs to another program"
 	case top == "home" && len(parts) == 2:
 		return "it is a home directory"
 	case top == "home" && strings.HasPrefix(parts[2], "."), strings.HasPrefix(p, "/root/."):
-		return "it holds keys and settings of a user"
+		return "it holds a user's keys and settings"
 	}
 
 	return ""
@@ -307,9 +307,9 @@ func (h *protectedDir) overlapReason(p string) string {
 	case h.Why == globalDir:
 		return ""
 	case isWithin(p, dir):
-		how = "lies in"
+		how = "is inside"
 	case at != nil && (isWithin(p, dir[:at[0]]) || isWithin(dir[:at[0]], p)):
-		how = "can overlap with"
+		how = "may overlap with"
 	default:
 		return ""
 	}

@@ -79,8 +79,8 @@ func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, 
 	}
 
 	if in.at.inBrackets {
-		return nil, refuse("is in a list in brackets ("+in.at.section+"), which ebb does not edit",
-			`write each instance on lines of its own that begin with "- host:"`)
+		return nil, refuse("is in an inline list ("+in.at.section+"), which ebb does not edit",
+			`write each instance as a block that starts with "- host:"`)
 	}
 
 	lines := strings.SplitAfter(strings.TrimSuffix(string(data), "\n")+"\n", "\n")
@@ -89,17 +89,17 @@ func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, 
 	want, sections := t.decodeGeneric(data)
 	list, _ := sections[in.at.section].([]any)
 	if in.at.index >= len(list) {
-		return nil, refuse("is in a file that ebb cannot edit", "edit the entry by hand")
+		return nil, refuse("is in a file that ebb cannot edit", "edit the entry manually")
 	}
 
-	advice := "take the entry out by hand"
+	advice := "remove the entry manually"
 
 	if offline == nil {
 		lines = slices.Delete(lines, head, end)
 		sections[in.at.section] = slices.Delete(list, in.at.index, in.at.index+1)
 	} else {
 		mark := fmt.Sprint("offline: ", *offline)
-		advice = fmt.Sprintf("write %q into the entry by hand", mark)
+		advice = fmt.Sprintf("add %q to the entry manually", mark)
 		lines = slices.Replace(lines, dash, end, applyMark(strings.Join(lines[dash:end], ""), mark))
 
 		if entry, ok := list[in.at.index].(map[string]any); ok {

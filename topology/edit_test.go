@@ -196,7 +196,7 @@ func TestEditRefused(t *testing.T) {
 	const others = "t.yaml:2: a:20160 cannot be edited without changing other entries"
 
 	for text, want := range map[string]string{
-		"tikv_servers: [\n  {host: a},\n  {host: b}]\n":                                           "t.yaml:2: a:20160 is in a list in brackets",
+		"tikv_servers: [\n  {host: a},\n  {host: b}]\n":                                           "t.yaml:2: a:20160 is in an inline list",
 		"tikv_servers:\n- &kv\n  host: a\n- <<: *kv\n  host: b\n":                                 others,
 		"x_servers: &all\n- host: a\ntikv_servers: *all\n":                                        others,
 		"tikv_servers:\n- host: a\n- host: A\n":                                                   "has this address on line 2 and on line 3",

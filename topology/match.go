@@ -166,7 +166,7 @@ func Successor(stores []cluster.Store, old *cluster.Store) (successor *cluster.S
 // ErrNode is returned, wrapped, for a name that does not identify one store.
 var ErrNode = errors.New("find node")
 
-const noSuchNode = "no such tiup id, store address or store id"
+const noSuchNode = "no such tiup ID, store address or store ID"
 
 func nodeError(name, why, advice string) error {
 	return &FixableError{fmt.Errorf("%w %q: %s", ErrNode, name, why), advice}
@@ -363,5 +363,5 @@ func disambiguate(address string, found []Node) ([]Node, error) {
 	}
 
 	return nil, nodeError(address, "it may be "+strings.Join(list, " or "),
-		"give the store id instead of the address")
+		"specify the store ID instead of the address")
 }

@@ -18,7 +18,7 @@ import (
 // Jobs prints each job with a table of its stores. flags name the cluster in advice.
 func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
 	if len(jobs) == 0 {
-		o.Line(ui.Green, "No job is unfinished.")
+		o.Line(ui.Green, "No unfinished jobs.")
 	}
 
 	for i, j := range jobs {
@@ -37,7 +37,7 @@ func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		if j.State == reconcile.JobInterrupted || j.State == reconcile.JobStopped {
-			o.Hang("", advice.New("To continue: %v", j.ResumeCommand(flags)).Line())
+			o.Hang("", advice.New("To resume: %v", j.ResumeCommand(flags)).Line())
 		}
 	}
 }

@@ -24,23 +24,23 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		"until the "+are+" Tombstone:",
 		"ebb cancel-offline"+storeArgs(plan))
 
-	text := "The scale-in is running already."
+	text := "The scale-in is already running."
 	if slices.ContainsFunc(pending, isOfflineStep) {
-		text = "PD moves the Regions to other stores."
+		text = "PD will migrate the Regions to other stores."
 	}
 
 	for _, s := range pending {
 		switch s.Kind {
 		case change.StepEvictLeader:
-			text += fmt.Sprintf(" Leaders leave store %d first (evict-leader).", s.StoreID)
+			text += fmt.Sprintf(" Leaders will leave store %d first (evict-leader).", s.StoreID)
 
 		case change.StepMarkOffline:
-			text += " The topology marks " + humanize.CountWithNoun(len(s.Nodes), "node") + " as offline."
+			text += " ebb will mark " + humanize.CountWithNoun(len(s.Nodes), "node") + " as offline in the topology."
 		}
 	}
 
 	o.Blank()
-	o.Hang("", text+" "+cmp.Or(plan.View.FollowUp, "Nothing is stopped or deleted."))
+	o.Hang("", text+" "+cmp.Or(plan.View.FollowUp, "Nothing will be stopped or deleted."))
 }
 
 // printFact prints one sentence per line, with a label before the first.
@@ -71,7 +71,7 @@ func printOutlook(
 
 	if view.SequentialStores > 1 && ahead.AtLeast > 0 && ahead.CountBlocked(0) == 0 {
 		inTurns := ahead.AtLeast * time.Duration(view.SequentialStores)
-		printFact(o, "", "that is for all at once; one by one up to "+formatEstimate(inTurns))
+		printFact(o, "", "if concurrent; one by one, up to "+formatEstimate(inTurns))
 	}
 
 	if view.Speed != "" {
@@ -104,25 +104,25 @@ func printOutlook(
 // describeDuration returns the estimated duration of a scale-in and its basis. It adds the estimate with
 // --tune if that is much shorter.
 func describeDuration(o *placement.Forecast, tuned bool) []string {
-	const until = " until the cause above is gone"
+	const until = " until the problem above is fixed"
 
 	own := placement.EstimateOf(o.AtLeast, o.Slowest)
 
 	switch stay := o.CountBlocked(0); {
 	case o.Regions == 0:
-		return []string{"no Region has to move"}
+		return []string{"no Regions to migrate"}
 
 	case stay == o.Regions:
-		return []string{"never ends: no Region can leave" + until}
+		return []string{"blocked: no Region can migrate" + until}
 
 	case stay > 0:
-		return []string{fmt.Sprintf("never ends: %d of %d Regions stay"+until, stay, o.Regions)}
+		return []string{fmt.Sprintf("blocked: %d of %d Regions cannot migrate"+until, stay, o.Regions)}
 
 	case o.UnknownTimeReason != "":
-		return []string{"not known: " + o.UnknownTimeReason}
+		return []string{"unknown: " + o.UnknownTimeReason}
 
 	case own == nil:
-		return []string{"as long as disks and networks need; no store limit slows it down"}
+		return []string{"depends on disks and network; no store limit slows it down"}
 	}
 
 	best := tune.BestCaseDuration(own.TimeLeft, o.AtBest)
@@ -161,9 +161,9 @@ func describeFaultTolerance(o *placement.Forecast, engines map[cluster.Engine]bo
 		if n := e.After.Count; n == 0 {
 			safe = append(safe, e.Of)
 		} else if n <= e.Today.Count {
-			stop := humanize.PluralWord(n, "Region stops", "Regions stop")
+			regions := humanize.PluralWord(n, "Region", "Regions")
 			sentences = append(sentences,
-				fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n, stop))
+				fmt.Sprintf("losing one %s would make up to %d migrated %s unavailable (unchanged)", e.Of, n, regions))
 		}
 	}
 
@@ -172,18 +172,18 @@ func describeFaultTolerance(o *placement.Forecast, engines map[cluster.Engine]bo
 		sentences = nil
 
 	case len(o.Exposed) == 0:
-		sentences = []string{"if the only host fails, all Regions stop"}
+		sentences = []string{"losing the only host would make all Regions unavailable"}
 
 	case safe != nil:
 		sentences = slices.Insert(sentences, 0,
-			"moved Regions survive the loss of any one "+strings.Join(safe, " or "))
+			"migrated Regions will survive the loss of any one "+strings.Join(safe, " or "))
 	}
 
 	if now, after := o.TiFlash(); now == 1 && after == 1 {
-		sentences = append(sentences, "queries on TiFlash stop if its only store fails, as today")
+		sentences = append(sentences, "losing the only TiFlash store would make TiFlash unavailable (unchanged)")
 	} else if after > 1 && engines[cluster.TiFlash] {
 		sentences = append(sentences,
-			"only tables with 2 or more TiFlash replicas survive the loss of a TiFlash store, as today")
+			"only tables with 2 or more TiFlash replicas will survive the loss of a TiFlash store (unchanged)")
 	}
 
 	return sentences

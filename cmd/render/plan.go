@@ -153,7 +153,7 @@ func printVerdict(
 
 	case warnings != nil:
 		o.Line(ui.Bold, title)
-		o.Line(ui.Yellow, "Possible, with "+humanize.CountWithNoun(len(warnings), "warning")+"; "+checks+".")
+		o.Line(ui.Yellow, "Allowed with "+humanize.CountWithNoun(len(warnings), "warning")+"; "+checks+".")
 
 	case passed == nil:
 		o.Line(ui.Bold, title)
@@ -193,7 +193,7 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 
 	head := "Cannot "
 	if against[0].Result == finding.Unknown {
-		head = "Cannot tell whether to "
+		head = "Cannot verify that it is safe to "
 	}
 
 	reason := against[0].Summary
@@ -237,7 +237,7 @@ func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		}
 
 		if len(steps) > most {
-			o.Printf("    and %d more like it\n", len(steps)-most)
+			o.Printf("    and %d more similar steps\n", len(steps)-most)
 		}
 	}
 

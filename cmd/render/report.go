@@ -16,7 +16,7 @@ import (
 
 var outcomeLabels = map[string]string{
 	report.ScalingIn:         "scaling in",
-	report.Unseen:            "last seen leaving",
+	report.Unseen:            "last seen Offline",
 	"tombstone":              "Tombstone",
 	"gone":                   "removed from PD",
 	"tombstone-with-regions": "Tombstone too early",
@@ -36,17 +36,17 @@ func reportRow(s *report.ScaleIn) []ui.Cell {
 
 	writes := ""
 	if n := len(latencies); n > 0 {
-		writes = fmt.Sprintf("%s, at most %s", latencies[n/2], latencies[n-1])
+		writes = fmt.Sprintf("%s, max %s", latencies[n/2], latencies[n-1])
 	}
 
 	return []ui.Cell{
 		ui.Number("Store", 0, s.StoreID.String()),
 		ui.Text("Address", 3, s.Address),
 		ui.Text("Outcome", 0, outcomeLabels[s.Outcome]),
-		ui.Text("Began (UTC)", 1, formatReportTime(s.Began)),
-		ui.Number("Took", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Began))),
-		ui.Number("Moved", 0, humanize.Count(s.Moved())),
-		ui.Number("Writes took", 2, writes),
+		ui.Text("Started (UTC)", 1, formatReportTime(s.Began)),
+		ui.Number("Duration", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Began))),
+		ui.Number("Migrated", 0, humanize.Count(s.Moved())),
+		ui.Number("Write latency", 2, writes),
 	}
 }
 
@@ -58,7 +58,7 @@ func formatReportTime(at time.Time) string {
 // describeStalls returns one line for each period in which no Region moved.
 func describeStalls(s *report.ScaleIn) (lines []string) {
 	for _, stall := range s.Stalls {
-		text := fmt.Sprintf("%s  store %d: %s did not move for %s",
+		text := fmt.Sprintf("%s  store %d: %s stalled for %s",
 			formatReportTime(stall.From),
 			s.StoreID,
 			humanize.CountWithNoun(stall.Regions, "Region"),
@@ -117,7 +117,7 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 		"To":       formatReportTime(to),
 		"Charts": []chart{
 			newChart("Regions on each store", scaleIns, to, regions),
-			newChart("Time of a write on the slowest store, in ms", scaleIns, to, latency),
+			newChart("Write latency of the slowest store (ms)", scaleIns, to, latency),
 		},
 	})
 }

@@ -38,8 +38,8 @@ func TestPageIsSelfContained(t *testing.T) {
 	for _, want := range []string{
 		PageMark,
 		"default-src 'none'",
-		"5 Regions did not move for 10s. D03: ",
-		"2ms, at most 3ms",
+		"5 Regions stalled for 10s. D03: ",
+		"2ms, max 3ms",
 		`d="M0.00 0.00h0L10.00 50.00L20.00 50.00M100.00 50.00h0"`,
 	} {
 		if !strings.Contains(page.String(), want) {

@@ -104,7 +104,7 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 		ui.Number("Leaders", 6, humanize.Count(s.Leaders)),
 		ui.Number("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
 		ui.Text("Progress", 1, progressBar(progress.MovedShare(&s))),
-		ui.Number("Moved", 0, moved),
+		ui.Number("Migrated", 0, moved),
 		ui.Number("Rate", 2, speed),
 		ui.Text("Note", 0, note).WithStyle(style).Optional(),
 	}
@@ -148,7 +148,7 @@ func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 		return humanize.Count(*s.Stuck) + " stuck", ui.Yellow
 
 	case s.IsStalled():
-		return "standing still", ui.Yellow
+		return "stalled", ui.Yellow
 
 	case s.Movement.State == diagnose.NoProgress && s.Movement.For >= diagnose.MinPause:
 		return "no progress for " + humanize.FormatDuration(s.Movement.For), ""
@@ -169,13 +169,13 @@ func StoreLine(s *progress.StoreWatch) string {
 		humanize.FormatMiB(s.RegionSizeMiB))
 
 	if done := progress.MovedShare(s); done > 0 {
-		line += ", " + ui.FormatShare(done) + " moved"
+		line += ", " + ui.FormatShare(done) + " migrated"
 	}
 
 	if note, _ := watchNote(s); note != "" {
 		line += ", " + note
 	} else if s.Movement.TimeLeft > 0 {
-		line += ", " + humanize.FormatEstimate(s.Movement.TimeLeft) + " to go"
+		line += ", " + humanize.FormatEstimate(s.Movement.TimeLeft) + " remaining"
 	}
 
 	return line

@@ -15,9 +15,9 @@ import (
 func Write(path string, ev *diagnose.Evidence) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
-		return failure.InvalidInput.Wrap(err, "name a file that does not exist yet")
+		return failure.InvalidInput.Wrap(err, "specify a file that does not exist yet")
 	} else if err != nil {
-		return failure.InvalidInput.Wrap(err, "name a file in a directory that you can write to")
+		return failure.InvalidInput.Wrap(err, "specify a file in a writable directory")
 	}
 
 	if err := errors.Join(diagnose.Export(f, ev), f.Close()); err != nil {
@@ -33,7 +33,7 @@ func Read(path string) (*diagnose.Evidence, error) {
 	if err != nil {
 		return nil, failure.InvalidInput.Wrap(
 			fmt.Errorf("read bundle %s: %w", path, err),
-			"write one with ebb diagnose --bundle FILE",
+			"create one with ebb diagnose --bundle FILE",
 		)
 	}
 

@@ -35,7 +35,7 @@ func (e *RefusedError) Error() string {
 		text += ": " + e.Findings[0].Summary
 	}
 
-	return fmt.Sprintf("%s: cannot tell: could not check %s", e.Command, text)
+	return fmt.Sprintf("%s: inconclusive: could not check %s", e.Command, text)
 }
 
 // IsInconclusive reports whether no check has failed, but at least one was inconclusive.
@@ -88,7 +88,7 @@ func (e *RefusedError) Hint() string {
 		return fixes[0]
 	}
 
-	return fmt.Sprintf("each of the %d checks says how to fix it", len(fixes))
+	return fmt.Sprintf("see the %d failed checks above", len(fixes))
 }
 
 // PartialError reports that a plan was only partly applied.
@@ -114,11 +114,11 @@ func (e *PartialError) Error() string {
 		}
 	}
 
-	text := fmt.Sprintf("%s: %d of %s made", e.Command, done, humanize.Plural(all, "step"))
+	text := fmt.Sprintf("%s: %d of %s completed", e.Command, done, humanize.Plural(all, "step"))
 	for _, rest := range []struct {
 		count int
 		label string
-	}{{partly, "in part"}, {unknown, "with an unknown outcome"}, {all - done - partly - unknown, "left"}} {
+	}{{partly, "partly applied"}, {unknown, "with an unknown outcome"}, {all - done - partly - unknown, "remaining"}} {
 		if rest.count > 0 {
 			text += fmt.Sprintf(", %d %s", rest.count, rest.label)
 		}
@@ -140,7 +140,7 @@ func (e *PartialError) Hint() string {
 		return persistent.Hint()
 	}
 
-	return "run the same command again: what is done is skipped, the rest continues"
+	return "to resume, run the same command again; completed steps are skipped"
 }
 
 // PersistentError is the failure of a step that will fail again until the operator acts.
@@ -169,5 +169,5 @@ func (e *ClusterChangedError) Error() string {
 
 // Hint returns how to get a new plan.
 func (e *ClusterChangedError) Hint() string {
-	return "run the command again for a new plan"
+	return "run the command again to create a new plan"
 }

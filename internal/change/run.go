@@ -150,7 +150,7 @@ func canStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome)
 	case ctx.Err() != nil:
 		o.Result, o.Err = NotTried, ctx.Err()
 	default:
-		o.Result, o.Err = Failed, &StopError{fmt.Errorf("%s: not begun: %w", s.Text, err)}
+		o.Result, o.Err = Failed, &StopError{fmt.Errorf("%s: not started: %w", s.Text, err)}
 	}
 
 	return err == nil

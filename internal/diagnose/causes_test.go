@@ -44,7 +44,7 @@ var examples = []example{
 	given("D15 it leads many", `note 0: .* still leads 40 of its 40 Regions`, ledFromLeaver),
 	given("D15 under evict-leader", `ok`, ledFromLeaver, evicted(5)),
 	given("D15 overloaded", `warning 0: .* overloaded, .* --evict-leader$`, region(1, 5, 2), slow(5, 95, time.Second)),
-	given("D22 with a peer", `problem 0: PD calls store 8 .* but 1 Region still has a peer`, tombstone,
+	given("D22 with a peer", `problem 0: PD reports store 8 .* but 1 Region still has a peer`, tombstone,
 		region(8, 1, 2)),
 	given("D22 empty", `ok`, tombstone),
 	given("D23 it runs", `problem 0: store 2 is running on h2, but PD`, silent(hour, 2),

@@ -186,7 +186,7 @@ func haltReason(w *progress.StoreWatch) error {
 	switch {
 	case w.Phase == progress.PhaseCameBack:
 		err := fmt.Errorf("%s is %s again: its scale-in was cancelled", cluster.StoreName(w.ID, w.Address), w.State)
-		return failure.Cancelled.Wrap(err, advice.New("%v says who cancelled it", advice.Audit.On("")).Line())
+		return failure.Cancelled.Wrap(err, advice.New("%v shows who cancelled it", advice.Audit.On("")).Line())
 
 	case w.Phase != progress.PhaseEarlyTombstone:
 		return nil
@@ -196,7 +196,7 @@ func haltReason(w *progress.StoreWatch) error {
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
 
 		return failure.Refused.Wrap(err,
-			advice.New("keep its data; %v says what to do with each peer", advice.Orphans.On("")).Line())
+			advice.New("keep its data; %v shows what to do with each peer", advice.Orphans.On("")).Line())
 	}
 
 	err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))
@@ -230,8 +230,8 @@ func (m *Monitor) checkLeaderIsStable(ctx context.Context, sess *session.Session
 		return nil
 	}
 
-	return failure.Unreachable.New("its leader changes again and again",
-		advice.New("find out why with: %v", advice.PDHealth.On(sess.Flags)).Line())
+	return failure.Unreachable.New("the PD leader keeps changing",
+		advice.New("to find the cause: %v", advice.PDHealth.On(sess.Flags)).Line())
 }
 
 const (

@@ -129,7 +129,7 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 // warn reports a failure. It must not become the result of the task, which says whether stores are held.
 func (t *Throttler) warn(ctx context.Context, p *reconcile.Pass, err error) {
 	if first, _, _ := strings.Cut(err.Error(), "\n"); ctx.Err() == nil && (t.record == nil || t.isActive) {
-		p.WarnOnce("could not update the lowered store limits: " + first + "; ebb tries again")
+		p.WarnOnce("could not update the lowered store limits: " + first + "; retrying")
 	}
 }
 
@@ -189,7 +189,7 @@ func (t *Throttler) expirePermanentLimits(ctx context.Context, p *reconcile.Pass
 		return nil
 	}
 
-	p.WarnOnce("ebb cannot check whether Regions need a repair, so it lifts the store limits that it has lowered")
+	p.WarnOnce("ebb could not check whether Regions need repair, so it is restoring the store limits that it lowered")
 
 	return NewWriter(p.Session).Lift(ctx, permanent)
 }
@@ -246,7 +246,7 @@ func (t *Throttler) cordon(p *reconcile.Pass) throttle.Cordon {
 	for _, w := range t.monitor.watch.Leaving() {
 		if w.IsStalled() && len(queued)+len(spec.To) > 0 && !slices.Contains(t.uncordoned, w.ID) {
 			t.uncordoned = append(t.uncordoned, w.ID)
-			p.Reportf("store %d has stalled, so every store may receive its Regions", w.ID)
+			p.Reportf("store %d has stalled, so any store may now receive its Regions", w.ID)
 		}
 	}
 
@@ -326,10 +326,10 @@ func (t *Throttler) reportRepair(p *reconcile.Pass, repair string, hasLimits boo
 	switch {
 	case repair != "" && t.repair == "" && hasLimits:
 		t.repair = repair
-		p.Session.Env.Warnf("%s, so ebb lifts every store limit that it has lowered: repairs come first", repair)
+		p.Session.Env.Warnf("%s, so ebb is restoring all lowered store limits to allow repairs", repair)
 	case repair == "" && t.repair != "":
 		t.repair = ""
-		p.Reportf("no Region needs a repair any more")
+		p.Reportf("no Region needs repair anymore")
 	}
 }
 
@@ -356,7 +356,7 @@ func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []
 
 	plan.Add(change.Step{
 		Kind:         StepThrottle,
-		Text:         fmt.Sprintf("lower %d store limits, and lift %d", len(lower), len(lift)),
+		Text:         fmt.Sprintf("lower %d store limits and restore %d", len(lower), len(lift)),
 		ReleasesLock: true,
 		Do: func(ctx context.Context) (string, error) {
 			err := errors.Join(w.Lift(ctx, lift), w.Lower(ctx, lower))
@@ -407,20 +407,20 @@ func (t *Throttler) Release(ctx context.Context, p *reconcile.Pass) error {
 		}
 	})
 	if err != nil { // PD can still restore its limits
-		return errors.Join(fmt.Errorf("record the end of the lowered store limits: %w", err), w.Lift(ctx, lists.Where(t.record.Lowered, isOwn)))
+		return errors.Join(fmt.Errorf("update the record of the lowered store limits: %w", err), w.Lift(ctx, lists.Where(t.record.Lowered, isOwn)))
 	}
 
 	if len(extend) > 0 {
 		until := throttle.FormatTime(extend[0].Until, w.Now)
 		if w.Permanent {
-			until = "ebb unpause is run"
+			until = "you run ebb unpause"
 		}
 
 		p.Session.Env.Warnf("the pause continues without ebb, and can delay repairs until %s", until)
 	}
 
 	if slices.ContainsFunc(lift, func(l throttle.Limit) bool { return l.Cause != throttle.Cordoned && !slices.Contains(left, l.Store) }) {
-		p.Session.Env.Warnf("without ebb, PD migrates the Regions outside the window and at its own speed")
+		p.Session.Env.Warnf("without ebb, PD will migrate the Regions at its default speed, even outside the window")
 	}
 
 	return errors.Join(w.Lift(ctx, lift), w.Lower(ctx, extend))

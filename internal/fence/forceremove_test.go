@@ -117,7 +117,7 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 	runCases(t, accepted, (*fencing).forceRemove, []testCase{
 		{"it is taken", func(*fencing) {}, done, forced, ""},
 		{"it is not taken", func(f *fencing) { f.Site.Request.Risks = nil }, refused, "", "it can still be running"},
-		{"it is not there", func(f *fencing) { f.LoginErr = nil }, refused, "", "leave it out"},
+		{"it is not there", func(f *fencing) { f.LoginErr = nil }, refused, "", "remove the flag"},
 		{"an empty name takes no other", func(f *fencing) {
 			f.Site.Request.Risks, f.Regions[0] = append(f.Site.Request.Risks, ""), clustertest.Region(1, 1, 4)
 		}, refused, "", "no majority"},

@@ -22,8 +22,8 @@ func (inv *Inventory) describeConditions() (notes []string) {
 	})
 
 	if len(silent) > 1 {
-		notes = append(notes, humanize.Count(len(silent))+" TiKV stores are silent: "+
-			"Regions with replicas on several of them can be unavailable")
+		notes = append(notes, humanize.Count(len(silent))+" TiKV stores send no heartbeats: "+
+			"Regions with replicas on several of them may be unavailable")
 	}
 
 	findings := diagnose.Check(inv.Snapshot, inv.Flags,
@@ -71,9 +71,9 @@ func (inv *Inventory) describeProgress() string {
 	all := progress.Total(inv.Leaving)
 
 	// The total is known only if ebb recorded the initial Region count.
-	how := humanize.CountWithNoun(all.Regions, "Region") + " left"
+	how := humanize.CountWithNoun(all.Regions, "Region") + " remaining"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, "Region") + " moved"
+		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, "Region") + " migrated"
 	}
 
 	verb := "watch"
@@ -108,7 +108,7 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 
 	switch {
 	case n.Ambiguous():
-		return "PD has several stores at one address: NODES. Name them by id"
+		return "PD has several stores at one address: NODES. Specify them by store ID"
 
 	case s == nil && marked && byTiup:
 		return "marked offline in the topology, but not in PD: NODES. This makes tiup cluster prune fail"
@@ -129,14 +129,14 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.Flags).String()
 
 	case in != nil && s.Gone():
-		return "Tombstone: NODES. Delete data and services: " + advice.Prune.On(inv.Flags).String()
+		return "Tombstone: NODES. To delete their data and services: " + advice.Prune.On(inv.Flags).String()
 
 	case in != nil && s.Leaving() && !marked && byTiup:
-		return "Offline in PD, but not marked offline in the topology: NODES. ebb scale-in marks it"
+		return "Offline in PD, but not marked offline in the topology: NODES. Run ebb scale-in to add the mark"
 
 	case marked && !s.Leaving():
 		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
-			"Delete the mark: ebb cancel-offline " + inv.Flags + " -N " + n.Name()
+			"To remove the mark: ebb cancel-offline " + inv.Flags + " -N " + n.Name()
 
 	case in != nil || inv.Topology == nil:
 
@@ -144,10 +144,10 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 		return "in PD, but not in the topology: NODES"
 
 	case removed:
-		return "removed, and nothing is left to do: NODES. PD lists such stores as Tombstone for 30 days"
+		return "removed, no action needed: NODES. PD lists such stores as Tombstone for 30 days"
 
 	case topology.Successor(inv.Snapshot.Stores, s) == nil:
-		return "Tombstone in PD, but not in the topology: NODES. Clean its host: " + advice.Prune.On(inv.Flags).String()
+		return "Tombstone in PD, but not in the topology: NODES. To clean up the host: " + advice.Prune.On(inv.Flags).String()
 	}
 
 	return ""

@@ -17,7 +17,7 @@ import (
 const keyPrefix = state.Prefix + "job/"
 
 // ErrNotFound is returned, wrapped, for a job that PD does not have.
-var ErrNotFound = errors.New("PD does not have it")
+var ErrNotFound = errors.New("not found in PD")
 
 // Storage keeps the jobs of one cluster. It is safe for concurrent use, also by several processes.
 type Storage struct {
@@ -99,7 +99,7 @@ func (s Storage) get(ctx context.Context, id string) (*Job, []byte, error) {
 func (s Storage) Create(ctx context.Context, j *Job) error {
 	stored, err := s.swap(ctx, j, nil)
 	if err == nil && !stored {
-		return fmt.Errorf("create job %s: it exists already", j.ID)
+		return fmt.Errorf("create job %s: it already exists", j.ID)
 	}
 
 	return err
@@ -202,11 +202,11 @@ func (j *Job) validate() error {
 	for i := range j.Spec.Stores {
 		store := &j.Spec.Stores[i]
 		if j.Spec.Store(store.ID, store.Node) != store {
-			return fmt.Errorf("entry %d of the stores has no ID and no node, or repeats one", i+1)
+			return fmt.Errorf("store entry %d is a duplicate or has neither an ID nor a node", i+1)
 		}
 
 		if err := store.validate(); err != nil {
-			return fmt.Errorf("entry %d of the stores: %w", i+1, err)
+			return fmt.Errorf("store entry %d: %w", i+1, err)
 		}
 	}
 

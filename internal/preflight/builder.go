@@ -100,15 +100,15 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 	changed := func(format string, args ...any) { changes = append(changes, fmt.Sprintf(format, args...)) }
 
 	if snap.Members.ClusterID != p.Plan.ClusterID {
-		changed("cluster id is %d, was %d", snap.Members.ClusterID, p.Plan.ClusterID)
+		changed("cluster ID is %d, was %d", snap.Members.ClusterID, p.Plan.ClusterID)
 	}
 
 	for _, s := range p.Plan.Stores {
 		switch now := snap.Store(s.ID); {
 		case now == nil:
-			changed("%s is unknown to PD now", s.Name())
+			changed("%s is no longer in PD", s.Name())
 		case now.Address != s.Address:
-			changed("store %d has address %s, had %s", s.ID, now.Address, s.Address)
+			changed("store %d has address %s, was %s", s.ID, now.Address, s.Address)
 		case p.Plan.Command == change.OpScaleIn && s.State == cluster.Offline && now.Gone(): // the expected transition
 		case now.State != s.State:
 			changed("%s is %s, was %s", s.Name(), now.State, s.State)
@@ -119,9 +119,9 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 
 	for _, id := range p.Plan.RemainingStores {
 		if s := snap.Store(id); s == nil {
-			changed("store %d, which the plan needs, is unknown to PD now", id)
+			changed("store %d, which the plan needs, is no longer in PD", id)
 		} else if s.State != cluster.Up {
-			changed("%s is %s now, but the plan needs it Up", s, s.StateName)
+			changed("%s is now %s, but the plan needs it Up", s, s.StateName)
 		}
 	}
 

@@ -33,7 +33,7 @@ func (p *Builder) CheckPD() finding.Finding {
 	case p.Snap.Members == nil:
 		return p.Unreadable(f.Name, cluster.FieldMembers, "the PD members")
 	case !HasPDLeader(p.Snap):
-		f.Summary, f.Next = "PD has no leader", advice.Text("wait for an election; look at the PD members that are down")
+		f.Summary, f.Next = "PD has no leader", advice.Text("wait for an election, and check the PD members that are down")
 		return f
 	case p.Snap.Unread[cluster.FieldHealth] != nil:
 		return p.Unreadable(f.Name, cluster.FieldHealth, "the health of the PD members")
@@ -50,7 +50,7 @@ func (p *Builder) CheckPD() finding.Finding {
 
 	total := len(p.Snap.Health)
 	healthy := total - len(f.Evidence)
-	f.Summary = fmt.Sprintf("%d of %d PD members answer, leader %s",
+	f.Summary = fmt.Sprintf("%d of %d PD members respond, leader %s",
 		healthy, total, p.Snap.Members.Leader.Name)
 
 	switch {
@@ -132,8 +132,8 @@ func AcceptRisks(findings []finding.Finding, risks []string) (unused []finding.F
 			unused = append(unused, finding.Finding{
 				Name:    "accept-risk",
 				Result:  finding.Problem,
-				Next:    advice.Text("leave it out"),
-				Summary: fmt.Sprintf("--accept-risk=%s was given, but no check names that risk", risk),
+				Next:    advice.Text("remove the flag"),
+				Summary: fmt.Sprintf("--accept-risk=%s was given, but no check reports that risk", risk),
 			})
 		}
 	}

@@ -28,7 +28,7 @@ func (p *Builder) AddRemediation(report *diagnose.Report) {
 			StoreID: m.From,
 			Regions: []cluster.RegionID{m.Region},
 			Undo:    change.NoUndo,
-			Text: fmt.Sprintf("move Region %d from store %d to store %d; PD then goes on by itself",
+			Text: fmt.Sprintf("move Region %d from store %d to store %d; PD will then continue automatically",
 				m.Region, m.From, m.To),
 			Do: func(ctx context.Context) (string, error) {
 				return "", operators.PeerMove{Region: m.Region, From: m.From, To: m.To}.Create(ctx, p.Request.PD)
@@ -46,8 +46,8 @@ func (p *Builder) AddOperatorCancellations(futile []diagnose.FutileOperators) {
 			StoreID: f.Store,
 			Regions: f.Regions,
 			Undo:    change.NoUndo,
-			Text: fmt.Sprintf("cancel %s for store %d and cannot finish; PD creates new ones",
-				humanize.PluralWithVerb(len(f.Regions), "operator", "that waits", "that wait"), f.Store),
+			Text: fmt.Sprintf("cancel %s for store %d and cannot finish; PD will create new ones",
+				humanize.PluralWithVerb(len(f.Regions), "operator", "that is waiting", "that are waiting"), f.Store),
 			Do: func(ctx context.Context) (string, error) {
 				return "", operators.CancelAll(ctx, p.Request.PD, f.Regions)
 			},

@@ -265,9 +265,9 @@ func (s *StoreWatch) describeTransition(before *StoreWatch) (kind, text string) 
 	case !before.seen:
 		return "watching", ""
 	case s.NoHeartbeat && !before.NoHeartbeat:
-		return "state", "is " + s.State + " now, and PD receives no heartbeat from it"
+		return "state", "is now " + s.State + ", and PD receives no heartbeats from it"
 	case s.State != before.State, s.NoHeartbeat != before.NoHeartbeat:
-		return "state", "is " + s.State + " now"
+		return "state", "is now " + s.State
 	}
 
 	return "", ""

@@ -501,7 +501,7 @@ func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
 		}, refused, "", "PD has no store at this address"},
 		{"Tombstone too early", func(p *pruning) {
 			p.Regions[0] = clustertest.Region(1, 1, 2, 4)
-		}, refused, "", "PD calls store 4"},
+		}, refused, "", "PD reports store 4"},
 		{"a new node of the topology has its unit", func(p *pruning) {
 			p.forge(func(*topology.Instance) {})
 			p.Site.Tenants = []*topology.Topology{p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")}

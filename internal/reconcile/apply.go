@@ -196,9 +196,9 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 	spec := p.Spec()
 	findings = slices.Clone(findings)
 
-	next := advice.Text("run the command again to see and approve the new warning")
+	next := advice.Text("run the command again to review and approve the new warning")
 	if j := p.r.approvedJob(); j != nil && p.r.op.Unattended {
-		next = advice.New("see and approve the new warning: %v", j.ResumeCommand(p.Session.Flags))
+		next = advice.New("to review and approve the new warning: %v", j.ResumeCommand(p.Session.Flags))
 	}
 
 	for i := range findings {

@@ -49,7 +49,7 @@ var (
 	// errStoreCancelled stops a change because one of its stores was taken out of the job.
 	errStoreCancelled = failure.Cancelled.New("the store was cancelled in the job", "")
 	// errNotCovered stops a step that the spec does not approve.
-	errNotCovered = errors.New("the approved job does not cover it")
+	errNotCovered = errors.New("the approved job does not include it")
 )
 
 // isJobLost reports whether err says that PD responds, and no longer has a valid job.
@@ -308,8 +308,8 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 
 	stored, err := r.jobs.Get(ctx, id)
 	if isJobLost(err) {
-		return failure.WithHint(fmt.Errorf("%w; without the job, nothing more is approved", err),
-			"find out who has changed the key, delete it if it is invalid, and run the command again")
+		return failure.WithHint(fmt.Errorf("%w; ebb cannot continue without the approved job", err),
+			"find out who changed the key, delete it if it is invalid, and run the command again")
 	}
 
 	if err != nil {
@@ -322,7 +322,7 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 	}
 
 	for _, entry := range cancelled {
-		r.env.Notef("%s has cancelled %s; the job continues without it", actorOf(entry.Cancelled), &entry)
+		r.env.Notef("%s cancelled %s; the job continues without it", actorOf(entry.Cancelled), &entry)
 	}
 
 	return nil
@@ -346,7 +346,7 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 		case !r.isUnfinished(*s):
 
 		case entry == nil || entry.Target < r.op.Target:
-			r.failLocked(s, fmt.Errorf("job %s was changed, and no longer covers the store", stored.ID))
+			r.failLocked(s, fmt.Errorf("job %s was modified and no longer includes the store", stored.ID))
 
 		case entry.Cancelled == nil:
 
@@ -378,8 +378,8 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 // be finished or deleted when this run ends; ebb jobs prints that command for a job that remains.
 func (r *Reconciler) cancelledError(entry *job.StoreSpec) error {
 	return failure.Cancelled.Wrap(
-		fmt.Errorf("%s has cancelled %s, which stops the job", actorOf(entry.Cancelled), entry),
-		advice.New("to continue with the queued stores, if there are any, see: %v", advice.Jobs.On(r.flags)).Line())
+		fmt.Errorf("%s cancelled %s, which stopped the job", actorOf(entry.Cancelled), entry),
+		advice.New("to resume any queued stores, see: %v", advice.Jobs.On(r.flags)).Line())
 }
 
 func (r *Reconciler) haltLocked(s *Store, err error) {

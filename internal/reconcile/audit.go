@@ -115,7 +115,7 @@ func (r *Reconciler) Close(ctx context.Context, result string, cause error) {
 	defer end()
 
 	if err := a.operation.End(ctx, a.keys, a.env.Now(), result, cause); err != nil {
-		a.env.Warnf("ebb audit will not show how this ended: %v", err)
+		a.env.Warnf("ebb audit will not show the result of this command: %v", err)
 	}
 
 	a.release()

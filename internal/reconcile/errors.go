@@ -79,7 +79,7 @@ func (r *Reconciler) countFinished(err error) error {
 
 	stores := r.Stores()
 
-	return fmt.Errorf("%d of %s finished", len(stores.In(r.op.Target)), humanize.PluralWithVerb(len(stores), "store", "is", "are"))
+	return fmt.Errorf("%d of %s finished", len(stores.In(r.op.Target)), humanize.Plural(len(stores), "store"))
 }
 
 // summarize adds a line for each store to an error.
@@ -110,7 +110,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 
 	if rest := session.NodeNames(r.unfinished().Nodes()); len(rest) > 0 {
 		last := len(lines) - 1
-		cleanUp := advice.New("to clean up: resolve what is reported above, then run %v",
+		cleanUp := advice.New("to clean up: fix the problems above, then run %v",
 			advice.Prune.On(r.session.Flags).WithNodes(rest...))
 		lines[last] = failure.WithHint(lines[last], cleanUp.Line())
 	}
@@ -139,17 +139,17 @@ func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) str
 	case s.ID == 0:
 		text = "was not removed"
 	case readErr != nil:
-		text = "is not finished, and PD does not say how far it came"
+		text = "has not finished; ebb could not read its state from PD"
 	case record.Gone() && isPartial:
-		text = "is Tombstone, and pruned in part"
+		text = "is Tombstone and partly pruned"
 	case record.Gone():
-		text = "is Tombstone, its data is still on the host"
+		text = "is Tombstone; its data is still on the host"
 	case record.State == cluster.Up && s.Phase > job.Pending:
 		text = "is Up again"
 	case record.State == cluster.Up:
-		text = "is Up, its scale-in has not begun"
+		text = "is Up; its scale-in has not started"
 	default:
-		text = "is Offline, its Regions still move"
+		text = "is Offline; its Regions are still migrating"
 	}
 
 	if s.Err != nil {

@@ -181,8 +181,8 @@ func WithoutCancelled(sess *session.Session, previous *job.Job, nodes []topology
 			return false
 		}
 
-		sess.Env.Warnf("%s stays: %s has cancelled it in job %s", entry, actorOf(entry.Cancelled), previous.ID)
-		sess.Env.Hintf("to add it again, confirm the plan at a terminal, or name it in a command of its own")
+		sess.Env.Warnf("%s will not be removed: %s cancelled it in job %s", entry, actorOf(entry.Cancelled), previous.ID)
+		sess.Env.Hintf("to add it again, confirm the plan at a terminal, or specify it in a separate command")
 
 		return true
 	})

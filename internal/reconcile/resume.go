@@ -59,7 +59,7 @@ func (r *Reconciler) PrepareResume(ctx context.Context, id, digest string) (*Job
 
 func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
 	hasID := func(j *job.Job) bool { return j.ID == id }
-	list := advice.New("list the jobs with: %v", advice.Jobs.On(r.flags)).Line()
+	list := advice.New("to list the jobs: %v", advice.Jobs.On(r.flags)).Line()
 
 	unfinished := jobs.Unfinished()
 	if id != "" {
@@ -86,7 +86,7 @@ func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
 		return nil, failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", id), list)
 
 	default:
-		r.Reportf("nothing to resume: no job is unfinished")
+		r.Reportf("nothing to resume: no unfinished jobs")
 	}
 
 	return nil, nil

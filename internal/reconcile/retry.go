@@ -45,7 +45,7 @@ func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, resul
 
 	case task.Mode == Optional:
 		if ctx.Err() == nil {
-			r.warnOnce(reasonOf(err) + "; ebb tries again")
+			r.warnOnce(reasonOf(err) + "; retrying")
 		}
 
 	case ctx.Err() != nil, !r.mayRetry():
@@ -101,7 +101,7 @@ func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 
 	for _, s := range first {
 		if announce {
-			r.env.Warnf("%s has to wait, and ebb tries again: %s", s, reasonOf(err))
+			r.env.Warnf("%s cannot continue yet and will be retried: %s", s, reasonOf(err))
 		}
 	}
 
@@ -198,7 +198,7 @@ func (r *Reconciler) idleDelay() time.Duration {
 
 	if now.Sub(r.waitingReportedAt) >= waitingReportInterval {
 		r.waitingReportedAt = now
-		r.env.Notef("ebb tries %s again until %s, and Ctrl-C is safe: %s",
+		r.env.Notef("retrying %s until %s (Ctrl-C is safe): %s",
 			humanize.AbbreviateList(lists.Map(waiting, Store.String)), deadlineOf(waiting).Format("15:04"), reasonOf(waiting[0].Err))
 	}
 
@@ -228,10 +228,10 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 		return r.stopped(context.Canceled, "stopped watching")
 
 	case r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
-		return r.stopped(errors.New("--timeout has expired"), "not finished in time")
+		return r.stopped(errors.New("--timeout expired"), "not finished in time")
 
 	case r.contactErr != nil && (outage >= ProgressDeadline || outage >= contactTimeout && !r.op.Unattended):
-		return failure.Unreachable.Wrap(fmt.Errorf("watch: PD has not answered for %s: %w", outage, r.contactErr), "")
+		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
 
 	case r.contactErr != nil, r.isDraining(), r.isHeld, r.detached > 0:
 		return nil //nolint:nilerr // an outage is an error only once it has lasted too long
@@ -248,7 +248,7 @@ func (r *Reconciler) stopped(err error, why string) error {
 	switch {
 	case r.isDraining():
 	case r.isHeld:
-		return failure.InProgress.New(why+"; the queued stores wait", "")
+		return failure.InProgress.New(why+"; the queued stores are still waiting", "")
 	default:
 		return err
 	}

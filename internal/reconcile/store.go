@@ -88,10 +88,10 @@ func (s *Store) resolve(sess *session.Session, nodes []topology.Node, target job
 		s.Node = topology.Node{Store: &gone}
 
 	case sess.Topology.Instance(s.nodeID) != nil:
-		return fmt.Errorf("a store has registered at %s since the approval, which does not cover it", s.nodeID)
+		return fmt.Errorf("a new store registered at %s after the approval and is not part of the job", s.nodeID)
 
 	default:
-		return fmt.Errorf("%s was removed from the topology meanwhile, and ebb has not verified its host", s.nodeID)
+		return fmt.Errorf("%s was removed from the topology during the job, and ebb has not verified its host", s.nodeID)
 	}
 
 	return nil

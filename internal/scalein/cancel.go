@@ -61,8 +61,8 @@ func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error 
 		names := humanize.AbbreviateList(lists.Map(late, func(n topology.Node) string { return n.Name() }))
 
 		return failure.Partial.Wrap(
-			fmt.Errorf("%s cannot be set Up again after it has left; ebb has only cancelled the deletion of its data", names),
-			"to use the host again: ebb prune, then tiup cluster scale-out")
+			fmt.Errorf("%s was already removed and cannot be set Up again; ebb cancelled only the deletion of its data", names),
+			"to reuse the host: ebb prune, then tiup cluster scale-out")
 	}
 
 	return err
@@ -187,7 +187,7 @@ func planUnthrottle(ctx context.Context, plan *change.Plan, sess *session.Sessio
 
 	plan.Add(change.Step{
 		Kind: StepSetThrottle,
-		Text: "lift the limits that ebb has lowered on " + cluster.StoresText(ids),
+		Text: "restore the store limits that ebb lowered on " + cluster.StoresText(ids),
 		Do: func(ctx context.Context) (string, error) {
 			return "", liftLimits(ctx, sess, ids, func(s *throttle.Settings) { *s = throttle.Settings{} }, isTheirs)
 		},
@@ -200,13 +200,13 @@ func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
 
 	for _, s := range p.Stores {
 		for _, j := range jobs.Containing(s.Node) {
-			text := fmt.Sprintf("take %s out of job %s of %s", s, j.ID, j.Actor)
+			text := fmt.Sprintf("remove %s from job %s of %s", s, j.ID, j.Actor)
 
 			hasQueue := slices.ContainsFunc(jobs.Remaining(j), func(other job.StoreSpec) bool {
 				return jobs.Phase(j, &other) == job.Pending && len(p.Stores.WithID(other.ID)) == 0
 			})
 			if hasQueue && !s.IsUp() {
-				text += "; its queued stores do not start"
+				text += "; its queued stores will not start"
 			}
 
 			steps = append(steps, change.Step{
@@ -224,7 +224,7 @@ func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
 				Name:    "store-state",
 				Result:  finding.Warning,
 				Stores:  []cluster.StoreID{s.ID},
-				Summary: s.String() + " has left and cannot be set Up again; its data stays on the host",
+				Summary: s.String() + " was already removed and cannot be set Up again; its data will stay on the host",
 			})
 		}
 	}
@@ -256,9 +256,9 @@ func reportWhoStarted(env *session.Env, history state.UndoRecords, ids []cluster
 		stores := cluster.StoresText(group)
 
 		if undo, ok := history[group[0]]; ok {
-			env.Notef("%s began the scale-in of %s %s ago (%s)", undo.Actor, stores, humanize.Age(env.Now().Sub(undo.Since)), date(group[0]))
+			env.Notef("%s started the scale-in of %s %s ago (%s)", undo.Actor, stores, humanize.Age(env.Now().Sub(undo.Since)), date(group[0]))
 		} else {
-			env.Notef("the scale-in of %s was begun without ebb", stores)
+			env.Notef("the scale-in of %s was started without ebb", stores)
 		}
 	}
 }

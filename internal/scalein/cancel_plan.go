@@ -45,7 +45,7 @@ func buildCancelPlan(
 			StoreID: s.ID,
 			Done:    s.State == cluster.Up,
 			Undo:    "ebb scale-in",
-			Text:    fmt.Sprintf("set %s Up; its remaining Regions stay", s.Name()),
+			Text:    fmt.Sprintf("set %s Up; it will keep its remaining Regions", s.Name()),
 			Do:      preflight.StepFunc(req.PD.SetStoreUp, s.ID),
 		})
 
@@ -73,16 +73,16 @@ func (p *planner) checkCancellable(s *cluster.Store, early cluster.EarlyTombston
 		f.Next = advice.Text(early.Advice())
 	case s.State == cluster.Tombstone:
 		f.Summary = s.String() + " is Tombstone and cannot be set Up again"
-		f.Next = advice.New("to use the host again: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.Cluster, s.ID))
+		f.Next = advice.New("to reuse the host: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.Cluster, s.ID))
 		if !read {
-			f.Next = advice.New("keep its data; %v says whether Regions still have a peer on it",
+			f.Next = advice.New("keep its data; %v shows whether Regions still have a peer on it",
 				advice.Diagnose.On(p.Request.Cluster))
 		}
 	case s.PhysicallyDestroyed:
 		f.Summary = s.String() + " was removed by force, which cannot be cancelled"
 		f.Next = advice.Text("let it become Tombstone, then start the host as a new store with an empty data directory")
 	case s.State == cluster.Up:
-		f.Result, f.Summary = finding.OK, s.String()+" is "+s.StateName+" already"
+		f.Result, f.Summary = finding.OK, s.String()+" is already "+s.StateName
 	default:
 		f.Result, f.Summary = finding.OK, fmt.Sprintf("%s is Offline with %s left", s,
 			humanize.Plural(s.RegionCount, "Region"))
@@ -100,7 +100,7 @@ func (p *planner) addRestoreLimit(s *change.PlannedStore, before state.UndoRecor
 	case recorded && before.HasOriginalLimit():
 		step.Limit = before.Limit
 		step.Done = s.State == cluster.Up && s.Limit != nil && *s.Limit == *before.Limit
-		step.Text = fmt.Sprintf("set the limits of store %d back to add-peer %g, remove-peer %g", s.ID,
+		step.Text = fmt.Sprintf("restore the limits of store %d to add-peer %g, remove-peer %g", s.ID,
 			before.Limit.AddPeer, before.Limit.RemovePeer)
 	case p.Snap.Unread[cluster.FieldLimits] != nil:
 		p.Plan.Findings = append(p.Plan.Findings, p.Unreadable("store-limit", cluster.FieldLimits, "the store limits"))
@@ -112,14 +112,14 @@ func (p *planner) addRestoreLimit(s *change.PlannedStore, before state.UndoRecor
 		step.Limit, step.Guessed = &guess, true
 
 		step.Text = fmt.Sprintf(
-			"if PD leaves store %d unlimited: set add-peer %g, remove-peer %g, as the other stores have",
+			"if PD leaves store %d unlimited: set add-peer %g, remove-peer %g, like the other stores",
 			s.ID, guess.AddPeer, guess.RemovePeer)
 
 		p.Plan.Findings = append(p.Plan.Findings, finding.Finding{
 			Name:    "store-limit",
 			Result:  finding.Warning,
 			Stores:  []cluster.StoreID{s.ID},
-			Summary: fmt.Sprintf("the old limits of store %d are not recorded", s.ID),
+			Summary: fmt.Sprintf("the original limits of store %d were not recorded", s.ID),
 		})
 	}
 

@@ -135,7 +135,7 @@ func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
 
 // checkStoreState checks that the state of a store allows a scale-in.
 func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
-	const copies = "; PD copies the Regions that keep a majority from their other replicas"
+	const copies = "; PD will copy the Regions that still have a majority from their other replicas"
 
 	f := finding.Finding{Name: "store-state", Result: finding.Warning, Stores: []cluster.StoreID{s.ID}}
 	age, heard := s.HeartbeatAge(p.Plan.ReadAt)
@@ -143,21 +143,21 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 
 	switch {
 	case s.Gone():
-		f.Result, f.Summary = finding.Problem, "is Tombstone already"
+		f.Result, f.Summary = finding.Problem, "is already Tombstone"
 		f.Variant = "tombstone"
-		f.Next = advice.New("if its host is not clean yet: %v", advice.Prune.On(p.Request.Cluster, s.ID))
+		f.Next = advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.Cluster, s.ID))
 	case s.Leaving() && s.PhysicallyDestroyed:
 		f.Variant = "destroyed"
 		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"
 	case s.Leaving():
-		f.Result, f.Summary = finding.OK, "is being scaled in already"
+		f.Result, f.Summary = finding.OK, "is already being scaled in"
 	case !heard:
 		f.Variant = "no-heartbeat-yet"
 		f.Summary = "has sent no heartbeat to this PD leader" + copies
 	case !s.Live(p.Plan.ReadAt):
 		f.Variant = "silent"
-		f.Summary = fmt.Sprintf("is %s, silent for %s"+copies, s.StateName, age)
-		f.Next = advice.Text("if it can be started again, start it first")
+		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s"+copies, s.StateName, age)
+		f.Next = advice.Text("if the store can be restarted, restart it first")
 	default:
 		f.Result, f.Summary = finding.OK, fmt.Sprintf("is %s, heartbeat %s ago", s.StateName, age)
 	}

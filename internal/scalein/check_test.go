@@ -35,9 +35,9 @@ func TestScaleInChecks(t *testing.T) {
 	})
 	given(finding.Unknown, "could not read the PD members", func(s *cluster.Snapshot) { s.Members = nil })
 
-	given(finding.Problem, "is Tombstone already", func(s *cluster.Snapshot) { clustertest.Tombstone(s.Store(4)) })
-	given(finding.OK, "is being scaled in already", func(s *cluster.Snapshot) { clustertest.Offline(s.Store(4)) })
-	given(finding.Warning, "silent for 1m0s", func(s *cluster.Snapshot) { clustertest.Dead(s.Store(4)) })
+	given(finding.Problem, "is already Tombstone", func(s *cluster.Snapshot) { clustertest.Tombstone(s.Store(4)) })
+	given(finding.OK, "is already being scaled in", func(s *cluster.Snapshot) { clustertest.Offline(s.Store(4)) })
+	given(finding.Warning, "no heartbeat for 1m0s", func(s *cluster.Snapshot) { clustertest.Dead(s.Store(4)) })
 	given(finding.Warning, "cannot be cancelled", func(s *cluster.Snapshot) {
 		clustertest.Offline(s.Store(4))
 		s.Store(4).PhysicallyDestroyed = true

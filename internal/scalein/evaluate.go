@@ -51,7 +51,7 @@ func EvaluateStores(
 	} else if text, failed := ev.Unread[diagnose.FieldRegionGaps]; failed && losses.Lost == 0 {
 		losses.Err = failure.WithHint(
 			errors.New(text),
-			"run the command again in a minute: stores report their Regions to a new PD leader",
+			"run the command again in a minute: the stores need time to report their Regions to a new PD leader",
 		)
 	}
 

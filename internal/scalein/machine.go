@@ -40,7 +40,7 @@ func (r *LossReport) StopsServices() bool {
 func newStorelessReport(sess *session.Session) *CheckReport {
 	req := sess.NewRequest(nil)
 	losses, _ := fence.NewLosses(sess.Snap, nil, cluster.EvaluateSuddenLoss)
-	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs there"}
+	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
 
 	return &CheckReport{
 		CheckHead: newPlanner(change.OpCheck, sess.Snap, &req).newHeader("check"),
@@ -86,7 +86,7 @@ func checkMemberLoss(snap *cluster.Snapshot, m *session.Machines, probe session.
 	for _, member := range snap.Health {
 		switch {
 		case slices.ContainsFunc(m.Members, func(lost cluster.MemberHealth) bool { return lost.ID == member.ID }):
-			f.Evidence = append(f.Evidence, "PD member "+member.Name+" runs there")
+			f.Evidence = append(f.Evidence, "PD member "+member.Name+" runs on this machine")
 		case slices.Contains(probe.Unwritable, member.Name):
 			f.Evidence = append(f.Evidence, "PD member "+member.Name+" responds, but cannot write")
 			f.Next = advice.Text("check the disks of the PD members that cannot write, and run this check again")
@@ -97,11 +97,11 @@ func checkMemberLoss(snap *cluster.Snapshot, m *session.Machines, probe session.
 			remaining++
 		default:
 			f.Evidence = append(f.Evidence, "PD member "+member.Name+" is not healthy")
-			f.Next = advice.Text("repair the PD members that are not healthy, and run this check again")
+			f.Next = advice.Text("repair the unhealthy PD members, and run this check again")
 		}
 	}
 
-	counts := fmt.Sprintf("%d of %d members would work, and PD needs %d", remaining, len(snap.Health), needed)
+	counts := fmt.Sprintf("%d of %d members would remain, and PD needs %d", remaining, len(snap.Health), needed)
 	f.Result, f.Summary = finding.Problem, "PD would lose its quorum: "+counts
 
 	switch {
@@ -109,7 +109,7 @@ func checkMemberLoss(snap *cluster.Snapshot, m *session.Machines, probe session.
 		f.Result, f.Summary, f.Next = finding.Warning, "PD would keep its quorum: "+counts, advice.Advice{}
 	case remaining+unreachable >= needed:
 		f.Result, f.Summary = finding.Unknown, "could not check that PD would keep its quorum"
-		f.Next = advice.Text("run this check on a host that reaches all PD members")
+		f.Next = advice.Text("run this check from a host that can reach all PD members")
 	}
 
 	return []finding.Finding{f}
@@ -133,7 +133,7 @@ func checkServiceLoss(ctx context.Context, sess *session.Session, m *session.Mac
 			f.Next = advice.Text("add a TiDB server on another machine")
 		case open == 0:
 			f.Result, f.Summary = finding.Unknown, "ebb could not connect to a TiDB server on another machine"
-			f.Next = advice.Text("start a TiDB server on another machine, or run this check on a host that reaches one")
+			f.Next = advice.Text("start a TiDB server on another machine, or run this check from a host that can reach one")
 		default:
 			f.Result, f.Summary = finding.Warning, humanize.CountWithNoun(open, "TiDB server")+" would remain"
 		}

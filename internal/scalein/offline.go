@@ -54,7 +54,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 	case o.Target == job.Removed:
 		return o.teardown.Propose(ctx, p)
 	case o.Target == job.Tombstone:
-		p.Reportf("%s already", humanize.PluralWithVerb(len(all), "store", "is Tombstone", "are Tombstone"))
+		p.Reportf("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
 
 		if p.IsDryRun() {
 			return reconcile.ErrDryRun
@@ -140,17 +140,17 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 	question := "Take " + cluster.StoresText(leaving.IDs()) + " offline"
 
 	if !slices.ContainsFunc(leaving, reconcile.Store.IsUp) {
-		question = "Go on with the scale-in"
+		question = "Continue the scale-in"
 
 		if o.Speed != job.DefaultSpeed {
-			plan.View.FollowUp = "ebb sets the speed until the scale-in is finished."
+			plan.View.FollowUp = "ebb will control the speed until the scale-in finishes."
 		} else if o.Target > job.Offline {
-			plan.View.FollowUp = "ebb waits, and steps in if PD stops moving Regions for no reason."
+			plan.View.FollowUp = "ebb will wait, and intervene if the migration stalls without a cause."
 		}
 	}
 
 	if o.OneByOne && len(leaving) > 1 {
-		plan.View.FollowUp, plan.View.SequentialStores = "One store leaves after the other.", len(leaving)
+		plan.View.FollowUp, plan.View.SequentialStores = "The stores will be taken offline one at a time.", len(leaving)
 		question += ", one by one"
 	}
 
@@ -175,7 +175,7 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 		}
 	}
 
-	phrase := reconcile.Phrase{Action: "do all this, and delete the data", Text: p.Stores[0].Node.Name()}
+	phrase := reconcile.Phrase{Action: "apply this plan and delete the data", Text: p.Stores[0].Node.Name()}
 	if len(p.Stores) > 1 {
 		phrase.Text = fmt.Sprintf("remove %d nodes", len(p.Stores))
 	}
@@ -319,7 +319,7 @@ func verifyLeaving(ctx context.Context, p *reconcile.Pass, stores reconcile.Stor
 
 	for _, s := range records {
 		if s.State == cluster.Up && len(stores.WithID(s.ID)) > 0 {
-			return failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: another tool has cancelled its scale-in", &s), "")
+			return failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: another tool cancelled its scale-in", &s), "")
 		}
 	}
 

@@ -106,11 +106,11 @@ func (p *planner) addEvictLeader(s *change.PlannedStore) {
 		Kind:    change.StepEvictLeader,
 		StoreID: s.ID,
 		Done:    s.EvictLeader,
-		Undo:    "ebb cancel-offline; it is removed by itself when the store is Tombstone",
+		Undo:    "ebb cancel-offline; the entry is removed automatically when the store is Tombstone",
 		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
 		Precondition: func(context.Context) error {
 			if now := p.Snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {
-				return &change.SkipError{Reason: "the store is Tombstone already"}
+				return &change.SkipError{Reason: "the store is already Tombstone"}
 			}
 
 			return nil

@@ -89,7 +89,7 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 
 		plan.Add(change.Step{
 			Kind:         StepSetThrottle,
-			Text:         fmt.Sprintf("pause %s until %s; the Regions that have moved stay where they are", cluster.StoresText(ids), until),
+			Text:         fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
 			Undo:         advice.Unpause.On(sess.Flags, ids...).String(),
 			ReleasesLock: true,
 			Do: func(ctx context.Context) (string, error) {
@@ -154,7 +154,7 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 	plan.View.Title = "end the pause of " + cluster.StoresText(ids)
 	plan.Add(change.Step{
 		Kind:         StepSetThrottle,
-		Text:         "end the pause of " + cluster.StoresText(ids) + ", and restore PD's store limits",
+		Text:         "end the pause of " + cluster.StoresText(ids) + " and restore the store limits",
 		ReleasesLock: true,
 		Do: func(ctx context.Context) (string, error) {
 			return "", liftLimits(ctx, sess, ids, func(s *throttle.Settings) { s.Pause = nil }, isLifted)
@@ -206,9 +206,9 @@ func (s Schedule) describe() string {
 
 	switch {
 	case s.Rate > 0:
-		parts = append(parts, fmt.Sprintf("at no more than %g a minute from each store", s.Rate))
+		parts = append(parts, fmt.Sprintf("at up to %g Regions per minute from each store", s.Rate))
 	case s.SetRate:
-		parts = append(parts, "without a rate cap")
+		parts = append(parts, "without a rate limit")
 	}
 
 	return strings.Join(parts, ", ")
@@ -238,7 +238,7 @@ func changeThrottle(
 		}
 	}
 
-	hint := advice.New("see what is running with: %v", advice.Display.On(sess.Flags)).Line()
+	hint := advice.New("to see the running scale-ins: %v", advice.Display.On(sess.Flags)).Line()
 
 	for _, n := range nodes {
 		if !isActive(n.Store, sess.Snap.ReadAt) {
@@ -287,12 +287,12 @@ func checkCanLower(snap *cluster.Snapshot) finding.Finding {
 
 	switch err := throttle.CheckSupported(snap); {
 	case err == nil:
-		f.Result, f.Summary = finding.OK, "PD drops a lowered store limit by itself"
+		f.Result, f.Summary = finding.OK, "lowered store limits expire automatically"
 	case errors.Is(err, throttle.ErrNoTTL):
 		f.Summary, f.Risk = err.Error(), throttle.RiskPermanent
-		f.Next = advice.New("if you accept that: such a limit is listed by ebb display, and restored by %v", advice.Unpause.On(""))
+		f.Next = advice.New("if you accept the risk, ebb display lists the lowered limits and %v restores them", advice.Unpause.On(""))
 	default:
-		f.Summary, f.Next = err.Error(), advice.Text("set store-limit-version to v1, or let PD set the speed")
+		f.Summary, f.Next = err.Error(), advice.Text("set store-limit-version to v1, or let PD control the speed")
 	}
 
 	return f
@@ -300,15 +300,15 @@ func checkCanLower(snap *cluster.Snapshot) finding.Finding {
 
 // checkNoRepair checks that no lowered limit would delay a repair now.
 func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
-	f := finding.Finding{Name: "repair", Next: advice.New("find the cause with: %v", advice.Diagnose.On(sess.Flags))}
+	f := finding.Finding{Name: "repair", Next: advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags))}
 
 	switch repair, err := throttle.FindRepair(ctx, sess.PD); {
 	case err != nil:
-		f.Result, f.Summary = finding.Unknown, "could not find out whether Regions need a repair: "+err.Error()
+		f.Result, f.Summary = finding.Unknown, "could not check whether Regions need repair: "+err.Error()
 	case repair.Reason != "":
 		f.Result, f.Summary = finding.Problem, repair.Reason+", and a pause would delay the repair of Regions"
 	default:
-		f.Result, f.Summary, f.Next = finding.OK, "no Region needs a repair", advice.Advice{}
+		f.Result, f.Summary, f.Next = finding.OK, "no Region needs repair", advice.Advice{}
 	}
 
 	return f
@@ -318,19 +318,19 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
 	unguarded := unfollowedStores(ctx, p, p.Stores.Except(reconcile.Store.IsUp))
 	if len(unguarded) == 0 {
-		summary := "a running ebb lifts the pause for a repair; " + describeCrash(p.Session.Snap, "the migration continues")
+		summary := "the running ebb process will lift the pause if Regions need repair; " + describeCrash(p.Session.Snap, "the migration continues")
 		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
 	}
 
 	if throttle.CheckSupported(p.Session.Snap) != nil {
-		until = "ebb unpause is run"
+		until = "you run ebb unpause"
 	}
 
 	return finding.Finding{
 		Name:    "guard",
 		Result:  finding.Warning,
 		Stores:  unguarded,
-		Summary: "no ebb process runs this scale-in: if a store dies, the pause can delay repairs until " + until,
+		Summary: "no ebb process is running this scale-in: if a store dies, the pause can delay repairs until " + until,
 		Next:    advice.New("to lift the pause as soon as a repair is needed, keep this running: %v", advice.Watch.On(p.Session.Flags)),
 	}
 }
@@ -339,7 +339,7 @@ func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.
 func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 	unfollowed := unfollowedStores(ctx, p, p.Stores)
 	if len(unfollowed) == 0 {
-		summary := "a running ebb applies the schedule; " + describeCrash(p.Session.Snap, "the migration continues")
+		summary := "the running ebb process will apply the schedule; " + describeCrash(p.Session.Snap, "the migration continues")
 		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
 	}
 
@@ -347,7 +347,7 @@ func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 		Name:    "guard",
 		Result:  finding.Warning,
 		Stores:  unfollowed,
-		Summary: "the schedule applies only while ebb runs the scale-in, and no process runs that of " + cluster.StoresText(unfollowed),
+		Summary: "the schedule applies only while ebb runs the scale-in, and no ebb process is running for " + cluster.StoresText(unfollowed),
 		Next:    advice.ScaleIn.On(p.Session.Flags, unfollowed...).With(advice.Wait).Advice(),
 	}
 }
@@ -373,7 +373,7 @@ func NoteThrottles(ctx context.Context, sess *session.Session) {
 
 	if len(record.Lowered) > 0 {
 		if repair, _ := throttle.FindRepair(ctx, sess.PD); repair.Reason != "" {
-			sess.Env.Warnf("%s, and the limits that ebb has lowered can delay the repair; to end a pause: %v", repair.Reason, advice.Unpause.On(sess.Flags))
+			sess.Env.Warnf("%s, and the limits that ebb lowered can delay the repair; to end a pause: %v", repair.Reason, advice.Unpause.On(sess.Flags))
 		}
 	}
 
@@ -384,13 +384,13 @@ func NoteThrottles(ctx context.Context, sess *session.Session) {
 	}
 
 	if len(permanent) > 0 {
-		sess.Env.Warnf("ebb has lowered %s of %s, which PD does not restore by itself; to restore: %v",
+		sess.Env.Warnf("ebb lowered %s of %s, which PD does not restore automatically; to restore: %v",
 			humanize.PluralWord(len(permanent), "a limit", "limits"), cluster.StoresText(permanent), advice.Unpause.On(sess.Flags))
 	}
 
 	for _, n := range sess.LeavingNodes() {
 		if hold := record.Settings[n.Store.ID].DescribeHold(now); hold != "" && record.Holds(now)[n.Store.ID] == "" {
-			sess.Env.Warnf("%s should be %s, but its Regions move: a repair is needed, or no ebb runs the scale-in", n.Store, hold)
+			sess.Env.Warnf("%s should be %s, but its Regions are migrating: either a repair is needed, or no ebb process is running the scale-in", n.Store, hold)
 		}
 	}
 }

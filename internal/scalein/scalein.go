@@ -108,7 +108,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		request.Previous = previous
 
 		if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 {
-			r.Session().Env.Warnf("an earlier run sent the Regions to %s, and this one lets PD choose; to keep that, add %v",
+			r.Session().Env.Warnf("an earlier run migrated the Regions to %s, but this run lets PD choose; to keep those targets, add %v",
 				cluster.StoresText(to), advice.To(to...))
 		}
 	}
@@ -159,7 +159,7 @@ func withoutNewStores(sess *session.Session, previous *job.Job, nodes []topology
 			command = command.With(advice.ThenPrune)
 		}
 
-		sess.Env.Warnf("%s stays: it was not on the list that %s agreed to", n.Store, previous.Actor)
+		sess.Env.Warnf("%s will not be removed: it was not in the plan that %s approved", n.Store, previous.Actor)
 		sess.Env.Hintf("to remove it as well: %v", command)
 
 		return true
@@ -172,7 +172,7 @@ func (o *Options) isUnattended() bool {
 
 func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
 	if len(nodes) == 0 {
-		r.Reportf("nothing is left to do")
+		r.Reportf("nothing left to do")
 		return nil
 	}
 
@@ -231,11 +231,11 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 	case o.Target == job.Offline:
 		state := "is running"
 		if slices.ContainsFunc(stores, reconcile.Store.IsUp) {
-			state = "has begun"
+			state = "has started"
 		}
 
 		sess.Env.SampleStores(report.ScalingIn, sess.Snap, stores.IDs())
-		r.Reportf("the scale-in %s; follow it with: %v", state, watchCommand(sess, stores.Nodes()))
+		r.Reportf("the scale-in %s; to watch it: %v", state, watchCommand(sess, stores.Nodes()))
 
 	case o.Target == job.Tombstone:
 		reportTombstones(r, started)

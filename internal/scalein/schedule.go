@@ -57,17 +57,17 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 
 		switch s := n.Store; {
 		case slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store != nil && l.Store.ID == s.ID }):
-			why = "it is scaled in itself"
+			why = "it is being scaled in"
 		case s.State != cluster.Up:
 			why = "it is " + s.StateName
 		case !slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store == nil || l.Store.Engine() == s.Engine() }):
-			why = "no " + s.Engine().Name() + " store is scaled in"
+			why = "no " + s.Engine().Name() + " store is being scaled in"
 		default:
 			continue
 		}
 
 		return nil, failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: %s", n.Store, why),
-			advice.New("name Up stores that stay; %v lists them", advice.Display.On(sess.Flags)).Line())
+			advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.Flags)).Line())
 	}
 
 	return session.StoreIDs(nodes), nil
@@ -124,7 +124,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 	now := sess.Env.Now()
 
 	if schedule := (Schedule{Window: settings.Window, Rate: settings.Rate}); schedule.isRestrictive() {
-		lines = append(lines, "Regions move "+schedule.describe())
+		lines = append(lines, "migrate "+schedule.describe())
 	}
 
 	if hold := settings.DescribeHold(now); hold != "" {
@@ -139,20 +139,20 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 		work := max(f.AtLeast, o.durationAtRate(plan, settings.Rate))
 		plan.FinishAt = settings.Finish(now, work).UTC().Truncate(time.Second)
 
-		lines = append(lines, fmt.Sprintf("finished on %s at the earliest, after %s of migration",
+		lines = append(lines, fmt.Sprintf("will finish on %s at the earliest, after %s of migration",
 			throttle.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
 	}
 
-	return append(lines, "ebb lifts these limits for a repair; "+describeCrash(sess.Snap, "the migration continues"))
+	return append(lines, "ebb will lift these limits if Regions need repair; "+describeCrash(sess.Snap, "the migration continues"))
 }
 
 // describeCrash says what becomes of lowered limits if ebb dies. expired is what follows once PD has dropped them.
 func describeCrash(snap *cluster.Snapshot, expired string) string {
 	if throttle.CheckSupported(snap) != nil {
-		return "if ebb dies, the limits stay until ebb resume or ebb unpause"
+		return "if ebb is killed, the limits remain until you run ebb resume or ebb unpause"
 	}
 
-	return "if ebb dies, " + expired
+	return "if ebb is killed, " + expired
 }
 
 // durationAtRate returns how long the stores of a plan need under a rate cap; 0 without one.
@@ -186,10 +186,10 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 		}
 
 		if !hasRoomOnTargets(plan, o.To) {
-			lines = append(lines, "the target stores lack the space for all Regions, so other stores will receive some too")
+			lines = append(lines, "the target stores do not have space for all Regions, so other stores will also receive some")
 		}
 
-		return append(lines, "the other stores are not balanced meanwhile; "+describeCrash(sess.Snap, "PD chooses the targets again"))
+		return append(lines, "balancing of the other stores will be suspended; "+describeCrash(sess.Snap, "PD chooses the targets again"))
 
 	case len(fresh) > 0 && canLower && o.request != nil:
 		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",
@@ -199,7 +199,7 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 	switch {
 	case !o.OneByOne || len(leaving) < 2:
 	case canLower:
-		lines = append(lines, "queued stores receive no Regions while ebb runs")
+		lines = append(lines, "queued stores will not receive Regions while ebb is running")
 	default:
 		lines = append(lines, "queued stores can receive Regions: "+throttle.CheckSupported(sess.Snap).Error())
 	}

@@ -47,7 +47,7 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runt
 	nodes := r.Session().LeavingNodes()
 	if len(nodes) == 0 {
 		start := advice.ScaleIn.On(r.Session().Flags).WithNodes("NODE").With(advice.Wait, advice.Tune)
-		return failure.Refused.New("tune apply: no scale-in is running", advice.New("start with: %v", start).Line())
+		return failure.Refused.New("tune apply: no scale-in is running", advice.New("to start one: %v", start).Line())
 	}
 
 	o := &operation{Options: Options{Target: job.Tombstone, Speed: speed, Runtime: runtime}, name: "tune apply"}
@@ -74,11 +74,11 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	if raised == nil {
-		p.Reportf("nothing to restore: no run of ebb has raised the speed")
+		p.Reportf("nothing to restore: ebb has not raised the speed")
 		return nil
 	}
 
-	c := speedChange(sess.Snap, VerbTuneRestore, "return to PD's own speed", func(ctx context.Context) error {
+	c := speedChange(sess.Snap, VerbTuneRestore, "restore PD's default speed", func(ctx context.Context) error {
 		p.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
 
 		ctx, end := reconcile.CleanupContext(ctx)
@@ -86,13 +86,13 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 
 		return tune.Restore(ctx, sess.State, newLimiter(ctx, sess), sess.Snap, sess.Env.Now())
 	})
-	c.Confirmation = &reconcile.Confirmation{Plan: c.Plan, Document: RestorePlan{c.Plan, raised}, Question: "Return to PD's own speed?"}
+	c.Confirmation = &reconcile.Confirmation{Plan: c.Plan, Document: RestorePlan{c.Plan, raised}, Question: "Restore PD's default speed?"}
 
 	if err := p.Apply(ctx, c); err != nil {
 		return err
 	}
 
-	p.Reportf("PD's own speed is back")
+	p.Reportf("restored PD's default speed")
 
 	return nil
 }
@@ -141,15 +141,15 @@ func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID
 	case err != nil && byHand && len(slow) > 0 && snap.LeaderURL() != "":
 		own := tune.ConfiguredLimit(snap, slow[0]).AddPeer
 
-		return fmt.Sprintf("not raised: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
+		return fmt.Sprintf("not raised: %s. To raise it manually (restore %.0f afterwards): %s store limit %d %.0f add-peer",
 			err, own, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*own)
 	case err != nil:
 		return "not raised: " + err.Error()
 	case unlimited:
-		return "as fast as disks and networks can; queries will be slower"
+		return "as fast as disks and network allow; queries will be slower"
 	}
 
-	return "raised step by step, while write latency stays as usual"
+	return "raised gradually while write latency stays normal"
 }
 
 // tuner sets the speed while a monitor follows a scale-in. Its failures never end the operation, because
@@ -231,7 +231,7 @@ func (t *tuner) restoreTask() reconcile.Task {
 			return stores
 		},
 		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
-			return t.release(ctx, p, "all Regions have moved")
+			return t.release(ctx, p, "all Regions have migrated")
 		}),
 	}
 }
@@ -247,7 +247,7 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 
 	_, diagnosed := t.monitor.Diagnosis()
 	if diagnosed == nil {
-		return errors.New("it is not known yet which stores receive the Regions")
+		return errors.New("the target stores are not known yet")
 	}
 
 	speed := t.decide(p.Session.Snap)
@@ -264,13 +264,13 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 		return err
 
 	case t.raised != nil && t.raised.Until.Round(0).After(now) && (stored == nil || stored.Restoring): // by the wall clock
-		p.Report(SpeedChanged{1, "it was restored by another command"})
+		p.Report(SpeedChanged{1, "restored by another command"})
 		t.stopped = true
 
 		return nil
 
 	case stored != nil && (stored.ID != t.id || stored.Restoring):
-		p.ReportOnce(stored.Actor + " sets the speed already; this command takes over when that run ends")
+		p.ReportOnce(stored.Actor + " is already controlling the speed; this command will take over when that run ends")
 		t.raised, t.pace = nil, tune.NewPace(now)
 
 		return nil
@@ -294,7 +294,7 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 
 		t.scope = tune.NewScope(diagnosed, &open)
 		if report.Forecast == nil {
-			t.scope.Err = errors.New("the Regions could not be read")
+			t.scope.Err = errors.New("could not read the Regions")
 		}
 	}
 
@@ -346,7 +346,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, spee
 
 	switch err := before.Replace(ctx, t.raised, isOwner, sess.State, newLimiter(ctx, sess), diagnosed); {
 	case errors.Is(err, tune.ErrRestored):
-		p.Report(SpeedChanged{1, "it was restored by another command"})
+		p.Report(SpeedChanged{1, "restored by another command"})
 		t.stopped = true
 
 	case errors.Is(err, tune.ErrTaken): // the next pass reports who has taken over
@@ -368,7 +368,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, spee
 
 // restore calls release at the end of the command.
 func (t *tuner) restore(ctx context.Context, p *reconcile.Pass) error {
-	return t.release(ctx, p, "this command ends")
+	return t.release(ctx, p, "this command is exiting")
 }
 
 // release returns to PD's own speed and reports why, unless another process sets the speed by now.
@@ -388,7 +388,7 @@ func (t *tuner) release(ctx context.Context, p *reconcile.Pass, why string) erro
 		switch err := t.raised.Release(ctx, sess.State, newLimiter(ctx, sess), diagnosed, t.env.Now()); {
 		case errors.Is(err, tune.ErrTaken):
 		case err != nil:
-			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.LimitTTL, err)
+			return fmt.Errorf("PD will return to its default speed within %s: %w", tune.LimitTTL, err)
 		case t.raised.IsAboveDefault():
 			p.Report(SpeedChanged{1, why})
 		}

@@ -24,7 +24,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 	f := finding.Finding{
 		Name:    checkFaultTolerance,
 		Result:  finding.OK,
-		Summary: "no Region will depend on fewer hosts or zones than today",
+		Summary: "no Region will depend on fewer hosts or zones than now",
 	}
 
 	mislabelled := slices.IndexFunc(report.Causes, func(c finding.Finding) bool {
@@ -40,8 +40,8 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 
 		f.Result, f.Regions = finding.Warning, e.After.Examples
 		f.Variant, f.Concerns = e.Of, cluster.StoreIDs(p.Targets)
-		f.Summary = fmt.Sprintf("afterwards, if one %s fails, up to %d more %s than today", e.Of, more,
-			humanize.PluralWord(more, "Region stops", "Regions stop"))
+		f.Summary = fmt.Sprintf("after the scale-in, losing one %s would make up to %d more %s unavailable", e.Of, more,
+			humanize.PluralWord(more, "Region", "Regions"))
 
 		switch {
 		case e.Of != "host":
@@ -50,7 +50,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 			f.Next = advice.Text("add a store on another host")
 		default:
 			f.ID, f.Doc = report.Causes[mislabelled].ID, report.Causes[mislabelled].Doc
-			f.Next = advice.Text("correct the labels first: PD then keeps the replicas apart")
+			f.Next = advice.Text("correct the labels first, so that PD can isolate the replicas")
 		}
 	}
 
@@ -77,10 +77,10 @@ func (p *planner) checkTiFlashTolerance(o *placement.Forecast) []finding.Finding
 	switch now, after := o.TiFlash(); {
 	case now > 1 && after == 1:
 		f.Variant = "one-tiflash-store"
-		f.Summary = "afterwards, one TiFlash store remains: if it fails, queries on TiFlash stop"
+		f.Summary = "only one TiFlash store will remain: losing it would make TiFlash unavailable"
 	case after > 1 && machine != "" && cluster.MachineOfAll(all) == "":
 		f.Variant = "one-tiflash-machine"
-		f.Summary = "afterwards, all TiFlash stores are on " + machine + ": if it fails, queries on TiFlash stop"
+		f.Summary = "all remaining TiFlash stores will be on " + machine + ": losing it would make TiFlash unavailable"
 	default:
 		return nil
 	}

@@ -97,7 +97,7 @@ func watchCommand(sess *session.Session, nodes []topology.Node) advice.Command {
 }
 
 func resumeWatching(sess *session.Session, nodes []topology.Node) advice.Advice {
-	return advice.New("resume with: %v", watchCommand(sess, nodes))
+	return advice.New("to resume: %v", watchCommand(sess, nodes))
 }
 
 // minReportedWait is how long a wait has to be for a report to show more than its last line.
@@ -114,5 +114,5 @@ func reportTombstones(r *reconcile.Reconciler, started time.Time) {
 
 // remindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start.
 func remindToPrune(r *reconcile.Reconciler, ids []cluster.StoreID) {
-	r.Reportf("Before the cluster is restarted, run: %v", advice.Prune.On(r.Session().Flags, ids...))
+	r.Reportf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().Flags, ids...))
 }

@@ -73,7 +73,7 @@ func (e *Env) pinCluster(id uint64) error {
 	e.PinnedClusterID.CompareAndSwap(0, id)
 
 	if pinned := e.PinnedClusterID.Load(); pinned != id {
-		return fmt.Errorf("cluster id %d, expected %d", id, pinned)
+		return fmt.Errorf("cluster ID %d, expected %d", id, pinned)
 	}
 
 	return nil

@@ -99,7 +99,7 @@ func inspectProcess(
 ) diagnose.Process {
 	if in == nil {
 		return diagnose.Process{
-			Err: "its host was not asked: only a topology that has it says how to log in (-t)",
+			Err: "its host was not inspected: ebb needs a topology that lists the store (-t) to log in",
 		}
 	}
 

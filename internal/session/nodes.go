@@ -34,7 +34,7 @@ func (sess *Session) FindNodes(names []string) ([]topology.Node, error) {
 func (sess *Session) SelectNodes(match *topology.Match, names []string) ([]topology.Node, error) {
 	nodes, err := match.Select(names)
 	if err != nil && len(failure.Hints(err)) == 0 {
-		err = failure.WithHint(err, fmt.Sprintf("list the nodes and their store ids with: ebb display %s", sess.Flags))
+		err = failure.WithHint(err, fmt.Sprintf("to list the nodes and their store IDs: ebb display %s", sess.Flags))
 	}
 
 	return nodes, err
@@ -47,7 +47,7 @@ func (sess *Session) FindStores(names []string) ([]topology.Node, error) {
 		if nodes[i].Store == nil {
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
-				fmt.Sprintf("restart it if it is to join; to remove it: %v",
+				fmt.Sprintf("restart it if it should join the cluster; to remove it: %v",
 					advice.Prune.On(sess.Flags).WithNodes(nodes[i].Name())),
 			)
 		}
@@ -131,8 +131,8 @@ func (sess *Session) MatchAddresses(ctx context.Context, snap *cluster.Snapshot)
 			continue
 		}
 
-		sess.Env.Notef("%s of the topology is %s: one node with two addresses", in.ID, s)
-		sess.Env.Hintf(`write "host: %s" for it on line %d of %s, so that tiup finds the store, too`,
+		sess.Env.Notef("%s in the topology is %s: one node with two addresses", in.ID, s)
+		sess.Env.Hintf(`write "host: %s" for it on line %d of %s, so that tiup can also find the store`,
 			cluster.HostOf(s.Address), in.Line, sess.File.Path)
 	}
 }
@@ -257,7 +257,7 @@ func (sess *Session) Occupants(
 
 	add := func(name string, hosts ...string) {
 		if isThere(hosts...) {
-			found.Obstacles = append(found.Obstacles, name+" is on "+machine[0]+", too")
+			found.Obstacles = append(found.Obstacles, name+" is also on "+machine[0])
 		}
 	}
 

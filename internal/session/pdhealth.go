@@ -25,7 +25,7 @@ import (
 func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (*pdhealth.Health, error) {
 	members, unknown := listMembers(ctx, sess.PD)
 	if len(members) == 0 {
-		return nil, cmp.Or(unknown, errors.New("PD names no members"))
+		return nil, cmp.Or(unknown, errors.New("PD returned no members"))
 	}
 
 	// Each member is asked twice. PD saves its clock every 3 s, and every 5 s in 7.5.7, 8.5.2 and later.

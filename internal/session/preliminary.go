@@ -52,7 +52,7 @@ func ReportPreliminary(ctx context.Context, env Env, opts Options, ssh SSHOption
 	}
 
 	var mu sync.Mutex
-	label := "first answer: "
+	label := "early result: "
 
 	reportFault := func(line string) {
 		mu.Lock()
@@ -134,7 +134,7 @@ func (sess *Session) reportFaultyStores(ctx context.Context, report func(line st
 	}
 
 	if sess.isAwaitingHeartbeats(ctx, snap) {
-		report("PD's leader is new, and has not received the heartbeats of all stores yet")
+		report("the PD leader is new and has not yet received heartbeats from all stores")
 		return nil
 	}
 

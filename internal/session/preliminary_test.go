@@ -83,7 +83,7 @@ func TestPreliminaryReportsPDOutage(t *testing.T) {
 
 				opts := Options{PDEndpoints: pd.URLs()}
 				if tt.want != "" {
-					want = []string{"first answer: " + tt.want + "; details: ebb pd health " + opts.Flags()}
+					want = []string{"early result: " + tt.want + "; details: ebb pd health " + opts.Flags()}
 				}
 
 				// The snapshot fails in some of the cases.

@@ -27,10 +27,10 @@ func (sess *Session) ReadRegion(ctx context.Context, id cluster.RegionID) (*clus
 	switch {
 	case err != nil || ok:
 	case sess.Snap.Store(cluster.StoreID(id)) != nil: // stores and Regions share one ID space
-		err = failure.InvalidInput.New("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", sess.Flags, id))
+		err = failure.InvalidInput.New("this is a store ID", fmt.Sprintf("ebb diagnose %s -N %d", sess.Flags, id))
 	default:
-		err = failure.Inconclusive.New("PD does not know it",
-			"another Region can have merged with it; after a change of the PD leader, try again in a minute")
+		err = failure.Inconclusive.New("not found in PD",
+			"it may have been merged into another Region; if the PD leader just changed, retry in a minute")
 	}
 
 	return &r, err

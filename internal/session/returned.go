@@ -85,7 +85,7 @@ func (sess *Session) verifyContradictions(ctx context.Context, stores []*cluster
 		return nil
 	}
 
-	sess.Env.Notef("PD does not list the leaders reported by %s; checking for up to %s whether the counts only lag",
+	sess.Env.Notef("PD does not list the leaders reported by %s; checking for up to %s whether the counts are only out of date",
 		cluster.StoresText(cluster.StoreIDs(stores)), contradictionWindow)
 
 	leaders := make(map[cluster.StoreID]int)
@@ -185,6 +185,6 @@ func (sess *Session) WarnReturnedStores(ctx context.Context) {
 	back := sess.ReturnedStores(ctx)
 	for _, id := range slices.Sorted(maps.Keys(back)) {
 		sess.Env.Warnf("%s", diagnose.DescribeReturnedStore(sess.Snap.Store(id), back[id]))
-		sess.Env.Hintf("take it out again: %s", diagnose.RemovalAdvice(sess.Snap.Store(id), back[id], sess.Flags))
+		sess.Env.Hintf("to remove it again: %s", diagnose.RemovalAdvice(sess.Snap.Store(id), back[id], sess.Flags))
 	}
 }

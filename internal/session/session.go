@@ -117,7 +117,7 @@ func Open(env Env, opts Options) (*Session, error) {
 	}
 
 	if len(endpoints) == 0 {
-		return nil, damagedTopologyError(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "give PD's URL with -u")
+		return nil, damagedTopologyError(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "specify the PD URL with -u")
 	}
 
 	sess.PD, err = env.NewPD(pdclient.Config{
@@ -171,7 +171,7 @@ func (o *Options) Flags() string {
 func (o *Options) loadTopology() (f *file.File, err error) {
 	switch {
 	case o.Cluster != "" && o.TopologyPath != "":
-		return nil, failure.InvalidInput.New("both a cluster name and --topology were given", "give one of them")
+		return nil, failure.InvalidInput.New("both a cluster name and --topology were given", "specify only one of them")
 	case o.Cluster != "":
 		f, err = file.LoadCluster(o.Cluster)
 	case o.TopologyPath != "":
@@ -179,7 +179,7 @@ func (o *Options) loadTopology() (f *file.File, err error) {
 	case len(o.PDEndpoints) == 0:
 		return nil, failure.InvalidInput.New(
 			"no cluster given",
-			"name a tiup cluster, a topology file, or PD with -u http://HOST:2379; EBB_CLUSTER names the usual one",
+			"specify a tiup cluster, a topology file, or PD with -u http://HOST:2379; EBB_CLUSTER sets the default",
 		)
 	}
 
@@ -188,7 +188,7 @@ func (o *Options) loadTopology() (f *file.File, err error) {
 		return nil, damagedTopologyError(err, invalid.Path,
 			"correct the file; to see the cluster without it: ebb display -u http://HOST:2379")
 	case o.TopologyPath != "" && errors.Is(err, fs.ErrNotExist):
-		return nil, failure.InvalidInput.Wrap(err, "-t is for files; a tiup cluster is named without it")
+		return nil, failure.InvalidInput.Wrap(err, "-t takes a file; specify a tiup cluster by name, without -t")
 	case err != nil:
 		return nil, failure.InvalidInput.Wrap(err, "")
 	}
@@ -212,7 +212,7 @@ func damagedTopologyError(err error, path, hint string) error {
 	return errors.Join(
 		failure.InvalidInput.Wrap(err, "to see the cluster without the file: ebb display "+pd),
 		failure.InvalidInput.Wrap(
-			fmt.Errorf("its latest backup is from %s, and lacks the changes since then",
+			fmt.Errorf("its latest backup is from %s and does not include later changes",
 				written.Format("2006-01-02 15:04")),
 			fmt.Sprintf("to restore it: cp %s %s", shellword.Quote(backup.Path), shellword.Quote(path)),
 		),
@@ -241,8 +241,8 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 
 	if o.ClusterID != 0 && id != o.ClusterID {
 		return failure.InvalidInput.Wrap(
-			fmt.Errorf("its id is %d, not %d as --cluster-id says", id, o.ClusterID),
-			"check the addresses of PD",
+			fmt.Errorf("its ID is %d, but --cluster-id is %d", id, o.ClusterID),
+			"check the PD addresses",
 		)
 	}
 
@@ -260,15 +260,15 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 			sess.Env.Warnf("%v", err)
 		}
 	case remembered != id:
-		other := fmt.Errorf("its id is %d, but %s belongs to cluster %d", id, sess.File.Path, remembered)
-		hint := fmt.Sprintf("check the addresses of PD; if the topology now describes cluster %d, "+
-			"say so once: ebb display %s --cluster-id %d", id, sess.Flags, id)
+		other := fmt.Errorf("its ID is %d, but %s belongs to cluster %d", id, sess.File.Path, remembered)
+		hint := fmt.Sprintf("check the PD addresses; if the topology now describes cluster %d, "+
+			"confirm that once: ebb display %s --cluster-id %d", id, sess.Flags, id)
 
 		if o.Mutating {
 			return failure.Refused.Wrap(other, hint)
 		}
 
-		sess.Env.Warnf("another cluster answers: %v", other)
+		sess.Env.Warnf("a different cluster responded: %v", other)
 		sess.Env.Hintf("%s", hint)
 	}
 
@@ -282,7 +282,7 @@ func (sess *Session) WarnScaleOut() {
 	}
 
 	if err := sess.File.CheckScaleOut(); err != nil {
-		sess.Env.Warnf("%v; the topology is not edited meanwhile", err)
+		sess.Env.Warnf("%v; ebb will not edit the topology in the meantime", err)
 	}
 }
 
@@ -303,7 +303,7 @@ func (sess *Session) WarnTruncatedTopology() {
 
 	for _, n := range topology.MatchStores(backup.Topology, sess.Snap.Stores).Nodes {
 		if n.Store != nil && slices.Contains(StoreIDs(lacking), n.Store.ID) {
-			sess.Env.Warnf("%s can be cut off: it lacks %s, which its latest backup has", sess.File.Path, n.Name())
+			sess.Env.Warnf("%s may be truncated: it lacks %s, which is in its latest backup", sess.File.Path, n.Name())
 			sess.Env.Hintf("compare them: diff%s%s", formatFlag("", backup.Path), formatFlag("", sess.File.Path))
 
 			return

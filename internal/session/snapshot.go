@@ -93,14 +93,14 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 
 		case sess.Env.Now().Sub(began) >= heartbeatTimeout:
 			err := fmt.Errorf(
-				"PD's leader has changed again and again for %s, and lacks heartbeats of stores",
+				"the PD leader has kept changing for %s and is missing store heartbeats",
 				heartbeatTimeout)
 
-			return nil, failure.Unreachable.Wrap(err, "find out why with: ebb pd health "+sess.Flags)
+			return nil, failure.Unreachable.Wrap(err, "to find the cause: ebb pd health "+sess.Flags)
 
 		case first:
 			sess.Env.Notef(
-				"PD's leader is new: waiting for the heartbeats of the stores, %s at most",
+				"the PD leader is new: waiting up to %s for store heartbeats",
 				heartbeatTimeout)
 		}
 
@@ -193,7 +193,7 @@ func (sess *Session) RetryOnRegionGap(ctx context.Context, read func() error) er
 
 		if !told {
 			sess.Env.Notef(
-				"PD does not know all Regions yet, as after an unsafe recovery or a restore: waiting up to %s",
+				"PD has not loaded all Regions yet (normal after an unsafe recovery or a restore): waiting up to %s",
 				regionGapTimeout)
 		}
 

@@ -126,7 +126,7 @@ func (sess *Session) SystemctlCommand(verb string, in *topology.Instance) []stri
 func (sess *Session) Tenants() (others []*topology.Topology, err error) {
 	paths, err := file.InventoryFiles()
 	if err != nil {
-		return nil, fmt.Errorf("the other clusters of this tiup cannot be listed: %w", err)
+		return nil, fmt.Errorf("could not list the other tiup clusters: %w", err)
 	}
 
 	for _, path := range paths {
@@ -135,7 +135,7 @@ func (sess *Session) Tenants() (others []*topology.Topology, err error) {
 		f, err := file.Load(path)
 		if err != nil {
 			return nil, fmt.Errorf(
-				"the topology of cluster %s cannot be read, and can use the same directories: %w", name, err)
+				"could not read the topology of cluster %s, which may use the same directories: %w", name, err)
 		}
 
 		other := f.Topology

@@ -47,7 +47,7 @@ func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 		return
 	}
 
-	k.env.Warnf("ebb ignores an invalid value in its state storage: %v", err)
+	k.env.Warnf("ignoring an invalid value in ebb's state storage: %v", err)
 
 	if k.isLocal() {
 		k.env.Hintf("unless a newer ebb wrote the key, delete it from %s", k.file.Path)
@@ -75,7 +75,7 @@ func (k *StateStorage) fallBack(err error) bool {
 // WarnIfLocal warns, once, if the state is kept in a local file. Read-only commands need not call it.
 func (k *StateStorage) WarnIfLocal() {
 	if reason := k.gatewayErr.Load(); reason != nil && !k.warned.Swap(true) {
-		k.env.Warnf("%v: ebb keeps its record on this machine, and other machines do not see it", *reason)
+		k.env.Warnf("%v: ebb stores its state on this machine, where other machines cannot see it", *reason)
 	}
 }
 

@@ -82,7 +82,7 @@ func (sess *Session) CheckTopologyUnchanged(p *change.Plan) error {
 
 	err := sess.File.RefreshForWrite()
 	if errors.Is(err, file.ErrChanged) {
-		return failure.WithHint(err, "run the command again for a new plan")
+		return failure.WithHint(err, "run the command again to create a new plan")
 	}
 
 	return err

@@ -23,7 +23,7 @@ func (sess *Session) noteUntested(snap *cluster.Snapshot) {
 		return s.Engine() == cluster.UnknownEngine && !s.Gone()
 	})
 	if len(unknown) > 0 {
-		sess.Env.Notef("ebb does not know the engine of %s; like PD, it does not count that engine as TiKV",
+		sess.Env.Notef("ebb does not recognize the engine of %s; like PD, it does not count that engine as TiKV",
 			cluster.StoresText(cluster.StoreIDs(unknown)))
 	}
 }

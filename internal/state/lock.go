@@ -67,7 +67,7 @@ type LockedError struct {
 
 func (e *LockedError) Error() string {
 	if e.Holder.PID == 0 {
-		return fmt.Sprintf("wait for the lock: key %s does not name a process of ebb", e.Key)
+		return fmt.Sprintf("wait for the lock: key %s does not identify an ebb process", e.Key)
 	}
 
 	return fmt.Sprintf("wait for the lock: %s of %s (pid %d) has been running since %s",
@@ -76,8 +76,8 @@ func (e *LockedError) Error() string {
 
 // Hint returns how to get the lock released.
 func (e *LockedError) Hint() string {
-	return "wait for it to end; the lock of a process that was killed ends by itself within a minute. " +
-		"If no ebb is running, delete the key " + e.Key + " from PD's etcd"
+	return "wait for it to finish; the lock of a killed process expires within a minute. " +
+		"If no ebb process is running, delete the key " + e.Key + " from PD's etcd"
 }
 
 // LockWait is how long Lock waits. It exceeds the minute for which a killed process keeps a lock.
@@ -104,7 +104,7 @@ func Lock(
 
 		switch {
 		case err != nil:
-			return nil, nil, fmt.Errorf("take the lock of ebb: %w", err)
+			return nil, nil, fmt.Errorf("acquire ebb's cluster lock: %w", err)
 		case held != nil:
 			return held, release, nil
 		case !now().Before(deadline):

@@ -77,7 +77,7 @@ func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each
 	}
 
 	if err != nil {
-		return fmt.Errorf("read the record of ebb: %w", err)
+		return fmt.Errorf("read ebb's state: %w", err)
 	}
 
 	return nil
@@ -95,7 +95,7 @@ func Write(ctx context.Context, keys Keys, key string, value any) (err error) {
 	}
 
 	if err != nil {
-		return fmt.Errorf("write the record of ebb: %w", err)
+		return fmt.Errorf("write ebb's state: %w", err)
 	}
 
 	return nil

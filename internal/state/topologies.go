@@ -28,7 +28,7 @@ func ClusterOf(dir, topology string) (id uint64, err error) {
 	}
 
 	if err != nil {
-		return 0, fmt.Errorf("find out the cluster of %s: %w", topology, err)
+		return 0, fmt.Errorf("look up the cluster of %s: %w", topology, err)
 	}
 
 	return id, nil

@@ -30,7 +30,7 @@ const (
 const RiskPermanent = "permanent-limit"
 
 // ErrNoTTL is returned by [CheckSupported] for a PD on which a lowered limit stays until it is restored.
-var ErrNoTTL = errors.New("this PD has no store limits that expire: if ebb dies, a lowered limit stays, and can block repairs")
+var ErrNoTTL = errors.New("store limits cannot expire in this PD version: if ebb is killed, a lowered limit remains and can block repairs")
 
 // CheckSupported returns an error if ebb cannot lower a limit with a TTL. Only [ErrNoTTL] can be overridden.
 func CheckSupported(snap *cluster.Snapshot) error {

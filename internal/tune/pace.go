@@ -218,7 +218,7 @@ func (p *Pace) resume(at time.Time, before latencies) (why string) {
 		p.lastHarm = at
 		p.setSpeed(at, speed)
 
-		return fmt.Sprintf("store %d was slower because of the scale-in: %s, %s without it", trigger.store,
+		return fmt.Sprintf("store %d was slowed by the scale-in: %s, compared with %s without it", trigger.store,
 			trigger.latency.Round(displayPrecision), now.Round(displayPrecision))
 	case trigger.speed <= 1:
 		return ""
@@ -230,7 +230,7 @@ func (p *Pace) resume(at time.Time, before latencies) (why string) {
 
 	p.setSpeed(at, trigger.speed)
 
-	return cmp.Or(why, "as before")
+	return cmp.Or(why, "back to the previous speed")
 }
 
 // hasRecovered reports whether the mean of the last two samples of the slow store is less than 10% above
@@ -266,7 +266,7 @@ func (p *Pace) adjustSpeed(at time.Time, r Observation) (why string) {
 	switch {
 	case ratio > severeRatio, ratio > slowRatio && p.reports > 1:
 		trigger := slowdown{worst, p.recent[worst], p.speed}
-		why = fmt.Sprintf("store %d answers in %s, usually in %s; finding out why", worst,
+		why = fmt.Sprintf("write latency of store %d is %s, normally %s; checking the cause", worst,
 			p.recent[worst].Round(displayPrecision), p.baseline[worst].Round(displayPrecision))
 
 		if p.speed == 1 {
@@ -298,7 +298,7 @@ func (p *Pace) adjustSpeed(at time.Time, r Observation) (why string) {
 
 	p.setSpeed(at, speed)
 
-	return "no store answers clearly slower"
+	return "no store is noticeably slower"
 }
 
 // updateLatencies updates the moving averages. It returns the store with the highest ratio of latency to
@@ -340,8 +340,8 @@ func DescribeSpeed(speed float64) string {
 		return "no limit"
 
 	case 1:
-		return "PD's own speed"
+		return "PD's default speed"
 	}
 
-	return fmt.Sprintf("%.1f times PD's own speed", speed)
+	return fmt.Sprintf("%.1f times PD's default speed", speed)
 }

@@ -131,7 +131,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 		}
 
 		if m.missing != nil && m.missing(at) {
-			reading = Observation{Unknown: "PD has no latency of store 4"}
+			reading = Observation{Unknown: "PD has no latency data for store 4"}
 		}
 
 		next, why := p.Step(begin.Add(at), reading)
@@ -240,7 +240,7 @@ func TestPaceIgnoresUnrelatedSlowdown(t *testing.T) {
 
 	before, r := m.run(time.Hour, 1), m.run(2*time.Hour, 1)
 	after := r.said[len(before.said):]
-	if len(after) < 2 || !strings.Contains(after[0], "; finding out why") ||
+	if len(after) < 2 || !strings.Contains(after[0], "; checking the cause") ||
 		!strings.Contains(after[1], "as slow without the scale-in") {
 		t.Fatalf("it said %q", after)
 	}
@@ -250,7 +250,7 @@ func TestPaceIgnoresUnrelatedSlowdown(t *testing.T) {
 	}
 
 	if r.speed < 0.8*before.speed {
-		t.Errorf("%.2f times PD's own speed, and %.2f before", r.speed, before.speed)
+		t.Errorf("%.2f times PD's default speed, and %.2f before", r.speed, before.speed)
 	}
 }
 
@@ -261,7 +261,7 @@ func TestPaceBacksOffWithoutLatencies(t *testing.T) {
 
 	m.missing = func(time.Duration) bool { return true }
 	if r := m.run(time.Hour, 1); r.speed > 1.01 || len(r.said) != 1 || !strings.Contains(r.said[0], "no latency") {
-		t.Errorf("%.2f times PD's own speed, and it said %q", r.speed, r.said)
+		t.Errorf("%.2f times PD's default speed, and it said %q", r.speed, r.said)
 	}
 
 	m.missing = func(at time.Duration) bool { return at == 20*time.Minute }

@@ -109,7 +109,7 @@ var (
 	// ErrRestored reports that another command has restored PD's own limits.
 	ErrRestored = errors.New("the speed was restored by another command")
 	// ErrTaken reports that another run sets the speed.
-	ErrTaken = errors.New("another run sets the speed")
+	ErrTaken = errors.New("another ebb process is controlling the speed")
 )
 
 // update replaces the stored limits with compare-and-swap. edit gets those that are in force, or nil, and

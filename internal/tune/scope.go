@@ -45,7 +45,7 @@ func NewScope(snap *cluster.Snapshot, o *placement.Forecast) *Scope {
 	}
 
 	if stay := o.CountBlocked(0); stay > 0 {
-		s.Err = fmt.Errorf("%s cannot leave; ebb diagnose names the cause", humanize.Plural(stay, "Region"))
+		s.Err = fmt.Errorf("%s cannot migrate; ebb diagnose shows the cause", humanize.Plural(stay, "Region"))
 	} else {
 		s.Err = errors.New("no store limit slows down the scale-in")
 	}
@@ -69,11 +69,11 @@ func CheckSupported(snap *cluster.Snapshot) error {
 
 	switch {
 	case snap.Schedule != nil && snap.Schedule.StoreLimitVersion == "v2":
-		return errors.New("with store-limit-version v2, PD sets the speed by the snapshots of the stores")
+		return errors.New("with store-limit-version v2, PD adjusts the speed based on the snapshot load of the stores")
 	case snap.Unread[cluster.FieldLimits] != nil:
-		return errors.New("the store limits could not be read")
+		return errors.New("could not read the store limits")
 	case !release.HasLimitTTL():
-		return errors.New("since 26.3, PD keeps a raised store limit until it is set back")
+		return errors.New("since 26.3, PD keeps a raised store limit until it is restored")
 	}
 
 	return nil
@@ -128,7 +128,7 @@ func Latencies(stores []cluster.Store, now time.Time) (byStore map[cluster.Store
 		case s.IsBusy || s.Slow():
 			byStore[s.ID] = worstLatency
 		case s.WriteLatency == nil:
-			unknown = "PD has no latency of store " + s.ID.String() + "; it needs PD and TiKV 6.6 or later"
+			unknown = "PD has no latency data for store " + s.ID.String() + "; this requires PD and TiKV 6.6 or later"
 		default:
 			byStore[s.ID] = *s.WriteLatency
 		}

@@ -86,7 +86,7 @@ func parsePeriod(words []string) (p period, err error) {
 
 	switch {
 	case n[1] > 59, n[3] > 59, p.start >= minutesPerDay, p.end > minutesPerDay:
-		return p, fmt.Errorf("%s is not a pair of times of day", words[1])
+		return p, fmt.Errorf("%s is not a time range", words[1])
 	case p.start == p.end:
 		return p, errors.New("the period is empty; a whole day is 00:00-24:00")
 	case p.end < p.start:

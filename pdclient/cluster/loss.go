@@ -281,7 +281,7 @@ const (
 func (e *EarlyTombstone) Advice() string {
 	switch {
 	case e.Recovered && e.Stopped != "":
-		return "keep its host off, and let PD schedule again: it adds no voters and removes no replicas while " +
+		return "keep its host off, and resume scheduling: PD adds no voters and removes no replicas while " +
 			e.Stopped
 	case e.Recovered:
 		return KeepOff
@@ -305,11 +305,11 @@ func (e *EarlyTombstone) Sentence(s *Store) string {
 		return text
 	}
 
-	text := fmt.Sprintf("PD calls %s Tombstone, but %s a peer on it", s,
+	text := fmt.Sprintf("PD reports %s as Tombstone, but %s a peer on it", s,
 		humanize.PluralWithVerb(e.Regions, "Region", "still has", "still have"))
 
 	if e.Needed.Count > 0 {
-		text += fmt.Sprintf("; %d can have no live majority without it", e.Needed.Count)
+		text += fmt.Sprintf("; %d may have no live majority without it", e.Needed.Count)
 	}
 
 	return text

@@ -159,7 +159,7 @@ func (s *Snapshot) SchedulingStopReason() string {
 	case conf.ReplicaScheduleLimit == 0:
 		return "replica-schedule-limit is 0"
 	case checker == "replica" && !conf.ReplaceOfflineReplica:
-		return "enable-replace-offline-replica is false, which counts where placement rules are off"
+		return "enable-replace-offline-replica is false, which applies when placement rules are disabled"
 	}
 
 	return ""
