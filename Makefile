@@ -117,7 +117,7 @@ lint: $(LINT) ## check format, go vet and golangci-lint in all modules
 	cd kube && ../$(LINT) run --allow-parallel-runners --config ../.golangci.yml ./...
 
 $(LINT):
-	@echo "installing golangci-lint $(LINT_VERSION): accepts about per minute"
+	@echo "installing golangci-lint $(LINT_VERSION): takes about a minute"
 	@mkdir -p $(BIN)
 	GOBIN=$(CURDIR)/$(BIN) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 	mv $(BIN)/golangci-lint $@
