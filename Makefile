@@ -29,7 +29,7 @@ COVER    ?=
 # make test STRICT=1 fails if a test is skipped and .ci/skips does not list the skip.
 STRICT   ?=
 # The number of inputs for each fuzz target, or a duration: make fuzz FUZZTIME=1m
-FUZZTIME ?= 2000x
+FUZZTIME ?= 5000x
 # Builds and tests share their flags, so that PD is compiled once.
 export GOFLAGS     := -trimpath $(GOFLAGS)
 export CGO_ENABLED := $(if $(RACE),1,0)
@@ -60,7 +60,7 @@ kube:
 	@mkdir -p $(BIN)
 	cd kube && $(GOBUILD) -o ../$(BIN)/ebb-kube .
 
-.PHONY: race cover fuzz
+.PHONY: race cover fuzz e2e-exhaustive e2e-pd
 
 test: test-main test-playground test-kube ## run all tests except the long end-to-end tests
 
@@ -85,10 +85,17 @@ fuzz: ## run every fuzz target briefly (FUZZTIME=1m for longer)
 	.ci/fuzz $(FUZZTIME)
 
 # Every test that calls testing.Short must be selected here.
-e2e: deps build $(BIN)/testreport ## run the long tests, most against a real PD (PD_SERVER=FILE for another PD)
-	$(GOTEST) ./pdclient/cluster | $(REPORT)
-	$(GOTEST) ./cmd -timeout 30m -run '^TestSimulation$$' -sim.cover kinds | $(REPORT)
+e2e: deps $(BIN)/testreport ## run the long tests, most against a real PD (PD_SERVER=FILE for another PD)
 	$(GOTEST) ./cmd -timeout 30m -parallel 12 -run '^TestScripts$$' | $(REPORT)
+	$(MAKE) --no-print-directory -j 2 e2e-pd e2e-exhaustive
+
+# These tests only compute and do not depend on real time. At the lowest priority, they use the CPU time
+# that the tests with a real PD spend waiting.
+e2e-exhaustive: $(BIN)/testreport
+	nice -n 19 $(GOTEST) ./pdclient/cluster -timeout 60m | $(REPORT)
+	nice -n 19 $(GOTEST) ./cmd -timeout 60m -run '^TestSimulation$$' -sim.cover kinds | $(REPORT)
+
+e2e-pd: deps build $(BIN)/testreport
 	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' $(GOTEST) -count=1 -p 1 -timeout 60m ./e2e/... | $(REPORT)
 
 $(BIN)/testreport: $(wildcard internal/testreport/*.go)
