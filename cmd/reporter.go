@@ -325,7 +325,7 @@ func (r *reporter) showEvent(e render.Event, text string) {
 	})
 }
 
-// showSpeed reports a new speed, as a multiple of PD's own speed, and the reason for the change.
+// showSpeed reports a new speed, as a multiple of PD's default speed, and the reason for the change.
 func (r *reporter) showSpeed(times float64, why string) {
 	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: times, Why: why}}
 	r.showEvent(e, tune.DescribeSpeed(times)+": "+why)

@@ -54,7 +54,7 @@ type Summary struct {
 
 // SpeedEvent reports a change of speed and its reason.
 type SpeedEvent struct {
-	// Times is the speed as a multiple of PD's own speed. 0 means unlimited.
+	// Times is the speed as a multiple of PD's default speed. 0 means unlimited.
 	Times float64 `json:"times"`
 	Why   string  `json:"why"`
 }

@@ -71,7 +71,7 @@ type Movement struct {
 	// TimeLeft is the estimated remaining time, or 0 if unknown.
 	TimeLeft time.Duration `json:"left_ns"`
 
-	// Hold says who has paused the scale-in and until when, if State is Paused.
+	// Hold describes who paused the scale-in and until when, if State is Paused.
 	Hold string `json:"hold,omitempty"`
 
 	// FinishAt is the estimated end of a scale-in that has a window or a pause.
