@@ -51,7 +51,7 @@ func TestIrreversibleStepVerifiesReplicas(t *testing.T) {
 		"store 2 does not": {
 			func(t *testing.T, id cluster.StoreID) string { return statusPort(t, id != 2) }, "unfenced",
 			ExitInconclusive,
-			"cannot tell whether the other stores reach store 2: PD tells only since 8.5.5",
+			"cannot determine whether the other stores can reach store 2: this requires PD 8.5.5",
 		},
 		"no status port answers": {
 			func(*testing.T, cluster.StoreID) string { return "127.0.0.1:1" },
@@ -87,6 +87,6 @@ func TestDisabledNetworkCheck(t *testing.T) {
 	}
 
 	f.run(ExitInconclusive, "force-remove", "-N", "4", "--dry-run", "--accept-risk", "unfenced")
-	f.wantText("cannot tell whether the other stores reach store 2")
+	f.wantText("cannot determine whether the other stores can reach store 2")
 	f.pd.ExpectWrites(t)
 }

@@ -34,7 +34,7 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 }
 
 // leftoverPattern matches the ways in which ebb reports that it has not cleaned a host.
-var leftoverPattern = regexp.MustCompile(`still to be cleaned|not deleted|not approved|nothing of store|to prune it`)
+var leftoverPattern = regexp.MustCompile(`still needs (manual )?cleanup|not deleted|not approved|no files of store|to prune it`)
 
 func reportsLeftover(output string, id storeID) bool {
 	for line := range strings.Lines(output) {

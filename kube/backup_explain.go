@@ -23,7 +23,7 @@ func (b *backup) evidence() *finding {
 	}
 
 	for _, what := range [][2]string{
-		{"CleanFailed", "Its error"},
+		{"CleanFailed", "Clean job error"},
 		{"RetryFailed", "TiDB Operator"},
 		{"Failed", "Backup failed"},
 	} {
@@ -34,9 +34,9 @@ func (b *backup) evidence() *finding {
 
 	switch {
 	case b.hasStarted() && b.Status.Conditions.findTrue("Complete") == nil && !b.hasResult():
-		f.note("Status: no size and no commitTs, so br has not finished")
+		f.note("Status: no size and no commitTs, so BR has not finished")
 	case !b.hasStarted() && !b.hasNeverStarted():
-		f.note("Status: it does not show how the backup began, so it can have been overwritten")
+		f.note("Status: no record of how the backup started, so the status may have been overwritten")
 	}
 
 	switch {
@@ -67,34 +67,34 @@ func (b *backup) checkRelease() *finding {
 		return f.conclude(no, "%s is not being deleted, so there is nothing to release.", b)
 
 	case !b.hasOperatorFinalizer():
-		return f.conclude(no, "%s does not have the finalizer of TiDB Operator. It is held by %s.", b, b.finalizerList())
+		return f.conclude(no, "%s does not have the TiDB Operator finalizer. It is held by %s.", b, b.finalizerList())
 
 	case busy != nil:
-		f.advise("wait for it", b.k.kubectlCommand("get %s -w", busy))
-		return f.conclude(no, "%s of %s has not ended, and can still write or delete data.", busy, b)
+		f.advise("wait for it to finish", b.k.kubectlCommand("get %s -w", busy))
+		return f.conclude(no, "%s of %s has not finished and can still write or delete data.", busy, b)
 
 	case hasData && b.hasNeverStarted() && len(b.others) > 0:
-		return f.conclude(inconclusive, "%s has never written, but its storage has data, %s.",
-			b, prefixedList("probably of ", b.others))
+		return f.conclude(inconclusive, "%s has written nothing, but its storage contains data, %s.",
+			b, prefixedList("probably from ", b.others))
 
 	case hasData:
-		return b.adviseOnCleanJob(f).conclude(no, "%s has data: %s holds %s.", b, storage, b.found)
+		return b.adviseOnCleanJob(f).conclude(no, "%s has data: %s contains %s.", b, storage, b.found)
 
 	case b.hasNeverStarted():
-		return f.conclude(yes, "%s has written nothing: br was never started.", b)
+		return f.conclude(yes, "%s has written nothing: BR was never started.", b)
 
 	case b.Spec.BackupMode == modeVolumes:
-		return f.conclude(inconclusive, "%s consists of volume snapshots, which cannot be looked for.", b)
+		return f.conclude(inconclusive, "%s consists of volume snapshots, which ebb cannot check.", b)
 
 	case b.Spec.BackupMode == modeLog && !b.isLogStopped():
 		return f.conclude(inconclusive, "%s is a log backup, and its status does not show that it was stopped. "+
 			"TiKV can still write to its storage.", b)
 
 	case b.found == nil:
-		return b.adviseOnCleanJob(f).conclude(inconclusive, "It is not known whether %s has data: its storage could not be read.", b)
+		return b.adviseOnCleanJob(f).conclude(inconclusive, "Cannot determine whether %s has data: its storage could not be read.", b)
 
 	case b.Status.BackupPath == "":
-		return f.conclude(inconclusive, "%s is empty, but the status of %s does not say that it wrote there.", storage, b)
+		return f.conclude(inconclusive, "%s is empty, but the status of %s does not show that it wrote there.", storage, b)
 
 	case strings.TrimSuffix(b.Status.BackupPath, "/")+"/" != storage.String():
 		return f.conclude(inconclusive, "%s wrote to %s, but its storage is now %s.", b, b.Status.BackupPath, storage)
@@ -108,21 +108,21 @@ func (b *backup) checkRelease() *finding {
 // start.
 func (b *backup) adviseOnCleanJob(f *finding) *finding {
 	if b.namespaceTerminating { // Kubernetes starts no jobs in a terminating namespace
-		return b.adviseKeepData(f).advise("to delete the data, do it in the storage itself, and then end the deletion"+
-			prefixedList("; below the prefix is also the data of ", b.others), b.k.selfCommand("release "+b.String()))
+		return b.adviseKeepData(f).advise("delete the data directly in the storage, then release the Backup"+
+			prefixedList("; the prefix also contains the data of ", b.others), b.k.selfCommand("release "+b.String()))
 	}
 
-	f.advise("correct the storage, or the secret that it names", b.k.kubectlCommand("edit %s", b.resource()))
+	f.advise("correct the storage settings or the secret that they refer to", b.k.kubectlCommand("edit %s", b.resource()))
 	if b.cleanJob() == nil {
 		return f
 	}
 
-	f.advise("then delete the failed clean job; TiDB Operator makes a new one, which deletes "+b.cleanScope(),
+	f.advise("then delete the failed clean job; TiDB Operator creates a new one, which deletes "+b.cleanScope(),
 		b.k.kubectlCommand("delete job clean-%s", b.Name))
 	b.adviseKeepData(f)
 
 	if b.Spec.BackupMode != modeLog {
-		f.advise("do not change cleanPolicy to Retain: the deletion would then never end", "")
+		f.advise("do not change cleanPolicy to Retain: the deletion would never finish", "")
 	}
 
 	return f
@@ -130,14 +130,14 @@ func (b *backup) adviseOnCleanJob(f *finding) *finding {
 
 // cleanScope describes the data that a clean job deletes.
 func (b *backup) cleanScope() string {
-	return "everything below the prefix" + prefixedList(", also the data of ", b.others)
+	return "everything under the prefix" + prefixedList(", including the data of ", b.others)
 }
 
 // adviseKeepData adds to f the cleanPolicy that keeps the data and makes TiDB Operator remove the
 // finalizer immediately. The operator regards a log backup as failed if one of its commands has failed,
 // and honors Retain only for log backups (IsBackupClean and IsCleanCandidate in 1.5, 1.6 and 2).
 func (b *backup) adviseKeepData(f *finding) *finding {
-	const text = "to keep the data, and end the deletion at once, use "
+	const text = "to keep the data and finish the deletion immediately, use "
 
 	switch {
 	case b.Spec.BackupMode == modeLog:
@@ -161,30 +161,30 @@ func (b *backup) explainDeletion() *finding {
 
 	switch {
 	case !b.hasOperatorFinalizer():
-		f.conclude(stuck, "%s is held by a finalizer that is not of TiDB Operator: %s.", b, b.finalizerList())
+		f.conclude(stuck, "%s is held by a finalizer that does not belong to TiDB Operator: %s.", b, b.finalizerList())
 
 	case b.Spec.BackupMode != modeLog && policy != policyDelete && policy != policyOnFailure:
 		f.advise("to delete the data as well, change cleanPolicy back to Delete: it deletes "+b.cleanScope(),
 			b.setPolicy(policyDelete))
-		b.adviseKeepData(f).conclude(stuck, "%s cannot be deleted since its cleanPolicy is %q: "+
-			"TiDB Operator leaves such a deletion alone for ever.", b, policy)
+		b.adviseKeepData(f).conclude(stuck, "%s cannot be deleted because its cleanPolicy is %q: "+
+			"TiDB Operator never finishes such a deletion.", b, policy)
 
 	case busy != nil && busy.startFailure != "":
 		b.explainPodFailure(f, busy)
 
 	case busy != nil:
-		f.conclude(waiting, "%s is being deleted, and waits for %s.", b, busy)
+		f.conclude(waiting, "%s is being deleted and is waiting for %s.", b, busy)
 		if busy.Status.Failed > 0 {
 			f.Summary += " It has failed " + humanize.CountWithNoun(busy.Status.Failed, "time") + " so far."
 		}
 
 	case b.namespaceTerminating:
 		return b.adviseOnCleanJob(f).conclude(stuck,
-			"%s holds its namespace: Kubernetes starts no clean job in a namespace that is being deleted.", b)
+			"%s blocks the deletion of its namespace: Kubernetes starts no clean job in a namespace that is being deleted.", b)
 
 	case b.cleanJob().hasFailed():
 		if b.Status.Conditions.findTrue("CleanFailed") == nil { // otherwise the condition has the last error of the log
-			f.advise("see why it has failed", b.k.kubectlCommand("logs job/clean-%s --tail=5", b.Name))
+			f.advise("see why the job failed", b.k.kubectlCommand("logs job/clean-%s --tail=5", b.Name))
 		}
 
 		b.adviseOnCleanJob(f).conclude(stuck,
@@ -194,28 +194,28 @@ func (b *backup) explainDeletion() *finding {
 		b.adviseOnCleanJob(f).conclude(stuck, "%s cannot be deleted: TiDB Operator cannot start the clean job.", b)
 
 	case time.Since(b.DeletionTimestamp.Time) < time.Minute:
-		return f.conclude(waiting, "The deletion of %s has only just begun.", b)
+		return f.conclude(waiting, "The deletion of %s has just started.", b)
 
 	default:
 		f.Next = []step{b.k.checkOperatorStep()}
-		f.conclude(stuck, "TiDB Operator does not react to the deletion of %s, which was asked for %s ago.",
+		f.conclude(stuck, "TiDB Operator has not handled the deletion of %s, which was requested %s ago.",
 			b, formatSince(*b.DeletionTimestamp))
 	}
 
 	if !b.namespaceTerminating && b.checkRelease().Answer == yes {
 		f.Next = slices.DeleteFunc(f.Next, func(s step) bool { return s != b.k.checkOperatorStep() })
-		f.advise("it has no data, so end the deletion", b.k.selfCommand("release "+b.String()))
+		f.advise("the Backup has no data, so release it", b.k.selfCommand("release "+b.String()))
 	}
 
 	return f
 }
 
 func (b *backup) explainPodFailure(f *finding, j *job) *finding {
-	return f.conclude(stuck, "%s waits for %s, whose pod does not start: %s.", b, j, j.startFailure)
+	return f.conclude(stuck, "%s is waiting for %s, whose pod cannot start: %s.", b, j, j.startFailure)
 }
 
 func (k *kube) checkOperatorStep() step {
-	return step{"check that it runs", k.kubectl + " get pods -A -l app.kubernetes.io/name=tidb-operator"}
+	return step{"check that TiDB Operator is running", k.kubectl + " get pods -A -l app.kubernetes.io/name=tidb-operator"}
 }
 
 // explainStall explains why a Backup or Restore makes no progress. It returns nil if the object is
@@ -235,11 +235,11 @@ func (b *backup) explainStall() *finding {
 	case len(b.jobs) > 0:
 
 	case retry != nil:
-		return f.conclude(stuck, "%s does not start: %s.", b, strings.TrimSuffix(retry.Message, "."))
+		return f.conclude(stuck, "%s cannot start: %s.", b, strings.TrimSuffix(retry.Message, "."))
 
 	case time.Since(b.CreationTimestamp.Time) > time.Minute:
 		f.Next = []step{b.k.checkOperatorStep()}
-		return f.conclude(stuck, "TiDB Operator does not react to %s, which was created %s ago.",
+		return f.conclude(stuck, "TiDB Operator has not handled %s, which was created %s ago.",
 			b, formatSince(b.CreationTimestamp))
 	}
 
@@ -251,7 +251,7 @@ func (b *backup) explainStall() *finding {
 func (b *backup) explainRestoreDeletion() *finding {
 	f := newFinding(b)
 	if !b.hasOperatorFinalizer() || b.Status.Conditions.findTrue("Invalid") == nil {
-		return f.conclude(waiting, "%s is being deleted, and held by %s.", b, b.finalizerList())
+		return f.conclude(waiting, "%s is being deleted and is held by %s.", b, b.finalizerList())
 	}
 
 	f.advise("a Restore owns no data: remove the line "+b.operator.backupFinalizer,

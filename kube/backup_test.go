@@ -114,27 +114,27 @@ func TestRelease(t *testing.T) {
 		w.Cleanup(func() { w.wantReleased(e.code == exitDone) })
 	}, []testCase{
 		{"empty storage", "", exitDone, "s3://tidb/none/ is empty | still held by other/finalizer"},
-		{"never started", unstarted + denied, exitDone, "br was never started"},
+		{"never started", unstarted + denied, exitDone, "BR was never started"},
 		{"log backup that was stopped", logBackup + "{" + logStarted + ", " + logStopped + "}", exitDone, "is empty"},
 
-		{"data", full, exitNo, "holds 2 objects, 10 B, with backupmeta"},
+		{"data", full, exitNo, "contains 2 objects, 10 B, with backupmeta"},
 		{"the whole bucket", "/none/ => ''", exitNo, "3 objects, 15 B, 1 unfinished upload, without backupmeta"},
 		{"a prefix in the bucket", "bucket: tidb, prefix: /none/ => bucket: tidb/full", exitNo, "2 objects"},
 		{"an unfinished upload", "/none => /began", exitNo, "1 unfinished upload"},
 		{"never started, but there is data", unstarted + full, exitNo, "has data"},
 		{"no status, and there is data", noStatus + full, exitNo, "has data"},
-		{"clean job still runs", jobRuns, exitNo, "job/clean-nightly of backup/nightly has not ended"},
-		{"a pod still runs", podRuns, exitNo, "pod/p of backup/nightly has not ended"},
+		{"clean job still runs", jobRuns, exitNo, "job/clean-nightly of backup/nightly has not finished"},
+		{"a pod still runs", podRuns, exitNo, "pod/p of backup/nightly has not finished"},
 		{"not being deleted", "deletionTimestamp => creationTimestamp", exitNo, "not being deleted"},
 
-		{"access denied", denied, exitInconclusive, "Access Denied | a person has to decide"},
+		{"access denied", denied, exitInconclusive, "Access Denied | must be confirmed interactively"},
 		{"no such bucket", "bucket: tidb => bucket: other", exitInconclusive, "bucket does not exist"},
 		{"no such secret", "secretName: s3 => secretName: none", exitInconclusive, "secrets/none"},
 		{"no storage at the address", "127.0.0.1: => 127.0.0.2:", exitInconclusive, "refused"},
-		{"data of another Backup", unstarted + full + shared, exitInconclusive, "probably of backup/weekly"},
-		{"no status", noStatus + denied, exitInconclusive, "can have been overwritten"},
-		{"only the status of the deletion", "type: Running => type: Scheduled | " + denied, exitInconclusive, "not known"},
-		{"no status, and the storage is empty", noStatus, exitInconclusive, "does not say that it wrote there"},
+		{"data of another Backup", unstarted + full + shared, exitInconclusive, "probably from backup/weekly"},
+		{"no status", noStatus + denied, exitInconclusive, "may have been overwritten"},
+		{"only the status of the deletion", "type: Running => type: Scheduled | " + denied, exitInconclusive, "Cannot determine whether"},
+		{"no status, and the storage is empty", noStatus, exitInconclusive, "does not show that it wrote there"},
 		{"storage edited", "s3://tidb/none => s3://tidb/old", exitInconclusive, "wrote to s3://tidb/old"},
 		{"volume snapshots", "snapshot => volume-snapshot", exitInconclusive, "volume snapshots"},
 		{"log backup that runs", logBackup + "{" + logStarted + "}", exitInconclusive, "does not show that it was stopped"},
@@ -151,8 +151,8 @@ func TestReleaseConfirmation(t *testing.T) {
 	}{
 		{"", "", uitest.Confirm("Remove the finalizer of backup/nightly?", true), exitDone},
 		{"", "", uitest.Confirm("Remove", false), exitDeclined},
-		{denied, "", uitest.Typed("can have data", "nightly", "nightly"), exitDone},
-		{denied, "--yes", uitest.Typed("can have data", "nightly", "no"), exitDeclined},
+		{denied, "", uitest.Typed("may have data", "nightly", "nightly"), exitDone},
+		{denied, "--yes", uitest.Typed("may have data", "nightly", "no"), exitDeclined},
 	} {
 		w := newFixture(t, deletingBackup(t), split(test.edits)...)
 		w.SetTTY(true, false, true)
@@ -165,8 +165,8 @@ func TestReleaseConfirmation(t *testing.T) {
 
 func TestReleaseWithoutTerminal(t *testing.T) {
 	w := newFixture(t, deletingBackup(t))
-	w.run(exitUsage, "release backup/nightly", "hint: repeat with --yes")
-	w.run(exitUsage, "release restore/nightly -o json", `"code":"usage","exit_code":4,"hints":["write backup/NAME"]`)
+	w.run(exitUsage, "release backup/nightly", "hint: run the command again with --yes")
+	w.run(exitUsage, "release restore/nightly -o json", `"code":"usage","exit_code":4,"hints":["use the form backup/NAME"]`)
 	w.run(exitUsage, "release backup/other", "no backup/other")
 
 	// The patch applies only to the version of the object that was evaluated.
@@ -192,24 +192,24 @@ func TestStuckBackups(t *testing.T) {
 			"do not change cleanPolicy to Retain | with backupmeta | logs job/clean-nightly"},
 		{"failed clean job, and no data", "", exitNo, "ebb kube release backup/nightly -n tidb | !delete job"},
 		{"failed clean job, and nothing is known", denied, exitNo, "delete job | !release"},
-		{"another Backup has the same storage", full + shared, exitNo, "also the data of backup/weekly"},
+		{"another Backup has the same storage", full + shared, exitNo, "including the data of backup/weekly"},
 
 		{"Retain for one that has failed", full + noJob + retain, exitNo, `{"cleanPolicy":"Delete"} | !OnFailure`},
 		{"Retain for a good one", full + noJob + retain + "type: Failed => type: Complete", exitNo, `:"OnFailure"`},
 		{"namespace is being deleted", full + noJob + `{name: tidb} => {name: tidb, deletionTimestamp: "2026-05-01T02:00:00Z"}`,
-			exitNo, "holds its namespace | do it in the storage itself"},
+			exitNo, "blocks the deletion of its namespace | directly in the storage"},
 
-		{"clean job runs", jobRuns, exitDone, "waits for job/clean-nightly | failed 2 times"},
-		{"a pod still runs on a silent node", podRuns, exitDone, "waits for pod/p"},
-		{"clean job does not start", jobRuns + pullFails, exitNo, "does not start: ImagePullBackOff."},
-		{"operator does not react", noJob + unstarted + denied, exitNo, "does not react | get pods -A | release"},
+		{"clean job runs", jobRuns, exitDone, "is waiting for job/clean-nightly | failed 2 times"},
+		{"a pod still runs on a silent node", podRuns, exitDone, "is waiting for pod/p"},
+		{"clean job does not start", jobRuns + pullFails, exitNo, "cannot start: ImagePullBackOff."},
+		{"operator does not react", noJob + unstarted + denied, exitNo, "has not handled | get pods -A | release"},
 		{"secret is missing", full + noJob + "type: Failed => type: RetryFailed", exitNo,
 			"cannot start the clean job | TiDB Operator: broken"},
-		{"another finalizer", ", tidb.pingcap.com/backup-protection =>", exitNo, "not of TiDB Operator: other/finalizer"},
+		{"another finalizer", ", tidb.pingcap.com/backup-protection =>", exitNo, "does not belong to TiDB Operator: other/finalizer"},
 
 		{"invalid Restore", restore + "type: Running => type: Invalid", exitNo, "restore/nightly cannot be deleted: it is invalid"},
 		{"Restore that does not begin", restore + "deletionTimestamp => creationTimestamp | type: Failed => type: Scheduled",
-			exitNo, "does not react to restore/nightly"},
+			exitNo, "has not handled restore/nightly"},
 		{"nothing", "deletionTimestamp => creationTimestamp", exitDone, "No Backup, Restore or scale-in is stuck"},
 	})
 }

@@ -19,11 +19,13 @@ func (k *kube) checkCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check POD",
 		Short: "Check whether the pod of a store can be force-deleted or replaced",
-		Long: `Check whether the process of a TiKV or TiFlash pod has ended, so that the pod can be
-force-deleted or replaced. If it still runs, a replacement can write to the same volume.
+		Long: `Check whether the process of a TiKV or TiFlash pod has stopped, so that the pod can be
+force-deleted or replaced. If the process is still running, a replacement pod can write
+to the same volume.
 
-A store that sends heartbeats to PD is alive, even if its node is silent in Kubernetes.
-Silence proves nothing. The exit code is the answer.`,
+A store that sends heartbeats to PD is alive, even if its node has stopped reporting to
+Kubernetes. Missing heartbeats do not prove that the process has stopped. The exit code
+reports the result.`,
 		Example: k.examples("check basic-tikv-2 -n tidb"),
 		Args:    cobra.ExactArgs(1),
 		RunE:    k.withConnection(k.check),
@@ -68,7 +70,7 @@ func (k *kube) check(ctx context.Context, args []string) error {
 		}
 	}
 
-	return usage(hint, "pod/%s is no TiKV or TiFlash store of %s", name, c.Name)
+	return usage(hint, "pod/%s is not a TiKV or TiFlash store of %s", name, c.Name)
 }
 
 // Taints that mark a node as powered off. The cloud provider sets the first. An administrator sets the
@@ -87,7 +89,7 @@ func (s *store) checkProcessEnded() *finding {
 	case s.alive:
 		f.conclude(no, "No: the process is alive. Store %d sent a heartbeat to PD %s ago.", s.pd.ID, humanize.Age(s.age))
 		if !s.isKubeletReporting() && node != "" {
-			f.Summary += " Only the kubelet of " + node + " is silent."
+			f.Summary += " Only the kubelet of " + node + " has stopped reporting."
 		}
 
 		return f
@@ -96,25 +98,25 @@ func (s *store) checkProcessEnded() *finding {
 		return f.conclude(yes, "Yes: this pod has never run. It has no node yet.")
 
 	case isTerminated(s.pod):
-		return f.conclude(yes, "Yes: the kubelet of %s reported that all containers have ended.", node)
+		return f.conclude(yes, "Yes: the kubelet of %s reported that all containers have terminated.", node)
 
 	case s.node == nil:
-		return f.conclude(inconclusive, "Cannot tell whether the process still runs: nothing is known of %s.", node)
+		return f.conclude(inconclusive, "Cannot determine whether the process is running: no information about %s.", node)
 
 	case s.isKubeletReporting(): // a taint can predate the last boot of the node
 		return f.conclude(no,
-			"No need: the kubelet of %s works. Delete the pod normally, and it stops the process first.", node)
+			"Not needed: the kubelet of %s is healthy. Delete the pod normally; the kubelet stops the process first.", node)
 
 	case s.hasTaint(taintShutdown):
 		return f.conclude(yes, "Yes: the cloud provider reports that %s is shut down.", node)
 
 	case s.hasTaint(taintOutOfService):
 		return f.conclude(yes,
-			"Yes, if it is true that %s is off: %s. Kubernetes has not checked it.", node, describeTaintOrigin(s.node))
+			"Yes, if %s is really powered off: %s. Kubernetes has not verified this.", node, describeTaintOrigin(s.node))
 	}
 
 	return f.conclude(inconclusive,
-		"Cannot tell whether the process still runs: %s is silent, and silence is no proof.", node)
+		"Cannot determine whether the process is running: %s has stopped reporting, but may still be up.", node)
 }
 
 func (s *store) isKubeletReporting() bool { return s.node != nil && s.nodeState() != silent }
@@ -183,7 +185,7 @@ func (v *view) addEvidence(f *finding, s *store) {
 	case v.pdErr != nil:
 		f.note("PD: could not be read: %v", v.pdErr)
 	case s.pd == nil:
-		f.note("PD: has no store for this pod")
+		f.note("PD: no store for this pod")
 	case s.pd.LastHeartbeat.IsZero():
 		f.note("PD: store %d is %s and has sent no heartbeat", s.pd.ID, s.pd.StateName)
 	default:
@@ -199,7 +201,7 @@ func (v *view) addEvidence(f *finding, s *store) {
 	}
 
 	for _, gap := range v.unread {
-		f.note("Not read: %v", gap)
+		f.note("Could not read: %v", gap)
 	}
 }
 
@@ -215,7 +217,7 @@ func prefixedList(text string, names []string) string {
 // adviseOnPod adds the next steps for the result in f. It suggests a force deletion only if the result is
 // yes.
 func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
-	const wait = "leave the pod and add a store: PD replaces the replicas of a store that is Down for 30 minutes"
+	const wait = "keep the pod and add a store: PD replaces the replicas of a store that is Down for 30 minutes"
 
 	var scaleOut string
 	if c.Spec.TiKV != nil && s.isTiKV() {
@@ -228,12 +230,12 @@ func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 
 	switch {
 	case f.Answer == no && s.isKubeletReporting():
-		f.advise("delete the pod normally; if it stays, see its finalizers and the events of the volume",
+		f.advise("delete the pod normally; if it remains, check its finalizers and the volume's events",
 			k.kubectlCommand("delete pod %s", s.pod.Name))
 
 	case f.Answer == no:
-		f.advise("leave the pod, and repair the kubelet or the network of "+node, "")
-		f.advise("if "+node+" has to go, add a store first", scaleOut)
+		f.advise("keep the pod, and repair the kubelet or the network of "+node, "")
+		f.advise("if "+node+" must be removed, add a store first", scaleOut)
 
 	case local != nil:
 		f.advise(wait, scaleOut)
@@ -244,8 +246,8 @@ func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 
 	default:
 		f.advise(wait, scaleOut)
-		f.advise("or power off "+node+" (cloud console, IPMI), make sure that it is off, and only then tell "+
-			"Kubernetes: the taint deletes its pods and detaches its volumes at once",
+		f.advise("or power off "+node+" (cloud console, IPMI), verify that it is off, and only then taint "+
+			"the node: Kubernetes then deletes its pods and detaches its volumes immediately",
 			fmt.Sprintf("%s taint nodes %s %s=nodeshutdown:NoExecute", k.kubectl, node, taintOutOfService))
 	}
 }

@@ -20,7 +20,7 @@ func (k *kube) displayCommand() *cobra.Command {
 		Use:   "display [CLUSTER]",
 		Short: "Show the pod, node, volume and PD state of each store",
 		Long: `Show each TiKV and TiFlash store with its pod, node and volume in Kubernetes, and its
-state in PD. Without a name it is the only cluster of the namespace.`,
+state in PD. CLUSTER can be omitted if the namespace has only one cluster.`,
 		Example: k.examples("display -n tidb", "display basic -n tidb -o json"),
 		Args:    cobra.MaximumNArgs(1),
 		RunE:    k.withConnection(k.display),
@@ -87,7 +87,7 @@ func (k *kube) display(ctx context.Context, args []string) error {
 	}
 
 	if slices.ContainsFunc(v.stores, func(s *store) bool { return s.pd != nil && s.pd.Leaving() }) {
-		k.Hint("why a scale-in does not end: %s", k.selfCommand("stuck"))
+		k.Hint("to check whether a scale-in is stuck: %s", k.selfCommand("stuck"))
 	}
 
 	return cmp.Or(err, v.pdErr)
@@ -156,16 +156,16 @@ func (v *view) problem(s *store) string {
 		return "PD has no store for this pod"
 
 	case s.pd.State == cluster.Tombstone && s.pod.Labels[storeIDLabel] != s.pd.ID.String():
-		return "the operator does not know the store id"
+		return "TiDB Operator does not know the store ID"
 	case s.pd.State == cluster.Tombstone:
-		return "the operator has to remove the pod"
+		return "waiting for TiDB Operator to remove the pod"
 
 	case !s.alive:
 		return "no heartbeat for " + humanize.Age(s.age)
 	case s.nodeState() == silent:
-		return "only the kubelet is silent, the store is alive"
+		return "the kubelet is not reporting, but the store is alive"
 	case s.pd.Leaving():
-		return "is being scaled in: " + humanize.CountWithNoun(s.pd.RegionCount, "Region") + " left"
+		return "is being scaled in: " + humanize.CountWithNoun(s.pd.RegionCount, "Region") + " remaining"
 	}
 
 	return ""

@@ -35,10 +35,10 @@ var exitNames = map[int]string{
 // exitStatus is appended to every help text.
 const exitStatus = `
 Exit status:
-    0  done, or yes
-    1  failed; stderr says what and why
+    0  success, or yes
+    1  failed; see the error on stderr
     3  no, or a problem was found
-    4  wrong flags or arguments
+    4  invalid flags or arguments
     5  inconclusive; nothing was changed
     6  declined at the prompt; nothing was changed
     9  PD could not be reached

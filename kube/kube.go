@@ -34,7 +34,7 @@ func (k *kube) connect() (err error) {
 	})
 
 	if k.config, err = loader.ClientConfig(); err != nil {
-		return usage("name the file with --kubeconfig and its context with --context, as for kubectl",
+		return usage("specify the file with --kubeconfig and the context with --context, as for kubectl",
 			"read kubeconfig: %w", err)
 	}
 

@@ -101,12 +101,12 @@ func (k *kube) main(ctx context.Context, args []string) int {
 func (k *kube) newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "ebb-kube",
-		Short: "Explain what blocks a TiDB cluster on Kubernetes",
-		Long: `Explain what blocks a TiDB cluster that TiDB Operator (1.x or 2) runs on Kubernetes.
+		Short: "Troubleshoot a TiDB cluster on Kubernetes",
+		Long: `Troubleshoot a TiDB cluster that is managed by TiDB Operator (1.x or 2) on Kubernetes.
 
-PD is reached through the Kubernetes API server; nothing has to be exposed. All commands
-only read, except "release", which removes the finalizer of one Backup, and "run" with a
-command that changes PD.`,
+ebb connects to PD through the Kubernetes API server, so PD does not need to be exposed.
+All commands are read-only, except "release", which removes the finalizer of one Backup,
+and "run" with a command that changes PD.`,
 		Example:       k.examples("display -n tidb", "check basic-tikv-2 -n tidb"),
 		Version:       buildinfo.Read().Version,
 		SilenceErrors: true,
@@ -121,11 +121,11 @@ command that changes PD.`,
 
 	f := root.PersistentFlags()
 	f.StringVar(&k.kubeconfig, "kubeconfig", "", "kubeconfig `FILE` (default: $KUBECONFIG, then ~/.kube/config)")
-	f.StringVar(&k.context, "context", "", "`CONTEXT` of the kubeconfig")
-	f.StringVarP(&k.namespace, "namespace", "n", "", "`NAMESPACE` (default: that of the context)")
-	f.StringVar(&k.pd, "pd", "", "reach PD at this `URL` and not through Kubernetes")
+	f.StringVar(&k.context, "context", "", "kubeconfig `CONTEXT` to use")
+	f.StringVarP(&k.namespace, "namespace", "n", "", "`NAMESPACE` (default: the context's namespace)")
+	f.StringVar(&k.pd, "pd", "", "connect to PD at this `URL` instead of through Kubernetes")
 	f.StringVar(&k.s3, "s3", "",
-		"reach the S3 storage of Backups at this `URL`, if its own is known only inside Kubernetes")
+		"S3 endpoint `URL`, if the Backup's endpoint is reachable only inside Kubernetes")
 	f.BoolVar(&k.wide, "wide", false, "show all columns of a table, even if lines wrap")
 
 	root.AddCommand(k.displayCommand(), k.checkCommand(), k.stuckCommand(), k.releaseCommand())

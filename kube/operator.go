@@ -67,8 +67,8 @@ func eachOperator(read func(*operator) error) error {
 	}
 
 	if errs[0] != nil && errs[1] != nil {
-		return usage("choose another one with --context",
-			"this kubernetes has no TiDB Operator: neither pingcap.com nor core.pingcap.com is known")
+		return usage("select another Kubernetes cluster with --context",
+			"no TiDB Operator found: the API groups pingcap.com and core.pingcap.com do not exist")
 	}
 
 	return nil
@@ -140,7 +140,7 @@ func (k *kube) clusterOf(ctx context.Context, pod *corev1.Pod) (*tidbCluster, er
 
 	name := pod.Labels[o.clusterLabel]
 	if name == "" {
-		return nil, usage("see "+k.selfCommand("display"), "pod/%s has no label of TiDB Operator", pod.Name)
+		return nil, usage("see "+k.selfCommand("display"), "pod/%s has no TiDB Operator label", pod.Name)
 	}
 
 	all, err := k.clusters(ctx)
@@ -166,12 +166,12 @@ func (k *kube) cluster(ctx context.Context, name string) (*tidbCluster, error) {
 		names = append(names, c.Name)
 	}
 
-	hint := "name one: " + strings.Join(names, ", ")
+	hint := "specify one of: " + strings.Join(names, ", ")
 	all = slices.DeleteFunc(all, func(c *tidbCluster) bool { return name != "" && c.Name != name })
 
 	switch {
 	case len(names) == 0:
-		return nil, usage("name another one with -n", "namespace %s has no TiDB cluster", k.namespace)
+		return nil, usage("specify another namespace with -n", "namespace %s has no TiDB cluster", k.namespace)
 	case len(all) == 0:
 		return nil, usage(hint, "namespace %s has no TiDB cluster %s", k.namespace, name)
 	case len(all) > 1:

@@ -42,7 +42,7 @@ func (k *kube) connectPD(ctx context.Context, c *tidbCluster, t *tunnel) (err er
 
 	if c.Spec.TLSCluster.Enabled {
 		if strings.HasPrefix(k.pd, scheme) {
-			return usage("write https://", "the cluster uses TLS, and --pd is an http URL")
+			return usage("use an https:// URL", "the cluster uses TLS, and --pd is an http URL")
 		}
 
 		scheme = "https://"
@@ -77,7 +77,7 @@ func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (strin
 		return "", err
 	}
 
-	lastErr := fmt.Errorf("reach PD of %s/%s: no PD pod is ready", k.namespace, c.Name)
+	lastErr := fmt.Errorf("connect to PD of %s/%s: no PD pod is ready", k.namespace, c.Name)
 
 	for _, pod := range members {
 		if podCondition(pod, corev1.PodReady).Status != corev1.ConditionTrue {
@@ -92,7 +92,7 @@ func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (strin
 		lastErr = fmt.Errorf("forward a port to pod/%s: %w", pod.Name, err)
 	}
 
-	return "", &failure{lastErr, exitUnreachable, "if PD can be reached in another way, give its URL with --pd"}
+	return "", &failure{lastErr, exitUnreachable, "if PD is reachable another way, specify its URL with --pd"}
 }
 
 // forwardTimeout limits the attempt for one pod. A node that hangs can still be reported as Ready.
@@ -133,11 +133,11 @@ func (k *kube) forward(ctx context.Context, pod *corev1.Pod, t *tunnel) ([]portf
 			return nil, err
 		}
 
-		return nil, errors.New("it ended at once")
+		return nil, errors.New("the connection closed immediately")
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-time.After(forwardTimeout):
-		return nil, fmt.Errorf("the node has not answered for %s", forwardTimeout)
+		return nil, fmt.Errorf("no response from the node within %s", forwardTimeout)
 	}
 }
 

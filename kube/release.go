@@ -17,13 +17,14 @@ func (k *kube) releaseCommand() *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "release backup/NAME",
-		Short: "End the deletion of a Backup that has no data",
-		Long: `Remove the finalizer of TiDB Operator from a Backup that is being deleted, so that
-Kubernetes deletes it. Nothing is deleted in the storage.
+		Short: "Finish deleting a Backup that has no data",
+		Long: `Remove the TiDB Operator finalizer from a Backup that is being deleted, so that
+Kubernetes can delete it. Nothing is deleted from the storage.
 
-This is done only if the Backup has written nothing, or if its storage has nothing below
-its prefix. If that cannot be found out, you decide, and type the name of the Backup.
-Other finalizers stay. The exit code is 0 only if the finalizer was removed.`,
+ebb removes the finalizer only if the Backup has written nothing, or if its storage
+prefix is empty. If ebb cannot determine this, you must confirm by typing the name of
+the Backup. Other finalizers are kept. The exit code is 0 only if the finalizer was
+removed.`,
 		Example: k.examples("release backup/nightly -n tidb"),
 		Args:    cobra.ExactArgs(1),
 		RunE: k.withConnection(func(ctx context.Context, args []string) error {
@@ -31,7 +32,7 @@ Other finalizers stay. The exit code is 0 only if the finalizer was removed.`,
 			return k.release(ctx, args[0], assumeYes)
 		}),
 	}
-	c.Flags().BoolVarP(&assumeYes, "yes", "y", false, "do not ask if it is proven that there is no data")
+	c.Flags().BoolVarP(&assumeYes, "yes", "y", false, "skip the confirmation if the Backup is proven to have no data")
 
 	return c
 }
@@ -62,7 +63,7 @@ func (k *kube) release(ctx context.Context, object string, assumeYes bool) error
 	}
 
 	if len(b.Finalizers) == 0 {
-		k.Out.Hang("", fmt.Sprintf("Released %s. Kubernetes deletes it now.", b))
+		k.Out.Hang("", fmt.Sprintf("Released %s. Kubernetes will now delete it.", b))
 	} else {
 		k.Out.Hang("", fmt.Sprintf("Released %s from TiDB Operator. It is still held by %s.", b, b.finalizerList()))
 	}
@@ -76,7 +77,7 @@ func (k *kube) findBackup(ctx context.Context, object string) (found *backup, er
 	of, _, _ = strings.Cut(of, ".")
 
 	if name == "" || strings.TrimSuffix(of, "s") != "backup" {
-		return nil, usage("write backup/NAME", "release %s: only a Backup can be released", object)
+		return nil, usage("use the form backup/NAME", "release %s: only a Backup can be released", object)
 	}
 
 	all, err := k.readBackups(ctx, backupLabel)
@@ -106,17 +107,17 @@ func (k *kube) confirm(ctx context.Context, b *backup, proven bool) (err error) 
 
 	switch {
 	case !k.CanPrompt() && proven:
-		return usage("repeat with --yes", "cannot ask for confirmation off a terminal; nothing was changed")
+		return usage("run the command again with --yes", "cannot ask for confirmation without a terminal; nothing was changed")
 
 	case !k.CanPrompt():
-		return fail(exitInconclusive, "", "a person has to decide this at a terminal; nothing was changed")
+		return fail(exitInconclusive, "", "this must be confirmed interactively in a terminal; nothing was changed")
 
 	case proven:
 		confirmed, err = k.prompter.Confirm(ctx, "Remove the finalizer of "+b.String()+"?")
 
 	default:
 		confirmed, err = k.prompter.TypedConfirm(ctx,
-			"remove the finalizer of "+b.String()+" although it can have data, which then stays in the storage",
+			"remove the finalizer of "+b.String()+" although it may have data, which will remain in the storage",
 			b.Name)
 	}
 
@@ -145,7 +146,7 @@ func (k *kube) removeFinalizer(ctx context.Context, b *backup) error {
 
 	switch {
 	case apierrors.IsInvalid(err) || apierrors.IsConflict(err) || apierrors.IsNotFound(err):
-		return fail(exitNo, "look again",
+		return fail(exitNo, "run the command again",
 			"release %s: it has changed since it was read; nothing was changed: %w", b, err)
 	case err != nil:
 		return fmt.Errorf("release %s: %w", b, err)

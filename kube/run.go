@@ -20,13 +20,14 @@ const runnable = "check, diagnose, display, explain, orphans, region, store, tun
 
 func (k *kube) runCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "run CLUSTER -- VERB [ARGUMENT...]",
-		Short: "Run another command of ebb on a cluster in Kubernetes",
-		Long: `Forward a local port to PD through the Kubernetes API server, and run ebb with it. If the
-cluster uses TLS, the client certificate is read from its secret, and removed afterwards.
+		Use:   "run CLUSTER -- COMMAND [ARGUMENT...]",
+		Short: "Run another ebb command against a cluster on Kubernetes",
+		Long: `Forward a local port to PD through the Kubernetes API server, and run an ebb command
+against it. If the cluster uses TLS, ebb reads the client certificate from its secret,
+and deletes the local copy afterwards.
 
-These commands need nothing but PD: ` + runnable + `.
-The exit code is that of the command.`,
+Supported commands: ` + runnable + `.
+ebb exits with the exit code of the command.`,
 		Example: k.examples("run basic -n tidb -- diagnose", "run basic -n tidb -- orphans -o json"),
 		Args:    cobra.MinimumNArgs(2),
 		RunE:    k.withConnection(k.run),
@@ -39,17 +40,17 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	name, words := args[0], args[1:]
 
 	if !slices.Contains(strings.Split(runnable, ", "), words[0]) {
-		return usage("use one of "+runnable, "ebb %s does not run on Kubernetes", words[0])
+		return usage("use one of "+runnable, "ebb %s is not supported on Kubernetes", words[0])
 	}
 
 	if words[0] == "orphans" && slices.Contains(words, "script") {
 		return usage(k.selfCommand("run "+name)+" -- orphans apply",
-			"ebb orphans script does not run on Kubernetes: its commands would use a port that is closed by then")
+			"ebb orphans script is not supported on Kubernetes: the script would use a forwarded port that is already closed")
 	}
 
 	path, err := findEbb()
 	if err != nil {
-		return &failure{err, exitFailed, "install ebb beside ebb-kube"}
+		return &failure{err, exitFailed, "install ebb in the same directory as ebb-kube"}
 	}
 
 	c, err := k.cluster(ctx, name)

@@ -104,7 +104,7 @@ data: {ca.crt: %s, tls.crt: %s, tls.key: %s}
 
 		w.run(exitDone, "--pd= display", " 77 ")
 		w.run(7, "--pd= run basic -- orphans --", want...)
-		w.run(exitUsage, "run basic -- prune", "ebb prune does not run on Kubernetes")
+		w.run(exitUsage, "run basic -- prune", "ebb prune is not supported on Kubernetes")
 		w.run(exitUsage, "run basic -- orphans script", "-- orphans apply")
 	}
 

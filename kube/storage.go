@@ -140,7 +140,7 @@ func (k *kube) s3Client(ctx context.Context, s *s3Storage) (*minio.Client, error
 
 	switch {
 	case endpoint == "" && s.Provider != "aws" && s.Provider != "":
-		return nil, fmt.Errorf("the Backup names no endpoint for provider %s", s.Provider)
+		return nil, fmt.Errorf("the Backup specifies no endpoint for provider %s", s.Provider)
 	case endpoint == "":
 		endpoint = "https://s3.amazonaws.com"
 	case !strings.Contains(endpoint, "://") && s.Provider == "ceph":
@@ -188,7 +188,7 @@ func (k *kube) s3Credentials(ctx context.Context, s *s3Storage) (*credentials.Cr
 
 	id, key := string(secret.Data["access_key"]), string(secret.Data["secret_key"])
 	if id == "" || key == "" {
-		return nil, fmt.Errorf("secret/%s has no access_key or no secret_key", s.SecretName)
+		return nil, fmt.Errorf("secret/%s is missing access_key or secret_key", s.SecretName)
 	}
 
 	return credentials.NewStaticV4(id, key, ""), nil

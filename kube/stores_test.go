@@ -67,13 +67,13 @@ func TestDisplay(t *testing.T) {
 	w.setState(9, cluster.Offline)
 
 	w.run(exitDone, "display", `Pod            Node      Node state  Volume           Store  State    Regions  Heartbeat  Problem
-basic-tikv-2   worker-2  silent      tikv-2 (local)       4  Up             0         0s  only the kubelet is silent, the store is alive
+basic-tikv-2   worker-2  silent      tikv-2 (local)       4  Up             0         0s  the kubelet is not reporting, but the store is alive
 basic-tikv-3   worker-2  silent      tikv-3 (local)       5  Down           0         3h  no heartbeat for 3h
-basic-tikv-4   worker-1  Ready       tikv-4 (local)       9  Offline        0         0s  is being scaled in: 0 Regions left
+basic-tikv-4   worker-1  Ready       tikv-4 (local)       9  Offline        0         0s  is being scaled in: 0 Regions remaining
 basic-tikv-5   worker-1  Ready       tikv-5 (local)       -  -              -          -  PD has no store for this pod
 basic-tikv-10  worker-1  Ready       tikv-10 (local)      1  Up             0         0s  -
 -              -         -           -                    7  Up             0         0s  has no pod here, but its process is alive
-hint: why a scale-in does not end: ebb kube stuck -n tidb
+hint: to check whether a scale-in is stuck: ebb kube stuck -n tidb
 `)
 	w.run(exitDone, "display basic -o json", `"schema_version":3,"type":"kube-display","cluster":"basic"`, `"store_id":4`)
 	w.run(exitNo, "check pod/basic-tikv-10 -o json --context c",
@@ -86,8 +86,8 @@ hint: why a scale-in does not end: ebb kube stuck -n tidb
 
 	w.pd.Stop(0)
 	w.run(exitUnreachable, "display basic", "basic-tikv-2   worker-2", "ebb: ")
-	w.run(exitInconclusive, "check basic-tikv-2", "silence is no proof", "PD: could not be read")
-	w.run(exitInconclusive, "stuck", "Cannot tell whether a scale-in of basic is stuck")
+	w.run(exitInconclusive, "check basic-tikv-2", "but may still be up", "PD: could not be read")
+	w.run(exitInconclusive, "stuck", "Cannot determine whether a scale-in of basic is stuck")
 }
 
 // If a role covers the resources of only one operator version, the API server returns Forbidden for the
@@ -144,20 +144,20 @@ func TestCheck(t *testing.T) {
 		{"never scheduled", "nodeName: worker-2 =>", exitDone, "never run"},
 		{"shut down", shutDown + movable, exitDone, "is shut down | --force | !power off"},
 		{"shut down with a local volume", shutDown, exitDone, "exists only on worker-2 | !--force"},
-		{"a person says that it is off", outOfService + taintedBy("kubectl-taint"), exitDone, "if it is true | kubectl-taint set"},
+		{"a person says that it is off", outOfService + taintedBy("kubectl-taint"), exitDone, "is really powered off | kubectl-taint set"},
 		{"the person is not known", outOfService + taintedBy("kube-controller-manager"), exitDone, "it has the taint"},
-		{"ended when it was deleted", ended("02:01:00") + deleted, exitDone, "all containers have ended"},
+		{"ended when it was deleted", ended("02:01:00") + deleted, exitDone, "all containers have terminated"},
 
 		{"the node works", works + movable, exitNo, "Delete the pod normally | !--force"},
 		{"the kubelet reports trouble", `status: Unknown => status: "False"`, exitNo, "Delete the pod normally"},
-		{"shut down, and back", shutDown + " | " + works, exitNo, "kubelet of worker-2 works"},
-		{"said to be off, and working", outOfService + " | " + works, exitNo, "kubelet of worker-2 works"},
+		{"shut down, and back", shutDown + " | " + works, exitNo, "kubelet of worker-2 is healthy"},
+		{"said to be off, and working", outOfService + " | " + works, exitNo, "kubelet of worker-2 is healthy"},
 
-		{"both are silent", movable, exitInconclusive, "silence is no proof | power off | !--force"},
+		{"both are silent", movable, exitInconclusive, "but may still be up | power off | !--force"},
 		{"silent with a local volume", "", exitInconclusive, "exists only on worker-2 | !power off | !--force"},
-		{"crashed before it was deleted", ended("01:59:00") + deleted, exitInconclusive, "silence is no proof"},
-		{"crashed, and can have been started again", ended("02:01:00"), exitInconclusive, "silence is no proof"},
-		{"the node was deleted", "{name: worker-2, => {name: other,", exitInconclusive, "nothing is known"},
+		{"crashed before it was deleted", ended("01:59:00") + deleted, exitInconclusive, "but may still be up"},
+		{"crashed, and can have been started again", ended("02:01:00"), exitInconclusive, "but may still be up"},
+		{"the node was deleted", "{name: worker-2, => {name: other,", exitInconclusive, "no information about"},
 	})
 }
 
@@ -185,13 +185,13 @@ func TestStuckScaleIns(t *testing.T) {
 			w.setState(4, cluster.Tombstone)
 		}
 	}, []testCase{
-		{"Up", "", exitNo, "The scale-in of basic has not begun | TiDB Operator: too few"},
-		{"Up while leaders move", begun, exitDone, "moves the leaders away from pod/basic-tikv-"},
+		{"Up", "", exitNo, "The scale-in of basic has not started | TiDB Operator: too few"},
+		{"Up while leaders move", begun, exitDone, "is evicting the leaders from pod/basic-tikv-"},
 		{"Offline without a place to go", "", exitNo, "ebb kube run basic -n tidb -- diagnose"},
 
-		{"Tombstone", "", exitDone, "TiDB Operator now removes pod/basic-tikv-2"},
+		{"Tombstone", "", exitDone, "TiDB Operator is removing pod/basic-tikv-2"},
 		{"Tombstone with a wrong label", `store-id: "4" => store-id: "3"`, exitNo, "store-id=4 --overwrite"},
-		{"Tombstone that was not asked for", three, exitNo, "it was asked for no scale-in | !kubectl"},
+		{"Tombstone that was not asked for", three, exitNo, "no scale-in was requested | !kubectl"},
 		{"Tombstone and a new pod of its name", three + " | Running => Pending", exitDone, "No Backup, Restore or scale-in"},
 	})
 }
@@ -220,12 +220,12 @@ metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic, pingca
 	w := newFixture(t, manifest)
 	w.pd.AddStores(4)
 	w.run(exitNo, "check x", "Store 4 sent a heartbeat")
-	w.run(exitNo, "stuck", "has not begun", "tikv/x (store 4) is to go offline", "edit clusters.core.pingcap.com/basic")
+	w.run(exitNo, "stuck", "has not started", "tikv/x (store 4) is marked offline", "edit clusters.core.pingcap.com/basic")
 
 	w.setState(4, cluster.Tombstone)
-	w.run(exitDone, "stuck", "TiDB Operator now removes pod/x")
+	w.run(exitDone, "stuck", "TiDB Operator is removing pod/x")
 
 	w = newFixture(t, manifest, "offline: true => offline: false")
 	w.pd.AddStores(4)
-	w.run(exitNo, "stuck", "has not begun", "is paused")
+	w.run(exitNo, "stuck", "has not started", "is paused")
 }

@@ -21,10 +21,10 @@ import (
 func (k *kube) stuckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "stuck",
-		Short: "Explain why Backups, Restores and scale-ins do not end",
-		Long: `Look for Backups, Restores and scale-ins in a namespace that do not end, and say of each
-why, what shows it, and what to do. The storage of a Backup that is being deleted is read
-as well, if it is S3.`,
+		Short: "Explain why Backups, Restores and scale-ins are stuck",
+		Long: `Find stuck Backups, Restores and scale-ins in a namespace, and show the cause, the
+evidence and the next steps for each. For a Backup that is being deleted, ebb also reads
+its storage, if the storage is S3.`,
 		Example: k.examples("stuck -n tidb"),
 		Args:    cobra.NoArgs,
 		RunE:    k.withConnection(k.stuck),
@@ -121,7 +121,7 @@ func (k *kube) stuckScaleIns(ctx context.Context, c *tidbCluster) (found []*find
 
 	f := newFinding(c)
 	if v.pdErr != nil {
-		f.conclude(inconclusive, "Cannot tell whether a scale-in of %s is stuck: %v.", c.Name, v.pdErr)
+		f.conclude(inconclusive, "Cannot determine whether a scale-in of %s is stuck: %v.", c.Name, v.pdErr)
 		return append(found, f), nil
 	}
 
@@ -155,11 +155,11 @@ func (k *kube) explainTombstonePod(s *store, requested bool) *finding {
 
 	switch label := s.pod.Labels[storeIDLabel]; {
 	case !requested:
-		f.advise("to remove the pod, lower the replicas of TiKV; "+
-			"to keep it, see its log for why it does not join as a new store", "")
+		f.advise("to remove the pod, reduce the TiKV replicas; "+
+			"to keep it, check its log to see why it does not join as a new store", "")
 
 		return f.conclude(stuck,
-			"Store %d is Tombstone, but TiDB Operator keeps %s: it was asked for no scale-in.", id, pod)
+			"Store %d is Tombstone, but TiDB Operator keeps %s: no scale-in was requested.", id, pod)
 
 	case label != id.String():
 		f.advise("correct the label", k.kubectlCommand("label pod %s %s=%d --overwrite", s.pod.Name, storeIDLabel, id))
@@ -168,7 +168,7 @@ func (k *kube) explainTombstonePod(s *store, requested bool) *finding {
 			id, pod, storeIDLabel, label)
 	}
 
-	return f.conclude(waiting, "Store %d is Tombstone. TiDB Operator now removes %s.", id, pod)
+	return f.conclude(waiting, "Store %d is Tombstone. TiDB Operator is removing %s.", id, pod)
 }
 
 // Resource types of TiDB Operator 2.
@@ -204,7 +204,7 @@ func (k *kube) isScaleInRequested(ctx context.Context, v *view, f *finding) (boo
 	instances, err := list[tikvInstance](ctx, k, tikvs, c.operator.clusterLabel+"="+c.Name)
 	for _, in := range instances {
 		if in.Spec.Offline {
-			f.note("%s (store %s) is to go offline, and is Up in PD", in, in.Status.ID)
+			f.note("%s (store %s) is marked offline, but is Up in PD", in, in.Status.ID)
 		}
 	}
 
@@ -260,18 +260,18 @@ func (k *kube) explainNotStarted(ctx context.Context, v *view, f *finding) error
 
 		began, err := time.Parse(time.RFC3339, s.pod.Annotations["tidb.pingcap.com/scale-in-time"])
 		if err == nil && time.Since(began) < leaderEvictionTimeout {
-			f.conclude(waiting, "TiDB Operator moves the leaders away from pod/%s, and then scales it in.", s.pod.Name)
+			f.conclude(waiting, "TiDB Operator is evicting the leaders from pod/%s before scaling it in.", s.pod.Name)
 			return nil
 		}
 	}
 
 	c := v.cluster
-	f.conclude(stuck, "The scale-in of %s has not begun.", c.Name)
+	f.conclude(stuck, "The scale-in of %s has not started.", c.Name)
 
 	if c.Spec.Paused || c.Spec.SuspendAction.SuspendCompute {
-		f.advise("TiDB Operator is paused or suspended for this cluster: let it go on", k.kubectlCommand("edit %s", c))
+		f.advise("TiDB Operator is paused or suspended for this cluster: resume it", k.kubectlCommand("edit %s", c))
 	} else {
-		f.advise("PD needs as many stores that are Up as max-replicas says: "+
+		f.advise("PD needs at least max-replicas stores that are Up: "+
 			"add stores, or repair those that are not Up", "")
 	}
 

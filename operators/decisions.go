@@ -32,50 +32,50 @@ const (
 )
 
 const (
-	restart     = "restart its process, which then registers with PD again; "
-	startOthers = "start the stores of its other peers; if they are lost, only an unsafe recovery helps"
+	restart     = "restart its process, so that it registers with PD again; "
+	startOthers = "start the stores of its other peers; if they are lost, use unsafe recovery"
 )
 
 // decisionsByQuorum maps the result of the majority check to a decision. The caller sets Reason.
 var decisionsByQuorum = map[cluster.RemovalReason]Decision{
 	cluster.RemovalKeepsMajority: {
 		Verdict: Safe,
-		Text:    "the other voters are a live majority",
+		Text:    "the other live voters form a majority",
 	},
 
 	cluster.RemovalNotHeard: {
 		Verdict:     Hold,
-		Text:        "it depends on stores that have not sent a heartbeat to PD's leader yet",
-		Remediation: "look again in ten seconds",
+		Text:        "it depends on stores that have not sent a heartbeat to the PD leader yet",
+		Remediation: "check again in 10 seconds",
 	},
 
 	cluster.RemovalMalformed: {
 		Verdict:     Hold,
-		Text:        "PD's record of the Region contradicts itself",
+		Text:        "PD's record of the Region is inconsistent",
 		Remediation: "inspect the Region",
 	},
 
 	cluster.RemovalStoreKnown: {
 		Verdict:     Refuse,
 		Text:        "PD has a record of the store",
-		Remediation: "take the store out",
+		Remediation: "scale in the store",
 	},
 
 	cluster.RemovalJoint: {
 		Verdict:     Refuse,
-		Text:        "a change of its peers is half done",
+		Text:        "a membership change is in progress (joint state)",
 		Remediation: "wait a minute",
 	},
 
 	cluster.RemovalIsLeader: {
 		Verdict:     Refuse,
-		Text:        "PD names it as the leader",
+		Text:        "PD reports it as the leader",
 		Remediation: restart + "if the store is lost, start the stores of the other peers",
 	},
 
 	cluster.RemovalLeaderDead: {
 		Verdict:     Refuse,
-		Text:        "the leader that PD names is not live",
+		Text:        "the leader that PD reports is not live",
 		Remediation: "start the leader's store, or wait for an election",
 	},
 
@@ -96,57 +96,57 @@ var (
 	pdRepairs = Decision{
 		Verdict:     Wait,
 		Reason:      ReasonPDRepairs,
-		Text:        "PD repairs such a Region by itself within a minute",
-		Remediation: "look again then",
+		Text:        "PD will repair the Region automatically within a minute",
+		Remediation: "check again in a minute",
 	}
 
 	recovering = Decision{
 		Verdict:     Hold,
 		Reason:      "unsafe-recovery-runs",
 		Text:        "an unsafe recovery is running",
-		Remediation: "wait until it has ended",
+		Remediation: "wait until it finishes",
 	}
 
 	starting = Decision{
 		Verdict:     Hold,
 		Reason:      "pd-leader-fresh",
-		Text:        "PD's leader has just started and does not know all leaders yet",
-		Remediation: "look again in five minutes",
+		Text:        "the PD leader has just started and does not know all Region leaders yet",
+		Remediation: "check again in 5 minutes",
 	}
 
 	operatorRuns = Decision{
 		Verdict:     Hold,
 		Reason:      "operator-runs",
 		Text:        "PD is changing the Region",
-		Remediation: "look again when the operator has ended",
+		Remediation: "check again when the operator has finished",
 	}
 
 	peersUnhealthy = Decision{
 		Verdict:     Hold,
 		Reason:      "other-peers-down-or-pending",
-		Text:        "another peer is down or waits for data",
+		Text:        "another peer is down or pending",
 		Remediation: "wait until that peer is healthy, or PD has replaced it",
 	}
 
 	unreached = Decision{
 		Verdict:     Hold,
 		Reason:      ReasonNetwork,
-		Text:        "this PD does not tell whether the stores of the other peers reach each other",
+		Text:        "this PD does not report whether the stores of the other peers can reach each other",
 		Remediation: "check the network between these stores",
 	}
 
 	processRuns = Decision{
 		Verdict:     Refuse,
 		Reason:      ReasonProcessRuns,
-		Text:        "its process answers; it can hold the newest data",
-		Remediation: restart + "take the store out",
+		Text:        "its process responds and may hold the newest data",
+		Remediation: restart + "then scale in the store",
 	}
 
 	// An unsafe recovery leaves such learners. A Region that the process still leads then exists twice.
 	learnerRuns = Decision{
 		Verdict: Refuse,
 		Reason:  "learner-answers",
-		Text: "its process answers, and the peer has no vote: " +
+		Text: "its process responds, and the peer is a learner: " +
 			"TiFlash, or a TiKV that an unsafe recovery has removed",
 		Remediation: "for TiFlash, " + restart + "for TiKV, stop it and keep its data",
 	}
@@ -154,15 +154,15 @@ var (
 	inTopology = Decision{
 		Verdict: Refuse,
 		Reason:  "store-in-topology",
-		Text:    "the topology has a store that PD does not know, and it can be this one",
-		Remediation: restart + "if its machine is lost, take the node out of the topology first: " +
+		Text:    "the topology has a store that is unknown to PD, which may be this store",
+		Remediation: restart + "if its machine is lost, remove the node from the topology first: " +
 			"tiup cluster scale-in --force",
 	}
 
 	tombstoneEarly = Decision{
 		Verdict:     Refuse,
 		Reason:      "tombstone-too-early",
-		Text:        "its store became Tombstone too early, and its process can still lead the Region",
+		Text:        "its store became Tombstone too early, and its process may still lead the Region",
 		Remediation: cluster.StopProcess,
 	}
 
@@ -176,7 +176,7 @@ var (
 	recovered = Decision{
 		Verdict:     Refuse,
 		Reason:      "removed-by-unsafe-recovery",
-		Text:        "an unsafe recovery has removed its store, and its process can still lead the Region",
+		Text:        "an unsafe recovery has removed its store, and its process may still lead the Region",
 		Remediation: cluster.KeepOff,
 	}
 )

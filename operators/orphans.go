@@ -94,7 +94,7 @@ func (j *Evaluator) SetSnapshot(snap *cluster.Snapshot) error {
 		cluster.FieldRules, cluster.FieldRuleGroups, cluster.FieldPausedCheckers,
 	} {
 		if err := snap.Unread[field]; err != nil {
-			return fmt.Errorf("judge orphan peers: read %s: %w", field, err)
+			return fmt.Errorf("evaluate orphan peers: read %s: %w", field, err)
 		}
 	}
 

@@ -71,7 +71,7 @@ func (o Orphan) PrepareRemoval(ctx context.Context, pd Remover) (*Removal, error
 		return nil, err
 
 	case !found:
-		return nil, &KeptError{fmt.Sprintf("PD does not know Region %d any more", o.RegionID)}
+		return nil, &KeptError{fmt.Sprintf("Region %d no longer exists in PD", o.RegionID)}
 
 	case region.PeerOn(o.StoreID) == nil:
 		return &Removal{done: true}, nil
@@ -137,11 +137,11 @@ func (o Orphan) remove(ctx context.Context, pd Remover) error {
 			return nil
 
 		case !hasOperator(running, o.RegionID):
-			return newUnconfirmedError(requestErr, "PD has ended the operator, and the peer is still there")
+			return newUnconfirmedError(requestErr, "the operator has ended, but the peer still exists")
 		}
 	}
 
-	return newUnconfirmedError(requestErr, "PD still has the operator")
+	return newUnconfirmedError(requestErr, "the operator is still running in PD")
 }
 
 // unconfirmedError reports a removal whose completion was not observed.

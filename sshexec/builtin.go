@@ -85,7 +85,7 @@ func (r *route) clientConfig() (*ssh.ClientConfig, error) {
 	case c.get("pubkeyauthentication") == "false", c.get("pubkeyauthentication") == "no":
 		return nil, errors.New("ssh_config disables PubkeyAuthentication, the only method of the builtin SSH client")
 	case !c.allows("preferredauthentications", "publickey"):
-		return nil, errors.New("PreferredAuthentications lacks publickey, the only method of the builtin SSH client")
+		return nil, errors.New("PreferredAuthentications does not include publickey, the only method of the builtin SSH client")
 	case c.get("bindinterface") != "" && r.proxy == "":
 		return nil, errors.New("the builtin SSH client does not support BindInterface")
 	case c.isEnabled("proxyusefdpass") && c.get("proxycommand") != "":

@@ -131,5 +131,5 @@ func (m *pooledHost) openSession(ctx context.Context) (*ssh.Session, error) {
 		}
 	}
 
-	return nil, m.unreachable(errors.New("it opens no session"))
+	return nil, m.unreachable(errors.New("the host did not open a session"))
 }

@@ -39,7 +39,7 @@ type hostKeyVerifier struct {
 	verified atomic.Pointer[ssh.PublicKey]
 }
 
-const otherMachineHint = "find out whether this is another machine"
+const otherMachineHint = "check whether this is a different machine"
 
 // userKnownHostsFiles returns at least one file. New keys are added to the first.
 func (r *route) userKnownHostsFiles() []string {
@@ -67,7 +67,7 @@ func (r *route) newHostKeyVerifier(ctx context.Context, remote net.Addr) (*hostK
 	}
 
 	if err := v.readFiles(); err != nil {
-		return nil, errorWithHint("make the file readable, or name another file with --known-hosts",
+		return nil, errorWithHint("make the file readable, or specify another file with --known-hosts",
 			"verify host key of %s: %w", r, err)
 	}
 
@@ -236,7 +236,7 @@ func (v *hostKeyVerifier) verify(ctx context.Context, key ssh.PublicKey) error {
 
 	case config.isEnabled("stricthostkeychecking"):
 		return v.refuse(
-			"ssh_config has StrictHostKeyChecking=yes: compare the key with the host's own, and add it to known_hosts",
+			"ssh_config has StrictHostKeyChecking=yes: verify the key on the host, then add it to known_hosts",
 			"unknown host: %s", describeKey(plain))
 	}
 
@@ -299,7 +299,7 @@ func (v *hostKeyVerifier) changedKeyError(name string, key ssh.PublicKey, listed
 		hint += "; if it was reinstalled: " + shellword.Join("ssh-keygen", "-R", name, "-f", listed.file)
 	}
 
-	return v.refuse(hint, "it has changed: the host shows %s, but %s:%d has another key",
+	return v.refuse(hint, "the key has changed: the host presented %s, but %s:%d has a different key",
 		describeKey(key), listed.file, listed.line)
 }
 
@@ -317,7 +317,7 @@ func (v *hostKeyVerifier) acceptNew(key ssh.PublicKey) error {
 		}
 
 		return v.refuse(otherMachineHint,
-			"it has changed: the host shows %s, and had another key at the last login", describeKey(key))
+			"the key has changed: the host presented %s, but a different key at the last login", describeKey(key))
 	}
 
 	r.accepted[v.name] = key

@@ -79,7 +79,7 @@ func (r *route) loadIdentities() (*identities, error) {
 const agentSource = "agent"
 
 func namedKeyError(file string, err error) error {
-	return errorWithHint("name another key with -i FILE", "use key %s: %w", file, err)
+	return errorWithHint("specify another key with -i FILE", "use key %s: %w", file, err)
 }
 
 // authenticationError returns the error for a host that has accepted none of the keys. It matches
@@ -87,7 +87,7 @@ func namedKeyError(file string, err error) error {
 func (r *route) authenticationError(ids *identities, err error) error {
 	hint := "check the user name, and that one of these keys is in its authorized_keys"
 	if len(ids.signers) == 0 {
-		hint = "name a key with -i FILE, or add one to the ssh agent"
+		hint = "specify a key with -i FILE, or add one to the ssh agent"
 	}
 
 	if _, ok := errors.AsType[*passphraseError](err); !ok && len(ids.opaque) > 0 {

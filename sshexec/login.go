@@ -10,7 +10,7 @@ import (
 )
 
 // errHungUp means that the connection was closed before the login had a result.
-var errHungUp = errors.New("it hung up")
+var errHungUp = errors.New("the host closed the connection")
 
 // logIn connects to the host with the transport of the pool, and authenticates.
 func (m *pooledHost) logIn(ctx context.Context) (*ssh.Client, error) {
@@ -62,5 +62,5 @@ func (r *route) dialWithRetries(ctx context.Context) (*ssh.Client, error) {
 
 // withConnectTimeout returns the context for one attempt to log in.
 func (p *Pool) withConnectTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, p.ConnectTimeout, fmt.Errorf("no answer in time (%s)", p.ConnectTimeout))
+	return context.WithTimeoutCause(ctx, p.ConnectTimeout, fmt.Errorf("no response within %s", p.ConnectTimeout))
 }

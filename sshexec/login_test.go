@@ -24,7 +24,7 @@ func TestHostKeys(t *testing.T) {
 	}{
 		"never seen":         {"", ""},
 		"known by one type":  {s.knownHostsLine("ecdsa"), ""},
-		"another one by now": {stranger, "it has changed: the host shows ssh-ed25519 SHA256:"},
+		"another one by now": {stranger, "the key has changed: the host presented ssh-ed25519 SHA256:"},
 		"revoked": {
 			s.knownHostsLine("ecdsa") + "\n@revoked * " + strings.SplitN(s.knownHostsLine("ecdsa"), " ", 2)[1], "revoked",
 		},
@@ -171,7 +171,7 @@ func testJumpHost(t *testing.T, transport sshexec.Transport) {
 	run(t, "cp", s.file("key.pub"), jump.file("key.pub"))
 	s.poolWith(t, transport).checkLogin("the same key", "far:"+s.port, "")
 
-	err := s.poolWith(t, transport).checkLogin("nothing behind it", "far:1", "hung up")
+	err := s.poolWith(t, transport).checkLogin("nothing behind it", "far:1", "closed the connection")
 	if !errors.Is(err, sshexec.ErrUnreachable) || !errors.Is(err, sshexec.ErrIndirect) {
 		t.Error(err)
 	}
@@ -191,7 +191,7 @@ func testUnreachable(t *testing.T, transport sshexec.Transport) {
 	}
 	defer mute.Close()
 
-	for says, address := range map[string]string{"refused": "127.0.0.1:1", "no answer in time": mute.Addr().String()} {
+	for says, address := range map[string]string{"refused": "127.0.0.1:1", "no response within": mute.Addr().String()} {
 		pool := newPool(t,
 			sshexec.PoolOptions{Transport: transport, ConnectTimeout: time.Second, KnownHosts: []string{os.DevNull}})
 
@@ -230,5 +230,5 @@ func TestZeroOptionsVerifyHostKeys(t *testing.T) {
 	}
 
 	write(t, knownHosts, strings.Replace(other.knownHostsLine("ed25519"), other.port, s.port, 1))
-	checkLogin("changed key", "it has changed")
+	checkLogin("changed key", "the key has changed")
 }

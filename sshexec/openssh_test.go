@@ -192,7 +192,7 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 		strict    = "StrictHostKeyChecking yes\n"
 		authority = "@cert-authority $NAME $ca"
 		unknown   = "unknown host"
-		changed   = "it has changed"
+		changed   = "the key has changed"
 		revoked   = "is revoked"
 		denied    = "log in to"
 	)
@@ -432,7 +432,7 @@ func TestCheckHostIP(t *testing.T) {
 
 	f := newFixture(t)
 
-	for setting, want := range map[string]string{"yes": "it has changed", "no": ""} {
+	for setting, want := range map[string]string{"yes": "the key has changed", "no": ""} {
 		c := f.newClient(t, "CheckHostIP "+setting)
 		write(t, c.knownHosts, f.expand("[localhost]:$PORT $host\n$NAME $stranger"))
 		c.pool(t, sshexec.Builtin).checkLogin(setting, "localhost:"+f.port, want)

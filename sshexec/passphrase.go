@@ -80,7 +80,7 @@ func (r *route) encryptedSigner(key *encryptedKey) (ssh.Signer, error) {
 	advice := "add it to the ssh agent: " + shellword.Join("ssh-add", key.file)
 
 	if r.Passphrase == nil || r.config.isEnabled("batchmode") {
-		return nil, errors.New("it has a passphrase; " + advice)
+		return nil, errors.New("the key needs a passphrase; " + advice)
 	}
 
 	if err := r.promptFailure(key); err != nil {

@@ -37,10 +37,10 @@ var (
 	// ErrUnreachable means that no connection could be established. The host may still be running.
 	ErrUnreachable = errors.New("host unreachable over ssh")
 	// ErrNoResponse means that the result of a read-only command was lost or timed out.
-	ErrNoResponse = errors.New("does not answer")
+	ErrNoResponse = errors.New("does not respond")
 	// ErrIndirect accompanies a login failure that is no evidence about the host, because the host is
 	// behind a proxy or its route is unknown.
-	ErrIndirect = errors.New("its silence proves nothing, because it is reached through a jump host")
+	ErrIndirect = errors.New("the host may still be up, because ebb connects through a jump host")
 )
 
 // failure is an error without an exit status. kind and hint are optional.
@@ -195,12 +195,12 @@ func (p *Pool) Close() (notes []string) {
 		}
 
 		notes = append(notes,
-			fmt.Sprintf("first login on %d %s: ebb has added the host keys to known_hosts", p.saved, hosts))
+			fmt.Sprintf("first login to %d %s: ebb added the host keys to known_hosts", p.saved, hosts))
 	}
 
 	if p.slowSudo != nil {
 		notes = append(notes, "sudo was slow on "+strings.Join(p.slowSudo, ", ")+
-			", because the host does not know its own name: add it to /etc/hosts there")
+			", because the host cannot resolve its own hostname: add the name to /etc/hosts there")
 	}
 
 	return notes

@@ -144,7 +144,7 @@ func (l Login) startShell(ctx context.Context) (*shell, error) {
 
 	case l.sudo:
 		return nil, errorWithHint(
-			"sudo has to work without a password; try it on the host, as "+l.User+": sudo -n true",
+			"sudo must work without a password; test it on the host as "+l.User+": sudo -n true",
 			"become root on %s: %s", l, message)
 
 	default:
@@ -185,7 +185,7 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 
 	case a.status == 124, a.status == 137: // terminated or killed by timeout(1)
 		s.close() // its children could still write to the streams
-		a.err = fmt.Errorf("not done after %s", timeout)
+		a.err = fmt.Errorf("timed out after %s", timeout)
 
 	default:
 		return a.stdout, &ExitError{s.String(), a.status, a.stderr}
@@ -193,16 +193,16 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 
 	if cmd.ReadOnly {
 		return "", &failure{
-			fmt.Errorf("ask %s: %w", s, a.err),
+			fmt.Errorf("query %s: %w", s, a.err),
 			ErrNoResponse,
-			"the question has changed nothing on the host; run the command again",
+			"nothing was changed on the host; run the command again",
 		}
 	}
 
 	return "", &failure{
-		fmt.Errorf("run %s on %s: %w; it can still be running", cmd.Argv[0], s, a.err),
+		fmt.Errorf("run %s on %s: %w; it may still be running", cmd.Argv[0], s, a.err),
 		ErrOutcomeUnknown,
-		"the command can have run; check the host before you repeat it",
+		"the command may have run; check the host before you retry",
 	}
 }
 
@@ -215,7 +215,7 @@ type callOutput struct {
 
 // call calls a function of the prologue. args must already be quoted. An error closes the shell.
 func (s *shell) call(ctx context.Context, limit time.Duration, function, args string) callOutput {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer in time (%s)", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no response within %s", limit))
 	defer cancel()
 
 	// The braces prevent a truncated line from running. A write error shows up as a read error.

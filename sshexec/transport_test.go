@@ -91,7 +91,7 @@ func TestSystemLeavesNoProcess(t *testing.T) {
 		t.Fatal("ssh is not running")
 	}
 
-	if notes := p.Close(); len(notes) != 1 || !strings.Contains(notes[0], "first login on 1 host") {
+	if notes := p.Close(); len(notes) != 1 || !strings.Contains(notes[0], "first login to 1 host") {
 		t.Errorf("notes: %q", notes)
 	}
 

@@ -39,7 +39,7 @@ func Fence(o *ui.Output, r *fence.Report) {
 // Alternatives prints the options that remain when force-remove refuses.
 func Alternatives(o *ui.Output, list []fence.Alternative) {
 	if len(list) > 0 {
-		o.Title("Other ways")
+		o.Title("Alternatives")
 	}
 
 	for i, a := range list {

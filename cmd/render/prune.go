@@ -95,9 +95,9 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		o.Hang("", "Will be renamed on "+humanize.AbbreviateList(all.hosts)+":")
 		o.Table(rows)
 	} else if dirs != nil {
-		o.Hang("", "Will be deleted for good on "+humanize.AbbreviateList(all.hosts)+":")
+		o.Hang("", "Will be permanently deleted on "+humanize.AbbreviateList(all.hosts)+":")
 		o.Table(rows)
-		o.Hang("  ", "--keep-data renames the directories instead.")
+		o.Hang("  ", "To rename the directories instead, use --keep-data.")
 	}
 
 	printProofs(o, plan)
@@ -149,7 +149,7 @@ func printProofs(o *ui.Output, plan *change.Plan) {
 	}
 
 	if len(proofs) > most {
-		o.Hang("Proof for ", humanize.CountWithNoun(len(proofs)-most, "more store")+": -v lists it")
+		o.Hang("Proof for ", humanize.CountWithNoun(len(proofs)-most, "more store")+": use -v to list all")
 	}
 }
 
@@ -184,11 +184,11 @@ func HostSummary(o *ui.Output, outcomes []change.Outcome) {
 	result := change.Done
 	if undone > 0 {
 		result = change.NotTried
-		parts = append(parts, humanize.Count(undone)+" of "+humanize.CountWithNoun(len(outcomes), "step")+" left")
+		parts = append(parts, humanize.Count(undone)+" of "+humanize.CountWithNoun(len(outcomes), "step")+" remaining")
 	}
 
 	first := &outcomes[0].Step
-	said := cmp.Or(strings.Join(parts, ", "), "nothing was left to clean")
+	said := cmp.Or(strings.Join(parts, ", "), "nothing to clean up")
 
 	printResult(o, result, fmt.Sprintf("store %d on %s: %s", first.StoreID, hostOf(first), said))
 }

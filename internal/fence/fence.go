@@ -70,7 +70,7 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 		return o.fence(ctx, p)
 	}
 
-	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.Window)
+	watching := fmt.Sprintf("waiting %s to verify that PD receives no heartbeat", o.Window)
 
 	// Skip the observation window for a store that is known to be running.
 	if p.IsDryRun() && plan.Err() == nil && !f.StopsLiveStore() {

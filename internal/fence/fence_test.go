@@ -148,7 +148,7 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 		}, "ALIVE", "", "cannot read the heartbeats"},
 		{"one after the plan", func(f *fencing) {
 			f.AfterApproval = func() { f.beat(); f.Store.StateName = cluster.StateUp }
-		}, "ALIVE", "", "can still be running"},
+		}, "ALIVE", "", "may still be running"},
 		{"one at the end", func(f *fencing) {
 			f.Events[29*time.Second] = f.beat
 		}, "ALIVE", "mask", "sent a heartbeat"},
@@ -185,23 +185,23 @@ func TestFenceInspectsHost(t *testing.T) {
 		{"no deploy path", func(f *fencing) { f.Store.DeployPath = "" }, "FENCED", "mask", ""},
 		{"another deploy path", func(f *fencing) {
 			f.Store.DeployPath = "/disk/bin"
-		}, refused, "", "deployed elsewhere"},
+		}, refused, "", "a different deploy directory"},
 		{"a link leads there", func(f *fencing) {
 			f.Store.DeployPath, f.Links[hosttest.TiKVRoot] = "/disk/bin", "/disk"
 		}, "FENCED", "mask", ""},
 		{"another store", func(f *fencing) {
 			f.StartAddress = "kv4:20160"
-		}, refused, "", "is another store: kv4:20160"},
+		}, refused, "", "is a different store: kv4:20160"},
 		{"another store after the plan", func(f *fencing) {
 			f.AfterApproval = func() { f.StartAddress = "kv4:20160" }
-		}, unfenced, "", "is another store"},
+		}, unfenced, "", "is a different store"},
 		{"another cluster", func(f *fencing) {
 			f.PDs = "10.9.0.1:2379"
-		}, refused, "", "a PD that this cluster"},
-		{"no unit", func(f *fencing) { f.Unit = hosttest.NoUnit() }, refused, "", "no unit file says"},
+		}, refused, "", "a PD that is not in this cluster"},
+		{"no unit", func(f *fencing) { f.Unit = hosttest.NoUnit() }, refused, "", "no unit file shows"},
 		{"a unit of something else", func(f *fencing) {
 			f.Unit["ExecStart"] = hosttest.TiKVRoot + "0/run"
-		}, refused, "", "something else"},
+		}, refused, "", "a different program"},
 		{"masked before", func(f *fencing) {
 			f.Unit["LoadState"], f.Unit["ActiveState"] = "masked", "inactive"
 		}, "FENCED", "", ""},
@@ -219,10 +219,10 @@ func TestFenceInspectsHost(t *testing.T) {
 
 		{"it does not stop", func(f *fencing) {
 			f.Errors["mask"] = hosttest.ErrExit
-		}, "ALIVE", "mask", "mask its unit by hand"},
+		}, "ALIVE", "mask", "mask its unit manually"},
 		{"it starts again", afterMask("ActiveState", "activating"), "ALIVE", "mask", "is activating"},
 		{"it is unmasked again", afterMask("LoadState", "loaded"), unfenced, "mask", "not masked"},
-		{"the host says no more", afterMask("LoadState", ""), unfenced, "mask", "not complete"},
+		{"the host says no more", afterMask("LoadState", ""), unfenced, "mask", "incomplete response"},
 		{"a process is left", func(f *fencing) { f.Process = hosttest.TiKVData }, "ALIVE", "mask", "process 42"},
 		{"a listener is left", func(f *fencing) { f.Listens = true }, "ALIVE", "mask", "listener on ports"},
 		{"a killed process waits for its disk", listening(killed, "owner 7001 killed 42"),
@@ -235,7 +235,7 @@ func TestFenceInspectsHost(t *testing.T) {
 		{"nothing explains its open port", listening("owner 7001 none"), "ALIVE", "mask", "listener on ports"},
 		{"it is killed, and its address answers elsewhere", func(f *fencing) {
 			f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{killed}, host.PortOpen
-		}, "ALIVE", "mask", "answers on its ports"},
+		}, "ALIVE", "mask", "its ports accept connections"},
 		{"a firewall", func(f *fencing) { f.SetPorts(host.PortSilent) }, "FENCED", "mask", ""},
 		{"its port answers from here", func(f *fencing) {
 			f.Ports[hosttest.TiKVAddress] = host.PortOpen
@@ -275,30 +275,30 @@ func TestFenceByHook(t *testing.T) {
 		}, "FENCED-BY-HOOK", off, ""},
 		{"there is none", func(f *fencing) { f.Hook = "" }, inconclusive, "", "--fence-hook"},
 		{"it fails", func(f *fencing) { f.Errors[off] = hosttest.ErrExit }, unfenced, off, "exit status 1"},
-		{"the machine answers afterwards", afterHook(host.PortClosed), "ALIVE", off, "although hook says"},
-		{"its name is gone afterwards", afterHook(host.PortUnknown), unfenced, off, "cannot tell whether"},
+		{"the machine answers afterwards", afterHook(host.PortClosed), "ALIVE", off, "although hook reported"},
+		{"its name is gone afterwards", afterHook(host.PortUnknown), unfenced, off, "cannot determine whether"},
 		{"a heartbeat afterwards", func(f *fencing) {
 			f.Events[15*time.Second] = f.beat
 		}, "ALIVE", off, "sent a heartbeat"},
 
 		{"it refuses connections", func(f *fencing) {
 			f.Ports[hosttest.TiKVAddress] = host.PortClosed
-		}, refused, "", "10.0.0.4 answers"},
+		}, refused, "", "10.0.0.4 responds"},
 		{"it does so after the plan", func(f *fencing) {
 			f.AfterApproval = func() { f.SetPorts(host.PortClosed) }
 		}, unfenced, "", "was not called"},
 		{"something runs there", func(f *fencing) {
 			f.Ports[hosttest.TiKVAddress] = host.PortOpen
-		}, refused, "", "answers on its ports"},
+		}, refused, "", "its ports accept connections"},
 		{"its name leads nowhere", func(f *fencing) {
 			f.Ports["10.0.0.4:22"] = host.PortUnknown
-		}, inconclusive, "", "not be asked"},
+		}, inconclusive, "", "not be probed"},
 		{"a jump host", func(f *fencing) {
 			f.LoginErr = sshexec.ErrIndirect
-		}, inconclusive, "", "proves nothing"},
+		}, inconclusive, "", "may still be up"},
 		{"no live store answers", func(f *fencing) {
 			f.LiveAddresses = []string{"10.0.0.1:22"}
-		}, inconclusive, "", "not reach the cluster"},
+		}, inconclusive, "", "cut off from the cluster"},
 		{"a neighbour", func(f *fencing) {
 			f.occupants.Obstacles = []string{"store 5 is on"}
 		}, inconclusive, "", "store 5 is on"},
@@ -314,7 +314,7 @@ func TestFenceByHook(t *testing.T) {
 
 // A running store is stopped only if every Region keeps its majority.
 func TestFenceKeepsTheMajority(t *testing.T) {
-	const lost = "would have no majority"
+	const lost = "would lose the majority"
 
 	needed := func(b *hosttest.Bench) *fencing {
 		clustertest.Dead(&b.AllStores[1])
@@ -397,7 +397,7 @@ func TestFenceDistrustsPD(t *testing.T) {
 		}, refused, "", unproven},
 		{"PD has another store at the address", func(f *fencing) {
 			f.AllStores[4].Address = hosttest.TiKVAddress
-		}, refused, "", "can be another store"},
+		}, refused, "", "may be a different store"},
 
 		{"the record names another machine for the hook", func(f *fencing) {
 			removed(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}

@@ -139,7 +139,7 @@ func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 
 	case f.isCleared():
 		err = &change.SkipError{
-			Reason: fmt.Sprintf("store %d was not fenced, and can still run (risk accepted)", f.StoreID),
+			Reason: fmt.Sprintf("store %d was not fenced and may still be running (risk accepted)", f.StoreID),
 		}
 
 	default:
@@ -251,7 +251,7 @@ func (f *storeFence) setVerdict() {
 
 // verify inspects the machine and probes its ports. A hook's exit status alone proves nothing.
 func (f *storeFence) verify(ctx context.Context) {
-	const next = "find out what answers there, and run the command again"
+	const next = "find out what is responding, then run the command again"
 
 	if finding.Verdict(f.Findings) == finding.Problem { // the store is alive; leave it alone
 		return
@@ -267,21 +267,21 @@ func (f *storeFence) verify(ctx context.Context) {
 
 	case f.openPorts != nil:
 		f.AddFinding(finding.Problem, "ports-from-here",
-			"something answers on its ports",
+			"its ports accept connections",
 			advice.Text(next),
 			f.openPorts...)
 
 	case f.poweredOff && f.responds == cluster.Yes:
 		f.AddFinding(finding.Problem, "ports-from-here",
-			f.Instance.ManageHost+" answers, although "+f.fencer.Hook+" says that it is off", advice.Text(next), f.probeEvidence...)
+			f.Instance.ManageHost+" responds, although "+f.fencer.Hook+" reported that it is powered off", advice.Text(next), f.probeEvidence...)
 
 	case f.poweredOff && f.responds == cluster.Inconclusive:
 		f.AddFinding(finding.Unknown, "ports-from-here",
-			"cannot tell whether "+f.Instance.ManageHost+" answers",
+			"cannot determine whether "+f.Instance.ManageHost+" responds",
 			advice.Text(next),
 			f.probeEvidence...)
 
 	default:
-		f.AddFinding(finding.OK, "ports-from-here", "nothing answers on its ports", advice.Advice{})
+		f.AddFinding(finding.OK, "ports-from-here", "none of its ports accepts connections", advice.Advice{})
 	}
 }

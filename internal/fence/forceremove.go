@@ -77,7 +77,7 @@ func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconc
 }
 
 func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, nodes []topology.Node) error {
-	resume := advice.New("to go on: %v", advice.ForceRemove.On(r.Session().Flags, session.StoreIDs(nodes)...))
+	resume := advice.New("to resume: %v", advice.ForceRemove.On(r.Session().Flags, session.StoreIDs(nodes)...))
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
 
 	if request.Previous != nil && (request.Preapproved || !r.IsInteractive()) {
@@ -167,7 +167,7 @@ func (o *removal) confirmation(stores reconcile.Stores) *reconcile.Confirmation 
 
 	for _, s := range stores {
 		c.Phrases = append(c.Phrases, reconcile.Phrase{
-			Action: fmt.Sprintf("remove store %d for good", s.ID),
+			Action: fmt.Sprintf("permanently remove store %d", s.ID),
 			Text:   cmp.Or(s.Node.Address(), s.ID.String()), // a destroyed store may have no valid address
 		})
 	}
@@ -182,7 +182,7 @@ func noteUnfenced(p *reconcile.Pass) func(change.Outcome) {
 	return func(o change.Outcome) {
 		if o.Result == change.Skipped {
 			unfenced = append(unfenced, o.Step.StoreID)
-			p.Note("accepted that store " + cluster.IDList(unfenced) + " can still run")
+			p.Note("accepted the risk that store " + cluster.IDList(unfenced) + " may still be running")
 		}
 	}
 }
@@ -196,7 +196,7 @@ func checkVotersKnown(ctx context.Context, sess *session.Session) error {
 	}
 
 	node := &unregistered[0]
-	unknown := "force-remove: PD does not know " + node.Name()
+	unknown := "force-remove: PD has no record of " + node.Name()
 	hint := fmt.Sprintf("restart it first, so that it registers with PD again: %s; "+
 		"if it is lost: tiup cluster scale-in %s -N %s --force",
 		sess.RestartAdvice(node), cmp.Or(sess.Topology.ClusterName, "<cluster-name>"), node.Name())
@@ -204,12 +204,12 @@ func checkVotersKnown(ctx context.Context, sess *session.Session) error {
 	stats, err := sess.PD.RegionStats(ctx)
 	if err != nil {
 		return failure.Inconclusive.Wrap(
-			fmt.Errorf("%s, and cannot count the peers of its Regions: %w; nothing was changed", unknown, err), hint)
+			fmt.Errorf("%s, and ebb could not count the peers of all Regions: %w; nothing was changed", unknown, err), hint)
 	}
 
 	for id, peers := range stats.PeerCount {
 		if peers > 0 && sess.Snap.Store(id) == nil {
-			return failure.Refused.New(unknown+", and Regions have peers on a store that PD does not know; nothing was changed", hint)
+			return failure.Refused.New(unknown+", and Regions have peers on a store that is unknown to PD; nothing was changed", hint)
 		}
 	}
 

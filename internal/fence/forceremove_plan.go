@@ -112,11 +112,11 @@ func (f *storeFence) checkState() finding.Finding {
 
 	switch {
 	case s.Gone() && !s.PhysicallyDestroyed:
-		found.Result, found.Summary = finding.Problem, s.String()+" is Tombstone: its scale-in is finished"
-		found.Next = advice.New("clean up after it: %v", f.Command(advice.Prune))
+		found.Result, found.Summary = finding.Problem, s.String()+" is Tombstone: its scale-in is complete"
+		found.Next = advice.New("to clean up: %v", f.Command(advice.Prune))
 
 	case s.PhysicallyDestroyed && (s.Gone() || finding.Verdict(running) != finding.Problem):
-		found.Summary = s.String() + " is removed by force already"
+		found.Summary = s.String() + " has already been force-removed"
 
 	case running != nil:
 		return running[0]
@@ -172,11 +172,11 @@ func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
 	}
 
 	if f.hasOnlyEmptyDisks() {
-		return advice.Text("the data is no longer on the host: put the old disk back, " +
+		return advice.Text("the data is no longer on the host: reattach the old disk, " +
 			"or run the unsafe recovery below"), true
 	}
 
-	return advice.Text("start one of the dead stores, or see the other ways below"), true
+	return advice.Text("start one of the dead stores, or see the alternatives below"), true
 }
 
 // hasOnlyEmptyDisks reports whether every store was replaced by a TiKV with an empty disk, so that starting
@@ -212,7 +212,7 @@ func (f *Fencer) warnUnreplaced() {
 		})
 
 		if len(places) < r.Count && slices.ContainsFunc(f.builder.Targets, r.Accepts) {
-			short = fmt.Sprintf("rule %s asks for %s, and %s could hold one",
+			short = fmt.Sprintf("rule %s requires %s, but only %s could hold one",
 				r.Name(), humanize.Plural(r.Count, string(r.Role)), humanize.Plural(len(places), "live store"))
 
 			break // one rule is enough
@@ -253,13 +253,13 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 
 	for _, one := range f.pending {
 		if !one.isCleared() {
-			return fmt.Errorf("delete store %d by force: it is not fenced", one.StoreID)
+			return fmt.Errorf("force-remove store %d: it is not fenced", one.StoreID)
 		}
 
 		// A new PD leader can report an older heartbeat, so any difference counts.
 		for _, s := range []*cluster.Store{f.builder.Snap.Store(one.StoreID), now.Stores[one.StoreID]} {
 			if s == nil || !s.LastHeartbeat.Equal(one.lastHeartbeat) {
-				moved := one.String() + " has sent a heartbeat, or PD has another leader"
+				moved := one.String() + " has sent a heartbeat, or the PD leader has changed"
 				return &change.ClusterChangedError{
 					Command: change.OpForceRemove,
 					Changes: []string{moved},
@@ -280,7 +280,7 @@ func (f *Fencer) SaveHostRecords(ctx context.Context) error {
 				return err
 			}
 		} else if one.Node != "" {
-			f.Site.Notify(one.Address + " is free: the new TiKV there joins at its next start, within 15 s")
+			f.Site.Notify(one.Address + " is free: the new TiKV at this address will join when it next starts, within 15 s")
 		}
 	}
 
@@ -294,14 +294,14 @@ func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
 		return !s.Gone() && !f.builder.IsTarget[s.ID] && !s.Live(f.Site.Snap.ReadAt) && !s.Unheard()
 	})
 
-	start := "one more live voter makes a majority; then scale in the other stores one at a time"
+	start := "one more live voter restores the majority; then scale in the other stores one at a time"
 	needed := l.filterNeeded(others)
 	if len(needed) > 0 {
 		start += "; also dead: " + humanize.Join(needed, ", ")
 	}
 
 	ways := []Alternative{
-		{Title: "Start one of the dead stores again", How: advice.Text(start), Costs: "nothing is lost"},
+		{Title: "Restart one of the dead stores", How: advice.Text(start), Costs: "nothing is lost"},
 		{
 			Title: "Move the data directory to another host",
 			How: advice.Text("stop the store, move its disk or a complete copy, " +
@@ -325,12 +325,12 @@ func (f *Fencer) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative
 	a := Alternative{
 		Title: "Online unsafe recovery",
 		How: advice.New(
-			"name all dead TiKV and TiFlash stores at once. First make sure that none of them runs, "+
-				"and never start them again: %v. Follow the recovery with: "+
+			"list all dead TiKV and TiFlash stores in one command. First verify that none of them is running, "+
+				"and never start them again: %v. To monitor the recovery: "+
 				"%s unsafe remove-failed-stores show",
 			advice.CheckFence(f.Site.Request.Cluster, cluster.StoreIDs(dead)...), pdctl),
-		Costs: "recent writes to these Regions can be lost, a Region without any copy becomes empty, " +
-			"and indexes can differ from rows. Run ADMIN CHECK TABLE afterwards, " +
+		Costs: "recent writes to these Regions can be lost, a Region with no surviving replica becomes empty, " +
+			"and indexes can become inconsistent with rows. Run ADMIN CHECK TABLE afterwards, " +
 			"or restore the tables from a backup. This cannot be undone",
 		Command: pdctl + " unsafe remove-failed-stores " + ids,
 	}
@@ -339,8 +339,8 @@ func (f *Fencer) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative
 	if len(back) > 0 {
 		a.Command = ""
 		a.How = advice.New(
-			"not yet: %s can still come back, after less than %.0f minutes of silence. "+
-				"Wait, and run the command again",
+			"not yet: %s may still come back (last heartbeat less than %.0f minutes ago). "+
+				"Wait, then run the command again",
 			cluster.StoresText(cluster.StoreIDs(back)), cluster.RestartTime.Minutes())
 	}
 

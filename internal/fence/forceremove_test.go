@@ -84,7 +84,7 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 		{"the list breaks off", func(f *fencing) {
 			f.Errors["regions"] = clustertest.ErrLost
 		}, inconclusive, "", "could not read"},
-		{"the list is empty", func(f *fencing) { f.Regions = nil }, inconclusive, "", "cache can be empty"},
+		{"the list is empty", func(f *fencing) { f.Regions = nil }, inconclusive, "", "cache may be empty"},
 
 		{"the last TiFlash replica", func(f *fencing) {
 			f.Store.Labels, f.Regions[0].Peers[2].Role = clustertest.TiFlash(4).Labels, cluster.Learner
@@ -116,11 +116,11 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 
 	runCases(t, accepted, (*fencing).forceRemove, []testCase{
 		{"it is taken", func(*fencing) {}, done, forced, ""},
-		{"it is not taken", func(f *fencing) { f.Site.Request.Risks = nil }, refused, "", "it can still be running"},
+		{"it is not taken", func(f *fencing) { f.Site.Request.Risks = nil }, refused, "", "store may still be running"},
 		{"it is not there", func(f *fencing) { f.LoginErr = nil }, refused, "", "remove the flag"},
 		{"an empty name takes no other", func(f *fencing) {
 			f.Site.Request.Risks, f.Regions[0] = append(f.Site.Request.Risks, ""), clustertest.Region(1, 1, 4)
-		}, refused, "", "no majority"},
+		}, refused, "", "lose the majority"},
 		{"the machine refuses connections", func(f *fencing) { f.SetPorts(host.PortClosed) }, done, forced, ""},
 		{"a port is open", func(f *fencing) {
 			f.Ports[hosttest.TiKVAddress] = host.PortOpen

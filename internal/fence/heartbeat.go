@@ -16,7 +16,7 @@ import (
 
 // adviseReconnecting returns the advice for a store that is running but sends no heartbeats.
 func (f *storeFence) adviseReconnecting() advice.Advice {
-	return advice.Text("repair the connection between PD and store " + f.StoreID.String() + ", whose process runs. " +
+	return advice.Text("repair the connection between PD and store " + f.StoreID.String() + ", whose process is running. " +
 		"If it is still starting, wait; if it hangs, stop it on its host")
 }
 
@@ -33,8 +33,8 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 
 	switch {
 	case s.Address == "" && !s.PhysicallyDestroyed:
-		found.Summary = s.String() + " cannot be fenced: PD has no valid address of it"
-		found.Next = advice.New("let PD replace its peers, which takes no address: %v", f.CheckScaleIn())
+		found.Summary = s.String() + " cannot be fenced: PD has no valid address for it"
+		found.Next = advice.New("let PD replace its peers, which needs no address: %v", f.CheckScaleIn())
 
 	case !heard:
 		found.Result = finding.Unknown
@@ -47,16 +47,16 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 		return nil
 
 	default:
-		instead := advice.New("take it offline without loss: %v", f.CheckScaleIn())
+		instead := advice.New("take it offline without data loss: %v", f.CheckScaleIn())
 		if s.Leaving() {
-			instead = advice.New("follow its scale-in, which loses nothing: %v", advice.Watch.On(f.Site.Request.Cluster))
+			instead = advice.New("watch its scale-in, which loses no data: %v", advice.Watch.On(f.Site.Request.Cluster))
 		}
 
 		retry := (cluster.DisconnectedAfter - age + preflight.ClockSlack).Truncate(time.Second)
-		found.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it can still be running",
+		found.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it may still be running",
 			s, age.Round(time.Second))
 		found.Next = advice.New(
-			"if the store is down, retry in %s, after %s without a heartbeat; if it runs, %s",
+			"if the store is down, retry in %s, after %s without a heartbeat; if it is running, %s",
 			retry, cluster.DisconnectedAfter, instead)
 	}
 
@@ -120,20 +120,20 @@ func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
 		case !one.checkSilent(first) || !one.checkSilent(last):
 
 		case last.HeartbeatAdvance(first, one.StoreID) != 0:
-			one.AddFinding(finding.Problem, "heartbeat", one.String()+" sent a heartbeat while it was watched",
-				advice.New("run the command again; if the store runs, take it offline: %v",
+			one.AddFinding(finding.Problem, "heartbeat", one.String()+" sent a heartbeat during the check",
+				advice.New("run the command again; if the store is running, take it offline: %v",
 					one.CheckScaleIn()))
 
 		case !others:
 			one.AddFinding(finding.Unknown, "heartbeat",
-				"PD has received no heartbeat from any store meanwhile, "+
-					"so the silence of "+one.String()+" proves nothing",
-				advice.New("check that PD works, and run the command again: %v", advice.PDHealth.On(f.Site.Request.Cluster)))
+				"PD received no heartbeat from any store during the check, "+
+					"so there is no proof that "+one.String()+" is down",
+				advice.New("check that PD is healthy, then run the command again: %v", advice.PDHealth.On(f.Site.Request.Cluster)))
 
 		default:
 			one.lastHeartbeat = last.Stores[one.StoreID].LastHeartbeat
 			one.AddFinding(finding.OK, "heartbeat",
-				fmt.Sprintf("PD has received no heartbeat from %s while it was watched for %s",
+				fmt.Sprintf("PD received no heartbeat from %s during the %s check",
 					one, f.Window), advice.Advice{})
 		}
 	}

@@ -33,10 +33,10 @@ const maxHookOutput = 400
 func (h Hook) powerOff(ctx context.Context, machine string, s *cluster.Store, report func(event any)) error {
 	// A line break would add keys of its own, and make the hook power off another machine.
 	if machine == "" || s.Address == "" || validate.Text(machine+s.Address) != nil {
-		return fmt.Errorf("%s was not run: %q at %q is no value for a fence agent", h.Program, machine, s.Address)
+		return fmt.Errorf("%s was not run: %q at %q is not a valid target for a fence agent", h.Program, machine, s.Address)
 	}
 
-	ctx, cancel := context.WithTimeoutCause(ctx, h.Timeout, errors.New("not done after "+h.Timeout.String()))
+	ctx, cancel := context.WithTimeoutCause(ctx, h.Timeout, errors.New("timed out after "+h.Timeout.String()))
 	defer cancel()
 
 	c := exec.CommandContext(ctx, h.Program)

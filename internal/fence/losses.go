@@ -140,7 +140,7 @@ func ScanLosses(
 	snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc, all iter.Seq2[cluster.Region, error],
 ) *Losses {
 	l, add := NewLosses(snap, ids, judge)
-	l.Err = errors.New("PD knows no Region: its cache can be empty")
+	l.Err = errors.New("PD reports no Regions: its cache may be empty")
 
 	for r, err := range all {
 		l.Err = err
@@ -260,31 +260,31 @@ func (g *LossGroup) addExamplesTo(f *finding.Finding) {
 
 // lossTexts describe the outcome for each reason.
 var lossTexts = map[cluster.LossReason]string{
-	cluster.LossNoMajority: "would have no majority of voters left",
+	cluster.LossNoMajority: "would lose the majority of their voters",
 	cluster.LossNoOldMajority: "are in a joint configuration " +
-		"and would have no majority left in its old half",
+		"and would lose the majority of its old half",
 	cluster.LossNoNewMajority: "are in a joint configuration " +
-		"and would have no majority left in its new half",
+		"and would lose the majority of its new half",
 	cluster.LossOnlyWitnesses: "would have only witnesses left, which hold no data and cannot lead",
 	cluster.LossNotHeard:      "depend on stores that have sent no heartbeat to this PD leader yet",
 	cluster.LossLeaderGone: "have no leader on a remaining live store, " +
-		"so PD's data about them can be old",
-	cluster.LossMalformed: "have contradictory data in PD",
+		"so PD's data about them may be stale",
+	cluster.LossMalformed: "have inconsistent metadata in PD",
 
 	cluster.LossNotReported: "have sent no heartbeat to this PD leader yet, " +
-		"so it does not know which of their replicas are down",
+		"so PD does not know which of their replicas are down",
 }
 
 // lossAdvice has the advice for the inconclusive reasons.
 var lossAdvice = map[cluster.LossReason]string{
 	cluster.LossNotHeard:  "run the command again in 10s",
-	cluster.LossMalformed: "look at one with pd-ctl region ID",
+	cluster.LossMalformed: "inspect one of the Regions: pd-ctl region ID",
 
 	cluster.LossLeaderGone: "run the command again in 5 minutes, " +
-		"when hibernating Regions have elected a leader; then look at one with: pd-ctl region ID",
+		"when hibernating Regions have elected a leader; then inspect one of them: pd-ctl region ID",
 
 	cluster.LossNotReported: "run the command again in a minute; " +
-		"one that still has sent none has probably lost its majority: start the stores of its replicas",
+		"a Region that still sends no heartbeat has probably lost its majority: start the stores of its replicas",
 }
 
 // findings returns the results of the majority checks. lossRemedy is the advice for Regions that would be lost.
@@ -317,7 +317,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 
 		switch cutOff := cluster.StoresText(l.CutOff); {
 		case g.Reason == cluster.LossElects:
-			elect = fmt.Sprintf("; %d elect another leader", g.Count)
+			elect = fmt.Sprintf("; %d will elect a new leader", g.Count)
 
 		case g.Answer == cluster.Inconclusive:
 			refuse(finding.Unknown, advice.Text(lossAdvice[g.Reason]))
@@ -327,7 +327,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 
 		case g.Answer == cluster.No:
 			refuse(finding.Problem, advice.Text("repair the network of "+cutOff),
-				"not counted: "+cutOff+", which the other stores do not reach")
+				"not counted: "+cutOff+", which the other stores cannot reach")
 		}
 	}
 
@@ -337,18 +337,18 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 
 	if l.unverified > 0 {
 		add(finding.Warning, "majority",
-			"this PD does not tell whether its leader has had a heartbeat of "+
-				humanize.Plural(l.unverified, "Region")+" without a size: "+
-				"if not, a damaged replica elsewhere was not seen",
-			advice.Text("if PD's leader has just changed, wait a few minutes")).Variant = "unreported-regions"
+			"this PD version does not report whether the PD leader has received a heartbeat from "+
+				humanize.Plural(l.unverified, "Region")+" of unknown size, "+
+				"so ebb may have missed a damaged replica on another store",
+			advice.Text("if the PD leader has just changed, wait a few minutes")).Variant = "unreported-regions"
 	}
 
 	if len(l.Unreached) > 0 {
 		f := add(finding.Unknown, "network",
-			"cannot tell whether the other stores reach "+cluster.StoresText(l.Unreached)+
-				": PD tells only since 8.5.5, if TiKV checks its network",
+			"cannot determine whether the other stores can reach "+cluster.StoresText(l.Unreached)+
+				": this requires PD 8.5.5 or later with TiKV's network inspection",
 			advice.Text("check the network between the TiKV stores, "+
-				"and that their status ports can be reached from here"),
+				"and that their status ports are reachable from this machine"),
 			"their status ports do not show that they receive Raft messages")
 		f.Stores, f.Risk = l.Unreached, RiskNetwork
 	}
@@ -356,7 +356,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 	if g := &l.LastTiFlash; g.Count > 0 {
 		g.addExamplesTo(add(finding.Warning, "tiflash",
 			humanize.Plural(g.Count, "Region")+" would lose the last TiFlash replica; no data is lost, "+
-				"but queries that need TiFlash fail until PD has made another",
+				"but queries that need TiFlash fail until PD has created a new replica",
 			advice.Advice{}))
 	}
 
@@ -369,15 +369,15 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 func (l *Losses) SuddenLossFindings(
 	clusterArgs string, canLeave bool, tables map[cluster.Table]diagnose.TableInfo, dead []*cluster.Store,
 ) []finding.Finding {
-	next := advice.New("do not switch them off; a scale-in moves the Regions first: %v",
+	next := advice.New("do not power them off; scale them in, which migrates the Regions first: %v",
 		advice.ScaleIn.On(clusterArgs, l.Stores...))
 	if !canLeave {
-		next = advice.New("do not switch them off; to see what prevents a scale-in: %v", advice.Check.On(clusterArgs, l.Stores...))
+		next = advice.New("do not power them off; to see what prevents a scale-in: %v", advice.Check.On(clusterArgs, l.Stores...))
 	}
 
 	dead = l.filterNeeded(dead)
 	if len(dead) > 0 {
-		next = advice.Text("start " + humanize.Join(dead, ", ") + "; until then, do not switch off any other store")
+		next = advice.Text("start " + humanize.Join(dead, ", ") + "; until then, do not power off any other store")
 	}
 
 	findings := l.findings(next)
@@ -394,7 +394,7 @@ func (l *Losses) SuddenLossFindings(
 		findings = append(findings, finding.Finding{
 			Name:    "tables",
 			Result:  finding.Warning,
-			Summary: "among the examples are Regions of " + strings.Join(names, ", "),
+			Summary: "the examples include Regions of " + strings.Join(names, ", "),
 		})
 	}
 

@@ -61,8 +61,8 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 
 		case one.needsHook:
 			stopped = append(stopped, one.occupants.Stores...)
-			next = advice.New("%s can still vote in these Regions: start the stores of their other replicas, "+
-				"or repair the network of %[1]s. If you know that it is down, switch it off by hand; "+
+			next = advice.New("%s may still be voting in these Regions: start the stores of their other replicas, "+
+				"or repair the network of %[1]s. If you know that it is down, power it off manually; "+
 				"to see how to recover: %v", one.Instance.ManageHost, one.Command(advice.ForceRemove).With(advice.DryRun))
 
 		case !one.canVote():
@@ -82,7 +82,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 		return nil
 	}
 
-	next = next.Or(advice.New("let PD move these Regions away first: %v", advice.CheckScaleIn(f.Site.Request.Cluster, back...)))
+	next = next.Or(advice.New("migrate these Regions first: %v", advice.CheckScaleIn(f.Site.Request.Cluster, back...)))
 
 	slices.Sort(stopped)
 	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.EvaluateSuddenLoss).findings(next)

@@ -160,19 +160,19 @@ func (f *storeFence) previewStop() {
 	switch running, _ := f.facts.Running(); {
 	case f.isReplaced():
 		f.AddFinding(finding.OK, "fencing",
-			fmt.Sprintf("%s has lost its data: the TiKV on %s is another store", f, f.SSHAddress), advice.Advice{})
+			fmt.Sprintf("%s has lost its data: the TiKV on %s is a different store", f, f.SSHAddress), advice.Advice{})
 
 	case f.proc.Unmounted != "":
 		f.AddWarning("fencing", "unmounted",
 			fmt.Sprintf("%s is not mounted on %s: the data of %s may be there",
 				f.proc.Unmounted, f.SSHAddress, f),
-			advice.Text("mount it and start the store: if that works, nothing has to be removed"))
+			advice.Text("mount it and start the store: if that works, you do not need to remove the store"))
 
 	case running != "" && !f.stopsAlive:
 		f.AddWarning("fencing", "still-running",
-			fmt.Sprintf("%s still runs on %s, though PD receives no heartbeat from it; it will be stopped",
+			fmt.Sprintf("%s is still running on %s, although PD receives no heartbeat from it; it will be stopped",
 				f, f.SSHAddress),
-			advice.Text("find out why PD receives no heartbeat: if that can be repaired, nothing has to be removed"),
+			advice.Text("find out why PD receives no heartbeat: if you can fix that, you do not need to remove the store"),
 			running)
 
 	default:
@@ -196,7 +196,7 @@ func (f *storeFence) step() change.Step {
 	}
 
 	if f.isReplaced() {
-		s.Text = "stop nothing on " + f.SSHAddress + ": the TiKV there is another store, " +
+		s.Text = "stop nothing on " + f.SSHAddress + ": the TiKV there is a different store, " +
 			"and can join once the address is free"
 
 		return s
@@ -216,10 +216,10 @@ func (f *storeFence) step() change.Step {
 	}
 
 	if hook := f.fencer.Hook; hook != "" {
-		s.Text += ", or else switch " + f.Instance.ManageHost + " off with " + hook
+		s.Text += ", or else power off " + f.Instance.ManageHost + " with " + hook
 	}
 
-	s.Text += fmt.Sprintf("; check for %s that PD receives no heartbeat from it", f.fencer.Window)
+	s.Text += fmt.Sprintf("; wait %s to verify that PD receives no heartbeat from it", f.fencer.Window)
 
 	return s
 }

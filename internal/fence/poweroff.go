@@ -18,25 +18,25 @@ import (
 func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) {
 	obstacle, next := f.hookObstacle(ctx)
 	evidence := slices.Concat([]string{identity.Summary}, identity.Evidence, f.probeEvidence, f.occupants.Obstacles)
-	replace := advice.New("PD can replace it: %v", f.CheckScaleIn())
+	replace := advice.New("let PD replace its peers: %v", f.CheckScaleIn())
 
 	switch {
 	case f.openPorts != nil: // --accept-risk cannot override this
-		f.AddFinding(finding.Problem, "fencing", f.String()+" may be running: something answers on its ports",
+		f.AddFinding(finding.Problem, "fencing", f.String()+" may be running: its ports accept connections",
 			advice.OneOf(
-				advice.Text("if it is the store, repair its connection to PD"), advice.New("if it is something else, %v", replace)),
+				advice.Text("if the store is listening, repair its connection to PD"), advice.New("if another process is listening, %v", replace)),
 			evidence...)
 
 		return
 
 	case obstacle == "":
 		for _, in := range f.occupants.Services {
-			evidence = append(evidence, fmt.Sprintf("%s %s will be switched off, too", in.Role, in.ID))
+			evidence = append(evidence, fmt.Sprintf("%s %s will also be powered off", in.Role, in.ID))
 		}
 
 		f.needsHook = true
 		f.AddWarning("fencing", "switch-off",
-			f.Instance.ManageHost+" does not answer; "+f.fencer.Hook+" will switch it off", advice.Advice{}, evidence...)
+			f.Instance.ManageHost+" does not respond; "+f.fencer.Hook+" will power it off", advice.Advice{}, evidence...)
 
 		if !slices.Contains(f.Site.Request.Risks, RiskUnfenced) { // an accepted risk applies if the hook fails
 			return
@@ -44,7 +44,7 @@ func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) 
 
 	case f.responds == cluster.Yes:
 		f.AddFinding(finding.Problem, "fencing", obstacle,
-			advice.OneOf(identity.Next, advice.New("if the store is gone from this machine, %v", replace)),
+			advice.OneOf(identity.Next, advice.New("if the store is no longer on that machine, %v", replace)),
 			evidence...)
 
 	default:
@@ -68,29 +68,29 @@ func (f *storeFence) hookObstacle(ctx context.Context) (obstacle, next string) {
 
 	switch {
 	case f.responds == cluster.Yes:
-		obstacle = "%s answers, but ebb cannot stop %s there; it can still be running"
+		obstacle = "%s responds, but ebb cannot stop %s there; the store may still be running"
 
 	case f.responds == cluster.Inconclusive:
-		obstacle = "cannot tell whether %s answers, so %s can still be running"
+		obstacle = "cannot determine whether %s responds, so %s may still be running"
 		next = "run the command on a machine that reaches the cluster without a jump host"
 
 	case f.fencer.Hook == "":
-		obstacle = "cannot reach %s to stop %s; it can still be running"
-		next = "name a program that switches the host off (IPMI, cloud) with --fence-hook"
+		obstacle = "cannot reach %s to stop %s; the store may still be running"
+		next = "use --fence-hook to specify a program that powers off the host (IPMI, cloud)"
 
 	case f.occupants.Obstacles != nil:
-		obstacle = "cannot reach %s to stop %s, and the fence hook would switch off others there"
+		obstacle = "cannot reach %s to stop %s, and the fence hook would also power off other instances there"
 
 	case f.addressRival() != nil:
 		obstacle = "cannot reach %s to stop %s, and PD has another store at its address"
 
 	case !f.inTopology && f.stopsAlive:
 		obstacle = "cannot reach %s to stop %s, and the topology does not confirm that this is its host"
-		next = "switch the host of the store off by hand"
+		next = "power off the store's host manually"
 
 	case !f.inTopology && !f.isHostNamed():
-		obstacle = "cannot reach %s to stop %s, and only PD says that this is its host"
-		next = "if the fence hook may switch off " + f.Instance.ManageHost + ", name the store by its address: -N " + f.Instance.ID
+		obstacle = "cannot reach %s to stop %s, and only PD reports that this is its host"
+		next = "to allow the fence hook to power off " + f.Instance.ManageHost + ", specify the store by its address: -N " + f.Instance.ID
 
 	default:
 		return "", ""
@@ -136,7 +136,7 @@ func (f *Fencer) switchOffHosts(ctx context.Context, fences []*storeFence) {
 
 // switchOff runs the hook unless there is an obstacle.
 func (f *storeFence) switchOff(ctx context.Context) {
-	next := advice.New("switch the machine off by hand, then: %v",
+	next := advice.New("power off the machine manually, then run: %v",
 		f.Command(advice.ForceRemove).With(advice.AcceptRisk(RiskUnfenced)))
 
 	hook := f.fencer.Hook
@@ -153,11 +153,11 @@ func (f *storeFence) switchOff(ctx context.Context) {
 	ctx, end := change.WithGracePeriod(ctx)
 	defer end()
 
-	f.progress = "the fence hook was called: the machine can be off"
+	f.progress = "the fence hook was called: the machine may be powered off"
 
 	if err := f.fencer.SwitchOff(ctx, f.Instance.ManageHost, f.store); err != nil {
 		f.AddFinding(finding.Unknown, "hook",
-			hook+" did not switch "+f.Instance.ManageHost+" off",
+			hook+" did not power off "+f.Instance.ManageHost,
 			next,
 			err.Error())
 
@@ -166,5 +166,5 @@ func (f *storeFence) switchOff(ctx context.Context) {
 
 	// The earlier failures to inspect the machine no longer matter.
 	f.poweredOff, f.runner, f.Findings = true, nil, nil
-	f.AddFinding(finding.OK, "hook", hook+" says that "+f.Instance.ManageHost+" is off", advice.Advice{})
+	f.AddFinding(finding.OK, "hook", hook+" reported that "+f.Instance.ManageHost+" is powered off", advice.Advice{})
 }

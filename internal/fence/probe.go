@@ -14,7 +14,7 @@ import (
 
 // portTexts describe a port state after its address.
 var portTexts = map[host.PortState]string{
-	host.PortUnknown: " could not be asked",
+	host.PortUnknown: " could not be probed",
 	host.PortClosed:  " refuses connections",
 	host.PortOpen:    " accepts connections",
 }
@@ -60,7 +60,7 @@ func (f *storeFence) probeMachine(ctx context.Context) {
 	case f.probeEvidence != nil, f.indirect: // inconclusive
 
 	case len(living) > 0 && slices.Max(f.fencer.dialAll(ctx, living)) <= host.PortSilent:
-		f.probeEvidence = []string{"no store that lives answers either, so this machine may not reach the cluster"}
+		f.probeEvidence = []string{"no live store responds either, so this machine may be cut off from the cluster"}
 
 	default:
 		f.responds = cluster.No

@@ -39,8 +39,8 @@ func (f *storeFence) identify(ctx context.Context) {
 
 	if !f.canLogIn {
 		f.AddFinding(finding.Unknown, "host-identity",
-			"the topology does not have "+f.String()+", so ebb cannot log in to its host",
-			advice.Text("name a topology that has it, with -t FILE"))
+			f.String()+" is not in the topology, so ebb cannot log in to its host",
+			advice.Text("use -t FILE to specify a topology that contains it"))
 
 		return
 	}
@@ -54,7 +54,7 @@ func (f *storeFence) identify(ctx context.Context) {
 
 	if err != nil {
 		f.AddFinding(finding.Unknown, "host-identity",
-			"ebb could not ask "+f.SSHAddress,
+			"ebb could not inspect "+f.SSHAddress,
 			f.AdviseOnLogin(err),
 			err.Error())
 
@@ -64,7 +64,7 @@ func (f *storeFence) identify(ctx context.Context) {
 	if why := f.unitMismatch(); why != "" {
 		f.AddFinding(finding.Unknown, "store-identity",
 			f.Instance.Unit+" on "+f.SSHAddress+" "+why,
-			advice.Text("find out what this machine is used for"))
+			advice.Text("find out what that machine is used for"))
 
 		return
 	}
@@ -84,28 +84,28 @@ func (f *storeFence) unitMismatch() string {
 
 	switch {
 	case f.addressRival() != nil:
-		return "can be another store: PD has " + f.addressRival().String() + " at the same address"
+		return "may be a different store: PD has " + f.addressRival().String() + " at the same address"
 
 	case deployed != "" && !host.IsWithin(deployed, f.Instance.DeployDir) && !host.IsWithin(deployed, resolved):
-		return "is in " + f.Instance.DeployDir + ", but the store that PD knows was deployed elsewhere: " + deployed
+		return "is in " + f.Instance.DeployDir + ", but PD reports a different deploy directory for the store: " + deployed
 
 	case program == "":
-		return "is " + f.facts.Unit["LoadState"] + ", and no unit file says whether it was this store's"
+		return "is " + f.facts.Unit["LoadState"] + ", and no unit file shows whether it belonged to this store"
 
 	case !f.facts.Unit.RunsPath(f.Instance.DeployDir + "/"):
-		return "runs something else than this store: " + program
+		return "runs a different program: " + program
 
 	case started != "" && !topology.SameAddress(started, f.Address):
-		return "is another store: " + started
+		return "is a different store: " + started
 
 	case f.UsesForeignPD(f.facts):
-		return "is started with a PD that this cluster does not have: " + f.facts.Value("pds") +
-			"; if it is of this cluster, stop and mask it by hand"
+		return "is configured with a PD that is not in this cluster: " + f.facts.Value("pds") +
+			"; if it belongs to this cluster, stop and mask it manually"
 
 	// Without the topology, only the host can prove that the unit starts this store of this cluster.
 	case !f.inTopology && (started == "" || f.facts.Value("pds") == "" || !f.isRunScript(program)):
-		return "is not proven to be this store: the topology does not have " + f.Address +
-			", and no start script of the unit has that address; if it is the store, stop and mask it by hand"
+		return "is not proven to be this store: the topology does not contain " + f.Address +
+			", and no start script of the unit has that address; if it is the store, stop and mask it manually"
 	}
 
 	return ""
@@ -129,7 +129,7 @@ if [ -f "$file" ] && [ ! -L "$file" ]; then
 fi
 ctl mask -- "$1"`
 
-const maskByHand = "end it and mask its unit by hand, and run the command again"
+const maskByHand = "stop the process and mask its unit manually, then run the command again"
 
 // mask stops and masks the store's unit.
 func (f *storeFence) mask(ctx context.Context) {
@@ -147,7 +147,7 @@ func (f *storeFence) mask(ctx context.Context) {
 	ctx, end := change.WithGracePeriod(ctx)
 	defer end()
 
-	f.progress = "the unit was told to stop, and is not masked: it can start again"
+	f.progress = "ebb requested a stop, but the unit is not masked and can start again"
 
 	if _, err := f.runner.Run(ctx, f.Script("mask-unit", "stop "+f.Instance.Unit, maskUnitScript, f.Instance.Unit, seconds)); err != nil {
 		f.AddFinding(finding.Unknown, "unit",
@@ -158,7 +158,7 @@ func (f *storeFence) mask(ctx context.Context) {
 		return
 	}
 
-	f.progress = "the unit is stopped and masked; not checked yet"
+	f.progress = "the unit is stopped and masked; not verified yet"
 }
 
 // verifyUnit checks that the store is not running and cannot restart. It reports whether a killed process
@@ -167,7 +167,7 @@ func (f *storeFence) verifyUnit(ctx context.Context) bool {
 	now, err := f.Inspect(ctx, f.runner, host.InspectFailure)
 	if err != nil {
 		f.AddFinding(finding.Unknown, "unit",
-			"could not ask "+f.SSHAddress+" what runs there",
+			"could not list the processes on "+f.SSHAddress,
 			advice.Text(maskByHand),
 			err.Error())
 
@@ -184,21 +184,21 @@ func (f *storeFence) verifyUnit(ctx context.Context) bool {
 
 	switch {
 	case f.isReplaced():
-		f.AddFinding(finding.OK, "unit", at+" is another store, with an empty disk", advice.Advice{})
+		f.AddFinding(finding.OK, "unit", at+" is a different store with an empty disk", advice.Advice{})
 
 	case running != "":
 		f.AddFinding(finding.Problem, "unit",
-			f.String()+" still runs on "+f.SSHAddress,
+			f.String()+" is still running on "+f.SSHAddress,
 			advice.Text(maskByHand),
 			running)
 
 	case now.Unit.IsMasked() && killed:
 		f.AddFinding(finding.OK, "unit",
-			at+" is masked; its process was killed, and is gone once its disk answers", advice.Advice{})
+			at+" is masked; its process was killed, and will exit when its disk responds", advice.Advice{})
 
 	case now.Unit.IsMasked():
 		f.AddFinding(finding.OK, "unit",
-			at+" is stopped and masked: a reboot or tiup cannot start it", advice.Advice{})
+			at+" is stopped and masked: neither a reboot nor tiup can start it", advice.Advice{})
 
 	case f.fencer.approved:
 		f.AddFinding(finding.Unknown, "unit",

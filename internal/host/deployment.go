@@ -171,15 +171,15 @@ var noBusPattern = regexp.MustCompile(`Failed to (connect to (user scope )?bus|g
 // AdviseOnLogin returns the advice for an error from Connect or Inspect.
 func (d *Deployment) AdviseOnLogin(err error) advice.Advice {
 	if d.HasUserUnits() && noBusPattern.MatchString(err.Error()) {
-		return advice.Text("the deploy user has no systemd on " + d.SSHAddress + "; run there, as that user: " +
+		return advice.Text("the deploy user has no systemd instance on " + d.SSHAddress + "; run this on the host as that user: " +
 			"loginctl enable-linger")
 	}
 
 	if errors.Is(err, ownership.ErrDiskHung) {
-		return advice.Text("check the disk, on " + d.Instance.ManageHost + ": dmesg | tail")
+		return advice.Text("check the disk on " + d.Instance.ManageHost + ": dmesg | tail")
 	}
 
-	return advice.FromError(err, advice.Text("name a key with -i FILE, or repair the login, and run the command again"))
+	return advice.FromError(err, advice.Text("specify a key with -i FILE or fix the SSH login, then run the command again"))
 }
 
 // IsWithin reports whether p is dir or lies below it. The comparison is lexical.
@@ -208,7 +208,7 @@ func (d *Deployment) CheckAddressFree(stores cluster.Stores, started string) err
 			started != "" && topology.SameAddress(s.Address, started)
 
 		if there && !s.Gone() && s.ID != d.StoreID {
-			return fmt.Errorf("%s stays as it is: %s is there by now", d.Address, s)
+			return fmt.Errorf("%s was left unchanged: %s now uses this address", d.Address, s)
 		}
 	}
 

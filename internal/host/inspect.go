@@ -67,7 +67,7 @@ func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ..
 	case err != nil:
 
 	case !v.isComplete() || !v.readListeners(d.Instance):
-		err = fmt.Errorf("the answer is not complete: %q", out)
+		err = fmt.Errorf("incomplete response: %q", out)
 
 	case mode == InspectSizes && (v.IsDiskHung() || slices.ContainsFunc(asked, v.isMissing)):
 		err = ownership.ErrDiskHung
@@ -76,7 +76,7 @@ func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ..
 		return v, nil
 	}
 
-	return nil, fmt.Errorf("look at %s on its host: %w", d.Instance.ID, err)
+	return nil, fmt.Errorf("inspect %s on its host: %w", d.Instance.ID, err)
 }
 
 func parseFacts(out string) *Facts {

@@ -84,7 +84,7 @@ func (s *Site) ReadStores(ctx context.Context) StoreList {
 func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Deployment) {
 	step := change.Step{
 		Kind:   change.StepRemoveFromTopology,
-		Undo:   "from the backup that is made beside it",
+		Undo:   "from the backup that ebb saves next to the file",
 		Always: true,
 	}
 
@@ -98,7 +98,7 @@ func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Dep
 	step.Do = func(ctx context.Context) (string, error) {
 		now := s.ReadStores(ctx)
 		if now.Err != nil {
-			return "", fmt.Errorf("read the stores before the topology is changed: %w", now.Err)
+			return "", fmt.Errorf("read the stores before changing the topology: %w", now.Err)
 		}
 
 		var nodes []string
@@ -111,7 +111,7 @@ func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Dep
 
 		if nodes == nil {
 			return "", &change.SkipError{
-				Reason: "the topology stays as it is: no host is clean, or other stores are there by now",
+				Reason: "the topology is unchanged: no host is clean, or other stores now use the addresses",
 			}
 		}
 

@@ -63,7 +63,7 @@ func DescribeKeptNodes(t *topology.Topology) string {
 
 // DescribeKeptHosts returns the reminder for hosts that have left t while their exporters were not removed.
 func DescribeKeptHosts(t *topology.Topology, hosts []string) string {
-	return fmt.Sprintf("ebb did not remove the exporters on %s, so Prometheus still raises alerts for them; to end the alerts: %s",
+	return fmt.Sprintf("ebb did not remove the exporters on %s, so Prometheus still raises alerts for them; to stop the alerts: %s",
 		humanize.AbbreviateList(hosts), regenerateCommand(t))
 }
 
@@ -103,7 +103,7 @@ func (e *Editor) Step(d *host.Deployment, targets []string) change.Step {
 	step.Do = func(ctx context.Context) (string, error) {
 		now := e.site.ReadStores(ctx)
 		if now.Err != nil {
-			return "", fmt.Errorf("read the stores before Prometheus is changed: %w", now.Err)
+			return "", fmt.Errorf("read the stores before changing Prometheus: %w", now.Err)
 		}
 
 		if err := d.CheckAddressFree(now.Stores, ""); err != nil {
@@ -125,7 +125,7 @@ func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
 
 	stale, err := state.ReadStaleTargets(ctx, e.site.State)
 	if err != nil {
-		e.warn(fmt.Sprintf("could not look for targets to remove from Prometheus: %v", err))
+		e.warn(fmt.Sprintf("could not check for targets to remove from Prometheus: %v", err))
 	}
 
 	targets := lists.Without(stale, e.isInUse)
@@ -137,7 +137,7 @@ func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
 	step.Do = func(ctx context.Context) (string, error) {
 		now := e.site.ReadStores(ctx)
 		if now.Err != nil {
-			return "", fmt.Errorf("read the stores before Prometheus is changed: %w", now.Err)
+			return "", fmt.Errorf("read the stores before changing Prometheus: %w", now.Err)
 		}
 
 		free := lists.Without(targets, func(target string) bool { return e.isUsedByStore(target, now.Stores) })
@@ -223,14 +223,14 @@ func (e *Editor) remove(ctx context.Context, targets []string) error {
 
 	switch {
 	case recordErr != nil:
-		next = fmt.Sprintf("remove them by hand, because ebb cannot retry: %v", recordErr)
+		next = fmt.Sprintf("remove them manually, because ebb cannot retry: %v", recordErr)
 	case errors.Is(err, errLayout):
 		next = fmt.Sprintf("to verify the result: %v", e.site.PruneWith)
 	}
 
-	e.warn(fmt.Sprintf("Prometheus can still raise alerts for %s: %v; %s", strings.Join(targets, ", "), err, next))
+	e.warn(fmt.Sprintf("Prometheus may still raise alerts for %s: %v; %s", strings.Join(targets, ", "), err, next))
 
-	return &change.SkipError{Reason: "Prometheus can still have the targets " + strings.Join(targets, ", ")}
+	return &change.SkipError{Reason: "Prometheus may still have the targets " + strings.Join(targets, ", ")}
 }
 
 func (e *Editor) removeFromServers(ctx context.Context, targets []string) error {
@@ -256,12 +256,12 @@ func (e *Editor) removeFromServer(ctx context.Context, in *topology.Instance, ta
 
 	case errors.Is(err, errProtected): // a retry could not confirm it either
 		e.warn(fmt.Sprintf("ebb removed %s from Prometheus %s, but could not confirm the reload: %v; "+
-			"verify that its page /targets no longer lists them", strings.Join(targets, ", "), in.ID, errProtected))
+			"verify that its /targets page no longer lists them", strings.Join(targets, ", "), in.ID, errProtected))
 
 		return nil
 
 	case errors.Is(err, errLayout): // other targets can still be removed
-		return fmt.Errorf("update %s: %w; delete them from the file by hand, and run on %s: %s", in.ID, err, in.Host, s.reloadCommand())
+		return fmt.Errorf("update %s: %w; delete them from the file manually, then run on %s: %s", in.ID, err, in.Host, s.reloadCommand())
 
 	default:
 		e.failed[in.ID] = fmt.Errorf("update %s: %w", in.ID, err)

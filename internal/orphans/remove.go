@@ -84,7 +84,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 
 	return failure.Partial.New(
 		fmt.Sprintf("%s: %s removed, %d remain", plan.Command, humanize.CountWithNoun(removed, "orphan peer"), total-removed),
-		"run the same command again: it checks the remaining peers, and continues")
+		"run the same command again: ebb checks the remaining peers and resumes")
 }
 
 // apply runs a plan once the user has typed the number of its peers. It returns how many were removed.
@@ -132,15 +132,15 @@ func (s *Survey) describeConsequences() string {
 	text := "This cannot be undone. "
 
 	if slices.ContainsFunc(s.Report.Stores, func(g operators.RemovedStore) bool { return g.Address == "" }) {
-		text += "ebb lacks addresses of these stores, and cannot tell whether they still run. " +
+		text += "ebb has no address for some of these stores and cannot check whether they are still running. " +
 			"The majority is counted without them. "
 	}
 
 	if why := s.snap.SchedulingStopReason(); why != "" {
-		return text + "PD adds no new replicas: " + why + "."
+		return text + "PD will not add new replicas: " + why + "."
 	}
 
-	return text + "PD adds a new replica where a rule asks for one and a store can take it."
+	return text + "PD will add a new replica where a placement rule requires one and a store can accept it."
 }
 
 // remover implements operators.Remover. It is safe for concurrent use.

@@ -47,7 +47,7 @@ func newRemovalStep(o operators.Orphan, pd operators.Remover) change.Step {
 				return "", err
 			}
 
-			return "it was gone already", nil
+			return "already removed", nil
 		},
 	}
 }

@@ -125,12 +125,12 @@ func readRegionStats(ctx context.Context, sess *session.Session) (*cluster.Regio
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("look for orphan peers: %w", err)
+		return nil, fmt.Errorf("find orphan peers: %w", err)
 	}
 
 	if stats.Regions == 0 {
 		return nil, failure.Inconclusive.New(
-			"PD knows no Region; nothing was changed", "run the command again when the stores have sent heartbeats")
+			"PD reports no Regions; nothing was changed", "run the command again when the stores have sent heartbeats")
 	}
 
 	return stats, nil
@@ -152,8 +152,8 @@ func (s *Survey) selectStores() error {
 	for _, id := range s.opts.Stores {
 		if store := s.snap.Store(id); !store.Gone() {
 			return failure.InvalidInput.New(
-				fmt.Sprintf("%v: the store is %s in PD, so its peers are no orphans", advice.OnlyStore(id), store.StateName),
-				fmt.Sprintf("take it out: %v", advice.CheckScaleIn(s.sess.Flags, id)))
+				fmt.Sprintf("%v: the store is %s in PD, so its peers are not orphans", advice.OnlyStore(id), store.StateName),
+				fmt.Sprintf("scale it in: %v", advice.CheckScaleIn(s.sess.Flags, id)))
 		}
 
 		s.apply = s.apply.With(advice.OnlyStore(id))
@@ -211,7 +211,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 	undoRecords, err := s.sess.UndoRecords(ctx)
 	if err != nil {
-		s.sess.Env.Warnf("addresses of stores that left are not known: %v", err)
+		s.sess.Env.Warnf("could not read the addresses of removed stores: %v", err)
 	}
 
 	var unknown []string
@@ -257,7 +257,7 @@ func (s *Survey) CheckEmpty(text string) error {
 		return nil
 	}
 
-	hint := "remove the safe ones with: " + s.apply.String()
+	hint := "to remove the safe peers: " + s.apply.String()
 	if first := operators.Tallies(s.Report.Orphans)[0]; first.Verdict != operators.Safe {
 		hint = first.Text + ": " + first.Remediation
 	}
@@ -266,7 +266,7 @@ func (s *Survey) CheckEmpty(text string) error {
 }
 
 // NoneSafeError is [Survey.CheckEmpty] for a caller that has found no orphan to remove.
-func (s *Survey) NoneSafeError() error { return s.CheckEmpty("no orphan is safe to remove now") }
+func (s *Survey) NoneSafeError() error { return s.CheckEmpty("no orphan peer is safe to remove now") }
 
 // WarnMissingReplicas warns if Regions lack replicas that PD cannot add, as can happen after a removal.
 func (s *Survey) WarnMissingReplicas(ctx context.Context) {

@@ -153,7 +153,7 @@ func (r *Report) checkDatabase(dir string) verdict {
 	named := db.start != nil || db.config.database == dir || r.deployed.database == dir ||
 		slices.Contains(c.TopologyDirs, r.dataDir(dir))
 	if !named {
-		return verdict{missing: "no store was started on it, so it can be a copy that somebody keeps"}
+		return verdict{missing: "no store was started on it, so it may be a backup copy"}
 	}
 
 	if s := db.start; s != nil && !db.created.After(s.at.Add(startSlack)) {
@@ -162,7 +162,7 @@ func (r *Report) checkDatabase(dir string) verdict {
 	}
 
 	if id := c.Recorded.StoreID; r.isRecorded(db) && r.canBe(id) {
-		return verdict{proof: fmt.Sprintf("db/IDENTITY is the one that was recorded for store %d", id), storeID: id}
+		return verdict{proof: fmt.Sprintf("db/IDENTITY matches the value recorded for store %d", id), storeID: id}
 	}
 
 	if why := r.whyConfigIsNoProof(db); why != "" {
@@ -225,7 +225,7 @@ func (r *Report) logConflict(db *database) string {
 	case s == nil:
 		return ""
 	case s.dataClusterID != 0:
-		return fmt.Sprintf("its last start failed with a cluster ID mismatch: the data is of cluster %d", s.dataClusterID)
+		return fmt.Sprintf("its last start failed with a cluster ID mismatch: the data belongs to cluster %d", s.dataClusterID)
 	case s.clusterID != r.claim.ClusterID:
 		return fmt.Sprintf("the log shows its last start in cluster %d, not in %d", s.clusterID, r.claim.ClusterID)
 	case !r.canBe(s.storeID):
@@ -245,7 +245,7 @@ func (r *Report) configConflict(db *database) string {
 	}
 
 	if c.address != "" && !hasAddress(c.address, r.claim.Addresses...) {
-		return "last_tikv.toml has another address: " + c.address
+		return "last_tikv.toml has a different address: " + c.address
 	}
 
 	// All PD members can have been replaced since the store was started. Then the log has the same old
@@ -275,13 +275,13 @@ func (r *Report) identityConflict(db *database) string {
 
 	switch s := c.Stores[c.StoreID]; {
 	case c.StoreID != 0 && c.Recorded.StoreID == c.StoreID && len(c.Recorded.Digests) > 0 && !r.isRecorded(db):
-		return fmt.Sprintf("db/IDENTITY is not the one that was recorded for store %d", c.StoreID)
+		return fmt.Sprintf("db/IDENTITY differs from the value recorded for store %d", c.StoreID)
 
 	case s != nil && !s.LastHeartbeat.IsZero() && created.Sub(s.LastHeartbeat) > heartbeatInterval:
-		return fmt.Sprintf("the data is newer than the last heartbeat of store %d, so it is another store's", s.ID)
+		return fmt.Sprintf("the data is newer than the last heartbeat of store %d, so it belongs to another store", s.ID)
 
 	case bootstrapped.Sub(created) >= clockSkew && db.start == nil && !r.isRecorded(db):
-		return fmt.Sprintf("the data is from %s and this cluster from %s, so it is another cluster's",
+		return fmt.Sprintf("the data is from %s and this cluster from %s, so it belongs to another cluster",
 			created.UTC().Format(time.DateOnly), bootstrapped.UTC().Format(time.DateOnly))
 	}
 
@@ -299,13 +299,13 @@ func (r *Report) whyConfigIsNoProof(db *database) string {
 	case db.config.address == "":
 		return "it has no readable last_tikv.toml"
 	case s == nil:
-		return "PD has no record of the store any more"
+		return "PD no longer has a record of the store"
 	case !hasAddress(db.config.address, s.Address, s.PeerAddress):
-		return "last_tikv.toml has another address than PD's record: " + db.config.address
+		return "last_tikv.toml has a different address than PD's record: " + db.config.address
 	case !overlap(db.config.pds, r.claim.PDs):
 		return "last_tikv.toml has none of this cluster's PD members"
 	case s.LastHeartbeat.IsZero() || r.pdTime(db.created).Sub(s.LastHeartbeat) > heartbeatInterval:
-		return "the data can be newer than the last heartbeat of the store"
+		return "the data may be newer than the last heartbeat of the store"
 	}
 
 	return ""

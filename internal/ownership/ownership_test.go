@@ -182,7 +182,7 @@ func TestProve(t *testing.T) {
 
 	const (
 		byLog      = "proof: the log shows its last start as store 4 of cluster 7034215976384921731"
-		byIdentity = "proof: db/IDENTITY is the one that was recorded"
+		byIdentity = "proof: db/IDENTITY matches the value recorded"
 		byConfig   = "proof: last_tikv.toml has its address"
 	)
 
@@ -256,9 +256,9 @@ func TestProve(t *testing.T) {
 		}, "conflict: the log shows its last start as store 1"},
 		{"a cluster ID mismatch", []edit{identityRecorded, appendTo("/log/tikv.log", func(f *fixture) string {
 			return f.store.Mismatch(f.now, 9)
-		})}, "conflict: its last start failed with a cluster ID mismatch: the data is of cluster 9"},
+		})}, "conflict: its last start failed with a cluster ID mismatch: the data belongs to cluster 9"},
 		{"another address", []edit{otherStore("/data", func(s *ownershiptest.Store) { s.Address = "10.0.0.5:20160" })},
-			"conflict: last_tikv.toml has another address"},
+			"conflict: last_tikv.toml has a different address"},
 		{"the address of a live store", []edit{
 			logsRotatedAway, otherStore("/data", func(s *ownershiptest.Store) { s.Address = "10.0.0.4:20161" }),
 			func(_ *testing.T, f *fixture) { f.claim.Addresses = []string{"10.0.0.4:20161"} },
@@ -267,7 +267,7 @@ func TestProve(t *testing.T) {
 			otherStore("/data", func(s *ownershiptest.Store) { s.PD = "10.9.0.1:2379" }),
 		}, "conflict: last_tikv.toml has the PD of another cluster"},
 		{"another identity than the recorded one", []edit{identityRecorded, write("/data/db/IDENTITY", "other")},
-			"conflict: db/IDENTITY is not the one"},
+			"conflict: db/IDENTITY differs from the value"},
 		{"data that is newer than the last heartbeat", []edit{logsRotatedAway, otherStore("/data", func(s *ownershiptest.Store) {
 			s.Created = time.Now()
 		})}, "conflict: the data is newer than the last heartbeat"},
@@ -308,7 +308,7 @@ func TestProve(t *testing.T) {
 		{"a Raft directory that the configuration names", []edit{
 			appendTo("/data/last_tikv.toml", func(f *fixture) string { return fmt.Sprintf("[raft-engine]\ndir = %q\n", f.root+"/raft") }),
 			write("/raft/1.raftlog", ""), prove("/raft"),
-		}, "proof: last_tikv.toml of its database names"},
+		}, "proof: last_tikv.toml of its database refers to"},
 		{"a Raft directory that nothing names", []edit{write("/raft/1.raftlog", ""), prove("/raft")}, "unproven: it has no database"},
 
 		{"TiFlash", []edit{tiflash}, byLog},

@@ -49,7 +49,7 @@ type ConflictError struct {
 	Reason string
 }
 
-func (e *ConflictError) Error() string { return e.Dir + " is not this store's: " + e.Reason }
+func (e *ConflictError) Error() string { return e.Dir + " does not belong to this store: " + e.Reason }
 
 // UnprovenError reports that nothing on the host shows who owns a directory.
 // A person can confirm the directory; see [Claim.Confirmed].
@@ -59,7 +59,7 @@ type UnprovenError struct {
 }
 
 func (e *UnprovenError) Error() string {
-	return "nothing proves that " + e.Dir + " is this store's: " + e.Reason
+	return "nothing proves that " + e.Dir + " belongs to this store: " + e.Reason
 }
 
 // Prove returns the proof that a directory and everything in it belongs to the claimed store.
@@ -142,7 +142,7 @@ func (r *Report) attribute(dir string) (evidence string, basis Basis, missing st
 
 	switch named := r.namedBy(dir); {
 	case named == "":
-		return "", 0, "it has no database, and no file of the store names it"
+		return "", 0, "it has no database, and no file of the store refers to it"
 	case basis == Database:
 		return evidence, basis, ""
 	default:
@@ -184,7 +184,7 @@ func (r *Report) namedBy(dir string) string {
 
 	for _, database := range r.provenDatabases() {
 		if last := e.lastConfig(database); slices.Contains(last.extraDirs, dir) || slices.Contains(last.logDirs, dir) {
-			return "last_tikv.toml of its database names the directory"
+			return "last_tikv.toml of its database refers to the directory"
 		}
 	}
 
@@ -195,7 +195,7 @@ func (r *Report) namedBy(dir string) string {
 
 		// Without a database, only PD's record ties the address in the configuration to the store.
 		if slices.Contains(r.deployed.extraDirs, dir) && (len(r.provenDatabases()) > 0 || c.Stores[c.StoreID] != nil) {
-			return "the configuration in its deploy directory names the directory"
+			return "the configuration in its deploy directory refers to the directory"
 		}
 	}
 
@@ -211,7 +211,7 @@ func (r *Report) namedBy(dir string) string {
 		}
 
 		if dir == c.ExporterDir || slices.Contains(e.scriptLogDirs(c.ExporterDir, exporter), dir) {
-			return "the start script of " + exporter + " names the directory"
+			return "the start script of " + exporter + " refers to the directory"
 		}
 	}
 
@@ -242,7 +242,7 @@ func (r *Report) deploymentConflict() string {
 	d, c := r.deployed, &r.claim
 
 	if d.address != "" && !hasAddress(d.address, c.Addresses...) {
-		return "it starts a store with another address: " + d.address
+		return "it starts a store with a different address: " + d.address
 	}
 
 	if reason := r.databases[d.database].conflict; reason != "" {

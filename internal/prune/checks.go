@@ -35,7 +35,7 @@ func (td *Teardown) runChecks(ctx context.Context) {
 	if failures != nil && td.planner.Destroyed { // the machine or its disk has been replaced
 		td.facts = nil
 		td.AddFinding(finding.Warning, "host",
-			fmt.Sprintf("nothing on %s is stopped or deleted: %v", td.SSHAddress, failures[0]), advice.Advice{})
+			fmt.Sprintf("nothing will be stopped or deleted on %s: %v", td.SSHAddress, failures[0]), advice.Advice{})
 
 		return
 	}
@@ -62,7 +62,7 @@ func (td *Teardown) runChecks(ctx context.Context) {
 
 	case !td.isStoreFound():
 		td.AddFinding(finding.Warning, "host",
-			fmt.Sprintf("nothing of store %d is on %s: it is another machine, or its disk was emptied",
+			fmt.Sprintf("no files of store %d were found on %s: it is a different machine, or its disk was wiped",
 				td.StoreID, td.SSHAddress),
 			advice.Text("if its old disk still exists, "+
 				"delete the data there before that machine joins the network again"))
@@ -120,27 +120,27 @@ func (td *Teardown) reportUninspected(err error, loggedIn bool) {
 
 	next := advice.OneOf(
 		advice.Text("restore SSH access"),
-		advice.New("to clean it later: %v", prune.With(advice.SkipUnreachable)),
+		advice.New("to clean it up later: %v", prune.With(advice.SkipUnreachable)),
 		advice.New("if the machine was destroyed: %v", prune.With(advice.Destroyed)))
 
 	switch unknown := errors.Is(err, errNoDeployDir); {
 	// A failed login is expected: another machine with another host key may have the address.
 	case td.planner.Destroyed && (!loggedIn || unknown):
 		result, next = finding.Warning, advice.Advice{}
-		summary = "nothing of " + td.name() + " is deleted, because ebb cannot inspect its host"
+		summary = "no files of " + td.name() + " will be deleted, because ebb cannot inspect its host"
 
 	case unknown:
 		result = finding.Warning
-		summary = fmt.Sprintf("%s is still to be cleaned by hand on %s: %v", td.name(), td.SSHAddress, err)
-		next = advice.Text("delete its service and its data there. When the hosts of all Tombstone stores are clean, " +
-			"pd-ctl store remove-tombstone removes their records")
+		summary = fmt.Sprintf("%s still needs manual cleanup on %s: %v", td.name(), td.SSHAddress, err)
+		next = advice.Text("delete its service and data on the host. When the hosts of all Tombstone stores are clean, " +
+			"remove their records: pd-ctl store remove-tombstone")
 
 	case !errors.Is(err, sshexec.ErrUnreachable): // the host is up, so it cannot be skipped
 		next = td.AdviseOnLogin(err)
 
 	case td.planner.SkipUnreachable, td.Node == "": // a store without a node was deferred by an earlier run
 		result, next = finding.Warning, advice.Advice{}
-		summary = fmt.Sprintf("%s is still to be cleaned: its host %s cannot be reached", td.name(), td.SSHAddress)
+		summary = fmt.Sprintf("%s still needs cleanup: its host %s is unreachable", td.name(), td.SSHAddress)
 
 		if td.StoreID != 0 && td.Site.Snap.Store(td.StoreID) == nil { // otherwise addTombstoneRemoval gives this advice
 			next = advice.New("if the machine was destroyed: %v", td.Command(advice.Prune).With(advice.Destroyed))
@@ -151,13 +151,13 @@ func (td *Teardown) reportUninspected(err error, loggedIn bool) {
 }
 
 // byHand is the advice when ebb cannot determine who owns the directories.
-const byHand = "find out whose data is there, then delete it by hand"
+const byHand = "find out which store owns the data, then delete it manually"
 
 // checkOtherClaims refuses if another store or cluster may own the directories.
 func (td *Teardown) checkOtherClaims() {
 	for _, other := range td.candidates {
 		td.refuse("paths",
-			fmt.Sprintf("PD also has store %d at its address, so the data can be that of either store",
+			fmt.Sprintf("PD also has store %d at its address, so the data may belong to either store",
 				other.ID),
 			advice.Text(byHand))
 	}
@@ -176,19 +176,19 @@ func (td *Teardown) checkOtherClaims() {
 
 			if !td.isInTopology() && sameStore {
 				td.refuse("paths",
-					fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, t.File), advice.Text(byHand))
+					fmt.Sprintf("%s has replaced it in %s and is not running", other.ID, t.File), advice.Text(byHand))
 			}
 		}
 	}
 
 	if td.UsesForeignPD(td.facts) && !td.ownership.HasOwnPD(strings.Split(td.facts.Value("pds"), ",")) {
-		td.refuse("identity", "it is started with a PD that this cluster does not have: "+td.facts.Value("pds"),
-			advice.Text("find out whose it is; if it is of this cluster, delete it by hand"))
+		td.refuse("identity", "it is configured with a PD that is not in this cluster: "+td.facts.Value("pds"),
+			advice.Text("find out which cluster owns it; if it belongs to this cluster, delete it manually"))
 	}
 
 	if err := td.CheckAddressFree(td.planner.counts.Stores, td.facts.Value("started")); err != nil {
 		td.refuse("identity",
-			err.Error(), advice.Text("leave the old record in PD until that store has left too"))
+			err.Error(), advice.Text("leave the old record in PD until that store is also removed"))
 	}
 }
 
@@ -196,13 +196,13 @@ func (td *Teardown) checkOtherClaims() {
 // refuses if a process outside the unit uses the directories or ports, because stopping the unit would not
 // end it.
 func (td *Teardown) checkUnit() {
-	const whose = "find out whose unit that is"
+	const whose = "find out which instance owns the unit"
 
 	for name, u := range td.facts.Units {
 		file, usual := u["FragmentPath"], td.facts.Value("units")
 		if !u.IsMasked() && file != "" && path.Dir(file) != usual {
 			td.refuse("identity",
-				fmt.Sprintf("unit %s comes from %s, not from %s", name, file, usual), advice.Text(whose))
+				fmt.Sprintf("unit %s is loaded from %s, not from %s", name, file, usual), advice.Text(whose))
 		}
 	}
 
@@ -213,14 +213,14 @@ func (td *Teardown) checkUnit() {
 	}
 
 	if processes := td.facts.Lines["process"]; !u.IsActive() && processes != nil {
-		td.refuse("identity", "unit "+td.Instance.Unit+" does not run, but a process uses its directories",
-			advice.Text("find out what that process is, and stop it"), processes...)
+		td.refuse("identity", "unit "+td.Instance.Unit+" is not running, but a process is using its directories",
+			advice.Text("identify the process and stop it"), processes...)
 	}
 
 	if !u.IsActive() && td.facts.Ports != nil {
 		td.refuse("identity",
-			fmt.Sprintf("unit %s does not run, but something listens on its ports %v", td.Instance.Unit, td.facts.Ports),
-			advice.Text("find out what listens there, and stop it"))
+			fmt.Sprintf("unit %s is not running, but a process is listening on its ports %v", td.Instance.Unit, td.facts.Ports),
+			advice.Text("identify the listening process and stop it"))
 	}
 }
 
@@ -252,7 +252,7 @@ func (td *Teardown) checkDataMounted() {
 
 	if td.StoreID != 0 && disk != "" && (partial || !td.hasData()) {
 		td.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", td.SSHAddress, disk),
-			advice.Text("mount the disk to see what it holds, and run the command again"), td.OwnDirs...)
+			advice.Text("mount the disk so that ebb can inspect it, then run the command again"), td.OwnDirs...)
 	}
 }
 
@@ -265,26 +265,26 @@ func (td *Teardown) checkDir(dir topology.Directory) {
 	}
 
 	if seen.Resolved != dir.Path {
-		td.refuse("paths", at+" is, or lies behind, a symbolic link to "+seen.Resolved,
-			advice.Text("remove it by hand, when nothing else uses its target"))
+		td.refuse("paths", at+" resolves through a symbolic link to "+seen.Resolved,
+			advice.Text("if nothing else uses the link target, remove it manually"))
 	}
 
 	for _, mount := range td.facts.Lines["mount"] {
 		switch {
 		case mount == dir.Path && td.KeepsData():
 			td.refuse("paths", at+" is a mount point and cannot be renamed",
-				advice.Text("leave --keep-data out to delete its contents, or move them by hand"))
+				advice.Text("omit --keep-data to delete its contents, or move them manually"))
 
 		case mount != dir.Path && host.IsWithin(mount, dir.Path):
 			td.refuse("paths",
-				"something is mounted below "+at+": "+mount, advice.Text("unmount it first"))
+				"a file system is mounted below "+at+": "+mount, advice.Text("unmount it first"))
 		}
 	}
 
 	for _, other := range td.deletionPlan.Others {
 		if target := td.facts.Dirs[other].Resolved; host.IsWithin(target, seen.Resolved) {
-			td.refuse("paths", at+" holds "+target+", which an instance that remains uses",
-				advice.Text("clean this node by hand, then run the command again"))
+			td.refuse("paths", at+" contains "+target+", which is used by a remaining instance",
+				advice.Text("clean up this node manually, then run the command again"))
 		}
 	}
 }
@@ -300,7 +300,7 @@ func (td *Teardown) checkSharedDirs() {
 			overlaps := func(dir string) bool { return host.IsWithin(kept.Path, dir) || host.IsWithin(dir, kept.Path) }
 
 			if slices.ContainsFunc(td.DeletedDirs(), overlaps) {
-				td.refuse("paths", "it shares "+kept.Path+" with "+other.name()+", which has to wait",
+				td.refuse("paths", "it shares "+kept.Path+" with "+other.name()+", which cannot be pruned yet",
 					advice.Text("prune that node first"))
 			}
 		}

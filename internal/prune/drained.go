@@ -82,7 +82,7 @@ func (p *Planner) waitForStableCounts(ctx context.Context) error {
 			break
 		}
 
-		p.Site.Notify(fmt.Sprintf("PD knows no leader of %s: waiting %s, in case PD's own leader is new",
+		p.Site.Notify(fmt.Sprintf("PD reports no leader for %s; waiting %s in case the PD leader has just changed",
 			humanize.Plural(n, "Region"), regionReportDelay))
 	}
 
@@ -97,7 +97,7 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 		Result: finding.Unknown,
 		Stores: []cluster.StoreID{td.StoreID},
 	}
-	f.Next = advice.Text("run the command again in a minute, when the Regions have reported")
+	f.Next = advice.Text("run the command again in a minute, after the Regions have sent heartbeats")
 
 	switch leaderless := counts.Regions - counts.Leaders(); {
 	case summary != "":
@@ -108,15 +108,15 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 		f.Evidence = []string{err.Error()}
 
 	case counts.Regions == 0:
-		f.Summary = "PD knows no Region: its cache can be empty"
+		f.Summary = "PD reports no Regions: its cache may be empty"
 
 	case leaderless > td.planner.leaderless:
-		f.Summary = fmt.Sprintf("%d of %d Regions have no leader in PD's cache: its leader can be new",
+		f.Summary = fmt.Sprintf("%d of %d Regions have no leader in PD's cache: the PD leader may have just changed",
 			leaderless, counts.Regions)
 
 	default:
 		f.Result, f.Next = finding.OK, advice.Advice{}
-		f.Summary = fmt.Sprintf("%s has left, and no Region of %d names it", td.name(), counts.Regions)
+		f.Summary = fmt.Sprintf("%s is removed, and none of the %d Regions has a peer on it", td.name(), counts.Regions)
 	}
 
 	if f.Result != finding.OK && slices.Contains(td.Site.Snap.Recovered, td.StoreID) {
@@ -133,14 +133,14 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 // The counts in PD's store record are not used. They are copied under a different lock, so a stale copy
 // can permanently overwrite a newer one (PD 8.1, BasicCluster.UpdateStoreStatus).
 func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary string, next advice.Advice, err error) {
-	keep := advice.New("keep its data, and restart its process: it registers with PD again; "+
-		"%v judges each peer", advice.Orphans.On(td.Site.Request.Cluster))
+	keep := advice.New("keep its data and restart its process, so that it registers with PD again; "+
+		"to check each peer: %v", advice.Orphans.On(td.Site.Request.Cluster))
 
 	s := counts.Stores[td.StoreID]
 	if !s.Gone() {
 		next = advice.New("take it offline first: %v", td.CheckScaleIn())
 		if s.Leaving() {
-			next = advice.New("wait until PD has moved its Regions: %v", advice.Watch.On(td.Site.Request.Cluster))
+			next = advice.New("wait until PD has migrated its Regions: %v", advice.Watch.On(td.Site.Request.Cluster))
 		}
 
 		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), next, nil
@@ -151,7 +151,7 @@ func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 			if counts.Stores[other] == nil && peers > 0 {
 				return fmt.Sprintf(
 					"PD has no record of this node, and Regions have %s on store %d, "+
-						"which PD does not know either",
+						"which is also unknown to PD",
 					humanize.Plural(peers, "peer"), other), keep, nil
 			}
 		}
@@ -167,16 +167,16 @@ func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 		return early.Sentence(s), advice.Text(early.Advice()), nil
 
 	case early.Regions > 0:
-		return fmt.Sprintf("%s a peer on store %d, of which PD has no record",
+		return fmt.Sprintf("%s a peer on store %d, which is unknown to PD",
 			humanize.PluralWithVerb(early.Regions, "Region", "still has", "still have"), td.StoreID), keep, nil
 
 	case counts.PeerCount[td.StoreID] > 0:
-		summary = "a Region has got a peer on " + td.String() + " during this check"
+		summary = "a Region gained a peer on " + td.String() + " during this check"
 		next = advice.Text("run the command again")
 
 	case s != nil:
 		if age, heard := s.HeartbeatAge(counts.ReadAt); heard && age < minHeartbeatAge {
-			summary = fmt.Sprintf("PD calls %s Tombstone, but received a heartbeat from it %s ago",
+			summary = fmt.Sprintf("PD reports %s as Tombstone, but received a heartbeat from it %s ago",
 				s, age.Round(time.Second))
 			next = advice.Text("keep its data, and check that this is the right PD; " +
 				"a Tombstone store sends no heartbeats")
@@ -198,11 +198,11 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 		// A Tombstone TiKV exits right after each start, so open ports are suspicious.
 		if td.facts.Unit["ActiveState"] == "active" && td.facts.Ports != nil {
 			td.AddFinding(finding.Unknown, "drained",
-				td.name()+" still runs, and could not be asked whether it leads Regions: "+
-					"its status port does not answer",
+				td.name()+" is still running, and ebb could not check whether it leads Regions: "+
+					"its status port does not respond",
 				advice.New(
-					"let this machine reach %s; or stop the process with systemctl stop %s, "+
-						"and run the command again",
+					"allow this machine to reach %s, or stop the process with systemctl stop %s; "+
+						"then run the command again",
 					cmp.Or(td.Instance.StatusAddress, "its status port"), td.Instance.Unit))
 		}
 
@@ -217,8 +217,8 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	its := slices.ContainsFunc(own, func(dir string) bool { return host.IsWithin(s.DataDir, dir) })
 	if s.DataDir != "" && !its {
 		td.refuse("identity",
-			"the process at its status port uses "+s.DataDir+", which is none of its directories",
-			advice.Text("another store can run at this address: find out which"))
+			"the process at its status port uses "+s.DataDir+", which is not one of its directories",
+			advice.Text("check whether another store is running at this address"))
 	}
 
 	holds := humanize.Plural(s.Regions, "Region") + " and " + humanize.Plural(s.Leaders, "leader")
@@ -228,10 +228,10 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 
 	case td.StoreID == 0: // PD may know this store under another address
 		td.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
-			advice.New("let it run, and find its store with %v", advice.Display.On(td.Site.Request.Cluster)))
+			advice.New("leave it running, and find its store ID: %v", advice.Display.On(td.Site.Request.Cluster)))
 
 	default:
-		td.refuse("drained", "PD says Tombstone, but its process still holds "+holds,
+		td.refuse("drained", "PD reports it as Tombstone, but its process still holds "+holds,
 			advice.Text("check that this is the right PD; if it is, stop the process, keep its data, "+
 				"and run the command again in two minutes"))
 	}

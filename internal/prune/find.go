@@ -85,10 +85,10 @@ func FindUnremoved(ctx context.Context, sess *session.Session, jobs *reconcile.J
 			present = append(present, entry.Node)
 
 		case hosts.Of(entry.ID).ID != 0:
-			sess.Env.Notef("%s was removed from the topology and from PD, but its host was not seen clean", name)
+			sess.Env.Notef("%s was removed from the topology and from PD, but its host was not verified as clean", name)
 
 		default:
-			sess.Env.Notef("%s was removed, but not by ebb: neither PD nor the topology has it", name)
+			sess.Env.Notef("%s was removed, but not by ebb: it is in neither PD nor the topology", name)
 		}
 	}
 

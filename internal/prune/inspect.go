@@ -15,13 +15,13 @@ import (
 )
 
 // errNoDeployDir is returned for a store that does not have tiup's directory layout.
-var errNoDeployDir = errors.New("PD does not know where it was deployed")
+var errNoDeployDir = errors.New("PD has no record of its deploy directory")
 
 // inspect gathers the facts and the ownership evidence for everything that is to be removed. It returns a
 // non-nil runner if the login succeeded, even with an error.
 func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 	if td.successor != nil {
-		return nil, fmt.Errorf("%s has its address", td.successor)
+		return nil, fmt.Errorf("%s now uses its address", td.successor)
 	}
 
 	h, err := td.Connect(ctx)
@@ -90,7 +90,7 @@ func (td *Teardown) findInstance(ctx context.Context, h host.Runner) error {
 	}
 
 	if !strings.HasSuffix(out, "end\n") {
-		return fmt.Errorf("find %s on its host: the answer is not complete: %q", td.Instance.ID, out)
+		return fmt.Errorf("find %s on its host: incomplete response: %q", td.Instance.ID, out)
 	}
 
 	td.Instance.Unit = td.DefaultUnit()
@@ -104,7 +104,7 @@ func (td *Teardown) findInstance(ctx context.Context, h host.Runner) error {
 
 		case "unknown":
 			td.refuse("paths",
-				td.Instance.DeployDir+" has no scripts of tiup, so its data cannot be found", advice.Text(byHand))
+				td.Instance.DeployDir+" contains no tiup scripts, so ebb cannot locate the data", advice.Text(byHand))
 
 		case "data":
 			for dir := range strings.SplitSeq(value, ",") {

@@ -181,14 +181,14 @@ func (td *Teardown) proveDeletions() []error {
 // and missing evidence makes it inconclusive.
 func (td *Teardown) reportOwnership(failures []error) {
 	prune := td.Site.PruneWith.WithNodes(cmp.Or(td.Node, td.Key()))
-	destroyed := advice.New("if the disk of the store is gone, leave this host as it is: %v",
+	destroyed := advice.New("if the store's disk no longer exists, skip this host: %v",
 		prune.With(advice.Destroyed))
 
 	for _, err := range failures {
 		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
 			td.refuse(CheckOwnership,
-				fmt.Sprintf("%s on %s is not this store's: %s", conflict.Dir, td.Instance.ManageHost, conflict.Reason),
-				advice.OneOf(destroyed, advice.Text("if you know that the data is not needed, delete it by hand first")))
+				fmt.Sprintf("%s on %s does not belong to this store: %s", conflict.Dir, td.Instance.ManageHost, conflict.Reason),
+				advice.OneOf(destroyed, advice.Text("if you know that the data is not needed, delete it manually first")))
 
 			return
 		}
@@ -229,7 +229,7 @@ func (td *Teardown) adviseConfirming(prune advice.Command, dirs []string) advice
 		prune = prune.With(advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String()))
 	}
 
-	return advice.New("if you have verified that it does: %v", prune)
+	return advice.New("if you have verified the ownership: %v", prune)
 }
 
 // reportProofs names the most significant evidence, and each directory that a person has confirmed.
@@ -240,7 +240,7 @@ func (td *Teardown) reportProofs() {
 		switch proof := td.proofs[dir]; {
 		case proof.Basis() == ownership.Confirmation:
 			td.AddFinding(finding.Warning, CheckOwnership,
-				fmt.Sprintf("%s on %s is removed without proof, as --confirm-dir names it", dir, td.Instance.ManageHost),
+				fmt.Sprintf("%s on %s will be removed without proof of ownership (--confirm-dir)", dir, td.Instance.ManageHost),
 				advice.Advice{}, proof.String())
 		case proof.Basis() > best.Basis():
 			best = proof
@@ -266,8 +266,8 @@ func (td *Teardown) keepUnprovenExporters() {
 
 	if slices.ContainsFunc(td.deletionPlan.ExporterUnits, isForeign) || slices.ContainsFunc(td.deletionPlan.Deletions, isUnproven) {
 		td.AddFinding(finding.Warning, "paths",
-			fmt.Sprintf("the exporters stay on %s: they are not deployed in %s as the topology says", td.Instance.ManageHost, dir),
-			advice.Text("if no other cluster uses them, remove them by hand"))
+			fmt.Sprintf("the exporters will remain on %s: the topology specifies %s, but they are not deployed there", td.Instance.ManageHost, dir),
+			advice.Text("if no other cluster uses them, remove them manually"))
 
 		td.deletionPlan.ExporterUnits, td.deletionPlan.Deletions = nil, lists.Without(td.deletionPlan.Deletions, isExporter)
 	}
@@ -288,7 +288,7 @@ func (td *Teardown) warnRemaining() {
 
 		if !slices.ContainsFunc(td.deletionPlan.Refused, isKept) && !slices.ContainsFunc(td.Retained, isWithheld) {
 			td.AddFinding(finding.Warning, "paths",
-				fmt.Sprintf("%s stays on %s: it can hold data of %s, but nothing proves that", dir, td.Instance.ManageHost, td.name()),
+				fmt.Sprintf("%s will remain on %s: it may contain data of %s, but there is no proof of ownership", dir, td.Instance.ManageHost, td.name()),
 				td.adviseConfirming(td.Site.PruneWith.WithNodes(td.Key()), []string{dir}))
 		}
 	}

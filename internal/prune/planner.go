@@ -83,7 +83,7 @@ func (p *Planner) Select(nodes []topology.Node) {
 			}
 
 			if c.successor != nil && !p.Destroyed {
-				p.Site.Notify(fmt.Sprintf("nothing of store %d is deleted: %s has its address now", c.StoreID, c.successor))
+				p.Site.Notify(fmt.Sprintf("no files of store %d will be deleted: %s now uses its address", c.StoreID, c.successor))
 				continue
 			}
 
@@ -108,7 +108,7 @@ func (p *Planner) Leftover(n topology.Node) string {
 		return ""
 	}
 
-	return "another store has its address, so ebb cannot find its disk"
+	return "another store uses its address, so ebb cannot find its disk"
 }
 
 // Plan inspects PD and the hosts and returns the plan. It cleans the hosts concurrently, then edits the

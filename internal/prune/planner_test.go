@@ -84,7 +84,7 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 		{"PD has an old count in its record", func(p *pruning) {
 			p.Store.RegionCount = 1
 		}, done, pruned, ""},
-		{"PD knows no Region", func(p *pruning) { p.Regions = nil }, inconclusive, "", "cache can be empty"},
+		{"PD knows no Region", func(p *pruning) { p.Regions = nil }, inconclusive, "", "cache may be empty"},
 		{"PD lacks some Regions", func(p *pruning) {
 			p.Errors["gap"] = clustertest.ErrLost
 		}, inconclusive, "", "could not count"},
@@ -103,21 +103,21 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 		}, done, pruned, "after 1m5s"},
 		{"PD's leader changes again", func(p *pruning) {
 			p.Leaderless = []int{1, 3}
-		}, inconclusive, "", "can be new"},
-		{"it changes after the plan", func(p *pruning) { p.Leaderless = []int{0, 3} }, stopped, "", "can be new"},
+		}, inconclusive, "", "may have just changed"},
+		{"it changes after the plan", func(p *pruning) { p.Leaderless = []int{0, 3} }, stopped, "", "may have just changed"},
 
 		{"its process holds Regions", func(p *pruning) {
 			p.status = &statusapi.StoreStatus{Regions: 70}
 		}, refused, "", "70 Regions"},
 		{"it runs, and its status port is silent", func(p *pruning) {
 			p.Listens = true
-		}, inconclusive, "", "still runs"},
+		}, inconclusive, "", "is still running"},
 
 		{"PD has no record", (*pruning).unrecorded, done, onHost + ", topology", ""},
 		{"no record, and a peer on an unknown store", func(p *pruning) {
 			p.unrecorded()
 			p.PeerCounts[4] = 1
-		}, refused, "", "does not know either"},
+		}, refused, "", "also unknown to PD"},
 		{"no record, and the stores cannot be read", func(p *pruning) {
 			p.unrecorded()
 			p.PeerCounts[1], p.Leaderless, p.StoresErr = 3, []int{1, 0}, clustertest.ErrLost
@@ -130,28 +130,28 @@ func TestPruneWantsItsOwn(t *testing.T) {
 	runCases(t, newPruning, (*pruning).prune, []testCase{
 		{"the unit runs something else", func(p *pruning) {
 			p.Unit["ExecStart"] = "/other"
-		}, refused, "", "whose unit"},
+		}, refused, "", "owns the unit"},
 		{"the unit runs a store in a directory with the same suffix", func(p *pruning) {
 			p.Unit["ExecStart"] = "/other" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
-		}, refused, "", "whose unit"},
+		}, refused, "", "owns the unit"},
 		{"the unit runs a store in a subdirectory", func(p *pruning) {
 			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/other/scripts/run_tikv.sh"
-		}, refused, "", "whose unit"},
+		}, refused, "", "owns the unit"},
 		{"the unit file is elsewhere", func(p *pruning) {
 			p.Unit["FragmentPath"] = "/lib/x"
-		}, refused, "", "whose unit"},
+		}, refused, "", "owns the unit"},
 		{"a stray process", func(p *pruning) {
 			p.Unit["ActiveState"], p.Process = "inactive", hosttest.TiKVData
-		}, refused, "", "a process uses"},
+		}, refused, "", "a process is using"},
 		{"a stray listener", func(p *pruning) {
 			p.Unit["ActiveState"], p.Listens = "inactive", true
-		}, refused, "", "something listens"},
+		}, refused, "", "a process is listening"},
 		{"a process survives the stop", func(p *pruning) {
 			p.Process = hosttest.TiKVData
 		}, stopped, "stop", "process 42"},
 		{"another process has its status port", func(p *pruning) {
 			p.status = &statusapi.StoreStatus{DataDir: "/data/tikv-20161"}
-		}, refused, "", "none of its directories"},
+		}, refused, "", "not one of its directories"},
 
 		{"a link", func(p *pruning) { p.Links[hosttest.TiKVData] = "/home/x" }, refused, "", "symbolic link"},
 		{"a mount below", func(p *pruning) {
@@ -163,17 +163,17 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		{"the link of a neighbour leads into it", func(p *pruning) {
 			p.Site.Tenants = []*topology.Topology{p.ParseTopology("pd_servers: [{host: 10.0.0.4}]")}
 			p.Links["/data/pd-2379"] = hosttest.TiKVData + "/db"
-		}, refused, "", "an instance that remains"},
+		}, refused, "", "a remaining instance"},
 		{"the other clusters are not known", func(p *pruning) {
 			p.Site.TenantsErr = clustertest.ErrLost
-		}, refused, "", "whose data"},
+		}, refused, "", "owns the data"},
 
 		{"another store is started there", func(p *pruning) {
 			p.StartAddress = p.AllStores[2].Address
 		}, refused, "", "store 3"},
 		{"a new store comes after the plan", func(p *pruning) {
 			p.AfterApproval = p.successor
-		}, stopped, "", "there by now"},
+		}, stopped, "", "now use"},
 		{"a new store comes while it deletes", func(p *pruning) {
 			p.After["delete "+hosttest.TiKVRoot] = p.successor
 		}, done, onHost + ", records", ""},
@@ -183,10 +183,10 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		{"its data is older than the cluster", func(p *pruning) {
 			p.unrecorded()
 			p.Site.Snap.Members.ClusterID, p.LogsRotated = uint64(clustertest.Now.Unix())<<32, true
-		}, refused, "", "another cluster's"},
+		}, refused, "", "belongs to another cluster"},
 		{"its data is newer than its last heartbeat", func(p *pruning) {
 			p.DataAge = 3540 * time.Second
-		}, refused, "", "another store's"},
+		}, refused, "", "belongs to another store"},
 		{"it has lived for a second only", func(p *pruning) {
 			p.DataAge = 3599 * time.Second
 		}, done, pruned, ""},
@@ -257,15 +257,15 @@ func TestPruneWantsProof(t *testing.T) {
 		{"a key names the unit of a neighbour in the same directory", func(p *pruning) {
 			p.forge(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
 			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_pd.sh"
-		}, refused, "", "whose unit"},
+		}, refused, "", "owns the unit"},
 		{"a key names the unit of a live store, and the end of the path of its deploy directory", func(p *pruning) {
 			p.forge(func(in *topology.Instance) { in.Unit = "tikv-20161.service" })
 			p.Unit["ExecStart"] = "/live" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
-		}, refused, "", "whose unit"},
+		}, refused, "", "owns the unit"},
 		{"a key names a unit, and nothing identifies the store", func(p *pruning) {
 			p.forge(func(*topology.Instance) {})
 			p.Dirs = nil
-		}, done, "", "nothing of store 4"},
+		}, done, "", "no files of store 4"},
 		{"a key hides the neighbours behind another name of the host", func(p *pruning) {
 			p.forge(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
 			p.Site.Inventory = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
@@ -273,10 +273,10 @@ func TestPruneWantsProof(t *testing.T) {
 		{"a key hides the status port", func(p *pruning) {
 			p.forge(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
 			p.Listens = true
-		}, inconclusive, "", "still runs"},
+		}, inconclusive, "", "is still running"},
 		{"the exporters are another cluster's", func(p *pruning) {
 			p.Site.Inventory, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
-		}, done, pruned, "the exporters stay"},
+		}, done, pruned, "the exporters will remain"},
 	})
 }
 
@@ -301,10 +301,10 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, inconclusive, "", "check the disk"},
 		{"a refused login is not skipped", func(p *pruning) {
 			p.LoginErr, p.SkipUnreachable = errors.New("no key"), true
-		}, inconclusive, "", "repair the login"},
+		}, inconclusive, "", "fix the SSH login"},
 		{"another machine has its address", func(p *pruning) {
 			p.Unit, p.Dirs, p.StartAddress = hosttest.NoUnit(), nil, ""
-		}, done, "topology", "nothing of store 4"},
+		}, done, "topology", "no files of store 4"},
 		{"the machine cannot be noted", func(p *pruning) { p.Errors["note"] = clustertest.ErrLost }, stopped, "", ""},
 
 		{"another store is Tombstone", func(p *pruning) {
@@ -325,13 +325,13 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, stopping + "delete " + hosttest.TiKVRoot + ", topology", "stays listed"},
 		{"a directory was not agreed to", func(p *pruning) {
 			p.Scopes = map[string]Scope{"4": {Limited: true, Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
-		}, done, stopping + "delete " + hosttest.TiKVData + ", topology", "not on the list"},
+		}, done, stopping + "delete " + hosttest.TiKVData + ", topology", "deletion was not approved"},
 		{"the list is of another host", func(p *pruning) {
 			p.Scopes = map[string]Scope{"4": {Limited: true, Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
-		}, done, stopping + "topology", "not on the list"},
+		}, done, stopping + "topology", "deletion was not approved"},
 		{"there is no list", func(p *pruning) {
 			p.Scopes = map[string]Scope{"4": {Limited: true}}
-		}, done, stopping + "topology", "not on the list"},
+		}, done, stopping + "topology", "deletion was not approved"},
 	})
 }
 
@@ -505,7 +505,7 @@ func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
 		{"a new node of the topology has its unit", func(p *pruning) {
 			p.forge(func(*topology.Instance) {})
 			p.Site.Tenants = []*topology.Topology{p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")}
-		}, refused, "", "has taken its place"},
+		}, refused, "", "has replaced it"},
 	})
 }
 
@@ -537,5 +537,5 @@ func TestPruneRefusesPeerOnStoreWithoutRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	clustertest.ExpectFinding(t, plan.Findings, finding.Problem, "a peer on store 4, of which PD has no record")
+	clustertest.ExpectFinding(t, plan.Findings, finding.Problem, "a peer on store 4, which is unknown to PD")
 }

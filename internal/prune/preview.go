@@ -39,7 +39,7 @@ func (p *Planner) Preview(
 			silent = append(silent, c.Instance.Host)
 
 		case err != nil:
-			return nil, fmt.Errorf("%s could not be cleaned afterwards: %w", c.Address, err)
+			return nil, fmt.Errorf("%s cannot be pruned after the scale-in: %w", c.Address, err)
 		}
 
 		c.warnKept()
@@ -53,7 +53,7 @@ func (p *Planner) Preview(
 func (td *Teardown) previewOwnership() {
 	for _, err := range td.proveDeletions() {
 		td.AddFinding(finding.Warning, CheckOwnership,
-			fmt.Sprintf("%s will not be pruned without your help: on %s, %v", td.name(), td.Instance.ManageHost, err),
+			fmt.Sprintf("%s cannot be pruned automatically: on %s, %v", td.name(), td.Instance.ManageHost, err),
 			advice.Text("check the directories of the node in the topology"))
 	}
 }

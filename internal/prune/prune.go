@@ -131,7 +131,7 @@ func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
 // left.
 func reportNothingToPrune(p *reconcile.Pass, whyListed string) {
-	p.Reportf("nothing to prune: no node of the topology is Tombstone")
+	p.Reportf("nothing to prune: no node in the topology is Tombstone")
 
 	if whyListed != "" {
 		p.Reportf("%s", whyListed)
@@ -149,7 +149,7 @@ func reportUnknownNodes(r *reconcile.Reconciler, pruned []topology.Node) {
 		switch {
 		case !n.Missing() || slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() }):
 		case n.Instance.Offline:
-			r.Reportf("%s was scaled in, and PD has no record of it any more; to prune it: %v",
+			r.Reportf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
 				n.Instance.ID, advice.Prune.On(sess.Flags).WithNodes(n.Instance.ID))
 		default:
 			unmarked = append(unmarked, n.Instance.ID)
@@ -157,6 +157,6 @@ func reportUnknownNodes(r *reconcile.Reconciler, pruned []topology.Node) {
 	}
 
 	if len(unmarked) > 0 {
-		r.Reportf("in the topology but not in PD, and not deleted unless -N names it: %s", humanize.AbbreviateList(unmarked))
+		r.Reportf("skipped, in the topology but not in PD (to prune, specify with -N): %s", humanize.AbbreviateList(unmarked))
 	}
 }

@@ -154,7 +154,7 @@ func (pr *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) 
 	}
 
 	if hosts, _ := locations(prune.Teardowns); hosts != nil { // the inspection can be slow
-		p.ReportOnce("looking at " + humanize.AbbreviateList(hosts) + " …")
+		p.ReportOnce("inspecting " + humanize.AbbreviateList(hosts) + " …")
 	}
 
 	plan, err := prune.Plan(ctx)
@@ -183,7 +183,7 @@ func (pr *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) 
 	}
 
 	if ready := lists.Where(prune.Teardowns, isReady); len(ready) > 0 {
-		c.Announce = "cleaning " + humanize.Plural(len(ready), "node")
+		c.Announce = "cleaning up " + humanize.Plural(len(ready), "node")
 	}
 
 	if err := p.Apply(ctx, c); err != nil {
@@ -202,7 +202,7 @@ func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
 	// For a node that has left the topology, the plan only records that its host is not clean.
 	for _, c := range lists.Where(prune.Teardowns, isReady) {
 		if pr.Unattended && c.IsUnreachable() {
-			p.Requeue(fmt.Errorf("its host %s cannot be reached", c.Instance.Host), storesOf(c, p.Stores))
+			p.Requeue(fmt.Errorf("its host %s is unreachable", c.Instance.Host), storesOf(c, p.Stores))
 		}
 	}
 
@@ -225,8 +225,8 @@ func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
 	for _, c := range lists.Where(prune.Teardowns, isReady) {
 		if pr.Unattended && c.Retained != nil { // nobody has seen this plan
 			env := &p.Session.Env
-			env.Warnf("not deleted on %s, as it was not on the list that was agreed to: %s", c.Instance.Host, strings.Join(c.Retained, ", "))
-			env.Hintf("to see whether ebb can delete that as well: %v",
+			env.Warnf("not deleted on %s, because the deletion was not approved: %s", c.Instance.Host, strings.Join(c.Retained, ", "))
+			env.Hintf("to check whether ebb can delete the rest: %v",
 				advice.Prune.On(p.Session.Flags).WithNodes(c.Key()).With(advice.DryRun))
 			p.MarkRetained(storesOf(c, p.Stores))
 		}
@@ -272,13 +272,13 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *ch
 		c.Phrases = []reconcile.Phrase{phrase}
 
 	case len(now) == 0:
-		c.Question = "Remove the records of the Tombstone stores from PD?"
+		c.Question = "Remove the Tombstone records from PD?"
 
 	case pr.Options.Destroyed:
-		c.Question = "Give up the search for the data of " + nodes + "?"
+		c.Question = "Stop trying to delete the data of " + nodes + "?"
 
 	default:
-		c.Question = "Remove " + nodes + " from the topology? The files stay."
+		c.Question = "Remove " + nodes + " from the topology? No files will be deleted."
 	}
 
 	return c
@@ -293,8 +293,8 @@ func (pr *Pruner) Preview(
 	for _, s := range p.Stores {
 		if s.Node.Instance == nil && !s.HasLeft() {
 			return nil, nil, failure.InvalidInput.Wrap(
-				fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete", s.Node.Name()),
-				"scale it in without --prune; ebb prune then shows what it finds")
+				fmt.Errorf("%s is not in the topology, so ebb cannot determine which data --prune would delete", s.Node.Name()),
+				"scale it in without --prune; then run ebb prune, which searches the host for the data")
 		}
 	}
 
@@ -305,13 +305,13 @@ func (pr *Pruner) Preview(
 
 	unreachable, err := prune.Preview(ctx, plan, pr.Options.SSH.ConnectTimeout)
 	if err != nil {
-		ways := append(failure.Hints(err), "without --prune the store can be scaled in all the same")
+		ways := append(failure.Hints(err), "you can still scale in the store without --prune")
 		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
 	}
 
 	then := plan.View.FollowUp + " Once Tombstone, " + describeDeletions(prune.Teardowns) + prune.describeTargets(prune.Teardowns)
 	if unreachable != nil {
-		then += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now: ebb tries again later."
+		then += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now; ebb will retry later."
 	}
 
 	plan.View.FollowUp = strings.TrimSpace(then)
@@ -334,7 +334,7 @@ func locations(teardowns []*Teardown) (hosts, dirs []string) {
 
 // describeDeletions ends a sentence about a later teardown.
 func describeDeletions(teardowns []*Teardown) string {
-	action := "the data will be deleted for good"
+	action := "the data will be permanently deleted"
 	if len(teardowns) > 0 && keepsAllData(teardowns) {
 		action = "the directories will be renamed"
 	}

@@ -39,8 +39,8 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 
 	if i := slices.IndexFunc(jobs.Invalid, job.CanKeepData); i >= 0 && !pr.Interactive && !scope.KeepData {
 		return scope, failure.Inconclusive.Wrap(
-			fmt.Errorf("the invalid key %s can limit what may be deleted with %s", jobs.Invalid[i], s),
-			"confirm the plan at a terminal, or delete the key")
+			fmt.Errorf("the invalid key %s may restrict which data of %s can be deleted", jobs.Invalid[i], s),
+			"confirm the plan in a terminal, or delete the key")
 	}
 
 	if pr.Interactive || pr.MayWiden {
@@ -50,8 +50,8 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 	entry := s.Spec(job.Removed)
 	if i := slices.IndexFunc(jobs.Invalid, entry.CanBeIn); i >= 0 {
 		return scope, failure.Inconclusive.Wrap(
-			fmt.Errorf("the invalid key %s can limit what may be deleted with %s", jobs.Invalid[i], s),
-			"confirm the plan at a terminal, or delete the key")
+			fmt.Errorf("the invalid key %s may restrict which data of %s can be deleted", jobs.Invalid[i], s),
+			"confirm the plan in a terminal, or delete the key")
 	}
 
 	for _, j := range jobs.Containing(s.Node) {

@@ -46,13 +46,13 @@ func (td *Teardown) addSteps() bool {
 
 	switch {
 	case endsClean:
-		s.Kind, s.Text = change.StepCleaned, "note that "+td.name()+" is clean"
+		s.Kind, s.Text = change.StepCleaned, "record that "+td.name()+" is clean"
 
 	case destroyed:
-		s.Text = "note that the machine of " + td.name() + " was destroyed; ebb asks no more about it"
+		s.Text = "record that the machine of " + td.name() + " was destroyed, and stop trying to reach it"
 
 	default:
-		s.Text = fmt.Sprintf("note that %s on %s is still to be cleaned", td.name(), td.SSHAddress)
+		s.Text = fmt.Sprintf("record that %s on %s still needs cleanup", td.name(), td.SSHAddress)
 		s.Done = !found && td.Node == "" && td.Site.Removed.Of(td.StoreID).ID != 0
 		td.leftover = td.describeLeftover(found)
 	}
@@ -178,7 +178,7 @@ func (td *Teardown) addUnitSteps(name string) {
 		Unit: name,
 		Path: file,
 		Done: !u.Exists() || u["FragmentPath"] == "",
-		Text: "disable it, and remove its unit file " + file,
+		Text: "disable the unit and remove its file " + file,
 	}, td.Script("remove-unit", "", removeUnitScript, name))
 }
 
@@ -197,7 +197,7 @@ func (td *Teardown) verifyStopped(ctx context.Context) error {
 			return nil
 
 		case seconds == 0:
-			return fmt.Errorf("verify that %s has stopped: it has not: %s", td.name(), running)
+			return fmt.Errorf("verify that %s has stopped: still running: %s", td.name(), running)
 		}
 
 		err = td.Site.Sleep(ctx, time.Second)

@@ -123,13 +123,13 @@ func (td *Teardown) warnKept() {
 	for _, kept := range td.deletionPlan.Refused {
 		td.AddFinding(finding.Warning, "paths",
 			kept.Reason,
-			advice.Text("delete by hand what is left of this store there"))
+			advice.Text("manually delete the remaining files of this store"))
 	}
 
 	for _, part := range td.Retained {
 		td.AddFinding(finding.Warning, "paths",
-			fmt.Sprintf("%s stays on %s: it was not on the list that was agreed to", part, td.Instance.Host),
-			advice.New("to see whether ebb can delete it as well: %v", td.Site.PruneWith.WithNodes(td.name()).With(advice.DryRun)))
+			fmt.Sprintf("%s will remain on %s: its deletion was not approved", part, td.Instance.Host),
+			advice.New("to check whether ebb can delete it: %v", td.Site.PruneWith.WithNodes(td.name()).With(advice.DryRun)))
 	}
 }
 

@@ -29,7 +29,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 		}
 
 		if gone := cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
-			f.Summary += "; PD lists the clean stores for 30 days, too, as it can only drop all at once"
+			f.Summary += "; the clean stores also stay listed for 30 days, because PD can only remove all records together"
 		}
 
 		// Refused and postponed stores already have their own advice.
@@ -64,7 +64,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 	stores, _, err := p.Site.Request.PD.Stores(ctx)
 	if err != nil {
-		return "", fmt.Errorf("read the stores before their records go: %w", err)
+		return "", fmt.Errorf("read the stores before removing the Tombstone records: %w", err)
 	}
 
 	if p.Site.Removed, err = state.ReadHosts(ctx, p.Site.State); err != nil {
@@ -114,8 +114,8 @@ func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
 	}
 
 	text := humanize.PluralWord(len(stores),
-		"%s stays listed as Tombstone%s, so that its old disk cannot join again",
-		"%s stay listed as Tombstone%s, so that their old disks cannot join again")
+		"%s stays listed as Tombstone%s, so that its old disk cannot rejoin",
+		"%s stay listed as Tombstone%s, so that their old disks cannot rejoin")
 
 	return fmt.Sprintf(text, cluster.StoresText(cluster.StoreIDs(stores)), until)
 }

@@ -125,8 +125,8 @@ func TestRunReachesPDThroughTheAPIServer(t *testing.T) {
 
 func TestStuckExplainsAScaleIn(t *testing.T) {
 	must(t, `kubectl patch -n tidb tidbcluster basic --type=merge -p '{"spec": {"tikv": {"replicas": 3}}}'`)
-	if out := ebb(t, 3, "stuck -n tidb").out; !strings.Contains(out, "has not begun") {
-		t.Error("stuck does not say that the scale-in has not begun")
+	if out := ebb(t, 3, "stuck -n tidb").out; !strings.Contains(out, "has not started") {
+		t.Error("stuck does not say that the scale-in has not started")
 	}
 	must(t, "curl -s -X DELETE $PD/pd/api/v1/store/"+e2e.stores[3])
 	if out := ebb(t, 0, "stuck -n tidb").out; !strings.Contains(out, "store "+e2e.stores[3]) {
@@ -162,7 +162,7 @@ func TestCheckOfASilentNode(t *testing.T) {
 	}{
 		{"basic-tikv-1", 3, "heartbeat to PD"},
 		{"basic-tikv-2", 0, "shut down"},
-		{"basic-tikv-3", 5, "silence is no proof"},
+		{"basic-tikv-3", 5, "but may still be up"},
 	} {
 		if out := ebb(t, want.code, "check -n tidb "+want.pod).out; !strings.Contains(out, want.says) {
 			t.Errorf("%s: the answer does not say %q", want.pod, want.says)
