@@ -48,7 +48,7 @@ func newDiagnoseCommand(env *Env) *cobra.Command {
 migration is slow. The first line is the conclusion. The causes follow, most
 severe first, each with a recommended fix.
 
-If an outage delays the report, ebb prints a preliminary result to stderr. It
+If an outage delays the report, ebb prints an early result to stderr. It
 lists the failed PD members and stores, followed by the status of each host.
 Only the complete report recommends changes.
 

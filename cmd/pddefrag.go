@@ -26,8 +26,8 @@ func newPDDefragCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "defrag [CLUSTER]",
 		Short: "Shrink PD's database, or recover PD when it is full",
-		Long: `Defragment the database of PD's etcd, one member at a time. The followers are first. The
-leader transfers its leadership, and is last. A member pauses for about 2 s for each
+		Long: `Defragment the database of PD's etcd, one member at a time. The followers go first. The
+leader transfers its leadership and goes last. A member pauses for about 2 s for each
 100 MiB in use, so the command refuses if PD would lose its quorum without that member.
 
 If the database has reached its quota, PD has no leader and TiDB stops. In that case,

@@ -36,7 +36,7 @@ on PATH. To list its commands, run: ebb playground --help` +
 func newKubeCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:        "kube [flags]",
-		Short:      "Diagnose a TiDB cluster on Kubernetes",
+		Short:      "Troubleshoot a TiDB cluster on Kubernetes",
 		SuggestFor: []string{"k8s", "kubectl", "kubernetes"},
 		Long: `Show the pod, node and volume of each store, check whether a pod can be
 replaced, and explain why a TiDB Operator Backup, Restore or scale-in is stuck.

@@ -90,7 +90,7 @@ func TestSchema(t *testing.T) {
 	comments := fieldComments(t)
 	all := &jsonschema.Schema{
 		Schema: "https://json-schema.org/draft/2020-12/schema", Title: "JSON documents of ebb",
-		Description: "A definition for each value of \"type\". Types that are not here are events. An event of type \"plan\" has the plan of its verb.",
+		Description: "A definition for each value of \"type\". Types that are not listed are events. An event of type \"plan\" contains the plan of its command.",
 		Defs:        make(map[string]*jsonschema.Schema),
 	}
 

@@ -19,7 +19,7 @@ type versionDocument struct {
 	Commit string `json:"commit,omitempty"`
 	// Date is the commit date in RFC 3339 format.
 	Date string `json:"date,omitempty"`
-	// Go is the version of the Go toolchain that built it.
+	// Go is the version of the Go toolchain that built ebb.
 	Go string `json:"go"`
 	// Platform is the operating system and the architecture, as in linux/amd64.
 	Platform string `json:"platform"`
@@ -39,8 +39,8 @@ func newVersionCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
-		Long: `Print the version of ebb, the commit that it was built from with its day, the Go
-toolchain that built it, and the platform that it was built for.` + exitStatus(ExitDone, ExitFailed, ExitUsage),
+		Long: `Print the version of ebb, its Git commit and commit date, the Go version, and
+the platform.` + exitStatus(ExitDone, ExitFailed, ExitUsage),
 		Example: "  ebb version\n  ebb version -o json",
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -126,7 +126,7 @@ and "run" with a command that changes PD.`,
 	f.StringVar(&k.pd, "pd", "", "connect to PD at this `URL` instead of through Kubernetes")
 	f.StringVar(&k.s3, "s3", "",
 		"S3 endpoint `URL`, if the Backup's endpoint is reachable only inside Kubernetes")
-	f.BoolVar(&k.wide, "wide", false, "show all columns of a table, even if lines wrap")
+	f.BoolVar(&k.wide, "wide", false, "show all table columns, even if lines wrap")
 
 	root.AddCommand(k.displayCommand(), k.checkCommand(), k.stuckCommand(), k.releaseCommand())
 	for _, c := range root.Commands() {
@@ -147,7 +147,7 @@ func (k *kube) examples(lines ...string) string {
 func (k *kube) withConnection(run func(context.Context, []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		if k.format != "text" && k.format != "json" {
-			return usage("use one of text, json", "unknown output format %q", k.format)
+			return usage("use one of: text, json", "unknown output format %q", k.format)
 		}
 
 		k.SetWide(k.wide)

@@ -40,7 +40,7 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	name, words := args[0], args[1:]
 
 	if !slices.Contains(strings.Split(runnable, ", "), words[0]) {
-		return usage("use one of "+runnable, "ebb %s is not supported on Kubernetes", words[0])
+		return usage("use one of: "+runnable, "ebb %s is not supported on Kubernetes", words[0])
 	}
 
 	if words[0] == "orphans" && slices.Contains(words, "script") {

@@ -81,7 +81,7 @@ hint: to check whether a scale-in is stuck: ebb kube stuck -n tidb
 
 	w.run(exitUsage, "check basic-tikv-7", "basic-tikv-7", "hint: ")
 	w.run(exitUsage, "display other", "no TiDB cluster other")
-	w.run(exitUsage, "display -o yaml", "use one of text, json")
+	w.run(exitUsage, "display -o yaml", "use one of: text, json")
 	w.run(exitUsage, "displa", "--help")
 
 	w.pd.Stop(0)

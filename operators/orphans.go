@@ -36,7 +36,7 @@ type RemovedStore struct {
 	Address string `json:"address,omitempty"`
 	// Peers is the number of its peers in all Regions.
 	Peers int `json:"peers"`
-	// Runs reports that the process of the store accepts connections. The caller sets it.
+	// Runs is set if the process of the store accepts connections. The caller sets it.
 	Runs bool `json:"runs,omitempty"`
 	// MayBeInTopology reports that the topology has a store that is unknown to PD and could be this one. The
 	// caller sets it.

@@ -158,10 +158,10 @@ func (e *UnreachableError) Hint() string {
 		case otherPorts[port] != "":
 			return fmt.Sprintf("%s is usually %s; try PD's client port, 2379", port, otherPorts[port])
 		case isWrongScheme(t.Err) && scheme == "https":
-			return "if PD does not use TLS, write enable_tls: false in the topology, or -u http://" + host +
+			return "if PD does not use TLS, set enable_tls: false in the topology, or use -u http://" + host +
 				" without TLS files"
 		case isWrongScheme(t.Err):
-			return "if PD uses TLS, write enable_tls: true in the topology, or -u https://" + host +
+			return "if PD uses TLS, set enable_tls: true in the topology, or use -u https://" + host +
 				" with the TLS files"
 		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
 			return "specify the cluster's CA with --cacert FILE; tiup keeps it in the cluster's tls/ca.crt"

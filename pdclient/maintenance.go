@@ -18,7 +18,7 @@ type MaintenanceBusyError struct {
 }
 
 func (e *MaintenanceBusyError) Error() string {
-	return fmt.Sprintf("take PD's maintenance lock: %s holds it", &e.Task)
+	return fmt.Sprintf("acquire PD's maintenance lock: %s holds it", &e.Task)
 }
 
 // Hint returns how to wait for the task or release its lock.

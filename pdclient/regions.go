@@ -333,7 +333,7 @@ func (c *Client) CheckRegionGaps(ctx context.Context) error {
 	for attempt := 1; ; attempt++ {
 		holes, err := get[[][2][]byte](ctx, c, "/regions/range-holes")
 		if err != nil {
-			return fmt.Errorf("look for gaps between Regions: %w", err)
+			return fmt.Errorf("check for gaps between Regions: %w", err)
 		}
 
 		var lasting error

@@ -280,7 +280,7 @@ func unsafePathReason(p string) string {
 	case systemTree.MatchString(top), top == "usr" && parts[1] != "local":
 		return "it is a system directory"
 	case (top == "usr" || top == "var") && !productName.MatchString(p):
-		return "its name does not rule out that it belongs to another program"
+		return "its path does not name a TiDB component, so it may belong to another program"
 	case top == "home" && len(parts) == 2:
 		return "it is a home directory"
 	case top == "home" && strings.HasPrefix(parts[2], "."), strings.HasPrefix(p, "/root/."):

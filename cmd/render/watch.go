@@ -22,9 +22,10 @@ type Event struct {
 	Type          string    `json:"type"`
 	Time          time.Time `json:"time"`
 
-	// Cluster has the arguments that select the cluster, usually its name. It is set only for --notify.
+	// Cluster contains the arguments that select the cluster, usually its name. It is set only for --notify.
 	Cluster string `json:"cluster,omitempty"`
-	// Message describes the event for people. It is set for type "needs-attention", and for --notify.
+	// Message is a human-readable description of the event. It is set for type "needs-attention", and for
+	// --notify.
 	Message string `json:"message,omitempty"`
 
 	Plan  any                  `json:"plan,omitempty"`  // type "plan": the plan of the command

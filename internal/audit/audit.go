@@ -27,9 +27,9 @@ type History struct {
 	Stores []*StoreHistory `json:"stores"`
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
 	Leaving []state.UndoRecord `json:"leaving"`
-	// Raised are the store limits that are raised at the moment.
+	// Raised lists the store limits that are currently raised.
 	Raised *tune.RaisedLimits `json:"raised,omitempty"`
-	// Hosts lists the hosts that still have to be cleaned.
+	// Hosts lists the hosts that still need cleanup.
 	Hosts []state.RemovedHost `json:"hosts"`
 }
 
@@ -86,8 +86,8 @@ type StoreHistory struct {
 	// scale-in was cancelled.
 	Ended   time.Time `json:"ended,omitzero"`
 	EndedBy string    `json:"ended_by,omitempty"`
-	// ReplacedBy is the store that now has the address of this Tombstone store, or 0. The directories in
-	// the topology are then the new store's, so there is nothing to prune.
+	// ReplacedBy is the store that now has the address of this Tombstone store, or 0. The directories in the
+	// topology then belong to the new store, so there is nothing to prune.
 	ReplacedBy cluster.StoreID `json:"replaced_by,omitzero"`
 }
 

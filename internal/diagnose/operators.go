@@ -82,7 +82,8 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 type FutileOperators struct {
 	Store cluster.StoreID `json:"store_id"`
 
-	// Dead is set if the store is silent or Tombstone. Otherwise the other stores send it no data.
+	// Dead is set if the store sends no heartbeats or is Tombstone. Otherwise the other stores send it no
+	// data.
 	Dead    bool               `json:"dead"`
 	Regions []cluster.RegionID `json:"regions"`
 }

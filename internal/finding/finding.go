@@ -77,7 +77,8 @@ func (f *Finding) Hint() string { return f.Next.Line() }
 type Key struct {
 	// Kind is the name of the check, followed by "/" and a variant if the check has several.
 	Kind string `json:"kind"`
-	// Stores are the stores that the danger concerns, in ascending order; none for the whole cluster.
+	// Stores lists the affected stores in ascending order. It is empty if the warning applies to the whole
+	// cluster.
 	Stores []cluster.StoreID `json:"stores,omitempty"`
 }
 

@@ -56,7 +56,7 @@ type Node struct {
 	DeployDir string   `json:"deploy_dir,omitempty"`
 	Offline   bool     `json:"offline,omitempty"`
 
-	// InTopology and InPD tell where the node is listed. For a store, they differ only if the topology and
+	// InTopology and InPD report where the node is listed. For a store, they differ only if the topology and
 	// PD have drifted apart.
 	InTopology bool `json:"in_topology"`
 	InPD       bool `json:"in_pd"`

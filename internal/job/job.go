@@ -28,16 +28,16 @@ import (
 // Job is an approved change to one cluster, and its progress. It never contains programs, SSH options
 // or paths of the control machine.
 type Job struct {
-	// Version is that of the stored format.
+	// Version is the version of the stored format.
 	Version int `json:"version"`
-	// ID begins with the UTC time of creation, as in "20261226-073800-k3qa".
+	// ID starts with the creation time in UTC, as in "20261226-073800-k3qa".
 	ID        string `json:"id"`
 	ClusterID uint64 `json:"cluster_id"`
 	// Operation is the command that created the job: scale-in, prune or force-remove.
 	Operation string `json:"operation"`
-	// Selector is how that command named the stores. A command with the same selector resumes the job.
+	// Selector records how that command selected the stores. A command with the same selector resumes the job.
 	Selector string `json:"selector,omitempty"`
-	// Actor is who created the job, as user@host.
+	// Actor is the user who created the job, as user@host.
 	Actor string `json:"actor"`
 	// Reason is the value of --reason.
 	Reason  string    `json:"reason,omitempty"`
@@ -67,42 +67,42 @@ const idTimeLayout = "20060102-150405"
 
 // Spec is what an operator approved. The zero value approves nothing.
 type Spec struct {
-	// Stores are in the order in which they leave.
+	// Stores lists the stores in the order in which they are scaled in.
 	Stores []StoreSpec `json:"stores"`
 	// AcceptedWarnings are the warnings that the approved plan showed. Any other warning blocks a store.
 	AcceptedWarnings []finding.Key `json:"accepted_warnings,omitempty"`
 	// AcceptedRisks are the values of --accept-risk.
 	AcceptedRisks []string `json:"accepted_risks,omitempty"`
-	// OneByOne starts a store only when the one before it is Tombstone.
+	// OneByOne starts a store only after the previous store is Tombstone.
 	OneByOne    bool  `json:"one_by_one,omitempty"`
 	EvictLeader bool  `json:"evict_leader,omitempty"`
 	Speed       Speed `json:"speed,omitempty"`
-	// To are the stores that should receive the Regions; empty to let PD choose.
+	// To lists the target stores. If it is empty, PD chooses them.
 	To []cluster.StoreID `json:"to,omitempty"`
 	// SkipUnreachable removes the nodes of unreachable hosts from the topology, and defers their teardown.
 	SkipUnreachable bool `json:"skip_unreachable,omitempty"`
-	// Destroyed is the statement of the operator that the machines of the stores no longer exist.
+	// Destroyed is set if the user has declared that the machines of the stores no longer exist.
 	Destroyed bool `json:"destroyed,omitempty"`
 }
 
 // StoreSpec is the part of a spec for one store.
 type StoreSpec struct {
-	// ID is 0 for a node of the topology that PD has no record of.
+	// ID is 0 for a node in the topology that PD has no record of.
 	ID cluster.StoreID `json:"store_id,omitempty"`
-	// Node is the ID in tiup; "" for a store that the topology does not have.
+	// Node is the tiup ID, or "" if the store is not in the topology.
 	Node string `json:"node,omitempty"`
 	// Address is the address in PD. It is only displayed.
 	Address string `json:"address,omitempty"`
 	Target  Phase  `json:"target_phase"`
 	// Host is the SSH address that Deletions are approved for. It is "" if no list was shown.
 	Host string `json:"host,omitempty"`
-	// Deletions are the directories and the units of exporters that were shown and approved.
+	// Deletions lists the directories and exporter units that were shown and approved.
 	Deletions []string `json:"deletions,omitempty"`
 	// KeepData renames the directories instead of deleting them.
 	KeepData bool `json:"keep_data,omitempty"`
 	// RemoveTargets approves the removal of the store, and of the exporters in Deletions, from Prometheus.
 	RemoveTargets bool `json:"remove_targets,omitempty"`
-	// Cancelled is set once the store was taken out of the job.
+	// Cancelled is set if the store was removed from the job.
 	Cancelled *Cancellation `json:"cancelled,omitempty"`
 }
 
@@ -111,22 +111,22 @@ type Cancellation struct {
 	// Actor is user@host, or "" if another tool has set the store Up.
 	Actor string    `json:"actor,omitempty"`
 	Time  time.Time `json:"time"`
-	// StopsQueue is set if the store had started to leave. No queued store starts then.
+	// StopsQueue is set if the scale-in of the store had started. In that case, no queued store starts.
 	StopsQueue bool `json:"stops_queue,omitempty"`
 }
 
 // Status is what has happened since the approval, as far as the cluster cannot tell.
 type Status struct {
-	// Stores are by [StoreSpec.Key].
+	// Stores is keyed by [StoreSpec.Key].
 	Stores map[string]StoreStatus `json:"stores,omitempty"`
 }
 
 // StoreStatus is the last result for one store.
 type StoreStatus struct {
-	// Phase is the last one that a process has verified, at the time Since.
+	// Phase is the last phase that a process verified, and Since is the time of that check.
 	Phase Phase     `json:"phase"`
 	Since time.Time `json:"since,omitzero"`
-	// Error is why the last attempt failed; "" if it did not.
+	// Error is the error of the last attempt, or "" if it did not fail.
 	Error string `json:"error,omitempty"`
 }
 

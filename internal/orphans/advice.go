@@ -21,7 +21,7 @@ func (s *Survey) advise(o *operators.Orphan) advice.Advice {
 		return advice.New("wait a minute; to see why PD does not finish the change: %v",
 			advice.Explain.On(flags).WithArgs(region))
 	case operators.ReasonPDRepairs:
-		return advice.New("check again in a minute; to remove it now and have one replica less until PD adds another: %v",
+		return advice.New("check again in a minute; to remove it now and have one replica fewer until PD adds another: %v",
 			apply.With(advice.IncludeWait))
 	case operators.ReasonNetwork:
 		return advice.New("make their status ports reachable from this machine, so that ebb can check the network; "+

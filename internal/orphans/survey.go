@@ -33,7 +33,7 @@ type Options struct {
 type Report struct {
 	ClusterID uint64    `json:"cluster_id"`
 	ReadAt    time.Time `json:"read_at"`
-	// Regions is the number of all Regions.
+	// Regions is the total number of Regions.
 	Regions int                      `json:"regions"`
 	Stores  []operators.RemovedStore `json:"stores"`
 	// Summary counts the orphans by their verdicts.

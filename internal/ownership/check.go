@@ -16,7 +16,7 @@ import (
 // Claim is the store that directories are to be attributed to. No field of a claim is evidence.
 type Claim struct {
 	ClusterID uint64
-	// StoreID is 0 for a node of the topology that PD has no record of. Such a node can be any store of
+	// StoreID is 0 for a node in the topology that PD has no record of. Such a node can be any store of
 	// the cluster that PD does not list as Up or Offline.
 	StoreID cluster.StoreID
 	TiFlash bool

@@ -31,8 +31,8 @@ type Member struct {
 	pdhealth.Database
 	// NoSpace is set if the member reports the NOSPACE alarm.
 	NoSpace bool `json:"no_space,omitempty"`
-	// Error is why the member is not healthy. A healthy member has caught up with a quorum, and completes
-	// writes unless NoSpace is set.
+	// Error explains why the member is not healthy. A healthy member has caught up with a quorum, and
+	// completes writes unless NoSpace is set.
 	Error string `json:"error,omitempty"`
 
 	ID       uint64 `json:"-"`

@@ -34,10 +34,10 @@ mounted=$(while read -r _ _ _ _ at _; do
 done </proc/self/mountinfo) || exit
 [ "$(printf %s "$mounted" | uniq)" = "$4" ] || { echo "the mounts at $1 have changed" >&2; exit 1; }
 cd -P -- "$2" || exit
-[ "$(readlink /proc/self/cwd)" = "$2" ] || { echo "a symbolic link is on the way to $2 now" >&2; exit 1; }
-[ ! -L "./$3" ] || { echo "$1 is a symbolic link now" >&2; exit 1; }
+[ "$(readlink /proc/self/cwd)" = "$2" ] || { echo "the path $2 now contains a symbolic link" >&2; exit 1; }
+[ ! -L "./$3" ] || { echo "$1 is now a symbolic link" >&2; exit 1; }
 (exec 2>/dev/null; { touch -ch -- "./$3"; echo; } &) | timeout 20 head -n 1 >/dev/null ||
-  { echo "the disk of $1 does not answer" >&2; exit 1; }
+  { echo "the disk of $1 does not respond" >&2; exit 1; }
 [ "$(stamp "./$3")" = "$7" ] || { echo "$1 has changed since it was inspected" >&2; exit 1; }
 `
 

@@ -182,7 +182,7 @@ func WithoutCancelled(sess *session.Session, previous *job.Job, nodes []topology
 		}
 
 		sess.Env.Warnf("%s will not be removed: %s cancelled it in job %s", entry, actorOf(entry.Cancelled), previous.ID)
-		sess.Env.Hintf("to add it again, confirm the plan at a terminal, or specify it in a separate command")
+		sess.Env.Hintf("to add it again, confirm the plan in a terminal, or specify it in a separate command")
 
 		return true
 	})

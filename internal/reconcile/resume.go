@@ -94,7 +94,7 @@ func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
 
 // verifyApproval returns an error unless the digest, or else this machine, proves that a job was approved.
 func (r *Reconciler) verifyApproval(jobs *Jobs, j *job.Job, digest string) error {
-	review := advice.New("confirm the plan at a terminal, or review it and its digest with: %v",
+	review := advice.New("confirm the plan in a terminal, or review it and its digest with: %v",
 		j.ResumeCommand(r.flags).With(advice.DryRun)).Line()
 
 	if digest == j.Digest() {

@@ -22,7 +22,7 @@ type JobView struct {
 	*job.Job
 	// State is running, interrupted, stopped or finished.
 	State string `json:"state"`
-	// RunBy is who is running the job, as user@host.
+	// RunBy is the user who is running the job, as user@host.
 	RunBy string `json:"run_by,omitempty"`
 	// Digest identifies the spec, for ebb resume --digest.
 	Digest string      `json:"digest"`
@@ -36,7 +36,7 @@ type StoreView struct {
 	Phase job.Phase `json:"phase"`
 	// WaitingFor describes what must happen next. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
-	// Throttle has the pause, the window and the rate cap of the store.
+	// Throttle contains the pause, the window and the rate cap of the store.
 	Throttle throttle.Settings `json:"throttle,omitzero"`
 }
 
@@ -94,5 +94,5 @@ func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
 		return "its preflight checks"
 	}
 
-	return "the teardown on its host"
+	return "the cleanup of its host"
 }

@@ -21,7 +21,7 @@ type Measurement struct {
 	Regions int       `json:"regions"`
 	// Latency is how long a write takes on the slowest TiKV store.
 	Latency time.Duration `json:"write_latency_ns,omitempty"`
-	// Gap is set if ebb was not watching before.
+	// Gap is set if ebb was not watching just before this sample.
 	Gap bool `json:"gap_before,omitempty"`
 }
 
@@ -120,10 +120,11 @@ type ScaleIn struct {
 	StoreID cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`
 	Node    string          `json:"node,omitempty"`
-	// Outcome is how it ended, "leaving" if it has not, "unseen" if that is not known.
+	// Outcome describes how the scale-in ended. It is "leaving" if the scale-in is still running, and
+	// "unseen" if the outcome is unknown.
 	Outcome string    `json:"outcome"`
 	Began   time.Time `json:"began"`
-	// LastSeen is the end, or the last sample.
+	// LastSeen is the end time of the scale-in, or the time of its last sample.
 	LastSeen time.Time     `json:"last_seen"`
 	Stalls   []*Stall      `json:"stalls"`
 	Points   []Measurement `json:"points"`

@@ -185,7 +185,7 @@ func reportRemainingServices(ctx context.Context, r *reconcile.Reconciler, remov
 		}
 
 		if len(remaining) > 0 {
-			r.Reportf("do not switch off %s yet; it still runs %s", host, strings.Join(remaining, ", "))
+			r.Reportf("do not power off %s yet; it still runs %s", host, strings.Join(remaining, ", "))
 		}
 	}
 }

@@ -25,19 +25,19 @@ import (
 // PruningPlan is the plan of a scale-in that also deletes the data.
 type PruningPlan struct {
 	*change.Plan
-	// Deletes is what may be deleted with each store.
+	// Deletes lists the paths and units that may be deleted for each store.
 	Deletes []Deletions `json:"deletes,omitempty"`
 }
 
 // Deletions is what may be deleted with a store once it is Tombstone.
 type Deletions struct {
-	// Store is the ID of the store, or its node in tiup if PD has no record of it.
+	// Store is the ID of the store, or its tiup ID if PD has no record of it.
 	Store string `json:"store"`
 	Node  string `json:"node"`
 	// Command is the value of -N.
 	Command string `json:"command"`
 	Host    string `json:"host"`
-	// Parts are the directories and the units of exporters that may be removed from the host.
+	// Parts lists the directories and exporter units that may be removed from the host.
 	Parts []string  `json:"parts"`
 	Actor string    `json:"actor"` // user@host
 	Since time.Time `json:"since"`

@@ -132,7 +132,7 @@ func (sess *Session) MatchAddresses(ctx context.Context, snap *cluster.Snapshot)
 		}
 
 		sess.Env.Notef("%s in the topology is %s: one node with two addresses", in.ID, s)
-		sess.Env.Hintf(`write "host: %s" for it on line %d of %s, so that tiup can also find the store`,
+		sess.Env.Hintf(`set "host: %s" for it on line %d of %s, so that tiup can also find the store`,
 			cluster.HostOf(s.Address), in.Line, sess.File.Path)
 	}
 }

@@ -27,10 +27,11 @@ func (sess *Session) ReadRegion(ctx context.Context, id cluster.RegionID) (*clus
 	switch {
 	case err != nil || ok:
 	case sess.Snap.Store(cluster.StoreID(id)) != nil: // stores and Regions share one ID space
-		err = failure.InvalidInput.New("this is a store ID", fmt.Sprintf("ebb diagnose %s -N %d", sess.Flags, id))
+		err = failure.InvalidInput.New("this is a store ID, not a Region ID",
+			fmt.Sprintf("ebb diagnose %s -N %d", sess.Flags, id))
 	default:
 		err = failure.Inconclusive.New("not found in PD",
-			"it may have been merged into another Region; if the PD leader just changed, retry in a minute")
+			"it may have been merged into another Region; if the PD leader has just changed, retry in a minute")
 	}
 
 	return &r, err

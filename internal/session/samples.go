@@ -73,7 +73,7 @@ func (s *Sampler) RecordEvent(e progress.Event) {
 
 	if err := sample.Append(s.env.SamplesDir(s.clusterID)); err != nil {
 		s.clusterID = 0
-		s.env.Notef("ebb report will not show this: record samples: %v", err)
+		s.env.Notef("could not record samples for ebb report: %v", err)
 	}
 }
 

@@ -17,7 +17,7 @@ type Operation struct {
 	Command string     `json:"verb"`
 	Actor   string     `json:"actor"` // user@host
 	Stores  []StoreRef `json:"stores,omitempty"`
-	// Job is the ID of the job that the command has run, and Reason the value of --reason.
+	// Job is the ID of the job that the command ran. Reason is the value of --reason.
 	Job    string `json:"job,omitempty"`
 	Reason string `json:"reason,omitempty"`
 	// Ended is zero if the operation is running or its process died.

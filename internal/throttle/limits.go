@@ -123,7 +123,7 @@ func (w Writer) Lower(ctx context.Context, limits []Limit) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// Lift restores PD's own limits. A limit that could not be restored stays in the record.
+// Lift restores the configured limits. A limit that could not be restored stays in the record.
 func (w Writer) Lift(ctx context.Context, limits []Limit) error {
 	if len(limits) == 0 {
 		return nil

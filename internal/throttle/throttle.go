@@ -37,10 +37,10 @@ type Record struct {
 type Settings struct {
 	Pause  *Pause         `json:"pause,omitempty"`
 	Window *window.Window `json:"window,omitempty"`
-	// Rate is the most Regions that leave the store in a minute; 0 means no cap. PD charges a Region of up
-	// to 20 MiB a fifth, and one of up to 1 MiB nothing (pkg/core/storelimit/store_limit.go).
+	// Rate is the maximum number of Regions that leave the store per minute; 0 means no cap. PD counts a
+	// Region of up to 20 MiB as 0.2, and a Region of up to 1 MiB as 0 (pkg/core/storelimit/store_limit.go).
 	Rate float64 `json:"rate,omitempty"`
-	// AcceptsPermanent is set if the operator has accepted [RiskPermanent].
+	// AcceptsPermanent is set if the user has accepted [RiskPermanent].
 	AcceptsPermanent bool `json:"accepts_permanent,omitempty"`
 }
 

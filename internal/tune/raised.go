@@ -36,7 +36,7 @@ type RaisedLimits struct {
 	Speed float64 `json:"speed"`
 	// AddPeer is the add-peer limit of each store, in Regions per minute.
 	AddPeer map[cluster.StoreID]float64 `json:"add_peer,omitempty"`
-	// Restoring is set while another command restores PD's own limits.
+	// Restoring is set while another command restores the configured limits.
 	Restoring bool `json:"restoring,omitempty"`
 }
 

@@ -47,7 +47,7 @@ type LossVerdict struct {
 	// the Region is not in a joint state.
 	Old QuorumReport `json:"old"`
 	New QuorumReport `json:"new"`
-	// LastTiFlash: the last live TiFlash replica of the Region is lost too. The Region
+	// LastTiFlash is set if the Region also loses its last live TiFlash replica. The Region
 	// survives, but queries on TiFlash fail.
 	LastTiFlash bool `json:"last_tiflash,omitempty"`
 }

@@ -53,7 +53,7 @@ func (t *Table) UnmarshalText(text []byte) error {
 func ParseTable(id, keyspace string) (Table, error) {
 	table, err := strconv.ParseInt(id, 10, 64)
 	if err != nil {
-		return Table{}, fmt.Errorf("parse table id: %w", err)
+		return Table{}, fmt.Errorf("parse table ID: %w", err)
 	}
 
 	if keyspace == "" {
@@ -62,7 +62,7 @@ func ParseTable(id, keyspace string) (Table, error) {
 
 	space, err := strconv.ParseUint(keyspace, 10, 24)
 	if err != nil {
-		return Table{}, fmt.Errorf("parse keyspace id: %w", err)
+		return Table{}, fmt.Errorf("parse keyspace ID: %w", err)
 	}
 
 	return Table{Keyspace{uint32(space), true}, table}, nil

@@ -95,7 +95,7 @@ func (c *Cluster) call(ctx context.Context, urls []string, path string, body []b
 		}
 	}
 
-	return fmt.Errorf("ask PD: %w", err)
+	return fmt.Errorf("query PD: %w", err)
 }
 
 func (c *Cluster) callOne(ctx context.Context, address string, body []byte, out any) error {

@@ -107,7 +107,7 @@ func (f *Fleet) join(ctx context.Context, members ...*simStore) error {
 		// Look up the process each time, because a rejected process is restarted.
 		for p := f.process(s.id); p == nil || !p.joined.Load(); p = f.process(s.id) {
 			if err := sleep(ctx, pollInterval); err != nil {
-				return fmt.Errorf("join store %d: %w: PD says %q", s.id, err, f.state(s).LastError)
+				return fmt.Errorf("join store %d: %w: PD returned %q", s.id, err, f.state(s).LastError)
 			}
 		}
 	}

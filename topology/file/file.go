@@ -96,13 +96,13 @@ func LoadCluster(name string) (*File, error) {
 			return Load(name)
 		}
 
-		advice := "tiup has no clusters here: name a topology file, or set TIUP_HOME"
+		advice := "no tiup clusters were found: specify a topology file, or set TIUP_HOME"
 		if names != nil {
-			advice = "clusters of this tiup: " + strings.Join(names, ", ")
+			advice = "available tiup clusters: " + strings.Join(names, ", ")
 		}
 
 		if err == nil {
-			err = errors.New("there is no such file, and tiup has no cluster of that name")
+			err = errors.New("no file or tiup cluster has that name")
 		}
 
 		return nil, &topology.FixableError{Err: fmt.Errorf("find cluster %q: %w", name, err), Advice: advice}
@@ -191,12 +191,12 @@ func (f *File) CheckScaleOut() error {
 	case f.clusterDir == "", errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("look for tiup's lock: %w", err)
+		return fmt.Errorf("check tiup's lock: %w", err)
 	}
 
 	return &topology.FixableError{
 		Err: fmt.Errorf("cluster %s: %w", name, ErrScaleOut),
-		Advice: fmt.Sprintf("finish it first: tiup cluster scale-out %s --stage2; until then there is %s",
+		Advice: fmt.Sprintf("finish it first: tiup cluster scale-out %s --stage2; this removes the lock file %s",
 			shellword.Quote(name), lock),
 	}
 }
@@ -240,7 +240,7 @@ func (f *File) RefreshForWrite() error {
 func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 	parsed, err := topology.Parse(f.Path, edited)
 	if err != nil {
-		return "", fmt.Errorf("write %s: the new text is not a topology: %w", f.Path, err)
+		return "", fmt.Errorf("write %s: the edited file would not be a valid topology: %w", f.Path, err)
 	}
 
 	err = f.withLock(func() error {
@@ -415,7 +415,7 @@ func (f *File) replaceFile(path string, data []byte) error {
 	}
 
 	if err := dir.Sync(); err != nil {
-		return fmt.Errorf("the text is in place, but may be lost in a power cut: %w", err)
+		return fmt.Errorf("the file was written, but the change may be lost in a power failure: %w", err)
 	}
 
 	return nil
