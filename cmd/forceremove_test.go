@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -83,11 +85,20 @@ func newForceCommand(t *testing.T) *forceCommand {
 	f.env = systemEnv(f.streams.Streams)
 	watchJSON(t, f.env)
 
-	clock := time.Now()
-	f.env.Now = func() time.Time { return clock }
+	// Concurrent steps of a plan sleep concurrently.
+	var (
+		elapsed  atomic.Int64
+		sleeping sync.Mutex
+	)
+
+	start := time.Now()
+	f.env.Now = func() time.Time { return start.Add(time.Duration(elapsed.Load())) }
 
 	f.env.Sleep = func(ctx context.Context, d time.Duration) error {
-		clock = clock.Add(d)
+		sleeping.Lock()
+		defer sleeping.Unlock()
+
+		elapsed.Add(int64(d))
 		f.pd.Advance(d)
 
 		if f.onSleep != nil {
