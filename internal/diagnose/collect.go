@@ -3,6 +3,7 @@ package diagnose
 import (
 	"context"
 	"iter"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -275,8 +276,26 @@ func (c *collector) readClusterState(ctx context.Context) {
 	c.wg.Wait()
 
 	c.Snapshot = &effective
+	c.addJoinedStores(ctx)
 	c.today = c.newModel()
 	c.overdue = c.overdueOperators()
+}
+
+// addJoinedStores adds the stores that have received peers since the snapshot was read. Otherwise those peers
+// would count as orphans. If the stores cannot be read again, the peer counts are inconclusive.
+func (c *collector) addJoinedStores(ctx context.Context) {
+	isUnknown := func(id cluster.StoreID) bool { return c.Stats.PeerCount[id] > 0 && c.byID[id] == nil }
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(c.Stats.PeerCount)), isUnknown) {
+		return
+	}
+
+	stores, _, err := c.pd.Stores(ctx)
+	if c.recordError(fieldStats, err) {
+		return
+	}
+
+	c.Stores = slices.Concat(c.Stores, lists.Where(stores, func(s cluster.Store) bool { return isUnknown(s.ID) }))
+	c.byID = cluster.IndexStores(c.simulateScaleIn(nil).Stores)
 }
 
 // startRead runs read in a goroutine unless the field is skipped.

@@ -139,3 +139,18 @@ func TestStallThresholdFollowsStoreLimits(t *testing.T) {
 		}
 	}
 }
+
+// A new store receives its first peers within milliseconds.
+func TestStoreThatJoinsDuringTheDiagnosisHasNoOrphans(t *testing.T) {
+	joins := func(f *fakePD) {
+		joined := f.snap.Stores[0]
+		joined.ID, joined.Address = 99, "10.0.1.99:20160"
+		f.later = []cluster.Store{joined}
+	}
+
+	for _, f := range Run(healthy(5, 40).collect(t, region(1, 2, 99), joins)).Causes {
+		if f.ID == "D07" {
+			t.Errorf("got the finding %q", f.Summary)
+		}
+	}
+}

@@ -138,6 +138,10 @@ func checkOrphanPeers(a *analyzer) {
 		}
 	}
 
+	if peers == 0 && a.wasRead(fieldStats) { // any other unknown store has joined since the peers were counted
+		return
+	}
+
 	var f *findingBuilder
 
 	if peers > 0 {
