@@ -77,9 +77,10 @@ func TestInspectStoppedProcess(t *testing.T) {
 
 // The log yields the number of failed starts since the store was last ready, and the last error.
 func TestInspectReadsLog(t *testing.T) {
+	started := time.Now()
 	line := func(ago time.Duration, level, message string) string {
 		return fmt.Sprintf("[%s +08:00] [%s] [server.rs:1] [%q] [thread_id=1]\n",
-			time.Now().Add(-ago).Format("2006/01/02 15:04:05.000"), level, message)
+			started.Add(-ago).Format("2006/01/02 15:04:05.000"), level, message)
 	}
 
 	ready := line(time.Hour, "INFO", "TiKV is ready to serve")
@@ -122,7 +123,9 @@ func TestInspectReadsLog(t *testing.T) {
 			t.Errorf("%s: %+v", name, p)
 		}
 
-		if age := clustertest.Now.Sub(p.FirstTry); name == "in vain" && (age < 110*time.Second || age > 130*time.Second) {
+		// The host's clock has a resolution of one second.
+		earliest, latest := 2*time.Minute-2*time.Second, 2*time.Minute+time.Since(started)+2*time.Second
+		if age := clustertest.Now.Sub(p.FirstTry); name == "in vain" && (age < earliest || age > latest) {
 			t.Errorf("first try %s ago", age)
 		}
 	}

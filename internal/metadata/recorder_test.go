@@ -263,7 +263,7 @@ func TestOtherClusterIsNotRecorded(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 
 		c.wantRule(time.Time{}, `{"count":3}`)
-		c.wantWarning("cluster id 5")
+		c.wantWarning("cluster ID 5")
 	})
 }
 

@@ -78,7 +78,7 @@ func TestTopologiesThatCannotRun(t *testing.T) {
 	const head = "global: {deploy_dir: /d, data_dir: /e}\npd_servers: [{host: 10.0.1.1}]\ntikv_servers: [{host: 10.0.1.2}, {host: 10.0.1.3}, "
 
 	for third, want := range map[string]string{
-		"":                                     "3 replicas on 2 TiKV stores",
+		"":                                     "invalid number of replicas 3",
 		"{host: kv}":                           `host "kv"`,
 		"{host: 10.0.2.3}":                     "hosts 10.0.1.3 and 10.0.2.3",
 		"{host: kv}, {host: kv2, tcp_port: 1}": "host \"kv\": want an IPv4 address\nhost \"kv2\": want an IPv4 address\nstore on kv2",
