@@ -71,6 +71,20 @@ func TestHelp(t *testing.T) {
 	}
 }
 
+// A command in advice must stay on one line, so that it can be copied.
+func TestCommandsAreNeverWrapped(t *testing.T) {
+	for _, c := range commands(t) {
+		if !c.Runnable() || !c.HasParent() || c.Hidden {
+			continue
+		}
+
+		command := c.CommandPath() + " topology.yaml -N 10.0.1.4:20160,10.0.1.5:20160"
+		if lines := ui.HangLines("", "run: "+command, 40); !strings.HasSuffix(lines[len(lines)-1], command) {
+			t.Errorf("%q is wrapped: add it to ebbCommand in package ui", lines)
+		}
+	}
+}
+
 // TestCommandsAreDocumented checks that the help of every command has the same structure.
 func TestCommandsAreDocumented(t *testing.T) {
 	for _, c := range commands(t) {

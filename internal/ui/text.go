@@ -83,9 +83,14 @@ func Wrap(text string, width int) (lines []string) {
 	return lines
 }
 
+// ebbCommand matches the start of a command of ebb, but not a sentence such as "ebb will retry".
+const ebbCommand = `ebb (?:--[a-z]+|audit|cancel-offline|check|completion|diagnose|display|explain|fence|force-remove|` +
+	`help|jobs|kube|orphans|pause|pd|playground|prune|region|report|resume|scale-in|shell|store|throttle|tune|unpause|` +
+	`version|watch)\b`
+
 // trailingCommand matches a shell command that follows the last colon of a text, or is the whole text.
 var trailingCommand = regexp.MustCompile(
-	`^(.*: |- |)((?:ebb|pd-ctl|tiup|cp|curl|diff|loginctl|ssh-keygen|systemctl|ALTER TABLE) .*)$`)
+	`^(.*: |- |)((?:` + ebbCommand + `|(?:pd-ctl|tiup|cp|curl|diff|loginctl|ssh-keygen|systemctl|ALTER TABLE) ).*)$`)
 
 // minWrapWidth is the width at or below which text is not wrapped.
 const minWrapWidth = 20

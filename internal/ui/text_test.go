@@ -59,6 +59,7 @@ func TestHangLines(t *testing.T) {
 			"or: ebb watch topology.yaml -N 4,5",
 			[]string{"      do  or:", "  ebb watch topology.yaml -N 4,5"},
 		},
+		{"", "ebb will lift these limits if Regions need repair", []string{"ebb will lift these limits if Regions", "need repair"}},
 		{"", "- ebb watch topology.yaml -N 10.0.1.4:20160", []string{"- ebb watch topology.yaml -N 10.0.1.4:20160"}},
 	}
 
