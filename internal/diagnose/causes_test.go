@@ -128,6 +128,7 @@ var examples = []example{
 	given("D16 half done, for a dead store", `ok`, only(5, 1, 2), halfDone, silent(hour, 2),
 		running(2*minute, "", leadTo2, removeFrom5)),
 	given("D02 no leader", `problem 1: 1 Region has no leader`, leaderless),
+	given("D02 no leader after a PD restart", `problem 1: .* => retry in a minute: PD has just started`, leaderless, restarted),
 	given("D02 in a part of the list", `problem 1`, only(5, 1, 2), leaderless, region(5, 1, 2), func(f *fakePD) { f.cutAt = 1 }),
 	given("D02 on two leaving stores", `problem 2: 1 Region has lost`, only(4, 5, 1), planned(4, 5),
 		silent(hour, 4, 5)),

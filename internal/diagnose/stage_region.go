@@ -105,6 +105,9 @@ func checkUnavailableRegions(a *analyzer) {
 		withAdvice(a.recoveryAdvice(failed)...)
 
 	switch {
+	case failed == nil && minority.Count == 0 && a.isPDStarting():
+		f.withAdviceText("retry in a minute: PD has just started, and may not have received all heartbeats; " +
+			"if the problem remains, " + searchLogsAdvice(both))
 	case failed == nil:
 		f.withAdviceText(searchLogsAdvice(both))
 	case len(a.filterByCondition(cluster.Silent, failed)) == len(failed): // a running store still has its data

@@ -83,7 +83,7 @@ func checkAddPeerLimit(a *analyzer) {
 
 	crawls := least >= StallThreshold*time.Duration(a.remaining) // less than a Region a minute
 	if !a.hasStoreLimits() || least < time.Second || slowest.Leaving || slowest.Surplus || stores == nil ||
-		a.stalled && !crawls {
+		(a.stalled || a.movement.State == Paused) && !crawls {
 		return
 	}
 
