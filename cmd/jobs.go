@@ -12,6 +12,7 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 type jobsOptions struct {
@@ -87,7 +88,28 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 		}
 	}
 
+	if len(doc.Jobs) == 0 {
+		noteLeavingStores(sess)
+	}
+
 	return o.show(ctx, env, doc, func(out *ui.Output) { render.Jobs(out, doc.Jobs, sess.Flags, env.Now()) })
+}
+
+// noteLeavingStores prints a note if stores are Offline, so that an empty list of jobs is not mistaken
+// for a finished migration.
+func noteLeavingStores(sess *session.Session) {
+	var ids []cluster.StoreID
+
+	for _, s := range sess.Snap.Stores {
+		if s.Leaving() {
+			ids = append(ids, s.ID)
+		}
+	}
+
+	if ids != nil {
+		sess.Env.Notef("the scale-in of %s is still running; to watch it: %v",
+			cluster.StoresText(ids), advice.Watch.On(sess.Flags))
+	}
 }
 
 // noteUnfinishedJobs prints a note for each unfinished job. It ignores errors, which ebb jobs reports.

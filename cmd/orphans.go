@@ -196,10 +196,15 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 		return err
 	}
 
-	text := fmt.Appendf(nil, `# Orphan peers of cluster %d that were safe to remove at %s.
-# Run these commands within minutes: pd-ctl does not check majorities. Each command must
-# print "Success!". pd-ctl exits with status 0 even if PD rejects the command.
+	text := fmt.Appendf(nil, `# Orphan peers of cluster %d that were safe to remove at
+# %s. Run these commands within minutes: pd-ctl does not check
+# majorities. Each command must print "Success!". pd-ctl exits with status 0
+# even if PD rejects the command.
 `, survey.Report.ClusterID, survey.Report.ReadAt.UTC().Format(time.RFC3339))
+
+	if len(survey.Report.Orphans) == 0 {
+		text = []byte("# No orphan peers were found.\n")
+	}
 
 	var changed cluster.RegionID
 

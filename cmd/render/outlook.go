@@ -71,7 +71,7 @@ func printOutlook(
 
 	if view.SequentialStores > 1 && ahead.AtLeast > 0 && ahead.CountBlocked(0) == 0 {
 		inTurns := ahead.AtLeast * time.Duration(view.SequentialStores)
-		printFact(o, "", "if concurrent; one by one, up to "+formatEstimate(inTurns))
+		printFact(o, "", "with --one-by-one: up to "+formatEstimate(inTurns))
 	}
 
 	if view.Speed != "" {

@@ -51,7 +51,7 @@ func (a Action) On(clusterArgs string, stores ...cluster.StoreID) Command {
 // CheckScaleIn returns the advice to use in place of [ScaleIn] for stores whose preflight checks have not
 // run. ebb check runs them, and prints either the scale-in command or what prevents it.
 func CheckScaleIn(clusterArgs string, stores ...cluster.StoreID) Advice {
-	return New("check the scale-in with %v", Check.On(clusterArgs, stores...))
+	return New("check the scale-in with: %v", Check.On(clusterArgs, stores...))
 }
 
 // CheckFence returns the advice to use in place of [Fence] for stores whose hosts have not been inspected.

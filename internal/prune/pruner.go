@@ -309,7 +309,7 @@ func (pr *Pruner) Preview(
 		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
 	}
 
-	then := plan.View.FollowUp + " Once Tombstone, " + describeDeletions(prune.Teardowns) + prune.describeTargets(prune.Teardowns)
+	then := plan.View.FollowUp + " After the migration, " + describeDeletions(prune.Teardowns) + prune.describeTargets(prune.Teardowns)
 	if unreachable != nil {
 		then += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now; ebb will retry later."
 	}

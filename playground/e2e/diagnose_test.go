@@ -83,7 +83,8 @@ func (b *bench) applyRemediation(args ...string) {
 
 		for action := range strings.SplitSeq(way, "; ") {
 			// An action can have a condition, as in "if it is not being restarted: pd-ctl ...".
-			parts := strings.Split(action, ": ")
+			// The colon of "check the scale-in with: ebb check" does not end a condition.
+			parts := strings.Split(strings.ReplaceAll(action, " with: ", " with "), ": ")
 			action, _, _ = strings.Cut(parts[len(parts)-1], ", and likewise")
 			done = b.perform(action) || done
 		}
