@@ -271,6 +271,9 @@ var examples = []example{
 		labelled("specialUse", "reserved", 3)),
 	given("D03 the stores are slower", `warning 0: .* => check the disk, CPU`, moved(2*time.Second), moved(40*time.Second)),
 	given("D03 behind a closed gate", `note`, halted),
+	given("D03 during a pause", `ok`, beside(func(ev *Evidence) {
+		ev.Schedules = map[cluster.StoreID]Schedule{5: {Hold: "paused"}}
+	})),
 	given("D03 nothing moves", `ok`, standing),
 	given("D03 v2", `n/a`, unreadLimits, func(f *fakePD) { f.snap.Schedule.StoreLimitVersion = "v2" }),
 	given("D03 not read", `unknown`, unreadLimits),
