@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/throttle"
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
@@ -375,8 +377,15 @@ func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []
 
 // NewWriter returns a writer of limits for a session that has a snapshot.
 func NewWriter(sess *session.Session) throttle.Writer {
-	permanent := errors.Is(throttle.CheckSupported(sess.Snap), throttle.ErrNoTTL)
-	return throttle.Writer{PD: sess.PD, Keys: sess.State, Permanent: permanent, Now: sess.Env.Now()}
+	return throttle.Writer{
+		PD:   sess.PD,
+		Keys: sess.State,
+		Regions: func(ctx context.Context) iter.Seq2[cluster.Region, error] {
+			return sess.PD.Regions(ctx, pdclient.RegionScan{})
+		},
+		Permanent: errors.Is(throttle.CheckSupported(sess.Snap), throttle.ErrNoTTL),
+		Now:       sess.Env.Now(),
+	}
 }
 
 // Release lifts the limits of this process at the end of an operation, and deletes the settings of the stores

@@ -83,7 +83,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 		}
 
 		if r.Sleep(ctx, pollInterval) != nil {
-			return nil //nolint:nilerr // an interrupt is the normal way to stop
+			return nil // an interrupt is the normal way to stop
 		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"ebb/internal/lists"
 	"ebb/internal/parallel"
 	"ebb/internal/state"
-	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
@@ -47,7 +46,6 @@ func CheckSupported(snap *cluster.Snapshot) error {
 // PD has the requests that a [Writer] needs.
 type PD interface {
 	Stores(ctx context.Context) ([]cluster.Store, time.Time, error)
-	Regions(ctx context.Context, scan pdclient.RegionScan) iter.Seq2[cluster.Region, error]
 	Operator(ctx context.Context, id cluster.RegionID) (cluster.Operator, bool, error)
 	TransferLeader(ctx context.Context, id cluster.RegionID, to cluster.StoreID) error
 	StoreLimits(ctx context.Context) (cluster.StoreLimits, error)
@@ -59,6 +57,8 @@ type PD interface {
 type Writer struct {
 	PD   PD
 	Keys state.Keys
+	// Regions returns all Regions. Only the first ones are read, as a rule.
+	Regions func(context.Context) iter.Seq2[cluster.Region, error]
 	// Permanent is set for a PD without TTLs.
 	Permanent bool
 	Now       time.Time

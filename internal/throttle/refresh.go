@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 
-	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
@@ -42,7 +41,7 @@ func (w Writer) refreshBuckets(ctx context.Context, stale map[cluster.StoreID]bo
 
 	attempts := maxRejectedTransfers * len(stale)
 
-	for region, err := range w.PD.Regions(ctx, pdclient.RegionScan{}) {
+	for region, err := range w.Regions(ctx) {
 		if err != nil {
 			return fmt.Errorf("read the Regions: %w", err)
 		}

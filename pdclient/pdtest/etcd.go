@@ -187,16 +187,8 @@ func (pd *PD) respondEtcd(call Call, member int) any {
 		return e.watch(in.Watch.Start)
 	case "/v3/kv/txn":
 		out["succeeded"] = e.commit(&in)
-	case "/v3/lease/grant":
-		id := 7587862094893057 + int64(len(e.leases))
-		e.leases[id], out["ID"] = &etcdLease{time.Duration(in.TTL) * time.Second, pd.now()}, fmt.Sprint(id)
-	case "/v3/lease/keepalive":
-		if lease := e.leases[in.ID]; lease != nil {
-			lease.renewed = pd.now()
-			out["result"] = object{"TTL": "15"}
-		}
-	case "/v3/lease/revoke":
-		e.revoke(in.ID)
+	case "/v3/lease/grant", "/v3/lease/keepalive", "/v3/lease/revoke":
+		out = pd.serveLease(call.Path, &in)
 	case "/v3/maintenance/status":
 		out = pd.etcdStatus(member)
 	case "/v3/kv/compaction", "/v3/maintenance/defragment", "/v3/maintenance/transfer-leadership", "/v3/maintenance/alarm":
@@ -216,6 +208,25 @@ func (pd *PD) respondEtcd(call Call, member int) any {
 	text, _ := json.Marshal(out) // with keys in base64, unlike PD's own API
 
 	return reply{200, plain(text)}
+}
+
+func (pd *PD) serveLease(path string, in *etcdRequest) object {
+	e, out := &pd.Etcd, object{}
+
+	switch path {
+	case "/v3/lease/grant":
+		id := 7587862094893057 + int64(len(e.leases))
+		e.leases[id], out["ID"] = &etcdLease{time.Duration(in.TTL) * time.Second, pd.now()}, fmt.Sprint(id)
+	case "/v3/lease/keepalive":
+		if lease := e.leases[in.ID]; lease != nil {
+			lease.renewed = pd.now()
+			out["result"] = object{"TTL": "15"}
+		}
+	case "/v3/lease/revoke":
+		e.revoke(in.ID)
+	}
+
+	return out
 }
 
 func (pd *PD) etcdMembers() (list []object) {
