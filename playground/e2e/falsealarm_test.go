@@ -24,8 +24,9 @@ type disturber struct {
 	// added holds the stores of scale-outs that are Up, oldest first. Only these are scaled in.
 	added chan uint64
 
-	mu   sync.Mutex
-	away map[uint64]time.Time // when a store came back; zero while it is down
+	mu        sync.Mutex
+	away      map[uint64]time.Time // when a store came back; zero while it is down
+	electedAt time.Time            // when the last PD election began
 }
 
 // The cluster starts with initialStores stores. Scale-outs add up to maxAdded more, besides one that is
@@ -41,7 +42,7 @@ func (u *disturber) run(ctx context.Context) {
 		apply func(context.Context)
 	}{
 		{"restart", u.restart},
-		{"PD election", func(ctx context.Context) { u.PD.TransferLeader(ctx, "") }},
+		{"PD election", u.electPDLeader},
 		{"load change", u.changeLoad},
 		{"scale-out", u.scaleOut},
 		{"rebalancing", u.rebalance},
@@ -61,6 +62,14 @@ func (u *disturber) run(ctx context.Context) {
 			disturbances[i].apply(ctx)
 		}
 	}
+}
+
+func (u *disturber) electPDLeader(ctx context.Context) {
+	u.mu.Lock()
+	u.electedAt = time.Now()
+	u.mu.Unlock()
+
+	u.PD.TransferLeader(ctx, "")
 }
 
 // changeLags delays the metrics of each store by 10 to 20 seconds and, independently, its Region
@@ -280,9 +289,16 @@ func (u *disturber) wasDown(id uint64, began time.Time) bool {
 	return restarted && (back.IsZero() || began.Sub(back) < recoveryLag)
 }
 
-// isRealCause reports whether a cause is real: the store that it calls silent is down, or the one that it calls
-// slow is slow.
+// isRealCause reports whether a cause is real: the store that it calls silent is down, the one that it calls
+// slow is slow, or the PD leader that it calls new has just been elected.
 func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
+	if c.ID == "P23" {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+
+		return c.Result == "warning" && began.Sub(u.electedAt) < time.Minute
+	}
+
 	return len(c.Stores) > 0 && !slices.ContainsFunc(c.Stores, func(id uint64) bool {
 		switch c.ID {
 		case "D19", "D20", "D23":
