@@ -35,8 +35,8 @@ export GOFLAGS     := -trimpath $(GOFLAGS)
 export CGO_ENABLED := $(if $(RACE),1,0)
 # go vet runs in make lint.
 GOTEST   := go test -json -vet=off $(if $(RACE),-race)
-# Many tests wait on timers, so parallelism exceeds the number of cores.
-SHORT    := -short -timeout 30m -p 4 -parallel 12
+# Many tests wait on timers, so parallelism exceeds the number of cores. The race detector leaves less idle time.
+SHORT    := -short -timeout 30m $(if $(RACE),-p 2 -parallel 6,-p 4 -parallel 12)
 REPORT   := $(CURDIR)/$(BIN)/testreport -skips $(CURDIR)/.ci/skips $(if $(STRICT),-strict)
 
 LINT_VERSION := v2.15.0

@@ -46,6 +46,8 @@ type Env struct {
 	DetachAfter time.Duration
 	// FirstAnswerAfter is how long diagnose runs before it starts a preliminary diagnosis. 0 means never.
 	FirstAnswerAfter time.Duration
+	// ReportsSlowPD enables the notes about slow responses from PD.
+	ReportsSlowPD bool
 	// slowPD records slow responses from PD during this command.
 	slowPD *slowPDTracker
 	// Printed, if set, is called with every JSON document before --jq is applied. Tests use it.

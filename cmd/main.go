@@ -23,7 +23,7 @@ import (
 // Main runs the program and returns its exit code.
 func Main(args []string, streams *ui.Streams) int {
 	env := systemEnv(streams)
-	env.FirstAnswerAfter = firstAnswerDelay
+	env.FirstAnswerAfter, env.ReportsSlowPD = firstAnswerDelay, true
 
 	return int(run(context.Background(), env, args))
 }

@@ -180,6 +180,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 var pdCommands = func() map[string]pdCommand {
 	verbs := map[string]pdCommand{
 		"fault":           setFault,
+		"clear-faults":    func(_ *testscript.TestScript, pd *scriptPD, _ *words) { pd.ClearFaults() },
 		"await":           awaitCalls,
 		"await-faults":    awaitFaults,
 		"expect-writes":   expectWrites,

@@ -23,6 +23,10 @@ type slowPDTracker struct {
 // newCallback returns the function that the PD client calls for a slow request.
 func (s *slowPDTracker) newCallback(env *Env) func(path string, took time.Duration, answered bool) {
 	return func(path string, took time.Duration, answered bool) {
+		if !env.ReportsSlowPD {
+			return
+		}
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 

@@ -66,6 +66,7 @@ func runWithSlowPD(t *testing.T, line string) (string, ExitCode) {
 	streams.Setenv("HOME", t.TempDir())
 
 	env := systemEnv(streams.Streams)
+	env.ReportsSlowPD = true
 	env.Dial = new(script).dial
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Transport = pd

@@ -48,6 +48,13 @@ type Fault struct {
 	hits int // requests so far, without and with the fault
 }
 
+// ClearFaults removes all faults.
+func (pd *PD) ClearFaults() {
+	defer pd.lock()()
+
+	pd.faults = nil
+}
+
 // Inject adds a fault. Of those that match a request, the first is used.
 func (pd *PD) Inject(f Fault) {
 	defer pd.lock()()
