@@ -52,7 +52,8 @@ var adviceExemptions = []struct {
 	reason  string
 }{
 	{regexp.MustCompile(`\b([Tt]hen|later|once Tombstone)\b[^.;]*COMMAND`), "it follows another step"},
-	{regexp.MustCompile(`If it comes back: COMMAND`), "it is for the time when the host is reachable again"},
+	{regexp.MustCompile(`[Ii]f (it|the host) comes back: COMMAND`), "it is for the time when the host is reachable again"},
+	{regexp.MustCompile(`when they are back, run: COMMAND`), "it is for the time when PD knows all Regions again"},
 	{regexp.MustCompile(`^hint: to resume: COMMAND`), "it repeats a command after its failure has been fixed"},
 	{regexp.MustCompile(`^Undo: COMMAND`), "it is for the time after the change"},
 	{regexp.MustCompile(`^ {14}COMMAND$`), "a plan offers it until the store is Tombstone, which the same run awaits"},

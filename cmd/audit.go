@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -151,7 +152,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 func operationRow(o state.Operation, zone *time.Location) []ui.Cell {
 	result, style := resultLabels[o.Result], ui.Yellow
 	if o.Result == ExitDone.String() {
-		result, style = o.TargetPhase, ui.Green
+		result, style = strings.Replace(o.TargetPhase, "begun", "started", 1), ui.Green // "begun" is the stored value
 	}
 
 	return []ui.Cell{
