@@ -97,8 +97,9 @@ func (p *barePD) defrag(args ...string) string {
 
 // TestPDDefragRecoversFullDatabase fills PD's database until ebb warns, and then until PD has lost its
 // leader. One command recovers PD. A second one defragments the PD that works.
+//
+// The test is not parallel: embedded PDs share their metrics, so another one would overwrite the quota.
 func TestPDDefragRecoversFullDatabase(t *testing.T) {
-	t.Parallel()
 	p := startBarePD(t, 3, map[string]any{"quota-backend-bytes": "16MiB"})
 	client, err := pdclient.New(pdclient.Config{Endpoints: p.Endpoints(), Timeout: eventually})
 	if err != nil {
