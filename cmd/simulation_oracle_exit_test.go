@@ -1,6 +1,7 @@
 package cmd_test
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -68,6 +69,10 @@ func (o *oracle) checkExit(p *process) {
 	}
 
 	o.checkNotBlocked(p)
+
+	if p.exitCode == 11 {
+		maps.Copy(o.reportedUp, o.setUpByHand)
+	}
 
 	if p.exitCode != 0 || w.otherPD != nil && !o.isSwapVisible(p) {
 		return

@@ -64,6 +64,8 @@ type oracle struct {
 	cancelled map[storeID]bool
 	// setUpByHand are the stores that were set Up with pd-ctl.
 	setUpByHand map[storeID]bool
+	// reportedUp are those of them for which a process has exited with the code for a cancellation.
+	reportedUp map[storeID]bool
 	// abandoned are the stores whose machine an operator has declared as destroyed.
 	abandoned  map[storeID]bool
 	violations []violation
@@ -91,7 +93,7 @@ func newOracle(w *world) oracle {
 	return oracle{
 		world: w, approvals: map[storeID]*approval{},
 		cancelled: map[storeID]bool{}, setUpByHand: map[storeID]bool{}, abandoned: map[storeID]bool{},
-		maybeCancelled: map[storeID]bool{},
+		maybeCancelled: map[storeID]bool{}, reportedUp: map[storeID]bool{},
 	}
 }
 
@@ -121,7 +123,7 @@ func (o *oracle) start(p *process) {
 	for _, id := range o.world.storeIDs {
 		a := approvalIn(o.approvals, id)
 		p.audit.excluded[id] = o.cancelled[id] && slices.ContainsFunc(a.job, func(other storeID) bool {
-			return !o.cancelled[other] && !now.isRemoved(other)
+			return !o.cancelled[other] && !(o.reportedUp[other] && now.isUp(other)) && !now.isRemoved(other)
 		})
 
 		switch command := p.line.command(); {
