@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/pingcap/log"
 	"github.com/spf13/pflag"
@@ -95,6 +96,9 @@ func (m *embedded) kill() error {
 		failures = append(failures, listener.Close())
 	}
 	failures = append(failures, breakConnections(m.endpoint))
+	// A request that etcd has already accepted panics if it reads the database after HardStop has closed it
+	// (concurrentReadTx.UnsafeRange, etcd 3.4). etcd offers no way to wait for such requests.
+	time.Sleep(requestDrainTime)
 	// Stop would first transfer etcd's leadership.
 	etcd.Server.HardStop()
 	m.cancel()
@@ -106,3 +110,6 @@ func (m *embedded) kill() error {
 }
 
 func (m *embedded) isAlive() bool { return !m.server.IsClosed() }
+
+// requestDrainTime is ample for the requests of a member to end once their connections are broken.
+const requestDrainTime = 300 * time.Millisecond
