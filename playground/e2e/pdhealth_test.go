@@ -123,13 +123,14 @@ func TestPDDefragRecoversFullDatabase(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	flood := func() error {
-		return etcd.Write(t.Context(), "flood", bytes.Repeat([]byte("x"), 512<<10))
+	flood := func(size int) error {
+		return etcd.Write(t.Context(), "flood", bytes.Repeat([]byte("x"), size))
 	}
 
-	// etcd commits in batches, so the size of the file lags behind the writes.
-	for size := int64(0); size < 13<<20; time.Sleep(150 * time.Millisecond) {
-		if err := flood(); err != nil {
+	// etcd commits in batches, so the size of the file lags behind the writes. A write also copies the values
+	// next to it, so large ones could jump from below the warning to the quota.
+	for size := int64(0); size < 13<<20; time.Sleep(40 * time.Millisecond) {
+		if err := flood(48 << 10); err != nil {
 			t.Fatal(err)
 		}
 
@@ -143,7 +144,7 @@ func TestPDDefragRecoversFullDatabase(t *testing.T) {
 
 	p.wantHealth("near-quota", 3)
 
-	for i := 0; !errors.Is(flood(), pdclient.ErrNoSpace); i++ {
+	for i := 0; !errors.Is(flood(512<<10), pdclient.ErrNoSpace); i++ {
 		if i > 100 {
 			t.Fatal("the quota has no effect")
 		}
