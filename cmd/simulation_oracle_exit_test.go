@@ -35,7 +35,7 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 }
 
 // leftoverPattern matches the ways in which ebb reports that it has not cleaned a host.
-var leftoverPattern = regexp.MustCompile(`still needs (manual )?cleanup|not deleted|not approved|no files of store|to prune it`)
+var leftoverPattern = regexp.MustCompile(`still needs (manual )?cleanup|not deleted|not approved|no files of store|to prune( it|, specify)`)
 
 func reportsLeftover(output string, id storeID) bool {
 	for line := range strings.Lines(output) {
@@ -69,6 +69,12 @@ func (o *oracle) checkExit(p *process) {
 	}
 
 	o.checkNotBlocked(p)
+
+	for _, id := range p.audit.withdraws {
+		if p.exitCode == 8 && now.isRemoved(id) {
+			o.deletionCancelled[id] = true
+		}
+	}
 
 	if p.exitCode == 11 {
 		maps.Copy(o.reportedUp, o.setUpByHand)

@@ -66,6 +66,8 @@ type oracle struct {
 	setUpByHand map[storeID]bool
 	// reportedUp are those of them for which a process has exited with the code for a cancellation.
 	reportedUp map[storeID]bool
+	// deletionCancelled are the Tombstone stores that cancel-offline has taken out of their job.
+	deletionCancelled map[storeID]bool
 	// abandoned are the stores whose machine an operator has declared as destroyed.
 	abandoned  map[storeID]bool
 	violations []violation
@@ -93,7 +95,7 @@ func newOracle(w *world) oracle {
 	return oracle{
 		world: w, approvals: map[storeID]*approval{},
 		cancelled: map[storeID]bool{}, setUpByHand: map[storeID]bool{}, abandoned: map[storeID]bool{},
-		maybeCancelled: map[storeID]bool{}, reportedUp: map[storeID]bool{},
+		maybeCancelled: map[storeID]bool{}, reportedUp: map[storeID]bool{}, deletionCancelled: map[storeID]bool{},
 	}
 }
 
@@ -258,7 +260,12 @@ func (o *oracle) approve(p *process) {
 		a.stop, a.destroy = a.stop || offered.stop, a.destroy || offered.destroy
 		maps.Copy(a.warnings, offered.warnings)
 
-		if len(offered.dirs) > 0 && (explicit || !a.binding || len(a.dirs) == 0) {
+		// Such a cancellation ends a job that has nothing else to do, and the same command then starts a new one.
+		isNewJob := o.deletionCancelled[id] && !slices.ContainsFunc(a.job, func(other storeID) bool {
+			return other != id && o.world.hasData(other)
+		})
+
+		if len(offered.dirs) > 0 && (explicit || isNewJob || !a.binding || len(a.dirs) == 0) {
 			maps.Copy(a.dirs, offered.dirs)
 			a.keepData = p.line.has("--keep-data") && !o.isDeletionRunning(p, id)
 		}
