@@ -55,7 +55,7 @@ type Session struct {
 	// Env is a copy of the environment that the session was opened with.
 	Env Env
 
-	// Snap is the snapshot that plans are made from. It is nil until Read or Refresh is called.
+	// Snap is the snapshot that plans are made from. It is nil until Read or Refresh has succeeded.
 	Snap *cluster.Snapshot
 	// Topology and File are nil if only PD was named.
 	Topology *topology.Topology

@@ -33,7 +33,7 @@ const (
 )
 
 // Refresh replaces Snap with a new snapshot. It retries a few times while PD reports an unhealthy
-// member.
+// member. After an error, Snap keeps its last value, which the cleanup of an operation relies on.
 func (sess *Session) Refresh(ctx context.Context) error {
 	return sess.refresh(ctx, func() bool { return true })
 }
@@ -45,11 +45,14 @@ func (sess *Session) RefreshWithoutDelay(ctx context.Context) error {
 }
 
 // refresh replaces Snap. While PD reports an unhealthy member, it retries if mayRecover returns true.
-func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) (err error) {
+func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error {
 	for attempt := 1; ; attempt++ {
-		if sess.Snap, err = sess.Snapshot(ctx); err != nil {
+		snap, err := sess.Snapshot(ctx)
+		if err != nil {
 			return err
 		}
+
+		sess.Snap = snap
 
 		unwell := slices.ContainsFunc(sess.Snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
 		if !unwell || attempt >= refreshAttempts || !mayRecover() {
