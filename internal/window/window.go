@@ -15,7 +15,7 @@ import (
 
 // Window is a weekly set of periods, in the wall-clock time of one zone. Use [Parse] to create one.
 type Window struct {
-	// text is the periods as they were written.
+	// text is the periods as they were written, with normalized spaces.
 	text    string
 	periods []period
 	zone    *time.Location
@@ -40,7 +40,7 @@ var (
 // A period that ends before it starts runs over midnight, and belongs to the day on which it starts. ZONE is
 // a name of the IANA database or an offset such as +08:00. It defaults to the zone of this machine.
 func Parse(text string) (*Window, error) {
-	zone, words := localZoneName(), strings.Fields(text)
+	zone, words := localZoneName(), strings.Fields(strings.ReplaceAll(text, ";", "; "))
 	if last := len(words) - 1; last > 0 && hoursPattern.MatchString(words[last-1]) {
 		zone, words = words[last], words[:last]
 	}

@@ -23,6 +23,7 @@ func TestFinish(t *testing.T) {
 		{"Mon-Fri 22:00-06:00 UTC", "Sat 2026-03-07 05:00", 2 * time.Hour, true, "Mon 2026-03-09 23:00"},
 		{"Fri-Mon 01:00-02:00 UTC", "Tue 2026-03-03 01:30", time.Minute, false, "Fri 2026-03-06 01:01"},
 		{"Fri 22:00-06:00; sat,sun 00:00-24:00 UTC", "Fri 2026-03-06 22:00", 49 * time.Hour, true, "Sun 2026-03-08 23:00"},
+		{"01:00-02:00;03:00-04:00 +01:00", "Mon 2026-03-02 00:30", time.Hour, true, "Mon 2026-03-02 02:30"},
 		// The clocks go forward in this night, which has seven hours.
 		{"22:00-06:00 Europe/Berlin", "Sat 2026-03-28 21:00", 8 * time.Hour, true, "Sun 2026-03-29 21:00"},
 	} {
@@ -59,6 +60,7 @@ func TestParseRejects(t *testing.T) {
 // A window is read from PD, where anyone can write it.
 func FuzzParse(f *testing.F) {
 	f.Add("Sun 02:10-02:20; Mon-Tue,Fri 23:00-1:00 America/New_York", int64(1772900000))
+	f.Add("01:00-02:00;03:00-04:00", int64(0))
 
 	f.Fuzz(func(t *testing.T, text string, seconds int64) {
 		w, err := Parse(text)
