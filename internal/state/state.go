@@ -52,17 +52,11 @@ func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each
 	var unreported error
 
 	err := keys.List(ctx, prefix, func(key string, text []byte) {
-		var value T
-
 		id := strings.TrimPrefix(key, prefix)
 
-		err := json.Unmarshal(text, &value)
+		value, err := decode[T, P](text, id)
 		if err == nil {
-			err = P(&value).Validate(id)
-		}
-
-		if err == nil {
-			each(id, value)
+			each(id, *value)
 			return
 		}
 
@@ -81,6 +75,20 @@ func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each
 	}
 
 	return nil
+}
+
+// decode returns the value that text encodes, or nil and the reason why it is not valid.
+func decode[T any, P Value[T]](text []byte, id string) (*T, error) {
+	value := new(T)
+	if err := json.Unmarshal(text, value); err != nil {
+		return nil, err
+	}
+
+	if err := P(value).Validate(id); err != nil {
+		return nil, err
+	}
+
+	return value, nil
 }
 
 // Write stores value as JSON. A nil value deletes the key.
@@ -121,7 +129,7 @@ const maxConflicts = 10
 
 // Update replaces the value of a key with compare-and-swap. edit receives the stored value, or nil if it is
 // missing or invalid, and returns the new one, or nil to delete the key. It can be called several times, and
-// its error ends the update.
+// its error ends the update. A value that [Read] would skip is an error, and is not written.
 func Update[T any, P Value[T]](ctx context.Context, keys Keys, key string, edit func(*T) (*T, error)) error {
 	for range maxConflicts {
 		old, err := Get(ctx, keys, key)
@@ -129,10 +137,7 @@ func Update[T any, P Value[T]](ctx context.Context, keys Keys, key string, edit 
 			return err
 		}
 
-		stored := new(T)
-		if json.Unmarshal(old, stored) != nil || P(stored).Validate("") != nil {
-			stored = nil
-		}
+		stored, _ := decode[T, P](old, "")
 
 		next, err := edit(stored)
 		if err != nil {
@@ -141,8 +146,12 @@ func Update[T any, P Value[T]](ctx context.Context, keys Keys, key string, edit 
 
 		var value []byte
 		if next != nil {
-			if value, err = json.Marshal(next); err != nil {
-				return err
+			if value, err = json.Marshal(next); err == nil {
+				_, err = decode[T, P](value, "")
+			}
+
+			if err != nil {
+				return fmt.Errorf("update %s: %w", key, err)
 			}
 		}
 

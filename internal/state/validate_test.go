@@ -136,3 +136,18 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestUpdateRejectsInvalidValue(t *testing.T) {
+	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "state")}
+
+	err := state.Update(t.Context(), keys, "/ebb/speed", func(*tune.RaisedLimits) (*tune.RaisedLimits, error) {
+		return &tune.RaisedLimits{Speed: -1}, nil
+	})
+	if err == nil || !strings.Contains(err.Error(), "invalid speed") {
+		t.Errorf("got error %v, want one about the speed", err)
+	}
+
+	if stored, err := state.Get(t.Context(), keys, "/ebb/speed"); stored != nil || err != nil {
+		t.Errorf("the key has the value %q (error %v), want none", stored, err)
+	}
+}
