@@ -136,7 +136,8 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	"key": func(pd *pdtest.PD, w *words) {
 		pd.Put(fmt.Sprintf("/pd/%d/%s", pd.ClusterID, w.next()), []byte(w.next()))
 	},
-	"put": func(pd *pdtest.PD, w *words) { pd.Put(w.next(), []byte(w.next())) },
+	"put":    func(pd *pdtest.PD, w *words) { pd.Put(w.next(), []byte(w.next())) },
+	"delete": func(pd *pdtest.PD, w *words) { pd.Delete(w.next()) },
 	"elect": func(pd *pdtest.PD, w *words) {
 		if w.take("none") {
 			pd.Elect(-1)
@@ -168,6 +169,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 		pd.Edit(func(s *pdtest.State) { s.Recovery = []string{first, "Unsafe recovery Finished"} })
 	},
 	"stop-clock":    func(pd *pdtest.PD, _ *words) { pd.StopClock() },
+	"cancel-delete": func(pd *pdtest.PD, w *words) { pd.CancelDelete(id(w)) },
 	"end-scale-ins": func(pd *pdtest.PD, _ *words) { pd.EndScaleIns() },
 	"obey":          func(pd *pdtest.PD, _ *words) { pd.Edit(func(s *pdtest.State) { s.Obey = true }) },
 	"operator": func(pd *pdtest.PD, w *words) {

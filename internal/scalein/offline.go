@@ -275,7 +275,8 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		extra = append(extra, checkCanLower(sess.Snap))
 	}
 
-	plan := buildOfflinePlan(sess.Snap, diagnose.Run(evidence), req, extra...)
+	plan := buildOfflinePlan(withConfiguredLimits(ctx, sess), diagnose.Run(evidence), req, extra...)
+	resetLimitsFirst(plan, sess)
 	directToTargets(plan, o.To)
 
 	outlook, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed

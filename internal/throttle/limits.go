@@ -125,6 +125,16 @@ func (w Writer) Lower(ctx context.Context, limits []Limit) error {
 
 // Lift restores the configured limits. A limit that could not be restored stays in the record.
 func (w Writer) Lift(ctx context.Context, limits []Limit) error {
+	return w.lift(ctx, limits, true)
+}
+
+// LiftBeforeOffline is like Lift for the limits of a store that is about to leave. It does not wait for PD to
+// make the store a target again.
+func (w Writer) LiftBeforeOffline(ctx context.Context, limits []Limit) error {
+	return w.lift(ctx, limits, false)
+}
+
+func (w Writer) lift(ctx context.Context, limits []Limit, refresh bool) error {
 	if len(limits) == 0 {
 		return nil
 	}
@@ -149,7 +159,10 @@ func (w Writer) Lift(ctx context.Context, limits []Limit) error {
 		return w.set(ctx, l, l.Original, 0)
 	})
 
-	refreshErr := w.refreshCordoned(ctx, limits)
+	var refreshErr error
+	if refresh {
+		refreshErr = w.refreshCordoned(ctx, limits)
+	}
 
 	err = Update(ctx, w.Keys, w.Now, func(r *Record) {
 		for i, l := range limits {

@@ -250,6 +250,28 @@ func (r *Record) Schedules(now time.Time) map[cluster.StoreID]diagnose.Schedule 
 	return schedules
 }
 
+// ConfiguredLimits returns a copy of PD's limits, with the original rate in place of each permanent limit.
+func (r *Record) ConfiguredLimits(limits cluster.StoreLimits) cluster.StoreLimits {
+	limits = maps.Clone(limits)
+
+	for _, l := range r.Lowered {
+		limit, ok := limits[l.Store]
+
+		switch {
+		case !ok || !l.IsPermanent() || limit.Rate(l.Type) > l.Rate: // someone else has raised it since
+			continue
+		case l.Type == cluster.AddPeer:
+			limit.AddPeer = l.Original
+		default:
+			limit.RemovePeer = l.Original
+		}
+
+		limits[l.Store] = limit
+	}
+
+	return limits
+}
+
 // EffectiveLimits returns a copy of PD's limits with the rate caps and the cordons applied. A store that is
 // held keeps the limit that it has afterwards, so that a forecast measures the work that remains. So does
 // a cordoned store, because it is opened for the Regions that need it.

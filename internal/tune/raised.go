@@ -177,6 +177,15 @@ func (r *RaisedLimits) Release(ctx context.Context, keys state.Keys, pd Limiter,
 	return r.release(ctx, keys, pd, snap, now)
 }
 
+// ResetStore restores PD's own limits on one store, if r has raised them. r may be nil.
+func (r *RaisedLimits) ResetStore(ctx context.Context, pd Limiter, snap *cluster.Snapshot, id cluster.StoreID) error {
+	if r == nil || r.AddPeer[id] == 0 {
+		return nil
+	}
+
+	return setLimits(ctx, pd, snap, id, 0)
+}
+
 // release restores PD's own limits, and deletes the stored ones unless another run has replaced them.
 func (r *RaisedLimits) release(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
 	setErr := setAllLimits(ctx, pd, snap, r.ownRates())

@@ -111,7 +111,7 @@ type State struct {
 	temporary map[string]temporary // limits such as "add-peer4"
 
 	// These are in the memory of the leader, and lost with it.
-	previous  map[cluster.StoreID]float64            // remove-peer limits before Offline
+	previous  map[cluster.StoreID]cluster.StoreLimit // effective limits before Offline
 	operators map[cluster.RegionID]*cluster.Operator // the last one of each Region
 }
 
@@ -151,7 +151,7 @@ func Start(p Profile, opts ...Option) *PD {
 		rules:     []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
 		config:    defaultConfig(p),
 		temporary: map[string]temporary{},
-		previous:  map[cluster.StoreID]float64{},
+		previous:  map[cluster.StoreID]cluster.StoreLimit{},
 		operators: map[cluster.RegionID]*cluster.Operator{},
 	}
 

@@ -196,22 +196,31 @@ func (pd *PD) onStore(r *parsedCall) any {
 	case s.PhysicallyDestroyed && !force:
 		return refuse(400, "[PD:core:ErrStoreDestroyed]store %d has been physically destroyed", r.id)
 	case r.Method == "POST":
-		limit.RemovePeer = cmp.Or(pd.previous[r.id], limit.RemovePeer)
-		delete(pd.previous, r.id)
-		s.State, pd.Limits[r.id] = cluster.Up, limit
-
+		pd.cancelDelete(r.id)
 		return "The store's state is updated."
 	case s.State == cluster.Up:
 		if refusal := pd.refuseOffline(s); refusal != "" && !force {
 			return reply{400, refusal}
 		}
 
-		pd.previous[r.id], limit.RemovePeer = limit.RemovePeer, cluster.LimitUnlimited
+		pd.previous[r.id], limit.RemovePeer = pd.effectiveLimit(r.id), cluster.LimitUnlimited
 	}
 
 	s.State, s.PhysicallyDestroyed, pd.Limits[r.id] = cluster.Offline, force, limit
 
 	return "The store is set as Offline."
+}
+
+// CancelDelete sets a store Up, as pd-ctl does. The limits that were in effect when the store went Offline become
+// its permanent limits, even if they had a TTL (RemoveStore and UpStore in server/cluster/cluster.go, 8.1).
+func (pd *PD) CancelDelete(id cluster.StoreID) {
+	defer pd.lock()()
+	pd.cancelDelete(id)
+}
+
+func (pd *PD) cancelDelete(id cluster.StoreID) {
+	pd.stores[id].State, pd.Limits[id] = cluster.Up, cmp.Or(pd.previous[id], pd.Limits[id])
+	delete(pd.previous, id)
 }
 
 // refuseOffline has the check of PD. It counts stores by state, even dead ones, and before
@@ -322,7 +331,10 @@ func (pd *PD) Limit(id cluster.StoreID) cluster.StoreLimit {
 // EffectiveLimit returns the limit that PD enforces: the temporary one until it expires.
 func (pd *PD) EffectiveLimit(id cluster.StoreID) cluster.StoreLimit {
 	defer pd.lock()()
+	return pd.effectiveLimit(id)
+}
 
+func (pd *PD) effectiveLimit(id cluster.StoreID) cluster.StoreLimit {
 	limit := pd.Limits[id]
 	for kind, rate := range rates(&limit) {
 		if t := pd.temporary[kind+id.String()]; pd.now().Before(t.until) {
