@@ -26,8 +26,8 @@ import (
 // StepThrottle lowers or lifts store limits.
 const StepThrottle change.Kind = "throttle"
 
-// throttleInterval is the longest time for which a lowered limit stays once PD reports the need for a repair.
-const throttleInterval = 5 * time.Second
+// ThrottleInterval is the longest time for which a lowered limit stays once PD reports the need for a repair.
+const ThrottleInterval = 5 * time.Second
 
 // maxHeartbeatWait is the longest time for which PD elections can explain why stores appear silent.
 const maxHeartbeatWait = time.Minute
@@ -101,7 +101,7 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 	t.owner = cmp.Or(p.JobID(), t.owner)
 
 	if progress := fmt.Sprint(p.Stores.In(job.Pending).IDs(), p.Stores.In(job.Offline).IDs()); progress != t.progress ||
-		now.Sub(t.readAt) >= throttleInterval {
+		now.Sub(t.readAt) >= ThrottleInterval {
 		err := t.sync(ctx, p, now)
 		if partial, ok := errors.AsType[*change.PartialError](err); ok {
 			err = partial.Err
@@ -113,16 +113,16 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 	}
 
 	if t.record == nil {
-		return reconcile.Wait(throttleInterval)
+		return reconcile.Wait(ThrottleInterval)
 	}
 
 	if held := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp).Except(t.MayStart); len(held) > 0 {
 		p.ReportOnce(fmt.Sprintf("%s is queued, and %s", held[0], t.record.Settings[held[0].ID].DescribeHold(t.readAt)))
-		return reconcile.Wait(throttleInterval)
+		return reconcile.Wait(ThrottleInterval)
 	}
 
 	if len(t.record.Settings)+len(t.record.Lowered) > 0 {
-		return reconcile.Done().After(throttleInterval)
+		return reconcile.Done().After(ThrottleInterval)
 	}
 
 	return reconcile.Done()

@@ -3,6 +3,7 @@ package scalein
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
+	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
@@ -97,7 +99,11 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 
 	p.Stores = leaving
 
-	return applyOffline(ctx, p, c)
+	if err := applyOffline(ctx, p, c); !errors.Is(err, errHeld) {
+		return err
+	}
+
+	return nil // the tasks start the stores after the pause
 }
 
 // addWarningsOfNext adds to the plan of a queue the warnings that its next store has when it is checked
@@ -205,13 +211,20 @@ func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
 }
 
 // setOffline takes queued stores offline. Hours can have passed since the approval, so it checks them again.
-func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) error {
+func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile.Result {
 	c, err := o.planOffline(ctx, p, p.Stores, p.Spec(), false)
-	if err != nil {
-		return err
+	if err == nil {
+		err = applyOffline(ctx, p, c)
 	}
 
-	return applyOffline(ctx, p, c)
+	switch {
+	case errors.Is(err, errHeld):
+		return reconcile.Wait(drain.ThrottleInterval)
+	case err != nil:
+		return reconcile.Retry(err)
+	}
+
+	return reconcile.Done()
 }
 
 func applyOffline(ctx context.Context, p *reconcile.Pass, c *reconcile.Change) error {
@@ -297,10 +310,20 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	return plan, nil
 }
 
-// recheck returns the findings for a request on a new snapshot.
+// errHeld reports that a pause has begun, or a window has closed, while stores waited for the lock.
+var errHeld = errors.New("the scale-in is paused")
+
+// recheck returns the findings for a request on a new snapshot, or errHeld.
 func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req preflight.Request) ([]finding.Finding, error) {
 	if err := p.Session.Refresh(ctx); err != nil {
 		return nil, err
+	}
+
+	settings := p.Session.Throttles(ctx, p.Session.Snap).Settings
+	if slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool {
+		return s.IsUp() && settings[s.ID].DescribeHold(p.Session.Env.Now()) != ""
+	}) {
+		return nil, errHeld
 	}
 
 	req.Started = true

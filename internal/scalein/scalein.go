@@ -69,7 +69,7 @@ type operation struct {
 func (o *operation) tasks() []reconcile.Task {
 	return []reconcile.Task{
 		o.throttler.Task(),
-		{Name: "set-offline", Due: o.nextToLeave, Run: reconcile.Retrying(o.setOffline), Refresh: true},
+		{Name: "set-offline", Due: o.nextToLeave, Run: o.setOffline, Refresh: true},
 		o.monitor.WaitForTombstone(o.Target),
 		o.monitor.Unblock(),
 		o.tuner.task(),
