@@ -89,6 +89,7 @@ var events = []*event{
 		return strings.Contains(at.process.line.args, "tune") && at.run("tune restore --yes")
 	}},
 	{name: "pause", apply: func(at *injection) bool { return at.run("pause --for 2m --yes") }},
+	{name: "throttle", apply: func(at *injection) bool { return at.run("throttle --rate 10 --yes") }},
 	{name: "lock-held", apply: func(at *injection) bool { return holdLock(at, lockHolder, 40*time.Second) }},
 	{name: "lock-held-long", apply: func(at *injection) bool { return holdLock(at, lockHolder, at.duration) }},
 	{name: "topology-edited", apply: removePDFromTopology},
@@ -246,7 +247,7 @@ func cancelWithPDCtl(at *injection) bool {
 
 	for _, id := range w.plan.scenario.stores {
 		if s := now.stores[id]; s.state == cluster.Offline && !s.forced {
-			w.pd.EditStore(id, func(s *cluster.Store) { s.State = cluster.Up })
+			w.pd.CancelDelete(id)
 			w.oracle.setUpByHand[id] = true
 
 			return true

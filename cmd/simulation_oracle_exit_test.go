@@ -20,7 +20,7 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 		return !slices.ContainsFunc(w.storeIDs, func(id storeID) bool { return !now.isUp(id) && !now.isRemoved(id) })
 	case id == 0 && command == "pd resume":
 		return w.pd.Config("schedule.halt-scheduling") == "false" || w.tampered
-	case id == 0, command == "pause", command == "unpause":
+	case id == 0, command == "pause", command == "unpause", command == "throttle":
 		return true
 	case command == "cancel-offline":
 		return now.isUp(id)
@@ -69,6 +69,10 @@ func (o *oracle) checkExit(p *process) {
 	}
 
 	o.checkNotBlocked(p)
+
+	if !w.tampered && strings.Contains(p.output(), "ignoring an invalid value") {
+		o.report(p, invariantSuccess, "it cannot read a key that only ebb has written")
+	}
 
 	for _, id := range p.audit.withdraws {
 		if p.exitCode == 8 && now.isRemoved(id) {

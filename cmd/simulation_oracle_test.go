@@ -344,6 +344,10 @@ func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 		o.report(p, invariantApproval, "it set store %d Offline without approval", id)
 	}
 
+	if p.line.has(windowFlag) && isWindowClosed(p.Now()) && !o.world.tampered {
+		o.report(p, invariantApproval, "it set store %d Offline outside the window", id)
+	}
+
 	p.audit.started[id] = time.Now()
 	if p.line.command() == "pd resume" { // it only restores the state of a store that was leaving
 		return

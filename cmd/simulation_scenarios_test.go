@@ -85,7 +85,12 @@ func (s step) stores() (ids []storeID) {
 const (
 	unattended  = "scale-in -N 5,6 --one-by-one --prune --interval 20s"
 	forceRemove = "force-remove -N 4 --interval 20s"
+	// windowFlag is closed for the first two minutes of a run without clock skew.
+	windowFlag = "00:00-01:00;01:02-24:00"
 )
+
+// isWindowClosed reports whether windowFlag is closed at a time.
+func isWindowClosed(t time.Time) bool { return t.Hour() == 1 && t.Minute() < 2 }
 
 var scenarios = []*scenario{
 	{name: "scale-in", stores: []storeID{5, 6}, steps: []step{{args: "scale-in -N 5,6"}}},
@@ -127,7 +132,11 @@ var scenarios = []*scenario{
 		{args: "scale-in -N 5,6 --one-by-one --to 2 --rate 10 --interval 20s --yes"},
 	}},
 	{name: "window", stores: []storeID{6}, steps: []step{
-		{args: "scale-in -N 6 --window 00:00-01:00;01:02-24:00 --interval 20s --yes"},
+		{args: "scale-in -N 6 --window " + windowFlag + " --interval 20s --yes"},
+	}},
+	{name: "throttle", stores: []storeID{6}, setUp: setOffline, steps: []step{
+		{args: "throttle --rate 5 -u $PD", byOther: true},
+		{args: "scale-in -N 6 --wait --interval 20s --yes"},
 	}},
 	{name: "pause", stores: []storeID{6}, setUp: setOffline, steps: []step{
 		{args: "pause --for 3m -u $PD"},

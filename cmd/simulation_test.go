@@ -32,6 +32,7 @@ var (
 	selectionSeed = flag.Uint64("sim.seed", 1, "seed for the selection of cases")
 	caseFilter    = flag.String("sim.match", "", "run only the selected cases whose name matches this regular expression")
 	singleCase    = flag.String("sim.case", "", "run only the case with this name, and print its trace")
+	repeatCount   = flag.Int("sim.repeat", 1, "run each selected case this many times, to vary the order of concurrent requests")
 	stuckAfter    = flag.Duration("sim.stuck", 5*time.Minute, "real time after which a run counts as stuck")
 	traceReads    = flag.Bool("sim.reads", false, "include read requests in traces")
 )
@@ -247,7 +248,7 @@ func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 
 	filter := regexp.MustCompile(*caseFilter)
 
-	return slices.DeleteFunc(cases, func(c *testCase) bool { return !filter.MatchString(c.name) })
+	return slices.Repeat(slices.DeleteFunc(cases, func(c *testCase) bool { return !filter.MatchString(c.name) }), *repeatCount)
 }
 
 // criticalKinds matches the injection points at which ebb waits, or makes a change that cannot be undone.
@@ -336,24 +337,8 @@ func (s *simulator) makeRunDir(t *testing.T) string {
 	return ""
 }
 
-// simulate runs one case in a new world, and returns that world. A goroutine that outlives the case fails the
-// test if that happens twice in a row, because it has been seen to depend on the order of concurrent requests.
+// simulate runs one case in a new world, and returns that world.
 func (s *simulator) simulate(t *testing.T, plan *testCase) *world {
-	w, leaked := s.simulateOnce(t, plan)
-	if !leaked {
-		return w
-	}
-
-	fmt.Fprintf(os.Stderr, "case %q left a goroutine blocked; running it again\n", plan.name)
-
-	if _, leaked := s.simulateOnce(t, plan); leaked {
-		t.Errorf("case %q leaves a goroutine blocked", plan.name)
-	}
-
-	return w
-}
-
-func (s *simulator) simulateOnce(t *testing.T, plan *testCase) (_ *world, leaked bool) {
 	dir := s.makeRunDir(t)
 	defer os.RemoveAll(dir)
 
@@ -372,7 +357,7 @@ func (s *simulator) simulateOnce(t *testing.T, plan *testCase) (_ *world, leaked
 					panic(r)
 				}
 
-				leaked = true
+				t.Errorf("case %q leaves a goroutine blocked", plan.name)
 			}
 
 			result <- w
@@ -395,13 +380,13 @@ func (s *simulator) simulateOnce(t *testing.T, plan *testCase) (_ *world, leaked
 
 	select {
 	case w := <-result:
-		return w, leaked
+		return w
 	case <-time.After(*stuckAfter):
 		t.Errorf("case %q is stuck. Virtual time stands still while a goroutine waits for a sync.Mutex or a sync.Once, "+
 			"so ebb must not hold one during a request or a pause; use a channel. These goroutines wait:\n%s",
 			plan.name, mutexWaiters())
 
-		return &world{}, false
+		return &world{}
 	}
 }
 
