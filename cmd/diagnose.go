@@ -23,6 +23,7 @@ type diagnoseOptions struct {
 	session.SSHOptions
 	sampleInterval time.Duration
 	bundle, from   string
+	redact         bool
 	list, rules    bool
 }
 
@@ -56,7 +57,8 @@ Use -N to diagnose specific stores. A store that is Up is evaluated as if its
 scale-in started now.
 
 --bundle saves the collected data to a file, without Region keys, hosts, names
-or label values. --from diagnoses a saved bundle on any machine.
+or label values. --redact=false keeps them, for use within your own team.
+--from diagnoses a saved bundle on any machine.
 
 --list lists all causes that ebb can detect. They are described in docs/causes
 (installed in share/doc/ebb).` +
@@ -68,10 +70,10 @@ or label values. --from diagnoses a saved bundle on any machine.
   ebb diagnose prod -N 10.0.1.7:20160 --for 30s
 
   # Save a bundle
-  ebb diagnose -u http://10.0.1.2:2379 --bundle night.json
+  ebb diagnose -u http://10.0.1.2:2379 --bundle bundle.json
 
   # List the causes found in a bundle
-  ebb diagnose --from night.json -o json --jq '.causes[] | .id'`,
+  ebb diagnose --from bundle.json -o json --jq '.causes[] | .id'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
 	}
@@ -84,6 +86,7 @@ or label values. --from diagnoses a saved bundle on any machine.
 		"measure the migration rate for `DURATION` (0: do not measure)")
 
 	f.StringVar(&opts.bundle, "bundle", "", "save the collected data to a new `FILE`")
+	f.BoolVar(&opts.redact, "redact", true, "omit Region keys, hosts and names from the bundle")
 	f.StringVar(&opts.from, "from", "",
 		"diagnose the bundle in `FILE` instead of a cluster")
 
@@ -108,11 +111,9 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 
 	if o.bundle != "" {
-		if err := bundle.Write(o.bundle, ev); err != nil {
+		if err := o.writeBundle(env, ev); err != nil {
 			return err
 		}
-
-		env.printMessage(kindNote, "wrote %s, without Region keys, hosts or names", o.bundle)
 	}
 
 	report := diagnose.Run(ev)
@@ -122,6 +123,20 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 	})
 
 	return errors.Join(err, o.diagnosisError(report.Result, "diagnose: "+report.Headline, report.Causes))
+}
+
+func (o *diagnoseOptions) writeBundle(env *Env, ev *diagnose.Evidence) error {
+	if err := bundle.Write(o.bundle, ev, o.redact); err != nil {
+		return err
+	}
+
+	if o.redact {
+		env.printMessage(kindNote, "wrote %s, without Region keys, hosts or names", o.bundle)
+	} else {
+		env.printMessage(kindNote, "wrote %s, with Region keys, hosts and names; do not publish it", o.bundle)
+	}
+
+	return nil
 }
 
 // loadEvidence reads the evidence from the bundle of --from, or collects it from the cluster.

@@ -134,7 +134,7 @@ func runExample(t *testing.T, dir, line string) {
 	// backup, a PD, a playground or Kubernetes.
 	absent := slices.ContainsFunc([]string{
 		"ebb shell",
-		"--from night.json",
+		"--from bundle.json",
 		"ebb report",
 		"ebb pd restore",
 		"ebb pd health",

@@ -41,9 +41,9 @@ body:
       description: |
         While the problem lasts, run this command and attach `bundle.json`. Replace `prod` with the name of your cluster or its topology file.
 
-        `ebb diagnose prod --bundle bundle.json`
+        `ebb diagnose prod --bundle bundle.json --redact`
 
-        The command does not change the cluster. The bundle is always redacted: it omits Region keys, and replaces hosts, names and label values with aliases. It keeps numbers, times, states and settings.
+        The command does not change the cluster. A redacted bundle omits Region keys, and replaces hosts, names and label values with aliases. It keeps numbers, times, states and settings.
   - type: textarea
     id: log
     attributes:

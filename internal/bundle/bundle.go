@@ -11,8 +11,13 @@ import (
 	"ebb/internal/failure"
 )
 
-// Write writes the evidence to a new file. It fails if the file exists.
-func Write(path string, ev *diagnose.Evidence) error {
+// Write writes the evidence to a new file that only its owner can read. It fails if the file exists.
+func Write(path string, ev *diagnose.Evidence, redact bool) error {
+	export := diagnose.Export
+	if !redact {
+		export = diagnose.ExportUnredacted
+	}
+
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
 		return failure.InvalidInput.Wrap(err, "specify a file that does not exist yet")
@@ -20,7 +25,7 @@ func Write(path string, ev *diagnose.Evidence) error {
 		return failure.InvalidInput.Wrap(err, "specify a file in a writable directory")
 	}
 
-	if err := errors.Join(diagnose.Export(f, ev), f.Close()); err != nil {
+	if err := errors.Join(export(f, ev), f.Close()); err != nil {
 		return fmt.Errorf("write bundle %s: %w", path, err)
 	}
 

@@ -24,7 +24,7 @@ const (
 	maxBundle = 256 << 20
 )
 
-// Import decodes a bundle written by [Export]. It returns an error if the input is not a bundle or has
+// Import decodes a bundle written by [Export] or [ExportUnredacted]. It returns an error if the input is not a bundle or has
 // another format version.
 func Import(r io.Reader) (*Evidence, error) {
 	var ev Evidence
@@ -66,6 +66,9 @@ func Export(w io.Writer, ev *Evidence) error {
 
 	return json.NewEncoder(w).Encode(a.redact(all, ""))
 }
+
+// ExportUnredacted writes the evidence as a bundle that keeps hosts, names, Region keys and messages.
+func ExportUnredacted(w io.Writer, ev *Evidence) error { return json.NewEncoder(w).Encode(ev) }
 
 // publicFields are the JSON fields whose values reveal nothing about the cluster's owner.
 var publicFields = strings.Fields(`
