@@ -177,7 +177,7 @@ func TestStatusErrors(t *testing.T) {
 		{500, "PANIC: runtime error\ngoroutine 1", ErrPanicked, false, true},
 		{500, "", nil, false, true},
 		{502, "<html>bad gateway</html>", nil, true, true},
-		{429, `{"code":8,"message":"etcdserver: mvcc: database space exceeded"}`, ErrNoSpace, true, false},
+		{429, `{"code":8,"message":"etcdserver: mvcc: database space exceeded"}`, ErrNoSpace, false, false},
 		{503, `{"code":14,"message":"etcdserver: request timed out"}`, nil, true, true},
 	} {
 		e := newStatusError(&response{body: []byte(tt.body)}, &http.Response{StatusCode: tt.status})

@@ -284,6 +284,8 @@ func (e *StatusError) Hint() string {
 		return "another tool (a backup or an import) set this temporarily; wait until the setting expires"
 	case errors.Is(e, ErrNoLeader):
 		return "PD has no leader; to find the cause: ebb pd health"
+	case errors.Is(e, ErrNoSpace):
+		return "PD's database is full; to shrink it and clear the alarm: ebb pd defrag"
 	case e.Status == http.StatusTooManyRequests:
 		return "PD is rate limiting this request; wait and retry"
 	case e.Status/100 == 3:

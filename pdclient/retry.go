@@ -196,6 +196,8 @@ func (b retryBudget) spend(failure *UnreachableError) (exhausted bool) {
 // maxAttempts returns the number of attempts for a read that fails with e, or 0 if it must not be retried.
 func (e *StatusError) maxAttempts() int {
 	switch {
+	case errors.Is(e, ErrNoSpace): // it has status 429, but lasts until the alarm is cleared
+		return 0
 	case e.Code == "PD:cluster:ErrNotBootstrapped", e.Code == "PD:server:ErrServerNotStarted":
 		return 5 // ends within a second after an election, but never without a cluster
 	case e.Status == http.StatusNotAcceptable:

@@ -87,7 +87,7 @@ func KindOf(err error) Kind {
 	case isAny(err, file.ErrLocked, file.ErrScaleOut),
 		is[*state.LockedError](err), is[*pdclient.MaintenanceBusyError](err):
 		return Locked
-	case isAny(err, pdclient.ErrUnreachable, pdclient.ErrNoLeader, context.DeadlineExceeded),
+	case isAny(err, pdclient.ErrUnreachable, pdclient.ErrNoLeader, pdclient.ErrNoSpace, context.DeadlineExceeded),
 		is[*pdclient.GatewayOffError](err):
 		return Unreachable
 	}
