@@ -96,17 +96,19 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 		return err
 	}
 
+	if c.OnApproved != nil {
+		if err := c.OnApproved(ctx); err != nil {
+			return err
+		}
+	}
+
 	if err := r.extendApproval(ctx, sess, c); err != nil {
 		return fmt.Errorf("%s: %w", c.Plan.Command, r.audit.noteUnchanged(err))
 	}
 
 	r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
 
-	if c.OnApproved == nil {
-		return nil
-	}
-
-	return c.OnApproved(ctx)
+	return nil
 }
 
 // extendApproval adds a confirmed plan to the approval, here and in PD.

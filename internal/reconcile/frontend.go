@@ -32,7 +32,8 @@ type Confirmation struct {
 	Phrases []Phrase
 	// Spec is what the approval covers. The reconciler adds the warnings of Plan.
 	Spec job.Spec
-	// OnApproved, if set, is called once the approval is stored.
+	// OnApproved, if set, is called after the approval and before the job is stored. A job that can be resumed
+	// therefore never lacks what OnApproved writes, such as its window.
 	OnApproved func(context.Context) error
 }
 
