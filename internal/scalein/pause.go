@@ -264,21 +264,33 @@ func editSettings(ctx context.Context, sess *session.Session, ids []cluster.Stor
 	})
 }
 
-// liftLimits edits the settings of stores, and then lifts the selected limits.
+// liftLimits edits the settings of stores, and then lifts the selected limits. If the settings still have a
+// window or a cap that a process applies, that limit takes the place of the lifted one.
 func liftLimits(
 	ctx context.Context, sess *session.Session, ids []cluster.StoreID, edit func(*throttle.Settings), isLifted func(throttle.Limit) bool,
 ) error {
-	var lift []throttle.Limit
+	var lift, replace []throttle.Limit
 
-	err := throttle.Update(ctx, sess.State, sess.Env.Now(), func(r *throttle.Record) {
+	w := drain.NewWriter(sess)
+
+	err := throttle.Update(ctx, w.Keys, w.Now, func(r *throttle.Record) {
 		r.Edit(ids, edit)
-		lift = lists.Where(r.Lowered, isLifted)
+		lift, replace = nil, nil
+
+		for _, l := range lists.Where(r.Lowered, isLifted) {
+			if next, ok := r.Settings[l.Store].Limit(l.Store, w.Now); ok && l.Owner != "" && !l.IsPermanent() {
+				next.Owner, next.Until = l.Owner, l.Until
+				replace = append(replace, next)
+			} else {
+				lift = append(lift, l)
+			}
+		}
 	})
 	if err != nil {
 		return err
 	}
 
-	return drain.NewWriter(sess).Lift(ctx, lift)
+	return errors.Join(w.Lift(ctx, lift), w.Lower(ctx, replace))
 }
 
 // checkCanLower checks that PD can lower a store limit for a limited time.
