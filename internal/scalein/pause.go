@@ -227,8 +227,7 @@ func changeThrottle(
 	}
 
 	isActive := func(s *cluster.Store, _ time.Time) bool {
-		return s.Leaving() || s.State == cluster.Up && slices.ContainsFunc(jobs.Containing(topology.Node{Store: s}),
-			func(j *job.Job) bool { return j.Operation == change.OpScaleIn })
+		return s.Leaving() || s.State == cluster.Up && len(scaleInJobs(jobs, topology.Node{Store: s})) > 0
 	}
 
 	nodes := sess.FilterNodes(isActive)
@@ -360,8 +359,47 @@ func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 		Result:  finding.Warning,
 		Stores:  unfollowed,
 		Summary: "the schedule applies only while ebb runs the scale-in, and no ebb process is running for " + cluster.StoresText(unfollowed),
-		Next:    advice.ScaleIn.On(p.Session.Flags, unfollowed...).With(advice.Wait).Advice(),
+		Next:    adviseFollowing(ctx, p.Session, p.Stores.Where(func(s reconcile.Store) bool { return slices.Contains(unfollowed, s.ID) })),
 	}
+}
+
+// adviseFollowing returns the commands that run the scale-in of stores. A job is resumed, because a new scale-in
+// would start all its queued stores at once, and without their schedule.
+func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcile.Stores) advice.Advice {
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil {
+		return advice.New("to find the job to resume: %v", advice.Jobs.On(sess.Flags))
+	}
+
+	var (
+		resumed    []*job.Job
+		withoutJob []cluster.StoreID
+	)
+
+	for _, s := range stores {
+		if found := scaleInJobs(jobs, s.Node); len(found) > 0 {
+			resumed = lists.AppendNew(resumed, found[len(found)-1])
+		} else {
+			withoutJob = append(withoutJob, s.ID)
+		}
+	}
+
+	commands := lists.Map(resumed, func(j *job.Job) advice.Command { return j.ResumeCommand(sess.Flags) })
+	if len(withoutJob) > 0 {
+		commands = append(commands, advice.ScaleIn.On(sess.Flags, withoutJob...).With(advice.Wait))
+	}
+
+	next := commands[0].Advice()
+	for _, c := range commands[1:] {
+		next = advice.New("%v; and in another terminal: %v", next, c)
+	}
+
+	return next
+}
+
+// scaleInJobs returns the jobs of scale-in in which a node remains, the oldest first.
+func scaleInJobs(jobs *reconcile.Jobs, n topology.Node) []*job.Job {
+	return lists.Where(jobs.Containing(n), func(j *job.Job) bool { return j.Operation == change.OpScaleIn })
 }
 
 // unfollowedStores returns the stores for which the audit log shows no running scale-in. If the log cannot be
