@@ -80,6 +80,10 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 		}
 	}
 
+	if o.lowersLimits() && c.Plan.Err() == nil {
+		c.Plan.Findings = append(c.Plan.Findings, warnIfSuspended(ctx, p.Session)...)
+	}
+
 	c.Confirmation = o.confirmation(c.Plan, leaving)
 	c.Confirmation.Spec = o.spec(all)
 

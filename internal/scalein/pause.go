@@ -175,6 +175,7 @@ func Throttle(ctx context.Context, r *reconcile.Reconciler, names []string, sche
 
 		if schedule.isRestrictive() {
 			plan.Findings = []finding.Finding{checkCanLower(sess.Snap), checkEnforced(ctx, p)}
+			plan.Findings = append(plan.Findings, warnIfSuspended(ctx, sess)...)
 			plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, risks)...)
 		}
 
@@ -323,6 +324,24 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 	}
 
 	return f
+}
+
+// warnIfSuspended returns a warning if a repair is needed already, so that a window, a cap or target stores
+// would have no effect. It ignores a read error, which the throttler reports.
+func warnIfSuspended(ctx context.Context, sess *session.Session) []finding.Finding {
+	repair, _ := throttle.FindRepair(ctx, sess.PD)
+	if repair.Reason == "" {
+		return nil
+	}
+
+	return []finding.Finding{{
+		Name:      "repair",
+		Result:    finding.Warning,
+		SpeedOnly: true,
+		Summary:   repair.Reason + ", so ebb will lower no store limit until that is repaired",
+		Evidence:  []string{"until then, a leaving store ignores the window, the rate cap and the target stores"},
+		Next:      advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags)),
+	}}
 }
 
 // checkGuarded warns if no process would lift a pause for a repair.
