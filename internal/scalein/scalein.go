@@ -5,13 +5,16 @@ package scalein
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/drain"
+	"ebb/internal/failure"
 	"ebb/internal/job"
+	"ebb/internal/lists"
 	"ebb/internal/prune"
 	"ebb/internal/reconcile"
 	"ebb/internal/report"
@@ -99,6 +102,12 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Names)}
 	previous := jobs.Previous(change.OpScaleIn, request.Selector, nodes)
 
+	// A job that has started must continue whatever has become of its target stores.
+	added := lists.Without(opts.To, func(id cluster.StoreID) bool { return previous != nil && slices.Contains(previous.Spec.To, id) })
+	if err := checkTargetsUsable(r.Session(), jobs, added); err != nil {
+		return err
+	}
+
 	if previous != nil && !r.IsInteractive() {
 		nodes = withoutNewStores(r.Session(), previous, reconcile.WithoutCancelled(r.Session(), previous, nodes))
 	}
@@ -114,6 +123,25 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
+}
+
+// checkTargetsUsable returns an error if a target store cannot receive Regions now, or would not keep them.
+func checkTargetsUsable(sess *session.Session, jobs *reconcile.Jobs, targets []cluster.StoreID) error {
+	for _, id := range targets {
+		s := sess.Snap.Store(id)
+
+		if s.Silent(sess.Snap.ReadAt) {
+			return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: PD receives no heartbeats from it", s),
+				"start the store, or specify another one")
+		}
+
+		if found := scaleInJobs(jobs, topology.Node{Store: s}); len(found) > 0 {
+			return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: it is queued for a scale-in in job %s", s, found[0].ID),
+				advice.New("specify another store, or remove it from the job: %v", advice.CancelOffline.On(sess.Flags, id)).Line())
+		}
+	}
+
+	return nil
 }
 
 // find resolves the names. An unattended run leaves out the stores that an earlier run has removed.
