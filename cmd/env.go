@@ -40,6 +40,8 @@ type Env struct {
 	Args []string
 	// chosenStores has the IDs of the interactively picked stores, as a value for -N.
 	chosenStores string
+	// resumeArgs, if not nil, replace Args in the command that resumes the operation.
+	resumeArgs []string
 	// lastSession is the session that the command opened last.
 	lastSession *atomic.Pointer[session.Session]
 	// DetachAfter is passed to the reconciler.
@@ -103,6 +105,7 @@ func (e *Env) resetForCommand() {
 	e.slowPD = new(slowPDTracker)
 	e.lastSession = new(atomic.Pointer[session.Session])
 	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
+	e.resumeArgs = nil
 	e.PinnedClusterID = new(atomic.Uint64)
 	e.OnSlowPD = e.slowPD.newCallback(e)
 	e.Notifier = &notifier{env: e}
@@ -158,6 +161,8 @@ func (e *Env) resumeHint(resume advice.Advice) string {
 	switch {
 	case !resume.IsZero():
 		return resume.Line()
+	case e.resumeArgs != nil:
+		return "to resume: " + e.sameCommand()
 	case e.chosenStores != "": // the picker would no longer list these stores
 		return "to resume, run the same command with -N " + e.chosenStores + " again"
 	}
@@ -168,7 +173,12 @@ func (e *Env) resumeHint(resume advice.Advice) string {
 // sameCommand returns the current command line, quoted for a shell, with -N added for stores that were
 // picked interactively.
 func (e *Env) sameCommand() string {
-	words := append([]string{"ebb"}, lists.Map(e.Args, shellword.Quote)...)
+	args := e.Args
+	if e.resumeArgs != nil {
+		args = e.resumeArgs
+	}
+
+	words := append([]string{"ebb"}, lists.Map(args, shellword.Quote)...)
 
 	if e.chosenStores != "" {
 		words = append(words, "-N", e.chosenStores)

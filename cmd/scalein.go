@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ebb/internal/failure"
 	"ebb/internal/job"
+	"ebb/internal/lists"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
 	"ebb/internal/session"
@@ -108,6 +110,10 @@ Speeding up
 				return err
 			}
 
+			if opts.schedule != (scalein.Schedule{}) {
+				env.resumeArgs = withoutScheduleFlags(env.Args)
+			}
+
 			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.schedule != scalein.Schedule{}
 			if opts.prune {
 				opts.prunes = true
@@ -144,6 +150,26 @@ Speeding up
 	registerSSHFlags(c, &opts.ssh)
 
 	return c
+}
+
+// withoutScheduleFlags returns a command line that resumes a scale-in with its stored schedule. Repeating
+// --window and --rate would revert a change by ebb throttle. They imply --wait, which is therefore added.
+func withoutScheduleFlags(args []string) (rest []string) {
+	end := slices.Index(args, "--")
+	if end < 0 {
+		end = len(args)
+	}
+
+	for i := 0; i < end; i++ {
+		switch name, _, hasValue := strings.Cut(args[i], "="); {
+		case name != "--window" && name != "--rate":
+			rest = append(rest, args[i])
+		case !hasValue:
+			i++
+		}
+	}
+
+	return append(lists.AppendNew(rest, "--wait"), args[end:]...)
 }
 
 // The values of --tune.

@@ -115,6 +115,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	// A command with an earlier target phase must not narrow a job that another process is running.
 	if previous != nil && (&job.Spec{Stores: jobs.Remaining(previous)}).Target() <= opts.Target {
 		request.Previous = previous
+		warnOfReplacedSchedule(ctx, r.Session(), opts.Schedule, nodes)
 
 		if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 {
 			r.Session().Env.Warnf("an earlier run migrated the Regions to %s, but this run lets PD choose; to keep those targets, add %v",
@@ -123,6 +124,36 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
+}
+
+// warnOfReplacedSchedule warns if the flags of a repeated command differ from the stored schedule, which
+// ebb throttle can have changed since the first run.
+func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags Schedule, nodes []topology.Node) {
+	if flags == (Schedule{}) {
+		return
+	}
+
+	settings := sess.Throttles(ctx, sess.Snap).Settings
+	describe := func(id cluster.StoreID) string {
+		s := settings[id]
+		return Schedule{Window: s.Window, SetWindow: true, Rate: s.Rate, SetRate: true}.describe()
+	}
+
+	var replaced []cluster.StoreID
+
+	for _, n := range lists.Without(nodes, func(n topology.Node) bool { return n.Store.Gone() }) {
+		s := settings[n.Store.ID]
+		isSameWindow := (s.Window == nil) == (flags.Window == nil) && (s.Window == nil || s.Window.String() == flags.Window.String())
+
+		if flags.SetWindow && !isSameWindow || flags.SetRate && s.Rate != flags.Rate {
+			replaced = append(replaced, n.Store.ID)
+		}
+	}
+
+	for _, group := range lists.Groups(replaced, describe) {
+		sess.Env.Warnf("this command replaces the current schedule of %s (%s); to keep it, use %v in place of --window and --rate",
+			cluster.StoresText(group), describe(group[0]), advice.Wait)
+	}
 }
 
 // checkTargetsUsable returns an error if a target store cannot receive Regions now, or would not keep them.
@@ -237,6 +268,17 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		Timeout:    o.Timeout,
 		Resume:     resume,
 	}, nodes)
+
+	// ebb throttle can have set a schedule during the run.
+	if resumable, ok := errors.AsType[*reconcile.ResumableError](err); ok && !resume.IsZero() {
+		ctx, end := reconcile.CleanupContext(ctx)
+		defer end()
+
+		if isThrottled(ctx, r.Session(), nodes) {
+			resumable.Resume = advice.Advice{}
+		}
+	}
+
 	if err != nil {
 		return err
 	}
