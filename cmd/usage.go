@@ -129,7 +129,7 @@ func checkValues(c *cobra.Command, args []string) error {
 }
 
 // checkValue validates one value of a flag. A signed number or duration must be positive unless it equals
-// the default. Unsigned flags are IDs, which are never 0.
+// the default. An ID is never 0.
 func checkValue(f *pflag.Flag, value string) error {
 	refuse := func(why, hint string) error {
 		return failure.InvalidInput.Wrap(fmt.Errorf("--%s %s: %s", f.Name, value, why), hint)
@@ -153,7 +153,7 @@ func checkValue(f *pflag.Flag, value string) error {
 	case takesFile(f) && slices.ContainsFunc(elements, func(path string) bool { return isUnboundedFile(f, path) }):
 		return refuse("the file is too large or not a regular file",
 			"check the path; pipes and devices are not supported")
-	case strings.HasPrefix(kind, "uint") && slices.Contains(strings.Split(parsed, ","), "0"):
+	case takesID(f) && slices.Contains(strings.Split(parsed, ","), "0"):
 		return refuse("the ID must be greater than 0", emptyHint)
 	case signed && parsed != f.DefValue && (parsed[0] == '-' || parsed[0] == '0'):
 		return refuse("must be greater than 0", "omit the flag to use the default")
@@ -164,6 +164,9 @@ func checkValue(f *pflag.Flag, value string) error {
 
 	return nil
 }
+
+// takesID reports whether f takes IDs of stores or clusters. Thresholds have smaller unsigned types.
+func takesID(f *pflag.Flag) bool { return f.Value.Type() == "uint64" || f.Value.Type() == "uintSlice" }
 
 func takesFile(f *pflag.Flag) bool { return strings.Contains(f.Usage, "`FILE`") }
 
