@@ -64,7 +64,7 @@ To resume an interrupted restore, run the same command again.` +
 	c.Flags().StringVar(&opts.file, "backup", "", "restore the backup in `FILE` (default: the latest backup)")
 	c.Flags().StringVar(&opts.until, "until", "",
 		"restore the state as of `TIME`: RFC 3339, \"2026-12-21 14:05:00\" (local), \"10m ago\" or latest")
-	c.Flags().IntVar(&opts.portOffset, "port-offset", 10000,
+	c.Flags().IntVar(&opts.portOffset, "port-offset", pdrecover.DefaultPortOffset,
 		"start the new PD members on temporary ports, `N` above their configured ports")
 
 	return c

@@ -466,3 +466,48 @@ func TestPDResumeRefreshesAfterConfirmation(t *testing.T) {
 		t.Errorf("exit %d: %s", code, said)
 	}
 }
+
+// A continuous backup can exceed the size limit of the other files on a command line.
+func TestPDRestoreAcceptsLargeFile(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+	c.backup(lostBackups, time.Hour)
+
+	if err := os.Truncate(c.path, 17<<20); err != nil {
+		t.Fatal(err)
+	}
+
+	_, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--backup", c.path, "--dry-run")
+	if !strings.Contains(out, "the last moment that can be restored") {
+		t.Errorf("the file was not read: %s", out)
+	}
+}
+
+func TestPDRestoreNamesTheClockOfTheMoment(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+	c.backup(lostBackups, time.Hour+2*time.Second)
+	c.backup(lostBackups, time.Hour-5*time.Second)
+
+	for until, want := range map[string]bool{"1h ago": true, "latest": false} {
+		code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--until", until, "--dry-run")
+		if code != ExitDone || strings.Contains(out, "clock of the machine that ran ebb pd backup") != want {
+			t.Errorf("%s: exit %d: %s", until, code, out)
+		}
+	}
+}
+
+// Without --port-offset, the command in a hint would not find the new PDs of an interrupted restore.
+func TestPDRestoreHintKeepsPortOffset(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+	c.backup(lostBackups, time.Hour)
+
+	_, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--port-offset=20000", "--until", "9h ago", "--dry-run")
+	if !strings.Contains(out, "--port-offset 20000 --until ") {
+		t.Errorf("the hint lacks the flag: %s", out)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -134,6 +135,10 @@ func (r *restorer) commandFor(until string) string {
 		args = append(args, advice.FlagDir, r.opts.Dir)
 	}
 
+	if r.opts.PortOffset != DefaultPortOffset {
+		args = append(args, advice.FlagPortOffset, strconv.Itoa(r.opts.PortOffset))
+	}
+
 	command := advice.PDRestore.On(r.sess.Flags)
 	if id := r.opts.Cluster.ClusterID; id != 0 && !strings.Contains(r.sess.Flags, advice.FlagClusterID) {
 		command = command.With(advice.ClusterID(id))
@@ -203,6 +208,11 @@ func (r *restorer) reportLaterChanges(p *metadata.Point) {
 	for _, damage := range p.Damage {
 		r.addWarning("damaged-backup", damage.Error(),
 			advice.Text("check for missing changes to stores, placement rules and settings"))
+	}
+
+	if !r.until.IsZero() {
+		r.reportf("The times of a backup are from the clock of the machine that ran ebb %s. "+
+			"If that clock differs from yours, adjust %s.", advice.PDBackup, advice.FlagUntil)
 	}
 
 	moment, end := metadata.FormatTime(p.Moment), metadata.FormatTime(p.End)

@@ -27,6 +27,9 @@ import (
 
 const verbRestore = string(advice.PDRestore)
 
+// DefaultPortOffset is the usual value of [RestoreOptions.PortOffset].
+const DefaultPortOffset = 10000
+
 // maxClockLag is how far the clock of PD may be behind the local one.
 const maxClockLag = 10 * time.Second
 
