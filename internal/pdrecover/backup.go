@@ -107,7 +107,7 @@ func rememberBackupDir(env *session.Env, dir string) {
 		return
 	}
 
-	if err := linkBackupDir(env.MetadataDir(), dir); err != nil && !errors.Is(err, os.ErrExist) {
+	if err := linkBackupDir(env.MetadataDir(), dir); err != nil {
 		env.Warnf("ebb %s will need %s %s: %v", advice.PDRestore, advice.FlagDir, dir, err)
 	}
 }
@@ -123,7 +123,17 @@ func linkBackupDir(defaultDir, dir string) error {
 		return err
 	}
 
-	return os.Symlink(dir, filepath.Join(defaultDir, strings.ReplaceAll(dir, "/", "_")))
+	// Different directories can have the same name, such as /a/b and /a_b.
+	for link := filepath.Join(defaultDir, strings.ReplaceAll(dir, "/", "_")); ; link += "_" {
+		err := os.Symlink(dir, link)
+		if !errors.Is(err, os.ErrExist) {
+			return err
+		}
+
+		if target, _ := os.Readlink(link); target == dir {
+			return nil
+		}
+	}
 }
 
 // findBackups returns the backups of a cluster in dir and its linked directories, newest first. The result
