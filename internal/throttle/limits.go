@@ -150,7 +150,7 @@ func (w Writer) lift(ctx context.Context, limits []Limit, refresh bool) error {
 			return nil
 		case !l.IsPermanent():
 			return w.set(ctx, l, rateOf(own, l), liftTTL)
-		case rateOf(own, l) > l.Rate: // someone else has raised it since
+		case rateOf(own, l) > l.Rate && !l.Unconfirmed: // someone else has raised it since; else PD has an earlier limit
 			return nil
 		case rateOf(own, l) >= l.Original: // anyone can write the record, and lifting must never lower
 			return nil
