@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
@@ -35,8 +36,12 @@ var subjects = []struct{ prefix, noun string }{
 // describeChange describes the change of a key, or returns "" if it is of no interest or is not rolled back.
 // name is the result of shortName. A nil key does not exist.
 func describeChange(name string, before, after *Key) string {
+	if matches(name, "/ebb/") {
+		return describeStateChange(name, before, after)
+	}
+
 	if isSameKey(before, after) || matches(name, slices.Concat(counterKeys, safePointKeys, gcKeys, progressKeys)...) ||
-		matches(name, "C/member/", "C/maintenance/", "/pd/", "/ebb/", "/topology/", "/tidb/ddl/") {
+		matches(name, "C/member/", "C/maintenance/", "/pd/", "/topology/", "/tidb/ddl/") {
 		return ""
 	}
 
@@ -67,6 +72,32 @@ func describeChange(name string, before, after *Key) string {
 	}
 
 	return subject + " changed"
+}
+
+// describeStateChange describes the changes of ebb's own keys whose loss would let a scale-in do more than
+// the operator wants. It returns "" for all others.
+func describeStateChange(name string, before, after *Key) string {
+	hasChanged := func(field string) bool { return !bytes.Equal(jsonField(before, field), jsonField(after, field)) }
+
+	if id, ok := strings.CutPrefix(name, "/ebb/job/"); ok && before != nil && after != nil && hasChanged("spec") {
+		return "job " + printable(id) + " changed: a store was cancelled, or the approval was edited"
+	}
+
+	if name == "/ebb/throttle" && hasChanged("settings") {
+		return "the pause, window or rate cap of a scale-in changed"
+	}
+
+	return ""
+}
+
+// jsonField returns a field of the JSON object in a key, or nil. k can be nil.
+func jsonField(k *Key, name string) []byte {
+	var object map[string]json.RawMessage
+	if k == nil || json.Unmarshal(k.Value, &object) != nil {
+		return nil
+	}
+
+	return object[name]
 }
 
 // decodeRuleName returns GROUP/ID. PD's key has both in hexadecimal (Rule.StoreKey in PD 8.1).

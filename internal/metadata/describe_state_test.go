@@ -1,0 +1,32 @@
+package metadata
+
+import "testing"
+
+// A restore also rolls back ebb's own keys, which revives a cancelled store and ends a pause.
+func TestDescribeChangeOfOwnState(t *testing.T) {
+	t.Parallel()
+
+	const job = `{"spec":{"stores":[{"store_id":5}]},"status":{}}`
+
+	for _, tt := range []struct{ key, before, after, want string }{
+		{"/ebb/job/j1", job, `{"spec":{"stores":[{"store_id":5,"cancelled":{}}]},"status":{}}`, "job j1 changed: a store was cancelled, or the approval was edited"},
+		{"/ebb/job/j1", job, `{"spec":{"stores":[{"store_id":5}]},"status":{"stores":{}}}`, ""},
+		{"/ebb/job/j1", "", job, ""},
+		{"/ebb/job/j1", job, "", ""},
+		{"/ebb/throttle", "", `{"settings":{"5":{"rate":2}}}`, "the pause, window or rate cap of a scale-in changed"},
+		{"/ebb/throttle", `{"settings":{"5":{"rate":2}}}`, `{"settings":{"5":{"rate":2}},"lowered":[{}]}`, ""},
+		{"/ebb/audit/1", "{}", `{"spec":1}`, ""},
+	} {
+		key := func(value string) *Key {
+			if value == "" {
+				return nil
+			}
+
+			return &Key{Key: []byte(tt.key), Value: []byte(value)}
+		}
+
+		if got := describeChange(tt.key, key(tt.before), key(tt.after)); got != tt.want {
+			t.Errorf("%s from %q to %q: got %q, want %q", tt.key, tt.before, tt.after, got, tt.want)
+		}
+	}
+}
