@@ -73,8 +73,8 @@ command can run from a timer. The thresholds do not apply from 80% of the quota.
 
 	f := c.Flags()
 	registerVerbose(c, &opts.verbose, verboseUsage)
-	f.UintVar(&opts.minPercent, "min-fragmentation", 0, "skip a member if less than `PERCENT` of its database is free")
-	f.Uint32Var(&opts.minSizeMiB, "min-size-mib", 0, "skip a member if its database is smaller than `N` MiB")
+	f.UintVar(&opts.minPercent, "min-fragmentation", 0, "skip a member if less than `PERCENT` of its database is free (0: skip none)")
+	f.Uint32Var(&opts.minSizeMiB, "min-size-mib", 0, "skip a member if its database is smaller than `N` MiB (0: skip none)")
 	f.BoolVar(&opts.compact, "compact", false, "discard old history even if the space is not needed")
 
 	return c

@@ -172,16 +172,19 @@ func takesFile(f *pflag.Flag) bool { return strings.Contains(f.Usage, "`FILE`") 
 
 // isUnboundedFile reports whether path is a pipe, a device or too large to read. It accepts a missing
 // file, which the command reports, and /dev/null, which is the usual way to give ssh no known hosts. The
-// size limit does not apply to --from and --backup, which have their own, or to --html, which is an output.
+// size limit does not apply to --from, which has its own, or to --html, which is an output.
 func isUnboundedFile(f *pflag.Flag, path string) bool {
-	const largest = 16 << 20
+	largest := int64(16 << 20)
+	if f.Name == "backup" { // a continuous backup grows with the changes
+		largest = 1 << 30
+	}
 
 	info, err := os.Stat(path)
 	if err != nil || path == os.DevNull {
 		return false
 	}
 
-	return !info.Mode().IsRegular() || info.Size() > largest && !slices.Contains([]string{"from", "backup", "html"}, f.Name)
+	return !info.Mode().IsRegular() || info.Size() > largest && f.Name != "from" && f.Name != "html"
 }
 
 // oneOfHint returns a hint that lists the valid choices.

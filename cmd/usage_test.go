@@ -120,7 +120,7 @@ func absurdValues(t *testing.T, f *pflag.Flag) []string {
 		return []string{""}
 	case "stringSlice":
 		return append(values, ",", "4,", ",4", "4,,5", `""`)
-	case "uintSlice", "uint", "uint64":
+	case "uintSlice", "uint64":
 		return append(values, "0", "-1", "99999999999999999999")
 	case "duration":
 		values = append(values, "-1s", "5", "99999999999h")
@@ -131,7 +131,7 @@ func absurdValues(t *testing.T, f *pflag.Flag) []string {
 		if !strings.Contains(f.Usage, "(0: ") {
 			values = append(values, "0", "0h")
 		}
-	case "int":
+	case "int", "uint", "uint32":
 		values = append(values, "-1", "99999999999999999999")
 		if !strings.Contains(f.Usage, "(0: ") {
 			values = append(values, "0", "0x0")

@@ -155,10 +155,6 @@ const maxBackupBytes = 1 << 30
 var errNoBackup = errors.New("it is not a backup of PD's metadata, or it is from an incompatible version of ebb")
 
 func readFile(path string) (*backupFile, error) {
-	if info, err := os.Stat(path); err == nil && info.Size() > maxBackupBytes {
-		return nil, errNoBackup
-	}
-
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
