@@ -198,7 +198,17 @@ func List(dir string, clusterID uint64) (paths []string, err error) {
 // Expire deletes the cluster's backups that end before the given time, but always keeps the newest readable one.
 // A snapshot and its changes are one file, so they expire together.
 func Expire(dir string, clusterID uint64, before time.Time) error {
+	return expire(dir, clusterID, before, func(string) bool { return false })
+}
+
+// ExpireSnapshots is like [Expire], but keeps the files of a continuous backup, which has its own retention period.
+func ExpireSnapshots(dir string, clusterID uint64, before time.Time) error {
+	return expire(dir, clusterID, before, isLog)
+}
+
+func expire(dir string, clusterID uint64, before time.Time, isExempt func(path string) bool) error {
 	paths, err := List(dir, clusterID)
+	paths = slices.DeleteFunc(paths, isExempt)
 
 	for _, path := range paths[:findNewestReadable(paths)] {
 		if !isAfter(before, startOf(path)) {

@@ -475,6 +475,24 @@ func TestExpireKeepsNewestReadableFile(t *testing.T) {
 	})
 }
 
+func TestExpireSnapshotsKeepsContinuousBackup(t *testing.T) {
+	withRecording(t, func(c *recording) {
+		c.stop()
+
+		log := c.files()[0]
+		os.Chtimes(log, time.Now(), time.Now())
+
+		for hours := range time.Duration(2) {
+			_, _ = (&Backup{ClusterID: c.pd.ClusterID, Time: time.Now().Add((hours + 1) * time.Hour)}).Write(c.dir)
+		}
+
+		err := ExpireSnapshots(c.dir, c.pd.ClusterID, time.Now().Add(24*time.Hour))
+		if files := c.files(); err != nil || len(files) != 2 || files[0] != log {
+			c.Errorf("%q remain, %v; want the log and the newest snapshot", files, err)
+		}
+	})
+}
+
 // After pd-recover, the later backups lack the safe points or have lower ones.
 func TestSafePointsNeverDecrease(t *testing.T) {
 	for key, values := range map[string][2]string{

@@ -18,7 +18,7 @@ import (
 	"ebb/pdclient"
 )
 
-// Backup saves PD's metadata in dir, and deletes the backups there that are older than keep. An empty dir
+// Backup saves PD's metadata in dir, and deletes the snapshots there that are older than keep. An empty dir
 // selects the default directory. Any other directory is linked from the default one, so that [Restore]
 // finds it.
 func Backup(ctx context.Context, sess *session.Session, dir string, keep time.Duration) (metadata.Contents, error) {

@@ -14,7 +14,7 @@ const backupTimeout = 30 * time.Second
 // MetadataDir returns the default directory for backups of PD's metadata.
 func (e *Env) MetadataDir() string { return filepath.Join(e.StateDir, "metadata") }
 
-// BackUpMetadata saves the keys of PD's etcd to a new file in dir. It first deletes backups older than
+// BackUpMetadata saves the keys of PD's etcd to a new file in dir. It first deletes snapshots older than
 // keep, because the disk can be full.
 func (sess *Session) BackUpMetadata(
 	ctx context.Context, dir string, keep time.Duration,
@@ -24,7 +24,7 @@ func (sess *Session) BackUpMetadata(
 		return saved, err
 	}
 
-	if err := metadata.Expire(dir, b.ClusterID, b.Time.Add(-keep)); err != nil {
+	if err := metadata.ExpireSnapshots(dir, b.ClusterID, b.Time.Add(-keep)); err != nil {
 		sess.Env.Warnf("delete old backups: %v", err)
 	}
 
