@@ -74,13 +74,16 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 }
 
 // addSchedule describes the throttling in the plan of a confirmation, and stores the settings on approval.
-// A new job starts without the window and the cap of an earlier scale-in of its stores. It keeps a pause.
+// A new job starts without the window and the cap of an earlier scale-in of its stores, unless they are still
+// queued in that job. It keeps a pause.
 func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation, leaving reconcile.Stores) {
 	sess, plan := p.Session, c.Plan
 
 	record := sess.Throttles(ctx, sess.Snap) // the throttler reads it again before a store starts
 
-	isNew := func(s reconcile.Store) bool { return s.IsUp() && o.request != nil && o.request.Previous == nil }
+	isNew := func(s reconcile.Store) bool {
+		return s.IsUp() && o.request != nil && o.request.Previous == nil && len(scaleInJobs(o.request.Jobs, s.Node)) == 0
+	}
 	edit := func(r *throttle.Record) {
 		r.Edit(leaving.Where(isNew).IDs(), func(s *throttle.Settings) { *s = throttle.Settings{Pause: s.Pause} })
 		r.Edit(leaving.IDs(), func(s *throttle.Settings) {
