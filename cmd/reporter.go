@@ -88,7 +88,7 @@ func (r *reporter) Report(event any) {
 	case reconcile.CleanupFailed:
 		r.env.printError(e.Err, ExitFailed, r.opts.isJSON())
 	case reconcile.NeedsAttention:
-		event := render.Event{Type: eventNeedsAttention, Message: e.Store + " cannot continue: " + e.Reason}
+		event := render.Event{Type: eventNeedsAttention, Message: e.Text}
 		r.showEvent(event, "") // the text output has a warning or the final error
 		r.notify(event, event.Message)
 	case reconcile.ContactChanged:

@@ -54,6 +54,10 @@ type Throttler struct {
 	silentSince time.Time
 	// blindSince is when the check for repairs began to fail; zero if it works.
 	blindSince time.Time
+	// failingSince is when updating the limits began to fail; zero if it works. hasEscalated is set once that
+	// has been reported as needing attention.
+	failingSince time.Time
+	hasEscalated bool
 	// remaining is the number of Regions on the leaving stores. If it stays the same, a diagnosis is due at refreshAt.
 	remaining int
 	refreshAt time.Time
@@ -109,6 +113,8 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 
 		if t.progress, t.readAt = progress, now; err != nil {
 			t.warn(ctx, p, err)
+		} else {
+			t.failingSince, t.hasEscalated = time.Time{}, false
 		}
 	}
 
@@ -129,9 +135,27 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 }
 
 // warn reports a failure. It must not become the result of the task, which says whether stores are held.
+// Once the failure has lasted for a TTL, the settings are no longer in force, and a person has to know.
 func (t *Throttler) warn(ctx context.Context, p *reconcile.Pass, err error) {
-	if first, _, _ := strings.Cut(err.Error(), "\n"); ctx.Err() == nil && (t.record == nil || t.isActive) {
-		p.WarnOnce("could not update the lowered store limits: " + first + "; retrying")
+	if ctx.Err() != nil || t.record != nil && !t.isActive {
+		return
+	}
+
+	first, _, _ := strings.Cut(err.Error(), "\n")
+	reason := "could not update the lowered store limits: " + first
+	p.WarnOnce(reason + "; retrying")
+
+	t.failingSince = cmp.Or(t.failingSince, t.readAt)
+	if t.record == nil || t.hasEscalated || t.readAt.Sub(t.failingSince) < throttle.TTL {
+		return
+	}
+
+	t.hasEscalated = true
+
+	for _, s := range p.Stores.In(job.Offline) {
+		if _, isLimited := t.record.Settings[s.ID].Limit(s.ID, t.readAt); isLimited {
+			p.Report(reconcile.NeedsAttention{Text: s.String() + " is not following its schedule: " + reason})
+		}
 	}
 }
 

@@ -66,8 +66,9 @@ type (
 	CleanupFailed struct{ Err error }
 
 	// NeedsAttention reports that a store is unlikely to continue without a person: it was refused, has
-	// failed for good, or has been retried for some minutes. It is sent once in each phase of the store.
-	NeedsAttention struct{ Store, Reason string }
+	// failed for good, or has been retried for some minutes. That is sent once in each phase of the store.
+	// It also reports a store that does not follow its schedule.
+	NeedsAttention struct{ Text string }
 
 	// ContactChanged reports that PD has become unreachable or, if Err is nil, reachable again.
 	ContactChanged struct{ Err error }

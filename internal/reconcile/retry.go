@@ -124,7 +124,7 @@ func (r *Reconciler) escalate(err error, stores Stores) {
 	})
 
 	for _, s := range due {
-		r.config.Frontend.Report(NeedsAttention{Store: s.String(), Reason: reasonOf(err)})
+		r.config.Frontend.Report(NeedsAttention{Text: s.String() + " cannot continue: " + reasonOf(err)})
 	}
 }
 
