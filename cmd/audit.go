@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -91,8 +90,9 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, since) })
 }
 
-// resultLabels replaces the exit code names that are unclear in a table.
+// resultLabels replaces the stored results and target phases that are unclear in a table.
 var resultLabels = map[string]string{
+	"begun":       "started",
 	"no":          "refused",
 	"usage":       "failed",
 	"cannot-tell": "inconclusive",
@@ -152,7 +152,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 func operationRow(o state.Operation, zone *time.Location) []ui.Cell {
 	result, style := resultLabels[o.Result], ui.Yellow
 	if o.Result == ExitDone.String() {
-		result, style = strings.Replace(o.TargetPhase, "begun", "started", 1), ui.Green // "begun" is the stored value
+		result, style = cmp.Or(resultLabels[o.TargetPhase], o.TargetPhase), ui.Green
 	}
 
 	return []ui.Cell{
