@@ -131,7 +131,7 @@ func TestDecisionsWithoutEvidence(t *testing.T) {
 
 						fault.On, fault.Times = on, -1
 						code, said, _ := decide(t, args, &fault)
-						if goes := code == ExitDone; goes == needs {
+						if proceeds := code == ExitDone; proceeds == needs {
 							t.Errorf("%s of %s: exit %d\n%s", name, on, code, said)
 						}
 					})

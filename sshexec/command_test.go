@@ -88,10 +88,10 @@ func TestSudo(t *testing.T) {
 func TestConcurrentCommands(t *testing.T) {
 	t.Parallel()
 
-	forEachSSHTransport(t, testCommandsAtOnce)
+	forEachSSHTransport(t, testConcurrentCommands)
 }
 
-func testCommandsAtOnce(t *testing.T, transport sshexec.Transport) {
+func testConcurrentCommands(t *testing.T, transport sshexec.Transport) {
 	s := startSSHD(t, "MaxSessions 1")
 	login := s.poolWith(t, transport).login(s.address, false)
 

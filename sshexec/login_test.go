@@ -191,11 +191,11 @@ func testUnreachable(t *testing.T, transport sshexec.Transport) {
 	}
 	defer mute.Close()
 
-	for says, address := range map[string]string{"refused": "127.0.0.1:1", "no response within": mute.Addr().String()} {
+	for want, address := range map[string]string{"refused": "127.0.0.1:1", "no response within": mute.Addr().String()} {
 		pool := newPool(t,
 			sshexec.PoolOptions{Transport: transport, ConnectTimeout: time.Second, KnownHosts: []string{os.DevNull}})
 
-		if err := pool.checkLogin(says, address, says); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
+		if err := pool.checkLogin(want, address, want); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
 			t.Error(err)
 		}
 	}

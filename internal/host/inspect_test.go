@@ -92,7 +92,7 @@ func TestInspectReadsLog(t *testing.T) {
 	for name, c := range map[string]struct {
 		log, stderr string
 		tries       int
-		says        string
+		wantError   string
 	}{
 		"in vain":   {ready + failed, "", 2, "the last one"},
 		"succeeded": {failed + ready, "", 0, ""},
@@ -119,7 +119,7 @@ func TestInspectReadsLog(t *testing.T) {
 		h.WriteFile(filepath.Join(dir, "tikv_stderr.log"), c.stderr)
 
 		p := h.Process(hosttest.DeployedIn(dir))
-		if p.Tries != c.tries || !strings.Contains(p.LastError, c.says) || c.says == "" && p.LastError != "" {
+		if p.Tries != c.tries || !strings.Contains(p.LastError, c.wantError) || c.wantError == "" && p.LastError != "" {
 			t.Errorf("%s: %+v", name, p)
 		}
 
@@ -173,7 +173,7 @@ func TestInspectHungDisk(t *testing.T) {
 
 	if seen := h.Inspect(d, host.InspectFailure); !seen.IsDiskHung() || seen.Value("started") != "10.0.0.9:20160" ||
 		seen.Value("deploy") == "" {
-		t.Errorf("it says %q", seen.Lines)
+		t.Errorf("it reports %q", seen.Lines)
 	}
 
 	if processes := h.Inspect(d, host.InspectProcesses).Lines["process"]; processes != nil {

@@ -14,15 +14,15 @@ import (
 
 // In addition to the diagnosis, a scale-in checks PD's health and the state of the stores.
 func TestScaleInChecks(t *testing.T) {
-	given := func(want finding.Result, says string, change func(*cluster.Snapshot)) {
+	given := func(want finding.Result, wantText string, change func(*cluster.Snapshot)) {
 		snap := fourStores()
 		change(snap)
 
 		findings := buildOfflinePlan(snap, passed(), request(4)).Findings
 		if !slices.ContainsFunc(findings, func(f finding.Finding) bool {
-			return f.Result == want && strings.Contains(f.Summary, says)
+			return f.Result == want && strings.Contains(f.Summary, wantText)
 		}) {
-			t.Errorf("no finding %s says %q: %+v", want, says, findings)
+			t.Errorf("no finding %s contains %q: %+v", want, wantText, findings)
 		}
 	}
 

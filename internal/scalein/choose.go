@@ -248,7 +248,7 @@ func (c *Choice) findCommon(options []*Scenario) {
 func (o *Scenario) costs() []int {
 	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
 
-	outlook := cmp.Or(o.Forecast, &placement.Forecast{UnknownTimeReason: "not read"})
+	forecast := cmp.Or(o.Forecast, &placement.Forecast{UnknownTimeReason: "not read"})
 	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute, cluster.UnknownEngine}
 
 	return []int{
@@ -260,9 +260,9 @@ func (o *Scenario) costs() []int {
 		min(o.Receivers.Stores, 1),
 		int(math.Round(o.Receivers.Disk * 20)),
 		coarse(float64(o.Receivers.Regions)),
-		min(len(outlook.UnknownTimeReason), 1),
-		coarse(outlook.AtLeast.Round(time.Minute).Minutes()),
-		coarse(float64(outlook.MiB)),
+		min(len(forecast.UnknownTimeReason), 1),
+		coarse(forecast.AtLeast.Round(time.Minute).Minutes()),
+		coarse(float64(forecast.MiB)),
 		o.Receivers.Regions,
 	}
 }

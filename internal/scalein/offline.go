@@ -296,14 +296,14 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	resetLimitsFirst(plan, sess)
 	directToTargets(plan, o.To)
 
-	outlook, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
+	forecast, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
 
 	if tune.CheckTunable(sess.Snap, unlimited) != nil {
-		outlook.AtBest = outlook.AtLeast
+		forecast.AtBest = forecast.AtLeast
 	}
 
 	if o.Speed != job.DefaultSpeed {
-		plan.View.Speed = describeSpeed(sess, unlimited, outlook.Slowest.Stores)
+		plan.View.Speed = describeSpeed(sess, unlimited, forecast.Slowest.Stores)
 
 		// A warning needs no attention if this command remedies it.
 		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {

@@ -287,10 +287,10 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 
 	// Refresh the target stores. An empty set matters only if Regions are blocked: it is also empty at the
 	// very end, and when the Regions could not be read.
-	outlook := cmp.Or(report.Forecast, new(placement.Forecast))
-	if t.scope == nil || len(outlook.TargetStores) > 0 || outlook.CountBlocked(0) > 0 {
-		open := *outlook
-		open.TargetStores = lists.Without(outlook.TargetStores, t.isCordoned)
+	forecast := cmp.Or(report.Forecast, new(placement.Forecast))
+	if t.scope == nil || len(forecast.TargetStores) > 0 || forecast.CountBlocked(0) > 0 {
+		open := *forecast
+		open.TargetStores = lists.Without(forecast.TargetStores, t.isCordoned)
 
 		t.scope = tune.NewScope(diagnosed, &open)
 		if report.Forecast == nil {

@@ -158,18 +158,18 @@ func TestCheckOfASilentNode(t *testing.T) {
 	for _, want := range []struct {
 		pod  string
 		code int
-		says string
+		text string
 	}{
 		{"basic-tikv-1", 3, "heartbeat to PD"},
 		{"basic-tikv-2", 0, "shut down"},
 		{"basic-tikv-3", 5, "but may still be up"},
 	} {
-		if out := ebb(t, want.code, "check -n tidb "+want.pod).out; !strings.Contains(out, want.says) {
-			t.Errorf("%s: the answer does not say %q", want.pod, want.says)
+		if out := ebb(t, want.code, "check -n tidb "+want.pod).out; !strings.Contains(out, want.text) {
+			t.Errorf("%s: the output does not contain %q", want.pod, want.text)
 		}
 	}
 	must(t, "kubectl taint node node-3 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
 	if out := ebb(t, 0, "check -n tidb basic-tikv-3").out; !strings.Contains(out, "kubectl-taint set the taint") {
-		t.Error("the answer does not say whose word it is")
+		t.Error("the output does not contain whose word it is")
 	}
 }

@@ -51,10 +51,10 @@ func scriptCommands() map[string]func(*bench, ...string) {
 		"installed": (*bench).installed, // ebb playground can be run
 
 		// Assertions on the last output.
-		"says":       (*bench).says,       // TEXT...
-		"json":       (*bench).json,       // JQ is true of it
-		"let":        (*bench).let,        // NAME VERB ... | JQ: set a variable
-		"eventually": (*bench).eventually, // VERB ...: retry until it succeeds
+		"says":       (*bench).expectOutput, // TEXT...
+		"json":       (*bench).json,         // JQ is true of it
+		"let":        (*bench).let,          // NAME VERB ... | JQ: set a variable
+		"eventually": (*bench).eventually,   // VERB ...: retry until it succeeds
 
 		// Direct access to PD.
 		"pd":               (*bench).request,         // METHOD PATH [JSON]: PD accepts it
@@ -365,8 +365,8 @@ func (b *bench) kill(...string) {
 	b.job.wait()
 }
 
-// says expects the texts on stdout or stderr, ignoring line breaks.
-func (b *bench) says(texts ...string) {
+// expectOutput expects the texts on stdout or stderr, ignoring line breaks.
+func (b *bench) expectOutput(texts ...string) {
 	reported := strings.Join(strings.Fields(b.last.String()), " ")
 	for _, text := range texts {
 		want(strings.Contains(reported, text), "it does not say %q", text)

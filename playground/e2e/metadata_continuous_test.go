@@ -121,7 +121,7 @@ func TestMetadataRestoreBeforeWrongChange(t *testing.T) {
 		b.setRuleLabel("wrong")
 
 		b.exitcode("3", "ebb", "pd", "restore", "--until", start, "--yes")
-		b.says("PD is running", "--accept-risk old-data")
+		b.expectOutput("PD is running", "--accept-risk old-data")
 
 		b.ebb("pd", "restore", "--until", start, "--dry-run", "-v")
 		listed := regexp.MustCompile(`(\S+) placement rule pd/default changed: location_labels \["right"\] -> \["wrong"\]`).

@@ -131,7 +131,7 @@ func TestConcurrentOperationIsRefused(t *testing.T) {
 		want(b.holdAt(b.proxy(), evicts, 0, "ebb scale-in -N 1 --evict-leader --yes"), "it has ended")
 
 		b.line("exitcode 10 ebb scale-in -N 2 --yes")
-		b.says(fmt.Sprint(b.job.cmd.Process.Pid))
+		b.expectOutput(fmt.Sprint(b.job.cmd.Process.Pid))
 		b.state("Up", "2")
 
 		b.kill()
@@ -157,7 +157,7 @@ func TestWithoutGateway(t *testing.T) {
 
 		for _, verb := range []string{"scale-in", "cancel-offline"} {
 			b.line("ebb %s -N 3 --yes -u %s", verb, p.urls)
-			b.says("on this machine")
+			b.expectOutput("on this machine")
 		}
 
 		b.unchanged()

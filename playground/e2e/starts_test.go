@@ -6,7 +6,7 @@ import (
 )
 
 // The ways in which a TiKV does not start, with the last line of its log (TiKV 8.5).
-var failedStarts = []struct{ log, says, next string }{
+var failedStarts = []struct{ log, summary, next string }{
 	{
 		"the maximum number of open file descriptors is too small, got 1024, expect greater or equal to 82920",
 		"too few open files",
@@ -61,7 +61,7 @@ func TestStoresThatDoNotStart(t *testing.T) {
 
 			b.eventually("diagnose", "|", fmt.Sprintf(
 				`(.headline | contains("fails to start") and contains(%q)) and (cause("D23").next | contains(%q))`,
-				start.says, start.next))
+				start.summary, start.next))
 		}
 
 		b.retire("5") // the last one is for ebb to mend
