@@ -175,8 +175,8 @@ func historyRow(s *audit.StoreHistory, zone *time.Location) []ui.Cell {
 	return []ui.Cell{
 		ui.Text("Store", 0, formatStores(s.StoreRef)),
 		ui.Text("Now", 0, s.State).WithStyle(style),
-		ui.Text("Started", 0, formatDate(s.Begun, zone)),
-		ui.Text("By", 0, cmp.Or(s.BegunBy, "not ebb")),
+		ui.Text("Started", 0, formatDate(s.Started, zone)),
+		ui.Text("By", 0, cmp.Or(s.StartedBy, "not ebb")),
 		ui.Text("Ended", 1, formatDate(s.Ended, zone)).Optional(),
 		ui.Text("Ended by", 2, s.EndedBy).Optional(),
 	}

@@ -33,7 +33,7 @@ func Main(args []string, streams *ui.Streams) int {
 const interruptDebounce = 200 * time.Millisecond
 
 // run executes one command line. The first interrupt cancels the context, so that the command can clean up
-// and report what remains. A second interrupt gets the default action and kills the process.
+// and report the remaining work. A second interrupt gets the default action and kills the process.
 func run(ctx context.Context, env *Env, args []string) ExitCode {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()

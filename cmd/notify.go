@@ -56,7 +56,7 @@ func (o *changeOptions) checkNotify() error {
 type notifyHook struct {
 	program string
 	timeout time.Duration
-	// warn reports an event that was not delivered. output is the start of what the program printed.
+	// warn reports an event that was not delivered. output is the start of the program's output.
 	warn func(err error, output string)
 
 	queue  chan render.Event
@@ -176,7 +176,7 @@ func (r *reporter) notify(e render.Event, message string) {
 	}
 }
 
-// notifyPrompt tells the hook about a confirmation that follows a migration, when the operator may have left.
+// notifyPrompt notifies the hook of a confirmation that follows a migration, when the operator may have left.
 func (r *reporter) notifyPrompt(question string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

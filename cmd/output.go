@@ -138,7 +138,7 @@ type errorDocument struct {
 	envelope
 	// Message describes the operation, its object, and why it failed.
 	Message string `json:"message"`
-	// Hints suggest what to do, usually with the next command.
+	// Hints suggest a remediation, usually with the next command.
 	Hints []string `json:"hints,omitempty"`
 	// Log is the path of the log file of the run, if it has one.
 	Log string `json:"log,omitempty"`

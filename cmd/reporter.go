@@ -235,13 +235,13 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	host := o.Step.Host
 
 	switch {
-	case o.Step.Kind == scalein.StepSetSpeed && (plan.Command != scalein.VerbTuneRestore || !r.opts.isJSON()):
+	case o.Step.Kind == scalein.StepSetSpeed && (plan.Command != scalein.OpTuneRestore || !r.opts.isJSON()):
 		return // reported by the speed event
 
 	case o.Step.Kind == drain.StepThrottle:
 		return // it recurs every minute, and the progress shows its effect
 
-	case plan.Command == orphans.VerbApply && o.Result == change.NotTried:
+	case plan.Command == orphans.OpApply && o.Result == change.NotTried:
 		return // there can be thousands, and the summary counts them
 
 	case plan.Command != change.OpPrune || r.opts.isJSON():

@@ -12,11 +12,11 @@ type Decision struct {
 	Reason string `json:"reason"`
 	// Text explains the reason.
 	Text string `json:"-"`
-	// Remediation describes what to do instead of the removal. It is "" if the verdict is Safe.
+	// Remediation describes an alternative to the removal. It is "" if the verdict is Safe.
 	Remediation string `json:"-"`
 }
 
-// Values of [Ruling.Verdict].
+// Values of [Decision.Verdict].
 const (
 	Safe   = "safe"   // a live majority of the other voters commits the removal
 	Wait   = "wait"   // safe, but PD will replace the peer without losing a replica
@@ -24,11 +24,11 @@ const (
 	Refuse = "refuse" // the removal cannot be committed, or can lose data
 )
 
-// Values of [Ruling.Reason] that a caller can resolve with its own checks or options.
+// Values of [Decision.Reason] that a caller can resolve with its own checks or options.
 const (
 	ReasonPDRepairs   = "pd-repairs-it"   // PD will replace the peer
-	ReasonNetwork     = "network"         // a voter is in [Judge.Partitioned]
-	ReasonProcessRuns = "process-answers" // [GoneStore.Runs] is set
+	ReasonNetwork     = "network"         // a voter is in [Evaluator.Partitioned]
+	ReasonProcessRuns = "process-answers" // [RemovedStore.Runs] is set
 )
 
 const (

@@ -20,9 +20,9 @@ type Reader interface {
 
 // FindOrphans returns the orphans of a cluster, sorted by Region and store. It changes nothing.
 //
-// The verdicts rely on PD alone. PD cannot tell whether the process of a removed store still runs,
+// The verdicts rely on PD alone. PD cannot detect whether the process of a removed store still runs,
 // or whether the other voters reach each other. Before a removal, check both, and pass the results
-// to a [Evaluator] in [GoneStore.Runs] and [Judge.Partitioned], as "ebb orphans" does.
+// to an [Evaluator] in [RemovedStore.Runs] and [Evaluator.Partitioned], as "ebb orphans" does.
 func FindOrphans(ctx context.Context, pd Reader) ([]Orphan, error) {
 	stats, err := pd.RegionStats(ctx)
 	if err != nil {

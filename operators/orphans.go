@@ -67,8 +67,8 @@ func RemovedStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []R
 	return gone
 }
 
-// Evaluator decides whether orphans can be removed. It does no I/O. Set its fields and call [Judge.SetSnapshot]
-// before [Judge.Orphans].
+// Evaluator decides whether orphans can be removed. It does no I/O. Set its fields and call [Evaluator.SetSnapshot]
+// before [Evaluator.Orphans].
 type Evaluator struct {
 	// Gone are the stores whose peers are evaluated; see [RemovedStores].
 	Gone []RemovedStore
@@ -83,7 +83,7 @@ type Evaluator struct {
 	snap      *cluster.Snapshot
 	stores    cluster.Stores
 	placement *placement.Model
-	// placementMu guards placement, which all copies of a Judge share.
+	// placementMu guards placement, which all copies of an Evaluator share.
 	placementMu *sync.Mutex
 }
 

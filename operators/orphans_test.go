@@ -199,7 +199,7 @@ func tryRemoval(t *testing.T, o Orphan, pd Remover) string {
 	return "failed"
 }
 
-// Concurrent removals use copies of one Judge. Without a lock, this test crashes with "concurrent map
+// Concurrent removals use copies of one Evaluator. Without a lock, this test crashes with "concurrent map
 // writes".
 func TestConcurrentEvaluation(t *testing.T) {
 	s := newFakeCluster(1, 2, 9)

@@ -13,7 +13,7 @@ import (
 
 // Remover is the access to PD that the removal of an orphan needs.
 type Remover interface {
-	// Latest returns a [Evaluator] whose snapshot is at most a few seconds old.
+	// Latest returns an [Evaluator] whose snapshot is at most a few seconds old.
 	Latest(ctx context.Context) (Evaluator, error)
 	// Operators returns the running operators.
 	Operators(ctx context.Context) ([]cluster.Operator, error)

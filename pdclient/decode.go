@@ -15,7 +15,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// lenient accepts what encoding/json accepts, because PD writes with that.
+// lenient accepts the same input as encoding/json, which PD uses.
 var lenient = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 
 // pdJSON decodes PD's JSON directly into the types of package cluster. Name matching ignores case, hyphens

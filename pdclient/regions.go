@@ -130,7 +130,7 @@ func (c *Client) RawRegions(ctx context.Context, store cluster.StoreID) iter.Seq
 			return c.readStoreRegions(ctx, store, uncounted, true, each)
 		}
 
-		// The text of some pages is held at once, and twice the size was not measurably faster.
+		// The text of some pages is in memory at the same time, and twice the size was not measurably faster.
 		return c.scan(ctx, pager{size: 2048, raw: true}, each)
 	})
 }

@@ -248,7 +248,7 @@ func containsKey(entries []knownHost, key ssh.PublicKey) bool {
 }
 
 // checkRevocation applies @revoked and RevokedHostKeys. Unlike in OpenSSH, an @revoked line applies
-// to every host, whatever its patterns are.
+// to every host, regardless of its patterns.
 func (v *hostKeyVerifier) checkRevocation(ctx context.Context, key ssh.PublicKey) error {
 	const hint = otherMachineHint + "; if it is not, give the host a new key"
 

@@ -20,7 +20,7 @@ const maxJumpHosts = 8
 
 // jumpCommand returns the shell command that connects to address through a chain of jump hosts,
 // "a,b". Each jump host gets its own ssh command line, because "ssh -J" passes no options on: an
-// inner jump host could prompt, or fail a host key check without a message that tells it from an
+// inner jump host could prompt, or fail a host key check without a message that distinguishes it from an
 // unreachable host.
 func (p *Pool) jumpCommand(ctx context.Context, chain, address string, depth int) (string, error) {
 	if depth == maxJumpHosts {

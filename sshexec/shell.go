@@ -206,7 +206,7 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 	}
 }
 
-// callOutput is what a shell prints for a call.
+// callOutput is the output of a shell for a call.
 type callOutput struct {
 	stdout, stderr string
 	status         int

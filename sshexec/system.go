@@ -240,7 +240,7 @@ func (r *route) startMaster(dir string) (*controlMaster, error) {
 	return m, nil
 }
 
-// messages returns what ssh has printed so far.
+// messages returns the output of ssh so far.
 func (m *controlMaster) messages() string {
 	text, _ := os.ReadFile(m.logFile) // without it, a failure has no reason but is still a failure
 	return summarizeStderr(string(text))

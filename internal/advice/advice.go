@@ -1,6 +1,6 @@
-// Package advice describes what an operator can do next. Advice is text for people, and keeps the
+// Package advice describes an operator's next steps. Advice is text for people, and keeps the
 // commands of ebb that it recommends as values, so that no code has to search the text for them.
-// Only this package knows how those commands and their flags are spelled.
+// Only this package contains the spelling of those commands and their flags.
 package advice
 
 import (

@@ -49,13 +49,13 @@ func (a Action) On(clusterArgs string, stores ...cluster.StoreID) Command {
 }
 
 // CheckScaleIn returns the advice to use in place of [ScaleIn] for stores whose preflight checks have not
-// run. ebb check runs them, and prints either the scale-in command or what prevents it.
+// run. ebb check runs them, and prints either the scale-in command or the failed checks.
 func CheckScaleIn(clusterArgs string, stores ...cluster.StoreID) Advice {
 	return New("check the scale-in with: %v", Check.On(clusterArgs, stores...))
 }
 
 // CheckFence returns the advice to use in place of [Fence] for stores whose hosts have not been inspected.
-// The dry run inspects them, and prints what to do about a store that ebb cannot stop.
+// The dry run inspects them, and prints a remediation for each store that ebb cannot stop.
 func CheckFence(clusterArgs string, stores ...cluster.StoreID) Advice {
 	return CheckFirst(Fence.On(clusterArgs, stores...))
 }
@@ -90,7 +90,7 @@ type Command struct {
 	// Args are positional arguments other than the cluster, such as the ID of a Region.
 	Args []string
 
-	// Stores and Nodes select what the command acts on. Nodes are names of the form host:port.
+	// Stores and Nodes select the targets of the command. Nodes are names of the form host:port.
 	Stores []cluster.StoreID
 	Nodes  []string
 

@@ -33,7 +33,7 @@ type History struct {
 	Hosts []state.RemovedHost `json:"hosts"`
 }
 
-// Load reads the history of the session's cluster. It omits whatever finished before since.
+// Load reads the history of the session's cluster. It omits the entries that finished before since.
 // The session must have a snapshot.
 func Load(ctx context.Context, sess *session.Session, since time.Time) (*History, error) {
 	operations, operationsErr := state.Operations(ctx, sess.State)
@@ -52,7 +52,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	history := &History{Raised: raised}
 
 	for _, s := range storeHistories(sess.Snap, operations, undoRecords, hosts) {
-		if s.IsUnfinished() || !s.Begun.Before(since) || !s.Ended.Before(since) {
+		if s.IsUnfinished() || !s.Started.Before(since) || !s.Ended.Before(since) {
 			history.Stores = append(history.Stores, s)
 		}
 
@@ -79,9 +79,9 @@ type StoreHistory struct {
 	state.StoreRef
 	// State is Offline, Tombstone, "not clean", "removed", "destroyed", "Up again" or "not in PD".
 	State string `json:"state"`
-	// Begun and BegunBy are omitted if another tool started the scale-in.
-	Begun   time.Time `json:"begun,omitzero"`
-	BegunBy string    `json:"begun_by,omitempty"`
+	// Started and StartedBy are omitted if another tool started the scale-in.
+	Started   time.Time `json:"begun,omitzero"`
+	StartedBy string    `json:"begun_by,omitempty"`
 	// Ended and EndedBy record when and by whom the host was cleaned or declared destroyed, or the
 	// scale-in was cancelled.
 	Ended   time.Time `json:"ended,omitzero"`
@@ -120,18 +120,18 @@ func storeHistories(
 			case o.Command == change.OpCancelOffline && up:
 				first := scaleIns[ref.ID]
 				byID[ref.ID] = &StoreHistory{
-					StoreRef: ref, Begun: first.Began, BegunBy: first.Actor, Ended: o.Began, EndedBy: o.Actor,
+					StoreRef: ref, Started: first.Began, StartedBy: first.Actor, Ended: o.Began, EndedBy: o.Actor,
 				}
 
 			case o.Command == change.OpForceRemove && !up && byID[ref.ID] == nil:
-				byID[ref.ID] = &StoreHistory{StoreRef: ref, Begun: o.Began, BegunBy: o.Actor}
+				byID[ref.ID] = &StoreHistory{StoreRef: ref, Started: o.Began, StartedBy: o.Actor}
 			}
 		}
 	}
 
 	for id, undo := range undoRecords {
 		s := ensure(id, undo.Address)
-		*s = StoreHistory{StoreRef: s.StoreRef, Begun: undo.Since, BegunBy: undo.Actor}
+		*s = StoreHistory{StoreRef: s.StoreRef, Started: undo.Since, StartedBy: undo.Actor}
 	}
 
 	for _, s := range snap.Stores {

@@ -1,5 +1,5 @@
 // Package bundle stores the evidence of a diagnosis in a file, so that it can be diagnosed on another
-// machine. diagnose.Export defines the format and what is redacted.
+// machine. diagnose.Export defines the format and the redaction.
 package bundle
 
 import (

@@ -42,7 +42,7 @@ type Plan struct {
 	// Revalidate, if set, is called before the first step. It reads the cluster again, and returns an error
 	// if the plan is stale.
 	Revalidate func(context.Context) error `json:"-"`
-	// BeforePrecondition, if set, is called before the Guard of each step. An error stops the run.
+	// BeforePrecondition, if set, is called before the Precondition of each step. An error stops the run.
 	BeforePrecondition func(*Step) error `json:"-"`
 	// Concurrency is the maximum number of groups that run concurrently.
 	Concurrency int `json:"-"`

@@ -18,7 +18,7 @@ import (
 // Adjacent steps with a Group form a stage, whose groups run concurrently. A failure stops its own group
 // and the later stages, but not the other groups of the stage.
 //
-// begin is called after the Guard of a step and immediately before the step, possibly concurrently. If it
+// begin is called after the Precondition of a step and immediately before the step, possibly concurrently. If it
 // returns an error, the step does not run and the run stops. notify, which may be nil, receives each
 // outcome; its calls are serialized.
 func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Outcome)) ([]Outcome, error) {
@@ -31,7 +31,7 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 
-	r := &runner{begin: begin, beforeGuard: p.BeforePrecondition, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
+	r := &runner{begin: begin, beforePrecondition: p.BeforePrecondition, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
 	for rest := p.Steps; len(rest) > 0; {
 		n := 1
 		for rest[0].Group != "" && n < len(rest) && rest[n].Group != "" {
@@ -56,9 +56,9 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 
 // runner holds the state of one call of [Plan.Run].
 type runner struct {
-	begin, beforeGuard func(*Step) error
-	notify             func(Outcome)
-	stop               context.CancelCauseFunc
+	begin, beforePrecondition func(*Step) error
+	notify                    func(Outcome)
+	stop                      context.CancelCauseFunc
 
 	mu       sync.Mutex
 	outcomes []Outcome
@@ -101,7 +101,7 @@ func (r *runner) runGroup(ctx context.Context, steps []*Step, failed bool) {
 	}
 }
 
-// runStep runs the Guard of a step, and then the step.
+// runStep runs the Precondition of a step, and then the step.
 func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 	o := Outcome{Step: *s, Result: Done}
 	if s.Done {
@@ -109,9 +109,9 @@ func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 		return o
 	}
 
-	// The lock can be lost during a Guard that takes minutes, so begin is called after it.
+	// The lock can be lost during a Precondition that takes minutes, so begin is called after it.
 	if s.Precondition != nil {
-		if r.beforeGuard != nil && !canStart(ctx, r.beforeGuard, s, &o) {
+		if r.beforePrecondition != nil && !canStart(ctx, r.beforePrecondition, s, &o) {
 			return o
 		}
 

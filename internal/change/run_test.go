@@ -80,7 +80,7 @@ func TestRunStepResults(t *testing.T) {
 func TestRun(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		fails map[string]error // by step; the key "guard STEP" fails the step's Guard
+		fails map[string]error // by step; the key "guard STEP" fails the step's Precondition
 		want  string
 		err   error
 	}{

@@ -60,7 +60,7 @@ type Step struct {
 	Always bool `json:"-"`
 }
 
-// SkipError is returned by Guard or Do to skip a step without failing the run.
+// SkipError is returned by Precondition or Do to skip a step without failing the run.
 type SkipError struct{ Reason string }
 
 func (e *SkipError) Error() string { return e.Reason }

@@ -46,7 +46,7 @@ type Evidence struct {
 	PDStarted time.Time           `json:"pd_started"`
 
 	// Lost counts the Regions that have no live majority and have a peer on a store that cannot vote. Dead
-	// groups the replicas on silent stores by what blocks their replacement.
+	// groups the replicas on silent stores by the cause that blocks their replacement.
 	Lost cluster.RegionCount `json:"lost"`
 	Dead blockedList         `json:"dead,omitempty"`
 

@@ -207,7 +207,7 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 
 // Schedule is how ebb restricts the scale-in of one store. The zero value is no restriction.
 type Schedule struct {
-	// Hold says why no Region may leave now; "" if they may.
+	// Hold is the reason why no Region may leave now; "" if they may.
 	Hold string `json:"hold,omitempty"`
 	// IsCapped is set if ebb has lowered the remove-peer limit.
 	IsCapped bool `json:"capped,omitempty"`

@@ -134,7 +134,7 @@ func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 	return reconcile.Done()
 }
 
-// warn reports a failure. It must not become the result of the task, which says whether stores are held.
+// warn reports a failure. It must not become the result of the task, which indicates whether stores are held.
 // Once the failure has lasted for a TTL, the settings are no longer in force, and a person has to know.
 func (t *Throttler) warn(ctx context.Context, p *reconcile.Pass, err error) {
 	if ctx.Err() != nil || t.record != nil && !t.isActive {
@@ -159,7 +159,7 @@ func (t *Throttler) warn(ctx context.Context, p *reconcile.Pass, err error) {
 	}
 }
 
-// sync reads the settings, lowers the limits that they ask for, and lifts the others.
+// sync reads the settings, lowers the limits that they require, and lifts the others.
 func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) error {
 	record, err := throttle.Read(ctx, p.Session.State, now)
 	if err != nil {

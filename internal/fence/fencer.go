@@ -41,7 +41,7 @@ type Fencer struct {
 	// Hook is the name of the program that powers off unreachable machines, or empty. SwitchOff runs it.
 	Hook      string
 	SwitchOff func(ctx context.Context, machine string, s *cluster.Store) error
-	// Occupants returns what else is on the machine of a node, given a snapshot of PD. The stores
+	// Occupants returns the other components on the machine of a node, given a snapshot of PD. The stores
 	// in fenced are stopped together with the node, and so are no obstacle.
 	Occupants func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants
 	// Named are the node names from the command line.
@@ -84,7 +84,7 @@ type storeFence struct {
 	// inTopology is set if the topology has the address that PD reports. Otherwise the host, the
 	// unit and the directories come from PD, to which anyone on its network can write.
 	inTopology bool
-	// source is the store's node. occupants is what else runs on its machine.
+	// source is the store's node. occupants are the other components on its machine.
 	source    topology.Node
 	occupants host.Occupants
 

@@ -27,7 +27,7 @@ func (f *storeFence) canVote() bool {
 	return running != "" && (started || f.facts.Ports != nil)
 }
 
-// findOccupants records what else the hook would switch off with each of the stores.
+// findOccupants records the other components that the hook would switch off with each of the stores.
 func (f *Fencer) findOccupants(ctx context.Context, snap *cluster.Snapshot, fences []*storeFence) {
 	if f.Hook == "" {
 		return

@@ -64,7 +64,7 @@ func (o *removal) dropUnapprovedTargetSteps(spec *job.Spec) {
 	})
 }
 
-// describeKeptTargets returns a reminder of what Prometheus still scrapes after the plan, or "".
+// describeKeptTargets returns a reminder of the targets that Prometheus still scrapes after the plan, or "".
 func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
 	t := f.Site.Inventory
 	if !monitoring.IsDeployed(t) {

@@ -155,7 +155,7 @@ func (f *storeFence) preview(ctx context.Context) {
 	}
 }
 
-// previewStop reports what fencing will do on a machine that was identified as the store's.
+// previewStop reports the effect of fencing on a machine that was identified as the store's.
 func (f *storeFence) previewStop() {
 	switch running, _ := f.facts.Running(); {
 	case f.isReplaced():

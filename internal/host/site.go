@@ -1,5 +1,5 @@
 // Package host inspects and controls the deployment of a store on its machine: its systemd unit, processes,
-// ports and directories. Packages prune and fence decide what to do with these facts.
+// ports and directories. Packages prune and fence evaluate these facts.
 package host
 
 import (
@@ -123,7 +123,7 @@ func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Dep
 	}
 }
 
-// PDEndpoints returns the addresses by which a store of this cluster knows PD. PD's own member list counts
+// PDEndpoints returns the addresses by which a store of this cluster reaches PD. PD's own member list counts
 // only if the topology names none of the members: a client of PD can add a member with any URL.
 func (s *Site) PDEndpoints() []string {
 	var endpoints []string
@@ -150,7 +150,7 @@ func (s *Site) SnapshotStores() StoreList {
 	return StoreList{Stores: cluster.IndexStores(s.Snap.Stores), ReadAt: s.Snap.ReadAt}
 }
 
-// Occupants describes what a fence hook would power off together with a store.
+// Occupants describes the components that a fence hook would power off together with a store.
 type Occupants struct {
 	// Obstacles describe the stores and PD members that forbid powering off the machine.
 	Obstacles []string

@@ -59,7 +59,7 @@ func (d *Deployment) Script(name, doing, text string, args ...string) sshexec.Cm
 // A Unit holds the properties of a systemd unit, as printed by systemctl show.
 type Unit map[string]string
 
-// Exists reports whether systemd knows the unit.
+// Exists reports whether the unit is installed or loaded.
 func (u Unit) Exists() bool { return u["LoadState"] != "not-found" }
 
 // IsMasked reports whether the unit is masked.

@@ -2,7 +2,7 @@
 //
 // A job has a spec and a status, as a Kubernetes object has. The spec is what an operator approved,
 // and is the only source of approval: the reconciler runs a step only if the spec covers it. The
-// status has only what the cluster cannot tell; progress is observed, see [Observation].
+// status has only facts that cannot be read from the cluster; progress is observed, see [Observation].
 //
 // Anyone who can write to PD can forge a job, so a stored job records an approval but does not prove
 // it. A process keeps its own copy of the spec, and only ever narrows that copy with [Spec.Narrow].
@@ -65,7 +65,7 @@ func New(clusterID uint64, operation, actor string, now time.Time) *Job {
 
 const idTimeLayout = "20060102-150405"
 
-// Spec is what an operator approved. The zero value approves nothing.
+// Spec is the desired state that an operator approved. The zero value approves nothing.
 type Spec struct {
 	// Stores lists the stores in the order in which they are scaled in.
 	Stores []StoreSpec `json:"stores"`
@@ -115,7 +115,7 @@ type Cancellation struct {
 	StopsQueue bool `json:"stops_queue,omitempty"`
 }
 
-// Status is what has happened since the approval, as far as the cluster cannot tell.
+// Status records the events since the approval that cannot be read from the cluster.
 type Status struct {
 	// Stores is keyed by [StoreSpec.Key].
 	Stores map[string]StoreStatus `json:"stores,omitempty"`
@@ -234,7 +234,7 @@ func (s *Spec) QueueStopper() *StoreSpec {
 // Clone returns a copy that can be changed without changing s.
 func (s *Spec) Clone() Spec { return s.Narrow(s) }
 
-// Narrow returns what both s and other approve. Whatever other contains, the result approves nothing
+// Narrow returns the intersection of s and other. For any value of other, the result approves nothing
 // that s does not.
 func (s *Spec) Narrow(other *Spec) Spec {
 	narrowed := Spec{
@@ -298,7 +298,7 @@ func (j *Job) ResumeCommand(clusterArgs string) advice.Command {
 	return c
 }
 
-// Digest identifies what a job approves: 32 hexadecimal digits of a SHA-256 sum. It changes when a store
+// Digest identifies the spec of a job: 32 hexadecimal digits of a SHA-256 sum. It changes when a store
 // is cancelled or added back, because the plan that is reviewed with it leaves out the cancelled stores.
 func (j *Job) Digest() string {
 	spec := j.Spec.Clone()

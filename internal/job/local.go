@@ -12,7 +12,7 @@ import (
 )
 
 // Approvals are the jobs that were approved on this machine, in a directory that only this user can
-// write. They prove what a job in PD only claims.
+// write. They prove an approval, which a job in PD cannot.
 type Approvals struct {
 	Dir string
 }

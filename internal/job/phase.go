@@ -91,7 +91,7 @@ func (o *Observation) isListed(s *StoreSpec) bool {
 	return o.Topology != nil && o.Topology.Instance(s.Node) != nil && !o.hasSuccessor(s)
 }
 
-// isRemoved reports whether nothing is left to do for a store, whoever has removed it.
+// isRemoved reports whether nothing is left to do for a store, regardless of which tool removed it.
 func (o *Observation) isRemoved(s *StoreSpec) bool {
 	store := o.Stores[s.ID]
 	if !store.Gone() {

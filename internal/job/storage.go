@@ -57,7 +57,7 @@ func (s Storage) List(ctx context.Context) (jobs []*Job, invalid []string, err e
 	return jobs, append(invalid, invalidLegacy...), nil
 }
 
-// reportInvalid tells the user of an invalid key, if the storage can, and returns the key.
+// reportInvalid reports an invalid key to the user, if the storage can, and returns the key.
 func (s Storage) reportInvalid(key string, err error) string {
 	if reporter, ok := s.Keys.(state.InvalidKeyReporter); ok {
 		reporter.ReportInvalidKey(&state.InvalidKeyError{Key: key, Err: err})

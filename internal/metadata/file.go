@@ -121,7 +121,7 @@ type backupFile struct {
 	pdTime time.Time
 }
 
-// supersedes reports whether f ends later than other according to PD, whatever the local clock was.
+// supersedes reports whether f ends later than other according to PD, regardless of the local clock.
 func (f *backupFile) supersedes(other *backupFile) bool {
 	return f.pdTime.After(other.pdTime) &&
 		f.records[len(f.records)-1].Revision > other.records[len(other.records)-1].Revision

@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// Point is the state of PD's metadata at one moment, and what the backups contain after that moment.
+// Point is the state of PD's metadata at one moment, and the changes that the backups contain after that moment.
 type Point struct {
 	// Backup has the keys at the moment. IDs, timestamps and GC safe points have their latest known values.
 	*Backup
 	// File is the path of the backup that has the moment.
 	File string
-	// Moment is the time that was asked for, or the end of File if that is earlier.
+	// Moment is the requested time, or the end of File if that is earlier.
 	Moment time.Time
 	// End is the latest moment up to which any of the backups is known to be complete.
 	End time.Time
@@ -42,7 +42,7 @@ func (e *MomentError) Unwrap() error { return e.Err }
 
 // FindPoint returns the state at the moment until, or the latest state if until is zero. paths are the files
 // of one cluster, in any order. If only is not empty, the state is taken from that file, and paths
-// contribute only what happened later. Errors match *MomentError.
+// contribute only later changes. Errors match *MomentError.
 func FindPoint(paths []string, only string, until time.Time) (*Point, error) {
 	paths = slices.SortedFunc(slices.Values(paths), func(a, b string) int {
 		return cmp.Compare(filepath.Base(a), filepath.Base(b))

@@ -37,7 +37,7 @@ var errHistoryReplaced = errors.New("PD was restored or rebuilt")
 // Recorder backs up PD's etcd continuously. Each file starts with a snapshot. Every second, the recorder
 // reads the current revision, watches etcd up to that revision, and appends the changes to the file.
 //
-// An open-ended watch could not tell an idle cluster from a member that is frozen, partitioned or replaced.
+// An open-ended watch could not distinguish an idle cluster from a member that is frozen, partitioned or replaced.
 // The read needs a quorum, so it proves up to which moment the backup is complete.
 //
 // All exported fields are required.
@@ -102,7 +102,7 @@ func (r *Recorder) close() {
 	}
 }
 
-// reportStatus reports a failure at once and then every minute, and reports its end.
+// reportStatus reports a failure immediately and then every minute, and reports its end.
 func (r *Recorder) reportStatus(err error) {
 	switch now := r.Now(); {
 	case err != nil && now.Sub(r.warnedAt) >= time.Minute:
@@ -187,7 +187,7 @@ func (r *Recorder) saveChanges(ctx context.Context) error {
 	return nil
 }
 
-// flush writes what has been read since the last record. After a failure, the next file starts with a snapshot.
+// flush writes the changes that were read since the last record. After a failure, the next file starts with a snapshot.
 func (r *Recorder) flush() error {
 	if r.log == nil {
 		return nil

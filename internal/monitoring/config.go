@@ -44,7 +44,7 @@ func removeTargets(text []byte, targets []string) ([]span, error) {
 	}
 
 	// An alias can hide a target, or share it with a job of the operator. The edit of a copy without aliases
-	// shows what the result must be.
+	// shows the required result.
 	expanded, err := expandAliases(text)
 	if err != nil {
 		return nil, err

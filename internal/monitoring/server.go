@@ -149,7 +149,7 @@ func (s *server) reload(ctx context.Context) error {
 	return nil
 }
 
-// reloadCommand returns what an operator runs on the host for a reload.
+// reloadCommand returns the command that an operator runs on the host for a reload.
 func (s *server) reloadCommand() string {
 	if s.HasUserUnits() {
 		return "systemctl --user reload " + s.Instance.Unit

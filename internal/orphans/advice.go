@@ -6,7 +6,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// advise returns what to do instead of removing an orphan, with the ebb command where there is one.
+// advise returns an alternative to removing an orphan, with the ebb command where there is one.
 func (s *Survey) advise(o *operators.Orphan) advice.Advice {
 	flags, region := s.apply.Cluster, o.RegionID.String()
 	apply := advice.OrphansApply.On(flags).With(s.apply.Options...)

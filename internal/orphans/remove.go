@@ -111,7 +111,7 @@ func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int
 }
 
 func (s *Survey) planRemoval(includeWait bool) Plan {
-	plan := Plan{Plan: change.NewPlan(VerbApply, s.snap), Consequences: s.describeConsequences()}
+	plan := Plan{Plan: change.NewPlan(OpApply, s.snap), Consequences: s.describeConsequences()}
 	plan.Concurrency = concurrentRemovals
 
 	rm := &remover{survey: s, mu: reconcile.NewMutex()}
@@ -145,7 +145,7 @@ func (s *Survey) describeConsequences() string {
 
 // remover implements operators.Remover. It is safe for concurrent use.
 type remover struct {
-	// mu guards the times, and the snapshot and the judge of the survey.
+	// mu guards the times, and the snapshot and the evaluator of the survey.
 	mu     reconcile.Mutex
 	survey *Survey
 	// readAt and probedAt are the local times of the last refresh. They are zero at first, so that the

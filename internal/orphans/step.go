@@ -10,8 +10,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// VerbApply is the name of the operation in plans, errors and the audit log.
-const VerbApply = "orphans apply"
+// OpApply is the name of the operation in plans, errors and the audit log.
+const OpApply = "orphans apply"
 
 // newRemovalStep returns the step that removes an orphan. The step is skipped if the removal is no
 // longer safe when its turn comes. The steps of one Region run sequentially.

@@ -1,6 +1,6 @@
 // Package ownership proves that a directory on a host belongs to one store of one cluster.
 //
-// [Inspect] collects what TiKV, TiFlash and tiup leave on a host. [Evidence.Check] compares that with a
+// [Inspect] collects the files that TiKV, TiFlash and tiup leave on a host. [Evidence.Check] compares them with a
 // [Claim], and [Report.Prove] returns the [Proof] that the deletion of a directory requires. There is no
 // other way to construct a Proof.
 //
@@ -61,7 +61,7 @@ const (
 	maxRounds = 3
 )
 
-// Evidence is what a host has in some directories. The zero value proves nothing.
+// Evidence describes the content of some directories on a host. The zero value proves nothing.
 type Evidence struct {
 	now    time.Time // the clock of the host
 	dirs   map[string]directory

@@ -9,7 +9,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// start is what the log of TiKV, or of the proxy of TiFlash, has about one start of the process.
+// start describes one start of a process, from the log of TiKV or of TiFlash's proxy.
 type start struct {
 	logDir string
 	// began and at are the times of the first and the last line, by the clock of the host.

@@ -39,7 +39,7 @@ func (p Proof) Stamp() string { return p.stamp }
 // Basis returns the kind of evidence.
 func (p Proof) Basis() Basis { return p.basis }
 
-// String describes the evidence in one line. For a [Confirmation] it says which evidence is missing.
+// String describes the evidence in one line. For a [Confirmation] it names the missing evidence.
 func (p Proof) String() string { return p.evidence }
 
 // ConflictError reports evidence that a directory belongs to another store or cluster.
@@ -112,7 +112,7 @@ func (r *Report) databasesIn(dir string) []string {
 	})
 }
 
-// attribute returns the evidence for a directory that has files, or else what is missing.
+// attribute returns the evidence for a directory that has files, or else a description of the missing evidence.
 // Every database in the directory needs a proof, and so does the directory itself: containing the
 // store's database does not make it the store's.
 func (r *Report) attribute(dir string) (evidence string, basis Basis, missing string) {

@@ -52,7 +52,7 @@ cp -p "$1" "$new" && awk "$program" "$@" >"$new" && mv "$new" "$1" && exit
 rm -f "$new"; exit 1`
 
 // editRunScriptProgram changes the client port in PD's start script from ARGV[2] to ARGV[3]. It fails
-// if the script has neither port: an empty PD must not start on the port that TiKV knows. The first
+// if the script has neither port: an empty PD must not start on the port that TiKV connects to. The first
 // alternative of the pattern skips IPv6 addresses.
 //
 // If ARGV[4] is not empty, it replaces the flag --join or --initial-cluster.
@@ -182,7 +182,7 @@ func (r *restorer) checkNewPorts() error {
 	return nil
 }
 
-// pdData is what the hosts have of PD's data.
+// pdData describes PD's data on the hosts.
 type pdData struct {
 	copies    []string // a sentence for each host that has the cluster
 	restored  int      // copies that were written from this backup
@@ -209,7 +209,7 @@ func (r *restorer) findData(ctx context.Context) (found pdData, err error) {
 }
 
 // add parses the output of findDataScript on one host. The counts decide about a majority, so a host
-// counts once, whatever it prints.
+// counts once, regardless of its output.
 func (d *pdData) add(pd *topology.Instance, out string) error {
 	var hasData, isRestored bool
 

@@ -203,7 +203,7 @@ func (r *restorer) explainMoment(err *metadata.MomentError) error {
 // maxListedChanges is the number of later changes that are listed without RestoreOptions.Verbose.
 const maxListedChanges = 30
 
-// reportLaterChanges lists what the restore leaves out, and adds warnings for that and for damaged files.
+// reportLaterChanges lists the changes that the restore omits, and adds warnings for them and for damaged files.
 func (r *restorer) reportLaterChanges(p *metadata.Point) {
 	for _, damage := range p.Damage {
 		r.addWarning("damaged-backup", damage.Error(),

@@ -25,7 +25,7 @@ import (
 	"ebb/topology"
 )
 
-const verbRestore = string(advice.PDRestore)
+const opRestore = string(advice.PDRestore)
 
 // DefaultPortOffset is the usual value of [RestoreOptions.PortOffset].
 const DefaultPortOffset = 10000
@@ -153,7 +153,7 @@ func (r *restorer) apply(ctx context.Context) error {
 		ctx,
 		keys,
 		state.ClusterLock,
-		state.NewHolder(verbRestore, r.env.Actor, r.env.PID, r.env.Now()),
+		state.NewHolder(opRestore, r.env.Actor, r.env.PID, r.env.Now()),
 		r.env.Now,
 		r.env.Sleep,
 		onWait,
@@ -224,7 +224,7 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 	r.token = b.Time.UTC().Format("ebb-20060102T150405")
 	r.plan = &change.Plan{
 		SchemaVersion: cluster.SchemaVersion,
-		Command:       verbRestore,
+		Command:       opRestore,
 		ClusterID:     b.ClusterID,
 		Findings:      r.restore.Findings,
 		View: change.View{
@@ -373,7 +373,7 @@ func (r *restorer) addSteps(first int) {
 	r.plan.Revalidate = func(ctx context.Context) error {
 		current, err := r.findNextStep(ctx)
 		if err == nil && current != first {
-			return &change.ClusterChangedError{Command: verbRestore, Changes: []string{"the restore is now at a different step"}}
+			return &change.ClusterChangedError{Command: opRestore, Changes: []string{"the restore is now at a different step"}}
 		}
 
 		return err
@@ -458,7 +458,7 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 	}
 
 	// The audit log is stored in PD, so the restore can only be recorded now.
-	operation := state.NewOperation(state.NewHolder(verbRestore, r.env.Actor, r.env.PID, r.env.Now()), nil)
+	operation := state.NewOperation(state.NewHolder(opRestore, r.env.Actor, r.env.PID, r.env.Now()), nil)
 
 	return "", operation.End(ctx, pd.KeysOf(r.restore.ClusterID), r.env.Now(), r.opts.AuditResult, nil)
 }

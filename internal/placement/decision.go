@@ -19,7 +19,7 @@ const (
 	NotHere Reason = "not-here"
 	// NoMajority means that too few voters are live for a membership change.
 	NoMajority Reason = "no-majority"
-	// NoLeader means that PD knows no leader or the leader's store is silent, so no store executes PD's
+	// NoLeader means that the Region has no leader in PD or the leader's store is silent, so no store executes PD's
 	// operators.
 	NoLeader Reason = "no-leader"
 	// Moving means that an operator is changing the Region's peers.

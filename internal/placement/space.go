@@ -56,7 +56,7 @@ func (s *Survey) forecastSpace(o *Forecast) {
 }
 
 // allocateSpace allocates the bytes of the flows and reports whether they fit before the stores are low on
-// space. It returns CannotTell if the margin is small.
+// space. It returns Inconclusive if the margin is small.
 func (s *Survey) allocateSpace(all flows) (cluster.Answer, *allocation) {
 	tikv, tiflash := s.m.density(cluster.TiKV), s.m.density(cluster.TiFlash)
 

@@ -39,7 +39,7 @@ type Forecast struct {
 	MiB     int64 `json:"size_mib"`
 	// Stopped is the reason PD moves no Regions at all, or "" if scheduling is running.
 	Stopped string `json:"-"`
-	// Blocked groups the Regions by what they are waiting for, largest group first.
+	// Blocked groups the Regions by the reason for their wait, largest group first.
 	Blocked []BlockedRegions `json:"holds"`
 
 	// Room reports whether the data fits on the target stores. Full describes the limiting stores: the

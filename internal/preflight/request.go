@@ -64,7 +64,7 @@ type Request struct {
 	Cluster string
 	// EvictLeader adds the stores to PD's evict-leader scheduler.
 	EvictLeader bool
-	// Risks are the values of --accept-risk. Begun is set if the scale-in has already started; a risk that
+	// Risks are the values of --accept-risk. Started is set if the scale-in has already started; a risk that
 	// no longer applies is then not an error.
 	Risks   []string
 	Started bool

@@ -252,7 +252,7 @@ func (td *Teardown) reportProofs() {
 	}
 }
 
-// keepUnprovenExporters leaves the exporters on the host unless they are deployed as the topology says.
+// keepUnprovenExporters leaves the exporters on the host unless they are deployed as specified in the topology.
 // They hold no data, so that is no reason to refuse.
 func (td *Teardown) keepUnprovenExporters() {
 	dir := td.Site.Inventory.Monitored.DeployDir

@@ -33,7 +33,7 @@ type Planner struct {
 	// Otherwise a store is postponed only if its host is unreachable while another host responds.
 	PostponeAll bool
 
-	// Scopes limit what may be removed with each store. The key is [Teardown.Key].
+	// Scopes limit the paths and units that may be removed with each store. The key is [Teardown.Key].
 	Scopes map[string]Scope
 	// Approved is set if an earlier approval covers the plan, which is then not shown.
 	Approved bool

@@ -87,7 +87,7 @@ func storesOf(c *Teardown, stores reconcile.Stores) reconcile.Stores {
 	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == c.Key() })
 }
 
-// prepare selects what is to be deleted with each store of a pass.
+// prepare selects the paths and units to delete with each store of a pass.
 func (pr *Pruner) prepare(
 	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) (Scope, error),
 ) (*Planner, error) {
@@ -233,7 +233,7 @@ func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
 	}
 }
 
-// confirmation asks for the name of what is deleted, or for a yes if nothing is.
+// confirmation asks for the name of the node, or for a yes if nothing is deleted.
 func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *change.Plan) *reconcile.Confirmation {
 	now := lists.Where(prune.Teardowns, isReady)
 	shown := lists.Where(now, (*Teardown).IsInspected)
@@ -284,7 +284,7 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *ch
 	return c
 }
 
-// Preview adds to the plan of a scale-in what will be deleted once the stores of a pass are Tombstone.
+// Preview adds to the plan of a scale-in the deletions that follow once the stores of a pass are Tombstone.
 // It logs in to their hosts, so that a refused login is found now. It returns the entries that approve the
 // deletions, and a function to call after the approval, which records the identity of the data.
 func (pr *Pruner) Preview(

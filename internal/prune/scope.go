@@ -9,10 +9,10 @@ import (
 	"ebb/internal/reconcile"
 )
 
-// This file decides what may be deleted with a store. The proof that a directory is the store's is a
+// This file decides which paths and units may be deleted with a store. The proof that a directory is the store's is a
 // separate matter: see package ownership.
 
-// approvedScope returns the scope of a teardown for which nobody is asked: exactly what the spec lists.
+// approvedScope returns the scope of a teardown without a confirmation: exactly the deletions in the spec.
 func approvedScope(spec *job.Spec, s reconcile.Store) Scope {
 	entry := s.In(spec)
 	if entry == nil {

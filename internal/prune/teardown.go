@@ -14,7 +14,7 @@ import (
 	"ebb/topology"
 )
 
-// Scope limits what is removed with a store. The zero value deletes all that belongs to it on its host.
+// Scope limits the teardown of a store. The zero value deletes all its files and units.
 type Scope struct {
 	// KeepData renames directories instead of deleting them.
 	KeepData bool

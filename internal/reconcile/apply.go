@@ -24,12 +24,12 @@ type Change struct {
 	// Announce, if set, is reported before the first step.
 	Announce string
 
-	// Recheck runs the preflight checks again on a new reading of the cluster, with the lock held. The
+	// Recheck runs the preflight checks again on a new snapshot of the cluster, with the lock held. The
 	// change is refused if a check fails, is inconclusive, or has a warning that the spec does not accept.
 	// It is nil if the steps repeat the checks themselves, as those on hosts do.
 	Recheck func(context.Context) ([]finding.Finding, error)
 	// Replan, if set, returns the steps to run in place of those of Plan. It is called with the lock held.
-	// It is for an undo, which also has to cover what was done while it waited.
+	// It is for an undo, which also has to cover the changes that were made while it waited.
 	Replan func(context.Context) ([]change.Step, error)
 	// Irreversible saves PD's metadata first.
 	Irreversible bool
@@ -38,7 +38,7 @@ type Change struct {
 	Housekeeping bool
 	// Temporary is set for a change that the operation undoes at its end. It does not count for [Pass.HasChanged].
 	Temporary bool
-	// Unlocked is set for a change that has to work at once, whatever else runs.
+	// Unlocked is set for a change that has to work immediately, even during another operation.
 	Unlocked bool
 	// LockKey, if set, replaces the lock of the cluster.
 	LockKey string

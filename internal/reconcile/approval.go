@@ -18,7 +18,7 @@ import (
 	"ebb/internal/state"
 )
 
-// JobRequest says how the approval of an operation is stored.
+// JobRequest specifies how the approval of an operation is stored.
 type JobRequest struct {
 	// Jobs are those that the cluster had when the command started.
 	Jobs *Jobs
@@ -38,7 +38,7 @@ type approval struct {
 	job *job.Job
 	// created is set if this process has created the job.
 	created bool
-	// status is what this process has last stored, by the key of the store.
+	// status is the status that this process last stored, by the key of the store.
 	status map[string]job.StoreStatus
 }
 
@@ -52,7 +52,7 @@ var (
 	errNotCovered = errors.New("the approved job does not include it")
 )
 
-// isJobLost reports whether err says that PD responds, and no longer has a valid job.
+// isJobLost reports whether err indicates that PD responds, and no longer has a valid job.
 func isJobLost(err error) bool {
 	_, isInvalid := errors.AsType[*state.InvalidKeyError](err)
 	return isInvalid || errors.Is(err, job.ErrNotFound)
@@ -151,7 +151,7 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 	return r.beginJob(ctx)
 }
 
-// confirmedSpec returns what a confirmation approves.
+// confirmedSpec returns the spec that a confirmation approves.
 func (r *Reconciler) confirmedSpec(c *Confirmation) job.Spec {
 	spec := c.Spec.Clone()
 

@@ -19,7 +19,7 @@ import (
 // ResumableError is the error of an operation that has not finished, and can be continued.
 type ResumableError struct {
 	Err error
-	// Resume says how to continue. The zero value means to run the same command again.
+	// Resume describes how to continue. The zero value means to run the same command again.
 	Resume advice.Advice
 	// HasSummary is set if Err lists how far each store came.
 	HasSummary bool
@@ -66,7 +66,7 @@ func (r *Reconciler) explain(ctx context.Context, err error) error {
 	return failure.Partial.Wrap(err, "")
 }
 
-// countFinished replaces an error that only says that the operation has stopped with the number of
+// countFinished replaces an error that only reports that the operation has stopped with the number of
 // finished stores.
 func (r *Reconciler) countFinished(err error) error {
 	_, isRefused := errors.AsType[*change.RefusedError](err) // as its plan has shown
@@ -118,7 +118,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 	return kind.Wrap(errors.Join(lines...), "")
 }
 
-// describe says how far a store came, and why not further. record is PD's record of it, unless PD could
+// describe returns the progress of a store, and why it stopped. record is PD's record of it, unless PD could
 // not be read.
 func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) string {
 	_, isPartial := errors.AsType[*change.PartialError](s.Err)

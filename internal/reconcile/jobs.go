@@ -24,7 +24,7 @@ type Jobs struct {
 	Invalid []string
 	job.Observation
 
-	// unsaved are the stores that another tool has set Up again, and whose jobs in PD do not say so.
+	// unsaved are the stores that another tool has set Up again, and whose jobs in PD do not record that.
 	unsaved []observedCancellation
 }
 

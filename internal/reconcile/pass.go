@@ -53,7 +53,7 @@ func (p *Pass) AllStores() Stores { return p.r.Stores() }
 // Unfinished returns the stores that can still make progress.
 func (p *Pass) Unfinished() Stores { return p.r.unfinished() }
 
-// Spec returns what is approved now: the approval of this process, narrowed by the job in PD.
+// Spec returns the current spec: the approval of this process, narrowed by the job in PD.
 func (p *Pass) Spec() job.Spec {
 	p.r.mu.Lock()
 	defer p.r.mu.Unlock()

@@ -134,7 +134,7 @@ func (r *Reconciler) ReportOnce(text string) {
 
 // Run takes the stores of nodes, which must be from the latest session, to the target of an operation.
 // It returns nil only if each store has reached the target, or was cancelled before it had started.
-// After a change, the error says how far the stores came.
+// After a change, the error includes the progress of the stores.
 func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Node) error {
 	r.start(op, nodes)
 
@@ -243,7 +243,7 @@ func (r *Reconciler) outcome() error {
 	return r.halted
 }
 
-// pass runs each task that is due. It returns the shortest delay that a task has asked for, or 0.
+// pass runs each task that is due. It returns the shortest delay that a task has requested, or 0.
 func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) {
 	contactErr := r.compareWithJob(ctx)
 	r.isHeld = false

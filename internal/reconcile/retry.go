@@ -151,7 +151,7 @@ func (r *Reconciler) setContact(err error) {
 	r.contactErr = err
 }
 
-// pause waits until the next pass is due. delay is what the tasks have asked for, or 0. It returns an
+// pause waits until the next pass is due. delay is the one that the tasks requested, or 0. It returns an
 // error if there is nothing to wait for, or no time left.
 func (r *Reconciler) pause(ctx context.Context, delay time.Duration) error {
 	if err := r.checkDeadlines(ctx); err != nil {

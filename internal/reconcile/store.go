@@ -36,7 +36,7 @@ type Store struct {
 	cancelled bool
 	// escalated is set once [NeedsAttention] was reported in the current phase.
 	escalated bool
-	// leftover says what remains to be done on the host of a store that has left the topology.
+	// leftover describes the remaining work on the host of a store that has left the topology.
 	leftover string
 	// failingSince is the time of the first failure in the current phase.
 	failingSince, retryAt time.Time
@@ -97,7 +97,7 @@ func (s *Store) resolve(sess *session.Session, nodes []topology.Node, target job
 	return nil
 }
 
-// matches reports whether a node is this store. Without a record in PD, only the topology can tell.
+// matches reports whether a node is this store. Without a record in PD, only the topology identifies it.
 func (s *Store) matches(n topology.Node) bool {
 	if n.Store != nil {
 		return n.Store.ID == s.ID

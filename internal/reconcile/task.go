@@ -8,7 +8,7 @@ import (
 	"ebb/internal/job"
 )
 
-// Operation is what a command does to its stores.
+// Operation describes the work of a command on its stores.
 type Operation struct {
 	// Name is the command, for the audit log. It is "" for a command that only watches.
 	Name string
@@ -30,7 +30,7 @@ type Operation struct {
 	Unattended bool
 	// Timeout ends the operation that long after its approval; 0 means never.
 	Timeout time.Duration
-	// Resume says how to continue after an interrupt. The zero value means to run the command again.
+	// Resume describes how to continue after an interrupt. The zero value means to run the command again.
 	Resume advice.Advice
 }
 
@@ -42,7 +42,7 @@ type Task struct {
 	// The reconciler leaves out stores that are waiting for a retry or are busy in the background.
 	Due func(Stores) Stores
 	Run func(context.Context, *Pass) Result
-	// Refresh gives the task a new session, with a new reading of the topology and of PD.
+	// Refresh gives the task a new session, which reads the topology and PD again.
 	Refresh bool
 	// Urgent runs the task even while the job cannot be read, or another task waits for the lock. It must need
 	// neither approval nor the lock.
@@ -116,5 +116,5 @@ func Retrying(run func(context.Context, *Pass) error) func(context.Context, *Pas
 	}
 }
 
-// Fail reports a failure that a retry cannot cure. The stores of the task make no further progress.
+// Fail reports a failure that a retry cannot resolve. The stores of the task make no further progress.
 func Fail(err error) Result { return Result{kind: resultFail, err: err} }

@@ -34,7 +34,7 @@ type StoreView struct {
 	job.StoreSpec
 	// Phase is Pending, Offline, Tombstone or Removed.
 	Phase job.Phase `json:"phase"`
-	// WaitingFor describes what must happen next. It is omitted for a finished or cancelled store.
+	// WaitingFor describes the next required event. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Throttle contains the pause, the window and the rate cap of the store.
 	Throttle throttle.Settings `json:"throttle,omitzero"`

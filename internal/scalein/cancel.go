@@ -232,7 +232,7 @@ func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
 	plan.Steps = append(steps, plan.Steps...)
 }
 
-// deleteRecords deletes what ebb has recorded of stores whose settings have been restored.
+// deleteRecords deletes ebb's records of the stores whose settings have been restored.
 func deleteRecords(ctx context.Context, sess *session.Session, ids []cluster.StoreID) error {
 	ctx, end := reconcile.CleanupContext(ctx)
 	defer end()

@@ -19,7 +19,7 @@ import (
 	"ebb/topology"
 )
 
-// The names of the findings about what a machine runs besides Regions.
+// The names of the findings about the other components on a machine.
 const (
 	checkPDQuorum    = "pd-quorum"
 	checkTiDBServers = "tidb-servers"
@@ -159,7 +159,7 @@ func describeInstances(instances []*topology.Instance) string {
 	}), ", ")
 }
 
-// reportRemainingServices lists what is still deployed on the machines of the removed stores, because the
+// reportRemainingServices lists the services that remain on the machines of the removed stores, because the
 // next step of an operator is often to switch these machines off.
 func reportRemainingServices(ctx context.Context, r *reconcile.Reconciler, removed []topology.Node) {
 	sess := r.Session()

@@ -31,7 +31,7 @@ type PruningPlan struct {
 	Deletes []Deletions `json:"deletes,omitempty"`
 }
 
-// Deletions is what may be deleted with a store once it is Tombstone.
+// Deletions lists the paths and units that may be deleted with a store once it is Tombstone.
 type Deletions struct {
 	// Store is the ID of the store, or its tiup ID if PD has no record of it.
 	Store string `json:"store"`
@@ -45,7 +45,7 @@ type Deletions struct {
 	Since time.Time `json:"since"`
 }
 
-// propose shows what will become of all stores, and asks for the one confirmation. Unless the stores leave
+// propose shows the plan for all stores, and asks for the one confirmation. Unless the stores leave
 // one by one, it also takes them offline.
 func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 	all := p.Stores
@@ -314,7 +314,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	return plan, nil
 }
 
-// errHeld reports that a pause has begun, or a window has closed, while stores waited for the lock.
+// errHeld reports that a pause has started, or a window has closed, while stores waited for the lock.
 var errHeld = errors.New("the scale-in is paused")
 
 // recheck returns the findings for a request on a new snapshot, or errHeld.

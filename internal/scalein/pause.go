@@ -383,7 +383,7 @@ func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 }
 
 // adviseFollowing returns the commands that run the scale-in of stores. A job is resumed, because a new scale-in
-// would start all its queued stores at once, and without their schedule.
+// would start all its queued stores concurrently, and without their schedule.
 func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcile.Stores) advice.Advice {
 	jobs, err := reconcile.LoadJobs(ctx, sess)
 	if err != nil {
@@ -434,7 +434,7 @@ func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.S
 	})
 }
 
-// NoteThrottles reports what a table of the stores does not show: limits that delay a repair, limits without a TTL,
+// NoteThrottles reports the state that a table of the stores omits: limits that delay a repair, limits without a TTL,
 // which stay until they are restored, and settings that are not in force. Read errors are ignored.
 func NoteThrottles(ctx context.Context, sess *session.Session) {
 	now := sess.Env.Now()

@@ -48,7 +48,7 @@ type Options struct {
 
 // Runtime are the options that belong to one process, and are not stored in a job.
 type Runtime struct {
-	// Timeout ends the wait; 0 means never. Interval is the time between two readings of PD.
+	// Timeout ends the wait; 0 means never. Interval is the time between two polls of PD.
 	Timeout, Interval time.Duration
 	SSH               *session.SSHOptions
 }
@@ -59,7 +59,7 @@ type operation struct {
 	// name is the command. request is nil for one that only changes the speed.
 	name    string
 	request *reconcile.JobRequest
-	// isHeld is set if a window or a pause can keep the stores from starting at once.
+	// isHeld is set if a window or a pause can keep the stores from starting immediately.
 	isHeld bool
 
 	monitor   *drain.Monitor
@@ -102,7 +102,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Names)}
 	previous := jobs.Previous(change.OpScaleIn, request.Selector, nodes)
 
-	// A job that has started must continue whatever has become of its target stores.
+	// A job that has started must continue regardless of the state of its target stores.
 	added := lists.Without(opts.To, func(id cluster.StoreID) bool { return previous != nil && slices.Contains(previous.Spec.To, id) })
 	if err := checkTargetsUsable(r.Session(), jobs, added); err != nil {
 		return err

@@ -22,7 +22,7 @@ import (
 
 // This file adds the window, the rate cap and the target stores to the plan of a scale-in.
 
-// lowersLimits reports whether the options ask for a lowered limit.
+// lowersLimits reports whether the options require a lowered limit.
 func (o *Options) lowersLimits() bool { return o.Schedule.isRestrictive() || len(o.To) > 0 }
 
 // isThrottled reports whether a stored setting needs a running process: a window or a cap of a leaving store, or
@@ -149,7 +149,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 	return append(lines, "ebb will lift these limits if Regions need repair; "+describeCrash(sess.Snap, "the migration continues"))
 }
 
-// describeCrash says what becomes of lowered limits if ebb dies. expired is what follows once PD has dropped them.
+// describeCrash describes the lowered limits after a crash of ebb. expired is the effect of their expiry.
 func describeCrash(snap *cluster.Snapshot, expired string) string {
 	if throttle.CheckSupported(snap) != nil {
 		return "if ebb is killed, the limits remain until you run ebb resume or ebb unpause"

@@ -26,8 +26,8 @@ import (
 // StepSetSpeed sets the store limits of the stores that receive Regions.
 const StepSetSpeed change.Kind = "set-speed"
 
-// VerbTuneRestore is the command of [RestoreSpeed].
-const VerbTuneRestore = "tune restore"
+// OpTuneRestore is the command of [RestoreSpeed].
+const OpTuneRestore = "tune restore"
 
 // SpeedChanged is the event for a new speed: Times as fast as PD's own, or tune.Unlimited.
 type SpeedChanged struct {
@@ -78,7 +78,7 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 		return nil
 	}
 
-	c := speedChange(sess.Snap, VerbTuneRestore, "restore PD's default speed", func(ctx context.Context) error {
+	c := speedChange(sess.Snap, OpTuneRestore, "restore PD's default speed", func(ctx context.Context) error {
 		p.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
 
 		ctx, end := reconcile.CleanupContext(ctx)

@@ -52,7 +52,7 @@ type Notifier interface {
 	Note(text string)
 	// Warn shows a problem that does not stop the command.
 	Warn(text string)
-	// Hint shows what the user can do about the preceding message.
+	// Hint shows a remediation for the preceding message.
 	Hint(text string)
 	// StartRegionScan starts a progress display. The caller passes the number of Regions read so far
 	// to update, and calls done to remove the display.

@@ -214,7 +214,7 @@ func (sess *Session) IsAwaitingResume(ctx context.Context, snap *cluster.Snapsho
 	return held != nil
 }
 
-// DiagnoseLeaving reports what the Regions of the given leaving stores are waiting for.
+// DiagnoseLeaving reports why Regions remain on the given leaving stores.
 func (sess *Session) DiagnoseLeaving(
 	ctx context.Context, snap *cluster.Snapshot, leaving []cluster.StoreID,
 ) (*diagnose.Report, error) {

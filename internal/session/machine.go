@@ -23,7 +23,7 @@ type Machines struct {
 	Services []*topology.Instance
 }
 
-// FindMachines returns what runs on the hosts, according to Snap and the topology.
+// FindMachines returns the components on the hosts, according to Snap and the topology.
 func (sess *Session) FindMachines(ctx context.Context, hosts ...string) *Machines {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

@@ -240,7 +240,7 @@ func MachineNames(n *topology.Node) []string {
 	return []string{n.Instance.ManageHost, n.Instance.Host, host}
 }
 
-// Occupants returns what runs on a machine. Stores and PD members are obstacles to powering it off,
+// Occupants returns the components on a machine. Stores and PD members are obstacles to powering it off,
 // except the stores in fenced and those that have been silent for longer than a restart takes.
 func (sess *Session) Occupants(
 	ctx context.Context, site *host.Site, snap *cluster.Snapshot, machine []string, fenced []cluster.StoreID,

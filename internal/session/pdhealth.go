@@ -28,7 +28,7 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 		return nil, cmp.Or(unknown, errors.New("PD returned no members"))
 	}
 
-	// Each member is asked twice. PD saves its clock every 3 s, and every 5 s in 7.5.7, 8.5.2 and later.
+	// Each member is queried twice. PD saves its clock every 3 s, and every 5 s in 7.5.7, 8.5.2 and later.
 	testing, stop := context.WithTimeout(ctx, 2*timeout+time.Second)
 	defer stop()
 

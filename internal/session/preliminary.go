@@ -20,7 +20,7 @@ import (
 const (
 	// preliminaryAttemptTimeout is how long a PD member may take before the next one is tried.
 	preliminaryAttemptTimeout = 300 * time.Millisecond
-	// preliminaryCollectTimeout bounds the reading of Regions for a preliminary diagnosis.
+	// preliminaryCollectTimeout bounds the Region scan for a preliminary diagnosis.
 	preliminaryCollectTimeout = time.Second
 	// preliminaryProbeTimeout bounds the listing of PD's members, and then the probes of the members.
 	preliminaryProbeTimeout = time.Second
@@ -30,7 +30,7 @@ const (
 // then inspects the hosts of silent stores, and reports each as it responds. It reports nothing if it finds
 // no fault. The lines recommend no change. report must be safe for concurrent use.
 //
-// It opens a session of its own and prints nothing else, so that it can run beside a complete diagnosis.
+// It opens a session of its own and prints nothing else, so that it can run concurrently with a complete diagnosis.
 func ReportPreliminary(ctx context.Context, env Env, opts Options, ssh SSHOptions, report func(line string)) error {
 	newPD := env.NewPD
 	env.Notifier, env.OnSlowPD = discardNotifier{}, nil

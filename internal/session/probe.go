@@ -104,7 +104,7 @@ func (sess *Session) PartitionedStores(
 		}
 	}
 
-	// It does not wait for a store whose status port does not answer.
+	// It does not wait for a store whose status port does not respond.
 	awaited := sess.Status.Counters(ctx, unseen, statusapi.RaftMessagesReceived)
 
 	for end := sess.Env.Now().Add(raftMessageTimeout); len(awaited) > 0 && sess.Env.Now().Before(end) &&

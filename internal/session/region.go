@@ -10,7 +10,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// ReadRegion reads one Region. Some PD versions panic when asked for a Region without a leader, so it
+// ReadRegion reads one Region. Some PD versions panic on a request for a Region without a leader, so it
 // falls back to scanning all Regions.
 func (sess *Session) ReadRegion(ctx context.Context, id cluster.RegionID) (*cluster.Region, error) {
 	r, ok, err := sess.PD.Region(ctx, id)

@@ -167,7 +167,7 @@ func (sess *Session) readClaims(ctx context.Context, stores []*cluster.Store) []
 	})
 }
 
-// contradicts reports whether a store leads Regions in addition to the leaders that PD knows. PD's
+// contradicts reports whether a store leads Regions in addition to the leaders that PD reports. PD's
 // per-store counts can be wrong for minutes. Its Region statistics are correct, except for Regions
 // whose leader a new PD leader does not know yet.
 func (c regionClaim) contradicts(stats *cluster.RegionStats, id cluster.StoreID) bool {

@@ -17,7 +17,7 @@ type StateStorage struct {
 	pd   *pdclient.Etcd
 	file state.FileKeys
 	env  *Env
-	// gatewayErr is the reason for the fallback, or nil. warned is set once the user was told.
+	// gatewayErr is the reason for the fallback, or nil. warned is set once the user was warned.
 	gatewayErr atomic.Pointer[error]
 	warned     atomic.Bool
 
@@ -62,7 +62,7 @@ func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 // isLocal reports whether the local file is in use.
 func (k *StateStorage) isLocal() bool { return k.gatewayErr.Load() != nil }
 
-// fallBack switches to the local file if err says that PD does not serve its keys. It reports whether
+// fallBack switches to the local file if err indicates that PD does not serve its keys. It reports whether
 // the file is in use.
 func (k *StateStorage) fallBack(err error) bool {
 	if hasError[*pdclient.GatewayOffError](err) {

@@ -74,7 +74,7 @@ func (f *FileKeys) Swap(_ context.Context, key string, old, value []byte) (ok bo
 			return old == nil && now == nil
 		}
 
-		// The file has values in compact form, which can differ from what the caller wrote.
+		// The file has values in compact form, which can differ from the caller's encoding.
 		compact, err := json.Marshal(json.RawMessage(old))
 
 		return bytes.Equal(now, old) || err == nil && bytes.Equal(now, compact)

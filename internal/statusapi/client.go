@@ -197,7 +197,7 @@ func (c Client) Counters(
 // TableNames resolves tables and partitions with GET /db-table (TiDB 3.0 to master). It tries the status
 // addresses in servers in order, and omits the tables that no server resolves within three seconds.
 //
-// A TiDB serves one keyspace and reports the tables of all others as missing, so it is asked only about
+// A TiDB serves one keyspace and reports the tables of all others as missing, so it is queried only about
 // its own. findKeyspace returns the keyspace with a given name.
 func (c Client) TableNames(
 	ctx context.Context, servers []string, tables []cluster.Table,

@@ -51,7 +51,7 @@ func (c Cordon) Limits(stores cluster.Stores, groups []placement.TargetGroup) (l
 	return limits
 }
 
-// NeededStores returns the cordoned stores that [Cordon.Limits] opens for the groups, at once or later.
+// NeededStores returns the cordoned stores that [Cordon.Limits] opens for the groups, now or later.
 func (c Cordon) NeededStores(stores cluster.Stores, groups []placement.TargetGroup) []cluster.StoreID {
 	cordoned := c.closedStores(stores)
 

@@ -17,7 +17,7 @@ type RepairReader interface {
 
 // Repair is the result of [FindRepair].
 type Repair struct {
-	// Reason says why PD may have to repair Regions, so that no limit may be lowered. It is empty if PD need not.
+	// Reason describes why PD may have to repair Regions, so that no limit may be lowered. It is empty if PD need not.
 	Reason string
 	// IsSilence is set if the reason is a lack of heartbeats, which a new PD leader also reports for live stores.
 	IsSilence bool

@@ -33,7 +33,7 @@ type Record struct {
 	Lowered []Limit `json:"lowered,omitempty"`
 }
 
-// Settings say when and how fast the Regions of one store may leave. The zero value leaves that to PD.
+// Settings specify when and how fast the Regions of one store may leave. The zero value leaves that to PD.
 type Settings struct {
 	Pause  *Pause         `json:"pause,omitempty"`
 	Window *window.Window `json:"window,omitempty"`
@@ -44,7 +44,7 @@ type Settings struct {
 	AcceptsPermanent bool `json:"accepts_permanent,omitempty"`
 }
 
-// MinRate is the lowest rate cap. A slower scale-in could not be told from a stalled one.
+// MinRate is the lowest rate cap. A slower scale-in could not be distinguished from a stalled one.
 const MinRate = 1
 
 // Pause stops a scale-in until a time.
@@ -175,7 +175,7 @@ func (r *Record) Find(id cluster.StoreID, t cluster.LimitType) *Limit {
 	return nil
 }
 
-// Limit returns the remove-peer limit that the settings ask for at a time, and false if they ask for none.
+// Limit returns the remove-peer limit that the settings require at a time, and false if they require none.
 func (s Settings) Limit(id cluster.StoreID, now time.Time) (Limit, bool) {
 	l := Limit{Store: id, Type: cluster.RemovePeer, Rate: Stopped}
 
@@ -191,7 +191,7 @@ func (s Settings) Limit(id cluster.StoreID, now time.Time) (Limit, bool) {
 	return l, l.Cause != ""
 }
 
-// DescribeHold says why no Region may leave at a time, as in "paused by alice@ops until Mon 2026-03-02 18:00".
+// DescribeHold returns the reason why no Region may leave at a time, as in "paused by alice@ops until Mon 2026-03-02 18:00".
 // It returns "" if Regions may leave.
 func (s Settings) DescribeHold(now time.Time) string {
 	switch {

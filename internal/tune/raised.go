@@ -20,7 +20,7 @@ const (
 	RenewInterval = time.Minute
 )
 
-// key is the key of Raised in the state storage.
+// key is the key of RaisedLimits in the state storage.
 const key = state.Prefix + "speed"
 
 // RaisedLimits describes the store limits that a run of ebb has raised. It is kept in the state storage, because
@@ -70,7 +70,7 @@ func ReadRaised(ctx context.Context, keys state.Keys, now time.Time) (raised *Ra
 	return raised, err
 }
 
-// IsAboveDefault reports whether any limit is raised. A run also stores a Raised while it is at speed 1. r may be
+// IsAboveDefault reports whether any limit is raised. A run also stores its limits while it is at speed 1. r may be
 // nil.
 func (r *RaisedLimits) IsAboveDefault() bool { return r != nil && len(r.AddPeer) > 0 }
 
@@ -104,7 +104,7 @@ const minTTL = time.Second
 // concurrency is the number of stores whose limits are set concurrently.
 const concurrency = 8
 
-// Errors of [Raised.Replace] and [Raised.Release]. After either, the limits of the caller are not in force.
+// Errors of [RaisedLimits.Replace] and [RaisedLimits.Release]. After either, the limits of the caller are not in force.
 var (
 	// ErrRestored reports that another command has restored PD's own limits.
 	ErrRestored = errors.New("the speed was restored by another command")

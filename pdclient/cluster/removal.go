@@ -10,7 +10,7 @@ type RemovalReason string
 // Reasons of a RemovalVerdict.
 const (
 	// RemovalKeepsMajority: the other voters are a live majority, so they commit the
-	// removal and go on without the peer.
+	// removal and continue without the peer.
 	RemovalKeepsMajority RemovalReason = "keeps-majority"
 
 	// RemovalNoPeer: the Region has no peer on the store.

@@ -304,7 +304,7 @@ const (
 type StoreLimit struct {
 	AddPeer    float64 `json:"add-peer"`    // per minute
 	RemovePeer float64 `json:"remove-peer"` // per minute
-	// LastResort tells a forecast that the store receives only the Regions that no other store can take.
+	// LastResort indicates to a forecast that the store receives only the Regions that no other store can take.
 	// PD has no such setting, so the client never sets it.
 	LastResort bool `json:"-"`
 }

@@ -113,7 +113,7 @@ type Store struct {
 	// Hangs is set by the caller if it observed that the store's disk completes no writes. PD does not
 	// report this.
 	Hangs bool `json:"hangs,omitempty"`
-	// HangUnconfirmed is set with Hangs if the store could not be asked, so that only PD's metrics suggest it.
+	// HangUnconfirmed is set with Hangs if the store could not be queried, so that only PD's metrics suggest it.
 	HangUnconfirmed    bool `json:"hang_unconfirmed,omitempty"`
 	SendingSnapCount   int  `json:"sending_snap_count,omitempty"`
 	ReceivingSnapCount int  `json:"receiving_snap_count,omitempty"`

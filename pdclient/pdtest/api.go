@@ -284,7 +284,7 @@ func (pd *PD) onEvictLeader(r *parsedCall) any {
 	return object{"store-id-ranges": ranges}
 }
 
-// onMaintenance is PD's maintenance lock: one task at a time, whatever its type.
+// onMaintenance is PD's maintenance lock: one task at a time, of any type.
 func (pd *PD) onMaintenance(call Call) any {
 	task := pd.Maintenance
 	kind, id := path.Base(path.Dir(call.Path)), path.Base(call.Path)

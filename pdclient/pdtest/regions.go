@@ -320,7 +320,7 @@ func (pd *PD) addOperator(r *parsedCall) any {
 	return "The operator is created."
 }
 
-// transferLeader finishes at once, as it copies no data.
+// transferLeader finishes immediately, as it copies no data.
 func transferLeader(region *cluster.Region, to cluster.StoreID) any {
 	peer := region.PeerOn(to)
 	if peer == nil || peer.Role != cluster.Voter {

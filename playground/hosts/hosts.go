@@ -61,7 +61,7 @@ type Machine struct {
 // Set contains all hosts of a playground.
 type Set struct {
 	// Processes accepts connections from store processes; see store.Config. PDProcesses accepts
-	// connections from PD processes; see pd.Cluster.FollowUnits.
+	// connections from PD processes; see pd.Cluster.ServeUnits.
 	Processes   net.Listener
 	PDProcesses net.Listener
 

@@ -13,7 +13,7 @@ import (
 // breakConnections shuts down every connection that this process has accepted
 // at the member's client and peer addresses. etcd waits up to ReqTimeout, nine
 // seconds here, for open streams to end by themselves, and TiKV's heartbeat
-// stream never does; a host that loses power breaks them at once.
+// stream never does; a host that loses power breaks them immediately.
 //
 // The connections are found by their local address, which belongs to this member
 // alone because every member has a loopback address of its own.

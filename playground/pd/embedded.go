@@ -60,7 +60,7 @@ func startEmbedded(ctx context.Context, e endpoint) (*embedded, error) {
 	return &embedded{endpoint: e, server: srv, cancel: cancel}, nil
 }
 
-// processLogMu keeps two members that start at once from racing for PD's
+// processLogMu keeps two members that start concurrently from racing for PD's
 // process-wide logger.
 var processLogMu sync.Mutex
 

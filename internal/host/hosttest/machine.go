@@ -110,7 +110,7 @@ func (h *Machine) files() ownershiptest.Files {
 	return files
 }
 
-// InspectOutput returns what inspect.sh would print for args.
+// InspectOutput returns the output of inspect.sh for args.
 func (h *Machine) InspectOutput(args []string) string {
 	lines := []string{"now 2026-12-22 01:55:00", "units /etc/systemd/system", "machine 7f3a", "mount /"}
 	lines = append(lines, "started "+h.StartAddress, "pds "+h.PDs)

@@ -38,7 +38,7 @@ type File struct {
 // Files are the files of a host, by absolute path. A key that ends with a slash is an empty directory.
 type Files map[string]File
 
-// Files returns what the store has left on its host after one start.
+// Files returns the files that the store has left on its host after one start.
 func (s Store) Files() Files {
 	database, address := s.database(), s.Address
 	files := map[string]string{
