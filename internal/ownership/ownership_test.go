@@ -222,6 +222,15 @@ func TestProve(t *testing.T) {
 		{"a duplicate of another store than the claimed one", []edit{
 			restartedOnWipedDisk(9), func(_ *testing.T, f *fixture) { f.claim.StoreID = 5 },
 		}, "conflict: the log shows its last start as store 9"},
+		{"a rejected store with another address", []edit{restartedOnWipedDisk(9), otherStore("/data", func(s *ownershiptest.Store) {
+			s.Address, s.Created = "10.0.0.5:20160", s.Created.Add(24*time.Hour-time.Minute)
+		})}, "conflict: the log shows its last start as store 9"},
+		{"a store that the PD of another cluster has rejected", []edit{
+			restartedOnWipedDisk(9), func(_ *testing.T, f *fixture) { f.claim.ClusterID++ },
+		}, "conflict: the log shows its last start in cluster"},
+		{"data that is newer than the last rejection", []edit{restartedOnWipedDisk(9), otherStore("/data", func(s *ownershiptest.Store) {
+			s.Created = s.Created.Add(25 * time.Hour)
+		})}, "conflict: the log shows its last start as store 9"},
 		{"all PD members were replaced since the start", []edit{otherStore("/data", oldPD), otherStore("/log", oldPD)}, byLog},
 		{"the same, and the data is deleted", []edit{otherStore("", oldPD), remove("/data"), prove("/deploy")},
 			"proof: its deploy directory is configured"},
@@ -233,6 +242,14 @@ func TestProve(t *testing.T) {
 		{"no log and no record", []edit{logsRotatedAway, recordDropped}, "unproven: no log shows"},
 		{"no log and no last_tikv.toml", []edit{logsRotatedAway, remove("/data/last_tikv.toml")}, "unproven: no log shows"},
 		{"a malformed last_tikv.toml", []edit{logsRotatedAway, write("/data/last_tikv.toml", "[")}, "unproven: no log shows"},
+		{"no log, and another address in PD's record", []edit{
+			logsRotatedAway, func(_ *testing.T, f *fixture) { f.claim.Stores[4].Address = "10.0.0.5:20160" },
+		}, "unproven: no log shows"},
+		{"no log, and only former PD members in last_tikv.toml", []edit{logsRotatedAway, otherStore("/data", oldPD)},
+			"unproven: no log shows"},
+		{"no log, and no heartbeat in PD's record", []edit{
+			logsRotatedAway, func(_ *testing.T, f *fixture) { f.claim.Stores[4].LastHeartbeat = time.Time{} },
+		}, "unproven: no log shows"},
 		{"data that is newer than the logged start", []edit{recordDropped, otherStore("/data", func(s *ownershiptest.Store) {
 			s.Created = s.Created.Add(time.Hour)
 		})}, "unproven: no log shows"},
@@ -245,6 +262,9 @@ func TestProve(t *testing.T) {
 			f.claim.StoreID = 0
 			f.claim.Recorded.StoreID = 4242
 		}}, "unproven: no log shows"},
+		{"a valid fingerprint of another store than the claimed one", []edit{
+			identityRecorded, logsRotatedAway, recordDropped, func(_ *testing.T, f *fixture) { f.claim.StoreID = 5 },
+		}, "unproven: no log shows"},
 		{"a person confirms it", []edit{logsRotatedAway, recordDropped, confirmed}, "confirmed: no log shows"},
 
 		{"another cluster in the log", []edit{otherStore("", otherCluster)}, "conflict: the log shows its last start in cluster"},
@@ -284,9 +304,25 @@ func TestProve(t *testing.T) {
 			otherStore("", func(s *ownershiptest.Store) { s.PD = "10.9.0.1:2379" }), remove("/data"), logsRotatedAway,
 			prove("/deploy"),
 		}, "conflict: it starts a store with the PD of another cluster"},
+		{"a deploy directory with another address", []edit{
+			otherStore("/deploy", func(s *ownershiptest.Store) { s.Address = "10.0.0.5:20160" }), prove("/deploy"),
+		}, "conflict: it starts a store with a different address"},
+		{"a deploy directory with the data of another store", []edit{
+			identityRecorded, write("/data/db/IDENTITY", "other"), prove("/deploy"),
+		}, "conflict: it starts a store on"},
+		{"a deploy directory with the log of another cluster", []edit{otherStore("", otherCluster), remove("/data"), prove("/deploy")},
+			"conflict: its log shows the last start in cluster"},
+		{"a deploy directory without a PD or data", []edit{
+			otherStore("/deploy", func(s *ownershiptest.Store) { s.PD = "" }), remove("/data"), prove("/deploy"),
+		}, "unproven: it has no database"},
 		{"the log directory", []edit{logsRotatedAway, remove("/data"), prove("/log")}, "proof: its deploy directory is configured"},
 		{"the log directory after the rest was wiped", []edit{remove("/data"), remove("/deploy"), prove("/log")},
 			"proof: its log shows a start"},
+		{"the log directory of another cluster", []edit{otherStore("", otherCluster), remove("/data"), remove("/deploy"), prove("/log")},
+			"unproven: it has no database"},
+		{"the log directory of another store", []edit{
+			otherStore("", func(s *ownershiptest.Store) { s.ID = 9 }), remove("/data"), remove("/deploy"), prove("/log"),
+		}, "unproven: it has no database"},
 		{"a home directory with a copy of the log", []edit{
 			appendTo("/home/tikv.log", func(f *fixture) string { return f.store.Start(f.store.Created) }),
 			write("/home/dump.sql", ""), prove("/home"),
@@ -315,6 +351,8 @@ func TestProve(t *testing.T) {
 		{"TiFlash with rotated logs", []edit{tiflash, logsRotatedAway}, byConfig},
 		{"TiFlash of another cluster", []edit{tiflash, otherStore("/log", otherCluster)}, "conflict: the log"},
 		{"a further disk of TiFlash", []edit{tiflash, prove("/data2")}, "proof: the configuration in its deploy directory"},
+		{"a further disk of TiFlash without a database or PD's record", []edit{tiflash, remove("/data"), recordDropped, prove("/data2")},
+			"unproven: it has no database"},
 		{"a further disk of another cluster's TiFlash", []edit{tiflash, otherStore("/log", otherCluster), prove("/data2")},
 			"unproven: it has no database"},
 	} {
