@@ -31,6 +31,8 @@ type fencing struct {
 	occupants host.Occupants
 	// unreported is a Region that has sent no heartbeat to the PD leader.
 	unreported cluster.RegionID
+	// isOldPD is set if PD cannot list the Regions that have sent a heartbeat.
+	isOldPD bool
 	// verdicts and reports accumulate the results for the stores.
 	verdicts, reports string
 }
@@ -82,6 +84,10 @@ func (f *fencing) losses(
 	l.ResolveUnsized(ctx, snap, func(context.Context, *cluster.Snapshot) (map[cluster.RegionID]bool, error) {
 		heard := map[cluster.RegionID]bool{1: true, 2: true}
 		delete(heard, f.unreported)
+
+		if f.isOldPD {
+			heard = nil
+		}
 
 		return heard, f.Errors["reported"]
 	})
@@ -148,6 +154,10 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 		}, "ALIVE", "", "cannot read the heartbeats"},
 		{"one after the plan", func(f *fencing) {
 			f.AfterApproval = func() { f.beat(); f.Store.StateName = cluster.StateUp }
+		}, "ALIVE", "", "may still be running"},
+		{"one while the majorities are checked again", func(f *fencing) {
+			f.Unit["MainPID"] = "7"
+			f.AfterApproval = func() { f.After["scan"] = func() { f.beat(); f.Store.StateName = cluster.StateUp } }
 		}, "ALIVE", "", "may still be running"},
 		{"one at the end", func(f *fencing) {
 			f.Events[29*time.Second] = f.beat
@@ -248,6 +258,9 @@ func TestFenceInspectsHost(t *testing.T) {
 		{"a dry run of a stopped one", func(f *fencing) {
 			f.dryRun, f.Unit["ActiveState"] = true, "failed"
 		}, "FENCEABLE", "", ""},
+		{"a dry run warns that it is not masked", func(f *fencing) {
+			f.dryRun, f.Unit["ActiveState"] = true, "failed"
+		}, "FENCEABLE", "", "warning unit"},
 		{"a dry run calls no hook", func(f *fencing) { f.hooked(); f.dryRun = true }, unfenced, "", ""},
 		{"no hook is needed", func(f *fencing) { f.Hook = "hook" }, "FENCED", "mask", ""},
 	})
@@ -302,6 +315,9 @@ func TestFenceByHook(t *testing.T) {
 		{"a neighbour", func(f *fencing) {
 			f.occupants.Obstacles = []string{"store 5 is on"}
 		}, inconclusive, "", "store 5 is on"},
+		{"another store has its address", func(f *fencing) {
+			f.AllStores[6].Address = hosttest.TiKVAddress
+		}, inconclusive, "", "PD has another store at its address"},
 		{"a neighbour starts after the plan", func(f *fencing) {
 			f.AfterApproval = func() { f.occupants.Obstacles = []string{"store 5 is on"} }
 		}, unfenced, "", "store 5 is on"},
@@ -466,12 +482,15 @@ func TestFenceRechecksBeforeHook(t *testing.T) {
 		{"a new warning", func(f *fencing) {
 			f.RejectNewWarnings = rejectWarnings
 			f.AfterApproval = func() { f.Errors["regions"] = clustertest.ErrLost }
-		}, unfenced, "", "hook was not called: could not read all Regions"},
+		}, unfenced, "", "unknown majority hook was not called: could not read all Regions"},
 		{"the PD members cannot be read", func(f *fencing) {
 			f.AfterApproval = func() { f.Site.Snap.Unread[cluster.FieldHealth] = clustertest.ErrLost }
 		}, unfenced, "", "could not read the cluster from PD before the change"},
 		{"another service has come to the machine", func(f *fencing) {
 			f.AfterApproval = func() { f.occupants.Obstacles = []string{"store 5 sends heartbeats"} }
-		}, unfenced, "", "hook was not called"},
+		}, unfenced, "", "unknown hook hook was not called"},
+		{"a heartbeat while the Regions are read", func(f *fencing) {
+			f.AfterApproval = func() { f.After["scan"] = func() { f.beat(); f.Store.StateName = cluster.StateUp } }
+		}, "ALIVE", "", "may still be running"},
 	})
 }

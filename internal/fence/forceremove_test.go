@@ -78,6 +78,9 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 		{"one has not reported", func(f *fencing) {
 			f.unreported = 1
 		}, inconclusive, "", "have sent no heartbeat"},
+		{"PD does not report that", func(f *fencing) {
+			f.isOldPD = true
+		}, done, "mask, " + forced, "warning majority this PD version does not report"},
 		{"that is not known either", func(f *fencing) {
 			f.Errors["reported"] = clustertest.ErrLost
 		}, inconclusive, "", "could not read"},
@@ -92,6 +95,14 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 		{"PD will not replace the peers", func(f *fencing) {
 			f.Site.Snap.Schedule.HaltScheduling = true
 		}, done, "mask, " + forced, "halt-scheduling"},
+		{"its disk is not mounted", func(f *fencing) {
+			f.ExtraLines = []string{"unmounted /data"}
+		}, done, "mask, " + forced, "warning fencing /data is not mounted"},
+		{"its process still runs", func(*fencing) {}, done, "mask, " + forced, "is still running on 10.0.0.4:22, although"},
+		{"a Region has lost its majority since the store was deleted", func(f *fencing) {
+			writtenOff(f.Store)
+			lose(f)
+		}, done, "topology", "warning majority PD cannot replace the peers"},
 		{"a new TiKV waits at its address", func(f *fencing) {
 			f.ExtraLines = []string{duplicated + ` "]`}
 		}, done, "force 4", ""},

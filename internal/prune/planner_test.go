@@ -244,10 +244,24 @@ func TestPruneWantsProof(t *testing.T) {
 			p.Owner.ClusterID++
 			p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
 		}, refused, "", "--destroyed"},
+		{"the same, and no deletion was approved", func(p *pruning) {
+			p.Owner.ClusterID++
+			p.Scopes = map[string]Scope{"4": {Limited: true}}
+		}, refused, "", "does not belong to this store"},
 		{"the same, and the machine of the store was destroyed", func(p *pruning) {
 			p.Owner.ClusterID++
 			p.Destroyed = true
 		}, done, "topology", "stays listed"},
+		{"that needs approval", func(p *pruning) {
+			p.Owner.ClusterID++
+			p.Destroyed = true
+		}, done, "topology", "warning host nothing will be stopped or deleted"},
+		{"the data is replaced after the plan", func(p *pruning) {
+			p.AfterApproval = func() { p.Owner.ClusterID++ }
+		}, stopped, "", hosttest.TiKVData + " on 10.0.0.4:22 has changed"},
+		{"another store is deployed after the plan", func(p *pruning) {
+			p.AfterApproval = func() { p.StartAddress = "10.0.0.4:20161" }
+		}, stopped, "", "the machine or its deployment"},
 
 		{"a key locates the store", func(p *pruning) { p.forge(func(*topology.Instance) {}) }, done, onHost + ", records", ""},
 		{"a key locates a live store", func(p *pruning) {
@@ -276,7 +290,7 @@ func TestPruneWantsProof(t *testing.T) {
 		}, inconclusive, "", "is still running"},
 		{"the exporters are another cluster's", func(p *pruning) {
 			p.Site.Inventory, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
-		}, done, pruned, "the exporters will remain"},
+		}, done, pruned, "warning paths the exporters will remain"},
 	})
 }
 
@@ -292,6 +306,10 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			p.PowerOff()
 			p.Destroyed = true
 		}, done, "topology", "stays listed"},
+		{"a destroyed machine needs approval", func(p *pruning) {
+			p.PowerOff()
+			p.Destroyed = true
+		}, done, "topology", "warning host no files of"},
 		{"down, and postponed", func(p *pruning) {
 			p.PowerOff()
 			p.PostponeAll = true
@@ -325,7 +343,8 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, stopping + "delete " + hosttest.TiKVRoot + ", topology", "stays listed"},
 		{"a directory was not agreed to", func(p *pruning) {
 			p.Scopes = map[string]Scope{"4": {Limited: true, Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
-		}, done, stopping + "delete " + hosttest.TiKVData + ", topology", "deletion was not approved"},
+		}, done, stopping + "delete " + hosttest.TiKVData + ", topology",
+			"warning paths " + hosttest.TiKVRoot + " will remain on 10.0.0.4: its deletion was not approved"},
 		{"the list is of another host", func(p *pruning) {
 			p.Scopes = map[string]Scope{"4": {Limited: true, Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
 		}, done, stopping + "topology", "deletion was not approved"},

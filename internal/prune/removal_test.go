@@ -1,6 +1,7 @@
 package prune
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -70,6 +71,12 @@ func TestRealDirectories(t *testing.T) {
 
 // The removal script verifies on the host that the directory is still the one that was inspected.
 func TestRemovalVerifiesTheProof(t *testing.T) {
+	moveBehindLink := func(dir string) { // the stamp stays the same
+		if err := errors.Join(os.Rename(dir, dir+".moved"), os.Symlink(dir+".moved", dir)); err != nil {
+			t.Fatal(err)
+		}
+	}
+
 	for name, modify := range map[string]func(h hosttest.Local, dir string){
 		"another database":   func(h hosttest.Local, dir string) { h.WriteFile(dir+"/db/IDENTITY", "other") },
 		"a further database": func(h hosttest.Local, dir string) { h.WriteFile(dir+"/x/db/IDENTITY", "other") },
@@ -77,10 +84,12 @@ func TestRemovalVerifiesTheProof(t *testing.T) {
 			_ = os.Rename(dir, dir+".old")
 			h.WriteFile(dir+"/db/IDENTITY", "own")
 		},
+		"a link to the directory": func(_ hosttest.Local, dir string) { moveBehindLink(dir) },
+		"a link to its parent":    func(_ hosttest.Local, dir string) { moveBehindLink(filepath.Dir(dir)) },
 	} {
 		h := hosttest.NewLocal(t, "")
 		root, _ := filepath.EvalSymlinks(t.TempDir())
-		dir := root + "/data"
+		dir := root + "/disk/data"
 
 		h.WriteFile(dir+"/db/IDENTITY", "own")
 		proof := h.Confirm(dir)

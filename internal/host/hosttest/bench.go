@@ -281,10 +281,10 @@ func (b *Bench) Execute(ctx context.Context, plan *change.Plan) (outcome, output
 	return Done, output
 }
 
-// Describe formats findings, and fails the test if a refusal has no advice.
+// Describe formats each finding as "RESULT NAME SUMMARY ...", and fails the test if a refusal has no advice.
 func (b *Bench) Describe(findings []finding.Finding) (output string) {
 	for _, f := range findings {
-		output += fmt.Sprintln(f.Name, f.Summary, f.Evidence, f.Next)
+		output += fmt.Sprintln(f.Result, f.Name, f.Summary, f.Evidence, f.Next)
 
 		if f.Next.IsZero() && (f.Result == finding.Problem || f.Result == finding.Unknown) {
 			b.Errorf("no way forward: %s", f.Summary)
