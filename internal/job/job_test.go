@@ -43,6 +43,7 @@ var widenings = map[string]func(*job.Spec){
 	"parent directory":   func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data"} },
 	"later phase":        func(s *job.Spec) { s.Stores[0].Target = job.Removed },
 	"data not kept":      func(s *job.Spec) { s.Stores[0].KeepData = false },
+	"edit of Prometheus": func(s *job.Spec) { s.Stores[0].RemoveTargets = true },
 	"another warning":    func(s *job.Spec) { s.AcceptedWarnings[0].Kind = "isolation" },
 	"warning for others": func(s *job.Spec) { s.AcceptedWarnings[0].Stores = []cluster.StoreID{4, 5} },
 	"risk":               func(s *job.Spec) { s.AcceptedRisks = []string{"unfenced"} },
@@ -169,13 +170,15 @@ func randomSpec(r *rand.Rand) *job.Spec {
 		AcceptedWarnings: someOf(r, warnings), AcceptedRisks: someOf(r, risks), Speed: oneOf(r, speeds...),
 		OneByOne: oneOf(r, true, false), EvictLeader: oneOf(r, true, false),
 		SkipUnreachable: oneOf(r, true, false), Destroyed: oneOf(r, true, false),
+		To: someOf(r, []cluster.StoreID{7, 8}),
 	}
 
 	for _, id := range someOf(r, []cluster.StoreID{4, 5, 6}) {
 		spec.Put(job.StoreSpec{
 			ID: id, Node: oneOf(r, nodes...), Target: oneOf(r, job.Offline, job.Tombstone, job.Removed),
 			Host: oneOf(r, hosts...), Deletions: someOf(r, dirs), KeepData: oneOf(r, true, false),
-			Cancelled: oneOf(r, nil, &job.Cancellation{}, &job.Cancellation{StopsQueue: true}),
+			RemoveTargets: oneOf(r, true, false),
+			Cancelled:     oneOf(r, nil, &job.Cancellation{}, &job.Cancellation{StopsQueue: true}),
 		})
 	}
 
@@ -197,6 +200,7 @@ func permissions(s *job.Spec) []string {
 	allowIf(s.Destroyed, "destroyed")
 	allowIf(s.Speed != job.DefaultSpeed, "raise limits")
 	allowIf(s.Speed == job.MaxSpeed, "remove limits")
+	allowIf(len(s.To) > 0, "cordon all stores but", s.To)
 
 	for _, warning := range warnings {
 		allowIf(s.Accepts(warning), warning)
@@ -208,6 +212,7 @@ func permissions(s *job.Spec) []string {
 		allowIf(store.Target >= job.Tombstone, "wait for", store.ID)
 		allowIf(store.Target >= job.Removed, "remove", store.ID)
 		allowIf(!store.KeepData, "delete data of", store.ID)
+		allowIf(store.RemoveTargets, "edit Prometheus for", store.ID)
 
 		for _, dir := range store.Deletions {
 			allowIf(true, "delete", store.ID, store.Host, dir)

@@ -33,6 +33,8 @@ func TestEntryCoversStep(t *testing.T) {
 		{"data is kept on a mount point", keeping, change.StepEmpty, dir, false},
 		{"rename of a listed directory", keeping, change.StepRename, dir, true},
 		{"rename of another directory", keeping, change.StepRename, "/data/pd", false},
+		{"approved edit of Prometheus", &job.StoreSpec{ID: 4, RemoveTargets: true}, change.StepRemoveTargets, "", true},
+		{"unapproved edit of Prometheus", deleting, change.StepRemoveTargets, "", false},
 		{"stop with teardown", deleting, change.StepStopUnit, "", true},
 		{"stop without teardown", draining, change.StepStopUnit, "", false},
 		{"forced removal without teardown", draining, change.StepForceDelete, "", false},
