@@ -18,17 +18,18 @@ func TestAnotherClusterAtTheSameURLIsRefused(t *testing.T) {
 	ctx := t.Context()
 
 	for name, call := range map[string]func(*Client) error{
-		"delete store": func(c *Client) error { return c.DeleteStore(ctx, 4) },
-		"store limit":  func(c *Client) error { return c.SetStoreLimit(ctx, 4, cluster.AddPeer, 9) },
-		"write key":    func(c *Client) error { return c.Keys().Write(ctx, "k", []byte("1")) },
-		"swap key":     func(c *Client) error { _, err := c.Keys().Swap(ctx, "k", nil, []byte("1")); return err },
-		"lease":        func(c *Client) error { _, err := c.Keys().GrantLease(ctx, time.Minute); return err },
-		"member lease": func(c *Client) error { _, err := c.Etcd(c.endpoints[0]).GrantLease(ctx, time.Minute); return err },
-		"list keys":    func(c *Client) error { return c.Keys().List(ctx, "/ebb/", func(string, []byte) {}) },
-		"stores":       func(c *Client) error { return readStores(t, c) },
-		"store":        func(c *Client) error { _, err := c.RawStore(ctx, 4); return err },
-		"absent store": func(c *Client) error { _, err := c.RawStore(ctx, 99); return err },
-		"snapshot":     func(c *Client) error { _, err := c.Snapshot(ctx); return err },
+		"delete store":  func(c *Client) error { return c.DeleteStore(ctx, 4) },
+		"store limit":   func(c *Client) error { return c.SetStoreLimit(ctx, 4, cluster.AddPeer, 9) },
+		"write key":     func(c *Client) error { return c.Keys().Write(ctx, "k", []byte("1")) },
+		"keys of an ID": func(c *Client) error { return c.KeysOf(c.ClusterID()).Write(ctx, "k", []byte("1")) },
+		"swap key":      func(c *Client) error { _, err := c.Keys().Swap(ctx, "k", nil, []byte("1")); return err },
+		"lease":         func(c *Client) error { _, err := c.Keys().GrantLease(ctx, time.Minute); return err },
+		"member lease":  func(c *Client) error { _, err := c.Etcd(c.endpoints[0]).GrantLease(ctx, time.Minute); return err },
+		"list keys":     func(c *Client) error { return c.Keys().List(ctx, "/ebb/", func(string, []byte) {}) },
+		"stores":        func(c *Client) error { return readStores(t, c) },
+		"store":         func(c *Client) error { _, err := c.RawStore(ctx, 4); return err },
+		"absent store":  func(c *Client) error { _, err := c.RawStore(ctx, 99); return err },
+		"snapshot":      func(c *Client) error { _, err := c.Snapshot(ctx); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
 			pd, c := newPD(t, pdtest.V8_5, 1)

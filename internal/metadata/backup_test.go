@@ -3,11 +3,16 @@ package metadata
 import (
 	"bytes"
 	"compress/gzip"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"ebb/internal/clustertest"
+	"ebb/internal/finding"
+	"ebb/pdclient"
 )
 
 // Earlier versions of ebb appended later changes to a backup. Here key a is updated and key b is deleted.
@@ -43,5 +48,30 @@ func TestReadsSnapshotOfEarlierVersion(t *testing.T) {
 
 	if _, err := NewRestore(p.Backup, p.Time); err != nil || len(p.Stores()) != 5 {
 		t.Errorf("%d stores, %v", len(p.Stores()), err)
+	}
+}
+
+func TestRestoreWarnsOfOmittedSettings(t *testing.T) {
+	b := backupOf(keys{"/pd/7/member/1/leader_priority": "5"})
+
+	r, err := NewRestore(b, b.Time)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	clustertest.ExpectFinding(t, r.Findings, finding.Warning, "leader priorities")
+}
+
+// PD's address can lead to another cluster by the time that the keys are read.
+func TestSnapshotOfAnotherClusterIsRefused(t *testing.T) {
+	b := backupOf(nil)
+
+	var found []pdclient.KV
+	for _, k := range b.Keys {
+		found = append(found, pdclient.KV{Key: k.Key, Value: k.Value})
+	}
+
+	if _, err := newSnapshot(b.ClusterID+1, found, 1, b.Time); !errors.Is(err, pdclient.ErrOtherCluster) {
+		t.Errorf("got %v, want ErrOtherCluster", err)
 	}
 }
