@@ -226,6 +226,11 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.backup(lostBackups, 0)
 			_ = os.Truncate(c.path, 0)
 		},
+		"an older one is damaged | --until 2m --dry-run | 0 | cannot be used": func(c *lostPDs) {
+			c.backup(lostBackups, 2*time.Minute)
+			c.backup(lostBackups, 90*time.Second)
+			_ = os.Truncate(c.path, 0)
+		},
 		"a newer one is in the directory of pd backup | --dry-run | 0 | /nfs/pd-": func(c *lostPDs) {
 			c.backup("nfs", 0)
 			c.ebb("pd", "backup", "--dir", c.dir+"/nfs", "-u", c.net+"1:1")
@@ -302,6 +307,9 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"PD works | --yes | 3 | there is nothing to restore": func(c *lostPDs) { c.pd("2379", lostID, 1) },
 		"another cluster | --yes | 3 | but serves cluster 5": func(c *lostPDs) { c.pd("2379", 5, 1) },
 
+		"PD works, and a moment is named | --until 1m --yes | 3 | restores only into new PDs": func(c *lostPDs) {
+			c.pd("2379", lostID, 1)
+		},
 		"PD may be slow | --dry-run --pd-timeout 2m | 0 | new PDs - stop PD again": func(c *lostPDs) {
 			c.Cleanup(func() {
 				if c.client.Timeout != 2*time.Minute {
@@ -317,6 +325,9 @@ func TestPDRestoreEvidence(t *testing.T) {
 		},
 		"PD is back during the question |  | 3 | there is nothing to restore": func(c *lostPDs) {
 			c.meanwhile = func() { c.pd("2379", lostID, 1) }
+		},
+		"another restore advances during the confirmation |  | 3 | now at a different step": func(c *lostPDs) {
+			c.meanwhile = func() { c.pd("12379", emptyPD, 3) }
 		},
 		"one is still at its new port | --dry-run | 0 | them). - start PD on its usual port": func(c *lostPDs) {
 			c.pd("2379", lostID, 1)
@@ -346,6 +357,10 @@ func TestPDRestoreEvidence(t *testing.T) {
 		},
 		"their clock is behind | --yes | 5 | the clocks of PD and of this machine differ": func(c *lostPDs) {
 			c.pd("12379", emptyPD, 3).Advance(-time.Hour)
+			c.down = "1"
+		},
+		"ebb cannot log in to finish | --dry-run | 0 | ebb cannot run the steps on the hosts": func(c *lostPDs) {
+			c.pd("12379", emptyPD, 3)
 			c.down = "1"
 		},
 		"a person goes on | --yes | 0 | the next one. # stop PD again": func(c *lostPDs) {
@@ -421,7 +436,7 @@ func TestPDRestoreResumesWithSameMoment(t *testing.T) {
 	_, moment, _ := strings.Cut(first, "Restore the state at ")
 	moment, _, _ = strings.Cut(moment, " ")
 
-	if code != ExitPartial || moment == "" {
+	if code != ExitPartial || moment == "" || !strings.Contains(first, "the restore will omit") {
 		t.Fatalf("exit %d: %s", code, first)
 	}
 

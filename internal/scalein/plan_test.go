@@ -187,6 +187,8 @@ func TestCancelInSpiteOfUnhealthyMembers(t *testing.T) {
 		t.Errorf("with a leader: %v", err)
 	}
 
+	clustertest.ExpectFinding(t, buildCancelPlan(snap, nil, request(4), none).Findings, finding.Warning, "1 of 3 PD members")
+
 	snap.Members.Leader = cluster.Member{}
 	if err := buildCancelPlan(snap, nil, request(4), none).Err(); err == nil {
 		t.Error("without a leader: no refusal")
