@@ -321,6 +321,8 @@ var examples = []example{
 	given("P20 a Region has no leader", `problem 40: .* => search for Region`, standing, version("v6.5.3"), leaderless),
 	given("P20 no Region is free", `problem 1: .* => search for Region 1000`, only(5, 1, 1), standing),
 	given("P20 behind a closed gate", `note`, standing, paused("rule")),
+	given("P20 the last operator is still advancing", `ok`, only(5, 1, 2), counted(80*time.Second, 1),
+		running(48*time.Second, toStore4, addOn4, "use joint consensus", "leave joint state", removeFrom5)),
 	given("P20 it moves", `ok`, running(3*minute, toStore4, addOn4, removeFrom5), moved(time.Second)),
 }
 

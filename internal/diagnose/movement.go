@@ -24,7 +24,7 @@ const (
 	Moving MovementState = "moving"
 
 	// NoProgress means that no Region has left recently, but the scale-in does not count as stalled yet:
-	// either there is no earlier history, or the pause is long for the previous rate.
+	// there is no earlier history, the pause is long for the previous rate, or operators are still advancing.
 	NoProgress MovementState = "unmoved"
 
 	// Started means that the scale-in just started and no Region has left yet.
@@ -39,8 +39,11 @@ const (
 
 const (
 	// StallThreshold is the time without progress after which a scale-in counts as stalled. PD's checkers
-	// visit each Region within seconds. With low store limits, up to five times as long is allowed.
+	// visit each Region within seconds.
 	StallThreshold = time.Minute
+
+	// maxStallThreshold bounds the longer time that low store limits and advancing operators are allowed.
+	maxStallThreshold = 5 * StallThreshold
 
 	// rateWarmup is how long the rate must be measured before it is trusted, because PD starts with a
 	// burst or a pause.
@@ -174,7 +177,7 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	m.For = max(last.At.Sub(t.since), 0) // the first samples may come from another clock
 
 	// A store with few Regions loses one only occasionally while other stores lose many.
-	threshold := min(max(StallThreshold, 5*limits/time.Duration(max(last.Regions, 1))), 5*StallThreshold)
+	threshold := min(max(StallThreshold, 5*limits/time.Duration(max(last.Regions, 1))), maxStallThreshold)
 
 	switch {
 	case last.Regions == 0 && m.For < StallThreshold:
@@ -201,6 +204,25 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	}
 
 	m.TimeLeft = max(m.TimeLeft, limits).Round(time.Second)
+
+	return m
+}
+
+// MayBeAdvancing reports whether the result of [Movement.WithOperators] depends on the operators.
+func (m Movement) MayBeAdvancing() bool { return m.State == Stalled && m.For < maxStallThreshold }
+
+// WithOperators returns the movement of one store, given the operators that run at a time on PD's clock. The store
+// is not stalled while all operators that move its Regions advance: a move has about five steps, and each waits
+// for a heartbeat of the Region.
+func (m Movement) WithOperators(running []cluster.Operator, now time.Time) Movement {
+	moves := lists.Where(running, func(op cluster.Operator) bool { return op.RemovesPeerFrom(m.Stores[0]) })
+	isLate := func(op cluster.Operator) bool {
+		return now.Sub(op.StartedAt) >= time.Duration(op.CurrentStep+1)*longStep
+	}
+
+	if m.MayBeAdvancing() && len(moves) > 0 && !slices.ContainsFunc(moves, isLate) {
+		m.State = NoProgress
+	}
 
 	return m
 }
@@ -348,7 +370,7 @@ func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 		}
 
 		tracks[s.ID] = t
-		moves = append(moves, t.Movement(s.ID, limits).Under(ev.Schedules[s.ID], limits))
+		moves = append(moves, t.Movement(s.ID, limits).WithOperators(ev.Running, ev.ReadAt).Under(ev.Schedules[s.ID], limits))
 	}
 
 	return tracks, CombineMovements(moves)

@@ -154,6 +154,11 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 			s.Phase = PhaseCameBack
 		default:
 			s.measure(w.Report, w.Schedules[s.ID], now, !before.seen)
+
+			if s.Movement.MayBeAdvancing() {
+				running, _ := pd.Operators(ctx) // without them, the store counts as stalled
+				s.Movement = s.Movement.WithOperators(running, snap.ReadAt)
+			}
 		}
 
 		if kind, text := s.describeTransition(&before); kind != "" {

@@ -1,13 +1,57 @@
 package progress
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"ebb/internal/diagnose"
 	"ebb/internal/placement"
+	"ebb/internal/preflight"
 	"ebb/pdclient/cluster"
 )
+
+// operatorsPD is a PD that only lists operators.
+type operatorsPD struct {
+	preflight.PDClient
+	running []cluster.Operator
+}
+
+func (pd operatorsPD) Operators(context.Context) ([]cluster.Operator, error) { return pd.running, nil }
+
+// The Region count of the store does not change. One move can take longer than a minute.
+func TestWatchAwaitsAdvancingOperators(t *testing.T) {
+	now := time.Unix(1000, 0)
+	move := func(from string, age time.Duration, step int) cluster.Operator {
+		return cluster.Operator{Brief: "mv peer: store [" + from + "] to [1]", StartedAt: now.Add(-age), CurrentStep: step}
+	}
+
+	advancing, hanging := move("4", 48*time.Second, 3), move("4", 48*time.Second, 0)
+
+	for _, tt := range []struct {
+		name      string
+		unchanged time.Duration
+		running   []cluster.Operator
+		want      diagnose.MovementState
+	}{
+		{"no operator", 70 * time.Second, nil, diagnose.Stalled},
+		{"an operator advances", 70 * time.Second, []cluster.Operator{advancing}, diagnose.NoProgress},
+		{"another operator hangs", 70 * time.Second, []cluster.Operator{advancing, hanging}, diagnose.Stalled},
+		{"the operator is for another store", 70 * time.Second, []cluster.Operator{move("5", 0, 0)}, diagnose.Stalled},
+		{"PD keeps replacing the operator", 5 * time.Minute, []cluster.Operator{move("4", 0, 0)}, diagnose.Stalled},
+	} {
+		w := Watch{Stores: []StoreWatch{{ID: 4, Phase: PhaseLeaving}}}
+
+		for _, at := range []time.Time{now.Add(-tt.unchanged), now} {
+			stores := []cluster.Store{{ID: 4, State: cluster.Offline, RegionCount: 2}}
+			w.Update(t.Context(), operatorsPD{running: tt.running}, &cluster.Snapshot{Stores: stores, ReadAt: at}, at)
+		}
+
+		if got := w.Stores[0].Movement.State; got != tt.want {
+			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
+		}
+	}
+}
 
 // The store starts with 300 Regions and is polled every ten seconds.
 func TestWatchEstimatesTimeLeft(t *testing.T) {
@@ -36,7 +80,7 @@ func TestWatchEstimatesTimeLeft(t *testing.T) {
 
 		for i := range tt.readings {
 			stores := []cluster.Store{{ID: 4, State: cluster.Offline, RegionCount: 300 - i*tt.each}}
-			w.Update(t.Context(), nil, &cluster.Snapshot{Stores: stores}, time.Unix(int64(10*i), 0))
+			w.Update(t.Context(), operatorsPD{}, &cluster.Snapshot{Stores: stores}, time.Unix(int64(10*i), 0))
 		}
 
 		if m := w.Stores[0].Movement; m.TimeLeft != tt.left || m.State != tt.state {
