@@ -482,8 +482,8 @@ func TestExpireSnapshotsKeepsContinuousBackup(t *testing.T) {
 		log := c.files()[0]
 		os.Chtimes(log, time.Now(), time.Now())
 
-		for hours := range time.Duration(2) {
-			_, _ = (&Backup{ClusterID: c.pd.ClusterID, Time: time.Now().Add((hours + 1) * time.Hour)}).Write(c.dir)
+		for _, later := range []time.Duration{time.Hour, 2 * time.Hour} {
+			_, _ = (&Backup{ClusterID: c.pd.ClusterID, Time: time.Now().Add(later)}).Write(c.dir)
 		}
 
 		err := ExpireSnapshots(c.dir, c.pd.ClusterID, time.Now().Add(24*time.Hour))
