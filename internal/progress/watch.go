@@ -155,7 +155,7 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		default:
 			s.measure(w.Report, w.Schedules[s.ID], now, !before.seen)
 
-			if s.Movement.MayBeAdvancing() {
+			if s.Movement.MayBeAdvancing() && !before.IsStalled() { // only a Region that leaves ends a stall
 				running, _ := pd.Operators(ctx) // without them, the store counts as stalled
 				s.Movement = s.Movement.WithOperators(running, snap.ReadAt)
 			}
