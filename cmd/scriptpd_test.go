@@ -169,6 +169,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 		pd.Edit(func(s *pdtest.State) { s.Recovery = []string{first, "Unsafe recovery Finished"} })
 	},
 	"stop-clock":    func(pd *pdtest.PD, _ *words) { pd.StopClock() },
+	"delete-store":  func(pd *pdtest.PD, w *words) { pd.DeleteStore(id(w)) },
 	"cancel-delete": func(pd *pdtest.PD, w *words) { pd.CancelDelete(id(w)) },
 	"end-scale-ins": func(pd *pdtest.PD, _ *words) { pd.EndScaleIns() },
 	"obey":          func(pd *pdtest.PD, _ *words) { pd.Edit(func(s *pdtest.State) { s.Obey = true }) },

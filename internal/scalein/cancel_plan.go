@@ -10,6 +10,7 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/preflight"
 	"ebb/internal/state"
+	"ebb/internal/throttle"
 	"ebb/pdclient/cluster"
 )
 
@@ -123,13 +124,14 @@ func (p *planner) addRestoreLimit(s *change.PlannedStore, before state.UndoRecor
 		})
 	}
 
-	step.Do = func(ctx context.Context) (string, error) { return "", restoreLimit(ctx, p.Request.PD, &step) }
+	step.Do = func(ctx context.Context) (string, error) { return "", restoreLimit(ctx, p.Request.PD, &step, s.Limit) }
 	p.Plan.Add(step)
 }
 
 // restoreLimit sets only the limits that differ. PD restores the old limit itself unless its leader has
-// changed since the store was deleted.
-func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step) error {
+// changed since the store was deleted. If another tool deleted the store while it had a temporary limit, PD restores
+// that one. offline are the limits from before the store was set Up, or nil; its add-peer limit is the configured one.
+func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step, offline *cluster.StoreLimit) error {
 	limits, err := pd.StoreLimits(ctx)
 	if err != nil {
 		return fmt.Errorf("read the limits of store %d: %w", step.StoreID, err)
@@ -137,11 +139,21 @@ func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step)
 
 	now, listed := limits[step.StoreID]
 	for _, t := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
-		if listed && (now.Rate(t) == step.Limit.Rate(t) || step.Guessed && now.Rate(t) < cluster.LimitUnlimited) {
+		have, want := now.Rate(t), step.Limit.Rate(t)
+
+		switch {
+		case !step.Guessed || !listed:
+		case t == cluster.AddPeer && offline != nil && offline.AddPeer > 0 && offline.AddPeer != have:
+			want = offline.AddPeer
+		case have < cluster.LimitUnlimited && (t == cluster.AddPeer || !throttle.IsCordonRate(have)):
+			want = have
+		}
+
+		if listed && have == want {
 			continue
 		}
 
-		if err := pd.SetStoreLimit(ctx, step.StoreID, t, step.Limit.Rate(t)); err != nil {
+		if err := pd.SetStoreLimit(ctx, step.StoreID, t, want); err != nil {
 			return err
 		}
 	}

@@ -26,11 +26,17 @@ type Cordon struct {
 // before PD 7.1, so there the wait has to be short.
 func (c Cordon) rate(engine cluster.Engine) float64 {
 	if engine == cluster.TiKV && c.Release.AtLeast(7, 1) {
-		return 0.04 // one in 25 minutes
+		return lowCordonRate
 	}
 
-	return 0.5
+	return highCordonRate
 }
+
+// The limits of a cordoned store: one peer in 25 minutes, and one in 2 minutes.
+const lowCordonRate, highCordonRate = 0.04, 0.5
+
+// IsCordonRate reports whether a rate is one that a cordon sets.
+func IsCordonRate(rate float64) bool { return rate == lowCordonRate || rate == highCordonRate }
 
 // Limits returns the limits of the cordon. groups are those of the Regions that are leaving now.
 //

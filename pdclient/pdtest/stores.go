@@ -183,7 +183,7 @@ const storeNotFound = "[PD:core:ErrStoreNotFound]store %d not found"
 
 // onStore returns a store, or sets it Up or Offline.
 func (pd *PD) onStore(r *parsedCall) any {
-	s, limit := pd.stores[r.id], pd.Limits[r.id]
+	s := pd.stores[r.id]
 	force := r.Query.Has("force") // also with force=false
 
 	switch {
@@ -203,12 +203,24 @@ func (pd *PD) onStore(r *parsedCall) any {
 			return reply{400, refusal}
 		}
 
-		pd.previous[r.id], limit.RemovePeer = pd.effectiveLimit(r.id), cluster.LimitUnlimited
+		pd.deleteStore(r.id)
 	}
 
-	s.State, s.PhysicallyDestroyed, pd.Limits[r.id] = cluster.Offline, force, limit
+	s.State, s.PhysicallyDestroyed = cluster.Offline, force
 
 	return "The store is set as Offline."
+}
+
+// DeleteStore sets an Up store Offline and lifts its remove-peer limit, as pd-ctl does.
+func (pd *PD) DeleteStore(id cluster.StoreID) {
+	defer pd.lock()()
+	pd.deleteStore(id)
+}
+
+func (pd *PD) deleteStore(id cluster.StoreID) {
+	limit := pd.Limits[id]
+	pd.previous[id], limit.RemovePeer = pd.effectiveLimit(id), cluster.LimitUnlimited
+	pd.stores[id].State, pd.Limits[id] = cluster.Offline, limit
 }
 
 // CancelDelete sets a store Up, as pd-ctl does. The limits that were in effect when the store went Offline become
