@@ -96,6 +96,10 @@ func (w Writer) Lower(ctx context.Context, limits []Limit) error {
 			l.Original = rateOf(own, *l)
 			if have != nil && have.IsPermanent() {
 				l.Original = have.Original
+
+				if rate := rateOf(own, *l); have.isInForce(rate) {
+					l.Replaces = rate
+				}
 			}
 
 			if w.Permanent {
@@ -150,7 +154,7 @@ func (w Writer) lift(ctx context.Context, limits []Limit, refresh bool) error {
 			return nil
 		case !l.IsPermanent():
 			return w.set(ctx, l, rateOf(own, l), liftTTL)
-		case rateOf(own, l) > l.Rate && !l.Unconfirmed: // someone else has raised it since; else PD has an earlier limit
+		case !l.isInForce(rateOf(own, l)):
 			return nil
 		case rateOf(own, l) >= l.Original: // anyone can write the record, and lifting must never lower
 			return nil

@@ -79,6 +79,8 @@ type Limit struct {
 	Owner string `json:"owner,omitempty"`
 	// Unconfirmed is set until PD has accepted the limit.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Replaces is the rate of an earlier permanent limit, which PD may still have while this one is Unconfirmed.
+	Replaces float64 `json:"replaces,omitempty"`
 }
 
 // Stopped is the rate that stops a migration. PD's API rejects 0, and PD itself takes it for unlimited.
@@ -87,6 +89,12 @@ const Stopped = 0.001
 
 // IsPermanent reports whether the limit has no TTL.
 func (l Limit) IsPermanent() bool { return l.Until.IsZero() }
+
+// isInForce reports whether a permanent limit is the reason for the rate that PD reports. Otherwise another tool
+// has changed the rate since.
+func (l Limit) isInForce(rate float64) bool {
+	return rate == l.Rate || l.Unconfirmed && rate == l.Replaces
+}
 
 func (l Limit) isSame(other Limit) bool { return l.Store == other.Store && l.Type == other.Type }
 
@@ -258,7 +266,7 @@ func (r *Record) ConfiguredLimits(limits cluster.StoreLimits) cluster.StoreLimit
 		limit, ok := limits[l.Store]
 
 		switch {
-		case !ok || !l.IsPermanent() || limit.Rate(l.Type) > l.Rate: // someone else has raised it since
+		case !ok || !l.IsPermanent() || !l.isInForce(limit.Rate(l.Type)):
 			continue
 		case l.Type == cluster.AddPeer:
 			limit.AddPeer = l.Original
