@@ -9,6 +9,7 @@ import (
 	"ebb/internal/lists"
 	"ebb/internal/session"
 	"ebb/internal/throttle"
+	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 )
 
@@ -16,15 +17,20 @@ import (
 
 // withConfiguredLimits returns the snapshot of a session without the limits that ebb has lowered. A PD without TTLs
 // reports them, and they must not enter an undo record.
-func withConfiguredLimits(ctx context.Context, sess *session.Session) *cluster.Snapshot {
-	if !errors.Is(throttle.CheckSupported(sess.Snap), throttle.ErrNoTTL) {
-		return sess.Snap
+func withConfiguredLimits(ctx context.Context, sess *session.Session) (*cluster.Snapshot, error) {
+	if !errors.Is(throttle.CheckSupported(sess.Snap), throttle.ErrNoTTL) || sess.Snap.Members == nil {
+		return sess.Snap, nil
+	}
+
+	record, err := throttle.Read(ctx, sess.State, sess.Env.Now())
+	if err != nil {
+		return nil, err
 	}
 
 	snap := *sess.Snap
-	snap.Limits = sess.Throttles(ctx, sess.Snap).ConfiguredLimits(snap.Limits)
+	snap.Limits = record.ConfiguredLimits(snap.Limits)
 
-	return &snap
+	return &snap, nil
 }
 
 // resetLimitsFirst makes each step that takes a store offline first end the temporary limits of that store, whichever
@@ -47,11 +53,19 @@ func resetLimitsFirst(plan *change.Plan, sess *session.Session) {
 }
 
 func resetLimits(ctx context.Context, sess *session.Session, id cluster.StoreID) error {
-	if err := sess.RaisedLimits(ctx, sess.Snap).ResetStore(ctx, sess.PD, sess.Snap, id); err != nil {
+	raised, err := tune.ReadRaised(ctx, sess.State, sess.Env.Now())
+	if err != nil {
 		return err
 	}
 
-	lowered := lists.Where(sess.Throttles(ctx, sess.Snap).Lowered, func(l throttle.Limit) bool { return l.Store == id })
+	if err := raised.ResetStore(ctx, sess.PD, sess.Snap, id); err != nil {
+		return err
+	}
 
-	return drain.NewWriter(sess).LiftBeforeOffline(ctx, lowered)
+	record, err := throttle.Read(ctx, sess.State, sess.Env.Now())
+	if err != nil {
+		return err
+	}
+
+	return drain.NewWriter(sess).LiftBeforeOffline(ctx, lists.Where(record.Lowered, func(l throttle.Limit) bool { return l.Store == id }))
 }

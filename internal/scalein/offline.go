@@ -292,7 +292,12 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		extra = append(extra, checkCanLower(sess.Snap))
 	}
 
-	plan := buildOfflinePlan(withConfiguredLimits(ctx, sess), diagnose.Run(evidence), req, extra...)
+	snap, err := withConfiguredLimits(ctx, sess)
+	if err != nil {
+		return nil, err
+	}
+
+	plan := buildOfflinePlan(snap, diagnose.Run(evidence), req, extra...)
 	resetLimitsFirst(plan, sess)
 	directToTargets(plan, o.To)
 
@@ -323,10 +328,14 @@ func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req prefligh
 		return nil, err
 	}
 
-	settings := p.Session.Throttles(ctx, p.Session.Snap).Settings
-	if slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool {
-		return s.IsUp() && settings[s.ID].DescribeHold(p.Session.Env.Now()) != ""
-	}) {
+	now := p.Session.Env.Now()
+
+	record, err := throttle.Read(ctx, p.Session.State, now)
+	if err != nil {
+		return nil, err
+	}
+
+	if slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool { return s.IsUp() && record.Settings[s.ID].DescribeHold(now) != "" }) {
 		return nil, errHeld
 	}
 
