@@ -50,7 +50,11 @@ func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, s
 	}
 
 	release, err := operation.Begin(ctx, a.keys, holder)
-	if err != nil {
+
+	switch {
+	case err != nil && a.changed:
+		return fmt.Errorf("%s: %w", name, err)
+	case err != nil:
 		return fmt.Errorf("%s: nothing was changed: %w", name, err)
 	}
 

@@ -64,6 +64,9 @@ func (p *Pass) Spec() job.Spec {
 // HasChanged reports whether a step of this command has changed something.
 func (p *Pass) HasChanged() bool { return p.r.HasChanged() }
 
+// MarkChanged records a change that was made outside the steps of a plan.
+func (p *Pass) MarkChanged() { p.r.audit.setChanged() }
+
 // Report passes an event to the frontend.
 func (p *Pass) Report(event any) { p.r.config.Frontend.Report(event) }
 

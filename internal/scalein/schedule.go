@@ -10,7 +10,9 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/failure"
+	"ebb/internal/finding"
 	"ebb/internal/humanize"
+	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/reconcile"
@@ -104,6 +106,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
 	})
 
+	plan.Findings = append(plan.Findings, o.checkScheduleApplies(sess, record, leaving)...)
 	slowDownForRate(plan, settings.Rate)
 
 	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
@@ -115,12 +118,45 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 	next := c.OnApproved
 	c.OnApproved = func(ctx context.Context) error {
-		if err := throttle.Update(ctx, sess.State, sess.Env.Now(), edit); err != nil || next == nil {
+		if err := throttle.Update(ctx, sess.State, sess.Env.Now(), edit); err != nil {
 			return err
+		}
+
+		if o.Schedule != (Schedule{}) && len(leaving.Except(isNew)) > 0 { // a scale-in that exists has a new schedule
+			p.MarkChanged()
+		}
+
+		if next == nil {
+			return nil
 		}
 
 		return next(ctx)
 	}
+}
+
+// checkScheduleApplies refuses to start a store that has a window or a cap from another job, if this command ends
+// once the store is Offline. No process would apply them afterwards.
+func (o *operation) checkScheduleApplies(sess *session.Session, record *throttle.Record, leaving reconcile.Stores) (findings []finding.Finding) {
+	if o.Target > job.Offline || o.request == nil {
+		return nil
+	}
+
+	for _, s := range leaving.Where(reconcile.Store.IsUp) {
+		settings, jobs := record.Settings[s.ID], scaleInJobs(o.request.Jobs, s.Node)
+		if len(jobs) == 0 || settings.Window == nil && settings.Rate == 0 {
+			continue
+		}
+
+		findings = append(findings, finding.Finding{
+			Name:    "schedule",
+			Result:  finding.Problem,
+			Stores:  []cluster.StoreID{s.ID},
+			Summary: fmt.Sprintf("store %d is queued in job %s with a window or a rate cap, which only a running ebb applies", s.ID, jobs[0].ID),
+			Next:    advice.New("add %v, or resume the job: %v", advice.Wait, jobs[0].ResumeCommand(sess.Flags)),
+		})
+	}
+
+	return findings
 }
 
 func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings throttle.Settings) (lines []string) {
