@@ -289,6 +289,7 @@ var examples = []example{
 	given("P23 just started", `warning 0: the PD leader started 1m30s ago`, restarted),
 	given("P23 and nothing moves", `problem 40`, restarted, moved(2*minute)),
 	given("P23 it moves", `ok`, restarted, running(0, toStore4)),
+	given("P23 it balances other stores", `ok`, restarted, ended(time.Second, "mv peer: store [1] to [2]", "SUCCESS")),
 	given("P23 it has moved", `ok`, restarted, moved(time.Second)),
 
 	// Operator stage.

@@ -142,7 +142,7 @@ func checkStall(a *analyzer) {
 	case !a.stalled || !a.wasRead(fieldOperators):
 	case waits != nil:
 		a.reportSlowOperators(waits)
-	case a.isPDStarting(), !a.wasRead(FieldRegions):
+	case a.mayAwaitRegions(), !a.wasRead(FieldRegions):
 	case a.remaining == 0:
 		a.report(problem, "no Region is left, but PD has not set Tombstone").
 			withEvidence("PD reports state Offline and region_count 0").

@@ -254,8 +254,16 @@ func (a *analyzer) isPDStarting() bool {
 	return a.ReadAt.Sub(a.PDStarted) < cluster.CollectTimeout
 }
 
+// mayAwaitRegions reports whether the PD leader is starting, and has not scheduled anything yet. Its schedulers and
+// checkers start together (Coordinator.Run in pkg/schedule/coordinator.go, 8.1).
+func (a *analyzer) mayAwaitRegions() bool {
+	return a.isPDStarting() && !slices.ContainsFunc(slices.Concat(a.Running, a.Records), func(op cluster.Operator) bool {
+		return op.CreatedAt.After(a.PDStarted) && (strings.HasPrefix(op.Desc, "balance-") || strings.HasPrefix(op.Desc, "replace-"))
+	})
+}
+
 func checkPDRestarted(a *analyzer) {
-	if !a.require(fieldStatus) || !a.isPDStarting() || a.remaining == 0 ||
+	if !a.require(fieldStatus) || !a.mayAwaitRegions() || a.remaining == 0 ||
 		slices.ContainsFunc(a.Running, a.drainsSubject) {
 		return
 	}
