@@ -19,9 +19,9 @@ import (
 const (
 	// probeInterval is the time between two snapshots, or two reads of a counter, of a suspect store.
 	probeInterval = time.Second
-	// maxHealthSnapshots bounds the wait for a heartbeat of a store that may hang. PD reports the store
-	// as disconnected after 20 seconds.
-	maxHealthSnapshots = 20
+	// maxProbes bounds the wait for a heartbeat of a suspect store that does not respond. It lasts until PD reports
+	// a stopped store as disconnected, 20 seconds after a heartbeat that can be as late as the second snapshot.
+	maxProbes = int(cluster.DisconnectedAfter/probeInterval) + 3
 
 	// A new PD leader has only the persisted heartbeats until each store sends its next one. A stable
 	// leader receives them long before heartbeatTimeout.
@@ -69,9 +69,7 @@ func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error 
 // received the heartbeats of the stores, and probes stores that may hang. Every command that evaluates
 // stores uses it, so that all report the same health for a store.
 func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
-	var doubted *cluster.Snapshot // the first reading after a store gave rise to doubts
-
-	began, readings := sess.Env.Now(), 0
+	began, failed := sess.Env.Now(), make(map[cluster.StoreID]failedProbes)
 
 	for first := true; ; first = false {
 		snap, err := sess.PD.Snapshot(ctx)
@@ -85,12 +83,7 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 			sess.addHostAliases(snap)
 			sess.noteUntested(snap)
 
-			readings++
-			if readings <= 2 {
-				doubted = snap
-			}
-
-			if sess.probeSuspectStores(ctx, snap, doubted) || readings == maxHealthSnapshots {
+			if sess.probeSuspectStores(ctx, snap, failed) {
 				return snap, ctx.Err()
 			}
 
@@ -144,10 +137,17 @@ func (sess *Session) IsPDLeaderNew(ctx context.Context, id uint64, now time.Time
 	return now.Sub(status.StartTime).Abs() < cluster.DisconnectedAfter
 }
 
+// failedProbes counts the probes to which a store has not responded.
+type failedProbes struct {
+	count int
+	// heartbeat is the last one that the store can have sent before the first probe.
+	heartbeat time.Time
+}
+
 // probeSuspectStores checks on their status ports whether suspect stores still write, and sets Hangs.
 // It reports whether the result is final. A store that does not respond may have exited just now, so
-// PD's view of it is trusted only after it has sent a newer heartbeat than the one in doubted.
-func (sess *Session) probeSuspectStores(ctx context.Context, snap, doubted *cluster.Snapshot) bool {
+// PD's view of it is trusted only after it has sent a newer heartbeat than the one in failed, which it updates.
+func (sess *Session) probeSuspectStores(ctx context.Context, snap *cluster.Snapshot, failed map[cluster.StoreID]failedProbes) bool {
 	suspects := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.CanHang(snap.ReadAt) || snap.Has(s, cluster.CutOff)
 	})
@@ -166,13 +166,22 @@ func (sess *Session) probeSuspectStores(ctx context.Context, snap, doubted *clus
 		is, answers := after[s.ID]
 		s.Hangs = s.CanHang(snap.ReadAt) && is <= was
 
-		untold := !answered || !answers || is < was // another process counts anew
-		if old := doubted.Store(s.ID); untold && old != nil &&
-			old.LastHeartbeat.Equal(s.LastHeartbeat) {
-			s.Hangs, settled = false, false
+		if answered && answers && is >= was { // a restarted process counts from 0
+			continue
 		}
 
-		s.HangUnconfirmed = s.Hangs && untold
+		probes := failed[s.ID]
+		if probes.count++; probes.count <= 2 { // the first snapshot precedes the first probe
+			probes.heartbeat = s.LastHeartbeat
+		}
+
+		failed[s.ID] = probes
+
+		if probes.heartbeat.Equal(s.LastHeartbeat) {
+			s.Hangs, settled = false, settled && probes.count >= maxProbes
+		}
+
+		s.HangUnconfirmed = s.Hangs
 	}
 
 	return settled
