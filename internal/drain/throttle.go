@@ -200,6 +200,13 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 		return !isWanted && (l.Owner == t.owner || len(p.AllStores().WithID(l.Store)) > 0 && l.Cause != throttle.Cordoned)
 	})
 
+	if slices.ContainsFunc(want, func(l throttle.Limit) bool {
+		have := record.Find(l.Store, l.Type)
+		return l.Cause == throttle.RateCapped && (have == nil || have.Rate != l.Rate)
+	}) {
+		t.monitor.nextDiagnosis = time.Time{} // the remaining time depends on the cap
+	}
+
 	return t.write(ctx, p, lift, lists.Where(want, func(l throttle.Limit) bool { return record.NeedsWrite(l, now) }))
 }
 
