@@ -106,7 +106,7 @@ func (sess *Session) ProbeMembers(ctx context.Context, snap *cluster.Snapshot) (
 			responded <- result{responds: err == nil, status: status}
 		}()
 
-		_, err := sess.PD.Etcd(m.ClientURLs[0]).Unverified().GrantLease(ctx, 5*time.Second)
+		err := testWrite(ctx, sess.PD.Etcd(m.ClientURLs[0]).Unverified())
 
 		_, untestable := errors.AsType[*pdclient.GatewayOffError](err)
 
@@ -153,8 +153,40 @@ func listMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, er
 	return members, err
 }
 
-// probeMember checks that a member responds and can write. The write is a lease, which leaves no key
-// behind.
+// testWrite grants a lease, which leaves no key behind. Raft drops the proposals that it receives during a leader
+// transfer (stepLeader in raft.go, etcd 3.4), so testWrite starts further attempts until one has succeeded. It does
+// not cancel the earlier ones, which a slow disk may still complete.
+func testWrite(ctx context.Context, etcd *pdclient.Etcd) (err error) {
+	const attempts, interval = 3, 400 * time.Millisecond
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	results := make(chan error, attempts)
+
+	for i := range attempts {
+		go func() {
+			select {
+			case <-time.After(time.Duration(i) * interval):
+				_, err := etcd.GrantLease(ctx, 5*time.Second)
+				results <- err
+			case <-ctx.Done():
+				results <- ctx.Err()
+			}
+		}()
+	}
+
+	for range attempts {
+		err = <-results
+		if err == nil || errors.Is(err, pdclient.ErrNoSpace) || hasError[*pdclient.GatewayOffError](err) {
+			break
+		}
+	}
+
+	return err
+}
+
+// probeMember checks that a member responds and can write.
 func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth.Probe {
 	p := pdhealth.Probe{Name: cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), State: pdhealth.Unreachable}
 
@@ -180,7 +212,7 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 		}()
 
 		began := time.Now()
-		_, err = etcd.GrantLease(ctx, 5*time.Second)
+		err = testWrite(ctx, etcd)
 		p.Term = status.Term
 		p.Leader, p.Size, p.NoSpace = status.Leads, status.Size, errors.Is(err, pdclient.ErrNoSpace)
 
