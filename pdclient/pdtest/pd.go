@@ -11,8 +11,8 @@
 // is known to harm a real PD, is a violation. [New] fails the test for violations, and [PD.Violations]
 // lists them.
 //
-// The fake does no scheduling: Regions move, stores become Tombstone and leaders change only when the test
-// calls the corresponding method. The playground module tests against a real PD.
+// The fake never schedules by itself: Regions move, stores become Tombstone and leaders change only when the
+// test calls the corresponding method, such as [PD.Schedule]. The playground module tests against a real PD.
 package pdtest
 
 import (
@@ -97,6 +97,7 @@ type State struct {
 	RuleGroups  []cluster.RuleGroup
 	Labels      []cluster.RegionLabelRule
 	Evicting    []cluster.StoreID        // under the evict-leader scheduler
+	SlowEvicted []cluster.StoreID        // whose leaders the evict-slow-store scheduler has evicted
 	Paused      []string                 // checkers
 	Maintenance *cluster.MaintenanceTask // that holds the lock; nil for none
 	Recovery    []string                 // stages of an unsafe recovery, with details in further lines
@@ -110,9 +111,12 @@ type State struct {
 	config    object               // "schedule.max-snapshot-count"
 	temporary map[string]temporary // limits such as "add-peer4"
 
+	addedPeers uint64 // the number of peers that Schedule has created
+
 	// These are in the memory of the leader, and lost with it.
 	previous  map[cluster.StoreID]cluster.StoreLimit // effective limits before Offline
 	operators map[cluster.RegionID]*cluster.Operator // the last one of each Region
+	buckets   map[Bucket]*tokenBucket
 }
 
 // Option changes how a PD is started.
@@ -153,6 +157,7 @@ func Start(p Profile, opts ...Option) *PD {
 		temporary: map[string]temporary{},
 		previous:  map[cluster.StoreID]cluster.StoreLimit{},
 		operators: map[cluster.RegionID]*cluster.Operator{},
+		buckets:   map[Bucket]*tokenBucket{},
 	}
 
 	pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, pd.ClusterID))
@@ -244,7 +249,7 @@ func (pd *PD) Stop(index int) {
 }
 
 // Elect makes a member the leader, or removes the leader if index is -1. The old leader's in-memory state
-// is lost: operators, and the store limits to restore when a store is set Up.
+// is lost: operators, token buckets, and the store limits to restore when a store is set Up.
 func (pd *PD) Elect(index int) {
 	defer pd.lock()()
 	pd.elect(index)
@@ -255,6 +260,7 @@ func (pd *PD) elect(index int) {
 		pd.leader, pd.started = index, pd.now()
 		clear(pd.previous)
 		clear(pd.operators)
+		clear(pd.buckets)
 	}
 }
 

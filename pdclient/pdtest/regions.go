@@ -287,6 +287,8 @@ func (pd *PD) getOperator(r *parsedCall) any {
 	return noOperator
 }
 
+var operatorNotAdded = refuse(500, "[PD:server:ErrAddOperator]failed to add operator, maybe already have one")
+
 // addOperator removes or moves a peer. It has the checks of PD, which do not include the majority.
 func (pd *PD) addOperator(r *parsedCall) any {
 	region, running := pd.region(r.in.RegionID), pd.operators[r.in.RegionID]
@@ -296,14 +298,22 @@ func (pd *PD) addOperator(r *parsedCall) any {
 	case region == nil:
 		return refuse(500, "[PD:region:ErrRegionNotFound]region %d not found", r.in.RegionID)
 	case r.in.Name == "transfer-leader":
-		return transferLeader(region, to)
+		return pd.transferLeader(region, to)
 	case region.PeerOn(from) == nil || region.PeerOn(to) != nil:
 		return refuse(500, "region has no peer in store %d", from)
 	case !region.HasLeader() || region.InJointState() || to == 0 && len(region.Peers) == 1:
 		return refuse(500, "cannot build operator for region with no leader, in joint state, or without a voter")
 	case running != nil && running.Status == "RUNNING" && strings.Contains(running.Text, "kind:admin"):
-		return refuse(500, "[PD:server:ErrAddOperator]failed to add operator, maybe already have one")
+		return operatorNotAdded
 	}
+
+	// From 7.1, an admin operator is exempt from the limits, but still takes the tokens that are there.
+	charges := pd.chargesOf(region, from, to)
+	if pd.profile < V7_1 && len(pd.checkCharges(charges)) > 0 {
+		return operatorNotAdded
+	}
+
+	pd.payCharges(charges)
 
 	desc, brief := "admin-remove-peer", fmt.Sprintf("rm peer: store [%d]", from)
 	if to != 0 {
@@ -313,6 +323,11 @@ func (pd *PD) addOperator(r *parsedCall) any {
 	pd.putOperator(region, desc, brief, "admin,region", "RUNNING")
 
 	if pd.Obey {
+		if to != 0 { // the leader sends the snapshot
+			pd.refreshAfterOperator(region.Leader.StoreID)
+		}
+
+		pd.refreshAfterOperator(from, to)
 		movePeer(region, from, to)
 		pd.operators[region.ID].Status = "SUCCESS"
 	}
@@ -320,14 +335,22 @@ func (pd *PD) addOperator(r *parsedCall) any {
 	return "The operator is created."
 }
 
-// transferLeader finishes immediately, as it copies no data.
-func transferLeader(region *cluster.Region, to cluster.StoreID) any {
-	peer := region.PeerOn(to)
-	if peer == nil || peer.Role != cluster.Voter {
+// transferLeader finishes immediately, as it copies no data. PD rejects a transfer while it builds the operator
+// (operator/builder.go), so a rejected transfer refreshes no bucket.
+func (pd *PD) transferLeader(region *cluster.Region, to cluster.StoreID) any {
+	switch peer := region.PeerOn(to); {
+	case peer == nil || peer.Role != cluster.Voter:
 		return refuse(500, "region has no voter in store %d", to)
+	case region.IsDown(peer.ID) || region.IsPending(peer.ID):
+		return refuse(500, "cannot transfer leader to %d: unhealthy", to)
+	case to == region.Leader.StoreID:
+		return refuse(500, "no operator step is built")
+	case !pd.canTakeLeaders(to):
+		return refuse(500, "cannot create operator: target leader is not allowed")
 	}
 
-	region.Leader = *peer
+	pd.refreshAfterOperator(region.Leader.StoreID, to)
+	region.Leader = *region.PeerOn(to)
 
 	return "The operator is created."
 }

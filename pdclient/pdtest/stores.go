@@ -17,6 +17,9 @@ func (pd *PD) AddStores(ids ...cluster.StoreID) {
 	defer pd.lock()()
 
 	for _, id := range ids {
+		delete(pd.buckets, Bucket{id, addPeer})
+		delete(pd.buckets, Bucket{id, removePeer})
+
 		pd.Limits[id] = cmp.Or(pd.Limits[id], cluster.StoreLimit{AddPeer: 15, RemovePeer: 15})
 		pd.stores[id] = &cluster.Store{
 			ID:            id,
@@ -221,6 +224,7 @@ func (pd *PD) deleteStore(id cluster.StoreID) {
 	limit := pd.Limits[id]
 	pd.previous[id], limit.RemovePeer = pd.effectiveLimit(id), cluster.LimitUnlimited
 	pd.stores[id].State, pd.Limits[id] = cluster.Offline, limit
+	pd.refreshAfterPermanentLimit(Bucket{id, removePeer})
 }
 
 // CancelDelete sets a store Up, as pd-ctl does. The limits that were in effect when the store went Offline become
@@ -232,6 +236,11 @@ func (pd *PD) CancelDelete(id cluster.StoreID) {
 
 func (pd *PD) cancelDelete(id cluster.StoreID) {
 	pd.stores[id].State, pd.Limits[id] = cluster.Up, cmp.Or(pd.previous[id], pd.Limits[id])
+
+	if limit, ok := pd.previous[id]; ok {
+		pd.refreshAfterCancel(id, limit)
+	}
+
 	delete(pd.previous, id)
 }
 
@@ -340,7 +349,8 @@ func (pd *PD) Limit(id cluster.StoreID) cluster.StoreLimit {
 	return pd.Limits[id]
 }
 
-// EffectiveLimit returns the limit that PD enforces: the temporary one until it expires.
+// EffectiveLimit returns the limit that PD has configured: the temporary one until it expires.
+// [PD.BucketRate] returns the limit that PD enforces.
 func (pd *PD) EffectiveLimit(id cluster.StoreID) cluster.StoreLimit {
 	defer pd.lock()()
 	return pd.effectiveLimit(id)
@@ -385,6 +395,7 @@ func (pd *PD) setLimit(r *parsedCall) any {
 	case noTTL != nil:
 		*rate = r.in.Rate
 		pd.Limits[r.id] = limit
+		pd.refreshAfterPermanentLimit(Bucket{r.id, r.in.Type})
 	case pd.profile >= V26_3:
 		return refuse(400, "ttlSecond is deprecated")
 	default:
