@@ -125,6 +125,10 @@ func scriptName(command sshexec.Cmd) string {
 		return command.Name
 	}
 
+	if name := pdScriptName(command); name != "" {
+		return name
+	}
+
 	text := strings.Join(command.Argv, " ")
 
 	for _, script := range []struct{ name, marker string }{
@@ -209,6 +213,8 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 		return "", c.removeDir(command, name == "rename")
 	case "read-prometheus-config", "replace-prometheus-config", "restore-prometheus-config", "reload-prometheus", "query-prometheus":
 		return c.runOnPrometheus(command)
+	case pdScriptName(command):
+		return c.runOnPD(name, command)
 	default:
 		c.process.world.t.Errorf("the simulated hosts do not implement %q", command.Argv)
 	}

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"ebb/cmd"
@@ -315,7 +316,11 @@ func (p *process) RoundTrip(r *http.Request) (response *http.Response, err error
 		return nil, err
 	}
 
-	httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
+	p.world.locked(func() {
+		if p.world.pdAt(r.URL) != nil {
+			httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
+		}
+	})
 
 	r = r.Clone(context.WithoutCancel(r.Context()))
 	r.Body = io.NopCloser(bytes.NewReader(body))
@@ -341,13 +346,19 @@ func newResponse(status int, body string) *http.Response {
 }
 
 func (p *process) send(r *http.Request, parsed request) (*http.Response, error) {
-	w, pd := p.world, p.world.pd
+	w, pd := p.world, p.world.pdAt(r.URL)
 
 	switch {
+	case pd == nil:
+		return nil, syscall.ECONNREFUSED
+	case pd != w.pd: // the new members of a restore
+		return pd.RoundTrip(r)
 	case w.overloaded && r.Method == http.MethodGet:
 		return newResponse(http.StatusServiceUnavailable, "no leader"), nil
 	case w.otherPD != nil:
 		pd = w.otherPD
+	case parsed.kind == "etcd kv/range" && parsed.key == "\x00": // a backup
+		pd.SaveMetadata()
 	}
 
 	if isRead(parsed.kind) {

@@ -86,6 +86,8 @@ type world struct {
 
 	prometheus *prometheus // nil unless the scenario adds it
 
+	pdMembers map[storeID]*pdMember // by host; nil while all of them serve pd
+
 	oracle oracle
 	trace  []string
 }
@@ -260,6 +262,10 @@ func (w *world) updateHeartbeats() {
 func (w *world) schedule() {
 	for sleep(w.ctx, tick) == nil {
 		w.locked(func() {
+			if w.isPDLost() {
+				return
+			}
+
 			w.electLeaders()
 
 			if w.pd.Config("schedule.halt-scheduling") != "true" {
