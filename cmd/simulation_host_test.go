@@ -203,6 +203,10 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 
 		return "end\n", nil
 	case "stop", "mask", "remove-unit":
+		if name == "mask" {
+			oracle.checkLocked(c.process, fencing)
+		}
+
 		if command.Argv[4] == tikvUnit {
 			oracle.checkUnitChange(c.process, m)
 			m.active = m.active && name == "remove-unit"

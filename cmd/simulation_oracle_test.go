@@ -71,6 +71,8 @@ type oracle struct {
 	// abandoned are the stores whose machine an operator has declared as destroyed.
 	abandoned  map[storeID]bool
 	violations []violation
+
+	locks lockAudit
 }
 
 // processAudit is what the oracle knows about one process.
@@ -89,6 +91,8 @@ type processAudit struct {
 	excluded map[storeID]bool
 	started  map[storeID]time.Time // when it has set these stores Offline
 	reached  map[storeID]bool      // the goal held for these stores at some time
+
+	locks processLockAudit
 }
 
 func newOracle(w *world) oracle {

@@ -327,7 +327,7 @@ func (p *process) RoundTrip(r *http.Request) (response *http.Response, err error
 	parsed := parseRequest(r, body)
 
 	err = p.interact(parsed.kind, parsed.path, func() (err error) {
-		response, err = p.send(r, parsed)
+		response, err = p.world.oracle.auditLocks(p, parsed, func() (*http.Response, error) { return p.send(r, parsed) })
 		return err
 	})
 	if errors.Is(err, errRejected) {
@@ -450,6 +450,7 @@ func (p *process) applyFenceHook() {
 		id, _ := strconv.Atoi(string(match[1]))
 		m := w.machines[storeID(id)]
 		w.logf("%s switches off %s", p.name, hostOf(m.host))
+		w.oracle.checkLocked(p, fencing)
 		w.oracle.checkUnitChange(p, m)
 		m.down, m.switchedOff = true, true
 		w.updateHeartbeats()
