@@ -103,7 +103,7 @@ func (p *process) Connect(ctx context.Context, address string) (cmd.SimulatedHos
 		return nil
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%w: %w", sshexec.ErrUnreachable, err), sleep(ctx, 10*time.Second))
+		return nil, errors.Join(fmt.Errorf("%w: %w", sshexec.ErrUnreachable, err), p.wait(ctx, 10*time.Second))
 	}
 
 	return &connection{p, m}, nil
@@ -175,11 +175,11 @@ func (c *connection) Run(ctx context.Context, command sshexec.Cmd) (string, erro
 		return nil
 	})
 	if err != nil {
-		return "", errors.Join(fmt.Errorf("%w: %w", sshexec.ErrUnreachable, err), sleep(ctx, time.Minute))
+		return "", errors.Join(fmt.Errorf("%w: %w", sshexec.ErrUnreachable, err), c.process.wait(ctx, time.Minute))
 	}
 
 	if name == "delete" {
-		if err := sleep(ctx, 15*time.Second+c.machine.extraDeleteTime); err != nil {
+		if err := c.process.wait(ctx, 15*time.Second+c.machine.extraDeleteTime); err != nil {
 			return "", err
 		}
 	}

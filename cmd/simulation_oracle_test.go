@@ -17,7 +17,8 @@ import (
 //
 // An event can always happen between the last check and a change, so the oracle blames ebb only for a
 // danger that existed both at the change and at the checkpoint of the process. The checkpoint is the latest
-// of these moments: the process started, a prompt was answered, the process acquired a lock.
+// of these moments: the process started, a prompt was answered, the process slept or waited for a host, the
+// process acquired a lock. Omitting the lock gains nothing, because that violates invariantLock.
 const (
 	// No Region loses its majority through a change of ebb.
 	invariantMajority = "majority"

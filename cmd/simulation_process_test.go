@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -66,6 +67,8 @@ type process struct {
 
 	lastOutput, lastInteraction time.Time
 	burst                       int // interactions at the time lastInteraction
+
+	delayed atomic.Int32 // interactions that wait for the command of another operator
 
 	audit processAudit
 }
@@ -175,10 +178,14 @@ func (p *process) interact(kind, detail string, perform func() error) error {
 
 	// The command of another operator gets a head start, but may be waiting for this process.
 	for _, other := range at.started {
+		p.delayed.Add(1)
+
 		select {
 		case <-other.done:
 		case <-time.After(time.Second):
 		}
+
+		p.delayed.Add(-1)
 	}
 
 	w.mu.Lock()
@@ -396,7 +403,29 @@ func (p *process) Sleep(ctx context.Context, d time.Duration) error {
 		return err
 	}
 
-	return sleep(ctx, d)
+	return p.wait(ctx, d)
+}
+
+// wait lets time pass, and advances the checkpoint: what the process has read before is out of date.
+//
+// Another goroutine of the process can be between a check and its change. The checkpoint is therefore set
+// just before the instant at which the process continues, and not while one of its requests is delayed.
+func (p *process) wait(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return sleep(ctx, d)
+	}
+
+	if err := sleep(ctx, d-time.Nanosecond); err != nil {
+		return err
+	}
+
+	p.world.locked(func() {
+		if p.delayed.Load() == 0 {
+			p.world.oracle.setCheckpoint(p)
+		}
+	})
+
+	return sleep(ctx, time.Nanosecond)
 }
 
 // Confirm takes some seconds, and then approves what the process has shown.
