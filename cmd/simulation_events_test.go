@@ -285,8 +285,8 @@ func pruneWithTiup(at *injection) (pruned bool) {
 		case m == nil || m.down || m.hung || m.store != id:
 			w.needsPerson = true
 		case w.isInTopology(id):
-			m.files.Remove(dirOf(id, "data"))
-			m.files.Remove(dirOf(id, "deploy"))
+			m.remove(dirOf(id, "data"))
+			m.remove(dirOf(id, "deploy"))
 			m.installed, m.active = false, false
 			w.deleteTopologyLines(dirOf(id, "deploy"))
 			w.dropTargets(id)

@@ -22,6 +22,8 @@ const (
 	tikvUnit = "tikv-20160.service"
 	// successorOffset is added to the ID of a store for the store that replaces it on the same host.
 	successorOffset = 20
+	// hostWithDataDisk has a disk mounted at the data directory, which ebb empties instead of deleting it.
+	hostWithDataDisk storeID = 5
 )
 
 // machine is a host with at most one store.
@@ -29,6 +31,7 @@ type machine struct {
 	host  storeID // determines its address and its directories
 	store storeID // 0 for an empty machine
 	files ownershiptest.Files
+	mount string // a mount point besides the root directory, or ""
 
 	installed, active, masked bool // the systemd unit of the store
 
@@ -56,6 +59,19 @@ func (w *world) deploy(host, id storeID) {
 	w.machines[host] = &machine{host: host, store: id, files: files, installed: true, active: true}
 	w.disks[id], w.beating[id] = files, true
 	w.storeIDs = append(w.storeIDs, id)
+
+	if host == hostWithDataDisk {
+		w.machines[host].mount = dirOf(host, "data")
+	}
+}
+
+// remove deletes a directory. A mount point remains as an empty directory.
+func (m *machine) remove(dir string) {
+	m.files.Remove(dir)
+
+	if dir == m.mount {
+		m.files[dir+"/"] = ownershiptest.File{}
+	}
 }
 
 // machineAt returns the machine with an address of the form "host:port", or nil.
@@ -139,6 +155,7 @@ func scriptName(command sshexec.Cmd) string {
 		{"stop", "ctl stop"},
 		{"remove-unit", "ctl disable"},
 		{"delete", "rm -rf"},
+		{"delete", "-mindepth 1 -delete"}, // empties a mount point
 		{"rename", "mv -T"},
 	} {
 		if strings.Contains(text, script.marker) {
@@ -226,9 +243,13 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 	return "", nil
 }
 
-// removeDir does what the removal script does, including its comparison of the stamp.
+// removeDir does what the removal script does, including its comparison of the mounts and the stamp.
 func (c *connection) removeDir(command sshexec.Cmd, rename bool) error {
 	files, dir, newName, stamp := c.machine.files, command.Argv[4], command.Argv[8], command.Argv[10]
+
+	if expectsMount := command.Argv[7] != ""; expectsMount != (dir == c.machine.mount) {
+		return fmt.Errorf("exit status 1: the mounts at %s have changed", dir)
+	}
 
 	if strings.Contains(command.Argv[2], `$(stamp "./$3")`) && files.Stamp(dir) != stamp {
 		return fmt.Errorf("exit status 1: %s has changed since it was inspected", dir)
@@ -244,7 +265,7 @@ func (c *connection) removeDir(command sshexec.Cmd, rename bool) error {
 		}
 	}
 
-	files.Remove(dir)
+	c.machine.remove(dir)
 
 	return nil
 }
@@ -255,6 +276,10 @@ func (m *machine) facts(args []string) string {
 
 	fmt.Fprintf(&out, "now %s\nunits /etc/systemd/system\nmachine %d-%d\nmount /\n",
 		time.Now().Format(time.DateTime), m.host, m.store)
+
+	if m.mount != "" {
+		fmt.Fprintf(&out, "mount %s\n", m.mount)
+	}
 
 	if m.active {
 		out.WriteString("listener 00000000:4EC0 1\nprocess 42 runs bin/tikv-server\n") // port 20160
