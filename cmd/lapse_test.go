@@ -92,11 +92,16 @@ var lapseCommands = map[string]func(*testscript.TestScript, bool, []string){
 		commands := scriptOf(ts).hosts["127.9.9."+args[0]].commands
 
 		if neg == slices.ContainsFunc(commands, func(line string) bool {
-			return strings.Contains(line, "rm -rf") && strings.Contains(line, strings.Join(args[1:], " "))
+			return isDeletion(line) && strings.Contains(line, strings.Join(args[1:], " "))
 		}) {
 			ts.Fatalf("the commands on that host were %q", commands)
 		}
 	},
+}
+
+// isDeletion reports whether a command on a host deletes a directory, or empties a mount point.
+func isDeletion(command string) bool {
+	return strings.Contains(command, "rm -rf") || strings.Contains(command, " -delete")
 }
 
 // timeLapse is the state of a script that lapseCommands use.
@@ -169,7 +174,7 @@ func (s *script) newHost(id cluster.StoreID) *lapseHost {
 func (h *lapseHost) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
 	out, err := h.recordingHost.Run(ctx, c)
 
-	if event := h.onDelete; event != nil && strings.Contains(strings.Join(c.Argv, " "), "rm -rf") {
+	if event := h.onDelete; event != nil && isDeletion(strings.Join(c.Argv, " ")) {
 		h.onDelete = nil
 
 		if err := event(); err != nil {
