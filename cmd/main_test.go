@@ -214,6 +214,8 @@ type process struct {
 	cmd      *exec.Cmd
 	out, err ui.Buffer
 	done     chan error
+	// cancelMarker is the file that the command creates once it has handled an interrupt.
+	cancelMarker string
 }
 
 func runStart(ts *testscript.TestScript, neg bool, args []string) {
@@ -230,6 +232,10 @@ func runStart(ts *testscript.TestScript, neg bool, args []string) {
 		j.cmd.Env = append(j.cmd.Env, name+"="+ts.Getenv(name))
 	}
 
+	j.cancelMarker = ts.MkAbs(".cancelled")
+	j.cmd.Env = append(j.cmd.Env, cancelMarkerVar+"="+j.cancelMarker)
+
+	ts.Check(os.RemoveAll(j.cancelMarker)) // of the previous command
 	ts.Check(j.cmd.Start())
 	go func() { j.done <- j.cmd.Wait() }()
 	s.job.Store(j)

@@ -317,6 +317,8 @@ func scriptMain(args []string) int {
 		env.Streams.Tee(&verifier.output)
 	}
 
+	markCancellation(env)
+
 	code := int(run(context.Background(), env, args))
 
 	if verifiesAdvice {

@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"net/url"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
@@ -526,11 +528,38 @@ func copyFile(ts *testscript.TestScript, from, to string) {
 	}
 }
 
-// interruptJob sends SIGINT to the background command during a request, and delays the response so that
-// the command can handle the signal.
+// interruptJob sends SIGINT to the background command during a request, and delays the response until
+// the command has handled the signal.
 func interruptJob(s *script) {
-	if j := s.job.Load(); j != nil {
-		j.cmd.Process.Signal(os.Interrupt)
-		time.Sleep(200 * time.Millisecond)
+	j := s.job.Load()
+	if j == nil {
+		return
+	}
+
+	j.cmd.Process.Signal(os.Interrupt)
+
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+		if _, err := os.Stat(j.cancelMarker); err == nil {
+			return
+		}
+	}
+}
+
+// cancelMarkerVar names the file that a background command creates once its context is cancelled.
+const cancelMarkerVar = "SCRIPT_CANCEL_MARKER"
+
+// markCancellation makes a command that contacts PD create the file in cancelMarkerVar.
+func markCancellation(env *Env) {
+	marker, newPD := os.Getenv(cancelMarkerVar), env.NewPD
+	if marker == "" {
+		return
+	}
+
+	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
+		context.AfterFunc(env.command.Context(), func() {
+			_ = os.WriteFile(marker, nil, 0o600) // without the file, interruptJob runs into its timeout
+		})
+
+		return newPD(config)
 	}
 }
