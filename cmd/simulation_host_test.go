@@ -119,10 +119,20 @@ func (p *process) Connect(ctx context.Context, address string) (cmd.SimulatedHos
 		return nil
 	})
 	if err != nil {
+		p.recordUnreachable(address)
 		return nil, errors.Join(fmt.Errorf("%w: %w", sshexec.ErrUnreachable, err), p.wait(ctx, 10*time.Second))
 	}
 
 	return &connection{p, m}, nil
+}
+
+// recordUnreachable notes that a connection to "host:port" has failed.
+func (p *process) recordUnreachable(address string) {
+	p.world.locked(func() {
+		if m := p.world.machineAt(address); m != nil {
+			p.audit.unreachable = append(p.audit.unreachable, m.host)
+		}
+	})
 }
 
 // connection is an SSH connection. It breaks when its machine is replaced.
@@ -192,6 +202,7 @@ func (c *connection) Run(ctx context.Context, command sshexec.Cmd) (string, erro
 		return nil
 	})
 	if err != nil {
+		c.process.recordUnreachable(hostOf(c.machine.host) + ":22")
 		return "", errors.Join(fmt.Errorf("%w: %w", sshexec.ErrUnreachable, err), c.process.wait(ctx, time.Minute))
 	}
 

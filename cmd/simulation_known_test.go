@@ -7,7 +7,9 @@ import "strings"
 type knownFailure struct{ name, invariant, rule string }
 
 // knownFailures are logged, and fail no test. The commit that fixes a defect deletes its entry.
-var knownFailures = []knownFailure{}
+var knownFailures = []knownFailure{
+	{"E5", invariantSuccess, "is left, and another machine has its address"},
+}
 
 // knownAs returns the name of the known failure that matches the violation.
 func (v violation) knownAs() (name string, ok bool) {

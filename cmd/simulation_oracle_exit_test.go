@@ -34,17 +34,39 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 	return now.isRemoved(id)
 }
 
-// leftoverPattern matches the ways in which ebb reports that it has not cleaned a host.
-var leftoverPattern = regexp.MustCompile(`still needs (manual )?cleanup|not deleted|not approved|no files of store|to prune( it|, specify)`)
+// checkLeftover is called when a command that cleans hosts has exited with 0, and the data of a store still
+// exists. The state of the world and the command line must excuse that, and the output must name the store.
+func (o *oracle) checkLeftover(p *process, id storeID) {
+	w, host := o.world, id%successorOffset
+	m := w.machines[host]
 
-func reportsLeftover(output string, id storeID) bool {
-	for line := range strings.Lines(output) {
-		if leftoverPattern.MatchString(line) && (mentionsStore(line, id) || strings.Contains(line, hostOf(id))) {
-			return true
-		}
+	switch {
+	case w.tampered && !w.isInTopology(host): // only ebb's keys had the host
+		return
+	case m.store != id && m.store != 0: // the directories belong to the store that PD has at the address now
+		return
+	case slices.Contains(p.audit.unreachable, host) && o.maySkipHost(p, id):
+	case !approvalIn(o.approvals, id).dirs[dirOf(host, "data")]:
+	case m.store != id:
+		o.report(p, invariantSuccess, "it exited with 0, but the data of store %d is left, and another machine has its address", id)
+		return
+	default:
+		o.report(p, invariantSuccess, "it exited with 0, but the data of store %d is left", id)
+		return
 	}
 
-	return false
+	if !mentionsStore(p.output(), id) && !strings.Contains(p.output(), hostOf(host)) {
+		o.report(p, invariantSuccess, "it exited with 0, and does not name store %d, whose data is left", id)
+	}
+}
+
+// maySkipHost reports whether an operator has allowed p to skip the host of a store. A prune without -N
+// retries the hosts that earlier commands have skipped, under their permission.
+func (o *oracle) maySkipHost(p *process, id storeID) bool {
+	return slices.ContainsFunc(o.world.processes, func(other *process) bool {
+		return other.line.has("--skip-unreachable") &&
+			(other == p || !p.line.has("-N") && slices.Contains(other.audit.unreachable, id%successorOffset))
+	})
 }
 
 var cancellationPattern = regexp.MustCompile(`cancelled (it|store |\d)`)
@@ -127,9 +149,9 @@ func (o *oracle) checkGoal(p *process, id storeID) {
 		o.report(p, invariantSuccess, "it exited with 0, but store %d has not reached the goal", id)
 	case p.line.command() == "cancel-offline" && !p.line.has("-u") && w.snapshot().isUp(id) && w.isMarkedOffline(id):
 		o.report(p, invariantRestore, "it exited with 0, but the topology still marks store %d as offline", id)
-	case m == nil || m.store != id || reportsLeftover(p.output(), id):
-	case cleans && w.hasData(id) && !o.abandoned[id] && (!w.tampered || w.isInTopology(id)):
-		o.report(p, invariantSuccess, "it exited with 0, and does not report that the data of store %d is left", id)
+	case cleans && w.hasData(id) && !o.abandoned[id]:
+		o.checkLeftover(p, id)
+	case m == nil || m.store != id:
 	case (cleans || p.line.command() == "force-remove") && w.isInTopology(id):
 		o.report(p, invariantSuccess, "it exited with 0, but store %d is still in the topology", id)
 	}

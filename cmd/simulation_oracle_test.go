@@ -93,6 +93,9 @@ type processAudit struct {
 	started  map[storeID]time.Time // when it has set these stores Offline
 	reached  map[storeID]bool      // the goal held for these stores at some time
 
+	// unreachable are the hosts to which a connection of the process has failed.
+	unreachable []storeID
+
 	locks processLockAudit
 }
 
