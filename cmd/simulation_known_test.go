@@ -8,6 +8,7 @@ type knownFailure struct{ name, invariant, rule string }
 
 // knownFailures are logged, and fail no test. The commit that fixes a defect deletes its entry.
 var knownFailures = []knownFailure{
+	{"stopped-pd-member", invariantProgress, "a PD member is still stopped"},
 	{"E5", invariantSuccess, "is left, and another machine has its address"},
 }
 

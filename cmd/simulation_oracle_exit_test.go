@@ -18,6 +18,8 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 		return !slices.ContainsFunc(slices.Concat(now.voters[:]...), now.isRemoved)
 	case id == 0 && command == "tune apply":
 		return !slices.ContainsFunc(w.storeIDs, func(id storeID) bool { return !now.isUp(id) && !now.isRemoved(id) })
+	case id == 0 && command == "pd restore":
+		return !w.isPDLost()
 	case id == 0 && command == "pd resume":
 		return w.pd.Config("schedule.halt-scheduling") == "false" || w.tampered
 	case id == 0, command == "pause", command == "unpause", command == "throttle":
@@ -91,6 +93,7 @@ func (o *oracle) checkExit(p *process) {
 	}
 
 	o.checkNotBlocked(p)
+	o.checkPDMembersRun(p)
 
 	if !w.tampered && strings.Contains(p.output(), "ignoring an invalid value") {
 		o.report(p, invariantSuccess, "it cannot read a key that only ebb has written")

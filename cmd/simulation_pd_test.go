@@ -192,3 +192,23 @@ func (w *world) joinNewPDCluster() *pdtest.PD {
 
 	return w.pd.StartEmpty(urls...)
 }
+
+// checkPDMembersRun verifies that a pd restore which succeeds, or finds nothing to do, leaves all members running.
+func (o *oracle) checkPDMembersRun(p *process) {
+	w := o.world
+	if p.line.command() != "pd restore" || w.pdMembers == nil || w.countPDMembers(w.pd, pdPort) == len(pdHosts) {
+		return
+	}
+
+	isRestoring := func(other *process) bool { return other.line.command() == "pd restore" && !other.ended && !other.dead }
+	if w.isPDLost() || slices.ContainsFunc(w.processes, isRestoring) {
+		return
+	}
+
+	switch {
+	case p.exitCode == 0:
+		o.report(p, invariantSuccess, "it exited with 0, but has not started all PD members")
+	case strings.Contains(p.output(), "nothing to restore"):
+		o.report(p, invariantProgress, "it has nothing to restore, but a PD member is still stopped")
+	}
+}

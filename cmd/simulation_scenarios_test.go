@@ -189,6 +189,16 @@ var scenarios = []*scenario{
 	}},
 	{name: "orphans", stores: []storeID{4}, setUp: addOrphans, steps: []step{{args: "orphans apply -u $PD"}}},
 	{name: "pd-resume", stores: []storeID{4}, setUp: haltScheduling, steps: []step{{args: "pd resume"}}},
+	{name: "pd-restore", stores: []storeID{6}, setUp: setOffline, steps: []step{
+		{args: "pd backup"},
+		{args: "pd restore", before: losePD},
+	}},
+	{name: "pd-restore-resume", stores: []storeID{6}, setUp: setOffline, steps: []step{
+		{args: "pd backup"},
+		{args: "pd restore --yes", before: losePD},
+		{args: "pd resume", byOther: true},
+	}},
+	{name: "pd-defrag", stores: []storeID{6}, steps: []step{{args: "pd defrag --compact"}}},
 }
 
 // addTiFlash adds the TiFlash stores 7 and 8. Scaling in one of them needs the approval of a warning.
@@ -253,4 +263,10 @@ func addOrphans(w *world) {
 func haltScheduling(w *world) {
 	w.pd.SetConfig("halt-scheduling", "true")
 	w.pd.Put("/ebb/scheduling", []byte(`{"schedule.halt-scheduling":"false","leaving":[4]}`))
+}
+
+// losePD deletes the data of PD. A person must correct a clock that is ahead of PD's before the restore.
+func losePD(w *world) {
+	w.losePDData()
+	w.needsPerson = w.needsPerson || w.plan.clockSkew > 0
 }

@@ -53,6 +53,7 @@ var regressions = []string{
 	"url-only,1,etcd kv/range /ebb/host,1,same-command",
 	"monitoring-retry,2,etcd put /ebb/lock,1,host-redeployed",
 	"monitoring-force-remove,1,sleep,8,host-redeployed",
+	"pd-restore,2,ssh start-pd,6,host-hangs",
 	"monitoring,1,ssh reload-prometheus,1,prometheus-fails",
 	"monitoring,1,ssh replace-prometheus-config,1,killed-after",
 }
