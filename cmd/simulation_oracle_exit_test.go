@@ -41,6 +41,7 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 func (o *oracle) checkLeftover(p *process, id storeID) {
 	w, host := o.world, id%successorOffset
 	m := w.machines[host]
+	_, hasRecord := w.pd.Store(id)
 
 	switch {
 	case w.tampered && !w.isInTopology(host): // only ebb's keys had the host
@@ -48,6 +49,7 @@ func (o *oracle) checkLeftover(p *process, id storeID) {
 	case m.store != id && m.store != 0: // the directories belong to the store that PD has at the address now
 		return
 	case slices.Contains(p.audit.unreachable, host) && o.maySkipHost(p, id):
+	case !p.line.has("-N") && !hasRecord && w.isInTopology(host): // it can be a new node, so only -N approves it
 	case !approvalIn(o.approvals, id).dirs[dirOf(host, "data")]:
 	case m.store != id:
 		o.report(p, invariantSuccess, "it exited with 0, but the data of store %d is left, and another machine has its address", id)
