@@ -46,8 +46,10 @@ func (sess *Session) InspectSilentStores(
 		return nil
 	}
 
-	sess.inspected.Lock() // two questions at once would log in twice
-	defer sess.inspected.Unlock()
+	if sess.inspected.turn.Acquire(ctx, 1) != nil { // concurrent calls would log in twice
+		return nil
+	}
+	defer sess.inspected.turn.Release(1)
 
 	ids := StoreIDs(nodes)
 	if slices.Equal(ids, sess.inspected.of) && sess.Env.Now().Sub(sess.inspected.at) <= inspectCacheTTL {

@@ -11,8 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
@@ -83,9 +84,9 @@ type Session struct {
 	hasNotedUntested bool
 	// matchedStores is the number of stores when MatchAddresses last ran.
 	matchedStores int
-	// inspected caches the result of InspectSilentStores.
+	// inspected caches the result of InspectSilentStores. turn is held during an inspection.
 	inspected struct {
-		sync.Mutex
+		turn  *semaphore.Weighted
 		of    []cluster.StoreID
 		at    time.Time
 		hosts map[cluster.StoreID]diagnose.Process
@@ -106,6 +107,8 @@ func Open(env Env, opts Options) (*Session, error) {
 	}
 
 	sess := &Session{Env: env, File: f, TLS: opts.TLS, Flags: opts.Flags()}
+	sess.inspected.turn = semaphore.NewWeighted(1)
+
 	if f != nil {
 		sess.Topology = f.Topology
 		sess.TLS = cmp.Or(sess.TLS, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
