@@ -85,6 +85,12 @@ func (pd *PD) BucketRate(id cluster.StoreID) cluster.StoreLimit {
 	return limit
 }
 
+// IsEmpty reports whether a bucket lacks the tokens for one Region now.
+func (pd *PD) IsEmpty(name Bucket) bool {
+	defer pd.lock()()
+	return pd.isEmpty(name)
+}
+
 // refreshedBucket returns what a refresh would make of a bucket: a full one if the limit has changed.
 func (pd *PD) refreshedBucket(name Bucket) *tokenBucket {
 	rate := pd.effectiveLimit(name.Store).Rate(cluster.LimitType(name.Kind))
