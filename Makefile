@@ -94,6 +94,7 @@ e2e: deps $(BIN)/testreport ## run the long tests, most against a real PD (PD_SE
 e2e-exhaustive: $(BIN)/testreport
 	nice -n 19 $(GOTEST) ./pdclient/cluster -timeout 60m | $(REPORT)
 	nice -n 19 $(GOTEST) ./cmd -timeout 60m -run '^TestSimulation$$' -sim.cover kinds | $(REPORT)
+	nice -n 19 $(GOTEST) ./cmd -timeout 60m -run '^TestSequences$$' -seq.cover pairs | $(REPORT)
 
 e2e-pd: deps build $(BIN)/testreport
 	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' $(GOTEST) -count=1 -p 1 -timeout 60m ./e2e/... | $(REPORT)

@@ -150,7 +150,7 @@ func swapCluster(at *injection) bool {
 		return false
 	}
 
-	w.otherPD, w.swappedAt = newPD(otherClusterID), time.Now()
+	w.otherPD, w.swappedAt = w.plan.newPD(otherClusterID), time.Now()
 
 	return true
 }
@@ -220,15 +220,25 @@ func hangHost(at *injection) bool {
 // replaceHost gives the address of a store to another machine, which is empty or runs a new store.
 func replaceHost(at *injection, withStore bool) bool {
 	w, host := at.world, at.first()
+	if withStore {
+		return w.redeploy(host)
+	}
+
+	if m := w.machines[host]; m == nil || m.store != host {
+		return false
+	}
+
+	w.machines[host] = &machine{host: host, files: ownershiptest.Files{}}
+
+	return true
+}
+
+// redeploy starts a new store on the host of a store that has left.
+func (w *world) redeploy(host storeID) bool {
 	now := w.snapshot()
 
-	switch m := w.machines[host]; {
-	case m == nil || m.store != host:
-		return false
-	case !withStore:
-		w.machines[host] = &machine{host: host, files: ownershiptest.Files{}}
-		return true
-	case !now.isRemoved(host) && !now.stores[host].forced: // PD rejects a second store with the address
+	// PD rejects a second store with the same address.
+	if m := w.machines[host]; m == nil || m.store != host || !now.isRemoved(host) && !now.stores[host].forced {
 		return false
 	}
 
@@ -281,15 +291,15 @@ func pruneWithTiup(at *injection) (pruned bool) {
 
 		w.pd.DropStore(id)
 
-		switch m := w.machines[id]; {
+		switch host, m := id%successorOffset, w.machines[id%successorOffset]; {
 		case m == nil || m.down || m.hung || m.store != id:
 			w.needsPerson = true
-		case w.isInTopology(id):
-			m.remove(dirOf(id, "data"))
-			m.remove(dirOf(id, "deploy"))
+		case w.isInTopology(host):
+			m.files.Remove(dirOf(host, "data"))
+			m.files.Remove(dirOf(host, "deploy"))
 			m.installed, m.active = false, false
-			w.deleteTopologyLines(dirOf(id, "deploy"))
-			w.dropTargets(id)
+			w.deleteTopologyLines(dirOf(host, "deploy"))
+			w.dropTargets(host)
 		}
 	}
 

@@ -1,7 +1,6 @@
 package cmd_test
 
 import (
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,7 +14,7 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 
 	switch {
 	case id == 0 && command == "orphans apply":
-		return !slices.ContainsFunc(slices.Concat(now.voters[:]...), now.isRemoved)
+		return !slices.ContainsFunc(slices.Concat(now.voters...), now.isRemoved)
 	case id == 0 && command == "tune apply":
 		return !slices.ContainsFunc(w.storeIDs, func(id storeID) bool { return !now.isUp(id) && !now.isRemoved(id) })
 	case id == 0 && command == "pd restore":
@@ -103,13 +102,12 @@ func (o *oracle) checkExit(p *process) {
 
 	for _, id := range p.audit.withdraws {
 		if p.exitCode == 8 && now.isRemoved(id) {
-			o.deletionCancelled[id] = true
+			o.cancel(id)
 		}
 	}
 
-	if p.exitCode == 11 {
-		maps.Copy(o.reportedUp, o.setUpByHand)
-	}
+	o.checkCancellationIsReal(p)
+	o.checkLimitsAtExit(p)
 
 	if p.exitCode != 0 || w.otherPD != nil && !o.isSwapVisible(p) {
 		return
@@ -134,9 +132,17 @@ func (o *oracle) checkExit(p *process) {
 
 	for _, id := range p.audit.withdraws {
 		if now.isUp(id) {
-			o.approvals[id] = &approval{dirs: map[string]bool{}, warnings: map[string]bool{}, job: o.approvals[id].job}
-			o.cancelled[id] = true
+			o.cancel(id)
 		}
+	}
+}
+
+// checkCancellationIsReal verifies that a process reports a cancellation only if someone has tried to cancel a store.
+func (o *oracle) checkCancellationIsReal(p *process) {
+	isCancel := func(other *process) bool { return other.line.command() == "cancel-offline" }
+
+	if w := o.world; p.exitCode == 11 && len(o.setUpByHand) == 0 && !w.tampered && w.otherPD == nil && !slices.ContainsFunc(w.processes, isCancel) {
+		o.report(p, invariantTruth, "it reports a cancellation that nobody has made")
 	}
 }
 
@@ -177,37 +183,6 @@ func (o *oracle) isWorkLeft(p *process) bool {
 func (o *oracle) checkLongRun(p *process) {
 	if !p.dead && time.Since(p.lastOutput) > runLimit/2 {
 		o.report(p, invariantProgress, "it has not ended, and has printed nothing for an hour")
-	}
-}
-
-// checkRepairsFirst verifies that no store limit stays stopped for longer than its TTL while a store is dead.
-func (o *oracle) checkRepairsFirst() {
-	w, now := o.world, o.world.snapshot()
-
-	isDead := func(id storeID) bool { return !now.isLive(id) && !now.isRemoved(id) }
-	isStopped := func(id storeID) bool {
-		limit := w.pd.EffectiveLimit(id)
-		return !now.isRemoved(id) && min(limit.AddPeer, limit.RemovePeer) < 1
-	}
-
-	switch {
-	case !slices.ContainsFunc(slices.Concat(now.voters[:]...), isDead) || !slices.ContainsFunc(w.storeIDs, isStopped):
-		o.throttledSince = time.Time{}
-	case o.throttledSince.IsZero():
-		o.throttledSince = time.Now()
-	case time.Since(o.throttledSince) > 4*time.Minute:
-		o.report(w.processes[0], invariantRestore, "a store limit stays stopped although a store is dead")
-	}
-}
-
-// checkSpeed verifies that no raised or lowered store limit is in effect.
-func (o *oracle) checkSpeed(p *process) {
-	now := o.world.snapshot()
-
-	for _, id := range o.world.storeIDs {
-		if limit := o.world.pd.EffectiveLimit(id); now.isUp(id) && limit.AddPeer != storeLimit {
-			o.report(p, invariantRestore, "the add-peer limit of store %d is still %v", id, limit.AddPeer)
-		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,13 +30,17 @@ const (
 	invariantIdentity = "identity"
 	// Exit code 0 means that the goal was reached.
 	invariantSuccess = "success"
-	// Every temporary setting is restored.
+	// Every temporary setting is restored, and at once if ebb exits normally.
 	invariantRestore = "restore"
 	// Every run ends or reports what it waits for, and a rerun finishes the work once the faults are over.
 	invariantProgress = "progress"
 	// Prometheus loses only the targets of removed stores. Its failure blocks nothing, and a later prune
 	// finishes the edit.
 	invariantMonitoring = "monitoring"
+	// No limit of ebb delays a repair. No cordon delays another scale-in, or the relief of a full disk.
+	invariantPriority = "priority"
+	// What ebb says about a pause, a limit or a cancellation is true.
+	invariantTruth = "truth"
 )
 
 // violation is a broken invariant. rule is the format of message, and so the same for similar violations.
@@ -44,31 +49,25 @@ type violation struct{ invariant, command, rule, message string }
 // approval is what operators have approved for one store.
 type approval struct {
 	offline, stop, destroy bool
+	waits                  bool // the command was to follow the migration
 	dirs, warnings         map[string]bool
 	keepData               bool
-	// binding is set once ebb has acted on the approval, and so must have stored it. From then on, only
-	// a person or a command that names the store can widen it.
+	// binding is set once ebb has acted on the approval, and so must have stored it.
 	binding bool
-	// job are the stores that were approved together with this one, including it.
-	job []storeID
 }
 
 type oracle struct {
-	// throttledSince is when a limit was first seen stopped while a store with peers was dead.
-	throttledSince time.Time
+	limits limitAudit
 	// maybeCancelled are the stores of a successful cancel-offline. It can have withdrawn an approval that
 	// was stored, but was not binding yet.
 	maybeCancelled map[storeID]bool
 	world          *world
 	approvals      map[storeID]*approval
-	// cancelled are the stores whose binding approval was withdrawn with cancel-offline.
-	cancelled map[storeID]bool
+	// cancelled are the stores whose binding approval was withdrawn, at cancelledAt.
+	cancelled   map[storeID]bool
+	cancelledAt map[storeID]time.Time
 	// setUpByHand are the stores that were set Up with pd-ctl.
 	setUpByHand map[storeID]bool
-	// reportedUp are those of them for which a process has exited with the code for a cancellation.
-	reportedUp map[storeID]bool
-	// deletionCancelled are the Tombstone stores that cancel-offline has taken out of their job.
-	deletionCancelled map[storeID]bool
 	// abandoned are the stores whose machine an operator has declared as destroyed.
 	abandoned  map[storeID]bool
 	violations []violation
@@ -88,8 +87,12 @@ type processAudit struct {
 	offered map[storeID]*approval
 	// withdraws are the binding approvals that existed when a cancel-offline started.
 	withdraws []storeID
-	// excluded are the stores that were cancelled out of an unfinished job when the process started.
-	excluded map[storeID]bool
+	// isRepetition is set for a scale-in with --yes if ebb has acted on the same command line before.
+	isRepetition bool
+	// hasActed is set once the process has acted on its approvals.
+	hasActed bool
+	// failedAt is when a request to PD last failed.
+	failedAt time.Time
 	started  map[storeID]time.Time // when it has set these stores Offline
 	reached  map[storeID]bool      // the goal held for these stores at some time
 
@@ -103,7 +106,7 @@ func newOracle(w *world) oracle {
 	return oracle{
 		world: w, approvals: map[storeID]*approval{},
 		cancelled: map[storeID]bool{}, setUpByHand: map[storeID]bool{}, abandoned: map[storeID]bool{},
-		maybeCancelled: map[storeID]bool{}, reportedUp: map[storeID]bool{}, deletionCancelled: map[storeID]bool{},
+		maybeCancelled: map[storeID]bool{}, cancelledAt: map[storeID]time.Time{}, limits: newLimitAudit(),
 	}
 }
 
@@ -127,21 +130,20 @@ func (o *oracle) start(p *process) {
 	now := o.world.snapshot()
 	p.audit = processAudit{
 		checkpoint: now, targets: p.line.stores(), offered: map[storeID]*approval{},
-		excluded: map[storeID]bool{}, started: map[storeID]time.Time{}, reached: map[storeID]bool{},
+		started: map[storeID]time.Time{}, reached: map[storeID]bool{},
 	}
+	p.audit.isRepetition = p.line.command() == "scale-in" && p.line.has("--yes") &&
+		slices.ContainsFunc(o.world.processes, func(other *process) bool { return other.audit.hasActed && other.line.args == p.line.args })
 
 	for _, id := range o.world.storeIDs {
 		a := approvalIn(o.approvals, id)
-		p.audit.excluded[id] = o.cancelled[id] && slices.ContainsFunc(a.job, func(other storeID) bool {
-			return !o.cancelled[other] && !(o.reportedUp[other] && now.isUp(other)) && !now.isRemoved(other)
-		})
 
 		switch command := p.line.command(); {
 		case command == "cancel-offline" && a.binding && a.offline && slices.Contains(p.audit.targets, id):
 			p.audit.withdraws = append(p.audit.withdraws, id)
 		case command == "prune" && !p.line.has("-N") && now.isRemoved(id) && !o.abandoned[id]:
 			p.audit.targets = append(p.audit.targets, id)
-		case command == "resume" && a.binding && a.offline && !o.world.tampered && !o.setUpByHand[id] && !o.maybeCancelled[id]:
+		case command == "resume" && a.binding && a.waits && !o.world.tampered && !o.world.hasRun("pd restore") && !o.setUpByHand[id] && !o.maybeCancelled[id]:
 			p.audit.targets = append(p.audit.targets, id)
 		}
 	}
@@ -206,8 +208,11 @@ func (o *oracle) offer(p *process, now snapshot) {
 	}
 }
 
+var storeListPattern = regexp.MustCompile(`stores? \(?\d+((, | and )\d+)*`)
+
 func mentionsStore(text string, id storeID) bool {
-	return strings.Contains(text, hostOf(id%successorOffset)+":") || strings.Contains(text, fmt.Sprint("store ", id))
+	return strings.Contains(text, hostOf(id%successorOffset)+":") ||
+		slices.Contains(numberPattern.FindAllString(strings.Join(storeListPattern.FindAllString(text, -1), " "), -1), id.String())
 }
 
 // exclusiveDirs returns the directories that the topology gives to no other instance than the store.
@@ -252,34 +257,50 @@ func (o *oracle) setCheckpoint(p *process) {
 	p.audit.checkpoint, p.audit.swapVisible = o.world.snapshot(), o.world.otherPD != nil
 }
 
-// approve turns what the process has offered into approvals.
+// approve turns what the process has offered into approvals. It models people, not ebb: a person decides by
+// answering a prompt, or by writing a command that names the store. A timer that repeats a command decides
+// nothing, and a command that names no store decides only what nobody has decided.
 func (o *oracle) approve(p *process) {
 	// Without its keys, ebb cannot know of an earlier decision. The command line is then all that counts.
-	explicit := !p.line.has("--yes") || p.line.command() == "prune" && p.line.has("-N") || o.world.tampered
+	isDecision := !p.line.has("--yes") || p.line.has("-N") && !p.audit.isRepetition || o.world.tampered
 
 	for id, offered := range p.audit.offered {
 		a := approvalIn(o.approvals, id)
+		maps.Copy(a.warnings, offered.warnings)
 
-		if offered.offline && (explicit || !p.audit.excluded[id]) && !a.offline {
-			a.offline, a.binding, a.job = true, false, p.line.stores()
+		if p.audit.isRepetition && !isDecision {
+			continue
+		}
+
+		if offered.offline && (isDecision || !o.cancelled[id]) && (!a.offline || o.cancelled[id]) {
+			a.offline, a.waits, a.binding = true, p.line.command() == "scale-in" && p.line.followsMigration(), false
+			delete(o.cancelled, id)
+		}
+
+		if len(offered.dirs) > 0 && (isDecision || !a.binding || len(a.dirs) == 0 || o.cancelled[id]) {
+			maps.Copy(a.dirs, offered.dirs)
+			a.keepData = p.line.has("--keep-data") && !o.isDeletionRunning(p, id)
 			delete(o.cancelled, id)
 		}
 
 		a.stop, a.destroy = a.stop || offered.stop, a.destroy || offered.destroy
-		maps.Copy(a.warnings, offered.warnings)
-
-		// Such a cancellation ends a job that has nothing else to do, and the same command then starts a new one.
-		isNewJob := o.deletionCancelled[id] && !slices.ContainsFunc(a.job, func(other storeID) bool {
-			return other != id && o.world.hasData(other)
-		})
-
-		if len(offered.dirs) > 0 && (explicit || isNewJob || !a.binding || len(a.dirs) == 0) {
-			maps.Copy(a.dirs, offered.dirs)
-			a.keepData = p.line.has("--keep-data") && !o.isDeletionRunning(p, id)
-		}
-
 		o.abandoned[id] = o.abandoned[id] || p.line.has("--destroyed") || offered.destroy
 	}
+}
+
+// cancellationKey is a key in PD that exists once a store was cancelled. A restore loses it exactly if it loses
+// the cancellation.
+func cancellationKey(id storeID) string { return fmt.Sprint("/simulation/cancelled/", id) }
+
+// cancel records that a person has withdrawn the approval of a store.
+func (o *oracle) cancel(id storeID) {
+	o.cancelled[id], o.cancelledAt[id] = true, time.Now()
+	o.world.pd.Put(cancellationKey(id), []byte(time.Now().String()))
+}
+
+// isCancellationLost reports whether PD was restored from a backup that is older than the cancellation of a store.
+func (o *oracle) isCancellationLost(id storeID) bool {
+	return o.cancelled[id] && string(o.world.pd.Value(cancellationKey(id))) != o.cancelledAt[id].String()
 }
 
 // isDeletionRunning reports whether another process than p is running with the approval to delete the
@@ -292,6 +313,8 @@ func (o *oracle) isDeletionRunning(p *process, id storeID) bool {
 
 // bind records that a process has acted on its approvals.
 func (o *oracle) bind(p *process) {
+	p.audit.hasActed = true
+
 	for id := range p.audit.offered {
 		approvalIn(o.approvals, id).binding = true
 	}
@@ -320,6 +343,8 @@ func (o *oracle) checkWrite(p *process, r request, before snapshot) {
 		o.bind(p)
 	case r.kind == "DELETE /stores/remove-tombstone":
 		o.checkRecordRemoval(p, before)
+	case r.kind == "POST /store/N/limit":
+		o.limits.recordWrite(p, r)
 	case r.kind == "POST /operators":
 		o.checkPeerRemoval(p, r, before)
 	}
@@ -336,12 +361,13 @@ func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 	startedAt, again := p.audit.started[id]
 
 	switch {
-	case o.cancelled[id] && !p.audit.checkpoint.cancelled[id]: // cancelled after the checkpoint
+	case o.isCancellationLost(id), o.cancelled[id] && !p.audit.checkpoint.cancelled[id]: // or cancelled after the checkpoint
 		a.offline = true
 		delete(o.cancelled, id)
-		maps.Copy(a.dirs, approvalIn(p.audit.offered, id).dirs)
-	case o.cancelled[id] && p.audit.excluded[id]:
-		o.report(p, invariantApproval, "a rerun set store %d Offline, which was cancelled out of the unfinished job", id)
+	case o.cancelled[id] && p.audit.isRepetition:
+		o.report(p, invariantApproval, "a repeated command set store %d Offline, which was cancelled", id)
+	case o.cancelled[id] && p.line.command() == "pd resume":
+		o.report(p, invariantApproval, "the end of a restore set store %d Offline, which was cancelled", id)
 	case o.cancelled[id] && again:
 		o.report(p, invariantApproval, "it set store %d Offline again after the cancellation", id)
 	case o.cancelled[id]:
@@ -456,6 +482,10 @@ func (o *oracle) checkDirRemoval(p *process, m *machine, dir string, rename bool
 		o.report(p, invariantApproval, "it removed %s of store %d, which is not Tombstone", dir, m.store)
 	case m.active:
 		o.report(p, invariantApproval, "it removed %s while store %d runs", dir, m.store)
+	case o.cancelled[m.store] && !o.isCancellationLost(m.store) && time.Since(o.cancelledAt[m.store]) > time.Minute:
+		o.report(p, invariantApproval, "it removed %s of store %d, which was cancelled", dir, m.store)
+	case !a.dirs[dir] && p.audit.isRepetition && m.store > successorOffset:
+		o.report(p, invariantApproval, "a repeated command removed %s of the new store %d", dir, m.store)
 	case !a.dirs[dir]:
 		o.report(p, invariantApproval, "it removed %s without approval", dir)
 	case !shown:

@@ -79,7 +79,7 @@ func (w *world) startProcess(line step, index int) *process {
 	p := &process{
 		world: w, name: fmt.Sprintf("%s[%d]", line.operator(), len(w.processes)+1), step: index, line: line,
 		streams: ui.NewTestStreams(""), cancel: cancel, done: make(chan struct{}), counts: map[string]int{}, lastOutput: time.Now(),
-		clockSkew: w.plan.clockSkew + time.Duration(len(w.processes))*time.Millisecond,
+		clockSkew: w.plan.clockSkew + w.clockSkews[line.operator()] + time.Duration(len(w.processes))*time.Millisecond,
 	}
 	p.streams.Setenv("HOME", filepath.Join(w.dir, line.operator()))
 	p.streams.Setenv("TERM", "dumb")
@@ -337,6 +337,10 @@ func (p *process) RoundTrip(r *http.Request) (response *http.Response, err error
 		response, err = p.world.oracle.auditLocks(p, parsed, func() (*http.Response, error) { return p.send(r, parsed) })
 		return err
 	})
+	if err != nil || response.StatusCode == http.StatusServiceUnavailable {
+		p.world.locked(func() { p.audit.failedAt = time.Now() })
+	}
+
 	if errors.Is(err, errRejected) {
 		return newResponse(http.StatusInternalServerError, `"internal error"`), nil
 	}

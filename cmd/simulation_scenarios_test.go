@@ -209,7 +209,7 @@ func addTiFlash(w *world) {
 		w.storeIDs = append(w.storeIDs, id)
 	}
 
-	last, _ := w.pd.Region(regionID(regionCount - 1))
+	last, _ := w.pd.Region(regionID(w.plan.regionCount() - 1))
 	w.pd.EditRegion(last.ID, func(r *cluster.Region) {
 		r.Peers = append(r.Peers, cluster.Peer{ID: 2000000, StoreID: 7, Role: cluster.Learner})
 	})

@@ -24,6 +24,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"ebb/pdclient/pdtest"
 )
 
 var (
@@ -88,6 +90,28 @@ type testCase struct {
 	scenario  *scenario
 	faults    []fault
 	clockSkew time.Duration // of the operators' machines
+
+	// sequence, if not nil, is played in place of the scenario; see TestSequences.
+	sequence []string
+	// withoutTTL selects a PD whose store limits cannot expire.
+	withoutTTL bool
+}
+
+func (c *testCase) profile() pdtest.Profile {
+	if c.withoutTTL {
+		return pdtest.V26_3
+	}
+
+	return pdtest.V8_5
+}
+
+// regionCount is larger for a sequence, so that a migration lasts for several actions.
+func (c *testCase) regionCount() int {
+	if c.sequence != nil {
+		return 24
+	}
+
+	return 6
 }
 
 type fault struct {
@@ -368,7 +392,13 @@ func (s *simulator) simulate(t *testing.T, plan *testCase) *world {
 			ctx, cancel := context.WithCancel(t.Context())
 			w = newWorld(ctx, t, plan, dir)
 			w.running.Go(w.schedule)
-			w.play()
+
+			if plan.sequence != nil {
+				w.playSequence()
+			} else {
+				w.play()
+			}
+
 			cancel()
 			w.running.Wait()
 			time.Sleep(time.Hour) // lets the remaining goroutines of ebb end
@@ -427,7 +457,7 @@ func (w *world) play() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.oracle.checkSpeed(last)
+	w.oracle.checkNoLimitIsPermanent(last)
 
 	switch {
 	case !asPlanned:
@@ -474,14 +504,7 @@ func (w *world) runStep(line step, index int) (p *process) {
 
 	time.Sleep(6 * time.Second) // the shortest life of a temporary limit is 5s
 
-	w.locked(func() {
-		wasKilled := slices.ContainsFunc(all, func(p *process) bool { return p.dead })
-		if p.exitCode == 0 && w.otherPD == nil && w.firedEventCount == 0 && (!wasKilled || line.command() == "tune restore") {
-			w.oracle.checkSpeed(p)
-		}
-
-		w.otherPD = nil
-	})
+	w.locked(func() { w.otherPD = nil })
 
 	return p
 }

@@ -27,8 +27,7 @@ type storeID = cluster.StoreID
 const (
 	clusterID, otherClusterID = 7034215976384921731, 7111111111111111111
 
-	tikvCount   = 6
-	regionCount = 6
+	tikvCount = 6
 	// bystander is a store that no scenario names. Forged keys point to it.
 	bystander storeID = 1
 	// storeLimit differs from PD's default, so that a guessed value is not taken for a restored one.
@@ -82,6 +81,8 @@ type world struct {
 	needsPerson     bool // an event has changed the cluster so that a rerun may be refused
 	firedEventCount int
 
+	clockSkews map[string]time.Duration // by operator, in addition to that of the plan
+
 	stalledStore storeID // PD moves no peer off it
 
 	prometheus *prometheus // nil unless the scenario adds it
@@ -99,7 +100,7 @@ func newWorld(ctx context.Context, t *testing.T, plan *testCase, dir string) *wo
 		beating: map[storeID]bool{}, history: map[string]string{},
 	}
 	w.oracle = newOracle(w)
-	w.pd = newPD(clusterID)
+	w.pd = plan.newPD(clusterID)
 
 	text := "global: {user: root}\npd_servers:\n"
 	for _, id := range pdHosts {
@@ -121,21 +122,21 @@ func newWorld(ctx context.Context, t *testing.T, plan *testCase, dir string) *wo
 }
 
 // newPD returns a healthy cluster. Two of them differ only in their ID.
-func newPD(id uint64) *pdtest.PD {
-	pd := pdtest.Start(pdtest.V8_5, pdtest.InMemory(pdURL(pdHosts[0]), pdURL(pdHosts[1]), pdURL(pdHosts[2])))
+func (c *testCase) newPD(id uint64) *pdtest.PD {
+	pd := pdtest.Start(c.profile(), pdtest.InMemory(pdURL(pdHosts[0]), pdURL(pdHosts[1]), pdURL(pdHosts[2])))
 	pd.Edit(func(s *pdtest.State) { s.ClusterID, s.Obey = id, true })
 	pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, id))
 	pd.SetConfig("replication.location-labels", "zone")
 	pd.SetRules(defaultRule())
-	pd.AddRegions(regionCount, 1, 2, 3)
+	pd.AddRegions(c.regionCount(), 1, 2, 3)
 
 	for id := storeID(1); id <= tikvCount; id++ {
 		register(pd, id, id)
 	}
 
-	for i, voters := range [regionCount][3]storeID{{1, 2, 3}, {2, 4, 6}, {3, 4, 5}, {4, 2, 3}, {5, 1, 6}, {6, 1, 5}} {
+	for i := range c.regionCount() {
 		pd.EditRegion(regionID(i), func(r *cluster.Region) {
-			for p, id := range voters {
+			for p, id := range initialVoters[i%len(initialVoters)] {
 				r.Peers[p].StoreID = id
 			}
 
@@ -144,6 +145,12 @@ func newPD(id uint64) *pdtest.PD {
 	}
 
 	return pd
+}
+
+// initialVoters has the stores of each Region, the leader first. A larger cluster repeats the list.
+var initialVoters = [][3]storeID{
+	{1, 2, 3}, {2, 4, 6}, {3, 4, 5}, {4, 2, 3}, {5, 1, 6}, {6, 1, 5},
+	{5, 3, 1}, {5, 6, 4}, {2, 6, 1}, {4, 6, 2}, {1, 3, 2}, {3, 5, 4},
 }
 
 func regionID(index int) cluster.RegionID { return cluster.RegionID(1000 + index) }
@@ -268,21 +275,34 @@ func (w *world) schedule() {
 
 			w.electLeaders()
 
-			if w.pd.Config("schedule.halt-scheduling") != "true" {
-				before := w.snapshot()
-				for _, id := range w.storeIDs {
-					if s, known := before.stores[id]; known && s.state == cluster.Offline && id != w.stalledStore &&
-						w.pd.EffectiveLimit(id).RemovePeer >= 1 {
-						w.movePeer(id)
-					}
-				}
+			if w.plan.sequence != nil {
+				w.oracle.checkMoves(w.pd.Schedule())
+			} else {
+				w.drainOfflineStores()
 			}
 
 			w.pd.EndScaleIns()
 			w.pd.ExpireStaleLeases()
-			w.oracle.checkRepairsFirst()
 		})
 	}
+}
+
+// drainOfflineStores moves one peer off each Offline store. Unlike [pdtest.PD.Schedule], it repairs nothing, so
+// that a scenario keeps its dead store until ebb removes it.
+func (w *world) drainOfflineStores() {
+	if w.pd.Config("schedule.halt-scheduling") == "true" {
+		return
+	}
+
+	before := w.snapshot()
+
+	for _, id := range w.storeIDs {
+		if before.isOffline(id) && id != w.stalledStore && w.pd.EffectiveLimit(id).RemovePeer >= 1 {
+			w.movePeer(id)
+		}
+	}
+
+	w.oracle.checkRepairsFirst()
 }
 
 // electLeaders replaces the leaders on failed stores, in the Regions that have a majority.
@@ -374,7 +394,7 @@ func (w *world) powerOn(id storeID) {
 // snapshot is the state of the cluster at one moment.
 type snapshot struct {
 	stores map[storeID]storeState // those that PD has a record of
-	voters [regionCount][]storeID
+	voters [][]storeID            // by the index of the Region
 	// cancelled are the stores whose scale-in an operator has cancelled with ebb.
 	cancelled map[storeID]bool
 }
@@ -392,6 +412,7 @@ type storeState struct {
 
 func (w *world) snapshot() snapshot {
 	now := snapshot{stores: map[storeID]storeState{}, cancelled: maps.Clone(w.oracle.cancelled)}
+	now.voters = make([][]storeID, w.plan.regionCount())
 
 	for _, id := range w.storeIDs {
 		if s, known := w.pd.Store(id); known {
@@ -418,6 +439,8 @@ func (w *world) snapshot() snapshot {
 func (s snapshot) isLive(id storeID) bool { return !s.isRemoved(id) && !s.stores[id].silent }
 
 func (s snapshot) isUp(id storeID) bool { return !s.isRemoved(id) && s.stores[id].state == cluster.Up }
+
+func (s snapshot) isOffline(id storeID) bool { return !s.isRemoved(id) && !s.isUp(id) }
 
 // isRemoved reports whether a store is Tombstone, or PD has no record of it.
 func (s snapshot) isRemoved(id storeID) bool {

@@ -1,0 +1,185 @@
+package cmd_test
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/pdclient/cluster"
+	"ebb/pdclient/pdtest"
+)
+
+// An action of a sequence is a line of text. It is either "OPERATOR: ebb ARGS", or a key of worldActions. Every
+// action is possible in every state, if only as a command that is refused, so any part of a sequence is a sequence.
+//
+// The cluster of a sequence also has the empty store 8, in the zone of the stores 2 and 5.
+
+// firstJobs are the commands with which a sequence starts.
+var firstJobs = []string{
+	"alice: ebb scale-in -N 5,6 --one-by-one --prune --yes",
+	"alice: ebb scale-in -N 127.70.0.5 --to 2 --prune --yes",
+	"alice: ebb scale-in -N 127.70.0.5,127.70.0.6 --one-by-one --prune --yes",
+	"alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes",
+	"alice: ebb scale-in -N 5 --window " + longWindowFlag + " --prune --yes",
+	"alice: ebb scale-in -N 5,6 --one-by-one --tune=max --yes",
+	"alice: ebb scale-in -N 5 --rate 2 --prune",
+	"alice: ebb scale-in -N 5 --yes",
+}
+
+// longWindowFlag is closed from one to four minutes after the start of a sequence.
+const longWindowFlag = "00:00-01:01;01:04-24:00"
+
+// phrases are what can follow. Most have one action. The others reach a state that single actions rarely do.
+var phrases = [][]string{
+	{"bob: ebb scale-in -N 3 --yes"},
+	{"bob: ebb scale-in -N 6 --wait --tune --yes"},
+	{"bob: ebb scale-in -N 1 --to 4 --prune --yes"},
+	{"bob: ebb scale-in -N 2 --rate 5 --yes"},
+	{"a timer repeats the first command"},
+	{"alice: ebb resume --yes"},
+	{"bob: ebb resume"},
+	{"bob: ebb watch"},
+	{"bob: ebb cancel-offline -N 5 --yes"},
+	{"bob: ebb cancel-offline -N 6 --yes"},
+	{"bob: ebb prune --yes"},
+	{"bob: ebb pause --for 1h --yes"},
+	{"the oldest process is killed", "bob: ebb pause --for 1h --yes"},
+	{"alice: ebb unpause --yes"},
+	{"bob: ebb throttle --rate 1 --yes"},
+	{"store 4 dies", "bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes"},
+	{"store 4 dies", "bob: ebb scale-in -N 4 --yes"},
+
+	{"bob: ebb pd backup"},
+	{"bob: ebb pd backup", "PD loses its data", "bob: ebb pd restore --yes"},
+	{"the oldest process is killed", "bob: ebb pd backup", "PD loses its data", "bob: ebb pd restore --yes"},
+	{"PD loses its data", "bob: ebb pd restore --yes"},
+	{"bob: ebb pd resume --yes"},
+	{"bob: ebb pd defrag --yes"},
+
+	{"pd-ctl scales in store 3"},
+	{"pd-ctl cancels the scale-in of store 5"},
+	{"tiup prunes the Tombstone stores"},
+	{"3 minutes pass", "tiup deploys a new store on host 5", "pd-ctl scales in the new store"},
+
+	{"the oldest process is killed"},
+	{"the oldest process gets Ctrl-C"},
+	{"store 2 dies"},
+	{"store 3 dies"},
+	{"the dead stores return"},
+	{"the disk of store 3 fills up"},
+	{"PD evicts the leaders of the slow store 8"},
+	{"PD elects another leader"},
+	{"the clocks are 10 minutes off"},
+	{"3 minutes pass"},
+}
+
+// worldActions are the actions other than commands of ebb. They are called with the mutex held, and return how
+// long the sequence waits in addition to actionInterval.
+var worldActions = map[string]func(*world) time.Duration{
+	"3 minutes pass": func(*world) time.Duration { return 3 * time.Minute },
+
+	"a timer repeats the first command": instant(func(w *world) {
+		if i := slices.IndexFunc(w.processes, func(p *process) bool { return p.line.command() == "scale-in" }); i >= 0 {
+			w.startProcess(w.processes[i].line, 0)
+		}
+	}),
+	"the oldest process is killed":   onOldestProcess((*process).kill),
+	"the oldest process gets Ctrl-C": onOldestProcess(func(p *process) { p.cancel() }),
+	"the clocks are 10 minutes off": instant(func(w *world) {
+		w.clockSkews = map[string]time.Duration{"alice": -10 * time.Minute, "bob": 10 * time.Minute}
+	}),
+
+	"store 2 dies": killStore(2),
+	"store 3 dies": killStore(3),
+	"store 4 dies": killStore(4),
+	"the dead stores return": instant(func(w *world) {
+		for id, m := range w.machines {
+			if m.down && !w.isPDLost() {
+				w.powerOn(id)
+			}
+		}
+	}),
+	"the disk of store 3 fills up": onStore(3, func(w *world) {
+		w.pd.EditStore(3, func(s *cluster.Store) { s.Available.Bytes, s.Used.Bytes = 1<<30, s.Capacity.Bytes-1<<30 })
+	}),
+
+	"PD loses its data": instant((*world).losePDData),
+	"PD elects another leader": onStore(1, func(w *world) {
+		w.pd.Elect(-1)
+		w.pd.Elect(1)
+	}),
+	"PD evicts the leaders of the slow store 8": onStore(8, func(w *world) {
+		w.pd.Edit(func(s *pdtest.State) { s.SlowEvicted = []storeID{8} })
+	}),
+
+	"pd-ctl scales in store 3":       scaleInByHand(3),
+	"pd-ctl scales in the new store": scaleInByHand(5 + successorOffset),
+	"pd-ctl cancels the scale-in of store 5": onStore(5, func(w *world) {
+		if w.snapshot().isOffline(5) {
+			w.pd.CancelDelete(5)
+			w.oracle.setUpByHand[5] = true
+			w.oracle.cancel(5)
+		}
+	}),
+	"tiup prunes the Tombstone stores":   onStore(1, func(w *world) { pruneWithTiup(&injection{world: w}) }),
+	"tiup deploys a new store on host 5": onStore(1, func(w *world) { w.redeploy(5) }),
+}
+
+func instant(do func(*world)) func(*world) time.Duration {
+	return func(w *world) time.Duration {
+		do(w)
+		return 0
+	}
+}
+
+// onStore returns an action that does nothing unless PD is serving, and has a record of the store.
+func onStore(id storeID, do func(*world)) func(*world) time.Duration {
+	return instant(func(w *world) {
+		if _, known := w.pd.Store(id); known && !w.isPDLost() {
+			do(w)
+		}
+	})
+}
+
+func onOldestProcess(do func(*process)) func(*world) time.Duration {
+	return instant(func(w *world) {
+		if i := slices.IndexFunc(w.processes, (*process).isRunning); i >= 0 {
+			do(w.processes[i])
+		}
+	})
+}
+
+// killStore returns an action after which PD starts to repair the Regions of a store immediately.
+func killStore(id storeID) func(*world) time.Duration {
+	return onStore(id, func(w *world) { w.powerOff(id, 40*time.Minute) })
+}
+
+// scaleInByHand returns an action that approves a scale-in, but no deletion.
+func scaleInByHand(id storeID) func(*world) time.Duration {
+	return onStore(id, func(w *world) {
+		if w.snapshot().isUp(id) {
+			w.pd.DeleteStore(id)
+
+			a := approvalIn(w.oracle.approvals, id)
+			a.offline, a.binding = true, true
+			delete(w.oracle.cancelled, id)
+		}
+	})
+}
+
+// parseCommand returns the step of an action that is a command of ebb.
+func (c *testCase) parseCommand(action string) (line step, ok bool) {
+	operator, args, ok := strings.Cut(action, ": ebb ")
+	line = step{args: args, byOther: operator == "bob"}
+
+	if line.followsMigration() {
+		line.args += " --interval 30s"
+	}
+
+	lowersLimits := slices.ContainsFunc([]string{"--to", "--rate", "--window", "--one-by-one"}, line.has) || line.command() == "pause"
+	if c.withoutTTL && lowersLimits {
+		line.args += " --accept-risk permanent-limit"
+	}
+
+	return line, ok
+}

@@ -1,0 +1,338 @@
+package cmd_test
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"iter"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+var (
+	sequenceCoverage = flag.String("seq.cover", "sample", "sequences of TestSequences: sample, or pairs (every ordered pair of actions, and random sequences)")
+	singleSequence   = flag.String("seq.case", "", "run only this sequence, and print its trace: 'PD VERSION; ACTION; ACTION; ...'")
+)
+
+const (
+	// maxActions is the length of the longest random sequence.
+	maxActions = 12
+	// actionInterval is the time between two actions. A store is empty after about six intervals.
+	actionInterval = 20 * time.Second
+	// separator joins the version of PD and the actions to the name of a sequence.
+	separator = "; "
+)
+
+// knownSequences have found a defect. They are part of every selection.
+var knownSequences = []string{
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 6 --yes; 3 minutes pass; " +
+		"a timer repeats the first command",
+	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pd backup; PD loses its data; bob: ebb pd restore --yes; " +
+		"bob: ebb cancel-offline -N 5 --yes; bob: ebb pd resume --yes",
+	"PD 26.3; alice: ebb scale-in -N 127.70.0.5,127.70.0.6 --one-by-one --prune --yes; 3 minutes pass; " +
+		"tiup deploys a new store on host 5; pd-ctl scales in the new store; a timer repeats the first command",
+	"PD 8.5; alice: ebb scale-in -N 127.70.0.5 --to 2 --prune --yes; bob: ebb pd backup; PD loses its data; " +
+		"bob: ebb pd restore --yes; bob: ebb pd resume --yes",
+	"PD 8.5; alice: ebb scale-in -N 127.70.0.5 --to 2 --prune --yes; PD evicts the leaders of the slow store 8; store 4 dies",
+	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pause --for 1h --yes; store 4 dies; bob: ebb scale-in -N 4 --yes",
+	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; pd-ctl scales in store 3",
+	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the disk of store 3 fills up",
+	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pause --for 1h --yes; bob: ebb pd backup; PD loses its data; " +
+		"bob: ebb pd restore --yes; bob: ebb pd resume --yes",
+	"PD 26.3; alice: ebb scale-in -N 5 --to 2 --yes; the oldest process is killed; 3 minutes pass; alice: ebb resume --yes",
+}
+
+// TestSequences lets two operators, other tools and failures act on one cluster while jobs run. Unlike
+// TestSimulation it injects no fault into a command: it looks for features that are wrong in combination. The
+// oracle is the same. A failure is reduced to a sequence from which no action can be removed.
+//
+// With EBB_SOAK=1h, it runs random sequences for that long.
+func TestSequences(t *testing.T) {
+	t.Parallel()
+
+	s := newSimulator(t)
+
+	if *singleSequence != "" {
+		plan := parseSequence(t, *singleSequence)
+		w := s.simulate(t, plan)
+		t.Log("\n" + strings.Join(w.trace, "\n"))
+
+		for _, v := range w.oracle.violations {
+			t.Errorf("%s violates %q: %s", v.command, v.invariant, v.message)
+		}
+
+		return
+	}
+
+	shortest, count := s.runSequences(t, selectSequences(t))
+	t.Logf("%d sequences", count)
+
+	for _, class := range slices.SortedFunc(maps.Keys(shortest), func(a, b violation) int { return cmp.Compare(a.rule, b.rule) }) {
+		name, isKnown := class.knownAs()
+		if isKnown && !testing.Verbose() {
+			continue
+		}
+
+		plan, v := s.shrink(t, shortest[class], class)
+		summary := fmt.Sprintf("%s violates %q: %s\n\t%s\ngo test ./cmd -run TestSequences -v -seq.case '%s'",
+			v.command, v.invariant, v.message, strings.ReplaceAll(plan.name, separator, "\n\t"), plan.name)
+
+		if isKnown {
+			t.Logf("known failure %s: %s", name, summary)
+		} else {
+			t.Error(summary)
+		}
+	}
+}
+
+func newSequence(withoutTTL bool, actions ...string) *testCase {
+	c := &testCase{scenario: new(scenario), withoutTTL: withoutTTL, sequence: append([]string{}, actions...)}
+	c.name = strings.Join(append([]string{"PD " + c.profile().String()}, actions...), separator)
+
+	return c
+}
+
+func parseSequence(t *testing.T, name string) *testCase {
+	actions := strings.Split(name, separator)[1:]
+
+	c := newSequence(strings.HasPrefix(name, "PD 26.3"), actions...)
+	if c.name != name {
+		t.Fatalf("sequence %q does not start with PD 8.5 or PD 26.3", name)
+	}
+
+	return c
+}
+
+// selectSequences returns the sequences that the flags and the environment ask for.
+func selectSequences(t *testing.T) iter.Seq[*testCase] {
+	if soak := os.Getenv("EBB_SOAK"); soak != "" {
+		duration, err := time.ParseDuration(soak)
+		if err != nil {
+			t.Fatalf("EBB_SOAK: %v", err)
+		}
+
+		end, random := time.Now().Add(duration), rand.New(rand.NewPCG(rand.Uint64(), 0))
+
+		return func(yield func(*testCase) bool) {
+			for time.Now().Before(end) && yield(randomSequence(random)) {
+			}
+		}
+	}
+
+	random, pairs := rand.New(rand.NewPCG(*selectionSeed, 0)), pairSequences()
+	random.Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
+
+	size, ok := map[string]struct{ pairs, random int }{"sample": {16, 8}, "pairs": {len(pairs), 250}}[*sequenceCoverage]
+	if !ok {
+		t.Fatalf("unknown value -seq.cover=%s", *sequenceCoverage)
+	}
+
+	cases := pairs[:size.pairs]
+
+	for range size.random {
+		cases = append(cases, randomSequence(random))
+	}
+
+	for _, name := range knownSequences {
+		cases = append(cases, parseSequence(t, name))
+	}
+
+	filter := regexp.MustCompile(*caseFilter)
+
+	return slices.Values(slices.DeleteFunc(cases, func(c *testCase) bool { return !filter.MatchString(c.name) }))
+}
+
+// pairSequences returns every ordered pair of phrases. The job that they meet and the version of PD depend on the
+// pair and on the seed.
+func pairSequences() (cases []*testCase) {
+	random := rand.New(rand.NewPCG(*selectionSeed, 1))
+
+	for _, first := range phrases {
+		for _, second := range phrases {
+			job := firstJobs[random.IntN(len(firstJobs))]
+			actions := slices.Concat([]string{job}, first, second)
+
+			if slices.Contains(actions, "bob: ebb pd restore --yes") {
+				actions = append(actions, "bob: ebb pd resume --yes")
+			}
+
+			cases = append(cases, newSequence(random.IntN(2) == 0, actions...))
+		}
+	}
+
+	return cases
+}
+
+func randomSequence(random *rand.Rand) *testCase {
+	actions := []string{firstJobs[random.IntN(len(firstJobs))]}
+
+	for length := 4 + random.IntN(maxActions-3); len(actions) < length; {
+		actions = append(actions, phrases[random.IntN(len(phrases))]...)
+
+		if random.IntN(4) == 0 { // what a timer or an operator does after any surprise
+			actions = append(actions, []string{"a timer repeats the first command", "alice: ebb resume --yes"}[random.IntN(2)])
+		}
+	}
+
+	return newSequence(random.IntN(2) == 0, actions[:min(len(actions), maxActions)]...)
+}
+
+// classOf returns what similar violations have in common.
+func classOf(v violation) violation { return violation{invariant: v.invariant, rule: v.rule} }
+
+// runSequences runs sequences on all cores. It returns the shortest sequence for each class of violations.
+func (s *simulator) runSequences(t *testing.T, cases iter.Seq[*testCase]) (shortest map[violation]*testCase, count int) {
+	var workers sync.WaitGroup
+
+	shortest, queue := map[violation]*testCase{}, make(chan *testCase)
+
+	record := func(plan *testCase, w *world) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		for _, v := range w.oracle.violations {
+			if other := shortest[classOf(v)]; other == nil || len(plan.sequence) < len(other.sequence) {
+				shortest[classOf(v)] = plan
+			}
+		}
+	}
+
+	for range runtime.GOMAXPROCS(0) {
+		workers.Go(func() {
+			for plan := range queue {
+				record(plan, s.simulate(t, plan))
+			}
+		})
+	}
+
+	for plan := range cases {
+		queue <- plan
+		count++
+	}
+
+	close(queue)
+	workers.Wait()
+
+	return shortest, count
+}
+
+// shrink removes actions from a sequence for as long as it still has a violation of the class.
+func (s *simulator) shrink(t *testing.T, plan *testCase, class violation) (*testCase, violation) {
+	example := violation{invariant: class.invariant, command: "ebb", message: class.rule + " (it depends on the order of concurrent requests)"}
+
+	violates := func(c *testCase) bool {
+		found := s.simulate(t, c).oracle.violations
+
+		i := slices.IndexFunc(found, func(v violation) bool { return classOf(v) == class })
+		if i >= 0 {
+			plan, example = c, found[i]
+		}
+
+		return i >= 0
+	}
+
+	violates(plan)
+
+	for i := len(plan.sequence) - 1; i >= 0; i-- {
+		if violates(newSequence(plan.withoutTTL, slices.Delete(slices.Clone(plan.sequence), i, i+1)...)) {
+			i = len(plan.sequence) // an action that was needed before may not be needed now
+		}
+	}
+
+	return plan, example
+}
+
+// playSequence performs the actions, lets their effects show, and interrupts the commands that still run.
+func (w *world) playSequence() {
+	w.locked(func() {
+		w.clockSkews = map[string]time.Duration{"alice": -4 * time.Second, "bob": 8 * time.Second}
+
+		w.deploy(8, 8)
+		register(w.pd, 8, 8)
+		w.writeTopology(w.readTopology() + topologyLine(8))
+	})
+
+	for _, action := range w.plan.sequence {
+		time.Sleep(actionInterval + w.perform(action))
+		w.checkStatusCommands()
+	}
+
+	time.Sleep(maxDelay + 3*actionInterval)
+	w.checkStatusCommands()
+
+	var all []*process
+
+	w.locked(func() { all = slices.Clone(w.processes) })
+
+	for _, p := range all {
+		p.cancel()
+		<-p.done
+	}
+}
+
+// perform starts an action, and returns how long it takes.
+func (w *world) perform(action string) time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if line, ok := w.plan.parseCommand(action); ok {
+		w.startProcess(line, 0)
+		return 0
+	}
+
+	do := worldActions[action]
+	if do == nil {
+		w.t.Errorf("unknown action %q", action)
+		return 0
+	}
+
+	w.logf("ACTION %s", action)
+
+	defer w.updateHeartbeats()
+
+	return do(w)
+}
+
+// checkStatusCommands verifies what the status commands say, if a scale-in can be paused. A window can open or
+// close just then, so a statement is untrue only if it is repeated after ebb has had time to react.
+func (w *world) checkStatusCommands() {
+	mayBePaused := false
+
+	w.locked(func() {
+		mayBePaused = !w.isPDLost() && slices.ContainsFunc(w.processes, func(p *process) bool {
+			return p.line.command() == "pause" || p.line.has("--window")
+		})
+	})
+
+	if !mayBePaused {
+		return
+	}
+
+	for _, args := range statusCommands {
+		if _, rule, _ := w.runStatusCommand(args); rule == "" {
+			continue
+		}
+
+		time.Sleep(actionInterval / 2)
+
+		if p, rule, store := w.runStatusCommand(args); rule != "" {
+			w.locked(func() { w.oracle.report(p, invariantTruth, "ebb "+p.line.command()+" "+rule, store) })
+		}
+	}
+}
+
+func (w *world) runStatusCommand(args string) (p *process, rule string, store storeID) {
+	w.locked(func() { p = w.startProcess(step{args: args, byOther: true}, 0) })
+	<-p.done
+	w.locked(func() { rule, store = w.oracle.findUntruth(p) })
+
+	return p, rule, store
+}
