@@ -107,6 +107,7 @@ func (e *Env) resetForCommand() {
 	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
 	e.resumeArgs = nil
 	e.PinnedClusterID = new(atomic.Uint64)
+	e.PDClockOffset = new(pdclient.ClockOffset)
 	e.OnSlowPD = e.slowPD.newCallback(e)
 	e.Notifier = &notifier{env: e}
 	e.StateDir = e.stateDir()

@@ -64,6 +64,12 @@ type Config struct {
 	// does not use that cluster. It must not use the client. If Accept is nil, any cluster is
 	// accepted.
 	Accept func(clusterID uint64) error
+	// Now returns the local time, which [Client.Now] corrects. It is called from any goroutine. The default is
+	// [time.Now].
+	Now func() time.Time
+	// ClockOffset, if set, is shared with other clients, so that a new client knows PD's clock before its
+	// first response.
+	ClockOffset *ClockOffset
 	// Sleep waits between retries. The default is [Sleep].
 	Sleep func(context.Context, time.Duration) error
 	// Logger receives a record for each request; nil discards them. A request that changes the cluster
@@ -117,6 +123,14 @@ func New(config Config) (*Client, error) {
 	config.Timeout = cmp.Or(max(config.Timeout, 0), 30*time.Second)
 	if config.Sleep == nil {
 		config.Sleep = Sleep
+	}
+
+	if config.Now == nil {
+		config.Now = time.Now
+	}
+
+	if config.ClockOffset == nil {
+		config.ClockOffset = new(ClockOffset)
 	}
 
 	if config.Slow == nil {

@@ -76,13 +76,14 @@ func (c *Client) send(ctx context.Context, base string, r apiRequest, wait time.
 
 	a := &response{base: base}
 	a.name, _, _ = strings.Cut(cmp.Or(r.method, "GET")+" "+address, "?")
-	start := time.Now()
+	start, sentAt := time.Now(), c.config.Now()
 
 	resp, sent, err := c.exchange(ctx, address, r, wait)
 	defer func() { c.logRequest(ctx, base, r, resp, time.Since(start), err) }()
 
 	if err == nil {
 		a.date, _ = http.ParseTime(resp.Header.Get("Date"))
+		c.observeClock(base, a.date, sentAt)
 
 		ok := resp.StatusCode/100 == 2
 		if ok && r.stream {

@@ -14,7 +14,7 @@ import (
 // Env holds the dependencies of a session. Tests replace parts of it. All functions must be set,
 // except OnSlowPD, and must be safe for concurrent use.
 type Env struct {
-	// Now returns the local time.
+	// Now returns the local time. It is for timeouts; shared records use [Session.Now].
 	Now func() time.Time
 	// Sleep waits for d. It returns the context's error if the context ends first.
 	Sleep func(ctx context.Context, d time.Duration) error
@@ -36,6 +36,9 @@ type Env struct {
 	// PinnedClusterID is shared by all sessions of one command, and must not be nil. The first session
 	// that reaches PD stores the cluster ID in it, and later sessions refuse any other cluster.
 	PinnedClusterID *atomic.Uint64
+	// PDClockOffset is shared by all sessions of one command, so that a reopened session knows PD's clock
+	// before its first request. If it is nil, each session has its own.
+	PDClockOffset *pdclient.ClockOffset
 
 	// Actor ("user@host") and PID identify this process in locks and in the audit log.
 	Actor string

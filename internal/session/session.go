@@ -137,7 +137,9 @@ func Open(env Env, opts Options) (*Session, error) {
 
 			return env.pinCluster(id)
 		},
-		Slow: env.OnSlowPD,
+		Slow:        env.OnSlowPD,
+		Now:         env.Now,
+		ClockOffset: env.PDClockOffset,
 	})
 	if err != nil {
 		return nil, failure.InvalidInput.Wrap(err, "")
@@ -152,6 +154,11 @@ func Open(env Env, opts Options) (*Session, error) {
 
 	return sess, nil
 }
+
+// Now returns the time on PD's clock, without a request; see [pdclient.Client.Now]. Every time that is
+// stored in the state storage, or compared with a stored one, comes from Now, because the machines that run
+// ebb can disagree about the time. Timeouts use Env.Now. Now is safe for concurrent use.
+func (sess *Session) Now() time.Time { return sess.PD.Now() }
 
 // IsNamed reports whether the options name a cluster, a topology file or a PD. Such options must not
 // be merged with defaults, which could join the topology of one cluster with the PD of another.

@@ -1,0 +1,66 @@
+package pdclient
+
+import (
+	"sync"
+	"time"
+)
+
+// clockTolerance is how far a Date header may contradict a [ClockOffset] without changing it. The header
+// has a resolution of one second, so following every response would make the time jitter.
+const clockTolerance = 1500 * time.Millisecond
+
+// A ClockOffset is how far PD's clock is ahead of the local one. Clients of the same cluster can share
+// one. The zero value means that no response has been seen. It is safe for concurrent use.
+type ClockOffset struct {
+	mu         sync.Mutex
+	value      time.Duration
+	isObserved bool
+}
+
+// observe updates the offset from the Date header of a response. sent and received are the local times
+// of the request and of the response. A follower only provides the first value, because the clocks of the
+// members can differ.
+func (o *ClockOffset) observe(date, sent, received time.Time, isLeader bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	if date.IsZero() || o.isObserved && !isLeader {
+		return
+	}
+
+	o.isObserved = true
+
+	// PD wrote the header between sent and received, and truncated it to a second.
+	least, most := date.Sub(received), date.Add(time.Second).Sub(sent)
+	isPlausible := func(d time.Duration) bool { return least-clockTolerance <= d && d <= most+clockTolerance }
+
+	switch {
+	case isPlausible(o.value):
+	case isPlausible(0):
+		o.value = 0
+	default:
+		o.value = least + time.Second/2
+	}
+}
+
+// Now returns the time on PD's clock, in the local time zone, without sending a request. It is the local
+// time, corrected by the offset that the Date headers of the responses have shown. An offset of up to
+// about 2 s counts as 0, and so does the offset before the first response. The result has no monotonic
+// clock reading and can jump, so it is not suitable for timeouts.
+func (c *Client) Now() time.Time {
+	now, offset := c.config.Now().Round(0), c.config.ClockOffset
+
+	offset.mu.Lock()
+	defer offset.mu.Unlock()
+
+	return now.Add(offset.value)
+}
+
+// observeClock records the Date header of a response that has just arrived from base.
+func (c *Client) observeClock(base string, date, sent time.Time) {
+	c.mu.Lock()
+	isLeader := base == c.target
+	c.mu.Unlock()
+
+	c.config.ClockOffset.observe(date, sent, c.config.Now(), isLeader)
+}
