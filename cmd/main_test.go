@@ -89,6 +89,13 @@ func TestScripts(t *testing.T) {
 		RequireUniqueNames:  true,
 		UpdateScripts:       golden.Update(),
 		Cmds:                verbs,
+		Condition: func(name string) (bool, error) {
+			if name != "root" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+
+			return os.Getuid() == 0, nil
+		},
 		Setup: func(env *testscript.Env) error {
 			if err := setUpAdviceReport(env, tally); err != nil {
 				return err

@@ -22,12 +22,20 @@ import (
 //go:embed config.sh
 var configScript string
 
-// asOwnerScript runs the script $1 as the owner of the directory $2. That user can replace promtool and
-// plant links, so root must not run it.
+// asOwnerScript runs the script $1 as the owner of the deploy directory $2. That user can replace promtool
+// and plant links, so root must not run it. Root remains root only if it owns everything that config.sh
+// uses in the directory; of a link, it must own both the link and the target.
 const asOwnerScript = `script=$1
 shift
-owner=$(stat -c %U -- "$1") || exit
-[ "$(id -u)" = 0 ] && [ "$owner" != root ] || exec sh -c "$script" sh "$@"
+first=$(stat -L -c %U -- "$1") || exit
+owner=$({
+  echo "$first"
+  for part in "" /conf /conf/prometheus.yml /bin /bin/prometheus /bin/prometheus/promtool; do
+    stat -L -c %U -- "$1$part"
+    stat -c %U -- "$1$part"
+  done 2>/dev/null
+} | grep -vx root | head -n 1)
+[ "$(id -u)" = 0 ] && [ -n "$owner" ] || exec sh -c "$script" sh "$@"
 PATH=$PATH:/usr/sbin:/sbin exec runuser -u "$owner" -- sh -c "$script" sh "$@"`
 
 // getScript prints the response to a GET of the URL $1.

@@ -339,3 +339,31 @@ func TestStalledScaleInRule(t *testing.T) {
 		t.Errorf("promtool: %v\n%s", err, out)
 	}
 }
+
+// Root must not use a file or a link that another user can replace.
+func TestScriptRunsAsOwner(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can change the owner of a file")
+	}
+
+	for setup, want := range map[string]string{
+		"true":                               "root",
+		"rm -r disk/bin":                     "root",
+		"chown -R nobody disk":               "nobody",
+		"chown -h nobody link":               "nobody",
+		"chown nobody disk/conf":             "nobody",
+		"chown nobody disk/bin":              "nobody",
+		"chown nobody disk/bin/prometheus/*": "nobody",
+		"chown -R nobody disk/bin/prometheus && mv disk/bin/prometheus . && ln -s ../../prometheus disk/bin": "nobody",
+	} {
+		dir := t.TempDir()
+		writeFile(t, dir+"/disk/conf/prometheus.yml", "", 0o644)
+		writeFile(t, dir+"/disk/bin/prometheus/promtool", "", 0o755)
+		must(t, exec.Command("sh", "-c", `cd "$0" && ln -s disk link && `+setup, dir).Run())
+
+		out, err := exec.Command("sh", "-c", asOwnerScript, "sh", "id -un", dir+"/link").Output()
+		if got := strings.TrimSpace(string(out)); err != nil || got != want {
+			t.Errorf("after %s: ran as %q (%v), want %s", setup, got, err, want)
+		}
+	}
+}
