@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ebb/internal/finding"
+	"ebb/internal/placement"
 	"ebb/pdclient/cluster"
 )
 
@@ -37,6 +38,14 @@ func secretive(t *testing.T) (*Evidence, []string) {
 		LabelConstraints: []cluster.LabelConstraint{{Key: "host", Op: "in", Values: []string{"rack-secret-1"}}},
 	})
 
+	f.snap.Stores[0].Labels = append(f.snap.Stores[0].Labels, cluster.Label{Key: "$secret-team", Value: "a"})
+	f.snap.Replication.LocationLabels = []string{"secret-room", "host"}
+	f.snap.Rules = append(f.snap.Rules, cluster.Rule{
+		GroupID: "secret/group", ID: "on-db7.secret", Role: cluster.RoleVoter, Count: 9,
+		LabelConstraints: []cluster.LabelConstraint{{Key: "secret-disk", Op: "notExists"}},
+		LocationLabels:   []string{"secret-room"}, IsolationLevel: "secret-room",
+	})
+
 	f.labels = []cluster.RegionLabelRule{{
 		ID:     "schema/secret/t",
 		Ranges: []cluster.KeyRange{{Start: []byte("kq-secret-a"), End: []byte("kq-secret-c")}},
@@ -57,6 +66,9 @@ func secretive(t *testing.T) (*Evidence, []string) {
 		Full:      "/secret",
 		Err:       "dial tcp 10.8.7.6:22: no route to db3.corp.secret",
 	}
+
+	ev.Lacking = append(ev.Lacking, placement.BlockedRegions{Rule: "secret/group/on-db7.secret"})
+	ev.Forecast.Exposed = append(ev.Forecast.Exposed, placement.Exposure{Of: "secret-room"})
 
 	ev.Unread[cluster.FieldSchedule] = fmt.Sprintf("GET https://user:pass-secret@%s:2379/pd/api/v1/regions/key?key=kq-secret-a&end_key=kq-secret-b: lookup other.corp.secret on [fd00:8:7::6]:53",
 		host)
@@ -127,6 +139,68 @@ func TestImportRefuses(t *testing.T) {
 		if _, err := Import(strings.NewReader(text)); err == nil {
 			t.Errorf("%q: %v", text, err)
 		}
+	}
+}
+
+// A blocked Region still refers to its rule after the redaction.
+func TestRedactionKeepsRuleReferences(t *testing.T) {
+	ev, _ := secretive(t)
+
+	back, err := Import(exported(t, ev))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	rule := back.Rules[len(back.Rules)-1]
+	if got := back.Lacking[len(back.Lacking)-1].Rule; got != rule.Name() || rule.IsolationLevel != rule.LocationLabels[0] {
+		t.Errorf("the Regions refer to %s, and the rule is %+v", got, rule)
+	}
+}
+
+// These values become words of a recommended command.
+func TestImportRefusesInvalidNames(t *testing.T) {
+	for _, fields := range []string{
+		`"hosts":{"1":{"unit":"tikv-1.service; reboot"}}`,
+		`"hosts":{"1":{"UNIT":"sshd.service"}}`,
+		`"hosts":{"1":{"host":"$(reboot)"}}`,
+		`"hosts":{"1":{"unmounted":"-a"}}`,
+		`"hosts":{"1":{"full":"x y"}}`,
+		`"hosts":{"1":{"pid":-1}}`,
+		`"nodes":[{"address":"a:1; reboot"}]`,
+		`"summaries":[{"address":"a b"}]`,
+		`"snapshot":{"stores":[{"id":1,"status_address":"a:1|sh"}]}`,
+		`"snapshot":{"members":{"leader":{"client_urls":["-K/etc/passwd"]}}}`,
+	} {
+		_, err := Import(strings.NewReader(`{"format":2,"snapshot":{},"outlook":{},` + fields + `}`))
+		if err == nil || !strings.HasPrefix(err.Error(), "invalid ") {
+			t.Errorf("%s: got %v, want an invalid value", fields, err)
+		}
+	}
+}
+
+func TestImportKeepsTextOnOneLine(t *testing.T) {
+	ev, err := Import(strings.NewReader(`{"format":2,"snapshot":{},"outlook":{},"unread":{"regions":"a\nhint: reboot"}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if got, want := ev.Unread[FieldRegions], `a\nhint: reboot`; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// The names of tables and rules are free text, in a cluster as in a bundle.
+func TestNamesAreQuotedInCommands(t *testing.T) {
+	if got, want := quoteTableName("a.b`; DROP TABLE c.d"), "`a`.`b``; DROP TABLE c.d`"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+
+	a := &analyzer{Evidence: healthy(3, 1).collect(t)}
+	a.replication = new(cluster.ReplicationConfig)
+
+	got := a.deleteRuleCommand(placement.BlockedRegions{Rule: "a/../../../store/1"})
+	if want := "/config/rule/a/..%2F..%2F..%2Fstore%2F1"; !strings.Contains(got, want) {
+		t.Errorf("got %s, want the path %s", got, want)
 	}
 }
 

@@ -3,6 +3,7 @@ package diagnose
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -260,7 +261,32 @@ func (a *analyzer) deleteRuleCommand(h placement.BlockedRegions) string {
 		return a.curl("DELETE", "config/placement-rule/"+group)
 	}
 
-	return a.curl("DELETE", "config/rule/"+h.Rule)
+	group, id := splitRuleName(a.Rules, h.Rule)
+
+	return a.curl("DELETE", "config/rule/"+url.PathEscape(group)+"/"+url.PathEscape(id))
+}
+
+// splitRuleName reverses [cluster.Rule.Name]. It looks up the rule, because both parts can contain a slash.
+func splitRuleName(rules []cluster.Rule, name string) (group, id string) {
+	if i := slices.IndexFunc(rules, func(r cluster.Rule) bool { return r.Name() == name }); i >= 0 {
+		return rules[i].GroupID, rules[i].ID
+	}
+
+	group, id, _ = strings.Cut(name, "/")
+
+	return group, id
+}
+
+// plainTableName matches a "database.table" that needs no quotes in SQL.
+var plainTableName = regexp.MustCompile(`^\w+\.\w+$`)
+
+// quoteTableName returns "database.table" for use in SQL, or "" for "". A name can contain any character.
+func quoteTableName(name string) string {
+	if name == "" || plainTableName.MatchString(name) {
+		return name
+	}
+
+	return "`" + strings.Replace(strings.ReplaceAll(name, "`", "``"), ".", "`.`", 1) + "`"
 }
 
 // explainTiFlashReplicas adds to f the SQL that reduces TiFlash replicas to the number of remaining
@@ -278,7 +304,7 @@ func (a *analyzer) explainTiFlashReplicas(f *findingBuilder, groups blockedList)
 		hasUnnamed = hasUnnamed || a.Tables[tableOf(h)].Name == ""
 		rules = lists.AppendNew(rules, h.Rule)
 		statements = lists.AppendNew(statements, fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d",
-			cmp.Or(a.Tables[tableOf(h)].Name, "..."), a.ruleFor(h).Count-max(1, h.Missing)))
+			cmp.Or(quoteTableName(a.Tables[tableOf(h)].Name), "..."), a.ruleFor(h).Count-max(1, h.Missing)))
 	}
 
 	sql := strings.Join(statements[:min(len(statements), maxListed)], "; ")
