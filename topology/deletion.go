@@ -30,8 +30,9 @@ const (
 	globalDir Purpose = "global"
 )
 
-// Directory is a directory of an instance. Path is literal: blanks, '$' and '*' are part
-// of the name.
+// Directory is a directory of an instance. Path is literal: blanks, '$', '*' and '~' are part
+// of the name. tiup joins "~/deploy" to the home directory like any relative path (Abs in spec/util.go, tiup
+// 1.16), and no shell expands the '~' in /home/tidb/~/deploy.
 type Directory struct {
 	Path string
 	Why  Purpose
@@ -259,14 +260,14 @@ var (
 	// expandable matches the first path element that a shell would expand when tiup puts the path on a
 	// command line. The real directory is unknown, so such a path protects every path with the same
 	// prefix.
-	expandable = regexp.MustCompile("/(~(/|$)|[^/]*[$`])")
+	expandable = regexp.MustCompile("/[^/]*[$`]")
 )
 
 // unsafePathReason returns why a path must never be deleted, or "". It errs on the side of refusal,
 // because a refused directory can still be deleted by hand.
 func unsafePathReason(p string) string {
 	parts := strings.Split(strings.TrimPrefix(p, "/"), "/")
-	isOdd := func(part string) bool { return part == "~" || strings.TrimSpace(part) != part }
+	isOdd := func(part string) bool { return strings.TrimSpace(part) != part }
 
 	switch top := parts[0]; {
 	case !path.IsAbs(p):
@@ -274,7 +275,7 @@ func unsafePathReason(p string) string {
 	case hasInvisible(p):
 		return "its name contains invisible characters"
 	case path.Clean(p) != p, slices.ContainsFunc(parts, isOdd):
-		return "its name is ambiguous: it contains '~', '..', an extra slash, or a leading or trailing space"
+		return "its name is ambiguous: it contains '..', an extra slash, or a leading or trailing space"
 	case len(parts) == 1:
 		return "it is a top-level directory, which may be a whole file system or a system directory"
 	case systemTree.MatchString(top), top == "usr" && parts[1] != "local":

@@ -87,7 +87,7 @@ var (
 	}
 
 	// deletable matches the generated directories that can belong to a cluster.
-	deletable = regexp.MustCompile("^(/([abc*]|aa|a b|tikv|[$]b|`b`)){2,}$")
+	deletable = regexp.MustCompile("^(/([abc*~]|aa|a b|tikv|[$]b|`b`)){2,}$")
 )
 
 // neighbours returns the instances on the same machine, following chains of shared names.
