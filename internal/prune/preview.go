@@ -43,6 +43,7 @@ func (p *Planner) Preview(
 		}
 
 		c.warnKept()
+		c.checkDeletable()
 		plan.Findings = append(plan.Findings, c.Findings...)
 	}
 
@@ -55,5 +56,13 @@ func (td *Teardown) previewOwnership() {
 		td.AddFinding(finding.Warning, CheckOwnership,
 			fmt.Sprintf("%s cannot be pruned automatically: on %s, %v", td.name(), td.Instance.ManageHost, err),
 			advice.Text("check the directories of the node in the topology"))
+	}
+}
+
+// checkDeletable refuses a new approval of a teardown that would leave all directories of the store.
+func (td *Teardown) checkDeletable() {
+	if td.OwnDirs == nil && td.deletionPlan.Refused != nil && !td.scope().Limited {
+		td.AddFinding(finding.Problem, "paths", "ebb cannot delete any directory of "+td.name(),
+			advice.Text("correct its directories in the topology, or scale in the store without --prune"))
 	}
 }

@@ -339,7 +339,10 @@ func describeDeletions(teardowns []*Teardown) string {
 		action = "the directories will be renamed"
 	}
 
-	hosts, dirs := locations(teardowns)
+	hosts, dirs := locations(lists.Where(teardowns, func(c *Teardown) bool { return len(c.DeletedDirs()) > 0 }))
+	if len(dirs) == 0 {
+		return "no directory will be deleted."
+	}
 
 	return fmt.Sprintf("%s on %s: %s.", action, strings.Join(hosts, ", "), strings.Join(dirs, ", "))
 }
