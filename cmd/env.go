@@ -108,6 +108,7 @@ func (e *Env) resetForCommand() {
 	e.resumeArgs = nil
 	e.PinnedClusterID = new(atomic.Uint64)
 	e.PDClockOffset = new(pdclient.ClockOffset)
+	e.PDAddresses = new(pdclient.Addresses)
 	e.OnSlowPD = e.slowPD.newCallback(e)
 	e.Notifier = &notifier{env: e}
 	e.StateDir = e.stateDir()

@@ -28,12 +28,12 @@ import (
 	"net/http"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"ebb/internal/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -43,6 +43,13 @@ type Config struct {
 	// https if TLS is configured, else http; without a port it is 2379. They are tried
 	// before the URLs that PD advertises.
 	Endpoints []string
+	// Addresses receives the URLs that PD advertises. Clients of the same cluster can share it. If it is
+	// nil, the client has its own list.
+	Addresses *Addresses
+	// RefreshEndpoints, if set, returns the current endpoints, in the form of Endpoints. It is called from
+	// any goroutine when no known server reports a leader. An endpoint is used only if it responds with
+	// the ID of the pinned cluster.
+	RefreshEndpoints func() []string
 	// TLS can be empty: then https uses the CAs of the system.
 	TLS TLSConfig
 	// Timeout limits the time until a response starts, including all retries, and then each wait for more
@@ -96,7 +103,6 @@ type Client struct {
 	discoveryLock chan struct{}
 
 	mu        sync.Mutex
-	servers   []string             // base URLs: those given, then those that PD advertises
 	failedAt  map[string]time.Time // when each server last failed to respond
 	target    string               // the server for the next request, "" when it must be found
 	foundAt   time.Time
@@ -121,6 +127,8 @@ func New(config Config) (*Client, error) {
 	}
 
 	config.Timeout = cmp.Or(max(config.Timeout, 0), 30*time.Second)
+	config.Addresses = cmp.Or(config.Addresses, new(Addresses))
+
 	if config.Sleep == nil {
 		config.Sleep = Sleep
 	}
@@ -162,11 +170,10 @@ func New(config Config) (*Client, error) {
 			return nil, err
 		}
 
-		c.addServers(base)
+		c.endpoints = lists.AppendNew(c.endpoints, base)
 	}
 
-	c.endpoints = slices.Clone(c.servers)
-	c.secure = strings.HasPrefix(c.servers[0], "https:")
+	c.secure = strings.HasPrefix(c.endpoints[0], "https:")
 
 	if config.UseProxy {
 		c.reads.Proxy = http.ProxyFromEnvironment

@@ -90,7 +90,7 @@ func TestEndpoints(t *testing.T) {
 		"root:secret,@pd:2379": "", // -u is split at commas
 	} {
 		c, err := New(Config{Endpoints: strings.Split(given, ",")})
-		if err == nil && c.servers[0] != want || err != nil && (want != "" || strings.Contains(err.Error(), "secret")) {
+		if err == nil && c.endpoints[0] != want || err != nil && (want != "" || strings.Contains(err.Error(), "secret")) {
 			t.Errorf("%q: %v, want %q", given, err, want)
 		}
 	}
@@ -387,7 +387,7 @@ func TestWritesAreSentOnce(t *testing.T) {
 		{"DELETE /pd/api/v2/maintenance/ebb/1", true, func(c *Client) error {
 			return c.EndMaintenance(ctx, "ebb", "1")
 		}},
-		{"POST /v3/kv/txn", false, func(c *Client) error { return c.Etcd(c.servers[0]).Write(ctx, "k", nil) }},
+		{"POST /v3/kv/txn", false, func(c *Client) error { return c.Etcd(c.endpoints[0]).Write(ctx, "k", nil) }},
 	}
 
 	pd, c := newPD(t, pdtest.V26_3, 1)

@@ -80,6 +80,9 @@ func (c *Client) verifyServer(ctx context.Context, base string, wait time.Durati
 	}
 
 	if err == nil {
+		sanitizeMembers(&wire.Members)
+		c.addMembers(&wire.Members)
+
 		return nil
 	}
 

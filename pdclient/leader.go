@@ -71,25 +71,48 @@ func (c *Client) discoverLeader(ctx context.Context, wait time.Duration) (string
 		c.markFailed(base, err)
 	}
 
+	if c.refreshEndpoints(ctx) {
+		return c.discoverLeader(ctx, wait)
+	}
+
 	return "", failed
 }
 
-// candidates returns all known servers, with those that failed to respond last.
+// refreshEndpoints adds a new server of the pinned cluster from Config.RefreshEndpoints, and reports
+// whether it has found one.
+func (c *Client) refreshEndpoints(ctx context.Context) bool {
+	id := c.ClusterID()
+	if c.config.RefreshEndpoints == nil || id == 0 || ctx.Err() != nil {
+		return false
+	}
+
+	for _, base := range c.usableURLs(c.config.RefreshEndpoints()) {
+		if !slices.Contains(c.candidates(), base) && c.isInCluster(ctx, base, id) {
+			c.config.Addresses.add(base)
+			return true
+		}
+	}
+
+	return false
+}
+
+// candidates returns the endpoints and then the advertised URLs, with those that failed to respond last.
 func (c *Client) candidates() []string {
+	servers := lists.AppendNew(slices.Clone(c.endpoints), c.usableURLs(c.config.Addresses.list())...)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	return slices.SortedStableFunc(slices.Values(c.servers), func(a, b string) int {
+	return slices.SortedStableFunc(slices.Values(servers), func(a, b string) int {
 		return c.failedAt[a].Compare(c.failedAt[b])
 	})
 }
 
-// addServers adds servers that are not known yet.
-func (c *Client) addServers(bases ...string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.servers = lists.AppendNew(c.servers, bases...)
+// addMembers adds the URLs that the members of the pinned cluster advertise.
+func (c *Client) addMembers(m *cluster.Members) {
+	for _, member := range m.Members {
+		c.config.Addresses.add(c.usableURLs(member.ClientURLs)...)
+	}
 }
 
 // Members returns the members and the leader of PD.
@@ -125,9 +148,7 @@ func (c *Client) updateMembers(ctx context.Context, a *response) (*cluster.Membe
 	m.ClusterID = wire.Header.ClusterID
 	sanitizeMembers(m)
 
-	var advertised []string
 	for _, member := range m.Members {
-		advertised = append(advertised, member.ClientURLs...)
 		if member.ID == m.Leader.ID { // only the list has versions
 			m.Leader.Version = member.Version
 		}
@@ -145,7 +166,7 @@ func (c *Client) updateMembers(ctx context.Context, a *response) (*cluster.Membe
 		return nil, err
 	}
 
-	c.addServers(c.usableURLs(advertised)...)
+	c.addMembers(m)
 
 	if urls := c.usableURLs(m.Leader.ClientURLs); !slices.Contains(urls, a.base) {
 		if i := slices.IndexFunc(urls, func(u string) bool { return c.isInCluster(ctx, u, m.ClusterID) }); i >= 0 {

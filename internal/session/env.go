@@ -39,6 +39,9 @@ type Env struct {
 	// PDClockOffset is shared by all sessions of one command, so that a reopened session knows PD's clock
 	// before its first request. If it is nil, each session has its own.
 	PDClockOffset *pdclient.ClockOffset
+	// PDAddresses is shared by all sessions of one command, so that each knows the PD members that any of
+	// them has seen. If it is nil, each session has its own list.
+	PDAddresses *pdclient.Addresses
 
 	// Actor ("user@host") and PID identify this process in locks and in the audit log.
 	Actor string

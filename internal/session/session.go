@@ -114,9 +114,12 @@ func Open(env Env, opts Options) (*Session, error) {
 		sess.TLS = cmp.Or(sess.TLS, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
 	}
 
+	var refreshEndpoints func() []string
+
 	endpoints := opts.PDEndpoints
 	if len(endpoints) == 0 {
-		endpoints = sess.Topology.PDEndpoints()
+		path := f.Path
+		endpoints, refreshEndpoints = sess.Topology.PDEndpoints(), func() []string { return loadPDEndpoints(path) }
 	}
 
 	if len(endpoints) == 0 {
@@ -125,6 +128,7 @@ func Open(env Env, opts Options) (*Session, error) {
 
 	sess.PD, err = env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
+		Addresses: env.PDAddresses,
 		TLS:       sess.TLS,
 		Timeout:   opts.PDTimeout,
 		UseProxy:  opts.UseProxy,
@@ -137,9 +141,10 @@ func Open(env Env, opts Options) (*Session, error) {
 
 			return env.pinCluster(id)
 		},
-		Slow:        env.OnSlowPD,
-		Now:         env.Now,
-		ClockOffset: env.PDClockOffset,
+		Now:              env.Now,
+		ClockOffset:      env.PDClockOffset,
+		RefreshEndpoints: refreshEndpoints,
+		Slow:             env.OnSlowPD,
 	})
 	if err != nil {
 		return nil, failure.InvalidInput.Wrap(err, "")

@@ -25,6 +25,16 @@ func (sess *Session) ReloadTopology() {
 	}
 }
 
+// loadPDEndpoints returns the PD members that a topology file lists now, or nil if it cannot be loaded.
+func loadPDEndpoints(path string) []string {
+	current, err := file.Load(path)
+	if err != nil {
+		return nil
+	}
+
+	return current.Topology.PDEndpoints()
+}
+
 // NewRequest returns the input of a plan for the given nodes. Every node must have a store.
 func (sess *Session) NewRequest(nodes []topology.Node) preflight.Request {
 	req := preflight.Request{PD: sess.PD, Cluster: sess.Flags}
