@@ -110,7 +110,11 @@ func (c *lostPDs) backup(dir string, ago time.Duration, lacks ...string) (mark s
 	return ""
 }
 
-const lostData = lostRoot + "raft\x10"
+// The contents of PD's database in the lost cluster, and in another one that has a store.
+const (
+	lostData  = lostRoot + "raft\x10"
+	otherData = "/pd/5/raft\x10 /pd/5/raft/s/00000000000000000001\x10"
+)
 
 // data puts PD's database on some hosts.
 func (c *lostPDs) data(hosts, text string) {
@@ -289,6 +293,14 @@ func TestPDRestoreEvidence(t *testing.T) {
 		},
 		"one has a PD that was started empty | --dry-run | 0 | start empty PDs": func(c *lostPDs) {
 			c.data("2", "/pd/5/raft\x10 "+lostRoot+"raft/s/1\x10")
+		},
+		"one has another cluster | --yes | 3 | 2: the data of cluster 5 is in": func(c *lostPDs) { c.data("2", otherData) },
+		"which is not old data | --yes --accept-risk old-data | 3 | 2: the data of cluster 5 is in": func(c *lostPDs) {
+			c.write("1/data/member/snap/db/x", "") // unreadable
+			c.data("2", otherData)
+		},
+		"that cluster is of no use | --dry-run --accept-risk other-cluster | 0 | start empty PDs": func(c *lostPDs) {
+			c.data("123", otherData)
 		},
 		"another backup was written | --yes | 3 | 1: PD's data is in": func(c *lostPDs) {
 			c.simulateInterruptedRestore("123", lostData)

@@ -81,11 +81,12 @@ const setTokenProgram = `BEGIN { printf "initial-cluster-token = \"%s\"\n", ARGV
 // findDataScript prints a line for each fact that findData needs. $1 is PD's database, $2 the mark of
 // the restore, $3 the key of a cluster that has a store, $4 the new port, and $5 the start script.
 // The byte after the key begins the next field in etcd's record. A PD that has started without its
-// disk has created a database too.
+// disk has created a database too, but that has no record of a store.
 const findDataScript = `grep -so ':[0-9]*' "$5" | grep -qxF ":$4" && echo new-port
 if [ -e "$1" ]; then
   if grep -aqF -e "$(printf '%s\020' "$3")" "$1"; then echo data; grep -aqF -e "$2" "$1" && echo restored; exit 0
   elif [ $? -gt 1 ]; then exit 1; fi
+  LC_ALL=C grep -aoE "/pd/[0-9]+/raft/s/" "$1" | grep -vxF -e "$3/s/" | head -n 1 | cut -d / -f 3 | sed "s/^/cluster /"
 fi
 awk '$1 !~ /^#/ && $2 ~ "^/." {print $2}' /etc/fstab | while read -r disk; do
   case $1 in "$disk"/*) mountpoint -q "$disk" || printf 'unmounted %s\n' "$disk" ;; esac
@@ -185,13 +186,14 @@ func (r *restorer) checkNewPorts() error {
 // pdData describes PD's data on the hosts.
 type pdData struct {
 	copies    []string // a sentence for each host that has the cluster
+	others    []string // a sentence for each host that has stores of another cluster
 	restored  int      // copies that were written from this backup
 	unmounted error    // disks that can have a copy
 	atNewPort bool     // a PD is still to be started at its new port
 }
 
-// findData inspects the hosts of all PDs.
-func (r *restorer) findData(ctx context.Context) (found pdData, err error) {
+// findData inspects the hosts of all PDs. After an error, found describes the remaining hosts.
+func (r *restorer) findData(ctx context.Context) (found pdData, failed error) {
 	for _, pd := range r.pds {
 		out, err := r.runOn(ctx, pd, scriptArgv(findDataScript,
 			path.Join(pd.DataDirs[0], pdDatabase), r.restore.Mark, metadata.RaftKey(r.restore.ClusterID),
@@ -201,11 +203,11 @@ func (r *restorer) findData(ctx context.Context) (found pdData, err error) {
 		}
 
 		if err != nil {
-			return found, fmt.Errorf("search for PD's data on %s: %w", pd.ManageHost, err)
+			failed = errors.Join(failed, fmt.Errorf("search for PD's data on %s: %w", pd.ManageHost, err))
 		}
 	}
 
-	return found, nil
+	return found, failed
 }
 
 // add parses the output of findDataScript on one host. The counts decide about a majority, so a host
@@ -215,6 +217,8 @@ func (d *pdData) add(pd *topology.Instance, out string) error {
 
 	for line := range strings.Lines(out) {
 		line = strings.TrimSpace(line)
+		number, isCluster := strings.CutPrefix(line, "cluster ")
+		otherID, idErr := strconv.ParseUint(number, 10, 64)
 
 		switch disk, isDisk := strings.CutPrefix(line, "unmounted "); {
 		case line == "new-port":
@@ -223,6 +227,9 @@ func (d *pdData) add(pd *topology.Instance, out string) error {
 			hasData = true
 		case line == "restored":
 			isRestored = true
+		case isCluster && idErr == nil:
+			d.others = append(d.others, fmt.Sprintf("%s: the data of cluster %d is in %s",
+				pd.ManageHost, otherID, path.Join(pd.DataDirs[0], pdDatabase)))
 		case isDisk && validate.Path(disk) == nil:
 			d.unmounted = errors.Join(d.unmounted,
 				fmt.Errorf("%s: %s is not mounted, and may contain PD's data", pd.ManageHost, disk))

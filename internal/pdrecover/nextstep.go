@@ -75,7 +75,7 @@ func (r *restorer) findStepForNewPDs(
 	if tenant.Bootstrapped {
 		return 0, refuse(fmt.Errorf("the PD on the temporary port already serves cluster %d", tenant.ID),
 			"if that PD belongs to another cluster, choose a free port with "+advice.FlagPortOffset+"; "+
-				"if an empty TiKV has connected to the new PDs, stop both and run the same command again")
+				"if an empty TiKV has connected to the new PDs, stop both and add "+advice.FlagAcceptRisk+" "+riskOtherCluster)
 	}
 
 	members, err := pd.EtcdMembers(ctx)
@@ -147,8 +147,8 @@ func (r *restorer) refuseRollback() error {
 		way+"; if you have just restored PD: "+advice.PDResume.On(r.sess.Flags).String())
 }
 
-// findStepForLostPDs returns the first step, and refuses if a host can still have PD's data. The exception
-// is data that an interrupted restore of the same backup has written to a majority.
+// findStepForLostPDs returns the first step, and refuses if a host can still have PD's data, of this cluster
+// or of another one. The exception is data that an interrupted restore of the same backup has written to a majority.
 func (r *restorer) findStepForLostPDs(ctx context.Context) (int, error) {
 	if r.hosts == nil {
 		hints := append(failure.Hints(r.loginErr), fmt.Sprintf("or run the steps manually: %v prints the commands", advice.DryRun))
@@ -156,13 +156,18 @@ func (r *restorer) findStepForLostPDs(ctx context.Context) (int, error) {
 		return 0, refuseInconclusive(r.loginErr, strings.Join(hints, "; "))
 	}
 
-	if slices.Contains(r.opts.Risks, riskOldData) {
-		return stepStop, nil
-	}
-
 	const override = "; to discard that data, add " + advice.FlagAcceptRisk + " " + riskOldData
 
 	switch found, err := r.findData(ctx); {
+	case len(found.others) > 0 && !slices.Contains(r.opts.Risks, riskOtherCluster):
+		return 0, refuse(
+			fmt.Errorf("%s; the backup belongs to cluster %d", strings.Join(found.others, "; "), r.restore.ClusterID),
+			"check the topology, and that this is the right backup; if the other cluster is in use, start its PDs; "+
+				"to discard its data, add "+advice.FlagAcceptRisk+" "+riskOtherCluster)
+
+	case slices.Contains(r.opts.Risks, riskOldData):
+		return stepStop, nil
+
 	case err != nil:
 		return 0, refuseInconclusive(err, "search for the data manually"+override)
 

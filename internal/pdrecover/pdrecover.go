@@ -18,6 +18,7 @@ import (
 // The risks that an operator can accept.
 const (
 	riskOldData       = "old-data"       // restore although a host can still have PD's data
+	riskOtherCluster  = "other-cluster"  // restore although a host has the PD data of another cluster
 	riskMissingPDs    = "missing-pds"    // restore without the members that are unreachable
 	riskMissingStores = "missing-stores" // resume although stores or Regions are missing
 	riskDroppedStores = "dropped-stores" // resume although PD has stores that the topology has dropped
