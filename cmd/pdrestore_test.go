@@ -346,6 +346,11 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.simulateInterruptedRestore("123", lostData)
 		},
 
+		"one was not started again | --dry-run | 0 | them). - start PD on its usual port": func(c *lostPDs) {
+			c.pd("2379", lostID, 1)
+			c.data("123", c.backup(lostBackups, time.Second)+lostData)
+		},
+
 		// The new PDs.
 		"they have another backup | --yes | 3 | not from this backup": func(c *lostPDs) { c.pd("12379", lostID, 1) },
 

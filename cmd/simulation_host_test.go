@@ -97,6 +97,10 @@ func (p *process) Dial(_ context.Context, _, address string) (net.Conn, error) {
 	switch {
 	case m == nil || m.down:
 		return nil, syscall.ETIMEDOUT
+	case strings.HasSuffix(address, ":"+pdPort) && p.world.pdMembers[m.host] != nil:
+		if pd := p.world.pdMembers[m.host]; !pd.running || pd.port != pdPort {
+			return nil, syscall.ECONNREFUSED
+		}
 	case !m.active && !strings.HasSuffix(address, ":22"):
 		return nil, syscall.ECONNREFUSED
 	}

@@ -8,7 +8,6 @@ type knownFailure struct{ name, invariant, rule string }
 
 // knownFailures are logged, and fail no test. The commit that fixes a defect deletes its entry.
 var knownFailures = []knownFailure{
-	{"stopped-pd-member", invariantProgress, "a PD member is still stopped"},
 	{"E1", invariantApproval, "a repeated command set store"},
 	{"E1", invariantApproval, "of store %d, which was cancelled"},
 	{"E2", invariantApproval, "the end of a restore set store"},

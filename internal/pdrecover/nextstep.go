@@ -11,6 +11,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/metadata"
 	"ebb/pdclient"
+	"ebb/topology"
 )
 
 // findNextStep returns the index of the step that is due. It inspects the PDs at the new ports, then
@@ -102,10 +103,13 @@ func (r *restorer) findStepForNewPDs(
 }
 
 // findStepForServingPDs returns the step that is due if PD serves the cluster. An interrupted restore
-// can have left members at the new port.
+// can have left members at the new port, or stopped.
 func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
 	if r.hosts != nil {
-		if found, err := r.findData(ctx); found.atNewPort || err != nil {
+		isStopped := func(pd *topology.Instance) bool { return !r.isListening(ctx, pd) }
+
+		found, err := r.findData(ctx)
+		if err != nil || found.atNewPort || found.restored > 0 && slices.ContainsFunc(r.pds, isStopped) {
 			return stepStartRestored, err
 		}
 	}

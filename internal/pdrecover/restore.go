@@ -299,7 +299,7 @@ func (r *restorer) logIn(ctx context.Context, hosts session.Dialer) error {
 		case !errors.Is(err, sshexec.ErrUnreachable):
 			return err
 
-		case r.env.ProbePort(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == host.PortOpen:
+		case r.isListening(ctx, pd):
 			return failure.WithHint(err, "PD is running on that host and may still have its data: fix the SSH login")
 
 		case !slices.Contains(r.opts.Risks, riskMissingPDs), i+1 == len(r.pds) && reached == nil:
@@ -315,6 +315,11 @@ func (r *restorer) logIn(ctx context.Context, hosts session.Dialer) error {
 	r.hosts, r.pds = hosts, reached
 
 	return nil
+}
+
+// isListening reports whether a PD accepts connections on its usual port.
+func (r *restorer) isListening(ctx context.Context, pd *topology.Instance) bool {
+	return r.env.ProbePort(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == host.PortOpen
 }
 
 // The positions of the steps in restoreSteps.
