@@ -221,7 +221,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"it shows the commands | --dry-run | 0 | 3: systemctl stop pd-2379.service": nil,
 		"no backup | --dir none --yes | 4 | no backup":                              nil,
 		"there is a newer one | --dry-run | 0 | (20s ago) from":                     func(c *lostPDs) { c.backup(lostBackups, 20*time.Second) },
-		"from the future | --yes | 3 | this machine's clock":                        func(c *lostPDs) { c.backup(lostBackups, -time.Hour) },
+		"from the future | --yes | 3 | but PD's clock shows":                        func(c *lostPDs) { c.backup(lostBackups, -time.Hour) },
 		"it lacks the ids | --yes | 3 | alloc_id":                                   func(c *lostPDs) { c.backup(lostBackups, 0, "alloc_id") },
 		"it lacks the clock | --yes | 3 | last timestamp":                           func(c *lostPDs) { c.backup(lostBackups, 0, "timestamp") },
 		"it lacks the stores | --yes | 3 | no stores":                               func(c *lostPDs) { c.backup(lostBackups, 0, "raft/s/1") },
@@ -372,9 +372,14 @@ func TestPDRestoreEvidence(t *testing.T) {
 				}
 			})
 		},
-		"their clock is behind | --yes | 5 | the clocks of PD and of this machine differ": func(c *lostPDs) {
+		"their clock is behind | --yes | 3 | but PD's clock shows": func(c *lostPDs) {
 			c.pd("12379", emptyPD, 3).Advance(-time.Hour)
 			c.down = "1"
+		},
+		"their clock falls behind after the plan |  | 3 | but PD's clock shows": func(c *lostPDs) {
+			pd := c.pd("12379", emptyPD, 3)
+			c.down = "1"
+			c.meanwhile = func() { pd.Advance(-time.Hour) }
 		},
 		"ebb cannot log in to finish | --dry-run | 0 | ebb cannot run the steps on the hosts": func(c *lostPDs) {
 			c.pd("12379", emptyPD, 3)
@@ -525,7 +530,7 @@ func TestPDRestoreNamesTheClockOfTheMoment(t *testing.T) {
 
 	for until, want := range map[string]bool{"1h ago": true, "latest": false} {
 		code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--until", until, "--dry-run")
-		if code != ExitDone || strings.Contains(out, "clock of the machine that ran ebb pd backup") != want {
+		if code != ExitDone || strings.Contains(out, "are from PD's clock") != want {
 			t.Errorf("%s: exit %d: %s", until, code, out)
 		}
 	}
@@ -541,5 +546,50 @@ func TestPDRestoreHintKeepsPortOffset(t *testing.T) {
 	_, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--port-offset=20000", "--until", "9h ago", "--dry-run")
 	if !strings.Contains(out, "--port-offset 20000 --until ") {
 		t.Errorf("the hint lacks the flag: %s", out)
+	}
+}
+
+// PD's timestamps cannot be lowered, so the clock of the machine that restores must not affect them.
+func TestPDRestoreTakesTimeFromPD(t *testing.T) {
+	t.Parallel()
+
+	for _, skew := range []time.Duration{-time.Hour, time.Hour} {
+		c := newLostPDs(t)
+		pd := c.pd("12379", emptyPD, 3)
+		c.now, c.down = c.now.Add(skew), "1"
+
+		code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes")
+		if code != ExitDone || !strings.Contains(out, "the clocks of PD and of this machine differ") {
+			t.Fatalf("skew %s: exit %d: %s", skew, code, out)
+		}
+
+		if lead := metadata.Timestamp(pd.Value(lostRoot + "timestamp")).Sub(pd.Now()); lead.Abs() > 30*time.Minute {
+			t.Errorf("skew %s: the timestamps are %s ahead of PD's clock", skew, lead)
+		}
+	}
+}
+
+// A restore compares the time of a backup with its timestamps, so both must be on PD's clock.
+func TestPDBackupTakesTimeFromPD(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+	pd := c.pd("2379", lostID, 1)
+	c.now = c.now.Add(-time.Hour)
+
+	code, out := c.ebb("pd", "backup", "-u", pd.URLs()[0], "--dir", c.dir+"/new")
+	files, _ := metadata.List(c.dir+"/new", 0)
+
+	if code != ExitDone || len(files) != 1 || !strings.Contains(out, "the clocks of PD and of this machine differ") {
+		t.Fatalf("exit %d: %s", code, out)
+	}
+
+	point, err := metadata.FindPoint(files, "", time.Time{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if age := pd.Now().Sub(point.Time); age > 30*time.Minute {
+		t.Errorf("the backup is %s old on PD's clock", age)
 	}
 }

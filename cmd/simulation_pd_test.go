@@ -82,6 +82,9 @@ func (w *world) pdAt(address *url.URL) *pdtest.PD {
 // pdScriptName recognizes a command of pd restore. It returns "" for any other command.
 func pdScriptName(command sshexec.Cmd) string {
 	text := strings.Join(command.Argv, " ")
+	if text == "date +%s" {
+		return "read-pd-clock"
+	}
 
 	for _, script := range []struct{ name, marker string }{
 		{"stop-pd", "systemctl stop " + pdUnit},
@@ -108,6 +111,8 @@ func (c *connection) runOnPD(name string, command sshexec.Cmd) (string, error) {
 		m.running = false
 	case "start-pd":
 		c.process.startPD(m)
+	case "read-pd-clock":
+		return fmt.Sprintln(c.process.world.pd.Now().Unix()), nil
 	case "find-pd-data":
 		return m.findData(command.Argv[5], command.Argv[6], command.Argv[7]), nil
 	case "set-pd-data-aside": // PD does not survive that

@@ -32,8 +32,8 @@ const format = 1
 type Backup struct {
 	Format    int
 	ClusterID uint64
-	Time      time.Time
-	Revision  int64 // of etcd
+	Time      time.Time // on PD's clock
+	Revision  int64     // of etcd
 	Keys      []Key
 
 	// countersAt is the time of the IDs and timestamps in Keys if they are from a later state, and otherwise zero.

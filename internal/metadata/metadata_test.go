@@ -139,6 +139,45 @@ func TestRestoreAdvancesTimestamp(t *testing.T) {
 	}
 }
 
+// Timestamps cannot be lowered, so a restore must not move them far ahead of PD's clock without approval.
+func TestRestoreRefusesTimestampJump(t *testing.T) {
+	for name, tt := range map[string]struct {
+		saved, now time.Duration // after the time of the backup
+		risks      []string
+		blocking   string
+		lead       time.Duration
+	}{
+		"correct clocks":        {time.Second, time.Hour, nil, "", minLead},
+		"slow backup":           {30 * time.Minute, time.Hour, nil, "timestamp-jump ", 30 * time.Minute},
+		"approved jump":         {30 * time.Minute, time.Hour, []string{RiskTimestampJump}, "", 30 * time.Minute},
+		"slow backup, ignored":  {30 * time.Minute, time.Hour, []string{RiskBackupTime}, "", minLead},
+		"fast backup":           {-time.Hour, -time.Minute, nil, "backup-time ", minLead},
+		"fast backup, ignored":  {-time.Hour, -time.Minute, []string{RiskBackupTime}, "", minLead},
+		"slow PD":               {0, -time.Hour, nil, "backup-time timestamp-jump ", time.Hour},
+		"slow PD, time ignored": {0, -time.Hour, []string{RiskBackupTime}, "timestamp-jump ", time.Hour},
+	} {
+		now, blocking := begin.Add(tt.now), ""
+
+		r, err := NewRestore(backupOf(keys{TimestampKey(7): clock(begin.Add(tt.saved))}), now, tt.risks...)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, f := range r.Findings {
+			if f.Blocks() {
+				blocking += f.Name + " "
+			}
+		}
+
+		for _, put := range r.puts {
+			lead := Timestamp(put.Value).Sub(now)
+			if string(put.Key) == TimestampKey(7) && (lead != tt.lead || blocking != tt.blocking) {
+				t.Errorf("%s: %s ahead, blocked by %q", name, lead, blocking)
+			}
+		}
+	}
+}
+
 // No ID is allocated twice, and the margin is not larger than necessary.
 func TestRestoreNeverReusesIDs(t *testing.T) {
 	first := func(after time.Duration) uint64 { return decodeUint64(restoredKeys(t, after, nil)["/pd/7/alloc_id"]) }

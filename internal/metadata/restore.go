@@ -29,6 +29,23 @@ const (
 	RestoredKey = "/ebb/restored"
 )
 
+// The risks that the findings of [NewRestore] can name.
+const (
+	// RiskBackupTime ignores the time of the backup, because it was read from a wrong clock.
+	RiskBackupTime = "backup-time"
+	// RiskTimestampJump allows timestamps that are far ahead of PD's clock.
+	RiskTimestampJump = "timestamp-jump"
+)
+
+const (
+	// minLead is how far ahead of its clock PD saves its timestamp.
+	minLead = 3 * time.Second
+	// maxLead is how far the restored timestamps may be ahead of PD's clock without approval.
+	maxLead = time.Minute
+	// clockResolution is the largest difference between two readings of PD's clock at the same time.
+	clockResolution = 5 * time.Second
+)
+
 // root returns the prefix of a cluster's keys.
 func root(clusterID uint64) string { return fmt.Sprintf("/pd/%d/", clusterID) }
 
@@ -91,7 +108,8 @@ type Restore struct {
 	ClusterID uint64
 	// Mark identifies the backup. The value of RestoredKey starts with it.
 	Mark string
-	// Findings has one result for the integrity of the backup, followed by the warnings.
+	// Findings has one result for the integrity of the backup, followed by the warnings and by the
+	// problems with the clocks. Only those problems name a risk.
 	Findings []finding.Finding
 
 	// puts are written first. last are the two keys that make the cluster visible to PD.
@@ -111,8 +129,9 @@ func MomentOf(mark string) (time.Time, bool) {
 }
 
 // NewRestore computes the keys to write. It rejects a backup with which PD would allocate IDs or
-// timestamps twice. now is the local time.
-func NewRestore(b *Backup, now time.Time) (*Restore, error) {
+// timestamps twice. now is the time on the clock of the new PDs, and risks are the accepted risks. The
+// result must not be written if one of its findings blocks.
+func NewRestore(b *Backup, now time.Time, risks ...string) (*Restore, error) {
 	r := &Restore{
 		ClusterID: b.ClusterID,
 		Mark:      fmt.Sprintf(markFormat, b.Revision, b.ClusterID, b.Time.UnixNano()),
@@ -128,6 +147,7 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	age, hasID, hasClock := max(now.Sub(countersAt), 0), false, false
 
 	var leaving []cluster.StoreID
+	var lead time.Duration // the largest of all timestamps
 
 	for _, k := range b.Keys {
 		name := shortName(b.ClusterID, string(k.Key))
@@ -148,10 +168,16 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 		case name == "C/alloc_id":
 			put.Value, hasID = encodeUint64(nextID(decodeUint64(k.Value), age)), decodeUint64(k.Value) > 0
 
-		// PD saves a time 3 s ahead of its clock. A larger offset from the local clock is preserved.
+		// A timestamp that was ahead of the backup's time stays ahead, because it can have advanced since.
 		case matches(name, timestampKeys...):
 			saved := Timestamp(k.Value)
-			ahead := max(3*time.Second, saved.Sub(countersAt), saved.Sub(now))
+			ahead := max(minLead, saved.Sub(now))
+
+			if !slices.Contains(risks, RiskBackupTime) {
+				ahead = max(ahead, saved.Sub(countersAt))
+			}
+
+			lead = max(lead, ahead)
 			put.Value, hasClock = encodeUint64(uint64(now.Add(ahead).UnixNano())), true
 
 		// PD changes an Offline store without Regions to Tombstone, and a new PD starts without Regions.
@@ -166,11 +192,9 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 		r.puts = append(r.puts, put)
 	}
 
-	switch {
-	case now.Before(b.Time):
-		return nil, fmt.Errorf("it was taken at %s, but this machine's clock shows %s",
-			b.Time.Local().Format(time.DateTime), now.Format(time.DateTime))
+	r.Findings = append(r.Findings, checkClocks(b.Time, now, lead, risks)...)
 
+	switch {
 	case len(r.last) < 2, len(b.Stores()) == 0:
 		return nil, errors.New("it has no stores")
 
@@ -184,6 +208,40 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	}
 
 	return r, r.haltScheduling(b, leaving)
+}
+
+// checkClocks returns a problem if PD's clock is behind the time of the backup, and one if the restored
+// timestamps lead that clock by more than maxLead.
+func checkClocks(taken, now time.Time, lead time.Duration, risks []string) (found []finding.Finding) {
+	const correctClock = "correct the clocks of the PD hosts (NTP), and run the same command again"
+
+	addProblem := func(risk, summary, evidence, next string) {
+		found = append(found, finding.Finding{
+			Name:     risk,
+			Result:   finding.Problem,
+			Summary:  summary,
+			Evidence: []string{evidence},
+			Next:     advice.Text(next),
+			Risk:     risk,
+			Accepted: slices.Contains(risks, risk),
+		})
+	}
+
+	if taken.Sub(now) > clockResolution {
+		addProblem(RiskBackupTime,
+			fmt.Sprintf("the backup was taken at %s, but PD's clock shows %s",
+				taken.Local().Format(time.DateTime), now.Local().Format(time.DateTime)),
+			"if PD's clock is behind, PD can allocate timestamps twice", correctClock)
+	}
+
+	if lead > maxLead {
+		addProblem(RiskTimestampJump,
+			fmt.Sprintf("the restored timestamps would be %s ahead of PD's clock", lead.Round(time.Second)),
+			"timestamps cannot be lowered, and locks of interrupted transactions remain until the clock catches up",
+			correctClock+"; if only the time of the backup is wrong, add "+advice.FlagAcceptRisk+" "+RiskBackupTime)
+	}
+
+	return found
 }
 
 func findingsOf(b *Backup) []finding.Finding {

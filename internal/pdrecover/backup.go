@@ -23,6 +23,7 @@ import (
 // finds it.
 func Backup(ctx context.Context, sess *session.Session, dir string, keep time.Duration) (metadata.Contents, error) {
 	defer rememberBackupDir(&sess.Env, dir)
+	defer warnOfSkew(sess)
 
 	return sess.BackUpMetadata(ctx, cmp.Or(dir, sess.Env.MetadataDir()), keep)
 }
@@ -52,12 +53,13 @@ func Record(ctx context.Context, opts RecordOptions) error {
 
 	recorder := metadata.Recorder{
 		Dir: cmp.Or(opts.Dir, env.MetadataDir()), Every: opts.Every, Keep: opts.Keep,
-		Now: env.Now, Sleep: env.Sleep,
+		Now: func() time.Time { return sess.Now() }, Sleep: env.Sleep,
 		Warnf: func(format string, args ...any) { warnWithHints(env, format, args...) },
 		Saved: func(saved metadata.Contents) error {
 			if !hasSaved {
 				hasSaved = true
 				rememberBackupDir(env, opts.Dir)
+				warnOfSkew(sess)
 			}
 
 			return opts.Saved(saved)

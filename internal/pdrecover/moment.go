@@ -211,8 +211,8 @@ func (r *restorer) reportLaterChanges(p *metadata.Point) {
 	}
 
 	if !r.until.IsZero() {
-		r.reportf("The times of a backup are from the clock of the machine that ran ebb %s. "+
-			"If that clock differs from yours, adjust %s.", advice.PDBackup, advice.FlagUntil)
+		r.reportf("The times of a backup are from PD's clock. If that clock differs from yours, adjust %s.",
+			advice.FlagUntil)
 	}
 
 	moment, end := metadata.FormatTime(p.Moment), metadata.FormatTime(p.End)

@@ -15,6 +15,7 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/host"
 	"ebb/internal/humanize"
+	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
@@ -29,9 +30,6 @@ const opRestore = string(advice.PDRestore)
 
 // DefaultPortOffset is the usual value of [RestoreOptions.PortOffset].
 const DefaultPortOffset = 10000
-
-// maxClockLag is how far the clock of PD may be behind the local one.
-const maxClockLag = 10 * time.Second
 
 // RestoreOptions are the options of [Restore].
 type RestoreOptions struct {
@@ -66,8 +64,10 @@ type restorer struct {
 	sess     *session.Session
 	frontend reconcile.Frontend
 
-	// file is the path of the backup, and restore its contents.
+	// file is the path of the backup. restore has the keys to write; they depend on the time, so writeBackup
+	// computes them again.
 	file    string
+	backup  *metadata.Backup
 	restore *metadata.Restore
 	plan    *change.Plan
 	// until is the moment to restore; zero for all changes.
@@ -116,6 +116,10 @@ func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Fron
 
 	first, err := r.findNextStep(ctx)
 	if err == nil {
+		if first <= stepWrite {
+			r.checkClocks(ctx)
+		}
+
 		r.addSteps(first)
 		err = frontend.Confirm(ctx, &reconcile.Confirmation{Plan: r.plan, Question: "Restore this backup?"})
 	}
@@ -188,7 +192,7 @@ func (r *restorer) apply(ctx context.Context) error {
 		r.env.Hintf("restart all PDs, and make them reachable for the stores")
 	}
 
-	for _, f := range r.plan.Findings[1:] {
+	for _, f := range lists.Without(r.plan.Findings[1:], isClockProblem) {
 		r.env.Hintf("%s", f.Next)
 	}
 
@@ -214,19 +218,19 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 	}
 
 	b := point.Backup
-	r.file = point.File
+	r.file, r.backup = point.File, b
 
 	if r.restore, err = metadata.NewRestore(b, r.env.Now()); err != nil {
 		return refuse(fmt.Errorf("%s cannot be used: %w", r.file, err), "choose another backup with "+advice.FlagBackup)
 	}
 
-	age := humanize.Age(r.env.Now().Sub(point.Moment))
+	age := humanize.Age(max(r.env.Now().Sub(point.Moment), 0))
 	r.token = b.Time.UTC().Format("ebb-20060102T150405")
 	r.plan = &change.Plan{
 		SchemaVersion: cluster.SchemaVersion,
 		Command:       opRestore,
 		ClusterID:     b.ClusterID,
-		Findings:      r.restore.Findings,
+		Findings:      lists.Without(r.restore.Findings, isClockProblem), // checkClocks uses PD's clock
 		View: change.View{
 			Title: fmt.Sprintf("restore the state at %s (%s ago) from %s",
 				metadata.FormatTime(point.Moment), age, b.Contents(r.file)),
@@ -391,6 +395,7 @@ func (r *restorer) readTenant(ctx context.Context, endpoints []string) (*pdclien
 	pd, err := r.env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
 		Logger:    r.env.Log,
+		Now:       r.env.Now,
 		TLS:       r.sess.TLS,
 		Timeout:   max(r.opts.Cluster.PDTimeout, session.DefaultPDTimeout), // a slow PD must not count as lost
 		UseProxy:  r.opts.Cluster.UseProxy,
@@ -444,16 +449,16 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 		return "", err
 	}
 
-	// The restored timestamp is based on the local clock, and cannot be lowered. While it is ahead of
-	// PD's clock, PD allocates almost no timestamps.
-	if lag := r.env.Now().Sub(clock); lag > maxClockLag {
-		err := fmt.Errorf("the clocks of PD and of this machine differ by %s, and the restored timestamps "+
-			"depend on both", humanize.Age(lag))
-
-		return "", failure.Inconclusive.Wrap(err, "correct the wrong clock, and run the same command again")
+	restore, err := r.newRestoreAt(clock)
+	if err != nil {
+		return "", err
 	}
 
-	done, err := r.restore.Write(ctx, pd.Keys())
+	if f := slices.IndexFunc(restore.Findings, func(f finding.Finding) bool { return f.Blocks() }); f >= 0 {
+		return "", failure.Refused.New(restore.Findings[f].Summary, restore.Findings[f].Hint())
+	}
+
+	done, err := restore.Write(ctx, pd.Keys())
 	if err != nil {
 		return "", err
 	}
@@ -463,7 +468,7 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 	}
 
 	// The audit log is stored in PD, so the restore can only be recorded now.
-	operation := state.NewOperation(state.NewHolder(opRestore, r.env.Actor, r.env.PID, r.env.Now()), nil)
+	operation := state.NewOperation(state.NewHolder(opRestore, r.env.Actor, r.env.PID, pd.Now()), nil)
 
-	return "", operation.End(ctx, pd.KeysOf(r.restore.ClusterID), r.env.Now(), r.opts.AuditResult, nil)
+	return "", operation.End(ctx, pd.KeysOf(r.restore.ClusterID), pd.Now(), r.opts.AuditResult, nil)
 }

@@ -19,7 +19,7 @@ func (e *Env) MetadataDir() string { return filepath.Join(e.StateDir, "metadata"
 func (sess *Session) BackUpMetadata(
 	ctx context.Context, dir string, keep time.Duration,
 ) (saved metadata.Contents, err error) {
-	b, err := metadata.Take(ctx, sess.PD, sess.Env.Now)
+	b, err := metadata.Take(ctx, sess.PD, sess.Now)
 	if err != nil {
 		return saved, err
 	}
