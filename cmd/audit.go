@@ -70,12 +70,18 @@ from the last 90 days, and all stores that ebb has removed.` +
 }
 
 func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) error {
-	since, err := parseTime(o.since, env.Now())
-	if err != nil {
+	if _, err := parseTime(o.since, env.Now()); err != nil {
 		return err
 	}
 
 	sess, err := o.read(ctx, env, args)
+	if err != nil {
+		return err
+	}
+
+	now := sess.Now()
+
+	since, err := parseTime(o.since, now)
 	if err != nil {
 		return err
 	}
@@ -87,7 +93,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 
 	doc := auditDocument{envelope: newEnvelope("audit"), History: *history}
 
-	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, since) })
+	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, since, now) })
 }
 
 // resultLabels replaces the stored results and target phases that are unclear in a table.
@@ -102,8 +108,8 @@ var resultLabels = map[string]string{
 }
 
 // write prints the tables on stdout and the remaining work on stderr.
-func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
-	out, now := env.Streams.Out, env.Now()
+func (doc *auditDocument) write(env *Env, flags string, since, now time.Time) {
+	out := env.Streams.Out
 
 	out.Table(lists.Map(doc.Operations, func(o state.Operation) []ui.Cell { return operationRow(o, now.Location()) }))
 

@@ -83,7 +83,7 @@ func (r *reporter) Report(event any) {
 	case reconcile.Resuming:
 		if !r.opts.isJSON() {
 			r.printLine("Resuming job %s: %s", e.Job.ID, e.Job.Operation)
-			render.JobApproval(r.env.Streams.Err, e.Job, r.env.Now())
+			render.JobApproval(r.env.Streams.Err, e.Job, r.env.lastSession.Load().Now())
 		}
 	case reconcile.CleanupFailed:
 		r.env.printError(e.Err, ExitFailed, r.opts.isJSON())

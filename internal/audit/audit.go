@@ -38,7 +38,7 @@ type History struct {
 func Load(ctx context.Context, sess *session.Session, since time.Time) (*History, error) {
 	operations, operationsErr := state.Operations(ctx, sess.State)
 	undoRecords, undoErr := sess.UndoRecords(ctx)
-	raised, raisedErr := tune.ReadRaised(ctx, sess.State, sess.Env.Now())
+	raised, raisedErr := tune.ReadRaised(ctx, sess.State, sess.Now())
 	hosts, hostsErr := state.ReadHosts(ctx, sess.State)
 
 	sess.State.WarnIfLocal()

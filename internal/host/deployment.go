@@ -191,7 +191,7 @@ func IsWithin(p, dir string) bool {
 // host is clean, the record includes the instance, so that a later prune can find the data.
 func (d *Deployment) SaveHostRecord(ctx context.Context, h state.RemovedHost) error {
 	h.ID, h.Address, h.Node, h.Addresses = d.StoreID, d.Address, d.Instance.ID, d.Instance.Addresses()
-	h.Actor, h.Since = d.Site.Actor, d.Site.Now().UTC()
+	h.Actor, h.Since = d.Site.Actor, d.Site.PDNow().UTC()
 
 	if !h.Clean {
 		h.Instance = d.Instance

@@ -56,9 +56,10 @@ type Site struct {
 	// PruneWith is the prune command with the current cluster and SSH flags. It is used in advice.
 	PruneWith advice.Command
 
-	Now    func() time.Time
-	Sleep  func(context.Context, time.Duration) error
-	Notify func(text string)
+	// Now returns the local time, for timeouts. PDNow returns the time on PD's clock, for shared records.
+	Now, PDNow func() time.Time
+	Sleep      func(context.Context, time.Duration) error
+	Notify     func(text string)
 }
 
 // A StoreList is the result of one request for PD's stores.

@@ -146,7 +146,7 @@ func (d *defragmenter) plan(selected members) *change.Plan {
 		SchemaVersion: cluster.SchemaVersion,
 		Command:       command,
 		ClusterID:     d.sess.PD.ClusterID(),
-		ReadAt:        d.sess.Env.Now(),
+		ReadAt:        d.sess.Now(),
 		View:          change.View{Title: "defragment PD's database"},
 	}
 

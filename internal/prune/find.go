@@ -79,7 +79,7 @@ func FindUnremoved(ctx context.Context, sess *session.Session, jobs *reconcile.J
 				name = "store " + name
 			}
 
-			sess.Env.Notef("%s was removed by %s %s ago", name, host.Actor, humanize.Age(sess.Env.Now().Sub(host.Since)))
+			sess.Env.Notef("%s was removed by %s %s ago", name, host.Actor, humanize.Age(sess.Now().Sub(host.Since)))
 
 		case slices.ContainsFunc(match.Nodes, func(n topology.Node) bool { return n.Instance.ID == entry.Node && n.Missing() }):
 			present = append(present, entry.Node)

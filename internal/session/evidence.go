@@ -165,7 +165,7 @@ func (sess *Session) CollectEvidence(
 	}
 
 	ev.Hosts = <-hosts
-	ev.Schedules = lowered.Schedules(sess.Env.Now())
+	ev.Schedules = lowered.Schedules(sess.Now())
 	ev.Tuned = raised.IsAboveDefault()
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)
 	sess.Describe(ctx, ev)
@@ -235,7 +235,7 @@ func (sess *Session) RaisedLimits(ctx context.Context, snap *cluster.Snapshot) *
 		return nil
 	}
 
-	raised, _ := tune.ReadRaised(ctx, sess.State, sess.Env.Now())
+	raised, _ := tune.ReadRaised(ctx, sess.State, sess.Now())
 
 	return raised
 }
@@ -246,7 +246,7 @@ func (sess *Session) Throttles(ctx context.Context, snap *cluster.Snapshot) *thr
 		return new(throttle.Record)
 	}
 
-	record, _ := throttle.Read(ctx, sess.State, sess.Env.Now())
+	record, _ := throttle.Read(ctx, sess.State, sess.Now())
 
 	return record
 }
@@ -282,7 +282,7 @@ func (sess *Session) ScaleInProgress(ctx context.Context) *progress.Watch {
 
 	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
 		w.Stores = sess.StoreWatches(ctx, nodes)
-		w.Schedules = sess.Throttles(ctx, sess.Snap).Schedules(sess.Env.Now())
+		w.Schedules = sess.Throttles(ctx, sess.Snap).Schedules(sess.Now())
 		w.Report, _ = sess.DiagnoseLeaving(ctx, sess.Snap, StoreIDs(nodes)) // nil if it cannot be read
 		_, _ = w.Update(ctx, sess.PD, sess.Snap, sess.Env.Now())            // fails only for a store that has left
 	}

@@ -91,7 +91,7 @@ func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
 	}
 }
 
-// scaleInHistory returns the start times and the local samples of running scale-ins, converted to PD's
+// scaleInHistory returns the start times of running scale-ins, and their local samples converted to PD's
 // clock. Read errors are ignored.
 func (sess *Session) scaleInHistory(
 	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID,
@@ -102,10 +102,9 @@ func (sess *Session) scaleInHistory(
 
 	for _, id := range ids {
 		if undo, ok := begun[id]; ok {
-			began := undo.Since.Add(shift)
 			past[id] = diagnose.History{
-				Began:  began,
-				Counts: []diagnose.Sample{{At: began, Regions: undo.Regions}},
+				Began:  undo.Since,
+				Counts: []diagnose.Sample{{At: undo.Since, Regions: undo.Regions}},
 			}
 		}
 	}

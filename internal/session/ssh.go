@@ -55,6 +55,7 @@ func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (
 		Actor:     sess.Env.Actor,
 		PruneWith: advice.Prune.On(sess.Flags + ssh.Flags()),
 		Now:       sess.Env.Now,
+		PDNow:     sess.Now,
 		Sleep:     sess.Env.Sleep,
 		Notify:    sess.Env.Notifier.Note,
 	}

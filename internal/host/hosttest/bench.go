@@ -96,6 +96,7 @@ func NewBench(t *testing.T) *Bench {
 		Removed:   state.RemovedHosts{},
 		LogIn:     func(context.Context, string, bool) (host.Runner, error) { return &b.Machine, b.LoginErr },
 		Now:       func() time.Time { return b.Clock },
+		PDNow:     func() time.Time { return b.Clock },
 		Sleep:     b.sleep,
 		Notify:    func(string) {},
 	}
