@@ -86,6 +86,9 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	}
 
 	doc := render.NewDisplay(inv)
+	if o.isJSON() { // the session has printed the warning
+		doc.Notes = append(sess.RestoreNotes(), doc.Notes...)
+	}
 
 	if err := doc.Filter(&inv.Match, o.nodes, o.roles); err != nil && pdErr == nil {
 		return err

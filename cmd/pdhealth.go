@@ -70,6 +70,14 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 		return err
 	}
 
+	if len(h.MembersIn(pdhealth.Up)) > 0 {
+		sess.WarnIfRestored(ctx)
+	}
+
+	if o.isJSON() { // the session has printed the warning
+		h.Evidence = append(h.Evidence, sess.RestoreNotes()...)
+	}
+
 	err = o.show(ctx, env, pdHealthDocument{newEnvelope("pd-health"), h}, func(out *ui.Output) {
 		render.PDHealth(out, h)
 	})

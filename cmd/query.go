@@ -132,6 +132,8 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 		return err
 	}
 
+	sess.WarnIfRestored(ctx)
+
 	out := newLineWriter(env.Streams.Out)
 
 	switch {

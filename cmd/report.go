@@ -106,7 +106,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 	})
 }
 
-// resolveClusterID returns the ID of the selected cluster, or 0 if this machine has no samples. It queries
+// resolveClusterID returns the ID of the selected cluster, or 0 if this machine has no samples. It needs
 // PD only if the ID is not known locally.
 func (o *historyOptions) resolveClusterID(ctx context.Context, env *Env, args []string) (uint64, error) {
 	recorded, _ := os.ReadDir(filepath.Dir(env.SamplesDir(0)))
@@ -122,6 +122,8 @@ func (o *historyOptions) resolveClusterID(ctx context.Context, env *Env, args []
 	if err != nil {
 		return 0, err
 	}
+
+	sess.WarnIfRestored(ctx)
 
 	if sess.File != nil && len(o.PDEndpoints) == 0 {
 		if id, err := state.ClusterOf(env.StateDir, sess.File.Path); err != nil || id != 0 {

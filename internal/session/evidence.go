@@ -11,7 +11,6 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
 	"ebb/internal/host"
-	"ebb/internal/metadata"
 	"ebb/internal/parallel"
 	"ebb/internal/progress"
 	"ebb/internal/state"
@@ -202,18 +201,6 @@ func (sess *Session) Describe(ctx context.Context, ev *diagnose.Evidence) {
 			ev.Nodes = append(ev.Nodes, listed)
 		}
 	}
-}
-
-// IsAwaitingResume reports whether scheduling is paused because PD was restored from a backup.
-func (sess *Session) IsAwaitingResume(ctx context.Context, snap *cluster.Snapshot) bool {
-	if conf := snap.Schedule; conf == nil || !conf.HaltScheduling && conf.ReplicaScheduleLimit > 0 {
-		return false
-	}
-
-	// Without a response, the default advice applies.
-	held, _ := sess.PD.Keys().Value(ctx, metadata.SchedulingKey)
-
-	return held != nil
 }
 
 // DiagnoseLeaving reports why Regions remain on the given leaving stores.

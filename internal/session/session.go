@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -82,6 +83,8 @@ type Session struct {
 
 	// hasNotedUntested is set once noteUntested has run.
 	hasNotedUntested bool
+	// isRestored is set while PD is known to await ebb pd resume.
+	isRestored atomic.Bool
 	// matchedStores is the number of stores when MatchAddresses last ran.
 	matchedStores int
 	// inspected caches the result of InspectSilentStores. turn is held during an inspection.

@@ -67,12 +67,15 @@ func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error 
 
 // Snapshot reads the cluster from PD without changing Snap. It waits until a new PD leader has
 // received the heartbeats of the stores, and probes stores that may hang. Every command that evaluates
-// stores uses it, so that all report the same health for a store.
+// stores uses it, so that all report the same health for a store, and warn of an unfinished restore.
 func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	began, failed := sess.Env.Now(), make(map[cluster.StoreID]failedProbes)
 
 	for first := true; ; first = false {
 		snap, err := sess.PD.Snapshot(ctx)
+		if err == nil && first {
+			sess.setRestored(sess.IsAwaitingResume(ctx, snap))
+		}
 
 		switch {
 		case err != nil:

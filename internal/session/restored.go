@@ -1,0 +1,64 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/metadata"
+	"ebb/pdclient/cluster"
+)
+
+// restoredText describes the condition of a cluster between ebb pd restore and ebb pd resume.
+const restoredText = "PD was restored from a backup: scheduling is halted, and PD may still lack stores and Regions"
+
+// restoreCheckTimeout bounds WarnIfRestored, which only adds a warning to the result of a command.
+const restoreCheckTimeout = time.Second
+
+// IsAwaitingResume reports whether scheduling is paused because PD was restored from a backup. It is false if
+// that cannot be read. It sends a request only if the snapshot shows that scheduling is stopped.
+func (sess *Session) IsAwaitingResume(ctx context.Context, snap *cluster.Snapshot) bool {
+	if conf := snap.Schedule; conf == nil || !conf.HaltScheduling && conf.ReplicaScheduleLimit > 0 {
+		return false
+	}
+
+	return sess.hasSavedScheduling(ctx)
+}
+
+// hasSavedScheduling reports whether PD has the key that ebb pd resume deletes. It is false after an error.
+func (sess *Session) hasSavedScheduling(ctx context.Context) bool {
+	held, _ := sess.PD.Keys().Value(ctx, metadata.SchedulingKey)
+	return held != nil
+}
+
+// WarnIfRestored warns, once, if PD was restored and has not resumed. [Session.Snapshot] does the same, so
+// only a command that reads no snapshot needs it.
+func (sess *Session) WarnIfRestored(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, restoreCheckTimeout)
+	defer cancel()
+
+	sess.setRestored(sess.hasSavedScheduling(ctx))
+}
+
+// setRestored records the condition, and warns when it begins.
+func (sess *Session) setRestored(isRestored bool) {
+	if was := sess.isRestored.Swap(isRestored); isRestored && !was && !sess.Reopened {
+		sess.Env.Warnf("%s", restoredText)
+		sess.Env.Hintf("%s", sess.resumeHint())
+	}
+}
+
+func (sess *Session) resumeHint() string {
+	return fmt.Sprintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(sess.Flags))
+}
+
+// RestoreNotes returns the warning of [Session.WarnIfRestored] with its hint, for the notes of a JSON
+// document. It returns nil if the session has not seen an unfinished restore.
+func (sess *Session) RestoreNotes() []string {
+	if !sess.isRestored.Load() {
+		return nil
+	}
+
+	return []string{restoredText + "; " + sess.resumeHint()}
+}
