@@ -81,11 +81,13 @@ func (h *Host) writeService(unit, component, deployDir, run string) error {
 }
 
 // pdText is a stub for pd-server. It sends its arguments and the cluster token from conf/pd.toml to the
-// playground, which runs the member until the stub exits.
+// playground, which runs the member until the stub exits. On SIGTERM, the stub requests a shutdown, and exits
+// only when the member has closed its database: systemctl stop must not return earlier.
 const pdText = `#!` + shell + `
 exec 3<>/dev/tcp/%s || exit 1
 printf '%%s\t' "$@" "$(sed -n 's/^initial-cluster-token = "\(.*\)"/--initial-cluster-token=\1/p' conf/pd.toml)" >&3
 echo >&3
+trap 'trap "" TERM; echo stop >&3; while read -r _ <&3; do :; done; exit 0' TERM
 read -r answer <&3
 [ "$answer" = runs ] || { echo "$answer"; exit 1; }
 read -r _ <&3

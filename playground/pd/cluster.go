@@ -26,6 +26,8 @@ const (
 type member interface {
 	// kill simulates a crash, and releases the ports and the data directory.
 	kill() error
+	// shutDown is like kill, but the database has all committed changes afterwards.
+	shutDown() error
 	// isAlive reports whether the member is still running.
 	isAlive() bool
 }
@@ -149,7 +151,10 @@ func (c *Cluster) member(name string) member {
 // StopMember kills a member: a pd-server by SIGKILL, an embedded one by breaking
 // its connections and leaving its lease to expire. It does not wait for the
 // others to elect a new leader.
-func (c *Cluster) StopMember(name string) error {
+func (c *Cluster) StopMember(name string) error { return c.endMember(name, member.kill) }
+
+// endMember removes a member from the running ones, and calls end for it.
+func (c *Cluster) endMember(name string, end func(member) error) error {
 	c.mu.Lock()
 	m := c.running[name]
 	delete(c.running, name)
@@ -159,7 +164,7 @@ func (c *Cluster) StopMember(name string) error {
 		return fmt.Errorf("stop PD member %q: no such member is running", name)
 	}
 
-	return m.kill()
+	return end(m)
 }
 
 // StartMember restarts a stopped member with its existing data and waits until it reports a leader.

@@ -84,6 +84,9 @@ func embeddedConfig(e endpoint) (*config.Config, error) {
 	return cfg, nil
 }
 
+// shutDown calls kill, in which etcd closes its database.
+func (m *embedded) shutDown() error { return m.kill() }
+
 // kill simulates a crash as closely as possible: peers see their connections break, and the leader lease
 // expires instead of being revoked.
 func (m *embedded) kill() error {

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"runtime"
 	"syscall"
+	"time"
 )
 
 // process is a PD member that runs as a pd-server of its own.
@@ -47,6 +48,19 @@ func startProcess(binary string, e endpoint, ended func(error)) (*process, error
 	}
 
 	return &process{pid: cmd.Process.Pid, exited: exited}, nil
+}
+
+// shutDown sends SIGTERM, and SIGKILL after closeTimeout. etcd commits to its database only every 100 ms, so
+// after SIGKILL alone, the latest changes would be only in the write-ahead log.
+func (p *process) shutDown() error {
+	_ = syscall.Kill(p.pid, syscall.SIGTERM) // kill reports a failure
+
+	select {
+	case <-p.exited:
+		return nil
+	case <-time.After(closeTimeout):
+		return p.kill()
+	}
 }
 
 // kill sends SIGKILL to the process group and waits until it is gone.

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"strings"
 	"sync"
@@ -22,7 +21,8 @@ func (c *Cluster) ServerArgs(index int) (args []string) {
 }
 
 // ServeUnits runs each member for as long as its unit's process runs on a simulated host. That process
-// connects to reports and sends its pd-server arguments. ServeUnits returns when reports is closed.
+// connects to reports and sends its pd-server arguments. With a second line, it requests a shutdown, and
+// waits until the connection is closed. ServeUnits returns when reports is closed.
 func (c *Cluster) ServeUnits(reports net.Listener) {
 	units := make(map[string]*sync.Mutex)
 	for _, e := range c.endpoints {
@@ -62,9 +62,14 @@ func (c *Cluster) serveUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	units[e.name].Lock()
 	defer units[e.name].Unlock()
 	ctx, cancel := context.WithCancel(context.Background())
+	end := make(chan func(member) error, 1)
 	go func() {
 		defer cancel()
-		_, _ = io.Copy(io.Discard, reader) // blocks until the process exits
+		if _, err := reader.ReadString('\n'); err != nil { // the process was killed
+			end <- member.kill
+		} else {
+			end <- member.shutDown
+		}
 	}()
 	if ctx.Err() == nil && c.member(e.name) == nil { // when the playground starts, the member is already running
 		// A new member refuses to start next to an old one, so wait for shutdowns in progress.
@@ -80,7 +85,7 @@ func (c *Cluster) serveUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	<-ctx.Done()
 	c.shutdownMu.RLock()
 	defer c.shutdownMu.RUnlock()
-	_ = c.StopMember(e.name) // it may have been stopped by other means
+	_ = c.endMember(e.name, <-end) // it may have been stopped by other means
 }
 
 // endpointFromArgs returns the member's endpoint with the pd-server arguments applied.
