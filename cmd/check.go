@@ -96,8 +96,14 @@ second question, and the exit status reflects that one.` +
 				return failure.InvalidInput.New("--lost requires -N or --zone", "select the stores whose loss you want to check")
 			}
 
-			sess, err := opts.read(c.Context(), env, args)
+			sess, err := opts.open(env, args)
 			if err != nil {
+				return err
+			}
+
+			sess.ShowsDiagnosis = !opts.lost
+
+			if err := sess.Read(c.Context()); err != nil {
 				return err
 			}
 

@@ -160,7 +160,7 @@ func (o *diagnoseOptions) loadEvidence(
 	}
 
 	sess.WarnScaleOut()
-	sess.SSH = o.SSHOptions
+	sess.SSH, sess.ShowsDiagnosis = o.SSHOptions, true
 
 	stop := o.startPreliminary(ctx, env)
 	defer stop()

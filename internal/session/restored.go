@@ -38,12 +38,12 @@ func (sess *Session) WarnIfRestored(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, restoreCheckTimeout)
 	defer cancel()
 
-	sess.setRestored(sess.hasSavedScheduling(ctx))
+	sess.setRestored(sess.hasSavedScheduling(ctx), false)
 }
 
-// setRestored records the condition, and warns when it begins.
-func (sess *Session) setRestored(isRestored bool) {
-	if was := sess.isRestored.Swap(isRestored); isRestored && !was && !sess.Reopened {
+// setRestored records the condition, and warns when it begins, unless the command has a finding for it.
+func (sess *Session) setRestored(isRestored, hasFinding bool) {
+	if was := sess.isRestored.Swap(isRestored); isRestored && !was && !hasFinding && !sess.Reopened {
 		sess.Env.Warnf("%s", restoredText)
 		sess.Env.Hintf("%s", sess.resumeHint())
 	}

@@ -80,6 +80,9 @@ type Session struct {
 	SkipClusterCheck bool
 	// Reopened suppresses the messages about the topology that an earlier session has already shown.
 	Reopened bool
+	// ShowsDiagnosis suppresses the warning of an unfinished restore if a diagnosis has a finding for it. Set it
+	// before the first snapshot.
+	ShowsDiagnosis bool
 
 	// hasNotedUntested is set once noteUntested has run.
 	hasNotedUntested bool

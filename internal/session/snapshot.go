@@ -74,7 +74,8 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	for first := true; ; first = false {
 		snap, err := sess.PD.Snapshot(ctx)
 		if err == nil && first {
-			sess.setRestored(sess.IsAwaitingResume(ctx, snap))
+			// A diagnosis reports an unsafe recovery instead of the restore.
+			sess.setRestored(sess.IsAwaitingResume(ctx, snap), sess.ShowsDiagnosis && snap.UnsafeRecovery == "")
 		}
 
 		switch {
