@@ -178,6 +178,24 @@ func TestRestoreRefusesTimestampJump(t *testing.T) {
 	}
 }
 
+// The margin of the IDs must grow with the real age of a backup whose time is in the future.
+func TestRestoreAdvancesIDsDespiteWrongTime(t *testing.T) {
+	b := backupOf(keys{TimestampKey(7): clock(begin.Add(-2 * time.Hour))})
+
+	r, err := NewRestore(b, begin.Add(-time.Hour), RiskBackupTime)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, put := range r.puts {
+		if key := string(put.Key); key == "/pd/7/alloc_id" {
+			if got, want := decodeUint64(put.Value), nextID(decodeUint64(b.value(key)), time.Hour); got != want {
+				t.Errorf("the next ID is %d, want %d", got, want)
+			}
+		}
+	}
+}
+
 // No ID is allocated twice, and the margin is not larger than necessary.
 func TestRestoreNeverReusesIDs(t *testing.T) {
 	first := func(after time.Duration) uint64 { return decodeUint64(restoredKeys(t, after, nil)["/pd/7/alloc_id"]) }

@@ -146,6 +146,11 @@ func NewRestore(b *Backup, now time.Time, risks ...string) (*Restore, error) {
 
 	age, hasID, hasClock := max(now.Sub(countersAt), 0), false, false
 
+	// If the time of the backup is wrong, PD's timestamp shows for how long PD can have allocated IDs.
+	if saved := b.value(TimestampKey(b.ClusterID)); saved != nil && slices.Contains(risks, RiskBackupTime) {
+		age = max(age, now.Sub(Timestamp(saved)))
+	}
+
 	var leaving []cluster.StoreID
 	var lead time.Duration // the largest of all timestamps
 
