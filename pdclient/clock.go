@@ -47,13 +47,16 @@ func (o *ClockOffset) observe(date, sent, received time.Time, isLeader bool) {
 // time, corrected by the offset that the Date headers of the responses have shown. An offset of up to
 // about 2 s counts as 0, and so does the offset before the first response. The result has no monotonic
 // clock reading and can jump, so it is not suitable for timeouts.
-func (c *Client) Now() time.Time {
-	now, offset := c.config.Now().Round(0), c.config.ClockOffset
+func (c *Client) Now() time.Time { return c.config.Now().Round(0).Add(c.ClockLead()) }
+
+// ClockLead returns how far [Client.Now] is ahead of the local time. It is negative if PD's clock is behind.
+func (c *Client) ClockLead() time.Duration {
+	offset := c.config.ClockOffset
 
 	offset.mu.Lock()
 	defer offset.mu.Unlock()
 
-	return now.Add(offset.value)
+	return offset.value
 }
 
 // observeClock records the Date header of a response that has just arrived from base.

@@ -35,6 +35,9 @@ type Backup struct {
 	Time      time.Time // on PD's clock
 	Revision  int64     // of etcd
 	Keys      []Key
+	// ClockLead is how far PD's clock was ahead of that of the backup host at the latest snapshot. It is 0 if
+	// PD's clock was not ahead, or if the file does not have the value.
+	ClockLead time.Duration
 
 	// countersAt is the time of the IDs and timestamps in Keys if they are from a later state, and otherwise zero.
 	countersAt time.Time
@@ -57,12 +60,12 @@ func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Back
 		return nil, err
 	}
 
-	return newSnapshot(pd.ClusterID(), found, revision, now())
+	return newSnapshot(pd.ClusterID(), found, revision, now(), pd.ClockLead())
 }
 
 // newSnapshot returns the keys as a backup. Unless id is 0, they must be of that cluster.
-func newSnapshot(id uint64, found []pdclient.KV, revision int64, at time.Time) (*Backup, error) {
-	b := &Backup{Format: format, Time: at, Revision: revision}
+func newSnapshot(id uint64, found []pdclient.KV, revision int64, at time.Time, lead time.Duration) (*Backup, error) {
+	b := &Backup{Format: format, Time: at, Revision: revision, ClockLead: max(lead, 0)}
 
 	for _, kv := range found {
 		if !isRegionKey(string(kv.Key)) {
@@ -139,6 +142,7 @@ func (b *Backup) Write(dir string) (path string, err error) {
 // writeFile writes the backup as the first record of a file. gap is the gap before it, or nil.
 func (b *Backup) writeFile(path string, gap *Gap) error {
 	snapshot := record{Format: b.Format, ClusterID: b.ClusterID, Time: b.Time, Revision: b.Revision, Gap: gap, Keys: b.Keys}
+	snapshot.ClockLead = b.ClockLead
 
 	member, err := snapshot.encode()
 	if err != nil {

@@ -71,7 +71,7 @@ func TestSnapshotOfAnotherClusterIsRefused(t *testing.T) {
 		found = append(found, pdclient.KV{Key: k.Key, Value: k.Value})
 	}
 
-	if _, err := newSnapshot(b.ClusterID+1, found, 1, b.Time); !errors.Is(err, pdclient.ErrOtherCluster) {
+	if _, err := newSnapshot(b.ClusterID+1, found, 1, b.Time, 0); !errors.Is(err, pdclient.ErrOtherCluster) {
 		t.Errorf("got %v, want ErrOtherCluster", err)
 	}
 }

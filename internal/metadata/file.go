@@ -19,11 +19,13 @@ import (
 // Each record is a gzip member with its own checksum, so a damaged record leaves the earlier ones usable,
 // and zcat prints them all. A record ends at a revision of etcd, and therefore never splits a transaction.
 
-// record is a snapshot, or the keys that have changed. Format and ClusterID are set only in a snapshot.
+// record is a snapshot, or the keys that have changed. Format, ClusterID and ClockLead are set only in a snapshot.
 type record struct {
 	Format    int    `json:"format,omitempty"`
 	ClusterID uint64 `json:"cluster_id,omitempty"`
-	// Time is the local time just after etcd reported Revision as its latest.
+	// ClockLead is [Backup.ClockLead], in nanoseconds.
+	ClockLead time.Duration `json:"clock_lead,omitempty"`
+	// Time is the time on PD's clock just after etcd reported Revision as its latest.
 	Time     time.Time `json:"time"`
 	Revision int64     `json:"revision"`
 	// Previous is the revision of the record before this one. Earlier versions of ebb did not set it.
@@ -133,6 +135,7 @@ func (f *backupFile) end() time.Time { return f.records[len(f.records)-1].Time }
 // replay returns the state at a moment, or the last state if until is zero.
 func (f *backupFile) replay(until time.Time) *Backup {
 	b, keys := &Backup{Format: format, ClusterID: f.records[0].ClusterID}, make(keySet)
+	b.ClockLead = f.records[0].ClockLead
 
 	for _, r := range f.records {
 		if isAfter(r.Time, until) {

@@ -315,6 +315,7 @@ func (t *timeline) add(f *backupFile) {
 	}
 
 	p.advance(t.keys, p.End)
+	p.ClockLead = f.records[0].ClockLead
 }
 
 func (t *timeline) apply(changed []Key, before time.Time) {

@@ -313,7 +313,7 @@ func (r *Recorder) saveSnapshot(ctx context.Context) error {
 	err := r.askMembers(func(etcd *pdclient.Etcd) error {
 		found, revision, err := etcd.Range(ctx, "\x00", "\x00", 0)
 		if err == nil {
-			b, err = newSnapshot(r.pd.ClusterID(), found, revision, r.wallTime())
+			b, err = newSnapshot(r.pd.ClusterID(), found, revision, r.wallTime(), r.pd.ClockLead())
 		}
 
 		return err
