@@ -44,6 +44,8 @@ type lostPDs struct {
 	client    pdclient.Config // the last one
 	// now is the time at which the next command starts. It does not depend on the speed of the test.
 	now time.Time
+	// hostLead is how far the clocks of the hosts are ahead of now.
+	hostLead time.Duration
 }
 
 const (
@@ -167,6 +169,10 @@ func (c *lostPDs) Host(_ context.Context, address string, _ bool) (host.Runner, 
 }
 
 func (c *lostPDs) Run(ctx context.Context, command sshexec.Cmd) (string, error) {
+	if command.Argv[0] == "date" {
+		return fmt.Sprintln(c.now.Add(c.hostLead).Unix()), nil
+	}
+
 	cmd := exec.CommandContext(ctx, "env", command.Argv...) // env searches the PATH below
 	cmd.Env = []string{"PATH=" + c.dir + "/bin:" + os.Getenv("PATH")}
 	out, err := cmd.Output()
@@ -254,6 +260,16 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.backup(lostBackups, time.Hour)
 		},
 
+		"it counts from PD's clock | --until 61m --dry-run | 0 | Restore the state at": func(c *lostPDs) {
+			c.backup(lostBackups, time.Minute+4*time.Second)
+			c.backup(lostBackups, time.Minute-4*time.Second)
+			c.hostLead = time.Hour
+		},
+		"it is in the future only on this machine | --dry-run | 0 | Restore the state at": func(c *lostPDs) {
+			c.args = []string{"--until", metadata.FormatTime(c.now.Add(-time.Minute))}
+			c.now, c.hostLead = c.now.Add(-time.Hour), time.Hour
+		},
+
 		// The cluster.
 		"another cluster | --yes | 3 | none of its stores is in": func(c *lostPDs) { c.topology("{host: 10.9.9.9}") },
 
@@ -277,6 +293,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		},
 
 		// The hosts.
+		"their clocks are behind | --yes | 5 | --accept-risk pd-clock":                  func(c *lostPDs) { c.hostLead = -30 * time.Second },
 		"one has PD's data | --yes | 3 | 2: PD's data is in":                            func(c *lostPDs) { c.data("2", lostData) },
 		"which is of no use | --dry-run --accept-risk old-data | 0 | start empty PDs":   func(c *lostPDs) { c.data("2", lostData) },
 		"cut off after the first write | --dry-run | 0 | start empty PDs":               func(c *lostPDs) { c.simulateInterruptedRestore("123", "") },
@@ -380,6 +397,20 @@ func TestPDRestoreEvidence(t *testing.T) {
 			pd := c.pd("12379", emptyPD, 3)
 			c.down = "1"
 			c.meanwhile = func() { pd.Advance(-time.Hour) }
+		},
+		"their clock is behind by less than the age of the backup | --yes | 5 | --accept-risk pd-clock": func(c *lostPDs) {
+			c.pd("12379", emptyPD, 3)
+			c.now, c.down = c.now.Add(time.Hour), "1"
+		},
+		"only their clock is behind, not that of the first host | --yes | 5 | --accept-risk pd-clock": func(c *lostPDs) {
+			pd := c.pd("12379", emptyPD, 3)
+			c.now = c.now.Add(time.Hour)
+
+			c.Cleanup(func() {
+				if pd.Value(metadata.RestoredKey) != nil {
+					c.Error("the backup was written")
+				}
+			})
 		},
 		"ebb cannot log in to finish | --dry-run | 0 | ebb cannot run the steps on the hosts": func(c *lostPDs) {
 			c.pd("12379", emptyPD, 3)
@@ -558,7 +589,7 @@ func TestPDRestoreTakesTimeFromPD(t *testing.T) {
 		pd := c.pd("12379", emptyPD, 3)
 		c.now, c.down = c.now.Add(skew), "1"
 
-		code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes")
+		code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes", "--accept-risk=pd-clock")
 		if code != ExitDone || !strings.Contains(out, "the clocks of PD and of this machine differ") {
 			t.Fatalf("skew %s: exit %d: %s", skew, code, out)
 		}
@@ -591,5 +622,40 @@ func TestPDBackupTakesTimeFromPD(t *testing.T) {
 
 	if age := pd.Now().Sub(point.Time); age > 30*time.Minute {
 		t.Errorf("the backup is %s old on PD's clock", age)
+	}
+}
+
+// PD's clock was fast until PD was lost, and has been corrected since. All clocks then agree, but PD has
+// allocated timestamps that are still in the future.
+func TestPDRestoreRefusesClockThatWasSetBack(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+	pd := pdtest.New(t, pdtest.V8_5)
+	pd.Edit(func(s *pdtest.State) { s.ClusterID = lostID })
+
+	point, err := metadata.FindPoint([]string{c.path}, "", time.Time{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, k := range point.Keys {
+		pd.Put(string(k.Key), k.Value)
+	}
+
+	c.now = c.now.Add(-time.Hour)
+
+	if code, out := c.ebb("pd", "backup", "-u", pd.URLs()[0]); code != ExitDone {
+		t.Fatalf("exit %d: %s", code, out)
+	}
+
+	c.now = c.now.Add(5 * time.Hour)
+
+	for lead, want := range map[time.Duration]ExitCode{0: ExitInconclusive, time.Hour + time.Minute: ExitDone} {
+		c.hostLead = lead
+
+		if code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--dry-run"); code != want {
+			t.Errorf("PD's clock is %s ahead: exit %d, want %d: %.600s", lead, code, want, out)
+		}
 	}
 }

@@ -191,11 +191,11 @@ var scenarios = []*scenario{
 	{name: "pd-resume", stores: []storeID{4}, setUp: haltScheduling, steps: []step{{args: "pd resume"}}},
 	{name: "pd-restore", stores: []storeID{6}, setUp: setOffline, steps: []step{
 		{args: "pd backup"},
-		{args: "pd restore", before: (*world).losePDData},
+		{args: "pd restore", before: losePD},
 	}},
 	{name: "pd-restore-resume", stores: []storeID{6}, setUp: setOffline, steps: []step{
 		{args: "pd backup"},
-		{args: "pd restore --yes", before: (*world).losePDData},
+		{args: "pd restore --yes", before: losePD},
 		{args: "pd resume", byOther: true},
 	}},
 	{name: "pd-defrag", stores: []storeID{6}, steps: []step{{args: "pd defrag --compact"}}},
@@ -263,4 +263,10 @@ func addOrphans(w *world) {
 func haltScheduling(w *world) {
 	w.pd.SetConfig("halt-scheduling", "true")
 	w.pd.Put("/ebb/scheduling", []byte(`{"schedule.halt-scheduling":"false","leaving":[4]}`))
+}
+
+// losePD deletes the data of PD. A person must correct a clock that is ahead of PD's before the restore.
+func losePD(w *world) {
+	w.losePDData()
+	w.needsPerson = w.needsPerson || w.plan.clockSkew > 0
 }

@@ -24,7 +24,7 @@ import (
 // latestMoment is the value of RestoreOptions.Until that explicitly selects all changes.
 const latestMoment = "latest"
 
-// parseMoment parses RestoreOptions.Until. It returns the zero time for all changes.
+// parseMoment parses RestoreOptions.Until. now is the time on PD's clock. It returns the zero time for all changes.
 func parseMoment(text string, now time.Time) (time.Time, error) {
 	if text == "" || text == latestMoment {
 		return time.Time{}, nil
@@ -42,7 +42,7 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 		switch {
 		case err != nil, moment.IsZero():
 		case moment.After(now):
-			return time.Time{}, failure.InvalidInput.New(fmt.Sprintf("%s %s is in the future: this machine's clock shows %s",
+			return time.Time{}, failure.InvalidInput.New(fmt.Sprintf("%s %s is in the future: the time is now %s",
 				advice.FlagUntil, text, metadata.FormatTime(now)), hint)
 		default:
 			return moment, nil
@@ -149,7 +149,7 @@ func (r *restorer) commandFor(until string) string {
 
 // findPoint reads the state to restore. clusterID is 0 if this machine does not know the cluster.
 func (r *restorer) findPoint(clusterID uint64) (point *metadata.Point, err error) {
-	if r.until, err = parseMoment(r.opts.Until, r.env.Now()); err != nil {
+	if r.until, err = parseMoment(r.opts.Until, r.now()); err != nil {
 		return nil, err
 	}
 
@@ -210,9 +210,13 @@ func (r *restorer) reportLaterChanges(p *metadata.Point) {
 			advice.Text("check for missing changes to stores, placement rules and settings"))
 	}
 
-	if !r.until.IsZero() {
-		r.reportf("The times of a backup are from PD's clock. If that clock differs from yours, adjust %s.",
-			advice.FlagUntil)
+	switch {
+	case r.until.IsZero():
+	case r.clockErr != nil:
+		r.reportf("The times of a backup are from PD's clock, which ebb could not read. "+
+			"If that clock differs from yours, adjust %s.", advice.FlagUntil)
+	default:
+		r.reportf("The times of a backup and of %s are from PD's clock.", advice.FlagUntil)
 	}
 
 	moment, end := metadata.FormatTime(p.Moment), metadata.FormatTime(p.End)

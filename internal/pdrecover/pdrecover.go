@@ -19,6 +19,7 @@ import (
 const (
 	riskOldData       = "old-data"       // restore although a host can still have PD's data
 	riskOtherCluster  = "other-cluster"  // restore although a host has the PD data of another cluster
+	riskPDClock       = "pd-clock"       // restore although PD's clock may have been set back
 	riskMissingPDs    = "missing-pds"    // restore without the members that are unreachable
 	riskMissingStores = "missing-stores" // resume although stores or Regions are missing
 	riskDroppedStores = "dropped-stores" // resume although PD has stores that the topology has dropped

@@ -81,6 +81,10 @@ type restorer struct {
 	hosts session.Dialer
 	// loginErr is why the login has failed; nil if it has succeeded or was not tried.
 	loginErr error
+
+	// clockLead is how far PD's clock is ahead of the local one. It is 0 if clockErr is set.
+	clockLead time.Duration
+	clockErr  error
 }
 
 // Restore writes a backup into new, empty PDs, and leaves scheduling halted until [Resume]. It derives the
@@ -93,8 +97,10 @@ func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Fron
 
 	r := &restorer{opts: opts, env: &sess.Env, sess: sess, frontend: frontend}
 
-	if err := r.loadBackup(ctx); err != nil {
-		return err
+	r.plan = &change.Plan{SchemaVersion: cluster.SchemaVersion, Command: opRestore}
+
+	if sess.Topology != nil {
+		r.pds = sess.Topology.WithRole(topology.RolePD)
 	}
 
 	if err := r.checkNewPorts(); err != nil {
@@ -114,10 +120,16 @@ func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Fron
 		}
 	}
 
+	r.observeClock(ctx) // the moment to restore is on PD's clock
+
+	if err := r.loadBackup(ctx); err != nil {
+		return err
+	}
+
 	first, err := r.findNextStep(ctx)
 	if err == nil {
 		if first <= stepWrite {
-			r.checkClocks(ctx)
+			r.checkClocks()
 		}
 
 		r.addSteps(first)
@@ -202,7 +214,7 @@ func (r *restorer) apply(ctx context.Context) error {
 	return nil
 }
 
-// loadBackup reads the backup and starts the plan. A TiKV panics on contact with a PD of another cluster,
+// loadBackup reads the backup and describes it in the plan. A TiKV panics on contact with a PD of another cluster,
 // so the backup must have the expected cluster ID or, if there is none, share a store with the topology.
 func (r *restorer) loadBackup(ctx context.Context) (err error) {
 	id := r.opts.Cluster.ClusterID // 0 if this machine does not know the cluster
@@ -220,22 +232,18 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 	b := point.Backup
 	r.file, r.backup = point.File, b
 
-	if r.restore, err = metadata.NewRestore(b, r.env.Now()); err != nil {
+	if r.restore, err = metadata.NewRestore(b, r.now()); err != nil {
 		return refuse(fmt.Errorf("%s cannot be used: %w", r.file, err), "choose another backup with "+advice.FlagBackup)
 	}
 
-	age := humanize.Age(max(r.env.Now().Sub(point.Moment), 0))
+	age := humanize.Age(max(r.now().Sub(point.Moment), 0))
 	r.token = b.Time.UTC().Format("ebb-20060102T150405")
-	r.plan = &change.Plan{
-		SchemaVersion: cluster.SchemaVersion,
-		Command:       opRestore,
-		ClusterID:     b.ClusterID,
-		Findings:      lists.Without(r.restore.Findings, isClockProblem), // checkClocks uses PD's clock
-		View: change.View{
-			Title: fmt.Sprintf("restore the state at %s (%s ago) from %s",
-				metadata.FormatTime(point.Moment), age, b.Contents(r.file)),
-		},
-	}
+	r.plan.ClusterID = b.ClusterID
+	r.plan.View.Title = fmt.Sprintf("restore the state at %s (%s ago) from %s",
+		metadata.FormatTime(point.Moment), age, b.Contents(r.file))
+
+	// The result for the backup comes first. checkClocks adds the problems with the clocks.
+	r.plan.Findings = append(lists.Without(r.restore.Findings, isClockProblem), r.plan.Findings...)
 
 	shared := r.sess.Topology != nil && r.matchTopology(ctx, &cluster.Snapshot{Stores: b.Stores()})
 	hint := fmt.Sprintf("if this is the right backup, add %v", advice.ClusterID(b.ClusterID))
@@ -261,10 +269,9 @@ func (r *restorer) loadBackup(ctx context.Context) (err error) {
 	)
 }
 
-// matchTopology takes the PDs from the topology, and warns of each store that is in only one of the
+// matchTopology warns of each store that is in only one of the
 // topology and the backup. It reports whether they share a store.
 func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (shared bool) {
-	r.pds = r.sess.Topology.WithRole(topology.RolePD)
 	r.sess.MatchAddresses(ctx, saved)
 
 	for _, n := range r.sess.Match(saved).Nodes {
@@ -454,8 +461,8 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 		return "", err
 	}
 
-	if f := slices.IndexFunc(restore.Findings, func(f finding.Finding) bool { return f.Blocks() }); f >= 0 {
-		return "", failure.Refused.New(restore.Findings[f].Summary, restore.Findings[f].Hint())
+	if err := refuseFindings(restore.Findings); err != nil {
+		return "", err
 	}
 
 	done, err := restore.Write(ctx, pd.Keys())
