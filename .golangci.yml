@@ -19,6 +19,7 @@ linters:
     - funlen        # a function with many statements does too much
     - depguard      # arrows between packages point one way: see below
     - forbidigo     # streams and exit belong to ui and main
+    - gochecksumtype # a frontend handles every event of the reconciler
     - misspell      # comments are read too
     - unconvert     # a conversion that does nothing hides the real type
     - usetesting    # t.Context, t.TempDir: cleaned up with the test

@@ -119,10 +119,11 @@ func (o *fenceOptions) validateFence() error {
 
 func (o *fenceOptions) options(names []string) fence.Options {
 	return fence.Options{
-		Names:  names,
-		Hook:   fence.Hook{Program: o.hook, Timeout: o.hookTimeout},
-		Window: o.window,
-		SSH:    &o.SSHOptions,
+		Names:    names,
+		Hook:     fence.Hook{Program: o.hook, Timeout: o.hookTimeout},
+		Window:   o.window,
+		SSH:      &o.SSHOptions,
+		Reporter: o.reporter,
 	}
 }
 

@@ -61,6 +61,7 @@ command can run from a timer. The thresholds do not apply from 80% of the quota.
 					Compact:          opts.compact,
 					Risks:            opts.risks,
 					PDTimeout:        opts.PDTimeout,
+					ShowResult:       opts.reporter.showDefragResult,
 				})
 			})
 		},

@@ -91,6 +91,8 @@ func (o *pdRestoreOptions) restore(ctx context.Context, env *Env, args []string)
 		Risks:       o.risks,
 		DryRun:      o.dryRun,
 		AuditResult: ExitDone.String(),
+
+		ShowManualSteps: o.reporter.showManualSteps,
 	})
 
 	// The operator must not paste commands that were printed only in part.

@@ -64,7 +64,7 @@ func newReporter(env *Env, out *changeOptions) *reporter {
 }
 
 // Report implements reconcile.Frontend.
-func (r *reporter) Report(event any) {
+func (r *reporter) Report(event reconcile.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -95,34 +95,45 @@ func (r *reporter) Report(event any) {
 		r.showContact(e.Err)
 	case reconcile.Finished:
 		r.closeFrame(e.Err)
-	case drain.Progress:
+	case reconcile.Progress:
 		r.showProgress(e)
-	case drain.Stalled:
+	case reconcile.Stalled:
 		r.showDiagnosis(e.Store, e.Report)
-	default:
-		r.reportOperationEvent(event)
+	case reconcile.SpeedChanged:
+		r.showSpeed(e.Times, e.Why)
 	}
 }
 
-// reportOperationEvent shows the events that only one operation has. r.mu must be held.
-func (r *reporter) reportOperationEvent(event any) {
-	switch e := event.(type) {
-	case pdrecover.ManualSteps:
-		if !r.opts.isJSON() {
-			printManualSteps(r.env.Streams.Out, e)
-		}
-	case pddefrag.Result:
-		r.show(render.Event{Type: "defrag", Defrag: &e}, func(o *ui.Output) { render.DefragResult(o, e) })
-	case scalein.SpeedChanged:
-		r.showSpeed(e.Times, e.Why)
-	case fence.Fenced:
-		r.show(render.Event{Type: "fence", Fence: e.Report}, func(o *ui.Output) { render.Fence(o, e.Report) })
-	case fence.HookFailed:
-		r.env.noteUnlogged(e.Program + " printed:\n" + e.Output)
-	case fence.Alternatives:
-		if !r.opts.isJSON() { // in JSON they are part of the plan
-			render.Alternatives(r.env.Streams.Out, e.List)
-		}
+func (r *reporter) showManualSteps(manual pdrecover.ManualSteps) {
+	if !r.opts.isJSON() {
+		printManualSteps(r.env.Streams.Out, manual)
+	}
+}
+
+func (r *reporter) showDefragResult(result pddefrag.Result) {
+	r.show(render.Event{Type: "defrag", Defrag: &result}, func(o *ui.Output) { render.DefragResult(o, result) })
+}
+
+// ShowFence implements [fence.Reporter].
+func (r *reporter) ShowFence(report *fence.Report) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.show(render.Event{Type: "fence", Fence: report}, func(o *ui.Output) { render.Fence(o, report) })
+}
+
+// ShowHookOutput implements [fence.Reporter].
+func (r *reporter) ShowHookOutput(program, output string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.env.noteUnlogged(program + " printed:\n" + output)
+}
+
+// ShowAlternatives implements [fence.Reporter].
+func (r *reporter) ShowAlternatives(list []fence.Alternative) {
+	if !r.opts.isJSON() { // in JSON they are part of the plan
+		render.Alternatives(r.env.Streams.Out, list)
 	}
 }
 
@@ -273,7 +284,7 @@ func (r *reporter) showOutcome(o change.Outcome) {
 const pipeInterval = 30 * time.Second
 
 // showProgress prints the events of one poll and updates the live frame.
-func (r *reporter) showProgress(p drain.Progress) {
+func (r *reporter) showProgress(p reconcile.Progress) {
 	screen, w := r.env.Streams.Err, p.Watch
 	r.watch = w
 

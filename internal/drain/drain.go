@@ -54,26 +54,6 @@ type Monitor struct {
 	remediable  bool
 }
 
-// The events of a monitor.
-type (
-	// Progress is the result of one poll.
-	Progress struct {
-		Watch  *progress.Watch
-		Events []progress.Event
-		// Queued names the stores that have not started yet, in the order of their job.
-		Queued []string
-		// Changes is set if the operation does more than watch. Resume is then that of the monitor.
-		Changes bool
-		Resume  advice.Advice
-	}
-
-	// Stalled reports the likely causes for a store from which no Region leaves.
-	Stalled struct {
-		Store  *progress.StoreWatch
-		Report *diagnose.Report
-	}
-)
-
 // Latest returns the stores as they were read in this pass; nil if none is leaving.
 func (m *Monitor) Latest() *cluster.Snapshot { return m.latest }
 
@@ -164,7 +144,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 	m.sampler.ObserveLatency(now.Stores, now.ReadAt)
 
 	events, err := m.watch.Update(ctx, p.Session.PD, now, p.Session.Env.Now())
-	p.Report(Progress{Watch: &m.watch, Events: events, Queued: m.listQueued(ctx, p, now), Changes: m.Operation != "", Resume: m.Resume})
+	p.Report(reconcile.Progress{Watch: &m.watch, Events: events, Queued: m.listQueued(ctx, p, now), Changes: m.Operation != "", Resume: m.Resume})
 
 	for _, e := range events {
 		m.sampler.RecordEvent(e)
@@ -284,7 +264,7 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.
 		if m.unexplained[w.ID] && (attempted || !m.remediable) {
 			delete(m.unexplained, w.ID)
 			m.sampler.ObserveDiagnosis(w.ID, report)
-			p.Report(Stalled{&w, report})
+			p.Report(reconcile.Stalled{Store: &w, Report: report})
 		}
 	}
 }

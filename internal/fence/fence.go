@@ -26,10 +26,20 @@ type Options struct {
 	// Window is how long heartbeats are observed. It must be at least MinWindow.
 	Window time.Duration
 	SSH    *session.SSHOptions
+	// Reporter must be set.
+	Reporter Reporter
 }
 
-// Fenced is the event with the result for one store.
-type Fenced struct{ Report *Report }
+// Reporter shows the results of fencing. It must be safe for concurrent use.
+type Reporter interface {
+	// ShowFence shows the result for one store.
+	ShowFence(*Report)
+	// ShowHookOutput shows the end of the output of a hook that has failed. The output can contain passwords,
+	// and must not be logged.
+	ShowHookOutput(program, output string)
+	// ShowAlternatives lists the recovery options after a removal that was not approved.
+	ShowAlternatives([]Alternative)
+}
 
 // Run fences the named stores.
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
@@ -117,10 +127,10 @@ func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation s
 
 		WithLock:          func(ctx context.Context, do func(context.Context)) error { return p.WithLock(ctx, operation, do) },
 		RejectNewWarnings: p.RejectNewWarnings,
-		OnResult:          func(r *Report) { p.Report(Fenced{r}) },
+		OnResult:          o.Reporter.ShowFence,
 
 		SwitchOff: func(ctx context.Context, machine string, s *cluster.Store) error {
-			return o.Hook.powerOff(ctx, machine, s, p.Report)
+			return o.Hook.powerOff(ctx, machine, s, o.Reporter.ShowHookOutput)
 		},
 		Occupants: func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants {
 			return sess.Occupants(ctx, site, snap, session.MachineNames(n), fenced)

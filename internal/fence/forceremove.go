@@ -28,9 +28,6 @@ type RemoveOptions struct {
 	Timeout, Interval time.Duration
 }
 
-// Alternatives is the event that lists the recovery options after a refused removal.
-type Alternatives struct{ List []Alternative }
-
 // removal is one run of force-remove.
 type removal struct {
 	RemoveOptions
@@ -142,7 +139,7 @@ func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
 		OnStep:       noteUnfenced(p),
 	})
 	if !approved {
-		p.Report(Alternatives{o.plan.Instead})
+		o.Fence.Reporter.ShowAlternatives(o.plan.Instead)
 	}
 
 	if err != nil {

@@ -20,17 +20,13 @@ type Hook struct {
 	Timeout time.Duration
 }
 
-// HookFailed is the event with the end of the output of a hook that has failed. The output can contain
-// passwords, and must not be logged.
-type HookFailed struct{ Program, Output string }
-
 // maxHookOutput is how many bytes of the output of a failed hook are shown.
 const maxHookOutput = 400
 
 // powerOff runs the hook with the protocol of Pacemaker's fence agents (FenceAgentAPI): key=value lines
 // on standard input, and the exit status 0 if the machine is off. "port" and "plug" are the older and the
 // newer name of one key.
-func (h Hook) powerOff(ctx context.Context, machine string, s *cluster.Store, report func(event any)) error {
+func (h Hook) powerOff(ctx context.Context, machine string, s *cluster.Store, showOutput func(program, output string)) error {
 	// A line break would add keys of its own, and make the hook power off another machine.
 	if machine == "" || s.Address == "" || validate.Text(machine+s.Address) != nil {
 		return fmt.Errorf("%s was not run: %q at %q is not a valid target for a fence agent", h.Program, machine, s.Address)
@@ -51,7 +47,7 @@ func (h Hook) powerOff(ctx context.Context, machine string, s *cluster.Store, re
 
 	// The output is not part of the error: errors go into the audit log, and a hook may print its passwords.
 	if text := strings.TrimSpace(string(out)); text != "" {
-		report(HookFailed{h.Program, text[max(len(text)-maxHookOutput, 0):]})
+		showOutput(h.Program, text[max(len(text)-maxHookOutput, 0):])
 	}
 
 	return fmt.Errorf("run %s: %w", h.Program, cmp.Or(context.Cause(ctx), err))

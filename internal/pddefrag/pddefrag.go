@@ -40,6 +40,8 @@ type Options struct {
 	Risks []string
 	// PDTimeout is the timeout of a request to PD. A wait for a member or a leader can take twice as long.
 	PDTimeout time.Duration
+	// ShowResult shows the sizes after the last step. It must be set.
+	ShowResult func(Result)
 }
 
 // Plan is the plan of a defragmentation, with the state of all members.
@@ -275,7 +277,7 @@ func (d *defragmenter) reportResult(ctx context.Context) {
 		result.Members = append(result.Members, SizeChange{before.Name, before.Size, after.Size, after.Quota})
 	}
 
-	d.pass.Report(result)
+	d.opts.ShowResult(result)
 
 	if i := slices.IndexFunc(d.latest, Member.IsNearQuota); i >= 0 {
 		m := d.latest[i]

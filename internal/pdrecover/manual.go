@@ -8,7 +8,7 @@ import (
 	"ebb/topology"
 )
 
-// ManualSteps is the event with the steps of a restore as shell commands, for an operator to run.
+// ManualSteps are the steps of a restore as shell commands, for an operator to run.
 type ManualSteps struct {
 	// User is the account that runs the commands on the hosts.
 	User  string
@@ -31,22 +31,22 @@ type HostScript struct {
 
 // reportManualSteps reports the steps from first on as [ManualSteps].
 func (r *restorer) reportManualSteps(first int) {
-	event := ManualSteps{User: "root"}
+	manual := ManualSteps{User: "root"}
 	if r.sess.HasUserUnits() {
-		event.User = r.sess.Topology.User
+		manual.User = r.sess.Topology.User
 	}
 
 	if first == stepStop {
-		event.Steps = append(event.Steps, r.newManualStep(
+		manual.Steps = append(manual.Steps, r.newManualStep(
 			"mount PD's disk. A host that prints more than 0 still has PD's data: start PD there instead",
 			(*restorer).countData))
 	}
 
 	for _, step := range restoreSteps[first:] {
-		event.Steps = append(event.Steps, r.newManualStep(step.text, step.commands))
+		manual.Steps = append(manual.Steps, r.newManualStep(step.text, step.commands))
 	}
 
-	r.frontend.Report(event)
+	r.opts.ShowManualSteps(manual)
 }
 
 // newManualStep groups the hosts that have the same commands.

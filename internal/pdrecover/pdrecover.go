@@ -39,7 +39,7 @@ func refuseInconclusive(err error, hint string) error {
 // timeout expires. It returns the error of the last call, which can be nil after a timeout. subject
 // names what is awaited in the message that is passed to report.
 func poll(
-	ctx context.Context, env *session.Env, report func(event any),
+	ctx context.Context, env *session.Env, report func(reconcile.Event),
 	subject string, timeout time.Duration, isReady func() (bool, error),
 ) error {
 	deadline := env.Now().Add(timeout)

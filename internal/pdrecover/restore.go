@@ -53,6 +53,8 @@ type RestoreOptions struct {
 	Risks []string
 	// DryRun is set if the frontend approves nothing. The plan is then followed by [ManualSteps].
 	DryRun bool
+	// ShowManualSteps shows the steps that the operator has to run. It must be set.
+	ShowManualSteps func(ManualSteps)
 	// AuditResult is the result that the audit log records once the backup is written.
 	AuditResult string
 }

@@ -10,9 +10,9 @@ import (
 
 // Frontend is the user interface of a reconciler.
 type Frontend interface {
-	// Report shows an event. Tasks can define further types of events. It must be safe for
-	// concurrent use, and must not keep pointers of an event for use on another goroutine.
-	Report(event any)
+	// Report shows an event. It must be safe for concurrent use, and must not keep pointers of an event
+	// for use on another goroutine.
+	Report(Event)
 	// Confirm shows a plan and asks the operator. It returns nil if the plan is approved or changes
 	// nothing. Otherwise it returns the refusal of the plan, failure.ErrDeclined or [ErrDryRun].
 	Confirm(ctx context.Context, c *Confirmation) error
@@ -42,37 +42,3 @@ type Phrase struct {
 	// Action completes the sentence "Type TEXT to ...".
 	Action, Text string
 }
-
-// The events of the reconciler.
-type (
-	// Message is a line of progress for people. With Once, a repetition is not shown.
-	Message struct {
-		Text string
-		Once bool
-	}
-
-	// ChangeStarted precedes the steps of a plan, and ChangeFinished follows them.
-	ChangeStarted struct{ Plan *change.Plan }
-	// ChangeFinished follows the steps of a plan, also after a failure.
-	ChangeFinished struct{ Plan *change.Plan }
-
-	// StepFinished is the outcome of one step of a plan.
-	StepFinished struct {
-		Plan    *change.Plan
-		Outcome change.Outcome
-	}
-
-	// CleanupFailed reports an error that the operator should know of, and that does not fail the operation.
-	CleanupFailed struct{ Err error }
-
-	// NeedsAttention reports that a store is unlikely to continue without a person: it was refused, has
-	// failed for good, or has been retried for some minutes. That is sent once in each phase of the store.
-	// It also reports a store that does not follow its schedule.
-	NeedsAttention struct{ Text string }
-
-	// ContactChanged reports that PD has become unreachable or, if Err is nil, reachable again.
-	ContactChanged struct{ Err error }
-
-	// Finished is the last event of an operation. Err is nil if no failure has ended it.
-	Finished struct{ Err error }
-)

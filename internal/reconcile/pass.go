@@ -68,7 +68,7 @@ func (p *Pass) HasChanged() bool { return p.r.HasChanged() }
 func (p *Pass) MarkChanged() { p.r.audit.setChanged() }
 
 // Report passes an event to the frontend.
-func (p *Pass) Report(event any) { p.r.config.Frontend.Report(event) }
+func (p *Pass) Report(e Event) { p.r.config.Frontend.Report(e) }
 
 // Reportf reports a [Message].
 func (p *Pass) Reportf(format string, args ...any) { p.r.Reportf(format, args...) }
@@ -124,7 +124,7 @@ func (p *Pass) CheckEditable(stores Stores, removed bool) error {
 // Requeue records a failure of some of the stores, and warns of it. The task continues with the others.
 func (p *Pass) Requeue(err error, stores Stores) { p.leaveOut(err, stores, true) }
 
-// RequeueSilently is like Postpone for stores whose failure the plan shows. It does not warn.
+// RequeueSilently is like Requeue for stores whose failure the plan shows. It does not warn.
 func (p *Pass) RequeueSilently(err error, stores Stores) { p.leaveOut(err, stores, false) }
 
 func (p *Pass) leaveOut(err error, stores Stores, announce bool) {

@@ -13,9 +13,6 @@ import (
 	"ebb/topology"
 )
 
-// Resuming is the event that introduces the plan of a job that is resumed.
-type Resuming struct{ Job *job.Job }
-
 // PrepareResume selects an unfinished job, and returns the request to continue it and its remaining nodes.
 // id can be "" if the cluster has only one. The request is nil if there is nothing to resume.
 //

@@ -29,12 +29,6 @@ const StepSetSpeed change.Kind = "set-speed"
 // OpTuneRestore is the command of [RestoreSpeed].
 const OpTuneRestore = "tune restore"
 
-// SpeedChanged is the event for a new speed: Times as fast as PD's own, or tune.Unlimited.
-type SpeedChanged struct {
-	Times float64
-	Why   string
-}
-
 // RestorePlan is the plan of [RestoreSpeed].
 type RestorePlan struct {
 	*change.Plan
@@ -264,7 +258,7 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 		return err
 
 	case t.raised != nil && t.raised.Until.Round(0).After(now) && (stored == nil || stored.Restoring): // by the wall clock
-		p.Report(SpeedChanged{1, "restored by another command"})
+		p.Report(reconcile.SpeedChanged{Times: 1, Why: "restored by another command"})
 		t.stopped = true
 
 		return nil
@@ -346,7 +340,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, spee
 
 	switch err := before.Replace(ctx, t.raised, isOwner, sess.State, newLimiter(ctx, sess), diagnosed); {
 	case errors.Is(err, tune.ErrRestored):
-		p.Report(SpeedChanged{1, "restored by another command"})
+		p.Report(reconcile.SpeedChanged{Times: 1, Why: "restored by another command"})
 		t.stopped = true
 
 	case errors.Is(err, tune.ErrTaken): // the next pass reports who has taken over
@@ -359,7 +353,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, spee
 		return err
 
 	case t.why != "":
-		p.Report(SpeedChanged{speed, t.why})
+		p.Report(reconcile.SpeedChanged{Times: speed, Why: t.why})
 		t.why = ""
 	}
 
@@ -390,7 +384,7 @@ func (t *tuner) release(ctx context.Context, p *reconcile.Pass, why string) erro
 		case err != nil:
 			return fmt.Errorf("PD will return to its default speed within %s: %w", tune.LimitTTL, err)
 		case t.raised.IsAboveDefault():
-			p.Report(SpeedChanged{1, why})
+			p.Report(reconcile.SpeedChanged{Times: 1, Why: why})
 		}
 
 		return nil
