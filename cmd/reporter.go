@@ -11,7 +11,6 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
-	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/fence"
 	"ebb/internal/finding"
@@ -246,10 +245,10 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	host := o.Step.Host
 
 	switch {
-	case o.Step.Kind == scalein.StepSetSpeed && (plan.Command != scalein.OpTuneRestore || !r.opts.isJSON()):
+	case o.Step.Kind == change.StepSetSpeed && (plan.Command != scalein.OpTuneRestore || !r.opts.isJSON()):
 		return // reported by the speed event
 
-	case o.Step.Kind == drain.StepThrottle:
+	case o.Step.Kind == change.StepThrottle:
 		return // it recurs every minute, and the progress shows its effect
 
 	case plan.Command == orphans.OpApply && o.Result == change.NotTried:

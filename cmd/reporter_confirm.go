@@ -45,7 +45,7 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 	case r.opts.dryRun:
 		r.printLine("dry run: nothing was changed")
 		return reconcile.ErrDryRun
-	case plan.PendingSteps() == 0 && plan.View.FollowUp == "":
+	case !plan.NeedsApproval():
 		r.printLine("nothing to change now")
 		return nil
 	case r.opts.yes:

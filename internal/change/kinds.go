@@ -9,13 +9,16 @@ const (
 	OpFence         = "fence"
 	OpForceRemove   = "force-remove"
 	OpCheck         = "check"
+	OpPDResume      = "pd resume"
 )
 
-// Step kinds of scale-in and cancel-offline.
+// Step kinds of scale-in and cancel-offline. Package reconcile has a rule for each kind in this file, and refuses
+// a step of any other kind.
 const (
 	StepDeleteStore   Kind = "delete-store"
 	StepEvictLeader   Kind = "evict-leader"
 	StepMarkOffline   Kind = "mark-offline"
+	StepCancelInJob   Kind = "cancel-in-job"
 	StepSetUp         Kind = "set-up"
 	StepRestoreLimit  Kind = "restore-limit"
 	StepStopEviction  Kind = "remove-evict-leader"
@@ -51,3 +54,33 @@ const (
 
 // StepRemoveFromTopology removes nodes from the topology file. Both prune and force-remove use it.
 const StepRemoveFromTopology Kind = "remove-from-topology"
+
+// StepRemovePeer removes an orphan peer.
+const StepRemovePeer Kind = "remove-peer"
+
+// Step kinds that concern store limits.
+const (
+	StepSetThrottle Kind = "set-throttle"
+	StepThrottle    Kind = "throttle"
+	StepSetSpeed    Kind = "set-speed"
+)
+
+// Step kinds of pd restore and pd resume.
+const (
+	StepStopPD           Kind = "stop-pd"
+	StepStartEmptyPD     Kind = "start-empty-pd"
+	StepWriteBackup      Kind = "write-backup"
+	StepStopNewPD        Kind = "stop-new-pd"
+	StepStartPD          Kind = "start-pd"
+	StepResumeScheduling Kind = "resume"
+	StepEndRestore       Kind = "end-restore"
+)
+
+// Step kinds of pd defrag.
+const (
+	StepCompact        Kind = "compact"
+	StepTransferLeader Kind = "transfer-leader"
+	StepDefragment     Kind = "defragment"
+	StepClearAlarm     Kind = "clear-alarm"
+	StepVerifyPD       Kind = "verify"
+)

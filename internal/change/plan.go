@@ -39,11 +39,12 @@ type Plan struct {
 
 	// View controls how the plan is displayed.
 	View View `json:"-"`
-	// Revalidate, if set, is called before the first step. It reads the cluster again, and returns an error
-	// if the plan is stale.
-	Revalidate func(context.Context) error `json:"-"`
-	// BeforePrecondition, if set, is called before the Precondition of each step. An error stops the run.
-	BeforePrecondition func(*Step) error `json:"-"`
+	// Recheck, if set, is called with the lock held, before the first step. It reads the cluster again, and returns an
+	// error if the plan is stale. It can also return a new plan, whose findings are compared with the approval and
+	// whose steps run instead. It is nil if the steps repeat the checks themselves.
+	Recheck func(context.Context) (*Plan, error) `json:"-"`
+	// HasLaterChanges is set if the operation makes more changes after the steps, which View.FollowUp describes.
+	HasLaterChanges bool `json:"-"`
 	// Concurrency is the maximum number of groups that run concurrently.
 	Concurrency int `json:"-"`
 }
@@ -80,6 +81,8 @@ type View struct {
 	Verbose bool
 	// FollowUp describes the work that follows the steps of the plan.
 	FollowUp string
+	// Announcement, if set, is reported before the first step.
+	Announcement string
 	// AfterChanges is set if the command has already changed something before this plan.
 	AfterChanges bool
 	// Speed describes the speed of a scale-in with --tune.
@@ -128,6 +131,20 @@ func (p *Plan) Add(s Step) { p.Steps = append(p.Steps, s) }
 // PendingSteps returns the number of steps that are not done yet.
 func (p *Plan) PendingSteps() int {
 	return len(lists.Without(p.Steps, func(s Step) bool { return s.Done }))
+}
+
+// NeedsApproval reports whether the plan changes anything, now or later.
+func (p *Plan) NeedsApproval() bool { return p.PendingSteps() > 0 || p.HasLaterChanges }
+
+// SetFollowUp announces the changes that follow the steps.
+func (p *Plan) SetFollowUp(text string) { p.HasLaterChanges, p.View.FollowUp = true, text }
+
+// WithFindings returns a copy of the plan with the findings of new checks, for Recheck to return.
+func (p *Plan) WithFindings(findings []finding.Finding) *Plan {
+	fresh := *p
+	fresh.Findings = findings
+
+	return &fresh
 }
 
 // StoreIDs returns the IDs of the plan's stores.

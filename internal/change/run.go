@@ -11,28 +11,33 @@ import (
 	"ebb/internal/parallel"
 )
 
-// Run revalidates the plan, and then applies its steps in order. It skips steps that are already done. It
+// Run rechecks the plan, and then applies its steps in order. It skips steps that are already done. It
 // stops at the first step that fails, or between two steps if ctx ends. If anything was changed before
 // that, the error is a [*PartialError].
 //
 // Adjacent steps with a Group form a stage, whose groups run concurrently. A failure stops its own group
 // and the later stages, but not the other groups of the stage.
 //
-// begin is called after the Precondition of a step and immediately before the step, possibly concurrently. If it
-// returns an error, the step does not run and the run stops. notify, which may be nil, receives each
-// outcome; its calls are serialized.
-func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Outcome)) ([]Outcome, error) {
-	if p.Revalidate != nil {
-		if err := p.Revalidate(ctx); err != nil {
+// admit is called immediately before each step and before its Recheck, possibly concurrently. If it returns an
+// error, the step does not run and the run stops. notify, which may be nil, receives each outcome; its calls are
+// serialized.
+func (p *Plan) Run(ctx context.Context, admit func(*Step) error, notify func(Outcome)) ([]Outcome, error) {
+	steps := p.Steps
+
+	if p.Recheck != nil {
+		fresh, err := p.Recheck(ctx)
+		if err != nil {
 			return nil, cmp.Or(ctx.Err(), err) // an interrupted read does not prove that the plan is stale
 		}
+
+		steps = cmp.Or(fresh, p).Steps
 	}
 
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 
-	r := &runner{begin: begin, beforePrecondition: p.BeforePrecondition, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
-	for rest := p.Steps; len(rest) > 0; {
+	r := &runner{admit: admit, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(steps))}
+	for rest := steps; len(rest) > 0; {
 		n := 1
 		for rest[0].Group != "" && n < len(rest) && rest[n].Group != "" {
 			n++
@@ -56,9 +61,9 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 
 // runner holds the state of one call of [Plan.Run].
 type runner struct {
-	begin, beforePrecondition func(*Step) error
-	notify                    func(Outcome)
-	stop                      context.CancelCauseFunc
+	admit  func(*Step) error
+	notify func(Outcome)
+	stop   context.CancelCauseFunc
 
 	mu       sync.Mutex
 	outcomes []Outcome
@@ -101,7 +106,7 @@ func (r *runner) runGroup(ctx context.Context, steps []*Step, failed bool) {
 	}
 }
 
-// runStep runs the Precondition of a step, and then the step.
+// runStep runs the Recheck of a step, and then the step.
 func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 	o := Outcome{Step: *s, Result: Done}
 	if s.Done {
@@ -109,13 +114,13 @@ func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 		return o
 	}
 
-	// The lock can be lost during a Precondition that takes minutes, so begin is called after it.
-	if s.Precondition != nil {
-		if r.beforePrecondition != nil && !canStart(ctx, r.beforePrecondition, s, &o) {
+	// The lock can be lost during a Recheck that takes minutes, so the step is admitted again after it.
+	if s.Recheck != nil {
+		if !r.canStart(ctx, s, &o) {
 			return o
 		}
 
-		o.setResult("", s.Precondition(ctx))
+		o.setResult("", s.Recheck(ctx))
 
 		if ctx.Err() != nil {
 			o.Result, o.Err = NotTried, ctx.Err()
@@ -126,7 +131,7 @@ func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 		}
 	}
 
-	if !canStart(ctx, r.begin, s, &o) {
+	if !r.canStart(ctx, s, &o) {
 		return o
 	}
 
@@ -141,9 +146,9 @@ func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 	return o
 }
 
-// canStart calls begin, and reports whether the step may run. If not, it sets the outcome.
-func canStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome) bool {
-	err := begin(s)
+// canStart calls admit, and reports whether the step may run. If not, it sets the outcome.
+func (r *runner) canStart(ctx context.Context, s *Step, o *Outcome) bool {
+	err := r.admit(s)
 
 	switch {
 	case err == nil:

@@ -80,7 +80,7 @@ func TestRunStepResults(t *testing.T) {
 func TestRun(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		fails map[string]error // by step; the key "guard STEP" fails the step's Precondition
+		fails map[string]error // by step; the key "guard STEP" fails the step's Recheck
 		want  string
 		err   error
 	}{
@@ -124,8 +124,14 @@ func TestRun(t *testing.T) {
 					s.Group = name[:1]
 				}
 
-				s.Precondition = func(context.Context) error { return tt.fails["guard "+name] }
-				s.Do = func(context.Context) (string, error) { return "", tt.fails[name] }
+				s.Recheck = func(context.Context) error { return tt.fails["guard "+name] }
+				s.Do = func(context.Context) (string, error) {
+					if tt.fails["guard "+name] != nil {
+						t.Errorf("step %s ran although its Recheck failed", name)
+					}
+
+					return "", tt.fails[name]
+				}
 				p.Add(s)
 			}
 
@@ -147,10 +153,6 @@ func TestRun(t *testing.T) {
 				err != nil) {
 				t.Errorf("error %T", err)
 			}
-
-			if tt.fails["guard a1"] != nil && slices.Contains(auditLog.started, "a1") {
-				t.Error("a step that was not made is in the record")
-			}
 		})
 	}
 }
@@ -158,7 +160,7 @@ func TestRun(t *testing.T) {
 // No step runs if the cluster has changed since the plan was made.
 func TestRunRejectsStalePlan(t *testing.T) {
 	p := Plan{Steps: []Step{{Do: func(context.Context) (string, error) { t.Error("a step was made"); return "", nil }}}}
-	p.Revalidate = func(context.Context) error { return errFull }
+	p.Recheck = func(context.Context) (*Plan, error) { return nil, errFull }
 	if outcomes, err := p.Run(t.Context(), new(fakeAuditLog).Begin, nil); !errors.Is(err, errFull) ||
 		len(outcomes) > 0 {
 		t.Errorf("%v, %v", outcomes, err)

@@ -41,26 +41,23 @@ type Step struct {
 	// limit is applied only if PD has left the store unlimited.
 	Guessed bool `json:"guessed,omitempty"`
 
-	// Before is the state that is needed to revert the step later.
-	Before any `json:"-"`
-	// Precondition, if set, checks the preconditions again immediately before the step. If it returns an error,
-	// the step does not run.
-	Precondition func(context.Context) error `json:"-"`
+	// Node identifies the store if PD has no record of it, so that StoreID is 0.
+	Node string `json:"-"`
+	// Recheck is like [Plan.Recheck] for a step whose checks can only run when its turn comes. If it returns an
+	// error, the step does not run.
+	Recheck func(context.Context) error `json:"-"`
 	// Do applies the step, and can return a note for the user. Unless Waits is set, its context has a
 	// grace period after an interrupt; see [WithGracePeriod].
 	Do func(context.Context) (note string, err error) `json:"-"`
 	// Waits is set for a step that mostly waits. An interrupt cancels such a step immediately.
 	Waits bool `json:"-"`
-	// ReleasesLock is set for a step that can take hours. It runs without the cluster lock, so other operators
-	// can change the cluster meanwhile.
-	ReleasesLock bool `json:"-"`
 	// Group names a sequence of dependent steps, such as those on one host; see [Plan.Run].
 	Group string `json:"-"`
 	// Always is set for a step that runs even after earlier steps have failed.
 	Always bool `json:"-"`
 }
 
-// SkipError is returned by Precondition or Do to skip a step without failing the run.
+// SkipError is returned by Recheck or Do to skip a step without failing the run.
 type SkipError struct{ Reason string }
 
 func (e *SkipError) Error() string { return e.Reason }

@@ -286,7 +286,7 @@ func (m *Monitor) Unblock() reconcile.Task {
 			plan := m.remediation
 			m.remediation = nil // if it fails, the next diagnosis finds it again
 
-			if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Housekeeping: true}); err != nil {
+			if err := p.Apply(ctx, &reconcile.Change{Plan: plan}); err != nil {
 				return reconcile.Retry(err)
 			}
 
@@ -322,7 +322,7 @@ func removeEvictLeader(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 	}
 
 	plan := planEvictLeaderRemoval(snap, p.Stores.IDs(), p.Session.PD)
-	if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Housekeeping: true}); err != nil {
+	if err := p.Apply(ctx, &reconcile.Change{Plan: plan}); err != nil {
 		return reconcile.Retry(err)
 	}
 

@@ -32,7 +32,7 @@ func planEvictLeaderRemoval(snap *cluster.Snapshot, ids []cluster.StoreID, pd pr
 	}
 
 	p := preflight.NewBuilder(change.OpWatch, snap, &req)
-	p.Plan.Revalidate = nil // a Tombstone store never needs the scheduler again
+	p.Plan.Recheck = nil // a Tombstone store never needs the scheduler again
 	for i := range p.Plan.Stores {
 		p.AddStopEviction(&p.Plan.Stores[i], state.UndoRecord{}, false)
 	}

@@ -23,9 +23,6 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// StepThrottle lowers or lifts store limits.
-const StepThrottle change.Kind = "throttle"
-
 // ThrottleInterval is the longest time for which a lowered limit stays once PD reports the need for a repair.
 const ThrottleInterval = 5 * time.Second
 
@@ -388,9 +385,8 @@ func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []
 	plan := change.NewPlan(cmp.Or(t.monitor.Operation, change.OpWatch), p.Session.Snap)
 
 	plan.Add(change.Step{
-		Kind:         StepThrottle,
-		Text:         fmt.Sprintf("lower %d store limits and restore %d", len(lower), len(lift)),
-		ReleasesLock: true,
+		Kind: change.StepThrottle,
+		Text: fmt.Sprintf("lower %d store limits and restore %d", len(lower), len(lift)),
 		Do: func(ctx context.Context) (string, error) {
 			err := errors.Join(w.Lift(ctx, lift), w.Lower(ctx, lower))
 
@@ -403,7 +399,7 @@ func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []
 	})
 
 	// Nothing may delay a repair, so this takes no lock.
-	return p.Apply(ctx, &reconcile.Change{Plan: plan, Unlocked: true, Housekeeping: true, Temporary: true})
+	return p.Apply(ctx, &reconcile.Change{Plan: plan})
 }
 
 // NewWriter returns a writer of limits for a session that has a snapshot.

@@ -3,6 +3,7 @@
 package fence
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -51,24 +52,22 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	return r.Run(ctx, reconcile.Operation{
 		Name:    change.OpFence,
 		Target:  job.Fenced,
-		Propose: opts.fence,
+		Propose: opts.propose,
 
 		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
 		// their own. That terminates, because a plan is refused if none of its hosts responds.
-		Tasks: []reconcile.Task{
-			{Name: "fence", Due: reconcile.InPhase(job.Pending), Run: reconcile.Retrying(opts.fence), Refresh: true},
-		},
+		Tasks: []reconcile.Task{reconcile.ProposeAgain("fence")},
 	}, nodes)
 }
 
-// fence inspects the hosts, asks for confirmation, and fences the stores whose hosts respond.
-func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
+// propose inspects the hosts, and returns the plan that fences the stores whose hosts respond.
+func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
 	f := o.newFencing(ctx, p, change.OpFence)
 	f.Returned = p.Session.ReturnedStores(ctx)
 
 	plan, err := f.PlanFence(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	if unanswered := f.UnreachableReports(); len(unanswered) > 0 && len(unanswered) < len(p.Stores) {
@@ -77,10 +76,10 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 			p.RequeueSilently(change.CheckFindings(change.OpFence, report.Checks), p.Stores.WithID(report.StoreID))
 		}
 
-		return o.fence(ctx, p)
+		return o.propose(ctx, p)
 	}
 
-	watching := fmt.Sprintf("waiting %s to verify that PD receives no heartbeat", o.Window)
+	plan.View.Announcement = fmt.Sprintf("waiting %s to verify that PD receives no heartbeat", o.Window)
 
 	// Skip the observation window for a store that is known to be running.
 	if p.IsDryRun() && plan.Err() == nil && !f.StopsLiveStore() {
@@ -88,27 +87,18 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 			p.Session.Env.Warnf("%s", found.Summary)
 		}
 
-		f.Site.Notify(watching)
+		f.Site.Notify(plan.View.Announcement)
 
-		if err := f.Run(ctx); err != nil {
-			return err
-		}
-
-		return reconcile.ErrDryRun
+		return nil, cmp.Or(f.Run(ctx), reconcile.ErrDryRun)
 	}
 
-	err = p.Apply(ctx, &reconcile.Change{
-		Plan:         plan,
-		Confirmation: &reconcile.Confirmation{Plan: plan, Question: "Fence " + cluster.StoresText(plan.StoreIDs()) + "?"},
-		Announce:     watching,
-	})
-	if err != nil {
-		return err
+	c := reconcile.NewConfirmation(plan, "Fence "+cluster.StoresText(plan.StoreIDs())+"?")
+	c.Change.Verify = func(context.Context) error {
+		p.Advance(job.Fenced, p.Stores)
+		return nil
 	}
 
-	p.Advance(job.Fenced, p.Stores)
-
-	return nil
+	return c, nil
 }
 
 // newFencing connects the fencing of the stores of a pass with the session.

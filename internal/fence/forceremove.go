@@ -3,6 +3,7 @@ package fence
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -36,6 +37,8 @@ type removal struct {
 	plan   *ForceRemovePlan
 	// earlier is the spec of the job that this run continues, unless a person confirms the plan.
 	earlier *job.Spec
+	// note sets the note in the audit log.
+	note func(string)
 }
 
 // ForceRemove fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
@@ -81,11 +84,13 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *rec
 		o.earlier = &request.Previous.Spec
 	}
 
-	return r.Run(ctx, reconcile.Operation{
+	o.note = r.Note
+
+	err := r.Run(ctx, reconcile.Operation{
 		Name:    change.OpForceRemove,
 		Target:  job.Removed,
 		Job:     request,
-		Propose: o.markDestroyed,
+		Propose: o.propose,
 		Tasks: []reconcile.Task{
 			drain.LiftForRepair(&r.Session().Env),
 			monitor.WaitForTombstone(job.Removed),
@@ -96,19 +101,25 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *rec
 		Timeout: o.Timeout,
 		Resume:  resume,
 	}, nodes)
+
+	if o.plan != nil && !r.IsApproved() {
+		o.Fence.Reporter.ShowAlternatives(o.plan.Instead)
+	}
+
+	return err
 }
 
-// markDestroyed checks all Regions and the hosts, asks for confirmation, fences the stores, and marks them
-// as destroyed in PD.
-func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
+// propose checks all Regions and the hosts, and returns the plan that fences the stores and marks them as
+// destroyed in PD.
+func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
 	sess := p.Session
 
 	if err := p.CheckEditable(p.Stores, true); err != nil {
-		return err
+		return nil, err
 	}
 
 	if err := checkVotersKnown(ctx, sess); err != nil {
-		return err
+		return nil, err
 	}
 
 	pdctl := "pd-ctl"
@@ -119,39 +130,23 @@ func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
 	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
 	f.Site.Request.Risks, o.fencer = o.Risks, f
 
-	var err error
-	if o.plan, err = f.PlanForceRemove(ctx, pdctl); err != nil {
-		return err
-	}
-
-	confirmation, approved := o.confirmation(p.Stores), false
-	o.addTargetSteps(p, f, &confirmation.Spec)
-
-	confirmation.OnApproved = func(context.Context) error {
-		approved = true
-		return nil
-	}
-
-	err = p.Apply(ctx, &reconcile.Change{
-		Plan:         &o.plan.WriteOff,
-		Confirmation: confirmation,
-		Irreversible: true,
-		OnStep:       noteUnfenced(p),
-	})
-	if !approved {
-		o.Fence.Reporter.ShowAlternatives(o.plan.Instead)
-	}
-
+	plan, err := f.PlanForceRemove(ctx, pdctl)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	p.Advance(job.Offline, p.Stores)
+	o.plan = plan
+	o.noteUnfenced(plan.WriteOff.Steps)
 
-	ctx, end := reconcile.CleanupContext(ctx)
-	defer end()
+	c := o.confirmation(p.Stores)
+	o.addTargetSteps(p, f, &c.Spec)
 
-	return f.SaveHostRecords(ctx)
+	c.Change = &reconcile.Change{Plan: &plan.WriteOff, Verify: func(ctx context.Context) error {
+		p.Advance(job.Offline, p.Stores)
+		return f.SaveHostRecords(ctx)
+	}}
+
+	return c, nil
 }
 
 // confirmation asks for the address of every store.
@@ -172,14 +167,19 @@ func (o *removal) confirmation(stores reconcile.Stores) *reconcile.Confirmation 
 	return c
 }
 
-// noteUnfenced returns a callback that records in the audit log which stores were removed without a fence.
-func noteUnfenced(p *reconcile.Pass) func(change.Outcome) {
+// noteUnfenced makes the steps record in the audit log which stores are removed without a fence.
+func (o *removal) noteUnfenced(steps []change.Step) {
 	var unfenced []cluster.StoreID
 
-	return func(o change.Outcome) {
-		if o.Result == change.Skipped {
-			unfenced = append(unfenced, o.Step.StoreID)
-			p.Note("accepted the risk that store " + cluster.IDList(unfenced) + " may still be running")
+	for i, step := range steps {
+		steps[i].Do = func(ctx context.Context) (string, error) {
+			note, err := step.Do(ctx)
+			if _, isSkipped := errors.AsType[*change.SkipError](err); isSkipped {
+				unfenced = append(unfenced, step.StoreID)
+				o.note("accepted the risk that store " + cluster.IDList(unfenced) + " may still be running")
+			}
+
+			return note, err
 		}
 	}
 }
@@ -227,7 +227,7 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 		}
 	}
 
-	if err := p.Apply(ctx, &reconcile.Change{Plan: &o.plan.Forget, Irreversible: true}); err != nil {
+	if err := p.Apply(ctx, &reconcile.Change{Plan: &o.plan.Forget}); err != nil {
 		return reconcile.Retry(err)
 	}
 

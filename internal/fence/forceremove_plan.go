@@ -64,7 +64,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	p.Unfenced = f.unfenced
 
 	if f.pending == nil { // an interrupted run has already deleted the stores
-		p.Revalidate = nil
+		p.Recheck = nil
 	}
 
 	var forgotten []*host.Deployment
@@ -81,7 +81,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 		}
 
 		if !s.Done && one == f.pending[0] { // a failure also prevents all later steps
-			s.Precondition = f.recheckBeforeDelete
+			s.Recheck = f.recheckBeforeDelete
 		}
 
 		p.Add(s)
@@ -96,7 +96,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	f.Site.AddTopologyRemoval(f.builder, "when PD has replaced all peers: ", forgotten)
 
 	p.Forget = *p.Plan
-	p.Forget.Steps, p.Forget.Revalidate = p.Steps[len(p.WriteOff.Steps):], nil
+	p.Forget.Steps, p.Forget.Recheck = p.Steps[len(p.WriteOff.Steps):], nil
 
 	return p, ctx.Err()
 }

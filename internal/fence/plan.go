@@ -190,9 +190,8 @@ func (f *storeFence) step() change.Step {
 		Do:      f.runStep,
 
 		// All stores share one observation window.
-		Waits:        true,
-		ReleasesLock: true,
-		Always:       true,
+		Waits:  true,
+		Always: true,
 	}
 
 	if f.isReplaced() {

@@ -99,7 +99,7 @@ func (e *Editor) Files() string {
 // store has taken the address, or if a server fails.
 func (e *Editor) Step(d *host.Deployment, targets []string) change.Step {
 	step := e.newStep(change.StepRemoveTargets, targets)
-	step.StoreID = d.StoreID
+	step.StoreID, step.Node = d.StoreID, d.Node
 	step.Do = func(ctx context.Context) (string, error) {
 		now := e.site.ReadStores(ctx)
 		if now.Err != nil {
@@ -155,11 +155,10 @@ func (e *Editor) newStep(kind change.Kind, targets []string) change.Step {
 	object := strings.Join(targets, ", ") + " from " + e.Files()
 
 	return change.Step{
-		Kind:         kind,
-		Text:         "remove " + object + ", and reload Prometheus",
-		Object:       object,
-		Undo:         "with tiup cluster reload, while the node is in the topology",
-		ReleasesLock: true,
+		Kind:   kind,
+		Text:   "remove " + object + ", and reload Prometheus",
+		Object: object,
+		Undo:   "with tiup cluster reload, while the node is in the topology",
 	}
 }
 

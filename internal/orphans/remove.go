@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/reconcile"
-	"ebb/internal/state"
 	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
@@ -92,22 +92,24 @@ func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int
 	peers := len(plan.Removed)
 	phrase := reconcile.Phrase{Action: "remove " + humanize.CountWithNoun(peers, "peer"), Text: strconv.Itoa(peers)}
 
-	c := &reconcile.Change{
-		Plan:         plan.Plan,
-		Confirmation: &reconcile.Confirmation{Plan: plan.Plan, Document: plan, Phrases: []reconcile.Phrase{phrase}},
-		Irreversible: true,
-		LockKey:      state.OrphansLock,
-		OnStep: func(o change.Outcome) {
-			if o.Result == change.Done {
-				removed++
+	var count atomic.Int64
+
+	for i, step := range plan.Steps {
+		plan.Steps[i].Do = func(ctx context.Context) (string, error) {
+			note, err := step.Do(ctx)
+			if err == nil {
+				count.Add(1)
 			}
-		},
+
+			return note, err
+		}
 	}
 
-	propose := func(ctx context.Context, p *reconcile.Pass) error { return p.Apply(ctx, c) }
-	err = r.Run(ctx, reconcile.Operation{Propose: propose}, nil)
+	err = r.ApplyOnce(ctx, nil, &reconcile.Confirmation{
+		Plan: plan.Plan, Document: plan, Phrases: []reconcile.Phrase{phrase}, Change: &reconcile.Change{Plan: plan.Plan},
+	})
 
-	return removed, err
+	return int(count.Load()), err
 }
 
 func (s *Survey) planRemoval(includeWait bool) Plan {

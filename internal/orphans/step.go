@@ -19,7 +19,7 @@ func newRemovalStep(o operators.Orphan, pd operators.Remover) change.Step {
 	var removal *operators.Removal
 
 	return change.Step{
-		Kind:    "remove-peer",
+		Kind:    change.StepRemovePeer,
 		Regions: []cluster.RegionID{o.RegionID},
 		StoreID: o.StoreID,
 		Text:    fmt.Sprintf("remove the peer of Region %d on store %d", o.RegionID, o.StoreID),
@@ -27,7 +27,7 @@ func newRemovalStep(o operators.Orphan, pd operators.Remover) change.Step {
 		Group:   o.RegionID.String(),
 		Waits:   true,
 
-		Precondition: func(ctx context.Context) (err error) {
+		Recheck: func(ctx context.Context) (err error) {
 			removal, err = o.PrepareRemoval(ctx, pd)
 
 			if kept, ok := errors.AsType[*operators.KeptError](err); ok {

@@ -66,9 +66,9 @@ type SizeChange struct {
 
 // defragmenter is the state of one call of [Run].
 type defragmenter struct {
-	opts Options
-	pass *reconcile.Pass
-	sess *session.Session
+	opts    Options
+	sess    *session.Session
+	reportf func(format string, args ...any)
 
 	clients []*pdclient.EtcdMember
 	// quotas has the quota of each member by its ID, or 0.
@@ -88,11 +88,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		opts.PDTimeout = session.DefaultPDTimeout
 	}
 
-	return r.Run(ctx, reconcile.Operation{Propose: (&defragmenter{opts: opts}).propose}, nil)
-}
-
-func (d *defragmenter) propose(ctx context.Context, p *reconcile.Pass) error {
-	d.pass, d.sess = p, p.Session
+	d := &defragmenter{opts: opts, sess: r.Session(), reportf: r.Reportf}
 
 	if err := d.discover(ctx); err != nil {
 		return err
@@ -105,23 +101,17 @@ func (d *defragmenter) propose(ctx context.Context, p *reconcile.Pass) error {
 		}
 
 		m := d.planned.largest()
-		p.Reportf("nothing to do: no member reaches the threshold; the largest database has %s, of which %s is free",
+		r.Reportf("nothing to do: no member reaches the threshold; the largest database has %s, of which %s is free",
 			formatBytes(m.Size), humanize.Percent(m.Fragmentation()))
 
 		return nil
 	}
 
 	plan := d.plan(selected)
-	c := &reconcile.Change{Plan: plan, Confirmation: &reconcile.Confirmation{
-		Plan: plan, Document: Plan{plan, d.planned}, Question: "Defragment PD's database?",
-	}}
+	c := reconcile.NewConfirmation(plan, "Defragment PD's database?")
+	c.Document, c.Change.IsPDUnwritable = Plan{plan, d.planned}, d.planned.isFull()
 
-	apply := p.Apply
-	if d.planned.isFull() {
-		apply = p.ApplyToUnwritablePD
-	}
-
-	if err := apply(ctx, c); err != nil {
+	if err := r.ApplyOnce(ctx, nil, c); err != nil {
 		return err
 	}
 
@@ -159,9 +149,9 @@ func (d *defragmenter) plan(selected members) *change.Plan {
 	switch {
 	case isFull:
 		plan.View.Title = "recover PD from a full database"
-		plan.Add(change.Step{Kind: "compact", Text: "compact etcd: discard all history", Do: d.compactAll})
+		plan.Add(change.Step{Kind: change.StepCompact, Text: "compact etcd: discard all history", Do: d.compactAll})
 	case d.planned.needsSpace(), d.opts.Compact:
-		plan.Add(change.Step{Kind: "compact", Do: d.compactOldest, Text: fmt.Sprintf(
+		plan.Add(change.Step{Kind: change.StepCompact, Do: d.compactOldest, Text: fmt.Sprintf(
 			"compact etcd: keep the last %d revisions, or none if half of the quota stays in use", keptRevisions)})
 	}
 
@@ -170,14 +160,14 @@ func (d *defragmenter) plan(selected members) *change.Plan {
 
 		if m.Leader && !isFull && len(d.planned.healthy()) > 1 {
 			plan.Add(change.Step{
-				Kind: "transfer-leader",
+				Kind: change.StepTransferLeader,
 				Text: "transfer the leadership away from " + m.Name + "; TiDB waits for the new PD leader",
 				Do:   func(ctx context.Context) (string, error) { return d.prepareToPause(ctx, m.ID) },
 			})
 		}
 
 		plan.Add(change.Step{
-			Kind: "defragment",
+			Kind: change.StepDefragment,
 			Text: "defragment " + m.Name,
 			Do:   func(ctx context.Context) (string, error) { return d.defragment(ctx, m.ID) },
 		})
@@ -186,15 +176,15 @@ func (d *defragmenter) plan(selected members) *change.Plan {
 	switch {
 	case isFull:
 		plan.Add(change.Step{
-			Kind: "clear-alarm", Text: "clear the NOSPACE alarm if the databases are below the quota", Do: d.clearAlarm,
+			Kind: change.StepClearAlarm, Text: "clear the NOSPACE alarm if the databases are below the quota", Do: d.clearAlarm,
 		})
 	case d.planned.isNearQuota(), d.planned.needsSpace(): // a compaction makes the files grow at first
 		plan.Add(change.Step{
-			Kind: "clear-alarm", Text: "clear the NOSPACE alarm if etcd raises it during these steps", Do: d.clearAlarm,
+			Kind: change.StepClearAlarm, Text: "clear the NOSPACE alarm if etcd raises it during these steps", Do: d.clearAlarm,
 		})
 	}
 
-	plan.Add(change.Step{Kind: "verify", Text: "verify that PD has a leader and can write", Do: d.verify})
+	plan.Add(change.Step{Kind: change.StepVerifyPD, Text: "verify that PD has a leader and can write", Do: d.verify})
 
 	for i, step := range plan.Steps {
 		plan.Steps[i].Waits = true // a grace period could pause a member after the interrupt
@@ -300,7 +290,7 @@ func (d *defragmenter) startProgress(action string) (stop func()) {
 			case <-stopping:
 				return
 			case <-time.After(delay):
-				d.pass.Reportf("running  %s (%s)", action, time.Since(started).Round(time.Second))
+				d.reportf("running  %s (%s)", action, time.Since(started).Round(time.Second))
 			}
 		}
 	}()

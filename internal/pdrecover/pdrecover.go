@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"ebb/internal/failure"
-	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/pdclient"
 )
@@ -37,9 +36,9 @@ func refuseInconclusive(err error, hint string) error {
 
 // poll calls isReady every second until it returns true without an error, its error is permanent, or the
 // timeout expires. It returns the error of the last call, which can be nil after a timeout. subject
-// names what is awaited in the message that is passed to report.
+// names what is awaited in the message that is passed to reportOnce.
 func poll(
-	ctx context.Context, env *session.Env, report func(reconcile.Event),
+	ctx context.Context, env *session.Env, reportOnce func(string),
 	subject string, timeout time.Duration, isReady func() (bool, error),
 ) error {
 	deadline := env.Now().Add(timeout)
@@ -50,7 +49,7 @@ func poll(
 			return err
 		}
 
-		report(reconcile.Message{Text: fmt.Sprintf("waiting up to %s for %s", timeout, subject), Once: true})
+		reportOnce(fmt.Sprintf("waiting up to %s for %s", timeout, subject))
 
 		if err := env.Sleep(ctx, time.Second); err != nil {
 			return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -153,42 +152,19 @@ func (r *restorer) reportf(format string, args ...any) {
 	r.frontend.Report(reconcile.Message{Text: fmt.Sprintf(format, args...)})
 }
 
+func (r *restorer) reportOnce(text string) {
+	r.frontend.Report(reconcile.Message{Text: text, Once: true})
+}
+
 // addWarning adds a warning to the plan. next is repeated as a hint after the restore.
 func (r *restorer) addWarning(name, summary string, next advice.Advice) {
 	f := finding.Finding{Name: name, Result: finding.Warning, Summary: summary, Next: next}
 	r.plan.Findings = append(r.plan.Findings, f)
 }
 
-// apply runs the plan. There is no PD to hold a lock yet, so a local lock excludes the other restores
-// on this machine.
+// apply runs the plan, and prints the next steps.
 func (r *restorer) apply(ctx context.Context) error {
-	keys := &state.FileKeys{
-		Path: filepath.Join(r.env.StateDir, "record", fmt.Sprint(r.restore.ClusterID)),
-	}
-	onWait := func(other *state.Holder) { r.reportf("waiting for %s, started by %s", other.Command, other.Actor) }
-
-	ctx, release, err := state.Lock(
-		ctx,
-		keys,
-		state.ClusterLock,
-		state.NewHolder(opRestore, r.env.Actor, r.env.PID, r.env.Now()),
-		r.env.Now,
-		r.env.Sleep,
-		onWait,
-	)
-	if err != nil {
-		return err
-	}
-	defer release()
-
-	if err := r.saveMoment(); err != nil {
-		return fmt.Errorf("save the moment of the restore: %w", err)
-	}
-
-	noUndoRecord := func(*change.Step) error { return nil }
-	report := func(o change.Outcome) { r.frontend.Report(reconcile.StepFinished{Plan: r.plan, Outcome: o}) }
-
-	if _, err := r.plan.Run(ctx, noUndoRecord, report); err != nil {
+	if err := reconcile.ApplyWithoutPD(ctx, r.env, r.frontend, r.plan); err != nil {
 		return err
 	}
 
@@ -350,15 +326,15 @@ var restoreSteps = []struct {
 	text     string
 	commands func(*restorer, *topology.Instance) []argv
 }{
-	{"stop-pd", "stop PD on all hosts", (*restorer).stop},
+	{change.StepStopPD, "stop PD on all hosts", (*restorer).stop},
 	{
-		"start-empty-pd",
+		change.StepStartEmptyPD,
 		"move the old data aside, and start empty PDs on a temporary port",
 		(*restorer).startEmpty,
 	},
-	{"write-backup", "write the backup into the new PDs", nil},
-	{"stop-new-pd", "stop PD again on all hosts", (*restorer).stop},
-	{"start-pd", "start PD on its usual port", (*restorer).startRestored},
+	{change.StepWriteBackup, "write the backup into the new PDs", nil},
+	{change.StepStopNewPD, "stop PD again on all hosts", (*restorer).stop},
+	{change.StepStartPD, "start PD on its usual port", (*restorer).startRestored},
 }
 
 // addSteps adds the steps from first on to the plan.
@@ -372,7 +348,7 @@ func (r *restorer) addSteps(first int) {
 	steps[stepWrite].Do = r.writeBackup
 
 	// A concurrent restore can have emptied the PDs again. Every TiKV would panic on contact with them.
-	steps[stepStartRestored].Precondition = func(ctx context.Context) error {
+	steps[stepStartRestored].Recheck = func(ctx context.Context) error {
 		found, err := r.findData(ctx)
 		if err == nil && len(found.copies) <= len(r.pds)/2 {
 			return errConcurrentRestore
@@ -388,13 +364,21 @@ func (r *restorer) addSteps(first int) {
 		}
 	}
 
-	r.plan.Revalidate = func(ctx context.Context) error {
+	r.plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
 		current, err := r.findNextStep(ctx)
 		if err == nil && current != first {
-			return &change.ClusterChangedError{Command: opRestore, Changes: []string{"the restore is now at a different step"}}
+			return nil, &change.ClusterChangedError{Command: opRestore, Changes: []string{"the restore is now at a different step"}}
 		}
 
-		return err
+		if err != nil {
+			return nil, err
+		}
+
+		if err := r.saveMoment(); err != nil { // only now does the lock exclude the other restores on this machine
+			return nil, fmt.Errorf("save the moment of the restore: %w", err)
+		}
+
+		return nil, nil
 	}
 }
 
@@ -447,7 +431,7 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 	var pd *pdclient.Client
 	var clock time.Time
 
-	err = poll(ctx, r.env, r.frontend.Report, "the new PDs", time.Minute, func() (_ bool, err error) {
+	err = poll(ctx, r.env, r.reportOnce, "the new PDs", time.Minute, func() (_ bool, err error) {
 		if pd, _, err = r.readTenant(ctx, r.newEndpoints()); err == nil {
 			clock, err = pd.Clock(ctx)
 		}

@@ -36,14 +36,12 @@ type resumer struct{ opts ResumeOptions }
 // stores that were leaving Offline again, and restores the scheduling limits. It does nothing if no
 // restore has halted scheduling.
 func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) error {
-	return r.Run(ctx, reconcile.Operation{Propose: (&resumer{opts}).propose}, nil)
-}
+	sess, resumer := r.Session(), &resumer{opts}
 
-func (r *resumer) propose(ctx context.Context, p *reconcile.Pass) error {
 	var plan *change.Plan
 
-	err := poll(ctx, &p.Session.Env, p.Report, "PD and the stores", r.opts.Timeout, func() (ready bool, err error) {
-		plan, err = r.plan(ctx, p.Session)
+	err := poll(ctx, &sess.Env, r.ReportOnce, "PD and the stores", opts.Timeout, func() (ready bool, err error) {
+		plan, err = resumer.plan(ctx, sess)
 
 		return err != nil || plan == nil || plan.Findings[0].Result == finding.OK, err
 	})
@@ -52,16 +50,15 @@ func (r *resumer) propose(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	if plan == nil {
-		p.Reportf("nothing to do: no restore has halted scheduling")
+		r.Reportf("nothing to do: no restore has halted scheduling")
 		return nil
 	}
 
-	confirmation := &reconcile.Confirmation{Plan: plan, Question: "Resume scheduling?"}
-	if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Confirmation: confirmation}); err != nil {
+	if err := r.ApplyOnce(ctx, nil, reconcile.NewConfirmation(plan, "Resume scheduling?")); err != nil {
 		return err
 	}
 
-	p.Reportf("Scheduling has resumed.")
+	r.Reportf("Scheduling has resumed.")
 
 	return nil
 }
@@ -101,10 +98,10 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 		return nil, err
 	}
 
-	plan := change.NewPlan(string(advice.PDResume), snap)
+	plan := change.NewPlan(change.OpPDResume, snap)
 	plan.View.Title = "resume scheduling"
 	plan.Findings = findings
-	plan.Revalidate = func(ctx context.Context) error { return r.checkUnchanged(ctx, sess, plan) }
+	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, r.checkUnchanged(ctx, sess, plan) }
 
 	mustLeave := r.planDropped(plan, sess, dropped, leaving, hasAllRegions)
 
@@ -132,7 +129,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 	}
 
 	plan.Add(change.Step{
-		Kind:   "resume",
+		Kind:   change.StepResumeScheduling,
 		Always: len(mustLeave) == 0, // otherwise PD would move Regions onto a store that is still Up
 		Text:   "restore the scheduling limits",
 		Do:     func(ctx context.Context) (string, error) { return "", sess.PD.SetConfig(ctx, settings) },
@@ -140,7 +137,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 
 	// The key is deleted last, so that the next run continues after a failure.
 	plan.Add(change.Step{
-		Kind: "end-restore",
+		Kind: change.StepEndRestore,
 		Text: "mark the restore as complete",
 		Do: func(ctx context.Context) (string, error) {
 			return "", sess.PD.Keys().Write(ctx, metadata.SchedulingKey, nil)

@@ -38,7 +38,8 @@ func NewBuilder(operation string, snap *cluster.Snapshot, req *Request) *Builder
 		IsTarget: make(map[cluster.StoreID]bool),
 	}
 
-	p.Plan.Revalidate = p.Revalidate
+	p.Plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, p.Revalidate(ctx) }
+
 	if m := snap.Members; m != nil {
 		p.Plan.ClusterID, p.Plan.PDLeader = m.ClusterID, m.Leader.Name
 	}

@@ -90,13 +90,18 @@ func (pr *Pruner) retrySteps(ctx context.Context, prune *Planner) []change.Step 
 	return prune.Monitoring.RetrySteps(ctx)
 }
 
-// applyRetries applies the steps of retrySteps if there is nothing else to prune.
-func applyRetries(ctx context.Context, p *reconcile.Pass, steps []change.Step) error {
+// proposeRetries returns the plan with the steps of retrySteps, for a prune that has nothing else to do.
+// It returns nil if there are none.
+func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, prune *Planner) *reconcile.Confirmation {
 	plan := change.NewPlan(change.OpPrune, p.Session.Snap)
-	plan.Steps, plan.View.Title = steps, "update Prometheus"
+	plan.Steps, plan.View.Title = pr.retrySteps(ctx, prune), "update Prometheus"
 
-	return p.Apply(ctx, &reconcile.Change{
-		Plan:         plan,
-		Confirmation: &reconcile.Confirmation{Plan: plan, Question: "Remove the targets from Prometheus?"},
-	})
+	if plan.Steps == nil {
+		_, whyListed := prune.CanRemoveTombstones()
+		reportNothingToPrune(p, whyListed)
+
+		return nil
+	}
+
+	return reconcile.NewConfirmation(plan, "Remove the targets from Prometheus?")
 }

@@ -89,9 +89,7 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topo
 
 		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
 		// their own. That terminates, because a plan is refused if none of its hosts responds.
-		Tasks: []reconcile.Task{
-			{Name: "teardown", Due: reconcile.InPhase(job.Pending), Run: reconcile.Retrying(pr.Propose), Refresh: true},
-		},
+		Tasks: []reconcile.Task{reconcile.ProposeAgain("teardown")},
 	}, nodes)
 
 	if r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {

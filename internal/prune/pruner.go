@@ -55,7 +55,12 @@ func (pr *Pruner) Task() reconcile.Task {
 
 			prune.Approved = true
 
-			return pr.apply(ctx, p, prune)
+			c, err := pr.planChange(ctx, p, prune)
+			if err != nil || c == nil {
+				return err
+			}
+
+			return p.Apply(ctx, c)
 		}),
 	}
 }
@@ -69,14 +74,30 @@ func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
 	})
 }
 
-// Propose inspects the hosts, shows what will be deleted, asks for confirmation, and tears the stores down.
-func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) error {
+// Propose inspects the hosts, and returns the plan that tears the stores down, or nil if there is nothing to do.
+func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
 	prune, err := pr.prepare(ctx, p, pr.proposedScope)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	return pr.apply(ctx, p, prune)
+	stores := p.Stores // planChange leaves out those that have to wait
+
+	c, err := pr.planChange(ctx, p, prune)
+
+	switch {
+	case err != nil:
+		return nil, err
+	case c == nil:
+		return pr.proposeRetries(ctx, p, prune), nil
+	}
+
+	c.Plan.Steps = append(c.Plan.Steps, pr.retrySteps(ctx, prune)...)
+
+	confirmation := pr.confirmation(stores, prune, c.Plan)
+	confirmation.Change = c
+
+	return confirmation, nil
 }
 
 // keyOf returns the [Teardown.Key] of a store.
@@ -134,23 +155,14 @@ func (pr *Pruner) prepare(
 	return prune, p.CheckEditable(p.Stores, true)
 }
 
-// apply plans and runs the teardowns, and records the phase that each store reached.
-func (pr *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) error {
+// planChange returns the change that runs the teardowns and records the phase that each store has reached.
+// It returns nil if nothing is left to do for the stores.
+func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, prune *Planner) (*reconcile.Change, error) {
 	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
-	retries := pr.retrySteps(ctx, prune)
 
-	if removable, whyListed := prune.CanRemoveTombstones(); removedEarlier || len(prune.Teardowns) == 0 && !removable {
+	if removable, _ := prune.CanRemoveTombstones(); removedEarlier || len(prune.Teardowns) == 0 && !removable {
 		pr.finish(p, prune)
-
-		if retries != nil {
-			return applyRetries(ctx, p, retries)
-		}
-
-		if !prune.Approved {
-			reportNothingToPrune(p, whyListed)
-		}
-
-		return nil
+		return nil, nil
 	}
 
 	if hosts, _ := locations(prune.Teardowns); hosts != nil { // the inspection can be slow
@@ -159,14 +171,7 @@ func (pr *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) 
 
 	plan, err := prune.Plan(ctx)
 	if err != nil {
-		return err
-	}
-
-	plan.Steps = append(plan.Steps, retries...)
-
-	c := &reconcile.Change{Plan: plan, Irreversible: true}
-	if !prune.Approved {
-		c.Confirmation = pr.confirmation(p.Stores, prune, plan)
+		return nil, err
 	}
 
 	for _, teardown := range prune.Teardowns {
@@ -183,16 +188,13 @@ func (pr *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) 
 	}
 
 	if ready := lists.Where(prune.Teardowns, isReady); len(ready) > 0 {
-		c.Announce = "cleaning up " + humanize.Plural(len(ready), "node")
+		plan.View.Announcement = "cleaning up " + humanize.Plural(len(ready), "node")
 	}
 
-	if err := p.Apply(ctx, c); err != nil {
-		return err
-	}
-
-	pr.finish(p, prune)
-
-	return nil
+	return &reconcile.Change{Plan: plan, Verify: func(context.Context) error {
+		pr.finish(p, prune)
+		return nil
+	}}, nil
 }
 
 func isReady(c *Teardown) bool { return c.Postponed == nil }
@@ -245,7 +247,7 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *ch
 	}
 
 	if len(later) > 0 {
-		plan.View.FollowUp = "When ebb reaches the host again, " + describeDeletions(later) + prune.describeTargets(later)
+		plan.SetFollowUp("When ebb reaches the host again, " + describeDeletions(later) + prune.describeTargets(later))
 	}
 
 	c := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
@@ -314,7 +316,7 @@ func (pr *Pruner) Preview(
 		then += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now; ebb will retry later."
 	}
 
-	plan.View.FollowUp = strings.TrimSpace(then)
+	plan.SetFollowUp(strings.TrimSpace(then))
 
 	return entries(p.Stores, prune, prune.Teardowns), prune.SaveDisks, ctx.Err()
 }

@@ -84,8 +84,8 @@ func (td *Teardown) describeLeftover(found bool) string {
 
 // addStep adds a step for the host. Steps on the same machine run sequentially.
 func (td *Teardown) addStep(s change.Step, do func(context.Context) error) {
-	s.StoreID, s.Host = td.StoreID, td.SSHAddress
-	s.Group, s.ReleasesLock = "host "+td.SSHAddress, true
+	s.StoreID, s.Node, s.Host = td.StoreID, td.Node, td.SSHAddress
+	s.Group = "host " + td.SSHAddress
 	s.Do = func(ctx context.Context) (string, error) { return "", do(ctx) }
 
 	td.planner.builder.Plan.Add(s)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -13,81 +14,44 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/state"
+	"ebb/topology"
 )
 
-// Change is a plan together with the conditions under which it may be applied.
+// Change is a plan to apply. The kinds of its steps decide which lock and which approval it needs.
 type Change struct {
-	// Plan is nil to obtain only the approval, for changes that tasks will make later.
 	Plan *change.Plan
-	// Confirmation is nil if the approved spec has to cover the change.
-	Confirmation *Confirmation
-	// Announce, if set, is reported before the first step.
-	Announce string
-
-	// Recheck runs the preflight checks again on a new snapshot of the cluster, with the lock held. The
-	// change is refused if a check fails, is inconclusive, or has a warning that the spec does not accept.
-	// It is nil if the steps repeat the checks themselves, as those on hosts do.
-	Recheck func(context.Context) ([]finding.Finding, error)
-	// Replan, if set, returns the steps to run in place of those of Plan. It is called with the lock held.
-	// It is for an undo, which also has to cover the changes that were made while it waited.
-	Replan func(context.Context) ([]change.Step, error)
-	// Irreversible saves PD's metadata first.
-	Irreversible bool
-	// Housekeeping is set for a change that needs no approval for its stores, such as the removal of a
-	// scheduler that ebb has added.
-	Housekeeping bool
-	// Temporary is set for a change that the operation undoes at its end. It does not count for [Pass.HasChanged].
-	Temporary bool
-	// Unlocked is set for a change that has to work immediately, even during another operation.
-	Unlocked bool
-	// LockKey, if set, replaces the lock of the cluster.
-	LockKey string
-
-	// OnStep, if set, is called with the outcome of each step.
-	OnStep func(change.Outcome)
-	// Verify, if set, reads the cluster after the last step, and returns an error if the change had no effect.
+	// Verify, if set, is called after the last step has succeeded, also after an interrupt. It returns an error
+	// if the change had no effect, and otherwise records the progress of the stores.
 	Verify func(context.Context) error
+	// IsPDUnwritable is set for a change that makes PD accept writes again; see [ApplyWithoutPD].
+	IsPDUnwritable bool
 }
 
-// Apply makes a change, if its checks pass and it is approved. No prompt and no wait for the lock comes
-// between the checks and the steps. The lock is not held during steps on hosts.
+// ErrHeld is the error of a [change.Plan.Recheck] whose stores may not start now, and will be started by a task.
+var ErrHeld = errors.New("the scale-in is paused")
+
+// ApplyOnce runs a command that makes one change, and has neither a job nor tasks. nodes can be nil.
+func (r *Reconciler) ApplyOnce(ctx context.Context, nodes []topology.Node, c *Confirmation) error {
+	return r.Run(ctx, Operation{Propose: func(context.Context, *Pass) (*Confirmation, error) { return c, nil }}, nodes)
+}
+
+// Apply makes a change, if its checks pass and the approval covers each of its steps. No prompt and no wait for
+// the lock comes between the checks and the steps.
 func (p *Pass) Apply(ctx context.Context, c *Change) error {
-	if err := p.approve(ctx, c); err != nil {
-		return err
+	if p.r.approvedAt.IsZero() {
+		return fmt.Errorf("%s: no plan was approved", c.Plan.Command)
 	}
 
-	if c.Plan == nil || c.Plan.PendingSteps() == 0 {
-		return nil
-	}
+	p.r.logFindings(ctx, "plan", c.Plan.Findings)
 
-	p.Report(ChangeStarted{c.Plan})
-	defer p.Report(ChangeFinished{c.Plan})
+	err := c.Plan.Err()
 
-	r := p.r
-	if err := r.audit.begin(ctx, cmp.Or(r.op.Name, c.Plan.Command), r.op.Target, r.Stores(), r.jobID()); err != nil {
-		return err
-	}
-
-	if c.Announce != "" {
-		p.Reportf("%s", c.Announce)
-	}
-
-	lock := p.newLock(c.Plan.Command, c.LockKey)
-	defer lock.release(ctx)
-
-	if !c.Unlocked {
-		if err := lock.acquire(ctx); err != nil {
-			return err
-		}
-	}
-
-	if c.Irreversible {
-		p.Session.BackUpBeforeChange(ctx)
-	}
-
-	err := p.runSteps(ctx, c, lock)
-	if !c.Temporary {
-		err = p.recordOutcome(err)
+	switch {
+	case err != nil || c.Plan.PendingSteps() == 0:
+	case c.IsPDUnwritable:
+		err = p.applyToUnwritablePD(ctx, c.Plan)
+	default:
+		err = p.applyPlan(ctx, c.Plan)
 	}
 
 	if err != nil || c.Verify == nil {
@@ -100,85 +64,86 @@ func (p *Pass) Apply(ctx context.Context, c *Change) error {
 	return c.Verify(ctx)
 }
 
-// runSteps runs the preflight checks, and then the steps.
-func (p *Pass) runSteps(ctx context.Context, c *Change, lock *clusterLock) error {
-	if err := p.preflight(ctx, c); err != nil {
-		return cmp.Or(ctx.Err(), err) // a check that was interrupted says nothing about the cluster
-	}
+// applyPlan implements the protocol of every change.
+func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
+	r := p.r
 
-	plan := *c.Plan
-	plan.Revalidate = nil
-	plan.BeforePrecondition = func(step *change.Step) error { return p.admitStep(ctx, c, lock, step) }
+	p.Report(ChangeStarted{plan})
+	defer p.Report(ChangeFinished{plan})
 
-	if c.Replan != nil {
-		var err error
-		if plan.Steps, err = c.Replan(ctx); err != nil {
-			return err
-		}
-	}
-
-	begin := func(step *change.Step) error {
-		if err := p.admitStep(ctx, c, lock, step); err != nil {
-			return err
-		}
-
-		return p.writeUndoRecord(ctx, step)
-	}
-
-	_, err := plan.Run(ctx, begin, func(o change.Outcome) { p.finishStep(c, o) })
-
-	return err
-}
-
-// approve returns nil if no check of the plan refuses the change, and the operator has confirmed it
-// where that is needed.
-func (p *Pass) approve(ctx context.Context, c *Change) error {
-	switch {
-	case c.Confirmation != nil:
-		p.r.logFindings(ctx, "plan", c.Confirmation.Plan.Findings)
-		return p.r.confirm(ctx, p.Session, c.Confirmation)
-	case c.Plan != nil:
-		p.r.logFindings(ctx, "plan", c.Plan.Findings)
-		return c.Plan.Err()
-	}
-
-	return nil
-}
-
-// preflight refreshes the state, runs the checks and compares the result with the spec.
-func (p *Pass) preflight(ctx context.Context, c *Change) error {
-	if err := p.Session.CheckTopologyUnchanged(c.Plan); err != nil {
-		return fmt.Errorf("%s: %w", c.Plan.Command, p.r.audit.noteUnchanged(err))
-	}
-
-	if !c.Housekeeping {
-		if err := p.r.checkCovered(ctx, p.Stores); err != nil {
-			return err
-		}
-	}
-
-	if c.Plan.Revalidate != nil && c.Replan == nil {
-		if err := c.Plan.Revalidate(ctx); err != nil {
-			return err
-		}
-	}
-
-	if c.Recheck == nil {
-		return nil
-	}
-
-	findings, err := c.Recheck(ctx)
-	if err != nil {
+	if err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.Target, r.Stores(), r.jobID()); err != nil {
 		return err
 	}
 
-	p.r.logFindings(ctx, "recheck", findings)
-
-	if err := change.CheckFindings(c.Plan.Command, p.RejectNewWarnings(findings)); err != nil {
-		return &StalePlanError{err}
+	if plan.View.Announcement != "" {
+		p.Reportf("%s", plan.View.Announcement)
 	}
 
-	return nil
+	lock := p.newLock(plan.Command, lockKeyOf(plan))
+	defer lock.release(ctx)
+
+	if hasStep(plan, func(r rule) bool { return r.lock != unlocked }) {
+		if err := lock.acquire(ctx); err != nil {
+			return err
+		}
+	}
+
+	if hasStep(plan, func(r rule) bool { return r.isIrreversible }) {
+		p.Session.BackUpBeforeChange(ctx)
+	}
+
+	guarded := *plan
+	guarded.Recheck = func(ctx context.Context) (*change.Plan, error) { return p.recheck(ctx, plan) }
+
+	admit := func(step *change.Step) error { return p.admitStep(ctx, lock, plan, step) }
+	_, err := guarded.Run(ctx, admit, func(o change.Outcome) {
+		logStep(r.log, o)
+		p.Report(StepFinished{plan, o})
+	})
+
+	if plan.Steps[0].Kind == change.StepThrottle { // the operation undoes it at its end
+		return err
+	}
+
+	return p.recordOutcome(err)
+}
+
+func lockKeyOf(plan *change.Plan) string {
+	if hasStep(plan, func(r rule) bool { return r.lock == lockedOrphans }) {
+		return state.OrphansLock
+	}
+
+	return state.ClusterLock
+}
+
+// recheck refreshes the state, runs the preflight checks and compares the result with the spec.
+func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, error) {
+	if err := p.Session.CheckTopologyUnchanged(plan); err != nil {
+		return nil, fmt.Errorf("%s: %w", plan.Command, p.r.audit.noteUnchanged(err))
+	}
+
+	if hasStep(plan, func(r rule) bool { return r.covers != nil }) {
+		if err := p.r.checkCovered(ctx, p.Stores); err != nil {
+			return nil, err
+		}
+	}
+
+	if plan.Recheck == nil {
+		return nil, nil
+	}
+
+	fresh, err := plan.Recheck(ctx)
+	if err != nil || fresh == nil {
+		return nil, err
+	}
+
+	p.r.logFindings(ctx, "recheck", fresh.Findings)
+
+	if err := change.CheckFindings(plan.Command, p.RejectNewWarnings(fresh.Findings)); err != nil {
+		return nil, &StalePlanError{err}
+	}
+
+	return fresh, nil
 }
 
 // StalePlanError reports checks that passed for the plan, and refuse immediately before the change.
@@ -211,43 +176,50 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 	return findings
 }
 
-// admitStep holds the lock if the step needs it, and compares the step with the spec.
-func (p *Pass) admitStep(ctx context.Context, c *Change, lock *clusterLock, step *change.Step) error {
-	if step.ReleasesLock {
+// admitStep holds the lock if the step needs it, compares the step with the approval, and writes its undo record.
+func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Plan, step *change.Step) error {
+	switch rules[step.Kind].lock {
+	case unlocked:
+	case lockedChecks:
 		lock.release(ctx)
-	} else if err := lock.acquire(ctx); err != nil {
+	default:
+		if err := lock.acquire(ctx); err != nil {
+			return err
+		}
+	}
+
+	if err := p.r.checkStepCovered(ctx, step); err != nil {
 		return err
 	}
 
-	if c.Housekeeping {
-		return nil
+	if i := slices.Index(plan.StoreIDs(), step.StoreID); i >= 0 && step.Kind == change.StepDeleteStore {
+		return p.writeUndoRecord(ctx, &plan.Stores[i])
 	}
 
-	return p.r.checkStepCovered(ctx, p.Stores, step)
+	return nil
 }
 
-func (p *Pass) writeUndoRecord(ctx context.Context, step *change.Step) error {
-	undo, ok := step.Before.(state.UndoRecord)
-	if !ok {
-		return nil
-	}
-
+// writeUndoRecord stores the settings of a store that is about to leave.
+func (p *Pass) writeUndoRecord(ctx context.Context, s *change.PlannedStore) error {
 	ctx, end := CleanupContext(ctx)
 	defer end()
 
-	undo.Actor, undo.Since = p.r.env.Actor, p.r.env.Now().UTC().Truncate(time.Second)
+	undo := state.UndoRecord{
+		StoreID:     s.ID,
+		Address:     s.Address,
+		State:       s.StateName,
+		Limit:       s.Limit,
+		EvictLeader: s.EvictLeader,
+		Regions:     s.Regions,
+		Actor:       p.r.env.Actor,
+		Since:       p.Session.Now().UTC().Truncate(time.Second),
+	}
 
 	return undo.Write(ctx, p.Session.State)
 }
 
-func (p *Pass) finishStep(c *Change, o change.Outcome) {
-	p.r.log.Info("step", "kind", string(o.Step.Kind), "text", o.Step.Text, "result", string(o.Result), "error", o.Err)
-
-	if c.OnStep != nil {
-		c.OnStep(o)
-	}
-
-	p.Report(StepFinished{c.Plan, o})
+func logStep(log *slog.Logger, o change.Outcome) {
+	log.Info("step", "kind", string(o.Step.Kind), "text", o.Step.Text, "result", string(o.Result), "error", o.Err)
 }
 
 // recordOutcome notes whether the steps of a plan have changed something, and returns their error.
@@ -269,9 +241,9 @@ func (p *Pass) recordOutcome(err error) error {
 func (p *Pass) JobID() string { return p.r.jobID() }
 
 // WithLock calls do with the lock of the cluster held, if the spec still covers the stores of the task.
-// It is for a step that mostly waits, and makes its change in between. The step must set ReleasesLock.
+// It is for a step that mostly waits without the lock, and makes its change in between.
 func (p *Pass) WithLock(ctx context.Context, operation string, do func(context.Context)) error {
-	lock := p.newLock(operation, "")
+	lock := p.newLock(operation, state.ClusterLock)
 	defer lock.release(ctx)
 
 	if err := lock.acquire(ctx); err != nil {

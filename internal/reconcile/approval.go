@@ -33,7 +33,10 @@ type JobRequest struct {
 
 // approval is the only source of approval in a process. Only a confirmation widens it.
 type approval struct {
-	spec job.Spec
+	// operation is the command of the confirmed plans, and shown has their steps.
+	operation string
+	shown     map[shownStep]bool
+	spec      job.Spec
 	// job is nil if the approval is not stored in PD. Its Spec is not used.
 	job *job.Job
 	// created is set if this process has created the job.
@@ -45,12 +48,8 @@ type approval struct {
 // keptJobs is how many finished jobs stay in PD.
 const keptJobs = 20
 
-var (
-	// errStoreCancelled stops a change because one of its stores was taken out of the job.
-	errStoreCancelled = failure.Cancelled.New("the store was cancelled in the job", "")
-	// errNotCovered stops a step that the spec does not approve.
-	errNotCovered = errors.New("the approved job does not include it")
-)
+// errStoreCancelled stops a change because one of its stores was taken out of the job.
+var errStoreCancelled = failure.Cancelled.New("the store was cancelled in the job", "")
 
 // isJobLost reports whether err indicates that PD responds, and no longer has a valid job.
 func isJobLost(err error) bool {
@@ -88,6 +87,7 @@ func (r *Reconciler) approvedJob() *job.Job {
 // confirm asks for the approval of a plan, and stores it.
 func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	c.Plan.View.AfterChanges = r.HasChanged()
+	r.logFindings(ctx, "confirmation", c.Plan.Findings)
 
 	err := r.config.Frontend.Confirm(ctx, c)
 	r.log.InfoContext(ctx, "confirmation", "operation", c.Plan.Command, "interactive", r.config.Interactive, "error", err)
@@ -114,6 +114,7 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 // extendApproval adds a confirmed plan to the approval, here and in PD.
 func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	request, a := r.op.Job, &r.approval // no background task runs during a confirmation
+	a.addShown(c.Plan)
 
 	if request != nil && a.job == nil {
 		if err := request.Jobs.saveCancellations(ctx, sess); err != nil {
@@ -132,7 +133,7 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 	confirmed := r.confirmedSpec(c)
 	a.spec = overlay(a.spec, confirmed)
 
-	if request == nil || a.job == nil && c.Plan.PendingSteps() == 0 && c.Plan.View.FollowUp == "" {
+	if request == nil || a.job == nil && !c.Plan.NeedsApproval() {
 		return nil
 	}
 
@@ -424,46 +425,26 @@ func (r *Reconciler) checkCovered(ctx context.Context, stores Stores) error {
 	return nil
 }
 
-// checkStepCovered returns an error unless the approval covers a step for one of the stores.
-func (r *Reconciler) checkStepCovered(ctx context.Context, stores Stores, step *change.Step) error {
-	stores = stores.WithID(step.StoreID)
-	if len(stores) == 0 || r.op.Job == nil {
-		return nil
-	}
+// checkStepCovered reads the job, and returns an error unless the approval covers a step.
+func (r *Reconciler) checkStepCovered(ctx context.Context, step *change.Step) error {
+	if rules[step.Kind].covers != nil {
+		changed := r.Stores().Where(func(s Store) bool {
+			return slices.ContainsFunc(refsOf(step), func(ref storeRef) bool { return ref.is(s) })
+		})
 
-	if err := r.checkCovered(ctx, stores); err != nil {
-		return err
+		if err := r.checkCovered(ctx, changed); err != nil {
+			return err
+		}
 	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	isCovered := func(s Store) bool { return covers(s.In(&r.approval.spec), step) }
-	if !slices.ContainsFunc(stores, isCovered) {
+	if !r.approval.covers(step, r.stores) {
 		return errNotCovered
 	}
 
 	return nil
-}
-
-// covers reports whether the entry of a store approves a step. entry can be nil.
-func covers(entry *job.StoreSpec, step *change.Step) bool {
-	if entry == nil {
-		return false
-	}
-
-	switch step.Kind {
-	case change.StepDelete, change.StepEmpty:
-		return !entry.KeepData && entry.CoversPath(step.Host, step.Path)
-	case change.StepRemoveTargets:
-		return entry.RemoveTargets
-	case change.StepRename:
-		return entry.CoversPath(step.Host, step.Path)
-	case change.StepStopUnit, change.StepRemoveUnitFile, change.StepForceDelete:
-		return entry.Target == job.Removed
-	}
-
-	return true
 }
 
 // saveStatus stores the phase and the error of each store, if they have changed. A failure is only

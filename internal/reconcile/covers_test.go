@@ -5,45 +5,13 @@ import (
 	"log/slog"
 	"reflect"
 	"testing"
+	"time"
 
 	"ebb/internal/change"
 	"ebb/internal/finding"
 	"ebb/internal/job"
 	"ebb/internal/session"
 )
-
-func TestEntryCoversStep(t *testing.T) {
-	const host, dir = "10.0.1.4:22", "/data/tikv"
-
-	deleting := &job.StoreSpec{ID: 4, Target: job.Removed, Host: host, Deletions: []string{dir}}
-	keeping := &job.StoreSpec{ID: 4, Target: job.Removed, Host: host, Deletions: []string{dir}, KeepData: true}
-	draining := &job.StoreSpec{ID: 4, Target: job.Tombstone}
-
-	for _, test := range []struct {
-		name  string
-		entry *job.StoreSpec
-		kind  change.Kind
-		path  string
-		want  bool
-	}{
-		{"no entry", nil, change.StepDeleteStore, "", false},
-		{"listed directory", deleting, change.StepDelete, dir, true},
-		{"other directory", deleting, change.StepDelete, "/data/pd", false},
-		{"data is kept", keeping, change.StepDelete, dir, false},
-		{"data is kept on a mount point", keeping, change.StepEmpty, dir, false},
-		{"rename of a listed directory", keeping, change.StepRename, dir, true},
-		{"rename of another directory", keeping, change.StepRename, "/data/pd", false},
-		{"approved edit of Prometheus", &job.StoreSpec{ID: 4, RemoveTargets: true}, change.StepRemoveTargets, "", true},
-		{"unapproved edit of Prometheus", deleting, change.StepRemoveTargets, "", false},
-		{"stop with teardown", deleting, change.StepStopUnit, "", true},
-		{"stop without teardown", draining, change.StepStopUnit, "", false},
-		{"forced removal without teardown", draining, change.StepForceDelete, "", false},
-	} {
-		if got := covers(test.entry, &change.Step{Kind: test.kind, Host: host, Path: test.path}); got != test.want {
-			t.Errorf("%s: covers = %v, want %v", test.name, got, test.want)
-		}
-	}
-}
 
 func TestStoredJobDoesNotWidenApproval(t *testing.T) {
 	r := &Reconciler{approval: approval{spec: job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Tombstone}}}}}
@@ -76,7 +44,7 @@ func TestRejectNewWarnings(t *testing.T) {
 }
 
 func TestUnconfirmedChangeIsRefusedByItsPlan(t *testing.T) {
-	p := &Pass{r: &Reconciler{log: slog.New(slog.DiscardHandler)}}
+	p := &Pass{r: &Reconciler{log: slog.New(slog.DiscardHandler), approvedAt: time.Now()}}
 	plan := &change.Plan{Findings: []finding.Finding{{Name: "majority", Result: finding.Problem}}}
 
 	if _, ok := errors.AsType[*change.RefusedError](p.Apply(t.Context(), &Change{Plan: plan})); !ok {
@@ -87,7 +55,9 @@ func TestUnconfirmedChangeIsRefusedByItsPlan(t *testing.T) {
 func TestPreflightRefusesCancelledStore(t *testing.T) {
 	p := &Pass{r: &Reconciler{stores: Stores{{ID: 4, cancelled: true}}}, Session: new(session.Session), Stores: Stores{{ID: 4}}}
 
-	if err := p.preflight(t.Context(), &Change{Plan: new(change.Plan)}); !errors.Is(err, errStoreCancelled) {
-		t.Errorf("preflight = %v, want %v", err, errStoreCancelled)
+	plan := &change.Plan{Steps: []change.Step{{Kind: change.StepDeleteStore, StoreID: 4}}}
+
+	if _, err := p.recheck(t.Context(), plan); !errors.Is(err, errStoreCancelled) {
+		t.Errorf("recheck = %v, want %v", err, errStoreCancelled)
 	}
 }

@@ -32,9 +32,16 @@ type Confirmation struct {
 	Phrases []Phrase
 	// Spec is what the approval covers. The reconciler adds the warnings of Plan.
 	Spec job.Spec
+	// Change is applied right after the approval. It is nil if only tasks make changes.
+	Change *Change
 	// OnApproved, if set, is called after the approval and before the job is stored. A job that can be resumed
 	// therefore never lacks what OnApproved writes, such as its window.
 	OnApproved func(context.Context) error
+}
+
+// NewConfirmation returns a confirmation for a plan that is applied as it is shown.
+func NewConfirmation(plan *change.Plan, question string) *Confirmation {
+	return &Confirmation{Plan: plan, Question: question, Change: &Change{Plan: plan}}
 }
 
 // Phrase is a text that the operator types in order to confirm an action.

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +46,7 @@ type clusterLock struct {
 const maintenanceType = "ebb"
 
 func (p *Pass) newLock(operation, key string) *clusterLock {
-	return &clusterLock{mu: NewMutex(), pass: p, operation: operation, key: cmp.Or(key, state.ClusterLock)}
+	return &clusterLock{mu: NewMutex(), pass: p, operation: operation, key: key}
 }
 
 // acquire takes the lock. If the lock is held already, it returns an error if the lock was lost.

@@ -79,9 +79,6 @@ func (p *Pass) ReportOnce(text string) { p.r.ReportOnce(text) }
 // WarnOnce shows a warning, unless this command has shown it before.
 func (p *Pass) WarnOnce(text string) { p.r.warnOnce(text) }
 
-// Note sets the note of the command in the audit log. It has no effect before the first change.
-func (p *Pass) Note(text string) { p.r.audit.setNote(text) }
-
 // Advance records that stores have reached a phase. The task must have verified that.
 func (p *Pass) Advance(phase job.Phase, stores Stores) {
 	p.r.update(stores, func(s *Store) {

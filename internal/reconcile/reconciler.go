@@ -114,6 +114,12 @@ func (r *Reconciler) IsInteractive() bool { return r.config.Interactive }
 // HasChanged reports whether a step of this command has changed something.
 func (r *Reconciler) HasChanged() bool { return r.audit.hasChanged() }
 
+// IsApproved reports whether a plan of the latest operation was approved.
+func (r *Reconciler) IsApproved() bool { return !r.approvedAt.IsZero() }
+
+// Note sets the note of the command in the audit log. It has no effect before the first change.
+func (r *Reconciler) Note(text string) { r.audit.setNote(text) }
+
 // Stores returns the stores of the latest operation.
 func (r *Reconciler) Stores() Stores {
 	r.mu.Lock()
@@ -179,11 +185,12 @@ func (r *Reconciler) propose(ctx context.Context) error {
 		return nil
 	}
 
-	err := r.op.Propose(ctx, p)
+	err := r.proposeAndApply(ctx, p)
 
 	switch {
 	case err == nil:
 		r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
+	case errors.Is(err, ErrHeld):
 	case errors.Is(err, errStoreCancelled) && len(r.op.Tasks) > 0: // the tasks continue with the other stores
 	case ctx.Err() == nil && r.mayRetry() && !isFatal(err):
 		p.Requeue(err, p.Stores)
@@ -192,6 +199,20 @@ func (r *Reconciler) propose(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// proposeAndApply obtains the approval of the operation's plan, and applies the change that it begins with.
+func (r *Reconciler) proposeAndApply(ctx context.Context, p *Pass) error {
+	c, err := r.op.Propose(ctx, p)
+	if err != nil || c == nil {
+		return err
+	}
+
+	if err := r.confirm(ctx, p.Session, c); err != nil || c.Change == nil {
+		return err
+	}
+
+	return p.Apply(ctx, c.Change)
 }
 
 // reconcile repeats passes until no store can make progress.

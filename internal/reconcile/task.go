@@ -15,9 +15,9 @@ type Operation struct {
 	// Target is the phase that the stores are to reach.
 	Target job.Phase
 
-	// Propose runs once, before all tasks. It shows the plan and obtains the approval, and usually makes
-	// the first change. It is nil for an operation that needs no approval; its stores start as Offline.
-	Propose func(context.Context, *Pass) error
+	// Propose runs before all tasks, and changes nothing. It returns the plan to approve, or nil if there is nothing
+	// to do. It is nil for an operation that needs no approval; its stores start as Offline.
+	Propose func(context.Context, *Pass) (*Confirmation, error)
 	// Tasks run in this order in each pass, as far as they are due.
 	Tasks []Task
 	// Cleanup, if set, runs at the end of an approved operation, also after an interrupt.
@@ -48,6 +48,12 @@ type Task struct {
 	// neither approval nor the lock.
 	Urgent bool
 	Mode   Mode
+}
+
+// ProposeAgain returns a task that obtains another approval for the stores that the last plan has left out.
+func ProposeAgain(name string) Task {
+	run := func(ctx context.Context, p *Pass) error { return p.r.proposeAndApply(ctx, p) }
+	return Task{Name: name, Due: InPhase(job.Pending), Run: Retrying(run), Refresh: true}
 }
 
 // Mode is how the reconciler runs a task, and how it treats a failure.

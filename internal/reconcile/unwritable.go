@@ -7,42 +7,56 @@ import (
 	"path/filepath"
 
 	"ebb/internal/change"
+	"ebb/internal/session"
 	"ebb/internal/state"
 )
 
-// ApplyToUnwritablePD is like [Pass.Apply] for a change that makes PD accept writes again. PD can store
-// neither the lock nor the audit entry before that. The lock is therefore a local one, which excludes only
-// the commands on this machine, and the entry is written only after the last step has succeeded.
-//
-// It uses only Plan, Confirmation and OnStep of c. The steps must repeat the preflight checks themselves.
-func (p *Pass) ApplyToUnwritablePD(ctx context.Context, c *Change) error {
-	if err := p.approve(ctx, c); err != nil {
-		return err
-	}
+// ApplyWithoutPD is the protocol for a confirmed plan that makes PD available or writable again. PD can store
+// neither the lock nor the audit entry before that. The lock is therefore a local one, which excludes only the
+// commands on this machine, and the caller writes the audit entry afterwards.
+func ApplyWithoutPD(ctx context.Context, env *session.Env, frontend Frontend, plan *change.Plan) error {
+	keys := &state.FileKeys{Path: filepath.Join(env.StateDir, "record", fmt.Sprint(plan.ClusterID))}
+	holder := state.NewHolder(plan.Command, env.Actor, env.PID, env.Now())
 
-	p.Report(ChangeStarted{c.Plan})
-	defer p.Report(ChangeFinished{c.Plan})
-
-	r := p.r
-	keys := &state.FileKeys{Path: filepath.Join(r.env.StateDir, "record", fmt.Sprint(c.Plan.ClusterID))}
-	holder := state.NewHolder(c.Plan.Command, r.env.Actor, r.env.PID, r.env.Now())
-
-	held, unlock, err := state.Lock(ctx, keys, state.ClusterLock, holder, r.env.Now, r.env.Sleep, func(other *state.Holder) {
-		r.ReportOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
+	held, unlock, err := state.Lock(ctx, keys, state.ClusterLock, holder, env.Now, env.Sleep, func(other *state.Holder) {
+		frontend.Report(Message{Text: fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor), Once: true})
 	})
 	if err != nil {
 		return err
 	}
 	defer unlock()
 
-	checkLock := func(*change.Step) error { return context.Cause(held) }
+	var approved approval
 
-	_, err = c.Plan.Run(ctx, checkLock, func(o change.Outcome) { p.finishStep(c, o) })
-	if err := p.recordOutcome(err); err != nil {
+	approved.addShown(plan)
+
+	admit := func(step *change.Step) error {
+		if !approved.covers(step, nil) {
+			return errNotCovered
+		}
+
+		return context.Cause(held)
+	}
+
+	_, err = plan.Run(held, admit, func(o change.Outcome) {
+		logStep(env.Log, o)
+		frontend.Report(StepFinished{plan, o})
+	})
+
+	return err
+}
+
+func (p *Pass) applyToUnwritablePD(ctx context.Context, plan *change.Plan) error {
+	r := p.r
+
+	p.Report(ChangeStarted{plan})
+	defer p.Report(ChangeFinished{plan})
+
+	if err := p.recordOutcome(ApplyWithoutPD(ctx, &r.env, r.config.Frontend, plan)); err != nil {
 		return err
 	}
 
-	if err := r.audit.begin(ctx, c.Plan.Command, r.op.Target, nil, ""); err != nil {
+	if err := r.audit.begin(ctx, plan.Command, r.op.Target, nil, ""); err != nil {
 		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
 	}
 

@@ -23,9 +23,6 @@ import (
 	"ebb/topology"
 )
 
-// StepCancelInJob takes a store out of a job.
-const StepCancelInJob change.Kind = "cancel-in-job"
-
 // Cancel takes the named stores out of their jobs, sets them Up, and restores what their scale-in has
 // changed. A Tombstone store can only be taken out of its jobs, which keeps its data; the error is then of
 // the kind failure.Partial.
@@ -52,8 +49,8 @@ func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error 
 	err = r.Run(ctx, reconcile.Operation{
 		Name:   change.OpCancelOffline,
 		Target: job.Up,
-		Propose: func(ctx context.Context, p *reconcile.Pass) error {
-			return cancel(ctx, p, jobs, p.Stores.Except(func(s reconcile.Store) bool { return isTooLate(s.Node) }))
+		Propose: func(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+			return proposeCancel(ctx, p, jobs, p.Stores.Except(func(s reconcile.Store) bool { return isTooLate(s.Node) }))
 		},
 	}, nodes)
 
@@ -68,13 +65,13 @@ func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error 
 	return err
 }
 
-// cancel takes all stores of a pass out of their jobs, and sets the returning ones Up.
-func cancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning reconcile.Stores) error {
+// proposeCancel returns the plan that takes all stores of a pass out of their jobs, and sets the returning ones Up.
+func proposeCancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning reconcile.Stores) (*reconcile.Confirmation, error) {
 	sess, ids := p.Session, returning.IDs()
 
 	history, err := sess.UndoRecords(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	reportWhoStarted(&sess.Env, history, lists.Where(ids, func(id cluster.StoreID) bool { return sess.Snap.Store(id).Leaving() }))
@@ -86,24 +83,22 @@ func cancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, return
 		question = "Cancel the scale-in?"
 	}
 
-	err = p.Apply(ctx, &reconcile.Change{
-		Plan:         plan,
-		Confirmation: &reconcile.Confirmation{Plan: plan, Question: question},
-		Housekeeping: true,
-		Replan:       func(ctx context.Context) ([]change.Step, error) { return currentSteps(ctx, p, returning, plan) },
-	})
-	if err != nil {
-		return err
+	confirmed := *plan
+	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return recheckCancel(ctx, p, returning, &confirmed) }
+
+	c := reconcile.NewConfirmation(plan, question)
+	c.Change.Verify = func(ctx context.Context) error {
+		p.Advance(job.Up, p.Stores)
+		sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
+
+		if plan.PendingSteps() == 0 || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
+			return nil //nolint:nilerr // the same command can still need the undo records
+		}
+
+		return deleteRecords(ctx, sess, ids)
 	}
 
-	p.Advance(job.Up, p.Stores)
-	sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
-
-	if plan.PendingSteps() == 0 || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
-		return nil //nolint:nilerr // the same command can still need the undo records
-	}
-
-	return deleteRecords(ctx, sess, ids)
+	return c, nil
 }
 
 func planCancel(
@@ -125,19 +120,19 @@ func planCancel(
 	return plan
 }
 
-// currentSteps returns the steps that cancel the scale-in now. confirmed is the plan that was shown.
-func currentSteps(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores, confirmed *change.Plan) ([]change.Step, error) {
+// recheckCancel returns the plan that cancels the scale-in now. confirmed is the plan that was shown.
+func recheckCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores, confirmed *change.Plan) (*change.Plan, error) {
 	fresh, err := replanCancel(ctx, p, returning)
 	if err != nil { // the stores keep losing Regions, so the first plan is better than none
 		p.Session.Env.Warnf("%v; run the command again to verify that everything was restored", err)
-		return confirmed.Steps, confirmed.Revalidate(ctx)
+		return confirmed.Recheck(ctx)
 	}
 
 	if fresh.Err() == nil {
-		return fresh.Steps, nil
+		return fresh.WithFindings(nil), nil // a new warning does not keep a store leaving
 	}
 
-	if err := confirmed.Revalidate(ctx); err != nil { // it reports what has changed
+	if _, err := confirmed.Recheck(ctx); err != nil { // it reports what has changed
 		return nil, err
 	}
 
@@ -186,7 +181,7 @@ func planUnthrottle(ctx context.Context, plan *change.Plan, sess *session.Sessio
 	}
 
 	plan.Add(change.Step{
-		Kind: StepSetThrottle,
+		Kind: change.StepSetThrottle,
 		Text: "restore the store limits that ebb lowered on " + cluster.StoresText(ids),
 		Do: func(ctx context.Context) (string, error) {
 			return "", liftLimits(ctx, sess, ids, func(s *throttle.Settings) { *s = throttle.Settings{} }, isTheirs)
@@ -210,7 +205,7 @@ func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
 			}
 
 			steps = append(steps, change.Step{
-				Kind:    StepCancelInJob,
+				Kind:    change.StepCancelInJob,
 				StoreID: s.ID,
 				Text:    text,
 				Do: func(ctx context.Context) (string, error) {
@@ -234,9 +229,6 @@ func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
 
 // deleteRecords deletes ebb's records of the stores whose settings have been restored.
 func deleteRecords(ctx context.Context, sess *session.Session, ids []cluster.StoreID) error {
-	ctx, end := reconcile.CleanupContext(ctx)
-	defer end()
-
 	var errs []error
 	for _, id := range ids {
 		errs = append(errs, state.Delete(ctx, sess.State, session.UndoPrefix+id.String()), state.DeleteDisk(ctx, sess.State, id))

@@ -102,9 +102,8 @@ func (f *fakePD) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2
 
 // fakeRecord records the steps that were started.
 type fakeRecord struct {
-	steps  []string
-	before map[string]any
-	fail   error
+	steps []string
+	fail  error
 }
 
 func (r *fakeRecord) Begin(step *change.Step) error {
@@ -112,13 +111,7 @@ func (r *fakeRecord) Begin(step *change.Step) error {
 		return r.fail
 	}
 
-	id := nameOf(step)
-	r.steps = append(r.steps, id)
-	if r.before == nil {
-		r.before = make(map[string]any)
-	}
-
-	r.before[id] = step.Before
+	r.steps = slices.Compact(append(r.steps, nameOf(step))) // a step with a Recheck is admitted twice
 
 	return nil
 }

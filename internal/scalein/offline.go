@@ -45,9 +45,8 @@ type Deletions struct {
 	Since time.Time `json:"since"`
 }
 
-// propose shows the plan for all stores, and asks for the one confirmation. Unless the stores leave
-// one by one, it also takes them offline.
-func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
+// propose returns the plan for all stores, which needs the one confirmation.
+func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
 	all := p.Stores
 	leaving := all.Except(reconcile.Store.HasLeft)
 
@@ -59,10 +58,10 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 		p.Reportf("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
 
 		if p.IsDryRun() {
-			return reconcile.ErrDryRun
+			return nil, reconcile.ErrDryRun
 		}
 
-		return nil
+		return nil, nil
 	default:
 		leaving = all // which the plan refuses
 	}
@@ -71,12 +70,12 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 
 	c, err := o.planOffline(ctx, p, leaving, o.spec(all), isFirstRun)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	if o.OneByOne && len(leaving) > 1 && c.Plan.Err() == nil {
+	if o.isQueue(leaving) && c.Plan.Err() == nil {
 		if err := o.addWarningsOfNext(ctx, p, c.Plan, leaving); err != nil {
-			return err
+			return nil, err
 		}
 	}
 
@@ -84,30 +83,33 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 		c.Plan.Findings = append(c.Plan.Findings, warnIfSuspended(ctx, p.Session)...)
 	}
 
-	c.Confirmation = o.confirmation(c.Plan, leaving)
-	c.Confirmation.Spec = o.spec(all)
+	confirmation := o.confirmation(c.Plan, leaving)
+	confirmation.Spec = o.spec(all)
 
 	if o.Target == job.Removed {
-		if err := o.addDeletions(ctx, p, c.Confirmation); err != nil {
-			return err
+		if err := o.addDeletions(ctx, p, confirmation); err != nil {
+			return nil, err
 		}
 	}
 
-	o.addSchedule(ctx, p, c.Confirmation, leaving)
-
-	// The limits are lowered, and the window is checked, before a store starts.
-	if o.isHeld && slices.ContainsFunc(leaving, reconcile.Store.IsUp) ||
-		o.Target > job.Offline && (o.OneByOne && len(leaving) > 1 || o.isHeld || o.lowersLimits()) {
-		return p.Apply(ctx, &reconcile.Change{Confirmation: c.Confirmation})
+	isScheduled := o.addSchedule(ctx, p, confirmation, leaving)
+	if o.startsNow(leaving, isScheduled) {
+		confirmation.Change = c
 	}
 
-	p.Stores = leaving
+	return confirmation, nil
+}
 
-	if err := applyOffline(ctx, p, c); !errors.Is(err, errHeld) {
-		return err
+func (o *operation) isQueue(leaving reconcile.Stores) bool { return o.OneByOne && len(leaving) > 1 }
+
+// startsNow reports whether the stores leave right after the approval. Otherwise the task set-offline starts them,
+// after the limits are lowered and the window is checked. isScheduled is set if a store has a window or a pause.
+func (o *operation) startsNow(leaving reconcile.Stores, isScheduled bool) bool {
+	if o.Target == job.Offline { // the command lowers no limit, and waits only for a store that may not start yet
+		return !isScheduled || !slices.ContainsFunc(leaving, reconcile.Store.IsUp)
 	}
 
-	return nil // the tasks start the stores after the pause
+	return !isScheduled && !o.isQueue(leaving) && !o.lowersLimits()
 }
 
 // addWarningsOfNext adds to the plan of a queue the warnings that its next store has when it is checked
@@ -153,14 +155,15 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 		question = "Continue the scale-in"
 
 		if o.Speed != job.DefaultSpeed {
-			plan.View.FollowUp = "ebb will control the speed until the scale-in finishes."
+			plan.SetFollowUp("ebb will control the speed until the scale-in finishes.")
 		} else if o.Target > job.Offline {
-			plan.View.FollowUp = "ebb will wait, and intervene if the migration stalls without a cause."
+			plan.SetFollowUp("ebb will wait, and intervene if the migration stalls without a cause.")
 		}
 	}
 
-	if o.OneByOne && len(leaving) > 1 {
-		plan.View.FollowUp, plan.View.SequentialStores = "The stores will be taken offline one at a time.", len(leaving)
+	if o.isQueue(leaving) {
+		plan.SetFollowUp("The stores will be taken offline one at a time.")
+		plan.View.SequentialStores = len(leaving)
 		question += ", one by one"
 	}
 
@@ -218,27 +221,17 @@ func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
 func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile.Result {
 	c, err := o.planOffline(ctx, p, p.Stores, p.Spec(), false)
 	if err == nil {
-		err = applyOffline(ctx, p, c)
+		err = p.Apply(ctx, c)
 	}
 
 	switch {
-	case errors.Is(err, errHeld):
+	case errors.Is(err, reconcile.ErrHeld):
 		return reconcile.Wait(drain.ThrottleInterval)
 	case err != nil:
 		return reconcile.Retry(err)
 	}
 
 	return reconcile.Done()
-}
-
-func applyOffline(ctx context.Context, p *reconcile.Pass, c *reconcile.Change) error {
-	if err := p.Apply(ctx, c); err != nil {
-		return err
-	}
-
-	p.Advance(job.Offline, p.Stores)
-
-	return nil
 }
 
 // planOffline checks stores together, and returns the change that takes them offline. On the first run of
@@ -262,17 +255,31 @@ func (o *operation) planOffline(
 		return nil, err
 	}
 
-	c := &reconcile.Change{Plan: plan}
+	if revalidate := plan.Recheck; slices.ContainsFunc(stores, reconcile.Store.IsUp) {
+		plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
+			if _, err := revalidate(ctx); err != nil {
+				return nil, err
+			}
 
-	if slices.ContainsFunc(stores, reconcile.Store.IsUp) {
-		c.Recheck = func(ctx context.Context) ([]finding.Finding, error) { return o.recheck(ctx, p, req) }
+			findings, err := o.recheck(ctx, p, req)
+
+			return plan.WithFindings(findings), err
+		}
 	}
 
-	if o.Target == job.Offline { // else the monitor verifies it
-		c.Verify = func(ctx context.Context) error { return verifyLeaving(ctx, p, stores) }
+	verify := func(ctx context.Context) error {
+		if o.Target == job.Offline && plan.PendingSteps() > 0 { // else the monitor verifies it
+			if err := verifyLeaving(ctx, p, stores); err != nil {
+				return err
+			}
+		}
+
+		p.Advance(job.Offline, stores)
+
+		return nil
 	}
 
-	return c, nil
+	return &reconcile.Change{Plan: plan, Verify: verify}, nil
 }
 
 // plan runs the preflight checks on the snapshot of the session.
@@ -319,10 +326,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	return plan, nil
 }
 
-// errHeld reports that a pause has started, or a window has closed, while stores waited for the lock.
-var errHeld = errors.New("the scale-in is paused")
-
-// recheck returns the findings for a request on a new snapshot, or errHeld.
+// recheck returns the findings for a request on a new snapshot, or reconcile.ErrHeld.
 func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req preflight.Request) ([]finding.Finding, error) {
 	if err := p.Session.Refresh(ctx); err != nil {
 		return nil, err
@@ -336,7 +340,7 @@ func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req prefligh
 	}
 
 	if slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool { return s.IsUp() && record.Settings[s.ID].DescribeHold(now) != "" }) {
-		return nil, errHeld
+		return nil, reconcile.ErrHeld
 	}
 
 	req.Started = true

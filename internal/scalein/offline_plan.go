@@ -11,7 +11,6 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/preflight"
-	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
@@ -41,14 +40,6 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 			Undo:    "ebb cancel-offline, until it is Tombstone",
 			Done:    s.State == cluster.Offline,
 			Do:      preflight.StepFunc(req.PD.DeleteStore, s.ID),
-			Before: state.UndoRecord{
-				StoreID:     s.ID,
-				Address:     s.Address,
-				State:       s.StateName,
-				Limit:       s.Limit,
-				EvictLeader: s.EvictLeader,
-				Regions:     s.Regions,
-			},
 		})
 	}
 
@@ -108,7 +99,7 @@ func (p *planner) addEvictLeader(s *change.PlannedStore) {
 		Done:    s.EvictLeader,
 		Undo:    "ebb cancel-offline; the entry is removed automatically when the store is Tombstone",
 		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
-		Precondition: func(context.Context) error {
+		Recheck: func(context.Context) error {
 			if now := p.Snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {
 				return &change.SkipError{Reason: "the store is already Tombstone"}
 			}

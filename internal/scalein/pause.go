@@ -33,9 +33,6 @@ const (
 	OpThrottle = "throttle"
 )
 
-// StepSetThrottle stores throttle settings, and applies those that need no running process.
-const StepSetThrottle change.Kind = "set-throttle"
-
 // Schedule changes the window and the rate cap of a scale-in. The zero value changes neither.
 type Schedule struct {
 	// Window replaces the window if SetWindow is set; nil removes it.
@@ -71,7 +68,7 @@ type PauseOptions struct {
 // Pause stops the migration of stores until a time, and keeps queued stores from starting. It refuses while
 // Regions need a repair.
 func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) error {
-	return changeThrottle(ctx, r, OpPause, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) error {
+	return changeThrottle(ctx, r, OpPause, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
 		sess, ids := p.Session, p.Stores.IDs()
 		until := throttle.FormatTime(opts.Until, sess.Env.Now())
 
@@ -88,10 +85,9 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 		}
 
 		plan.Add(change.Step{
-			Kind:         StepSetThrottle,
-			Text:         fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
-			Undo:         advice.Unpause.On(sess.Flags, ids...).String(),
-			ReleasesLock: true,
+			Kind: change.StepSetThrottle,
+			Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
+			Undo: advice.Unpause.On(sess.Flags, ids...).String(),
 			Do: func(ctx context.Context) (string, error) {
 				err := editSettings(ctx, sess, ids, opts.Risks, func(s *throttle.Settings) {
 					s.Pause = &throttle.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: opts.Until.UTC()}
@@ -104,15 +100,11 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 			},
 		})
 
-		return p.Apply(ctx, &reconcile.Change{
-			Plan:         plan,
-			Confirmation: &reconcile.Confirmation{Plan: plan, Question: "Pause the scale-in?"},
-			Unlocked:     true,
-			Housekeeping: true,
-			Recheck: func(ctx context.Context) ([]finding.Finding, error) {
-				return []finding.Finding{checkNoRepair(ctx, sess)}, nil
-			},
-		})
+		plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
+			return plan.WithFindings([]finding.Finding{checkNoRepair(ctx, sess)}), nil
+		}
+
+		return reconcile.NewConfirmation(plan, "Pause the scale-in?")
 	})
 }
 
@@ -153,24 +145,22 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 	plan := change.NewPlan(OpUnpause, sess.Snap)
 	plan.View.Title = "end the pause of " + cluster.StoresText(ids)
 	plan.Add(change.Step{
-		Kind:         StepSetThrottle,
-		Text:         "end the pause of " + cluster.StoresText(ids) + " and restore the store limits",
-		ReleasesLock: true,
+		Kind: change.StepSetThrottle,
+		Text: "end the pause of " + cluster.StoresText(ids) + " and restore the store limits",
 		Do: func(ctx context.Context) (string, error) {
 			return "", liftLimits(ctx, sess, ids, func(s *throttle.Settings) { s.Pause = nil }, isLifted)
 		},
 	})
 
-	return r.Run(ctx, reconcile.Operation{Name: OpUnpause, Propose: func(ctx context.Context, p *reconcile.Pass) error {
-		confirmation := &reconcile.Confirmation{Plan: plan, Question: "End the pause?"}
-		return p.Apply(ctx, &reconcile.Change{Plan: plan, Confirmation: confirmation, Unlocked: true, Housekeeping: true})
-	}}, sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return slices.Contains(ids, s.ID) }))
+	paused := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return slices.Contains(ids, s.ID) })
+
+	return r.ApplyOnce(ctx, paused, reconcile.NewConfirmation(plan, "End the pause?"))
 }
 
 // Throttle changes the window and the rate cap of the named stores; without names, of all that are leaving or
 // queued. A running process applies them within seconds.
 func Throttle(ctx context.Context, r *reconcile.Reconciler, names []string, schedule Schedule, risks []string) error {
-	return changeThrottle(ctx, r, OpThrottle, names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) error {
+	return changeThrottle(ctx, r, OpThrottle, names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
 		sess, ids := p.Session, p.Stores.IDs()
 
 		if schedule.isRestrictive() {
@@ -181,17 +171,14 @@ func Throttle(ctx context.Context, r *reconcile.Reconciler, names []string, sche
 
 		plan.View.Title = "change the schedule of " + cluster.StoresText(ids)
 		plan.Add(change.Step{
-			Kind:         StepSetThrottle,
-			Text:         fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), schedule.describe()),
-			ReleasesLock: true,
+			Kind: change.StepSetThrottle,
+			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), schedule.describe()),
 			Do: func(ctx context.Context) (string, error) {
 				return "", editSettings(ctx, sess, ids, risks, schedule.applyTo)
 			},
 		})
 
-		confirmation := &reconcile.Confirmation{Plan: plan, Question: "Change the schedule?"}
-
-		return p.Apply(ctx, &reconcile.Change{Plan: plan, Confirmation: confirmation, Unlocked: true, Housekeeping: true})
+		return reconcile.NewConfirmation(plan, "Change the schedule?")
 	})
 }
 
@@ -218,7 +205,7 @@ func (s Schedule) describe() string {
 // changeThrottle runs an operation on stores that are leaving or queued.
 func changeThrottle(
 	ctx context.Context, r *reconcile.Reconciler, name string, names []string,
-	propose func(context.Context, *reconcile.Pass, *change.Plan) error,
+	propose func(context.Context, *reconcile.Pass, *change.Plan) *reconcile.Confirmation,
 ) error {
 	sess := r.Session()
 
@@ -250,8 +237,8 @@ func changeThrottle(
 		return failure.Refused.New(name+": no scale-in is running", hint)
 	}
 
-	return r.Run(ctx, reconcile.Operation{Name: name, Propose: func(ctx context.Context, p *reconcile.Pass) error {
-		return propose(ctx, p, change.NewPlan(name, sess.Snap))
+	return r.Run(ctx, reconcile.Operation{Name: name, Propose: func(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+		return propose(ctx, p, change.NewPlan(name, sess.Snap)), nil
 	}}, nodes)
 }
 

@@ -36,11 +36,6 @@ func TestApplyInOrder(t *testing.T) {
 		t.Errorf("record:\n got %q\nwant %q", j.steps, want)
 	}
 
-	undo, ok := j.before["delete-store/4"].(state.UndoRecord)
-	if !ok || undo.Limit == nil || *undo.Limit != (cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}) {
-		t.Errorf("old limits are not recorded before the delete: %+v", j.before)
-	}
-
 	if !slices.Equal(m.marked, []string{"[10.0.0.4:20160 10.0.0.5:20160] true"}) {
 		t.Errorf("topology edits: %q", m.marked)
 	}

@@ -59,8 +59,6 @@ type operation struct {
 	// name is the command. request is nil for one that only changes the speed.
 	name    string
 	request *reconcile.JobRequest
-	// isHeld is set if a window or a pause can keep the stores from starting immediately.
-	isHeld bool
 
 	monitor   *drain.Monitor
 	throttler *drain.Throttler

@@ -77,8 +77,8 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 
 // addSchedule describes the throttling in the plan of a confirmation, and stores the settings on approval.
 // A new job starts without the window and the cap of an earlier scale-in of its stores, unless they are still
-// queued in that job. It keeps a pause.
-func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation, leaving reconcile.Stores) {
+// queued in that job. It keeps a pause. The result reports whether a store has a window or a pause.
+func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation, leaving reconcile.Stores) (isScheduled bool) {
 	sess, plan := p.Session, c.Plan
 
 	record := sess.Throttles(ctx, sess.Snap) // the throttler reads it again before a store starts
@@ -102,7 +102,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	edit(record)
 
 	settings := record.Settings[leaving[0].ID]
-	o.isHeld = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
+	isScheduled = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
 		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
 	})
 
@@ -113,7 +113,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	plan.View.Targets = o.describeTargets(sess, plan, leaving)
 
 	if !isStored && !o.Schedule.isRestrictive() {
-		return
+		return isScheduled
 	}
 
 	next := c.OnApproved
@@ -132,6 +132,8 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 		return next(ctx)
 	}
+
+	return isScheduled
 }
 
 // checkScheduleApplies refuses to start a store that has a window or a cap from another job, if this command ends

@@ -23,9 +23,6 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// StepSetSpeed sets the store limits of the stores that receive Regions.
-const StepSetSpeed change.Kind = "set-speed"
-
 // OpTuneRestore is the command of [RestoreSpeed].
 const OpTuneRestore = "tune restore"
 
@@ -54,11 +51,7 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runt
 
 // RestoreSpeed returns to PD's own speed, whichever process has raised it.
 func RestoreSpeed(ctx context.Context, r *reconcile.Reconciler) error {
-	return r.Run(ctx, reconcile.Operation{Propose: restoreSpeed}, r.Session().LeavingNodes())
-}
-
-func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
-	sess := p.Session
+	sess := r.Session()
 
 	raised, err := tune.ReadRaised(ctx, sess.State, sess.Env.Now())
 	sess.State.WarnIfLocal()
@@ -68,25 +61,25 @@ func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	if raised == nil {
-		p.Reportf("nothing to restore: ebb has not raised the speed")
+		r.Reportf("nothing to restore: ebb has not raised the speed")
 		return nil
 	}
 
 	c := speedChange(sess.Snap, OpTuneRestore, "restore PD's default speed", func(ctx context.Context) error {
-		p.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
+		r.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
 
 		ctx, end := reconcile.CleanupContext(ctx)
 		defer end()
 
 		return tune.Restore(ctx, sess.State, newLimiter(ctx, sess), sess.Snap, sess.Env.Now())
 	})
-	c.Confirmation = &reconcile.Confirmation{Plan: c.Plan, Document: RestorePlan{c.Plan, raised}, Question: "Restore PD's default speed?"}
+	confirmation := &reconcile.Confirmation{Plan: c.Plan, Change: c, Document: RestorePlan{c.Plan, raised}, Question: "Restore PD's default speed?"}
 
-	if err := p.Apply(ctx, c); err != nil {
+	if err := r.ApplyOnce(ctx, sess.LeavingNodes(), confirmation); err != nil {
 		return err
 	}
 
-	p.Reportf("restored PD's default speed")
+	r.Reportf("restored PD's default speed")
 
 	return nil
 }
@@ -115,14 +108,13 @@ func (l limiter) SetStoreLimitTTL(ctx context.Context, id cluster.StoreID, t clu
 func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Context) error) *reconcile.Change {
 	plan := change.NewPlan(verb, snap)
 	plan.Add(change.Step{
-		Kind:         StepSetSpeed,
-		Text:         text,
-		ReleasesLock: true,
-		Waits:        true, // the limits expire if an interrupt leaves them
-		Do:           func(ctx context.Context) (string, error) { return "", set(ctx) },
+		Kind:  change.StepSetSpeed,
+		Text:  text,
+		Waits: true, // the limits expire if an interrupt leaves them
+		Do:    func(ctx context.Context) (string, error) { return "", set(ctx) },
 	})
 
-	return &reconcile.Change{Plan: plan, Unlocked: true, Housekeeping: true}
+	return &reconcile.Change{Plan: plan}
 }
 
 // describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
