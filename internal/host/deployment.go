@@ -146,6 +146,10 @@ func (d *Deployment) AddWarning(name, variant, summary string, next advice.Advic
 
 // Command returns the command that runs an action on the store.
 func (d *Deployment) Command(action advice.Action) advice.Command {
+	if d.StoreID == 0 { // PD has no record of it
+		return action.On(d.Site.Request.Cluster).WithNodes(d.Node)
+	}
+
 	return action.On(d.Site.Request.Cluster, d.StoreID)
 }
 

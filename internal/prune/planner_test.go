@@ -30,6 +30,7 @@ type pruning struct {
 
 func newPruning(b *hosttest.Bench) *pruning {
 	p := &pruning{Bench: b}
+	p.Scopes = map[string]Scope{"4": {IsUnlimited: true}, hosttest.TiKVAddress: {IsUnlimited: true}}
 	p.Site, p.Status = b.Input, func(context.Context, host.Runner, string) *statusapi.StoreStatus { return p.status }
 
 	b.Regions = []cluster.Region{clustertest.Region(1, 1, 2, 3), clustertest.Region(2, 1, 2, 3), clustertest.Region(3, 1, 2, 3)}
@@ -52,7 +53,7 @@ func (p *pruning) prune() (outcome, output string) {
 	return outcome, fmt.Sprintln(output, "after", p.Clock.Sub(clustertest.Now))
 }
 
-var keepData = map[string]Scope{"4": {KeepData: true}, hosttest.TiKVAddress: {KeepData: true}}
+var keepData = map[string]Scope{"4": {KeepData: true, IsUnlimited: true}, hosttest.TiKVAddress: {KeepData: true, IsUnlimited: true}}
 
 // successor gives the address of store 4 to another one.
 func (p *pruning) successor() { p.AllStores[6].Address = hosttest.TiKVAddress }
@@ -246,7 +247,7 @@ func TestPruneWantsProof(t *testing.T) {
 		}, refused, "", "--destroyed"},
 		{"the same, and no deletion was approved", func(p *pruning) {
 			p.Owner.ClusterID++
-			p.Scopes = map[string]Scope{"4": {Limited: true}}
+			p.Scopes = map[string]Scope{"4": {}}
 		}, refused, "", "does not belong to this store"},
 		{"the same, and the machine of the store was destroyed", func(p *pruning) {
 			p.Owner.ClusterID++
@@ -342,14 +343,14 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			}
 		}, done, stopping + "delete " + hosttest.TiKVRoot + ", topology", "stays listed"},
 		{"a directory was not agreed to", func(p *pruning) {
-			p.Scopes = map[string]Scope{"4": {Limited: true, Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
+			p.Scopes = map[string]Scope{"4": {Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
 		}, done, stopping + "delete " + hosttest.TiKVData + ", topology",
 			"warning paths " + hosttest.TiKVRoot + " will remain on 10.0.0.4: its deletion was not approved"},
 		{"the list is of another host", func(p *pruning) {
-			p.Scopes = map[string]Scope{"4": {Limited: true, Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
+			p.Scopes = map[string]Scope{"4": {Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
 		}, done, stopping + "topology", "deletion was not approved"},
 		{"there is no list", func(p *pruning) {
-			p.Scopes = map[string]Scope{"4": {Limited: true}}
+			p.Scopes = map[string]Scope{"4": {}}
 		}, done, stopping + "topology", "deletion was not approved"},
 	})
 }

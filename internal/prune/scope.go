@@ -16,10 +16,10 @@ import (
 func approvedScope(spec *job.Spec, s reconcile.Store) Scope {
 	entry := s.In(spec)
 	if entry == nil {
-		return Scope{Limited: true}
+		return Scope{}
 	}
 
-	return Scope{Limited: true, Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData, RemoveTargets: entry.RemoveTargets}
+	return Scope{Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData, RemoveTargets: entry.RemoveTargets}
 }
 
 // proposedScope returns the scope of a plan that is still to be confirmed. Earlier jobs narrow it: the
@@ -29,7 +29,7 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 		return approvedScope(&pr.Request.Previous.Spec, s), nil
 	}
 
-	jobs, scope := pr.Request.Jobs, Scope{KeepData: pr.Options.KeepData, RemoveTargets: true}
+	jobs, scope := pr.Request.Jobs, Scope{KeepData: pr.Options.KeepData, RemoveTargets: true, IsUnlimited: true}
 
 	for _, j := range jobs.All {
 		if entry := s.In(&j.Spec); entry != nil && entry.KeepData {
@@ -56,7 +56,7 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 
 	for _, j := range jobs.Containing(s.Node) {
 		if entry := reconcile.EntryOf(&j.Spec, s.Node); entry.Host != "" {
-			scope.Limited, scope.Host, scope.Deletions = true, entry.Host, entry.Deletions
+			scope.IsUnlimited, scope.Host, scope.Deletions = false, entry.Host, entry.Deletions
 			scope.RemoveTargets = entry.RemoveTargets
 		}
 	}

@@ -14,17 +14,17 @@ import (
 	"ebb/topology"
 )
 
-// Scope limits the teardown of a store. The zero value deletes all its files and units.
+// Scope limits the teardown of a store. The zero value deletes nothing.
 type Scope struct {
 	// KeepData renames directories instead of deleting them.
 	KeepData bool
 	// RemoveTargets also removes the store and its exporters from Prometheus.
 	RemoveTargets bool
-	// Limited restricts the teardown to Deletions, which lists directories and exporter units on the host
-	// with the SSH address Host. Everything else is retained.
-	Limited   bool
-	Host      string
-	Deletions []string
+	// IsUnlimited selects all files and units of the store, for a plan that is still to be confirmed. Otherwise
+	// only Deletions are selected: directories and exporter units on the host with the SSH address Host.
+	IsUnlimited bool
+	Host        string
+	Deletions   []string
 }
 
 // A Teardown is a deployment that is being removed from its host.
@@ -75,9 +75,11 @@ func (td *Teardown) selectDeletions() {
 	td.deletionPlan = topology.PlanDeletion(td.Site.Inventory, td.Instance, td.removedFirst, td.Site.Tenants)
 	td.OwnDirs, td.Retained = nil, nil
 
-	if scope := td.scope(); scope.Limited && scope.Host == td.SSHAddress {
+	switch scope := td.scope(); {
+	case scope.IsUnlimited:
+	case scope.Host == td.SSHAddress:
 		td.limitDeletions(scope.Deletions)
-	} else if scope.Limited {
+	default:
 		td.limitDeletions(nil)
 	}
 
@@ -160,7 +162,7 @@ func (td *Teardown) IsDeferred() bool {
 // this host. It includes the other stores' directories, because a shared directory is removed with
 // whichever store is last.
 func (td *Teardown) ShownScope(shown []*Teardown) Scope {
-	scope := Scope{KeepData: td.KeepsData(), Limited: true, Host: td.SSHAddress}
+	scope := Scope{KeepData: td.KeepsData(), Host: td.SSHAddress}
 
 	for _, other := range shown {
 		if other.SSHAddress == td.SSHAddress {
