@@ -26,7 +26,6 @@ type Storage struct {
 }
 
 // List returns all valid jobs, the oldest first, and the keys of the invalid ones.
-// Approvals of earlier versions of ebb are returned as jobs.
 func (s Storage) List(ctx context.Context) (jobs []*Job, invalid []string, err error) {
 	err = s.Keys.List(ctx, keyPrefix, func(key string, value []byte) {
 		j, err := s.decode(key, value)
@@ -41,20 +40,7 @@ func (s Storage) List(ctx context.Context) (jobs []*Job, invalid []string, err e
 		return nil, nil, fmt.Errorf("list the jobs: %w", err)
 	}
 
-	legacy, invalidLegacy, err := s.listLegacy(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	for _, old := range legacy {
-		if !slices.ContainsFunc(jobs, func(j *Job) bool { return j.ID == old.ID }) {
-			jobs = append(jobs, old)
-		}
-	}
-
-	slices.SortFunc(jobs, func(a, b *Job) int { return strings.Compare(a.ID, b.ID) })
-
-	return jobs, append(invalid, invalidLegacy...), nil
+	return jobs, invalid, nil
 }
 
 // reportInvalid reports an invalid key to the user, if the storage can, and returns the key.
@@ -73,7 +59,7 @@ func (s Storage) Get(ctx context.Context, id string) (*Job, error) {
 	return j, err
 }
 
-// get also returns the stored value, which is nil for an approval of an earlier version.
+// get also returns the stored value.
 func (s Storage) get(ctx context.Context, id string) (*Job, []byte, error) {
 	key := keyPrefix + id
 
@@ -83,8 +69,7 @@ func (s Storage) get(ctx context.Context, id string) (*Job, []byte, error) {
 	}
 
 	if value == nil {
-		j, err := s.getLegacy(ctx, id)
-		return j, nil, err
+		return nil, nil, fmt.Errorf("read job %s: %w", id, ErrNotFound)
 	}
 
 	j, err := s.decode(key, value)
@@ -119,17 +104,8 @@ func (s Storage) Update(ctx context.Context, id string, edit func(*Job)) error {
 
 		edit(j)
 
-		stored, err := s.swap(ctx, j, old)
-		if err != nil {
+		if stored, err := s.swap(ctx, j, old); stored || err != nil {
 			return err
-		}
-
-		if stored && old == nil {
-			return s.deleteLegacy(ctx, j)
-		}
-
-		if stored {
-			return nil
 		}
 	}
 
@@ -152,10 +128,6 @@ func (s Storage) swap(ctx context.Context, j *Job, old []byte) (stored bool, err
 
 // Delete deletes a job.
 func (s Storage) Delete(ctx context.Context, j *Job) error {
-	if err := s.deleteLegacy(ctx, j); err != nil {
-		return err
-	}
-
 	return state.Delete(ctx, s.Keys, keyPrefix+j.ID)
 }
 

@@ -141,62 +141,16 @@ func TestInvalidJobIsNotReturned(t *testing.T) {
 	}
 }
 
-const legacyApproval = `{"store":"4","node":"10.0.1.4:20160","command":"4,5","host":"10.0.1.4:22",` +
-	`"parts":["/data/tikv"],"actor":"alice@ops","since":"2026-01-02T03:04:05Z"}`
-
-func TestFirstUpdateMigratesLegacyApprovals(t *testing.T) {
-	values := map[string]string{
-		"/ebb/agreed/4": legacyApproval,
-		"/ebb/agreed/5": strings.NewReplacer(`"4"`, `"5"`, "10.0.1.4", "10.0.1.5").Replace(legacyApproval),
-	}
-	storage := storageWith(values)
-
-	jobs, _, err := storage.List(t.Context())
-	if err != nil || len(jobs) != 1 || len(jobs[0].Spec.Stores) != 2 {
-		t.Fatalf("List = %s, %v; want one job with two stores", toJSON(jobs), err)
-	}
-
-	if err := storage.Update(t.Context(), jobs[0].ID, func(*job.Job) {}); err != nil {
-		t.Fatal(err)
-	}
-
-	if want := map[string]string{keyOf(jobs[0]): toJSON(jobs[0])}; !maps.Equal(values, want) {
-		t.Errorf("the keys are %v, want %v", values, want)
-	}
-
-	if _, err := storage.Get(t.Context(), jobs[0].ID); err != nil {
-		t.Error(err)
-	}
-}
-
-func TestInvalidLegacyApprovalIsNotReturned(t *testing.T) {
-	for name, edit := range map[string][2]string{
-		"other store":      {`"store":"4"`, `"store":"5"`},
-		"empty unit":       {"/data/tikv", ""},
-		"parent directory": {"/data/tikv", "/data/.."},
-		"not JSON":         {"{", ""},
-	} {
-		values := map[string]string{"/ebb/agreed/4": strings.Replace(legacyApproval, edit[0], edit[1], 1)}
-
-		jobs, invalid, err := storageWith(values).List(t.Context())
-		if err != nil || len(jobs) > 0 || !slices.Equal(invalid, []string{"/ebb/agreed/4"}) {
-			t.Errorf("%s: List = %s, %q, %v; want only the invalid key", name, toJSON(jobs), invalid, err)
-		}
-	}
-}
-
 // FuzzList verifies that each job that List returns is safe to use, and can be stored and read again.
 func FuzzList(f *testing.F) {
 	j := newJob()
 	j.ID = "20260102-030405-abcd"
 
 	f.Add(toJSON(j))
-	f.Add(legacyApproval)
-	f.Add(strings.Replace(legacyApproval, "2026-01-02T03:04:05Z", "0000-01-01T00:00:00+01:00", 1))
 	f.Add("null")
 
 	f.Fuzz(func(t *testing.T, value string) {
-		storage := storageWith(map[string]string{keyOf(j): value, "/ebb/agreed/4": value})
+		storage := storageWith(map[string]string{keyOf(j): value})
 
 		jobs, _, err := storage.List(t.Context())
 		if err != nil {

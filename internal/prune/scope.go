@@ -37,21 +37,16 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 		}
 	}
 
-	if i := slices.IndexFunc(jobs.Invalid, job.CanKeepData); i >= 0 && !pr.Interactive && !scope.KeepData {
+	isNarrowed := !pr.Interactive && !pr.MayWiden
+
+	if len(jobs.Invalid) > 0 && (isNarrowed || !pr.Interactive && !scope.KeepData) {
 		return scope, failure.Inconclusive.Wrap(
-			fmt.Errorf("the invalid key %s may restrict which data of %s can be deleted", jobs.Invalid[i], s),
+			fmt.Errorf("the invalid key %s may restrict which data of %s can be deleted", jobs.Invalid[0], s),
 			"confirm the plan in a terminal, or delete the key")
 	}
 
-	if pr.Interactive || pr.MayWiden {
+	if !isNarrowed {
 		return scope, nil
-	}
-
-	entry := s.Spec(job.Removed)
-	if i := slices.IndexFunc(jobs.Invalid, entry.CanBeIn); i >= 0 {
-		return scope, failure.Inconclusive.Wrap(
-			fmt.Errorf("the invalid key %s may restrict which data of %s can be deleted", jobs.Invalid[i], s),
-			"confirm the plan in a terminal, or delete the key")
 	}
 
 	for _, j := range jobs.Containing(s.Node) {

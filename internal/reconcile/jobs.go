@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/advice"
 	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -45,6 +47,8 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 		return nil, err
 	}
 
+	warnOfOldApprovals(ctx, sess)
+
 	jobs := &Jobs{All: all, Invalid: invalid}
 	jobs.Observation = job.Observation{Stores: cluster.IndexStores(sess.Snap.Stores), Topology: sess.Topology}
 
@@ -76,6 +80,28 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 	}
 
 	return jobs, nil
+}
+
+// oldApprovalPrefix is where unreleased versions stored the approval of scale-in --prune, by store ID.
+const oldApprovalPrefix = state.Prefix + "agreed/"
+
+// warnOfOldApprovals warns of such approvals for stores that are still leaving. They approve nothing.
+func warnOfOldApprovals(ctx context.Context, sess *session.Session) {
+	var ids []cluster.StoreID
+
+	_ = sess.State.List(ctx, oldApprovalPrefix, func(key string, _ []byte) { // without a response, nothing is lost
+		for _, s := range sess.Snap.Stores {
+			if key == oldApprovalPrefix+s.ID.String() && s.State != cluster.Up {
+				ids = append(ids, s.ID)
+			}
+		}
+	})
+
+	if ids != nil && sess.State.IsFirstReport(oldApprovalPrefix) {
+		sess.Env.Warnf("an unreleased version of ebb approved the removal of %s (keys below %s), and this version ignores that approval",
+			cluster.StoresText(ids), oldApprovalPrefix)
+		sess.Env.Hintf("to approve it again: %v", advice.ScaleIn.On(sess.Flags, ids...).With(advice.ThenPrune))
+	}
 }
 
 func (j *Jobs) hasUnrecordedCancellation(one *job.Job) bool {

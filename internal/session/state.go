@@ -43,7 +43,7 @@ func (sess *Session) UndoRecords(ctx context.Context) (state.UndoRecords, error)
 
 // ReportInvalidKey implements state.InvalidKeyReporter. It warns once for each key.
 func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
-	if _, again := k.reported.LoadOrStore(err.Key, true); again {
+	if !k.IsFirstReport(err.Key) {
 		return
 	}
 
@@ -57,6 +57,12 @@ func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 	request := `{"key":"` + base64.StdEncoding.EncodeToString([]byte(err.Key)) + `"}`
 	k.env.Hintf("unless a newer ebb wrote the key, delete it: curl%s %s",
 		certificateFlags(k.tls), shellword.Join(k.pd.URL()+"/v3/kv/deleterange", "-d", request))
+}
+
+// IsFirstReport reports whether this is the first call for a key, so that the user is warned of it only once.
+func (k *StateStorage) IsFirstReport(key string) bool {
+	_, again := k.reported.LoadOrStore(key, true)
+	return !again
 }
 
 // isLocal reports whether the local file is in use.
