@@ -62,8 +62,9 @@ func (m *Monitor) Diagnosis() (*diagnose.Report, *cluster.Snapshot) {
 	return m.watch.Report, m.diagnosed
 }
 
-// WaitForTombstone returns the task that reads and reports the progress of the Offline stores.
-// It halts the operation if a store is Up again, or is Tombstone while Regions still have a peer on it.
+// WaitForTombstone returns the task that reads and reports the progress of the Offline stores, and advances them
+// to Tombstone once none is leaving. It halts the operation if a store is Up again, or is Tombstone while Regions
+// still have a peer on it.
 func (m *Monitor) WaitForTombstone(target job.Phase) reconcile.Task {
 	return reconcile.Task{
 		Name: "wait-for-tombstone",
@@ -90,26 +91,26 @@ func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 	m.latest = nil
 
 	if m.addWatches(ctx, p); m.watch.Done() {
-		return reconcile.Done()
+		return finish(ctx, p)
 	}
 
 	stores, readAt, err := p.Session.PD.Stores(ctx)
 	if err != nil {
-		return reconcile.Retry(err).After(m.Interval)
+		return reconcile.NoContact(err).After(m.Interval)
 	}
 
 	now := &cluster.Snapshot{Stores: stores, ReadAt: readAt}
 
 	if err := m.observe(ctx, p, now); err != nil {
-		return reconcile.Retry(err).After(m.Interval)
+		return reconcile.NoContact(err).After(m.Interval)
 	}
 
 	if err := m.checkLeaderIsStable(ctx, p.Session); err != nil {
-		return reconcile.Retry(err).After(m.Interval)
+		return reconcile.NoContact(err).After(m.Interval)
 	}
 
 	if m.watch.Done() {
-		return reconcile.Done()
+		return finish(ctx, p)
 	}
 
 	m.latest = now
@@ -295,23 +296,13 @@ func (m *Monitor) Unblock() reconcile.Task {
 	}
 }
 
-// RemoveEvictLeader returns the task that finishes the drain, once no watched store is leaving. It
-// removes the evict-leader schedulers of the stores, which PD would keep forever.
-func (m *Monitor) RemoveEvictLeader() reconcile.Task {
-	return reconcile.Task{
-		Name: "remove-evict-leader",
-		Due: func(stores reconcile.Stores) reconcile.Stores {
-			if !m.watch.Done() {
-				return nil
-			}
-
-			return stores.In(job.Offline).Where(func(s reconcile.Store) bool { return m.watch.Has(s.ID) })
-		},
-		Run: removeEvictLeader,
+// finish advances the drained stores to Tombstone. It first removes them from the evict-leader scheduler, where
+// PD would keep them forever.
+func finish(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	if p.Stores = p.Unfinished().In(job.Offline); len(p.Stores) == 0 {
+		return reconcile.Done()
 	}
-}
 
-func removeEvictLeader(ctx context.Context, p *reconcile.Pass) reconcile.Result {
 	snap, err := p.Session.PD.Snapshot(ctx)
 	if ctx.Err() != nil { // an interrupt leaves gaps in a snapshot
 		return reconcile.Retry(ctx.Err())

@@ -95,7 +95,6 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *rec
 			drain.LiftForRepair(&r.Session().Env),
 			monitor.WaitForTombstone(job.Removed),
 			monitor.Unblock(),
-			monitor.RemoveEvictLeader(),
 			{Name: "remove-from-topology", Due: reconcile.InPhase(job.Tombstone), Run: o.removeFromTopology},
 		},
 		Timeout: o.Timeout,

@@ -286,7 +286,10 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 		r.isHeld = r.isHeld || task.Mode != Monitor && result.kind == resultWait
 
 		if task.Mode == Monitor {
-			r.setDraining(result.kind != resultDone)
+			r.setDraining(result.kind == resultWait || result.kind == resultNoContact)
+		}
+
+		if result.kind == resultNoContact {
 			contactErr = cmp.Or(contactErr, result.err)
 		} else if err := r.handle(ctx, task, stores, result); err != nil {
 			return 0, err

@@ -66,7 +66,7 @@ const (
 	// Background is for work on hosts, which can take hours. It is like Foreground, but the other
 	// tasks continue meanwhile. It implies Refresh.
 	Background
-	// Monitor is for a task that only reads PD. If it fails, PD counts as unreachable, and the pass ends.
+	// Monitor is for the task that follows the migration. It also runs while PD counts as unreachable.
 	Monitor
 	// Optional is for a change that only saves time. Its failure is a warning.
 	Optional
@@ -91,9 +91,12 @@ const (
 	resultWait
 	resultRetry
 	resultFail
+	resultNoContact
 )
 
-func (k resultKind) String() string { return [...]string{"done", "wait", "retry", "fail"}[k] }
+func (k resultKind) String() string {
+	return [...]string{"done", "wait", "retry", "fail", "no-contact"}[k]
+}
 
 // Done reports that the task has done its work.
 func Done() Result { return Result{kind: resultDone} }
@@ -104,6 +107,9 @@ func Wait(delay time.Duration) Result { return Result{kind: resultWait, delay: d
 // Retry reports a failure that can be temporary. An unattended operation runs the task again after a
 // delay; any other operation ends with err.
 func Retry(err error) Result { return Result{kind: resultRetry, err: err} }
+
+// NoContact reports that PD could not be read. The tasks that need PD wait until it responds again.
+func NoContact(err error) Result { return Result{kind: resultNoContact, err: err} }
 
 // After sets the longest time until the next pass.
 func (r Result) After(delay time.Duration) Result {

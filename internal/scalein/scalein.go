@@ -75,7 +75,6 @@ func (o *operation) tasks() []reconcile.Task {
 		o.monitor.Unblock(),
 		o.tuner.task(),
 		o.tuner.restoreTask(),
-		o.monitor.RemoveEvictLeader(),
 		o.teardown.Task(),
 	}
 }
