@@ -50,6 +50,7 @@ func (o *oracle) checkLeftover(p *process, id storeID) {
 	case slices.Contains(p.audit.unreachable, host) && o.maySkipHost(p, id):
 	case !p.line.has("-N") && !hasRecord && w.isInTopology(host): // it can be a new node, so only -N approves it
 	case !approvalIn(o.approvals, id).dirs[dirOf(host, "data")]:
+	case m.store != id && strings.Contains(p.streams.OutBuf.String(), "it is a different machine"): // the plan has warned of it
 	case m.store != id:
 		o.report(p, invariantSuccess, "it exited with 0, but the data of store %d is left, and another machine has its address", id)
 		return

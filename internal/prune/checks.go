@@ -60,10 +60,12 @@ func (td *Teardown) runChecks(ctx context.Context) {
 	switch {
 	case failures != nil:
 
+	case !td.isStoreFound() && td.planner.Approved: // the approved plan had no such warning
+		td.refuse("host", td.describeNotFound(),
+			advice.New("if its old disk is gone for good: %v", td.Site.PruneWith.WithNodes(td.Key())))
+
 	case !td.isStoreFound():
-		td.AddFinding(finding.Warning, "host",
-			fmt.Sprintf("no files of store %d were found on %s: it is a different machine, or its disk was wiped",
-				td.StoreID, td.SSHAddress),
+		td.AddFinding(finding.Warning, "host", td.describeNotFound(),
 			advice.Text("if its old disk still exists, "+
 				"delete the data there before that machine joins the network again"))
 
@@ -72,6 +74,15 @@ func (td *Teardown) runChecks(ctx context.Context) {
 			fmt.Sprintf("all files and processes to be removed on %s belong to %s only", td.SSHAddress, td.name()),
 			advice.Advice{})
 	}
+}
+
+func (td *Teardown) describeNotFound() string {
+	store := td.Node
+	if td.StoreID != 0 {
+		store = "store " + td.StoreID.String()
+	}
+
+	return fmt.Sprintf("no files of %s were found on %s: it is a different machine, or its disk was wiped", store, td.SSHAddress)
 }
 
 func (td *Teardown) refuse(name, summary string, next advice.Advice, evidence ...string) {

@@ -61,7 +61,7 @@ func (td *Teardown) previewOwnership() {
 
 // checkDeletable refuses a new approval of a teardown that would leave all directories of the store.
 func (td *Teardown) checkDeletable() {
-	if td.OwnDirs == nil && td.deletionPlan.Refused != nil && !td.scope().Limited {
+	if td.OwnDirs == nil && td.deletionPlan.Refused != nil && td.scope().IsUnlimited {
 		td.AddFinding(finding.Problem, "paths", "ebb cannot delete any directory of "+td.name(),
 			advice.Text("correct its directories in the topology, or scale in the store without --prune"))
 	}
