@@ -83,7 +83,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 	doc := jobsDocument{envelope: newEnvelope("jobs")}
 
 	for _, j := range jobs.All {
-		if view := jobs.View(j, commands, throttles, env.Now()); o.all || view.State != reconcile.JobFinished {
+		if view := jobs.View(j, commands, throttles, sess.Now()); o.all || view.State != reconcile.JobFinished {
 			doc.Jobs = append(doc.Jobs, view)
 		}
 	}
@@ -92,7 +92,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 		noteLeavingStores(sess)
 	}
 
-	return o.show(ctx, env, doc, func(out *ui.Output) { render.Jobs(out, doc.Jobs, sess.Flags, env.Now()) })
+	return o.show(ctx, env, doc, func(out *ui.Output) { render.Jobs(out, doc.Jobs, sess.Flags, sess.Now()) })
 }
 
 // noteLeavingStores prints a note if stores are Offline, so that an empty list of jobs is not mistaken

@@ -82,7 +82,7 @@ func (r *reporter) Report(event reconcile.Event) {
 	case reconcile.Resuming:
 		if !r.opts.isJSON() {
 			r.printLine("Resuming job %s: %s", e.Job.ID, e.Job.Operation)
-			render.JobApproval(r.env.Streams.Err, e.Job, r.env.lastSession.Load().Now())
+			render.JobApproval(r.env.Streams.Err, e.Job, e.Now)
 		}
 	case reconcile.CleanupFailed:
 		r.env.printError(e.Err, ExitFailed, r.opts.isJSON())
@@ -94,6 +94,12 @@ func (r *reporter) Report(event reconcile.Event) {
 		r.showContact(e.Err)
 	case reconcile.Finished:
 		r.closeFrame(e.Err)
+
+		for i, s := range r.watch.Stores {
+			if slices.Contains(e.Removed, s.ID) {
+				r.watch.Stores[i].Phase = progress.PhaseRemoved
+			}
+		}
 	case reconcile.Progress:
 		r.showProgress(e)
 	case reconcile.Stalled:

@@ -118,7 +118,10 @@ var worldActions = map[string]func(*world) time.Duration{
 		if w.snapshot().isOffline(5) {
 			w.pd.CancelDelete(5)
 			w.oracle.setUpByHand[5] = true
-			w.oracle.cancel(5)
+
+			if approvalIn(w.oracle.approvals, 5).waits { // otherwise the job has ended, and nobody tells ebb
+				w.oracle.cancel(5)
+			}
 		}
 	}),
 	"tiup prunes the Tombstone stores":   onStore(1, func(w *world) { pruneWithTiup(&injection{world: w}) }),

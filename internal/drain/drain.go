@@ -101,6 +101,15 @@ func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 
 	now := &cluster.Snapshot{Stores: stores, ReadAt: readAt}
 
+	hasReturned := func(w progress.StoreWatch) bool { return now.Store(w.ID) != nil && now.Store(w.ID).State == cluster.Up }
+	if slices.ContainsFunc(m.watch.Leaving(), hasReturned) {
+		if awaits, err := p.AwaitsResume(ctx); err != nil {
+			return reconcile.NoContact(err).After(m.Interval)
+		} else if awaits {
+			return reconcile.Wait(m.Interval)
+		}
+	}
+
 	if err := m.observe(ctx, p, now); err != nil {
 		return reconcile.NoContact(err).After(m.Interval)
 	}
@@ -150,8 +159,11 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 	for _, e := range events {
 		m.sampler.RecordEvent(e)
 
-		if err := haltReason(e.Store); err != nil {
-			p.Halt(err, p.AllStores().WithID(e.Store.ID))
+		switch stores := p.AllStores().WithID(e.Store.ID); e.Store.Phase {
+		case progress.PhaseCameBack:
+			p.HaltReturned(ctx, stores)
+		case progress.PhaseEarlyTombstone:
+			p.Halt(earlyTombstoneError(e.Store), stores)
 		}
 
 		if e.Type == progress.EventStalled || e.Type == progress.EventMoving || e.Type == progress.EventUnpaused { // the causes have changed
@@ -162,17 +174,9 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 	return err
 }
 
-// haltReason returns an error for a store that has not left as it should, and nil for any other.
-func haltReason(w *progress.StoreWatch) error {
-	switch {
-	case w.Phase == progress.PhaseCameBack:
-		err := fmt.Errorf("%s is %s again: its scale-in was cancelled", cluster.StoreName(w.ID, w.Address), w.State)
-		return failure.Cancelled.Wrap(err, advice.New("%v shows who cancelled it", advice.Audit.On("")).Line())
-
-	case w.Phase != progress.PhaseEarlyTombstone:
-		return nil
-
-	case w.State == "":
+// earlyTombstoneError returns the error for a store that is gone while Regions still have a peer on it.
+func earlyTombstoneError(w *progress.StoreWatch) error {
+	if w.State == "" {
 		regions := humanize.PluralWithVerb(w.Regions, "Region", "still has", "still have")
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
 

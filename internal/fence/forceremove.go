@@ -54,11 +54,10 @@ func ForceRemove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOption
 		return err
 	}
 
-	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Fence.Names)}
-	request.Previous = jobs.Previous(change.OpForceRemove, request.Selector, nodes)
-
-	if !r.IsInteractive() {
-		nodes = reconcile.WithoutCancelled(r.Session(), request.Previous, nodes)
+	request, nodes := r.NewJobRequest(jobs, change.OpForceRemove, opts.Fence.Names, nodes)
+	if len(nodes) == 0 {
+		r.Reportf("nothing left to do")
+		return nil
 	}
 
 	return (&removal{RemoveOptions: opts}).run(ctx, r, request, nodes)

@@ -53,6 +53,8 @@ type Observation struct {
 	Hosts  state.RemovedHosts
 	// Topology is nil if it is not known.
 	Topology *topology.Topology
+	// AwaitsResume is set between ebb pd restore and ebb pd resume, when PD shows the leaving stores as Up.
+	AwaitsResume bool
 }
 
 // Phase returns the phase of a store of a job.
@@ -62,7 +64,7 @@ func (o *Observation) Phase(j *Job, s *StoreSpec) Phase {
 	}
 
 	switch store := o.Stores[s.ID]; {
-	case o.isRemoved(s):
+	case o.IsRemoved(s):
 		return Removed
 	case store.Gone():
 		return Tombstone
@@ -91,8 +93,8 @@ func (o *Observation) isListed(s *StoreSpec) bool {
 	return o.Topology != nil && o.Topology.Instance(s.Node) != nil && !o.hasSuccessor(s)
 }
 
-// isRemoved reports whether nothing is left to do for a store, regardless of which tool removed it.
-func (o *Observation) isRemoved(s *StoreSpec) bool {
+// IsRemoved reports whether nothing is left to do for a store, regardless of which tool removed it.
+func (o *Observation) IsRemoved(s *StoreSpec) bool {
 	store := o.Stores[s.ID]
 	if !store.Gone() {
 		return false
@@ -118,14 +120,11 @@ func (o *Observation) hasSuccessor(s *StoreSpec) bool {
 	return false
 }
 
-// Cancellation returns how a store was taken out of a job, or nil. A store that had started to leave
-// and is Up again was cancelled by another tool.
-func (o *Observation) Cancellation(j *Job, s *StoreSpec) *Cancellation {
-	if status := j.Status.Stores[s.Key()]; s.Cancelled == nil && status.Phase >= Offline && o.Phase(j, s) == Pending {
-		return &Cancellation{Time: status.Since, StopsQueue: true}
-	}
-
-	return s.Cancelled
+// HasConflict reports whether a store of a job had started to leave and is Up again before it has reached its target,
+// although the job records no cancellation.
+func (o *Observation) HasConflict(j *Job, s *StoreSpec) bool {
+	hasStarted := j.Status.Stores[s.Key()].Phase >= Offline
+	return hasStarted && s.Cancelled == nil && o.Phase(j, s) == Pending && !o.AwaitsResume
 }
 
 // Remaining returns the stores of a job that have not reached their target phase and are not cancelled.
@@ -134,7 +133,7 @@ func (o *Observation) Remaining(j *Job) []StoreSpec {
 	var remaining []StoreSpec
 
 	for _, s := range j.Spec.Stores {
-		if o.Cancellation(j, &s) == nil && o.Phase(j, &s) < s.Target {
+		if s.Cancelled == nil && !o.HasConflict(j, &s) && o.Phase(j, &s) < s.Target {
 			remaining = append(remaining, s)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
@@ -91,6 +92,12 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 		return nil, err
 	}
 
+	cancelled, err := findCancelled(ctx, sess, snap, leaving)
+	if err != nil {
+		return nil, err
+	}
+
+	leaving = lists.Without(leaving, func(id cluster.StoreID) bool { return cancelled[id] != nil })
 	dropped := slices.DeleteFunc(droppedStores(sess, snap), (*cluster.Store).Leaving)
 
 	findings, hasAllRegions, err := r.checkStores(ctx, sess, snap, dropped)
@@ -104,6 +111,8 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, r.checkUnchanged(ctx, sess, plan) }
 
 	mustLeave := r.planDropped(plan, sess, dropped, leaving, hasAllRegions)
+
+	plan.Findings = append(plan.Findings, warnOfCancellations(ctx, sess, snap, cancelled, leaving)...)
 
 	for _, id := range leaving {
 		if slices.Contains(mustLeave, id) {

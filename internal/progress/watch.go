@@ -30,6 +30,8 @@ const (
 	PhaseCameBack Phase = "came-back"
 	// PhaseGone means that PD no longer has a record of the store.
 	PhaseGone Phase = "gone"
+	// PhaseRemoved means that the command has also removed the store from the topology.
+	PhaseRemoved Phase = "removed"
 )
 
 // IsFinal reports whether a store in this phase is no longer polled.

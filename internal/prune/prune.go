@@ -50,12 +50,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Names)}
-	request.Previous = jobs.Previous(change.OpPrune, request.Selector, nodes)
-
-	if !r.IsInteractive() {
-		nodes = reconcile.WithoutCancelled(r.Session(), request.Previous, nodes)
-	}
+	request, nodes := r.NewJobRequest(jobs, change.OpPrune, opts.Names, nodes)
 
 	// The user confirms the plan, and naming a store selects all of its directories.
 	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}

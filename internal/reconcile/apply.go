@@ -71,7 +71,12 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	p.Report(ChangeStarted{plan})
 	defer p.Report(ChangeFinished{plan})
 
-	if err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.Target, r.Stores(), r.jobID()); err != nil {
+	isUndo := hasStep(plan, func(r rule) bool { return r.isUndo })
+
+	switch err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.Target, r.Stores(), r.jobID()); {
+	case err != nil && isUndo && ctx.Err() == nil && !isFatal(err):
+		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
+	case err != nil:
 		return err
 	}
 
@@ -80,6 +85,8 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	}
 
 	lock := p.newLock(plan.Command, lockKeyOf(plan))
+	lock.isOptional = isUndo
+
 	defer lock.release(ctx)
 
 	if hasStep(plan, func(r rule) bool { return r.lock != unlocked }) {

@@ -22,8 +22,8 @@ import (
 type JobRequest struct {
 	// Jobs are those that the cluster had when the command started.
 	Jobs *Jobs
-	// Selector is stored with a new job; see [Selector].
-	Selector string
+	// Command is stored with a new job.
+	Command job.Command
 	// Previous, if set, is the job to continue. The new approval replaces its spec.
 	Previous *job.Job
 	// Preapproved continues Previous as it is: the caller has verified that its spec was approved.
@@ -117,7 +117,7 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 	a.addShown(c.Plan)
 
 	if request != nil && a.job == nil {
-		if err := request.Jobs.saveCancellations(ctx, sess); err != nil {
+		if err := request.Jobs.saveConflicts(ctx, storageOf(sess)); err != nil {
 			return err
 		}
 	}
@@ -140,6 +140,10 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 	r.jobs = storageOf(sess)
 
 	if err := r.storeJob(ctx, confirmed); err != nil {
+		return err
+	}
+
+	if err := request.supersedeCancellations(ctx, r.jobs, confirmed); err != nil {
 		return err
 	}
 
@@ -190,8 +194,8 @@ func (r *Reconciler) storeJob(ctx context.Context, confirmed job.Spec) error {
 	request, a := r.op.Job, &r.approval
 
 	if a.job == nil && request.Previous == nil {
-		j := job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.env.Now())
-		j.Selector, j.Reason, j.Spec = request.Selector, r.config.Reason, a.spec
+		j := job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.session.Now())
+		j.Selector, j.Reason, j.Spec = request.Command.Selector, r.config.Reason, a.spec
 
 		if err := r.jobs.Create(ctx, j); err != nil {
 			return err
@@ -287,12 +291,19 @@ func (r *Reconciler) saveLocalApproval() {
 	}
 }
 
+// deleteOldJobs deletes the oldest finished jobs, and the cancellations of stores that no longer exist.
 func (r *Reconciler) deleteOldJobs(ctx context.Context) {
 	jobs := r.op.Job.Jobs
 	finished := lists.Where(jobs.All, func(j *job.Job) bool { return len(jobs.Remaining(j)) == 0 })
 
 	for _, j := range finished[:max(0, len(finished)-keptJobs)] {
 		r.deleteJob(ctx, j)
+	}
+
+	for _, c := range jobs.Cancelled {
+		if jobs.Stores[c.Store.ID] == nil && jobs.IsRemoved(&c.Store) {
+			_ = r.jobs.DeleteCancellation(ctx, c) // the next job tries again
+		}
 	}
 }
 
@@ -312,7 +323,7 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 	stored, err := r.jobs.Get(ctx, id)
 	if isJobLost(err) {
 		return failure.WithHint(fmt.Errorf("%w; ebb cannot continue without the approved job", err),
-			"find out who changed the key, delete it if it is invalid, and run the command again")
+			"unless PD was restored from an older backup, find out who changed the key, and delete it if it is invalid; then run the command again")
 	}
 
 	if err != nil {
@@ -325,7 +336,7 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 	}
 
 	for _, entry := range cancelled {
-		r.env.Notef("%s cancelled %s; the job continues without it", actorOf(entry.Cancelled), &entry)
+		r.env.Warnf("%s cancelled %s; the job continues without it", actorOf(entry.Cancelled), &entry)
 	}
 
 	return nil
@@ -463,13 +474,35 @@ func (r *Reconciler) saveStatus(ctx context.Context) {
 		return
 	}
 
-	now := r.env.Now().UTC().Truncate(time.Second)
+	now := r.session.Now().UTC().Truncate(time.Second)
+
+	var conflicts []conflict
 
 	err := r.jobs.Update(ctx, id, func(stored *job.Job) {
+		conflicts = nil
+
 		for _, s := range stores {
-			setStatus(stored, s, now)
+			entry := s.In(&stored.Spec)
+			if entry == nil {
+				continue
+			}
+
+			setStatus(stored, entry, statusOf(s), now)
+
+			if s.cancelled && s.Phase > job.Pending && entry.Cancelled == nil { // another tool has set it Up
+				entry.Cancelled = &job.Cancellation{Time: now, StopsQueue: true}
+			}
+
+			if entry.Cancelled != nil && entry.Cancelled.Actor == "" && s.cancelled {
+				conflicts = append(conflicts, conflict{stored, *entry})
+			}
 		}
 	})
+
+	for _, c := range conflicts {
+		err = errors.Join(err, r.jobs.RecordCancellation(ctx, c.record()))
+	}
+
 	if err != nil {
 		r.log.WarnContext(ctx, "save the status of the job", "error", err)
 		return
@@ -493,24 +526,13 @@ func statusOf(s Store) job.StoreStatus {
 	return job.StoreStatus{Phase: s.Phase}
 }
 
-func setStatus(stored *job.Job, s Store, now time.Time) {
-	entry := s.In(&stored.Spec)
-	if entry == nil {
-		return
-	}
-
-	status, before := statusOf(s), stored.Status.Stores[entry.Key()]
-
+func setStatus(stored *job.Job, entry *job.StoreSpec, status job.StoreStatus, now time.Time) {
 	status.Since = now
-	if status.Phase <= before.Phase { // another process can have come further
+	if before := stored.Status.Stores[entry.Key()]; status.Phase <= before.Phase { // another process can have come further
 		status.Phase, status.Since = before.Phase, before.Since
 	}
 
 	stored.SetStatus(entry, status)
-
-	if s.cancelled && s.Phase > job.Pending && entry.Cancelled == nil { // another tool has set it Up
-		entry.Cancelled = &job.Cancellation{Time: now, StopsQueue: true}
-	}
 }
 
 // closeJob stores the last status. It deletes a new job that has failed before its first change, because

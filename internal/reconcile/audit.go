@@ -3,6 +3,7 @@ package reconcile
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"ebb/internal/change"
 	"ebb/internal/job"
@@ -16,12 +17,15 @@ import (
 // again when the command ends. It is safe for concurrent use.
 type auditEntry struct {
 	env    session.Env
+	now    func() time.Time // on PD's clock
 	keys   state.Keys
 	reason string
 
 	mu Mutex
-	// operation is nil before the first change. release ends the key that marks it as running.
+	// operation is nil before the first change. A key marks it as running until release is called, or held ends.
 	operation *state.Operation
+	holder    state.Holder
+	held      context.Context
 	release   func()
 	changed   bool
 }
@@ -41,7 +45,7 @@ func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, s
 		return nil
 	}
 
-	holder := state.NewHolder(name, a.env.Actor, a.env.PID, a.env.Now())
+	holder := state.NewHolder(name, a.env.Actor, a.env.PID, a.now())
 	operation := state.NewOperation(holder, refs)
 	operation.Job, operation.Reason = jobID, a.reason
 
@@ -49,7 +53,7 @@ func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, s
 		operation.TargetPhase = goals[target]
 	}
 
-	release, err := operation.Begin(ctx, a.keys, holder)
+	held, release, err := operation.Begin(ctx, a.keys, holder)
 
 	switch {
 	case err != nil && a.changed:
@@ -58,15 +62,36 @@ func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, s
 		return fmt.Errorf("%s: nothing was changed: %w", name, err)
 	}
 
-	a.operation, a.release = operation, release
+	a.operation, a.holder, a.held, a.release = operation, holder, held, release
 
 	return nil
 }
 
-// id returns the ID of the entry, which must have been written.
+// keepRunning marks the entry as running again if PD has lost that key, as in an outage or a restore.
+func (a *auditEntry) keepRunning(ctx context.Context) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.operation == nil || a.held.Err() == nil {
+		return
+	}
+
+	a.release()
+	a.release = func() {}
+
+	if held, release, err := a.operation.Begin(ctx, a.keys, a.holder); err == nil { // else the next pass tries again
+		a.held, a.release = held, release
+	}
+}
+
+// id returns the ID of the entry, or a constant if it could not be written.
 func (a *auditEntry) id() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
+	if a.operation == nil {
+		return "unaudited"
+	}
 
 	return a.operation.ID
 }
@@ -118,7 +143,7 @@ func (r *Reconciler) Close(ctx context.Context, result string, cause error) {
 	ctx, end := CleanupContext(ctx)
 	defer end()
 
-	if err := a.operation.End(ctx, a.keys, a.env.Now(), result, cause); err != nil {
+	if err := a.operation.End(ctx, a.keys, a.now(), result, cause); err != nil {
 		a.env.Warnf("ebb audit will not show the result of this command: %v", err)
 	}
 

@@ -1,11 +1,14 @@
 package reconcile
 
 import (
+	"time"
+
 	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
 	"ebb/internal/job"
 	"ebb/internal/progress"
+	"ebb/pdclient/cluster"
 )
 
 // Event is one of the types below. The linter verifies that a type switch over it handles all of them.
@@ -67,10 +70,17 @@ type (
 	}
 
 	// Resuming introduces the plan of a job that is resumed.
-	Resuming struct{ Job *job.Job }
+	Resuming struct {
+		Job *job.Job
+		Now time.Time // on PD's clock
+	}
 
 	// Finished is the last event of an operation. Err is nil if no failure has ended it.
-	Finished struct{ Err error }
+	Finished struct {
+		Err error
+		// Removed are the stores that have reached job.Removed, and left nothing on their hosts.
+		Removed []cluster.StoreID
+	}
 )
 
 func (Message) isEvent()        {}

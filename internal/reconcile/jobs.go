@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"ebb/internal/advice"
 	"ebb/internal/failure"
@@ -24,15 +23,12 @@ type Jobs struct {
 	All []*job.Job
 	// Invalid are the keys of the jobs that could not be read.
 	Invalid []string
+	// Cancelled are the records of the cancelled stores.
+	Cancelled job.CancelledStores
 	job.Observation
 
-	// unsaved are the stores that another tool has set Up again, and whose jobs in PD do not record that.
-	unsaved []observedCancellation
-}
-
-type observedCancellation struct {
-	jobID string
-	entry job.StoreSpec
+	// conflicts are shown as cancellations in All and Cancelled, but are not stored yet.
+	conflicts []conflict
 }
 
 // LoadJobs reads the jobs of the cluster of a session that has a snapshot.
@@ -52,6 +48,10 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 	jobs := &Jobs{All: all, Invalid: invalid}
 	jobs.Observation = job.Observation{Stores: cluster.IndexStores(sess.Snap.Stores), Topology: sess.Topology}
 
+	if jobs.Cancelled, err = storageOf(sess).Cancellations(ctx); err != nil {
+		return nil, err
+	}
+
 	if len(all) == 0 {
 		return jobs, nil
 	}
@@ -60,8 +60,12 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 		return nil, err
 	}
 
-	// The snapshot is older than the jobs, so a store that has just started would look cancelled in it.
-	if slices.ContainsFunc(all, jobs.hasUnrecordedCancellation) {
+	if jobs.AwaitsResume, err = sess.ReadAwaitsResume(ctx); err != nil {
+		return nil, err
+	}
+
+	// The snapshot is older than the jobs, so a store that has just started would look like a conflict in it.
+	if slices.ContainsFunc(all, jobs.hasConflict) {
 		stores, _, err := sess.PD.Stores(ctx)
 		if err != nil {
 			return nil, err
@@ -70,14 +74,7 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 		jobs.Stores = cluster.IndexStores(stores)
 	}
 
-	for _, j := range all {
-		for i := range j.Spec.Stores {
-			if s := &j.Spec.Stores[i]; s.Cancelled == nil && jobs.Cancellation(j, s) != nil {
-				s.Cancelled = jobs.Cancellation(j, s)
-				jobs.unsaved = append(jobs.unsaved, observedCancellation{j.ID, *s})
-			}
-		}
-	}
+	jobs.addConflicts()
 
 	return jobs, nil
 }
@@ -104,35 +101,8 @@ func warnOfOldApprovals(ctx context.Context, sess *session.Session) {
 	}
 }
 
-func (j *Jobs) hasUnrecordedCancellation(one *job.Job) bool {
-	return slices.ContainsFunc(one.Spec.Stores, func(s job.StoreSpec) bool {
-		return s.Cancelled == nil && j.Cancellation(one, &s) != nil
-	})
-}
-
-// saveCancellations stores the cancellations by other tools in their jobs. They can only be observed
-// while the store is Up, so a later scale-in would otherwise revive the approval of the earlier one.
-func (j *Jobs) saveCancellations(ctx context.Context, sess *session.Session) error {
-	for _, c := range j.unsaved {
-		err := storageOf(sess).Update(ctx, c.jobID, func(stored *job.Job) {
-			entry := stored.Spec.Store(c.entry.ID, c.entry.Node)
-			if entry == nil || entry.Cancelled != nil {
-				return
-			}
-
-			// Another status is from a new approval, which has lifted the cancellation.
-			if status := stored.Status.Stores[entry.Key()]; status.Phase >= job.Offline && status.Since.Equal(c.entry.Cancelled.Time) {
-				entry.Cancelled = c.entry.Cancelled
-			}
-		})
-		if err != nil && !isJobLost(err) {
-			return err
-		}
-	}
-
-	j.unsaved = nil
-
-	return nil
+func (j *Jobs) hasConflict(one *job.Job) bool {
+	return slices.ContainsFunc(one.Spec.Stores, func(s job.StoreSpec) bool { return j.HasConflict(one, &s) })
 }
 
 func storageOf(sess *session.Session) job.Storage {
@@ -149,38 +119,6 @@ func (j *Jobs) Unfinished() []*job.Job {
 	return lists.Where(j.All, func(one *job.Job) bool { return len(j.Remaining(one)) > 0 })
 }
 
-// Selector returns the [job.Job.Selector] of a command that names its stores with names.
-func Selector(names []string) string {
-	return strings.Join(slices.Sorted(strings.SplitSeq(strings.Join(names, ","), ",")), ",")
-}
-
-// Previous returns the unfinished job of an earlier run of a command, or nil. That is the newest job of
-// the operation that has the same selector, or whose stores the command names in another way.
-func (j *Jobs) Previous(operation, selector string, nodes []topology.Node) *job.Job {
-	for _, one := range slices.Backward(j.Unfinished()) {
-		if one.Operation == operation && (selector != "" && one.Selector == selector || hasSameStores(one, selector, nodes)) {
-			return one
-		}
-	}
-
-	return nil
-}
-
-// hasSameStores reports whether a command names the stores of a job. A store that was removed is not among
-// the nodes of the command, so only the selector can name it.
-func hasSameStores(one *job.Job, selector string, nodes []topology.Node) bool {
-	names := strings.Split(selector, ",")
-	entries := lists.Map(nodes, func(n topology.Node) *job.StoreSpec { return EntryOf(&one.Spec, n) })
-
-	for i := range one.Spec.Stores {
-		if s := &one.Spec.Stores[i]; !slices.Contains(entries, s) && !slices.ContainsFunc(names, s.HasName) {
-			return false
-		}
-	}
-
-	return !slices.Contains(entries, nil)
-}
-
 // isFinished reports whether a store of a job has reached its target without being cancelled.
 func (j *Jobs) isFinished(one *job.Job, s *job.StoreSpec) bool {
 	return s.Cancelled == nil && j.Phase(one, s) >= s.Target
@@ -193,25 +131,6 @@ func EntryOf(spec *job.Spec, n topology.Node) *job.StoreSpec {
 	}
 
 	return spec.Store(0, n.Instance.ID)
-}
-
-// WithoutCancelled leaves out, with a warning, the nodes that were cancelled in a job. previous can be nil.
-func WithoutCancelled(sess *session.Session, previous *job.Job, nodes []topology.Node) []topology.Node {
-	if previous == nil {
-		return nodes
-	}
-
-	return lists.Without(nodes, func(n topology.Node) bool {
-		entry := EntryOf(&previous.Spec, n)
-		if entry == nil || entry.Cancelled == nil {
-			return false
-		}
-
-		sess.Env.Warnf("%s will not be removed: %s cancelled it in job %s", entry, actorOf(entry.Cancelled), previous.ID)
-		sess.Env.Hintf("to add it again, confirm the plan in a terminal, or specify it in a separate command")
-
-		return true
-	})
 }
 
 // Containing returns the jobs in which a node remains, the oldest first.
@@ -246,13 +165,4 @@ func (j *Jobs) RemainingNodes(sess *session.Session, one *job.Job) ([]topology.N
 	}
 
 	return nodes, nil
-}
-
-// Cancel takes a node out of a job. With stopsQueue, no queued store of the job starts any more.
-func Cancel(ctx context.Context, sess *session.Session, id string, n topology.Node, stopsQueue bool) error {
-	return storageOf(sess).Update(ctx, id, func(stored *job.Job) {
-		if entry := EntryOf(&stored.Spec, n); entry != nil && entry.Cancelled == nil {
-			entry.Cancelled = &job.Cancellation{Actor: sess.Env.Actor, Time: sess.Env.Now().UTC(), StopsQueue: stopsQueue}
-		}
-	})
 }

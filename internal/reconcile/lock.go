@@ -16,6 +16,9 @@ import (
 // cleanupTimeout bounds the work that remains when a command ends.
 const cleanupTimeout = 30 * time.Second
 
+// cleanupNoticeDelay is how long that work runs before it is announced.
+const cleanupNoticeDelay = time.Second
+
 // CleanupContext returns a context for work that must be done also after an interrupt. It outlives ctx
 // by a moment, because the operator is waiting, and expires after 30 seconds.
 func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -33,6 +36,8 @@ func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
 type clusterLock struct {
 	pass           *Pass
 	operation, key string
+	// isOptional lets the change continue if the lock cannot be stored, or another tool has PD's.
+	isOptional bool
 
 	mu Mutex
 	// held ends when the lock is lost. held and unlock are nil while the lock is not held.
@@ -65,12 +70,19 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	}
 
 	started := r.env.Now()
-	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, started)
+	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, sess.Now())
 
 	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, l.sleep, func(other *state.Holder) {
 		r.ReportOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
 	})
 	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
+
+	if _, isLocked := errors.AsType[*state.LockedError](err); err != nil && l.isOptional && !isLocked && ctx.Err() == nil && !isFatal(err) {
+		r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
+		l.held, l.unlock = context.WithoutCancel(ctx), func() {}
+
+		return nil
+	}
 
 	if err != nil {
 		r.lockTurn.Unlock()
@@ -104,7 +116,7 @@ func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
 		err = l.pass.Session.PD.CheckMaintenance(ctx, maintenanceType)
 	}
 
-	if _, isBusy := errors.AsType[*pdclient.MaintenanceBusyError](err); isBusy && l.operation == change.OpCancelOffline {
+	if _, isBusy := errors.AsType[*pdclient.MaintenanceBusyError](err); isBusy && l.isOptional {
 		l.pass.r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
 		return nil
 	}

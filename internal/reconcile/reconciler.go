@@ -56,6 +56,10 @@ type Reconciler struct {
 	// contactErr is why PD is unreachable, since lostAt; nil while it responds.
 	contactErr error
 	lostAt     time.Time
+	// awaitsResume is set between ebb pd restore and ebb pd resume. restoreMark identifies the last restore before
+	// the operation.
+	awaitsResume bool
+	restoreMark  string
 	// isHeld is set if a task of the last pass keeps stores waiting on request, so that no deadline applies.
 	isHeld bool
 	// waitingReportedAt is the time of the last note about stores that wait for a retry.
@@ -87,7 +91,7 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 		log:      sess.Env.Log,
 		session:  sess,
 		flags:    sess.Flags,
-		audit:    &auditEntry{mu: NewMutex(), env: sess.Env, keys: sess.State, reason: config.Reason},
+		audit:    &auditEntry{mu: NewMutex(), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
 		lockTurn: NewMutex(),
 	}, nil
 }
@@ -144,16 +148,26 @@ func (r *Reconciler) ReportOnce(text string) {
 func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Node) error {
 	r.start(op, nodes)
 
-	err := r.propose(ctx)
+	var err error
+	if op.Job != nil && op.Job.Previous != nil && !r.config.DryRun {
+		err = r.awaitResume(ctx)
+	}
+
+	if err == nil {
+		err = r.propose(ctx)
+	}
+
 	if err == nil {
 		err = r.reconcile(ctx)
 	}
 
 	r.cleanUp(ctx, err)
-	r.config.Frontend.Report(Finished{err})
+	r.config.Frontend.Report(Finished{Err: err, Removed: r.Stores().Where(isClean).IDs()})
 
 	return r.explain(ctx, err)
 }
+
+func isClean(s Store) bool { return s.Phase == job.Removed && s.leftover == "" }
 
 func (r *Reconciler) start(op Operation, nodes []topology.Node) {
 	r.op, r.stores, r.approval, r.approvedAt = op, nil, approval{}, time.Time{}
@@ -161,16 +175,7 @@ func (r *Reconciler) start(op Operation, nodes []topology.Node) {
 	r.results = make(chan finishedTask)
 
 	for i, n := range nodes {
-		s := Store{Node: n, index: i}
-		if n.Store != nil {
-			s.ID = n.Store.ID
-		}
-
-		if n.Instance != nil {
-			s.nodeID = n.Instance.ID
-		}
-
-		r.stores = append(r.stores, s)
+		r.stores = append(r.stores, newStore(n, i))
 	}
 }
 
@@ -227,6 +232,10 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		}
 	}()
 
+	if len(r.unfinished()) > 0 {
+		r.restoreMark, _ = r.session.ReadRestoreMark(ctx) // it only selects the message of a halt
+	}
+
 	for len(r.unfinished()) > 0 || r.detached > 0 {
 		r.saveStatus(ctx)
 		before := r.progress()
@@ -267,9 +276,19 @@ func (r *Reconciler) outcome() error {
 // pass runs each task that is due. It returns the shortest delay that a task has requested, or 0.
 func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) {
 	contactErr := r.compareWithJob(ctx)
+	if contactErr == nil {
+		contactErr = r.checkRestore(ctx)
+		r.audit.keepRunning(ctx)
+	}
+
 	r.isHeld = false
 
 	for _, task := range r.op.Tasks {
+		if r.awaitsResume && !task.Urgent {
+			delay = min(cmp.Or(delay, restorePollInterval), restorePollInterval)
+			continue
+		}
+
 		stores := r.due(task)
 		needsContact := task.Mode != Monitor && (!task.Urgent || isFatal(contactErr))
 
@@ -494,17 +513,29 @@ func (r *Reconciler) cleanUp(ctx context.Context, cause error) {
 		return
 	}
 
+	if r.op.Cleanup != nil {
+		r.runCleanup(ctx)
+	}
+
 	ctx, end := CleanupContext(ctx)
 	defer end()
 
-	if r.op.Cleanup != nil {
-		p := r.newPass(r.session, r.Stores())
-		defer p.close()
-
-		if err := r.op.Cleanup(ctx, p); err != nil {
-			r.env.Warnf("%s", reasonOf(err))
-		}
-	}
-
 	r.closeJob(ctx, cause)
+}
+
+// runCleanup runs Operation.Cleanup. An interrupt does not shorten it, because a setting that it does not restore
+// can remain. A second interrupt kills the process.
+func (r *Reconciler) runCleanup(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+
+	notice := time.AfterFunc(cleanupNoticeDelay, func() { r.env.Notef("restoring the store limits; to abort that, press Ctrl-C again") })
+	defer notice.Stop()
+
+	p := r.newPass(r.session, r.Stores())
+	defer p.close()
+
+	if err := r.op.Cleanup(ctx, p); err != nil {
+		r.env.Warnf("%s", reasonOf(err))
+	}
 }

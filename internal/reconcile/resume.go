@@ -29,13 +29,13 @@ func (r *Reconciler) PrepareResume(ctx context.Context, id, digest string) (*Job
 		return nil, nil, err
 	}
 
-	r.config.Frontend.Report(Resuming{j})
+	r.config.Frontend.Report(Resuming{j, r.session.Now()})
 
 	// The approval of finished stores is not verified, and their targets can be those of an earlier run.
 	rest := *j
 	rest.Spec.Stores = lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) })
 
-	request := &JobRequest{Jobs: jobs, Previous: &rest, Preapproved: !r.config.Interactive}
+	request := &JobRequest{Jobs: jobs, Command: j.Command(), Previous: &rest, Preapproved: !r.config.Interactive}
 
 	if digest != "" || request.Preapproved && !r.config.DryRun {
 		if err := r.verifyApproval(jobs, j, digest); err != nil {

@@ -158,7 +158,7 @@ func (r *Reconciler) pause(ctx context.Context, delay time.Duration) error {
 		return err
 	}
 
-	if delay == 0 || !r.isDraining() && !r.isHeld && r.contactErr == nil {
+	if delay == 0 || !r.isWaitingForOthers() && r.contactErr == nil {
 		idle := r.idleDelay()
 		delay = min(cmp.Or(delay, idle), idle)
 	}
@@ -184,6 +184,9 @@ func (r *Reconciler) pause(ctx context.Context, delay time.Duration) error {
 		return r.stopped(context.Canceled, "stopped watching")
 	}
 }
+
+// isWaitingForOthers reports whether the operation waits for PD or for a person, so that no deadline applies.
+func (r *Reconciler) isWaitingForOthers() bool { return r.isDraining() || r.isHeld || r.awaitsResume }
 
 // idleDelay returns the time until the next retry, and reports the waiting stores every few minutes.
 func (r *Reconciler) idleDelay() time.Duration {
@@ -233,7 +236,7 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	case r.contactErr != nil && (outage >= ProgressDeadline || outage >= contactTimeout && !r.op.Unattended):
 		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
 
-	case r.contactErr != nil, r.isDraining(), r.isHeld, r.detached > 0:
+	case r.contactErr != nil, r.isWaitingForOthers(), r.detached > 0:
 		return nil //nolint:nilerr // an outage is an error only once it has lasted too long
 
 	case len(waiting) == 0 || !now.Before(deadlineOf(waiting)):
@@ -246,6 +249,8 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 // stopped returns the error of an operation that ends early: err, or why if PD continues the work.
 func (r *Reconciler) stopped(err error, why string) error {
 	switch {
+	case r.awaitsResume:
+		return failure.InProgress.New(why+"; the job is waiting for ebb pd resume", "")
 	case r.isDraining():
 	case r.isHeld:
 		return failure.InProgress.New(why+"; the queued stores are still waiting", "")

@@ -17,6 +17,9 @@ type rule struct {
 	lock   lockUse
 	// isIrreversible saves PD's metadata before the change.
 	isIrreversible bool
+	// isUndo is set for a step that only undoes a scale-in. A store loses Regions for as long as such a step waits,
+	// so it also runs if etcd stores neither the audit entry nor the lock, or another tool has PD's maintenance lock.
+	isUndo bool
 }
 
 // lockUse is how a step uses the lock.
@@ -42,10 +45,10 @@ var rules = map[change.Kind]rule{
 	change.StepCancelWaiting: {covers: func(s subject) bool { return s.isShown || s.anyReaches(job.Offline) }}, // its store is a dead target
 	change.StepStopEviction:  {},                                                                               // it only ends an effect of a scale-in that is over
 
-	change.StepCancelInJob:   {covers: subject.isCancelled},
-	change.StepSetUp:         {covers: subject.isCancelled},
-	change.StepRestoreLimit:  {covers: subject.isCancelled},
-	change.StepUnmarkOffline: {covers: subject.isCancelled},
+	change.StepCancelInJob:   {covers: subject.isCancelled, isUndo: true},
+	change.StepSetUp:         {covers: subject.isCancelled, isUndo: true},
+	change.StepRestoreLimit:  {covers: subject.isCancelled, isUndo: true},
+	change.StepUnmarkOffline: {covers: subject.isCancelled, isUndo: true},
 
 	change.StepSetThrottle: {covers: func(s subject) bool { return s.isShown || s.operation == change.OpCancelOffline }, lock: unlocked},
 	change.StepThrottle:    {lock: unlocked},

@@ -42,6 +42,19 @@ type Store struct {
 	failingSince, retryAt time.Time
 }
 
+func newStore(n topology.Node, index int) Store {
+	s := Store{Node: n, index: index}
+	if n.Store != nil {
+		s.ID = n.Store.ID
+	}
+
+	if n.Instance != nil {
+		s.nodeID = n.Instance.ID
+	}
+
+	return s
+}
+
 // String returns "store 4 (10.0.1.7:20160)", or the name of a node that PD has no record of.
 func (s Store) String() string {
 	if s.Node.Store != nil {

@@ -67,6 +67,10 @@ func (j *Jobs) View(one *job.Job, commands []state.Operation, throttles *throttl
 				store.WaitingFor = hold
 			}
 
+			if j.AwaitsResume {
+				store.WaitingFor = "ebb pd resume"
+			}
+
 			if store.Phase < job.Tombstone {
 				ahead = &one.Spec.Stores[i]
 			}

@@ -1,10 +1,12 @@
 package scalein
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
@@ -23,14 +25,24 @@ import (
 	"ebb/topology"
 )
 
-// Cancel takes the named stores out of their jobs, sets them Up, and restores what their scale-in has
-// changed. A Tombstone store can only be taken out of its jobs, which keeps its data; the error is then of
-// the kind failure.Partial.
+// canceller is one run of cancel-offline.
+type canceller struct {
+	jobs *reconcile.Jobs
+	// unstored is why a job may not learn of the cancellation; nil if all will.
+	unstored error
+}
+
+// Cancel records the cancellation of the named stores, takes them out of their jobs, sets them Up, and restores what
+// their scale-in has changed. A Tombstone store can only be taken out of its jobs, which keeps its data; the error is
+// then of the kind failure.Partial. If the cancellation cannot be stored, Cancel still sets the stores Up, and fails.
 func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error {
-	jobs, err := reconcile.LoadJobs(ctx, r.Session())
-	if err != nil {
-		return err
+	c := new(canceller)
+
+	if c.jobs, c.unstored = reconcile.LoadJobs(ctx, r.Session()); c.unstored != nil {
+		c.jobs = new(reconcile.Jobs)
 	}
+
+	jobs := c.jobs
 
 	nodes, err := r.Session().FindNodes(names)
 	if err != nil {
@@ -50,9 +62,13 @@ func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error 
 		Name:   change.OpCancelOffline,
 		Target: job.Up,
 		Propose: func(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-			return proposeCancel(ctx, p, jobs, p.Stores.Except(func(s reconcile.Store) bool { return isTooLate(s.Node) }))
+			return c.propose(ctx, p, p.Stores.Except(func(s reconcile.Store) bool { return isTooLate(s.Node) }))
 		},
 	}, nodes)
+
+	if err == nil && c.unstored != nil {
+		return c.unstoredError(r)
+	}
 
 	if late := lists.Where(nodes, isTooLate); err == nil && len(late) > 0 {
 		names := humanize.AbbreviateList(lists.Map(late, func(n topology.Node) string { return n.Name() }))
@@ -65,18 +81,61 @@ func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error 
 	return err
 }
 
-// proposeCancel returns the plan that takes all stores of a pass out of their jobs, and sets the returning ones Up.
-func proposeCancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning reconcile.Stores) (*reconcile.Confirmation, error) {
-	sess, ids := p.Session, returning.IDs()
+// unstoredError names the jobs that may continue.
+func (c *canceller) unstoredError(r *reconcile.Reconciler) error {
+	var ids []string
 
-	history, err := sess.UndoRecords(ctx)
-	if err != nil {
-		return nil, err
+	for _, s := range r.Stores() {
+		ids = lists.AppendNew(ids, lists.Map(c.jobs.Containing(s.Node), func(j *job.Job) string { return "job " + j.ID })...)
 	}
 
-	reportWhoStarted(&sess.Env, history, lists.Where(ids, func(id cluster.StoreID) bool { return sess.Snap.Store(id).Leaving() }))
+	stores := humanize.AbbreviateList(lists.Map(r.Stores(), reconcile.Store.String))
+	err := fmt.Errorf("the cancellation was not stored, so %s may still scale in and delete %s: %w",
+		cmp.Or(strings.Join(ids, " and "), "a job that ebb cannot see"), stores, c.unstored)
 
-	plan := planCancel(ctx, p, jobs, returning.Nodes(), history)
+	hint := "stop the process that runs the job, or run the same command again when PD works"
+	if r.Session().State.LocalReason() != nil {
+		hint = "run the same command as the user and on the machine that started the scale-in"
+	}
+
+	if r.HasChanged() {
+		return failure.Partial.Wrap(err, hint)
+	}
+
+	return failure.Inconclusive.Wrap(err, hint)
+}
+
+// record stores the decision. It precedes the wait for the lock, and its failure does not keep a store Offline.
+func (c *canceller) record(ctx context.Context, p *reconcile.Pass) {
+	sess := p.Session
+	awaitsResume := sess.IsAwaitingResume(ctx, sess.Snap)
+
+	for _, s := range p.Stores {
+		hasJob := len(c.jobs.Having(s.Node)) > 0
+		if hasJob || !s.IsUp() || awaitsResume { // otherwise there is nothing to cancel
+			c.unstored = cmp.Or(c.unstored, c.jobs.RecordCancellation(ctx, sess, s))
+		}
+
+		if !hasJob { // a local file reaches only the jobs of this machine
+			c.unstored = cmp.Or(c.unstored, sess.State.LocalReason())
+		}
+	}
+}
+
+// propose returns the plan that takes all stores of a pass out of their jobs, and sets the returning ones Up.
+func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*reconcile.Confirmation, error) {
+	sess, ids := p.Session, returning.IDs()
+
+	history, historyErr := sess.UndoRecords(ctx)
+	if historyErr != nil && c.unstored == nil { // the next attempt is likely to work
+		return nil, historyErr
+	}
+
+	if historyErr == nil {
+		reportWhoStarted(sess, history, lists.Where(ids, func(id cluster.StoreID) bool { return sess.Snap.Store(id).Leaving() }))
+	}
+
+	plan := c.plan(ctx, p, c.jobs, returning.Nodes(), history)
 
 	question := fmt.Sprintf("Set %s Up again?", cluster.StoresText(ids))
 	if !slices.ContainsFunc(returning, func(s reconcile.Store) bool { return !s.IsUp() }) {
@@ -84,24 +143,28 @@ func proposeCancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs,
 	}
 
 	confirmed := *plan
-	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return recheckCancel(ctx, p, returning, &confirmed) }
+	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return c.recheck(ctx, p, returning, &confirmed) }
 
-	c := reconcile.NewConfirmation(plan, question)
-	c.Change.Verify = func(ctx context.Context) error {
+	confirmation := reconcile.NewConfirmation(plan, question)
+	confirmation.OnApproved = func(ctx context.Context) error {
+		c.record(ctx, p)
+		return ctx.Err()
+	}
+	confirmation.Change.Verify = func(ctx context.Context) error {
 		p.Advance(job.Up, p.Stores)
 		sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
 
-		if plan.PendingSteps() == 0 || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
+		if plan.PendingSteps() == 0 || c.unstored != nil || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
 			return nil //nolint:nilerr // the same command can still need the undo records
 		}
 
 		return deleteRecords(ctx, sess, ids)
 	}
 
-	return c, nil
+	return confirmation, nil
 }
 
-func planCancel(
+func (c *canceller) plan(
 	ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning []topology.Node, history state.UndoRecords,
 ) *change.Plan {
 	sess := p.Session
@@ -114,15 +177,19 @@ func planCancel(
 
 	plan := buildCancelPlan(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, history)
 	plan.View.Title = "cancel the deletion of the data"
-	planJobEdits(plan, p, jobs)
+	c.planJobEdits(plan, p, jobs)
 	planUnthrottle(ctx, plan, sess, session.StoreIDs(returning))
+
+	if sess.IsAwaitingResume(ctx, sess.Snap) {
+		plan.SetFollowUp("ebb pd resume will not set " + cluster.StoresText(session.StoreIDs(returning)) + " Offline again.")
+	}
 
 	return plan
 }
 
-// recheckCancel returns the plan that cancels the scale-in now. confirmed is the plan that was shown.
-func recheckCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores, confirmed *change.Plan) (*change.Plan, error) {
-	fresh, err := replanCancel(ctx, p, returning)
+// recheck returns the plan that cancels the scale-in now. confirmed is the plan that was shown.
+func (c *canceller) recheck(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores, confirmed *change.Plan) (*change.Plan, error) {
+	fresh, err := c.replan(ctx, p, returning)
 	if err != nil { // the stores keep losing Regions, so the first plan is better than none
 		p.Session.Env.Warnf("%v; run the command again to verify that everything was restored", err)
 		return confirmed.Recheck(ctx)
@@ -139,8 +206,8 @@ func recheckCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.S
 	return nil, &reconcile.StalePlanError{Err: fresh.Err()}
 }
 
-// replanCancel plans again on a new snapshot: a scale-in that held the lock may have run further steps.
-func replanCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*change.Plan, error) {
+// replan plans again on a new snapshot: a scale-in that held the lock may have run further steps.
+func (c *canceller) replan(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*change.Plan, error) {
 	sess := p.Session
 
 	snap, err := sess.PD.Snapshot(ctx)
@@ -167,7 +234,7 @@ func replanCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.St
 		return nil, err
 	}
 
-	return planCancel(ctx, p, jobs, nodes, history), nil
+	return c.plan(ctx, p, jobs, nodes, history), nil
 }
 
 // planUnthrottle adds a step that deletes the pause, the window and the rate cap of stores, if they have any.
@@ -190,7 +257,7 @@ func planUnthrottle(ctx context.Context, plan *change.Plan, sess *session.Sessio
 }
 
 // planJobEdits puts the steps that edit jobs first, so that no job takes a store offline again.
-func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
+func (c *canceller) planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
 	var steps []change.Step
 
 	for _, s := range p.Stores {
@@ -200,7 +267,9 @@ func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
 			hasQueue := slices.ContainsFunc(jobs.Remaining(j), func(other job.StoreSpec) bool {
 				return jobs.Phase(j, &other) == job.Pending && len(p.Stores.WithID(other.ID)) == 0
 			})
-			if hasQueue && !s.IsUp() {
+			hasStarted := !s.IsUp() || j.Status.Stores[reconcile.EntryOf(&j.Spec, s.Node).Key()].Phase >= job.Offline
+
+			if hasQueue && hasStarted {
 				text += "; its queued stores will not start"
 			}
 
@@ -209,7 +278,12 @@ func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
 				StoreID: s.ID,
 				Text:    text,
 				Do: func(ctx context.Context) (string, error) {
-					return "", reconcile.Cancel(ctx, p.Session, j.ID, s.Node, !s.IsUp())
+					if err := reconcile.Cancel(ctx, p.Session, j.ID, s.Node, hasStarted); err != nil {
+						c.unstored = cmp.Or(c.unstored, err)
+						return "", &change.SkipError{Reason: err.Error()} // the next steps still set the stores Up
+					}
+
+					return "", nil
 				},
 			})
 		}
@@ -239,7 +313,8 @@ func deleteRecords(ctx context.Context, sess *session.Session, ids []cluster.Sto
 
 // reportWhoStarted notes who has started the scale-in of stores, and when: it can be another operator.
 // The stores of one person and one minute share a line.
-func reportWhoStarted(env *session.Env, history state.UndoRecords, ids []cluster.StoreID) {
+func reportWhoStarted(sess *session.Session, history state.UndoRecords, ids []cluster.StoreID) {
+	env := &sess.Env
 	date := func(id cluster.StoreID) string {
 		return history[id].Since.In(env.Now().Location()).Format("2006-01-02 15:04")
 	}
@@ -248,7 +323,7 @@ func reportWhoStarted(env *session.Env, history state.UndoRecords, ids []cluster
 		stores := cluster.StoresText(group)
 
 		if undo, ok := history[group[0]]; ok {
-			env.Notef("%s started the scale-in of %s %s ago (%s)", undo.Actor, stores, humanize.Age(env.Now().Sub(undo.Since)), date(group[0]))
+			env.Notef("%s started the scale-in of %s %s ago (%s)", undo.Actor, stores, humanize.Age(sess.Now().Sub(undo.Since)), date(group[0]))
 		} else {
 			env.Notef("the scale-in of %s was started without ebb", stores)
 		}

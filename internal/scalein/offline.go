@@ -182,8 +182,8 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 	for _, s := range entries {
 		if s.Host != "" {
 			document.Deletes = append(document.Deletes, Deletions{
-				Store: s.Key(), Node: s.Node, Command: o.request.Selector, Host: s.Host, Parts: s.Deletions,
-				Actor: env.Actor, Since: env.Now().UTC().Truncate(time.Second),
+				Store: s.Key(), Node: s.Node, Command: o.request.Command.Selector, Host: s.Host, Parts: s.Deletions,
+				Actor: env.Actor, Since: p.Session.Now().UTC().Truncate(time.Second),
 			})
 		}
 	}

@@ -96,8 +96,8 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Names)}
-	previous := jobs.Previous(change.OpScaleIn, request.Selector, nodes)
+	request, nodes := r.NewJobRequest(jobs, change.OpScaleIn, opts.Names, nodes)
+	previous := request.Previous
 
 	// A job that has started must continue regardless of the state of its target stores.
 	added := lists.Without(opts.To, func(id cluster.StoreID) bool { return previous != nil && slices.Contains(previous.Spec.To, id) })
@@ -105,13 +105,12 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	if previous != nil && !r.IsInteractive() {
-		nodes = withoutNewStores(r.Session(), previous, reconcile.WithoutCancelled(r.Session(), previous, nodes))
+	// A command with an earlier target phase must not narrow a job that another process is running.
+	if previous != nil && (&job.Spec{Stores: jobs.Remaining(previous)}).Target() > opts.Target {
+		request.Previous = nil
 	}
 
-	// A command with an earlier target phase must not narrow a job that another process is running.
-	if previous != nil && (&job.Spec{Stores: jobs.Remaining(previous)}).Target() <= opts.Target {
-		request.Previous = previous
+	if request.Previous != nil {
 		warnOfReplacedSchedule(ctx, r.Session(), opts.Schedule, nodes)
 
 		if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 {
@@ -201,25 +200,6 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 	opts.KeepMonitoring = !spec.RemovesTargets()
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
-}
-
-// withoutNewStores leaves out the stores that have come to a named host since a job was approved.
-func withoutNewStores(sess *session.Session, previous *job.Job, nodes []topology.Node) []topology.Node {
-	return slices.DeleteFunc(nodes, func(n topology.Node) bool {
-		if n.Store == nil || n.Store.State != cluster.Up || reconcile.EntryOf(&previous.Spec, n) != nil {
-			return false
-		}
-
-		command := advice.ScaleIn.On(sess.Flags, n.Store.ID)
-		if previous.Spec.Target() == job.Removed {
-			command = command.With(advice.ThenPrune)
-		}
-
-		sess.Env.Warnf("%s will not be removed: it was not in the plan that %s approved", n.Store, previous.Actor)
-		sess.Env.Hintf("to remove it as well: %v", command)
-
-		return true
-	})
 }
 
 func (o *Options) isUnattended() bool {

@@ -7,6 +7,7 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/metadata"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
@@ -61,4 +62,16 @@ func (sess *Session) RestoreNotes() []string {
 	}
 
 	return []string{restoredText + "; " + sess.resumeHint()}
+}
+
+// ReadAwaitsResume reads whether PD was restored, and ebb pd resume has not completed.
+func (sess *Session) ReadAwaitsResume(ctx context.Context) (bool, error) {
+	saved, err := state.Get(ctx, sess.State, metadata.SchedulingKey)
+	return saved != nil, err
+}
+
+// ReadRestoreMark returns a text that differs after each restore of PD. It is "" if PD was never restored.
+func (sess *Session) ReadRestoreMark(ctx context.Context) (string, error) {
+	mark, err := state.Get(ctx, sess.State, metadata.RestoredKey)
+	return string(mark), err
 }

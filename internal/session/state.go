@@ -59,6 +59,16 @@ func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 		certificateFlags(k.tls), shellword.Join(k.pd.URL()+"/v3/kv/deleterange", "-d", request))
 }
 
+// LocalReason returns why the state is kept in a local file, which other machines cannot see. It returns nil if the
+// state is in PD, or has not been used yet.
+func (k *StateStorage) LocalReason() error {
+	if reason := k.gatewayErr.Load(); reason != nil {
+		return *reason
+	}
+
+	return nil
+}
+
 // IsFirstReport reports whether this is the first call for a key, so that the user is warned of it only once.
 func (k *StateStorage) IsFirstReport(key string) bool {
 	_, again := k.reported.LoadOrStore(key, true)

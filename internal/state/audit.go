@@ -62,23 +62,24 @@ func (o *Operation) AddStores(stores []StoreRef) {
 	o.Stores = lists.AppendNew(o.Stores, stores...)
 }
 
-// Begin adds the operation to the audit log, and marks it as running until end is called. To keep the log
+// Begin adds the operation to the audit log, and marks it as running until end is called or held ends. To keep the log
 // small, it first deletes entries beyond the last 100 or older than 90 days.
-func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(), err error) {
+func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (held context.Context, end func(), err error) {
 	if err := trimAuditLog(ctx, keys, h.Since); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	if err := o.Write(ctx, keys); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
-	_, end, ok, err := keys.Hold(ctx, runningPrefix+o.ID, h.encode(), nil)
+	held, end, ok, err := keys.Hold(ctx, runningPrefix+o.ID, h.encode(), nil)
 	if err == nil && !ok { // the key is only shown in the audit log, so it does not stop the operation
-		return func() {}, nil
+		held, end = context.WithCancel(ctx)
+		end()
 	}
 
-	return end, err
+	return held, end, err
 }
 
 // Limits of the audit log.

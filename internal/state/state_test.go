@@ -138,7 +138,7 @@ func TestOperations(t *testing.T) {
 			begin := func(verb string, pid int) (*state.Operation, func()) {
 				h := state.NewHolder(verb, "ann@a", pid, time.Now())
 				o := state.NewOperation(h, []state.StoreRef{{ID: 4, Address: "10.0.1.4:20160"}})
-				end, err := o.Begin(t.Context(), ann, h)
+				_, end, err := o.Begin(t.Context(), ann, h)
 				must(t, err)
 
 				return o, end
@@ -184,7 +184,7 @@ func TestOldOperationsAreDeleted(t *testing.T) {
 	begin := func() []state.Operation {
 		now = now.Add(time.Minute)
 		h := state.NewHolder(now.Format(time.TimeOnly), "ann@a", 7, now)
-		end, err := state.NewOperation(h, nil).Begin(t.Context(), keys, h)
+		_, end, err := state.NewOperation(h, nil).Begin(t.Context(), keys, h)
 		must(t, err)
 		end()
 		list, err := state.Operations(t.Context(), keys)
