@@ -190,5 +190,10 @@ func HostSummary(o *ui.Output, outcomes []change.Outcome) {
 	first := &outcomes[0].Step
 	said := cmp.Or(strings.Join(parts, ", "), "nothing to clean up")
 
-	printResult(o, result, fmt.Sprintf("store %d on %s: %s", first.StoreID, hostOf(first), said))
+	store := first.Node
+	if first.StoreID != 0 {
+		store = "store " + first.StoreID.String()
+	}
+
+	printResult(o, result, fmt.Sprintf("%s on %s: %s", store, hostOf(first), said))
 }
