@@ -1,12 +1,17 @@
 package job
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"ebb/internal/lists"
 	"ebb/internal/state"
+	"ebb/pdclient/cluster"
 )
 
 // cancelledPrefix is followed by the [StoreSpec.Key] of a store.
@@ -31,12 +36,15 @@ type CancelledStore struct {
 	Commands []Command `json:"commands,omitempty"`
 	// IsSuperseded is set once another approval includes the store. It does not revive Commands.
 	IsSuperseded bool `json:"superseded,omitempty"`
+	// InvalidKey is set in place of all other fields but Store if the record cannot be decoded. It then holds against
+	// every command.
+	InvalidKey string `json:"-"`
 }
 
 // Validate implements [state.Value].
-func (c *CancelledStore) Validate(string) error {
+func (c *CancelledStore) Validate(id string) error {
 	store := c.Store
-	if store.Key() == "" {
+	if store.Key() == "" || id != "" && id != store.Key() {
 		return state.ErrKeyMismatch
 	}
 
@@ -58,6 +66,7 @@ func (c *CancelledStore) Merge(next CancelledStore) *CancelledStore {
 		next.Cancellation = c.Cancellation
 	}
 
+	next.Store.Node = cmp.Or(next.Store.Node, c.Store.Node)
 	next.Commands = lists.AppendNew(slices.Clone(c.Commands), next.Commands...)
 
 	return &next
@@ -77,10 +86,25 @@ func (l CancelledStores) Of(s StoreSpec) *CancelledStore {
 	return nil
 }
 
-// Cancellations returns the valid records of cancelled stores.
+// Cancellations returns the records of cancelled stores. See [CancelledStore.InvalidKey] for a damaged one.
 func (s Storage) Cancellations(ctx context.Context) (all CancelledStores, err error) {
-	err = state.Read(ctx, s.Keys, cancelledPrefix, func(_ string, c CancelledStore) { all = append(all, &c) })
-	return all, err
+	err = s.Keys.List(ctx, cancelledPrefix, func(key string, value []byte) {
+		c, name := new(CancelledStore), strings.TrimPrefix(key, cancelledPrefix)
+
+		if err := cmp.Or(json.Unmarshal(value, c), c.Validate(name)); err != nil {
+			c = &CancelledStore{Store: StoreSpec{Node: name}, InvalidKey: s.reportInvalid(key, err)}
+			if id, err := strconv.ParseUint(name, 10, 64); err == nil {
+				c.Store = StoreSpec{ID: cluster.StoreID(id)}
+			}
+		}
+
+		all = append(all, c)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the cancellations: %w", err)
+	}
+
+	return all, nil
 }
 
 // RecordCancellation merges a cancellation into the record of its store.

@@ -50,12 +50,21 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	request, nodes := r.NewJobRequest(jobs, change.OpPrune, opts.Names, nodes)
+	var options []advice.Option
+	if opts.KeepData {
+		options = append(options, advice.KeepData)
+	}
+
+	request, selected := r.NewJobRequest(jobs, change.OpPrune, opts.Names, nodes, options...)
+	if len(selected) == 0 && len(nodes) > 0 {
+		r.Reportf("nothing left to do")
+		return nil
+	}
 
 	// The user confirms the plan, and naming a store selects all of its directories.
 	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
 
-	err = t.run(ctx, r, nodes)
+	err = t.run(ctx, r, selected)
 	if err == nil && len(opts.Names) == 0 {
 		reportUnknownNodes(r, nodes)
 	}

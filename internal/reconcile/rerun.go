@@ -16,8 +16,11 @@ import (
 // may work on. It continues the unfinished job of an earlier run.
 //
 // Repeating a command is no decision. Unless a person will confirm the plan, the result therefore lacks the stores
-// that were cancelled since an earlier run, and those that its job does not list. Each gets a warning.
-func (r *Reconciler) NewJobRequest(jobs *Jobs, operation string, names []string, nodes []topology.Node) (*JobRequest, []topology.Node) {
+// that were cancelled since an earlier run, and those that its job does not list. Each gets a warning, and
+// a hint with a command of its own. options are those of the present command that such a command must not lose.
+func (r *Reconciler) NewJobRequest(
+	jobs *Jobs, operation string, names []string, nodes []topology.Node, options ...advice.Option,
+) (*JobRequest, []topology.Node) {
 	sess := r.session
 	q := &JobRequest{Jobs: jobs, Command: job.Command{Operation: operation, Selector: selectorOf(names)}}
 	q.Previous = jobs.findUnfinished(q.Command, nodes)
@@ -25,7 +28,7 @@ func (r *Reconciler) NewJobRequest(jobs *Jobs, operation string, names []string,
 	return q, lists.Without(nodes, func(n topology.Node) bool {
 		store := newStore(n, 0)
 		cancelled := q.findCancellation(store)
-		earlier := q.findEarlierRun()
+		earlier, record := q.findEarlierRun(), jobs.Cancelled.Of(store.Spec(job.Pending))
 
 		switch {
 		case r.config.Interactive:
@@ -35,18 +38,24 @@ func (r *Reconciler) NewJobRequest(jobs *Jobs, operation string, names []string,
 
 			return false
 
+		case record != nil && record.InvalidKey != "":
+			sess.Env.Warnf("%s will not be removed: ebb cannot read the record of its cancellation", store)
+			sess.Env.Hintf("to add it again, confirm the plan in a terminal, or delete the key %s", record.InvalidKey)
+
 		case cancelled != nil:
-			where := "after an earlier run of this command"
-			if earlier != nil {
-				where = "in job " + earlier.ID
+			var where string
+			if earlier != nil && store.In(&earlier.Spec) != nil {
+				where = " in job " + earlier.ID
+			} else if q.Command.Selector != "" {
+				where = " after an earlier run of this command"
 			}
 
-			sess.Env.Warnf("%s will not be removed: %s cancelled it %s", store, actorOf(cancelled), where)
-			sess.Env.Hintf("to add it again, confirm the plan in a terminal, or run: %v", q.separateCommand(sess, store))
+			sess.Env.Warnf("%s will not be removed: %s cancelled it%s", store, actorOf(cancelled), where)
+			sess.Env.Hintf("to add it again, confirm the plan in a terminal, or run: %v", q.separateCommand(sess, store, options))
 
 		case earlier != nil && store.In(&earlier.Spec) == nil:
 			sess.Env.Warnf("%s will not be removed: it was not in the plan that %s approved", store, earlier.Actor)
-			sess.Env.Hintf("to remove it as well: %v", q.separateCommand(sess, store))
+			sess.Env.Hintf("to remove it as well: %v", q.separateCommand(sess, store, options))
 
 		default:
 			return false
@@ -112,7 +121,9 @@ func (q *JobRequest) findCancellation(s Store) *job.Cancellation {
 		}
 	}
 
-	if c := q.Jobs.Cancelled.Of(s.Spec(job.Pending)); c != nil && slices.Contains(c.Commands, q.Command) {
+	// A command without names is no decision about any store.
+	c := q.Jobs.Cancelled.Of(s.Spec(job.Pending))
+	if c != nil && (slices.Contains(c.Commands, q.Command) || q.Command.Selector == "" && !c.IsSuperseded) {
 		return &c.Cancellation
 	}
 
@@ -120,7 +131,7 @@ func (q *JobRequest) findCancellation(s Store) *job.Cancellation {
 }
 
 // separateCommand returns a command for one store that is not the repetition of an earlier one, and needs no terminal.
-func (q *JobRequest) separateCommand(sess *session.Session, s Store) advice.Command {
+func (q *JobRequest) separateCommand(sess *session.Session, s Store, options []advice.Option) advice.Command {
 	isRepetition := func(names []string) bool {
 		other := &JobRequest{Jobs: q.Jobs, Command: job.Command{Operation: q.Command.Operation, Selector: selectorOf(names)}}
 		other.Previous = q.Jobs.findUnfinished(other.Command, []topology.Node{s.Node})
@@ -148,7 +159,7 @@ func (q *JobRequest) separateCommand(sess *session.Session, s Store) advice.Comm
 		}
 	}
 
-	return command.With(advice.Yes)
+	return command.With(options...).With(advice.Yes)
 }
 
 func isRemoval(s job.StoreSpec) bool { return s.Target == job.Removed }
