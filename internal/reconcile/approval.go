@@ -147,6 +147,10 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 		return err
 	}
 
+	if err := request.adoptNewCancellations(ctx, r.jobs, a.job.ID, confirmed); err != nil {
+		return err
+	}
+
 	r.saveLocalApproval()
 
 	if err := r.shareKeepData(ctx, confirmed); err != nil {
@@ -291,13 +295,17 @@ func (r *Reconciler) saveLocalApproval() {
 	}
 }
 
-// deleteOldJobs deletes the oldest finished jobs, and the cancellations of stores that no longer exist.
+// deleteOldJobs deletes the oldest finished jobs, and the cancellations of stores that no longer exist. A job stays
+// while one of its stores is leaving, because a cancellation learns from it which command must not be repeated.
 func (r *Reconciler) deleteOldJobs(ctx context.Context) {
 	jobs := r.op.Job.Jobs
 	finished := lists.Where(jobs.All, func(j *job.Job) bool { return len(jobs.Remaining(j)) == 0 })
+	isLeaving := func(s job.StoreSpec) bool { return !jobs.Stores[s.ID].Gone() && jobs.Stores[s.ID].Leaving() }
 
 	for _, j := range finished[:max(0, len(finished)-keptJobs)] {
-		r.deleteJob(ctx, j)
+		if !slices.ContainsFunc(j.Spec.Stores, isLeaving) {
+			r.deleteJob(ctx, j)
+		}
 	}
 
 	for _, c := range jobs.Cancelled {

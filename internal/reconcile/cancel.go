@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -86,6 +87,39 @@ func (q *JobRequest) supersedeCancellations(ctx context.Context, storage job.Sto
 	return nil
 }
 
+// adoptNewCancellations takes the stores out of a stored job that were cancelled after its plan was made. Such a
+// cancellation may not have seen the job, and the approval has not seen the cancellation.
+func (q *JobRequest) adoptNewCancellations(ctx context.Context, storage job.Storage, id string, confirmed job.Spec) error {
+	records, err := storage.Cancellations(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, s := range confirmed.Stores {
+		c, seen := records.Of(s), q.Jobs.Cancelled.Of(s)
+		if c == nil || c.Actor == "" || c.IsSuperseded || seen != nil && seen.Time.Equal(c.Time) {
+			continue
+		}
+
+		err := storage.Update(ctx, id, func(stored *job.Job) {
+			if entry := stored.Spec.Store(s.ID, s.Node); entry != nil {
+				entry.Cancelled = cmp.Or(entry.Cancelled, &c.Cancellation)
+			}
+		})
+		if err != nil {
+			return err
+		}
+
+		c.Commands = []job.Command{q.Command}
+
+		if err := storage.RecordCancellation(ctx, *c); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
 // Having returns the jobs that list a node, finished or not, the oldest first.
 func (j *Jobs) Having(n topology.Node) []*job.Job {
 	return lists.Where(j.All, func(one *job.Job) bool { return EntryOf(&one.Spec, n) != nil })
@@ -99,14 +133,21 @@ func (j *Jobs) RecordCancellation(ctx context.Context, sess *session.Session, s 
 		record.Commands = lists.AppendNew(record.Commands, one.Command())
 	}
 
+	// PD can have dropped the store, or the command has no topology. A later command can know either name.
+	for _, one := range slices.Backward(j.Having(s.Node)) {
+		entry := EntryOf(&one.Spec, s.Node)
+		record.Store.ID, record.Store.Node = cmp.Or(record.Store.ID, entry.ID), cmp.Or(record.Store.Node, entry.Node)
+	}
+
 	return storageOf(sess).RecordCancellation(ctx, record)
 }
 
 // Cancel takes a node out of a job. With stopsQueue, no queued store of the job starts any more.
 func Cancel(ctx context.Context, sess *session.Session, id string, n topology.Node, stopsQueue bool) error {
 	return storageOf(sess).Update(ctx, id, func(stored *job.Job) {
-		if entry := EntryOf(&stored.Spec, n); entry != nil && entry.Cancelled == nil {
-			entry.Cancelled = &job.Cancellation{Actor: sess.Env.Actor, Time: sess.Now().UTC(), StopsQueue: stopsQueue}
+		if entry := EntryOf(&stored.Spec, n); entry != nil {
+			entry.Cancelled = cmp.Or(entry.Cancelled, &job.Cancellation{Actor: sess.Env.Actor, Time: sess.Now().UTC()})
+			entry.Cancelled.StopsQueue = entry.Cancelled.StopsQueue || stopsQueue
 		}
 	})
 }

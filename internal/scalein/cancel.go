@@ -30,13 +30,15 @@ type canceller struct {
 	jobs *reconcile.Jobs
 	// unstored is why a job may not learn of the cancellation; nil if all will.
 	unstored error
+	// edited has the jobs that a store was taken out of, by the name of the store.
+	edited map[string][]string
 }
 
 // Cancel records the cancellation of the named stores, takes them out of their jobs, sets them Up, and restores what
 // their scale-in has changed. A Tombstone store can only be taken out of its jobs, which keeps its data; the error is
 // then of the kind failure.Partial. If the cancellation cannot be stored, Cancel still sets the stores Up, and fails.
 func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error {
-	c := new(canceller)
+	c := &canceller{edited: make(map[string][]string)}
 
 	if c.jobs, c.unstored = reconcile.LoadJobs(ctx, r.Session()); c.unstored != nil {
 		c.jobs = new(reconcile.Jobs)
@@ -65,6 +67,10 @@ func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error 
 			return c.propose(ctx, p, p.Stores.Except(func(s reconcile.Store) bool { return isTooLate(s.Node) }))
 		},
 	}, nodes)
+
+	if err != nil && len(c.edited) > 0 && c.unstored == nil {
+		r.Session().Env.Notef("the cancellation is stored: no job will start or delete these stores")
+	}
 
 	if err == nil && c.unstored != nil {
 		return c.unstoredError(r)
@@ -105,7 +111,8 @@ func (c *canceller) unstoredError(r *reconcile.Reconciler) error {
 	return failure.Inconclusive.Wrap(err, hint)
 }
 
-// record stores the decision. It precedes the wait for the lock, and its failure does not keep a store Offline.
+// record stores the decision, also in the jobs. It precedes the wait for the lock, which can fail while a job
+// continues. Its own failure does not keep a store Offline.
 func (c *canceller) record(ctx context.Context, p *reconcile.Pass) {
 	sess := p.Session
 	awaitsResume := sess.IsAwaitingResume(ctx, sess.Snap)
@@ -116,10 +123,28 @@ func (c *canceller) record(ctx context.Context, p *reconcile.Pass) {
 			c.unstored = cmp.Or(c.unstored, c.jobs.RecordCancellation(ctx, sess, s))
 		}
 
+		for _, j := range c.jobs.Containing(s.Node) {
+			_ = c.editJob(ctx, sess, j, s) // the step of the plan tries again
+		}
+
 		if !hasJob { // a local file reaches only the jobs of this machine
 			c.unstored = cmp.Or(c.unstored, sess.State.LocalReason())
 		}
 	}
+}
+
+// editJob takes a store out of a job.
+func (c *canceller) editJob(ctx context.Context, sess *session.Session, j *job.Job, s reconcile.Store) error {
+	err := reconcile.Cancel(ctx, sess, j.ID, s.Node, hasStarted(j, s))
+	if err == nil {
+		c.edited[s.String()] = lists.AppendNew(c.edited[s.String()], j.ID)
+	}
+
+	return err
+}
+
+func hasStarted(j *job.Job, s reconcile.Store) bool {
+	return !s.IsUp() || j.Status.Stores[reconcile.EntryOf(&j.Spec, s.Node).Key()].Phase >= job.Offline
 }
 
 // propose returns the plan that takes all stores of a pass out of their jobs, and sets the returning ones Up.
@@ -261,24 +286,32 @@ func (c *canceller) planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *rec
 	var steps []change.Step
 
 	for _, s := range p.Stores {
-		for _, j := range jobs.Containing(s.Node) {
+		for _, j := range jobs.Having(s.Node) {
+			if !slices.Contains(jobs.Containing(s.Node), j) && !slices.Contains(c.edited[s.String()], j.ID) {
+				continue
+			}
+
 			text := fmt.Sprintf("remove %s from job %s of %s", s, j.ID, j.Actor)
 
 			hasQueue := slices.ContainsFunc(jobs.Remaining(j), func(other job.StoreSpec) bool {
 				return jobs.Phase(j, &other) == job.Pending && len(p.Stores.WithID(other.ID)) == 0
 			})
-			hasStarted := !s.IsUp() || j.Status.Stores[reconcile.EntryOf(&j.Spec, s.Node).Key()].Phase >= job.Offline
 
-			if hasQueue && hasStarted {
+			if hasQueue && hasStarted(j, s) {
 				text += "; its queued stores will not start"
 			}
 
 			steps = append(steps, change.Step{
 				Kind:    change.StepCancelInJob,
 				StoreID: s.ID,
+				Node:    reconcile.EntryOf(&j.Spec, s.Node).Node,
 				Text:    text,
 				Do: func(ctx context.Context) (string, error) {
-					if err := reconcile.Cancel(ctx, p.Session, j.ID, s.Node, hasStarted); err != nil {
+					if !slices.Contains(c.edited[s.String()], j.ID) { // the job can be newer than the record
+						c.unstored = cmp.Or(c.unstored, jobs.RecordCancellation(ctx, p.Session, s))
+					}
+
+					if err := c.editJob(ctx, p.Session, j, s); err != nil {
 						c.unstored = cmp.Or(c.unstored, err)
 						return "", &change.SkipError{Reason: err.Error()} // the next steps still set the stores Up
 					}
