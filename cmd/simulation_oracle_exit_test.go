@@ -126,7 +126,8 @@ func (o *oracle) checkExit(p *process) {
 			o.maybeCancelled[id] = true
 		}
 
-		if !o.cancelled[id] && !p.audit.checkpoint.cancelled[id] && !(o.maybeCancelled[id] && reportsCancellation(p.output(), id)) {
+		isLeftOut := (o.maybeCancelled[id] || o.setUpByHand[id]) && reportsCancellation(p.output(), id)
+		if !o.cancelled[id] && !p.audit.checkpoint.cancelled[id] && !isLeftOut {
 			o.checkGoal(p, id)
 		}
 	}
