@@ -34,6 +34,9 @@ type Monitor struct {
 	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
 	latest *cluster.Snapshot
 
+	// resumedAt is the end of the last restore that the watch has taken into account.
+	resumedAt time.Time
+
 	// jobs were read at jobsReadAt, for the queue of a command that only watches.
 	jobs       []*job.Job
 	jobsReadAt time.Time
@@ -148,6 +151,11 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 	p.Advance(job.Offline, p.Unfinished().In(job.Pending).Where(func(s reconcile.Store) bool {
 		return s.IsUp() && now.Store(s.ID) != nil && now.Store(s.ID).Leaving()
 	}))
+
+	if at := p.ResumedAt(); !at.Equal(m.resumedAt) { // the wait for a restored PD is not a stall
+		m.resumedAt = at
+		m.watch.ResetHistory()
+	}
 
 	m.addWatches(ctx, p)
 	m.diagnose(ctx, p, now)

@@ -116,6 +116,13 @@ func (w *Watch) Leaving() []StoreWatch {
 // Done reports whether all stores have reached a final phase.
 func (w *Watch) Done() bool { return len(w.Leaving()) == 0 }
 
+// ResetHistory discards the earlier Region counts, so that the time until now does not count as a stall.
+func (w *Watch) ResetHistory() {
+	for i := range w.Stores {
+		w.Stores[i].track = diagnose.Track{}
+	}
+}
+
 // Headline summarizes the migration in one line, including the cause of a stall.
 func (w *Watch) Headline() string {
 	var moves []diagnose.Movement

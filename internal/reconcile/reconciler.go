@@ -60,6 +60,7 @@ type Reconciler struct {
 	// the operation.
 	awaitsResume bool
 	restoreMark  string
+	resumedAt    time.Time
 	// isHeld is set if a task of the last pass keeps stores waiting on request, so that no deadline applies.
 	isHeld bool
 	// waitingReportedAt is the time of the last note about stores that wait for a retry.

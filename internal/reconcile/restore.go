@@ -25,6 +25,7 @@ func (r *Reconciler) checkRestore(ctx context.Context) error {
 	}
 
 	if r.awaitsResume = awaits; !awaits {
+		r.resumedAt = r.env.Now()
 		r.Reportf("PD has resumed after its restore; continuing")
 		return nil
 	}
@@ -73,6 +74,9 @@ func (p *Pass) AwaitsResume(ctx context.Context) (bool, error) {
 	err := p.r.checkRestore(ctx)
 	return p.r.awaitsResume, err
 }
+
+// ResumedAt returns the local time at which the operation last saw the end of a restore; zero if it has seen none.
+func (p *Pass) ResumedAt() time.Time { return p.r.resumedAt }
 
 // HaltReturned ends the work on a store that had started to leave and is Up again, and stops the queue. Unless a
 // restore explains that, it is a conflict, which withdraws the approval of the store.

@@ -47,6 +47,7 @@ var routes = map[string]func(*PD, *parsedCall) any{
 	"GET /operators":         (*PD).getOperators,
 	"GET /operators/N":       (*PD).getOperator,
 	"GET /operators/records": (*PD).getOperators,
+	"DELETE /operators/N":    (*PD).cancelOperator,
 	"POST /operators":        (*PD).addOperator,
 
 	"POST /config":                                (*PD).setConfig,

@@ -289,6 +289,17 @@ func (pd *PD) getOperator(r *parsedCall) any {
 
 var operatorNotAdded = refuse(500, "[PD:server:ErrAddOperator]failed to add operator, maybe already have one")
 
+func (pd *PD) cancelOperator(r *parsedCall) any {
+	op := pd.operators[cluster.RegionID(r.id)]
+	if op == nil || op.Status != "RUNNING" {
+		return noOperator
+	}
+
+	op.Status = "CANCEL"
+
+	return "The pending operator is canceled."
+}
+
 // addOperator removes or moves a peer. It has the checks of PD, which do not include the majority.
 func (pd *PD) addOperator(r *parsedCall) any {
 	region, running := pd.region(r.in.RegionID), pd.operators[r.in.RegionID]
