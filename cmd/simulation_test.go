@@ -43,6 +43,7 @@ var (
 var regressions = []string{
 	"unattended,1,sleep,1,cancel-last",
 	"tune-max,1,sleep,3,pd-ctl-cancel",
+	"unknown-node,1,sleep,9,host-replaced",
 	"requeued,1,DELETE /store/N,2,other-cluster",
 	"fence-hung-disk,1,etcd put /ebb/lock,1,voter-dies",
 	"force-remove-unfenced,1,etcd put /ebb/lock,2,store-revives",

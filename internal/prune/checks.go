@@ -103,7 +103,8 @@ func (td *Teardown) isStoreFound() bool {
 		return td.isResuming() && !td.hasUnits()
 	}
 
-	return td.StoreID == 0 || td.isResuming() || td.facts.Unit.Exists()
+	// A node without a store may never have been deployed. Only a plan that is shown can rely on that.
+	return td.StoreID == 0 && !td.planner.Approved || td.isResuming() || td.facts.Unit.Exists()
 }
 
 func (td *Teardown) hasConfirmedDir() bool {
