@@ -179,6 +179,14 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 		p.Advance(job.Up, p.Stores)
 		sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
 
+		// A pause takes no lock, so it can have come after the checks.
+		late := change.NewPlan(change.OpCancelOffline, sess.Snap)
+		planUnthrottle(ctx, late, sess, ids)
+
+		if err := p.Apply(ctx, &reconcile.Change{Plan: late}); err != nil {
+			return err
+		}
+
 		if plan.PendingSteps() == 0 || c.unstored != nil || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
 			return nil //nolint:nilerr // the same command can still need the undo records
 		}
