@@ -173,7 +173,7 @@ func (w *Window) Next(t time.Time) (start, end time.Time) {
 
 	for day := -1; day <= 14; day++ { // a change of the clocks can skip the only period of a week
 		at := func(minutes int) time.Time {
-			return time.Date(t.Year(), t.Month(), t.Day()+day, 0, minutes, 0, 0, w.zone)
+			return w.resolve(time.Date(t.Year(), t.Month(), t.Day()+day, 0, minutes, 0, 0, time.UTC))
 		}
 
 		for _, p := range w.periods {
@@ -197,6 +197,23 @@ func (w *Window) Next(t time.Time) (start, end time.Time) {
 	}
 
 	return start, end
+}
+
+// resolve returns the time at which the clocks of the zone show wall, which is given in UTC. If the clocks skip
+// that time, it returns the moment of the change. [time.Date] can return a time on either side of it.
+func (w *Window) resolve(wall time.Time) time.Time {
+	t := time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), 0, 0, w.zone)
+	_, offset := t.Zone()
+	start, end := t.ZoneBounds()
+
+	switch shown := t.Add(time.Duration(offset) * time.Second); {
+	case shown.Before(wall):
+		return end
+	case shown.After(wall):
+		return start
+	}
+
+	return t
 }
 
 // IsOpen reports whether t is inside the window. A nil window is always open.

@@ -78,3 +78,22 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestWindowOpensWhenTheClocksSkipItsStart(t *testing.T) {
+	for zone, opens := range map[string]string{
+		"America/New_York": "2027-03-14T03:00:00-04:00",
+		"Europe/Berlin":    "2027-03-28T03:00:00+02:00",
+	} {
+		for _, hours := range []string{"02:00-05:00", "02:30-05:00"} {
+			w, err := Parse(hours + " " + zone)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			want, _ := time.Parse(time.RFC3339, opens)
+			if got, _ := w.Next(want.Add(-2 * time.Hour)); !got.Equal(want) {
+				t.Errorf("%s opens at %s, want %s", w, got, want)
+			}
+		}
+	}
+}
