@@ -73,6 +73,7 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 		until := throttle.FormatTime(opts.Until, sess.Env.Now())
 
 		plan.Findings = []finding.Finding{checkCanLower(sess.Snap), checkNoRepair(ctx, sess), checkGuarded(ctx, p, until)}
+		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, opts.Until)...)
 		plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
 		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
 
@@ -101,11 +102,34 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 		})
 
 		plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
-			return plan.WithFindings([]finding.Finding{checkNoRepair(ctx, sess)}), nil
+			return plan.WithFindings(append(warnOfShortenedPauses(ctx, sess, ids, opts.Until), checkNoRepair(ctx, sess))), nil
 		}
 
 		return reconcile.NewConfirmation(plan, "Pause the scale-in?")
 	})
+}
+
+// warnOfShortenedPauses returns a warning for each pause of the stores that lasts beyond until.
+func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []cluster.StoreID, until time.Time) (findings []finding.Finding) {
+	settings := sess.Throttles(ctx, sess.Snap).Settings
+
+	longer := lists.Where(ids, func(id cluster.StoreID) bool {
+		return settings[id].Pause != nil && settings[id].Pause.Until.After(until)
+	})
+	describe := func(id cluster.StoreID) string { return settings[id].DescribeHold(sess.Env.Now()) }
+
+	for _, group := range lists.Groups(longer, describe) {
+		findings = append(findings, finding.Finding{
+			Name:   "earlier-pause",
+			Result: finding.Warning,
+			Stores: group,
+			Summary: fmt.Sprintf("%s %s already %s; this command makes that pause shorter",
+				cluster.StoresText(group), humanize.PluralWord(len(group), "is", "are"), describe(group[0])),
+			Next: advice.Text("to keep the longer pause, do not approve this plan"),
+		})
+	}
+
+	return findings
 }
 
 // Unpause ends the pause of the named stores; without names, of all. Without names it also restores every
