@@ -138,18 +138,8 @@ func NewRestore(b *Backup, now time.Time, risks ...string) (*Restore, error) {
 		Findings:  findingsOf(b),
 	}
 
-	// The margins start at the latest known state, so that they are the same for every restored moment.
-	countersAt := b.Time
-	if b.countersAt.After(b.Time) {
-		countersAt = b.countersAt
-	}
-
-	age, hasID, hasClock := max(now.Sub(countersAt), 0), false, false
-
-	// If the time of the backup is wrong, PD's timestamp shows for how long PD can have allocated IDs.
-	if saved := b.value(TimestampKey(b.ClusterID)); saved != nil && slices.Contains(risks, RiskBackupTime) {
-		age = max(age, now.Sub(Timestamp(saved)))
-	}
+	countersAt, age := b.counterAge(now, risks)
+	hasID, hasClock := false, false
 
 	var leaving []cluster.StoreID
 	var lead time.Duration // the largest of all timestamps
@@ -213,6 +203,24 @@ func NewRestore(b *Backup, now time.Time, risks ...string) (*Restore, error) {
 	}
 
 	return r, r.haltScheduling(b, leaving)
+}
+
+// counterAge returns when the counters of a backup were last known, and for how long PD can have advanced them.
+func (b *Backup) counterAge(now time.Time, risks []string) (knownAt time.Time, age time.Duration) {
+	// The margins start at the latest known state, so that they are the same for every restored moment.
+	knownAt = b.Time
+	if b.countersAt.After(b.Time) {
+		knownAt = b.countersAt
+	}
+
+	age = max(now.Sub(knownAt), 0)
+
+	// If the time of the backup is wrong, PD's timestamp shows for how long PD can have allocated IDs.
+	if saved := b.value(TimestampKey(b.ClusterID)); saved != nil && slices.Contains(risks, RiskBackupTime) {
+		age = max(age, now.Sub(Timestamp(saved)))
+	}
+
+	return knownAt, age
 }
 
 // checkClocks returns a problem if PD's clock is behind the time of the backup, and one if the restored
