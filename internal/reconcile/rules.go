@@ -27,7 +27,7 @@ type lockUse int
 
 const (
 	// lockedStep holds the lock of the cluster during the checks and the step.
-	lockedStep lockUse = iota
+	lockedStep lockUse = iota //nolint:unused // the zero value
 	// lockedChecks releases that lock for a step that can take hours.
 	lockedChecks
 	// lockedOrphans is like lockedStep with a lock of its own, so that thousands of steps block no scale-in.
