@@ -36,7 +36,11 @@ func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
 		printSchedule(o, j.Stores)
 		o.Table(lists.Map(j.Stores, jobRow))
 
-		if j.State == reconcile.JobInterrupted || j.State == reconcile.JobStopped {
+		switch {
+		case j.State != reconcile.JobInterrupted && j.State != reconcile.JobStopped:
+		case j.AwaitsResume:
+			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.ResumeCommand(flags)).Line())
+		default:
 			o.Hang("", advice.New("To resume: %v", j.ResumeCommand(flags)).Line())
 		}
 	}

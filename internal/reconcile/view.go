@@ -27,6 +27,8 @@ type JobView struct {
 	// Digest identifies the spec, for ebb resume --digest.
 	Digest string      `json:"digest"`
 	Stores []StoreView `json:"stores"`
+	// AwaitsResume is set between ebb pd restore and ebb pd resume.
+	AwaitsResume bool `json:"-"`
 }
 
 // StoreView is the progress of one store of a job.
@@ -42,7 +44,7 @@ type StoreView struct {
 
 // View returns the progress of a job. commands are the entries of the audit log.
 func (j *Jobs) View(one *job.Job, commands []state.Operation, throttles *throttle.Record, now time.Time) JobView {
-	view, remaining := JobView{Job: one, State: JobInterrupted, Digest: one.Digest()}, j.Remaining(one)
+	view, remaining := JobView{Job: one, State: JobInterrupted, Digest: one.Digest(), AwaitsResume: j.AwaitsResume}, j.Remaining(one)
 	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
 
 	switch {
