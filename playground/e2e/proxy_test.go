@@ -108,6 +108,9 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 		for came := true; came; moment += 3 { // odd, so that both kinds of moments come
 			came = false
 
+			// The same command would skip the cancelled store.
+			commands[0] = strings.Replace(commands[0], "-N 3", "-N 3,3", 1)
+
 			for i, command := range commands {
 				came = b.holdAt(p, writes, moment, command) || came
 				b.kill()
