@@ -222,6 +222,14 @@ func Offline(stores ...cluster.StoreID) Option {
 // To returns the option that names the target stores of a scale-in.
 func To(stores ...cluster.StoreID) Option { return Option{"--to ", humanize.Join(stores, ","), true} }
 
+// Window returns the option that limits a scale-in to a time window.
+func Window(window string) Option { return Option{"--window ", window, true} }
+
+// Rate returns the option that caps a scale-in, in Regions per minute.
+func Rate(rate float64) Option {
+	return Option{"--rate ", strconv.FormatFloat(rate, 'f', -1, 64), true}
+}
+
 // OnlyStore returns the option that limits orphans to the peers on one store.
 func OnlyStore(id cluster.StoreID) Option { return Option{"--store ", id.String(), true} }
 

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"ebb/internal/advice"
-	"ebb/internal/change"
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/session"
@@ -151,15 +150,5 @@ func (q *JobRequest) separateCommand(sess *session.Session, s Store, options []a
 		names = append(names, id)
 	}
 
-	command := advice.Action(q.Command.Operation).On(sess.Flags).WithNodes(names...)
-
-	if earlier := q.findEarlierRun(); earlier != nil {
-		if q.Command.Operation == change.OpScaleIn && slices.ContainsFunc(earlier.Spec.Stores, isRemoval) {
-			command = command.With(advice.ThenPrune)
-		}
-	}
-
-	return command.With(options...).With(advice.Yes)
+	return advice.Action(q.Command.Operation).On(sess.Flags).WithNodes(names...).With(options...).With(advice.Yes)
 }
-
-func isRemoval(s job.StoreSpec) bool { return s.Target == job.Removed }

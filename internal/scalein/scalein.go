@@ -96,7 +96,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	request, nodes := r.NewJobRequest(jobs, change.OpScaleIn, opts.Names, nodes)
+	request, nodes := r.NewJobRequest(jobs, change.OpScaleIn, opts.Names, nodes, opts.adviceOptions()...)
 	previous := request.Previous
 
 	// A job that has started must continue regardless of the state of its target stores.
@@ -120,6 +120,27 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
+}
+
+// adviceOptions returns the options that say how far a store goes, and what restricts its migration.
+func (o *Options) adviceOptions() (options []advice.Option) {
+	if o.Target == job.Removed {
+		options = append(options, advice.ThenPrune)
+	}
+
+	if o.Schedule.Window != nil {
+		options = append(options, advice.Window(o.Schedule.Window.String()))
+	}
+
+	if o.Schedule.Rate > 0 {
+		options = append(options, advice.Rate(o.Schedule.Rate))
+	}
+
+	if len(o.To) > 0 {
+		options = append(options, advice.To(o.To...))
+	}
+
+	return options
 }
 
 // warnOfReplacedSchedule warns if the flags of a repeated command differ from the stored schedule, which
