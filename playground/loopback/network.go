@@ -15,6 +15,8 @@ import (
 const (
 	controlHost = 254
 	controlPort = 20999
+	// probedHosts is the number of hosts on which Reserve probes the ports. The PD members are on the first ones.
+	probedHosts = 9
 )
 
 // Network is a /24 that this process has reserved by listening on its control address. Only one process
@@ -25,8 +27,8 @@ type Network struct {
 	number int
 }
 
-// Reserve reserves the first free network in 127.41.0.0/16. The given ports must be free on its first host,
-// which detects processes that listen on all addresses.
+// Reserve reserves the first free network in 127.41.0.0/16. The given ports must be free on its first hosts,
+// which detects processes that listen on all addresses, and PD members that are still shutting down.
 func Reserve(ports ...int) (*Network, error) {
 	var err error
 
@@ -49,12 +51,14 @@ func (n *Network) reserve(ports []int) (err error) {
 	}
 
 	for _, port := range ports {
-		probe, err := n.listen(1, port)
-		if err != nil {
-			return errors.Join(err, n.Close())
-		}
+		for host := 1; host <= probedHosts; host++ {
+			probe, err := n.listen(host, port)
+			if err != nil {
+				return errors.Join(err, n.Close())
+			}
 
-		probe.Close()
+			probe.Close()
+		}
 	}
 
 	return nil
