@@ -61,10 +61,11 @@ expect() {
 
 topology=topology.yaml
 expect 0 '' ebb playground --background --name "$name" --dir "$work/cluster" "${shape[@]}" -o json
-leaver=NODE
+leaver=NODE store=ID
 if [[ ! $dry ]]; then
   cd "$work/cluster"
   leaver=$(ebb display -t "$topology" -R tikv -r --jq '.nodes[-1].id')
+  store=$(ebb display -t "$topology" -N "$leaver" -r --jq '.nodes[0].store.id')
 fi
 
 # Inspect the cluster.
@@ -88,10 +89,10 @@ expect 0 '' ebb cancel-offline -t "$topology" -N "$leaver" --yes
 expect 0 '"Up"' ebb display -t "$topology" -N "$leaver" --jq '.nodes[0].store.state'
 expect 0 '' ebb playground fault --name "$name" ignore-operators --undo
 
-# Scale in and prune.
-expect 0 '{"exit_code":0,"result":"done"}' ebb scale-in -t "$topology" -N "$leaver" --wait --timeout 5m --yes \
+# Scale in and prune. Repeating the cancelled command would skip the store, so this one names its ID.
+expect 0 '{"exit_code":0,"result":"done"}' ebb scale-in -t "$topology" -N "$store" --wait --timeout 5m --yes \
   --jq 'select(.type == "summary").summary | {result, exit_code}'
-expect 3 '' ebb scale-in -t "$topology" -N "$leaver" --yes
+expect 3 '' ebb scale-in -t "$topology" -N "$store" --yes
 expect 0 '' ebb prune -t "$topology" -N "$leaver" -i ssh/id_ed25519 --known-hosts ssh/known_hosts --yes
 expect 4 '' ebb display -t "$topology" -N "$leaver"
 expect 0 '3' ebb display -t "$topology" -R tikv --jq '.nodes | length'
