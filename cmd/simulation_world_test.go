@@ -200,12 +200,7 @@ func (w *world) recoverAfter(d time.Duration, what string, undo func()) {
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return pdclient.Sleep(ctx, d)
 }
 
 func (w *world) topologyPath() string { return filepath.Join(w.dir, "topology.yaml") }

@@ -192,6 +192,11 @@ func (c *Client) Close() { c.reads.CloseIdleConnections() }
 
 // Sleep waits for d. It returns ctx.Err() if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) error {
+	// In a synctest bubble, a timer that has already expired can crash the race detector (go.dev/issue/78156).
+	if d <= 0 {
+		return ctx.Err()
+	}
+
 	select {
 	case <-time.After(d):
 		return nil

@@ -166,13 +166,12 @@ func testWrite(ctx context.Context, etcd *pdclient.Etcd) (err error) {
 
 	for i := range attempts {
 		go func() {
-			select {
-			case <-time.After(time.Duration(i) * interval):
-				_, err := etcd.GrantLease(ctx, 5*time.Second)
-				results <- err
-			case <-ctx.Done():
-				results <- ctx.Err()
+			err := pdclient.Sleep(ctx, time.Duration(i)*interval)
+			if err == nil {
+				_, err = etcd.GrantLease(ctx, 5*time.Second)
 			}
+
+			results <- err
 		}()
 	}
 

@@ -122,9 +122,11 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 		f.Delay = time.Hour
 	}
 
-	select {
-	case <-time.After(f.Delay):
-	case <-r.Context().Done():
+	if f.Delay > 0 { // an expired timer in a synctest bubble can crash the race detector (go.dev/issue/78156)
+		select {
+		case <-time.After(f.Delay):
+		case <-r.Context().Done():
+		}
 	}
 
 	if err != nil || f.Cut || r.Context().Err() != nil {
