@@ -153,7 +153,7 @@ linters:
             - "**/internal/host/*.go"
             - "**/internal/progress/*.go"
             - "**/internal/tune/*.go"
-            - "**/internal/throttle/*.go"
+            - "**/internal/limits/*.go"
             - "**/internal/preflight/*.go"
             - "**/internal/ownership/*.go"
             - "**/internal/state/*.go"

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/failure"
+	"ebb/internal/limits"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
-	"ebb/internal/throttle"
 	"ebb/internal/window"
 )
 
@@ -86,7 +86,7 @@ func (o *pauseOptions) endTime(now time.Time) (time.Time, error) {
 	}
 
 	if length := until.Sub(now); length < 10*time.Second || length > maxPause {
-		return until, failure.InvalidInput.Wrap(fmt.Errorf("cannot pause until %s", throttle.FormatTime(until, now)),
+		return until, failure.InvalidInput.Wrap(fmt.Errorf("cannot pause until %s", limits.FormatTime(until, now)),
 			"a pause must last between 10 seconds and 7 days; to cancel the scale-in, use ebb cancel-offline")
 	}
 
@@ -219,7 +219,7 @@ func (f *scheduleFlags) parse() (s scalein.Schedule, err error) {
 
 	if s.SetRate && f.rate != noLimit {
 		rate, err := strconv.ParseUint(f.rate, 10, 20)
-		if err != nil || rate < throttle.MinRate {
+		if err != nil || rate < limits.MinRate {
 			return s, failure.InvalidInput.Wrap(fmt.Errorf("invalid rate %.40q", f.rate),
 				"specify a whole number of Regions per minute, at least 1; to stop the migration, use ebb pause")
 		}

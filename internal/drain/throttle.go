@@ -13,12 +13,12 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
 	"ebb/internal/job"
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/progress"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
-	"ebb/internal/throttle"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -40,7 +40,7 @@ type Throttler struct {
 	owner string
 
 	// record is the latest one that was read, at readAt and for the stores in progress; nil before the first.
-	record   *throttle.Record
+	record   *limits.Record
 	readAt   time.Time
 	progress string
 	// isActive is set if there was a setting, a cordon or a lowered limit in the latest pass.
@@ -143,7 +143,7 @@ func (t *Throttler) warn(ctx context.Context, p *reconcile.Pass, err error) {
 	p.WarnOnce(reason + "; retrying")
 
 	t.failingSince = cmp.Or(t.failingSince, t.readAt)
-	if t.record == nil || t.hasEscalated || t.readAt.Sub(t.failingSince) < throttle.TTL {
+	if t.record == nil || t.hasEscalated || t.readAt.Sub(t.failingSince) < limits.TTL {
 		return
 	}
 
@@ -158,7 +158,7 @@ func (t *Throttler) warn(ctx context.Context, p *reconcile.Pass, err error) {
 
 // sync reads the settings, lowers the limits that they require, and lifts the others.
 func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) error {
-	record, err := throttle.Read(ctx, p.Session.State, now)
+	record, err := limits.Read(ctx, p.Session.State, now)
 	if err != nil {
 		return errors.Join(err, t.liftLastKnown(ctx, p))
 	}
@@ -170,7 +170,7 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 		return nil
 	}
 
-	repair, err := throttle.FindRepair(ctx, p.Session.PD)
+	repair, err := limits.FindRepair(ctx, p.Session.PD)
 	if err != nil {
 		return errors.Join(err, t.expirePermanentLimits(ctx, p, now))
 	}
@@ -187,24 +187,24 @@ func (t *Throttler) sync(ctx context.Context, p *reconcile.Pass, now time.Time) 
 	}
 
 	if t.monitor.Operation == "" { // on a PD without TTLs, a pause does not end by itself
-		return t.write(ctx, p, lists.Where(record.Lowered, func(l throttle.Limit) bool {
-			return l.Cause == throttle.Paused && l.Owner == "" && record.Settings[l.Store].Pause == nil
+		return t.write(ctx, p, lists.Where(record.Lowered, func(l limits.Limit) bool {
+			return l.Cause == limits.Paused && l.Owner == "" && record.Settings[l.Store].Pause == nil
 		}), nil)
 	}
 
-	lift := lists.Where(record.Lowered, func(l throttle.Limit) bool {
-		isWanted := slices.ContainsFunc(want, func(w throttle.Limit) bool { return w.Store == l.Store && w.Type == l.Type })
-		return !isWanted && (l.Owner == t.owner || len(p.AllStores().WithID(l.Store)) > 0 && l.Cause != throttle.Cordoned)
+	lift := lists.Where(record.Lowered, func(l limits.Limit) bool {
+		isWanted := slices.ContainsFunc(want, func(w limits.Limit) bool { return w.Store == l.Store && w.Type == l.Type })
+		return !isWanted && (l.Owner == t.owner || len(p.AllStores().WithID(l.Store)) > 0 && l.Cause != limits.Cordoned)
 	})
 
-	if slices.ContainsFunc(want, func(l throttle.Limit) bool {
+	if slices.ContainsFunc(want, func(l limits.Limit) bool {
 		have := record.Find(l.Store, l.Type)
-		return l.Cause == throttle.RateCapped && (have == nil || have.Rate != l.Rate)
+		return l.Cause == limits.RateCapped && (have == nil || have.Rate != l.Rate)
 	}) {
 		t.monitor.nextDiagnosis = time.Time{} // the remaining time depends on the cap
 	}
 
-	return t.write(ctx, p, lift, lists.Where(want, func(l throttle.Limit) bool { return record.NeedsWrite(l, now) }))
+	return t.write(ctx, p, lift, lists.Where(want, func(l limits.Limit) bool { return record.NeedsWrite(l, now) }))
 }
 
 // expirePermanentLimits lifts the limits that have no TTL, once the check for repairs has failed for as long as
@@ -214,8 +214,8 @@ func (t *Throttler) expirePermanentLimits(ctx context.Context, p *reconcile.Pass
 		t.blindSince = now
 	}
 
-	permanent := lists.Where(t.record.Lowered, throttle.Limit.IsPermanent)
-	if len(permanent) == 0 || now.Sub(t.blindSince) < throttle.TTL {
+	permanent := lists.Where(t.record.Lowered, limits.Limit.IsPermanent)
+	if len(permanent) == 0 || now.Sub(t.blindSince) < limits.TTL {
 		return nil
 	}
 
@@ -230,7 +230,7 @@ func (t *Throttler) liftLastKnown(ctx context.Context, p *reconcile.Pass) error 
 		return nil
 	}
 
-	repair, err := throttle.FindRepair(ctx, p.Session.PD)
+	repair, err := limits.FindRepair(ctx, p.Session.PD)
 	if err != nil || repair.Reason == "" {
 		return err
 	}
@@ -243,7 +243,7 @@ func (t *Throttler) liftLastKnown(ctx context.Context, p *reconcile.Pass) error 
 
 // isAwaitingHeartbeats reports whether the limits should stay as they are, because stores may appear silent only
 // to a new PD leader. Otherwise every election would end a pause for some seconds, at PD's full speed.
-func (t *Throttler) isAwaitingHeartbeats(ctx context.Context, sess *session.Session, repair throttle.Repair, now time.Time) bool {
+func (t *Throttler) isAwaitingHeartbeats(ctx context.Context, sess *session.Session, repair limits.Repair, now time.Time) bool {
 	if !repair.IsSilence {
 		t.silentSince = time.Time{}
 		return false
@@ -256,20 +256,20 @@ func (t *Throttler) isAwaitingHeartbeats(ctx context.Context, sess *session.Sess
 	return now.Sub(t.silentSince) < maxHeartbeatWait && sess.IsPDLeaderNew(ctx, sess.Snap.ClusterID(), repair.ReadAt)
 }
 
-func (t *Throttler) setRecord(record *throttle.Record, now time.Time) {
+func (t *Throttler) setRecord(record *limits.Record, now time.Time) {
 	t.record, t.readAt = record, now
 	t.monitor.watch.Schedules = record.Schedules(now)
 }
 
 // cordon returns the stores to keep Regions off. It is empty if there are none, or if PD lacks the means.
-func (t *Throttler) cordon(p *reconcile.Pass) throttle.Cordon {
+func (t *Throttler) cordon(p *reconcile.Pass) limits.Cordon {
 	spec, all := p.Spec(), p.AllStores()
 	queued := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp)
 	hasStarted := len(all.In(job.Pending)) < len(all)
 
-	if len(queued)+len(p.Stores.In(job.Offline)) == 0 || !canLower(p.Session.Snap, slices.Contains(spec.AcceptedRisks, throttle.RiskPermanent)) ||
+	if len(queued)+len(p.Stores.In(job.Offline)) == 0 || !canLower(p.Session.Snap, slices.Contains(spec.AcceptedRisks, limits.RiskPermanent)) ||
 		!hasStarted && (len(spec.To) == 0 || len(queued.Where(t.MayStart)) == 0) {
-		return throttle.Cordon{}
+		return limits.Cordon{}
 	}
 
 	// The forecast can be wrong about the stores that a Region may use, and the drain must not hang.
@@ -281,18 +281,18 @@ func (t *Throttler) cordon(p *reconcile.Pass) throttle.Cordon {
 	}
 
 	if slices.ContainsFunc(t.monitor.watch.Leaving(), func(w progress.StoreWatch) bool { return slices.Contains(t.uncordoned, w.ID) }) {
-		return throttle.Cordon{}
+		return limits.Cordon{}
 	}
 
-	return throttle.Cordon{Queued: queued.IDs(), To: spec.To, Release: cluster.ParseRelease(p.Session.Snap.PDVersion)}
+	return limits.Cordon{Queued: queued.IDs(), To: spec.To, Release: cluster.ParseRelease(p.Session.Snap.PDVersion)}
 }
 
 func canLower(snap *cluster.Snapshot, acceptsPermanent bool) bool {
-	err := throttle.CheckSupported(snap)
-	return err == nil || errors.Is(err, throttle.ErrNoTTL) && acceptsPermanent
+	err := limits.CheckSupported(snap)
+	return err == nil || errors.Is(err, limits.ErrNoTTL) && acceptsPermanent
 }
 
-func (t *Throttler) wantedLimits(p *reconcile.Pass, cordon throttle.Cordon, stores cluster.Stores, now time.Time) []throttle.Limit {
+func (t *Throttler) wantedLimits(p *reconcile.Pass, cordon limits.Cordon, stores cluster.Stores, now time.Time) []limits.Limit {
 	var groups []placement.TargetGroup
 	if len(cordon.Queued)+len(cordon.To) > 0 {
 		groups = t.targetGroups(stores)
@@ -301,7 +301,7 @@ func (t *Throttler) wantedLimits(p *reconcile.Pass, cordon throttle.Cordon, stor
 	want := cordon.Limits(stores, groups)
 
 	needed := cordon.NeededStores(stores, groups)
-	t.refreshWhenIdle(slices.ContainsFunc(want, func(l throttle.Limit) bool { return slices.Contains(needed, l.Store) }), now)
+	t.refreshWhenIdle(slices.ContainsFunc(want, func(l limits.Limit) bool { return slices.Contains(needed, l.Store) }), now)
 
 	for _, s := range p.Stores {
 		settings := t.record.Settings[s.ID]
@@ -313,7 +313,7 @@ func (t *Throttler) wantedLimits(p *reconcile.Pass, cordon throttle.Cordon, stor
 	}
 
 	for i := range want {
-		want[i].Owner, want[i].Until = t.owner, now.Add(throttle.TTL)
+		want[i].Owner, want[i].Until = t.owner, now.Add(limits.TTL)
 	}
 
 	return want
@@ -371,12 +371,12 @@ func (t *Throttler) liftForRepair(ctx context.Context, p *reconcile.Pass) error 
 		return err
 	}
 
-	t.setRecord(&throttle.Record{Settings: t.record.Settings}, t.readAt)
+	t.setRecord(&limits.Record{Settings: t.record.Settings}, t.readAt)
 
 	return nil
 }
 
-func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []throttle.Limit) error {
+func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []limits.Limit) error {
 	if len(lift)+len(lower) == 0 {
 		return nil
 	}
@@ -390,7 +390,7 @@ func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []
 		Do: func(ctx context.Context) (string, error) {
 			err := errors.Join(w.Lift(ctx, lift), w.Lower(ctx, lower))
 
-			if record, readErr := throttle.Read(ctx, w.Keys, w.Now); readErr == nil {
+			if record, readErr := limits.Read(ctx, w.Keys, w.Now); readErr == nil {
 				t.setRecord(record, w.Now)
 			}
 
@@ -403,14 +403,14 @@ func (t *Throttler) write(ctx context.Context, p *reconcile.Pass, lift, lower []
 }
 
 // NewWriter returns a writer of limits for a session that has a snapshot.
-func NewWriter(sess *session.Session) throttle.Writer {
-	return throttle.Writer{
+func NewWriter(sess *session.Session) limits.Writer {
+	return limits.Writer{
 		PD:   sess.PD,
 		Keys: sess.State,
 		Regions: func(ctx context.Context) iter.Seq2[cluster.Region, error] {
 			return sess.PD.Regions(ctx, pdclient.RegionScan{})
 		},
-		Permanent: errors.Is(throttle.CheckSupported(sess.Snap), throttle.ErrNoTTL),
+		Permanent: errors.Is(limits.CheckSupported(sess.Snap), limits.ErrNoTTL),
 		Now:       sess.Env.Now(),
 	}
 }
@@ -425,16 +425,16 @@ func (t *Throttler) Release(ctx context.Context, p *reconcile.Pass) error {
 	w := NewWriter(p.Session)
 	left := p.AllStores().Where(func(s reconcile.Store) bool { return s.Phase >= job.Tombstone }).IDs()
 
-	isOwn := func(l throttle.Limit) bool { return l.Owner == t.owner }
+	isOwn := func(l limits.Limit) bool { return l.Owner == t.owner }
 
-	var lift, extend []throttle.Limit
+	var lift, extend []limits.Limit
 
-	err := throttle.Update(ctx, w.Keys, w.Now, func(r *throttle.Record) {
-		r.Edit(left, func(s *throttle.Settings) { *s = throttle.Settings{} })
+	err := limits.Update(ctx, w.Keys, w.Now, func(r *limits.Record) {
+		r.Edit(left, func(s *limits.Settings) { *s = limits.Settings{} })
 		lift, extend = nil, nil
 
 		for _, l := range lists.Where(r.Lowered, isOwn) {
-			if pause := r.Settings[l.Store].Pause; pause != nil && l.Cause == throttle.Paused {
+			if pause := r.Settings[l.Store].Pause; pause != nil && l.Cause == limits.Paused {
 				l.Owner, l.Until = "", pause.Until
 				extend = append(extend, l)
 			} else {
@@ -447,7 +447,7 @@ func (t *Throttler) Release(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	if len(extend) > 0 {
-		until := throttle.FormatTime(extend[0].Until, w.Now)
+		until := limits.FormatTime(extend[0].Until, w.Now)
 		if w.Permanent {
 			until = "you run ebb unpause"
 		}
@@ -455,7 +455,7 @@ func (t *Throttler) Release(ctx context.Context, p *reconcile.Pass) error {
 		p.Session.Env.Warnf("the pause continues without ebb, and can delay repairs until %s", until)
 	}
 
-	if slices.ContainsFunc(lift, func(l throttle.Limit) bool { return l.Cause != throttle.Cordoned && !slices.Contains(left, l.Store) }) {
+	if slices.ContainsFunc(lift, func(l limits.Limit) bool { return l.Cause != limits.Cordoned && !slices.Contains(left, l.Store) }) {
 		p.Session.Env.Warnf("without ebb, PD will migrate the Regions at its default speed, even outside the window")
 	}
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"ebb/internal/job"
+	"ebb/internal/limits"
 	"ebb/internal/state"
-	"ebb/internal/throttle"
 )
 
 // The states of a job.
@@ -39,11 +39,11 @@ type StoreView struct {
 	// WaitingFor describes the next required event. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Throttle contains the pause, the window and the rate cap of the store.
-	Throttle throttle.Settings `json:"throttle,omitzero"`
+	Throttle limits.Settings `json:"throttle,omitzero"`
 }
 
 // View returns the progress of a job. commands are the entries of the audit log.
-func (j *Jobs) View(one *job.Job, commands []state.Operation, throttles *throttle.Record, now time.Time) JobView {
+func (j *Jobs) View(one *job.Job, commands []state.Operation, throttles *limits.Record, now time.Time) JobView {
 	view, remaining := JobView{Job: one, State: JobInterrupted, Digest: one.Digest(), AwaitsResume: j.AwaitsResume}, j.Remaining(one)
 	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
 

@@ -14,13 +14,13 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/preflight"
 	"ebb/internal/progress"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/state"
-	"ebb/internal/throttle"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -273,8 +273,8 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass, returning rec
 // planUnthrottle adds a step that deletes the pause, the window and the rate cap of stores, if they have any.
 func planUnthrottle(ctx context.Context, plan *change.Plan, sess *session.Session, ids []cluster.StoreID) {
 	record := sess.Throttles(ctx, sess.Snap)
-	isTheirs := func(l throttle.Limit) bool { return slices.Contains(ids, l.Store) }
-	hasSettings := func(id cluster.StoreID) bool { return record.Settings[id] != throttle.Settings{} }
+	isTheirs := func(l limits.Limit) bool { return slices.Contains(ids, l.Store) }
+	hasSettings := func(id cluster.StoreID) bool { return record.Settings[id] != limits.Settings{} }
 
 	if !slices.ContainsFunc(record.Lowered, isTheirs) && !slices.ContainsFunc(ids, hasSettings) {
 		return
@@ -284,7 +284,7 @@ func planUnthrottle(ctx context.Context, plan *change.Plan, sess *session.Sessio
 		Kind: change.StepSetThrottle,
 		Text: "restore the store limits that ebb lowered on " + cluster.StoresText(ids),
 		Do: func(ctx context.Context) (string, error) {
-			return "", liftLimits(ctx, sess, ids, func(s *throttle.Settings) { *s = throttle.Settings{} }, isTheirs)
+			return "", liftLimits(ctx, sess, ids, func(s *limits.Settings) { *s = limits.Settings{} }, isTheirs)
 		},
 	})
 }

@@ -8,9 +8,9 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
+	"ebb/internal/limits"
 	"ebb/internal/preflight"
 	"ebb/internal/state"
-	"ebb/internal/throttle"
 	"ebb/pdclient/cluster"
 )
 
@@ -132,12 +132,12 @@ func (p *planner) addRestoreLimit(s *change.PlannedStore, before state.UndoRecor
 // changed since the store was deleted. If another tool deleted the store while it had a temporary limit, PD restores
 // that one. offline are the limits from before the store was set Up, or nil; its add-peer limit is the configured one.
 func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step, offline *cluster.StoreLimit) error {
-	limits, err := pd.StoreLimits(ctx)
+	current, err := pd.StoreLimits(ctx)
 	if err != nil {
 		return fmt.Errorf("read the limits of store %d: %w", step.StoreID, err)
 	}
 
-	now, listed := limits[step.StoreID]
+	now, listed := current[step.StoreID]
 	for _, t := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
 		have, want := now.Rate(t), step.Limit.Rate(t)
 
@@ -145,7 +145,7 @@ func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step,
 		case !step.Guessed || !listed:
 		case t == cluster.AddPeer && offline != nil && offline.AddPeer > 0 && offline.AddPeer != have:
 			want = offline.AddPeer
-		case have < cluster.LimitUnlimited && (t == cluster.AddPeer || !throttle.IsCordonRate(have)):
+		case have < cluster.LimitUnlimited && (t == cluster.AddPeer || !limits.IsCordonRate(have)):
 			want = have
 		}
 

@@ -6,9 +6,9 @@ import (
 
 	"ebb/internal/change"
 	"ebb/internal/drain"
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/session"
-	"ebb/internal/throttle"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 )
@@ -18,11 +18,11 @@ import (
 // withConfiguredLimits returns the snapshot of a session without the limits that ebb has lowered. A PD without TTLs
 // reports them, and they must not enter an undo record.
 func withConfiguredLimits(ctx context.Context, sess *session.Session) (*cluster.Snapshot, error) {
-	if !errors.Is(throttle.CheckSupported(sess.Snap), throttle.ErrNoTTL) || sess.Snap.Members == nil {
+	if !errors.Is(limits.CheckSupported(sess.Snap), limits.ErrNoTTL) || sess.Snap.Members == nil {
 		return sess.Snap, nil
 	}
 
-	record, err := throttle.Read(ctx, sess.State, sess.Env.Now())
+	record, err := limits.Read(ctx, sess.State, sess.Env.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -62,10 +62,10 @@ func resetLimits(ctx context.Context, sess *session.Session, id cluster.StoreID)
 		return err
 	}
 
-	record, err := throttle.Read(ctx, sess.State, sess.Env.Now())
+	record, err := limits.Read(ctx, sess.State, sess.Env.Now())
 	if err != nil {
 		return err
 	}
 
-	return drain.NewWriter(sess).LiftBeforeOffline(ctx, lists.Where(record.Lowered, func(l throttle.Limit) bool { return l.Store == id }))
+	return drain.NewWriter(sess).LiftBeforeOffline(ctx, lists.Where(record.Lowered, func(l limits.Limit) bool { return l.Store == id }))
 }

@@ -16,10 +16,10 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
+	"ebb/internal/limits"
 	"ebb/internal/placement"
 	"ebb/internal/preflight"
 	"ebb/internal/reconcile"
-	"ebb/internal/throttle"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 )
@@ -295,7 +295,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	}
 
 	var extra []finding.Finding
-	if o.lowersLimits() || slices.Contains(req.Risks, throttle.RiskPermanent) {
+	if o.lowersLimits() || slices.Contains(req.Risks, limits.RiskPermanent) {
 		extra = append(extra, checkCanLower(sess.Snap))
 	}
 
@@ -334,7 +334,7 @@ func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req prefligh
 
 	now := p.Session.Env.Now()
 
-	record, err := throttle.Read(ctx, p.Session.State, now)
+	record, err := limits.Read(ctx, p.Session.State, now)
 	if err != nil {
 		return nil, err
 	}

@@ -15,12 +15,12 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/preflight"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/state"
-	"ebb/internal/throttle"
 	"ebb/internal/window"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -38,12 +38,12 @@ type Schedule struct {
 	// Window replaces the window if SetWindow is set; nil removes it.
 	Window    *window.Window
 	SetWindow bool
-	// Rate replaces the cap if SetRate is set; see [throttle.Settings].
+	// Rate replaces the cap if SetRate is set; see [limits.Settings].
 	Rate    float64
 	SetRate bool
 }
 
-func (s Schedule) applyTo(settings *throttle.Settings) {
+func (s Schedule) applyTo(settings *limits.Settings) {
 	if s.SetWindow {
 		settings.Window = s.Window
 	}
@@ -70,18 +70,18 @@ type PauseOptions struct {
 func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) error {
 	return changeThrottle(ctx, r, OpPause, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
 		sess, ids := p.Session, p.Stores.IDs()
-		until := throttle.FormatTime(opts.Until, sess.Env.Now())
+		until := limits.FormatTime(opts.Until, sess.Env.Now())
 
 		plan.Findings = []finding.Finding{checkCanLower(sess.Snap), checkNoRepair(ctx, sess), checkGuarded(ctx, p, until)}
 		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, opts.Until)...)
 		plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
 		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
 
-		var limits []throttle.Limit
+		var lowered []limits.Limit
 
 		for _, s := range p.Stores.Except(reconcile.Store.IsUp) {
-			limits = append(limits, throttle.Limit{
-				Store: s.ID, Type: cluster.RemovePeer, Rate: throttle.Stopped, Cause: throttle.Paused, Until: opts.Until,
+			lowered = append(lowered, limits.Limit{
+				Store: s.ID, Type: cluster.RemovePeer, Rate: limits.Stopped, Cause: limits.Paused, Until: opts.Until,
 			})
 		}
 
@@ -90,14 +90,14 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 			Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
 			Undo: advice.Unpause.On(sess.Flags, ids...).String(),
 			Do: func(ctx context.Context) (string, error) {
-				err := editSettings(ctx, sess, ids, opts.Risks, func(s *throttle.Settings) {
-					s.Pause = &throttle.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: opts.Until.UTC()}
+				err := editSettings(ctx, sess, ids, opts.Risks, func(s *limits.Settings) {
+					s.Pause = &limits.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: opts.Until.UTC()}
 				})
 				if err != nil {
 					return "", err
 				}
 
-				return "", drain.NewWriter(sess).Lower(ctx, limits)
+				return "", drain.NewWriter(sess).Lower(ctx, lowered)
 			},
 		})
 
@@ -142,20 +142,20 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 		return err
 	}
 
-	record, err := throttle.Read(ctx, sess.State, sess.Env.Now())
+	record, err := limits.Read(ctx, sess.State, sess.Env.Now())
 	if err != nil {
 		return failure.Inconclusive.Wrap(err, "")
 	}
 
 	isSelected := func(id cluster.StoreID) bool { return len(names) == 0 || slices.Contains(session.StoreIDs(nodes), id) }
-	isLifted := func(l throttle.Limit) bool {
-		return isSelected(l.Store) && (l.Cause == throttle.Paused || l.IsPermanent())
+	isLifted := func(l limits.Limit) bool {
+		return isSelected(l.Store) && (l.Cause == limits.Paused || l.IsPermanent())
 	}
 
 	var ids []cluster.StoreID
 
 	for _, s := range sess.Snap.Stores {
-		hasLimit := slices.ContainsFunc(record.Lowered, func(l throttle.Limit) bool { return l.Store == s.ID && isLifted(l) })
+		hasLimit := slices.ContainsFunc(record.Lowered, func(l limits.Limit) bool { return l.Store == s.ID && isLifted(l) })
 		if hasLimit || isSelected(s.ID) && record.Settings[s.ID].Pause != nil {
 			ids = append(ids, s.ID)
 		}
@@ -172,7 +172,7 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 		Kind: change.StepSetThrottle,
 		Text: "end the pause of " + cluster.StoresText(ids) + " and restore the store limits",
 		Do: func(ctx context.Context) (string, error) {
-			return "", liftLimits(ctx, sess, ids, func(s *throttle.Settings) { s.Pause = nil }, isLifted)
+			return "", liftLimits(ctx, sess, ids, func(s *limits.Settings) { s.Pause = nil }, isLifted)
 		},
 	})
 
@@ -266,11 +266,11 @@ func changeThrottle(
 	}}, nodes)
 }
 
-func editSettings(ctx context.Context, sess *session.Session, ids []cluster.StoreID, risks []string, edit func(*throttle.Settings)) error {
-	return throttle.Update(ctx, sess.State, sess.Env.Now(), func(r *throttle.Record) {
-		r.Edit(ids, func(s *throttle.Settings) {
+func editSettings(ctx context.Context, sess *session.Session, ids []cluster.StoreID, risks []string, edit func(*limits.Settings)) error {
+	return limits.Update(ctx, sess.State, sess.Env.Now(), func(r *limits.Record) {
+		r.Edit(ids, func(s *limits.Settings) {
 			edit(s)
-			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(risks, throttle.RiskPermanent)
+			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(risks, limits.RiskPermanent)
 		})
 	})
 }
@@ -278,13 +278,13 @@ func editSettings(ctx context.Context, sess *session.Session, ids []cluster.Stor
 // liftLimits edits the settings of stores, and then lifts the selected limits. If the settings still have a
 // window or a cap that a process applies, that limit takes the place of the lifted one.
 func liftLimits(
-	ctx context.Context, sess *session.Session, ids []cluster.StoreID, edit func(*throttle.Settings), isLifted func(throttle.Limit) bool,
+	ctx context.Context, sess *session.Session, ids []cluster.StoreID, edit func(*limits.Settings), isLifted func(limits.Limit) bool,
 ) error {
-	var lift, replace []throttle.Limit
+	var lift, replace []limits.Limit
 
 	w := drain.NewWriter(sess)
 
-	err := throttle.Update(ctx, w.Keys, w.Now, func(r *throttle.Record) {
+	err := limits.Update(ctx, w.Keys, w.Now, func(r *limits.Record) {
 		r.Edit(ids, edit)
 		lift, replace = nil, nil
 
@@ -308,11 +308,11 @@ func liftLimits(
 func checkCanLower(snap *cluster.Snapshot) finding.Finding {
 	f := finding.Finding{Name: "limit-ttl", Result: finding.Problem}
 
-	switch err := throttle.CheckSupported(snap); {
+	switch err := limits.CheckSupported(snap); {
 	case err == nil:
 		f.Result, f.Summary = finding.OK, "lowered store limits expire automatically"
-	case errors.Is(err, throttle.ErrNoTTL):
-		f.Summary, f.Risk = err.Error(), throttle.RiskPermanent
+	case errors.Is(err, limits.ErrNoTTL):
+		f.Summary, f.Risk = err.Error(), limits.RiskPermanent
 		f.Next = advice.New("if you accept the risk, ebb display lists the lowered limits and %v restores them", advice.Unpause.On(""))
 	default:
 		f.Summary, f.Next = err.Error(), advice.Text("set store-limit-version to v1, or let PD control the speed")
@@ -325,7 +325,7 @@ func checkCanLower(snap *cluster.Snapshot) finding.Finding {
 func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 	f := finding.Finding{Name: "repair", Next: advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags))}
 
-	switch repair, err := throttle.FindRepair(ctx, sess.PD); {
+	switch repair, err := limits.FindRepair(ctx, sess.PD); {
 	case err != nil:
 		f.Result, f.Summary = finding.Unknown, "could not check whether Regions need repair: "+err.Error()
 	case repair.Reason != "":
@@ -340,7 +340,7 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 // warnIfSuspended returns a warning if a repair is needed already, so that a window, a cap or target stores
 // would have no effect. It ignores a read error, which the throttler reports.
 func warnIfSuspended(ctx context.Context, sess *session.Session) []finding.Finding {
-	repair, _ := throttle.FindRepair(ctx, sess.PD)
+	repair, _ := limits.FindRepair(ctx, sess.PD)
 	if repair.Reason == "" {
 		return nil
 	}
@@ -363,7 +363,7 @@ func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.
 		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
 	}
 
-	if throttle.CheckSupported(p.Session.Snap) != nil {
+	if limits.CheckSupported(p.Session.Snap) != nil {
 		until = "you run ebb unpause"
 	}
 
@@ -449,17 +449,17 @@ func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.S
 // which stay until they are restored, and settings that are not in force. Read errors are ignored.
 func NoteThrottles(ctx context.Context, sess *session.Session) {
 	now := sess.Env.Now()
-	record, _ := throttle.Read(ctx, sess.State, now)
+	record, _ := limits.Read(ctx, sess.State, now)
 
 	if len(record.Lowered) > 0 {
-		if repair, _ := throttle.FindRepair(ctx, sess.PD); repair.Reason != "" {
+		if repair, _ := limits.FindRepair(ctx, sess.PD); repair.Reason != "" {
 			sess.Env.Warnf("%s, and the limits that ebb lowered can delay the repair; to end a pause: %v", repair.Reason, advice.Unpause.On(sess.Flags))
 		}
 	}
 
 	var permanent []cluster.StoreID
 
-	for _, l := range lists.Where(record.Lowered, throttle.Limit.IsPermanent) {
+	for _, l := range lists.Where(record.Lowered, limits.Limit.IsPermanent) {
 		permanent = lists.AppendNew(permanent, l.Store)
 	}
 

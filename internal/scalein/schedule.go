@@ -13,11 +13,11 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
-	"ebb/internal/throttle"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -86,17 +86,17 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	isNew := func(s reconcile.Store) bool {
 		return s.IsUp() && o.request != nil && o.request.Previous == nil && len(scaleInJobs(o.request.Jobs, s.Node)) == 0
 	}
-	edit := func(r *throttle.Record) {
-		r.Edit(leaving.Where(isNew).IDs(), func(s *throttle.Settings) { *s = throttle.Settings{Pause: s.Pause} })
-		r.Edit(leaving.IDs(), func(s *throttle.Settings) {
+	edit := func(r *limits.Record) {
+		r.Edit(leaving.Where(isNew).IDs(), func(s *limits.Settings) { *s = limits.Settings{Pause: s.Pause} })
+		r.Edit(leaving.IDs(), func(s *limits.Settings) {
 			o.Schedule.applyTo(s)
-			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, throttle.RiskPermanent)
+			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, limits.RiskPermanent)
 		})
 	}
 
 	isStored := len(record.Settings) > 0
 	if !isStored {
-		record.Settings = make(map[cluster.StoreID]throttle.Settings)
+		record.Settings = make(map[cluster.StoreID]limits.Settings)
 	}
 
 	edit(record)
@@ -118,7 +118,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 	next := c.OnApproved
 	c.OnApproved = func(ctx context.Context) error {
-		if err := throttle.Update(ctx, sess.State, sess.Env.Now(), edit); err != nil {
+		if err := limits.Update(ctx, sess.State, sess.Env.Now(), edit); err != nil {
 			return err
 		}
 
@@ -138,7 +138,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 // checkScheduleApplies refuses to start a store that has a window or a cap from another job, if this command ends
 // once the store is Offline. No process would apply them afterwards.
-func (o *operation) checkScheduleApplies(sess *session.Session, record *throttle.Record, leaving reconcile.Stores) (findings []finding.Finding) {
+func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.Record, leaving reconcile.Stores) (findings []finding.Finding) {
 	if o.Target > job.Offline || o.request == nil {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *throttle
 	return findings
 }
 
-func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings throttle.Settings) (lines []string) {
+func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings limits.Settings) (lines []string) {
 	now := sess.Env.Now()
 
 	if schedule := (Schedule{Window: settings.Window, Rate: settings.Rate}); schedule.isRestrictive() {
@@ -181,7 +181,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 		plan.FinishAt = settings.Finish(now, work).UTC().Truncate(time.Second)
 
 		lines = append(lines, fmt.Sprintf("will finish on %s at the earliest, after %s of migration",
-			throttle.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
+			limits.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
 	}
 
 	return append(lines, "ebb will lift these limits if Regions need repair; "+describeCrash(sess.Snap, "the migration continues"))
@@ -189,7 +189,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 
 // describeCrash describes the lowered limits after a crash of ebb. expired is the effect of their expiry.
 func describeCrash(snap *cluster.Snapshot, expired string) string {
-	if throttle.CheckSupported(snap) != nil {
+	if limits.CheckSupported(snap) != nil {
 		return "if ebb is killed, the limits remain until you run ebb resume or ebb unpause"
 	}
 
@@ -216,7 +216,7 @@ func (o *operation) durationAtRate(plan *change.Plan, rate float64) time.Duratio
 }
 
 func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, leaving reconcile.Stores) (lines []string) {
-	canLower := throttle.CheckSupported(sess.Snap) == nil || slices.Contains(o.Risks, throttle.RiskPermanent)
+	canLower := limits.CheckSupported(sess.Snap) == nil || slices.Contains(o.Risks, limits.RiskPermanent)
 
 	switch fresh := emptyTargets(sess.Snap, plan); {
 	case len(o.To) > 0:
@@ -242,7 +242,7 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 	case canLower:
 		lines = append(lines, "queued stores will not receive Regions while ebb is running")
 	default:
-		lines = append(lines, "queued stores can receive Regions: "+throttle.CheckSupported(sess.Snap).Error())
+		lines = append(lines, "queued stores can receive Regions: "+limits.CheckSupported(sess.Snap).Error())
 	}
 
 	return lines
@@ -277,11 +277,11 @@ func neededBesides(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.
 		return nil
 	}
 
-	cordon, stores := throttle.Cordon{To: targets}, cluster.IndexStores(snap.Stores)
+	cordon, stores := limits.Cordon{To: targets}, cluster.IndexStores(snap.Stores)
 	closed, needed := cordon.Limits(stores, nil), cordon.NeededStores(stores, plan.Forecast.TargetGroups)
 
 	return lists.Without(plan.Forecast.TargetStores, func(id cluster.StoreID) bool {
-		isClosed := slices.ContainsFunc(closed, func(l throttle.Limit) bool { return l.Store == id })
+		isClosed := slices.ContainsFunc(closed, func(l limits.Limit) bool { return l.Store == id })
 		return slices.Contains(targets, id) || isClosed && !slices.Contains(needed, id)
 	})
 }
@@ -338,7 +338,7 @@ func withTargets(snap *cluster.Snapshot, targets []cluster.StoreID) *cluster.Sna
 	directed, stores := *snap, cluster.IndexStores(snap.Stores)
 	directed.Limits = maps.Clone(snap.Limits)
 
-	for _, l := range (throttle.Cordon{To: targets}).Limits(stores, nil) {
+	for _, l := range (limits.Cordon{To: targets}).Limits(stores, nil) {
 		limit := snap.LimitOf(stores[l.Store])
 		limit.LastResort = true
 		directed.Limits[l.Store] = limit

@@ -14,11 +14,11 @@ import (
 	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/job"
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
-	"ebb/internal/throttle"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 )
@@ -88,7 +88,7 @@ func RestoreSpeed(ctx context.Context, r *reconcile.Reconciler) error {
 // restoring a lowered limit would end a cordon or a pause.
 type limiter struct {
 	pd      tune.Limiter
-	lowered *throttle.Record
+	lowered *limits.Record
 }
 
 func newLimiter(ctx context.Context, sess *session.Session) limiter {

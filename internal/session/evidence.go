@@ -11,10 +11,10 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
 	"ebb/internal/host"
+	"ebb/internal/limits"
 	"ebb/internal/parallel"
 	"ebb/internal/progress"
 	"ebb/internal/state"
-	"ebb/internal/throttle"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -142,7 +142,7 @@ func (sess *Session) CollectEvidence(
 	ctx context.Context, snap *cluster.Snapshot, opts diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
 	var raised *tune.RaisedLimits
-	var lowered *throttle.Record
+	var lowered *limits.Record
 
 	opts.Sleep = sess.Env.Sleep
 	opts.Limits = func() cluster.StoreLimits {
@@ -228,12 +228,12 @@ func (sess *Session) RaisedLimits(ctx context.Context, snap *cluster.Snapshot) *
 }
 
 // Throttles returns the pauses, windows and lowered limits, which PD does not show. It is empty after an error.
-func (sess *Session) Throttles(ctx context.Context, snap *cluster.Snapshot) *throttle.Record {
+func (sess *Session) Throttles(ctx context.Context, snap *cluster.Snapshot) *limits.Record {
 	if snap.Members == nil {
-		return new(throttle.Record)
+		return new(limits.Record)
 	}
 
-	record, _ := throttle.Read(ctx, sess.State, sess.Now())
+	record, _ := limits.Read(ctx, sess.State, sess.Now())
 
 	return record
 }

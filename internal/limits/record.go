@@ -8,7 +8,7 @@
 // PD does not show a limit with a TTL, so the [Record] in ebb's state storage lists them. The record also
 // has the settings. They are not part of a job's spec, because they also apply to a scale-in that tiup has
 // started, and because changing them needs no approval: at most, PD returns to its own speed.
-package throttle
+package limits
 
 import (
 	"cmp"
