@@ -173,6 +173,7 @@ linters:
             - ebb/internal/host
             - ebb/internal/progress
             - ebb/internal/tune
+            - ebb/internal/limits
             - ebb/internal/window
             - ebb/internal/preflight
             - ebb/internal/ownership

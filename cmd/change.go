@@ -23,6 +23,8 @@ type changeOptions struct {
 	reason  string
 	// notifyProgram is the value of --notify, or "".
 	notifyProgram string
+	// limits is what the command does about ebb's store limits.
+	limits reconcile.LimitsRole
 	// reporter is set by run.
 	reporter *reporter
 	// picker lets the user select stores if -N is missing. It is nil if the command does not require -N.
@@ -101,6 +103,7 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 		Frontend:    o.reporter,
 		Interactive: !o.yes,
 		DryRun:      o.dryRun,
+		Limits:      o.limits,
 		Reason:      o.reason,
 		DetachAfter: env.DetachAfter,
 	})

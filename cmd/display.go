@@ -82,7 +82,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		sess.WarnReturnedStores(ctx)
 		sess.WarnTruncatedTopology()
 		defer noteUnfinishedJobs(ctx, sess)
-		defer scalein.NoteThrottles(ctx, sess)
+		defer scalein.NoteLimits(ctx, sess)
 	}
 
 	doc := render.NewDisplay(inv)

@@ -79,6 +79,7 @@ func systemEnv(streams *ui.Streams) *Env {
 		Env: session.Env{
 			Now:     time.Now,
 			Sleep:   pdclient.Sleep,
+			Every:   session.Every,
 			NewPD:   pdclient.New,
 			Dial:    new(net.Dialer).DialContext,
 			Lookup:  net.DefaultResolver.LookupHost,

@@ -79,11 +79,11 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 
 	sess.State.WarnIfLocal()
 
-	throttles := sess.Throttles(ctx, sess.Snap)
+	own := sess.Limits(ctx, sess.Snap)
 	doc := jobsDocument{envelope: newEnvelope("jobs")}
 
 	for _, j := range jobs.All {
-		if view := jobs.View(j, commands, throttles, sess.Now()); o.all || view.State != reconcile.JobFinished {
+		if view := jobs.View(j, commands, own); o.all || view.State != reconcile.JobFinished {
 			doc.Jobs = append(doc.Jobs, view)
 		}
 	}

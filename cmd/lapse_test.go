@@ -18,6 +18,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"ebb/internal/host"
+	"ebb/internal/limits"
 	"ebb/internal/ownership/ownershiptest"
 	"ebb/internal/session"
 	"ebb/internal/ui"
@@ -307,6 +308,9 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	verifier := &adviceVerifier{args: args[1:], getenv: ts.Getenv, now: env.Now, script: s}
 	streams.Tee(&verifier.output)
 
+	ticker := &lapseTicker{now: env.Now}
+	env.Every = ticker.every
+
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
 		ts.Check(verifier.verify())
 
@@ -314,9 +318,22 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 			ts.Fatalf("it does not end:\n%s", streams.ErrBuf)
 		}
 
-		s.runDueEvents(ts, s.pass(0)-began)
-		s.moveRegions(ts, d)
-		s.pass(d)
+		for left := d; ; {
+			s.runDueEvents(ts, s.pass(0)-began)
+
+			step := left // without a record of limits, a tick has nothing to do
+			if len(s.pd.DurableValues("/ebb/limits")) > 0 {
+				step = min(left, limits.Interval)
+			}
+
+			s.moveRegions(ts, step)
+			s.pass(step)
+			ticker.tick(ctx)
+
+			if left -= step; left <= 0 {
+				break
+			}
+		}
 
 		if d >= time.Minute { // an event within a long sleep must precede what ebb does after it
 			s.runDueEvents(ts, s.pass(0)-began)
@@ -340,6 +357,26 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 
 	if fmt.Sprint(int(code)) != args[0] || len(s.typed) > 0 {
 		ts.Fatalf("exit code %d, not typed: %q\n%s%s", code, s.typed, streams.OutBuf, streams.ErrBuf)
+	}
+}
+
+// lapseTicker implements [session.Env.Every] on the clock of a lapse.
+type lapseTicker struct {
+	now      func() time.Time
+	do       func(context.Context)
+	interval time.Duration
+	last     time.Time
+}
+
+func (t *lapseTicker) every(_ context.Context, interval time.Duration, do func(context.Context)) (stop func()) {
+	t.do, t.interval, t.last = do, interval, t.now()
+	return func() { t.do = nil }
+}
+
+func (t *lapseTicker) tick(ctx context.Context) {
+	if t.do != nil && t.now().Sub(t.last) >= t.interval {
+		t.last = t.now()
+		t.do(ctx)
 	}
 }
 

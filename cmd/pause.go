@@ -59,8 +59,14 @@ To end the pause early, run ebb unpause. ebb resume does not end a pause.` + cha
 				return err
 			}
 
+			pause := scalein.PauseOptions{For: opts.duration, Reason: opts.reason, Risks: opts.risks}
+			if opts.until != "" {
+				pause.Until = until
+			}
+
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return scalein.Pause(ctx, r, scalein.PauseOptions{Names: opts.nodes, Until: until, Reason: opts.reason, Risks: opts.risks})
+				pause.Names = opts.nodes
+				return scalein.Pause(ctx, r, pause)
 			})
 		},
 	}

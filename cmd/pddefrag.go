@@ -21,7 +21,7 @@ type pdDefragOptions struct {
 }
 
 func newPDDefragCommand(env *Env) *cobra.Command {
-	opts := pdDefragOptions{changeOptions: changeOptions{keepsTopology: true, skipsInitialRead: true}}
+	opts := pdDefragOptions{changeOptions: changeOptions{keepsTopology: true, skipsInitialRead: true, limits: reconcile.LeavesLimits}}
 
 	c := &cobra.Command{
 		Use:   "defrag [CLUSTER]",

@@ -20,7 +20,6 @@ import (
 	"ebb/internal/pdrecover"
 	"ebb/internal/progress"
 	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
@@ -251,11 +250,8 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	host := o.Step.Host
 
 	switch {
-	case o.Step.Kind == change.StepSetSpeed && (plan.Command != scalein.OpTuneRestore || !r.opts.isJSON()):
-		return // reported by the speed event
-
-	case o.Step.Kind == change.StepThrottle:
-		return // it recurs every minute, and the progress shows its effect
+	case o.Step.Kind == change.StepSetSpeed && !r.opts.isJSON():
+		return // the command reports its result
 
 	case plan.Command == orphans.OpApply && o.Result == change.NotTried:
 		return // there can be thousands, and the summary counts them

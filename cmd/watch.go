@@ -15,7 +15,7 @@ type watchOptions struct {
 }
 
 func newWatchCommand(env *Env) *cobra.Command {
-	opts := watchOptions{changeOptions: changeOptions{keepsTopology: true, yes: true}} // watch never prompts
+	opts := watchOptions{changeOptions: changeOptions{keepsTopology: true, yes: true, limits: reconcile.LiftsLimits}} // watch never prompts
 	c := &cobra.Command{
 		Use:        "watch [CLUSTER]",
 		Short:      "Follow a scale-in until it is finished",

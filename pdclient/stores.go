@@ -369,6 +369,28 @@ func (c *Client) SetStoreLimitTTL(
 	return c.write(ctx, "POST", path, fmt.Sprintf(limitBody, rate, t), nil)
 }
 
+// TemporaryStoreLimits returns the limits that have a TTL; the other limit of a store is 0. PD's API does not list
+// them, so they are read from etcd (SaveTTLConfig in server/server.go, 8.5.7). Errors: *GatewayOffError.
+func (c *Client) TemporaryStoreLimits(ctx context.Context) (cluster.StoreLimits, error) {
+	const prefix = "/config/ttl/"
+
+	limits := make(cluster.StoreLimits)
+
+	err := c.Keys().List(ctx, prefix, func(key string, value []byte) {
+		var id cluster.StoreID
+
+		rate, _ := strconv.ParseFloat(string(value), 64) // PD ignores an invalid one too
+
+		if _, err := fmt.Sscanf(key, prefix+"add-peer-%d", &id); err == nil {
+			limits[id] = cluster.StoreLimit{AddPeer: rate, RemovePeer: limits[id].RemovePeer}
+		} else if _, err := fmt.Sscanf(key, prefix+"remove-peer-%d", &id); err == nil {
+			limits[id] = cluster.StoreLimit{AddPeer: limits[id].AddPeer, RemovePeer: rate}
+		}
+	})
+
+	return limits, err
+}
+
 // readEvictedStores returns the stores in the evict-leader scheduler, by id.
 func (c *Client) readEvictedStores(ctx context.Context) ([]cluster.StoreID, error) {
 	wire, err := get[struct{ StoreIDRanges map[cluster.StoreID]any }](ctx, c,
@@ -403,4 +425,11 @@ func (c *Client) RemoveEvictLeader(ctx context.Context, id cluster.StoreID) erro
 	}
 
 	return err
+}
+
+// HasSchedulingService reports whether the cluster has a scheduling microservice. It also returns true if PD does
+// not say. Without microservices, PD responds with 404 (GetMembers in server/apiv2/handlers/micro_service.go, 8.5.7).
+func (c *Client) HasSchedulingService(ctx context.Context) bool {
+	members, err := get[[]any](ctx, c, "/pd/api/v2/ms/members/scheduling")
+	return len(members) > 0 || err != nil && !errors.Is(err, ErrNotFound)
 }

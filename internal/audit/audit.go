@@ -10,9 +10,9 @@ import (
 
 	"ebb/internal/change"
 	"ebb/internal/failure"
+	"ebb/internal/limits"
 	"ebb/internal/session"
 	"ebb/internal/state"
-	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 )
 
@@ -28,7 +28,7 @@ type History struct {
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
 	Leaving []state.UndoRecord `json:"leaving"`
 	// Raised lists the store limits that are currently raised.
-	Raised *tune.RaisedLimits `json:"raised,omitempty"`
+	Raised *limits.Speed `json:"raised,omitempty"`
 	// Hosts lists the hosts that still need cleanup.
 	Hosts []state.RemovedHost `json:"hosts"`
 }
@@ -38,18 +38,18 @@ type History struct {
 func Load(ctx context.Context, sess *session.Session, since time.Time) (*History, error) {
 	operations, operationsErr := state.Operations(ctx, sess.State)
 	undoRecords, undoErr := sess.UndoRecords(ctx)
-	raised, raisedErr := tune.ReadRaised(ctx, sess.State, sess.Now())
+	own := sess.Limits(ctx, sess.Snap)
 	hosts, hostsErr := state.ReadHosts(ctx, sess.State)
 
 	sess.State.WarnIfLocal()
 
-	for _, err := range []error{operationsErr, undoErr, raisedErr, hostsErr} {
+	for _, err := range []error{operationsErr, undoErr, own.Err, hostsErr} {
 		if err != nil {
 			return nil, failure.Inconclusive.Wrap(err, "")
 		}
 	}
 
-	history := &History{Raised: raised}
+	history := &History{Raised: own.Speed()}
 
 	for _, s := range storeHistories(sess.Snap, operations, undoRecords, hosts) {
 		if s.IsUnfinished() || !s.Started.Before(since) || !s.Ended.Before(since) {

@@ -61,7 +61,6 @@ const StepRemovePeer Kind = "remove-peer"
 // Step kinds that concern store limits.
 const (
 	StepSetThrottle Kind = "set-throttle"
-	StepThrottle    Kind = "throttle"
 	StepSetSpeed    Kind = "set-speed"
 )
 

@@ -233,6 +233,8 @@ type Schedule struct {
 	Hold string `json:"hold,omitempty"`
 	// IsCapped is set if ebb has lowered the remove-peer limit.
 	IsCapped bool `json:"capped,omitempty"`
+	// Rate is the cap that is in force, in Regions per minute; 0 if there is none.
+	Rate float64 `json:"rate,omitempty"`
 	// Finish, if set, returns when an amount of work ends, given the window and the pause.
 	Finish func(work time.Duration) time.Time `json:"-"`
 }

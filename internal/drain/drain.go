@@ -14,6 +14,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
+	"ebb/internal/limits"
 	"ebb/internal/progress"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
@@ -158,6 +159,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 	}
 
 	m.addWatches(ctx, p)
+	m.observeLimits(p.Limits(ctx))
 	m.diagnose(ctx, p, now)
 	m.sampler.ObserveLatency(now.Stores, now.ReadAt)
 
@@ -181,6 +183,21 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 
 	return err
 }
+
+// observeLimits takes ebb's own store limits into account.
+func (m *Monitor) observeLimits(own *limits.State) {
+	before := m.watch.Schedules
+	m.watch.Schedules, m.watch.Limits = own.Schedules(), own.Statuses()
+
+	for id, s := range m.watch.Schedules {
+		if s.Rate != before[id].Rate { // the remaining time depends on the cap
+			m.requestDiagnosis()
+		}
+	}
+}
+
+// requestDiagnosis makes the next poll refresh the diagnosis.
+func (m *Monitor) requestDiagnosis() { m.nextDiagnosis = time.Time{} }
 
 // earlyTombstoneError returns the error for a store that is gone while Regions still have a peer on it.
 func earlyTombstoneError(w *progress.StoreWatch) error {

@@ -91,7 +91,6 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *rec
 		Job:     request,
 		Propose: o.propose,
 		Tasks: []reconcile.Task{
-			drain.LiftForRepair(&r.Session().Env),
 			monitor.WaitForTombstone(job.Removed),
 			monitor.Unblock(),
 			{Name: "remove-from-topology", Due: reconcile.InPhase(job.Tombstone), Run: o.removeFromTopology},

@@ -10,22 +10,19 @@ import (
 
 // Cordon keeps Regions off the stores from which they would have to move again.
 type Cordon struct {
-	// Queued are the stores that will leave later.
-	Queued []cluster.StoreID
+	// Leaving are the stores that are leaving, and Queued those that will leave later.
+	Leaving, Queued []cluster.StoreID
 	// To, if not empty, are the only stores of their engine that should receive Regions.
 	To []cluster.StoreID
-	// Release is the release of PD, which decides how low the limits can safely be.
-	Release cluster.Release
 }
 
-// rate returns the limit of a cordoned store, in peers a minute.
+// cordonRate returns the limit of a cordoned store, in peers a minute.
 //
 // PD can keep applying a cordon that has ended until the store gets its next token. If ebb can prevent that with
-// [Writer.refreshBuckets], the wait matters only after a crash. The wait and the [TTL] then add up to less than the
-// 30 minutes after which PD replaces the peers of a dead store. A leader transfer helps neither with TiFlash nor
-// before PD 7.1, so there the wait has to be short.
-func (c Cordon) rate(engine cluster.Engine) float64 {
-	if engine == cluster.TiKV && c.Release.AtLeast(7, 1) {
+// [Controller.refreshBuckets], the wait matters only after a crash. The wait and the [TTL] then add up to less than
+// the 30 minutes after which PD replaces the peers of a dead store. Otherwise the wait has to be short.
+func cordonRate(snap *cluster.Snapshot, s *cluster.Store) float64 {
+	if s.Engine() == cluster.TiKV && cluster.ParseRelease(snap.PDVersion).AtLeast(7, 1) {
 		return lowCordonRate
 	}
 
@@ -38,28 +35,18 @@ const lowCordonRate, highCordonRate = 0.04, 0.5
 // IsCordonRate reports whether a rate is one that a cordon sets.
 func IsCordonRate(rate float64) bool { return rate == lowCordonRate || rate == highCordonRate }
 
-// Limits returns the limits of the cordon. groups are those of the Regions that are leaving now.
+// Stores returns the stores to cordon. groups are those of the Regions that are leaving now.
 //
 // PD waits for a store with the best isolation, and does not fall back to a worse one when that store is out of
 // tokens (SelectStoreToAdd in replica_strategy.go). So a store is opened if some Regions need it; a
 // queued store only if no other store can take them.
-func (c Cordon) Limits(stores cluster.Stores, groups []placement.TargetGroup) (limits []Limit) {
-	for _, id := range c.openNeededStores(c.closedStores(stores), groups) {
-		rate := c.rate(stores[id].Engine())
-		limits = append(limits, Limit{Store: id, Type: cluster.AddPeer, Rate: rate, Cause: Cordoned})
-
-		// PD would balance Regions from a store that stays to the empty ones, and move others back afterwards.
-		if !c.isQueued(id) {
-			limits = append(limits, Limit{Store: id, Type: cluster.RemovePeer, Rate: rate, Cause: Cordoned})
-		}
-	}
-
-	return limits
+func (c Cordon) Stores(snap *cluster.Snapshot, groups []placement.TargetGroup) []cluster.StoreID {
+	return c.openNeededStores(c.closedStores(snap), groups)
 }
 
-// NeededStores returns the cordoned stores that [Cordon.Limits] opens for the groups, now or later.
-func (c Cordon) NeededStores(stores cluster.Stores, groups []placement.TargetGroup) []cluster.StoreID {
-	cordoned := c.closedStores(stores)
+// NeededStores returns the cordoned stores that [Cordon.Stores] opens for the groups, now or later.
+func (c Cordon) NeededStores(snap *cluster.Snapshot, groups []placement.TargetGroup) []cluster.StoreID {
+	cordoned := c.closedStores(snap)
 
 	closed := cordoned
 	for _, g := range groups {
@@ -104,17 +91,23 @@ func (c Cordon) openNeededStores(closed []cluster.StoreID, groups []placement.Ta
 	return closed
 }
 
-func (c Cordon) closedStores(stores cluster.Stores) (closed []cluster.StoreID) {
-	for id, s := range stores {
-		hasReplacement := slices.ContainsFunc(c.To, func(to cluster.StoreID) bool {
-			return !stores[to].Gone() && stores[to].Engine() == s.Engine()
-		})
+// closedStores returns the queued stores, and the stores that would compete with the targets. The stores of other
+// domains keep balancing.
+func (c Cordon) closedStores(snap *cluster.Snapshot) []cluster.StoreID {
+	domains := NewDomains(snap, c.Queued)
+	isInvolved, hasTarget := make(map[Domain]bool), make(map[cluster.Engine]bool)
 
-		if s.State == cluster.Up && !slices.Contains(c.To, id) && (hasReplacement || slices.Contains(c.Queued, id)) {
-			closed = append(closed, id)
+	for _, id := range slices.Concat(c.Leaving, c.Queued, c.To) {
+		if s := snap.Store(id); !s.Gone() {
+			isInvolved[domains.Of(s)] = true
+			hasTarget[s.Engine()] = hasTarget[s.Engine()] || slices.Contains(c.To, id)
 		}
 	}
 
+	closed := cluster.StoreIDs(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+		competes := hasTarget[s.Engine()] && isInvolved[domains.Of(s)]
+		return s.State == cluster.Up && !slices.Contains(c.To, s.ID) && (competes || c.isQueued(s.ID))
+	}))
 	slices.Sort(closed)
 
 	return closed

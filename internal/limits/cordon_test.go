@@ -11,9 +11,9 @@ import (
 func TestCordonOpensNeededStores(t *testing.T) {
 	type ids = []cluster.StoreID
 
-	stores := make(cluster.Stores)
+	stores := new(cluster.Snapshot)
 	for _, id := range (ids{1, 2, 3, 7}) {
-		stores[id] = &cluster.Store{ID: id, State: cluster.Up}
+		stores.Stores = append(stores.Stores, cluster.Store{ID: id, State: cluster.Up})
 	}
 
 	for name, tt := range map[string]struct {
@@ -35,15 +35,7 @@ func TestCordonOpensNeededStores(t *testing.T) {
 
 			cordon := Cordon{Queued: ids{3}, To: ids{7}}
 
-			var closed ids
-
-			for _, l := range cordon.Limits(stores, groups) {
-				if l.Type == cluster.AddPeer {
-					closed = append(closed, l.Store)
-				}
-			}
-
-			if !slices.Equal(closed, tt.closed) {
+			if closed := cordon.Stores(stores, groups); !slices.Equal(closed, tt.closed) {
 				t.Errorf("closed stores = %v, want %v", closed, tt.closed)
 			}
 

@@ -1,36 +1,32 @@
-// Package throttle slows down a scale-in by lowering store limits.
-//
-// A pause, a closed maintenance window and a rate cap lower the remove-peer limit of the leaving store.
-// A cordon lowers the add-peer limit of a store that should receive no Regions. PD applies the same limits to
-// the repair of Regions (ExceedStoreLimit in pkg/schedule/operator/operator_controller.go, 8.5.7), so
-// every lowered limit has a TTL, and is lifted while a repair is needed.
-//
-// PD does not show a limit with a TTL, so the [Record] in ebb's state storage lists them. The record also
-// has the settings. They are not part of a job's spec, because they also apply to a scale-in that tiup has
-// started, and because changing them needs no approval: at most, PD returns to its own speed.
 package limits
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"ebb/internal/diagnose"
 	"ebb/internal/state"
 	"ebb/internal/window"
 	"ebb/pdclient/cluster"
 )
 
-const key = state.Prefix + "throttle"
+const key = state.Prefix + "limits"
 
-// Record has the settings of all scale-ins, and the limits that are lowered. The zero value has none.
+// Record has all wishes, and the undo record of the limits. The zero value has none. Anyone who can write to PD can
+// forge it, so it can make ebb lower a limit, but never raise one.
 type Record struct {
+	// Settings are the pauses, windows and rates. They are not part of a job's spec, because they also apply to a
+	// scale-in that tiup has started, and because changing them needs no approval.
 	Settings map[cluster.StoreID]Settings `json:"settings,omitempty"`
-	// Lowered is written before PD is changed, and so is the undo record of a limit without a TTL.
-	Lowered []Limit `json:"lowered,omitempty"`
+	// Runs are the wishes of running processes.
+	Runs []Run `json:"runs,omitempty"`
+	// Starting has the stores that are about to be set Offline, each with the time until which it gets no limit.
+	Starting map[cluster.StoreID]time.Time `json:"starting,omitempty"`
+	// Written are the limits that PD can have. An entry is added before PD is changed, and is deleted when the
+	// configured limit has taken effect again.
+	Written []Written `json:"written,omitempty"`
 }
 
 // Settings specify when and how fast the Regions of one store may leave. The zero value leaves that to PD.
@@ -54,49 +50,51 @@ type Pause struct {
 	Until  time.Time `json:"until"`
 }
 
-// Cause is why a limit is lowered.
-type Cause string
+// Run has the wishes of one process. They end with it.
+type Run struct {
+	// ID is that of the process in the audit log, which shows whether it is running.
+	ID    string `json:"id"`
+	Actor string `json:"actor"` // user@host
+	// Stores are the leaving and queued stores of the process. Their windows and rates apply.
+	Stores []cluster.StoreID `json:"stores,omitempty"`
+	// Cordoned are the stores that should receive no Regions; see [Cordon].
+	Cordoned []cluster.StoreID `json:"cordoned,omitempty"`
+	// Speed is nil unless the process tunes.
+	Speed *Speed `json:"speed,omitempty"`
+}
 
-// The causes.
-const (
-	Paused       Cause = "pause"
-	WindowClosed Cause = "window"
-	RateCapped   Cause = "rate"
-	Cordoned     Cause = "cordon"
-)
+// Speed is the wish to raise store limits. Only one process at a time has it.
+type Speed struct {
+	// ID identifies the run.
+	ID    string    `json:"id"`
+	Actor string    `json:"actor"` // user@host
+	Since time.Time `json:"since"`
+	// Until is when the limits expire unless they are renewed.
+	Until time.Time `json:"until"`
+	// Speed is the multiple of PD's configured limits, or 0 for no limit.
+	Speed float64 `json:"speed"`
+	// AddPeer is the add-peer limit of each store, in Regions per minute.
+	AddPeer map[cluster.StoreID]float64 `json:"add_peer,omitempty"`
+	// Restoring is set once another command has restored the configured limits.
+	Restoring bool `json:"restoring,omitempty"`
+}
 
-// Limit is one lowered store limit.
-type Limit struct {
-	Store cluster.StoreID   `json:"store_id"`
-	Type  cluster.LimitType `json:"type"`
-	// Rate is in peers a minute.
-	Rate  float64 `json:"rate"`
-	Cause Cause   `json:"cause"`
-	// Until is when PD drops the limit. It is zero on a PD without TTLs, and Original is then the rate to restore.
-	Until    time.Time `json:"until,omitzero"`
-	Original float64   `json:"original,omitempty"`
-	// Owner identifies the job or the process that renews the limit. It is empty if none does.
-	Owner string `json:"owner,omitempty"`
+// IsAboveDefault reports whether any limit is raised. A run also stores its speed while that is 1. s may be nil.
+func (s *Speed) IsAboveDefault() bool { return s != nil && len(s.AddPeer) > 0 }
+
+// isActive reports whether the wish holds at a time. s may be nil.
+func (s *Speed) isActive(now time.Time) bool { return s != nil && !s.Restoring && s.Until.After(now) }
+
+// Written is the undo record of one limit.
+type Written struct {
+	Limit
+	// Original is the rate to restore on a PD without TTLs.
+	Original float64 `json:"original,omitempty"`
+	// Replaces is the rate of an earlier limit of ebb, which PD may still have while this one is Unconfirmed.
+	Replaces float64 `json:"replaces,omitempty"`
 	// Unconfirmed is set until PD has accepted the limit.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
-	// Replaces is the rate of an earlier permanent limit, which PD may still have while this one is Unconfirmed.
-	Replaces float64 `json:"replaces,omitempty"`
 }
-
-// Stopped is the rate that stops a migration. PD's API rejects 0, and PD itself takes it for unlimited.
-// A few Regions still leave: those in flight, and those that the token bucket has room for.
-const Stopped = 0.001
-
-// IsPermanent reports whether the limit has no TTL.
-func (l Limit) IsPermanent() bool { return l.Until.IsZero() }
-
-// isInForce reports whether a permanent limit is the reason for the rate that PD reports. Otherwise another tool
-// has changed the rate since.
-func (l Limit) isInForce(rate float64) bool {
-	return rate == l.Rate || l.Unconfirmed && rate == l.Replaces
-}
-
-func (l Limit) isSame(other Limit) bool { return l.Store == other.Store && l.Type == other.Type }
 
 // Validate implements [state.Value].
 func (r *Record) Validate(id string) error {
@@ -110,17 +108,39 @@ func (r *Record) Validate(id string) error {
 		}
 	}
 
-	for _, l := range r.Lowered {
-		if l.Type != cluster.AddPeer && l.Type != cluster.RemovePeer || l.Rate <= 0 || l.IsPermanent() && l.Original <= 0 {
-			return fmt.Errorf("invalid limit for store %d", l.Store)
+	for _, run := range r.Runs {
+		if s := run.Speed; s != nil && (s.Speed < 0 || slices.ContainsFunc(slices.Collect(maps.Values(s.AddPeer)), isNegative)) {
+			return fmt.Errorf("invalid speed %v with the limits %v", s.Speed, s.AddPeer)
+		}
+	}
+
+	for _, w := range r.Written {
+		if !w.isValid() {
+			return fmt.Errorf("invalid limit for store %d", w.Store)
 		}
 	}
 
 	return nil
 }
 
-// Read returns the record without the pauses and limits that have expired. It is empty after an error.
-func Read(ctx context.Context, keys state.Keys, now time.Time) (*Record, error) {
+func isNegative(rate float64) bool { return rate < 0 }
+
+// isValid reports whether ebb can have written the limit. Restoring a forged one would raise a configured limit.
+func (w Written) isValid() bool {
+	switch {
+	case w.Type != cluster.AddPeer && w.Type != cluster.RemovePeer, w.Rate <= 0, !slices.Contains(causes, w.Cause):
+		return false
+	case !w.IsPermanent():
+		return true
+	case w.Cause == Tuned, w.Original <= 0:
+		return false
+	}
+
+	return w.Type == cluster.RemovePeer || max(w.Rate, w.Replaces) <= highCordonRate
+}
+
+// ReadRecord returns the record without the wishes that have expired. It is empty after an error.
+func ReadRecord(ctx context.Context, keys state.Keys, now time.Time) (*Record, error) {
 	r := new(Record)
 	err := state.Read(ctx, keys, key, func(_ string, stored Record) { *r = stored })
 	r.expire(now)
@@ -129,8 +149,6 @@ func Read(ctx context.Context, keys state.Keys, now time.Time) (*Record, error) 
 }
 
 func (r *Record) expire(now time.Time) {
-	r.Lowered = slices.DeleteFunc(r.Lowered, func(l Limit) bool { return !l.IsPermanent() && !l.Until.After(now) })
-
 	for id, s := range r.Settings {
 		if s.Pause != nil && !s.Pause.Until.After(now) {
 			s.Pause = nil
@@ -138,26 +156,27 @@ func (r *Record) expire(now time.Time) {
 		}
 	}
 
-	maps.DeleteFunc(r.Settings, func(_ cluster.StoreID, s Settings) bool {
-		return s.Pause == nil && s.Window == nil && s.Rate == 0
-	})
+	maps.DeleteFunc(r.Settings, func(_ cluster.StoreID, s Settings) bool { return s.Pause == nil && s.Window == nil && s.Rate == 0 })
+	maps.DeleteFunc(r.Starting, func(_ cluster.StoreID, until time.Time) bool { return !until.After(now) })
 }
 
-// Update calls edit for the record, whose Settings are not nil, and stores the result with compare-and-swap.
-// edit can be called several times. An invalid record counts as empty.
+// IsEmpty reports whether there is neither a wish nor a limit.
+func (r *Record) IsEmpty() bool {
+	return len(r.Settings)+len(r.Runs)+len(r.Starting)+len(r.Written) == 0
+}
+
+// Update calls edit for the record, and stores the result with compare-and-swap. edit can be called several times.
+// An invalid record counts as empty.
 func Update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Record)) error {
 	return state.Update(ctx, keys, key, func(r *Record) (*Record, error) {
 		if r == nil {
 			r = new(Record)
 		}
 
-		if r.expire(now); r.Settings == nil {
-			r.Settings = make(map[cluster.StoreID]Settings)
-		}
-
+		r.expire(now)
 		edit(r)
 
-		if r.expire(now); len(r.Settings)+len(r.Lowered) == 0 {
+		if r.expire(now); r.IsEmpty() {
 			return nil, nil
 		}
 
@@ -165,8 +184,12 @@ func Update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Reco
 	})
 }
 
-// Edit calls edit for the settings of each of the stores. r.Settings must not be nil.
+// Edit calls edit for the settings of each of the stores.
 func (r *Record) Edit(stores []cluster.StoreID, edit func(*Settings)) {
+	if r.Settings == nil {
+		r.Settings = make(map[cluster.StoreID]Settings)
+	}
+
 	for _, id := range stores {
 		s := r.Settings[id]
 		edit(&s)
@@ -174,32 +197,31 @@ func (r *Record) Edit(stores []cluster.StoreID, edit func(*Settings)) {
 	}
 }
 
-// Find returns a lowered limit of a store, or nil. It points into r.
-func (r *Record) Find(id cluster.StoreID, t cluster.LimitType) *Limit {
-	if i := slices.IndexFunc(r.Lowered, Limit{Store: id, Type: t}.isSame); i >= 0 {
-		return &r.Lowered[i]
+// RestoreSpeed ends the wish of every process to raise limits.
+func (r *Record) RestoreSpeed() {
+	for _, run := range r.Runs {
+		if run.Speed != nil {
+			run.Speed.Restoring = true
+		}
+	}
+}
+
+func (r *Record) findWritten(k Key) *Written {
+	if i := slices.IndexFunc(r.Written, func(w Written) bool { return w.Key == k }); i >= 0 {
+		return &r.Written[i]
 	}
 
 	return nil
 }
 
-// Limit returns the remove-peer limit that the settings require at a time, and false if they require none.
-func (s Settings) Limit(id cluster.StoreID, now time.Time) (Limit, bool) {
-	l := Limit{Store: id, Type: cluster.RemovePeer, Rate: Stopped}
-
-	switch {
-	case s.Pause != nil:
-		l.Cause = Paused
-	case !s.Window.IsOpen(now):
-		l.Cause = WindowClosed
-	case s.Rate > 0:
-		l.Cause, l.Rate = RateCapped, s.Rate
-	}
-
-	return l, l.Cause != ""
+func (r *Record) putWritten(w Written) {
+	r.Written = append(slices.DeleteFunc(r.Written, func(other Written) bool { return other.Key == w.Key }), w)
 }
 
-// DescribeHold returns the reason why no Region may leave at a time, as in "paused by alice@ops until Mon 2026-03-02 18:00".
+// IsHeld reports whether no Region may leave at a time.
+func (s Settings) IsHeld(now time.Time) bool { return s.Pause != nil || !s.Window.IsOpen(now) }
+
+// DescribeHold returns the reason for [Settings.IsHeld], as in "paused by alice@ops until Mon 2026-03-02 18:00".
 // It returns "" if Regions may leave.
 func (s Settings) DescribeHold(now time.Time) string {
 	switch {
@@ -222,88 +244,4 @@ func (s Settings) Finish(now time.Time, work time.Duration) time.Time {
 	}
 
 	return s.Window.Finish(now, work)
-}
-
-// FormatTime formats t in the zone of now.
-func FormatTime(t, now time.Time) string {
-	return t.In(now.Location()).Format("Mon 2006-01-02 15:04 MST")
-}
-
-// Holds returns the result of [Settings.DescribeHold] for each store that a lowered limit stops.
-func (r *Record) Holds(now time.Time) map[cluster.StoreID]string {
-	holds := make(map[cluster.StoreID]string)
-
-	for _, l := range r.Lowered {
-		if why := r.Settings[l.Store].DescribeHold(now); why != "" && l.Cause != Cordoned && !l.Unconfirmed {
-			holds[l.Store] = why
-		}
-	}
-
-	return holds
-}
-
-// Schedules returns the restrictions of each store, for a diagnosis.
-func (r *Record) Schedules(now time.Time) map[cluster.StoreID]diagnose.Schedule {
-	schedules, holds := make(map[cluster.StoreID]diagnose.Schedule), r.Holds(now)
-
-	for id, s := range r.Settings {
-		schedule := diagnose.Schedule{Hold: holds[id], IsCapped: r.Find(id, cluster.RemovePeer) != nil}
-		if s.Window != nil || schedule.Hold != "" {
-			schedule.Finish = func(work time.Duration) time.Time { return s.Finish(now, work).In(now.Location()) }
-		}
-
-		schedules[id] = schedule
-	}
-
-	return schedules
-}
-
-// ConfiguredLimits returns a copy of PD's limits, with the original rate in place of each permanent limit.
-func (r *Record) ConfiguredLimits(limits cluster.StoreLimits) cluster.StoreLimits {
-	limits = maps.Clone(limits)
-
-	for _, l := range r.Lowered {
-		limit, ok := limits[l.Store]
-
-		switch {
-		case !ok || !l.IsPermanent() || !l.isInForce(limit.Rate(l.Type)):
-			continue
-		case l.Type == cluster.AddPeer:
-			limit.AddPeer = l.Original
-		default:
-			limit.RemovePeer = l.Original
-		}
-
-		limits[l.Store] = limit
-	}
-
-	return limits
-}
-
-// EffectiveLimits returns a copy of PD's limits with the rate caps and the cordons applied. A store that is
-// held keeps the limit that it has afterwards, so that a forecast measures the work that remains. So does
-// a cordoned store, because it is opened for the Regions that need it.
-func (r *Record) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits {
-	if limits == nil { // they could not be read
-		return nil
-	}
-
-	limits = maps.Clone(limits)
-
-	for _, l := range r.Lowered {
-		limit := limits[l.Store]
-
-		switch capped := r.Settings[l.Store].Rate; {
-		case l.Type == cluster.AddPeer:
-			limit.AddPeer, limit.LastResort = cmp.Or(l.Original, limit.AddPeer), true
-		case capped > 0:
-			limit.RemovePeer = capped
-		case l.IsPermanent() && r.Settings[l.Store] != Settings{}: // else it is left over, and has to be diagnosed
-			limit.RemovePeer = l.Original
-		}
-
-		limits[l.Store] = limit
-	}
-
-	return limits
 }

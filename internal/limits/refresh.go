@@ -1,47 +1,104 @@
 package limits
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 
+	"ebb/internal/lists"
 	"ebb/pdclient/cluster"
 )
 
-// maxRejectedTransfers is how many leader transfers PD may reject for each store before refreshBuckets gives up.
+// maxRejectedTransfers is how many leader transfers PD may reject for each store before transferLeaders gives up.
 // PD rejects a transfer to a store that may hold no leaders.
 const maxRejectedTransfers = 3
 
-// refreshBuckets makes PD apply the current limits of stores whose cordon has been lifted.
+// refreshBuckets makes PD apply the configured limits of the stores whose cordon was lifted or has expired, and
+// warns of those for which that is not possible.
 //
-// Before 8.5.6, PD updates the token bucket of a store only when it creates or ends an operator that involves the
-// store (pd#10108; getOrCreateStoreLimit in operator_controller.go), and it selects no store whose bucket is empty.
-// A cordon would thus outlast its limit.
-// The cheapest operator is a leader transfer, which copies no data and involves two stores.
-// A store for which no transfer is possible recovers with its next token; see [Cordon.rate].
-func (w Writer) refreshBuckets(ctx context.Context, stale map[cluster.StoreID]bool) error {
-	list, readAt, err := w.PD.Stores(ctx)
-	if err != nil {
-		return fmt.Errorf("read the stores: %w", err)
-	}
-
-	stores := cluster.IndexStores(list)
-	isLive := func(id cluster.StoreID) bool {
-		s := stores[id]
-		return s != nil && s.State == cluster.Up && !s.Silent(readAt)
-	}
-
-	maps.DeleteFunc(stale, func(id cluster.StoreID, _ bool) bool {
-		return !isLive(id) || stores[id].Engine() != cluster.TiKV || stores[id].RegionCount == 0
+// PD selects no store whose token bucket is empty, and a limit with a TTL does not refresh the bucket, neither when
+// it is set nor when it expires. A cordon would thus last until the next token. From 8.5.6, a permanent limit
+// refreshes the bucket (pd#10108; refreshStoreRateLimit in server/cluster/cluster.go), but only in PD's own process.
+// From 7.1, so does the end of any operator that involves the store (ack in operator_controller.go).
+//
+// The bucket of a leaving store needs no refresh: PD does that itself before it creates an operator for the store.
+func (c *Controller) refreshBuckets(ctx context.Context, s *State, lifted []Written) error {
+	stale := lists.Where(lifted, func(w Written) bool {
+		store := s.cluster.Store(w.Store)
+		return w.Cause == Cordoned && !store.Gone() && store.State == cluster.Up && !slices.Contains(s.cluster.Starting, w.Store)
 	})
+	release := cluster.ParseRelease(s.cluster.PDVersion)
 
-	if len(stale) == 0 {
+	switch {
+	case len(stale) == 0:
+		return nil
+	case !release.Since("8.5.6"), c.config.HasSchedulingService(ctx):
+	case stale[0].IsPermanent(): // the lift was such a write
+		return nil
+	default:
+		return c.rewriteConfigured(ctx, stale)
+	}
+
+	stores := make(map[cluster.StoreID]bool)
+	for _, w := range stale {
+		stores[w.Store] = true
+	}
+
+	if !release.Known() || release.AtLeast(7, 1) {
+		if err := c.transferLeaders(ctx, s.cluster.Snapshot, stores); err != nil {
+			return fmt.Errorf("make PD apply the restored limits: %w", err)
+		}
+	}
+
+	if ids := slices.Sorted(maps.Keys(stores)); len(ids) > 0 {
+		slowest := slices.MinFunc(stale, func(a, b Written) int { return cmp.Compare(a.Rate, b.Rate) })
+		c.config.Warn(fmt.Sprintf("this PD version can keep applying the lifted limit of %s for up to %.0f min, which can delay repairs; "+
+			"a new PD leader applies it at once: pd-ctl member leader resign", cluster.StoresText(ids), 1/slowest.Rate))
+	}
+
+	return nil
+}
+
+// rewriteConfigured sets the configured limits again, without a TTL. It reads them just before, so that it does
+// not revert a change.
+func (c *Controller) rewriteConfigured(ctx context.Context, stale []Written) error {
+	configured, err := c.config.PD.StoreLimits(ctx)
+	if err != nil {
+		return fmt.Errorf("read the store limits: %w", err)
+	}
+
+	return cmp.Or(forEach(stale, func(w Written) error {
+		rate := configured[w.Store].Rate(w.Type)
+		if rate <= 0 { // PD has no limit for the store
+			return nil
+		}
+
+		return c.set(ctx, Limit{Key: w.Key, Rate: rate}, 0)
+	})...)
+}
+
+// transferLeaders involves each of the stale stores in a leader transfer, which is the only operator that copies no
+// data. It deletes the stores for which PD has accepted one.
+func (c *Controller) transferLeaders(ctx context.Context, snap *cluster.Snapshot, stale map[cluster.StoreID]bool) error {
+	isLive := func(id cluster.StoreID) bool {
+		s := snap.Store(id)
+		return s != nil && s.State == cluster.Up && !s.Silent(snap.ReadAt)
+	}
+
+	hasVoters := func(id cluster.StoreID) bool {
+		return isLive(id) && snap.Store(id).Engine() == cluster.TiKV && snap.Store(id).RegionCount > 0
+	}
+	isWorthTrying := func() bool { return slices.ContainsFunc(slices.Collect(maps.Keys(stale)), hasVoters) }
+
+	if !isWorthTrying() {
 		return nil
 	}
 
 	attempts := maxRejectedTransfers * len(stale)
 
-	for region, err := range w.Regions(ctx) {
+	for region, err := range c.config.Regions(ctx) {
 		if err != nil {
 			return fmt.Errorf("read the Regions: %w", err)
 		}
@@ -51,14 +108,14 @@ func (w Writer) refreshBuckets(ctx context.Context, stale map[cluster.StoreID]bo
 			continue
 		}
 
-		if w.transferIdleLeader(ctx, region.ID, to) {
+		if c.transferIdleLeader(ctx, region.ID, to) {
 			delete(stale, region.Leader.StoreID)
 			delete(stale, to)
 		} else {
 			attempts--
 		}
 
-		if len(stale) == 0 || attempts == 0 {
+		if attempts == 0 || !isWorthTrying() {
 			break
 		}
 	}
@@ -68,12 +125,12 @@ func (w Writer) refreshBuckets(ctx context.Context, stale map[cluster.StoreID]bo
 
 // transferIdleLeader reports whether PD has accepted a leader transfer. It skips a Region that has an operator,
 // because the transfer would replace it.
-func (w Writer) transferIdleLeader(ctx context.Context, id cluster.RegionID, to cluster.StoreID) bool {
-	if op, _, err := w.PD.Operator(ctx, id); err != nil || op.Status == "RUNNING" {
+func (c *Controller) transferIdleLeader(ctx context.Context, id cluster.RegionID, to cluster.StoreID) bool {
+	if op, _, err := c.config.PD.Operator(ctx, id); err != nil || op.Status == "RUNNING" {
 		return false
 	}
 
-	return w.PD.TransferLeader(ctx, id, to) == nil
+	return c.config.PD.TransferLeader(ctx, id, to) == nil
 }
 
 // selectNewLeader returns a follower's store such that the transfer involves a stale store, preferably two.

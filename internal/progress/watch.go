@@ -10,6 +10,7 @@ import (
 
 	"ebb/internal/diagnose"
 	"ebb/internal/humanize"
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/preflight"
 	"ebb/pdclient/cluster"
@@ -60,7 +61,9 @@ const (
 type Watch struct {
 	// Schedules has the pauses and windows of the stores.
 	Schedules map[cluster.StoreID]diagnose.Schedule
-	Stores    []StoreWatch
+	// Limits says whether the limits that ebb has lowered in the cluster are in force.
+	Limits []limits.Status
+	Stores []StoreWatch
 	// Report is the latest diagnosis of the stores, or nil if there is none yet.
 	Report *diagnose.Report
 }

@@ -108,10 +108,6 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 		p.Report(StepFinished{plan, o})
 	})
 
-	if plan.Steps[0].Kind == change.StepThrottle { // the operation undoes it at its end
-		return err
-	}
-
 	return p.recordOutcome(err)
 }
 

@@ -106,7 +106,7 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 		return fmt.Errorf("%s: %w", c.Plan.Command, r.audit.noteUnchanged(err))
 	}
 
-	r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
+	r.markApproved(ctx)
 
 	return nil
 }

@@ -105,6 +105,7 @@ func (w *world) open(ctx context.Context, _ *session.Session) (*session.Session,
 	sess, err := session.Open(session.Env{
 		Now:   time.Now,
 		Sleep: pdclient.Sleep,
+		Every: session.Every,
 		NewPD: func(config pdclient.Config) (*pdclient.Client, error) {
 			config.Transport = w.pd
 			return pdclient.New(config)

@@ -72,7 +72,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	started := r.env.Now()
 	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, sess.Now())
 
-	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, l.sleep, func(other *state.Holder) {
+	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, l.pass.r.env.Sleep, func(other *state.Holder) {
 		r.ReportOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
 	})
 	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
@@ -97,15 +97,6 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	}
 
 	return nil
-}
-
-// sleep waits between two attempts to take the lock.
-func (l *clusterLock) sleep(ctx context.Context, d time.Duration) error {
-	if l.pass.isForeground {
-		l.pass.r.runUrgentTasks(ctx)
-	}
-
-	return l.pass.r.env.Sleep(ctx, d)
 }
 
 func (l *clusterLock) acquireMaintenance(ctx context.Context) error {

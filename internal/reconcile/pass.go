@@ -18,8 +18,6 @@ type Pass struct {
 	Stores Stores
 
 	r *Reconciler
-	// isForeground is set if the other tasks wait for this one.
-	isForeground bool
 	// dialer is nil until the task works on hosts.
 	dialer session.Dialer
 }

@@ -21,13 +21,7 @@ func TestProposal(t *testing.T) {
 		specify(t, "changes nothing if "+name, func(w *world) {
 			w.onConfirm = func() error { return answer }
 
-			op := w.queue()
-			op.Cleanup = func(context.Context, *reconcile.Pass) error {
-				w.did("cleanup")
-				return nil
-			}
-
-			w.wantError(w.run(op, 4), answer.Error())
+			w.wantError(w.run(w.queue(), 4), answer.Error())
 			w.wantTrace()
 
 			if keys := w.pd.DurableValues(state.Prefix); len(keys) > 0 {

@@ -26,6 +26,8 @@ type Config struct {
 	Interactive bool
 	// DryRun is set if the frontend approves nothing.
 	DryRun bool
+	// Limits is what the command does about ebb's store limits once it is approved.
+	Limits LimitsRole
 	// Reason is recorded in the job and in the audit log.
 	Reason string
 	// DetachAfter is how long the reconciler waits for a [Background] task before it continues with
@@ -41,9 +43,10 @@ type Reconciler struct {
 	// session is the latest one of the foreground. Background tasks have their own.
 	session *session.Session
 	// flags name the cluster in advice.
-	flags string
-	jobs  job.Storage
-	audit *auditEntry
+	flags  string
+	jobs   job.Storage
+	audit  *auditEntry
+	limits *limitGuard
 	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
 	lockTurn Mutex
 
@@ -86,7 +89,7 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 		return nil, err
 	}
 
-	return &Reconciler{
+	r := &Reconciler{
 		config:   config,
 		env:      sess.Env,
 		log:      sess.Env.Log,
@@ -94,7 +97,10 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 		flags:    sess.Flags,
 		audit:    &auditEntry{mu: NewMutex(), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
 		lockTurn: NewMutex(),
-	}, nil
+	}
+	r.limits = newLimitGuard(r)
+
+	return r, nil
 }
 
 // Session returns the latest session.
@@ -185,7 +191,7 @@ func (r *Reconciler) propose(ctx context.Context) error {
 	defer p.close()
 
 	if r.op.Propose == nil {
-		r.approvedAt = r.env.Now()
+		r.markApproved(ctx)
 		p.Advance(job.Offline, p.Stores)
 
 		return nil
@@ -195,7 +201,7 @@ func (r *Reconciler) propose(ctx context.Context) error {
 
 	switch {
 	case err == nil:
-		r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
+		r.markApproved(ctx)
 	case errors.Is(err, ErrHeld):
 	case errors.Is(err, errStoreCancelled) && len(r.op.Tasks) > 0: // the tasks continue with the other stores
 	case ctx.Err() == nil && r.mayRetry() && !isFatal(err):
@@ -205,6 +211,11 @@ func (r *Reconciler) propose(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+func (r *Reconciler) markApproved(ctx context.Context) {
+	r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
+	r.limits.start(ctx)
 }
 
 // proposeAndApply obtains the approval of the operation's plan, and applies the change that it begins with.
@@ -279,21 +290,18 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 	contactErr := r.compareWithJob(ctx)
 	if contactErr == nil {
 		contactErr = r.checkRestore(ctx)
-		r.audit.keepRunning(ctx)
 	}
 
 	r.isHeld = false
 
 	for _, task := range r.op.Tasks {
-		if r.awaitsResume && !task.Urgent {
+		if r.awaitsResume {
 			delay = min(cmp.Or(delay, restorePollInterval), restorePollInterval)
 			continue
 		}
 
 		stores := r.due(task)
-		needsContact := task.Mode != Monitor && (!task.Urgent || isFatal(contactErr))
-
-		if len(stores) == 0 || ctx.Err() != nil || contactErr != nil && needsContact {
+		if len(stores) == 0 || ctx.Err() != nil || contactErr != nil && task.Mode != Monitor {
 			continue
 		}
 
@@ -396,24 +404,7 @@ func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stor
 		}
 	}
 
-	p := r.newPass(r.session, stores)
-	p.isForeground = !task.Urgent
-
-	return r.call(ctx, task, p)
-}
-
-// runUrgentTasks runs the urgent tasks while another task waits in the foreground. It ignores their results,
-// because they run again in the next pass.
-func (r *Reconciler) runUrgentTasks(ctx context.Context) {
-	for _, task := range r.op.Tasks {
-		if !task.Urgent {
-			continue
-		}
-
-		if stores := r.due(task); len(stores) > 0 {
-			r.runInForeground(ctx, task, stores)
-		}
-	}
+	return r.call(ctx, task, r.newPass(r.session, stores))
 }
 
 func (r *Reconciler) runInOwnSession(ctx context.Context, task Task, stores Stores, previous *session.Session) Result {
@@ -514,29 +505,10 @@ func (r *Reconciler) cleanUp(ctx context.Context, cause error) {
 		return
 	}
 
-	if r.op.Cleanup != nil {
-		r.runCleanup(ctx)
-	}
+	r.limits.release(ctx, cause)
 
 	ctx, end := CleanupContext(ctx)
 	defer end()
 
 	r.closeJob(ctx, cause)
-}
-
-// runCleanup runs Operation.Cleanup. An interrupt does not shorten it, because a setting that it does not restore
-// can remain. A second interrupt kills the process.
-func (r *Reconciler) runCleanup(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-	defer cancel()
-
-	notice := time.AfterFunc(cleanupNoticeDelay, func() { r.env.Notef("restoring the store limits; to abort that, press Ctrl-C again") })
-	defer notice.Stop()
-
-	p := r.newPass(r.session, r.Stores())
-	defer p.close()
-
-	if err := r.op.Cleanup(ctx, p); err != nil {
-		r.env.Warnf("%s", reasonOf(err))
-	}
 }

@@ -51,8 +51,7 @@ var rules = map[change.Kind]rule{
 	change.StepUnmarkOffline: {covers: subject.isCancelled, isUndo: true},
 
 	change.StepSetThrottle: {covers: func(s subject) bool { return s.isShown || s.operation == change.OpCancelOffline }, lock: unlocked},
-	change.StepThrottle:    {lock: unlocked},
-	change.StepSetSpeed:    {lock: unlocked},
+	change.StepSetSpeed:    {covers: isShown, lock: unlocked},
 
 	change.StepFence: {
 		covers: func(s subject) bool { return s.operation == change.OpFence && s.isShown || s.isForceRemoved() },

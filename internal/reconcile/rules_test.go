@@ -42,7 +42,7 @@ func TestEveryKindHasARule(t *testing.T) {
 }
 
 func TestWithoutApprovalOnlyCleanupRuns(t *testing.T) {
-	free := map[change.Kind]bool{change.StepStopEviction: true, change.StepThrottle: true, change.StepSetSpeed: true}
+	free := map[change.Kind]bool{change.StepStopEviction: true}
 
 	for _, kind := range append(declaredKinds(t), "", "unknown") {
 		for _, step := range []change.Step{{Kind: kind}, {Kind: kind, StoreID: 4}, {Kind: kind, Nodes: []string{node4}}} {

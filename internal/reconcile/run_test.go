@@ -2,7 +2,6 @@ package reconcile_test
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -154,28 +153,5 @@ func TestBackgroundTask(t *testing.T) {
 		w.at(3, w.interrupt)
 		w.wantKind(w.run(slow(w), 4), failure.Partial)
 		w.wantTrace("start 4", "stopped")
-	})
-}
-
-func TestCleanup(t *testing.T) {
-	specify(t, "finishes after an interrupt, also if PD is slow", func(w *world) {
-		op := w.queue()
-		op.Cleanup = func(ctx context.Context, _ *reconcile.Pass) error {
-			w.did("cleanup: %v", pdclient.Sleep(ctx, 10*time.Second))
-			return nil
-		}
-
-		w.at(1, w.interrupt)
-		w.wantKind(w.run(op, 4), failure.InProgress)
-		w.wantTrace("start 4", "cleanup: <nil>")
-	})
-
-	specify(t, "only warns of its failure", func(w *world) {
-		op := w.queue()
-		op.Cleanup = func(context.Context, *reconcile.Pass) error { return errors.New("a limit remains") }
-
-		w.at(1, w.bury)
-		w.must(w.run(op, 4))
-		w.wantMessage("a limit remains")
 	})
 }

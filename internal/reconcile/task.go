@@ -20,9 +20,6 @@ type Operation struct {
 	Propose func(context.Context, *Pass) (*Confirmation, error)
 	// Tasks run in this order in each pass, as far as they are due.
 	Tasks []Task
-	// Cleanup, if set, runs at the end of an approved operation, also after an interrupt.
-	// Its failure is only a warning.
-	Cleanup func(context.Context, *Pass) error
 
 	// Job, if set, stores the approval in PD, so that others can see, cancel and resume the operation.
 	Job *JobRequest
@@ -44,10 +41,7 @@ type Task struct {
 	Run func(context.Context, *Pass) Result
 	// Refresh gives the task a new session, which reads the topology and PD again.
 	Refresh bool
-	// Urgent runs the task even while the job cannot be read, or another task waits for the lock. It must need
-	// neither approval nor the lock.
-	Urgent bool
-	Mode   Mode
+	Mode    Mode
 }
 
 // ProposeAgain returns a task that obtains another approval for the stores that the last plan has left out.

@@ -1,8 +1,8 @@
 package reconcile
 
 import (
+	"cmp"
 	"slices"
-	"time"
 
 	"ebb/internal/job"
 	"ebb/internal/limits"
@@ -27,6 +27,8 @@ type JobView struct {
 	// Digest identifies the spec, for ebb resume --digest.
 	Digest string      `json:"digest"`
 	Stores []StoreView `json:"stores"`
+	// Cordons says whether the cordons of the process that runs the job are in force.
+	Cordons []limits.Status `json:"cordons,omitempty"`
 	// AwaitsResume is set between ebb pd restore and ebb pd resume.
 	AwaitsResume bool `json:"-"`
 }
@@ -40,10 +42,12 @@ type StoreView struct {
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Throttle contains the pause, the window and the rate cap of the store.
 	Throttle limits.Settings `json:"throttle,omitzero"`
+	// Limit says whether the pause, the closed window or the rate cap of a leaving store is in force.
+	Limit *limits.Status `json:"limit,omitempty"`
 }
 
 // View returns the progress of a job. commands are the entries of the audit log.
-func (j *Jobs) View(one *job.Job, commands []state.Operation, throttles *limits.Record, now time.Time) JobView {
+func (j *Jobs) View(one *job.Job, commands []state.Operation, own *limits.State) JobView {
 	view, remaining := JobView{Job: one, State: JobInterrupted, Digest: one.Digest(), AwaitsResume: j.AwaitsResume}, j.Remaining(one)
 	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
 
@@ -52,6 +56,7 @@ func (j *Jobs) View(one *job.Job, commands []state.Operation, throttles *limits.
 		view.State = JobFinished
 	case running >= 0:
 		view.State, view.RunBy = JobRunning, commands[running].Actor
+		view.Cordons = own.CordonsOf(commands[running].ID)
 	case one.Spec.QueueStopper() != nil:
 		view.State = JobStopped
 	}
@@ -63,11 +68,7 @@ func (j *Jobs) View(one *job.Job, commands []state.Operation, throttles *limits.
 
 		if s.Cancelled == nil && store.Phase < s.Target {
 			store.WaitingFor = view.waitingFor(&store, ahead)
-			store.Throttle = throttles.Settings[s.ID]
-
-			if hold := store.Throttle.DescribeHold(now); hold != "" && store.Phase < job.Tombstone {
-				store.WaitingFor = hold
-			}
+			store.describeLimit(own)
 
 			if j.AwaitsResume {
 				store.WaitingFor = "ebb pd resume"
@@ -101,4 +102,18 @@ func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
 	}
 
 	return "the cleanup of its host"
+}
+
+func (s *StoreView) describeLimit(own *limits.State) {
+	s.Throttle = own.Settings[s.ID]
+
+	if status, ok := own.StatusOf(s.ID); ok {
+		s.Limit = &status
+	}
+
+	if s.Phase == job.Pending {
+		s.WaitingFor = cmp.Or(s.Throttle.DescribeHold(own.Now), s.WaitingFor)
+	} else {
+		s.WaitingFor = cmp.Or(own.DescribeStop(s.ID), s.WaitingFor)
+	}
 }

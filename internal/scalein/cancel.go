@@ -179,14 +179,6 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 		p.Advance(job.Up, p.Stores)
 		sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
 
-		// A pause takes no lock, so it can have come after the checks.
-		late := change.NewPlan(change.OpCancelOffline, sess.Snap)
-		planUnthrottle(ctx, late, sess, ids)
-
-		if err := p.Apply(ctx, &reconcile.Change{Plan: late}); err != nil {
-			return err
-		}
-
 		if plan.PendingSteps() == 0 || c.unstored != nil || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
 			return nil //nolint:nilerr // the same command can still need the undo records
 		}
@@ -211,7 +203,7 @@ func (c *canceller) plan(
 	plan := buildCancelPlan(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, history)
 	plan.View.Title = "cancel the deletion of the data"
 	c.planJobEdits(plan, p, jobs)
-	planUnthrottle(ctx, plan, sess, session.StoreIDs(returning))
+	planUnthrottle(ctx, plan, p, session.StoreIDs(returning))
 
 	if sess.IsAwaitingResume(ctx, sess.Snap) {
 		plan.SetFollowUp("ebb pd resume will not set " + cluster.StoresText(session.StoreIDs(returning)) + " Offline again.")
@@ -271,12 +263,12 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass, returning rec
 }
 
 // planUnthrottle adds a step that deletes the pause, the window and the rate cap of stores, if they have any.
-func planUnthrottle(ctx context.Context, plan *change.Plan, sess *session.Session, ids []cluster.StoreID) {
-	record := sess.Throttles(ctx, sess.Snap)
-	isTheirs := func(l limits.Limit) bool { return slices.Contains(ids, l.Store) }
+func planUnthrottle(ctx context.Context, plan *change.Plan, p *reconcile.Pass, ids []cluster.StoreID) {
+	record, _ := limits.ReadRecord(ctx, p.Session.State, p.Session.Now()) // a cancellation also works without etcd
+	isTheirs := func(w limits.Written) bool { return w.IsLowered() && slices.Contains(ids, w.Store) }
 	hasSettings := func(id cluster.StoreID) bool { return record.Settings[id] != limits.Settings{} }
 
-	if !slices.ContainsFunc(record.Lowered, isTheirs) && !slices.ContainsFunc(ids, hasSettings) {
+	if !slices.ContainsFunc(record.Written, isTheirs) && !slices.ContainsFunc(ids, hasSettings) {
 		return
 	}
 
@@ -284,7 +276,9 @@ func planUnthrottle(ctx context.Context, plan *change.Plan, sess *session.Sessio
 		Kind: change.StepSetThrottle,
 		Text: "restore the store limits that ebb lowered on " + cluster.StoresText(ids),
 		Do: func(ctx context.Context) (string, error) {
-			return "", liftLimits(ctx, sess, ids, func(s *limits.Settings) { *s = limits.Settings{} }, isTheirs)
+			return "", p.LimitController().Edit(ctx, func(r *limits.Record) {
+				r.Edit(ids, func(s *limits.Settings) { *s = limits.Settings{} })
+			})
 		},
 	})
 }

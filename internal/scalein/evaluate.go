@@ -88,7 +88,7 @@ func RankStores(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, opts RankOptions,
 ) (*Choice, error) {
 	effective := *sess.Snap
-	effective.Limits = sess.RaisedLimits(ctx, sess.Snap).EffectiveLimits(sess.Snap.Limits)
+	effective.Limits = sess.Limits(ctx, sess.Snap).EffectiveLimits(sess.Snap.Limits)
 	restored := sess.IsAwaitingResume(ctx, sess.Snap)
 
 	evaluate := func(sets [][]cluster.StoreID) ([]*diagnose.Report, error) {

@@ -11,7 +11,6 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
-	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
@@ -20,6 +19,7 @@ import (
 	"ebb/internal/placement"
 	"ebb/internal/preflight"
 	"ebb/internal/reconcile"
+	"ebb/internal/session"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 )
@@ -203,7 +203,7 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
 	queued := stores.In(job.Pending).Except(reconcile.Store.HasLeft)
 	started := queued.Except(reconcile.Store.IsUp)
-	queued = queued.Where(func(s reconcile.Store) bool { return !s.IsUp() || o.throttler.MayStart(s) })
+	queued = queued.Where(func(s reconcile.Store) bool { return !s.IsUp() || o.schedule.MayStart(s) })
 
 	switch {
 	case !o.OneByOne || len(queued) == 0:
@@ -226,7 +226,7 @@ func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile
 
 	switch {
 	case errors.Is(err, reconcile.ErrHeld):
-		return reconcile.Wait(drain.ThrottleInterval)
+		return reconcile.Wait(limits.Interval)
 	case err != nil:
 		return reconcile.Retry(err)
 	}
@@ -289,7 +289,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		opts.Stores = append(opts.Stores, target.StoreID)
 	}
 
-	evidence, err := sess.CollectEvidence(ctx, withTargets(sess.Snap, o.To), opts)
+	evidence, err := sess.CollectEvidence(ctx, withTargets(sess.Snap, opts.Stores, o.To), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -305,7 +305,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	}
 
 	plan := buildOfflinePlan(snap, diagnose.Run(evidence), req, extra...)
-	resetLimitsFirst(plan, sess)
+	prepareLimitsFirst(plan, p.LimitController())
 	directToTargets(plan, o.To)
 
 	forecast, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
@@ -326,20 +326,51 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	return plan, nil
 }
 
+// withConfiguredLimits returns the snapshot of a session without the limits that ebb has lowered. A PD without TTLs
+// reports them, and they must not enter an undo record.
+func withConfiguredLimits(ctx context.Context, sess *session.Session) (*cluster.Snapshot, error) {
+	if !errors.Is(limits.CheckSupported(sess.Snap), limits.ErrNoTTL) {
+		return sess.Snap, nil
+	}
+
+	own, snap := sess.Limits(ctx, sess.Snap), *sess.Snap
+	snap.Limits = own.ConfiguredLimits(snap.Limits)
+
+	return &snap, own.Err
+}
+
+// prepareLimitsFirst makes each step that takes a store offline first end the temporary limits of that store,
+// which a cancellation would otherwise make permanent.
+func prepareLimitsFirst(plan *change.Plan, controller *limits.Controller) {
+	for i, step := range plan.Steps {
+		if step.Kind != change.StepDeleteStore {
+			continue
+		}
+
+		plan.Steps[i].Do = func(ctx context.Context) (string, error) {
+			if err := controller.PrepareOffline(ctx, step.StoreID); err != nil {
+				return "", err
+			}
+
+			return step.Do(ctx)
+		}
+	}
+}
+
 // recheck returns the findings for a request on a new snapshot, or reconcile.ErrHeld.
 func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req preflight.Request) ([]finding.Finding, error) {
 	if err := p.Session.Refresh(ctx); err != nil {
 		return nil, err
 	}
 
-	now := p.Session.Env.Now()
+	now := p.Session.Now()
 
-	record, err := limits.Read(ctx, p.Session.State, now)
+	record, err := limits.ReadRecord(ctx, p.Session.State, now)
 	if err != nil {
 		return nil, err
 	}
 
-	if slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool { return s.IsUp() && record.Settings[s.ID].DescribeHold(now) != "" }) {
+	if slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool { return s.IsUp() && record.Settings[s.ID].IsHeld(now) }) {
 		return nil, reconcile.ErrHeld
 	}
 

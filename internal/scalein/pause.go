@@ -1,6 +1,7 @@
 package scalein
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
@@ -59,8 +59,10 @@ func (s Schedule) isRestrictive() bool { return s.Window != nil || s.Rate > 0 }
 // PauseOptions configure [Pause].
 type PauseOptions struct {
 	// Names select the stores; nil for all that are leaving or queued.
-	Names  []string
+	Names []string
+	// Until ends the pause. If it is zero, the pause lasts For, on PD's clock.
 	Until  time.Time
+	For    time.Duration
 	Reason string
 	Risks  []string
 }
@@ -70,53 +72,40 @@ type PauseOptions struct {
 func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) error {
 	return changeThrottle(ctx, r, OpPause, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
 		sess, ids := p.Session, p.Stores.IDs()
-		until := limits.FormatTime(opts.Until, sess.Env.Now())
+		pause := &limits.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: cmp.Or(opts.Until, sess.Now().Add(opts.For)).UTC()}
+		until := limits.FormatTime(pause.Until, sess.Now())
 
 		plan.Findings = []finding.Finding{checkCanLower(sess.Snap), checkNoRepair(ctx, sess), checkGuarded(ctx, p, until)}
-		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, opts.Until)...)
+		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, pause)...)
 		plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
 		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
-
-		var lowered []limits.Limit
-
-		for _, s := range p.Stores.Except(reconcile.Store.IsUp) {
-			lowered = append(lowered, limits.Limit{
-				Store: s.ID, Type: cluster.RemovePeer, Rate: limits.Stopped, Cause: limits.Paused, Until: opts.Until,
-			})
-		}
 
 		plan.Add(change.Step{
 			Kind: change.StepSetThrottle,
 			Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
 			Undo: advice.Unpause.On(sess.Flags, ids...).String(),
 			Do: func(ctx context.Context) (string, error) {
-				err := editSettings(ctx, sess, ids, opts.Risks, func(s *limits.Settings) {
-					s.Pause = &limits.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: opts.Until.UTC()}
-				})
-				if err != nil {
-					return "", err
-				}
-
-				return "", drain.NewWriter(sess).Lower(ctx, lowered)
+				return "", editSettings(ctx, p, ids, opts.Risks, func(s *limits.Settings) { s.Pause = pause })
 			},
 		})
 
 		plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
-			return plan.WithFindings(append(warnOfShortenedPauses(ctx, sess, ids, opts.Until), checkNoRepair(ctx, sess))), nil
+			return plan.WithFindings(append(warnOfShortenedPauses(ctx, sess, ids, pause), checkNoRepair(ctx, sess))), nil
 		}
 
 		return reconcile.NewConfirmation(plan, "Pause the scale-in?")
 	})
 }
 
-// warnOfShortenedPauses returns a warning for each pause of the stores that lasts beyond until.
-func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []cluster.StoreID, until time.Time) (findings []finding.Finding) {
-	settings := sess.Throttles(ctx, sess.Snap).Settings
+// warnOfShortenedPauses returns a warning for each pause of the stores that would end earlier with the new one.
+func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []cluster.StoreID, pause *limits.Pause) (findings []finding.Finding) {
+	now := sess.Now()
+	record, _ := limits.ReadRecord(ctx, sess.State, now) // the step fails if it cannot be read
 
 	longer := lists.Where(ids, func(id cluster.StoreID) bool {
-		return settings[id].Pause != nil && settings[id].Pause.Until.After(until)
+		return record.Settings[id].Pause != nil && record.Settings[id].Pause.Until.After(pause.Until)
 	})
-	describe := func(id cluster.StoreID) string { return settings[id].DescribeHold(sess.Env.Now()) }
+	describe := func(id cluster.StoreID) string { return record.Settings[id].DescribeHold(now) }
 
 	for _, group := range lists.Groups(longer, describe) {
 		findings = append(findings, finding.Finding{
@@ -132,8 +121,8 @@ func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []clu
 	return findings
 }
 
-// Unpause ends the pause of the named stores; without names, of all. Without names it also restores every
-// limit that a process has left lowered on a PD without TTLs.
+// Unpause ends the pause of the named stores; without names, of all. It also restores the limits that a process
+// has left lowered.
 func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 	sess := r.Session()
 
@@ -142,21 +131,18 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 		return err
 	}
 
-	record, err := limits.Read(ctx, sess.State, sess.Env.Now())
-	if err != nil {
-		return failure.Inconclusive.Wrap(err, "")
-	}
-
-	isSelected := func(id cluster.StoreID) bool { return len(names) == 0 || slices.Contains(session.StoreIDs(nodes), id) }
-	isLifted := func(l limits.Limit) bool {
-		return isSelected(l.Store) && (l.Cause == limits.Paused || l.IsPermanent())
+	own := sess.Limits(ctx, sess.Snap)
+	if own.Err != nil && own.IsEmpty() {
+		return failure.Inconclusive.Wrap(own.Err, "")
 	}
 
 	var ids []cluster.StoreID
 
+	unwanted := own.UnwantedStores()
+
 	for _, s := range sess.Snap.Stores {
-		hasLimit := slices.ContainsFunc(record.Lowered, func(l limits.Limit) bool { return l.Store == s.ID && isLifted(l) })
-		if hasLimit || isSelected(s.ID) && record.Settings[s.ID].Pause != nil {
+		isSelected := len(names) == 0 || slices.Contains(session.StoreIDs(nodes), s.ID)
+		if isSelected && (own.Settings[s.ID].Pause != nil || slices.Contains(unwanted, s.ID)) {
 			ids = append(ids, s.ID)
 		}
 	}
@@ -172,7 +158,9 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 		Kind: change.StepSetThrottle,
 		Text: "end the pause of " + cluster.StoresText(ids) + " and restore the store limits",
 		Do: func(ctx context.Context) (string, error) {
-			return "", liftLimits(ctx, sess, ids, func(s *limits.Settings) { s.Pause = nil }, isLifted)
+			return "", r.LimitController().Edit(ctx, func(record *limits.Record) {
+				record.Edit(ids, func(s *limits.Settings) { s.Pause = nil })
+			})
 		},
 	})
 
@@ -198,7 +186,7 @@ func Throttle(ctx context.Context, r *reconcile.Reconciler, names []string, sche
 			Kind: change.StepSetThrottle,
 			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), schedule.describe()),
 			Do: func(ctx context.Context) (string, error) {
-				return "", editSettings(ctx, sess, ids, risks, schedule.applyTo)
+				return "", editSettings(ctx, p, ids, risks, schedule.applyTo)
 			},
 		})
 
@@ -266,42 +254,13 @@ func changeThrottle(
 	}}, nodes)
 }
 
-func editSettings(ctx context.Context, sess *session.Session, ids []cluster.StoreID, risks []string, edit func(*limits.Settings)) error {
-	return limits.Update(ctx, sess.State, sess.Env.Now(), func(r *limits.Record) {
+func editSettings(ctx context.Context, p *reconcile.Pass, ids []cluster.StoreID, risks []string, edit func(*limits.Settings)) error {
+	return p.LimitController().Edit(ctx, func(r *limits.Record) {
 		r.Edit(ids, func(s *limits.Settings) {
 			edit(s)
 			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(risks, limits.RiskPermanent)
 		})
 	})
-}
-
-// liftLimits edits the settings of stores, and then lifts the selected limits. If the settings still have a
-// window or a cap that a process applies, that limit takes the place of the lifted one.
-func liftLimits(
-	ctx context.Context, sess *session.Session, ids []cluster.StoreID, edit func(*limits.Settings), isLifted func(limits.Limit) bool,
-) error {
-	var lift, replace []limits.Limit
-
-	w := drain.NewWriter(sess)
-
-	err := limits.Update(ctx, w.Keys, w.Now, func(r *limits.Record) {
-		r.Edit(ids, edit)
-		lift, replace = nil, nil
-
-		for _, l := range lists.Where(r.Lowered, isLifted) {
-			if next, ok := r.Settings[l.Store].Limit(l.Store, w.Now); ok && l.Owner != "" && !l.IsPermanent() {
-				next.Owner, next.Until = l.Owner, l.Until
-				replace = append(replace, next)
-			} else {
-				lift = append(lift, l)
-			}
-		}
-	})
-	if err != nil {
-		return err
-	}
-
-	return errors.Join(w.Lift(ctx, lift), w.Lower(ctx, replace))
 }
 
 // checkCanLower checks that PD can lower a store limit for a limited time.
@@ -325,10 +284,10 @@ func checkCanLower(snap *cluster.Snapshot) finding.Finding {
 func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 	f := finding.Finding{Name: "repair", Next: advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags))}
 
-	switch repair, err := limits.FindRepair(ctx, sess.PD); {
+	switch repair, err := findRepair(ctx, sess); {
 	case err != nil:
 		f.Result, f.Summary = finding.Unknown, "could not check whether Regions need repair: "+err.Error()
-	case repair.Reason != "":
+	case repair != nil:
 		f.Result, f.Summary = finding.Problem, repair.Reason+", and a pause would delay the repair of Regions"
 	default:
 		f.Result, f.Summary, f.Next = finding.OK, "no Region needs repair", advice.Advice{}
@@ -337,11 +296,21 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 	return f
 }
 
+// findRepair reads the stores again, because the user can have taken long to confirm.
+func findRepair(ctx context.Context, sess *session.Session) (*limits.Override, error) {
+	stores, readAt, err := sess.PD.Stores(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	return limits.FindRepair(ctx, sess.PD, &cluster.Snapshot{Stores: stores, ReadAt: readAt})
+}
+
 // warnIfSuspended returns a warning if a repair is needed already, so that a window, a cap or target stores
-// would have no effect. It ignores a read error, which the throttler reports.
+// would have no effect. It ignores a read error, which the reconciler reports.
 func warnIfSuspended(ctx context.Context, sess *session.Session) []finding.Finding {
-	repair, _ := limits.FindRepair(ctx, sess.PD)
-	if repair.Reason == "" {
+	repair, _ := findRepair(ctx, sess)
+	if repair == nil {
 		return nil
 	}
 
@@ -445,32 +414,30 @@ func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.S
 	})
 }
 
-// NoteThrottles reports the state that a table of the stores omits: limits that delay a repair, limits without a TTL,
-// which stay until they are restored, and settings that are not in force. Read errors are ignored.
-func NoteThrottles(ctx context.Context, sess *session.Session) {
-	now := sess.Env.Now()
-	record, _ := limits.Read(ctx, sess.State, now)
+// NoteLimits reports whether the limits that ebb has lowered are in force, which a table of the stores omits.
+// Read errors are ignored.
+func NoteLimits(ctx context.Context, sess *session.Session) {
+	own := sess.Limits(ctx, sess.Snap)
 
-	if len(record.Lowered) > 0 {
-		if repair, _ := limits.FindRepair(ctx, sess.PD); repair.Reason != "" {
-			sess.Env.Warnf("%s, and the limits that ebb lowered can delay the repair; to end a pause: %v", repair.Reason, advice.Unpause.On(sess.Flags))
+	for _, status := range own.Statuses() {
+		switch {
+		case status.IsUnwanted():
+			sess.Env.Warnf("%s; to restore the limit: %v", status, advice.Unpause.On(sess.Flags, status.Stores...))
+		case status.Effect == limits.InForce:
+			sess.Env.Notef("%s", status)
+		default:
+			sess.Env.Warnf("%s", status)
 		}
 	}
 
 	var permanent []cluster.StoreID
 
-	for _, l := range lists.Where(record.Lowered, limits.Limit.IsPermanent) {
+	for _, l := range lists.Where(own.InForce(), limits.Limit.IsPermanent) {
 		permanent = lists.AppendNew(permanent, l.Store)
 	}
 
 	if len(permanent) > 0 {
 		sess.Env.Warnf("ebb lowered %s of %s, which PD does not restore automatically; to restore: %v",
 			humanize.PluralWord(len(permanent), "a limit", "limits"), cluster.StoresText(permanent), advice.Unpause.On(sess.Flags))
-	}
-
-	for _, n := range sess.LeavingNodes() {
-		if hold := record.Settings[n.Store.ID].DescribeHold(now); hold != "" && record.Holds(now)[n.Store.ID] == "" {
-			sess.Env.Warnf("%s should be %s, but its Regions are migrating: either a repair is needed, or no ebb process is running the scale-in", n.Store, hold)
-		}
 	}
 }

@@ -60,16 +60,16 @@ type operation struct {
 	name    string
 	request *reconcile.JobRequest
 
-	monitor   *drain.Monitor
-	throttler *drain.Throttler
-	tuner     *tuner
-	teardown  *prune.Pruner
+	monitor  *drain.Monitor
+	schedule *drain.Schedule
+	tuner    *tuner
+	teardown *prune.Pruner
 }
 
 // tasks returns the tasks of a scale-in, in order. The reconciler stops at the target phase.
 func (o *operation) tasks() []reconcile.Task {
 	return []reconcile.Task{
-		o.throttler.Task(),
+		o.schedule.Task(),
 		{Name: "set-offline", Due: o.nextToLeave, Run: o.setOffline, Refresh: true},
 		o.monitor.WaitForTombstone(o.Target),
 		o.monitor.Unblock(),
@@ -150,7 +150,7 @@ func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags Sc
 		return
 	}
 
-	settings := sess.Throttles(ctx, sess.Snap).Settings
+	settings := sess.Limits(ctx, sess.Snap).Settings
 	describe := func(id cluster.StoreID) string {
 		s := settings[id]
 		return Schedule{Window: s.Window, SetWindow: true, Rate: s.Rate, SetRate: true}.describe()
@@ -245,9 +245,8 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		o.monitor.Interval = min(o.Interval, tune.ObserveInterval)
 	}
 
-	o.throttler = drain.NewThrottler(&r.Session().Env, o.monitor)
-	o.tuner = newTuner(&r.Session().Env, o.monitor, o.name, o.Speed)
-	o.tuner.isCordoned = o.throttler.IsCordoned
+	o.schedule = drain.NewSchedule(o.monitor)
+	o.tuner = &tuner{env: &r.Session().Env, monitor: o.monitor, stopped: o.Speed == job.DefaultSpeed}
 	o.teardown = &prune.Pruner{
 		Options: prune.Options{KeepMonitoring: o.KeepMonitoring, SSH: o.SSH},
 		Request: o.request, Interactive: r.IsInteractive(), Unattended: true,
@@ -261,7 +260,6 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		Job:        o.request,
 		Propose:    o.propose,
 		Tasks:      o.tasks(),
-		Cleanup:    o.restoreLimits,
 		Unattended: isUnattended,
 		Timeout:    o.Timeout,
 		Resume:     resume,
@@ -282,11 +280,6 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	}
 
 	return o.conclude(ctx, r, started)
-}
-
-// restoreLimits returns to PD's own store limits at the end of the command.
-func (o *operation) restoreLimits(ctx context.Context, p *reconcile.Pass) error {
-	return errors.Join(o.throttler.Release(ctx, p), o.tuner.restore(ctx, p))
 }
 
 // conclude prints the next steps after the stores have reached the target phase.

@@ -30,7 +30,7 @@ func (o *Options) lowersLimits() bool { return o.Schedule.isRestrictive() || len
 // isThrottled reports whether a stored setting needs a running process: a window or a cap of a leaving store, or
 // the pause of a queued one.
 func isThrottled(ctx context.Context, sess *session.Session, nodes []topology.Node) bool {
-	settings := sess.Throttles(ctx, sess.Snap).Settings
+	settings := sess.Limits(ctx, sess.Snap).Settings
 
 	return slices.ContainsFunc(nodes, func(n topology.Node) bool {
 		if n.Store == nil {
@@ -81,7 +81,7 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation, leaving reconcile.Stores) (isScheduled bool) {
 	sess, plan := p.Session, c.Plan
 
-	record := sess.Throttles(ctx, sess.Snap) // the throttler reads it again before a store starts
+	record, _ := limits.ReadRecord(ctx, sess.State, sess.Now()) // it is read again before a store starts
 
 	isNew := func(s reconcile.Store) bool {
 		return s.IsUp() && o.request != nil && o.request.Previous == nil && len(scaleInJobs(o.request.Jobs, s.Node)) == 0
@@ -95,10 +95,6 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	}
 
 	isStored := len(record.Settings) > 0
-	if !isStored {
-		record.Settings = make(map[cluster.StoreID]limits.Settings)
-	}
-
 	edit(record)
 
 	settings := record.Settings[leaving[0].ID]
@@ -118,7 +114,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 	next := c.OnApproved
 	c.OnApproved = func(ctx context.Context) error {
-		if err := limits.Update(ctx, sess.State, sess.Env.Now(), edit); err != nil {
+		if err := limits.Update(ctx, sess.State, sess.Now(), edit); err != nil {
 			return err
 		}
 
@@ -162,7 +158,7 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 }
 
 func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings limits.Settings) (lines []string) {
-	now := sess.Env.Now()
+	now := sess.Now()
 
 	if schedule := (Schedule{Window: settings.Window, Rate: settings.Rate}); schedule.isRestrictive() {
 		lines = append(lines, "migrate "+schedule.describe())
@@ -277,12 +273,11 @@ func neededBesides(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.
 		return nil
 	}
 
-	cordon, stores := limits.Cordon{To: targets}, cluster.IndexStores(snap.Stores)
-	closed, needed := cordon.Limits(stores, nil), cordon.NeededStores(stores, plan.Forecast.TargetGroups)
+	cordon := limits.Cordon{Leaving: plan.StoreIDs(), To: targets}
+	closed, needed := cordon.Stores(snap, nil), cordon.NeededStores(snap, plan.Forecast.TargetGroups)
 
 	return lists.Without(plan.Forecast.TargetStores, func(id cluster.StoreID) bool {
-		isClosed := slices.ContainsFunc(closed, func(l limits.Limit) bool { return l.Store == id })
-		return slices.Contains(targets, id) || isClosed && !slices.Contains(needed, id)
+		return slices.Contains(targets, id) || slices.Contains(closed, id) && !slices.Contains(needed, id)
 	})
 }
 
@@ -330,18 +325,18 @@ func directToTargets(plan *change.Plan, targets []cluster.StoreID) {
 }
 
 // withTargets returns a snapshot whose forecast sends Regions to the targets where the rules allow that.
-func withTargets(snap *cluster.Snapshot, targets []cluster.StoreID) *cluster.Snapshot {
+func withTargets(snap *cluster.Snapshot, leaving, targets []cluster.StoreID) *cluster.Snapshot {
 	if len(targets) == 0 || snap.Limits == nil {
 		return snap
 	}
 
-	directed, stores := *snap, cluster.IndexStores(snap.Stores)
+	directed := *snap
 	directed.Limits = maps.Clone(snap.Limits)
 
-	for _, l := range (limits.Cordon{To: targets}).Limits(stores, nil) {
-		limit := snap.LimitOf(stores[l.Store])
+	for _, id := range (limits.Cordon{Leaving: leaving, To: targets}).Stores(snap, nil) {
+		limit := snap.LimitOf(snap.Store(id))
 		limit.LastResort = true
-		directed.Limits[l.Store] = limit
+		directed.Limits[id] = limit
 	}
 
 	return &directed

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
 	"ebb/internal/advice"
@@ -29,7 +28,7 @@ const OpTuneRestore = "tune restore"
 // RestorePlan is the plan of [RestoreSpeed].
 type RestorePlan struct {
 	*change.Plan
-	Raised *tune.RaisedLimits `json:"-"`
+	Raised *limits.Speed `json:"-"`
 }
 
 // SpeedUp sets the speed of the running scale-ins until they are finished. It creates no job: the limits
@@ -53,11 +52,12 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runt
 func RestoreSpeed(ctx context.Context, r *reconcile.Reconciler) error {
 	sess := r.Session()
 
-	raised, err := tune.ReadRaised(ctx, sess.State, sess.Env.Now())
+	own := sess.Limits(ctx, sess.Snap)
 	sess.State.WarnIfLocal()
 
-	if err != nil {
-		return failure.Inconclusive.Wrap(err, "")
+	raised := own.Speed()
+	if raised == nil && own.Err != nil {
+		return failure.Inconclusive.Wrap(own.Err, "")
 	}
 
 	if raised == nil {
@@ -65,15 +65,18 @@ func RestoreSpeed(ctx context.Context, r *reconcile.Reconciler) error {
 		return nil
 	}
 
-	c := speedChange(sess.Snap, OpTuneRestore, "restore PD's default speed", func(ctx context.Context) error {
-		r.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
-
-		ctx, end := reconcile.CleanupContext(ctx)
-		defer end()
-
-		return tune.Restore(ctx, sess.State, newLimiter(ctx, sess), sess.Snap, sess.Env.Now())
+	plan := change.NewPlan(OpTuneRestore, sess.Snap)
+	plan.Add(change.Step{
+		Kind: change.StepSetSpeed,
+		Text: "restore PD's default speed",
+		Do: func(ctx context.Context) (string, error) {
+			r.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
+			return "", r.LimitController().Edit(ctx, (*limits.Record).RestoreSpeed)
+		},
 	})
-	confirmation := &reconcile.Confirmation{Plan: c.Plan, Change: c, Document: RestorePlan{c.Plan, raised}, Question: "Restore PD's default speed?"}
+
+	confirmation := reconcile.NewConfirmation(plan, "Restore PD's default speed?")
+	confirmation.Document = RestorePlan{plan, raised}
 
 	if err := r.ApplyOnce(ctx, sess.LeavingNodes(), confirmation); err != nil {
 		return err
@@ -82,39 +85,6 @@ func RestoreSpeed(ctx context.Context, r *reconcile.Reconciler) error {
 	r.Reportf("restored PD's default speed")
 
 	return nil
-}
-
-// limiter sets the store limits that are not lowered. PD keeps one temporary value for each limit, so raising or
-// restoring a lowered limit would end a cordon or a pause.
-type limiter struct {
-	pd      tune.Limiter
-	lowered *limits.Record
-}
-
-func newLimiter(ctx context.Context, sess *session.Session) limiter {
-	return limiter{sess.PD, sess.Throttles(ctx, sess.Snap)}
-}
-
-// SetStoreLimitTTL implements [tune.Limiter].
-func (l limiter) SetStoreLimitTTL(ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64, ttl time.Duration) error {
-	if l.lowered.Find(id, t) != nil {
-		return nil
-	}
-
-	return l.pd.SetStoreLimitTTL(ctx, id, t, rate, ttl)
-}
-
-// speedChange returns a change that sets store limits. It takes no lock, so that nothing can delay it.
-func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Context) error) *reconcile.Change {
-	plan := change.NewPlan(verb, snap)
-	plan.Add(change.Step{
-		Kind:  change.StepSetSpeed,
-		Text:  text,
-		Waits: true, // the limits expire if an interrupt leaves them
-		Do:    func(ctx context.Context) (string, error) { return "", set(ctx) },
-	})
-
-	return &reconcile.Change{Plan: plan}
 }
 
 // describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
@@ -141,14 +111,8 @@ func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID
 // tuner sets the speed while a monitor follows a scale-in. Its failures never end the operation, because
 // PD returns to its own speed by itself.
 type tuner struct {
-	// id identifies this process in the stored limits.
-	id        string
-	operation string
-	speed     job.Speed
-	env       *session.Env
-	monitor   *drain.Monitor
-	// isCordoned reports whether a store is to receive no Regions, so that its limits must not be raised.
-	isCordoned func(cluster.StoreID) bool
+	env     *session.Env
+	monitor *drain.Monitor
 
 	// scope is nil until a diagnosis has found the target stores.
 	scope *tune.Scope
@@ -157,23 +121,12 @@ type tuner struct {
 	baseline  *cluster.Snapshot
 	decidedAt time.Time
 
-	// raised holds the limits in force, or nil before the first change.
-	raised *tune.RaisedLimits
+	// wish is nil before the first change, and while another process controls the speed.
+	wish *limits.Speed
 	// why is the reason for the speed, until it was reported.
 	why string
 	// stopped is set once another command has restored the speed, or the job no longer approves it.
 	stopped bool
-}
-
-func newTuner(env *session.Env, monitor *drain.Monitor, operation string, speed job.Speed) *tuner {
-	return &tuner{
-		id:        fmt.Sprintf("%s %d %d", env.Actor, env.PID, env.Now().UnixNano()),
-		operation: operation,
-		speed:     speed,
-		env:       env,
-		monitor:   monitor,
-		stopped:   speed == job.DefaultSpeed,
-	}
 }
 
 // task returns the task that adjusts the speed, once for each report of the stores to PD.
@@ -188,18 +141,7 @@ func (t *tuner) task() reconcile.Task {
 
 			return stores.In(job.Offline)
 		},
-		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
-			err := t.adjust(ctx, p)
-			if partial, ok := errors.AsType[*change.PartialError](err); ok {
-				err = partial.Err
-			}
-
-			if err != nil {
-				return fmt.Errorf("could not set the speed: %w", err)
-			}
-
-			return nil
-		}),
+		Run: reconcile.Retrying(t.adjust),
 	}
 }
 
@@ -210,65 +152,50 @@ func (t *tuner) restoreTask() reconcile.Task {
 		Name: "restore-speed",
 		Mode: reconcile.Optional,
 		Due: func(stores reconcile.Stores) reconcile.Stores {
-			if t.stopped || t.raised == nil || len(stores.In(job.Tombstone)) < len(stores) {
+			if t.stopped || t.wish == nil || len(stores.In(job.Tombstone)) < len(stores) {
 				return nil
 			}
 
 			return stores
 		},
-		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
-			return t.release(ctx, p, "all Regions have migrated")
-		}),
+		Run: func(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+			t.stop(ctx, p, "all Regions have migrated")
+			return reconcile.Done()
+		},
 	}
 }
 
-// adjust sets the speed, if it has to change or would expire.
+// adjust wishes for a speed, if it has to change or would expire.
 func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
-	now := t.env.Now()
-	t.decidedAt = now
-
-	if t.speed = p.Spec().Speed; t.speed == job.DefaultSpeed {
-		return t.restore(ctx, p)
-	}
+	t.decidedAt = t.env.Now()
 
 	_, diagnosed := t.monitor.Diagnosis()
-	if diagnosed == nil {
-		return errors.New("the target stores are not known yet")
+
+	switch own := p.Limits(ctx); {
+	case p.Spec().Speed == job.DefaultSpeed:
+		t.stop(ctx, p, "the job no longer raises the speed")
+	case p.LimitController().IsSpeedRestored():
+		t.stop(ctx, p, "restored by another command")
+	case diagnosed == nil:
+		return errors.New("could not set the speed: the target stores are not known yet")
+	case t.isTakenBy(own.Speed()):
+		p.ReportOnce(own.Speed().Actor + " is already controlling the speed; this command will take over when that run ends")
+		t.wish, t.pace = nil, tune.NewPace(t.decidedAt)
+		_ = p.Wish(ctx, func(run *limits.Run) { run.Speed = nil }) // it warns, and retries
+	default:
+		t.raise(ctx, p, t.decide(p, own))
 	}
 
-	speed := t.decide(p.Session.Snap)
-
-	isInForce := t.raised != nil && t.raised.Speed == speed && now.Sub(t.raised.Until) < tune.RenewInterval-tune.LimitTTL
-	if isInForce && t.why == "" {
-		return nil
-	}
-
-	stored, err := tune.ReadRaised(ctx, p.Session.State, now)
-
-	switch {
-	case err != nil:
-		return err
-
-	case t.raised != nil && t.raised.Until.Round(0).After(now) && (stored == nil || stored.Restoring): // by the wall clock
-		p.Report(reconcile.SpeedChanged{Times: 1, Why: "restored by another command"})
-		t.stopped = true
-
-		return nil
-
-	case stored != nil && (stored.ID != t.id || stored.Restoring):
-		p.ReportOnce(stored.Actor + " is already controlling the speed; this command will take over when that run ends")
-		t.raised, t.pace = nil, tune.NewPace(now)
-
-		return nil
-	}
-
-	return p.Apply(ctx, speedChange(diagnosed, t.operation, tune.DescribeSpeed(speed), func(ctx context.Context) error {
-		return t.raise(ctx, p, stored != nil, speed)
-	}))
+	return nil
 }
 
-// decide returns the speed for the latest snapshot of the stores. first is the snapshot of the session.
-func (t *tuner) decide(first *cluster.Snapshot) float64 {
+// isTakenBy reports whether a speed is that of another process. speed may be nil.
+func (t *tuner) isTakenBy(speed *limits.Speed) bool {
+	return speed != nil && (t.wish == nil || speed.ID != t.wish.ID)
+}
+
+// decide returns the speed for the latest snapshot of the stores.
+func (t *tuner) decide(p *reconcile.Pass, own *limits.State) float64 {
 	report, diagnosed := t.monitor.Diagnosis()
 
 	// Refresh the target stores. An empty set matters only if Regions are blocked: it is also empty at the
@@ -276,7 +203,7 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 	forecast := cmp.Or(report.Forecast, new(placement.Forecast))
 	if t.scope == nil || len(forecast.TargetStores) > 0 || forecast.CountBlocked(0) > 0 {
 		open := *forecast
-		open.TargetStores = lists.Without(forecast.TargetStores, t.isCordoned)
+		open.TargetStores = lists.Without(forecast.TargetStores, own.IsCordoned)
 
 		t.scope = tune.NewScope(diagnosed, &open)
 		if report.Forecast == nil {
@@ -288,15 +215,15 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 
 	if t.baseline == nil {
 		var movedUntil time.Time // an earlier speed can still affect the latency
-		if len(diagnose.LeavingStores(first)) > 0 {
+		if len(diagnose.LeavingStores(p.Session.Snap)) > 0 {
 			movedUntil = t.decidedAt
 		}
 
 		t.baseline, t.pace = latest, tune.NewPace(movedUntil)
 	}
 
-	if t.speed == job.MaxSpeed && t.scope.Err == nil {
-		if t.raised == nil || t.raised.Speed != tune.Unlimited {
+	if p.Spec().Speed == job.MaxSpeed && t.scope.Err == nil {
+		if t.wish == nil || t.wish.Speed != tune.Unlimited {
 			t.why, t.pace = "queries will be slower", tune.NewPace(t.decidedAt)
 		}
 
@@ -314,71 +241,35 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 	return pace.Speed()
 }
 
-// raise sets the store limits of a speed, and reports why. isOwner is set if the stored limits were this
-// tuner's a moment ago.
-func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, speed float64) error {
-	now, sess := t.decidedAt, p.Session
-	_, diagnosed := t.monitor.Diagnosis()
+// raise wishes for the store limits of a speed, and reports why once they are in force.
+func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
+	now := p.Session.Now()
 
-	before := cmp.Or(t.raised, &tune.RaisedLimits{Since: now})
-	t.raised = &tune.RaisedLimits{
-		ID:      t.id,
-		Actor:   t.env.Actor,
-		Since:   before.Since,
-		Until:   now.Add(tune.LimitTTL),
-		Speed:   speed,
-		AddPeer: t.scope.Limits(speed),
+	if t.wish == nil || t.wish.Speed != speed || t.wish.Until.Sub(now) <= limits.TTL-limits.RenewAfter {
+		since := cmp.Or(t.wish, &limits.Speed{Since: now}).Since
+
+		p.MarkChanged()
+
+		_ = p.Wish(ctx, func(run *limits.Run) { // it warns, and retries
+			t.wish = &limits.Speed{
+				ID: run.ID, Actor: run.Actor, Since: since, Until: now.Add(limits.TTL), Speed: speed, AddPeer: t.scope.Limits(speed),
+			}
+			run.Speed = t.wish
+		})
 	}
 
-	switch err := before.Replace(ctx, t.raised, isOwner, sess.State, newLimiter(ctx, sess), diagnosed); {
-	case errors.Is(err, tune.ErrRestored):
-		p.Report(reconcile.SpeedChanged{Times: 1, Why: "restored by another command"})
-		t.stopped = true
-
-	case errors.Is(err, tune.ErrTaken): // the next pass reports who has taken over
-		t.raised = nil
-
-	case err != nil: // the old limits can still be in force, and the next pass retries
-		maps.Copy(t.raised.AddPeer, before.AddPeer)
-		t.raised.Until = now
-
-		return err
-
-	case t.why != "":
+	if own := p.Limits(ctx); t.why != "" && t.wish != nil && own.Speed() == t.wish && own.IsSpeedInForce() {
 		p.Report(reconcile.SpeedChanged{Times: speed, Why: t.why})
 		t.why = ""
 	}
-
-	return nil
 }
 
-// restore calls release at the end of the command.
-func (t *tuner) restore(ctx context.Context, p *reconcile.Pass) error {
-	return t.release(ctx, p, "this command is exiting")
-}
-
-// release returns to PD's own speed and reports why, unless another process sets the speed by now.
-func (t *tuner) release(ctx context.Context, p *reconcile.Pass, why string) error {
-	if t.stopped || t.raised == nil {
-		return nil
-	}
-
+// stop returns to PD's own speed for good, and reports why.
+func (t *tuner) stop(ctx context.Context, p *reconcile.Pass, why string) {
 	t.stopped = true
-	sess := p.Session
-	_, diagnosed := t.monitor.Diagnosis()
 
-	return p.Apply(ctx, speedChange(diagnosed, t.operation, tune.DescribeSpeed(1), func(ctx context.Context) error {
-		ctx, end := reconcile.CleanupContext(ctx) // there is no second attempt after an interrupt
-		defer end()
-
-		switch err := t.raised.Release(ctx, sess.State, newLimiter(ctx, sess), diagnosed, t.env.Now()); {
-		case errors.Is(err, tune.ErrTaken):
-		case err != nil:
-			return fmt.Errorf("PD will return to its default speed within %s: %w", tune.LimitTTL, err)
-		case t.raised.IsAboveDefault():
-			p.Report(reconcile.SpeedChanged{Times: 1, Why: why})
-		}
-
-		return nil
-	}))
+	err := p.Wish(ctx, func(run *limits.Run) { run.Speed = nil })
+	if err == nil && (t.wish.IsAboveDefault() || p.LimitController().IsSpeedRestored()) {
+		p.Report(reconcile.SpeedChanged{Times: 1, Why: why})
+	}
 }

@@ -43,7 +43,7 @@ func Watch(ctx context.Context, r *reconcile.Reconciler, names []string, runtime
 
 	err = r.Run(ctx, reconcile.Operation{
 		Target:  job.Tombstone,
-		Tasks:   []reconcile.Task{drain.NewThrottler(&sess.Env, monitor).Task(), monitor.WaitForTombstone(job.Tombstone)},
+		Tasks:   []reconcile.Task{monitor.WaitForTombstone(job.Tombstone)},
 		Timeout: runtime.Timeout,
 		Resume:  resumeWatching(sess, nodes),
 	}, nodes)

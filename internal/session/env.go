@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,9 @@ type Env struct {
 	Now func() time.Time
 	// Sleep waits for d. It returns the context's error if the context ends first.
 	Sleep func(ctx context.Context, d time.Duration) error
+	// Every calls do at each interval, whatever the caller does meanwhile, until stop is called. stop ends the
+	// context of a running call, and waits for it.
+	Every func(ctx context.Context, interval time.Duration, do func(context.Context)) (stop func())
 	// NewPD returns a PD client without sending a request.
 	NewPD func(pdclient.Config) (*pdclient.Client, error)
 	// OnSlowPD is passed to the PD client as pdclient.Config.Slow.
@@ -50,6 +54,24 @@ type Env struct {
 	StateDir string
 	// Version is the version of ebb.
 	Version string
+}
+
+// Every implements [Env.Every] with a goroutine.
+func Every(ctx context.Context, interval time.Duration, do func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+
+	var running sync.WaitGroup
+
+	running.Go(func() {
+		for pdclient.Sleep(ctx, interval) == nil {
+			do(ctx)
+		}
+	})
+
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // A Notifier shows messages to the user. It must be safe for concurrent use.

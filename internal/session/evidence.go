@@ -15,7 +15,6 @@ import (
 	"ebb/internal/parallel"
 	"ebb/internal/progress"
 	"ebb/internal/state"
-	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -141,14 +140,12 @@ func findStopper(id cluster.StoreID, at time.Time, history []state.Operation) (w
 func (sess *Session) CollectEvidence(
 	ctx context.Context, snap *cluster.Snapshot, opts diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
-	var raised *tune.RaisedLimits
-	var lowered *limits.Record
+	var own *limits.State
 
 	opts.Sleep = sess.Env.Sleep
 	opts.Limits = func() cluster.StoreLimits {
-		raised, lowered = sess.RaisedLimits(ctx, snap), sess.Throttles(ctx, snap)
-
-		return lowered.EffectiveLimits(raised.EffectiveLimits(snap.Limits))
+		own = sess.Limits(ctx, snap)
+		return own.EffectiveLimits(snap.Limits)
 	}
 
 	if begun := diagnose.LeavingStores(snap); len(begun) > 0 {
@@ -164,8 +161,8 @@ func (sess *Session) CollectEvidence(
 	}
 
 	ev.Hosts = <-hosts
-	ev.Schedules = lowered.Schedules(sess.Now())
-	ev.Tuned = raised.IsAboveDefault()
+	ev.Schedules = own.Schedules()
+	ev.Tuned = own.Speed().IsAboveDefault()
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)
 	sess.Describe(ctx, ev)
 
@@ -215,29 +212,6 @@ func (sess *Session) DiagnoseLeaving(
 	return diagnose.Run(ev), nil
 }
 
-// RaisedLimits returns the store limits that ebb has raised, which PD does not show. Read errors are
-// ignored, so the result can be nil.
-func (sess *Session) RaisedLimits(ctx context.Context, snap *cluster.Snapshot) *tune.RaisedLimits {
-	if snap.Members == nil {
-		return nil
-	}
-
-	raised, _ := tune.ReadRaised(ctx, sess.State, sess.Now())
-
-	return raised
-}
-
-// Throttles returns the pauses, windows and lowered limits, which PD does not show. It is empty after an error.
-func (sess *Session) Throttles(ctx context.Context, snap *cluster.Snapshot) *limits.Record {
-	if snap.Members == nil {
-		return new(limits.Record)
-	}
-
-	record, _ := limits.Read(ctx, sess.State, sess.Now())
-
-	return record
-}
-
 // StoreWatches returns a watch for each leaving node. If ebb started the scale-in, the initial Region
 // count comes from the undo record.
 func (sess *Session) StoreWatches(
@@ -269,7 +243,8 @@ func (sess *Session) ScaleInProgress(ctx context.Context) *progress.Watch {
 
 	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
 		w.Stores = sess.StoreWatches(ctx, nodes)
-		w.Schedules = sess.Throttles(ctx, sess.Snap).Schedules(sess.Now())
+		own := sess.Limits(ctx, sess.Snap)
+		w.Schedules, w.Limits = own.Schedules(), own.Statuses()
 		w.Report, _ = sess.DiagnoseLeaving(ctx, sess.Snap, StoreIDs(nodes)) // nil if it cannot be read
 		_, _ = w.Update(ctx, sess.PD, sess.Snap, sess.Env.Now())            // fails only for a store that has left
 	}

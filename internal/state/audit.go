@@ -130,8 +130,8 @@ func (o *Operation) Write(ctx context.Context, keys Keys) error {
 // Operations returns the audit log, oldest first. After an error, it also returns the entries that it
 // could read.
 func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
-	live := make(map[string]bool)
-	unread := Read(ctx, keys, runningPrefix, func(id string, h Holder) { live[id] = !h.isDead() })
+	live, unread := RunningOperations(ctx, keys)
+
 	var list []Operation
 
 	err := Read(ctx, keys, operationPrefix, func(id string, o Operation) {
@@ -147,6 +147,14 @@ func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
 	})
 
 	return list, errors.Join(err, unread)
+}
+
+// RunningOperations returns the IDs of the operations whose process is alive.
+func RunningOperations(ctx context.Context, keys Keys) (map[string]bool, error) {
+	live := make(map[string]bool)
+	err := Read(ctx, keys, runningPrefix, func(id string, h Holder) { live[id] = !h.isDead() })
+
+	return live, err
 }
 
 // Validate implements [Value].

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/limits"
 	"ebb/internal/state"
 	"ebb/internal/tune"
 	"ebb/internal/validate"
@@ -32,7 +33,7 @@ type stored struct {
 	hosts      state.RemovedHosts
 	operations []state.Operation
 	undo       []state.UndoRecord
-	raised     *tune.RaisedLimits
+	limits     *limits.Record
 }
 
 func readAll(ctx context.Context, keys state.Keys) (s stored, err error) {
@@ -41,7 +42,7 @@ func readAll(ctx context.Context, keys state.Keys) (s stored, err error) {
 	s.hosts, errs[0] = state.ReadHosts(ctx, keys)
 	_, errs[1] = state.ReadDisks(ctx, keys)
 	s.operations, errs[2] = state.Operations(ctx, keys)
-	s.raised, errs[3] = tune.ReadRaised(ctx, keys, time.Time{})
+	s.limits, errs[3] = limits.ReadRecord(ctx, keys, time.Time{})
 	errs[4] = state.Read(ctx, keys, "/ebb/store/", func(_ string, u state.UndoRecord) {
 		s.undo = append(s.undo, u)
 	})
@@ -69,8 +70,10 @@ var invalidKeys = []struct{ key, value, reason string }{
 	{"/ebb/running/a", `{"pid":-1}`, "invalid pid"},
 	{"/ebb/store/4", `{"store_id":5}`, "another key"},
 	{"/ebb/store/4", `{"store_id":4,"limit":{"remove-peer":-1}}`, "invalid store limits"},
-	{"/ebb/speed2", `{"until":"2100-01-01T00:00:00Z"}`, "another key"},
-	{"/ebb/speed", `{"until":"2100-01-01T00:00:00Z","add_peer":{"1":-1}}`, "invalid limit"},
+	{"/ebb/limits2", `{}`, "another key"},
+	{"/ebb/limits", `{"runs":[{"speed":{"add_peer":{"1":-1}}}]}`, "invalid speed"},
+	{"/ebb/limits", `{"settings":{"1":{"rate":0.5}}}`, "invalid rate"},
+	{"/ebb/limits", `{"written":[{"store_id":1,"type":"add-peer","rate":15,"cause":"cordon","original":999}]}`, "invalid limit"},
 }
 
 func TestInvalidKeyIsNeverUsed(t *testing.T) {
@@ -82,7 +85,7 @@ func TestInvalidKeyIsNeverUsed(t *testing.T) {
 			t.Errorf("%s = %s: got error %v, want %q", tc.key, tc.value, err, tc.reason)
 		}
 
-		if len(s.hosts)+len(s.operations)+len(s.undo) > 0 || s.raised != nil {
+		if len(s.hosts)+len(s.operations)+len(s.undo) > 0 || !s.limits.IsEmpty() {
 			t.Errorf("%s = %s was read as %+v", tc.key, tc.value, s)
 		}
 	}

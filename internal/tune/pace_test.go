@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/limits"
 	"ebb/pdclient/cluster"
 )
 
@@ -113,7 +114,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 		case at%ObserveInterval != 0:
 			continue
 		case m.dead != nil && m.dead(at):
-			if p = NewPace(begin.Add(at)); at-alive > LimitTTL {
+			if p = NewPace(begin.Add(at)); at-alive > limits.TTL {
 				limit = own
 			}
 

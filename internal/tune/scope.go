@@ -2,7 +2,7 @@
 //
 // PD moves Regions as fast as the store limits allow, by default 15 per minute to each TiKV store. ebb
 // raises the add-peer limits of the target stores with a TTL of a few minutes, so a killed run leaves
-// nothing behind. PD does not report such limits, so ebb keeps them in its state storage; see [RaisedLimits].
+// nothing behind. This package decides on the speed, and package limits applies it.
 package tune
 
 import (

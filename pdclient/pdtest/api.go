@@ -97,6 +97,8 @@ func (pd *PD) route(call Call) any {
 		return object{"count": len(pd.regions), "regions": nil}
 	case call.matches("GET /checker/*"):
 		return object{"paused": slices.Contains(pd.Paused, path.Base(call.Path))}
+	case strings.HasPrefix(call.Path, "/pd/api/v2/ms/"):
+		return refuse(404, "not support micro service")
 	case strings.HasPrefix(call.Path, "/pd/api/v2/maintenance"):
 		return pd.onMaintenance(call)
 	}

@@ -248,6 +248,10 @@ func (pd *PD) readRange(in *etcdRequest) object {
 		e.set(in.Key, etcdKV{Key: in.Key, Value: clock})
 	}
 
+	if string(in.Key) == ttlPrefix {
+		return object{"kvs": pd.temporaryKeys()}
+	}
+
 	found := e.at(cmp.Or(in.Revision, e.revision), in.etcdRange)
 	if in.Limit > 0 && len(found) > int(in.Limit) {
 		return object{"kvs": found[:in.Limit], "more": true}

@@ -44,7 +44,7 @@ func TestRestartFromLoadsOnlyTheSavedMetadata(t *testing.T) {
 		pd.SetConfig("max-snapshot-count", 1.0)
 		pd.Edit(func(s *State) { s.Evicting = nil })
 		pd.Put("/other/key", []byte("lost"))
-		pd.temporary["add-peer1"] = temporary{1, pd.Now().Add(time.Hour)}
+		pd.temporary["add-peer-1"] = temporary{1, pd.Now().Add(time.Hour)}
 
 		if err := pd.RestartFrom(restored); err != nil {
 			t.Fatal(err)

@@ -109,7 +109,7 @@ type State struct {
 	holes     [][2][]byte       // keys of forgotten Regions
 	rules     []cluster.Rule
 	config    object               // "schedule.max-snapshot-count"
-	temporary map[string]temporary // limits such as "add-peer4"
+	temporary map[string]temporary // limits such as "add-peer-4"
 
 	addedPeers uint64 // the number of peers that Schedule has created
 

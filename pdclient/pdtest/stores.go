@@ -343,6 +343,19 @@ type temporary struct {
 	until time.Time
 }
 
+// ttlPrefix is the prefix of the keys in which PD stores its temporary settings.
+const ttlPrefix = "/config/ttl/"
+
+func (pd *PD) temporaryKeys() (kvs []etcdKV) {
+	for _, name := range slices.Sorted(maps.Keys(pd.temporary)) {
+		if t := pd.temporary[name]; pd.now().Before(t.until) {
+			kvs = append(kvs, etcdKV{Key: []byte(ttlPrefix + name), Value: fmt.Append(nil, t.rate)})
+		}
+	}
+
+	return kvs
+}
+
 // Limit returns the permanent limit of a store, as the API does.
 func (pd *PD) Limit(id cluster.StoreID) cluster.StoreLimit {
 	defer pd.lock()()
@@ -359,7 +372,7 @@ func (pd *PD) EffectiveLimit(id cluster.StoreID) cluster.StoreLimit {
 func (pd *PD) effectiveLimit(id cluster.StoreID) cluster.StoreLimit {
 	limit := pd.Limits[id]
 	for kind, rate := range rates(&limit) {
-		if t := pd.temporary[kind+id.String()]; pd.now().Before(t.until) {
+		if t := pd.temporary[kind+"-"+id.String()]; pd.now().Before(t.until) {
 			*rate = t.rate
 		}
 	}
@@ -399,7 +412,7 @@ func (pd *PD) setLimit(r *parsedCall) any {
 	case pd.profile >= V26_3:
 		return refuse(400, "ttlSecond is deprecated")
 	default:
-		pd.temporary[r.in.Type+r.id.String()] = temporary{r.in.Rate, pd.now().Add(max(ttl, 5*time.Second))}
+		pd.temporary[r.in.Type+"-"+r.id.String()] = temporary{r.in.Rate, pd.now().Add(max(ttl, 5*time.Second))}
 	}
 
 	return "The store's limit is updated."

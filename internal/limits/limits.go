@@ -1,0 +1,99 @@
+// Package limits owns the store limits that ebb changes temporarily, for the whole cluster.
+//
+// Pauses, windows, rates, cordons and speeds are wishes. Commands store them in one [Record], and write no limit
+// themselves. [Desired] turns all wishes and the state of the cluster into limits, and a [Controller] applies the
+// difference to what PD has. Every process computes the same limits from the same record, so none undoes the
+// writes of another, and none needs a lock. Commands that only read use the same [State].
+//
+// PD applies the same limits to the repair of Regions (ExceedStoreLimit in operator_controller.go, 8.5.7), so every
+// lowered limit yields to a repair, and has a TTL where PD supports that.
+package limits
+
+import (
+	"errors"
+	"time"
+
+	"ebb/pdclient/cluster"
+)
+
+const (
+	// Interval is the time between two reconciliations by a running process.
+	Interval = 5 * time.Second
+	// TTL is how long PD keeps a limit that a running process has set.
+	TTL = 3 * time.Minute
+	// RenewAfter is the age at which such a limit is set again.
+	RenewAfter = time.Minute
+)
+
+// Stopped is the rate that stops a migration. PD's API rejects 0, and PD itself takes it for unlimited.
+// A few Regions still leave: those in flight, and those that the token bucket has room for.
+const Stopped = 0.001
+
+// Cause is why ebb changes a limit.
+type Cause string
+
+// The causes.
+const (
+	Paused       Cause = "pause"
+	WindowClosed Cause = "window"
+	RateCapped   Cause = "rate"
+	Cordoned     Cause = "cordon"
+	Tuned        Cause = "speed"
+)
+
+// causes lists the causes, the highest priority first.
+var causes = []Cause{Paused, WindowClosed, RateCapped, Cordoned, Tuned}
+
+// Key names one of the two limits of a store.
+type Key struct {
+	Store cluster.StoreID   `json:"store_id"`
+	Type  cluster.LimitType `json:"type"`
+}
+
+// Limit is a store limit that differs from the configured one.
+type Limit struct {
+	Key
+	// Rate is in peers a minute.
+	Rate  float64 `json:"rate"`
+	Cause Cause   `json:"cause"`
+	// Until is when PD drops the limit, on PD's clock. It is zero on a PD without TTLs.
+	Until time.Time `json:"until,omitzero"`
+}
+
+// IsPermanent reports whether the limit has no TTL.
+func (l Limit) IsPermanent() bool { return l.Until.IsZero() }
+
+// IsLowered reports whether the limit slows PD down.
+func (l Limit) IsLowered() bool { return l.Cause != Tuned }
+
+// stops reports whether the limit lets no Region leave a leaving store.
+func (l Limit) stops() bool { return l.Cause == Paused || l.Cause == WindowClosed }
+
+// RiskPermanent names the risk of lowering a limit on a PD without TTLs.
+const RiskPermanent = "permanent-limit"
+
+// ErrNoTTL is returned by [CheckSupported] for a PD on which a lowered limit stays until it is restored.
+var ErrNoTTL = errors.New("store limits cannot expire in this PD version: if ebb is killed, a lowered limit remains and can block repairs")
+
+// CheckSupported returns an error if ebb cannot lower a limit with a TTL. Only [ErrNoTTL] can be overridden.
+func CheckSupported(snap *cluster.Snapshot) error {
+	switch {
+	case snap.Schedule != nil && snap.Schedule.StoreLimitVersion == "v2":
+		return errors.New("with store-limit-version v2, PD has no store limits that ebb can lower")
+	case !cluster.ParseRelease(snap.PDVersion).HasLimitTTL():
+		return ErrNoTTL
+	}
+
+	return nil
+}
+
+// CanLower reports whether ebb may lower limits. acceptsPermanent is set if the user has accepted [RiskPermanent].
+func CanLower(snap *cluster.Snapshot, acceptsPermanent bool) bool {
+	err := CheckSupported(snap)
+	return err == nil || errors.Is(err, ErrNoTTL) && acceptsPermanent
+}
+
+// FormatTime formats t in the zone of now.
+func FormatTime(t, now time.Time) string {
+	return t.In(now.Location()).Format("Mon 2006-01-02 15:04 MST")
+}
