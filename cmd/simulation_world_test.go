@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"ebb/internal/ownership/ownershiptest"
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
