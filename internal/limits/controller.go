@@ -372,14 +372,20 @@ func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 		lifted = lists.Without(lifted, func(w Written) bool { return w.Cause == Cordoned })
 	}
 
+	var set []Written
+
 	err := Update(ctx, c.config.Keys, s.Now, func(r *Record) {
+		// A limit that another process has changed since the read waits for the next round. On a PD without TTLs,
+		// its Original could be the rate of that process.
+		set = lists.Without(d.set, func(w Written) bool { return r.hasChangedSince(&s.Record, w.Key) })
+
 		c.mergeOwn(r, s.dead, s.Now)
 		maps.DeleteFunc(r.Settings, func(id cluster.StoreID, _ Settings) bool { return s.Err == nil && s.cluster.Store(id).Gone() })
 
 		// An entry that another process has replaced meanwhile stays.
 		r.Written = lists.Without(r.Written, func(w Written) bool { return slices.ContainsFunc(lifted, w.isEqual) })
 
-		for _, w := range d.set {
+		for _, w := range set {
 			r.putWritten(w)
 		}
 	})
@@ -387,15 +393,15 @@ func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 		return cmp.Or(append(errs, fmt.Errorf("update the record of the store limits: %w", err))...)
 	}
 
-	if len(d.set) == 0 {
+	if len(set) == 0 {
 		return cmp.Or(errs...)
 	}
 
-	setErrs := forEach(d.set, func(w Written) error { return c.set(ctx, w.Limit, w.Until.Sub(s.Now)) })
+	setErrs := forEach(set, func(w Written) error { return c.set(ctx, w.Limit, w.Until.Sub(s.Now)) })
 
 	// Writing each entry again also records those that a concurrent lift has deleted too early.
 	err = Update(ctx, c.config.Keys, s.Now, func(r *Record) {
-		for i, w := range d.set {
+		for i, w := range set {
 			if setErrs[i] == nil {
 				w.Unconfirmed, w.Replaces = false, 0
 			}
@@ -409,6 +415,12 @@ func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 
 func (w Written) isEqual(other Written) bool {
 	return w.Key == other.Key && w.Rate == other.Rate && w.Until.Equal(other.Until)
+}
+
+// hasChangedSince reports whether a limit was written or lifted, or its store began to start, after old was read.
+func (r *Record) hasChangedSince(old *Record, k Key) bool {
+	before, now := cmp.Or(old.findWritten(k), new(Written)), cmp.Or(r.findWritten(k), new(Written))
+	return !before.isEqual(*now) || r.Starting[k.Store].After(old.Starting[k.Store])
 }
 
 // lift restores the configured limit, if PD can still have that of ebb.

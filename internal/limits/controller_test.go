@@ -423,3 +423,25 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 		w.wantRefresh(0, 0)
 	}, pdtest.V7_1, pdtest.V8_5)
 }
+
+func TestUndoRecordKeepsConfiguredRate(t *testing.T) {
+	specify(t, "if another process lowers the limit between two reads", func(w *world) {
+		a, b := w.start("a"), w.start("b")
+		a.pd.beforeStores = func() { b.follow(4) }
+
+		a.follow(4).exit()
+		b.exit()
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
+	specify(t, "if a store starts between the read and the write", func(w *world) {
+		a := w.start("a").follow(3)
+		a.pd.beforeStores = func() { w.must(w.start("b").PrepareOffline(w.Context(), 4)) }
+
+		a.follow(3, 4)
+
+		if n := w.pd.CountCalls("POST /store/4/limit"); n > 0 {
+			w.Errorf("%d limits were written that PD could make permanent", n)
+		}
+	}, withTTL, withoutTTL)
+}
