@@ -220,7 +220,8 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 	return s, s.Err == nil && !c.config.OnlyLifts
 }
 
-// readCluster refreshes c.snap. After an error, it keeps the last one.
+// readCluster refreshes c.snap. It keeps what it cannot read, except for the limits of a PD without TTLs: ebb
+// changes those, so old ones could hide a limit that has to be restored.
 func (c *Controller) readCluster(ctx context.Context, now time.Time) error {
 	if c.snap == nil || now.Sub(c.configAt).Abs() >= configAge {
 		snap, err := c.config.PD.Snapshot(ctx)
@@ -228,35 +229,40 @@ func (c *Controller) readCluster(ctx context.Context, now time.Time) error {
 			err = snap.Unread[cluster.FieldPDVersion] // it decides whether a limit expires
 		}
 
-		if err != nil && c.snap == nil {
+		switch {
+		case err != nil && c.snap == nil:
 			return fmt.Errorf("read the cluster: %w", err)
-		}
-
-		if err == nil {
-			if c.snap, c.configAt = snap, now; snap.Unread[cluster.FieldLimits] == nil {
-				return nil
-			}
+		case err != nil:
+		case snap.Unread[cluster.FieldLimits] == nil:
+			c.snap, c.configAt = snap, now
+			return nil
+		default:
+			snap.Limits = cmp.Or(c.snap, snap).Limits
+			c.snap, c.configAt = snap, now
 		}
 	}
 
 	snap := *c.snap
-
-	stores, readAt, err := c.config.PD.Stores(ctx)
-	if err != nil {
-		return fmt.Errorf("read the stores: %w", err)
-	}
-
-	snap.Stores, snap.ReadAt = stores, readAt
 	c.snap = &snap
 
-	limits, err := c.config.PD.StoreLimits(ctx)
-	if err != nil {
-		return fmt.Errorf("read the store limits: %w", err)
+	stores, readAt, err := c.config.PD.Stores(ctx)
+	if err == nil {
+		snap.Stores, snap.ReadAt = stores, readAt
+	} else {
+		err = fmt.Errorf("read the stores: %w", err)
 	}
 
-	snap.Limits = limits
+	limits, limitsErr := c.config.PD.StoreLimits(ctx)
+	if limitsErr == nil {
+		snap.Limits = limits
+		return err
+	}
 
-	return nil
+	if errors.Is(CheckSupported(&snap), ErrNoTTL) {
+		snap.Limits = nil
+	}
+
+	return cmp.Or(err, fmt.Errorf("read the store limits: %w", limitsErr))
 }
 
 // isAwaitingHeartbeats reports whether stores may appear silent only to a new PD leader. Otherwise every election
@@ -428,7 +434,8 @@ func (c *Controller) lift(ctx context.Context, s *State, w Written) error {
 	store := s.cluster.Store(w.Store)
 
 	// A write with an unknown outcome can still arrive, and overwriting a limit with a TTL does no harm.
-	mayBeInForce := s.findInForce(w.Key) != nil || w.Unconfirmed && w.Until.After(s.Now)
+	mayBeInForce := s.findInForce(w.Key) != nil || w.Unconfirmed && w.Until.After(s.Now) ||
+		w.IsPermanent() && s.cluster.Limits == nil
 	if store.Gone() || !mayBeInForce {
 		return nil
 	}

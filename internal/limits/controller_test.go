@@ -445,3 +445,36 @@ func TestUndoRecordKeepsConfiguredRate(t *testing.T) {
 		}
 	}, withTTL, withoutTTL)
 }
+
+func TestUnreadableLimits(t *testing.T) {
+	specify(t, "lose no undo record", func(w *world) {
+		a := w.start("a")
+		a.pd.beforeSet = func() { w.failAlways("GET /stores/limit") }
+
+		_ = a.wish(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
+		_ = a.Release(w.Context())
+
+		w.pd.ClearFaults()
+		w.start("unpause").exit()
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
+	specify(t, "delay no lift of a limit with a TTL", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(time.Hour)
+
+		w.failAlways("GET /stores/limit")
+		w.run(2*time.Minute, a)
+		w.pd.Silence(2, time.Minute)
+		w.run(limits.Interval, a)
+		w.wantLeavingRate(unlimited)
+	}, withTTL)
+
+	specify(t, "are not implied by unreadable stores", func(w *world) {
+		a := w.start("a").follow(4)
+
+		w.failAlways("GET /stores")
+		w.run(limits.TTL+2*limits.Interval, a)
+		w.wantAddPeer(4, configured)
+	}, withTTL, withoutTTL)
+}
