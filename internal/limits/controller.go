@@ -331,7 +331,7 @@ func (c *Controller) diff(s *State, maySet bool) (d difference) {
 		case !maySet, !want.IsLowered() && !mayRaise:
 		case have == nil:
 			d.set = append(d.set, Written{Limit: want, Unconfirmed: true})
-		case have.Rate != want.Rate || have.Cause != want.Cause || have.Unconfirmed || have.Until.Sub(want.Until).Abs() >= RenewAfter:
+		case have.Rate != want.Rate || have.Cause != want.Cause || have.Unconfirmed || s.needsRenewal(have.Limit, want):
 			d.set = append(d.set, Written{Limit: want, Replaces: have.Rate, Unconfirmed: true})
 		}
 	}
@@ -346,6 +346,16 @@ func (c *Controller) diff(s *State, maySet bool) (d difference) {
 	d.isRecordOutdated = s.Err == nil && (!isSameRuns(s.Runs, c.record.Runs) || slices.ContainsFunc(slices.Collect(maps.Keys(s.Settings)), isGone))
 
 	return d
+}
+
+// needsRenewal reports whether a limit has the wrong TTL. Nobody renews a pause without a process, so its TTL has
+// to be exact.
+func (s *State) needsRenewal(have, want Limit) bool {
+	if want.Cause == Paused && !s.IsFollowed(want.Store) {
+		return !have.Until.Equal(want.Until)
+	}
+
+	return have.Until.Sub(want.Until).Abs() >= RenewAfter
 }
 
 func isSameRuns(a, b []Run) bool {

@@ -478,3 +478,22 @@ func TestUnreadableLimits(t *testing.T) {
 		w.wantAddPeer(4, configured)
 	}, withTTL, withoutTTL)
 }
+
+func TestPauseEndsOnTime(t *testing.T) {
+	specify(t, "after a short extension", func(w *world) {
+		w.start("pause").pause(30 * time.Second)
+		w.start("again").pause(80 * time.Second)
+
+		time.Sleep(time.Minute)
+		w.wantLeavingRate(limits.Stopped)
+	}, withTTL)
+
+	specify(t, "if its process exits shortly before", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(limits.TTL - 30*time.Second)
+		a.exit()
+
+		time.Sleep(limits.TTL - 30*time.Second)
+		w.wantLeavingRate(unlimited)
+	}, withTTL)
+}
