@@ -497,3 +497,13 @@ func TestPauseEndsOnTime(t *testing.T) {
 		w.wantLeavingRate(unlimited)
 	}, withTTL)
 }
+
+func TestLiftOnBetaTransfersLeader(t *testing.T) {
+	specify(t, "because 9.0 refreshes no bucket for a permanent limit", func(w *world) {
+		a := w.start("a")
+		a.pd.version = "v9.0.0-beta.1"
+
+		a.follow(4).exit()
+		w.wantRefresh(4, 1)
+	}, pdtest.V8_1)
+}

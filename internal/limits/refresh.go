@@ -19,8 +19,9 @@ const maxRejectedTransfers = 3
 // warns of those for which that is not possible.
 //
 // PD selects no store whose token bucket is empty, and a limit with a TTL does not refresh the bucket, neither when
-// it is set nor when it expires. A cordon would thus last until the next token. From 8.5.6, a permanent limit
-// refreshes the bucket (pd#10108; refreshStoreRateLimit in server/cluster/cluster.go), but only in PD's own process.
+// it is set nor when it expires. A cordon would thus last until the next token. From 8.5.6, except in the 9.0
+// betas, a permanent limit refreshes the bucket (pd#10108; refreshStoreRateLimit in server/cluster/cluster.go), but
+// only in PD's own process.
 // From 7.1, so does the end of any operator that involves the store (ack in operator_controller.go).
 //
 // The bucket of a leaving store needs no refresh: PD does that itself before it creates an operator for the store.
@@ -34,7 +35,7 @@ func (c *Controller) refreshBuckets(ctx context.Context, s *State, lifted []Writ
 	switch {
 	case len(stale) == 0:
 		return nil
-	case !release.Since("8.5.6"), c.config.HasSchedulingService(ctx):
+	case !release.Since("8.5.6"), release.Major == 9, c.config.HasSchedulingService(ctx):
 	case stale[0].IsPermanent(): // the lift was such a write
 		return nil
 	default:
