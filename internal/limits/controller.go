@@ -252,6 +252,10 @@ func (c *Controller) readCluster(ctx context.Context, now time.Time) error {
 		err = fmt.Errorf("read the stores: %w", err)
 	}
 
+	if isVersion2(&snap) {
+		return err
+	}
+
 	limits, limitsErr := c.config.PD.StoreLimits(ctx)
 	if limitsErr == nil {
 		snap.Limits = limits

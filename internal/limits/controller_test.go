@@ -507,3 +507,15 @@ func TestLiftOnBetaTransfersLeader(t *testing.T) {
 		w.wantRefresh(4, 1)
 	}, pdtest.V8_1)
 }
+
+func TestStoreLimitV2(t *testing.T) {
+	specify(t, "is no error for a process that would tune", func(w *world) {
+		w.pd.SetConfig("schedule.store-limit-version", "v2")
+
+		a := w.start("a").follow(4).tune(30)
+		a.reconcile()
+		a.exit()
+		w.pd.ExpectWrites(w)
+		w.wantRestored()
+	}, withTTL)
+}

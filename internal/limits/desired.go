@@ -131,6 +131,10 @@ func (c Cluster) configuredRate(k Key) float64 {
 
 // wishes returns what the settings and the runs of a record want at a time. The runs must be alive.
 func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
+	if isVersion2(snap) {
+		return nil
+	}
+
 	hasTTL := CheckSupported(snap) == nil
 
 	add := func(run *Run, id cluster.StoreID, t cluster.LimitType, rate float64, cause Cause, until time.Time) {

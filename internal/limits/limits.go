@@ -78,13 +78,18 @@ var ErrNoTTL = errors.New("store limits cannot expire in this PD version: if ebb
 // CheckSupported returns an error if ebb cannot lower a limit with a TTL. Only [ErrNoTTL] can be overridden.
 func CheckSupported(snap *cluster.Snapshot) error {
 	switch {
-	case snap.Schedule != nil && snap.Schedule.StoreLimitVersion == "v2":
+	case isVersion2(snap):
 		return errors.New("with store-limit-version v2, PD has no store limits that ebb can lower")
 	case !cluster.ParseRelease(snap.PDVersion).HasLimitTTL():
 		return ErrNoTTL
 	}
 
 	return nil
+}
+
+// isVersion2 reports whether PD runs with store-limit-version v2, in which it neither lists nor applies limits.
+func isVersion2(snap *cluster.Snapshot) bool {
+	return snap.Schedule != nil && snap.Schedule.StoreLimitVersion == "v2"
 }
 
 // CanLower reports whether ebb may lower limits. acceptsPermanent is set if the user has accepted [RiskPermanent].
