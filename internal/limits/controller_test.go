@@ -317,6 +317,7 @@ func TestForgedRecordChangesNoConfiguredLimit(t *testing.T) {
 		"the speed of this process":    fmt.Sprintf(speed, "a"),
 		"a high original of a cordon":  fmt.Sprintf(written, "add-peer", "cordon", 900),
 		"a high original of a speed":   fmt.Sprintf(written, "remove-peer", "speed", 900),
+		"a high original of a rate":    fmt.Sprintf(written, "remove-peer", "rate", 900),
 		"a low original":               fmt.Sprintf(written, "remove-peer", "rate", 0.001),
 		"an original with a TTL":       `{"written":[{"store_id":5,"type":"add-peer","rate":15,"cause":"cordon","original":900,"until":"2100-01-01T00:00:00Z","unconfirmed":true}]}`,
 	} {

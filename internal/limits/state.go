@@ -85,6 +85,12 @@ func observe(ctx context.Context, pd PD, keys state.Keys, record *Record, snap *
 	}
 
 	for _, w := range s.Written {
+		// Only a leaving store gets a limit above that of a cordon. Elsewhere, the entry can be forged to match
+		// the configured limit.
+		if store := snap.Store(w.Store); !store.Gone() && !store.Leaving() && max(w.Rate, w.Replaces) > highCordonRate {
+			w.Original = min(w.Original, snap.DefaultLimit(store.Engine()).Rate(w.Type))
+		}
+
 		switch rate := actual[w.Store].Rate(w.Type); {
 		case snap.Store(w.Store).Gone(), w.IsPermanent() == hasTTL:
 		case hasTTL && !isKnown && !w.Until.After(s.Now): // if it is known, a limit can be older: an election renews its TTL
