@@ -42,9 +42,9 @@ apply to empty Regions.
 
 A pause lowers a store limit, which can also delay the repair of Regions. For
 this reason, ebb refuses to pause while a store is down or a Region is missing a
-replica. If that happens during the pause, a running ebb scale-in, resume or
-watch lifts the pause. If none of them is running, repairs can be delayed until
-the pause ends.
+replica. If that happens during the pause, any running job, ebb watch, or the
+next command that changes a store lifts the pause. A job applies it again after
+the repair. If ebb is not running, repairs can be delayed until the pause ends.
 
 To end the pause early, run ebb unpause. ebb resume does not end a pause.` + changeExitStatus(),
 		Example: `  # Pause all scale-ins for two hours
@@ -128,8 +128,7 @@ func newUnpauseCommand(env *Env) *cobra.Command {
 		Long: `End a pause early, no matter who started it. Without -N, ebb ends all pauses.
 Any window or rate cap stays in effect; to change those, run ebb throttle.
 
-On PD versions whose store limits do not expire, this command also restores the
-limits that a killed ebb process left lowered.` + changeExitStatus(),
+This command also restores the limits that a killed ebb process left lowered.` + changeExitStatus(),
 		Example: `  # End all pauses
   ebb unpause prod
 

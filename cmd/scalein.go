@@ -75,7 +75,8 @@ Controlling the migration
 
   These three flags imply --wait, and work by lowering store limits. ebb lifts
   the limits while Regions need repair. If ebb is killed, the limits expire
-  within 3 minutes and the migration continues.
+  within 3 minutes and the migration continues. The stores that --to excluded
+  can then stay unused for 25 more minutes, unless you run ebb resume.
 
 Speeding up
   --tune raises the speed as long as the write latency stays normal (see

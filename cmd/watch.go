@@ -27,6 +27,9 @@ store's evict-leader scheduler.
 You can run this command from any machine. Without -N, ebb follows all stores
 that are being scaled in.
 
+If Regions need repair, this command lifts the store limits that ebb has
+lowered, such as a pause. It does not lower them again.
+
 Ctrl-C is safe: the scale-in continues.` +
 			readExitStatus(ExitRefused, ExitInconclusive, ExitInProgress, ExitPartial, ExitLocked, ExitCancelled),
 		Example: `  # Follow all running scale-ins
