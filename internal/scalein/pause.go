@@ -85,7 +85,7 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 			Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
 			Undo: advice.Unpause.On(sess.Flags, ids...).String(),
 			Do: func(ctx context.Context) (string, error) {
-				return "", editSettings(ctx, p, ids, opts.Risks, func(s *limits.Settings) { s.Pause = pause })
+				return "", p.LimitController().Edit(ctx, editSettings(ids, opts.Risks, func(s *limits.Settings) { s.Pause = pause }))
 			},
 		})
 
@@ -186,7 +186,7 @@ func Throttle(ctx context.Context, r *reconcile.Reconciler, names []string, sche
 			Kind: change.StepSetThrottle,
 			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), schedule.describe()),
 			Do: func(ctx context.Context) (string, error) {
-				return "", editSettings(ctx, p, ids, risks, schedule.applyTo)
+				return "", limits.Update(ctx, sess.State, sess.Now(), editSettings(ids, risks, schedule.applyTo))
 			},
 		})
 
@@ -254,13 +254,14 @@ func changeThrottle(
 	}}, nodes)
 }
 
-func editSettings(ctx context.Context, p *reconcile.Pass, ids []cluster.StoreID, risks []string, edit func(*limits.Settings)) error {
-	return p.LimitController().Edit(ctx, func(r *limits.Record) {
+// editSettings returns an edit of the record that changes the settings of stores.
+func editSettings(ids []cluster.StoreID, risks []string, edit func(*limits.Settings)) func(*limits.Record) {
+	return func(r *limits.Record) {
 		r.Edit(ids, func(s *limits.Settings) {
 			edit(s)
 			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(risks, limits.RiskPermanent)
 		})
-	})
+	}
 }
 
 // checkCanLower checks that PD can lower a store limit for a limited time.
