@@ -378,7 +378,7 @@ func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 		o.report(p, invariantApproval, "it set store %d Offline without approval", id)
 	}
 
-	if p.line.has(windowFlag) && isWindowClosed(p.Now()) && !o.world.tampered {
+	if p.line.has(windowFlag) && isWindowClosed(o.world.pd.Now()) && !o.world.tampered {
 		o.report(p, invariantApproval, "it set store %d Offline outside the window", id)
 	}
 

@@ -3,7 +3,6 @@ package cmd_test
 import (
 	"cmp"
 	"flag"
-	"fmt"
 	"iter"
 	"maps"
 	"math/rand/v2"
@@ -76,20 +75,9 @@ func TestSequences(t *testing.T) {
 	t.Logf("%d sequences", count)
 
 	for _, class := range slices.SortedFunc(maps.Keys(shortest), func(a, b violation) int { return cmp.Compare(a.rule, b.rule) }) {
-		name, isKnown := class.knownAs()
-		if isKnown && !testing.Verbose() {
-			continue
-		}
-
 		plan, v := s.shrink(t, shortest[class], class)
-		summary := fmt.Sprintf("%s violates %q: %s\n\t%s\ngo test ./cmd -run TestSequences -v -seq.case '%s'",
+		t.Errorf("%s violates %q: %s\n\t%s\ngo test ./cmd -run TestSequences -v -seq.case '%s'",
 			v.command, v.invariant, v.message, strings.ReplaceAll(plan.name, separator, "\n\t"), plan.name)
-
-		if isKnown {
-			t.Logf("known failure %s: %s", name, summary)
-		} else {
-			t.Error(summary)
-		}
 	}
 }
 

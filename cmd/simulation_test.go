@@ -557,11 +557,6 @@ func (s *simulator) report(t *testing.T) {
 		summary := fmt.Sprintf("%s violates %q (%d times): %s\n\tgo test ./cmd -run TestSimulation -v -sim.case '%s'",
 			f.example.command, f.example.invariant, f.count, f.example.message, f.name)
 
-		if name, ok := f.example.knownAs(); ok {
-			t.Logf("known failure %s: %s", name, summary)
-			continue
-		}
-
 		t.Errorf("%s\n%s", summary, strings.Join(f.trace, "\n"))
 	}
 }
