@@ -83,7 +83,7 @@ func describeStateChange(name string, before, after *Key) string {
 		return "job " + printable(id) + " changed: a store was cancelled, or the approval was edited"
 	}
 
-	if name == "/ebb/throttle" && hasChanged("settings") {
+	if name == "/ebb/limits" && hasChanged("settings") {
 		return "the pause, window or rate cap of a scale-in changed"
 	}
 

@@ -148,7 +148,7 @@ func (g *limitGuard) report(ctx context.Context, err error) {
 
 func describeLimitError(err error) string {
 	first, _, _ := strings.Cut(err.Error(), "\n")
-	return "could not update the lowered store limits: " + first
+	return "could not update the store limits: " + first
 }
 
 // reportOverrides says what the limits yield to. isCurrent is false if the statuses can be outdated.

@@ -10,7 +10,6 @@ import (
 
 	"ebb/internal/limits"
 	"ebb/internal/state"
-	"ebb/internal/tune"
 	"ebb/internal/validate"
 )
 
@@ -143,14 +142,14 @@ func FuzzRead(f *testing.F) {
 func TestUpdateRejectsInvalidValue(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "state")}
 
-	err := state.Update(t.Context(), keys, "/ebb/speed", func(*tune.RaisedLimits) (*tune.RaisedLimits, error) {
-		return &tune.RaisedLimits{Speed: -1}, nil
+	err := state.Update(t.Context(), keys, "/ebb/limits", func(*limits.Record) (*limits.Record, error) {
+		return &limits.Record{Runs: []limits.Run{{Speed: &limits.Speed{Speed: -1}}}}, nil
 	})
 	if err == nil || !strings.Contains(err.Error(), "invalid speed") {
 		t.Errorf("got error %v, want one about the speed", err)
 	}
 
-	if stored, err := state.Get(t.Context(), keys, "/ebb/speed"); stored != nil || err != nil {
+	if stored, err := state.Get(t.Context(), keys, "/ebb/limits"); stored != nil || err != nil {
 		t.Errorf("the key has the value %q (error %v), want none", stored, err)
 	}
 }
