@@ -196,7 +196,14 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 		return &State{Record: merged, Now: now, Err: cmp.Or(recordErr, clusterErr)}, false
 	}
 
-	s = observe(ctx, c.config.PD, c.config.Keys, c.record, c.snap, c.own.ID)
+	etcdCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	if recordErr != nil { // a lift must not wait for etcd again
+		cancel()
+	}
+
+	s = observe(etcdCtx, c.config.PD, c.config.Keys, c.record, c.snap, c.own.ID)
 	c.mergeOwn(&s.Record, nil, now)
 
 	repair, repairErr := FindRepair(ctx, c.config.PD, c.snap)
@@ -224,12 +231,7 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 // changes those, so old ones could hide a limit that has to be restored.
 func (c *Controller) readCluster(ctx context.Context, now time.Time) error {
 	if c.snap == nil || now.Sub(c.configAt).Abs() >= configAge {
-		snap, err := c.config.PD.Snapshot(ctx)
-		if err == nil {
-			err = snap.Unread[cluster.FieldPDVersion] // it decides whether a limit expires
-		}
-
-		switch {
+		switch snap, err := c.readSnapshot(ctx); {
 		case err != nil && c.snap == nil:
 			return fmt.Errorf("read the cluster: %w", err)
 		case err != nil:
@@ -267,6 +269,23 @@ func (c *Controller) readCluster(ctx context.Context, now time.Time) error {
 	}
 
 	return cmp.Or(err, fmt.Errorf("read the store limits: %w", limitsErr))
+}
+
+// readSnapshot waits only briefly if there is an older snapshot, because a lift can do with that.
+func (c *Controller) readSnapshot(ctx context.Context) (*cluster.Snapshot, error) {
+	if c.snap != nil {
+		var cancel context.CancelFunc
+
+		ctx, cancel = context.WithTimeout(ctx, Interval)
+		defer cancel()
+	}
+
+	snap, err := c.config.PD.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	return snap, cmp.Or(ctx.Err(), snap.Unread[cluster.FieldPDVersion]) // the version decides whether a limit expires
 }
 
 // isAwaitingHeartbeats reports whether stores may appear silent only to a new PD leader. Otherwise every election

@@ -57,6 +57,26 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.wantLeavingRate(unlimited)
 	}, withTTL, withoutTTL)
 
+	for pattern, wait := range map[string]time.Duration{"POST /v3/*": 30 * time.Second, "GET /config*": limits.Interval} {
+		specify(t, "a lift waits at most once for a request that hangs", func(w *world) {
+			w.start("b").follow(3)
+
+			a := w.start("a").follow()
+			a.pause(time.Hour)
+			time.Sleep(time.Minute)
+
+			w.pd.Inject(pdtest.Fault{On: pattern, Times: -1, Hang: true})
+			w.pd.Silence(2, time.Minute)
+
+			check := time.AfterFunc(wait+time.Second, func() { w.wantLeavingRate(unlimited) })
+			_ = a.Reconcile(w.Context())
+
+			if check.Stop() {
+				w.wantLeavingRate(unlimited)
+			}
+		}, withTTL)
+	}
+
 	specify(t, "a limit that cannot be lifted keeps no other from it", func(w *world) {
 		a := w.start("a").follow(3, 4)
 
