@@ -188,6 +188,7 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 
 	merged := *c.record
 	if c.mergeOwn(&merged, nil, now); merged.IsEmpty() && c.record.IsEmpty() {
+		c.silentSince, c.blindSince = time.Time{}, time.Time{}
 		return &State{Now: now, Err: recordErr}, false
 	}
 

@@ -100,6 +100,21 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.wantAddPeer(4, configured)
 	}, withTTL, withoutTTL)
 
+	specify(t, "not for one failed check, long after another", func(w *world) {
+		a, failOnce := w.start("a").follow(4), pdtest.Fault{On: "GET /regions/check/*", Status: 400}
+
+		w.failAlways(failOnce.On)
+		_ = a.wish(func(run *limits.Run) { run.Cordoned = nil })
+
+		w.pd.ClearFaults()
+		w.run(2*limits.TTL, a)
+		w.start("pause").pause(time.Hour)
+
+		w.pd.Inject(failOnce)
+		a.pd.beforeSet = func() { w.Error("the pause was lifted") }
+		_ = a.Reconcile(w.Context())
+	}, withTTL)
+
 	specify(t, "a new PD leader gets a minute to receive heartbeats", func(w *world) {
 		a := w.start("a").follow()
 		a.pause(time.Hour)
