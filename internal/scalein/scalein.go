@@ -122,10 +122,21 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
 }
 
-// adviceOptions returns the options that say how far a store goes, and what restricts its migration.
+// adviceOptions returns the options that say how far a store goes, and how its Regions migrate.
 func (o *Options) adviceOptions() (options []advice.Option) {
-	if o.Target == job.Removed {
+	switch o.Target {
+	case job.Removed:
 		options = append(options, advice.ThenPrune)
+	case job.Tombstone:
+		options = append(options, advice.Wait)
+	}
+
+	if o.EvictLeader {
+		options = append(options, advice.EvictLeader)
+	}
+
+	if o.Speed != job.DefaultSpeed {
+		options = append(options, advice.Tune)
 	}
 
 	if o.Schedule.Window != nil {
