@@ -286,12 +286,12 @@ func (o *oracle) findUntruth(p *process) (rule string, store storeID) {
 		return "", 0 // the command has failed, and claims nothing
 	}
 
-	saysPaused := map[storeID]bool{}
+	isShownPaused := map[storeID]bool{}
 
 	for _, j := range shown.Jobs {
 		for _, s := range j.Stores {
 			if s.WaitingFor != "" {
-				saysPaused[s.ID] = strings.HasPrefix(s.WaitingFor, "paused")
+				isShownPaused[s.ID] = strings.HasPrefix(s.WaitingFor, "paused")
 			}
 		}
 	}
@@ -299,7 +299,7 @@ func (o *oracle) findUntruth(p *process) (rule string, store storeID) {
 	if match := pausedPattern.FindStringSubmatch(shown.Headline); match != nil {
 		for _, number := range numberPattern.FindAllString(match[1], -1) {
 			id, _ := strconv.Atoi(number)
-			saysPaused[storeID(id)] = true
+			isShownPaused[storeID(id)] = true
 		}
 	}
 
@@ -307,16 +307,16 @@ func (o *oracle) findUntruth(p *process) (rule string, store storeID) {
 	leaving := slices.DeleteFunc(slices.Clone(w.storeIDs), func(id storeID) bool { return !now.isOffline(id) })
 
 	for _, id := range leaving {
-		says, isShown := saysPaused[id]
+		isPaused, isShown := isShownPaused[id]
 
 		// A headline describes only the stores in the most significant state, which can also be a failure.
 		isShown = isShown || len(leaving) == 1 && p.line.command() == "display" && shown.Headline != ""
 
 		switch {
 		case now.stores[id].peers == 0, w.pd.Config("schedule.halt-scheduling") == "true": // no Region moves anyway
-		case says && !w.isStopped(id):
+		case isPaused && !w.isStopped(id):
 			return "says that store %d is paused, but PD has no such limit", id
-		case isShown && !says && w.isStopped(id):
+		case isShown && !isPaused && w.isStopped(id):
 			return "does not say that a limit of ebb stops store %d", id
 		}
 	}
