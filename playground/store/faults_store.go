@@ -225,6 +225,11 @@ func (f *Fleet) RegisterStore(ctx context.Context) (uint64, error) {
 	return s.id, f.pd.putStore(ctx, f.storeMeta(s))
 }
 
+// SetDownPeerAfter changes [Timing.DownPeerAfter], as raftstore.max-peer-down-duration does in TiKV.
+func (f *Fleet) SetDownPeerAfter(silence time.Duration) {
+	f.withSim(func(m *sim) { m.timing.DownPeerAfter = silence })
+}
+
 // SetStoreBusy sets whether a store reports is_busy. PD schedules no new peers to a busy store.
 func (f *Fleet) SetStoreBusy(id uint64, busy bool) error {
 	return f.withStore(id, func(s *simStore) { s.busy = busy })
