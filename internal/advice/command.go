@@ -26,6 +26,7 @@ const (
 	Jobs          Action = "jobs"
 	Orphans       Action = "orphans"
 	OrphansApply  Action = "orphans apply"
+	Pause         Action = "pause"
 	PDBackup      Action = "pd backup"
 	PDDefrag      Action = "pd defrag"
 	PDHealth      Action = "pd health"
@@ -36,6 +37,7 @@ const (
 	Report        Action = "report"
 	Resume        Action = "resume"
 	ScaleIn       Action = "scale-in"
+	Throttle      Action = "throttle"
 	TuneApply     Action = "tune apply"
 	TuneRestore   Action = "tune restore"
 	Unpause       Action = "unpause"
@@ -183,6 +185,7 @@ var (
 	Destroyed       = Option{prefix: "--destroyed"}
 	DryRun          = Option{prefix: "--dry-run"}
 	EvictLeader     = Option{prefix: "--evict-leader"}
+	AnyTime         = Option{prefix: "--window=none"}
 	IncludeWait     = Option{prefix: "--include-wait"}
 	KeepData        = Option{prefix: "--keep-data"}
 	Lost            = Option{prefix: "--lost"}

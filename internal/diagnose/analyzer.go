@@ -201,6 +201,9 @@ type analyzer struct {
 	// stopped is the first finding that stops all scheduling, and stopReason its short description.
 	stopped    *findingBuilder
 	stopReason string
+
+	// ownLimit is the finding about a limit of ebb that blocks the most Regions, or nil.
+	ownLimit *findingBuilder
 }
 
 var defaultSchedule = cluster.ScheduleConfig{

@@ -181,7 +181,7 @@ func ExportUnredacted(w io.Writer, ev *Evidence) error { return json.NewEncoder(
 var publicFields = strings.Fields(`
 	tool pd_version kernel_type version binary_version store_limit_version absent
 	state state_name engine result paused_checkers
-	role op reason filter room time_unknown desc kinds status`)
+	role op reason filter room time_unknown limit_kind desc kinds status`)
 
 // publicLabels are the label keys whose values PD itself interprets.
 var publicLabels = []string{"engine", "engine_role", "specialuse"}
@@ -212,6 +212,8 @@ func (a aliases) redactString(field, text string, parent map[string]any) string 
 		return ""
 	case "address", "peer_address", "status_address", "client_urls", "hosts", "host":
 		return a.redactAddress(text)
+	case "hold": // it names a person and a reason
+		return "paused"
 	case "id", "group_id":
 		return a.redactRuleID(text)
 	case "key", "location_labels", "isolation_level", "of":

@@ -74,6 +74,19 @@ var examples = []example{
 		beside(func(ev *Evidence) { ev.Unwritable, ev.MembersProbed = []string{"pd-2"}, true })),
 	given("D42 at 85%", `warning 0: PD's database is at 85% of its quota .* => .* ebb pd defrag`,
 		beside(func(ev *Evidence) { ev.PDDatabase.Size, ev.PDDatabase.Quota = 85<<20, 100<<20 })),
+	given("D43 a pause delays a repair", `problem 0: ebb's pause of store 5 is still in force, although store 2 is dead => .*: ebb unpause CLUSTER -N 5$`,
+		ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{5}, IsBlocking: true, Reason: "store 2 is dead"}), silent(hour, 2)),
+	given("D43 a permanent cordon, and no scale-in", `problem 0: ebb's cordon of stores 1 and 2 is still in force: it has ended => .* -N 1,2$`,
+		ownLimit(OwnLimit{Kind: CordonLimit, Stores: []id{1, 2}, IsLeftOver: true, Reason: "it has ended", IsPermanent: true}), planned()),
+	given("D43 a cordon that will expire", `warning 0: `, ownLimit(leftCordon)),
+	given("D43 a cordon stalls a scale-in", `problem 40: .* ebb unpause CLUSTER -N 4$`, ownLimit(leftCordon), standing),
+	given("D43 the cordon of a running job", `problem 40: ebb's cordon of store 4 can block 40 Regions => wait`,
+		ownLimit(OwnLimit{Kind: CordonLimit, Stores: []id{4}}), standing),
+	given("D43 a pause holds up another scale-in", `problem 1: ebb's pause of store 4 can block 1 Region of store 5 => .* ebb unpause CLUSTER -N 4$`,
+		ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{4}}), leaving(4), only(4, 5, 1), standing),
+	given("D43 a window holds up a planned scale-in", `warning 1: .* ebb throttle CLUSTER -N 4 --window=none$`,
+		ownLimit(OwnLimit{Kind: WindowLimit, Stores: []id{4}}), leaving(4), only(4, 5, 1), planned(5)),
+	given("D43 a pause of the only leaving store", `ok`, ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{5}})),
 	given("D42 at 79%", `ok`,
 		beside(func(ev *Evidence) { ev.PDDatabase.Size, ev.PDDatabase.Quota = 79<<20, 100<<20 })),
 	given("D36 it leads", `problem 0: .* leads 243 Regions in parallel with .* => ebb fence`,
@@ -154,6 +167,7 @@ var examples = []example{
 		absent(3, 4), forced(5)),
 	given("D39 labels", `problem 0: .* => add a TiKV store with disk in ssd;`, only(1, 2), policy("pd/default", 1, 2)),
 	given("D39 PD has not begun", `warning 0: .* member leader resign$`, region(1, 2)),
+	given("D39 behind a limit of ebb", `warning 0: .* ebb unpause CLUSTER -N 4$`, region(1, 2), ownLimit(leftCordon)),
 	given("D39 while a Region has no leader", `warning 0: .* search for Region 1040 in the logs`, leaderless,
 		region(1, 2)),
 	given("D39 PD adds none", `problem 0: .* PD is not adding any: replica-schedule-limit is 0 => .* 64$`, region(1, 2),
@@ -318,6 +332,7 @@ var examples = []example{
 		stores(func(s *cluster.Store) { s.ReceivingSnapCount = 1 }, 4)),
 	given("P20 no operator", `problem 40: .* although other stores can accept them => .*: ebb scale-in CLUSTER -N 5$`,
 		standing),
+	given("P20 behind a limit of ebb", `ok`, standing, version("v6.5.3"), ownLimit(leftCordon)),
 	given("P20 no move helps", `problem 40: .* member leader resign$`, standing, version("v6.5.3")),
 	given("P20 a Region has no leader", `problem 40: .* => search for Region`, standing, version("v6.5.3"), leaderless),
 	given("P20 no Region is free", `problem 1: .* => search for Region 1000`, only(5, 1, 1), standing),
@@ -500,7 +515,7 @@ func TestEveryCauseHasAnExample(t *testing.T) {
 func TestFailedRequestIsInconclusive(t *testing.T) {
 	for _, field := range strings.Fields(`pd_version limits schedule replication rules rule_groups
 		evict_leader paused_checkers unsafe_recovery operators operator_records region_labels
-		region_stats region_gaps pd_status regions lacking_peers`) {
+		region_stats region_gaps pd_status regions lacking_peers own_limits`) {
 		ev := healthy(5, 40).collect(t, version("v6.5.2"))
 		ev.Unread[cluster.Field(field)] = "broken"
 

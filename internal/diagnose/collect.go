@@ -54,9 +54,9 @@ type CollectOptions struct {
 	// Each, if not nil, is called for every Region of Stores. Calls do not overlap.
 	Each func(*cluster.Region, cluster.StoreID)
 
-	// Limits, if not nil, returns the store limits that replace those of the snapshot. It is called
-	// concurrently with the first requests to PD.
-	Limits func() cluster.StoreLimits
+	// Limits, if not nil, returns the store limits that replace those of the snapshot, and the limits that ebb has
+	// lowered. It is called concurrently with the first requests to PD. Its results also count after an error.
+	Limits func() (cluster.StoreLimits, []OwnLimit, error)
 
 	// Past is ebb's own history of each scale-in.
 	Past map[cluster.StoreID]History
@@ -269,7 +269,10 @@ func (c *collector) readClusterState(ctx context.Context) {
 
 	effective := *c.Snapshot
 	if c.opts.Limits != nil {
-		c.wg.Go(func() { effective.Limits = c.opts.Limits() })
+		c.startRead(fieldOwnLimits, func() (err error) {
+			effective.Limits, c.OwnLimits, err = c.opts.Limits()
+			return err
+		})
 	}
 
 	c.readStats(ctx)

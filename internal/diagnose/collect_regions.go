@@ -69,6 +69,7 @@ const bigRegionMiB = 1024
 func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Region) {
 	id := sum.ID
 	q.survey.Add(r, id)
+	c.countShared(q, id, r)
 
 	sum.Regions++
 	sum.SizeMiB += r.ApproximateSizeMiB

@@ -85,6 +85,12 @@ var storeConditions = stage{causes: []Cause{
 		check: checkPDQuota,
 	},
 	{
+		ID:    "D43",
+		Name:  OwnLimitName,
+		Title: "A store limit of ebb blocks Regions",
+		check: checkOwnLimits,
+	},
+	{
 		ID:    "D08",
 		Name:  "not-pruned",
 		Title: "A Tombstone store has not been pruned",

@@ -269,6 +269,10 @@ func counted(ago time.Duration, regions int) edit {
 // standing simulates ten minutes without progress.
 func standing(f *fakePD) { counted(10*time.Minute, len(f.regions))(f) }
 
+func ownLimit(l OwnLimit) edit { return func(f *fakePD) { f.ownLimits = append(f.ownLimits, l) } }
+
+var leftCordon = OwnLimit{Kind: CordonLimit, Stores: []id{4}, IsLeftOver: true, Reason: "it has ended"}
+
 func beside(add func(*Evidence)) edit { return func(f *fakePD) { f.beside = append(f.beside, add) } }
 
 // inspected sets the result of inspecting a store's host.

@@ -69,6 +69,9 @@ type Evidence struct {
 	// Region is the only Region that was examined, or 0 if all Regions of the stores were.
 	Region cluster.RegionID `json:"region,omitempty"`
 
+	// OwnLimits are the store limits that ebb has lowered, and that PD has.
+	OwnLimits []OwnLimit `json:"own_limits,omitempty"`
+
 	// Past is ebb's own history of each scale-in. Later is an optional second sample of the Region counts.
 	Past  map[cluster.StoreID]History `json:"past,omitempty"`
 	Later map[cluster.StoreID]Sample  `json:"later,omitempty"`
@@ -120,6 +123,9 @@ type Subjects struct {
 	// with schedule=deny.
 	TimedOut, HalfDone, Big, Fragile, Orphaned, Denied cluster.RegionCount
 
+	// Shared counts the Regions that also have a peer on a store that ebb has stopped.
+	Shared []SharedRegions `json:"shared,omitempty"`
+
 	survey *placement.Survey
 }
 
@@ -164,6 +170,7 @@ const (
 	fieldStats     = "region_stats"
 	fieldStatus    = "pd_status"
 	fieldLacking   = "lacking_peers"
+	fieldOwnLimits = "own_limits"
 )
 
 // newEvidence returns evidence that contains only snap. It copies the snapshot's errors because they are

@@ -42,7 +42,8 @@ type fakePD struct {
 	asked []id
 	past  History
 	// beside adds the evidence that does not come from PD.
-	beside []func(*Evidence)
+	ownLimits []OwnLimit
+	beside    []func(*Evidence)
 }
 
 // healthy returns a cluster of TiKV stores, the last of which is leaving with the given number of Regions.
@@ -122,7 +123,8 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 
 	ev, err := Collect(t.Context(), f, f.snap, CollectOptions{
 		Stores: f.asked, Past: map[id]History{5: f.past},
-		Sleep: func(context.Context, time.Duration) error { return nil },
+		Sleep:  func(context.Context, time.Duration) error { return nil },
+		Limits: func() (cluster.StoreLimits, []OwnLimit, error) { return f.snap.Limits, f.ownLimits, nil },
 	})
 	if err != nil {
 		t.Fatal(err)

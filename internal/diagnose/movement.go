@@ -328,6 +328,8 @@ func Headline(m Movement, causes []finding.Finding) string {
 	m.TimeLeft, m.FinishAt = 0, time.Time{} // some Regions may never leave
 
 	switch top := causes[0]; {
+	case m.State == Paused && top.Name == OwnLimitName:
+		return top.Summary
 	case !IsBlocking(&top) || slices.Contains(harmfulCauses, top.Name):
 		return top.Summary + "; " + m.String()
 	case m.State == Stalled || m.State == NoProgress:

@@ -143,6 +143,7 @@ func checkStall(a *analyzer) {
 	case waits != nil:
 		a.reportSlowOperators(waits)
 	case a.mayAwaitRegions(), !a.wasRead(FieldRegions):
+	case a.ownLimit != nil && a.ownLimit.Blocked > 0 && a.ownLimit.Result == problem: // it explains the stall
 	case a.remaining == 0:
 		a.report(problem, "no Region is left, but PD has not set Tombstone").
 			withEvidence("PD reports state Offline and region_count 0").
@@ -253,6 +254,8 @@ func (a *analyzer) adviseLastResort(f *findingBuilder, groups blockedList) {
 	switch {
 	case len(groups) == 0:
 		f.withAdviceText(searchPDLog)
+	case a.ownLimit != nil:
+		f.withAdvice(a.ownLimit.Next).withDanger(a.ownLimit.Danger)
 	case leaderless || groups.withReason(placement.Waiting) == nil ||
 		!a.wasRead(FieldRegions, fieldOperators):
 		f.withAdviceText(searchLogsAdvice(groups.countRegions()))
@@ -269,12 +272,12 @@ func (a *analyzer) isManualMove(op cluster.Operator) bool {
 
 // unblockingMoves returns manual moves that make PD resume scheduling. Before 8.5.6, PD keeps applying an
 // old store limit until an operator for that store finishes (pd#10108). It returns nil for 6.4 to 7.0,
-// where this does not help, and if a manual move has already been tried.
+// where this does not help, if a manual move has already been tried, and while a limit of ebb may be the cause.
 func (a *analyzer) unblockingMoves() []Transfer {
 	tried := slices.ContainsFunc(a.Records, func(op cluster.Operator) bool {
 		return a.isManualMove(op) && op.Status == "SUCCESS"
 	})
-	if tried || a.blockingWaits() != nil ||
+	if tried || a.ownLimit != nil || a.blockingWaits() != nil ||
 		a.release.AtLeast(6, 4) && !a.release.AtLeast(7, 1) {
 		return nil
 	}

@@ -90,6 +90,8 @@ func (a *analyzer) describeReplacement(dead storeList) string {
 	case stuck != nil:
 		return fmt.Sprintf("PD cannot replace %d of {its|their} %s: %s",
 			stuck.countRegions().Count, replicas, a.describeMissing(stuck))
+	case wait <= 0 && slices.ContainsFunc(a.OwnLimits, func(l OwnLimit) bool { return l.IsBlocking || l.IsLeftOver }):
+		return "a store limit of ebb can keep PD from replacing {its|their} " + replicas
 	case wait <= 0:
 		return "PD is replacing {its|their} " + replicas
 	}

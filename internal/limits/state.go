@@ -327,11 +327,16 @@ func (s *State) statusOf(w Wish, override *Override) Status {
 // IsUnwanted reports whether PD has the limit although it should not.
 func (s Status) IsUnwanted() bool { return s.Effect == Blocking || s.Effect == LeftOver }
 
+// IsSameLimit reports whether two statuses differ at most in the wording of the reason, which can name another
+// Region each time.
+func (s Status) IsSameLimit(other Status) bool {
+	return s.Cause == other.Cause && s.Effect == other.Effect && s.YieldsTo == other.YieldsTo && s.Actor == other.Actor &&
+		slices.Equal(s.Stores, other.Stores)
+}
+
 // String returns a sentence without a final period.
 func (s Status) String() string {
-	subject := fmt.Sprintf("the %s of %s", map[Cause]string{
-		Paused: "pause", WindowClosed: "closed window", RateCapped: "rate cap", Cordoned: "cordon",
-	}[s.Cause], cluster.StoresText(s.Stores))
+	subject := fmt.Sprintf("the %s of %s", kinds[s.Cause], cluster.StoresText(s.Stores))
 
 	if s.Actor != "" {
 		subject += " by " + s.Actor

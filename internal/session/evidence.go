@@ -143,9 +143,9 @@ func (sess *Session) CollectEvidence(
 	var own *limits.State
 
 	opts.Sleep = sess.Env.Sleep
-	opts.Limits = func() cluster.StoreLimits {
+	opts.Limits = func() (cluster.StoreLimits, []diagnose.OwnLimit, error) {
 		own = sess.Limits(ctx, snap)
-		return own.EffectiveLimits(snap.Limits)
+		return own.EffectiveLimits(snap.Limits), own.OwnLimits(), own.Err
 	}
 
 	if begun := diagnose.LeavingStores(snap); len(begun) > 0 {
