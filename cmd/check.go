@@ -13,6 +13,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/scalein"
 	"ebb/internal/session"
@@ -149,6 +150,10 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 	}
 
 	findings := report.Leave.Findings
+	if !o.lost { // an unwanted limit is among the findings
+		scalein.NoteLimits(sess, lists.Without(sess.Limits(ctx, sess.Snap).Statuses(), limits.Status.IsUnwanted))
+	}
+
 	text := func(out *ui.Output) { render.Check(out, report, o.view(sess)) }
 
 	if o.lost {

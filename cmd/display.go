@@ -78,14 +78,19 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		return pdErr
 	}
 
+	doc := render.NewDisplay(inv)
+
 	if inv.Snapshot != nil {
+		own := sess.Limits(ctx, sess.Snap)
+		doc.Limits = own.Statuses()
+
 		sess.WarnReturnedStores(ctx)
 		sess.WarnTruncatedTopology()
 		defer noteUnfinishedJobs(ctx, sess)
-		defer scalein.NoteLimits(ctx, sess)
+		defer scalein.WarnOfPermanentLimits(sess, own)
+		defer scalein.NoteLimits(sess, doc.Limits)
 	}
 
-	doc := render.NewDisplay(inv)
 	if o.isJSON() { // the session has printed the warning
 		doc.Notes = append(sess.RestoreNotes(), doc.Notes...)
 	}

@@ -2,13 +2,17 @@ package cmd
 
 import (
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
 	"ebb/internal/advice"
 	"ebb/internal/failure"
+	"ebb/internal/limits"
+	"ebb/internal/lists"
 	"ebb/internal/reconcile"
+	"ebb/internal/scalein"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/ui"
@@ -26,6 +30,8 @@ type jobsDocument struct {
 	envelope
 	// Jobs is sorted oldest first.
 	Jobs []reconcile.JobView `json:"jobs"`
+	// Limits says whether the store limits that ebb has lowered are in force, also those that belong to no job.
+	Limits []limits.Status `json:"limits,omitempty"`
 }
 
 func newJobsCommand(env *Env) *cobra.Command {
@@ -80,7 +86,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 	sess.State.WarnIfLocal()
 
 	own := sess.Limits(ctx, sess.Snap)
-	doc := jobsDocument{envelope: newEnvelope("jobs")}
+	doc := jobsDocument{envelope: newEnvelope("jobs"), Limits: own.Statuses()}
 
 	for _, j := range jobs.All {
 		if view := jobs.View(j, commands, own); o.all || view.State != reconcile.JobFinished {
@@ -91,6 +97,12 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 	if len(doc.Jobs) == 0 {
 		noteLeavingStores(sess)
 	}
+
+	// A job shows its limits, but not the command that corrects them.
+	defer scalein.NoteLimits(sess, lists.Without(doc.Limits, func(s limits.Status) bool {
+		isShown := slices.ContainsFunc(doc.Jobs, func(j reconcile.JobView) bool { return slices.ContainsFunc(j.Limits(), s.IsSameLimit) })
+		return isShown && !s.IsUnwanted() && s.Effect != limits.NotApplied
+	}))
 
 	return o.show(ctx, env, doc, func(out *ui.Output) { render.Jobs(out, doc.Jobs, sess.Flags, sess.Now()) })
 }

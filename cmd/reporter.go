@@ -15,6 +15,7 @@ import (
 	"ebb/internal/fence"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
+	"ebb/internal/limits"
 	"ebb/internal/orphans"
 	"ebb/internal/pddefrag"
 	"ebb/internal/pdrecover"
@@ -43,6 +44,7 @@ type reporter struct {
 	printedOnce []string
 	hasEmitted  bool            // at least one JSON event was written
 	watch       *progress.Watch // the stores that the command waited for
+	limits      []limits.Status // the state of the store limits that was shown last
 	writeErr    error           // the first error from writing an event
 	// endChange has, for each running plan, the function that restores the default handling of SIGPIPE.
 	endChange map[*change.Plan]func()
@@ -303,6 +305,8 @@ func (r *reporter) showProgress(p reconcile.Progress) {
 		r.frame = r.env.Streams.NewFrame()
 	}
 
+	r.showLimits(w)
+
 	for _, e := range p.Events {
 		var text string
 
@@ -326,6 +330,22 @@ func (r *reporter) showProgress(p reconcile.Progress) {
 	case r.frame != nil:
 		r.frame.Update(append(render.Watch(w, width, screen.HasColor()), render.Queue(p.Queued, width)...)...)
 	}
+}
+
+// showLimits reports a change in the state of ebb's store limits. A live frame has the current state instead.
+func (r *reporter) showLimits(w *progress.Watch) {
+	before := r.limits
+	if r.limits = w.Limits; w.Done() || slices.EqualFunc(before, w.Limits, limits.Status.IsSameLimit) {
+		return
+	}
+
+	r.show(render.Event{Type: "limits", Limits: w.Limits}, func(o *ui.Output) {
+		for _, status := range render.WatchedLimits(w) {
+			if text := status.String(); !o.CanRedraw() && !slices.ContainsFunc(before, status.IsSameLimit) && !slices.Contains(r.printedOnce, text) {
+				o.Hang(r.env.Now().Format("15:04:05  "), text)
+			}
+		}
+	})
 }
 
 // showEvent emits e with JSON output. Otherwise it prints text with a timestamp, unless text is empty.

@@ -170,6 +170,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 		first := "Unsafe recovery enters collect report stage\nfailed stores " + strings.Join(w.rest(), ", ")
 		pd.Edit(func(s *pdtest.State) { s.Recovery = []string{first, "Unsafe recovery Finished"} })
 	},
+	"drop-ttls":     func(pd *pdtest.PD, _ *words) { pd.DropTemporaryLimits() },
 	"stop-clock":    func(pd *pdtest.PD, _ *words) { pd.StopClock() },
 	"delete-store":  func(pd *pdtest.PD, w *words) { pd.DeleteStore(id(w)) },
 	"cancel-delete": func(pd *pdtest.PD, w *words) { pd.CancelDelete(id(w)) },

@@ -34,6 +34,11 @@ func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
 		o.Line(ui.Bold, fmt.Sprintf("Job %s: %s, %s", j.ID, j.Operation, state))
 		JobApproval(o, j.Job, now)
 		printSchedule(o, j.Stores)
+
+		for _, status := range j.Limits() {
+			o.Hang("  Limit     ", status.String())
+		}
+
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		switch {

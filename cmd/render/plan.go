@@ -48,6 +48,11 @@ func Plan(o *ui.Output, plan *change.Plan) {
 
 	allowed := printVerdict(o, title, what, plan.Stores, plan.Findings, plan.View)
 
+	if allowed && len(plan.LimitNotes) > 0 {
+		printFact(o, "Limits", plan.LimitNotes...)
+		o.Blank()
+	}
+
 	switch {
 	case !allowed && plan.View.AfterChanges:
 

@@ -10,6 +10,8 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/fence"
 	"ebb/internal/humanize"
+	"ebb/internal/limits"
+	"ebb/internal/lists"
 	"ebb/internal/pddefrag"
 	"ebb/internal/progress"
 	"ebb/internal/ui"
@@ -33,6 +35,9 @@ type Event struct {
 	Store *progress.StoreWatch `json:"store,omitempty"` // types of progress.Event
 	Fence *fence.Report        `json:"fence,omitempty"` // type "fence": the result of fencing one store
 	Speed *SpeedEvent          `json:"speed,omitempty"` // type "speed"
+
+	// Limits is set for type "limits": the state of all store limits that ebb has lowered. It is omitted if none is left.
+	Limits []limits.Status `json:"limits,omitempty"`
 
 	// Defrag is set for type "defrag": the sizes of PD's databases before and after.
 	Defrag *pddefrag.Result `json:"defrag,omitempty"`
@@ -78,9 +83,20 @@ func Watch(w *progress.Watch, width int, color bool) []string {
 	}
 
 	headline := ui.HangLines("", Headline(w), width)
+	for _, status := range WatchedLimits(w) {
+		headline = append(headline, ui.HangLines("Limit: ", ui.Clean(status.String()), width)...)
+	}
+
 	table := ui.TableLines(slices.Concat(rows, standing, moving), width, color)
 
 	return append(headline, table...)
+}
+
+// WatchedLimits returns the limits of a watch, without those that its progress already shows as "paused".
+func WatchedLimits(w *progress.Watch) []limits.Status {
+	return lists.Without(w.Limits, func(s limits.Status) bool {
+		return s.Effect == limits.InForce && (s.Cause == limits.Paused || s.Cause == limits.WindowClosed) && slices.ContainsFunc(s.Stores, w.Has)
+	})
 }
 
 // watchRow defines the columns of ebb watch, for one store or the total.

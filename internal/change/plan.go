@@ -37,6 +37,10 @@ type Plan struct {
 	// FinishAt is the earliest end of a scale-in that has a window, a rate cap or a pause.
 	FinishAt time.Time `json:"finish_at,omitzero"`
 
+	// LimitNotes has a sentence for each store limit that ebb has lowered in the cluster: whether it is in force, and
+	// what the command will do about it.
+	LimitNotes []string `json:"limit_notes,omitempty"`
+
 	// View controls how the plan is displayed.
 	View View `json:"-"`
 	// Recheck, if set, is called with the lock held, before the first step. It reads the cluster again, and returns an

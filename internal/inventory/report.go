@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/limits"
 	"ebb/internal/lists"
 	"ebb/internal/pdhealth"
 	"ebb/internal/placement"
@@ -32,6 +33,8 @@ type Report struct {
 
 	// Headline summarizes the running scale-ins, if there are any.
 	Headline string `json:"headline,omitempty"`
+	// Limits says whether the store limits that ebb has lowered are in force.
+	Limits []limits.Status `json:"limits,omitempty"`
 }
 
 // Cluster identifies the cluster of a Report.

@@ -87,6 +87,7 @@ func (r *Reconciler) approvedJob() *job.Job {
 // confirm asks for the approval of a plan, and stores it.
 func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	c.Plan.View.AfterChanges = r.HasChanged()
+	r.noteLimits(ctx, sess, c.Plan)
 	r.logFindings(ctx, "confirmation", c.Plan.Findings)
 
 	err := r.config.Frontend.Confirm(ctx, c)

@@ -9,10 +9,12 @@ import (
 	"sync"
 	"time"
 
+	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/limits"
 	"ebb/internal/lists"
+	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 )
 
@@ -124,6 +126,20 @@ func (r *Reconciler) LimitController() *limits.Controller { return r.limits.cont
 
 // LimitController returns the controller of the store limits, for the steps of a plan.
 func (p *Pass) LimitController() *limits.Controller { return p.r.limits.controller }
+
+// noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the guard.
+func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan *change.Plan) {
+	if r.config.Limits != ReconcilesLimits || !r.approvedAt.IsZero() || sess.Snap == nil || plan.Err() != nil {
+		return
+	}
+
+	var leaving []cluster.StoreID
+	if plan.Command == change.OpScaleIn {
+		leaving = r.Stores().IDs()
+	}
+
+	plan.LimitNotes = sess.Limits(ctx, sess.Snap).Forecast(leaving)
+}
 
 // report describes the latest reconciliation, which has ended with err.
 func (g *limitGuard) report(ctx context.Context, err error) {

@@ -2,11 +2,14 @@ package reconcile
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"ebb/internal/job"
 	"ebb/internal/limits"
+	"ebb/internal/lists"
 	"ebb/internal/state"
+	"ebb/pdclient/cluster"
 )
 
 // The states of a job.
@@ -83,6 +86,25 @@ func (j *Jobs) View(one *job.Job, commands []state.Operation, own *limits.State)
 	}
 
 	return view
+}
+
+// Limits returns the status of the job's pauses, windows, rate caps and cordons. Stores with the same status share
+// an entry.
+func (v *JobView) Limits() (all []limits.Status) {
+	limited := lists.Where(v.Stores, func(s StoreView) bool { return s.Limit != nil })
+	withoutStores := func(s StoreView) string {
+		return fmt.Sprint(s.Limit.Cause, s.Limit.Effect, s.Limit.Reason, s.Limit.Actor)
+	}
+
+	for _, group := range lists.Groups(limited, withoutStores) {
+		status := *group[0].Limit
+		status.Stores = lists.Map(group, func(s StoreView) cluster.StoreID { return s.ID })
+		slices.Sort(status.Stores)
+
+		all = append(all, status)
+	}
+
+	return append(all, v.Cordons...)
 }
 
 func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {

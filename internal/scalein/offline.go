@@ -306,6 +306,12 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 
 	plan := buildOfflinePlan(snap, diagnose.Run(evidence), req, extra...)
 	prepareLimitsFirst(plan, p.LimitController())
+
+	// This command restores such a limit, and the notes of the plan say so.
+	plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
+		return f.Name == diagnose.OwnLimitName && f.Variant == diagnose.UnwantedLimit
+	})
+
 	directToTargets(plan, o.To)
 
 	forecast, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed

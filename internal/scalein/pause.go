@@ -153,10 +153,17 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 	}
 
 	plan := change.NewPlan(OpUnpause, sess.Snap)
-	plan.View.Title = "end the pause of " + cluster.StoresText(ids)
+	plan.View.Title = "restore the store limits of " + cluster.StoresText(ids)
+	text, question := plan.View.Title, "Restore the store limits?"
+
+	if paused := lists.Where(ids, func(id cluster.StoreID) bool { return own.Settings[id].Pause != nil }); len(paused) > 0 {
+		plan.View.Title = "end the pause of " + cluster.StoresText(paused)
+		text, question = plan.View.Title+" and restore the store limits", "End the pause?"
+	}
+
 	plan.Add(change.Step{
 		Kind: change.StepSetThrottle,
-		Text: "end the pause of " + cluster.StoresText(ids) + " and restore the store limits",
+		Text: text,
 		Do: func(ctx context.Context) (string, error) {
 			return "", r.LimitController().Edit(ctx, func(record *limits.Record) {
 				record.Edit(ids, func(s *limits.Settings) { s.Pause = nil })
@@ -164,9 +171,9 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 		},
 	})
 
-	paused := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return slices.Contains(ids, s.ID) })
+	selected := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return slices.Contains(ids, s.ID) })
 
-	return r.ApplyOnce(ctx, paused, reconcile.NewConfirmation(plan, "End the pause?"))
+	return r.ApplyOnce(ctx, selected, reconcile.NewConfirmation(plan, question))
 }
 
 // Throttle changes the window and the rate cap of the named stores; without names, of all that are leaving or
@@ -415,22 +422,24 @@ func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.S
 	})
 }
 
-// NoteLimits reports whether the limits that ebb has lowered are in force, which a table of the stores omits.
-// Read errors are ignored.
-func NoteLimits(ctx context.Context, sess *session.Session) {
-	own := sess.Limits(ctx, sess.Snap)
-
-	for _, status := range own.Statuses() {
+// NoteLimits reports whether limits that ebb has lowered are in force, and how to correct those that are wrong.
+func NoteLimits(sess *session.Session, statuses []limits.Status) {
+	for _, status := range statuses {
 		switch {
 		case status.IsUnwanted():
 			sess.Env.Warnf("%s; to restore the limit: %v", status, advice.Unpause.On(sess.Flags, status.Stores...))
 		case status.Effect == limits.InForce:
 			sess.Env.Notef("%s", status)
+		case status.Effect == limits.NotApplied && status.Cause == limits.Paused:
+			sess.Env.Warnf("%s; to pause again: %v", status, advice.Pause.On(sess.Flags, status.Stores...))
 		default:
 			sess.Env.Warnf("%s", status)
 		}
 	}
+}
 
+// WarnOfPermanentLimits reports the limits of ebb that have no TTL.
+func WarnOfPermanentLimits(sess *session.Session, own *limits.State) {
 	var permanent []cluster.StoreID
 
 	for _, l := range lists.Where(own.InForce(), limits.Limit.IsPermanent) {

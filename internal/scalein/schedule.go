@@ -105,6 +105,12 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	plan.Findings = append(plan.Findings, o.checkScheduleApplies(sess, record, leaving)...)
 	slowDownForRate(plan, settings.Rate)
 
+	if settings.Pause != nil && !leaving[0].IsUp() {
+		if status, _ := sess.Limits(ctx, sess.Snap).StatusOf(leaving[0].ID); status.YieldsTo == limits.ForRepair {
+			settings.Pause = nil // the notes of the plan say that it is overridden
+		}
+	}
+
 	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
 	plan.View.Targets = o.describeTargets(sess, plan, leaving)
 

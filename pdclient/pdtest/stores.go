@@ -343,6 +343,13 @@ type temporary struct {
 	until time.Time
 }
 
+// DropTemporaryLimits deletes the limits that have a TTL, as a restore from a backup does.
+func (pd *PD) DropTemporaryLimits() {
+	defer pd.lock()()
+
+	clear(pd.temporary)
+}
+
 // ttlPrefix is the prefix of the keys in which PD stores its temporary settings.
 const ttlPrefix = "/config/ttl/"
 
