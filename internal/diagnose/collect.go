@@ -344,16 +344,17 @@ func (c *collector) readStats(ctx context.Context) {
 	}
 }
 
-// findFreeMoves looks for moves that PD could start now, at most one per target store. It does nothing if
-// PD is already moving a peer off a subject store.
+// findFreeMoves looks for moves off the subject stores that PD could start now, at most one per target store. It does
+// nothing if PD is already moving a peer off a subject store.
 func (c *collector) findFreeMoves(ctx context.Context) {
 	if slices.ContainsFunc(c.Running, c.drainsSubject) {
 		return
 	}
 
+	leaving := lists.Where(LeavingStores(c.Snapshot), func(id cluster.StoreID) bool { return slices.Contains(c.Asked, id) })
 	taken := map[cluster.StoreID]bool{}
 
-	for _, h := range blockedList(c.Forecast.Blocked).withReason(placement.Waiting).onStores(LeavingStores(c.Snapshot)...) {
+	for _, h := range blockedList(c.Forecast.Blocked).withReason(placement.Waiting).onStores(leaving...) {
 		for _, id := range h.Regions.Examples {
 			r, _, err := c.pd.Region(ctx, id)
 			if err != nil {
