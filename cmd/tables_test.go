@@ -9,7 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"ebb/internal/golden"
 	"ebb/internal/session"
@@ -104,7 +103,6 @@ func TestTables(t *testing.T) {
 	other.AddStores(1, 2, 3, 4)
 	fill := strings.NewReplacer("$PD", pd.URLs()[0], "$CALM", other.URLs()[0], "topology.yaml", topologyFile)
 	env, _ := newTableEnv(t, pd, home)
-	env.Now = func() time.Time { return time.Now().Add(-3*time.Hour - time.Minute) }
 	for _, line := range []string{
 		"scale-in -u $CALM -N 4 --yes",
 		"cancel-offline -u $CALM -N 4 --yes",
