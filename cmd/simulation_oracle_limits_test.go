@@ -277,7 +277,9 @@ type status struct {
 	}
 }
 
-var pausedPattern = regexp.MustCompile(`(?i)the scale-in of stores? ([\d, and]+) is paused`)
+// pausedPattern matches a statement, in a headline or in a message, that stores are stopped.
+var pausedPattern = regexp.MustCompile(
+	`(?i)(?:scale-in|pause|closed window) of stores? ([\d, and]+)(?: by \S+)? is (?:paused|in force|still in force)`)
 
 // findUntruth compares the output of a status command with PD. It returns the rule that is violated, or "".
 func (o *oracle) findUntruth(p *process) (rule string, store storeID) {
@@ -296,7 +298,7 @@ func (o *oracle) findUntruth(p *process) (rule string, store storeID) {
 		}
 	}
 
-	if match := pausedPattern.FindStringSubmatch(shown.Headline); match != nil {
+	for _, match := range pausedPattern.FindAllStringSubmatch(shown.Headline+"\n"+p.streams.ErrBuf.String(), -1) {
 		for _, number := range numberPattern.FindAllString(match[1], -1) {
 			id, _ := strconv.Atoi(number)
 			isShownPaused[storeID(id)] = true
