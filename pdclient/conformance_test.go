@@ -291,7 +291,7 @@ func (c conformance) etcd(t *testing.T) {
 	wantError(t, err, "too many operations")
 
 	_, release, first, firstErr := e.Hold(ctx, b, []byte("x"), nil)
-	_, _, second, secondErr := e.Hold(ctx, b, []byte("y"), nil)
+	_, _, second, secondErr := e.Hold(ctx, b, []byte("x"), nil)
 	must(t, errors.Join(firstErr, secondErr))
 	release()
 

@@ -1,7 +1,6 @@
 package pdclient
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"strings"
@@ -53,8 +52,10 @@ func (e *Etcd) Hold(
 
 	put := KV{Key: []byte(key), Value: value, Lease: id}
 	if ok, err = e.Txn(ctx, []Compare{{key, old == nil, old}}, []KV{put}, nil); err == nil && !ok {
-		old, err = e.Value(ctx, key) // the response to an earlier attempt may have been lost
-		ok = bytes.Equal(old, value)
+		var found []KV
+
+		found, _, err = e.Range(ctx, key, "", 0) // the response to an earlier attempt may have been lost
+		ok = len(found) > 0 && found[0].Lease == id
 	}
 
 	if err != nil || !ok {
