@@ -353,6 +353,8 @@ func (c *Controller) diff(s *State, maySet bool) (d difference) {
 		case have != nil && have.IsLowered() && !want.IsLowered(): // the bucket of a cordon has to be refreshed first
 			d.lift = append(d.lift, *s.findWritten(want.Key))
 		case !maySet, !want.IsLowered() && !mayRaise:
+		case have == nil && want.IsPermanent() && want.Cause != Paused && !c.own.concerns(want.Store):
+			// A process that was killed appears alive until its lease ends, and would never restore the limit.
 		case have == nil:
 			d.set = append(d.set, Written{Limit: want, Unconfirmed: true})
 		case have.Rate != want.Rate || have.Cause != want.Cause || have.Unconfirmed || s.needsRenewal(have.Limit, want):

@@ -63,6 +63,11 @@ type Run struct {
 	Speed *Speed `json:"speed,omitempty"`
 }
 
+// concerns reports whether the process follows or cordons a store.
+func (r Run) concerns(id cluster.StoreID) bool {
+	return slices.Contains(r.Stores, id) || slices.Contains(r.Cordoned, id)
+}
+
 // Speed is the wish to raise store limits. Only one process at a time has it.
 type Speed struct {
 	// ID identifies the run.
