@@ -76,6 +76,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			runOnPlayground(t, repairCluster, func(b *bench) {
 				test.wish(b)
+				b.line("truth | store(7).regions>20")
 				t.Log(b.measureRepair(test.dead, test.react))
 			})
 		})
@@ -90,6 +91,7 @@ func TestLiftTakesEffect(t *testing.T) {
 		b.line("pd-ctl scheduler add evict-leader-scheduler 1")
 		b.line("eventually truth | store(1).leaders==0")
 		b.cordon("1", "-N 7 --to 4")
+		b.line("truth | store(7).regions>20")
 		b.interrupt()
 		b.line("exitcode 7 wait")
 
@@ -107,7 +109,6 @@ func TestLiftTakesEffect(t *testing.T) {
 func (b *bench) measureRepair(dead string, react func(*bench)) string {
 	b.line("pd-ctl config set max-store-down-time %v", maxStoreDownTime)
 	b.Fleet.SetDownPeerAfter(maxStoreDownTime)
-	b.line("truth | store(7).regions>20")
 
 	affected := b.listAffectedRegions(dead)
 	diedAt := time.Now()
@@ -149,7 +150,9 @@ func (b *bench) cordon(id, flags string) {
 	b.limit("6")
 	b.limit(unthrottledLimit, "remove-peer")
 	b.startScaleIn(flags)
-	b.pace("7") // a queued store is cordoned only after the first store has started
+
+	// A queued store is cordoned only after the first store has started.
+	b.do("eventually", "ebb", "jobs", "|", `any(.. | objects; .cause == "cordon" and .effect == "in-force")`)
 	b.line("pd-ctl store limit %s %s add-peer", id, unthrottledLimit)
 	b.do("eventually", "pace", "7", "|", ". == 1")
 }
