@@ -57,7 +57,7 @@ func (o *Request) flags() *pflag.FlagSet {
 	flags := new(pflag.FlagSet)
 	flags.BoolVar(&o.Undo, "undo", false, "undo the fault")
 	flags.IntVar(&o.Count, "count", 1, "`number` of Regions")
-	flags.DurationVar(&o.Takes, "takes", 12*time.Second, "`duration` of each sudo call; 0s removes the delay")
+	flags.DurationVar(&o.Takes, "takes", 12*time.Second, "`duration` of the delay; 0s removes it")
 
 	flags.Uint64Var(&o.Orphan.Store, "store", 99, "store `ID` of the peer: unknown to PD, or a stopped store")
 	flags.Uint64Var(&o.Orphan.Region, "region", 0, "Region `ID` (default: the first suitable Regions)")

@@ -25,6 +25,12 @@ var faults = []fault{
 		inject: func(t *injection) error { return t.Fleet.CutOff(t.store, !t.Undo) },
 	},
 	{
+		use:    "slow-reconnect STORE...",
+		flags:  "takes",
+		short:  "Make a store reach each new PD leader late, while it serves",
+		inject: func(t *injection) error { return t.Fleet.SetReconnectDelay(t.store, t.Takes) },
+	},
+	{
 		use:    "new-address STORE ADDRESS",
 		short:  "Restart a TiKV store with an address that is not in the topology",
 		inject: func(t *injection) error { return t.Fleet.ChangeAddress(t.store, t.text) },

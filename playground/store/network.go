@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -84,4 +85,21 @@ func (m *sim) setPartitioned(s *simStore, off bool) {
 // considers it healthy.
 func (f *Fleet) CutOff(id uint64, off bool) error {
 	return f.withStore(id, func(s *simStore) { f.sim.setPartitioned(s, off) })
+}
+
+// SetReconnectDelay sets how long a store needs to reach PD's leader after each change of the leader. Until
+// then it sends no heartbeats, but it serves and votes. A real TiKV waits for its calls to the old leader to
+// time out, which took 10 seconds and more when the disk of that leader froze (8.5.7). The delay is not
+// scaled by Timing.Speed, and also applies to the latest change. 0 clears the fault.
+func (f *Fleet) SetReconnectDelay(id uint64, delay time.Duration) error {
+	return f.withStore(id, func(s *simStore) { s.reconnectDelay = delay })
+}
+
+var errLeaderNotReached = errors.New("has not reached the new PD leader yet")
+
+// hasReached reports whether the reconnect delay of the store has passed since t became PD's leader.
+func (p *process) hasReached(t leaderConn) (reached bool) {
+	p.fleet.withSim(func(*sim) { reached = time.Since(t.foundAt) >= p.store.reconnectDelay })
+
+	return reached
 }

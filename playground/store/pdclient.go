@@ -62,6 +62,7 @@ type leaderConn struct {
 	url           string
 	header        *pdpb.RequestHeader
 	leaderChanged chan struct{} // closed when the leader changes
+	foundAt       time.Time     // when it replaced another leader; zero for the first one
 }
 
 // newPDClient returns a client for the members at urls. gRPC connects lazily and reconnects automatically.
@@ -120,12 +121,18 @@ func (c *pdClient) updateLeader(members *pdpb.GetMembersResponse) bool {
 	}
 
 	if url != c.leader.url {
+		var foundAt time.Time
+		if c.leader.url != "" {
+			foundAt = time.Now()
+		}
+
 		close(c.leader.leaderChanged)
 		c.leader = leaderConn{
 			PDClient:      pdpb.NewPDClient(c.conns[url]),
 			url:           url,
 			header:        &pdpb.RequestHeader{ClusterId: id},
 			leaderChanged: make(chan struct{}),
+			foundAt:       foundAt,
 		}
 	}
 

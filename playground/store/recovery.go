@@ -20,6 +20,10 @@ func (p *process) heartbeat(ctx context.Context) error {
 	var report *pdpb.StoreReport
 	for {
 		resp, err := callOnce(ctx, p.fleet.pd, func(ctx context.Context, t leaderConn) (*pdpb.StoreHeartbeatResponse, error) {
+			if !p.hasReached(t) {
+				return nil, errLeaderNotReached
+			}
+
 			return t.StoreHeartbeat(ctx, &pdpb.StoreHeartbeatRequest{Header: t.header, Stats: p.fleet.stats(p.store, p.meta), StoreReport: report})
 		})
 

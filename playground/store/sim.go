@@ -59,6 +59,9 @@ type simStore struct {
 
 	sending, receiving, applying int
 
+	// reconnectDelay is how long the store needs to reach a new PD leader; see SetReconnectDelay.
+	reconnectDelay time.Duration
+
 	lag       Lag
 	published *gauges // the delayed counts in /metrics; nil before the first setLag
 

@@ -33,6 +33,12 @@ func (p *process) stream(ctx context.Context) error {
 		return err
 	}
 
+	for !p.hasReached(t) {
+		if err := sleep(ctx, retryDelay); err != nil {
+			return err
+		}
+	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
