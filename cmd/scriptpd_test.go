@@ -3,6 +3,7 @@ package cmd
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"net/url"
 	"os"
@@ -424,7 +425,7 @@ func setRegion(pd *pdtest.PD, w *words) {
 	pd.AddRegion(region)
 }
 
-// setRules is "rules off" or "rules default [count N] [location LABEL,...]
+// setRules is "rules off", "rules json LIST" or "rules default [count N] [location LABEL,...]
 // [isolation LABEL] [tiflash TABLE COUNT]...".
 func setRules(pd *pdtest.PD, w *words) {
 	if w.take("off") {
@@ -432,8 +433,19 @@ func setRules(pd *pdtest.PD, w *words) {
 		return
 	}
 
+	if w.take("json") {
+		var rules []cluster.Rule
+		if err := json.Unmarshal([]byte(w.next()), &rules); err != nil {
+			panic(scriptError(err.Error()))
+		}
+
+		pd.SetRules(rules...)
+
+		return
+	}
+
 	if !w.take("default") {
-		panic(scriptError("rules: want off or default"))
+		panic(scriptError("rules: want off, json or default"))
 	}
 
 	rules := []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}}

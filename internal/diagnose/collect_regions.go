@@ -151,6 +151,8 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 		c.Bound[s.ID] = c.countUnavailable(storeList{s}, true)
 	}
 
+	c.countWrongEnginePeers()
+
 	machines := c.Misplaced()
 	for _, m := range machines {
 		for _, s := range m.Stores {
@@ -216,6 +218,10 @@ func (c *collector) discardPartialCounts(ids []cluster.StoreID, err error) {
 
 	for _, s := range c.stores(ids...) {
 		delete(c.Bound, s.ID)
+
+		if c.WrongEngine[s.ID] != nil {
+			c.Unread[fieldPeerRoles] = err.Error()
+		}
 
 		if slices.Contains(c.opts.Stores, s.ID) || s.Leaving() || c.isSilent(s) {
 			c.Unread[FieldRegions] = err.Error()

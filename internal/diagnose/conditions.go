@@ -67,6 +67,12 @@ var storeConditions = stage{causes: []Cause{
 		check: checkPartitionedStores,
 	},
 	{
+		ID:    "D50",
+		Name:  wrongEngineReplicasCause,
+		Title: "A store of another engine has TiKV replicas",
+		check: checkWrongEngineReplicas,
+	},
+	{
 		ID:    "D40",
 		Name:  "one-machine",
 		Title: "PD treats one machine as several",

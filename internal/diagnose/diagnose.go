@@ -26,6 +26,9 @@ const (
 
 	// RiskLowSpace means that the data does not fit on the target stores within low-space-ratio.
 	RiskLowSpace = "low-space"
+
+	// RiskWrongEngine means that PD can move replicas to a store that cannot hold them.
+	RiskWrongEngine = "wrong-engine"
 )
 
 const (

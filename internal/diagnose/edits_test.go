@@ -178,6 +178,12 @@ func tiflash(f *fakePD) {
 	r.Peers[3].Role, r.Peers[4].Role = cluster.Learner, cluster.Learner
 }
 
+// computeNode adds store 6 as a TiFlash compute node, and a rule that excludes only engine=tiflash.
+func computeNode(f *fakePD) {
+	labelled("engine", "tiflash_compute", 6)(f)
+	f.snap.Rules[0].LabelConstraints = []cluster.LabelConstraint{{Key: "engine", Op: "notIn", Values: []string{"tiflash"}}}
+}
+
 func noRules(f *fakePD) { f.snap.Replication.EnablePlacementRules, f.snap.Rules = false, nil }
 
 // gap makes PD report a hole in the key space.

@@ -66,6 +66,10 @@ type Evidence struct {
 	OneMachine      map[cluster.StoreID]*cluster.RegionCount   `json:"one_machine,omitempty"`
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone `json:"early_tombstones,omitempty"`
 
+	// WrongEngine counts the peers that the engine of their store cannot hold. It has an entry only for the
+	// stores that may have such peers.
+	WrongEngine map[cluster.StoreID]*cluster.RegionCount `json:"wrong_engine,omitempty"`
+
 	// Region is the only Region that was examined, or 0 if all Regions of the stores were.
 	Region cluster.RegionID `json:"region,omitempty"`
 
@@ -171,6 +175,7 @@ const (
 	fieldStatus    = "pd_status"
 	fieldLacking   = "lacking_peers"
 	fieldOwnLimits = "own_limits"
+	fieldPeerRoles = "peer_roles"
 )
 
 // newEvidence returns evidence that contains only snap. It copies the snapshot's errors because they are

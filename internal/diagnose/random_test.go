@@ -78,7 +78,11 @@ func TestTransientStatesAreNotProblems(t *testing.T) {
 			func(f *fakePD) { f.snap.Rules[0].Count = 5 },
 			noRules,
 			silent(30*second, 2),
-			labelled("engine", "tiflash", 90),
+			func(f *fakePD) {
+				if f.snap.Replication.EnablePlacementRules { // otherwise PD refuses to register TiFlash
+					labelled("engine", "tiflash", 90)(f)
+				}
+			},
 		} {
 			if rnd.IntN(3) == 0 {
 				edits = append(edits, maybe)

@@ -89,6 +89,12 @@ var targetStage = stage{
 			check: checkRefusedByPD,
 		},
 		{
+			ID:    "D49",
+			Name:  "wrong-engine-target",
+			Title: "PD can move TiKV replicas to a store of another engine",
+			check: checkWrongEngineTargets,
+		},
+		{
 			ID:    "D28",
 			Name:  "unused-stores",
 			Title: "New stores will receive no Regions",

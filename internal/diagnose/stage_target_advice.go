@@ -231,6 +231,12 @@ func NamedTables(ev *Evidence) (tables []cluster.Table) {
 		}
 	}
 
+	for _, h := range ev.Forecast.Misdirected {
+		if table := tableOf(placement.BlockedRegions{Rule: h.Rule}); table.ID != 0 {
+			tables = lists.AppendNew(tables, table)
+		}
+	}
+
 	return tables
 }
 
@@ -347,6 +353,10 @@ func (a *analyzer) sourceStore(h placement.BlockedRegions) *cluster.Store {
 func (a *analyzer) engineFor(h placement.BlockedRegions) cluster.Engine {
 	if a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup {
 		return cluster.TiFlash
+	}
+
+	if !a.ruleFor(h).Suits(a.sourceStore(h)) && h.Rule != "" { // the replica should not have been there
+		return cluster.TiKV
 	}
 
 	return a.sourceStore(h).Engine()

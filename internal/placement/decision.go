@@ -76,6 +76,8 @@ type Decision struct {
 	// Needs is the number of new peers that the Region needs, each on a different store. Missing is the
 	// number of those that have no store.
 	Needs, Missing int
+	// placedBy is the rule for which Place was selected.
+	placedBy *cluster.Rule
 	// rivals is the number of new peers, including this one, that compete for the same stores.
 	rivals int
 	// surplus are the stores whose extra peers PD removes before it replaces this peer.

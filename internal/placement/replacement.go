@@ -237,7 +237,7 @@ func (l *layout) decisionFor(p *placedPeer, needs []*newPeer) Decision {
 
 	own := awaited[at]
 
-	f.Place, f.Needs = own.place, len(awaited)
+	f.Place, f.placedBy, f.Needs = own.place, own.rule, len(awaited)
 
 	f.Missing = len(lists.Where(awaited, func(n *newPeer) bool {
 		return n.short

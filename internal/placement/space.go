@@ -18,7 +18,7 @@ const nearlyFull = 0.85
 // space, then uses stores in the same location as another peer.
 func (s *Survey) forecastSpace(o *Forecast) {
 	best, crowded := s.allocateSpace(s.best)
-	o.Room, o.Full = best, crowded.Bottleneck
+	o.Room, o.Full, o.mayOverflow = best, crowded.Bottleneck, best != cluster.Yes
 	o.Zones = s.m.zones(crowded)
 
 	needsOthers := func(f *flow) bool { return f.dependsOn(storeSet{}) }

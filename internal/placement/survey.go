@@ -31,6 +31,8 @@ type Survey struct {
 	// surplus measures the extra peers that each store must drop before the subject Regions can move. It
 	// is indexed by store position, and is nil if there are none.
 	surplus []amount
+	// misdirected groups the Regions for which a store of the wrong engine passes PD's filters.
+	misdirected []misdirectedGroup
 }
 
 // Forecast is the forecast for draining the stores of a [Survey].
@@ -41,6 +43,8 @@ type Forecast struct {
 	Stopped string `json:"-"`
 	// Blocked groups the Regions by the reason for their wait, largest group first.
 	Blocked []BlockedRegions `json:"holds"`
+	// Misdirected groups the Regions that PD can move to a store whose engine cannot hold them.
+	Misdirected []MisdirectedRegions `json:"misdirected,omitempty"`
 
 	// Room reports whether the data fits on the target stores. Full describes the limiting stores: the
 	// bytes only they can take, and the bytes available until they are low on space.
@@ -70,6 +74,9 @@ type Forecast struct {
 	Cost         float64           `json:"-"`
 	// UnknownTimeReason, if not empty, explains why the duration is unknown. AtLeast is then 0.
 	UnknownTimeReason string `json:"time_unknown,omitempty"`
+
+	// mayOverflow is set unless the data is known to fit on the best isolated stores.
+	mayOverflow bool
 
 	survey *Survey // nil unless the forecast comes from [Survey.Forecast]
 }
@@ -313,6 +320,10 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Decision, asked 
 		return storeSet{}
 	}
 
+	if asked && p.passing.intersects(p.unsuited) {
+		s.addMisdirected(r, f)
+	}
+
 	if p.twice {
 		s.twice++
 	}
@@ -402,6 +413,7 @@ func (s *Survey) Forecast() Forecast {
 
 	s.forecastSpace(&o)
 	s.forecastTime(&o)
+	s.forecastMisdirected(&o)
 
 	return o
 }

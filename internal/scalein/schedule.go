@@ -62,6 +62,8 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 			why = "it is being scaled in"
 		case s.State != cluster.Up:
 			why = "it is " + s.StateName
+		case s.Engine() == cluster.TiFlashCompute:
+			why = "a TiFlash compute node holds no Regions"
 		case !slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store == nil || l.Store.Engine() == s.Engine() }):
 			why = "no " + s.Engine().Name() + " store is being scaled in"
 		default:

@@ -196,3 +196,15 @@ func (x *RuleIndex) At(r *Region) []Rule {
 
 	return x.rules[i]
 }
+
+// Suits reports whether a store has an engine that can hold the peers of the rule. PD does not check this: it
+// selects any store that the rule accepts, and the rules of TiDB's placement policies exclude only engine=tiflash
+// (pingcap/tidb#58633). Other engines than TiKV suit only a learner rule that asks for them.
+func (r *Rule) Suits(s *Store) bool {
+	asksForEngine := func(c LabelConstraint) bool {
+		return c.Key == EngineLabel && (c.Op == "in" || c.Op == "exists")
+	}
+
+	return s.Engine() == TiKV ||
+		r.Role == RoleLearner && s.Engine().CanHold(Learner) && slices.ContainsFunc(r.LabelConstraints, asksForEngine)
+}

@@ -163,6 +163,12 @@ func (e Engine) Name() string {
 	}[e]
 }
 
+// CanHold reports whether a store of the engine can hold a peer with the role. Only TiKV can vote, and a TiFlash
+// compute node stores no Regions at all (pingcap/tiflash#9750).
+func (e Engine) CanHold(role PeerRole) bool {
+	return e == TiKV || role == Learner && e != TiFlashCompute
+}
+
 // EngineLabel is the label of TiFlash stores. TiKV stores do not have it.
 const EngineLabel = "engine"
 
