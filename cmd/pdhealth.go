@@ -106,8 +106,9 @@ func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
 		return err // the address may simply be wrong
 	}
 
-	return failure.WithHint(
-		errors.Join(errors.New(h.Summary), errors.New(h.Evidence[0]), err),
-		h.Hint(),
+	return errors.Join(
+		failure.WithHint(errors.New(h.Summary), h.Hint()),
+		failure.WithHint(errors.New(h.Evidence[0]), h.Recovery),
+		failure.WithHint(err, h.Hint()), // replaces the hint of err
 	)
 }

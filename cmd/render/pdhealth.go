@@ -17,6 +17,10 @@ func PDHealth(o *ui.Output, h *pdhealth.Health) {
 		printCause(o, &h.Finding, true)
 	}
 
+	if h.Recovery != "" {
+		o.Hang("    or    ", h.Recovery)
+	}
+
 	o.Blank()
 	o.Table(lists.Map(h.Members, memberRow))
 }

@@ -82,7 +82,9 @@ func (c *collector) countShared(q *Subjects, id cluster.StoreID, r *cluster.Regi
 func checkOwnLimits(a *analyzer) {
 	a.require(fieldOwnLimits)
 
-	isTarget := func(id cluster.StoreID) bool { return slices.Contains(a.TargetStores, id) || !a.wasRead(targetNeeds...) }
+	isTarget := func(id cluster.StoreID) bool {
+		return slices.Contains(a.TargetStores, id) || !a.wasRead(targetNeeds...)
+	}
 
 	for i := range a.OwnLimits {
 		l := &a.OwnLimits[i]

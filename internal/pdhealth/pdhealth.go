@@ -57,6 +57,8 @@ type Health struct {
 		Behind time.Duration `json:"behind_ns,omitempty"`
 	} `json:"clock"`
 	Members []Probe `json:"members"`
+	// Recovery is the alternative to Next if PD has no quorum, and its members cannot be brought back.
+	Recovery string `json:"recovery,omitempty"`
 	// Cluster is the arguments that select the cluster in advice.
 	Cluster string `json:"-"`
 }
@@ -153,11 +155,13 @@ func (h *Health) evaluateUnwritable() {
 
 	case len(silent) == total:
 		h.setOutage("no-quorum", "PD does not respond", advice.Choose(needed, fixes...))
+		h.Recovery = h.describeRecovery()
 
 	case needed > 0:
 		h.setOutage("no-quorum",
 			fmt.Sprintf("PD cannot write: %d of its %d members do not respond", len(silent), total),
 			advice.Choose(needed, fixes...))
+		h.Recovery = h.describeRecovery()
 
 	case len(h.MembersIn(ReadOnly)) == 0:
 		h.setFinding(finding.Unknown, "untested", "ebb could not check whether PD can write", advice.Text(untested[0].Fix))
@@ -171,6 +175,22 @@ func (h *Health) evaluateUnwritable() {
 		h.setOutage("write-hangs", "PD cannot write: its leader "+m.Name+" responds, but completes no write",
 			advice.Text("check whether the disk of "+m.Address+" is full or hung"))
 	}
+}
+
+// describeRecovery returns the advice to rebuild PD from one member, or "" if PD has no other. A member
+// without a quorum can be silent although it has its data.
+func (h *Health) describeRecovery() string {
+	if len(h.Members) == 1 {
+		return ""
+	}
+
+	when := "if most members are lost for good, keep them shut down and recover from a surviving member"
+
+	if survivors, _ := describe(h.MembersIn(ReadOnly, Untested)); survivors != "" {
+		when = "if the other members are lost for good, keep them shut down and recover from a surviving member (" + survivors + ")"
+	}
+
+	return when + " with pd-server --force-new-cluster and pd-recover; follow docs/metadata.md#recover-from-a-surviving-member"
 }
 
 // evaluateWritable sets the finding if a member has accepted a write, which proves that PD has quorum.
