@@ -25,6 +25,11 @@ const (
 	// regionReportDelay is how long a Region may take to report its leader to a PD leader that is new
 	// (TiKV pd-heartbeat-tick-interval, 60 s).
 	regionReportDelay = 65 * time.Second
+	// maxMetricLag is how long the metrics of a drained store may still count a Region. TiKV updates
+	// tikv_raftstore_region_count with each store heartbeat (10 s), after it has destroyed the peer.
+	maxMetricLag = 30 * time.Second
+	// metricPollInterval is the time between two reads of those metrics.
+	metricPollInterval = 2 * time.Second
 )
 
 // peerCounts holds PD's peer counts for all stores, which must confirm the Tombstone state before anything
@@ -189,11 +194,7 @@ func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 // checkProcess verifies with the store's own process that it holds no Regions. PD may have marked it
 // Tombstone too early, and responses from PD can be forged.
 func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
-	var s *statusapi.StoreStatus
-	if td.Instance.StatusAddress != "" {
-		s = td.planner.Status(ctx, runner, td.Instance.StatusAddress)
-	}
-
+	s := td.waitForEmptyStatus(ctx, runner)
 	if s == nil {
 		// A Tombstone TiKV exits right after each start, so open ports are suspicious.
 		if td.facts.Unit["ActiveState"] == "active" && td.facts.Ports != nil {
@@ -224,7 +225,7 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	holds := humanize.Plural(s.Regions, "Region") + " and " + humanize.Plural(s.Leaders, "leader")
 
 	switch {
-	case s.Regions == 0 && s.Leaders == 0:
+	case isEmpty(s):
 
 	case td.StoreID == 0: // PD may know this store under another address
 		td.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
@@ -236,3 +237,33 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 				"and run the command again in two minutes"))
 	}
 }
+
+// waitForEmptyStatus polls the status of the store's process until it reports no Regions, for at most
+// maxMetricLag. It returns the last response, or nil if there was none.
+func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) *statusapi.StoreStatus {
+	if td.Instance.StatusAddress == "" {
+		return nil
+	}
+
+	s := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
+	if s == nil || td.StoreID == 0 { // without a record in PD, nothing suggests that the store has drained
+		return s
+	}
+
+	for left := maxMetricLag; left > 0 && !isEmpty(s); left -= metricPollInterval {
+		if td.Site.Sleep(ctx, metricPollInterval) != nil {
+			break
+		}
+
+		next := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
+		if next == nil { // each further request could take its whole timeout
+			break
+		}
+
+		s = next
+	}
+
+	return s
+}
+
+func isEmpty(s *statusapi.StoreStatus) bool { return s.Regions == 0 && s.Leaders == 0 }

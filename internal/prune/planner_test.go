@@ -110,6 +110,14 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 		{"its process holds Regions", func(p *pruning) {
 			p.status = &statusapi.StoreStatus{Regions: 70}
 		}, refused, "", "70 Regions"},
+		{"its metrics lag behind", func(p *pruning) {
+			p.status = &statusapi.StoreStatus{Regions: 1}
+			p.Events[8*time.Second] = func() { p.status = new(statusapi.StoreStatus) }
+		}, done, pruned, "after 8s"},
+		{"its process holds a Region, and then stops responding", func(p *pruning) {
+			p.status = &statusapi.StoreStatus{Regions: 1}
+			p.Events[8*time.Second] = func() { p.status = nil }
+		}, refused, "", "still holds 1 Region"},
 		{"it runs, and its status port is silent", func(p *pruning) {
 			p.Listens = true
 		}, inconclusive, "", "is still running"},
