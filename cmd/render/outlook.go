@@ -41,6 +41,7 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	o.Blank()
 	o.Hang("", text+" "+cmp.Or(plan.View.FollowUp, "Nothing will be stopped or deleted."))
+	printLaterDeletions(o, &plan.View)
 }
 
 // printFact prints one sentence per line, with a label before the first.

@@ -56,11 +56,24 @@ func hostOf(s *change.Step) string {
 	return cmp.Or(cluster.HostOf(s.Host), s.Host)
 }
 
-// printDeletions prints everything that a prune will remove. Directories are sorted by size, and a path
-// that exists on several hosts is listed once.
-func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	all := summarizeRemoval(pending)
+// printDirs prints the directories that steps delete, and then those that they rename.
+func printDirs(o *ui.Output, steps []change.Step, hasSizes bool) {
+	isRename := func(s change.Step) bool { return s.Kind == change.StepRename }
 
+	if deleted := summarizeRemoval(lists.Without(steps, isRename)); deleted.dirs != nil {
+		o.Hang("", "Will be permanently deleted on "+humanize.AbbreviateList(deleted.hosts)+":")
+		o.Table(dirRows(deleted, hasSizes))
+		o.Hang("  ", "To rename the directories instead, use --keep-data.")
+	}
+
+	if renamed := summarizeRemoval(lists.Where(steps, isRename)); renamed.dirs != nil {
+		o.Hang("", "Will be renamed on "+humanize.AbbreviateList(renamed.hosts)+":")
+		o.Table(dirRows(renamed, hasSizes))
+	}
+}
+
+// dirRows returns a row for each directory, sorted by size. A path that exists on several hosts is listed once.
+func dirRows(all removal, hasSizes bool) (rows [][]ui.Cell) {
 	paths := lists.Groups(all.dirs, func(s change.Step) string {
 		return s.Path + s.To
 	})
@@ -69,8 +82,6 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	slices.SortStableFunc(dirs, func(a, b removal) int {
 		return cmp.Compare(b.bytes, a.bytes)
 	})
-
-	var rows [][]ui.Cell
 
 	for _, d := range dirs {
 		path := d.dirs[0].Path
@@ -84,27 +95,39 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 			where = "on " + humanize.PluralWord(n, d.hosts[0], humanize.CountWithNoun(n, "host"))
 		}
 
-		rows = append(rows, []ui.Cell{
-			ui.Text("", 0, "  "+path),
-			ui.Number("", 0, humanize.FormatBytes(d.bytes)),
-			ui.Text("", 0, where).Optional(),
-		})
+		row := []ui.Cell{ui.Text("", 0, "  "+path)}
+		if hasSizes {
+			row = append(row, ui.Number("", 0, humanize.FormatBytes(d.bytes)))
+		}
+
+		rows = append(rows, append(row, ui.Text("", 0, where).Optional()))
 	}
 
-	if all.renames {
-		o.Hang("", "Will be renamed on "+humanize.AbbreviateList(all.hosts)+":")
-		o.Table(rows)
-	} else if dirs != nil {
-		o.Hang("", "Will be permanently deleted on "+humanize.AbbreviateList(all.hosts)+":")
-		o.Table(rows)
-		o.Hang("  ", "To rename the directories instead, use --keep-data.")
-	}
+	return rows
+}
 
+// printUnits prints the systemd units that steps remove.
+func printUnits(o *ui.Output, steps []change.Step) {
+	if units := summarizeRemoval(steps).units; units != nil {
+		o.Hang("Will be stopped and removed: ", humanize.AbbreviateList(units))
+	}
+}
+
+// printLaterDeletions prints everything that the follow-up of a plan will remove.
+func printLaterDeletions(o *ui.Output, view *change.View) {
+	printDirs(o, view.LaterSteps, false)
+	printUnits(o, view.LaterSteps)
+
+	if view.LaterTargets != "" {
+		o.Hang("", view.LaterTargets)
+	}
+}
+
+// printDeletions prints everything that a prune will remove.
+func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
+	printDirs(o, pending, true)
 	printProofs(o, plan)
-
-	if all.units != nil {
-		o.Hang("Will be stopped and removed: ", humanize.AbbreviateList(all.units))
-	}
+	printUnits(o, pending)
 
 	var records []string
 
@@ -130,6 +153,8 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	if plan.View.FollowUp != "" {
 		o.Hang("", plan.View.FollowUp)
 	}
+
+	printLaterDeletions(o, &plan.View)
 }
 
 func isMonitoringStep(s change.Step) bool {

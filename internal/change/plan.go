@@ -85,6 +85,10 @@ type View struct {
 	Verbose bool
 	// FollowUp describes the work that follows the steps of the plan.
 	FollowUp string
+	// LaterSteps are the units and directories that the follow-up removes. They have no Do and no size.
+	// LaterTargets is a sentence about the Prometheus targets that it removes, or "".
+	LaterSteps   []Step
+	LaterTargets string
 	// Announcement, if set, is reported before the first step.
 	Announcement string
 	// AfterChanges is set if the command has already changed something before this plan.

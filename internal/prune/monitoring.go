@@ -66,7 +66,7 @@ func (td *Teardown) addTargetStep(targets []string, found bool) {
 	})
 }
 
-// describeTargets returns a sentence about the targets that later teardowns remove, after a space, or "".
+// describeTargets returns a sentence about the targets that later teardowns remove, or "".
 func (p *Planner) describeTargets(teardowns []*Teardown) string {
 	var targets []string
 	for _, td := range teardowns {
@@ -77,7 +77,7 @@ func (p *Planner) describeTargets(teardowns []*Teardown) string {
 		return ""
 	}
 
-	return fmt.Sprintf(" The Prometheus targets %s will be removed from %s.", strings.Join(targets, ", "), p.Monitoring.Files())
+	return fmt.Sprintf("The Prometheus targets %s will be removed from %s.", strings.Join(targets, ", "), p.Monitoring.Files())
 }
 
 // retrySteps returns the steps that repeat failed edits of Prometheus. Only the plan of a prune has them,

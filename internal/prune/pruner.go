@@ -247,7 +247,7 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *ch
 	}
 
 	if len(later) > 0 {
-		plan.SetFollowUp("When ebb reaches the host again, " + describeDeletions(later) + prune.describeTargets(later))
+		prune.announceTeardowns(plan, "When ebb reaches the host again", later)
 	}
 
 	c := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
@@ -311,12 +311,11 @@ func (pr *Pruner) Preview(
 		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
 	}
 
-	then := plan.View.FollowUp + " After the migration, " + describeDeletions(prune.Teardowns) + prune.describeTargets(prune.Teardowns)
 	if unreachable != nil {
-		then += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now; ebb will retry later."
+		plan.View.FollowUp += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now; ebb will retry later."
 	}
 
-	plan.SetFollowUp(strings.TrimSpace(then))
+	prune.announceTeardowns(plan, "After the migration", prune.Teardowns)
 
 	return entries(p.Stores, prune, prune.Teardowns), prune.SaveDisks, ctx.Err()
 }
@@ -334,17 +333,32 @@ func locations(teardowns []*Teardown) (hosts, dirs []string) {
 	return hosts, dirs
 }
 
+// announceTeardowns adds the teardowns that follow its steps to a plan. when starts a sentence.
+func (p *Planner) announceTeardowns(plan *change.Plan, when string, teardowns []*Teardown) {
+	plan.SetFollowUp(strings.TrimSpace(plan.View.FollowUp + " " + when + ", " + describeDeletions(teardowns)))
+	plan.View.LaterTargets = p.describeTargets(teardowns)
+
+	for _, td := range teardowns {
+		for _, unit := range append([]string{td.Instance.Unit}, td.deletionPlan.ExporterUnits...) {
+			plan.View.LaterSteps = append(plan.View.LaterSteps, change.Step{Kind: change.StepStopUnit, Host: td.SSHAddress, Unit: unit})
+		}
+
+		kind := change.StepDelete
+		if td.KeepsData() {
+			kind = change.StepRename
+		}
+
+		for _, dir := range td.DeletedDirs() {
+			plan.View.LaterSteps = append(plan.View.LaterSteps, change.Step{Kind: kind, Host: td.SSHAddress, Path: dir})
+		}
+	}
+}
+
 // describeDeletions ends a sentence about a later teardown.
 func describeDeletions(teardowns []*Teardown) string {
-	action := "the data will be permanently deleted"
-	if len(teardowns) > 0 && keepsAllData(teardowns) {
-		action = "the directories will be renamed"
-	}
-
-	hosts, dirs := locations(lists.Where(teardowns, func(c *Teardown) bool { return len(c.DeletedDirs()) > 0 }))
-	if len(dirs) == 0 {
+	if _, dirs := locations(teardowns); len(dirs) == 0 {
 		return "no directory will be deleted."
 	}
 
-	return fmt.Sprintf("%s on %s: %s.", action, strings.Join(hosts, ", "), strings.Join(dirs, ", "))
+	return "ebb will prune " + humanize.Plural(len(teardowns), "node") + "."
 }
