@@ -12,6 +12,7 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/audit"
+	"ebb/internal/diagnose"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/state"
@@ -93,7 +94,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 
 	doc := auditDocument{envelope: newEnvelope("audit"), History: *history}
 
-	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, since, now) })
+	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, sess.RunningTeardowns(ctx), since, now) })
 }
 
 // resultLabels replaces the stored results and target phases that are unclear in a table.
@@ -108,7 +109,9 @@ var resultLabels = map[string]string{
 }
 
 // write prints the tables on stdout and the remaining work on stderr.
-func (doc *auditDocument) write(env *Env, flags string, since, now time.Time) {
+func (doc *auditDocument) write(
+	env *Env, flags string, teardowns map[cluster.StoreID]diagnose.RunningJob, since, now time.Time,
+) {
 	out := env.Streams.Out
 
 	out.Table(lists.Map(doc.Operations, func(o state.Operation) []ui.Cell { return operationRow(o, now.Location()) }))
@@ -129,6 +132,8 @@ func (doc *auditDocument) write(env *Env, flags string, since, now time.Time) {
 		if s.ReplacedBy != 0 {
 			env.printMessage(kindNote, "store %d has reused the address of store %d, so there is nothing to prune",
 				s.ReplacedBy, s.ID)
+		} else if running, ok := teardowns[s.ID]; ok && nextCommandByState[s.State].action == advice.Prune {
+			env.printMessage(kindNote, "%v is pruning store %d", running, s.ID)
 		} else if next, ok := nextCommandByState[s.State]; ok {
 			todo[next.format] = append(todo[next.format], s.ID)
 			commands[next.format] = next.action.On(flags)

@@ -189,6 +189,7 @@ func (o *diagnoseOptions) loadEvidence(
 	}
 
 	sess.Env.SampleLeavingStores(sess.Snap)
+	ev.Teardowns = sess.RunningTeardowns(ctx)
 	ev.Returned = <-returned
 	probe := <-probed
 	ev.Unwritable, ev.PDDatabase, ev.MembersProbed = probe.Unwritable, probe.Largest, true

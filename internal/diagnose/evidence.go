@@ -100,6 +100,9 @@ type Evidence struct {
 	// itself reports.
 	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
 
+	// Teardowns has the running job that will prune each store.
+	Teardowns map[cluster.StoreID]RunningJob `json:"teardowns,omitempty"`
+
 	// Unwritable has the names of the PD members that respond, but complete no write. MembersProbed is set
 	// if that was tested.
 	Unwritable    []string `json:"unwritable_members,omitempty"`
@@ -162,6 +165,15 @@ type TopologyNode struct {
 	Offline bool            `json:"offline,omitempty"`  // tiup's offline flag
 	Restart string          `json:"-"`                  // instructions for a restart
 }
+
+// RunningJob is a job that a process is running.
+type RunningJob struct {
+	ID    string `json:"job"`
+	Actor string `json:"actor"` // who runs it, as user@host
+}
+
+// String returns "job ID (run by user@host)".
+func (j RunningJob) String() string { return "job " + j.ID + " (run by " + j.Actor + ")" }
 
 // Keys of Evidence.Unread and Evidence.Absent for data that is not part of the snapshot.
 const (

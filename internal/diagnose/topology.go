@@ -71,20 +71,31 @@ func checkPruneState(a *analyzer) {
 		return
 	}
 
-	var tombstones, back, inherited, unmarked storeList
+	var pruning, tombstones, back, inherited, unmarked storeList
 
 	for _, s := range a.unreported(a.all) {
+		_, hasJob := a.Teardowns[s.ID]
+
 		switch n := a.topologyNode(s); {
 		case n == nil:
+		case s.Gone() && hasJob:
+			pruning = append(pruning, s)
 		case s.Gone():
 			tombstones = append(tombstones, s)
 		case n.Offline && slices.Contains(a.staying, s) && a.hasPredecessor(s):
 			inherited = append(inherited, s)
 		case n.Offline && slices.Contains(a.staying, s):
 			back = append(back, s)
-		case !n.Offline && s.Leaving():
+		case !n.Offline && s.Leaving() && !hasJob:
 			unmarked = append(unmarked, s)
 		}
+	}
+
+	for _, stores := range lists.Groups(pruning, func(s *cluster.Store) string { return a.Teardowns[s.ID].ID }) {
+		running := a.Teardowns[stores[0].ID]
+
+		a.reportStores(note, stores, a.describeHeartbeat, "%s {is|are} Tombstone, and %v is pruning {it|them}", running).
+			withAdvice(advice.New("to see its progress: %v", a.command(advice.Jobs)))
 	}
 
 	a.reportTombstones(tombstones)

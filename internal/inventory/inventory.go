@@ -36,6 +36,8 @@ type Inventory struct {
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone
 	// Uncleaned has an entry for each removed store. It is true if the host still has to be cleaned.
 	Uncleaned map[cluster.StoreID]bool
+	// Teardowns has the running job that will prune each store.
+	Teardowns map[cluster.StoreID]diagnose.RunningJob
 	// Hosts has the state of the process of each store that sends no heartbeats.
 	Hosts map[cluster.StoreID]diagnose.Process
 }
@@ -83,6 +85,7 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv.Leaving = sess.ScaleInProgress(ctx)
 	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap)
 	inv.Uncleaned = findUncleaned(ctx, sess)
+	inv.Teardowns = sess.RunningTeardowns(ctx)
 
 	return inv, nil
 }

@@ -118,12 +118,16 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	}
 
 	early, wasRead := inv.EarlyTombstones[s.ID]
+	running, hasJob := inv.Teardowns[s.ID]
 
 	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
 	case early.Regions > 0: // reported by describeConditions
 
 	case s.Gone() && !wasRead:
 		return "Tombstone, but ebb could not check that no Region has a peer there: NODES"
+
+	case s.Gone() && hasJob && (in != nil || uncleaned || !removed):
+		return fmt.Sprintf("Tombstone, and being pruned by %v: NODES", running)
 
 	case in == nil && uncleaned:
 		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.Flags).String()

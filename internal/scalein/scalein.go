@@ -310,7 +310,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 		r.Reportf("the scale-in %s; to watch it: %v", state, watchCommand(sess, stores.Nodes()))
 
 	case o.Target == job.Tombstone:
-		reportTombstones(r, started)
+		reportTombstones(ctx, r, started)
 
 	default:
 		o.teardown.RemindOfMonitoring(r)

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/job"
+	"ebb/internal/lists"
 	"ebb/internal/prune"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
@@ -33,7 +34,7 @@ func Watch(ctx context.Context, r *reconcile.Reconciler, names []string, runtime
 		unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
 
 		if len(unpruned) > 0 {
-			remindToPrune(r, session.StoreIDs(unpruned))
+			remindToPrune(ctx, r, session.StoreIDs(unpruned))
 		}
 
 		return nil
@@ -48,7 +49,7 @@ func Watch(ctx context.Context, r *reconcile.Reconciler, names []string, runtime
 		Resume:  resumeWatching(sess, nodes),
 	}, nodes)
 	if err == nil {
-		reportTombstones(r, started)
+		reportTombstones(ctx, r, started)
 	}
 
 	return err
@@ -104,15 +105,28 @@ func resumeWatching(sess *session.Session, nodes []topology.Node) advice.Advice 
 const minReportedWait = time.Minute
 
 // reportTombstones prints the next steps for the stores that have become Tombstone.
-func reportTombstones(r *reconcile.Reconciler, started time.Time) {
+func reportTombstones(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
 	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
 		r.Reportf("details: %v", advice.Report.On(sess.Flags).With(advice.HTML("report.html")))
 	}
 
-	remindToPrune(r, r.Stores().In(job.Tombstone).IDs())
+	remindToPrune(ctx, r, r.Stores().In(job.Tombstone).IDs())
 }
 
-// remindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start.
-func remindToPrune(r *reconcile.Reconciler, ids []cluster.StoreID) {
+// remindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start. It names
+// the job instead if another process is about to prune them.
+func remindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.StoreID) {
+	teardowns := r.Session().RunningTeardowns(ctx)
+	hasJob := func(id cluster.StoreID) bool { return teardowns[id].ID != "" }
+
+	for _, id := range lists.Where(ids, hasJob) {
+		r.Reportf("%v will prune store %d", teardowns[id], id)
+	}
+
+	if len(ids) > 0 && len(lists.Without(ids, hasJob)) == 0 {
+		return
+	}
+
+	ids = lists.Without(ids, hasJob)
 	r.Reportf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().Flags, ids...))
 }

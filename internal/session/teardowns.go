@@ -1,0 +1,47 @@
+package session
+
+import (
+	"context"
+
+	"ebb/internal/diagnose"
+	"ebb/internal/job"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+// RunningTeardowns returns the running job that will prune each store. It only replaces the advice to run
+// ebb prune, so it returns nil if the jobs cannot be read. It reads nothing unless Snap has a store that is
+// Offline or Tombstone.
+func (sess *Session) RunningTeardowns(ctx context.Context) map[cluster.StoreID]diagnose.RunningJob {
+	removed := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool { return s.Leaving() || s.Gone() })
+	if len(removed) == 0 {
+		return nil
+	}
+
+	commands, err := state.Operations(ctx, sess.State)
+	if err != nil {
+		return nil
+	}
+
+	storage := job.Storage{Keys: sess.State, ClusterID: sess.Snap.ClusterID()}
+	running := make(map[cluster.StoreID]diagnose.RunningJob)
+
+	for _, command := range commands {
+		if command.Job == "" || command.Result != state.Running {
+			continue
+		}
+
+		j, err := storage.Get(ctx, command.Job)
+		if err != nil {
+			continue
+		}
+
+		for _, s := range j.Spec.Stores {
+			if s.ID != 0 && s.Target == job.Removed && s.Cancelled == nil && j.Status.Stores[s.Key()].Phase < job.Removed {
+				running[s.ID] = diagnose.RunningJob{ID: j.ID, Actor: command.Actor}
+			}
+		}
+	}
+
+	return running
+}
