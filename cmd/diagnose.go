@@ -181,6 +181,9 @@ func (o *diagnoseOptions) loadEvidence(
 	returned := make(chan map[cluster.StoreID]int, 1)
 	go func() { returned <- sess.ReturnedStores(ctx) }()
 
+	unjoined, nodes := make(chan []diagnose.UnjoinedNode, 1), sess.Match(sess.Snap).Nodes
+	go func() { unjoined <- sess.InspectUnjoinedNodes(ctx, nodes, o.SSHOptions) }()
+
 	opts := diagnose.CollectOptions{Stores: diagnose.LeavingStores(sess.Snap), For: o.sampleInterval}
 
 	ev, err := o.collectEvidence(ctx, sess, opts)
@@ -190,7 +193,7 @@ func (o *diagnoseOptions) loadEvidence(
 
 	sess.Env.SampleLeavingStores(sess.Snap)
 	ev.Teardowns = sess.RunningTeardowns(ctx)
-	ev.Returned = <-returned
+	ev.Returned, ev.Unjoined = <-returned, <-unjoined
 	probe := <-probed
 	ev.Unwritable, ev.PDDatabase, ev.MembersProbed = probe.Unwritable, probe.Largest, true
 

@@ -59,6 +59,7 @@ import (
 //	host N login VERB   the same, at the next login
 //	host N fails TEXT   lets each command fail
 //	host N refuses TEXT lets the next deletion fail with this message
+//	host N fatal TEXT   has this FATAL line in the log of its store
 //	host N new-disk     has an empty disk, so that PD rejects the TiKV there
 //	[!] deleted N [DIR] expects something to be deleted on a host
 var lapseCommands = map[string]func(*testscript.TestScript, bool, []string){
@@ -488,6 +489,8 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 	case "new-disk":
 		h.fatal = fmt.Sprintf("duplicated store address: id:99 address:%s, already registered by id:%s address:%[1]s",
 			h.store.Address, args[0])
+	case "fatal":
+		h.fatal = args[2]
 	case "fails":
 		h.fails = &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]}
 	default:

@@ -78,6 +78,12 @@ func validateEvidence(ev *Evidence) (*Evidence, error) {
 		}
 	}
 
+	for _, n := range ev.Unjoined {
+		if n.Process.PID < 0 {
+			return nil, fmt.Errorf("invalid process ID %d of node %q", n.Process.PID, n.Address)
+		}
+	}
+
 	var invalid error
 
 	data, err := marshalReplacing(ev, func(field, text string, _ map[string]any) string {

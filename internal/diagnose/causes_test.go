@@ -68,6 +68,11 @@ var examples = []example{
 		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "Corruption"})),
 	given("D24 silent", `problem 0: store 2 .* but not from PD`, silent(hour, 2), unlisted),
 	given("D24 alive", `note 0: .* -N 2; or to keep it, add .* meta.yaml`, unlisted),
+	given("D51 refused by PD", `problem 0: node h:1 of the topology is not in PD: it fails to start .* => upgrade .* ebb prune CLUSTER -N h:1`,
+		beside(func(ev *Evidence) {
+			ev.Nodes = []TopologyNode{}
+			ev.Unjoined = []UnjoinedNode{{"h:1", Process{Name: "h", State: "activating", LastError: "should compatible with version"}}}
+		})),
 	given("D35 a line break", `problem 0: .* address for store 2 `,
 		stores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),
 	given("D41 a frozen disk", `warning 0: PD member pd-2 responds, but cannot write`,

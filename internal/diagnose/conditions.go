@@ -55,6 +55,12 @@ var storeConditions = stage{causes: []Cause{
 		check: checkMissingFromTopology,
 	},
 	{
+		ID:    "D51",
+		Name:  "never-joined",
+		Title: "A node of the topology has not joined the cluster",
+		check: checkUnjoinedNodes,
+	},
+	{
 		ID:    "D35",
 		Name:  "invalid-address",
 		Title: "A store has an address that is not host:port",

@@ -100,6 +100,9 @@ type Evidence struct {
 	// itself reports.
 	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
 
+	// Unjoined lists the nodes of the topology that PD has no record of. It is nil if they were not inspected.
+	Unjoined []UnjoinedNode `json:"unjoined"`
+
 	// Teardowns has the running job that will prune each store.
 	Teardowns map[cluster.StoreID]RunningJob `json:"teardowns,omitempty"`
 

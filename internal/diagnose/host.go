@@ -47,6 +47,9 @@ type Process struct {
 	LastTry   time.Time `json:"last_try,omitzero"`
 	LastError string    `json:"last_error,omitempty"`
 
+	// OutdatedError is the last FATAL line of the log if LastError omits it; see [Process.IsErrorOutdated].
+	OutdatedError string `json:"outdated_error,omitempty"`
+
 	// Restarts and Result come from systemd, for a process that exited without logging a reason.
 	Restarts int    `json:"restarts,omitempty"`
 	Result   string `json:"result,omitempty"`
@@ -259,6 +262,9 @@ var errorWrapping = regexp.MustCompile(`\\*"|\[[^][ ]+\.rs:\d+\]: ?|\b[A-Z]\w*\(
 func unwrapLogLine(line string) string {
 	return fmt.Sprintf("%.160s", strings.TrimRight(errorWrapping.ReplaceAllString(line, ""), ") "))
 }
+
+// FatalLine returns the last FATAL line since the store was ready, shortened for display, or "".
+func (h *Process) FatalLine() string { return unwrapLogLine(cmp.Or(h.LastError, h.OutdatedError)) }
 
 // IsErrorOutdated reports whether LastError no longer describes the process: the unit has since been stopped, or
 // the process has been running for longer than it would in a crash loop. Only transient errors become

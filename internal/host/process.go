@@ -95,6 +95,7 @@ func (v *Facts) readLog(p *diagnose.Process, now time.Time) {
 	p.LastError = cmp.Or(p.LastError, v.Value("stderr")) // only reported if newer than the log
 
 	if p.IsErrorOutdated(now) {
+		p.OutdatedError = p.LastError
 		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/host"
+	"ebb/internal/humanize"
+	"ebb/internal/lists"
 	"ebb/internal/monitoring"
 	"ebb/internal/preflight"
 	"ebb/internal/state"
@@ -173,6 +175,10 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 
 	for i := range plan.Plan.Stores {
 		plan.AddStopEviction(&plan.Plan.Stores[i], state.UndoRecord{}, false)
+	}
+
+	if len(plan.Plan.Stores) == 0 && len(p.Teardowns) > 0 { // PD has no record of the nodes
+		plan.Plan.View.Title = "prune " + humanize.AbbreviateList(lists.Map(p.Teardowns, (*Teardown).name))
 	}
 
 	p.Site.AddTopologyRemoval(plan, "", forgotten)

@@ -64,9 +64,11 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	// The user confirms the plan, and naming a store selects all of its directories.
 	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
 
+	explainUnjoinedNodes(ctx, r, selected, opts.SSH)
+
 	err = t.run(ctx, r, selected)
 	if err == nil && len(opts.Names) == 0 {
-		reportUnknownNodes(r, nodes)
+		reportUnknownNodes(ctx, r, nodes, opts.SSH)
 	}
 
 	return err
@@ -142,10 +144,10 @@ func reportNothingToPrune(p *reconcile.Pass, whyListed string) {
 
 // reportUnknownNodes names the nodes that a prune of all Tombstone stores has left out, because PD has no
 // record of them.
-func reportUnknownNodes(r *reconcile.Reconciler, pruned []topology.Node) {
+func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []topology.Node, ssh *session.SSHOptions) {
 	sess := r.Session()
 
-	var unmarked []string
+	var unmarked []topology.Node
 
 	for _, n := range sess.Match(sess.Snap).Nodes {
 		switch {
@@ -154,11 +156,23 @@ func reportUnknownNodes(r *reconcile.Reconciler, pruned []topology.Node) {
 			r.Reportf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
 				n.Instance.ID, advice.Prune.On(sess.Flags).WithNodes(n.Instance.ID))
 		default:
-			unmarked = append(unmarked, n.Instance.ID)
+			unmarked = append(unmarked, n)
 		}
 	}
 
 	if len(unmarked) > 0 {
-		r.Reportf("skipped, in the topology but not in PD (to prune, specify with -N): %s", humanize.AbbreviateList(unmarked))
+		r.Reportf("skipped, in the topology but not in PD (to prune, specify with -N): %s",
+			humanize.AbbreviateList(session.NodeNames(unmarked)))
+		explainUnjoinedNodes(ctx, r, unmarked, ssh)
+	}
+}
+
+// explainUnjoinedNodes reports the last fatal error of each node that has not joined the cluster. Pruning the node
+// deletes its log.
+func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node, ssh *session.SSHOptions) {
+	for _, n := range r.Session().InspectUnjoinedNodes(ctx, nodes, *ssh) {
+		if line := n.Process.FatalLine(); line != "" {
+			r.Reportf("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
+		}
 	}
 }

@@ -48,11 +48,14 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 	}
 
 	ids := cluster.StoreIDs(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone))
+	if len(ids) == 0 {
+		return
+	}
+
 	object := cluster.StoresText(ids) + " from PD"
 
 	p.builder.Plan.Add(change.Step{
 		Kind:   change.StepRemoveTombstone,
-		Done:   len(ids) == 0,
 		Text:   "remove " + object,
 		Object: object,
 		Do:     p.removeTombstones,

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/host"
 	"ebb/internal/limits"
+	"ebb/internal/lists"
 	"ebb/internal/parallel"
 	"ebb/internal/progress"
 	"ebb/internal/state"
@@ -54,13 +55,9 @@ func (sess *Session) InspectSilentStores(
 		return sess.inspected.hosts
 	}
 
-	opts := sess.SSH
-	opts.ConnectTimeout = min(cmp.Or(opts.ConnectTimeout, inspectTimeout), inspectTimeout)
-	opts.Quiet = true
-
 	var dialer Dialer
 	if sess.Topology != nil {
-		dialer = sess.Env.Hosts(sess, &opts)
+		dialer = sess.inspectionDialer(sess.SSH)
 		defer dialer.Close()
 	}
 
@@ -91,6 +88,32 @@ func (sess *Session) InspectSilentStores(
 	}
 
 	return sess.inspected.hosts
+}
+
+// InspectUnjoinedNodes inspects the hosts of those nodes that PD has no record of, and that are not marked as
+// offline. The process of a node whose host cannot be reached has Err set. The result is never nil.
+func (sess *Session) InspectUnjoinedNodes(ctx context.Context, nodes []topology.Node, ssh SSHOptions) []diagnose.UnjoinedNode {
+	nodes = lists.Where(nodes, func(n topology.Node) bool {
+		return n.Missing() && n.Instance.Role.IsStore() && !n.Instance.Offline
+	})
+	if len(nodes) == 0 {
+		return []diagnose.UnjoinedNode{}
+	}
+
+	dialer := sess.inspectionDialer(ssh)
+	defer dialer.Close()
+
+	return parallel.Map(nodes, func(n topology.Node) diagnose.UnjoinedNode {
+		return diagnose.UnjoinedNode{Address: n.Instance.ID, Process: inspectProcess(ctx, dialer, sess, n.Instance, sess.Env.Now())}
+	})
+}
+
+// inspectionDialer returns a quiet dialer with a short timeout, for an inspection that only explains a fault.
+func (sess *Session) inspectionDialer(opts SSHOptions) Dialer {
+	opts.ConnectTimeout = min(cmp.Or(opts.ConnectTimeout, inspectTimeout), inspectTimeout)
+	opts.Quiet = true
+
+	return sess.Env.Hosts(sess, &opts)
 }
 
 // inspectProcess returns the state of an instance's process on its host. The instance can be nil.
