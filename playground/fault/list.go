@@ -144,6 +144,12 @@ var faults = []fault{
 		inject: func(t *injection) error { return t.PD.StartMember(t.ctx, t.text) },
 	},
 	{
+		use:    "pd-freeze MEMBER",
+		flags:  "undo",
+		short:  "Freeze the disk of a PD member, which keeps its connections open",
+		inject: func(t *injection) error { return t.PD.FreezeMember(t.text, !t.Undo) },
+	},
+	{
 		use:    "pd-leader [MEMBER]",
 		short:  "Transfer the PD leadership to MEMBER, or to any other member",
 		inject: func(t *injection) error { return t.PD.TransferLeader(t.ctx, t.text) },

@@ -28,6 +28,8 @@ type member interface {
 	kill() error
 	// shutDown is like kill, but the database has all committed changes afterwards.
 	shutDown() error
+	// setFrozen stops or resumes the member's part in etcd's Raft, and leaves its connections open.
+	setFrozen(frozen bool) error
 	// isAlive reports whether the member is still running.
 	isAlive() bool
 }
@@ -152,6 +154,18 @@ func (c *Cluster) member(name string) member {
 // its connections and leaving its lease to expire. It does not wait for the
 // others to elect a new leader.
 func (c *Cluster) StopMember(name string) error { return c.endMember(name, member.kill) }
+
+// FreezeMember simulates a frozen disk of a member, or ends the fault. The member keeps its connections open, but
+// takes no part in etcd's Raft, so a leader loses its lease and the others elect a new one. An embedded member
+// still responds to requests that do not need etcd. A pd-server is suspended, and responds to none.
+func (c *Cluster) FreezeMember(name string, frozen bool) error {
+	m := c.member(name)
+	if m == nil {
+		return fmt.Errorf("freeze PD member %q: no such member is running", name)
+	}
+
+	return m.setFrozen(frozen)
+}
 
 // endMember removes a member from the running ones, and calls end for it.
 func (c *Cluster) endMember(name string, end func(member) error) error {

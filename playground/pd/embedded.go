@@ -112,6 +112,17 @@ func (m *embedded) kill() error {
 	return nil
 }
 
+// setFrozen drops the member's Raft messages in both directions. etcd handles none while it waits for its disk.
+func (m *embedded) setFrozen(frozen bool) error {
+	if etcd := m.server.GetMember().Etcd().Server; frozen {
+		etcd.PauseSending()
+	} else {
+		etcd.ResumeSending()
+	}
+
+	return nil
+}
+
 func (m *embedded) isAlive() bool { return !m.server.IsClosed() }
 
 // requestDrainTime is ample for the requests of a member to end once their connections are broken.

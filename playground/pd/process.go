@@ -74,6 +74,19 @@ func (p *process) kill() error {
 	return nil
 }
 
+func (p *process) setFrozen(frozen bool) error {
+	signal := syscall.SIGCONT
+	if frozen {
+		signal = syscall.SIGSTOP
+	}
+
+	if err := syscall.Kill(p.pid, signal); err != nil {
+		return fmt.Errorf("signal pd-server: %w", err)
+	}
+
+	return nil
+}
+
 func (p *process) isAlive() bool {
 	select {
 	case <-p.exited:
