@@ -352,6 +352,14 @@ var examples = []example{
 	given("P20 behind a closed gate", `note`, standing, paused("rule")),
 	given("P20 the last operator is still advancing", `ok`, only(5, 1, 2), counted(80*time.Second, 1),
 		running(48*time.Second, toStore4, addOn4, "use joint consensus", "leave joint state", removeFrom5)),
+	given("P20 the first step waits for the store to reach PD", `ok`, only(5, 1, 2), counted(80*time.Second, 1),
+		running(45*time.Second, toStore4, addOn4, removeFrom5)),
+	given("P20 a new PD leader has no operator yet", `ok`, counted(70*time.Second, 40), elected(2*time.Second)),
+	given("P20 a new PD leader removes the learners of the old one", `ok`, only(5, 1, 2), counted(80*time.Second, 1),
+		elected(40*time.Second), running(35*time.Second, "rm peer: store [4]", "remove peer on store 4")),
+	given("P20 long after an election", `problem 40`, counted(3*minute, 40), elected(2*minute)),
+	given("P20 an election before the pause", `problem 40`, counted(70*time.Second, 40), elected(80*time.Second)),
+	given("P20 elections do not hide a long stall", `problem 40`, standing, elected(2*time.Second)),
 	given("P20 it moves", `ok`, running(3*minute, toStore4, addOn4, removeFrom5), moved(time.Second)),
 }
 

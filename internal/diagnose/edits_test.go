@@ -201,6 +201,10 @@ func operatorLimit(n int) edit { return func(f *fakePD) { f.snap.Schedule.Replic
 
 func restarted(f *fakePD) { f.started = noon.Add(-90 * time.Second) }
 
+func elected(ago time.Duration) edit {
+	return beside(func(ev *Evidence) { ev.PDElected = noon.Add(-ago) })
+}
+
 func denied(f *fakePD) {
 	f.labels = []cluster.RegionLabelRule{{
 		ID: "schema/secret/t", Labels: []cluster.RegionLabel{{Key: "schedule", Value: "deny"}},

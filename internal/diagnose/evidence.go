@@ -45,6 +45,10 @@ type Evidence struct {
 	Stats     cluster.RegionStats `json:"region_stats"`
 	PDStarted time.Time           `json:"pd_started"`
 
+	// PDElected is when the previous PD leader last worked, on PD's clock; zero if unknown. The caller sets it if
+	// [Evidence.MayBeAdvancing].
+	PDElected time.Time `json:"pd_elected,omitzero"`
+
 	// Lost counts the Regions that have no live majority and have a peer on a store that cannot vote. Dead
 	// groups the replicas on silent stores by the cause that blocks their replacement.
 	Lost cluster.RegionCount `json:"lost"`

@@ -24,7 +24,8 @@ const (
 	Moving MovementState = "moving"
 
 	// NoProgress means that no Region has left recently, but the scale-in does not count as stalled yet:
-	// there is no earlier history, the pause is long for the previous rate, or operators are still advancing.
+	// there is no earlier history, the pause is long for the previous rate, operators are still advancing, or
+	// PD has a new leader.
 	NoProgress MovementState = "unmoved"
 
 	// Started means that the scale-in just started and no Region has left yet.
@@ -58,6 +59,10 @@ const (
 
 	// longStep is the time within which healthy stores finish an operator step.
 	longStep = 30 * time.Second
+
+	// electionSetback is how long a change of the PD leader can interrupt the moves: the election, the reconnect of
+	// the stores, and one step that cleans up after the previous leader.
+	electionSetback = 3 * longStep
 )
 
 // Movement is the progress of a scale-in. All commands print it with [Movement.String].
@@ -208,19 +213,27 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	return m
 }
 
-// MayBeAdvancing reports whether the result of [Movement.WithOperators] depends on the operators.
+// MayBeAdvancing reports whether the result of [Movement.WithOperators] depends on its arguments.
 func (m Movement) MayBeAdvancing() bool { return m.State == Stalled && m.For < maxStallThreshold }
 
-// WithOperators returns the movement of one store, given the operators that run at a time on PD's clock. The store
-// is not stalled while all operators that move its Regions advance: a move has about five steps, and each waits
-// for a heartbeat of the Region.
-func (m Movement) WithOperators(running []cluster.Operator, now time.Time) Movement {
+// WithOperators returns the movement of one store, given the operators that run now, and the time of the last
+// change of the PD leader (zero if unknown). Both times are on PD's clock.
+//
+// The store is not stalled while all operators that move its Regions advance: a move has about five steps, and each
+// waits for a heartbeat of the Region. The first step also waits until the store has a stream to PD's leader.
+//
+// Nor is it stalled shortly after an election that interrupted the moves. The new leader inherits no operators. It
+// first removes the learners and ends the joint states that they left, and then starts the moves again (8.5.7).
+func (m Movement) WithOperators(running []cluster.Operator, elected, now time.Time) Movement {
 	moves := lists.Where(running, func(op cluster.Operator) bool { return op.RemovesPeerFrom(m.Stores[0]) })
 	isLate := func(op cluster.Operator) bool {
-		return now.Sub(op.StartedAt) >= time.Duration(op.CurrentStep+1)*longStep
+		return now.Sub(op.StartedAt) >= time.Duration(op.CurrentStep+2)*longStep
 	}
 
-	if m.MayBeAdvancing() && len(moves) > 0 && !slices.ContainsFunc(moves, isLate) {
+	isAdvancing := len(moves) > 0 && !slices.ContainsFunc(moves, isLate)
+	wasInterrupted := !elected.IsZero() && now.Sub(elected).Abs() < min(m.For, electionSetback)
+
+	if m.MayBeAdvancing() && (isAdvancing || wasInterrupted) {
 		m.State = NoProgress
 	}
 
@@ -348,6 +361,12 @@ func PerMinute(perSecond float64) string {
 	return fmt.Sprintf("%.0f", perSecond*60)
 }
 
+// MayBeAdvancing reports whether a store counts as stalled, but would not after a recent change of the PD leader.
+func (ev *Evidence) MayBeAdvancing() bool {
+	_, m := ev.buildTracks()
+	return m.MayBeAdvancing()
+}
+
 // buildTracks returns the track of each subject store being scaled in, and their combined progress.
 func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 	var limits time.Duration
@@ -374,7 +393,8 @@ func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 		}
 
 		tracks[s.ID] = t
-		moves = append(moves, t.Movement(s.ID, limits).WithOperators(ev.Running, ev.ReadAt).Under(ev.Schedules[s.ID], limits))
+		m := t.Movement(s.ID, limits).WithOperators(ev.Running, ev.PDElected, ev.ReadAt)
+		moves = append(moves, m.Under(ev.Schedules[s.ID], limits))
 	}
 
 	return tracks, CombineMovements(moves)

@@ -163,6 +163,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 	m.diagnose(ctx, p, now)
 	m.sampler.ObserveLatency(now.Stores, now.ReadAt)
 
+	m.watch.PDElectedAt = p.Session.PDElectedAt
 	events, err := m.watch.Update(ctx, p.Session.PD, now, p.Session.Env.Now())
 	p.Report(reconcile.Progress{Watch: &m.watch, Events: events, Queued: m.listQueued(ctx, p, now), Changes: m.Operation != "", Resume: m.Resume})
 

@@ -66,6 +66,8 @@ type Watch struct {
 	Stores []StoreWatch
 	// Report is the latest diagnosis of the stores, or nil if there is none yet.
 	Report *diagnose.Report
+	// PDElectedAt returns when the PD leader last changed, on PD's clock, or zero if that is unknown. It can be nil.
+	PDElectedAt func(ctx context.Context, clusterID uint64) time.Time
 }
 
 // A StoreWatch is the progress of one store.
@@ -138,6 +140,14 @@ func (w *Watch) Headline() string {
 	return diagnose.Headline(diagnose.CombineMovements(moves), report.Causes)
 }
 
+func (w *Watch) readElection(ctx context.Context, snap *cluster.Snapshot) time.Time {
+	if w.PDElectedAt == nil {
+		return time.Time{}
+	}
+
+	return w.PDElectedAt(ctx, snap.ClusterID())
+}
+
 // Update applies a snapshot and returns the resulting events. now is the local time. If the Regions of a
 // Tombstone store cannot be read, that store stays in PhaseLeaving, the others are still updated, and
 // Update returns the first such error.
@@ -169,7 +179,7 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 
 			if s.Movement.MayBeAdvancing() && !before.IsStalled() { // only a Region that leaves ends a stall
 				running, _ := pd.Operators(ctx) // without them, the store counts as stalled
-				s.Movement = s.Movement.WithOperators(running, snap.ReadAt)
+				s.Movement = s.Movement.WithOperators(running, w.readElection(ctx, snap), snap.ReadAt)
 			}
 		}
 

@@ -26,7 +26,7 @@ func TestWatchAwaitsAdvancingOperators(t *testing.T) {
 		return cluster.Operator{Brief: "mv peer: store [" + from + "] to [1]", StartedAt: now.Add(-age), CurrentStep: step}
 	}
 
-	advancing, hanging := move("4", 48*time.Second, 3), move("4", 48*time.Second, 0)
+	advancing, hanging := move("4", 48*time.Second, 3), move("4", 68*time.Second, 0)
 
 	for _, tt := range []struct {
 		name      string
@@ -49,6 +49,24 @@ func TestWatchAwaitsAdvancingOperators(t *testing.T) {
 
 		if got := w.Stores[0].Movement.State; got != tt.want {
 			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestWatchAwaitsNewPDLeader(t *testing.T) {
+	now := time.Unix(1000, 0)
+	w := Watch{
+		Stores:      []StoreWatch{{ID: 4, Phase: PhaseLeaving}},
+		PDElectedAt: func(context.Context, uint64) time.Time { return now.Add(time.Minute) },
+	}
+
+	for i, want := range []diagnose.MovementState{diagnose.Started, diagnose.NoProgress, diagnose.Stalled} {
+		at := now.Add(time.Duration(i) * 80 * time.Second)
+		stores := []cluster.Store{{ID: 4, State: cluster.Offline, RegionCount: 2}}
+		w.Update(t.Context(), operatorsPD{}, &cluster.Snapshot{Stores: stores, ReadAt: at}, at)
+
+		if got := w.Stores[0].Movement.State; got != want {
+			t.Errorf("after %v: got %s, want %s", at.Sub(now), got, want)
 		}
 	}
 }

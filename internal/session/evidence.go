@@ -189,6 +189,10 @@ func (sess *Session) CollectEvidence(
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)
 	sess.Describe(ctx, ev)
 
+	if ev.MayBeAdvancing() {
+		ev.PDElected = sess.PDElectedAt(ctx, snap.ClusterID())
+	}
+
 	return ev, nil
 }
 
@@ -262,7 +266,7 @@ func (sess *Session) StoreWatches(
 // ScaleInProgress returns the progress of all running scale-ins according to Snap, and records a
 // sample of each.
 func (sess *Session) ScaleInProgress(ctx context.Context) *progress.Watch {
-	w := new(progress.Watch)
+	w := &progress.Watch{PDElectedAt: sess.PDElectedAt}
 
 	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
 		w.Stores = sess.StoreWatches(ctx, nodes)

@@ -141,6 +141,24 @@ func (sess *Session) IsPDLeaderNew(ctx context.Context, id uint64, now time.Time
 	return now.Sub(status.StartTime).Abs() < cluster.DisconnectedAfter
 }
 
+// PDElectedAt returns the last time that PD saved before the leader of cluster id was elected. That is a few
+// seconds before or after the previous leader stopped working. It returns the zero time if that cannot be read.
+func (sess *Session) PDElectedAt(ctx context.Context, id uint64) time.Time {
+	etcd := sess.PD.Keys()
+
+	leader, _, _ := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
+	if len(leader) == 0 {
+		return time.Time{}
+	}
+
+	clock, _, _ := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
+	if len(clock) == 0 {
+		return time.Time{}
+	}
+
+	return metadata.Timestamp(clock[0].Value)
+}
+
 // failedProbes counts the probes to which a store has not responded.
 type failedProbes struct {
 	count int
