@@ -187,7 +187,7 @@ func ExportUnredacted(w io.Writer, ev *Evidence) error { return json.NewEncoder(
 var publicFields = strings.Fields(`
 	tool pd_version kernel_type version binary_version store_limit_version absent
 	state state_name engine result paused_checkers
-	role op reason filter room time_unknown limit_kind desc kinds status`)
+	doubt role op reason filter room time_unknown limit_kind desc kinds status`)
 
 // publicLabels are the label keys whose values PD itself interprets.
 var publicLabels = []string{"engine", "engine_role", "specialuse"}

@@ -112,8 +112,8 @@ func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Regio
 }
 
 // countUnavailable registers visitors that count the Regions that become unavailable if all the stores
-// fail now. Each Region is counted once. If unsure is set, Regions led by these stores also count when the
-// result is inconclusive. The count is valid after the Regions have been read.
+// fail now. Each Region is counted once. If unsure is set, an inconclusive result also counts if these stores
+// lead the Region, or if it depends on unconfirmed stores. The count is valid after the Regions have been read.
 func (c *collector) countUnavailable(stores storeList, unsure bool) *cluster.RegionCount {
 	stops := new(cluster.RegionCount)
 	failed := map[cluster.StoreID]bool{}
@@ -128,9 +128,9 @@ func (c *collector) countUnavailable(stores storeList, unsure bool) *cluster.Reg
 				return
 			}
 
-			survives := cluster.EvaluateSuddenLoss(r, c.byID, failed, c.ReadAt).Answer
-			if survives == cluster.No ||
-				unsure && survives != cluster.Yes && failed[r.Leader.StoreID] {
+			v := cluster.EvaluateSuddenLoss(r, c.byID, failed, c.ReadAt)
+			if v.Answer == cluster.No ||
+				unsure && v.Answer != cluster.Yes && (failed[r.Leader.StoreID] || v.Reason == cluster.LossUnconfirmed) {
 				stops.Add(r.ID)
 
 				for _, down := range r.Down {

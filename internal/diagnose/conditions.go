@@ -49,6 +49,12 @@ var storeConditions = stage{causes: []Cause{
 		check: checkProcesses,
 	},
 	{
+		ID:    "D44",
+		Name:  UnconfirmedName,
+		Title: "PD receives no heartbeats from stores that may be serving",
+		check: checkUnconfirmedStores,
+	},
+	{
 		ID:    "D24",
 		Name:  "not-in-topology",
 		Title: "A store is missing from the topology",
@@ -122,6 +128,8 @@ func (a *analyzer) describeHeartbeat(s *cluster.Store) string {
 	if age, ok := s.HeartbeatAge(a.ReadAt); ok {
 		text = "is " + s.StateName + ", last heartbeat " + age.Round(time.Second).String() + " ago"
 	}
+
+	text += doubtTexts[s.Doubt]
 
 	if s.PhysicallyDestroyed {
 		text += "; it was force-deleted, which cannot be undone"
@@ -326,7 +334,7 @@ func checkProcesses(a *analyzer) {
 
 	allSurvive := a.canSpareDeadStores()
 
-	for _, explained := range ExplainSilentStores(a.Hosts, a.flags()) {
+	for _, explained := range ExplainSilentStores(ProcessesOfDeadStores(a.Snapshot, a.Hosts), a.flags()) {
 		stores := a.stores(explained.Stores...)
 		first := explained.Stores[0]
 

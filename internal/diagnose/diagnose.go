@@ -156,7 +156,7 @@ func compareSeverity(a, b finding.Result) int {
 // IsBlocking reports whether a finding keeps Regions on the stores being scaled in. Other findings do not
 // explain a stall.
 func IsBlocking(c *finding.Finding) bool {
-	return c.Result >= warning && (c.Blocked > 0 || c.ID == standstillID)
+	return (c.Result >= warning || c.Name == UnconfirmedName) && (c.Blocked > 0 || c.ID == standstillID)
 }
 
 // asPreflight converts the finding to a preflight check. A scale-in can be canceled until the store is

@@ -48,6 +48,10 @@ func silent(age time.Duration, ids ...id) edit {
 	}, ids...)
 }
 
+func responding(ids ...id) edit {
+	return stores(func(s *cluster.Store) { s.Doubt = cluster.DoubtResponds }, ids...)
+}
+
 func unheard(ids ...id) edit {
 	return stores(func(s *cluster.Store) { s.LastHeartbeat = time.Time{} }, ids...)
 }

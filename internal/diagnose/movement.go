@@ -330,7 +330,7 @@ func (m Movement) String() string {
 // Headline combines the progress with the first cause, if that is a problem. The cause comes first if it
 // endangers data or availability, or blocks no Region.
 func Headline(m Movement, causes []finding.Finding) string {
-	if len(causes) == 0 || causes[0].Result != problem {
+	if len(causes) == 0 || causes[0].Result != problem && causes[0].Name != UnconfirmedName {
 		if m.State == NoProgress {
 			return m.String() + "; check again in a minute"
 		}

@@ -95,7 +95,7 @@ func groupFutileByStore(waiting map[cluster.StoreID][]cluster.RegionID, dead boo
 	})
 }
 
-// FindOperatorsOnDeadStores returns the operators that depend on a silent or Tombstone store, grouped by store.
+// FindOperatorsOnDeadStores returns the operators that depend on a dead or Tombstone store, grouped by store.
 func FindOperatorsOnDeadStores(running []cluster.Operator, stores cluster.Stores, now time.Time) []FutileOperators {
 	waiting := map[cluster.StoreID][]cluster.RegionID{}
 
@@ -108,7 +108,7 @@ func FindOperatorsOnDeadStores(running []cluster.Operator, stores cluster.Stores
 
 		dead := lists.Where(awaited, func(id cluster.StoreID) bool {
 			s := stores[id]
-			return s != nil && (s.Gone() || s.Silent(now))
+			return s != nil && (s.Gone() || s.Silent(now) && s.Doubt == "")
 		})
 
 		if dead != nil &&

@@ -13,8 +13,8 @@ func HasFaultyStores(snap *cluster.Snapshot) bool {
 		slices.ContainsFunc(snap.Stores, func(s cluster.Store) bool { return s.CanHang(snap.ReadAt) })
 }
 
-// Preliminary summarizes evidence that comes from PD alone, most severe fault first. It returns at least
-// one line. It gives no advice and rules nothing out, because the hosts and status ports can still
+// Preliminary summarizes evidence that comes from PD and short probes, most severe fault first. It returns at least
+// one line. It gives no advice and rules nothing out, because the hosts and longer probes can still
 // contradict PD.
 func Preliminary(ev *Evidence) (lines []string) {
 	a := newAnalyzer(ev)
@@ -29,7 +29,7 @@ func Preliminary(ev *Evidence) (lines []string) {
 	var named []cluster.StoreID
 
 	for _, f := range Run(ev).Causes {
-		if f.Result == problem && len(problems) < maxListed {
+		if (f.Result == problem || f.Name == UnconfirmedName) && len(problems) < maxListed {
 			problems, named = append(problems, f.Summary), append(named, f.Stores...)
 		}
 	}

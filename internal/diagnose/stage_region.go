@@ -57,6 +57,12 @@ func (a *analyzer) markInconclusiveIfBlocked(reason placement.Reason) {
 }
 
 func checkUnavailableRegions(a *analyzer) {
+	// A planned scale-in depends only on the Regions of its stores.
+	if unconfirmed := a.filterByCondition(cluster.Unconfirmed, a.all).withEngine(cluster.TiKV); unconfirmed != nil &&
+		len(a.nonVotingStores()) > 1 && a.planned == nil {
+		a.markInconclusive(unconfirmed.format("%s {sends|send} no heartbeats, but may be serving"))
+	}
+
 	a.markInconclusiveIfBlocked(placement.MajorityUnknown)
 
 	leaderless := a.blocked.countRegions(placement.NoLeader)
@@ -110,7 +116,7 @@ func checkUnavailableRegions(a *analyzer) {
 			"if the problem remains, " + searchLogsAdvice(both))
 	case failed == nil:
 		f.withAdviceText(searchLogsAdvice(both))
-	case len(a.filterByCondition(cluster.Silent, failed)) == len(failed): // a running store still has its data
+	case len(a.filterByCondition(cluster.Dead, failed)) == len(failed): // a running store still has its data
 		f.withAdvice(advice.New("if the data is permanently lost: %v", a.recommend(advice.ForceRemove, failed, advice.DryRun)))
 	}
 

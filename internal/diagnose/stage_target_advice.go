@@ -96,7 +96,7 @@ func (a *analyzer) isPersistent(h placement.BlockedRegions) bool {
 	return h.Reason == placement.NoTarget ||
 		!slices.ContainsFunc(a.stores(h.Targets...), func(s *cluster.Store) bool {
 			age, _ := s.HeartbeatAge(a.ReadAt)
-			return age < time.Minute
+			return age < time.Minute || s.Doubt != "" && a.HasRecentElection // a new leader has old heartbeats
 		})
 }
 

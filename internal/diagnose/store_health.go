@@ -22,7 +22,7 @@ func checkSilentStores(a *analyzer) {
 	}
 
 	unexplained := a.unreported(a.all).filter(func(s *cluster.Store) bool {
-		return a.isSilent(s) && a.Hosts[s.ID].State == ""
+		return a.isSilent(s) && a.Hosts[s.ID].State == "" && !a.Has(s, cluster.Unconfirmed)
 	})
 
 	staying := unexplained.filter(isUp).without(a.subjects)
@@ -112,7 +112,8 @@ func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
 	}
 
 	ways = append(ways,
-		advice.Text(a.filterByCondition(cluster.Silent, stores).format("start %s")),
+		advice.Text(a.filterByCondition(cluster.Dead, stores).format("start %s")),
+		advice.Text(a.filterByCondition(cluster.Unconfirmed, stores).format("check the network between PD and %s")),
 		advice.Text(a.filterByCondition(cluster.Unheard, stores).format("wait for the first heartbeat of %s")),
 		advice.Text(a.filterByAbility(cluster.Vote, stores).format("check the network between %s and the other TiKV stores")))
 

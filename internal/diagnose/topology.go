@@ -36,7 +36,7 @@ func checkMissingFromTopology(a *analyzer) {
 		return !s.Gone() && a.topologyNode(s) == nil
 	})
 
-	removed := a.filterByCondition(cluster.Silent, extra.filter(isUp).without(a.subjects))
+	removed := a.filterByCondition(cluster.Dead, extra.filter(isUp).without(a.subjects))
 
 	a.reportStores(problem, removed, a.describeHeartbeat,
 		"%s {was|were} removed from the topology but not from PD, which still expects heartbeats").

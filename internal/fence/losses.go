@@ -267,6 +267,7 @@ var lossTexts = map[cluster.LossReason]string{
 		"and would lose the majority of its new half",
 	cluster.LossOnlyWitnesses: "would have only witnesses left, which hold no data and cannot lead",
 	cluster.LossNotHeard:      "depend on stores that have sent no heartbeat to this PD leader yet",
+	cluster.LossUnconfirmed:   "depend on stores that send no heartbeats to PD, but may be serving",
 	cluster.LossLeaderGone: "have no leader on a remaining live store, " +
 		"so PD's data about them may be stale",
 	cluster.LossMalformed: "have inconsistent metadata in PD",
@@ -275,10 +276,16 @@ var lossTexts = map[cluster.LossReason]string{
 		"so PD does not know which of their replicas are down",
 }
 
+// adviceUnconfirmed is the advice while stores are cluster.Unconfirmed.
+const adviceUnconfirmed = "check the PD members, and the network between PD and the stores; " +
+	"run the command again when PD receives their heartbeats"
+
 // lossAdvice has the advice for the inconclusive reasons.
 var lossAdvice = map[cluster.LossReason]string{
 	cluster.LossNotHeard:  "run the command again in 10s",
 	cluster.LossMalformed: "inspect one of the Regions: pd-ctl region ID",
+
+	cluster.LossUnconfirmed: adviceUnconfirmed,
 
 	cluster.LossLeaderGone: "run the command again in 5 minutes, " +
 		"when hibernating Regions have elected a leader; then inspect one of them: pd-ctl region ID",

@@ -88,7 +88,8 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.EvaluateSuddenLoss).findings(next)
 
 	for i := range findings {
-		if findings[i].Result == finding.Unknown && back == nil {
+		// Unconfirmed stores may be dead, and the stop would then cause an outage.
+		if findings[i].Result == finding.Unknown && back == nil && findings[i].Variant != string(cluster.LossUnconfirmed) {
 			findings[i].Result = finding.Warning
 		}
 	}

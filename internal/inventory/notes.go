@@ -17,7 +17,12 @@ import (
 
 // describeConditions returns a note for each problem that affects the stores.
 func (inv *Inventory) describeConditions() (notes []string) {
-	silent := lists.Where(inv.Snapshot.With(cluster.Silent), func(s *cluster.Store) bool {
+	snap := diagnose.WeighProcesses(inv.Snapshot, inv.Hosts)
+	if text := diagnose.DescribeUnconfirmed(snap, inv.Probe.Unwritable); text != "" {
+		notes = append(notes, text)
+	}
+
+	silent := lists.Where(snap.With(cluster.Dead), func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && s.RegionCount > 0
 	})
 
@@ -29,7 +34,9 @@ func (inv *Inventory) describeConditions() (notes []string) {
 	findings := diagnose.Check(inv.Snapshot, inv.Flags,
 		"hanging-disk", "cut-off-store", "low-space", "invalid-address")
 
-	for _, f := range slices.Concat(findings, diagnose.ExplainSilentStores(inv.Hosts, "")) {
+	processes := diagnose.ExplainSilentStores(diagnose.ProcessesOfDeadStores(snap, inv.Hosts), "")
+
+	for _, f := range slices.Concat(findings, processes) {
 		if f.Result == finding.Warning || f.Result == finding.Problem {
 			notes = append(notes, f.Summary)
 		}

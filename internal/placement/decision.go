@@ -156,7 +156,7 @@ func (m *Model) Decide(r *cluster.Region, id cluster.StoreID) Decision {
 // lacks.
 func (l *layout) decide(r *cluster.Region, p *placedPeer) Decision {
 	switch quorum := cluster.EvaluateLoss(r, l.records, nil, l.snap.ReadAt); {
-	case quorum.Reason == cluster.LossMalformed:
+	case quorum.Reason == cluster.LossMalformed, quorum.Reason == cluster.LossUnconfirmed:
 		return Decision{Reason: MajorityUnknown}
 	case quorum.Answer == cluster.No:
 		return Decision{Reason: NoMajority}

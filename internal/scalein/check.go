@@ -154,6 +154,10 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 	case !heard:
 		f.Variant = "no-heartbeat-yet"
 		f.Summary = "has sent no heartbeat to this PD leader" + copies
+	case p.Snap.Has(s, cluster.Unconfirmed):
+		f.Variant = "silent"
+		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s, but may be serving", s.StateName, age)
+		f.Next = advice.New("find out why first: %v", advice.Diagnose.On(p.Request.Cluster))
 	case !s.Live(p.Plan.ReadAt):
 		f.Variant = "silent"
 		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s"+copies, s.StateName, age)

@@ -110,7 +110,7 @@ func (p *planner) groupSimilarStores(each bool) [][]cluster.StoreID {
 		}
 
 		well := p.Snap.Can(s, cluster.Vote|cluster.Receive|cluster.Lead)
-		dead := p.Snap.Has(s, cluster.Silent)
+		dead := p.Snap.Has(s, cluster.Dead)
 
 		return fmt.Sprintln(topLevelZone(p.Snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), well, dead)
 	})
@@ -151,7 +151,7 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 		}
 	}
 
-	for _, dead := range p.Snap.With(cluster.Silent) {
+	for _, dead := range p.Snap.With(cluster.Dead) {
 		beside := func(s change.PlannedStore) bool {
 			return s.Engine == dead.Engine() && topLevelZone(s.Zone) == topLevelZone(p.Snap.Zone(dead))
 		}

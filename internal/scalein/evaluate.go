@@ -39,7 +39,8 @@ func EvaluateStores(
 	go func() { topologyErr <- checkTopology(sess, nodes) }()
 
 	ids := session.StoreIDs(nodes)
-	losses, add := fence.NewLosses(sess.Snap, ids, cluster.EvaluateSuddenLoss)
+	snap := diagnose.WeighProcesses(sess.Snap, sess.InspectSilentStores(ctx, sess.Snap))
+	losses, add := fence.NewLosses(snap, ids, cluster.EvaluateSuddenLoss)
 
 	ev, err := sess.CollectEvidence(ctx, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Each: add})
 	if err != nil {

@@ -175,15 +175,21 @@ func (sess *Session) CollectEvidence(
 		opts.Past = sess.scaleInHistory(ctx, snap, begun)
 	}
 
-	hosts := make(chan map[cluster.StoreID]diagnose.Process, 1)
-	go func() { hosts <- sess.InspectSilentStores(ctx, snap) }()
+	// The processes decide which stores count as dead, so the Regions are evaluated afterwards.
+	hosts := sess.InspectSilentStores(ctx, snap)
+	snap = diagnose.WeighProcesses(snap, hosts)
+
+	var probe MemberProbe
+	if snap.With(cluster.Unconfirmed) != nil {
+		probe = sess.ProbeMembers(ctx, snap)
+	}
 
 	ev, err := diagnose.Collect(ctx, sess.PD, snap, opts)
 	if err != nil {
 		return nil, err
 	}
 
-	ev.Hosts = <-hosts
+	ev.Hosts, ev.Unwritable = hosts, probe.Unwritable
 	ev.Schedules = own.Schedules()
 	ev.Tuned = own.Speed().IsAboveDefault()
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)

@@ -26,7 +26,7 @@ const (
 	preliminaryProbeTimeout = time.Second
 )
 
-// ReportPreliminary diagnoses an outage from PD alone, and calls report with each line of the result. It
+// ReportPreliminary diagnoses an outage from PD and the status ports, and calls report with each line. It
 // then inspects the hosts of silent stores, and reports each as it responds. It reports nothing if it finds
 // no fault. The lines recommend no change. report must be safe for concurrent use.
 //
@@ -137,6 +137,8 @@ func (sess *Session) reportFaultyStores(ctx context.Context, report func(line st
 		report("the PD leader is new and has not yet received heartbeats from all stores")
 		return nil
 	}
+
+	sess.probeSilentStores(ctx, snap, true)
 
 	for _, line := range sess.diagnosePreliminary(ctx, snap) {
 		report(line)

@@ -66,8 +66,8 @@ func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error 
 }
 
 // Snapshot reads the cluster from PD without changing Snap. It waits until a new PD leader has
-// received the heartbeats of the stores, and probes stores that may hang. Every command that evaluates
-// stores uses it, so that all report the same health for a store, and warn of an unfinished restore.
+// received the heartbeats of the stores, and probes stores that are silent or may hang. Every command that
+// evaluates stores uses it, so that all report the same health for a store, and warn of an unfinished restore.
 func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	began, failed := sess.Env.Now(), make(map[cluster.StoreID]failedProbes)
 
@@ -88,6 +88,8 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 			sess.noteUntested(snap)
 
 			if sess.probeSuspectStores(ctx, snap, failed) {
+				sess.probeSilentStores(ctx, snap, false)
+
 				return snap, ctx.Err()
 			}
 
@@ -122,6 +124,12 @@ func (sess *Session) isAwaitingHeartbeats(ctx context.Context, snap *cluster.Sna
 // IsPDLeaderNew reports whether, at the time now on PD's clock, the leader of cluster id is too new to have a
 // heartbeat from every live store. It is false if that cannot be read.
 func (sess *Session) IsPDLeaderNew(ctx context.Context, id uint64, now time.Time) bool {
+	return sess.isPDLeaderNewerThan(ctx, id, now, heartbeatInterval+2*time.Second)
+}
+
+// isPDLeaderNewerThan reports whether the previous leader of cluster id was working less than age before now.
+// The election can have ended much later.
+func (sess *Session) isPDLeaderNewerThan(ctx context.Context, id uint64, now time.Time, age time.Duration) bool {
 	etcd := sess.PD.Keys()
 
 	leader, _, _ := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
@@ -131,14 +139,14 @@ func (sess *Session) IsPDLeaderNew(ctx context.Context, id uint64, now time.Time
 
 	// PD saves its time every few seconds, so that of the leader's election is in etcd.
 	clock, _, _ := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
-	if len(clock) > 0 && now.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatInterval+2*time.Second {
+	if len(clock) > 0 && now.Sub(metadata.Timestamp(clock[0].Value)).Abs() < age {
 		return true
 	}
 
 	// After all members were down, that time is an old one, and the stores have to connect first.
 	status, _ := sess.PD.Status(ctx)
 
-	return now.Sub(status.StartTime).Abs() < cluster.DisconnectedAfter
+	return now.Sub(status.StartTime).Abs() < max(age, cluster.DisconnectedAfter)
 }
 
 // PDElectedAt returns the last time that PD saved before the leader of cluster id was elected. That is a few

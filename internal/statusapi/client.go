@@ -97,6 +97,17 @@ func (c Client) fetch(ctx context.Context, address, path string) ([]byte, int) {
 	return body, resp.StatusCode
 }
 
+// IsResponding reports whether the store at a status address responds to GET /status (TiKV 4.0 to master).
+// It connects with dial.
+func (c Client) IsResponding(
+	ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), address string,
+) bool {
+	c.dial = dial
+	_, status := c.get(ctx, address, "/status")
+
+	return status == http.StatusOK
+}
+
 // StoreConfig is the part of GET /config that ebb uses. TiKV and TiFlash's proxy serve it (4.0 to
 // master).
 type StoreConfig struct {

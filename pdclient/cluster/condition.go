@@ -30,9 +30,18 @@ var (
 	Unheard = Condition{Vote | Receive | Lead, func(s *Store, _ time.Time, _ *Snapshot) bool {
 		return s.Unheard()
 	}}
-	// Silent stores have stopped sending heartbeats.
+	// Silent stores have stopped sending heartbeats. Each is either Dead or Unconfirmed.
 	Silent = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
 		return !s.Unheard() && !s.hasRecentHeartbeat(now)
+	}}
+	// Dead stores are Silent, and no other evidence contradicts PD.
+	Dead = Condition{Silent.Bars, func(s *Store, now time.Time, snap *Snapshot) bool {
+		return s.Doubt == "" && Silent.has(s, now, snap)
+	}}
+	// Unconfirmed stores are Silent, but may be serving; see Store.Doubt. Their votes count neither as live
+	// nor as lost.
+	Unconfirmed = Condition{Silent.Bars, func(s *Store, now time.Time, _ *Snapshot) bool {
+		return s.isUnconfirmed(now)
 	}}
 	// Hanging stores send heartbeats, but their disk does not write.
 	Hanging = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
@@ -83,6 +92,11 @@ var emptySnapshot Snapshot
 // canVote is Can(Vote) without the network check, which the quorum rule does itself for each pair of stores:
 // see connected.
 func (s *Store) canVote(now time.Time) bool { return s.can(Vote, now, &emptySnapshot) }
+
+// isUnconfirmed reports whether s has the condition Unconfirmed. s can be nil.
+func (s *Store) isUnconfirmed(now time.Time) bool {
+	return !s.Gone() && s.Doubt != "" && Silent.has(s, now, nil)
+}
 
 // OverloadIndicators returns the indicators of overload on a store, named as in PD.
 func (s *Snapshot) OverloadIndicators(store *Store) (signs []string) {

@@ -28,6 +28,8 @@ const (
 	// LossNotHeard: it depends on stores that have not sent a heartbeat to this PD leader
 	// yet.
 	LossNotHeard LossReason = "stores-not-heard"
+	// LossUnconfirmed: it depends on stores that send no heartbeats, but may be serving.
+	LossUnconfirmed LossReason = "stores-unconfirmed"
 	// LossLeaderGone: a majority seems to be left, but the Region has no leader on a live
 	// store that is not lost. So the record of the Region in PD can be outdated.
 	LossLeaderGone LossReason = "leader-gone"
@@ -63,7 +65,7 @@ type LossVerdict struct {
 //
 // A store counts as dead if it is unknown to PD, Tombstone, destroyed, Disconnected or Down, whether or
 // not it is in lost. The result is Inconclusive if it depends on stores that have not yet sent a heartbeat
-// to this PD leader.
+// to this PD leader, or that are [Unconfirmed].
 func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
 	v := LossVerdict{Joint: r.InJointState(), LastTiFlash: losesTiFlash(r, stores, lost, now)}
 	var lead *Peer
@@ -76,9 +78,16 @@ func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 		return v
 	}
 
+	isUnconfirmed := func(p Peer) bool {
+		return p.Role != Learner && !lost[p.StoreID] && stores[p.StoreID].isUnconfirmed(now)
+	}
+	mayLead := func(p Peer) bool { return isUnconfirmed(p) && (!r.HasLeader() || isLeader(r, &p)) }
+
 	if lead != nil {
 		v.Answer, v.Reason = Yes, LossKeepsMajority
 		switch {
+		case slices.ContainsFunc(r.Peers, mayLead):
+			v.Answer, v.Reason = Inconclusive, LossUnconfirmed
 		case !isLeader(r, lead):
 			v.Answer, v.Reason = Inconclusive, LossLeaderGone
 		case !slices.ContainsFunc(r.Peers, func(p Peer) bool { return lost[p.StoreID] && p.Role != Learner }):
@@ -93,6 +102,10 @@ func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 	})
 	if lead != nil {
 		v.Reason = LossNotHeard
+		if slices.ContainsFunc(r.Peers, isUnconfirmed) {
+			v.Reason = LossUnconfirmed
+		}
+
 		return v
 	}
 
@@ -158,7 +171,7 @@ func losesTiFlash(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 
 // peerMayLive is PeerLive, and also counts stores that can turn out to be live, because this PD
 // leader has no heartbeat from them yet, or because the heartbeat has the time of another
-// clock. PD calls such a store Down.
+// clock. PD calls such a store Down. It counts Unconfirmed stores too.
 func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 	s := stores[p.StoreID]
 	if s.Gone() || s.PhysicallyDestroyed || r.IsDown(p.ID) || r.IsPending(p.ID) {
@@ -167,7 +180,7 @@ func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 
 	_, heard := s.HeartbeatAge(now)
 
-	return !heard || s.canVote(now)
+	return !heard || s.canVote(now) || s.isUnconfirmed(now)
 }
 
 // EvaluateSuddenLoss is like EvaluateLoss for stores that are still running and fail now. If the lost leader is

@@ -73,6 +73,8 @@ type Snapshot struct {
 	// Recovered are the stores that the current or last unsafe recovery removed. Their hosts must stay
 	// off.
 	Recovered []StoreID `json:"recovered,omitempty"`
+	// HasRecentElection is set by the caller if stores are silent, and may not have reached a new PD leader yet.
+	HasRecentElection bool `json:"recent_election,omitempty"`
 
 	Unread Unread `json:"-"`
 }

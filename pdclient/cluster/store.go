@@ -118,7 +118,22 @@ type Store struct {
 	SendingSnapCount   int  `json:"sending_snap_count,omitempty"`
 	ReceivingSnapCount int  `json:"receiving_snap_count,omitempty"`
 	ApplyingSnapCount  int  `json:"applying_snap_count,omitempty"`
+
+	// Doubt is set by the caller if the store sends no heartbeats, but may be serving. PD does not report this.
+	Doubt Doubt `json:"doubt,omitempty"`
 }
+
+// Doubt is the reason why a store without heartbeats does not count as dead. The zero value means that there is
+// none.
+type Doubt string
+
+// The values of Doubt.
+const (
+	DoubtResponds Doubt = "responds" // its status port responds
+	DoubtRuns     Doubt = "runs"     // its process runs, and shows no fault
+	// DoubtUnverified means that the store could not be checked, and that PD itself may be the cause.
+	DoubtUnverified Doubt = "unverified"
+)
 
 // Label returns the value of a label, or "". Keys are compared without case, as in
 // StoreInfo.GetLabelValue of PD.

@@ -1,0 +1,48 @@
+package diagnose
+
+import (
+	"testing"
+
+	"ebb/pdclient/cluster"
+)
+
+// Stores 1 and 2 are silent, and store 3 is live.
+func TestDoubtOfSilentStore(t *testing.T) {
+	type ports = map[id]cluster.Answer
+
+	serving := Process{State: "active", Running: true}
+
+	for _, tt := range []struct {
+		name                               string
+		ports                              ports
+		process                            Process
+		election, preliminary, hasNoneLive bool
+		want                               cluster.Doubt
+	}{
+		{name: "responds", ports: ports{1: cluster.Yes}, want: cluster.DoubtResponds},
+		{name: "refuses after an election", ports: ports{1: cluster.No}, election: true},
+		{name: "only others respond after an election", ports: ports{3: cluster.Yes}, election: true},
+		{name: "no port responds"},
+		{name: "no port responds after an election", election: true, want: cluster.DoubtUnverified},
+		{name: "no port has responded yet", preliminary: true, want: cluster.DoubtUnverified},
+		{name: "no port responds, and all are silent", hasNoneLive: true, want: cluster.DoubtUnverified},
+		{name: "runs behind a firewall", process: serving, want: cluster.DoubtRuns},
+		{name: "stopped after an election", process: Process{State: "inactive"}, election: true},
+		{name: "still starts", process: Process{State: "active", Running: true, Since: noon}},
+		{name: "responds with a hung disk", ports: ports{1: cluster.Yes}, process: Process{State: "active", DiskHangs: true}},
+		{name: "responds outside its unit", ports: ports{1: cluster.Yes}, process: Process{State: "inactive"}, want: cluster.DoubtResponds},
+	} {
+		snap := &cluster.Snapshot{ReadAt: noon, HasRecentElection: tt.election, Stores: []cluster.Store{
+			{ID: 1, LastHeartbeat: noon.Add(-minute)}, {ID: 2, LastHeartbeat: noon.Add(-minute)}, {ID: 3, LastHeartbeat: noon},
+		}}
+		if tt.hasNoneLive {
+			snap.Stores = snap.Stores[:2]
+		}
+
+		WeighStatusPorts(snap, tt.ports, tt.preliminary)
+
+		if got := WeighProcesses(snap, map[id]Process{1: tt.process}).Store(1).Doubt; got != tt.want {
+			t.Errorf("%s: got the doubt %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}

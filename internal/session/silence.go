@@ -1,0 +1,79 @@
+package session
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"ebb/internal/diagnose"
+	"ebb/internal/host"
+	"ebb/internal/parallel"
+	"ebb/pdclient/cluster"
+)
+
+const (
+	// silenceProbeTimeout bounds the probes of silent stores. It allows for one lost packet.
+	silenceProbeTimeout = 1500 * time.Millisecond
+	// preliminarySilenceTimeout is silenceProbeTimeout for a preliminary diagnosis.
+	preliminarySilenceTimeout = 400 * time.Millisecond
+	// maxControlStores is the number of live stores that are probed for comparison.
+	maxControlStores = 3
+
+	// reconnectTime is how long stores can need to reach a new PD leader, counted from the last write of the
+	// previous one. With a frozen disk, the election took up to 20 seconds, and the stores 10 more (8.5.7).
+	reconnectTime = time.Minute
+)
+
+// probeSilentStores asks the status ports of the stores that send no heartbeats, and sets their Doubt and
+// snap.HasRecentElection.
+func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapshot, isPreliminary bool) {
+	silent := snap.With(cluster.Silent)
+	if len(silent) == 0 {
+		return
+	}
+
+	live := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.Live(snap.ReadAt) })
+	stores := slices.Concat(silent, live[:min(len(live), maxControlStores)])
+
+	timeout := silenceProbeTimeout
+	if isPreliminary {
+		timeout = preliminarySilenceTimeout
+	}
+
+	snap.HasRecentElection = sess.isPDLeaderNewerThan(ctx, snap.ClusterID(), snap.ReadAt, reconnectTime)
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	var mu sync.Mutex
+	responds := map[cluster.StoreID]cluster.Answer{}
+
+	parallel.ForEach(len(stores), stores, func(_ int, s *cluster.Store) {
+		answer := sess.probeStatusPort(ctx, s.StatusAddress)
+
+		mu.Lock()
+		defer mu.Unlock()
+
+		responds[s.ID] = answer
+	})
+
+	diagnose.WeighStatusPorts(snap, responds, isPreliminary)
+}
+
+// probeStatusPort returns Yes if a status port responds, and No if its host refuses the connection. An open
+// port is not enough, because the kernel accepts connections for a frozen process.
+func (sess *Session) probeStatusPort(ctx context.Context, address string) cluster.Answer {
+	if address == "" {
+		return cluster.Inconclusive
+	}
+
+	switch state := sess.Env.ProbePort(ctx, address); {
+	case state == host.PortClosed:
+		return cluster.No
+	case state == host.PortOpen && sess.Status.IsResponding(ctx, sess.Env.Dial, address):
+		return cluster.Yes
+	}
+
+	return cluster.Inconclusive
+}
