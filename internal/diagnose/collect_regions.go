@@ -173,6 +173,10 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	for _, s := range dead {
 		c.addVisitor(s.ID, func(r *cluster.Region) {
 			survey.Add(r, s.ID)
+
+			if r.IsDown(r.PeerOn(s.ID).ID) {
+				c.ReportedDown = lists.AppendNew(c.ReportedDown, s.ID)
+			}
 		})
 	}
 
@@ -185,6 +189,7 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	}
 
 	slices.Sort(lost.Examples)
+	slices.Sort(c.ReportedDown)
 	c.Lost, c.Dead = *lost, survey.Forecast().Blocked
 }
 

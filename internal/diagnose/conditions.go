@@ -401,7 +401,7 @@ func (a *analyzer) adviseDuringOutage(next advice.Advice, stores storeList) advi
 		"To see the steps: %v", a.recommend(advice.ForceRemove, stores, advice.DryRun))
 }
 
-const needNotStart = "; PD copies {its|their} Regions from other replicas, so you do not need to start {it|them}"
+const needNotStart = "; PD can copy {its|their} Regions from other replicas, so you do not need to start {it|them}"
 
 // hasOutage reports whether any Region is unavailable.
 func (a *analyzer) hasOutage() bool {

@@ -301,3 +301,6 @@ func table(t TableInfo) edit {
 
 // unlisted takes store 2 out of the topology.
 var unlisted = beside(func(ev *Evidence) { ev.Nodes = slices.Delete(ev.Nodes, 1, 2) })
+
+// downOn2 makes the leader of the last Region report its peer on store 2 as down.
+var downOn2 = last(func(r *cluster.Region) { r.Down = []cluster.DownPeer{{Peer: *r.PeerOn(2)}} })

@@ -54,6 +54,9 @@ type Evidence struct {
 	Lost cluster.RegionCount `json:"lost"`
 	Dead blockedList         `json:"dead,omitempty"`
 
+	// ReportedDown lists the silent stores of which a Region's leader reports a peer as down.
+	ReportedDown []cluster.StoreID `json:"reported_down,omitempty"`
+
 	// Down lists the stores with peers reported as down in unavailable Regions. Before PD 8.5.5, this is
 	// the only sign of a network partition.
 	Down []cluster.StoreID `json:"down,omitempty"`

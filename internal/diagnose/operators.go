@@ -177,6 +177,14 @@ func addsReplica(op cluster.Operator) bool {
 		strings.HasPrefix(op.Desc, "replace-")
 }
 
+// isOperatorActive reports whether a matching operator is running, or has succeeded within StallThreshold. A
+// finding says that PD is doing something only if this is true.
+func (ev *Evidence) isOperatorActive(matches func(cluster.Operator) bool) bool {
+	return slices.ContainsFunc(ev.Running, matches) || slices.ContainsFunc(ev.Records, func(op cluster.Operator) bool {
+		return matches(op) && op.Status == "SUCCESS" && ev.ReadAt.Sub(op.FinishedAt) < StallThreshold
+	})
+}
+
 // isReplicaLimitReached reports whether the running operators exhaust replica-schedule-limit.
 func (ev *Evidence) isReplicaLimitReached() bool {
 	return ev.Schedule != nil &&

@@ -224,11 +224,6 @@ func checkUnderReplicated(a *analyzer) {
 		"%s {has|have} fewer replicas than a placement rule requires").
 		withBlocked(0)
 
-	adds := slices.ContainsFunc(a.Running, addsReplica) ||
-		slices.ContainsFunc(a.Records, func(op cluster.Operator) bool {
-			return addsReplica(op) && a.ReadAt.Sub(op.FinishedAt) < StallThreshold
-		})
-
 	switch h := append(a.Lacking.withReason(placement.NoTarget), a.Lacking...)[0]; { // prefer a permanent reason
 	case a.stopped != nil:
 		f.Summary += ", and PD is not adding any: " + a.stopReason
@@ -241,7 +236,7 @@ func checkUnderReplicated(a *analyzer) {
 	case h.Reason == placement.NoLeader, h.Reason == placement.NoMajority:
 		f.Summary += ", and no leader to add them"
 		f.withAdviceText(searchLogsAdvice(h.Regions))
-	case adds:
+	case a.isOperatorActive(addsReplica):
 		f.Result = note
 		f.Summary += "; PD is adding them"
 	default:

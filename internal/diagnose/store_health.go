@@ -65,6 +65,9 @@ func (a *analyzer) timeUntilDown(dead storeList) (wait time.Duration) {
 	return wait
 }
 
+// defaultPeerDownTime is the default of raftstore.max-peer-down-duration (TiKV 8.5.7).
+const defaultPeerDownTime = 10 * time.Minute
+
 // describeReplacement describes whether and when PD can replace the replicas of dead stores. The caller
 // must pass the result through inflect.
 func (a *analyzer) describeReplacement(dead storeList) string {
@@ -74,6 +77,15 @@ func (a *analyzer) describeReplacement(dead storeList) string {
 	replicas := humanize.Plural(all, "replica")
 
 	wait := a.timeUntilDown(dead)
+
+	// PD replaces only the peers that their leader reports as down (rule_checker.go, 8.5.7). TiKV reports them
+	// after raftstore.max-peer-down-duration.
+	const report = "their leaders report them as down (raftstore.max-peer-down-duration, 10 min by default)"
+
+	isReported := dead.without(a.stores(a.ReportedDown...)) == nil
+	isReplacing := a.isOperatorActive(func(op cluster.Operator) bool {
+		return slices.ContainsFunc(dead.ids(), op.RemovesPeerFrom)
+	})
 
 	// Regions are not read for a store that has never sent a heartbeat to this PD leader.
 	uncounted := slices.ContainsFunc(dead, func(s *cluster.Store) bool {
@@ -92,8 +104,14 @@ func (a *analyzer) describeReplacement(dead storeList) string {
 			stuck.countRegions().Count, replicas, a.describeMissing(stuck))
 	case wait <= 0 && slices.ContainsFunc(a.OwnLimits, func(l OwnLimit) bool { return l.IsBlocking || l.IsLeftOver }):
 		return "a store limit of ebb can keep PD from replacing {its|their} " + replicas
-	case wait <= 0:
+	case wait <= 0 && isReplacing:
 		return "PD is replacing {its|their} " + replicas
+	case !isReported && (wait <= 0 || a.schedule.MaxStoreDownTime < defaultPeerDownTime):
+		return "PD will replace {its|their} " + replicas + " only after " + report
+	case wait <= 0 && a.wasRead(fieldOperators, fieldRecords):
+		return "PD can replace {its|their} " + replicas + ", but is running no operator for them"
+	case wait <= 0:
+		return "PD can replace {its|their} " + replicas
 	}
 
 	return fmt.Sprintf("PD will replace {its|their} %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
