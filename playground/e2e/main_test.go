@@ -114,6 +114,7 @@ func runOnPlayground(t *testing.T, flags string, test func(*bench)) {
 	t.Parallel()
 
 	b := newBench(tempDir(t), t.Skip)
+	defer keepLogs(t, b.dir)
 	defer b.close()
 
 	err := try(func() {
@@ -122,6 +123,29 @@ func runOnPlayground(t *testing.T, flags string, test func(*bench)) {
 	})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, b.last)
+	}
+}
+
+// keepLogs copies the logs of a failed test, including those of PD, to a new directory in EBB_LOGS or in the
+// temporary directory. All embedded PDs of this process write to the log of the member that started last.
+func keepLogs(t *testing.T, dir string) {
+	if !t.Failed() {
+		return
+	}
+
+	err := try(func() {
+		parent := cmp.Or(os.Getenv("EBB_LOGS"), os.TempDir())
+		must(os.MkdirAll(parent, 0o755))
+		kept := sure(os.MkdirTemp(parent, "ebb-logs-"))
+
+		for _, log := range append(sure(filepath.Glob(dir+"/*.log")), sure(filepath.Glob(dir+"/pd/*.log"))...) {
+			must(os.WriteFile(filepath.Join(kept, filepath.Base(log)), sure(os.ReadFile(log)), 0o644))
+		}
+
+		t.Logf("the logs are in %s", kept)
+	})
+	if err != nil {
+		t.Errorf("keep the logs: %v", err)
 	}
 }
 
