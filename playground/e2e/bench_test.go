@@ -161,7 +161,13 @@ func (b *bench) play(args ...string) {
 	cfg.AddFlags(&flags)
 	flags.BoolVar(&cfg.UserUnits, "user-units", false, "")
 	flags.IntVar(&cfg.JumpHost, "jump-host", 0, "")
+	lease := flags.Int("pd-lease", 0, "seconds for which PD's leader may hang before it is replaced")
 	must(flags.Parse(append(strings.Fields(usual), args...)))
+
+	if *lease > 0 {
+		cfg.PDSettings = map[string]any{"lease": *lease, "election-interval": fmt.Sprint(*lease*500, "ms")}
+	}
+
 	cfg.PDBinary = os.Getenv("PD_SERVER")
 
 	if cfg.Hosts && !cfg.UserUnits && hosts.Namespaces() == 0 {

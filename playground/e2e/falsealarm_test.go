@@ -7,7 +7,10 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,8 +18,8 @@ import (
 	"ebb/playground/store"
 )
 
-// disturber generates the normal disturbances of a cluster: store restarts, PD elections, changing load,
-// scale-outs, scale-ins, rebalancing, and stores that lose their last leader. All stores lag.
+// disturber generates the normal disturbances of a cluster: store restarts, PD elections, a frozen disk of PD's
+// leader, changing load, scale-outs, scale-ins, rebalancing, and stores that lose their last leader. All stores lag.
 type disturber struct {
 	*bench
 	t *testing.T
@@ -27,6 +30,8 @@ type disturber struct {
 	mu        sync.Mutex
 	away      map[uint64]time.Time // when a store came back; zero while it is down
 	electedAt time.Time            // when the last PD election began
+	isFrozen  bool                 // the disk of a PD member is frozen
+	thawedAt  time.Time            // when the last frozen disk worked again
 }
 
 // The cluster starts with initialStores stores. Scale-outs add up to maxAdded more, besides one that is
@@ -43,15 +48,23 @@ func (u *disturber) run(ctx context.Context) {
 	}{
 		{"restart", u.restart},
 		{"PD election", u.electPDLeader},
+		{"two PD elections", u.electTwice},
+		{"frozen disk of PD's leader", u.freezePDLeader},
 		{"load change", u.changeLoad},
 		{"scale-out", u.scaleOut},
 		{"rebalancing", u.rebalance},
 		{"loss of the last leader", u.dropLeaders},
 	}
 
-	// Each round applies every disturbance once, so that a short run covers them all.
-	for {
+	selected := regexp.MustCompile(os.Getenv("EBB_DISTURB"))
+
+	// Each round applies every selected disturbance once.
+	for ctx.Err() == nil {
 		for _, i := range rand.Perm(len(disturbances)) {
+			if !selected.MatchString(disturbances[i].name) {
+				continue
+			}
+
 			u.changeLags()
 
 			if !wait(ctx, time.Duration(5+rand.IntN(20))*time.Second) {
@@ -65,11 +78,56 @@ func (u *disturber) run(ctx context.Context) {
 }
 
 func (u *disturber) electPDLeader(ctx context.Context) {
-	u.mu.Lock()
-	u.electedAt = time.Now()
-	u.mu.Unlock()
-
+	u.noteElection()
 	u.PD.TransferLeader(ctx, "")
+}
+
+func (u *disturber) noteElection() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.electedAt = time.Now()
+}
+
+// electTwice replaces a new PD leader before its first operators have finished.
+func (u *disturber) electTwice(ctx context.Context) {
+	u.electPDLeader(ctx)
+
+	if wait(ctx, rand.N(25*time.Second)) {
+		u.logf("second PD election")
+		u.electPDLeader(ctx)
+	}
+}
+
+// freezePDLeader freezes the disk of PD's leader for 25 to 45 seconds. The stores reach the next leader up to 25
+// seconds late, so PD shows some of them as Disconnected, as it did on a real cluster.
+func (u *disturber) freezePDLeader(ctx context.Context) {
+	leader, err := u.PD.Leader(ctx)
+	if err != nil {
+		u.logf("no PD leader to freeze: %v", err)
+		return
+	}
+
+	set := func(frozen bool, delay func() time.Duration) {
+		for _, s := range u.Fleet.Stores() {
+			if err := u.Fleet.SetReconnectDelay(s.ID, delay()); err != nil {
+				u.t.Error(err)
+			}
+		}
+
+		if err := u.PD.FreezeMember(leader, frozen); err != nil {
+			u.t.Error(err)
+		}
+
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		u.isFrozen, u.thawedAt = frozen, time.Now()
+	}
+
+	u.noteElection()
+	set(true, func() time.Duration { return rand.N(25 * time.Second) })
+	wait(ctx, 25*time.Second+rand.N(20*time.Second))
+	set(false, func() time.Duration { return 0 })
+	u.logf("the disk of %s works again", leader)
 }
 
 // changeLags delays the metrics of each store by 10 to 20 seconds and, independently, its Region
@@ -289,9 +347,29 @@ func (u *disturber) wasDown(id uint64, began time.Time) bool {
 	return restarted && (back.IsZero() || began.Sub(back) < recoveryLag)
 }
 
+// wasPDFrozen reports whether the disk of a PD member was frozen during a diagnosis, or shortly before.
+func (u *disturber) wasPDFrozen(began time.Time) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	return u.isFrozen || began.Sub(u.thawedAt) < recoveryLag
+}
+
+// isFalseAlarm reports whether a diagnosis names a cause that is not real. It may be inconclusive only while a
+// frozen disk keeps PD from responding, or from receiving heartbeats.
+func (u *disturber) isFalseAlarm(d diagnosis, began time.Time) bool {
+	return d.Result == "unknown" && !u.wasPDFrozen(began) ||
+		slices.ContainsFunc(d.Causes, func(c namedCause) bool { return c.Result != "note" && !u.isRealCause(&c, began) })
+}
+
 // isRealCause reports whether a cause is real: the store that it calls silent is down, the one that it calls
-// slow is slow, or the PD leader that it calls new has just been elected.
+// slow is slow, or the PD leader that it calls new has just been elected. Stores that reach a new PD leader late
+// are no problem, and ebb may only say that it cannot tell.
 func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
+	if c.Name == "no-contact-with-pd" {
+		return c.Result == "unknown" && u.wasPDFrozen(began)
+	}
+
 	if c.ID == "P23" {
 		u.mu.Lock()
 		defer u.mu.Unlock()
@@ -311,12 +389,58 @@ func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 	})
 }
 
+// checkDiagnosis runs ebb diagnose, and fails the test after a false alarm. The test continues.
+func (u *disturber) checkDiagnosis() {
+	began := time.Now()
+
+	var d diagnosis
+
+	switch err := try(func() { d = u.diagnosis() }); {
+	case err != nil && u.wasPDFrozen(began) && isLeaderUnreachable(u.last):
+		u.logf("no diagnosis: %s", &u.last.errs)
+		return
+	case err != nil:
+		u.t.Errorf("no diagnosis at %s: %v\n%s", began.Format(time.TimeOnly), err, u.last)
+	case u.isFalseAlarm(d, began):
+		u.t.Errorf("false alarm at %s: %+v", began.Format(time.TimeOnly), d)
+	default:
+		return
+	}
+
+	u.saveEvidence(began)
+}
+
+// isLeaderUnreachable reports whether ebb has failed because PD did not respond, without advising a recovery.
+func isLeaderUnreachable(p *process) bool {
+	text := p.errs.String()
+
+	return strings.Contains(text, `"code":"unreachable"`) && !regexp.MustCompile(`restore|recover|force`).MatchString(text)
+}
+
+// saveEvidence writes the last output of ebb, and the state that a later look cannot recover, to a log of the test.
+func (u *disturber) saveEvidence(began time.Time) {
+	text := u.last.String()
+
+	for _, path := range []string{"/operators", "/operators/records", "/stores"} {
+		_ = try(func() { // the rest is still useful
+			_, response := u.sendRequest(http.MethodGet, path, "")
+			text += "\nGET " + path + "\n" + response
+		})
+	}
+
+	text += fmt.Sprintf("\nactual Regions\n%+v\n", u.Fleet.Regions())
+	must(os.WriteFile(filepath.Join(u.dir, began.Format("alarm-150405.log")), []byte(text), 0o644))
+}
+
 // Rolling restarts, PD elections, temporary overload, scaling and rebalancing are not problems. Users
-// disable an alert that fires for them. EBB_SOAK is the duration of the test, such as 1h.
+// disable an alert that fires for them. EBB_SOAK is the duration of the test, such as 1h. EBB_DISTURB
+// is a regular expression that selects disturbances by name, such as PD.
 func TestNoFalseAlarm(t *testing.T) {
 	long := sure(time.ParseDuration(cmp.Or(os.Getenv("EBB_SOAK"), "3m")))
 
-	runOnPlayground(t, fmt.Sprint("--pd-count 3 --speed 1 --stores ", initialStores), func(b *bench) {
+	// With a long lease, a busy machine causes no elections of its own, and one after a frozen disk takes 10 to 20
+	// seconds, as on a real cluster.
+	runOnPlayground(t, fmt.Sprint("--pd-count 3 --pd-lease 10 --speed 1 --stores ", initialStores), func(b *bench) {
 		u := &disturber{bench: b, t: t, added: make(chan uint64, maxAdded+1), away: make(map[uint64]time.Time)}
 
 		var wg sync.WaitGroup
@@ -330,13 +454,7 @@ func TestNoFalseAlarm(t *testing.T) {
 		wg.Go(func() { u.runScaleIns(ctx) })
 
 		for wait(ctx, 3*time.Second) {
-			began := time.Now()
-			d := b.diagnosis()
-
-			wrong := func(c namedCause) bool { return c.Result != "note" && !u.isRealCause(&c, began) }
-			if d.Result == "unknown" || slices.ContainsFunc(d.Causes, wrong) {
-				t.Errorf("false alarm at %s: %+v", began.Format(time.TimeOnly), d)
-			}
+			u.checkDiagnosis()
 		}
 	})
 }

@@ -32,6 +32,8 @@ type Config struct {
 	Dir          string // must exist
 	// PDBinary is a pd-server to run instead of the embedded PD.
 	PDBinary string
+	// PDSettings holds further keys of PD's configuration file, in dotted form.
+	PDSettings map[string]any
 
 	Regions    int
 	RegionSize uint64 // bytes
@@ -205,6 +207,7 @@ func (p *Playground) pdConfig() pd.Config {
 	// for one round.
 	settings := map[string]any{"schedule.patrol-region-interval": "50ms"}
 	maps.Copy(settings, p.layout.PDSettings)
+	maps.Copy(settings, p.cfg.PDSettings)
 
 	return pd.Config{
 		Hosts:        p.layout.PDHosts,
