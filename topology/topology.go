@@ -46,10 +46,14 @@ type Global struct {
 	LogDir      string  `yaml:"log_dir"`
 	SystemdMode string  `yaml:"systemd_mode"`
 	SSHType     SSHType `yaml:"ssh_type"`
+	PDMode      string  `yaml:"pd_mode"`
 }
 
 // UserUnits is the SystemdMode for "systemctl --user".
 const UserUnits = "user"
+
+// Microservices is the PDMode of a cluster whose PD runs with TSO and scheduling servers.
+const Microservices = "ms"
 
 // Monitored is the pair of exporters that tiup runs once per host.
 type Monitored struct {
