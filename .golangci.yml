@@ -125,6 +125,7 @@ linters:
           files:
             - "**/internal/advice/*.go"
             - "**/internal/finding/*.go"
+            - "**/internal/machine/*.go"
             - "**/internal/placement/*.go"
             - "**/internal/diagnose/*.go"
             - "**/internal/change/*.go"
@@ -140,6 +141,7 @@ linters:
             - ebb/pdclient/cluster
             - ebb/internal/advice
             - ebb/internal/finding
+            - ebb/internal/machine
             - ebb/internal/placement
             - ebb/internal/diagnose
             - ebb/internal/change
@@ -167,6 +169,7 @@ linters:
             - ebb/pdclient/cluster
             - ebb/internal/advice
             - ebb/internal/finding
+            - ebb/internal/machine
             - ebb/internal/placement
             - ebb/internal/diagnose
             - ebb/internal/change
@@ -192,6 +195,7 @@ linters:
             - "**/operators/*.go"
             - "**/internal/advice/*.go"
             - "**/internal/finding/*.go"
+            - "**/internal/machine/*.go"
             - "**/internal/placement/*.go"
             - "**/internal/diagnose/*.go"
             - "**/internal/change/*.go"
