@@ -65,8 +65,10 @@ Can they be scaled in?
 What happens if they fail now?
   Every Region with a peer on these stores must keep a live majority. If -N
   names a host, or --zone covers all stores of a host, ebb assumes that the
-  whole machine is lost. PD must then keep its quorum, and a TiDB server must
-  remain. With --lost, you can also name a host that has no store.
+  whole machine is lost. PD must then keep its quorum, and the machine must not
+  have the last TiDB server, TSO server or TiFlash compute node, or the last
+  scheduling server if PD has no fallback. With --lost, you can also name a host
+  that has no store.
 
 The exit status reflects the first question. With --lost, ebb answers only the
 second question, and the exit status reflects that one.` +

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/bundle"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
+	"ebb/internal/machine"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
@@ -178,6 +179,9 @@ func (o *diagnoseOptions) loadEvidence(
 	probed := make(chan session.MemberProbe, 1)
 	go func(snap *cluster.Snapshot) { probed <- sess.ProbeMembers(ctx, snap) }(sess.Snap)
 
+	components := make(chan *machine.Cluster, 1)
+	go func(snap *cluster.Snapshot) { components <- sess.SurveyCluster(ctx, snap, true) }(sess.Snap)
+
 	returned := make(chan map[cluster.StoreID]int, 1)
 	go func() { returned <- sess.ReturnedStores(ctx) }()
 
@@ -194,6 +198,7 @@ func (o *diagnoseOptions) loadEvidence(
 	sess.Env.SampleLeavingStores(sess.Snap)
 	ev.Teardowns = sess.RunningTeardowns(ctx)
 	ev.Returned, ev.Unjoined = <-returned, <-unjoined
+	ev.Components = <-components
 	probe := <-probed
 	ev.Unwritable, ev.PDDatabase, ev.MembersProbed = probe.Unwritable, probe.Largest, true
 

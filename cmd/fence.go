@@ -51,6 +51,7 @@ address. ebb does not run the hook in these cases:
   - another store or a PD member runs on the host
   - a store on the host may be restarting
   - a Region needs a store on the host
+  - the last TiDB, TSO or required scheduling server still runs on the host
 
 Each store gets one of these results:
   FENCED                  the store is stopped and masked. If it could not run

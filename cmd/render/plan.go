@@ -129,7 +129,7 @@ func printVerdict(
 	findings []finding.Finding,
 	view change.View,
 ) bool {
-	var against, warnings, passed []finding.Finding
+	var against, warnings, notes, passed []finding.Finding
 
 	for _, f := range findings {
 		switch {
@@ -141,6 +141,9 @@ func printVerdict(
 
 		case f.Result == finding.Warning:
 			warnings = append(warnings, f)
+
+		case f.Result == finding.Note:
+			notes = append(notes, f)
 
 		case f.Result == finding.OK:
 			passed = append(passed, f)
@@ -175,6 +178,10 @@ func printVerdict(
 
 	for _, f := range warnings {
 		printCause(o, &f, false)
+	}
+
+	for _, f := range notes {
+		o.Hang("  note: ", f.Summary)
 	}
 
 	if view.Verbose {

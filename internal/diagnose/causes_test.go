@@ -12,6 +12,7 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/machine"
 	"ebb/pdclient/cluster"
 )
 
@@ -75,6 +76,13 @@ var examples = []example{
 		})),
 	given("D35 a line break", `problem 0: .* address for store 2 `,
 		stores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),
+	given("D46 the only TSO server", `problem 0: no TSO server is running.* => .* tiup cluster start <cluster-name> -N 10.0.1.9:3379$`,
+		beside(func(ev *Evidence) {
+			ev.Components = &machine.Cluster{NeedsTSO: true}
+			ev.Components.Components = []machine.Component{{Role: machine.TSO, Node: "10.0.1.9:3379", State: machine.Down}}
+		})),
+	given("D47 no fallback", `problem \d+: no scheduling server is running.* -R scheduling; or .* enable-scheduling-fallback true$`,
+		beside(func(ev *Evidence) { ev.Components = &machine.Cluster{NeedsScheduling: true} })),
 	given("D41 a frozen disk", `warning 0: PD member pd-2 responds, but cannot write`,
 		beside(func(ev *Evidence) { ev.Unwritable, ev.MembersProbed = []string{"pd-2"}, true })),
 	given("D44 a frozen PD member", `unknown \d+: .* stores 1, 2 and 3, which are running; .* PD member pd-2 cannot write => .* pd health`,

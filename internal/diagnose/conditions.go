@@ -91,6 +91,12 @@ var storeConditions = stage{causes: []Cause{
 		check: checkSharedMachines,
 	},
 	{
+		ID:    "D46",
+		Name:  "service-down",
+		Title: "No server of a required service is running",
+		check: checkServices,
+	},
+	{
 		ID:    "D41",
 		Name:  "pd-cannot-write",
 		Title: "A PD member responds, but cannot write",

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ebb/internal/lists"
+	"ebb/internal/machine"
 	"ebb/internal/pdhealth"
 	"ebb/internal/placement"
 	"ebb/pdclient/cluster"
@@ -119,6 +120,9 @@ type Evidence struct {
 	MembersProbed bool     `json:"members_probed,omitempty"`
 	// PDDatabase is the largest database among the PD members. It is zero if no member was probed.
 	PDDatabase pdhealth.Database `json:"pd_database,omitzero"`
+
+	// Components are the processes that hold no Regions. It is nil if they were not surveyed.
+	Components *machine.Cluster `json:"components,omitempty"`
 
 	// Hosts holds the inspected process state of the stores that send no heartbeats.
 	Hosts map[cluster.StoreID]Process `json:"hosts,omitempty"`

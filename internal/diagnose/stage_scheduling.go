@@ -21,6 +21,12 @@ var schedulingStage = stage{
 			check: checkUnsafeRecovery,
 		},
 		{
+			ID:    "D47",
+			Name:  "no-scheduling-server",
+			Title: "No scheduling server is running",
+			check: checkSchedulingServers,
+		},
+		{
 			ID:    "D13",
 			Name:  "scheduling-halted",
 			Title: "PD's scheduling is halted",

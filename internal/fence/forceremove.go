@@ -103,6 +103,10 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *rec
 		o.Fence.Reporter.ShowAlternatives(o.plan.Instead)
 	}
 
+	if err == nil {
+		r.ReportRemainingNodes(ctx)
+	}
+
 	return err
 }
 

@@ -47,8 +47,11 @@ func (o *removal) addTargetSteps(p *reconcile.Pass, f *Fencer, spec *job.Spec) {
 			d := site.DeploymentOf(&s.Node)
 			step := editor.Step(&d, monitoring.StoreTargets(d.Instance))
 			step.Text = "once Tombstone, " + step.Text
-			steps = append(steps, step)
 			s.In(spec).RemoveTargets = true
+
+			if editor.HasServers() {
+				steps = append(steps, step)
+			}
 		}
 	}
 

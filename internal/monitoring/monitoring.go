@@ -76,6 +76,8 @@ func regenerateCommand(t *topology.Topology) string {
 type Editor struct {
 	site *host.Site
 	warn func(text string)
+	// servers are those of the topology whose machines are not destroyed.
+	servers []*topology.Instance
 
 	// lock is held during an edit, and guards failed. It is a channel, so that the wait can be cancelled.
 	lock chan struct{}
@@ -83,14 +85,32 @@ type Editor struct {
 	failed map[string]error
 }
 
-// NewEditor returns an editor for the servers in the topology of site. warn receives each failure.
-func NewEditor(site *host.Site, warn func(text string)) *Editor {
-	return &Editor{site: site, warn: warn, lock: make(chan struct{}, 1), failed: make(map[string]error)}
+// NewEditor returns an editor for the servers in the topology of site. It leaves out the servers on the hosts in
+// destroyed, and on those that an earlier command has recorded as destroyed. warn receives each failure.
+func NewEditor(site *host.Site, warn func(text string), destroyed ...string) *Editor {
+	e := &Editor{site: site, warn: warn, lock: make(chan struct{}, 1), failed: make(map[string]error)}
+	topologies := []*topology.Topology{site.Inventory}
+
+	for _, in := range site.Inventory.WithRole(rolePrometheus) {
+		switch isItsHost := topology.SameHost(topologies, in.Host); {
+		case slices.ContainsFunc(destroyed, isItsHost):
+		case slices.ContainsFunc(site.Removed.DestroyedHosts(site.Snap.Stores), isItsHost):
+			warn(fmt.Sprintf("ebb does not update Prometheus %s, because its machine is recorded as destroyed; "+
+				"if it runs again: %s", in.ID, regenerateCommand(site.Inventory)))
+		default:
+			e.servers = append(e.servers, in)
+		}
+	}
+
+	return e
 }
+
+// HasServers reports whether there is a server to edit.
+func (e *Editor) HasServers() bool { return len(e.servers) > 0 }
 
 // Files returns the configuration files that the steps edit, as "host:path, host:path".
 func (e *Editor) Files() string {
-	return strings.Join(lists.Map(e.site.Inventory.WithRole(rolePrometheus), func(in *topology.Instance) string {
+	return strings.Join(lists.Map(e.servers, func(in *topology.Instance) string {
 		return in.Host + ":" + configPath(in)
 	}), ", ")
 }
@@ -119,7 +139,7 @@ func (e *Editor) Step(d *host.Deployment, targets []string) change.Step {
 // RetrySteps returns a step for the targets that earlier runs could not remove, or nil. It leaves out the
 // targets that the cluster uses, because an address can be reused and a record can be forged.
 func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
-	if !IsDeployed(e.site.Inventory) {
+	if !e.HasServers() {
 		return nil
 	}
 
@@ -235,7 +255,7 @@ func (e *Editor) remove(ctx context.Context, targets []string) error {
 func (e *Editor) removeFromServers(ctx context.Context, targets []string) error {
 	var errs []error
 
-	for _, in := range e.site.Inventory.WithRole(rolePrometheus) {
+	for _, in := range e.servers {
 		errs = append(errs, e.removeFromServer(ctx, in, targets))
 	}
 

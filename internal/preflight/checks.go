@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/finding"
+	"ebb/internal/machine"
 	"ebb/pdclient/cluster"
 )
 
@@ -66,39 +67,23 @@ func (p *Builder) CheckPD() finding.Finding {
 	return f
 }
 
-// ComputeNodesCheck is the name of the finding of [Builder.CheckComputeNodes].
-const ComputeNodesCheck = "compute-nodes"
-
 // RiskLastComputeNode is the risk that no TiFlash compute node remains.
 const RiskLastComputeNode = "last-compute-node"
 
 // CheckComputeNodes returns a refusal if the targets include a TiFlash compute node and no live one
 // remains. A compute node has no Regions, so it is Tombstone within seconds, too soon to cancel.
-func (p *Builder) CheckComputeNodes() []finding.Finding {
-	var leaving []cluster.StoreID
+func (p *Builder) CheckComputeNodes() (list []finding.Finding) {
+	c := machine.Cluster{Components: machine.ComputeNodes(p.Snap, func(id cluster.StoreID) bool { return p.IsTarget[id] })}
 
-	for _, s := range p.Snap.Stores {
-		switch {
-		case s.Engine() != cluster.TiFlashCompute || s.State != cluster.Up:
-		case p.IsTarget[s.ID]:
-			leaving = append(leaving, s.ID)
-		case s.Live(p.Snap.ReadAt):
-			return nil
+	for _, f := range c.CheckLoss() {
+		if f.Result != finding.Warning {
+			f.Result, f.Risk, f.Evidence = finding.Problem, RiskLastComputeNode, nil
+			f.Next = advice.Text("add or start another TiFlash compute node first")
+			list = append(list, f)
 		}
 	}
 
-	if len(leaving) == 0 {
-		return nil
-	}
-
-	return []finding.Finding{{
-		Name:    ComputeNodesCheck,
-		Result:  finding.Problem,
-		Summary: "no live TiFlash compute node would remain, so queries on TiFlash would fail",
-		Stores:  leaving,
-		Next:    advice.Text("add or start another TiFlash compute node first"),
-		Risk:    RiskLastComputeNode,
-	}}
+	return list
 }
 
 // WarnOfComputeNodes is like [Builder.CheckComputeNodes], but returns a warning. It is for stores that

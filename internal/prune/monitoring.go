@@ -12,10 +12,14 @@ import (
 	"ebb/internal/reconcile"
 )
 
+func (td *Teardown) removesTargets() bool {
+	return td.scope().RemoveTargets && td.planner.Monitoring.HasServers()
+}
+
 // storeTargets returns the targets of the store that the plan removes from Prometheus. A store outside the
 // topology has none: its ports would come from etcd, and its targets were removed with its node.
 func (td *Teardown) storeTargets() []string {
-	if !td.scope().RemoveTargets || td.Node == "" {
+	if !td.removesTargets() || td.Node == "" {
 		return nil
 	}
 
@@ -24,7 +28,7 @@ func (td *Teardown) storeTargets() []string {
 
 // hostTargets returns the targets of the exporters that are removed with the store.
 func (td *Teardown) hostTargets() []string {
-	if !td.scope().RemoveTargets {
+	if !td.removesTargets() {
 		return nil
 	}
 

@@ -100,6 +100,7 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topo
 
 	if r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
 		pr.RemindOfMonitoring(r)
+		r.ReportRemainingNodes(ctx)
 	}
 
 	return err

@@ -18,6 +18,7 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 // Pruner removes Tombstone stores from their hosts, the topology and PD.
@@ -94,6 +95,10 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	c.Plan.Steps = append(c.Plan.Steps, pr.retrySteps(ctx, prune)...)
 
+	if !pr.Options.Destroyed {
+		c.Plan.Findings = append(c.Plan.Findings, p.Session.NoteMachineNeeds(ctx, stores.Nodes())...)
+	}
+
 	confirmation := pr.confirmation(stores, prune, c.Plan)
 	confirmation.Change = c
 
@@ -127,6 +132,11 @@ func (pr *Pruner) prepare(
 		return nil, err
 	}
 
+	var destroyed []string
+	if pr.Options.Destroyed {
+		destroyed = lists.Map(p.Stores.Nodes(), func(n topology.Node) string { return session.MachineNames(&n)[0] })
+	}
+
 	prune := &Planner{
 		Site:            site,
 		Scopes:          make(map[string]Scope),
@@ -134,7 +144,7 @@ func (pr *Pruner) prepare(
 		Destroyed:       pr.Options.Destroyed,
 		PostponeAll:     pr.Unattended,
 		Concurrent:      p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
-		Monitoring:      monitoring.NewEditor(site, p.WarnOnce),
+		Monitoring:      monitoring.NewEditor(site, p.WarnOnce, destroyed...),
 		Disks:           disks,
 		Confirmed:       pr.Options.Confirmed,
 		Status:          sess.Status.StoreStatusVia,

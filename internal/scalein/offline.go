@@ -294,7 +294,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		return nil, err
 	}
 
-	var extra []finding.Finding
+	extra := sess.NoteMachineNeeds(ctx, p.Stores.Nodes())
 	if o.lowersLimits() || slices.Contains(req.Risks, limits.RiskPermanent) {
 		extra = append(extra, checkCanLower(sess.Snap))
 	}

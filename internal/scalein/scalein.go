@@ -314,7 +314,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 
 	default:
 		o.teardown.RemindOfMonitoring(r)
-		reportRemainingServices(ctx, r, stores.Nodes())
+		r.ReportRemainingNodes(ctx)
 
 		return o.teardown.OfferRetained(ctx, r)
 	}

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/host"
 	"ebb/internal/limits"
 	"ebb/internal/lists"
+	"ebb/internal/machine"
 	"ebb/internal/parallel"
 	"ebb/internal/progress"
 	"ebb/internal/state"
@@ -184,12 +185,16 @@ func (sess *Session) CollectEvidence(
 		probe = sess.ProbeMembers(ctx, snap)
 	}
 
+	components := make(chan *machine.Cluster, 1)
+	go func() { components <- sess.SurveyCluster(ctx, snap, false) }()
+
 	ev, err := diagnose.Collect(ctx, sess.PD, snap, opts)
 	if err != nil {
 		return nil, err
 	}
 
 	ev.Hosts, ev.Unwritable = hosts, probe.Unwritable
+	ev.Components = <-components
 	ev.Schedules = own.Schedules()
 	ev.Tuned = own.Speed().IsAboveDefault()
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)

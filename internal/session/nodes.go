@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +12,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/failure"
-	"ebb/internal/host"
 	"ebb/internal/lists"
 	"ebb/internal/parallel"
 	"ebb/pdclient/cluster"
@@ -238,69 +236,4 @@ func MachineNames(n *topology.Node) []string {
 	}
 
 	return []string{n.Instance.ManageHost, n.Instance.Host, host}
-}
-
-// Occupants returns the components on a machine. Stores and PD members are obstacles to powering it off,
-// except the stores in fenced and those that have been silent for longer than a restart takes.
-func (sess *Session) Occupants(
-	ctx context.Context, site *host.Site, snap *cluster.Snapshot, machine []string, fenced []cluster.StoreID,
-) (found host.Occupants) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-
-	if site.TenantsErr != nil {
-		found.Obstacles = append(found.Obstacles, site.TenantsErr.Error())
-	}
-
-	same := topology.SameHost(append(slices.Clone(site.Tenants), site.Inventory), sess.Env.resolveHosts(ctx, machine)...)
-	isThere := func(hosts ...string) bool { return slices.ContainsFunc(sess.Env.resolveHosts(ctx, hosts), same) }
-
-	add := func(name string, hosts ...string) {
-		if isThere(hosts...) {
-			found.Obstacles = append(found.Obstacles, name+" is also on "+machine[0])
-		}
-	}
-
-	for _, n := range sess.Match(snap).All() {
-		switch names := MachineNames(&n); {
-		case n.Missing() && n.Instance.Offline: // tiup has scaled it in
-		case n.Store == nil: // it can vote although PD has no record of it, as after a restore
-			add(n.Name(), names...)
-		case n.Store.MayReturn(snap.ReadAt) && !slices.Contains(fenced, n.Store.ID):
-			add(n.Store.String(), names...)
-		case isThere(names...):
-			found.Stores = append(found.Stores, n.Store.ID)
-		}
-	}
-
-	for _, m := range snap.Health { // where that is not known, the plan is refused
-		for _, host := range healthyHosts(m) {
-			add("PD "+m.Name, host)
-		}
-	}
-
-	for _, other := range site.Tenants {
-		for _, in := range other.WithRole(topology.RoleTiKV, topology.RoleTiFlash, topology.RolePD) {
-			add(in.ID+" of cluster "+other.ClusterName, in.Host, in.ManageHost)
-		}
-	}
-
-	for i, in := range site.Inventory.Instances {
-		if !in.Role.IsStore() && isThere(in.Host, in.ManageHost) {
-			found.Services = append(found.Services, &site.Inventory.Instances[i])
-		}
-	}
-
-	return found
-}
-
-// healthyHosts returns the hosts of a PD member's client URLs, or nil if the member is unhealthy.
-func healthyHosts(m cluster.MemberHealth) (hosts []string) {
-	for _, text := range m.ClientURLs {
-		if u, err := url.Parse(text); m.Healthy && err == nil {
-			hosts = append(hosts, u.Hostname())
-		}
-	}
-
-	return hosts
 }

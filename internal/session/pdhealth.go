@@ -12,6 +12,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/host"
 	"ebb/internal/lists"
+	"ebb/internal/machine"
 	"ebb/internal/metadata"
 	"ebb/internal/parallel"
 	"ebb/internal/pdhealth"
@@ -61,9 +62,40 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 		return nil, cmp.Or(ctx.Err(), unknown)
 	}
 
+	if writes { // the records need a quorum
+		sess.adviseOnDestroyedMembers(ctx, h)
+	}
+
 	h.Evaluate()
 
 	return h, ctx.Err()
+}
+
+// adviseOnDestroyedMembers replaces the advice to start a member whose machine is recorded as destroyed.
+func (sess *Session) adviseOnDestroyedMembers(ctx context.Context, h *pdhealth.Health) {
+	failed := h.MembersIn(pdhealth.Down, pdhealth.Unreachable)
+	if len(failed) == 0 {
+		return
+	}
+
+	t, isDestroyed := sess.inventory(), sess.readDestroyedHosts(ctx)
+
+	for i, m := range h.Members {
+		node := m.Address
+		if in := memberInstance(t, m.Name, []string{m.Endpoint}); in != nil {
+			node = in.ID
+		}
+
+		name := cluster.HostOf(node)
+		if !slices.Contains(failed, m) || node == "" || !isDestroyed(name) {
+			continue
+		}
+
+		nodes := lists.AppendNew(sess.newLocator(ctx, new(cluster.Snapshot)).find(name).ServiceIDs(), node)
+		h.Members[i].Error += "; its machine is recorded as destroyed"
+		h.Members[i].Fix = "add a PD member on another machine, and remove the nodes of " + name + ": " +
+			machine.RemoveCommand(t.ClusterName, nodes, true)
+	}
 }
 
 // writeProbeTimeout bounds ProbeMembers. A healthy PD writes in a few milliseconds.

@@ -111,3 +111,24 @@ func (h *RemovedHost) Validate(id string) error {
 
 	return nil
 }
+
+// DestroyedHosts returns the names of the machines that were declared destroyed. It leaves out a machine on which
+// one of stores has sent a heartbeat since then, because a new machine has that address.
+func (h RemovedHosts) DestroyedHosts(stores []cluster.Store) (hosts []string) {
+	for _, record := range h {
+		names := []string{cluster.HostOf(record.Address)}
+		if record.Instance != nil {
+			names = append(names, record.Instance.Host)
+		}
+
+		isReused := func(s cluster.Store) bool {
+			return s.LastHeartbeat.After(record.Since) && slices.ContainsFunc(names, topology.SameHost(nil, cluster.HostOf(s.Address)))
+		}
+
+		if record.Destroyed && !slices.ContainsFunc(stores, isReused) {
+			hosts = append(hosts, names...)
+		}
+	}
+
+	return hosts
+}
