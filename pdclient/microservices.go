@@ -2,7 +2,9 @@ package pdclient
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ebb/internal/validate"
@@ -35,16 +37,46 @@ func (c *Client) Microservices(ctx context.Context) (ms Microservices, err error
 		return ms, err
 	}
 
+	// PD fails a request for its configuration while it cannot add that of a scheduling server.
+	a, err := c.do(ctx, apiRequest{path: "/config", isLocal: true})
+	if err != nil {
+		return ms, err
+	}
+
 	// Names match without case and dashes, so this reads both "micro-service" and "microservice".
-	config, err := get[struct{ Microservice map[string]any }](ctx, c, "/config")
+	config, err := decode[struct{ Microservice map[string]any }](a)
 	ms.HasTSOFallback = fmt.Sprint(config.Microservice["enable-tso-dynamic-switching"]) == "true"
 	ms.HasSchedulingFallback = fmt.Sprint(config.Microservice["enable-scheduling-fallback"]) != "false"
 
 	return ms, err
 }
 
+// errNoSchedulingServer is the error of a request that only a scheduling server can answer.
+var errNoSchedulingServer = errors.New("PD forwards the request to a scheduling server, but none is running")
+
+// lacksSchedulingServer reports whether a request has failed because PD has no scheduling server to forward it
+// to, so that a retry is futile. PD's response is the same as that of a follower that has lost its leader
+// (ServeHTTP in pkg/utils/apiutil/serverapi/middleware.go, 8.5.7).
+func (c *Client) lacksSchedulingServer(ctx context.Context, r apiRequest, failure *UnreachableError) bool {
+	isRedirectFailure := func(t ServerError) bool {
+		status, ok := errors.AsType[*StatusError](t.Err)
+		return ok && status.isRedirectFailure()
+	}
+
+	// The requests of Microservices are left out, which ends the recursion.
+	if r.isWrite || r.isLocal || strings.HasPrefix(r.path, membersPath) || !slices.ContainsFunc(failure.Tries, isRedirectFailure) {
+		return false
+	}
+
+	ms, err := c.Microservices(ctx)
+
+	return err == nil && len(ms.Scheduling) == 0 && !ms.HasSchedulingFallback
+}
+
+const membersPath = "/pd/api/v2/ms/members/"
+
 func (c *Client) microserviceServers(ctx context.Context, service string) (servers []MicroserviceServer, _ error) {
-	wire, err := get[[]struct{ Name, ServiceAddr string }](ctx, c, "/pd/api/v2/ms/members/"+service)
+	wire, err := get[[]struct{ Name, ServiceAddr string }](ctx, c, membersPath+service)
 
 	for _, w := range wire {
 		address := strings.TrimPrefix(strings.TrimPrefix(w.ServiceAddr, "http://"), "https://")

@@ -28,6 +28,8 @@ type apiRequest struct {
 	// extraWait is added to the timeout of a request to one etcd member. Such a request is expected to take
 	// long, so it is not reported as slow.
 	extraWait time.Duration
+	// isLocal forbids PD to consult a microservice.
+	isLocal bool
 	// stream leaves the response body unread. The caller must close it.
 	stream bool
 	// size is the initial capacity of the response buffer, in bytes.
@@ -194,6 +196,10 @@ func (c *Client) exchange(
 		"X-Caller-Id":  {"ebb"}, // PD 7.6 and later
 		"Component":    {"ebb"}, // PD before 7.6
 		"Content-Type": {"application/json"},
+	}
+
+	if r.isLocal {
+		req.Header.Set("X-Forbidden-Forward-To-MicroService", "true") // pkg/utils/apiutil/apiutil.go, 8.5.7
 	}
 
 	path, _, _ := strings.Cut(r.path, "?")

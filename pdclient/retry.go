@@ -48,6 +48,10 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 			break
 		}
 
+		if c.lacksSchedulingServer(bounded, r, failure) {
+			return nil, fmt.Errorf("GET %s: %w", path, errNoSchedulingServer)
+		}
+
 		failed.add(failure.Tries)
 
 		backoff := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
@@ -205,9 +209,13 @@ func (e *StatusError) maxAttempts() int {
 	case e.Status == http.StatusTooManyRequests,
 		e.Status >= http.StatusBadGateway && e.Status <= http.StatusGatewayTimeout,
 		errors.Is(e, ErrNoLeader),
-		e.Code == "PD:apiutil:ErrRedirect", e.Message == "redirect failed": // a follower lost the leader
+		e.isRedirectFailure(): // a follower lost the leader
 		return untilTimeout
 	}
 
 	return 0
+}
+
+func (e *StatusError) isRedirectFailure() bool {
+	return e.Code == "PD:apiutil:ErrRedirect" || e.Message == "redirect failed"
 }
