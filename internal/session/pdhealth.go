@@ -131,14 +131,17 @@ func (sess *Session) ProbeMembers(ctx context.Context, snap *cluster.Snapshot) (
 			return result{passes: true}
 		}
 
+		// A member with a frozen disk cannot serve the read that verifies the cluster ID.
+		etcd := sess.PD.Etcd(m.ClientURLs[0]).Unverified()
+
 		// Both requests get the whole time, so that a slow network does not fail only the write.
 		responded := make(chan result, 1)
 		go func() {
-			status, err := sess.PD.Etcd(m.ClientURLs[0]).Status(ctx)
+			status, err := etcd.Status(ctx)
 			responded <- result{responds: err == nil, status: status}
 		}()
 
-		err := testWrite(ctx, sess.PD.Etcd(m.ClientURLs[0]).Unverified())
+		err := testWrite(ctx, etcd)
 
 		_, untestable := errors.AsType[*pdclient.GatewayOffError](err)
 
