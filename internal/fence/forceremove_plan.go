@@ -161,6 +161,11 @@ func (f *Fencer) checkBystanders(ctx context.Context) {
 // adviseOnLoss returns the advice for Regions that would be lost. isDead reports whether none of the
 // stores is running, and no other store is unconfirmed; a recovery without a running store would lose the writes that it commits.
 func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
+	if f.Site.Snap.With(cluster.Unconfirmed) != nil {
+		return advice.New("%s. Do not remove stores that may be serving: %s",
+			diagnose.DescribeUnconfirmed(f.Site.Snap, nil), adviceUnconfirmed), false
+	}
+
 	for _, one := range f.all {
 		switch {
 		case one.store.Live(f.Site.Snap.ReadAt):
@@ -169,11 +174,6 @@ func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
 		case one.proc.IsServing():
 			return one.adviseReconnecting(), false
 		}
-	}
-
-	if f.Site.Snap.With(cluster.Unconfirmed) != nil {
-		return advice.New("%s. Do not remove stores that may be serving: %s",
-			diagnose.DescribeUnconfirmed(f.Site.Snap, nil), adviceUnconfirmed), false
 	}
 
 	if f.hasOnlyEmptyDisks() {
