@@ -130,16 +130,12 @@ func (sess *Session) IsPDLeaderNew(ctx context.Context, id uint64, now time.Time
 // isPDLeaderNewerThan reports whether the previous leader of cluster id was working less than age before now.
 // The election can have ended much later.
 func (sess *Session) isPDLeaderNewerThan(ctx context.Context, id uint64, now time.Time, age time.Duration) bool {
-	etcd := sess.PD.Keys()
-
-	leader, _, _ := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
-	if len(leader) == 0 {
+	elected, hasLeader := sess.readElection(ctx, id)
+	if !hasLeader {
 		return false
 	}
 
-	// PD saves its time every few seconds, so that of the leader's election is in etcd.
-	clock, _, _ := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
-	if len(clock) > 0 && now.Sub(metadata.Timestamp(clock[0].Value)).Abs() < age {
+	if !elected.IsZero() && now.Sub(elected).Abs() < age {
 		return true
 	}
 
@@ -152,19 +148,26 @@ func (sess *Session) isPDLeaderNewerThan(ctx context.Context, id uint64, now tim
 // PDElectedAt returns the last time that PD saved before the leader of cluster id was elected. That is a few
 // seconds before or after the previous leader stopped working. It returns the zero time if that cannot be read.
 func (sess *Session) PDElectedAt(ctx context.Context, id uint64) time.Time {
+	elected, _ := sess.readElection(ctx, id)
+	return elected
+}
+
+// readElection implements [Session.PDElectedAt]. hasLeader is false if the key of the leader cannot be read.
+func (sess *Session) readElection(ctx context.Context, id uint64) (elected time.Time, hasLeader bool) {
 	etcd := sess.PD.Keys()
 
 	leader, _, _ := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
 	if len(leader) == 0 {
-		return time.Time{}
+		return time.Time{}, false
 	}
 
+	// PD saves its time every few seconds, so that of the leader's election is in etcd.
 	clock, _, _ := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
 	if len(clock) == 0 {
-		return time.Time{}
+		return time.Time{}, true
 	}
 
-	return metadata.Timestamp(clock[0].Value)
+	return metadata.Timestamp(clock[0].Value), true
 }
 
 // failedProbes counts the probes to which a store has not responded.
