@@ -51,6 +51,13 @@ func (c *Client) Microservices(ctx context.Context) (ms Microservices, err error
 	return ms, err
 }
 
+// HasSchedulingService reports whether the cluster has a scheduling microservice. It also returns true if PD does
+// not say. Without microservices, PD responds with 404 (GetMembers in server/apiv2/handlers/micro_service.go, 8.5.7).
+func (c *Client) HasSchedulingService(ctx context.Context) bool {
+	servers, err := c.microserviceServers(ctx, "scheduling")
+	return len(servers) > 0 || err != nil && !errors.Is(err, ErrNotFound)
+}
+
 // errNoSchedulingServer is the error of a request that only a scheduling server can answer.
 var errNoSchedulingServer = errors.New("PD forwards the request to a scheduling server, but none is running")
 

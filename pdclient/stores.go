@@ -426,10 +426,3 @@ func (c *Client) RemoveEvictLeader(ctx context.Context, id cluster.StoreID) erro
 
 	return err
 }
-
-// HasSchedulingService reports whether the cluster has a scheduling microservice. It also returns true if PD does
-// not say. Without microservices, PD responds with 404 (GetMembers in server/apiv2/handlers/micro_service.go, 8.5.7).
-func (c *Client) HasSchedulingService(ctx context.Context) bool {
-	members, err := get[[]any](ctx, c, "/pd/api/v2/ms/members/scheduling")
-	return len(members) > 0 || err != nil && !errors.Is(err, ErrNotFound)
-}
