@@ -123,10 +123,10 @@ func remindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		r.Reportf("%v will prune store %d", teardowns[id], id)
 	}
 
-	if len(ids) > 0 && len(lists.Without(ids, hasJob)) == 0 {
+	rest := lists.Without(ids, hasJob)
+	if len(ids) > 0 && len(rest) == 0 {
 		return
 	}
 
-	ids = lists.Without(ids, hasJob)
-	r.Reportf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().Flags, ids...))
+	r.Reportf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().Flags, rest...))
 }
