@@ -120,17 +120,8 @@ func trimStoreName(sentence string, s *change.PlannedStore) string {
 	return strings.TrimPrefix(sentence, s.Name()+": ")
 }
 
-// printVerdict prints the findings and reports whether they allow the change. The first line is title if
-// they do. Otherwise it is a refusal of what, which is a verb phrase.
-func printVerdict(
-	o *ui.Output,
-	title, what string,
-	stores []change.PlannedStore,
-	findings []finding.Finding,
-	view change.View,
-) bool {
-	var against, warnings, notes, passed []finding.Finding
-
+// splitByResult groups findings as a verdict lists them. An accepted risk is a warning.
+func splitByResult(findings []finding.Finding) (against, warnings, notes, passed []finding.Finding) {
 	for _, f := range findings {
 		switch {
 		case f.Accepted:
@@ -153,6 +144,19 @@ func printVerdict(
 		}
 	}
 
+	return against, warnings, notes, passed
+}
+
+// printVerdict prints the findings and reports whether they allow the change. The first line is title if
+// they do. Otherwise it is a refusal of what, which is a verb phrase.
+func printVerdict(
+	o *ui.Output,
+	title, what string,
+	stores []change.PlannedStore,
+	findings []finding.Finding,
+	view change.View,
+) bool {
+	against, warnings, notes, passed := splitByResult(findings)
 	checks := humanize.CountWithNoun(len(passed), "check") + " passed"
 
 	switch {

@@ -9,9 +9,12 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// OwnLimitName is the name of the cause for store limits of ebb. UnwantedLimit is the variant of its findings for
-// a limit that any command which changes a store restores.
-const OwnLimitName, UnwantedLimit = "own-limit", "unwanted"
+const (
+	// OwnLimitName is the name of the cause for store limits of ebb.
+	OwnLimitName = "own-limit"
+	// UnwantedLimit is the variant of its findings for a limit that any command which changes a store restores.
+	UnwantedLimit = "unwanted"
+)
 
 // LimitKind is why ebb has lowered a store limit.
 type LimitKind string

@@ -290,10 +290,10 @@ func (s *State) Statuses() (all []Status) {
 func (s *State) statusOf(w Wish, override *Override) Status {
 	status := Status{Cause: w.Cause, Effect: InForce}
 
-	switch {
-	case w.Cause == Paused:
+	switch w.Cause {
+	case Paused:
 		status.Actor = s.Settings[w.Store].Pause.Actor
-	case w.Cause == Cordoned:
+	case Cordoned:
 		status.Actor = w.Run.Actor
 	}
 

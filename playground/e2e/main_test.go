@@ -136,7 +136,7 @@ func keepLogs(t *testing.T, dir string) {
 	err := try(func() {
 		parent := cmp.Or(os.Getenv("EBB_LOGS"), os.TempDir())
 		must(os.MkdirAll(parent, 0o755))
-		kept := sure(os.MkdirTemp(parent, "ebb-logs-"))
+		kept := sure(os.MkdirTemp(parent, "ebb-logs-")) //nolint:usetesting // the logs must outlive the test
 
 		for _, log := range append(sure(filepath.Glob(dir+"/*.log")), sure(filepath.Glob(dir+"/pd/*.log"))...) {
 			must(os.WriteFile(filepath.Join(kept, filepath.Base(log)), sure(os.ReadFile(log)), 0o644))
