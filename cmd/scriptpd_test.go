@@ -265,16 +265,19 @@ func limit(w *words) cluster.StoreLimit {
 			return cluster.LimitUnlimited
 		}
 
-		word := w.next()
-		n, err := strconv.ParseFloat(word, 64)
-		if err != nil {
-			panic(scriptError("want a number, got " + word))
-		}
-
-		return n
+		return parseNumber(w.next())
 	}
 
 	return cluster.StoreLimit{AddPeer: rate(), RemovePeer: rate()}
+}
+
+func parseNumber(word string) float64 {
+	n, err := strconv.ParseFloat(word, 64)
+	if err != nil {
+		panic(scriptError("want a number, got " + word))
+	}
+
+	return n
 }
 
 // setStore is "store ID [WORD VALUE]...", which registers a store or changes it.
@@ -338,6 +341,8 @@ func editStore(s *cluster.Store, w *words) {
 		s.RegionCount = w.int()
 	case "leaders":
 		s.LeaderCount = w.int()
+	case "weights": // of leaders and of Regions
+		s.LeaderWeight, s.RegionWeight = new(parseNumber(w.next())), new(parseNumber(w.next()))
 	case "size-mib":
 		s.RegionSizeMiB = int64(w.int())
 	case "capacity-gib":

@@ -189,6 +189,15 @@ func decodeStore(text []byte) (cluster.Store, error) {
 
 	sanitizeStore(&s)
 
+	leaderWeight, regionWeight := s.Weights()
+	if leaderWeight == 1 {
+		s.LeaderWeight = nil
+	}
+
+	if regionWeight == 1 {
+		s.RegionWeight = nil
+	}
+
 	if latency := 2*w.SlowTrend.CauseValue - mixedLatency; latency >= 0 {
 		s.WriteLatency = new(time.Duration(latency * float64(time.Microsecond)))
 	}

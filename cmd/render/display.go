@@ -11,6 +11,7 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/inventory"
 	"ebb/internal/lists"
+	"ebb/internal/placement"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 )
@@ -27,7 +28,7 @@ func NewDisplay(inv *inventory.Inventory) *inventory.Report {
 }
 
 // Display prints the table of nodes. If the terminal is too short, it replaces the nodes that are Up with
-// a summary by zone. During a scale-in it also prints the zone forecast, if there is room.
+// a summary by zone. During a scale-in, or if stores have weights, it also prints the zones if there is room.
 func Display(o *ui.Output, d *inventory.Report) {
 	const spareRows = 8 // rows needed around the table and the notes
 
@@ -56,7 +57,8 @@ func Display(o *ui.Output, d *inventory.Report) {
 
 	o.Table(lists.Map(d.Nodes, nodeRow))
 
-	if d.HasForecast && (len(d.Nodes)+len(zones) <= room || o.IsWide()) {
+	hasWeights := slices.ContainsFunc(d.Zones, func(z placement.Zone) bool { return z.Weight != nil })
+	if (d.HasForecast || hasWeights) && (len(d.Nodes)+len(zones) <= room || o.IsWide()) {
 		o.Paragraph(zones)
 	}
 }

@@ -88,6 +88,7 @@ func printOutlook(
 	}
 
 	if ahead.Regions > 0 {
+		printFact(o, "Weights", describeWeights(ahead.Weights, engines)...)
 		printFact(o, "Afterwards", describeFaultTolerance(ahead, engines)...)
 	}
 
@@ -100,6 +101,33 @@ func printOutlook(
 	if lines := zoneLines(zones, true, max(o.Width()-2, 0)); lines != nil {
 		o.Printf("\n  %s\n", strings.Join(lines, "\n  "))
 	}
+}
+
+// describeWeights lists the stores of the engines whose weights are not the default.
+func describeWeights(all []placement.StoreWeights, engines map[cluster.Engine]bool) (sentences []string) {
+	const most = 4
+
+	describe := func(w placement.StoreWeights) string {
+		return fmt.Sprintf("Region weight %g, leader weight %g", w.Region, w.Leader)
+	}
+
+	all = lists.Where(all, func(w placement.StoreWeights) bool { return engines[w.Engine] })
+	groups := lists.Groups(all, describe)
+
+	for _, same := range groups[:min(len(groups), most)] {
+		ids := lists.Map(same, func(w placement.StoreWeights) cluster.StoreID { return w.Store })
+		sentences = append(sentences, cluster.StoresText(ids)+": "+describe(same[0]))
+	}
+
+	if more := len(groups) - most; more > 0 {
+		sentences = append(sentences, fmt.Sprintf("and %d more (-o json)", more))
+	}
+
+	if slices.ContainsFunc(all, func(w placement.StoreWeights) bool { return w.Region != 1 }) {
+		sentences = append(sentences, "PD balances Regions by weight, also after the scale-in")
+	}
+
+	return sentences
 }
 
 // describeDuration returns the estimated duration of a scale-in and its basis. It adds the estimate with

@@ -41,6 +41,11 @@ func zoneRow(z placement.Zone) []ui.Cell {
 	stores := formatChange(z.Now.Stores, z.After.Stores, humanize.Count)
 	regions := formatChange(z.Now.Regions, z.After.Regions, humanize.Count)
 
+	stores += " " + z.Engine.Name()
+	if z.Weight != nil {
+		stores += fmt.Sprintf(", weight %g", *z.Weight)
+	}
+
 	disk := formatChange(z.Now.Disk, z.After.Disk, formatDiskUsage)
 	if z.After.Fullest != 0 {
 		disk += fmt.Sprintf(" (store %d)", z.After.Fullest)
@@ -48,7 +53,7 @@ func zoneRow(z placement.Zone) []ui.Cell {
 
 	return []ui.Cell{
 		ui.Text("Zone", 0, z.Name).Optional(),
-		ui.Text("Live stores", 0, stores+" "+z.Engine.Name()),
+		ui.Text("Live stores", 0, stores),
 		ui.Text("Fullest disk", 0, disk).Optional(),
 		ui.Text("Regions per store", 0, regions),
 	}

@@ -3,7 +3,7 @@
 // A [Model] holds the input of PD's checkers and finds the [Place] for a new peer (model.go, place.go).
 // [Model.Decide] predicts the decision for one peer (decision.go). A [Survey] aggregates the decisions for
 // many Regions into an [Forecast] (survey.go). To do so, it allocates the Regions to their target stores
-// (allocation.go) and forecasts disk usage (space.go) and duration (duration.go).
+// (allocation.go) and forecasts disk usage (space.go, weight.go) and duration (duration.go).
 //
 // The filters, their order and their arithmetic are those of PD's rule checker and replica checker
 // (pkg/schedule/checker and pkg/schedule/filter, PD 5.0 to master). PD's scheduling order is not modeled:

@@ -19,7 +19,7 @@ const nearlyFull = 0.85
 func (s *Survey) forecastSpace(o *Forecast) {
 	best, crowded := s.allocateSpace(s.best)
 	o.Room, o.Full, o.mayOverflow = best, crowded.Bottleneck, best != cluster.Yes
-	o.Zones = s.m.zones(crowded)
+	o.Zones = s.m.zones(s.balance(crowded, s.best))
 
 	needsOthers := func(f *flow) bool { return f.dependsOn(storeSet{}) }
 	if crowded.fullest <= nearlyFull && !slices.ContainsFunc(s.best.list, needsOthers) {
@@ -132,16 +132,27 @@ func (m *Model) density(engine cluster.Engine) float64 {
 	return cmp.Or(most, 1)
 }
 
-// Zone describes the live stores of one engine that share their top-level location label.
+// Zone describes the live stores of one engine that share their top-level location label and their Region weight.
 type Zone struct {
 	// Name is "" for stores without location labels.
 	Name   string         `json:"zone"`
 	Engine cluster.Engine `json:"engine"`
-	Now    Load           `json:"now"`
-	// After is a forecast in which stores receive data in proportion to their free space.
+	// Weight is the Region weight of the stores. It is absent for the default of 1.
+	Weight *float64 `json:"region_weight,omitempty"`
+	Now    Load     `json:"now"`
+	// After is a forecast in which stores receive data in proportion to their free space. If the target stores differ
+	// in weight, it is the state after PD has balanced them.
 	After Load `json:"afterwards"`
 	// Receives is set if Regions move to its stores.
 	Receives bool `json:"receives"`
+}
+
+func (z *Zone) weight() float64 {
+	if z.Weight == nil {
+		return 1
+	}
+
+	return *z.Weight
 }
 
 // Load describes the data on the stores of a zone.
@@ -211,7 +222,7 @@ func (o *Forecast) ZonesWithTargets(targets []cluster.StoreID) (zones []Zone, ok
 
 	room, alloc := s.allocateSpace(directed)
 
-	return s.m.zones(alloc), room != cluster.No
+	return s.m.zones(s.balance(alloc, directed)), room != cluster.No
 }
 
 func (m *Model) zones(alloc *allocation) (zones []Zone) {
@@ -219,10 +230,10 @@ func (m *Model) zones(alloc *allocation) (zones []Zone) {
 		name, _, _ := strings.Cut(m.snap.Zone(s.Store), "/")
 
 		i := slices.IndexFunc(zones, func(z Zone) bool {
-			return z.Name == name && z.Engine == s.Engine()
+			return z.Name == name && z.Engine == s.Engine() && z.weight() == s.weight()
 		})
 		if i < 0 {
-			i, zones = len(zones), append(zones, Zone{Name: name, Engine: s.Engine()})
+			i, zones = len(zones), append(zones, Zone{Name: name, Engine: s.Engine(), Weight: s.RegionWeight})
 		}
 
 		if m.dead.contains(s) {
@@ -239,7 +250,7 @@ func (m *Model) zones(alloc *allocation) (zones []Zone) {
 	}
 
 	slices.SortFunc(zones, func(a, b Zone) int {
-		return cmp.Or(cmp.Compare(b.Engine, a.Engine), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.Engine, a.Engine), cmp.Compare(a.Name, b.Name), cmp.Compare(b.weight(), a.weight()))
 	})
 
 	return zones

@@ -57,6 +57,8 @@ type Forecast struct {
 
 	// Zones holds the load of each zone, now and after the scale-in.
 	Zones []Zone `json:"zones,omitempty"`
+	// Weights lists the remaining stores whose weights are not the default.
+	Weights []StoreWeights `json:"weights,omitempty"`
 	// Exposed counts the Regions that depend on one host or one zone.
 	Exposed []Exposure `json:"exposed"`
 
@@ -404,6 +406,7 @@ func (s *Survey) Forecast() Forecast {
 		Stopped: s.m.snap.SchedulingStopReason(),
 		Blocked: slices.Clone(s.groups),
 		Exposed: slices.Clone(s.exposed),
+		Weights: s.m.unusualWeights(),
 		survey:  s,
 	}
 

@@ -219,6 +219,22 @@ func TestZoneForecastCountsOnlyTargetStores(t *testing.T) {
 	}
 }
 
+// A zone has one peer of each of the 300 Regions, however high the weights of its stores are.
+func TestWeightsKeepZonesApart(t *testing.T) {
+	s := newScene("abcadd")
+	for i, regions := range []int{300, 150, 150, 0, 150, 150} {
+		s.Stores[i].RegionCount, s.Stores[i].LeaderCount = regions, regions/3
+		s.Stores[i].Capacity.Bytes, s.Stores[i].Available.Bytes = 2000*gib, 1900*gib
+	}
+
+	s.Store(5).RegionWeight, s.Store(6).RegionWeight = new(10.0), new(10.0)
+
+	zones := s.forecast(300, 1).Zones
+	if a, d := zones[0], zones[3]; a.After.Regions != 300 || d.After.Regions != 150 {
+		t.Errorf("%+v", zones)
+	}
+}
+
 // BenchmarkSurvey evaluates 30,000 Regions of one store among 90 in three zones.
 func BenchmarkSurvey(b *testing.B) {
 	s := newScene(strings.Repeat("abc", 30))

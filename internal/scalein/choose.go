@@ -112,7 +112,9 @@ func (p *planner) groupSimilarStores(each bool) [][]cluster.StoreID {
 		well := p.Snap.Can(s, cluster.Vote|cluster.Receive|cluster.Lead)
 		dead := p.Snap.Has(s, cluster.Dead)
 
-		return fmt.Sprintln(topLevelZone(p.Snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), well, dead)
+		_, weight := s.Weights()
+
+		return fmt.Sprintln(topLevelZone(p.Snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), weight, well, dead)
 	})
 
 	for _, group := range groups {

@@ -266,7 +266,9 @@ func emptyTargets(snap *cluster.Snapshot, plan *change.Plan) []cluster.StoreID {
 	}
 
 	fresh := lists.Where(f.TargetStores, func(id cluster.StoreID) bool {
-		return float64(snap.Store(id).RegionCount) < emptyShare*float64(f.Regions)/float64(len(plan.Stores))
+		_, weight := snap.Store(id).Weights() // a store of low weight is meant to have few Regions
+
+		return float64(snap.Store(id).RegionCount) < min(weight, 1)*emptyShare*float64(f.Regions)/float64(len(plan.Stores))
 	})
 	if len(fresh) == len(f.TargetStores) {
 		return nil

@@ -99,6 +99,10 @@ type Store struct {
 	// LeaderSizeMiB and RegionSizeMiB are sums of approximate Region sizes.
 	LeaderSizeMiB int64 `json:"leader_size_mib"`
 	RegionSizeMiB int64 `json:"region_size_mib"`
+	// LeaderWeight and RegionWeight are set with pd-ctl store weight. They are nil for the default of 1; see
+	// [Store.Weights].
+	LeaderWeight *float64 `json:"leader_weight,omitempty"`
+	RegionWeight *float64 `json:"region_weight,omitempty"`
 	// LearnerCount is 0 before PD 7.1.
 	LearnerCount     int `json:"learner_count,omitempty"`
 	PendingPeerCount int `json:"pending_peer_count,omitempty"`
@@ -145,6 +149,21 @@ func (s *Store) Label(key string) string {
 	}
 
 	return ""
+}
+
+// Weights returns the weights of the store. PD divides the leader score and the Region score of a store by them, and
+// balances the scores (StoreInfo.LeaderScore and RegionScore, PD 8.5.7).
+func (s *Store) Weights() (leader, region float64) {
+	leader, region = 1, 1
+	if s.LeaderWeight != nil {
+		leader = *s.LeaderWeight
+	}
+
+	if s.RegionWeight != nil {
+		region = *s.RegionWeight
+	}
+
+	return leader, region
 }
 
 // DiskUsed returns the fraction of the disk that would be in use after adding more bytes, or 0 if PD does

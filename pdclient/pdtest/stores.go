@@ -134,6 +134,7 @@ func (pd *PD) wireStore(id cluster.StoreID) object {
 
 	status["leader_count"], status["leader_size"] = s.LeaderCount, s.LeaderSizeMiB
 	status["region_count"], status["region_size"] = s.RegionCount, s.RegionSizeMiB
+	status["leader_weight"], status["region_weight"] = s.Weights()
 
 	if pd.profile >= V8_5 && len(s.NetworkSlowScore) > 0 { // 8.5.5
 		status["network_slow_score"] = s.NetworkSlowScore
