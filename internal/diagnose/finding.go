@@ -104,6 +104,15 @@ func (f *findingBuilder) withAdvice(ways ...advice.Advice) *findingBuilder {
 	return f
 }
 
+// withSufficientAdvice adds a remediation that is enough alone, even if several of the earlier ones are needed.
+func (f *findingBuilder) withSufficientAdvice(way advice.Advice) *findingBuilder {
+	if f.needed > 1 {
+		f.alternatives, f.needed = []advice.Advice{f.Next.Inline()}, 1
+	}
+
+	return f.withAdvice(way)
+}
+
 // withAdviceText is withAdvice for remediations that contain no ebb command.
 func (f *findingBuilder) withAdviceText(ways ...string) *findingBuilder {
 	return f.withAdvice(lists.Map(ways, advice.Text)...)

@@ -57,6 +57,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 		explainUnhealthy("{is|are} busy", a.describeLoad, advice.Text("check the disk and CPU of "+stores.String()))
 	case cause == "labels-or-isolation":
 		f.Summary = cannot + a.explainLabels(f, groups)
+		a.adviseLeavingSite(f, groups)
 	case a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
 		f.Summary = cannot + a.explainTiFlashReplicas(f, groups)
 
@@ -65,6 +66,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 		}
 	default:
 		f.Summary = cannot + a.explainShortage(f, groups)
+		a.adviseLeavingSite(f, groups)
 	}
 
 	f.Variant = "no-target"
@@ -261,7 +263,7 @@ func (a *analyzer) tableName(h placement.BlockedRegions) string {
 	return "table " + cmp.Or(name, "or partition "+table.String())
 }
 
-// deleteRuleCommand returns the command that deletes the rule of a dropped table or partition.
+// deleteRuleCommand returns the command that deletes the blocking rule, and for a table or partition all its rules.
 func (a *analyzer) deleteRuleCommand(h placement.BlockedRegions) string {
 	if group := fmt.Sprint("TiDB_DDL_", tableOf(h).ID); a.ruleFor(h).GroupID == group { // the group belongs to this table alone
 		return a.curl("DELETE", "config/placement-rule/"+group)

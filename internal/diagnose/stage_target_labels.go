@@ -66,7 +66,7 @@ func describeRule(r *cluster.Rule) string {
 }
 
 // explainUnmatchedRule adds the remediations for a rule that matches no store to f and returns the reason.
-// It recommends deleting only learner rules, because deleting any other rule removes voters.
+// It recommends deleting a rule with voters only if the other rules keep enough of them.
 func (a *analyzer) explainUnmatchedRule(f *findingBuilder, h placement.BlockedRegions) string {
 	rule := a.ruleFor(h)
 
@@ -88,7 +88,7 @@ func (a *analyzer) explainUnmatchedRule(f *findingBuilder, h placement.BlockedRe
 	switch {
 	case tableOf(h).ID != 0:
 		f.withAdviceText("change the placement policy of " + a.tableName(h))
-	case rule.Role == cluster.RoleLearner:
+	case rule.Role == cluster.RoleLearner, a.votersWithout(rule.Name()) > 0:
 		f.withAdviceText("delete the rule: " + a.deleteRuleCommand(h))
 	default:
 		f.withAdviceText("change the label constraints of the rule")

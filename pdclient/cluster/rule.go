@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"sort"
@@ -166,13 +167,24 @@ func NewRuleIndex(rules []Rule, groups []RuleGroup) *RuleIndex {
 func (x *RuleIndex) Applies(r *Rule) bool {
 	isSame := func(other Rule) bool { return other.GroupID == r.GroupID && other.ID == r.ID }
 
-	for i := x.segment(r.StartKey); i < len(x.starts) && x.endsAfter(r.EndKey, i); i++ {
-		if slices.ContainsFunc(x.rules[i], isSame) {
+	for rules := range x.Within(r) {
+		if slices.ContainsFunc(rules, isSame) {
 			return true
 		}
 	}
 
 	return false
+}
+
+// Within yields the rules that apply in each segment of the key range of r. Do not change them.
+func (x *RuleIndex) Within(r *Rule) iter.Seq[[]Rule] {
+	return func(yield func([]Rule) bool) {
+		for i := x.segment(r.StartKey); i < len(x.starts) && x.endsAfter(r.EndKey, i); i++ {
+			if !yield(x.rules[i]) {
+				return
+			}
+		}
+	}
 }
 
 // segment returns the position of the segment that has a key.
