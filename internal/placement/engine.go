@@ -24,10 +24,23 @@ type misdirectedGroup struct {
 	regions    cluster.RegionCount
 }
 
-func (s *Survey) addMisdirected(r *cluster.Region, f Decision) {
-	p := f.Place
+// unsuitedFor returns the stores whose engine cannot hold the peers of a rule.
+func (m *Model) unsuitedFor(r *cluster.Rule) storeSet {
+	if _, ok := m.unsuited[r]; !ok {
+		m.unsuited[r] = m.filter(m.otherEngines, func(s *filteredStore) bool { return !r.Suits(s.Store) })
+	}
 
-	targets, isFallback := p.best, !p.best.intersects(p.unsuited)
+	return m.unsuited[r]
+}
+
+// addMisdirected counts the Region if an unsuited store passes the filters for its new peer.
+func (s *Survey) addMisdirected(r *cluster.Region, f Decision) {
+	p, unsuited := f.Place, s.m.unsuitedFor(f.placedBy)
+	if !p.passing.intersects(unsuited) {
+		return
+	}
+
+	targets, isFallback := p.best, !p.best.intersects(unsuited)
 	if isFallback {
 		targets = p.passing
 	}
@@ -41,7 +54,7 @@ func (s *Survey) addMisdirected(r *cluster.Region, f Decision) {
 	}
 
 	g := &s.misdirected[at]
-	g.targets = g.targets.union(targets.without(targets.without(p.unsuited)))
+	g.targets = g.targets.union(targets.without(targets.without(unsuited)))
 	g.regions.Add(r.ID)
 }
 

@@ -93,6 +93,8 @@ type Model struct {
 	// For unsure stores, PD's data does not show whether they are low on space. dead stores neither vote
 	// nor receive Regions, even if PD still waits for them.
 	all, barred, waiting, unsure, dead storeSet
+	// otherEngines are the stores that are not TiKV.
+	otherEngines storeSet
 
 	// rules is nil if the rules could not be read.
 	rules *cluster.RuleIndex
@@ -105,6 +107,7 @@ type Model struct {
 
 	// Caches. locations is keyed by a rule's location labels and isolation level.
 	scopes    map[*cluster.Rule]ruleScope
+	unsuited  map[*cluster.Rule]storeSet
 	locations map[string]*locations
 	places    map[search]*Place
 }
@@ -134,6 +137,7 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		byID:        make(map[cluster.StoreID]*filteredStore),
 		singleApart: !release.Known() || release.Since("6.5.10", "7.1.6", "7.5.2", "8.1.1", "8.2"),
 		scopes:      make(map[*cluster.Rule]ruleScope),
+		unsuited:    make(map[*cluster.Rule]storeSet),
 		locations:   make(map[string]*locations),
 		places:      make(map[search]*Place),
 	}
@@ -162,6 +166,8 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 	m.dead = m.filter(m.all, func(s *filteredStore) bool {
 		return !snap.Can(s.Store, cluster.Vote)
 	})
+
+	m.otherEngines = m.filter(m.all, func(s *filteredStore) bool { return s.Engine() != cluster.TiKV })
 
 	m.unsure = m.filter(m.all, func(s *filteredStore) bool {
 		return s.LowSpace(snap.Schedule) == cluster.Inconclusive

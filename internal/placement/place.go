@@ -14,8 +14,6 @@ import (
 type ruleScope struct {
 	// accepted are the stores that match the rule's label constraints.
 	accepted storeSet
-	// unsuited are the accepted stores whose engine cannot hold the rule's peers.
-	unsuited storeSet
 	*locations
 }
 
@@ -40,8 +38,7 @@ func (m *Model) scopeOf(r *cluster.Rule) ruleScope {
 	accepted := m.filter(m.all, func(s *filteredStore) bool {
 		return m.rulesOff || r.Accepts(s.Store)
 	})
-	unsuited := m.filter(accepted, func(s *filteredStore) bool { return !r.Suits(s.Store) })
-	m.scopes[r] = ruleScope{accepted, unsuited, m.locations[labels]}
+	m.scopes[r] = ruleScope{accepted, m.locations[labels]}
 
 	return m.scopes[r]
 }

@@ -322,7 +322,7 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Decision, asked 
 		return storeSet{}
 	}
 
-	if asked && p.passing.intersects(p.unsuited) {
+	if asked && p.passing.intersects(s.m.otherEngines) {
 		s.addMisdirected(r, f)
 	}
 
