@@ -130,6 +130,7 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
 	f.Site.Request.Risks, o.fencer = o.Risks, f
+	f.Site.Request.Teardowns = sess.NewRequest(ctx, f.Nodes).Teardowns
 
 	plan, err := f.PlanForceRemove(ctx, pdctl)
 	if err != nil {

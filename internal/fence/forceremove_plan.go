@@ -113,7 +113,7 @@ func (f *storeFence) checkState() finding.Finding {
 	switch {
 	case s.Gone() && !s.PhysicallyDestroyed:
 		found.Result, found.Summary = finding.Problem, s.String()+" is Tombstone: its scale-in is complete"
-		found.Next = advice.New("to clean up: %v", f.Command(advice.Prune))
+		found.Next = f.Site.Request.AdviseOnTombstone(s.ID, advice.New("to clean up: %v", f.Command(advice.Prune)))
 
 	case s.PhysicallyDestroyed && (s.Gone() || finding.Verdict(running) != finding.Problem):
 		found.Summary = s.String() + " has already been force-removed"

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"time"
 
+	"ebb/internal/advice"
+	"ebb/internal/diagnose"
 	"ebb/pdclient/cluster"
 )
 
@@ -76,4 +78,16 @@ type Request struct {
 	Editor   TopologyEditor
 	// TopologyErr is why the topology cannot be edited. Only ebb check sets it; other commands refuse.
 	TopologyErr error
+	// Teardowns has the running job that will prune each store. It can be nil if no target is Tombstone.
+	Teardowns map[cluster.StoreID]diagnose.RunningJob
+}
+
+// AdviseOnTombstone returns prune, the advice to prune a Tombstone store, unless a running job already prunes the
+// store. The advice then names that job.
+func (r *Request) AdviseOnTombstone(id cluster.StoreID, prune advice.Advice) advice.Advice {
+	if running, ok := r.Teardowns[id]; ok {
+		return advice.New("%s is pruning the store; to see its progress: %v", running.String(), advice.Jobs.On(r.Cluster))
+	}
+
+	return prune
 }

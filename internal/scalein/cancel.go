@@ -194,7 +194,7 @@ func (c *canceller) plan(
 ) *change.Plan {
 	sess := p.Session
 
-	req := sess.NewRequest(returning)
+	req := sess.NewRequest(ctx, returning)
 	if err := checkUnmarkable(sess, &req); err != nil {
 		p.WarnOnce(fmt.Sprintf("%v: the offline mark stays in the topology; run the same command again to remove it", err))
 		req.Topology = ""

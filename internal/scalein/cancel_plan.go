@@ -74,7 +74,8 @@ func (p *planner) checkCancellable(s *cluster.Store, early cluster.EarlyTombston
 		f.Next = advice.Text(early.Advice())
 	case s.State == cluster.Tombstone:
 		f.Summary = s.String() + " is Tombstone and cannot be set Up again"
-		f.Next = advice.New("to reuse the host: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.Cluster, s.ID))
+		f.Next = p.Request.AdviseOnTombstone(s.ID,
+			advice.New("to reuse the host: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.Cluster, s.ID)))
 		if !read {
 			f.Next = advice.New("keep its data; %v shows whether Regions still have a peer on it",
 				advice.Diagnose.On(p.Request.Cluster))

@@ -145,7 +145,8 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 	case s.Gone():
 		f.Result, f.Summary = finding.Problem, "is already Tombstone"
 		f.Variant = "tombstone"
-		f.Next = advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.Cluster, s.ID))
+		f.Next = p.Request.AdviseOnTombstone(s.ID,
+			advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.Cluster, s.ID)))
 	case s.Leaving() && s.PhysicallyDestroyed:
 		f.Variant = "destroyed"
 		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"

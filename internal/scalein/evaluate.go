@@ -28,7 +28,7 @@ func EvaluateStores(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, opts EvaluateOptions,
 ) (*CheckReport, error) {
 	if len(nodes) == 0 {
-		report := newStorelessReport(sess)
+		report := newStorelessReport(ctx, sess)
 		report.Loss.addMachines(ctx, sess, opts.Hosts)
 
 		return report, nil
@@ -64,7 +64,7 @@ func EvaluateStores(
 
 	tables := sess.TableNames(ctx, losses.Tables())
 
-	req := sess.NewRequest(nodes)
+	req := sess.NewRequest(ctx, nodes)
 	req.TopologyErr = <-topologyErr
 
 	report := NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
@@ -110,7 +110,7 @@ func RankStores(
 		}), err
 	}
 
-	choice, err := Choose(sess.Snap, sess.NewRequest(nodes), opts.MaxSetSize, opts.All, evaluate)
+	choice, err := Choose(sess.Snap, sess.NewRequest(ctx, nodes), opts.MaxSetSize, opts.All, evaluate)
 	if err != nil {
 		return nil, err
 	}

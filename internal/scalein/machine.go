@@ -21,8 +21,8 @@ func (r *LossReport) StopsServices() bool {
 }
 
 // newStorelessReport returns the report for machines that have no store, before their services are checked.
-func newStorelessReport(sess *session.Session) *CheckReport {
-	req := sess.NewRequest(nil)
+func newStorelessReport(ctx context.Context, sess *session.Session) *CheckReport {
+	req := sess.NewRequest(ctx, nil)
 	losses, _ := fence.NewLosses(sess.Snap, nil, cluster.EvaluateSuddenLoss)
 	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
 

@@ -241,7 +241,7 @@ func (o *operation) planOffline(
 ) (*reconcile.Change, error) {
 	sess := p.Session
 
-	req := sess.NewRequest(stores.Nodes())
+	req := sess.NewRequest(ctx, stores.Nodes())
 	req.EvictLeader, req.Risks, req.Watched, req.Started = spec.EvictLeader, spec.AcceptedRisks, o.Target > job.Offline, !isFirstRun
 
 	if o.request == nil {

@@ -1,8 +1,10 @@
 package session
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,7 +38,7 @@ func loadPDEndpoints(path string) []string {
 }
 
 // NewRequest returns the input of a plan for the given nodes. Every node must have a store.
-func (sess *Session) NewRequest(nodes []topology.Node) preflight.Request {
+func (sess *Session) NewRequest(ctx context.Context, nodes []topology.Node) preflight.Request {
 	req := preflight.Request{PD: sess.PD, Cluster: sess.Flags}
 	if sess.File != nil {
 		req.Topology, req.Editor = sess.File.Path, &fileEditor{sess.File, sess.Env.Now}
@@ -49,6 +51,10 @@ func (sess *Session) NewRequest(nodes []topology.Node) preflight.Request {
 		}
 
 		req.Targets = append(req.Targets, n)
+	}
+
+	if slices.ContainsFunc(nodes, func(n topology.Node) bool { return n.Store.Gone() }) {
+		req.Teardowns = sess.RunningTeardowns(ctx)
 	}
 
 	return req
