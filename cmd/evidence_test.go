@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -183,9 +184,11 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return unreachableHosts{} }
 
 	if args[0] == "fence" { // a hook is called only for unreachable machines
-		now := time.Now()
-		env.Now = func() time.Time { return now }
-		env.Sleep = func(ctx context.Context, d time.Duration) error { now = now.Add(d); pd.Advance(d); return ctx.Err() }
+		var slept atomic.Int64 // the controller of the store limits reads the clock in the background
+
+		start := time.Now()
+		env.Now = func() time.Time { return start.Add(time.Duration(slept.Load())) }
+		env.Sleep = func(ctx context.Context, d time.Duration) error { slept.Add(int64(d)); pd.Advance(d); return ctx.Err() }
 
 		env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
 			if isLiveAddress(address) {
