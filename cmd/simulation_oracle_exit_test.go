@@ -126,7 +126,10 @@ func (o *oracle) checkExit(p *process) {
 			o.maybeCancelled[id] = true
 		}
 
-		isLeftOut := (o.maybeCancelled[id] || o.setUpByHand[id]) && reportsCancellation(p.output(), id)
+		// A store may be left out with a warning, unless this process has started it.
+		_, isStarted := p.audit.started[id]
+		isLeftOut := (w.hasTriedToCancel(id) && !isStarted || o.maybeCancelled[id] || o.setUpByHand[id]) && reportsCancellation(p.output(), id)
+
 		if !o.cancelled[id] && !p.audit.checkpoint.cancelled[id] && !isLeftOut {
 			o.checkGoal(p, id)
 		}
@@ -137,6 +140,12 @@ func (o *oracle) checkExit(p *process) {
 			o.cancel(id)
 		}
 	}
+}
+
+func (w *world) hasTriedToCancel(id storeID) bool {
+	return slices.ContainsFunc(w.processes, func(p *process) bool {
+		return p.line.command() == "cancel-offline" && slices.Contains(p.line.stores(), id)
+	})
 }
 
 // checkCancellationIsReal verifies that a process reports a cancellation only if someone has tried to cancel a store.

@@ -231,6 +231,8 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		switch {
 		case now.isRemoved(b.Store), isPause, o.setUpByHand[b.Store]: // pd-ctl can make a temporary limit permanent
 
+		case !write.isPermanent && slices.ContainsFunc(w.processes, o.appearsToMigrate): // the limit is that of its job
+
 		case write.by == p && !isConfigured:
 			o.report(p, invariantRestore, "it exited, and left the %s limit of store %d at %v", b.Kind, b.Store, rate)
 
@@ -241,6 +243,16 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 			o.report(p, invariantRestore, "it exited with 0, and left the permanent %s limit of an earlier process on store %d", b.Kind, b.Store)
 		}
 	}
+}
+
+// appearsToMigrate reports whether a process was killed with work left, and so recently that PD still has its lease.
+// Nobody can tell it from a running one.
+func (o *oracle) appearsToMigrate(p *process) bool {
+	w, now := o.world, o.world.snapshot()
+	isQueued := func(id storeID) bool { return now.isUp(id) && !w.hasTriedToCancel(id) }
+
+	return p.dead && p.line.followsMigration() && time.Since(p.lastInteraction) <= p.audit.locks.leaseTTL &&
+		(slices.ContainsFunc(w.storeIDs, now.isOffline) || slices.ContainsFunc(p.audit.targets, isQueued))
 }
 
 // warnsOf reports whether the output has a warning about the limit of a store.

@@ -78,6 +78,8 @@ type processLockAudit struct {
 	lastRead map[string]int
 	// sawFullPD is set if PD could not store a lock when the process read the status of a member.
 	sawFullPD bool
+	// isDenied is set if a request that acquires a lock, or its lease, has failed.
+	isDenied bool
 }
 
 // holder returns the tenure whose key PD has now with a lease, or nil. The key ends with its lease, and
@@ -203,6 +205,11 @@ func (o *oracle) recordLease(p *process, r request, response []byte) {
 func (o *oracle) checkLocked(p *process, c lockedChange) {
 	// A PD that is being restored or is full cannot store a lock. invariantIdentity covers another cluster.
 	if p.line.command() == "pd restore" || c.check == memberReads && p.audit.locks.sawFullPD || o.world.otherPD != nil {
+		return
+	}
+
+	// A store must not stay Offline only because etcd fails.
+	if p.line.command() == "cancel-offline" && p.audit.locks.isDenied {
 		return
 	}
 

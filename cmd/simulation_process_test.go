@@ -338,7 +338,10 @@ func (p *process) RoundTrip(r *http.Request) (response *http.Response, err error
 		return err
 	})
 	if err != nil || response.StatusCode == http.StatusServiceUnavailable {
-		p.world.locked(func() { p.audit.failedAt = time.Now() })
+		p.world.locked(func() {
+			p.audit.failedAt = time.Now()
+			p.audit.locks.isDenied = p.audit.locks.isDenied || parsed.key == lockKey || parsed.kind == "etcd lease/grant"
+		})
 	}
 
 	if errors.Is(err, errRejected) {
