@@ -105,6 +105,7 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	admit := func(step *change.Step) error { return p.admitStep(ctx, lock, plan, step) }
 	_, err := guarded.Run(ctx, admit, func(o change.Outcome) {
 		logStep(r.log, o)
+		r.noteStart(o)
 		p.Report(StepFinished{plan, o})
 	})
 
@@ -219,6 +220,13 @@ func (p *Pass) writeUndoRecord(ctx context.Context, s *change.PlannedStore) erro
 	}
 
 	return undo.Write(ctx, p.Session.State)
+}
+
+// noteStart records that a step has set a store Offline. A cancellation of that store no longer just skips it.
+func (r *Reconciler) noteStart(o change.Outcome) {
+	if o.Step.Kind == change.StepDeleteStore && o.Result == change.Done {
+		r.update(r.Stores(), func(s *Store) { s.started = s.started || s.ID == o.Step.StoreID })
+	}
 }
 
 func logStep(log *slog.Logger, o change.Outcome) {

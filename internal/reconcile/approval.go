@@ -380,7 +380,7 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 				r.halted = cmp.Or(r.halted, r.cancelledError(entry))
 			}
 
-		case s.Phase == job.Pending && !entry.Cancelled.StopsQueue && r.op.Name == change.OpScaleIn:
+		case s.Phase == job.Pending && !s.started && !entry.Cancelled.StopsQueue && r.op.Name == change.OpScaleIn:
 			s.cancelled, s.dropped = true, true
 			cancelled = append(cancelled, *entry)
 
@@ -420,7 +420,7 @@ func (r *Reconciler) haltLocked(s *Store, err error) {
 // stopQueueLocked drops the stores that have not started to leave, and reports whether there were any.
 func (r *Reconciler) stopQueueLocked() (dropped bool) {
 	for i := range r.stores {
-		if s := &r.stores[i]; s.Phase == job.Pending && s.IsUp() && !s.dropped {
+		if s := &r.stores[i]; s.Phase == job.Pending && s.IsUp() && !s.started && !s.dropped {
 			s.dropped, dropped = true, true
 		}
 	}

@@ -32,6 +32,8 @@ type Store struct {
 	nodeID string
 	// dropped is set once the store makes no further progress in this operation.
 	dropped bool
+	// started is set once this process has set the store Offline, which precedes the phase Offline.
+	started bool
 	// cancelled is set if it was taken out of the job.
 	cancelled bool
 	// escalated is set once [NeedsAttention] was reported in the current phase.
