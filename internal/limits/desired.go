@@ -164,7 +164,7 @@ func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 	for i := range r.Runs {
 		run := &r.Runs[i]
 
-		for _, id := range lists.Without(run.Cordoned, func(id cluster.StoreID) bool { return snap.Store(id) == nil }) {
+		for _, id := range run.neededCordon(snap) {
 			rate := cordonRate(snap, snap.Store(id))
 			add(run, id, cluster.AddPeer, rate, Cordoned, now.Add(TTL))
 
@@ -186,6 +186,16 @@ func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 	}
 
 	return wishes
+}
+
+// neededCordon returns the cordoned stores that exist. A cordon ends with the last store of its run, also if
+// the process was killed and appears alive until its lease ends.
+func (r *Run) neededCordon(snap *cluster.Snapshot) []cluster.StoreID {
+	if !slices.ContainsFunc(r.Stores, func(id cluster.StoreID) bool { return !snap.Store(id).Gone() }) {
+		return nil
+	}
+
+	return lists.Without(r.Cordoned, func(id cluster.StoreID) bool { return snap.Store(id) == nil })
 }
 
 // findFollower returns a run that has a store, or nil.

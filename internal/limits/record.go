@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/lists"
 	"ebb/internal/state"
 	"ebb/internal/window"
 	"ebb/pdclient/cluster"
@@ -61,6 +62,16 @@ type Run struct {
 	Cordoned []cluster.StoreID `json:"cordoned,omitempty"`
 	// Speed is nil unless the process tunes.
 	Speed *Speed `json:"speed,omitempty"`
+}
+
+// Withdraw ends the settings of stores, and takes them out of the runs that follow them.
+func (r *Record) Withdraw(ids []cluster.StoreID) {
+	r.Edit(ids, func(s *Settings) { *s = Settings{} })
+
+	for i, run := range r.Runs {
+		isWithdrawn := func(id cluster.StoreID) bool { return slices.Contains(ids, id) && slices.Contains(run.Stores, id) }
+		r.Runs[i].Stores, r.Runs[i].Cordoned = lists.Without(run.Stores, isWithdrawn), lists.Without(run.Cordoned, isWithdrawn)
+	}
 }
 
 // concerns reports whether the process follows or cordons a store.

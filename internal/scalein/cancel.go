@@ -276,9 +276,7 @@ func planUnthrottle(ctx context.Context, plan *change.Plan, p *reconcile.Pass, i
 		Kind: change.StepSetThrottle,
 		Text: "restore the store limits that ebb lowered on " + cluster.StoresText(ids),
 		Do: func(ctx context.Context) (string, error) {
-			return "", p.LimitController().Edit(ctx, func(r *limits.Record) {
-				r.Edit(ids, func(s *limits.Settings) { *s = limits.Settings{} })
-			})
+			return "", p.LimitController().Edit(ctx, func(r *limits.Record) { r.Withdraw(ids) })
 		},
 	})
 }
