@@ -45,6 +45,9 @@ type Site struct {
 	Tenants    []*topology.Topology
 	TenantsErr error
 
+	// ReloadInventory returns the topology as its file has it now, or Inventory if there is no readable file.
+	ReloadInventory func() *topology.Topology
+
 	// State is the state storage, and Actor the user@host that is written to its records. Removed holds
 	// the host records of stores that have left the topology.
 	State   state.Keys

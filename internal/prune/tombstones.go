@@ -12,6 +12,7 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 // addTombstoneRemoval adds the step that removes PD's Tombstone records, or a warning that explains why
@@ -78,18 +79,34 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 		return "", &change.SkipError{Reason: p.describeKeptTombstones(others)}
 	}
 
+	if listed := p.listedTombstones(stores); len(listed) > 0 {
+		return "", &change.SkipError{Reason: "PD keeps its Tombstone records while the topology has " + cluster.StoresText(listed)}
+	}
+
 	return "", p.Site.Request.PD.RemoveTombstones(ctx)
+}
+
+// listedTombstones returns the Tombstone stores outside this plan whose nodes are still in the topology. Without
+// its record, such a node could not be told from one that has never joined the cluster.
+func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreID) {
+	for _, n := range topology.MatchStores(p.Site.ReloadInventory(), stores).Nodes {
+		if n.Store != nil && n.Store.Gone() && !p.hasTeardown(n.Store.ID) {
+			ids = append(ids, n.Store.ID)
+		}
+	}
+
+	return ids
+}
+
+func (p *Planner) hasTeardown(id cluster.StoreID) bool {
+	return slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == id })
 }
 
 // uncleanStores returns the Tombstone stores outside this plan whose hosts were not verified clean. They
 // matter because PD can only remove all Tombstone records at once.
 func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 	return cluster.FilterStores(stores, func(s *cluster.Store) bool {
-		mine := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool {
-			return c.StoreID == s.ID
-		})
-
-		return s.Gone() && !mine && !p.Site.Removed.IsClean(s)
+		return s.Gone() && !p.hasTeardown(s.ID) && !p.Site.Removed.IsClean(s)
 	})
 }
 

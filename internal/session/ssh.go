@@ -60,6 +60,8 @@ func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (
 		Notify:    sess.Env.Notifier.Note,
 	}
 
+	site.ReloadInventory = func() *topology.Topology { return cmp.Or(sess.loadTopology(), site.Inventory) }
+
 	if sess.Topology != nil {
 		site.LogIn = dialer.Host
 		site.Tenants, site.TenantsErr = sess.Tenants()

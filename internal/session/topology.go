@@ -18,13 +18,23 @@ import (
 // ReloadTopology replaces Topology with the current contents of the file. It does nothing if there is
 // no file or the file cannot be loaded.
 func (sess *Session) ReloadTopology() {
+	if current := sess.loadTopology(); current != nil {
+		sess.Topology, sess.matchedStores, sess.Reopened = current, 0, true
+	}
+}
+
+// loadTopology returns the current contents of the file, or nil if there is no file or it cannot be loaded.
+func (sess *Session) loadTopology() *topology.Topology {
 	if sess.File == nil {
-		return
+		return nil
 	}
 
-	if current, err := file.Load(sess.File.Path); err == nil {
-		sess.Topology, sess.matchedStores, sess.Reopened = current.Topology, 0, true
+	current, err := file.Load(sess.File.Path)
+	if err != nil {
+		return nil
 	}
+
+	return current.Topology
 }
 
 // loadPDEndpoints returns the PD members that a topology file lists now, or nil if it cannot be loaded.

@@ -89,6 +89,8 @@ func NewBench(t *testing.T) *Bench {
 	b.Store.DeployPath = TiKVRoot + "/bin"
 
 	b.Input = &host.Site{
+		ReloadInventory: func() *topology.Topology { return b.Input.Inventory },
+
 		PruneWith: advice.Prune.On("prod"),
 		Request:   preflight.Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
 		Snap:      clustertest.Snapshot(b.AllStores...),
