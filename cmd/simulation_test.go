@@ -60,6 +60,7 @@ var regressions = []string{
 	"pd-restore,2,ssh start-pd,6,host-hangs",
 	"monitoring,1,ssh reload-prometheus,1,prometheus-fails",
 	"monitoring,1,ssh replace-prometheus-config,1,killed-after",
+	"monitoring-retry,1,etcd put /ebb/running,1,cancel-last",
 	"prune,1,etcd put /ebb/lock,2,cancel-last",
 	"three-stores,1,etcd put /ebb/lock,8,request-fails",
 	"resume,2,sleep,1,cancel-last",

@@ -100,12 +100,15 @@ func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, prune *
 	plan := change.NewPlan(change.OpPrune, p.Session.Snap)
 	plan.Steps, plan.View.Title = pr.retrySteps(ctx, prune), "update Prometheus"
 
-	if plan.Steps == nil {
+	switch {
+	case plan.Steps != nil:
+		return reconcile.NewConfirmation(plan, "Remove the targets from Prometheus?")
+	case pr.hasLeftOutAll:
+		p.Reportf("nothing left to do")
+	default:
 		_, whyListed := prune.CanRemoveTombstones()
 		reportNothingToPrune(p, whyListed)
-
-		return nil
 	}
 
-	return reconcile.NewConfirmation(plan, "Remove the targets from Prometheus?")
+	return nil
 }

@@ -56,13 +56,10 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	request, selected := r.NewJobRequest(jobs, change.OpPrune, opts.Names, nodes, options...)
-	if len(selected) == 0 && len(nodes) > 0 {
-		r.Reportf("nothing left to do")
-		return nil
-	}
 
 	// The user confirms the plan, and naming a store selects all of its directories.
 	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
+	t.hasLeftOutAll = len(selected) == 0 && len(nodes) > 0
 
 	explainUnjoinedNodes(ctx, r, selected, opts.SSH)
 

@@ -34,6 +34,8 @@ type Pruner struct {
 	// confirmation then covers all stores.
 	Unattended bool
 
+	// hasLeftOutAll is set if the command has selected stores, and may remove none of them.
+	hasLeftOutAll bool
 	// keptTargets is set once a node was removed without the approval to edit Prometheus.
 	keptTargets atomic.Bool
 }
