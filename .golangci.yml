@@ -87,14 +87,14 @@ linters:
         foundations:
           list-mode: lax
           files:
-            - "**/internal/buildinfo/*.go"
-            - "**/internal/humanize/*.go"
-            - "**/internal/lists/*.go"
-            - "**/internal/parallel/*.go"
-            - "**/internal/shellword/*.go"
-            - "**/internal/validate/*.go"
-            - "**/internal/ui/*.go"
-            - "**/internal/runlog/*.go"
+            - "**/internal/cli/buildinfo/*.go"
+            - "**/internal/text/humanize/*.go"
+            - "**/internal/x/lists/*.go"
+            - "**/internal/x/parallel/*.go"
+            - "**/internal/text/shellword/*.go"
+            - "**/internal/text/validate/*.go"
+            - "**/internal/cli/ui/*.go"
+            - "**/internal/cli/runlog/*.go"
             - "!$test"
           deny:
             - pkg: ebb
@@ -110,11 +110,11 @@ linters:
             - "**/jq/*.go"
             - "!$test"
           allow:
-            - ebb/internal/humanize
-            - ebb/internal/lists
-            - ebb/internal/parallel
-            - ebb/internal/shellword
-            - ebb/internal/validate
+            - ebb/internal/text/humanize
+            - ebb/internal/x/lists
+            - ebb/internal/x/parallel
+            - ebb/internal/text/shellword
+            - ebb/internal/text/validate
             - ebb/pdclient/cluster
             - ebb/topology$
           deny:
@@ -123,29 +123,29 @@ linters:
         decisions:
           list-mode: lax
           files:
-            - "**/internal/advice/*.go"
-            - "**/internal/finding/*.go"
-            - "**/internal/machine/*.go"
-            - "**/internal/placement/*.go"
-            - "**/internal/diagnose/*.go"
-            - "**/internal/change/*.go"
-            - "**/internal/pdhealth/*.go"
+            - "**/internal/analysis/advice/*.go"
+            - "**/internal/analysis/finding/*.go"
+            - "**/internal/analysis/machine/*.go"
+            - "**/internal/analysis/placement/*.go"
+            - "**/internal/analysis/diagnose/*.go"
+            - "**/internal/plan/change/*.go"
+            - "**/internal/analysis/pdhealth/*.go"
             - "**/operators/*.go"
             - "!$test"
           allow:
-            - ebb/internal/humanize
-            - ebb/internal/lists
-            - ebb/internal/parallel
-            - ebb/internal/shellword
-            - ebb/internal/validate
+            - ebb/internal/text/humanize
+            - ebb/internal/x/lists
+            - ebb/internal/x/parallel
+            - ebb/internal/text/shellword
+            - ebb/internal/text/validate
             - ebb/pdclient/cluster
-            - ebb/internal/advice
-            - ebb/internal/finding
-            - ebb/internal/machine
-            - ebb/internal/placement
-            - ebb/internal/diagnose
-            - ebb/internal/change
-            - ebb/internal/pdhealth
+            - ebb/internal/analysis/advice
+            - ebb/internal/analysis/finding
+            - ebb/internal/analysis/machine
+            - ebb/internal/analysis/placement
+            - ebb/internal/analysis/diagnose
+            - ebb/internal/plan/change
+            - ebb/internal/analysis/pdhealth
           deny:
             - pkg: ebb
               desc: decisions are computed from values
@@ -153,33 +153,33 @@ linters:
           list-mode: lax
           files:
             - "**/internal/host/*.go"
-            - "**/internal/progress/*.go"
-            - "**/internal/tune/*.go"
-            - "**/internal/limits/*.go"
-            - "**/internal/preflight/*.go"
-            - "**/internal/ownership/*.go"
+            - "**/internal/migration/progress/*.go"
+            - "**/internal/migration/tune/*.go"
+            - "**/internal/migration/limits/*.go"
+            - "**/internal/plan/preflight/*.go"
+            - "**/internal/host/ownership/*.go"
             - "**/internal/state/*.go"
             - "!$test"
           allow:
-            - ebb/internal/humanize
-            - ebb/internal/lists
-            - ebb/internal/parallel
-            - ebb/internal/shellword
-            - ebb/internal/validate
+            - ebb/internal/text/humanize
+            - ebb/internal/x/lists
+            - ebb/internal/x/parallel
+            - ebb/internal/text/shellword
+            - ebb/internal/text/validate
             - ebb/pdclient/cluster
-            - ebb/internal/advice
-            - ebb/internal/finding
-            - ebb/internal/machine
-            - ebb/internal/placement
-            - ebb/internal/diagnose
-            - ebb/internal/change
+            - ebb/internal/analysis/advice
+            - ebb/internal/analysis/finding
+            - ebb/internal/analysis/machine
+            - ebb/internal/analysis/placement
+            - ebb/internal/analysis/diagnose
+            - ebb/internal/plan/change
             - ebb/internal/host
-            - ebb/internal/progress
-            - ebb/internal/tune
-            - ebb/internal/limits
-            - ebb/internal/window
-            - ebb/internal/preflight
-            - ebb/internal/ownership
+            - ebb/internal/migration/progress
+            - ebb/internal/migration/tune
+            - ebb/internal/migration/limits
+            - ebb/internal/migration/window
+            - ebb/internal/plan/preflight
+            - ebb/internal/host/ownership
             - ebb/internal/state
             - ebb/operators
             - ebb/sshexec
@@ -193,15 +193,15 @@ linters:
             - "**/pdclient/cluster/*.go"
             - "**/topology/*.go"
             - "**/operators/*.go"
-            - "**/internal/advice/*.go"
-            - "**/internal/finding/*.go"
-            - "**/internal/machine/*.go"
-            - "**/internal/placement/*.go"
-            - "**/internal/diagnose/*.go"
-            - "**/internal/change/*.go"
-            - "**/internal/preflight/*.go"
-            - "**/internal/progress/*.go"
-            - "**/internal/tune/*.go"
+            - "**/internal/analysis/advice/*.go"
+            - "**/internal/analysis/finding/*.go"
+            - "**/internal/analysis/machine/*.go"
+            - "**/internal/analysis/placement/*.go"
+            - "**/internal/analysis/diagnose/*.go"
+            - "**/internal/plan/change/*.go"
+            - "**/internal/plan/preflight/*.go"
+            - "**/internal/migration/progress/*.go"
+            - "**/internal/migration/tune/*.go"
             - "**/internal/host/*.go"
             - "!$test"
           deny:
@@ -212,48 +212,48 @@ linters:
         engine:
           list-mode: lax
           files:
-            - "**/internal/reconcile/*.go"
-            - "**/internal/job/*.go"
+            - "**/internal/engine/reconcile/*.go"
+            - "**/internal/engine/job/*.go"
             - "**/internal/session/*.go"
-            - "**/internal/statusapi/*.go"
-            - "**/internal/metadata/*.go"
+            - "**/internal/host/statusapi/*.go"
+            - "**/internal/pd/metadata/*.go"
             - "**/internal/failure/*.go"
             - "!$test"
           deny:
-            - pkg: ebb/internal/scalein
+            - pkg: ebb/internal/operation/scalein
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/fence
+            - pkg: ebb/internal/operation/fence
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/prune
+            - pkg: ebb/internal/operation/prune
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/drain
+            - pkg: ebb/internal/operation/drain
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/orphans
+            - pkg: ebb/internal/operation/orphans
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/pdrecover
+            - pkg: ebb/internal/pd/recovery
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/pddefrag
+            - pkg: ebb/internal/pd/defrag
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/inventory
+            - pkg: ebb/internal/observe/inventory
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/audit
+            - pkg: ebb/internal/observe/audit
               desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/bundle
+            - pkg: ebb/internal/observe/bundle
               desc: the operations depend on the engine, not the reverse
         no-terminal:
           list-mode: lax
-          files: ["$all", "!$test", "!**/cmd/**", "!**/internal/ui/**", "!**/playground/**", "!**/kube/**"]
+          files: ["$all", "!$test", "!**/cmd/**", "!**/internal/cli/ui/**", "!**/playground/**", "!**/kube/**"]
           deny:
             - pkg: ebb/cmd
               desc: the command line depends on the engine, not the reverse
-            - pkg: ebb/internal/ui
+            - pkg: ebb/internal/cli/ui
               desc: report events to a frontend instead
             - pkg: github.com/spf13
               desc: flags are parsed in cmd
             - pkg: github.com/AlecAivazis/survey
-              desc: prompts belong to internal/ui
+              desc: prompts belong to internal/cli/ui
             - pkg: github.com/olekukonko/tablewriter
-              desc: tables belong to internal/ui
+              desc: tables belong to internal/cli/ui
         render:
           list-mode: lax
           files:
@@ -296,7 +296,7 @@ linters:
         linters: [revive]
         text: "^(exported|unused-parameter)"
       # The places that own the process.
-      - path: ^(internal/ui|internal/testreport|cmd/ebb|cmd/gen-man|examples)/
+      - path: ^(internal/cli/ui|internal/testing/testreport|cmd/ebb|cmd/gen-man|examples)/
         linters: [forbidigo]
       # The playground is a main program of its own, and what it starts ends by
       # being stopped, not with the context of the call that started it.

@@ -10,7 +10,7 @@ COMMIT   := $(shell git rev-parse HEAD 2>/dev/null)
 DATE     := $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format=%cd 2>/dev/null)
 PREFIX   ?= /usr/local
 BIN      := bin
-INFO     := ebb/internal/buildinfo
+INFO     := ebb/internal/cli/buildinfo
 LDFLAGS  := -s -w -X $(INFO).version=$(VERSION) -X $(INFO).commit=$(COMMIT) -X $(INFO).date=$(DATE)
 # ebb uses only HTTP/1.1, as PD does.
 SMALLER  := -tags nethttpomithttp2
@@ -99,8 +99,8 @@ e2e-exhaustive: $(BIN)/testreport
 e2e-pd: deps build $(BIN)/testreport
 	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' $(GOTEST) -count=1 -p 1 -timeout 60m ./e2e/... | $(REPORT)
 
-$(BIN)/testreport: $(wildcard internal/testreport/*.go)
-	go build -buildvcs=false -o $@ ./internal/testreport
+$(BIN)/testreport: $(wildcard internal/testing/testreport/*.go)
+	go build -buildvcs=false -o $@ ./internal/testing/testreport
 
 # The timeout includes building Kubernetes and TiDB Operator.
 kube-e2e: deps ## run ebb kube against a real Kubernetes, TiDB Operator and PD
@@ -134,7 +134,7 @@ docs: ## regenerate the help texts in docs/commands and the JSON schemas
 	go test ./cmd -run '^(TestHelp|TestSchema)$$' -count=1 -update
 
 golden: ## regenerate all expected output: tables, screens, help, schema, and the files in scripts
-	go test ./cmd/render ./internal/ui -count=1 -update
+	go test ./cmd/render ./internal/cli/ui -count=1 -update
 	go test ./cmd -short -parallel 12 -count=1 -update \
 		-run '^Test(Help|Schema|Tables|Moments|.*OnATerminal|WatchManyStores|Scripts)$$'
 

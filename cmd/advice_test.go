@@ -21,9 +21,9 @@ import (
 	"github.com/kballard/go-shellquote"
 	"github.com/spf13/cobra"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/host"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"

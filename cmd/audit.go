@@ -10,13 +10,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/advice"
-	"ebb/internal/audit"
-	"ebb/internal/diagnose"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/cli/ui"
+	"ebb/internal/observe/audit"
 	"ebb/internal/state"
-	"ebb/internal/ui"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

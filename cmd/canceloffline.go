@@ -3,8 +3,8 @@ package cmd
 import (
 	"context"
 
-	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/operation/scalein"
 
 	"github.com/spf13/cobra"
 )

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
+	"ebb/internal/operation/scalein"
 	"ebb/internal/session"
 )
 

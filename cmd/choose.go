@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
 	"ebb/internal/session"
-	"ebb/internal/ui"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )

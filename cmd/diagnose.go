@@ -9,12 +9,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/bundle"
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/machine"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/machine"
+	"ebb/internal/observe/bundle"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 )
 

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/analysis/placement"
+	"ebb/internal/cli/ui"
 	"ebb/internal/host"
-	"ebb/internal/placement"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/diagnose"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/cli/ui"
 )
 
 const causesDir = "../docs/causes"
@@ -159,12 +159,12 @@ func TestCommandsInCausePages(t *testing.T) {
 
 // The commands that causes recommend exist, with the flags that they are given.
 func TestCommandsOfCauses(t *testing.T) {
-	files, err := filepath.Glob("../internal/diagnose/*.go")
+	files, err := filepath.Glob("../internal/analysis/diagnose/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	declarations, err := os.ReadFile("../internal/advice/command.go")
+	declarations, err := os.ReadFile("../internal/analysis/advice/command.go")
 	if err != nil {
 		t.Fatal(err)
 	}

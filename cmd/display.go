@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/inventory"
-	"ebb/internal/scalein"
-	"ebb/internal/ui"
+	"ebb/internal/observe/inventory"
+	"ebb/internal/operation/scalein"
 	"ebb/topology"
 )
 

@@ -16,12 +16,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/advice"
-	"ebb/internal/buildinfo"
-	"ebb/internal/lists"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/cli/buildinfo"
+	"ebb/internal/cli/ui"
 	"ebb/internal/session"
-	"ebb/internal/shellword"
-	"ebb/internal/ui"
+	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 	"ebb/pdclient"
 	"ebb/sshexec"
 )

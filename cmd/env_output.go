@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/cli/runlog"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/runlog"
-	"ebb/internal/shellword"
-	"ebb/internal/ui"
+	"ebb/internal/text/shellword"
 	"ebb/pdclient/cluster"
 )
 

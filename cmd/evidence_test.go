@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/host"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"ebb/internal/ui"
-	"ebb/internal/ui/uitest"
+	"ebb/internal/cli/ui"
+	"ebb/internal/cli/ui/uitest"
 	"ebb/pdclient"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/finding"
 	"ebb/internal/failure"
-	"ebb/internal/finding"
 )
 
 // ExitCode is the exit status of the program. It does not depend on the output format.

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"testing"
 
-	"ebb/internal/change"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/finding"
-	"ebb/internal/ui"
+	"ebb/internal/plan/change"
 	"ebb/pdclient"
 	"ebb/topology"
 	"ebb/topology/file"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 )
 
 // documentedCodes returns the exit codes that the help of a command lists.

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/host"
-	"ebb/internal/ownership/ownershiptest"
+	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/sshexec"
 )
 

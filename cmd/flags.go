@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"ebb/internal/failure"
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/fence"
-	"ebb/internal/reconcile"
+	"ebb/internal/operation/fence"
 )
 
 type forceRemoveOptions struct {

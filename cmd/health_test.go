@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/metadata"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
+	"ebb/internal/pd/metadata"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )

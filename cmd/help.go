@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/state"
-	"ebb/internal/ui"
 )
 
 // newHelpCommand replaces cobra's help command, which succeeds for any argument. Here an unknown command

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"ebb/internal/golden"
+	"ebb/internal/cli/ui"
 	"ebb/internal/session"
-	"ebb/internal/ui"
+	"ebb/internal/testing/golden"
 )
 
 // commands returns all commands and help topics of a new command tree.

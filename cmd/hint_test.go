@@ -6,10 +6,10 @@ import (
 	"slices"
 	"testing"
 
-	"ebb/internal/advice"
-	"ebb/internal/change"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
 	"ebb/internal/failure"
-	"ebb/internal/finding"
+	"ebb/internal/plan/change"
 	"ebb/internal/session"
 )
 

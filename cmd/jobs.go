@@ -7,15 +7,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/advice"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/cli/ui"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/limits"
-	"ebb/internal/lists"
-	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
+	"ebb/internal/migration/limits"
+	"ebb/internal/operation/scalein"
 	"ebb/internal/session"
 	"ebb/internal/state"
-	"ebb/internal/ui"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

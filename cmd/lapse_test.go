@@ -17,11 +17,11 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/host"
-	"ebb/internal/limits"
-	"ebb/internal/ownership/ownershiptest"
+	"ebb/internal/host/ownership/ownershiptest"
+	"ebb/internal/migration/limits"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"

@@ -7,7 +7,7 @@ import (
 	"io"
 	"iter"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 )
 
 // lineWriter buffers output and writes only whole lines: if ebb is killed, a truncated ID would look like

@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/buildinfo"
+	"ebb/internal/cli/buildinfo"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/ui"
 )
 
 // Main runs the program and returns its exit code.

@@ -22,8 +22,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"ebb/internal/golden"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
+	"ebb/internal/testing/golden"
 )
 
 func TestMain(m *testing.M) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/golden"
+	"ebb/internal/testing/golden"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )

@@ -14,7 +14,7 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/failure"
-	"ebb/internal/progress"
+	"ebb/internal/migration/progress"
 	"ebb/pdclient/cluster"
 )
 

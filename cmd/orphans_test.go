@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )

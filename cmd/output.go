@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/finding"
-	"ebb/internal/humanize"
-	"ebb/internal/ui"
+	"ebb/internal/text/humanize"
 	"ebb/jq"
 	"ebb/pdclient/cluster"
 )

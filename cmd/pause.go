@@ -8,11 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/limits"
-	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
-	"ebb/internal/window"
+	"ebb/internal/migration/limits"
+	"ebb/internal/migration/window"
+	"ebb/internal/operation/scalein"
 )
 
 // maxPause is the longest pause. A forgotten one must not keep a store Offline for good.

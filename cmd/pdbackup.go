@@ -6,11 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/metadata"
-	"ebb/internal/pdrecover"
+	"ebb/internal/pd/metadata"
+	"ebb/internal/pd/recovery"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 )
 
 type pdBackupOptions struct {
@@ -77,7 +77,7 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 
 	if o.every > 0 {
-		return pdrecover.Record(ctx, pdrecover.RecordOptions{
+		return recovery.Record(ctx, recovery.RecordOptions{
 			Dir: o.dir, Keep: o.keep, Every: o.every, Saved: show,
 			Open: func() (*session.Session, error) { return o.open(env, args) },
 		})
@@ -89,7 +89,7 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 	defer sess.PD.Close()
 
-	saved, err := pdrecover.Backup(ctx, sess, o.dir, o.keep)
+	saved, err := recovery.Backup(ctx, sess, o.dir, o.keep)
 	if err != nil {
 		return err
 	}

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/pddefrag"
-	"ebb/internal/reconcile"
+	"ebb/internal/pd/defrag"
 )
 
 // pdDefragOptions are the flags of ebb pd defrag.
@@ -55,7 +55,7 @@ command can run from a timer. The thresholds do not apply from 80% of the quota.
 			}
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return pddefrag.Run(ctx, r, pddefrag.Options{
+				return defrag.Run(ctx, r, defrag.Options{
 					MinFragmentation: float64(opts.minPercent) / 100,
 					MinSize:          int64(opts.minSizeMiB) << 20,
 					Compact:          opts.compact,

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/pdhealth"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/finding"
-	"ebb/internal/pdhealth"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/pdrecover"
+	"ebb/internal/pd/recovery"
 	"ebb/internal/session"
 )
 
@@ -64,7 +64,7 @@ To resume an interrupted restore, run the same command again.` +
 	c.Flags().StringVar(&opts.file, "backup", "", "restore the backup in `FILE` (default: the latest backup)")
 	c.Flags().StringVar(&opts.until, "until", "",
 		"restore the state as of `TIME`: RFC 3339, \"2026-12-21 14:05:00\" (local), \"10m ago\" or latest")
-	c.Flags().IntVar(&opts.portOffset, "port-offset", pdrecover.DefaultPortOffset,
+	c.Flags().IntVar(&opts.portOffset, "port-offset", recovery.DefaultPortOffset,
 		"start the new PD members on temporary ports, `N` above their configured ports")
 
 	return c
@@ -80,7 +80,7 @@ func (o *pdRestoreOptions) restore(ctx context.Context, env *Env, args []string)
 		return err
 	}
 
-	err = pdrecover.Restore(ctx, sess, o.reporter, pdrecover.RestoreOptions{
+	err = recovery.Restore(ctx, sess, o.reporter, recovery.RestoreOptions{
 		Cluster:     o.Options,
 		SSH:         &o.SSHOptions,
 		File:        o.file,

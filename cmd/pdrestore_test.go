@@ -18,11 +18,11 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/host"
-	"ebb/internal/metadata"
+	"ebb/internal/pd/metadata"
 	"ebb/internal/session"
 	"ebb/internal/state"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/pdrecover"
-	"ebb/internal/reconcile"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/pd/recovery"
 )
 
 type pdResumeOptions struct {
@@ -43,7 +43,7 @@ such stores Offline with --offline, or keep them with --accept-risk=dropped-stor
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return pdrecover.Resume(ctx, r, pdrecover.ResumeOptions{
+				return recovery.Resume(ctx, r, recovery.ResumeOptions{
 					Timeout: opts.wait,
 					Risks:   opts.risks,
 					Offline: toStoreIDs(opts.offline),

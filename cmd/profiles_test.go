@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/ui"
-	"ebb/internal/ui/uitest"
+	"ebb/internal/cli/ui"
+	"ebb/internal/cli/ui/uitest"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"

@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/prune"
-	"ebb/internal/reconcile"
+	"ebb/internal/operation/prune"
 	"ebb/internal/session"
 )
 

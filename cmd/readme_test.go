@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"

@@ -16,10 +16,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/report"
+	"ebb/internal/observe/report"
 	"ebb/internal/state"
-	"ebb/internal/ui"
 )
 
 // reportDocument is printed by ebb report.

@@ -9,20 +9,20 @@ import (
 	"time"
 
 	"ebb/cmd/render"
-	"ebb/internal/change"
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/cli/ui"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/fence"
-	"ebb/internal/finding"
-	"ebb/internal/humanize"
-	"ebb/internal/limits"
-	"ebb/internal/orphans"
-	"ebb/internal/pddefrag"
-	"ebb/internal/pdrecover"
-	"ebb/internal/progress"
-	"ebb/internal/reconcile"
-	"ebb/internal/tune"
-	"ebb/internal/ui"
+	"ebb/internal/migration/limits"
+	"ebb/internal/migration/progress"
+	"ebb/internal/migration/tune"
+	"ebb/internal/operation/fence"
+	"ebb/internal/operation/orphans"
+	"ebb/internal/pd/defrag"
+	"ebb/internal/pd/recovery"
+	"ebb/internal/plan/change"
+	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
 )
 
@@ -110,13 +110,13 @@ func (r *reporter) Report(event reconcile.Event) {
 	}
 }
 
-func (r *reporter) showManualSteps(manual pdrecover.ManualSteps) {
+func (r *reporter) showManualSteps(manual recovery.ManualSteps) {
 	if !r.opts.isJSON() {
 		printManualSteps(r.env.Streams.Out, manual)
 	}
 }
 
-func (r *reporter) showDefragResult(result pddefrag.Result) {
+func (r *reporter) showDefragResult(result defrag.Result) {
 	r.show(render.Event{Type: "defrag", Defrag: &result}, func(o *ui.Output) { render.DefragResult(o, result) })
 }
 

@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"ebb/cmd/render"
+	"ebb/internal/cli/ui"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/humanize"
-	"ebb/internal/orphans"
-	"ebb/internal/pddefrag"
-	"ebb/internal/pdrecover"
-	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
-	"ebb/internal/tune"
-	"ebb/internal/ui"
+	"ebb/internal/migration/tune"
+	"ebb/internal/operation/orphans"
+	"ebb/internal/operation/scalein"
+	"ebb/internal/pd/defrag"
+	"ebb/internal/pd/recovery"
+	"ebb/internal/text/humanize"
 )
 
 // Confirm implements reconcile.Frontend.
@@ -71,7 +71,7 @@ func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	case scalein.RestorePlan:
 		o.Hang("", fmt.Sprintf("%s has controlled the speed since %s: %s",
 			d.Raised.Actor, d.Raised.Since.Local().Format(time.TimeOnly), tune.DescribeSpeed(d.Raised.Speed)))
-	case pddefrag.Plan:
+	case defrag.Plan:
 		render.DefragPlan(o, d)
 	case orphans.Plan:
 		printOrphansPlan(o, d)
@@ -108,7 +108,7 @@ func printOrphansPlan(out *ui.Output, plan orphans.Plan) {
 }
 
 // printManualSteps prints the steps of a restore so that an operator can paste them on the hosts.
-func printManualSteps(out *ui.Output, manual pdrecover.ManualSteps) {
+func printManualSteps(out *ui.Output, manual recovery.ManualSteps) {
 	out.Title("Run these steps as " + manual.User + ". Finish each step on all hosts before the next one.")
 
 	for _, step := range manual.Steps {

@@ -6,12 +6,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/change"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/fence"
-	"ebb/internal/prune"
-	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
+	"ebb/internal/operation/fence"
+	"ebb/internal/operation/prune"
+	"ebb/internal/operation/scalein"
+	"ebb/internal/plan/change"
 )
 
 type resumeOptions struct {

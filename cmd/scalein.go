@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/job"
-	"ebb/internal/lists"
-	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
+	"ebb/internal/operation/scalein"
 	"ebb/internal/session"
+	"ebb/internal/x/lists"
 )
 
 type scaleInOptions struct {

@@ -21,18 +21,18 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 
 	"ebb/cmd/render"
-	"ebb/internal/advice"
-	"ebb/internal/change"
-	"ebb/internal/fence"
-	"ebb/internal/finding"
-	"ebb/internal/golden"
-	"ebb/internal/inventory"
-	"ebb/internal/job"
-	"ebb/internal/pddefrag"
-	"ebb/internal/placement"
-	"ebb/internal/scalein"
-	"ebb/internal/ui"
-	"ebb/internal/window"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/cli/ui"
+	"ebb/internal/engine/job"
+	"ebb/internal/migration/window"
+	"ebb/internal/observe/inventory"
+	"ebb/internal/operation/fence"
+	"ebb/internal/operation/scalein"
+	"ebb/internal/pd/defrag"
+	"ebb/internal/plan/change"
+	"ebb/internal/testing/golden"
 	"ebb/pdclient/cluster"
 )
 
@@ -65,7 +65,7 @@ var jsonTypes = map[string]reflect.Type{
 	"plan of prune":          reflect.TypeFor[change.Plan](),
 	"plan of force-remove":   reflect.TypeFor[fence.ForceRemovePlan](),
 	"plan of orphans apply":  reflect.TypeFor[change.Plan](),
-	"plan of pd defrag":      reflect.TypeFor[pddefrag.Plan](),
+	"plan of pd defrag":      reflect.TypeFor[defrag.Plan](),
 	"plan of pd restore":     reflect.TypeFor[change.Plan](),
 	"plan of pd resume":      reflect.TypeFor[change.Plan](),
 	"plan of tune apply":     reflect.TypeFor[change.Plan](),

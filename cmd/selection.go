@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/session"
 	"ebb/topology/file"
 )

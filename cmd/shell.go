@@ -14,8 +14,8 @@ import (
 	"github.com/kballard/go-shellquote"
 	"github.com/spf13/cobra"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/ui"
 )
 
 func newShellCommand(env *Env) *cobra.Command {

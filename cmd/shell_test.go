@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 )
 
 // A line that selects a cluster with any flag inherits none of the shell's cluster flags.

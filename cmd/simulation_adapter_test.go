@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/host"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/sshexec"
 )

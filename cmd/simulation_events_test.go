@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/ownership/ownershiptest"
+	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/pdclient/cluster"
 )
 

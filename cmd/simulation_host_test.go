@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"ebb/cmd"
-	"ebb/internal/ownership/ownershiptest"
+	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/sshexec"
 )
 

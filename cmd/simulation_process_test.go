@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"ebb/cmd"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/cli/ui"
 	"ebb/internal/session"
-	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )

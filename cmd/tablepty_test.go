@@ -10,8 +10,8 @@ import (
 
 	"github.com/creack/pty"
 
-	"ebb/internal/golden"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
+	"ebb/internal/testing/golden"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )

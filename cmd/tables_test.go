@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
-	"ebb/internal/golden"
+	"ebb/internal/cli/ui"
 	"ebb/internal/session"
-	"ebb/internal/ui"
+	"ebb/internal/testing/golden"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )

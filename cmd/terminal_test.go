@@ -14,7 +14,7 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/term"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 )
 
 // The commands and flags that help topics mention exist.

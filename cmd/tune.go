@@ -3,9 +3,9 @@ package cmd
 import (
 	"context"
 
-	"ebb/internal/job"
-	"ebb/internal/reconcile"
-	"ebb/internal/scalein"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/operation/scalein"
 
 	"github.com/spf13/cobra"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"ebb/internal/failure"
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 )
 
 // noArgs rejects positional arguments.

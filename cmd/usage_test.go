@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 	"ebb/pdclient"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/buildinfo"
-	"ebb/internal/ui"
+	"ebb/internal/cli/buildinfo"
+	"ebb/internal/cli/ui"
 )
 
 // versionDocument is printed by ebb version.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 )
 
 // slowPDTracker records slow responses from PD, to explain why a command takes long. It only informs the

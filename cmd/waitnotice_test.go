@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 )

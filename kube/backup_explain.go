@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/humanize"
+	"ebb/internal/text/humanize"
 )
 
 // evidence returns a finding that lists the facts about the Backup and has no conclusion yet.

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	k8stesting "k8s.io/client-go/testing"
 
-	"ebb/internal/ui/uitest"
+	"ebb/internal/cli/ui/uitest"
 )
 
 // deletingBackup returns the manifest of a Backup that is being deleted and whose clean job has failed.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/humanize"
+	"ebb/internal/text/humanize"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"

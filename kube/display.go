@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 
-	"ebb/internal/humanize"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
+	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 	"ebb/pdclient"
 )
 

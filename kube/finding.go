@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 )
 
 // finding is a conclusion about one object, with its evidence and the next steps.

@@ -10,7 +10,7 @@ import (
 	"k8s.io/client-go/dynamic/fake"
 	"sigs.k8s.io/yaml"
 
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 	"ebb/pdclient/pdtest"
 )
 

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd/api"
 	"k8s.io/klog/v2"
 
-	"ebb/internal/humanize"
+	"ebb/internal/text/humanize"
 )
 
 // connect loads the kubeconfig and creates the client. It sends no request.

@@ -19,9 +19,9 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
-	"ebb/internal/buildinfo"
-	"ebb/internal/shellword"
-	"ebb/internal/ui"
+	"ebb/internal/cli/buildinfo"
+	"ebb/internal/cli/ui"
+	"ebb/internal/text/shellword"
 	"ebb/pdclient/cluster"
 )
 

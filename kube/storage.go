@@ -13,7 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
-	"ebb/internal/humanize"
+	"ebb/internal/text/humanize"
 )
 
 // s3Storage is spec.s3 of a Backup.

@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
-	"ebb/internal/diagnose"
-	result "ebb/internal/finding"
+	"ebb/internal/analysis/diagnose"
+	result "ebb/internal/analysis/finding"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"sync"
 
-	"ebb/internal/placement"
+	"ebb/internal/analysis/placement"
 	"ebb/pdclient/cluster"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/change"
-	"ebb/internal/parallel"
+	"ebb/internal/plan/change"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 )
 

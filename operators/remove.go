@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/change"
+	"ebb/internal/plan/change"
 	"ebb/pdclient/cluster"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 )
 
 // Addresses is a list of the client URLs of one cluster's PD members. Clients that share it follow a

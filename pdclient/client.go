@@ -33,7 +33,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"syscall"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 )
 
 // Sentinels for errors.Is.

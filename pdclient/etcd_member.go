@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/lists"
-	"ebb/internal/parallel"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"ebb/internal/shellword"
+	"ebb/internal/text/shellword"
 	"ebb/pdclient/cluster"
 )
 

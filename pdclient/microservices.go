@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 )
 
 // Microservices describes a PD that runs with microservices.

@@ -13,7 +13,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 	"ebb/pdclient/cluster"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 	"ebb/pdclient/cluster"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 	"ebb/pdclient/cluster"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/buildinfo"
+	"ebb/internal/cli/buildinfo"
 )
 
 // The exit codes are the same as ebb's.

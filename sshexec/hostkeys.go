@@ -20,7 +20,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
-	"ebb/internal/shellword"
+	"ebb/internal/text/shellword"
 )
 
 // hostKeyVerifier checks the host key of one connection, following check_host_key in sshconnect.c

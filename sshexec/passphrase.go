@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"ebb/internal/shellword"
+	"ebb/internal/text/shellword"
 )
 
 // Keyring keeps decrypted private keys in memory, so that pools that share it prompt only once for

@@ -26,7 +26,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 )
 
 // Kinds of failure, for errors.Is.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"ebb/internal/shellword"
+	"ebb/internal/text/shellword"
 )
 
 // maxJumpHosts ends the recursion if ProxyJump options form a cycle.

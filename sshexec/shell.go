@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/shellword"
+	"ebb/internal/text/shellword"
 )
 
 // Cmd is a command. Its arguments are quoted, so no shell expands them.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 )
 
 func (d *document) setDefaults() {

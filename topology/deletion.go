@@ -11,7 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

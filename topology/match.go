@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/lists"
-	"ebb/internal/shellword"
+	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 )
 
 // component is a section of the topology.

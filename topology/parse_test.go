@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/golden"
+	"ebb/internal/testing/golden"
 )
 
 // corpus returns realistic topologies, written by several versions of tiup, by hand, and by scripts.

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 )
 
 // Topology is a parsed topology file, with the defaults of tiup.

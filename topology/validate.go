@@ -10,7 +10,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 )
 
 // fieldError is an invalid value in a topology.

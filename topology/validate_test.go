@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 )
 
 const oneTiKV = "tikv_servers:\n  - host: a\n"

@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 
 	"ebb/cmd"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
 )
 
 // gcPercent is the default of GOGC. Regions are streamed, so ebb allocates much and retains a few MiB. With

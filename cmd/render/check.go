@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"slices"
 
-	"ebb/internal/change"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/finding"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/placement"
-	"ebb/internal/scalein"
-	"ebb/internal/ui"
+	"ebb/internal/operation/scalein"
+	"ebb/internal/plan/change"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/advice"
-	"ebb/internal/diagnose"
-	"ebb/internal/finding"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/cli/ui"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 )
 
 // headlineStyles and causeStyles are the colors of the headline and of the name of a finding.

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/humanize"
-	"ebb/internal/inventory"
-	"ebb/internal/lists"
-	"ebb/internal/placement"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/cli/ui"
+	"ebb/internal/observe/inventory"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -6,10 +6,10 @@ import (
 	"maps"
 	"slices"
 
-	"ebb/internal/diagnose"
-	"ebb/internal/lists"
-	"ebb/internal/placement"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/cli/ui"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

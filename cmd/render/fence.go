@@ -3,11 +3,11 @@ package render
 import (
 	"fmt"
 
-	"ebb/internal/fence"
-	"ebb/internal/finding"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/cli/ui"
+	"ebb/internal/operation/fence"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 )
 
 // Fence prints the result of fencing one store, and the checks that did not pass.

@@ -6,13 +6,13 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/advice"
-	"ebb/internal/humanize"
-	"ebb/internal/job"
-	"ebb/internal/lists"
-	"ebb/internal/reconcile"
-	"ebb/internal/shellword"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/cli/ui"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/text/humanize"
+	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 )
 
 // Jobs prints each job with a table of its stores. flags name the cluster in advice.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"ebb/internal/humanize"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
+	"ebb/internal/text/humanize"
 	"ebb/operators"
 )
 

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/change"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/placement"
-	"ebb/internal/tune"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/cli/ui"
+	"ebb/internal/migration/tune"
+	"ebb/internal/plan/change"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -1,21 +1,21 @@
 package render
 
 import (
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/pddefrag"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
+	"ebb/internal/pd/defrag"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 )
 
 // DefragPlan prints the result of the preflight checks. If they allow the plan, it also prints the sizes of
 // the databases, and all steps in their order.
-func DefragPlan(o *ui.Output, plan pddefrag.Plan) {
+func DefragPlan(o *ui.Output, plan defrag.Plan) {
 	if !printVerdict(o, capitalize(plan.View.Title), plan.View.Title, nil, plan.Findings, plan.View) {
 		o.Printf("\nNothing was changed.\n")
 		return
 	}
 
-	o.Table(lists.Map(plan.Members, func(m pddefrag.Member) []ui.Cell {
+	o.Table(lists.Map(plan.Members, func(m defrag.Member) []ui.Cell {
 		role := "follower"
 		if m.Error != "" {
 			role = "unhealthy"
@@ -39,9 +39,9 @@ func DefragPlan(o *ui.Output, plan pddefrag.Plan) {
 }
 
 // DefragResult prints the size of each database before and after a defragmentation.
-func DefragResult(o *ui.Output, result pddefrag.Result) {
+func DefragResult(o *ui.Output, result defrag.Result) {
 	o.Blank()
-	o.Table(lists.Map(result.Members, func(m pddefrag.SizeChange) []ui.Cell {
+	o.Table(lists.Map(result.Members, func(m defrag.SizeChange) []ui.Cell {
 		return []ui.Cell{
 			ui.Text("Member", 0, m.Name),
 			ui.Number("Before", 0, formatKnownBytes(m.Before)),

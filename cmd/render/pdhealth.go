@@ -3,10 +3,10 @@ package render
 import (
 	"time"
 
-	"ebb/internal/finding"
-	"ebb/internal/lists"
-	"ebb/internal/pdhealth"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/pdhealth"
+	"ebb/internal/cli/ui"
+	"ebb/internal/x/lists"
 )
 
 // PDHealth prints the result of a health check, its evidence and advice, and a table of members.

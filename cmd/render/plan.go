@@ -8,12 +8,12 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"ebb/internal/advice"
-	"ebb/internal/change"
-	"ebb/internal/finding"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/cli/ui"
+	"ebb/internal/plan/change"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	"ebb/internal/change"
-	"ebb/internal/finding"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/prune"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/cli/ui"
+	"ebb/internal/operation/prune"
+	"ebb/internal/plan/change"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/report"
-	"ebb/internal/ui"
+	"ebb/internal/cli/ui"
+	"ebb/internal/observe/report"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 )
 
 var outcomeLabels = map[string]string{

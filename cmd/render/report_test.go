@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/report"
+	"ebb/internal/observe/report"
 )
 
 // The page loads no resources and runs no scripts, even with hostile names. Its lines span the chart, with

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
-	"ebb/internal/humanize"
-	"ebb/internal/placement"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/cli/ui"
+	"ebb/internal/text/humanize"
 )
 
 // zoneLines returns the table of zone usage, fitted to width. If forecast is set, it also shows the usage

@@ -6,15 +6,15 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/change"
-	"ebb/internal/diagnose"
-	"ebb/internal/fence"
-	"ebb/internal/humanize"
-	"ebb/internal/limits"
-	"ebb/internal/lists"
-	"ebb/internal/pddefrag"
-	"ebb/internal/progress"
-	"ebb/internal/ui"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/cli/ui"
+	"ebb/internal/migration/limits"
+	"ebb/internal/migration/progress"
+	"ebb/internal/operation/fence"
+	"ebb/internal/pd/defrag"
+	"ebb/internal/plan/change"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 )
 
 // Event is one line of the JSON output of a long-running command. Type determines which other fields are
@@ -40,7 +40,7 @@ type Event struct {
 	Limits []limits.Status `json:"limits,omitempty"`
 
 	// Defrag is set for type "defrag": the sizes of PD's databases before and after.
-	Defrag *pddefrag.Result `json:"defrag,omitempty"`
+	Defrag *defrag.Result `json:"defrag,omitempty"`
 
 	// Diagnosis is set for type "diagnosis", which follows "stalled".
 	Diagnosis *Causes `json:"diagnosis,omitempty"`

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/diagnose"
-	"ebb/internal/golden"
-	"ebb/internal/progress"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/migration/progress"
+	"ebb/internal/testing/golden"
 	"ebb/pdclient/cluster"
 )
 

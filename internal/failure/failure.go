@@ -7,7 +7,7 @@ import (
 	"errors"
 	"slices"
 
-	"ebb/internal/change"
+	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/pdclient"
 	"ebb/topology"

@@ -1,7 +1,7 @@
 package failure
 
 import (
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 )
 
 // hintedError is an error with advice for the user.

@@ -12,11 +12,11 @@ import (
 	"strconv"
 	"strings"
 
-	"ebb/internal/advice"
-	"ebb/internal/finding"
-	"ebb/internal/lists"
-	"ebb/internal/ownership"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/host/ownership"
 	"ebb/internal/state"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/ownership"
+	"ebb/internal/host/ownership"
 	"ebb/topology"
 )
 

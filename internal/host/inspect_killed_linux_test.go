@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/clustertest"
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
+	"ebb/internal/testing/clustertest"
 )
 
 // storeProgram has two threads and a listening socket, like a small TiKV. Its arguments are a mode

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/clustertest"
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
+	"ebb/internal/testing/clustertest"
 	"ebb/sshexec"
 )
 

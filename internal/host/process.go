@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
 	"ebb/topology"
 )
 

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"ebb/internal/metadata"
+	"ebb/internal/pd/metadata"
 )
 
 // backupTimeout bounds BackUpBeforeChange.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/machine"
 	"ebb/internal/host"
-	"ebb/internal/lists"
-	"ebb/internal/machine"
-	"ebb/internal/parallel"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/topology"

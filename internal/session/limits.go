@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"ebb/internal/limits"
+	"ebb/internal/migration/limits"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/finding"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/machine"
 	"ebb/internal/host"
-	"ebb/internal/humanize"
-	"ebb/internal/lists"
-	"ebb/internal/machine"
 	"ebb/internal/state"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )

@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/advice"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
-	"ebb/internal/lists"
-	"ebb/internal/parallel"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )

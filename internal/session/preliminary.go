@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/diagnose"
-	"ebb/internal/lists"
-	"ebb/internal/parallel"
-	"ebb/internal/pdhealth"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/pdhealth"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )

@@ -9,11 +9,11 @@ import (
 	"syscall"
 	"time"
 
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/host"
-	"ebb/internal/lists"
-	"ebb/internal/parallel"
-	"ebb/internal/statusapi"
+	"ebb/internal/host/statusapi"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )

@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"testing"
 
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/placement"
 	"ebb/internal/host"
-	"ebb/internal/placement"
-	"ebb/internal/statusapi"
+	"ebb/internal/host/statusapi"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"

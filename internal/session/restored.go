@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"ebb/internal/advice"
-	"ebb/internal/metadata"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/pd/metadata"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/advice"
-	"ebb/internal/diagnose"
-	"ebb/internal/parallel"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/state"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/diagnose"
-	"ebb/internal/progress"
-	"ebb/internal/report"
-	"ebb/internal/tune"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/migration/progress"
+	"ebb/internal/migration/tune"
+	"ebb/internal/observe/report"
 	"ebb/pdclient/cluster"
 )
 

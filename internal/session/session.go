@@ -16,12 +16,12 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/failure"
-	"ebb/internal/lists"
-	"ebb/internal/shellword"
+	"ebb/internal/host/statusapi"
 	"ebb/internal/state"
-	"ebb/internal/statusapi"
+	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/topology"

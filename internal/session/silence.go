@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/host"
-	"ebb/internal/parallel"
+	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"ebb/internal/failure"
-	"ebb/internal/metadata"
-	"ebb/internal/statusapi"
+	"ebb/internal/host/statusapi"
+	"ebb/internal/pd/metadata"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/advice"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/host"
-	"ebb/internal/shellword"
+	"ebb/internal/text/shellword"
 	"ebb/sshexec"
 	"ebb/topology"
 	"ebb/topology/file"

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"ebb/internal/shellword"
 	"ebb/internal/state"
+	"ebb/internal/text/shellword"
 	"ebb/pdclient"
 )
 

@@ -3,8 +3,8 @@ package session
 import (
 	"context"
 
-	"ebb/internal/diagnose"
-	"ebb/internal/job"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/engine/job"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/change"
 	"ebb/internal/failure"
-	"ebb/internal/preflight"
+	"ebb/internal/plan/change"
+	"ebb/internal/plan/preflight"
 	"ebb/topology"
 	"ebb/topology/file"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/lists"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 

@@ -3,7 +3,7 @@ package state
 import (
 	"context"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 	"ebb/pdclient/cluster"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 	"ebb/pdclient/cluster"
 )
 

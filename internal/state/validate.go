@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 )
 
 // Value is a pointer to a type that is stored as JSON. Without TLS, anyone who can reach PD can

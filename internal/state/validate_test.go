@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/limits"
+	"ebb/internal/migration/limits"
 	"ebb/internal/state"
-	"ebb/internal/validate"
+	"ebb/internal/text/validate"
 )
 
 // oneKey is a state storage with a single key, which can have any value.

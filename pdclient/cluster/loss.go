@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/humanize"
+	"ebb/internal/text/humanize"
 )
 
 // LossReason is the reason for a LossVerdict.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"ebb/internal/humanize"
+	"ebb/internal/text/humanize"
 )
 
 // IDList returns a short list of store ids: "1, 2 and 88 more".

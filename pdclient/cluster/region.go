@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/humanize"
+	"ebb/internal/text/humanize"
 )
 
 // RegionID identifies a Region. 0 means none.

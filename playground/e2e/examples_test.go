@@ -14,7 +14,7 @@ func TestEveryExampleIsListedAndRun(t *testing.T) {
 	var scripts []byte
 
 	for _, pattern := range []string{
-		"testdata/example_*.txtar", root + "/examples/*_test.go", root + "/internal/monitoring/testdata/*_test.yml",
+		"testdata/example_*.txtar", root + "/examples/*_test.go", root + "/internal/host/monitoring/testdata/*_test.yml",
 	} {
 		for _, file := range sure(filepath.Glob(pattern)) {
 			scripts = append(scripts, sure(os.ReadFile(file))...)

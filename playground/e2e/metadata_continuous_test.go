@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/metadata"
+	"ebb/internal/pd/metadata"
 	"ebb/pdclient"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/pingcap/log"
 	"go.uber.org/zap"
 
-	"ebb/internal/diagnose"
-	checks "ebb/internal/finding"
-	"ebb/internal/placement"
+	"ebb/internal/analysis/diagnose"
+	checks "ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
 	"ebb/pdclient/cluster"
 )
 

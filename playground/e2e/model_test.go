@@ -12,7 +12,7 @@ import (
 	"github.com/pingcap/log"
 	"go.uber.org/zap"
 
-	"ebb/internal/placement"
+	"ebb/internal/analysis/placement"
 	"ebb/pdclient/cluster"
 )
 

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/parallel"
+	"ebb/internal/x/parallel"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"

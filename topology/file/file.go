@@ -17,7 +17,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
-	"ebb/internal/shellword"
+	"ebb/internal/text/shellword"
 	"ebb/topology"
 )
 

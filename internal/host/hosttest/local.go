@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/clustertest"
-	"ebb/internal/diagnose"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/host"
-	"ebb/internal/ownership"
+	"ebb/internal/host/ownership"
+	"ebb/internal/testing/clustertest"
 	"ebb/sshexec"
 	"ebb/topology"
 )

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/clustertest"
 	"ebb/internal/host"
-	"ebb/internal/ownership/ownershiptest"
+	"ebb/internal/host/ownership/ownershiptest"
+	"ebb/internal/testing/clustertest"
 	"ebb/sshexec"
 )
 

@@ -1,0 +1,246 @@
+package advice
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"ebb/internal/text/humanize"
+	"ebb/internal/text/shellword"
+	"ebb/pdclient/cluster"
+)
+
+// Action is a command of ebb. Its value is the words that follow "ebb" on a command line.
+type Action string
+
+// The actions that advice can recommend.
+const (
+	Audit         Action = "audit"
+	CancelOffline Action = "cancel-offline"
+	Check         Action = "check"
+	Diagnose      Action = "diagnose"
+	Display       Action = "display"
+	Explain       Action = "explain"
+	Fence         Action = "fence"
+	ForceRemove   Action = "force-remove"
+	Jobs          Action = "jobs"
+	Orphans       Action = "orphans"
+	OrphansApply  Action = "orphans apply"
+	Pause         Action = "pause"
+	PDBackup      Action = "pd backup"
+	PDDefrag      Action = "pd defrag"
+	PDHealth      Action = "pd health"
+	PDRestore     Action = "pd restore"
+	PDResume      Action = "pd resume"
+	Prune         Action = "prune"
+	Region        Action = "region"
+	Report        Action = "report"
+	Resume        Action = "resume"
+	ScaleIn       Action = "scale-in"
+	Throttle      Action = "throttle"
+	TuneApply     Action = "tune apply"
+	TuneRestore   Action = "tune restore"
+	Unpause       Action = "unpause"
+	Watch         Action = "watch"
+)
+
+// On returns the command that runs the action on a cluster and, optionally, on some of its stores.
+// See [Command.Cluster] for the form of clusterArgs.
+func (a Action) On(clusterArgs string, stores ...cluster.StoreID) Command {
+	return Command{Action: a, Cluster: clusterArgs, Stores: stores}
+}
+
+// CheckScaleIn returns the advice to use in place of [ScaleIn] for stores whose preflight checks have not
+// run. ebb check runs them, and prints either the scale-in command or the failed checks.
+func CheckScaleIn(clusterArgs string, stores ...cluster.StoreID) Advice {
+	return New("check the scale-in with: %v", Check.On(clusterArgs, stores...))
+}
+
+// CheckFence returns the advice to use in place of [Fence] for stores whose hosts have not been inspected.
+// The dry run inspects them, and prints a remediation for each store that ebb cannot stop.
+func CheckFence(clusterArgs string, stores ...cluster.StoreID) Advice {
+	return CheckFirst(Fence.On(clusterArgs, stores...))
+}
+
+// CheckFirst returns advice to run a command whose preflight checks have not run. If the command stops or
+// removes stores, the advice begins with the read-only command that runs those checks.
+func CheckFirst(c Command) Advice {
+	switch {
+	case !c.IsDisruptive():
+		return c.Advice()
+	case c.Action != ScaleIn:
+		a := New("%v, then the same without %v", c.With(DryRun), DryRun)
+		a.commands = append(a.commands, c)
+
+		return a
+	case len(c.Options) == 0:
+		return CheckScaleIn(c.Cluster, c.Stores...)
+	}
+
+	return New("%v, then: %v", CheckScaleIn(c.Cluster, c.Stores...), c)
+}
+
+// Command is a command line of ebb.
+type Command struct {
+	Action Action
+
+	// Cluster holds the arguments with which this run selected the cluster and logged in to its
+	// hosts, such as "prod --ssh system". They are already quoted for a shell, and begin with -u only
+	// if they name no topology.
+	Cluster string
+
+	// Args are positional arguments other than the cluster, such as the ID of a Region.
+	Args []string
+
+	// Stores and Nodes select the targets of the command. Nodes are names of the form host:port.
+	Stores []cluster.StoreID
+	Nodes  []string
+
+	Options []Option
+
+	// NeedsTopology is set if the command needs the topology for a reason that its action and options do
+	// not show, such as the job that it resumes.
+	NeedsTopology bool
+}
+
+// With returns a copy of the command with more options.
+func (c Command) With(options ...Option) Command {
+	c.Options = slices.Concat(c.Options, options)
+	return c
+}
+
+// WithStores returns a copy of the command that also selects the stores.
+func (c Command) WithStores(stores ...cluster.StoreID) Command {
+	c.Stores = slices.Concat(c.Stores, stores)
+	return c
+}
+
+// WithNodes returns a copy of the command that also selects the named nodes.
+func (c Command) WithNodes(nodes ...string) Command {
+	c.Nodes = slices.Concat(c.Nodes, nodes)
+	return c
+}
+
+// WithArgs returns a copy of the command with more positional arguments.
+func (c Command) WithArgs(args ...string) Command {
+	c.Args = slices.Concat(c.Args, args)
+	return c
+}
+
+// Has reports whether the command has an option.
+func (c Command) Has(option Option) bool { return slices.Contains(c.Options, option) }
+
+// IsDisruptive reports whether the command stops or removes stores.
+func (c Command) IsDisruptive() bool {
+	return slices.Contains([]Action{Fence, ForceRemove, Prune, ScaleIn}, c.Action) && !c.Has(DryRun)
+}
+
+// Advice returns advice that consists of the command alone.
+func (c Command) Advice() Advice { return New("%v", c) }
+
+// lacksTopology reports whether the command deletes data, but selects the cluster by its PD alone. Only the
+// topology has the directories of a store.
+func (c Command) lacksTopology() bool {
+	needsTopology := c.NeedsTopology || c.Action == Prune || c.Has(ThenPrune)
+	return needsTopology && strings.HasPrefix(c.Cluster, "-u ")
+}
+
+// String returns the command line, quoted for a POSIX shell. If the command needs a topology that this run
+// does not have, the line has a placeholder for the cluster, and is followed by where to run it.
+func (c Command) String() string {
+	if c.lacksTopology() {
+		c.Cluster = "CLUSTER"
+		return c.String() + " (on the machine that has the topology)"
+	}
+
+	words := []string{"ebb", string(c.Action), c.Cluster, shellword.Join(c.Args...)}
+
+	var selected []string
+	for _, id := range c.Stores {
+		selected = append(selected, id.String())
+	}
+
+	selected = append(selected, c.Nodes...)
+	if len(selected) > 0 {
+		words = append(words, "-N", shellword.Quote(strings.Join(selected, ",")))
+	}
+
+	for _, option := range c.Options {
+		words = append(words, option.String())
+	}
+
+	return strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
+}
+
+// Option is a flag of a command, with its value. The zero Option adds nothing to a command line.
+type Option struct {
+	// prefix is the flag. If the flag takes a value, prefix ends with the separator.
+	prefix   string
+	value    string
+	hasValue bool
+}
+
+// The options that take no value.
+var (
+	Destroyed       = Option{prefix: "--destroyed"}
+	DryRun          = Option{prefix: "--dry-run"}
+	EvictLeader     = Option{prefix: "--evict-leader"}
+	AnyTime         = Option{prefix: "--window=none"}
+	IncludeWait     = Option{prefix: "--include-wait"}
+	KeepData        = Option{prefix: "--keep-data"}
+	Lost            = Option{prefix: "--lost"}
+	OneByOne        = Option{prefix: "--one-by-one"}
+	SkipUnreachable = Option{prefix: "--skip-unreachable"}
+	ThenPrune       = Option{prefix: "--prune"}
+	Tune            = Option{prefix: "--tune"}
+	Wait            = Option{prefix: "--wait"}
+	Yes             = Option{prefix: "--yes"}
+)
+
+// AcceptRisk returns the option that overrides the checks with the named risks.
+func AcceptRisk(risks ...string) Option {
+	return Option{"--accept-risk=", strings.Join(risks, ","), true}
+}
+
+// ConfirmDir returns the option that confirms a directory, given as HOST:/PATH, for deletion.
+func ConfirmDir(hostDir string) Option { return Option{"--confirm-dir ", hostDir, true} }
+
+// ClusterID returns the option that confirms the ID of the cluster.
+func ClusterID(id uint64) Option { return Option{"--cluster-id ", strconv.FormatUint(id, 10), true} }
+
+// Job returns the option that selects a job.
+func Job(id string) Option { return Option{"--job ", id, true} }
+
+// Digest returns the option that proves the approval of a job.
+func Digest(digest string) Option { return Option{"--digest ", digest, true} }
+
+// HTML returns the option that writes a report to a file.
+func HTML(file string) Option { return Option{"--html ", file, true} }
+
+// Offline returns the option with which pd resume takes stores offline again.
+func Offline(stores ...cluster.StoreID) Option {
+	return Option{"--offline ", humanize.Join(stores, ","), true}
+}
+
+// To returns the option that names the target stores of a scale-in.
+func To(stores ...cluster.StoreID) Option { return Option{"--to ", humanize.Join(stores, ","), true} }
+
+// Window returns the option that limits a scale-in to a time window.
+func Window(window string) Option { return Option{"--window ", window, true} }
+
+// Rate returns the option that caps a scale-in, in Regions per minute.
+func Rate(rate float64) Option {
+	return Option{"--rate ", strconv.FormatFloat(rate, 'f', -1, 64), true}
+}
+
+// OnlyStore returns the option that limits orphans to the peers on one store.
+func OnlyStore(id cluster.StoreID) Option { return Option{"--store ", id.String(), true} }
+
+// String returns the flag and its value, quoted for a POSIX shell.
+func (o Option) String() string {
+	if !o.hasValue {
+		return o.prefix
+	}
+
+	return o.prefix + shellword.Quote(o.value)
+}

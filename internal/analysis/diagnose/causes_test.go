@@ -1,0 +1,574 @@
+package diagnose
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/machine"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// example is the expected finding for one cause. By default, store 5 of five is leaving with 40 Regions.
+type example struct {
+	name  string // begins with the id of the cause
+	want  string // a pattern for "result, blocked Regions: summary => next"
+	edits []edit
+}
+
+func given(name, want string, edits ...edit) example { return example{name, want, edits} }
+
+const minute, hour = time.Minute, time.Hour
+
+var examples = []example{
+	// Conditions of stores.
+	given("D02 the only copy was deleted by force",
+		`problem 1: 1 Region has lost .* => start store 5 .*; or if the data is permanently lost: ebb force-remove CLUSTER -N 5`,
+		silent(hour, 5), forced(5), region(5)),
+	given("D06 still alive", `problem 0: .* still sends heartbeats => keep store 5 .* running`, forced(5)),
+	given("D06 dead, and not needed", `ok`, silent(hour, 5), forced(5)),
+	given("D08 a Tombstone", `note 0: .* can be pruned => ebb prune CLUSTER -N 8 --dry-run, then`, tombstone),
+	given("D08 PD lacks Regions", `note 0: .* could not check .* => keep the data`, tombstone, gap),
+	given("D08 the peers are not counted", `note 0: .* could not check .* => keep the data`, tombstone,
+		beside(func(ev *Evidence) { ev.Unread[fieldStats] = "broken" })),
+	given("D08 a Tombstone with a peer", `ok`, tombstone, region(8, 1, 2)),
+	given("D08 no mark of tiup", `note 0: .* prune will skip it`,
+		beside(func(ev *Evidence) { ev.Nodes[4].Offline = false })),
+	given("D08 no topology", `n/a`, beside(func(ev *Evidence) { ev.Nodes = nil })),
+	given("D15 it leads many", `note 0: .* still leads 40 of its 40 Regions`, ledFromLeaver),
+	given("D15 under evict-leader", `ok`, ledFromLeaver, evicted(5)),
+	given("D15 overloaded", `warning 0: .* overloaded, .* --evict-leader$`, region(1, 5, 2), slow(5, 95, time.Second)),
+	given("D22 with a peer", `problem 0: PD reports store 8 .* but 1 Region still has a peer`, tombstone,
+		region(8, 1, 2)),
+	given("D22 empty", `ok`, tombstone),
+	given("D23 it runs", `problem 0: store 2 is running on h2, but PD`, silent(hour, 2),
+		inspected(2, Process{State: "active", Running: true})),
+	given("D23 it leaves", `note 0: .* do not need to start it => $`, silent(hour, 5), inspected(5, Process{State: "inactive"})),
+	given("D23 it leaves, and its Regions are not read", `warning 0: .* was stopped at [^;]* => .*systemctl start`,
+		silent(hour, 5), noList(5), inspected(5, Process{State: "inactive"})),
+	given("D20 it leaves, and PD lacks Regions", `note 0: store 5 \S+ sends no heartbeats => start store 5`,
+		only(5, 1, 2), silent(hour, 5), gap),
+	given("D20 too few stores would remain", `warning 0: .* add a TiKV store, then: check the scale-in with`,
+		leaving(4), only(1, 2, 3), silent(hour, 2)),
+	given("D23 its disk was replaced", `problem 0: .* => ebb force-remove CLUSTER -N 2 --dry-run, then the same`,
+		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "duplicated store address"})),
+	given("D23 the soonest cure first", `problem 0: store 3 is down`, silent(hour, 2, 3),
+		inspected(2, Process{State: "not-found"}), inspected(3, Process{State: "inactive"})),
+	given("D23 two on one machine", `problem .* => on h2: systemctl start tikv.service$`, silent(hour, 2, 3),
+		inspected(2, Process{State: "inactive"}), inspected(3, Process{State: "inactive", Name: "h2", Unit: "other.service"})),
+	given("D23 damaged, and not needed", `problem .* damaged => .* ebb check CLUSTER -N 2, then: ebb scale-in CLUSTER -N 2 --prune$`,
+		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "Corruption"})),
+	given("D23 damaged, and PD lacks Regions", `problem .* damaged => keep its disk`, gap,
+		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "Corruption"})),
+	given("D24 silent", `problem 0: store 2 .* but not from PD`, silent(hour, 2), unlisted),
+	given("D24 alive", `note 0: .* -N 2; or to keep it, add .* meta.yaml`, unlisted),
+	given("D51 refused by PD", `problem 0: node h:1 of the topology is not in PD: it fails to start .* => upgrade .* ebb prune CLUSTER -N h:1`,
+		beside(func(ev *Evidence) {
+			ev.Nodes = []TopologyNode{}
+			ev.Unjoined = []UnjoinedNode{{"h:1", Process{Name: "h", State: "activating", LastError: "should compatible with version"}}}
+		})),
+	given("D35 a line break", `problem 0: .* address for store 2 `,
+		stores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),
+	given("D46 the only TSO server", `problem 0: no TSO server is running.* => .* tiup cluster start <cluster-name> -N 10.0.1.9:3379$`,
+		beside(func(ev *Evidence) {
+			ev.Components = &machine.Cluster{NeedsTSO: true}
+			ev.Components.Components = []machine.Component{{Role: machine.TSO, Node: "10.0.1.9:3379", State: machine.Down}}
+		})),
+	given("D47 no fallback", `problem \d+: no scheduling server is running.* -R scheduling; or .* enable-scheduling-fallback true$`,
+		beside(func(ev *Evidence) { ev.Components = &machine.Cluster{NeedsScheduling: true} })),
+	given("D41 a frozen disk", `warning 0: PD member pd-2 responds, but cannot write`,
+		beside(func(ev *Evidence) { ev.Unwritable, ev.MembersProbed = []string{"pd-2"}, true })),
+	given("D44 a frozen PD member", `unknown \d+: .* stores 1, 2 and 3, which are running; .* PD member pd-2 cannot write => .* pd health`,
+		silent(minute, 1, 2, 3), responding(1, 2, 3), beside(func(ev *Evidence) { ev.Unwritable = []string{"pd-2"} })),
+	given("D44 one store", `problem \d+: .* which is running; likely cause: the network .* => check the network`,
+		silent(hour, 2), responding(2)),
+	given("D02 the stores respond", `unknown`, silent(minute, 1, 2, 3), responding(1, 2, 3)),
+	given("D02 two are dead, and one responds", `problem .* lost the majority .* => start stores 1 and 2; or check the network [^;]*$`,
+		only(3, 1, 2), silent(hour, 1, 2, 3), responding(3)),
+	given("D38 a Region needs a store that may be dead", `problem 0: .* => check the disk`, hanging, only(1, 2, 3),
+		silent(hour, 3), responding(3)),
+	given("D42 at 85%", `warning 0: PD's database is at 85% of its quota .* => .* ebb pd defrag`,
+		beside(func(ev *Evidence) { ev.PDDatabase.Size, ev.PDDatabase.Quota = 85<<20, 100<<20 })),
+	given("D43 a pause delays a repair", `problem 0: ebb's pause of store 5 is still in force, although store 2 is dead => .*: ebb unpause CLUSTER -N 5$`,
+		ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{5}, IsBlocking: true, Reason: "store 2 is dead"}), silent(hour, 2)),
+	given("D43 a permanent cordon, and no scale-in", `problem 0: ebb's cordon of stores 1 and 2 is still in force: it has ended => .* -N 1,2$`,
+		ownLimit(OwnLimit{Kind: CordonLimit, Stores: []id{1, 2}, IsLeftOver: true, Reason: "it has ended", IsPermanent: true}), planned()),
+	given("D43 a cordon that will expire", `warning 0: `, ownLimit(leftCordon)),
+	given("D43 a cordon stalls a scale-in", `problem 40: .* ebb unpause CLUSTER -N 4$`, ownLimit(leftCordon), standing),
+	given("D43 the cordon of a running job", `problem 40: ebb's cordon of store 4 can block 40 Regions => wait`,
+		ownLimit(OwnLimit{Kind: CordonLimit, Stores: []id{4}}), standing),
+	given("D43 a pause holds up another scale-in", `problem 1: ebb's pause of store 4 can block 1 Region of store 5 => .* ebb unpause CLUSTER -N 4$`,
+		ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{4}}), leaving(4), only(4, 5, 1), standing),
+	given("D43 a window holds up a planned scale-in", `warning 1: .* ebb throttle CLUSTER -N 4 --window=none$`,
+		ownLimit(OwnLimit{Kind: WindowLimit, Stores: []id{4}}), leaving(4), only(4, 5, 1), planned(5)),
+	given("D43 a pause of the only leaving store", `ok`, ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{5}})),
+	given("D42 at 79%", `ok`,
+		beside(func(ev *Evidence) { ev.PDDatabase.Size, ev.PDDatabase.Quota = 79<<20, 100<<20 })),
+	given("D36 it leads", `problem 0: .* leads 243 Regions in parallel with .* => ebb fence`,
+		beside(func(ev *Evidence) { ev.Returned = map[id]int{2: 243} })),
+	given("D37 cut off", `problem 0: store 5 .* cannot reach it`,
+		stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{5: 100} }, 1, 2, 3, 4)),
+	given("D37 one bad connection", `ok`,
+		stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{2: 100, 3: 40} }, 1)),
+	given("D37 PD does not tell", `n/a`, version("v8.5.4")),
+	given("D38 it leads", `problem 0: .* blocks requests to 1 Region => ebb fence CLUSTER -N 2 --dry-run, then`, hanging, only(1, 2, 3)),
+	given("D38 PD lacks Regions", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), gap),
+	given("D38 a Region needs it", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), silent(hour, 3)),
+	given("D38 another list fails", `problem 0: .* => ebb fence CLUSTER -N 2 `, hanging, only(1, 2, 3), noList(5)),
+	given("D38 its own list fails", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), noList(2)),
+	given("D38 it leads none", `problem 0: .* its disk hangs => check the disk`, hanging, only(2, 1, 3),
+		stores(func(s *cluster.Store) { s.LeaderCount = 0 }, 2)),
+	given("D40 no labels", `warning 0: if 10.0.1.1 fails, 10 Regions become unavailable.* location-labels host$`, sharedHost),
+	given("D40 its Regions are not read", `warning 0: PD can put two replicas`, sharedHost, noList(1)),
+	given("D40 labels that tell", `ok`, sharedHost, isolated("aabcd")),
+
+	// Scheduling stage.
+	given("D13 halted", `problem 40`, halted),
+	given("D13 by a recovery", `ok`, halted, recovery),
+	given("D21 running", `problem 40`, recovery),
+	given("D31 rules are on", `n/a`),
+	given("D31 off", `problem 40`, noRules, func(f *fakePD) { f.snap.Schedule.ReplaceOfflineReplica = false }),
+	given("D32 6.5.2", `problem 3`, denied, version("v6.5.2")),
+	given("D32 7.0", `problem 3`, denied, version("v7.0.0")),
+	given("D32 fixed", `note`, denied, version("v6.5.3")),
+	given("P07 zero", `problem 40`, operatorLimit(0)),
+	given("P07 used up", `warning 0: .* allows 1 operator at a time`, operatorLimit(1), running(0, toStore4),
+		moved(4*time.Second)),
+	given("P07 used up, and nothing moves", `ok`, operatorLimit(1), running(0, toStore4)),
+	given("P07 used up in vain", `ok`, operatorLimit(1), running(0, toStore4), moved(4*time.Second), silent(minute, 4)),
+	given("P16 rule checker", `problem 40`, paused("rule")),
+	given("P16 replica checker", `problem 40`, noRules, paused("replica")),
+	given("P16 joint-state checker", `problem 0`, paused("joint-state")),
+	given("P16 a checker that is not used", `ok`, noRules, paused("rule")),
+	given("P16 others", `ok`, paused("merge", "replica")),
+
+	// Region stage.
+	given("D02 no majority", `problem 11: 1 Region has lost the majority of replicas, and 10 more have no leader`,
+		silent(hour, 1), region(1, 5)),
+	given("D02 one dead, one cut off",
+		`problem .* => check the network between store 3 .*; or start store 1 \S+$`,
+		only(5, 1, 3), silent(hour, 1), cutOff3),
+	given("D02 one dead, one cut off, before 8.5.5",
+		`problem .* => start store 1 .*; or check the network between store 3 \S+ and the other TiKV stores$`,
+		only(1, 5, 3), silent(hour, 1), peerDown, version("v8.1.2")),
+	given("D02 one hangs, one cut off", `problem 0: 1 Region has lost .* => check the disk .*; or check the network`,
+		only(2, 1, 3), hanging, cutOff3),
+	given("D16 half done, for a dead store", `ok`, only(5, 1, 2), halfDone, silent(hour, 2),
+		running(2*minute, "", leadTo2, removeFrom5)),
+	given("D02 no leader", `problem 1: 1 Region has no leader`, leaderless),
+	given("D02 no leader after a PD restart", `problem 1: .* => retry in a minute: PD has just started`, leaderless, restarted),
+	given("D02 in a part of the list", `problem 1`, only(5, 1, 2), leaderless, region(5, 1, 2), func(f *fakePD) { f.cutAt = 1 }),
+	given("D02 on two leaving stores", `problem 2: 1 Region has lost`, only(4, 5, 1), planned(4, 5),
+		silent(hour, 4, 5)),
+	given("D02 led by a forced store that runs", `ok`, forced(5), region(1, 5, 2)),
+	given("D02 a forced store that runs still votes", `ok`, only(4, 1, 5), leaving(4), forced(4), silent(30*second, 5)),
+	given("D02 malformed", `unknown`, region(5, 1, 1)),
+	given("D02 an election in between", `ok`, func(f *fakePD) { f.reread[1039] = f.regions[39] }, leaderless),
+	given("D02 the soonest cure first",
+		`problem .* => on h3: systemctl start .*; or if its data is permanently lost.* unsafe recovery.* CLUSTER -N 2 --dry-run`,
+		silent(hour, 2, 3), inspected(2, Process{State: "not-found"}), inspected(3, Process{State: "inactive"})),
+	given("D07 elsewhere", `problem 0: 3 peers on 2 stores`, region(1, 2, 99), region(1, 99, 98)),
+	given("D07 without rules", `problem 1`, noRules, region(99, 1, 5)),
+	given("D16 timed out", `note 0: the last move of 1 Region`, ended(minute, toStore4, "TIMEOUT")),
+	given("D16 cancelled", `ok`, ended(minute, toStore4, "")),
+	given("D16 of another store", `ok`, ended(minute, "mv peer: store [15] to [1]", "TIMEOUT")),
+	given("D16 of a leader", `ok`, ended(minute, "transfer leader: store 5 to 1", "TIMEOUT")),
+	given("D16 the Region has left", `ok`, only(1, 2, 3), ended(minute, toStore4, "TIMEOUT")),
+	given("D16 half done, timed out", `problem 1: .* stuck in a membership change`, only(5, 1, 2), halfDone,
+		ended(minute, toStore4, "TIMEOUT")),
+	given("D16 half done for minutes", `problem 1`, only(5, 1, 2), halfDone, running(2*minute, "")),
+	given("D16 half done for seconds", `ok`, only(5, 1, 2), halfDone, running(time.Second, "")),
+	given("D39 a forced store cannot stay", `problem 0: .* 1 more TiKV store is needed => add a TiKV store$`, only(1, 2),
+		absent(3, 4), forced(5)),
+	given("D39 labels", `problem 0: .* => add a TiKV store with disk in ssd;`, only(1, 2), policy("pd/default", 1, 2)),
+	given("D39 PD has not begun", `warning 0: .* member leader resign$`, region(1, 2)),
+	given("D39 behind a limit of ebb", `warning 0: .* ebb unpause CLUSTER -N 4$`, region(1, 2), ownLimit(leftCordon)),
+	given("D39 while a Region has no leader", `warning 0: .* search for Region 1040 in the logs`, leaderless,
+		region(1, 2)),
+	given("D39 PD adds none", `problem 0: .* PD is not adding any: replica-schedule-limit is 0 => .* 64$`, region(1, 2),
+		operatorLimit(0), planned()),
+
+	// Target stage.
+	given("D01 three stores", `problem 1: the only Region cannot leave: 1 more TiKV store is needed`, only(5, 1, 2),
+		absent(3, 4)),
+	given("D01 without rules", `problem 1`, only(5, 1, 2), absent(3, 4), noRules),
+	given("D01 TiFlash is no TiKV", `problem 1`, only(5, 1, 2), labelled("engine", "tiflash", 3, 4)),
+	given("D01 nothing on the store", `ok`, only(1, 2), absent(3, 4)),
+	given("D01 forced stores cannot stay", `problem 1`, only(5, 1, 2), leaving(3, 4), forced(3, 4, 5)),
+	given("D04 by id", `problem 1: .* table or partition 45 has 2 TiFlash replicas, but 1 TiFlash store .* replica_count > 1`, tiflash),
+	given("D04 by name", `problem 1: .* => ALTER TABLE shop.orders SET TIFLASH REPLICA 1;`, tiflash,
+		table(TableInfo{Name: "shop.orders"})),
+	given("D04 dropped",
+		`problem 1: .* dropped table or partition 45.* -X DELETE http://pd/pd/api/v1/config/rule/tiflash/table-45-r$`, tiflash,
+		table(TableInfo{Gone: true})),
+	given("D04 enough", `ok`, tiflash, labelled("engine", "tiflash", 93)),
+	given("D10 the only ones",
+		`problem 20: 20 of 40 Regions can go only to stores 2, 3 and 4, which are low on space`, full(2, 3, 4)),
+	given("D10 the only one of its zone", `problem 1: .* store 4 .* low on space => free space`, only(5, 1, 2),
+		isolated("abacc"), full(4)),
+	given("D10 one of several", `warning 0: the disk of store 2 .* is 90 % full`, full(2)),
+	given("D10 it does not fit", `problem 0: not enough space: 3.8 GiB .* with room for 4 MiB => (?s:.*)cancel-offline CLUSTER -N 5`,
+		free(1<<20, 1, 2, 3, 4)),
+	given("D11 three of five",
+		`problem 40: .* 3 TiKV stores are leaving, and too few stores remain.* => ebb cancel-offline CLUSTER -N 5; or add`,
+		leaving(3, 4)),
+	given("D11 two of five", `ok`, leaving(4)),
+	given("D12 everywhere", `problem 1: .* because of evict-leader on stores 1, 2, 3 and 4`, evicted(1, 2, 3, 4),
+		region(1, 5, 2)),
+	given("D12 on one", `note 0: .* leaders off store 1 `, evicted(1)),
+	given("D12 left behind", `note 0: .* removed stores: 66`, evicted(66)),
+	given("D12 on the leaving one", `ok`, evicted(5)),
+	given("D14 zones", `problem 40: .* no other zone is available`, isolated("ababc")),
+	given("D14 labels", `problem 40: .* labels that rule pd/default requires => add a TiKV store with disk=ssd;`,
+		policy("pd/default", 1, 2, 5)),
+	given("D14 the policy has changed", `problem 1: .* => add a TiKV store with disk in ssd;`, only(5, 1, 2),
+		policy("pd/default", 1, 2), labelled("disk", "hdd", 5)),
+	given("D14 reserved", `problem 10: .* stores 3 and 4 are reserved`,
+		labelled("specialUse", "reserved", 3, 4)),
+	given("D14 of a table", `problem 40: .*_rule_45_0 \(table shop.orders\) requires`,
+		policy("TiDB_DDL_45/table_rule_45_0", 1, 2, 5), table(TableInfo{Name: "shop.orders"})),
+	given("D14 of a table without a name", `problem 40: .* \(table or partition 45\) .* the table was dropped: curl .*TiDB_DDL_45`,
+		policy("TiDB_DDL_45/table_rule_45_0", 1, 2, 5)),
+	given("D14 of a dropped partition",
+		`problem 40: .* dropped table or partition 45.* -X DELETE http://pd/pd/api/v1/config/placement-rule/TiDB_DDL_45$`,
+		policy("TiDB_DDL_45/partition_rule_45_0", 1, 2, 5), table(TableInfo{Gone: true})),
+	given("D14 of a dropped partition of a table that lives",
+		`problem 40: .*/config/rule/TiDB_DDL_44/partition_rule_45_0$`,
+		policy("TiDB_DDL_44/partition_rule_45_0", 1, 2, 5), table(TableInfo{Gone: true})),
+	given("D18 the only one", `problem 1: the only Region can go only to store 4 .*, which is busy`, only(5, 1, 2),
+		absent(3), busy(4)),
+	given("D18 one of several", `note 0: store 1 .* is busy`, busy(1)),
+	given("D18 snapshots", `note`, stores(func(s *cluster.Store) { s.ReceivingSnapCount = 65 }, 1)),
+	given("D18 pending peers", `note`, stores(func(s *cluster.Store) { s.PendingPeerCount = 65 }, 1)),
+	given("D18 at the limits", `ok`,
+		stores(func(s *cluster.Store) { s.ReceivingSnapCount, s.PendingPeerCount, s.SlowScore = 64, 64, 79 }, 1)),
+	given("D18 was slow", `note 0: .* keeps leaders off store 2 .* because it was slow`, oneLeads, slow(2, 60, 0)),
+	given("D18 is slow", `warning 0: .* because it is slow`, oneLeads, slow(2, 100, time.Second)),
+	given("D20 one of several", `warning 0: store 2 .* PD will replace its 1 replica in 29 min`, only(5, 1, 2),
+		silent(minute, 2)),
+	given("D20 Down, and not reported", `warning 0: .* replace its 1 replica only after their leaders report them as down`,
+		only(5, 1, 2), silent(hour, 2)),
+	given("D20 Down, and reported", `warning 0: .* PD can replace its 1 replica, but is running no operator`,
+		only(5, 1, 2), silent(hour, 2), downOn2),
+	given("D20 Down, and an operator runs", `warning 0: .* PD is replacing its 1 replica`,
+		only(5, 1, 2), silent(hour, 2), downOn2, running(0, "mv peer: store [2] to [3]")),
+	given("D20 Down, and an operator has failed", `warning 0: .* is running no operator`,
+		only(5, 1, 2), silent(hour, 2), downOn2, ended(time.Second, "mv peer: store [2] to [3]", "TIMEOUT")),
+	given("D20 a short max-store-down-time", `warning 0: .* only after their leaders report them as down`,
+		only(5, 1, 2), silent(minute, 2), func(f *fakePD) { f.snap.Schedule.MaxStoreDownTime = 2 * minute }),
+	given("D20 PD lists none of its Regions", `warning 0: store 4 .*; its replicas are down`, only(5, 1, 2),
+		silent(minute, 4)),
+	given("D20 the later of two counts", `warning 0: .* their 2 replicas in 29 min`, only(5, 3, 4), region(1, 3, 4),
+		region(2, 3, 4), labelled("a", "b", 6), silent(hour, 1), silent(minute, 2)),
+	given("D20 the rules are not read", `warning 0: store 2 .*; its replicas are down`, only(5, 1, 2),
+		silent(minute, 2),
+		func(f *fakePD) { f.snap.Rules, f.snap.Unread[cluster.FieldRules] = nil, errors.New("broken") }),
+	given("D20 two of several", `warning 0: stores 1 and 2 send no heartbeats`, only(5, 3, 4), labelled("a", "b", 6),
+		silent(hour, 1, 2)),
+	given("D20 the only ones", `problem 1: .* only to stores 2 and 3, which send no heartbeats`, only(5, 1, 4),
+		silent(minute, 2, 3)),
+	given("D20 the leaving one", `note 0: store 5 .* do not need to start it`, silent(hour, 5)),
+	given("D20 not heard yet", `warning 0: .* not yet received a heartbeat from store 4 `, only(5, 1, 2), unheard(4)),
+	given("D20 its host knows more", `ok`, silent(hour, 2), inspected(2, Process{State: "inactive"})),
+	given("D20 removed without PD", `ok`, silent(hour, 2), unlisted),
+	given("D25 TiFlash counts", `problem 0: .* 1 store would remain Up.* => add 2 TiKV stores$`, planned(9),
+		absent(2, 3, 4, 5), labelled("engine", "tiflash", 9)),
+	given("D25 since 26.3", `ok`, planned(9), absent(3, 4, 5), labelled("engine", "tiflash", 9), version("v26.3.1")),
+	given("D25 enough", `ok`, planned(5)),
+	given("D26 no scale-in",
+		`warning 0: placement rule pd/readonly matches no store => restore .* STORE_ID '\$mode' readonly; or delete .*/rule/pd/readonly$`,
+		planned(), learnersOn4, readOnlyRule),
+	given("D26 its learners occupy the target store", `problem 40: .* can leave: placement rule pd/readonly matches no store`,
+		learnersOn4, readOnlyRule),
+	given("D01 a rule matches no store", `ok`, learnersOn4, readOnlyRule),
+	given("D26 other stores are free", `warning 0`, readOnlyRule),
+	given("D26 a store has the label", `ok`, readOnlyRule, labelled("$mode", "readonly", 6)),
+	given("D26 only a Tombstone has the label", `warning 0`, readOnlyRule, tombstone, labelled("$mode", "readonly", 8)),
+	given("D26 overridden", `ok`, readOnlyRule, func(f *fakePD) { f.snap.Rules[0].Index, f.snap.Rules[0].Override = 1, true }),
+	given("D26 a voter rule is not deleted", `warning 0: .*; or change the label constraints of the rule$`, planned(),
+		policy("pd/default")),
+	given("D49 a compute node is a target", `problem 40: .* to store 6 .* store label 6 exclusive no-data; or`, computeNode),
+	given("D49 several nodes", `problem 40: .* for id in 6 7; do .* store label \$id exclusive no-data; done`,
+		computeNode, labelled("engine", "tiflash_compute", 7)),
+	given("D49 no scale-in", `warning 0: rule pd/default accepts store 6`, computeNode, planned()),
+	given("D49 the node protects itself", `ok`, computeNode, labelled("exclusive", "no-data", 6)),
+	given("D49 TiFlash replicas", `ok`, tiflash),
+	given("D50 a voter on a compute node", `problem 0: store 6 .* replicas of 1 Region`, computeNode, region(1, 2, 6)),
+	given("D50 learners on TiFlash", `ok`, tiflash),
+	given("D28 no location label", `warning 0: stores 6 and 7 will receive no Regions: .* store label 6 zone VALUE$`,
+		zoned("abcde"), empty(6, 7), planned(5)),
+	given("D28 no store has labels", `ok`, empty(6, 7), planned(5)),
+	given("D28 the target stores fill up", `ok`, zoned("abcde"), empty(6, 7), planned(5), free(1<<20, 1, 2, 3, 4)),
+	given("D28 reserved", `note 0: store 6 .* will receive no Regions`, empty(6), labelled("specialUse", "reserved", 6)),
+	given("D28 a new store in another zone", `note 0: store 3 `, only(5, 1, 2), zoned("abacc"), empty(3)),
+	given("D28 an old store in another zone", `ok`, only(5, 1, 2), zoned("abacc")),
+
+	// Speed stage.
+	given("D27 learners of a deleted rule",
+		`warning 0: store 4 .* surplus peers of 40 Regions; .* 15 Regions per minute => .* store limit 4 200 remove-peer$`,
+		learnersOn4, removePeers(15, 4)),
+	given("D03 surplus peers set the speed", `ok`, learnersOn4, removePeers(15, 4), moved(2*second), moved(40*second)),
+	given("D27 the limit is high", `ok`, learnersOn4, removePeers(500, 4)),
+	given("D27 near zero", `problem 40`, learnersOn4, removePeers(0.01, 4), standing),
+	given("D27 stalled for another reason", `ok`, learnersOn4, removePeers(15, 4), standing),
+	given("D03 default limits", `warning 0: store limit: .* together accept 60 Regions per minute => for id in 1 2 3 4; do pd-ctl .* 30 add-peer; done$`),
+	given("D03 ebb can raise them", `warning 0: .* => ebb tune apply CLUSTER$`, slow(1, 1, 0)),
+	given("D03 raised already", `warning 0: .* => $`, beside(func(ev *Evidence) { ev.Tuned = true })),
+	given("D03 some stores", `warning 0: store limit: stores 1, 2 and 4 together accept 45 Regions per minute`,
+		labelled("specialUse", "reserved", 3)),
+	given("D03 the stores are slower", `warning 0: .* => check the disk, CPU`, moved(2*time.Second), moved(40*time.Second)),
+	given("D03 behind a closed gate", `note`, halted),
+	given("D03 during a pause", `ok`, beside(func(ev *Evidence) {
+		ev.Schedules = map[cluster.StoreID]Schedule{5: {Hold: "paused"}}
+	})),
+	given("D03 nothing moves", `ok`, standing),
+	given("D03 v2", `n/a`, unreadLimits, func(f *fakePD) { f.snap.Schedule.StoreLimitVersion = "v2" }),
+	given("D03 not read", `unknown`, unreadLimits),
+	given("D03 not read, and nothing leaves", `n/a`, unreadLimits, planned()),
+	given("D17 huge", `warning 1: .* split-region 1039`, last(func(r *cluster.Region) { r.ApproximateSizeMiB = 20 << 10 })),
+	given("P06 lowered", `warning 0: .* of store 5 .* is 15,`, func(f *fakePD) { f.snap.Limits[5] = f.snap.Limits[1] }),
+	given("P08 snapshots", `warning`, func(f *fakePD) { f.snap.Schedule.MaxSnapshotCount = 3 }),
+	given("P08 patrol", `warning`, func(f *fakePD) { f.snap.Schedule.PatrolRegionInterval = time.Second }),
+	given("P08 no bound", `ok`, func(f *fakePD) { f.snap.Schedule.MaxPendingPeerCount = 0 }),
+	given("P12 another replica", `note 0: 1 Region has another replica that is down`, peerDown),
+	given("P12 the leaving replica", `ok`, region(1, 2, 5), peerDown),
+	given("P12 a learner, without rules", `warning 1`, noRules, region(5, 1, 2, 3), learner, peerDown),
+	given("P23 just started", `warning 0: the PD leader started 1m30s ago`, restarted),
+	given("P23 and nothing moves", `problem 40`, restarted, moved(2*minute)),
+	given("P23 it moves", `ok`, restarted, running(0, toStore4)),
+	given("P23 it balances other stores", `ok`, restarted, ended(time.Second, "mv peer: store [1] to [2]", "SUCCESS")),
+	given("P23 it has moved", `ok`, restarted, moved(time.Second)),
+
+	// Operator stage.
+	given("D19 to a dead store", `warning 1: 1 operator is waiting for store 4 .*, which sends no heartbeats`,
+		silent(minute, 4), running(0, toStore4)),
+	given("D19 to a dead leader", `warning 1: .* store 2 `, silent(minute, 2),
+		running(0, toStore4, addOn4, leadTo2, removeFrom5)),
+	given("D19 past a dead leader", `ok`, silent(minute, 2), running(0, toStore4, leadTo2, addOn4, removeFrom5)),
+	given("D19 to the dead store that leaves", `warning 1`, silent(minute, 5), running(0, "mv peer: store [2] to [5]")),
+	given("D19 several dead stores use up the limit", `problem 40: .* PD cannot start other operators until they end`, operatorLimit(3),
+		silent(minute, 6, 7, 8), running(0, "mv peer: store [5] to [6]"), running(0, "mv peer: store [5] to [7]"),
+		running(0, "mv peer: store [5] to [8]")),
+	given("D19 two dead stores", `warning 2: 2 operators are waiting for stores 3 and 4, which send no heartbeats`,
+		silent(minute, 3, 4), running(0, toStore4), running(0, "mv peer: store [5] to [3]")),
+	given("D19 it is cut off", `problem 1: .* receives no data.* => check the network`, only(5, 1, 2, 3), learner,
+		cutOff3, running(3*minute, "mv peer: store [5] to [3]", "add learner peer 9 on store 3", removeFrom5)),
+	given("D19 from a dead store", `ok`, silent(minute, 5), running(0, toStore4)),
+	given("D19 the others ignore it", `problem 1: .* receives no data.* also scaling in store 4 `, only(5, 1, 2, 4), learner,
+		running(3*minute, toStore4, addOn4, removeFrom5)),
+	given("P20 the leader ignores PD", `problem 40: 1 operator does not finish; 1 Region is led by store 1 .* Region 1000`,
+		running(3*minute, toStore4, addOn4, removeFrom5)),
+	given("P20 the leader of many ignores PD", `problem 4: .* => if ebb check CLUSTER -N 1 --lost passes: restart`,
+		only(5, 1, 2), region(5, 1, 2), region(5, 1, 2), region(5, 1, 2), allIgnored),
+	given("P20 a long snapshot", `problem 1: .* is waiting for data on store 4 `, only(5, 1, 2, 4), learner,
+		running(5*minute, toStore4, addOn4, removeFrom5),
+		stores(func(s *cluster.Store) { s.ReceivingSnapCount = 1 }, 4)),
+	given("P20 no operator", `problem 40: .* although other stores can accept them => .*: ebb scale-in CLUSTER -N 5$`,
+		standing),
+	given("P20 behind a limit of ebb", `ok`, standing, version("v6.5.3"), ownLimit(leftCordon)),
+	given("P20 no move helps", `problem 40: .* member leader resign$`, standing, version("v6.5.3")),
+	given("P20 a Region has no leader", `problem 40: .* => search for Region`, standing, version("v6.5.3"), leaderless),
+	given("P20 no Region is free", `problem 1: .* => search for Region 1000`, only(5, 1, 1), standing),
+	given("P20 behind a closed gate", `note`, standing, paused("rule")),
+	given("P20 the last operator is still advancing", `ok`, only(5, 1, 2), counted(80*time.Second, 1),
+		running(48*time.Second, toStore4, addOn4, "use joint consensus", "leave joint state", removeFrom5)),
+	given("P20 the first step waits for the store to reach PD", `ok`, only(5, 1, 2), counted(80*time.Second, 1),
+		running(45*time.Second, toStore4, addOn4, removeFrom5)),
+	given("P20 a new PD leader has no operator yet", `ok`, counted(70*time.Second, 40), elected(2*time.Second)),
+	given("P20 a new PD leader removes the learners of the old one", `ok`, only(5, 1, 2), counted(80*time.Second, 1),
+		elected(40*time.Second), running(35*time.Second, "rm peer: store [4]", "remove peer on store 4")),
+	given("P20 long after an election", `problem 40`, counted(3*minute, 40), elected(2*minute)),
+	given("P20 an election before the pause", `problem 40`, counted(70*time.Second, 40), elected(80*time.Second)),
+	given("P20 elections do not hide a long stall", `problem 40`, standing, elected(2*time.Second)),
+	given("P20 it moves", `ok`, running(3*minute, toStore4, addOn4, removeFrom5), moved(time.Second)),
+}
+
+// Steps of operators.
+const (
+	addOn4      = "add learner peer 9 on store 4"
+	leadTo2     = "transfer leader from store 5 to store 2"
+	removeFrom5 = "remove peer on store 5"
+)
+
+var cutOff3 = stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{3: 100} }, 1, 2, 4, 5)
+
+var oneLeads = stores(func(s *cluster.Store) { s.LeaderCount = 9 }, 1)
+
+func unreadLimits(f *fakePD) {
+	f.snap.Limits, f.snap.Unread[cluster.FieldLimits] = nil, errors.New("broken")
+}
+
+// formatFinding formats the first finding of a cause, or its result if it has no finding.
+func formatFinding(r *Report, cause string) string {
+	for _, f := range r.Causes {
+		if f.ID == cause {
+			return fmt.Sprintf("%s %d: %s => %s", f.Result, f.Blocked, f.Summary, f.Hint())
+		}
+	}
+
+	return lists.Where(r.Rules, func(j CauseResult) bool { return j.ID == cause })[0].Result.String()
+}
+
+func TestCauses(t *testing.T) {
+	for _, e := range examples {
+		t.Run(e.name, func(t *testing.T) {
+			r := Run(healthy(5, 40).collect(t, e.edits...))
+			if got := formatFinding(r, e.name[:3]); !regexp.MustCompile("^" + e.want).MatchString(got) {
+				t.Errorf("says\n%s\nwant\n%s", got, e.want)
+			}
+
+			for _, f := range r.Causes {
+				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Next.IsZero() ||
+					strings.Contains(fmt.Sprint(f), "%!") || inflectionPattern.MatchString(f.Summary) {
+					t.Errorf("it lacks evidence, a cure or a word: %+v", f)
+				}
+			}
+		})
+	}
+}
+
+// ebb diagnose and ebb explain share their advice, so it must not recommend either command.
+func TestAdviceIsNotCircular(t *testing.T) {
+	for _, e := range examples {
+		for _, f := range Run(healthy(5, 40).collect(t, e.edits...)).Causes {
+			if f.Next.Recommends(advice.Explain) || f.Next.Recommends(advice.Diagnose) {
+				t.Errorf("%s: %s", e.name, f.Next)
+			}
+		}
+	}
+}
+
+// A command that stops or removes stores is recommended only after the command that checks it. The only
+// exception is the scale-in that is being diagnosed.
+func TestDisruptiveAdviceIsCheckedFirst(t *testing.T) {
+	for _, e := range examples {
+		ev := healthy(5, 40).collect(t, e.edits...)
+		isOther := func(store id) bool { return !slices.Contains(ev.Asked, store) }
+
+		for _, f := range Run(ev).Causes {
+			commands := f.Next.Commands()
+
+			for i, c := range commands {
+				if !c.IsDisruptive() || c.Action == advice.ScaleIn && !slices.ContainsFunc(c.Stores, isOther) {
+					continue
+				}
+
+				if i == 0 || commands[i-1].String() != advice.CheckFirst(c).Commands()[0].String() {
+					t.Errorf("%s: %s recommends %v without a check", e.name, f.ID, c)
+				}
+			}
+		}
+	}
+}
+
+// PD does not show a store limit with a TTL, so a standstill without an operator can be its only sign.
+func TestStandstillNamesLimitWithTTL(t *testing.T) {
+	f := Run(healthy(5, 40).collect(t, standing)).Causes[0]
+	if !strings.Contains(strings.Join(f.Evidence, "\n"), "store limit that has a TTL") {
+		t.Errorf("evidence of %s: %q", f.ID, f.Evidence)
+	}
+}
+
+// allIgnored gives every Region an operator that its leader does not execute.
+func allIgnored(f *fakePD) {
+	for _, r := range f.regions {
+		running(3*minute, toStore4, addOn4, removeFrom5)(f)
+		f.running[len(f.running)-1].RegionID = r.ID
+	}
+}
+
+func TestSpeedAndBalanceDoNotRefuse(t *testing.T) {
+	for cause, edits := range map[string][]edit{
+		"D27": {learnersOn4, removePeers(0.01, 4), planned(5)},
+		"D28": {zoned("abcde"), empty(6, 7), planned(5)},
+	} {
+		r := Run(healthy(5, 40).collect(t, edits...))
+		if formatFinding(r, cause) == "ok" || finding.Verdict(r.PreflightChecks()) != finding.OK {
+			t.Errorf("%s: want a finding that does not refuse, got %+v", cause, r.Causes)
+		}
+	}
+}
+
+func TestRegionsThatNeedAHangingStoreAreNamed(t *testing.T) {
+	f := Run(healthy(5, 40).collect(t, hanging, only(1, 2, 3), silent(hour, 3))).Causes[0]
+	if f.ID != "D38" || len(f.Regions) != 1 {
+		t.Errorf("the first cause is %+v", f)
+	}
+}
+
+func TestDeadStoreIsNamedWhileAnotherRestarts(t *testing.T) {
+	r := Run(healthy(5, 40).collect(t, planned(5), only(5, 1, 2), silent(30*second, 3), silent(10*minute, 4),
+		policy("pd/default", 1, 2, 3, 5)))
+
+	var named []id
+	for _, f := range r.Causes {
+		if f.ID == "D20" {
+			named = append(named, f.Stores...)
+		}
+	}
+
+	if !slices.Equal(named, []id{3, 4}) {
+		t.Errorf("it names stores %v, want 3 and 4 once: %+v", named, r.Causes)
+	}
+}
+
+// A failed request may hide a cause but must not produce one.
+func TestFailedRequestYieldsNoFinding(t *testing.T) {
+	t.Parallel()
+
+	for field, drop := range map[cluster.Field]func(*cluster.Snapshot){
+		cluster.FieldReplication: func(s *cluster.Snapshot) { s.Replication, s.Rules = nil, nil },
+		cluster.FieldRules:       func(s *cluster.Snapshot) { s.Rules = nil },
+		cluster.FieldSchedule:    func(s *cluster.Snapshot) { s.Schedule = nil },
+		cluster.FieldLimits:      func(s *cluster.Snapshot) { s.Limits = nil },
+		cluster.FieldEvictLeader: func(s *cluster.Snapshot) { s.EvictLeader = nil },
+		cluster.FieldPDVersion:   func(s *cluster.Snapshot) { s.PDVersion = "" },
+	} {
+		fail := func(f *fakePD) {
+			drop(f.snap)
+			f.snap.Unread[field] = errors.New("broken")
+		}
+
+		for _, e := range examples {
+			whole := Run(healthy(5, 40).collect(t, e.edits...))
+
+			for _, f := range Run(healthy(5, 40).collect(t, append(slices.Clone(e.edits), fail)...)).Causes {
+				if f.Result != finding.Note && formatFinding(whole, f.ID) == "ok" {
+					t.Errorf("%s, without %s: %s %s", e.name, field, f.ID, f.Summary)
+				}
+			}
+		}
+	}
+}
+
+func TestEveryCauseHasAnExample(t *testing.T) {
+	found := regexp.MustCompile(`^(problem|warning|note)`)
+	for _, c := range Catalog() {
+		if !slices.ContainsFunc(examples, func(e example) bool {
+			return e.name[:3] == c.ID &&
+				found.MatchString(e.want)
+		}) {
+			t.Errorf("%s %s is found in no example", c.ID, c.Name)
+		}
+	}
+}
+
+func TestFailedRequestIsInconclusive(t *testing.T) {
+	for _, field := range strings.Fields(`pd_version limits schedule replication rules rule_groups
+		evict_leader paused_checkers unsafe_recovery operators operator_records region_labels
+		region_stats region_gaps pd_status regions lacking_peers own_limits`) {
+		ev := healthy(5, 40).collect(t, version("v6.5.2"))
+		ev.Unread[cluster.Field(field)] = "broken"
+
+		if r := Run(ev); r.Result != finding.Unknown {
+			t.Errorf("without %s: %s", field, r.Headline)
+		}
+	}
+}

@@ -1,0 +1,229 @@
+// Package diagnose finds faults in a cluster and explains why Regions are not leaving a store.
+//
+// [Collect] reads the evidence from PD and [Run] analyzes it. [Explain] does the same for a single Region.
+// The analysis is deterministic and performs no I/O, so it also works on a bundle written by [Export].
+//
+// Each [Cause] is either a store condition, such as a hung disk (conditions.go), or belongs to a
+// scheduling stage (stage.go and stage_*.go). A Region passes the stages in order and is blocked at the
+// first one whose requirement is not met.
+package diagnose
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// Risks of a scale-in that the user can accept with --accept-risk.
+const (
+	// RiskStuckRegions means that Regions will stay on the stores until the cause is fixed.
+	RiskStuckRegions = "stuck-regions"
+
+	// RiskLowSpace means that the data does not fit on the target stores within low-space-ratio.
+	RiskLowSpace = "low-space"
+
+	// RiskWrongEngine means that PD can move replicas to a store that cannot hold them.
+	RiskWrongEngine = "wrong-engine"
+)
+
+const (
+	problem   = finding.Problem
+	undecided = finding.Unknown
+	warning   = finding.Warning
+	note      = finding.Note
+)
+
+// Report is the result of a diagnosis.
+type Report struct {
+	ReadAt    time.Time `json:"read_at"`
+	ClusterID uint64    `json:"cluster_id,omitempty"`
+	PDVersion string    `json:"pd_version,omitempty"`
+
+	// Result is Problem, Unknown or OK. Headline summarizes the report in one sentence.
+	Result   finding.Result `json:"result"`
+	Headline string         `json:"headline"`
+	Stores   []StoreSummary `json:"stores"`
+
+	// TopInHeadline is set if Headline includes the summary of the first cause.
+	TopInHeadline bool `json:"-"`
+
+	// Causes are the findings, most severe first.
+	Causes []finding.Finding `json:"causes"`
+
+	// Forecast is the forecast for the subject stores. It is nil if their Regions could not be read.
+	Forecast *placement.Forecast `json:"outlook,omitempty"`
+
+	// Movement is nil when no store is being scaled in.
+	Movement *Movement `json:"movement,omitempty"`
+
+	// Futile lists the operators that are waiting for an unresponsive store.
+	Futile []FutileOperators `json:"futile_operators,omitempty"`
+
+	// Stuck lists manual moves that restart PD's scheduling after it has stalled with nothing blocking it.
+	Stuck []Transfer `json:"stuck_moves,omitempty"`
+
+	// Rules holds the result of every cause, sorted by ID.
+	Rules []CauseResult `json:"rules"`
+
+	// Tracks holds the progress history of each store being scaled in.
+	Tracks map[cluster.StoreID]Track `json:"-"`
+
+	// preflightFindings are the findings converted to preflight checks. inconclusive has a finding for
+	// each distinct reason that a stage could not be checked.
+	preflightFindings, inconclusive []finding.Finding
+}
+
+// CauseResult is the result of checking one cause.
+type CauseResult struct {
+	Cause
+	Result finding.Result `json:"result"`
+
+	// Reason explains why the check was inconclusive or not applicable.
+	Reason string `json:"reason,omitempty"`
+
+	stage *stage
+}
+
+// Run analyzes the evidence.
+func Run(ev *Evidence) *Report {
+	a := newAnalyzer(ev)
+	r := &Report{
+		ReadAt:    a.ReadAt,
+		ClusterID: a.ClusterID(),
+		PDVersion: a.PDVersion,
+		Stores:    a.Summaries,
+		Causes:    []finding.Finding{},
+		Futile:    a.futileOperators(),
+		Tracks:    a.tracks,
+	}
+
+	if a.wasRead(FieldRegions) {
+		r.Forecast = a.Forecast
+	}
+
+	if a.started {
+		r.Movement = &a.movement
+	}
+
+	results := map[string]*CauseResult{}
+
+	for _, st := range stages {
+		for _, c := range st.causes {
+			results[c.ID] = a.evaluate(st, c)
+		}
+	}
+
+	a.rankFindings()
+
+	for _, f := range a.found {
+		r.Causes = append(r.Causes, f.Finding)
+
+		if compareSeverity(f.Result, f.cause.Result) >= 0 {
+			f.cause.Result, f.cause.Reason = f.Result, ""
+		}
+
+		if f.Result != note {
+			r.preflightFindings = append(r.preflightFindings, f.asPreflight())
+		}
+	}
+
+	for _, c := range Catalog() {
+		r.Rules = append(r.Rules, *results[c.ID])
+	}
+
+	if len(r.Causes) > 0 && r.Causes[0].ID == standstillID {
+		r.Stuck = a.unblockingMoves()
+	}
+
+	r.inconclusive = a.inconclusive
+	r.Result, r.Headline = a.summarize(r)
+
+	return r
+}
+
+// severityOrder lists the results from least to most severe.
+var severityOrder = []finding.Result{finding.NotApplicable, finding.OK, note, warning, undecided, problem}
+
+func compareSeverity(a, b finding.Result) int {
+	return slices.Index(severityOrder, a) - slices.Index(severityOrder, b)
+}
+
+// IsBlocking reports whether a finding keeps Regions on the stores being scaled in. Other findings do not
+// explain a stall.
+func IsBlocking(c *finding.Finding) bool {
+	return (c.Result >= warning || c.Name == UnconfirmedName) && (c.Blocked > 0 || c.ID == standstillID)
+}
+
+// asPreflight converts the finding to a preflight check. A scale-in can be canceled until the store is
+// Tombstone, so the check fails only if Regions would be blocked, or if store limits already stall another
+// scale-in. Everything else is a warning.
+func (f findingBuilder) asPreflight() finding.Finding {
+	blocked := f.cause.stage.refuses || f.cause.stage.slows && f.Result == problem
+
+	if f.Result != warning && blocked && (f.Blocked > 0 || f.Risk != "") {
+		f.Risk = cmp.Or(f.Risk, RiskStuckRegions)
+	} else {
+		f.Result = warning
+	}
+
+	return f.Finding
+}
+
+// PreflightChecks returns the report as preflight checks for a scale-in: the findings, the causes that were ruled
+// out, and the stages that could not be checked.
+func (r *Report) PreflightChecks() []finding.Finding {
+	list := slices.Clone(r.preflightFindings)
+
+	for _, j := range r.Rules {
+		if j.Result == finding.OK || j.Result == note {
+			list = append(list, j.asFinding())
+		}
+	}
+
+	return append(list, r.inconclusive...)
+}
+
+// asFinding returns the finding for a cause that was ruled out or was inconclusive.
+func (j *CauseResult) asFinding() finding.Finding {
+	f := finding.Finding{ID: j.ID, Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
+	if j.Result == undecided {
+		f.Result, f.Variant = undecided, finding.Inconclusive
+		f.Summary = "could not check " + j.Name
+		f.Evidence = []string{j.Reason}
+		f.Next = retryAdvice
+	}
+
+	return f
+}
+
+// Check evaluates the named causes using only a snapshot. Causes in stages that do not refuse a scale-in,
+// such as store conditions, yield at most a warning. flags selects the cluster in advice.
+func Check(snap *cluster.Snapshot, flags string, names ...string) (list []finding.Finding) {
+	for _, st := range stages {
+		for _, c := range lists.Where(st.causes, func(c Cause) bool {
+			return slices.Contains(names, c.Name)
+		}) {
+			a := newAnalyzer(newEvidence(snap))
+			a.Cluster = flags
+
+			if j := a.evaluate(st, c); len(a.found) == 0 {
+				list = append(list, j.asFinding())
+			}
+
+			for _, f := range a.found {
+				if !st.refuses {
+					f.Result = min(f.Result, warning)
+				}
+
+				list = append(list, f.Finding)
+			}
+		}
+	}
+
+	return list
+}

@@ -1,0 +1,207 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/text/humanize"
+	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// findingBuilder builds a finding through chained calls.
+type findingBuilder struct {
+	finding.Finding
+	cause *CauseResult
+
+	// alternatives are the remediations, of which the user must apply as many as needed specifies.
+	alternatives []advice.Advice
+	needed       int
+}
+
+// report adds a finding for the current cause.
+func (a *analyzer) report(result finding.Result, format string, args ...any) *findingBuilder {
+	f := &findingBuilder{cause: a.current}
+	f.ID = a.current.ID
+	f.Name = a.current.Name
+	f.Doc = a.current.Doc()
+	f.Result = result
+	f.Summary = fmt.Sprintf(format, args...)
+
+	a.found = append(a.found, f)
+
+	return f
+}
+
+// reportStores adds a finding about stores. The format is inflected for their number and receives the
+// stores as its first argument. fact supplies a line of evidence per store. If stores is empty, nothing is
+// added and the returned builder is a throwaway.
+func (a *analyzer) reportStores(
+	result finding.Result, stores storeList, fact func(*cluster.Store) string, format string, args ...any,
+) *findingBuilder {
+	if len(stores) == 0 {
+		return new(findingBuilder)
+	}
+
+	f := a.report(result, inflect(len(stores), format), append([]any{stores}, args...)...)
+
+	return f.withStores(stores, fact)
+}
+
+// reportRegions is like reportStores, for Regions that the cause blocks.
+func (a *analyzer) reportRegions(
+	result finding.Result, some cluster.RegionCount, format string, args ...any,
+) *findingBuilder {
+	if some.Count == 0 {
+		return new(findingBuilder)
+	}
+
+	f := a.report(result, inflect(some.Count, format), append([]any{regions(some.Count)}, args...)...)
+	f.Blocked, f.Regions = some.Count, some.Examples
+
+	return f.withEvidence("Region %s", some)
+}
+
+// withStores sets the affected stores and adds a line of evidence for the first maxListed.
+func (f *findingBuilder) withStores(stores storeList, fact func(*cluster.Store) string) *findingBuilder {
+	f.Stores = stores.ids()
+
+	for i, s := range stores {
+		if i == maxListed {
+			return f.withEvidence("%d more stores are affected", len(stores)-maxListed)
+		}
+
+		f.withEvidence("%s %s", s, fact(s))
+	}
+
+	return f
+}
+
+// maxListed is the number of stores or remediations that are listed individually.
+const maxListed = 3
+
+// withBlocked sets the number of Regions that the finding keeps on the stores.
+func (f *findingBuilder) withBlocked(regions int) *findingBuilder {
+	f.Blocked = regions
+	return f
+}
+
+// withEvidence adds a line of evidence. Unless it describes a store or Region, it starts with its source.
+func (f *findingBuilder) withEvidence(format string, args ...any) *findingBuilder {
+	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
+	return f
+}
+
+// withAdvice adds alternative remediations, fastest first. It skips zero values.
+func (f *findingBuilder) withAdvice(ways ...advice.Advice) *findingBuilder {
+	f.alternatives = append(f.alternatives, ways...)
+	f.Next = advice.Choose(f.needed, f.alternatives...)
+
+	return f
+}
+
+// withSufficientAdvice adds a remediation that is enough alone, even if several of the earlier ones are needed.
+func (f *findingBuilder) withSufficientAdvice(way advice.Advice) *findingBuilder {
+	if f.needed > 1 {
+		f.alternatives, f.needed = []advice.Advice{f.Next.Inline()}, 1
+	}
+
+	return f.withAdvice(way)
+}
+
+// withAdviceText is withAdvice for remediations that contain no ebb command.
+func (f *findingBuilder) withAdviceText(ways ...string) *findingBuilder {
+	return f.withAdvice(lists.Map(ways, advice.Text)...)
+}
+
+// withVariant identifies the danger, for a cause that can report several.
+func (f *findingBuilder) withVariant(name string) *findingBuilder {
+	f.Variant = name
+	return f
+}
+
+// speedOnly marks a finding that affects only speed, not safety.
+func (f *findingBuilder) speedOnly() *findingBuilder {
+	f.SpeedOnly = true
+	return f
+}
+
+// withDanger describes the side effects of the remediations.
+func (f *findingBuilder) withDanger(danger string) *findingBuilder {
+	f.Danger = danger
+	return f
+}
+
+var inflectionPattern = regexp.MustCompile(`\{([^{|]*)\|([^}]*)\}`)
+
+// inflect replaces each "{singular|plural}" in text with the form for n.
+func inflect(n int, text string) string {
+	return inflectionPattern.ReplaceAllString(text, humanize.PluralWord(n, "$1", "$2"))
+}
+
+// regions returns "1 Region" or "2 Regions".
+func regions(n int) string {
+	return humanize.Plural(n, "Region")
+}
+
+// recommend returns the advice to run a command on stores. All advice that stops or removes a store goes
+// through recommend or, if ebb has no command for it, through recommendRestart.
+//
+// A diagnosis inspects too little to predict the preflight checks of such a command, so the advice begins
+// with the read-only command that runs them. The exception is a scale-in of subject stores: ebb does not
+// refuse it if they are Offline, and otherwise this diagnosis is part of its preflight checks.
+func (a *analyzer) recommend(action advice.Action, stores storeList, options ...advice.Option) advice.Advice {
+	command := a.command(action, stores...).With(options...)
+
+	switch {
+	case action != advice.ScaleIn:
+	case stores.without(a.subjects) == nil && !command.Has(advice.ThenPrune):
+		return command.Advice()
+
+	// PD refuses a scale-in that leaves fewer Up stores, dead ones included, than replicas
+	// (ErrStoresNotEnough, 4.0 to master).
+	case stores.withEngine(cluster.TiKV) != nil &&
+		len(a.staying.withEngine(cluster.TiKV).without(stores)) < a.replication.MaxReplicas:
+		return advice.New("add a TiKV store, then: %v", advice.CheckFirst(command))
+	}
+
+	return advice.CheckFirst(command)
+}
+
+// recommendRestart returns advice for a manual restart, preceded by the check that every Region keeps its
+// majority meanwhile. store is nil if several stores are restarted in turn.
+func (a *analyzer) recommendRestart(restart string, store storeList) advice.Advice {
+	check := a.command(advice.Check, store...).With(advice.Lost)
+	if store == nil {
+		return advice.New("%s; restart a store only if this passes: %v", restart, check.WithNodes("STORE"))
+	}
+
+	return advice.New("if %v passes: %s", check, restart)
+}
+
+// command returns an ebb command for this cluster and the given stores. For a command that stops or
+// removes them, use recommend.
+func (a *analyzer) command(action advice.Action, stores ...*cluster.Store) advice.Command {
+	return action.On(a.flags(), cluster.StoreIDs(stores)...)
+}
+
+// flags returns the arguments that select the cluster, or a placeholder.
+func (a *analyzer) flags() string {
+	return cmp.Or(a.Cluster, "CLUSTER")
+}
+
+// pdctl returns a pd-ctl command line.
+func (a *analyzer) pdctl(format string, args ...any) string {
+	return shellword.Join("pd-ctl", "-u", cmp.Or(a.LeaderURL(), "PD")) + a.Certificates + " " +
+		fmt.Sprintf(format, args...)
+}
+
+// curl returns a curl command line for a PD API that pd-ctl does not cover.
+func (a *analyzer) curl(method, path string) string {
+	return "curl" + a.Certificates + " -X " + method + " " +
+		shellword.Quote(cmp.Or(a.LeaderURL(), "PD")+"/pd/api/v1/"+path)
+}

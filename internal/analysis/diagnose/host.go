@@ -1,0 +1,478 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/text/humanize"
+	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// Process is the state of a store's process, gathered by inspecting its host.
+type Process struct {
+	Name string `json:"host,omitempty"`
+	Unit string `json:"unit,omitempty"`
+
+	// Err is the reason the host could not be inspected.
+	Err string `json:"err,omitempty"`
+
+	// State is the systemd state of the unit: "active", "activating", "inactive", "failed", "not-found" or
+	// "masked". Since is when the unit entered that state.
+	State string    `json:"state,omitempty"`
+	Since time.Time `json:"since,omitzero"`
+
+	// Running is set if the process exists. PID is its process ID.
+	Running bool `json:"running"`
+	PID     int  `json:"pid,omitempty"`
+
+	// Stopped is set if the process received SIGSTOP, and DiskHangs if it is blocked on disk I/O.
+	Stopped   bool `json:"stopped,omitempty"`
+	DiskHangs bool `json:"disk_hangs,omitempty"`
+
+	// Ready is when the store last became ready. Since then it has failed to start Tries times, between
+	// FirstTry and LastTry. LastError is the last FATAL line of its log.
+	Ready     time.Time `json:"ready,omitzero"`
+	Tries     int       `json:"tries,omitempty"`
+	FirstTry  time.Time `json:"first_try,omitzero"`
+	LastTry   time.Time `json:"last_try,omitzero"`
+	LastError string    `json:"last_error,omitempty"`
+
+	// OutdatedError is the last FATAL line of the log if LastError omits it; see [Process.IsErrorOutdated].
+	OutdatedError string `json:"outdated_error,omitempty"`
+
+	// Restarts and Result come from systemd, for a process that exited without logging a reason.
+	Restarts int    `json:"restarts,omitempty"`
+	Result   string `json:"result,omitempty"`
+
+	// StoppedBy names the user and ebb command that stopped the unit, or is empty if unknown.
+	StoppedBy string `json:"stopped_by,omitempty"`
+
+	// UserUnits is set if the unit is managed by systemctl --user.
+	UserUnits bool `json:"user_units,omitempty"`
+
+	// Unmounted is a file system of the store that is in fstab but not mounted. Full is one that is out of
+	// space; FullFree and FullSize are in bytes.
+	Unmounted string `json:"unmounted,omitempty"`
+	Full      string `json:"full,omitempty"`
+	FullFree  uint64 `json:"full_free,omitempty"`
+	FullSize  uint64 `json:"full_size,omitempty"`
+}
+
+// processFault is a reason why a process sends no heartbeats. Its texts may contain the placeholders HOST,
+// SYSTEMCTL, UNIT, UNITS, SINCE and TRIES; see placeholderReplacer.
+type processFault struct {
+	summary string   // follows the name of the store
+	next    []remedy // alternatives
+}
+
+// remedy is an advice template: text, optionally followed by a command and more text.
+type remedy struct {
+	text    string
+	command advice.Command // without cluster and stores
+	after   string
+}
+
+// manual returns a remedy that contains no ebb command.
+func manual(text string) []remedy { return []remedy{{text: text}} }
+
+// expand fills in the template for the given stores.
+func (r remedy) expand(filled *strings.Replacer, flags string, ids []cluster.StoreID) advice.Advice {
+	if r.command.Action == "" {
+		return advice.Text(filled.Replace(r.text))
+	}
+
+	r.command.Cluster = flags
+	if r.command.Action != advice.PDHealth { // pd health takes no stores
+		r.command.Stores = ids
+	}
+
+	return advice.New("%s%v%s", filled.Replace(r.text), advice.CheckFirst(r.command), r.after)
+}
+
+// startError is a known TiKV startup failure.
+type startError struct {
+	// pattern is a regular expression for the last FATAL line of the log.
+	pattern string
+
+	// cause appears in the summary, and detail in the evidence.
+	cause, detail string
+	next          []remedy
+
+	// transient is set if the next start may succeed without intervention.
+	transient bool
+}
+
+const (
+	damaged = "its data is damaged"
+	reload  = " with tiup cluster edit-config, then tiup cluster reload"
+	unfence = "on HOST: SYSTEMCTL unmask UNIT && mv UNITS/UNIT.ebb-fenced UNITS/UNIT && " +
+		"SYSTEMCTL daemon-reload && SYSTEMCTL enable --now UNIT"
+)
+
+var (
+	forceRemove = advice.Command{Action: advice.ForceRemove}
+
+	forceRemoveRemedy = []remedy{{command: forceRemove}}
+	checkDisk         = manual("check the disk on HOST: dmesg | tail")
+	keepDisk          = []remedy{{
+		text:    "keep its disk, which may hold the last copy of some data. To see what would be lost: ",
+		command: forceRemove.With(advice.DryRun),
+	}}
+	moreFiles = manual("on HOST: set LimitNOFILE=1000000 in UNIT, " +
+		"then: SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT")
+)
+
+// startErrors matches the messages of TiKV (5.0 to master) and PD's responses to it. The first match wins,
+// so generic patterns come after specific ones.
+var startErrors = []startError{
+	{
+		pattern: "duplicated store address",
+		cause:   "duplicated store address",
+		detail:  "PD knows the store, but its data is gone: the disk was replaced or the host was reinstalled",
+		next:    forceRemoveRemedy,
+	},
+	{
+		pattern: "store is tombstone",
+		cause:   "store is tombstone",
+		detail:  "its data belongs to a store that was removed from the cluster",
+		next:    forceRemoveRemedy,
+	},
+	{
+		pattern: "file descriptors is too small",
+		cause:   "too few open files",
+		next:    moreFiles,
+	},
+	{
+		pattern: "Too many open files",
+		cause:   "too many open files",
+		next:    moreFiles,
+	},
+	{
+		pattern:   "o space left on device",
+		cause:     "no space left on device",
+		next:      manual("free space on HOST; systemd then starts the store"),
+		transient: true,
+	},
+	{
+		pattern:   "disk probe timed out",
+		cause:     "disk probe timed out",
+		detail:    "its disk did not respond for a minute",
+		next:      checkDisk,
+		transient: true,
+	},
+	{
+		pattern:   "Read-only file system",
+		cause:     "read-only file system",
+		detail:    "Linux remounts a file system read-only after disk errors",
+		next:      checkDisk,
+		transient: true,
+	},
+	{
+		pattern:   "nput/output error",
+		cause:     "input/output error",
+		next:      checkDisk,
+		transient: true,
+	},
+	{
+		pattern: "cluster ID mismatch",
+		cause:   "cluster ID mismatch",
+		detail:  "its data belongs to another cluster, or it was started with the PD of another cluster",
+		next: []remedy{{
+			text:    "on HOST: compare --pd in scripts/run_tikv.sh with ",
+			command: advice.Command{Action: advice.PDHealth},
+			after:   ", and check the mounts",
+		}},
+	},
+	{
+		pattern: "panic_mark_file",
+		cause:   damaged,
+		detail:  "TiKV detected the damage earlier. Do not delete panic_mark_file, or TiKV will serve damaged data",
+		next:    keepDisk,
+	},
+	{
+		pattern: "validate state fail|may lose data|unexpected raft log index",
+		cause:   damaged,
+		detail:  "part of its Raft log is missing, for example after a power failure; restarting does not help",
+		next:    keepDisk,
+	},
+	{
+		pattern: "Corruption|checksum mismatch|No such file or directory: While open",
+		cause:   damaged,
+		next:    keepDisk,
+	},
+	{
+		pattern:   "another instance|ddress already in use",
+		cause:     "another process uses its port or its directory",
+		next:      manual("on HOST: find the other process with ss -tlnp, and stop it"),
+		transient: true,
+	},
+	{
+		pattern: "ermission denied",
+		cause:   "permission denied",
+		next:    manual("on HOST: make the user of UNIT the owner of the store's directories"),
+	},
+	{
+		pattern: "should compatible with version",
+		cause:   "its version is older than the cluster's",
+		next:    manual("upgrade TiKV on HOST to the version of the other stores"),
+	},
+	{
+		pattern: "label configuration is incorrect|key matching the label was not found",
+		cause:   "its labels do not match PD's location-labels",
+		next:    manual("set server.labels of the store" + reload),
+	},
+	{
+		pattern: "have been changed, former",
+		cause:   "its directories were changed",
+		next:    manual("restore the previous directories" + reload),
+	},
+}
+
+// classifyStartError returns the startError for a FATAL log line. Unknown errors are assumed to be
+// transient.
+func classifyStartError(line string) startError {
+	for _, e := range startErrors {
+		if regexp.MustCompile(e.pattern).MatchString(line) {
+			return e
+		}
+	}
+
+	return startError{
+		cause:     strconv.Quote(unwrapLogLine(line)),
+		next:      manual("check the end of log/tikv.log in its deploy directory on HOST"),
+		transient: true,
+	}
+}
+
+// errorWrapping matches the quotes, source locations and type names that TiKV adds each time it wraps an
+// error.
+var errorWrapping = regexp.MustCompile(`\\*"|\[[^][ ]+\.rs:\d+\]: ?|\b[A-Z]\w*\(|\)+$`)
+
+// unwrapLogLine removes errorWrapping from a log line and truncates it for display.
+func unwrapLogLine(line string) string {
+	return fmt.Sprintf("%.160s", strings.TrimRight(errorWrapping.ReplaceAllString(line, ""), ") "))
+}
+
+// FatalLine returns the last FATAL line since the store was ready, shortened for display, or "".
+func (h *Process) FatalLine() string { return unwrapLogLine(cmp.Or(h.LastError, h.OutdatedError)) }
+
+// IsErrorOutdated reports whether LastError no longer describes the process: the unit has since been stopped, or
+// the process has been running for longer than it would in a crash loop. Only transient errors become
+// outdated; others apply until the store is ready.
+func (h *Process) IsErrorOutdated(now time.Time) bool {
+	again := h.Running && h.Since.After(h.LastTry) &&
+		(h.Tries <= 1 || now.Sub(h.Since) > time.Minute)
+
+	return h.LastError != "" && classifyStartError(h.LastError).transient && (h.IsDown() || again)
+}
+
+// IsDown reports whether systemd will not restart the process. tiup's units always restart unless they were
+// stopped. A unit is "failed" if its process had to be killed during the stop.
+func (h *Process) IsDown() bool {
+	return h.State == "inactive" || h.State == "failed" || h.State == "masked"
+}
+
+// IsServing reports whether the process appears healthy, so that its replicas are available even though PD
+// receives no heartbeats. It returns false for a nil Process.
+func (h *Process) IsServing() bool {
+	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs &&
+		h.LastError == ""
+}
+
+// IsReplaced reports whether the host now runs a new TiKV with an empty disk, which PD rejects because store
+// id still has the address. A disk that is merely unmounted does not count.
+func (h *Process) IsReplaced(id cluster.StoreID) bool {
+	_, refused, found := strings.Cut(h.LastError, "duplicated store address: id:")
+
+	return found && h.Unmounted == "" && !strings.HasPrefix(refused, id.String()+" ") &&
+		strings.Contains(refused, "already registered by id:"+id.String()+" ")
+}
+
+// fault classifies the state of the process.
+func (h *Process) fault() processFault {
+	by := strings.TrimSuffix(" by "+h.StoppedBy, " by ")
+
+	switch e := classifyStartError(h.LastError); {
+	case h.State == "not-found": // the host was reinstalled, or the store was deleted there
+		return processFault{"cannot start: HOST has no UNIT", forceRemoveRemedy}
+	case h.State == "masked" && h.Running:
+		return processFault{
+			"{is|are} not fenced: UNIT is masked on HOST, but a process still runs there",
+			[]remedy{{
+				text:    "stop the process on HOST; to identify it: ",
+				command: advice.Command{Action: advice.Fence}.With(advice.DryRun),
+			}},
+		}
+
+	case h.State == "masked":
+		return processFault{
+			"cannot start: it was fenced" + by + ", and UNIT is masked on HOST",
+			[]remedy{{text: unfence}, {text: "if its data is no longer needed: ", command: forceRemove}},
+		}
+
+	case h.Stopped:
+		return processFault{
+			"{is|are} frozen: {its process on HOST was|their processes on HOST were} stopped with SIGSTOP",
+			manual("on HOST: kill -CONT " + strconv.Itoa(h.PID)),
+		}
+
+	case h.DiskHangs:
+		return processFault{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not respond", checkDisk}
+	case h.Unmounted != "" && !h.IsServing():
+		return processFault{
+			"{fails|fail} to start: " + h.Unmounted + " is not mounted on HOST",
+			manual("on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT"),
+		}
+
+	case h.Full != "" && e.transient:
+		return processFault{
+			fmt.Sprintf("{fails|fail} to start: %s on HOST is full, %s of %s free",
+				h.Full, humanize.FormatBytes(h.FullFree), humanize.FormatBytes(h.FullSize)),
+			manual(fmt.Sprintf(
+				"free space in %s on HOST, but delete no files of the store, then: SYSTEMCTL start UNIT. "+
+					"To see what uses the space: du -xhd2 %[1]s | sort -h | tail",
+				shellword.Quote(h.Full))),
+		}
+
+	case h.LastError != "":
+		return processFault{"{fails|fail} to start on HOST (TRIES): " + e.cause, e.next}
+	case h.Running && h.Ready.Before(h.Since):
+		return processFault{
+			"{has|have} been starting since SINCE on HOST",
+			manual("wait, and check log/tikv.log in its deploy directory on HOST"),
+		}
+
+	case h.Running:
+		return processFault{"{is|are} running on HOST, but PD receives no heartbeats",
+			manual("check the network between HOST and PD")}
+	case h.Result == "oom-kill":
+		return processFault{
+			"{keeps|keep} crashing: HOST is out of memory",
+			manual("free memory on HOST, or lower storage.block-cache.capacity"),
+		}
+
+	case h.IsDown():
+		return processFault{"{is|are} down: UNIT on HOST was stopped at SINCE" + by,
+			manual("on HOST: SYSTEMCTL start UNIT")}
+	}
+
+	return processFault{
+		"{fails|fail} to start: {its process on HOST exits|their processes on HOST exit} without logging a reason",
+		manual("on HOST: journalctl -u UNIT -n 50"),
+	}
+}
+
+// ExplainSilentStores returns findings that explain why stores send no heartbeats, one per distinct fault, with the
+// fastest remediation first. flags selects the cluster in advice.
+func ExplainSilentStores(hosts map[cluster.StoreID]Process, flags string) (list []finding.Finding) {
+	alike := func(id cluster.StoreID) string {
+		h := hosts[id]
+		if h.State == "" {
+			return ""
+		}
+
+		return fmt.Sprint(h.fault(), h.Unit) // two stores on one machine have different units
+	}
+
+	for _, ids := range lists.Groups(slices.Sorted(maps.Keys(hosts)), alike) {
+		first := hosts[ids[0]]
+		a := first.fault()
+		filled := placeholderReplacer(ids, hosts)
+		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.expand(filled, flags, ids) })
+
+		f := finding.Finding{
+			Result:  problem,
+			Stores:  ids,
+			Summary: cluster.StoresText(ids) + " " + filled.Replace(inflect(len(ids), a.summary)),
+			Next:    advice.OneOf(ways...),
+		}
+
+		if means := classifyStartError(first.LastError).detail; means != "" {
+			f.Evidence = []string{means}
+		}
+
+		if first.LastError != "" {
+			f.Evidence = append(f.Evidence, "log: "+unwrapLogLine(first.LastError))
+		}
+
+		list = append(list, f)
+	}
+
+	slices.SortStableFunc(list, func(a, b finding.Finding) int {
+		return compareAdvice(a.Next, b.Next)
+	})
+
+	return list
+}
+
+// compareAdvice sorts force-remove last, because it takes longest and can lose data.
+func compareAdvice(a, b advice.Advice) int {
+	switch slowA, slowB := a.Recommends(advice.ForceRemove), b.Recommends(advice.ForceRemove); {
+	case slowA == slowB:
+		return 0
+	case slowA:
+		return 1
+	default:
+		return -1
+	}
+}
+
+// placeholderReplacer returns the replacer for the placeholders of a processFault that affects the given
+// stores.
+func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
+	var names []string
+	for _, id := range ids {
+		names = append(names, hosts[id].Name)
+	}
+
+	names = slices.Compact(names)
+	if len(names) > maxListed+1 {
+		names = append(names[:maxListed], fmt.Sprint("and ", len(names)-maxListed, " more"))
+	}
+
+	first := hosts[ids[0]]
+
+	since := first.Since
+	if first.LastError != "" {
+		since = cmp.Or(first.FirstTry, since)
+	}
+
+	at := "an unknown time"
+	if !since.IsZero() {
+		at = since.UTC().Format("15:04 UTC")
+	}
+
+	tries := humanize.PluralWord(max(first.Tries, 1), "at ", fmt.Sprint(first.Tries, " attempts since ")) + at
+
+	ctl, units := "systemctl", "/etc/systemd/system"
+	if first.UserUnits {
+		ctl = "systemctl --user"
+		units = "~/.config/systemd/user"
+	}
+
+	return strings.NewReplacer(
+		"HOST", strings.Join(names, ", "),
+		"SYSTEMCTL", ctl, "UNITS", units, "UNIT", first.Unit, "SINCE", at, "TRIES", tries)
+}
+
+// DescribeInspectionErrors returns a one-line message about hosts that could not be inspected, or "" if there are none.
+func DescribeInspectionErrors(hosts map[cluster.StoreID]Process) string {
+	ids := lists.Where(slices.Sorted(maps.Keys(hosts)), func(id cluster.StoreID) bool {
+		return hosts[id].Err != "" && hosts[id].Name != ""
+	})
+	if ids == nil {
+		return ""
+	}
+
+	return "could not inspect the host of " + cluster.StoresText(ids) + ": " + hosts[ids[0]].Err
+}

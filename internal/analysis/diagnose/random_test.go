@@ -1,0 +1,136 @@
+package diagnose
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"ebb/internal/analysis/finding"
+	"ebb/pdclient/cluster"
+)
+
+// obstacles returns edits that can block the scale-in of the last store, alone or in combination.
+func obstacles(rnd *rand.Rand, last id) []edit {
+	some := func(most int) (ids []id) {
+		for range 1 + rnd.IntN(most) {
+			ids = append(ids, 1+id(rnd.IntN(int(last)-1)))
+		}
+
+		return ids
+	}
+
+	zones := []byte("aabbccdd")
+	rnd.Shuffle(len(zones), func(i, j int) { zones[i], zones[j] = zones[j], zones[i] })
+
+	return []edit{
+		leaving(some(3)...), silent(minute, some(3)...), silent(hour, some(3)...), full(some(12)...),
+		labelled("specialUse", "reserved", some(12)...), isolated(string(zones)), policy("pd/default", some(5)...),
+		leaderless, noRules,
+		func(f *fakePD) { evicted(some(40)...)(f); ledFromLeaver(f) },
+		func(f *fakePD) { noRules(f); f.add(99, 1, last) },
+		func(f *fakePD) { silent(hour, last)(f); forced(last)(f) },
+	}
+}
+
+// Permanently blocked Regions always produce a problem with a remediation.
+func TestBlockedRegionsAlwaysYieldProblem(t *testing.T) {
+	t.Parallel()
+
+	seen := make(map[string]int)
+	for seed := range uint64(600) {
+		rnd := rand.New(rand.NewPCG(seed, 2))
+		n := 4 + rnd.IntN(5)
+		edits := obstacles(rnd, id(n))
+		r := Run(healthy(n, 1+rnd.IntN(60)).collect(t, edits[rnd.IntN(len(edits))], edits[rnd.IntN(len(edits))]))
+
+		stay := r.Forecast.CountBlocked(0)
+		for _, f := range r.Causes {
+			if f.Result == finding.Problem && !f.Next.IsZero() {
+				stay -= f.Blocked
+				seen[f.ID]++
+			}
+		}
+
+		if stay > 0 {
+			t.Errorf("seed %d: no problem names %d Regions: %s\n%+v", seed, stay, r.Headline, r.Forecast.Blocked)
+		}
+	}
+
+	if len(seen) < 8 {
+		t.Errorf("only %v were named: the clusters are too much alike", seen)
+	}
+}
+
+// Regions in transition, a restarting store and a newly applied policy are normal in every version.
+func TestTransientStatesAreNotProblems(t *testing.T) {
+	t.Parallel()
+
+	versions := []string{"v4.0.16", "v5.4.3", "v6.1.7", "v6.5.2", "v7.1.5", "v8.5.3", "v9.0.0-beta.2", "None"}
+	for seed := range uint64(400) {
+		rnd := rand.New(rand.NewPCG(seed, 3))
+		f := healthy(7+rnd.IntN(6), rnd.IntN(100))
+		for i := range f.regions {
+			f.untidy(rnd, &f.regions[i])
+		}
+
+		edits := []edit{version(versions[rnd.IntN(len(versions))]), running(0, "add peer: store [1]")}
+		for _, maybe := range []edit{
+			func(f *fakePD) { f.snap.Rules[0].Count = 5 },
+			noRules,
+			silent(30*second, 2),
+			func(f *fakePD) {
+				if f.snap.Replication.EnablePlacementRules { // otherwise PD refuses to register TiFlash
+					labelled("engine", "tiflash", 90)(f)
+				}
+			},
+		} {
+			if rnd.IntN(3) == 0 {
+				edits = append(edits, maybe)
+			}
+		}
+
+		if r := Run(f.collect(t, edits...)); r.Result != finding.OK {
+			t.Fatalf("seed %d: %s\n%+v", seed, r.Headline, r.Causes)
+		}
+
+		if list := Run(f.collect(t, upAgain)).PreflightChecks(); finding.Verdict(list) != finding.OK {
+			t.Fatalf("seed %d, before the scale-in: %+v", seed, list)
+		}
+	}
+}
+
+func upAgain(f *fakePD) {
+	s := f.store(f.asked[0])
+	s.State, s.StateName = cluster.Up, cluster.StateUp
+}
+
+// untidy puts a Region into a transient state. Store 2 may be restarting, so its Regions have their leader
+// elsewhere and no other unhealthy voter.
+func (f *fakePD) untidy(rnd *rand.Rand, r *cluster.Region) {
+	extra := cluster.Peer{ID: 5000, StoreID: 3}
+	for r.PeerOn(extra.StoreID) != nil {
+		extra.StoreID++
+	}
+
+	r.Leader = r.Peers[rnd.IntN(2)]
+
+	state := rnd.IntN(8)
+	if r.PeerOn(2) != nil {
+		r.Leader, state = r.Peers[0], rnd.IntN(2)
+	}
+
+	switch state {
+	case 0: // an extra peer
+		r.Peers = append(r.Peers, extra)
+	case 1: // a learner gets its snapshot
+		extra.Role = cluster.Learner
+		r.Peers, r.Pending = append(r.Peers, extra), []cluster.Peer{extra}
+	case 2: // a missing peer
+		r.Peers = r.Peers[:2]
+	case 3: // a pending peer
+		r.Pending = slices.Clone(r.Peers[2:])
+	case 4: // a joint state
+		extra.Role = cluster.IncomingVoter
+		r.Peers = append(r.Peers, extra)
+	}
+}

@@ -1,0 +1,165 @@
+package diagnose
+
+// This file decides whether a store without heartbeats is dead. The result is cluster.Store.Doubt, from which
+// the majority rule and every command take it.
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/pdclient/cluster"
+)
+
+// UnconfirmedName is the name of the cause that reports stores which PD shows as dead, but which may serve.
+const UnconfirmedName = "no-contact-with-pd"
+
+// WeighStatusPorts sets the Doubt of each silent store in snap. responds has Yes for a store whose status
+// port responded, and No if its host refused the connection. It also has a few live stores, which show whether
+// ebb reaches status ports at all. isPreliminary is set if the caller has not waited for slow responses.
+//
+// If ebb reaches no status port, it trusts PD, unless PD's leader is new or receives no heartbeats at all.
+func WeighStatusPorts(snap *cluster.Snapshot, responds map[cluster.StoreID]cluster.Answer, isPreliminary bool) {
+	var reachesPorts, hasLiveStore bool
+
+	for _, s := range snap.Stores {
+		reachesPorts = reachesPorts || responds[s.ID] == cluster.Yes
+		hasLiveStore = hasLiveStore || s.Engine() == cluster.TiKV && s.Live(snap.ReadAt)
+	}
+
+	silent := snap.With(cluster.Silent)
+	trustsPD := !snap.HasRecentElection && (len(silent) == 1 || hasLiveStore && !isPreliminary)
+
+	for _, s := range silent {
+		switch {
+		case s.PhysicallyDestroyed: // its address can belong to a successor
+		case responds[s.ID] == cluster.Yes:
+			s.Doubt = cluster.DoubtResponds
+		case responds[s.ID] == cluster.Inconclusive && !reachesPorts && !trustsPD:
+			s.Doubt = cluster.DoubtUnverified
+		}
+	}
+}
+
+// WeighProcesses returns a copy of snap in which the Doubt of each silent store also reflects its process in
+// hosts. The response of a status port outweighs the state of a unit, because a store can run outside its unit.
+func WeighProcesses(snap *cluster.Snapshot, hosts map[cluster.StoreID]Process) *cluster.Snapshot {
+	weighed := *snap
+	weighed.Stores = slices.Clone(snap.Stores)
+
+	for _, s := range weighed.With(cluster.Silent) {
+		switch h := hosts[s.ID]; {
+		case h.State == "", s.Doubt == cluster.DoubtResponds && !h.DiskHangs:
+		case h.IsServing() && !h.Ready.Before(h.Since):
+			s.Doubt = cluster.DoubtRuns
+		default:
+			s.Doubt = ""
+		}
+	}
+
+	return &weighed
+}
+
+// ProcessesOfDeadStores returns hosts without the stores that are [cluster.Unconfirmed] in snap. Their
+// processes do not explain the missing heartbeats.
+func ProcessesOfDeadStores(snap *cluster.Snapshot, hosts map[cluster.StoreID]Process) map[cluster.StoreID]Process {
+	dead := map[cluster.StoreID]Process{}
+
+	for id, h := range hosts {
+		if !snap.Has(snap.Store(id), cluster.Unconfirmed) {
+			dead[id] = h
+		}
+	}
+
+	return dead
+}
+
+// DescribeUnconfirmed names the stores that are [cluster.Unconfirmed] and the likely cause, or returns "" if
+// there are none. unwritable has the names of the PD members that failed a test write.
+func DescribeUnconfirmed(snap *cluster.Snapshot, unwritable []string) string {
+	stores := storeList(snap.With(cluster.Unconfirmed))
+	if len(stores) == 0 {
+		return ""
+	}
+
+	slices.SortFunc(stores, func(a, b *cluster.Store) int { return cmp.Compare(a.ID, b.ID) })
+
+	state := "{is|are} running"
+	if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Doubt == cluster.DoubtUnverified }) {
+		state = "may be running"
+	}
+
+	return stores.format("PD receives no heartbeats from %s, which "+state) + "; likely cause: " +
+		cmp.Or(describePDFault(snap, unwritable), "the network between PD and the "+inflect(len(stores), "{store|stores}"))
+}
+
+// describePDFault returns the fault of PD that explains missing heartbeats, or "".
+func describePDFault(snap *cluster.Snapshot, unwritable []string) string {
+	var faults, unhealthy []string
+
+	for _, m := range snap.Health {
+		if !m.Healthy {
+			unhealthy = append(unhealthy, m.Name)
+		}
+	}
+
+	add := func(names []string, fault string) {
+		if len(names) > 0 {
+			faults = append(faults, "PD "+inflect(len(names), "{member|members} ")+
+				strings.Join(slices.Sorted(slices.Values(names)), ", ")+inflect(len(names), fault))
+		}
+	}
+
+	add(unwritable, " cannot write")
+	add(unhealthy, " {is|are} not healthy")
+
+	if snap.HasRecentElection {
+		faults = append(faults, "the PD leader is new")
+	}
+
+	return strings.Join(faults, ", and ")
+}
+
+// doubtTexts complete the evidence about a store that is cluster.Unconfirmed.
+var doubtTexts = map[cluster.Doubt]string{
+	cluster.DoubtResponds:   ", but its status port responds",
+	cluster.DoubtRuns:       ", but its process is running",
+	cluster.DoubtUnverified: "; ebb could not reach its status port",
+}
+
+// checkUnconfirmedStores reports the stores that PD shows as dead although they may serve. The result is a
+// problem only for a single store that runs while PD is healthy.
+func checkUnconfirmedStores(a *analyzer) {
+	stores := a.filterByCondition(cluster.Unconfirmed, a.all)
+	if stores == nil {
+		return
+	}
+
+	isPDFaulty := describePDFault(a.Snapshot, a.Unwritable) != ""
+
+	result := undecided
+	if len(stores) == 1 && !isPDFaulty && stores[0].Doubt != cluster.DoubtUnverified {
+		result = problem
+	}
+
+	f := a.report(result, "%s", DescribeUnconfirmed(a.Snapshot, a.Unwritable)).
+		withStores(stores, a.describeHeartbeat).
+		withBlocked(a.blocked.countRegions(placement.MajorityUnknown).Count).
+		withDanger(stores.format("do not stop or remove %s: {its|their} replicas may be serving"))
+
+	health := a.command(advice.PDHealth)
+	network := stores.format("check the network between PD and %s")
+
+	switch {
+	case isPDFaulty:
+		f.withAdvice(advice.New("check the PD members and their disks: %v. If the heartbeats are still missing "+
+			"in a minute, %s", health, network))
+	case result == finding.Problem:
+		f.withAdviceText(network)
+	default:
+		f.withAdvice(advice.New("%s, and check PD: %v", network, health))
+	}
+}

@@ -1,0 +1,376 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// targetNeeds is the data required to determine the target stores of a replica.
+var targetNeeds = []cluster.Field{
+	cluster.FieldReplication,
+	cluster.FieldRules,
+	cluster.FieldRuleGroups,
+	cluster.FieldSchedule,
+	FieldRegions,
+}
+
+// targetStage checks that each Region has a target store.
+var targetStage = stage{
+	requirement: "other stores can accept the Regions",
+	refuses:     true,
+	needs:       targetNeeds,
+	causes: []Cause{
+		{
+			ID:    "D01",
+			Name:  "not-enough-stores",
+			Title: "Too few stores remain for a placement rule",
+			check: checkTooFewStores,
+		},
+		{
+			ID:    "D11",
+			Name:  "several-leaving",
+			Title: "Too many stores are being scaled in concurrently",
+			check: checkNoTarget,
+		},
+		{
+			ID:    "D04",
+			Name:  "tiflash-replicas",
+			Title: "Too few TiFlash stores remain for a table's replicas",
+			check: checkNoTarget,
+		},
+		{
+			ID:    "D14",
+			Name:  "labels-or-isolation",
+			Title: "No store has the labels or location that a rule requires",
+			check: checkNoTarget,
+		},
+		{
+			ID:    "D26",
+			Name:  unmatchedRuleCause,
+			Title: "A placement rule matches no store",
+			check: checkUnmatchedRules,
+		},
+		{
+			ID:    "D20",
+			Name:  "dead-store",
+			Title: "A store is dead",
+			check: checkSilentStores,
+		},
+		{
+			ID:    "D10",
+			Name:  "low-space",
+			Title: "Stores are low on space",
+			check: checkFullStores,
+		},
+		{
+			ID:    "D18",
+			Name:  "busy-targets",
+			Title: "Regions are waiting for busy stores",
+			check: checkBusyStores,
+		},
+		{
+			ID:    "D12",
+			Name:  "evict-leader",
+			Title: "Remaining stores accept no leaders",
+			check: checkEvictLeader,
+		},
+		{
+			ID:    "D25",
+			Name:  "refused-by-pd",
+			Title: "PD refuses to take the stores offline",
+			check: checkRefusedByPD,
+		},
+		{
+			ID:    "D49",
+			Name:  "wrong-engine-target",
+			Title: "PD can move TiKV replicas to a store of another engine",
+			check: checkWrongEngineTargets,
+		},
+		{
+			ID:    "D28",
+			Name:  "unused-stores",
+			Title: "New stores will receive no Regions",
+			check: checkUnusedStores,
+		},
+	},
+}
+
+// causeByFilter maps the PD filter that rejects the target stores to the name of a cause.
+var causeByFilter = map[string]string{
+	placement.LowSpace.String():        "low-space",
+	placement.Down.String():            "dead-store",
+	placement.Disconnected.String():    "dead-store",
+	placement.SpecialUse.String():      "labels-or-isolation",
+	placement.Isolation.String():       "labels-or-isolation",
+	placement.LabelConstraint.String(): "labels-or-isolation",
+}
+
+// causeOf returns the name of the single cause to which a group without a target store is attributed.
+func (a *analyzer) causeOf(h placement.BlockedRegions) string {
+	switch {
+	case h.Rule != "" && a.isUnmatched(a.ruleFor(h)):
+		return unmatchedRuleCause
+	case causeByFilter[h.Filter] != "":
+		return causeByFilter[h.Filter]
+	case h.Reason == placement.TargetBusy:
+		return "busy-targets"
+	case h.Filter == placement.Removing.String() &&
+		a.filterByAbility(cluster.Vote, a.stores(h.Targets...)) != nil:
+		return "several-leaving"
+	case a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
+		return "tiflash-replicas"
+	case len(a.keepStoreAdvice(h, h.Missing)) >= max(1, h.Missing):
+		return "several-leaving"
+	case slices.ContainsFunc(a.staying.withEngine(a.engineFor(h)), func(s *cluster.Store) bool {
+		return !a.ruleFor(h).Accepts(s)
+	}):
+		// PD's filters hide this case if the rejected store holds a replica that the rule does not
+		// require.
+		return "labels-or-isolation"
+	}
+
+	return "not-enough-stores"
+}
+
+// checkNoTarget reports the Regions that have no target store because of the current cause. Regions of
+// dropped tables need no target and get a separate finding.
+func checkNoTarget(a *analyzer) {
+	own := lists.Where(a.blocked.withReason(placement.NoTarget, placement.TargetBusy), func(h placement.BlockedRegions) bool {
+		return a.causeOf(h) == a.current.Name
+	})
+
+	for _, groups := range lists.Groups(own, func(h placement.BlockedRegions) string {
+		return fmt.Sprint(a.Tables[tableOf(h)].Gone)
+	}) {
+		some := blockedList(groups).countRegions()
+
+		f := a.report(problem, "%s", a.describeShare(groups)).
+			withBlocked(some.Count)
+
+		cannot := f.Summary + " cannot leave: "
+		if some.Count > 1 && a.isEveryRegion(groups) {
+			cannot = "none of the " + regions(some.Count) + " can leave: "
+		}
+
+		f.Regions = some.Examples
+		for _, h := range groups {
+			f.Concerns = append(f.Concerns, h.Store)
+		}
+
+		a.explainNoTarget(f, groups, cannot)
+
+		// Canceling the only scale-in makes up for one missing store.
+		if h := groups[0]; h.Reason == placement.NoTarget && mostMissing(groups) == 1 && !a.Tables[tableOf(h)].Gone {
+			f.withAdvice(a.cancelScaleInAdvice())
+		}
+	}
+}
+
+// cancelScaleInAdvice recommends canceling the scale-in if it has exactly one store and that store is
+// live. Otherwise it returns the zero value.
+func (a *analyzer) cancelScaleInAdvice() advice.Advice {
+	able := a.filterByAbility(cluster.Vote, a.subjects.without(a.planned))
+	if len(a.subjects) != 1 || able == nil {
+		return advice.Advice{}
+	}
+
+	return advice.New("keep store %d: %s", able[0].ID, a.command(advice.CancelOffline, able...))
+}
+
+// describeShare returns a phrase such as "all 77 Regions" or "12 of 77 Regions".
+func (a *analyzer) describeShare(groups blockedList) string {
+	switch n := groups.countRegions().Count; {
+	case a.isEveryRegion(groups):
+		return humanize.PluralWord(n, "the only Region", "all "+regions(n))
+	case len(groups.onStores(a.Asked...)) < len(groups): // includes other stores that are already being drained
+		return regions(n)
+	default:
+		return fmt.Sprintf("%d of %s", n, regions(a.remaining))
+	}
+}
+
+// isEveryRegion reports whether the groups consist of exactly the Regions of the subject stores.
+func (a *analyzer) isEveryRegion(groups blockedList) bool {
+	return len(groups.onStores(a.Asked...)) == len(groups) && groups.countRegions().Count >= a.remaining
+}
+
+func checkTooFewStores(a *analyzer) {
+	a.markInconclusiveIfBlocked(placement.Unknown)
+	checkNoTarget(a)
+
+	// PD does not plan ahead, so the order of its moves can matter. This is reported only before the
+	// scale-in; afterwards, the actual state shows the outcome.
+	if some := a.blocked.withReason(placement.Undecided); some != nil && a.planned != nil {
+		a.reportRegions(undecided, some.countRegions(),
+			"%s could get stuck, depending on which replicas PD moves first").
+			withVariant("may-get-stuck").
+			withAdviceText(a.addTargetAdvice(some[0], 1, true))
+	}
+}
+
+// checkCapacity reports data that does not fit on the target stores, or fits only in the same location as
+// another replica.
+func (a *analyzer) checkCapacity() {
+	o := a.Forecast
+	if o.MiB == 0 || len(o.Blocked) == 0 {
+		return
+	}
+
+	stores := a.stores(o.Full.Stores...)
+	excess := o.Full.Need - o.Full.Have
+	need := humanize.FormatBytes(uint64(o.Full.Need))
+
+	var f *findingBuilder
+
+	switch {
+	case o.Room == cluster.No && stores != nil:
+		f = a.reportStores(problem, stores, describeSpace,
+			"not enough space: %[2]s can go only to %[1]s, with room for %[3]s",
+			need, humanize.FormatBytes(uint64(max(0, o.Full.Have)))).
+			withVariant("does-not-fit")
+
+	case o.Room == cluster.Inconclusive && stores != nil:
+		f = a.reportStores(warning, stores, describeSpace,
+			"space is tight: %[2]s may not fit on %[1]s",
+			need).
+			withVariant("tight")
+		if a.planned != nil {
+			f.Result = undecided
+		}
+
+	case o.Misplaced > 0:
+		stores = a.stores(o.Crowded...)
+		excess = float64(o.Misplaced)
+		f = a.reportStores(warning, stores, describeSpace,
+			"%s will fill up: PD will put two replicas of %s of data in one location, "+
+				"so losing that location can lose data",
+			humanize.FormatBytes(uint64(o.Misplaced))).
+			withVariant("replicas-share-location")
+
+	default:
+		return
+	}
+
+	largest := 1.0
+	for _, s := range stores {
+		largest = max(largest, float64(s.Capacity.Bytes))
+	}
+
+	more := max(1, int(math.Ceil(excess/largest/a.schedule.LowSpaceRatio)))
+
+	f.Risk = RiskLowSpace
+	f.withAdviceText(a.addTargetAdvice(o.Blocked[0], more, true), "free space on "+stores.String()).
+		withAdvice(a.cancelScaleInAdvice())
+}
+
+// checkEvictLeader reports Regions whose leader is on a leaving store and cannot be transferred.
+func checkEvictLeader(a *analyzer) {
+	const list = "scheduler-config/evict-leader-scheduler/list: %s"
+
+	a.require(cluster.FieldEvictLeader)
+
+	if gone := lists.Where(a.EvictLeader, func(id cluster.StoreID) bool {
+		return a.Store(id).Gone()
+	}); gone != nil {
+		a.report(note, "evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
+			withEvidence(list, cluster.IDList(gone)).
+			withAdviceText(a.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
+	}
+
+	evicted := a.filterByCondition(cluster.Evicted, a.filterByAbility(cluster.Vote, a.staying.withEngine(cluster.TiKV))).ids()
+	stuck := a.blocked.countRegions(placement.NoNewLeader)
+	some := a.blocked.countRegions(placement.LeaderUndecided)
+
+	with := "because of evict-leader on " + cluster.StoresText(evicted)
+	remedy := a.pdctl("scheduler remove evict-leader-scheduler")
+	danger := "the stores receive leaders again; first check whether one is being restarted"
+
+	switch len(evicted) {
+	case 0:
+		with, danger = "because of the placement rules", ""
+		remedy = "add a TiKV store with the labels that the rules require for leaders, or change the policy"
+	case 1:
+		remedy += "-" + evicted[0].String()
+	}
+
+	const unsure = "%s could get stuck: PD may choose a store that cannot lead {it|them}, %s"
+
+	var f *findingBuilder
+
+	switch {
+	case stuck.Count > 0:
+		f = a.reportRegions(problem, stuck,
+			"%s cannot leave: no other store can lead {it|them}, %s",
+			with).
+			withVariant("no-new-leader")
+
+	case some.Count > 0 && a.planned != nil:
+		f = a.reportRegions(undecided, some, unsure, with).withVariant("may-get-stuck")
+	case len(evicted) == 0:
+		return
+	case a.stalled && a.isMostRegions(some.Count):
+		f = a.reportRegions(problem, some, unsure, with).withVariant("may-get-stuck")
+	default:
+		f = a.report(note, "evict-leader keeps leaders off %s", cluster.StoresText(evicted))
+		remedy = "if no store is being restarted: " + remedy
+	}
+
+	f.Stores = evicted
+	f.withEvidence(list, cmp.Or(cluster.IDList(evicted), "none")).
+		withAdviceText(remedy).
+		withDanger(danger)
+}
+
+// checkRefusedByPD predicts whether PD will reject the store deletions. At least max-replicas stores, dead
+// ones included, must remain Up (checkReplicaBeforeOfflineStore, 6.1 and later). Up to 26.2, TiFlash
+// stores count toward that number and are subject to the same check.
+func checkRefusedByPD(a *analyzer) {
+	if a.planned == nil {
+		a.skip("none of the selected stores is Up")
+		return
+	}
+
+	reported := slices.ContainsFunc(a.found, func(f *findingBuilder) bool {
+		return f.Result == problem &&
+			(f.Name == "not-enough-stores" || f.Name == "several-leaving")
+	})
+
+	replicas := a.replication.MaxReplicas
+	byAll := replicas - len(a.staying)
+	byTiKV := replicas - len(a.staying.withEngine(cluster.TiKV))
+
+	if a.planned.withEngine(cluster.TiKV) == nil {
+		byTiKV = 0
+	}
+
+	switch a.release.Reached(26, 3) {
+	case cluster.Yes:
+		byAll = byTiKV
+	case cluster.No:
+		byTiKV = byAll
+	}
+
+	missing := max(byAll, byTiKV)
+	if missing <= 0 || reported || !a.require(cluster.FieldPDVersion) {
+		return
+	}
+
+	f := a.report(problem, "PD %s will refuse the scale-in: %s would remain Up, but max-replicas is %d",
+		a.PDVersion, humanize.Plural(replicas-missing, "store"), replicas).
+		withEvidence("config/replicate: max-replicas is %d", replicas).
+		withAdviceText(addStoresAdvice(missing, cluster.TiKV), a.fewerReplicasAdvice(missing))
+
+	f.Risk = RiskStuckRegions
+
+	if min(byAll, byTiKV) <= 0 { // the outcome depends on the PD version, which is unknown
+		f.Result = warning
+	}
+}

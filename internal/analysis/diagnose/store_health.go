@@ -1,0 +1,195 @@
+package diagnose
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/text/humanize"
+	"ebb/pdclient/cluster"
+)
+
+// checkSilentStores reports the Regions blocked by a silent store, then the silent stores that no other
+// finding covers.
+func checkSilentStores(a *analyzer) {
+	checkNoTarget(a)
+
+	if a.UnsafeRecovery != "" {
+		return // starting a store could be harmful during the recovery
+	}
+
+	unexplained := a.unreported(a.all).filter(func(s *cluster.Store) bool {
+		return a.isSilent(s) && a.Hosts[s.ID].State == "" && !a.Has(s, cluster.Unconfirmed)
+	})
+
+	staying := unexplained.filter(isUp).without(a.subjects)
+
+	if dead := a.filterByCondition(cluster.Silent, staying); dead != nil {
+		a.reportStores(warning, dead, a.describeHeartbeat,
+			"%s {sends|send} no heartbeats; "+a.describeReplacement(dead)).
+			withVariant("silent").
+			withAdviceText("start " + dead.String()).
+			withAdvice(advice.New("if the host is permanently lost: %v", a.recommend(advice.ScaleIn, dead[:1])))
+	}
+
+	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,
+		"this PD leader has not yet received a heartbeat from %s").
+		withVariant("no-heartbeat-yet").
+		withAdviceText("check again in 30 seconds; if this persists, check the log of the store")
+
+	leaving := unexplained.filter(func(s *cluster.Store) bool {
+		return s.Leaving() && !s.PhysicallyDestroyed && a.blocked.onStores(s.ID) != nil
+	})
+
+	if !a.canSpareDeadStores() {
+		a.reportStores(note, leaving, a.describeHeartbeat, "%s {sends|send} no heartbeats").
+			withEvidence(mayBeNeeded).
+			withAdviceText("start " + leaving.String())
+
+		return
+	}
+
+	a.reportStores(note, leaving, a.describeHeartbeat, "%s {sends|send} no heartbeats"+needNotStart)
+}
+
+// timeUntilDown returns the time until all the stores have exceeded max-store-down-time.
+func (a *analyzer) timeUntilDown(dead storeList) (wait time.Duration) {
+	for _, s := range dead {
+		age, _ := s.HeartbeatAge(a.ReadAt)
+		wait = max(wait, a.schedule.MaxStoreDownTime-age)
+	}
+
+	return wait
+}
+
+// defaultPeerDownTime is the default of raftstore.max-peer-down-duration (TiKV 8.5.7).
+const defaultPeerDownTime = 10 * time.Minute
+
+// describeReplacement describes whether and when PD can replace the replicas of dead stores. The caller
+// must pass the result through inflect.
+func (a *analyzer) describeReplacement(dead storeList) string {
+	groups := a.Dead.onStores(dead.ids()...)
+	all := groups.countRegions().Count
+	stuck := groups.withReason(placement.NoTarget)
+	replicas := humanize.Plural(all, "replica")
+
+	wait := a.timeUntilDown(dead)
+
+	// PD replaces only the peers that their leader reports as down (rule_checker.go, 8.5.7). TiKV reports them
+	// after raftstore.max-peer-down-duration.
+	const report = "their leaders report them as down (raftstore.max-peer-down-duration, 10 min by default)"
+
+	isReported := dead.without(a.stores(a.ReportedDown...)) == nil
+	isReplacing := a.isOperatorActive(func(op cluster.Operator) bool {
+		return slices.ContainsFunc(dead.ids(), op.RemovesPeerFrom)
+	})
+
+	// Regions are not read for a store that has never sent a heartbeat to this PD leader.
+	uncounted := slices.ContainsFunc(dead, func(s *cluster.Store) bool {
+		return s.Unheard() || all == 0 && s.RegionCount > 0
+	})
+
+	switch stopped := a.SchedulingStopReason(); {
+	case uncounted || !a.wasRead(targetNeeds...) || a.Region != 0:
+		return "{its|their} replicas are down"
+	case all == 0:
+		return "no Region has a replica there"
+	case stopped != "":
+		return "PD does not replace {its|their} " + replicas + ": " + stopped
+	case stuck != nil:
+		return fmt.Sprintf("PD cannot replace %d of {its|their} %s: %s",
+			stuck.countRegions().Count, replicas, a.describeMissing(stuck))
+	case wait <= 0 && slices.ContainsFunc(a.OwnLimits, func(l OwnLimit) bool { return l.IsBlocking || l.IsLeftOver }):
+		return "a store limit of ebb can keep PD from replacing {its|their} " + replicas
+	case wait <= 0 && isReplacing:
+		return "PD is replacing {its|their} " + replicas
+	case !isReported && (wait <= 0 || a.schedule.MaxStoreDownTime < defaultPeerDownTime):
+		return "PD will replace {its|their} " + replicas + " only after " + report
+	case wait <= 0 && a.wasRead(fieldOperators, fieldRecords):
+		return "PD can replace {its|their} " + replicas + ", but is running no operator for them"
+	case wait <= 0:
+		return "PD can replace {its|their} " + replicas
+	}
+
+	return fmt.Sprintf("PD will replace {its|their} %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
+}
+
+// recoveryAdvice returns remediations that let the stores vote again, fastest first. It reuses the advice
+// of earlier findings that explain why a store cannot vote.
+func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
+	for _, f := range a.found {
+		rest := stores.without(a.stores(f.Stores...))
+
+		if slices.Contains(nonVotingCauses, f.Name) && len(rest) < len(stores) && !f.Next.IsZero() {
+			ways = append(ways, f.Next.Inline())
+			stores = rest
+		}
+	}
+
+	ways = append(ways,
+		advice.Text(a.filterByCondition(cluster.Dead, stores).format("start %s")),
+		advice.Text(a.filterByCondition(cluster.Unconfirmed, stores).format("check the network between PD and %s")),
+		advice.Text(a.filterByCondition(cluster.Unheard, stores).format("wait for the first heartbeat of %s")),
+		advice.Text(a.filterByAbility(cluster.Vote, stores).format("check the network between %s and the other TiKV stores")))
+
+	slices.SortStableFunc(ways, compareAdvice)
+
+	return ways
+}
+
+// nonVotingCauses are the names of the causes that prevent a store from voting.
+var nonVotingCauses = []string{"hanging-disk", "process-state", "cut-off-store"}
+
+// checkFullStores reports Regions blocked by a full store, data that does not fit, and stores that are low
+// on space.
+func checkFullStores(a *analyzer) {
+	checkNoTarget(a)
+	a.checkCapacity()
+
+	full := a.unreported(a.filterByCondition(cluster.Full, a.staying))
+	if full == nil {
+		return
+	}
+
+	engine, used := full[0].Engine(), 0.0
+	for _, s := range full {
+		used = max(used, 100*s.DiskUsed(0))
+	}
+
+	a.reportStores(warning, full, describeSpace,
+		"the {disk|disks} of %s {is|are up to} %.0f %% full: PD sends no Regions there, and %s stops when its disk is full",
+		used, engine.Name()).
+		withVariant("disk-full").
+		withAdviceText("free space on "+full.String(), addStoresAdvice(1, engine)+": PD then moves Regions there")
+}
+
+// checkBusyStores reports Regions blocked by a busy store, and stores that PD avoids. PD evicts all
+// leaders from a slow store until its score returns to 1 (evict-slow-store-scheduler, 5.2 and later).
+func checkBusyStores(a *analyzer) {
+	checkNoTarget(a)
+
+	idle := a.staying.filter(func(s *cluster.Store) bool {
+		return s.LeaderCount == 0
+	})
+
+	spared := a.filterByAbility(cluster.Lead, idle.withEngine(cluster.TiKV)).filter(func(s *cluster.Store) bool {
+		return s.SlowScore > 1 && len(idle) < len(a.staying)
+	})
+
+	slow := spared.filter((*cluster.Store).Slow)
+
+	a.reportStores(warning, slow, a.describeLoad, "PD keeps leaders off %s because {it is|they are} slow").
+		withVariant("slow").
+		withAdviceText(slow.format("check the disk and CPU of %s"))
+
+	a.reportStores(note, spared.without(slow), a.describeLoad, "PD keeps leaders off %s because {it was|they were} slow").
+		withAdviceText("wait until slow_score is 1, about 5 minutes after the last slow write")
+
+	if a.subjects != nil {
+		a.reportStores(note, a.unreported(a.filterByCondition(cluster.Busy, a.staying)), a.describeLoad,
+			"%s {is|are} busy, so PD sends no Regions there")
+	}
+}

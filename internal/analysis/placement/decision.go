@@ -1,0 +1,195 @@
+package placement
+
+import (
+	"slices"
+
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// Reason explains why a Region still has a peer on a leaving store.
+type Reason string
+
+// Values of Reason. Those that mask all others come first.
+const (
+	// MajorityUnknown means that quorum cannot be evaluated, because this PD leader has no heartbeat from
+	// too many voters' stores or the Region is malformed.
+	MajorityUnknown Reason = "majority-unknown"
+	// NotHere means that the Region has no peer on the store.
+	NotHere Reason = "not-here"
+	// NoMajority means that too few voters are live for a membership change.
+	NoMajority Reason = "no-majority"
+	// NoLeader means that the Region has no leader in PD or the leader's store is silent, so no store executes PD's
+	// operators.
+	NoLeader Reason = "no-leader"
+	// Moving means that an operator is changing the Region's peers.
+	Moving Reason = "moving"
+	// Staying means that the store is not leaving and PD keeps the peer there.
+	Staying Reason = "not-leaving"
+	// JointState means that PD must first finish a membership change.
+	JointState Reason = "joint-state"
+	// Split means that the Region crosses a rule boundary and PD must split it first.
+	Split Reason = "split"
+	// Unknown means that PD's data is insufficient.
+	Unknown Reason = "unknown"
+	// Undecided means that the outcome depends on the stores PD selects for other peers first.
+	Undecided Reason = "undecided"
+	// LeaderUndecided means that no remaining peer may lead, and only some target stores may. PD ignores
+	// this when it selects a store.
+	LeaderUndecided Reason = "leader-undecided"
+	// UnknownStore means that placement rules are off and a peer is on a store unknown to PD. The replica
+	// checker skips such a Region (4.0 to master).
+	UnknownStore Reason = "orphan"
+	// NoTarget means that no store passes PD's permanent filters.
+	NoTarget Reason = "no-target"
+	// TargetBusy means that all the best stores fail a temporary filter.
+	TargetBusy Reason = "target-busy"
+	// NoNewLeader means that the peer is the leader and no other peer may take over.
+	NoNewLeader Reason = "no-new-leader"
+	// OtherPeer means that PD is waiting for another peer, which is down, pending or a learner.
+	OtherPeer Reason = "other-peer"
+	// Waiting means that nothing blocks the Region, but PD has not scheduled it yet.
+	Waiting Reason = "waiting"
+)
+
+// IsPermanent reports whether the Region stays blocked until someone intervenes.
+func (r Reason) IsPermanent() cluster.Answer {
+	switch r {
+	case Unknown, Undecided, LeaderUndecided, MajorityUnknown:
+		return cluster.Inconclusive
+	case NoMajority, NoLeader, UnknownStore, NoTarget, NoNewLeader:
+		return cluster.Yes
+	}
+
+	return cluster.No
+}
+
+// Decision is the predicted scheduling decision for one peer on a leaving store.
+type Decision struct {
+	Reason Reason
+	// Rule is the placement rule that requires the peer, or that keeps an extra peer because it lacks
+	// another. It is nil if there is none or the evaluation ended earlier.
+	Rule *cluster.Rule
+	// Place holds the target stores of the replacement peer. It is nil if no replacement is needed or the
+	// evaluation ended earlier.
+	Place *Place
+	// Needs is the number of new peers that the Region needs, each on a different store. Missing is the
+	// number of those that have no store.
+	Needs, Missing int
+	// placedBy is the rule for which Place was selected.
+	placedBy *cluster.Rule
+	// rivals is the number of new peers, including this one, that compete for the same stores.
+	rivals int
+	// surplus are the stores whose extra peers PD removes before it replaces this peer.
+	surplus storeSet
+}
+
+// layout is one Region as PD's checkers see it.
+type layout struct {
+	*Model
+	peers []*placedPeer
+	// applying are the Region's placement rules. It is nil if they are unknown or the Region crosses a
+	// rule boundary.
+	applying []cluster.Rule
+}
+
+type placedPeer struct {
+	cluster.Peer
+	on    *filteredStore
+	leads bool
+	// lag is 0 for a healthy peer, 1 for a pending one, and 2 for one that is down.
+	lag int
+	// expired is set if the leader reports the peer as down and its store has been silent for
+	// max-store-down-time.
+	expired bool
+	// mustMove is set if PD wants to replace the peer.
+	mustMove bool
+}
+
+// missingPeer is the sentinel for a peer that a rule requires and the Region lacks.
+var missingPeer = &placedPeer{on: unknownStore, mustMove: true}
+
+// maxPeers bounds the search for a fit, which is exponential in the number of peers. Healthy Regions have
+// far fewer.
+const maxPeers = 16
+
+func (m *Model) layoutOf(r *cluster.Region) *layout {
+	l := &layout{Model: m, peers: make([]*placedPeer, 0, len(r.Peers))}
+	if m.rules != nil && len(r.Peers) <= maxPeers {
+		l.applying = m.rules.At(r)
+	}
+
+	keepsDown := m.rulesOff && m.snap.Schedule != nil && !m.snap.Schedule.RemoveDownReplica
+
+	for _, one := range r.Peers {
+		p := &placedPeer{Peer: one, on: m.store(one.StoreID), leads: one.ID == r.Leader.ID}
+
+		if r.IsDown(p.ID) {
+			p.lag = 2
+			p.expired = p.on.fails&Down != 0 && !keepsDown
+		} else if r.IsPending(p.ID) {
+			p.lag = 1
+		}
+
+		p.mustMove = p.expired || !p.on.stays()
+		l.peers = append(l.peers, p)
+	}
+
+	return l
+}
+
+// Decide predicts PD's decision for the Region's peer on store id.
+func (m *Model) Decide(r *cluster.Region, id cluster.StoreID) Decision {
+	l := m.layoutOf(r)
+
+	at := slices.IndexFunc(l.peers, func(p *placedPeer) bool {
+		return p.StoreID == id
+	})
+	if at < 0 {
+		return Decision{Reason: NotHere}
+	}
+
+	return l.decide(r, l.peers[at])
+}
+
+// decide predicts PD's decision for p. If p is missingPeer, it does so for the first peer the Region
+// lacks.
+func (l *layout) decide(r *cluster.Region, p *placedPeer) Decision {
+	switch quorum := cluster.EvaluateLoss(r, l.records, nil, l.snap.ReadAt); {
+	case quorum.Reason == cluster.LossMalformed, quorum.Reason == cluster.LossUnconfirmed:
+		return Decision{Reason: MajorityUnknown}
+	case quorum.Answer == cluster.No:
+		return Decision{Reason: NoMajority}
+	case !r.HasLeader() || quorum.Reason == cluster.LossLeaderGone:
+		return Decision{Reason: NoLeader}
+	case quorum.Answer == cluster.Inconclusive:
+		return Decision{Reason: MajorityUnknown}
+	}
+
+	f := l.findReplacement(p)
+
+	switch op := l.running[r.ID]; {
+	case op != nil && (f.Reason != NoTarget || p == missingPeer || l.isUnblockedBy(op, p)):
+		f.Reason = Moving
+	case !p.mustMove:
+		f.Reason = Staying
+	case r.InJointState():
+		f.Reason = JointState
+	}
+
+	if l.rulesOff {
+		f.Rule = nil
+	}
+
+	return f
+}
+
+// isUnblockedBy reports whether op removes p, which has no target store, or frees a store for it. Other
+// operators must not mask why the Region is blocked. It deletes the peers that op removes from l.peers.
+func (l *layout) isUnblockedBy(op *cluster.Operator, p *placedPeer) bool {
+	l.peers = lists.Without(l.peers, func(other *placedPeer) bool {
+		return op.RemovesPeerFrom(other.StoreID)
+	})
+
+	return op.RemovesPeerFrom(p.StoreID) || l.findReplacement(p).Reason != NoTarget
+}

@@ -1,0 +1,271 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// ruleScope is the Region-independent effect of a placement rule on the stores. Equivalent rules have
+// equal scopes.
+type ruleScope struct {
+	// accepted are the stores that match the rule's label constraints.
+	accepted storeSet
+	*locations
+}
+
+// locations holds the distances between stores, indexed by position.
+type locations struct {
+	distance [][]float64
+	// cell is each store's location down to the isolation level. It is nil without an isolation level.
+	cell []string
+}
+
+func (m *Model) scopeOf(r *cluster.Rule) ruleScope {
+	if sc, ok := m.scopes[r]; ok {
+		return sc
+	}
+
+	labels := fmt.Sprint(r.LocationLabels, r.IsolationLevel)
+	if m.locations[labels] == nil {
+		m.locations[labels] = m.locate(r)
+	}
+
+	// The replica checker ignores label constraints.
+	accepted := m.filter(m.all, func(s *filteredStore) bool {
+		return m.rulesOff || r.Accepts(s.Store)
+	})
+	m.scopes[r] = ruleScope{accepted, m.locations[labels]}
+
+	return m.scopes[r]
+}
+
+func (m *Model) locate(r *cluster.Rule) *locations {
+	values := lists.Map(m.stores, func(s *filteredStore) []string {
+		return lists.Map(r.LocationLabels, s.Label)
+	})
+
+	l := new(locations)
+
+	for _, a := range values {
+		l.distance = append(l.distance, lists.Map(values, func(b []string) float64 {
+			return distance(a, b)
+		}))
+
+		// An isolation level that is not a location label isolates at the first label. Unlike distance,
+		// the comparison is exact (filter.NewIsolationFilter).
+		if r.IsolationLevel != "" && a != nil {
+			depth := max(slices.Index(r.LocationLabels, r.IsolationLevel), 0) + 1
+			l.cell = append(l.cell, strings.Join(a[:depth], "\n"))
+		}
+	}
+
+	return l
+}
+
+// distance scores how far apart two locations are: 0 for the same, 1 if only the last label
+// differs, and a hundred times more for each label before it. It ignores case, and takes a
+// missing label as equal to every value (StoreInfo.CompareLocation, replicaBaseScore).
+func distance(a, b []string) (score float64) {
+	for i := range a {
+		score *= 100
+		if score == 0 && a[i] != "" && b[i] != "" && !strings.EqualFold(a[i], b[i]) {
+			score = 1
+		}
+	}
+
+	return score
+}
+
+// search is the input of PD's selection of a store for a new peer.
+type search struct {
+	ruleScope
+	// apart are the stores of the rule's other peers. taken are the stores of all remaining peers.
+	apart, taken storeSet
+}
+
+// Place holds the possible target stores for one new peer of a Region.
+type Place struct {
+	m *Model
+	search
+
+	// passing are the stores that pass all permanent filters. best are the best isolated of them. PD
+	// selects from best, and uses the others when those are low on space.
+	passing, best storeSet
+	// busy is set if every best store fails a temporary filter.
+	busy bool
+	// unsure is set if PD's data does not show whether a best store can take the peer now.
+	unsure bool
+	// twice caches the result of movesTwice.
+	twice bool
+
+	// obstacle and rejected cache the results of findObstacle if the peer has no target store now.
+	obstacle Filter
+	rejected storeSet
+}
+
+// place selects target stores as PD does, and caches the result. If it is unknown whether a store passes,
+// the next best stores are included too.
+func (m *Model) place(wanted search) *Place {
+	if p := m.places[wanted]; p != nil {
+		return p
+	}
+
+	p := &Place{m: m, search: wanted}
+	m.places[wanted] = p
+
+	p.passing = p.accepted.without(m.barred.union(p.taken))
+	if p.cell != nil {
+		p.passing = m.filter(p.passing, func(s *filteredStore) bool {
+			return !p.violatesIsolation(s)
+		})
+	}
+
+	scores := p.scores()
+	top := -1.0 // the highest score of a store that is known to pass
+
+	for at := range p.passing.without(m.unsure).positions() {
+		top = max(top, scores[at])
+	}
+
+	p.best = m.filter(p.passing, func(s *filteredStore) bool {
+		return scores[s.at] >= top
+	})
+
+	p.busy = top >= 0 && p.best.isSubsetOf(m.waiting)
+	p.unsure = top < 0 || p.best.intersects(m.waiting) && p.best.intersects(m.unsure)
+	p.twice = p.movesTwice()
+
+	if p.busy || p.best.isEmpty() {
+		p.obstacle, p.rejected = p.findObstacle()
+	}
+
+	return p
+}
+
+// scores returns each store's total distance from the rule's other peers, indexed by position.
+func (p *Place) scores() []float64 {
+	scores := make([]float64, len(p.distance))
+
+	for other := range p.apart.positions() {
+		for at, d := range p.distance[other] {
+			scores[at] += d
+		}
+	}
+
+	return scores
+}
+
+// violatesIsolation reports whether the isolation level rejects a store. It rejects every store if there
+// is no other peer to compare with (filter.isolationFilter).
+func (w *search) violatesIsolation(s *filteredStore) bool {
+	sameCell := func(other int) bool {
+		return w.cell[other] == w.cell[s.at]
+	}
+
+	return w.cell != nil && (w.apart.isEmpty() || slices.ContainsFunc(slices.Collect(w.apart.positions()), sameCell))
+}
+
+// failedFilters returns all filters that reject a store.
+func (p *Place) failedFilters(s *filteredStore) Filter {
+	return s.fails |
+		HasPeer.when(p.taken.contains(s)) |
+		Isolation.when(p.violatesIsolation(s)) |
+		LabelConstraint.when(!p.accepted.contains(s)) |
+		BestLocation.when(p.passing.contains(s) && !p.best.contains(s))
+}
+
+// Stores returns the sorted IDs of the stores that PD selects from.
+func (p *Place) Stores() []cluster.StoreID { return p.m.ids(p.best) }
+
+// Candidate is the evaluation of one store as a target.
+type Candidate struct {
+	Store    cluster.StoreID `json:"store_id"`
+	Address  string          `json:"address"`
+	Eligible cluster.Answer  `json:"eligible"`
+	// Fails lists the filters that reject the store. Unknown lists those that PD's data cannot decide.
+	Fails   []Filter `json:"fails,omitempty"`
+	Unknown []Filter `json:"unknown,omitempty"`
+}
+
+// Candidates evaluates every store that is not Tombstone, sorted by ID.
+func (p *Place) Candidates() []Candidate {
+	list, scores := []Candidate{}, p.scores()
+
+	for _, s := range p.m.stores {
+		better := p.m.filter(p.best, func(other *filteredStore) bool {
+			return scores[other.at] > scores[s.at]
+		})
+
+		fails := p.failedFilters(s)
+		unknown := LowSpace.when(p.m.unsure.contains(s)) | BestLocation.when(p.best.contains(s) && !better.isEmpty())
+
+		c := Candidate{
+			Store:    s.ID,
+			Address:  s.Address,
+			Eligible: cluster.Yes,
+			Fails:    fails.list(),
+			Unknown:  unknown.list(),
+		}
+		if fails != 0 {
+			c.Eligible = cluster.No
+		} else if unknown != 0 {
+			c.Eligible = cluster.Inconclusive
+		}
+
+		if !s.Gone() {
+			list = append(list, c)
+		}
+	}
+
+	return list
+}
+
+// findObstacle returns the filter that blocks the peer, and the stores that only this filter rejects. The
+// set is empty if more stores are needed or other peers of the Region occupy the best ones.
+func (p *Place) findObstacle() (Filter, storeSet) {
+	m := p.m
+	if p.busy {
+		first := m.stores[p.best.first()].fails.list()[0]
+
+		return first, m.filter(p.best, func(s *filteredStore) bool {
+			return s.fails&first != 0
+		})
+	}
+
+	// Try the filters that are easiest to fix first. Skip impossible fixes: labels cannot turn a TiFlash
+	// store into a TiKV store, and a dead store cannot be kept.
+	for _, f := range []Filter{LowSpace, Down, Removing, SpecialUse, Isolation, LabelConstraint} {
+		curable := m.filter(m.all, func(s *filteredStore) bool {
+			alike := func(other *filteredStore) bool {
+				return other.Engine() == s.Engine()
+			}
+
+			return p.failedFilters(s)&permanent == f && (f != Removing || !m.dead.contains(s)) &&
+				!m.filter(p.accepted, alike).isEmpty()
+		})
+		if !curable.isEmpty() {
+			return f, curable
+		}
+	}
+
+	return HasPeer, storeSet{}
+}
+
+// movesTwice reports whether PD may move the new peer again. PD first isolates the peers within each rule,
+// then looks for a better location considering the peers of all rules.
+func (p *Place) movesTwice() bool {
+	others := p.m.filter(p.taken.without(p.apart), func(s *filteredStore) bool {
+		return s.fails&gone == 0 && p.accepted.contains(s)
+	})
+	if others.isEmpty() {
+		return false
+	}
+
+	better := p.m.place(search{p.ruleScope, p.apart.union(others), p.taken}).best
+
+	return !better.isEmpty() && !p.best.isSubsetOf(better)
+}

@@ -1,0 +1,332 @@
+// Package job describes an approved change to a cluster, and stores it in PD's etcd.
+//
+// A job has a spec and a status, as a Kubernetes object has. The spec is what an operator approved,
+// and is the only source of approval: the reconciler runs a step only if the spec covers it. The
+// status has only facts that cannot be read from the cluster; progress is observed, see [Observation].
+//
+// Anyone who can write to PD can forge a job, so a stored job records an approval but does not prove
+// it. A process keeps its own copy of the spec, and only ever narrows that copy with [Spec.Narrow].
+package job
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/plan/change"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// Job is an approved change to one cluster, and its progress. It never contains programs, SSH options
+// or paths of the control machine.
+type Job struct {
+	// Version is the version of the stored format.
+	Version int `json:"version"`
+	// ID starts with the creation time in UTC, as in "20261226-073800-k3qa".
+	ID        string `json:"id"`
+	ClusterID uint64 `json:"cluster_id"`
+	// Operation is the command that created the job: scale-in, prune or force-remove.
+	Operation string `json:"operation"`
+	// Selector records how that command selected the stores. A command with the same selector resumes the job.
+	Selector string `json:"selector,omitempty"`
+	// Actor is the user who created the job, as user@host.
+	Actor string `json:"actor"`
+	// Reason is the value of --reason.
+	Reason  string    `json:"reason,omitempty"`
+	Created time.Time `json:"created"`
+	Spec    Spec      `json:"spec"`
+	Status  Status    `json:"status"`
+}
+
+// formatVersion is the Version of the jobs that this program writes and reads.
+const formatVersion = 1
+
+// New returns a job without stores.
+func New(clusterID uint64, operation, actor string, now time.Time) *Job {
+	now = now.UTC().Truncate(time.Second)
+
+	return &Job{
+		Version:   formatVersion,
+		ID:        now.Format(idTimeLayout) + "-" + strings.ToLower(rand.Text()[:4]),
+		ClusterID: clusterID,
+		Operation: operation,
+		Actor:     actor,
+		Created:   now,
+	}
+}
+
+const idTimeLayout = "20060102-150405"
+
+// Spec is the desired state that an operator approved. The zero value approves nothing.
+type Spec struct {
+	// Stores lists the stores in the order in which they are scaled in.
+	Stores []StoreSpec `json:"stores"`
+	// AcceptedWarnings are the warnings that the approved plan showed. Any other warning blocks a store.
+	AcceptedWarnings []finding.Key `json:"accepted_warnings,omitempty"`
+	// AcceptedRisks are the values of --accept-risk.
+	AcceptedRisks []string `json:"accepted_risks,omitempty"`
+	// OneByOne starts a store only after the previous store is Tombstone.
+	OneByOne    bool  `json:"one_by_one,omitempty"`
+	EvictLeader bool  `json:"evict_leader,omitempty"`
+	Speed       Speed `json:"speed,omitempty"`
+	// To lists the target stores. If it is empty, PD chooses them.
+	To []cluster.StoreID `json:"to,omitempty"`
+	// SkipUnreachable removes the nodes of unreachable hosts from the topology, and defers their teardown.
+	SkipUnreachable bool `json:"skip_unreachable,omitempty"`
+	// Destroyed is set if the user has declared that the machines of the stores no longer exist.
+	Destroyed bool `json:"destroyed,omitempty"`
+}
+
+// StoreSpec is the part of a spec for one store.
+type StoreSpec struct {
+	// ID is 0 for a node in the topology that PD has no record of.
+	ID cluster.StoreID `json:"store_id,omitempty"`
+	// Node is the tiup ID, or "" if the store is not in the topology.
+	Node string `json:"node,omitempty"`
+	// Address is the address in PD. It is only displayed.
+	Address string `json:"address,omitempty"`
+	Target  Phase  `json:"target_phase"`
+	// Host is the SSH address that Deletions are approved for. It is "" if no list was shown.
+	Host string `json:"host,omitempty"`
+	// Deletions lists the directories and exporter units that were shown and approved.
+	Deletions []string `json:"deletions,omitempty"`
+	// KeepData renames the directories instead of deleting them.
+	KeepData bool `json:"keep_data,omitempty"`
+	// RemoveTargets approves the removal of the store, and of the exporters in Deletions, from Prometheus.
+	RemoveTargets bool `json:"remove_targets,omitempty"`
+	// Cancelled is set if the store was removed from the job.
+	Cancelled *Cancellation `json:"cancelled,omitempty"`
+}
+
+// Cancellation records that a store was taken out of a job.
+type Cancellation struct {
+	// Actor is user@host, or "" if another tool has set the store Up.
+	Actor string    `json:"actor,omitempty"`
+	Time  time.Time `json:"time"`
+	// StopsQueue is set if the scale-in of the store had started. In that case, no queued store starts.
+	StopsQueue bool `json:"stops_queue,omitempty"`
+}
+
+// Status records the events since the approval that cannot be read from the cluster.
+type Status struct {
+	// Stores is keyed by [StoreSpec.Key].
+	Stores map[string]StoreStatus `json:"stores,omitempty"`
+}
+
+// StoreStatus is the last result for one store.
+type StoreStatus struct {
+	// Phase is the last phase that a process verified, and Since is the time of that check.
+	Phase Phase     `json:"phase"`
+	Since time.Time `json:"since,omitzero"`
+	// Error is the error of the last attempt, or "" if it did not fail.
+	Error string `json:"error,omitempty"`
+}
+
+// Speed is how far ebb may raise PD's store limits.
+type Speed string
+
+// The speeds.
+const (
+	DefaultSpeed Speed = ""     // PD's own limits
+	AutoSpeed    Speed = "auto" // as fast as write latency allows
+	MaxSpeed     Speed = "max"  // no limit
+)
+
+// speeds are in rising order.
+var speeds = []Speed{DefaultSpeed, AutoSpeed, MaxSpeed}
+
+// Key identifies a store within a job: its ID, or its node if it has no ID.
+func (s *StoreSpec) Key() string {
+	if s.ID == 0 {
+		return s.Node
+	}
+
+	return s.ID.String()
+}
+
+// HasName reports whether name is the ID, the node or the host of the store.
+func (s *StoreSpec) HasName(name string) bool {
+	return s.Key() == name || s.Node != "" && (s.Node == name || cluster.HostOf(s.Node) == name)
+}
+
+// CoversPath reports whether a path on the host with an SSH address is, or lies in, an approved directory.
+func (s *StoreSpec) CoversPath(host, path string) bool {
+	return host == s.Host && slices.ContainsFunc(s.Deletions, func(dir string) bool {
+		return strings.HasPrefix(path+"/", dir+"/")
+	})
+}
+
+// String returns "store 4 (10.0.1.7:20160)", or the node of a store without an ID.
+func (s *StoreSpec) String() string {
+	if s.ID == 0 {
+		return s.Node
+	}
+
+	return cluster.StoreName(s.ID, s.Address)
+}
+
+// Store returns the entry for a store, or nil. It points into s. With ID 0 it finds the entry by its
+// node, also if PD had a record of the store then. A node never stands for a store with another ID.
+func (s *Spec) Store(id cluster.StoreID, node string) *StoreSpec {
+	for i, store := range s.Stores {
+		if id != 0 && store.ID == id || id == 0 && node != "" && store.Node == node {
+			return &s.Stores[i]
+		}
+	}
+
+	return nil
+}
+
+// Put adds the entry for a store, or replaces it.
+func (s *Spec) Put(store StoreSpec) {
+	old := s.Store(store.ID, store.Node)
+	if old == nil {
+		s.Stores = append(s.Stores, store)
+		return
+	}
+
+	store.ID, store.Node = old.ID, cmp.Or(store.Node, old.Node) // PD or the topology can have dropped it since
+	*old = store
+}
+
+// Accepts reports whether a warning is among the accepted ones.
+func (s *Spec) Accepts(warning finding.Key) bool {
+	return slices.ContainsFunc(s.AcceptedWarnings, func(accepted finding.Key) bool { return accepted.Covers(warning) })
+}
+
+// Target returns the phase that all stores which are not cancelled are approved for.
+func (s *Spec) Target() Phase {
+	target := Removed
+
+	for _, store := range s.Stores {
+		if store.Cancelled == nil {
+			target = min(target, store.Target)
+		}
+	}
+
+	return target
+}
+
+// RemovesTargets reports whether the removal from Prometheus is approved for any store.
+func (s *Spec) RemovesTargets() bool {
+	return slices.ContainsFunc(s.Stores, func(store StoreSpec) bool { return store.RemoveTargets })
+}
+
+// QueueStopper returns the store whose cancellation has stopped the queue, or nil.
+func (s *Spec) QueueStopper() *StoreSpec {
+	for i, store := range s.Stores {
+		if store.Cancelled != nil && store.Cancelled.StopsQueue {
+			return &s.Stores[i]
+		}
+	}
+
+	return nil
+}
+
+// Clone returns a copy that can be changed without changing s.
+func (s *Spec) Clone() Spec { return s.Narrow(s) }
+
+// Narrow returns the intersection of s and other. For any value of other, the result approves nothing
+// that s does not.
+func (s *Spec) Narrow(other *Spec) Spec {
+	narrowed := Spec{
+		AcceptedWarnings: lists.Where(s.AcceptedWarnings, other.Accepts),
+		AcceptedRisks:    intersect(s.AcceptedRisks, other.AcceptedRisks),
+		OneByOne:         s.OneByOne || other.OneByOne,
+		EvictLeader:      s.EvictLeader && other.EvictLeader,
+		Speed:            speeds[max(0, min(slices.Index(speeds, s.Speed), slices.Index(speeds, other.Speed)))],
+		SkipUnreachable:  s.SkipUnreachable && other.SkipUnreachable,
+		Destroyed:        s.Destroyed && other.Destroyed,
+	}
+
+	// Fewer targets would close more stores, so any difference drops the restriction.
+	if slices.Equal(s.To, other.To) {
+		narrowed.To = slices.Clone(s.To)
+	}
+
+	for _, store := range s.Stores {
+		if theirs := other.Store(store.ID, store.Node); theirs != nil && theirs.Node == store.Node {
+			narrowed.Stores = append(narrowed.Stores, store.narrow(theirs))
+		}
+	}
+
+	return narrowed
+}
+
+func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
+	narrowed := *s
+	narrowed.Target = min(s.Target, other.Target)
+	narrowed.KeepData = s.KeepData || other.KeepData
+	narrowed.RemoveTargets = s.RemoveTargets && other.RemoveTargets
+	narrowed.Deletions = nil
+
+	if s.Host == other.Host {
+		narrowed.Deletions = intersect(s.Deletions, other.Deletions)
+	}
+
+	if s.Cancelled == nil || other.Cancelled != nil && !s.Cancelled.StopsQueue {
+		narrowed.Cancelled = other.Cancelled
+	}
+
+	return narrowed
+}
+
+// Covers reports whether s approves all that other does.
+func (s *Spec) Covers(other *Spec) bool {
+	common := other.Narrow(s)
+	return encode(&common) == encode(new(other.Clone()))
+}
+
+// NeedsTopology reports whether the job deletes data, which it cannot find without the topology.
+func (j *Job) NeedsTopology() bool {
+	return j.Operation != change.OpForceRemove && j.Spec.Target() == Removed
+}
+
+// ResumeCommand returns the command that resumes the job. See [advice.Command] for clusterArgs.
+func (j *Job) ResumeCommand(clusterArgs string) advice.Command {
+	c := advice.Resume.On(clusterArgs).With(advice.Job(j.ID))
+	c.NeedsTopology = j.NeedsTopology()
+
+	return c
+}
+
+// Digest identifies the spec of a job: 32 hexadecimal digits of a SHA-256 sum. It changes when a store
+// is cancelled or added back, because the plan that is reviewed with it leaves out the cancelled stores.
+func (j *Job) Digest() string {
+	spec := j.Spec.Clone()
+	for i := range spec.Stores {
+		if s := &spec.Stores[i]; s.Cancelled != nil {
+			s.Cancelled = &Cancellation{StopsQueue: s.Cancelled.StopsQueue}
+		}
+	}
+
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s %s %s", j.ClusterID, j.ID, j.Operation, encode(&spec)))
+
+	return fmt.Sprintf("%x", sum[:16])
+}
+
+// SetStatus replaces the status of a store.
+func (j *Job) SetStatus(store *StoreSpec, status StoreStatus) {
+	if j.Status.Stores == nil {
+		j.Status.Stores = make(map[string]StoreStatus)
+	}
+
+	j.Status.Stores[store.Key()] = status
+}
+
+func encode(s *Spec) string {
+	text, _ := json.Marshal(s) // a Spec has no value that cannot be encoded
+	return string(text)
+}
+
+func intersect(a, b []string) []string {
+	return lists.Where(a, func(item string) bool { return slices.Contains(b, item) })
+}

@@ -1,0 +1,215 @@
+package job
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"ebb/internal/state"
+	"ebb/internal/text/validate"
+)
+
+// keyPrefix is followed by the ID of a job.
+const keyPrefix = state.Prefix + "job/"
+
+// ErrNotFound is returned, wrapped, for a job that PD does not have.
+var ErrNotFound = errors.New("not found in PD")
+
+// Storage keeps the jobs of one cluster. It is safe for concurrent use, also by several processes.
+type Storage struct {
+	Keys      state.Keys
+	ClusterID uint64
+}
+
+// List returns all valid jobs, the oldest first, and the keys of the invalid ones.
+func (s Storage) List(ctx context.Context) (jobs []*Job, invalid []string, err error) {
+	err = s.Keys.List(ctx, keyPrefix, func(key string, value []byte) {
+		j, err := s.decode(key, value)
+		if err == nil {
+			jobs = append(jobs, j)
+			return
+		}
+
+		invalid = append(invalid, s.reportInvalid(key, err))
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("list the jobs: %w", err)
+	}
+
+	return jobs, invalid, nil
+}
+
+// reportInvalid reports an invalid key to the user, if the storage can, and returns the key.
+func (s Storage) reportInvalid(key string, err error) string {
+	if reporter, ok := s.Keys.(state.InvalidKeyReporter); ok {
+		reporter.ReportInvalidKey(&state.InvalidKeyError{Key: key, Err: err})
+	}
+
+	return key
+}
+
+// Get returns a job. The error matches [ErrNotFound], or is a [*state.InvalidKeyError], if PD
+// responded and has no such valid job.
+func (s Storage) Get(ctx context.Context, id string) (*Job, error) {
+	j, _, err := s.get(ctx, id)
+	return j, err
+}
+
+// get also returns the stored value.
+func (s Storage) get(ctx context.Context, id string) (*Job, []byte, error) {
+	key := keyPrefix + id
+
+	value, err := state.Get(ctx, s.Keys, key)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read job %s: %w", id, err)
+	}
+
+	if value == nil {
+		return nil, nil, fmt.Errorf("read job %s: %w", id, ErrNotFound)
+	}
+
+	j, err := s.decode(key, value)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read job %s: %w", id, &state.InvalidKeyError{Key: key, Err: err})
+	}
+
+	return j, value, nil
+}
+
+// Create stores a new job.
+func (s Storage) Create(ctx context.Context, j *Job) error {
+	stored, err := s.swap(ctx, j, nil)
+	if err == nil && !stored {
+		return fmt.Errorf("create job %s: it already exists", j.ID)
+	}
+
+	return err
+}
+
+// maxConflicts is how often Update retries while other processes change the job.
+const maxConflicts = 10
+
+// Update reads a job, calls edit, and stores the result if no other process has changed the job
+// meanwhile. Otherwise it retries, so edit can be called several times.
+func (s Storage) Update(ctx context.Context, id string, edit func(*Job)) error {
+	for range maxConflicts {
+		j, old, err := s.get(ctx, id)
+		if err != nil {
+			return err
+		}
+
+		edit(j)
+
+		if stored, err := s.swap(ctx, j, old); stored || err != nil {
+			return err
+		}
+	}
+
+	return fmt.Errorf("update job %s: other processes changed it %d times in a row", id, maxConflicts)
+}
+
+func (s Storage) swap(ctx context.Context, j *Job, old []byte) (stored bool, err error) {
+	value, err := json.Marshal(j)
+	if err != nil {
+		return false, fmt.Errorf("encode job %s: %w", j.ID, err)
+	}
+
+	stored, err = s.Keys.Swap(ctx, keyPrefix+j.ID, old, value)
+	if err != nil {
+		return false, fmt.Errorf("store job %s: %w", j.ID, err)
+	}
+
+	return stored, nil
+}
+
+// Delete deletes a job.
+func (s Storage) Delete(ctx context.Context, j *Job) error {
+	return state.Delete(ctx, s.Keys, keyPrefix+j.ID)
+}
+
+func (s Storage) decode(key string, value []byte) (*Job, error) {
+	j := new(Job)
+	if err := json.Unmarshal(value, j); err != nil {
+		return nil, err
+	}
+
+	switch {
+	case j.Version != formatVersion:
+		return nil, fmt.Errorf("job format %d, but this ebb reads format %d", j.Version, formatVersion)
+	case key != keyPrefix+j.ID:
+		return nil, state.ErrKeyMismatch
+	case j.ClusterID != s.ClusterID:
+		return nil, fmt.Errorf("the job is for cluster %d", j.ClusterID)
+	}
+
+	return j, j.validate()
+}
+
+var (
+	idPattern   = regexp.MustCompile(`^\d{8}-\d{6}-[a-z0-9]{4,8}$`)
+	wordPattern = regexp.MustCompile(`^[a-z][a-z-]{0,39}$`)
+)
+
+// validate checks all that can reach a host or a command line. Texts that are only displayed are
+// escaped by package ui.
+func (j *Job) validate() error {
+	if !idPattern.MatchString(j.ID) {
+		return fmt.Errorf("invalid job ID %.40q", j.ID)
+	}
+
+	for _, word := range append([]string{j.Operation}, j.Spec.AcceptedRisks...) {
+		if !wordPattern.MatchString(word) {
+			return fmt.Errorf("invalid operation or risk %.40q", word)
+		}
+	}
+
+	if !slices.Contains(speeds, j.Spec.Speed) {
+		return fmt.Errorf("invalid speed %.40q", j.Spec.Speed)
+	}
+
+	for i := range j.Spec.Stores {
+		store := &j.Spec.Stores[i]
+		if j.Spec.Store(store.ID, store.Node) != store {
+			return fmt.Errorf("store entry %d is a duplicate or has neither an ID nor a node", i+1)
+		}
+
+		if err := store.validate(); err != nil {
+			return fmt.Errorf("store entry %d: %w", i+1, err)
+		}
+	}
+
+	return nil
+}
+
+func (s *StoreSpec) validate() error {
+	if s.Target < Offline {
+		return fmt.Errorf("invalid target phase %s", s.Target)
+	}
+
+	for _, address := range []string{s.Node, s.Address, s.Host} {
+		if address == "" {
+			continue
+		}
+
+		if err := validate.Address(address); err != nil {
+			return err
+		}
+	}
+
+	for _, deletion := range s.Deletions {
+		check := validate.Unit
+		if strings.HasPrefix(deletion, "/") {
+			check = validate.Path
+		}
+
+		if err := check(deletion); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}

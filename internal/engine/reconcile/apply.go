@@ -1,0 +1,278 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/failure"
+	"ebb/internal/plan/change"
+	"ebb/internal/state"
+	"ebb/topology"
+)
+
+// Change is a plan to apply. The kinds of its steps decide which lock and which approval it needs.
+type Change struct {
+	Plan *change.Plan
+	// Verify, if set, is called after the last step has succeeded, also after an interrupt. It returns an error
+	// if the change had no effect, and otherwise records the progress of the stores.
+	Verify func(context.Context) error
+	// IsPDUnwritable is set for a change that makes PD accept writes again; see [ApplyWithoutPD].
+	IsPDUnwritable bool
+}
+
+// ErrHeld is the error of a [change.Plan.Recheck] whose stores may not start now, and will be started by a task.
+var ErrHeld = errors.New("the scale-in is paused")
+
+// ApplyOnce runs a command that makes one change, and has neither a job nor tasks. nodes can be nil.
+func (r *Reconciler) ApplyOnce(ctx context.Context, nodes []topology.Node, c *Confirmation) error {
+	return r.Run(ctx, Operation{Propose: func(context.Context, *Pass) (*Confirmation, error) { return c, nil }}, nodes)
+}
+
+// Apply makes a change, if its checks pass and the approval covers each of its steps. No prompt and no wait for
+// the lock comes between the checks and the steps.
+func (p *Pass) Apply(ctx context.Context, c *Change) error {
+	if p.r.approvedAt.IsZero() {
+		return fmt.Errorf("%s: no plan was approved", c.Plan.Command)
+	}
+
+	p.r.logFindings(ctx, "plan", c.Plan.Findings)
+
+	err := c.Plan.Err()
+
+	switch {
+	case err != nil || c.Plan.PendingSteps() == 0:
+	case c.IsPDUnwritable:
+		err = p.applyToUnwritablePD(ctx, c.Plan)
+	default:
+		err = p.applyPlan(ctx, c.Plan)
+	}
+
+	if err != nil || c.Verify == nil {
+		return err
+	}
+
+	ctx, end := CleanupContext(ctx)
+	defer end()
+
+	return c.Verify(ctx)
+}
+
+// applyPlan implements the protocol of every change.
+func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
+	r := p.r
+
+	p.Report(ChangeStarted{plan})
+	defer p.Report(ChangeFinished{plan})
+
+	isUndo := hasStep(plan, func(r rule) bool { return r.isUndo })
+
+	switch err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.Target, r.Stores(), r.jobID()); {
+	case err != nil && isUndo && ctx.Err() == nil && !isFatal(err):
+		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
+	case err != nil:
+		return err
+	}
+
+	if plan.View.Announcement != "" {
+		p.Reportf("%s", plan.View.Announcement)
+	}
+
+	lock := p.newLock(plan.Command, lockKeyOf(plan))
+	lock.isOptional = isUndo
+
+	defer lock.release(ctx)
+
+	if hasStep(plan, func(r rule) bool { return r.lock != unlocked }) {
+		if err := lock.acquire(ctx); err != nil {
+			return err
+		}
+	}
+
+	if hasStep(plan, func(r rule) bool { return r.isIrreversible }) {
+		p.Session.BackUpBeforeChange(ctx)
+	}
+
+	guarded := *plan
+	guarded.Recheck = func(ctx context.Context) (*change.Plan, error) { return p.recheck(ctx, plan) }
+
+	admit := func(step *change.Step) error { return p.admitStep(ctx, lock, plan, step) }
+	_, err := guarded.Run(ctx, admit, func(o change.Outcome) {
+		logStep(r.log, o)
+		r.noteStart(o)
+		p.Report(StepFinished{plan, o})
+	})
+
+	return p.recordOutcome(err)
+}
+
+func lockKeyOf(plan *change.Plan) string {
+	if hasStep(plan, func(r rule) bool { return r.lock == lockedOrphans }) {
+		return state.OrphansLock
+	}
+
+	return state.ClusterLock
+}
+
+// recheck refreshes the state, runs the preflight checks and compares the result with the spec.
+func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, error) {
+	if err := p.Session.CheckTopologyUnchanged(plan); err != nil {
+		return nil, fmt.Errorf("%s: %w", plan.Command, p.r.audit.noteUnchanged(err))
+	}
+
+	if hasStep(plan, func(r rule) bool { return r.covers != nil }) {
+		if err := p.r.checkCovered(ctx, p.Stores); err != nil {
+			return nil, err
+		}
+	}
+
+	if plan.Recheck == nil {
+		return nil, nil
+	}
+
+	fresh, err := plan.Recheck(ctx)
+	if err != nil || fresh == nil {
+		return nil, err
+	}
+
+	p.r.logFindings(ctx, "recheck", fresh.Findings)
+
+	if err := change.CheckFindings(plan.Command, p.RejectNewWarnings(fresh.Findings)); err != nil {
+		return nil, &StalePlanError{err}
+	}
+
+	return fresh, nil
+}
+
+// StalePlanError reports checks that passed for the plan, and refuse immediately before the change.
+type StalePlanError struct {
+	// Err is a *change.RefusedError.
+	Err error
+}
+
+func (e *StalePlanError) Error() string { return fmt.Sprintf("%v: %s", e.Err, reasonOf(e.Err)) }
+func (e *StalePlanError) Unwrap() error { return e.Err }
+
+// RejectNewWarnings returns the findings, with a problem in place of each warning and each accepted risk
+// that the spec does not list. A warning that only concerns the speed needs no approval.
+func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
+	spec := p.Spec()
+	findings = slices.Clone(findings)
+
+	next := advice.Text("run the command again to review and approve the new warning")
+	if j := p.r.approvedJob(); j != nil && p.r.op.Unattended {
+		next = advice.New("to review and approve the new warning: %v", j.ResumeCommand(p.Session.Flags))
+	}
+
+	for i := range findings {
+		if f := &findings[i]; f.IsWarning() && !f.SpeedOnly && !spec.Accepts(f.Key()) {
+			f.Result, f.Accepted, f.Risk = finding.Problem, false, ""
+			f.Evidence, f.Next = []string{"the approved plan did not have this warning"}, next
+		}
+	}
+
+	return findings
+}
+
+// admitStep holds the lock if the step needs it, compares the step with the approval, and writes its undo record.
+func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Plan, step *change.Step) error {
+	switch rules[step.Kind].lock {
+	case unlocked:
+	case lockedChecks:
+		lock.release(ctx)
+	default:
+		if err := lock.acquire(ctx); err != nil {
+			return err
+		}
+	}
+
+	if err := p.r.checkStepCovered(ctx, step); err != nil {
+		return err
+	}
+
+	if i := slices.Index(plan.StoreIDs(), step.StoreID); i >= 0 && step.Kind == change.StepDeleteStore {
+		return p.writeUndoRecord(ctx, &plan.Stores[i])
+	}
+
+	return nil
+}
+
+// writeUndoRecord stores the settings of a store that is about to leave.
+func (p *Pass) writeUndoRecord(ctx context.Context, s *change.PlannedStore) error {
+	ctx, end := CleanupContext(ctx)
+	defer end()
+
+	undo := state.UndoRecord{
+		StoreID:     s.ID,
+		Address:     s.Address,
+		State:       s.StateName,
+		Limit:       s.Limit,
+		EvictLeader: s.EvictLeader,
+		Regions:     s.Regions,
+		Actor:       p.r.env.Actor,
+		Since:       p.Session.Now().UTC().Truncate(time.Second),
+	}
+
+	return undo.Write(ctx, p.Session.State)
+}
+
+// noteStart records that a step has set a store Offline. A cancellation of that store no longer just skips it.
+func (r *Reconciler) noteStart(o change.Outcome) {
+	if o.Step.Kind == change.StepDeleteStore && o.Result == change.Done {
+		r.update(r.Stores(), func(s *Store) { s.started = s.started || s.ID == o.Step.StoreID })
+	}
+}
+
+func logStep(log *slog.Logger, o change.Outcome) {
+	log.Info("step", "kind", string(o.Step.Kind), "text", o.Step.Text, "result", string(o.Result), "error", o.Err)
+}
+
+// recordOutcome notes whether the steps of a plan have changed something, and returns their error.
+func (p *Pass) recordOutcome(err error) error {
+	_, isPartial := errors.AsType[*change.PartialError](err)
+	moved, isMoved := errors.AsType[*change.ClusterChangedError](err)
+
+	switch {
+	case err == nil, isPartial:
+		p.r.audit.setChanged()
+	case isMoved && !p.HasChanged():
+		return failure.WithHint(err, moved.Hint()+"; nothing was changed")
+	}
+
+	return err
+}
+
+// JobID returns the ID of the job that the operation runs, or "" if it has none.
+func (p *Pass) JobID() string { return p.r.jobID() }
+
+// WithLock calls do with the lock of the cluster held, if the spec still covers the stores of the task.
+// It is for a step that mostly waits without the lock, and makes its change in between.
+func (p *Pass) WithLock(ctx context.Context, operation string, do func(context.Context)) error {
+	lock := p.newLock(operation, state.ClusterLock)
+	defer lock.release(ctx)
+
+	if err := lock.acquire(ctx); err != nil {
+		return err
+	}
+
+	if err := p.r.checkCovered(ctx, p.Stores); err != nil {
+		return err
+	}
+
+	do(ctx)
+
+	return nil
+}
+
+func (r *Reconciler) logFindings(ctx context.Context, stage string, findings []finding.Finding) {
+	for _, f := range findings {
+		r.log.DebugContext(ctx, "check", "stage", stage, "name", f.Name, "result", f.Result.String(),
+			"stores", f.Stores, "summary", f.Summary, "evidence", f.Evidence)
+	}
+}

@@ -1,0 +1,558 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/engine/job"
+	"ebb/internal/failure"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/internal/x/lists"
+)
+
+// JobRequest specifies how the approval of an operation is stored.
+type JobRequest struct {
+	// Jobs are those that the cluster had when the command started.
+	Jobs *Jobs
+	// Command is stored with a new job.
+	Command job.Command
+	// Previous, if set, is the job to continue. The new approval replaces its spec.
+	Previous *job.Job
+	// Preapproved continues Previous as it is: the caller has verified that its spec was approved.
+	// The plan is shown, but adds nothing to the approval.
+	Preapproved bool
+}
+
+// approval is the only source of approval in a process. Only a confirmation widens it.
+type approval struct {
+	// operation is the command of the confirmed plans, and shown has their steps.
+	operation string
+	shown     map[shownStep]bool
+	spec      job.Spec
+	// job is nil if the approval is not stored in PD. Its Spec is not used.
+	job *job.Job
+	// created is set if this process has created the job.
+	created bool
+	// status is the status that this process last stored, by the key of the store.
+	status map[string]job.StoreStatus
+}
+
+// keptJobs is how many finished jobs stay in PD.
+const keptJobs = 20
+
+// errStoreCancelled stops a change because one of its stores was taken out of the job.
+var errStoreCancelled = failure.Cancelled.New("the store was cancelled in the job", "")
+
+// isJobLost reports whether err indicates that PD responds, and no longer has a valid job.
+func isJobLost(err error) bool {
+	_, isInvalid := errors.AsType[*state.InvalidKeyError](err)
+	return isInvalid || errors.Is(err, job.ErrNotFound)
+}
+
+func (r *Reconciler) jobID() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.approval.job == nil {
+		return ""
+	}
+
+	return r.approval.job.ID
+}
+
+// approvedJob returns a copy of the job with the spec that this process has approved, or nil if the approval
+// is not stored in PD.
+func (r *Reconciler) approvedJob() *job.Job {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.approval.job == nil {
+		return nil
+	}
+
+	approved := *r.approval.job
+	approved.Spec = r.approval.spec
+
+	return &approved
+}
+
+// confirm asks for the approval of a plan, and stores it.
+func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Confirmation) error {
+	c.Plan.View.AfterChanges = r.HasChanged()
+	r.noteLimits(ctx, sess, c.Plan)
+	r.logFindings(ctx, "confirmation", c.Plan.Findings)
+
+	err := r.config.Frontend.Confirm(ctx, c)
+	r.log.InfoContext(ctx, "confirmation", "operation", c.Plan.Command, "interactive", r.config.Interactive, "error", err)
+
+	if err != nil {
+		return err
+	}
+
+	if c.OnApproved != nil {
+		if err := c.OnApproved(ctx); err != nil {
+			return err
+		}
+	}
+
+	if err := r.extendApproval(ctx, sess, c); err != nil {
+		return fmt.Errorf("%s: %w", c.Plan.Command, r.audit.noteUnchanged(err))
+	}
+
+	r.markApproved(ctx)
+
+	return nil
+}
+
+// extendApproval adds a confirmed plan to the approval, here and in PD.
+func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, c *Confirmation) error {
+	request, a := r.op.Job, &r.approval // no background task runs during a confirmation
+	a.addShown(c.Plan)
+
+	if request != nil && a.job == nil {
+		if err := request.Jobs.saveConflicts(ctx, storageOf(sess)); err != nil {
+			return err
+		}
+	}
+
+	if request != nil && request.Preapproved {
+		if a.job == nil {
+			r.jobs, a.job, a.spec = storageOf(sess), request.Previous, request.Previous.Spec.Clone()
+		}
+
+		return r.beginJob(ctx)
+	}
+
+	confirmed := r.confirmedSpec(c)
+	a.spec = overlay(a.spec, confirmed)
+
+	if request == nil || a.job == nil && !c.Plan.NeedsApproval() {
+		return nil
+	}
+
+	r.jobs = storageOf(sess)
+
+	if err := r.storeJob(ctx, confirmed); err != nil {
+		return err
+	}
+
+	if err := request.supersedeCancellations(ctx, r.jobs, confirmed); err != nil {
+		return err
+	}
+
+	if err := request.adoptNewCancellations(ctx, r.jobs, a.job.ID, confirmed); err != nil {
+		return err
+	}
+
+	r.saveLocalApproval()
+
+	if err := r.shareKeepData(ctx, confirmed); err != nil {
+		return err
+	}
+
+	return r.beginJob(ctx)
+}
+
+// confirmedSpec returns the spec that a confirmation approves.
+func (r *Reconciler) confirmedSpec(c *Confirmation) job.Spec {
+	spec := c.Spec.Clone()
+
+	// A store keeps the ID and the node that it has in the job, also if PD or the topology has dropped it.
+	if r.op.Job != nil && r.op.Job.Previous != nil {
+		previous := overlay(r.op.Job.Previous.Spec, spec)
+		for i, s := range spec.Stores {
+			spec.Stores[i] = *previous.Store(s.ID, s.Node)
+		}
+	}
+
+	for i := range c.Plan.Findings {
+		if f := &c.Plan.Findings[i]; f.IsWarning() && !spec.Accepts(f.Key()) {
+			spec.AcceptedWarnings = append(spec.AcceptedWarnings, f.Key())
+		}
+	}
+
+	return spec
+}
+
+// overlay returns the spec top, together with those stores of base that top does not have.
+func overlay(base, top job.Spec) job.Spec {
+	result := top.Clone()
+	result.Stores = slices.Clone(base.Stores)
+
+	for _, s := range top.Stores {
+		result.Put(s)
+	}
+
+	return result
+}
+
+// storeJob creates the job, or puts a confirmed spec into the job that this process continues.
+func (r *Reconciler) storeJob(ctx context.Context, confirmed job.Spec) error {
+	request, a := r.op.Job, &r.approval
+
+	if a.job == nil && request.Previous == nil {
+		j := job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.session.Now())
+		j.Selector, j.Reason, j.Spec = request.Command.Selector, r.config.Reason, a.spec
+
+		if err := r.jobs.Create(ctx, j); err != nil {
+			return err
+		}
+
+		a.job, a.created = j, true
+		r.deleteOldJobs(ctx)
+
+		return nil
+	}
+
+	seen := cmp.Or(a.job, request.Previous)
+
+	err := r.jobs.Update(ctx, seen.ID, func(stored *job.Job) { r.reapprove(stored, seen, confirmed) })
+	if err == nil {
+		a.job = seen
+	}
+
+	return err
+}
+
+// reapprove replaces the spec of a stored job. seen is the job as it was when the plan was made.
+// Only a person who has seen a cancellation can lift it.
+func (r *Reconciler) reapprove(stored, seen *job.Job, confirmed job.Spec) {
+	before := stored.Spec
+	stored.Spec, stored.Reason = overlay(before, confirmed), cmp.Or(r.config.Reason, stored.Reason)
+
+	for _, old := range before.Stores {
+		entry, known := stored.Spec.Store(old.ID, old.Node), seen.Spec.Store(old.ID, old.Node)
+		entry.KeepData = entry.KeepData || old.KeepData
+
+		switch {
+		case known == nil || known.Cancelled == nil:
+			entry.Cancelled = old.Cancelled
+
+		case !r.config.Interactive:
+			entry.Cancelled = known.Cancelled
+
+		case confirmed.Store(old.ID, old.Node) != nil:
+			stored.SetStatus(entry, job.StoreStatus{})
+
+		default: // the store stays out, and the queue continues without it
+			entry.Cancelled = &job.Cancellation{Actor: known.Cancelled.Actor, Time: known.Cancelled.Time}
+		}
+	}
+}
+
+// beginJob marks the job as run by this process.
+func (r *Reconciler) beginJob(ctx context.Context) error {
+	if err := r.audit.begin(ctx, r.op.Name, r.op.Target, r.Stores(), r.jobID()); err != nil {
+		return err
+	}
+
+	r.log.InfoContext(ctx, "job", "id", r.jobID(), "spec", r.approval.spec)
+
+	return nil
+}
+
+// shareKeepData applies the choice to keep the data of a store to the other jobs that have the store.
+func (r *Reconciler) shareKeepData(ctx context.Context, confirmed job.Spec) error {
+	kept := lists.Where(confirmed.Stores, func(s job.StoreSpec) bool { return s.KeepData })
+
+	for _, other := range r.op.Job.Jobs.Unfinished() {
+		isThere := func(s job.StoreSpec) bool { return other.Spec.Store(s.ID, s.Node) != nil }
+		if other.ID == r.jobID() || !slices.ContainsFunc(kept, isThere) {
+			continue
+		}
+
+		err := r.jobs.Update(ctx, other.ID, func(stored *job.Job) {
+			for _, s := range kept {
+				if entry := stored.Spec.Store(s.ID, s.Node); entry != nil {
+					entry.KeepData = true
+				}
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// saveLocalApproval lets this machine resume the job without a confirmation.
+func (r *Reconciler) saveLocalApproval() {
+	r.mu.Lock()
+	approved := *r.approval.job
+	approved.Spec = r.approval.spec
+	r.mu.Unlock()
+
+	if err := LocalApprovals(&r.env).Save(&approved); err != nil {
+		r.log.Warn("save the approval on this machine", "error", err) // ebb resume then asks again
+	}
+}
+
+// deleteOldJobs deletes the oldest finished jobs, and the cancellations of stores that no longer exist. A job stays
+// while one of its stores is leaving, because a cancellation learns from it which command must not be repeated.
+func (r *Reconciler) deleteOldJobs(ctx context.Context) {
+	jobs := r.op.Job.Jobs
+	finished := lists.Where(jobs.All, func(j *job.Job) bool { return len(jobs.Remaining(j)) == 0 })
+	isLeaving := func(s job.StoreSpec) bool { return !jobs.Stores[s.ID].Gone() && jobs.Stores[s.ID].Leaving() }
+
+	for _, j := range finished[:max(0, len(finished)-keptJobs)] {
+		if !slices.ContainsFunc(j.Spec.Stores, isLeaving) {
+			r.deleteJob(ctx, j)
+		}
+	}
+
+	for _, c := range jobs.Cancelled {
+		if jobs.Stores[c.Store.ID] == nil && jobs.IsRemoved(&c.Store) {
+			_ = r.jobs.DeleteCancellation(ctx, c) // the next job tries again
+		}
+	}
+}
+
+func (r *Reconciler) deleteJob(ctx context.Context, j *job.Job) {
+	if err := errors.Join(r.jobs.Delete(ctx, j), LocalApprovals(&r.env).Delete(j)); err != nil {
+		r.log.WarnContext(ctx, "delete job", "id", j.ID, "error", err) // it stays listed
+	}
+}
+
+// compareWithJob reads the job, narrows the approval with it, and drops the stores that it no longer covers.
+func (r *Reconciler) compareWithJob(ctx context.Context) error {
+	id := r.jobID()
+	if id == "" {
+		return nil
+	}
+
+	stored, err := r.jobs.Get(ctx, id)
+	if isJobLost(err) {
+		return failure.WithHint(fmt.Errorf("%w; ebb cannot continue without the approved job", err),
+			"unless PD was restored from an older backup, find out who changed the key, and delete it if it is invalid; then run the command again")
+	}
+
+	if err != nil {
+		return err
+	}
+
+	narrowed, cancelled := r.narrow(stored)
+	if narrowed {
+		r.saveLocalApproval() // so that a replay of the earlier job cannot undo this
+	}
+
+	for _, entry := range cancelled {
+		r.env.Warnf("%s cancelled %s; the job continues without it", actorOf(entry.Cancelled), &entry)
+	}
+
+	return nil
+}
+
+func actorOf(c *job.Cancellation) string { return cmp.Or(c.Actor, "another tool") }
+
+// narrow applies a stored job to the approval and to the stores. It reports whether the approval has
+// changed, and returns the queued stores that were cancelled.
+func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.StoreSpec) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	before := r.approval.spec
+	r.approval.spec = before.Narrow(&stored.Spec)
+
+	for i := range r.stores {
+		s := &r.stores[i]
+
+		switch entry := s.In(&r.approval.spec); {
+		case !r.isUnfinished(*s):
+
+		case entry == nil || entry.Target < r.op.Target:
+			r.failLocked(s, fmt.Errorf("job %s was modified and no longer includes the store", stored.ID))
+
+		case entry.Cancelled == nil:
+
+		case s.Phase == job.Offline: // it is watched until it is Up again, or Tombstone after all
+			s.cancelled = true
+
+			if r.stopQueueLocked() {
+				r.halted = cmp.Or(r.halted, r.cancelledError(entry))
+			}
+
+		case s.Phase == job.Pending && !s.started && !entry.Cancelled.StopsQueue && r.op.Name == change.OpScaleIn:
+			s.cancelled, s.dropped = true, true
+			cancelled = append(cancelled, *entry)
+
+		default:
+			r.haltLocked(s, r.cancelledError(entry))
+		}
+	}
+
+	// The store can have been cancelled before this process started.
+	if stopper := stored.Spec.QueueStopper(); stopper != nil && r.stopQueueLocked() {
+		r.halted = cmp.Or(r.halted, r.cancelledError(stopper))
+	}
+
+	return !r.approval.spec.Covers(&before), cancelled
+}
+
+// cancelledError reports the cancellation that stops a job. The hint is not ebb resume, because the job may
+// be finished or deleted when this run ends; ebb jobs prints that command for a job that remains.
+func (r *Reconciler) cancelledError(entry *job.StoreSpec) error {
+	return failure.Cancelled.Wrap(
+		fmt.Errorf("%s cancelled %s, which stopped the job", actorOf(entry.Cancelled), entry),
+		advice.New("to resume any queued stores, see: %v", advice.Jobs.On(r.flags)).Line())
+}
+
+func (r *Reconciler) haltLocked(s *Store, err error) {
+	r.log.Warn("halted", "store", s.String(), "error", err)
+
+	s.dropped = true
+	s.cancelled = s.cancelled || failure.KindOf(err) == failure.Cancelled
+	r.stopQueueLocked()
+
+	if r.halted == nil || errors.Is(r.halted, errStoresFailed) || failure.KindOf(err) != failure.Cancelled {
+		r.halted = err
+	}
+}
+
+// stopQueueLocked drops the stores that have not started to leave, and reports whether there were any.
+func (r *Reconciler) stopQueueLocked() (dropped bool) {
+	for i := range r.stores {
+		if s := &r.stores[i]; s.Phase == job.Pending && s.IsUp() && !s.started && !s.dropped {
+			s.dropped, dropped = true, true
+		}
+	}
+
+	return dropped
+}
+
+// checkCovered reads the job, and returns an error unless the approval still covers all the stores.
+func (r *Reconciler) checkCovered(ctx context.Context, stores Stores) error {
+	if err := r.compareWithJob(ctx); err != nil {
+		return err
+	}
+
+	all := r.Stores()
+
+	for _, s := range stores {
+		if now := all[s.index]; now.dropped || now.cancelled {
+			return fmt.Errorf("%s: %w", s, errStoreCancelled)
+		}
+	}
+
+	return nil
+}
+
+// checkStepCovered reads the job, and returns an error unless the approval covers a step.
+func (r *Reconciler) checkStepCovered(ctx context.Context, step *change.Step) error {
+	if rules[step.Kind].covers != nil {
+		changed := r.Stores().Where(func(s Store) bool {
+			return slices.ContainsFunc(refsOf(step), func(ref storeRef) bool { return ref.is(s) })
+		})
+
+		if err := r.checkCovered(ctx, changed); err != nil {
+			return err
+		}
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if !r.approval.covers(step, r.stores) {
+		return errNotCovered
+	}
+
+	return nil
+}
+
+// saveStatus stores the phase and the error of each store, if they have changed. A failure is only
+// logged: progress follows from the cluster, and the next pass retries.
+func (r *Reconciler) saveStatus(ctx context.Context) {
+	id, stores, status := r.jobID(), r.Stores(), make(map[string]job.StoreStatus)
+	if id == "" {
+		return
+	}
+
+	for _, s := range stores {
+		status[s.String()] = statusOf(s)
+	}
+
+	if maps.Equal(status, r.approval.status) || r.approval.status == nil && !slices.ContainsFunc(stores, hasStatus) {
+		return
+	}
+
+	now := r.session.Now().UTC().Truncate(time.Second)
+
+	var conflicts []conflict
+
+	err := r.jobs.Update(ctx, id, func(stored *job.Job) {
+		conflicts = nil
+
+		for _, s := range stores {
+			entry := s.In(&stored.Spec)
+			if entry == nil {
+				continue
+			}
+
+			setStatus(stored, entry, statusOf(s), now)
+
+			if s.cancelled && s.Phase > job.Pending && entry.Cancelled == nil { // another tool has set it Up
+				entry.Cancelled = &job.Cancellation{Time: now, StopsQueue: true}
+			}
+
+			if entry.Cancelled != nil && entry.Cancelled.Actor == "" && s.cancelled {
+				conflicts = append(conflicts, conflict{stored, *entry})
+			}
+		}
+	})
+
+	for _, c := range conflicts {
+		err = errors.Join(err, r.jobs.RecordCancellation(ctx, c.record()))
+	}
+
+	if err != nil {
+		r.log.WarnContext(ctx, "save the status of the job", "error", err)
+		return
+	}
+
+	r.approval.status = status
+}
+
+func hasStatus(s Store) bool { return statusOf(s) != job.StoreStatus{} }
+
+func statusOf(s Store) job.StoreStatus {
+	switch {
+	case s.leftover != "":
+		return job.StoreStatus{Phase: job.Tombstone, Error: s.leftover}
+	case s.cancelled:
+		return job.StoreStatus{Phase: s.Phase, Error: "cancelled"}
+	case s.Err != nil:
+		return job.StoreStatus{Phase: s.Phase, Error: fmt.Sprintf("%.300s", reasonOf(s.Err))}
+	}
+
+	return job.StoreStatus{Phase: s.Phase}
+}
+
+func setStatus(stored *job.Job, entry *job.StoreSpec, status job.StoreStatus, now time.Time) {
+	status.Since = now
+	if before := stored.Status.Stores[entry.Key()]; status.Phase <= before.Phase { // another process can have come further
+		status.Phase, status.Since = before.Phase, before.Since
+	}
+
+	stored.SetStatus(entry, status)
+}
+
+// closeJob stores the last status. It deletes a new job that has failed before its first change, because
+// the command then reports that nothing was changed.
+func (r *Reconciler) closeJob(ctx context.Context, cause error) {
+	a := &r.approval
+
+	if a.created && cause != nil && !r.HasChanged() && !r.op.Unattended && failure.KindOf(cause) != failure.InProgress {
+		r.deleteJob(ctx, a.job)
+		return
+	}
+
+	r.saveStatus(ctx)
+}

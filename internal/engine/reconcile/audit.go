@@ -1,0 +1,156 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// auditEntry is the entry of one command in the audit log. It is written before the first change, and
+// again when the command ends. It is safe for concurrent use.
+type auditEntry struct {
+	env    session.Env
+	now    func() time.Time // on PD's clock
+	keys   state.Keys
+	reason string
+
+	mu Mutex
+	// operation is nil before the first change. A key marks it as running until release is called, or held ends.
+	operation *state.Operation
+	holder    state.Holder
+	held      context.Context
+	release   func()
+	changed   bool
+}
+
+// goals name the target phases of a scale-in in the audit log.
+var goals = map[job.Phase]string{job.Offline: "begun", job.Tombstone: cluster.StateTombstone, job.Removed: "removed"}
+
+// begin writes the entry, unless it exists. Stores that are added later are written at the end.
+func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, stores Stores, jobID string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	refs := lists.Map(stores, func(s Store) state.StoreRef { return state.StoreRef{ID: s.ID, Address: s.Node.Address()} })
+
+	if a.operation != nil {
+		a.operation.AddStores(refs)
+		return nil
+	}
+
+	holder := state.NewHolder(name, a.env.Actor, a.env.PID, a.now())
+	operation := state.NewOperation(holder, refs)
+	operation.Job, operation.Reason = jobID, a.reason
+
+	if name == change.OpScaleIn {
+		operation.TargetPhase = goals[target]
+	}
+
+	held, release, err := operation.Begin(ctx, a.keys, holder)
+
+	switch {
+	case err != nil && a.changed:
+		return fmt.Errorf("%s: %w", name, err)
+	case err != nil:
+		return fmt.Errorf("%s: nothing was changed: %w", name, err)
+	}
+
+	a.operation, a.holder, a.held, a.release = operation, holder, held, release
+
+	return nil
+}
+
+// keepRunning marks the entry as running again if PD has lost that key, as in an outage or a restore.
+func (a *auditEntry) keepRunning(ctx context.Context) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.operation == nil || a.held.Err() == nil {
+		return
+	}
+
+	a.release()
+	a.release = func() {}
+
+	if held, release, err := a.operation.Begin(ctx, a.keys, a.holder); err == nil { // else the next pass tries again
+		a.held, a.release = held, release
+	}
+}
+
+// id returns the ID of the entry, or a constant if it could not be written.
+func (a *auditEntry) id() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.operation == nil {
+		return "unaudited"
+	}
+
+	return a.operation.ID
+}
+
+func (a *auditEntry) setNote(text string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.operation != nil {
+		a.operation.Note = text
+	}
+}
+
+func (a *auditEntry) setChanged() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	a.changed = true
+}
+
+func (a *auditEntry) hasChanged() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return a.changed
+}
+
+// noteUnchanged adds to an error that nothing was changed, if that is true of the whole command.
+func (a *auditEntry) noteUnchanged(err error) error {
+	if a.hasChanged() {
+		return err
+	}
+
+	return fmt.Errorf("nothing was changed: %w", err)
+}
+
+// Close records in the audit log how the command has ended, if it has attempted a change.
+// result is the name of its exit status. A command that had nothing to do still reconciles the store limits.
+func (r *Reconciler) Close(ctx context.Context, result string, cause error) {
+	if cause == nil && !r.limits.hasRun {
+		r.limits.release(ctx, nil)
+	}
+
+	a := r.audit
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.operation == nil {
+		return
+	}
+
+	ctx, end := CleanupContext(ctx)
+	defer end()
+
+	if err := a.operation.End(ctx, a.keys, a.now(), result, cause); err != nil {
+		a.env.Warnf("ebb audit will not show the result of this command: %v", err)
+	}
+
+	a.release()
+	a.operation = nil
+}

@@ -1,0 +1,202 @@
+package reconcile_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/pd/metadata"
+	"ebb/internal/plan/change"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+func TestJobOnlyNarrows(t *testing.T) {
+	specify(t, "an added store and a later target approve nothing", func(w *world) {
+		w.wantError(w.apply(func(p *reconcile.Pass) *reconcile.Change {
+			w.forge(func(j *job.Job) {
+				j.Spec.Stores = []job.StoreSpec{{ID: 4, Target: job.Removed}, {ID: 5, Target: job.Removed}}
+			})
+
+			other, later := w.step(change.StepDeleteStore, 5), w.step(change.StepStopUnit, 4)
+			later.Always = true
+
+			return &reconcile.Change{Plan: newPlan(p, other, later)}
+		}), "the approved job does not include it")
+		w.wantTrace()
+	})
+
+	specify(t, "an earlier target stops the store", func(w *world) {
+		w.at(1, func() { w.forge(func(j *job.Job) { j.Spec.Stores[0].Target = job.Tombstone }) })
+		w.at(2, w.bury)
+		w.wantError(w.run(w.queue(), 4), "no longer includes the store")
+		w.wantTrace("start 4")
+	})
+
+	specify(t, "an erased cancellation stays in force", func(w *world) {
+		w.at(1, func() { w.cancel(5) })
+		w.at(2, func() { w.forge(func(j *job.Job) { j.Spec.Stores[1].Cancelled = nil }) })
+		w.at(3, w.bury)
+		w.must(w.run(w.queue(), 4, 5))
+		w.wantTrace("start 4", "clean 4")
+	})
+
+	specify(t, "a deleted job ends the operation", func(w *world) {
+		w.at(1, func() { w.deleteJobs(); w.bury() })
+		w.wantError(w.run(w.queue(), 4, 5), "cannot continue without the approved job")
+		w.wantTrace("start 4")
+	})
+}
+
+func TestCancellation(t *testing.T) {
+	specify(t, "of a queued store lets the others finish", func(w *world) {
+		w.at(1, func() { w.cancel(5); w.bury() })
+		w.at(2, w.bury)
+		w.must(w.run(w.queue(), 4, 5, 6))
+		w.wantTrace("start 4", "clean 4", "start 6", "clean 6")
+		w.wantMessage("alice@ops cancelled store 5")
+	})
+
+	specify(t, "of an Offline store stops the queue", func(w *world) {
+		w.at(1, func() { w.cancel(4); w.pd.CancelDelete(4) })
+		w.wantKind(w.run(w.queue(), 4, 5), failure.Cancelled)
+		w.wantTrace("start 4")
+	})
+
+	specify(t, "of a Tombstone store keeps its data", func(w *world) {
+		w.at(1, func() { w.bury(); w.cancel(4) })
+		w.wantKind(w.run(w.queue(), 4, 5), failure.Cancelled)
+		w.wantTrace("start 4")
+	})
+
+	specify(t, "at the prompt holds", func(w *world) {
+		w.config.Interactive = true
+		w.onConfirm = func() error { w.cancel(4); return nil }
+		w.must(w.run(w.queue(), 4))
+		w.wantTrace()
+	})
+
+	specify(t, "during the wait for the lock holds", func(w *world) {
+		w.lockAsOther()
+		time.AfterFunc(pollInterval/4, func() { w.cancel(4); w.pd.Delete(state.ClusterLock) })
+		w.must(w.run(w.queue(), 4))
+		w.wantTrace()
+	})
+
+	// cancelled leaves store 4 Up and cancelled, and its job deleted.
+	cancelled := func(w *world) {
+		w.at(1, func() { w.cancel(4); w.pd.CancelDelete(4) })
+		w.wantKind(w.run(w.queue(), 4), failure.Cancelled)
+		w.deleteJobs()
+		w.at(1, w.bury)
+		w.at(2, w.bury)
+		w.trace = nil
+	}
+
+	specify(t, "outlives its job", func(w *world) {
+		cancelled(w)
+		w.must(w.run(w.queue(), 4))
+		w.wantTrace()
+		w.wantMessage("will not be removed")
+	})
+
+	specify(t, "is lifted by a person", func(w *world) {
+		cancelled(w)
+		w.config.Interactive = true
+		w.must(w.run(w.queue(), 4))
+		w.wantTrace("start 4", "clean 4")
+	})
+
+	specify(t, "is lifted by a command with other names", func(w *world) {
+		cancelled(w)
+		w.must(w.run(w.queue(), 4, 5))
+		w.wantTrace("start 4", "clean 4", "start 5", "clean 5")
+	})
+
+	specify(t, "holds against a command whose job is among the oldest", func(w *world) {
+		nothing := operation(job.Offline, pendingTask(func(context.Context, *reconcile.Pass) error { return nil }))
+
+		w.must(w.run(nothing, 4))
+		w.pd.DeleteStore(4)
+
+		for range 22 {
+			time.Sleep(time.Second) // jobs are ordered by the second
+			w.must(w.run(nothing, 5))
+		}
+
+		if _, jobs := w.load(); len(jobs.All) != 22 {
+			w.Errorf("%d jobs are stored, want the newest, 20 earlier ones, and that of the leaving store", len(jobs.All))
+		}
+
+		w.cancel(4)
+		w.pd.CancelDelete(4)
+		w.must(w.run(nothing, 4))
+		w.wantMessage("will not be removed")
+	})
+}
+
+func TestConflict(t *testing.T) {
+	specify(t, "stops the queue, and withdraws the approval of the store", func(w *world) {
+		w.at(1, func() { w.pd.CancelDelete(4) })
+		w.wantKind(w.run(w.queue(), 4, 5), failure.Cancelled)
+
+		w.deleteJobs()
+		w.at(1, w.bury)
+		w.must(w.run(w.queue(), 4, 5))
+		w.wantTrace("start 4", "start 5", "clean 5")
+		w.wantMessage("another tool cancelled it")
+	})
+
+	specify(t, "is found although no process was running", func(w *world) {
+		op := w.queue()
+		op.Timeout = time.Minute
+
+		w.wantKind(w.run(op, 4), failure.InProgress)
+		w.pd.CancelDelete(4)
+		w.must(w.run(op, 4))
+		w.wantTrace("start 4")
+	})
+}
+
+func TestRestore(t *testing.T) {
+	restore := func(w *world) {
+		w.pd.Put(metadata.SchedulingKey, []byte("{}"))
+		w.pd.Put(metadata.RestoredKey, []byte("1"))
+		w.pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Up })
+	}
+	wantNoCancellation := func(w *world) {
+		if _, jobs := w.load(); len(jobs.Cancelled) > 0 {
+			w.Errorf("%s counts as cancelled", &jobs.Cancelled[0].Store)
+		}
+	}
+
+	specify(t, "delays a job beyond the progress deadline", func(w *world) {
+		w.at(1, func() { restore(w) })
+		w.at(35, func() { w.did("resume"); w.pd.DeleteStore(4); w.pd.Delete(metadata.SchedulingKey) })
+		w.at(36, w.bury)
+		w.must(w.run(w.queue(), 4))
+		w.wantTrace("start 4", "resume", "clean 4")
+		w.wantMessage("PD was restored from a backup")
+		wantNoCancellation(w)
+	})
+
+	specify(t, "leaves a job in progress at its timeout", func(w *world) {
+		op := w.queue()
+		op.Timeout = 2 * time.Minute
+
+		w.at(1, func() { restore(w) })
+		w.wantError(w.run(op, 4, 5), "waiting for ebb pd resume")
+		w.wantTrace("start 4")
+		wantNoCancellation(w)
+	})
+
+	specify(t, "of a backup in which the store was Up is no cancellation", func(w *world) {
+		w.at(1, func() { restore(w) })
+		w.at(2, func() { w.pd.Delete(metadata.SchedulingKey) })
+		w.wantError(w.run(w.queue(), 4, 5), "is Up since PD was restored")
+		w.wantTrace("start 4")
+	})
+}

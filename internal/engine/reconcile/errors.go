@@ -1,0 +1,175 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/engine/job"
+	"ebb/internal/failure"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/text/humanize"
+	"ebb/pdclient/cluster"
+)
+
+// ResumableError is the error of an operation that has not finished, and can be continued.
+type ResumableError struct {
+	Err error
+	// Resume describes how to continue. The zero value means to run the same command again.
+	Resume advice.Advice
+	// HasSummary is set if Err lists how far each store came.
+	HasSummary bool
+}
+
+func (e *ResumableError) Error() string { return e.Err.Error() }
+func (e *ResumableError) Unwrap() error { return e.Err }
+
+// errStoresFailed ends an operation in which a store has failed for good. The store has the reason.
+var errStoresFailed = errors.New("not all stores have finished")
+
+// explain returns the error of an operation that has ended with err.
+func (r *Reconciler) explain(ctx context.Context, err error) error {
+	stores := r.Stores()
+
+	switch failed := stores.Where(func(s Store) bool { return s.Err != nil }); {
+	case errors.Is(err, ErrDryRun) && len(failed) > 0 && !r.op.Unattended:
+		return failed[0].Err // the plan has left the store out
+	case err == nil, errors.Is(err, ErrDryRun):
+		return err
+	}
+
+	halted := r.halted != nil && !errors.Is(r.halted, errStoresFailed)
+	if halted && !errors.Is(err, r.halted) {
+		err = errors.Join(r.halted, r.countFinished(err))
+	}
+
+	// The error of a partly applied plan follows a line for each step, and needs no summary.
+	_, isPartial := errors.AsType[*change.PartialError](err)
+	uneven := len(stores.In(r.op.Target)) > 0 && len(r.unfinished()) > 0 && !isPartial
+
+	switch kind := failure.KindOf(err); {
+	case (r.op.Unattended || uneven) && (r.HasChanged() || kind == failure.InProgress),
+		errors.Is(err, errDeadline), errors.Is(err, errStoresFailed):
+		return r.summarize(ctx, err, halted)
+	case kind == failure.InProgress:
+		return &ResumableError{Err: err, Resume: r.op.Resume}
+	case !r.HasChanged(), halted, kind == failure.Unreachable, kind == failure.Interrupted:
+		return err
+	case len(failure.Hints(err)) == 0:
+		return &ResumableError{Err: failure.Partial.Wrap(err, ""), Resume: r.op.Resume}
+	}
+
+	return failure.Partial.Wrap(err, "")
+}
+
+// countFinished replaces an error that only reports that the operation has stopped with the number of
+// finished stores.
+func (r *Reconciler) countFinished(err error) error {
+	_, isRefused := errors.AsType[*change.RefusedError](err) // as its plan has shown
+	_, isPartial := errors.AsType[*change.PartialError](err)
+
+	generic := []error{errDeadline, errStoresFailed, failure.ErrDeclined, context.Canceled}
+	if (!isRefused || isPartial) && !slices.ContainsFunc(generic, func(g error) bool { return errors.Is(err, g) }) {
+		return err
+	}
+
+	stores := r.Stores()
+
+	return fmt.Errorf("%d of %s finished", len(stores.In(r.op.Target)), humanize.Plural(len(stores), "store"))
+}
+
+// summarize adds a line for each store to an error.
+func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) error {
+	kind := failure.KindOf(err)
+	if kind != failure.InProgress && kind != failure.Cancelled {
+		kind = failure.Partial
+	}
+
+	ctx, end := CleanupContext(ctx)
+	defer end()
+
+	records, _, readErr := r.session.PD.Stores(ctx)
+	refused, _ := errors.AsType[*change.RefusedError](err)
+	lines := []error{r.countFinished(err)}
+
+	for _, s := range r.Stores() {
+		if !r.op.Unattended && !s.dropped { // the last plan has checked the store again
+			s.Err = refused.ForStore(s.ID)
+		}
+
+		lines = append(lines, fmt.Errorf("%s %s", s, r.describe(s, cluster.IndexStores(records)[s.ID], readErr)))
+	}
+
+	if !halted {
+		return &ResumableError{Err: kind.Wrap(errors.Join(lines...), ""), HasSummary: true}
+	}
+
+	if rest := session.NodeNames(r.unfinished().Nodes()); len(rest) > 0 {
+		last := len(lines) - 1
+		cleanUp := advice.New("to clean up: fix the problems above, then run %v",
+			advice.Prune.On(r.session.Flags).WithNodes(rest...))
+		lines[last] = failure.WithHint(lines[last], cleanUp.Line())
+	}
+
+	return kind.Wrap(errors.Join(lines...), "")
+}
+
+// describe returns the progress of a store, and why it stopped. record is PD's record of it, unless PD could
+// not be read.
+func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) string {
+	_, isPartial := errors.AsType[*change.PartialError](s.Err)
+
+	var text string
+
+	switch {
+	case s.Phase == job.Removed:
+		return "was removed"
+	case s.Phase == job.Fenced:
+		return "is fenced"
+	case s.Phase == r.op.Target:
+		return "is " + s.Phase.String()
+	case s.cancelled && s.Phase == job.Pending:
+		return "was cancelled before it started"
+	case r.op.Target == job.Fenced:
+		text = "is not fenced"
+	case s.ID == 0:
+		text = "was not removed"
+	case readErr != nil:
+		text = "has not finished; ebb could not read its state from PD"
+	case record.Gone() && isPartial:
+		text = "is Tombstone and partly pruned"
+	case record.Gone():
+		text = "is Tombstone; its data is still on the host"
+	case record.State == cluster.Up && s.Phase > job.Pending:
+		text = "is Up again"
+	case record.State == cluster.Up:
+		text = "is Up; its scale-in has not started"
+	default:
+		text = "is Offline; its Regions are still migrating"
+	}
+
+	if s.Err != nil {
+		text += ": " + reasonOf(s.Err)
+	}
+
+	return text
+}
+
+// reasonOf returns the cause of an error in one line, without the operation that was attempted.
+func reasonOf(err error) string {
+	if refused, ok := errors.AsType[*change.RefusedError](err); ok {
+		return refused.Reason()
+	}
+
+	if partial, ok := errors.AsType[*change.PartialError](err); ok {
+		return reasonOf(partial.Err)
+	}
+
+	first, _, _ := strings.Cut(err.Error(), "\n")
+
+	return first
+}

@@ -1,0 +1,51 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/plan/change"
+)
+
+// Frontend is the user interface of a reconciler.
+type Frontend interface {
+	// Report shows an event. It must be safe for concurrent use, and must not keep pointers of an event
+	// for use on another goroutine.
+	Report(Event)
+	// Confirm shows a plan and asks the operator. It returns nil if the plan is approved or changes
+	// nothing. Otherwise it returns the refusal of the plan, failure.ErrDeclined or [ErrDryRun].
+	Confirm(ctx context.Context, c *Confirmation) error
+}
+
+// ErrDryRun ends an operation after its plan. It is not a failure.
+var ErrDryRun = errors.New("dry run")
+
+// Confirmation is a plan that needs the approval of an operator.
+type Confirmation struct {
+	Plan *change.Plan
+	// Document, if set, is shown in place of Plan. It contains the plan and more.
+	Document any
+	// Question is answered with yes or no, unless Phrases is set.
+	Question string
+	// Phrases must all be typed to confirm an irreversible change.
+	Phrases []Phrase
+	// Spec is what the approval covers. The reconciler adds the warnings of Plan.
+	Spec job.Spec
+	// Change is applied right after the approval. It is nil if only tasks make changes.
+	Change *Change
+	// OnApproved, if set, is called after the approval and before the job is stored. A job that can be resumed
+	// therefore never lacks what OnApproved writes, such as its window.
+	OnApproved func(context.Context) error
+}
+
+// NewConfirmation returns a confirmation for a plan that is applied as it is shown.
+func NewConfirmation(plan *change.Plan, question string) *Confirmation {
+	return &Confirmation{Plan: plan, Question: question, Change: &Change{Plan: plan}}
+}
+
+// Phrase is a text that the operator types in order to confirm an action.
+type Phrase struct {
+	// Action completes the sentence "Type TEXT to ...".
+	Action, Text string
+}

@@ -1,0 +1,271 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// LimitsRole is what a command does about the store limits that ebb has changed, whichever process has set them.
+type LimitsRole int
+
+// The roles.
+const (
+	ReconcilesLimits LimitsRole = iota // it sets the desired limits and restores the others
+	LiftsLimits                        // it only restores the limits that are not desired
+	LeavesLimits                       // it writes none
+)
+
+// maxUnmetTime is how long a pause, a window or a rate may be out of force before a person has to know.
+const maxUnmetTime = 3 * time.Minute
+
+// limitGuard runs the controller of the store limits from the approval of an operation to its end, and reports
+// what becomes of them. It waits for no task and no lock, because a repair can depend on it.
+type limitGuard struct {
+	r          *Reconciler
+	controller *limits.Controller
+	// stop is nil unless the guard is running. hasRun is set once it has ended.
+	stop   func()
+	hasRun bool
+	// progress is that of the stores at the last call of Pass.Limits, or -1.
+	progress int
+
+	mu sync.Mutex
+	// own are the wishes of this process.
+	own limits.Run
+	// isRepairing is set while limits yield to a repair that was reported.
+	isRepairing bool
+	// unmetSince has the stores whose schedule is not in force. The time is zero once that was reported.
+	unmetSince map[cluster.StoreID]time.Time
+}
+
+func newLimitGuard(r *Reconciler) *limitGuard {
+	config := r.session.LimitsConfig()
+	config.Warn, config.OnlyLifts = r.warnOnce, r.config.Limits == LiftsLimits
+
+	return &limitGuard{r: r, controller: limits.NewController(config)}
+}
+
+// start has no effect if the guard is running.
+func (g *limitGuard) start(ctx context.Context) {
+	if g.stop != nil || !g.mayWrite() {
+		return
+	}
+
+	g.progress = -1
+	g.stop = g.r.env.Every(ctx, limits.Interval, func(ctx context.Context) {
+		g.report(ctx, g.controller.Reconcile(ctx))
+		g.r.audit.keepRunning(ctx) // other processes would end the wishes of this one
+	})
+}
+
+func (g *limitGuard) mayWrite() bool { return g.r.config.Limits != LeavesLimits && !g.r.config.DryRun }
+
+func (g *limitGuard) state() *limits.State { return cmp.Or(g.controller.State(), new(limits.State)) }
+
+// isIdle reports whether there was neither a wish nor a limit when that was last read.
+func (g *limitGuard) isIdle() bool { return g.controller.State() != nil && g.state().IsEmpty() }
+
+// Limits returns the state of ebb's store limits. It is at most a few seconds old, and from after the last change
+// of a phase. It must be called in the foreground.
+func (p *Pass) Limits(ctx context.Context) *limits.State {
+	g := p.r.limits
+
+	if progress := p.r.progress(); g.stop != nil && progress != g.progress {
+		g.progress = progress
+		g.report(ctx, g.controller.Reconcile(ctx))
+	}
+
+	return g.state()
+}
+
+// Wish changes the store limits that this process wants until the operation ends. It drops a speed that is not
+// approved. After an error, which is reported as a warning, the wish is applied as soon as possible.
+func (p *Pass) Wish(ctx context.Context, edit func(*limits.Run)) error {
+	r, g := p.r, p.r.limits
+
+	// The wishes last as long as the audit log shows this process as running.
+	err := r.audit.begin(ctx, r.op.Name, r.op.Target, r.Stores(), r.jobID())
+	if err == nil {
+		id, mayTune := r.audit.id(), p.Spec().Speed != job.DefaultSpeed
+
+		err = g.controller.Wish(ctx, func(run *limits.Run) {
+			run.ID, run.Actor = id, r.env.Actor
+			if edit(run); !mayTune {
+				run.Speed = nil
+			}
+
+			g.mu.Lock()
+			defer g.mu.Unlock()
+
+			g.own = *run
+		})
+	}
+
+	if err != nil {
+		g.report(ctx, err)
+	}
+
+	return err
+}
+
+// LimitController returns the controller of the store limits, for the steps of a plan.
+func (r *Reconciler) LimitController() *limits.Controller { return r.limits.controller }
+
+// LimitController returns the controller of the store limits, for the steps of a plan.
+func (p *Pass) LimitController() *limits.Controller { return p.r.limits.controller }
+
+// noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the guard.
+func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan *change.Plan) {
+	if r.config.Limits != ReconcilesLimits || !r.approvedAt.IsZero() || sess.Snap == nil || plan.Err() != nil {
+		return
+	}
+
+	var leaving []cluster.StoreID
+	if plan.Command == change.OpScaleIn {
+		leaving = r.Stores().IDs()
+	}
+
+	plan.LimitNotes = sess.Limits(ctx, sess.Snap).Forecast(leaving)
+}
+
+// report describes the latest reconciliation, which has ended with err.
+func (g *limitGuard) report(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+
+	var problem string
+
+	if err != nil && !g.isIdle() {
+		problem = describeLimitError(err)
+		g.r.warnOnce(problem + "; retrying")
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	statuses := g.state().Statuses()
+	g.reportOverrides(statuses, err == nil)
+	g.reportUnmet(statuses, problem)
+}
+
+func describeLimitError(err error) string {
+	first, _, _ := strings.Cut(err.Error(), "\n")
+	return "could not update the store limits: " + first
+}
+
+// reportOverrides says what the limits yield to. isCurrent is false if the statuses can be outdated.
+func (g *limitGuard) reportOverrides(statuses []limits.Status, isCurrent bool) {
+	i := slices.IndexFunc(statuses, func(s limits.Status) bool { return s.YieldsTo == limits.ForRepair })
+
+	switch {
+	case i >= 0 && !g.isRepairing:
+		g.isRepairing = true
+		g.r.env.Warnf("%s, so ebb is restoring all lowered store limits to allow repairs", statuses[i].Reason)
+	case i < 0 && g.isRepairing && isCurrent:
+		if g.isRepairing = false; len(statuses) > 0 { // otherwise the controller has not checked for repairs
+			g.r.Reportf("no Region needs repair anymore")
+		}
+	}
+
+	for _, s := range statuses {
+		if s.Effect == limits.Overridden && (s.YieldsTo == limits.ForLowSpace || s.YieldsTo == limits.ForScaleIn) {
+			g.r.ReportOnce(s.String())
+		}
+	}
+}
+
+// reportUnmet reports the stores of the operation whose schedule has been out of force for too long. problem is
+// why the limits cannot be renewed, or "".
+func (g *limitGuard) reportUnmet(statuses []limits.Status, problem string) {
+	now, before := g.r.env.Now(), g.unmetSince
+	g.unmetSince = make(map[cluster.StoreID]time.Time)
+
+	for _, status := range statuses {
+		if status.Cause == limits.Cordoned || status.Effect == limits.InForce && problem == "" {
+			continue
+		}
+
+		for _, s := range g.r.Stores().Where(func(s Store) bool { return slices.Contains(status.Stores, s.ID) }) {
+			since, ok := before[s.ID]
+
+			switch {
+			case !ok:
+				since = now
+			case !since.IsZero() && now.Sub(since) >= maxUnmetTime:
+				since = time.Time{}
+				text := fmt.Sprintf("%s is not following its schedule: %s", s, cmp.Or(problem, status.Reason))
+				g.r.config.Frontend.Report(NeedsAttention{Text: text})
+			}
+
+			g.unmetSince[s.ID] = since
+		}
+	}
+}
+
+// release ends the wishes of this process, and reconciles the limits for the last time. cause is why the
+// operation ends.
+func (g *limitGuard) release(ctx context.Context, cause error) {
+	if g.stop != nil {
+		g.stop()
+	}
+
+	g.stop, g.hasRun = nil, true
+
+	// A pause takes no lock, so one can have come since the last reconciliation.
+	isUnknown := g.controller.State() == nil || g.isIdle()
+	if !g.mayWrite() || isUnknown && failure.KindOf(cause) == failure.Unreachable {
+		return
+	}
+
+	// An interrupt does not shorten the restoring of known limits. A second interrupt kills the process.
+	if !isUnknown {
+		ctx = context.WithoutCancel(ctx)
+
+		notice := time.AfterFunc(cleanupNoticeDelay, func() { g.r.env.Notef("restoring the store limits; to abort that, press Ctrl-C again") })
+		defer notice.Stop()
+	}
+
+	ctx, end := CleanupContext(ctx)
+	defer end()
+
+	speed := g.state().Speed()
+
+	if err := g.controller.Release(ctx); err != nil && !g.isIdle() {
+		g.r.warnOnce(describeLimitError(err))
+	} else if speed.IsAboveDefault() && speed.ID == g.own.ID {
+		g.r.config.Frontend.Report(SpeedChanged{Times: 1, Why: "this command is exiting"})
+	}
+
+	g.reportOverrides(g.state().Statuses(), false)
+	g.warnOfUnguarded()
+}
+
+// warnOfUnguarded says what becomes of the schedule of the stores that this process has followed.
+func (g *limitGuard) warnOfUnguarded() {
+	s := g.state()
+
+	for _, id := range lists.Without(g.own.Stores, s.IsFollowed) {
+		status, _ := s.StatusOf(id)
+
+		switch {
+		case status.Cause == limits.Paused && status.Effect == limits.InForce:
+			g.r.warnOnce("the pause continues without ebb, and can delay repairs until " + s.DescribeExpiry(id))
+		case status.YieldsTo == limits.NoProcess && status.Effect == limits.Overridden:
+			g.r.warnOnce("without ebb, PD will migrate the Regions at its default speed, even outside the window")
+		}
+	}
+}

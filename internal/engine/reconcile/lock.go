@@ -1,0 +1,175 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/plan/change"
+	"ebb/internal/state"
+	"ebb/pdclient"
+	"ebb/pdclient/cluster"
+)
+
+// cleanupTimeout bounds the work that remains when a command ends.
+const cleanupTimeout = 30 * time.Second
+
+// cleanupNoticeDelay is how long that work runs before it is announced.
+const cleanupNoticeDelay = time.Second
+
+// CleanupContext returns a context for work that must be done also after an interrupt. It outlives ctx
+// by a moment, because the operator is waiting, and expires after 30 seconds.
+func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, release := change.WithGracePeriod(ctx)
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+
+	return ctx, func() {
+		cancel()
+		release()
+	}
+}
+
+// clusterLock keeps others from changing the cluster. It is ebb's lock in etcd, and PD's maintenance
+// lock where PD has one, which keeps out other tools. It is safe for concurrent use.
+type clusterLock struct {
+	pass           *Pass
+	operation, key string
+	// isOptional lets the change continue if the lock cannot be stored, or another tool has PD's.
+	isOptional bool
+
+	mu Mutex
+	// held ends when the lock is lost. held and unlock are nil while the lock is not held.
+	held   context.Context
+	unlock func()
+	// hasTask is set while PD can have the maintenance task of this command.
+	hasTask bool
+}
+
+// maintenanceType is the type of ebb's tasks in PD's maintenance lock.
+const maintenanceType = "ebb"
+
+func (p *Pass) newLock(operation, key string) *clusterLock {
+	return &clusterLock{mu: NewMutex(), pass: p, operation: operation, key: key}
+}
+
+// acquire takes the lock. If the lock is held already, it returns an error if the lock was lost.
+func (l *clusterLock) acquire(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.held != nil {
+		return context.Cause(l.held)
+	}
+
+	r, sess := l.pass.r, l.pass.Session
+
+	if err := r.lockTurn.LockContext(ctx); err != nil {
+		return err
+	}
+
+	started := r.env.Now()
+	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, sess.Now())
+
+	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, l.pass.r.env.Sleep, func(other *state.Holder) {
+		r.ReportOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
+	})
+	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
+
+	if _, isLocked := errors.AsType[*state.LockedError](err); err != nil && l.isOptional && !isLocked && ctx.Err() == nil && !isFatal(err) {
+		r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
+		l.held, l.unlock = context.WithoutCancel(ctx), func() {}
+
+		return nil
+	}
+
+	if err != nil {
+		r.lockTurn.Unlock()
+		return err
+	}
+
+	l.held, l.unlock = held, unlock
+
+	if err := l.acquireMaintenance(ctx); err != nil {
+		l.releaseLocked(ctx)
+		return err
+	}
+
+	return nil
+}
+
+func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
+	var err error
+	if l.key == state.ClusterLock {
+		err = l.startTask(ctx)
+	} else {
+		err = l.pass.Session.PD.CheckMaintenance(ctx, maintenanceType)
+	}
+
+	if _, isBusy := errors.AsType[*pdclient.MaintenanceBusyError](err); isBusy && l.isOptional {
+		l.pass.r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
+		return nil
+	}
+
+	if errors.Is(err, pdclient.ErrNotSupported) {
+		return nil
+	}
+
+	return err
+}
+
+// startTask starts a maintenance task in PD. It first ends the task of a command that was killed: the
+// caller holds ebb's lock, so no command in the audit log can still need PD's.
+func (l *clusterLock) startTask(ctx context.Context) error {
+	r, sess := l.pass.r, l.pass.Session
+	task := cluster.MaintenanceTask{Type: maintenanceType, ID: r.audit.id(), Description: l.operation + " by " + r.env.Actor}
+
+	err := sess.PD.StartMaintenance(ctx, task)
+
+	if busy, ok := errors.AsType[*pdclient.MaintenanceBusyError](err); ok && busy.Task.Type == maintenanceType {
+		known, readErr := state.Operations(ctx, sess.State)
+		if readErr != nil {
+			return readErr
+		}
+
+		if slices.ContainsFunc(known, func(o state.Operation) bool { return o.ID == busy.Task.ID }) {
+			if err := sess.PD.EndMaintenance(ctx, maintenanceType, busy.Task.ID); err != nil {
+				return err
+			}
+
+			err = sess.PD.StartMaintenance(ctx, task)
+		}
+	}
+
+	l.hasTask = err == nil || errors.Is(err, pdclient.ErrOutcomeUnknown)
+
+	return err
+}
+
+// release releases the lock if it is held.
+func (l *clusterLock) release(ctx context.Context) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.held != nil {
+		l.releaseLocked(ctx)
+	}
+}
+
+func (l *clusterLock) releaseLocked(ctx context.Context) {
+	r := l.pass.r
+
+	if l.hasTask {
+		ctx, end := CleanupContext(ctx)
+		defer end()
+
+		if err := l.pass.Session.PD.EndMaintenance(ctx, maintenanceType, r.audit.id()); err != nil {
+			l.pass.Report(CleanupFailed{fmt.Errorf("release PD's maintenance lock: %w", err)})
+		}
+	}
+
+	l.unlock()
+	l.held, l.hasTask = nil, false
+	r.lockTurn.Unlock()
+}

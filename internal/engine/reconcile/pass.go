@@ -1,0 +1,145 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/host"
+	"ebb/internal/session"
+)
+
+// Pass is the view that one task has of one pass of the reconciler. It is valid until the task returns.
+type Pass struct {
+	// Session belongs to this task while it runs.
+	Session *session.Session
+	// Stores are those that the task is due for.
+	Stores Stores
+
+	r *Reconciler
+	// dialer is nil until the task works on hosts.
+	dialer session.Dialer
+}
+
+func (r *Reconciler) newPass(sess *session.Session, stores Stores) *Pass {
+	return &Pass{Session: sess, Stores: stores, r: r}
+}
+
+func (p *Pass) close() {
+	if p.dialer != nil {
+		p.dialer.Close()
+	}
+}
+
+// Site returns the cluster with its hosts. The connections last until the task returns.
+// See [session.Session.Site] for the error.
+func (p *Pass) Site(ctx context.Context, ssh *session.SSHOptions) (*host.Site, error) {
+	if p.dialer == nil && p.Session.Topology != nil {
+		p.dialer = p.Session.Env.Hosts(p.Session, ssh)
+	}
+
+	site, err := p.Session.Site(ctx, p.dialer, ssh)
+	site.Notify = p.ReportOnce
+
+	return site, err
+}
+
+// AllStores returns the current state of all stores of the operation.
+func (p *Pass) AllStores() Stores { return p.r.Stores() }
+
+// Unfinished returns the stores that can still make progress.
+func (p *Pass) Unfinished() Stores { return p.r.unfinished() }
+
+// Spec returns the current spec: the approval of this process, narrowed by the job in PD.
+func (p *Pass) Spec() job.Spec {
+	p.r.mu.Lock()
+	defer p.r.mu.Unlock()
+
+	return p.r.approval.spec.Clone()
+}
+
+// HasChanged reports whether a step of this command has changed something.
+func (p *Pass) HasChanged() bool { return p.r.HasChanged() }
+
+// MarkChanged records a change that was made outside the steps of a plan.
+func (p *Pass) MarkChanged() { p.r.audit.setChanged() }
+
+// Report passes an event to the frontend.
+func (p *Pass) Report(e Event) { p.r.config.Frontend.Report(e) }
+
+// Reportf reports a [Message].
+func (p *Pass) Reportf(format string, args ...any) { p.r.Reportf(format, args...) }
+
+// ReportOnce reports a [Message] that is not repeated.
+func (p *Pass) ReportOnce(text string) { p.r.ReportOnce(text) }
+
+// WarnOnce shows a warning, unless this command has shown it before.
+func (p *Pass) WarnOnce(text string) { p.r.warnOnce(text) }
+
+// Advance records that stores have reached a phase. The task must have verified that.
+func (p *Pass) Advance(phase job.Phase, stores Stores) {
+	p.r.update(stores, func(s *Store) {
+		if s.Phase < phase {
+			p.r.log.Info("phase", "store", s.String(), "from", s.Phase.String(), "to", phase.String())
+			s.Phase, s.Err, s.failingSince, s.retryAt = phase, nil, time.Time{}, time.Time{}
+			s.escalated = false
+		}
+
+		p.r.draining = p.r.draining || phase == job.Offline
+	})
+}
+
+// DeferTeardown records that stores have left the topology, but that their hosts are not clean. They count as
+// [job.Removed] for this command, and stay in the job with the reason.
+func (p *Pass) DeferTeardown(reason string, stores Stores) {
+	p.r.update(stores, func(s *Store) { s.leftover = reason })
+	p.Advance(job.Removed, stores)
+}
+
+// MarkRetained records that unapproved files of the stores stay on their hosts, so that the command can offer
+// to delete them at its end.
+func (p *Pass) MarkRetained(stores Stores) {
+	p.r.update(stores, func(s *Store) { s.HasRetainedFiles = true })
+}
+
+// IsDryRun reports whether the operation ends after its plan.
+func (p *Pass) IsDryRun() bool { return p.r.config.DryRun }
+
+// CheckEditable returns an error if the topology entries of stores cannot be marked offline or, with
+// removed, cannot be deleted.
+func (p *Pass) CheckEditable(stores Stores, removed bool) error {
+	if err := p.Session.CheckEditable(stores.Nodes(), removed); err != nil {
+		return p.r.audit.noteUnchanged(err)
+	}
+
+	return nil
+}
+
+// Requeue records a failure of some of the stores, and warns of it. The task continues with the others.
+func (p *Pass) Requeue(err error, stores Stores) { p.leaveOut(err, stores, true) }
+
+// RequeueSilently is like Requeue for stores whose failure the plan shows. It does not warn.
+func (p *Pass) RequeueSilently(err error, stores Stores) { p.leaveOut(err, stores, false) }
+
+func (p *Pass) leaveOut(err error, stores Stores, announce bool) {
+	p.r.requeue(err, stores, announce)
+
+	p.Stores = p.Stores.Except(func(s Store) bool {
+		return slices.ContainsFunc(stores, func(other Store) bool { return other.index == s.index })
+	})
+}
+
+// Halt drops stores that have not left as they should, and all queued stores. The stores that have left
+// are still cleaned, and then the operation ends with err.
+func (p *Pass) Halt(err error, stores Stores) {
+	p.r.update(stores, func(s *Store) { p.r.haltLocked(s, err) })
+}
+
+// Halted returns the error that the operation will end with; nil if no store was halted or has failed.
+func (p *Pass) Halted() error {
+	p.r.mu.Lock()
+	defer p.r.mu.Unlock()
+
+	return p.r.halted
+}

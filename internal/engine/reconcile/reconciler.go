@@ -1,0 +1,521 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/failure"
+	"ebb/internal/session"
+	"ebb/topology"
+)
+
+// Config has the dependencies of a reconciler.
+type Config struct {
+	// Open opens a session and reads the cluster. previous is nil for the first session; a later one
+	// must be for the same cluster. It must be safe for concurrent use.
+	Open     func(ctx context.Context, previous *session.Session) (*session.Session, error)
+	Frontend Frontend
+	// Interactive is set if a person answers the confirmations, and not a flag.
+	Interactive bool
+	// DryRun is set if the frontend approves nothing.
+	DryRun bool
+	// Limits is what the command does about ebb's store limits once it is approved.
+	Limits LimitsRole
+	// Reason is recorded in the job and in the audit log.
+	Reason string
+	// DetachAfter is how long the reconciler waits for a [Background] task before it continues with
+	// other work. With 0 it always waits.
+	DetachAfter time.Duration
+}
+
+// Reconciler runs the operations of one command. Its methods must be called from one goroutine.
+type Reconciler struct {
+	config Config
+	env    session.Env
+	log    *slog.Logger
+	// session is the latest one of the foreground. Background tasks have their own.
+	session *session.Session
+	// flags name the cluster in advice.
+	flags  string
+	jobs   job.Storage
+	audit  *auditEntry
+	limits *limitGuard
+	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
+	lockTurn Mutex
+
+	op Operation
+	// results receives the result of each background task, of which detached are running.
+	results  chan finishedTask
+	detached int
+	// approvedAt is zero until the operation is approved.
+	approvedAt time.Time
+	// contactErr is why PD is unreachable, since lostAt; nil while it responds.
+	contactErr error
+	lostAt     time.Time
+	// awaitsResume is set between ebb pd restore and ebb pd resume. restoreMark identifies the last restore before
+	// the operation.
+	awaitsResume bool
+	restoreMark  string
+	resumedAt    time.Time
+	// isHeld is set if a task of the last pass keeps stores waiting on request, so that no deadline applies.
+	isHeld bool
+	// waitingReportedAt is the time of the last note about stores that wait for a retry.
+	waitingReportedAt time.Time
+	// warned has the warnings that were shown, as keys.
+	warned sync.Map
+
+	// mu guards the fields below, which background tasks use as well.
+	mu     sync.Mutex
+	stores Stores
+	// approval is the spec that this process may act on.
+	approval approval
+	// draining is set while PD migrates Regions, so that the operation continues without this process.
+	draining bool
+	// halted is why the operation will fail although its remaining stores continue; nil if it will not.
+	halted error
+}
+
+// New opens a session and returns a reconciler for its cluster. Call [Reconciler.Close] at the end.
+func New(ctx context.Context, config Config) (*Reconciler, error) {
+	sess, err := config.Open(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	r := &Reconciler{
+		config:   config,
+		env:      sess.Env,
+		log:      sess.Env.Log,
+		session:  sess,
+		flags:    sess.Flags,
+		audit:    &auditEntry{mu: NewMutex(), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
+		lockTurn: NewMutex(),
+	}
+	r.limits = newLimitGuard(r)
+
+	return r, nil
+}
+
+// Session returns the latest session.
+func (r *Reconciler) Session() *session.Session { return r.session }
+
+// Reopen replaces the session with a new one.
+func (r *Reconciler) Reopen(ctx context.Context) error {
+	sess, err := r.config.Open(ctx, r.session)
+	if err != nil {
+		return err
+	}
+
+	r.session.PD.Close() // an unattended run would keep the idle connections of each retry
+	r.session = sess
+
+	return nil
+}
+
+// IsInteractive reports whether a person answers the confirmations.
+func (r *Reconciler) IsInteractive() bool { return r.config.Interactive }
+
+// HasChanged reports whether a step of this command has changed something.
+func (r *Reconciler) HasChanged() bool { return r.audit.hasChanged() }
+
+// IsApproved reports whether a plan of the latest operation was approved.
+func (r *Reconciler) IsApproved() bool { return !r.approvedAt.IsZero() }
+
+// Note sets the note of the command in the audit log. It has no effect before the first change.
+func (r *Reconciler) Note(text string) { r.audit.setNote(text) }
+
+// Stores returns the stores of the latest operation.
+func (r *Reconciler) Stores() Stores {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	return slices.Clone(r.stores)
+}
+
+// Reportf reports a [Message].
+func (r *Reconciler) Reportf(format string, args ...any) {
+	r.config.Frontend.Report(Message{Text: fmt.Sprintf(format, args...)})
+}
+
+// ReportOnce reports a [Message] that is not repeated.
+func (r *Reconciler) ReportOnce(text string) {
+	r.config.Frontend.Report(Message{Text: text, Once: true})
+}
+
+// ReportRemainingNodes reports what remains on the machines of the stores that the latest operation has removed.
+func (r *Reconciler) ReportRemainingNodes(ctx context.Context) {
+	for _, text := range r.session.DescribeRemainingNodes(ctx, r.Stores().In(job.Removed).Nodes()) {
+		r.ReportOnce(text)
+	}
+}
+
+// Run takes the stores of nodes, which must be from the latest session, to the target of an operation.
+// It returns nil only if each store has reached the target, or was cancelled before it had started.
+// After a change, the error includes the progress of the stores.
+func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Node) error {
+	r.start(op, nodes)
+
+	var err error
+	if op.Job != nil && op.Job.Previous != nil && !r.config.DryRun {
+		err = r.awaitResume(ctx)
+	}
+
+	if err == nil {
+		err = r.propose(ctx)
+	}
+
+	if err == nil {
+		err = r.reconcile(ctx)
+	}
+
+	r.cleanUp(ctx, err)
+	r.config.Frontend.Report(Finished{Err: err, Removed: r.Stores().Where(isClean).IDs()})
+
+	return r.explain(ctx, err)
+}
+
+func isClean(s Store) bool { return s.Phase == job.Removed && s.leftover == "" }
+
+func (r *Reconciler) start(op Operation, nodes []topology.Node) {
+	r.op, r.stores, r.approval, r.approvedAt = op, nil, approval{}, time.Time{}
+	r.draining, r.halted, r.contactErr = false, nil, nil
+	r.results = make(chan finishedTask)
+
+	for i, n := range nodes {
+		r.stores = append(r.stores, newStore(n, i))
+	}
+}
+
+func (r *Reconciler) propose(ctx context.Context) error {
+	p := r.newPass(r.session, r.Stores())
+	defer p.close()
+
+	if r.op.Propose == nil {
+		r.markApproved(ctx)
+		p.Advance(job.Offline, p.Stores)
+
+		return nil
+	}
+
+	err := r.proposeAndApply(ctx, p)
+
+	switch {
+	case err == nil:
+		r.markApproved(ctx)
+	case errors.Is(err, ErrHeld):
+	case errors.Is(err, errStoreCancelled) && len(r.op.Tasks) > 0: // the tasks continue with the other stores
+	case ctx.Err() == nil && r.mayRetry() && !isFatal(err):
+		p.Requeue(err, p.Stores)
+	default:
+		return err
+	}
+
+	return nil
+}
+
+func (r *Reconciler) markApproved(ctx context.Context) {
+	r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
+	r.limits.start(ctx)
+}
+
+// proposeAndApply obtains the approval of the operation's plan, and applies the change that it begins with.
+func (r *Reconciler) proposeAndApply(ctx context.Context, p *Pass) error {
+	c, err := r.op.Propose(ctx, p)
+	if err != nil || c == nil {
+		return err
+	}
+
+	if err := r.confirm(ctx, p.Session, c); err != nil || c.Change == nil {
+		return err
+	}
+
+	return p.Apply(ctx, c.Change)
+}
+
+// reconcile repeats passes until no store can make progress.
+func (r *Reconciler) reconcile(ctx context.Context) error {
+	background, stop := context.WithCancel(ctx)
+
+	defer func() {
+		stop()
+
+		for r.detached > 0 {
+			_ = r.finishDetached(background, <-r.results) // the operation has ended for another reason
+		}
+	}()
+
+	if len(r.unfinished()) > 0 {
+		r.restoreMark, _ = r.session.ReadRestoreMark(ctx) // it only selects the message of a halt
+	}
+
+	for len(r.unfinished()) > 0 || r.detached > 0 {
+		r.saveStatus(ctx)
+		before := r.progress()
+
+		delay, err := r.pass(background)
+		if err != nil {
+			return err
+		}
+
+		if r.progress() == before {
+			if err := r.pause(background, delay); err != nil {
+				return err
+			}
+		}
+	}
+
+	return r.outcome()
+}
+
+// outcome returns nil only if each store has reached the target, or was cancelled before it had started.
+func (r *Reconciler) outcome() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	isLeftOut := func(s Store) bool { return s.Phase < r.op.Target && !(s.cancelled && s.Phase == job.Pending) }
+
+	// A cancellation has stopped the queue, although its store has become Tombstone after all.
+	if stopper := r.approval.spec.QueueStopper(); r.halted == nil && slices.ContainsFunc(r.stores, isLeftOut) {
+		r.halted = errStoresFailed
+		if stopper != nil {
+			r.halted = r.cancelledError(stopper)
+		}
+	}
+
+	return r.halted
+}
+
+// pass runs each task that is due. It returns the shortest delay that a task has requested, or 0.
+func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) {
+	contactErr := r.compareWithJob(ctx)
+	if contactErr == nil {
+		contactErr = r.checkRestore(ctx)
+	}
+
+	r.isHeld = false
+
+	for _, task := range r.op.Tasks {
+		if r.awaitsResume {
+			delay = min(cmp.Or(delay, restorePollInterval), restorePollInterval)
+			continue
+		}
+
+		stores := r.due(task)
+		if len(stores) == 0 || ctx.Err() != nil || contactErr != nil && task.Mode != Monitor {
+			continue
+		}
+
+		result := r.runTask(ctx, task, stores)
+
+		if result.delay > 0 {
+			delay = min(cmp.Or(delay, result.delay), result.delay)
+		}
+
+		r.isHeld = r.isHeld || task.Mode != Monitor && result.kind == resultWait
+
+		if task.Mode == Monitor {
+			r.setDraining(result.kind == resultWait || result.kind == resultNoContact)
+		}
+
+		if result.kind == resultNoContact {
+			contactErr = cmp.Or(contactErr, result.err)
+		} else if err := r.handle(ctx, task, stores, result); err != nil {
+			return 0, err
+		}
+	}
+
+	if isFatal(contactErr) {
+		return 0, contactErr
+	}
+
+	if ctx.Err() == nil {
+		r.setContact(contactErr)
+	}
+
+	return delay, nil
+}
+
+// due returns the stores to run a task for now.
+func (r *Reconciler) due(task Task) Stores {
+	stores := task.Due(r.unfinished())
+	if task.Mode == Monitor || task.Mode == Optional {
+		return stores
+	}
+
+	now := r.env.Now()
+
+	return stores.Except(func(s Store) bool { return s.Busy || now.Before(s.retryAt) })
+}
+
+// finishedTask is the result of a background task.
+type finishedTask struct {
+	task   Task
+	stores Stores
+	result Result
+}
+
+// runTask runs a task. A background task that is still running after Config.DetachAfter counts as done
+// for now; pause handles its result.
+func (r *Reconciler) runTask(ctx context.Context, task Task, stores Stores) Result {
+	if task.Mode != Background {
+		return r.runInForeground(ctx, task, stores)
+	}
+
+	previous := r.session
+	if r.config.DetachAfter == 0 {
+		return r.runInOwnSession(ctx, task, stores, previous)
+	}
+
+	r.update(stores, func(s *Store) { s.Busy = true })
+
+	finished := make(chan Result, 1)
+	go func() { finished <- r.runInOwnSession(ctx, task, stores, previous) }()
+
+	select {
+	case result := <-finished:
+		r.update(stores, func(s *Store) { s.Busy = false })
+		return result
+
+	case <-time.After(r.config.DetachAfter):
+		r.detached++
+		go func() { r.results <- finishedTask{task, stores, <-finished} }()
+
+		return Done()
+	}
+}
+
+func (r *Reconciler) finishDetached(ctx context.Context, f finishedTask) error {
+	r.detached--
+	r.update(f.stores, func(s *Store) { s.Busy = false })
+
+	return r.handle(ctx, f.task, f.stores, f.result)
+}
+
+func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stores) Result {
+	if task.Refresh {
+		if err := r.Reopen(ctx); err != nil {
+			return Retry(err)
+		}
+
+		r.resolve(r.session, r.unfinished().Except(func(s Store) bool { return s.Busy }))
+
+		if stores = r.due(task); len(stores) == 0 { // another operator has done the work
+			return Done()
+		}
+	}
+
+	return r.call(ctx, task, r.newPass(r.session, stores))
+}
+
+func (r *Reconciler) runInOwnSession(ctx context.Context, task Task, stores Stores, previous *session.Session) Result {
+	sess, err := r.config.Open(ctx, previous)
+	if err != nil {
+		return Retry(err)
+	}
+	defer sess.PD.Close()
+
+	if stores = r.resolve(sess, stores); len(stores) == 0 {
+		return Done()
+	}
+
+	return r.call(ctx, task, r.newPass(sess, stores))
+}
+
+func (r *Reconciler) call(ctx context.Context, task Task, p *Pass) Result {
+	defer p.close()
+
+	started := r.env.Now()
+	result := task.Run(ctx, p)
+
+	r.log.DebugContext(ctx, "task", "name", task.Name, "stores", p.Stores.IDs(), "result", result.kind.String(),
+		"error", result.err, "duration", r.env.Now().Sub(started))
+
+	return result
+}
+
+// resolve finds stores in a new session, and returns those that are still the same stores.
+func (r *Reconciler) resolve(sess *session.Session, stores Stores) (resolved Stores) {
+	nodes := sess.Match(sess.Snap).All()
+
+	r.update(stores, func(s *Store) {
+		wasLeaving := s.Node.Store != nil && s.Node.Store.Leaving()
+
+		switch err := s.resolve(sess, nodes, r.op.Target); {
+		case err != nil:
+			r.failLocked(s, err)
+
+		case wasLeaving && s.IsUp() && s.Phase == job.Pending && r.op.Target >= job.Offline: // no monitor watches it yet
+			s.Phase = job.Offline
+			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s), ""))
+
+		default:
+			resolved = append(resolved, *s)
+		}
+	})
+
+	return resolved
+}
+
+// update calls edit for the current state of each of the stores, with r.mu held.
+func (r *Reconciler) update(stores Stores, edit func(*Store)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	for _, s := range stores {
+		edit(&r.stores[s.index])
+	}
+}
+
+func (r *Reconciler) isUnfinished(s Store) bool { return !s.dropped && s.Phase < r.op.Target }
+
+func (r *Reconciler) unfinished() Stores { return r.Stores().Where(r.isUnfinished) }
+
+// progress returns a number that grows whenever a store advances or is dropped.
+func (r *Reconciler) progress() (sum int) {
+	for _, s := range r.Stores() {
+		sum += int(s.Phase)
+		if s.dropped {
+			sum++
+		}
+	}
+
+	return sum
+}
+
+func (r *Reconciler) setDraining(draining bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.draining = draining
+}
+
+// isDraining reports whether PD is still migrating the Regions of a store.
+func (r *Reconciler) isDraining() bool {
+	offline := r.unfinished().In(job.Offline)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	return r.draining && len(offline) > 0
+}
+
+// cleanUp ends an approved operation, also after an interrupt.
+func (r *Reconciler) cleanUp(ctx context.Context, cause error) {
+	if r.approvedAt.IsZero() {
+		return
+	}
+
+	r.limits.release(ctx, cause)
+
+	ctx, end := CleanupContext(ctx)
+	defer end()
+
+	r.closeJob(ctx, cause)
+}

@@ -1,0 +1,262 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/failure"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+	"ebb/pdclient"
+)
+
+const (
+	// RetryDelay is the pause before a task that has failed for a store runs again.
+	RetryDelay = time.Minute
+	// ProgressDeadline is how long after its first failure a store is retried at least. Retries continue
+	// as long as other stores make progress.
+	ProgressDeadline = 30 * time.Minute
+
+	// contactTimeout is how long PD may be unreachable while an operator is present. An election takes
+	// seconds, so a longer outage needs attention. An unattended operation waits for ProgressDeadline.
+	contactTimeout = 5 * time.Minute
+	// contactRetryDelay is the pause between two passes while PD is unreachable and no task sets one.
+	contactRetryDelay = 10 * time.Second
+	// escalationDelay is how long a store is retried before it needs attention.
+	escalationDelay = 5 * time.Minute
+	// waitingReportInterval is the time between two notes about stores that wait for a retry.
+	waitingReportInterval = 5 * time.Minute
+)
+
+// errDeadline ends an operation whose remaining stores have all failed for too long.
+var errDeadline = errors.New("progress deadline exceeded")
+
+// handle applies the retry policy to the result of a task. It returns an error if the operation must end.
+func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, result Result) error {
+	switch err := result.err; {
+	case err == nil, errors.Is(err, errStoreCancelled): // the next pass plans without that store
+
+	case isFatal(err):
+		return err
+
+	case task.Mode == Optional:
+		if ctx.Err() == nil {
+			r.warnOnce(reasonOf(err) + "; retrying")
+		}
+
+	case ctx.Err() != nil, !r.mayRetry():
+		return err
+
+	case result.kind == resultFail:
+		r.update(stores, func(s *Store) { r.failLocked(s, err) })
+		r.escalate(err, stores)
+
+	default:
+		r.requeue(err, stores, true)
+	}
+
+	return nil
+}
+
+// isFatal reports whether an error ends the operation for all stores: the approval is gone, or is for
+// another cluster than the one that responds now.
+func isFatal(err error) bool { return isJobLost(err) || errors.Is(err, pdclient.ErrOtherCluster) }
+
+// mayRetry reports whether a failure is retried. It is not while the operator who has just approved the
+// plan is still there to read the error.
+func (r *Reconciler) mayRetry() bool {
+	if !r.op.Unattended || r.approvedAt.IsZero() {
+		return false
+	}
+
+	return r.HasChanged() || r.env.Now().Sub(r.approvedAt) >= RetryDelay
+}
+
+// requeue records a failure of stores, and schedules their retry.
+func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
+	now := r.env.Now()
+
+	var first Stores
+
+	r.update(stores, func(s *Store) {
+		if !r.isUnfinished(*s) {
+			return
+		}
+
+		if s.Err == nil {
+			first, s.failingSince = append(first, *s), now
+		}
+
+		s.Err = err
+		if r.op.Unattended {
+			s.retryAt = now.Add(RetryDelay)
+		}
+	})
+
+	r.log.Info("postponed", "stores", stores.IDs(), "error", err)
+
+	for _, s := range first {
+		if announce {
+			r.env.Warnf("%s cannot continue yet and will be retried: %s", s, reasonOf(err))
+		}
+	}
+
+	if r.op.Unattended {
+		r.escalate(err, stores)
+	}
+}
+
+// escalate reports [NeedsAttention] for the failed stores that a retry is unlikely to help.
+func (r *Reconciler) escalate(err error, stores Stores) {
+	now, isRefused := r.env.Now(), failure.KindOf(err) == failure.Refused
+
+	var due Stores
+
+	r.update(stores, func(s *Store) {
+		if s.Err != nil && !s.escalated && (isRefused || s.dropped || now.Sub(s.failingSince) >= escalationDelay) {
+			s.escalated = true
+			due = append(due, *s)
+		}
+	})
+
+	for _, s := range due {
+		r.config.Frontend.Report(NeedsAttention{Text: s.String() + " cannot continue: " + reasonOf(err)})
+	}
+}
+
+// failLocked drops a store that cannot make progress. The operation fails when the others have finished.
+func (r *Reconciler) failLocked(s *Store, err error) {
+	r.log.Warn("store failed", "store", s.String(), "error", err)
+
+	s.Err, s.dropped = err, true
+	r.halted = cmp.Or(r.halted, errStoresFailed)
+}
+
+func (r *Reconciler) warnOnce(text string) {
+	if _, shown := r.warned.LoadOrStore(text, true); !shown {
+		r.env.Warnf("%s", text)
+	}
+}
+
+func (r *Reconciler) setContact(err error) {
+	if (err == nil) != (r.contactErr == nil) {
+		r.lostAt = r.env.Now()
+		r.config.Frontend.Report(ContactChanged{err})
+	}
+
+	r.contactErr = err
+}
+
+// pause waits until the next pass is due. delay is the one that the tasks requested, or 0. It returns an
+// error if there is nothing to wait for, or no time left.
+func (r *Reconciler) pause(ctx context.Context, delay time.Duration) error {
+	if err := r.checkDeadlines(ctx); err != nil {
+		return err
+	}
+
+	if delay == 0 || !r.isWaitingForOthers() && r.contactErr == nil {
+		idle := r.idleDelay()
+		delay = min(cmp.Or(delay, idle), idle)
+	}
+
+	if r.op.Timeout > 0 {
+		delay = min(delay, r.op.Timeout-r.env.Now().Sub(r.approvedAt))
+	}
+
+	if r.detached == 0 {
+		if r.env.Sleep(ctx, delay) != nil {
+			return r.stopped(context.Canceled, "stopped watching")
+		}
+
+		return nil
+	}
+
+	select {
+	case f := <-r.results:
+		return r.finishDetached(ctx, f)
+	case <-time.After(delay):
+		return nil
+	case <-ctx.Done():
+		return r.stopped(context.Canceled, "stopped watching")
+	}
+}
+
+// isWaitingForOthers reports whether the operation waits for PD or for a person, so that no deadline applies.
+func (r *Reconciler) isWaitingForOthers() bool { return r.isDraining() || r.isHeld || r.awaitsResume }
+
+// idleDelay returns the time until the next retry, and reports the waiting stores every few minutes.
+func (r *Reconciler) idleDelay() time.Duration {
+	if r.contactErr != nil {
+		return contactRetryDelay
+	}
+
+	waiting, now := r.waiting(), r.env.Now()
+	if len(waiting) == 0 {
+		return RetryDelay
+	}
+
+	if now.Sub(r.waitingReportedAt) >= waitingReportInterval {
+		r.waitingReportedAt = now
+		r.env.Notef("retrying %s until %s (Ctrl-C is safe): %s",
+			humanize.AbbreviateList(lists.Map(waiting, Store.String)), deadlineOf(waiting).Format("15:04"), reasonOf(waiting[0].Err))
+	}
+
+	next := slices.MinFunc(waiting, func(a, b Store) int { return a.retryAt.Compare(b.retryAt) })
+
+	return max(next.retryAt.Sub(now), time.Second)
+}
+
+// waiting returns the stores that wait for a retry.
+func (r *Reconciler) waiting() Stores {
+	return r.unfinished().Where(func(s Store) bool { return s.Err != nil && !s.Busy })
+}
+
+// deadlineOf returns the time at which all the waiting stores have exceeded their progress deadline.
+func deadlineOf(waiting Stores) time.Time {
+	latest := slices.MaxFunc(waiting, func(a, b Store) int { return a.failingSince.Compare(b.failingSince) })
+	return latest.failingSince.Add(ProgressDeadline)
+}
+
+// checkDeadlines returns why the operation must not wait any longer, or nil.
+func (r *Reconciler) checkDeadlines(ctx context.Context) error {
+	now := r.env.Now()
+	outage := now.Sub(r.lostAt).Round(time.Second)
+
+	switch waiting := r.waiting(); {
+	case ctx.Err() != nil:
+		return r.stopped(context.Canceled, "stopped watching")
+
+	case r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
+		return r.stopped(errors.New("--timeout expired"), "not finished in time")
+
+	case r.contactErr != nil && (outage >= ProgressDeadline || outage >= contactTimeout && !r.op.Unattended):
+		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
+
+	case r.contactErr != nil, r.isWaitingForOthers(), r.detached > 0:
+		return nil //nolint:nilerr // an outage is an error only once it has lasted too long
+
+	case len(waiting) == 0 || !now.Before(deadlineOf(waiting)):
+		return errDeadline
+	}
+
+	return nil
+}
+
+// stopped returns the error of an operation that ends early: err, or why if PD continues the work.
+func (r *Reconciler) stopped(err error, why string) error {
+	switch {
+	case r.awaitsResume:
+		return failure.InProgress.New(why+"; the job is waiting for ebb pd resume", "")
+	case r.isDraining():
+	case r.isHeld:
+		return failure.InProgress.New(why+"; the queued stores are still waiting", "")
+	default:
+		return err
+	}
+
+	return failure.InProgress.New(why+"; the scale-in continues", "")
+}

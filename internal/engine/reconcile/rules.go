@@ -1,0 +1,206 @@
+package reconcile
+
+import (
+	"errors"
+	"slices"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/plan/change"
+	"ebb/pdclient/cluster"
+)
+
+// rule is how the protocol treats one kind of step. A step of a kind without a rule is refused.
+type rule struct {
+	// covers reports whether the approval covers a step for one of its stores. It is nil for a step that needs
+	// no approval.
+	covers func(subject) bool
+	lock   lockUse
+	// isIrreversible saves PD's metadata before the change.
+	isIrreversible bool
+	// isUndo is set for a step that only undoes a scale-in. A store loses Regions for as long as such a step waits,
+	// so it also runs if etcd stores neither the audit entry nor the lock, or another tool has PD's maintenance lock.
+	isUndo bool
+}
+
+// lockUse is how a step uses the lock.
+type lockUse int
+
+const (
+	// lockedStep holds the lock of the cluster during the checks and the step.
+	lockedStep lockUse = iota //nolint:unused // the zero value
+	// lockedChecks releases that lock for a step that can take hours.
+	lockedChecks
+	// lockedOrphans is like lockedStep with a lock of its own, so that thousands of steps block no scale-in.
+	lockedOrphans
+	// unlocked is for a step that has to work immediately, even during another operation.
+	unlocked
+)
+
+// rules has the rule for each kind of step.
+var rules = map[change.Kind]rule{
+	change.StepDeleteStore:   {covers: func(s subject) bool { return s.isScaledIn() || s.operation == change.OpPDResume && s.isShown }},
+	change.StepEvictLeader:   {covers: subject.isScaledIn},
+	change.StepMarkOffline:   {covers: subject.isScaledIn},
+	change.StepMoveRegion:    {covers: func(s subject) bool { return s.reaches(job.Offline) }},
+	change.StepCancelWaiting: {covers: func(s subject) bool { return s.isShown || s.anyReaches(job.Offline) }}, // its store is a dead target
+	change.StepStopEviction:  {},                                                                               // it only ends an effect of a scale-in that is over
+
+	change.StepCancelInJob:   {covers: subject.isCancelled, isUndo: true},
+	change.StepSetUp:         {covers: subject.isCancelled, isUndo: true},
+	change.StepRestoreLimit:  {covers: subject.isCancelled, isUndo: true},
+	change.StepUnmarkOffline: {covers: subject.isCancelled, isUndo: true},
+
+	change.StepSetThrottle: {covers: func(s subject) bool { return s.isShown || s.operation == change.OpCancelOffline }, lock: unlocked},
+	change.StepSetSpeed:    {covers: isShown, lock: unlocked},
+
+	change.StepFence: {
+		covers: func(s subject) bool { return s.operation == change.OpFence && s.isShown || s.isForceRemoved() },
+		lock:   lockedChecks,
+	},
+	change.StepForceDelete: {covers: subject.isForceRemoved, isIrreversible: true},
+	change.StepRemovePeer:  {covers: isShown, lock: lockedOrphans, isIrreversible: true},
+
+	change.StepStopUnit:       onHost(subject.isPruned),
+	change.StepVerifyStopped:  onHost(subject.isPruned),
+	change.StepRemoveUnitFile: onHost(subject.isPruned),
+	change.StepDelete:         onHost(subject.deletesPath),
+	change.StepEmpty:          onHost(subject.deletesPath),
+	change.StepRename:         onHost(subject.hasPath),
+	change.StepCleaned:        onHost(subject.isPruned),
+	change.StepCleanLater:     onHost(subject.isPruned),
+
+	change.StepRemoveTargets:      {covers: func(s subject) bool { return s.reaches(job.Removed) && s.entry.RemoveTargets }, lock: lockedChecks},
+	change.StepRemoveStaleTargets: {covers: isShown, lock: lockedChecks},
+	change.StepRemoveFromTopology: {covers: func(s subject) bool { return s.reaches(job.Removed) }, isIrreversible: true},
+	change.StepRemoveTombstone:    {covers: func(s subject) bool { return s.isShown || s.anyReaches(job.Removed) }, isIrreversible: true},
+
+	change.StepStopPD:           {covers: isShown},
+	change.StepStartEmptyPD:     {covers: isShown},
+	change.StepWriteBackup:      {covers: isShown},
+	change.StepStopNewPD:        {covers: isShown},
+	change.StepStartPD:          {covers: isShown},
+	change.StepResumeScheduling: {covers: isShown},
+	change.StepEndRestore:       {covers: isShown},
+
+	change.StepCompact:        {covers: isShown},
+	change.StepTransferLeader: {covers: isShown},
+	change.StepDefragment:     {covers: isShown},
+	change.StepClearAlarm:     {covers: isShown},
+	change.StepVerifyPD:       {covers: isShown},
+}
+
+func onHost(covers func(subject) bool) rule {
+	return rule{covers: covers, lock: lockedChecks, isIrreversible: true}
+}
+
+// errNotCovered stops a step that nobody has approved.
+var errNotCovered = errors.New("the approved job does not include it")
+
+// storeRef identifies a store by its ID or, if that is 0, by its node. The zero value is no store.
+type storeRef struct {
+	id   cluster.StoreID
+	node string
+}
+
+func (ref storeRef) is(s Store) bool {
+	return ref.id != 0 && s.ID == ref.id || ref.id == 0 && ref.node != "" && s.nodeID == ref.node
+}
+
+// refsOf returns the stores that a step changes. A step for the whole cluster has one zero storeRef.
+func refsOf(step *change.Step) (refs []storeRef) {
+	for _, node := range step.Nodes {
+		refs = append(refs, storeRef{node: node})
+	}
+
+	if refs == nil {
+		refs = append(refs, storeRef{step.StoreID, step.Node})
+	}
+
+	return refs
+}
+
+// shownStep is a step of a confirmed plan.
+type shownStep struct {
+	kind  change.Kind
+	store storeRef
+}
+
+// subject is a step for one store, with all that is approved for that store.
+type subject struct {
+	step *change.Step
+	// operation is the command that was approved.
+	operation string
+	spec      *job.Spec
+	// entry is the store's entry in spec, or nil.
+	entry *job.StoreSpec
+	// isShown is set if a confirmed plan has this kind of step for the store.
+	isShown bool
+	// isNamed is set if the operation was started for the store.
+	isNamed bool
+}
+
+func isShown(s subject) bool { return s.isShown }
+
+func (s subject) reaches(phase job.Phase) bool {
+	return s.entry != nil && s.entry.Cancelled == nil && s.entry.Target >= phase
+}
+
+func (s subject) anyReaches(phase job.Phase) bool {
+	return slices.ContainsFunc(s.spec.Stores, func(entry job.StoreSpec) bool { return entry.Cancelled == nil && entry.Target >= phase })
+}
+
+func (s subject) isScaledIn() bool { return s.operation == change.OpScaleIn && s.reaches(job.Offline) }
+
+// isCancelled covers the steps of a cancellation, also those that only the plan under the lock has.
+func (s subject) isCancelled() bool { return s.operation == change.OpCancelOffline && s.isNamed }
+
+func (s subject) isForceRemoved() bool {
+	return s.operation == change.OpForceRemove && s.isShown && s.reaches(job.Removed)
+}
+
+func (s subject) isPruned() bool {
+	return (s.operation == change.OpScaleIn || s.operation == change.OpPrune) && s.reaches(job.Removed)
+}
+
+func (s subject) hasPath() bool { return s.isPruned() && s.entry.CoversPath(s.step.Host, s.step.Path) }
+
+func (s subject) deletesPath() bool { return s.hasPath() && !s.entry.KeepData }
+
+// addShown records the steps of a confirmed plan.
+func (a *approval) addShown(plan *change.Plan) {
+	a.operation = plan.Command
+
+	for i := range plan.Steps {
+		for _, ref := range refsOf(&plan.Steps[i]) {
+			if a.shown == nil {
+				a.shown = make(map[shownStep]bool)
+			}
+
+			a.shown[shownStep{plan.Steps[i].Kind, ref}] = true
+		}
+	}
+}
+
+// covers reports whether the approval covers a step for all of its stores. named are the stores of the operation.
+func (a *approval) covers(step *change.Step, named Stores) bool {
+	rule, isKnown := rules[step.Kind]
+	if !isKnown || rule.covers == nil {
+		return isKnown
+	}
+
+	return !slices.ContainsFunc(refsOf(step), func(ref storeRef) bool {
+		return !rule.covers(subject{
+			step:      step,
+			operation: a.operation,
+			spec:      &a.spec,
+			entry:     a.spec.Store(ref.id, ref.node),
+			isShown:   a.shown[shownStep{step.Kind, ref}],
+			isNamed:   slices.ContainsFunc(named, ref.is),
+		})
+	})
+}
+
+// hasStep reports whether the rule of a pending step satisfies match.
+func hasStep(plan *change.Plan, match func(rule) bool) bool {
+	return slices.ContainsFunc(plan.Steps, func(s change.Step) bool { return !s.Done && match(rules[s.Kind]) })
+}

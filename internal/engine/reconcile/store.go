@@ -1,0 +1,156 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/session"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// Store is the progress of one store in an operation. Tasks get copies, and record progress with the
+// methods of [Pass].
+type Store struct {
+	// ID stays the same when PD drops its record. It is 0 for a node that PD had no record of.
+	ID cluster.StoreID
+	// Node is from the latest session that was opened for the store.
+	Node  topology.Node
+	Phase job.Phase
+	// Err is why the last attempt failed; nil if it did not.
+	Err error
+	// Busy is set while a background task works on the store.
+	Busy bool
+	// HasRetainedFiles is set if files stay on its host only because they were not approved.
+	HasRetainedFiles bool
+
+	// index is the position in Reconciler.stores, and nodeID the node when the operation began.
+	index  int
+	nodeID string
+	// dropped is set once the store makes no further progress in this operation.
+	dropped bool
+	// started is set once this process has set the store Offline, which precedes the phase Offline.
+	started bool
+	// cancelled is set if it was taken out of the job.
+	cancelled bool
+	// escalated is set once [NeedsAttention] was reported in the current phase.
+	escalated bool
+	// leftover describes the remaining work on the host of a store that has left the topology.
+	leftover string
+	// failingSince is the time of the first failure in the current phase.
+	failingSince, retryAt time.Time
+}
+
+func newStore(n topology.Node, index int) Store {
+	s := Store{Node: n, index: index}
+	if n.Store != nil {
+		s.ID = n.Store.ID
+	}
+
+	if n.Instance != nil {
+		s.nodeID = n.Instance.ID
+	}
+
+	return s
+}
+
+// String returns "store 4 (10.0.1.7:20160)", or the name of a node that PD has no record of.
+func (s Store) String() string {
+	if s.Node.Store != nil {
+		return s.Node.Store.String()
+	}
+
+	return s.Node.Name()
+}
+
+// HasLeft reports whether the store was Tombstone, or unknown to PD, when it was last read.
+func (s Store) HasLeft() bool { return s.Node.Store.Gone() }
+
+// IsUp reports whether the store was Up when it was last read.
+func (s Store) IsUp() bool { return s.Node.Store != nil && s.Node.Store.State == cluster.Up }
+
+// Spec returns an entry for a job that takes the store to a phase, and approves no deletion.
+func (s Store) Spec(target job.Phase) job.StoreSpec {
+	return job.StoreSpec{ID: s.ID, Node: s.nodeID, Address: s.Node.Address(), Target: target}
+}
+
+// In returns the entry for the store in a spec, or nil.
+func (s Store) In(spec *job.Spec) *job.StoreSpec { return spec.Store(s.ID, s.nodeID) }
+
+// resolve finds the store in a new session. It returns an error if it can no longer be identified.
+func (s *Store) resolve(sess *session.Session, nodes []topology.Node, target job.Phase) error {
+	i := slices.IndexFunc(nodes, s.matches)
+
+	switch record := sess.Snap.Store(s.ID); {
+	case i >= 0 && (target == job.Removed || nodes[i].Store != nil):
+		s.Node = nodes[i]
+
+	case target == job.Fenced: // a store that PD has dropped can still run
+
+	case record != nil: // another store has its address
+		s.Node = topology.Node{Store: record}
+
+	case s.ID != 0: // that PD has dropped it proves neither that its Regions nor that its data are gone
+		gone := cluster.Store{ID: s.ID, Address: s.Node.Address()}
+		if s.Node.Store != nil {
+			gone = *s.Node.Store
+		}
+
+		gone.State, gone.StateName = cluster.Tombstone, cluster.StateTombstone
+		s.Node = topology.Node{Store: &gone}
+
+	case sess.Topology.Instance(s.nodeID) != nil:
+		return fmt.Errorf("a new store registered at %s after the approval and is not part of the job", s.nodeID)
+
+	default:
+		return fmt.Errorf("%s was removed from the topology during the job, and ebb has not verified its host", s.nodeID)
+	}
+
+	return nil
+}
+
+// matches reports whether a node is this store. Without a record in PD, only the topology identifies it.
+func (s *Store) matches(n topology.Node) bool {
+	if n.Store != nil {
+		return n.Store.ID == s.ID
+	}
+
+	return n.Missing() && n.Instance.ID == s.nodeID
+}
+
+// Stores is a list of stores, in the order in which they were named.
+type Stores []Store
+
+// Where returns the stores that satisfy keep.
+func (l Stores) Where(keep func(Store) bool) Stores { return lists.Where(l, keep) }
+
+// Except returns the stores that do not satisfy drop.
+func (l Stores) Except(drop func(Store) bool) Stores { return lists.Without(l, drop) }
+
+// In returns the stores in a phase.
+func (l Stores) In(phase job.Phase) Stores {
+	return l.Where(func(s Store) bool { return s.Phase == phase })
+}
+
+// WithID returns the store with an ID; the result is empty if there is none.
+func (l Stores) WithID(id cluster.StoreID) Stores {
+	return l.Where(func(s Store) bool { return s.ID == id })
+}
+
+// IDs returns the ID of each store.
+func (l Stores) IDs() []cluster.StoreID {
+	return lists.Map(l, func(s Store) cluster.StoreID { return s.ID })
+}
+
+// Nodes returns the node of each store.
+func (l Stores) Nodes() []topology.Node {
+	return lists.Map(l, func(s Store) topology.Node { return s.Node })
+}
+
+// Specs returns the result of [Store.Spec] for each store.
+func (l Stores) Specs(target job.Phase) []job.StoreSpec {
+	return lists.Map(l, func(s Store) job.StoreSpec { return s.Spec(target) })
+}

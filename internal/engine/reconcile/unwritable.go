@@ -1,0 +1,66 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/state"
+)
+
+// ApplyWithoutPD is the protocol for a confirmed plan that makes PD available or writable again. PD can store
+// neither the lock nor the audit entry before that. The lock is therefore a local one, which excludes only the
+// commands on this machine, and the caller writes the audit entry afterwards.
+func ApplyWithoutPD(ctx context.Context, env *session.Env, frontend Frontend, plan *change.Plan) error {
+	keys := &state.FileKeys{Path: filepath.Join(env.StateDir, "record", fmt.Sprint(plan.ClusterID))}
+	holder := state.NewHolder(plan.Command, env.Actor, env.PID, env.Now())
+
+	held, unlock, err := state.Lock(ctx, keys, state.ClusterLock, holder, env.Now, env.Sleep, func(other *state.Holder) {
+		frontend.Report(Message{Text: fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor), Once: true})
+	})
+	if err != nil {
+		return err
+	}
+	defer unlock()
+
+	var approved approval
+
+	approved.addShown(plan)
+
+	admit := func(step *change.Step) error {
+		if !approved.covers(step, nil) {
+			return errNotCovered
+		}
+
+		return context.Cause(held)
+	}
+
+	_, err = plan.Run(held, admit, func(o change.Outcome) {
+		logStep(env.Log, o)
+		frontend.Report(StepFinished{plan, o})
+	})
+
+	return err
+}
+
+func (p *Pass) applyToUnwritablePD(ctx context.Context, plan *change.Plan) error {
+	r := p.r
+
+	p.Report(ChangeStarted{plan})
+	defer p.Report(ChangeFinished{plan})
+
+	if err := p.recordOutcome(ApplyWithoutPD(ctx, &r.env, r.config.Frontend, plan)); err != nil {
+		return err
+	}
+
+	if err := r.audit.begin(ctx, plan.Command, r.op.Target, nil, ""); err != nil {
+		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
+	}
+
+	r.audit.setNote("ran without the cluster lock, because PD could not write")
+
+	return nil
+}

@@ -1,0 +1,286 @@
+// Package statusapi is a client for the HTTP status ports of TiKV, TiFlash and TiDB. They report what
+// PD does not know: where a store keeps its data, whether it writes and receives Raft messages, and
+// the names of tables.
+package statusapi
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path"
+	"sync"
+	"time"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/host"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
+	"ebb/pdclient/cluster"
+)
+
+const (
+	// statusTimeout bounds one request. It is short because a stopped store never responds.
+	statusTimeout = 2 * time.Second
+	// maxStatusBody bounds a response, in bytes. Metrics and table definitions take a few MiB.
+	maxStatusBody = 16 << 20
+	// tableNamesTimeout bounds one call of TableNames.
+	tableNamesTimeout = 3 * time.Second
+)
+
+// MaxTableNames is the maximum number of IDs that one call of [Client.TableNames] resolves.
+const MaxTableNames = 200
+
+// Metrics of TiKV (4.0 to master). TiFlash's proxy exports them with a prefix.
+const (
+	// RaftMessagesReceived counts the Raft messages that a store has received.
+	RaftMessagesReceived = "tikv_server_raft_message_recv_total"
+	// RaftLogWrites counts the writes to the Raft log (6.1 and later).
+	RaftLogWrites = "raft_engine_write_duration_seconds_count"
+
+	regionsHeld = `tikv_raftstore_region_count{type="region"}`
+	leadersHeld = `tikv_raftstore_region_count{type="leader"}`
+)
+
+// A Client queries status ports. The zero value uses plain HTTP. It is safe for concurrent use.
+type Client struct {
+	// TLS enables HTTPS if it is not nil.
+	TLS *tls.Config
+
+	dial func(ctx context.Context, network, address string) (net.Conn, error) // nil connects directly
+}
+
+// get returns the body and the status code of a response. The code is 0 if there was no response, and
+// the body is nil unless the code is 200 and the read succeeded.
+func (c Client) get(ctx context.Context, address, path string) ([]byte, int) {
+	body, status := c.fetch(ctx, address, path)
+	if status != http.StatusOK {
+		return nil, status
+	}
+
+	return body, status
+}
+
+// fetch is like get, but also returns the body of an error response.
+func (c Client) fetch(ctx context.Context, address, path string) ([]byte, int) {
+	client := http.Client{
+		Timeout:   statusTimeout,
+		Transport: &http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true, DialContext: c.dial},
+	}
+
+	scheme := "http://"
+	if c.TLS != nil {
+		scheme = "https://"
+	}
+
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+address+path, nil)
+	if err != nil {
+		return nil, 0
+	}
+
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, 0
+	}
+
+	defer resp.Body.Close()
+
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatusBody))
+	if err != nil {
+		return nil, resp.StatusCode
+	}
+
+	return body, resp.StatusCode
+}
+
+// IsResponding reports whether the store at a status address responds to GET /status (TiKV 4.0 to master).
+// It connects with dial.
+func (c Client) IsResponding(
+	ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), address string,
+) bool {
+	c.dial = dial
+	_, status := c.get(ctx, address, "/status")
+
+	return status == http.StatusOK
+}
+
+// StoreConfig is the part of GET /config that ebb uses. TiKV and TiFlash's proxy serve it (4.0 to
+// master).
+type StoreConfig struct {
+	Storage struct {
+		DataDir string `json:"data-dir"`
+	} `json:"storage"`
+	Server struct {
+		// Address is the address that the store registered with PD. For TiFlash's proxy it is the
+		// peer address.
+		Address string `json:"advertise-addr"`
+		// NetworkInterval is the interval of the connectivity checks between stores; "0s" disables them.
+		NetworkInterval string `json:"inspect-network-interval"`
+	} `json:"server"`
+}
+
+// Config returns the configuration of the store at a status address, and whether it could be read.
+func (c Client) Config(ctx context.Context, address string) (config StoreConfig, ok bool) {
+	body, _ := c.get(ctx, address, "/config")
+	err := json.NewDecoder(bytes.NewReader(body)).Decode(&config)
+
+	return config, err == nil
+}
+
+// parseMetric returns a value from metrics in the Prometheus text format, and whether it is present.
+func parseMetric(metrics []byte, name string) (float64, bool) {
+	_, rest, _ := bytes.Cut(metrics, []byte(name+" "))
+
+	var n float64
+	if _, err := fmt.Sscan(string(rest[:min(len(rest), 64)]), &n); err != nil && rest != nil {
+		return parseMetric(rest, name) // that was its HELP or its TYPE
+	}
+
+	return n, rest != nil
+}
+
+// StoreStatus returns the data directory and the Region counts that the store at a status address
+// reports, or nil if they cannot be read. They reveal a store that has taken over the address, and a
+// PD that is wrong about the store.
+func (c Client) StoreStatus(ctx context.Context, address string) *StoreStatus {
+	config, ok := c.Config(ctx, address)
+	if !ok {
+		return nil
+	}
+
+	metrics, _ := c.get(ctx, address, "/metrics")
+	leaders, _ := parseMetric(metrics, leadersHeld)
+
+	regions, counted := parseMetric(metrics, regionsHeld) // not for the first seconds after a start
+	if !counted {
+		return nil
+	}
+
+	status := &StoreStatus{Regions: int(regions), Leaders: int(leaders)}
+	if dir := config.Storage.DataDir; path.IsAbs(dir) {
+		status.DataDir = path.Clean(dir)
+	}
+
+	return status
+}
+
+// StoreStatusVia is like StoreStatus, but retries through the host if the direct request fails. A
+// firewall may admit only the cluster's own machines.
+func (c Client) StoreStatusVia(
+	ctx context.Context, h host.Runner, address string,
+) *StoreStatus {
+	status := c.StoreStatus(ctx, address)
+	if way, ok := h.(interface {
+		Dial(ctx context.Context, network, address string) (net.Conn, error)
+	}); ok && status == nil {
+		c.dial = way.Dial
+		status = c.StoreStatus(ctx, address)
+	}
+
+	return status
+}
+
+// Counters reads one metric from each store concurrently. Stores that do not report it are omitted.
+func (c Client) Counters(
+	ctx context.Context, stores []*cluster.Store, name string,
+) map[cluster.StoreID]float64 {
+	var mu sync.Mutex
+	counted := map[cluster.StoreID]float64{}
+
+	parallel.ForEach(len(stores), stores, func(_ int, store *cluster.Store) {
+		metrics, _ := c.get(ctx, store.StatusAddress, "/metrics")
+
+		if n, ok := parseMetric(metrics, name); ok {
+			mu.Lock()
+			defer mu.Unlock()
+
+			counted[store.ID] = n
+		}
+	})
+
+	return counted
+}
+
+// TableNames resolves tables and partitions with GET /db-table (TiDB 3.0 to master). It tries the status
+// addresses in servers in order, and omits the tables that no server resolves within three seconds.
+//
+// A TiDB serves one keyspace and reports the tables of all others as missing, so it is queried only about
+// its own. findKeyspace returns the keyspace with a given name.
+func (c Client) TableNames(
+	ctx context.Context, servers []string, tables []cluster.Table,
+	findKeyspace func(ctx context.Context, name string) (cluster.Keyspace, error),
+) map[cluster.Table]diagnose.TableInfo {
+	ctx, cancel := context.WithTimeout(ctx, tableNamesTimeout)
+	defer cancel()
+
+	names := map[cluster.Table]diagnose.TableInfo{}
+	pending := tables[:min(len(tables), MaxTableNames)]
+
+	for _, server := range servers {
+		if len(pending) == 0 {
+			break
+		}
+
+		name, ok := c.keyspaceName(ctx, server)
+		if !ok {
+			continue
+		}
+
+		keyspace, err := findKeyspace(ctx, name)
+		if err != nil {
+			continue
+		}
+
+		for _, table := range lists.Where(pending, func(t cluster.Table) bool { return t.Keyspace == keyspace }) {
+			info, ok := c.tableInfo(ctx, server, table.ID)
+			if !ok {
+				break
+			}
+
+			names[table] = info
+		}
+
+		pending = lists.Where(pending, func(t cluster.Table) bool { return names[t] == diagnose.TableInfo{} })
+	}
+
+	return names
+}
+
+// keyspaceName returns the keyspace-name of a TiDB, which is "" if it serves no keyspace. ok is false if
+// its settings could not be read.
+func (c Client) keyspaceName(ctx context.Context, server string) (name string, ok bool) {
+	var settings struct {
+		KeyspaceName string `json:"keyspace-name"`
+	}
+
+	body, _ := c.get(ctx, server, "/settings")
+	err := json.Unmarshal(body, &settings)
+
+	return settings.KeyspaceName, err == nil
+}
+
+// tableInfo looks up one table. ok is false if the server does not respond as a TiDB does.
+func (c Client) tableInfo(ctx context.Context, server string, id int64) (info diagnose.TableInfo, ok bool) {
+	var wire struct { // O is the name as the user wrote it
+		DB struct {
+			Name struct{ O string } `json:"db_name"`
+		} `json:"db_info"`
+		Table struct{ Name struct{ O string } } `json:"table_info"`
+	}
+
+	body, status := c.fetch(ctx, server, fmt.Sprint("/db-table/", id))
+	switch {
+	case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
+		// TiDB also responds with 400 if it cannot load the schema, and any other server with 404.
+		gone := bytes.Contains(body, fmt.Appendf(nil, "Table which ID = %d does not exist", id))
+		return diagnose.TableInfo{Gone: gone}, gone
+	case json.Unmarshal(body, &wire) == nil && wire.Table.Name.O != "":
+		return diagnose.TableInfo{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, true
+	}
+
+	return diagnose.TableInfo{}, false
+}

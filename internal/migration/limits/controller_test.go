@@ -1,0 +1,557 @@
+package limits_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"ebb/internal/migration/limits"
+	"ebb/pdclient/cluster"
+	"ebb/pdclient/pdtest"
+)
+
+// The profiles with and without TTLs.
+const withTTL, withoutTTL = pdtest.V8_5, pdtest.V26_3
+
+func TestRepairsHavePriority(t *testing.T) {
+	specify(t, "lowered limits yield, and return", func(w *world) {
+		a := w.start("a").follow(4)
+		a.set(limits.Settings{Rate: 5})
+
+		w.pd.Silence(2, time.Minute)
+		a.reconcile()
+		w.wantLeavingRate(unlimited)
+		w.wantAddPeer(4, configured)
+
+		w.pd.Revive(2)
+		a.reconcile()
+		w.wantLeavingRate(5)
+		w.wantAddPeer(4, cordoned)
+	}, withTTL, withoutTTL)
+
+	specify(t, "any process lifts a pause, and watch does not apply it again", func(w *world) {
+		w.start("pause").pause(time.Hour)
+		watch := w.start("watch", onlyLifts)
+
+		watch.reconcile()
+		w.wantLeavingRate(limits.Stopped)
+
+		w.pd.Silence(2, time.Minute)
+		watch.reconcile()
+		w.pd.Revive(2)
+		watch.reconcile()
+		w.wantLeavingRate(unlimited)
+
+		w.start("prune").exit()
+		w.wantLeavingRate(limits.Stopped)
+	}, withTTL, withoutTTL)
+
+	specify(t, "a lift needs no etcd", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(time.Hour)
+
+		w.failAlways("POST /v3/*")
+		w.pd.Silence(2, time.Minute)
+		w.run(limits.Interval, a)
+		w.wantLeavingRate(unlimited)
+	}, withTTL, withoutTTL)
+
+	for pattern, wait := range map[string]time.Duration{"POST /v3/*": 30 * time.Second, "GET /config*": limits.Interval} {
+		specify(t, "a lift waits at most once for a request that hangs", func(w *world) {
+			w.start("b").follow(3)
+
+			a := w.start("a").follow()
+			a.pause(time.Hour)
+			time.Sleep(time.Minute)
+
+			w.pd.Inject(pdtest.Fault{On: pattern, Times: -1, Hang: true})
+			w.pd.Silence(2, time.Minute)
+
+			check := time.AfterFunc(wait+time.Second, func() { w.wantLeavingRate(unlimited) })
+			_ = a.Reconcile(w.Context())
+
+			if check.Stop() {
+				w.wantLeavingRate(unlimited)
+			}
+		}, withTTL)
+	}
+
+	specify(t, "a limit that cannot be lifted keeps no other from it", func(w *world) {
+		a := w.start("a").follow(3, 4)
+
+		w.failAlways("POST /store/3/limit")
+		w.pd.Silence(2, time.Minute)
+		w.run(limits.Interval, a)
+		w.wantAddPeer(4, configured)
+
+		w.pd.ClearFaults()
+		a.reconcile()
+		w.wantAddPeer(3, configured)
+	}, withTTL, withoutTTL)
+
+	specify(t, "limits end if ebb cannot check for repairs", func(w *world) {
+		w.start("pause").pause(time.Hour)
+		a := w.start("a").follow(4)
+
+		w.failAlways("GET /regions/check/*")
+		w.run(limits.TTL+2*limits.Interval, a)
+		w.wantLeavingRate(unlimited)
+		w.wantAddPeer(4, configured)
+	}, withTTL, withoutTTL)
+
+	specify(t, "not for one failed check, long after another", func(w *world) {
+		a, failOnce := w.start("a").follow(4), pdtest.Fault{On: "GET /regions/check/*", Status: 400}
+
+		w.failAlways(failOnce.On)
+		_ = a.wish(func(run *limits.Run) { run.Cordoned = nil })
+
+		w.pd.ClearFaults()
+		w.run(2*limits.TTL, a)
+		w.start("pause").pause(time.Hour)
+
+		w.pd.Inject(failOnce)
+		a.pd.beforeSet = func() { w.Error("the pause was lifted") }
+		_ = a.Reconcile(w.Context())
+	}, withTTL)
+
+	specify(t, "a new PD leader gets a minute to receive heartbeats", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(time.Hour)
+
+		w.isLeaderNew = true
+		w.pd.Silence(2, time.Minute)
+		w.run(30*time.Second, a)
+		w.wantLeavingRate(limits.Stopped)
+
+		w.run(40*time.Second, a)
+		w.wantLeavingRate(unlimited)
+	}, withTTL)
+}
+
+func TestLimitsEnd(t *testing.T) {
+	specify(t, "not while their process runs", func(w *world) {
+		a := w.start("a").follow(4)
+		a.set(limits.Settings{Rate: 5})
+
+		w.run(2*limits.TTL, a)
+		w.wantLeavingRate(5)
+		w.wantAddPeer(4, cordoned)
+
+		a.set(limits.Settings{})
+		a.exit()
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
+	specify(t, "by themselves after a crash", func(w *world) {
+		a := w.start("a").follow(4).tune(60)
+		a.pause(time.Hour)
+		a.kill()
+
+		time.Sleep(limits.TTL)
+		w.wantLeavingRate(unlimited)
+		w.wantAddPeer(4, configured)
+		w.wantAddPeer(5, configured)
+	}, withTTL)
+
+	specify(t, "with the next command after a crash", func(w *world) {
+		w.start("a").follow(4).tune(60).kill()
+		w.start("prune").exit()
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
+	specify(t, "except for a pause, which outlasts its process", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(time.Hour)
+		a.exit()
+
+		time.Sleep(time.Hour - time.Second)
+		w.wantLeavingRate(limits.Stopped)
+
+		time.Sleep(time.Second)
+		w.wantLeavingRate(unlimited)
+	}, withTTL)
+
+	specify(t, "before a store is set Offline", func(w *world) {
+		a := w.start("a").follow(4)
+
+		w.must(w.start("b").PrepareOffline(w.Context(), 4))
+		a.reconcile()
+		w.pd.DeleteStore(4)
+		w.pd.CancelDelete(4)
+
+		if got := w.pd.Limit(4); got.AddPeer != configured || got.RemovePeer != configured {
+			w.Errorf("PD has made the limits %+v permanent", got)
+		}
+	}, withTTL, withoutTTL)
+
+	specify(t, "also if the response to their write was lost", func(w *world) {
+		a := w.start("a")
+
+		w.pd.Inject(pdtest.Fault{On: "POST /store/4/limit", Times: -1, LoseReply: true})
+		_ = a.wish(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
+		w.wantAddPeer(4, cordoned)
+
+		w.pd.ClearFaults()
+		a.exit()
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
+	specify(t, "with the rate that was configured meanwhile", func(w *world) {
+		a := w.start("a").follow(4)
+
+		w.configure(4, 40)
+		a.exit()
+		w.wantAddPeer(4, 40)
+
+		time.Sleep(time.Minute)
+		w.wantAddPeer(4, 40)
+	}, withTTL, withoutTTL)
+}
+
+func TestNoLimitWithoutUndoRecord(t *testing.T) {
+	specify(t, "if etcd stores nothing", func(w *world) {
+		w.failAlways("POST /v3/kv/txn")
+
+		if w.start("a").wish(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} }) == nil {
+			w.Error("Wish returned no error")
+		}
+
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+}
+
+func TestProcessesAgree(t *testing.T) {
+	specify(t, "without undoing each other's writes", func(w *world) {
+		a, b, watch := w.start("a").follow(3, 4), w.start("b").follow(4).tune(60), w.start("watch", onlyLifts)
+		w.start("pause").pause(time.Hour)
+		w.run(limits.Interval, a, b, watch)
+
+		before := w.countLimitWrites()
+		w.run(limits.RenewAfter/2, a, b, watch)
+
+		if n := w.countLimitWrites() - before; n > 0 {
+			w.Errorf("%d limits were written although nothing has changed", n)
+		}
+
+		a.exit()
+		w.wantAddPeer(3, configured)
+		w.wantAddPeer(4, cordoned)
+		w.wantLeavingRate(limits.Stopped)
+	}, withTTL, withoutTTL)
+
+	specify(t, "if a write overtakes the end of a pause", func(w *world) {
+		a := w.start("a").follow()
+		a.pd.beforeSet = func() { w.start("unpause").set(limits.Settings{}) }
+
+		a.pause(time.Hour)
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
+	specify(t, "if a lift overtakes a new pause", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(time.Hour)
+		a.pd.beforeSet = func() { w.start("pause").pause(time.Hour) }
+
+		a.set(limits.Settings{})
+		w.wantLeavingRate(limits.Stopped)
+
+		a.set(limits.Settings{})
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+}
+
+func TestSpeed(t *testing.T) {
+	for name, schedule := range map[string]func(a *process, restore func()){
+		"before the read":   func(_ *process, restore func()) { restore() },
+		"before the swap":   func(a *process, restore func()) { a.pd.beforeStores = restore },
+		"before the limits": func(a *process, restore func()) { a.pd.beforeSet = restore },
+	} {
+		specify(t, "stays restored if that happens "+name, func(w *world) {
+			a := w.start("a").tune(30)
+			w.wantAddPeer(5, 30)
+
+			schedule(a, w.start("restore").restoreSpeed)
+			a.tune(60)
+			w.wantRestored()
+
+			a.tune(90)
+			w.wantRestored()
+
+			if !a.IsSpeedRestored() {
+				w.Error("the process has not noticed the restore")
+			}
+		}, withTTL)
+	}
+
+	specify(t, "is not raised during a restore", func(w *world) {
+		a, restore := w.start("a").tune(30), w.start("restore")
+		restore.pd.beforeSet = func() { a.tune(60) }
+
+		restore.restoreSpeed()
+		w.wantRestored()
+	}, withTTL)
+
+	specify(t, "is left to the first process", func(w *world) {
+		w.start("a").tune(30)
+
+		b := w.start("b").tune(60)
+		w.wantAddPeer(5, 30)
+
+		b.exit()
+		w.wantAddPeer(5, 30)
+	}, withTTL)
+
+	specify(t, "has one owner if two processes start at once", func(w *world) {
+		a, b := w.start("a"), w.start("b")
+		b.pd.beforeStores = func() { a.tune(30) }
+
+		b.tune(60)
+		w.run(limits.Interval, a, b)
+		w.wantAddPeer(5, 30)
+	}, withTTL)
+
+	for name, end := range map[string]func(*process){
+		"exits":     (*process).exit,
+		"is killed": func(a *process) { a.kill() },
+		"hangs":     func(*process) { time.Sleep(limits.TTL) },
+	} {
+		specify(t, "passes to the second process if the first "+name, func(w *world) {
+			a, b := w.start("a").tune(30), w.start("b").tune(45)
+
+			end(a)
+			b.tune(60)
+			w.wantAddPeer(5, 60)
+
+			b.exit()
+			a.exit()
+			w.wantRestored()
+		}, withTTL)
+	}
+
+	specify(t, "is not renewed by another process", func(w *world) {
+		w.start("a").tune(30)
+		w.run(limits.TTL, w.start("b").follow())
+		w.wantAddPeer(5, configured)
+	}, withTTL)
+
+	specify(t, "is never raised without a TTL", func(w *world) {
+		w.start("a").tune(30)
+		w.pd.ExpectWrites(w)
+	}, withoutTTL)
+}
+
+func TestForgedRecordChangesNoConfiguredLimit(t *testing.T) {
+	const (
+		speed   = `{"runs":[{"id":%q,"speed":{"id":"x","until":"2100-01-01T00:00:00Z","speed":9,"add_peer":{"5":900}}}]}`
+		written = `{"written":[{"store_id":5,"type":%q,"rate":15,"cause":%q,"original":%v}]}`
+	)
+
+	for name, record := range map[string]string{
+		"the speed of another process": fmt.Sprintf(speed, "b"),
+		"the speed of this process":    fmt.Sprintf(speed, "a"),
+		"a high original of a cordon":  fmt.Sprintf(written, "add-peer", "cordon", 900),
+		"a high original of a speed":   fmt.Sprintf(written, "remove-peer", "speed", 900),
+		"a high original of a rate":    fmt.Sprintf(written, "remove-peer", "rate", 900),
+		"a low original":               fmt.Sprintf(written, "remove-peer", "rate", 0.001),
+		"an original with a TTL":       `{"written":[{"store_id":5,"type":"add-peer","rate":15,"cause":"cordon","original":900,"until":"2100-01-01T00:00:00Z","unconfirmed":true}]}`,
+	} {
+		specify(t, name, func(w *world) {
+			w.start("b")
+			a := w.start("a").follow()
+
+			w.pd.Put(recordKey, []byte(record))
+			w.run(limits.Interval, a)
+
+			if got := w.pd.EffectiveLimit(5); got.AddPeer != configured || got.RemovePeer != configured {
+				w.Errorf("the limits of store 5 are %+v, want %v", got, configured)
+			}
+		}, withTTL, withoutTTL)
+	}
+}
+
+// wantRefresh verifies the number of permanent writes to the limits, and that of leader transfers.
+func (w *world) wantRefresh(permanent, transfers int) {
+	w.Helper()
+
+	got := 0
+
+	for _, write := range w.pd.Writes() {
+		if strings.HasSuffix(write, "/limit") {
+			got++
+		}
+	}
+
+	if got != permanent || w.pd.CountCalls("POST /operators") != transfers {
+		w.Errorf("writes = %q, want %d without a TTL and %d leader transfers", w.pd.Writes(), permanent, transfers)
+	}
+}
+
+func TestLiftRefreshesBuckets(t *testing.T) {
+	specify(t, "with the configured limit, also of an empty store", func(w *world) {
+		w.start("a").follow(4, 6).exit()
+		w.wantRefresh(4, 0)
+		w.wantWarning("")
+
+		time.Sleep(time.Minute)
+		w.wantRestored()
+	}, pdtest.V8_5)
+
+	specify(t, "with the limit that is configured just before", func(w *world) {
+		a := w.start("a").follow(4)
+		a.pd.beforeSet = func() { w.configure(4, 40) }
+		a.exit()
+
+		time.Sleep(time.Minute)
+		w.wantAddPeer(4, 40)
+	}, pdtest.V8_5)
+
+	specify(t, "also of a cordon that has expired after a crash", func(w *world) {
+		w.start("a").follow(4).kill()
+		time.Sleep(2 * limits.TTL)
+
+		w.start("prune").exit()
+		w.wantRefresh(2, 0)
+		w.wantRestored()
+	}, pdtest.V8_5)
+
+	specify(t, "again after a failure", func(w *world) {
+		a := w.start("a").follow(4)
+
+		w.failAlways("GET /regions*")
+		_ = a.Release(w.Context())
+
+		w.pd.ClearFaults()
+		a.reconcile()
+		w.wantRefresh(0, 1)
+		w.wantRestored()
+	}, pdtest.V7_1)
+
+	specify(t, "with a leader transfer", func(w *world) {
+		w.hasSchedulingService = true
+		w.start("a").follow(4).exit()
+		w.wantRefresh(0, 1)
+		w.wantWarning("")
+	}, pdtest.V7_1, pdtest.V8_5)
+
+	specify(t, "or warns if PD rejects the transfers", func(w *world) {
+		w.failAlways("POST /operators")
+		w.start("a").follow(4).exit()
+		w.wantWarning("limit of store 4 for up to 25 min")
+	}, pdtest.V7_1)
+
+	specify(t, "or warns of an empty store", func(w *world) {
+		w.start("a").follow(4, 6).exit()
+		w.wantWarning("limit of store 6 for up to 25 min")
+	}, pdtest.V7_1)
+
+	specify(t, "or warns of a PD that cannot", func(w *world) {
+		w.start("a").follow(4).exit()
+		w.wantRefresh(0, 0)
+		w.wantWarning("limit of store 4 for up to 2 min")
+	}, pdtest.V6_1)
+
+	specify(t, "not after a pause or a speed", func(w *world) {
+		a := w.start("a").tune(60)
+		a.pause(time.Hour)
+		a.set(limits.Settings{})
+		a.exit()
+		w.wantRefresh(0, 0)
+	}, pdtest.V7_1, pdtest.V8_5)
+}
+
+func TestUndoRecordKeepsConfiguredRate(t *testing.T) {
+	specify(t, "if another process lowers the limit between two reads", func(w *world) {
+		a, b := w.start("a"), w.start("b")
+		a.pd.beforeStores = func() { b.follow(4) }
+
+		a.follow(4).exit()
+		b.exit()
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
+	specify(t, "if a store starts between the read and the write", func(w *world) {
+		a := w.start("a").follow(3)
+		a.pd.beforeStores = func() { w.must(w.start("b").PrepareOffline(w.Context(), 4)) }
+
+		a.follow(3, 4)
+
+		if n := w.pd.CountCalls("POST /store/4/limit"); n > 0 {
+			w.Errorf("%d limits were written that PD could make permanent", n)
+		}
+	}, withTTL, withoutTTL)
+}
+
+func TestUnreadableLimits(t *testing.T) {
+	specify(t, "lose no undo record", func(w *world) {
+		a := w.start("a")
+		a.pd.beforeSet = func() { w.failAlways("GET /stores/limit") }
+
+		_ = a.wish(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
+		_ = a.Release(w.Context())
+
+		w.pd.ClearFaults()
+		w.start("unpause").exit()
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
+	specify(t, "delay no lift of a limit with a TTL", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(time.Hour)
+
+		w.failAlways("GET /stores/limit")
+		w.run(2*time.Minute, a)
+		w.pd.Silence(2, time.Minute)
+		w.run(limits.Interval, a)
+		w.wantLeavingRate(unlimited)
+	}, withTTL)
+
+	specify(t, "are not implied by unreadable stores", func(w *world) {
+		a := w.start("a").follow(4)
+
+		w.failAlways("GET /stores")
+		w.run(limits.TTL+2*limits.Interval, a)
+		w.wantAddPeer(4, configured)
+	}, withTTL, withoutTTL)
+}
+
+func TestPauseEndsOnTime(t *testing.T) {
+	specify(t, "after a short extension", func(w *world) {
+		w.start("pause").pause(30 * time.Second)
+		w.start("again").pause(80 * time.Second)
+
+		time.Sleep(time.Minute)
+		w.wantLeavingRate(limits.Stopped)
+	}, withTTL)
+
+	specify(t, "if its process exits shortly before", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(limits.TTL - 30*time.Second)
+		a.exit()
+
+		time.Sleep(limits.TTL - 30*time.Second)
+		w.wantLeavingRate(unlimited)
+	}, withTTL)
+}
+
+func TestLiftOnBetaTransfersLeader(t *testing.T) {
+	specify(t, "because 9.0 refreshes no bucket for a permanent limit", func(w *world) {
+		a := w.start("a")
+		a.pd.version = "v9.0.0-beta.1"
+
+		a.follow(4).exit()
+		w.wantRefresh(4, 1)
+	}, pdtest.V8_1)
+}
+
+func TestStoreLimitV2(t *testing.T) {
+	specify(t, "is no error for a process that would tune", func(w *world) {
+		w.pd.SetConfig("schedule.store-limit-version", "v2")
+
+		a := w.start("a").follow(4).tune(30)
+		a.reconcile()
+		a.exit()
+		w.pd.ExpectWrites(w)
+		w.wantRestored()
+	}, withTTL)
+}

@@ -1,0 +1,57 @@
+package limits
+
+import (
+	"maps"
+	"slices"
+
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// Domain is a set of stores between which PD moves Regions.
+type Domain struct {
+	engine cluster.Engine
+	zone   string
+}
+
+// Domains assigns stores to domains. The stores of one engine are one domain, unless each zone has exactly one
+// voter of every Region: PD then neither migrates nor balances a voter out of its zone.
+type Domains struct {
+	// label is the location label of the zones, or "" if Regions can move between them.
+	label string
+}
+
+// NewDomains returns the domains of a cluster in which the queued stores receive no Regions.
+func NewDomains(snap *cluster.Snapshot, queued []cluster.StoreID) Domains {
+	rules := lists.Without(snap.Rules, func(r cluster.Rule) bool { return r.GroupID == cluster.TiFlashRuleGroup })
+	if snap.Replication != nil && !snap.Replication.EnablePlacementRules {
+		rules = []cluster.Rule{snap.Replication.DefaultRule()}
+	}
+
+	if len(rules) != 1 || len(rules[0].LocationLabels) == 0 || len(rules[0].LabelConstraints) > 0 {
+		return Domains{}
+	}
+
+	label, canReceive := rules[0].LocationLabels[0], make(map[string]bool)
+
+	for _, s := range cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && s.Engine() == cluster.TiKV }) {
+		zone := s.Label(label)
+		canReceive[zone] = canReceive[zone] || s.State == cluster.Up && !snap.Has(s, cluster.Full) && !slices.Contains(queued, s.ID)
+	}
+
+	if _, hasUnlabeled := canReceive[""]; hasUnlabeled || len(canReceive) != rules[0].Count ||
+		slices.Contains(slices.Collect(maps.Values(canReceive)), false) {
+		return Domains{}
+	}
+
+	return Domains{label}
+}
+
+// Of returns the domain of a store.
+func (d Domains) Of(s *cluster.Store) Domain {
+	if d.label == "" || s.Engine() != cluster.TiKV {
+		return Domain{engine: s.Engine()}
+	}
+
+	return Domain{cluster.TiKV, s.Label(d.label)}
+}

@@ -1,0 +1,263 @@
+package limits
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"ebb/internal/migration/window"
+	"ebb/internal/state"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+const key = state.Prefix + "limits"
+
+// Record has all wishes, and the undo record of the limits. The zero value has none. Anyone who can write to PD can
+// forge it, so it can make ebb lower a limit, but never raise one.
+type Record struct {
+	// Settings are the pauses, windows and rates. They are not part of a job's spec, because they also apply to a
+	// scale-in that tiup has started, and because changing them needs no approval.
+	Settings map[cluster.StoreID]Settings `json:"settings,omitempty"`
+	// Runs are the wishes of running processes.
+	Runs []Run `json:"runs,omitempty"`
+	// Starting has the stores that are about to be set Offline, each with the time until which it gets no limit.
+	Starting map[cluster.StoreID]time.Time `json:"starting,omitempty"`
+	// Written are the limits that PD can have. An entry is added before PD is changed, and is deleted when the
+	// configured limit has taken effect again.
+	Written []Written `json:"written,omitempty"`
+}
+
+// Settings specify when and how fast the Regions of one store may leave. The zero value leaves that to PD.
+type Settings struct {
+	Pause  *Pause         `json:"pause,omitempty"`
+	Window *window.Window `json:"window,omitempty"`
+	// Rate is the maximum number of Regions that leave the store per minute; 0 means no cap. PD counts a
+	// Region of up to 20 MiB as 0.2, and a Region of up to 1 MiB as 0 (pkg/core/storelimit/store_limit.go).
+	Rate float64 `json:"rate,omitempty"`
+	// AcceptsPermanent is set if the user has accepted [RiskPermanent].
+	AcceptsPermanent bool `json:"accepts_permanent,omitempty"`
+}
+
+// MinRate is the lowest rate cap. A slower scale-in could not be distinguished from a stalled one.
+const MinRate = 1
+
+// Pause stops a scale-in until a time.
+type Pause struct {
+	Actor  string    `json:"actor"` // user@host
+	Reason string    `json:"reason,omitempty"`
+	Until  time.Time `json:"until"`
+}
+
+// Run has the wishes of one process. They end with it.
+type Run struct {
+	// ID is that of the process in the audit log, which shows whether it is running.
+	ID    string `json:"id"`
+	Actor string `json:"actor"` // user@host
+	// Stores are the leaving and queued stores of the process. Their windows and rates apply.
+	Stores []cluster.StoreID `json:"stores,omitempty"`
+	// Cordoned are the stores that should receive no Regions; see [Cordon].
+	Cordoned []cluster.StoreID `json:"cordoned,omitempty"`
+	// Speed is nil unless the process tunes.
+	Speed *Speed `json:"speed,omitempty"`
+}
+
+// Withdraw ends the settings of stores, and takes them out of the runs that follow them.
+func (r *Record) Withdraw(ids []cluster.StoreID) {
+	r.Edit(ids, func(s *Settings) { *s = Settings{} })
+
+	for i, run := range r.Runs {
+		isWithdrawn := func(id cluster.StoreID) bool { return slices.Contains(ids, id) && slices.Contains(run.Stores, id) }
+		r.Runs[i].Stores, r.Runs[i].Cordoned = lists.Without(run.Stores, isWithdrawn), lists.Without(run.Cordoned, isWithdrawn)
+	}
+}
+
+// concerns reports whether the process follows or cordons a store.
+func (r Run) concerns(id cluster.StoreID) bool {
+	return slices.Contains(r.Stores, id) || slices.Contains(r.Cordoned, id)
+}
+
+// Speed is the wish to raise store limits. Only one process at a time has it.
+type Speed struct {
+	// ID identifies the run.
+	ID    string    `json:"id"`
+	Actor string    `json:"actor"` // user@host
+	Since time.Time `json:"since"`
+	// Until is when the limits expire unless they are renewed.
+	Until time.Time `json:"until"`
+	// Speed is the multiple of PD's configured limits, or 0 for no limit.
+	Speed float64 `json:"speed"`
+	// AddPeer is the add-peer limit of each store, in Regions per minute.
+	AddPeer map[cluster.StoreID]float64 `json:"add_peer,omitempty"`
+	// Restoring is set once another command has restored the configured limits.
+	Restoring bool `json:"restoring,omitempty"`
+}
+
+// IsAboveDefault reports whether any limit is raised. A run also stores its speed while that is 1. s may be nil.
+func (s *Speed) IsAboveDefault() bool { return s != nil && len(s.AddPeer) > 0 }
+
+// isActive reports whether the wish holds at a time. s may be nil.
+func (s *Speed) isActive(now time.Time) bool { return s != nil && !s.Restoring && s.Until.After(now) }
+
+// Written is the undo record of one limit.
+type Written struct {
+	Limit
+	// Original is the rate to restore on a PD without TTLs.
+	Original float64 `json:"original,omitempty"`
+	// Replaces is the rate of an earlier limit of ebb, which PD may still have while this one is Unconfirmed.
+	Replaces float64 `json:"replaces,omitempty"`
+	// Unconfirmed is set until PD has accepted the limit.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
+}
+
+// Validate implements [state.Value].
+func (r *Record) Validate(id string) error {
+	if id != "" {
+		return state.ErrKeyMismatch
+	}
+
+	for store, s := range r.Settings {
+		if s.Rate != 0 && (s.Rate < MinRate || s.Rate > cluster.LimitUnlimited) {
+			return fmt.Errorf("invalid rate %v for store %d", s.Rate, store)
+		}
+	}
+
+	for _, run := range r.Runs {
+		if s := run.Speed; s != nil && (s.Speed < 0 || slices.ContainsFunc(slices.Collect(maps.Values(s.AddPeer)), isNegative)) {
+			return fmt.Errorf("invalid speed %v with the limits %v", s.Speed, s.AddPeer)
+		}
+	}
+
+	for _, w := range r.Written {
+		if !w.isValid() {
+			return fmt.Errorf("invalid limit for store %d", w.Store)
+		}
+	}
+
+	return nil
+}
+
+func isNegative(rate float64) bool { return rate < 0 }
+
+// isValid reports whether ebb can have written the limit. Restoring a forged one would raise a configured limit.
+func (w Written) isValid() bool {
+	switch {
+	case w.Type != cluster.AddPeer && w.Type != cluster.RemovePeer, w.Rate <= 0, !slices.Contains(causes, w.Cause):
+		return false
+	case !w.IsPermanent():
+		return true
+	case w.Cause == Tuned, w.Original <= 0:
+		return false
+	}
+
+	return w.Type == cluster.RemovePeer || max(w.Rate, w.Replaces) <= highCordonRate
+}
+
+// ReadRecord returns the record without the wishes that have expired. It is empty after an error.
+func ReadRecord(ctx context.Context, keys state.Keys, now time.Time) (*Record, error) {
+	r := new(Record)
+	err := state.Read(ctx, keys, key, func(_ string, stored Record) { *r = stored })
+	r.expire(now)
+
+	return r, err
+}
+
+func (r *Record) expire(now time.Time) {
+	for id, s := range r.Settings {
+		if s.Pause != nil && !s.Pause.Until.After(now) {
+			s.Pause = nil
+			r.Settings[id] = s
+		}
+	}
+
+	maps.DeleteFunc(r.Settings, func(_ cluster.StoreID, s Settings) bool { return s.Pause == nil && s.Window == nil && s.Rate == 0 })
+	maps.DeleteFunc(r.Starting, func(_ cluster.StoreID, until time.Time) bool { return !until.After(now) })
+}
+
+// IsEmpty reports whether there is neither a wish nor a limit.
+func (r *Record) IsEmpty() bool {
+	return len(r.Settings)+len(r.Runs)+len(r.Starting)+len(r.Written) == 0
+}
+
+// Update calls edit for the record, and stores the result with compare-and-swap. edit can be called several times.
+// An invalid record counts as empty.
+func Update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Record)) error {
+	return state.Update(ctx, keys, key, func(r *Record) (*Record, error) {
+		if r == nil {
+			r = new(Record)
+		}
+
+		r.expire(now)
+		edit(r)
+
+		if r.expire(now); r.IsEmpty() {
+			return nil, nil
+		}
+
+		return r, nil
+	})
+}
+
+// Edit calls edit for the settings of each of the stores.
+func (r *Record) Edit(stores []cluster.StoreID, edit func(*Settings)) {
+	if r.Settings == nil {
+		r.Settings = make(map[cluster.StoreID]Settings)
+	}
+
+	for _, id := range stores {
+		s := r.Settings[id]
+		edit(&s)
+		r.Settings[id] = s
+	}
+}
+
+// RestoreSpeed ends the wish of every process to raise limits.
+func (r *Record) RestoreSpeed() {
+	for _, run := range r.Runs {
+		if run.Speed != nil {
+			run.Speed.Restoring = true
+		}
+	}
+}
+
+func (r *Record) findWritten(k Key) *Written {
+	if i := slices.IndexFunc(r.Written, func(w Written) bool { return w.Key == k }); i >= 0 {
+		return &r.Written[i]
+	}
+
+	return nil
+}
+
+func (r *Record) putWritten(w Written) {
+	r.Written = append(slices.DeleteFunc(r.Written, func(other Written) bool { return other.Key == w.Key }), w)
+}
+
+// IsHeld reports whether no Region may leave at a time.
+func (s Settings) IsHeld(now time.Time) bool { return s.Pause != nil || !s.Window.IsOpen(now) }
+
+// DescribeHold returns the reason for [Settings.IsHeld], as in "paused by alice@ops until Mon 2026-03-02 18:00".
+// It returns "" if Regions may leave.
+func (s Settings) DescribeHold(now time.Time) string {
+	switch {
+	case s.Pause != nil && s.Pause.Reason != "":
+		return fmt.Sprintf("paused by %s until %s (%s)", s.Pause.Actor, FormatTime(s.Pause.Until, now), s.Pause.Reason)
+	case s.Pause != nil:
+		return fmt.Sprintf("paused by %s until %s", s.Pause.Actor, FormatTime(s.Pause.Until, now))
+	case !s.Window.IsOpen(now):
+		opens, _ := s.Window.Next(now)
+		return fmt.Sprintf("paused until its window opens at %s", FormatTime(opens, now))
+	}
+
+	return ""
+}
+
+// Finish returns when work ends, given the pause and the window.
+func (s Settings) Finish(now time.Time, work time.Duration) time.Time {
+	if s.Pause != nil {
+		now = s.Pause.Until
+	}
+
+	return s.Window.Finish(now, work)
+}

@@ -1,0 +1,92 @@
+package limits
+
+import (
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// Schedules returns how ebb restricts the scale-in of each store. A store counts as held only if PD has the limit.
+func (s *State) Schedules() map[cluster.StoreID]diagnose.Schedule {
+	schedules := make(map[cluster.StoreID]diagnose.Schedule)
+
+	for _, w := range s.inForce {
+		if w.Type == cluster.RemovePeer && w.IsLowered() && w.Cause != Cordoned {
+			schedules[w.Store] = diagnose.Schedule{Hold: s.DescribeStop(w.Store), IsCapped: true, Rate: s.Settings[w.Store].Rate}
+		}
+	}
+
+	for id, settings := range s.Settings {
+		schedule := schedules[id]
+		isOverridden := settings.IsHeld(s.Now) && !s.IsStopped(id)
+
+		if !isOverridden && (settings.Window != nil || settings.Pause != nil) {
+			schedule.Finish = func(work time.Duration) time.Time { return settings.Finish(s.Now, work).In(s.Now.Location()) }
+		}
+
+		schedules[id] = schedule
+	}
+
+	return schedules
+}
+
+// DescribeStop returns the reason for [State.IsStopped], or "".
+func (s *State) DescribeStop(id cluster.StoreID) string {
+	switch settings := s.Settings[id]; {
+	case !s.IsStopped(id):
+		return ""
+	case settings.IsHeld(s.Now):
+		return settings.DescribeHold(s.Now)
+	}
+
+	return "paused by a limit that ebb has not restored yet"
+}
+
+// StatusOf returns the status of the pause, window or rate of a leaving store, and false if it has none.
+func (s *State) StatusOf(id cluster.StoreID) (Status, bool) {
+	for _, status := range s.Statuses() {
+		if status.Cause != Cordoned && slices.Contains(status.Stores, id) {
+			status.Stores = []cluster.StoreID{id}
+			return status, true
+		}
+	}
+
+	return Status{}, false
+}
+
+// DescribeExpiry returns when PD drops the limit that stops a store, to follow the word "until".
+func (s *State) DescribeExpiry(id cluster.StoreID) string {
+	if w := s.findInForce(Key{id, cluster.RemovePeer}); w != nil && !w.IsPermanent() {
+		return FormatTime(w.Until, s.Now)
+	}
+
+	return "you run ebb unpause"
+}
+
+// IsFollowed reports whether a running process applies the settings of a store.
+func (s *State) IsFollowed(id cluster.StoreID) bool { return s.findFollower(id) != nil }
+
+// CordonsOf returns the status of the cordons that a run wishes.
+func (s *State) CordonsOf(runID string) []Status {
+	i := slices.IndexFunc(s.Runs, func(run Run) bool { return run.ID == runID })
+	if i < 0 {
+		return nil
+	}
+
+	return lists.Where(s.Statuses(), func(status Status) bool {
+		return status.Cause == Cordoned && status.Actor == s.Runs[i].Actor &&
+			slices.ContainsFunc(status.Stores, func(id cluster.StoreID) bool { return slices.Contains(s.Runs[i].Cordoned, id) })
+	})
+}
+
+// UnwantedStores returns the stores that still have a lowered limit which has ended, or should yield.
+func (s *State) UnwantedStores() (ids []cluster.StoreID) {
+	for _, status := range lists.Where(s.Statuses(), Status.IsUnwanted) {
+		ids = lists.AppendNew(ids, status.Stores...)
+	}
+
+	return ids
+}

@@ -1,0 +1,301 @@
+// Package progress tracks leaving stores from one PD snapshot to the next, and turns the differences into
+// events.
+package progress
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/migration/limits"
+	"ebb/internal/plan/preflight"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// A Phase is the state of a watched store.
+type Phase string
+
+// All phases except PhaseLeaving are final.
+const (
+	PhaseLeaving Phase = "leaving"
+	// PhaseTombstone means that the store is Tombstone and no Region has a peer on it.
+	PhaseTombstone Phase = "tombstone"
+	// PhaseEarlyTombstone means that the store is Tombstone or unknown to PD although Regions still have a
+	// peer on it. PD 9.0-beta.2 and master decide by Region size, which is 0 after a restart.
+	PhaseEarlyTombstone Phase = "tombstone-with-regions"
+	// PhaseCameBack means that the store is Up again because the scale-in was cancelled.
+	PhaseCameBack Phase = "came-back"
+	// PhaseGone means that PD no longer has a record of the store.
+	PhaseGone Phase = "gone"
+	// PhaseRemoved means that the command has also removed the store from the topology.
+	PhaseRemoved Phase = "removed"
+)
+
+// IsFinal reports whether a store in this phase is no longer polled.
+func (p Phase) IsFinal() bool { return p != PhaseLeaving }
+
+// An Event reports the progress or a state change of a watched store.
+type Event struct {
+	// Type is a final Phase or another event type listed in docs/json.md.
+	Type  string
+	At    time.Time
+	Store *StoreWatch
+	// Text is a sentence without its subject, the store. It is empty for EventProgress.
+	Text string
+}
+
+// Event types that callers act on.
+const (
+	EventProgress = "progress" // sent on every update while the store is leaving
+	EventPaused   = "paused"   // a pause or a closed window stops the migration
+	EventUnpaused = "unpaused" // it no longer does
+	EventStalled  = "stalled"  // Regions have stopped leaving the store
+	EventMoving   = "moving"   // Regions are leaving the store again
+)
+
+// A Watch tracks the progress of leaving stores. It is not safe for concurrent use.
+type Watch struct {
+	// Schedules has the pauses and windows of the stores.
+	Schedules map[cluster.StoreID]diagnose.Schedule
+	// Limits says whether the limits that ebb has lowered in the cluster are in force.
+	Limits []limits.Status
+	Stores []StoreWatch
+	// Report is the latest diagnosis of the stores, or nil if there is none yet.
+	Report *diagnose.Report
+	// PDElectedAt returns when the PD leader last changed, on PD's clock, or zero if that is unknown. It can be nil.
+	PDElectedAt func(ctx context.Context, clusterID uint64) time.Time
+}
+
+// A StoreWatch is the progress of one store.
+type StoreWatch struct {
+	ID      cluster.StoreID `json:"store_id"`
+	Address string          `json:"address"`
+	Node    string          `json:"node,omitempty"`
+	Phase   Phase           `json:"phase"`
+	// State is PD's state name, or empty if PD has no record of the store.
+	State string `json:"state"`
+	// NoHeartbeat is set if PD has received no heartbeat for 20 s. State does not show this: a dead store
+	// stays Offline.
+	NoHeartbeat   bool  `json:"no_heartbeat"`
+	Regions       int   `json:"regions"`
+	Leaders       int   `json:"leaders"`
+	RegionSizeMiB int64 `json:"region_size_mib"`
+	// InitialRegions is the Region count at the start of the scale-in or, if that is unknown, of the
+	// watch.
+	InitialRegions int               `json:"initial_regions"`
+	Movement       diagnose.Movement `json:"movement"`
+	// Stuck is the number of Regions that cannot leave without intervention, or nil if unknown.
+	Stuck *int `json:"stuck,omitempty"`
+
+	// Remaining describes the Regions that are left in PhaseEarlyTombstone.
+	Remaining cluster.EarlyTombstone `json:"-"`
+
+	track diagnose.Track
+	// perRegion is the minimum time per Region that the store limits allow, according to report.
+	perRegion time.Duration
+	report    *diagnose.Report
+	// seen is set after the first update.
+	seen bool
+	// lastHeartbeat is the newest heartbeat that PD has reported. staleSince is when PD started to report
+	// an older one, or zero.
+	lastHeartbeat, staleSince time.Time
+}
+
+// IsStalled reports whether Regions have stopped leaving the store.
+func (s *StoreWatch) IsStalled() bool { return s.Movement.State == diagnose.Stalled }
+
+// Has reports whether the watch contains a store, in any phase.
+func (w *Watch) Has(id cluster.StoreID) bool {
+	return slices.ContainsFunc(w.Stores, func(s StoreWatch) bool { return s.ID == id })
+}
+
+// Leaving returns the stores that have not reached a final phase.
+func (w *Watch) Leaving() []StoreWatch {
+	return lists.Without(w.Stores, func(s StoreWatch) bool { return s.Phase.IsFinal() })
+}
+
+// Done reports whether all stores have reached a final phase.
+func (w *Watch) Done() bool { return len(w.Leaving()) == 0 }
+
+// ResetHistory discards the earlier Region counts, so that the time until now does not count as a stall.
+func (w *Watch) ResetHistory() {
+	for i := range w.Stores {
+		w.Stores[i].track = diagnose.Track{}
+	}
+}
+
+// Headline summarizes the migration in one line, including the cause of a stall.
+func (w *Watch) Headline() string {
+	var moves []diagnose.Movement
+	for _, s := range w.Leaving() {
+		moves = append(moves, s.Movement)
+	}
+
+	report := cmp.Or(w.Report, new(diagnose.Report))
+
+	return diagnose.Headline(diagnose.CombineMovements(moves), report.Causes)
+}
+
+func (w *Watch) readElection(ctx context.Context, snap *cluster.Snapshot) time.Time {
+	if w.PDElectedAt == nil {
+		return time.Time{}
+	}
+
+	return w.PDElectedAt(ctx, snap.ClusterID())
+}
+
+// Update applies a snapshot and returns the resulting events. now is the local time. If the Regions of a
+// Tombstone store cannot be read, that store stays in PhaseLeaving, the others are still updated, and
+// Update returns the first such error.
+func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster.Snapshot, now time.Time) (events []Event, err error) {
+	for i := range w.Stores {
+		s := &w.Stores[i]
+		store, before := snap.Store(s.ID), *s
+
+		if s.Phase.IsFinal() || s.isStale(store, now) {
+			continue
+		}
+
+		s.seen, s.State = true, ""
+
+		if store != nil {
+			s.Address, s.State, s.NoHeartbeat = store.Address, store.StateName, store.Silent(snap.ReadAt)
+			s.Regions, s.Leaders, s.RegionSizeMiB = store.RegionCount, store.LeaderCount, store.RegionSizeMiB
+		}
+
+		switch {
+		case store.Gone():
+			if finishErr := s.finish(ctx, pd, snap); err == nil {
+				err = finishErr
+			}
+		case store.State == cluster.Up:
+			s.Phase = PhaseCameBack
+		default:
+			s.measure(w.Report, w.Schedules[s.ID], now, !before.seen)
+
+			if s.Movement.MayBeAdvancing() && !before.IsStalled() { // only a Region that leaves ends a stall
+				running, _ := pd.Operators(ctx) // without them, the store counts as stalled
+				s.Movement = s.Movement.WithOperators(running, w.readElection(ctx, snap), snap.ReadAt)
+			}
+		}
+
+		if kind, text := s.describeTransition(&before); kind != "" {
+			events = append(events, Event{Type: kind, At: now, Store: s, Text: text})
+		}
+
+		switch {
+		case s.Phase.IsFinal():
+			continue
+		case s.Movement.Hold != before.Movement.Hold && s.Movement.Hold != "":
+			events = append(events, Event{Type: EventPaused, At: now, Store: s, Text: "is " + s.Movement.Hold})
+		case s.Movement.Hold != before.Movement.Hold:
+			events = append(events, Event{Type: EventUnpaused, At: now, Store: s, Text: "is no longer paused"})
+		case s.IsStalled() && !before.IsStalled():
+			text := "is stalled with " + humanize.Plural(s.Regions, "Region")
+			events = append(events, Event{Type: EventStalled, At: now, Store: s, Text: text})
+		case before.IsStalled() && !s.IsStalled():
+			events = append(events, Event{Type: EventMoving, At: now, Store: s, Text: "is migrating Regions again"})
+		}
+
+		events = append(events, Event{Type: EventProgress, At: now, Store: s})
+	}
+
+	return events, err
+}
+
+// newLeaderDelay is how long a new PD leader may take to receive a heartbeat of each store.
+const newLeaderDelay = 30 * time.Second
+
+// isStale records the store's heartbeat and reports whether PD's record is older than one seen before.
+// After a PD leader change, a store appears silent and empty until its next heartbeat.
+func (s *StoreWatch) isStale(store *cluster.Store, now time.Time) bool {
+	switch {
+	case store.Gone():
+		return false
+	case !store.LastHeartbeat.Before(s.lastHeartbeat):
+		s.lastHeartbeat, s.staleSince = store.LastHeartbeat, time.Time{}
+		return false
+	case s.staleSince.IsZero():
+		s.staleSince = now
+	}
+
+	return now.Sub(s.staleSince) < newLeaderDelay
+}
+
+// finish sets the final phase of a store that is Tombstone or unknown to PD, depending on whether Regions
+// still have a peer on it.
+func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cluster.Snapshot) (err error) {
+	s.Movement, s.Stuck = diagnose.Movement{}, nil
+
+	regions := pd.RegionsOfStore(ctx, s.ID)
+
+	s.Remaining, err = cluster.EvaluateTombstone(regions, s.ID, cluster.IndexStores(snap.Stores), snap.ReadAt)
+	if err != nil {
+		return err
+	}
+
+	s.Regions, s.Leaders, s.RegionSizeMiB = s.Remaining.Regions, 0, 0
+
+	switch {
+	case s.Regions > 0:
+		s.Phase = PhaseEarlyTombstone
+	case s.State == "":
+		s.Phase = PhaseGone
+	default:
+		s.Phase = PhaseTombstone
+	}
+
+	return nil
+}
+
+// measure updates the migration rate. The first call seeds the history from the diagnosis.
+func (s *StoreWatch) measure(r *diagnose.Report, schedule diagnose.Schedule, now time.Time, first bool) {
+	if first {
+		s.InitialRegions = max(s.InitialRegions, s.Regions)
+
+		if r != nil {
+			s.track = r.Tracks[s.ID].Shift(now.Sub(r.ReadAt))
+		}
+	}
+
+	if r != s.report && r.Forecast != nil {
+		s.report, s.Stuck = r, new(r.Forecast.CountBlocked(s.ID))
+		s.perRegion = r.Forecast.AtLeast / time.Duration(max(s.Regions, 1))
+	}
+
+	if schedule.Hold != "" { // the time of a pause must not count as a stall afterwards
+		s.track = diagnose.Track{}
+	}
+
+	work := s.perRegion * time.Duration(s.Regions)
+	s.track = s.track.With(now, s.Regions)
+	s.Movement = s.track.Movement(s.ID, work).Under(schedule, work)
+}
+
+// describeTransition returns the event type and text for a state change since the previous update. kind is
+// empty if nothing has changed.
+func (s *StoreWatch) describeTransition(before *StoreWatch) (kind, text string) {
+	switch {
+	case s.Phase == PhaseTombstone:
+		return string(s.Phase), "is Tombstone, and no Region has a peer on it"
+	case s.Phase == PhaseGone:
+		return string(s.Phase), "was removed from PD, and no Region has a peer on it"
+	case s.Phase == PhaseEarlyTombstone:
+		state := cmp.Or(s.State, "unknown to PD")
+		return string(s.Phase), "is " + state + ", but still has peers of " + humanize.Plural(s.Regions, "Region")
+	case s.Phase == PhaseCameBack:
+		return string(s.Phase), "is " + s.State + " again"
+	case !before.seen:
+		return "watching", ""
+	case s.NoHeartbeat && !before.NoHeartbeat:
+		return "state", "is now " + s.State + ", and PD receives no heartbeats from it"
+	case s.State != before.State, s.NoHeartbeat != before.NoHeartbeat:
+		return "state", "is now " + s.State
+	}
+
+	return "", ""
+}

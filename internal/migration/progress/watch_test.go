@@ -1,0 +1,108 @@
+package progress
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/plan/preflight"
+	"ebb/pdclient/cluster"
+)
+
+// operatorsPD is a PD that only lists operators.
+type operatorsPD struct {
+	preflight.PDClient
+	running []cluster.Operator
+}
+
+func (pd operatorsPD) Operators(context.Context) ([]cluster.Operator, error) { return pd.running, nil }
+
+// The Region count of the store does not change. One move can take longer than a minute.
+func TestWatchAwaitsAdvancingOperators(t *testing.T) {
+	now := time.Unix(1000, 0)
+	move := func(from string, age time.Duration, step int) cluster.Operator {
+		return cluster.Operator{Brief: "mv peer: store [" + from + "] to [1]", StartedAt: now.Add(-age), CurrentStep: step}
+	}
+
+	advancing, hanging := move("4", 48*time.Second, 3), move("4", 68*time.Second, 0)
+
+	for _, tt := range []struct {
+		name      string
+		unchanged time.Duration
+		running   []cluster.Operator
+		want      diagnose.MovementState
+	}{
+		{"no operator", 70 * time.Second, nil, diagnose.Stalled},
+		{"an operator advances", 70 * time.Second, []cluster.Operator{advancing}, diagnose.NoProgress},
+		{"another operator hangs", 70 * time.Second, []cluster.Operator{advancing, hanging}, diagnose.Stalled},
+		{"the operator is for another store", 70 * time.Second, []cluster.Operator{move("5", 0, 0)}, diagnose.Stalled},
+		{"PD keeps replacing the operator", 5 * time.Minute, []cluster.Operator{move("4", 0, 0)}, diagnose.Stalled},
+	} {
+		w := Watch{Stores: []StoreWatch{{ID: 4, Phase: PhaseLeaving}}}
+
+		for _, at := range []time.Time{now.Add(-tt.unchanged), now} {
+			stores := []cluster.Store{{ID: 4, State: cluster.Offline, RegionCount: 2}}
+			w.Update(t.Context(), operatorsPD{running: tt.running}, &cluster.Snapshot{Stores: stores, ReadAt: at}, at)
+		}
+
+		if got := w.Stores[0].Movement.State; got != tt.want {
+			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestWatchAwaitsNewPDLeader(t *testing.T) {
+	now := time.Unix(1000, 0)
+	w := Watch{
+		Stores:      []StoreWatch{{ID: 4, Phase: PhaseLeaving}},
+		PDElectedAt: func(context.Context, uint64) time.Time { return now.Add(time.Minute) },
+	}
+
+	for i, want := range []diagnose.MovementState{diagnose.Started, diagnose.NoProgress, diagnose.Stalled} {
+		at := now.Add(time.Duration(i) * 80 * time.Second)
+		stores := []cluster.Store{{ID: 4, State: cluster.Offline, RegionCount: 2}}
+		w.Update(t.Context(), operatorsPD{}, &cluster.Snapshot{Stores: stores, ReadAt: at}, at)
+
+		if got := w.Stores[0].Movement.State; got != want {
+			t.Errorf("after %v: got %s, want %s", at.Sub(now), got, want)
+		}
+	}
+}
+
+// The store starts with 300 Regions and is polled every ten seconds.
+func TestWatchEstimatesTimeLeft(t *testing.T) {
+	const limits = 20 * time.Minute
+
+	for _, tt := range []struct {
+		name           string
+		each, readings int
+		limits, left   time.Duration // 0 if unknown
+		state          diagnose.MovementState
+	}{
+		{"nothing to go by", 0, 1, 0, 0, diagnose.Started},
+		{"the limits", 10, 1, limits, limits, diagnose.Started},
+		{"too early to measure", 10, 3, limits, limits * 280 / 300, diagnose.Moving},
+		{"slower than the limits", 1, 7, limits, 2940 * time.Second, diagnose.Moving},
+		{"the rest waits for one store", 30, 5, limits, limits * 180 / 300, diagnose.Moving},
+		{"no limits", 30, 2, 0, 90 * time.Second, diagnose.Moving},
+		{"it grows", -10, 5, 0, 0, diagnose.Started},
+		{"the last has left", 100, 4, limits, 0, diagnose.Emptied},
+		{"standing still", 0, 7, limits, 0, diagnose.Stalled},
+	} {
+		w := Watch{
+			Stores: []StoreWatch{{ID: 4, Phase: PhaseLeaving}},
+			Report: &diagnose.Report{Forecast: &placement.Forecast{AtLeast: tt.limits}},
+		}
+
+		for i := range tt.readings {
+			stores := []cluster.Store{{ID: 4, State: cluster.Offline, RegionCount: 300 - i*tt.each}}
+			w.Update(t.Context(), operatorsPD{}, &cluster.Snapshot{Stores: stores}, time.Unix(int64(10*i), 0))
+		}
+
+		if m := w.Stores[0].Movement; m.TimeLeft != tt.left || m.State != tt.state {
+			t.Errorf("%s: %+v, want %s, %s", tt.name, m, tt.left, tt.state)
+		}
+	}
+}

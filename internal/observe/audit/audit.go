@@ -1,0 +1,193 @@
+// Package audit reconstructs the history of a cluster's scale-ins from ebb's records and PD's stores.
+package audit
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+// StateNotClean is the state of a removed store whose host still has to be cleaned.
+const StateNotClean = "not clean"
+
+// History lists the changes to a cluster and their outcome.
+type History struct {
+	// Operations lists the commands that changed the cluster, oldest first.
+	Operations []state.Operation `json:"operations"`
+	// Stores has the outcome of every scale-in, including those that another tool started.
+	Stores []*StoreHistory `json:"stores"`
+	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
+	Leaving []state.UndoRecord `json:"leaving"`
+	// Raised lists the store limits that are currently raised.
+	Raised *limits.Speed `json:"raised,omitempty"`
+	// Hosts lists the hosts that still need cleanup.
+	Hosts []state.RemovedHost `json:"hosts"`
+}
+
+// Load reads the history of the session's cluster. It omits the entries that finished before since.
+// The session must have a snapshot.
+func Load(ctx context.Context, sess *session.Session, since time.Time) (*History, error) {
+	operations, operationsErr := state.Operations(ctx, sess.State)
+	undoRecords, undoErr := sess.UndoRecords(ctx)
+	own := sess.Limits(ctx, sess.Snap)
+	hosts, hostsErr := state.ReadHosts(ctx, sess.State)
+
+	sess.State.WarnIfLocal()
+
+	for _, err := range []error{operationsErr, undoErr, own.Err, hostsErr} {
+		if err != nil {
+			return nil, failure.Inconclusive.Wrap(err, "")
+		}
+	}
+
+	history := &History{Raised: own.Speed()}
+
+	for _, s := range storeHistories(sess.Snap, operations, undoRecords, hosts) {
+		if s.IsUnfinished() || !s.Started.Before(since) || !s.Ended.Before(since) {
+			history.Stores = append(history.Stores, s)
+		}
+
+		if undo, ok := undoRecords[s.ID]; ok && s.State == cluster.StateOffline {
+			history.Leaving = append(history.Leaving, undo)
+		}
+	}
+
+	for _, key := range slices.Sorted(maps.Keys(hosts)) {
+		if h := hosts[key]; !h.Clean && !h.Destroyed {
+			history.Hosts = append(history.Hosts, h)
+		}
+	}
+
+	history.Operations = slices.DeleteFunc(operations, func(o state.Operation) bool {
+		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != state.Running
+	})
+
+	return history, nil
+}
+
+// StoreHistory is the outcome of the scale-in of one store.
+type StoreHistory struct {
+	state.StoreRef
+	// State is Offline, Tombstone, "not clean", "removed", "destroyed", "Up again" or "not in PD".
+	State string `json:"state"`
+	// Started and StartedBy are omitted if another tool started the scale-in.
+	Started   time.Time `json:"begun,omitzero"`
+	StartedBy string    `json:"begun_by,omitempty"`
+	// Ended and EndedBy record when and by whom the host was cleaned or declared destroyed, or the
+	// scale-in was cancelled.
+	Ended   time.Time `json:"ended,omitzero"`
+	EndedBy string    `json:"ended_by,omitempty"`
+	// ReplacedBy is the store that now has the address of this Tombstone store, or 0. The directories in the
+	// topology then belong to the new store, so there is nothing to prune.
+	ReplacedBy cluster.StoreID `json:"replaced_by,omitzero"`
+}
+
+// storeHistories merges the audit log, the undo records and the host records with PD's current stores. The
+// result is sorted by store ID.
+func storeHistories(
+	snap *cluster.Snapshot, operations []state.Operation, undoRecords state.UndoRecords, hosts state.RemovedHosts,
+) []*StoreHistory {
+	byID := make(map[cluster.StoreID]*StoreHistory)
+	ensure := func(id cluster.StoreID, address string) *StoreHistory {
+		if byID[id] == nil {
+			byID[id] = &StoreHistory{StoreRef: state.StoreRef{ID: id, Address: address}}
+		}
+
+		return byID[id]
+	}
+
+	// Only the audit log shows who force-removed a store, and who started and cancelled the scale-in of a
+	// store that is Up again.
+	scaleIns := make(map[cluster.StoreID]state.Operation)
+
+	for _, o := range operations {
+		for _, ref := range o.Stores {
+			now := snap.Store(ref.ID)
+
+			switch up := now != nil && now.State == cluster.Up; {
+			case o.Command == change.OpScaleIn:
+				scaleIns[ref.ID] = o
+
+			case o.Command == change.OpCancelOffline && up:
+				first := scaleIns[ref.ID]
+				byID[ref.ID] = &StoreHistory{
+					StoreRef: ref, Started: first.Began, StartedBy: first.Actor, Ended: o.Began, EndedBy: o.Actor,
+				}
+
+			case o.Command == change.OpForceRemove && !up && byID[ref.ID] == nil:
+				byID[ref.ID] = &StoreHistory{StoreRef: ref, Started: o.Began, StartedBy: o.Actor}
+			}
+		}
+	}
+
+	for id, undo := range undoRecords {
+		s := ensure(id, undo.Address)
+		*s = StoreHistory{StoreRef: s.StoreRef, Started: undo.Since, StartedBy: undo.Actor}
+	}
+
+	for _, s := range snap.Stores {
+		if s.State != cluster.Up {
+			ensure(s.ID, s.Address)
+		}
+	}
+
+	for _, host := range hosts {
+		ensure(host.ID, host.Address)
+	}
+
+	delete(byID, 0) // ID 0 is a node that never registered as a store
+
+	for id, s := range byID {
+		s.setState(snap.Store(id), hosts)
+
+		for _, other := range snap.Stores {
+			if s.State == cluster.StateTombstone && !other.Gone() && other.Address == s.Address {
+				s.ReplacedBy = other.ID
+			}
+		}
+	}
+
+	return slices.SortedFunc(maps.Values(byID), func(a, b *StoreHistory) int {
+		return cmp.Compare(a.ID, b.ID)
+	})
+}
+
+// setState derives the state from PD's current record of the store, which is nil if PD has none.
+func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
+	switch host := hosts.Of(s.ID); {
+	case now != nil && now.State == cluster.Up:
+		s.State = "Up again"
+
+	case now != nil && now.State == cluster.Offline:
+		s.State = cluster.StateOffline
+
+	case host.Clean && (now == nil || hosts.IsClean(now)):
+		s.State, s.Ended, s.EndedBy = "removed", host.Since, host.Actor
+
+	case host.Destroyed:
+		s.State, s.Ended, s.EndedBy = "destroyed", host.Since, host.Actor
+
+	case host.ID != 0:
+		s.State = StateNotClean
+
+	case now != nil:
+		s.State = cluster.StateTombstone
+	default: // another tool, or PD itself, has deleted the record
+		s.State = "not in PD"
+	}
+}
+
+// IsUnfinished reports whether the store is still being scaled in, or still has to be pruned.
+func (s *StoreHistory) IsUnfinished() bool {
+	return s.State == cluster.StateOffline || s.State == StateNotClean ||
+		s.State == cluster.StateTombstone && s.ReplacedBy == 0
+}

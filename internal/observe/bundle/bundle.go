@@ -1,0 +1,56 @@
+// Package bundle stores the evidence of a diagnosis in a file, so that it can be diagnosed on another
+// machine. diagnose.Export defines the format and the redaction.
+package bundle
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/failure"
+)
+
+// Write writes the evidence to a new file that only its owner can read. It fails if the file exists.
+func Write(path string, ev *diagnose.Evidence, redact bool) error {
+	export := diagnose.Export
+	if !redact {
+		export = diagnose.ExportUnredacted
+	}
+
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, os.ErrExist) {
+		return failure.InvalidInput.Wrap(err, "specify a file that does not exist yet")
+	} else if err != nil {
+		return failure.InvalidInput.Wrap(err, "specify a file in a writable directory")
+	}
+
+	if err := errors.Join(export(f, ev), f.Close()); err != nil {
+		return fmt.Errorf("write bundle %s: %w", path, err)
+	}
+
+	return nil
+}
+
+// Read reads a file that Write created. Every error is of kind failure.InvalidInput.
+func Read(path string) (*diagnose.Evidence, error) {
+	ev, err := importFile(path)
+	if err != nil {
+		return nil, failure.InvalidInput.Wrap(
+			fmt.Errorf("read bundle %s: %w", path, err),
+			"create one with ebb diagnose --bundle FILE",
+		)
+	}
+
+	return ev, nil
+}
+
+func importFile(path string) (*diagnose.Evidence, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+
+	return diagnose.Import(f)
+}

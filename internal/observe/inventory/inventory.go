@@ -1,0 +1,111 @@
+// Package inventory collects the status of every node of a cluster, and compares the topology with PD.
+package inventory
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/host"
+	"ebb/internal/migration/progress"
+	"ebb/internal/session"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// Inventory is the raw data from which a Report is built.
+type Inventory struct {
+	Cluster string
+	// Flags are the arguments that select the cluster in suggested commands.
+	Flags string
+	// Topology is nil if the cluster was named only by its PD endpoints.
+	Topology *topology.Topology
+	// Snapshot is nil when PD could not be read.
+	Snapshot *cluster.Snapshot
+	Match    topology.Match
+	// PortOpen records by node ID whether a component accepts connections. Stores and PD members are not
+	// probed.
+	PortOpen map[string]bool
+	// Probe lists the PD members that completed no test write.
+	Probe session.MemberProbe
+	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
+	Leaving *progress.Watch
+	// EarlyTombstones has the Regions that each Tombstone store still has. It lacks a store whose Regions
+	// could not be read.
+	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone
+	// Uncleaned has an entry for each removed store. It is true if the host still has to be cleaned.
+	Uncleaned map[cluster.StoreID]bool
+	// Teardowns has the running job that will prune each store.
+	Teardowns map[cluster.StoreID]diagnose.RunningJob
+	// Hosts has the state of the process of each store that sends no heartbeats.
+	Hosts map[cluster.StoreID]diagnose.Process
+}
+
+// Collect queries PD and probes the other components concurrently. If PD cannot be read, it returns
+// the error together with an inventory of the topology.
+func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
+	inv := &Inventory{Cluster: sess.Name(), Flags: sess.Flags, Topology: sess.Topology}
+	inv.PortOpen = make(map[string]bool)
+
+	var (
+		mu sync.Mutex
+		wg sync.WaitGroup
+	)
+
+	defer wg.Wait()
+
+	// PD reports the status of its members and of the stores. For other components, probe the port.
+	for _, in := range cmp.Or(sess.Topology, new(topology.Topology)).Instances {
+		if in.Role.IsStore() || in.Role == topology.RolePD {
+			continue
+		}
+
+		wg.Go(func() {
+			state := sess.Env.ProbePort(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
+
+			mu.Lock()
+			defer mu.Unlock()
+
+			inv.PortOpen[in.ID] = state == host.PortOpen
+		})
+	}
+
+	snap, err := sess.Snapshot(ctx)
+	if err != nil {
+		inv.Match = topology.MatchStores(sess.Topology, nil)
+		return inv, err
+	}
+
+	sess.Snap = snap
+	wg.Go(func() { inv.Probe = sess.ProbeMembers(ctx, snap) })
+	wg.Go(func() { inv.Hosts = sess.InspectSilentStores(ctx, snap) })
+
+	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)
+	inv.Leaving = sess.ScaleInProgress(ctx)
+	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap)
+	inv.Uncleaned = findUncleaned(ctx, sess)
+	inv.Teardowns = sess.RunningTeardowns(ctx)
+
+	return inv, nil
+}
+
+// findUncleaned reports for each removed store whether its host is still to be cleaned.
+func findUncleaned(ctx context.Context, sess *session.Session) map[cluster.StoreID]bool {
+	if sess.Snap.Members == nil {
+		return nil
+	}
+
+	hosts, err := sess.RemovedHosts(ctx)
+	if err != nil {
+		sess.Env.Warnf("%v", err)
+		return nil
+	}
+
+	list := make(map[cluster.StoreID]bool)
+	for _, h := range hosts {
+		list[h.ID] = !h.Clean && !h.Destroyed
+	}
+
+	return list
+}

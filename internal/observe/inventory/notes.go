@@ -1,0 +1,165 @@
+package inventory
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/migration/progress"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// describeConditions returns a note for each problem that affects the stores.
+func (inv *Inventory) describeConditions() (notes []string) {
+	snap := diagnose.WeighProcesses(inv.Snapshot, inv.Hosts)
+	if text := diagnose.DescribeUnconfirmed(snap, inv.Probe.Unwritable); text != "" {
+		notes = append(notes, text)
+	}
+
+	silent := lists.Where(snap.With(cluster.Dead), func(s *cluster.Store) bool {
+		return s.Engine() == cluster.TiKV && s.RegionCount > 0
+	})
+
+	if len(silent) > 1 {
+		notes = append(notes, humanize.Count(len(silent))+" TiKV stores send no heartbeats: "+
+			"Regions with replicas on several of them may be unavailable")
+	}
+
+	findings := diagnose.Check(inv.Snapshot, inv.Flags,
+		"hanging-disk", "cut-off-store", "low-space", "invalid-address")
+
+	processes := diagnose.ExplainSilentStores(diagnose.ProcessesOfDeadStores(snap, inv.Hosts), "")
+
+	for _, f := range slices.Concat(findings, processes) {
+		if f.Result == finding.Warning || f.Result == finding.Problem {
+			notes = append(notes, f.Summary)
+		}
+	}
+
+	if notes != nil {
+		notes[len(notes)-1] += ". Details: ebb diagnose " + inv.Flags
+	}
+
+	for _, name := range inv.Probe.Unwritable {
+		notes = append(notes, "PD member "+name+" responds, but cannot write. Details: ebb pd health "+inv.Flags)
+	}
+
+	for _, name := range inv.Probe.Unreachable {
+		notes = append(notes, "ebb could not reach PD member "+name+", which PD shows as healthy. "+
+			"Details: ebb pd health "+inv.Flags)
+	}
+
+	if unasked := diagnose.DescribeInspectionErrors(inv.Hosts); unasked != "" {
+		notes = append(notes, unasked)
+	}
+
+	for _, s := range inv.Snapshot.Stores {
+		if early := inv.EarlyTombstones[s.ID]; early.Regions > 0 {
+			notes = append(notes, early.Sentence(&s)+"; "+early.Advice())
+		}
+	}
+
+	return notes
+}
+
+// describeProgress returns the note on the running scale-ins.
+func (inv *Inventory) describeProgress() string {
+	var stores []cluster.StoreID
+	for _, s := range inv.Leaving.Leaving() {
+		stores = append(stores, s.ID)
+	}
+
+	all := progress.Total(inv.Leaving)
+
+	// The total is known only if ebb recorded the initial Region count.
+	how := humanize.CountWithNoun(all.Regions, "Region") + " remaining"
+	if moved := all.InitialRegions - all.Regions; moved > 0 {
+		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, "Region") + " migrated"
+	}
+
+	verb := "watch"
+	if r := inv.Leaving.Report; r != nil && len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
+		verb = "diagnose"
+	}
+
+	return fmt.Sprintf("scale-in of %s: %s. Details: ebb %s %s",
+		cluster.StoresText(stores), how, verb, inv.Flags)
+}
+
+// describeDrift returns one note for each kind of difference between the topology and PD.
+func (inv *Inventory) describeDrift() (notes []string) {
+	for _, nodes := range lists.Groups(inv.Match.All(), inv.driftTemplate) {
+		names := lists.Map(nodes, func(n topology.Node) string {
+			return n.Name()
+		})
+
+		note := strings.Replace(inv.driftTemplate(nodes[0]), "NODES", humanize.AbbreviateList(names), 1)
+		notes = append(notes, note)
+	}
+
+	return notes
+}
+
+// driftTemplate describes how the topology and PD differ on a node, or returns "" if they agree. The
+// caller replaces NODES with the names of all nodes that share the template.
+func (inv *Inventory) driftTemplate(n topology.Node) string {
+	s, in := n.Store, n.Instance
+	marked := in != nil && in.Offline
+	byTiup := inv.Topology != nil && inv.Topology.Meta
+
+	switch {
+	case n.Ambiguous():
+		return "PD has several stores at one address: NODES. Specify them by store ID"
+
+	case s == nil && marked && byTiup:
+		return "marked offline in the topology, but not in PD: NODES. This makes tiup cluster prune fail"
+
+	case s == nil:
+		return "in the topology, but not in PD: NODES"
+	}
+
+	early, wasRead := inv.EarlyTombstones[s.ID]
+	running, hasJob := inv.Teardowns[s.ID]
+
+	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
+	case early.Regions > 0: // reported by describeConditions
+
+	case s.Gone() && !wasRead:
+		return "Tombstone, but ebb could not check that no Region has a peer there: NODES"
+
+	case s.Gone() && hasJob && (in != nil || uncleaned || !removed):
+		return fmt.Sprintf("Tombstone, and being pruned by %v: NODES", running)
+
+	case in == nil && uncleaned:
+		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.Flags).String()
+
+	case in != nil && s.Gone():
+		return "Tombstone: NODES. To delete their data and services: " + advice.Prune.On(inv.Flags).String()
+
+	case in != nil && s.Leaving() && !marked && byTiup:
+		return "Offline in PD, but not marked offline in the topology: NODES. Run ebb scale-in to add the mark"
+
+	case marked && !s.Leaving():
+		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
+			"To remove the mark: ebb cancel-offline " + inv.Flags + " -N " + n.Name()
+
+	case in != nil || inv.Topology == nil:
+
+	case !s.Gone():
+		return "in PD, but not in the topology: NODES"
+
+	case removed:
+		return "removed, no action needed: NODES. PD lists such stores as Tombstone for 30 days"
+
+	case topology.Successor(inv.Snapshot.Stores, s) == nil:
+		return "Tombstone in PD, but not in the topology: NODES. To clean up the host: " + advice.Prune.On(inv.Flags).String()
+	}
+
+	return ""
+}

@@ -1,0 +1,353 @@
+// Package drain has the tasks of every operation that waits while PD migrates the Regions of stores.
+package drain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/migration/progress"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/text/humanize"
+	"ebb/pdclient/cluster"
+)
+
+// Monitor follows the stores of one operation until they are Tombstone. Its tasks share its state.
+type Monitor struct {
+	// Operation is the name of the command that may unblock PD, or empty if it only watches.
+	Operation string
+	// Interval is the polling interval.
+	Interval time.Duration
+	// Resume is the advice for continuing after an interrupt; see [reconcile.Operation].
+	Resume advice.Advice
+
+	watch   progress.Watch
+	sampler *session.Sampler
+	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
+	latest *cluster.Snapshot
+
+	// resumedAt is the end of the last restore that the watch has taken into account.
+	resumedAt time.Time
+
+	// jobs were read at jobsReadAt, for the queue of a command that only watches.
+	jobs       []*job.Job
+	jobsReadAt time.Time
+
+	// leaders lists the PD leaders during the current stall, in order. The last one was first seen at
+	// electedAt.
+	leaders   []string
+	electedAt time.Time
+
+	// diagnosed is the snapshot that watch.Report was made from.
+	diagnosed     *cluster.Snapshot
+	nextDiagnosis time.Time
+	// unexplained are the stores that have stalled, until the causes were reported.
+	unexplained map[cluster.StoreID]bool
+	// remediation is the pending plan that unblocks PD, or nil. remediable is set if the latest diagnosis
+	// produced one.
+	remediation *change.Plan
+	remediable  bool
+}
+
+// Latest returns the stores as they were read in this pass; nil if none is leaving.
+func (m *Monitor) Latest() *cluster.Snapshot { return m.latest }
+
+// Diagnosis returns the latest diagnosis, and the snapshot that it was made from. Both are nil before the first.
+func (m *Monitor) Diagnosis() (*diagnose.Report, *cluster.Snapshot) {
+	return m.watch.Report, m.diagnosed
+}
+
+// WaitForTombstone returns the task that reads and reports the progress of the Offline stores, and advances them
+// to Tombstone once none is leaving. It halts the operation if a store is Up again, or is Tombstone while Regions
+// still have a peer on it.
+func (m *Monitor) WaitForTombstone(target job.Phase) reconcile.Task {
+	return reconcile.Task{
+		Name: "wait-for-tombstone",
+		Mode: reconcile.Monitor,
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			return stores.Where(func(s reconcile.Store) bool {
+				return s.Phase == job.Offline || s.Phase == job.Pending && s.HasLeft()
+			})
+		},
+		Run: func(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+			// Others have taken these stores out. The watch verifies that, or the checks of the teardown do.
+			if gone := p.Stores.In(job.Pending); target == job.Removed {
+				p.Advance(job.Tombstone, gone)
+			} else {
+				p.Advance(job.Offline, gone)
+			}
+
+			return m.poll(ctx, p)
+		},
+	}
+}
+
+func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	m.latest = nil
+
+	if m.addWatches(ctx, p); m.watch.Done() {
+		return finish(ctx, p)
+	}
+
+	stores, readAt, err := p.Session.PD.Stores(ctx)
+	if err != nil {
+		return reconcile.NoContact(err).After(m.Interval)
+	}
+
+	now := &cluster.Snapshot{Stores: stores, ReadAt: readAt}
+
+	hasReturned := func(w progress.StoreWatch) bool { return now.Store(w.ID) != nil && now.Store(w.ID).State == cluster.Up }
+	if slices.ContainsFunc(m.watch.Leaving(), hasReturned) {
+		if awaits, err := p.AwaitsResume(ctx); err != nil {
+			return reconcile.NoContact(err).After(m.Interval)
+		} else if awaits {
+			return reconcile.Wait(m.Interval)
+		}
+	}
+
+	if err := m.observe(ctx, p, now); err != nil {
+		return reconcile.NoContact(err).After(m.Interval)
+	}
+
+	if err := m.checkLeaderIsStable(ctx, p.Session); err != nil {
+		return reconcile.NoContact(err).After(m.Interval)
+	}
+
+	if m.watch.Done() {
+		return finish(ctx, p)
+	}
+
+	m.latest = now
+
+	return reconcile.Wait(m.Interval)
+}
+
+// addWatches starts to watch the stores that have become Offline.
+func (m *Monitor) addWatches(ctx context.Context, p *reconcile.Pass) {
+	started := p.Unfinished().In(job.Offline).Except(func(s reconcile.Store) bool { return m.watch.Has(s.ID) })
+	if len(started) == 0 {
+		return
+	}
+
+	if m.sampler == nil {
+		m.sampler = session.NewSampler(&p.Session.Env, p.Session.Snap, m.Interval)
+		m.unexplained = make(map[cluster.StoreID]bool)
+	}
+
+	m.watch.Stores = append(m.watch.Stores, p.Session.StoreWatches(ctx, started.Nodes())...)
+}
+
+// observe updates the watch with a new snapshot and reports the events.
+func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) error {
+	// A queued store that someone else has taken offline is watched too, so that a cancellation is seen.
+	p.Advance(job.Offline, p.Unfinished().In(job.Pending).Where(func(s reconcile.Store) bool {
+		return s.IsUp() && now.Store(s.ID) != nil && now.Store(s.ID).Leaving()
+	}))
+
+	if at := p.ResumedAt(); !at.Equal(m.resumedAt) { // the wait for a restored PD is not a stall
+		m.resumedAt = at
+		m.watch.ResetHistory()
+	}
+
+	m.addWatches(ctx, p)
+	m.observeLimits(p.Limits(ctx))
+	m.diagnose(ctx, p, now)
+	m.sampler.ObserveLatency(now.Stores, now.ReadAt)
+
+	m.watch.PDElectedAt = p.Session.PDElectedAt
+	events, err := m.watch.Update(ctx, p.Session.PD, now, p.Session.Env.Now())
+	p.Report(reconcile.Progress{Watch: &m.watch, Events: events, Queued: m.listQueued(ctx, p, now), Changes: m.Operation != "", Resume: m.Resume})
+
+	for _, e := range events {
+		m.sampler.RecordEvent(e)
+
+		switch stores := p.AllStores().WithID(e.Store.ID); e.Store.Phase {
+		case progress.PhaseCameBack:
+			p.HaltReturned(ctx, stores)
+		case progress.PhaseEarlyTombstone:
+			p.Halt(earlyTombstoneError(e.Store), stores)
+		}
+
+		if e.Type == progress.EventStalled || e.Type == progress.EventMoving || e.Type == progress.EventUnpaused { // the causes have changed
+			m.nextDiagnosis, m.unexplained[e.Store.ID] = time.Time{}, e.Store.IsStalled()
+		}
+	}
+
+	return err
+}
+
+// observeLimits takes ebb's own store limits into account.
+func (m *Monitor) observeLimits(own *limits.State) {
+	before := m.watch.Schedules
+	m.watch.Schedules, m.watch.Limits = own.Schedules(), own.Statuses()
+
+	for id, s := range m.watch.Schedules {
+		if s.Rate != before[id].Rate { // the remaining time depends on the cap
+			m.requestDiagnosis()
+		}
+	}
+}
+
+// requestDiagnosis makes the next poll refresh the diagnosis.
+func (m *Monitor) requestDiagnosis() { m.nextDiagnosis = time.Time{} }
+
+// earlyTombstoneError returns the error for a store that is gone while Regions still have a peer on it.
+func earlyTombstoneError(w *progress.StoreWatch) error {
+	if w.State == "" {
+		regions := humanize.PluralWithVerb(w.Regions, "Region", "still has", "still have")
+		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
+
+		return failure.Refused.Wrap(err,
+			advice.New("keep its data; %v shows what to do with each peer", advice.Orphans.On("")).Line())
+	}
+
+	err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))
+
+	return failure.Refused.Wrap(err, w.Remaining.Advice())
+}
+
+// maxElections is how many leaders PD may have in a row while the stores stand still.
+const maxElections = 3
+
+// checkLeaderIsStable returns an error if the stores are stalled and the PD leader keeps changing. Each
+// new leader starts over, and needs ten seconds even to mark an empty store Tombstone.
+func (m *Monitor) checkLeaderIsStable(ctx context.Context, sess *session.Session) error {
+	stalled := slices.ContainsFunc(m.watch.Leaving(), func(w progress.StoreWatch) bool { return w.IsStalled() })
+
+	if !stalled || sess.Env.Now().Sub(m.electedAt) > time.Minute {
+		m.leaders = nil
+	}
+
+	if !stalled {
+		return nil
+	}
+
+	if members, err := sess.PD.Members(ctx); err == nil {
+		if all := slices.Compact(append(m.leaders, members.Leader.Name)); len(all) > len(m.leaders) {
+			m.leaders, m.electedAt = all, sess.Env.Now()
+		}
+	}
+
+	if len(m.leaders) <= maxElections {
+		return nil
+	}
+
+	return failure.Unreachable.New("the PD leader keeps changing",
+		advice.New("to find the cause: %v", advice.PDHealth.On(sess.Flags)).Line())
+}
+
+const (
+	// minDiagnosisInterval is the least time between two diagnoses.
+	minDiagnosisInterval = time.Minute
+	// diagnosisPauseFactor makes the pause 20 times as long as the last diagnosis took, because PD has
+	// to serialize all Regions of the stores for it.
+	diagnosisPauseFactor = 20
+)
+
+// diagnose refreshes the diagnosis of the leaving stores if it is due. Errors are retried with the next
+// diagnosis.
+func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) {
+	sess := p.Session
+	leaving := slices.DeleteFunc(diagnose.LeavingStores(now), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
+
+	started := sess.Env.Now()
+	if len(leaving) == 0 || started.Before(m.nextDiagnosis) {
+		return
+	}
+
+	defer func() {
+		now := sess.Env.Now()
+		m.nextDiagnosis = now.Add(max(minDiagnosisInterval, diagnosisPauseFactor*now.Sub(started)))
+	}()
+
+	sess.ReloadTopology() // this command can have edited it
+
+	snap, err := sess.Snapshot(ctx)
+	if err != nil {
+		return
+	}
+
+	report, err := sess.DiagnoseLeaving(ctx, snap, leaving)
+	if err != nil {
+		return
+	}
+
+	m.watch.Report, m.diagnosed = report, snap
+
+	// A stall that a remediation is about to end is explained only if it lasts until the next diagnosis.
+	plan, attempted := planUnblock(m.Operation, snap, report, sess.PD), m.remediable
+
+	m.remediable = m.Operation != "" && plan.PendingSteps() > 0
+	if m.remediable {
+		m.remediation = plan
+	}
+
+	for _, w := range m.watch.Leaving() {
+		if m.unexplained[w.ID] && (attempted || !m.remediable) {
+			delete(m.unexplained, w.ID)
+			m.sampler.ObserveDiagnosis(w.ID, report)
+			p.Report(reconcile.Stalled{Store: &w, Report: report})
+		}
+	}
+}
+
+// Unblock returns the task that cancels operators which cannot finish, and moves a Region where PD has
+// stopped without a reason.
+func (m *Monitor) Unblock() reconcile.Task {
+	return reconcile.Task{
+		Name: "unblock",
+		Mode: reconcile.Optional,
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			if m.remediation == nil {
+				return nil
+			}
+
+			return stores.In(job.Offline)
+		},
+		Run: func(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+			plan := m.remediation
+			m.remediation = nil // if it fails, the next diagnosis finds it again
+
+			if err := p.Apply(ctx, &reconcile.Change{Plan: plan}); err != nil {
+				return reconcile.Retry(err)
+			}
+
+			return reconcile.Done()
+		},
+	}
+}
+
+// finish advances the drained stores to Tombstone. It first removes them from the evict-leader scheduler, where
+// PD would keep them forever.
+func finish(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	if p.Stores = p.Unfinished().In(job.Offline); len(p.Stores) == 0 {
+		return reconcile.Done()
+	}
+
+	snap, err := p.Session.PD.Snapshot(ctx)
+	if ctx.Err() != nil { // an interrupt leaves gaps in a snapshot
+		return reconcile.Retry(ctx.Err())
+	}
+
+	if err != nil {
+		return reconcile.Retry(err)
+	}
+
+	plan := planEvictLeaderRemoval(snap, p.Stores.IDs(), p.Session.PD)
+	if err := p.Apply(ctx, &reconcile.Change{Plan: plan}); err != nil {
+		return reconcile.Retry(err)
+	}
+
+	p.Advance(job.Tombstone, p.Stores)
+
+	return reconcile.Done()
+}

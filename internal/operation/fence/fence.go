@@ -1,0 +1,136 @@
+// Package fence implements the operations for failed stores. [Run] prevents stores from running, and
+// [ForceRemove] also removes them from the cluster. Both use a [Fencer], which holds the checks and steps.
+package fence
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/host"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// Options configure fencing. They are not stored in a job.
+type Options struct {
+	// Names are the names that selected the stores. A hook powers off a host outside the topology only
+	// if they name it.
+	Names []string
+	Hook  Hook
+	// Window is how long heartbeats are observed. It must be at least MinWindow.
+	Window time.Duration
+	SSH    *session.SSHOptions
+	// Reporter must be set.
+	Reporter Reporter
+}
+
+// Reporter shows the results of fencing. It must be safe for concurrent use.
+type Reporter interface {
+	// ShowFence shows the result for one store.
+	ShowFence(*Report)
+	// ShowHookOutput shows the end of the output of a hook that has failed. The output can contain passwords,
+	// and must not be logged.
+	ShowHookOutput(program, output string)
+	// ShowAlternatives lists the recovery options after a removal that was not approved.
+	ShowAlternatives([]Alternative)
+}
+
+// Run fences the named stores.
+func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	nodes, err := r.Session().FindStores(opts.Names)
+	if err != nil {
+		return err
+	}
+
+	return r.Run(ctx, reconcile.Operation{
+		Name:    change.OpFence,
+		Target:  job.Fenced,
+		Propose: opts.propose,
+
+		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
+		// their own. That terminates, because a plan is refused if none of its hosts responds.
+		Tasks: []reconcile.Task{reconcile.ProposeAgain("fence")},
+	}, nodes)
+}
+
+// propose inspects the hosts, and returns the plan that fences the stores whose hosts respond.
+func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	f := o.newFencing(ctx, p, change.OpFence)
+	f.Returned = p.Session.ReturnedStores(ctx)
+
+	plan, err := f.PlanFence(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if unanswered := f.UnreachableReports(); len(unanswered) > 0 && len(unanswered) < len(p.Stores) {
+		for _, report := range unanswered {
+			f.OnResult(report)
+			p.RequeueSilently(change.CheckFindings(change.OpFence, report.Checks), p.Stores.WithID(report.StoreID))
+		}
+
+		return o.propose(ctx, p)
+	}
+
+	plan.View.Announcement = fmt.Sprintf("waiting %s to verify that PD receives no heartbeat", o.Window)
+
+	// Skip the observation window for a store that is known to be running.
+	if p.IsDryRun() && plan.Err() == nil && !f.StopsLiveStore() {
+		for _, found := range f.clusterWarnings() {
+			p.Session.Env.Warnf("%s", found.Summary)
+		}
+
+		f.Site.Notify(plan.View.Announcement)
+
+		return nil, cmp.Or(f.Run(ctx), reconcile.ErrDryRun)
+	}
+
+	c := reconcile.NewConfirmation(plan, "Fence "+cluster.StoresText(plan.StoreIDs())+"?")
+	c.Change.Verify = func(context.Context) error {
+		p.Advance(job.Fenced, p.Stores)
+		return nil
+	}
+
+	return c, nil
+}
+
+// newFencing connects the fencing of the stores of a pass with the session.
+func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation string) *Fencer {
+	sess := p.Session
+	site, _ := p.Site(ctx, o.SSH) // without the stored hosts, PD's record locates a removed store
+
+	return &Fencer{
+		Site:          site,
+		Nodes:         p.Stores.Nodes(),
+		Dial:          sess.Env.ProbePort,
+		LiveAddresses: sess.LiveAddresses(p.AllStores().IDs()...),
+		Hook:          o.Hook.Program,
+		Named:         strings.FieldsFunc(strings.Join(o.Names, ","), func(r rune) bool { return r == ',' || r == ' ' }),
+		Window:        o.Window,
+
+		WithLock:          func(ctx context.Context, do func(context.Context)) error { return p.WithLock(ctx, operation, do) },
+		RejectNewWarnings: p.RejectNewWarnings,
+		OnResult:          o.Reporter.ShowFence,
+
+		SwitchOff: func(ctx context.Context, machine string, s *cluster.Store) error {
+			return o.Hook.powerOff(ctx, machine, s, o.Reporter.ShowHookOutput)
+		},
+		Occupants: func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants {
+			return sess.Occupants(ctx, site, snap, session.MachineNames(n), fenced)
+		},
+		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc) *Losses {
+			losses := ScanLosses(snap, ids, judge, sess.AllRegions(ctx))
+			losses.ResolveUnsized(ctx, snap, sess.PD.ReportedEmpty)
+			losses.Unreached = sess.PartitionedStores(ctx, snap, losses.RequiredStores())
+
+			return losses
+		},
+	}
+}

@@ -1,0 +1,243 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/operation/drain"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// RemoveOptions configure [ForceRemove].
+type RemoveOptions struct {
+	Fence Options
+	// Risks name the refusals to override.
+	Risks []string
+	// KeepMonitoring leaves the configuration of Prometheus unchanged.
+	KeepMonitoring bool
+	// Timeout limits the wait for PD; 0 means no limit. Interval is the polling interval.
+	Timeout, Interval time.Duration
+}
+
+// removal is one run of force-remove.
+type removal struct {
+	RemoveOptions
+	// fencer and plan are nil before the stores were checked.
+	fencer *Fencer
+	plan   *ForceRemovePlan
+	// earlier is the spec of the job that this run continues, unless a person confirms the plan.
+	earlier *job.Spec
+	// note sets the note in the audit log.
+	note func(string)
+}
+
+// ForceRemove fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
+// peers, and removes them from the topology.
+func ForceRemove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) error {
+	nodes, err := r.Session().FindStores(opts.Fence.Names)
+	if err != nil {
+		return err
+	}
+
+	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	if err != nil {
+		return err
+	}
+
+	request, nodes := r.NewJobRequest(jobs, change.OpForceRemove, opts.Fence.Names, nodes)
+	if len(nodes) == 0 {
+		r.Reportf("nothing left to do")
+		return nil
+	}
+
+	return (&removal{RemoveOptions: opts}).run(ctx, r, request, nodes)
+}
+
+// ResumeRemoval continues a job of force-remove with the stores of nodes. The risks are those of the job.
+func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, opts RemoveOptions, nodes []topology.Node) error {
+	if _, err := r.Session().FindStores(session.NodeNames(nodes)); err != nil {
+		return err
+	}
+
+	opts.Risks = request.Previous.Spec.AcceptedRisks
+	opts.KeepMonitoring = !request.Previous.Spec.RemovesTargets()
+
+	return (&removal{RemoveOptions: opts}).run(ctx, r, request, nodes)
+}
+
+func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, nodes []topology.Node) error {
+	resume := advice.New("to resume: %v", advice.ForceRemove.On(r.Session().Flags, session.StoreIDs(nodes)...))
+	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
+
+	if request.Previous != nil && (request.Preapproved || !r.IsInteractive()) {
+		o.earlier = &request.Previous.Spec
+	}
+
+	o.note = r.Note
+
+	err := r.Run(ctx, reconcile.Operation{
+		Name:    change.OpForceRemove,
+		Target:  job.Removed,
+		Job:     request,
+		Propose: o.propose,
+		Tasks: []reconcile.Task{
+			monitor.WaitForTombstone(job.Removed),
+			monitor.Unblock(),
+			{Name: "remove-from-topology", Due: reconcile.InPhase(job.Tombstone), Run: o.removeFromTopology},
+		},
+		Timeout: o.Timeout,
+		Resume:  resume,
+	}, nodes)
+
+	if o.plan != nil && !r.IsApproved() {
+		o.Fence.Reporter.ShowAlternatives(o.plan.Instead)
+	}
+
+	if err == nil {
+		r.ReportRemainingNodes(ctx)
+	}
+
+	return err
+}
+
+// propose checks all Regions and the hosts, and returns the plan that fences the stores and marks them as
+// destroyed in PD.
+func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	sess := p.Session
+
+	if err := p.CheckEditable(p.Stores, true); err != nil {
+		return nil, err
+	}
+
+	if err := checkVotersKnown(ctx, sess); err != nil {
+		return nil, err
+	}
+
+	pdctl := "pd-ctl"
+	if url := sess.Snap.LeaderURL(); url != "" {
+		pdctl = sess.PDCtlCommand(url)
+	}
+
+	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
+	f.Site.Request.Risks, o.fencer = o.Risks, f
+	f.Site.Request.Teardowns = sess.NewRequest(ctx, f.Nodes).Teardowns
+
+	plan, err := f.PlanForceRemove(ctx, pdctl)
+	if err != nil {
+		return nil, err
+	}
+
+	o.plan = plan
+	o.noteUnfenced(plan.WriteOff.Steps)
+
+	c := o.confirmation(p.Stores)
+	o.addTargetSteps(p, f, &c.Spec)
+
+	c.Change = &reconcile.Change{Plan: &plan.WriteOff, Verify: func(ctx context.Context) error {
+		p.Advance(job.Offline, p.Stores)
+		return f.SaveHostRecords(ctx)
+	}}
+
+	return c, nil
+}
+
+// confirmation asks for the address of every store.
+func (o *removal) confirmation(stores reconcile.Stores) *reconcile.Confirmation {
+	c := &reconcile.Confirmation{
+		Plan:     o.plan.Plan,
+		Document: o.plan,
+		Spec:     job.Spec{Stores: stores.Specs(job.Removed), AcceptedRisks: o.Risks},
+	}
+
+	for _, s := range stores {
+		c.Phrases = append(c.Phrases, reconcile.Phrase{
+			Action: fmt.Sprintf("permanently remove store %d", s.ID),
+			Text:   cmp.Or(s.Node.Address(), s.ID.String()), // a destroyed store may have no valid address
+		})
+	}
+
+	return c
+}
+
+// noteUnfenced makes the steps record in the audit log which stores are removed without a fence.
+func (o *removal) noteUnfenced(steps []change.Step) {
+	var unfenced []cluster.StoreID
+
+	for i, step := range steps {
+		steps[i].Do = func(ctx context.Context) (string, error) {
+			note, err := step.Do(ctx)
+			if _, isSkipped := errors.AsType[*change.SkipError](err); isSkipped {
+				unfenced = append(unfenced, step.StoreID)
+				o.note("accepted the risk that store " + cluster.IDList(unfenced) + " may still be running")
+			}
+
+			return note, err
+		}
+	}
+}
+
+// checkVotersKnown refuses while PD lacks a store that the topology has and Regions need, as after a
+// restore from an old backup: its replicas look lost, and can be the newest ones.
+func checkVotersKnown(ctx context.Context, sess *session.Session) error {
+	unregistered := sess.UnregisteredNodes(sess.Snap)
+	if len(unregistered) == 0 {
+		return nil
+	}
+
+	node := &unregistered[0]
+	unknown := "force-remove: PD has no record of " + node.Name()
+	hint := fmt.Sprintf("restart it first, so that it registers with PD again: %s; "+
+		"if it is lost: tiup cluster scale-in %s -N %s --force",
+		sess.RestartAdvice(node), cmp.Or(sess.Topology.ClusterName, "<cluster-name>"), node.Name())
+
+	stats, err := sess.PD.RegionStats(ctx)
+	if err != nil {
+		return failure.Inconclusive.Wrap(
+			fmt.Errorf("%s, and ebb could not count the peers of all Regions: %w; nothing was changed", unknown, err), hint)
+	}
+
+	for id, peers := range stats.PeerCount {
+		if peers > 0 && sess.Snap.Store(id) == nil {
+			return failure.Refused.New(unknown+", and Regions have peers on a store that is unknown to PD; nothing was changed", hint)
+		}
+	}
+
+	return nil
+}
+
+// removeFromTopology removes the nodes once PD has replaced all peers.
+func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	if err := p.Halted(); err != nil { // keep the nodes: Regions still need their data
+		return reconcile.Fail(err)
+	}
+
+	o.dropUnapprovedTargetSteps(new(p.Spec()))
+
+	if o.plan.Forget.PendingSteps() > 0 {
+		if err := p.Session.File.Reload(); err != nil { // a node may have been added to the file during the wait
+			return reconcile.Retry(err)
+		}
+	}
+
+	if err := p.Apply(ctx, &reconcile.Change{Plan: &o.plan.Forget}); err != nil {
+		return reconcile.Retry(err)
+	}
+
+	if reminder := o.fencer.describeKeptTargets(new(p.Spec())); reminder != "" {
+		p.ReportOnce(reminder)
+	}
+
+	p.Advance(job.Removed, p.Stores)
+
+	return reconcile.Done()
+}

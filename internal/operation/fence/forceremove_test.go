@@ -1,0 +1,182 @@
+package fence
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/host"
+	"ebb/internal/host/hosttest"
+	"ebb/internal/plan/change"
+	"ebb/internal/testing/clustertest"
+	"ebb/pdclient/cluster"
+)
+
+func (f *fencing) forceRemove() (outcome, output string) {
+	f.Nodes = f.NodesOf(f.ids...)
+
+	plan, err := f.PlanForceRemove(f.ctx, "pd-ctl")
+	if err != nil {
+		f.Fatal(err)
+	}
+
+	if outcome, output = f.Execute(f.ctx, &plan.WriteOff); outcome == done {
+		// A failure shows in the recorded changes.
+		_, _ = plan.Forget.Run(f.ctx, func(*change.Step) error { return nil }, nil)
+	}
+
+	return outcome, fmt.Sprintln(output, plan.Instead)
+}
+
+// accepted makes the machine unreachable and accepts RiskUnfenced.
+func (f *fencing) accepted() { f.PowerOff(); f.Site.Request.Risks = []string{RiskUnfenced} }
+
+func writtenOff(s *cluster.Store) { clustertest.Offline(s); s.PhysicallyDestroyed = true }
+
+const forced = "force 4, topology"
+
+// No store is deleted in PD unless every Region keeps its majority, both before and after fencing.
+func TestForceRemoveKeepsEveryRegion(t *testing.T) {
+	lose := func(f *fencing) { f.Regions = append(f.Regions, clustertest.Region(9, 1, 4)) }
+	longDead := func(f *fencing) { lose(f); f.Store.LastHeartbeat = clustertest.Now.Add(-time.Hour) }
+
+	runCases(t, newFencing, (*fencing).forceRemove, []testCase{
+		{"all is well", func(*fencing) {}, done, "mask, " + forced, "none of 2 Regions"},
+		{"Up", func(f *fencing) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
+		{"Tombstone", func(f *fencing) { clustertest.Tombstone(f.Store) }, refused, "", "ebb prune"},
+		{"Offline after the plan", func(f *fencing) {
+			f.AfterApproval = func() { clustertest.Offline(f.Store) }
+		}, stopped, "", "was Up"},
+		{"PD's members are not known", func(f *fencing) {
+			f.Site.Snap.Members, f.PDs = nil, ""
+		}, inconclusive, "", "PD members"},
+		{"an unsafe recovery runs", func(f *fencing) {
+			f.Site.Snap.UnsafeRecovery = "running"
+		}, refused, "", "unsafe-recovery"},
+		{"that is not known", func(f *fencing) {
+			f.Site.Snap.Unread[cluster.FieldUnsafeRecovery] = clustertest.ErrLost
+		}, inconclusive, "", "unsafe-recovery"},
+
+		{"a Region loses its majority", lose, refused, "", "Region 9: 1 of 2 voters left, keys [09, 0A)"},
+		{"the store can still come back", lose, refused, "", "not yet: store 4"},
+		{"it has been dead for long", longDead, refused, "", "pd-ctl unsafe remove-failed-stores 4}"},
+		{"it runs without PD", func(f *fencing) {
+			longDead(f)
+			f.Unit["MainPID"] = "7"
+		}, refused, "", "repair the connection between PD and store 4"},
+		{"one loses it after the plan", func(f *fencing) {
+			f.AfterApproval = func() { lose(f) }
+		}, stopped, "mask", "majority"},
+		{"another dead store matters", func(f *fencing) {
+			clustertest.Dead(&f.AllStores[2])
+		}, refused, "", "also dead: store 3"},
+		{"one has no leader", func(f *fencing) {
+			f.Regions[1].Leader = cluster.Peer{}
+		}, inconclusive, "", "have no leader"},
+		{"one has not reported", func(f *fencing) {
+			f.unreported = 1
+		}, inconclusive, "", "have sent no heartbeat"},
+		{"PD does not report that", func(f *fencing) {
+			f.isOldPD = true
+		}, done, "mask, " + forced, "warning majority this PD version does not report"},
+		{"that is not known either", func(f *fencing) {
+			f.Errors["reported"] = clustertest.ErrLost
+		}, inconclusive, "", "could not read"},
+		{"the list breaks off", func(f *fencing) {
+			f.Errors["regions"] = clustertest.ErrLost
+		}, inconclusive, "", "could not read"},
+		{"the list is empty", func(f *fencing) { f.Regions = nil }, inconclusive, "", "cache may be empty"},
+
+		{"the last TiFlash replica", func(f *fencing) {
+			f.Store.Labels, f.Regions[0].Peers[2].Role = clustertest.TiFlash(4).Labels, cluster.Learner
+		}, done, "mask, " + forced, "1 Region would lose the last TiFlash replica"},
+		{"PD will not replace the peers", func(f *fencing) {
+			f.Site.Snap.Schedule.HaltScheduling = true
+		}, done, "mask, " + forced, "halt-scheduling"},
+		{"its disk is not mounted", func(f *fencing) {
+			f.ExtraLines = []string{"unmounted /data"}
+		}, done, "mask, " + forced, "warning fencing /data is not mounted"},
+		{"its process still runs", func(*fencing) {}, done, "mask, " + forced, "is still running on 10.0.0.4:22, although"},
+		{"a Region has lost its majority since the store was deleted", func(f *fencing) {
+			writtenOff(f.Store)
+			lose(f)
+		}, done, "topology", "warning majority PD cannot replace the peers"},
+		{"a new TiKV waits at its address", func(f *fencing) {
+			f.ExtraLines = []string{duplicated + ` "]`}
+		}, done, "force 4", ""},
+		{"PD's answer is lost", func(f *fencing) {
+			f.Errors["force 4"] = clustertest.ErrLost
+		}, stopped, "mask, force 4", "unknown outcome"},
+		{"only the topology is left", func(f *fencing) {
+			writtenOff(f.Store)
+			clustertest.Tombstone(f.Store)
+		}, done, "topology", ""},
+	})
+}
+
+// RiskUnfenced covers an unreachable machine, but never a running store.
+func TestForceRemoveWithTheRisk(t *testing.T) {
+	accepted := func(b *hosttest.Bench) *fencing {
+		f := newFencing(b)
+		f.accepted()
+
+		return f
+	}
+
+	runCases(t, accepted, (*fencing).forceRemove, []testCase{
+		{"it is taken", func(*fencing) {}, done, forced, ""},
+		{"it is not taken", func(f *fencing) { f.Site.Request.Risks = nil }, refused, "", "store may still be running"},
+		{"it is not there", func(f *fencing) { f.LoginErr = nil }, refused, "", "remove the flag"},
+		{"an empty name takes no other", func(f *fencing) {
+			f.Site.Request.Risks, f.Regions[0] = append(f.Site.Request.Risks, ""), clustertest.Region(1, 1, 4)
+		}, refused, "", "lose the majority"},
+		{"the machine refuses connections", func(f *fencing) { f.SetPorts(host.PortClosed) }, done, forced, ""},
+		{"a port is open", func(f *fencing) {
+			f.Ports[hosttest.TiKVAddress] = host.PortOpen
+		}, refused, "", "may be running"},
+		{"a port opens later", func(f *fencing) {
+			f.AfterApproval = func() { f.SetPorts(host.PortOpen) }
+		}, stopped, "", "ALIVE"},
+		{"a heartbeat while it is watched", func(f *fencing) {
+			f.Events[25*time.Second] = f.beat
+		}, stopped, "", "ALIVE"},
+		{"a heartbeat while the Regions are read", func(f *fencing) {
+			f.AfterApproval = func() { f.After["scan"] = f.beat }
+		}, stopped, "", "has sent a heartbeat"},
+		{"no store sends heartbeats", func(f *fencing) { f.Stale = true }, stopped, "", unfenced},
+		{"the hook fails", func(f *fencing) {
+			f.Hook, f.Errors["off 10.0.0.4"] = "hook", hosttest.ErrExit
+		}, done, "off 10.0.0.4, " + forced, ""},
+		{"the hook fails without it", func(f *fencing) {
+			f.Hook, f.Errors["off 10.0.0.4"], f.Site.Request.Risks = "hook", hosttest.ErrExit, nil
+		}, stopped, "off 10.0.0.4", unfenced},
+		{"one of two stores wakes up", func(f *fencing) {
+			f.secondDead()
+			f.Events[25*time.Second] = func() { f.AllStores[4].LastHeartbeat = f.Clock }
+		}, stopped, "", "ALIVE"},
+		{"PD has the first of two already", func(f *fencing) {
+			f.secondDead()
+			writtenOff(f.Store)
+		}, done, "force 5, topology", ""},
+	})
+}
+
+func TestForceRemoveRechecksAfterFencing(t *testing.T) {
+	runCases(t, newFencing, (*fencing).forceRemove, []testCase{
+		{"a new warning", func(f *fencing) {
+			f.RejectNewWarnings = rejectWarnings
+			f.Events[10*time.Second] = func() { f.Store.Labels, f.Regions[0].Peers[2].Role = clustertest.TiFlash(4).Labels, cluster.Learner }
+		}, stopped, "mask", "refused by tiflash"},
+		{"the store was taken offline", func(f *fencing) {
+			f.Events[10*time.Second] = func() { clustertest.Offline(f.Store) }
+		}, stopped, "mask", "was Up"},
+	})
+}
+
+func TestLossIsRefusedIfOtherVoterIsCutOff(t *testing.T) {
+	losses := &Losses{Regions: 2, CutOff: []cluster.StoreID{3}, Groups: []*LossGroup{{Answer: cluster.No, Count: 1}}}
+
+	clustertest.ExpectFinding(t, losses.findings(advice.Advice{}), finding.Problem, "1 of 2 Regions")
+}

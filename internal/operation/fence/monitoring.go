@@ -1,0 +1,97 @@
+package fence
+
+import (
+	"slices"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/host"
+	"ebb/internal/host/monitoring"
+	"ebb/internal/plan/change"
+	"ebb/internal/x/lists"
+	"ebb/topology"
+)
+
+// removesTargets reports whether the plan removes the targets of a store from Prometheus. Only a person
+// can add that to an earlier job.
+func (o *removal) removesTargets(site *host.Site, s reconcile.Store) bool {
+	if o.KeepMonitoring || s.Node.Instance == nil || !monitoring.IsDeployed(site.Inventory) {
+		return false
+	}
+
+	if o.earlier == nil {
+		return true
+	}
+
+	entry := s.In(o.earlier)
+
+	return entry == nil || entry.RemoveTargets
+}
+
+// leavesTopology reports whether the plan removes the node of a store. The node stays, and needs its targets, if
+// a new TiKV has its address.
+func (f *Fencer) leavesTopology(s reconcile.Store) bool {
+	return slices.ContainsFunc(f.all, func(one *storeFence) bool { return one.StoreID == s.ID && one.Finished })
+}
+
+// addTargetSteps adds the steps that remove the stores from Prometheus once they are Tombstone, and
+// approves them in spec. The exporters are not removed, so the targets of the hosts stay.
+func (o *removal) addTargetSteps(p *reconcile.Pass, f *Fencer, spec *job.Spec) {
+	site := f.Site
+	editor := monitoring.NewEditor(site, p.WarnOnce)
+
+	var steps []change.Step
+
+	for _, s := range p.Stores {
+		if f.leavesTopology(s) && o.removesTargets(site, s) {
+			d := site.DeploymentOf(&s.Node)
+			step := editor.Step(&d, monitoring.StoreTargets(d.Instance))
+			step.Text = "once Tombstone, " + step.Text
+			s.In(spec).RemoveTargets = true
+
+			if editor.HasServers() {
+				steps = append(steps, step)
+			}
+		}
+	}
+
+	o.plan.Forget.Steps = slices.Concat(steps, o.plan.Forget.Steps)
+	o.plan.Steps = slices.Concat(o.plan.WriteOff.Steps, o.plan.Forget.Steps)
+}
+
+// dropUnapprovedTargetSteps applies a change of the job that was made during the wait.
+func (o *removal) dropUnapprovedTargetSteps(spec *job.Spec) {
+	o.plan.Forget.Steps = slices.DeleteFunc(o.plan.Forget.Steps, func(step change.Step) bool {
+		entry := spec.Store(step.StoreID, "")
+		return step.Kind == change.StepRemoveTargets && (entry == nil || !entry.RemoveTargets)
+	})
+}
+
+// describeKeptTargets returns a reminder of the targets that Prometheus still scrapes after the plan, or "".
+func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
+	t := f.Site.Inventory
+	if !monitoring.IsDeployed(t) {
+		return ""
+	}
+
+	var hosts []string
+
+	gone := make(map[*topology.Instance]bool)
+
+	for _, one := range lists.Where(f.all, func(one *storeFence) bool { return one.Finished }) {
+		if entry := spec.Store(one.StoreID, ""); entry == nil || !entry.RemoveTargets {
+			return monitoring.DescribeKeptNodes(t)
+		}
+
+		gone[one.Instance] = true
+		if topology.PlanDeletion(t, one.Instance, gone, f.Site.Tenants).ExporterUnits != nil {
+			hosts = append(hosts, one.Instance.Host)
+		}
+	}
+
+	if hosts == nil {
+		return ""
+	}
+
+	return monitoring.DescribeKeptHosts(t, hosts)
+}

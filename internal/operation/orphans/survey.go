@@ -1,0 +1,277 @@
+// Package orphans finds and removes orphan peers: peers on stores that are Tombstone or unknown to PD.
+// The rules that decide whether a removal is safe are in package operators.
+package orphans
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/failure"
+	"ebb/internal/host"
+	"ebb/internal/session"
+	"ebb/internal/x/lists"
+	"ebb/operators"
+	"ebb/pdclient/cluster"
+)
+
+// Options select the orphans and the checks. The zero value selects all of both.
+type Options struct {
+	// Stores, if not empty, limits the survey to the peers on these stores.
+	Stores []cluster.StoreID
+	// SkipNetworkCheck omits the probe of the status ports that shows whether the voters reach each other.
+	// A partition that the stores report to PD still counts.
+	SkipNetworkCheck bool
+}
+
+// Report lists the orphans of a cluster.
+type Report struct {
+	ClusterID uint64    `json:"cluster_id"`
+	ReadAt    time.Time `json:"read_at"`
+	// Regions is the total number of Regions.
+	Regions int                      `json:"regions"`
+	Stores  []operators.RemovedStore `json:"stores"`
+	// Summary counts the orphans by their verdicts.
+	Summary map[string]int     `json:"summary"`
+	Orphans []operators.Orphan `json:"orphans"`
+}
+
+// Survey is the result of [Find]. It is not safe for concurrent use.
+type Survey struct {
+	Report Report
+
+	opts  Options
+	sess  *session.Session
+	snap  *cluster.Snapshot
+	stats *cluster.RegionStats
+	judge operators.Evaluator
+	// apply is the command that removes the safe orphans of this survey.
+	apply advice.Command
+	// voters are the stores that must be able to reach each other.
+	voters []cluster.StoreID
+}
+
+// Find finds the orphans and evaluates each one. It reads only the Regions of removed stores for which
+// PD counts peers. The error is of the kind failure.InvalidInput if a selected store is not removed, and
+// failure.Inconclusive if PD's data is incomplete.
+func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, error) {
+	s := &Survey{opts: opts, sess: sess}
+	sess.WarnScaleOut()
+
+	stats, err := readRegionStats(ctx, sess)
+	if err != nil {
+		return nil, err
+	}
+
+	s.stats = stats
+
+	// Read the stores after the counts, so that a store that joins in between is not taken for removed.
+	if s.snap, err = sess.Snapshot(ctx); err != nil {
+		return nil, err
+	}
+
+	if err := s.selectStores(); err != nil {
+		return nil, err
+	}
+
+	regions, err := s.readRegions(ctx, stats)
+	if err != nil {
+		return nil, err
+	}
+
+	if s.judge.Operators, err = sess.PD.Operators(ctx); err != nil {
+		return nil, failure.Inconclusive.Wrap(err, "")
+	}
+
+	if err := s.judge.SetSnapshot(s.snap); err != nil {
+		return nil, failure.Inconclusive.Wrap(err, "")
+	}
+
+	if stats.Leaders() < stats.Regions {
+		status, err := sess.PD.Status(ctx)
+		s.judge.Starting = err == nil && s.snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
+	}
+
+	s.probeStores(ctx)
+
+	orphans := s.judge.Orphans(regions)
+	for i := range orphans {
+		orphans[i].Remediation = s.advise(&orphans[i]).Line()
+	}
+
+	s.Report = Report{
+		ClusterID: s.snap.Members.ClusterID,
+		ReadAt:    s.snap.ReadAt,
+		Regions:   stats.Regions,
+		Stores:    s.judge.Gone,
+		Summary:   countVerdicts(orphans),
+		Orphans:   orphans,
+	}
+
+	return s, nil
+}
+
+// readRegionStats returns PD's Region counts. A PD without Regions does not prove that there are no orphans.
+func readRegionStats(ctx context.Context, sess *session.Session) (*cluster.RegionStats, error) {
+	var stats *cluster.RegionStats
+
+	err := sess.RetryOnRegionGap(ctx, func() (err error) {
+		stats, err = sess.PD.RegionStats(ctx)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("find orphan peers: %w", err)
+	}
+
+	if stats.Regions == 0 {
+		return nil, failure.Inconclusive.New(
+			"PD reports no Regions; nothing was changed", "run the command again when the stores have sent heartbeats")
+	}
+
+	return stats, nil
+}
+
+func countVerdicts(orphans []operators.Orphan) map[string]int {
+	counts := map[string]int{operators.Safe: 0, operators.Wait: 0, operators.Hold: 0, operators.Refuse: 0}
+	for _, o := range orphans {
+		counts[o.Verdict]++
+	}
+
+	return counts
+}
+
+// selectStores verifies that the selected stores are removed, and limits the recommended command to them.
+func (s *Survey) selectStores() error {
+	s.apply = advice.OrphansApply.On(s.sess.Flags)
+
+	for _, id := range s.opts.Stores {
+		if store := s.snap.Store(id); !store.Gone() {
+			return failure.InvalidInput.New(
+				fmt.Sprintf("%v: the store is %s in PD, so its peers are not orphans", advice.OnlyStore(id), store.StateName),
+				fmt.Sprintf("scale it in: %v", advice.CheckScaleIn(s.sess.Flags, id)))
+		}
+
+		s.apply = s.apply.With(advice.OnlyStore(id))
+	}
+
+	return nil
+}
+
+// readRegions returns the Regions of each selected store that still has peers, in the order of s.judge.Gone.
+func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([][]cluster.Region, error) {
+	var byStore [][]cluster.Region
+
+	for _, g := range operators.RemovedStores(stats, s.snap.Stores) {
+		if len(s.opts.Stores) > 0 && !slices.Contains(s.opts.Stores, g.ID) {
+			continue
+		}
+
+		var regions []cluster.Region
+
+		for r, err := range s.sess.PD.CountedRegionsOfStore(ctx, g.ID, g.Peers) {
+			if err != nil {
+				return nil, fmt.Errorf("read the Regions of store %d: %w", g.ID, err)
+			}
+
+			regions = append(regions, r)
+			s.addVoters(r.Peers)
+		}
+
+		s.judge.Gone = append(s.judge.Gone, g)
+		byStore = append(byStore, regions)
+	}
+
+	return byStore, nil
+}
+
+func (s *Survey) addVoters(peers []cluster.Peer) {
+	if s.opts.SkipNetworkCheck {
+		return
+	}
+
+	for _, p := range peers {
+		if p.Role != cluster.Learner {
+			s.voters = lists.AppendNew(s.voters, p.StoreID)
+		}
+	}
+}
+
+// probeStores gathers the facts that PD does not have: which removed stores still run, and which voters
+// are partitioned. The address of a removed store comes from its Tombstone record or its undo record.
+// A store without either can be any node of the topology that PD does not know.
+func (s *Survey) probeStores(ctx context.Context) {
+	if len(s.judge.Gone) == 0 {
+		return
+	}
+
+	undoRecords, err := s.sess.UndoRecords(ctx)
+	if err != nil {
+		s.sess.Env.Warnf("could not read the addresses of removed stores: %v", err)
+	}
+
+	var unknown []string
+
+	for _, n := range s.sess.Match(s.snap).Nodes {
+		if n.Missing() {
+			unknown = append(unknown, n.Address())
+		}
+	}
+
+	isRunning := func(address string) bool {
+		isSuccessor := func(store cluster.Store) bool { return !store.Gone() && store.Address == address }
+
+		return !slices.ContainsFunc(s.snap.Stores, isSuccessor) &&
+			s.sess.Env.ProbePort(ctx, address) == host.PortOpen
+	}
+
+	s.judge.Gone = slices.Clone(s.judge.Gone) // concurrent removals can still read the old slice
+
+	var wg sync.WaitGroup
+
+	for i := range s.judge.Gone {
+		g := &s.judge.Gone[i]
+		g.Address = cmp.Or(g.Address, undoRecords[g.ID].Address)
+
+		addresses := []string{g.Address}
+		if g.Address == "" {
+			addresses, g.MayBeInTopology = unknown, len(s.sess.UnregisteredNodes(s.snap)) > 0
+		}
+
+		wg.Go(func() { g.Runs = g.Runs || slices.ContainsFunc(addresses, isRunning) })
+	}
+
+	wg.Wait()
+
+	s.judge.Partitioned = s.sess.PartitionedStores(ctx, s.snap, s.voters)
+}
+
+// CheckEmpty returns nil if there are no orphans. Otherwise it returns an error of the kind
+// failure.Refused with the given text, and a hint for the first group of [operators.Tallies].
+func (s *Survey) CheckEmpty(text string) error {
+	if len(s.Report.Orphans) == 0 {
+		return nil
+	}
+
+	hint := "to remove the safe peers: " + s.apply.String()
+	if first := operators.Tallies(s.Report.Orphans)[0]; first.Verdict != operators.Safe {
+		hint = first.Text + ": " + first.Remediation
+	}
+
+	return failure.Refused.New(text, hint)
+}
+
+// NoneSafeError is [Survey.CheckEmpty] for a caller that has found no orphan to remove.
+func (s *Survey) NoneSafeError() error { return s.CheckEmpty("no orphan peer is safe to remove now") }
+
+// WarnMissingReplicas warns if Regions lack replicas that PD cannot add, as can happen after a removal.
+func (s *Survey) WarnMissingReplicas(ctx context.Context) {
+	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.stats, s.sess.Flags); f != nil {
+		s.sess.Env.Warnf("%s", f.Summary)
+		s.sess.Env.Hintf("%s", f.Hint())
+	}
+}

@@ -1,0 +1,269 @@
+package prune
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/host"
+	"ebb/internal/host/statusapi"
+	"ebb/internal/plan/preflight"
+	"ebb/internal/text/humanize"
+	"ebb/pdclient/cluster"
+)
+
+const (
+	// minHeartbeatAge is the minimum age of a Tombstone store's last heartbeat. PD rejects heartbeats from
+	// such a store, and a live TiKV sends one every 10 s.
+	minHeartbeatAge = 12 * time.Second
+	// regionReportDelay is how long a Region may take to report its leader to a PD leader that is new
+	// (TiKV pd-heartbeat-tick-interval, 60 s).
+	regionReportDelay = 65 * time.Second
+	// maxMetricLag is how long the metrics of a drained store may still count a Region. TiKV updates
+	// tikv_raftstore_region_count with each store heartbeat (10 s), after it has destroyed the peer.
+	maxMetricLag = 30 * time.Second
+	// metricPollInterval is the time between two reads of those metrics.
+	metricPollInterval = 2 * time.Second
+)
+
+// peerCounts holds PD's peer counts for all stores, which must confirm the Tombstone state before anything
+// is deleted. PD marks a store Tombstone when its cache has nothing on it (by Region count through 8.5, by
+// size in 9.0-beta.2 and master), but a newly elected PD leader knows the Regions only from storage.
+type peerCounts struct {
+	host.StoreList // Err is also set if the counts are incomplete
+	cluster.RegionStats
+}
+
+func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCounts {
+	c := &peerCounts{StoreList: stores}
+	if c.Err != nil { // without the stores, every peer would look orphaned
+		return c
+	}
+
+	stats, err := p.Site.Request.PD.RegionStats(ctx)
+	if err == nil {
+		c.RegionStats, err = *stats, p.Site.Request.PD.CheckRegionGaps(ctx)
+	}
+
+	c.Err = err
+
+	return c
+}
+
+// waitForStableCounts waits until PD's data is old enough to evaluate, and sets p.counts. A store that has
+// just become Tombstone still has a recent heartbeat, and a new PD leader does not yet know the leaders of
+// all Regions. Once the number of leaderless Regions stops falling, the rest are considered permanently
+// leaderless.
+func (p *Planner) waitForStableCounts(ctx context.Context) error {
+	var wait time.Duration
+
+	for _, c := range p.Teardowns {
+		if s := p.Site.Snap.Store(c.StoreID); s != nil && s.Gone() {
+			if age, heard := s.HeartbeatAge(p.Site.Snap.ReadAt); heard {
+				wait = max(wait, minHeartbeatAge+preflight.ClockSlack-age)
+			}
+		}
+	}
+
+	stores := p.Site.SnapshotStores()
+
+	for p.leaderless = math.MaxInt; wait == 0 || p.Site.Sleep(ctx, wait) == nil; wait = regionReportDelay {
+		if wait > 0 {
+			stores = p.Site.ReadStores(ctx)
+		}
+
+		p.counts = p.countPeers(ctx, stores)
+
+		// An increase means that the PD leader has changed again.
+		before, n := p.leaderless, p.counts.Regions-p.counts.Leaders()
+		p.leaderless = min(n, before)
+		if n == 0 || n >= before {
+			break
+		}
+
+		p.Site.Notify(fmt.Sprintf("PD reports no leader for %s; waiting %s in case the PD leader has just changed",
+			humanize.Plural(n, "Region"), regionReportDelay))
+	}
+
+	return ctx.Err()
+}
+
+// checkDrained checks that the store is Tombstone or unknown to PD, and that no evidence contradicts this.
+func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) finding.Finding {
+	summary, next, err := td.findUse(ctx, counts)
+	f := finding.Finding{
+		Name:   "drained",
+		Result: finding.Unknown,
+		Stores: []cluster.StoreID{td.StoreID},
+	}
+	f.Next = advice.Text("run the command again in a minute, after the Regions have sent heartbeats")
+
+	switch leaderless := counts.Regions - counts.Leaders(); {
+	case summary != "":
+		f.Result, f.Summary, f.Next = finding.Problem, summary, next
+
+	case err != nil:
+		f.Summary, f.Next = "could not count the peers of all Regions", advice.FromError(err, f.Next)
+		f.Evidence = []string{err.Error()}
+
+	case counts.Regions == 0:
+		f.Summary = "PD reports no Regions: its cache may be empty"
+
+	case leaderless > td.planner.leaderless:
+		f.Summary = fmt.Sprintf("%d of %d Regions have no leader in PD's cache: the PD leader may have just changed",
+			leaderless, counts.Regions)
+
+	default:
+		f.Result, f.Next = finding.OK, advice.Advice{}
+		f.Summary = fmt.Sprintf("%s is removed, and none of the %d Regions has a peer on it", td.name(), counts.Regions)
+	}
+
+	if f.Result != finding.OK && slices.Contains(td.Site.Snap.Recovered, td.StoreID) {
+		early := cluster.EarlyTombstone{Recovered: true, Stopped: td.Site.Snap.SchedulingStopReason()}
+		f.Next = advice.Text(early.Advice() + "; then run the command again")
+	}
+
+	return f
+}
+
+// findUse describes any evidence that the store is still in use: its state, a peer in its Region list or
+// in the peer counts, or a recent heartbeat. summary is empty if there is none.
+//
+// The counts in PD's store record are not used. They are copied under a different lock, so a stale copy
+// can permanently overwrite a newer one (PD 8.1, BasicCluster.UpdateStoreStatus).
+func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary string, next advice.Advice, err error) {
+	keep := advice.New("keep its data and restart its process, so that it registers with PD again; "+
+		"to check each peer: %v", advice.Orphans.On(td.Site.Request.Cluster))
+
+	s := counts.Stores[td.StoreID]
+	if !s.Gone() {
+		next = advice.New("take it offline first: %v", td.CheckScaleIn())
+		if s.Leaving() {
+			next = advice.New("wait until PD has migrated its Regions: %v", advice.Watch.On(td.Site.Request.Cluster))
+		}
+
+		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), next, nil
+	}
+
+	if td.StoreID == 0 { // the node could be any store that PD has no record of
+		for other, peers := range counts.PeerCount {
+			if counts.Stores[other] == nil && peers > 0 {
+				return fmt.Sprintf(
+					"PD has no record of this node, and Regions have %s on store %d, "+
+						"which is also unknown to PD",
+					humanize.Plural(peers, "peer"), other), keep, nil
+			}
+		}
+
+		return "", advice.Advice{}, counts.Err
+	}
+
+	early, err := cluster.EvaluateTombstone(td.Site.Request.PD.RegionsOfStore(ctx, td.StoreID), td.StoreID, counts.Stores, counts.ReadAt)
+	early.SetRecovery(td.Site.Snap, td.StoreID)
+
+	switch {
+	case early.Regions > 0 && s != nil:
+		return early.Sentence(s), advice.Text(early.Advice()), nil
+
+	case early.Regions > 0:
+		return fmt.Sprintf("%s a peer on store %d, which is unknown to PD",
+			humanize.PluralWithVerb(early.Regions, "Region", "still has", "still have"), td.StoreID), keep, nil
+
+	case counts.PeerCount[td.StoreID] > 0:
+		summary = "a Region gained a peer on " + td.String() + " during this check"
+		next = advice.Text("run the command again")
+
+	case s != nil:
+		if age, heard := s.HeartbeatAge(counts.ReadAt); heard && age < minHeartbeatAge {
+			summary = fmt.Sprintf("PD reports %s as Tombstone, but received a heartbeat from it %s ago",
+				s, age.Round(time.Second))
+			next = advice.Text("keep its data, and check that this is the right PD; " +
+				"a Tombstone store sends no heartbeats")
+		}
+	}
+
+	return summary, next, errors.Join(counts.Err, err)
+}
+
+// checkProcess verifies with the store's own process that it holds no Regions. PD may have marked it
+// Tombstone too early, and responses from PD can be forged.
+func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
+	s := td.waitForEmptyStatus(ctx, runner)
+	if s == nil {
+		// A Tombstone TiKV exits right after each start, so open ports are suspicious.
+		if td.facts.Unit["ActiveState"] == "active" && td.facts.Ports != nil {
+			td.AddFinding(finding.Unknown, "drained",
+				td.name()+" is still running, and ebb could not check whether it leads Regions: "+
+					"its status port does not respond",
+				advice.New(
+					"allow this machine to reach %s, or stop the process with systemctl stop %s; "+
+						"then run the command again",
+					cmp.Or(td.Instance.StatusAddress, "its status port"), td.Instance.Unit))
+		}
+
+		return
+	}
+
+	own := slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.Retained)
+	for _, kept := range td.deletionPlan.Refused {
+		own = append(own, kept.Path)
+	}
+
+	its := slices.ContainsFunc(own, func(dir string) bool { return host.IsWithin(s.DataDir, dir) })
+	if s.DataDir != "" && !its {
+		td.refuse("identity",
+			"the process at its status port uses "+s.DataDir+", which is not one of its directories",
+			advice.Text("check whether another store is running at this address"))
+	}
+
+	holds := humanize.Plural(s.Regions, "Region") + " and " + humanize.Plural(s.Leaders, "leader")
+
+	switch {
+	case isEmpty(s):
+
+	case td.StoreID == 0: // PD may know this store under another address
+		td.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
+			advice.New("leave it running, and find its store ID: %v", advice.Display.On(td.Site.Request.Cluster)))
+
+	default:
+		td.refuse("drained", "PD reports it as Tombstone, but its process still holds "+holds,
+			advice.Text("check that this is the right PD; if it is, stop the process, keep its data, "+
+				"and run the command again in two minutes"))
+	}
+}
+
+// waitForEmptyStatus polls the status of the store's process until it reports no Regions, for at most
+// maxMetricLag. It returns the last response, or nil if there was none.
+func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) *statusapi.StoreStatus {
+	if td.Instance.StatusAddress == "" {
+		return nil
+	}
+
+	s := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
+	if s == nil || td.StoreID == 0 { // without a record in PD, nothing suggests that the store has drained
+		return s
+	}
+
+	for left := maxMetricLag; left > 0 && !isEmpty(s); left -= metricPollInterval {
+		if td.Site.Sleep(ctx, metricPollInterval) != nil {
+			break
+		}
+
+		next := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
+		if next == nil { // each further request could take its whole timeout
+			break
+		}
+
+		s = next
+	}
+
+	return s
+}
+
+func isEmpty(s *statusapi.StoreStatus) bool { return s.Regions == 0 && s.Leaders == 0 }

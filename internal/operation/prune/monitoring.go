@@ -1,0 +1,114 @@
+package prune
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/host/monitoring"
+	"ebb/internal/plan/change"
+	"ebb/internal/x/lists"
+)
+
+func (td *Teardown) removesTargets() bool {
+	return td.scope().RemoveTargets && td.planner.Monitoring.HasServers()
+}
+
+// storeTargets returns the targets of the store that the plan removes from Prometheus. A store outside the
+// topology has none: its ports would come from etcd, and its targets were removed with its node.
+func (td *Teardown) storeTargets() []string {
+	if !td.removesTargets() || td.Node == "" {
+		return nil
+	}
+
+	return monitoring.StoreTargets(td.Instance)
+}
+
+// hostTargets returns the targets of the exporters that are removed with the store.
+func (td *Teardown) hostTargets() []string {
+	if !td.removesTargets() {
+		return nil
+	}
+
+	return monitoring.HostTargets(td.Site.Inventory, td.Instance.Host, td.deletionPlan.ExporterUnits)
+}
+
+// hostsWithKeptTargets returns the hosts that the plan removes from the topology or declares destroyed without
+// removing their exporters, and whose targets therefore stay.
+func (p *Planner) hostsWithKeptTargets() (hosts []string) {
+	for _, td := range lists.Where(p.Teardowns, isReady) {
+		if (td.Node != "" || p.Destroyed) && len(td.hostTargets()) > 0 && !td.isStoreFound() {
+			hosts = lists.AppendNew(hosts, td.Instance.Host)
+		}
+	}
+
+	return hosts
+}
+
+// addTargetStep adds the step that removes targets from Prometheus. It precedes the step that stops their
+// processes, so that no alert can fire in between. If the store was found on its host, the last checks
+// come first: a store that fails them stays monitored.
+func (td *Teardown) addTargetStep(targets []string, found bool) {
+	if len(targets) == 0 {
+		return
+	}
+
+	step := td.planner.Monitoring.Step(&td.Deployment, targets)
+
+	td.addStep(step, func(ctx context.Context) error {
+		if found {
+			if err := td.prepareHost(ctx); err != nil {
+				return err
+			}
+		}
+
+		_, err := step.Do(ctx)
+
+		return err
+	})
+}
+
+// describeTargets returns a sentence about the targets that later teardowns remove, or "".
+func (p *Planner) describeTargets(teardowns []*Teardown) string {
+	var targets []string
+	for _, td := range teardowns {
+		targets = lists.AppendNew(targets, slices.Concat(td.storeTargets(), td.hostTargets())...)
+	}
+
+	if len(targets) == 0 {
+		return ""
+	}
+
+	return fmt.Sprintf("The Prometheus targets %s will be removed from %s.", strings.Join(targets, ", "), p.Monitoring.Files())
+}
+
+// retrySteps returns the steps that repeat failed edits of Prometheus. Only the plan of a prune has them,
+// because no job approves them.
+func (pr *Pruner) retrySteps(ctx context.Context, prune *Planner) []change.Step {
+	if pr.Unattended || pr.Options.KeepMonitoring || pr.Request.Preapproved {
+		return nil
+	}
+
+	return prune.Monitoring.RetrySteps(ctx)
+}
+
+// proposeRetries returns the plan with the steps of retrySteps, for a prune that has nothing else to do.
+// It returns nil if there are none.
+func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, prune *Planner) *reconcile.Confirmation {
+	plan := change.NewPlan(change.OpPrune, p.Session.Snap)
+	plan.Steps, plan.View.Title = pr.retrySteps(ctx, prune), "update Prometheus"
+
+	switch {
+	case plan.Steps != nil:
+		return reconcile.NewConfirmation(plan, "Remove the targets from Prometheus?")
+	case pr.hasLeftOutAll:
+		p.Reportf("nothing left to do")
+	default:
+		_, whyListed := prune.CanRemoveTombstones()
+		reportNothingToPrune(p, whyListed)
+	}
+
+	return nil
+}

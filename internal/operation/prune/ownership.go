@@ -1,0 +1,349 @@
+package prune
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/host"
+	"ebb/internal/host/ownership"
+	"ebb/internal/plan/change"
+	"ebb/internal/state"
+	"ebb/internal/text/validate"
+	"ebb/internal/x/lists"
+	"ebb/topology"
+)
+
+// CheckOwnership is the name of the check that proves who owns the directories of a store.
+// If it passes, its summary is the evidence.
+const CheckOwnership = "ownership"
+
+// A HostDir is a directory on a host, as given to --confirm-dir.
+type HostDir struct {
+	// Host is a name or an address without brackets, and Path is absolute and clean.
+	Host, Path string
+}
+
+// ParseHostDir parses "HOST:PATH". An IPv6 address is written in brackets.
+func ParseHostDir(s string) (HostDir, error) {
+	host, dir, ok := strings.Cut(s, ":/")
+	if !ok {
+		return HostDir{}, fmt.Errorf("invalid directory %q: want HOST:/PATH", s)
+	}
+
+	d := HostDir{strings.Trim(host, "[]"), "/" + strings.TrimSuffix(dir, "/")}
+
+	return d, errors.Join(validate.Host(d.Host), validate.Path(d.Path))
+}
+
+// String returns the form that ParseHostDir accepts.
+func (d HostDir) String() string { return net.JoinHostPort(d.Host, d.Path) }
+
+// isInTopology reports whether the topology describes the store. Otherwise its instance comes from PD or
+// from ebb's keys in PD, and is only a hint where to look.
+func (td *Teardown) isInTopology() bool { return td.Node != "" }
+
+func (td *Teardown) diskRecord() state.Disk { return td.planner.Disks.Of(td.StoreID, td.Address) }
+
+// inspectOwnership collects the evidence in every directory that the store is known to have had. now must
+// have been read immediately before.
+func (td *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
+	evidence, err := ownership.Inspect(ctx, h, td.knownDirs())
+	if err != nil {
+		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
+	}
+
+	td.ownership = evidence.Check(td.claim(now))
+
+	// The store can have data where the topology no longer points, after an edit of data_dir.
+	in := *td.Instance
+	for _, dir := range td.ownership.DataDirs() {
+		if _, err := td.ownership.Prove(dir); err == nil && !slices.Contains(in.DataDirs, dir) {
+			in.DataDirs = append(slices.Clone(in.DataDirs), dir)
+		}
+	}
+
+	td.Instance = &in
+	td.selectDeletions()
+
+	return nil
+}
+
+// verifyHostUnchanged returns an error if the machine, the unit or a directory is no longer the one that
+// the plan was made for. A confirmation and a wait for the lock can have taken hours.
+func (td *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now host.StoreList) error {
+	changed := func(what string) error {
+		return &change.ClusterChangedError{Command: change.OpPrune, Changes: []string{what + " on " + td.SSHAddress + " has changed"}}
+	}
+
+	view, err := td.Inspect(ctx, h, host.InspectProcesses)
+	if err != nil {
+		return err
+	}
+
+	if view.Value("machine") != td.facts.Value("machine") || view.Value("started") != td.facts.Value("started") {
+		return changed("the machine or its deployment")
+	}
+
+	evidence, err := ownership.Inspect(ctx, h, td.knownDirs())
+	if err != nil {
+		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
+	}
+
+	report := evidence.Check(td.claim(now))
+
+	for _, dir := range td.DeletedDirs() {
+		if proof, err := report.Prove(dir); err != nil || proof.Stamp() != td.proofs[dir].Stamp() {
+			return changed(dir)
+		}
+	}
+
+	return nil
+}
+
+// knownDirs returns every directory that the store is known to have had.
+func (td *Teardown) knownDirs() []string {
+	m := td.Site.Inventory.Monitored
+
+	return slices.Concat([]string{td.Instance.DeployDir, td.Instance.LogDir, m.DeployDir, m.DataDir, m.LogDir},
+		td.Instance.DataDirs, td.Instance.OtherDirs, td.diskRecord().DataDirs, td.scope().Deletions)
+}
+
+func (td *Teardown) claim(now host.StoreList) ownership.Claim {
+	disk := td.diskRecord()
+	claim := ownership.Claim{
+		ClusterID:   td.Site.Snap.ClusterID(),
+		StoreID:     td.StoreID,
+		TiFlash:     td.Instance.Role == topology.RoleTiFlash,
+		Addresses:   append(td.Instance.Addresses(), td.Address, td.Instance.StoreAddress),
+		Stores:      now.Stores,
+		ReadAt:      now.ReadAt,
+		PDs:         td.Site.PDEndpoints(),
+		DeployDir:   td.Instance.DeployDir,
+		ExporterDir: td.Site.Inventory.Monitored.DeployDir,
+		Recorded:    ownership.Fingerprints{StoreID: disk.StoreID, Digests: disk.Fingerprints},
+	}
+
+	if s := now.Stores[td.StoreID]; s != nil {
+		claim.Addresses = append(claim.Addresses, s.PeerAddress)
+	}
+
+	if td.isInTopology() {
+		claim.TopologyDirs = td.Instance.DataDirs
+	}
+
+	for _, dir := range td.planner.Confirmed {
+		if topology.SameAddress(dir.Host, td.Instance.ManageHost) || td.isInTopology() && topology.SameAddress(dir.Host, td.Instance.Host) {
+			claim.Confirmed = append(claim.Confirmed, dir.Path)
+		}
+	}
+
+	return claim
+}
+
+// proveDeletions obtains the proof for each directory that is to be removed. It returns the errors of
+// those without one, and of data directories that stay but belong to another store.
+func (td *Teardown) proveDeletions() []error {
+	var failures []error
+
+	td.proofs = make(map[string]ownership.Proof)
+
+	for _, dir := range td.deletionPlan.Deletions {
+		proof, err := td.ownership.Prove(dir.Path)
+
+		switch {
+		case err == nil:
+			td.proofs[dir.Path] = proof
+		case dir.Why != topology.ExporterDir: // see keepUnprovenExporters
+			failures = append(failures, err)
+		}
+	}
+
+	for _, dir := range append(slices.Clone(td.Instance.DataDirs), td.Instance.DeployDir) {
+		isDeleted := slices.ContainsFunc(td.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
+		isShared := slices.ContainsFunc(td.deletionPlan.Others, func(other string) bool { return host.IsWithin(other, dir) })
+
+		if err := td.ownership.Conflict(dir); err != nil && !isDeleted && !isShared {
+			failures = append(failures, err)
+		}
+	}
+
+	return failures
+}
+
+// reportOwnership adds the result of proveDeletions to the checks. Conflicting evidence fails the check,
+// and missing evidence makes it inconclusive.
+func (td *Teardown) reportOwnership(failures []error) {
+	prune := td.Site.PruneWith.WithNodes(cmp.Or(td.Node, td.Key()))
+	destroyed := advice.New("if the store's disk no longer exists, skip this host: %v",
+		prune.With(advice.Destroyed))
+
+	for _, err := range failures {
+		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
+			td.refuse(CheckOwnership,
+				fmt.Sprintf("%s on %s does not belong to this store: %s", conflict.Dir, td.Instance.ManageHost, conflict.Reason),
+				advice.OneOf(destroyed, advice.Text("if you know that the data is not needed, delete it manually first")))
+
+			return
+		}
+	}
+
+	var unproven, reasons []string
+
+	for _, err := range failures {
+		if missing, ok := errors.AsType[*ownership.UnprovenError](err); ok {
+			unproven, reasons = append(unproven, missing.Dir), append(reasons, missing.Dir+": "+missing.Reason)
+		}
+	}
+
+	if unproven == nil {
+		td.reportProofs()
+		return
+	}
+
+	td.AddFinding(finding.Unknown, CheckOwnership,
+		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", td.name(), td.Instance.ManageHost, strings.Join(unproven, ", ")),
+		advice.OneOf(td.adviseConfirming(prune, unproven), destroyed),
+		reasons...)
+}
+
+// adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
+func (td *Teardown) adviseConfirming(prune advice.Command, dirs []string) advice.Advice {
+	if td.KeepsData() {
+		prune = prune.With(advice.KeepData)
+	}
+
+	for _, dir := range td.DeletedDirs() {
+		if td.proofs[dir].Basis() == ownership.Confirmation {
+			dirs = append(dirs, dir)
+		}
+	}
+
+	for _, dir := range dirs {
+		prune = prune.With(advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String()))
+	}
+
+	return advice.New("if you have verified the ownership: %v", prune)
+}
+
+// reportProofs names the most significant evidence, and each directory that a person has confirmed.
+func (td *Teardown) reportProofs() {
+	var best ownership.Proof
+
+	for _, dir := range td.DeletedDirs() {
+		switch proof := td.proofs[dir]; {
+		case proof.Basis() == ownership.Confirmation:
+			td.AddFinding(finding.Warning, CheckOwnership,
+				fmt.Sprintf("%s on %s will be removed without proof of ownership (--confirm-dir)", dir, td.Instance.ManageHost),
+				advice.Advice{}, proof.String())
+		case proof.Basis() > best.Basis():
+			best = proof
+		}
+	}
+
+	if best.Basis() != ownership.Empty {
+		td.AddFinding(finding.OK, CheckOwnership, td.name()+": "+best.String(), advice.Advice{})
+	}
+}
+
+// keepUnprovenExporters leaves the exporters on the host unless they are deployed as specified in the topology.
+// They hold no data, so that is no reason to refuse.
+func (td *Teardown) keepUnprovenExporters() {
+	dir := td.Site.Inventory.Monitored.DeployDir
+
+	isForeign := func(name string) bool {
+		u := td.facts.Units[name]
+		return u.Exists() && !u.IsMasked() && !u.RunsPath(dir+"/scripts/")
+	}
+	isExporter := func(d topology.Directory) bool { return d.Why == topology.ExporterDir }
+	isUnproven := func(d topology.Directory) bool { return isExporter(d) && td.proofs[d.Path].Dir() == "" }
+
+	if slices.ContainsFunc(td.deletionPlan.ExporterUnits, isForeign) || slices.ContainsFunc(td.deletionPlan.Deletions, isUnproven) {
+		td.AddFinding(finding.Warning, "paths",
+			fmt.Sprintf("the exporters will remain on %s: the topology specifies %s, but they are not deployed there", td.Instance.ManageHost, dir),
+			advice.Text("if no other cluster uses them, remove them manually"))
+
+		td.deletionPlan.ExporterUnits, td.deletionPlan.Deletions = nil, lists.Without(td.deletionPlan.Deletions, isExporter)
+	}
+}
+
+// remainingDataDirs returns the data directories that can hold data of the store after the prune.
+func (td *Teardown) remainingDataDirs() []string {
+	return lists.Without(td.ownership.DataDirs(), func(dir string) bool {
+		return slices.ContainsFunc(td.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
+	})
+}
+
+// warnRemaining names the data directories that stay and that no other warning names.
+func (td *Teardown) warnRemaining() {
+	for _, dir := range td.remainingDataDirs() {
+		isKept := func(kept topology.Refusal) bool { return host.IsWithin(dir, kept.Path) }
+		isWithheld := func(part string) bool { return host.IsWithin(dir, part) }
+
+		if !slices.ContainsFunc(td.deletionPlan.Refused, isKept) && !slices.ContainsFunc(td.Retained, isWithheld) {
+			td.AddFinding(finding.Warning, "paths",
+				fmt.Sprintf("%s will remain on %s: it may contain data of %s, but there is no proof of ownership", dir, td.Instance.ManageHost, td.name()),
+				td.adviseConfirming(td.Site.PruneWith.WithNodes(td.Key()), []string{dir}))
+		}
+	}
+}
+
+// deletionOrder returns the directories in the order of their removal. Each is removed before the
+// directory that has the evidence for it, so that an interrupted prune can be resumed.
+func (td *Teardown) deletionOrder() []topology.Directory {
+	rank := func(dir topology.Directory) int {
+		switch {
+		case dir.Why == topology.ExporterDir:
+			return 0
+		case dir.Why == topology.DeployDir:
+			return 4
+		case dir.Why == topology.LogDir:
+			return 3
+		case td.proofs[dir.Path].Basis() == ownership.Database:
+			return 2
+		}
+
+		return 1
+	}
+
+	return slices.SortedStableFunc(slices.Values(td.deletionPlan.Deletions), func(a, b topology.Directory) int {
+		return cmp.Compare(rank(a), rank(b))
+	})
+}
+
+// saveDisk records where the data of the store is, and how to recognize it without logs or PD's record.
+func (td *Teardown) saveDisk(ctx context.Context) error {
+	disk := td.diskRecord()
+	disk.StoreID, disk.Address = cmp.Or(td.StoreID, disk.StoreID), td.Address
+
+	if td.ownership == nil {
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, td.Instance.DataDirs...)
+	} else {
+		f := td.ownership.Fingerprints()
+		disk.StoreID, disk.Fingerprints = f.StoreID, f.Digests
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, td.ownership.DataDirs()...)
+	}
+
+	if disk.StoreID == 0 {
+		return nil
+	}
+
+	return disk.Write(ctx, td.Site.State)
+}
+
+// SaveDisks records the data directories that [Planner.Preview] has found, with their fingerprints.
+func (p *Planner) SaveDisks(ctx context.Context) error {
+	for _, c := range p.Teardowns {
+		if err := c.saveDisk(ctx); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}

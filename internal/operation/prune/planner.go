@@ -1,0 +1,200 @@
+package prune
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/host"
+	"ebb/internal/host/monitoring"
+	"ebb/internal/host/statusapi"
+	"ebb/internal/plan/change"
+	"ebb/internal/plan/preflight"
+	"ebb/internal/state"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// A Planner builds the plan that removes Tombstone stores from their hosts, the topology and PD. Call
+// Select, and then Plan or Preview.
+type Planner struct {
+	Site      *host.Site
+	Teardowns []*Teardown
+
+	// SkipUnreachable removes the nodes of unreachable hosts from the topology and defers their teardown.
+	SkipUnreachable bool
+	// Destroyed is the user's statement that the machines no longer exist. A machine that responds and has
+	// the store is still cleaned.
+	Destroyed bool
+	// PostponeAll postpones every store that cannot be torn down now, instead of refusing the plan.
+	// Otherwise a store is postponed only if its host is unreachable while another host responds.
+	PostponeAll bool
+
+	// Scopes limit the paths and units that may be removed with each store. The key is [Teardown.Key].
+	Scopes map[string]Scope
+	// Approved is set if an earlier approval covers the plan, which is then not shown.
+	Approved bool
+	// Concurrent are the stores that other plans of this process are tearing down.
+	Concurrent []cluster.StoreID
+
+	// Disks are the data directories that earlier runs recorded.
+	Disks state.Disks
+	// Confirmed are the directories that are removed although evidence is missing.
+	Confirmed []HostDir
+
+	// Monitoring is required if a scope has RemoveTargets.
+	Monitoring *monitoring.Editor
+
+	// Status queries the status port of a store. It returns nil if there is no response.
+	Status func(ctx context.Context, h host.Runner, address string) *statusapi.StoreStatus
+
+	builder *preflight.Builder
+	counts  *peerCounts
+	// leaderless is the number of Regions that still had no leader after waitForStableCounts.
+	leaderless int
+}
+
+// Select adds a teardown for each node that may have files on a host. Teardowns run in this order, and a
+// shared directory is removed with the last store that uses it.
+func (p *Planner) Select(nodes []topology.Node) {
+	gone := make(map[*topology.Instance]bool)
+
+	for _, n := range nodes {
+		c := &Teardown{
+			Deployment: p.Site.DeploymentOf(&n),
+			planner:    p,
+			candidates: n.Candidates,
+		}
+		c.startedOn = p.Site.Removed.Of(c.StoreID).StartedOn
+
+		if n.Instance != nil {
+			gone[n.Instance] = true
+			c.removedFirst = maps.Clone(gone)
+			c.selectDeletions()
+		} else {
+			// If another store has taken the address, the host is not inspected. It can still be declared
+			// destroyed.
+			c.successor = topology.Successor(p.Site.Snap.Stores, n.Store)
+			if p.Site.Removed.IsClean(n.Store) {
+				continue
+			}
+
+			if c.successor != nil && !p.Destroyed {
+				p.Site.Notify(fmt.Sprintf("no files of store %d will be deleted: %s now uses its address", c.StoreID, c.successor))
+				continue
+			}
+
+			c.selectDeletions()
+		}
+
+		p.Teardowns = append(p.Teardowns, c)
+		p.Site.Request.Targets = append(p.Site.Request.Targets, preflight.Target{StoreID: c.StoreID, Node: c.Node})
+	}
+}
+
+// Leftover returns the reason why the host of a selected node will not be clean after the plan, or "" if
+// it will be clean or was declared destroyed.
+func (p *Planner) Leftover(n topology.Node) string {
+	for _, c := range p.Teardowns {
+		if n.Store != nil && c.StoreID == n.Store.ID || n.Store == nil && c.Node == n.Instance.ID {
+			return c.leftover
+		}
+	}
+
+	if p.Site.Removed.IsClean(n.Store) {
+		return ""
+	}
+
+	return "another store uses its address, so ebb cannot find its disk"
+}
+
+// Plan inspects PD and the hosts and returns the plan. It cleans the hosts concurrently, then edits the
+// topology, and removes PD's Tombstone records last. Those records keep an old TiKV from rejoining with
+// its data, so they stay until the host of every Tombstone store was verified clean, regardless of any
+// flag.
+//
+// If a step fails, its store stays in the topology and in PD, and the other hosts continue.
+func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
+	if err := p.waitForStableCounts(ctx); err != nil {
+		return nil, err
+	}
+
+	plan := preflight.NewBuilder(change.OpPrune, p.Site.Snap, &p.Site.Request)
+	plan.Plan.Concurrency, plan.Plan.Findings = host.MaxConcurrency, []finding.Finding{plan.CheckPD()}
+	p.builder = plan
+
+	running, _ := p.Site.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
+	futile := diagnose.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
+
+	plan.AddOperatorCancellations(slices.DeleteFunc(futile, func(f diagnose.FutileOperators) bool {
+		return !plan.IsTarget[f.Store]
+	}))
+
+	host.ForEach(ctx, p.Teardowns, (*Teardown).runChecks)
+
+	var forgotten []*host.Deployment
+	var late []*cluster.Store
+
+	someAnswer := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.facts != nil })
+
+	// If every store fails its checks before any approval, refuse the plan: waiting would not help.
+	anyWaits := p.PostponeAll && (p.Approved || slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool {
+		return finding.Verdict(c.Findings) != finding.Problem
+	}))
+
+	for _, c := range p.Teardowns {
+		waitsForHost := someAnswer && c.Unreachable && finding.Verdict(c.Findings) == finding.Unknown
+		c.checkSharedDirs()
+
+		if anyWaits || waitsForHost {
+			c.postpone()
+		}
+
+		plan.Plan.Findings = append(plan.Plan.Findings, c.Findings...)
+
+		endsClean := c.Postponed == nil && c.addSteps()
+		if s := p.Site.Snap.Store(c.StoreID); s != nil && !endsClean {
+			late = append(late, s)
+		}
+
+		if c.Postponed == nil && c.Node != "" {
+			forgotten = append(forgotten, &c.Deployment)
+		}
+	}
+
+	if !p.PostponeAll { // postponed stores get a separate plan
+		plan.Plan.Stores = slices.DeleteFunc(plan.Plan.Stores, func(s change.PlannedStore) bool {
+			return slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.StoreID == s.ID && c.Postponed != nil })
+		})
+	}
+
+	for i := range plan.Plan.Stores {
+		plan.AddStopEviction(&plan.Plan.Stores[i], state.UndoRecord{}, false)
+	}
+
+	if len(plan.Plan.Stores) == 0 && len(p.Teardowns) > 0 { // PD has no record of the nodes
+		plan.Plan.View.Title = "prune " + humanize.AbbreviateList(lists.Map(p.Teardowns, (*Teardown).name))
+	}
+
+	p.Site.AddTopologyRemoval(plan, "", forgotten)
+	p.addTombstoneRemoval(late)
+
+	return plan.Plan, ctx.Err()
+}
+
+// postpone moves the store's refusals into Postponed and downgrades its findings to warnings, so that they
+// do not block the other stores.
+func (td *Teardown) postpone() {
+	td.Postponed = change.CheckFindings(change.OpPrune, slices.Clone(td.Findings))
+
+	for i := range td.Findings {
+		if f := &td.Findings[i]; f.Result != finding.OK {
+			f.Result = finding.Warning
+		}
+	}
+}

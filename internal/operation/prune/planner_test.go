@@ -1,0 +1,569 @@
+package prune
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ebb/internal/analysis/finding"
+	"ebb/internal/host"
+	"ebb/internal/host/hosttest"
+	"ebb/internal/host/statusapi"
+	"ebb/internal/plan/change"
+	"ebb/internal/state"
+	"ebb/internal/testing/clustertest"
+	"ebb/pdclient/cluster"
+	"ebb/sshexec"
+	"ebb/topology"
+)
+
+// pruning is a bench on which store 4 is Tombstone and has no peers.
+type pruning struct {
+	*hosttest.Bench
+	Planner
+	status *statusapi.StoreStatus
+}
+
+func newPruning(b *hosttest.Bench) *pruning {
+	p := &pruning{Bench: b}
+	p.Scopes = map[string]Scope{"4": {IsUnlimited: true}, hosttest.TiKVAddress: {IsUnlimited: true}}
+	p.Site, p.Status = b.Input, func(context.Context, host.Runner, string) *statusapi.StoreStatus { return p.status }
+
+	b.Regions = []cluster.Region{clustertest.Region(1, 1, 2, 3), clustertest.Region(2, 1, 2, 3), clustertest.Region(3, 1, 2, 3)}
+	clustertest.Tombstone(b.Store)
+
+	return p
+}
+
+func (p *pruning) prune() (outcome, output string) {
+	p.Teardowns = nil
+	p.Select(p.NodesOf(4))
+
+	plan, err := p.Plan(p.Context())
+	if err != nil || p.Changes != nil {
+		p.Fatalf("the plan has done %q: %v", p.Changes, err)
+	}
+
+	outcome, output = p.Execute(p.Context(), plan)
+
+	return outcome, fmt.Sprintln(output, "after", p.Clock.Sub(clustertest.Now))
+}
+
+var keepData = map[string]Scope{"4": {KeepData: true, IsUnlimited: true}, hosttest.TiKVAddress: {KeepData: true, IsUnlimited: true}}
+
+// successor gives the address of store 4 to another one.
+func (p *pruning) successor() { p.AllStores[6].Address = hosttest.TiKVAddress }
+
+// unrecorded removes PD's record of store 4.
+func (p *pruning) unrecorded() { p.AllStores[3] = clustertest.TiKV(8) }
+
+const (
+	stopping = "stop, remove, "
+	onHost   = stopping + "delete " + hosttest.TiKVData + ", delete " + hosttest.TiKVRoot
+	pruned   = onHost + ", topology, records"
+)
+
+// Nothing is deleted until PD, the Regions and the process all confirm that the store is drained.
+func TestPruneWantsTheStoreDrained(t *testing.T) {
+	runCases(t, newPruning, (*pruning).prune, []testCase{
+		{"all is well", func(*pruning) {}, done, pruned, "after 0s"},
+		{"still Offline", func(p *pruning) { clustertest.Offline(p.Store) }, refused, "", "ebb watch prod"},
+		{"a no is not waited out before the question", func(p *pruning) {
+			p.PostponeAll, p.status = true, &statusapi.StoreStatus{Regions: 70}
+		}, refused, "", "70 Regions"},
+		{"a Region names it", func(p *pruning) {
+			p.Regions[0] = clustertest.Region(1, 1, 2, 4)
+		}, refused, "", "still has a peer"},
+		{"PD counts a peer", func(p *pruning) { p.PeerCounts[4] = 1 }, refused, "", "during this check"},
+		{"a peer comes after the plan", func(p *pruning) {
+			p.AfterApproval = func() { p.PeerCounts[4] = 1 }
+		}, stopped, "", "drained"},
+		{"PD has an old count in its record", func(p *pruning) {
+			p.Store.RegionCount = 1
+		}, done, pruned, ""},
+		{"PD knows no Region", func(p *pruning) { p.Regions = nil }, inconclusive, "", "cache may be empty"},
+		{"PD lacks some Regions", func(p *pruning) {
+			p.Errors["gap"] = clustertest.ErrLost
+		}, inconclusive, "", "could not count"},
+
+		{"Tombstone a moment ago", func(p *pruning) {
+			p.Store.LastHeartbeat = clustertest.Now.Add(-4 * time.Second)
+		}, done, pruned, "after 10s"},
+		{"it goes on sending heartbeats", func(p *pruning) {
+			p.Store.LastHeartbeat = clustertest.Now
+			p.Events[10*time.Second] = func() { p.Store.LastHeartbeat = p.Clock }
+		}, refused, "", "received a heartbeat"},
+
+		{"PD's leader is new", func(p *pruning) { p.Leaderless = []int{3, 1, 0} }, done, pruned, "after 2m10s"},
+		{"a Region has no leader for good", func(p *pruning) {
+			p.Leaderless = []int{1}
+		}, done, pruned, "after 1m5s"},
+		{"PD's leader changes again", func(p *pruning) {
+			p.Leaderless = []int{1, 3}
+		}, inconclusive, "", "may have just changed"},
+		{"it changes after the plan", func(p *pruning) { p.Leaderless = []int{0, 3} }, stopped, "", "may have just changed"},
+
+		{"its process holds Regions", func(p *pruning) {
+			p.status = &statusapi.StoreStatus{Regions: 70}
+		}, refused, "", "70 Regions"},
+		{"its metrics lag behind", func(p *pruning) {
+			p.status = &statusapi.StoreStatus{Regions: 1}
+			p.Events[8*time.Second] = func() { p.status = new(statusapi.StoreStatus) }
+		}, done, pruned, "after 8s"},
+		{"its process holds a Region, and then stops responding", func(p *pruning) {
+			p.status = &statusapi.StoreStatus{Regions: 1}
+			p.Events[8*time.Second] = func() { p.status = nil }
+		}, refused, "", "still holds 1 Region"},
+		{"it runs, and its status port is silent", func(p *pruning) {
+			p.Listens = true
+		}, inconclusive, "", "is still running"},
+
+		{"PD has no record", (*pruning).unrecorded, done, onHost + ", topology", ""},
+		{"no record, and a peer on an unknown store", func(p *pruning) {
+			p.unrecorded()
+			p.PeerCounts[4] = 1
+		}, refused, "", "also unknown to PD"},
+		{"no record, and the stores cannot be read", func(p *pruning) {
+			p.unrecorded()
+			p.PeerCounts[1], p.Leaderless, p.StoresErr = 3, []int{1, 0}, clustertest.ErrLost
+		}, inconclusive, "", "could not count"},
+	})
+}
+
+// Nothing is deleted that may belong to another store, instance or cluster.
+func TestPruneWantsItsOwn(t *testing.T) {
+	runCases(t, newPruning, (*pruning).prune, []testCase{
+		{"the unit runs something else", func(p *pruning) {
+			p.Unit["ExecStart"] = "/other"
+		}, refused, "", "owns the unit"},
+		{"the unit runs a store in a directory with the same suffix", func(p *pruning) {
+			p.Unit["ExecStart"] = "/other" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
+		}, refused, "", "owns the unit"},
+		{"the unit runs a store in a subdirectory", func(p *pruning) {
+			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/other/scripts/run_tikv.sh"
+		}, refused, "", "owns the unit"},
+		{"the unit file is elsewhere", func(p *pruning) {
+			p.Unit["FragmentPath"] = "/lib/x"
+		}, refused, "", "owns the unit"},
+		{"a stray process", func(p *pruning) {
+			p.Unit["ActiveState"], p.Process = "inactive", hosttest.TiKVData
+		}, refused, "", "a process is using"},
+		{"a stray listener", func(p *pruning) {
+			p.Unit["ActiveState"], p.Listens = "inactive", true
+		}, refused, "", "a process is listening"},
+		{"a process survives the stop", func(p *pruning) {
+			p.Process = hosttest.TiKVData
+		}, stopped, "stop", "process 42"},
+		{"another process has its status port", func(p *pruning) {
+			p.status = &statusapi.StoreStatus{DataDir: "/data/tikv-20161"}
+		}, refused, "", "not one of its directories"},
+
+		{"a link", func(p *pruning) { p.Links[hosttest.TiKVData] = "/home/x" }, refused, "", "symbolic link"},
+		{"a mount below", func(p *pruning) {
+			p.ExtraLines = []string{"mount " + hosttest.TiKVData + "/raft"}
+		}, refused, "", "unmount"},
+		{"a mount point cannot be renamed", func(p *pruning) {
+			p.Scopes, p.ExtraLines = keepData, []string{"mount " + hosttest.TiKVData}
+		}, refused, "", "cannot be renamed"},
+		{"the link of a neighbour leads into it", func(p *pruning) {
+			p.Site.Tenants = []*topology.Topology{p.ParseTopology("pd_servers: [{host: 10.0.0.4}]")}
+			p.Links["/data/pd-2379"] = hosttest.TiKVData + "/db"
+		}, refused, "", "a remaining instance"},
+		{"the other clusters are not known", func(p *pruning) {
+			p.Site.TenantsErr = clustertest.ErrLost
+		}, refused, "", "owns the data"},
+
+		{"another store is started there", func(p *pruning) {
+			p.StartAddress = p.AllStores[2].Address
+		}, refused, "", "store 3"},
+		{"a new store comes after the plan", func(p *pruning) {
+			p.AfterApproval = p.successor
+		}, stopped, "", "now use"},
+		{"a new store comes while it deletes", func(p *pruning) {
+			p.After["delete "+hosttest.TiKVRoot] = p.successor
+		}, done, onHost + ", records", ""},
+		{"it is of another cluster by now", func(p *pruning) {
+			p.PDs = "10.9.0.1:2379"
+		}, refused, "", "a PD that"},
+		{"its data is older than the cluster", func(p *pruning) {
+			p.unrecorded()
+			p.Site.Snap.Members.ClusterID, p.LogsRotated = uint64(clustertest.Now.Unix())<<32, true
+		}, refused, "", "belongs to another cluster"},
+		{"its data is newer than its last heartbeat", func(p *pruning) {
+			p.DataAge = 3540 * time.Second
+		}, refused, "", "belongs to another store"},
+		{"it has lived for a second only", func(p *pruning) {
+			p.DataAge = 3599 * time.Second
+		}, done, pruned, ""},
+
+		{"its disk is not mounted", func(p *pruning) {
+			p.Dirs[hosttest.TiKVData], p.ExtraLines = 0, []string{"unmounted /data"}
+		}, refused, "", "mount the disk"},
+		{"its disk was wiped", func(p *pruning) { p.Dirs[hosttest.TiKVData] = 0 }, done, pruned, ""},
+		{"the same after a new installation", func(p *pruning) {
+			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"disk /dev/sdb"}
+		}, refused, "", "/dev/sdb"},
+		{"the same after a run that was cut off", func(p *pruning) {
+			p.Site.Removed["4"] = state.RemovedHost{ID: 4, StartedOn: "7f3a"}
+			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"unmounted /data"}
+		}, refused, "", "not mounted: /data"},
+	})
+}
+
+// forge removes store 4 from the topology, and stores a modified copy of its instance as a host record.
+func (p *pruning) forge(change func(*topology.Instance)) {
+	in := *p.Site.Inventory.Instance(hosttest.TiKVAddress)
+	change(&in)
+
+	p.Site.Removed["4"] = state.RemovedHost{ID: 4, Address: hosttest.TiKVAddress, Instance: &in, StartedOn: "7f3a"}
+	p.Site.Inventory = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
+}
+
+// No directory is removed without proof from the host, and stored state never widens what is removed.
+func TestPruneWantsProof(t *testing.T) {
+	noProof := func(p *pruning) {
+		p.unrecorded()
+		p.LogsRotated = true
+	}
+
+	runCases(t, newPruning, (*pruning).prune, []testCase{
+		{"the log is the proof", func(*pruning) {}, done, pruned, "the log shows its last start as store 4"},
+		{"the logs were rotated", func(p *pruning) { p.LogsRotated = true }, done, pruned, "last_tikv.toml"},
+		{"all PD members were replaced while the store was down", func(p *pruning) {
+			p.Owner.PD, p.PDs = "10.0.0.9:2379", "10.0.0.9:2379"
+		}, done, pruned, "the log shows"},
+		{"no proof", noProof, inconclusive, "", "--confirm-dir 10.0.0.4:" + hosttest.TiKVData},
+		{"no proof for a rename", func(p *pruning) {
+			noProof(p)
+			p.Scopes = keepData
+		}, inconclusive, "", "--keep-data --confirm-dir"},
+		{"a person confirms the directory", func(p *pruning) {
+			noProof(p)
+			p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
+		}, done, onHost + ", topology", "without proof"},
+		{"a person confirms it on another host", func(p *pruning) {
+			noProof(p)
+			p.Confirmed = []HostDir{{"10.0.0.5", hosttest.TiKVData}}
+		}, inconclusive, "", "--confirm-dir"},
+		{"the data is of another cluster", func(p *pruning) {
+			p.Owner.ClusterID++
+			p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
+		}, refused, "", "--destroyed"},
+		{"the same, and no deletion was approved", func(p *pruning) {
+			p.Owner.ClusterID++
+			p.Scopes = map[string]Scope{"4": {}}
+		}, refused, "", "does not belong to this store"},
+		{"the same, and the machine of the store was destroyed", func(p *pruning) {
+			p.Owner.ClusterID++
+			p.Destroyed = true
+		}, done, "topology", "stays listed"},
+		{"that needs approval", func(p *pruning) {
+			p.Owner.ClusterID++
+			p.Destroyed = true
+		}, done, "topology", "warning host nothing will be stopped or deleted"},
+		{"the data is replaced after the plan", func(p *pruning) {
+			p.AfterApproval = func() { p.Owner.ClusterID++ }
+		}, stopped, "", hosttest.TiKVData + " on 10.0.0.4:22 has changed"},
+		{"another store is deployed after the plan", func(p *pruning) {
+			p.AfterApproval = func() { p.StartAddress = "10.0.0.4:20161" }
+		}, stopped, "", "the machine or its deployment"},
+
+		{"a key locates the store", func(p *pruning) { p.forge(func(*topology.Instance) {}) }, done, onHost + ", records", ""},
+		{"a key locates a live store", func(p *pruning) {
+			p.forge(func(*topology.Instance) {})
+			p.Owner.ID = 1
+		}, refused, "", "as store 1"},
+		{"a key names the unit of a neighbour in the same directory", func(p *pruning) {
+			p.forge(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
+			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_pd.sh"
+		}, refused, "", "owns the unit"},
+		{"a key names the unit of a live store, and the end of the path of its deploy directory", func(p *pruning) {
+			p.forge(func(in *topology.Instance) { in.Unit = "tikv-20161.service" })
+			p.Unit["ExecStart"] = "/live" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
+		}, refused, "", "owns the unit"},
+		{"a key names a unit, and nothing identifies the store", func(p *pruning) {
+			p.forge(func(*topology.Instance) {})
+			p.Dirs = nil
+		}, done, "", "no files of store 4"},
+		{"a key hides the neighbours behind another name of the host", func(p *pruning) {
+			p.forge(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
+			p.Site.Inventory = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
+		}, done, stopping + "delete " + hosttest.TiKVData + ", records", "keep the deploy directory"},
+		{"a key hides the status port", func(p *pruning) {
+			p.forge(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
+			p.Listens = true
+		}, inconclusive, "", "is still running"},
+		{"the exporters are another cluster's", func(p *pruning) {
+			p.Site.Inventory, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
+		}, done, pruned, "warning paths the exporters will remain"},
+	})
+}
+
+// PD's records stay until the host of every Tombstone store was verified clean.
+func TestPruneKeepsTheRecords(t *testing.T) {
+	runCases(t, newPruning, (*pruning).prune, []testCase{
+		{"its host is down", (*pruning).PowerOff, inconclusive, "", "--skip-unreachable"},
+		{"down, and skipped", func(p *pruning) {
+			p.PowerOff()
+			p.SkipUnreachable = true
+		}, done, "topology", "stays listed"},
+		{"down, and destroyed", func(p *pruning) {
+			p.PowerOff()
+			p.Destroyed = true
+		}, done, "topology", "stays listed"},
+		{"a destroyed machine needs approval", func(p *pruning) {
+			p.PowerOff()
+			p.Destroyed = true
+		}, done, "topology", "warning host no files of"},
+		{"down, and postponed", func(p *pruning) {
+			p.PowerOff()
+			p.PostponeAll = true
+		}, done, "", "could not inspect"},
+		{"its disk hangs", func(p *pruning) {
+			p.DiskHangs = true
+		}, inconclusive, "", "check the disk"},
+		{"a refused login is not skipped", func(p *pruning) {
+			p.LoginErr, p.SkipUnreachable = errors.New("no key"), true
+		}, inconclusive, "", "fix the SSH login"},
+		{"another machine has its address", func(p *pruning) {
+			p.Unit, p.Dirs, p.StartAddress = hosttest.NoUnit(), nil, ""
+		}, done, "topology", "no files of store 4"},
+		{"the machine cannot be noted", func(p *pruning) { p.Errors["note"] = clustertest.ErrLost }, stopped, "", ""},
+
+		{"another store is Tombstone", func(p *pruning) {
+			clustertest.Tombstone(&p.AllStores[6])
+		}, done, onHost + ", topology", "store 7"},
+		{"it becomes Tombstone meanwhile", func(p *pruning) {
+			p.After["stop"] = func() { clustertest.Tombstone(&p.AllStores[6]) }
+		}, done, onHost + ", topology", ""},
+		{"its host was seen clean", func(p *pruning) {
+			clustertest.Tombstone(&p.AllStores[6])
+			p.Site.Removed["7"] = state.RemovedHost{ID: 7, Clean: true, Since: clustertest.Now}
+		}, done, pruned, ""},
+
+		{"a neighbour needs the data directory", func(p *pruning) {
+			p.Site.Tenants = []*topology.Topology{
+				p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVData + "/pd}]"),
+			}
+		}, done, stopping + "delete " + hosttest.TiKVRoot + ", topology", "stays listed"},
+		{"a directory was not agreed to", func(p *pruning) {
+			p.Scopes = map[string]Scope{"4": {Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
+		}, done, stopping + "delete " + hosttest.TiKVData + ", topology",
+			"warning paths " + hosttest.TiKVRoot + " will remain on 10.0.0.4: its deletion was not approved"},
+		{"the list is of another host", func(p *pruning) {
+			p.Scopes = map[string]Scope{"4": {Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
+		}, done, stopping + "topology", "deletion was not approved"},
+		{"there is no list", func(p *pruning) {
+			p.Scopes = map[string]Scope{"4": {}}
+		}, done, stopping + "topology", "deletion was not approved"},
+	})
+}
+
+func TestPruneTidiesUp(t *testing.T) {
+	runCases(t, newPruning, (*pruning).prune, []testCase{
+		{"--keep-data", func(p *pruning) {
+			p.Scopes = keepData
+		}, done, stopping + "rename " + hosttest.TiKVData + ", rename " + hosttest.TiKVRoot + ", topology, records", ""},
+		{"PD would keep evict-leader", func(p *pruning) {
+			p.Site.Snap.EvictLeader = []cluster.StoreID{4}
+		}, done, onHost + ", unevict, topology, records", ""},
+		{"an operator waits for the store", func(p *pruning) {
+			p.RunningOperators = []cluster.Operator{{RegionID: 7, Steps: []string{"add learner peer 5 on store 4"}}}
+		}, done, "cancel, " + pruned, ""},
+		{"the processes of exporters are not the store's", func(p *pruning) {
+			p.Site.Inventory = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")
+			p.Unit["ActiveState"], p.Process = "inactive", "tee /deploy/monitor-9100/log/node_exporter.log"
+		}, done, "remove, remove, remove, delete " + hosttest.TiKVData + ", delete " + hosttest.TiKVRoot + ", topology, records", ""},
+	})
+}
+
+// A store whose step fails stays in the topology and in PD, and the next run completes the teardown.
+func TestPruneResumesAfterFailure(t *testing.T) {
+	for _, at := range []string{"stop", "remove", "delete " + hosttest.TiKVData, "delete " + hosttest.TiKVRoot} {
+		p := newPruning(hosttest.NewBench(t))
+		p.Errors[at] = clustertest.ErrLost
+
+		if outcome, output := p.prune(); outcome != stopped || p.Changes[len(p.Changes)-1] != at {
+			t.Errorf("%s: %s after %q: %s", at, outcome, p.Changes, output)
+		}
+
+		p.Errors, p.Changes = nil, nil
+
+		if outcome, output := p.prune(); outcome != done || p.Unit.Exists() || len(p.Dirs) > 0 || p.Changes[len(p.Changes)-1] != "records" {
+			t.Errorf("%s, second run: %s after %q: %s", at, outcome, p.Changes, output)
+		}
+	}
+}
+
+// memoryKeys is a state storage that persists between the runs of a test.
+type memoryKeys struct {
+	state.Keys
+	values map[string][]byte
+}
+
+func (m memoryKeys) Write(_ context.Context, key string, value []byte) error {
+	m.values[key] = value
+	return nil
+}
+
+func (m memoryKeys) List(_ context.Context, prefix string, each func(string, []byte)) error {
+	for key, value := range m.values {
+		if value != nil && strings.HasPrefix(key, prefix) {
+			each(key, value)
+		}
+	}
+
+	return nil
+}
+
+// After an interrupt at any step, the next run performs exactly the remaining steps. The host's spare disk
+// must not be mistaken for missing data.
+func TestPruneIsInterrupted(t *testing.T) {
+	for steps := 1; ; steps++ {
+		p := newPruning(hosttest.NewBench(t))
+		p.Site.State, p.ExtraLines = memoryKeys{values: map[string][]byte{}}, []string{"disk /dev/sdb"}
+		p.After["delete "+hosttest.TiKVRoot] = func() { p.StartAddress, p.PDs = "", "" }
+		p.Select(p.NodesOf(4))
+
+		plan, err := p.Plan(p.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if steps == len(plan.Steps) {
+			return
+		}
+
+		ctx, interrupt := context.WithCancel(p.Context())
+		plan.Steps[steps-1].Text = "the last one"
+
+		_, err = plan.Run(ctx, func(*change.Step) error { return nil }, func(o change.Outcome) {
+			if o.Step.Text == "the last one" {
+				interrupt()
+			}
+		})
+		interrupt()
+
+		first := p.Changes
+		if slices.Contains(first, "topology") {
+			p.Site.Inventory = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
+		}
+
+		p.Changes = nil
+		p.Site.Removed, _ = state.ReadHosts(p.Context(), p.Site.State)
+
+		outcome, output := p.prune()
+		if did := strings.Join(append(first, p.Changes...), ", "); err == nil || outcome != done || did != pruned {
+			t.Errorf("after step %d: %v, then %s after %q: %s", steps, err, outcome, did, output)
+		}
+	}
+}
+
+// A shared directory is not removed while one of its stores is postponed.
+func TestPruneSparesPostponedNeighbour(t *testing.T) {
+	p := newPruning(hosttest.NewBench(t))
+	p.PostponeAll = true
+	p.Site.Inventory = p.ParseTopology(`tikv_servers:
+  - {host: 10.0.0.4}
+  - {host: 10.0.0.4, port: 20161, status_port: 20181, data_dir: ` + hosttest.TiKVRoot + `/other}`)
+
+	clustertest.Tombstone(&p.AllStores[4])
+	p.AllStores[4].Address = "10.0.0.4:20161"
+	p.Regions[0] = clustertest.Region(1, 1, 2, 5)
+
+	nodes := p.NodesOf(5, 4)
+	nodes[0].Instance = p.Site.Inventory.Instance("10.0.0.4:20161")
+	p.Select(nodes)
+
+	plan, err := p.Plan(p.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, output := p.Execute(p.Context(), plan); p.Changes != nil {
+		t.Errorf("did %q: %s", p.Changes, output)
+	}
+}
+
+// A connection that breaks during the preview does not prevent an unattended run.
+func TestPreviewToleratesLostResponse(t *testing.T) {
+	p := newPruning(hosttest.NewBench(t))
+	p.Site.LogIn = func(context.Context, string, bool) (host.Runner, error) { return unresponsiveHost{}, nil }
+	p.Select(p.NodesOf(4))
+
+	if silent, err := p.Preview(p.Context(), new(change.Plan), 0); len(silent) != 1 || err != nil {
+		t.Errorf("silent: %q, %v", silent, err)
+	}
+}
+
+type unresponsiveHost struct{}
+
+func (unresponsiveHost) Run(context.Context, sshexec.Cmd) (string, error) {
+	return "", sshexec.ErrNoResponse
+}
+
+// The data directories of a store outside the topology are read from tiup's scripts.
+func TestFindInstance(t *testing.T) {
+	h, deploy := hosttest.NewLocal(t, ""), t.TempDir()
+	h.WriteFile(deploy+"/scripts/run_tikv.sh", "exec bin/tikv-server --data-dir \"/data/kv\"\n")
+	h.WriteFile(deploy+"/conf/tiflash.toml", "[storage.main]\ndir = [\"/data/a\", \"/data/b\"]\n")
+	h.WriteFile(h.Bin+"/.config/systemd/user/kv-1.service", "ExecStart="+deploy+"/scripts/run_tikv.sh")
+
+	c := Teardown{Deployment: *hosttest.DeployedIn(), planner: new(Planner)}
+	c.Instance.DeployDir = deploy
+
+	if err := c.findInstance(t.Context(), h); fmt.Sprint(c.Instance.Unit, c.Instance.DataDirs) != "kv-1.service[/data/kv /data/a /data/b]" {
+		t.Errorf("%s, %q, %v", c.Instance.Unit, c.Instance.DataDirs, err)
+	}
+}
+
+func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
+	runCases(t, newPruning, (*pruning).prune, []testCase{
+		{"no record, and the process holds Regions", func(p *pruning) {
+			p.unrecorded()
+			p.status = &statusapi.StoreStatus{Regions: 70}
+		}, refused, "", "PD has no store at this address"},
+		{"Tombstone too early", func(p *pruning) {
+			p.Regions[0] = clustertest.Region(1, 1, 2, 4)
+		}, refused, "", "PD reports store 4"},
+		{"a new node of the topology has its unit", func(p *pruning) {
+			p.forge(func(*topology.Instance) {})
+			p.Site.Tenants = []*topology.Topology{p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")}
+		}, refused, "", "has replaced it"},
+	})
+}
+
+func TestPruneRefusesTwoRecordsAtOneAddress(t *testing.T) {
+	p := newPruning(hosttest.NewBench(t))
+	nodes := p.NodesOf(4)
+	nodes[0].Candidates = []cluster.Store{clustertest.TiKV(9, clustertest.Tombstone)}
+	p.Select(nodes)
+
+	plan, err := p.Plan(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	clustertest.ExpectFinding(t, plan.Findings, finding.Problem, "PD also has store 9 at its address")
+}
+
+func TestPruneRefusesPeerOnStoreWithoutRecord(t *testing.T) {
+	p := newPruning(hosttest.NewBench(t))
+	nodes := p.NodesOf(4)
+	nodes[0].Store = new(*nodes[0].Store)
+
+	p.unrecorded()
+	p.Site.Snap.Stores, p.Regions[0] = p.AllStores, clustertest.Region(1, 1, 2, 4)
+	p.Select(nodes)
+
+	plan, err := p.Plan(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	clustertest.ExpectFinding(t, plan.Findings, finding.Problem, "a peer on store 4, which is unknown to PD")
+}

@@ -1,0 +1,176 @@
+// Package prune removes Tombstone stores: it tears down their services and data on the hosts, and removes
+// them from the topology and from PD.
+//
+// A [Pruner] connects the operation to the reconciler and decides the approved [Scope]. A [Planner] runs
+// the checks and builds the plan, with one [Teardown] per store.
+package prune
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/host/monitoring"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/text/humanize"
+	"ebb/topology"
+)
+
+// Options configure [Run].
+type Options struct {
+	// Names are the names that selected the stores; nil for all Tombstone stores.
+	Names []string
+	// KeepData renames the directories instead of deleting them.
+	KeepData bool
+	// KeepMonitoring leaves the configuration of Prometheus unchanged.
+	KeepMonitoring bool
+	// SkipUnreachable removes the nodes of unreachable hosts from the topology, and defers their teardown.
+	SkipUnreachable bool
+	// Destroyed states that the machines no longer exist.
+	Destroyed bool
+	// Confirmed are the directories to remove although there is no proof. They are never stored in a job.
+	Confirmed []HostDir
+	SSH       *session.SSHOptions
+}
+
+// Run prunes the named stores, or all [Candidates].
+func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	if err != nil {
+		return err
+	}
+
+	nodes, err := find(ctx, r.Session(), jobs, opts.Names)
+	if err != nil {
+		return err
+	}
+
+	var options []advice.Option
+	if opts.KeepData {
+		options = append(options, advice.KeepData)
+	}
+
+	request, selected := r.NewJobRequest(jobs, change.OpPrune, opts.Names, nodes, options...)
+
+	// The user confirms the plan, and naming a store selects all of its directories.
+	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
+	t.hasLeftOutAll = len(selected) == 0 && len(nodes) > 0
+
+	explainUnjoinedNodes(ctx, r, selected, opts.SSH)
+
+	err = t.run(ctx, r, selected)
+	if err == nil && len(opts.Names) == 0 {
+		reportUnknownNodes(ctx, r, nodes, opts.SSH)
+	}
+
+	return err
+}
+
+// Resume continues a job of prune with the stores of nodes.
+func Resume(
+	ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, ssh *session.SSHOptions, nodes []topology.Node,
+) error {
+	spec := &request.Previous.Spec
+	opts := Options{SkipUnreachable: spec.SkipUnreachable, Destroyed: spec.Destroyed, SSH: ssh}
+	opts.KeepMonitoring = !spec.RemovesTargets()
+	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive()}
+
+	return t.run(ctx, r, nodes)
+}
+
+func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
+	err := r.Run(ctx, reconcile.Operation{
+		Name:    change.OpPrune,
+		Target:  job.Removed,
+		Job:     pr.Request,
+		Propose: pr.Propose,
+
+		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
+		// their own. That terminates, because a plan is refused if none of its hosts responds.
+		Tasks: []reconcile.Task{reconcile.ProposeAgain("teardown")},
+	}, nodes)
+
+	if r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
+		pr.RemindOfMonitoring(r)
+		r.ReportRemainingNodes(ctx)
+	}
+
+	return err
+}
+
+// OfferRetained offers to delete the files that the last operation retained because they were not approved
+// at its start. It does nothing unless the session is interactive.
+func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) error {
+	withheld := r.Stores().Where(func(s reconcile.Store) bool { return s.HasRetainedFiles })
+	if len(withheld) == 0 || !r.IsInteractive() {
+		return nil
+	}
+
+	err := r.Reopen(ctx)
+	if err == nil {
+		err = Run(ctx, r, Options{Names: session.NodeNames(withheld.Nodes()), KeepMonitoring: pr.Options.KeepMonitoring, SSH: pr.Options.SSH})
+	}
+
+	if err == nil || errors.Is(err, failure.ErrDeclined) {
+		return nil
+	}
+
+	return failure.Partial.Wrap(err, "")
+}
+
+// RemindOfMonitoring prints the tiup command that updates Prometheus, if nodes were removed without that edit.
+func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
+	if t := r.Session().Topology; pr.keptTargets.Load() && monitoring.IsDeployed(t) {
+		r.ReportOnce(monitoring.DescribeKeptNodes(t))
+	}
+}
+
+// reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
+// left.
+func reportNothingToPrune(p *reconcile.Pass, whyListed string) {
+	p.Reportf("nothing to prune: no node in the topology is Tombstone")
+
+	if whyListed != "" {
+		p.Reportf("%s", whyListed)
+	}
+}
+
+// reportUnknownNodes names the nodes that a prune of all Tombstone stores has left out, because PD has no
+// record of them.
+func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []topology.Node, ssh *session.SSHOptions) {
+	sess := r.Session()
+
+	var unmarked []topology.Node
+
+	for _, n := range sess.Match(sess.Snap).Nodes {
+		switch {
+		case !n.Missing() || slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() }):
+		case n.Instance.Offline:
+			r.Reportf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
+				n.Instance.ID, advice.Prune.On(sess.Flags).WithNodes(n.Instance.ID))
+		default:
+			unmarked = append(unmarked, n)
+		}
+	}
+
+	if len(unmarked) > 0 {
+		r.Reportf("skipped, in the topology but not in PD (to prune, specify with -N): %s",
+			humanize.AbbreviateList(session.NodeNames(unmarked)))
+		explainUnjoinedNodes(ctx, r, unmarked, ssh)
+	}
+}
+
+// explainUnjoinedNodes reports the last fatal error of each node that has not joined the cluster. Pruning the node
+// deletes its log.
+func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node, ssh *session.SSHOptions) {
+	for _, n := range r.Session().InspectUnjoinedNodes(ctx, nodes, *ssh) {
+		if line := n.Process.FatalLine(); line != "" {
+			r.Reportf("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
+		}
+	}
+}

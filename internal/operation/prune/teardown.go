@@ -1,0 +1,174 @@
+package prune
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/host"
+	"ebb/internal/host/ownership"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// Scope limits the teardown of a store. The zero value deletes nothing.
+type Scope struct {
+	// KeepData renames directories instead of deleting them.
+	KeepData bool
+	// RemoveTargets also removes the store and its exporters from Prometheus.
+	RemoveTargets bool
+	// IsUnlimited selects all files and units of the store, for a plan that is still to be confirmed. Otherwise
+	// only Deletions are selected: directories and exporter units on the host with the SSH address Host.
+	IsUnlimited bool
+	Host        string
+	Deletions   []string
+}
+
+// A Teardown is a deployment that is being removed from its host.
+type Teardown struct {
+	host.Deployment
+	planner *Planner
+
+	// Retained are the directories and exporter units that remain only because they were not approved.
+	Retained []string
+	// Postponed is the reason why the store cannot be torn down now; see Planner.PostponeAll.
+	Postponed error
+
+	deletionPlan topology.DeletionPlan
+	// removedFirst contains this instance and those that are torn down before it.
+	removedFirst map[*topology.Instance]bool
+	// candidates are PD's other records with the same address. successor is the store that has the address
+	// now.
+	candidates []cluster.Store
+	successor  *cluster.Store
+
+	// ownership is nil if the host could not be inspected. proofs has the proofs for deletionPlan, by
+	// path.
+	ownership *ownership.Report
+	proofs    map[string]ownership.Proof
+
+	facts *host.Facts // nil if the host could not be inspected
+	// leftover is the reason why the host will not be clean after the plan, or empty.
+	leftover  string
+	startedOn string      // ID of the machine on which a run started deleting
+	runner    host.Runner // set by prepareHost
+}
+
+// Key returns the store ID, or the node ID if PD has no record of the store.
+func (td *Teardown) Key() string {
+	if td.StoreID == 0 {
+		return td.Node
+	}
+
+	return td.StoreID.String()
+}
+
+// name returns the node ID, or the address of a store outside the topology.
+func (td *Teardown) name() string { return cmp.Or(td.Node, td.Address) }
+
+// selectDeletions sets deletionPlan to the directories and exporters that no remaining instance needs,
+// limited to the approved scope.
+func (td *Teardown) selectDeletions() {
+	td.deletionPlan = topology.PlanDeletion(td.Site.Inventory, td.Instance, td.removedFirst, td.Site.Tenants)
+	td.OwnDirs, td.Retained = nil, nil
+
+	switch scope := td.scope(); {
+	case scope.IsUnlimited:
+	case scope.Host == td.SSHAddress:
+		td.limitDeletions(scope.Deletions)
+	default:
+		td.limitDeletions(nil)
+	}
+
+	for _, dir := range td.deletionPlan.Deletions {
+		if dir.Why != topology.ExporterDir {
+			td.OwnDirs = append(td.OwnDirs, dir.Path)
+		}
+	}
+}
+
+// limitDeletions retains everything that parts does not cover. Approved parts inside a retained directory
+// are still deleted.
+func (td *Teardown) limitDeletions(parts []string) {
+	dirs, units := td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits
+	td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits = nil, nil
+
+	for _, dir := range dirs {
+		if slices.ContainsFunc(parts, func(part string) bool { return host.IsWithin(dir.Path, part) }) {
+			td.deletionPlan.Deletions = append(td.deletionPlan.Deletions, dir)
+			continue
+		}
+
+		td.Retained = append(td.Retained, dir.Path)
+
+		for _, part := range parts {
+			if host.IsWithin(part, dir.Path) {
+				td.deletionPlan.Deletions = append(td.deletionPlan.Deletions, topology.Directory{Path: part, Why: dir.Why})
+			}
+		}
+	}
+
+	for _, name := range units {
+		if slices.Contains(parts, name) {
+			td.deletionPlan.ExporterUnits = append(td.deletionPlan.ExporterUnits, name)
+		} else {
+			td.Retained = append(td.Retained, name)
+		}
+	}
+}
+
+// warnKept adds a warning for everything that will remain on the host.
+func (td *Teardown) warnKept() {
+	for _, kept := range td.deletionPlan.Refused {
+		td.AddFinding(finding.Warning, "paths",
+			kept.Reason,
+			advice.Text("manually delete the remaining files of this store"))
+	}
+
+	for _, part := range td.Retained {
+		td.AddFinding(finding.Warning, "paths",
+			fmt.Sprintf("%s will remain on %s: its deletion was not approved", part, td.Instance.Host),
+			advice.New("to check whether ebb can delete it: %v", td.Site.PruneWith.WithNodes(td.name()).With(advice.DryRun)))
+	}
+}
+
+// DeletedDirs returns the directories that are removed with the store, including those of exporters.
+func (td *Teardown) DeletedDirs() []string {
+	return lists.Map(td.deletionPlan.Deletions, func(dir topology.Directory) string { return dir.Path })
+}
+
+func (td *Teardown) scope() Scope { return td.planner.Scopes[td.Key()] }
+
+// KeepsData reports whether the directories are renamed instead of deleted.
+func (td *Teardown) KeepsData() bool { return td.scope().KeepData }
+
+// IsInspected reports whether the plan has steps for the files on the host.
+func (td *Teardown) IsInspected() bool { return td.facts != nil }
+
+// IsUnreachable reports whether the host did not respond, and was not declared destroyed.
+func (td *Teardown) IsUnreachable() bool {
+	return td.Unreachable && !td.planner.Destroyed && !td.planner.Site.Removed.Of(td.StoreID).Destroyed
+}
+
+// IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
+func (td *Teardown) IsDeferred() bool {
+	return td.facts == nil && td.isInTopology() && !td.planner.Destroyed
+}
+
+// ShownScope returns the scope that approves everything that a plan with the teardowns in shown lists for
+// this host. It includes the other stores' directories, because a shared directory is removed with
+// whichever store is last.
+func (td *Teardown) ShownScope(shown []*Teardown) Scope {
+	scope := Scope{KeepData: td.KeepsData(), Host: td.SSHAddress}
+
+	for _, other := range shown {
+		if other.SSHAddress == td.SSHAddress {
+			scope.Deletions = slices.Concat(scope.Deletions, other.DeletedDirs(), other.deletionPlan.ExporterUnits)
+		}
+	}
+
+	return scope
+}

@@ -1,0 +1,143 @@
+package prune
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/plan/change"
+	"ebb/internal/state"
+	"ebb/internal/text/humanize"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// addTombstoneRemoval adds the step that removes PD's Tombstone records, or a warning that explains why
+// they must stay. late are the stores of this plan whose hosts will not be clean.
+func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
+	// Whichever concurrent plan finishes last removes the records.
+	isConcurrent := func(s *cluster.Store) bool { return slices.Contains(p.Concurrent, s.ID) }
+
+	if unclean := append(slices.DeleteFunc(p.uncleanStores(p.Site.Snap.Stores), isConcurrent), late...); len(unclean) > 0 {
+		f := finding.Finding{
+			Name:    "records",
+			Result:  finding.Warning,
+			Stores:  cluster.StoreIDs(unclean),
+			Summary: p.describeKeptTombstones(unclean),
+		}
+
+		if gone := cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
+			f.Summary += "; the clean stores also stay listed for 30 days, because PD can only remove all records together"
+		}
+
+		// Refused and postponed stores already have their own advice.
+		waits := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.Postponed != nil })
+
+		if len(late) > 0 && !p.Destroyed && p.builder.Plan.Err() == nil && !waits {
+			f.Next = advice.OneOf(
+				advice.New("if the host comes back: %v", p.Site.PruneWith),
+				advice.New("if the machine was destroyed: %v",
+					p.Site.PruneWith.WithStores(cluster.StoreIDs(late)...).With(advice.Destroyed)))
+		}
+
+		p.builder.Plan.Findings = append(p.builder.Plan.Findings, f)
+
+		return
+	}
+
+	ids := cluster.StoreIDs(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone))
+	if len(ids) == 0 {
+		return
+	}
+
+	object := cluster.StoresText(ids) + " from PD"
+
+	p.builder.Plan.Add(change.Step{
+		Kind:   change.StepRemoveTombstone,
+		Text:   "remove " + object,
+		Object: object,
+		Do:     p.removeTombstones,
+	})
+}
+
+// removeTombstones repeats the check before it removes the records. The deletions may have taken hours,
+// during which other stores can have become Tombstone.
+func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
+	stores, _, err := p.Site.Request.PD.Stores(ctx)
+	if err != nil {
+		return "", fmt.Errorf("read the stores before removing the Tombstone records: %w", err)
+	}
+
+	if p.Site.Removed, err = state.ReadHosts(ctx, p.Site.State); err != nil {
+		return "", err
+	}
+
+	if others := p.uncleanStores(stores); len(others) > 0 {
+		return "", &change.SkipError{Reason: p.describeKeptTombstones(others)}
+	}
+
+	if listed := p.listedTombstones(stores); len(listed) > 0 {
+		return "", &change.SkipError{Reason: "PD keeps its Tombstone records while the topology has " + cluster.StoresText(listed)}
+	}
+
+	return "", p.Site.Request.PD.RemoveTombstones(ctx)
+}
+
+// listedTombstones returns the Tombstone stores outside this plan whose nodes are still in the topology. Without
+// its record, such a node could not be told from one that has never joined the cluster.
+func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreID) {
+	for _, n := range topology.MatchStores(p.Site.ReloadInventory(), stores).Nodes {
+		if n.Store != nil && n.Store.Gone() && !p.hasTeardown(n.Store.ID) {
+			ids = append(ids, n.Store.ID)
+		}
+	}
+
+	return ids
+}
+
+func (p *Planner) hasTeardown(id cluster.StoreID) bool {
+	return slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == id })
+}
+
+// uncleanStores returns the Tombstone stores outside this plan whose hosts were not verified clean. They
+// matter because PD can only remove all Tombstone records at once.
+func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
+	return cluster.FilterStores(stores, func(s *cluster.Store) bool {
+		return s.Gone() && !p.hasTeardown(s.ID) && !p.Site.Removed.IsClean(s)
+	})
+}
+
+// CanRemoveTombstones reports whether PD has Tombstone records that can be removed, as after a run that
+// was interrupted before its last step. If records must stay, stay is the reason.
+func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
+	if unclean := p.uncleanStores(p.Site.Snap.Stores); len(unclean) > 0 {
+		return false, p.describeKeptTombstones(unclean)
+	}
+
+	return len(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
+}
+
+// tombstoneRetention is how long PD keeps the record of a Tombstone store after its last heartbeat
+// (gcTombstoneInterval, PD 6.5 to master).
+const tombstoneRetention = 30 * 24 * time.Hour
+
+func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
+	until := ""
+
+	if cluster.ParseRelease(p.Site.Snap.PDVersion).AtLeast(6, 5) {
+		for _, s := range stores {
+			until = max(until, " until "+formatDate(s.LastHeartbeat.Add(tombstoneRetention)))
+		}
+	}
+
+	text := humanize.PluralWord(len(stores),
+		"%s stays listed as Tombstone%s, so that its old disk cannot rejoin",
+		"%s stay listed as Tombstone%s, so that their old disks cannot rejoin")
+
+	return fmt.Sprintf(text, cluster.StoresText(cluster.StoreIDs(stores)), until)
+}
+
+func formatDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }

@@ -1,0 +1,173 @@
+package scalein
+
+import (
+	"fmt"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/operation/fence"
+	"ebb/internal/plan/change"
+	"ebb/internal/plan/preflight"
+	"ebb/pdclient/cluster"
+)
+
+// CheckHead identifies the cluster and the time of a check.
+type CheckHead struct {
+	SchemaVersion int       `json:"schema_version"`
+	Type          string    `json:"type"` // "check" or "check-stores"
+	ClusterID     uint64    `json:"cluster_id"`
+	PDVersion     string    `json:"pd_version"`
+	PDLeader      string    `json:"pd_leader"`
+	ReadAt        time.Time `json:"read_at"`
+}
+
+// A CheckReport is the result of ebb check. It reports whether a set of stores can be scaled in, and
+// whether the cluster would survive losing them now.
+type CheckReport struct {
+	CheckHead
+	// Stores are the checked stores.
+	Stores []change.PlannedStore `json:"stores"`
+	Leave  LeaveReport           `json:"leave"`
+	Loss   LossReport            `json:"loss"`
+	// TopologyErr is why the stores cannot be marked offline in the topology, or nil.
+	TopologyErr error `json:"-"`
+}
+
+// A LeaveReport holds the results of the preflight checks of a scale-in.
+type LeaveReport struct {
+	Answer   cluster.Answer      `json:"answer"`
+	Findings []finding.Finding   `json:"findings"`
+	Forecast *placement.Forecast `json:"outlook,omitempty"` // nil if the Regions were not read
+	Estimate *placement.Estimate `json:"estimate,omitempty"`
+}
+
+// A LossReport describes the effect of losing all the stores now, in addition to any that are already
+// dead.
+type LossReport struct {
+	Answer   cluster.Answer    `json:"answer"`
+	Findings []finding.Finding `json:"findings"`
+	Losses   *fence.Losses     `json:"losses"`
+	// Hosts are the machines that are lost as a whole. It is empty if only stores are lost.
+	Hosts []string `json:"hosts,omitempty"`
+}
+
+// NewCheckReport builds the report without any I/O. tables holds the known names of losses.Tables.
+func NewCheckReport(
+	snap *cluster.Snapshot,
+	report *diagnose.Report,
+	losses *fence.Losses,
+	tables map[cluster.Table]diagnose.TableInfo,
+	req preflight.Request,
+) *CheckReport {
+	p := newPlanner(change.OpCheck, snap, &req)
+
+	leave := p.checkLeaving(report)
+
+	dead := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
+	})
+	loss := losses.SuddenLossFindings(req.Cluster, leave.Answer == cluster.Yes && req.TopologyErr == nil, tables, dead)
+
+	// As with the last TiFlash replica, the cluster survives: TiKV still serves all data.
+	loss = append(loss, p.WarnOfComputeNodes()...)
+
+	return &CheckReport{
+		CheckHead:   p.newHeader("check"),
+		Stores:      p.Plan.Stores,
+		Leave:       leave,
+		TopologyErr: req.TopologyErr,
+		Loss:        LossReport{Answer: answerOf(loss), Findings: loss, Losses: losses},
+	}
+}
+
+func (p *planner) newHeader(kind string) CheckHead {
+	return CheckHead{
+		SchemaVersion: cluster.SchemaVersion,
+		Type:          kind,
+		ClusterID:     p.Plan.ClusterID,
+		PDVersion:     p.Plan.PDVersion,
+		PDLeader:      p.Plan.PDLeader,
+		ReadAt:        p.Plan.ReadAt,
+	}
+}
+
+func answerOf(findings []finding.Finding) cluster.Answer {
+	switch finding.Verdict(findings) {
+	case finding.OK:
+		return cluster.Yes
+	case finding.Problem:
+		return cluster.No
+	}
+
+	return cluster.Inconclusive
+}
+
+// checkLeaving runs all preflight checks of a scale-in. It also replaces the Region and leader counts in
+// the plan, which come from PD's store list, with those that the diagnosis counted.
+func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
+	r := LeaveReport{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
+
+	for i, s := range p.Targets {
+		r.Findings = append(r.Findings, p.checkStoreState(s))
+
+		for _, counted := range report.Stores {
+			if counted.ID == s.ID {
+				p.Plan.Stores[i].Regions, p.Plan.Stores[i].Leaders = counted.Regions, counted.Leaders
+			}
+		}
+	}
+
+	r.Findings = append(r.Findings, p.CheckComputeNodes()...)
+	r.Findings = append(r.Findings, report.PreflightChecks()...)
+
+	if o := report.Forecast; o != nil {
+		r.Findings = append(r.Findings, p.checkTolerance(report)...)
+		r.Estimate = placement.EstimateOf(o.AtLeast, o.Slowest)
+	}
+
+	r.Answer = answerOf(r.Findings)
+
+	return r
+}
+
+// checkStoreState checks that the state of a store allows a scale-in.
+func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
+	const copies = "; PD will copy the Regions that still have a majority from their other replicas"
+
+	f := finding.Finding{Name: "store-state", Result: finding.Warning, Stores: []cluster.StoreID{s.ID}}
+	age, heard := s.HeartbeatAge(p.Plan.ReadAt)
+	age = age.Round(time.Second)
+
+	switch {
+	case s.Gone():
+		f.Result, f.Summary = finding.Problem, "is already Tombstone"
+		f.Variant = "tombstone"
+		f.Next = p.Request.AdviseOnTombstone(s.ID,
+			advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.Cluster, s.ID)))
+	case s.Leaving() && s.PhysicallyDestroyed:
+		f.Variant = "destroyed"
+		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"
+	case s.Leaving():
+		f.Result, f.Summary = finding.OK, "is already being scaled in"
+	case !heard:
+		f.Variant = "no-heartbeat-yet"
+		f.Summary = "has sent no heartbeat to this PD leader" + copies
+	case p.Snap.Has(s, cluster.Unconfirmed):
+		f.Variant = "silent"
+		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s, but may be serving", s.StateName, age)
+		f.Next = advice.New("find out why first: %v", advice.Diagnose.On(p.Request.Cluster))
+	case !s.Live(p.Plan.ReadAt):
+		f.Variant = "silent"
+		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s"+copies, s.StateName, age)
+		f.Next = advice.Text("if the store can be restarted, restart it first")
+	default:
+		f.Result, f.Summary = finding.OK, fmt.Sprintf("is %s, heartbeat %s ago", s.StateName, age)
+	}
+
+	f.Summary = s.String() + " " + f.Summary
+
+	return f
+}

@@ -1,0 +1,270 @@
+package scalein
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/plan/change"
+	"ebb/internal/plan/preflight"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// A Choice ranks stores as candidates for a scale-in.
+type Choice struct {
+	CheckHead
+	// Best[i] is the best set of i+1 stores. The list ends early if no further store can leave.
+	Best []Scenario `json:"best"`
+	// Stores are the candidates, each evaluated alone, best first.
+	Stores []RatedStore `json:"stores"`
+	// Zones is the current load of the zones.
+	Zones []placement.Zone `json:"zones"`
+	// Up is the number of candidates, including those that were not evaluated.
+	Up int `json:"-"`
+	// Common holds the findings that most candidates share, and that therefore concern the cluster. The
+	// Stores field of each names one such candidate.
+	Common []finding.Finding `json:"-"`
+	// TopologyErr is why the best store cannot be marked offline in the topology, or nil.
+	TopologyErr error `json:"-"`
+}
+
+// A Scenario is the forecast for scaling in a set of stores together. Its findings are sorted by severity
+// and omit the checks that passed.
+type Scenario struct {
+	Stores []change.PlannedStore `json:"stores,omitempty"`
+	LeaveReport
+	// Receivers is the highest resulting load among the zones that receive Regions.
+	Receivers placement.Load `json:"receivers"`
+	// Objection is the summary of the worst finding that is not in Common, or empty.
+	Objection string `json:"objection,omitempty"`
+
+	// live counts the live stores in the set. deadNeighbors counts the dead stores that remain in their
+	// zones.
+	live, deadNeighbors int
+}
+
+// A RatedStore is a candidate with the forecast for scaling it in alone.
+type RatedStore struct {
+	change.PlannedStore
+	Scenario
+}
+
+// A WhatIf function diagnoses the scale-in of each set of stores, and returns one report per set.
+type WhatIf func(sets [][]cluster.StoreID) ([]*diagnose.Report, error)
+
+// FewStores is the largest number of candidates that are all evaluated and listed by default.
+const FewStores = 12
+
+// Choose evaluates each store of the request alone. It then extends the best set greedily until the set
+// has size stores or no further store can leave.
+//
+// Evaluating a store reads all its Regions. With more than FewStores candidates, Choose therefore
+// evaluates one store per group of similar stores, unless each is set or one of those stores cannot leave.
+func Choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, judge WhatIf) (*Choice, error) {
+	p := newPlanner(change.OpCheck, snap, &req)
+	c := &Choice{CheckHead: p.newHeader("check-stores"), Best: []Scenario{}, Zones: placement.Zones(snap)}
+	c.Up = len(p.Targets)
+
+	kinds := p.groupSimilarStores(each || c.Up <= FewStores)
+	sets := lists.Map(kinds, func(kind []cluster.StoreID) []cluster.StoreID { return kind[:1] })
+
+	for len(c.Best) < size && sets != nil {
+		reports, err := judge(sets)
+		if err != nil {
+			return nil, err
+		}
+
+		options := lists.Map(reports, p.newScenario)
+		refused := slices.ContainsFunc(options, func(o *Scenario) bool { return o.Answer != cluster.Yes })
+
+		if refused && len(c.Best) == 0 && len(kinds) < c.Up { // a similar store may still be able to leave
+			return Choose(snap, req, size, true, judge)
+		}
+
+		c.rank(options)
+
+		if options[0].Answer != cluster.Yes {
+			break
+		}
+
+		c.Best = append(c.Best, *options[0])
+		sets = c.extendSet(options[0].Stores, kinds)
+	}
+
+	return c, nil
+}
+
+// groupSimilarStores groups the targets by zone, engine, disk and health, and sorts each group by size. If
+// each is set, every store forms its own group.
+func (p *planner) groupSimilarStores(each bool) [][]cluster.StoreID {
+	groups := lists.Groups(p.Targets, func(s *cluster.Store) string {
+		if each {
+			return s.String()
+		}
+
+		well := p.Snap.Can(s, cluster.Vote|cluster.Receive|cluster.Lead)
+		dead := p.Snap.Has(s, cluster.Dead)
+
+		_, weight := s.Weights()
+
+		return fmt.Sprintln(topLevelZone(p.Snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), weight, well, dead)
+	})
+
+	for _, group := range groups {
+		slices.SortStableFunc(group, func(a, b *cluster.Store) int {
+			return cmp.Compare(a.RegionSizeMiB, b.RegionSizeMiB)
+		})
+	}
+
+	return lists.Map(groups, cluster.StoreIDs)
+}
+
+// topLevelZone returns the first component of a location such as "zone/rack".
+func topLevelZone(zone string) string { return strings.Split(zone, "/")[0] }
+
+// newScenario builds the scenario for the stores of a diagnosis.
+func (p *planner) newScenario(report *diagnose.Report) *Scenario {
+	targets := lists.Where(p.Request.Targets, func(t preflight.Target) bool {
+		return slices.ContainsFunc(report.Stores, func(s diagnose.StoreSummary) bool {
+			return s.ID == t.StoreID
+		})
+	})
+
+	p = newPlanner(change.OpCheck, p.Snap, &preflight.Request{Targets: targets})
+	o := &Scenario{Stores: p.Plan.Stores, LeaveReport: p.checkLeaving(report), live: len(targets)}
+
+	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool {
+		return f.Result == finding.OK
+	})
+	slices.SortStableFunc(o.Findings, finding.WorstFirst)
+
+	for _, z := range cmp.Or(o.Forecast, new(placement.Forecast)).Zones {
+		if z.Receives {
+			o.Receivers.Stores += z.After.Stores
+			o.Receivers.Disk = max(o.Receivers.Disk, z.After.Disk)
+			o.Receivers.Regions = max(o.Receivers.Regions, z.After.Regions)
+		}
+	}
+
+	for _, dead := range p.Snap.With(cluster.Dead) {
+		beside := func(s change.PlannedStore) bool {
+			return s.Engine == dead.Engine() && topLevelZone(s.Zone) == topLevelZone(p.Snap.Zone(dead))
+		}
+
+		if p.IsTarget[dead.ID] {
+			o.live--
+		} else if slices.ContainsFunc(o.Stores, beside) {
+			o.deadNeighbors++
+		}
+	}
+
+	return o
+}
+
+// extendSet returns up to three sets that add one store to set. It prefers the best remaining store of
+// each zone.
+func (c *Choice) extendSet(set []change.PlannedStore, kinds [][]cluster.StoreID) [][]cluster.StoreID {
+	var first, next [][]cluster.StoreID
+
+	tried := make(map[string]bool)
+
+	for _, s := range c.Stores {
+		at := slices.IndexFunc(kinds, func(kind []cluster.StoreID) bool { return kind[0] == s.ID })
+
+		for _, id := range kinds[at] {
+			switch ids := change.IDsOf(set); {
+			case s.Answer != cluster.Yes || s.Engine != set[0].Engine || slices.Contains(ids, id):
+			case tried[topLevelZone(s.Zone)]:
+				next = append(next, append(ids, id))
+			default:
+				first = append(first, append(ids, id))
+				tried[topLevelZone(s.Zone)] = true
+			}
+		}
+	}
+
+	first = append(first, next...)
+
+	return first[:min(len(first), 3)]
+}
+
+// rank sorts options, best first. The first call receives the single stores, and also fills in Stores and
+// Common.
+func (c *Choice) rank(options []*Scenario) {
+	single := c.Stores == nil
+	if single && len(options) > 1 {
+		c.findCommon(options)
+	}
+
+	for _, o := range options {
+		for _, f := range o.Findings {
+			// A warning counts as common if its cause is, even if the summary differs.
+			if !slices.ContainsFunc(c.Common, func(common finding.Finding) bool {
+				return common.ID == f.ID && (f.Result == finding.Warning || common.Summary == f.Summary)
+			}) {
+				o.Objection = cmp.Or(o.Objection, f.Summary)
+			}
+		}
+	}
+
+	slices.SortStableFunc(options, func(a, b *Scenario) int {
+		return slices.Compare(a.costs(), b.costs())
+	})
+
+	if single {
+		c.Stores = lists.Map(options, func(o *Scenario) RatedStore {
+			alone := RatedStore{o.Stores[0], *o}
+			alone.Stores = nil
+
+			return alone
+		})
+	}
+}
+
+func (c *Choice) findCommon(options []*Scenario) {
+	found := make(map[string]int)
+
+	for _, o := range options {
+		for _, f := range o.Findings {
+			found[f.Summary]++
+			if f.ID != "" && found[f.Summary] == len(options)/2+1 {
+				f.Stores = change.IDsOf(o.Stores)
+				c.Common = append(c.Common, f)
+			}
+		}
+	}
+
+	slices.SortStableFunc(c.Common, finding.WorstFirst)
+}
+
+// costs returns the sort key of a scenario, most significant element first. Values are rounded so that
+// small differences leave the decision to the next element. Dead stores rank before live ones, and stores
+// in a zone that already has a dead store rank lower.
+func (o *Scenario) costs() []int {
+	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
+
+	forecast := cmp.Or(o.Forecast, &placement.Forecast{UnknownTimeReason: "not read"})
+	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute, cluster.UnknownEngine}
+
+	return []int{
+		slices.Index([]cluster.Answer{cluster.Yes, cluster.Inconclusive, cluster.No}, o.Answer),
+		slices.Index(engines, o.Stores[0].Engine),
+		o.live,
+		o.deadNeighbors,
+		min(len(o.Objection), 1),
+		min(o.Receivers.Stores, 1),
+		int(math.Round(o.Receivers.Disk * 20)),
+		coarse(float64(o.Receivers.Regions)),
+		min(len(forecast.UnknownTimeReason), 1),
+		coarse(forecast.AtLeast.Round(time.Minute).Minutes()),
+		coarse(float64(forecast.MiB)),
+		o.Receivers.Regions,
+	}
+}

@@ -1,0 +1,55 @@
+package scalein
+
+import (
+	"context"
+	"slices"
+
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/machine"
+	"ebb/internal/operation/fence"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/pdclient/cluster"
+)
+
+// StopsServices reports whether the loss includes a PD member, another service or the last TiFlash compute
+// node.
+func (r *LossReport) StopsServices() bool {
+	return slices.ContainsFunc(r.Findings, func(f finding.Finding) bool {
+		return f.Result != finding.Note && machine.IsCheck(f.Name)
+	})
+}
+
+// newStorelessReport returns the report for machines that have no store, before their services are checked.
+func newStorelessReport(ctx context.Context, sess *session.Session) *CheckReport {
+	req := sess.NewRequest(ctx, nil)
+	losses, _ := fence.NewLosses(sess.Snap, nil, cluster.EvaluateSuddenLoss)
+	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
+
+	return &CheckReport{
+		CheckHead: newPlanner(change.OpCheck, sess.Snap, &req).newHeader("check"),
+		Stores:    []change.PlannedStore{},
+		Leave:     LeaveReport{Answer: cluster.Yes, Findings: []finding.Finding{noStore}},
+		Loss:      LossReport{Answer: cluster.Yes, Findings: []finding.Finding{noStore}, Losses: losses},
+	}
+}
+
+// addMachines adds the effect of losing everything on the machines that holds no Regions.
+func (r *LossReport) addMachines(ctx context.Context, sess *session.Session, hosts []string) {
+	found := sess.SurveyComponents(ctx, sess.Snap, sess.FindMachines(ctx, hosts...)).CheckLoss()
+
+	if sess.Topology == nil {
+		found = append(found, finding.Finding{
+			Name: machine.CheckServices, Result: finding.Note, Summary: "TiDB servers were not checked: only a topology (-t) lists them",
+		})
+	}
+
+	// The refusal for a machine replaces the warning for its compute node.
+	r.Findings = slices.DeleteFunc(r.Findings, func(old finding.Finding) bool {
+		return slices.ContainsFunc(found, func(f finding.Finding) bool { return f.Name == old.Name && f.Result != finding.Warning })
+	})
+
+	r.Hosts = hosts
+	r.Findings = append(r.Findings, found...)
+	r.Answer = answerOf(r.Findings)
+}

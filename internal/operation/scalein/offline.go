@@ -1,0 +1,405 @@
+package scalein
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/migration/tune"
+	"ebb/internal/plan/change"
+	"ebb/internal/plan/preflight"
+	"ebb/internal/session"
+	"ebb/internal/text/humanize"
+	"ebb/pdclient/cluster"
+)
+
+// PruningPlan is the plan of a scale-in that also deletes the data.
+type PruningPlan struct {
+	*change.Plan
+	// Deletes lists the paths and units that may be deleted for each store.
+	Deletes []Deletions `json:"deletes,omitempty"`
+}
+
+// Deletions lists the paths and units that may be deleted with a store once it is Tombstone.
+type Deletions struct {
+	// Store is the ID of the store, or its tiup ID if PD has no record of it.
+	Store string `json:"store"`
+	Node  string `json:"node"`
+	// Command is the value of -N.
+	Command string `json:"command"`
+	Host    string `json:"host"`
+	// Parts lists the directories and exporter units that may be removed from the host.
+	Parts []string  `json:"parts"`
+	Actor string    `json:"actor"` // user@host
+	Since time.Time `json:"since"`
+}
+
+// propose returns the plan for all stores, which needs the one confirmation.
+func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	all := p.Stores
+	leaving := all.Except(reconcile.Store.HasLeft)
+
+	switch {
+	case len(leaving) > 0:
+	case o.Target == job.Removed:
+		return o.teardown.Propose(ctx, p)
+	case o.Target == job.Tombstone:
+		p.Reportf("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
+
+		if p.IsDryRun() {
+			return nil, reconcile.ErrDryRun
+		}
+
+		return nil, nil
+	default:
+		leaving = all // which the plan refuses
+	}
+
+	isFirstRun := o.request == nil || o.request.Previous == nil && len(leaving) == max(len(all), len(o.Names))
+
+	c, err := o.planOffline(ctx, p, leaving, o.spec(all), isFirstRun)
+	if err != nil {
+		return nil, err
+	}
+
+	if o.isQueue(leaving) && c.Plan.Err() == nil {
+		if err := o.addWarningsOfNext(ctx, p, c.Plan, leaving); err != nil {
+			return nil, err
+		}
+	}
+
+	if o.lowersLimits() && c.Plan.Err() == nil {
+		c.Plan.Findings = append(c.Plan.Findings, warnIfSuspended(ctx, p.Session)...)
+	}
+
+	confirmation := o.confirmation(c.Plan, leaving)
+	confirmation.Spec = o.spec(all)
+
+	if o.Target == job.Removed {
+		if err := o.addDeletions(ctx, p, confirmation); err != nil {
+			return nil, err
+		}
+	}
+
+	isScheduled := o.addSchedule(ctx, p, confirmation, leaving)
+	if o.startsNow(leaving, isScheduled) {
+		confirmation.Change = c
+	}
+
+	return confirmation, nil
+}
+
+func (o *operation) isQueue(leaving reconcile.Stores) bool { return o.OneByOne && len(leaving) > 1 }
+
+// startsNow reports whether the stores leave right after the approval. Otherwise the task set-offline starts them,
+// after the limits are lowered and the window is checked. isScheduled is set if a store has a window or a pause.
+func (o *operation) startsNow(leaving reconcile.Stores, isScheduled bool) bool {
+	if o.Target == job.Offline { // the command lowers no limit, and waits only for a store that may not start yet
+		return !isScheduled || !slices.ContainsFunc(leaving, reconcile.Store.IsUp)
+	}
+
+	return !isScheduled && !o.isQueue(leaving) && !o.lowersLimits()
+}
+
+// addWarningsOfNext adds to the plan of a queue the warnings that its next store has when it is checked
+// alone, as it will be. The other queued stores then count as staying, so the checks can find something
+// else, and a warning that no plan shows could never be approved.
+func (o *operation) addWarningsOfNext(ctx context.Context, p *reconcile.Pass, plan *change.Plan, queue reconcile.Stores) error {
+	queued := queue.Where(reconcile.Store.IsUp)
+	if len(queued) == 0 {
+		return nil
+	}
+
+	next, err := o.planOffline(ctx, p, queued[:1], o.spec(queue), false)
+	if err != nil {
+		return err
+	}
+
+	for _, f := range next.Plan.Findings {
+		isShown := func(other finding.Finding) bool { return other.IsWarning() && other.Key().Covers(f.Key()) }
+		if f.IsWarning() && !f.SpeedOnly && !slices.ContainsFunc(plan.Findings, isShown) {
+			plan.Findings = append(plan.Findings, f)
+		}
+	}
+
+	return nil
+}
+
+// spec returns the desired state that the options describe.
+func (o *operation) spec(stores reconcile.Stores) job.Spec {
+	return job.Spec{
+		Stores:        stores.Specs(o.Target),
+		AcceptedRisks: o.Risks,
+		OneByOne:      o.OneByOne,
+		EvictLeader:   o.EvictLeader,
+		Speed:         o.Speed,
+		To:            o.To,
+	}
+}
+
+func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *reconcile.Confirmation {
+	question := "Take " + cluster.StoresText(leaving.IDs()) + " offline"
+
+	if !slices.ContainsFunc(leaving, reconcile.Store.IsUp) {
+		question = "Continue the scale-in"
+
+		if o.Speed != job.DefaultSpeed {
+			plan.SetFollowUp("ebb will control the speed until the scale-in finishes.")
+		} else if o.Target > job.Offline {
+			plan.SetFollowUp("ebb will wait, and intervene if the migration stalls without a cause.")
+		}
+	}
+
+	if o.isQueue(leaving) {
+		plan.SetFollowUp("The stores will be taken offline one at a time.")
+		plan.View.SequentialStores = len(leaving)
+		question += ", one by one"
+	}
+
+	return &reconcile.Confirmation{Plan: plan, Question: question + "?"}
+}
+
+// addDeletions extends a confirmation to the teardown of all stores of a pass.
+func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation) error {
+	entries, recordIdentity, err := o.teardown.Preview(ctx, p, c.Plan)
+	if err != nil {
+		return err
+	}
+
+	env, document := &p.Session.Env, PruningPlan{Plan: c.Plan}
+
+	for _, s := range entries {
+		if s.Host != "" {
+			document.Deletes = append(document.Deletes, Deletions{
+				Store: s.Key(), Node: s.Node, Command: o.request.Command.Selector, Host: s.Host, Parts: s.Deletions,
+				Actor: env.Actor, Since: p.Session.Now().UTC().Truncate(time.Second),
+			})
+		}
+	}
+
+	phrase := reconcile.Phrase{Action: "apply this plan and delete the data", Text: p.Stores[0].Node.Name()}
+	if len(p.Stores) > 1 {
+		phrase.Text = fmt.Sprintf("remove %d nodes", len(p.Stores))
+	}
+
+	c.Document, c.Phrases, c.Spec.Stores, c.OnApproved = document, []reconcile.Phrase{phrase}, entries, recordIdentity
+
+	return nil
+}
+
+// nextToLeave selects the stores to take offline now. One by one, a store waits for those before it, and
+// for those that an earlier run has started.
+func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
+	queued := stores.In(job.Pending).Except(reconcile.Store.HasLeft)
+	started := queued.Except(reconcile.Store.IsUp)
+	queued = queued.Where(func(s reconcile.Store) bool { return !s.IsUp() || o.schedule.MayStart(s) })
+
+	switch {
+	case !o.OneByOne || len(queued) == 0:
+		return queued
+	case len(started) > 0:
+		return started
+	case len(stores.In(job.Offline)) == 0:
+		return queued[:1]
+	}
+
+	return nil
+}
+
+// setOffline takes queued stores offline. Hours can have passed since the approval, so it checks them again.
+func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	c, err := o.planOffline(ctx, p, p.Stores, p.Spec(), false)
+	if err == nil {
+		err = p.Apply(ctx, c)
+	}
+
+	switch {
+	case errors.Is(err, reconcile.ErrHeld):
+		return reconcile.Wait(limits.Interval)
+	case err != nil:
+		return reconcile.Retry(err)
+	}
+
+	return reconcile.Done()
+}
+
+// planOffline checks stores together, and returns the change that takes them offline. On the first run of
+// a job, an accepted risk that no check names is a mistake; later it can have passed.
+func (o *operation) planOffline(
+	ctx context.Context, p *reconcile.Pass, stores reconcile.Stores, spec job.Spec, isFirstRun bool,
+) (*reconcile.Change, error) {
+	sess := p.Session
+
+	req := sess.NewRequest(ctx, stores.Nodes())
+	req.EvictLeader, req.Risks, req.Watched, req.Started = spec.EvictLeader, spec.AcceptedRisks, o.Target > job.Offline, !isFirstRun
+
+	if o.request == nil {
+		req.Topology = ""
+	} else if err := p.CheckEditable(stores, false); err != nil {
+		return nil, err
+	}
+
+	plan, err := o.plan(ctx, p, req)
+	if err != nil {
+		return nil, err
+	}
+
+	if revalidate := plan.Recheck; slices.ContainsFunc(stores, reconcile.Store.IsUp) {
+		plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
+			if _, err := revalidate(ctx); err != nil {
+				return nil, err
+			}
+
+			findings, err := o.recheck(ctx, p, req)
+
+			return plan.WithFindings(findings), err
+		}
+	}
+
+	verify := func(ctx context.Context) error {
+		if o.Target == job.Offline && plan.PendingSteps() > 0 { // else the monitor verifies it
+			if err := verifyLeaving(ctx, p, stores); err != nil {
+				return err
+			}
+		}
+
+		p.Advance(job.Offline, stores)
+
+		return nil
+	}
+
+	return &reconcile.Change{Plan: plan, Verify: verify}, nil
+}
+
+// plan runs the preflight checks on the snapshot of the session.
+func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.Request) (*change.Plan, error) {
+	sess, opts := p.Session, diagnose.CollectOptions{Preflight: true}
+	for _, target := range req.Targets {
+		opts.Stores = append(opts.Stores, target.StoreID)
+	}
+
+	evidence, err := sess.CollectEvidence(ctx, withTargets(sess.Snap, opts.Stores, o.To), opts)
+	if err != nil {
+		return nil, err
+	}
+
+	extra := sess.NoteMachineNeeds(ctx, p.Stores.Nodes())
+	if o.lowersLimits() || slices.Contains(req.Risks, limits.RiskPermanent) {
+		extra = append(extra, checkCanLower(sess.Snap))
+	}
+
+	snap, err := withConfiguredLimits(ctx, sess)
+	if err != nil {
+		return nil, err
+	}
+
+	plan := buildOfflinePlan(snap, diagnose.Run(evidence), req, extra...)
+	prepareLimitsFirst(plan, p.LimitController())
+
+	// This command restores such a limit, and the notes of the plan say so.
+	plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
+		return f.Name == diagnose.OwnLimitName && f.Variant == diagnose.UnwantedLimit
+	})
+
+	directToTargets(plan, o.To)
+
+	forecast, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
+
+	if tune.CheckTunable(sess.Snap, unlimited) != nil {
+		forecast.AtBest = forecast.AtLeast
+	}
+
+	if o.Speed != job.DefaultSpeed {
+		plan.View.Speed = describeSpeed(sess, unlimited, forecast.Slowest.Stores)
+
+		// A warning needs no attention if this command remedies it.
+		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
+			return f.Result == finding.Warning && f.Next.Recommends(advice.TuneApply)
+		})
+	}
+
+	return plan, nil
+}
+
+// withConfiguredLimits returns the snapshot of a session without the limits that ebb has lowered. A PD without TTLs
+// reports them, and they must not enter an undo record.
+func withConfiguredLimits(ctx context.Context, sess *session.Session) (*cluster.Snapshot, error) {
+	if !errors.Is(limits.CheckSupported(sess.Snap), limits.ErrNoTTL) {
+		return sess.Snap, nil
+	}
+
+	own, snap := sess.Limits(ctx, sess.Snap), *sess.Snap
+	snap.Limits = own.ConfiguredLimits(snap.Limits)
+
+	return &snap, own.Err
+}
+
+// prepareLimitsFirst makes each step that takes a store offline first end the temporary limits of that store,
+// which a cancellation would otherwise make permanent.
+func prepareLimitsFirst(plan *change.Plan, controller *limits.Controller) {
+	for i, step := range plan.Steps {
+		if step.Kind != change.StepDeleteStore {
+			continue
+		}
+
+		plan.Steps[i].Do = func(ctx context.Context) (string, error) {
+			if err := controller.PrepareOffline(ctx, step.StoreID); err != nil {
+				return "", err
+			}
+
+			return step.Do(ctx)
+		}
+	}
+}
+
+// recheck returns the findings for a request on a new snapshot, or reconcile.ErrHeld.
+func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req preflight.Request) ([]finding.Finding, error) {
+	if err := p.Session.Refresh(ctx); err != nil {
+		return nil, err
+	}
+
+	now := p.Session.Now()
+
+	record, err := limits.ReadRecord(ctx, p.Session.State, now)
+	if err != nil {
+		return nil, err
+	}
+
+	if slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool { return s.IsUp() && record.Settings[s.ID].IsHeld(now) }) {
+		return nil, reconcile.ErrHeld
+	}
+
+	req.Started = true
+
+	plan, err := o.plan(ctx, p, req)
+	if err != nil {
+		return nil, err
+	}
+
+	return plan.Findings, nil
+}
+
+// verifyLeaving returns an error if PD shows one of the stores as Up. PD has accepted the change, so a
+// read error is ignored.
+func verifyLeaving(ctx context.Context, p *reconcile.Pass, stores reconcile.Stores) error {
+	records, _, _ := p.Session.PD.Stores(ctx)
+
+	for _, s := range records {
+		if s.State == cluster.Up && len(stores.WithID(s.ID)) > 0 {
+			return failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: another tool cancelled its scale-in", &s), "")
+		}
+	}
+
+	return nil
+}

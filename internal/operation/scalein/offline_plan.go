@@ -1,0 +1,141 @@
+package scalein
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/plan/change"
+	"ebb/internal/plan/preflight"
+	"ebb/internal/text/humanize"
+	"ebb/pdclient/cluster"
+)
+
+// planner is a [preflight.Builder] with the checks and steps of scale-in, cancel-offline and check.
+type planner struct{ *preflight.Builder }
+
+func newPlanner(operation string, snap *cluster.Snapshot, req *preflight.Request) *planner {
+	return &planner{preflight.NewBuilder(operation, snap, req)}
+}
+
+// buildOfflinePlan returns the plan that takes the targets offline. report is their diagnosis. The plan
+// contains all findings even if some of them refuse it.
+func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request, extra ...finding.Finding) *change.Plan {
+	p := newPlanner(change.OpScaleIn, snap, &req)
+	leave := p.checkLeaving(report)
+	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = append(leave.Findings, extra...), leave.Forecast, leave.Estimate
+
+	p.Plan.RemainingStores = cluster.StoreIDs(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+		return s.State == cluster.Up && !p.IsTarget[s.ID]
+	}))
+
+	for _, s := range p.Plan.Stores {
+		p.Plan.Add(change.Step{
+			Kind:    change.StepDeleteStore,
+			StoreID: s.ID,
+			Text:    "set " + s.Name() + " Offline",
+			Undo:    "ebb cancel-offline, until it is Tombstone",
+			Done:    s.State == cluster.Offline,
+			Do:      preflight.StepFunc(req.PD.DeleteStore, s.ID),
+		})
+	}
+
+	// If all stores are already Offline, refusals become warnings: waiting for the stores does no harm.
+	switch unused := preflight.AcceptRisks(p.Plan.Findings, req.Risks); {
+	case p.Plan.PendingSteps() == 0:
+		for i, f := range p.Plan.Findings {
+			if f.Result == finding.Problem || f.Result == finding.Unknown {
+				p.Plan.Findings[i].Result = finding.Warning
+			}
+		}
+	case p.Plan.PendingSteps() == len(p.Plan.Stores) && !req.Started:
+		p.Plan.Findings = append(p.Plan.Findings, unused...)
+	}
+
+	for _, s := range p.Plan.Stores {
+		if req.EvictLeader && s.Engine == cluster.TiKV { // TiFlash has no leaders
+			p.addEvictLeader(&s)
+		}
+	}
+
+	if !req.Watched {
+		p.AddRemediation(report)
+	}
+
+	p.dropOwnAdvice(report)
+	p.addOfflineMark(true)
+
+	return p.Plan
+}
+
+// dropOwnAdvice removes advice to run or check this same scale-in, since it already performs the remediation.
+func (p *planner) dropOwnAdvice(report *diagnose.Report) {
+	if len(report.Futile)+len(report.Stuck) == 0 {
+		return
+	}
+
+	isOther := func(id cluster.StoreID) bool { return !p.IsTarget[id] }
+	isOwn := func(c advice.Command) bool {
+		isScaleIn := c.Action == advice.ScaleIn || c.Action == advice.Check && len(c.Stores) > 0
+
+		return isScaleIn && !slices.ContainsFunc(c.Stores, isOther) &&
+			(p.Request.EvictLeader || !c.Has(advice.EvictLeader))
+	}
+
+	for i, f := range p.Plan.Findings {
+		if slices.ContainsFunc(f.Next.Commands(), isOwn) {
+			p.Plan.Findings[i].Next, p.Plan.Findings[i].Danger = advice.Advice{}, ""
+		}
+	}
+}
+
+func (p *planner) addEvictLeader(s *change.PlannedStore) {
+	p.Plan.Add(change.Step{
+		Kind:    change.StepEvictLeader,
+		StoreID: s.ID,
+		Done:    s.EvictLeader,
+		Undo:    "ebb cancel-offline; the entry is removed automatically when the store is Tombstone",
+		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
+		Recheck: func(context.Context) error {
+			if now := p.Snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {
+				return &change.SkipError{Reason: "the store is already Tombstone"}
+			}
+
+			return nil
+		},
+		Do: preflight.StepFunc(p.Request.PD.AddEvictLeader, s.ID),
+	})
+}
+
+// addOfflineMark adds a step that sets or clears tiup's offline flag in the topology.
+func (p *planner) addOfflineMark(offline bool) {
+	var nodes []string
+	done := true
+	for _, t := range p.Request.Targets {
+		if t.Node != "" {
+			nodes = append(nodes, t.Node)
+			done = done && t.Marked == offline
+		}
+	}
+
+	if p.Plan.Topology == "" || len(nodes) == 0 {
+		return
+	}
+
+	kind, verb, undo := change.StepMarkOffline, "mark as offline", "ebb cancel-offline"
+	if !offline {
+		kind, verb, undo = change.StepUnmarkOffline, "remove the offline mark", ""
+	}
+
+	p.Plan.Add(change.Step{
+		Kind:  kind,
+		Nodes: nodes,
+		Undo:  undo,
+		Done:  done,
+		Text:  verb + ": " + humanize.Plural(len(nodes), "node") + " in " + change.TopologyName(p.Plan.Topology),
+		Do:    func(context.Context) (string, error) { return p.Request.Editor.MarkOffline(nodes, offline) },
+	})
+}

@@ -1,0 +1,353 @@
+package scalein
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// This file adds the window, the rate cap and the target stores to the plan of a scale-in.
+
+// lowersLimits reports whether the options require a lowered limit.
+func (o *Options) lowersLimits() bool { return o.Schedule.isRestrictive() || len(o.To) > 0 }
+
+// isThrottled reports whether a stored setting needs a running process: a window or a cap of a leaving store, or
+// the pause of a queued one.
+func isThrottled(ctx context.Context, sess *session.Session, nodes []topology.Node) bool {
+	settings := sess.Limits(ctx, sess.Snap).Settings
+
+	return slices.ContainsFunc(nodes, func(n topology.Node) bool {
+		if n.Store == nil {
+			return false
+		}
+
+		s := settings[n.Store.ID]
+
+		return s.Window != nil || s.Rate > 0 || s.Pause != nil && !n.Store.Leaving()
+	})
+}
+
+// findTargets resolves the names of the stores that are to receive the Regions of the leaving nodes.
+func findTargets(sess *session.Session, names []string, leaving []topology.Node) ([]cluster.StoreID, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+
+	nodes, err := sess.FindStores(names)
+	if err != nil {
+		return nil, failure.InvalidInput.Wrap(fmt.Errorf("find the target stores: %w", err), "")
+	}
+
+	for _, n := range nodes {
+		var why string
+
+		switch s := n.Store; {
+		case slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store != nil && l.Store.ID == s.ID }):
+			why = "it is being scaled in"
+		case s.State != cluster.Up:
+			why = "it is " + s.StateName
+		case s.Engine() == cluster.TiFlashCompute:
+			why = "a TiFlash compute node holds no Regions"
+		case !slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store == nil || l.Store.Engine() == s.Engine() }):
+			why = "no " + s.Engine().Name() + " store is being scaled in"
+		default:
+			continue
+		}
+
+		return nil, failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: %s", n.Store, why),
+			advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.Flags)).Line())
+	}
+
+	return session.StoreIDs(nodes), nil
+}
+
+// addSchedule describes the throttling in the plan of a confirmation, and stores the settings on approval.
+// A new job starts without the window and the cap of an earlier scale-in of its stores, unless they are still
+// queued in that job. It keeps a pause. The result reports whether a store has a window or a pause.
+func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation, leaving reconcile.Stores) (isScheduled bool) {
+	sess, plan := p.Session, c.Plan
+
+	record, _ := limits.ReadRecord(ctx, sess.State, sess.Now()) // it is read again before a store starts
+
+	isNew := func(s reconcile.Store) bool {
+		return s.IsUp() && o.request != nil && o.request.Previous == nil && len(scaleInJobs(o.request.Jobs, s.Node)) == 0
+	}
+	edit := func(r *limits.Record) {
+		r.Edit(leaving.Where(isNew).IDs(), func(s *limits.Settings) { *s = limits.Settings{Pause: s.Pause} })
+		r.Edit(leaving.IDs(), func(s *limits.Settings) {
+			o.Schedule.applyTo(s)
+			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, limits.RiskPermanent)
+		})
+	}
+
+	isStored := len(record.Settings) > 0
+	edit(record)
+
+	settings := record.Settings[leaving[0].ID]
+	isScheduled = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
+		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
+	})
+
+	plan.Findings = append(plan.Findings, o.checkScheduleApplies(sess, record, leaving)...)
+	slowDownForRate(plan, settings.Rate)
+
+	if settings.Pause != nil && !leaving[0].IsUp() {
+		if status, _ := sess.Limits(ctx, sess.Snap).StatusOf(leaving[0].ID); status.YieldsTo == limits.ForRepair {
+			settings.Pause = nil // the notes of the plan say that it is overridden
+		}
+	}
+
+	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
+	plan.View.Targets = o.describeTargets(sess, plan, leaving)
+
+	if !isStored && !o.Schedule.isRestrictive() {
+		return isScheduled
+	}
+
+	next := c.OnApproved
+	c.OnApproved = func(ctx context.Context) error {
+		if err := limits.Update(ctx, sess.State, sess.Now(), edit); err != nil {
+			return err
+		}
+
+		if o.Schedule != (Schedule{}) && len(leaving.Except(isNew)) > 0 { // a scale-in that exists has a new schedule
+			p.MarkChanged()
+		}
+
+		if next == nil {
+			return nil
+		}
+
+		return next(ctx)
+	}
+
+	return isScheduled
+}
+
+// checkScheduleApplies refuses to start a store that has a window or a cap from another job, if this command ends
+// once the store is Offline. No process would apply them afterwards.
+func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.Record, leaving reconcile.Stores) (findings []finding.Finding) {
+	if o.Target > job.Offline || o.request == nil {
+		return nil
+	}
+
+	for _, s := range leaving.Where(reconcile.Store.IsUp) {
+		settings, jobs := record.Settings[s.ID], scaleInJobs(o.request.Jobs, s.Node)
+		if len(jobs) == 0 || settings.Window == nil && settings.Rate == 0 {
+			continue
+		}
+
+		findings = append(findings, finding.Finding{
+			Name:    "schedule",
+			Result:  finding.Problem,
+			Stores:  []cluster.StoreID{s.ID},
+			Summary: fmt.Sprintf("store %d is queued in job %s with a window or a rate cap, which only a running ebb applies", s.ID, jobs[0].ID),
+			Next:    advice.New("add %v, or resume the job: %v", advice.Wait, jobs[0].ResumeCommand(sess.Flags)),
+		})
+	}
+
+	return findings
+}
+
+func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings limits.Settings) (lines []string) {
+	now := sess.Now()
+
+	if schedule := (Schedule{Window: settings.Window, Rate: settings.Rate}); schedule.isRestrictive() {
+		lines = append(lines, "migrate "+schedule.describe())
+	}
+
+	if hold := settings.DescribeHold(now); hold != "" {
+		lines = append(lines, hold)
+	}
+
+	if lines == nil {
+		return nil
+	}
+
+	if f := plan.Forecast; f != nil && f.UnknownTimeReason == "" && f.CountBlocked(0) == 0 {
+		work := max(f.AtLeast, o.durationAtRate(plan, settings.Rate))
+		plan.FinishAt = settings.Finish(now, work).UTC().Truncate(time.Second)
+
+		lines = append(lines, fmt.Sprintf("will finish on %s at the earliest, after %s of migration",
+			limits.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
+	}
+
+	return append(lines, "ebb will lift these limits if Regions need repair; "+describeCrash(sess.Snap, "the migration continues"))
+}
+
+// describeCrash describes the lowered limits after a crash of ebb. expired is the effect of their expiry.
+func describeCrash(snap *cluster.Snapshot, expired string) string {
+	if limits.CheckSupported(snap) != nil {
+		return "if ebb is killed, the limits remain until you run ebb resume or ebb unpause"
+	}
+
+	return "if ebb is killed, " + expired
+}
+
+// durationAtRate returns how long the stores of a plan need under a rate cap; 0 without one.
+func (o *operation) durationAtRate(plan *change.Plan, rate float64) time.Duration {
+	if rate == 0 {
+		return 0
+	}
+
+	regions := 0
+
+	for _, s := range plan.Stores {
+		if o.OneByOne {
+			regions += s.Regions
+		} else {
+			regions = max(regions, s.Regions)
+		}
+	}
+
+	return time.Duration(float64(regions) * plan.Forecast.Cost / rate * float64(time.Minute))
+}
+
+func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, leaving reconcile.Stores) (lines []string) {
+	canLower := limits.CheckSupported(sess.Snap) == nil || slices.Contains(o.Risks, limits.RiskPermanent)
+
+	switch fresh := emptyTargets(sess.Snap, plan); {
+	case len(o.To) > 0:
+		lines = append(lines, cluster.StoresText(o.To)+"; other stores only where a placement rule or a repair needs them")
+
+		if needed := neededBesides(sess.Snap, plan, o.To); len(needed) > 0 {
+			lines = append(lines, "the placement rules also need "+cluster.StoresText(needed))
+		}
+
+		if !hasRoomOnTargets(plan, o.To) {
+			lines = append(lines, "the target stores do not have space for all Regions, so other stores will also receive some")
+		}
+
+		return append(lines, "balancing of the other stores will be suspended; "+describeCrash(sess.Snap, "PD chooses the targets again"))
+
+	case len(fresh) > 0 && canLower && o.request != nil:
+		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",
+			cluster.StoresText(fresh), humanize.PluralWord(len(fresh), "is", "are"), advice.To(fresh...)))
+	}
+
+	switch {
+	case !o.OneByOne || len(leaving) < 2:
+	case canLower:
+		lines = append(lines, "queued stores will not receive Regions while ebb is running")
+	default:
+		lines = append(lines, "queued stores can receive Regions: "+limits.CheckSupported(sess.Snap).Error())
+	}
+
+	return lines
+}
+
+// emptyShare is the share of a leaving store's Regions below which a store counts as new.
+const emptyShare = 0.2
+
+// minRegionsForAdvice is the number of Regions below which copying some of them twice does not matter.
+const minRegionsForAdvice = 50
+
+// emptyTargets returns the target stores of a plan that have almost no Regions, if others would receive too.
+func emptyTargets(snap *cluster.Snapshot, plan *change.Plan) []cluster.StoreID {
+	f := plan.Forecast
+	if f == nil || f.Regions < minRegionsForAdvice {
+		return nil
+	}
+
+	fresh := lists.Where(f.TargetStores, func(id cluster.StoreID) bool {
+		_, weight := snap.Store(id).Weights() // a store of low weight is meant to have few Regions
+
+		return float64(snap.Store(id).RegionCount) < min(weight, 1)*emptyShare*float64(f.Regions)/float64(len(plan.Stores))
+	})
+	if len(fresh) == len(f.TargetStores) {
+		return nil
+	}
+
+	return fresh
+}
+
+// neededBesides returns the stores that have to receive Regions although they are not among the targets.
+func neededBesides(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.StoreID) []cluster.StoreID {
+	if plan.Forecast == nil {
+		return nil
+	}
+
+	cordon := limits.Cordon{Leaving: plan.StoreIDs(), To: targets}
+	closed, needed := cordon.Stores(snap, nil), cordon.NeededStores(snap, plan.Forecast.TargetGroups)
+
+	return lists.Without(plan.Forecast.TargetStores, func(id cluster.StoreID) bool {
+		return slices.Contains(targets, id) || slices.Contains(closed, id) && !slices.Contains(needed, id)
+	})
+}
+
+// slowDownForRate corrects the duration in a plan for a cap on the Regions that leave each store in a minute.
+// Like the forecast, it assumes that the stores leave concurrently.
+func slowDownForRate(plan *change.Plan, rate float64) {
+	f := plan.Forecast
+	if f == nil || rate == 0 || f.UnknownTimeReason != "" || len(plan.Stores) == 0 {
+		return
+	}
+
+	largest := slices.MaxFunc(plan.Stores, func(a, b change.PlannedStore) int { return a.Regions - b.Regions })
+	need := float64(largest.Regions) * f.Cost
+	duration := time.Duration(need / rate * float64(time.Minute))
+
+	f.AtBest = max(f.AtBest, duration)
+	if duration > f.AtLeast {
+		f.AtLeast = duration
+		f.Slowest = placement.Bottleneck{
+			Stores: []cluster.StoreID{largest.ID}, Need: need, Have: rate, Regions: largest.Regions, Leaving: true,
+		}
+		plan.Estimate = placement.EstimateOf(f.AtLeast, f.Slowest)
+	}
+}
+
+func hasRoomOnTargets(plan *change.Plan, targets []cluster.StoreID) bool {
+	if plan.Forecast == nil {
+		return true
+	}
+
+	_, ok := plan.Forecast.ZonesWithTargets(targets)
+
+	return ok
+}
+
+// directToTargets corrects the load of the zones in a plan for the stores that will receive nothing.
+func directToTargets(plan *change.Plan, targets []cluster.StoreID) {
+	if plan.Forecast == nil || len(targets) == 0 {
+		return
+	}
+
+	if zones, ok := plan.Forecast.ZonesWithTargets(targets); ok {
+		plan.Forecast.Zones = zones
+	}
+}
+
+// withTargets returns a snapshot whose forecast sends Regions to the targets where the rules allow that.
+func withTargets(snap *cluster.Snapshot, leaving, targets []cluster.StoreID) *cluster.Snapshot {
+	if len(targets) == 0 || snap.Limits == nil {
+		return snap
+	}
+
+	directed := *snap
+	directed.Limits = maps.Clone(snap.Limits)
+
+	for _, id := range (limits.Cordon{Leaving: leaving, To: targets}).Stores(snap, nil) {
+		limit := snap.LimitOf(snap.Store(id))
+		limit.LastResort = true
+		directed.Limits[id] = limit
+	}
+
+	return &directed
+}

@@ -1,0 +1,275 @@
+package scalein
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/migration/tune"
+	"ebb/internal/operation/drain"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// OpTuneRestore is the command of [RestoreSpeed].
+const OpTuneRestore = "tune restore"
+
+// RestorePlan is the plan of [RestoreSpeed].
+type RestorePlan struct {
+	*change.Plan
+	Raised *limits.Speed `json:"-"`
+}
+
+// SpeedUp sets the speed of the running scale-ins until they are finished. It creates no job: the limits
+// expire soon after the process ends.
+func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runtime Runtime) error {
+	nodes := r.Session().LeavingNodes()
+	if len(nodes) == 0 {
+		start := advice.ScaleIn.On(r.Session().Flags).WithNodes("NODE").With(advice.Wait, advice.Tune)
+		return failure.Refused.New("tune apply: no scale-in is running", advice.New("to start one: %v", start).Line())
+	}
+
+	o := &operation{Options: Options{Target: job.Tombstone, Speed: speed, Runtime: runtime}, name: "tune apply"}
+	if speed == job.MaxSpeed {
+		o.name += " --max"
+	}
+
+	return o.run(ctx, r, nodes)
+}
+
+// RestoreSpeed returns to PD's own speed, whichever process has raised it.
+func RestoreSpeed(ctx context.Context, r *reconcile.Reconciler) error {
+	sess := r.Session()
+
+	own := sess.Limits(ctx, sess.Snap)
+	sess.State.WarnIfLocal()
+
+	raised := own.Speed()
+	if raised == nil && own.Err != nil {
+		return failure.Inconclusive.Wrap(own.Err, "")
+	}
+
+	if raised == nil {
+		r.Reportf("nothing to restore: ebb has not raised the speed")
+		return nil
+	}
+
+	plan := change.NewPlan(OpTuneRestore, sess.Snap)
+	plan.Add(change.Step{
+		Kind: change.StepSetSpeed,
+		Text: "restore PD's default speed",
+		Do: func(ctx context.Context) (string, error) {
+			r.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
+			return "", r.LimitController().Edit(ctx, (*limits.Record).RestoreSpeed)
+		},
+	})
+
+	confirmation := reconcile.NewConfirmation(plan, "Restore PD's default speed?")
+	confirmation.Document = RestorePlan{plan, raised}
+
+	if err := r.ApplyOnce(ctx, sess.LeavingNodes(), confirmation); err != nil {
+		return err
+	}
+
+	r.Reportf("restored PD's default speed")
+
+	return nil
+}
+
+// describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
+func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID) string {
+	snap := sess.Snap
+	err := tune.CheckTunable(snap, unlimited)
+	byHand := tune.CheckSupported(snap) != nil || !snap.HasWriteLatency()
+
+	switch {
+	case err != nil && byHand && len(slow) > 0 && snap.LeaderURL() != "":
+		own := tune.ConfiguredLimit(snap, slow[0]).AddPeer
+
+		return fmt.Sprintf("not raised: %s. To raise it manually (restore %.0f afterwards): %s store limit %d %.0f add-peer",
+			err, own, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*own)
+	case err != nil:
+		return "not raised: " + err.Error()
+	case unlimited:
+		return "as fast as disks and network allow; queries will be slower"
+	}
+
+	return "raised gradually while write latency stays normal"
+}
+
+// tuner sets the speed while a monitor follows a scale-in. Its failures never end the operation, because
+// PD returns to its own speed by itself.
+type tuner struct {
+	env     *session.Env
+	monitor *drain.Monitor
+
+	// scope is nil until a diagnosis has found the target stores.
+	scope *tune.Scope
+	pace  tune.Pace
+	// baseline is the snapshot from the last change of speed. decidedAt is the time of the last decision.
+	baseline  *cluster.Snapshot
+	decidedAt time.Time
+
+	// wish is nil before the first change, and while another process controls the speed.
+	wish *limits.Speed
+	// why is the reason for the speed, until it was reported.
+	why string
+	// stopped is set once another command has restored the speed, or the job no longer approves it.
+	stopped bool
+}
+
+// task returns the task that adjusts the speed, once for each report of the stores to PD.
+func (t *tuner) task() reconcile.Task {
+	return reconcile.Task{
+		Name: "control-speed",
+		Mode: reconcile.Optional,
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			if t.stopped || t.monitor.Latest() == nil || t.env.Now().Sub(t.decidedAt) < tune.ObserveInterval {
+				return nil
+			}
+
+			return stores.In(job.Offline)
+		},
+		Run: reconcile.Retrying(t.adjust),
+	}
+}
+
+// restoreTask returns the task that restores PD's own speed once all stores are Tombstone. Nothing watches
+// the raised limits during the teardown that follows.
+func (t *tuner) restoreTask() reconcile.Task {
+	return reconcile.Task{
+		Name: "restore-speed",
+		Mode: reconcile.Optional,
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			if t.stopped || t.wish == nil || len(stores.In(job.Tombstone)) < len(stores) {
+				return nil
+			}
+
+			return stores
+		},
+		Run: func(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+			t.stop(ctx, p, "all Regions have migrated")
+			return reconcile.Done()
+		},
+	}
+}
+
+// adjust wishes for a speed, if it has to change or would expire.
+func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
+	t.decidedAt = t.env.Now()
+
+	_, diagnosed := t.monitor.Diagnosis()
+
+	switch own := p.Limits(ctx); {
+	case p.Spec().Speed == job.DefaultSpeed:
+		t.stop(ctx, p, "the job no longer raises the speed")
+	case p.LimitController().IsSpeedRestored():
+		t.stop(ctx, p, "restored by another command")
+	case diagnosed == nil:
+		return errors.New("could not set the speed: the target stores are not known yet")
+	case t.isTakenBy(own.Speed()):
+		p.ReportOnce(own.Speed().Actor + " is already controlling the speed; this command will take over when that run ends")
+		t.wish, t.pace = nil, tune.NewPace(t.decidedAt)
+		_ = p.Wish(ctx, func(run *limits.Run) { run.Speed = nil }) // it warns, and retries
+	default:
+		t.raise(ctx, p, t.decide(p, own))
+	}
+
+	return nil
+}
+
+// isTakenBy reports whether a speed is that of another process. speed may be nil.
+func (t *tuner) isTakenBy(speed *limits.Speed) bool {
+	return speed != nil && (t.wish == nil || speed.ID != t.wish.ID)
+}
+
+// decide returns the speed for the latest snapshot of the stores.
+func (t *tuner) decide(p *reconcile.Pass, own *limits.State) float64 {
+	report, diagnosed := t.monitor.Diagnosis()
+
+	// Refresh the target stores. An empty set matters only if Regions are blocked: it is also empty at the
+	// very end, and when the Regions could not be read.
+	forecast := cmp.Or(report.Forecast, new(placement.Forecast))
+	if t.scope == nil || len(forecast.TargetStores) > 0 || forecast.CountBlocked(0) > 0 {
+		open := *forecast
+		open.TargetStores = lists.Without(forecast.TargetStores, own.IsCordoned)
+
+		t.scope = tune.NewScope(diagnosed, &open)
+		if report.Forecast == nil {
+			t.scope.Err = errors.New("could not read the Regions")
+		}
+	}
+
+	latest := t.monitor.Latest()
+
+	if t.baseline == nil {
+		var movedUntil time.Time // an earlier speed can still affect the latency
+		if len(diagnose.LeavingStores(p.Session.Snap)) > 0 {
+			movedUntil = t.decidedAt
+		}
+
+		t.baseline, t.pace = latest, tune.NewPace(movedUntil)
+	}
+
+	if p.Spec().Speed == job.MaxSpeed && t.scope.Err == nil {
+		if t.wish == nil || t.wish.Speed != tune.Unlimited {
+			t.why, t.pace = "queries will be slower", tune.NewPace(t.decidedAt)
+		}
+
+		return tune.Unlimited
+	}
+
+	before := t.pace.Speed()
+	pace, why := t.pace.Step(t.decidedAt, t.scope.Measure(t.baseline, latest, before))
+
+	t.pace, t.why = pace, cmp.Or(why, t.why)
+	if pace.Speed() != before {
+		t.baseline = latest
+	}
+
+	return pace.Speed()
+}
+
+// raise wishes for the store limits of a speed, and reports why once they are in force.
+func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
+	now := p.Session.Now()
+
+	if t.wish == nil || t.wish.Speed != speed || t.wish.Until.Sub(now) <= limits.TTL-limits.RenewAfter {
+		since := cmp.Or(t.wish, &limits.Speed{Since: now}).Since
+
+		p.MarkChanged()
+
+		_ = p.Wish(ctx, func(run *limits.Run) { // it warns, and retries
+			t.wish = &limits.Speed{
+				ID: run.ID, Actor: run.Actor, Since: since, Until: now.Add(limits.TTL), Speed: speed, AddPeer: t.scope.Limits(speed),
+			}
+			run.Speed = t.wish
+		})
+	}
+
+	if own := p.Limits(ctx); t.why != "" && t.wish != nil && own.Speed() == t.wish && own.IsSpeedInForce() {
+		p.Report(reconcile.SpeedChanged{Times: speed, Why: t.why})
+		t.why = ""
+	}
+}
+
+// stop returns to PD's own speed for good, and reports why.
+func (t *tuner) stop(ctx context.Context, p *reconcile.Pass, why string) {
+	t.stopped = true
+
+	err := p.Wish(ctx, func(run *limits.Run) { run.Speed = nil })
+	if err == nil && (t.wish.IsAboveDefault() || p.LimitController().IsSpeedRestored()) {
+		p.Report(reconcile.SpeedChanged{Times: 1, Why: why})
+	}
+}

@@ -1,0 +1,134 @@
+package scalein
+
+import (
+	"fmt"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// checkTolerance warns if the failure of one host or zone would make more Regions unavailable after the
+// scale-in than now.
+func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
+	o := report.Forecast
+	if o.Misplaced > 0 { // reported by the low-space check
+		return nil
+	}
+
+	f := finding.Finding{
+		Name:    checkFaultTolerance,
+		Result:  finding.OK,
+		Summary: "no Region will depend on fewer hosts or zones than now",
+	}
+
+	mislabelled := slices.IndexFunc(report.Causes, func(c finding.Finding) bool {
+		return c.Name == "one-machine"
+	})
+
+	for _, e := range o.Exposed {
+		// Report the increase only: some Regions may already depend on a single host or zone.
+		more := e.After.Count - e.Today.Count
+		if more <= 0 {
+			continue
+		}
+
+		f.Result, f.Regions = finding.Warning, e.After.Examples
+		f.Variant, f.Concerns = e.Of, cluster.StoreIDs(p.Targets)
+		f.Summary = fmt.Sprintf("after the scale-in, losing one %s would make up to %d more %s unavailable", e.Of, more,
+			humanize.PluralWord(more, "Region", "Regions"))
+
+		switch {
+		case e.Of != "host":
+			p.adviseOnZones(&f, e.Of)
+		case mislabelled < 0:
+			f.Next = advice.Text("add a store on another host")
+		default:
+			f.ID, f.Doc = report.Causes[mislabelled].ID, report.Causes[mislabelled].Doc
+			f.Next = advice.Text("correct the labels first, so that PD can isolate the replicas")
+		}
+	}
+
+	if !slices.ContainsFunc(p.Targets, func(s *cluster.Store) bool { return s.Engine() == cluster.TiFlash }) {
+		return []finding.Finding{f}
+	}
+
+	return append([]finding.Finding{f}, p.checkTiFlashTolerance(o)...)
+}
+
+// checkTiFlashTolerance warns if all TiFlash replicas would end up on one store or one machine.
+func (p *planner) checkTiFlashTolerance(o *placement.Forecast) []finding.Finding {
+	all := cluster.FilterStores(p.Snap.Stores, func(s *cluster.Store) bool {
+		return s.Engine() == cluster.TiFlash && !s.Gone() && !p.Snap.Has(s, cluster.Silent)
+	})
+
+	staying := lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up && !p.IsTarget[s.ID] })
+	machine := cluster.MachineOfAll(staying)
+
+	f := finding.Finding{Name: checkFaultTolerance, Result: finding.Warning, Next: advice.Text("add a TiFlash store")}
+
+	f.Concerns = cluster.StoreIDs(lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up }))
+
+	switch now, after := o.TiFlash(); {
+	case now > 1 && after == 1:
+		f.Variant = "one-tiflash-store"
+		f.Summary = "only one TiFlash store will remain: losing it would make TiFlash unavailable"
+	case after > 1 && machine != "" && cluster.MachineOfAll(all) == "":
+		f.Variant = "one-tiflash-machine"
+		f.Summary = "all remaining TiFlash stores will be on " + machine + ": losing it would make TiFlash unavailable"
+	default:
+		return nil
+	}
+
+	return []finding.Finding{f}
+}
+
+// adviseOnZones explains in f why Regions cannot stay in their zone: the remaining stores there are full
+// or dead, or there are none. label is the location label of the zone.
+func (p *planner) adviseOnZones(f *finding.Finding, label string) {
+	f.Next = advice.Text("add a store in another " + label)
+
+	// The leaving stores whose zones cannot take their Regions, and the stores that remain there.
+	var stranded []cluster.StoreID
+
+	for _, leaving := range p.Targets {
+		zone := leaving.Label(label)
+		rest := cluster.FilterStores(p.Snap.Stores, func(s *cluster.Store) bool {
+			return s.State == cluster.Up && !p.IsTarget[s.ID] && s.Engine() == leaving.Engine() &&
+				s.Label(label) == zone
+		})
+
+		takes := func(s *cluster.Store) bool {
+			return !p.Snap.Has(s, cluster.Silent) && !p.Snap.Has(s, cluster.Full)
+		}
+		if zone == "" || slices.ContainsFunc(rest, takes) {
+			continue
+		}
+
+		isFirst := stranded == nil
+		stranded = append(append(stranded, leaving.ID), cluster.StoreIDs(rest)...)
+		f.Variant, f.Concerns = label+"-without-target", stranded
+
+		add := advice.New("add a %s store with %s=%s", leaving.Engine().Name(), label, zone)
+		switch {
+		case !isFirst: // the summary names one zone
+		case len(rest) == 0:
+			f.Next = add
+		case p.Snap.Has(rest[0], cluster.Full):
+			f.Summary += fmt.Sprintf(": the disk of store %d in %s %s is %s full", rest[0].ID, label, zone,
+				humanize.Percent(rest[0].DiskUsed(0)))
+			f.Next = advice.OneOf(advice.Text("free space on "+rest[0].String()), add)
+		default:
+			f.Summary += fmt.Sprintf(": store %d in %s %s is dead", rest[0].ID, label, zone)
+			f.Next = advice.OneOf(advice.Text("start "+rest[0].String()), add)
+		}
+	}
+}
+
+// checkFaultTolerance is the name of the findings of checkTolerance.
+const checkFaultTolerance = "fault-tolerance"

@@ -1,0 +1,75 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
+	"ebb/internal/session"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// findCancelled returns the cancellations of the stores that were leaving in the backup. These stores stay Up.
+func findCancelled(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, leaving []cluster.StoreID,
+) (map[cluster.StoreID]*job.CancelledStore, error) {
+	all, err := job.Storage{Keys: sess.State, ClusterID: snap.ClusterID()}.Cancellations(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	cancelled := make(map[cluster.StoreID]*job.CancelledStore)
+
+	for _, id := range leaving {
+		if c := all.Of(job.StoreSpec{ID: id}); c != nil && !c.IsSuperseded {
+			cancelled[id] = c
+		}
+	}
+
+	return cancelled, nil
+}
+
+// warnOfCancellations returns a warning for each store that stays Up because it was cancelled, and one for the
+// stores whose cancellation the backup would lack: those that are leaving, or are queued in a job.
+func warnOfCancellations(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot,
+	cancelled map[cluster.StoreID]*job.CancelledStore, leaving []cluster.StoreID,
+) (found []finding.Finding) {
+	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
+		found = append(found, finding.Finding{
+			Name:    "cancelled",
+			Result:  finding.Warning,
+			Stores:  []cluster.StoreID{id},
+			Summary: fmt.Sprintf("store %d was leaving in the backup, but stays Up: %s cancelled it", id, cmp.Or(cancelled[id].Actor, "another tool")),
+			Next:    advice.New("to scale it in again, %v", advice.CheckScaleIn(sess.Flags, id)),
+		})
+	}
+
+	pending := slices.Clone(leaving)
+	jobs, _, _ := job.Storage{Keys: sess.State, ClusterID: snap.ClusterID()}.List(ctx) // without them, the warning names fewer stores
+
+	for _, j := range jobs {
+		for _, s := range j.Spec.Stores {
+			if s.Cancelled == nil && snap.Store(s.ID) != nil && j.Status.Stores[s.Key()].Phase < s.Target {
+				pending = lists.AppendNew(pending, s.ID)
+			}
+		}
+	}
+
+	if len(pending) == 0 {
+		return found
+	}
+
+	return append(found, finding.Finding{
+		Name:    "lost-cancellations",
+		Result:  finding.Warning,
+		Summary: "cancellations that are newer than the backup are lost: the removal of " + cluster.StoresText(pending) + " will continue",
+		Next:    advice.New("if a store was cancelled after the backup, cancel it again first: %v", advice.CancelOffline.On(sess.Flags).WithNodes("STORE")),
+	})
+}

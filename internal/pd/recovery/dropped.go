@@ -1,0 +1,113 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/failure"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/pdclient/cluster"
+)
+
+var errNotDropped = errors.New("the store must be in PD, and removed from the topology")
+
+// droppedStores returns the stores that PD can move Regions onto after a restore, although the
+// topology no longer has them or tiup has marked them as scaled in. It returns nil without a topology.
+func droppedStores(sess *session.Session, snap *cluster.Snapshot) (dropped []*cluster.Store) {
+	if sess.Topology == nil {
+		return nil
+	}
+
+	for _, n := range sess.Match(snap).All() {
+		if !n.Store.Gone() && !n.Store.PhysicallyDestroyed && (n.Instance == nil || n.Instance.Offline) {
+			dropped = append(dropped, n.Store)
+		}
+	}
+
+	return dropped
+}
+
+// checkOffline rejects a store in ResumeOptions.Offline that the topology has not dropped: it would leave
+// without the preflight checks of a scale-in. A store that an earlier run has set Offline is accepted.
+func (r *resumer) checkOffline(sess *session.Session, snap *cluster.Snapshot) error {
+	dropped := cluster.StoreIDs(droppedStores(sess, snap))
+
+	for _, id := range r.opts.Offline {
+		if s := snap.Store(id); s == nil || s.State == cluster.Up && !slices.Contains(dropped, id) {
+			return failure.InvalidInput.Wrap(fmt.Errorf("%s: store %d: %w", advice.FlagOffline, id, errNotDropped),
+				"specify the cluster or its topology; to list such stores: "+advice.PDResume.On(sess.Flags).With(advice.DryRun).String())
+		}
+	}
+
+	return nil
+}
+
+// planDropped adds a finding for each dropped store, and a step for each one that is set Offline. It
+// returns the stores of these steps. leaving are the stores that were Offline in the backup, and
+// hasAllRegions reports whether PD knows all Regions and their leaders.
+func (r *resumer) planDropped(
+	plan *change.Plan, sess *session.Session, dropped []*cluster.Store, leaving []cluster.StoreID, hasAllRegions bool,
+) (planned []cluster.StoreID) {
+	if sess.Topology == nil {
+		plan.Findings = append(plan.Findings, finding.Finding{
+			Name:    riskDroppedStores,
+			Result:  finding.Warning,
+			Summary: "without a topology, ebb cannot check whether a store was removed after the backup",
+			Next:    advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(sess.Flags)),
+			Variant: "no-topology",
+		})
+	}
+
+	for _, s := range dropped {
+		found := finding.Finding{
+			Name:    riskDroppedStores,
+			Result:  finding.Warning,
+			Stores:  []cluster.StoreID{s.ID},
+			Summary: fmt.Sprintf("PD has %s, but the topology does not, or marks it as scaled in", s),
+		}
+
+		// With the risk accepted, PD schedules even if it refuses to set a leaving store Offline again.
+		decided := slices.Contains(r.opts.Offline, s.ID) ||
+			slices.Contains(leaving, s.ID) && !slices.Contains(r.opts.Risks, riskDroppedStores)
+
+		switch {
+		case decided && hasAllRegions:
+			found.Summary += "; it will be set Offline"
+			found.Variant = "set-offline"
+			planned = append(planned, s.ID)
+
+			plan.Add(change.Step{
+				Kind:    change.StepDeleteStore,
+				StoreID: s.ID,
+				Text:    fmt.Sprintf("set %s Offline", s),
+				Do:      func(ctx context.Context) (string, error) { return "", sess.PD.DeleteStore(ctx, s.ID) },
+			})
+
+		case decided: // PD would make the store Tombstone while it has Regions that PD does not know
+			r.refuseDropped(&found, advice.Text("start the missing stores, and run the same command again"))
+			found.Evidence = append(found.Evidence, "the store cannot be set Offline until all Regions have reported to PD")
+
+		default:
+			r.refuseDropped(&found, advice.OneOf(
+				advice.New("if it was removed after the backup: %v",
+					advice.PDResume.On(sess.Flags).With(advice.Offline(cluster.StoreIDs(dropped)...))),
+				advice.Text("if it belongs to the cluster, add it to the topology")))
+		}
+
+		plan.Findings = append(plan.Findings, found)
+	}
+
+	return planned
+}
+
+// refuseDropped turns the finding about a dropped store into a refusal that riskDroppedStores overrides.
+func (r *resumer) refuseDropped(found *finding.Finding, next advice.Advice) {
+	found.Result, found.Next = finding.Problem, next
+	found.Evidence = []string{"PD would move Regions onto the store whenever its process runs"}
+	found.Risk, found.Accepted = riskDroppedStores, slices.Contains(r.opts.Risks, riskDroppedStores)
+}

@@ -1,0 +1,177 @@
+// Package change defines the plan of a change to a cluster, and applies it. Steps run in order, except
+// that those on different hosts run concurrently.
+package change
+
+import (
+	"context"
+	"path/filepath"
+	"time"
+
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// Plan is a list of steps, with the cluster state and the findings that they are based on.
+type Plan struct {
+	SchemaVersion int            `json:"schema_version"`
+	Command       string         `json:"verb"`
+	ClusterID     uint64         `json:"cluster_id"`
+	PDVersion     string         `json:"pd_version"`
+	PDLeader      string         `json:"pd_leader,omitempty"`
+	ReadAt        time.Time      `json:"read_at"`
+	Topology      string         `json:"topology,omitempty"`
+	Stores        []PlannedStore `json:"stores,omitempty"`
+	// RemainingStores lists the remaining Up stores. The preflight checks of a scale-in rely on them, so the plan
+	// is stale if one of them starts to leave.
+	RemainingStores []cluster.StoreID `json:"counts_on,omitempty"`
+	Steps           []Step            `json:"steps,omitempty"`
+	Findings        []finding.Finding `json:"findings,omitempty"`
+	// Forecast is the forecast of a scale-in: the target stores and the minimum duration. It is nil for
+	// other commands.
+	Forecast *placement.Forecast `json:"outlook,omitempty"`
+	// Estimate is nil if no store limit constrains the scale-in.
+	Estimate *placement.Estimate `json:"estimate,omitempty"`
+
+	// FinishAt is the earliest end of a scale-in that has a window, a rate cap or a pause.
+	FinishAt time.Time `json:"finish_at,omitzero"`
+
+	// LimitNotes has a sentence for each store limit that ebb has lowered in the cluster: whether it is in force, and
+	// what the command will do about it.
+	LimitNotes []string `json:"limit_notes,omitempty"`
+
+	// View controls how the plan is displayed.
+	View View `json:"-"`
+	// Recheck, if set, is called with the lock held, before the first step. It reads the cluster again, and returns an
+	// error if the plan is stale. It can also return a new plan, whose findings are compared with the approval and
+	// whose steps run instead. It is nil if the steps repeat the checks themselves.
+	Recheck func(context.Context) (*Plan, error) `json:"-"`
+	// HasLaterChanges is set if the operation makes more changes after the steps, which View.FollowUp describes.
+	HasLaterChanges bool `json:"-"`
+	// Concurrency is the maximum number of groups that run concurrently.
+	Concurrency int `json:"-"`
+}
+
+// PlannedStore is the state of a store at the time of planning.
+type PlannedStore struct {
+	ID            cluster.StoreID     `json:"store_id"`
+	Address       string              `json:"address"`
+	Node          string              `json:"node,omitempty"`
+	Zone          string              `json:"zone,omitempty"` // from the location labels
+	Engine        cluster.Engine      `json:"engine"`
+	State         cluster.StoreState  `json:"-"`
+	StateName     string              `json:"state"`
+	StartTime     time.Time           `json:"start_time"`
+	Leaders       int                 `json:"leaders"`
+	Regions       int                 `json:"regions"`
+	RegionSizeMiB int64               `json:"region_size_mib"`
+	Used          cluster.Size        `json:"used"`
+	DiskUsed      float64             `json:"disk_used,omitempty"` // 0 to 1
+	Limit         *cluster.StoreLimit `json:"limit,omitempty"`     // nil if PD lists no limit for the store
+	EvictLeader   bool                `json:"evict_leader"`
+}
+
+// Name returns "store 4 (10.0.1.7:20160)".
+func (s *PlannedStore) Name() string { return cluster.StoreName(s.ID, s.Address) }
+
+// View holds the parts of a plan that are only displayed.
+type View struct {
+	// Title describes a plan that does not act on stores, such as "let PD schedule again".
+	Title string
+	// Cluster is the arguments that selected the cluster, for use in suggested commands.
+	Cluster string
+	// Verbose also lists the checks that passed.
+	Verbose bool
+	// FollowUp describes the work that follows the steps of the plan.
+	FollowUp string
+	// LaterSteps are the units and directories that the follow-up removes. They have no Do and no size.
+	// LaterTargets is a sentence about the Prometheus targets that it removes, or "".
+	LaterSteps   []Step
+	LaterTargets string
+	// Announcement, if set, is reported before the first step.
+	Announcement string
+	// AfterChanges is set if the command has already changed something before this plan.
+	AfterChanges bool
+	// Speed describes the speed of a scale-in with --tune.
+	Speed string
+	// Schedule describes the window and the rate cap of a scale-in, and Targets the stores that receive its
+	// Regions. Each has one sentence per element.
+	Schedule, Targets []string
+	// SequentialStores is the number of stores that are scaled in one by one. The forecast assumes that they leave
+	// together.
+	SequentialStores int
+}
+
+// ClusterOf returns the name of the cluster if path is a meta.yaml in tiup's directory, else "".
+func ClusterOf(path string) string {
+	dir := filepath.Dir(path)
+	if filepath.Base(path) != "meta.yaml" || filepath.Base(filepath.Dir(dir)) != "clusters" {
+		return ""
+	}
+
+	return filepath.Base(dir)
+}
+
+// TopologyName returns a short name for a topology file in tiup's directory, and path for any other file.
+func TopologyName(path string) string {
+	if name := ClusterOf(path); name != "" {
+		return "the meta.yaml of " + name
+	}
+
+	return path
+}
+
+// NewPlan returns a plan for a command, without steps or stores.
+func NewPlan(command string, snap *cluster.Snapshot) *Plan {
+	return &Plan{
+		SchemaVersion: cluster.SchemaVersion,
+		Command:       command,
+		ClusterID:     snap.ClusterID(),
+		PDVersion:     snap.PDVersion,
+		ReadAt:        snap.ReadAt,
+	}
+}
+
+// Add appends a step.
+func (p *Plan) Add(s Step) { p.Steps = append(p.Steps, s) }
+
+// PendingSteps returns the number of steps that are not done yet.
+func (p *Plan) PendingSteps() int {
+	return len(lists.Without(p.Steps, func(s Step) bool { return s.Done }))
+}
+
+// NeedsApproval reports whether the plan changes anything, now or later.
+func (p *Plan) NeedsApproval() bool { return p.PendingSteps() > 0 || p.HasLaterChanges }
+
+// SetFollowUp announces the changes that follow the steps.
+func (p *Plan) SetFollowUp(text string) { p.HasLaterChanges, p.View.FollowUp = true, text }
+
+// WithFindings returns a copy of the plan with the findings of new checks, for Recheck to return.
+func (p *Plan) WithFindings(findings []finding.Finding) *Plan {
+	fresh := *p
+	fresh.Findings = findings
+
+	return &fresh
+}
+
+// StoreIDs returns the IDs of the plan's stores.
+func (p *Plan) StoreIDs() []cluster.StoreID { return IDsOf(p.Stores) }
+
+// IDsOf returns the IDs of stores.
+func IDsOf(stores []PlannedStore) []cluster.StoreID {
+	return lists.Map(stores, func(s PlannedStore) cluster.StoreID { return s.ID })
+}
+
+// Err returns a [*RefusedError] if the findings of the plan forbid applying it, and nil otherwise.
+func (p *Plan) Err() error { return CheckFindings(p.Command, p.Findings) }
+
+// CheckFindings returns a [*RefusedError] for a command if a finding has failed or is inconclusive and was not
+// accepted. Otherwise it returns nil.
+func CheckFindings(command string, findings []finding.Finding) error {
+	if finding.Verdict(findings) == finding.OK {
+		return nil
+	}
+
+	return &RefusedError{Command: command, Findings: findings}
+}

@@ -1,0 +1,71 @@
+package preflight
+
+import (
+	"context"
+	"fmt"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/plan/change"
+	"ebb/internal/state"
+	"ebb/internal/text/humanize"
+	"ebb/operators"
+	"ebb/pdclient/cluster"
+)
+
+// StepFunc adapts a PD call on one store or Region to the Do function of a step.
+func StepFunc[ID any](do func(context.Context, ID) error, id ID) func(context.Context) (string, error) {
+	return func(ctx context.Context) (string, error) { return "", do(ctx, id) }
+}
+
+// AddRemediation adds the steps that unblock PD's scheduling: it cancels operators that cannot finish, and
+// creates operators for Regions that PD has stopped moving.
+func (p *Builder) AddRemediation(report *diagnose.Report) {
+	p.AddOperatorCancellations(report.Futile)
+
+	for _, m := range report.Stuck {
+		p.Plan.Add(change.Step{
+			Kind:    change.StepMoveRegion,
+			StoreID: m.From,
+			Regions: []cluster.RegionID{m.Region},
+			Undo:    change.NoUndo,
+			Text: fmt.Sprintf("move Region %d from store %d to store %d; PD will then continue automatically",
+				m.Region, m.From, m.To),
+			Do: func(ctx context.Context) (string, error) {
+				return "", operators.PeerMove{Region: m.Region, From: m.From, To: m.To}.Create(ctx, p.Request.PD)
+			},
+		})
+	}
+}
+
+// AddOperatorCancellations adds steps that cancel the operators waiting for a store that cannot respond.
+// PD would cancel them only after ten minutes or more.
+func (p *Builder) AddOperatorCancellations(futile []diagnose.FutileOperators) {
+	for _, f := range futile {
+		p.Plan.Add(change.Step{
+			Kind:    change.StepCancelWaiting,
+			StoreID: f.Store,
+			Regions: f.Regions,
+			Undo:    change.NoUndo,
+			Text: fmt.Sprintf("cancel %s for store %d and cannot finish; PD will create new ones",
+				humanize.PluralWithVerb(len(f.Regions), "operator", "that is waiting", "that are waiting"), f.Store),
+			Do: func(ctx context.Context) (string, error) {
+				return "", operators.CancelAll(ctx, p.Request.PD, f.Regions)
+			},
+		})
+	}
+}
+
+// AddStopEviction adds a step that removes a store from the evict-leader scheduler, unless the undo record
+// shows that it was there before the scale-in. An Up store without an undo record is left alone, because
+// another tool added it.
+func (p *Builder) AddStopEviction(s *change.PlannedStore, before state.UndoRecord, recorded bool) {
+	if s.EvictLeader && !(recorded && before.EvictLeader) && (recorded || s.State != cluster.Up) {
+		p.Plan.Add(change.Step{
+			Kind:    change.StepStopEviction,
+			StoreID: s.ID,
+			Do:      StepFunc(p.Request.PD.RemoveEvictLeader, s.ID),
+			Text:    fmt.Sprintf("remove %s from the evict-leader scheduler", s.Name()),
+			Object:  s.Name() + " from the evict-leader scheduler",
+		})
+	}
+}
