@@ -27,7 +27,7 @@ type MicroserviceServer struct {
 }
 
 // Microservices returns the servers and settings of PD's microservices. If PD runs without microservices, the
-// error matches [ErrNotFound].
+// error matches [ErrNotFound]. If PD is too old to list them, it matches [ErrNotSupported].
 func (c *Client) Microservices(ctx context.Context) (ms Microservices, err error) {
 	if ms.TSO, err = c.microserviceServers(ctx, "tso"); err != nil {
 		return ms, err

@@ -121,7 +121,7 @@ func (sess *Session) addMicroservices(ctx context.Context, c *machine.Cluster, m
 		sess.matchServers(ctx, c, m, machine.TSO, ms.TSO)
 		sess.matchServers(ctx, c, m, machine.Scheduling, ms.Scheduling)
 
-	case !errors.Is(err, pdclient.ErrNotFound):
+	case !errors.Is(err, pdclient.ErrNotFound) && !errors.Is(err, pdclient.ErrNotSupported):
 		c.Unread[machine.TSO] = err.Error()
 
 		fallthrough
