@@ -86,7 +86,7 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 
 // isOfflineStep reports whether a step sets a store Offline.
 func isOfflineStep(s change.Step) bool {
-	return s.Kind == change.StepDeleteStore
+	return s.Kind == change.StepSetOffline
 }
 
 // formatPlannedStores formats a single store in detail, and several stores as a list of IDs.

@@ -33,7 +33,7 @@ type removal struct {
 func summarizeRemoval(steps []change.Step) (r removal) {
 	for _, s := range steps {
 		switch s.Kind {
-		case change.StepDelete, change.StepEmpty, change.StepRename:
+		case change.StepDeleteDir, change.StepEmpty, change.StepRename:
 			r.dirs = append(r.dirs, s)
 			r.hosts = lists.AppendNew(r.hosts, hostOf(&s))
 			r.bytes += s.Bytes

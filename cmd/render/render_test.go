@@ -198,7 +198,7 @@ func TestPlan(t *testing.T) {
 			Command:  change.OpScaleIn,
 			Topology: "/root/.tiup/storage/cluster/clusters/prod/meta.yaml",
 			Stores:   []change.PlannedStore{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
-			Steps:    []change.Step{{Kind: change.StepDeleteStore}},
+			Steps:    []change.Step{{Kind: change.StepSetOffline}},
 			Findings: findings,
 			View:     change.View{Cluster: "prod"},
 		})
@@ -237,7 +237,7 @@ func newPrunePlan(n int) *change.Plan {
 			"/tidb-deploy/monitor-9100": 40 << 20,
 		} {
 			p.Steps = append(p.Steps,
-				change.Step{Kind: change.StepDelete, StoreID: id, Host: host, Path: dir, Bytes: bytes})
+				change.Step{Kind: change.StepDeleteDir, StoreID: id, Host: host, Path: dir, Bytes: bytes})
 		}
 	}
 

@@ -196,7 +196,7 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 		return err
 	}
 
-	if i := slices.Index(plan.StoreIDs(), step.StoreID); i >= 0 && step.Kind == change.StepDeleteStore {
+	if i := slices.Index(plan.StoreIDs(), step.StoreID); i >= 0 && step.Kind == change.StepSetOffline {
 		return p.writeUndoRecord(ctx, &plan.Stores[i])
 	}
 
@@ -224,7 +224,7 @@ func (p *Pass) writeUndoRecord(ctx context.Context, s *change.PlannedStore) erro
 
 // noteStart records that a step has set a store Offline. A cancellation of that store no longer just skips it.
 func (r *Reconciler) noteStart(o change.Outcome) {
-	if o.Step.Kind == change.StepDeleteStore && o.Result == change.Done {
+	if o.Step.Kind == change.StepSetOffline && o.Result == change.Done {
 		r.update(r.Stores(), func(s *Store) { s.started = s.started || s.ID == o.Step.StoreID })
 	}
 }

@@ -55,7 +55,7 @@ func TestUnconfirmedChangeIsRefusedByItsPlan(t *testing.T) {
 func TestPreflightRefusesCancelledStore(t *testing.T) {
 	p := &Pass{r: &Reconciler{stores: Stores{{ID: 4, cancelled: true}}}, Session: new(session.Session), Stores: Stores{{ID: 4}}}
 
-	plan := &change.Plan{Steps: []change.Step{{Kind: change.StepDeleteStore, StoreID: 4}}}
+	plan := &change.Plan{Steps: []change.Step{{Kind: change.StepSetOffline, StoreID: 4}}}
 
 	if _, err := p.recheck(t.Context(), plan); !errors.Is(err, errStoreCancelled) {
 		t.Errorf("recheck = %v, want %v", err, errStoreCancelled)

@@ -21,7 +21,7 @@ func TestJobOnlyNarrows(t *testing.T) {
 				j.Spec.Stores = []job.StoreSpec{{ID: 4, Target: job.Removed}, {ID: 5, Target: job.Removed}}
 			})
 
-			other, later := w.step(change.StepDeleteStore, 5), w.step(change.StepStopUnit, 4)
+			other, later := w.step(change.StepSetOffline, 5), w.step(change.StepStopUnit, 4)
 			later.Always = true
 
 			return &reconcile.Change{Plan: newPlan(p, other, later)}

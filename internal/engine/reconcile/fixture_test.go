@@ -213,7 +213,7 @@ func (w *world) queue() reconcile.Operation {
 		id := p.Stores[0].ID
 
 		return p.Apply(ctx, &reconcile.Change{Plan: newPlan(p, change.Step{
-			Kind: change.StepDeleteStore, StoreID: id,
+			Kind: change.StepSetOffline, StoreID: id,
 			Do: func(ctx context.Context) (string, error) {
 				w.did("start %d", id)
 				return "", p.Session.PD.DeleteStore(ctx, id)

@@ -45,7 +45,7 @@ func TestProtocol(t *testing.T) {
 	// leave returns the change that starts store 4. recheck runs under the lock.
 	leave := func(w *world, recheck func() []finding.Finding) func(*reconcile.Pass) *reconcile.Change {
 		return func(p *reconcile.Pass) *reconcile.Change {
-			plan := newPlan(p, w.step(change.StepDeleteStore, 4))
+			plan := newPlan(p, w.step(change.StepSetOffline, 4))
 			plan.Stores = []change.PlannedStore{{ID: 4}}
 			plan.Recheck = func(context.Context) (*change.Plan, error) { return plan.WithFindings(recheck()), nil }
 
@@ -87,7 +87,7 @@ func TestProtocol(t *testing.T) {
 
 	specify(t, "releases the lock and does not verify after a failed step", func(w *world) {
 		w.wantError(w.apply(func(p *reconcile.Pass) *reconcile.Change {
-			step := w.step(change.StepDeleteStore, 4)
+			step := w.step(change.StepSetOffline, 4)
 			step.Do = func(context.Context) (string, error) { return "", errBroken }
 
 			return &reconcile.Change{Plan: newPlan(p, step), Verify: func(context.Context) error { w.did("verify"); return nil }}
@@ -101,25 +101,25 @@ func TestProtocol(t *testing.T) {
 
 	specify(t, "fails if the verification fails", func(w *world) {
 		w.wantError(w.apply(func(p *reconcile.Pass) *reconcile.Change {
-			return &reconcile.Change{Plan: newPlan(p, w.step(change.StepDeleteStore, 4)), Verify: func(context.Context) error { return errBroken }}
+			return &reconcile.Change{Plan: newPlan(p, w.step(change.StepSetOffline, 4)), Verify: func(context.Context) error { return errBroken }}
 		}), "broken")
 	})
 
 	for name, refused := range map[string]change.Step{
 		"of an unknown kind":      {Kind: "unknown", StoreID: 4},
-		"for another store":       {Kind: change.StepDeleteStore, StoreID: 5},
-		"without a store":         {Kind: change.StepDeleteStore},
+		"for another store":       {Kind: change.StepSetOffline, StoreID: 5},
+		"without a store":         {Kind: change.StepSetOffline},
 		"beyond the target phase": {Kind: change.StepStopUnit, StoreID: 4},
 	} {
 		specify(t, "refuses a step "+name+", and reports the earlier steps", func(w *world) {
 			err := w.apply(func(p *reconcile.Pass) *reconcile.Change {
 				return &reconcile.Change{Plan: newPlan(p,
-					w.step(change.StepDeleteStore, 4), w.step(refused.Kind, refused.StoreID), w.step(change.StepEvictLeader, 4))}
+					w.step(change.StepSetOffline, 4), w.step(refused.Kind, refused.StoreID), w.step(change.StepEvictLeader, 4))}
 			})
 
 			w.wantKind(err, failure.Partial)
 			w.wantError(err, "1 of 3 steps completed")
-			w.wantTrace(string(change.StepDeleteStore) + " 4")
+			w.wantTrace(string(change.StepSetOffline) + " 4")
 
 			got := lists.Map(eventsOf[reconcile.StepFinished](w), func(e reconcile.StepFinished) change.StepResult { return e.Outcome.Result })
 			if want := []change.StepResult{change.Done, change.Failed, change.NotTried}; !slices.Equal(got, want) {

@@ -38,7 +38,7 @@ const (
 
 // rules has the rule for each kind of step.
 var rules = map[change.Kind]rule{
-	change.StepDeleteStore:   {covers: func(s subject) bool { return s.isScaledIn() || s.operation == change.OpPDResume && s.isShown }},
+	change.StepSetOffline:    {covers: func(s subject) bool { return s.isScaledIn() || s.operation == change.OpPDResume && s.isShown }},
 	change.StepEvictLeader:   {covers: subject.isScaledIn},
 	change.StepMarkOffline:   {covers: subject.isScaledIn},
 	change.StepMoveRegion:    {covers: func(s subject) bool { return s.reaches(job.Offline) }},
@@ -63,7 +63,7 @@ var rules = map[change.Kind]rule{
 	change.StepStopUnit:       onHost(subject.isPruned),
 	change.StepVerifyStopped:  onHost(subject.isPruned),
 	change.StepRemoveUnitFile: onHost(subject.isPruned),
-	change.StepDelete:         onHost(subject.deletesPath),
+	change.StepDeleteDir:      onHost(subject.deletesPath),
 	change.StepEmpty:          onHost(subject.deletesPath),
 	change.StepRename:         onHost(subject.hasPath),
 	change.StepCleaned:        onHost(subject.isPruned),

@@ -77,7 +77,7 @@ func TestApprovalCoversStep(t *testing.T) {
 		cancelled = approve(change.OpScaleIn, job.StoreSpec{Target: job.Removed, Host: host4, Deletions: []string{dir4}, Cancelled: new(job.Cancellation)})
 		forcing   = approve(change.OpForceRemove, job.StoreSpec{Target: job.Removed}, step(change.StepForceDelete))
 		undoing   = approve(change.OpCancelOffline, job.StoreSpec{})
-		dropped   = change.Step{Kind: change.StepDelete, Node: node4, Host: host4, Path: dir4}
+		dropped   = change.Step{Kind: change.StepDeleteDir, Node: node4, Host: host4, Path: dir4}
 	)
 
 	for name, test := range map[string]struct {
@@ -85,18 +85,18 @@ func TestApprovalCoversStep(t *testing.T) {
 		step     change.Step
 		want     bool
 	}{
-		"a store of a scale-in starts":          {draining, step(change.StepDeleteStore), true},
-		"another store does not start":          {draining, change.Step{Kind: change.StepDeleteStore, StoreID: 5}, false},
-		"a cancelled store does not start":      {cancelled, step(change.StepDeleteStore), false},
-		"a prune starts no store":               {pruning, step(change.StepDeleteStore), false},
-		"a listed directory is deleted":         {deleting, step(change.StepDelete), true},
-		"another directory is not deleted":      {deleting, change.Step{Kind: change.StepDelete, StoreID: 4, Host: host4, Path: "/data/pd"}, false},
-		"nothing is deleted on another host":    {deleting, change.Step{Kind: change.StepDelete, StoreID: 4, Host: "10.0.1.5:22", Path: dir4}, false},
-		"kept data is not deleted":              {keeping, step(change.StepDelete), false},
+		"a store of a scale-in starts":          {draining, step(change.StepSetOffline), true},
+		"another store does not start":          {draining, change.Step{Kind: change.StepSetOffline, StoreID: 5}, false},
+		"a cancelled store does not start":      {cancelled, step(change.StepSetOffline), false},
+		"a prune starts no store":               {pruning, step(change.StepSetOffline), false},
+		"a listed directory is deleted":         {deleting, step(change.StepDeleteDir), true},
+		"another directory is not deleted":      {deleting, change.Step{Kind: change.StepDeleteDir, StoreID: 4, Host: host4, Path: "/data/pd"}, false},
+		"nothing is deleted on another host":    {deleting, change.Step{Kind: change.StepDeleteDir, StoreID: 4, Host: "10.0.1.5:22", Path: dir4}, false},
+		"kept data is not deleted":              {keeping, step(change.StepDeleteDir), false},
 		"a kept mount point is not emptied":     {keeping, step(change.StepEmpty), false},
 		"kept data is renamed":                  {keeping, step(change.StepRename), true},
 		"another directory is not renamed":      {keeping, change.Step{Kind: change.StepRename, StoreID: 4, Host: host4, Path: "/data/pd"}, false},
-		"a step without a store covers nothing": {deleting, change.Step{Kind: change.StepDelete, Host: host4, Path: dir4}, false},
+		"a step without a store covers nothing": {deleting, change.Step{Kind: change.StepDeleteDir, Host: host4, Path: dir4}, false},
 		"a dropped store is found by its node":  {deleting, dropped, true},
 		"a dropped store keeps its data":        {keeping, dropped, false},
 		"a dropped store stays cancelled":       {cancelled, dropped, false},

@@ -355,7 +355,7 @@ func (p *Planner) announceTeardowns(plan *change.Plan, when string, teardowns []
 			plan.View.LaterSteps = append(plan.View.LaterSteps, change.Step{Kind: change.StepStopUnit, Host: td.SSHAddress, Unit: unit})
 		}
 
-		kind := change.StepDelete
+		kind := change.StepDeleteDir
 		if td.KeepsData() {
 			kind = change.StepRename
 		}

@@ -51,9 +51,9 @@ delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
   `
 
 	script := map[change.Kind]string{
-		change.StepDelete: deleteFiles + `rm -rf --one-file-system -- "./$3" && [ ! -e "./$3" ]`,
-		change.StepEmpty:  deleteFiles + `find . -xdev -mindepth 1 -delete`,
-		change.StepRename: `[ ! -e "./$5" ] && [ ! -L "./$5" ] && mv -T -- "./$3" "./$5"`,
+		change.StepDeleteDir: deleteFiles + `rm -rf --one-file-system -- "./$3" && [ ! -e "./$3" ]`,
+		change.StepEmpty:     deleteFiles + `find . -xdev -mindepth 1 -delete`,
+		change.StepRename:    `[ ! -e "./$5" ] && [ ! -L "./$5" ] && mv -T -- "./$3" "./$5"`,
 	}[kind]
 
 	dir := proof.Dir()
@@ -94,7 +94,7 @@ func (td *Teardown) explainRemovalError(s change.Step, err error) error {
 			"clear the attribute with chattr -ia FILE, then run the same command again",
 			td.Instance.ManageHost, shellword.Quote(s.Path))
 
-		if s.Kind == change.StepDelete { // a directory can be renamed with such files in it, but a mount point cannot
+		if s.Kind == change.StepDeleteDir { // a directory can be renamed with such files in it, but a mount point cannot
 			next = advice.OneOf(next,
 				advice.New("keep the remaining files: %v", td.Command(advice.Prune).With(advice.KeepData)))
 		}

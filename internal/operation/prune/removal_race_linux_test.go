@@ -15,7 +15,7 @@ import (
 // target of the link.
 func TestRemovalIgnoresSwappedParents(t *testing.T) {
 	const tries = 20
-	for _, kind := range []change.Kind{change.StepDelete, change.StepRename} {
+	for _, kind := range []change.Kind{change.StepDeleteDir, change.StepRename} {
 		t.Run(string(kind), func(t *testing.T) {
 			for range tries {
 				root, err := filepath.EvalSymlinks(t.TempDir())

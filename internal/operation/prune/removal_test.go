@@ -46,7 +46,7 @@ func TestRealDirectories(t *testing.T) {
 		_, err := h.Run(t.Context(), removalCommand(kind, h.Confirm(dir), to))
 		return err
 	}
-	if do(change.StepDelete, link, "") == nil || do(change.StepRename, odd, outside) == nil {
+	if do(change.StepDeleteDir, link, "") == nil || do(change.StepRename, odd, outside) == nil {
 		t.Error("deleted through a link, or renamed onto something that exists")
 	}
 
@@ -63,7 +63,7 @@ func TestRealDirectories(t *testing.T) {
 		t.Error("a disk that is not mounted counts as emptied")
 	}
 
-	if err := do(change.StepDelete, renamed, ""); err != nil {
+	if err := do(change.StepDeleteDir, renamed, ""); err != nil {
 		t.Error(err)
 	}
 
@@ -95,13 +95,13 @@ func TestRemovalVerifiesTheProof(t *testing.T) {
 		proof := h.Confirm(dir)
 		modify(h, dir)
 
-		_, err := h.Run(t.Context(), removalCommand(change.StepDelete, proof, ""))
+		_, err := h.Run(t.Context(), removalCommand(change.StepDeleteDir, proof, ""))
 		if _, gone := os.Stat(dir + "/db/IDENTITY"); err == nil || gone != nil {
 			t.Errorf("%s: removal returned %v; the data: %v", name, err, gone)
 		}
 	}
 
-	if _, err := hosttest.NewLocal(t, "").Run(t.Context(), removalCommand(change.StepDelete, ownership.Proof{}, "")); err == nil {
+	if _, err := hosttest.NewLocal(t, "").Run(t.Context(), removalCommand(change.StepDeleteDir, ownership.Proof{}, "")); err == nil {
 		t.Error("removal ran without a proof")
 	}
 }
@@ -120,7 +120,7 @@ func TestRemovalDeletesEvidenceLast(t *testing.T) {
 	proof := h.Confirm(dir)
 	h.WriteFile(h.Bin+"/find", "#!/bin/sh\nPATH=${PATH#*:} find \"$@\"\ncase $* in *-delete) exit 1 ;; esac")
 
-	if _, err := h.Run(t.Context(), removalCommand(change.StepDelete, proof, "")); err == nil {
+	if _, err := h.Run(t.Context(), removalCommand(change.StepDeleteDir, proof, "")); err == nil {
 		t.Fatal("removal ignored a failure")
 	}
 
@@ -150,7 +150,7 @@ func TestRemovalDeletesIdentityAfterConfig(t *testing.T) {
 	proof := h.Confirm(dir)
 	h.WriteFile(h.Bin+"/find", "#!/bin/sh\nPATH=${PATH#*:} find \"$@\" && [ -e data/last_tikv.toml ]")
 
-	if _, err := h.Run(t.Context(), removalCommand(change.StepDelete, proof, "")); err == nil {
+	if _, err := h.Run(t.Context(), removalCommand(change.StepDeleteDir, proof, "")); err == nil {
 		t.Fatal("removal ignored a failure")
 	}
 
@@ -175,8 +175,8 @@ func TestRealMounts(t *testing.T) {
 		emptied bool
 	}{{change.StepEmpty, "", true},
 		{change.StepEmpty, "/raft", false},
-		{change.StepDelete, "", false},
-		{change.StepDelete, "/raft", false}} {
+		{change.StepDeleteDir, "", false},
+		{change.StepDeleteDir, "/raft", false}} {
 		h, disk := hosttest.NewLocal(t, ""), t.TempDir()
 		h.WriteFile(disk+"/IDENTITY", "")
 		dir := filepath.Join(t.TempDir(), "tikv 1")
@@ -201,7 +201,7 @@ func TestRemovalOnAFrozenDisk(t *testing.T) {
 	h.WriteFile(h.Bin+"/touch", "#!/bin/sh\nwhile [ -e $0 ]; do sleep 0.05; done")
 	h.WriteFile(h.Bin+"/timeout", "#!/bin/sh\nshift; PATH=${PATH#*:} exec timeout 0.01 \"$@\"")
 
-	_, err := h.Run(t.Context(), removalCommand(change.StepDelete, proof, ""))
+	_, err := h.Run(t.Context(), removalCommand(change.StepDeleteDir, proof, ""))
 
 	if _, gone := os.Stat(dir + "/data/db"); err == nil || gone != nil {
 		t.Errorf("%v; the data: %v", err, gone)

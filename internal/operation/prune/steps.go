@@ -210,7 +210,7 @@ func (td *Teardown) addDirStep(dir topology.Directory) {
 	seen := td.facts.Dirs[dir.Path]
 	at := fmt.Sprintf("%s directory %s:%s (%s)", dir.Why, td.SSHAddress, dir.Path, humanize.FormatBytes(seen.Bytes))
 	s := change.Step{
-		Kind:  change.StepDelete,
+		Kind:  change.StepDeleteDir,
 		Path:  dir.Path,
 		Bytes: seen.Bytes,
 		Done:  !seen.Exists,

@@ -349,7 +349,7 @@ func withConfiguredLimits(ctx context.Context, sess *session.Session) (*cluster.
 // which a cancellation would otherwise make permanent.
 func prepareLimitsFirst(plan *change.Plan, controller *limits.Controller) {
 	for i, step := range plan.Steps {
-		if step.Kind != change.StepDeleteStore {
+		if step.Kind != change.StepSetOffline {
 			continue
 		}
 

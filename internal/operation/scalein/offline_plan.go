@@ -34,7 +34,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 
 	for _, s := range p.Plan.Stores {
 		p.Plan.Add(change.Step{
-			Kind:    change.StepDeleteStore,
+			Kind:    change.StepSetOffline,
 			StoreID: s.ID,
 			Text:    "set " + s.Name() + " Offline",
 			Undo:    "ebb cancel-offline, until it is Tombstone",

@@ -82,7 +82,7 @@ func (r *resumer) planDropped(
 			planned = append(planned, s.ID)
 
 			plan.Add(change.Step{
-				Kind:    change.StepDeleteStore,
+				Kind:    change.StepSetOffline,
 				StoreID: s.ID,
 				Text:    fmt.Sprintf("set %s Offline", s),
 				Do:      func(ctx context.Context) (string, error) { return "", sess.PD.DeleteStore(ctx, s.ID) },

@@ -120,7 +120,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 		}
 
 		plan.Add(change.Step{
-			Kind:    change.StepDeleteStore,
+			Kind:    change.StepSetOffline,
 			StoreID: id,
 			Group:   id.String(),
 			Text:    fmt.Sprintf("set store %d Offline again", id),

@@ -15,7 +15,7 @@ const (
 // Step kinds of scale-in and cancel-offline. Package reconcile has a rule for each kind in this file, and refuses
 // a step of any other kind.
 const (
-	StepDeleteStore   Kind = "delete-store"
+	StepSetOffline    Kind = "delete-store" // PD calls it "delete"; it is reversible until the store is Tombstone
 	StepEvictLeader   Kind = "evict-leader"
 	StepMarkOffline   Kind = "mark-offline"
 	StepCancelInJob   Kind = "cancel-in-job"
@@ -38,8 +38,8 @@ const (
 	StepStopUnit        Kind = "stop-unit"
 	StepVerifyStopped   Kind = "verify-stopped"
 	StepRemoveUnitFile  Kind = "remove-unit-file"
-	StepDelete          Kind = "delete"
-	StepEmpty           Kind = "empty" // deletes the contents of a mount point
+	StepDeleteDir       Kind = "delete" // erases a directory on a host
+	StepEmpty           Kind = "empty"  // deletes the contents of a mount point
 	StepRename          Kind = "rename"
 	StepCleanLater      Kind = "clean-later"
 	StepCleaned         Kind = "cleaned" // records that the host is clean
