@@ -90,7 +90,7 @@ func (s *Site) instanceFromPD(store *cluster.Store) *topology.Instance {
 		Host:          host,
 		ManageHost:    host,
 		ListenHost:    host,
-		SSHPort:       cmp.Or(s.Inventory.Global.SSHPort, 22),
+		SSHPort:       cmp.Or(s.Topology.Global.SSHPort, 22),
 		StoreAddress:  store.Address,
 		StatusAddress: store.StatusAddress,
 	}
@@ -110,7 +110,7 @@ func (s *Site) instanceFromPD(store *cluster.Store) *topology.Instance {
 		in.DeployDir = path.Clean(dir)
 	}
 
-	for _, other := range s.Inventory.Instances { // reuse the SSH address of instances on the same host
+	for _, other := range s.Topology.Instances { // reuse the SSH address of instances on the same host
 		if other.Host == host {
 			in.ManageHost, in.SSHPort = other.ManageHost, other.SSHPort
 		}
@@ -160,7 +160,7 @@ func (d *Deployment) CheckScaleIn() advice.Advice {
 
 // HasUserUnits reports whether the cluster runs as systemd user units.
 func (d *Deployment) HasUserUnits() bool {
-	return d.Site.Inventory.Global.SystemdMode == topology.UserUnits
+	return d.Site.Topology.Global.SystemdMode == topology.UserUnits
 }
 
 // Connect logs in to the host, with sudo unless the cluster uses systemd user units.

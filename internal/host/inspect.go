@@ -257,7 +257,7 @@ func (v *Facts) isSocketAbandoned(inode string, storeKilled bool) bool {
 func (d *Deployment) UsesForeignPD(v *Facts) bool {
 	pds := strings.Fields(strings.ReplaceAll(v.Value("pds"), ",", " "))
 
-	ours := slices.ContainsFunc(d.Site.Inventory.WithRole(topology.RolePD), func(pd *topology.Instance) bool {
+	ours := slices.ContainsFunc(d.Site.Topology.WithRole(topology.RolePD), func(pd *topology.Instance) bool {
 		return slices.Contains(pds, pd.ID)
 	})
 

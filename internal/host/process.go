@@ -18,7 +18,7 @@ import (
 func InspectProcess(
 	ctx context.Context, h Runner, t *topology.Topology, in *topology.Instance, now time.Time,
 ) (diagnose.Process, error) {
-	site := Site{Inventory: t}
+	site := Site{Topology: t}
 	d := site.DeploymentOf(&topology.Node{Instance: in})
 
 	v, err := d.Inspect(ctx, h, InspectFailure)

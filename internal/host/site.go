@@ -39,14 +39,14 @@ type Site struct {
 	Request preflight.Request
 	Snap    *cluster.Snapshot
 
-	// Inventory is the topology of the cluster. Tenants are the topologies of the other clusters that the
+	// Topology is the topology of the cluster. Tenants are the topologies of the other clusters that the
 	// same tiup manages, and TenantsErr is the error from reading them.
-	Inventory  *topology.Topology
+	Topology   *topology.Topology
 	Tenants    []*topology.Topology
 	TenantsErr error
 
-	// ReloadInventory returns the topology as its file has it now, or Inventory if there is no readable file.
-	ReloadInventory func() *topology.Topology
+	// ReloadTopology returns the topology as its file has it now, or Topology if there is no readable file.
+	ReloadTopology func() *topology.Topology
 
 	// State is the state storage, and Actor the user@host that is written to its records. Removed holds
 	// the host records of stores that have left the topology.
@@ -131,7 +131,7 @@ func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Dep
 // only if the topology names none of the members: a client of PD can add a member with any URL.
 func (s *Site) PDEndpoints() []string {
 	var endpoints []string
-	for _, pd := range s.Inventory.WithRole(topology.RolePD) {
+	for _, pd := range s.Topology.WithRole(topology.RolePD) {
 		endpoints = append(endpoints, pd.ID)
 	}
 

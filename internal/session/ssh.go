@@ -50,7 +50,7 @@ func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (
 	site := &host.Site{
 		Request:   sess.NewRequest(ctx, nil),
 		Snap:      sess.Snap,
-		Inventory: cmp.Or(sess.Topology, new(topology.Topology)),
+		Topology:  cmp.Or(sess.Topology, new(topology.Topology)),
 		State:     sess.State,
 		Actor:     sess.Env.Actor,
 		PruneWith: advice.Prune.On(sess.Flags + ssh.Flags()),
@@ -60,7 +60,7 @@ func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (
 		Notify:    sess.Env.Notifier.Note,
 	}
 
-	site.ReloadInventory = func() *topology.Topology { return cmp.Or(sess.loadTopology(), site.Inventory) }
+	site.ReloadTopology = func() *topology.Topology { return cmp.Or(sess.loadTopology(), site.Topology) }
 
 	if sess.Topology != nil {
 		site.LogIn = dialer.Host

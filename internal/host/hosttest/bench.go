@@ -89,7 +89,7 @@ func NewBench(t *testing.T) *Bench {
 	b.Store.DeployPath = TiKVRoot + "/bin"
 
 	b.Input = &host.Site{
-		ReloadInventory: func() *topology.Topology { return b.Input.Inventory },
+		ReloadTopology: func() *topology.Topology { return b.Input.Topology },
 
 		PruneWith: advice.Prune.On("prod"),
 		Request:   preflight.Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
@@ -108,7 +108,7 @@ func NewBench(t *testing.T) *Bench {
 		DeployDir: TiKVRoot, DataDir: TiKVData, LogDir: TiKVRoot + "/log",
 	}
 
-	b.Input.Inventory = b.ParseTopology("tikv_servers: [{host: 10.0.0.4, ignore_exporter: true}]")
+	b.Input.Topology = b.ParseTopology("tikv_servers: [{host: 10.0.0.4, ignore_exporter: true}]")
 
 	return b
 }
@@ -248,7 +248,7 @@ func (b *Bench) NodesOf(ids ...cluster.StoreID) (nodes []topology.Node) {
 	b.Input.Snap.Stores, b.Input.Request.Targets = slices.Clone(b.AllStores), nil
 
 	for _, id := range ids {
-		in := b.Input.Inventory.Instance(clustertest.TiKV(id).Address)
+		in := b.Input.Topology.Instance(clustertest.TiKV(id).Address)
 		nodes = append(nodes, topology.Node{Instance: in, Store: b.Input.Snap.Store(id)})
 	}
 

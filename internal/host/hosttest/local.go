@@ -74,7 +74,7 @@ func (h Local) Confirm(dir string) ownership.Proof {
 
 // DeployedIn returns a deployment with the given directories and a systemd user unit.
 func DeployedIn(dirs ...string) *host.Deployment {
-	site := &host.Site{Inventory: &topology.Topology{Global: topology.Global{SystemdMode: topology.UserUnits}}}
+	site := &host.Site{Topology: &topology.Topology{Global: topology.Global{SystemdMode: topology.UserUnits}}}
 	return &host.Deployment{Site: site, Instance: &topology.Instance{Unit: TiKVUnit}, OwnDirs: dirs}
 }
 

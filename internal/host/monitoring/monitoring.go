@@ -89,14 +89,14 @@ type Editor struct {
 // destroyed, and on those that an earlier command has recorded as destroyed. warn receives each failure.
 func NewEditor(site *host.Site, warn func(text string), destroyed ...string) *Editor {
 	e := &Editor{site: site, warn: warn, lock: make(chan struct{}, 1), failed: make(map[string]error)}
-	topologies := []*topology.Topology{site.Inventory}
+	topologies := []*topology.Topology{site.Topology}
 
-	for _, in := range site.Inventory.WithRole(rolePrometheus) {
+	for _, in := range site.Topology.WithRole(rolePrometheus) {
 		switch isItsHost := topology.SameHost(topologies, in.Host); {
 		case slices.ContainsFunc(destroyed, isItsHost):
 		case slices.ContainsFunc(site.Removed.DestroyedHosts(site.Snap.Stores), isItsHost):
 			warn(fmt.Sprintf("ebb does not update Prometheus %s, because its machine is recorded as destroyed; "+
-				"if it runs again: %s", in.ID, regenerateCommand(site.Inventory)))
+				"if it runs again: %s", in.ID, regenerateCommand(site.Topology)))
 		default:
 			e.servers = append(e.servers, in)
 		}
@@ -185,7 +185,7 @@ func (e *Editor) newStep(kind change.Kind, targets []string) change.Step {
 // isInUse reports whether a target belongs to an instance of the topology, to a store that is not Tombstone,
 // or to the host of either.
 func (e *Editor) isInUse(target string) bool {
-	t := e.site.Inventory
+	t := e.site.Topology
 
 	return e.isUsedByStore(target, cluster.IndexStores(e.site.Snap.Stores)) ||
 		slices.ContainsFunc(slices.Concat(t.Instances, t.Unknown), func(in topology.Instance) bool {
@@ -205,7 +205,7 @@ func (e *Editor) isUsedByStore(target string, stores cluster.Stores) bool {
 
 // isUsedOn reports whether a target is one of the addresses, or one of the targets of a host.
 func (e *Editor) isUsedOn(target, hostName string, addresses ...string) bool {
-	ports := e.site.Inventory.Monitored
+	ports := e.site.Topology.Monitored
 	used := slices.Concat(addresses, []string{
 		hostName, topology.JoinHostPort(hostName, ports.NodeExporterPort), topology.JoinHostPort(hostName, ports.BlackboxExporterPort),
 	})

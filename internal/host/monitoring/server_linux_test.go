@@ -111,8 +111,8 @@ func deploy(t *testing.T, config, rules string) *server {
 	writeFile(t, dir+"/bin/systemctl", fmt.Sprintf("#!/bin/sh\n[ \"$*\" = 'reload -- %s' ] && kill -HUP %d\n", in.Unit, pid), 0o755)
 
 	return &server{Deployment: host.Deployment{Instance: in, Site: &host.Site{
-		Inventory: new(topology.Topology),
-		LogIn:     func(context.Context, string, bool) (host.Runner, error) { return localHost{dir + "/bin"}, nil },
+		Topology: new(topology.Topology),
+		LogIn:    func(context.Context, string, bool) (host.Runner, error) { return localHost{dir + "/bin"}, nil },
 		Sleep: func(_ context.Context, d time.Duration) error {
 			time.Sleep(d / 5)
 			return nil

@@ -284,7 +284,7 @@ func TestFenceByHook(t *testing.T) {
 	runCases(t, hooked, (*fencing).fence, []testCase{
 		{"all is well", func(*fencing) {}, "FENCED-BY-HOOK", off, ""},
 		{"not in the topology", func(f *fencing) {
-			f.Site.Inventory.Instances, f.Named = nil, []string{hosttest.TiKVAddress}
+			f.Site.Topology.Instances, f.Named = nil, []string{hosttest.TiKVAddress}
 		}, "FENCED-BY-HOOK", off, ""},
 		{"there is none", func(f *fencing) { f.Hook = "" }, inconclusive, "", "--fence-hook"},
 		{"it fails", func(f *fencing) { f.Errors[off] = hosttest.ErrExit }, unfenced, off, "exit status 1"},
@@ -380,8 +380,8 @@ func TestFenceDistrustsPD(t *testing.T) {
 
 	// removed takes store 4 out of the topology, and leaves a record of its host.
 	removed := func(f *fencing) *topology.Instance {
-		in := f.Site.Inventory.Instances[0]
-		f.Site.Inventory.Instances = nil
+		in := f.Site.Topology.Instances[0]
+		f.Site.Topology.Instances = nil
 		f.Site.Removed["4"] = state.RemovedHost{ID: 4, Instance: &in}
 
 		return &in
@@ -425,7 +425,7 @@ func TestFenceDistrustsPD(t *testing.T) {
 			f.Ports["10.0.0.9:22"] = host.PortSilent
 		}, inconclusive, "", "does not confirm"},
 		{"only PD names the machine for the hook", func(f *fencing) {
-			f.Site.Inventory.Instances, f.Named = nil, []string{"4"}
+			f.Site.Topology.Instances, f.Named = nil, []string{"4"}
 			f.hooked()
 		}, inconclusive, "", "-N " + hosttest.TiKVAddress},
 	})

@@ -15,7 +15,7 @@ import (
 // removesTargets reports whether the plan removes the targets of a store from Prometheus. Only a person
 // can add that to an earlier job.
 func (o *removal) removesTargets(site *host.Site, s reconcile.Store) bool {
-	if o.KeepMonitoring || s.Node.Instance == nil || !monitoring.IsDeployed(site.Inventory) {
+	if o.KeepMonitoring || s.Node.Instance == nil || !monitoring.IsDeployed(site.Topology) {
 		return false
 	}
 
@@ -69,7 +69,7 @@ func (o *removal) dropUnapprovedTargetSteps(spec *job.Spec) {
 
 // describeKeptTargets returns a reminder of the targets that Prometheus still scrapes after the plan, or "".
 func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
-	t := f.Site.Inventory
+	t := f.Site.Topology
 	if !monitoring.IsDeployed(t) {
 		return ""
 	}

@@ -178,7 +178,7 @@ func (td *Teardown) checkOtherClaims() {
 		td.refuse("paths", td.Site.TenantsErr.Error(), advice.Text(byHand))
 	}
 
-	all := append(slices.Clone(td.Site.Tenants), td.Site.Inventory)
+	all := append(slices.Clone(td.Site.Tenants), td.Site.Topology)
 	here := topology.SameHost(all, td.Instance.Host, td.Instance.ManageHost)
 
 	for _, t := range all {

@@ -32,7 +32,7 @@ func (td *Teardown) hostTargets() []string {
 		return nil
 	}
 
-	return monitoring.HostTargets(td.Site.Inventory, td.Instance.Host, td.deletionPlan.ExporterUnits)
+	return monitoring.HostTargets(td.Site.Topology, td.Instance.Host, td.deletionPlan.ExporterUnits)
 }
 
 // hostsWithKeptTargets returns the hosts that the plan removes from the topology or declares destroyed without

@@ -109,7 +109,7 @@ func (td *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 
 // knownDirs returns every directory that the store is known to have had.
 func (td *Teardown) knownDirs() []string {
-	m := td.Site.Inventory.Monitored
+	m := td.Site.Topology.Monitored
 
 	return slices.Concat([]string{td.Instance.DeployDir, td.Instance.LogDir, m.DeployDir, m.DataDir, m.LogDir},
 		td.Instance.DataDirs, td.Instance.OtherDirs, td.diskRecord().DataDirs, td.scope().Deletions)
@@ -126,7 +126,7 @@ func (td *Teardown) claim(now host.StoreList) ownership.Claim {
 		ReadAt:      now.ReadAt,
 		PDs:         td.Site.PDEndpoints(),
 		DeployDir:   td.Instance.DeployDir,
-		ExporterDir: td.Site.Inventory.Monitored.DeployDir,
+		ExporterDir: td.Site.Topology.Monitored.DeployDir,
 		Recorded:    ownership.Fingerprints{StoreID: disk.StoreID, Digests: disk.Fingerprints},
 	}
 
@@ -255,7 +255,7 @@ func (td *Teardown) reportProofs() {
 // keepUnprovenExporters leaves the exporters on the host unless they are deployed as specified in the topology.
 // They hold no data, so that is no reason to refuse.
 func (td *Teardown) keepUnprovenExporters() {
-	dir := td.Site.Inventory.Monitored.DeployDir
+	dir := td.Site.Topology.Monitored.DeployDir
 
 	isForeign := func(name string) bool {
 		u := td.facts.Units[name]

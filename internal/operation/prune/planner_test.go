@@ -216,11 +216,11 @@ func TestPruneWantsItsOwn(t *testing.T) {
 
 // forge removes store 4 from the topology, and stores a modified copy of its instance as a host record.
 func (p *pruning) forge(change func(*topology.Instance)) {
-	in := *p.Site.Inventory.Instance(hosttest.TiKVAddress)
+	in := *p.Site.Topology.Instance(hosttest.TiKVAddress)
 	change(&in)
 
 	p.Site.Removed["4"] = state.RemovedHost{ID: 4, Address: hosttest.TiKVAddress, Instance: &in, StartedOn: "7f3a"}
-	p.Site.Inventory = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
+	p.Site.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
 }
 
 // No directory is removed without proof from the host, and stored state never widens what is removed.
@@ -291,14 +291,14 @@ func TestPruneWantsProof(t *testing.T) {
 		}, done, "", "no files of store 4"},
 		{"a key hides the neighbours behind another name of the host", func(p *pruning) {
 			p.forge(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
-			p.Site.Inventory = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
+			p.Site.Topology = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
 		}, done, stopping + "delete " + hosttest.TiKVData + ", records", "keep the deploy directory"},
 		{"a key hides the status port", func(p *pruning) {
 			p.forge(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
 			p.Listens = true
 		}, inconclusive, "", "is still running"},
 		{"the exporters are another cluster's", func(p *pruning) {
-			p.Site.Inventory, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
+			p.Site.Topology, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
 		}, done, pruned, "warning paths the exporters will remain"},
 	})
 }
@@ -375,7 +375,7 @@ func TestPruneTidiesUp(t *testing.T) {
 			p.RunningOperators = []cluster.Operator{{RegionID: 7, Steps: []string{"add learner peer 5 on store 4"}}}
 		}, done, "cancel, " + pruned, ""},
 		{"the processes of exporters are not the store's", func(p *pruning) {
-			p.Site.Inventory = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")
+			p.Site.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")
 			p.Unit["ActiveState"], p.Process = "inactive", "tee /deploy/monitor-9100/log/node_exporter.log"
 		}, done, "remove, remove, remove, delete " + hosttest.TiKVData + ", delete " + hosttest.TiKVRoot + ", topology, records", ""},
 	})
@@ -450,7 +450,7 @@ func TestPruneIsInterrupted(t *testing.T) {
 
 		first := p.Changes
 		if slices.Contains(first, "topology") {
-			p.Site.Inventory = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
+			p.Site.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
 		}
 
 		p.Changes = nil
@@ -467,7 +467,7 @@ func TestPruneIsInterrupted(t *testing.T) {
 func TestPruneSparesPostponedNeighbour(t *testing.T) {
 	p := newPruning(hosttest.NewBench(t))
 	p.PostponeAll = true
-	p.Site.Inventory = p.ParseTopology(`tikv_servers:
+	p.Site.Topology = p.ParseTopology(`tikv_servers:
   - {host: 10.0.0.4}
   - {host: 10.0.0.4, port: 20161, status_port: 20181, data_dir: ` + hosttest.TiKVRoot + `/other}`)
 
@@ -476,7 +476,7 @@ func TestPruneSparesPostponedNeighbour(t *testing.T) {
 	p.Regions[0] = clustertest.Region(1, 1, 2, 5)
 
 	nodes := p.NodesOf(5, 4)
-	nodes[0].Instance = p.Site.Inventory.Instance("10.0.0.4:20161")
+	nodes[0].Instance = p.Site.Topology.Instance("10.0.0.4:20161")
 	p.Select(nodes)
 
 	plan, err := p.Plan(p.Context())

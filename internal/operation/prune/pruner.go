@@ -221,7 +221,7 @@ func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
 	}
 
 	if hosts := prune.hostsWithKeptTargets(); hosts != nil {
-		p.ReportOnce(monitoring.DescribeKeptHosts(prune.Site.Inventory, hosts))
+		p.ReportOnce(monitoring.DescribeKeptHosts(prune.Site.Topology, hosts))
 	}
 
 	for _, s := range p.Stores {

@@ -72,7 +72,7 @@ func (td *Teardown) name() string { return cmp.Or(td.Node, td.Address) }
 // selectDeletions sets deletionPlan to the directories and exporters that no remaining instance needs,
 // limited to the approved scope.
 func (td *Teardown) selectDeletions() {
-	td.deletionPlan = topology.PlanDeletion(td.Site.Inventory, td.Instance, td.removedFirst, td.Site.Tenants)
+	td.deletionPlan = topology.PlanDeletion(td.Site.Topology, td.Instance, td.removedFirst, td.Site.Tenants)
 	td.OwnDirs, td.Retained = nil, nil
 
 	switch scope := td.scope(); {

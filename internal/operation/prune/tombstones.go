@@ -89,7 +89,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 // listedTombstones returns the Tombstone stores outside this plan whose nodes are still in the topology. Without
 // its record, such a node could not be told from one that has never joined the cluster.
 func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreID) {
-	for _, n := range topology.MatchStores(p.Site.ReloadInventory(), stores).Nodes {
+	for _, n := range topology.MatchStores(p.Site.ReloadTopology(), stores).Nodes {
 		if n.Store != nil && n.Store.Gone() && !p.hasTeardown(n.Store.ID) {
 			ids = append(ids, n.Store.ID)
 		}
