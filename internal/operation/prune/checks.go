@@ -128,12 +128,12 @@ func (td *Teardown) hasData() bool {
 // reportUninspected adds the finding for a host that could not be inspected.
 func (td *Teardown) reportUninspected(err error, loggedIn bool) {
 	result, summary := finding.Unknown, fmt.Sprintf("could not inspect host %s of %s", td.SSHAddress, td.name())
-	prune := td.Site.PruneWith.WithNodes(td.name())
+	command := td.Site.PruneWith.WithNodes(td.name())
 
 	next := advice.OneOf(
 		advice.Text("restore SSH access"),
-		advice.New("to clean it up later: %v", prune.With(advice.SkipUnreachable)),
-		advice.New("if the machine was destroyed: %v", prune.With(advice.Destroyed)))
+		advice.New("to clean it up later: %v", command.With(advice.SkipUnreachable)),
+		advice.New("if the machine was destroyed: %v", command.With(advice.Destroyed)))
 
 	switch unknown := errors.Is(err, errNoDeployDir); {
 	// A failed login is expected: another machine with another host key may have the address.

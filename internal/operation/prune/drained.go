@@ -63,8 +63,8 @@ func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCo
 func (p *Planner) waitForStableCounts(ctx context.Context) error {
 	var wait time.Duration
 
-	for _, c := range p.Teardowns {
-		if s := p.Site.Snap.Store(c.StoreID); s != nil && s.Gone() {
+	for _, td := range p.Teardowns {
+		if s := p.Site.Snap.Store(td.StoreID); s != nil && s.Gone() {
 			if age, heard := s.HeartbeatAge(p.Site.Snap.ReadAt); heard {
 				wait = max(wait, minHeartbeatAge+preflight.ClockSlack-age)
 			}

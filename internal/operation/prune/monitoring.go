@@ -86,19 +86,19 @@ func (p *Planner) describeTargets(teardowns []*Teardown) string {
 
 // retrySteps returns the steps that repeat failed edits of Prometheus. Only the plan of a prune has them,
 // because no job approves them.
-func (pr *Pruner) retrySteps(ctx context.Context, prune *Planner) []change.Step {
+func (pr *Pruner) retrySteps(ctx context.Context, planner *Planner) []change.Step {
 	if pr.Unattended || pr.Options.KeepMonitoring || pr.Request.Preapproved {
 		return nil
 	}
 
-	return prune.Monitoring.RetrySteps(ctx)
+	return planner.Monitoring.RetrySteps(ctx)
 }
 
 // proposeRetries returns the plan with the steps of retrySteps, for a prune that has nothing else to do.
 // It returns nil if there are none.
-func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, prune *Planner) *reconcile.Confirmation {
+func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, planner *Planner) *reconcile.Confirmation {
 	plan := change.NewPlan(change.OpPrune, p.Session.Snap)
-	plan.Steps, plan.View.Title = pr.retrySteps(ctx, prune), "update Prometheus"
+	plan.Steps, plan.View.Title = pr.retrySteps(ctx, planner), "update Prometheus"
 
 	switch {
 	case plan.Steps != nil:
@@ -106,7 +106,7 @@ func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, prune *
 	case pr.hasLeftOutAll:
 		p.Reportf("nothing left to do")
 	default:
-		_, whyListed := prune.CanRemoveTombstones()
+		_, whyListed := planner.CanRemoveTombstones()
 		reportNothingToPrune(p, whyListed)
 	}
 

@@ -180,9 +180,9 @@ func (td *Teardown) proveDeletions() []error {
 // reportOwnership adds the result of proveDeletions to the checks. Conflicting evidence fails the check,
 // and missing evidence makes it inconclusive.
 func (td *Teardown) reportOwnership(failures []error) {
-	prune := td.Site.PruneWith.WithNodes(cmp.Or(td.Node, td.Key()))
+	command := td.Site.PruneWith.WithNodes(cmp.Or(td.Node, td.Key()))
 	destroyed := advice.New("if the store's disk no longer exists, skip this host: %v",
-		prune.With(advice.Destroyed))
+		command.With(advice.Destroyed))
 
 	for _, err := range failures {
 		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
@@ -209,14 +209,14 @@ func (td *Teardown) reportOwnership(failures []error) {
 
 	td.AddFinding(finding.Unknown, CheckOwnership,
 		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", td.name(), td.Instance.ManageHost, strings.Join(unproven, ", ")),
-		advice.OneOf(td.adviseConfirming(prune, unproven), destroyed),
+		advice.OneOf(td.adviseConfirming(command, unproven), destroyed),
 		reasons...)
 }
 
 // adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
-func (td *Teardown) adviseConfirming(prune advice.Command, dirs []string) advice.Advice {
+func (td *Teardown) adviseConfirming(command advice.Command, dirs []string) advice.Advice {
 	if td.KeepsData() {
-		prune = prune.With(advice.KeepData)
+		command = command.With(advice.KeepData)
 	}
 
 	for _, dir := range td.DeletedDirs() {
@@ -226,10 +226,10 @@ func (td *Teardown) adviseConfirming(prune advice.Command, dirs []string) advice
 	}
 
 	for _, dir := range dirs {
-		prune = prune.With(advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String()))
+		command = command.With(advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String()))
 	}
 
-	return advice.New("if you have verified the ownership: %v", prune)
+	return advice.New("if you have verified the ownership: %v", command)
 }
 
 // reportProofs names the most significant evidence, and each directory that a person has confirmed.
@@ -339,8 +339,8 @@ func (td *Teardown) saveDisk(ctx context.Context) error {
 
 // SaveDisks records the data directories that [Planner.Preview] has found, with their fingerprints.
 func (p *Planner) SaveDisks(ctx context.Context) error {
-	for _, c := range p.Teardowns {
-		if err := c.saveDisk(ctx); err != nil {
+	for _, td := range p.Teardowns {
+		if err := td.saveDisk(ctx); err != nil {
 			return err
 		}
 	}

@@ -65,44 +65,44 @@ func (p *Planner) Select(nodes []topology.Node) {
 	gone := make(map[*topology.Instance]bool)
 
 	for _, n := range nodes {
-		c := &Teardown{
+		td := &Teardown{
 			Deployment: p.Site.DeploymentOf(&n),
 			planner:    p,
 			candidates: n.Candidates,
 		}
-		c.startedOn = p.Site.Removed.Of(c.StoreID).StartedOn
+		td.startedOn = p.Site.Removed.Of(td.StoreID).StartedOn
 
 		if n.Instance != nil {
 			gone[n.Instance] = true
-			c.removedFirst = maps.Clone(gone)
-			c.selectDeletions()
+			td.removedFirst = maps.Clone(gone)
+			td.selectDeletions()
 		} else {
 			// If another store has taken the address, the host is not inspected. It can still be declared
 			// destroyed.
-			c.successor = topology.Successor(p.Site.Snap.Stores, n.Store)
+			td.successor = topology.Successor(p.Site.Snap.Stores, n.Store)
 			if p.Site.Removed.IsClean(n.Store) {
 				continue
 			}
 
-			if c.successor != nil && !p.Destroyed {
-				p.Site.Notify(fmt.Sprintf("no files of store %d will be deleted: %s now uses its address", c.StoreID, c.successor))
+			if td.successor != nil && !p.Destroyed {
+				p.Site.Notify(fmt.Sprintf("no files of store %d will be deleted: %s now uses its address", td.StoreID, td.successor))
 				continue
 			}
 
-			c.selectDeletions()
+			td.selectDeletions()
 		}
 
-		p.Teardowns = append(p.Teardowns, c)
-		p.Site.Request.Targets = append(p.Site.Request.Targets, preflight.Target{StoreID: c.StoreID, Node: c.Node})
+		p.Teardowns = append(p.Teardowns, td)
+		p.Site.Request.Targets = append(p.Site.Request.Targets, preflight.Target{StoreID: td.StoreID, Node: td.Node})
 	}
 }
 
 // Leftover returns the reason why the host of a selected node will not be clean after the plan, or "" if
 // it will be clean or was declared destroyed.
 func (p *Planner) Leftover(n topology.Node) string {
-	for _, c := range p.Teardowns {
-		if n.Store != nil && c.StoreID == n.Store.ID || n.Store == nil && c.Node == n.Instance.ID {
-			return c.leftover
+	for _, td := range p.Teardowns {
+		if n.Store != nil && td.StoreID == n.Store.ID || n.Store == nil && td.Node == n.Instance.ID {
+			return td.leftover
 		}
 	}
 
@@ -140,36 +140,36 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 	var forgotten []*host.Deployment
 	var late []*cluster.Store
 
-	someAnswer := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.facts != nil })
+	someAnswer := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.facts != nil })
 
 	// If every store fails its checks before any approval, refuse the plan: waiting would not help.
-	anyWaits := p.PostponeAll && (p.Approved || slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool {
-		return finding.Verdict(c.Findings) != finding.Problem
+	anyWaits := p.PostponeAll && (p.Approved || slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool {
+		return finding.Verdict(td.Findings) != finding.Problem
 	}))
 
-	for _, c := range p.Teardowns {
-		waitsForHost := someAnswer && c.Unreachable && finding.Verdict(c.Findings) == finding.Unknown
-		c.checkSharedDirs()
+	for _, td := range p.Teardowns {
+		waitsForHost := someAnswer && td.Unreachable && finding.Verdict(td.Findings) == finding.Unknown
+		td.checkSharedDirs()
 
 		if anyWaits || waitsForHost {
-			c.postpone()
+			td.postpone()
 		}
 
-		plan.Plan.Findings = append(plan.Plan.Findings, c.Findings...)
+		plan.Plan.Findings = append(plan.Plan.Findings, td.Findings...)
 
-		endsClean := c.Postponed == nil && c.addSteps()
-		if s := p.Site.Snap.Store(c.StoreID); s != nil && !endsClean {
+		endsClean := td.Postponed == nil && td.addSteps()
+		if s := p.Site.Snap.Store(td.StoreID); s != nil && !endsClean {
 			late = append(late, s)
 		}
 
-		if c.Postponed == nil && c.Node != "" {
-			forgotten = append(forgotten, &c.Deployment)
+		if td.Postponed == nil && td.Node != "" {
+			forgotten = append(forgotten, &td.Deployment)
 		}
 	}
 
 	if !p.PostponeAll { // postponed stores get a separate plan
 		plan.Plan.Stores = slices.DeleteFunc(plan.Plan.Stores, func(s change.PlannedStore) bool {
-			return slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.StoreID == s.ID && c.Postponed != nil })
+			return slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == s.ID && td.Postponed != nil })
 		})
 	}
 

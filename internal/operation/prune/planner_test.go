@@ -513,11 +513,11 @@ func TestFindInstance(t *testing.T) {
 	h.WriteFile(deploy+"/conf/tiflash.toml", "[storage.main]\ndir = [\"/data/a\", \"/data/b\"]\n")
 	h.WriteFile(h.Bin+"/.config/systemd/user/kv-1.service", "ExecStart="+deploy+"/scripts/run_tikv.sh")
 
-	c := Teardown{Deployment: *hosttest.DeployedIn(), planner: new(Planner)}
-	c.Instance.DeployDir = deploy
+	td := Teardown{Deployment: *hosttest.DeployedIn(), planner: new(Planner)}
+	td.Instance.DeployDir = deploy
 
-	if err := c.findInstance(t.Context(), h); fmt.Sprint(c.Instance.Unit, c.Instance.DataDirs) != "kv-1.service[/data/kv /data/a /data/b]" {
-		t.Errorf("%s, %q, %v", c.Instance.Unit, c.Instance.DataDirs, err)
+	if err := td.findInstance(t.Context(), h); fmt.Sprint(td.Instance.Unit, td.Instance.DataDirs) != "kv-1.service[/data/kv /data/a /data/b]" {
+		t.Errorf("%s, %q, %v", td.Instance.Unit, td.Instance.DataDirs, err)
 	}
 }
 

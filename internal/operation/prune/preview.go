@@ -21,30 +21,30 @@ import (
 func (p *Planner) Preview(
 	ctx context.Context, plan *change.Plan, timeout time.Duration,
 ) (silent []string, err error) {
-	host.ForEach(ctx, p.Teardowns, func(c *Teardown, ctx context.Context) {
-		h, err := c.Connect(ctx)
+	host.ForEach(ctx, p.Teardowns, func(td *Teardown, ctx context.Context) {
+		h, err := td.Connect(ctx)
 		if err == nil {
 			_, err = h.Run(ctx, sshexec.Cmd{Argv: []string{"true"}, Timeout: timeout, ReadOnly: true})
 		}
 
-		c.Postponed = err
-		if err == nil && c.inspectOwnership(ctx, h, p.Site.SnapshotStores()) == nil { // prune inspects the host again
-			c.previewOwnership()
+		td.Postponed = err
+		if err == nil && td.inspectOwnership(ctx, h, p.Site.SnapshotStores()) == nil { // prune inspects the host again
+			td.previewOwnership()
 		}
 	})
 
-	for _, c := range p.Teardowns {
-		switch err := c.Postponed; {
+	for _, td := range p.Teardowns {
+		switch err := td.Postponed; {
 		case host.IsUnreachable(err):
-			silent = append(silent, c.Instance.Host)
+			silent = append(silent, td.Instance.Host)
 
 		case err != nil:
-			return nil, fmt.Errorf("%s cannot be pruned after the scale-in: %w", c.Address, err)
+			return nil, fmt.Errorf("%s cannot be pruned after the scale-in: %w", td.Address, err)
 		}
 
-		c.warnKept()
-		c.checkDeletable()
-		plan.Findings = append(plan.Findings, c.Findings...)
+		td.warnKept()
+		td.checkDeletable()
+		plan.Findings = append(plan.Findings, td.Findings...)
 	}
 
 	return slices.Compact(silent), nil

@@ -58,12 +58,12 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	request, selected := r.NewJobRequest(jobs, change.OpPrune, opts.Names, nodes, options...)
 
 	// The user confirms the plan, and naming a store selects all of its directories.
-	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
-	t.hasLeftOutAll = len(selected) == 0 && len(nodes) > 0
+	pr := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
+	pr.hasLeftOutAll = len(selected) == 0 && len(nodes) > 0
 
 	explainUnjoinedNodes(ctx, r, selected, opts.SSH)
 
-	err = t.run(ctx, r, selected)
+	err = pr.run(ctx, r, selected)
 	if err == nil && len(opts.Names) == 0 {
 		reportUnknownNodes(ctx, r, nodes, opts.SSH)
 	}
@@ -78,9 +78,9 @@ func Resume(
 	spec := &request.Previous.Spec
 	opts := Options{SkipUnreachable: spec.SkipUnreachable, Destroyed: spec.Destroyed, SSH: ssh}
 	opts.KeepMonitoring = !spec.RemovesTargets()
-	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive()}
+	pr := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive()}
 
-	return t.run(ctx, r, nodes)
+	return pr.run(ctx, r, nodes)
 }
 
 func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
@@ -106,14 +106,14 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topo
 // OfferRetained offers to delete the files that the last operation retained because they were not approved
 // at its start. It does nothing unless the session is interactive.
 func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) error {
-	withheld := r.Stores().Where(func(s reconcile.Store) bool { return s.HasRetainedFiles })
-	if len(withheld) == 0 || !r.IsInteractive() {
+	retained := r.Stores().Where(func(s reconcile.Store) bool { return s.HasRetainedFiles })
+	if len(retained) == 0 || !r.IsInteractive() {
 		return nil
 	}
 
 	err := r.Reopen(ctx)
 	if err == nil {
-		err = Run(ctx, r, Options{Names: session.NodeNames(withheld.Nodes()), KeepMonitoring: pr.Options.KeepMonitoring, SSH: pr.Options.SSH})
+		err = Run(ctx, r, Options{Names: session.NodeNames(retained.Nodes()), KeepMonitoring: pr.Options.KeepMonitoring, SSH: pr.Options.SSH})
 	}
 
 	if err == nil || errors.Is(err, failure.ErrDeclined) {

@@ -49,21 +49,21 @@ func (pr *Pruner) Task() reconcile.Task {
 		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
 			spec := p.Spec()
 
-			prune, err := pr.prepare(ctx, p, func(s reconcile.Store) (Scope, error) {
+			planner, err := pr.prepare(ctx, p, func(s reconcile.Store) (Scope, error) {
 				return approvedScope(&spec, s), nil
 			})
 			if err != nil {
 				return err
 			}
 
-			prune.Approved = true
+			planner.Approved = true
 
-			c, err := pr.planChange(ctx, p, prune)
-			if err != nil || c == nil {
+			planned, err := pr.planChange(ctx, p, planner)
+			if err != nil || planned == nil {
 				return err
 			}
 
-			return p.Apply(ctx, c)
+			return p.Apply(ctx, planned)
 		}),
 	}
 }
@@ -79,30 +79,30 @@ func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
 
 // Propose inspects the hosts, and returns the plan that tears the stores down, or nil if there is nothing to do.
 func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-	prune, err := pr.prepare(ctx, p, pr.proposedScope)
+	planner, err := pr.prepare(ctx, p, pr.proposedScope)
 	if err != nil {
 		return nil, err
 	}
 
 	stores := p.Stores // planChange leaves out those that have to wait
 
-	c, err := pr.planChange(ctx, p, prune)
+	planned, err := pr.planChange(ctx, p, planner)
 
 	switch {
 	case err != nil:
 		return nil, err
-	case c == nil:
-		return pr.proposeRetries(ctx, p, prune), nil
+	case planned == nil:
+		return pr.proposeRetries(ctx, p, planner), nil
 	}
 
-	c.Plan.Steps = append(c.Plan.Steps, pr.retrySteps(ctx, prune)...)
+	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
 
 	if !pr.Options.Destroyed {
-		c.Plan.Findings = append(c.Plan.Findings, p.Session.NoteMachineNeeds(ctx, stores.Nodes())...)
+		planned.Plan.Findings = append(planned.Plan.Findings, p.Session.NoteMachineNeeds(ctx, stores.Nodes())...)
 	}
 
-	confirmation := pr.confirmation(stores, prune, c.Plan)
-	confirmation.Change = c
+	confirmation := pr.confirmation(stores, planner, planned.Plan)
+	confirmation.Change = planned
 
 	return confirmation, nil
 }
@@ -111,8 +111,8 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 func keyOf(s reconcile.Store) string { return session.NodeName(s.Node) }
 
 // storesOf returns the stores that a teardown removes.
-func storesOf(c *Teardown, stores reconcile.Stores) reconcile.Stores {
-	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == c.Key() })
+func storesOf(td *Teardown, stores reconcile.Stores) reconcile.Stores {
+	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == td.Key() })
 }
 
 // prepare selects the paths and units to delete with each store of a pass.
@@ -139,7 +139,7 @@ func (pr *Pruner) prepare(
 		destroyed = lists.Map(p.Stores.Nodes(), func(n topology.Node) string { return session.MachineNames(&n)[0] })
 	}
 
-	prune := &Planner{
+	planner := &Planner{
 		Site:            site,
 		Scopes:          make(map[string]Scope),
 		SkipUnreachable: pr.Options.SkipUnreachable,
@@ -159,111 +159,111 @@ func (pr *Pruner) prepare(
 		}
 
 		scope.RemoveTargets = scope.RemoveTargets && !pr.Options.KeepMonitoring && monitoring.IsDeployed(sess.Topology)
-		prune.Scopes[keyOf(s)] = scope
+		planner.Scopes[keyOf(s)] = scope
 	}
 
-	prune.Select(p.Stores.Nodes())
+	planner.Select(p.Stores.Nodes())
 
-	return prune, p.CheckEditable(p.Stores, true)
+	return planner, p.CheckEditable(p.Stores, true)
 }
 
 // planChange returns the change that runs the teardowns and records the phase that each store has reached.
 // It returns nil if nothing is left to do for the stores.
-func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, prune *Planner) (*reconcile.Change, error) {
+func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *Planner) (*reconcile.Change, error) {
 	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
 
-	if removable, _ := prune.CanRemoveTombstones(); removedEarlier || len(prune.Teardowns) == 0 && !removable {
-		pr.finish(p, prune)
+	if removable, _ := planner.CanRemoveTombstones(); removedEarlier || len(planner.Teardowns) == 0 && !removable {
+		pr.finish(p, planner)
 		return nil, nil
 	}
 
-	if hosts, _ := locations(prune.Teardowns); hosts != nil { // the inspection can be slow
+	if hosts, _ := locations(planner.Teardowns); hosts != nil { // the inspection can be slow
 		p.ReportOnce("inspecting " + humanize.AbbreviateList(hosts) + " …")
 	}
 
-	plan, err := prune.Plan(ctx)
+	plan, err := planner.Plan(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, teardown := range prune.Teardowns {
-		switch waiting := storesOf(teardown, p.Stores); {
-		case teardown.Postponed == nil:
-		case prune.Approved:
-			p.Requeue(teardown.Postponed, waiting)
+	for _, td := range planner.Teardowns {
+		switch waiting := storesOf(td, p.Stores); {
+		case td.Postponed == nil:
+		case planner.Approved:
+			p.Requeue(td.Postponed, waiting)
 		case pr.Unattended:
 			p.Advance(job.Tombstone, waiting)
-			p.RequeueSilently(teardown.Postponed, waiting)
+			p.RequeueSilently(td.Postponed, waiting)
 		default:
-			p.RequeueSilently(teardown.Postponed, waiting)
+			p.RequeueSilently(td.Postponed, waiting)
 		}
 	}
 
-	if ready := lists.Where(prune.Teardowns, isReady); len(ready) > 0 {
+	if ready := lists.Where(planner.Teardowns, isReady); len(ready) > 0 {
 		plan.View.Announcement = "cleaning up " + humanize.Plural(len(ready), "node")
 	}
 
 	return &reconcile.Change{Plan: plan, Verify: func(context.Context) error {
-		pr.finish(p, prune)
+		pr.finish(p, planner)
 		return nil
 	}}, nil
 }
 
-func isReady(c *Teardown) bool { return c.Postponed == nil }
+func isReady(td *Teardown) bool { return td.Postponed == nil }
 
 // finish advances the stores of a pass whose steps have succeeded.
-func (pr *Pruner) finish(p *reconcile.Pass, prune *Planner) {
+func (pr *Pruner) finish(p *reconcile.Pass, planner *Planner) {
 	// For a node that has left the topology, the plan only records that its host is not clean.
-	for _, c := range lists.Where(prune.Teardowns, isReady) {
-		if pr.Unattended && c.IsUnreachable() {
-			p.Requeue(fmt.Errorf("its host %s is unreachable", c.Instance.Host), storesOf(c, p.Stores))
+	for _, td := range lists.Where(planner.Teardowns, isReady) {
+		if pr.Unattended && td.IsUnreachable() {
+			p.Requeue(fmt.Errorf("its host %s is unreachable", td.Instance.Host), storesOf(td, p.Stores))
 		}
 	}
 
-	if hosts := prune.hostsWithKeptTargets(); hosts != nil {
-		p.ReportOnce(monitoring.DescribeKeptHosts(prune.Site.Topology, hosts))
+	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
+		p.ReportOnce(monitoring.DescribeKeptHosts(planner.Site.Topology, hosts))
 	}
 
 	for _, s := range p.Stores {
-		if s.Node.Instance != nil && !prune.Scopes[keyOf(s)].RemoveTargets {
+		if s.Node.Instance != nil && !planner.Scopes[keyOf(s)].RemoveTargets {
 			pr.keptTargets.Store(true)
 		}
 
-		if leftover := prune.Leftover(s.Node); leftover != "" {
+		if leftover := planner.Leftover(s.Node); leftover != "" {
 			p.DeferTeardown(leftover, reconcile.Stores{s})
 		} else {
 			p.Advance(job.Removed, reconcile.Stores{s})
 		}
 	}
 
-	for _, c := range lists.Where(prune.Teardowns, isReady) {
-		if pr.Unattended && c.Retained != nil { // nobody has seen this plan
+	for _, td := range lists.Where(planner.Teardowns, isReady) {
+		if pr.Unattended && td.Retained != nil { // nobody has seen this plan
 			env := &p.Session.Env
-			env.Warnf("not deleted on %s, because the deletion was not approved: %s", c.Instance.Host, strings.Join(c.Retained, ", "))
+			env.Warnf("not deleted on %s, because the deletion was not approved: %s", td.Instance.Host, strings.Join(td.Retained, ", "))
 			env.Hintf("to check whether ebb can delete the rest: %v",
-				advice.Prune.On(p.Session.Flags).WithNodes(c.Key()).With(advice.DryRun))
-			p.MarkRetained(storesOf(c, p.Stores))
+				advice.Prune.On(p.Session.Flags).WithNodes(td.Key()).With(advice.DryRun))
+			p.MarkRetained(storesOf(td, p.Stores))
 		}
 	}
 }
 
 // confirmation asks for the name of the node, or for a yes if nothing is deleted.
-func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *change.Plan) *reconcile.Confirmation {
-	now := lists.Where(prune.Teardowns, isReady)
+func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *change.Plan) *reconcile.Confirmation {
+	now := lists.Where(planner.Teardowns, isReady)
 	shown := lists.Where(now, (*Teardown).IsInspected)
 
 	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
 	later := lists.Where(now, (*Teardown).IsDeferred)
 	if pr.Unattended {
-		now, later = prune.Teardowns, lists.Without(prune.Teardowns, isReady)
+		now, later = planner.Teardowns, lists.Without(planner.Teardowns, isReady)
 	}
 
 	if len(later) > 0 {
-		prune.announceTeardowns(plan, "When ebb reaches the host again", later)
+		planner.announceTeardowns(plan, "When ebb reaches the host again", later)
 	}
 
-	c := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
-		Stores:          entries(stores, prune, slices.Concat(shown, later)),
+	confirmation := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
+		Stores:          entries(stores, planner, slices.Concat(shown, later)),
 		SkipUnreachable: pr.Options.SkipUnreachable,
 		Destroyed:       pr.Options.Destroyed,
 	}}
@@ -283,19 +283,19 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *ch
 			phrase.Text = now[0].Address
 		}
 
-		c.Phrases = []reconcile.Phrase{phrase}
+		confirmation.Phrases = []reconcile.Phrase{phrase}
 
 	case len(now) == 0:
-		c.Question = "Remove the Tombstone records from PD?"
+		confirmation.Question = "Remove the Tombstone records from PD?"
 
 	case pr.Options.Destroyed:
-		c.Question = "Stop trying to delete the data of " + nodes + "?"
+		confirmation.Question = "Stop trying to delete the data of " + nodes + "?"
 
 	default:
-		c.Question = "Remove " + nodes + " from the topology? No files will be deleted."
+		confirmation.Question = "Remove " + nodes + " from the topology? No files will be deleted."
 	}
 
-	return c
+	return confirmation
 }
 
 // Preview adds to the plan of a scale-in the deletions that follow once the stores of a pass are Tombstone.
@@ -312,12 +312,12 @@ func (pr *Pruner) Preview(
 		}
 	}
 
-	prune, err := pr.prepare(ctx, p, pr.proposedScope)
+	planner, err := pr.prepare(ctx, p, pr.proposedScope)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	unreachable, err := prune.Preview(ctx, plan, pr.Options.SSH.ConnectTimeout)
+	unreachable, err := planner.Preview(ctx, plan, pr.Options.SSH.ConnectTimeout)
 	if err != nil {
 		ways := append(failure.Hints(err), "you can still scale in the store without --prune")
 		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
@@ -327,19 +327,19 @@ func (pr *Pruner) Preview(
 		plan.View.FollowUp += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now; ebb will retry later."
 	}
 
-	prune.announceTeardowns(plan, "After the migration", prune.Teardowns)
+	planner.announceTeardowns(plan, "After the migration", planner.Teardowns)
 
-	return entries(p.Stores, prune, prune.Teardowns), prune.SaveDisks, ctx.Err()
+	return entries(p.Stores, planner, planner.Teardowns), planner.SaveDisks, ctx.Err()
 }
 
 func keepsAllData(teardowns []*Teardown) bool {
-	return !slices.ContainsFunc(teardowns, func(c *Teardown) bool { return !c.KeepsData() })
+	return !slices.ContainsFunc(teardowns, func(td *Teardown) bool { return !td.KeepsData() })
 }
 
 // locations returns the distinct hosts and directories of teardowns.
 func locations(teardowns []*Teardown) (hosts, dirs []string) {
-	for _, c := range teardowns {
-		hosts, dirs = lists.AppendNew(hosts, c.Instance.Host), lists.AppendNew(dirs, c.DeletedDirs()...)
+	for _, td := range teardowns {
+		hosts, dirs = lists.AppendNew(hosts, td.Instance.Host), lists.AppendNew(dirs, td.DeletedDirs()...)
 	}
 
 	return hosts, dirs

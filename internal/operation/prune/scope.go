@@ -68,7 +68,7 @@ func entries(stores reconcile.Stores, p *Planner, shown []*Teardown) []job.Store
 		scope := p.Scopes[keyOf(s)]
 		specs[i].RemoveTargets = scope.RemoveTargets
 
-		if at := slices.IndexFunc(shown, func(c *Teardown) bool { return c.Key() == keyOf(s) }); at >= 0 {
+		if at := slices.IndexFunc(shown, func(td *Teardown) bool { return td.Key() == keyOf(s) }); at >= 0 {
 			scope = shown[at].ShownScope(shown)
 		}
 

@@ -34,7 +34,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 		}
 
 		// Refused and postponed stores already have their own advice.
-		waits := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.Postponed != nil })
+		waits := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.Postponed != nil })
 
 		if len(late) > 0 && !p.Destroyed && p.builder.Plan.Err() == nil && !waits {
 			f.Next = advice.OneOf(
