@@ -29,8 +29,8 @@ type Runner interface {
 const MaxConcurrency = 16
 
 // ForEach calls do for each item, at most MaxConcurrency at a time, and waits for all calls.
-func ForEach[T any](ctx context.Context, list []T, do func(T, context.Context)) {
-	parallel.ForEach(MaxConcurrency, list, func(_ int, item T) { do(item, ctx) })
+func ForEach[T any](list []T, do func(T)) {
+	parallel.ForEach(MaxConcurrency, list, func(_ int, item T) { do(item) })
 }
 
 // A Site is a cluster together with access to its hosts. It is the common input of prune, fence and

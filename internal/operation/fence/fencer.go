@@ -167,7 +167,7 @@ func (f *storeFence) isCleared() bool {
 // machine off, then observes PD's heartbeats for the window. Only then does it inspect the machine and
 // probe its ports, to detect anything that restarted in the meantime.
 func (f *Fencer) Run(ctx context.Context) error {
-	host.ForEach(ctx, f.pending, (*storeFence).identify)
+	host.ForEach(f.pending, func(one *storeFence) { one.identify(ctx) })
 
 	var silent []*storeFence
 
@@ -184,7 +184,7 @@ func (f *Fencer) Run(ctx context.Context) error {
 	}
 
 	f.watchHeartbeats(ctx, silent)
-	host.ForEach(ctx, f.pending, (*storeFence).verify)
+	host.ForEach(f.pending, func(one *storeFence) { one.verify(ctx) })
 
 	if ctx.Err() != nil { // interrupted checks are no evidence
 		return ctx.Err()
@@ -225,7 +225,7 @@ func (f *Fencer) maskUnits(ctx context.Context, fences []*storeFence) []*storeFe
 		fences = f.filterSilent(ctx, fences) // reading all Regions can take minutes
 	}
 
-	host.ForEach(ctx, fences, (*storeFence).mask)
+	host.ForEach(fences, func(one *storeFence) { one.mask(ctx) })
 
 	return fences
 }

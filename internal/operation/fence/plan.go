@@ -39,7 +39,7 @@ func (f *Fencer) startPlan(ctx context.Context, operation string) {
 	f.addFindings(diagnose.Check(f.Site.Snap, f.Site.Request.Cluster, "invalid-address")...)
 
 	f.findOccupants(ctx, f.Site.Snap, f.pending)
-	host.ForEach(ctx, f.pending, (*storeFence).preview)
+	host.ForEach(f.pending, func(one *storeFence) { one.preview(ctx) })
 
 	for _, one := range f.all {
 		f.builder.Plan.Add(one.step())

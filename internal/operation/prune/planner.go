@@ -135,7 +135,7 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 		return !plan.IsTarget[f.Store]
 	}))
 
-	host.ForEach(ctx, p.Teardowns, (*Teardown).runChecks)
+	host.ForEach(p.Teardowns, func(td *Teardown) { td.runChecks(ctx) })
 
 	var forgotten []*host.Deployment
 	var late []*cluster.Store

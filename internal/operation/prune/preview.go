@@ -21,7 +21,7 @@ import (
 func (p *Planner) Preview(
 	ctx context.Context, plan *change.Plan, timeout time.Duration,
 ) (silent []string, err error) {
-	host.ForEach(ctx, p.Teardowns, func(td *Teardown, ctx context.Context) {
+	host.ForEach(p.Teardowns, func(td *Teardown) {
 		h, err := td.Connect(ctx)
 		if err == nil {
 			_, err = h.Run(ctx, sshexec.Cmd{Argv: []string{"true"}, Timeout: timeout, ReadOnly: true})
