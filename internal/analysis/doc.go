@@ -1,0 +1,3 @@
+// Package analysis is the family that turns the state of a cluster into findings, forecasts and advice. Its
+// packages change nothing, and import neither the file system nor a client.
+package analysis
