@@ -164,8 +164,11 @@ func (b *bench) play(args ...string) {
 	lease := flags.Int("pd-lease", 0, "seconds for which PD's leader may hang before it is replaced")
 	must(flags.Parse(append(strings.Fields(usual), args...)))
 
+	// The patrols of the concurrent playgrounds are half of the load. From 100 ms, ebb diagnose warns.
+	cfg.PDSettings = map[string]any{"schedule.patrol-region-interval": "95ms"}
+
 	if *lease > 0 {
-		cfg.PDSettings = map[string]any{"lease": *lease, "election-interval": fmt.Sprint(*lease*500, "ms")}
+		cfg.PDSettings["lease"], cfg.PDSettings["election-interval"] = *lease, fmt.Sprint(*lease*500, "ms")
 	}
 
 	cfg.PDBinary = os.Getenv("PD_SERVER")

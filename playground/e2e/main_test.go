@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -37,6 +38,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the embedded PDs allocate much and retain little
 	flag.Parse()
 
 	defaults := map[string]string{"test.parallel": defaultParallel}
