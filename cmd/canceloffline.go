@@ -4,9 +4,10 @@ import (
 	"context"
 
 	"ebb/internal/engine/reconcile"
-	"ebb/internal/operation/scalein"
 
 	"github.com/spf13/cobra"
+
+	"ebb/internal/operation/cancel"
 )
 
 func newCancelOfflineCommand(env *Env) *cobra.Command {
@@ -42,7 +43,7 @@ is waiting to delete its data, ebb cancels the deletion and exits with status 8.
 					return err
 				}
 
-				return scalein.Cancel(ctx, r, names)
+				return cancel.Run(ctx, r, names)
 			})
 		},
 	}

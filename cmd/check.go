@@ -13,7 +13,8 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
-	"ebb/internal/operation/scalein"
+	"ebb/internal/operation/check"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -146,14 +147,14 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 		return failure.InvalidInput.New("-N is empty", "specify a store ID, host:port or host")
 	}
 
-	report, err := scalein.EvaluateStores(ctx, sess, nodes, scalein.EvaluateOptions{CheckNetwork: o.lost, Hosts: hosts})
+	report, err := check.EvaluateStores(ctx, sess, nodes, check.EvaluateOptions{CheckNetwork: o.lost, Hosts: hosts})
 	if err != nil {
 		return err
 	}
 
 	findings := report.Leave.Findings
 	if !o.lost { // an unwanted limit is among the findings
-		scalein.NoteLimits(sess, lists.Without(sess.Limits(ctx, sess.Snap).Statuses(), limits.Status.IsUnwanted))
+		throttle.NoteLimits(sess, lists.Without(sess.Limits(ctx, sess.Snap).Statuses(), limits.Status.IsUnwanted))
 	}
 
 	text := func(out *ui.Output) { render.Check(out, report, o.view(sess)) }
@@ -257,7 +258,7 @@ func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.S
 		return scaleInPicker.emptyError(env)
 	}
 
-	choice, err := scalein.RankStores(ctx, sess, nodes, scalein.RankOptions{MaxSetSize: o.pick, All: o.verbose || o.isJSON()})
+	choice, err := check.RankStores(ctx, sess, nodes, check.RankOptions{MaxSetSize: o.pick, All: o.verbose || o.isJSON()})
 	if err != nil {
 		return err
 	}

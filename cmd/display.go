@@ -11,7 +11,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/inventory"
-	"ebb/internal/operation/scalein"
+	"ebb/internal/operation/throttle"
 	"ebb/topology"
 )
 
@@ -87,8 +87,8 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		sess.WarnReturnedStores(ctx)
 		sess.WarnTruncatedTopology()
 		defer noteUnfinishedJobs(ctx, sess)
-		defer scalein.WarnOfPermanentLimits(sess, own)
-		defer scalein.NoteLimits(sess, doc.Limits)
+		defer throttle.WarnOfPermanentLimits(sess, own)
+		defer throttle.NoteLimits(sess, doc.Limits)
 	}
 
 	if o.isJSON() { // the session has printed the warning

@@ -12,7 +12,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
-	"ebb/internal/operation/scalein"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
@@ -99,7 +99,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 	}
 
 	// A job shows its limits, but not the command that corrects them.
-	defer scalein.NoteLimits(sess, lists.Without(doc.Limits, func(s limits.Status) bool {
+	defer throttle.NoteLimits(sess, lists.Without(doc.Limits, func(s limits.Status) bool {
 		isShown := slices.ContainsFunc(doc.Jobs, func(j reconcile.JobView) bool { return slices.ContainsFunc(j.Limits(), s.IsSameLimit) })
 		return isShown && !s.IsUnwanted() && s.Effect != limits.NotApplied
 	}))

@@ -12,7 +12,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/window"
-	"ebb/internal/operation/scalein"
+	"ebb/internal/operation/throttle"
 )
 
 // maxPause is the longest pause. A forgotten one must not keep a store Offline for good.
@@ -59,14 +59,14 @@ To end the pause early, run ebb unpause. ebb resume does not end a pause.` + cha
 				return err
 			}
 
-			pause := scalein.PauseOptions{For: opts.duration, Reason: opts.reason, Risks: opts.risks}
+			pause := throttle.PauseOptions{For: opts.duration, Reason: opts.reason, Risks: opts.risks}
 			if opts.until != "" {
 				pause.Until = until
 			}
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
 				pause.Names = opts.nodes
-				return scalein.Pause(ctx, r, pause)
+				return throttle.Pause(ctx, r, pause)
 			})
 		},
 	}
@@ -137,7 +137,7 @@ This command also restores the limits that a killed ebb process left lowered.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return scalein.Unpause(ctx, r, opts.nodes)
+				return throttle.Unpause(ctx, r, opts.nodes)
 			})
 		},
 	}
@@ -185,12 +185,12 @@ the window.` + changeExitStatus(),
 				return err
 			}
 
-			if schedule == (scalein.Schedule{}) {
+			if schedule == (throttle.Schedule{}) {
 				return failure.InvalidInput.New("nothing to change", "specify --window or --rate")
 			}
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return scalein.Throttle(ctx, r, opts.nodes, schedule, risks)
+				return throttle.SetSchedule(ctx, r, opts.nodes, schedule, risks)
 			})
 		},
 	}
@@ -213,7 +213,7 @@ func (f *scheduleFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.rate, "rate", "", "migrate at most `N` Regions per minute from each store")
 }
 
-func (f *scheduleFlags) parse() (s scalein.Schedule, err error) {
+func (f *scheduleFlags) parse() (s throttle.Schedule, err error) {
 	s.SetWindow, s.SetRate = f.window != "", f.rate != ""
 
 	if s.SetWindow && f.window != noLimit {

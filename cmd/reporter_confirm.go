@@ -13,7 +13,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/tune"
 	"ebb/internal/operation/orphans"
-	"ebb/internal/operation/scalein"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/pd/defrag"
 	"ebb/internal/pd/recovery"
 	"ebb/internal/text/humanize"
@@ -68,7 +68,7 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 
 func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	switch d := c.Document.(type) {
-	case scalein.RestorePlan:
+	case throttle.RestorePlan:
 		o.Hang("", fmt.Sprintf("%s has controlled the speed since %s: %s",
 			d.Raised.Actor, d.Raised.Since.Local().Format(time.TimeOnly), tune.DescribeSpeed(d.Raised.Speed)))
 	case defrag.Plan:

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/scalein"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 )
@@ -28,7 +29,7 @@ type scaleInOptions struct {
 	tune          string
 	to            []string
 	scheduleFlags scheduleFlags
-	schedule      scalein.Schedule
+	schedule      throttle.Schedule
 
 	keepMonitoring bool
 }
@@ -111,11 +112,11 @@ Speeding up
 				return err
 			}
 
-			if opts.schedule != (scalein.Schedule{}) {
+			if opts.schedule != (throttle.Schedule{}) {
 				env.resumeArgs = withoutScheduleFlags(env.Args)
 			}
 
-			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.schedule != scalein.Schedule{}
+			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.schedule != throttle.Schedule{}
 			if opts.prune {
 				opts.prunes = true
 			}

@@ -28,6 +28,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/migration/window"
 	"ebb/internal/observe/inventory"
+	"ebb/internal/operation/check"
 	"ebb/internal/operation/fence"
 	"ebb/internal/operation/scalein"
 	"ebb/internal/pd/defrag"
@@ -40,8 +41,8 @@ import (
 // other document with a time is a render.Event.
 var jsonTypes = map[string]reflect.Type{
 	"display":        reflect.TypeFor[inventory.Report](),
-	"check":          reflect.TypeFor[scalein.CheckReport](),
-	"check-stores":   reflect.TypeFor[scalein.Choice](),
+	"check":          reflect.TypeFor[check.Report](),
+	"check-stores":   reflect.TypeFor[check.Choice](),
 	"diagnose":       reflect.TypeFor[diagnosisDocument](),
 	"diagnose-rules": reflect.TypeFor[causesDocument](),
 	"explain":        reflect.TypeFor[explainDocument](),

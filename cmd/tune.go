@@ -8,6 +8,8 @@ import (
 	"ebb/internal/operation/scalein"
 
 	"github.com/spf13/cobra"
+
+	"ebb/internal/operation/throttle"
 )
 
 func newTuneCommand(env *Env) *cobra.Command {
@@ -103,7 +105,7 @@ longer changes the speed.` +
   ebb tune restore -u http://10.0.1.1:2379 --dry-run`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c, env, args, scalein.RestoreSpeed)
+			return opts.run(c, env, args, throttle.RestoreSpeed)
 		},
 	}
 

@@ -4,9 +4,10 @@ import (
 	"context"
 
 	"ebb/internal/engine/reconcile"
-	"ebb/internal/operation/scalein"
 
 	"github.com/spf13/cobra"
+
+	"ebb/internal/operation/watch"
 )
 
 type watchOptions struct {
@@ -40,7 +41,7 @@ Ctrl-C is safe: the scale-in continues.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return scalein.Watch(ctx, r, opts.nodes, opts.runtime(nil))
+				return watch.Run(ctx, r, opts.nodes, watch.Options{Timeout: opts.timeout, Interval: opts.interval})
 			})
 		},
 	}

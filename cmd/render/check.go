@@ -9,7 +9,7 @@ import (
 	"ebb/internal/analysis/placement"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/operation/scalein"
+	"ebb/internal/operation/check"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -17,7 +17,7 @@ import (
 )
 
 // Check prints whether a set of stores can be scaled in, and whether the cluster survives their loss.
-func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
+func Check(o *ui.Output, r *check.Report, view change.View) {
 	name := formatPlannedStores(r.Stores)
 	possible := r.Leave.Answer == cluster.Yes
 
@@ -73,7 +73,7 @@ func printNext(o *ui.Output, stores []change.PlannedStore, topologyErr error, vi
 }
 
 // Loss prints the consequences of losing the stores now.
-func Loss(o *ui.Output, r *scalein.CheckReport) {
+func Loss(o *ui.Output, r *check.Report) {
 	head, style := "Cannot tell whether the cluster would survive the loss of %s", ui.Red
 
 	switch r.Loss.Answer {
@@ -110,7 +110,7 @@ func Loss(o *ui.Output, r *scalein.CheckReport) {
 
 // Choice prints the best sets of up to size stores to scale in, and a ranked table of stores. The table is
 // cut after a few rows unless view.Verbose is set.
-func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
+func Choice(o *ui.Output, c *check.Choice, size int, view change.View) {
 	also := printBest(o, c, size)
 
 	if len(c.Stores) < c.Up {
@@ -119,7 +119,7 @@ func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 
 	shown := c.Stores
 	if !view.Verbose {
-		shown = shown[:min(len(shown), scalein.FewStores)]
+		shown = shown[:min(len(shown), check.FewStores)]
 	}
 
 	o.Blank()
@@ -129,7 +129,7 @@ func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 		o.Printf("and %s (use -v to check and show all)\n", humanize.CountWithNoun(rest, "more store"))
 	}
 
-	objection := func(s scalein.RatedStore) string {
+	objection := func(s check.RatedStore) string {
 		return trimStoreName(s.Objection, &s.PlannedStore)
 	}
 
@@ -159,7 +159,7 @@ func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 
 // printBest prints the best set of each size, or the reason why no store can be scaled in. It returns the
 // common findings that it did not print.
-func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
+func printBest(o *ui.Output, c *check.Choice, size int) []finding.Finding {
 	all := humanize.CountWithNoun(len(c.Stores), "store")
 
 	if len(c.Best) == 0 {
@@ -179,7 +179,7 @@ func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
 		return c.Common[1:]
 	}
 
-	possible := lists.Where(c.Stores, func(s scalein.RatedStore) bool {
+	possible := lists.Where(c.Stores, func(s check.RatedStore) bool {
 		return s.Answer == cluster.Yes
 	})
 
@@ -216,7 +216,7 @@ func formatLoad(l placement.Load) string {
 }
 
 // candidateRow defines the columns of ebb check.
-func candidateRow(c scalein.RatedStore) []ui.Cell {
+func candidateRow(c check.RatedStore) []ui.Cell {
 	var took, receivers string
 
 	possible, style := "yes", ui.Green

@@ -140,6 +140,11 @@ func (j *Jobs) Containing(n topology.Node) []*job.Job {
 	})
 }
 
+// Find returns the jobs of one operation in which a node remains, the oldest first.
+func (j *Jobs) Find(operation string, n topology.Node) []*job.Job {
+	return lists.Where(j.Containing(n), func(one *job.Job) bool { return one.Operation == operation })
+}
+
 // RemainingNodes returns the nodes of the remaining stores of a job, as a session has them now.
 func (j *Jobs) RemainingNodes(sess *session.Session, one *job.Job) ([]topology.Node, error) {
 	all := sess.Match(sess.Snap).All()

@@ -17,6 +17,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
 	"ebb/internal/session"
@@ -80,7 +81,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	}
 
 	if o.lowersLimits() && c.Plan.Err() == nil {
-		c.Plan.Findings = append(c.Plan.Findings, warnIfSuspended(ctx, p.Session)...)
+		c.Plan.Findings = append(c.Plan.Findings, throttle.WarnIfSuspended(ctx, p.Session)...)
 	}
 
 	confirmation := o.confirmation(c.Plan, leaving)
@@ -296,7 +297,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 
 	extra := sess.NoteMachineNeeds(ctx, p.Stores.Nodes())
 	if o.lowersLimits() || slices.Contains(req.Risks, limits.RiskPermanent) {
-		extra = append(extra, checkCanLower(sess.Snap))
+		extra = append(extra, throttle.CheckCanLower(sess.Snap))
 	}
 
 	snap, err := withConfiguredLimits(ctx, sess)

@@ -8,24 +8,20 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/operation/check"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
-	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
 )
 
-// planner is a [preflight.Builder] with the checks and steps of scale-in, cancel-offline and check.
+// planner is a [preflight.Builder] with the steps of a scale-in.
 type planner struct{ *preflight.Builder }
-
-func newPlanner(operation string, snap *cluster.Snapshot, req *preflight.Request) *planner {
-	return &planner{preflight.NewBuilder(operation, snap, req)}
-}
 
 // buildOfflinePlan returns the plan that takes the targets offline. report is their diagnosis. The plan
 // contains all findings even if some of them refuse it.
 func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request, extra ...finding.Finding) *change.Plan {
-	p := newPlanner(change.OpScaleIn, snap, &req)
-	leave := p.checkLeaving(report)
+	p := &planner{preflight.NewBuilder(change.OpScaleIn, snap, &req)}
+	leave := check.ScaleIn(p.Builder, report)
 	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = append(leave.Findings, extra...), leave.Forecast, leave.Estimate
 
 	p.Plan.RemainingStores = cluster.StoreIDs(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
@@ -66,7 +62,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 	}
 
 	p.dropOwnAdvice(report)
-	p.addOfflineMark(true)
+	p.AddOfflineMark(true)
 
 	return p.Plan
 }
@@ -107,35 +103,5 @@ func (p *planner) addEvictLeader(s *change.PlannedStore) {
 			return nil
 		},
 		Do: preflight.StepFunc(p.Request.PD.AddEvictLeader, s.ID),
-	})
-}
-
-// addOfflineMark adds a step that sets or clears tiup's offline flag in the topology.
-func (p *planner) addOfflineMark(offline bool) {
-	var nodes []string
-	done := true
-	for _, t := range p.Request.Targets {
-		if t.Node != "" {
-			nodes = append(nodes, t.Node)
-			done = done && t.Marked == offline
-		}
-	}
-
-	if p.Plan.Topology == "" || len(nodes) == 0 {
-		return
-	}
-
-	kind, verb, undo := change.StepMarkOffline, "mark as offline", "ebb cancel-offline"
-	if !offline {
-		kind, verb, undo = change.StepUnmarkOffline, "remove the offline mark", ""
-	}
-
-	p.Plan.Add(change.Step{
-		Kind:  kind,
-		Nodes: nodes,
-		Undo:  undo,
-		Done:  done,
-		Text:  verb + ": " + humanize.Plural(len(nodes), "node") + " in " + change.TopologyName(p.Plan.Topology),
-		Do:    func(context.Context) (string, error) { return p.Request.Editor.MarkOffline(nodes, offline) },
 	})
 }

@@ -1,5 +1,5 @@
-// Package scalein implements the operations of a scale-in: checking and choosing stores, and starting,
-// watching, speeding up and cancelling the scale-in.
+// Package scalein takes stores offline and follows them to a target phase. It implements scale-in, the
+// resumption of its job, and tune apply, which controls the speed of a scale-in that is already running.
 package scalein
 
 import (
@@ -17,6 +17,7 @@ import (
 	"ebb/internal/observe/report"
 	"ebb/internal/operation/drain"
 	"ebb/internal/operation/prune"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
@@ -34,7 +35,7 @@ type Options struct {
 	EvictLeader bool
 	Speed       job.Speed
 	// Schedule sets the window and the rate cap.
-	Schedule Schedule
+	Schedule throttle.Schedule
 	// ToNames select the stores that should receive the Regions, and Run resolves them to To.
 	ToNames []string
 	To      []cluster.StoreID
@@ -156,15 +157,15 @@ func (o *Options) adviceOptions() (options []advice.Option) {
 
 // warnOfReplacedSchedule warns if the flags of a repeated command differ from the stored schedule, which
 // ebb throttle can have changed since the first run.
-func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags Schedule, nodes []topology.Node) {
-	if flags == (Schedule{}) {
+func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags throttle.Schedule, nodes []topology.Node) {
+	if flags == (throttle.Schedule{}) {
 		return
 	}
 
 	settings := sess.Limits(ctx, sess.Snap).Settings
 	describe := func(id cluster.StoreID) string {
 		s := settings[id]
-		return Schedule{Window: s.Window, SetWindow: true, Rate: s.Rate, SetRate: true}.describe()
+		return throttle.Schedule{Window: s.Window, SetWindow: true, Rate: s.Rate, SetRate: true}.Describe()
 	}
 
 	var replaced []cluster.StoreID
@@ -194,7 +195,7 @@ func checkTargetsUsable(sess *session.Session, jobs *reconcile.Jobs, targets []c
 				"start the store, or specify another one")
 		}
 
-		if found := scaleInJobs(jobs, topology.Node{Store: s}); len(found) > 0 {
+		if found := jobs.Find(change.OpScaleIn, topology.Node{Store: s}); len(found) > 0 {
 			return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: it is queued for a scale-in in job %s", s, found[0].ID),
 				advice.New("specify another store, or remove it from the job: %v", advice.CancelOffline.On(sess.Flags, id)).Line())
 		}
@@ -248,7 +249,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 
 	var resume advice.Advice // ebb watch would not start stores, prune them, apply a schedule or set the speed
 	if !isUnattended && o.Speed == job.DefaultSpeed {
-		resume = resumeWatching(r.Session(), nodes)
+		resume = drain.AdviseWatching(r.Session(), nodes)
 	}
 
 	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval, Resume: resume}
@@ -307,10 +308,10 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 		}
 
 		sess.Env.SampleStores(report.ScalingIn, sess.Snap, stores.IDs())
-		r.Reportf("the scale-in %s; to watch it: %v", state, watchCommand(sess, stores.Nodes()))
+		r.Reportf("the scale-in %s; to watch it: %v", state, drain.WatchCommand(sess, stores.Nodes()))
 
 	case o.Target == job.Tombstone:
-		reportTombstones(ctx, r, started)
+		drain.ReportTombstones(ctx, r, started)
 
 	default:
 		o.teardown.RemindOfMonitoring(r)

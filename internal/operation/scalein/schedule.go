@@ -14,6 +14,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -25,7 +26,7 @@ import (
 // This file adds the window, the rate cap and the target stores to the plan of a scale-in.
 
 // lowersLimits reports whether the options require a lowered limit.
-func (o *Options) lowersLimits() bool { return o.Schedule.isRestrictive() || len(o.To) > 0 }
+func (o *Options) lowersLimits() bool { return o.Schedule.IsRestrictive() || len(o.To) > 0 }
 
 // isThrottled reports whether a stored setting needs a running process: a window or a cap of a leaving store, or
 // the pause of a queued one.
@@ -86,12 +87,12 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	record, _ := limits.ReadRecord(ctx, sess.State, sess.Now()) // it is read again before a store starts
 
 	isNew := func(s reconcile.Store) bool {
-		return s.IsUp() && o.request != nil && o.request.Previous == nil && len(scaleInJobs(o.request.Jobs, s.Node)) == 0
+		return s.IsUp() && o.request != nil && o.request.Previous == nil && len(o.request.Jobs.Find(change.OpScaleIn, s.Node)) == 0
 	}
 	edit := func(r *limits.Record) {
 		r.Edit(leaving.Where(isNew).IDs(), func(s *limits.Settings) { *s = limits.Settings{Pause: s.Pause} })
 		r.Edit(leaving.IDs(), func(s *limits.Settings) {
-			o.Schedule.applyTo(s)
+			o.Schedule.ApplyTo(s)
 			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, limits.RiskPermanent)
 		})
 	}
@@ -116,7 +117,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
 	plan.View.Targets = o.describeTargets(sess, plan, leaving)
 
-	if !isStored && !o.Schedule.isRestrictive() {
+	if !isStored && !o.Schedule.IsRestrictive() {
 		return isScheduled
 	}
 
@@ -126,7 +127,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 			return err
 		}
 
-		if o.Schedule != (Schedule{}) && len(leaving.Except(isNew)) > 0 { // a scale-in that exists has a new schedule
+		if o.Schedule != (throttle.Schedule{}) && len(leaving.Except(isNew)) > 0 { // a scale-in that exists has a new schedule
 			p.MarkChanged()
 		}
 
@@ -148,7 +149,7 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 	}
 
 	for _, s := range leaving.Where(reconcile.Store.IsUp) {
-		settings, jobs := record.Settings[s.ID], scaleInJobs(o.request.Jobs, s.Node)
+		settings, jobs := record.Settings[s.ID], o.request.Jobs.Find(change.OpScaleIn, s.Node)
 		if len(jobs) == 0 || settings.Window == nil && settings.Rate == 0 {
 			continue
 		}
@@ -168,8 +169,8 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings limits.Settings) (lines []string) {
 	now := sess.Now()
 
-	if schedule := (Schedule{Window: settings.Window, Rate: settings.Rate}); schedule.isRestrictive() {
-		lines = append(lines, "migrate "+schedule.describe())
+	if schedule := (throttle.Schedule{Window: settings.Window, Rate: settings.Rate}); schedule.IsRestrictive() {
+		lines = append(lines, "migrate "+schedule.Describe())
 	}
 
 	if hold := settings.DescribeHold(now); hold != "" {
@@ -188,16 +189,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 			limits.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
 	}
 
-	return append(lines, "ebb will lift these limits if Regions need repair; "+describeCrash(sess.Snap, "the migration continues"))
-}
-
-// describeCrash describes the lowered limits after a crash of ebb. expired is the effect of their expiry.
-func describeCrash(snap *cluster.Snapshot, expired string) string {
-	if limits.CheckSupported(snap) != nil {
-		return "if ebb is killed, the limits remain until you run ebb resume or ebb unpause"
-	}
-
-	return "if ebb is killed, " + expired
+	return append(lines, "ebb will lift these limits if Regions need repair; "+throttle.DescribeCrash(sess.Snap, "the migration continues"))
 }
 
 // durationAtRate returns how long the stores of a plan need under a rate cap; 0 without one.
@@ -234,7 +226,7 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 			lines = append(lines, "the target stores do not have space for all Regions, so other stores will also receive some")
 		}
 
-		return append(lines, "balancing of the other stores will be suspended; "+describeCrash(sess.Snap, "PD chooses the targets again"))
+		return append(lines, "balancing of the other stores will be suspended; "+throttle.DescribeCrash(sess.Snap, "PD chooses the targets again"))
 
 	case len(fresh) > 0 && canLower && o.request != nil:
 		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",

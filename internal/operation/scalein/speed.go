@@ -16,20 +16,10 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
 	"ebb/internal/operation/drain"
-	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
-
-// OpTuneRestore is the command of [RestoreSpeed].
-const OpTuneRestore = "tune restore"
-
-// RestorePlan is the plan of [RestoreSpeed].
-type RestorePlan struct {
-	*change.Plan
-	Raised *limits.Speed `json:"-"`
-}
 
 // SpeedUp sets the speed of the running scale-ins until they are finished. It creates no job: the limits
 // expire soon after the process ends.
@@ -46,45 +36,6 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runt
 	}
 
 	return o.run(ctx, r, nodes)
-}
-
-// RestoreSpeed returns to PD's own speed, whichever process has raised it.
-func RestoreSpeed(ctx context.Context, r *reconcile.Reconciler) error {
-	sess := r.Session()
-
-	own := sess.Limits(ctx, sess.Snap)
-	sess.State.WarnIfLocal()
-
-	raised := own.Speed()
-	if raised == nil && own.Err != nil {
-		return failure.Inconclusive.Wrap(own.Err, "")
-	}
-
-	if raised == nil {
-		r.Reportf("nothing to restore: ebb has not raised the speed")
-		return nil
-	}
-
-	plan := change.NewPlan(OpTuneRestore, sess.Snap)
-	plan.Add(change.Step{
-		Kind: change.StepSetSpeed,
-		Text: "restore PD's default speed",
-		Do: func(ctx context.Context) (string, error) {
-			r.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
-			return "", r.LimitController().Edit(ctx, (*limits.Record).RestoreSpeed)
-		},
-	})
-
-	confirmation := reconcile.NewConfirmation(plan, "Restore PD's default speed?")
-	confirmation.Document = RestorePlan{plan, raised}
-
-	if err := r.ApplyOnce(ctx, sess.LeavingNodes(), confirmation); err != nil {
-		return err
-	}
-
-	r.Reportf("restored PD's default speed")
-
-	return nil
 }
 
 // describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.

@@ -69,3 +69,33 @@ func (p *Builder) AddStopEviction(s *change.PlannedStore, before state.UndoRecor
 		})
 	}
 }
+
+// AddOfflineMark adds a step that sets or clears tiup's offline flag in the topology.
+func (p *Builder) AddOfflineMark(offline bool) {
+	var nodes []string
+	done := true
+	for _, t := range p.Request.Targets {
+		if t.Node != "" {
+			nodes = append(nodes, t.Node)
+			done = done && t.Marked == offline
+		}
+	}
+
+	if p.Plan.Topology == "" || len(nodes) == 0 {
+		return
+	}
+
+	kind, verb, undo := change.StepMarkOffline, "mark as offline", "ebb cancel-offline"
+	if !offline {
+		kind, verb, undo = change.StepUnmarkOffline, "remove the offline mark", ""
+	}
+
+	p.Plan.Add(change.Step{
+		Kind:  kind,
+		Nodes: nodes,
+		Undo:  undo,
+		Done:  done,
+		Text:  verb + ": " + humanize.Plural(len(nodes), "node") + " in " + change.TopologyName(p.Plan.Topology),
+		Do:    func(context.Context) (string, error) { return p.Request.Editor.MarkOffline(nodes, offline) },
+	})
+}

@@ -1,4 +1,4 @@
-package scalein
+package check
 
 import (
 	"context"
@@ -26,7 +26,7 @@ type EvaluateOptions struct {
 // their sudden loss. Both results come from one scan of their Regions. It changes nothing.
 func EvaluateStores(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, opts EvaluateOptions,
-) (*CheckReport, error) {
+) (*Report, error) {
 	if len(nodes) == 0 {
 		report := newStorelessReport(ctx, sess)
 		report.Loss.addMachines(ctx, sess, opts.Hosts)
@@ -67,7 +67,7 @@ func EvaluateStores(
 	req := sess.NewRequest(ctx, nodes)
 	req.TopologyErr = <-topologyErr
 
-	report := NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
+	report := newReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
 	if len(opts.Hosts) > 0 {
 		report.Loss.addMachines(ctx, sess, opts.Hosts)
 	}
@@ -110,7 +110,7 @@ func RankStores(
 		}), err
 	}
 
-	choice, err := Choose(sess.Snap, sess.NewRequest(ctx, nodes), opts.MaxSetSize, opts.All, evaluate)
+	choice, err := choose(sess.Snap, sess.NewRequest(ctx, nodes), opts.MaxSetSize, opts.All, evaluate)
 	if err != nil {
 		return nil, err
 	}

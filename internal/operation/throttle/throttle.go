@@ -1,4 +1,6 @@
-package scalein
+// Package throttle implements the commands that slow down a running scale-in or end such a limit: pause, unpause,
+// throttle and tune restore. They edit the wishes that package limits turns into store limits.
+package throttle
 
 import (
 	"cmp"
@@ -28,9 +30,9 @@ import (
 
 // The names of the operations that change the throttle settings of a scale-in.
 const (
-	OpPause    = "pause"
-	OpUnpause  = "unpause"
-	OpThrottle = "throttle"
+	opPause    = "pause"
+	opUnpause  = "unpause"
+	opThrottle = "throttle"
 )
 
 // Schedule changes the window and the rate cap of a scale-in. The zero value changes neither.
@@ -43,7 +45,8 @@ type Schedule struct {
 	SetRate bool
 }
 
-func (s Schedule) applyTo(settings *limits.Settings) {
+// ApplyTo changes the window and the cap in the settings of a store.
+func (s Schedule) ApplyTo(settings *limits.Settings) {
 	if s.SetWindow {
 		settings.Window = s.Window
 	}
@@ -53,8 +56,8 @@ func (s Schedule) applyTo(settings *limits.Settings) {
 	}
 }
 
-// isRestrictive reports whether the schedule sets a window or a cap.
-func (s Schedule) isRestrictive() bool { return s.Window != nil || s.Rate > 0 }
+// IsRestrictive reports whether the schedule sets a window or a cap.
+func (s Schedule) IsRestrictive() bool { return s.Window != nil || s.Rate > 0 }
 
 // PauseOptions configure [Pause].
 type PauseOptions struct {
@@ -70,12 +73,12 @@ type PauseOptions struct {
 // Pause stops the migration of stores until a time, and keeps queued stores from starting. It refuses while
 // Regions need a repair.
 func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) error {
-	return changeThrottle(ctx, r, OpPause, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
+	return changeThrottle(ctx, r, opPause, opts.Names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
 		sess, ids := p.Session, p.Stores.IDs()
 		pause := &limits.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: cmp.Or(opts.Until, sess.Now().Add(opts.For)).UTC()}
 		until := limits.FormatTime(pause.Until, sess.Now())
 
-		plan.Findings = []finding.Finding{checkCanLower(sess.Snap), checkNoRepair(ctx, sess), checkGuarded(ctx, p, until)}
+		plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), checkNoRepair(ctx, sess), checkGuarded(ctx, p, until)}
 		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, pause)...)
 		plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
 		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
@@ -152,7 +155,7 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 		return nil
 	}
 
-	plan := change.NewPlan(OpUnpause, sess.Snap)
+	plan := change.NewPlan(opUnpause, sess.Snap)
 	plan.View.Title = "restore the store limits of " + cluster.StoresText(ids)
 	text, question := plan.View.Title, "Restore the store limits?"
 
@@ -176,24 +179,24 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 	return r.ApplyOnce(ctx, selected, reconcile.NewConfirmation(plan, question))
 }
 
-// Throttle changes the window and the rate cap of the named stores; without names, of all that are leaving or
+// SetSchedule changes the window and the rate cap of the named stores; without names, of all that are leaving or
 // queued. A running process applies them within seconds.
-func Throttle(ctx context.Context, r *reconcile.Reconciler, names []string, schedule Schedule, risks []string) error {
-	return changeThrottle(ctx, r, OpThrottle, names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
+func SetSchedule(ctx context.Context, r *reconcile.Reconciler, names []string, schedule Schedule, risks []string) error {
+	return changeThrottle(ctx, r, opThrottle, names, func(ctx context.Context, p *reconcile.Pass, plan *change.Plan) *reconcile.Confirmation {
 		sess, ids := p.Session, p.Stores.IDs()
 
-		if schedule.isRestrictive() {
-			plan.Findings = []finding.Finding{checkCanLower(sess.Snap), checkEnforced(ctx, p)}
-			plan.Findings = append(plan.Findings, warnIfSuspended(ctx, sess)...)
+		if schedule.IsRestrictive() {
+			plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), checkEnforced(ctx, p)}
+			plan.Findings = append(plan.Findings, WarnIfSuspended(ctx, sess)...)
 			plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, risks)...)
 		}
 
 		plan.View.Title = "change the schedule of " + cluster.StoresText(ids)
 		plan.Add(change.Step{
 			Kind: change.StepSetThrottle,
-			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), schedule.describe()),
+			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), schedule.Describe()),
 			Do: func(ctx context.Context) (string, error) {
-				return "", limits.Update(ctx, sess.State, sess.Now(), editSettings(ids, risks, schedule.applyTo))
+				return "", limits.Update(ctx, sess.State, sess.Now(), editSettings(ids, risks, schedule.ApplyTo))
 			},
 		})
 
@@ -201,7 +204,8 @@ func Throttle(ctx context.Context, r *reconcile.Reconciler, names []string, sche
 	})
 }
 
-func (s Schedule) describe() string {
+// Describe returns the schedule as an adverbial phrase, such as "at any time"; "" for the zero value.
+func (s Schedule) Describe() string {
 	var parts []string
 
 	switch {
@@ -234,7 +238,7 @@ func changeThrottle(
 	}
 
 	isActive := func(s *cluster.Store, _ time.Time) bool {
-		return s.Leaving() || s.State == cluster.Up && len(scaleInJobs(jobs, topology.Node{Store: s})) > 0
+		return s.Leaving() || s.State == cluster.Up && len(jobs.Find(change.OpScaleIn, topology.Node{Store: s})) > 0
 	}
 
 	nodes := sess.FilterNodes(isActive)
@@ -271,8 +275,8 @@ func editSettings(ids []cluster.StoreID, risks []string, edit func(*limits.Setti
 	}
 }
 
-// checkCanLower checks that PD can lower a store limit for a limited time.
-func checkCanLower(snap *cluster.Snapshot) finding.Finding {
+// CheckCanLower checks that PD can lower a store limit for a limited time.
+func CheckCanLower(snap *cluster.Snapshot) finding.Finding {
 	f := finding.Finding{Name: "limit-ttl", Result: finding.Problem}
 
 	switch err := limits.CheckSupported(snap); {
@@ -314,9 +318,9 @@ func findRepair(ctx context.Context, sess *session.Session) (*limits.Override, e
 	return limits.FindRepair(ctx, sess.PD, &cluster.Snapshot{Stores: stores, ReadAt: readAt})
 }
 
-// warnIfSuspended returns a warning if a repair is needed already, so that a window, a cap or target stores
+// WarnIfSuspended returns a warning if a repair is needed already, so that a window, a cap or target stores
 // would have no effect. It ignores a read error, which the reconciler reports.
-func warnIfSuspended(ctx context.Context, sess *session.Session) []finding.Finding {
+func WarnIfSuspended(ctx context.Context, sess *session.Session) []finding.Finding {
 	repair, _ := findRepair(ctx, sess)
 	if repair == nil {
 		return nil
@@ -336,7 +340,7 @@ func warnIfSuspended(ctx context.Context, sess *session.Session) []finding.Findi
 func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
 	unguarded := unfollowedStores(ctx, p, p.Stores.Except(reconcile.Store.IsUp))
 	if len(unguarded) == 0 {
-		summary := "the running ebb process will lift the pause if Regions need repair; " + describeCrash(p.Session.Snap, "the migration continues")
+		summary := "the running ebb process will lift the pause if Regions need repair; " + DescribeCrash(p.Session.Snap, "the migration continues")
 		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
 	}
 
@@ -357,7 +361,7 @@ func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.
 func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 	unfollowed := unfollowedStores(ctx, p, p.Stores)
 	if len(unfollowed) == 0 {
-		summary := "the running ebb process will apply the schedule; " + describeCrash(p.Session.Snap, "the migration continues")
+		summary := "the running ebb process will apply the schedule; " + DescribeCrash(p.Session.Snap, "the migration continues")
 		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
 	}
 
@@ -384,7 +388,7 @@ func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcil
 	)
 
 	for _, s := range stores {
-		if found := scaleInJobs(jobs, s.Node); len(found) > 0 {
+		if found := jobs.Find(change.OpScaleIn, s.Node); len(found) > 0 {
 			resumed = lists.AppendNew(resumed, found[len(found)-1])
 		} else {
 			withoutJob = append(withoutJob, s.ID)
@@ -404,11 +408,6 @@ func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcil
 	return next
 }
 
-// scaleInJobs returns the jobs of scale-in in which a node remains, the oldest first.
-func scaleInJobs(jobs *reconcile.Jobs, n topology.Node) []*job.Job {
-	return lists.Where(jobs.Containing(n), func(j *job.Job) bool { return j.Operation == change.OpScaleIn })
-}
-
 // unfollowedStores returns the stores for which the audit log shows no running scale-in. If the log cannot be
 // read, that is all of them.
 func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.Stores) []cluster.StoreID {
@@ -420,6 +419,15 @@ func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.S
 				slices.ContainsFunc(o.Stores, func(s state.StoreRef) bool { return s.ID == id })
 		})
 	})
+}
+
+// DescribeCrash describes the lowered limits after a crash of ebb. expired is the effect of their expiry.
+func DescribeCrash(snap *cluster.Snapshot, expired string) string {
+	if limits.CheckSupported(snap) != nil {
+		return "if ebb is killed, the limits remain until you run ebb resume or ebb unpause"
+	}
+
+	return "if ebb is killed, " + expired
 }
 
 // NoteLimits reports whether limits that ebb has lowered are in force, and how to correct those that are wrong.

@@ -1,4 +1,5 @@
-package scalein
+// Package cancel implements cancel-offline, which sets leaving stores Up again and takes them out of their jobs.
+package cancel
 
 import (
 	"cmp"
@@ -34,10 +35,10 @@ type canceller struct {
 	edited map[string][]string
 }
 
-// Cancel records the cancellation of the named stores, takes them out of their jobs, sets them Up, and restores what
+// Run records the cancellation of the named stores, takes them out of their jobs, sets them Up, and restores what
 // their scale-in has changed. A Tombstone store can only be taken out of its jobs, which keeps its data; the error is
-// then of the kind failure.Partial. If the cancellation cannot be stored, Cancel still sets the stores Up, and fails.
-func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error {
+// then of the kind failure.Partial. If the cancellation cannot be stored, Run still sets the stores Up, and fails.
+func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 	c := &canceller{edited: make(map[string][]string)}
 
 	if c.jobs, c.unstored = reconcile.LoadJobs(ctx, r.Session()); c.unstored != nil {

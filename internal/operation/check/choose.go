@@ -1,4 +1,4 @@
-package scalein
+package check
 
 import (
 	"cmp"
@@ -19,7 +19,7 @@ import (
 
 // A Choice ranks stores as candidates for a scale-in.
 type Choice struct {
-	CheckHead
+	Header
 	// Best[i] is the best set of i+1 stores. The list ends early if no further store can leave.
 	Best []Scenario `json:"best"`
 	// Stores are the candidates, each evaluated alone, best first.
@@ -56,20 +56,20 @@ type RatedStore struct {
 	Scenario
 }
 
-// A WhatIf function diagnoses the scale-in of each set of stores, and returns one report per set.
-type WhatIf func(sets [][]cluster.StoreID) ([]*diagnose.Report, error)
+// A whatIf function diagnoses the scale-in of each set of stores, and returns one report per set.
+type whatIf func(sets [][]cluster.StoreID) ([]*diagnose.Report, error)
 
 // FewStores is the largest number of candidates that are all evaluated and listed by default.
 const FewStores = 12
 
-// Choose evaluates each store of the request alone. It then extends the best set greedily until the set
+// choose evaluates each store of the request alone. It then extends the best set greedily until the set
 // has size stores or no further store can leave.
 //
-// Evaluating a store reads all its Regions. With more than FewStores candidates, Choose therefore
+// Evaluating a store reads all its Regions. With more than FewStores candidates, choose therefore
 // evaluates one store per group of similar stores, unless each is set or one of those stores cannot leave.
-func Choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, judge WhatIf) (*Choice, error) {
-	p := newPlanner(change.OpCheck, snap, &req)
-	c := &Choice{CheckHead: p.newHeader("check-stores"), Best: []Scenario{}, Zones: placement.Zones(snap)}
+func choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, judge whatIf) (*Choice, error) {
+	p := newPlanner(snap, &req)
+	c := &Choice{Header: p.newHeader("check-stores"), Best: []Scenario{}, Zones: placement.Zones(snap)}
 	c.Up = len(p.Targets)
 
 	kinds := p.groupSimilarStores(each || c.Up <= FewStores)
@@ -85,7 +85,7 @@ func Choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, 
 		refused := slices.ContainsFunc(options, func(o *Scenario) bool { return o.Answer != cluster.Yes })
 
 		if refused && len(c.Best) == 0 && len(kinds) < c.Up { // a similar store may still be able to leave
-			return Choose(snap, req, size, true, judge)
+			return choose(snap, req, size, true, judge)
 		}
 
 		c.rank(options)
@@ -137,8 +137,8 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 		})
 	})
 
-	p = newPlanner(change.OpCheck, p.Snap, &preflight.Request{Targets: targets})
-	o := &Scenario{Stores: p.Plan.Stores, LeaveReport: p.checkLeaving(report), live: len(targets)}
+	p = newPlanner(p.Snap, &preflight.Request{Targets: targets})
+	o := &Scenario{Stores: p.Plan.Stores, LeaveReport: ScaleIn(p.Builder, report), live: len(targets)}
 
 	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool {
 		return f.Result == finding.OK

@@ -1,4 +1,4 @@
-package scalein
+package cancel
 
 import (
 	"context"
@@ -14,13 +14,16 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+// planner is a [preflight.Builder] with the checks and steps of a cancellation.
+type planner struct{ *preflight.Builder }
+
 // buildCancelPlan returns the plan that sets leaving stores Up and restores the settings that the scale-in
 // or PD changed. It accepts stores that are already Up, to complete a cancellation that was interrupted or
 // done with another tool. tombstones has an entry for each Tombstone store whose Regions could be read.
 func buildCancelPlan(
 	snap *cluster.Snapshot, tombstones map[cluster.StoreID]cluster.EarlyTombstone, req preflight.Request, history state.UndoRecords,
 ) *change.Plan {
-	p := newPlanner(change.OpCancelOffline, snap, &req)
+	p := &planner{preflight.NewBuilder(change.OpCancelOffline, snap, &req)}
 	pd := p.CheckPD()
 	if pd.Result == finding.Problem && preflight.HasPDLeader(snap) { // the request is safe to attempt
 		pd.Result = finding.Warning
@@ -54,7 +57,7 @@ func buildCancelPlan(
 		p.AddStopEviction(s, before, recorded)
 	}
 
-	p.addOfflineMark(false)
+	p.AddOfflineMark(false)
 
 	for i := range p.Plan.Findings { // a refusal would let the store keep losing Regions
 		if f := &p.Plan.Findings[i]; f.Result == finding.Unknown && preflight.HasPDLeader(snap) {

@@ -1,4 +1,4 @@
-package scalein
+package check
 
 import (
 	"slices"
@@ -6,19 +6,26 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/testing/clustertest"
+	"ebb/internal/testing/plantest"
 	"ebb/pdclient/cluster"
 )
+
+func findingsOf(snap *cluster.Snapshot, report *diagnose.Report, ids ...cluster.StoreID) []finding.Finding {
+	req := plantest.Request(ids...)
+	return ScaleIn(newPlanner(snap, &req).Builder, report).Findings
+}
 
 // In addition to the diagnosis, a scale-in checks PD's health and the state of the stores.
 func TestScaleInChecks(t *testing.T) {
 	given := func(want finding.Result, wantText string, change func(*cluster.Snapshot)) {
-		snap := fourStores()
+		snap := plantest.FourStores()
 		change(snap)
 
-		findings := buildOfflinePlan(snap, passed(), request(4)).Findings
+		findings := findingsOf(snap, plantest.PassedDiagnosis(), 4)
 		if !slices.ContainsFunc(findings, func(f finding.Finding) bool {
 			return f.Result == want && strings.Contains(f.Summary, wantText)
 		}) {
@@ -56,11 +63,11 @@ func TestZoneWarningKeys(t *testing.T) {
 			clustertest.Tombstone(snap.Store(gone))
 		}
 
-		report := passed()
+		report := plantest.PassedDiagnosis()
 		report.Forecast = &placement.Forecast{Exposed: []placement.Exposure{{Of: of}}}
 		report.Forecast.Exposed[0].After.Count = 1
 
-		for _, f := range buildOfflinePlan(snap, report, request(leaving...)).Findings {
+		for _, f := range findingsOf(snap, report, leaving...) {
 			if f.Name == checkFaultTolerance {
 				return f.Key()
 			}
@@ -87,8 +94,8 @@ func TestZoneWarningKeys(t *testing.T) {
 }
 
 func TestScaleInWarnsOfStoreWithoutHeartbeat(t *testing.T) {
-	snap := fourStores()
+	snap := plantest.FourStores()
 	snap.Store(4).LastHeartbeat = time.Time{}
 
-	clustertest.ExpectFinding(t, buildOfflinePlan(snap, passed(), request(4)).Findings, finding.Warning, "has sent no heartbeat")
+	clustertest.ExpectFinding(t, findingsOf(snap, plantest.PassedDiagnosis(), 4), finding.Warning, "has sent no heartbeat")
 }

@@ -1,4 +1,6 @@
-package scalein
+// Package check reports whether stores can be scaled in, whether the cluster survives their sudden loss, and which
+// stores are the best to remove. It changes nothing. A scale-in runs the same checks before it starts a store.
+package check
 
 import (
 	"fmt"
@@ -14,8 +16,15 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// CheckHead identifies the cluster and the time of a check.
-type CheckHead struct {
+// planner is a [preflight.Builder] with the checks of a scale-in.
+type planner struct{ *preflight.Builder }
+
+func newPlanner(snap *cluster.Snapshot, req *preflight.Request) *planner {
+	return &planner{preflight.NewBuilder(change.OpCheck, snap, req)}
+}
+
+// Header identifies the cluster and the time of a check.
+type Header struct {
 	SchemaVersion int       `json:"schema_version"`
 	Type          string    `json:"type"` // "check" or "check-stores"
 	ClusterID     uint64    `json:"cluster_id"`
@@ -24,10 +33,10 @@ type CheckHead struct {
 	ReadAt        time.Time `json:"read_at"`
 }
 
-// A CheckReport is the result of ebb check. It reports whether a set of stores can be scaled in, and
+// A Report is the result of ebb check. It reports whether a set of stores can be scaled in, and
 // whether the cluster would survive losing them now.
-type CheckReport struct {
-	CheckHead
+type Report struct {
+	Header
 	// Stores are the checked stores.
 	Stores []change.PlannedStore `json:"stores"`
 	Leave  LeaveReport           `json:"leave"`
@@ -54,17 +63,17 @@ type LossReport struct {
 	Hosts []string `json:"hosts,omitempty"`
 }
 
-// NewCheckReport builds the report without any I/O. tables holds the known names of losses.Tables.
-func NewCheckReport(
+// newReport builds the report without any I/O. tables holds the known names of losses.Tables.
+func newReport(
 	snap *cluster.Snapshot,
 	report *diagnose.Report,
 	losses *fence.Losses,
 	tables map[cluster.Table]diagnose.TableInfo,
 	req preflight.Request,
-) *CheckReport {
-	p := newPlanner(change.OpCheck, snap, &req)
+) *Report {
+	p := newPlanner(snap, &req)
 
-	leave := p.checkLeaving(report)
+	leave := ScaleIn(p.Builder, report)
 
 	dead := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
@@ -74,8 +83,8 @@ func NewCheckReport(
 	// As with the last TiFlash replica, the cluster survives: TiKV still serves all data.
 	loss = append(loss, p.WarnOfComputeNodes()...)
 
-	return &CheckReport{
-		CheckHead:   p.newHeader("check"),
+	return &Report{
+		Header:      p.newHeader("check"),
 		Stores:      p.Plan.Stores,
 		Leave:       leave,
 		TopologyErr: req.TopologyErr,
@@ -83,8 +92,8 @@ func NewCheckReport(
 	}
 }
 
-func (p *planner) newHeader(kind string) CheckHead {
-	return CheckHead{
+func (p *planner) newHeader(kind string) Header {
+	return Header{
 		SchemaVersion: cluster.SchemaVersion,
 		Type:          kind,
 		ClusterID:     p.Plan.ClusterID,
@@ -105,9 +114,10 @@ func answerOf(findings []finding.Finding) cluster.Answer {
 	return cluster.Inconclusive
 }
 
-// checkLeaving runs all preflight checks of a scale-in. It also replaces the Region and leader counts in
-// the plan, which come from PD's store list, with those that the diagnosis counted.
-func (p *planner) checkLeaving(report *diagnose.Report) LeaveReport {
+// ScaleIn runs all preflight checks of a scale-in of the targets of b. It also replaces the Region and leader
+// counts in the plan of b, which come from PD's store list, with those that the diagnosis counted.
+func ScaleIn(b *preflight.Builder, report *diagnose.Report) LeaveReport {
+	p := &planner{b}
 	r := LeaveReport{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
 
 	for i, s := range p.Targets {

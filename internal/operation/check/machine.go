@@ -1,4 +1,4 @@
-package scalein
+package check
 
 import (
 	"context"
@@ -21,16 +21,16 @@ func (r *LossReport) StopsServices() bool {
 }
 
 // newStorelessReport returns the report for machines that have no store, before their services are checked.
-func newStorelessReport(ctx context.Context, sess *session.Session) *CheckReport {
+func newStorelessReport(ctx context.Context, sess *session.Session) *Report {
 	req := sess.NewRequest(ctx, nil)
 	losses, _ := fence.NewLosses(sess.Snap, nil, cluster.EvaluateSuddenLoss)
 	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
 
-	return &CheckReport{
-		CheckHead: newPlanner(change.OpCheck, sess.Snap, &req).newHeader("check"),
-		Stores:    []change.PlannedStore{},
-		Leave:     LeaveReport{Answer: cluster.Yes, Findings: []finding.Finding{noStore}},
-		Loss:      LossReport{Answer: cluster.Yes, Findings: []finding.Finding{noStore}, Losses: losses},
+	return &Report{
+		Header: newPlanner(sess.Snap, &req).newHeader("check"),
+		Stores: []change.PlannedStore{},
+		Leave:  LeaveReport{Answer: cluster.Yes, Findings: []finding.Finding{noStore}},
+		Loss:   LossReport{Answer: cluster.Yes, Findings: []finding.Finding{noStore}, Losses: losses},
 	}
 }
 

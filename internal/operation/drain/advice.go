@@ -1,0 +1,54 @@
+package drain
+
+import (
+	"context"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/session"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// WatchCommand returns the command that follows the stores of nodes.
+func WatchCommand(sess *session.Session, nodes []topology.Node) advice.Command {
+	return advice.Watch.On(sess.Flags).WithNodes(session.NodeNames(nodes)...)
+}
+
+// AdviseWatching returns the advice for an interrupted wait that ebb watch can continue.
+func AdviseWatching(sess *session.Session, nodes []topology.Node) advice.Advice {
+	return advice.New("to resume: %v", WatchCommand(sess, nodes))
+}
+
+// minReportedWait is how long a wait has to be for a report to show more than its last line.
+const minReportedWait = time.Minute
+
+// ReportTombstones prints the next steps for the stores that have become Tombstone.
+func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
+	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
+		r.Reportf("details: %v", advice.Report.On(sess.Flags).With(advice.HTML("report.html")))
+	}
+
+	RemindToPrune(ctx, r, r.Stores().In(job.Tombstone).IDs())
+}
+
+// RemindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start. It names
+// the job instead if another process is about to prune them.
+func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.StoreID) {
+	teardowns := r.Session().RunningTeardowns(ctx)
+	hasJob := func(id cluster.StoreID) bool { return teardowns[id].ID != "" }
+
+	for _, id := range lists.Where(ids, hasJob) {
+		r.Reportf("%v will prune store %d", teardowns[id], id)
+	}
+
+	rest := lists.Without(ids, hasJob)
+	if len(ids) > 0 && len(rest) == 0 {
+		return
+	}
+
+	r.Reportf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().Flags, rest...))
+}

@@ -1,0 +1,100 @@
+// Package watch follows a scale-in that any tool has started. It needs no approval and creates no job.
+package watch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/operation/drain"
+	"ebb/internal/operation/prune"
+	"ebb/internal/session"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// Options configure [Run].
+type Options struct {
+	// Timeout ends the wait; 0 means never. Interval is the time between two polls of PD.
+	Timeout, Interval time.Duration
+}
+
+// Run follows the named stores until they are Tombstone; without names, all that are leaving.
+func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Options) error {
+	sess := r.Session()
+
+	nodes, err := findLeaving(ctx, sess, names)
+	if err != nil {
+		return err
+	}
+
+	if len(nodes) == 0 {
+		r.Reportf("no scale-in is running")
+
+		unpruned := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
+		unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
+
+		if len(unpruned) > 0 {
+			drain.RemindToPrune(ctx, r, session.StoreIDs(unpruned))
+		}
+
+		return nil
+	}
+
+	monitor, started := &drain.Monitor{Interval: opts.Interval}, sess.Env.Now()
+
+	err = r.Run(ctx, reconcile.Operation{
+		Target:  job.Tombstone,
+		Tasks:   []reconcile.Task{monitor.WaitForTombstone(job.Tombstone)},
+		Timeout: opts.Timeout,
+		Resume:  drain.AdviseWatching(sess, nodes),
+	}, nodes)
+	if err == nil {
+		drain.ReportTombstones(ctx, r, started)
+	}
+
+	return err
+}
+
+// findLeaving returns the named stores that are not Up; without names, all that are leaving.
+func findLeaving(ctx context.Context, sess *session.Session, names []string) ([]topology.Node, error) {
+	if len(names) == 0 {
+		return sess.LeavingNodes(), nil
+	}
+
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil {
+		return nil, err
+	}
+
+	nodes, err := prune.FindUnremoved(ctx, sess, jobs, names)
+	if err != nil {
+		return nil, err
+	}
+
+	if nodes, err = sess.FindStores(session.NodeNames(nodes)); err != nil {
+		return nil, err
+	}
+
+	var leaving []topology.Node
+
+	for _, n := range nodes {
+		if n.Store.State != cluster.Up {
+			leaving = append(leaving, n)
+		} else if err = fmt.Errorf("%s is %s, not being scaled in", n.Store, n.Store.StateName); len(nodes) > 1 {
+			sess.Env.Notef("%v", err)
+		}
+	}
+
+	if len(leaving) == 0 && err != nil {
+		start := advice.New("to start one, %v", advice.CheckScaleIn(sess.Flags, session.StoreIDs(nodes)...))
+		return nil, failure.Refused.Wrap(fmt.Errorf("watch: %w", err), start.Line())
+	}
+
+	return leaving, nil
+}
