@@ -37,7 +37,7 @@ func (sess *Session) RunningTeardowns(ctx context.Context) map[cluster.StoreID]d
 		}
 
 		for _, s := range j.Spec.Stores {
-			if s.ID != 0 && s.Target == job.Removed && s.Cancelled == nil && j.Status.Stores[s.Key()].Phase < job.Removed {
+			if s.ID != 0 && s.Target == job.Removed && s.Cancelled == nil && !j.Status.Stores[s.Key()].Phase.HasReached(job.Removed) {
 				running[s.ID] = diagnose.RunningJob{ID: j.ID, Actor: command.Actor}
 			}
 		}

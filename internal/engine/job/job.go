@@ -208,7 +208,7 @@ func (s *Spec) Target() Phase {
 
 	for _, store := range s.Stores {
 		if store.Cancelled == nil {
-			target = min(target, store.Target)
+			target = commonPhase(target, store.Target)
 		}
 	}
 
@@ -263,7 +263,7 @@ func (s *Spec) Narrow(other *Spec) Spec {
 
 func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 	narrowed := *s
-	narrowed.Target = min(s.Target, other.Target)
+	narrowed.Target = commonPhase(s.Target, other.Target)
 	narrowed.KeepData = s.KeepData || other.KeepData
 	narrowed.RemoveTargets = s.RemoveTargets && other.RemoveTargets
 	narrowed.Deletions = nil

@@ -209,8 +209,8 @@ func permissions(s *job.Spec) []string {
 	for _, store := range s.Stores {
 		allowIf(store.Cancelled == nil || !store.Cancelled.StopsQueue, "continue after", store.ID)
 		allowIf(store.Cancelled == nil, "change", store.ID, store.Node)
-		allowIf(store.Target >= job.Tombstone, "wait for", store.ID)
-		allowIf(store.Target >= job.Removed, "remove", store.ID)
+		allowIf(store.Target.HasReached(job.Tombstone), "wait for", store.ID)
+		allowIf(store.Target.HasReached(job.Removed), "remove", store.ID)
 		allowIf(!store.KeepData, "delete data of", store.ID)
 		allowIf(store.RemoveTargets, "edit Prometheus for", store.ID)
 

@@ -2,32 +2,66 @@ package job
 
 import (
 	"fmt"
-	"slices"
 
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
-// Phase is how far a store has come. Each operation takes stores along one of these paths, on which a
-// later phase is a greater one:
+// Phase is how far a store has come. Each operation takes stores along one of these paths:
 //
 //	Pending ──▶ Offline ──▶ Tombstone ──▶ Removed     scale-in, watch, prune, force-remove
 //	Pending ──▶ Up                                    cancel-offline
 //	Pending ──▶ Fenced                                fence
-type Phase int
+//
+// Phases on different paths have no order, so a Phase is not a number: use == or [Phase.HasReached]. The zero
+// value is Pending.
+type Phase struct {
+	path     phasePath
+	position int
+}
 
-// The phases.
+type phasePath int
+
 const (
-	Pending   Phase = iota // the operation has not changed the store
-	Up                     // its scale-in is cancelled
-	Fenced                 // its process is stopped and cannot start
-	Offline                // PD migrates its Regions
-	Tombstone              // no Region has a peer on it
-	Removed                // the topology does not have it
+	removalPath phasePath = iota
+	cancellationPath
+	fencePath
 )
 
-var phaseNames = []string{"Pending", "Up", "Fenced", "Offline", "Tombstone", "Removed"}
+// The phases.
+var (
+	Pending   = Phase{}                    // the operation has not changed the store
+	Offline   = Phase{removalPath, 1}      // PD migrates its Regions
+	Tombstone = Phase{removalPath, 2}      // no Region has a peer on it
+	Removed   = Phase{removalPath, 3}      // the topology does not have it
+	Up        = Phase{cancellationPath, 1} // its scale-in is cancelled
+	Fenced    = Phase{fencePath, 1}        // its process is stopped and cannot start
+)
+
+var phaseNames = map[Phase]string{
+	Pending: "Pending", Offline: "Offline", Tombstone: "Tombstone", Removed: "Removed", Up: "Up", Fenced: "Fenced",
+}
+
+// HasReached reports whether p is other, or follows it on the same path.
+func (p Phase) HasReached(other Phase) bool {
+	return other == Pending || p.path == other.path && p.position >= other.position
+}
+
+// Position returns the number of phases that precede p on its path.
+func (p Phase) Position() int { return p.position }
+
+// commonPhase returns the last phase that both a and b have reached.
+func commonPhase(a, b Phase) Phase {
+	switch {
+	case a.HasReached(b):
+		return b
+	case b.HasReached(a):
+		return a
+	}
+
+	return Pending
+}
 
 func (p Phase) String() string { return phaseNames[p] }
 
@@ -36,14 +70,14 @@ func (p Phase) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
 
 // UnmarshalText parses the name of a phase.
 func (p *Phase) UnmarshalText(text []byte) error {
-	i := slices.Index(phaseNames, string(text))
-	if i < 0 {
-		return fmt.Errorf("invalid phase %.40q", text)
+	for phase, name := range phaseNames {
+		if name == string(text) {
+			*p = phase
+			return nil
+		}
 	}
 
-	*p = Phase(i)
-
-	return nil
+	return fmt.Errorf("invalid phase %.40q", text)
 }
 
 // Observation is the state of a cluster from which the progress of its jobs follows. No process has to
@@ -59,7 +93,7 @@ type Observation struct {
 
 // Phase returns the phase of a store of a job.
 func (o *Observation) Phase(j *Job, s *StoreSpec) Phase {
-	if verified := j.Status.Stores[s.Key()].Phase; verified >= s.Target && !o.contradicts(s, verified) {
+	if verified := j.Status.Stores[s.Key()].Phase; verified.HasReached(s.Target) && !o.contradicts(s, verified) {
 		return verified
 	}
 
@@ -79,7 +113,7 @@ func (o *Observation) Phase(j *Job, s *StoreSpec) Phase {
 // which anyone can write. An Offline store can be set Up again, so nothing contradicts that phase.
 func (o *Observation) contradicts(s *StoreSpec, phase Phase) bool {
 	store := o.Stores[s.ID]
-	if phase < Tombstone || store == nil {
+	if !phase.HasReached(Tombstone) || store == nil {
 		return false
 	}
 
@@ -123,7 +157,7 @@ func (o *Observation) hasSuccessor(s *StoreSpec) bool {
 // HasConflict reports whether a store of a job had started to leave and is Up again before it has reached its target,
 // although the job records no cancellation.
 func (o *Observation) HasConflict(j *Job, s *StoreSpec) bool {
-	hasStarted := j.Status.Stores[s.Key()].Phase >= Offline
+	hasStarted := j.Status.Stores[s.Key()].Phase.HasReached(Offline)
 	return hasStarted && s.Cancelled == nil && o.Phase(j, s) == Pending && !o.AwaitsResume
 }
 
@@ -133,7 +167,7 @@ func (o *Observation) Remaining(j *Job) []StoreSpec {
 	var remaining []StoreSpec
 
 	for _, s := range j.Spec.Stores {
-		if s.Cancelled == nil && !o.HasConflict(j, &s) && o.Phase(j, &s) < s.Target {
+		if s.Cancelled == nil && !o.HasConflict(j, &s) && !o.Phase(j, &s).HasReached(s.Target) {
 			remaining = append(remaining, s)
 		}
 	}

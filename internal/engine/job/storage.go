@@ -186,7 +186,7 @@ func (j *Job) validate() error {
 }
 
 func (s *StoreSpec) validate() error {
-	if s.Target < Offline {
+	if !s.Target.HasReached(Offline) {
 		return fmt.Errorf("invalid target phase %s", s.Target)
 	}
 

@@ -368,7 +368,7 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 		switch entry := s.In(&r.approval.spec); {
 		case !r.isUnfinished(*s):
 
-		case entry == nil || entry.Target < r.op.Target:
+		case entry == nil || !entry.Target.HasReached(r.op.Target):
 			r.failLocked(s, fmt.Errorf("job %s was modified and no longer includes the store", stored.ID))
 
 		case entry.Cancelled == nil:
@@ -498,7 +498,7 @@ func (r *Reconciler) saveStatus(ctx context.Context) {
 
 			setStatus(stored, entry, statusOf(s), now)
 
-			if s.cancelled && s.Phase > job.Pending && entry.Cancelled == nil { // another tool has set it Up
+			if s.cancelled && s.Phase != job.Pending && entry.Cancelled == nil { // another tool has set it Up
 				entry.Cancelled = &job.Cancellation{Time: now, StopsQueue: true}
 			}
 
@@ -537,7 +537,7 @@ func statusOf(s Store) job.StoreStatus {
 
 func setStatus(stored *job.Job, entry *job.StoreSpec, status job.StoreStatus, now time.Time) {
 	status.Since = now
-	if before := stored.Status.Stores[entry.Key()]; status.Phase <= before.Phase { // another process can have come further
+	if before := stored.Status.Stores[entry.Key()]; before.Phase.HasReached(status.Phase) { // another process can have come further
 		status.Phase, status.Since = before.Phase, before.Since
 	}
 

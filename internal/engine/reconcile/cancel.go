@@ -60,7 +60,7 @@ func (j *Jobs) saveConflicts(ctx context.Context, storage job.Storage) error {
 			}
 
 			// Another status is from a new approval, which has lifted the cancellation.
-			if status := stored.Status.Stores[entry.Key()]; status.Phase >= job.Offline && status.Since.Equal(c.entry.Cancelled.Time) {
+			if status := stored.Status.Stores[entry.Key()]; status.Phase.HasReached(job.Offline) && status.Since.Equal(c.entry.Cancelled.Time) {
 				entry.Cancelled = c.job.Spec.Store(c.entry.ID, c.entry.Node).Cancelled
 			}
 		})

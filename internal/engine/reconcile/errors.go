@@ -144,7 +144,7 @@ func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) str
 		text = "is Tombstone and partly pruned"
 	case record.Gone():
 		text = "is Tombstone; its data is still on the host"
-	case record.State == cluster.Up && s.Phase > job.Pending:
+	case record.State == cluster.Up && s.Phase != job.Pending:
 		text = "is Up again"
 	case record.State == cluster.Up:
 		text = "is Up; its scale-in has not started"

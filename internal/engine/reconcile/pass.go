@@ -80,7 +80,7 @@ func (p *Pass) WarnOnce(text string) { p.r.warnOnce(text) }
 // Advance records that stores have reached a phase. The task must have verified that.
 func (p *Pass) Advance(phase job.Phase, stores Stores) {
 	p.r.update(stores, func(s *Store) {
-		if s.Phase < phase {
+		if !s.Phase.HasReached(phase) {
 			p.r.log.Info("phase", "store", s.String(), "from", s.Phase.String(), "to", phase.String())
 			s.Phase, s.Err, s.failingSince, s.retryAt = phase, nil, time.Time{}, time.Time{}
 			s.escalated = false

@@ -279,7 +279,9 @@ func (r *Reconciler) outcome() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	isLeftOut := func(s Store) bool { return s.Phase < r.op.Target && !(s.cancelled && s.Phase == job.Pending) }
+	isLeftOut := func(s Store) bool {
+		return !s.Phase.HasReached(r.op.Target) && !(s.cancelled && s.Phase == job.Pending)
+	}
 
 	// A cancellation has stopped the queue, although its store has become Tombstone after all.
 	if stopper := r.approval.spec.QueueStopper(); r.halted == nil && slices.ContainsFunc(r.stores, isLeftOut) {
@@ -451,7 +453,7 @@ func (r *Reconciler) resolve(sess *session.Session, stores Stores) (resolved Sto
 		case err != nil:
 			r.failLocked(s, err)
 
-		case wasLeaving && s.IsUp() && s.Phase == job.Pending && r.op.Target >= job.Offline: // no monitor watches it yet
+		case wasLeaving && s.IsUp() && s.Phase == job.Pending && r.op.Target.HasReached(job.Offline): // no monitor watches it yet
 			s.Phase = job.Offline
 			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s), ""))
 
@@ -473,14 +475,16 @@ func (r *Reconciler) update(stores Stores, edit func(*Store)) {
 	}
 }
 
-func (r *Reconciler) isUnfinished(s Store) bool { return !s.dropped && s.Phase < r.op.Target }
+func (r *Reconciler) isUnfinished(s Store) bool {
+	return !s.dropped && !s.Phase.HasReached(r.op.Target)
+}
 
 func (r *Reconciler) unfinished() Stores { return r.Stores().Where(r.isUnfinished) }
 
 // progress returns a number that grows whenever a store advances or is dropped.
 func (r *Reconciler) progress() (sum int) {
 	for _, s := range r.Stores() {
-		sum += int(s.Phase)
+		sum += s.Phase.Position()
 		if s.dropped {
 			sum++
 		}

@@ -142,11 +142,11 @@ type subject struct {
 func isShown(s subject) bool { return s.isShown }
 
 func (s subject) reaches(phase job.Phase) bool {
-	return s.entry != nil && s.entry.Cancelled == nil && s.entry.Target >= phase
+	return s.entry != nil && s.entry.Cancelled == nil && s.entry.Target.HasReached(phase)
 }
 
 func (s subject) anyReaches(phase job.Phase) bool {
-	return slices.ContainsFunc(s.spec.Stores, func(entry job.StoreSpec) bool { return entry.Cancelled == nil && entry.Target >= phase })
+	return slices.ContainsFunc(s.spec.Stores, func(entry job.StoreSpec) bool { return entry.Cancelled == nil && entry.Target.HasReached(phase) })
 }
 
 func (s subject) isScaledIn() bool { return s.operation == change.OpScaleIn && s.reaches(job.Offline) }

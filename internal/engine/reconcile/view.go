@@ -69,7 +69,7 @@ func (j *Jobs) View(one *job.Job, commands []state.Operation, own *limits.State)
 	for i, s := range one.Spec.Stores {
 		store := StoreView{StoreSpec: s, Phase: j.Phase(one, &s)}
 
-		if s.Cancelled == nil && store.Phase < s.Target {
+		if s.Cancelled == nil && !store.Phase.HasReached(s.Target) {
 			store.WaitingFor = view.waitingFor(&store, ahead)
 			store.describeLimit(own)
 
@@ -77,7 +77,7 @@ func (j *Jobs) View(one *job.Job, commands []state.Operation, own *limits.State)
 				store.WaitingFor = "ebb pd resume"
 			}
 
-			if store.Phase < job.Tombstone {
+			if !store.Phase.HasReached(job.Tombstone) {
 				ahead = &one.Spec.Stores[i]
 			}
 		}

@@ -145,7 +145,7 @@ func (c *canceller) editJob(ctx context.Context, sess *session.Session, j *job.J
 }
 
 func hasStarted(j *job.Job, s reconcile.Store) bool {
-	return !s.IsUp() || j.Status.Stores[reconcile.EntryOf(&j.Spec, s.Node).Key()].Phase >= job.Offline
+	return !s.IsUp() || j.Status.Stores[reconcile.EntryOf(&j.Spec, s.Node).Key()].Phase.HasReached(job.Offline)
 }
 
 // propose returns the plan that takes all stores of a pass out of their jobs, and sets the returning ones Up.

@@ -57,7 +57,7 @@ func (s *Schedule) run(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 		}
 	}
 
-	stores := p.Stores.Where(func(store reconcile.Store) bool { return store.Phase < job.Tombstone }).IDs()
+	stores := p.Stores.Where(func(store reconcile.Store) bool { return !store.Phase.HasReached(job.Tombstone) }).IDs()
 	cordoned := s.selectCordoned(p)
 
 	_ = p.Wish(ctx, func(run *limits.Run) { run.Stores, run.Cordoned = stores, cordoned }) // it warns, and retries

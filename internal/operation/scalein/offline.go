@@ -157,7 +157,7 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 
 		if o.Speed != job.DefaultSpeed {
 			plan.SetFollowUp("ebb will control the speed until the scale-in finishes.")
-		} else if o.Target > job.Offline {
+		} else if o.Target.HasReached(job.Tombstone) {
 			plan.SetFollowUp("ebb will wait, and intervene if the migration stalls without a cause.")
 		}
 	}
@@ -243,7 +243,7 @@ func (o *operation) planOffline(
 	sess := p.Session
 
 	req := sess.NewRequest(ctx, stores.Nodes())
-	req.EvictLeader, req.Risks, req.Watched, req.Started = spec.EvictLeader, spec.AcceptedRisks, o.Target > job.Offline, !isFirstRun
+	req.EvictLeader, req.Risks, req.Watched, req.Started = spec.EvictLeader, spec.AcceptedRisks, o.Target.HasReached(job.Tombstone), !isFirstRun
 
 	if o.request == nil {
 		req.Topology = ""

@@ -107,7 +107,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	// A command with an earlier target phase must not narrow a job that another process is running.
-	if previous != nil && (&job.Spec{Stores: jobs.Remaining(previous)}).Target() > opts.Target {
+	if previous != nil && !opts.Target.HasReached((&job.Spec{Stores: jobs.Remaining(previous)}).Target()) {
 		request.Previous = nil
 	}
 

@@ -144,7 +144,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 // checkScheduleApplies refuses to start a store that has a window or a cap from another job, if this command ends
 // once the store is Offline. No process would apply them afterwards.
 func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.Record, leaving reconcile.Stores) (findings []finding.Finding) {
-	if o.Target > job.Offline || o.request == nil {
+	if o.Target.HasReached(job.Tombstone) || o.request == nil {
 		return nil
 	}
 

@@ -56,7 +56,7 @@ func warnOfCancellations(
 
 	for _, j := range jobs {
 		for _, s := range j.Spec.Stores {
-			if s.Cancelled == nil && snap.Store(s.ID) != nil && j.Status.Stores[s.Key()].Phase < s.Target {
+			if s.Cancelled == nil && snap.Store(s.ID) != nil && !j.Status.Stores[s.Key()].Phase.HasReached(s.Target) {
 				pending = lists.AppendNew(pending, s.ID)
 			}
 		}

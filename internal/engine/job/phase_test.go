@@ -1,0 +1,35 @@
+package job_test
+
+import (
+	"slices"
+	"testing"
+
+	"ebb/internal/engine/job"
+)
+
+func TestPhaseReachesOnlyItsOwnPath(t *testing.T) {
+	reached := map[string][]string{
+		"Pending":   {"Pending"},
+		"Offline":   {"Pending", "Offline"},
+		"Tombstone": {"Pending", "Offline", "Tombstone"},
+		"Removed":   {"Pending", "Offline", "Tombstone", "Removed"},
+		"Up":        {"Pending", "Up"},
+		"Fenced":    {"Pending", "Fenced"},
+	}
+
+	parse := func(name string) (p job.Phase) {
+		if err := p.UnmarshalText([]byte(name)); err != nil || p.String() != name {
+			t.Fatalf("UnmarshalText(%q) = %v, %v", name, p, err)
+		}
+
+		return p
+	}
+
+	for name, earlier := range reached {
+		for other := range reached {
+			if got, want := parse(name).HasReached(parse(other)), slices.Contains(earlier, other); got != want {
+				t.Errorf("%s.HasReached(%s) = %v, want %v", name, other, got, want)
+			}
+		}
+	}
+}
