@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -78,5 +79,60 @@ func TestMissingHeartbeatsAloneProveNoLoss(t *testing.T) {
 
 	if code, output := ebb("diagnose", "--rules"); code != int(ExitRefused) || !strings.Contains(output, "lost the majority") {
 		t.Errorf("exit %d; a real loss is not named:\n%s", code, output)
+	}
+}
+
+// A store that restarts has an old heartbeat and an open status port, like one that cannot reach PD.
+func TestRestartIsNoNetworkProblem(t *testing.T) {
+	t.Parallel()
+
+	const network, started = "the network between PD and", "has just started"
+
+	register := func(pd *pdtest.PD) { pd.EditStore(1, func(s *cluster.Store) { s.StartTime = time.Now() }) }
+
+	for _, tt := range []struct {
+		name           string
+		before, during func(*pdtest.PD) // relative to the probe of the status port
+		want           string
+	}{
+		{name: "is partitioned", want: network},
+		{name: "registers before the probe", before: register, want: started},
+		{name: "registers during the probe", during: register, want: started},
+		{name: "sends a heartbeat during the probe", during: func(pd *pdtest.PD) { pd.Revive(1) }},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+
+			pd := pdtest.New(t, pdtest.V8_5)
+			pd.AddStores(1, 2, 3, 4)
+			pd.AddRegions(20, 2, 3, 4)
+
+			var once sync.Once
+
+			status := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+				if tt.during != nil {
+					once.Do(func() { tt.during(pd) })
+				}
+			}))
+			defer status.Close()
+
+			pd.EditStore(1, func(s *cluster.Store) { s.StatusAddress = status.Listener.Addr().String() })
+			pd.Silence(1, 24*time.Second)
+
+			if tt.before != nil {
+				tt.before(pd)
+			}
+
+			streams := ui.NewTestStreams("")
+			streams.Setenv("HOME", t.TempDir())
+
+			code := run(t.Context(), systemEnv(streams.Streams), []string{"diagnose", "-u", pd.URLs()[0]})
+			output := strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
+
+			if isProblem := tt.want == network; (code == ExitRefused) != isProblem ||
+				strings.Contains(output, network) != isProblem || !strings.Contains(output, tt.want) {
+				t.Errorf("exit %d, want %q:\n%s", code, tt.want, output)
+			}
+		})
 	}
 }

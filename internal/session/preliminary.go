@@ -140,6 +140,12 @@ func (sess *Session) reportFaultyStores(ctx context.Context, report func(line st
 
 	sess.probeSilentStores(ctx, snap, true)
 
+	if isOutdated, err := sess.hasStoreReturned(ctx, snap); err != nil {
+		return err
+	} else if isOutdated {
+		return sess.reportFaultyStores(ctx, report)
+	}
+
 	for _, line := range sess.diagnosePreliminary(ctx, snap) {
 		report(line)
 	}

@@ -61,6 +61,23 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	diagnose.WeighStatusPorts(snap, responds, isPreliminary)
 }
 
+// hasStoreReturned reports whether a silent store that responded to its probe has registered with PD, or sent a
+// heartbeat, since snap was read. The snapshot is then outdated, and would show the store as cut off from PD.
+func (sess *Session) hasStoreReturned(ctx context.Context, snap *cluster.Snapshot) (bool, error) {
+	responding := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.Doubt == cluster.DoubtResponds })
+	if len(responding) == 0 {
+		return false, nil
+	}
+
+	stores, _, err := sess.PD.Stores(ctx)
+	current := cluster.IndexStores(stores)
+
+	return slices.ContainsFunc(responding, func(s *cluster.Store) bool {
+		now := current[s.ID]
+		return now != nil && (now.LastHeartbeat.After(s.LastHeartbeat) || now.StartTime.After(s.StartTime))
+	}), err
+}
+
 // probeStatusPort returns Yes if a status port responds, and No if its host refuses the connection. An open
 // port is not enough, because the kernel accepts connections for a frozen process.
 func (sess *Session) probeStatusPort(ctx context.Context, address string) cluster.Answer {

@@ -90,7 +90,11 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 			if sess.probeSuspectStores(ctx, snap, failed) {
 				sess.probeSilentStores(ctx, snap, false)
 
-				return snap, ctx.Err()
+				if isOutdated, err := sess.hasStoreReturned(ctx, snap); err != nil {
+					return nil, err
+				} else if !isOutdated {
+					return snap, ctx.Err()
+				}
 			}
 
 		case sess.Env.Now().Sub(began) >= heartbeatTimeout:

@@ -135,6 +135,8 @@ type Doubt string
 const (
 	DoubtResponds Doubt = "responds" // its status port responds
 	DoubtRuns     Doubt = "runs"     // its process runs, and shows no fault
+	// DoubtStarting means that the store runs, but has started too recently for a heartbeat to be overdue.
+	DoubtStarting Doubt = "starting"
 	// DoubtUnverified means that the store could not be checked, and that PD itself may be the cause.
 	DoubtUnverified Doubt = "unverified"
 )

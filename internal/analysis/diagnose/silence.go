@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -16,6 +17,10 @@ import (
 
 // UnconfirmedName is the name of the cause that reports stores which PD shows as dead, but which may serve.
 const UnconfirmedName = "no-contact-with-pd"
+
+// firstHeartbeatTime is how long a store that is ready can take to send a heartbeat. It exceeds the default of
+// raftstore.pd-store-heartbeat-tick-interval, 10 seconds.
+const firstHeartbeatTime = 15 * time.Second
 
 // WeighStatusPorts sets the Doubt of each silent store in snap. responds has Yes for a store whose status
 // port responded, and No if its host refused the connection. It also has a few live stores, which show whether
@@ -36,12 +41,25 @@ func WeighStatusPorts(snap *cluster.Snapshot, responds map[cluster.StoreID]clust
 	for _, s := range silent {
 		switch {
 		case s.PhysicallyDestroyed: // its address can belong to a successor
+		case responds[s.ID] == cluster.Yes && isStarting(snap, s):
+			s.Doubt = cluster.DoubtStarting
 		case responds[s.ID] == cluster.Yes:
 			s.Doubt = cluster.DoubtResponds
 		case responds[s.ID] == cluster.Inconclusive && !reachesPorts && !trustsPD:
 			s.Doubt = cluster.DoubtUnverified
 		}
 	}
+}
+
+// isStarting reports whether a store has registered with PD since its last heartbeat, and may still be starting.
+// A registration updates the start time, but not the heartbeat (RaftCluster.putStoreImpl, PD 8.5.7).
+func isStarting(snap *cluster.Snapshot, s *cluster.Store) bool {
+	limit := cluster.RestartTime
+	if snap.HasRecentElection { // the new leader has only a persisted heartbeat, which can be minutes old
+		limit = firstHeartbeatTime
+	}
+
+	return s.StartTime.After(s.LastHeartbeat) && snap.ReadAt.Sub(s.StartTime).Abs() < limit
 }
 
 // WeighProcesses returns a copy of snap in which the Doubt of each silent store also reflects its process in
@@ -52,7 +70,10 @@ func WeighProcesses(snap *cluster.Snapshot, hosts map[cluster.StoreID]Process) *
 
 	for _, s := range weighed.With(cluster.Silent) {
 		switch h := hosts[s.ID]; {
-		case h.State == "", s.Doubt == cluster.DoubtResponds && !h.DiskHangs:
+		case h.State == "", s.Doubt == cluster.DoubtStarting && !h.DiskHangs:
+		case h.IsServing() && !h.Ready.Before(h.Since) && snap.ReadAt.Sub(h.Ready) < firstHeartbeatTime:
+			s.Doubt = cluster.DoubtStarting
+		case s.Doubt == cluster.DoubtResponds && !h.DiskHangs:
 		case h.IsServing() && !h.Ready.Before(h.Since):
 			s.Doubt = cluster.DoubtRuns
 		default:
@@ -77,15 +98,27 @@ func ProcessesOfDeadStores(snap *cluster.Snapshot, hosts map[cluster.StoreID]Pro
 	return dead
 }
 
-// DescribeUnconfirmed names the stores that are [cluster.Unconfirmed] and the likely cause, or returns "" if
-// there are none. unwritable has the names of the PD members that failed a test write.
-func DescribeUnconfirmed(snap *cluster.Snapshot, unwritable []string) string {
-	stores := storeList(snap.With(cluster.Unconfirmed))
-	if len(stores) == 0 {
-		return ""
-	}
+// startingSummary is the format that describes stores with cluster.DoubtStarting.
+const startingSummary = "%s {has|have} just started, and PD has not yet received {its heartbeat|their heartbeats}"
 
+// splitUnconfirmed returns those of the stores that are cluster.Unconfirmed: the ones whose heartbeats are overdue,
+// and the ones that have just started.
+func splitUnconfirmed(snap *cluster.Snapshot, stores storeList) (overdue, starting storeList) {
+	stores = stores.filter(func(s *cluster.Store) bool { return snap.Has(s, cluster.Unconfirmed) })
 	slices.SortFunc(stores, func(a, b *cluster.Store) int { return cmp.Compare(a.ID, b.ID) })
+	starting = stores.filter(func(s *cluster.Store) bool { return s.Doubt == cluster.DoubtStarting })
+
+	return stores.without(starting), starting
+}
+
+// DescribeUnconfirmed names the stores that are [cluster.Unconfirmed] and the likely cause, or returns "" if
+// there are none. unwritable has the names of the PD members that failed a test write. Stores that have just
+// started are named only if there are no others.
+func DescribeUnconfirmed(snap *cluster.Snapshot, unwritable []string) string {
+	stores, starting := splitUnconfirmed(snap, snap.With(cluster.Unconfirmed))
+	if len(stores) == 0 {
+		return starting.format(startingSummary)
+	}
 
 	state := "{is|are} running"
 	if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Doubt == cluster.DoubtUnverified }) {
@@ -127,14 +160,15 @@ func describePDFault(snap *cluster.Snapshot, unwritable []string) string {
 var doubtTexts = map[cluster.Doubt]string{
 	cluster.DoubtResponds:   ", but its status port responds",
 	cluster.DoubtRuns:       ", but its process is running",
+	cluster.DoubtStarting:   ", but it has just started",
 	cluster.DoubtUnverified: "; ebb could not reach its status port",
 }
 
 // checkUnconfirmedStores reports the stores that PD shows as dead although they may serve. The result is a
-// problem only for a single store that runs while PD is healthy.
+// problem only for a single store that runs while PD is healthy. checkSilentStores reports those that have just started.
 func checkUnconfirmedStores(a *analyzer) {
-	stores := a.filterByCondition(cluster.Unconfirmed, a.all)
-	if stores == nil {
+	stores, _ := splitUnconfirmed(a.Snapshot, a.all)
+	if len(stores) == 0 {
 		return
 	}
 

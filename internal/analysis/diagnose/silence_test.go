@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"testing"
+	"time"
 
 	"ebb/pdclient/cluster"
 )
@@ -16,6 +17,7 @@ func TestDoubtOfSilentStore(t *testing.T) {
 		name                               string
 		ports                              ports
 		process                            Process
+		started                            time.Time
 		election, preliminary, hasNoneLive bool
 		want                               cluster.Doubt
 	}{
@@ -29,11 +31,18 @@ func TestDoubtOfSilentStore(t *testing.T) {
 		{name: "runs behind a firewall", process: serving, want: cluster.DoubtRuns},
 		{name: "stopped after an election", process: Process{State: "inactive"}, election: true},
 		{name: "still starts", process: Process{State: "active", Running: true, Since: noon}},
+		{name: "became ready after PD was read", ports: ports{1: cluster.No}, want: cluster.DoubtStarting,
+			process: Process{State: "active", Running: true, Since: noon, Ready: noon.Add(time.Second)}},
+		{name: "has just registered", ports: ports{1: cluster.Yes}, started: noon.Add(-30 * time.Second), want: cluster.DoubtStarting},
+		{name: "registered before an election", ports: ports{1: cluster.Yes}, started: noon.Add(-30 * time.Second),
+			election: true, want: cluster.DoubtResponds},
+		{name: "registered and exited", ports: ports{1: cluster.No}, started: noon},
 		{name: "responds with a hung disk", ports: ports{1: cluster.Yes}, process: Process{State: "active", DiskHangs: true}},
 		{name: "responds outside its unit", ports: ports{1: cluster.Yes}, process: Process{State: "inactive"}, want: cluster.DoubtResponds},
 	} {
 		snap := &cluster.Snapshot{ReadAt: noon, HasRecentElection: tt.election, Stores: []cluster.Store{
-			{ID: 1, LastHeartbeat: noon.Add(-minute)}, {ID: 2, LastHeartbeat: noon.Add(-minute)}, {ID: 3, LastHeartbeat: noon},
+			{ID: 1, LastHeartbeat: noon.Add(-minute), StartTime: tt.started},
+			{ID: 2, LastHeartbeat: noon.Add(-minute)}, {ID: 3, LastHeartbeat: noon},
 		}}
 		if tt.hasNoneLive {
 			snap.Stores = snap.Stores[:2]

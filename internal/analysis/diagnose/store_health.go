@@ -12,6 +12,9 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+// awaitHeartbeat is the advice for a store whose first heartbeat is not overdue yet.
+const awaitHeartbeat = "check again in 30 seconds; if this persists, check the log of the store"
+
 // checkSilentStores reports the Regions blocked by a silent store, then the silent stores that no other
 // finding covers.
 func checkSilentStores(a *analyzer) {
@@ -38,7 +41,13 @@ func checkSilentStores(a *analyzer) {
 	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,
 		"this PD leader has not yet received a heartbeat from %s").
 		withVariant("no-heartbeat-yet").
-		withAdviceText("check again in 30 seconds; if this persists, check the log of the store")
+		withAdviceText(awaitHeartbeat)
+
+	_, starting := splitUnconfirmed(a.Snapshot, a.all)
+
+	a.reportStores(warning, starting, a.describeHeartbeat, startingSummary).
+		withVariant("no-heartbeat-yet").
+		withAdviceText(awaitHeartbeat)
 
 	leaving := unexplained.filter(func(s *cluster.Store) bool {
 		return s.Leaving() && !s.PhysicallyDestroyed && a.blocked.onStores(s.ID) != nil
@@ -129,10 +138,13 @@ func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
 		}
 	}
 
+	overdue, starting := splitUnconfirmed(a.Snapshot, stores)
+
 	ways = append(ways,
 		advice.Text(a.filterByCondition(cluster.Dead, stores).format("start %s")),
-		advice.Text(a.filterByCondition(cluster.Unconfirmed, stores).format("check the network between PD and %s")),
-		advice.Text(a.filterByCondition(cluster.Unheard, stores).format("wait for the first heartbeat of %s")),
+		advice.Text(overdue.format("check the network between PD and %s")),
+		advice.Text(append(starting, a.filterByCondition(cluster.Unheard, stores)...).
+			format("wait for the first heartbeat of %s")),
 		advice.Text(a.filterByAbility(cluster.Vote, stores).format("check the network between %s and the other TiKV stores")))
 
 	slices.SortStableFunc(ways, compareAdvice)
