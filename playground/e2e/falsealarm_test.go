@@ -370,6 +370,11 @@ func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 		return c.Result == "unknown" && u.wasPDFrozen(began)
 	}
 
+	// Every write goes through etcd's leader, so its frozen disk blocks all members until they have elected another.
+	if c.Name == "pd-cannot-write" {
+		return c.Result == "warning" && u.wasPDFrozen(began)
+	}
+
 	if c.ID == "P23" {
 		u.mu.Lock()
 		defer u.mu.Unlock()
