@@ -75,11 +75,11 @@ func (e *entry) resolve(g *Global, ports []port) (err error) {
 		e.StoreAddress = cmp.Or(e.StoreAddress, e.ID)
 		e.HostLabel, _ = flatten(e.Config)["server.labels.host"].(string)
 	case RoleTiFlash:
-		e.StoreAddress = JoinHostPort(e.Host, e.Ports[1])
+		e.StoreAddress = e.addressOf("flash_service_port")
 		e.HostLabel, _ = flatten(e.Others)["learner_config.server.labels.host"].(string)
 	case RolePD:
 		e.Name = cmp.Or(e.Name, fmt.Sprintf("pd-%s-%d", e.Host, e.Port))
-		e.PeerURL = cmp.Or(e.PeerURL, g.url(e.Host, e.Ports[1]))
+		e.PeerURL = cmp.Or(e.PeerURL, g.url(e.Host, e.portOf("peer_port")))
 
 		fallthrough
 	default:

@@ -145,6 +145,33 @@ func (in *Instance) Addresses() []string {
 	return lists.Map(in.Ports, func(port int) string { return JoinHostPort(in.Host, port) })
 }
 
+// MetricsAddresses returns the addresses at which Prometheus scrapes a TiKV or TiFlash instance. It returns nil
+// for other roles.
+func (in *Instance) MetricsAddresses() []string {
+	switch in.Role {
+	case RoleTiKV:
+		return []string{in.addressOf("status_port")}
+	case RoleTiFlash:
+		return []string{in.addressOf("flash_proxy_status_port"), in.addressOf("metrics_port")}
+	default:
+		return nil
+	}
+}
+
+func (in *Instance) addressOf(field string) string { return JoinHostPort(in.Host, in.portOf(field)) }
+
+// portOf returns the port that has the key field in the file, or 0 if the instance has no such port.
+func (in *Instance) portOf(field string) int {
+	for _, c := range components {
+		i := slices.IndexFunc(c.ports, func(p port) bool { return p.field == field })
+		if c.role == in.Role && i >= 0 && i < len(in.Ports) {
+			return in.Ports[i]
+		}
+	}
+
+	return 0
+}
+
 // Stores returns the TiKV and TiFlash instances. They point into t.
 func (t *Topology) Stores() []*Instance { return t.WithRole(RoleTiKV, RoleTiFlash) }
 

@@ -57,7 +57,7 @@ func TestStoreTargets(t *testing.T) {
 	topo, err := topology.Parse("t.yaml", []byte("pd_servers: [{host: p}]\ntikv_servers: [{host: a}]\ntiflash_servers: [{host: b}]"))
 	must(t, err)
 
-	got := slices.Concat(StoreTargets(topo.Stores()[0]), StoreTargets(topo.Stores()[1]))
+	got := slices.Concat(topo.Stores()[0].MetricsAddresses(), topo.Stores()[1].MetricsAddresses())
 	if want := []string{"a:20180", "b:20292", "b:8234"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

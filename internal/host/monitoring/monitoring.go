@@ -28,16 +28,6 @@ const rolePrometheus topology.Role = "prometheus"
 // IsDeployed reports whether a topology has a Prometheus server. t can be nil.
 func IsDeployed(t *topology.Topology) bool { return t != nil && len(t.WithRole(rolePrometheus)) > 0 }
 
-// StoreTargets returns the targets of a store of the topology: the status port of TiKV, or the proxy
-// status port and the metrics port of TiFlash.
-func StoreTargets(in *topology.Instance) []string {
-	if in.Role == topology.RoleTiFlash {
-		return in.Addresses()[3:5]
-	}
-
-	return in.Addresses()[1:2]
-}
-
 // HostTargets returns the targets that end when the exporter units of a host are removed.
 func HostTargets(t *topology.Topology, hostName string, units []string) (targets []string) {
 	ports := []int{t.Monitored.NodeExporterPort, t.Monitored.BlackboxExporterPort}

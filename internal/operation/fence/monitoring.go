@@ -45,7 +45,7 @@ func (o *removal) addTargetSteps(p *reconcile.Pass, f *Fencer, spec *job.Spec) {
 	for _, s := range p.Stores {
 		if f.leavesTopology(s) && o.removesTargets(site, s) {
 			d := site.DeploymentOf(&s.Node)
-			step := editor.Step(&d, monitoring.StoreTargets(d.Instance))
+			step := editor.Step(&d, d.Instance.MetricsAddresses())
 			step.Text = "once Tombstone, " + step.Text
 			s.In(spec).RemoveTargets = true
 

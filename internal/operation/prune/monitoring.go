@@ -23,7 +23,7 @@ func (td *Teardown) storeTargets() []string {
 		return nil
 	}
 
-	return monitoring.StoreTargets(td.Instance)
+	return td.Instance.MetricsAddresses()
 }
 
 // hostTargets returns the targets of the exporters that are removed with the store.
