@@ -231,8 +231,29 @@ func (s *Spec) QueueStopper() *StoreSpec {
 	return nil
 }
 
-// Clone returns a copy that can be changed without changing s.
-func (s *Spec) Clone() Spec { return s.Narrow(s) }
+// Clone returns a copy that can be changed without changing s. Its empty lists are nil wherever those of
+// [Spec.Narrow] are, so that the two can be compared.
+func (s *Spec) Clone() Spec {
+	clone := *s
+	clone.AcceptedRisks, clone.To = append([]string(nil), s.AcceptedRisks...), slices.Clone(s.To)
+	clone.Stores, clone.AcceptedWarnings = nil, nil
+
+	for _, store := range s.Stores {
+		store.Deletions = append([]string(nil), store.Deletions...)
+		if store.Cancelled != nil {
+			store.Cancelled = new(*store.Cancelled)
+		}
+
+		clone.Stores = append(clone.Stores, store)
+	}
+
+	for _, warning := range s.AcceptedWarnings {
+		warning.Stores = slices.Clone(warning.Stores)
+		clone.AcceptedWarnings = append(clone.AcceptedWarnings, warning)
+	}
+
+	return clone
+}
 
 // Narrow returns the intersection of s and other. For any value of other, the result approves nothing
 // that s does not.
