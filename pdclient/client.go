@@ -33,6 +33,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -99,8 +101,8 @@ type Client struct {
 	initialTimeout time.Duration
 	// minTimeout is the minimum per-server timeout in nanoseconds: a multiple of the latest response time.
 	minTimeout atomic.Int64
-	// discoveryLock serializes leader discovery. It is a channel so that waiting for it can be canceled.
-	discoveryLock chan struct{}
+	// discoveryLock serializes leader discovery. The wait for it can be canceled.
+	discoveryLock *semaphore.Weighted
 
 	mu        sync.Mutex
 	failedAt  map[string]time.Time // when each server last failed to respond
@@ -153,7 +155,7 @@ func New(config Config) (*Client, error) {
 		config:         config,
 		clusterID:      config.ClusterID,
 		initialTimeout: cmp.Or(max(config.FirstAttemptTimeout, 0), 2*time.Second),
-		discoveryLock:  make(chan struct{}, 1),
+		discoveryLock:  semaphore.NewWeighted(1),
 		failedAt:       make(map[string]time.Time),
 		reads: &http.Transport{
 			DialContext:         (&net.Dialer{Timeout: config.Timeout}).DialContext,

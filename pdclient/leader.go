@@ -19,12 +19,10 @@ func (c *Client) Leader(ctx context.Context) (string, error) { return c.selectSe
 // server that forwards requests. For a write, it ensures that the leader was discovered at most 5 s ago
 // and has the stores that the client last read.
 func (c *Client) selectServer(ctx context.Context, round int, write bool) (base string, err error) {
-	select {
-	case c.discoveryLock <- struct{}{}:
-		defer func() { <-c.discoveryLock }()
-	case <-ctx.Done():
+	if c.discoveryLock.Acquire(ctx, 1) != nil {
 		return "", fmt.Errorf("find the PD leader: %w", context.Cause(ctx))
 	}
+	defer c.discoveryLock.Release(1)
 
 	c.mu.Lock()
 	base, age := c.target, time.Since(c.foundAt)

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"golang.org/x/crypto/ssh"
+	"golang.org/x/sync/semaphore"
 
 	"ebb/internal/text/validate"
 )
@@ -219,7 +220,7 @@ type pooledHost struct {
 	failedAt time.Time
 
 	// turn is held during a command.
-	turn  chan struct{}
+	turn  *semaphore.Weighted
 	shell *shell // nil until the first command
 }
 
@@ -253,7 +254,7 @@ func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, e
 
 	m := p.hosts[address]
 	if m == nil {
-		m = &pooledHost{Pool: p, turn: make(chan struct{}, 1)}
+		m = &pooledHost{Pool: p, turn: semaphore.NewWeighted(1)}
 		m.host, m.port, _ = net.SplitHostPort(address) // it was validated
 		p.hosts[address] = m
 	}
@@ -296,13 +297,10 @@ func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
 	defer l.OnWait(l.host, cmd.Activity)()
 	defer func(started time.Time) { l.logCommand(ctx, cmd, time.Since(started), err) }(time.Now())
 
-	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
-
-	case <-ctx.Done():
+	if l.turn.Acquire(ctx, 1) != nil {
 		return "", fmt.Errorf("run a command on %s: %w", l, context.Cause(ctx))
 	}
+	defer l.turn.Release(1)
 
 	if !l.shell.canRun(ctx, l.sudo) {
 		if l.shell, err = l.startShell(ctx); err != nil {

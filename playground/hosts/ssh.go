@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/crypto/ssh"
+	"golang.org/x/sync/semaphore"
 
 	"ebb/playground/layout"
 )
@@ -100,19 +101,18 @@ func (s *server) serve(raw net.Conn) {
 	}
 	// Like OpenSSH, reject keepalive requests. The reply proves that the connection is alive.
 	go ssh.DiscardRequests(requests)
-	open := make(chan struct{}, maxSessions)
+	open := semaphore.NewWeighted(maxSessions)
 	for offered := range channels {
 		switch offered.ChannelType() {
 		case "session":
-			select {
-			case open <- struct{}{}:
-				go func() {
-					s.serveSession(raw, offered)
-					<-open
-				}()
-			default:
+			if !open.TryAcquire(1) {
 				_ = offered.Reject(ssh.ConnectionFailed, "open failed")
+				continue
 			}
+			go func() {
+				s.serveSession(raw, offered)
+				open.Release(1)
+			}()
 		case "direct-tcpip":
 			go s.forward(offered)
 		default:

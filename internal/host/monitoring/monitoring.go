@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/semaphore"
+
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
@@ -69,8 +71,8 @@ type Editor struct {
 	// servers are those of the topology whose machines are not destroyed.
 	servers []*topology.Instance
 
-	// lock is held during an edit, and guards failed. It is a channel, so that the wait can be cancelled.
-	lock chan struct{}
+	// lock is held during an edit, and guards failed. The wait for it can be cancelled.
+	lock *semaphore.Weighted
 	// failed has the servers that are not tried again in this plan, by ID: each attempt delays a teardown.
 	failed map[string]error
 }
@@ -78,7 +80,7 @@ type Editor struct {
 // NewEditor returns an editor for the servers in the topology of site. It leaves out the servers on the hosts in
 // destroyed, and on those that an earlier command has recorded as destroyed. warn receives each failure.
 func NewEditor(site *host.Site, warn func(text string), destroyed ...string) *Editor {
-	e := &Editor{site: site, warn: warn, lock: make(chan struct{}, 1), failed: make(map[string]error)}
+	e := &Editor{site: site, warn: warn, lock: semaphore.NewWeighted(1), failed: make(map[string]error)}
 	topologies := []*topology.Topology{site.Topology}
 
 	for _, in := range site.Topology.WithRole(rolePrometheus) {
@@ -205,12 +207,10 @@ func (e *Editor) isUsedOn(target, hostName string, addresses ...string) bool {
 
 // remove removes targets from all servers. It returns a [*change.SkipError] after a failure.
 func (e *Editor) remove(ctx context.Context, targets []string) error {
-	select {
-	case e.lock <- struct{}{}:
-		defer func() { <-e.lock }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := e.lock.Acquire(ctx, 1); err != nil {
+		return err
 	}
+	defer e.lock.Release(1)
 
 	// The records come first, so that an interrupted edit is retried too.
 	recordErr := state.WriteStaleTargets(ctx, e.site.State, targets)
