@@ -7,10 +7,65 @@ import (
 	"strings"
 
 	"ebb/internal/engine/reconcile"
+	"ebb/internal/host"
 	"ebb/internal/host/monitoring"
 	"ebb/internal/plan/change"
+	"ebb/internal/session"
 	"ebb/internal/x/lists"
+	"ebb/topology"
 )
+
+// This file has all that prune knows about Prometheus. No deletion depends on its outcome: a failed edit is a
+// warning.
+
+// A TargetEditor builds the steps that remove scrape targets. [monitoring.Editor] implements it.
+type TargetEditor interface {
+	// HasServers reports whether there is a server to edit.
+	HasServers() bool
+	// Files names the configuration files that the steps edit.
+	Files() string
+	// Step returns the step that removes targets together with the store of d.
+	Step(d *host.Deployment, targets []string) change.Step
+	// RetrySteps returns the steps that repeat the failed edits of earlier runs.
+	RetrySteps(ctx context.Context) []change.Step
+}
+
+// newTargetEditor returns the editor for the plan of a pass. It leaves out the servers on the machines that the
+// command declares destroyed.
+func (pr *Pruner) newTargetEditor(p *reconcile.Pass, site *host.Site) TargetEditor {
+	var destroyed []string
+	if pr.Options.Destroyed {
+		destroyed = lists.Map(p.Stores.Nodes(), func(n topology.Node) string { return session.MachineNames(&n)[0] })
+	}
+
+	return monitoring.NewEditor(site, p.WarnOnce, destroyed...)
+}
+
+// mayRemoveTargets reports whether the cluster has a Prometheus server, and the command allows an edit.
+func (pr *Pruner) mayRemoveTargets(t *topology.Topology) bool {
+	return !pr.Options.KeepMonitoring && monitoring.IsDeployed(t)
+}
+
+// noteKeptTargets reports the hosts whose targets stay after a plan, and records for RemindOfMonitoring whether
+// those of a node stay.
+func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *Planner) {
+	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
+		p.ReportOnce(monitoring.DescribeKeptHosts(planner.Site.Topology, hosts))
+	}
+
+	for _, s := range p.Stores {
+		if s.Node.Instance != nil && !planner.Scopes[keyOf(s)].RemoveTargets {
+			pr.keptTargets.Store(true)
+		}
+	}
+}
+
+// RemindOfMonitoring prints the tiup command that updates Prometheus, if nodes were removed without that edit.
+func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
+	if t := r.Session().Topology; pr.keptTargets.Load() && monitoring.IsDeployed(t) {
+		r.ReportOnce(monitoring.DescribeKeptNodes(t))
+	}
+}
 
 func (td *Teardown) removesTargets() bool {
 	return td.scope().RemoveTargets && td.planner.Monitoring.HasServers()

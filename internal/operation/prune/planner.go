@@ -9,7 +9,6 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/host"
-	"ebb/internal/host/monitoring"
 	"ebb/internal/host/statusapi"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -48,7 +47,7 @@ type Planner struct {
 	Confirmed []HostDir
 
 	// Monitoring is required if a scope has RemoveTargets.
-	Monitoring *monitoring.Editor
+	Monitoring TargetEditor
 
 	// Status queries the status port of a store. It returns nil if there is no response.
 	Status func(ctx context.Context, h host.Runner, address string) *statusapi.StoreStatus

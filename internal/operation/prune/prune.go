@@ -14,7 +14,6 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/host/monitoring"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -121,13 +120,6 @@ func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) er
 	}
 
 	return failure.Partial.Wrap(err, "")
-}
-
-// RemindOfMonitoring prints the tiup command that updates Prometheus, if nodes were removed without that edit.
-func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
-	if t := r.Session().Topology; pr.keptTargets.Load() && monitoring.IsDeployed(t) {
-		r.ReportOnce(monitoring.DescribeKeptNodes(t))
-	}
 }
 
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have

@@ -11,14 +11,12 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/host/monitoring"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
-	"ebb/topology"
 )
 
 // Pruner removes Tombstone stores from their hosts, the topology and PD.
@@ -134,11 +132,6 @@ func (pr *Pruner) prepare(
 		return nil, err
 	}
 
-	var destroyed []string
-	if pr.Options.Destroyed {
-		destroyed = lists.Map(p.Stores.Nodes(), func(n topology.Node) string { return session.MachineNames(&n)[0] })
-	}
-
 	planner := &Planner{
 		Site:            site,
 		Scopes:          make(map[string]Scope),
@@ -146,7 +139,7 @@ func (pr *Pruner) prepare(
 		Destroyed:       pr.Options.Destroyed,
 		PostponeAll:     pr.Unattended,
 		Concurrent:      p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
-		Monitoring:      monitoring.NewEditor(site, p.WarnOnce, destroyed...),
+		Monitoring:      pr.newTargetEditor(p, site),
 		Disks:           disks,
 		Confirmed:       pr.Options.Confirmed,
 		Status:          sess.Status.StoreStatusVia,
@@ -158,7 +151,7 @@ func (pr *Pruner) prepare(
 			return nil, err
 		}
 
-		scope.RemoveTargets = scope.RemoveTargets && !pr.Options.KeepMonitoring && monitoring.IsDeployed(sess.Topology)
+		scope.RemoveTargets = scope.RemoveTargets && pr.mayRemoveTargets(sess.Topology)
 		planner.Scopes[keyOf(s)] = scope
 	}
 
@@ -220,15 +213,9 @@ func (pr *Pruner) finish(p *reconcile.Pass, planner *Planner) {
 		}
 	}
 
-	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
-		p.ReportOnce(monitoring.DescribeKeptHosts(planner.Site.Topology, hosts))
-	}
+	pr.noteKeptTargets(p, planner)
 
 	for _, s := range p.Stores {
-		if s.Node.Instance != nil && !planner.Scopes[keyOf(s)].RemoveTargets {
-			pr.keptTargets.Store(true)
-		}
-
 		if leftover := planner.Leftover(s.Node); leftover != "" {
 			p.DeferTeardown(leftover, reconcile.Stores{s})
 		} else {
