@@ -141,7 +141,7 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	o.noteUnfenced(plan.WriteOff.Steps)
 
 	c := o.confirmation(p.Stores)
-	o.addTargetSteps(p, f, &c.Spec)
+	o.addTargetSteps(newTargetEditor(p, f.Site), p.Stores, &c.Spec)
 
 	c.Change = &reconcile.Change{Plan: &plan.WriteOff, Verify: func(ctx context.Context) error {
 		p.Advance(job.Offline, p.Stores)

@@ -12,6 +12,20 @@ import (
 	"ebb/topology"
 )
 
+// This file has all that force-remove knows about Prometheus. A failed edit is only a warning.
+
+// A targetEditor builds the steps that remove scrape targets. [monitoring.Editor] implements it.
+type targetEditor interface {
+	// HasServers reports whether there is a server to edit.
+	HasServers() bool
+	// Step returns the step that removes targets together with the store of d.
+	Step(d *host.Deployment, targets []string) change.Step
+}
+
+func newTargetEditor(p *reconcile.Pass, site *host.Site) targetEditor {
+	return monitoring.NewEditor(site, p.WarnOnce)
+}
+
 // removesTargets reports whether the plan removes the targets of a store from Prometheus. Only a person
 // can add that to an earlier job.
 func (o *removal) removesTargets(site *host.Site, s reconcile.Store) bool {
@@ -36,13 +50,12 @@ func (f *Fencer) leavesTopology(s reconcile.Store) bool {
 
 // addTargetSteps adds the steps that remove the stores from Prometheus once they are Tombstone, and
 // approves them in spec. The exporters are not removed, so the targets of the hosts stay.
-func (o *removal) addTargetSteps(p *reconcile.Pass, f *Fencer, spec *job.Spec) {
-	site := f.Site
-	editor := monitoring.NewEditor(site, p.WarnOnce)
+func (o *removal) addTargetSteps(editor targetEditor, stores reconcile.Stores, spec *job.Spec) {
+	f, site := o.fencer, o.fencer.Site
 
 	var steps []change.Step
 
-	for _, s := range p.Stores {
+	for _, s := range stores {
 		if f.leavesTopology(s) && o.removesTargets(site, s) {
 			d := site.DeploymentOf(&s.Node)
 			step := editor.Step(&d, d.Instance.MetricsAddresses())
