@@ -173,9 +173,11 @@ func (ev *Evidence) drainsSubject(op cluster.Operator) bool {
 
 // addsReplica reports whether an operator was created by a checker rather than a balancer.
 func addsReplica(op cluster.Operator) bool {
-	return slices.Contains(op.Kinds, "replica") ||
-		strings.HasPrefix(op.Desc, "replace-")
+	return slices.Contains(op.Kinds, "replica") || replacesPeer(op)
 }
+
+// replacesPeer reports whether a checker of PD has created the operator to replace a peer.
+func replacesPeer(op cluster.Operator) bool { return strings.HasPrefix(op.Desc, "replace-") }
 
 // isOperatorActive reports whether a matching operator is running, or has succeeded within StallThreshold. A
 // finding says that PD is doing something only if this is true.

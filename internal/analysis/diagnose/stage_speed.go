@@ -258,7 +258,7 @@ func (a *analyzer) isPDStarting() bool {
 // checkers start together (Coordinator.Run in pkg/schedule/coordinator.go, 8.1).
 func (a *analyzer) mayAwaitRegions() bool {
 	return a.isPDStarting() && !slices.ContainsFunc(slices.Concat(a.Running, a.Records), func(op cluster.Operator) bool {
-		return op.CreatedAt.After(a.PDStarted) && (strings.HasPrefix(op.Desc, "balance-") || strings.HasPrefix(op.Desc, "replace-"))
+		return op.CreatedAt.After(a.PDStarted) && (strings.HasPrefix(op.Desc, "balance-") || replacesPeer(op))
 	})
 }
 
