@@ -104,7 +104,9 @@ func (td *Teardown) isStoreFound() bool {
 	}
 
 	// A node without a store may never have been deployed. Only a plan that is shown can rely on that.
-	return td.StoreID == 0 && !td.planner.Approved || td.isResuming() || td.facts.Unit.Exists()
+	mayBeUndeployed := td.StoreID == 0 && !td.planner.Approved
+
+	return mayBeUndeployed || td.isResuming() || td.facts.Unit.Exists()
 }
 
 func (td *Teardown) hasConfirmedDir() bool {
@@ -183,10 +185,10 @@ func (td *Teardown) checkOtherClaims() {
 
 	for _, t := range all {
 		for _, other := range t.Instances {
-			sameStore := here(other.Host) && other.Unit == td.Instance.Unit ||
-				other.Role.IsStore() && topology.SameAddress(other.StoreAddress, td.facts.Value("started"))
+			hasSameUnit := here(other.Host) && other.Unit == td.Instance.Unit
+			hasSameAddress := other.Role.IsStore() && topology.SameAddress(other.StoreAddress, td.facts.Value("started"))
 
-			if !td.isInTopology() && sameStore {
+			if !td.isInTopology() && (hasSameUnit || hasSameAddress) {
 				td.refuse("paths",
 					fmt.Sprintf("%s has replaced it in %s and is not running", other.ID, t.File), advice.Text(byHand))
 			}
@@ -244,8 +246,9 @@ func (td *Teardown) isStoreUnit(u host.Unit) bool {
 	}
 
 	script := fmt.Sprintf("%s/scripts/run_%s.sh", td.Instance.DeployDir, td.Instance.Role)
+	isMaskedWithoutFence := u.IsMasked() && u["Fenced"] == ""
 
-	return u.RunsPath(script) || u.IsMasked() && u["Fenced"] == "" && td.Instance.Unit == td.DefaultUnit()
+	return u.RunsPath(script) || (isMaskedWithoutFence && td.Instance.Unit == td.DefaultUnit())
 }
 
 // checkDataMounted refuses if the data is missing and can be on a disk that is not mounted. Otherwise missing

@@ -23,12 +23,20 @@ func Candidates(ctx context.Context, sess *session.Session) ([]topology.Node, er
 		return nil, err
 	}
 
-	isSettled := func(n topology.Node) bool {
-		return n.Store == nil || !n.Store.Gone() ||
-			n.Instance == nil && (!canHaveData(sess.Snap, hosts, n.Store) || hosts.Of(n.Store.ID).Destroyed)
+	isCandidate := func(n topology.Node) bool {
+		switch {
+		case n.Store == nil || !n.Store.Gone():
+			return false
+		case n.Instance != nil: // its node is still to be removed
+			return true
+		}
+
+		return canHaveData(sess.Snap, hosts, n.Store) && !hosts.Of(n.Store.ID).Destroyed
 	}
 
-	return slices.DeleteFunc(append(sess.Match(sess.Snap).All(), droppedByPD(sess.Snap, hosts)...), isSettled), nil
+	nodes := append(sess.Match(sess.Snap).All(), droppedByPD(sess.Snap, hosts)...)
+
+	return slices.DeleteFunc(nodes, func(n topology.Node) bool { return !isCandidate(n) }), nil
 }
 
 // find is like FindUnremoved, but also finds a store with a deferred teardown by its ID after PD has

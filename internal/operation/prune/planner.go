@@ -123,67 +123,67 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 		return nil, err
 	}
 
-	plan := preflight.NewBuilder(change.OpPrune, p.Site.Snap, &p.Site.Request)
-	plan.Plan.Concurrency, plan.Plan.Findings = host.MaxConcurrency, []finding.Finding{plan.CheckPD()}
-	p.builder = plan
+	builder := preflight.NewBuilder(change.OpPrune, p.Site.Snap, &p.Site.Request)
+	plan := builder.Plan
+	plan.Concurrency, plan.Findings = host.MaxConcurrency, []finding.Finding{builder.CheckPD()}
+	p.builder = builder
 
 	running, _ := p.Site.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
 	futile := diagnose.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
 
-	plan.AddOperatorCancellations(slices.DeleteFunc(futile, func(f diagnose.FutileOperators) bool {
-		return !plan.IsTarget[f.Store]
+	builder.AddOperatorCancellations(slices.DeleteFunc(futile, func(f diagnose.FutileOperators) bool {
+		return !builder.IsTarget[f.Store]
 	}))
 
 	host.ForEach(p.Teardowns, func(td *Teardown) { td.runChecks(ctx) })
 
-	var forgotten []*host.Deployment
-	var late []*cluster.Store
+	var leavingTopology []*host.Deployment
+	var leftUnclean []*cluster.Store
 
-	someAnswer := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.facts != nil })
+	anyInspected := slices.ContainsFunc(p.Teardowns, (*Teardown).IsInspected)
 
 	// If every store fails its checks before any approval, refuse the plan: waiting would not help.
-	anyWaits := p.PostponeAll && (p.Approved || slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool {
-		return finding.Verdict(td.Findings) != finding.Problem
-	}))
+	anyMayPass := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return finding.Verdict(td.Findings) != finding.Problem })
+	postponesRefusals := p.PostponeAll && (p.Approved || anyMayPass)
 
 	for _, td := range p.Teardowns {
-		waitsForHost := someAnswer && td.Unreachable && finding.Verdict(td.Findings) == finding.Unknown
+		waitsForHost := anyInspected && td.Unreachable && finding.Verdict(td.Findings) == finding.Unknown
 		td.checkSharedDirs()
 
-		if anyWaits || waitsForHost {
+		if postponesRefusals || waitsForHost {
 			td.postpone()
 		}
 
-		plan.Plan.Findings = append(plan.Plan.Findings, td.Findings...)
+		plan.Findings = append(plan.Findings, td.Findings...)
 
 		endsClean := td.Postponed == nil && td.addSteps()
 		if s := p.Site.Snap.Store(td.StoreID); s != nil && !endsClean {
-			late = append(late, s)
+			leftUnclean = append(leftUnclean, s)
 		}
 
 		if td.Postponed == nil && td.Node != "" {
-			forgotten = append(forgotten, &td.Deployment)
+			leavingTopology = append(leavingTopology, &td.Deployment)
 		}
 	}
 
 	if !p.PostponeAll { // postponed stores get a separate plan
-		plan.Plan.Stores = slices.DeleteFunc(plan.Plan.Stores, func(s change.PlannedStore) bool {
+		plan.Stores = slices.DeleteFunc(plan.Stores, func(s change.PlannedStore) bool {
 			return slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == s.ID && td.Postponed != nil })
 		})
 	}
 
-	for i := range plan.Plan.Stores {
-		plan.AddStopEviction(&plan.Plan.Stores[i], state.UndoRecord{}, false)
+	for i := range plan.Stores {
+		builder.AddStopEviction(&plan.Stores[i], state.UndoRecord{}, false)
 	}
 
-	if len(plan.Plan.Stores) == 0 && len(p.Teardowns) > 0 { // PD has no record of the nodes
-		plan.Plan.View.Title = "prune " + humanize.AbbreviateList(lists.Map(p.Teardowns, (*Teardown).name))
+	if len(plan.Stores) == 0 && len(p.Teardowns) > 0 { // PD has no record of the nodes
+		plan.View.Title = "prune " + humanize.AbbreviateList(lists.Map(p.Teardowns, (*Teardown).name))
 	}
 
-	p.Site.AddTopologyRemoval(plan, "", forgotten)
-	p.addTombstoneRemoval(late)
+	p.Site.AddTopologyRemoval(builder, "", leavingTopology)
+	p.addTombstoneRemoval(leftUnclean)
 
-	return plan.Plan, ctx.Err()
+	return plan, ctx.Err()
 }
 
 // postpone moves the store's refusals into Postponed and downgrades its findings to warnings, so that they

@@ -39,7 +39,9 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 
 	isNarrowed := !pr.Interactive && !pr.MayWiden
 
-	if len(jobs.Invalid) > 0 && (isNarrowed || !pr.Interactive && !scope.KeepData) {
+	// An invalid job could have a shorter list, or the choice to keep the data.
+	deletesUnconfirmed := !pr.Interactive && !scope.KeepData
+	if len(jobs.Invalid) > 0 && (isNarrowed || deletesUnconfirmed) {
 		return scope, failure.Inconclusive.Wrap(
 			fmt.Errorf("the invalid key %s may restrict which data of %s can be deleted", jobs.Invalid[0], s),
 			"confirm the plan in a terminal, or delete the key")
