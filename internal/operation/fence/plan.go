@@ -25,7 +25,8 @@ func (f *Fencer) startPlan(ctx context.Context, operation string) {
 
 		// Marking a store as destroyed is irreversible (PD 5.0 to master), so an interrupted force-remove
 		// resumes after that step.
-		if operation == change.OpFence || !n.Store.PhysicallyDestroyed && !n.Store.Gone() {
+		isPastFence := n.Store.PhysicallyDestroyed || n.Store.Gone()
+		if operation == change.OpFence || !isPastFence {
 			f.pending = append(f.pending, one)
 		}
 

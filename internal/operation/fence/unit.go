@@ -133,7 +133,11 @@ const maskByHand = "stop the process and mask its unit manually, then run the co
 
 // mask stops and masks the store's unit.
 func (f *storeFence) mask(ctx context.Context) {
-	if f.runner == nil || f.isReplaced() || f.facts.Unit.IsMasked() && !f.facts.Unit.IsActive() {
+	if f.runner == nil || f.isReplaced() {
+		return
+	}
+
+	if unit := f.facts.Unit; unit.IsMasked() && !unit.IsActive() { // it is fenced already
 		return
 	}
 
