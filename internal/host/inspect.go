@@ -101,11 +101,12 @@ func parseFacts(out string) *Facts {
 			v.Units[value] = current
 
 		case key == "dir" && len(fields) == 5 && v.isMissing(fields[0]): // only the first line for a directory has its size
-			v.Dirs[fields[0]] = Dir{
-				Resolved: fields[1],
-				Exists:   fields[2] != "",
-				Bytes:    parseKiB(fields[3]),
-				HasData:  strings.HasPrefix(fields[4], "data"),
+			dir, resolved, exists, size, contents := fields[0], fields[1], fields[2], fields[3], fields[4]
+			v.Dirs[dir] = Dir{
+				Resolved: resolved,
+				Exists:   exists != "",
+				Bytes:    parseKiB(size),
+				HasData:  strings.HasPrefix(contents, "data"),
 			}
 
 		case key == "mount":

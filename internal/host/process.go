@@ -130,5 +130,5 @@ func parseLog(line string) (entry logEntry) {
 		message, _ = strconv.Unquote(quoted)
 	}
 
-	return logEntry{parts[0], parts[1], message}
+	return logEntry{Time: parts[0], Level: parts[1], Message: message}
 }

@@ -250,8 +250,12 @@ func (r *Report) configConflict(db *database) string {
 
 	// All PD members can have been replaced since the store was started. Then the log has the same old
 	// endpoints, or tiup has written the new ones into the deploy directory.
-	replaced := db.start != nil && overlap(c.pds, db.start.pds) ||
-		r.deployed.database == db.dir && overlap(r.deployed.pds, r.claim.PDs) && db.start == nil
+	var replaced bool
+	if db.start != nil {
+		replaced = overlap(c.pds, db.start.pds)
+	} else {
+		replaced = r.deployed.database == db.dir && overlap(r.deployed.pds, r.claim.PDs)
+	}
 
 	if len(c.pds) > 0 && !overlap(c.pds, r.claim.PDs) && !replaced {
 		return "last_tikv.toml has the PD of another cluster: " + strings.Join(c.pds, ",")
