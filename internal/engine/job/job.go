@@ -177,7 +177,10 @@ func (s *StoreSpec) String() string {
 // node, also if PD had a record of the store then. A node never stands for a store with another ID.
 func (s *Spec) Store(id cluster.StoreID, node string) *StoreSpec {
 	for i, store := range s.Stores {
-		if id != 0 && store.ID == id || id == 0 && node != "" && store.Node == node {
+		hasID := id != 0 && store.ID == id
+		hasNode := id == 0 && node != "" && store.Node == node
+
+		if hasID || hasNode {
 			return &s.Stores[i]
 		}
 	}
@@ -293,7 +296,8 @@ func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 		narrowed.Deletions = intersect(s.Deletions, other.Deletions)
 	}
 
-	if s.Cancelled == nil || other.Cancelled != nil && !s.Cancelled.StopsQueue {
+	// A cancellation is never dropped, and one that stops the queue is never replaced.
+	if s.Cancelled == nil || (other.Cancelled != nil && !s.Cancelled.StopsQueue) {
 		narrowed.Cancelled = other.Cancelled
 	}
 

@@ -117,9 +117,13 @@ func (o *Observation) contradicts(s *StoreSpec, phase Phase) bool {
 		return false
 	}
 
+	if !store.Gone() {
+		return true
+	}
+
 	_, recorded := o.Hosts[s.Key()]
 
-	return !store.Gone() || phase == Removed && !recorded && o.isListed(s)
+	return phase == Removed && !recorded && o.isListed(s)
 }
 
 // isListed reports whether the topology is known, and has the node of a store.

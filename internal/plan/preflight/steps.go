@@ -59,7 +59,12 @@ func (p *Builder) AddOperatorCancellations(futile []diagnose.FutileOperators) {
 // shows that it was there before the scale-in. An Up store without an undo record is left alone, because
 // another tool added it.
 func (p *Builder) AddStopEviction(s *change.PlannedStore, before state.UndoRecord, recorded bool) {
-	if s.EvictLeader && !(recorded && before.EvictLeader) && (recorded || s.State != cluster.Up) {
+	isAddedByOthers := s.State == cluster.Up
+	if recorded {
+		isAddedByOthers = before.EvictLeader
+	}
+
+	if s.EvictLeader && !isAddedByOthers {
 		p.Plan.Add(change.Step{
 			Kind:    change.StepStopEviction,
 			StoreID: s.ID,
