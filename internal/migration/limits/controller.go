@@ -369,7 +369,8 @@ func (c *Controller) diff(s *State, maySet bool) (d difference) {
 	}
 
 	isGone := func(id cluster.StoreID) bool { return s.cluster.Store(id).Gone() }
-	d.isRecordOutdated = s.Err == nil && (!isSameRuns(s.Runs, c.record.Runs) || slices.ContainsFunc(slices.Collect(maps.Keys(s.Settings)), isGone))
+	hasObsoleteSettings := slices.ContainsFunc(slices.Collect(maps.Keys(s.Settings)), isGone)
+	d.isRecordOutdated = s.Err == nil && (hasObsoleteSettings || !isSameRuns(s.Runs, c.record.Runs))
 
 	return d
 }
@@ -470,8 +471,10 @@ func (c *Controller) lift(ctx context.Context, s *State, w Written) error {
 	store := s.cluster.Store(w.Store)
 
 	// A write with an unknown outcome can still arrive, and overwriting a limit with a TTL does no harm.
-	mayBeInForce := s.findInForce(w.Key) != nil || w.Unconfirmed && w.Until.After(s.Now) ||
-		w.IsPermanent() && s.cluster.Limits == nil
+	mayStillArrive := w.Unconfirmed && w.Until.After(s.Now)
+	isUnverifiable := w.IsPermanent() && s.cluster.Limits == nil
+	mayBeInForce := s.findInForce(w.Key) != nil || mayStillArrive || isUnverifiable
+
 	if store.Gone() || !mayBeInForce {
 		return nil
 	}

@@ -54,7 +54,9 @@ func Desired(wishes []Wish, c Cluster) []Limit {
 
 	for i, w := range wishes {
 		other, isTaken := desired[w.Key]
-		if overrides[i] != nil || !c.applies(w) || isTaken && slices.Index(causes, other.Cause) <= slices.Index(causes, w.Cause) {
+		isOutranked := isTaken && slices.Index(causes, other.Cause) <= slices.Index(causes, w.Cause)
+
+		if overrides[i] != nil || !c.applies(w) || isOutranked {
 			continue
 		}
 
@@ -92,7 +94,9 @@ func (c Cluster) overrides(wishes []Wish) []*Override {
 
 	held := make(map[cluster.StoreID]bool)
 	for _, w := range wishes {
-		held[w.Store] = held[w.Store] || w.stops() && (w.Run != nil || w.Cause == Paused)
+		if w.stops() && (w.Run != nil || w.Cause == Paused) {
+			held[w.Store] = true
+		}
 	}
 
 	full := lists.Where(c.With(cluster.Full), func(s *cluster.Store) bool { return s.State == cluster.Up && s.RegionCount > 0 })

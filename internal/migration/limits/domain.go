@@ -36,11 +36,15 @@ func NewDomains(snap *cluster.Snapshot, queued []cluster.StoreID) Domains {
 
 	for _, s := range cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && s.Engine() == cluster.TiKV }) {
 		zone := s.Label(label)
-		canReceive[zone] = canReceive[zone] || s.State == cluster.Up && !snap.Has(s, cluster.Full) && !slices.Contains(queued, s.ID)
+		isTarget := s.State == cluster.Up && !snap.Has(s, cluster.Full) && !slices.Contains(queued, s.ID)
+		canReceive[zone] = canReceive[zone] || isTarget
 	}
 
-	if _, hasUnlabeled := canReceive[""]; hasUnlabeled || len(canReceive) != rules[0].Count ||
-		slices.Contains(slices.Collect(maps.Values(canReceive)), false) {
+	_, hasUnlabeled := canReceive[""]
+	hasZonePerReplica := len(canReceive) == rules[0].Count
+	allCanReceive := !slices.Contains(slices.Collect(maps.Values(canReceive)), false)
+
+	if hasUnlabeled || !hasZonePerReplica || !allCanReceive {
 		return Domains{}
 	}
 
