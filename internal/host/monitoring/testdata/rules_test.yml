@@ -1,4 +1,4 @@
-rule_files: [../../../examples/prometheus/scale-in.rules.yml]
+rule_files: [../../../../examples/prometheus/scale-in.rules.yml]
 tests:
   - interval: 1m
     input_series:
