@@ -73,7 +73,7 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 
 	isUndo := hasStep(plan, func(r rule) bool { return r.isUndo })
 
-	switch err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.Target, r.Stores(), r.jobID()); {
+	switch err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.AuditTarget, r.Stores(), r.jobID()); {
 	case err != nil && isUndo && ctx.Err() == nil && !isFatal(err):
 		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
 	case err != nil:

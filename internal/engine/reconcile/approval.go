@@ -87,7 +87,7 @@ func (r *Reconciler) approvedJob() *job.Job {
 // confirm asks for the approval of a plan, and stores it.
 func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	c.Plan.View.AfterChanges = r.HasChanged()
-	r.noteLimits(ctx, sess, c.Plan)
+	r.noteLimits(ctx, sess, c.Plan, c.Leaving)
 	r.logFindings(ctx, "confirmation", c.Plan.Findings)
 
 	err := r.config.Frontend.Confirm(ctx, c)
@@ -250,7 +250,7 @@ func (r *Reconciler) reapprove(stored, seen *job.Job, confirmed job.Spec) {
 
 // beginJob marks the job as run by this process.
 func (r *Reconciler) beginJob(ctx context.Context) error {
-	if err := r.audit.begin(ctx, r.op.Name, r.op.Target, r.Stores(), r.jobID()); err != nil {
+	if err := r.audit.begin(ctx, r.op.Name, r.op.AuditTarget, r.Stores(), r.jobID()); err != nil {
 		return err
 	}
 
@@ -380,7 +380,7 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 				r.halted = cmp.Or(r.halted, r.cancelledError(entry))
 			}
 
-		case s.Phase == job.Pending && !s.started && !entry.Cancelled.StopsQueue && r.op.Name == change.OpScaleIn:
+		case s.Phase == job.Pending && !s.started && !entry.Cancelled.StopsQueue && r.op.SkipsCancelled:
 			s.cancelled, s.dropped = true, true
 			cancelled = append(cancelled, *entry)
 

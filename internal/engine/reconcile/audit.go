@@ -5,12 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"ebb/internal/engine/job"
-	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
-	"ebb/pdclient/cluster"
 )
 
 // auditEntry is the entry of one command in the audit log. It is written before the first change, and
@@ -30,11 +27,8 @@ type auditEntry struct {
 	changed   bool
 }
 
-// goals name the target phases of a scale-in in the audit log.
-var goals = map[job.Phase]string{job.Offline: "begun", job.Tombstone: cluster.StateTombstone, job.Removed: "removed"}
-
 // begin writes the entry, unless it exists. Stores that are added later are written at the end.
-func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, stores Stores, jobID string) error {
+func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stores, jobID string) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -47,11 +41,7 @@ func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, s
 
 	holder := state.NewHolder(name, a.env.Actor, a.env.PID, a.now())
 	operation := state.NewOperation(holder, refs)
-	operation.Job, operation.Reason = jobID, a.reason
-
-	if name == change.OpScaleIn {
-		operation.TargetPhase = goals[target]
-	}
+	operation.Job, operation.Reason, operation.TargetPhase = jobID, a.reason, target
 
 	held, release, err := operation.Begin(ctx, a.keys, holder)
 

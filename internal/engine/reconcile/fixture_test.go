@@ -176,7 +176,7 @@ func newPlan(p *reconcile.Pass, steps ...change.Step) *change.Plan {
 // operation returns a scale-in whose approval covers all stores up to a phase, and whose tasks do all the work.
 func operation(target job.Phase, tasks ...reconcile.Task) reconcile.Operation {
 	return reconcile.Operation{
-		Name: change.OpScaleIn, Target: target, Tasks: tasks,
+		Name: change.OpScaleIn, Target: target, Tasks: tasks, SkipsCancelled: true,
 		Propose: func(_ context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
 			plan := newPlan(p)
 			plan.SetFollowUp("The tasks will do the work.")

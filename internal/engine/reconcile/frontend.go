@@ -6,6 +6,7 @@ import (
 
 	"ebb/internal/engine/job"
 	"ebb/internal/plan/change"
+	"ebb/pdclient/cluster"
 )
 
 // Frontend is the user interface of a reconciler.
@@ -32,6 +33,8 @@ type Confirmation struct {
 	Phrases []Phrase
 	// Spec is what the approval covers. The reconciler adds the warnings of Plan.
 	Spec job.Spec
+	// Leaving are the stores that the command scales in. The notes on store limits count them as Offline.
+	Leaving []cluster.StoreID
 	// Change is applied right after the approval. It is nil if only tasks make changes.
 	Change *Change
 	// OnApproved, if set, is called after the approval and before the job is stored. A job that can be resumed

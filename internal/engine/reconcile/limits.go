@@ -97,7 +97,7 @@ func (p *Pass) Wish(ctx context.Context, edit func(*limits.Run)) error {
 	r, g := p.r, p.r.limits
 
 	// The wishes last as long as the audit log shows this process as running.
-	err := r.audit.begin(ctx, r.op.Name, r.op.Target, r.Stores(), r.jobID())
+	err := r.audit.begin(ctx, r.op.Name, r.op.AuditTarget, r.Stores(), r.jobID())
 	if err == nil {
 		id, mayTune := r.audit.id(), p.Spec().Speed != job.DefaultSpeed
 
@@ -128,14 +128,9 @@ func (r *Reconciler) LimitController() *limits.Controller { return r.limits.cont
 func (p *Pass) LimitController() *limits.Controller { return p.r.limits.controller }
 
 // noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the guard.
-func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan *change.Plan) {
+func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan *change.Plan, leaving []cluster.StoreID) {
 	if r.config.Limits != ReconcilesLimits || !r.approvedAt.IsZero() || sess.Snap == nil || plan.Err() != nil {
 		return
-	}
-
-	var leaving []cluster.StoreID
-	if plan.Command == change.OpScaleIn {
-		leaving = r.Stores().IDs()
 	}
 
 	plan.LimitNotes = sess.Limits(ctx, sess.Snap).Forecast(leaving)

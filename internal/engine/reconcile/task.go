@@ -14,6 +14,8 @@ type Operation struct {
 	Name string
 	// Target is the phase that the stores are to reach.
 	Target job.Phase
+	// AuditTarget names Target in the audit log. It is "" for a command that has only one target.
+	AuditTarget string
 
 	// Propose runs before all tasks, and changes nothing. It returns the plan to approve, or nil if there is nothing
 	// to do. It is nil for an operation that needs no approval; its stores start as Offline.
@@ -25,6 +27,9 @@ type Operation struct {
 	Job *JobRequest
 	// Unattended retries the failures of a store while the other stores continue, instead of aborting.
 	Unattended bool
+	// SkipsCancelled lets the operation continue without a store that was cancelled before it started.
+	// Otherwise every cancellation halts the operation.
+	SkipsCancelled bool
 	// Timeout ends the operation that long after its approval; 0 means never.
 	Timeout time.Duration
 	// Resume describes how to continue after an interrupt. The zero value means to run the command again.

@@ -56,7 +56,7 @@ func (p *Pass) applyToUnwritablePD(ctx context.Context, plan *change.Plan) error
 		return err
 	}
 
-	if err := r.audit.begin(ctx, plan.Command, r.op.Target, nil, ""); err != nil {
+	if err := r.audit.begin(ctx, plan.Command, r.op.AuditTarget, nil, ""); err != nil {
 		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
 	}
 

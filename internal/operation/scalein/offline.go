@@ -85,7 +85,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	}
 
 	confirmation := o.confirmation(c.Plan, leaving)
-	confirmation.Spec = o.spec(all)
+	confirmation.Spec, confirmation.Leaving = o.spec(all), all.IDs()
 
 	if o.Target == job.Removed {
 		if err := o.addDeletions(ctx, p, confirmation); err != nil {

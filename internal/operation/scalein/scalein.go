@@ -267,14 +267,16 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	started := r.Session().Env.Now()
 
 	err := r.Run(ctx, reconcile.Operation{
-		Name:       o.name,
-		Target:     o.Target,
-		Job:        o.request,
-		Propose:    o.propose,
-		Tasks:      o.tasks(),
-		Unattended: isUnattended,
-		Timeout:    o.Timeout,
-		Resume:     resume,
+		Name:           o.name,
+		Target:         o.Target,
+		AuditTarget:    o.auditTarget(),
+		Job:            o.request,
+		Propose:        o.propose,
+		Tasks:          o.tasks(),
+		Unattended:     isUnattended,
+		SkipsCancelled: true,
+		Timeout:        o.Timeout,
+		Resume:         resume,
 	}, nodes)
 
 	// ebb throttle can have set a schedule during the run.
@@ -292,6 +294,15 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	}
 
 	return o.conclude(ctx, r, started)
+}
+
+// auditTarget names the target phase in the audit log.
+func (o *operation) auditTarget() string {
+	if o.request == nil {
+		return ""
+	}
+
+	return map[job.Phase]string{job.Offline: "begun", job.Tombstone: cluster.StateTombstone, job.Removed: "removed"}[o.Target]
 }
 
 // conclude prints the next steps after the stores have reached the target phase.
