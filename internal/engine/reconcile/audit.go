@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
@@ -18,7 +20,9 @@ type auditEntry struct {
 	keys   state.Keys
 	reason string
 
-	mu Mutex
+	// mu guards the fields below. It is held during requests, and a wait for a sync.Mutex would stop the clock
+	// of testing/synctest.
+	mu *semaphore.Weighted
 	// operation is nil before the first change. A key marks it as running until release is called, or held ends.
 	operation *state.Operation
 	holder    state.Holder
@@ -27,10 +31,13 @@ type auditEntry struct {
 	changed   bool
 }
 
+func (a *auditEntry) lock()   { _ = a.mu.Acquire(context.Background(), 1) } // it fails only if the context ends
+func (a *auditEntry) unlock() { a.mu.Release(1) }
+
 // begin writes the entry, unless it exists. Stores that are added later are written at the end.
 func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stores, jobID string) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.lock()
+	defer a.unlock()
 
 	refs := lists.Map(stores, func(s Store) state.StoreRef { return state.StoreRef{ID: s.ID, Address: s.Node.Address()} })
 
@@ -59,8 +66,8 @@ func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stor
 
 // keepRunning marks the entry as running again if PD has lost that key, as in an outage or a restore.
 func (a *auditEntry) keepRunning(ctx context.Context) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.lock()
+	defer a.unlock()
 
 	if a.operation == nil || a.held.Err() == nil {
 		return
@@ -76,8 +83,8 @@ func (a *auditEntry) keepRunning(ctx context.Context) {
 
 // id returns the ID of the entry, or a constant if it could not be written.
 func (a *auditEntry) id() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.lock()
+	defer a.unlock()
 
 	if a.operation == nil {
 		return "unaudited"
@@ -87,8 +94,8 @@ func (a *auditEntry) id() string {
 }
 
 func (a *auditEntry) setNote(text string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.lock()
+	defer a.unlock()
 
 	if a.operation != nil {
 		a.operation.Note = text
@@ -96,15 +103,15 @@ func (a *auditEntry) setNote(text string) {
 }
 
 func (a *auditEntry) setChanged() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.lock()
+	defer a.unlock()
 
 	a.changed = true
 }
 
 func (a *auditEntry) hasChanged() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.lock()
+	defer a.unlock()
 
 	return a.changed
 }
@@ -127,8 +134,8 @@ func (r *Reconciler) Close(ctx context.Context, result string, cause error) {
 
 	a := r.audit
 
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.lock()
+	defer a.unlock()
 
 	if a.operation == nil {
 		return

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/pdclient"
@@ -39,7 +41,9 @@ type clusterLock struct {
 	// isOptional lets the change continue if the lock cannot be stored, or another tool has PD's.
 	isOptional bool
 
-	mu Mutex
+	// mu guards the fields below. It is held during requests, and a wait for a sync.Mutex would stop the clock
+	// of testing/synctest.
+	mu *semaphore.Weighted
 	// held ends when the lock is lost. held and unlock are nil while the lock is not held.
 	held   context.Context
 	unlock func()
@@ -51,13 +55,13 @@ type clusterLock struct {
 const maintenanceType = "ebb"
 
 func (p *Pass) newLock(operation, key string) *clusterLock {
-	return &clusterLock{mu: NewMutex(), pass: p, operation: operation, key: key}
+	return &clusterLock{mu: semaphore.NewWeighted(1), pass: p, operation: operation, key: key}
 }
 
 // acquire takes the lock. If the lock is held already, it returns an error if the lock was lost.
 func (l *clusterLock) acquire(ctx context.Context) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	_ = l.mu.Acquire(context.WithoutCancel(ctx), 1) // it fails only if the context ends
+	defer l.mu.Release(1)
 
 	if l.held != nil {
 		return context.Cause(l.held)
@@ -65,7 +69,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 
 	r, sess := l.pass.r, l.pass.Session
 
-	if err := r.lockTurn.LockContext(ctx); err != nil {
+	if err := r.lockTurn.Acquire(ctx, 1); err != nil {
 		return err
 	}
 
@@ -85,7 +89,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	}
 
 	if err != nil {
-		r.lockTurn.Unlock()
+		r.lockTurn.Release(1)
 		return err
 	}
 
@@ -149,8 +153,8 @@ func (l *clusterLock) startTask(ctx context.Context) error {
 
 // release releases the lock if it is held.
 func (l *clusterLock) release(ctx context.Context) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	_ = l.mu.Acquire(context.WithoutCancel(ctx), 1) // it fails only if the context ends
+	defer l.mu.Release(1)
 
 	if l.held != nil {
 		l.releaseLocked(ctx)
@@ -171,5 +175,5 @@ func (l *clusterLock) releaseLocked(ctx context.Context) {
 
 	l.unlock()
 	l.held, l.hasTask = nil, false
-	r.lockTurn.Unlock()
+	r.lockTurn.Release(1)
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/session"
@@ -48,7 +50,7 @@ type Reconciler struct {
 	audit  *auditEntry
 	limits *limitGuard
 	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
-	lockTurn Mutex
+	lockTurn *semaphore.Weighted
 
 	op Operation
 	// results receives the result of each background task, of which detached are running.
@@ -95,8 +97,8 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 		log:      sess.Env.Log,
 		session:  sess,
 		flags:    sess.Flags,
-		audit:    &auditEntry{mu: NewMutex(), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
-		lockTurn: NewMutex(),
+		audit:    &auditEntry{mu: semaphore.NewWeighted(1), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
+		lockTurn: semaphore.NewWeighted(1),
 	}
 	r.limits = newLimitGuard(r)
 

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/plan/change"
@@ -116,7 +118,7 @@ func (s *Survey) planRemoval(includeWait bool) Plan {
 	plan := Plan{Plan: change.NewPlan(OpApply, s.snap), Consequences: s.describeConsequences()}
 	plan.Concurrency = concurrentRemovals
 
-	rm := &remover{survey: s, mu: reconcile.NewMutex()}
+	rm := &remover{survey: s, mu: semaphore.NewWeighted(1)}
 
 	for _, o := range s.Report.Orphans {
 		if o.Verdict == operators.Safe || o.Verdict == operators.Wait && includeWait {
@@ -147,8 +149,9 @@ func (s *Survey) describeConsequences() string {
 
 // remover implements operators.Remover. It is safe for concurrent use.
 type remover struct {
-	// mu guards the times, and the snapshot and the evaluator of the survey.
-	mu     reconcile.Mutex
+	// mu guards the times, and the snapshot and the evaluator of the survey. It is held during requests,
+	// and a wait for a sync.Mutex would stop the clock of testing/synctest.
+	mu     *semaphore.Weighted
 	survey *Survey
 	// readAt and probedAt are the local times of the last refresh. They are zero at first, so that the
 	// first removal uses no facts from before the confirmation.
@@ -158,8 +161,8 @@ type remover struct {
 // Latest refreshes the facts that are too old: a confirmation can take hours, and thousands of removals
 // take minutes. It reads PD last, so that a slow probe does not age the snapshot.
 func (r *remover) Latest(ctx context.Context) (operators.Evaluator, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	_ = r.mu.Acquire(context.WithoutCancel(ctx), 1) // it fails only if the context ends
+	defer r.mu.Release(1)
 
 	s, now := r.survey, r.survey.sess.Env.Now
 
