@@ -380,7 +380,7 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 				r.halted = cmp.Or(r.halted, r.cancelledError(entry))
 			}
 
-		case s.Phase == job.Pending && !s.started && !entry.Cancelled.StopsQueue && r.op.SkipsCancelled:
+		case s.isUnstarted() && !entry.Cancelled.StopsQueue && r.op.SkipsCancelled:
 			s.cancelled, s.dropped = true, true
 			cancelled = append(cancelled, *entry)
 
@@ -420,7 +420,7 @@ func (r *Reconciler) haltLocked(s *Store, err error) {
 // stopQueueLocked drops the stores that have not started to leave, and reports whether there were any.
 func (r *Reconciler) stopQueueLocked() (dropped bool) {
 	for i := range r.stores {
-		if s := &r.stores[i]; s.Phase == job.Pending && s.IsUp() && !s.started && !s.dropped {
+		if s := &r.stores[i]; s.isUnstarted() && s.IsUp() && !s.dropped {
 			s.dropped, dropped = true, true
 		}
 	}
@@ -479,7 +479,8 @@ func (r *Reconciler) saveStatus(ctx context.Context) {
 		status[s.String()] = statusOf(s)
 	}
 
-	if maps.Equal(status, r.approval.status) || r.approval.status == nil && !slices.ContainsFunc(stores, hasStatus) {
+	isInitial := r.approval.status == nil && !slices.ContainsFunc(stores, hasStatus)
+	if isInitial || maps.Equal(status, r.approval.status) {
 		return
 	}
 
@@ -549,7 +550,10 @@ func setStatus(stored *job.Job, entry *job.StoreSpec, status job.StoreStatus, no
 func (r *Reconciler) closeJob(ctx context.Context, cause error) {
 	a := &r.approval
 
-	if a.created && cause != nil && !r.HasChanged() && !r.op.Unattended && failure.KindOf(cause) != failure.InProgress {
+	hasFailed := cause != nil && failure.KindOf(cause) != failure.InProgress
+	isWorthResuming := r.HasChanged() || r.op.Unattended
+
+	if a.created && hasFailed && !isWorthResuming {
 		r.deleteJob(ctx, a.job)
 		return
 	}

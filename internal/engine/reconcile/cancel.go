@@ -97,7 +97,11 @@ func (q *JobRequest) adoptNewCancellations(ctx context.Context, storage job.Stor
 
 	for _, s := range confirmed.Stores {
 		c, seen := records.Of(s), q.Jobs.Cancelled.Of(s)
-		if c == nil || c.Actor == "" || c.IsSuperseded || seen != nil && seen.Time.Equal(c.Time) {
+		if c == nil || c.Actor == "" || c.IsSuperseded { // no decision is in force
+			continue
+		}
+
+		if seen != nil && seen.Time.Equal(c.Time) { // the plan was made after it
 			continue
 		}
 

@@ -49,11 +49,14 @@ func (r *Reconciler) explain(ctx context.Context, err error) error {
 
 	// The error of a partly applied plan follows a line for each step, and needs no summary.
 	_, isPartial := errors.AsType[*change.PartialError](err)
-	uneven := len(stores.In(r.op.Target)) > 0 && len(r.unfinished()) > 0 && !isPartial
+	isUneven := len(stores.In(r.op.Target)) > 0 && len(r.unfinished()) > 0 && !isPartial
 
-	switch kind := failure.KindOf(err); {
-	case (r.op.Unattended || uneven) && (r.HasChanged() || kind == failure.InProgress),
-		errors.Is(err, errDeadline), errors.Is(err, errStoresFailed):
+	kind := failure.KindOf(err)
+	storesCanDiffer := r.op.Unattended || isUneven
+	hasProgress := r.HasChanged() || kind == failure.InProgress
+
+	switch {
+	case storesCanDiffer && hasProgress, errors.Is(err, errDeadline), errors.Is(err, errStoresFailed):
 		return r.summarize(ctx, err, halted)
 	case kind == failure.InProgress:
 		return &ResumableError{Err: err, Resume: r.op.Resume}
@@ -132,7 +135,7 @@ func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) str
 		return "is fenced"
 	case s.Phase == r.op.Target:
 		return "is " + s.Phase.String()
-	case s.cancelled && s.Phase == job.Pending:
+	case s.isSkipped():
 		return "was cancelled before it started"
 	case r.op.Target == job.Fenced:
 		text = "is not fenced"

@@ -39,7 +39,7 @@ type limitGuard struct {
 	// stop is nil unless the guard is running. hasRun is set once it has ended.
 	stop   func()
 	hasRun bool
-	// progress is that of the stores at the last call of Pass.Limits, or -1.
+	// progress is the result of Reconciler.progress at the last call of Pass.Limits, or -1.
 	progress int
 
 	mu sync.Mutex
@@ -129,7 +129,8 @@ func (p *Pass) LimitController() *limits.Controller { return p.r.limits.controll
 
 // noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the guard.
 func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan *change.Plan, leaving []cluster.StoreID) {
-	if r.config.Limits != ReconcilesLimits || !r.approvedAt.IsZero() || sess.Snap == nil || plan.Err() != nil {
+	startsGuard := r.config.Limits == ReconcilesLimits && !r.IsApproved()
+	if !startsGuard || sess.Snap == nil || plan.Err() != nil {
 		return
 	}
 

@@ -47,8 +47,8 @@ type clusterLock struct {
 	// held ends when the lock is lost. held and unlock are nil while the lock is not held.
 	held   context.Context
 	unlock func()
-	// hasTask is set while PD can have the maintenance task of this command.
-	hasTask bool
+	// hasMaintenance is set while PD can have the maintenance task of this command.
+	hasMaintenance bool
 }
 
 // maintenanceType is the type of ebb's tasks in PD's maintenance lock.
@@ -76,12 +76,12 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	started := r.env.Now()
 	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, sess.Now())
 
-	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, l.pass.r.env.Sleep, func(other *state.Holder) {
+	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, r.env.Sleep, func(other *state.Holder) {
 		r.ReportOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
 	})
 	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
 
-	if _, isLocked := errors.AsType[*state.LockedError](err); err != nil && l.isOptional && !isLocked && ctx.Err() == nil && !isFatal(err) {
+	if l.isOptional && isStorageFailure(ctx, err) {
 		r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
 		l.held, l.unlock = context.WithoutCancel(ctx), func() {}
 
@@ -103,10 +103,17 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	return nil
 }
 
+// isStorageFailure reports whether err only means that a key could not be written: no other command holds it, and
+// the operation may continue.
+func isStorageFailure(ctx context.Context, err error) bool {
+	_, isLocked := errors.AsType[*state.LockedError](err)
+	return err != nil && !isLocked && ctx.Err() == nil && !isFatal(err)
+}
+
 func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
 	var err error
 	if l.key == state.ClusterLock {
-		err = l.startTask(ctx)
+		err = l.startMaintenance(ctx)
 	} else {
 		err = l.pass.Session.PD.CheckMaintenance(ctx, maintenanceType)
 	}
@@ -123,9 +130,9 @@ func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
 	return err
 }
 
-// startTask starts a maintenance task in PD. It first ends the task of a command that was killed: the
+// startMaintenance starts a maintenance task in PD. It first ends the task of a command that was killed: the
 // caller holds ebb's lock, so no command in the audit log can still need PD's.
-func (l *clusterLock) startTask(ctx context.Context) error {
+func (l *clusterLock) startMaintenance(ctx context.Context) error {
 	r, sess := l.pass.r, l.pass.Session
 	task := cluster.MaintenanceTask{Type: maintenanceType, ID: r.audit.id(), Description: l.operation + " by " + r.env.Actor}
 
@@ -146,7 +153,7 @@ func (l *clusterLock) startTask(ctx context.Context) error {
 		}
 	}
 
-	l.hasTask = err == nil || errors.Is(err, pdclient.ErrOutcomeUnknown)
+	l.hasMaintenance = err == nil || errors.Is(err, pdclient.ErrOutcomeUnknown)
 
 	return err
 }
@@ -164,7 +171,7 @@ func (l *clusterLock) release(ctx context.Context) {
 func (l *clusterLock) releaseLocked(ctx context.Context) {
 	r := l.pass.r
 
-	if l.hasTask {
+	if l.hasMaintenance {
 		ctx, end := CleanupContext(ctx)
 		defer end()
 
@@ -174,6 +181,6 @@ func (l *clusterLock) releaseLocked(ctx context.Context) {
 	}
 
 	l.unlock()
-	l.held, l.hasTask = nil, false
+	l.held, l.hasMaintenance = nil, false
 	r.lockTurn.Release(1)
 }

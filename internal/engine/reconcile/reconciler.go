@@ -267,7 +267,7 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		}
 
 		if r.progress() == before {
-			if err := r.pause(background, delay); err != nil {
+			if err := r.awaitNextPass(background, delay); err != nil {
 				return err
 			}
 		}
@@ -281,9 +281,7 @@ func (r *Reconciler) outcome() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	isLeftOut := func(s Store) bool {
-		return !s.Phase.HasReached(r.op.Target) && !(s.cancelled && s.Phase == job.Pending)
-	}
+	isLeftOut := func(s Store) bool { return !s.Phase.HasReached(r.op.Target) && !s.isSkipped() }
 
 	// A cancellation has stopped the queue, although its store has become Tombstone after all.
 	if stopper := r.approval.spec.QueueStopper(); r.halted == nil && slices.ContainsFunc(r.stores, isLeftOut) {
@@ -307,25 +305,27 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 
 	for _, task := range r.op.Tasks {
 		if r.awaitsResume {
-			delay = min(cmp.Or(delay, restorePollInterval), restorePollInterval)
+			delay = shorterDelay(delay, restorePollInterval)
 			continue
 		}
 
 		stores := r.due(task)
-		if len(stores) == 0 || ctx.Err() != nil || contactErr != nil && task.Mode != Monitor {
+		waitsForPD := contactErr != nil && task.Mode != Monitor
+
+		if len(stores) == 0 || ctx.Err() != nil || waitsForPD {
 			continue
 		}
 
 		result := r.runTask(ctx, task, stores)
 
 		if result.delay > 0 {
-			delay = min(cmp.Or(delay, result.delay), result.delay)
+			delay = shorterDelay(delay, result.delay)
 		}
-
-		r.isHeld = r.isHeld || task.Mode != Monitor && result.kind == resultWait
 
 		if task.Mode == Monitor {
 			r.setDraining(result.kind == resultWait || result.kind == resultNoContact)
+		} else if result.kind == resultWait {
+			r.isHeld = true
 		}
 
 		if result.kind == resultNoContact {
@@ -344,6 +344,11 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 	}
 
 	return delay, nil
+}
+
+// shorterDelay returns the shorter of two delays. current is 0 if none was requested yet.
+func shorterDelay(current, requested time.Duration) time.Duration {
+	return min(cmp.Or(current, requested), requested)
 }
 
 // due returns the stores to run a task for now.
@@ -366,7 +371,7 @@ type finishedTask struct {
 }
 
 // runTask runs a task. A background task that is still running after Config.DetachAfter counts as done
-// for now; pause handles its result.
+// for now; awaitNextPass handles its result.
 func (r *Reconciler) runTask(ctx context.Context, task Task, stores Stores) Result {
 	if task.Mode != Background {
 		return r.runInForeground(ctx, task, stores)
@@ -449,13 +454,14 @@ func (r *Reconciler) resolve(sess *session.Session, stores Stores) (resolved Sto
 	nodes := sess.Match(sess.Snap).All()
 
 	r.update(stores, func(s *Store) {
-		wasLeaving := s.Node.Store != nil && s.Node.Store.Leaving()
+		// No monitor watches a Pending store yet, so only this function can see that it has returned.
+		wasLeavingUnwatched := s.Phase == job.Pending && s.Node.Store != nil && s.Node.Store.Leaving()
 
 		switch err := s.resolve(sess, nodes, r.op.Target); {
 		case err != nil:
 			r.failLocked(s, err)
 
-		case wasLeaving && s.IsUp() && s.Phase == job.Pending && r.op.Target.HasReached(job.Offline): // no monitor watches it yet
+		case wasLeavingUnwatched && s.IsUp() && r.op.Target.HasReached(job.Offline):
 			s.Phase = job.Offline
 			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s), ""))
 

@@ -73,7 +73,8 @@ func selectorOf(names []string) string {
 // the operation that has the same selector, or whose stores the command names in another way.
 func (j *Jobs) findUnfinished(c job.Command, nodes []topology.Node) *job.Job {
 	for _, one := range slices.Backward(j.Unfinished()) {
-		if one.Operation == c.Operation && (c.Selector != "" && one.Selector == c.Selector || hasSameStores(one, c.Selector, nodes)) {
+		hasSameSelector := c.Selector != "" && one.Selector == c.Selector
+		if one.Operation == c.Operation && (hasSameSelector || hasSameStores(one, c.Selector, nodes)) {
 			return one
 		}
 	}
@@ -120,9 +121,11 @@ func (q *JobRequest) findCancellation(s Store) *job.Cancellation {
 		}
 	}
 
-	// A command without names is no decision about any store.
-	c := q.Jobs.Cancelled.Of(s.Spec(job.Pending))
-	if c != nil && (slices.Contains(c.Commands, q.Command) || q.Command.Selector == "" && !c.IsSuperseded) {
+	switch c := q.Jobs.Cancelled.Of(s.Spec(job.Pending)); {
+	case c == nil:
+	case slices.Contains(c.Commands, q.Command):
+		return &c.Cancellation
+	case q.Command.Selector == "" && !c.IsSuperseded: // a command without names is no decision about any store
 		return &c.Cancellation
 	}
 

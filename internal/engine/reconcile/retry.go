@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// RetryDelay is the pause before a task that has failed for a store runs again.
+	// RetryDelay is the delay before a task that has failed for a store runs again.
 	RetryDelay = time.Minute
 	// ProgressDeadline is how long after its first failure a store is retried at least. Retries continue
 	// as long as other stores make progress.
@@ -24,7 +24,7 @@ const (
 	// contactTimeout is how long PD may be unreachable while an operator is present. An election takes
 	// seconds, so a longer outage needs attention. An unattended operation waits for ProgressDeadline.
 	contactTimeout = 5 * time.Minute
-	// contactRetryDelay is the pause between two passes while PD is unreachable and no task sets one.
+	// contactRetryDelay is the delay between two passes while PD is unreachable and no task sets one.
 	contactRetryDelay = 10 * time.Second
 	// escalationDelay is how long a store is retried before it needs attention.
 	escalationDelay = 5 * time.Minute
@@ -117,7 +117,8 @@ func (r *Reconciler) escalate(err error, stores Stores) {
 	var due Stores
 
 	r.update(stores, func(s *Store) {
-		if s.Err != nil && !s.escalated && (isRefused || s.dropped || now.Sub(s.failingSince) >= escalationDelay) {
+		needsPerson := isRefused || s.dropped || now.Sub(s.failingSince) >= escalationDelay
+		if s.Err != nil && needsPerson && !s.escalated {
 			s.escalated = true
 			due = append(due, *s)
 		}
@@ -151,16 +152,16 @@ func (r *Reconciler) setContact(err error) {
 	r.contactErr = err
 }
 
-// pause waits until the next pass is due. delay is the one that the tasks requested, or 0. It returns an
+// awaitNextPass waits until the next pass is due. delay is the one that the tasks requested, or 0. It returns an
 // error if there is nothing to wait for, or no time left.
-func (r *Reconciler) pause(ctx context.Context, delay time.Duration) error {
+func (r *Reconciler) awaitNextPass(ctx context.Context, delay time.Duration) error {
 	if err := r.checkDeadlines(ctx); err != nil {
 		return err
 	}
 
-	if delay == 0 || !r.isWaitingForOthers() && r.contactErr == nil {
-		idle := r.idleDelay()
-		delay = min(cmp.Or(delay, idle), idle)
+	onlyRetriesRemain := !r.isWaitingForOthers() && r.contactErr == nil
+	if delay == 0 || onlyRetriesRemain {
+		delay = shorterDelay(delay, r.idleDelay())
 	}
 
 	if r.op.Timeout > 0 {
@@ -226,6 +227,11 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	now := r.env.Now()
 	outage := now.Sub(r.lostAt).Round(time.Second)
 
+	maxOutage := contactTimeout
+	if r.op.Unattended {
+		maxOutage = ProgressDeadline
+	}
+
 	switch waiting := r.waiting(); {
 	case ctx.Err() != nil:
 		return r.stopped(context.Canceled, "stopped watching")
@@ -233,7 +239,7 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	case r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
 		return r.stopped(errors.New("--timeout expired"), "not finished in time")
 
-	case r.contactErr != nil && (outage >= ProgressDeadline || outage >= contactTimeout && !r.op.Unattended):
+	case r.contactErr != nil && outage >= maxOutage:
 		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
 
 	case r.contactErr != nil, r.isWaitingForOthers(), r.detached > 0:

@@ -103,7 +103,11 @@ type storeRef struct {
 }
 
 func (ref storeRef) is(s Store) bool {
-	return ref.id != 0 && s.ID == ref.id || ref.id == 0 && ref.node != "" && s.nodeID == ref.node
+	if ref.id != 0 {
+		return s.ID == ref.id
+	}
+
+	return ref.node != "" && s.nodeID == ref.node
 }
 
 // refsOf returns the stores that a step changes. A step for the whole cluster has one zero storeRef.

@@ -72,6 +72,12 @@ func (s Store) HasLeft() bool { return s.Node.Store.Gone() }
 // IsUp reports whether the store was Up when it was last read.
 func (s Store) IsUp() bool { return s.Node.Store != nil && s.Node.Store.State == cluster.Up }
 
+// isUnstarted reports whether the store is Pending, and this process has not set it Offline.
+func (s Store) isUnstarted() bool { return s.Phase == job.Pending && !s.started }
+
+// isSkipped reports whether the store was cancelled before it started.
+func (s Store) isSkipped() bool { return s.cancelled && s.Phase == job.Pending }
+
 // Spec returns an entry for a job that takes the store to a phase, and approves no deletion.
 func (s Store) Spec(target job.Phase) job.StoreSpec {
 	return job.StoreSpec{ID: s.ID, Node: s.nodeID, Address: s.Node.Address(), Target: target}
