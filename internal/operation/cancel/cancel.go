@@ -53,7 +53,8 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 	}
 
 	isTooLate := func(n topology.Node) bool {
-		return n.Store.Gone() && (n.Store == nil || !n.Store.PhysicallyDestroyed) && len(jobs.Containing(n)) > 0
+		isForceRemoved := n.Store != nil && n.Store.PhysicallyDestroyed
+		return n.Store.Gone() && !isForceRemoved && len(jobs.Containing(n)) > 0
 	}
 
 	// This reports a node without a store, unless a job has it.
@@ -112,9 +113,9 @@ func (c *canceller) unstoredError(r *reconcile.Reconciler) error {
 	return failure.Inconclusive.Wrap(err, hint)
 }
 
-// record stores the decision, also in the jobs. It precedes the wait for the lock, which can fail while a job
+// recordCancellation stores the decision, also in the jobs. It precedes the wait for the lock, which can fail while a job
 // continues. Its own failure does not keep a store Offline.
-func (c *canceller) record(ctx context.Context, p *reconcile.Pass) {
+func (c *canceller) recordCancellation(ctx context.Context, p *reconcile.Pass) {
 	sess := p.Session
 	awaitsResume := sess.IsAwaitingResume(ctx, sess.Snap)
 
@@ -152,16 +153,16 @@ func hasStarted(j *job.Job, s reconcile.Store) bool {
 func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*reconcile.Confirmation, error) {
 	sess, ids := p.Session, returning.IDs()
 
-	history, historyErr := sess.UndoRecords(ctx)
-	if historyErr != nil && c.unstored == nil { // the next attempt is likely to work
-		return nil, historyErr
+	undoRecords, undoErr := sess.UndoRecords(ctx)
+	if undoErr != nil && c.unstored == nil { // the next attempt is likely to work
+		return nil, undoErr
 	}
 
-	if historyErr == nil {
-		reportWhoStarted(sess, history, lists.Where(ids, func(id cluster.StoreID) bool { return sess.Snap.Store(id).Leaving() }))
+	if undoErr == nil {
+		reportWhoStarted(sess, undoRecords, lists.Where(ids, func(id cluster.StoreID) bool { return sess.Snap.Store(id).Leaving() }))
 	}
 
-	plan := c.plan(ctx, p, c.jobs, returning.Nodes(), history)
+	plan := c.plan(ctx, p, c.jobs, returning.Nodes(), undoRecords)
 
 	question := fmt.Sprintf("Set %s Up again?", cluster.StoresText(ids))
 	if !slices.ContainsFunc(returning, func(s reconcile.Store) bool { return !s.IsUp() }) {
@@ -173,15 +174,16 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 
 	confirmation := reconcile.NewConfirmation(plan, question)
 	confirmation.OnApproved = func(ctx context.Context) error {
-		c.record(ctx, p)
+		c.recordCancellation(ctx, p)
 		return ctx.Err()
 	}
 	confirmation.Change.Verify = func(ctx context.Context) error {
 		p.Advance(job.Up, p.Stores)
 		sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
 
-		if plan.PendingSteps() == 0 || c.unstored != nil || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
-			return nil //nolint:nilerr // the same command can still need the undo records
+		isComplete := c.unstored == nil && sess.Snap.Unread[cluster.FieldEvictLeader] == nil
+		if plan.PendingSteps() == 0 || !isComplete {
+			return nil // the same command can still need the undo records
 		}
 
 		return deleteRecords(ctx, sess, ids)
@@ -191,7 +193,7 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 }
 
 func (c *canceller) plan(
-	ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning []topology.Node, history state.UndoRecords,
+	ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning []topology.Node, undoRecords state.UndoRecords,
 ) *change.Plan {
 	sess := p.Session
 
@@ -201,7 +203,7 @@ func (c *canceller) plan(
 		req.Topology = ""
 	}
 
-	plan := buildCancelPlan(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, history)
+	plan := buildPlan(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, undoRecords)
 	plan.View.Title = "cancel the deletion of the data"
 	c.planJobEdits(plan, p, jobs)
 	planUnthrottle(ctx, plan, p, session.StoreIDs(returning))
@@ -250,7 +252,7 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass, returning rec
 		return nil, err
 	}
 
-	history, err := sess.UndoRecords(ctx)
+	undoRecords, err := sess.UndoRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +262,7 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass, returning rec
 		return nil, err
 	}
 
-	return c.plan(ctx, p, jobs, nodes, history), nil
+	return c.plan(ctx, p, jobs, nodes, undoRecords), nil
 }
 
 // planUnthrottle adds a step that deletes the pause, the window and the rate cap of stores, if they have any.
@@ -347,16 +349,16 @@ func deleteRecords(ctx context.Context, sess *session.Session, ids []cluster.Sto
 
 // reportWhoStarted notes who has started the scale-in of stores, and when: it can be another operator.
 // The stores of one person and one minute share a line.
-func reportWhoStarted(sess *session.Session, history state.UndoRecords, ids []cluster.StoreID) {
+func reportWhoStarted(sess *session.Session, undoRecords state.UndoRecords, ids []cluster.StoreID) {
 	env := &sess.Env
 	date := func(id cluster.StoreID) string {
-		return history[id].Since.In(env.Now().Location()).Format("2006-01-02 15:04")
+		return undoRecords[id].Since.In(env.Now().Location()).Format("2006-01-02 15:04")
 	}
 
-	for _, group := range lists.Groups(ids, func(id cluster.StoreID) string { return history[id].Actor + " " + date(id) }) {
+	for _, group := range lists.Groups(ids, func(id cluster.StoreID) string { return undoRecords[id].Actor + " " + date(id) }) {
 		stores := cluster.StoresText(group)
 
-		if undo, ok := history[group[0]]; ok {
+		if undo, ok := undoRecords[group[0]]; ok {
 			env.Notef("%s started the scale-in of %s %s ago (%s)", undo.Actor, stores, humanize.Age(sess.Now().Sub(undo.Since)), date(group[0]))
 		} else {
 			env.Notef("the scale-in of %s was started without ebb", stores)

@@ -17,11 +17,11 @@ import (
 // planner is a [preflight.Builder] with the checks and steps of a cancellation.
 type planner struct{ *preflight.Builder }
 
-// buildCancelPlan returns the plan that sets leaving stores Up and restores the settings that the scale-in
+// buildPlan returns the plan that sets leaving stores Up and restores the settings that the scale-in
 // or PD changed. It accepts stores that are already Up, to complete a cancellation that was interrupted or
 // done with another tool. tombstones has an entry for each Tombstone store whose Regions could be read.
-func buildCancelPlan(
-	snap *cluster.Snapshot, tombstones map[cluster.StoreID]cluster.EarlyTombstone, req preflight.Request, history state.UndoRecords,
+func buildPlan(
+	snap *cluster.Snapshot, tombstones map[cluster.StoreID]cluster.EarlyTombstone, req preflight.Request, undoRecords state.UndoRecords,
 ) *change.Plan {
 	p := &planner{preflight.NewBuilder(change.OpCancelOffline, snap, &req)}
 	pd := p.CheckPD()
@@ -42,7 +42,7 @@ func buildCancelPlan(
 
 	for i := range p.Plan.Stores {
 		s := &p.Plan.Stores[i]
-		before, recorded := history[s.ID]
+		before, recorded := undoRecords[s.ID]
 
 		p.Plan.Add(change.Step{
 			Kind:    change.StepSetUp,
@@ -141,16 +141,11 @@ func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step,
 		return fmt.Errorf("read the limits of store %d: %w", step.StoreID, err)
 	}
 
-	now, listed := current[step.StoreID]
+	actual, listed := current[step.StoreID]
 	for _, t := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
-		have, want := now.Rate(t), step.Limit.Rate(t)
-
-		switch {
-		case !step.Guessed || !listed:
-		case t == cluster.AddPeer && offline != nil && offline.AddPeer > 0 && offline.AddPeer != have:
-			want = offline.AddPeer
-		case have < cluster.LimitUnlimited && (t == cluster.AddPeer || !limits.IsCordonRate(have)):
-			want = have
+		have, want := actual.Rate(t), step.Limit.Rate(t)
+		if step.Guessed && listed {
+			want = refineGuess(t, want, have, offline)
 		}
 
 		if listed && have == want {
@@ -165,6 +160,22 @@ func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step,
 	return nil
 }
 
+// refineGuess returns the rate for a store without an undo record. It prefers a rate of the store itself to the
+// guess from the other stores. have is the current rate; see restoreLimit for offline.
+func refineGuess(t cluster.LimitType, guess, have float64, offline *cluster.StoreLimit) float64 {
+	hasConfiguredRate := t == cluster.AddPeer && offline != nil && offline.AddPeer > 0
+	isCordonRate := t == cluster.RemovePeer && limits.IsCordonRate(have)
+
+	switch {
+	case hasConfiguredRate && offline.AddPeer != have:
+		return offline.AddPeer
+	case have < cluster.LimitUnlimited && !isCordonRate:
+		return have
+	}
+
+	return guess
+}
+
 // mostCommonLimit returns the most common limit among the other Up stores of the same engine, or PD's
 // default if there is none.
 func (p *planner) mostCommonLimit(s *change.PlannedStore) cluster.StoreLimit {
@@ -173,8 +184,8 @@ func (p *planner) mostCommonLimit(s *change.PlannedStore) cluster.StoreLimit {
 	for i := range p.Snap.Stores {
 		other := &p.Snap.Stores[i]
 		limit, ok := p.Snap.Limits[other.ID]
-		if !ok || other.State != cluster.Up || p.IsTarget[other.ID] || other.Engine() != s.Engine ||
-			limit.RemovePeer >= cluster.LimitUnlimited {
+		isComparable := other.State == cluster.Up && !p.IsTarget[other.ID] && other.Engine() == s.Engine
+		if !ok || !isComparable || limit.RemovePeer >= cluster.LimitUnlimited {
 			continue
 		}
 

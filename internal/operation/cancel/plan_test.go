@@ -27,10 +27,10 @@ func TestCancel(t *testing.T) {
 	none := state.UndoRecords{}
 
 	tests := []struct {
-		name    string
-		snap    *cluster.Snapshot
-		history state.UndoRecords
-		writes  []string
+		name        string
+		snap        *cluster.Snapshot
+		undoRecords state.UndoRecords
+		writes      []string
 	}{
 		{
 			"limits as recorded",
@@ -76,7 +76,7 @@ func TestCancel(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			req := plantest.Request(4)
 			req.PD = plantest.NewPD(t, tt.snap, tt.writes...)
-			plan := buildCancelPlan(tt.snap, nil, req, tt.history)
+			plan := buildPlan(tt.snap, nil, req, tt.undoRecords)
 			if err := plan.Err(); err != nil {
 				t.Fatal(err)
 			}
@@ -97,14 +97,14 @@ func TestCancelInSpiteOfUnhealthyMembers(t *testing.T) {
 	}
 
 	none := state.UndoRecords{}
-	if err := buildCancelPlan(snap, nil, plantest.Request(4), none).Err(); err != nil {
+	if err := buildPlan(snap, nil, plantest.Request(4), none).Err(); err != nil {
 		t.Errorf("with a leader: %v", err)
 	}
 
-	clustertest.ExpectFinding(t, buildCancelPlan(snap, nil, plantest.Request(4), none).Findings, finding.Warning, "1 of 3 PD members")
+	clustertest.ExpectFinding(t, buildPlan(snap, nil, plantest.Request(4), none).Findings, finding.Warning, "1 of 3 PD members")
 
 	snap.Members.Leader = cluster.Member{}
-	if err := buildCancelPlan(snap, nil, plantest.Request(4), none).Err(); err == nil {
+	if err := buildPlan(snap, nil, plantest.Request(4), none).Err(); err == nil {
 		t.Error("without a leader: no refusal")
 	}
 }
@@ -114,7 +114,7 @@ func TestCancelRefuses(t *testing.T) {
 	none := state.UndoRecords{}
 	for name, edit := range map[string]func(*cluster.Store){"Tombstone": clustertest.Tombstone, "physically destroyed": destroyed} {
 		t.Run(name, func(t *testing.T) {
-			plan := buildCancelPlan(clustertest.Snapshot(clustertest.TiKV(1), clustertest.TiKV(4, edit)), nil, plantest.Request(4), none)
+			plan := buildPlan(clustertest.Snapshot(clustertest.TiKV(1), clustertest.TiKV(4, edit)), nil, plantest.Request(4), none)
 			var refused *change.RefusedError
 			if err := plan.Err(); !errors.As(err, &refused) || refused.Hint() == "" {
 				t.Errorf("Err() = %v", err)
@@ -127,11 +127,11 @@ func TestCancelWarnsOfUnreadEvictLeader(t *testing.T) {
 	snap := clustertest.Snapshot(clustertest.TiKV(1), clustertest.TiKV(4, clustertest.Offline))
 	snap.Unread[cluster.FieldEvictLeader] = clustertest.ErrLost
 
-	clustertest.ExpectFinding(t, buildCancelPlan(snap, nil, plantest.Request(4), nil).Findings, finding.Warning, "the evict-leader scheduler")
+	clustertest.ExpectFinding(t, buildPlan(snap, nil, plantest.Request(4), nil).Findings, finding.Warning, "the evict-leader scheduler")
 }
 
 func TestCancelReportsEarlyTombstone(t *testing.T) {
-	plan := buildCancelPlan(clustertest.Snapshot(clustertest.TiKV(1), clustertest.TiKV(4, clustertest.Tombstone)), map[cluster.StoreID]cluster.EarlyTombstone{4: {Regions: 3}}, plantest.Request(4), nil)
+	plan := buildPlan(clustertest.Snapshot(clustertest.TiKV(1), clustertest.TiKV(4, clustertest.Tombstone)), map[cluster.StoreID]cluster.EarlyTombstone{4: {Regions: 3}}, plantest.Request(4), nil)
 
 	clustertest.ExpectFinding(t, plan.Findings, finding.Problem, "3 Regions")
 }

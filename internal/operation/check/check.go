@@ -133,9 +133,9 @@ func ScaleIn(b *preflight.Builder, report *diagnose.Report) LeaveReport {
 	r.Findings = append(r.Findings, p.CheckComputeNodes()...)
 	r.Findings = append(r.Findings, report.PreflightChecks()...)
 
-	if o := report.Forecast; o != nil {
+	if forecast := report.Forecast; forecast != nil {
 		r.Findings = append(r.Findings, p.checkTolerance(report)...)
-		r.Estimate = placement.EstimateOf(o.AtLeast, o.Slowest)
+		r.Estimate = placement.EstimateOf(forecast.AtLeast, forecast.Slowest)
 	}
 
 	r.Answer = answerOf(r.Findings)

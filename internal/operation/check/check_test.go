@@ -68,12 +68,12 @@ func TestZoneWarningKeys(t *testing.T) {
 		report.Forecast.Exposed[0].After.Count = 1
 
 		for _, f := range findingsOf(snap, report, leaving...) {
-			if f.Name == checkFaultTolerance {
+			if f.Name == faultToleranceName {
 				return f.Key()
 			}
 		}
 
-		t.Fatalf("no finding %s for stores %v", checkFaultTolerance, leaving)
+		t.Fatalf("no finding %s for stores %v", faultToleranceName, leaving)
 
 		return finding.Key{}
 	}

@@ -67,35 +67,36 @@ const FewStores = 12
 //
 // Evaluating a store reads all its Regions. With more than FewStores candidates, choose therefore
 // evaluates one store per group of similar stores, unless each is set or one of those stores cannot leave.
-func choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, judge whatIf) (*Choice, error) {
+func choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, evaluate whatIf) (*Choice, error) {
 	p := newPlanner(snap, &req)
 	c := &Choice{Header: p.newHeader("check-stores"), Best: []Scenario{}, Zones: placement.Zones(snap)}
 	c.Up = len(p.Targets)
 
-	kinds := p.groupSimilarStores(each || c.Up <= FewStores)
-	sets := lists.Map(kinds, func(kind []cluster.StoreID) []cluster.StoreID { return kind[:1] })
+	groups := p.groupSimilarStores(each || c.Up <= FewStores)
+	sets := lists.Map(groups, func(group []cluster.StoreID) []cluster.StoreID { return group[:1] })
 
 	for len(c.Best) < size && sets != nil {
-		reports, err := judge(sets)
+		reports, err := evaluate(sets)
 		if err != nil {
 			return nil, err
 		}
 
-		options := lists.Map(reports, p.newScenario)
-		refused := slices.ContainsFunc(options, func(o *Scenario) bool { return o.Answer != cluster.Yes })
+		scenarios := lists.Map(reports, p.newScenario)
+		refused := slices.ContainsFunc(scenarios, func(scenario *Scenario) bool { return scenario.Answer != cluster.Yes })
 
-		if refused && len(c.Best) == 0 && len(kinds) < c.Up { // a similar store may still be able to leave
-			return choose(snap, req, size, true, judge)
+		if refused && len(c.Best) == 0 && len(groups) < c.Up { // a similar store may still be able to leave
+			return choose(snap, req, size, true, evaluate)
 		}
 
-		c.rank(options)
+		c.rank(scenarios)
 
-		if options[0].Answer != cluster.Yes {
+		best := scenarios[0]
+		if best.Answer != cluster.Yes {
 			break
 		}
 
-		c.Best = append(c.Best, *options[0])
-		sets = c.extendSet(options[0].Stores, kinds)
+		c.Best = append(c.Best, *best)
+		sets = c.extendSet(best.Stores, groups)
 	}
 
 	return c, nil
@@ -109,12 +110,12 @@ func (p *planner) groupSimilarStores(each bool) [][]cluster.StoreID {
 			return s.String()
 		}
 
-		well := p.Snap.Can(s, cluster.Vote|cluster.Receive|cluster.Lead)
+		isHealthy := p.Snap.Can(s, cluster.Vote|cluster.Receive|cluster.Lead)
 		dead := p.Snap.Has(s, cluster.Dead)
 
 		_, weight := s.Weights()
 
-		return fmt.Sprintln(topLevelZone(p.Snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), weight, well, dead)
+		return fmt.Sprintln(topLevelZone(p.Snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), weight, isHealthy, dead)
 	})
 
 	for _, group := range groups {
@@ -138,18 +139,18 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 	})
 
 	p = newPlanner(p.Snap, &preflight.Request{Targets: targets})
-	o := &Scenario{Stores: p.Plan.Stores, LeaveReport: ScaleIn(p.Builder, report), live: len(targets)}
+	scenario := &Scenario{Stores: p.Plan.Stores, LeaveReport: ScaleIn(p.Builder, report), live: len(targets)}
 
-	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool {
+	scenario.Findings = slices.DeleteFunc(scenario.Findings, func(f finding.Finding) bool {
 		return f.Result == finding.OK
 	})
-	slices.SortStableFunc(o.Findings, finding.WorstFirst)
+	slices.SortStableFunc(scenario.Findings, finding.WorstFirst)
 
-	for _, z := range cmp.Or(o.Forecast, new(placement.Forecast)).Zones {
+	for _, z := range cmp.Or(scenario.Forecast, new(placement.Forecast)).Zones {
 		if z.Receives {
-			o.Receivers.Stores += z.After.Stores
-			o.Receivers.Disk = max(o.Receivers.Disk, z.After.Disk)
-			o.Receivers.Regions = max(o.Receivers.Regions, z.After.Regions)
+			scenario.Receivers.Stores += z.After.Stores
+			scenario.Receivers.Disk = max(scenario.Receivers.Disk, z.After.Disk)
+			scenario.Receivers.Regions = max(scenario.Receivers.Regions, z.After.Regions)
 		}
 	}
 
@@ -159,28 +160,30 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 		}
 
 		if p.IsTarget[dead.ID] {
-			o.live--
-		} else if slices.ContainsFunc(o.Stores, beside) {
-			o.deadNeighbors++
+			scenario.live--
+		} else if slices.ContainsFunc(scenario.Stores, beside) {
+			scenario.deadNeighbors++
 		}
 	}
 
-	return o
+	return scenario
 }
 
 // extendSet returns up to three sets that add one store to set. It prefers the best remaining store of
 // each zone.
-func (c *Choice) extendSet(set []change.PlannedStore, kinds [][]cluster.StoreID) [][]cluster.StoreID {
+func (c *Choice) extendSet(set []change.PlannedStore, groups [][]cluster.StoreID) [][]cluster.StoreID {
 	var first, next [][]cluster.StoreID
 
 	tried := make(map[string]bool)
 
 	for _, s := range c.Stores {
-		at := slices.IndexFunc(kinds, func(kind []cluster.StoreID) bool { return kind[0] == s.ID })
+		// The first store of a group was evaluated for all of them.
+		at := slices.IndexFunc(groups, func(group []cluster.StoreID) bool { return group[0] == s.ID })
+		canJoin := s.Answer == cluster.Yes && s.Engine == set[0].Engine
 
-		for _, id := range kinds[at] {
+		for _, id := range groups[at] {
 			switch ids := change.IDsOf(set); {
-			case s.Answer != cluster.Yes || s.Engine != set[0].Engine || slices.Contains(ids, id):
+			case !canJoin || slices.Contains(ids, id):
 			case tried[topLevelZone(s.Zone)]:
 				next = append(next, append(ids, id))
 			default:
@@ -195,32 +198,32 @@ func (c *Choice) extendSet(set []change.PlannedStore, kinds [][]cluster.StoreID)
 	return first[:min(len(first), 3)]
 }
 
-// rank sorts options, best first. The first call receives the single stores, and also fills in Stores and
+// rank sorts scenarios, best first. The first call receives the single stores, and also fills in Stores and
 // Common.
-func (c *Choice) rank(options []*Scenario) {
+func (c *Choice) rank(scenarios []*Scenario) {
 	single := c.Stores == nil
-	if single && len(options) > 1 {
-		c.findCommon(options)
+	if single && len(scenarios) > 1 {
+		c.findCommon(scenarios)
 	}
 
-	for _, o := range options {
-		for _, f := range o.Findings {
+	for _, scenario := range scenarios {
+		for _, f := range scenario.Findings {
 			// A warning counts as common if its cause is, even if the summary differs.
 			if !slices.ContainsFunc(c.Common, func(common finding.Finding) bool {
 				return common.ID == f.ID && (f.Result == finding.Warning || common.Summary == f.Summary)
 			}) {
-				o.Objection = cmp.Or(o.Objection, f.Summary)
+				scenario.Objection = cmp.Or(scenario.Objection, f.Summary)
 			}
 		}
 	}
 
-	slices.SortStableFunc(options, func(a, b *Scenario) int {
+	slices.SortStableFunc(scenarios, func(a, b *Scenario) int {
 		return slices.Compare(a.costs(), b.costs())
 	})
 
 	if single {
-		c.Stores = lists.Map(options, func(o *Scenario) RatedStore {
-			alone := RatedStore{o.Stores[0], *o}
+		c.Stores = lists.Map(scenarios, func(scenario *Scenario) RatedStore {
+			alone := RatedStore{scenario.Stores[0], *scenario}
 			alone.Stores = nil
 
 			return alone
@@ -228,14 +231,14 @@ func (c *Choice) rank(options []*Scenario) {
 	}
 }
 
-func (c *Choice) findCommon(options []*Scenario) {
+func (c *Choice) findCommon(scenarios []*Scenario) {
 	found := make(map[string]int)
 
-	for _, o := range options {
-		for _, f := range o.Findings {
+	for _, scenario := range scenarios {
+		for _, f := range scenario.Findings {
 			found[f.Summary]++
-			if f.ID != "" && found[f.Summary] == len(options)/2+1 {
-				f.Stores = change.IDsOf(o.Stores)
+			if f.ID != "" && found[f.Summary] == len(scenarios)/2+1 {
+				f.Stores = change.IDsOf(scenario.Stores)
 				c.Common = append(c.Common, f)
 			}
 		}
@@ -247,24 +250,32 @@ func (c *Choice) findCommon(options []*Scenario) {
 // costs returns the sort key of a scenario, most significant element first. Values are rounded so that
 // small differences leave the decision to the next element. Dead stores rank before live ones, and stores
 // in a zone that already has a dead store rank lower.
-func (o *Scenario) costs() []int {
+func (s *Scenario) costs() []int {
 	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
 
-	forecast := cmp.Or(o.Forecast, &placement.Forecast{UnknownTimeReason: "not read"})
+	forecast := cmp.Or(s.Forecast, &placement.Forecast{UnknownTimeReason: "not read"})
 	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute, cluster.UnknownEngine}
 
 	return []int{
-		slices.Index([]cluster.Answer{cluster.Yes, cluster.Inconclusive, cluster.No}, o.Answer),
-		slices.Index(engines, o.Stores[0].Engine),
-		o.live,
-		o.deadNeighbors,
-		min(len(o.Objection), 1),
-		min(o.Receivers.Stores, 1),
-		int(math.Round(o.Receivers.Disk * 20)),
-		coarse(float64(o.Receivers.Regions)),
-		min(len(forecast.UnknownTimeReason), 1),
+		slices.Index([]cluster.Answer{cluster.Yes, cluster.Inconclusive, cluster.No}, s.Answer),
+		slices.Index(engines, s.Stores[0].Engine),
+		s.live,
+		s.deadNeighbors,
+		oneIf(s.Objection != ""),
+		oneIf(s.Receivers.Stores > 0),
+		int(math.Round(s.Receivers.Disk * 20)),
+		coarse(float64(s.Receivers.Regions)),
+		oneIf(forecast.UnknownTimeReason != ""),
 		coarse(forecast.AtLeast.Round(time.Minute).Minutes()),
 		coarse(float64(forecast.MiB)),
-		o.Receivers.Regions,
+		s.Receivers.Regions,
 	}
+}
+
+func oneIf(condition bool) int {
+	if condition {
+		return 1
+	}
+
+	return 0
 }

@@ -16,13 +16,13 @@ import (
 // checkTolerance warns if the failure of one host or zone would make more Regions unavailable after the
 // scale-in than now.
 func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
-	o := report.Forecast
-	if o.Misplaced > 0 { // reported by the low-space check
+	forecast := report.Forecast
+	if forecast.Misplaced > 0 { // reported by the low-space check
 		return nil
 	}
 
 	f := finding.Finding{
-		Name:    checkFaultTolerance,
+		Name:    faultToleranceName,
 		Result:  finding.OK,
 		Summary: "no Region will depend on fewer hosts or zones than now",
 	}
@@ -31,7 +31,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 		return c.Name == "one-machine"
 	})
 
-	for _, e := range o.Exposed {
+	for _, e := range forecast.Exposed {
 		// Report the increase only: some Regions may already depend on a single host or zone.
 		more := e.After.Count - e.Today.Count
 		if more <= 0 {
@@ -58,11 +58,11 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 		return []finding.Finding{f}
 	}
 
-	return append([]finding.Finding{f}, p.checkTiFlashTolerance(o)...)
+	return append([]finding.Finding{f}, p.checkTiFlashTolerance(forecast)...)
 }
 
 // checkTiFlashTolerance warns if all TiFlash replicas would end up on one store or one machine.
-func (p *planner) checkTiFlashTolerance(o *placement.Forecast) []finding.Finding {
+func (p *planner) checkTiFlashTolerance(forecast *placement.Forecast) []finding.Finding {
 	all := cluster.FilterStores(p.Snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiFlash && !s.Gone() && !p.Snap.Has(s, cluster.Silent)
 	})
@@ -70,11 +70,11 @@ func (p *planner) checkTiFlashTolerance(o *placement.Forecast) []finding.Finding
 	staying := lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up && !p.IsTarget[s.ID] })
 	machine := cluster.MachineOfAll(staying)
 
-	f := finding.Finding{Name: checkFaultTolerance, Result: finding.Warning, Next: advice.Text("add a TiFlash store")}
+	f := finding.Finding{Name: faultToleranceName, Result: finding.Warning, Next: advice.Text("add a TiFlash store")}
 
 	f.Concerns = cluster.StoreIDs(lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up }))
 
-	switch now, after := o.TiFlash(); {
+	switch now, after := forecast.TiFlash(); {
 	case now > 1 && after == 1:
 		f.Variant = "one-tiflash-store"
 		f.Summary = "only one TiFlash store will remain: losing it would make TiFlash unavailable"
@@ -130,5 +130,5 @@ func (p *planner) adviseOnZones(f *finding.Finding, label string) {
 	}
 }
 
-// checkFaultTolerance is the name of the findings of checkTolerance.
-const checkFaultTolerance = "fault-tolerance"
+// faultToleranceName is the name of the findings of checkTolerance.
+const faultToleranceName = "fault-tolerance"

@@ -95,7 +95,7 @@ func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 	m.latest = nil
 
 	if m.addWatches(ctx, p); m.watch.Done() {
-		return finish(ctx, p)
+		return advanceToTombstone(ctx, p)
 	}
 
 	stores, readAt, err := p.Session.PD.Stores(ctx)
@@ -103,9 +103,11 @@ func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 		return reconcile.NoContact(err).After(m.Interval)
 	}
 
-	now := &cluster.Snapshot{Stores: stores, ReadAt: readAt}
+	latest := &cluster.Snapshot{Stores: stores, ReadAt: readAt}
 
-	hasReturned := func(w progress.StoreWatch) bool { return now.Store(w.ID) != nil && now.Store(w.ID).State == cluster.Up }
+	hasReturned := func(w progress.StoreWatch) bool {
+		return latest.Store(w.ID) != nil && latest.Store(w.ID).State == cluster.Up
+	}
 	if slices.ContainsFunc(m.watch.Leaving(), hasReturned) {
 		if awaits, err := p.AwaitsResume(ctx); err != nil {
 			return reconcile.NoContact(err).After(m.Interval)
@@ -114,7 +116,7 @@ func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 		}
 	}
 
-	if err := m.observe(ctx, p, now); err != nil {
+	if err := m.observe(ctx, p, latest); err != nil {
 		return reconcile.NoContact(err).After(m.Interval)
 	}
 
@@ -123,10 +125,10 @@ func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 	}
 
 	if m.watch.Done() {
-		return finish(ctx, p)
+		return advanceToTombstone(ctx, p)
 	}
 
-	m.latest = now
+	m.latest = latest
 
 	return reconcile.Wait(m.Interval)
 }
@@ -147,10 +149,10 @@ func (m *Monitor) addWatches(ctx context.Context, p *reconcile.Pass) {
 }
 
 // observe updates the watch with a new snapshot and reports the events.
-func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) error {
+func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluster.Snapshot) error {
 	// A queued store that someone else has taken offline is watched too, so that a cancellation is seen.
 	p.Advance(job.Offline, p.Unfinished().In(job.Pending).Where(func(s reconcile.Store) bool {
-		return s.IsUp() && now.Store(s.ID) != nil && now.Store(s.ID).Leaving()
+		return s.IsUp() && latest.Store(s.ID) != nil && latest.Store(s.ID).Leaving()
 	}))
 
 	if at := p.ResumedAt(); !at.Equal(m.resumedAt) { // the wait for a restored PD is not a stall
@@ -160,12 +162,12 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 
 	m.addWatches(ctx, p)
 	m.observeLimits(p.Limits(ctx))
-	m.diagnose(ctx, p, now)
-	m.sampler.ObserveLatency(now.Stores, now.ReadAt)
+	m.diagnose(ctx, p, latest)
+	m.sampler.ObserveLatency(latest.Stores, latest.ReadAt)
 
 	m.watch.PDElectedAt = p.Session.PDElectedAt
-	events, err := m.watch.Update(ctx, p.Session.PD, now, p.Session.Env.Now())
-	p.Report(reconcile.Progress{Watch: &m.watch, Events: events, Queued: m.listQueued(ctx, p, now), Changes: m.Operation != "", Resume: m.Resume})
+	events, err := m.watch.Update(ctx, p.Session.PD, latest, p.Session.Env.Now())
+	p.Report(reconcile.Progress{Watch: &m.watch, Events: events, Queued: m.listQueued(ctx, p, latest), Changes: m.Operation != "", Resume: m.Resume})
 
 	for _, e := range events {
 		m.sampler.RecordEvent(e)
@@ -178,7 +180,8 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 		}
 
 		if e.Type == progress.EventStalled || e.Type == progress.EventMoving || e.Type == progress.EventUnpaused { // the causes have changed
-			m.nextDiagnosis, m.unexplained[e.Store.ID] = time.Time{}, e.Store.IsStalled()
+			m.requestDiagnosis()
+			m.unexplained[e.Store.ID] = e.Store.IsStalled()
 		}
 	}
 
@@ -248,16 +251,16 @@ func (m *Monitor) checkLeaderIsStable(ctx context.Context, sess *session.Session
 const (
 	// minDiagnosisInterval is the least time between two diagnoses.
 	minDiagnosisInterval = time.Minute
-	// diagnosisPauseFactor makes the pause 20 times as long as the last diagnosis took, because PD has
-	// to serialize all Regions of the stores for it.
-	diagnosisPauseFactor = 20
+	// diagnosisDelayFactor extends that interval to 20 times the duration of the last diagnosis, because
+	// PD has to serialize all Regions of the stores for it.
+	diagnosisDelayFactor = 20
 )
 
 // diagnose refreshes the diagnosis of the leaving stores if it is due. Errors are retried with the next
 // diagnosis.
-func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) {
+func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, latest *cluster.Snapshot) {
 	sess := p.Session
-	leaving := slices.DeleteFunc(diagnose.LeavingStores(now), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
+	leaving := slices.DeleteFunc(diagnose.LeavingStores(latest), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
 
 	started := sess.Env.Now()
 	if len(leaving) == 0 || started.Before(m.nextDiagnosis) {
@@ -266,7 +269,7 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.
 
 	defer func() {
 		now := sess.Env.Now()
-		m.nextDiagnosis = now.Add(max(minDiagnosisInterval, diagnosisPauseFactor*now.Sub(started)))
+		m.nextDiagnosis = now.Add(max(minDiagnosisInterval, diagnosisDelayFactor*now.Sub(started)))
 	}()
 
 	sess.ReloadTopology() // this command can have edited it
@@ -283,16 +286,21 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.
 
 	m.watch.Report, m.diagnosed = report, snap
 
-	// A stall that a remediation is about to end is explained only if it lasts until the next diagnosis.
-	plan, attempted := planUnblock(m.Operation, snap, report, sess.PD), m.remediable
+	wasRemediable := m.remediable
+	plan := planUnblock(m.Operation, snap, report, sess.PD)
 
 	m.remediable = m.Operation != "" && plan.PendingSteps() > 0
 	if m.remediable {
 		m.remediation = plan
 	}
 
+	// A stall that a remediation is about to end is explained only if it lasts until the next diagnosis.
+	if m.remediable && !wasRemediable {
+		return
+	}
+
 	for _, w := range m.watch.Leaving() {
-		if m.unexplained[w.ID] && (attempted || !m.remediable) {
+		if m.unexplained[w.ID] {
 			delete(m.unexplained, w.ID)
 			m.sampler.ObserveDiagnosis(w.ID, report)
 			p.Report(reconcile.Stalled{Store: &w, Report: report})
@@ -326,9 +334,9 @@ func (m *Monitor) Unblock() reconcile.Task {
 	}
 }
 
-// finish advances the drained stores to Tombstone. It first removes them from the evict-leader scheduler, where
-// PD would keep them forever.
-func finish(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+// advanceToTombstone ends the wait for the drained stores. It first removes them from the evict-leader scheduler,
+// where PD would keep them forever.
+func advanceToTombstone(ctx context.Context, p *reconcile.Pass) reconcile.Result {
 	if p.Stores = p.Unfinished().In(job.Offline); len(p.Stores) == 0 {
 		return reconcile.Done()
 	}

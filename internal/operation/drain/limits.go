@@ -71,7 +71,7 @@ func (s *Schedule) run(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 	case len(held) > 0:
 		p.ReportOnce(fmt.Sprintf("%s is queued, and %s", held[0], s.record.Settings[held[0].ID].DescribeHold(s.readAt)))
 		return reconcile.Wait(limits.Interval)
-	case len(s.record.Settings)+len(cordoned) > 0:
+	case len(s.record.Settings) > 0, len(cordoned) > 0:
 		return reconcile.Done().After(limits.Interval)
 	}
 
@@ -82,14 +82,19 @@ func (s *Schedule) run(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 func (s *Schedule) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
 	spec, all, snap := p.Spec(), p.AllStores(), p.Session.Snap
 	queued, leaving := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp), p.Stores.In(job.Offline)
+
+	wantsCordon := len(queued) > 0 || len(spec.To) > 0
+	isDrained := len(p.Stores.In(job.Pending)) == 0 && len(leaving) == 0
 	hasStarted := len(all.In(job.Pending).Where(reconcile.Store.IsUp)) < len(all)
+	// With target stores, the cordon has to be in force before the first Region leaves.
+	startsWithTargets := len(spec.To) > 0 && slices.ContainsFunc(queued, s.MayStart)
 
 	switch {
-	case len(queued)+len(spec.To) == 0, len(p.Stores.In(job.Pending))+len(leaving) == 0:
+	case !wantsCordon, isDrained:
 		return nil
 	case !limits.CanLower(snap, slices.Contains(spec.AcceptedRisks, limits.RiskPermanent)):
 		return nil
-	case !hasStarted && (len(spec.To) == 0 || len(queued.Where(s.MayStart)) == 0), s.hasStalled(p):
+	case !hasStarted && !startsWithTargets, s.hasStalled(p):
 		return nil
 	}
 
@@ -101,7 +106,8 @@ func (s *Schedule) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
 	groups := s.targetGroups(leaving)
 	cordoned, needed := cordon.Stores(snap, groups), cordon.NeededStores(snap, groups)
 
-	s.refreshWhenIdle(slices.ContainsFunc(cordoned, func(id cluster.StoreID) bool { return slices.Contains(needed, id) }), p.Session.Env.Now())
+	hasWaitingRegions := slices.ContainsFunc(cordoned, func(id cluster.StoreID) bool { return slices.Contains(needed, id) })
+	s.refreshWhenIdle(hasWaitingRegions, p.Session.Env.Now())
 
 	return cordoned
 }

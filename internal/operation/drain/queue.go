@@ -16,7 +16,7 @@ const jobRefreshInterval = 30 * time.Second
 
 // listQueued names the stores that have not started yet. A command that only watches has none of its
 // own, and lists those of the jobs that the leaving stores belong to.
-func (m *Monitor) listQueued(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) []string {
+func (m *Monitor) listQueued(ctx context.Context, p *reconcile.Pass, latest *cluster.Snapshot) []string {
 	if own := p.Unfinished().In(job.Pending); len(own) > 0 || m.Operation != "" {
 		return lists.Map(own, reconcile.Store.String)
 	}
@@ -33,7 +33,7 @@ func (m *Monitor) listQueued(ctx context.Context, p *reconcile.Pass, now *cluste
 	}
 
 	isLeaving := func(s job.StoreSpec) bool {
-		return s.Cancelled == nil && m.watch.Has(s.ID) && now.Store(s.ID) != nil && now.Store(s.ID).Leaving()
+		return s.Cancelled == nil && m.watch.Has(s.ID) && latest.Store(s.ID) != nil && latest.Store(s.ID).Leaving()
 	}
 
 	var queued []string
@@ -44,7 +44,7 @@ func (m *Monitor) listQueued(ctx context.Context, p *reconcile.Pass, now *cluste
 		}
 
 		for _, s := range j.Spec.Stores {
-			if store := now.Store(s.ID); s.Cancelled == nil && store != nil && store.State == cluster.Up {
+			if store := latest.Store(s.ID); s.Cancelled == nil && store != nil && store.State == cluster.Up {
 				queued = lists.AppendNew(queued, store.String())
 			}
 		}

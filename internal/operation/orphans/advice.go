@@ -8,8 +8,8 @@ import (
 
 // advise returns an alternative to removing an orphan, with the ebb command where there is one.
 func (s *Survey) advise(o *operators.Orphan) advice.Advice {
-	flags, region := s.apply.Cluster, o.RegionID.String()
-	apply := advice.OrphansApply.On(flags).With(s.apply.Options...)
+	flags, region := s.applyCommand.Cluster, o.RegionID.String()
+	apply := advice.OrphansApply.On(flags).With(s.applyCommand.Options...)
 	takeOut := advice.New("scale in the store: %v", advice.CheckScaleIn(flags, o.StoreID))
 
 	switch o.Reason {

@@ -167,7 +167,7 @@ func (r *remover) Latest(ctx context.Context) (operators.Evaluator, error) {
 	s, now := r.survey, r.survey.sess.Env.Now
 
 	if now().Sub(r.readAt) < maxSnapshotAge {
-		return s.judge, nil
+		return s.evaluator, nil
 	}
 
 	if now().Sub(r.probedAt) >= maxProbeAge {
@@ -179,16 +179,16 @@ func (r *remover) Latest(ctx context.Context) (operators.Evaluator, error) {
 
 	snap, err := s.sess.Snapshot(ctx)
 	if err != nil {
-		return s.judge, err
+		return s.evaluator, err
 	}
 
-	if err := s.judge.SetSnapshot(snap); err != nil {
-		return s.judge, err
+	if err := s.evaluator.SetSnapshot(snap); err != nil {
+		return s.evaluator, err
 	}
 
 	s.snap, r.readAt = snap, started
 
-	return s.judge, nil
+	return s.evaluator, nil
 }
 
 func (r *remover) Operators(ctx context.Context) ([]cluster.Operator, error) {

@@ -45,13 +45,13 @@ type Report struct {
 type Survey struct {
 	Report Report
 
-	opts  Options
-	sess  *session.Session
-	snap  *cluster.Snapshot
-	stats *cluster.RegionStats
-	judge operators.Evaluator
-	// apply is the command that removes the safe orphans of this survey.
-	apply advice.Command
+	opts      Options
+	sess      *session.Session
+	snap      *cluster.Snapshot
+	stats     *cluster.RegionStats
+	evaluator operators.Evaluator
+	// applyCommand is the command that removes the safe orphans of this survey.
+	applyCommand advice.Command
 	// voters are the stores that must be able to reach each other.
 	voters []cluster.StoreID
 }
@@ -84,22 +84,22 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 		return nil, err
 	}
 
-	if s.judge.Operators, err = sess.PD.Operators(ctx); err != nil {
+	if s.evaluator.Operators, err = sess.PD.Operators(ctx); err != nil {
 		return nil, failure.Inconclusive.Wrap(err, "")
 	}
 
-	if err := s.judge.SetSnapshot(s.snap); err != nil {
+	if err := s.evaluator.SetSnapshot(s.snap); err != nil {
 		return nil, failure.Inconclusive.Wrap(err, "")
 	}
 
 	if stats.Leaders() < stats.Regions {
 		status, err := sess.PD.Status(ctx)
-		s.judge.Starting = err == nil && s.snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
+		s.evaluator.Starting = err == nil && s.snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
 	}
 
 	s.probeStores(ctx)
 
-	orphans := s.judge.Orphans(regions)
+	orphans := s.evaluator.Orphans(regions)
 	for i := range orphans {
 		orphans[i].Remediation = s.advise(&orphans[i]).Line()
 	}
@@ -108,7 +108,7 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 		ClusterID: s.snap.Members.ClusterID,
 		ReadAt:    s.snap.ReadAt,
 		Regions:   stats.Regions,
-		Stores:    s.judge.Gone,
+		Stores:    s.evaluator.Gone,
 		Summary:   countVerdicts(orphans),
 		Orphans:   orphans,
 	}
@@ -147,7 +147,7 @@ func countVerdicts(orphans []operators.Orphan) map[string]int {
 
 // selectStores verifies that the selected stores are removed, and limits the recommended command to them.
 func (s *Survey) selectStores() error {
-	s.apply = advice.OrphansApply.On(s.sess.Flags)
+	s.applyCommand = advice.OrphansApply.On(s.sess.Flags)
 
 	for _, id := range s.opts.Stores {
 		if store := s.snap.Store(id); !store.Gone() {
@@ -156,13 +156,13 @@ func (s *Survey) selectStores() error {
 				fmt.Sprintf("scale it in: %v", advice.CheckScaleIn(s.sess.Flags, id)))
 		}
 
-		s.apply = s.apply.With(advice.OnlyStore(id))
+		s.applyCommand = s.applyCommand.With(advice.OnlyStore(id))
 	}
 
 	return nil
 }
 
-// readRegions returns the Regions of each selected store that still has peers, in the order of s.judge.Gone.
+// readRegions returns the Regions of each selected store that still has peers, in the order of s.evaluator.Gone.
 func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([][]cluster.Region, error) {
 	var byStore [][]cluster.Region
 
@@ -182,7 +182,7 @@ func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([
 			s.addVoters(r.Peers)
 		}
 
-		s.judge.Gone = append(s.judge.Gone, g)
+		s.evaluator.Gone = append(s.evaluator.Gone, g)
 		byStore = append(byStore, regions)
 	}
 
@@ -205,7 +205,7 @@ func (s *Survey) addVoters(peers []cluster.Peer) {
 // are partitioned. The address of a removed store comes from its Tombstone record or its undo record.
 // A store without either can be any node of the topology that PD does not know.
 func (s *Survey) probeStores(ctx context.Context) {
-	if len(s.judge.Gone) == 0 {
+	if len(s.evaluator.Gone) == 0 {
 		return
 	}
 
@@ -229,12 +229,12 @@ func (s *Survey) probeStores(ctx context.Context) {
 			s.sess.Env.ProbePort(ctx, address) == host.PortOpen
 	}
 
-	s.judge.Gone = slices.Clone(s.judge.Gone) // concurrent removals can still read the old slice
+	s.evaluator.Gone = slices.Clone(s.evaluator.Gone) // concurrent removals can still read the old slice
 
 	var wg sync.WaitGroup
 
-	for i := range s.judge.Gone {
-		g := &s.judge.Gone[i]
+	for i := range s.evaluator.Gone {
+		g := &s.evaluator.Gone[i]
 		g.Address = cmp.Or(g.Address, undoRecords[g.ID].Address)
 
 		addresses := []string{g.Address}
@@ -247,7 +247,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 	wg.Wait()
 
-	s.judge.Partitioned = s.sess.PartitionedStores(ctx, s.snap, s.voters)
+	s.evaluator.Partitioned = s.sess.PartitionedStores(ctx, s.snap, s.voters)
 }
 
 // CheckEmpty returns nil if there are no orphans. Otherwise it returns an error of the kind
@@ -257,7 +257,7 @@ func (s *Survey) CheckEmpty(text string) error {
 		return nil
 	}
 
-	hint := "to remove the safe peers: " + s.apply.String()
+	hint := "to remove the safe peers: " + s.applyCommand.String()
 	if first := operators.Tallies(s.Report.Orphans)[0]; first.Verdict != operators.Safe {
 		hint = first.Text + ": " + first.Remediation
 	}

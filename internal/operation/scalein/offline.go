@@ -54,7 +54,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	switch {
 	case len(leaving) > 0:
 	case o.Target == job.Removed:
-		return o.teardown.Propose(ctx, p)
+		return o.pruner.Propose(ctx, p)
 	case o.Target == job.Tombstone:
 		p.Reportf("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
 
@@ -67,24 +67,22 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		leaving = all // which the plan refuses
 	}
 
-	isFirstRun := o.request == nil || o.request.Previous == nil && len(leaving) == max(len(all), len(o.Names))
-
-	c, err := o.planOffline(ctx, p, leaving, o.spec(all), isFirstRun)
+	offline, err := o.planOffline(ctx, p, leaving, o.spec(all), o.isFirstRun(all, leaving))
 	if err != nil {
 		return nil, err
 	}
 
-	if o.isQueue(leaving) && c.Plan.Err() == nil {
-		if err := o.addWarningsOfNext(ctx, p, c.Plan, leaving); err != nil {
+	if o.isQueue(leaving) && offline.Plan.Err() == nil {
+		if err := o.addWarningsOfNext(ctx, p, offline.Plan, leaving); err != nil {
 			return nil, err
 		}
 	}
 
-	if o.lowersLimits() && c.Plan.Err() == nil {
-		c.Plan.Findings = append(c.Plan.Findings, throttle.WarnIfSuspended(ctx, p.Session)...)
+	if o.lowersLimits() && offline.Plan.Err() == nil {
+		offline.Plan.Findings = append(offline.Plan.Findings, throttle.WarnIfSuspended(ctx, p.Session)...)
 	}
 
-	confirmation := o.confirmation(c.Plan, leaving)
+	confirmation := o.confirmation(offline.Plan, leaving)
 	confirmation.Spec, confirmation.Leaving = o.spec(all), all.IDs()
 
 	if o.Target == job.Removed {
@@ -95,10 +93,21 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 
 	isScheduled := o.addSchedule(ctx, p, confirmation, leaving)
 	if o.startsNow(leaving, isScheduled) {
-		confirmation.Change = c
+		confirmation.Change = offline
 	}
 
 	return confirmation, nil
+}
+
+// isFirstRun reports whether no earlier run has stored a job or finished one of the named stores.
+func (o *operation) isFirstRun(all, leaving reconcile.Stores) bool {
+	if o.request == nil {
+		return true
+	}
+
+	named := max(len(all), len(o.Names)) // all lacks the stores that were removed
+
+	return o.request.Previous == nil && len(leaving) == named
 }
 
 func (o *operation) isQueue(leaving reconcile.Stores) bool { return o.OneByOne && len(leaving) > 1 }
@@ -173,7 +182,7 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 
 // addDeletions extends a confirmation to the teardown of all stores of a pass.
 func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation) error {
-	entries, recordIdentity, err := o.teardown.Preview(ctx, p, c.Plan)
+	entries, recordIdentity, err := o.pruner.Preview(ctx, p, c.Plan)
 	if err != nil {
 		return err
 	}
@@ -194,7 +203,8 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 		phrase.Text = fmt.Sprintf("remove %d nodes", len(p.Stores))
 	}
 
-	c.Document, c.Phrases, c.Spec.Stores, c.OnApproved = document, []reconcile.Phrase{phrase}, entries, recordIdentity
+	c.Document, c.Phrases = document, []reconcile.Phrase{phrase}
+	c.Spec.Stores, c.OnApproved = entries, recordIdentity
 
 	return nil
 }
@@ -243,7 +253,8 @@ func (o *operation) planOffline(
 	sess := p.Session
 
 	req := sess.NewRequest(ctx, stores.Nodes())
-	req.EvictLeader, req.Risks, req.Watched, req.Started = spec.EvictLeader, spec.AcceptedRisks, o.Target.HasReached(job.Tombstone), !isFirstRun
+	req.EvictLeader, req.Risks = spec.EvictLeader, spec.AcceptedRisks
+	req.Watched, req.Started = o.Target.HasReached(job.Tombstone), !isFirstRun
 
 	if o.request == nil {
 		req.Topology = ""

@@ -75,10 +75,11 @@ func (p *planner) dropOwnAdvice(report *diagnose.Report) {
 
 	isOther := func(id cluster.StoreID) bool { return !p.IsTarget[id] }
 	isOwn := func(c advice.Command) bool {
-		isScaleIn := c.Action == advice.ScaleIn || c.Action == advice.Check && len(c.Stores) > 0
+		checksStores := c.Action == advice.Check && len(c.Stores) > 0
+		addsStores := slices.ContainsFunc(c.Stores, isOther)
+		addsEviction := c.Has(advice.EvictLeader) && !p.Request.EvictLeader
 
-		return isScaleIn && !slices.ContainsFunc(c.Stores, isOther) &&
-			(p.Request.EvictLeader || !c.Has(advice.EvictLeader))
+		return (c.Action == advice.ScaleIn || checksStores) && !addsStores && !addsEviction
 	}
 
 	for i, f := range p.Plan.Findings {

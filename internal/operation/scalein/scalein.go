@@ -14,6 +14,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/tune"
+	"ebb/internal/migration/window"
 	"ebb/internal/observe/report"
 	"ebb/internal/operation/drain"
 	"ebb/internal/operation/prune"
@@ -64,7 +65,7 @@ type operation struct {
 	monitor  *drain.Monitor
 	schedule *drain.Schedule
 	tuner    *tuner
-	teardown *prune.Pruner
+	pruner   *prune.Pruner
 }
 
 // tasks returns the tasks of a scale-in, in order. The reconciler stops at the target phase.
@@ -76,7 +77,7 @@ func (o *operation) tasks() []reconcile.Task {
 		o.monitor.Unblock(),
 		o.tuner.task(),
 		o.tuner.restoreTask(),
-		o.teardown.Task(),
+		o.pruner.Task(),
 	}
 }
 
@@ -172,9 +173,10 @@ func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags th
 
 	for _, n := range lists.Without(nodes, func(n topology.Node) bool { return n.Store.Gone() }) {
 		s := settings[n.Store.ID]
-		isSameWindow := (s.Window == nil) == (flags.Window == nil) && (s.Window == nil || s.Window.String() == flags.Window.String())
+		replacesWindow := flags.SetWindow && !isSameWindow(s.Window, flags.Window)
+		replacesRate := flags.SetRate && s.Rate != flags.Rate
 
-		if flags.SetWindow && !isSameWindow || flags.SetRate && s.Rate != flags.Rate {
+		if replacesWindow || replacesRate {
 			replaced = append(replaced, n.Store.ID)
 		}
 	}
@@ -183,6 +185,14 @@ func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags th
 		sess.Env.Warnf("this command replaces the current schedule of %s (%s); to keep it, use %v in place of --window and --rate",
 			cluster.StoresText(group), describe(group[0]), advice.Wait)
 	}
+}
+
+func isSameWindow(a, b *window.Window) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+
+	return a.String() == b.String()
 }
 
 // checkTargetsUsable returns an error if a target store cannot receive Regions now, or would not keep them.
@@ -259,7 +269,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 
 	o.schedule = drain.NewSchedule(o.monitor)
 	o.tuner = &tuner{env: &r.Session().Env, monitor: o.monitor, stopped: o.Speed == job.DefaultSpeed}
-	o.teardown = &prune.Pruner{
+	o.pruner = &prune.Pruner{
 		Options: prune.Options{KeepMonitoring: o.KeepMonitoring, SSH: o.SSH},
 		Request: o.request, Interactive: r.IsInteractive(), Unattended: true,
 	}
@@ -325,10 +335,10 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 		drain.ReportTombstones(ctx, r, started)
 
 	default:
-		o.teardown.RemindOfMonitoring(r)
+		o.pruner.RemindOfMonitoring(r)
 		r.ReportRemainingNodes(ctx)
 
-		return o.teardown.OfferRetained(ctx, r)
+		return o.pruner.OfferRetained(ctx, r)
 	}
 
 	return nil

@@ -40,7 +40,9 @@ func isThrottled(ctx context.Context, sess *session.Session, nodes []topology.No
 
 		s := settings[n.Store.ID]
 
-		return s.Window != nil || s.Rate > 0 || s.Pause != nil && !n.Store.Leaving()
+		isPausedInQueue := s.Pause != nil && !n.Store.Leaving()
+
+		return s.Window != nil || s.Rate > 0 || isPausedInQueue
 	})
 }
 
@@ -86,8 +88,9 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 	record, _ := limits.ReadRecord(ctx, sess.State, sess.Now()) // it is read again before a store starts
 
+	isNewJob := o.request != nil && o.request.Previous == nil
 	isNew := func(s reconcile.Store) bool {
-		return s.IsUp() && o.request != nil && o.request.Previous == nil && len(o.request.Jobs.Find(change.OpScaleIn, s.Node)) == 0
+		return isNewJob && s.IsUp() && len(o.request.Jobs.Find(change.OpScaleIn, s.Node)) == 0
 	}
 	edit := func(r *limits.Record) {
 		r.Edit(leaving.Where(isNew).IDs(), func(s *limits.Settings) { *s = limits.Settings{Pause: s.Pause} })
@@ -100,7 +103,8 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	isStored := len(record.Settings) > 0
 	edit(record)
 
-	settings := record.Settings[leaving[0].ID]
+	first := leaving[0] // the plan describes the schedule of only one store
+	settings := record.Settings[first.ID]
 	isScheduled = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
 		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
 	})
@@ -108,8 +112,8 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	plan.Findings = append(plan.Findings, o.checkScheduleApplies(sess, record, leaving)...)
 	slowDownForRate(plan, settings.Rate)
 
-	if settings.Pause != nil && !leaving[0].IsUp() {
-		if status, _ := sess.Limits(ctx, sess.Snap).StatusOf(leaving[0].ID); status.YieldsTo == limits.ForRepair {
+	if settings.Pause != nil && !first.IsUp() {
+		if status, _ := sess.Limits(ctx, sess.Snap).StatusOf(first.ID); status.YieldsTo == limits.ForRepair {
 			settings.Pause = nil // the notes of the plan say that it is overridden
 		}
 	}
@@ -150,7 +154,9 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 
 	for _, s := range leaving.Where(reconcile.Store.IsUp) {
 		settings, jobs := record.Settings[s.ID], o.request.Jobs.Find(change.OpScaleIn, s.Node)
-		if len(jobs) == 0 || settings.Window == nil && settings.Rate == 0 {
+		hasSchedule := settings.Window != nil || settings.Rate != 0
+
+		if len(jobs) == 0 || !hasSchedule {
 			continue
 		}
 
@@ -214,7 +220,7 @@ func (o *operation) durationAtRate(plan *change.Plan, rate float64) time.Duratio
 func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, leaving reconcile.Stores) (lines []string) {
 	canLower := limits.CheckSupported(sess.Snap) == nil || slices.Contains(o.Risks, limits.RiskPermanent)
 
-	switch fresh := emptyTargets(sess.Snap, plan); {
+	switch empty := emptyTargets(sess.Snap, plan); {
 	case len(o.To) > 0:
 		lines = append(lines, cluster.StoresText(o.To)+"; other stores only where a placement rule or a repair needs them")
 
@@ -228,9 +234,9 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 
 		return append(lines, "balancing of the other stores will be suspended; "+throttle.DescribeCrash(sess.Snap, "PD chooses the targets again"))
 
-	case len(fresh) > 0 && canLower && o.request != nil:
+	case len(empty) > 0 && canLower && o.request != nil:
 		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",
-			cluster.StoresText(fresh), humanize.PluralWord(len(fresh), "is", "are"), advice.To(fresh...)))
+			cluster.StoresText(empty), humanize.PluralWord(len(empty), "is", "are"), advice.To(empty...)))
 	}
 
 	switch {
@@ -257,16 +263,18 @@ func emptyTargets(snap *cluster.Snapshot, plan *change.Plan) []cluster.StoreID {
 		return nil
 	}
 
-	fresh := lists.Where(f.TargetStores, func(id cluster.StoreID) bool {
+	empty := lists.Where(f.TargetStores, func(id cluster.StoreID) bool {
 		_, weight := snap.Store(id).Weights() // a store of low weight is meant to have few Regions
 
-		return float64(snap.Store(id).RegionCount) < min(weight, 1)*emptyShare*float64(f.Regions)/float64(len(plan.Stores))
+		threshold := min(weight, 1) * emptyShare * float64(f.Regions) / float64(len(plan.Stores))
+
+		return float64(snap.Store(id).RegionCount) < threshold
 	})
-	if len(fresh) == len(f.TargetStores) {
+	if len(empty) == len(f.TargetStores) {
 		return nil
 	}
 
-	return fresh
+	return empty
 }
 
 // neededBesides returns the stores that have to receive Regions although they are not among the targets.
@@ -279,7 +287,8 @@ func neededBesides(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.
 	closed, needed := cordon.Stores(snap, nil), cordon.NeededStores(snap, plan.Forecast.TargetGroups)
 
 	return lists.Without(plan.Forecast.TargetStores, func(id cluster.StoreID) bool {
-		return slices.Contains(targets, id) || slices.Contains(closed, id) && !slices.Contains(needed, id)
+		staysClosed := slices.Contains(closed, id) && !slices.Contains(needed, id)
+		return slices.Contains(targets, id) || staysClosed
 	})
 }
 

@@ -42,14 +42,15 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runt
 func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID) string {
 	snap := sess.Snap
 	err := tune.CheckTunable(snap, unlimited)
-	byHand := tune.CheckSupported(snap) != nil || !snap.HasWriteLatency()
+	isPDUnsupported := tune.CheckSupported(snap) != nil || !snap.HasWriteLatency()
+	hasCommand := len(slow) > 0 && snap.LeaderURL() != ""
 
 	switch {
-	case err != nil && byHand && len(slow) > 0 && snap.LeaderURL() != "":
-		own := tune.ConfiguredLimit(snap, slow[0]).AddPeer
+	case err != nil && isPDUnsupported && hasCommand:
+		configured := tune.ConfiguredLimit(snap, slow[0]).AddPeer
 
 		return fmt.Sprintf("not raised: %s. To raise it manually (restore %.0f afterwards): %s store limit %d %.0f add-peer",
-			err, own, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*own)
+			err, configured, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*configured)
 	case err != nil:
 		return "not raised: " + err.Error()
 	case unlimited:
@@ -209,7 +210,10 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
 		})
 	}
 
-	if own := p.Limits(ctx); t.why != "" && t.wish != nil && own.Speed() == t.wish && own.IsSpeedInForce() {
+	own := p.Limits(ctx)
+	isWishInForce := t.wish != nil && own.Speed() == t.wish && own.IsSpeedInForce()
+
+	if isWishInForce && t.why != "" {
 		p.Report(reconcile.SpeedChanged{Times: speed, Why: t.why})
 		t.why = ""
 	}

@@ -227,7 +227,7 @@ func (s Schedule) Describe() string {
 
 // changeThrottle runs an operation on stores that are leaving or queued.
 func changeThrottle(
-	ctx context.Context, r *reconcile.Reconciler, name string, names []string,
+	ctx context.Context, r *reconcile.Reconciler, operation string, names []string,
 	propose func(context.Context, *reconcile.Pass, *change.Plan) *reconcile.Confirmation,
 ) error {
 	sess := r.Session()
@@ -238,7 +238,8 @@ func changeThrottle(
 	}
 
 	isActive := func(s *cluster.Store, _ time.Time) bool {
-		return s.Leaving() || s.State == cluster.Up && len(jobs.Find(change.OpScaleIn, topology.Node{Store: s})) > 0
+		isQueued := s.State == cluster.Up && len(jobs.Find(change.OpScaleIn, topology.Node{Store: s})) > 0
+		return s.Leaving() || isQueued
 	}
 
 	nodes := sess.FilterNodes(isActive)
@@ -252,16 +253,16 @@ func changeThrottle(
 
 	for _, n := range nodes {
 		if !isActive(n.Store, sess.Snap.ReadAt) {
-			return failure.Refused.Wrap(fmt.Errorf("%s: %s is %s, and is not queued for a scale-in", name, n.Store, n.Store.StateName), hint)
+			return failure.Refused.Wrap(fmt.Errorf("%s: %s is %s, and is not queued for a scale-in", operation, n.Store, n.Store.StateName), hint)
 		}
 	}
 
 	if len(nodes) == 0 {
-		return failure.Refused.New(name+": no scale-in is running", hint)
+		return failure.Refused.New(operation+": no scale-in is running", hint)
 	}
 
-	return r.Run(ctx, reconcile.Operation{Name: name, Propose: func(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-		return propose(ctx, p, change.NewPlan(name, sess.Snap)), nil
+	return r.Run(ctx, reconcile.Operation{Name: operation, Propose: func(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+		return propose(ctx, p, change.NewPlan(operation, sess.Snap)), nil
 	}}, nodes)
 }
 

@@ -81,19 +81,26 @@ func findLeaving(ctx context.Context, sess *session.Session, names []string) ([]
 		return nil, err
 	}
 
-	var leaving []topology.Node
+	var (
+		leaving    []topology.Node
+		notLeaving error // about the last store that is Up
+	)
 
 	for _, n := range nodes {
 		if n.Store.State != cluster.Up {
 			leaving = append(leaving, n)
-		} else if err = fmt.Errorf("%s is %s, not being scaled in", n.Store, n.Store.StateName); len(nodes) > 1 {
-			sess.Env.Notef("%v", err)
+			continue
+		}
+
+		notLeaving = fmt.Errorf("%s is %s, not being scaled in", n.Store, n.Store.StateName)
+		if len(nodes) > 1 {
+			sess.Env.Notef("%v", notLeaving)
 		}
 	}
 
-	if len(leaving) == 0 && err != nil {
+	if len(leaving) == 0 && notLeaving != nil {
 		start := advice.New("to start one, %v", advice.CheckScaleIn(sess.Flags, session.StoreIDs(nodes)...))
-		return nil, failure.Refused.Wrap(fmt.Errorf("watch: %w", err), start.Line())
+		return nil, failure.Refused.Wrap(fmt.Errorf("watch: %w", notLeaving), start.Line())
 	}
 
 	return leaving, nil
