@@ -12,6 +12,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -29,7 +30,7 @@ type jobsOptions struct {
 type jobsDocument struct {
 	envelope
 	// Jobs is sorted oldest first.
-	Jobs []reconcile.JobView `json:"jobs"`
+	Jobs []jobview.JobView `json:"jobs"`
 	// Limits says whether the store limits that ebb has lowered are in force, also those that belong to no job.
 	Limits []limits.Status `json:"limits,omitempty"`
 }
@@ -89,7 +90,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 	doc := jobsDocument{envelope: newEnvelope("jobs"), Limits: own.Statuses()}
 
 	for _, j := range jobs.All {
-		if view := jobs.View(j, commands, own); o.all || view.State != reconcile.JobFinished {
+		if view := jobview.New(jobs, j, commands, own); o.all || view.State != jobview.Finished {
 			doc.Jobs = append(doc.Jobs, view)
 		}
 	}
@@ -100,7 +101,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 
 	// A job shows its limits, but not the command that corrects them.
 	defer throttle.NoteLimits(sess, lists.Without(doc.Limits, func(s limits.Status) bool {
-		isShown := slices.ContainsFunc(doc.Jobs, func(j reconcile.JobView) bool { return slices.ContainsFunc(j.Limits(), s.IsSameLimit) })
+		isShown := slices.ContainsFunc(doc.Jobs, func(j jobview.JobView) bool { return slices.ContainsFunc(j.Limits(), s.IsSameLimit) })
 		return isShown && !s.IsUnwanted() && s.Effect != limits.NotApplied
 	}))
 

@@ -9,14 +9,14 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/job"
-	"ebb/internal/engine/reconcile"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/text/humanize"
 	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
 )
 
 // Jobs prints each job with a table of its stores. flags name the cluster in advice.
-func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
+func Jobs(o *ui.Output, jobs []jobview.JobView, flags string, now time.Time) {
 	if len(jobs) == 0 {
 		o.Line(ui.Green, "No unfinished jobs.")
 	}
@@ -42,7 +42,7 @@ func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		switch {
-		case j.State != reconcile.JobInterrupted && j.State != reconcile.JobStopped:
+		case j.State != jobview.Interrupted && j.State != jobview.Stopped:
 		case j.AwaitsResume:
 			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.ResumeCommand(flags)).Line())
 		default:
@@ -66,7 +66,7 @@ func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
 }
 
 // printSchedule prints each distinct window and rate cap of the stores.
-func printSchedule(o *ui.Output, stores []reconcile.StoreView) {
+func printSchedule(o *ui.Output, stores []jobview.StoreView) {
 	var limits []string
 
 	for _, s := range stores {
@@ -108,7 +108,7 @@ func jobOptions(spec *job.Spec) []string {
 	return options
 }
 
-func jobRow(s reconcile.StoreView) []ui.Cell {
+func jobRow(s jobview.StoreView) []ui.Cell {
 	target, note := s.Target.String(), s.WaitingFor
 	if s.KeepData {
 		target += ", data kept"

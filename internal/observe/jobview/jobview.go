@@ -1,4 +1,6 @@
-package reconcile
+// Package jobview describes the stored jobs for a reader: the state of each job, and what each of its stores is
+// waiting for. It changes nothing.
+package jobview
 
 import (
 	"cmp"
@@ -6,6 +8,7 @@ import (
 	"slices"
 
 	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/migration/limits"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
@@ -14,10 +17,10 @@ import (
 
 // The states of a job.
 const (
-	JobRunning     = "running"     // a process is running it
-	JobInterrupted = "interrupted" // it is unfinished, and no process is running it
-	JobStopped     = "stopped"     // a cancellation has stopped its queue
-	JobFinished    = "finished"    // each store has reached its target or was cancelled
+	Running     = "running"     // a process is running it
+	Interrupted = "interrupted" // it is unfinished, and no process is running it
+	Stopped     = "stopped"     // a cancellation has stopped its queue
+	Finished    = "finished"    // each store has reached its target or was cancelled
 )
 
 // JobView is a job with its progress, as the cluster shows it now.
@@ -49,31 +52,31 @@ type StoreView struct {
 	Limit *limits.Status `json:"limit,omitempty"`
 }
 
-// View returns the progress of a job. commands are the entries of the audit log.
-func (j *Jobs) View(one *job.Job, commands []state.Operation, own *limits.State) JobView {
-	view, remaining := JobView{Job: one, State: JobInterrupted, Digest: one.Digest(), AwaitsResume: j.AwaitsResume}, j.Remaining(one)
+// New returns the progress of a job. commands are the entries of the audit log.
+func New(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own *limits.State) JobView {
+	view, remaining := JobView{Job: one, State: Interrupted, Digest: one.Digest(), AwaitsResume: jobs.AwaitsResume}, jobs.Remaining(one)
 	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
 
 	switch {
 	case len(remaining) == 0:
-		view.State = JobFinished
+		view.State = Finished
 	case running >= 0:
-		view.State, view.RunBy = JobRunning, commands[running].Actor
+		view.State, view.RunBy = Running, commands[running].Actor
 		view.Cordons = own.CordonsOf(commands[running].ID)
 	case one.Spec.QueueStopper() != nil:
-		view.State = JobStopped
+		view.State = Stopped
 	}
 
 	var ahead *job.StoreSpec // the store that a queued one waits for
 
 	for i, s := range one.Spec.Stores {
-		store := StoreView{StoreSpec: s, Phase: j.Phase(one, &s)}
+		store := StoreView{StoreSpec: s, Phase: jobs.Phase(one, &s)}
 
 		if s.Cancelled == nil && !store.Phase.HasReached(s.Target) {
 			store.WaitingFor = view.waitingFor(&store, ahead)
 			store.describeLimit(own)
 
-			if j.AwaitsResume {
+			if jobs.AwaitsResume {
 				store.WaitingFor = "ebb pd resume"
 			}
 
@@ -117,7 +120,7 @@ func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
 		return "PD to migrate its Regions"
 	case s.Phase == job.Pending && v.Spec.OneByOne && ahead != nil:
 		return "store " + ahead.Key() + " to become Tombstone"
-	case v.State != JobRunning:
+	case v.State != Running:
 		return "ebb resume"
 	case s.Phase == job.Pending:
 		return "its preflight checks"
