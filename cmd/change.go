@@ -10,6 +10,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/scalein"
+	"ebb/internal/pd/backup"
 	"ebb/internal/session"
 )
 
@@ -101,6 +102,7 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 			return o.openForChange(ctx, env, previous != nil)
 		},
 		Frontend:    o.reporter,
+		Backup:      backup.Automatic{},
 		Interactive: !o.yes,
 		DryRun:      o.dryRun,
 		Limits:      o.limits,

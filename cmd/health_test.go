@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"ebb/internal/cli/ui"
-	"ebb/internal/pd/metadata"
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
@@ -62,7 +62,7 @@ func TestNewPDIsGivenTimeForHeartbeats(t *testing.T) {
 			pd.Silence(1, 9*time.Hour)
 			pd.Silence(2, 9*time.Hour)
 
-			pd.Put(metadata.TimestampKey(pd.ClusterID),
+			pd.Put(pdkeys.TimestampKey(pd.ClusterID),
 				binary.BigEndian.AppendUint64(nil, uint64(pd.Now().Add(saved).UnixNano())))
 			pd.Put(fmt.Sprintf("/pd/%d/leader", pd.ClusterID), []byte("a new one"))
 

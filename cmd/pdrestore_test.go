@@ -23,6 +23,7 @@ import (
 	"ebb/internal/pd/metadata"
 	"ebb/internal/session"
 	"ebb/internal/state"
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
@@ -89,7 +90,7 @@ func pdNumber(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 // backup writes a backup of the given age and returns its marker. The keys in lacks are omitted.
 func (c *lostPDs) backup(dir string, ago time.Duration, lacks ...string) (mark string) {
 	b := &metadata.Backup{Format: 1, ClusterID: c.id, Time: c.now.Add(-ago)}
-	b.Keys = []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: pdNumber(c.id)}}
+	b.Keys = []metadata.Key{{Key: []byte(pdkeys.ClusterIDKey), Value: pdNumber(c.id)}}
 
 	for key, value := range map[string][]byte{
 		"raft":      {1},
@@ -139,7 +140,7 @@ func (c *lostPDs) pd(port string, id uint64, members int) *pdtest.PD {
 	_ = client.Keys().Write(c.Context(), lostRoot+"raft", nil)
 
 	pd.Edit(func(s *pdtest.State) { s.ClusterID = id })
-	pd.Put(metadata.ClusterIDKey, pdNumber(id))
+	pd.Put(pdkeys.ClusterIDKey, pdNumber(id))
 
 	if id != emptyPD {
 		pd.Put(metadata.RaftKey(id), []byte{1})
@@ -407,7 +408,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.now = c.now.Add(time.Hour)
 
 			c.Cleanup(func() {
-				if pd.Value(metadata.RestoredKey) != nil {
+				if pd.Value(pdkeys.RestoredKey) != nil {
 					c.Error("the backup was written")
 				}
 			})
@@ -527,7 +528,7 @@ func TestPDResumeRefreshesAfterConfirmation(t *testing.T) {
 	pd := c.pd("2379", lostID, 1)
 	pd.AddStores(1, 2, 3)
 	pd.AddRegions(3, 1, 2, 3)
-	pd.Put(metadata.SchedulingKey, []byte("{}"))
+	pd.Put(pdkeys.SchedulingKey, []byte("{}"))
 	c.meanwhile = func() { pd.Silence(2, time.Hour) }
 
 	if code, said := c.ebb("pd", "resume", "-u", pd.URLs()[0]); code != ExitRefused || !strings.Contains(said, "cluster changed") {
@@ -594,7 +595,7 @@ func TestPDRestoreTakesTimeFromPD(t *testing.T) {
 			t.Fatalf("skew %s: exit %d: %s", skew, code, out)
 		}
 
-		if lead := metadata.Timestamp(pd.Value(lostRoot + "timestamp")).Sub(pd.Now()); lead.Abs() > 30*time.Minute {
+		if lead := pdkeys.Timestamp(pd.Value(lostRoot + "timestamp")).Sub(pd.Now()); lead.Abs() > 30*time.Minute {
 			t.Errorf("skew %s: the timestamps are %s ahead of PD's clock", skew, lead)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/cli/ui"
-	"ebb/internal/pd/metadata"
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
@@ -25,7 +25,7 @@ func TestFlappingPDLeader(t *testing.T) {
 	}
 
 	pd.Inject(pdtest.Fault{On: "GET /stores", Times: -1, Then: func(pd *pdtest.PD) {
-		pd.Put(metadata.TimestampKey(pd.ClusterID), binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
+		pd.Put(pdkeys.TimestampKey(pd.ClusterID), binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
 		pd.Put(fmt.Sprintf("/pd/%d/leader", pd.ClusterID), []byte("a new one"))
 	}})
 

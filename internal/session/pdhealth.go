@@ -13,7 +13,7 @@ import (
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/failure"
 	"ebb/internal/host"
-	"ebb/internal/pd/metadata"
+	"ebb/internal/state/pdkeys"
 	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
@@ -51,7 +51,7 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 
 	h.Clock.Advances = <-advances
 	if writes && !h.Clock.Advances {
-		saved := metadata.SavedClock(ctx, sess.PD.Keys().Unverified()) // first, so that latency does not look like lag
+		saved := pdkeys.SavedClock(ctx, sess.PD.Keys().Unverified()) // first, so that latency does not look like lag
 		if clock, err := sess.PD.Clock(ctx); err == nil {
 			h.Clock.Behind = max(0, saved.Sub(clock).Truncate(time.Second))
 		}
@@ -287,7 +287,7 @@ func awaitClockAdvance(ctx context.Context, pd *pdclient.Client) bool {
 	var first int64 // 0 until PD has answered
 
 	for ctx.Err() == nil {
-		saved := metadata.SavedClock(ctx, pd.Keys().Unverified()).UnixNano()
+		saved := pdkeys.SavedClock(ctx, pd.Keys().Unverified()).UnixNano()
 		first = cmp.Or(first, saved)
 		if saved > first {
 			return true

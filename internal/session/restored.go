@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/pd/metadata"
 	"ebb/internal/state"
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient/cluster"
 )
 
@@ -29,7 +29,7 @@ func (sess *Session) IsAwaitingResume(ctx context.Context, snap *cluster.Snapsho
 
 // hasSavedScheduling reports whether PD has the key that ebb pd resume deletes. It is false after an error.
 func (sess *Session) hasSavedScheduling(ctx context.Context) bool {
-	held, _ := sess.PD.Keys().Value(ctx, metadata.SchedulingKey)
+	held, _ := sess.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
 	return held != nil
 }
 
@@ -66,12 +66,12 @@ func (sess *Session) RestoreNotes() []string {
 
 // ReadAwaitsResume reads whether PD was restored, and ebb pd resume has not completed.
 func (sess *Session) ReadAwaitsResume(ctx context.Context) (bool, error) {
-	saved, err := state.Get(ctx, sess.State, metadata.SchedulingKey)
+	saved, err := state.Get(ctx, sess.State, pdkeys.SchedulingKey)
 	return saved != nil, err
 }
 
 // ReadRestoreMark returns a text that differs after each restore of PD. It is "" if PD was never restored.
 func (sess *Session) ReadRestoreMark(ctx context.Context) (string, error) {
-	mark, err := state.Get(ctx, sess.State, metadata.RestoredKey)
+	mark, err := state.Get(ctx, sess.State, pdkeys.RestoredKey)
 	return string(mark), err
 }

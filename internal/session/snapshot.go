@@ -11,7 +11,7 @@ import (
 
 	"ebb/internal/failure"
 	"ebb/internal/host/statusapi"
-	"ebb/internal/pd/metadata"
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -166,12 +166,12 @@ func (sess *Session) readElection(ctx context.Context, id uint64) (elected time.
 	}
 
 	// PD saves its time every few seconds, so that of the leader's election is in etcd.
-	clock, _, _ := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
+	clock, _, _ := etcd.Range(ctx, pdkeys.TimestampKey(id), "", leader[0].ModRevision)
 	if len(clock) == 0 {
 		return time.Time{}, true
 	}
 
-	return metadata.Timestamp(clock[0].Value), true
+	return pdkeys.Timestamp(clock[0].Value), true
 }
 
 // failedProbes counts the probes to which a store has not responded.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ebb/internal/pd/metadata"
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient"
 )
 
@@ -41,12 +42,12 @@ func startNewPD(t *testing.T) *newPD {
 	}
 
 	p.etcd = client.Etcd(p.Endpoints()[0])
-	id, err := p.etcd.Value(t.Context(), metadata.ClusterIDKey)
+	id, err := p.etcd.Value(t.Context(), pdkeys.ClusterIDKey)
 	if err != nil || id == nil {
 		t.Fatal(err)
 	}
 
-	p.fresh = pdclient.KV{Key: []byte(metadata.ClusterIDKey), Value: id}
+	p.fresh = pdclient.KV{Key: []byte(pdkeys.ClusterIDKey), Value: id}
 
 	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 	for i := range p.backups {
@@ -55,7 +56,7 @@ func startNewPD(t *testing.T) *newPD {
 			ClusterID: lostCluster,
 			Time:      time.Now(),
 			Revision:  1,
-			Keys:      []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: number(lostCluster)}},
+			Keys:      []metadata.Key{{Key: []byte(pdkeys.ClusterIDKey), Value: number(lostCluster)}},
 		}
 
 		put := func(key string, value []byte) {
@@ -106,7 +107,7 @@ func (p *newPD) wantOnly(backup int) {
 		p.t.Errorf("keys by their backup: %v, want %v", found, want)
 	}
 
-	anew := [][2]string{{lostRoot, lostRoot + "~"}, {metadata.RestoredKey}}
+	anew := [][2]string{{lostRoot, lostRoot + "~"}, {pdkeys.RestoredKey}}
 	if _, err := p.etcd.Txn(p.t.Context(), nil, []pdclient.KV{p.fresh}, anew); err != nil {
 		p.t.Fatal(err)
 	}

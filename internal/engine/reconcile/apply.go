@@ -96,7 +96,7 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	}
 
 	if hasStep(plan, func(r rule) bool { return r.isIrreversible }) {
-		p.Session.BackUpBeforeChange(ctx)
+		r.config.Backup.SaveBeforeChange(ctx, p.Session)
 	}
 
 	guarded := *plan

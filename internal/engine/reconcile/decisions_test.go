@@ -8,9 +8,9 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/pd/metadata"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient/cluster"
 )
 
@@ -163,8 +163,8 @@ func TestConflict(t *testing.T) {
 
 func TestRestore(t *testing.T) {
 	restore := func(w *world) {
-		w.pd.Put(metadata.SchedulingKey, []byte("{}"))
-		w.pd.Put(metadata.RestoredKey, []byte("1"))
+		w.pd.Put(pdkeys.SchedulingKey, []byte("{}"))
+		w.pd.Put(pdkeys.RestoredKey, []byte("1"))
 		w.pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Up })
 	}
 	wantNoCancellation := func(w *world) {
@@ -175,7 +175,7 @@ func TestRestore(t *testing.T) {
 
 	specify(t, "delays a job beyond the progress deadline", func(w *world) {
 		w.at(1, func() { restore(w) })
-		w.at(35, func() { w.did("resume"); w.pd.DeleteStore(4); w.pd.Delete(metadata.SchedulingKey) })
+		w.at(35, func() { w.did("resume"); w.pd.DeleteStore(4); w.pd.Delete(pdkeys.SchedulingKey) })
 		w.at(36, w.bury)
 		w.must(w.run(w.queue(), 4))
 		w.wantTrace("start 4", "resume", "clean 4")
@@ -195,7 +195,7 @@ func TestRestore(t *testing.T) {
 
 	specify(t, "of a backup in which the store was Up is no cancellation", func(w *world) {
 		w.at(1, func() { restore(w) })
-		w.at(2, func() { w.pd.Delete(metadata.SchedulingKey) })
+		w.at(2, func() { w.pd.Delete(pdkeys.SchedulingKey) })
 		w.wantError(w.run(w.queue(), 4, 5), "is Up since PD was restored")
 		w.wantTrace("start 4")
 	})

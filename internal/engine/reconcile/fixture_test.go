@@ -16,6 +16,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/pd/backup"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -138,7 +139,7 @@ func (w *world) load() (*session.Session, *reconcile.Jobs) {
 // run runs an operation as a command with "-N ids" does.
 func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 	config := w.config
-	config.Open, config.Frontend = w.open, w
+	config.Open, config.Frontend, config.Backup = w.open, w, backup.Automatic{}
 
 	r, err := reconcile.New(w.ctx, config)
 	w.must(err)

@@ -24,6 +24,8 @@ type Config struct {
 	// must be for the same cluster. It must be safe for concurrent use.
 	Open     func(ctx context.Context, previous *session.Session) (*session.Session, error)
 	Frontend Frontend
+	// Backup is required, also for a dry run.
+	Backup Backup
 	// Interactive is set if a person answers the confirmations, and not a flag.
 	Interactive bool
 	// DryRun is set if the frontend approves nothing.
@@ -35,6 +37,13 @@ type Config struct {
 	// DetachAfter is how long the reconciler waits for a [Background] task before it continues with
 	// other work. With 0 it always waits.
 	DetachAfter time.Duration
+}
+
+// A Backup saves PD's metadata. It must be safe for concurrent use.
+type Backup interface {
+	// SaveBeforeChange is called before the first step of a plan that has an irreversible step. It reports its
+	// own failure, which does not stop the plan.
+	SaveBeforeChange(ctx context.Context, sess *session.Session)
 }
 
 // Reconciler runs the operations of one command. Its methods must be called from one goroutine.
@@ -86,6 +95,10 @@ type Reconciler struct {
 
 // New opens a session and returns a reconciler for its cluster. Call [Reconciler.Close] at the end.
 func New(ctx context.Context, config Config) (*Reconciler, error) {
+	if config.Backup == nil {
+		return nil, errors.New("create the reconciler: Config.Backup is not set")
+	}
+
 	sess, err := config.Open(ctx, nil)
 	if err != nil {
 		return nil, err

@@ -20,6 +20,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"ebb/internal/state/pdkeys"
 	"ebb/internal/text/validate"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -73,7 +74,7 @@ func newSnapshot(id uint64, found []pdclient.KV, revision int64, at time.Time, l
 		}
 	}
 
-	b.ClusterID = decodeUint64(b.value(ClusterIDKey))
+	b.ClusterID = pdkeys.DecodeUint64(b.value(pdkeys.ClusterIDKey))
 	if b.value(RaftKey(b.ClusterID)) == nil {
 		return nil, errors.New("PD has no cluster yet, so there is nothing to back up")
 	}

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"strings"
 	"time"
+
+	"ebb/internal/state/pdkeys"
 )
 
 // Patterns of keys, in which C/ stands for the cluster's root.
@@ -70,7 +72,7 @@ func newChangeLog(path string, snapshot *Backup) *changeLog {
 func (l *changeLog) noteLeads(saved keySet) {
 	for key, k := range saved {
 		if matches(shortName(l.clusterID, key), timestampKeys...) {
-			l.leads[key] = Timestamp(k.Value).Sub(l.savedAt)
+			l.leads[key] = pdkeys.Timestamp(k.Value).Sub(l.savedAt)
 		}
 	}
 }
@@ -117,7 +119,7 @@ func (l *changeLog) isRoutine(key string, before, after *Key) bool {
 	switch name := shortName(l.clusterID, key); {
 	// A restore extrapolates the saved timestamp with the clock, which does not cover a jump (pd-ctl tso reset).
 	case matches(name, timestampKeys...):
-		return Timestamp(after.Value).Sub(l.readAt) <= max(l.leads[key], 0)+maxLeadJitter
+		return pdkeys.Timestamp(after.Value).Sub(l.readAt) <= max(l.leads[key], 0)+maxLeadJitter
 
 	case matches(name, "C/raft/s/"):
 		return bytes.Equal(withoutHeartbeat(before.Value), withoutHeartbeat(after.Value))

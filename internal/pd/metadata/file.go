@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/state/pdkeys"
 	"ebb/internal/text/humanize"
 )
 
@@ -172,8 +173,8 @@ func readFile(path string) (*backupFile, error) {
 
 	for _, r := range f.records {
 		for _, k := range r.Keys {
-			if matches(shortName(f.records[0].ClusterID, string(k.Key)), timestampKeys...) && Timestamp(k.Value).After(f.pdTime) {
-				f.pdTime = Timestamp(k.Value)
+			if matches(shortName(f.records[0].ClusterID, string(k.Key)), timestampKeys...) && pdkeys.Timestamp(k.Value).After(f.pdTime) {
+				f.pdTime = pdkeys.Timestamp(k.Value)
 			}
 		}
 	}

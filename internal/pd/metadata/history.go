@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"ebb/internal/state/pdkeys"
 )
 
 // Point is the state of PD's metadata at one moment, and the changes that the backups contain after that moment.
@@ -371,7 +373,7 @@ func (b *Backup) advance(later keySet, at time.Time) {
 
 		switch name := shortName(b.ClusterID, key); {
 		case matches(name, counterKeys...):
-			if decodeUint64(k.Value) > decodeUint64(keys[key].Value) {
+			if pdkeys.DecodeUint64(k.Value) > pdkeys.DecodeUint64(keys[key].Value) {
 				keys[key] = k
 			}
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient/cluster"
 )
 
@@ -21,12 +22,12 @@ func clock(at time.Time) string { return string(encodeUint64(uint64(at.UnixNano(
 // gives a key a lease.
 func backupOf(more keys) *Backup {
 	all := keys{
-		ClusterIDKey:      string(encodeUint64(7)),
-		"/pd/7/raft":      "bootstrapped",
-		"/pd/7/raft/s/1":  "\x08\x01\x12\x01a",
-		"/pd/7/alloc_id":  string(encodeUint64(7000)),
-		"/pd/7/timestamp": clock(begin),
-		"/pd/7/config":    `{"schedule":{"leader-schedule-limit":4,"max-snapshot-count":64}}`,
+		pdkeys.ClusterIDKey: string(encodeUint64(7)),
+		"/pd/7/raft":        "bootstrapped",
+		"/pd/7/raft/s/1":    "\x08\x01\x12\x01a",
+		"/pd/7/alloc_id":    string(encodeUint64(7000)),
+		"/pd/7/timestamp":   clock(begin),
+		"/pd/7/config":      `{"schedule":{"leader-schedule-limit":4,"max-snapshot-count":64}}`,
 	}
 	maps.Copy(all, more)
 
@@ -110,7 +111,7 @@ func TestRestoreSelectsKeys(t *testing.T) {
 		"/pd/7/member/14/leader_priority": "the same",
 		"/pd/7/maintenance/ebb":           "a lock",
 		"/pd/1/config":                    "of an earlier restore",
-		RestoredKey:                       "the same",
+		pdkeys.RestoredKey:                "the same",
 		"/pd/7/raft":                      "comes last",
 	}
 	maps.Copy(all, back)
@@ -131,7 +132,7 @@ func TestRestoreAdvancesTimestamp(t *testing.T) {
 		900 * time.Hour: 900 * time.Hour,
 	} {
 		for _, key := range []string{"/pd/7/timestamp", "/pd/7/lta/dc-1/timestamp", "/ms/7/tso/00000/gta/timestamp"} {
-			got := Timestamp(restoredKeys(t, time.Hour, keys{key: clock(begin.Add(ahead))})[key])
+			got := pdkeys.Timestamp(restoredKeys(t, time.Hour, keys{key: clock(begin.Add(ahead))})[key])
 			if !got.Equal(begin.Add(time.Hour + want)) {
 				t.Errorf("%s was %s ahead, and begins at %v", key, ahead, got)
 			}
@@ -158,7 +159,7 @@ func TestRestoreRefusesTimestampJump(t *testing.T) {
 	} {
 		now, blocking := begin.Add(tt.now), ""
 
-		r, err := NewRestore(backupOf(keys{TimestampKey(7): clock(begin.Add(tt.saved))}), now, tt.risks...)
+		r, err := NewRestore(backupOf(keys{pdkeys.TimestampKey(7): clock(begin.Add(tt.saved))}), now, tt.risks...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -170,8 +171,8 @@ func TestRestoreRefusesTimestampJump(t *testing.T) {
 		}
 
 		for _, put := range r.puts {
-			lead := Timestamp(put.Value).Sub(now)
-			if string(put.Key) == TimestampKey(7) && (lead != tt.lead || blocking != tt.blocking) {
+			lead := pdkeys.Timestamp(put.Value).Sub(now)
+			if string(put.Key) == pdkeys.TimestampKey(7) && (lead != tt.lead || blocking != tt.blocking) {
 				t.Errorf("%s: %s ahead, blocked by %q", name, lead, blocking)
 			}
 		}
@@ -180,7 +181,7 @@ func TestRestoreRefusesTimestampJump(t *testing.T) {
 
 // The margin of the IDs must grow with the real age of a backup whose time is in the future.
 func TestRestoreAdvancesIDsDespiteWrongTime(t *testing.T) {
-	b := backupOf(keys{TimestampKey(7): clock(begin.Add(-2 * time.Hour))})
+	b := backupOf(keys{pdkeys.TimestampKey(7): clock(begin.Add(-2 * time.Hour))})
 
 	r, err := NewRestore(b, begin.Add(-time.Hour), RiskBackupTime)
 	if err != nil {
@@ -189,7 +190,7 @@ func TestRestoreAdvancesIDsDespiteWrongTime(t *testing.T) {
 
 	for _, put := range r.puts {
 		if key := string(put.Key); key == "/pd/7/alloc_id" {
-			if got, want := decodeUint64(put.Value), nextID(decodeUint64(b.value(key)), time.Hour); got != want {
+			if got, want := pdkeys.DecodeUint64(put.Value), nextID(pdkeys.DecodeUint64(b.value(key)), time.Hour); got != want {
 				t.Errorf("the next ID is %d, want %d", got, want)
 			}
 		}
@@ -198,7 +199,9 @@ func TestRestoreAdvancesIDsDespiteWrongTime(t *testing.T) {
 
 // No ID is allocated twice, and the margin is not larger than necessary.
 func TestRestoreNeverReusesIDs(t *testing.T) {
-	first := func(after time.Duration) uint64 { return decodeUint64(restoredKeys(t, after, nil)["/pd/7/alloc_id"]) }
+	first := func(after time.Duration) uint64 {
+		return pdkeys.DecodeUint64(restoredKeys(t, after, nil)["/pd/7/alloc_id"])
+	}
 
 	for name, tt := range map[string]struct{ id, taken uint64 }{
 		"at once":                               {first(0), 7000},
@@ -214,9 +217,9 @@ func TestRestoreNeverReusesIDs(t *testing.T) {
 
 func TestRestoreHaltsScheduling(t *testing.T) {
 	written := restoredKeys(t, 0, keys{
-		"/pd/7/raft/s/4": "\x08\x04\x18\x01",         // Offline
-		"/pd/7/raft/s/5": "\x08\x05\x18\x01\x60\x01", // and destroyed
-		SchedulingKey:    "{}",                       // left from an earlier restore
+		"/pd/7/raft/s/4":     "\x08\x04\x18\x01",         // Offline
+		"/pd/7/raft/s/5":     "\x08\x05\x18\x01\x60\x01", // and destroyed
+		pdkeys.SchedulingKey: "{}",                       // left from an earlier restore
 	})
 
 	config := string(written["/pd/7/config"])
@@ -232,13 +235,13 @@ func TestRestoreHaltsScheduling(t *testing.T) {
 	}
 
 	// A backup that was taken before scheduling was resumed keeps the original settings.
-	again := restoredKeys(t, 0, keys{"/pd/7/config": config, SchedulingKey: string(written[SchedulingKey])})
+	again := restoredKeys(t, 0, keys{"/pd/7/config": config, pdkeys.SchedulingKey: string(written[pdkeys.SchedulingKey])})
 
 	for knowsHalt, want := range map[bool]string{
 		true:  "map[schedule.halt-scheduling:false schedule.leader-schedule-limit:4] [4] <nil>",
 		false: "map[schedule.leader-schedule-limit:4] [4] <nil>",
 	} {
-		if got := fmt.Sprint(ParseSavedScheduling(again[SchedulingKey], knowsHalt)); got != want {
+		if got := fmt.Sprint(ParseSavedScheduling(again[pdkeys.SchedulingKey], knowsHalt)); got != want {
 			t.Errorf("to be set again: %s, want %s", got, want)
 		}
 	}

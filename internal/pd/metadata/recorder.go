@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient"
 )
 
@@ -270,7 +271,7 @@ func (r *Recorder) poll(ctx context.Context, etcd *pdclient.Etcd) error {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
 
-	mark, revision, err := etcd.Head(ctx, RestoredKey)
+	mark, revision, err := etcd.Head(ctx, pdkeys.RestoredKey)
 	if err != nil {
 		return err
 	}
@@ -278,7 +279,7 @@ func (r *Recorder) poll(ctx context.Context, etcd *pdclient.Etcd) error {
 	readAt := r.wallTime()
 
 	// A restored PD has the same cluster ID, but its revisions mean something else.
-	if revision < r.log.revision || !bytes.Equal(mark, r.log.keys[RestoredKey].Value) {
+	if revision < r.log.revision || !bytes.Equal(mark, r.log.keys[pdkeys.RestoredKey].Value) {
 		return errHistoryReplaced
 	}
 

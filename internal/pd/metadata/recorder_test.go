@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 )
@@ -219,7 +220,7 @@ func TestGapIsRecordedAndReported(t *testing.T) {
 		},
 		"restore": {
 			func(c *recording) { c.pd.Elect(-1) },
-			func(c *recording) { c.pd.Put(RestoredKey, []byte("mark")); c.pd.Elect(1) },
+			func(c *recording) { c.pd.Put(pdkeys.RestoredKey, []byte("mark")); c.pd.Elect(1) },
 			"(PD was restored",
 		},
 		"restart": {func(c *recording) { c.stop() }, (*recording).start, "no continuous backup was running"},
@@ -318,7 +319,7 @@ func TestEarlierMomentListsLaterChangesAndKeepsCounters(t *testing.T) {
 		c.put("timestamp", clock(jump))
 		time.Sleep(2 * time.Second)
 
-		if p := c.point(time.Time{}); !Timestamp(p.value(TimestampKey(p.ClusterID))).Equal(jump) {
+		if p := c.point(time.Time{}); !pdkeys.Timestamp(p.value(pdkeys.TimestampKey(p.ClusterID))).Equal(jump) {
 			c.Error("a jump of the timestamp was not saved at once")
 		}
 
@@ -360,8 +361,8 @@ func TestEarlierMomentListsLaterChangesAndKeepsCounters(t *testing.T) {
 			written[shortName(p.ClusterID, string(put.Key))] = put.Value
 		}
 
-		if ahead := Timestamp(written["C/timestamp"]).Sub(jump); ahead < 0 || ahead > time.Minute ||
-			decodeUint64(written["C/alloc_id"]) <= 5e12 || string(written["C/gc/safe_point"]) != "ff" {
+		if ahead := pdkeys.Timestamp(written["C/timestamp"]).Sub(jump); ahead < 0 || ahead > time.Minute ||
+			pdkeys.DecodeUint64(written["C/alloc_id"]) <= 5e12 || string(written["C/gc/safe_point"]) != "ff" {
 			c.Errorf("restored: %q", written)
 		}
 	})

@@ -15,18 +15,9 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/state/pdkeys"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
-)
-
-const (
-	// ClusterIDKey is the key of PD's cluster ID.
-	ClusterIDKey = "/pd/cluster_id"
-	// SchedulingKey holds the scheduling settings from before a restore halted scheduling. It stays in
-	// etcd until scheduling is resumed, so that this can be done from any machine.
-	SchedulingKey = "/ebb/scheduling"
-	// RestoredKey identifies the backup that was restored.
-	RestoredKey = "/ebb/restored"
 )
 
 // The risks that the findings of [NewRestore] can name.
@@ -51,21 +42,6 @@ func root(clusterID uint64) string { return fmt.Sprintf("/pd/%d/", clusterID) }
 
 // RaftKey returns the key that exists once a cluster is bootstrapped.
 func RaftKey(clusterID uint64) string { return root(clusterID) + "raft" }
-
-// TimestampKey returns the key at which PD saves the upper bound of its timestamps.
-func TimestampKey(clusterID uint64) string { return root(clusterID) + "timestamp" }
-
-// Timestamp decodes a time that PD has saved. It returns the Unix epoch for a missing or invalid value.
-func Timestamp(saved []byte) time.Time { return time.Unix(0, int64(decodeUint64(saved))) }
-
-// decodeUint64 decodes a big-endian number. It returns 0 unless value has 8 bytes.
-func decodeUint64(value []byte) uint64 {
-	if len(value) != 8 {
-		return 0
-	}
-
-	return binary.BigEndian.Uint64(value)
-}
 
 func encodeUint64(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
@@ -106,7 +82,7 @@ var warnings = []struct{ pattern, summary, next string }{
 // Restore is the set of keys that a restore writes into new PD members.
 type Restore struct {
 	ClusterID uint64
-	// Mark identifies the backup. The value of RestoredKey starts with it.
+	// Mark identifies the backup. The value of pdkeys.RestoredKey starts with it.
 	Mark string
 	// Findings has one result for the integrity of the backup, followed by the warnings and by the
 	// problems with the clocks. Only those problems name a risk.
@@ -119,7 +95,7 @@ type Restore struct {
 // markFormat formats the revision, the cluster ID and the time of a backup.
 const markFormat = "ebb restored %d of %d at %d"
 
-// MomentOf returns the moment that the value of RestoredKey names. It returns false for any other text.
+// MomentOf returns the moment that the value of pdkeys.RestoredKey names. It returns false for any other text.
 func MomentOf(mark string) (time.Time, bool) {
 	var revision, clusterID, nanoseconds uint64
 
@@ -149,23 +125,23 @@ func NewRestore(b *Backup, now time.Time, risks ...string) (*Restore, error) {
 		put := pdclient.KV{Key: k.Key, Value: k.Value}
 
 		switch {
-		case matches(name, ClusterIDKey, "C/raft"):
+		case matches(name, pdkeys.ClusterIDKey, "C/raft"):
 			r.last = append(r.last, put)
 			continue
 
 		// These keys belong to processes and members that no longer exist, or to an earlier restore.
-		case k.Leased, matches(name, "C/leader", "C/member/", "C/maintenance/", "/pd/", RestoredKey):
+		case k.Leased, matches(name, "C/leader", "C/member/", "C/maintenance/", "/pd/", pdkeys.RestoredKey):
 			continue
 
-		case matches(name, "C/config", SchedulingKey): // written by haltScheduling
+		case matches(name, "C/config", pdkeys.SchedulingKey): // written by haltScheduling
 			continue
 
 		case name == "C/alloc_id":
-			put.Value, hasID = encodeUint64(nextID(decodeUint64(k.Value), age)), decodeUint64(k.Value) > 0
+			put.Value, hasID = encodeUint64(nextID(pdkeys.DecodeUint64(k.Value), age)), pdkeys.DecodeUint64(k.Value) > 0
 
 		// A timestamp that was ahead of the backup's time stays ahead, because it can have advanced since.
 		case matches(name, timestampKeys...):
-			saved := Timestamp(k.Value)
+			saved := pdkeys.Timestamp(k.Value)
 			ahead := max(minLead, saved.Sub(now))
 
 			if !slices.Contains(risks, RiskBackupTime) {
@@ -194,9 +170,9 @@ func NewRestore(b *Backup, now time.Time, risks ...string) (*Restore, error) {
 		return nil, errors.New("it has no stores")
 
 	// The caller has compared ClusterID with its cluster, but PD will use the key.
-	case decodeUint64(b.value(ClusterIDKey)) != b.ClusterID:
+	case pdkeys.DecodeUint64(b.value(pdkeys.ClusterIDKey)) != b.ClusterID:
 		return nil, fmt.Errorf("it is labeled as cluster %d, but contains cluster %d",
-			b.ClusterID, decodeUint64(b.value(ClusterIDKey)))
+			b.ClusterID, pdkeys.DecodeUint64(b.value(pdkeys.ClusterIDKey)))
 
 	case !hasID, !hasClock:
 		return nil, errors.New("it lacks the last ID (alloc_id) or the last timestamp that PD allocated")
@@ -216,8 +192,8 @@ func (b *Backup) counterAge(now time.Time, risks []string) (knownAt time.Time, a
 	age = max(now.Sub(knownAt), 0)
 
 	// If the time of the backup is wrong, PD's timestamp shows for how long PD can have allocated IDs.
-	if saved := b.value(TimestampKey(b.ClusterID)); saved != nil && slices.Contains(risks, RiskBackupTime) {
-		age = max(age, now.Sub(Timestamp(saved)))
+	if saved := b.value(pdkeys.TimestampKey(b.ClusterID)); saved != nil && slices.Contains(risks, RiskBackupTime) {
+		age = max(age, now.Sub(pdkeys.Timestamp(saved)))
 	}
 
 	return knownAt, age
@@ -324,7 +300,7 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 	schedule["halt-scheduling"] = json.RawMessage(`"true"`)
 
 	// A backup that was taken while scheduling was halted already has the original settings.
-	held := b.value(SchedulingKey)
+	held := b.value(pdkeys.SchedulingKey)
 	if held == nil || !wasHeld {
 		held, _ = json.Marshal(before) // maps of valid JSON can always be encoded
 	}
@@ -334,13 +310,13 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 
 	r.puts = append(r.puts,
 		pdclient.KV{Key: []byte(key), Value: halted},
-		pdclient.KV{Key: []byte(SchedulingKey), Value: held},
+		pdclient.KV{Key: []byte(pdkeys.SchedulingKey), Value: held},
 	)
 
 	return err
 }
 
-// ParseSavedScheduling parses the value of SchedulingKey. It returns the settings in the form of PD's config API, and
+// ParseSavedScheduling parses the value of pdkeys.SchedulingKey. It returns the settings in the form of PD's config API, and
 // the stores that were Offline. Unless supportsHalt is set, it omits halt-scheduling, which such a PD
 // would reject.
 //
@@ -371,23 +347,25 @@ func ParseSavedScheduling(value []byte, supportsHalt bool) (settings map[string]
 	return settings, held.Leaving, nil
 }
 
-// invalidHeldError reports an invalid value of SchedulingKey.
+// invalidHeldError reports an invalid value of pdkeys.SchedulingKey.
 type invalidHeldError struct{ err error }
 
-func (e *invalidHeldError) Error() string { return fmt.Sprintf("read %s: %v", SchedulingKey, e.err) }
+func (e *invalidHeldError) Error() string {
+	return fmt.Sprintf("read %s: %v", pdkeys.SchedulingKey, e.err)
+}
 
 // Hint returns how to resume scheduling without the key.
 func (e *invalidHeldError) Hint() string {
 	return "when all stores are back, restore these settings with pd-ctl config set: " +
 		strings.Join(slices.Sorted(maps.Keys(haltedSettings)), ", ") +
-		"; then delete the key " + SchedulingKey + " from PD's etcd"
+		"; then delete the key " + pdkeys.SchedulingKey + " from PD's etcd"
 }
 
 // StoredCluster describes the cluster that is stored in PD's etcd.
 type StoredCluster struct {
 	ID           uint64
 	Bootstrapped bool   // the cluster has a store
-	Mark         string // the value of RestoredKey, or ""
+	Mark         string // the value of pdkeys.RestoredKey, or ""
 }
 
 // ReadStoredCluster reads the cluster from etcd. PD's own API would return the ID that the process started with.
@@ -395,12 +373,12 @@ type StoredCluster struct {
 // After an error, the result has the fields that were read before it. Callers rely on this, so that a
 // PD that has responded is not treated as lost.
 func ReadStoredCluster(ctx context.Context, etcd *pdclient.Etcd) (StoredCluster, error) {
-	id, err := etcd.Value(ctx, ClusterIDKey)
+	id, err := etcd.Value(ctx, pdkeys.ClusterIDKey)
 	if err != nil {
 		return StoredCluster{}, err
 	}
 
-	tenant := StoredCluster{ID: decodeUint64(id)}
+	tenant := StoredCluster{ID: pdkeys.DecodeUint64(id)}
 
 	raft, err := etcd.Value(ctx, RaftKey(tenant.ID))
 	if err != nil {
@@ -409,7 +387,7 @@ func ReadStoredCluster(ctx context.Context, etcd *pdclient.Etcd) (StoredCluster,
 
 	tenant.Bootstrapped = raft != nil
 
-	mark, err := etcd.Value(ctx, RestoredKey)
+	mark, err := etcd.Value(ctx, pdkeys.RestoredKey)
 	tenant.Mark = string(mark)
 
 	return tenant, err
@@ -419,7 +397,7 @@ func ReadStoredCluster(ctx context.Context, etcd *pdclient.Etcd) (StoredCluster,
 // the keys until the last transaction, so an interrupted restore can be restarted from any machine.
 //
 // Each transaction requires that the members still have their initial cluster ID, that no cluster is
-// bootstrapped, and that RestoredKey has the mark of this run. Of two concurrent restores, the later one
+// bootstrapped, and that pdkeys.RestoredKey has the mark of this run. Of two concurrent restores, the later one
 // wins.
 func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, err error) {
 	fresh, err := ReadStoredCluster(ctx, etcd)
@@ -428,7 +406,7 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 	}
 
 	conditions := []pdclient.Compare{
-		{Key: ClusterIDKey, Value: encodeUint64(fresh.ID)},
+		{Key: pdkeys.ClusterIDKey, Value: encodeUint64(fresh.ID)},
 		{Key: RaftKey(fresh.ID), Absent: true},
 		{Key: RaftKey(r.ClusterID), Absent: true},
 	}
@@ -436,17 +414,17 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 	// Delete the leftovers of an interrupted restore: all keys except the mark and those of the new
 	// members.
 	leftovers := [][2]string{
-		{"\x00", RestoredKey},
-		{RestoredKey + "\x00", "/pd/"},
+		{"\x00", pdkeys.RestoredKey},
+		{pdkeys.RestoredKey + "\x00", "/pd/"},
 		{root(r.ClusterID), fmt.Sprintf("/pd/%d0", r.ClusterID)},
 		{"/pd0", "\x00"},
 	}
 
 	mark := []byte(r.Mark + " " + rand.Text())
-	claim := []pdclient.KV{{Key: []byte(RestoredKey), Value: mark}}
+	claim := []pdclient.KV{{Key: []byte(pdkeys.RestoredKey), Value: mark}}
 
 	done, err = etcd.Txn(ctx, conditions, claim, leftovers)
-	conditions = append(conditions, pdclient.Compare{Key: RestoredKey, Value: mark})
+	conditions = append(conditions, pdclient.Compare{Key: pdkeys.RestoredKey, Value: mark})
 
 	for _, part := range append(r.batches(), r.last) {
 		if !done || err != nil {
@@ -484,19 +462,4 @@ func (r *Restore) batches() (parts [][]pdclient.KV) {
 	}
 
 	return append(parts, r.puts[first:])
-}
-
-// SavedClock returns the latest time that PD or a TSO server has saved, or the Unix epoch if none can be
-// read.
-func SavedClock(ctx context.Context, etcd *pdclient.Etcd) time.Time {
-	id, _ := etcd.Value(ctx, ClusterIDKey)
-	latest, _ := etcd.Value(ctx, TimestampKey(decodeUint64(id)))
-
-	_ = etcd.List(ctx, "/ms/", func(key string, value []byte) {
-		if strings.HasSuffix(key, "/timestamp") && decodeUint64(value) > decodeUint64(latest) {
-			latest = value
-		}
-	})
-
-	return Timestamp(latest)
 }

@@ -9,18 +9,19 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/state/pdkeys"
 	"ebb/internal/text/validate"
 )
 
 // backupWith returns a minimal backup of cluster 7, in which one key has another value.
 func backupWith(key, value string) *Backup {
 	keys := map[string]string{
-		ClusterIDKey:      string(encodeUint64(7)),
-		"/pd/7/raft":      "1",
-		"/pd/7/raft/s/1":  "\x08\x01\x12\x03a:1",
-		"/pd/7/alloc_id":  string(encodeUint64(1000)),
-		"/pd/7/timestamp": string(encodeUint64(1)),
-		"/pd/7/config":    `{"schedule":{}}`,
+		pdkeys.ClusterIDKey: string(encodeUint64(7)),
+		"/pd/7/raft":        "1",
+		"/pd/7/raft/s/1":    "\x08\x01\x12\x03a:1",
+		"/pd/7/alloc_id":    string(encodeUint64(1000)),
+		"/pd/7/timestamp":   string(encodeUint64(1)),
+		"/pd/7/config":      `{"schedule":{}}`,
 	}
 	keys[key] = value
 
@@ -34,7 +35,7 @@ func backupWith(key, value string) *Backup {
 
 func TestNewRestoreRejectsInconsistentBackup(t *testing.T) {
 	for want, b := range map[string]*Backup{
-		"contains cluster 8":  backupWith(ClusterIDKey, string(encodeUint64(8))),
+		"contains cluster 8":  backupWith(pdkeys.ClusterIDKey, string(encodeUint64(8))),
 		"no PD configuration": backupWith("/pd/7/config", `{"schedule":null}`),
 	} {
 		if _, err := NewRestore(b, time.Now()); err == nil || !strings.Contains(err.Error(), want) {

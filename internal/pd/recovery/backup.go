@@ -13,6 +13,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
+	"ebb/internal/pd/backup"
 	"ebb/internal/pd/metadata"
 	"ebb/internal/session"
 	"ebb/pdclient"
@@ -25,7 +26,7 @@ func Backup(ctx context.Context, sess *session.Session, dir string, keep time.Du
 	defer rememberBackupDir(&sess.Env, dir)
 	defer warnOfSkew(sess)
 
-	return sess.BackUpMetadata(ctx, cmp.Or(dir, sess.Env.MetadataDir()), keep)
+	return backup.Save(ctx, sess, cmp.Or(dir, backup.DefaultDir(&sess.Env)), keep)
 }
 
 // RecordOptions are the options of [Record].
@@ -52,7 +53,7 @@ func Record(ctx context.Context, opts RecordOptions) error {
 	env, isFirst, hasSaved := &sess.Env, true, false
 
 	recorder := metadata.Recorder{
-		Dir: cmp.Or(opts.Dir, env.MetadataDir()), Every: opts.Every, Keep: opts.Keep,
+		Dir: cmp.Or(opts.Dir, backup.DefaultDir(env)), Every: opts.Every, Keep: opts.Keep,
 		Now: func() time.Time { return sess.Now() }, Sleep: env.Sleep,
 		Warnf: func(format string, args ...any) { warnWithHints(env, format, args...) },
 		Saved: func(saved metadata.Contents) error {
@@ -109,7 +110,7 @@ func rememberBackupDir(env *session.Env, dir string) {
 		return
 	}
 
-	if err := linkBackupDir(env.MetadataDir(), dir); err != nil {
+	if err := linkBackupDir(backup.DefaultDir(env), dir); err != nil {
 		env.Warnf("ebb %s will need %s %s: %v", advice.PDRestore, advice.FlagDir, dir, err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
+	"ebb/internal/pd/backup"
 	"ebb/internal/pd/metadata"
 	"ebb/internal/text/humanize"
 	"ebb/internal/text/shellword"
@@ -156,7 +157,7 @@ func (r *restorer) findPoint(clusterID uint64) (point *metadata.Point, err error
 	var files []string
 
 	if r.opts.File == "" {
-		if files, err = findBackups(cmp.Or(r.opts.Dir, r.env.MetadataDir()), clusterID); err != nil {
+		if files, err = findBackups(cmp.Or(r.opts.Dir, backup.DefaultDir(r.env)), clusterID); err != nil {
 			return nil, err
 		}
 

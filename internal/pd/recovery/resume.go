@@ -14,6 +14,7 @@ import (
 	"ebb/internal/pd/metadata"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
+	"ebb/internal/state/pdkeys"
 	"ebb/internal/x/lists"
 	"ebb/operators"
 	"ebb/pdclient"
@@ -67,7 +68,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 // plan returns the plan that ends a restore, or nil if no restore has halted scheduling. The first finding
 // of the plan is OK only if all stores and Regions are back.
 func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan, error) {
-	held, err := sess.PD.Keys().Value(ctx, metadata.SchedulingKey)
+	held, err := sess.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
 	if held == nil {
 		return nil, err
 	}
@@ -149,7 +150,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 		Kind: change.StepEndRestore,
 		Text: "mark the restore as complete",
 		Do: func(ctx context.Context) (string, error) {
-			return "", sess.PD.Keys().Write(ctx, metadata.SchedulingKey, nil)
+			return "", sess.PD.Keys().Write(ctx, pdkeys.SchedulingKey, nil)
 		},
 	})
 
