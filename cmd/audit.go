@@ -14,6 +14,7 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/cli/ui"
 	"ebb/internal/observe/audit"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -94,7 +95,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 
 	doc := auditDocument{envelope: newEnvelope("audit"), History: *history}
 
-	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, sess.RunningTeardowns(ctx), since, now) })
+	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, jobview.RunningTeardowns(ctx, sess), since, now) })
 }
 
 // resultLabels replaces the stored results and target phases that are unclear in a table.

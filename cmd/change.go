@@ -149,7 +149,7 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 
 	sess.Reopened = reopened
 
-	if err := sess.Read(ctx); err != nil {
+	if err := readCluster(ctx, sess); err != nil {
 		sess.PD.Close()
 		return nil, err
 	}

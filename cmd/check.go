@@ -13,6 +13,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
+	"ebb/internal/observe/survey"
 	"ebb/internal/operation/check"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
@@ -107,7 +108,7 @@ second question, and the exit status reflects that one.` +
 
 			sess.ShowsDiagnosis = !opts.lost
 
-			if err := sess.Read(c.Context()); err != nil {
+			if err := readCluster(c.Context(), sess); err != nil {
 				return err
 			}
 
@@ -189,7 +190,7 @@ func (o *checkOptions) selectHosts(ctx context.Context, sess *session.Session) (
 			continue
 		}
 
-		m := sess.FindMachines(ctx, name)
+		m := survey.FindMachines(ctx, sess, name)
 		hasServices := len(m.Members)+len(m.Services) > 0
 
 		if hasServices || len(m.Stores) > 0 {
@@ -222,7 +223,7 @@ func appendCoveredHosts(ctx context.Context, sess *session.Session, hosts []stri
 
 	for i := range nodes {
 		host := session.MachineNames(&nodes[i])[0]
-		if !slices.Contains(hosts, host) && !slices.ContainsFunc(sess.FindMachines(ctx, host).Stores, isOther) {
+		if !slices.Contains(hosts, host) && !slices.ContainsFunc(survey.FindMachines(ctx, sess, host).Stores, isOther) {
 			hosts = append(hosts, host)
 		}
 	}

@@ -14,6 +14,12 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/bundle"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/jobview"
+	"ebb/internal/observe/pdprobe"
+	"ebb/internal/observe/sampling"
+	"ebb/internal/observe/storeprobe"
+	"ebb/internal/observe/survey"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 )
@@ -176,17 +182,17 @@ func (o *diagnoseOptions) loadEvidence(
 		}
 	}
 
-	probed := make(chan session.MemberProbe, 1)
-	go func(snap *cluster.Snapshot) { probed <- sess.ProbeMembers(ctx, snap) }(sess.Snap)
+	probed := make(chan pdprobe.MemberProbe, 1)
+	go func(snap *cluster.Snapshot) { probed <- pdprobe.ProbeMembers(ctx, sess, snap) }(sess.Snap)
 
 	components := make(chan *machine.Cluster, 1)
-	go func(snap *cluster.Snapshot) { components <- sess.SurveyCluster(ctx, snap, true) }(sess.Snap)
+	go func(snap *cluster.Snapshot) { components <- survey.Cluster(ctx, sess, snap, true) }(sess.Snap)
 
 	returned := make(chan map[cluster.StoreID]int, 1)
-	go func() { returned <- sess.ReturnedStores(ctx) }()
+	go func() { returned <- storeprobe.ReturnedStores(ctx, sess) }()
 
 	unjoined, nodes := make(chan []diagnose.UnjoinedNode, 1), sess.Match(sess.Snap).Nodes
-	go func() { unjoined <- sess.InspectUnjoinedNodes(ctx, nodes, o.SSHOptions) }()
+	go func() { unjoined <- storeprobe.InspectUnjoinedNodes(ctx, sess, nodes, o.SSHOptions) }()
 
 	opts := diagnose.CollectOptions{Stores: diagnose.LeavingStores(sess.Snap), For: o.sampleInterval}
 
@@ -195,8 +201,8 @@ func (o *diagnoseOptions) loadEvidence(
 		return nil, err
 	}
 
-	sess.Env.SampleLeavingStores(sess.Snap)
-	ev.Teardowns = sess.RunningTeardowns(ctx)
+	sampling.SampleLeavingStores(&sess.Env, sess.Snap)
+	ev.Teardowns = jobview.RunningTeardowns(ctx, sess)
 	ev.Returned, ev.Unjoined = <-returned, <-unjoined
 	ev.Components = <-components
 	probe := <-probed
@@ -226,7 +232,7 @@ func (o *diagnoseOptions) startPreliminary(ctx context.Context, env *Env) (stop 
 		}
 
 		// The complete diagnosis meets the same errors, and reports them.
-		_ = session.ReportPreliminary(ctx, env.Env, o.Options, o.SSHOptions, env.Notifier.Note)
+		_ = evidence.ReportPreliminary(ctx, env.Env, o.Options, o.SSHOptions, env.Notifier.Note)
 	})
 
 	return func() {

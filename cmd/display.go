@@ -11,6 +11,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/inventory"
+	"ebb/internal/observe/storeprobe"
 	"ebb/internal/operation/throttle"
 	"ebb/topology"
 )
@@ -84,7 +85,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		own := sess.Limits(ctx, sess.Snap)
 		doc.Limits = own.Statuses()
 
-		sess.WarnReturnedStores(ctx)
+		storeprobe.WarnReturnedStores(ctx, sess)
 		sess.WarnTruncatedTopology()
 		defer noteUnfinishedJobs(ctx, sess)
 		defer throttle.WarnOfPermanentLimits(sess, own)

@@ -14,6 +14,7 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
+	"ebb/internal/observe/evidence"
 	"ebb/pdclient/cluster"
 )
 
@@ -70,7 +71,7 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 		return err
 	}
 
-	r, err := sess.ReadRegion(ctx, cluster.RegionID(id))
+	r, err := evidence.ReadRegion(ctx, sess, cluster.RegionID(id))
 	if err != nil {
 		return fmt.Errorf("explain Region %d: %w", id, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
+	"ebb/internal/observe/survey"
 	"ebb/pdclient"
 )
 
@@ -65,7 +66,7 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 		return err
 	}
 
-	h, err := sess.CheckPDHealth(ctx, o.PDTimeout)
+	h, err := survey.CheckPDHealth(ctx, sess, o.PDTimeout)
 	if err != nil {
 		return err
 	}
@@ -97,7 +98,7 @@ func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
 		return err
 	}
 
-	h, failed := sess.CheckPDHealth(ctx, 2*time.Second)
+	h, failed := survey.CheckPDHealth(ctx, sess, 2*time.Second)
 	if failed != nil || h.Result != finding.Problem {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/report"
+	"ebb/internal/observe/sampling"
 	"ebb/internal/state"
 )
 
@@ -76,7 +77,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 		return err
 	}
 
-	samples, err := report.Samples(env.SamplesDir(id), time.Time{})
+	samples, err := report.Samples(sampling.Dir(&env.Env, id), time.Time{})
 	if err != nil {
 		return err
 	}
@@ -109,7 +110,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 // resolveClusterID returns the ID of the selected cluster, or 0 if this machine has no samples. It needs
 // PD only if the ID is not known locally.
 func (o *historyOptions) resolveClusterID(ctx context.Context, env *Env, args []string) (uint64, error) {
-	recorded, _ := os.ReadDir(filepath.Dir(env.SamplesDir(0)))
+	recorded, _ := os.ReadDir(filepath.Dir(sampling.Dir(&env.Env, 0)))
 	if len(recorded) == 0 {
 		return 0, nil
 	}

@@ -7,6 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/storeprobe"
 	"ebb/internal/session"
 	"ebb/topology/file"
 )
@@ -89,7 +91,21 @@ func (s *clusterOptions) read(ctx context.Context, env *Env, args []string) (*se
 		return nil, err
 	}
 
-	return sess, sess.Read(ctx)
+	return sess, readCluster(ctx, sess)
+}
+
+// readCluster refreshes the snapshot and warns of a running scale-out, of removed stores that are running again, and
+// of a truncated topology file.
+func readCluster(ctx context.Context, sess *session.Session) error {
+	sess.WarnScaleOut()
+
+	err := sess.Refresh(ctx)
+	if err == nil {
+		storeprobe.WarnReturnedStores(ctx, sess)
+		sess.WarnTruncatedTopology()
+	}
+
+	return err
 }
 
 // collectEvidence collects evidence on the stores of -N. Without -N it uses the stores of opts.
@@ -105,5 +121,5 @@ func (s *selection) collectEvidence(
 		opts.Stores = session.StoreIDs(nodes)
 	}
 
-	return sess.CollectEvidence(ctx, sess.Snap, opts)
+	return evidence.Collect(ctx, sess, sess.Snap, opts)
 }

@@ -141,7 +141,7 @@ func (sess *Session) findByOtherAddress(
 	ctx context.Context, in *topology.Instance, others []topology.Node,
 ) *cluster.Store {
 	_, port, _ := net.SplitHostPort(in.StoreAddress)
-	names := sync.OnceValue(func() []string { return sess.Env.resolveHosts(ctx, []string{in.Host, in.ManageHost}) })
+	resolve := sess.Env.NewResolver(ctx)
 
 	// Query the process at the topology's address for the address that it has registered.
 	advertised := sync.OnceValue(func() string {
@@ -156,11 +156,11 @@ func (sess *Session) findByOtherAddress(
 	for _, n := range others {
 		s := n.Store
 		host, other, _ := net.SplitHostPort(s.Address)
-		isOurs := func(name string) bool { return slices.Contains(names(), name) }
+		isOurs := func(name string) bool { return slices.Contains(resolve(in.Host, in.ManageHost), name) }
 
 		switch {
 		case other != port, topology.Successor(stores, s) != nil:
-		case slices.ContainsFunc(sess.Env.resolveHosts(ctx, []string{host}), isOurs):
+		case slices.ContainsFunc(resolve(host), isOurs):
 			onMachine = append(onMachine, s)
 		default:
 			elsewhere = append(elsewhere, s)
@@ -212,15 +212,30 @@ func (sess *Session) addHostAliases(snap *cluster.Snapshot) {
 // lookupTimeout bounds all DNS lookups of one operation together.
 const lookupTimeout = 5 * time.Second
 
-// resolveHosts returns the names followed by their IP addresses. Lookup errors are ignored.
-func (e *Env) resolveHosts(ctx context.Context, names []string) []string {
-	all := slices.Clone(names)
-	for _, name := range names {
-		addresses, _ := e.Lookup(ctx, name)
-		all = append(all, addresses...)
-	}
+// NewResolver returns a function that returns names followed by their IP addresses. The function looks up each name
+// once, ignores errors, and stops looking up names when lookups have taken 5 seconds in total. It is not safe for
+// concurrent use.
+func (e *Env) NewResolver(ctx context.Context) func(names ...string) []string {
+	known, left := map[string][]string{}, lookupTimeout
 
-	return all
+	return func(names ...string) []string {
+		all := slices.Clone(names)
+
+		for _, name := range names {
+			if _, isKnown := known[name]; !isKnown {
+				ctx, cancel := context.WithTimeout(ctx, left)
+				started := time.Now()
+				known[name], _ = e.Lookup(ctx, name) // the name itself can still match
+				left -= time.Since(started)
+
+				cancel()
+			}
+
+			all = append(all, known[name]...)
+		}
+
+		return all
+	}
 }
 
 // MachineNames returns the names of a node's machine. The first is the one that operators and fence

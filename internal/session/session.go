@@ -1,22 +1,21 @@
-// Package session provides access to one cluster: its topology file, its PD, its hosts, and the
-// state that ebb stores in it. It does not depend on a terminal or on command-line flags.
+// Package session is one open cluster: its topology file, the client and the snapshot of its PD, the selection of
+// nodes, the login to its hosts, and the state that ebb stores in it. It does not depend on a terminal or on
+// command-line flags. The packages in observe find out more about a cluster than its snapshot contains.
 package session
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/host/statusapi"
 	"ebb/internal/state"
@@ -57,7 +56,7 @@ type Session struct {
 	// Env is a copy of the environment that the session was opened with.
 	Env Env
 
-	// Snap is the snapshot that plans are made from. It is nil until Read or Refresh has succeeded.
+	// Snap is the snapshot that plans are made from. It is nil until Refresh has succeeded.
 	Snap *cluster.Snapshot
 	// Topology and File are nil if only PD was named.
 	Topology *topology.Topology
@@ -73,7 +72,7 @@ type Session struct {
 	// Flags are the arguments that name this cluster in hints; see [Options.Flags].
 	Flags string
 
-	// SSH is the login for InspectSilentStores.
+	// SSH is the login for the inspection of the hosts of silent stores.
 	SSH SSHOptions
 	// SkipClusterCheck accepts a cluster that the topology file is not bound to. Set it before the
 	// first request.
@@ -90,18 +89,10 @@ type Session struct {
 	isRestored atomic.Bool
 	// matchedStores is the number of stores when MatchAddresses last ran.
 	matchedStores int
-	// inspected caches the result of InspectSilentStores. turn is held during an inspection.
-	inspected struct {
-		turn  *semaphore.Weighted
-		of    []cluster.StoreID
-		at    time.Time
-		hosts map[cluster.StoreID]diagnose.Process
-	}
-	// onInspected, if set, receives each result of InspectSilentStores as it arrives. Calls can overlap.
-	onInspected func(cluster.StoreID, diagnose.Process)
-	// removedHosts and returnedStores cache the results of the methods of the same names.
-	removedHosts   state.RemovedHosts
-	returnedStores map[cluster.StoreID]int
+	// removedHosts caches the result of RemovedHosts.
+	removedHosts state.RemovedHosts
+	// caches has the values of [Cache], by their type.
+	caches sync.Map
 }
 
 // Open reads the topology and creates the clients. It sends no request. Invalid options and files
@@ -113,7 +104,6 @@ func Open(env Env, opts Options) (*Session, error) {
 	}
 
 	sess := &Session{Env: env, File: f, TLS: opts.TLS, Flags: opts.Flags()}
-	sess.inspected.turn = semaphore.NewWeighted(1)
 
 	if f != nil {
 		sess.Topology = f.Topology
@@ -164,6 +154,15 @@ func Open(env Env, opts Options) (*Session, error) {
 	}
 
 	return sess, nil
+}
+
+// Cache returns the session's only value of type T, which is the result of create in the first call. With a type of its own,
+// a package keeps results for as long as the session lasts. Cache is safe for concurrent use; T guards its content.
+func Cache[T any](sess *Session, create func() *T) *T {
+	value, _ := sess.caches.LoadOrStore(reflect.TypeFor[T](), create())
+	cache, _ := value.(*T) // the key is its type
+
+	return cache
 }
 
 // Now returns the time on PD's clock, without a request; see [pdclient.Client.Now]. Every time that is
@@ -238,20 +237,6 @@ func damagedTopologyError(err error, path, hint string) error {
 			fmt.Sprintf("to restore it: cp %s %s", shellword.Quote(backup.Path), shellword.Quote(path)),
 		),
 	)
-}
-
-// Read refreshes Snap and warns of a running scale-out, of removed stores that are running again, and
-// of a truncated topology file.
-func (sess *Session) Read(ctx context.Context) error {
-	sess.WarnScaleOut()
-
-	err := sess.Refresh(ctx)
-	if err == nil {
-		sess.WarnReturnedStores(ctx)
-		sess.WarnTruncatedTopology()
-	}
-
-	return err
 }
 
 // verifyClusterID checks the ID of the cluster that responds at PD's addresses. Another cluster can
@@ -355,6 +340,9 @@ func formatFlag(flag, value string) string {
 func certificateFlags(tls pdclient.TLSConfig) string {
 	return formatFlag(" --cacert", tls.CACert) + formatFlag(" --cert", tls.Cert) + formatFlag(" --key", tls.Key)
 }
+
+// CertificateFlags returns the session's TLS flags for ebb, pd-ctl and curl, each preceded by a space.
+func (sess *Session) CertificateFlags() string { return certificateFlags(sess.TLS) }
 
 // PDCtlCommand returns the start of a pd-ctl command line for the PD at url.
 func (sess *Session) PDCtlCommand(url string) string {

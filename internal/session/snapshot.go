@@ -116,6 +116,30 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	}
 }
 
+// PreliminarySnapshot is a fast form of [Session.Snapshot] that lacks the health of PD's members, and does not wait
+// for a new PD leader. isComplete is false if that leader may still lack the heartbeats of live stores.
+func (sess *Session) PreliminarySnapshot(ctx context.Context) (_ *cluster.Snapshot, isComplete bool, _ error) {
+	// To report the health of its members, PD waits for each one that hangs.
+	snap, err := sess.PD.SnapshotWithout(ctx, cluster.FieldHealth)
+	if err != nil {
+		return nil, false, err
+	}
+
+	if sess.isAwaitingHeartbeats(ctx, snap) {
+		return snap, false, nil
+	}
+
+	sess.probeSilentStores(ctx, snap, true)
+
+	if isOutdated, err := sess.hasStoreReturned(ctx, snap); err != nil {
+		return nil, false, err
+	} else if isOutdated {
+		return sess.PreliminarySnapshot(ctx)
+	}
+
+	return snap, true, nil
+}
+
 // isAwaitingHeartbeats reports whether stores may appear silent only because PD's leader is new.
 func (sess *Session) isAwaitingHeartbeats(ctx context.Context, snap *cluster.Snapshot) bool {
 	if snap.With(cluster.Silent) == nil && snap.With(cluster.Unheard) == nil {

@@ -48,7 +48,7 @@ type SSHOptions struct {
 // Notifier. An error means that the list of removed stores is incomplete; the site is still returned.
 func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (*host.Site, error) {
 	site := &host.Site{
-		Request:   sess.NewRequest(ctx, nil),
+		Request:   sess.BaseRequest(),
 		Snap:      sess.Snap,
 		Topology:  cmp.Or(sess.Topology, new(topology.Topology)),
 		State:     sess.State,

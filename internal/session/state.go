@@ -146,3 +146,18 @@ func (k *StateStorage) Swap(ctx context.Context, key string, old, value []byte) 
 
 	return k.file.Swap(ctx, key, old, value)
 }
+
+// RemovedHosts returns the removed stores and their hosts from the state storage. A successful result
+// is cached.
+func (sess *Session) RemovedHosts(ctx context.Context) (state.RemovedHosts, error) {
+	if sess.removedHosts != nil {
+		return sess.removedHosts, nil
+	}
+
+	hosts, err := state.ReadHosts(ctx, sess.State)
+	if err == nil {
+		sess.removedHosts = hosts
+	}
+
+	return hosts, err
+}

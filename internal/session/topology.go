@@ -1,10 +1,8 @@
 package session
 
 import (
-	"context"
 	"errors"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -47,24 +45,11 @@ func loadPDEndpoints(path string) []string {
 	return current.Topology.PDEndpoints()
 }
 
-// NewRequest returns the input of a plan for the given nodes. Every node must have a store.
-func (sess *Session) NewRequest(ctx context.Context, nodes []topology.Node) preflight.Request {
+// BaseRequest returns the input of a plan that has no target stores.
+func (sess *Session) BaseRequest() preflight.Request {
 	req := preflight.Request{PD: sess.PD, Cluster: sess.Flags}
 	if sess.File != nil {
 		req.Topology, req.Editor = sess.File.Path, &fileEditor{sess.File, sess.Env.Now}
-	}
-
-	for i := range nodes {
-		n := preflight.Target{StoreID: nodes[i].Store.ID}
-		if instance := nodes[i].Instance; instance != nil {
-			n.Node, n.Marked = instance.ID, instance.Offline
-		}
-
-		req.Targets = append(req.Targets, n)
-	}
-
-	if slices.ContainsFunc(nodes, func(n topology.Node) bool { return n.Store.Gone() }) {
-		req.Teardowns = sess.RunningTeardowns(ctx)
 	}
 
 	return req

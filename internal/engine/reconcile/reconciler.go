@@ -164,13 +164,6 @@ func (r *Reconciler) ReportOnce(text string) {
 	r.config.Frontend.Report(Message{Text: text, Once: true})
 }
 
-// ReportRemainingNodes reports what remains on the machines of the stores that the latest operation has removed.
-func (r *Reconciler) ReportRemainingNodes(ctx context.Context) {
-	for _, text := range r.session.DescribeRemainingNodes(ctx, r.Stores().In(job.Removed).Nodes()) {
-		r.ReportOnce(text)
-	}
-}
-
 // Run takes the stores of nodes, which must be from the latest session, to the target of an operation.
 // It returns nil only if each store has reached the target, or was cancelled before it had started.
 // After a change, the error includes the progress of the stores.

@@ -9,6 +9,11 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/host"
 	"ebb/internal/migration/progress"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/jobview"
+	"ebb/internal/observe/pdprobe"
+	"ebb/internal/observe/sampling"
+	"ebb/internal/observe/storeprobe"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -28,7 +33,7 @@ type Inventory struct {
 	// probed.
 	PortOpen map[string]bool
 	// Probe lists the PD members that completed no test write.
-	Probe session.MemberProbe
+	Probe pdprobe.MemberProbe
 	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
 	Leaving *progress.Watch
 	// EarlyTombstones has the Regions that each Tombstone store still has. It lacks a store whose Regions
@@ -78,14 +83,14 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	}
 
 	sess.Snap = snap
-	wg.Go(func() { inv.Probe = sess.ProbeMembers(ctx, snap) })
-	wg.Go(func() { inv.Hosts = sess.InspectSilentStores(ctx, snap) })
+	wg.Go(func() { inv.Probe = pdprobe.ProbeMembers(ctx, sess, snap) })
+	wg.Go(func() { inv.Hosts = storeprobe.InspectSilentStores(ctx, sess, snap) })
 
 	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)
-	inv.Leaving = sess.ScaleInProgress(ctx)
+	inv.Leaving = scaleInProgress(ctx, sess)
 	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap)
 	inv.Uncleaned = findUncleaned(ctx, sess)
-	inv.Teardowns = sess.RunningTeardowns(ctx)
+	inv.Teardowns = jobview.RunningTeardowns(ctx, sess)
 
 	return inv, nil
 }
@@ -108,4 +113,22 @@ func findUncleaned(ctx context.Context, sess *session.Session) map[cluster.Store
 	}
 
 	return list
+}
+
+// scaleInProgress returns the progress of all running scale-ins according to the session's snapshot, and
+// records a sample of each.
+func scaleInProgress(ctx context.Context, sess *session.Session) *progress.Watch {
+	w := &progress.Watch{PDElectedAt: sess.PDElectedAt}
+
+	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
+		w.Stores = sampling.StoreWatches(ctx, sess, nodes)
+		own := sess.Limits(ctx, sess.Snap)
+		w.Schedules, w.Limits = own.Schedules(), own.Statuses()
+		w.Report, _ = evidence.DiagnoseLeaving(ctx, sess, sess.Snap, session.StoreIDs(nodes)) // nil if it cannot be read
+		_, _ = w.Update(ctx, sess.PD, sess.Snap, sess.Env.Now())                              // fails only for a store that has left
+	}
+
+	sampling.SampleLeavingStores(&sess.Env, sess.Snap)
+
+	return w
 }

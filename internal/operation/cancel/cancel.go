@@ -16,6 +16,8 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/sampling"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
 	"ebb/internal/session"
@@ -179,7 +181,7 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 	}
 	confirmation.Change.Verify = func(ctx context.Context) error {
 		p.Advance(job.Up, p.Stores)
-		sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
+		sampling.SampleStores(&sess.Env, string(progress.PhaseCameBack), sess.Snap, ids)
 
 		isComplete := c.unstored == nil && sess.Snap.Unread[cluster.FieldEvictLeader] == nil
 		if plan.PendingSteps() == 0 || !isComplete {
@@ -197,7 +199,7 @@ func (c *canceller) plan(
 ) *change.Plan {
 	sess := p.Session
 
-	req := sess.NewRequest(ctx, returning)
+	req := evidence.NewRequest(ctx, sess, returning)
 	if err := checkUnmarkable(sess, &req); err != nil {
 		p.WarnOnce(fmt.Sprintf("%v: the offline mark stays in the topology; run the same command again to remove it", err))
 		req.Topology = ""

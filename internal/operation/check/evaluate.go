@@ -6,6 +6,8 @@ import (
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/failure"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/storeprobe"
 	"ebb/internal/operation/fence"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
@@ -39,10 +41,10 @@ func EvaluateStores(
 	go func() { topologyErr <- checkTopology(sess, nodes) }()
 
 	ids := session.StoreIDs(nodes)
-	snap := diagnose.WeighProcesses(sess.Snap, sess.InspectSilentStores(ctx, sess.Snap))
+	snap := diagnose.WeighProcesses(sess.Snap, storeprobe.InspectSilentStores(ctx, sess, sess.Snap))
 	losses, add := fence.NewLosses(snap, ids, cluster.EvaluateSuddenLoss)
 
-	ev, err := sess.CollectEvidence(ctx, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Each: add})
+	ev, err := evidence.Collect(ctx, sess, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Each: add})
 	if err != nil {
 		return nil, err
 	}
@@ -59,12 +61,12 @@ func EvaluateStores(
 	losses.ResolveUnsized(ctx, sess.Snap, sess.PD.ReportedEmpty)
 
 	if opts.CheckNetwork {
-		losses.Unreached = sess.PartitionedStores(ctx, sess.Snap, losses.RequiredStores())
+		losses.Unreached = storeprobe.PartitionedStores(ctx, sess, sess.Snap, losses.RequiredStores())
 	}
 
-	tables := sess.TableNames(ctx, losses.Tables())
+	tables := evidence.TableNames(ctx, sess, losses.Tables())
 
-	req := sess.NewRequest(ctx, nodes)
+	req := evidence.NewRequest(ctx, sess, nodes)
 	req.TopologyErr = <-topologyErr
 
 	report := newReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
@@ -104,13 +106,13 @@ func RankStores(
 
 		return lists.Map(each, func(ev *diagnose.Evidence) *diagnose.Report {
 			ev.Restored = restored
-			sess.Describe(ctx, ev)
+			evidence.Describe(ctx, sess, ev)
 
 			return diagnose.Run(ev)
 		}), err
 	}
 
-	choice, err := choose(sess.Snap, sess.NewRequest(ctx, nodes), opts.MaxSetSize, opts.All, evaluate)
+	choice, err := choose(sess.Snap, evidence.NewRequest(ctx, sess, nodes), opts.MaxSetSize, opts.All, evaluate)
 	if err != nil {
 		return nil, err
 	}

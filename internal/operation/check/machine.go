@@ -6,6 +6,7 @@ import (
 
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/machine"
+	"ebb/internal/observe/survey"
 	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
@@ -22,7 +23,7 @@ func (r *LossReport) StopsServices() bool {
 
 // newStorelessReport returns the report for machines that have no store, before their services are checked.
 func newStorelessReport(ctx context.Context, sess *session.Session) *Report {
-	req := sess.NewRequest(ctx, nil)
+	req := sess.BaseRequest()
 	losses, _ := fence.NewLosses(sess.Snap, nil, cluster.EvaluateSuddenLoss)
 	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
 
@@ -36,7 +37,7 @@ func newStorelessReport(ctx context.Context, sess *session.Session) *Report {
 
 // addMachines adds the effect of losing everything on the machines that holds no Regions.
 func (r *LossReport) addMachines(ctx context.Context, sess *session.Session, hosts []string) {
-	found := sess.SurveyComponents(ctx, sess.Snap, sess.FindMachines(ctx, hosts...)).CheckLoss()
+	found := survey.Components(ctx, sess, sess.Snap, survey.FindMachines(ctx, sess, hosts...)).CheckLoss()
 
 	if sess.Topology == nil {
 		found = append(found, finding.Finding{

@@ -7,6 +7,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -38,7 +39,7 @@ func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time
 // RemindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start. It names
 // the job instead if another process is about to prune them.
 func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.StoreID) {
-	teardowns := r.Session().RunningTeardowns(ctx)
+	teardowns := jobview.RunningTeardowns(ctx, r.Session())
 	hasJob := func(id cluster.StoreID) bool { return teardowns[id].ID != "" }
 
 	for _, id := range lists.Where(ids, hasJob) {

@@ -15,6 +15,8 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/sampling"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -31,7 +33,7 @@ type Monitor struct {
 	Resume advice.Advice
 
 	watch   progress.Watch
-	sampler *session.Sampler
+	sampler *sampling.Sampler
 	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
 	latest *cluster.Snapshot
 
@@ -141,11 +143,11 @@ func (m *Monitor) addWatches(ctx context.Context, p *reconcile.Pass) {
 	}
 
 	if m.sampler == nil {
-		m.sampler = session.NewSampler(&p.Session.Env, p.Session.Snap, m.Interval)
+		m.sampler = sampling.NewSampler(&p.Session.Env, p.Session.Snap, m.Interval)
 		m.unexplained = make(map[cluster.StoreID]bool)
 	}
 
-	m.watch.Stores = append(m.watch.Stores, p.Session.StoreWatches(ctx, started.Nodes())...)
+	m.watch.Stores = append(m.watch.Stores, sampling.StoreWatches(ctx, p.Session, started.Nodes())...)
 }
 
 // observe updates the watch with a new snapshot and reports the events.
@@ -279,7 +281,7 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, latest *clust
 		return
 	}
 
-	report, err := sess.DiagnoseLeaving(ctx, snap, leaving)
+	report, err := evidence.DiagnoseLeaving(ctx, sess, snap, leaving)
 	if err != nil {
 		return
 	}

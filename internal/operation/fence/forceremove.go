@@ -11,6 +11,8 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/survey"
 	"ebb/internal/operation/drain"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
@@ -104,7 +106,7 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *rec
 	}
 
 	if err == nil {
-		r.ReportRemainingNodes(ctx)
+		survey.ReportRemainingNodes(ctx, r)
 	}
 
 	return err
@@ -130,7 +132,7 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
 	f.Site.Request.Risks, o.fencer = o.Risks, f
-	f.Site.Request.Teardowns = sess.NewRequest(ctx, f.Nodes).Teardowns
+	f.Site.Request.Teardowns = evidence.NewRequest(ctx, sess, f.Nodes).Teardowns
 
 	plan, err := f.PlanForceRemove(ctx, pdctl)
 	if err != nil {

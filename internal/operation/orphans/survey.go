@@ -14,6 +14,7 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/host"
+	"ebb/internal/observe/storeprobe"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/operators"
@@ -247,7 +248,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 	wg.Wait()
 
-	s.evaluator.Partitioned = s.sess.PartitionedStores(ctx, s.snap, s.voters)
+	s.evaluator.Partitioned = storeprobe.PartitionedStores(ctx, s.sess, s.snap, s.voters)
 }
 
 // CheckEmpty returns nil if there are no orphans. Otherwise it returns an error of the kind

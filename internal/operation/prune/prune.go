@@ -14,6 +14,8 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/observe/storeprobe"
+	"ebb/internal/observe/survey"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -96,7 +98,7 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topo
 
 	if r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
 		pr.RemindOfMonitoring(r)
-		r.ReportRemainingNodes(ctx)
+		survey.ReportRemainingNodes(ctx, r)
 	}
 
 	return err
@@ -160,7 +162,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 // explainUnjoinedNodes reports the last fatal error of each node that has not joined the cluster. Pruning the node
 // deletes its log.
 func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node, ssh *session.SSHOptions) {
-	for _, n := range r.Session().InspectUnjoinedNodes(ctx, nodes, *ssh) {
+	for _, n := range storeprobe.InspectUnjoinedNodes(ctx, r.Session(), nodes, *ssh) {
 		if line := n.Process.FatalLine(); line != "" {
 			r.Reportf("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
 		}

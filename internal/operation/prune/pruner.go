@@ -11,6 +11,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/observe/survey"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -96,7 +97,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
 
 	if !pr.Options.Destroyed {
-		planned.Plan.Findings = append(planned.Plan.Findings, p.Session.NoteMachineNeeds(ctx, stores.Nodes())...)
+		planned.Plan.Findings = append(planned.Plan.Findings, survey.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
 	}
 
 	confirmation := pr.confirmation(stores, planner, planned.Plan)

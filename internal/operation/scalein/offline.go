@@ -17,6 +17,8 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/survey"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -252,7 +254,7 @@ func (o *operation) planOffline(
 ) (*reconcile.Change, error) {
 	sess := p.Session
 
-	req := sess.NewRequest(ctx, stores.Nodes())
+	req := evidence.NewRequest(ctx, sess, stores.Nodes())
 	req.EvictLeader, req.Risks = spec.EvictLeader, spec.AcceptedRisks
 	req.Watched, req.Started = o.Target.HasReached(job.Tombstone), !isFirstRun
 
@@ -301,12 +303,12 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		opts.Stores = append(opts.Stores, target.StoreID)
 	}
 
-	evidence, err := sess.CollectEvidence(ctx, withTargets(sess.Snap, opts.Stores, o.To), opts)
+	ev, err := evidence.Collect(ctx, sess, withTargets(sess.Snap, opts.Stores, o.To), opts)
 	if err != nil {
 		return nil, err
 	}
 
-	extra := sess.NoteMachineNeeds(ctx, p.Stores.Nodes())
+	extra := survey.NoteMachineNeeds(ctx, sess, p.Stores.Nodes())
 	if o.lowersLimits() || slices.Contains(req.Risks, limits.RiskPermanent) {
 		extra = append(extra, throttle.CheckCanLower(sess.Snap))
 	}
@@ -316,7 +318,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		return nil, err
 	}
 
-	plan := buildOfflinePlan(snap, diagnose.Run(evidence), req, extra...)
+	plan := buildOfflinePlan(snap, diagnose.Run(ev), req, extra...)
 	prepareLimitsFirst(plan, p.LimitController())
 
 	// This command restores such a limit, and the notes of the plan say so.

@@ -16,6 +16,8 @@ import (
 	"ebb/internal/migration/tune"
 	"ebb/internal/migration/window"
 	"ebb/internal/observe/report"
+	"ebb/internal/observe/sampling"
+	"ebb/internal/observe/survey"
 	"ebb/internal/operation/drain"
 	"ebb/internal/operation/prune"
 	"ebb/internal/operation/throttle"
@@ -328,7 +330,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 			state = "has started"
 		}
 
-		sess.Env.SampleStores(report.ScalingIn, sess.Snap, stores.IDs())
+		sampling.SampleStores(&sess.Env, report.ScalingIn, sess.Snap, stores.IDs())
 		r.Reportf("the scale-in %s; to watch it: %v", state, drain.WatchCommand(sess, stores.Nodes()))
 
 	case o.Target == job.Tombstone:
@@ -336,7 +338,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 
 	default:
 		o.pruner.RemindOfMonitoring(r)
-		r.ReportRemainingNodes(ctx)
+		survey.ReportRemainingNodes(ctx, r)
 
 		return o.pruner.OfferRetained(ctx, r)
 	}

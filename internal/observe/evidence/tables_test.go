@@ -1,60 +1,27 @@
-package session
+package evidence
 
 import (
-	"context"
 	"fmt"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/placement"
-	"ebb/internal/host"
 	"ebb/internal/host/statusapi"
+	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 	"ebb/topology"
 )
 
-// What a failed dial says about a machine depends on who ended it.
-func TestPortState(t *testing.T) {
-	for want, errs := range map[host.PortState][]error{
-		host.PortClosed: {syscall.ECONNREFUSED},
-		host.PortSilent: {syscall.ETIMEDOUT, syscall.EHOSTUNREACH, context.DeadlineExceeded},
-		host.PortUnknown: {
-			&net.DNSError{Err: "i/o timeout", IsTimeout: true},
-			syscall.ENETUNREACH,
-			syscall.EPERM,
-			syscall.EMFILE,
-		},
-	} {
-		for _, err := range errs {
-			env := &Env{Dial: func(context.Context, string, string) (net.Conn, error) {
-				return nil, &net.OpError{Op: "dial", Err: err}
-			}}
-
-			if got := env.ProbePort(t.Context(), "10.0.0.4:22"); got != want {
-				t.Errorf("%v: state %d, want %d", err, got, want)
-			}
-
-			ended, cancel := context.WithCancel(t.Context())
-			if cancel(); want == host.PortSilent &&
-				env.ProbePort(ended, "10.0.0.4:22") != host.PortUnknown {
-				t.Errorf("%v after an interrupt: the machine was asked", err)
-			}
-		}
-	}
-}
-
 // tidbs makes a topology with a TiDB server behind each handler.
-func tidbs(t *testing.T, handlers ...http.HandlerFunc) *Session {
+func tidbs(t *testing.T, handlers ...http.HandlerFunc) *session.Session {
 	t.Helper()
 	var text strings.Builder
 	text.WriteString("pd_servers:\n  - host: 127.0.0.1\ntidb_servers:\n")
@@ -76,7 +43,7 @@ func tidbs(t *testing.T, handlers ...http.HandlerFunc) *Session {
 		t.Fatal(err)
 	}
 
-	return &Session{Topology: topo}
+	return &session.Session{Topology: topo}
 }
 
 func TestTableNames(t *testing.T) {
@@ -112,7 +79,7 @@ func TestTableNames(t *testing.T) {
 		{Rule: "TiDB_DDL_46/partition_rule_47_0"},
 	}}
 
-	tidbs(t, broken, notTiDB, works).Describe(t.Context(), ev)
+	Describe(t.Context(), tidbs(t, broken, notTiDB, works), ev)
 
 	want := map[cluster.Table]diagnose.TableInfo{
 		{ID: 45}: {Name: "Shop.Orders"}, {ID: 46}: {Gone: true}, {ID: 47}: {Gone: true},
@@ -122,22 +89,22 @@ func TestTableNames(t *testing.T) {
 	}
 
 	// The owner is unknown: no names, and no error either.
-	if got := tidbs(t, broken).TableNames(t.Context(), []cluster.Table{{ID: 45}}); len(got) != 0 {
+	if got := TableNames(t.Context(), tidbs(t, broken), []cluster.Table{{ID: 45}}); len(got) != 0 {
 		t.Errorf("names %+v", got)
 	}
 
 	// Neither another error of TiDB nor the 404 of another server shows that a table was dropped.
-	if got := tidbs(t, works, http.NotFound).TableNames(t.Context(), []cluster.Table{{ID: 48}}); len(got) != 0 {
+	if got := TableNames(t.Context(), tidbs(t, works, http.NotFound), []cluster.Table{{ID: 48}}); len(got) != 0 {
 		t.Errorf("names %+v", got)
 	}
 
-	if got := new(Session).TableNames(t.Context(), []cluster.Table{{ID: 45}}); len(got) != 0 {
+	if got := TableNames(t.Context(), new(session.Session), []cluster.Table{{ID: 45}}); len(got) != 0 {
 		t.Errorf("names %+v without a topology", got)
 	}
 
 	many := slices.Repeat([]cluster.Table{{ID: 45}}, 1000)
 	asked = 0
-	tidbs(t, works).TableNames(t.Context(), many)
+	TableNames(t.Context(), tidbs(t, works), many)
 
 	if asked != statusapi.MaxTableNames {
 		t.Errorf("asked %d times, want %d", asked, statusapi.MaxTableNames)
@@ -178,7 +145,7 @@ func TestTableNamesInKeyspaces(t *testing.T) {
 		{Rule: "tiflash/keyspace-8-table-45-r"},
 		{Rule: "tiflash/keyspace-0-table-45-r"}, // no TiDB serves it
 	}}
-	sess.Describe(t.Context(), ev)
+	Describe(t.Context(), sess, ev)
 
 	want := map[cluster.Table]diagnose.TableInfo{
 		{Keyspace: cluster.Keyspace{ID: 7, Valid: true}, ID: 45}: {Name: "Shop.Orders"},

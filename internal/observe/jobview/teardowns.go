@@ -1,18 +1,19 @@
-package session
+package jobview
 
 import (
 	"context"
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/engine/job"
+	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
 // RunningTeardowns returns the running job that will prune each store. It only replaces the advice to run
-// ebb prune, so it returns nil if the jobs cannot be read. It reads nothing unless Snap has a store that is
+// ebb prune, so it returns nil if the jobs cannot be read. It reads nothing unless the snapshot has a store that is
 // Offline or Tombstone.
-func (sess *Session) RunningTeardowns(ctx context.Context) map[cluster.StoreID]diagnose.RunningJob {
+func RunningTeardowns(ctx context.Context, sess *session.Session) map[cluster.StoreID]diagnose.RunningJob {
 	removed := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool { return s.Leaving() || s.Gone() })
 	if len(removed) == 0 {
 		return nil

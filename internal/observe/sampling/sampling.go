@@ -1,4 +1,6 @@
-package session
+// Package sampling records the progress of scale-ins on this machine, and reads what earlier commands have recorded.
+// Package report defines the files and summarizes them.
+package sampling
 
 import (
 	"context"
@@ -12,18 +14,20 @@ import (
 	"ebb/internal/migration/progress"
 	"ebb/internal/migration/tune"
 	"ebb/internal/observe/report"
+	"ebb/internal/session"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
-// SamplesDir returns the directory that holds the progress samples of a cluster.
-func (e *Env) SamplesDir(clusterID uint64) string {
-	return filepath.Join(e.StateDir, "samples", fmt.Sprint(clusterID))
+// Dir returns the directory that holds the progress samples of a cluster.
+func Dir(env *session.Env, clusterID uint64) string {
+	return filepath.Join(env.StateDir, "samples", fmt.Sprint(clusterID))
 }
 
 // A Sampler records the progress of scale-ins for ebb report. After a write error it notifies the user
 // once and stops recording. It is not safe for concurrent use.
 type Sampler struct {
-	env       *Env
+	env       *session.Env
 	clusterID uint64 // 0 if PD did not tell it, and after a failure
 	began     time.Time
 	interval  time.Duration // between two readings
@@ -34,7 +38,7 @@ type Sampler struct {
 }
 
 // NewSampler returns a Sampler for the cluster of snap, which the caller polls at the given interval.
-func NewSampler(env *Env, snap *cluster.Snapshot, interval time.Duration) *Sampler {
+func NewSampler(env *session.Env, snap *cluster.Snapshot, interval time.Duration) *Sampler {
 	return &Sampler{
 		env:       env,
 		clusterID: snap.ClusterID(),
@@ -71,7 +75,7 @@ func (s *Sampler) RecordEvent(e progress.Event) {
 
 	s.last[w.ID], s.causes[w.ID] = e.At, nil
 
-	if err := sample.Append(s.env.SamplesDir(s.clusterID)); err != nil {
+	if err := sample.Append(Dir(s.env, s.clusterID)); err != nil {
 		s.clusterID = 0
 		s.env.Notef("could not record samples for ebb report: %v", err)
 	}
@@ -91,10 +95,10 @@ func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
 	}
 }
 
-// scaleInHistory returns the start times of running scale-ins, and their local samples converted to PD's
+// History returns the start times of running scale-ins, and their local samples converted to PD's
 // clock. Read errors are ignored.
-func (sess *Session) scaleInHistory(
-	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID,
+func History(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, ids []cluster.StoreID,
 ) map[cluster.StoreID]diagnose.History {
 	past := make(map[cluster.StoreID]diagnose.History)
 	shift := snap.ReadAt.Sub(sess.Env.Now())
@@ -110,7 +114,7 @@ func (sess *Session) scaleInHistory(
 	}
 
 	// A scale-in can take days, but a standstill of more than one is no news.
-	samples, _ := report.Samples(sess.Env.SamplesDir(snap.ClusterID()), sess.Env.Now().AddDate(0, 0, -1))
+	samples, _ := report.Samples(Dir(&sess.Env, snap.ClusterID()), sess.Env.Now().AddDate(0, 0, -1))
 
 	for _, s := range samples {
 		p := past[s.StoreID]
@@ -130,16 +134,16 @@ func (sess *Session) scaleInHistory(
 }
 
 // SampleLeavingStores records a sample of each store that is being scaled in, for later commands.
-func (e *Env) SampleLeavingStores(snap *cluster.Snapshot) {
+func SampleLeavingStores(env *session.Env, snap *cluster.Snapshot) {
 	leaving := cluster.FilterStores(snap.Stores, (*cluster.Store).Leaving)
-	e.SampleStores(report.ScalingIn, snap, cluster.StoreIDs(leaving))
+	SampleStores(env, report.ScalingIn, snap, cluster.StoreIDs(leaving))
 }
 
 // SampleStores records a sample of the given stores with the given phase. Write errors are ignored.
-func (e *Env) SampleStores(phase string, snap *cluster.Snapshot, ids []cluster.StoreID) {
+func SampleStores(env *session.Env, phase string, snap *cluster.Snapshot, ids []cluster.StoreID) {
 	for _, s := range snap.Stores {
 		sample := report.Sample{
-			Measurement: report.Measurement{Time: e.Now(), Regions: s.RegionCount},
+			Measurement: report.Measurement{Time: env.Now(), Regions: s.RegionCount},
 			StoreID:     s.ID,
 			Address:     s.Address,
 			Phase:       phase,
@@ -147,7 +151,31 @@ func (e *Env) SampleStores(phase string, snap *cluster.Snapshot, ids []cluster.S
 
 		// After a failure the next command looks for some seconds.
 		if slices.Contains(ids, s.ID) && snap.Members != nil {
-			_ = sample.Append(e.SamplesDir(snap.ClusterID()))
+			_ = sample.Append(Dir(env, snap.ClusterID()))
 		}
 	}
+}
+
+// StoreWatches returns a watch for each leaving node. If ebb started the scale-in, the initial Region
+// count comes from the undo record.
+func StoreWatches(
+	ctx context.Context, sess *session.Session, nodes []topology.Node,
+) (watches []progress.StoreWatch) {
+	before, _ := sess.UndoRecords(ctx) // whoever needs the record says why it cannot be read
+
+	for _, n := range nodes {
+		w := progress.StoreWatch{
+			ID:             n.Store.ID,
+			Phase:          progress.PhaseLeaving,
+			InitialRegions: before[n.Store.ID].Regions,
+		}
+
+		if n.Instance != nil {
+			w.Node = n.Instance.ID
+		}
+
+		watches = append(watches, w)
+	}
+
+	return watches
 }

@@ -1,4 +1,6 @@
-package session
+// Package survey finds which components of a cluster run on which machines, and in which state they are. It combines
+// the topology, PD's view and probes. Packages machine and pdhealth evaluate the results.
+package survey
 
 import (
 	"context"
@@ -9,6 +11,8 @@ import (
 
 	"ebb/internal/analysis/machine"
 	"ebb/internal/host"
+	"ebb/internal/observe/pdprobe"
+	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
 	"ebb/pdclient"
@@ -16,13 +20,13 @@ import (
 	"ebb/topology"
 )
 
-// SurveyComponents returns the components of the cluster with their states, and selects those on the machines.
+// Components returns the components of the cluster with their states, and selects those on the machines.
 // It probes the PD members and the TiDB servers only if the machines have one, which can take 2 seconds each.
-func (sess *Session) SurveyComponents(ctx context.Context, snap *cluster.Snapshot, m *Machines) *machine.Cluster {
-	c := sess.survey(ctx, snap, m)
+func Components(ctx context.Context, sess *session.Session, snap *cluster.Snapshot, m *Machines) *machine.Cluster {
+	c := listComponents(ctx, sess, snap, m)
 
 	if len(m.Members) > 0 {
-		probe := sess.ProbeMembers(ctx, snap)
+		probe := pdprobe.ProbeMembers(ctx, sess, snap)
 
 		for i, one := range c.Components {
 			if slices.Contains(probe.Unwritable, one.Member) {
@@ -34,33 +38,33 @@ func (sess *Session) SurveyComponents(ctx context.Context, snap *cluster.Snapsho
 	}
 
 	if slices.ContainsFunc(m.Services, func(in *topology.Instance) bool { return in.Role == topology.RoleTiDB }) {
-		sess.probeTiDB(ctx, c)
+		probeTiDB(ctx, sess, c)
 	}
 
-	sess.markDestroyed(ctx, c)
+	markDestroyed(ctx, sess, c)
 
 	return c
 }
 
-// SurveyCluster returns the components of the whole cluster, for a diagnosis. The TiDB servers do not affect a
+// Cluster returns the components of the whole cluster, for a diagnosis. The TiDB servers do not affect a
 // scale-in, so they are probed only if probesTiDB is set.
-func (sess *Session) SurveyCluster(ctx context.Context, snap *cluster.Snapshot, probesTiDB bool) *machine.Cluster {
-	c := sess.survey(ctx, snap, &Machines{isThere: func(...string) bool { return false }})
+func Cluster(ctx context.Context, sess *session.Session, snap *cluster.Snapshot, probesTiDB bool) *machine.Cluster {
+	c := listComponents(ctx, sess, snap, &Machines{isThere: func(...string) bool { return false }})
 
 	if probesTiDB {
-		sess.probeTiDB(ctx, c)
+		probeTiDB(ctx, sess, c)
 	}
 
 	if len(c.Outages()) > 0 {
-		sess.markDestroyed(ctx, c)
+		markDestroyed(ctx, sess, c)
 	}
 
 	return c
 }
 
-// survey returns the components with the states that PD reports.
-func (sess *Session) survey(ctx context.Context, snap *cluster.Snapshot, m *Machines) *machine.Cluster {
-	t := sess.inventory()
+// listComponents returns the components with the states that PD reports.
+func listComponents(ctx context.Context, sess *session.Session, snap *cluster.Snapshot, m *Machines) *machine.Cluster {
+	t := topologyOf(sess)
 	c := &machine.Cluster{Name: t.ClusterName, Unread: map[machine.Role]string{}}
 
 	for _, in := range t.Instances {
@@ -96,8 +100,10 @@ func (sess *Session) survey(ctx context.Context, snap *cluster.Snapshot, m *Mach
 		c.Components = append(c.Components, one)
 	}
 
+	nodes := sess.Match(snap).Nodes
+
 	for _, one := range machine.ComputeNodes(snap, func(id cluster.StoreID) bool { return slices.Contains(m.Stores, id) }) {
-		for _, n := range sess.Match(snap).Nodes {
+		for _, n := range nodes {
 			if n.Store != nil && n.Store.ID == one.Store {
 				one.Node = n.Instance.ID
 			}
@@ -106,20 +112,20 @@ func (sess *Session) survey(ctx context.Context, snap *cluster.Snapshot, m *Mach
 		c.Components = append(c.Components, one)
 	}
 
-	sess.addMicroservices(ctx, c, m)
+	addMicroservices(ctx, sess, c, m)
 
 	return c
 }
 
 // addMicroservices sets which microservices the cluster needs, and the states of their servers.
-func (sess *Session) addMicroservices(ctx context.Context, c *machine.Cluster, m *Machines) {
+func addMicroservices(ctx context.Context, sess *session.Session, c *machine.Cluster, m *Machines) {
 	ms, err := sess.PD.Microservices(ctx)
 
 	switch {
 	case err == nil:
 		c.NeedsTSO, c.NeedsScheduling = !ms.HasTSOFallback, !ms.HasSchedulingFallback
-		sess.matchServers(ctx, c, m, machine.TSO, ms.TSO)
-		sess.matchServers(ctx, c, m, machine.Scheduling, ms.Scheduling)
+		matchServers(ctx, sess, c, m, machine.TSO, ms.TSO)
+		matchServers(ctx, sess, c, m, machine.Scheduling, ms.Scheduling)
 
 	case !errors.Is(err, pdclient.ErrNotFound) && !errors.Is(err, pdclient.ErrNotSupported):
 		c.Unread[machine.TSO] = err.Error()
@@ -127,17 +133,18 @@ func (sess *Session) addMicroservices(ctx context.Context, c *machine.Cluster, m
 		fallthrough
 
 	default: // PD does not list the servers, so only the topology and their ports tell
-		if sess.inventory().Global.PDMode == topology.Microservices {
+		if topologyOf(sess).Global.PDMode == topology.Microservices {
 			c.NeedsTSO = true
-			sess.probePorts(ctx, c, func(one machine.Component) bool { return one.Role == machine.TSO },
+			probePorts(ctx, sess, c, func(one machine.Component) bool { return one.Role == machine.TSO },
 				func(_ *topology.Instance, port host.PortState) machine.State { return stateOfPort(port) })
 		}
 	}
 }
 
 // matchServers sets the states of the servers of one microservice from those that are registered in PD.
-func (sess *Session) matchServers(
-	ctx context.Context, c *machine.Cluster, m *Machines, role machine.Role, registered []pdclient.MicroserviceServer,
+func matchServers(
+	ctx context.Context, sess *session.Session,
+	c *machine.Cluster, m *Machines, role machine.Role, registered []pdclient.MicroserviceServer,
 ) {
 	unmatched := slices.Clone(registered)
 
@@ -162,7 +169,7 @@ func (sess *Session) matchServers(
 
 	// A server can advertise another address. To count it as a further server would hide the loss of the last one.
 	if len(unmatched) > 0 && slices.ContainsFunc(c.Components, isUnmatched) {
-		sess.probePorts(ctx, c, isUnmatched, func(_ *topology.Instance, port host.PortState) machine.State {
+		probePorts(ctx, sess, c, isUnmatched, func(_ *topology.Instance, port host.PortState) machine.State {
 			if port == host.PortOpen {
 				return machine.Up
 			}
@@ -186,7 +193,7 @@ const tidbRegistry = "/topology/tidb/"
 
 // probeTiDB sets the states of the TiDB servers. A firewall can hide a server from ebb, so a server whose port is
 // not open is down only if it is not registered in PD either.
-func (sess *Session) probeTiDB(ctx context.Context, c *machine.Cluster) {
+func probeTiDB(ctx context.Context, sess *session.Session, c *machine.Cluster) {
 	isTiDB := func(one machine.Component) bool { return one.Role == machine.TiDB }
 	if !slices.ContainsFunc(c.Components, isTiDB) {
 		return
@@ -200,7 +207,7 @@ func (sess *Session) probeTiDB(ctx context.Context, c *machine.Cluster) {
 		}
 	})
 
-	sess.probePorts(ctx, c, isTiDB, func(in *topology.Instance, port host.PortState) machine.State {
+	probePorts(ctx, sess, c, isTiDB, func(in *topology.Instance, port host.PortState) machine.State {
 		switch {
 		case port == host.PortOpen:
 			return machine.Up
@@ -219,8 +226,8 @@ func stateOfPort(port host.PortState) machine.State {
 }
 
 // probePorts concurrently probes the components that match, which must be in the topology, and sets their states.
-func (sess *Session) probePorts(
-	ctx context.Context, c *machine.Cluster, matches func(machine.Component) bool,
+func probePorts(
+	ctx context.Context, sess *session.Session, c *machine.Cluster, matches func(machine.Component) bool,
 	stateOf func(*topology.Instance, host.PortState) machine.State,
 ) {
 	c.Components = parallel.Map(c.Components, func(one machine.Component) machine.Component {
@@ -234,12 +241,12 @@ func (sess *Session) probePorts(
 }
 
 // markDestroyed marks the components that are down and whose machines are recorded as destroyed.
-func (sess *Session) markDestroyed(ctx context.Context, c *machine.Cluster) {
+func markDestroyed(ctx context.Context, sess *session.Session, c *machine.Cluster) {
 	if !slices.ContainsFunc(c.Components, func(one machine.Component) bool { return one.State == machine.Down }) {
 		return
 	}
 
-	isDestroyed := sess.readDestroyedHosts(ctx)
+	isDestroyed := readDestroyedHosts(ctx, sess)
 
 	for i, one := range c.Components {
 		c.Components[i].IsDestroyed = one.State == machine.Down && one.Node != "" && isDestroyed(cluster.HostOf(one.Node))

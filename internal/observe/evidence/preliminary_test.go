@@ -1,7 +1,6 @@
-package session
+package evidence
 
 import (
-	"io"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 )
@@ -28,8 +28,8 @@ func newThreeMembers(t *testing.T) *pdtest.PD {
 	return pd
 }
 
-func newTestEnv(t *testing.T, transport roundTripFunc) Env {
-	return Env{
+func newTestEnv(t *testing.T, transport roundTripFunc) session.Env {
+	return session.Env{
 		Now:   time.Now,
 		Sleep: pdclient.Sleep,
 		NewPD: func(config pdclient.Config) (*pdclient.Client, error) {
@@ -81,13 +81,13 @@ func TestPreliminaryReportsPDOutage(t *testing.T) {
 
 				var got, want []string
 
-				opts := Options{PDEndpoints: pd.URLs()}
+				opts := session.Options{PDEndpoints: pd.URLs()}
 				if tt.want != "" {
 					want = []string{"early result: " + tt.want + "; details: ebb pd health " + opts.Flags()}
 				}
 
 				// The snapshot fails in some of the cases.
-				_ = ReportPreliminary(t.Context(), env, opts, SSHOptions{}, func(line string) { got = append(got, line) })
+				_ = ReportPreliminary(t.Context(), env, opts, session.SSHOptions{}, func(line string) { got = append(got, line) })
 
 				if !slices.Equal(got, want) {
 					t.Errorf("got %q, want %q", got, want)
@@ -95,33 +95,4 @@ func TestPreliminaryReportsPDOutage(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestRefreshWithoutDelayDoesNotAwaitDeadMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		pd := newThreeMembers(t)
-		env := newTestEnv(t, func(r *http.Request) (*http.Response, error) {
-			resp, err := pd.RoundTrip(r)
-			if err == nil && strings.HasSuffix(r.URL.Path, "/health") {
-				resp.Body = io.NopCloser(strings.NewReader(`[{"name":"pd-2","member_id":2,"health":false}]`))
-			}
-
-			return resp, err
-		})
-
-		sess, err := Open(env, Options{PDEndpoints: pd.URLs()})
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		time.Sleep(time.Minute) // the leader is no longer new
-
-		if err := sess.RefreshWithoutDelay(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-
-		if n := pd.CountCalls("GET /health"); n != 1 {
-			t.Errorf("read the health of the members %d times, want 1", n)
-		}
-	})
 }

@@ -1,4 +1,4 @@
-package session
+package storeprobe
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
@@ -25,32 +26,21 @@ const (
 	contradictionInterval = 3 * time.Second
 )
 
-// RemovedHosts returns the removed stores and their hosts from the state storage. A successful result
-// is cached.
-func (sess *Session) RemovedHosts(ctx context.Context) (state.RemovedHosts, error) {
-	if sess.removedHosts != nil {
-		return sess.removedHosts, nil
-	}
-
-	hosts, err := state.ReadHosts(ctx, sess.State)
-	if err == nil {
-		sess.removedHosts = hosts
-	}
-
-	return hosts, err
-}
+// returnedCache is the result of ReturnedStores in a session. leaders is nil until there is one.
+type returnedCache struct{ leaders map[cluster.StoreID]int }
 
 // ReturnedStores finds removed stores that are running again with their old data: those whose removal
 // is on record, and those that keep claiming to lead Regions for which PD has other leaders. The map
 // values are the leader counts that the stores report. Verifying such a claim blocks for up to
 // contradictionWindow. A store that cannot be read is omitted. The result is cached.
-func (sess *Session) ReturnedStores(ctx context.Context) map[cluster.StoreID]int {
-	if sess.returnedStores != nil || sess.Snap.Members == nil {
-		return sess.returnedStores
+func ReturnedStores(ctx context.Context, sess *session.Session) map[cluster.StoreID]int {
+	cache := session.Cache(sess, func() *returnedCache { return new(returnedCache) })
+	if cache.leaders != nil || sess.Snap.Members == nil {
+		return cache.leaders
 	}
 
 	hosts, _ := sess.RemovedHosts(ctx)
-	sess.returnedStores = make(map[cluster.StoreID]int)
+	cache.leaders = make(map[cluster.StoreID]int)
 	stats := sync.OnceValues(func() (*cluster.RegionStats, error) { return sess.PD.RegionStats(ctx) })
 
 	suspects := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool {
@@ -59,12 +49,12 @@ func (sess *Session) ReturnedStores(ctx context.Context) map[cluster.StoreID]int
 
 	var unverified []*cluster.Store
 
-	for i, claim := range sess.readClaims(ctx, suspects) {
+	for i, claim := range readClaims(ctx, sess, suspects) {
 		s := suspects[i]
 		recorded := hosts.Of(s.ID).ID != 0 || slices.Contains(sess.Snap.Recovered, s.ID)
 		switch {
 		case isSeenAfterRemoval(sess.Snap, hosts, s) && !s.Gone(), claim.leaders > 0 && recorded:
-			sess.returnedStores[s.ID] = claim.leaders
+			cache.leaders[s.ID] = claim.leaders
 		case claim.leaders > 0 && !s.Hangs: // the metrics of a hung store can stay stale indefinitely
 			if counts, err := stats(); err == nil && claim.contradicts(counts, s.ID) {
 				unverified = append(unverified, s)
@@ -72,15 +62,15 @@ func (sess *Session) ReturnedStores(ctx context.Context) map[cluster.StoreID]int
 		}
 	}
 
-	maps.Copy(sess.returnedStores, sess.verifyContradictions(ctx, unverified))
+	maps.Copy(cache.leaders, verifyContradictions(ctx, sess, unverified))
 
-	return sess.returnedStores
+	return cache.leaders
 }
 
 // verifyContradictions returns the leader counts of the stores that contradict PD in every observation
 // during contradictionWindow. It returns early when no such store is left, and warns of each store that
 // it could not observe.
-func (sess *Session) verifyContradictions(ctx context.Context, stores []*cluster.Store) map[cluster.StoreID]int {
+func verifyContradictions(ctx context.Context, sess *session.Session, stores []*cluster.Store) map[cluster.StoreID]int {
 	if len(stores) == 0 {
 		return nil
 	}
@@ -101,12 +91,12 @@ func (sess *Session) verifyContradictions(ctx context.Context, stores []*cluster
 
 		clear(leaders)
 
-		for i, claim := range sess.readClaims(ctx, stores) {
+		for i, claim := range readClaims(ctx, sess, stores) {
 			switch s := stores[i]; {
 			case err != nil:
-				sess.warnUnverified(s, err.Error())
+				warnUnverified(sess, s, err.Error())
 			case !claim.read:
-				sess.warnUnverified(s, "its status port did not respond")
+				warnUnverified(sess, s, "its status port did not respond")
 			case claim.contradicts(counts, s.ID):
 				remaining = append(remaining, s)
 				leaders[s.ID] = claim.leaders
@@ -119,7 +109,7 @@ func (sess *Session) verifyContradictions(ctx context.Context, stores []*cluster
 	return leaders
 }
 
-func (sess *Session) warnUnverified(s *cluster.Store, reason string) {
+func warnUnverified(sess *session.Session, s *cluster.Store, reason string) {
 	sess.Env.Warnf("could not verify the leaders of %s: %s", s, reason)
 	sess.Env.Hintf("check again in a minute: %v", advice.Diagnose.On(sess.Flags))
 }
@@ -156,7 +146,7 @@ type regionClaim struct {
 
 // readClaims queries the status ports of the stores. The claim of a store that does not respond is
 // zero.
-func (sess *Session) readClaims(ctx context.Context, stores []*cluster.Store) []regionClaim {
+func readClaims(ctx context.Context, sess *session.Session, stores []*cluster.Store) []regionClaim {
 	return parallel.Map(stores, func(s *cluster.Store) regionClaim {
 		status := sess.Status.StoreStatus(ctx, s.StatusAddress)
 		if status == nil {
@@ -181,8 +171,8 @@ func (c regionClaim) contradicts(stats *cluster.RegionStats, id cluster.StoreID)
 }
 
 // WarnReturnedStores warns of each removed store that is running again.
-func (sess *Session) WarnReturnedStores(ctx context.Context) {
-	back := sess.ReturnedStores(ctx)
+func WarnReturnedStores(ctx context.Context, sess *session.Session) {
+	back := ReturnedStores(ctx, sess)
 	for _, id := range slices.Sorted(maps.Keys(back)) {
 		sess.Env.Warnf("%s", diagnose.DescribeReturnedStore(sess.Snap.Store(id), back[id]))
 		sess.Env.Hintf("to remove it again: %s", diagnose.RemovalAdvice(sess.Snap.Store(id), back[id], sess.Flags))

@@ -1,102 +1,25 @@
-package session
+// Package pdprobe tests the members of PD one by one. PD reports a member as healthy if it responds, so only a test
+// write shows that its disk and its quorum work.
+package pdprobe
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
-	"ebb/internal/analysis/machine"
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/failure"
 	"ebb/internal/host"
-	"ebb/internal/state/pdkeys"
+	"ebb/internal/session"
 	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
-
-// CheckPDHealth probes all PD members and PD's clock concurrently. The timeout applies to each
-// request.
-func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (*pdhealth.Health, error) {
-	members, unknown := listMembers(ctx, sess.PD)
-	if len(members) == 0 {
-		return nil, cmp.Or(unknown, errors.New("PD returned no members"))
-	}
-
-	// Each member is queried twice. PD saves its clock every 3 s, and every 5 s in 7.5.7, 8.5.2 and later.
-	testing, stop := context.WithTimeout(ctx, 2*timeout+time.Second)
-	defer stop()
-
-	advances := make(chan bool, 1)
-	go func() { advances <- awaitClockAdvance(testing, sess.PD) }()
-
-	h := &pdhealth.Health{Cluster: sess.Flags}
-	h.Members = parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
-		return sess.probeMember(testing, m)
-	})
-	slices.SortFunc(h.Members, func(a, b pdhealth.Probe) int {
-		return cmp.Compare(a.Name, b.Name)
-	})
-
-	writes := len(h.MembersIn(pdhealth.Up)) > 0
-	if !writes {
-		stop() // it is known by now whether the clock was saved
-	}
-
-	h.Clock.Advances = <-advances
-	if writes && !h.Clock.Advances {
-		saved := pdkeys.SavedClock(ctx, sess.PD.Keys().Unverified()) // first, so that latency does not look like lag
-		if clock, err := sess.PD.Clock(ctx); err == nil {
-			h.Clock.Behind = max(0, saved.Sub(clock).Truncate(time.Second))
-		}
-	}
-
-	// If no endpoint responds like PD, the address may belong to another service.
-	if unknown != nil && len(h.MembersIn(pdhealth.Down, pdhealth.NoResponse)) == 0 {
-		return nil, cmp.Or(ctx.Err(), unknown)
-	}
-
-	if writes { // the records need a quorum
-		sess.adviseOnDestroyedMembers(ctx, h)
-	}
-
-	h.Evaluate()
-
-	return h, ctx.Err()
-}
-
-// adviseOnDestroyedMembers replaces the advice to start a member whose machine is recorded as destroyed.
-func (sess *Session) adviseOnDestroyedMembers(ctx context.Context, h *pdhealth.Health) {
-	failed := h.MembersIn(pdhealth.Down, pdhealth.Unreachable)
-	if len(failed) == 0 {
-		return
-	}
-
-	t, isDestroyed := sess.inventory(), sess.readDestroyedHosts(ctx)
-
-	for i, m := range h.Members {
-		node := m.Address
-		if in := memberInstance(t, m.Name, []string{m.Endpoint}); in != nil {
-			node = in.ID
-		}
-
-		name := cluster.HostOf(node)
-		if !slices.Contains(failed, m) || node == "" || !isDestroyed(name) {
-			continue
-		}
-
-		nodes := lists.AppendNew(sess.newLocator(ctx, new(cluster.Snapshot)).find(name).ServiceIDs(), node)
-		h.Members[i].Error += "; its machine is recorded as destroyed"
-		h.Members[i].Fix = "add a PD member on another machine, and remove the nodes of " + name + ": " +
-			machine.RemoveCommand(t.ClusterName, nodes, true)
-	}
-}
 
 // writeProbeTimeout bounds ProbeMembers. A healthy PD writes in a few milliseconds.
 const writeProbeTimeout = 2 * time.Second
@@ -115,7 +38,7 @@ type MemberProbe struct {
 
 // ProbeMembers makes a test write on each PD member that snap shows as healthy. It leaves out a member
 // that has no client URL or no etcd gateway, because ebb cannot test it. It returns within 2 seconds.
-func (sess *Session) ProbeMembers(ctx context.Context, snap *cluster.Snapshot) (probe MemberProbe) {
+func ProbeMembers(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) (probe MemberProbe) {
 	ctx, cancel := context.WithTimeout(ctx, writeProbeTimeout)
 	defer cancel()
 
@@ -143,10 +66,8 @@ func (sess *Session) ProbeMembers(ctx context.Context, snap *cluster.Snapshot) (
 
 		err := testWrite(ctx, etcd)
 
-		_, untestable := errors.AsType[*pdclient.GatewayOffError](err)
-
 		r := <-responded
-		r.passes = err == nil || untestable
+		r.passes = err == nil || isGatewayOff(err)
 
 		return r
 	})
@@ -168,15 +89,15 @@ func (sess *Session) ProbeMembers(ctx context.Context, snap *cluster.Snapshot) (
 	return probe
 }
 
-// listMembers returns PD's members. If no member responds, it returns the endpoints that were tried,
+// ListMembers returns PD's members. If no member responds, it returns the endpoints that were tried,
 // together with the error.
-func listMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, error) {
+func ListMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, error) {
 	members, err := pd.EtcdMembers(ctx)
 
 	silent, ok := errors.AsType[*pdclient.UnreachableError](err)
 
 	// To restart a PD would not help that speaks another scheme, or does not serve its keys.
-	if !ok || silent.WrongScheme() || hasError[*pdclient.GatewayOffError](err) {
+	if !ok || silent.WrongScheme() || isGatewayOff(err) {
 		return members, err
 	}
 
@@ -212,7 +133,7 @@ func testWrite(ctx context.Context, etcd *pdclient.Etcd) (err error) {
 
 	for range attempts {
 		err = <-results
-		if err == nil || errors.Is(err, pdclient.ErrNoSpace) || hasError[*pdclient.GatewayOffError](err) {
+		if err == nil || errors.Is(err, pdclient.ErrNoSpace) || isGatewayOff(err) {
 			break
 		}
 	}
@@ -220,8 +141,8 @@ func testWrite(ctx context.Context, etcd *pdclient.Etcd) (err error) {
 	return err
 }
 
-// probeMember checks that a member responds and can write.
-func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth.Probe {
+// ProbeMember checks that a member responds and can write.
+func ProbeMember(ctx context.Context, sess *session.Session, m cluster.Member) pdhealth.Probe {
 	p := pdhealth.Probe{Name: cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), State: pdhealth.Unreachable}
 
 	if len(m.ClientURLs) == 0 {
@@ -282,19 +203,8 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 	return p
 }
 
-// awaitClockAdvance reports whether PD saves a newer timestamp before ctx ends.
-func awaitClockAdvance(ctx context.Context, pd *pdclient.Client) bool {
-	var first int64 // 0 until PD has answered
-
-	for ctx.Err() == nil {
-		saved := pdkeys.SavedClock(ctx, pd.Keys().Unverified()).UnixNano()
-		first = cmp.Or(first, saved)
-		if saved > first {
-			return true
-		}
-
-		_ = pdclient.Sleep(ctx, 300*time.Millisecond) // the loop asks the context
-	}
-
-	return false
+// isGatewayOff reports whether err means that a member does not serve its keys, so that ebb cannot test it.
+func isGatewayOff(err error) bool {
+	_, ok := errors.AsType[*pdclient.GatewayOffError](err)
+	return ok
 }

@@ -1,56 +1,23 @@
-package session
+package storeprobe
 
 import (
 	"context"
-	"errors"
-	"net"
-	"os"
 	"slices"
-	"syscall"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
-	"ebb/internal/host"
 	"ebb/internal/host/statusapi"
-	"ebb/internal/x/lists"
+	"ebb/internal/session"
 	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
-	"ebb/topology"
 )
 
 // raftMessageTimeout bounds the wait for a store to receive a Raft message. Leaders send one every two
 // seconds, unless all of their Regions hibernate.
 const raftMessageTimeout, raftMessageInterval = 10 * time.Second, 500 * time.Millisecond
 
-// dialTimeout bounds one dial. A running machine refuses a connection immediately, and a lost packet
-// is retransmitted after a second.
-const dialTimeout = 2 * time.Second
-
-// ProbePort tries to connect to a TCP address. Only a refusal counts as closed, because a timeout can
-// be caused by a firewall.
-func (e *Env) ProbePort(ctx context.Context, address string) host.PortState {
-	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-
-	conn, err := e.Dial(dialing, "tcp", address)
-	switch {
-	case err == nil:
-		_ = conn.Close() // nothing was sent, nothing can be lost
-		return host.PortOpen
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return host.PortClosed
-	case ctx.Err() != nil, hasError[*net.DNSError](err): // it was not asked
-		return host.PortUnknown
-	case errors.Is(err, syscall.EHOSTUNREACH), os.IsTimeout(err), dialing.Err() != nil:
-		return host.PortSilent
-	}
-
-	return host.PortUnknown
-}
-
 // LiveAddresses returns the store and SSH addresses of a few live stores other than those in but.
 // Callers probe them to check that this machine reaches the cluster at all.
-func (sess *Session) LiveAddresses(but ...cluster.StoreID) []string {
+func LiveAddresses(sess *session.Session, but ...cluster.StoreID) []string {
 	const enough = 3
 	var list []string
 
@@ -63,7 +30,7 @@ func (sess *Session) LiveAddresses(but ...cluster.StoreID) []string {
 
 		list = append(list, n.Store.Address)
 		if n.Instance != nil { // a firewall can admit SSH only
-			list = append(list, SSHAddress(n.Instance))
+			list = append(list, session.SSHAddress(n.Instance))
 		}
 	}
 
@@ -74,8 +41,8 @@ func (sess *Session) LiveAddresses(but ...cluster.StoreID) []string {
 // considers a store healthy as long as it sends heartbeats. Since 8.5.5, stores report whether they
 // reach each other, unless server.inspect-network-interval disables that. Otherwise a store counts as
 // reachable once it receives a Raft message.
-func (sess *Session) PartitionedStores(
-	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID,
+func PartitionedStores(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, ids []cluster.StoreID,
 ) []cluster.StoreID {
 	told := cluster.ParseRelease(snap.PDVersion).ReportsNetwork()
 
@@ -124,18 +91,4 @@ func (sess *Session) PartitionedStores(
 	}
 
 	return slices.Sorted(slices.Values(cluster.StoreIDs(unseen)))
-}
-
-// TableNames resolves table IDs through the TiDB servers of the topology. It returns nil without a
-// topology, and omits tables that no server resolves in time.
-func (sess *Session) TableNames(ctx context.Context, tables []cluster.Table) map[cluster.Table]diagnose.TableInfo {
-	if sess.Topology == nil {
-		return nil
-	}
-
-	servers := lists.Map(sess.Topology.WithRole(topology.RoleTiDB), func(in *topology.Instance) string {
-		return in.StatusAddress
-	})
-
-	return sess.Status.TableNames(ctx, servers, tables, sess.PD.Keyspace)
 }

@@ -1,4 +1,4 @@
-package session
+package evidence
 
 import (
 	"context"
@@ -6,13 +6,14 @@ import (
 	"fmt"
 
 	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
 // ReadRegion reads one Region. Some PD versions panic on a request for a Region without a leader, so it
 // falls back to scanning all Regions.
-func (sess *Session) ReadRegion(ctx context.Context, id cluster.RegionID) (*cluster.Region, error) {
+func ReadRegion(ctx context.Context, sess *session.Session, id cluster.RegionID) (*cluster.Region, error) {
 	r, ok, err := sess.PD.Region(ctx, id)
 
 	if errors.Is(err, pdclient.ErrPanicked) {

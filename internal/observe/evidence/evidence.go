@@ -1,0 +1,123 @@
+// Package evidence collects the input of a diagnosis and of the preflight checks from PD, the hosts, TiDB and the
+// topology. Packages diagnose and preflight evaluate it.
+package evidence
+
+import (
+	"context"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/machine"
+	"ebb/internal/migration/limits"
+	"ebb/internal/observe/pdprobe"
+	"ebb/internal/observe/sampling"
+	"ebb/internal/observe/storeprobe"
+	"ebb/internal/observe/survey"
+	"ebb/internal/session"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// Collect gathers the input of a diagnosis from PD, the hosts, TiDB and the topology.
+func Collect(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, opts diagnose.CollectOptions,
+) (*diagnose.Evidence, error) {
+	var own *limits.State
+
+	opts.Sleep = sess.Env.Sleep
+	opts.Limits = func() (cluster.StoreLimits, []diagnose.OwnLimit, error) {
+		own = sess.Limits(ctx, snap)
+		return own.EffectiveLimits(snap.Limits), own.OwnLimits(), own.Err
+	}
+
+	if begun := diagnose.LeavingStores(snap); len(begun) > 0 {
+		opts.Past = sampling.History(ctx, sess, snap, begun)
+	}
+
+	// The processes decide which stores count as dead, so the Regions are evaluated afterwards.
+	hosts := storeprobe.InspectSilentStores(ctx, sess, snap)
+	snap = diagnose.WeighProcesses(snap, hosts)
+
+	var probe pdprobe.MemberProbe
+	if snap.With(cluster.Unconfirmed) != nil {
+		probe = pdprobe.ProbeMembers(ctx, sess, snap)
+	}
+
+	components := make(chan *machine.Cluster, 1)
+	go func() { components <- survey.Cluster(ctx, sess, snap, false) }()
+
+	ev, err := diagnose.Collect(ctx, sess.PD, snap, opts)
+	if err != nil {
+		return nil, err
+	}
+
+	ev.Hosts, ev.Unwritable = hosts, probe.Unwritable
+	ev.Components = <-components
+	ev.Schedules = own.Schedules()
+	ev.Tuned = own.Speed().IsAboveDefault()
+	ev.Restored = sess.IsAwaitingResume(ctx, snap)
+	Describe(ctx, sess, ev)
+
+	if ev.MayBeAdvancing() {
+		ev.PDElected = sess.PDElectedAt(ctx, snap.ClusterID())
+	}
+
+	return ev, nil
+}
+
+// Describe adds the names of the cluster, its nodes and its tables to the evidence.
+func Describe(ctx context.Context, sess *session.Session, ev *diagnose.Evidence) {
+	ev.Tool = "ebb " + sess.Env.Version
+	ev.Cluster = sess.Flags
+	ev.Certificates = sess.CertificateFlags()
+
+	if sess.Topology == nil {
+		return
+	}
+
+	ev.Tables = TableNames(ctx, sess, diagnose.NamedTables(ev))
+	ev.Nodes = []diagnose.TopologyNode{}
+
+	for _, n := range topology.MatchStores(sess.Topology, ev.Stores).Nodes {
+		listed := diagnose.TopologyNode{Address: n.Instance.ID,
+			Offline: n.Instance.Offline, Restart: sess.RestartAdvice(&n)}
+		if n.Store != nil {
+			listed.StoreID = n.Store.ID
+		}
+
+		if n.Instance.Role.IsStore() {
+			ev.Nodes = append(ev.Nodes, listed)
+		}
+
+		for _, s := range n.Candidates {
+			listed.StoreID = s.ID
+			ev.Nodes = append(ev.Nodes, listed)
+		}
+	}
+}
+
+// DiagnoseLeaving reports why Regions remain on the given leaving stores.
+func DiagnoseLeaving(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, leaving []cluster.StoreID,
+) (*diagnose.Report, error) {
+	ev, err := Collect(ctx, sess, snap, diagnose.CollectOptions{Stores: leaving})
+	if err != nil {
+		return nil, err
+	}
+
+	return diagnose.Run(ev), nil
+}
+
+// TableNames resolves table IDs through the TiDB servers of the topology. It returns nil without a
+// topology, and omits tables that no server resolves in time.
+func TableNames(ctx context.Context, sess *session.Session, tables []cluster.Table) map[cluster.Table]diagnose.TableInfo {
+	if sess.Topology == nil {
+		return nil
+	}
+
+	servers := lists.Map(sess.Topology.WithRole(topology.RoleTiDB), func(in *topology.Instance) string {
+		return in.StatusAddress
+	})
+
+	return sess.Status.TableNames(ctx, servers, tables, sess.PD.Keyspace)
+}

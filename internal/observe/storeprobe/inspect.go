@@ -1,0 +1,182 @@
+// Package storeprobe asks stores and their hosts for what PD does not know: why a store is silent, whether it reaches
+// the other stores, and whether a removed store is running again. It changes nothing.
+package storeprobe
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/host"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+const (
+	// inspectTimeout bounds the connection to the host of a silent store.
+	inspectTimeout = 3 * time.Second
+	// inspectCacheTTL is how long a polling command reuses the result of an inspection.
+	inspectCacheTTL = 30 * time.Second
+	// maxStopDuration is the longest time between the start of a command and the stop of a unit by it.
+	maxStopDuration = 5 * time.Minute
+)
+
+// inspection is the latest result of InspectSilentStores in a session.
+type inspection struct {
+	// turn is held during an inspection, and guards the other fields.
+	turn   *semaphore.Weighted
+	stores []cluster.StoreID
+	at     time.Time
+	hosts  map[cluster.StoreID]diagnose.Process
+}
+
+// InspectSilentStores inspects the hosts of stores that send no heartbeats. The result for a host that
+// cannot be reached has Err set. Results are cached for 30 seconds.
+func InspectSilentStores(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot,
+) map[cluster.StoreID]diagnose.Process {
+	return StreamSilentStores(ctx, sess, snap, func(cluster.StoreID, diagnose.Process) {})
+}
+
+// StreamSilentStores is like [InspectSilentStores], but also passes the result of each host to each as it arrives,
+// unless the results are cached. Calls of each can overlap.
+func StreamSilentStores(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, each func(cluster.StoreID, diagnose.Process),
+) map[cluster.StoreID]diagnose.Process {
+	nodes := slices.DeleteFunc(sess.Match(snap).All(), func(n topology.Node) bool {
+		s := n.Store
+
+		overdue := snap.Has(s, cluster.Unheard) && snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter
+
+		return !snap.Has(s, cluster.Silent) && !overdue || s.PhysicallyDestroyed
+	})
+	if len(nodes) == 0 {
+		return nil
+	}
+
+	last := session.Cache(sess, func() *inspection { return &inspection{turn: semaphore.NewWeighted(1)} })
+
+	if last.turn.Acquire(ctx, 1) != nil { // concurrent calls would log in twice
+		return nil
+	}
+	defer last.turn.Release(1)
+
+	ids := session.StoreIDs(nodes)
+	if slices.Equal(ids, last.stores) && sess.Env.Now().Sub(last.at) <= inspectCacheTTL {
+		return last.hosts
+	}
+
+	var dialer session.Dialer
+	if sess.Topology != nil {
+		dialer = inspectionDialer(sess, sess.SSH)
+		defer dialer.Close()
+	}
+
+	answers := parallel.Map(nodes, func(n topology.Node) diagnose.Process {
+		p := inspectProcess(ctx, dialer, sess, n.Instance, snap.ReadAt)
+		each(n.Store.ID, p)
+
+		return p
+	})
+
+	last.stores = ids
+	last.at = sess.Env.Now()
+	last.hosts = map[cluster.StoreID]diagnose.Process{}
+
+	history := sync.OnceValues(func() ([]state.Operation, error) {
+		return state.Operations(ctx, sess.State)
+	})
+
+	for i, h := range answers {
+		if h.IsDown() {
+			operations, _ := history() // without it the name is missing
+			h.StoppedBy = findStopper(ids[i], h.Since, operations)
+		}
+
+		last.hosts[ids[i]] = h
+	}
+
+	return last.hosts
+}
+
+// InspectUnjoinedNodes inspects the hosts of those nodes that PD has no record of, and that are not marked as
+// offline. The process of a node whose host cannot be reached has Err set. The result is never nil.
+func InspectUnjoinedNodes(
+	ctx context.Context, sess *session.Session, nodes []topology.Node, ssh session.SSHOptions,
+) []diagnose.UnjoinedNode {
+	nodes = lists.Where(nodes, func(n topology.Node) bool {
+		return n.Missing() && n.Instance.Role.IsStore() && !n.Instance.Offline
+	})
+	if len(nodes) == 0 {
+		return []diagnose.UnjoinedNode{}
+	}
+
+	dialer := inspectionDialer(sess, ssh)
+	defer dialer.Close()
+
+	return parallel.Map(nodes, func(n topology.Node) diagnose.UnjoinedNode {
+		return diagnose.UnjoinedNode{Address: n.Instance.ID, Process: inspectProcess(ctx, dialer, sess, n.Instance, sess.Env.Now())}
+	})
+}
+
+// inspectionDialer returns a quiet dialer with a short timeout, for an inspection that only explains a fault.
+func inspectionDialer(sess *session.Session, opts session.SSHOptions) session.Dialer {
+	opts.ConnectTimeout = min(cmp.Or(opts.ConnectTimeout, inspectTimeout), inspectTimeout)
+	opts.Quiet = true
+
+	return sess.Env.Hosts(sess, &opts)
+}
+
+// inspectProcess returns the state of an instance's process on its host. The instance can be nil.
+func inspectProcess(
+	ctx context.Context, dialer session.Dialer, sess *session.Session, in *topology.Instance, now time.Time,
+) diagnose.Process {
+	if in == nil {
+		return diagnose.Process{
+			Err: "its host was not inspected: ebb needs a topology that lists the store (-t) to log in",
+		}
+	}
+
+	var answer diagnose.Process
+
+	runner, err := dialer.Host(ctx, session.SSHAddress(in), false)
+	if err == nil {
+		answer, err = host.InspectProcess(ctx, runner, sess.Topology, in, now)
+	}
+
+	if err != nil {
+		return diagnose.Process{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
+	}
+
+	return answer
+}
+
+// findStopper returns who stopped a store's unit with ebb at the given time, or "" if the audit log
+// has no such operation.
+func findStopper(id cluster.StoreID, at time.Time, history []state.Operation) (who string) {
+	for _, o := range history {
+		stops := o.Command == change.OpFence ||
+			o.Command == change.OpForceRemove
+
+		after := at.Sub(o.Began)
+
+		for _, s := range o.Stores {
+			if stops && s.ID == id && after > -time.Second && after < maxStopDuration {
+				who = fmt.Sprintf("%s (ebb %s)", o.Actor, o.Command)
+			}
+		}
+	}
+
+	return who
+}

@@ -1,0 +1,113 @@
+package survey
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/machine"
+	"ebb/internal/analysis/pdhealth"
+	"ebb/internal/observe/pdprobe"
+	"ebb/internal/session"
+	"ebb/internal/state/pdkeys"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
+	"ebb/pdclient"
+	"ebb/pdclient/cluster"
+)
+
+// CheckPDHealth probes all PD members and PD's clock concurrently. The timeout applies to each
+// request.
+func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Duration) (*pdhealth.Health, error) {
+	members, unknown := pdprobe.ListMembers(ctx, sess.PD)
+	if len(members) == 0 {
+		return nil, cmp.Or(unknown, errors.New("PD returned no members"))
+	}
+
+	// Each member is queried twice. PD saves its clock every 3 s, and every 5 s in 7.5.7, 8.5.2 and later.
+	testing, stop := context.WithTimeout(ctx, 2*timeout+time.Second)
+	defer stop()
+
+	advances := make(chan bool, 1)
+	go func() { advances <- awaitClockAdvance(testing, sess.PD) }()
+
+	h := &pdhealth.Health{Cluster: sess.Flags}
+	h.Members = parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
+		return pdprobe.ProbeMember(testing, sess, m)
+	})
+	slices.SortFunc(h.Members, func(a, b pdhealth.Probe) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
+
+	writes := len(h.MembersIn(pdhealth.Up)) > 0
+	if !writes {
+		stop() // it is known by now whether the clock was saved
+	}
+
+	h.Clock.Advances = <-advances
+	if writes && !h.Clock.Advances {
+		saved := pdkeys.SavedClock(ctx, sess.PD.Keys().Unverified()) // first, so that latency does not look like lag
+		if clock, err := sess.PD.Clock(ctx); err == nil {
+			h.Clock.Behind = max(0, saved.Sub(clock).Truncate(time.Second))
+		}
+	}
+
+	// If no endpoint responds like PD, the address may belong to another service.
+	if unknown != nil && len(h.MembersIn(pdhealth.Down, pdhealth.NoResponse)) == 0 {
+		return nil, cmp.Or(ctx.Err(), unknown)
+	}
+
+	if writes { // the records need a quorum
+		adviseOnDestroyedMembers(ctx, sess, h)
+	}
+
+	h.Evaluate()
+
+	return h, ctx.Err()
+}
+
+// adviseOnDestroyedMembers replaces the advice to start a member whose machine is recorded as destroyed.
+func adviseOnDestroyedMembers(ctx context.Context, sess *session.Session, h *pdhealth.Health) {
+	failed := h.MembersIn(pdhealth.Down, pdhealth.Unreachable)
+	if len(failed) == 0 {
+		return
+	}
+
+	t, isDestroyed := topologyOf(sess), readDestroyedHosts(ctx, sess)
+
+	for i, m := range h.Members {
+		node := m.Address
+		if in := memberInstance(t, m.Name, []string{m.Endpoint}); in != nil {
+			node = in.ID
+		}
+
+		name := cluster.HostOf(node)
+		if !slices.Contains(failed, m) || node == "" || !isDestroyed(name) {
+			continue
+		}
+
+		nodes := lists.AppendNew(newLocator(ctx, sess, new(cluster.Snapshot)).find(name).ServiceIDs(), node)
+		h.Members[i].Error += "; its machine is recorded as destroyed"
+		h.Members[i].Fix = "add a PD member on another machine, and remove the nodes of " + name + ": " +
+			machine.RemoveCommand(t.ClusterName, nodes, true)
+	}
+}
+
+// awaitClockAdvance reports whether PD saves a newer timestamp before ctx ends.
+func awaitClockAdvance(ctx context.Context, pd *pdclient.Client) bool {
+	var first int64 // 0 until PD has answered
+
+	for ctx.Err() == nil {
+		saved := pdkeys.SavedClock(ctx, pd.Keys().Unverified()).UnixNano()
+		first = cmp.Or(first, saved)
+		if saved > first {
+			return true
+		}
+
+		_ = pdclient.Sleep(ctx, 300*time.Millisecond) // the loop asks the context
+	}
+
+	return false
+}

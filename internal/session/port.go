@@ -1,0 +1,38 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"syscall"
+	"time"
+
+	"ebb/internal/host"
+)
+
+// dialTimeout bounds one dial. A running machine refuses a connection immediately, and a lost packet
+// is retransmitted after a second.
+const dialTimeout = 2 * time.Second
+
+// ProbePort tries to connect to a TCP address. Only a refusal counts as closed, because a timeout can
+// be caused by a firewall.
+func (e *Env) ProbePort(ctx context.Context, address string) host.PortState {
+	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+
+	conn, err := e.Dial(dialing, "tcp", address)
+	switch {
+	case err == nil:
+		_ = conn.Close() // nothing was sent, nothing can be lost
+		return host.PortOpen
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return host.PortClosed
+	case ctx.Err() != nil, hasError[*net.DNSError](err): // it was not asked
+		return host.PortUnknown
+	case errors.Is(err, syscall.EHOSTUNREACH), os.IsTimeout(err), dialing.Err() != nil:
+		return host.PortSilent
+	}
+
+	return host.PortUnknown
+}
