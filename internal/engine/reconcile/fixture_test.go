@@ -16,7 +16,6 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/pd/backup"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -41,6 +40,8 @@ type world struct {
 	config reconcile.Config
 	// onConfirm, if set, answers the confirmations.
 	onConfirm func() error
+	// onBackup, if set, is called for each backup of PD.
+	onBackup func()
 	// ctx is the context of the operations, and interrupt ends it.
 	ctx       context.Context
 	interrupt func()
@@ -87,6 +88,13 @@ func (w *world) Warn(text string)         { record(w, &w.messages, text) }
 func (w *world) Hint(text string)         { record(w, &w.messages, text) }
 
 func (w *world) StartRegionScan() (update func(int), done func()) { return func(int) {}, func() {} }
+
+// SaveBeforeChange implements [reconcile.Backup].
+func (w *world) SaveBeforeChange(context.Context, *session.Session) {
+	if w.onBackup != nil {
+		w.onBackup()
+	}
+}
 
 // did adds an entry to the trace.
 func (w *world) did(format string, args ...any) { record(w, &w.trace, fmt.Sprintf(format, args...)) }
@@ -139,7 +147,7 @@ func (w *world) load() (*session.Session, *reconcile.Jobs) {
 // run runs an operation as a command with "-N ids" does.
 func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 	config := w.config
-	config.Open, config.Frontend, config.Backup = w.open, w, backup.Automatic{}
+	config.Open, config.Frontend, config.Backup = w.open, w, w
 
 	r, err := reconcile.New(w.ctx, config)
 	w.must(err)
