@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/plan/change"
 	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 )
@@ -192,7 +191,7 @@ func tryRemoval(t *testing.T, o Orphan, pd Remover) string {
 		return "removed"
 	case err == nil:
 		return "gone"
-	case change.OutcomeUnknown(err):
+	case cluster.IsOutcomeUnknown(err):
 		return "unknown"
 	}
 

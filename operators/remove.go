@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/plan/change"
 	"ebb/pdclient/cluster"
 )
 
@@ -120,7 +119,7 @@ func (r *Removal) Run(ctx context.Context) (removed bool, err error) {
 // later, and after ten minutes in earlier versions.
 func (o Orphan) remove(ctx context.Context, pd Remover) error {
 	requestErr := pd.AddRemovePeer(context.WithoutCancel(ctx), o.RegionID, o.StoreID)
-	if requestErr != nil && !change.OutcomeUnknown(requestErr) {
+	if requestErr != nil && !cluster.IsOutcomeUnknown(requestErr) {
 		return requestErr
 	}
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/x/parallel"
+	"ebb/pdclient/cluster"
 )
 
 // Run rechecks the plan, and then applies its steps in order. It skips steps that are already done. It
@@ -189,22 +190,11 @@ func (o *Outcome) setResult(note string, err error) {
 	case err == nil:
 	case skipped:
 		o.Result, o.Note = Skipped, skip.Reason
-	case OutcomeUnknown(err), o.partlyApplied && errors.Is(err, context.Canceled):
+	case cluster.IsOutcomeUnknown(err), o.partlyApplied && errors.Is(err, context.Canceled):
 		o.Result, o.Err = Unknown, err
 	default:
 		o.Result, o.Err = Failed, err
 	}
-}
-
-// OutcomeUnknown reports whether err means that the response was lost, so the change may have been
-// applied.
-func OutcomeUnknown(err error) bool {
-	lost, ok := errors.AsType[interface {
-		error
-		OutcomeUnknown() bool
-	}](err)
-
-	return ok && lost.OutcomeUnknown()
 }
 
 func (r *runner) report(o Outcome, stopped bool) {
