@@ -81,125 +81,142 @@ linters:
         - pattern: ^shellquote\.Join$
           msg: use shellword, the one quoting function; this package only splits the lines of ebb shell
     depguard:
-      # The layers of ARCHITECTURE.md. A package imports its own layer and those below it, and the
-      # compiler rules out cycles within a layer. Tests may import anything.
+      # The families of ARCHITECTURE.md, from the bottom up. A family imports only those below it, and the
+      # compiler rules out cycles within a family. Tests may import anything.
       rules:
         foundations:
           list-mode: lax
-          files:
-            - "**/internal/cli/buildinfo/*.go"
-            - "**/internal/text/humanize/*.go"
-            - "**/internal/x/lists/*.go"
-            - "**/internal/x/parallel/*.go"
-            - "**/internal/text/shellword/*.go"
-            - "**/internal/text/validate/*.go"
-            - "**/internal/cli/ui/*.go"
-            - "**/internal/cli/runlog/*.go"
-            - "!$test"
+          files: ["**/internal/text/**", "**/internal/x/**", "**/internal/cli/**", "!$test", "!**/*test/*.go"]
           deny:
             - pkg: ebb
               desc: these packages know nothing about clusters
         libraries:
           list-mode: lax
-          files:
-            - "**/topology/*.go"
-            - "**/topology/file/*.go"
-            - "**/pdclient/*.go"
-            - "**/pdclient/cluster/*.go"
-            - "**/sshexec/*.go"
-            - "**/jq/*.go"
-            - "!$test"
+          files: ["**/topology/**", "**/pdclient/**", "**/sshexec/**", "**/jq/**", "!$test", "!**/*test/*.go"]
           allow:
-            - ebb/internal/text/humanize
-            - ebb/internal/x/lists
-            - ebb/internal/x/parallel
-            - ebb/internal/text/shellword
-            - ebb/internal/text/validate
+            - ebb/internal/text/
+            - ebb/internal/x/
             - ebb/pdclient/cluster
             - ebb/topology$
           deny:
             - pkg: ebb
               desc: a public package depends only on the foundations
-        decisions:
+        analysis:
           list-mode: lax
-          files:
-            - "**/internal/analysis/advice/*.go"
-            - "**/internal/analysis/finding/*.go"
-            - "**/internal/analysis/machine/*.go"
-            - "**/internal/analysis/placement/*.go"
-            - "**/internal/analysis/diagnose/*.go"
-            - "**/internal/plan/change/*.go"
-            - "**/internal/analysis/pdhealth/*.go"
-            - "**/operators/*.go"
-            - "!$test"
+          files: ["**/internal/analysis/**", "**/operators/**", "!$test", "!**/*test/*.go"]
           allow:
-            - ebb/internal/text/humanize
-            - ebb/internal/x/lists
-            - ebb/internal/x/parallel
-            - ebb/internal/text/shellword
-            - ebb/internal/text/validate
+            - ebb/internal/text/
+            - ebb/internal/x/
             - ebb/pdclient/cluster
-            - ebb/internal/analysis/advice
-            - ebb/internal/analysis/finding
-            - ebb/internal/analysis/machine
-            - ebb/internal/analysis/placement
-            - ebb/internal/analysis/diagnose
-            - ebb/internal/plan/change
-            - ebb/internal/analysis/pdhealth
+            - ebb/internal/analysis/
           deny:
             - pkg: ebb
               desc: decisions are computed from values
-        plans:
+        state:
           list-mode: lax
-          files:
-            - "**/internal/host/*.go"
-            - "**/internal/migration/progress/*.go"
-            - "**/internal/migration/tune/*.go"
-            - "**/internal/migration/limits/*.go"
-            - "**/internal/plan/preflight/*.go"
-            - "**/internal/host/ownership/*.go"
-            - "**/internal/state/*.go"
-            - "!$test"
+          files: ["**/internal/state/**", "!$test", "!**/*test/*.go"]
           allow:
-            - ebb/internal/text/humanize
-            - ebb/internal/x/lists
-            - ebb/internal/x/parallel
-            - ebb/internal/text/shellword
-            - ebb/internal/text/validate
+            - ebb/internal/text/
+            - ebb/internal/x/
+            - ebb/pdclient
+            - ebb/topology$
+          deny:
+            - pkg: ebb
+              desc: the state storage depends only on the libraries
+        plan:
+          list-mode: lax
+          files: ["**/internal/plan/**", "!$test", "!**/*test/*.go"]
+          allow:
+            - ebb/internal/text/
+            - ebb/internal/x/
             - ebb/pdclient/cluster
-            - ebb/internal/analysis/advice
-            - ebb/internal/analysis/finding
-            - ebb/internal/analysis/machine
-            - ebb/internal/analysis/placement
-            - ebb/internal/analysis/diagnose
-            - ebb/internal/plan/change
-            - ebb/internal/host
-            - ebb/internal/migration/progress
-            - ebb/internal/migration/tune
-            - ebb/internal/migration/limits
-            - ebb/internal/migration/window
-            - ebb/internal/plan/preflight
-            - ebb/internal/host/ownership
-            - ebb/internal/state
+            - ebb/internal/analysis/
+            - ebb/internal/state$
+            - ebb/internal/plan/
             - ebb/operators
+          deny:
+            - pkg: ebb
+              desc: plans reach PD and the hosts through interfaces
+        host:
+          list-mode: lax
+          files: ["**/internal/host/**", "!$test", "!**/*test/*.go"]
+          allow:
+            - ebb/internal/text/
+            - ebb/internal/x/
+            - ebb/pdclient/cluster
+            - ebb/internal/analysis/
+            - ebb/internal/state$
+            - ebb/internal/plan/
+            - ebb/operators
+            - ebb/internal/host
             - ebb/sshexec
             - ebb/topology$
           deny:
             - pkg: ebb
-              desc: plans reach PD and the hosts through interfaces
+              desc: the code for hosts reaches PD through interfaces
+        migration:
+          list-mode: lax
+          files: ["**/internal/migration/**", "!$test", "!**/*test/*.go"]
+          allow:
+            - ebb/internal/text/
+            - ebb/internal/x/
+            - ebb/pdclient/cluster
+            - ebb/internal/analysis/
+            - ebb/internal/state$
+            - ebb/internal/plan/
+            - ebb/operators
+            - ebb/internal/migration/
+          deny:
+            - pkg: ebb
+              desc: the limits reach PD through an interface
+        failure:
+          list-mode: lax
+          files: ["**/internal/failure/**", "!$test"]
+          deny:
+            - {pkg: ebb/internal/session, desc: it is not below this family}
+            - {pkg: ebb/internal/engine, desc: it is not below this family}
+            - {pkg: ebb/internal/observe, desc: it is not below this family}
+            - {pkg: ebb/internal/operation, desc: it is not below this family}
+            - {pkg: ebb/internal/pd/, desc: it is not below this family}
+        session:
+          list-mode: lax
+          files: ["**/internal/session/**", "!$test"]
+          deny:
+            - {pkg: ebb/internal/engine, desc: it is not below this family}
+            - {pkg: ebb/internal/observe, desc: it is not below this family}
+            - {pkg: ebb/internal/operation, desc: it is not below this family}
+            - {pkg: ebb/internal/pd/, desc: it is not below this family}
+        engine:
+          list-mode: lax
+          files: ["**/internal/engine/**", "!$test"]
+          deny:
+            - {pkg: ebb/internal/observe, desc: it is not below this family}
+            - {pkg: ebb/internal/operation, desc: it is not below this family}
+            - {pkg: ebb/internal/pd/, desc: it is not below this family}
+        observe:
+          list-mode: lax
+          files: ["**/internal/observe/**", "!$test"]
+          deny:
+            - {pkg: ebb/internal/operation, desc: it is not below this family}
+            - {pkg: ebb/internal/pd/, desc: it is not below this family}
+        operation:
+          list-mode: lax
+          files: ["**/internal/operation/**", "!$test"]
+          deny:
+            - {pkg: ebb/internal/pd/, desc: the engine calls a backup through an interface}
+        pd:
+          list-mode: lax
+          files: ["**/internal/pd/**", "!$test"]
+          deny:
+            - {pkg: ebb/internal/operation, desc: it is not below this family}
         no-io:
           list-mode: lax
           files:
             - "**/pdclient/cluster/*.go"
             - "**/topology/*.go"
             - "**/operators/*.go"
-            - "**/internal/analysis/advice/*.go"
-            - "**/internal/analysis/finding/*.go"
-            - "**/internal/analysis/machine/*.go"
-            - "**/internal/analysis/placement/*.go"
-            - "**/internal/analysis/diagnose/*.go"
-            - "**/internal/plan/change/*.go"
-            - "**/internal/plan/preflight/*.go"
+            - "**/internal/analysis/**"
+            - "**/internal/plan/**"
             - "**/internal/migration/progress/*.go"
             - "**/internal/migration/tune/*.go"
             - "**/internal/host/*.go"
@@ -209,44 +226,19 @@ linters:
               desc: a decision that reads files cannot be tested as a value
             - pkg: net/http
               desc: a decision must not depend on the network
-        engine:
+        no-testing:
           list-mode: lax
-          files:
-            - "**/internal/engine/reconcile/*.go"
-            - "**/internal/engine/job/*.go"
-            - "**/internal/session/*.go"
-            - "**/internal/host/statusapi/*.go"
-            - "**/internal/pd/metadata/*.go"
-            - "**/internal/failure/*.go"
-            - "!$test"
+          files: ["$all", "!$test", "!**/*test/*.go"]
           deny:
-            - pkg: ebb/internal/operation/scalein
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/operation/fence
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/operation/prune
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/operation/drain
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/operation/orphans
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/pd/recovery
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/pd/defrag
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/observe/inventory
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/observe/audit
-              desc: the operations depend on the engine, not the reverse
-            - pkg: ebb/internal/observe/bundle
-              desc: the operations depend on the engine, not the reverse
+            - pkg: ebb/internal/testing
+              desc: this family is for tests
         no-terminal:
           list-mode: lax
           files: ["$all", "!$test", "!**/cmd/**", "!**/internal/cli/ui/**", "!**/playground/**", "!**/kube/**"]
           deny:
             - pkg: ebb/cmd
               desc: the command line depends on the engine, not the reverse
-            - pkg: ebb/internal/cli/ui
+            - pkg: ebb/internal/cli
               desc: report events to a frontend instead
             - pkg: github.com/spf13
               desc: flags are parsed in cmd
