@@ -103,15 +103,25 @@ func (pd *PD) route(call Call) any {
 		return pd.onMaintenance(call)
 	}
 
-	handle := routes[number.ReplaceAllString(name, "N")]
+	var id uint64
+
+	pattern := name
+	if strings.ContainsAny(name, "0123456789") {
+		pattern = number.ReplaceAllString(name, "N")
+		id, _ = strconv.ParseUint(number.FindString(name), 10, 64)
+	}
+
+	handle := routes[pattern]
 	if handle == nil {
 		pd.violations = append(pd.violations, name+": pd has no such call")
 		return noRoute
 	}
 
-	id, _ := strconv.ParseUint(number.FindString(name), 10, 64)
 	r := &parsedCall{Call: call, id: cluster.StoreID(id)}
-	_ = json.Unmarshal([]byte(call.Body), &r.in, json.MatchCaseInsensitiveNames(true)) // handlers check
+
+	if call.Body != "" {
+		_ = json.Unmarshal([]byte(call.Body), &r.in, json.MatchCaseInsensitiveNames(true)) // handlers check
+	}
 
 	return handle(pd, r)
 }
@@ -160,7 +170,7 @@ func defaultConfig(p Profile) object {
 
 // Config returns a setting, such as "schedule.max-snapshot-count" or "replication.max-replicas".
 func (pd *PD) Config(name string) any {
-	defer pd.lock()()
+	defer pd.readLock()()
 	return pd.config[name]
 }
 

@@ -38,6 +38,22 @@ type etcdKV struct {
 	Lease int64  `json:"lease,omitempty,string"`
 }
 
+type etcdHeader struct {
+	ClusterID uint64 `json:"cluster_id,string"`
+	MemberID  int    `json:"member_id,string"`
+	Revision  int64  `json:"revision,string"`
+}
+
+func (e *FakeEtcd) header(member int) etcdHeader {
+	return etcdHeader{ClusterID: e.Database.ClusterID, MemberID: member + 1, Revision: e.revision}
+}
+
+type rangeResponse struct {
+	Header etcdHeader `json:"header"`
+	KVs    []etcdKV   `json:"kvs"`
+	More   bool       `json:"more,omitempty"`
+}
+
 // etcdRange are the keys from one up to but without End, or only Key.
 type etcdRange struct {
 	Key []byte
@@ -48,10 +64,22 @@ type etcdRange struct {
 func (e *FakeEtcd) at(revision int64, keys etcdRange) (found []etcdKV) {
 	first, end := string(keys.Key), string(keys.End)
 
-	for key, versions := range e.versions {
+	add := func(versions []etcdKV) {
 		n := sort.Search(len(versions), func(i int) bool { return versions[i].Mod > revision })
-		if n > 0 && versions[n-1].Key != nil && (key == first || key > first && (end == "\x00" || key < end)) {
+		if n > 0 && versions[n-1].Key != nil {
 			found = append(found, versions[n-1])
+		}
+	}
+
+	add(e.versions[first])
+
+	if end == "" {
+		return found
+	}
+
+	for key, versions := range e.versions {
+		if key > first && (end == "\x00" || key < end) {
+			add(versions)
 		}
 	}
 
@@ -89,7 +117,7 @@ func (pd *PD) Put(key string, value []byte) {
 
 // Value returns the value of a key, or nil if it does not exist.
 func (pd *PD) Value(key string) []byte {
-	defer pd.lock()()
+	defer pd.readLock()()
 
 	for _, kv := range pd.Etcd.at(pd.Etcd.revision, etcdRange{Key: []byte(key)}) {
 		return kv.Value
@@ -159,12 +187,26 @@ type etcdRequest struct {
 	}
 }
 
-// respondEtcd serves an etcd request at one member, which need not be the leader.
-func (pd *PD) respondEtcd(call Call, member int) any {
+// parseEtcdRequest decodes the body of a call. It caches range requests, which polling repeats.
+func (pd *PD) parseEtcdRequest(call Call) (etcdRequest, error) {
+	if in, ok := pd.rangeRequests[call.Body]; ok {
+		return in, nil
+	}
+
 	var in etcdRequest
 
+	err := json.Unmarshal([]byte(call.Body), &in)
+	if err == nil && call.Path == "/v3/kv/range" {
+		pd.rangeRequests[call.Body] = in
+	}
+
+	return in, err
+}
+
+// respondEtcd serves an etcd request at one member, which need not be the leader.
+func (pd *PD) respondEtcd(call Call, member int) any {
 	e, out := &pd.Etcd, object{}
-	invalid := json.Unmarshal([]byte(call.Body), &in)
+	in, invalid := pd.parseEtcdRequest(call)
 	writes := call.Path == "/v3/kv/txn" || call.Path == "/v3/lease/grant"
 
 	switch {
@@ -182,7 +224,11 @@ func (pd *PD) respondEtcd(call Call, member int) any {
 
 	switch call.Path {
 	case "/v3/kv/range":
-		out = pd.readRange(&in)
+		result := pd.readRange(&in)
+		result.Header = e.header(member)
+		text, _ := json.Marshal(result)
+
+		return reply{200, plain(text)}
 	case "/v3/watch":
 		return e.watch(in.Watch.Start)
 	case "/v3/kv/txn":
@@ -202,9 +248,7 @@ func (pd *PD) respondEtcd(call Call, member int) any {
 		pd.violations = append(pd.violations, call.Path+": etcd has no such call")
 	}
 
-	out["header"] = object{
-		"cluster_id": fmt.Sprint(e.Database.ClusterID), "member_id": fmt.Sprint(member + 1), "revision": fmt.Sprint(e.revision),
-	}
+	out["header"] = e.header(member)
 	text, _ := json.Marshal(out) // with keys in base64, unlike PD's own API
 
 	return reply{200, plain(text)}
@@ -237,7 +281,7 @@ func (pd *PD) etcdMembers() (list []object) {
 	return list
 }
 
-func (pd *PD) readRange(in *etcdRequest) object {
+func (pd *PD) readRange(in *etcdRequest) rangeResponse {
 	e := &pd.Etcd
 
 	// The leader saves its clock every three seconds; here whenever that is read.
@@ -249,15 +293,15 @@ func (pd *PD) readRange(in *etcdRequest) object {
 	}
 
 	if string(in.Key) == ttlPrefix {
-		return object{"kvs": pd.temporaryKeys()}
+		return rangeResponse{KVs: pd.temporaryKeys()}
 	}
 
 	found := e.at(cmp.Or(in.Revision, e.revision), in.etcdRange)
 	if in.Limit > 0 && len(found) > int(in.Limit) {
-		return object{"kvs": found[:in.Limit], "more": true}
+		return rangeResponse{KVs: found[:in.Limit], More: true}
 	}
 
-	return object{"kvs": found}
+	return rangeResponse{KVs: found}
 }
 
 // commit carries out a transaction if its conditions hold.

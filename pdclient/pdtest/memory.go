@@ -1,11 +1,12 @@
 package pdtest
 
 import (
+	"bytes"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httptrace"
 	"slices"
+	"strconv"
 	"syscall"
 )
 
@@ -37,13 +38,27 @@ func (pd *PD) RoundTrip(r *http.Request) (response *http.Response, err error) {
 		}
 	}()
 
-	recorder := httptest.NewRecorder()
-	pd.serve(recorder, r, member)
+	w := &memoryWriter{header: http.Header{}}
+	pd.serve(w, r, member)
 
-	return recorder.Result(), nil
+	return &http.Response{
+		Status: strconv.Itoa(w.status) + " " + http.StatusText(w.status), StatusCode: w.status,
+		Header: w.header, Body: io.NopCloser(&w.Buffer), ContentLength: int64(w.Len()),
+	}, nil
 }
 
+// memoryWriter is an [http.ResponseWriter] that costs less than an httptest.ResponseRecorder. Simulations
+// send millions of requests.
+type memoryWriter struct {
+	bytes.Buffer
+	header http.Header
+	status int
+}
+
+func (w *memoryWriter) Header() http.Header    { return w.header }
+func (w *memoryWriter) WriteHeader(status int) { w.status = status }
+
 func (pd *PD) isKilled(member int) bool {
-	defer pd.lock()()
+	defer pd.readLock()()
 	return slices.Contains(pd.killed, member)
 }

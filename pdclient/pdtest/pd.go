@@ -87,6 +87,9 @@ type PD struct {
 	calls      []Call
 	violations []string
 	faults     []*Fault
+	generation uint64 // see Generation
+
+	rangeRequests map[string]etcdRequest // by their body
 	State
 }
 
@@ -147,6 +150,7 @@ func New(t testing.TB, p Profile, opts ...Option) *PD {
 // Start starts a PD outside of a test. The caller closes it.
 func Start(p Profile, opts ...Option) *PD {
 	pd := &PD{profile: p, servers: make([]*httptest.Server, 1), started: time.Now()}
+	pd.rangeRequests = map[string]etcdRequest{}
 	pd.State = State{
 		ClusterID: 7034215976384921731,
 		Limits:    cluster.StoreLimits{},
@@ -199,7 +203,22 @@ func Start(p Profile, opts ...Option) *PD {
 // lock locks the state until the function that it returns is called.
 func (pd *PD) lock() (unlock func()) {
 	pd.mu.Lock()
+	pd.generation++
+
 	return pd.mu.Unlock
+}
+
+// readLock is like lock, for a caller that changes no store and no Region.
+func (pd *PD) readLock() (unlock func()) {
+	pd.mu.Lock()
+	return pd.mu.Unlock
+}
+
+// Generation returns a number that grows whenever a store or a Region may have changed, other than by the
+// passing of time. A caller can use it to reuse the results of [PD.Store] and [PD.Region].
+func (pd *PD) Generation() uint64 {
+	defer pd.readLock()()
+	return pd.generation
 }
 
 // Edit changes the state without a request. A new ClusterID is also written to etcd.
@@ -273,7 +292,7 @@ func (pd *PD) Advertise(index int, url string) {
 
 // Now returns the time on PD's clock, which is also the Date header of every response.
 func (pd *PD) Now() time.Time {
-	defer pd.lock()()
+	defer pd.readLock()()
 	return pd.now()
 }
 

@@ -81,7 +81,7 @@ func (pd *PD) dropRegion(id cluster.RegionID) {
 
 // Region returns a copy of a Region.
 func (pd *PD) Region(id cluster.RegionID) (cluster.Region, bool) {
-	defer pd.lock()()
+	defer pd.readLock()()
 
 	r := *cmp.Or(pd.region(id), new(cluster.Region))
 	r.Peers = slices.Clone(r.Peers)

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
-	"reflect"
 	"strings"
 	"time"
 
@@ -79,7 +77,7 @@ func (pd *PD) UnusedFaults() (unused []string) {
 // findFault finds the fault for a request at a member, or at the leader behind it. Without one it
 // returns a fault that does nothing.
 func (pd *PD) findFault(c Call, member int) Fault {
-	defer pd.lock()()
+	defer pd.readLock()()
 
 	passesOn := !strings.HasPrefix(c.Path, "/v3/") && c.Path != "/metrics" // each member has an etcd of its own
 
@@ -108,7 +106,8 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 		Body:   string(text),
 	}
 
-	if lead, err := time.ParseDuration(r.Header.Get(observerHeader)); err == nil {
+	if header := r.Header.Get(observerHeader); header != "" {
+		lead, _ := time.ParseDuration(header) // Observer has formatted it
 		status, body := pd.respondToObserver(call, member, lead)
 		w.Header().Set("Date", pd.Now().Add(lead).UTC().Format(http.TimeFormat))
 		w.WriteHeader(status)
@@ -163,7 +162,12 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 
 // respond applies a call and returns the response.
 func (pd *PD) respond(call Call, member int) (status int, body []byte) {
-	defer pd.lock()()
+	if call.Method == http.MethodGet || strings.HasPrefix(call.Path, "/v3/kv/") || strings.HasPrefix(call.Path, "/v3/lease/") {
+		defer pd.readLock()()
+	} else {
+		defer pd.lock()()
+	}
+
 	return pd.respondLocked(call, member)
 }
 
@@ -237,10 +241,4 @@ type wirePeer struct {
 	Role      cluster.PeerRole `json:"role"`
 	RoleName  string           `json:"role_name"`
 	IsWitness bool             `json:"is_witness"`
-}
-
-// withoutZeros deletes zero values from record, as PD omits them.
-func withoutZeros(record object) object {
-	maps.DeleteFunc(record, func(_ string, v any) bool { return reflect.ValueOf(v).IsZero() })
-	return record
 }

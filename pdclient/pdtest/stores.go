@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -66,7 +67,7 @@ func (pd *PD) Revive(id cluster.StoreID) {
 
 // Store returns a store as PD would.
 func (pd *PD) Store(id cluster.StoreID) (s cluster.Store, ok bool) {
-	defer pd.lock()()
+	defer pd.readLock()()
 
 	if pd.stores[id] == nil {
 		return s, false
@@ -113,52 +114,80 @@ func (pd *PD) reported(id cluster.StoreID) cluster.Store {
 	return s
 }
 
+// storeInfo is a store in PD's API. Like PD, it omits most zero values.
+type storeInfo struct {
+	Status storeStatus `json:"status"`
+	Store  storeMeta   `json:"store"`
+}
+
+type storeStatus struct {
+	Available          string  `json:"available"`
+	Capacity           string  `json:"capacity"`
+	IsBusy             bool    `json:"is_busy,omitzero"`
+	LeaderCount        int     `json:"leader_count"`
+	LeaderSize         int64   `json:"leader_size"`
+	LeaderWeight       float64 `json:"leader_weight"`
+	NetworkSlowScore   any     `json:"network_slow_score,omitzero"`
+	PendingPeerCount   int     `json:"pending_peer_count,omitzero"`
+	ReceivingSnapCount int     `json:"receiving_snap_count,omitzero"`
+	RegionCount        int     `json:"region_count"`
+	RegionSize         int64   `json:"region_size"`
+	RegionWeight       float64 `json:"region_weight"`
+	SendingSnapCount   int     `json:"sending_snap_count,omitzero"`
+	SlowScore          int     `json:"slow_score,omitzero"`
+	SlowTrend          struct {
+		CauseValue float64 `json:"cause_value"`
+	} `json:"slow_trend,omitzero"`
+	UsedSize string `json:"used_size"`
+}
+
+type storeMeta struct {
+	Address             string          `json:"address,omitzero"`
+	DeployPath          string          `json:"deploy_path,omitzero"`
+	ID                  cluster.StoreID `json:"id,omitzero"`
+	Labels              []cluster.Label `json:"labels,omitzero"`
+	LastHeartbeat       int64           `json:"last_heartbeat,omitzero"`
+	NodeState           int             `json:"node_state,omitzero"`
+	PeerAddress         string          `json:"peer_address,omitzero"`
+	PhysicallyDestroyed bool            `json:"physically_destroyed,omitzero"`
+	StartTimestamp      int64           `json:"start_timestamp,omitzero"`
+	State               int             `json:"state,omitzero"`
+	StateName           string          `json:"state_name,omitzero"`
+	StatusAddress       string          `json:"status_address,omitzero"`
+	Version             string          `json:"version,omitzero"`
+}
+
 // wireStore prints a store as PD does.
-func (pd *PD) wireStore(id cluster.StoreID) object {
+func (pd *PD) wireStore(id cluster.StoreID) storeInfo {
 	s := pd.reported(id)
 
 	if s.LastHeartbeat.Equal(NeverBeat) {
 		s.Capacity.Bytes, s.Available.Bytes, s.Used.Bytes = 0, 0, 0
 	}
 
-	status := withoutZeros(object{
-		"capacity":             humanSize(s.Capacity),
-		"available":            humanSize(s.Available),
-		"used_size":            humanSize(s.Used),
-		"sending_snap_count":   s.SendingSnapCount,
-		"receiving_snap_count": s.ReceivingSnapCount,
-		"slow_score":           s.SlowScore,
-		"is_busy":              s.IsBusy,
-		"pending_peer_count":   s.PendingPeerCount,
-	})
-
-	status["leader_count"], status["leader_size"] = s.LeaderCount, s.LeaderSizeMiB
-	status["region_count"], status["region_size"] = s.RegionCount, s.RegionSizeMiB
-	status["leader_weight"], status["region_weight"] = s.Weights()
+	status := storeStatus{
+		Capacity: humanSize(s.Capacity), Available: humanSize(s.Available), UsedSize: humanSize(s.Used),
+		SendingSnapCount: s.SendingSnapCount, ReceivingSnapCount: s.ReceivingSnapCount,
+		SlowScore: s.SlowScore, IsBusy: s.IsBusy, PendingPeerCount: s.PendingPeerCount,
+		LeaderCount: s.LeaderCount, LeaderSize: s.LeaderSizeMiB,
+		RegionCount: s.RegionCount, RegionSize: s.RegionSizeMiB,
+	}
+	status.LeaderWeight, status.RegionWeight = s.Weights()
 
 	if pd.profile >= V8_5 && len(s.NetworkSlowScore) > 0 { // 8.5.5
-		status["network_slow_score"] = s.NetworkSlowScore
+		status.NetworkSlowScore = s.NetworkSlowScore
 	}
 
 	if pd.profile >= V7_1 && s.WriteLatency != nil { // 6.6
-		status["slow_trend"] = object{"cause_value": float64(s.WriteLatency.Microseconds()+500_000) / 2}
+		status.SlowTrend.CauseValue = float64(s.WriteLatency.Microseconds()+500_000) / 2
 	}
 
-	return object{"status": status, "store": withoutZeros(object{
-		"id":                   s.ID,
-		"address":              s.Address,
-		"version":              s.Version,
-		"state_name":           s.StateName,
-		"state":                int(s.State),
-		"node_state":           int(s.NodeState),
-		"peer_address":         s.PeerAddress,
-		"status_address":       s.StatusAddress,
-		"deploy_path":          s.DeployPath,
-		"labels":               s.Labels,
-		"start_timestamp":      s.StartTime.Unix(),
-		"last_heartbeat":       s.LastHeartbeat.UnixNano(),
-		"physically_destroyed": s.PhysicallyDestroyed,
-	})}
+	return storeInfo{Status: status, Store: storeMeta{
+		ID: s.ID, Version: s.Version, Labels: s.Labels, DeployPath: s.DeployPath,
+		Address: s.Address, PeerAddress: s.PeerAddress, StatusAddress: s.StatusAddress,
+		State: int(s.State), StateName: s.StateName, NodeState: int(s.NodeState), PhysicallyDestroyed: s.PhysicallyDestroyed,
+		StartTimestamp: s.StartTime.Unix(), LastHeartbeat: s.LastHeartbeat.UnixNano(),
+	}}
 }
 
 // humanSize prints as docker/go-units.BytesSize: four significant digits and a binary unit.
@@ -168,11 +197,11 @@ func humanSize(s cluster.Size) string {
 		value, units = value/1024, units[1:]
 	}
 
-	return fmt.Sprintf("%.4g%s", value, units[0])
+	return strconv.FormatFloat(value, 'g', 4, 64) + units[0]
 }
 
 func (pd *PD) getStores(r *parsedCall) any {
-	var list []object
+	list := make([]storeInfo, 0, len(pd.stores))
 
 	for _, id := range pd.storeIDs() {
 		if !pd.stores[id].Gone() || slices.Contains(r.Query["state"], "2") {
