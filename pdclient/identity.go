@@ -13,6 +13,9 @@ import (
 // reads it only when it starts.
 const clusterIDKey = "/pd/cluster_id"
 
+// clusterIDRequest reads clusterIDKey without a quorum.
+var clusterIDRequest = newEtcdRequest("kv/range", object{"key": []byte(clusterIDKey), "serializable": true})
+
 // ClusterID returns the ID of the cluster to which the client is pinned: Config.ClusterID, or else
 // that of the first server that responded. It is 0 until then.
 func (c *Client) ClusterID() uint64 {
@@ -105,9 +108,7 @@ func (e *Etcd) verify(ctx context.Context, base string, wait time.Duration) erro
 		return nil
 	}
 
-	request := newEtcdRequest("kv/range", object{"key": []byte(clusterIDKey), "serializable": true})
-
-	a, err := e.client.send(ctx, base, request, wait)
+	a, err := e.client.send(ctx, base, clusterIDRequest, wait)
 	if err != nil {
 		return err
 	}

@@ -65,6 +65,8 @@ const (
 	// bodyLimit is the size in bytes of the largest response that is buffered. The list of placement rules
 	// is the longest, at about 300 bytes per TiFlash table.
 	bodyLimit = 64 << 20
+	// maxPreallocation limits the bytes that are allocated because of a Content-Length header.
+	maxPreallocation = 1 << 20
 )
 
 // send makes a request to one server, without retries. wait limits the time until the response starts. Any
@@ -93,7 +95,9 @@ func (c *Client) send(ctx context.Context, base string, r apiRequest, wait time.
 			return a, nil
 		}
 
-		body := bytes.NewBuffer(make([]byte, 0, r.size))
+		// ReadFrom wants room for bytes.MinRead more before it sees the end of the body.
+		size := max(r.size, int(min(resp.ContentLength, maxPreallocation))+bytes.MinRead)
+		body := bytes.NewBuffer(make([]byte, 0, size))
 		_, err = body.ReadFrom(http.MaxBytesReader(nil, resp.Body, bodyLimit))
 		a.body, a.took = body.Bytes(), time.Since(start)
 		resp.Body.Close()
@@ -148,6 +152,10 @@ func (c *Client) logRequest(
 		level = slog.LevelInfo
 	} else {
 		path, _, _ = strings.Cut(path, "?") // Region keys contain user data
+	}
+
+	if !c.config.Logger.Enabled(ctx, level) {
+		return
 	}
 
 	if resp != nil {
