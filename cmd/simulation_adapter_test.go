@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"net/http"
 	"time"
@@ -41,10 +42,21 @@ func RunSimulated(ctx context.Context, system SimulatedSystem, streams *ui.Strea
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return simulatedDialer{system} }
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Transport = system
+		if config.Logger != nil {
+			config.Logger = slog.New(infoHandler{config.Logger.Handler()})
+		}
+
 		return pdclient.New(config)
 	}
 
 	return int(run(ctx, env, args))
+}
+
+// infoHandler drops the debug records of the PD client, one for each read. The oracle does not read the log.
+type infoHandler struct{ slog.Handler }
+
+func (h infoHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo && h.Handler.Enabled(ctx, level)
 }
 
 type simulatedDialer struct{ system SimulatedSystem }

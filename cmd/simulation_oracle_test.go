@@ -99,6 +99,10 @@ type processAudit struct {
 	// unreachable are the hosts to which a connection of the process has failed.
 	unreachable []storeID
 
+	// mentions caches mentionsStore for the output, which had outputLen bytes then.
+	mentions  map[storeID]bool
+	outputLen int
+
 	locks processLockAudit
 }
 
@@ -173,14 +177,14 @@ func (o *oracle) observe(p *process) {
 
 // offer adds to what the process may show in its plan, given its command line and the current state.
 func (o *oracle) offer(p *process, now snapshot) {
-	command := p.line.command()
+	command, stores := p.line.command(), p.line.stores()
 
 	for _, id := range o.world.storeIDs {
-		named := slices.Contains(p.line.stores(), id)
+		named := slices.Contains(stores, id)
 
 		switch {
 		case command == "pd resume", command == "resume" && !p.line.has("--yes"):
-			named = mentionsStore(p.output(), id)
+			named = p.hasMentioned(id)
 		case command == "prune" && !p.line.has("-N"):
 			named = now.isRemoved(id)
 		case id > successorOffset && p.line.namesHost(id%successorOffset):
@@ -213,6 +217,19 @@ var storeListPattern = regexp.MustCompile(`stores? \(?\d+((, | and )\d+)*`)
 func mentionsStore(text string, id storeID) bool {
 	return strings.Contains(text, hostOf(id%successorOffset)+":") ||
 		slices.Contains(numberPattern.FindAllString(strings.Join(storeListPattern.FindAllString(text, -1), " "), -1), id.String())
+}
+
+// hasMentioned reports whether the output of the process mentions a store.
+func (p *process) hasMentioned(id storeID) bool {
+	if n := p.streams.OutBuf.Len() + p.streams.ErrBuf.Len(); p.audit.mentions == nil || n != p.audit.outputLen {
+		p.audit.mentions, p.audit.outputLen = map[storeID]bool{}, n
+	}
+
+	if _, ok := p.audit.mentions[id]; !ok {
+		p.audit.mentions[id] = mentionsStore(p.output(), id)
+	}
+
+	return p.audit.mentions[id]
 }
 
 // exclusiveDirs returns the directories that the topology gives to no other instance than the store.

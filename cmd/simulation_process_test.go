@@ -158,6 +158,10 @@ func (p *process) output() string { return p.streams.OutBuf.String() + p.streams
 // collectOutput copies new output to the trace.
 func (p *process) collectOutput() {
 	for i, buffer := range []*ui.Buffer{p.streams.OutBuf, p.streams.ErrBuf} {
+		if buffer.Len() == p.printed[i] {
+			continue
+		}
+
 		text := buffer.String()
 		for line := range strings.Lines(text[p.printed[i]:]) {
 			p.world.logf("%s | %s", p.name, strings.TrimRight(line, "\n"))
@@ -310,12 +314,28 @@ func parseRequest(r *http.Request, body []byte) request {
 	return parsed
 }
 
+// requestText is all that parseRequest reads of a request.
+type requestText struct{ method, path, query, body string }
+
+// parseRequestOnce is parseRequest with a cache, because polling repeats the same requests.
+func (w *world) parseRequestOnce(r *http.Request, body []byte) request {
+	text := requestText{r.Method, r.URL.Path, r.URL.RawQuery, string(body)}
+
+	parsed, ok := w.requests[text]
+	if !ok {
+		parsed = parseRequest(r, body)
+		w.requests[text] = parsed
+	}
+
+	return parsed
+}
+
 var errRejected = errors.New("rejected")
 
 // RoundTrip sends a request to the PD that is at the URL now.
 func (p *process) RoundTrip(r *http.Request) (response *http.Response, err error) {
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
+	body := make([]byte, r.ContentLength)
+	if _, err := io.ReadFull(r.Body, body); err != nil {
 		return nil, err
 	}
 
@@ -323,15 +343,18 @@ func (p *process) RoundTrip(r *http.Request) (response *http.Response, err error
 		return nil, err
 	}
 
+	var parsed request
+
 	p.world.locked(func() {
+		parsed = p.world.parseRequestOnce(r, body)
+
 		if p.world.pdAt(r.URL) != nil {
 			httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
 		}
 	})
 
-	r = r.Clone(context.WithoutCancel(r.Context()))
+	r = r.WithContext(context.WithoutCancel(r.Context()))
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	parsed := parseRequest(r, body)
 
 	err = p.interact(parsed.kind, parsed.path, func() (err error) {
 		response, err = p.world.oracle.auditLocks(p, parsed, func() (*http.Response, error) { return p.send(r, parsed) })

@@ -33,7 +33,15 @@ type step struct {
 	exitCodes []int
 }
 
-func (s step) has(flag string) bool { return slices.Contains(strings.Fields(s.args), flag) }
+func (s step) has(flag string) bool {
+	for word := range strings.SplitSeq(s.args, " ") {
+		if word == flag {
+			return true
+		}
+	}
+
+	return false
+}
 
 func (s step) operator() string {
 	if s.byOther {
@@ -67,7 +75,9 @@ func (s step) nodes() []string {
 		return nil
 	}
 
-	return strings.Split(strings.Fields(rest)[0], ",")
+	list, _, _ := strings.Cut(rest, " ")
+
+	return strings.Split(list, ",")
 }
 
 func (s step) namesHost(id storeID) bool { return slices.Contains(s.nodes(), hostOf(id)) }

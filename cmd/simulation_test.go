@@ -300,40 +300,49 @@ func (s *simulator) singleFaultCases(limit int) (cases []*testCase) {
 		rank     float64
 	}
 
-	var candidates []candidate
+	best := map[candidate]candidate{} // of each class, the one with the lowest rank
 
 	for _, sc := range scenarios {
 		// The weight gives a short scenario about the same chance as a long one.
 		weight := math.Exp2(float64(bits.Len(uint(len(s.points[sc])))))
 
-		for _, at := range s.points[sc] {
-			for _, e := range events {
-				if e.kinds == nil || e.kinds.MatchString(at.kind) {
-					rank := weight * float64(at.draw(*selectionSeed+hashOf(sc.name+e.name)))
-					candidates = append(candidates, candidate{sc, at, e, rank})
+		for _, e := range events {
+			var (
+				kind                  string // of the previous point
+				isAllowed, isCritical bool
+			)
+
+			seed := *selectionSeed + hashOf(sc.name+e.name)
+
+			for _, at := range s.points[sc] {
+				if at.kind != kind {
+					kind = at.kind
+					isAllowed, isCritical = e.kinds == nil || e.kinds.MatchString(kind), criticalKinds.MatchString(kind)
+				}
+
+				if !isAllowed {
+					continue
+				}
+
+				c := candidate{sc, at, e, weight * float64(at.draw(seed))}
+				class := candidate{point: point{kind: kind}, event: e}
+
+				switch {
+				case *coverage == "points":
+					class = c
+				case isCritical:
+					class.scenario, class.point.step = sc, at.step
+				}
+
+				if other, ok := best[class]; !ok || c.rank < other.rank {
+					best[class] = c
 				}
 			}
 		}
 	}
 
-	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
-
-	covered := map[candidate]bool{}
-
-	for _, c := range candidates {
-		class := candidate{point: point{kind: c.point.kind}, event: c.event}
-
-		switch {
-		case *coverage == "points":
-			class = c
-		case criticalKinds.MatchString(c.point.kind):
-			class.scenario, class.point.step = c.scenario, c.point.step
-		}
-
-		if !covered[class] {
-			covered[class] = true
-			cases = append(cases, singleFaultCase(c.scenario, c.point, c.event))
-		}
+	for _, c := range best {
+		cases = append(cases, singleFaultCase(c.scenario, c.point, c.event))
 	}
 
 	slices.SortFunc(cases, func(a, b *testCase) int { return cmp.Compare(hashOf(a.name), hashOf(b.name)) })

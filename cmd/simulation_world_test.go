@@ -42,8 +42,8 @@ const (
 
 var pdHosts = []storeID{1, 2, 6}
 
-func hostOf(id storeID) string             { return fmt.Sprintf("127.70.0.%d", id) }
-func dirOf(id storeID, name string) string { return fmt.Sprintf("/srv/%d/%s", id, name) }
+func hostOf(id storeID) string             { return "127.70.0." + id.String() }
+func dirOf(id storeID, name string) string { return "/srv/" + id.String() + "/" + name }
 func pdURL(id storeID) string              { return "http://" + hostOf(id) + ":2379" }
 func zoneMateOf(id storeID) storeID        { return (id+2)%tikvCount + 1 }
 
@@ -90,6 +90,9 @@ type world struct {
 
 	pdMembers map[storeID]*pdMember // by host; nil while all of them serve pd
 
+	requests     map[requestText]request // see parseRequestOnce
+	lastSnapshot cachedSnapshot
+
 	oracle oracle
 	trace  []string
 }
@@ -98,7 +101,7 @@ func newWorld(ctx context.Context, t *testing.T, plan *testCase, dir string) *wo
 	w := &world{
 		t: t, plan: plan, dir: dir, ctx: ctx, random: rand.New(rand.NewPCG(hashOf(plan.name), 0)),
 		machines: map[storeID]*machine{}, disks: map[storeID]ownershiptest.Files{},
-		beating: map[storeID]bool{}, history: map[string]string{},
+		beating: map[storeID]bool{}, history: map[string]string{}, requests: map[requestText]request{},
 	}
 	w.oracle = newOracle(w)
 	w.pd = plan.newPD(clusterID)
@@ -406,7 +409,31 @@ type storeState struct {
 	forced  bool // PD has it as physically destroyed
 }
 
+// cachedSnapshot is a snapshot with the inputs from which it was built.
+type cachedSnapshot struct {
+	snapshot   snapshot
+	time       time.Time
+	generation uint64 // of PD
+	storeIDs   []storeID
+	beating    map[storeID]bool
+}
+
+// snapshot returns the current state, which the caller must not change. The oracle asks for it before every
+// request, so it is built again only if one of its inputs has changed.
 func (w *world) snapshot() snapshot {
+	last, generation := &w.lastSnapshot, w.pd.Generation()
+
+	isSamePD := last.generation == generation && last.time.Equal(time.Now())
+	isSameStores := slices.Equal(last.storeIDs, w.storeIDs) && maps.Equal(last.beating, w.beating)
+
+	if !isSamePD || !isSameStores || !maps.Equal(last.snapshot.cancelled, w.oracle.cancelled) {
+		*last = cachedSnapshot{w.buildSnapshot(), time.Now(), generation, slices.Clone(w.storeIDs), maps.Clone(w.beating)}
+	}
+
+	return last.snapshot
+}
+
+func (w *world) buildSnapshot() snapshot {
 	now := snapshot{stores: map[storeID]storeState{}, cancelled: maps.Clone(w.oracle.cancelled)}
 	now.voters = make([][]storeID, w.plan.regionCount())
 
@@ -422,6 +449,8 @@ func (w *world) snapshot() snapshot {
 
 	for i := range now.voters {
 		region, _ := w.pd.Region(regionID(i))
+		now.voters[i] = make([]storeID, 0, len(region.Peers))
+
 		for _, peer := range region.Peers {
 			if peer.Role != cluster.Learner {
 				now.voters[i] = append(now.voters[i], peer.StoreID)

@@ -63,6 +63,14 @@ func (b *Buffer) String() string {
 	return string(b.data)
 }
 
+// Len returns the number of bytes that String would return.
+func (b *Buffer) Len() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	return len(b.data)
+}
+
 // Reset empties the buffer.
 func (b *Buffer) Reset() {
 	b.mu.Lock()
