@@ -1,3 +1,3 @@
 // Package pd is the family of the commands that act on PD's own metadata: backup, restore and defragmentation.
-// A scale-in needs none of them, and only cmd imports them.
+// Only cmd imports them. The engine saves the metadata before an irreversible step through reconcile.Backup.
 package pd
