@@ -25,6 +25,7 @@ type recording struct {
 	*testing.T
 	pd       *pdtest.PD
 	dir      string
+	every    time.Duration // between snapshots
 	warnings chan string
 	stop     func()
 	skew     atomic.Int64 // how far the recorder's clock is ahead, in nanoseconds
@@ -32,10 +33,16 @@ type recording struct {
 
 func withRecording(t *testing.T, test func(*recording)) {
 	t.Helper()
+	withRecordingEvery(t, time.Hour, test)
+}
+
+// withRecordingEvery is withRecording with another interval between snapshots.
+func withRecordingEvery(t *testing.T, every time.Duration, test func(*recording)) {
+	t.Helper()
 
 	synctest.Test(t, func(t *testing.T) {
 		pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://pd1:2379", "http://pd2:2379", "http://pd3:2379"))
-		c := &recording{T: t, pd: pd, dir: filepath.Join(t.TempDir(), "backups"), warnings: make(chan string, 1000)}
+		c := &recording{T: t, pd: pd, dir: filepath.Join(t.TempDir(), "backups"), every: every, warnings: make(chan string, 1000)}
 
 		c.put("raft/s/1", "\x08\x01\x12\x03a:1")
 		c.put("alloc_id", string(encodeUint64(1000)))
@@ -55,7 +62,7 @@ func (c *recording) newRecorder() *Recorder {
 	id := c.pd.ClusterID
 
 	return &Recorder{
-		Dir: c.dir, Every: time.Hour, Keep: 24 * time.Hour, Sleep: pdclient.Sleep,
+		Dir: c.dir, Every: c.every, Keep: 24 * time.Hour, Sleep: pdclient.Sleep,
 		Now:   func() time.Time { return time.Now().Add(time.Duration(c.skew.Load())) },
 		Saved: func(Contents) error { return nil },
 		Warnf: func(format string, args ...any) { c.warnings <- fmt.Sprintf(format, args...) },
@@ -174,13 +181,13 @@ func TestChangeIsSavedWithinTenSeconds(t *testing.T) {
 		"skipped revision": {On: "POST /v3/watch", Status: 200, Body: `{"result":{"events":[{"kv":{"mod_revision":"99"}}]}}`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRecording(t, func(c *recording) {
+			withRecordingEvery(t, 5*time.Minute, func(c *recording) {
 				c.pd.Inject(fault)
 				c.put(ruleKey, `{"count":5}`)
 				time.Sleep(10 * time.Second)
 				c.wantRule(time.Time{}, `{"count":5}`)
 
-				time.Sleep(time.Hour)
+				time.Sleep(c.every)
 
 				if n := len(c.files()); n < 2 {
 					c.Errorf("%d files after the next snapshot was due", n)
