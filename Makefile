@@ -86,7 +86,7 @@ fuzz: ## run every fuzz target briefly (FUZZTIME=1m for longer)
 
 # Every test that calls testing.Short must be selected here.
 e2e: deps $(BIN)/testreport ## run the long tests, most against a real PD (PD_SERVER=FILE for another PD)
-	$(GOTEST) ./cmd -timeout 30m -parallel 12 -run '^TestScripts$$' | $(REPORT)
+	$(GOTEST) ./cmd -timeout 30m -parallel 12 -run '^Test(Scripts|InterruptedAfterEachStep)$$' | $(REPORT)
 	$(MAKE) --no-print-directory -j 2 e2e-pd e2e-exhaustive
 
 # These tests only compute and do not depend on real time. At the lowest priority, they use the CPU time

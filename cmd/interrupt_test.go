@@ -120,7 +120,7 @@ type cut struct {
 }
 
 // cuts returns an interruption point for each write to PD, the request after it, each pause, and each
-// request after the last pause.
+// request after the last pause. With -short, it takes every fourth of those requests, and the last.
 func cuts(writes []string, pauses, requests int) []cut {
 	var list []cut
 	seen := make(map[string]int)
@@ -149,6 +149,10 @@ func cuts(writes []string, pauses, requests int) []cut {
 	}
 
 	for i := range requests {
+		if testing.Short() && i%4 != 0 && i != requests-1 {
+			continue
+		}
+
 		list = append(list, cut{fmt.Sprintf("request %d after the last pause", i), func(f *forceCommand, interrupt func()) {
 			f.onPause(func(n int) {
 				if n == pauses-1 {
