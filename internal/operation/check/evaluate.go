@@ -30,7 +30,7 @@ func EvaluateStores(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, opts EvaluateOptions,
 ) (*Report, error) {
 	if len(nodes) == 0 {
-		report := newStorelessReport(ctx, sess)
+		report := newStorelessReport(sess)
 		report.Loss.addMachines(ctx, sess, opts.Hosts)
 
 		return report, nil

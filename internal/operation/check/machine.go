@@ -22,7 +22,7 @@ func (r *LossReport) StopsServices() bool {
 }
 
 // newStorelessReport returns the report for machines that have no store, before their services are checked.
-func newStorelessReport(ctx context.Context, sess *session.Session) *Report {
+func newStorelessReport(sess *session.Session) *Report {
 	req := sess.BaseRequest()
 	losses, _ := fence.NewLosses(sess.Snap, nil, cluster.EvaluateSuddenLoss)
 	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
