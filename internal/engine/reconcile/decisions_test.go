@@ -2,6 +2,8 @@ package reconcile_test
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -198,5 +200,18 @@ func TestRestore(t *testing.T) {
 		w.at(2, func() { w.pd.Delete(pdkeys.SchedulingKey) })
 		w.wantError(w.run(w.queue(), 4, 5), "is Up since PD was restored")
 		w.wantTrace("start 4")
+	})
+
+	specify(t, "of a backup in which the only store was Up is no missed deadline", func(w *world) {
+		op := w.queue()
+		op.Unattended = false // a summary then follows only a deadline
+
+		w.at(1, func() { restore(w) })
+		w.at(2, func() { w.pd.Delete(pdkeys.SchedulingKey) })
+
+		err := w.run(op, 4)
+		if w.wantError(err, "is Up since PD was restored"); strings.Contains(fmt.Sprint(err), "finished") {
+			w.Errorf("error = %v, want only the halt", err)
+		}
 	})
 }

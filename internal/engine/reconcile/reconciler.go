@@ -499,8 +499,8 @@ func (r *Reconciler) unfinished() Stores { return r.Stores().Where(r.isUnfinishe
 func (r *Reconciler) progress() (sum int) {
 	for _, s := range r.Stores() {
 		sum += s.Phase.Position()
-		if s.dropped {
-			sum++
+		if s.dropped { // this outweighs the return to Pending with which a restore drops a store
+			sum += job.Removed.Position() + 1
 		}
 	}
 
