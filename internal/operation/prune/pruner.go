@@ -165,8 +165,11 @@ func (pr *Pruner) prepare(
 // It returns nil if nothing is left to do for the stores.
 func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *Planner) (*reconcile.Change, error) {
 	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
-	canRemoveTombstones, _ := planner.CanRemoveTombstones()
-	hasWork := len(planner.Teardowns) > 0 || canRemoveTombstones
+
+	hasWork := len(planner.Teardowns) > 0
+	if !hasWork {
+		hasWork, _ = planner.CanRemoveTombstones()
+	}
 
 	if removedEarlier || !hasWork {
 		pr.finish(p, planner)

@@ -80,7 +80,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 	}
 
 	if listed := p.listedTombstones(stores); len(listed) > 0 {
-		return "", &change.SkipError{Reason: "PD keeps its Tombstone records while the topology has " + cluster.StoresText(listed)}
+		return "", &change.SkipError{Reason: p.describeListedTombstones(listed)}
 	}
 
 	return "", p.Site.Request.PD.RemoveTombstones(ctx)
@@ -89,13 +89,22 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 // listedTombstones returns the Tombstone stores outside this plan whose nodes are still in the topology. Without
 // its record, such a node could not be told from one that has never joined the cluster.
 func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreID) {
-	for _, n := range topology.MatchStores(p.Site.ReloadTopology(), stores).Nodes {
-		if n.Store != nil && n.Store.Gone() && !p.hasTeardown(n.Store.ID) {
+	current := p.Site.ReloadTopology()
+
+	// Only Site.Topology has the addresses in PD that differ from those in the file.
+	for _, n := range topology.MatchStores(p.Site.Topology, stores).Nodes {
+		isOtherTombstone := n.Store != nil && n.Store.Gone() && !p.hasTeardown(n.Store.ID)
+		if isOtherTombstone && current.Instance(n.Instance.ID) != nil {
 			ids = append(ids, n.Store.ID)
 		}
 	}
 
 	return ids
+}
+
+func (p *Planner) describeListedTombstones(ids []cluster.StoreID) string {
+	return fmt.Sprintf("PD keeps its Tombstone records while the topology has %s; to finish the removal: %v",
+		cluster.StoresText(ids), p.Site.PruneWith.WithStores(ids...))
 }
 
 func (p *Planner) hasTeardown(id cluster.StoreID) bool {
@@ -115,6 +124,10 @@ func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
 	if unclean := p.uncleanStores(p.Site.Snap.Stores); len(unclean) > 0 {
 		return false, p.describeKeptTombstones(unclean)
+	}
+
+	if listed := p.listedTombstones(p.Site.Snap.Stores); len(listed) > 0 {
+		return false, p.describeListedTombstones(listed)
 	}
 
 	return len(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone)) > 0, ""

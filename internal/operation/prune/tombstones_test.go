@@ -1,0 +1,46 @@
+package prune
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"ebb/internal/host/hosttest"
+	"ebb/internal/state"
+	"ebb/internal/testing/clustertest"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// Store 4 is clean and outside the plan, as after a cancellation that came before the edit of the topology.
+func TestRecordsStayWhileTopologyHasCleanStore(t *testing.T) {
+	const listed = "tikv_servers: [{host: 10.0.0.4}]"
+
+	for _, tt := range []struct {
+		name, opened, current string
+		want                  []cluster.StoreID
+	}{
+		{"listed", listed, listed, []cluster.StoreID{4}},
+		{"listed under another name", "tikv_servers: [{host: tikv4}]", "tikv_servers: [{host: tikv4}]", []cluster.StoreID{4}},
+		{"removed meanwhile", listed, "tikv_servers: [{host: 10.0.0.1}]", nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			p := newPruning(hosttest.NewBench(t))
+			p.Site.Snap = clustertest.Snapshot(p.AllStores...)
+			p.Site.Removed["4"] = state.RemovedHost{ID: 4, Clean: true, Since: clustertest.Now}
+
+			p.Site.Topology = p.ParseTopology(tt.opened)
+			p.Site.Topology.Stores()[0].KnownAs = hosttest.TiKVAddress
+			p.Site.ReloadTopology = func() *topology.Topology { return p.ParseTopology(tt.current) }
+
+			if got := p.listedTombstones(p.AllStores); !slices.Equal(got, tt.want) {
+				t.Errorf("listedTombstones = %v, want %v", got, tt.want)
+			}
+
+			removable, stay := p.CanRemoveTombstones()
+			if removable != (tt.want == nil) || strings.Contains(stay, "ebb prune prod -N 4") == removable {
+				t.Errorf("CanRemoveTombstones = %v, %q", removable, stay)
+			}
+		})
+	}
+}
