@@ -81,14 +81,36 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 	}
 
 	if late := lists.Where(nodes, isTooLate); err == nil && len(late) > 0 {
-		names := humanize.AbbreviateList(lists.Map(late, func(n topology.Node) string { return n.Name() }))
-
-		return failure.Partial.Wrap(
-			fmt.Errorf("%s was already removed and cannot be set Up again; ebb cancelled only the deletion of its data", names),
-			"to reuse the host: ebb prune, then tiup cluster scale-out")
+		return tooLateError(ctx, r.Session(), late)
 	}
 
 	return err
+}
+
+// tooLateError reports the stores that could only be taken out of their jobs. It reads the host records again,
+// because a teardown can have started while the plan was shown.
+func tooLateError(ctx context.Context, sess *session.Session, late []topology.Node) error {
+	hosts, err := state.ReadHosts(ctx, sess.State)
+	mayHaveStarted := func(n topology.Node) bool {
+		if n.Store == nil { // the start of its teardown is not recorded
+			return true
+		}
+
+		record := hosts.Of(n.Store.ID)
+
+		return record.Clean || record.StartedOn != ""
+	}
+
+	result := "ebb cancelled only the deletion of its data"
+	if err != nil || slices.ContainsFunc(late, mayHaveStarted) {
+		result = "ebb cancelled the rest of its teardown, but its data may already be deleted"
+	}
+
+	names := humanize.AbbreviateList(lists.Map(late, func(n topology.Node) string { return n.Name() }))
+
+	return failure.Partial.Wrap(
+		fmt.Errorf("%s was already removed and cannot be set Up again; %s", names, result),
+		"to reuse the host: ebb prune, then tiup cluster scale-out")
 }
 
 // unstoredError names the jobs that may continue.
@@ -331,7 +353,7 @@ func (c *canceller) planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *rec
 				Name:    "store-state",
 				Result:  finding.Warning,
 				Stores:  []cluster.StoreID{s.ID},
-				Summary: s.String() + " was already removed and cannot be set Up again; its data will stay on the host",
+				Summary: s.String() + " was already removed and cannot be set Up again; any data that is still on its host will stay there",
 			})
 		}
 	}
