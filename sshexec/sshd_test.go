@@ -34,18 +34,8 @@ func startSSHD(t *testing.T, lines ...string) *sshd {
 
 	s := &sshd{dir: t.TempDir()}
 
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	s.address = listener.Addr().String()
-	_, s.port, _ = net.SplitHostPort(s.address)
-
-	listener.Close()
-
 	config := []string{
-		"ListenAddress " + s.address, "PidFile none", "AuthorizedKeysFile " + s.file("key.pub"),
+		"PidFile " + s.file("pid"), "AuthorizedKeysFile " + s.file("key.pub"),
 		"StrictModes no", "UsePAM no",
 		"PermitRootLogin yes", "MaxStartups 100",
 		"KexAlgorithms curve25519-sha256", // the default, sntrup761, is many times slower
@@ -63,26 +53,60 @@ func startSSHD(t *testing.T, lines ...string) *sshd {
 	write(t, s.file("ssh_config"))
 	_ = os.MkdirAll("/run/sshd", 0o755) // required if sshd runs as root
 
-	daemon := exec.Command(program, "-D", "-f", s.file("config"))
+	for range 5 {
+		if s.listen(t, program) {
+			return s
+		}
+	}
+
+	t.Fatal("sshd does not start")
+
+	return nil
+}
+
+// listen starts the daemon on a free port. It returns false if the daemon has exited, as it does if another test
+// has taken the port meanwhile.
+func (s *sshd) listen(t *testing.T, program string) bool {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	s.address = listener.Addr().String()
+	_, s.port, _ = net.SplitHostPort(s.address)
+
+	listener.Close()
+
+	daemon := exec.Command(program, "-D", "-f", s.file("config"), "-o", "ListenAddress="+s.address)
 	if err := daemon.Start(); err != nil {
 		t.Fatal(err)
 	}
 
 	s.process = daemon.Process
+	exited := make(chan struct{})
+
+	go func() {
+		_ = daemon.Wait()
+
+		close(exited)
+	}()
 
 	t.Cleanup(func() {
-		_ = s.process.Kill()
-		_ = daemon.Wait()
+		_ = daemon.Process.Kill()
+
+		<-exited
 	})
 
 	for {
-		conn, err := net.Dial("tcp", s.address)
-		if err == nil {
-			conn.Close()
-			return s
+		select {
+		case <-exited:
+			return false
+		case <-time.After(10 * time.Millisecond):
 		}
 
-		time.Sleep(10 * time.Millisecond)
+		if _, err := os.Stat(s.file("pid")); err == nil { // sshd writes it after it has bound the port
+			return true
+		}
 	}
 }
 
