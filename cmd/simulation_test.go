@@ -64,6 +64,7 @@ var regressions = []string{
 	"prune,1,etcd put /ebb/lock,2,cancel-last",
 	"three-stores,1,etcd put /ebb/lock,8,request-fails",
 	"resume,2,sleep,1,cancel-last",
+	"rerun,2,DELETE /store/N,1,cancel-last",
 	"replace,1,etcd put /ebb/lock,1,killed",
 	"tune-max,1,DELETE /store/N,1,cancel-first",
 	"keep-data,1,etcd put /ebb/running,1,cancel-first",

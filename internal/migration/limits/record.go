@@ -64,6 +64,11 @@ type Run struct {
 	Speed *Speed `json:"speed,omitempty"`
 }
 
+// IsCordonedFor reports whether a run that follows a store wishes for a cordon.
+func (r *Record) IsCordonedFor(id cluster.StoreID) bool {
+	return slices.ContainsFunc(r.Runs, func(run Run) bool { return len(run.Cordoned) > 0 && slices.Contains(run.Stores, id) })
+}
+
 // Withdraw ends the settings of stores, and takes them out of the runs that follow them.
 func (r *Record) Withdraw(ids []cluster.StoreID) {
 	r.Edit(ids, func(s *Settings) { *s = Settings{} })

@@ -289,13 +289,14 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass, returning rec
 	return c.plan(ctx, p, jobs, nodes, undoRecords), nil
 }
 
-// planUnthrottle adds a step that deletes the pause, the window and the rate cap of stores, if they have any.
+// planUnthrottle adds a step that ends the pause, the window, the rate cap and the cordon of stores, if they have any.
 func planUnthrottle(ctx context.Context, plan *change.Plan, p *reconcile.Pass, ids []cluster.StoreID) {
 	record, _ := limits.ReadRecord(ctx, p.Session.State, p.Session.Now()) // a cancellation also works without etcd
 	isTheirs := func(w limits.Written) bool { return w.IsLowered() && slices.Contains(ids, w.Store) }
 	hasSettings := func(id cluster.StoreID) bool { return record.Settings[id] != limits.Settings{} }
 
-	if !slices.ContainsFunc(record.Written, isTheirs) && !slices.ContainsFunc(ids, hasSettings) {
+	hasLimits := slices.ContainsFunc(record.Written, isTheirs) || slices.ContainsFunc(ids, hasSettings)
+	if !hasLimits && !slices.ContainsFunc(ids, record.IsCordonedFor) {
 		return
 	}
 
