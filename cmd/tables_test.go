@@ -115,7 +115,7 @@ func TestTables(t *testing.T) {
 		args := strings.Fields(fill.Replace(line))
 		for _, width := range []int{80, 200} {
 			t.Run(fmt.Sprint(name, "-", width), func(t *testing.T) {
-				env, streams := newTableEnv(t, pd, home)
+				env, streams := newTableEnv(t, pd, t.TempDir()) // with an earlier sample, a rate would depend on real time
 				streams.SetTTY(false, true, true)
 				streams.SetSize(width, 50)
 				run(context.Background(), env, args)
