@@ -70,6 +70,7 @@ var jsonTypes = map[string]reflect.Type{
 	"plan of pd restore":     reflect.TypeFor[change.Plan](),
 	"plan of pd resume":      reflect.TypeFor[change.Plan](),
 	"plan of tune apply":     reflect.TypeFor[change.Plan](),
+	"plan of tune restore":   reflect.TypeFor[change.Plan](),
 }
 
 // schemaOptions override the schemas of types whose JSON form differs from their Go type.
