@@ -236,7 +236,9 @@ func (u *disturber) pruneWhenTombstone(ctx context.Context, id uint64) {
 		u.t.Error(err)
 	}
 
-	wait(ctx, rand.N(10*time.Second))
+	// PD panics if the record of a store that it has evicted as slow disappears before the scheduler has seen it as
+	// Tombstone. That scheduler runs at least every 30 seconds (evict_slow_store.go, 8.1 and 8.5.7).
+	wait(ctx, 35*time.Second+rand.N(10*time.Second))
 	u.send(ctx, http.MethodDelete, "/stores/remove-tombstone", "")
 	u.logf("store %d is pruned", id)
 }
