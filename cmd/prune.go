@@ -75,7 +75,10 @@ host to be cleaned by a later run. If the machine no longer exists, pass
 PD can only remove all Tombstone records together. ebb therefore keeps the
 records until it has verified that all of their hosts are clean. Without its
 record, an old TiKV could rejoin the cluster with stale data. PD removes a
-record automatically after 30 days.` +
+record automatically after 30 days.
+
+PD crashes if it loses the record of a store that it still lists as slow. ebb
+waits up to 30 seconds for PD to update that list, or else keeps the records.` +
 			changeExitStatus(),
 		Example: `  # Show what would be deleted
   ebb prune prod --dry-run

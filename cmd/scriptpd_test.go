@@ -128,9 +128,10 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 			pd.SetConfig(name, value)
 		}
 	},
-	"rules": setRules,
-	"limit": func(pd *pdtest.PD, w *words) { pd.Edit(func(s *pdtest.State) { s.Limits[id(w)] = limit(w) }) },
-	"evict": func(pd *pdtest.PD, w *words) { pd.Edit(func(s *pdtest.State) { s.Evicting = ids(w) }) },
+	"rules":      setRules,
+	"limit":      func(pd *pdtest.PD, w *words) { pd.Edit(func(s *pdtest.State) { s.Limits[id(w)] = limit(w) }) },
+	"evict":      func(pd *pdtest.PD, w *words) { pd.Edit(func(s *pdtest.State) { s.Evicting = ids(w) }) },
+	"evict-slow": func(pd *pdtest.PD, w *words) { pd.EvictSlowStores(ids(w)...) },
 	"cluster-id": func(pd *pdtest.PD, w *words) {
 		pd.Edit(func(s *pdtest.State) { s.ClusterID = w.uint() })
 		pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, pd.ClusterID))

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"ebb/pdclient/cluster"
-	"ebb/pdclient/pdtest"
 )
 
 // An action of a sequence is a line of text. It is either "OPERATOR: ebb ARGS", or a key of worldActions. Every
@@ -109,7 +108,7 @@ var worldActions = map[string]func(*world) time.Duration{
 		w.pd.Elect(1)
 	}),
 	"PD evicts the leaders of the slow store 8": onStore(8, func(w *world) {
-		w.pd.Edit(func(s *pdtest.State) { s.SlowEvicted = []storeID{8} })
+		w.pd.EvictSlowStores(8)
 	}),
 
 	"pd-ctl scales in store 3":       scaleInByHand(3),

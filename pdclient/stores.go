@@ -339,7 +339,7 @@ func (c *Client) SetStoreUp(ctx context.Context, id cluster.StoreID) error {
 
 // RemoveTombstones removes the records of all Tombstone stores; PD cannot do it for one.
 // PD keeps those that still have Regions. It then returns status 500 and names them, after
-// it has removed the others.
+// it has removed the others. PD panics if [Client.SlowEviction] lists one of the stores.
 func (c *Client) RemoveTombstones(ctx context.Context) error {
 	return c.write(ctx, "DELETE", "/stores/remove-tombstone", "", func() (bool, error) {
 		stores, _, err := c.Stores(ctx)

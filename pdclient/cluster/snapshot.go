@@ -167,6 +167,20 @@ func (s *Snapshot) SchedulingStopReason() string {
 	return ""
 }
 
+// SlowEviction is the state of evict-slow-store-scheduler and evict-slow-trend-scheduler. The zero value means that
+// they list no store, or do not exist.
+//
+// Both drop a Tombstone store from their list in their next run. If its record was removed before that run, PD
+// panics (evict_slow_store.go and evict_slow_trend.go in pkg/schedule/schedulers, 8.1 and 8.5.7).
+type SlowEviction struct {
+	// Stores are the stores whose leaders the schedulers have evicted.
+	Stores []StoreID
+	// Unknown is set if such a scheduler exists, but its list cannot be read.
+	Unknown bool
+	// Stopped is set together with Unknown if the scheduler is paused, or PD's settings keep it from running.
+	Stopped bool
+}
+
 // Member is one PD server.
 type Member struct {
 	Name       string   `json:"name"`

@@ -56,6 +56,7 @@ var routes = map[string]func(*PD, *parsedCall) any{
 	"GET /config/region-label/rules":              (*PD).getLabelRules,
 	"GET /admin/unsafe/remove-failed-stores/show": (*PD).getRecovery,
 
+	"GET /schedulers":  (*PD).getSchedulers,
 	"POST /schedulers": (*PD).onEvictLeader,
 	"DELETE /schedulers/evict-leader-scheduler-N":       (*PD).onEvictLeader,
 	"GET /scheduler-config/evict-leader-scheduler/list": (*PD).onEvictLeader,

@@ -175,6 +175,7 @@ func (pd *PD) RestartFrom(source *PD) error {
 
 	pd.stores, pd.config, pd.rules, pd.Limits = stores, loaded.config, loaded.rules, loaded.Limits
 	pd.RuleGroups, pd.Labels, pd.Evicting = loaded.RuleGroups, loaded.Labels, loaded.Evicting
+	pd.slowEvicted = loaded.slowEvicted
 	pd.Paused, pd.Maintenance, pd.Recovery = nil, nil, nil
 	clear(pd.temporary)
 
@@ -212,6 +213,13 @@ func loadMetadata(e *FakeEtcd, root string) (*State, error) {
 		json.Unmarshal(e.value(root+labelRulesKey), &s.Labels),
 		json.Unmarshal(e.value(root+evictLeaderKey), &s.Evicting),
 	)
+
+	if value := e.value(root + slowStoreKey); value != nil {
+		var config slowStoreConfig
+
+		err = errors.Join(err, json.Unmarshal(value, &config))
+		s.slowEvicted = config.Stores
+	}
 
 	for section, items := range sections {
 		for name, value := range items {

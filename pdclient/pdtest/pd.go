@@ -100,8 +100,7 @@ type State struct {
 	RuleGroups  []cluster.RuleGroup
 	Labels      []cluster.RegionLabelRule
 	Evicting    []cluster.StoreID        // under the evict-leader scheduler
-	SlowEvicted []cluster.StoreID        // whose leaders the evict-slow-store scheduler has evicted
-	Paused      []string                 // checkers
+	Paused      []string                 // checkers and schedulers
 	Maintenance *cluster.MaintenanceTask // that holds the lock; nil for none
 	Recovery    []string                 // stages of an unsafe recovery, with details in further lines
 	Obey        bool                     // stores carry out operators as soon as they are created
@@ -115,6 +114,8 @@ type State struct {
 	temporary map[string]temporary // limits such as "add-peer-4"
 
 	addedPeers uint64 // the number of peers that Schedule has created
+
+	slowEvicted []cluster.StoreID // see EvictSlowStores
 
 	// These are in the memory of the leader, and lost with it.
 	previous  map[cluster.StoreID]cluster.StoreLimit // effective limits before Offline

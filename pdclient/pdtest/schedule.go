@@ -439,5 +439,5 @@ func (pd *PD) isReportedDown(r *cluster.Region, p cluster.Peer) bool {
 // canTakeLeaders is the filter for the target of a leader transfer (leaderTarget in filter/filters.go).
 func (pd *PD) canTakeLeaders(id cluster.StoreID) bool {
 	return pd.isConnected(id) && !pd.isDown(id) && pd.stores[id].State == cluster.Up && !pd.stores[id].IsBusy &&
-		!slices.Contains(pd.Evicting, id) && !slices.Contains(pd.SlowEvicted, id)
+		!slices.Contains(pd.Evicting, id) && !slices.Contains(pd.slowEvicted, id)
 }

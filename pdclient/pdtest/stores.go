@@ -306,6 +306,11 @@ func (pd *PD) removeTombstones(*parsedCall) any {
 		if s := pd.reported(id); s.Gone() && s.RegionCount > 0 {
 			kept = append(kept, id.String())
 		} else if s.Gone() {
+			if slices.Contains(pd.slowEvicted, id) {
+				pd.violations = append(pd.violations,
+					fmt.Sprintf("DELETE /stores/remove-tombstone: store %d is still evicted as slow, which crashes PD", id))
+			}
+
 			delete(pd.stores, id)
 			delete(pd.Limits, id)
 		}
@@ -320,9 +325,12 @@ func (pd *PD) removeTombstones(*parsedCall) any {
 
 // EndScaleIns runs PD's ten-second store check: Offline stores without Regions become Tombstone and lose
 // their limits. From 9.0 on, PD checks the size of the Regions instead, which is 0 for Regions that have
-// not reported since a restart.
+// not reported since a restart. Before that, evict-slow-store-scheduler drops the stores that were already
+// Tombstone.
 func (pd *PD) EndScaleIns() {
 	defer pd.lock()()
+
+	pd.runSlowStoreScheduler()
 
 	for id, s := range pd.stores {
 		now := pd.reported(id)

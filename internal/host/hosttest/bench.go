@@ -205,6 +205,11 @@ func (b *Bench) Operators(context.Context) ([]cluster.Operator, error) {
 	return b.RunningOperators, nil
 }
 
+// SlowEviction implements [preflight.PDClient].
+func (b *Bench) SlowEviction(context.Context) (cluster.SlowEviction, error) {
+	return cluster.SlowEviction{}, nil
+}
+
 // CancelOperator implements [preflight.PDClient].
 func (b *Bench) CancelOperator(context.Context, cluster.RegionID) error {
 	return b.RecordChange("cancel")

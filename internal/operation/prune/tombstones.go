@@ -63,27 +63,91 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 	})
 }
 
-// removeTombstones repeats the check before it removes the records. The deletions may have taken hours,
-// during which other stores can have become Tombstone.
+const (
+	// slowSchedulerInterval is the longest time between two runs of a scheduler (MaxScheduleInterval, PD 8.1 and
+	// 8.5.7).
+	slowSchedulerInterval = 5 * time.Second
+	// slowSchedulerGrace is how long a scheduler whose list is unknown must have been able to run.
+	slowSchedulerGrace = 3 * slowSchedulerInterval
+	// maxSlowSchedulerWait limits the wait for the schedulers.
+	maxSlowSchedulerWait = 30 * time.Second
+)
+
+// removeTombstones removes the records once PD lists no Tombstone store as slow. PD would panic before that; see
+// [cluster.SlowEviction].
 func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
+	var runnable time.Duration // how long the schedulers have been able to run
+
+	for waited := time.Duration(0); ; waited += slowSchedulerInterval {
+		gone, err := p.recheckTombstones(ctx)
+		if err != nil {
+			return "", err
+		}
+
+		eviction, err := p.Site.Request.PD.SlowEviction(ctx)
+		if err != nil {
+			return "", fmt.Errorf("read PD's slow stores before removing the Tombstone records: %w", err)
+		}
+
+		if eviction.Stopped || p.Site.Snap.UnsafeRecovery != "" {
+			runnable = 0
+		}
+
+		slow := slices.DeleteFunc(gone, func(id cluster.StoreID) bool {
+			mayBeListed := eviction.Unknown && runnable < slowSchedulerGrace
+			return !mayBeListed && !slices.Contains(eviction.Stores, id)
+		})
+
+		switch {
+		case len(slow) == 0:
+			return "", p.Site.Request.PD.RemoveTombstones(ctx)
+		case waited >= maxSlowSchedulerWait:
+			return "", &change.SkipError{Reason: p.describeSlowTombstones(slow, eviction.Unknown)}
+		case waited == 0:
+			p.Site.Notify(fmt.Sprintf("waiting up to %v for PD to update its list of slow stores", maxSlowSchedulerWait))
+		}
+
+		if err := p.Site.Sleep(ctx, slowSchedulerInterval); err != nil {
+			return "", err
+		}
+
+		runnable += slowSchedulerInterval
+	}
+}
+
+// recheckTombstones repeats the checks of the plan, and returns the Tombstone stores. The deletions may have taken
+// hours, during which other stores can have become Tombstone. The error is a [*change.SkipError] if the records must
+// stay.
+func (p *Planner) recheckTombstones(ctx context.Context) ([]cluster.StoreID, error) {
 	stores, _, err := p.Site.Request.PD.Stores(ctx)
 	if err != nil {
-		return "", fmt.Errorf("read the stores before removing the Tombstone records: %w", err)
+		return nil, fmt.Errorf("read the stores before removing the Tombstone records: %w", err)
 	}
 
 	if p.Site.Removed, err = state.ReadHosts(ctx, p.Site.State); err != nil {
-		return "", err
+		return nil, err
 	}
 
 	if others := p.uncleanStores(stores); len(others) > 0 {
-		return "", &change.SkipError{Reason: p.describeKeptTombstones(others)}
+		return nil, &change.SkipError{Reason: p.describeKeptTombstones(others)}
 	}
 
 	if listed := p.listedTombstones(stores); len(listed) > 0 {
-		return "", &change.SkipError{Reason: p.describeListedTombstones(listed)}
+		return nil, &change.SkipError{Reason: p.describeListedTombstones(listed)}
 	}
 
-	return "", p.Site.Request.PD.RemoveTombstones(ctx)
+	return cluster.StoreIDs(cluster.FilterStores(stores, (*cluster.Store).Gone)), nil
+}
+
+func (p *Planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) string {
+	verb := "still lists"
+	if isUnknown {
+		verb = "may still list"
+	}
+
+	return fmt.Sprintf("PD %s %s as slow, and would crash without the Tombstone records; "+
+		"when its evict-slow schedulers are no longer paused or halted, finish the removal: %v",
+		verb, cluster.StoresText(ids), p.Site.PruneWith)
 }
 
 // listedTombstones returns the Tombstone stores outside this plan whose nodes are still in the topology. Without

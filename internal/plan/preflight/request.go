@@ -27,6 +27,8 @@ type PDClient interface {
 	RegionStats(ctx context.Context) (*cluster.RegionStats, error)
 	// Operators returns the running operators.
 	Operators(ctx context.Context) ([]cluster.Operator, error)
+	// SlowEviction returns the stores whose leaders PD has evicted because they are slow.
+	SlowEviction(ctx context.Context) (cluster.SlowEviction, error)
 
 	DeleteStore(ctx context.Context, id cluster.StoreID) error
 	// ForceDeleteStore marks a store as physically destroyed. This is irreversible.
