@@ -237,7 +237,7 @@ func (u *disturber) pruneWhenTombstone(ctx context.Context, id uint64) {
 	}
 
 	// PD panics if the record of a store that it has evicted as slow disappears before the scheduler has seen it as
-	// Tombstone. That scheduler runs at least every 30 seconds (evict_slow_store.go, 8.1 and 8.5.7).
+	// Tombstone (evict_slow_store.go, 8.1 and 8.5.7). Other leader operators can delay that scheduler for 30 seconds.
 	wait(ctx, 35*time.Second+rand.N(10*time.Second))
 	u.send(ctx, http.MethodDelete, "/stores/remove-tombstone", "")
 	u.logf("store %d is pruned", id)
