@@ -195,14 +195,16 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	streams.Setenv("XDG_STATE_HOME", c.dir+"/state")
 	streams.SetTTY(true, false, true)
 
-	env, slept := systemEnv(streams.Streams), time.Duration(0)
+	var slept atomic.Int64 // a request that has lost a race can read the clock after the command has ended
+
+	env, start := systemEnv(streams.Streams), c.now
 	env.Prompter, env.shellCluster = c, c.shell
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return c }
 	env.Lookup = func(_ context.Context, host string) ([]string, error) {
 		return []string{strings.Replace(host, "kv", "10.0.1.", 1)}, nil
 	}
-	env.Now = func() time.Time { return c.now.Add(slept) }
-	env.Sleep = func(context.Context, time.Duration) error { slept += time.Minute; return nil }
+	env.Now = func() time.Time { return start.Add(time.Duration(slept.Load())) }
+	env.Sleep = func(context.Context, time.Duration) error { slept.Add(int64(time.Minute)); return nil }
 
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		c.client = config

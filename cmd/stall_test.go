@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,11 +32,13 @@ func TestFlappingPDLeader(t *testing.T) {
 
 	streams := ui.NewTestStreams("")
 	env := systemEnv(streams.Streams)
-	now := time.Unix(1_700_000_000, 0)
-	env.Now = func() time.Time { return now }
+
+	var slept atomic.Int64
+
+	env.Now = func() time.Time { return time.Unix(1_700_000_000, slept.Load()) }
 
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
-		now = now.Add(d)
+		slept.Add(int64(d))
 		return ctx.Err()
 	}
 
