@@ -97,7 +97,12 @@ func TestLiftTakesEffect(t *testing.T) {
 
 		if b.profile() < pdtest.V8_5 {
 			b.expectOutput("can keep applying the lifted limit of store 1", "pd-ctl member leader resign")
+
+			// A new leader overwrites the settings that change while it starts its schedulers (InitSchedulers in
+			// pkg/schedule/coordinator.go, 8.1).
+			b.line("pd-ctl config set max-store-down-time %v", maxStoreDownTime)
 			b.line("pd POST /leader/resign")
+			b.line("eventually pd GET /stores")
 		}
 
 		t.Log(b.measureRepair("4", nil))
