@@ -219,7 +219,10 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		}
 	}
 
-	if follower := w.follower(); follower != nil && follower.line.command() != "watch" {
+	isRunningJob := func(other *process) bool {
+		return other.isRunning() && other.line.followsMigration() && other.line.command() != "watch"
+	}
+	if slices.ContainsFunc(w.processes, isRunningJob) {
 		return
 	}
 
