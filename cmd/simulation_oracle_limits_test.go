@@ -19,6 +19,9 @@ import (
 // maxDelay is how long a limit of ebb may delay a move that has priority.
 const maxDelay = time.Minute
 
+// defaultStoreLimit is the limit that PD gives a TiKV store, in peers a minute.
+const defaultStoreLimit = 15
+
 // limitAudit is what the oracle knows about store limits.
 type limitAudit struct {
 	// writes has the last write of each limit.
@@ -231,8 +234,12 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		isConfigured := rate == storeLimit || b.Kind == "remove-peer" && rate == w.pd.Limit(b.Store).RemovePeer && rate > storeLimit
 		isPause := b.Kind == "remove-peer" && now.isOffline(b.Store) && w.isStopped(b.Store) && w.hasRun("pause")
 
+		// A restore sets a leaving store Up until pd resume. For a store that is Up, ebb does not trust its own
+		// record with a rate above PD's default.
+		isRestoredToDefault := w.hasRun("pd restore") && write.isPermanent && b.Kind == "remove-peer" && now.isUp(b.Store) && rate == defaultStoreLimit
+
 		switch {
-		case now.isRemoved(b.Store), isPause, o.setUpByHand[b.Store]: // pd-ctl can make a temporary limit permanent
+		case now.isRemoved(b.Store), isPause, isRestoredToDefault, o.setUpByHand[b.Store]: // pd-ctl can make a temporary limit permanent
 
 		case !write.isPermanent && slices.ContainsFunc(w.processes, o.appearsToMigrate): // the limit is that of its job
 
