@@ -115,7 +115,8 @@ func Open(env Env, opts Options) (*Session, error) {
 	endpoints := opts.PDEndpoints
 	if len(endpoints) == 0 {
 		path := f.Path
-		endpoints, refreshEndpoints = sess.Topology.PDEndpoints(), func() []string { return loadPDEndpoints(path) }
+		endpoints = sess.Topology.PDEndpoints()
+		refreshEndpoints = func() []string { return cmp.Or(tryLoadTopology(path), new(topology.Topology)).PDEndpoints() }
 	}
 
 	if len(endpoints) == 0 {

@@ -16,33 +16,28 @@ import (
 // ReloadTopology replaces Topology with the current contents of the file. It does nothing if there is
 // no file or the file cannot be loaded.
 func (sess *Session) ReloadTopology() {
-	if current := sess.loadTopology(); current != nil {
+	if current := sess.currentTopology(); current != nil {
 		sess.Topology, sess.matchedStores, sess.Reopened = current, 0, true
 	}
 }
 
-// loadTopology returns the current contents of the file, or nil if there is no file or it cannot be loaded.
-func (sess *Session) loadTopology() *topology.Topology {
+// currentTopology returns the current contents of the file, or nil if there is no file or it cannot be loaded.
+func (sess *Session) currentTopology() *topology.Topology {
 	if sess.File == nil {
 		return nil
 	}
 
-	current, err := file.Load(sess.File.Path)
-	if err != nil {
-		return nil
-	}
-
-	return current.Topology
+	return tryLoadTopology(sess.File.Path)
 }
 
-// loadPDEndpoints returns the PD members that a topology file lists now, or nil if it cannot be loaded.
-func loadPDEndpoints(path string) []string {
+// tryLoadTopology returns the contents of a topology file, or nil if it cannot be loaded.
+func tryLoadTopology(path string) *topology.Topology {
 	current, err := file.Load(path)
 	if err != nil {
 		return nil
 	}
 
-	return current.Topology.PDEndpoints()
+	return current.Topology
 }
 
 // BaseRequest returns the input of a plan that has no target stores.
