@@ -128,15 +128,25 @@ func (p *Planner) recheckTombstones(ctx context.Context) ([]cluster.StoreID, err
 		return nil, err
 	}
 
-	if others := p.uncleanStores(stores); len(others) > 0 {
-		return nil, &change.SkipError{Reason: p.describeKeptTombstones(others)}
-	}
-
-	if listed := p.listedTombstones(stores); len(listed) > 0 {
-		return nil, &change.SkipError{Reason: p.describeListedTombstones(listed)}
+	if reason := p.explainKeptTombstones(stores); reason != "" {
+		return nil, &change.SkipError{Reason: reason}
 	}
 
 	return cluster.StoreIDs(cluster.FilterStores(stores, (*cluster.Store).Gone)), nil
+}
+
+// explainKeptTombstones returns why a store outside this plan requires PD to keep its Tombstone records, or "" if
+// none does.
+func (p *Planner) explainKeptTombstones(stores []cluster.Store) string {
+	if unclean := p.uncleanStores(stores); len(unclean) > 0 {
+		return p.describeKeptTombstones(unclean)
+	}
+
+	if listed := p.listedTombstones(stores); len(listed) > 0 {
+		return p.describeListedTombstones(listed)
+	}
+
+	return ""
 }
 
 func (p *Planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) string {
@@ -186,12 +196,8 @@ func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 // CanRemoveTombstones reports whether PD has Tombstone records that can be removed, as after a run that
 // was interrupted before its last step. If records must stay, stay is the reason.
 func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
-	if unclean := p.uncleanStores(p.Site.Snap.Stores); len(unclean) > 0 {
-		return false, p.describeKeptTombstones(unclean)
-	}
-
-	if listed := p.listedTombstones(p.Site.Snap.Stores); len(listed) > 0 {
-		return false, p.describeListedTombstones(listed)
+	if reason := p.explainKeptTombstones(p.Site.Snap.Stores); reason != "" {
+		return false, reason
 	}
 
 	return len(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
