@@ -73,7 +73,7 @@ func Plan(o *ui.Output, plan *change.Plan) {
 // describePurpose returns a verb phrase for the plan, such as "prune store 4".
 func describePurpose(plan *change.Plan, pending []change.Step) string {
 	if len(plan.Stores) == 0 {
-		return cmp.Or(plan.View.Title, "clean up after stores that were removed")
+		return cmp.Or(plan.View.Title, plan.Command)
 	}
 
 	words := planTitleFormats[plan.Command]

@@ -176,14 +176,23 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 		builder.AddStopEviction(&plan.Stores[i], state.UndoRecord{}, false)
 	}
 
-	if len(plan.Stores) == 0 && len(p.Teardowns) > 0 { // PD has no record of the nodes
-		plan.View.Title = "prune " + humanize.AbbreviateList(lists.Map(p.Teardowns, (*Teardown).name))
+	if len(plan.Stores) == 0 {
+		plan.View.Title = p.titleWithoutStores()
 	}
 
 	p.Site.AddTopologyRemoval(builder, "", leavingTopology)
 	p.addTombstoneRemoval(leftUnclean)
 
 	return plan, ctx.Err()
+}
+
+// titleWithoutStores returns the title of a plan that has no store of which PD has a record.
+func (p *Planner) titleWithoutStores() string {
+	if len(p.Teardowns) == 0 {
+		return "clean up after stores that were removed"
+	}
+
+	return "prune " + humanize.AbbreviateList(lists.Map(p.Teardowns, (*Teardown).name))
 }
 
 // postpone moves the store's refusals into Postponed and downgrades its findings to warnings, so that they
