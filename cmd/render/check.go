@@ -23,7 +23,7 @@ func Check(o *ui.Output, r *check.Report, view change.View) {
 
 	title := "Can be scaled in: " + name
 	if printVerdict(o, title, "scale in "+name, r.Stores, r.Leave.Findings, view) {
-		printOutlook(o, r.Stores, r.Leave.Forecast, view)
+		printForecast(o, r.Stores, r.Leave.Forecast, view)
 	}
 
 	o.Blank()

@@ -99,11 +99,11 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 		r.config.Backup.SaveBeforeChange(ctx, p.Session)
 	}
 
-	guarded := *plan
-	guarded.Recheck = func(ctx context.Context) (*change.Plan, error) { return p.recheck(ctx, plan) }
+	rechecked := *plan
+	rechecked.Recheck = func(ctx context.Context) (*change.Plan, error) { return p.recheck(ctx, plan) }
 
 	admit := func(step *change.Step) error { return p.admitStep(ctx, lock, plan, step) }
-	_, err := guarded.Run(ctx, admit, func(o change.Outcome) {
+	_, err := rechecked.Run(ctx, admit, func(o change.Outcome) {
 		logStep(r.log, o)
 		r.noteStart(o)
 		p.Report(StepFinished{plan, o})

@@ -31,12 +31,12 @@ const (
 // maxUnmetTime is how long a pause, a window or a rate may be out of force before a person has to know.
 const maxUnmetTime = 3 * time.Minute
 
-// limitGuard runs the controller of the store limits from the approval of an operation to its end, and reports
+// limitRunner runs the controller of the store limits from the approval of an operation to its end, and reports
 // what becomes of them. It waits for no task and no lock, because a repair can depend on it.
-type limitGuard struct {
+type limitRunner struct {
 	r          *Reconciler
 	controller *limits.Controller
-	// stop is nil unless the guard is running. hasRun is set once it has ended.
+	// stop is nil unless the runner is running. hasRun is set once it has ended.
 	stop   func()
 	hasRun bool
 	// progress is the result of Reconciler.progress at the last call of Pass.Limits, or -1.
@@ -51,71 +51,73 @@ type limitGuard struct {
 	unmetSince map[cluster.StoreID]time.Time
 }
 
-func newLimitGuard(r *Reconciler) *limitGuard {
+func newLimitRunner(r *Reconciler) *limitRunner {
 	config := r.session.LimitsConfig()
 	config.Warn, config.OnlyLifts = r.warnOnce, r.config.Limits == LiftsLimits
 
-	return &limitGuard{r: r, controller: limits.NewController(config)}
+	return &limitRunner{r: r, controller: limits.NewController(config)}
 }
 
-// start has no effect if the guard is running.
-func (g *limitGuard) start(ctx context.Context) {
-	if g.stop != nil || !g.mayWrite() {
+// start has no effect if the runner is running.
+func (lr *limitRunner) start(ctx context.Context) {
+	if lr.stop != nil || !lr.mayWrite() {
 		return
 	}
 
-	g.progress = -1
-	g.stop = g.r.env.Every(ctx, limits.Interval, func(ctx context.Context) {
-		g.report(ctx, g.controller.Reconcile(ctx))
-		g.r.audit.keepRunning(ctx) // other processes would end the wishes of this one
+	lr.progress = -1
+	lr.stop = lr.r.env.Every(ctx, limits.Interval, func(ctx context.Context) {
+		lr.report(ctx, lr.controller.Reconcile(ctx))
+		lr.r.audit.keepRunning(ctx) // other processes would end the wishes of this one
 	})
 }
 
-func (g *limitGuard) mayWrite() bool { return g.r.config.Limits != LeavesLimits && !g.r.config.DryRun }
+func (lr *limitRunner) mayWrite() bool {
+	return lr.r.config.Limits != LeavesLimits && !lr.r.config.DryRun
+}
 
-func (g *limitGuard) state() *limits.State { return cmp.Or(g.controller.State(), new(limits.State)) }
+func (lr *limitRunner) state() *limits.State { return cmp.Or(lr.controller.State(), new(limits.State)) }
 
 // isIdle reports whether there was neither a wish nor a limit when that was last read.
-func (g *limitGuard) isIdle() bool { return g.controller.State() != nil && g.state().IsEmpty() }
+func (lr *limitRunner) isIdle() bool { return lr.controller.State() != nil && lr.state().IsEmpty() }
 
 // Limits returns the state of ebb's store limits. It is at most a few seconds old, and from after the last change
 // of a phase. It must be called in the foreground.
 func (p *Pass) Limits(ctx context.Context) *limits.State {
-	g := p.r.limits
+	lr := p.r.limits
 
-	if progress := p.r.progress(); g.stop != nil && progress != g.progress {
-		g.progress = progress
-		g.report(ctx, g.controller.Reconcile(ctx))
+	if progress := p.r.progress(); lr.stop != nil && progress != lr.progress {
+		lr.progress = progress
+		lr.report(ctx, lr.controller.Reconcile(ctx))
 	}
 
-	return g.state()
+	return lr.state()
 }
 
 // Wish changes the store limits that this process wants until the operation ends. It drops a speed that is not
 // approved. After an error, which is reported as a warning, the wish is applied as soon as possible.
 func (p *Pass) Wish(ctx context.Context, edit func(*limits.Run)) error {
-	r, g := p.r, p.r.limits
+	r, lr := p.r, p.r.limits
 
 	// The wishes last as long as the audit log shows this process as running.
 	err := r.audit.begin(ctx, r.op.Name, r.op.AuditTarget, r.Stores(), r.jobID())
 	if err == nil {
 		id, mayTune := r.audit.id(), p.Spec().Speed != job.DefaultSpeed
 
-		err = g.controller.Wish(ctx, func(run *limits.Run) {
+		err = lr.controller.Wish(ctx, func(run *limits.Run) {
 			run.ID, run.Actor = id, r.env.Actor
 			if edit(run); !mayTune {
 				run.Speed = nil
 			}
 
-			g.mu.Lock()
-			defer g.mu.Unlock()
+			lr.mu.Lock()
+			defer lr.mu.Unlock()
 
-			g.own = *run
+			lr.own = *run
 		})
 	}
 
 	if err != nil {
-		g.report(ctx, err)
+		lr.report(ctx, err)
 	}
 
 	return err
@@ -127,10 +129,10 @@ func (r *Reconciler) LimitController() *limits.Controller { return r.limits.cont
 // LimitController returns the controller of the store limits, for the steps of a plan.
 func (p *Pass) LimitController() *limits.Controller { return p.r.limits.controller }
 
-// noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the guard.
+// noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the runner.
 func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan *change.Plan, leaving []cluster.StoreID) {
-	startsGuard := r.config.Limits == ReconcilesLimits && !r.IsApproved()
-	if !startsGuard || sess.Snap == nil || plan.Err() != nil {
+	startsRunner := r.config.Limits == ReconcilesLimits && !r.IsApproved()
+	if !startsRunner || sess.Snap == nil || plan.Err() != nil {
 		return
 	}
 
@@ -138,24 +140,24 @@ func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan
 }
 
 // report describes the latest reconciliation, which has ended with err.
-func (g *limitGuard) report(ctx context.Context, err error) {
+func (lr *limitRunner) report(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
 
 	var problem string
 
-	if err != nil && !g.isIdle() {
+	if err != nil && !lr.isIdle() {
 		problem = describeLimitError(err)
-		g.r.warnOnce(problem + "; retrying")
+		lr.r.warnOnce(problem + "; retrying")
 	}
 
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	lr.mu.Lock()
+	defer lr.mu.Unlock()
 
-	statuses := g.state().Statuses()
-	g.reportOverrides(statuses, err == nil)
-	g.reportUnmet(statuses, problem)
+	statuses := lr.state().Statuses()
+	lr.reportOverrides(statuses, err == nil)
+	lr.reportUnmet(statuses, problem)
 }
 
 func describeLimitError(err error) string {
@@ -164,38 +166,38 @@ func describeLimitError(err error) string {
 }
 
 // reportOverrides says what the limits yield to. isCurrent is false if the statuses can be outdated.
-func (g *limitGuard) reportOverrides(statuses []limits.Status, isCurrent bool) {
+func (lr *limitRunner) reportOverrides(statuses []limits.Status, isCurrent bool) {
 	i := slices.IndexFunc(statuses, func(s limits.Status) bool { return s.YieldsTo == limits.ForRepair })
 
 	switch {
-	case i >= 0 && !g.isRepairing:
-		g.isRepairing = true
-		g.r.env.Warnf("%s, so ebb is restoring all lowered store limits to allow repairs", statuses[i].Reason)
-	case i < 0 && g.isRepairing && isCurrent:
-		if g.isRepairing = false; len(statuses) > 0 { // otherwise the controller has not checked for repairs
-			g.r.Reportf("no Region needs repair anymore")
+	case i >= 0 && !lr.isRepairing:
+		lr.isRepairing = true
+		lr.r.env.Warnf("%s, so ebb is restoring all lowered store limits to allow repairs", statuses[i].Reason)
+	case i < 0 && lr.isRepairing && isCurrent:
+		if lr.isRepairing = false; len(statuses) > 0 { // otherwise the controller has not checked for repairs
+			lr.r.Reportf("no Region needs repair anymore")
 		}
 	}
 
 	for _, s := range statuses {
 		if s.Effect == limits.Overridden && (s.YieldsTo == limits.ForLowSpace || s.YieldsTo == limits.ForScaleIn) {
-			g.r.ReportOnce(s.String())
+			lr.r.ReportOnce(s.String())
 		}
 	}
 }
 
 // reportUnmet reports the stores of the operation whose schedule has been out of force for too long. problem is
 // why the limits cannot be renewed, or "".
-func (g *limitGuard) reportUnmet(statuses []limits.Status, problem string) {
-	now, before := g.r.env.Now(), g.unmetSince
-	g.unmetSince = make(map[cluster.StoreID]time.Time)
+func (lr *limitRunner) reportUnmet(statuses []limits.Status, problem string) {
+	now, before := lr.r.env.Now(), lr.unmetSince
+	lr.unmetSince = make(map[cluster.StoreID]time.Time)
 
 	for _, status := range statuses {
 		if status.Cause == limits.Cordoned || status.Effect == limits.InForce && problem == "" {
 			continue
 		}
 
-		for _, s := range g.r.Stores().Where(func(s Store) bool { return slices.Contains(status.Stores, s.ID) }) {
+		for _, s := range lr.r.Stores().Where(func(s Store) bool { return slices.Contains(status.Stores, s.ID) }) {
 			since, ok := before[s.ID]
 
 			switch {
@@ -204,26 +206,26 @@ func (g *limitGuard) reportUnmet(statuses []limits.Status, problem string) {
 			case !since.IsZero() && now.Sub(since) >= maxUnmetTime:
 				since = time.Time{}
 				text := fmt.Sprintf("%s is not following its schedule: %s", s, cmp.Or(problem, status.Reason))
-				g.r.config.Frontend.Report(NeedsAttention{Text: text})
+				lr.r.config.Frontend.Report(NeedsAttention{Text: text})
 			}
 
-			g.unmetSince[s.ID] = since
+			lr.unmetSince[s.ID] = since
 		}
 	}
 }
 
 // release ends the wishes of this process, and reconciles the limits for the last time. cause is why the
 // operation ends.
-func (g *limitGuard) release(ctx context.Context, cause error) {
-	if g.stop != nil {
-		g.stop()
+func (lr *limitRunner) release(ctx context.Context, cause error) {
+	if lr.stop != nil {
+		lr.stop()
 	}
 
-	g.stop, g.hasRun = nil, true
+	lr.stop, lr.hasRun = nil, true
 
 	// A pause takes no lock, so one can have come since the last reconciliation.
-	isUnknown := g.controller.State() == nil || g.isIdle()
-	if !g.mayWrite() || isUnknown && failure.KindOf(cause) == failure.Unreachable {
+	isUnknown := lr.controller.State() == nil || lr.isIdle()
+	if !lr.mayWrite() || isUnknown && failure.KindOf(cause) == failure.Unreachable {
 		return
 	}
 
@@ -231,37 +233,37 @@ func (g *limitGuard) release(ctx context.Context, cause error) {
 	if !isUnknown {
 		ctx = context.WithoutCancel(ctx)
 
-		notice := time.AfterFunc(cleanupNoticeDelay, func() { g.r.env.Notef("restoring the store limits; to abort that, press Ctrl-C again") })
+		notice := time.AfterFunc(cleanupNoticeDelay, func() { lr.r.env.Notef("restoring the store limits; to abort that, press Ctrl-C again") })
 		defer notice.Stop()
 	}
 
 	ctx, end := CleanupContext(ctx)
 	defer end()
 
-	speed := g.state().Speed()
+	speed := lr.state().Speed()
 
-	if err := g.controller.Release(ctx); err != nil && !g.isIdle() {
-		g.r.warnOnce(describeLimitError(err))
-	} else if speed.IsAboveDefault() && speed.ID == g.own.ID {
-		g.r.config.Frontend.Report(SpeedChanged{Times: 1, Why: "this command is exiting"})
+	if err := lr.controller.Release(ctx); err != nil && !lr.isIdle() {
+		lr.r.warnOnce(describeLimitError(err))
+	} else if speed.IsAboveDefault() && speed.ID == lr.own.ID {
+		lr.r.config.Frontend.Report(SpeedChanged{Times: 1, Why: "this command is exiting"})
 	}
 
-	g.reportOverrides(g.state().Statuses(), false)
-	g.warnOfUnguarded()
+	lr.reportOverrides(lr.state().Statuses(), false)
+	lr.warnOfUnfollowed()
 }
 
-// warnOfUnguarded says what becomes of the schedule of the stores that this process has followed.
-func (g *limitGuard) warnOfUnguarded() {
-	s := g.state()
+// warnOfUnfollowed says what becomes of the schedule of the stores that this process has followed.
+func (lr *limitRunner) warnOfUnfollowed() {
+	s := lr.state()
 
-	for _, id := range lists.Without(g.own.Stores, s.IsFollowed) {
+	for _, id := range lists.Without(lr.own.Stores, s.IsFollowed) {
 		status, _ := s.StatusOf(id)
 
 		switch {
 		case status.Cause == limits.Paused && status.Effect == limits.InForce:
-			g.r.warnOnce("the pause continues without ebb, and can delay repairs until " + s.DescribeExpiry(id))
+			lr.r.warnOnce("the pause continues without ebb, and can delay repairs until " + s.DescribeExpiry(id))
 		case status.YieldsTo == limits.NoProcess && status.Effect == limits.Overridden:
-			g.r.warnOnce("without ebb, PD will migrate the Regions at its default speed, even outside the window")
+			lr.r.warnOnce("without ebb, PD will migrate the Regions at its default speed, even outside the window")
 		}
 	}
 }

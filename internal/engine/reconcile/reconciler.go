@@ -57,7 +57,7 @@ type Reconciler struct {
 	flags  string
 	jobs   job.Storage
 	audit  *auditEntry
-	limits *limitGuard
+	limits *limitRunner
 	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
 	lockTurn *semaphore.Weighted
 
@@ -113,7 +113,7 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 		audit:    &auditEntry{mu: semaphore.NewWeighted(1), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
 		lockTurn: semaphore.NewWeighted(1),
 	}
-	r.limits = newLimitGuard(r)
+	r.limits = newLimitRunner(r)
 
 	return r, nil
 }

@@ -35,6 +35,10 @@ const (
 	opThrottle = "throttle"
 )
 
+// followedName is the name of the finding about whether an ebb process follows the scale-in. The value is part of
+// the JSON output.
+const followedName = "guard"
+
 // Schedule changes the window and the rate cap of a scale-in. The zero value changes neither.
 type Schedule struct {
 	// Window replaces the window if SetWindow is set; nil removes it.
@@ -78,7 +82,7 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 		pause := &limits.Pause{Actor: sess.Env.Actor, Reason: opts.Reason, Until: cmp.Or(opts.Until, sess.Now().Add(opts.For)).UTC()}
 		until := limits.FormatTime(pause.Until, sess.Now())
 
-		plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), checkNoRepair(ctx, sess), checkGuarded(ctx, p, until)}
+		plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), checkNoRepair(ctx, sess), checkPauseFollowed(ctx, p, until)}
 		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, pause)...)
 		plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
 		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
@@ -337,12 +341,12 @@ func WarnIfSuspended(ctx context.Context, sess *session.Session) []finding.Findi
 	}}
 }
 
-// checkGuarded warns if no process would lift a pause for a repair.
-func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
-	unguarded := unfollowedStores(ctx, p, p.Stores.Except(reconcile.Store.IsUp))
-	if len(unguarded) == 0 {
+// checkPauseFollowed warns if no process would lift a pause for a repair.
+func checkPauseFollowed(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
+	unfollowed := unfollowedStores(ctx, p, p.Stores.Except(reconcile.Store.IsUp))
+	if len(unfollowed) == 0 {
 		summary := "the running ebb process will lift the pause if Regions need repair; " + DescribeCrash(p.Session.Snap, "the migration continues")
-		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
+		return finding.Finding{Name: followedName, Result: finding.OK, Summary: summary}
 	}
 
 	if limits.CheckSupported(p.Session.Snap) != nil {
@@ -350,9 +354,9 @@ func checkGuarded(ctx context.Context, p *reconcile.Pass, until string) finding.
 	}
 
 	return finding.Finding{
-		Name:    "guard",
+		Name:    followedName,
 		Result:  finding.Warning,
-		Stores:  unguarded,
+		Stores:  unfollowed,
 		Summary: "no ebb process is running this scale-in: if a store dies, the pause can delay repairs until " + until,
 		Next:    advice.New("to lift the pause as soon as a repair is needed, keep this running: %v", advice.Watch.On(p.Session.Flags)),
 	}
@@ -363,11 +367,11 @@ func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 	unfollowed := unfollowedStores(ctx, p, p.Stores)
 	if len(unfollowed) == 0 {
 		summary := "the running ebb process will apply the schedule; " + DescribeCrash(p.Session.Snap, "the migration continues")
-		return finding.Finding{Name: "guard", Result: finding.OK, Summary: summary}
+		return finding.Finding{Name: followedName, Result: finding.OK, Summary: summary}
 	}
 
 	return finding.Finding{
-		Name:    "guard",
+		Name:    followedName,
 		Result:  finding.Warning,
 		Stores:  unfollowed,
 		Summary: "the schedule applies only while ebb runs the scale-in, and no ebb process is running for " + cluster.StoresText(unfollowed),

@@ -80,7 +80,7 @@ func TestRunStepResults(t *testing.T) {
 func TestRun(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		fails map[string]error // by step; the key "guard STEP" fails the step's Recheck
+		fails map[string]error // by step; the key "recheck STEP" fails the step's Recheck
 		want  string
 		err   error
 	}{
@@ -98,8 +98,8 @@ func TestRun(t *testing.T) {
 			nil,
 		},
 		{
-			"the guard fails",
-			map[string]error{"guard a1": errFull},
+			"the recheck fails",
+			map[string]error{"recheck a1": errFull},
 			"a1 failed, a2 left, b1 done, b2 done, last left, always done",
 			errFull,
 		},
@@ -124,9 +124,9 @@ func TestRun(t *testing.T) {
 					s.Group = name[:1]
 				}
 
-				s.Recheck = func(context.Context) error { return tt.fails["guard "+name] }
+				s.Recheck = func(context.Context) error { return tt.fails["recheck "+name] }
 				s.Do = func(context.Context) (string, error) {
-					if tt.fails["guard "+name] != nil {
+					if tt.fails["recheck "+name] != nil {
 						t.Errorf("step %s ran although its Recheck failed", name)
 					}
 

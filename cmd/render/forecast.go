@@ -20,7 +20,7 @@ import (
 func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	are := humanize.PluralWord(len(plan.Stores), "store is", "stores are")
 
-	printOutlook(o, plan.Stores, plan.Forecast, plan.View,
+	printForecast(o, plan.Stores, plan.Forecast, plan.View,
 		"until the "+are+" Tombstone:",
 		"ebb cancel-offline"+storeArgs(plan))
 
@@ -52,9 +52,9 @@ func printFact(o *ui.Output, label string, sentences ...string) {
 	}
 }
 
-// printOutlook prints the forecast of a scale-in: data size, duration, fault tolerance and the usage of
+// printForecast prints the forecast of a scale-in: data size, duration, fault tolerance and the usage of
 // each zone.
-func printOutlook(
+func printForecast(
 	o *ui.Output,
 	stores []change.PlannedStore,
 	ahead *placement.Forecast,
