@@ -1,5 +1,6 @@
-// Package evidence collects the input of a diagnosis and of the preflight checks from PD, the hosts, TiDB and the
-// topology. Packages diagnose and preflight evaluate it.
+// Package evidence collects the input of a diagnosis and of the preflight checks: the state of the stores and their
+// Regions, from PD, the hosts, TiDB and the topology. It includes what survey finds about the machines, and unlike
+// inventory, it collects for a decision and not a list to display. Packages diagnose and preflight evaluate it.
 package evidence
 
 import (

@@ -1,4 +1,5 @@
-// Package inventory collects the status of every node of a cluster, and compares the topology with PD.
+// Package inventory lists every node of a cluster with its status for ebb display, and compares the topology with
+// PD. Unlike survey (machines) and evidence (stores and Regions), it collects no input for a check or a diagnosis.
 package inventory
 
 import (

@@ -1,5 +1,7 @@
-// Package survey finds which components of a cluster run on which machines, and in which state they are. It combines
-// the topology, PD's view and probes. Packages machine and pdhealth evaluate the results.
+// Package survey finds which components run on which machines and whether they work, to show what depends on a
+// machine. Unlike inventory, it collects input for checks and not a list to display; unlike evidence, its subject
+// is machines and PD's members, not Regions. It combines the topology, PD's view and probes. Packages machine and
+// pdhealth evaluate the results.
 package survey
 
 import (
