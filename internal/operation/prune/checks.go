@@ -146,8 +146,8 @@ func (td *Teardown) reportUninspected(err error, loggedIn bool) {
 	case unknown:
 		result = finding.Warning
 		summary = fmt.Sprintf("%s still needs manual cleanup on %s: %v", td.name(), td.SSHAddress, err)
-		next = advice.Text("delete its service and data on the host. When the hosts of all Tombstone stores are clean, " +
-			"remove their records: pd-ctl store remove-tombstone")
+		next = advice.Text("delete its service and data on the host. Leave the Tombstone record in PD, where it expires " +
+			"after 30 days: removing it by hand can crash the PD leader if PD has evicted a Tombstone store as slow")
 
 	case !errors.Is(err, sshexec.ErrUnreachable): // the host is up, so it cannot be skipped
 		next = td.AdviseOnLogin(err)
