@@ -19,11 +19,39 @@ const (
 	preliminarySilenceTimeout = 400 * time.Millisecond
 	// maxControlStores is the number of live stores that are probed for comparison.
 	maxControlStores = 3
+	// maxOutdatedSnapshots is how often a read of the cluster is repeated because a silent store has returned.
+	maxOutdatedSnapshots = 5
 
 	// reconnectTime is how long stores can need to reach a new PD leader, counted from the last write of the
 	// previous one. With a frozen disk, the election took up to 20 seconds, and the stores 10 more (8.5.7).
 	reconnectTime = time.Minute
 )
+
+// silenceProber probes the silent stores in the successive snapshots of one read of the cluster.
+type silenceProber struct {
+	sess          *Session
+	isPreliminary bool
+	// outdated counts the snapshots that probe has rejected.
+	outdated int
+}
+
+// probe probes the silent stores of snap. isFinal is false if the caller must take a new snapshot, because a store
+// has returned since. After maxOutdatedSnapshots, a store that keeps returning stays [cluster.Unconfirmed], so that
+// no check takes it for dead or for healthy.
+func (p *silenceProber) probe(ctx context.Context, snap *cluster.Snapshot) (isFinal bool, _ error) {
+	p.sess.probeSilentStores(ctx, snap, p.isPreliminary)
+
+	if p.outdated >= maxOutdatedSnapshots {
+		return true, nil
+	}
+
+	hasReturned, err := p.sess.hasStoreReturned(ctx, snap)
+	if hasReturned {
+		p.outdated++
+	}
+
+	return !hasReturned, err
+}
 
 // probeSilentStores asks the status ports of the stores that send no heartbeats, and sets their Doubt and
 // snap.HasRecentElection.

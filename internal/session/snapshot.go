@@ -70,6 +70,7 @@ func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error 
 // evaluates stores uses it, so that all report the same health for a store, and warn of an unfinished restore.
 func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	began, failed := sess.Env.Now(), make(map[cluster.StoreID]failedProbes)
+	silence := silenceProber{sess: sess}
 
 	for first := true; ; first = false {
 		snap, err := sess.PD.Snapshot(ctx)
@@ -88,26 +89,18 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 			sess.noteUntested(snap)
 
 			if sess.probeSuspectStores(ctx, snap, failed) {
-				sess.probeSilentStores(ctx, snap, false)
-
-				if isOutdated, err := sess.hasStoreReturned(ctx, snap); err != nil {
+				if isFinal, err := silence.probe(ctx, snap); err != nil {
 					return nil, err
-				} else if !isOutdated {
+				} else if isFinal {
 					return snap, ctx.Err()
 				}
 			}
 
 		case sess.Env.Now().Sub(began) >= heartbeatTimeout:
-			err := fmt.Errorf(
-				"the PD leader has kept changing for %s and is missing store heartbeats",
-				heartbeatTimeout)
-
-			return nil, failure.Unreachable.Wrap(err, "to find the cause: ebb pd health "+sess.Flags)
+			return nil, sess.changingLeaderError()
 
 		case first:
-			sess.Env.Notef(
-				"the PD leader is new: waiting up to %s for store heartbeats",
-				heartbeatTimeout)
+			sess.Env.Notef("the PD leader is new: waiting up to %s for store heartbeats", heartbeatTimeout)
 		}
 
 		if err := sess.Env.Sleep(ctx, probeInterval); err != nil {
@@ -116,28 +109,33 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	}
 }
 
+func (sess *Session) changingLeaderError() error {
+	err := fmt.Errorf("the PD leader has kept changing for %s and is missing store heartbeats", heartbeatTimeout)
+	return failure.Unreachable.Wrap(err, "to find the cause: ebb pd health "+sess.Flags)
+}
+
 // PreliminarySnapshot is a fast form of [Session.Snapshot] that lacks the health of PD's members, and does not wait
 // for a new PD leader. isComplete is false if that leader may still lack the heartbeats of live stores.
 func (sess *Session) PreliminarySnapshot(ctx context.Context) (_ *cluster.Snapshot, isComplete bool, _ error) {
-	// To report the health of its members, PD waits for each one that hangs.
-	snap, err := sess.PD.SnapshotWithout(ctx, cluster.FieldHealth)
-	if err != nil {
-		return nil, false, err
+	silence := silenceProber{sess: sess, isPreliminary: true}
+
+	for {
+		// To report the health of its members, PD waits for each one that hangs.
+		snap, err := sess.PD.SnapshotWithout(ctx, cluster.FieldHealth)
+		if err != nil {
+			return nil, false, err
+		}
+
+		if sess.isAwaitingHeartbeats(ctx, snap) {
+			return snap, false, nil
+		}
+
+		if isFinal, err := silence.probe(ctx, snap); err != nil {
+			return nil, false, err
+		} else if isFinal {
+			return snap, true, nil
+		}
 	}
-
-	if sess.isAwaitingHeartbeats(ctx, snap) {
-		return snap, false, nil
-	}
-
-	sess.probeSilentStores(ctx, snap, true)
-
-	if isOutdated, err := sess.hasStoreReturned(ctx, snap); err != nil {
-		return nil, false, err
-	} else if isOutdated {
-		return sess.PreliminarySnapshot(ctx)
-	}
-
-	return snap, true, nil
 }
 
 // isAwaitingHeartbeats reports whether stores may appear silent only because PD's leader is new.
