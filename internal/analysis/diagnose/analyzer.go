@@ -88,7 +88,8 @@ var retryAdvice = advice.Text("run the command again when PD responds")
 //
 // A warning that blocks most Regions of a running scale-in becomes a problem; in the speed stage, only
 // once the scale-in has stalled. Speed warnings become notes if a problem already blocks most Regions, or
-// if the scale-in has not started and they affect few Regions.
+// if the scale-in has not started and they affect few Regions. A transient wait of a running scale-in is a note
+// until the scale-in has stalled.
 func (a *analyzer) rankFindings() {
 	blocked := false
 
@@ -97,6 +98,8 @@ func (a *analyzer) rankFindings() {
 
 		switch {
 		case blocked && f.ID == standstillID:
+			f.Result = note
+		case f.isTransient && a.planned == nil && !a.stalled:
 			f.Result = note
 		case hasEffect && f.Result == warning && a.isMostRegions(f.Blocked):
 			f.Result = problem

@@ -21,6 +21,9 @@ type findingBuilder struct {
 	// alternatives are the remediations, of which the user must apply as many as needed specifies.
 	alternatives []advice.Advice
 	needed       int
+
+	// isTransient is set if the Regions wait for something that normally ends within a minute, without intervention.
+	isTransient bool
 }
 
 // report adds a finding for the current cause.

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"ebb/internal/analysis/finding"
 	"ebb/pdclient/cluster"
@@ -132,5 +133,37 @@ func (f *fakePD) untidy(rnd *rand.Rand, r *cluster.Region) {
 	case 4: // a joint state
 		extra.Role = cluster.IncomingVoter
 		r.Peers = append(r.Peers, extra)
+	}
+}
+
+// After an election, any stores can reach PD's new leader late, and Regions are left in the middle of their moves.
+// Besides notes and advice about speed, the only finding is that ebb cannot tell.
+func TestLateStoresAreNoAlarm(t *testing.T) {
+	t.Parallel()
+
+	for seed := range uint64(300) {
+		rnd := rand.New(rand.NewPCG(seed, 4))
+		n := 7
+		f := healthy(n, 1+rnd.IntN(6))
+
+		for i, r := range f.regions {
+			if f.untidy(rnd, &r); len(r.Peers) >= 3 { // a missing peer is a real fault
+				f.regions[i] = r
+			}
+		}
+
+		var late []id
+		for _, i := range rnd.Perm(n)[:1+rnd.IntN(n)] {
+			late = append(late, id(i+1))
+		}
+
+		f.snap.HasRecentElection = true
+		age := time.Duration(30+rnd.IntN(270)) * second // the new leader has only the persisted heartbeats
+
+		for _, c := range Run(f.collect(t, silent(age, late...), responding(late...))).Causes {
+			if c.Result != note && !c.SpeedOnly && (c.Name != UnconfirmedName || c.Result != undecided) {
+				t.Errorf("seed %d, late stores %v: %+v", seed, late, c)
+			}
+		}
 	}
 }

@@ -229,9 +229,10 @@ func checkBigRegions(a *analyzer) {
 // losing quorum.
 func checkDownPeers(a *analyzer) {
 	if waiting := a.blocked.countRegions(placement.OtherPeer); waiting.Count > 0 {
-		a.reportRegions(warning, waiting,
-			"%s {is|are} waiting for another replica that is down or lagging").
+		f := a.reportRegions(warning, waiting,
+			"%s {is|are} waiting for another replica that PD considers down or lagging").
 			withAdviceText("if the same Regions are still waiting in five minutes, " + searchLogsAdvice(waiting))
+		f.isTransient = true
 
 		return
 	}

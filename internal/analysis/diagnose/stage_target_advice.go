@@ -72,6 +72,9 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	f.Variant = "no-target"
 	if !slices.ContainsFunc(groups, a.isPersistent) {
 		f.Result, f.Variant = warning, "waits-for-target"
+
+		// Stores that respond usually reach PD again soon, and checkUnconfirmedStores reports them.
+		f.isTransient = len(stores) > 0 && len(a.filterByCondition(cluster.Unconfirmed, stores)) == len(stores)
 	}
 
 	if h.Reason == placement.NoTarget {
