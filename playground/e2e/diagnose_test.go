@@ -18,8 +18,8 @@ type diagnosis struct {
 }
 
 type namedCause struct {
-	ID, Name, Result, Next string
-	Stores, Regions        []uint64
+	ID, Name, Result, Summary, Next string
+	Stores, Regions                 []uint64
 }
 
 // diagnosis runs ebb diagnose, and checks that its exit code is that of its result.

@@ -357,11 +357,20 @@ func (u *disturber) wasPDFrozen(began time.Time) bool {
 	return u.isFrozen || began.Sub(u.thawedAt) < recoveryLag
 }
 
-// isFalseAlarm reports whether a diagnosis names a cause that is not real. It may be inconclusive only while a
-// frozen disk keeps PD from responding, or from receiving heartbeats.
-func (u *disturber) isFalseAlarm(d diagnosis, began time.Time) bool {
-	return d.Result == "unknown" && !u.wasPDFrozen(began) ||
-		slices.ContainsFunc(d.Causes, func(c namedCause) bool { return c.Result != "note" && !u.isRealCause(&c, began) })
+// falseAlarm returns the part of a diagnosis that is not true, or "": a cause that is not real, or an inconclusive
+// result. That is correct only while a frozen disk keeps PD from responding, or from receiving heartbeats.
+func (u *disturber) falseAlarm(d diagnosis, began time.Time) string {
+	for _, c := range d.Causes {
+		if c.Result != "note" && !u.isRealCause(&c, began) {
+			return fmt.Sprintf("%s %s (%s): %s", c.ID, c.Name, c.Result, c.Summary)
+		}
+	}
+
+	if d.Result == "unknown" && !u.wasPDFrozen(began) {
+		return d.Headline
+	}
+
+	return ""
 }
 
 // isRealCause reports whether a cause is real: the store that it calls silent is down, the one that it calls
@@ -402,14 +411,18 @@ func (u *disturber) checkDiagnosis() {
 
 	var d diagnosis
 
-	switch err := try(func() { d = u.diagnosis() }); {
+	err := try(func() { d = u.diagnosis() })
+
+	switch alarm := u.falseAlarm(d, began); {
 	case err != nil && u.wasPDFrozen(began) && isLeaderUnreachable(u.last):
 		u.logf("no diagnosis: %s", &u.last.errs)
 		return
 	case err != nil:
 		u.t.Errorf("no diagnosis at %s: %v\n%s", began.Format(time.TimeOnly), err, u.last)
-	case u.isFalseAlarm(d, began):
-		u.t.Errorf("false alarm at %s: %+v", began.Format(time.TimeOnly), d)
+	case alarm != "":
+		// This is printed last, so that it is not lost among the lines about later disturbances.
+		u.t.Cleanup(func() { u.t.Errorf("false alarm at %s: %s", began.Format(time.TimeOnly), alarm) })
+		u.t.Fail()
 	default:
 		return
 	}
