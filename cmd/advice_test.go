@@ -88,10 +88,15 @@ func findRecommendations(output string, clusterNames []string) (found []recommen
 	return found
 }
 
+// commandTrees holds trees in which no command line was parsed. Building one takes longer than most commands.
+var commandTrees = sync.Pool{New: func() any { return newRoot(systemEnv(ui.NewTestStreams("").Streams)) }}
+
 // cutCommand splits the text that follows "ebb" into arguments and the rest. It returns no arguments for
 // prose, which includes the mere name of a command.
 func cutCommand(text string, clusterNames []string) (args []string, rest string) {
-	c := newRoot(systemEnv(ui.NewTestStreams("").Streams))
+	c := commandTrees.Get().(*cobra.Command)
+	defer commandTrees.Put(c)
+
 	names, isValue := 0, false
 
 	for m := shellWord.FindStringSubmatch(text); m != nil; m = shellWord.FindStringSubmatch(text) {

@@ -142,6 +142,8 @@ func TestInterruptedCommands(t *testing.T) {
 }
 
 func testCommandsThatDoNotEnd(t *testing.T, transport sshexec.Transport) {
+	const pollInterval = 100 * time.Millisecond // each poll starts a process that reads all of /proc
+
 	for name, tt := range map[string]struct {
 		sleeps  string
 		timeout time.Duration
@@ -164,7 +166,7 @@ func testCommandsThatDoNotEnd(t *testing.T, transport sshexec.Transport) {
 
 			go func() {
 				for ctx.Err() == nil && !runs() {
-					time.Sleep(10 * time.Millisecond)
+					time.Sleep(pollInterval)
 				}
 
 				tt.end(s, cancel)
@@ -176,7 +178,7 @@ func testCommandsThatDoNotEnd(t *testing.T, transport sshexec.Transport) {
 			}
 
 			for runs() {
-				time.Sleep(10 * time.Millisecond)
+				time.Sleep(pollInterval)
 			}
 
 			if _, err := login.Run(t.Context(), command("true")); err != nil {

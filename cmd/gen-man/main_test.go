@@ -64,8 +64,9 @@ func TestPagesContainTheHelp(t *testing.T) {
 				c.InheritedFlags().VisitAll(addFlag)
 			}
 
+			compact := withoutSpace(page)
 			for _, text := range want {
-				if !strings.Contains(withoutSpace(page), withoutSpace(text)) {
+				if !strings.Contains(compact, withoutSpace(text)) {
 					t.Errorf("the page lacks %q", text)
 				}
 			}

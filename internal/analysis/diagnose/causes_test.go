@@ -531,21 +531,23 @@ func TestDeadStoreIsNamedWhileAnotherRestarts(t *testing.T) {
 func TestFailedRequestYieldsNoFinding(t *testing.T) {
 	t.Parallel()
 
-	for field, drop := range map[cluster.Field]func(*cluster.Snapshot){
+	drops := map[cluster.Field]func(*cluster.Snapshot){
 		cluster.FieldReplication: func(s *cluster.Snapshot) { s.Replication, s.Rules = nil, nil },
 		cluster.FieldRules:       func(s *cluster.Snapshot) { s.Rules = nil },
 		cluster.FieldSchedule:    func(s *cluster.Snapshot) { s.Schedule = nil },
 		cluster.FieldLimits:      func(s *cluster.Snapshot) { s.Limits = nil },
 		cluster.FieldEvictLeader: func(s *cluster.Snapshot) { s.EvictLeader = nil },
 		cluster.FieldPDVersion:   func(s *cluster.Snapshot) { s.PDVersion = "" },
-	} {
-		fail := func(f *fakePD) {
-			drop(f.snap)
-			f.snap.Unread[field] = errors.New("broken")
-		}
+	}
 
-		for _, e := range examples {
-			whole := Run(healthy(5, 40).collect(t, e.edits...))
+	for _, e := range examples {
+		whole := Run(healthy(5, 40).collect(t, e.edits...))
+
+		for field, drop := range drops {
+			fail := func(f *fakePD) {
+				drop(f.snap)
+				f.snap.Unread[field] = errors.New("broken")
+			}
 
 			for _, f := range Run(healthy(5, 40).collect(t, append(slices.Clone(e.edits), fail)...)).Causes {
 				if f.Result != finding.Note && formatFinding(whole, f.ID) == "ok" {
