@@ -37,6 +37,8 @@ export CGO_ENABLED := $(if $(RACE),1,0)
 GOTEST   := go test -json -vet=off $(if $(RACE),-race)
 # Many tests wait on timers, so parallelism exceeds the number of cores. The race detector leaves less idle time.
 SHORT    := -short -timeout 30m $(if $(RACE),-p 2 -parallel 6,-p 4 -parallel 12)
+# make test sets the priority of test-main.
+NICE     :=
 REPORT   := $(CURDIR)/$(BIN)/testreport -skips $(CURDIR)/.ci/skips $(if $(STRICT),-strict)
 
 LINT_VERSION := v2.15.0
@@ -60,16 +62,28 @@ kube:
 	@mkdir -p $(BIN)
 	cd kube && $(GOBUILD) -o ../$(BIN)/ebb-kube .
 
-.PHONY: race cover fuzz e2e-exhaustive e2e-pd
+.PHONY: test-others race cover fuzz e2e-exhaustive e2e-pd
 
-test: test-main test-playground test-kube ## run all tests except the long end-to-end tests
+# The playground's tests mostly wait for PD, so the main module is tested meanwhile, at a lower priority. Some of
+# its tests use real time, so PD is compiled first, and the priority is not the lowest.
+test: deps ebb playground $(BIN)/testreport ## run all tests except the long end-to-end tests
+	@status=0; \
+	$(MAKE) --no-print-directory -j 2 $(addprefix -o ,$^) test-main test-others NICE='nice -n 7' || status=$$?; \
+	cat $(BIN)/test-others.log; \
+	exit $$status
 
+# The output goes to a file, so that it does not mix with that of test-main.
+test-others:
+	@exec >$(BIN)/test-others.log 2>&1; \
+	$(MAKE) --no-print-directory -o deps -o ebb -o playground test-playground; \
+	$(MAKE) --no-print-directory test-kube
+
+# With the default of GOGC, the linker and the tests spend up to a quarter of their time collecting small heaps.
 test-main: deps $(BIN)/testreport
-	$(GOTEST) $(SHORT) $(if $(COVER),-coverpkg=./... -coverprofile=$(BIN)/cover.out) ./... | $(REPORT)
+	GOGC=400 $(NICE) $(GOTEST) $(SHORT) $(if $(COVER),-coverpkg=./... -coverprofile=$(BIN)/cover.out) ./... | $(REPORT)
 	$(if $(COVER),.ci/cover $(BIN)/cover.out)
 
-test-playground: deps build $(BIN)/testreport
-	@echo "testing the playground: the first time compiles PD, which takes minutes"
+test-playground: deps ebb playground $(BIN)/testreport
 	cd playground && EBB_BIN=$(CURDIR)/$(BIN) $(GOTEST) $(SHORT) -parallel 6 -count=1 ./... | $(REPORT)
 
 test-kube: $(BIN)/testreport
@@ -84,9 +98,15 @@ cover: ## test the main module and print the coverage of each package
 fuzz: ## run every fuzz target briefly (FUZZTIME=1m for longer)
 	.ci/fuzz $(FUZZTIME)
 
+# The unit tests that run only some of their cases with -short.
+SAMPLED := BlockedRegionsAlwaysYieldProblem|TransientStatesAreNotProblems|ChangeIsSavedWithinTenSeconds
+SAMPLED := $(SAMPLED)|ConstantMemory|SameVerdictAsOpenSSH|PlanDeletionsRandom
+
 # Every test that calls testing.Short must be selected here.
 e2e: deps $(BIN)/testreport ## run the long tests, most against a real PD (PD_SERVER=FILE for another PD)
 	$(GOTEST) ./cmd -timeout 30m -parallel 12 -run '^Test(Scripts|InterruptedAfterEachStep)$$' | $(REPORT)
+	$(GOTEST) ./internal/analysis/diagnose ./internal/pd/metadata ./jq ./sshexec ./topology -timeout 30m \
+		-run '^Test($(SAMPLED))$$' | $(REPORT)
 	$(MAKE) --no-print-directory -j 2 e2e-pd e2e-exhaustive
 
 # These tests only compute and do not depend on real time. At the lowest priority, they use the CPU time

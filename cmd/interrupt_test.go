@@ -120,7 +120,7 @@ type cut struct {
 }
 
 // cuts returns an interruption point for each write to PD, the request after it, each pause, and each
-// request after the last pause. With -short, it takes every fourth of those requests, and the last.
+// request after the last pause. With -short, it takes every fifth point, and the last.
 func cuts(writes []string, pauses, requests int) []cut {
 	var list []cut
 	seen := make(map[string]int)
@@ -149,10 +149,6 @@ func cuts(writes []string, pauses, requests int) []cut {
 	}
 
 	for i := range requests {
-		if testing.Short() && i%4 != 0 && i != requests-1 {
-			continue
-		}
-
 		list = append(list, cut{fmt.Sprintf("request %d after the last pause", i), func(f *forceCommand, interrupt func()) {
 			f.onPause(func(n int) {
 				if n == pauses-1 {
@@ -162,7 +158,19 @@ func cuts(writes []string, pauses, requests int) []cut {
 		}})
 	}
 
-	return list
+	if !testing.Short() {
+		return list
+	}
+
+	var sample []cut
+
+	for i, c := range list {
+		if i%5 == 0 || i == len(list)-1 {
+			sample = append(sample, c)
+		}
+	}
+
+	return sample
 }
 
 // onPause calls do after each pause, with its number.

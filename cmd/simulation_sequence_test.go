@@ -124,6 +124,10 @@ func selectSequences(t *testing.T) iter.Seq[*testCase] {
 		t.Fatalf("unknown value -seq.cover=%s", *sequenceCoverage)
 	}
 
+	if testing.Short() && *sequenceCoverage == "sample" {
+		size.pairs, size.random = 2, 1
+	}
+
 	cases := pairs[:size.pairs]
 
 	for range size.random {

@@ -271,6 +271,10 @@ func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 		t.Fatalf("unknown value -sim.cover=%s", *coverage)
 	}
 
+	if testing.Short() && *coverage == "sample" {
+		sizes.single, sizes.random = 9, 1
+	}
+
 	cases = s.singleFaultCases(sizes.single)
 
 	for i := range uint64(sizes.random) {

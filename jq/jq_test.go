@@ -242,7 +242,7 @@ func TestEndlessSequence(t *testing.T) {
 func TestConstantMemory(t *testing.T) {
 	const many = 20_000
 
-	for _, source := range []string{
+	sources := []string{
 		".regions[] | select(.id < 0)",
 		".regions[] as $r | $r.peers[] | select(.id < 0)",
 		".regions | map(select(.id < 0)) | length",
@@ -250,7 +250,12 @@ func TestConstantMemory(t *testing.T) {
 		"reduce .regions[].peers[] as $p ({}; .[$p.store_id | tostring] += 1)",
 		"foreach .regions[] as $r (0; . + 1; empty)",
 		"first(.regions[] | select(.id < 0))",
-	} {
+	}
+	if testing.Short() {
+		sources = sources[:1]
+	}
+
+	for _, source := range sources {
 		var used []int64
 
 		long := func(yield func([]byte, error) bool) {

@@ -201,7 +201,7 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 	defer cases.wait()
 
 	// refusal is a part of the error of the builtin transport; "" if the login succeeds.
-	for _, tt := range []struct{ name, config, known, refusal string }{
+	for i, tt := range []struct{ name, config, known, refusal string }{
 		{"Debian's configuration", "SendEnv LANG LC_*\nHashKnownHosts yes\nGSSAPIAuthentication yes", "", ""},
 		{"unknown key", "", "", ""},
 		{"unknown key, strict", strict, "", unknown},
@@ -274,6 +274,10 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 		{"BindAddress", "BindAddress 127.0.0.1", "", ""},
 		{"BindAddress of another machine", "BindAddress 192.0.2.1", "", "bind"},
 	} {
+		if testing.Short() && i%5 != 2 { // a case takes three logins
+			continue
+		}
+
 		cases.run(tt.name, func(t *testing.T) {
 			c := f.newClient(t, tt.config)
 			knownHosts, before := c.knownHosts, f.expand(tt.known)

@@ -125,8 +125,12 @@ func overlaps(a, b string) bool {
 
 // No planned directory overlaps with a remaining one, or is a path that cannot belong to a cluster.
 func TestPlanDeletionsRandom(t *testing.T) {
-	planned, exporters := 0, 0
-	for seed := range uint64(3_000) {
+	planned, exporters, seeds := 0, 0, 3_000
+	if testing.Short() {
+		seeds = 500
+	}
+
+	for seed := range uint64(seeds) {
 		e := topologyGenerator{rand.New(rand.NewPCG(seed, 4))}
 		topologies := []*Topology{e.topology("own"), e.topology("second"), e.topology("third")}[:1+e.IntN(3)]
 
@@ -162,7 +166,7 @@ func TestPlanDeletionsRandom(t *testing.T) {
 		}
 	}
 
-	if planned < 2000 || exporters < 200 {
+	if planned < seeds*2/3 || exporters < seeds/15 {
 		t.Errorf("only %d directories and %d exporters were planned", planned, exporters)
 	}
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// short is the default of -run under -short: the scripts that do not wait for a silent store.
-const short = "^TestScripts$/^(scalein_journey|cancel_half_way|check_loss|prune_exactly|pd_restore|playground_usage)$"
+// short is the default of -run under -short: a few scripts that do not wait for a silent store.
+const short = "^TestScripts$/^(scalein_journey|check_loss|prune_exactly|playground_usage)$"
 
 // defaultParallel is the default of -parallel. An idle playground uses a few percent of a core.
 const defaultParallel = "8"

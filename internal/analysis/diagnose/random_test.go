@@ -10,6 +10,15 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+// seedCount returns the number of random clusters to test: all, or a quarter with -short.
+func seedCount(all uint64) uint64 {
+	if testing.Short() {
+		return all / 4
+	}
+
+	return all
+}
+
 // obstacles returns edits that can block the scale-in of the last store, alone or in combination.
 func obstacles(rnd *rand.Rand, last id) []edit {
 	some := func(most int) (ids []id) {
@@ -38,7 +47,7 @@ func TestBlockedRegionsAlwaysYieldProblem(t *testing.T) {
 	t.Parallel()
 
 	seen := make(map[string]int)
-	for seed := range uint64(600) {
+	for seed := range seedCount(600) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		n := 4 + rnd.IntN(5)
 		edits := obstacles(rnd, id(n))
@@ -67,7 +76,7 @@ func TestTransientStatesAreNotProblems(t *testing.T) {
 	t.Parallel()
 
 	versions := []string{"v4.0.16", "v5.4.3", "v6.1.7", "v6.5.2", "v7.1.5", "v8.5.3", "v9.0.0-beta.2", "None"}
-	for seed := range uint64(400) {
+	for seed := range seedCount(400) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		f := healthy(7+rnd.IntN(6), rnd.IntN(100))
 		for i := range f.regions {

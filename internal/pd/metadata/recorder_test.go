@@ -187,6 +187,10 @@ func TestChangeIsSavedWithinTenSeconds(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				c.wantRule(time.Time{}, `{"count":5}`)
 
+				if testing.Short() && name != "frozen member" {
+					return // the polls until the next snapshot take most of the time
+				}
+
 				time.Sleep(c.every)
 
 				if n := len(c.files()); n < 2 {
