@@ -149,8 +149,10 @@ func hasReleasedAddress(s *cluster.Store) bool { return s.Gone() || s.Physically
 // Successor returns the newest store that has taken over the address of old, or nil. A process at that
 // address belongs to the successor; the data of old is elsewhere or deleted.
 func Successor(stores []cluster.Store, old *cluster.Store) (successor *cluster.Store) {
+	address := normalizeAddress(old.Address)
+
 	for i, s := range stores {
-		if s.ID == old.ID || !SameAddress(s.Address, old.Address) {
+		if s.ID == old.ID || normalizeAddress(s.Address) != address {
 			continue
 		}
 

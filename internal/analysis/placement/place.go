@@ -236,6 +236,8 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 		})
 	}
 
+	failed := lists.Map(m.stores, func(s *filteredStore) Filter { return p.failedFilters(s) & permanent })
+
 	// Try the filters that are easiest to fix first. Skip impossible fixes: labels cannot turn a TiFlash
 	// store into a TiKV store, and a dead store cannot be kept.
 	for _, f := range []Filter{LowSpace, Down, Removing, SpecialUse, Isolation, LabelConstraint} {
@@ -244,7 +246,7 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 				return other.Engine() == s.Engine()
 			}
 
-			return p.failedFilters(s)&permanent == f && (f != Removing || !m.dead.contains(s)) &&
+			return failed[s.at] == f && (f != Removing || !m.dead.contains(s)) &&
 				!m.filter(p.accepted, alike).isEmpty()
 		})
 		if !curable.isEmpty() {
