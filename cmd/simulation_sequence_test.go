@@ -124,7 +124,7 @@ func selectSequences(t *testing.T) iter.Seq[*testCase] {
 		t.Fatalf("unknown value -seq.cover=%s", *sequenceCoverage)
 	}
 
-	if testing.Short() && *sequenceCoverage == "sample" {
+	if hasSmallSample() && *sequenceCoverage == "sample" {
 		size.pairs, size.random = 2, 1
 	}
 
