@@ -79,7 +79,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 	var runnable time.Duration // how long the schedulers have been able to run
 
 	for waited := time.Duration(0); ; waited += slowSchedulerInterval {
-		gone, err := p.recheckTombstones(ctx)
+		removed, err := p.recheckTombstones(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -93,7 +93,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 			runnable = 0
 		}
 
-		slow := slices.DeleteFunc(gone, func(id cluster.StoreID) bool {
+		slow := slices.DeleteFunc(removed, func(id cluster.StoreID) bool {
 			mayBeListed := eviction.Unknown && runnable < slowSchedulerGrace
 			return !mayBeListed && !slices.Contains(eviction.Stores, id)
 		})
@@ -115,9 +115,9 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 	}
 }
 
-// recheckTombstones repeats the checks of the plan, and returns the Tombstone stores. The deletions may have taken
-// hours, during which other stores can have become Tombstone. The error is a [*change.SkipError] if the records must
-// stay.
+// recheckTombstones repeats the checks of the plan, because the deletions may have taken hours. It returns the stores
+// whose records the removal can include: the Tombstone stores, and the empty Offline stores, which PD can set to
+// Tombstone at any moment. The error is a [*change.SkipError] if the records must stay.
 func (p *Planner) recheckTombstones(ctx context.Context) ([]cluster.StoreID, error) {
 	stores, _, err := p.Site.Request.PD.Stores(ctx)
 	if err != nil {
@@ -132,7 +132,9 @@ func (p *Planner) recheckTombstones(ctx context.Context) ([]cluster.StoreID, err
 		return nil, &change.SkipError{Reason: reason}
 	}
 
-	return cluster.StoreIDs(cluster.FilterStores(stores, (*cluster.Store).Gone)), nil
+	mayBeRemoved := func(s *cluster.Store) bool { return s.Gone() || s.Leaving() && s.RegionCount == 0 }
+
+	return cluster.StoreIDs(cluster.FilterStores(stores, mayBeRemoved)), nil
 }
 
 // explainKeptTombstones returns why a store outside this plan requires PD to keep its Tombstone records, or "" if
