@@ -165,12 +165,13 @@ func TestPDDefragRecoversFullDatabase(t *testing.T) {
 	}
 }
 
-// awaitNoLeader waits until PD's own API is unavailable.
+// awaitNoLeader waits until PD's own API is unavailable. It cannot ask for /version or /health, which a member of
+// PD 8.5.7 serves without a leader.
 func (p *barePD) awaitNoLeader() {
 	p.t.Helper()
 
 	for deadline := time.Now().Add(eventually); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		resp, err := http.Get(p.Endpoints()[0] + "/pd/api/v1/version")
+		resp, err := http.Get(p.Endpoints()[0] + "/pd/api/v1/config/schedule")
 		if err != nil {
 			p.t.Fatal(err)
 		}
