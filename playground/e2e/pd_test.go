@@ -27,6 +27,9 @@ var notServing = regexp.MustCompile("TiKV cluster not bootstrapped|ErrRedirectTo
 // sendRequest sends a request to the first PD member that responds, and returns the response.
 func (b *bench) sendRequest(method, path, body string) (status int, answer string) {
 	transport := &http.Transport{TLSClientConfig: sure(b.Certs.Config()), DisableKeepAlives: true}
+	if method == http.MethodGet { // a frozen pd-server accepts the connection, and never responds
+		transport.ResponseHeaderTimeout = 10 * time.Second
+	}
 
 	answers := func(endpoint string) bool {
 		resp, err := transport.RoundTrip(sure(http.NewRequest(method, endpoint+api+path, strings.NewReader(body))))
