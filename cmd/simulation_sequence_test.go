@@ -32,6 +32,8 @@ const (
 
 // knownSequences have found a defect. They are part of every selection.
 var knownSequences = []string{
+	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; bob: ebb pause --for 1h --yes; " +
+		"alice: ebb unpause --yes",
 	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the oldest process is killed; bob: ebb throttle --rate 1 --yes",
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 6 --yes; 3 minutes pass; " +
 		"a timer repeats the first command",

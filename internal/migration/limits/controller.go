@@ -349,12 +349,15 @@ func (c *Controller) diff(s *State, maySet bool) (d difference) {
 	for _, want := range s.desired {
 		have := s.findInForce(want.Key)
 
+		// Without a TTL, only the process that wants a limit writes it. A process that was killed appears alive until
+		// its lease ends, and would never restore the limit.
+		isForeign := want.IsPermanent() && want.Cause != Paused && !c.own.concerns(want.Store)
+
 		switch {
-		case have != nil && have.IsLowered() && !want.IsLowered(): // the bucket of a cordon has to be refreshed first
+		case have != nil && have.IsLowered() && !want.IsLowered(), // the bucket of a cordon has to be refreshed first
+			have != nil && have.Cause == Paused && isForeign:
 			d.lift = append(d.lift, *s.findWritten(want.Key))
-		case !maySet, !want.IsLowered() && !mayRaise:
-		case have == nil && want.IsPermanent() && want.Cause != Paused && !c.own.concerns(want.Store):
-			// A process that was killed appears alive until its lease ends, and would never restore the limit.
+		case !maySet, isForeign, !want.IsLowered() && !mayRaise:
 		case have == nil:
 			d.set = append(d.set, Written{Limit: want, Unconfirmed: true})
 		case have.Rate != want.Rate || have.Cause != want.Cause || have.Unconfirmed || s.needsRenewal(have.Limit, want):
