@@ -386,6 +386,10 @@ func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 		return c.Result == "warning" && u.wasPDFrozen(began)
 	}
 
+	if c.Name == "down-peers" { // it names no store
+		return slices.ContainsFunc(u.Fleet.Stores(), func(s store.StoreState) bool { return u.wasDown(s.ID, began) })
+	}
+
 	if c.ID == "P23" {
 		u.mu.Lock()
 		defer u.mu.Unlock()

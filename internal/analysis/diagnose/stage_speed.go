@@ -232,7 +232,7 @@ func checkDownPeers(a *analyzer) {
 		f := a.reportRegions(warning, waiting,
 			"%s {is|are} waiting for another replica that PD considers down or lagging").
 			withAdviceText("if the same Regions are still waiting in five minutes, " + searchLogsAdvice(waiting))
-		f.isTransient = true
+		f.isTransient = a.With(cluster.Unconfirmed) != nil // PD shows their peers as Disconnected
 
 		return
 	}

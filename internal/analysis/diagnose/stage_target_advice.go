@@ -73,7 +73,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	if !slices.ContainsFunc(groups, a.isPersistent) {
 		f.Result, f.Variant = warning, "waits-for-target"
 
-		// Stores that respond usually reach PD again soon, and checkUnconfirmedStores reports them.
+		// Stores that may be serving usually reach PD again soon, and have their own finding.
 		f.isTransient = len(stores) > 0 && len(a.filterByCondition(cluster.Unconfirmed, stores)) == len(stores)
 	}
 
