@@ -93,10 +93,11 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 			runnable = 0
 		}
 
-		slow := slices.DeleteFunc(removed, func(id cluster.StoreID) bool {
-			mayBeListed := eviction.Unknown && runnable < slowSchedulerGrace
-			return !mayBeListed && !slices.Contains(eviction.Stores, id)
-		})
+		// A scheduler drops only a Tombstone store from its list.
+		slow := cluster.StoreIDs(slices.DeleteFunc(removed, func(s *cluster.Store) bool {
+			mayBeListed := eviction.Unknown && (runnable < slowSchedulerGrace || !s.Gone())
+			return !mayBeListed && !slices.Contains(eviction.Stores, s.ID)
+		}))
 
 		switch {
 		case len(slow) == 0:
@@ -118,7 +119,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 // recheckTombstones repeats the checks of the plan, because the deletions may have taken hours. It returns the stores
 // whose records the removal can include: the Tombstone stores, and the empty Offline stores, which PD can set to
 // Tombstone at any moment. The error is a [*change.SkipError] if the records must stay.
-func (p *Planner) recheckTombstones(ctx context.Context) ([]cluster.StoreID, error) {
+func (p *Planner) recheckTombstones(ctx context.Context) ([]*cluster.Store, error) {
 	stores, _, err := p.Site.Request.PD.Stores(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read the stores before removing the Tombstone records: %w", err)
@@ -134,7 +135,7 @@ func (p *Planner) recheckTombstones(ctx context.Context) ([]cluster.StoreID, err
 
 	mayBeRemoved := func(s *cluster.Store) bool { return s.Gone() || s.Leaving() && s.RegionCount == 0 }
 
-	return cluster.StoreIDs(cluster.FilterStores(stores, mayBeRemoved)), nil
+	return cluster.FilterStores(stores, mayBeRemoved), nil
 }
 
 // explainKeptTombstones returns why a store outside this plan requires PD to keep its Tombstone records, or "" if
@@ -158,7 +159,7 @@ func (p *Planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) 
 	}
 
 	return fmt.Sprintf("PD %s %s as slow, and would crash without the Tombstone records; "+
-		"when its evict-slow schedulers are no longer paused or halted, finish the removal: %v",
+		"check that its evict-slow schedulers are not paused or halted, and finish the removal later: %v",
 		verb, cluster.StoresText(ids), p.Site.PruneWith)
 }
 
