@@ -1,5 +1,5 @@
 // Package inventory lists every node of a cluster with its status for ebb display, and compares the topology with
-// PD. Unlike survey (machines) and evidence (stores and Regions), it collects no input for a check or a diagnosis.
+// PD. Unlike survey (machines) and evidence (stores and Regions), its result is only displayed.
 package inventory
 
 import (

@@ -147,7 +147,7 @@ func (td *Teardown) reportUninspected(err error, loggedIn bool) {
 		result = finding.Warning
 		summary = fmt.Sprintf("%s still needs manual cleanup on %s: %v", td.name(), td.SSHAddress, err)
 		next = advice.Text("delete its service and data on the host. Leave the Tombstone record in PD, where it expires " +
-			"after 30 days: removing it by hand can crash the PD leader if PD has evicted a Tombstone store as slow")
+			"after 30 days (PD 6.5 and later): removing it by hand can crash the PD leader if PD has evicted a Tombstone store as slow")
 
 	case !errors.Is(err, sshexec.ErrUnreachable): // the host is up, so it cannot be skipped
 		next = td.AdviseOnLogin(err)
