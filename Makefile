@@ -68,7 +68,7 @@ kube:
 # its tests use real time, so PD is compiled first, and the priority is not the lowest.
 test: deps ebb playground $(BIN)/testreport ## run all tests except the long end-to-end tests
 	@status=0; \
-	$(MAKE) --no-print-directory -j 2 $(addprefix -o ,$^) test-main test-others NICE='nice -n 7' || status=$$?; \
+	$(MAKE) --no-print-directory -j $(if $(RACE),1,2) $(addprefix -o ,$^) test-main test-others NICE='nice -n 7' || status=$$?; \
 	cat $(BIN)/test-others.log; \
 	exit $$status
 

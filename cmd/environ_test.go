@@ -103,3 +103,7 @@ func TestInstalledCompanionsAreHidden(t *testing.T) {
 		}
 	}
 }
+
+// HasSmallSample reports whether -short reduces the sample of a test. The race detector runs only with -short, so the
+// sample is not reduced there.
+func HasSmallSample() bool { return testing.Short() && !isRaceEnabled }

@@ -120,7 +120,7 @@ type cut struct {
 }
 
 // cuts returns an interruption point for each write to PD, the request after it, each pause, and each
-// request after the last pause. With -short, it takes every fifth point, and the last.
+// request after the last pause. A small sample has every fifth point, and the last.
 func cuts(writes []string, pauses, requests int) []cut {
 	var list []cut
 	seen := make(map[string]int)
@@ -158,7 +158,7 @@ func cuts(writes []string, pauses, requests int) []cut {
 		}})
 	}
 
-	if !testing.Short() {
+	if !HasSmallSample() {
 		return list
 	}
 

@@ -1,5 +1,5 @@
 //go:build race
 
-package cmd_test
+package cmd
 
 const isRaceEnabled = true

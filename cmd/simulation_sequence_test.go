@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"ebb/cmd"
 )
 
 var (
@@ -126,7 +128,7 @@ func selectSequences(t *testing.T) iter.Seq[*testCase] {
 		t.Fatalf("unknown value -seq.cover=%s", *sequenceCoverage)
 	}
 
-	if hasSmallSample() && *sequenceCoverage == "sample" {
+	if cmd.HasSmallSample() && *sequenceCoverage == "sample" {
 		size.pairs, size.random = 2, 1
 	}
 

@@ -25,6 +25,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ebb/cmd"
 	"ebb/pdclient/pdtest"
 )
 
@@ -262,10 +263,6 @@ func (s *simulator) parseCase(t *testing.T, name string) *testCase {
 	return nil
 }
 
-// hasSmallSample reports whether -short reduces the sample. Only the sample runs with the race detector, so it is
-// not reduced there.
-func hasSmallSample() bool { return testing.Short() && !isRaceEnabled }
-
 // selectCases returns the cases for the coverage that the flags ask for.
 func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 	sizes, ok := map[string]struct{ single, random int }{
@@ -275,7 +272,7 @@ func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 		t.Fatalf("unknown value -sim.cover=%s", *coverage)
 	}
 
-	if hasSmallSample() && *coverage == "sample" {
+	if cmd.HasSmallSample() && *coverage == "sample" {
 		sizes.single, sizes.random = 9, 1
 	}
 
