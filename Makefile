@@ -37,8 +37,6 @@ export CGO_ENABLED := $(if $(RACE),1,0)
 GOTEST   := go test -json -vet=off $(if $(RACE),-race)
 # Many tests wait on timers, so parallelism exceeds the number of cores. The race detector leaves less idle time.
 SHORT    := -short -timeout 30m $(if $(RACE),-p 2 -parallel 6,-p 4 -parallel 12)
-# make test sets the priority of test-main.
-NICE     :=
 REPORT   := $(CURDIR)/$(BIN)/testreport -skips $(CURDIR)/.ci/skips $(if $(STRICT),-strict)
 
 LINT_VERSION := v2.15.0
@@ -62,28 +60,18 @@ kube:
 	@mkdir -p $(BIN)
 	cd kube && $(GOBUILD) -o ../$(BIN)/ebb-kube .
 
-.PHONY: test-others race cover fuzz e2e-exhaustive e2e-pd
+.PHONY: race cover fuzz e2e-exhaustive e2e-pd
 
-# The playground's tests mostly wait for PD, so the main module is tested meanwhile, at a lower priority. Some of
-# its tests use real time, so PD is compiled first, and the priority is not the lowest.
-test: deps ebb playground $(BIN)/testreport ## run all tests except the long end-to-end tests
-	@status=0; \
-	$(MAKE) --no-print-directory -j $(if $(RACE),1,2) $(addprefix -o ,$^) test-main test-others NICE='nice -n 7' || status=$$?; \
-	cat $(BIN)/test-others.log; \
-	exit $$status
-
-# The output goes to a file, so that it does not mix with that of test-main.
-test-others:
-	@exec >$(BIN)/test-others.log 2>&1; \
-	$(MAKE) --no-print-directory -o deps -o ebb -o playground test-playground; \
-	$(MAKE) --no-print-directory test-kube
+# The modules are tested in turn. Each has tests that use real time, and those fail if another module starves them.
+test: test-main test-playground test-kube ## run all tests except the long end-to-end tests
 
 # With the default of GOGC, the linker and the tests spend up to a quarter of their time collecting small heaps.
 test-main: deps $(BIN)/testreport
-	GOGC=400 $(NICE) $(GOTEST) $(SHORT) $(if $(COVER),-coverpkg=./... -coverprofile=$(BIN)/cover.out) ./... | $(REPORT)
+	GOGC=400 $(GOTEST) $(SHORT) $(if $(COVER),-coverpkg=./... -coverprofile=$(BIN)/cover.out) ./... | $(REPORT)
 	$(if $(COVER),.ci/cover $(BIN)/cover.out)
 
 test-playground: deps ebb playground $(BIN)/testreport
+	@echo "testing the playground: the first time compiles PD, which takes minutes"
 	cd playground && EBB_BIN=$(CURDIR)/$(BIN) $(GOTEST) $(SHORT) -parallel 6 -count=1 ./... | $(REPORT)
 
 test-kube: $(BIN)/testreport
