@@ -37,6 +37,7 @@ func WeighStatusPorts(snap *cluster.Snapshot, responds map[cluster.StoreID]clust
 
 	silent := snap.With(cluster.Silent)
 	trustsPD := !snap.HasRecentElection && (len(silent) == 1 || hasLiveStore && !isPreliminary)
+	isTimeoutConclusive := reachesPorts && !isPreliminary
 
 	for _, s := range silent {
 		switch {
@@ -45,7 +46,7 @@ func WeighStatusPorts(snap *cluster.Snapshot, responds map[cluster.StoreID]clust
 			s.Doubt = cluster.DoubtStarting
 		case responds[s.ID] == cluster.Yes:
 			s.Doubt = cluster.DoubtResponds
-		case responds[s.ID] == cluster.Inconclusive && !reachesPorts && !trustsPD:
+		case responds[s.ID] == cluster.Inconclusive && !isTimeoutConclusive && !trustsPD:
 			s.Doubt = cluster.DoubtUnverified
 		}
 	}

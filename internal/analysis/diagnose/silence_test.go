@@ -27,6 +27,7 @@ func TestDoubtOfSilentStore(t *testing.T) {
 		{name: "no port responds"},
 		{name: "no port responds after an election", election: true, want: cluster.DoubtUnverified},
 		{name: "no port has responded yet", preliminary: true, want: cluster.DoubtUnverified},
+		{name: "only others have responded yet", ports: ports{3: cluster.Yes}, preliminary: true, want: cluster.DoubtUnverified},
 		{name: "no port responds, and all are silent", hasNoneLive: true, want: cluster.DoubtUnverified},
 		{name: "runs behind a firewall", process: serving, want: cluster.DoubtRuns},
 		{name: "stopped after an election", process: Process{State: "inactive"}, election: true},
