@@ -99,7 +99,7 @@ func (a *analyzer) rankFindings() {
 		switch {
 		case blocked && f.ID == standstillID:
 			f.Result = note
-		case f.isTransient && a.planned == nil && !a.stalled:
+		case a.isTransient(f) && a.planned == nil && !a.stalled:
 			f.Result = note
 		case hasEffect && f.Result == warning && a.isMostRegions(f.Blocked):
 			f.Result = problem
@@ -122,6 +122,14 @@ func (a *analyzer) rankFindings() {
 			b.Blocked-a.Blocked,
 		)
 	})
+}
+
+// isTransient reports whether a finding awaits stores, and all of them may be serving. Such stores usually reach PD
+// within a minute, and have their own finding.
+func (a *analyzer) isTransient(f *findingBuilder) bool {
+	isKnown := func(s *cluster.Store) bool { return !isHealthUnknown(a.Snapshot, s) }
+
+	return len(f.awaited) > 0 && !slices.ContainsFunc(f.awaited, isKnown)
 }
 
 // summarize returns the overall result and the headline. It also sets r.TopInHeadline.

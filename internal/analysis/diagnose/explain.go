@@ -175,7 +175,7 @@ func explainPeer(snap *cluster.Snapshot, r *cluster.Region, p cluster.Peer) Expl
 	}
 
 	switch {
-	case snap.Has(s, cluster.Unheard) && !s.PhysicallyDestroyed, snap.Has(s, cluster.Unconfirmed):
+	case isHealthUnknown(snap, s):
 		e.Health = "unknown"
 
 	case !s.Live(snap.ReadAt):

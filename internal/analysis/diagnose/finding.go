@@ -22,8 +22,8 @@ type findingBuilder struct {
 	alternatives []advice.Advice
 	needed       int
 
-	// isTransient is set if the Regions wait for something that normally ends within a minute, without intervention.
-	isTransient bool
+	// awaited are the stores without which the Regions cannot move, if the wait can end without intervention.
+	awaited storeList
 }
 
 // report adds a finding for the current cause.

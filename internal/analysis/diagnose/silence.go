@@ -198,3 +198,8 @@ func checkUnconfirmedStores(a *analyzer) {
 		f.withAdvice(advice.New("%s, and check PD: %v", network, health))
 	}
 }
+
+// isHealthUnknown reports whether PD has no recent heartbeat of a store that may be serving.
+func isHealthUnknown(snap *cluster.Snapshot, s *cluster.Store) bool {
+	return snap.Has(s, cluster.Unheard) && !s.PhysicallyDestroyed || snap.Has(s, cluster.Unconfirmed)
+}

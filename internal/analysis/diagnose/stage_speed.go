@@ -10,6 +10,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -232,7 +233,10 @@ func checkDownPeers(a *analyzer) {
 		f := a.reportRegions(warning, waiting,
 			"%s {is|are} waiting for another replica that PD considers down or lagging").
 			withAdviceText("if the same Regions are still waiting in five minutes, " + searchLogsAdvice(waiting))
-		f.isTransient = a.With(cluster.Unconfirmed) != nil // PD shows their peers as Disconnected
+
+		for _, h := range a.blocked {
+			f.awaited = lists.AppendNew(f.awaited, a.stores(h.Awaited...)...)
+		}
 
 		return
 	}

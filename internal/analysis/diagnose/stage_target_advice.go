@@ -71,10 +71,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 
 	f.Variant = "no-target"
 	if !slices.ContainsFunc(groups, a.isPersistent) {
-		f.Result, f.Variant = warning, "waits-for-target"
-
-		// Stores that may be serving usually reach PD again soon, and have their own finding.
-		f.isTransient = len(stores) > 0 && len(a.filterByCondition(cluster.Unconfirmed, stores)) == len(stores)
+		f.Result, f.Variant, f.awaited = warning, "waits-for-target", stores
 	}
 
 	if h.Reason == placement.NoTarget {

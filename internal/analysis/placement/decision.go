@@ -82,6 +82,8 @@ type Decision struct {
 	rivals int
 	// surplus are the stores whose extra peers PD removes before it replaces this peer.
 	surplus storeSet
+	// awaited are the stores whose peers or new peers PD waits for. It applies only if Reason is OtherPeer.
+	awaited storeSet
 }
 
 // layout is one Region as PD's checkers see it.

@@ -156,11 +156,7 @@ func (s *Survey) unknownTimeReason(o *Forecast, schedule *allocation) string {
 
 	isBusy := func(id cluster.StoreID) bool { return s.m.store(id).IsBusy }
 
-	isSilent := func(s *filteredStore) bool {
-		return s.fails&(Disconnected|Down) == Disconnected
-	}
-
-	awaitsPeer := func(h BlockedRegions) bool { return h.Reason == OtherPeer }
+	awaitsPeer := func(h BlockedRegions) bool { return len(h.Awaited) > 0 }
 
 	swaps := func(op *cluster.Operator) bool {
 		return strings.Contains(op.Desc, "swap-fit")
@@ -178,7 +174,7 @@ func (s *Survey) unknownTimeReason(o *Forecast, schedule *allocation) string {
 		return cluster.StoresText(o.Crowded) + " will fill up during the migration"
 	case slices.ContainsFunc(o.TargetStores, isBusy):
 		return "a target store is busy, so PD sends it no Regions"
-	case slices.ContainsFunc(o.Blocked, awaitsPeer) && slices.ContainsFunc(s.m.stores, isSilent):
+	case slices.ContainsFunc(o.Blocked, awaitsPeer):
 		return "Regions are waiting for a replica on a disconnected store"
 	case s.twice > many:
 		return "PD may move " + humanize.Plural(s.twice, "Region") +

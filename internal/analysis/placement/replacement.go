@@ -35,7 +35,7 @@ func (l *layout) findReplacement(p *placedPeer) Decision {
 
 	// PD removes extra peers only when every rule is satisfied by healthy peers.
 	extras := len(l.peers) - len(fitted)
-	unwell := slices.ContainsFunc(fitted, func(p *placedPeer) bool {
+	unwell := lists.Where(fitted, func(p *placedPeer) bool {
 		return p.lag > 0 || p.on.fails&Disconnected != 0
 	})
 	incomplete := slices.ContainsFunc(needs, func(n *newPeer) bool {
@@ -46,7 +46,7 @@ func (l *layout) findReplacement(p *placedPeer) Decision {
 		return f
 	}
 
-	if !unwell && !incomplete {
+	if len(unwell) == 0 && !incomplete {
 		if slices.Contains(fitted, p) {
 			f.surplus = storesOf(l.peers).without(storesOf(fitted))
 		}
@@ -60,15 +60,15 @@ func (l *layout) findReplacement(p *placedPeer) Decision {
 	f = l.decisionFor(p, l.planNewPeers(fits, l.peers))
 
 	switch {
-	case f.Reason == Waiting && extra && unwell:
-		f.Reason = OtherPeer
+	case f.Reason == Waiting && extra && len(unwell) > 0:
+		f.Reason, f.awaited = OtherPeer, storesOf(unwell)
 	case f.Reason != NoTarget:
 	case extras > 1 && (extra || freed): // PD may remove one of several extra peers earlier
 		f.Reason = Undecided
 	case extra && f.Needs < len(needs): // a rule that loses a peer may adopt this one
 		f.Reason = Undecided
-	case unwell && freed:
-		f.Reason = OtherPeer
+	case len(unwell) > 0 && freed:
+		f.Reason, f.awaited = OtherPeer, storesOf(unwell)
 	case freed:
 		f.Rule = cmp.Or(l.findUnmatchedRule(), f.Rule)
 	}
@@ -107,7 +107,7 @@ func (l *layout) findReplacementWithoutRules(p *placedPeer) Decision {
 		case other.on == unknownStore && i <= slices.Index(order, p):
 			return Decision{Reason: UnknownStore}
 		case other.Role == cluster.Learner && !p.expired:
-			return Decision{Reason: OtherPeer}
+			return Decision{Reason: OtherPeer, awaited: storesOf([]*placedPeer{other})}
 		case other.on == unknownStore:
 		case other.mustMove && extra > 0:
 			extra-- // PD drops it
@@ -209,7 +209,7 @@ func (l *layout) leastWanted(set storeSet) storeSet {
 // decisionFor derives the decision for p from the Region's new peers. An extra peer is not replaced; PD
 // removes it once no peer is missing.
 func (l *layout) decisionFor(p *placedPeer, needs []*newPeer) Decision {
-	f := Decision{Reason: l.checkLeaderTransfer(p, needs)}
+	f := l.checkLeaderTransfer(p, needs)
 
 	awaited := lists.Where(needs, func(n *newPeer) bool {
 		return n.old == missingPeer
@@ -249,6 +249,8 @@ func (l *layout) decisionFor(p *placedPeer, needs []*newPeer) Decision {
 		return n.place.best == best || n.rule == own.rule && n.place.best.intersects(best)
 	}))
 
+	busy := lists.Where(awaited[:at], func(n *newPeer) bool { return n.place.busy })
+
 	switch {
 	case !own.met:
 		f.Rule, f.Reason = own.rule, l.noTargetReason(own, needs, awaited)
@@ -257,8 +259,8 @@ func (l *layout) decisionFor(p *placedPeer, needs []*newPeer) Decision {
 		f.Rule, f.Reason = own.rule, TargetBusy
 	case own.place.unsure:
 		f.Reason = Unknown
-	case slices.ContainsFunc(awaited[:at], func(n *newPeer) bool { return n.place.busy }):
-		f.Reason = OtherPeer
+	case len(busy) > 0:
+		f.Reason, f.awaited = OtherPeer, busy[0].place.best
 	}
 
 	return f
@@ -279,14 +281,14 @@ func (l *layout) noTargetReason(own *newPeer, needs, awaited []*newPeer) Reason 
 	return NoTarget
 }
 
-// checkLeaderTransfer returns Waiting if p is not the leader or another peer can take over. Otherwise it
-// returns the reason that blocks the transfer.
-func (l *layout) checkLeaderTransfer(p *placedPeer, needs []*newPeer) Reason {
+// checkLeaderTransfer decides on Waiting if p is not the leader or another peer can take over. Otherwise it
+// names the reason that blocks the transfer.
+func (l *layout) checkLeaderTransfer(p *placedPeer, needs []*newPeer) Decision {
 	if !p.leads {
-		return Waiting
+		return Decision{Reason: Waiting}
 	}
 
-	silentHeir, doubt := false, false
+	silentHeirs, doubt := storeSet{}, false
 
 	for _, heir := range l.peers {
 		switch connected := heir.on.fails&Disconnected == 0; {
@@ -294,9 +296,9 @@ func (l *layout) checkLeaderTransfer(p *placedPeer, needs []*newPeer) Reason {
 		case heir.Role == cluster.Learner:
 			doubt = doubt || connected // a voter rule may promote it
 		case connected:
-			return Waiting
+			return Decision{Reason: Waiting}
 		default:
-			silentHeir = true
+			silentHeirs = silentHeirs.union(setOf(heir.on))
 		}
 	}
 
@@ -310,20 +312,20 @@ func (l *layout) checkLeaderTransfer(p *placedPeer, needs []*newPeer) Reason {
 
 		leaders := l.filter(n.place.passing, l.canLead)
 		if leaders == n.place.passing {
-			return Waiting
+			return Decision{Reason: Waiting}
 		}
 
 		doubt = doubt || !leaders.isEmpty()
 	}
 
 	switch {
-	case silentHeir:
-		return OtherPeer
+	case !silentHeirs.isEmpty():
+		return Decision{Reason: OtherPeer, awaited: silentHeirs}
 	case doubt:
-		return LeaderUndecided
+		return Decision{Reason: LeaderUndecided}
 	}
 
-	return NoNewLeader
+	return Decision{Reason: NoNewLeader}
 }
 
 // canLead reports whether PD allows leaders on the store and a leader or voter rule accepts it. It ignores

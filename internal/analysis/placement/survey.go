@@ -95,6 +95,9 @@ type BlockedRegions struct {
 	Targets []cluster.StoreID `json:"targets,omitempty"`
 	// Others is set if stores in a worse location become eligible once PD stops waiting for Targets.
 	Others bool `json:"others,omitempty"`
+	// Awaited are the disconnected stores that the Regions wait for, if Reason is OtherPeer. It is empty if they
+	// wait only for peers on connected stores.
+	Awaited []cluster.StoreID `json:"awaited,omitempty"`
 	// Missing is the number of additional stores needed.
 	Missing int                 `json:"missing,omitempty"`
 	Regions cluster.RegionCount `json:"regions"`
@@ -394,6 +397,12 @@ func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Decision) {
 
 	same.Targets = lists.AppendNew(same.Targets, h.Targets...)
 	slices.Sort(same.Targets)
+
+	if f.Reason == OtherPeer {
+		disconnected := s.m.filter(f.awaited, func(s *filteredStore) bool { return s.fails&Disconnected != 0 })
+		same.Awaited = lists.AppendNew(same.Awaited, s.m.ids(disconnected)...)
+		slices.Sort(same.Awaited)
+	}
 }
 
 // Forecast returns the forecast for the Regions added so far.

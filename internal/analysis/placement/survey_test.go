@@ -109,6 +109,15 @@ func TestTime(t *testing.T) {
 	given("abca", "PD moves only 64 Regions at a time (replica-schedule-limit)", limit(4, 0, 0))
 	given("abca", "PD does not yet know the size of 60 Regions", size(0))
 	given("abca", "60 Regions are waiting for store 4, which cannot receive Regions now", silent(4, cluster.StateDisconnected))
+
+	// Without placement rules, PD waits for a learner. Only its own store can be the reason.
+	given("abcab", "Regions are waiting for a replica on a disconnected store",
+		rulesOff, learner(4), silent(4, cluster.StateDisconnected))
+	given("abcab", "", rulesOff, learner(4), silent(5, cluster.StateDisconnected))
+
+	// The only target store has an extra peer, which PD keeps while the leaving store is disconnected.
+	given("abca", "Regions are waiting for a replica on a disconnected store",
+		on(2, 1, 3), learner(4), silent(1, cluster.StateDisconnected))
 }
 
 // The duration is unknown if it depends on PD's other work.
