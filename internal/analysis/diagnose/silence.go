@@ -26,7 +26,8 @@ const firstHeartbeatTime = 15 * time.Second
 // port responded, and No if its host refused the connection. It also has a few live stores, which show whether
 // ebb reaches status ports at all. isPreliminary is set if the caller has not waited for slow responses.
 //
-// If ebb reaches no status port, it trusts PD, unless PD's leader is new or receives no heartbeats at all.
+// If ebb reaches no status port, it trusts PD, unless PD's leader is new or receives no heartbeats at all. A
+// preliminary answer trusts PD only about a single silent store.
 func WeighStatusPorts(snap *cluster.Snapshot, responds map[cluster.StoreID]cluster.Answer, isPreliminary bool) {
 	var reachesPorts, hasLiveStore bool
 
