@@ -79,7 +79,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 	var runnable time.Duration // how long the schedulers have been able to run
 
 	for waited := time.Duration(0); ; waited += slowSchedulerInterval {
-		removed, err := p.recheckTombstones(ctx)
+		candidates, err := p.recheckTombstones(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -94,7 +94,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 		}
 
 		// A scheduler drops only a Tombstone store from its list.
-		slow := cluster.StoreIDs(slices.DeleteFunc(removed, func(s *cluster.Store) bool {
+		slow := cluster.StoreIDs(slices.DeleteFunc(candidates, func(s *cluster.Store) bool {
 			mayBeListed := eviction.Unknown && (runnable < slowSchedulerGrace || !s.Gone())
 			return !mayBeListed && !slices.Contains(eviction.Stores, s.ID)
 		}))
