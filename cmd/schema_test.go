@@ -7,10 +7,11 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -156,22 +157,34 @@ func ownerOf(of reflect.Type, index []int) reflect.Type {
 	return of
 }
 
-// fieldComments are the comments of all struct fields of the module, by package.Type.Field.
+// sourceFiles returns the Go files of the packages that ebb is built from, without tests. It does not walk the
+// repository: go test would then discard its cached result whenever bin or .git changes.
+func sourceFiles(t *testing.T) (paths []string) {
+	t.Helper()
+
+	packages, err := exec.Command("go", "list", "-deps", "./ebb").Output()
+	if err != nil {
+		t.Fatalf("list the packages of ebb: %v", err)
+	}
+
+	for name := range strings.FieldsSeq(string(packages)) {
+		if dir, ok := strings.CutPrefix(name, "ebb/"); ok {
+			files, _ := filepath.Glob(filepath.Join("..", dir, "*.go")) // the pattern is valid
+			paths = append(paths, files...)
+		}
+	}
+
+	return slices.DeleteFunc(paths, func(path string) bool { return strings.HasSuffix(path, "_test.go") })
+}
+
+// fieldComments are the comments of all struct fields of ebb, by package.Type.Field.
 func fieldComments(t *testing.T) map[string]string {
 	comments := make(map[string]string)
-	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && d.Name() == "playground":
-			return fs.SkipDir
-		case filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go"):
-			return nil
-		}
 
+	for _, path := range sourceFiles(t) {
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments)
 		if err != nil {
-			return err
+			t.Fatal(err)
 		}
 
 		ast.Inspect(file, func(n ast.Node) bool {
@@ -181,11 +194,6 @@ func fieldComments(t *testing.T) map[string]string {
 
 			return true
 		})
-
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 
 	return comments

@@ -1,9 +1,7 @@
 package cmd
 
 import (
-	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -64,17 +62,12 @@ func TestEnvironmentTopic(t *testing.T) {
 	getenv := regexp.MustCompile(`etenv\("([A-Z_]+)"\)`)
 	found := 0
 
-	err = filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && (d.Name() == "playground" || strings.HasSuffix(d.Name(), "test")):
-			return fs.SkipDir
-		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
-			return nil
+	for _, path := range sourceFiles(t) {
+		source, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
 		}
 
-		source, err := os.ReadFile(path)
 		for _, m := range getenv.FindAllStringSubmatch(string(source), -1) {
 			found++
 
@@ -82,10 +75,9 @@ func TestEnvironmentTopic(t *testing.T) {
 				t.Errorf("%s: %s is not in help environment", path, m[1])
 			}
 		}
+	}
 
-		return err
-	})
-	if err != nil || found < 7 {
-		t.Errorf("%d variables: %v", found, err)
+	if found < 7 {
+		t.Errorf("found only %d variables", found)
 	}
 }
