@@ -429,7 +429,7 @@ func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 		maps.DeleteFunc(r.Settings, func(id cluster.StoreID, _ Settings) bool { return s.Err == nil && s.cluster.Store(id).Gone() })
 
 		// An entry that another process has replaced meanwhile stays.
-		r.Written = lists.Without(r.Written, func(w Written) bool { return slices.ContainsFunc(lifted, w.isEqual) })
+		r.Written = lists.Without(r.Written, func(w Written) bool { return slices.ContainsFunc(lifted, w.isSameWrite) })
 
 		for _, w := range set {
 			r.putWritten(w)
@@ -459,14 +459,15 @@ func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 	return cmp.Or(slices.Concat(errs, setErrs, []error{err})...)
 }
 
-func (w Written) isEqual(other Written) bool {
-	return w.Key == other.Key && w.Rate == other.Rate && w.Until.Equal(other.Until)
+// isSameWrite reports whether an entry has not been written again since the other copy was read.
+func (w Written) isSameWrite(other Written) bool {
+	return w.Key == other.Key && w.Nonce == other.Nonce
 }
 
 // hasChangedSince reports whether a limit was written or lifted, or its store began to start, after old was read.
 func (r *Record) hasChangedSince(old *Record, k Key) bool {
 	before, now := cmp.Or(old.findWritten(k), new(Written)), cmp.Or(r.findWritten(k), new(Written))
-	return !before.isEqual(*now) || r.Starting[k.Store].After(old.Starting[k.Store])
+	return !before.isSameWrite(*now) || r.Starting[k.Store].After(old.Starting[k.Store])
 }
 
 // lift restores the configured limit, if PD can still have that of ebb.

@@ -248,6 +248,18 @@ func TestProcessesAgree(t *testing.T) {
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 
+	specify(t, "if a new pause follows a lift that is not yet recorded", func(w *world) {
+		a := w.start("a").follow()
+		a.pause(time.Hour)
+		a.pd.afterSet = func() { w.start("pause").pause(time.Hour) }
+
+		a.set(limits.Settings{})
+		w.wantLeavingRate(limits.Stopped)
+
+		a.set(limits.Settings{})
+		w.wantRestored()
+	}, withTTL, withoutTTL)
+
 	specify(t, "if a lift overtakes a new pause", func(w *world) {
 		a := w.start("a").follow()
 		a.pause(time.Hour)

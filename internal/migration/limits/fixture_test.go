@@ -65,8 +65,8 @@ type hookedPD struct {
 	// version, if set, replaces that of PD.
 	version string
 
-	mu                      sync.Mutex
-	beforeStores, beforeSet func()
+	mu                                sync.Mutex
+	beforeStores, beforeSet, afterSet func()
 }
 
 func (pd *hookedPD) runHook(hook *func()) {
@@ -99,11 +99,15 @@ func (pd *hookedPD) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 
 func (pd *hookedPD) SetStoreLimit(ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64) error {
 	pd.runHook(&pd.beforeSet)
+	defer pd.runHook(&pd.afterSet)
+
 	return pd.Client.SetStoreLimit(ctx, id, t, rate)
 }
 
 func (pd *hookedPD) SetStoreLimitTTL(ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64, ttl time.Duration) error {
 	pd.runHook(&pd.beforeSet)
+	defer pd.runHook(&pd.afterSet)
+
 	return pd.Client.SetStoreLimitTTL(ctx, id, t, rate, ttl)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -115,6 +116,9 @@ type Written struct {
 	Replaces float64 `json:"replaces,omitempty"`
 	// Unconfirmed is set until PD has accepted the limit.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Nonce is a random number that changes whenever the entry is written. It tells a limit from an equal one that
+	// another process has set later.
+	Nonce uint32 `json:"nonce,omitempty"`
 }
 
 // Validate implements [state.Value].
@@ -236,6 +240,7 @@ func (r *Record) findWritten(k Key) *Written {
 }
 
 func (r *Record) putWritten(w Written) {
+	w.Nonce = rand.Uint32()
 	r.Written = append(slices.DeleteFunc(r.Written, func(other Written) bool { return other.Key == w.Key }), w)
 }
 
