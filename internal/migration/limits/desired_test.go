@@ -150,6 +150,12 @@ func TestDomains(t *testing.T) {
 		{name: "a zone keeps one target store", state: withOffline(1), queued: []cluster.StoreID{4}, want: byZone},
 		{name: "a zone is leaving", state: withOffline(1), queued: []cluster.StoreID{4, 7}, want: byEngine},
 		{name: "the rest of a zone is full", state: withFull(1), queued: []cluster.StoreID{4, 7}, want: byEngine},
+		{
+			name:   "the rest of a zone is dead",
+			state:  func(c *Cluster) { c.Store(1).LastHeartbeat = c.ReadAt.Add(-time.Hour) },
+			queued: []cluster.StoreID{4, 7},
+			want:   byEngine,
+		},
 		{name: "a store has no zone", state: func(c *Cluster) { c.Store(9).Labels = nil }, want: byEngine},
 		{name: "more zones than voters", state: func(c *Cluster) { c.Store(9).Labels[0].Value = "d" }, want: byEngine},
 		{name: "more voters than zones", state: func(c *Cluster) { c.Rules[0].Count = 5 }, want: byEngine},

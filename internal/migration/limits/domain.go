@@ -36,7 +36,8 @@ func NewDomains(snap *cluster.Snapshot, queued []cluster.StoreID) Domains {
 
 	for _, s := range cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && s.Engine() == cluster.TiKV }) {
 		zone := s.Label(label)
-		isTarget := s.State == cluster.Up && !snap.Has(s, cluster.Full) && !slices.Contains(queued, s.ID)
+		isUsable := !snap.Has(s, cluster.Full) && !s.Silent(snap.ReadAt)
+		isTarget := s.State == cluster.Up && isUsable && !slices.Contains(queued, s.ID)
 		canReceive[zone] = canReceive[zone] || isTarget
 	}
 
