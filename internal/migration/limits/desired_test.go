@@ -140,6 +140,10 @@ func TestDesired(t *testing.T) {
 func TestDomains(t *testing.T) {
 	const byZone, byEngine = "[[1 4 7] [2 5 8] [3 6 9] [10]]", "[[1 2 3 4 5 6 7 8 9] [10]]"
 
+	withSilent := func(d time.Duration, regions int) func(*Cluster) {
+		return func(c *Cluster) { c.Store(1).LastHeartbeat, c.Store(1).RegionCount = c.ReadAt.Add(-d), regions }
+	}
+
 	for _, tt := range []struct {
 		name   string
 		state  func(*Cluster)
@@ -150,12 +154,9 @@ func TestDomains(t *testing.T) {
 		{name: "a zone keeps one target store", state: withOffline(1), queued: []cluster.StoreID{4}, want: byZone},
 		{name: "a zone is leaving", state: withOffline(1), queued: []cluster.StoreID{4, 7}, want: byEngine},
 		{name: "the rest of a zone is full", state: withFull(1), queued: []cluster.StoreID{4, 7}, want: byEngine},
-		{
-			name:   "the rest of a zone is dead",
-			state:  func(c *Cluster) { c.Store(1).LastHeartbeat = c.ReadAt.Add(-time.Hour) },
-			queued: []cluster.StoreID{4, 7},
-			want:   byEngine,
-		},
+		{name: "the rest of a zone is dead", state: withSilent(time.Hour, 0), queued: []cluster.StoreID{4, 7}, want: byEngine},
+		{name: "an empty store is restarting", state: withSilent(time.Minute, 0), queued: []cluster.StoreID{4, 7}, want: byZone},
+		{name: "a new PD leader has an old heartbeat", state: withSilent(time.Hour, 100), queued: []cluster.StoreID{4, 7}, want: byZone},
 		{name: "a store has no zone", state: func(c *Cluster) { c.Store(9).Labels = nil }, want: byEngine},
 		{name: "more zones than voters", state: func(c *Cluster) { c.Store(9).Labels[0].Value = "d" }, want: byEngine},
 		{name: "more voters than zones", state: func(c *Cluster) { c.Rules[0].Count = 5 }, want: byEngine},

@@ -36,9 +36,7 @@ func NewDomains(snap *cluster.Snapshot, queued []cluster.StoreID) Domains {
 
 	for _, s := range cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && s.Engine() == cluster.TiKV }) {
 		zone := s.Label(label)
-		isUsable := !snap.Has(s, cluster.Full) && !s.Silent(snap.ReadAt)
-		isTarget := s.State == cluster.Up && isUsable && !slices.Contains(queued, s.ID)
-		canReceive[zone] = canReceive[zone] || isTarget
+		canReceive[zone] = canReceive[zone] || isTarget(snap, s) && !slices.Contains(queued, s.ID)
 	}
 
 	_, hasUnlabeled := canReceive[""]
@@ -50,6 +48,13 @@ func NewDomains(snap *cluster.Snapshot, queued []cluster.StoreID) Domains {
 	}
 
 	return Domains{label}
+}
+
+// isTarget reports whether PD can move Regions to a store. A silent store that still has Regions counts: it may only
+// appear silent to a new PD leader, and otherwise all limits yield to its repair.
+func isTarget(snap *cluster.Snapshot, s *cluster.Store) bool {
+	isDead := s.RegionCount == 0 && !s.MayReturn(snap.ReadAt)
+	return s.State == cluster.Up && !snap.Has(s, cluster.Full) && !isDead
 }
 
 // Of returns the domain of a store.
