@@ -249,6 +249,8 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		case write.by == p && b.Kind == "add-peer" && now.isUp(b.Store) && w.isLowered(b) && w.pd.IsEmpty(b) && !warnsOf(p.output(), b.Store):
 			o.report(p, invariantRestore, "it exited without a warning, but PD still applies the lifted limit of store %d", b.Store)
 
+		case slices.ContainsFunc(w.processes, o.appearsToMigrate): // it can have resumed the job of the writer
+
 		case isResponsible && !isConfigured && write.isPermanent && time.Since(write.by.lastInteraction) > 2*time.Minute:
 			o.report(p, invariantRestore, "it exited with 0, and left the permanent %s limit of an earlier process on store %d", b.Kind, b.Store)
 		}
