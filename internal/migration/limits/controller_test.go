@@ -567,3 +567,22 @@ func TestStoreLimitV2(t *testing.T) {
 		w.wantRestored()
 	}, withTTL)
 }
+
+func TestStatusNamesTheLimitThatPDHas(t *testing.T) {
+	specify(t, "a pause that never replaced a rate cap", func(w *world) {
+		a := w.start("a").follow()
+		a.set(limits.Settings{Rate: 5})
+
+		w.failAlways("POST /store/1/limit")
+		w.pd.Silence(2, time.Minute)
+
+		_ = a.Edit(w.Context(), func(r *limits.Record) {
+			r.Edit([]cluster.StoreID{1}, func(s *limits.Settings) { s.Pause = &limits.Pause{Actor: "bob", Until: time.Now().Add(time.Hour)} })
+		})
+
+		const want = "the rate cap of store 1 is still in force, although PD receives no heartbeats from store 2"
+		if got, _ := a.State().StatusOf(1); got.String() != want {
+			w.Errorf("status = %q, want %q", got, want)
+		}
+	}, withTTL, withoutTTL)
+}

@@ -288,17 +288,15 @@ func (s *State) Statuses() (all []Status) {
 }
 
 func (s *State) statusOf(w Wish, override *Override) Status {
-	status := Status{Cause: w.Cause, Effect: InForce}
-
-	switch w.Cause {
-	case Paused:
-		status.Actor = s.Settings[w.Store].Pause.Actor
-	case Cordoned:
-		status.Actor = w.Run.Actor
-	}
+	status := Status{Cause: w.Cause, Effect: InForce, Actor: s.actorOf(w)}
 
 	have := s.findInForce(w.Key)
 	isInForce := have != nil && have.IsLowered() && (override != nil || have.Rate <= w.Rate)
+
+	// Nobody applies a wish that is overridden, so PD can still have the limit of an earlier one.
+	if isInForce && override != nil && have.Cause != w.Cause {
+		status.Cause, status.Actor = have.Cause, ""
+	}
 
 	switch {
 	case override != nil && !isInForce:
@@ -322,6 +320,18 @@ func (s *State) statusOf(w Wish, override *Override) Status {
 	}
 
 	return status
+}
+
+// actorOf returns who has paused or cordoned a store, or "" for other wishes.
+func (s *State) actorOf(w Wish) string {
+	switch w.Cause {
+	case Paused:
+		return s.Settings[w.Store].Pause.Actor
+	case Cordoned:
+		return w.Run.Actor
+	}
+
+	return ""
 }
 
 // IsUnwanted reports whether PD has the limit although it should not.
