@@ -249,7 +249,7 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		case write.by == p && b.Kind == "add-peer" && now.isUp(b.Store) && w.isLowered(b) && w.pd.IsEmpty(b) && !warnsOf(p.output(), b.Store):
 			o.report(p, invariantRestore, "it exited without a warning, but PD still applies the lifted limit of store %d", b.Store)
 
-		case slices.ContainsFunc(w.processes, o.appearsToMigrate): // it can have resumed the job of the writer
+		case o.appearsNeeded(b): // another process has resumed the job of the writer
 
 		case isResponsible && !isConfigured && write.isPermanent && time.Since(write.by.lastInteraction) > 2*time.Minute:
 			o.report(p, invariantRestore, "it exited with 0, and left the permanent %s limit of an earlier process on store %d", b.Kind, b.Store)
@@ -265,6 +265,26 @@ func (o *oracle) appearsToMigrate(p *process) bool {
 
 	return p.dead && p.line.followsMigration() && time.Since(p.lastInteraction) <= p.audit.locks.leaseTTL &&
 		(slices.ContainsFunc(w.storeIDs, now.isOffline) || slices.ContainsFunc(p.audit.targets, isQueued))
+}
+
+// appearsNeeded reports whether a limit can belong to the job of a process that appears to migrate.
+func (o *oracle) appearsNeeded(b pdtest.Bucket) bool {
+	leaving := []storeID{b.Store}
+
+	if b.Kind == "add-peer" { // a cordon belongs to the stores that leave with --to
+		leaving = nil
+
+		for _, p := range o.world.processes {
+			if p.line.has("--to") {
+				leaving = append(leaving, p.line.stores()...)
+			}
+		}
+	}
+
+	return slices.ContainsFunc(o.world.processes, func(p *process) bool {
+		follows := func(id storeID) bool { return !p.line.has("-N") || slices.Contains(p.line.stores(), id) }
+		return o.appearsToMigrate(p) && slices.ContainsFunc(leaving, follows)
+	})
 }
 
 // warnsOf reports whether the output has a warning about the limit of a store.

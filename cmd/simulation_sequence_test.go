@@ -34,6 +34,8 @@ const (
 
 // knownSequences have found a defect. They are part of every selection.
 var knownSequences = []string{
+	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
+		"the oldest process is killed; bob: ebb cancel-offline -N 6 --yes",
 	"PD 26.3; alice: ebb scale-in -N 5 --window 00:00-01:01;01:04-24:00 --prune --yes; bob: ebb throttle --rate 1 --yes; " +
 		"the oldest process is killed",
 	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; tiup prunes the Tombstone stores; " +
