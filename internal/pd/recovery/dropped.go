@@ -8,9 +8,11 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -32,6 +34,39 @@ func droppedStores(sess *session.Session, snap *cluster.Snapshot) (dropped []*cl
 	return dropped
 }
 
+// droppedSet has the dropped stores that are not leaving.
+type droppedSet struct {
+	stores []*cluster.Store
+	// cancelled are those that only keep an offline mark, because cancel-offline ran without the topology.
+	cancelled []cluster.StoreID
+}
+
+func newDroppedSet(sess *session.Session, snap *cluster.Snapshot, cancelled map[cluster.StoreID]*job.CancelledStore) droppedSet {
+	d := droppedSet{stores: slices.DeleteFunc(droppedStores(sess, snap), (*cluster.Store).Leaving)}
+	ids := cluster.StoreIDs(d.stores)
+
+	for _, n := range sess.Match(snap).Nodes { // only those in the topology
+		if n.Store != nil && slices.Contains(ids, n.Store.ID) && cancelled[n.Store.ID] != nil {
+			d.cancelled = append(d.cancelled, n.Store.ID)
+		}
+	}
+
+	return d
+}
+
+// advise returns how to make PD and the topology agree on a store.
+func (d droppedSet) advise(sess *session.Session, id cluster.StoreID) advice.Advice {
+	if slices.Contains(d.cancelled, id) {
+		return advice.New("its scale-in was cancelled, so remove the mark: %v", advice.CancelOffline.On(sess.Flags, d.cancelled...))
+	}
+
+	undecided := lists.Without(cluster.StoreIDs(d.stores), func(id cluster.StoreID) bool { return slices.Contains(d.cancelled, id) })
+
+	return advice.OneOf(
+		advice.New("if it was removed after the backup: %v", advice.PDResume.On(sess.Flags).With(advice.Offline(undecided...))),
+		advice.Text("if it belongs to the cluster, add it to the topology"))
+}
+
 // checkOffline rejects a store in ResumeOptions.Offline that the topology has not dropped: it would leave
 // without the preflight checks of a scale-in. A store that an earlier run has set Offline is accepted.
 func (r *resumer) checkOffline(sess *session.Session, snap *cluster.Snapshot) error {
@@ -51,7 +86,7 @@ func (r *resumer) checkOffline(sess *session.Session, snap *cluster.Snapshot) er
 // returns the stores of these steps. leaving are the stores that were Offline in the backup, and
 // hasAllRegions reports whether PD knows all Regions and their leaders.
 func (r *resumer) planDropped(
-	plan *change.Plan, sess *session.Session, dropped []*cluster.Store, leaving []cluster.StoreID, hasAllRegions bool,
+	plan *change.Plan, sess *session.Session, dropped droppedSet, leaving []cluster.StoreID, hasAllRegions bool,
 ) (planned []cluster.StoreID) {
 	if sess.Topology == nil {
 		plan.Findings = append(plan.Findings, finding.Finding{
@@ -63,7 +98,7 @@ func (r *resumer) planDropped(
 		})
 	}
 
-	for _, s := range dropped {
+	for _, s := range dropped.stores {
 		found := finding.Finding{
 			Name:    riskDroppedStores,
 			Result:  finding.Warning,
@@ -93,10 +128,7 @@ func (r *resumer) planDropped(
 			found.Evidence = append(found.Evidence, "the store cannot be set Offline until all Regions have reported to PD")
 
 		default:
-			r.refuseDropped(&found, advice.OneOf(
-				advice.New("if it was removed after the backup: %v",
-					advice.PDResume.On(sess.Flags).With(advice.Offline(cluster.StoreIDs(dropped)...))),
-				advice.Text("if it belongs to the cluster, add it to the topology")))
+			r.refuseDropped(&found, dropped.advise(sess, s.ID))
 		}
 
 		plan.Findings = append(plan.Findings, found)

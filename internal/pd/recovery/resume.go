@@ -99,9 +99,9 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 	}
 
 	leaving = lists.Without(leaving, func(id cluster.StoreID) bool { return cancelled[id] != nil })
-	dropped := slices.DeleteFunc(droppedStores(sess, snap), (*cluster.Store).Leaving)
+	dropped := newDroppedSet(sess, snap, cancelled)
 
-	findings, hasAllRegions, err := r.checkStores(ctx, sess, snap, dropped)
+	findings, hasAllRegions, err := r.checkStores(ctx, sess, snap, dropped.stores)
 	if err != nil {
 		return nil, err
 	}
