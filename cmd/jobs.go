@@ -31,7 +31,7 @@ type jobsDocument struct {
 	envelope
 	// Jobs is sorted oldest first.
 	Jobs []jobview.JobView `json:"jobs"`
-	// Limits says whether the store limits that ebb has lowered are in force, also those that belong to no job.
+	// Limits reports whether the store limits that ebb has lowered are in force, also those that belong to no job.
 	Limits []limits.Status `json:"limits,omitempty"`
 }
 

@@ -165,7 +165,7 @@ func describeLimitError(err error) string {
 	return "could not update the store limits: " + first
 }
 
-// reportOverrides says what the limits yield to. isCurrent is false if the statuses can be outdated.
+// reportOverrides reports why limits are overridden. isCurrent is false if the statuses can be outdated.
 func (lr *limitRunner) reportOverrides(statuses []limits.Status, isCurrent bool) {
 	i := slices.IndexFunc(statuses, func(s limits.Status) bool { return s.YieldsTo == limits.ForRepair })
 
@@ -252,7 +252,7 @@ func (lr *limitRunner) release(ctx context.Context, cause error) {
 	lr.warnOfUnfollowed()
 }
 
-// warnOfUnfollowed says what becomes of the schedule of the stores that this process has followed.
+// warnOfUnfollowed warns about the pauses and windows of stores that no process follows once this one exits.
 func (lr *limitRunner) warnOfUnfollowed() {
 	s := lr.state()
 

@@ -28,7 +28,7 @@ type Cluster struct {
 	Starting []cluster.StoreID
 }
 
-// Priority is what a wish can yield to.
+// Priority is a reason to override a wish.
 type Priority string
 
 // The priorities, and the lack of a process.

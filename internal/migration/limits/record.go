@@ -116,7 +116,7 @@ type Written struct {
 	Replaces float64 `json:"replaces,omitempty"`
 	// Unconfirmed is set until PD has accepted the limit.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
-	// Nonce is a random number that changes whenever the entry is written. It tells a limit from an equal one that
+	// Nonce is a random number that changes whenever the entry is written. It distinguishes a limit from an equal one that
 	// another process has set later.
 	Nonce uint32 `json:"nonce,omitempty"`
 }

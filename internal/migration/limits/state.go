@@ -30,7 +30,7 @@ type PD interface {
 	Now() time.Time
 }
 
-// State is what is wished, what should be in force, and what PD has, at one time. It is immutable. The zero value
+// State has the wishes, the desired limits and the limits in PD at one time. It is immutable. The zero value
 // has no wishes and no limits.
 type State struct {
 	// Record has only the runs that are alive.
@@ -224,7 +224,7 @@ func setRate(limits cluster.StoreLimits, k Key, rate float64) {
 	limits[k.Store] = limit
 }
 
-// Effect is what becomes of a lowered limit.
+// Effect is the state of a lowered limit in PD, compared with its wish.
 type Effect string
 
 // The effects.

@@ -61,7 +61,7 @@ const (
 type Watch struct {
 	// Schedules has the pauses and windows of the stores.
 	Schedules map[cluster.StoreID]diagnose.Schedule
-	// Limits says whether the limits that ebb has lowered in the cluster are in force.
+	// Limits reports whether the limits that ebb has lowered in the cluster are in force.
 	Limits []limits.Status
 	Stores []StoreWatch
 	// Report is the latest diagnosis of the stores, or nil if there is none yet.

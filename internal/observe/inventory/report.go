@@ -33,7 +33,7 @@ type Report struct {
 
 	// Headline summarizes the running scale-ins, if there are any.
 	Headline string `json:"headline,omitempty"`
-	// Limits says whether the store limits that ebb has lowered are in force.
+	// Limits reports whether the store limits that ebb has lowered are in force.
 	Limits []limits.Status `json:"limits,omitempty"`
 }
 

@@ -33,7 +33,7 @@ type JobView struct {
 	// Digest identifies the spec, for ebb resume --digest.
 	Digest string      `json:"digest"`
 	Stores []StoreView `json:"stores"`
-	// Cordons says whether the cordons of the process that runs the job are in force.
+	// Cordons reports whether the cordons of the process that runs the job are in force.
 	Cordons []limits.Status `json:"cordons,omitempty"`
 	// AwaitsResume is set between ebb pd restore and ebb pd resume.
 	AwaitsResume bool `json:"-"`
@@ -48,7 +48,7 @@ type StoreView struct {
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Throttle contains the pause, the window and the rate cap of the store.
 	Throttle limits.Settings `json:"throttle,omitzero"`
-	// Limit says whether the pause, the closed window or the rate cap of a leaving store is in force.
+	// Limit reports whether the pause, the closed window or the rate cap of a leaving store is in force.
 	Limit *limits.Status `json:"limit,omitempty"`
 }
 

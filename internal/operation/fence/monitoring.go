@@ -12,7 +12,7 @@ import (
 	"ebb/topology"
 )
 
-// This file has all that force-remove knows about Prometheus. A failed edit is only a warning.
+// This file has all Prometheus code of force-remove. A failed edit is only a warning.
 
 // A targetEditor builds the steps that remove scrape targets. [monitoring.Editor] implements it.
 type targetEditor interface {

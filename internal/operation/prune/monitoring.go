@@ -15,7 +15,7 @@ import (
 	"ebb/topology"
 )
 
-// This file has all that prune knows about Prometheus. No deletion depends on its outcome: a failed edit is a
+// This file has all Prometheus code of prune. No deletion depends on its outcome: a failed edit is a
 // warning.
 
 // A TargetEditor builds the steps that remove scrape targets. [monitoring.Editor] implements it.

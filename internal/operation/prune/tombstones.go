@@ -164,7 +164,7 @@ func (p *Planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) 
 }
 
 // listedTombstones returns the Tombstone stores outside this plan whose nodes are still in the topology. Without
-// its record, such a node could not be told from one that has never joined the cluster.
+// its record, such a node could not be distinguished from one that has never joined the cluster.
 func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreID) {
 	current := p.Site.ReloadTopology()
 
