@@ -262,8 +262,9 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 func (o *oracle) appearsToMigrate(p *process) bool {
 	w, now := o.world, o.world.snapshot()
 	isQueued := func(id storeID) bool { return now.isUp(id) && !w.hasTriedToCancel(id) }
+	hasLease := time.Since(p.lastInteraction) <= p.audit.locks.leaseTTL+tick // PD ends leases only once in a tick
 
-	return p.dead && p.line.followsMigration() && time.Since(p.lastInteraction) <= p.audit.locks.leaseTTL &&
+	return p.dead && p.line.followsMigration() && hasLease &&
 		(slices.ContainsFunc(w.storeIDs, now.isOffline) || slices.ContainsFunc(p.audit.targets, isQueued))
 }
 
