@@ -84,11 +84,16 @@ const oldApprovalPrefix = state.Prefix + "agreed/"
 
 // warnOfOldApprovals warns of such approvals for stores that are still leaving. They approve nothing.
 func warnOfOldApprovals(ctx context.Context, sess *session.Session) {
+	notUp := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool { return s.State != cluster.Up })
+	if len(notUp) == 0 {
+		return
+	}
+
 	var ids []cluster.StoreID
 
 	_ = sess.State.List(ctx, oldApprovalPrefix, func(key string, _ []byte) { // without a response, nothing is lost
-		for _, s := range sess.Snap.Stores {
-			if key == oldApprovalPrefix+s.ID.String() && s.State != cluster.Up {
+		for _, s := range notUp {
+			if key == oldApprovalPrefix+s.ID.String() {
 				ids = append(ids, s.ID)
 			}
 		}
