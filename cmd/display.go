@@ -82,13 +82,12 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	doc := render.NewDisplay(inv)
 
 	if inv.Snapshot != nil {
-		own := sess.Limits(ctx, sess.Snap)
-		doc.Limits = own.Statuses()
+		doc.Limits = inv.Limits.Statuses()
 
 		storeprobe.WarnReturnedStores(ctx, sess)
 		sess.WarnTruncatedTopology()
 		defer noteUnfinishedJobs(ctx, sess)
-		defer throttle.WarnOfPermanentLimits(sess, own)
+		defer throttle.WarnOfPermanentLimits(sess, inv.Limits)
 		defer throttle.NoteLimits(sess, doc.Limits)
 	}
 

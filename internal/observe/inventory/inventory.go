@@ -9,6 +9,7 @@ import (
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/host"
+	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/jobview"
@@ -35,6 +36,8 @@ type Inventory struct {
 	PortOpen map[string]bool
 	// Probe lists the PD members that completed no test write.
 	Probe pdprobe.MemberProbe
+	// Limits is the state of ebb's own store limits. It is nil only if Snapshot is.
+	Limits *limits.State
 	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
 	Leaving *progress.Watch
 	// EarlyTombstones has the Regions that each Tombstone store still has. It lacks a store whose Regions
@@ -88,7 +91,8 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	wg.Go(func() { inv.Hosts = storeprobe.InspectSilentStores(ctx, sess, snap) })
 
 	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)
-	inv.Leaving = scaleInProgress(ctx, sess)
+	inv.Limits = sess.Limits(ctx, snap)
+	inv.Leaving = scaleInProgress(ctx, sess, inv.Limits)
 	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap)
 	inv.Uncleaned = findUncleaned(ctx, sess)
 	inv.Teardowns = jobview.RunningTeardowns(ctx, sess)
@@ -118,12 +122,11 @@ func findUncleaned(ctx context.Context, sess *session.Session) map[cluster.Store
 
 // scaleInProgress returns the progress of all running scale-ins according to the session's snapshot, and
 // records a sample of each.
-func scaleInProgress(ctx context.Context, sess *session.Session) *progress.Watch {
+func scaleInProgress(ctx context.Context, sess *session.Session, own *limits.State) *progress.Watch {
 	w := &progress.Watch{PDElectedAt: sess.PDElectedAt}
 
 	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
 		w.Stores = sampling.StoreWatches(ctx, sess, nodes)
-		own := sess.Limits(ctx, sess.Snap)
 		w.Schedules, w.Limits = own.Schedules(), own.Statuses()
 		w.Report, _ = evidence.DiagnoseLeaving(ctx, sess, sess.Snap, session.StoreIDs(nodes)) // nil if it cannot be read
 		_, _ = w.Update(ctx, sess.PD, sess.Snap, sess.Env.Now())                              // fails only for a store that has left
