@@ -14,24 +14,21 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 var errNotDropped = errors.New("the store must be in PD, and removed from the topology")
 
-// droppedStores returns the stores that PD can move Regions onto after a restore, although the
+// droppedNodes returns the nodes that PD can move Regions onto after a restore, although the
 // topology no longer has them or tiup has marked them as scaled in. It returns nil without a topology.
-func droppedStores(sess *session.Session, snap *cluster.Snapshot) (dropped []*cluster.Store) {
+func droppedNodes(sess *session.Session, snap *cluster.Snapshot) []topology.Node {
 	if sess.Topology == nil {
 		return nil
 	}
 
-	for _, n := range sess.Match(snap).All() {
-		if !n.Store.Gone() && !n.Store.PhysicallyDestroyed && (n.Instance == nil || n.Instance.Offline) {
-			dropped = append(dropped, n.Store)
-		}
-	}
-
-	return dropped
+	return lists.Where(sess.Match(snap).All(), func(n topology.Node) bool {
+		return !n.Store.Gone() && !n.Store.PhysicallyDestroyed && (n.Instance == nil || n.Instance.Offline)
+	})
 }
 
 // droppedSet has the dropped stores that are not leaving.
@@ -41,12 +38,15 @@ type droppedSet struct {
 	cancelled []cluster.StoreID
 }
 
-func newDroppedSet(sess *session.Session, snap *cluster.Snapshot, cancelled map[cluster.StoreID]*job.CancelledStore) droppedSet {
-	d := droppedSet{stores: slices.DeleteFunc(droppedStores(sess, snap), (*cluster.Store).Leaving)}
-	ids := cluster.StoreIDs(d.stores)
+func newDroppedSet(nodes []topology.Node, cancelled map[cluster.StoreID]*job.CancelledStore) (d droppedSet) {
+	for _, n := range nodes {
+		if n.Store.Leaving() {
+			continue
+		}
 
-	for _, n := range sess.Match(snap).Nodes { // only those in the topology
-		if n.Store != nil && slices.Contains(ids, n.Store.ID) && cancelled[n.Store.ID] != nil {
+		d.stores = append(d.stores, n.Store)
+
+		if n.Instance != nil && cancelled[n.Store.ID] != nil {
 			d.cancelled = append(d.cancelled, n.Store.ID)
 		}
 	}
@@ -70,7 +70,7 @@ func (d droppedSet) advise(sess *session.Session, id cluster.StoreID) advice.Adv
 // checkOffline rejects a store in ResumeOptions.Offline that the topology has not dropped: it would leave
 // without the preflight checks of a scale-in. A store that an earlier run has set Offline is accepted.
 func (r *resumer) checkOffline(sess *session.Session, snap *cluster.Snapshot) error {
-	dropped := cluster.StoreIDs(droppedStores(sess, snap))
+	dropped := session.StoreIDs(droppedNodes(sess, snap))
 
 	for _, id := range r.opts.Offline {
 		if s := snap.Store(id); s == nil || s.State == cluster.Up && !slices.Contains(dropped, id) {

@@ -263,7 +263,8 @@ func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (
 			advice.Text("when PD is back, "+r.sess.RestartAdvice(&n)))
 	}
 
-	for _, s := range droppedStores(r.sess, saved) {
+	for _, n := range droppedNodes(r.sess, saved) {
+		s := n.Store
 		r.addWarning(riskDroppedStores,
 			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", s),
 			advice.New("if store %d was removed after the backup, do not start it, "+

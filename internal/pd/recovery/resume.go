@@ -99,7 +99,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 	}
 
 	leaving = lists.Without(leaving, func(id cluster.StoreID) bool { return cancelled[id] != nil })
-	dropped := newDroppedSet(sess, snap, cancelled)
+	dropped := newDroppedSet(droppedNodes(sess, snap), cancelled)
 
 	findings, hasAllRegions, err := r.checkStores(ctx, sess, snap, dropped.stores)
 	if err != nil {
