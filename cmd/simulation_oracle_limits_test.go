@@ -270,15 +270,19 @@ func (o *oracle) appearsToMigrate(p *process) bool {
 
 // appearsNeeded reports whether a limit can belong to the job of a process that appears to migrate.
 func (o *oracle) appearsNeeded(b pdtest.Bucket) bool {
-	leaving := []storeID{b.Store}
+	var leaving []storeID
 
-	if b.Kind == "add-peer" { // a cordon belongs to the stores that leave with --to
-		leaving = nil
+	if b.Kind == "remove-peer" {
+		leaving = append(leaving, b.Store)
+	}
 
-		for _, p := range o.world.processes {
-			if p.line.has("--to") {
-				leaving = append(leaving, p.line.stores()...)
-			}
+	// --to cordons the stores that stay, in both directions. --one-by-one cordons the stores in its queue.
+	for _, p := range o.world.processes {
+		isQueued := p.line.has("--one-by-one") && slices.Contains(p.line.stores(), b.Store)
+		isOutside := p.line.has("--to") && (b.Kind == "add-peer" || o.world.snapshot().isUp(b.Store))
+
+		if isQueued || isOutside {
+			leaving = append(leaving, p.line.stores()...)
 		}
 	}
 

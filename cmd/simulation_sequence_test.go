@@ -61,6 +61,10 @@ var knownSequences = []string{
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pause --for 1h --yes; bob: ebb pd backup; PD loses its data; " +
 		"bob: ebb pd restore --yes; bob: ebb pd resume --yes",
 	"PD 26.3; alice: ebb scale-in -N 5 --to 2 --yes; the oldest process is killed; 3 minutes pass; alice: ebb resume --yes",
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; bob: ebb prune --yes; alice: ebb resume --yes; " +
+		"tiup prunes the Tombstone stores; the oldest process gets Ctrl-C; the oldest process is killed; " +
+		"the oldest process gets Ctrl-C; alice: ebb resume --yes; pd-ctl cancels the scale-in of store 5; " +
+		"a timer repeats the first command",
 }
 
 // TestSequences lets two operators, other tools and failures act on one cluster while jobs run. Unlike
