@@ -312,7 +312,7 @@ func (p *process) wait() int {
 	select {
 	case <-p.ended:
 	case <-time.After(2 * eventually):
-		want(false, "%q did not end", p.cmd.Args)
+		want(false, "%q did not end, and has printed:\n%s", p.cmd.Args, p)
 	}
 
 	return p.cmd.ProcessState.ExitCode()
