@@ -62,7 +62,10 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 	b.remember()
 	b.line("start %s", command)
 
-	mayBeCancelled := false
+	var (
+		mayBeCancelled bool
+		rebooted       []string
+	)
 
 	for range 7 {
 		injectFault, id := chaosFaults[rng.IntN(len(chaosFaults))], leavers[rng.IntN(len(leavers))]
@@ -75,6 +78,10 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 			b.line("%s", line)
 
 			mayBeCancelled = mayBeCancelled || strings.Contains(line, "cancel-offline")
+
+			if strings.HasPrefix(line, "fault host-up") {
+				rebooted = append(rebooted, id)
+			}
 		}
 
 		if b.job.hasExited() {
@@ -85,8 +92,13 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 
 	// finish repeats a command until it succeeds. A connection can still be cut, once for each host.
 	finish := func(command string) {
-		for tries := 0; b.job.wait() != 0 && (!mayBeCancelled || b.job.wait() != exitCancelled); tries++ {
-			t.Logf("exit code %d\n%s", b.job.wait(), b.job)
+		for tries := 0; ; tries++ {
+			code := attendJob(b, rebooted)
+			if code == 0 || mayBeCancelled && code == exitCancelled {
+				return
+			}
+
+			t.Logf("exit code %d\n%s", code, b.job)
 			want(tries < 5, "the command does not come to its end")
 
 			pass()
@@ -110,4 +122,29 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 	b.emptied(leavers...)
 	b.pruned(leavers...)
 	b.line("state none 4 5 6")
+}
+
+// attendJob returns the exit code of the job. A store that boots just before it becomes Tombstone keeps its stale
+// replicas, so ebb refuses to delete its data and asks to stop the process. attendJob does that, but only for the
+// stores in rebooted.
+func attendJob(b *bench, rebooted []string) int {
+	stopped := make(map[string]bool)
+
+	for deadline := time.Now().Add(eventually); time.Now().Before(deadline); time.Sleep(300 * time.Millisecond) {
+		hasExited := b.job.hasExited()
+
+		for _, id := range rebooted {
+			refusal := b.store(id).Host + ":20160: PD reports it as Tombstone, but its process still holds"
+			if !stopped[id] && strings.Contains(b.job.String(), refusal) {
+				b.line("fault stop %s", id)
+				stopped[id] = true
+			}
+		}
+
+		if hasExited {
+			break
+		}
+	}
+
+	return b.job.wait()
 }
