@@ -130,11 +130,11 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 func attendJob(b *bench, rebooted []string) int {
 	stopped := make(map[string]bool)
 
-	for deadline := time.Now().Add(eventually); time.Now().Before(deadline); time.Sleep(300 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * eventually); ; time.Sleep(300 * time.Millisecond) {
 		hasExited := b.job.hasExited()
 
 		for _, id := range rebooted {
-			refusal := b.store(id).Host + ":20160: PD reports it as Tombstone, but its process still holds"
+			refusal := b.store(id).Address + ": PD reports it as Tombstone, but its process still holds"
 			if !stopped[id] && strings.Contains(b.job.String(), refusal) {
 				b.line("fault stop %s", id)
 				stopped[id] = true
@@ -142,9 +142,9 @@ func attendJob(b *bench, rebooted []string) int {
 		}
 
 		if hasExited {
-			break
+			return b.job.wait()
 		}
-	}
 
-	return b.job.wait()
+		want(time.Now().Before(deadline), "the command did not end, and has printed:\n%s", b.job)
+	}
 }
