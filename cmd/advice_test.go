@@ -89,7 +89,7 @@ func findRecommendations(output string, clusterNames []string) (found []recommen
 }
 
 // commandTrees holds trees in which no command line was parsed. Building one takes longer than most commands.
-var commandTrees = sync.Pool{New: func() any { return newRoot(systemEnv(ui.NewTestStreams("").Streams)) }}
+var commandTrees = sync.Pool{New: func() any { return newRoot(NewEnv(ui.NewTestStreams("").Streams)) }}
 
 // cutCommand splits the text that follows "ebb" into arguments and the rest. It returns no arguments for
 // prose, which includes the mere name of a command.
@@ -140,7 +140,7 @@ func takesValue(c *cobra.Command, word string) bool {
 
 // parseCommand checks the command name, the flags and the number of arguments.
 func parseCommand(args []string) (*cobra.Command, error) {
-	c, words, err := newRoot(systemEnv(ui.NewTestStreams("").Streams)).Find(args)
+	c, words, err := newRoot(NewEnv(ui.NewTestStreams("").Streams)).Find(args)
 	if err != nil || c.DisableFlagParsing || slices.Contains(args, "--help") {
 		return c, err
 	}
@@ -278,7 +278,7 @@ func (v *adviceVerifier) dryRun(args []string) (outcome, detail string) {
 
 	hosts := &observedHosts{script: v.script}
 	env := v.newEnv(streams.Streams, &pdtest.Observer{Transport: transport}, hosts)
-	code := run(context.Background(), env, append(slices.Clone(args), "--dry-run"))
+	code := Run(context.Background(), env, append(slices.Clone(args), "--dry-run"))
 	detail = fmt.Sprintf("exit code %d\n%s%s", code, streams.OutBuf, streams.ErrBuf)
 
 	switch {
@@ -292,7 +292,7 @@ func (v *adviceVerifier) dryRun(args []string) (outcome, detail string) {
 }
 
 func (v *adviceVerifier) newEnv(streams *ui.Streams, observer *pdtest.Observer, hosts session.Dialer) *Env {
-	env := systemEnv(streams)
+	env := NewEnv(streams)
 	env.DetachAfter = 0
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return hosts }
 	env.Now = func() time.Time { return v.now().Add(observer.Lead()) }

@@ -39,7 +39,7 @@ func BenchmarkDisplay1000Stores(b *testing.B) {
 	display := func() {
 		streams := ui.NewTestStreams("")
 		args := []string{"display", "-t", topology, "-u", strings.Join(pd.URLs(), ",")}
-		if code := run(context.Background(), systemEnv(streams.Streams), args); code != ExitDone {
+		if code := Run(context.Background(), NewEnv(streams.Streams), args); code != ExitDone {
 			b.Fatalf("display: exit %d: %s", code, streams.ErrBuf)
 		}
 

@@ -26,13 +26,13 @@ func runWithReplies(t *testing.T, answers []uitest.Reply, args ...string) (ExitC
 	streams.Setenv("XDG_STATE_HOME", t.TempDir())
 	streams.Setenv("HOME", t.TempDir())
 	streams.Setenv("TERM", "dumb")
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	watchJSON(t, env)
 	env.Prompter = uitest.NewPrompter(t, answers...)
 	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EHOSTUNREACH }
 	env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 
-	return run(t.Context(), env, args), streams
+	return Run(t.Context(), env, args), streams
 }
 
 // Without -N, a command offers the stores that it applies to.

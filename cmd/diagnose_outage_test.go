@@ -27,7 +27,7 @@ type outageRun struct {
 func newOutageRun(t *testing.T) *outageRun {
 	streams := ui.NewTestStreams("")
 	streams.Setenv("HOME", t.TempDir())
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	env.FirstAnswerAfter = time.Nanosecond
 
 	return &outageRun{t, env, streams}
@@ -77,7 +77,7 @@ func TestDiagnoseAnswersBeforeSlowHosts(t *testing.T) {
 				}}
 			}
 
-			code := run(t.Context(), r.env, []string{"diagnose", "-u", pd.URLs()[0], "-t", diagnoseTopology(t), "-o", format})
+			code := Run(t.Context(), r.env, []string{"diagnose", "-u", pd.URLs()[0], "-t", diagnoseTopology(t), "-o", format})
 			stdout, stderr := r.streams.OutBuf.String(), r.streams.ErrBuf.String()
 
 			if code != ExitRefused || !strings.Contains(stdout, "on 10.0.1.2, 10.0.1.3: systemctl start") {
@@ -113,7 +113,7 @@ func TestDiagnoseAnswersBeforeFrozenStore(t *testing.T) {
 		s.StatusAddress, s.SlowScore, s.WriteLatency = status.Listener.Addr().String(), 100, new(260*time.Millisecond)
 	})
 
-	run(t.Context(), r.env, []string{"diagnose", "-u", pd.URLs()[0]})
+	Run(t.Context(), r.env, []string{"diagnose", "-u", pd.URLs()[0]})
 
 	if stdout := r.streams.OutBuf.String(); !strings.Contains(stdout, "do    on 10.0.1.2: stop the store's process") {
 		t.Errorf("the report does not confirm the early result:\n%s", stdout)
@@ -149,7 +149,7 @@ func TestDiagnoseAnswersBeforeHungPDMember(t *testing.T) {
 		return pdclient.New(config)
 	}
 
-	run(t.Context(), r.env, []string{"diagnose", "-u", "http://127.0.0.1:1," + pd.URLs()[0]})
+	Run(t.Context(), r.env, []string{"diagnose", "-u", "http://127.0.0.1:1," + pd.URLs()[0]})
 
 	if stderr := r.streams.ErrBuf.String(); !strings.Contains(stderr, "store 2") {
 		t.Errorf("the first answer does not name the silent store:\n%s", stderr)

@@ -162,10 +162,10 @@ func TestSilentStoreHostIsInspected(t *testing.T) {
 			pd.Silence(2, 5*time.Minute)
 			streams := ui.NewTestStreams("")
 			streams.Setenv("HOME", t.TempDir())
-			env := systemEnv(streams.Streams)
+			env := NewEnv(streams.Streams)
 			watchJSON(t, env)
 			env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return c.hosts }
-			run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0], "-t", diagnoseTopology(t)})
+			Run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0], "-t", diagnoseTopology(t)})
 
 			if text := streams.OutBuf.String(); !strings.Contains(text, c.want) {
 				t.Errorf("says\n%s%s\nwant %q", text, streams.ErrBuf, c.want)

@@ -108,7 +108,7 @@ func checkCommandLine(t *testing.T, where, line string) {
 func checkCommand(t *testing.T, where string, words []string) {
 	t.Helper()
 	line := strings.Join(words, " ")
-	root := newRoot(systemEnv(ui.NewTestStreams("").Streams))
+	root := newRoot(NewEnv(ui.NewTestStreams("").Streams))
 	c, rest, err := root.Find(words[1:])
 	if err != nil || c == root {
 		t.Errorf("%s: %q: no such command: %v", where, line, err)

@@ -70,7 +70,8 @@ type Env struct {
 	command *cobra.Command
 }
 
-func systemEnv(streams *ui.Streams) *Env {
+// NewEnv returns an Env that uses the real clock, network and SSH.
+func NewEnv(streams *ui.Streams) *Env {
 	host, _ := os.Hostname()
 
 	env := &Env{

@@ -178,7 +178,7 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 		t.Fatal(err)
 	}
 
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return unreachableHosts{} }
@@ -209,7 +209,7 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 		args = append([]string{"orphans", "apply", "-u", pd.URLs()[0]}, "--dry-run")
 	}
 
-	code := run(t.Context(), env, args)
+	code := Run(t.Context(), env, args)
 
 	return code, fmt.Sprintf("%.600s\n%.300s", streams.OutBuf.String(), streams.ErrBuf.String()), pd
 }

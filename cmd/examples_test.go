@@ -112,7 +112,7 @@ func runExample(t *testing.T, dir, line string) {
 	streams := ui.NewTestStreams("")
 	streams.SetTTY(true, true, true)
 	streams.Setenv("HOME", dir)
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	env.Prompter = uitest.NewPrompter(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -128,7 +128,7 @@ func runExample(t *testing.T, dir, line string) {
 	}
 
 	env.Run = func(context.Context, string, []string, bool) error { return nil }
-	code := run(ctx, env, args)
+	code := Run(ctx, env, args)
 
 	// These examples need something that the test lacks: a terminal, an operation, a bundle, samples, a
 	// backup, a PD, a playground or Kubernetes.

@@ -72,7 +72,7 @@ func TestExitStatusBlocks(t *testing.T) {
 
 // exitAsDocumented returns code if the command documents it, and otherwise a code that no script expects.
 func exitAsDocumented(args []string, code int) int {
-	c, _, err := newRoot(systemEnv(ui.NewTestStreams("").Streams)).Find(joinJQArgs(args))
+	c, _, err := newRoot(NewEnv(ui.NewTestStreams("").Streams)).Find(joinJQArgs(args))
 	if err != nil || !c.Runnable() || strings.HasPrefix(c.Name(), "__") {
 		return code
 	}

@@ -82,7 +82,7 @@ func newForceCommand(t *testing.T) *forceCommand {
 
 	f.streams.Setenv("HOME", t.TempDir())
 	f.streams.Setenv("NO_COLOR", "1")
-	f.env = systemEnv(f.streams.Streams)
+	f.env = NewEnv(f.streams.Streams)
 	watchJSON(t, f.env)
 
 	// Concurrent steps of a plan sleep concurrently.
@@ -136,7 +136,7 @@ func (f *forceCommand) run(want ExitCode, args ...string) {
 	f.t.Helper()
 
 	args = append([]string{args[0], "-t", f.topology, "-u", f.pd.URLs()[0]}, args[1:]...)
-	if code := run(f.t.Context(), f.env, args); code != want {
+	if code := Run(f.t.Context(), f.env, args); code != want {
 		f.t.Errorf("%v: exit code %d, want %d\n%s\n%s", args, code, want, f.streams.OutBuf.String(),
 			f.streams.ErrBuf.String())
 	}

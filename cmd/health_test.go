@@ -73,7 +73,7 @@ func TestNewPDIsGivenTimeForHeartbeats(t *testing.T) {
 			}
 
 			streams := ui.NewTestStreams("")
-			env := systemEnv(streams.Streams)
+			env := NewEnv(streams.Streams)
 			env.Sleep = func(ctx context.Context, _ time.Duration) error {
 				pd.Revive(1)
 				pd.Revive(2)
@@ -83,7 +83,7 @@ func TestNewPDIsGivenTimeForHeartbeats(t *testing.T) {
 
 			streams.Setenv("HOME", t.TempDir())
 
-			if code := run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0]}); code != ExitDone {
+			if code := Run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0]}); code != ExitDone {
 				t.Errorf("exit %d: %s", code, streams.OutBuf)
 			}
 		})

@@ -28,7 +28,7 @@ func commands(t *testing.T) []*cobra.Command {
 		}
 	}
 
-	add(newRoot(systemEnv(ui.NewTestStreams("").Streams)))
+	add(newRoot(NewEnv(ui.NewTestStreams("").Streams)))
 
 	return list
 }
@@ -55,8 +55,8 @@ func TestHelp(t *testing.T) {
 			}
 
 			streams := ui.NewTestStreams("")
-			env := systemEnv(streams.Streams)
-			if code := run(t.Context(), env, help); code != ExitDone {
+			env := NewEnv(streams.Streams)
+			if code := Run(t.Context(), env, help); code != ExitDone {
 				t.Errorf("exit code %d", code)
 			}
 

@@ -110,7 +110,7 @@ func (f *forceCommand) confirmed(ctx context.Context, args []string) ExitCode {
 		}
 	}
 
-	return run(ctx, f.env, args)
+	return Run(ctx, f.env, args)
 }
 
 // cut is a point at which a command is interrupted.

@@ -297,7 +297,7 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	streams.Setenv("XDG_STATE_HOME", ts.Getenv("XDG_STATE_HOME"))
 	streams.SetTTY(len(s.typed) > 0, false, len(s.typed) > 0)
 
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	env.Prompter = typist{script: s, ts: ts}
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return s }
 	env.Dial, env.NewPD = s.dial, s.newPDClient
@@ -348,7 +348,7 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 		line[i] = ts.MkAbs(line[i])
 	}
 
-	code := run(context.Background(), env, line)
+	code := Run(context.Background(), env, line)
 	s.took = s.pass(0) - began
 
 	ts.Check(verifier.verify())

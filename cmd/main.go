@@ -22,19 +22,19 @@ import (
 
 // Main runs the program and returns its exit code.
 func Main(args []string, streams *ui.Streams) int {
-	env := systemEnv(streams)
+	env := NewEnv(streams)
 	env.FirstAnswerAfter, env.ReportsSlowPD = firstAnswerDelay, true
 
-	return int(run(context.Background(), env, args))
+	return int(Run(context.Background(), env, args))
 }
 
 // interruptDebounce is the time in which further signals count as the first one. timeout(1) sends one
 // signal to the process and another to its group.
 const interruptDebounce = 200 * time.Millisecond
 
-// run executes one command line. The first interrupt cancels the context, so that the command can clean up
+// Run executes one command line. The first interrupt cancels the context, so that the command can clean up
 // and report the remaining work. A second interrupt gets the default action and kills the process.
-func run(ctx context.Context, env *Env, args []string) ExitCode {
+func Run(ctx context.Context, env *Env, args []string) ExitCode {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 
@@ -115,7 +115,7 @@ const (
 // NewCommandTree returns the root command with all commands and help topics, for generating documentation.
 // To run a command, call [Main].
 func NewCommandTree() *cobra.Command {
-	return newRoot(systemEnv(ui.System()))
+	return newRoot(NewEnv(ui.System()))
 }
 
 // newRoot builds the command tree. The tree holds the flag values, so each command line needs a new one.

@@ -93,7 +93,7 @@ func TestOrphansApplyProbesStoresAgain(t *testing.T) {
 
 	streams := ui.NewTestStreams("")
 	streams.Setenv("HOME", t.TempDir())
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	var back atomic.Bool
 	pd.Inject(pdtest.Fault{On: "POST /operators", Then: func(*pdtest.PD) { back.Store(true) }})
 
@@ -115,7 +115,7 @@ func TestOrphansApplyProbesStoresAgain(t *testing.T) {
 		return conn, nil
 	}
 
-	code := run(t.Context(), env, []string{"orphans", "apply", "-u", pd.URLs()[0], "--yes"})
+	code := Run(t.Context(), env, []string{"orphans", "apply", "-u", pd.URLs()[0], "--yes"})
 	if said := streams.ErrBuf.String(); code != ExitPartial || !strings.Contains(said, "keeps its peer on store 97") {
 		t.Errorf("exit %d: %s", code, said)
 	}

@@ -197,7 +197,7 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 
 	var slept atomic.Int64 // a request that has lost a race can read the clock after the command has ended
 
-	env, start := systemEnv(streams.Streams), c.now
+	env, start := NewEnv(streams.Streams), c.now
 	env.Prompter, env.shellCluster = c, c.shell
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return c }
 	env.Lookup = func(_ context.Context, host string) ([]string, error) {
@@ -213,7 +213,7 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 		return pdclient.New(config)
 	}
 
-	code := run(c.Context(), env, args)
+	code := Run(c.Context(), env, args)
 	c.now = c.now.Add(time.Second)
 
 	return code, strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")

@@ -25,11 +25,11 @@ func ebb(t *testing.T, args ...string) (stdout, stderr string, code ExitCode) {
 
 func ebbWith(t *testing.T, streams *ui.TestStreams, args ...string) (stdout, stderr string, code ExitCode) {
 	t.Helper()
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	env.Sleep = func(ctx context.Context, d time.Duration) error { return pdclient.Sleep(ctx, d/20) }
 	watchJSON(t, env)
 	env.Prompter = uitest.NewPrompter(t)
-	code = run(t.Context(), env, args)
+	code = Run(t.Context(), env, args)
 
 	return streams.OutBuf.String(), streams.ErrBuf.String(), code
 }

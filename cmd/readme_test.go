@@ -200,7 +200,7 @@ func (r *reader) runOne(t *testing.T, command string) {
 	streams := ui.NewTestStreams("")
 	streams.Setenv("HOME", r.dir)
 
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	if c, _, err := newRoot(env).Find(args); err == nil && c.Flags().Lookup("yes") != nil {
 		args = append(args, "--yes") // the reader confirms
 	}
@@ -222,7 +222,7 @@ func (r *reader) runOne(t *testing.T, command string) {
 		return ctx.Err()
 	}
 
-	if code := run(t.Context(), env, args); code != ExitDone {
+	if code := Run(t.Context(), env, args); code != ExitDone {
 		t.Errorf("exit %d\n%s", code, streams.ErrBuf)
 	}
 }

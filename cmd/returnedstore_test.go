@@ -109,13 +109,13 @@ func TestLaggingMetricsAreNotAReturnedStore(t *testing.T) {
 				streams.Setenv("XDG_STATE_HOME", t.TempDir())
 				streams.Setenv("HOME", t.TempDir())
 
-				env := systemEnv(streams.Streams)
+				env := NewEnv(streams.Streams)
 				env.Sleep = func(ctx context.Context, d time.Duration) error {
 					elapsed.Add(int64(d))
 					return ctx.Err()
 				}
 
-				run(t.Context(), env, []string{command, "-u", pd.URLs()[0]})
+				Run(t.Context(), env, []string{command, "-u", pd.URLs()[0]})
 
 				got := strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
 				if strings.Contains(got, claim) != test.reports || strings.Contains(got, "ebb fence") != test.reports ||

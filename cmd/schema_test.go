@@ -289,7 +289,7 @@ func checkJSON(args []string, document []byte) error {
 
 // commandNameOf returns the command name in a command line, such as "tune apply".
 func commandNameOf(args []string) string {
-	c, _, err := newRoot(systemEnv(ui.NewTestStreams("").Streams)).Find(joinJQArgs(args))
+	c, _, err := newRoot(NewEnv(ui.NewTestStreams("").Streams)).Find(joinJQArgs(args))
 	if err != nil {
 		return ""
 	}
@@ -310,7 +310,7 @@ func watchJSON(t testing.TB, env *Env) {
 // scriptMain is ebb's entry point in scripts. It exits with 99, which no script expects, if a JSON
 // document violates its schema.
 func scriptMain(args []string) int {
-	env := systemEnv(ui.System())
+	env := NewEnv(ui.System())
 	var wrong atomic.Bool
 
 	env.Printed = func(document []byte) {
@@ -329,7 +329,7 @@ func scriptMain(args []string) int {
 
 	markCancellation(env)
 
-	code := int(run(context.Background(), env, args))
+	code := int(Run(context.Background(), env, args))
 
 	if verifiesAdvice {
 		if err := verifier.verify(); err != nil {

@@ -125,9 +125,9 @@ func runShell(ctx context.Context, env *Env, prompt string) error {
 		case syntaxErr != nil:
 			env.printError(syntaxErr, ExitUsage, false)
 		case command == "help", command == "?":
-			run(ctx, new(*env), []string{}) // the short help
+			Run(ctx, new(*env), []string{}) // the short help
 		case command != "":
-			run(ctx, new(*env), words) // on a copy, because a command stores its state in the Env
+			Run(ctx, new(*env), words) // on a copy, because a command stores its state in the Env
 		}
 	}
 }

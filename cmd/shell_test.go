@@ -13,7 +13,7 @@ func TestDefaultCluster(t *testing.T) {
 	in := func(variable string, cluster session.Options) *Env {
 		streams := ui.NewTestStreams("")
 		streams.Setenv("EBB_CLUSTER", variable)
-		env := systemEnv(streams.Streams)
+		env := NewEnv(streams.Streams)
 		env.shellCluster = cluster
 
 		return env

@@ -35,7 +35,7 @@ type SimulatedHost interface {
 
 // RunSimulated runs one command line as actor (user@host) and returns its exit code.
 func RunSimulated(ctx context.Context, system SimulatedSystem, streams *ui.Streams, actor string, args []string) int {
-	env := systemEnv(streams)
+	env := NewEnv(streams)
 	env.Actor, env.Prompter = actor, system
 	env.Now, env.Sleep, env.Dial = system.Now, system.Sleep, system.Dial
 	env.Lookup = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
@@ -49,7 +49,7 @@ func RunSimulated(ctx context.Context, system SimulatedSystem, streams *ui.Strea
 		return pdclient.New(config)
 	}
 
-	return int(run(ctx, env, args))
+	return int(Run(ctx, env, args))
 }
 
 // infoHandler drops the debug records of the PD client, one for each read. The oracle does not read the log.

@@ -37,7 +37,7 @@ func TestSnapshotCount(t *testing.T) {
 			pd.EditStore(7, func(s *cluster.Store) { s.State, s.DeployPath = cluster.Tombstone, "/home/root/deploy/tikv-20160/bin" })
 			streams := ui.NewTestStreams("")
 			streams.Setenv("HOME", t.TempDir())
-			env := systemEnv(streams.Streams)
+			env := NewEnv(streams.Streams)
 			env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 			env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
 
@@ -54,7 +54,7 @@ func TestSnapshotCount(t *testing.T) {
 				args = append(args, "--yes")
 			}
 
-			code := run(t.Context(), env, args)
+			code := Run(t.Context(), env, args)
 			if code != ExitDone && code != ExitRefused {
 				t.Fatalf("exit code %d: %s", code, streams.ErrBuf.String())
 			}

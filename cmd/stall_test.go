@@ -31,7 +31,7 @@ func TestFlappingPDLeader(t *testing.T) {
 	}})
 
 	streams := ui.NewTestStreams("")
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 
 	var slept atomic.Int64
 
@@ -45,7 +45,7 @@ func TestFlappingPDLeader(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 
-	code := run(ctx, env, []string{"watch", "-u", pd.URLs()[0]})
+	code := Run(ctx, env, []string{"watch", "-u", pd.URLs()[0]})
 
 	text := streams.ErrBuf.String()
 	if code != ExitUnreachable || !strings.Contains(text, "for store heartbeats") ||

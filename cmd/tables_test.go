@@ -73,7 +73,7 @@ func newTableEnv(t *testing.T, pd *pdtest.PD, home string) (*Env, *ui.TestStream
 	streams.Setenv("HOME", home)
 	streams.Setenv("XDG_STATE_HOME", home)
 	streams.Setenv("TERM", "xterm")
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	env.Actor = "张三@ops-1"
 
 	env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
@@ -108,7 +108,7 @@ func TestTables(t *testing.T) {
 		"cancel-offline -u $CALM -N 4 --yes",
 		"scale-in -u $CALM -N 3 --yes",
 	} {
-		run(context.Background(), env, strings.Fields(fill.Replace(line)))
+		Run(context.Background(), env, strings.Fields(fill.Replace(line)))
 	}
 
 	for name, line := range tableRuns {
@@ -118,7 +118,7 @@ func TestTables(t *testing.T) {
 				env, streams := newTableEnv(t, pd, t.TempDir()) // with an earlier sample, a rate would depend on real time
 				streams.SetTTY(false, true, true)
 				streams.SetSize(width, 50)
-				run(context.Background(), env, args)
+				Run(context.Background(), env, args)
 				out := streams.OutBuf.String()
 				golden.Check(t, fmt.Sprintf("tables/%s-%d.txt", name, width), withoutPaths(steady(out), home))
 				checkWidth(t, out, width)

@@ -12,7 +12,7 @@ import (
 
 // The commands and flags that help topics mention exist.
 func TestTopicsMentionExistingCommands(t *testing.T) {
-	root := newRoot(systemEnv(ui.NewTestStreams("").Streams))
+	root := newRoot(NewEnv(ui.NewTestStreams("").Streams))
 	flags := map[string]bool{"--help": true}
 	for _, c := range commands(t) {
 		for _, line := range strings.Fields(c.Flags().FlagUsages() + c.PersistentFlags().FlagUsages()) {

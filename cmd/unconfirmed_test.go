@@ -39,14 +39,14 @@ func TestMissingHeartbeatsAloneProveNoLoss(t *testing.T) {
 	ebb := func(args ...string) (code int, output string) {
 		streams := ui.NewTestStreams("")
 		streams.Setenv("HOME", t.TempDir())
-		env := systemEnv(streams.Streams)
+		env := NewEnv(streams.Streams)
 		env.FirstAnswerAfter = time.Nanosecond
 
 		if args[1] != "--from" {
 			args = append(args, "-u", pd.URLs()[0])
 		}
 
-		code = int(run(t.Context(), env, args))
+		code = int(Run(t.Context(), env, args))
 
 		return code, strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
 	}
@@ -126,7 +126,7 @@ func TestRestartIsNoNetworkProblem(t *testing.T) {
 			streams := ui.NewTestStreams("")
 			streams.Setenv("HOME", t.TempDir())
 
-			code := run(t.Context(), systemEnv(streams.Streams), []string{"diagnose", "-u", pd.URLs()[0]})
+			code := Run(t.Context(), NewEnv(streams.Streams), []string{"diagnose", "-u", pd.URLs()[0]})
 			output := strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
 
 			if isProblem := tt.want == network; (code == ExitRefused) != isProblem ||

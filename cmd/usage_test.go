@@ -37,13 +37,13 @@ func TestInvalidCommandLines(t *testing.T) {
 func wantUsageError(t *testing.T, args []string, wantText string) {
 	t.Helper()
 	streams := ui.NewTestStreams("")
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 
 	env.NewPD = func(pdclient.Config) (*pdclient.Client, error) {
 		return nil, errors.New("no question was expected")
 	}
 
-	code := run(t.Context(), env, args)
+	code := Run(t.Context(), env, args)
 	if text := streams.ErrBuf.String(); code != ExitUsage || !strings.Contains(text, "hint: ") ||
 		!strings.Contains(text, wantText) {
 		t.Errorf("exit %d\n%s", code, text)
@@ -89,7 +89,7 @@ func TestOutOfRangeFlagValues(t *testing.T) {
 }
 
 func TestNoKnownHosts(t *testing.T) {
-	prune, _, _ := newRoot(systemEnv(ui.NewTestStreams("").Streams)).Find([]string{"prune"})
+	prune, _, _ := newRoot(NewEnv(ui.NewTestStreams("").Streams)).Find([]string{"prune"})
 	if err := checkValue(prune.Flags().Lookup("known-hosts"), os.DevNull); err != nil {
 		t.Error(err)
 	}

@@ -65,7 +65,7 @@ func runWithSlowPD(t *testing.T, line string) (string, ExitCode) {
 	streams := ui.NewTestStreams("")
 	streams.Setenv("HOME", t.TempDir())
 
-	env := systemEnv(streams.Streams)
+	env := NewEnv(streams.Streams)
 	env.ReportsSlowPD = true
 	env.Dial = new(script).dial
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
@@ -73,7 +73,7 @@ func runWithSlowPD(t *testing.T, line string) (string, ExitCode) {
 		return pdclient.New(config)
 	}
 
-	code := run(t.Context(), env, append(strings.Fields(line), "-u", url))
+	code := Run(t.Context(), env, append(strings.Fields(line), "-u", url))
 	time.Sleep(time.Hour) // lets the remaining goroutines of ebb end
 
 	return streams.OutBuf.String() + streams.ErrBuf.String(), code
