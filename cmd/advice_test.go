@@ -325,8 +325,7 @@ func dialLoopback(ctx context.Context, network, address string) (net.Conn, error
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
-// observedHosts connects to copies of the hosts of a script, so that no command is recorded and no event
-// is triggered.
+// observedHosts connects to the hosts of a script without triggering the events of a login.
 type observedHosts struct {
 	script *script
 	// missed is set if a host was needed that the script does not simulate.
@@ -341,7 +340,7 @@ func (o *observedHosts) Host(_ context.Context, address string, _ bool) (host.Ru
 	if o.script == nil || o.script.hosts[name] == nil {
 		o.missed.Store(true)
 	} else if h := o.script.hosts[name]; !h.down {
-		return h.clone(), nil
+		return o.script.machine(h), nil
 	}
 
 	return nil, fmt.Errorf("%w: %s: no answer in time", sshexec.ErrUnreachable, address)

@@ -19,12 +19,11 @@ import (
 	"time"
 
 	"ebb/internal/cli/ui"
-	"ebb/internal/host"
+	"ebb/internal/host/hosttest"
 	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
-	"ebb/sshexec"
 )
 
 // decisions are the commands that decide about stores and replicas. Each succeeds if all of its evidence
@@ -181,7 +180,7 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 	env := NewEnv(streams.Streams)
 	env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return unreachableHosts{} }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return hosttest.Unreachable{} }
 
 	if args[0] == "fence" { // a hook is called only for unreachable machines
 		var slept atomic.Int64 // the controller of the store limits reads the clock in the background
@@ -236,12 +235,3 @@ func answerOf(t *testing.T, pd *pdtest.PD, on string) string {
 
 	return string(body)
 }
-
-// unreachableHosts fakes unreachable hosts.
-type unreachableHosts struct{}
-
-func (unreachableHosts) Host(context.Context, string, bool) (host.Runner, error) {
-	return nil, sshexec.ErrUnreachable
-}
-
-func (unreachableHosts) Close() {}

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"ebb/internal/cli/ui"
+	"ebb/internal/host/hosttest"
+	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -121,7 +123,7 @@ func newForceCommand(t *testing.T) *forceCommand {
 		return nil, syscall.ETIMEDOUT
 	}
 
-	f.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(script) } // which has no hosts
+	f.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return hosttest.Unreachable{} }
 
 	return f
 }
@@ -213,7 +215,9 @@ func TestPruneRetainsFilesOfOtherInstances(t *testing.T) {
 		{"dm/clusters/sync/meta.yaml", "topology: [", ExitRefused, "could not read the topology of cluster sync"},
 	} {
 		f := newForceCommand(t)
-		f.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
+		f.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer {
+			return newEmptyMachine()
+		}
 		f.topology = tiup(t, map[string]string{
 			"own.yaml": "global: {user: root}\ntikv_servers:\n- host: 10.0.1.1\n- host: 10.0.1.4\n",
 			tt.file:    tt.text,
@@ -290,4 +294,14 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 			f.wantText(tt.wantText)
 		})
 	}
+}
+
+// newEmptyMachine returns a host whose directories are empty, so that any store can be pruned there.
+func newEmptyMachine() *hosttest.Machine {
+	h := hosttest.NewMachine(ownershiptest.Store{})
+	for dir := range h.Dirs {
+		h.Dirs[dir] = 0
+	}
+
+	return h
 }

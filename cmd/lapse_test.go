@@ -1,10 +1,8 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"net"
 	"os"
 	"regexp"
@@ -19,6 +17,7 @@ import (
 
 	"ebb/internal/cli/ui"
 	"ebb/internal/host"
+	"ebb/internal/host/hosttest"
 	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/internal/migration/limits"
 	"ebb/internal/session"
@@ -91,24 +90,19 @@ var lapseCommands = map[string]func(*testscript.TestScript, bool, []string){
 	},
 
 	"deleted": func(ts *testscript.TestScript, neg bool, args []string) {
-		commands := scriptOf(ts).hosts["127.9.9."+args[0]].commands
+		commands := scriptOf(ts).hosts["127.9.9."+args[0]].Changes
 
 		if neg == slices.ContainsFunc(commands, func(line string) bool {
-			return isDeletion(line) && strings.Contains(line, strings.Join(args[1:], " "))
+			return strings.HasPrefix(line, "delete ") && strings.Contains(line, strings.Join(args[1:], " "))
 		}) {
 			ts.Fatalf("the commands on that host were %q", commands)
 		}
 	},
 }
 
-// isDeletion reports whether a command on a host deletes a directory, or empties a mount point.
-func isDeletion(command string) bool {
-	return strings.Contains(command, "rm -rf") || strings.Contains(command, " -delete")
-}
-
 // timeLapse is the state of a script that lapseCommands use.
 type timeLapse struct {
-	hosts   map[string]*lapseHost
+	hosts   map[string]*scriptHost
 	planned [][]string
 	typed   []string
 	flow    []string
@@ -121,70 +115,42 @@ type timeLapse struct {
 	took   time.Duration
 }
 
-// lapseHost is a host that can fail.
-type lapseHost struct {
-	recordingHost
-	down   bool
-	hangs  time.Duration
-	misses int
-	// onDelete, if set, is called during the next deletion. Its error replaces the response.
-	onDelete func() error
+// scriptHost is a machine with the network path to it.
+type scriptHost struct {
+	*hosttest.Machine
+
+	down bool
+	// loginDelay is the time after which a login fails. failingLogins counts the next logins that do.
+	loginDelay    time.Duration
+	failingLogins int
 	// onLogin, if set, is called at the next login.
 	onLogin func()
-
-	// store is the latest one that has registered from the host.
-	store   ownershiptest.Store
-	rotated bool
-	copyDir string
 }
 
 // newHost returns the host 127.9.9.id as tiup has deployed store id there.
-func (s *script) newHost(id cluster.StoreID) *lapseHost {
-	const deployDir = "/home/root/deploy/tikv-20160"
-
-	h := &lapseHost{store: ownershiptest.Store{
-		ID: uint64(id), Address: fmt.Sprintf("127.9.9.%d:20160", id), PD: strings.TrimPrefix(s.pd.URLs()[0], "http://"),
-		DeployDir: deployDir, DataDir: deployDir + "/data", LogDir: deployDir + "/log",
-		Created: time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC),
-	}}
-	s.pd.Edit(func(state *pdtest.State) { h.store.ClusterID = state.ClusterID })
-
-	h.files = func() ownershiptest.Files {
-		for other := id; other < 20; other++ {
-			if store, ok := s.pd.Store(other); ok && store.Address == h.store.Address {
-				h.store.ID = max(h.store.ID, uint64(other))
-			}
-		}
-
-		files := h.store.Files()
-		maps.Copy(files, ownershiptest.Exporters(exporterDir))
-
-		if h.rotated {
-			files[h.store.LogFile()] = ownershiptest.File{}
-		}
-
-		for _, name := range files.Below(h.store.DataDir) {
-			files[strings.Replace(name, h.store.DataDir, cmp.Or(h.copyDir, h.store.DataDir), 1)] = files[name]
-		}
-
-		return files
+func (s *script) newHost(id cluster.StoreID) *scriptHost {
+	owner := ownershiptest.Store{
+		ID:      uint64(id),
+		Address: fmt.Sprintf("127.9.9.%d:20160", id),
+		PD:      strings.TrimPrefix(s.pd.URLs()[0], "http://"),
 	}
+	s.pd.Edit(func(state *pdtest.State) { owner.ClusterID = state.ClusterID })
 
-	return h
+	return &scriptHost{Machine: hosttest.NewMachine(owner)}
 }
 
-func (h *lapseHost) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
-	out, err := h.recordingHost.Run(ctx, c)
+// machine returns the machine of a host. Its files belong to the latest store that has registered from it.
+func (s *script) machine(h *scriptHost) *hosttest.Machine {
+	s.clock.Lock()
+	defer s.clock.Unlock()
 
-	if event := h.onDelete; event != nil && isDeletion(strings.Join(c.Argv, " ")) {
-		h.onDelete = nil
-
-		if err := event(); err != nil {
-			return "", err
+	for id := h.Owner.ID + 1; id < 20; id++ {
+		if store, ok := s.pd.Store(cluster.StoreID(id)); ok && store.Address == h.Owner.Address {
+			h.Owner.ID = id
 		}
 	}
 
-	return out, err
+	return h.Machine
 }
 
 func (s *script) Close() {}
@@ -201,14 +167,14 @@ func (s *script) Host(_ context.Context, address string, _ bool) (host.Runner, e
 		h.onLogin = nil
 	}
 
-	if h != nil && h.misses > 0 {
-		h.misses--
+	if h != nil && h.failingLogins > 0 {
+		h.failingLogins--
 	} else if h != nil && !h.down {
-		return h, nil
+		return s.machine(h), nil
 	}
 
-	if h != nil && h.hangs > 0 {
-		s.pass(h.hangs)
+	if h != nil && h.loginDelay > 0 {
+		s.pass(h.loginDelay)
 	}
 
 	return nil, fmt.Errorf("%w: %s: no answer in time", sshexec.ErrUnreachable, address)
@@ -427,7 +393,7 @@ func (s *script) moveRegions(ts *testscript.TestScript, d time.Duration) {
 
 func runHosts(ts *testscript.TestScript, _ bool, args []string) {
 	s, text := scriptOf(ts), "global: {user: root}\ntikv_servers:\n"
-	s.hosts = make(map[string]*lapseHost)
+	s.hosts = make(map[string]*scriptHost)
 
 	for i := range storeOf(ts, args[0]) {
 		name := fmt.Sprint("127.9.9.", i+1)
@@ -449,50 +415,55 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 
 	switch h := scriptOf(ts).hosts[name]; args[1] {
 	case "down":
-		h.down, h.hangs = true, durationOf(ts, append(args, "0s")[2])
+		h.down, h.loginDelay = true, durationOf(ts, append(args, "0s")[2])
 	case "misses":
-		h.misses, h.hangs = int(storeOf(ts, args[2])), 10*time.Second
+		h.failingLogins, h.loginDelay = int(storeOf(ts, args[2])), 10*time.Second
 	case "up":
 		h.down = false
 	case "new":
 		scriptOf(ts).hosts[name] = scriptOf(ts).newHost(storeOf(ts, args[0]))
 	case "runs":
-		h.runs = true
+		h.Unit["ActiveState"] = "active"
 	case "strays":
-		h.strays = true
+		h.ExtraLines = append(h.ExtraLines, "process 42 runs tikv-server")
 	case "by-hand":
-		h.byHand = true
+		h.DeployedByHand = true
 	case "empty":
-		h.empty, h.machine = true, strings.Join(args[2:], "")
+		h.ID = strings.Join(args[2:], "")
+		h.Unit = hosttest.NoUnit()
+		clear(h.Exporters)
+		clear(h.Dirs)
 	case "rotated":
-		h.rotated = true
+		h.LogsRotated = true
 	case "foreign":
-		h.store.ClusterID++
+		h.Owner.ClusterID++
 	case "data":
-		h.store.DataDir = args[2]
+		h.Owner.DataDir = args[2]
+		h.Dirs[args[2]] = 1024
 	case "copy":
-		h.copyDir = args[2]
+		h.DataCopy = args[2]
+		h.Dirs[args[2]] = 1024
 	case "cuts":
-		h.onDelete = func() error {
+		h.OnDelete = func() error {
 			scriptOf(ts).pass(durationOf(ts, append(args, "0s")[2]))
 			return fmt.Errorf("%w: connection lost", sshexec.ErrOutcomeUnknown)
 		}
 	case "login":
 		h.onLogin = func() { scriptOf(ts).verbs[args[2]](ts, false, args[3:]) }
 	case "then":
-		h.onDelete = func() error {
+		h.OnDelete = func() error {
 			scriptOf(ts).verbs[args[2]](ts, false, args[3:])
 			return nil
 		}
 	case "refuses":
-		h.onDelete = func() error { return &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]} }
+		h.OnDelete = func() error { return &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]} }
 	case "new-disk":
-		h.fatal = fmt.Sprintf("duplicated store address: id:99 address:%s, already registered by id:%s address:%[1]s",
-			h.store.Address, args[0])
+		h.logFatal(fmt.Sprintf("duplicated store address: id:99 address:%s, already registered by id:%s address:%[1]s",
+			h.Owner.Address, args[0]))
 	case "fatal":
-		h.fatal = args[2]
+		h.logFatal(args[2])
 	case "fails":
-		h.fails = &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]}
+		h.Err = &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]}
 	default:
 		ts.Fatalf("a host cannot be %s", args[1])
 	}
@@ -542,4 +513,8 @@ func storeOf(ts *testscript.TestScript, word string) cluster.StoreID {
 	ts.Check(err)
 
 	return cluster.StoreID(id)
+}
+
+func (h *scriptHost) logFatal(message string) {
+	h.ExtraLines = append(h.ExtraLines, `log [2024/01/01 00:00:00.000 +00:00] [FATAL] [server.rs:1] ["`+message+`"]`)
 }

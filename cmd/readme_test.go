@@ -206,7 +206,9 @@ func (r *reader) runOne(t *testing.T, command string) {
 	}
 
 	watchJSON(t, env)
-	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer {
+		return newEmptyMachine()
+	}
 
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Endpoints = r.pd.URLs()

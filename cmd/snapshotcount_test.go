@@ -39,7 +39,9 @@ func TestSnapshotCount(t *testing.T) {
 			streams.Setenv("HOME", t.TempDir())
 			env := NewEnv(streams.Streams)
 			env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
-			env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
+			env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer {
+				return newEmptyMachine()
+			}
 
 			topology := filepath.Join(t.TempDir(), "topology.yaml")
 			if err := os.WriteFile(topology, []byte(forceTopology), 0o600); err != nil {

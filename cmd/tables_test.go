@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"ebb/internal/cli/ui"
+	"ebb/internal/host/hosttest"
 	"ebb/internal/session"
 	"ebb/internal/testing/golden"
 	"ebb/pdclient/cluster"
@@ -84,7 +85,7 @@ func newTableEnv(t *testing.T, pd *pdtest.PD, home string) (*Env, *ui.TestStream
 		return nil, syscall.ECONNREFUSED
 	}
 
-	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return unreachableHosts{} }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return hosttest.Unreachable{} }
 
 	return env, streams
 }

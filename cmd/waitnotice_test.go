@@ -1,6 +1,8 @@
 package cmd
 
 import (
+	"context"
+	"net"
 	"os/signal"
 	"regexp"
 	"strings"
@@ -67,7 +69,7 @@ func runWithSlowPD(t *testing.T, line string) (string, ExitCode) {
 
 	env := NewEnv(streams.Streams)
 	env.ReportsSlowPD = true
-	env.Dial = new(script).dial
+	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Transport = pd
 		return pdclient.New(config)

@@ -1,4 +1,4 @@
-// Package hosttest provides fake and local hosts for the tests of packages host, prune and fence.
+// Package hosttest provides fake and local hosts for tests.
 package hosttest
 
 import (
@@ -71,12 +71,8 @@ func NewBench(t *testing.T) *Bench {
 	}
 
 	b.Machine = Machine{
-		Unit: host.Unit{
-			"LoadState":    "loaded",
-			"ActiveState":  "active",
-			"FragmentPath": "/etc/systemd/system/" + TiKVUnit,
-			"ExecStart":    "/bin/bash -c " + TiKVRoot + "/scripts/run_tikv.sh",
-		},
+		Unit:         loadedUnit("active", "/bin/bash -c "+TiKVRoot+"/scripts/run_tikv.sh"),
+		Now:          func() time.Time { return clustertest.Now },
 		StartAddress: TiKVAddress,
 		PDs:          "10.9.0.1:2379,10.0.0.1:2379",
 		Dirs:         map[string]int{TiKVData: 1 << 20, TiKVRoot: 1024},
