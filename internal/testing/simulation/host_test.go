@@ -1,4 +1,4 @@
-package cmd_test
+package simulation
 
 import (
 	"bufio"
@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"ebb/cmd"
 	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/sshexec"
 )
@@ -110,8 +109,8 @@ func (p *process) Dial(_ context.Context, _, address string) (net.Conn, error) {
 	return client, server.Close()
 }
 
-// Connect implements [cmd.SimulatedSystem].
-func (p *process) Connect(ctx context.Context, address string) (cmd.SimulatedHost, error) {
+// Connect implements simulatedSystem.
+func (p *process) Connect(ctx context.Context, address string) (simulatedHost, error) {
 	var m *machine
 
 	err := p.interact("ssh login", address, func() error {
@@ -180,7 +179,7 @@ func scriptName(command sshexec.Cmd) string {
 	return command.Argv[0]
 }
 
-// Run implements [cmd.SimulatedHost].
+// Run implements simulatedHost.
 func (c *connection) Run(ctx context.Context, command sshexec.Cmd) (string, error) {
 	if err := ctx.Err(); err != nil {
 		return "", err

@@ -1,4 +1,4 @@
-package cmd_test
+package simulation
 
 import (
 	"cmp"
@@ -25,7 +25,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ebb/cmd"
 	"ebb/pdclient/pdtest"
 )
 
@@ -272,7 +271,7 @@ func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 		t.Fatalf("unknown value -sim.cover=%s", *coverage)
 	}
 
-	if cmd.HasSmallSample() && *coverage == "sample" {
+	if hasSmallSample() && *coverage == "sample" {
 		sizes.single, sizes.random = 9, 1
 	}
 
@@ -578,7 +577,7 @@ func (s *simulator) report(t *testing.T) {
 	for _, f := range slices.SortedFunc(maps.Values(s.failures), func(a, b *failure) int {
 		return cmp.Compare(fmt.Sprint(a.example), fmt.Sprint(b.example))
 	}) {
-		summary := fmt.Sprintf("%s violates %q (%d times): %s\n\tgo test ./cmd -run TestSimulation -v -sim.case '%s'",
+		summary := fmt.Sprintf("%s violates %q (%d times): %s\n\tgo test ./internal/testing/simulation -run TestSimulation -v -sim.case '%s'",
 			f.example.command, f.example.invariant, f.count, f.example.message, f.name)
 
 		t.Errorf("%s\n%s", summary, strings.Join(f.trace, "\n"))

@@ -1,4 +1,4 @@
-package cmd_test
+package simulation
 
 import (
 	"cmp"
@@ -14,8 +14,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"ebb/cmd"
 )
 
 var (
@@ -94,7 +92,7 @@ func TestSequences(t *testing.T) {
 
 	for _, class := range slices.SortedFunc(maps.Keys(shortest), func(a, b violation) int { return cmp.Compare(a.rule, b.rule) }) {
 		plan, v := s.shrink(t, shortest[class], class)
-		t.Errorf("%s violates %q: %s\n\t%s\ngo test ./cmd -run TestSequences -v -seq.case '%s'",
+		t.Errorf("%s violates %q: %s\n\t%s\ngo test ./internal/testing/simulation -run TestSequences -v -seq.case '%s'",
 			v.command, v.invariant, v.message, strings.ReplaceAll(plan.name, separator, "\n\t"), plan.name)
 	}
 }
@@ -141,7 +139,7 @@ func selectSequences(t *testing.T) iter.Seq[*testCase] {
 		t.Fatalf("unknown value -seq.cover=%s", *sequenceCoverage)
 	}
 
-	if cmd.HasSmallSample() && *sequenceCoverage == "sample" {
+	if hasSmallSample() && *sequenceCoverage == "sample" {
 		size.pairs, size.random = 2, 1
 	}
 

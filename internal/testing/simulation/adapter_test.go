@@ -1,4 +1,4 @@
-package cmd
+package simulation
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"ebb/cmd"
 	"ebb/internal/cli/ui"
 	"ebb/internal/host"
 	"ebb/internal/session"
@@ -14,10 +15,10 @@ import (
 	"ebb/sshexec"
 )
 
-// This file is all that the simulation, which is in package cmd_test, knows of package cmd.
+// This is the only file of the simulation that uses package cmd.
 
-// SimulatedSystem is everything outside of one ebb process.
-type SimulatedSystem interface {
+// simulatedSystem is everything outside of one ebb process.
+type simulatedSystem interface {
 	ui.Prompter
 	http.RoundTripper // reaches PD
 
@@ -25,17 +26,17 @@ type SimulatedSystem interface {
 	Sleep(ctx context.Context, d time.Duration) error
 	Dial(ctx context.Context, network, address string) (net.Conn, error)
 	// Connect logs in to "host:port".
-	Connect(ctx context.Context, address string) (SimulatedHost, error)
+	Connect(ctx context.Context, address string) (simulatedHost, error)
 }
 
-// SimulatedHost is an SSH connection.
-type SimulatedHost interface {
+// simulatedHost is an SSH connection.
+type simulatedHost interface {
 	Run(ctx context.Context, c sshexec.Cmd) (string, error)
 }
 
-// RunSimulated runs one command line as actor (user@host) and returns its exit code.
-func RunSimulated(ctx context.Context, system SimulatedSystem, streams *ui.Streams, actor string, args []string) int {
-	env := NewEnv(streams)
+// runSimulated runs one command line as actor (user@host) and returns its exit code.
+func runSimulated(ctx context.Context, system simulatedSystem, streams *ui.Streams, actor string, args []string) int {
+	env := cmd.NewEnv(streams)
 	env.Actor, env.Prompter = actor, system
 	env.Now, env.Sleep, env.Dial = system.Now, system.Sleep, system.Dial
 	env.Lookup = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
@@ -49,7 +50,7 @@ func RunSimulated(ctx context.Context, system SimulatedSystem, streams *ui.Strea
 		return pdclient.New(config)
 	}
 
-	return int(Run(ctx, env, args))
+	return int(cmd.Run(ctx, env, args))
 }
 
 // infoHandler drops the debug records of the PD client, one for each read. The oracle does not read the log.
@@ -59,7 +60,7 @@ func (h infoHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return level >= slog.LevelInfo && h.Handler.Enabled(ctx, level)
 }
 
-type simulatedDialer struct{ system SimulatedSystem }
+type simulatedDialer struct{ system simulatedSystem }
 
 func (simulatedDialer) Close() {}
 

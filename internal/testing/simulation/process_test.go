@@ -1,4 +1,4 @@
-package cmd_test
+package simulation
 
 import (
 	"bytes"
@@ -20,7 +20,6 @@ import (
 	"syscall"
 	"time"
 
-	"ebb/cmd"
 	"ebb/internal/cli/ui"
 )
 
@@ -46,7 +45,7 @@ type point struct {
 	n    int
 }
 
-// process is one run of ebb. It implements [cmd.SimulatedSystem].
+// process is one run of ebb. It implements simulatedSystem.
 type process struct {
 	world   *world
 	name    string
@@ -113,7 +112,7 @@ func (w *world) startProcess(line step, index int) *process {
 		defer limit.Stop()
 		defer p.reportPanic()
 
-		code := cmd.RunSimulated(ctx, p, p.streams.Streams, line.operator()+"@ops", args)
+		code := runSimulated(ctx, p, p.streams.Streams, line.operator()+"@ops", args)
 		w.locked(func() { p.exit(code) })
 	})
 
@@ -427,7 +426,7 @@ func (p *process) send(r *http.Request, parsed request) (*http.Response, error) 
 // Now returns the time on the operator's machine.
 func (p *process) Now() time.Time { return time.Now().Add(p.clockSkew) }
 
-// Sleep implements [cmd.SimulatedSystem].
+// Sleep implements simulatedSystem.
 func (p *process) Sleep(ctx context.Context, d time.Duration) error {
 	if err := p.interact("sleep", d.String(), func() error { return nil }); err != nil {
 		return err

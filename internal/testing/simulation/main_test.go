@@ -1,0 +1,26 @@
+package simulation
+
+import (
+	"os"
+	"runtime/debug"
+	"strings"
+	"testing"
+)
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the tests allocate much and retain little
+
+	// The clusters of the developer must not affect the tests.
+	for _, pair := range os.Environ() {
+		name, _, _ := strings.Cut(pair, "=")
+		if name == "EBB_CLUSTER" || strings.HasPrefix(name, "TIUP_") {
+			os.Unsetenv(name)
+		}
+	}
+
+	m.Run()
+}
+
+// hasSmallSample reports whether -short reduces the sample of a test. The race detector runs only with -short, so it
+// gets the whole sample.
+func hasSmallSample() bool { return testing.Short() && !isRaceEnabled }
