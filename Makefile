@@ -139,11 +139,11 @@ $(LINT):
 	mv $(BIN)/golangci-lint $@
 
 docs: ## regenerate the help texts in docs/commands and the JSON schemas
-	go test ./cmd -run '^(TestHelp|TestSchema)$$' -count=1 -update
+	go test ./cmd ./cmd/clitest -run '^(TestHelp|TestSchema)$$' -count=1 -update
 
 golden: ## regenerate all expected output: tables, screens, help, schema, and the files in scripts
 	go test ./cmd/render ./internal/cli/ui -count=1 -update
-	go test ./cmd -short -parallel 12 -count=1 -update \
+	go test ./cmd ./cmd/clitest ./cmd/scripttest -short -parallel 12 -count=1 -update \
 		-run '^Test(Help|Schema|Tables|Moments|.*OnATerminal|WatchManyStores|Scripts)$$'
 
 readme: ebb playground ## record a scale-in on a playground for the animation in both READMEs

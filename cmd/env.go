@@ -62,12 +62,12 @@ type Env struct {
 	commandLog *commandLog
 	// logPath is the log file of the command, or "". It is set when the command has ended.
 	logPath string
-	// shellCluster is the cluster that ebb shell was started with.
-	shellCluster session.Options
+	// ShellCluster is the cluster that ebb shell was started with.
+	ShellCluster session.Options
 	// keyring keeps the SSH keys whose passphrase was entered, for the life of the process.
 	keyring *sshexec.Keyring
-	// command is the running command.
-	command *cobra.Command
+	// Command is the running command.
+	Command *cobra.Command
 }
 
 // NewEnv returns an Env that uses the real clock, network and SSH.

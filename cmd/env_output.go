@@ -94,12 +94,12 @@ func (e *Env) notifyPrinted(document []byte) {
 
 // wantsJSON reports whether the output format is JSON. --jq counts only after its program has compiled.
 func (e *Env) wantsJSON() bool {
-	if e.command == nil {
+	if e.Command == nil {
 		return false
 	}
 
-	output, _ := e.command.Flags().GetString("output")
-	format, _ := e.command.Flags().GetString("format") // of a script
+	output, _ := e.Command.Flags().GetString("output")
+	format, _ := e.Command.Flags().GetString("format") // of a script
 
 	return output == outputJSON || format == outputJSON
 }

@@ -94,7 +94,7 @@ func TestCommandsAreDocumented(t *testing.T) {
 			}
 
 			for line := range strings.Lines(c.Example) {
-				if isExampleComment(line) {
+				if line == "\n" || strings.HasPrefix(line, "  # ") {
 					continue
 				}
 

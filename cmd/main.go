@@ -60,9 +60,9 @@ func Run(ctx context.Context, env *Env, args []string) ExitCode {
 	}
 
 	root.SetArgs(joinJQArgs(args))
-	env.command, _, _ = root.Find(joinJQArgs(args))
+	env.Command, _, _ = root.Find(joinJQArgs(args))
 
-	if c := env.command; c.GroupID == groupChange || c.HasParent() && c.Parent().GroupID == groupChange {
+	if c := env.Command; c.GroupID == groupChange || c.HasParent() && c.Parent().GroupID == groupChange {
 		defer env.Streams.IgnoreBrokenPipe()()
 	}
 

@@ -192,9 +192,9 @@ func (r *reporter) closeHook(ctx context.Context, err error, changed bool) {
 		return
 	}
 
-	message := r.env.command.CommandPath() + " succeeded"
+	message := r.env.Command.CommandPath() + " succeeded"
 	if err != nil {
-		ended := fmt.Sprintf("%s exited with status %d: %v", r.env.command.CommandPath(), exitCodeOf(err), err)
+		ended := fmt.Sprintf("%s exited with status %d: %v", r.env.Command.CommandPath(), exitCodeOf(err), err)
 		message = strings.Join(append([]string{ended}, failure.Hints(err)...), "\n")
 	}
 

@@ -58,7 +58,7 @@ func withDefaultCluster(env *Env, s session.Options, args ...string) session.Opt
 		return s
 	}
 
-	if usual := env.shellCluster; usual.IsNamed() {
+	if usual := env.ShellCluster; usual.IsNamed() {
 		usual.TLS, usual.ClusterID = cmp.Or(s.TLS, usual.TLS), cmp.Or(s.ClusterID, usual.ClusterID)
 		usual.UseProxy, usual.Mutating = s.UseProxy || usual.UseProxy, s.Mutating
 		if s.PDTimeout != session.DefaultPDTimeout {

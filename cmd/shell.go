@@ -61,11 +61,11 @@ quote. Pasted text runs only when you press Enter. Its line breaks are shown as
 			)
 		}
 
-		env.inShell, env.shellCluster = true, withDefaultCluster(env, where.Options, args...)
+		env.inShell, env.ShellCluster = true, withDefaultCluster(env, where.Options, args...)
 		env.wide = env.Streams.Out.IsWide()
 		name := "ebb"
 
-		if env.shellCluster.IsNamed() { // report a bad topology before the first prompt
+		if env.ShellCluster.IsNamed() { // report a bad topology before the first prompt
 			sess, err := where.open(env, args)
 			if err != nil {
 				return err

@@ -14,7 +14,7 @@ func TestDefaultCluster(t *testing.T) {
 		streams := ui.NewTestStreams("")
 		streams.Setenv("EBB_CLUSTER", variable)
 		env := NewEnv(streams.Streams)
-		env.shellCluster = cluster
+		env.ShellCluster = cluster
 
 		return env
 	}

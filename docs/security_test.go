@@ -20,6 +20,8 @@ func TestSecurityStatementsHaveTests(t *testing.T) {
 		}
 
 		exists[entry.Name()] = true
+		exists[strings.TrimPrefix(path, "../cmd/scripttest/testdata/")] = true
+
 		if !strings.HasSuffix(path, "_test.go") {
 			return nil
 		}
@@ -41,7 +43,7 @@ func TestSecurityStatementsHaveTests(t *testing.T) {
 	}
 
 	table := regexp.MustCompile(`\| Test \|\n.*\n((?:\|.*\n)+)`)
-	name := regexp.MustCompile("`((?:Test|Fuzz)\\w+|\\w+\\.txtar)`")
+	name := regexp.MustCompile("`((?:Test|Fuzz)\\w+|[\\w/-]+\\.txtar)`")
 
 	for _, rows := range table.FindAllStringSubmatch(string(text), -1) {
 		for row := range strings.Lines(rows[1]) {

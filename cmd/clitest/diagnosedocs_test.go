@@ -1,0 +1,195 @@
+package clitest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"ebb/cmd"
+	"ebb/internal/analysis/diagnose"
+)
+
+const causesDir = "../../docs/causes"
+
+// Rules and cause pages correspond one to one, and their contents match.
+func TestCausePages(t *testing.T) {
+	index, err := os.ReadFile(causesDir + "/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	known := map[string]bool{"README.md": true, "zh-CN": true}
+	for _, r := range diagnose.Catalog() {
+		name := filepath.Base(r.Doc())
+		known[name] = true
+
+		data, err := os.ReadFile("../../" + r.Doc())
+		if err != nil {
+			t.Error(err)
+			continue
+		}
+
+		text := string(data)
+		if first, _, _ := strings.Cut(text, "\n"); first != fmt.Sprintf("# %s %s: %s", r.ID, r.Name, r.Title) {
+			t.Errorf("%s: title %q, of the rule %q", name, first, r.Title)
+		}
+
+		for _, want := range []string{
+			"\nResult: ", "\n## Symptoms\n", "\n## Cause\n",
+			"\n## Detection\n", "\n## Solution\n", "\nRisk: ", "\n## Limitations\n",
+		} {
+			if !strings.Contains(text, want) {
+				t.Errorf("%s: has no %q", name, strings.TrimSpace(want))
+			}
+		}
+
+		if n := strings.Count(text, "\n"); n < 15 || n > 45 {
+			t.Errorf("%s: %d lines", name, n)
+		}
+
+		if line := fmt.Sprintf("| [%s](%s) | %s | ", r.ID, name, r.Title); !strings.Contains(string(index), line) {
+			t.Errorf("README.md: has no row %q", line)
+		}
+	}
+
+	files, err := os.ReadDir(causesDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, f := range files {
+		if !known[f.Name()] {
+			t.Errorf("%s: there is no such rule", f.Name())
+		}
+	}
+}
+
+// The index of causes states correctly which of them a playground scenario covers.
+func TestCauseIndexListsTestCoverage(t *testing.T) {
+	files, err := filepath.Glob("../../playground/e2e/testdata/*.txtar")
+	if err != nil || len(files) == 0 {
+		t.Fatal(files, err)
+	}
+
+	named := make(map[string]bool)
+	for _, file := range files {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, m := range regexp.MustCompile(`cause(?: |\(")([DP]\d\d)`).FindAllStringSubmatch(string(data), -1) {
+			named[m[1]] = true
+		}
+	}
+
+	index, err := os.ReadFile(causesDir + "/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, r := range diagnose.Catalog() {
+		if excused := strings.Contains(string(index), "\n- "+r.ID+": "); excused == named[r.ID] {
+			t.Errorf("%s: the playground has it: %t; README.md says why it cannot: %t", r.ID, named[r.ID], excused)
+		}
+	}
+}
+
+// checkCommandLine parses a command of ebb and runs nothing.
+func checkCommandLine(t *testing.T, where, line string) {
+	t.Helper()
+	checkCommand(t, where, strings.Fields(line))
+}
+
+// checkCommand is checkCommandLine for words that are split already.
+func checkCommand(t *testing.T, where string, words []string) {
+	t.Helper()
+	line := strings.Join(words, " ")
+	root := cmd.NewCommandTree()
+	c, rest, err := root.Find(words[1:])
+	if err != nil || c == root {
+		t.Errorf("%s: %q: no such command: %v", where, line, err)
+		return
+	}
+
+	if err := c.ParseFlags(rest); err != nil {
+		t.Errorf("%s: %q: %v", where, line, err)
+		return
+	}
+
+	if err := c.ValidateArgs(c.Flags().Args()); err != nil {
+		t.Errorf("%s: %q: %v", where, line, err)
+	}
+}
+
+func TestCommandsInCausePages(t *testing.T) {
+	files, err := filepath.Glob(causesDir + "/*.md")
+	if err != nil || len(files) == 0 {
+		t.Fatal(files, err)
+	}
+
+	for _, file := range files {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		inside, commands := false, 0
+		for line := range strings.Lines(string(data)) {
+			line = strings.TrimSpace(line)
+			switch {
+			case strings.HasPrefix(line, "```"):
+				inside = !inside
+			case inside && strings.HasPrefix(line, "ebb "):
+				commands++
+				checkCommandLine(t, filepath.Base(file), line)
+			case inside && !strings.HasPrefix(line, "# "):
+				t.Errorf("%s: %q is neither a command of ebb nor a comment", filepath.Base(file), line)
+			}
+		}
+
+		if commands == 0 {
+			t.Errorf("%s: no command", filepath.Base(file))
+		}
+	}
+}
+
+// The commands that causes recommend exist, with the flags that they are given.
+func TestCommandsOfCauses(t *testing.T) {
+	files, err := filepath.Glob("../../internal/analysis/diagnose/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	declarations, err := os.ReadFile("../../internal/analysis/advice/command.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	spelling := make(map[string]string) // of each action and option, by its name in Go
+	for _, m := range regexp.MustCompile(`(\w+) +(?:Action = |= Option\{prefix: )"(.*?)"`).FindAllSubmatch(declarations, -1) {
+		spelling[string(m[1])] = string(m[2])
+	}
+
+	used := regexp.MustCompile(`a\.command\(advice\.(\w+)(?:.*\.With\(advice\.(\w+)\))?`)
+
+	found := 0
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, m := range used.FindAllSubmatch(source, -1) {
+			found++
+			checkCommandLine(t, filepath.Base(file), "ebb "+spelling[string(m[1])]+" "+spelling[string(m[2])])
+		}
+	}
+
+	if found < 12 {
+		t.Errorf("found %d commands only", found)
+	}
+}

@@ -1,0 +1,56 @@
+package clitest
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/failure"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+)
+
+func TestHints(t *testing.T) {
+	plain := errors.New("plain")
+	one := failure.WithHint(plain, "one")
+	two := failure.WithHint(plain, "two")
+
+	tests := []struct {
+		name string
+		err  error
+		want []string
+	}{
+		{"none", plain, nil},
+		{"direct", one, []string{"one"}},
+		{"wrapped", fmt.Errorf("x: %w", one), []string{"one"}},
+		{"the outermost wins", failure.WithHint(one, "outer"), []string{"outer"}},
+		{"an empty one hides nothing", failure.InvalidInput.Wrap(one, ""), []string{"one"}},
+		{"an exit code hides nothing", failure.Refused.Wrap(one, ""), []string{"one"}},
+		{"joined", errors.Join(plain, one, two), []string{"one", "two"}},
+		{"joined twice", errors.Join(one, errors.Join(one, two)), []string{"one", "two"}},
+		{"two %w", fmt.Errorf("%w and %w", two, one), []string{"two", "one"}},
+		{"refused", &change.RefusedError{Findings: []finding.Finding{
+			{Result: finding.Unknown, Next: advice.Text("look")}, {Result: finding.Problem, Next: advice.Text("fix it")},
+		}}, []string{"fix it"}},
+		{"partly", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint()}},
+	}
+
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			if got := failure.Hints(tt.err); !slices.Equal(got, tt.want) {
+				t.Errorf("hints %q, want %q", got, tt.want)
+			}
+		})
+	}
+}
+
+// The flags that select the cluster are quoted in hints, so that a hint can be pasted.
+func TestReopenFlagsAreQuoted(t *testing.T) {
+	s := session.Options{Cluster: "prod;reboot", PDEndpoints: []string{"http://a:1/&reboot"}}
+	if got, want := s.Flags(), "'prod;reboot' -u 'http://a:1/&reboot'"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
