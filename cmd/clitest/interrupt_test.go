@@ -120,9 +120,9 @@ type cut struct {
 	arm  func(f *forceCommand, interrupt func())
 }
 
-// cuts returns an interruption point for each write to PD, the request after it, each pause, and each
+// interruptPoints returns an interruption point for each write to PD, the request after it, each pause, and each
 // request after the last pause. A small sample has every fifth point, and the last.
-func cuts(writes []string, pauses, requests int) []cut {
+func interruptPoints(writes []string, pauses, requests int) []cut {
 	var list []cut
 	seen := make(map[string]int)
 	for i, write := range writes {
@@ -204,7 +204,7 @@ func TestInterruptedAfterEachStep(t *testing.T) {
 				requests = len(f.pd.Calls()) - atLast
 			}
 
-			for _, c := range cuts(f.pd.Writes()[earlier:], pauses, requests) {
+			for _, c := range interruptPoints(f.pd.Writes()[earlier:], pauses, requests) {
 				t.Run(c.name, func(t *testing.T) {
 					f := newInterruptible(t, tt.name, tt.prepare)
 					ctx, interrupt := context.WithCancel(t.Context())

@@ -146,7 +146,7 @@ func TestMoments(t *testing.T) {
 
 					erased := regexp.MustCompile(".*\x1b\\[K\r\n") // progress
 					text, _, _ := strings.Cut(withoutCursor(erased.ReplaceAllString(c.screen.String(), "")), m.end)
-					golden.Check(t, fmt.Sprintf("moments/%s-%d-%d.txt", name, n, width), steady(text+m.end))
+					golden.Check(t, fmt.Sprintf("moments/%s-%d-%d.txt", name, n, width), normalizeOutput(text+m.end))
 
 					if rows := strings.Count(text+m.end, "\n") + 1; rows >= screenRows {
 						t.Errorf("%d lines on a screen of %d", rows, screenRows)

@@ -27,7 +27,7 @@ func TestQueueOnATerminal(t *testing.T) {
 
 	for _, args := range [][]string{{"scale-in", "-N", "4,5", "--one-by-one", "--yes"}, {"watch"}} {
 		m := startOnSizedTerminal(t, 80, 24, t.TempDir(), []string{"NO_COLOR=1"}, append(args, "-u", url, "--interval", "100ms")...)
-		m.talk("[..........]", "", "Queued: store 5 (", "")
+		m.answerPrompts("[..........]", "", "Queued: store 5 (", "")
 	}
 }
 

@@ -142,7 +142,7 @@ func TestPassphrasePrompt(t *testing.T) {
 				}
 			} else {
 				m := startOnSizedTerminal(t, 200, 40, home, nil, args...)
-				m.talk(tt.turns...)
+				m.answerPrompts(tt.turns...)
 				m.end(tt.code, initialTerminalMode(t))
 
 				if strings.Contains(m.screen.String(), "secre") {

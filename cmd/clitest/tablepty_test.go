@@ -89,7 +89,7 @@ var volatileCells = []struct {
 	{regexp.MustCompile(`pid \d+`), "pid 4711"},
 }
 
-func steady(text string) []byte {
+func normalizeOutput(text string) []byte {
 	for _, f := range volatileCells {
 		text = f.what.ReplaceAllString(text, f.as)
 	}
@@ -123,7 +123,7 @@ func TestDisplayOnATerminal(t *testing.T) {
 		m.waitFor("END")
 
 		text := strings.TrimSuffix(withoutCursor(m.screen.String()), "\nEND")
-		golden.Check(t, fmt.Sprintf("tables/display-%d.txt", width), steady(text))
+		golden.Check(t, fmt.Sprintf("tables/display-%d.txt", width), normalizeOutput(text))
 		checkWidth(t, text, width)
 	}
 }
@@ -131,7 +131,7 @@ func TestDisplayOnATerminal(t *testing.T) {
 // awaitRedraw waits until watch has drawn its table twice more, and returns that.
 func (m *terminal) awaitRedraw() string {
 	m.seen = len(m.screen.String())
-	m.talk("  all ", "", "  all ", "", "\x1b[J", "")
+	m.answerPrompts("  all ", "", "  all ", "", "\x1b[J", "")
 
 	text := m.screen.String()[:m.seen]
 	text = text[strings.LastIndex(text, "\r\x1b[1A"):]
@@ -149,14 +149,14 @@ func TestWatchOnATerminal(t *testing.T) {
 	t.Parallel()
 
 	m := onTerminal(t, []string{"NO_COLOR=1"}, "watch", "-u", degradedPD(t).URLs()[0], "--interval", "100ms")
-	m.talk("  all ", "impatience")
+	m.answerPrompts("  all ", "impatience")
 
 	for _, width := range []uint16{200, 80} {
 		pty.Setsize(m.master, &pty.Winsize{Cols: width, Rows: 40})
-		golden.Check(t, fmt.Sprintf("tables/watch-%d.txt", width), steady(m.awaitRedraw()))
+		golden.Check(t, fmt.Sprintf("tables/watch-%d.txt", width), normalizeOutput(m.awaitRedraw()))
 	}
 
-	m.talk("", ctrlC, "to resume: ebb watch -u", "")
+	m.answerPrompts("", ctrlC, "to resume: ebb watch -u", "")
 	m.end(cmd.ExitInProgress, initialTerminalMode(t))
 
 	if strings.Contains(m.screen.String(), "impatience") {
@@ -180,5 +180,5 @@ func TestWatchManyStores(t *testing.T) {
 	}
 
 	m := startOnSizedTerminal(t, 80, 24, t.TempDir(), []string{"NO_COLOR=1"}, "watch", "-u", pd.URLs()[0], "--interval", "100ms")
-	golden.Check(t, "tables/watch-500.txt", steady(m.awaitRedraw()))
+	golden.Check(t, "tables/watch-500.txt", normalizeOutput(m.awaitRedraw()))
 }

@@ -122,7 +122,7 @@ func TestTables(t *testing.T) {
 				streams.SetSize(width, 50)
 				cmd.Run(context.Background(), env, args)
 				out := streams.OutBuf.String()
-				golden.Check(t, fmt.Sprintf("tables/%s-%d.txt", name, width), withoutPaths(steady(out), home))
+				golden.Check(t, fmt.Sprintf("tables/%s-%d.txt", name, width), withoutPaths(normalizeOutput(out), home))
 				checkWidth(t, out, width)
 			})
 		}

@@ -105,8 +105,8 @@ func (m *terminal) press(prompt, keys string) {
 	m.master.WriteString(keys)
 }
 
-// talk takes pairs of a text to wait for and the keys to type then.
-func (m *terminal) talk(turns ...string) {
+// answerPrompts takes pairs of a text to wait for and the keys to type then.
+func (m *terminal) answerPrompts(turns ...string) {
 	m.t.Helper()
 
 	for turn := range slices.Chunk(turns, 2) {
@@ -246,7 +246,7 @@ func TestDialogues(t *testing.T) {
 			pd.Silence(9, time.Hour)
 
 			m := onTerminal(t, strings.Fields(tt.variable), strings.Fields(tt.command+" -u "+pd.URLs()[0])...)
-			m.talk(tt.turns...)
+			m.answerPrompts(tt.turns...)
 			m.end(tt.code, initialTerminalMode(t))
 			pd.ExpectWrites(t, tt.writes...)
 		})
@@ -275,7 +275,7 @@ func TestOrphansPrompt(t *testing.T) {
 		pd.Edit(func(s *pdtest.State) { s.Obey = true })
 
 		m := onTerminal(t, nil, "orphans", "apply", "-u", pd.URLs()[0])
-		m.talk(tt.turns...)
+		m.answerPrompts(tt.turns...)
 		m.end(tt.code, initialTerminalMode(t))
 		pd.ExpectWrites(t, tt.writes...)
 	}
@@ -285,7 +285,7 @@ func TestShellTerminated(t *testing.T) {
 	t.Parallel()
 
 	m := onTerminal(t, nil, "shell")
-	m.talk("ebb> ", "force-remo", "force-remo", "")
+	m.answerPrompts("ebb> ", "force-remo", "force-remo", "")
 	m.cmd.Process.Signal(syscall.SIGTERM)
 	m.end(cmd.ExitInterrupted, initialTerminalMode(t))
 }
@@ -302,7 +302,7 @@ func TestShellSecondInterrupt(t *testing.T) {
 	os.WriteFile(dir+"/ebb-playground", []byte("#!/bin/sh\ntrap '' INT\necho stubborn\nread a\nread a\n"), 0o700)
 
 	m := onTerminal(t, []string{"PATH=" + dir}, "shell")
-	m.talk("ebb> ", "playground\r", "stubborn", ctrlC+"\r\r", "ebb> ", "playground\r", "stubborn", "")
+	m.answerPrompts("ebb> ", "playground\r", "stubborn", ctrlC+"\r\r", "ebb> ", "playground\r", "stubborn", "")
 
 	for deadline := time.Now().Add(waitTimeout); len(m.done) == 0 && time.Now().Before(deadline); {
 		m.master.WriteString(ctrlC)
@@ -334,7 +334,7 @@ func TestCompletionInShells(t *testing.T) {
 			pd.AddStores(1, 2)
 
 			m := startOnTerminal(t, 200, 40, t.TempDir(), nil, exec.Command(shell, flag, "-i"))
-			m.talk("", tt[1]+`; touch topology.yaml; echo SET"UP"`+"\r",
+			m.answerPrompts("", tt[1]+`; touch topology.yaml; echo SET"UP"`+"\r",
 				"SETUP", "ebb scale-i\t-u "+pd.URLs()[0]+" -N 10.0.1.2:\t",
 				"20160", " -t topo\t",
 				"logy.yaml", "")
@@ -350,6 +350,6 @@ func TestShellPassesDebugToItsLines(t *testing.T) {
 	t.Parallel()
 
 	m := onTerminal(t, nil, "shell", "--debug")
-	m.talk("ebb> ", "version\r", "args=version", "", "ebb> ", "exit\r")
+	m.answerPrompts("ebb> ", "version\r", "args=version", "", "ebb> ", "exit\r")
 	m.end(cmd.ExitDone, initialTerminalMode(t))
 }

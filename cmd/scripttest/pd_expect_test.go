@@ -71,7 +71,7 @@ func expectLimit(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	}
 }
 
-// expectEffectiveLimit is "expect-works ID ADD REMOVE", which checks the effective store limits.
+// expectEffectiveLimit is "expect-effective-limit ID ADD REMOVE", which checks the effective store limits.
 func expectEffectiveLimit(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	storeID, want := id(w), limit(w)
 	if got := pd.EffectiveLimit(storeID); got != want {

@@ -96,8 +96,8 @@ type pdCommand = func(*testscript.TestScript, *scriptPD, *words)
 
 // pdChanges are the pd subcommands that change state. They can also follow "then" in a fault.
 var pdChanges = map[string]func(*pdtest.PD, *words){
-	"addstores": func(pd *pdtest.PD, w *words) { pd.AddStores(ids(w)...) },
-	"store":     setStore,
+	"add-stores": func(pd *pdtest.PD, w *words) { pd.AddStores(ids(w)...) },
+	"store":      setStore,
 	"regions": func(pd *pdtest.PD, w *words) {
 		n := w.int()
 		pd.AddRegions(n, ids(w)...)
@@ -106,14 +106,14 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	"leaderless": func(pd *pdtest.PD, w *words) {
 		pd.EditRegion(cluster.RegionID(w.uint()), func(r *cluster.Region) { r.Leader = cluster.Peer{} })
 	},
-	"forget-region": func(pd *pdtest.PD, w *words) { pd.DropRegion(cluster.RegionID(w.uint())) },
-	"silence":       func(pd *pdtest.PD, w *words) { pd.Silence(id(w), w.duration()) },
-	"never-beat": func(pd *pdtest.PD, w *words) {
+	"forget-region":   func(pd *pdtest.PD, w *words) { pd.DropRegion(cluster.RegionID(w.uint())) },
+	"stop-heartbeats": func(pd *pdtest.PD, w *words) { pd.Silence(id(w), w.duration()) },
+	"no-heartbeat-yet": func(pd *pdtest.PD, w *words) {
 		pd.EditStore(id(w), func(s *cluster.Store) { s.LastHeartbeat = pdtest.NeverBeat })
 	},
-	"revive": func(pd *pdtest.PD, w *words) { pd.Revive(id(w)) },
-	"drop":   func(pd *pdtest.PD, w *words) { pd.DropStore(id(w)) },
-	"starts-again": func(pd *pdtest.PD, w *words) {
+	"resume-heartbeats": func(pd *pdtest.PD, w *words) { pd.Revive(id(w)) },
+	"forget-store":      func(pd *pdtest.PD, w *words) { pd.DropStore(id(w)) },
+	"started-ago": func(pd *pdtest.PD, w *words) {
 		store, started := id(w), pd.Now().Add(-w.duration())
 		pd.EditStore(store, func(s *cluster.Store) { s.StartTime = started })
 	},
@@ -137,8 +137,8 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 		pd.Edit(func(s *pdtest.State) { s.ClusterID = w.uint() })
 		pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, pd.ClusterID))
 	},
-	// key is below the cluster's root in etcd.
-	"key": func(pd *pdtest.PD, w *words) {
+	// The key is below the cluster's root in etcd.
+	"put-cluster-key": func(pd *pdtest.PD, w *words) {
 		pd.Put(fmt.Sprintf("/pd/%d/%s", pd.ClusterID, w.next()), []byte(w.next()))
 	},
 	"put":    func(pd *pdtest.PD, w *words) { pd.Put(w.next(), []byte(w.next())) },
@@ -151,10 +151,10 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 		}
 	},
 	"stop": func(pd *pdtest.PD, w *words) { pd.Stop(w.int() - 1) },
-	"pause": func(pd *pdtest.PD, w *words) {
+	"pause-checker": func(pd *pdtest.PD, w *words) {
 		pd.Edit(func(s *pdtest.State) { s.Paused = append(s.Paused, w.next()) })
 	},
-	"move": func(pd *pdtest.PD, w *words) {
+	"move-regions": func(pd *pdtest.PD, w *words) {
 		store, n := id(w), w.int()
 		if moved := pd.MoveRegions(store, n); moved != n {
 			panic(scriptError(fmt.Sprintf("moved %d Regions only", moved)))
@@ -169,16 +169,16 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 		}
 	},
 	"etcd": func(pd *pdtest.PD, w *words) { pd.Edit(func(s *pdtest.State) { editEtcd(&s.Etcd, w) }) },
-	"recovered": func(pd *pdtest.PD, w *words) {
+	"unsafe-recovery-finished": func(pd *pdtest.PD, w *words) {
 		first := "Unsafe recovery enters collect report stage\nfailed stores " + strings.Join(w.rest(), ", ")
 		pd.Edit(func(s *pdtest.State) { s.Recovery = []string{first, "Unsafe recovery Finished"} })
 	},
-	"drop-ttls":     func(pd *pdtest.PD, _ *words) { pd.DropTemporaryLimits() },
-	"stop-clock":    func(pd *pdtest.PD, _ *words) { pd.StopClock() },
-	"delete-store":  func(pd *pdtest.PD, w *words) { pd.DeleteStore(id(w)) },
-	"cancel-delete": func(pd *pdtest.PD, w *words) { pd.CancelDelete(id(w)) },
-	"end-scale-ins": func(pd *pdtest.PD, _ *words) { pd.EndScaleIns() },
-	"obey":          func(pd *pdtest.PD, _ *words) { pd.Edit(func(s *pdtest.State) { s.Obey = true }) },
+	"drop-ttls":              func(pd *pdtest.PD, _ *words) { pd.DropTemporaryLimits() },
+	"stop-clock":             func(pd *pdtest.PD, _ *words) { pd.StopClock() },
+	"delete-store":           func(pd *pdtest.PD, w *words) { pd.DeleteStore(id(w)) },
+	"cancel-delete":          func(pd *pdtest.PD, w *words) { pd.CancelDelete(id(w)) },
+	"tombstone-empty-stores": func(pd *pdtest.PD, _ *words) { pd.EndScaleIns() },
+	"execute-operators":      func(pd *pdtest.PD, _ *words) { pd.Edit(func(s *pdtest.State) { s.Obey = true }) },
 	"operator": func(pd *pdtest.PD, w *words) {
 		pd.AddOperator(cluster.RegionID(w.uint()), w.next(), w.next(), w.next(), "RUNNING")
 	},
@@ -187,27 +187,27 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 
 // pdCommands are pdChanges and the expectations.
 var pdCommands = func() map[string]pdCommand {
-	verbs := map[string]pdCommand{
-		"fault":           setFault,
-		"clear-faults":    func(_ *testscript.TestScript, pd *scriptPD, _ *words) { pd.ClearFaults() },
-		"await":           awaitCalls,
-		"await-faults":    awaitFaults,
-		"expect-writes":   expectWrites,
-		"expect-etcd":     expectEtcdMaintenance,
-		"no-requests":     expectNothing,
-		"expect-calls":    expectCalls,
-		"expect-state":    expectState,
-		"expect-limit":    expectLimit,
-		"expect-evicting": expectEvicting,
-		"expect-works":    expectEffectiveLimit,
-		"expect-config":   expectConfig,
+	commands := map[string]pdCommand{
+		"fault":                  setFault,
+		"clear-faults":           func(_ *testscript.TestScript, pd *scriptPD, _ *words) { pd.ClearFaults() },
+		"await":                  awaitCalls,
+		"await-faults":           awaitFaults,
+		"expect-writes":          expectWrites,
+		"expect-etcd":            expectEtcdMaintenance,
+		"expect-no-requests":     expectNothing,
+		"expect-calls":           expectCalls,
+		"expect-state":           expectState,
+		"expect-limit":           expectLimit,
+		"expect-evicting":        expectEvicting,
+		"expect-effective-limit": expectEffectiveLimit,
+		"expect-config":          expectConfig,
 	}
 
 	for name, change := range pdChanges {
-		verbs[name] = func(_ *testscript.TestScript, pd *scriptPD, w *words) { change(pd.PD, w) }
+		commands[name] = func(_ *testscript.TestScript, pd *scriptPD, w *words) { change(pd.PD, w) }
 	}
 
-	return verbs
+	return commands
 }()
 
 // editEtcd is "etcd full", "etcd writable", "etcd gateway-off", "etcd revisions N", "etcd other-cluster" or
@@ -327,7 +327,7 @@ func editStore(s *cluster.Store, w *words) {
 		s.State = cluster.Tombstone
 	case "busy":
 		s.IsBusy = true
-	case "well":
+	case "not-busy":
 		s.IsBusy = false
 	case "slow-score":
 		s.SlowScore = w.int()

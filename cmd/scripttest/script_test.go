@@ -51,12 +51,12 @@ func runProcess(env *cmd.Env, args []string) int {
 func TestScripts(t *testing.T) {
 	t.Parallel()
 
-	verbs := map[string]func(*testscript.TestScript, bool, []string){
+	commands := map[string]func(*testscript.TestScript, bool, []string){
 		"pd": runPDCommand, "exitcode": runExitCode,
-		"start": runStart, "await": runAwait, "signal": runSignal, "finish": runFinish,
-		"expand": runExpand, "tidy": runTidy, "pretty": runPretty,
+		"start": runStart, "await": runAwait, "signal": runSignal, "await-exit": runAwaitExit,
+		"expand-env": runExpandEnv, "normalize-output": runNormalizeOutput, "normalize-json": runNormalizeJSON,
 	}
-	maps.Copy(verbs, lapseCommands)
+	maps.Copy(commands, simulationCommands)
 
 	tally := &adviceTally{counts: make(map[string]int)}
 	t.Cleanup(func() { t.Logf("recommended commands: %v", tally.counts) })
@@ -65,7 +65,7 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		UpdateScripts:       golden.Update(),
-		Cmds:                verbs,
+		Cmds:                commands,
 		Condition: func(name string) (bool, error) {
 			if name != "root" {
 				return false, fmt.Errorf("unknown condition %q", name)
@@ -78,7 +78,7 @@ func TestScripts(t *testing.T) {
 				return err
 			}
 
-			return setUpScript(env, &script{verbs: verbs})
+			return setUpScript(env, &script{commands: commands})
 		},
 	}
 
@@ -129,11 +129,11 @@ func setUpAdviceReport(env *testscript.Env, tally *adviceTally) error {
 
 // script is the state that the commands of one script share.
 type script struct {
-	timeLapse
-	verbs map[string]func(*testscript.TestScript, bool, []string)
-	pd    *scriptPD
-	vars  []string                // names of the environment
-	job   atomic.Pointer[process] // also read by faults, which happen in PD's goroutines
+	simulation
+	commands map[string]func(*testscript.TestScript, bool, []string)
+	pd       *scriptPD
+	vars     []string                // names of the environment
+	job      atomic.Pointer[process] // also read by faults, which happen in PD's goroutines
 }
 
 type scriptKey struct{}
@@ -278,11 +278,11 @@ func runSignal(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(j.cmd.Process.Signal(signals[args[0]]))
 }
 
-func runFinish(ts *testscript.TestScript, neg bool, args []string) {
+func runAwaitExit(ts *testscript.TestScript, neg bool, args []string) {
 	s := scriptOf(ts)
 	j := s.job.Load()
 	if neg || len(args) != 1 || j == nil {
-		ts.Fatalf("usage: finish N, after start")
+		ts.Fatalf("usage: await-exit N, after start")
 	}
 
 	want, err := strconv.Atoi(args[0])
@@ -302,9 +302,9 @@ func runFinish(ts *testscript.TestScript, neg bool, args []string) {
 	checkCode(ts, j.args, want, err)
 }
 
-func runExpand(ts *testscript.TestScript, neg bool, args []string) {
+func runExpandEnv(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
-		ts.Fatalf("usage: expand file...")
+		ts.Fatalf("usage: expand-env file...")
 	}
 
 	for _, name := range args {
@@ -328,12 +328,12 @@ var volatile = []struct {
 	{regexp.MustCompile(`go1\.\d+(\.\d+)?[-\w]*`), "GOVERSION"},
 }
 
-func runTidy(ts *testscript.TestScript, neg bool, args []string) {
+func runNormalizeOutput(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 0 {
-		ts.Fatalf("usage: tidy")
+		ts.Fatalf("usage: normalize-output")
 	}
 
-	out, err := tidied(ts, ts.ReadFile("stdout")), tidied(ts, ts.ReadFile("stderr"))
+	out, err := normalize(ts, ts.ReadFile("stdout")), normalize(ts, ts.ReadFile("stderr"))
 	fmt.Fprint(ts.Stdout(), out)
 	fmt.Fprint(ts.Stderr(), err)
 }
@@ -341,7 +341,7 @@ func runTidy(ts *testscript.TestScript, neg bool, args []string) {
 // logPath matches the name of the log file in text and in JSON. log.txtar tests both.
 var logPath = regexp.MustCompile(`(?m)^log: .*\n|,\s*"log": ?"[^"]*"`)
 
-func tidied(ts *testscript.TestScript, text string) string {
+func normalize(ts *testscript.TestScript, text string) string {
 	text = logPath.ReplaceAllString(text, "")
 	for _, v := range volatile {
 		text = v.re.ReplaceAllString(text, v.by)
@@ -358,18 +358,18 @@ func tidied(ts *testscript.TestScript, text string) string {
 	return text
 }
 
-func runPretty(ts *testscript.TestScript, neg bool, args []string) {
+func runNormalizeJSON(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 0 {
-		ts.Fatalf("usage: pretty")
+		ts.Fatalf("usage: normalize-json")
 	}
 
-	out, err := pretty(ts, ts.ReadFile("stdout")), pretty(ts, ts.ReadFile("stderr"))
-	fmt.Fprint(ts.Stdout(), tidied(ts, out))
-	fmt.Fprint(ts.Stderr(), tidied(ts, err))
+	out, err := indentJSON(ts, ts.ReadFile("stdout")), indentJSON(ts, ts.ReadFile("stderr"))
+	fmt.Fprint(ts.Stdout(), normalize(ts, out))
+	fmt.Fprint(ts.Stderr(), normalize(ts, err))
 }
 
-// pretty indents each line of text, which must be JSON.
-func pretty(ts *testscript.TestScript, text string) string {
+// indentJSON indents each line of text, which must be JSON.
+func indentJSON(ts *testscript.TestScript, text string) string {
 	var b bytes.Buffer
 	for line := range strings.Lines(text) {
 		if err := json.Indent(&b, []byte(strings.TrimSpace(line)), "", "  "); err != nil {
