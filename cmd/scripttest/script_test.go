@@ -51,13 +51,7 @@ func runProcess(env *cmd.Env, args []string) int {
 func TestScripts(t *testing.T) {
 	t.Parallel()
 
-	commands := map[string]func(*testscript.TestScript, bool, []string){
-		"pd": runPDCommand, "exitcode": runExitCode,
-		"start": runStart, "await": runAwait, "signal": runSignal, "await-exit": runAwaitExit,
-		"expand-env": runExpandEnv, "normalize-output": runNormalizeOutput, "normalize-json": runNormalizeJSON,
-	}
-	maps.Copy(commands, simulationCommands)
-
+	commands := scriptCommands()
 	tally := &adviceTally{counts: make(map[string]int)}
 	t.Cleanup(func() { t.Logf("recommended commands: %v", tally.counts) })
 
@@ -95,6 +89,32 @@ func TestScripts(t *testing.T) {
 			params.Dir = filepath.Join("testdata", folder.Name())
 			testscript.Run(t, params)
 		})
+	}
+}
+
+func scriptCommands() map[string]func(*testscript.TestScript, bool, []string) {
+	commands := map[string]func(*testscript.TestScript, bool, []string){
+		"pd": runPDCommand, "exitcode": runExitCode,
+		"start": runStart, "await": runAwait, "signal": runSignal, "await-exit": runAwaitExit,
+		"expand-env": runExpandEnv, "normalize-output": runNormalizeOutput, "normalize-json": runNormalizeJSON,
+	}
+	maps.Copy(commands, simulationCommands)
+
+	return commands
+}
+
+func TestScriptCommandsAreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../../docs/scripts.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	names := slices.Collect(maps.Keys(scriptCommands()))
+
+	for _, name := range slices.AppendSeq(names, maps.Keys(pdCommands)) {
+		if !regexp.MustCompile("`" + name + "[ `]").Match(page) {
+			t.Errorf("docs/scripts.md does not describe %s", name)
+		}
 	}
 }
 
