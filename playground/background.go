@@ -16,7 +16,7 @@ import (
 var errChildFailed = errors.New("start in the background: the process exited")
 
 // startDetached runs this command again in a new session and copies its output. It returns when the child
-// closes its output, which signals that it is ready.
+// closes its output, which signals that it is ready. The child enforces the deadlines of the start.
 func startDetached(ctx context.Context) error {
 	self, err := os.Executable()
 	if err != nil {

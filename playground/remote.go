@@ -7,11 +7,13 @@ import (
 	"net/rpc"
 	"net/rpc/jsonrpc"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"ebb/playground/fault"
 	"ebb/playground/local"
+	"ebb/playground/wait"
 )
 
 // Remote is the RPC service of a playground process. The fault, scale-out and status commands call it.
@@ -36,6 +38,10 @@ func serve(ctx context.Context, p *local.Playground) {
 	}
 }
 
+// callTimeout limits a call to a playground that hangs. It exceeds the timeouts of faults and of the start of a
+// store, whose errors are more specific.
+const callTimeout = 10 * time.Minute
+
 // call calls a method of Remote in the playground that cmd selects.
 func call(cmd *cobra.Command, method string, request, answer any) error {
 	in, err := selectInstance(cmd)
@@ -47,7 +53,7 @@ func call(cmd *cobra.Command, method string, request, answer any) error {
 		return fmt.Errorf("call playground %q: it is still starting", in.Name)
 	}
 
-	conn, err := net.Dial("tcp", in.Control)
+	conn, err := net.DialTimeout("tcp", in.Control, time.Minute)
 	if err != nil {
 		return fmt.Errorf("call playground %q: %w", in.Name, err)
 	}
@@ -56,7 +62,9 @@ func call(cmd *cobra.Command, method string, request, answer any) error {
 	stop := context.AfterFunc(cmd.Context(), func() { conn.Close() })
 	defer stop()
 
-	return jsonrpc.NewClient(conn).Call("Remote."+method, request, answer)
+	return wait.Call(fmt.Sprintf("a response from playground %q", in.Name), callTimeout, func() error {
+		return jsonrpc.NewClient(conn).Call("Remote."+method, request, answer)
+	})
 }
 
 func newFaultCmd() *cobra.Command {

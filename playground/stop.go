@@ -44,7 +44,8 @@ func newStopCmd() *cobra.Command {
 	return cmd
 }
 
-// stop sends SIGTERM to each playground and waits for it to exit. It sends SIGKILL after stopTimeout.
+// stop sends SIGTERM to each playground and waits for it to exit. It sends SIGKILL after stopTimeout, and
+// fails after twice that time.
 func stop(ctx context.Context, list ...instance) error {
 	for _, in := range list {
 		signal, deadline := syscall.SIGTERM, time.Now().Add(stopTimeout)
@@ -57,6 +58,10 @@ func stop(ctx context.Context, list ...instance) error {
 			signal = 0 // a second SIGTERM would abort the graceful shutdown
 			if time.Now().After(deadline) {
 				signal = syscall.SIGKILL
+			}
+
+			if time.Since(deadline) > stopTimeout {
+				return fmt.Errorf("stop playground %q: process %d is still running %v after SIGKILL", in.Name, in.PID, stopTimeout)
 			}
 
 			time.Sleep(50 * time.Millisecond)

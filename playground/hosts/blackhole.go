@@ -44,17 +44,23 @@ func (h *Host) releasePorts() {
 	h.blackholes = nil
 }
 
+// portTimeout limits each wait of blackhole.
+const portTimeout = time.Minute
+
 // blackhole makes connections to address time out until the results are closed. The kernel drops SYN packets
 // for a listener whose accept queue is full, so it listens with a backlog of 0 and fills the queue with
 // one connection.
 func blackhole(address *net.TCPAddr) ([]io.Closer, error) {
 	var listener *net.TCPListener
 	var err error
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(portTimeout); ; time.Sleep(5 * time.Millisecond) {
 		// Retry: the playground closes a store's port shortly after its process exits.
 		listener, err = net.ListenTCP("tcp4", address)
-		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
+		if !errors.Is(err, syscall.EADDRINUSE) {
 			break
+		}
+		if time.Now().After(deadline) {
+			return nil, fmt.Errorf("wait for a free port: timed out after %v: %w", portTimeout, err)
 		}
 	}
 	if err != nil {
@@ -69,7 +75,7 @@ func blackhole(address *net.TCPAddr) ([]io.Closer, error) {
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
-	filler, err := net.Dial("tcp4", address.String())
+	filler, err := net.DialTimeout("tcp4", address.String(), portTimeout)
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}

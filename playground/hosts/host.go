@@ -12,8 +12,17 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"ebb/playground/layout"
+	"ebb/playground/wait"
+)
+
+const (
+	// initTimeout limits the wait for the init process of a host to start or to exit.
+	initTimeout = time.Minute
+	// systemctlTimeout exceeds the three minutes for which systemd tries to stop a unit with a hanging disk.
+	systemctlTimeout = 4 * time.Minute
 )
 
 // Host is one simulated host.
@@ -87,8 +96,15 @@ func (h *Host) boot() error {
 	if err := first.Start(); err != nil {
 		return err
 	}
-	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil {
-		return errors.Join(errors.New("the init process did not start"), first.Wait())
+	err = wait.Call("host "+h.IP+" to boot", initTimeout, func() error {
+		if _, err := bufio.NewReader(output).ReadString('\n'); err != nil {
+			return errors.Join(errors.New("the init process did not start"), first.Wait())
+		}
+		return nil
+	})
+	if err != nil {
+		_ = first.Process.Kill() // it may have exited
+		return err
 	}
 	h.initCmd, h.initStdin = first, life
 	h.pid.Store(int64(first.Process.Pid))
@@ -111,7 +127,7 @@ func (h *Host) kill() error {
 	h.server.close()
 	h.pid.Store(0)
 	h.initStdin.Close()
-	return h.initCmd.Wait()
+	return wait.Call("host "+h.IP+" to shut down", initTimeout, h.initCmd.Wait)
 }
 
 // shutdown shuts the host down and releases its ports when the playground closes.
@@ -173,10 +189,13 @@ func (h *Host) systemctl(verb string, args ...string) error {
 	if !h.isIsolated() {
 		argv = []string{"systemctl", "--user", verb}
 	}
-	if output, err := h.command(append(argv, args...)...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s %v on host %s: %w: %s", verb, args, h.IP, err, output)
-	}
-	return nil
+	action := fmt.Sprintf("%s %v on host %s", verb, args, h.IP)
+	return wait.Call("systemctl "+action, systemctlTimeout, func() error {
+		if output, err := h.command(append(argv, args...)...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w: %s", action, err, output)
+		}
+		return nil
+	})
 }
 
 // writeFile writes a file and creates its parent directories.

@@ -29,6 +29,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ebb/playground/store"
+	"ebb/playground/wait"
 )
 
 // Config describes the hosts of a playground.
@@ -88,7 +89,7 @@ func Namespaces() uintptr {
 	for _, flags := range []uintptr{own, own | syscall.CLONE_NEWUSER} {
 		trial := exec.Command("/bin/sh", "-c", boot, "boot", "", "trial", unitDir, unitDir)
 		trial.SysProcAttr = inNamespaces(flags)
-		if _, err := exec.LookPath("nsenter"); err == nil && trial.Run() == nil {
+		if _, err := exec.LookPath("nsenter"); err == nil && wait.Call("the trial process", initTimeout, trial.Run) == nil {
 			return flags
 		}
 	}

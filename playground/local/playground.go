@@ -304,7 +304,7 @@ func (p *Playground) Close() (err error) {
 	}
 
 	if p.Fleet != nil {
-		p.Fleet.Close()
+		err = errors.Join(err, p.Fleet.Close())
 	}
 
 	if p.PD != nil {

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"ebb/playground/wait"
 )
 
 // requestTimeout limits one HTTP request. It allows for a busy machine.
@@ -47,7 +49,7 @@ func (c *Cluster) Post(ctx context.Context, path string, change any) error {
 // TransferLeader moves the leadership to the named member, or, with an empty
 // name, to any other, and returns when the new leader serves.
 func (c *Cluster) TransferLeader(ctx context.Context, to string) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	ctx, cancel := wait.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
 	before, err := c.Leader(ctx)
@@ -69,21 +71,20 @@ func (c *Cluster) TransferLeader(ctx context.Context, to string) error {
 
 // awaitLeader waits until the members at urls report a leader that satisfies wanted and serves requests.
 func (c *Cluster) awaitLeader(ctx context.Context, urls []string, wanted func(name string) bool) error {
-	for ; ; time.Sleep(50 * time.Millisecond) {
+	return wait.Poll(ctx, "PD leader", 50*time.Millisecond, startTimeout, func(ctx context.Context) error {
 		name, err := c.leaderAt(ctx, urls)
-		if err == nil {
-			// Members can report the leader's name before it has loaded its configuration from etcd and
-			// serves requests.
-			err = c.call(ctx, urls, "/config/replicate", nil, new(any))
+		if err != nil {
+			return err
 		}
 
-		switch {
-		case err == nil && wanted(name):
-			return nil
-		case ctx.Err() != nil:
-			return fmt.Errorf("wait for PD leader: %w", context.Cause(ctx))
+		if !wanted(name) {
+			return fmt.Errorf("the leader is %q", name)
 		}
-	}
+
+		// Members can report the leader's name before it has loaded its configuration from etcd and
+		// serves requests.
+		return c.call(ctx, urls, "/config/replicate", nil, new(any))
+	})
 }
 
 // call tries each member in turn until a request succeeds. It sends a GET if body is nil, and a POST
@@ -126,15 +127,43 @@ func (c *Cluster) callOne(ctx context.Context, address string, body []byte, out 
 	return json.Unmarshal(text, out)
 }
 
-// AwaitSchedulers waits until PD runs its four default schedulers. PD starts them after it has received
-// most Regions. It then writes back all its settings without a lock, which reverts any concurrent change.
+// schedulersTimeout exceeds the five minutes after which PD starts its schedulers even if Regions are missing
+// (collectTimeout in PD 7.5, pkg/schedule/coordinator.go).
+const schedulersTimeout = 6 * time.Minute
+
+// AwaitSchedulers waits until PD runs the schedulers that its configuration enables; the defaults depend on
+// the version. PD starts them after it has received most Regions. It then writes back all its settings without
+// a lock, which reverts any concurrent change.
 func (c *Cluster) AwaitSchedulers(ctx context.Context) error {
-	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-		var names []string
-		if c.call(ctx, c.Endpoints(), "/schedulers", nil, &names) == nil && len(names) >= 4 {
-			return nil
+	return wait.Poll(ctx, "PD's schedulers", 100*time.Millisecond, schedulersTimeout, c.checkSchedulers)
+}
+
+// checkSchedulers returns an error unless all enabled schedulers are running. It compares their numbers, because
+// the configuration uses other names, such as hot-region for balance-hot-region-scheduler.
+func (c *Cluster) checkSchedulers(ctx context.Context) error {
+	var config struct {
+		Schedulers []struct{ Disable bool } `json:"schedulers-v2"`
+	}
+	if err := c.call(ctx, c.Endpoints(), "/config/schedule", nil, &config); err != nil {
+		return err
+	}
+
+	enabled := 0
+
+	for _, scheduler := range config.Schedulers {
+		if !scheduler.Disable {
+			enabled++
 		}
 	}
 
-	return fmt.Errorf("wait for PD's schedulers: %w", context.Cause(ctx))
+	var running []string
+	if err := c.call(ctx, c.Endpoints(), "/schedulers", nil, &running); err != nil {
+		return err
+	}
+
+	if len(running) < enabled {
+		return fmt.Errorf("%d of %d are running: %v", len(running), enabled, running)
+	}
+
+	return nil
 }

@@ -11,12 +11,16 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"ebb/playground/wait"
 )
 
 const (
 	// startTimeout bounds the wait for a leader. Three embedded members need about three
 	// seconds on an idle machine.
 	startTimeout = 2 * time.Minute
+	// stopTimeout limits the wait for one member to stop while the playground continues to run.
+	stopTimeout = 2 * time.Minute
 	// closeTimeout limits Close, because an embedded PD cannot be forced to stop. Giving up is safe: the
 	// process is about to exit, and the data survives a crash.
 	closeTimeout = 5 * time.Second
@@ -82,7 +86,7 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 
 // start starts one member and waits until it reports a leader.
 func (c *Cluster) start(ctx context.Context, e endpoint) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	ctx, cancel := wait.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
 	ctx, fail := context.WithCancelCause(ctx)
@@ -178,7 +182,7 @@ func (c *Cluster) endMember(name string, end func(member) error) error {
 		return fmt.Errorf("stop PD member %q: no such member is running", name)
 	}
 
-	return end(m)
+	return wait.Call(fmt.Sprintf("PD member %q to stop", name), stopTimeout, func() error { return end(m) })
 }
 
 // StartMember restarts a stopped member with its existing data and waits until it reports a leader.
@@ -204,18 +208,5 @@ func (c *Cluster) Close() error {
 		group.Go(m.kill)
 	}
 
-	return runWithTimeout(closeTimeout, group.Wait)
-}
-
-// runWithTimeout calls end and returns its result, or an error if it takes longer than limit.
-func runWithTimeout(limit time.Duration, end func() error) error {
-	done := make(chan error, 1)
-	go func() { done <- end() }()
-
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(limit):
-		return fmt.Errorf("close PD: timed out after %v", limit)
-	}
+	return wait.Call("PD to stop", closeTimeout, group.Wait)
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/tikv/pd/server"
 	"github.com/tikv/pd/server/config"
 	"github.com/tikv/pd/server/join"
+
+	"ebb/playground/wait"
 )
 
 // embedded is a PD member that runs inside this process.
@@ -48,7 +50,8 @@ func startEmbedded(ctx context.Context, e endpoint) (*embedded, error) {
 	case <-ctx.Done():
 		// PD checks its context while it waits for etcd.
 		cancel()
-		err = errors.Join(ctx.Err(), <-started)
+		stopErr := wait.Call("PD to abort its start", stopTimeout, func() error { return <-started })
+		err = errors.Join(fmt.Errorf("wait for etcd's quorum: %w", context.Cause(ctx)), stopErr)
 	}
 	if err != nil {
 		cancel()

@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 	"sync"
+
+	"ebb/playground/wait"
 )
 
 // ServerArgs returns the arguments of a member's pd-server, as tiup writes them.
@@ -40,7 +42,7 @@ func (c *Cluster) ServeUnits(reports net.Listener) {
 // AwaitUnits waits until the members that belong to units have stopped and released their ports. The hosts
 // must be closed first.
 func (c *Cluster) AwaitUnits() error {
-	return runWithTimeout(2*closeTimeout, func() error {
+	return wait.Call("PD's units to stop", 2*closeTimeout, func() error {
 		c.unitConns.Wait()
 		return nil
 	})

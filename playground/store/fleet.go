@@ -2,10 +2,13 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"ebb/playground/wait"
 )
 
 // Fleet is a running set of simulated stores. All methods are safe for
@@ -41,8 +44,7 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	f.wg.Go(f.runTimers)
 
 	if err := f.open(ctx); err != nil {
-		f.Close()
-		return nil, fmt.Errorf("start stores: %w", err)
+		return nil, errors.Join(fmt.Errorf("start stores: %w", err), f.Close())
 	}
 
 	f.opened.Store(true)
@@ -55,32 +57,39 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 func (f *Fleet) runTimers() {
 	for {
 		f.mu.Lock()
-		wait := f.sim.advance()
+		delay := f.sim.advance()
 		f.mu.Unlock()
 
 		select {
 		case <-f.ctx.Done():
 			return
 		case <-f.sim.wake:
-		case <-time.After(wait):
+		case <-time.After(delay):
 		}
 	}
 }
 
+// closeTimeout limits Close, which normally takes milliseconds.
+const closeTimeout = time.Minute
+
 // Close stops all stores and frees their ports. It does not wait for PD.
-func (f *Fleet) Close() {
+func (f *Fleet) Close() error {
 	f.cancel()
 
 	if f.cfg.Processes != nil {
 		f.cfg.Processes.Close()
 	}
 
-	for _, s := range f.Stores() {
-		f.stopProcess(s.ID)
-	}
+	return wait.Call("the stores to stop", closeTimeout, func() error {
+		for _, s := range f.Stores() {
+			f.stopProcess(s.ID)
+		}
 
-	f.wg.Wait()
-	f.pd.close()
+		f.wg.Wait()
+		f.pd.close()
+
+		return nil
+	})
 }
 
 // withSim runs fn with the model locked.

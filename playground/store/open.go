@@ -9,11 +9,16 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
+
+	"ebb/playground/wait"
 )
 
 // joinTimeout limits the wait for the first store heartbeats. PD may reject a store permanently, for
 // example because of its version.
 const joinTimeout = time.Minute
+
+// regionsTimeout limits the wait for PD to receive the Regions of one store. It allows for a large cluster.
+const regionsTimeout = 10 * time.Minute
 
 // open allocates store IDs, bootstraps the cluster, starts the stores and loads the Regions.
 func (f *Fleet) open(ctx context.Context) error {
@@ -94,7 +99,7 @@ func (f *Fleet) bootstrap(ctx context.Context, s *simStore) (*metapb.Region, err
 // join starts the stores that have no host, and waits until PD has accepted a heartbeat from every store.
 // On timeout, the error includes PD's last error.
 func (f *Fleet) join(ctx context.Context, members ...*simStore) error {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	ctx, cancel := wait.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 
 	for _, s := range members {
@@ -107,7 +112,7 @@ func (f *Fleet) join(ctx context.Context, members ...*simStore) error {
 		// Look up the process each time, because a rejected process is restarted.
 		for p := f.process(s.id); p == nil || !p.joined.Load(); p = f.process(s.id) {
 			if err := sleep(ctx, pollInterval); err != nil {
-				return fmt.Errorf("join store %d: %w: PD returned %q", s.id, err, f.state(s).LastError)
+				return fmt.Errorf("join store %d: %w: PD returned %q", s.id, context.Cause(ctx), f.state(s).LastError)
 			}
 		}
 	}
@@ -119,21 +124,28 @@ func (f *Fleet) join(ctx context.Context, members ...*simStore) error {
 // it is enough to check the last Region of each store.
 func (f *Fleet) awaitRegions(ctx context.Context, last map[uint64]*metapb.Region) error {
 	for _, region := range last {
-		for {
-			known, err := callWithRetry(ctx, f.pd, func(ctx context.Context, t leaderConn) (*pdpb.GetRegionResponse, error) {
-				return t.GetRegionByID(ctx, &pdpb.GetRegionByIDRequest{Header: t.header, RegionId: region.GetId()})
-			})
-			if known.GetRegion().GetRegionEpoch().GetVersion() >= region.GetRegionEpoch().GetVersion() {
-				break
-			}
-
-			if err == nil {
-				err = sleep(ctx, 20*time.Millisecond)
-			}
-			if err != nil {
-				return fmt.Errorf("wait for PD to know Region %d: %w", region.GetId(), err)
-			}
+		err := wait.Poll(ctx, "PD to receive all Regions", 20*time.Millisecond, regionsTimeout, func(ctx context.Context) error {
+			return f.checkRegionReceived(ctx, region)
+		})
+		if err != nil {
+			return err
 		}
+	}
+
+	return nil
+}
+
+// checkRegionReceived returns an error unless PD has this version of the Region, or a later one.
+func (f *Fleet) checkRegionReceived(ctx context.Context, region *metapb.Region) error {
+	known, err := callOnce(ctx, f.pd, func(ctx context.Context, t leaderConn) (*pdpb.GetRegionResponse, error) {
+		return t.GetRegionByID(ctx, &pdpb.GetRegionByIDRequest{Header: t.header, RegionId: region.GetId()})
+	})
+	if err != nil {
+		return err
+	}
+
+	if known.GetRegion().GetRegionEpoch().GetVersion() < region.GetRegionEpoch().GetVersion() {
+		return fmt.Errorf("PD has no current heartbeat of Region %d", region.GetId())
 	}
 
 	return nil

@@ -18,7 +18,8 @@ func (c *pdClient) allocID(ctx context.Context) (uint64, error) {
 }
 
 func (c *pdClient) putStore(ctx context.Context, store *metapb.Store) error {
-	_, err := callWithRetry(ctx, c, func(ctx context.Context, t leaderConn) (*pdpb.PutStoreResponse, error) {
+	// A TiKV that starts waits for PD indefinitely. Fleet.join and Fleet.awaitStart have the deadlines.
+	_, err := callUntilCanceled(ctx, c, func(ctx context.Context, t leaderConn) (*pdpb.PutStoreResponse, error) {
 		return t.PutStore(ctx, &pdpb.PutStoreRequest{Header: t.header, Store: store})
 	})
 

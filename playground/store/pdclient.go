@@ -14,10 +14,15 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"ebb/playground/wait"
 )
 
 // rpcTimeout limits one call to a PD member, which can take seconds on a busy machine.
 const rpcTimeout = 15 * time.Second
+
+// retryTimeout limits all attempts of one call. It allows for several elections.
+const retryTimeout = 2 * time.Minute
 
 // retryDelay is the wait between attempts to find PD's leader.
 const retryDelay = 100 * time.Millisecond
@@ -181,9 +186,22 @@ func callOnce[A pdResponse](ctx context.Context, c *pdClient, call func(context.
 	return a, err
 }
 
-// callWithRetry repeats a call until it succeeds, fails permanently or ctx is canceled. PD may receive it twice:
-// that can waste IDs, and all other calls are idempotent.
+// callWithRetry is like callUntilCanceled, but fails after retryTimeout.
 func callWithRetry[A pdResponse](ctx context.Context, c *pdClient, call func(context.Context, leaderConn) (A, error)) (A, error) {
+	ctx, cancel := wait.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+
+	a, err := callUntilCanceled(ctx, c, call)
+	if isRetryable(err) {
+		return a, fmt.Errorf("wait for a response from PD: %w: %w", context.Cause(ctx), err)
+	}
+
+	return a, err
+}
+
+// callUntilCanceled repeats a call until it succeeds, fails permanently or ctx is canceled. PD may receive it twice:
+// that can waste IDs, and all other calls are idempotent.
+func callUntilCanceled[A pdResponse](ctx context.Context, c *pdClient, call func(context.Context, leaderConn) (A, error)) (A, error) {
 	for {
 		a, err := callOnce(ctx, c, call)
 		if !isRetryable(err) || sleep(ctx, retryDelay) != nil {
