@@ -1,5 +1,6 @@
 // Testreport summarizes the output of "go test -json". It prints the result of each package, the output
-// of failed tests, and every skipped test with its message, which go test shows only with -v.
+// of failed tests, and every skipped test with its message, which go test shows only with -v. It ends with
+// the slowest tests and the totals.
 //
 // Usage:
 //

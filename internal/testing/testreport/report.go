@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,7 +18,14 @@ type event struct {
 	Package string
 	Test    string // empty for an event of the package
 	Output  string
+	Elapsed float64 // seconds
 }
+
+// The report lists at most maxSlowTests of the tests that took slowSeconds or longer.
+const (
+	maxSlowTests = 10
+	slowSeconds  = 10
+)
 
 // A report prints events as they arrive, and counts the results.
 type report struct {
@@ -27,6 +35,9 @@ type report struct {
 
 	// output has the lines of the running tests, by package and test.
 	output map[string]map[string][]string
+
+	// slow has the final events of the slow tests.
+	slow []event
 
 	passed, failed, skipped, unexpected int // tests, including subtests
 	failedPackages                      int
@@ -53,6 +64,7 @@ func (r *report) summarize(input io.Reader) error {
 		return fmt.Errorf("read the output of go test: %w", err)
 	}
 
+	r.printSlowest()
 	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", r.passed, r.failed, r.skipped)
 
 	switch {
@@ -92,6 +104,10 @@ func (r *report) endTest(e event) {
 	output := r.output[e.Package][e.Test]
 	delete(r.output[e.Package], e.Test)
 
+	if e.Elapsed >= slowSeconds {
+		r.slow = append(r.slow, e)
+	}
+
 	switch e.Action {
 	case "pass":
 		r.passed++
@@ -101,6 +117,14 @@ func (r *report) endTest(e event) {
 	case "skip":
 		r.skipped++
 		r.printSkip(e.Package+"."+e.Test, output)
+	}
+}
+
+func (r *report) printSlowest() {
+	slices.SortStableFunc(r.slow, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
+
+	for _, e := range r.slow[:min(len(r.slow), maxSlowTests)] {
+		fmt.Fprintf(r.out, "SLOW\t%s.%s\t%.0fs\n", e.Package, e.Test, e.Elapsed)
 	}
 }
 

@@ -52,6 +52,12 @@ func TestSummarize(t *testing.T) {
 			events: `{"Action":"build-output","ImportPath":"p","Output":"undefined: x\n"}
 ` + failingPackage,
 		},
+		{
+			name: "slow tests", wantOutput: "SLOW\tp.TestC\t75s\nSLOW\tp.TestB\t12s\n3 passed",
+			events: passingTest + `{"Action":"pass","Package":"p","Test":"TestB","Elapsed":12.3}
+{"Action":"pass","Package":"p","Test":"TestC","Elapsed":75}
+` + passingPackage,
+		},
 		{name: "no tests", events: "go: no such module\n", wantOutput: "go: no such module\n", wantErr: "no test ran"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
