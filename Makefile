@@ -33,10 +33,12 @@ FUZZTIME ?= 5000x
 # Builds and tests share their flags, so that PD is compiled once.
 export GOFLAGS     := -trimpath $(GOFLAGS)
 export CGO_ENABLED := $(if $(RACE),1,0)
-# go vet runs in make lint.
+# The checks of go vet run in make lint.
 GOTEST   := go test -json -vet=off $(if $(RACE),-race)
 # Many tests wait on timers, so parallelism exceeds the number of cores. The race detector leaves less idle time.
 SHORT    := -short -timeout 30m $(if $(RACE),-p 2 -parallel 6,-p 4 -parallel 12)
+# The exhaustive tests use every core, and would starve the tests of another package that use real time.
+LONG     := -count=1 -timeout 60m -p 1
 REPORT   := $(CURDIR)/$(BIN)/testreport -skips $(CURDIR)/.ci/skips $(if $(STRICT),-strict)
 
 LINT_VERSION := v2.15.0
@@ -60,10 +62,10 @@ kube:
 	@mkdir -p $(BIN)
 	cd kube && $(GOBUILD) -o ../$(BIN)/ebb-kube .
 
-.PHONY: race cover fuzz e2e-exhaustive e2e-pd
+.PHONY: race cover fuzz exhaustive
 
 # The modules are tested in turn. Each has tests that use real time, and those fail if another module starves them.
-test: test-main test-playground test-kube ## run all tests except the long end-to-end tests
+test: test-main test-playground test-kube ## run the tests of all modules with -short
 
 # With the default of GOGC, the linker and the tests spend up to a quarter of their time collecting small heaps.
 test-main: deps $(BIN)/testreport
@@ -86,26 +88,16 @@ cover: ## test the main module and print the coverage of each package
 fuzz: ## run every fuzz target briefly (FUZZTIME=1m for longer)
 	.ci/fuzz $(FUZZTIME)
 
-# The unit tests that run only some of their cases with -short.
-SAMPLED := BlockedRegionsAlwaysYieldProblem|TransientStatesAreNotProblems|ChangeIsSavedWithinTenSeconds
-SAMPLED := $(SAMPLED)|ConstantMemory|SameVerdictAsOpenSSH|PlanDeletionsRandom
+TEST_WITH_PD = cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' $(GOTEST) $(LONG)
 
-# Every test that calls testing.Short must be selected here.
-e2e: deps $(BIN)/testreport ## run the long tests, most against a real PD (PD_SERVER=FILE for another PD)
-	$(GOTEST) ./cmd -timeout 30m -parallel 12 -run '^Test(Scripts|InterruptedAfterEachStep)$$' | $(REPORT)
-	$(GOTEST) ./internal/analysis/diagnose ./internal/pd/metadata ./jq ./sshexec ./topology -timeout 30m \
-		-run '^Test($(SAMPLED))$$' | $(REPORT)
-	$(MAKE) --no-print-directory -j 2 e2e-pd e2e-exhaustive
+e2e: deps build $(BIN)/testreport ## run the tests with a real PD (PD_SERVER=FILE for another PD)
+	$(TEST_WITH_PD) ./e2e/... | $(REPORT)
 
-# These tests only compute and do not depend on real time. At the lowest priority, they use the CPU time
-# that the tests with a real PD spend waiting.
-e2e-exhaustive: $(BIN)/testreport
-	nice -n 19 $(GOTEST) ./pdclient/cluster -timeout 60m | $(REPORT)
-	nice -n 19 $(GOTEST) ./cmd -timeout 60m -run '^TestSimulation$$' -sim.cover kinds | $(REPORT)
-	nice -n 19 $(GOTEST) ./cmd -timeout 60m -run '^TestSequences$$' -seq.cover pairs | $(REPORT)
-
-e2e-pd: deps build $(BIN)/testreport
-	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' $(GOTEST) -count=1 -p 1 -timeout 60m ./e2e/... | $(REPORT)
+exhaustive: deps build $(BIN)/testreport ## run the tests of all modules without -short, and the fuzz targets
+	GOGC=400 $(GOTEST) $(LONG) -parallel 12 ./... | $(REPORT)
+	$(TEST_WITH_PD) ./... | $(REPORT)
+	cd kube && $(GOTEST) $(LONG) ./... | $(REPORT)
+	.ci/fuzz $(FUZZTIME)
 
 $(BIN)/testreport: $(wildcard internal/testing/testreport/*.go)
 	go build -buildvcs=false -o $@ ./internal/testing/testreport
@@ -123,11 +115,8 @@ bench: deps ## run the benchmarks of ebb and the playground (EBB_BENCH_REGIONS=N
 	go test -run xxx -bench . -benchmem ./...
 	cd playground && go test -run xxx -bench . -benchmem -timeout 30m ./...
 
-lint: $(LINT) ## check format, go vet and golangci-lint in all modules
+lint: $(LINT) ## check the format, and run golangci-lint (with go vet) in all modules
 	@unformatted=$$(gofmt -l .); [ -z "$$unformatted" ] || { echo "not formatted (make fmt):"; echo "$$unformatted"; exit 1; }
-	go vet ./...
-	cd playground && go vet ./...
-	cd kube && go vet ./...
 	$(LINT) run --allow-parallel-runners ./...
 	cd playground && ../$(LINT) run --allow-parallel-runners --config ../.golangci.yml ./...
 	cd kube && ../$(LINT) run --allow-parallel-runners --config ../.golangci.yml ./...
@@ -234,4 +223,4 @@ deps: ## install the Debian packages that are missing for the tests
 	@.ci/deps git jq tmux ssh sshd sudo curl prometheus promtool prometheus-alertmanager $(if $(RACE),gcc)
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

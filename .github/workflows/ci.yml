@@ -10,22 +10,48 @@ permissions:
   contents: read
 
 jobs:
-  test:
+  # Each step of .ci/run becomes a job.
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - id: list
+        run: echo "names=$(.ci/run --list | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  check:
+    name: ${{ matrix.step }}
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 75
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list.outputs.names) }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: go
+        uses: actions/setup-go@v6
         with:
           go-version: 1.26.x
           check-latest: true
-          cache-dependency-path: "**/go.sum"
-      # The script calls the make targets for the tests, the linters and the demo.
-      - run: .ci/run
+          cache: false # all jobs would share one cache, but they compile different packages
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/go/pkg/mod
+            ~/.cache/go-build
+            ~/.cache/golangci-lint
+          key: ${{ matrix.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', 'Makefile') }}
+      - run: .ci/run ${{ matrix.step }}
 
-  packages:
+  dist:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
