@@ -282,13 +282,13 @@ linters:
   exclusions:
     rules:
       # Tests: long tables are fine, and a failing write fails the test anyway.
-      - path: _test\.go
+      - path: _test\.go|^cmd/clitest/
         linters: [funlen, errcheck, noctx, bodyclose, forbidigo]
       - path: _test\.go
         linters: [revive]
         text: "^(exported|unused-parameter)"
       # The places that own the process.
-      - path: ^(internal/cli/ui|internal/testing/testreport|cmd/ebb|cmd/clitest|cmd/gen-man|examples)/
+      - path: ^(internal/cli/ui|internal/testing/testreport|cmd/ebb|cmd/gen-man|examples)/
         linters: [forbidigo]
       # The playground is a main program of its own, and what it starts ends by
       # being stopped, not with the context of the call that started it.
