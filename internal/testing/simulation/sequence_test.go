@@ -17,8 +17,10 @@ import (
 )
 
 var (
-	sequenceCoverage = flag.String("seq.cover", "sample", "sequences of TestSequences: sample, or pairs (every ordered pair of actions, and random sequences)")
-	singleSequence   = flag.String("seq.case", "", "run only this sequence, and print its trace: 'PD VERSION; ACTION; ACTION; ...'")
+	sequenceCoverage = flag.String("seq.cover", "",
+		"sequences of TestSequences: sample, or pairs (every ordered pair of actions, and random sequences); "+
+			"the default is pairs, or sample with -short")
+	singleSequence = flag.String("seq.case", "", "run only this sequence, and print its trace: 'PD VERSION; ACTION; ACTION; ...'")
 )
 
 const (
@@ -134,12 +136,14 @@ func selectSequences(t *testing.T) iter.Seq[*testCase] {
 	random, pairs := rand.New(rand.NewPCG(*selectionSeed, 0)), pairSequences()
 	random.Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
 
-	size, ok := map[string]struct{ pairs, random int }{"sample": {16, 8}, "pairs": {len(pairs), 250}}[*sequenceCoverage]
+	coverage := cmp.Or(*sequenceCoverage, defaultCoverage("pairs"))
+
+	size, ok := map[string]struct{ pairs, random int }{"sample": {16, 8}, "pairs": {len(pairs), 250}}[coverage]
 	if !ok {
-		t.Fatalf("unknown value -seq.cover=%s", *sequenceCoverage)
+		t.Fatalf("unknown value -seq.cover=%s", coverage)
 	}
 
-	if hasSmallSample() && *sequenceCoverage == "sample" {
+	if hasSmallSample() && coverage == "sample" {
 		size.pairs, size.random = 2, 1
 	}
 

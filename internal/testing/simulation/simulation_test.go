@@ -29,8 +29,9 @@ import (
 )
 
 var (
-	coverage = flag.String("sim.cover", "sample",
-		"cases of TestSimulation: sample, large, kinds (each event at each kind of injection point) or points (at each point)")
+	caseCoverage = flag.String("sim.cover", "",
+		"cases of TestSimulation: sample, large, kinds (each event at each kind of injection point) or points (at each point); "+
+			"the default is kinds, or sample with -short")
 	selectionSeed = flag.Uint64("sim.seed", 1, "seed for the selection of cases")
 	caseFilter    = flag.String("sim.match", "", "run only the selected cases whose name matches this regular expression")
 	singleCase    = flag.String("sim.case", "", "run only the case with this name, and print its trace")
@@ -264,14 +265,16 @@ func (s *simulator) parseCase(t *testing.T, name string) *testCase {
 
 // selectCases returns the cases for the coverage that the flags ask for.
 func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
+	coverage := cmp.Or(*caseCoverage, defaultCoverage("kinds"))
+
 	sizes, ok := map[string]struct{ single, random int }{
 		"sample": {90, 10}, "large": {1200, 100}, "kinds": {math.MaxInt, 250}, "points": {math.MaxInt, 4000},
-	}[*coverage]
+	}[coverage]
 	if !ok {
-		t.Fatalf("unknown value -sim.cover=%s", *coverage)
+		t.Fatalf("unknown value -sim.cover=%s", coverage)
 	}
 
-	if hasSmallSample() && *coverage == "sample" {
+	if hasSmallSample() && coverage == "sample" {
 		sizes.single, sizes.random = 9, 1
 	}
 
@@ -285,7 +288,7 @@ func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 		cases = append(cases, s.parseCase(t, name))
 	}
 
-	t.Logf("-sim.cover %s selects %d cases", *coverage, len(cases))
+	t.Logf("-sim.cover %s selects %d cases", coverage, len(cases))
 
 	filter := regexp.MustCompile(*caseFilter)
 
@@ -333,7 +336,7 @@ func (s *simulator) singleFaultCases(limit int) (cases []*testCase) {
 				class := candidate{point: point{kind: kind}, event: e}
 
 				switch {
-				case *coverage == "points":
+				case *caseCoverage == "points":
 					class = c
 				case isCritical:
 					class.scenario, class.point.step = sc, at.step
