@@ -17,7 +17,7 @@ import (
 // them.
 func TestChaos(t *testing.T) {
 	eachSeed(t, "EBB_CHAOS_SEEDS", "1-3", func(t *testing.T, seed uint64) {
-		runOnPlayground(t, "--hosts --stores 6 --pd-count 3", func(b *bench) { runChaos(t, b, rand.New(rand.NewPCG(seed, 0))) })
+		runOnPlayground(t, "--hosts --stores 6 --pd-count 3", func(h *harness) { runChaos(t, h, rand.New(rand.NewPCG(seed, 0))) })
 	})
 }
 
@@ -27,40 +27,40 @@ var chaosFaults = [][2]string{
 	{"fault ssh-hang HOST", "fault ssh-hang HOST --undo"},
 	{"fault host-down HOST", "fault host-up HOST"},
 	{"fault sudo-password HOST", "fault sudo-password HOST --undo"},
-	{"fault ssh-cut-next HOST", "truth"},
-	{"fault pd-leader", "truth"},
+	{"fault ssh-cut-next HOST", "playground-status"},
+	{"fault pd-leader", "playground-status"},
 	{"fault pd-stop pd-1", "fault pd-start pd-1"},
-	{"kill-9", "elsewhere"},
-	{"exitcode 0,3,4,5,9,10 ebb cancel-offline -N STORE --yes", "truth"}, // another operator, who may be too late
+	{"kill-9", "switch-control-machine"},
+	{"exitcode 0,3,4,5,9,10 ebb cancel-offline -N STORE --yes", "playground-status"}, // another operator, who may be too late
 }
 
 // exitCancelled is the exit code of a job whose queue a cancellation has stopped.
 const exitCancelled = 11
 
-func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
+func runChaos(t *testing.T, h *harness, rng *rand.Rand) {
 	leavers := []string{"4", "5", "6"}
 	command := fmt.Sprintf("ebb scale-in -N %s,%s,%s --one-by-one --prune --yes --interval 500ms --ssh-timeout 5s",
-		b.store("4").Host, b.store("5").Host, b.store("6").Host)
+		h.store("4").Host, h.store("5").Host, h.store("6").Host)
 
 	// pass waits up to eight seconds and checks the invariants.
 	pass := func() {
 		time.Sleep(time.Duration(rng.IntN(8000)) * time.Millisecond)
-		b.line("truth | .no_majority==[]")
+		h.runLine("playground-status | .no_majority==[]")
 
 		for _, id := range leavers {
 			var state string
 
-			await("PD has a leader again", func() bool { return try(func() { state = b.stateOf(id) }) == nil })
+			await("PD has a leader again", func() bool { return try(func() { state = h.stateOf(id) }) == nil })
 
 			if state == "none" {
-				_, err := os.Stat(b.store(id).DataDir)
+				_, err := os.Stat(h.store(id).DataDir)
 				want(os.IsNotExist(err), "PD has no record of store %s, whose data is still there", id)
 			}
 		}
 	}
 
-	b.remember()
-	b.line("start %s", command)
+	h.saveState()
+	h.runLine("start %s", command)
 
 	var (
 		mayBeCancelled bool
@@ -75,7 +75,7 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 
 			line = strings.NewReplacer("HOST", "tikv-"+id, "STORE", id).Replace(line)
 			t.Log(time.Now().Format(time.TimeOnly), line)
-			b.line("%s", line)
+			h.runLine("%s", line)
 
 			mayBeCancelled = mayBeCancelled || strings.Contains(line, "cancel-offline")
 
@@ -84,25 +84,25 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 			}
 		}
 
-		if b.job.hasExited() {
-			t.Logf("exit code %d\n%s", b.job.wait(), b.job)
-			b.line("start %s", command)
+		if h.job.hasExited() {
+			t.Logf("exit code %d\n%s", h.job.wait(), h.job)
+			h.runLine("start %s", command)
 		}
 	}
 
 	// finish repeats a command until it succeeds. A connection can still be cut, once for each host.
 	finish := func(command string) {
 		for tries := 0; ; tries++ {
-			code := attendJob(b, rebooted)
+			code := attendJob(h, rebooted)
 			if code == 0 || mayBeCancelled && code == exitCancelled {
 				return
 			}
 
-			t.Logf("exit code %d\n%s", code, b.job)
+			t.Logf("exit code %d\n%s", code, h.job)
 			want(tries < 5, "the command does not come to its end")
 
 			pass()
-			b.line("start %s", command)
+			h.runLine("start %s", command)
 		}
 	}
 
@@ -110,41 +110,41 @@ func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 
 	// The same command never adds a cancelled store back. A command of its own does.
 	for _, id := range leavers {
-		if mayBeCancelled && b.stateOf(id) != "none" {
+		if mayBeCancelled && h.stateOf(id) != "none" {
 			single := fmt.Sprintf("ebb scale-in -N %s --prune --yes --interval 500ms --ssh-timeout 5s", id)
 
-			b.line("start %s", single)
+			h.runLine("start %s", single)
 			finish(single)
 		}
 	}
 
-	b.last = b.job
-	b.emptied(leavers...)
-	b.pruned(leavers...)
-	b.line("state none 4 5 6")
+	h.last = h.job
+	h.expectDrained(leavers...)
+	h.expectPruned(leavers...)
+	h.runLine("expect-state none 4 5 6")
 }
 
 // attendJob returns the exit code of the job. A store that boots just before it becomes Tombstone keeps its stale
 // replicas, so ebb refuses to delete its data and asks to stop the process. attendJob does that, but only for the
 // stores in rebooted.
-func attendJob(b *bench, rebooted []string) int {
+func attendJob(h *harness, rebooted []string) int {
 	stopped := make(map[string]bool)
 
 	for deadline := time.Now().Add(2 * eventually); ; time.Sleep(300 * time.Millisecond) {
-		hasExited := b.job.hasExited()
+		hasExited := h.job.hasExited()
 
 		for _, id := range rebooted {
-			refusal := b.store(id).Address + ": PD reports it as Tombstone, but its process still holds"
-			if !stopped[id] && strings.Contains(b.job.String(), refusal) {
-				b.line("fault stop %s", id)
+			refusal := h.store(id).Address + ": PD reports it as Tombstone, but its process still holds"
+			if !stopped[id] && strings.Contains(h.job.String(), refusal) {
+				h.runLine("fault stop %s", id)
 				stopped[id] = true
 			}
 		}
 
 		if hasExited {
-			return b.job.wait()
+			return h.job.wait()
 		}
 
-		want(time.Now().Before(deadline), "the command did not end, and has printed:\n%s", b.job)
+		want(time.Now().Before(deadline), "the command did not end, and has printed:\n%s", h.job)
 	}
 }

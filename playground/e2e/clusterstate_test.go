@@ -25,35 +25,35 @@ type clusterState struct {
 	disks    map[string]string // kind and contents, by the path below hosts
 }
 
-// plain removes the data that PD changes by itself: rule timestamps, list order, and the state names of
+// normalizeJQ removes the data that PD changes by itself: rule timestamps, list order, and the state names of
 // silent stores.
-const plain = `
+const normalizeJQ = `
 	if .stores? // false then [.stores[].store | {id, address, state, physically_destroyed}] else . end
 	| walk(if type == "object" then del(.create_timestamp, .version) elif type == "array" then sort else . end)
 	| tojson`
 
-func (b *bench) clusterState() clusterState {
-	p := clusterState{pd: map[string]string{}, topology: b.topology(), disks: b.disks()}
+func (h *harness) clusterState() clusterState {
+	p := clusterState{pd: map[string]string{}, topology: h.topology(), disks: h.disks()}
 
 	for _, path := range []string{
 		allStores, "/stores/limit", "/cluster", "/gc/safepoint", "/replication_mode/status",
 		"/config/schedule", "/config/replicate", "/config/placement-rule", "/config/region-label/rules",
 		"/schedulers", "/scheduler-config/evict-leader-scheduler/list",
 	} {
-		status, answer := b.sendRequest(http.MethodGet, path, "")
+		status, answer := h.sendRequest(http.MethodGet, path, "")
 		if status == http.StatusOK {
-			p.pd[path] = fmt.Sprint(query(plain, answer))
+			p.pd[path] = fmt.Sprint(query(normalizeJQ, answer))
 		}
 	}
 
 	return p
 }
 
-func (b *bench) topology() string { return string(sure(os.ReadFile(b.Topology()))) }
+func (h *harness) topology() string { return string(sure(os.ReadFile(h.Topology()))) }
 
 // disks reads the disks of all hosts, except for the logs and PID files of services.
-func (b *bench) disks() map[string]string {
-	found, top := map[string]string{}, b.dir+"/hosts"
+func (h *harness) disks() map[string]string {
+	found, top := map[string]string{}, h.dir+"/hosts"
 
 	fs.WalkDir(os.DirFS(top), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -87,22 +87,22 @@ func wantSame(before, now map[string]string, excused func(key string) bool) {
 	}
 }
 
-func (b *bench) remember(...string) { b.before = b.clusterState() }
+func (h *harness) saveState(...string) { h.before = h.clusterState() }
 
-func (b *bench) unchanged(parts ...string) {
-	now := b.clusterState()
+func (h *harness) expectUnchanged(parts ...string) {
+	now := h.clusterState()
 	other := func(part string) bool { return len(parts) > 0 && !slices.Contains(parts, part) }
 
-	wantSame(b.before.pd, now.pd, func(string) bool { return other("pd") })
-	wantSame(b.before.disks, now.disks, func(string) bool { return other("disks") })
-	want(now.topology == b.before.topology || other("topology"), "the topology has changed:\n%s", now.topology)
+	wantSame(h.before.pd, now.pd, func(string) bool { return other("pd") })
+	wantSame(h.before.disks, now.disks, func(string) bool { return other("disks") })
+	want(now.topology == h.before.topology || other("topology"), "the topology has changed:\n%s", now.topology)
 }
 
-func (b *bench) changed(pattern ...string) {
-	wantSame(b.before.disks, b.disks(), regexp.MustCompile(pattern[0]).MatchString)
+func (h *harness) expectChangedOnly(pattern ...string) {
+	wantSame(h.before.disks, h.disks(), regexp.MustCompile(pattern[0]).MatchString)
 }
 
-func (b *bench) deleted(args ...string) {
+func (h *harness) expectDeleted(args ...string) {
 	var patterns []string
 	for _, arg := range args {
 		if _, err := strconv.Atoi(arg); err != nil {
@@ -110,11 +110,11 @@ func (b *bench) deleted(args ...string) {
 			continue
 		}
 
-		patterns = append(patterns, b.places(b.store(arg))...)
-		want(!b.store(arg).Running, "store %s still runs", arg)
+		patterns = append(patterns, h.installedPaths(h.store(arg))...)
+		want(!h.store(arg).Running, "store %s still runs", arg)
 	}
 
-	rest := maps.Clone(b.before.disks)
+	rest := maps.Clone(h.before.disks)
 	for _, pattern := range patterns {
 		matches, count := regexp.MustCompile(pattern).MatchString, len(rest)
 
@@ -122,20 +122,20 @@ func (b *bench) deleted(args ...string) {
 		want(len(rest) < count, "%s was never there: the test shows nothing", pattern)
 	}
 
-	wantSame(rest, b.disks(), func(string) bool { return false })
+	wantSame(rest, h.disks(), func(string) bool { return false })
 
-	for _, s := range b.Fleet.Stores() {
-		want(s.Running || b.stateOf(fmt.Sprint(s.ID)) != "Up", "store %d was stopped as well", s.ID)
+	for _, s := range h.Fleet.Stores() {
+		want(s.Running || h.stateOf(fmt.Sprint(s.ID)) != "Up", "store %d was stopped as well", s.ID)
 	}
 }
 
-// places returns patterns for where tiup put a store, found out without ebb. The exporters go with
+// installedPaths returns patterns for where tiup put a store, found out without ebb. The exporters go with
 // the last instance of a host.
-func (b *bench) places(s store.StoreState) []string {
+func (h *harness) installedPaths(s store.StoreState) []string {
 	units := layout.Instance(s.Spec)
 	dirs := append(strings.Split(s.DataDir, ","), s.DeployDir)
 
-	text := b.topology()
+	text := h.topology()
 	if !regexp.MustCompile(s.Host+`\b`).MatchString(text) && !strings.Contains(text, "systemd_mode: user") {
 		units += "|node_exporter-9100|blackbox_exporter-9115"
 		dirs = append(dirs, "(/tidb-deploy)?/monitor-9100")
@@ -144,31 +144,31 @@ func (b *bench) places(s store.StoreState) []string {
 	patterns := []string{"^" + s.Host + "/.*/(" + units + ").service$"}
 	for _, dir := range dirs {
 		// Each host has what is below the shared directory for itself, in "monitored".
-		dir = strings.TrimPrefix(dir, hosts.SharedDir(b.dir))
-		dir = strings.TrimPrefix(dir, b.dir+"/hosts/"+s.Host)
+		dir = strings.TrimPrefix(dir, hosts.SharedDir(h.dir))
+		dir = strings.TrimPrefix(dir, h.dir+"/hosts/"+s.Host)
 		patterns = append(patterns, "^"+s.Host+"(/monitored)?"+dir+"(/|$)")
 	}
 
 	return patterns
 }
 
-// pruned cuts the stores out of the remembered topology by line, with no knowledge of YAML that
+// expectPruned cuts the stores out of the remembered topology by line, with no knowledge of YAML that
 // ebb could share.
-func (b *bench) pruned(ids ...string) {
-	b.deleted(ids...)
+func (h *harness) expectPruned(ids ...string) {
+	h.expectDeleted(ids...)
 
-	text := b.before.topology
+	text := h.before.topology
 	for _, id := range ids {
-		s := b.store(id)
+		s := h.store(id)
 		block := `(?m)^(` + s.Engine + `_servers:\n(?: .*\n)*?)  - host: ` + s.Host + `\n(?:    .*\n)*`
 		text = regexp.MustCompile(block).ReplaceAllString(text, "$1")
 	}
 
-	want(b.topology() == text, "the topology is\n%s\nwant\n%s", b.topology(), text)
+	want(h.topology() == text, "the topology is\n%s\nwant\n%s", h.topology(), text)
 }
 
-func (b *bench) emptied(ids ...string) {
-	for _, r := range b.Fleet.Regions() {
+func (h *harness) expectDrained(ids ...string) {
+	for _, r := range h.Fleet.Regions() {
 		voters := 0
 		for _, p := range r.Peers {
 			want(!slices.Contains(ids, fmt.Sprint(p.Store)), "Region %d still has a peer on store %d", r.ID, p.Store)
@@ -182,7 +182,7 @@ func (b *bench) emptied(ids ...string) {
 	}
 }
 
-func (b *bench) retire(ids ...string) {
-	b.line("ebb scale-in -N %s --wait --interval 200ms --yes", strings.Join(ids, ","))
-	b.emptied(ids...)
+func (h *harness) scaleInAndWait(ids ...string) {
+	h.runLine("ebb scale-in -N %s --wait --interval 200ms --yes", strings.Join(ids, ","))
+	h.expectDrained(ids...)
 }

@@ -28,37 +28,37 @@ type contractPD interface {
 }
 
 // realPD is the contractPD of a playground.
-type realPD struct{ bench *bench }
+type realPD struct{ harness *harness }
 
-func (p realPD) urls() []string      { return p.bench.PD.Endpoints() }
+func (p realPD) urls() []string      { return p.harness.PD.Endpoints() }
 func (p realPD) run(d time.Duration) { time.Sleep(d) }
 
 func (p realPD) addStore(zone string) cluster.StoreID {
-	p.bench.addStore("zone=" + zone)
-	return cluster.StoreID(sure(strconv.ParseUint(p.bench.last.String(), 10, 64)))
+	p.harness.addStore("zone=" + zone)
+	return cluster.StoreID(sure(strconv.ParseUint(p.harness.last.String(), 10, 64)))
 }
 
 func (p realPD) killStore(id cluster.StoreID) {
-	must(p.bench.Fleet.StopStore(uint64(id)))
+	must(p.harness.Fleet.StopStore(uint64(id)))
 
 	await("the leaders report the peers as down", func() bool {
-		return p.bench.read("/regions/store/"+id.String(), "all(.regions[]; .down_peers != null)") == "true"
+		return p.harness.read("/regions/store/"+id.String(), "all(.regions[]; .down_peers != null)") == "true"
 	})
-	p.bench.silent(id.String())
+	p.harness.waitDisconnected(id.String())
 }
 
-func (p realPD) fillStore(id cluster.StoreID) { must(p.bench.Fleet.FillStore(uint64(id), 0.999)) }
+func (p realPD) fillStore(id cluster.StoreID) { must(p.harness.Fleet.FillStore(uint64(id), 0.999)) }
 
 // startRealPD returns the PD of a playground, and the profile of the in-memory PD that imitates it.
-func startRealPD(b *bench) (realPD, pdtest.Profile) {
-	must(b.PD.AwaitSchedulers(context.Background()))
+func startRealPD(h *harness) (realPD, pdtest.Profile) {
+	must(h.PD.AwaitSchedulers(context.Background()))
 
 	// The profile V8_5 is 8.5.6. Earlier patch releases refresh their buckets as 8.1 does.
-	if !cluster.ParseRelease(b.PDVersion).Since("8.5.6") {
-		return realPD{b}, pdtest.V8_1
+	if !cluster.ParseRelease(h.PDVersion).Since("8.5.6") {
+		return realPD{h}, pdtest.V8_1
 	}
 
-	return realPD{b}, b.profile()
+	return realPD{h}, h.profile()
 }
 
 // fakePD is the contractPD of an in-memory PD. Its clock advances only in run.

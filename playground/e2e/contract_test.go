@@ -55,8 +55,8 @@ func TestSchedulingContract(t *testing.T) {
 		t.Run(scenario.name, func(t *testing.T) {
 			flags := fmt.Sprintf("--stores 3 --zones 3 --regions %d %s", contractRegions, scenario.flags)
 
-			runOnPlayground(t, flags, func(b *bench) {
-				playgroundPD, profile := startRealPD(b)
+			runOnPlayground(t, flags, func(h *harness) {
+				playgroundPD, profile := startRealPD(h)
 				if profile >= pdtest.V26_3 {
 					t.Skip("this PD has no limits with a TTL")
 				}
@@ -66,7 +66,7 @@ func TestSchedulingContract(t *testing.T) {
 				}
 
 				if err := runContract(t.Context(), playgroundPD, profile, scenario.run); err != nil {
-					t.Errorf("real PD %s: %v", b.PDVersion, err)
+					t.Errorf("real PD %s: %v", h.PDVersion, err)
 				}
 			})
 		})

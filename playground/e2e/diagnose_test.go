@@ -23,19 +23,19 @@ type namedCause struct {
 }
 
 // diagnosis runs ebb diagnose, and checks that its exit code is that of its result.
-func (b *bench) diagnosis(args ...string) (d diagnosis) {
-	code := b.launch(append([]string{"ebb", "diagnose", "-o", "json"}, args...)...).wait()
-	must(json.Unmarshal([]byte(b.last.out.String()), &d))
+func (h *harness) diagnosis(args ...string) (d diagnosis) {
+	code := h.launch(append([]string{"ebb", "diagnose", "-o", "json"}, args...)...).wait()
+	must(json.Unmarshal([]byte(h.last.out.String()), &d))
 	want(code == map[string]int{"problem": 3, "unknown": 5}[d.Result], "exit code %d for the result %s", code, d.Result)
 
 	return d
 }
 
-func (b *bench) diagnose(args ...string) { b.diagnosis(args...) }
+func (h *harness) diagnose(args ...string) { h.diagnosis(args...) }
 
-// cause polls until diagnose reports a cause whose result matches a pattern. Without a pattern, the cause
+// waitCause polls until diagnose reports a cause whose result matches a pattern. Without a pattern, the cause
 // must be the first problem. No other problem may be reported meanwhile, except those prefixed with "+".
-func (b *bench) cause(args ...string) {
+func (h *harness) waitCause(args ...string) {
 	id, result := args[0], "problem"
 	also := []string{"D37"} // stores with a fast clock miss a dead one before PD does
 
@@ -50,10 +50,10 @@ func (b *bench) cause(args ...string) {
 	await("diagnose names "+id, func() (named bool) {
 		first := true
 
-		for _, c := range b.diagnosis(args...).Causes {
+		for _, c := range h.diagnosis(args...).Causes {
 			meant := c.ID == id && regexp.MustCompile(result).MatchString(c.Result)
 			if meant && !named && (first || result != "problem") {
-				b.named, named = c, true
+				h.named, named = c, true
 			}
 
 			if c.Result == "problem" {
@@ -68,11 +68,11 @@ func (b *bench) cause(args ...string) {
 
 // applyRemediation applies the remediation of the last cause. It applies as many alternatives as required, starting
 // from the first or the given one, and fails if none can be automated.
-func (b *bench) applyRemediation(args ...string) {
+func (h *harness) applyRemediation(args ...string) {
 	first := sure(strconv.Atoi(append(args, "1")[0])) - 1
 
-	ways, needed := []string{b.named.Next}, 1
-	if head, list, ok := strings.Cut(b.named.Next, " of these:\n- "); ok {
+	ways, needed := []string{h.named.Next}, 1
+	if head, list, ok := strings.Cut(h.named.Next, " of these:\n- "); ok {
 		ways = strings.Split(list, "\n- ")
 		fmt.Sscan(head, &needed) // or "one"
 	}
@@ -86,24 +86,24 @@ func (b *bench) applyRemediation(args ...string) {
 			// The colon of "check the scale-in with: ebb check" does not end a condition.
 			parts := strings.Split(strings.ReplaceAll(action, " with: ", " with "), ": ")
 			action, _, _ = strings.Cut(parts[len(parts)-1], ", and likewise")
-			done = b.perform(action) || done
+			done = h.perform(action) || done
 		}
 	}
 
-	want(done, "the test does not know how to %q", b.named.Next)
+	want(done, "the test does not know how to %q", h.named.Next)
 }
 
 var (
-	curled     = regexp.MustCompile(`^curl -X (POST|DELETE) \S+/pd/api/v1(\S+)(?: -d '(.*)')?$`)
-	storeToAdd = regexp.MustCompile(`^add a (TiKV|TiFlash) store(?: with (.*))?$`)
+	curlPattern = regexp.MustCompile(`^curl -X (POST|DELETE) \S+/pd/api/v1(\S+)(?: -d '(.*)')?$`)
+	storeToAdd  = regexp.MustCompile(`^add a (TiKV|TiFlash) store(?: with (.*))?$`)
 )
 
 // perform runs an action and reports whether it can be automated.
-func (b *bench) perform(action string) bool {
+func (h *harness) perform(action string) bool {
 	// ebb check prints the scale-in command if the checks pass.
 	if args, ok := strings.CutPrefix(action, "check the scale-in with ebb check "); ok {
-		b.line("ebb check %s", args)
-		return b.perform("ebb scale-in " + args)
+		h.runLine("ebb check %s", args)
+		return h.perform("ebb scale-in " + args)
 	}
 
 	words := strings.Fields(action)
@@ -116,21 +116,21 @@ func (b *bench) perform(action string) bool {
 			action += " --yes"
 		}
 
-		b.line("exitcode 0,3 %s", action) // a read-only command may exit with 3
+		h.runLine("exitcode 0,3 %s", action) // a read-only command may exit with 3
 	case "pd-ctl":
-		b.pdctl(words[1:]...)
+		h.pdctl(words[1:]...)
 	case "curl":
-		b.line("pd %s", curled.ReplaceAllString(action, "$1 $2 $3"))
+		h.runLine("pd %s", curlPattern.ReplaceAllString(action, "$1 $2 $3"))
 	case "ALTER":
-		b.tiflashReplicas(numbers) // "TABLE ... SET TIFLASH REPLICA 1 (table id 101)"
+		h.setTiFlashReplicas(numbers) // "TABLE ... SET TIFLASH REPLICA 1 (table id 101)"
 	case "restart":
-		b.line("fault stop %s", numbers)
+		h.runLine("fault stop %s", numbers)
 		fallthrough
 	case "start":
-		b.line("fault start %s", numbers)
+		h.runLine("fault start %s", numbers)
 	case "add":
 		want(storeToAdd.MatchString(action), "what store is that: %q", action)
-		b.addStore(strings.FieldsFunc(strings.ToLower(storeToAdd.ReplaceAllString(action, "engine=$1,$2")), isComma)...)
+		h.addStore(strings.FieldsFunc(strings.ToLower(storeToAdd.ReplaceAllString(action, "engine=$1,$2")), isComma)...)
 	default:
 		return false
 	}
@@ -146,12 +146,12 @@ func isComma(r rune) bool { return r == ',' || r == ' ' }
 // This is a Go test so that it starts early: for five minutes after PD starts, ebb may attribute the stall
 // to PD's startup.
 func TestRaisedLimitsTakeEffect(t *testing.T) {
-	runOnPlayground(t, "--regions 120", func(b *bench) {
-		b.limit("0.0001")
-		b.leave("1")
-		b.cause("D03")
+	runOnPlayground(t, "--regions 120", func(h *harness) {
+		h.setStoreLimits("0.0001")
+		h.setOffline("1")
+		h.waitCause("D03")
 
-		b.limit(unthrottledLimit)
-		b.retire("1")
+		h.setStoreLimits(unthrottledLimit)
+		h.scaleInAndWait("1")
 	})
 }

@@ -21,7 +21,7 @@ import (
 // disturber generates the normal disturbances of a cluster: store restarts, PD elections, a frozen disk of PD's
 // leader, changing load, scale-outs, scale-ins, rebalancing, and stores that lose their last leader. All stores lag.
 type disturber struct {
-	*bench
+	*harness
 	t *testing.T
 
 	// added holds the stores of scale-outs that are Up, oldest first. Only these are scaled in.
@@ -464,8 +464,8 @@ func TestNoFalseAlarm(t *testing.T) {
 
 	// With a long lease, a busy machine causes no elections of its own, and one after a frozen disk takes 10 to 20
 	// seconds, as on a real cluster.
-	runOnPlayground(t, fmt.Sprint("--pd-count 3 --pd-lease 10 --speed 1 --stores ", initialStores), func(b *bench) {
-		u := &disturber{bench: b, t: t, added: make(chan uint64, maxAdded+1), away: make(map[uint64]time.Time)}
+	runOnPlayground(t, fmt.Sprint("--pd-count 3 --pd-lease 10 --speed 1 --stores ", initialStores), func(h *harness) {
+		u := &disturber{harness: h, t: t, added: make(chan uint64, maxAdded+1), away: make(map[uint64]time.Time)}
 
 		var wg sync.WaitGroup
 		defer wg.Wait()

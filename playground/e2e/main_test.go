@@ -1,7 +1,7 @@
 // Package e2e runs the ebb binary against a real PD with simulated stores. It compares ebb's output with
 // PD's HTTP API, and that with the actual state of the stores.
 //
-// Most tests are scripts in testdata; bench_test.go lists their commands. They mostly wait for PD, which
+// Most tests are scripts in testdata; docs/scripts.md lists their commands. They mostly wait for PD, which
 // sets drained stores to Tombstone every 10 seconds and marks a store Disconnected after 20. The tests
 // therefore run concurrently, each with its own playground.
 package e2e
@@ -82,16 +82,16 @@ func TestScripts(t *testing.T) {
 	commands := map[string]func(*testscript.TestScript, bool, []string){}
 	for name := range scriptCommands() {
 		commands[name] = func(ts *testscript.TestScript, negated bool, args []string) {
-			b := ts.Value("bench").(*bench)
-			b.setenv = ts.Setenv
+			h := ts.Value("harness").(*harness)
+			h.setenv = ts.Setenv
 
-			err := try(func() { b.do(append([]string{name}, args...)...) })
+			err := try(func() { h.runCommand(append([]string{name}, args...)...) })
 			if err != nil && !negated {
-				ts.Fatalf("%v\n%s", err, b.last)
+				ts.Fatalf("%v\n%s", err, h.last)
 			}
 
 			if err == nil && negated {
-				ts.Fatalf("unexpected success\n%s", b.last)
+				ts.Fatalf("unexpected success\n%s", h.last)
 			}
 		}
 	}
@@ -100,9 +100,9 @@ func TestScripts(t *testing.T) {
 		Dir:  "testdata",
 		Cmds: commands,
 		Setup: func(env *testscript.Env) error {
-			b := newBench(env.WorkDir, env.T().Skip)
-			env.Defer(b.close)
-			env.Values["bench"] = b
+			h := newHarness(env.WorkDir, env.T().Skip)
+			env.Defer(h.close)
+			env.Values["harness"] = h
 			env.Setenv("ROOT", root)
 
 			return nil
@@ -111,20 +111,20 @@ func TestScripts(t *testing.T) {
 }
 
 // runOnPlayground runs a Go test in parallel with the others, on a playground with the given flags.
-func runOnPlayground(t *testing.T, flags string, test func(*bench)) {
+func runOnPlayground(t *testing.T, flags string, test func(*harness)) {
 	t.Helper()
 	t.Parallel()
 
-	b := newBench(tempDir(t), t.Skip)
-	defer keepLogs(t, b.dir)
-	defer b.close()
+	h := newHarness(tempDir(t), t.Skip)
+	defer keepLogs(t, h.dir)
+	defer h.close()
 
 	err := try(func() {
-		b.line("play %s", flags)
-		test(b)
+		h.runLine("start-playground %s", flags)
+		test(h)
 	})
 	if err != nil {
-		t.Fatalf("%v\n%s", err, b.last)
+		t.Fatalf("%v\n%s", err, h.last)
 	}
 }
 

@@ -20,18 +20,18 @@ import (
 )
 
 // findPoint returns the state that the directory "backups" has for a moment.
-func (b *bench) findPoint(until time.Time) *metadata.Point {
-	return sure(metadata.FindPoint(sure(metadata.List(b.dir+"/backups", 0)), "", until))
+func (h *harness) findPoint(until time.Time) *metadata.Point {
+	return sure(metadata.FindPoint(sure(metadata.List(h.dir+"/backups", 0)), "", until))
 }
 
 // setRuleLabel changes the default placement rule, and waits until the continuous backup has the change.
-func (b *bench) setRuleLabel(label string) {
-	b.eventually("pd", "POST", "/config/rule",
+func (h *harness) setRuleLabel(label string) {
+	h.eventually("pd", "POST", "/config/rule",
 		fmt.Sprintf(`{"group_id": "pd", "id": "default", "role": "voter", "count": 3, "location_labels": [%q]}`, label))
 
 	poll(20*time.Millisecond, "the backup has the label "+label, func() bool {
 		return try(func() {
-			for _, k := range b.findPoint(time.Time{}).Keys {
+			for _, k := range h.findPoint(time.Time{}).Keys {
 				if strings.Contains(string(k.Key), "/rules/") && strings.Contains(string(k.Value), label) {
 					return
 				}
@@ -43,25 +43,25 @@ func (b *bench) setRuleLabel(label string) {
 }
 
 // restoreLostPDs destroys all three members, restores into a new one, and expects the label in the default rule.
-func (b *bench) restoreLostPDs(label string, flags ...string) {
-	for _, name := range b.PD.Members() {
-		b.fault("pd-stop", name)
+func (h *harness) restoreLostPDs(label string, flags ...string) {
+	for _, name := range h.PD.Members() {
+		h.fault("pd-stop", name)
 	}
 
-	must(os.RemoveAll(b.dir + "/pd"))
-	b.newPD("12379")
-	b.ebb(append([]string{"pd", "restore", "--dir", "backups", "--yes", "--accept-risk", "missing-pds"}, flags...)...)
-	b.newPD("2379")
-	b.eventually("pd", "GET", "/config/rule/pd/default", "|", fmt.Sprintf(".location_labels == [%q]", label))
+	must(os.RemoveAll(h.dir + "/pd"))
+	h.startPD("12379")
+	h.ebb(append([]string{"pd", "restore", "--dir", "backups", "--yes", "--accept-risk", "missing-pds"}, flags...)...)
+	h.startPD("2379")
+	h.eventually("pd", "GET", "/config/rule/pd/default", "|", fmt.Sprintf(".location_labels == [%q]", label))
 }
 
 // The backup follows a rule through a frozen member, an election and a compaction, and the restore has the rule.
 func TestMetadataContinuousBackup(t *testing.T) {
-	runOnPlayground(t, "--pd-count 3", func(b *bench) {
+	runOnPlayground(t, "--pd-count 3", func(h *harness) {
 		var isFrozen atomic.Bool
 
 		// The embedded PD shares the test's process, so a proxy in front of the first member freezes instead.
-		member := httputil.NewSingleHostReverseProxy(sure(url.Parse(b.PD.Endpoints()[0])))
+		member := httputil.NewSingleHostReverseProxy(sure(url.Parse(h.PD.Endpoints()[0])))
 		thaw := make(chan struct{})
 		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if isFrozen.Load() {
@@ -74,30 +74,30 @@ func TestMetadataContinuousBackup(t *testing.T) {
 		defer proxy.Close()
 		defer close(thaw)
 
-		b.start("ebb", "pd", "backup", "-u", proxy.URL, "--dir", "backups", "--every", "1h")
-		b.printed("Saved PD")
-		b.setRuleLabel("first")
+		h.start("ebb", "pd", "backup", "-u", proxy.URL, "--dir", "backups", "--every", "1h")
+		h.waitOutput("Saved PD")
+		h.setRuleLabel("first")
 
 		isFrozen.Store(true)
-		b.setRuleLabel("frozen")
+		h.setRuleLabel("frozen")
 
-		b.fault("pd-leader")
-		b.setRuleLabel("elected")
+		h.fault("pd-leader")
+		h.setRuleLabel("elected")
 
-		must(b.job.cmd.Process.Signal(syscall.SIGSTOP))
-		b.compactEtcd()
-		must(b.job.cmd.Process.Signal(syscall.SIGCONT))
-		b.printed("(etcd has compacted its history)")
-		b.setRuleLabel("compacted")
+		must(h.job.cmd.Process.Signal(syscall.SIGSTOP))
+		h.compactEtcd()
+		must(h.job.cmd.Process.Signal(syscall.SIGCONT))
+		h.waitOutput("(etcd has compacted its history)")
+		h.setRuleLabel("compacted")
 
-		b.kill()
-		b.restoreLostPDs("compacted")
+		h.kill()
+		h.restoreLostPDs("compacted")
 	})
 }
 
 // compactEtcd writes some revisions, and drops the history before the last one.
-func (b *bench) compactEtcd() {
-	client := sure(pdclient.New(pdclient.Config{Endpoints: b.PD.Endpoints(), Timeout: eventually}))
+func (h *harness) compactEtcd() {
+	client := sure(pdclient.New(pdclient.Config{Endpoints: h.PD.Endpoints(), Timeout: eventually}))
 	defer client.Close()
 
 	for i := range 3 {
@@ -107,27 +107,27 @@ func (b *bench) compactEtcd() {
 	_, revision, err := client.Keys().Head(context.Background(), "/filler")
 	must(err)
 
-	b.exitcode("0", "curl", "-sSf", b.PD.Endpoints()[0]+"/v3/kv/compaction", "-d", fmt.Sprintf(`{"revision": "%d"}`, revision))
+	h.exitcode("0", "curl", "-sSf", h.PD.Endpoints()[0]+"/v3/kv/compaction", "-d", fmt.Sprintf(`{"revision": "%d"}`, revision))
 }
 
 // An operator finds a wrong change with a dry run, and restores the moment before it.
 func TestMetadataRestoreBeforeWrongChange(t *testing.T) {
-	runOnPlayground(t, "--pd-count 3", func(b *bench) {
-		b.start("ebb", "pd", "backup", "--dir", "backups", "--every", "1h")
-		b.printed("Saved PD")
-		start := metadata.FormatTime(b.findPoint(time.Time{}).Moment)
+	runOnPlayground(t, "--pd-count 3", func(h *harness) {
+		h.start("ebb", "pd", "backup", "--dir", "backups", "--every", "1h")
+		h.waitOutput("Saved PD")
+		start := metadata.FormatTime(h.findPoint(time.Time{}).Moment)
 
-		b.setRuleLabel("right")
-		b.setRuleLabel("wrong")
+		h.setRuleLabel("right")
+		h.setRuleLabel("wrong")
 
-		b.exitcode("3", "ebb", "pd", "restore", "--until", start, "--yes")
-		b.expectOutput("PD is running", "--accept-risk old-data")
+		h.exitcode("3", "ebb", "pd", "restore", "--until", start, "--yes")
+		h.expectOutput("PD is running", "--accept-risk old-data")
 
-		b.ebb("pd", "restore", "--until", start, "--dry-run", "-v")
+		h.ebb("pd", "restore", "--until", start, "--dry-run", "-v")
 		listed := regexp.MustCompile(`(\S+) placement rule pd/default changed: location_labels \["right"\] -> \["wrong"\]`).
-			FindStringSubmatch(strings.Join(strings.Fields(b.last.String()), " "))
+			FindStringSubmatch(strings.Join(strings.Fields(h.last.String()), " "))
 		want(listed != nil, "the wrong change is not listed")
 
-		b.restoreLostPDs("right", "--until", listed[1])
+		h.restoreLostPDs("right", "--until", listed[1])
 	})
 }

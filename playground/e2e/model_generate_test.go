@@ -27,8 +27,8 @@ func generate(seed uint64) *generated {
 	}
 
 	g.snap.Schedule = &cluster.ScheduleConfig{
-		ReplicaScheduleLimit: 64, MergeScheduleLimit: 8, MaxSnapshotCount: g.of(3, 64),
-		MaxPendingPeerCount: g.of(0, 16, 64),
+		ReplicaScheduleLimit: 64, MergeScheduleLimit: 8, MaxSnapshotCount: g.pickInt(3, 64),
+		MaxPendingPeerCount: g.pickInt(0, 16, 64),
 		MaxStoreDownTime:    30 * time.Minute, LowSpaceRatio: []float64{0.8, 0.8, 0.6}[g.rand.IntN(3)],
 		HighSpaceRatio:        0.7,
 		ReplaceOfflineReplica: !g.chance(10), MakeUpReplica: !g.chance(20), RemoveExtraReplica: !g.chance(20),
@@ -45,7 +45,7 @@ func generate(seed uint64) *generated {
 	}
 
 	g.snap.Replication = &cluster.ReplicationConfig{
-		MaxReplicas: g.of(1, 2, 3, 3, 3, 5), LocationLabels: locations, IsolationLevel: isolation,
+		MaxReplicas: g.pickInt(1, 2, 3, 3, 3, 5), LocationLabels: locations, IsolationLevel: isolation,
 		EnablePlacementRules: !g.chance(25),
 	}
 
@@ -66,22 +66,22 @@ func generate(seed uint64) *generated {
 
 func (g *generated) chance(percent int) bool { return g.rand.IntN(100) < percent }
 
-func (g *generated) of(values ...int) int { return values[g.rand.IntN(len(values))] }
+func (g *generated) pickInt(values ...int) int { return values[g.rand.IntN(len(values))] }
 
-func (g *generated) word(words ...string) string { return words[g.rand.IntN(len(words))] }
+func (g *generated) pickString(words ...string) string { return words[g.rand.IntN(len(words))] }
 
 func (g *generated) addStore(id cluster.StoreID) {
 	s := cluster.Store{
 		ID:            id,
 		Address:       fmt.Sprintf("10.0.0.%d:20160", id),
-		RegionCount:   g.of(0, 50, 99, 100, 5000),
+		RegionCount:   g.pickInt(0, 50, 99, 100, 5000),
 		RegionSizeMiB: int64(1000 + g.rand.IntN(9000)),
 	}
 
 	for _, l := range []cluster.Label{
-		{Key: "zone", Value: g.word("z1", "z2", "z3", "Z3", "")}, {Key: "rack", Value: g.word("r1", "r2")},
+		{Key: "zone", Value: g.pickString("z1", "z2", "z3", "Z3", "")}, {Key: "rack", Value: g.pickString("r1", "r2")},
 		{Key: "host", Value: fmt.Sprintf("h%d", g.rand.IntN(6))},
-		{Key: "disk", Value: g.word("ssd", "ssd", "hdd", "")},
+		{Key: "disk", Value: g.pickString("ssd", "ssd", "hdd", "")},
 	} {
 		if l.Value != "" && !g.chance(10) {
 			s.Labels = append(s.Labels, l)
@@ -92,7 +92,7 @@ func (g *generated) addStore(id cluster.StoreID) {
 	case g.chance(15):
 		s.Labels = append(s.Labels, cluster.Label{Key: "engine", Value: "tiflash"})
 	case g.chance(4):
-		s.Labels = append(s.Labels, cluster.Label{Key: "specialUse", Value: g.word("hotRegion", "reserved", "other")})
+		s.Labels = append(s.Labels, cluster.Label{Key: "specialUse", Value: g.pickString("hotRegion", "reserved", "other")})
 	case g.chance(4):
 		s.Labels = append(s.Labels, cluster.Label{Key: "$mine", Value: "x"})
 	}
@@ -120,23 +120,23 @@ func (g *generated) addStore(id cluster.StoreID) {
 
 	s.IsBusy = g.chance(8)
 	if g.chance(15) {
-		s.SendingSnapCount, s.ReceivingSnapCount = g.of(0, 2, 3, 4, 65), g.of(0, 2, 3, 4, 65)
+		s.SendingSnapCount, s.ReceivingSnapCount = g.pickInt(0, 2, 3, 4, 65), g.pickInt(0, 2, 3, 4, 65)
 	}
 
 	if g.chance(15) {
-		s.PendingPeerCount = g.of(16, 17, 64, 65)
+		s.PendingPeerCount = g.pickInt(16, 17, 64, 65)
 	}
 
 	g.addSpace(&s)
-	limit := float64(g.of(0, 15, cluster.LimitUnlimited))
+	limit := float64(g.pickInt(0, 15, cluster.LimitUnlimited))
 	g.snap.Limits[id] = cluster.StoreLimit{AddPeer: limit, RemovePeer: limit}
 	g.snap.Stores = append(g.snap.Stores, s)
 }
 
 // addSpace gives the store a size, and shows it as rounded as PD does.
 func (g *generated) addSpace(s *cluster.Store) {
-	capacity := uint64(g.of(20, 500, 2000)) << 30
-	available := capacity / 100 * uint64(g.of(5, 15, 19, 20, 21, 39, 41, 60, 80, 90))
+	capacity := uint64(g.pickInt(20, 500, 2000)) << 30
+	available := capacity / 100 * uint64(g.pickInt(5, 15, 19, 20, 21, 39, 41, 60, 80, 90))
 	if g.chance(60) {
 		available = capacity / 100 * uint64(50+g.rand.IntN(45))
 	}
@@ -176,12 +176,12 @@ func (g *generated) addRules() {
 	switch g.rand.IntN(6) {
 	case 0:
 		rule("1", cluster.RoleVoter, 2, in("disk", "in", "ssd"))
-		rule("2", cluster.RoleVoter, g.of(1, 2), in("disk", "notIn", "ssd"))
+		rule("2", cluster.RoleVoter, g.pickInt(1, 2), in("disk", "notIn", "ssd"))
 	case 1:
-		rule("1", cluster.RoleLeader, 1, in("zone", g.word("in", "notIn"), "z1"))
+		rule("1", cluster.RoleLeader, 1, in("zone", g.pickString("in", "notIn"), "z1"))
 		rule("2", cluster.RoleFollower, 2)
 	case 2:
-		rule("1", cluster.RoleVoter, 3, in("disk", g.word("exists", "notExists")))
+		rule("1", cluster.RoleVoter, 3, in("disk", g.pickString("exists", "notExists")))
 	case 3:
 		rule("1", cluster.RoleVoter, 2)
 		rule("2", cluster.RoleLearner, 1, in("zone", "in", "z2", "z3"))
@@ -191,7 +191,7 @@ func (g *generated) addRules() {
 
 	if g.chance(40) {
 		g.snap.Rules = append(g.snap.Rules, cluster.Rule{
-			GroupID: "tiflash", ID: "table-1-r", Role: cluster.RoleLearner, Count: g.of(1, 2),
+			GroupID: "tiflash", ID: "table-1-r", Role: cluster.RoleLearner, Count: g.pickInt(1, 2),
 			StartKey: key(g.rand.IntN(24)), EndKey: key(30),
 			LabelConstraints: []cluster.LabelConstraint{in("engine", "in", "tiflash")},
 			LocationLabels:   []string{"host"},
@@ -216,7 +216,7 @@ func (g *generated) addRules() {
 			})
 
 		g.snap.RuleGroups = append(g.snap.RuleGroups,
-			cluster.RuleGroup{ID: "policy", Index: g.of(0, 7), Override: g.chance(50)})
+			cluster.RuleGroup{ID: "policy", Index: g.pickInt(0, 7), Override: g.chance(50)})
 	}
 }
 
@@ -233,7 +233,7 @@ func (g *generated) addRegion(n int) {
 	}
 
 	stores := g.rand.Perm(len(g.snap.Stores))
-	count := min(g.of(1, 2, 3, 3, 3, 3, 3, 4, 4, 5, 6), len(stores))
+	count := min(g.pickInt(1, 2, 3, 3, 3, 3, 3, 4, 4, 5, 6), len(stores))
 	for i, at := range stores[:count] {
 		s := &g.snap.Stores[at]
 		p := cluster.Peer{ID: uint64(100*n + g.rand.IntN(10)*10 + i + 1), StoreID: s.ID}
@@ -281,14 +281,14 @@ func (g *generated) with(change func(s *cluster.Store)) *generated {
 	return &next
 }
 
-func rest(s *cluster.Store) {
+func clearLoad(s *cluster.Store) {
 	s.IsBusy, s.SendingSnapCount, s.ReceivingSnapCount, s.PendingPeerCount = false, 0, 0, 0
 }
 
 // withoutTransientFaults returns the cluster after all transient conditions have ended.
 func (g *generated) withoutTransientFaults() *generated {
 	return g.with(func(s *cluster.Store) {
-		rest(s)
+		clearLoad(s)
 
 		if age := g.snap.ReadAt.Sub(s.LastHeartbeat); age > cluster.DisconnectedAfter &&
 			age < g.snap.Schedule.MaxStoreDownTime {
@@ -303,7 +303,7 @@ func (g *generated) withoutTransientFaults() *generated {
 // healthy returns the cluster before any store left or died.
 func (g *generated) healthy() *generated {
 	return g.with(func(s *cluster.Store) {
-		rest(s)
+		clearLoad(s)
 		s.LastHeartbeat, s.State, s.NodeState, s.StateName, s.PhysicallyDestroyed = g.snap.ReadAt, cluster.Up, cluster.Serving, cluster.StateUp, false
 	})
 }

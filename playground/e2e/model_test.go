@@ -122,11 +122,11 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 			fates:   make(map[cluster.StoreID]placement.Decision),
 			passing: len(rest.Down)+len(rest.Pending) < len(r.Down)+len(r.Pending),
 		}
-		if !c.judge(m) {
+		if !c.evaluate(m) {
 			continue
 		}
 
-		for _, favourite := range c.favourites() {
+		for _, favourite := range c.candidateStores() {
 			c.path, c.aside = []string{"favourite " + favourite.String()}, false
 			soon := now.settle(r, favourite, c.watch(m, favourite))
 			c.path = append(c.path, "the stores have time")
@@ -142,9 +142,9 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 	}
 }
 
-// judge evaluates the Region with the model. It returns false if PD ignores the Region or no peer has to
+// evaluate evaluates the Region with the model. It returns false if PD ignores the Region or no peer has to
 // move.
-func (c *comparison) judge(m *placement.Model) bool {
+func (c *comparison) evaluate(m *placement.Model) bool {
 	c.n.regions++
 
 	for _, p := range c.r.Peers {
@@ -164,8 +164,8 @@ func (c *comparison) judge(m *placement.Model) bool {
 	return c.leaving > 0
 }
 
-// favourites are the stores that the region could go to, and 0.
-func (c *comparison) favourites() []cluster.StoreID {
+// candidateStores are the stores that the region could go to, and 0.
+func (c *comparison) candidateStores() []cluster.StoreID {
 	list := []cluster.StoreID{0}
 	for i := range c.g.snap.Stores {
 		if s := &c.g.snap.Stores[i]; s.State == cluster.Up && c.r.PeerOn(s.ID) == nil {
@@ -176,9 +176,9 @@ func (c *comparison) favourites() []cluster.StoreID {
 	return list
 }
 
-// asides are operators for the sake of a better location, a missing peer of another rule,
+// unrelatedOperators are operators for the sake of a better location, a missing peer of another rule,
 // or a peer that is down.
-var asides = []string{
+var unrelatedOperators = []string{
 	"move-to-better-location",
 	"replace-rule-swap-fit-peer",
 	"replace-rule-swap-fit-leader-peer",
@@ -193,7 +193,7 @@ func (c *comparison) watch(m *placement.Model, favourite cluster.StoreID) func(*
 		c.n.operators[did.desc]++
 		c.path = append(c.path, fmt.Sprintf("%+v of %v", did, before.Peers))
 		// With another leader, other rules may ask for the peers.
-		c.aside = c.aside || slices.Contains(asides, did.desc) || did.transfers && did.adds == 0
+		c.aside = c.aside || slices.Contains(unrelatedOperators, did.desc) || did.transfers && did.adds == 0
 		if c.aside || did.removes == 0 || did.adds == 0 || did.adds == did.removes {
 			return
 		}
@@ -221,8 +221,8 @@ func (c *comparison) watch(m *placement.Model, favourite cluster.StoreID) func(*
 	}
 }
 
-// first maps placement reasons to the operators that PD runs before any other.
-var first = map[placement.Reason]string{placement.Split: opSplit, placement.JointState: "leave-joint-state"}
+// priorityOperators maps placement reasons to the operators that PD runs before any other.
+var priorityOperators = map[placement.Reason]string{placement.Split: opSplit, placement.JointState: "leave-joint-state"}
 
 // compare checks the Region's early and late placement against the model's decisions.
 func (c *comparison) compare(soon, late *cluster.Region) {
@@ -232,7 +232,7 @@ func (c *comparison) compare(soon, late *cluster.Region) {
 			lasting[f.Reason.IsPermanent()]++
 		}
 
-		if first[f.Reason] != "" && !strings.Contains(strings.Join(c.path, ""), first[f.Reason]) {
+		if priorityOperators[f.Reason] != "" && !strings.Contains(strings.Join(c.path, ""), priorityOperators[f.Reason]) {
 			c.problem("PD does something else than for "+string(f.Reason), store)
 		}
 	}
@@ -241,7 +241,7 @@ func (c *comparison) compare(soon, late *cluster.Region) {
 		gone, left := soon.PeerOn(store) == nil, late.PeerOn(store) == nil
 		may := f.Reason == placement.Waiting || f.Reason == placement.TargetBusy
 		switch {
-		case c.passing || first[f.Reason] != "" || f.Reason == placement.Staying:
+		case c.passing || priorityOperators[f.Reason] != "" || f.Reason == placement.Staying:
 		case lasting[cluster.Yes] == c.leaving && left:
 			c.problem("leaves in spite of "+string(f.Reason), store)
 		case may && lasting[cluster.No] == c.leaving && !c.hasScarceTargets() && !left:

@@ -21,8 +21,8 @@ func TestTrial(t *testing.T) {
 	eachSeed(t, "EBB_TRIALS", "1-2", func(t *testing.T, seed uint64) {
 		c := &trial{t: t, rand: rand.New(rand.NewPCG(seed, 2))}
 
-		runOnPlayground(t, c.shape(), func(b *bench) {
-			c.bench = b
+		runOnPlayground(t, c.shape(), func(h *harness) {
+			c.harness = h
 			c.run()
 		})
 	})
@@ -30,7 +30,7 @@ func TestTrial(t *testing.T) {
 
 // trial is one made-up cluster on a real PD.
 type trial struct {
-	*bench
+	*harness
 	t    *testing.T
 	rand *rand.Rand
 
@@ -46,7 +46,7 @@ func (c *trial) chance(percent int) bool { return c.rand.IntN(100) < percent }
 // make runs and logs a line of a script.
 func (c *trial) make(format string, args ...any) {
 	c.t.Logf(format, args...)
-	c.line(format, args...)
+	c.runLine(format, args...)
 }
 
 // shape returns the flags of the playground.
@@ -65,7 +65,7 @@ func (c *trial) shape() string {
 		flags += fmt.Sprintf(" --capacity %dMiB", used*100/80*100/(50+c.rand.IntN(40))/c.tikv)
 	}
 
-	c.t.Log("play", flags)
+	c.t.Log("start-playground", flags)
 	return flags
 }
 
@@ -81,8 +81,8 @@ type forecast struct {
 func (c *trial) run() {
 	c.labels()
 	c.policy()
-	c.rest()
-	c.make("limit %d", c.addPeer)
+	c.waitUntilIdle()
+	c.make("set-store-limits %d", c.addPeer)
 
 	first, count := 1, c.tikv
 	if c.tiflash > 0 && c.chance(40) {
@@ -125,7 +125,7 @@ func (c *trial) wantStallExplained(reported *forecast, stay int) {
 	want(c.mute != 0 && stay == 1, "ebb calls it safe, and it is stuck; it said %+v", *reported)
 
 	// PD does not know that the Region has lost its leader. Only the stall reveals it.
-	c.line(`eventually diagnose | .result=="problem"and(any(.causes[].regions[]?;.==%d))`, c.mute)
+	c.runLine(`eventually diagnose | .result=="problem"and(any(.causes[].regions[]?;.==%d))`, c.mute)
 }
 
 // startOtherScaleIn starts the scale-in of another store in every third cluster, and returns that store if it
@@ -220,8 +220,8 @@ func (c *trial) policy() {
 	}
 }
 
-// rest waits until PD moves no Region any more.
-func (c *trial) rest() {
+// waitUntilIdle waits until PD moves no Region any more.
+func (c *trial) waitUntilIdle() {
 	deadline := time.Now().Add(2 * time.Minute)
 
 	for calm := 0; calm < 6; calm++ {

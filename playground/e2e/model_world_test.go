@@ -38,7 +38,7 @@ func emptyWorld(isolation string, locations ...string) *world {
 // randomWorld has uneven labels, and often a placement policy, small disks or a fault.
 func randomWorld(t *testing.T, seed uint64) *world {
 	rng := &generated{rand: rand.New(rand.NewPCG(seed, 3))}
-	stores, zones := 4+rng.rand.IntN(6), rng.of(0, 2, 3, 3, 4)
+	stores, zones := 4+rng.rand.IntN(6), rng.pickInt(0, 2, 3, 3, 4)
 
 	w := emptyWorld("", "zone", "host")
 
@@ -60,7 +60,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 	for i := range stores {
 		labels := []cluster.Label{
 			{Key: "host", Value: fmt.Sprint("h", i)},
-			{Key: "disk", Value: w.word("ssd", "ssd", "hdd")},
+			{Key: "disk", Value: w.pickString("ssd", "ssd", "hdd")},
 		}
 
 		if zones > 0 && !w.chance(4) {

@@ -32,21 +32,21 @@ var orphanFaults = []struct {
 // TestOrphans disables scheduling, so that only ebb changes the Regions. The number of Regions is a
 // multiple of 1,000, for which PD's statistics of an open range loop forever.
 func TestOrphans(t *testing.T) {
-	runOnPlayground(t, "--regions 2000", func(b *bench) {
-		b.line("ebb orphans | .orphans==[]")
-		b.halt()
+	runOnPlayground(t, "--regions 2000", func(h *harness) {
+		h.runLine("ebb orphans | .orphans==[]")
+		h.haltScheduling()
 
 		const first = 500 // the Region of the first wound
 		var safe, unsafe []string
 
 		for i, w := range orphanFaults {
 			for _, fault := range w.faults {
-				r := b.Fleet.Regions()[first+i]
+				r := h.Fleet.Regions()[first+i]
 				follower := slices.IndexFunc(r.Peers, func(p store.PeerState) bool {
 					return p.Store < 997 && p.Store != r.LeaderStore
 				})
 
-				b.line("fault %s", strings.NewReplacer(
+				h.runLine("fault %s", strings.NewReplacer(
 					"orphan", fmt.Sprint("orphan --region ", r.ID),
 					"REGION", fmt.Sprint(r.ID),
 					"FOLLOWER", fmt.Sprint(r.Peers[max(follower, 0)].Store),
@@ -71,15 +71,15 @@ func TestOrphans(t *testing.T) {
 				verdicts, strings.Join(orphans, ","))
 		}
 
-		before := b.Fleet.Regions()
-		b.eventually("exitcode", "3", "ebb", "orphans", "|", listed("hold|refuse", unsafe))
-		b.json(listed("safe", safe))
+		before := h.Fleet.Regions()
+		h.eventually("exitcode", "3", "ebb", "orphans", "|", listed("hold|refuse", unsafe))
+		h.expectJSON(listed("safe", safe))
 
-		b.line("exitcode 8 ebb orphans apply --yes")
-		b.do("exitcode", "3", "ebb", "orphans", "|", listed(".", unsafe))
-		b.line("exitcode 3 ebb orphans apply --yes")
+		h.runLine("exitcode 8 ebb orphans apply --yes")
+		h.runCommand("exitcode", "3", "ebb", "orphans", "|", listed(".", unsafe))
+		h.runLine("exitcode 3 ebb orphans apply --yes")
 
-		for i, now := range b.Fleet.Regions() {
+		for i, now := range h.Fleet.Regions() {
 			was, removed := before[i], strings.Count(strings.Join(safe, ""), fmt.Sprintf("[%d,", now.ID))
 
 			want(now.HasMajority == was.HasMajority, "Region %d has lost its majority: %+v", now.ID, now.Peers)

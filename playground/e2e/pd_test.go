@@ -25,8 +25,8 @@ const api = "/pd/api/v1"
 var notServing = regexp.MustCompile("TiKV cluster not bootstrapped|ErrRedirectToNotLeader")
 
 // sendRequest sends a request to the first PD member that responds, and returns the response.
-func (b *bench) sendRequest(method, path, body string) (status int, answer string) {
-	transport := &http.Transport{TLSClientConfig: sure(b.Certs.Config()), DisableKeepAlives: true}
+func (h *harness) sendRequest(method, path, body string) (status int, answer string) {
+	transport := &http.Transport{TLSClientConfig: sure(h.Certs.Config()), DisableKeepAlives: true}
 	if method == http.MethodGet { // a frozen pd-server accepts the connection, and never responds
 		transport.ResponseHeaderTimeout = 10 * time.Second
 	}
@@ -44,20 +44,20 @@ func (b *bench) sendRequest(method, path, body string) (status int, answer strin
 		return err == nil && status != http.StatusServiceUnavailable && !notServing.Match(text)
 	}
 
-	await("PD answers "+path, func() bool { return slices.ContainsFunc(b.PD.Endpoints(), answers) })
+	await("PD answers "+path, func() bool { return slices.ContainsFunc(h.PD.Endpoints(), answers) })
 
 	return status, answer
 }
 
-func (b *bench) request(args ...string) {
-	status, answer := b.sendRequest(args[0], args[1], strings.Join(args[2:], " "))
-	b.print(answer)
+func (h *harness) request(args ...string) {
+	status, answer := h.sendRequest(args[0], args[1], strings.Join(args[2:], " "))
+	h.print(answer)
 	want(status == http.StatusOK, "%q: PD says %d", args, status)
 }
 
 // read returns the result of a jq program on a PD response, as text.
-func (b *bench) read(path, program string) string {
-	status, answer := b.sendRequest(http.MethodGet, path, "")
+func (h *harness) read(path, program string) string {
+	status, answer := h.sendRequest(http.MethodGet, path, "")
 	want(status == http.StatusOK, "GET %s: PD says %d %s", path, status, answer)
 
 	return fmt.Sprint(query(program, answer))
@@ -79,7 +79,7 @@ var pdctlCalls = [][2]string{
 	{`unsafe remove-failed-stores (\S+)`, `POST /admin/unsafe/remove-failed-stores {"stores": [$1], "timeout": 600}`},
 }
 
-func (b *bench) pdctl(args ...string) {
+func (h *harness) pdctl(args ...string) {
 	if args[0] == "-u" {
 		args = args[2:]
 	}
@@ -87,8 +87,8 @@ func (b *bench) pdctl(args ...string) {
 	line := strings.Join(args, " ")
 	for _, call := range pdctlCalls {
 		if command := regexp.MustCompile("^" + call[0] + "$"); command.MatchString(line) {
-			err := try(func() { b.line("pd %s", command.ReplaceAllString(line, call[1])) })
-			if !strings.Contains(b.last.String(), "operator not found") { // it has ended by itself
+			err := try(func() { h.runLine("pd %s", command.ReplaceAllString(line, call[1])) })
+			if !strings.Contains(h.last.String(), "operator not found") { // it has ended by itself
 				must(err)
 			}
 
@@ -102,25 +102,25 @@ func (b *bench) pdctl(args ...string) {
 const allStores = "/stores?state=0&state=1&state=2"
 
 // stateOf returns the state name of a store in PD.
-func (b *bench) stateOf(id string) string {
-	return b.read(allStores, `first(.stores[].store | select(.id == `+id+`) | .state_name) // "none"`)
+func (h *harness) stateOf(id string) string {
+	return h.read(allStores, `first(.stores[].store | select(.id == `+id+`) | .state_name) // "none"`)
 }
 
-func (b *bench) state(args ...string) {
+func (h *harness) expectState(args ...string) {
 	for _, id := range args[1:] {
-		state := b.stateOf(id)
+		state := h.stateOf(id)
 		want(state == args[0], "PD says %s of store %s", state, id)
 	}
 }
 
-// leave sets stores Offline. It retries, because PD can concurrently set a new store Up (tikv/pd#8997).
-func (b *bench) leave(ids ...string) {
+// setOffline sets stores Offline. It retries, because PD can concurrently set a new store Up (tikv/pd#8997).
+func (h *harness) setOffline(ids ...string) {
 	for _, id := range ids {
 		await("PD takes the store offline", func() bool {
-			b.request(http.MethodDelete, "/store/"+id)
+			h.request(http.MethodDelete, "/store/"+id)
 			time.Sleep(200 * time.Millisecond) // lets PD finish a concurrent update
 
-			return b.stateOf(id) != "Up"
+			return h.stateOf(id) != "Up"
 		})
 	}
 }
@@ -129,66 +129,66 @@ func (b *bench) leave(ids ...string) {
 // which reads PD's clock in whole seconds.
 const silence = 22 * time.Second
 
-func (b *bench) silent(ids ...string) {
+func (h *harness) waitDisconnected(ids ...string) {
 	for _, id := range ids {
 		await("PD misses store "+id, func() bool {
-			heartbeat := sure(time.Parse(time.RFC3339, b.read("/store/"+id, ".status.last_heartbeat_ts")))
+			heartbeat := sure(time.Parse(time.RFC3339, h.read("/store/"+id, ".status.last_heartbeat_ts")))
 			return time.Since(heartbeat) > silence
 		})
 	}
 }
 
-// limit sets a store limit on all stores. An optional second argument selects the kind of limit.
-func (b *bench) limit(args ...string) {
+// setStoreLimits sets a store limit on all stores. An optional second argument selects the kind of limit.
+func (h *harness) setStoreLimits(args ...string) {
 	args = append(args, "add-peer")
-	for _, s := range b.Fleet.Stores() {
-		b.line("pd-ctl store limit %d %s %s", s.ID, args[0], args[1])
+	for _, s := range h.Fleet.Stores() {
+		h.runLine("pd-ctl store limit %d %s %s", s.ID, args[0], args[1])
 	}
 }
 
-func (b *bench) halt(...string) {
-	b.line("pd-ctl config set halt-scheduling true")
-	b.line("eventually pd GET /operators | length==0")
+func (h *harness) haltScheduling(...string) {
+	h.runLine("pd-ctl config set halt-scheduling true")
+	h.runLine("eventually pd GET /operators | length==0")
 }
 
-func (b *bench) pace(id ...string) {
-	before := b.store(id[0]).Regions
+func (h *harness) countMovedRegions(id ...string) {
+	before := h.store(id[0]).Regions
 	time.Sleep(5 * time.Second)
-	b.print(fmt.Sprint(before - b.store(id[0]).Regions))
+	h.print(fmt.Sprint(before - h.store(id[0]).Regions))
 }
 
-// tiflashReplicas does to PD what TiDB does, for all tables that have any.
-func (b *bench) tiflashReplicas(count ...string) {
+// setTiFlashReplicas does to PD what TiDB does, for all tables that have any.
+func (h *harness) setTiFlashReplicas(count ...string) {
 	change := `. + {action: "add", count: ` + count[0] + `}`
 	if count[0] == "0" {
 		change = `{action: "del", group_id, id}`
 	}
 
-	b.request(http.MethodPost, "/config/rules/batch", b.read("/config/rules/group/tiflash", "map("+change+") | tojson"))
+	h.request(http.MethodPost, "/config/rules/batch", h.read("/config/rules/group/tiflash", "map("+change+") | tojson"))
 }
 
-// newPD is for a playground without hosts, where a person starts PD by hand.
-func (b *bench) newPD(port ...string) {
-	if b.secondPD != nil {
-		must(b.secondPD.Close())
+// startPD is for a playground without hosts, where a person starts PD by hand.
+func (h *harness) startPD(port ...string) {
+	if h.secondPD != nil {
+		must(h.secondPD.Close())
 	}
 
 	started := sure(pd.Start(context.Background(), pd.Config{
-		Hosts:        []string{b.Network.Host(1)},
-		Dir:          b.dir + "/pd",
-		TLS:          b.Certs,
+		Hosts:        []string{h.Network.Host(1)},
+		Dir:          h.dir + "/pd",
+		TLS:          h.Certs,
 		ClientPort:   sure(strconv.Atoi(port[0])),
 		ServerBinary: os.Getenv("PD_SERVER"),
 	}))
 
-	b.secondPD = started
-	b.cleanups = append(b.cleanups, func() { started.Close() })
+	h.secondPD = started
+	h.cleanups = append(h.cleanups, func() { started.Close() })
 }
 
 // profile returns the dialect of the PD that is tested: the embedded one, or PD_SERVER. A
 // PD that calls itself 9.0 is taken for a build of the master branch.
-func (b *bench) profile() pdtest.Profile {
-	switch r := cluster.ParseRelease(b.PDVersion); {
+func (h *harness) profile() pdtest.Profile {
+	switch r := cluster.ParseRelease(h.PDVersion); {
 	case r.AtLeast(9, 0):
 		return pdtest.V26_3
 	case r.AtLeast(8, 5):
@@ -198,19 +198,19 @@ func (b *bench) profile() pdtest.Profile {
 	return pdtest.V8_1
 }
 
-func (b *bench) beforePD9(...string) {
-	if b.profile() >= pdtest.V26_3 {
-		b.skip("this PD counts TiKV stores only")
+func (h *harness) skipSincePD9(...string) {
+	if h.profile() >= pdtest.V26_3 {
+		h.skip("this PD counts TiKV stores only")
 	}
 }
 
 // TestPDConforms checks the project's assumptions about PD, which the fake PD implements, against a real
 // PD. It creates a Tombstone store for the checks that need one.
 func TestPDConforms(t *testing.T) {
-	runOnPlayground(t, "--stores 6 --regions 120", func(b *bench) {
-		b.retire("6")
+	runOnPlayground(t, "--stores 6 --regions 120", func(h *harness) {
+		h.scaleInAndWait("6")
 
-		b.env = append(os.Environ(), "PD_URL="+b.PD.Endpoints()[0], "PD_PROFILE="+b.profile().String())
-		b.exitcode("0", "go", "test", "-C", root, "-vet=off", "-run", "^TestPDConforms$", "-count=1", "./pdclient")
+		h.env = append(os.Environ(), "PD_URL="+h.PD.Endpoints()[0], "PD_PROFILE="+h.profile().String())
+		h.exitcode("0", "go", "test", "-C", root, "-vet=off", "-run", "^TestPDConforms$", "-count=1", "./pdclient")
 	})
 }

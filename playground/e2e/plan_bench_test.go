@@ -12,15 +12,15 @@ import (
 // BenchmarkPlans compares what ebb needs on a large cluster with the time that PD takes to
 // deliver the same data: 90 stores in three zones, 30,000 regions, 100 placement policies.
 func BenchmarkPlans(b *testing.B) {
-	p := newBench(tempDir(b), b.Skip)
+	p := newHarness(tempDir(b), b.Skip)
 	defer p.close()
 
-	p.line("play --stores 90 --zones 3 --regions 30000 --store-limit 15 --speed 1")
+	p.runLine("start-playground --stores 90 --zones 3 --regions 30000 --store-limit 15 --speed 1")
 	url := p.PD.Endpoints()[0]
 
 	for i := range 100 {
 		table := func(id int) string { return fmt.Sprintf("7480000000000000FF%02X00000000000000F8", id) }
-		p.line(`pd POST /config/rule {
+		p.runLine(`pd POST /config/rule {
 			"group_id": "TiDB_DDL_%d", "id": "policy", "role": "follower", "count": 1, "start_key": %q, "end_key": %q,
 			"label_constraints": [{"key": "zone", "op": "in", "values": ["z1"]}]
 		}`, i, table(i), table(i+1))

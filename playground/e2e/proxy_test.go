@@ -28,12 +28,12 @@ func (p *proxy) on(h hook) { p.hook.Store(&h) }
 
 func passOn(w http.ResponseWriter, _ *http.Request, pass func(http.ResponseWriter)) { pass(w) }
 
-func (b *bench) proxy() *proxy {
+func (h *harness) proxy() *proxy {
 	p := new(proxy)
 	p.on(passOn)
 
 	var urls, pairs []string
-	for _, endpoint := range b.PD.Endpoints() {
+	for _, endpoint := range h.PD.Endpoints() {
 		member := httputil.NewSingleHostReverseProxy(sure(url.Parse(endpoint)))
 		member.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
 		member.ModifyResponse = func(resp *http.Response) error {
@@ -47,7 +47,7 @@ func (b *bench) proxy() *proxy {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			(*p.hook.Load())(w, r, func(w http.ResponseWriter) { member.ServeHTTP(w, r) })
 		}))
-		b.cleanups = append(b.cleanups, server.Close)
+		h.cleanups = append(h.cleanups, server.Close)
 
 		urls, pairs = append(urls, server.URL), append(pairs, endpoint, server.URL)
 	}
@@ -63,7 +63,7 @@ func writes(r *http.Request) bool {
 
 // holdAt starts a command and blocks it at a given point: 0 is before the first counted request, 1 is
 // between that request and its response, and so on. It reports whether the point was reached.
-func (b *bench) holdAt(p *proxy, counts func(*http.Request) bool, moment int, command string) bool {
+func (h *harness) holdAt(p *proxy, counts func(*http.Request) bool, moment int, command string) bool {
 	var count, held atomic.Int64
 
 	p.on(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
@@ -82,8 +82,8 @@ func (b *bench) holdAt(p *proxy, counts func(*http.Request) bool, moment int, co
 	})
 	defer p.on(passOn)
 
-	b.line("start %s -u %s --pd-timeout 10m", command, p.urls)
-	await("the moment comes, or ebb ends", func() bool { return held.Load() > 0 || b.job.hasExited() })
+	h.runLine("start %s -u %s --pd-timeout 10m", command, p.urls)
+	await("the moment comes, or ebb ends", func() bool { return held.Load() > 0 || h.job.hasExited() })
 
 	return held.Load() > 0
 }
@@ -91,18 +91,18 @@ func (b *bench) holdAt(p *proxy, counts func(*http.Request) bool, moment int, co
 // TestKilledScaleInAndCancel kills scale-in and then cancel-offline at their writes. A rerun from another
 // machine must complete each. One store suffices, because cancel-offline fully undoes the scale-in.
 func TestKilledScaleInAndCancel(t *testing.T) {
-	runOnPlayground(t, "", func(b *bench) {
-		p := b.proxy()
-		b.line("pd-ctl store limit 3 41.5 add-peer")
-		b.line("pd-ctl store limit 3 77 remove-peer")
-		b.fault("ignore-operators")
+	runOnPlayground(t, "", func(h *harness) {
+		p := h.proxy()
+		h.runLine("pd-ctl store limit 3 41.5 add-peer")
+		h.runLine("pd-ctl store limit 3 77 remove-peer")
+		h.fault("ignore-operators")
 
 		commands := []string{"ebb scale-in -N 3 --evict-leader --yes", "ebb cancel-offline -N 3 --yes"}
 
-		up := b.clusterState()
-		b.line("%s", commands[0])
-		results := []clusterState{b.clusterState(), up}
-		b.line("%s", commands[1])
+		up := h.clusterState()
+		h.runLine("%s", commands[0])
+		results := []clusterState{h.clusterState(), up}
+		h.runLine("%s", commands[1])
 
 		moment := 0
 		for came := true; came; moment += 3 { // odd, so that both kinds of moments come
@@ -112,14 +112,14 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 			commands[0] = strings.Replace(commands[0], "-N 3", "-N 3,3", 1)
 
 			for i, command := range commands {
-				came = b.holdAt(p, writes, moment, command) || came
-				b.kill()
+				came = h.holdAt(p, writes, moment, command) || came
+				h.kill()
 
-				b.elsewhere()
-				b.line("%s", command)
+				h.switchControlMachine()
+				h.runLine("%s", command)
 
-				b.before = results[i]
-				err := try(func() { b.unchanged() })
+				h.before = results[i]
+				err := try(func() { h.expectUnchanged() })
 				want(err == nil, "%s, after a kill at moment %d: %v", command, moment, err)
 			}
 		}
@@ -129,24 +129,24 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 }
 
 func TestConcurrentOperationIsRefused(t *testing.T) {
-	runOnPlayground(t, "--stores 6", func(b *bench) {
+	runOnPlayground(t, "--stores 6", func(h *harness) {
 		evicts := func(r *http.Request) bool { return writes(r) && r.URL.Path == api+"/schedulers" }
-		want(b.holdAt(b.proxy(), evicts, 0, "ebb scale-in -N 1 --evict-leader --yes"), "it has ended")
+		want(h.holdAt(h.proxy(), evicts, 0, "ebb scale-in -N 1 --evict-leader --yes"), "it has ended")
 
-		b.line("exitcode 10 ebb scale-in -N 2 --yes")
-		b.expectOutput(fmt.Sprint(b.job.cmd.Process.Pid))
-		b.state("Up", "2")
+		h.runLine("exitcode 10 ebb scale-in -N 2 --yes")
+		h.expectOutput(fmt.Sprint(h.job.cmd.Process.Pid))
+		h.expectState("Up", "2")
 
-		b.kill()
-		b.line("ebb scale-in -N 2 --yes")
-		want(b.stateOf("2") != "Up", "store 2 is still Up")
+		h.kill()
+		h.runLine("ebb scale-in -N 2 --yes")
+		want(h.stateOf("2") != "Up", "store 2 is still Up")
 	})
 }
 
 // If PD's etcd gateway is disabled, ebb stores its state in a local file.
 func TestWithoutGateway(t *testing.T) {
-	runOnPlayground(t, "", func(b *bench) {
-		p := b.proxy()
+	runOnPlayground(t, "", func(h *harness) {
+		p := h.proxy()
 		p.on(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
 			if strings.HasPrefix(r.URL.Path, "/v3/") {
 				http.NotFound(w, r)
@@ -155,29 +155,29 @@ func TestWithoutGateway(t *testing.T) {
 			}
 		})
 
-		b.fault("ignore-operators")
-		b.remember()
+		h.fault("ignore-operators")
+		h.saveState()
 
 		for _, verb := range []string{"scale-in", "cancel-offline"} {
-			b.line("ebb %s -N 3 --yes -u %s", verb, p.urls)
-			b.expectOutput("on this machine")
+			h.runLine("ebb %s -N 3 --yes -u %s", verb, p.urls)
+			h.expectOutput("on this machine")
 		}
 
-		b.unchanged()
-		b.line("ebb audit -u %s | .operations|length==2", p.urls)
+		h.expectUnchanged()
+		h.runLine("ebb audit -u %s | .operations|length==2", p.urls)
 	})
 }
 
 // ebb reads the Regions in pages. Each is listed once and in the order of keys, also when PD's
 // leader changes between two pages.
 func TestRegionsWhileLeaderMoves(t *testing.T) {
-	runOnPlayground(t, "--pd-count 3 --regions 14000 --speed 1", func(b *bench) {
+	runOnPlayground(t, "--pd-count 3 --regions 14000 --speed 1", func(h *harness) {
 		var pages atomic.Int64
 
-		p := b.proxy()
+		p := h.proxy()
 		p.on(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
 			if r.URL.Path == api+"/regions/key" && pages.Add(1) == 3 {
-				if err := b.PD.TransferLeader(t.Context(), ""); err != nil {
+				if err := h.PD.TransferLeader(t.Context(), ""); err != nil {
 					t.Error(err)
 				}
 			}
@@ -186,7 +186,7 @@ func TestRegionsWhileLeaderMoves(t *testing.T) {
 		})
 
 		var ids strings.Builder
-		for _, r := range b.Fleet.Regions() {
+		for _, r := range h.Fleet.Regions() {
 			fmt.Fprintln(&ids, r.ID)
 		}
 
@@ -194,12 +194,12 @@ func TestRegionsWhileLeaderMoves(t *testing.T) {
 		// report that.
 		await("the new leader knows all Regions", func() bool {
 			pages.Store(0)
-			b.line("exitcode 0,5 ebb region -u %s --jq .regions[].id", p.urls)
-			want(strings.HasPrefix(ids.String(), b.last.out.String()), "other Regions")
+			h.runLine("exitcode 0,5 ebb region -u %s --jq .regions[].id", p.urls)
+			want(strings.HasPrefix(ids.String(), h.last.out.String()), "other Regions")
 
-			return !strings.Contains(b.last.String(), "the output is incomplete")
+			return !strings.Contains(h.last.String(), "the output is incomplete")
 		})
 
-		want(b.last.out.String() == ids.String() && pages.Load() >= 3, "other Regions, from %d pages", pages.Load())
+		want(h.last.out.String() == ids.String() && pages.Load() >= 3, "other Regions, from %d pages", pages.Load())
 	})
 }

@@ -25,59 +25,59 @@ func TestRepairsHavePriority(t *testing.T) {
 	tests := []struct {
 		name string
 		// wish returns when the wish is in force.
-		wish func(*bench)
+		wish func(*harness)
 		dead string
 		// react, if set, runs after the store has died.
-		react func(*bench)
+		react func(*harness)
 	}{
-		{"pause", func(b *bench) {
-			b.startScaleIn("-N 7 --wait")
-			b.line("ebb pause --yes")
-			b.expectPace(". == 0")
+		{"pause", func(h *harness) {
+			h.startScaleIn("-N 7 --wait")
+			h.runLine("ebb pause --yes")
+			h.expectPace(". == 0")
 		}, "2", expectLift},
-		{"pause without a process", func(b *bench) {
-			b.line("ebb scale-in -N 7 --yes")
-			b.line("ebb pause --yes")
-			b.expectPace(". == 0")
-		}, "2", func(b *bench) {
-			b.silent("2")
-			b.line("ebb scale-in -N 2 --yes")
+		{"pause without a process", func(h *harness) {
+			h.runLine("ebb scale-in -N 7 --yes")
+			h.runLine("ebb pause --yes")
+			h.expectPace(". == 0")
+		}, "2", func(h *harness) {
+			h.waitDisconnected("2")
+			h.runLine("ebb scale-in -N 2 --yes")
 		}},
-		{"window", func(b *bench) {
+		{"window", func(h *harness) {
 			const clock = "15:04"
 			later := time.Now().UTC().Add(2 * time.Hour)
 
-			b.startScaleIn("-N 7 --wait")
-			b.ebb("throttle", "--yes", "--window", later.Format(clock)+"-"+later.Add(time.Hour).Format(clock)+" UTC")
-			b.printed("until its window opens")
-			b.expectPace(". == 0")
+			h.startScaleIn("-N 7 --wait")
+			h.ebb("throttle", "--yes", "--window", later.Format(clock)+"-"+later.Add(time.Hour).Format(clock)+" UTC")
+			h.waitOutput("until its window opens")
+			h.expectPace(". == 0")
 		}, "2", expectLift},
-		{"rate", func(b *bench) {
-			b.startScaleIn("-N 7 --rate 6")
-			b.do("eventually", "pace", "7", "|", ". <= 1")
-			b.expectPace(". == 1")
+		{"rate", func(h *harness) {
+			h.startScaleIn("-N 7 --rate 6")
+			h.runCommand("eventually", "count-moved-regions", "7", "|", ". <= 1")
+			h.expectPace(". == 1")
 		}, "2", expectLift},
-		{"cordon by --to", func(b *bench) { b.cordon("1", "-N 7 --to 4") }, "4", expectLift},
-		{"cordon by --one-by-one", func(b *bench) { b.cordon("4", "-N 7,4 --one-by-one") }, "1", expectLift},
-		{"speed", func(b *bench) {
-			b.line("pd-ctl store limit 1 3 add-peer")
-			b.line("pd-ctl store limit 4 3 add-peer")
-			b.startScaleIn("-N 7 --wait --tune -o json")
-			b.printed(`"type":"speed"`)
-		}, "2", func(b *bench) {
+		{"cordon by --to", func(h *harness) { h.cordon("1", "-N 7 --to 4") }, "4", expectLift},
+		{"cordon by --one-by-one", func(h *harness) { h.cordon("4", "-N 7,4 --one-by-one") }, "1", expectLift},
+		{"speed", func(h *harness) {
+			h.runLine("pd-ctl store limit 1 3 add-peer")
+			h.runLine("pd-ctl store limit 4 3 add-peer")
+			h.startScaleIn("-N 7 --wait --tune -o json")
+			h.waitOutput(`"type":"speed"`)
+		}, "2", func(h *harness) {
 			// The repair would take minutes at the configured limits.
-			b.silent("2")
-			b.limit(unthrottledLimit)
-			b.limit(unthrottledLimit, "remove-peer")
+			h.waitDisconnected("2")
+			h.setStoreLimits(unthrottledLimit)
+			h.setStoreLimits(unthrottledLimit, "remove-peer")
 		}},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			runOnPlayground(t, repairCluster, func(b *bench) {
-				test.wish(b)
-				b.line("truth | store(7).regions>20")
-				t.Log(b.measureRepair(test.dead, test.react))
+			runOnPlayground(t, repairCluster, func(h *harness) {
+				test.wish(h)
+				h.runLine("playground-status | store(7).regions>20")
+				t.Log(h.measureRepair(test.dead, test.react))
 			})
 		})
 	}
@@ -87,97 +87,97 @@ func TestRepairsHavePriority(t *testing.T) {
 // token bucket. Only that store can then take the Regions of a dead one.
 func TestLiftTakesEffect(t *testing.T) {
 	// The only member of a PD cluster cannot resign.
-	runOnPlayground(t, repairCluster+" --pd-count 3", func(b *bench) {
-		b.line("pd-ctl scheduler add evict-leader-scheduler 1")
-		b.line("eventually truth | store(1).leaders==0")
-		b.cordon("1", "-N 7 --to 4")
-		b.line("truth | store(7).regions>20")
-		b.interrupt()
-		b.line("exitcode 7 wait")
+	runOnPlayground(t, repairCluster+" --pd-count 3", func(h *harness) {
+		h.runLine("pd-ctl scheduler add evict-leader-scheduler 1")
+		h.runLine("eventually playground-status | store(1).leaders==0")
+		h.cordon("1", "-N 7 --to 4")
+		h.runLine("playground-status | store(7).regions>20")
+		h.interrupt()
+		h.runLine("exitcode 7 wait")
 
-		if b.profile() < pdtest.V8_5 {
-			b.expectOutput("can keep applying the lifted limit of store 1", "pd-ctl member leader resign")
+		if h.profile() < pdtest.V8_5 {
+			h.expectOutput("can keep applying the lifted limit of store 1", "pd-ctl member leader resign")
 
 			// A new leader overwrites the settings that change while it starts its schedulers (InitSchedulers in
 			// pkg/schedule/coordinator.go, 8.1).
-			b.line("pd-ctl config set max-store-down-time %v", maxStoreDownTime)
-			b.line("pd POST /leader/resign")
-			b.line("eventually pd GET /stores")
+			h.runLine("pd-ctl config set max-store-down-time %v", maxStoreDownTime)
+			h.runLine("pd POST /leader/resign")
+			h.runLine("eventually pd GET /stores")
 		}
 
-		t.Log(b.measureRepair("4", nil))
+		t.Log(h.measureRepair("4", nil))
 	})
 }
 
 // measureRepair kills a store, waits until PD has replaced all its peers, and describes how long that took. react may
 // be nil.
-func (b *bench) measureRepair(dead string, react func(*bench)) string {
-	b.line("pd-ctl config set max-store-down-time %v", maxStoreDownTime)
-	b.Fleet.SetDownPeerAfter(maxStoreDownTime)
+func (h *harness) measureRepair(dead string, react func(*harness)) string {
+	h.runLine("pd-ctl config set max-store-down-time %v", maxStoreDownTime)
+	h.Fleet.SetDownPeerAfter(maxStoreDownTime)
 
-	affected := b.listAffectedRegions(dead)
+	affected := h.listAffectedRegions(dead)
 	diedAt := time.Now()
-	b.fault("stop", dead)
+	h.fault("stop", dead)
 
 	if react != nil {
-		react(b)
+		react(h)
 	}
 
 	await("the repair starts", func() bool {
-		remaining := b.listRegions(dead, "true")
+		remaining := h.listRegions(dead, "true")
 		return slices.ContainsFunc(affected, func(id string) bool { return !slices.Contains(remaining, id) })
 	})
 	started := time.Since(diedAt)
 
-	b.line("eventually pd GET /regions/store/%s | .count==0", dead)
+	h.runLine("eventually pd GET /regions/store/%s | .count==0", dead)
 
 	return fmt.Sprintf("PD %s, max-store-down-time %v: the repair started %.0f s and ended %.0f s after the store died",
-		b.PDVersion, maxStoreDownTime, started.Seconds(), time.Since(diedAt).Seconds())
+		h.PDVersion, maxStoreDownTime, started.Seconds(), time.Since(diedAt).Seconds())
 }
 
 // startScaleIn starts a scale-in in the background, and waits until store 7 is Offline.
-func (b *bench) startScaleIn(flags string) {
-	b.line("start ebb scale-in --yes %s", flags)
-	b.line("eventually state Offline 7")
+func (h *harness) startScaleIn(flags string) {
+	h.runLine("start ebb scale-in --yes %s", flags)
+	h.runLine("eventually expect-state Offline 7")
 }
 
 // expectPace removes the configured limits, so that only that of ebb slows store 7 down. The jq program must become
 // true of the number of Regions that leave in 5 s.
-func (b *bench) expectPace(program string) {
-	b.limit(unthrottledLimit)
-	b.limit(unthrottledLimit, "remove-peer")
-	b.do("eventually", "pace", "7", "|", program)
-	b.do("pace", "7", "|", ". <= 2")
+func (h *harness) expectPace(program string) {
+	h.setStoreLimits(unthrottledLimit)
+	h.setStoreLimits(unthrottledLimit, "remove-peer")
+	h.runCommand("eventually", "count-moved-regions", "7", "|", program)
+	h.runCommand("count-moved-regions", "7", "|", ". <= 2")
 }
 
 // cordon starts a slow scale-in that cordons a store, and waits until that store has used up its tokens.
-func (b *bench) cordon(id, flags string) {
-	b.limit("6")
-	b.limit(unthrottledLimit, "remove-peer")
-	b.startScaleIn(flags)
+func (h *harness) cordon(id, flags string) {
+	h.setStoreLimits("6")
+	h.setStoreLimits(unthrottledLimit, "remove-peer")
+	h.startScaleIn(flags)
 
 	// A queued store is cordoned only after the first store has started.
-	b.do("eventually", "ebb", "jobs", "|", `any(.. | objects; .cause == "cordon" and .effect == "in-force")`)
-	b.line("pd-ctl store limit %s %s add-peer", id, unthrottledLimit)
-	b.do("eventually", "pace", "7", "|", ". == 1")
+	h.runCommand("eventually", "ebb", "jobs", "|", `any(.. | objects; .cause == "cordon" and .effect == "in-force")`)
+	h.runLine("pd-ctl store limit %s %s add-peer", id, unthrottledLimit)
+	h.runCommand("eventually", "count-moved-regions", "7", "|", ". == 1")
 }
 
-func expectLift(b *bench) {
-	b.printed("store limits to allow repairs")
-	b.expectOutput("no heartbeats from store")
+func expectLift(h *harness) {
+	h.waitOutput("store limits to allow repairs")
+	h.expectOutput("no heartbeats from store")
 }
 
 // listAffectedRegions returns the Regions of a store whose repair a wish can delay: those with a peer on store 7, or
 // all if the store is in the same zone.
-func (b *bench) listAffectedRegions(id string) []string {
-	if shared := b.listRegions(id, "any(.peers[]; .store_id == 7)"); len(shared) > 1 {
+func (h *harness) listAffectedRegions(id string) []string {
+	if shared := h.listRegions(id, "any(.peers[]; .store_id == 7)"); len(shared) > 1 {
 		return shared
 	}
 
-	return b.listRegions(id, "true")
+	return h.listRegions(id, "true")
 }
 
 // listRegions returns the IDs of the Regions of a store for which a jq program is true.
-func (b *bench) listRegions(id, program string) []string {
-	return strings.Fields(b.read("/regions/store/"+id, fmt.Sprintf(`[.regions[]? | select(%s) | .id | tostring] | join(" ")`, program)))
+func (h *harness) listRegions(id, program string) []string {
+	return strings.Fields(h.read("/regions/store/"+id, fmt.Sprintf(`[.regions[]? | select(%s) | .id | tostring] | join(" ")`, program)))
 }

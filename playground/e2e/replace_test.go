@@ -22,9 +22,9 @@ func TestReplaceCopiesEachReplicaOnce(t *testing.T) {
 		t.Run(fmt.Sprint("zones=", zones), func(t *testing.T) {
 			flags := fmt.Sprint("--stores 6 --regions 200 --store-limit 60 --speed 1 --zones ", zones)
 
-			runOnPlayground(t, flags, func(b *bench) {
-				needed := b.store("4").Regions + b.store("5").Regions + b.store("6").Regions
-				created := b.countReplacementPeers()
+			runOnPlayground(t, flags, func(h *harness) {
+				needed := h.store("4").Regions + h.store("5").Regions + h.store("6").Regions
+				created := h.countReplacementPeers()
 				ratio := float64(created) / float64(needed)
 
 				t.Logf("%d replicas created for %d that had to move: %.2f", created, needed, ratio)
@@ -36,30 +36,30 @@ func TestReplaceCopiesEachReplicaOnce(t *testing.T) {
 
 // countReplacementPeers replaces stores 4 to 6 with new ones, and returns the number of peers that PD creates.
 // It fails if PD reports a missing replica, for which ebb would lift its limits.
-func (b *bench) countReplacementPeers() int {
+func (h *harness) countReplacementPeers() int {
 	peers := make(map[string]bool)
 	observe := func() {
-		for id := range strings.FieldsSeq(b.read("/regions", `[.regions[].peers[].id | tostring] | join(" ")`)) {
+		for id := range strings.FieldsSeq(h.read("/regions", `[.regions[].peers[].id | tostring] | join(" ")`)) {
 			peers[id] = true
 		}
 
-		b.line("pd GET /regions/check/miss-peer | .count==0")
+		h.runLine("pd GET /regions/check/miss-peer | .count==0")
 	}
 
 	observe()
 	before := len(peers)
 
-	b.do("scale-out", "--stores", "3", "|", `map(.id | tostring) | join(",")`)
-	targets := fmt.Sprint(b.value)
-	b.limit("60")
-	b.line("start ebb scale-in -N 4,5,6 --to %s --one-by-one --timeout 10m --yes", targets)
+	h.runCommand("scale-out", "--stores", "3", "|", `map(.id | tostring) | join(",")`)
+	targets := fmt.Sprint(h.value)
+	h.setStoreLimits("60")
+	h.runLine("start ebb scale-in -N 4,5,6 --to %s --one-by-one --timeout 10m --yes", targets)
 
-	for ; !b.job.hasExited(); time.Sleep(time.Second) {
+	for ; !h.job.hasExited(); time.Sleep(time.Second) {
 		observe()
 	}
 
-	b.line("exitcode 0 wait")
-	b.state("Tombstone", "4", "5", "6")
+	h.runLine("exitcode 0 wait")
+	h.expectState("Tombstone", "4", "5", "6")
 
 	for end := time.Now().Add(rebalanceTime); time.Now().Before(end); time.Sleep(time.Second) {
 		observe()

@@ -54,16 +54,16 @@ var failedStarts = []struct{ log, summary, next string }{
 
 // ebb inspects the host of a store that fails to start, and the first line gives the reason.
 func TestStoresThatDoNotStart(t *testing.T) {
-	runOnPlayground(t, "--hosts", func(b *bench) {
+	runOnPlayground(t, "--hosts", func(h *harness) {
 		for _, start := range failedStarts {
-			b.fault("fail-start", "5", start.log)
-			b.silent("5")
+			h.fault("fail-start", "5", start.log)
+			h.waitDisconnected("5")
 
-			b.eventually("diagnose", "|", fmt.Sprintf(
+			h.eventually("diagnose", "|", fmt.Sprintf(
 				`(.headline | contains("fails to start") and contains(%q)) and (cause("D23").next | contains(%q))`,
 				start.summary, start.next))
 		}
 
-		b.retire("5") // the last one is for ebb to mend
+		h.scaleInAndWait("5") // the last one is for ebb to mend
 	})
 }
