@@ -68,6 +68,8 @@ type oracle struct {
 	cancelledAt map[storeID]time.Time
 	// setUpByHand are the stores that were set Up with pd-ctl.
 	setUpByHand map[storeID]bool
+	// startedInQueue has, for each store that was started with --one-by-one, all stores of that command.
+	startedInQueue map[storeID][]storeID
 	// abandoned are the stores whose machine an operator has declared as destroyed.
 	abandoned  map[storeID]bool
 	violations []violation
@@ -89,6 +91,8 @@ type processAudit struct {
 	withdraws []storeID
 	// isRepetition is set for a scale-in with --yes if ebb has acted on the same command line before.
 	isRepetition bool
+	// isOlderThanRestore is set unless the process started between the loss of PD and pd resume.
+	isOlderThanRestore bool
 	// hasActed is set once the process has acted on its approvals.
 	hasActed bool
 	// failedAt is when a request to PD last failed.
@@ -108,7 +112,7 @@ type processAudit struct {
 
 func newOracle(w *world) oracle {
 	return oracle{
-		world: w, approvals: map[storeID]*approval{},
+		world: w, approvals: map[storeID]*approval{}, startedInQueue: map[storeID][]storeID{},
 		cancelled: map[storeID]bool{}, setUpByHand: map[storeID]bool{}, abandoned: map[storeID]bool{},
 		maybeCancelled: map[storeID]bool{}, cancelledAt: map[storeID]time.Time{}, limits: newLimitAudit(),
 	}
@@ -135,6 +139,7 @@ func (o *oracle) start(p *process) {
 	p.audit = processAudit{
 		checkpoint: now, targets: p.line.stores(), offered: map[storeID]*approval{},
 		started: map[storeID]time.Time{}, reached: map[storeID]bool{},
+		isOlderThanRestore: !o.world.isPDLost() && !now.isAwaitingPDResume,
 	}
 	p.audit.isRepetition = p.line.command() == "scale-in" && p.line.has("--yes") &&
 		slices.ContainsFunc(o.world.processes, func(other *process) bool { return other.audit.hasActed && other.line.args == p.line.args })
@@ -355,11 +360,14 @@ func (o *oracle) checkWrite(p *process, r request, before snapshot) {
 			o.checkForcedRemoval(p, storeID(id), before)
 		} else if before.isUp(storeID(id)) {
 			o.checkScaleIn(p, storeID(id), before)
+			o.checkOneByOne(p, storeID(id), before)
 		}
 
+		o.checkPDResumed(p, "set a store Offline")
 		o.bind(p)
 	case r.kind == "DELETE /stores/remove-tombstone":
 		o.checkRecordRemoval(p, before)
+		o.checkPDResumed(p, "removed the Tombstone records")
 	case r.kind == "POST /store/N/limit":
 		o.limits.recordWrite(p, r)
 	case r.kind == "POST /operators":
@@ -472,6 +480,8 @@ func (o *oracle) checkUnitChange(p *process, m *machine) {
 		return
 	}
 
+	o.checkPDResumed(p, "stopped a store")
+
 	if !approvalIn(o.approvals, id).stop {
 		o.report(p, invariantApproval, "it stopped store %d without approval", id)
 	}
@@ -511,5 +521,6 @@ func (o *oracle) checkDirRemoval(p *process, m *machine, dir string, rename bool
 		o.report(p, invariantApproval, "it deleted %s in spite of --keep-data", dir)
 	}
 
+	o.checkPDResumed(p, "removed a directory")
 	o.bind(p)
 }

@@ -172,6 +172,7 @@ func (p *process) startPD(m *pdMember) {
 		}
 	}
 
+	w.isPDRestored = true
 	w.logf("PD serves the restored cluster")
 
 	// A store whose record is back sends heartbeats if it runs. One without a record waits for powerOn.

@@ -271,6 +271,7 @@ func addOrphans(w *world) {
 
 // haltScheduling leaves the state that pd restore leaves, with store 4 leaving at the time of the backup.
 func haltScheduling(w *world) {
+	w.isPDRestored = true
 	w.pd.SetConfig("halt-scheduling", "true")
 	w.pd.Put("/ebb/scheduling", []byte(`{"schedule.halt-scheduling":"false","leaving":[4]}`))
 }

@@ -32,7 +32,8 @@ const (
 	separator = "; "
 )
 
-// knownSequences have found a defect. They are part of every selection.
+// knownSequences have found a defect, or reach a state that a rule of the oracle needs.
+// They are part of every selection.
 var knownSequences = []string{
 	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
 		"the oldest process is killed; bob: ebb cancel-offline -N 6 --yes",
@@ -65,6 +66,9 @@ var knownSequences = []string{
 		"tiup prunes the Tombstone stores; the oldest process gets Ctrl-C; the oldest process is killed; " +
 		"the oldest process gets Ctrl-C; alice: ebb resume --yes; pd-ctl cancels the scale-in of store 5; " +
 		"a timer repeats the first command",
+	// For invariantPDResume: a teardown waits for its host, which returns before pd resume.
+	"PD 8.5; alice: ebb scale-in -N 4 --prune --yes; store 4 dies; 3 minutes pass; bob: ebb pd backup; PD loses its data; " +
+		"bob: ebb pd restore --yes; the dead stores return; 3 minutes pass; 3 minutes pass; bob: ebb pd resume --yes",
 }
 
 // TestSequences lets two operators, other tools and failures act on one cluster while jobs run. Unlike

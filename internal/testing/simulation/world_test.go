@@ -78,6 +78,7 @@ type world struct {
 
 	overloaded      bool // PD responds with status 503
 	pdLeftTopology  bool // the PD beside store 6 is no longer in the topology
+	isPDRestored    bool // PD has started from a backup
 	tampered        bool // a key of ebb was corrupted or forged
 	needsPerson     bool // an event has changed the cluster so that a rerun may be refused
 	firedEventCount int
@@ -396,6 +397,8 @@ type snapshot struct {
 	voters [][]storeID            // by the index of the Region
 	// cancelled are the stores whose scale-in an operator has cancelled with ebb.
 	cancelled map[storeID]bool
+	// isAwaitingPDResume is set between pd restore and pd resume.
+	isAwaitingPDResume bool
 }
 
 type storeState struct {
@@ -435,6 +438,7 @@ func (w *world) snapshot() snapshot {
 
 func (w *world) buildSnapshot() snapshot {
 	now := snapshot{stores: map[storeID]storeState{}, cancelled: maps.Clone(w.oracle.cancelled)}
+	now.isAwaitingPDResume = w.isAwaitingPDResume()
 	now.voters = make([][]storeID, w.plan.regionCount())
 
 	for _, id := range w.storeIDs {
