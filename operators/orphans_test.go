@@ -53,8 +53,8 @@ func newFakeCluster(stores ...cluster.StoreID) *fakeCluster {
 	return s
 }
 
-// orphan returns the last orphan of the Region.
-func (s *fakeCluster) orphan() Orphan {
+// lastOrphan returns the last orphan of the Region.
+func (s *fakeCluster) lastOrphan() Orphan {
 	_ = s.SetSnapshot(&s.Snapshot)
 	orphans := s.Orphans([][]cluster.Region{{s.region}, {s.region}})
 
@@ -100,7 +100,7 @@ func TestVerdicts(t *testing.T) {
 			tt.edit(s)
 		}
 
-		if o := s.orphan(); o.Verdict+" "+o.Reason != tt.want || (o.Remediation == "") != (o.Verdict == Safe) {
+		if o := s.lastOrphan(); o.Verdict+" "+o.Reason != tt.want || (o.Remediation == "") != (o.Verdict == Safe) {
 			t.Errorf("on %v: %+v, want %s", tt.stores, o.Decision, tt.want)
 		}
 	}
@@ -153,7 +153,7 @@ func TestRemoval(t *testing.T) {
 		{"scheduling resumed", "kept", 0, func(s *fakeCluster) { s.Schedule.HaltScheduling = false }},
 	} {
 		s := newFakeCluster(1, 2, 9)
-		o := s.orphan()
+		o := s.lastOrphan()
 		tt.edit(s)
 
 		if got := tryRemoval(t, o, s); got != tt.want || s.added != tt.operators {
@@ -164,7 +164,7 @@ func TestRemoval(t *testing.T) {
 
 func TestRefusedOrphanIsNotRemoved(t *testing.T) {
 	s := newFakeCluster(1, 9)
-	if got := tryRemoval(t, s.orphan(), s); got != "kept" || s.added != 0 {
+	if got := tryRemoval(t, s.lastOrphan(), s); got != "kept" || s.added != 0 {
 		t.Errorf("got %s with %d operators, want kept with 0", got, s.added)
 	}
 }

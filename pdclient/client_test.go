@@ -306,18 +306,18 @@ func TestSlowPDIsRetriedUntilTimeout(t *testing.T) {
 	wantError(t, readStores(t, c), "reach PD")
 }
 
-// trickle is a body that has a byte each second.
-type trickle struct {
+// slowBody is a body that has a byte each second.
+type slowBody struct {
 	io.Closer
 	ctx context.Context
 }
 
-func (b trickle) Read([]byte) (int, error) { return 1, Sleep(b.ctx, time.Second) }
+func (b slowBody) Read([]byte) (int, error) { return 1, Sleep(b.ctx, time.Second) }
 
 func TestTrickleDoesNotExtendTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		n, _ := io.Copy(io.Discard, &minRateBody{trickle{ctx: ctx}, cancel, time.Minute, time.Minute})
+		n, _ := io.Copy(io.Discard, &minRateBody{slowBody{ctx: ctx}, cancel, time.Minute, time.Minute})
 
 		if wantError(t, context.Cause(ctx), "the response stalled"); n > 62 {
 			t.Errorf("it went on for %d seconds", n)

@@ -33,7 +33,7 @@ func TestPDConforms(t *testing.T) {
 
 		c, err := New(Config{Endpoints: []string{url}})
 		must(t, err)
-		conform(t, c, profile)
+		checkConformance(t, c, profile)
 
 		return
 	}
@@ -42,11 +42,11 @@ func TestPDConforms(t *testing.T) {
 		pd, c := newPD(t, p, 1)
 		pd.AddStores(5)
 		pd.EditStore(5, func(s *cluster.Store) { s.State = cluster.Tombstone })
-		t.Run(p.String(), func(t *testing.T) { conform(t, c, p) })
+		t.Run(p.String(), func(t *testing.T) { checkConformance(t, c, p) })
 	}
 }
 
-func conform(t *testing.T, client *Client, profile pdtest.Profile) {
+func checkConformance(t *testing.T, client *Client, profile pdtest.Profile) {
 	c := conformance{Client: client, profile: profile}
 
 	// PD checks every 10 seconds whether a new store is serving.

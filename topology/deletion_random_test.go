@@ -90,8 +90,8 @@ var (
 	deletable = regexp.MustCompile("^(/([abc*~]|aa|a b|tikv|[$]b|`b`)){2,}$")
 )
 
-// neighbours returns the instances on the same machine, following chains of shared names.
-func neighbours(of *Instance, all []*Instance) []*Instance {
+// instancesOnSameMachine returns the instances on the same machine, following chains of shared names.
+func instancesOnSameMachine(of *Instance, all []*Instance) []*Instance {
 	names := func(in *Instance) []string {
 		return []string{cmp.Or(spellings[in.Host], in.Host), cmp.Or(spellings[in.ManageHost], in.ManageHost)}
 	}
@@ -146,7 +146,7 @@ func TestPlanDeletionsRandom(t *testing.T) {
 			ids = append(ids, own.Instances[i].ID)
 		}
 
-		plans, err := planInTurn(own, ids, topologies[1:])
+		plans, err := planSequentially(own, ids, topologies[1:])
 		if err != nil || len(plans) != len(ids) {
 			t.Fatalf("seed %d: %d plans, %v", seed, len(plans), err)
 		}
@@ -156,7 +156,7 @@ func TestPlanDeletionsRandom(t *testing.T) {
 			planned += len(plan.Deletions)
 			exporters += len(plan.ExporterUnits)
 
-			rest := slices.DeleteFunc(neighbours(leaving, all), func(in *Instance) bool {
+			rest := slices.DeleteFunc(instancesOnSameMachine(leaving, all), func(in *Instance) bool {
 				return own.Instance(in.ID) == in && slices.Contains(gone, in.ID)
 			})
 

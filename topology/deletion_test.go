@@ -162,7 +162,7 @@ func TestPlanDeletions(t *testing.T) {
 				others = append(others, mustParse(t, "o"+string(rune('0'+i))+".yaml", text))
 			}
 
-			plans, err := planInTurn(topo, []string{cmp.Or(tc.leaving, "a:20160")}, others)
+			plans, err := planSequentially(topo, []string{cmp.Or(tc.leaving, "a:20160")}, others)
 			if err != nil || len(plans) != 1 {
 				t.Fatalf("%d plans, %v", len(plans), err)
 			}
@@ -179,7 +179,7 @@ func TestPlanDeletionsSequentially(t *testing.T) {
 	topo := mustParse(t, "t.yaml", "global: {deploy_dir: /d/deploy, data_dir: /d/data}\n"+
 		"tikv_servers:\n- {host: a, log_dir: /x/log}\n- {host: a, port: 2, status_port: 3, log_dir: /x/log}\n")
 
-	plans, err := planInTurn(topo, []string{"a:2", "A:20160"}, nil)
+	plans, err := planSequentially(topo, []string{"a:2", "A:20160"}, nil)
 	if err != nil || len(plans) != 2 {
 		t.Fatalf("%d plans, %v", len(plans), err)
 	}
@@ -262,8 +262,8 @@ func TestProtectedDirectories(t *testing.T) {
 	}
 }
 
-// planInTurn plans the deletions of instances that are removed one after the other.
-func planInTurn(t *Topology, ids []string, others []*Topology) (plans []DeletionPlan, err error) {
+// planSequentially plans the deletions of instances that are removed one after the other.
+func planSequentially(t *Topology, ids []string, others []*Topology) (plans []DeletionPlan, err error) {
 	gone := make(map[*Instance]bool)
 
 	for _, id := range ids {

@@ -55,8 +55,8 @@ func ids(stores []cluster.Store) (list []cluster.StoreID) {
 	return list
 }
 
-// show returns "name=store[candidates][former]" for each node, with "!" if it has no instance.
-func show(nodes []Node) (text string) {
+// formatNodes returns "name=store[candidates][former]" for each node, with "!" if it has no instance.
+func formatNodes(nodes []Node) (text string) {
 	for _, n := range nodes {
 		text += " " + n.Name()
 
@@ -92,7 +92,7 @@ func TestSelect(t *testing.T) {
 	}
 
 	m := MatchStores(mustParse(t, "t.yaml", matchTopology), stores)
-	if got := show(m.PDOnly); got != "gone:20160!=90 twice:20160!=91 twice:20160!=92 tf1:20160!=93" {
+	if got := formatNodes(m.PDOnly); got != "gone:20160!=90 twice:20160!=91 twice:20160!=92 tf1:20160!=93" {
 		t.Errorf("only in PD: %s", got)
 	}
 
@@ -123,7 +123,7 @@ find node "kv1:1": no such tiup ID, store address or store ID`,
 	} {
 		nodes, err := m.Select([]string{names})
 
-		got := show(nodes)
+		got := formatNodes(nodes)
 		if err != nil {
 			got += err.Error()
 		}

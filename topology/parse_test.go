@@ -73,7 +73,7 @@ func TestExamples(t *testing.T) {
 			}
 		}
 
-		plans, err := planInTurn(topo, ids, nil)
+		plans, err := planSequentially(topo, ids, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,8 +19,8 @@ import (
 	"ebb/topology"
 )
 
-// places lists the implementations of Keys. Each returns the storage as a separate process would see it.
-var places = map[string]func(t *testing.T) func() state.Keys{
+// backends lists the implementations of Keys. Each returns the storage as a separate process would see it.
+var backends = map[string]func(t *testing.T) func() state.Keys{
 	"etcd": func(t *testing.T) func() state.Keys {
 		pd := pdtest.New(t, pdtest.V8_5, pdtest.Members(3))
 		return func() state.Keys {
@@ -40,7 +40,7 @@ var places = map[string]func(t *testing.T) func() state.Keys{
 
 // Another operator can see unfinished work and complete it.
 func TestStateIsSharedBetweenProcesses(t *testing.T) {
-	for name, place := range places {
+	for name, place := range backends {
 		t.Run(name, func(t *testing.T) {
 			open := place(t)
 			ann, bob := open(), open()
@@ -130,7 +130,7 @@ func must(t *testing.T, err error) {
 }
 
 func TestOperations(t *testing.T) {
-	for name, place := range places {
+	for name, place := range backends {
 		t.Run(name, func(t *testing.T) {
 			open := place(t)
 			ann, bob := open(), open()
@@ -225,7 +225,7 @@ func lock(
 }
 
 func TestLock(t *testing.T) {
-	for name, place := range places {
+	for name, place := range backends {
 		t.Run(name, func(t *testing.T) {
 			open := place(t)
 			ann, bob := open(), open()
@@ -270,7 +270,7 @@ func TestLockFromBeforeAReboot(t *testing.T) {
 // The lock of a killed process is taken over immediately on the same machine, and from other machines once
 // its lease has expired.
 func TestLockOfAKilledProcess(t *testing.T) {
-	for name, place := range places {
+	for name, place := range backends {
 		t.Run(name, func(t *testing.T) {
 			open := place(t)
 			_, _, _, err := lock(t, open(), "ann@a", deadPID(t), nil)
@@ -323,7 +323,7 @@ func TestSwap(t *testing.T) {
 
 	one, two := []byte(`{"n": 1}`), []byte(`2`)
 
-	for name, place := range places {
+	for name, place := range backends {
 		t.Run(name, func(t *testing.T) {
 			keys := place(t)()
 

@@ -27,15 +27,15 @@ func (k oneKey) List(_ context.Context, prefix string, each func(string, []byte)
 	return nil
 }
 
-// stored has the values of all types in a state storage.
-type stored struct {
+// storedValues has the values of all types in a state storage.
+type storedValues struct {
 	hosts      state.RemovedHosts
 	operations []state.Operation
 	undo       []state.UndoRecord
 	limits     *limits.Record
 }
 
-func readAll(ctx context.Context, keys state.Keys) (s stored, err error) {
+func readAll(ctx context.Context, keys state.Keys) (s storedValues, err error) {
 	var errs [5]error
 
 	s.hosts, errs[0] = state.ReadHosts(ctx, keys)

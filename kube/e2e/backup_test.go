@@ -28,9 +28,9 @@ func TestBackupWithWrongStorageIsDeletedOnceItIsCorrected(t *testing.T) {
 	// br ran, so there can be data.
 	ebb(t, 5, "release backup/wrong -n backup --yes")
 
-	correct(t, "wrong", s3)
+	fixBackupEndpoint(t, "wrong", s3)
 	must(t, command(t, stuck.out, "kubectl", "delete job"))
-	gone(t, "wrong")
+	waitForBackupDeletion(t, "wrong")
 	if s3.has("wrong/backupmeta") {
 		t.Error("the backup is gone, but its data is not")
 	}
@@ -40,13 +40,13 @@ func TestReleaseEndsABackupWithoutData(t *testing.T) {
 	t.Run("br was never started", func(t *testing.T) {
 		createStuckBackup(t, "unstarted", "http://127.0.0.1:1", "Scheduled", "Prepare", "Failed")
 		ebb(t, 0, "release backup/unstarted -n backup --yes")
-		gone(t, "unstarted")
+		waitForBackupDeletion(t, "unstarted")
 	})
 	t.Run("the storage is empty", func(t *testing.T) {
 		createStuckBackup(t, "empty", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
-		correct(t, "empty", newStorage(t))
+		fixBackupEndpoint(t, "empty", newStorage(t))
 		ebb(t, 0, "release backup/empty -n backup --yes")
-		gone(t, "empty")
+		waitForBackupDeletion(t, "empty")
 	})
 }
 
@@ -69,7 +69,7 @@ func TestReleaseByAPerson(t *testing.T) {
 	}
 	must(t, "kubectl get -n backup backup/unknown")
 	must(t, fmt.Sprintf(release, ""))
-	gone(t, "unknown")
+	waitForBackupDeletion(t, "unknown")
 }
 
 func TestReleaseRefusesABackupWithData(t *testing.T) {
@@ -87,7 +87,7 @@ func TestReleaseRefusesABackupWithData(t *testing.T) {
 	// The suggested commands let the operator complete the deletion.
 	s3.locked.Store(false)
 	must(t, "kubectl delete job -n backup clean-data")
-	gone(t, "data")
+	waitForBackupDeletion(t, "data")
 }
 
 // With the policy Retain, TiDB Operator never completes the deletion. With OnFailure it does, and keeps
@@ -105,7 +105,7 @@ func TestDataOfADeletedBackupCanBeKept(t *testing.T) {
 		t.Error("stuck does not say that the policy is wrong")
 	}
 	must(t, command(t, stuck.out, "kubectl", "patch", "OnFailure"))
-	gone(t, "kept")
+	waitForBackupDeletion(t, "kept")
 	if !s3.has("kept/backupmeta") {
 		t.Error("the data is gone")
 	}
@@ -139,13 +139,13 @@ func createStuckBackup(t *testing.T, name, endpoint string, conditions ...string
 	wait(t, "kubectl wait -n backup --for=condition=Failed job/clean-"+name)
 }
 
-// correct points the Backup at the working storage.
-func correct(t *testing.T, backup string, s3 *storage) {
+// fixBackupEndpoint points the Backup at the working storage.
+func fixBackupEndpoint(t *testing.T, backup string, s3 *storage) {
 	t.Helper()
 	must(t, fmt.Sprintf(`kubectl patch -n backup backup/%s --type=merge -p '{"spec": {"s3": {"endpoint": "%s"}}}'`, backup, s3.url))
 }
 
-func gone(t *testing.T, backup string) {
+func waitForBackupDeletion(t *testing.T, backup string) {
 	t.Helper()
 	must(t, "kubectl wait -n backup --for=delete --timeout=2m backup/"+backup)
 }

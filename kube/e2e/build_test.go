@@ -14,7 +14,7 @@ const operatorModule = "github.com/pingcap/tidb-operator@v1.6.6"
 
 // build builds all programs into the directory of this run. It relies on Go's build cache, because
 // Kubernetes has about 2,000 packages and TiDB Operator 700.
-func (b *bench) build(ctx context.Context) error {
+func (b *harness) build(ctx context.Context) error {
 	b.env = append(os.Environ(), "DIR="+b.dir, "PATH="+b.dir+":"+os.Getenv("PATH"), "KUBECONFIG="+filepath.Join(b.dir, "kubeconfig"), "XDG_STATE_HOME="+filepath.Join(b.dir, "state"), "CGO_ENABLED=0")
 	for _, program := range []struct{ dir, pkg, name string }{
 		{"../..", "./cmd/ebb", "ebb"},
@@ -22,7 +22,7 @@ func (b *bench) build(ctx context.Context) error {
 		{"..", ".", "ebb-kube"},
 		{".", "./kubernetes", "kubectl"},
 	} {
-		if err := b.golang(ctx, program.dir, "build", "-ldflags=-s -w", "-o", filepath.Join(b.dir, program.name), program.pkg); err != nil {
+		if err := b.runGo(ctx, program.dir, "build", "-ldflags=-s -w", "-o", filepath.Join(b.dir, program.name), program.pkg); err != nil {
 			return err
 		}
 	}
@@ -39,7 +39,7 @@ func (b *bench) build(ctx context.Context) error {
 
 // buildOperator builds TiDB Operator from the module cache. Its go.mod replaces two nested modules with
 // directories that the download lacks, because they are versioned separately.
-func (b *bench) buildOperator(ctx context.Context) error {
+func (b *harness) buildOperator(ctx context.Context) error {
 	r := b.bash(ctx, `
 		cd $DIR
 		source=$(go mod download -json `+operatorModule+` | jq -r '.Dir // error(.Error)')
@@ -52,10 +52,10 @@ func (b *bench) buildOperator(ctx context.Context) error {
 	}
 	source := strings.TrimSpace(r.out)
 	b.env = append(b.env, "OPERATOR="+source)
-	return b.golang(ctx, source, "build", "-ldflags=-s -w", "-mod=mod", "-modfile="+filepath.Join(b.dir, "operator.mod"), "-o", b.dir, "./cmd/controller-manager", "./cmd/backup-manager")
+	return b.runGo(ctx, source, "build", "-ldflags=-s -w", "-mod=mod", "-modfile="+filepath.Join(b.dir, "operator.mod"), "-o", b.dir, "./cmd/controller-manager", "./cmd/backup-manager")
 }
 
-func (b *bench) golang(ctx context.Context, dir string, args ...string) error {
+func (b *harness) runGo(ctx context.Context, dir string, args ...string) error {
 	c := exec.CommandContext(ctx, "go", args...)
 	c.Dir, c.Env = dir, b.env
 	if out, err := c.CombinedOutput(); err != nil {

@@ -12,7 +12,7 @@ import (
 
 // startNodes creates the cluster "basic" as TiDB Operator would: PD and each store of the playground get a
 // pod, a local volume and a node.
-func (b *bench) startNodes(ctx context.Context) (err error) {
+func (b *harness) startNodes(ctx context.Context) (err error) {
 	if b.kubelet, err = startKubelet(ctx, b); err != nil {
 		return err
 	}

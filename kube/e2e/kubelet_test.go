@@ -31,7 +31,7 @@ import (
 // other pods as running.
 type kubelet struct {
 	kubernetes.Interface
-	*bench
+	*harness
 	port   int32
 	silent sync.Map // names of nodes
 }
@@ -39,7 +39,7 @@ type kubelet struct {
 // spare is the node that gets the pods of jobs. It is never silent.
 const spare = "node-spare"
 
-func startKubelet(ctx context.Context, b *bench) (*kubelet, error) {
+func startKubelet(ctx context.Context, b *harness) (*kubelet, error) {
 	config, err := clientcmd.BuildConfigFromFlags("", filepath.Join(b.dir, "kubeconfig"))
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func startKubelet(ctx context.Context, b *bench) (*kubelet, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &kubelet{Interface: client, bench: b}
+	k := &kubelet{Interface: client, harness: b}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/containerLogs/{namespace}/{pod}/{container}", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFile(w, r, k.log(r.PathValue("namespace"), r.PathValue("pod")))

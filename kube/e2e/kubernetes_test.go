@@ -12,7 +12,7 @@ import (
 
 // startControlPlane starts etcd, the API server and the controller manager, and
 // creates the kinds of TiDB Operator.
-func (b *bench) startControlPlane(ctx context.Context) error {
+func (b *harness) startControlPlane(ctx context.Context) error {
 	ports, err := freePorts(2)
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (b *bench) startControlPlane(ctx context.Context) error {
 
 // startOperator starts TiDB Operator for the namespace "backup" only: it would try to
 // build the cluster "basic".
-func (b *bench) startOperator(ctx context.Context) error {
+func (b *harness) startOperator(ctx context.Context) error {
 	b.env = append(b.env, "NAMESPACE=backup")
 	return b.start(ctx, "controller-manager", "-cluster-scoped=false", "-resync-duration=2s", "-tidb-backup-manager-image=backup-manager")
 }

@@ -21,8 +21,8 @@ import (
 	"time"
 )
 
-// bench is the environment that all tests share.
-type bench struct {
+// harness is the environment that all tests share.
+type harness struct {
 	dir     string // programs, data and logs
 	env     []string
 	pd      string   // URL of the playground's PD
@@ -31,7 +31,7 @@ type bench struct {
 	running []*exec.Cmd
 }
 
-var e2e bench
+var e2e harness
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -79,7 +79,7 @@ func run(m *testing.M) (code int, err error) {
 }
 
 // start runs a program until the tests end. Its output goes to a log.
-func (b *bench) start(ctx context.Context, name string, args ...string) error {
+func (b *harness) start(ctx context.Context, name string, args ...string) error {
 	log, err := os.Create(filepath.Join(b.dir, name+".log"))
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ type result struct {
 }
 
 // bash runs a script that finds kubectl, ebb and ebb-kube in its PATH.
-func (b *bench) bash(ctx context.Context, script string) result {
+func (b *harness) bash(ctx context.Context, script string) result {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", script)
@@ -115,7 +115,7 @@ func (b *bench) bash(ctx context.Context, script string) result {
 }
 
 // must runs a script that has to succeed.
-func (b *bench) must(ctx context.Context, script string) error {
+func (b *harness) must(ctx context.Context, script string) error {
 	if r := b.bash(ctx, script); r.code != 0 {
 		return fmt.Errorf("exit code %d of %s: %s", r.code, strings.TrimSpace(script), r.errs)
 	}
@@ -123,7 +123,7 @@ func (b *bench) must(ctx context.Context, script string) error {
 }
 
 // wait runs a script until it succeeds.
-func (b *bench) wait(ctx context.Context, script string) error {
+func (b *harness) wait(ctx context.Context, script string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	for {
@@ -139,7 +139,7 @@ func (b *bench) wait(ctx context.Context, script string) error {
 	}
 }
 
-func (b *bench) startPlayground(ctx context.Context) error {
+func (b *harness) startPlayground(ctx context.Context) error {
 	if err := b.start(ctx, "ebb-playground", "--name=e2e", "--dir="+filepath.Join(b.dir, "playground"), "--tiflash=0", "--hosts=false", "--stores=4", "--zones=0", "--regions=40"); err != nil {
 		return err
 	}

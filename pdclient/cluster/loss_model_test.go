@@ -50,9 +50,9 @@ func hasQuorum(peers []modelPeer, voter func(PeerRole) bool, yes uint) bool {
 func votesOld(r PeerRole) bool { return r == Voter || r == DemotingVoter }
 func votesNew(r PeerRole) bool { return r == Voter || r == IncomingVoter }
 
-// electable reports whether a peer in alive can win an election. Peers with the entry vote
+// canElectLeader reports whether a peer in alive can win an election. Peers with the entry vote
 // only for peers that have it too.
-func electable(peers []modelPeer, halves []func(PeerRole) bool, alive, holders uint) bool {
+func canElectLeader(peers []modelPeer, halves []func(PeerRole) bool, alive, holders uint) bool {
 candidates:
 	for c, p := range peers {
 		voter := false
@@ -83,27 +83,27 @@ func survives(peers []modelPeer, alive uint, leader int) bool {
 	for holders := uint(0); holders < 1<<len(peers); holders++ {
 		possible := hasQuorum(peers, votesOld, holders) && hasQuorum(peers, votesNew, holders) &&
 			(leader < 0 || holders&(1<<leader) != 0)
-		if possible && !electable(peers, joint, alive, holders) {
+		if possible && !canElectLeader(peers, joint, alive, holders) {
 			return false
 		}
 	}
 
 	// Before the joint state ends, the leader brings all live peers up to date.
-	return electable(peers, []func(PeerRole) bool{votesNew}, alive, alive)
+	return canElectLeader(peers, []func(PeerRole) bool{votesNew}, alive, alive)
 }
 
-// worst returns the result if no silent peer is running, best if all of them are. More
+// survivesWorstCase returns the result if no silent peer is running, survivesBestCase if all of them are. More
 // running peers are never worse, so all other worlds are in between.
-func worst(peers []modelPeer, leader int) bool {
+func survivesWorstCase(peers []modelPeer, leader int) bool {
 	return survives(peers, aliveIn(peers, false), leader)
 }
 
-func best(peers []modelPeer) bool {
+func survivesBestCase(peers []modelPeer) bool {
 	alive := aliveIn(peers, true)
 	for holders := uint(0); holders < 1<<len(peers); holders++ {
 		if hasQuorum(peers, votesOld, holders) && hasQuorum(peers, votesNew, holders) &&
-			electable(peers, []func(PeerRole) bool{votesOld, votesNew}, alive, holders) &&
-			electable(peers, []func(PeerRole) bool{votesNew}, alive, alive) {
+			canElectLeader(peers, []func(PeerRole) bool{votesOld, votesNew}, alive, holders) &&
+			canElectLeader(peers, []func(PeerRole) bool{votesNew}, alive, alive) {
 			return true
 		}
 	}
@@ -198,20 +198,20 @@ func (l *lossProof) check(peers []modelPeer) {
 		case Yes:
 			l.yes.Add(1)
 
-			if known < 0 || !worst(peers, known) {
+			if known < 0 || !survivesWorstCase(peers, known) {
 				l.fail("unsafe yes", v, peers, leader)
 			}
 		case No:
 			l.no.Add(1)
 
-			if best(peers) {
+			if survivesBestCase(peers) {
 				l.fail("a no that may survive", v, peers, leader)
 			}
 		default:
 			l.open.Add(1)
 
 			empty := v.Old.Voters == 0 || v.New.Voters == 0 // impossible in Raft
-			if known >= 0 && worst(peers, known) && !empty {
+			if known >= 0 && survivesWorstCase(peers, known) && !empty {
 				l.fail("cannot tell, though it certainly survives", v, peers, leader)
 			}
 		}

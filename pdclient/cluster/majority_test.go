@@ -33,7 +33,7 @@ func regionOf(text string) (r *Region, going []StoreID) {
 			r.Leader = r.Peers[i]
 		}
 
-		if word[0] == '!' || going == nil && peers[i].state.gone() && !strings.Contains(text, "!") {
+		if word[0] == '!' || going == nil && peers[i].state.isRemoved() && !strings.Contains(text, "!") {
 			going = append(going, r.Peers[i].StoreID)
 		}
 	}

@@ -26,8 +26,8 @@ type set uint
 
 func (s set) has(i int) bool { return s&(1<<i) != 0 }
 
-// wins reports whether yes has a majority of the voters.
-func wins(yes, voters set) bool {
+// isMajorityOf reports whether yes has a majority of the voters.
+func isMajorityOf(yes, voters set) bool {
 	return bits.OnesCount(uint(yes&voters)) > bits.OnesCount(uint(voters&^yes))
 }
 
@@ -98,14 +98,14 @@ func isSafeRemoval(peers []raftPeer, leader, victim int, silentRun bool) bool {
 	// PD makes one change, or two through a joint state, in which both configurations must
 	// agree. The condition is the same.
 	return supersets(w.certain, w.all, func(now set) bool {
-		return wins(now&^gone, w.voters) && wins(now&^gone, rest)
+		return isMajorityOf(now&^gone, w.voters) && isMajorityOf(now&^gone, rest)
 	}) && supersets(set(1)<<leader, w.voters, func(holders set) bool {
 		// Entries committed before the change are on a majority of the old voters.
-		return !wins(holders, w.voters) || staysAvailable(w, rest, holders)
+		return !isMajorityOf(holders, w.voters) || staysAvailable(w, rest, holders)
 	}) && supersets(set(1)<<leader, rest, func(holders set) bool {
 		// Entries committed after the change: peers that do not know about the change,
 		// including the removed one, must not be a majority of the old voters.
-		return !wins(holders, rest) || staysAvailable(w, rest, holders) && !wins(w.all&^holders, w.voters)
+		return !isMajorityOf(holders, rest) || staysAvailable(w, rest, holders) && !isMajorityOf(w.all&^holders, w.voters)
 	})
 }
 
@@ -114,17 +114,17 @@ func isSafeRemoval(peers []raftPeer, leader, victim int, silentRun bool) bool {
 func staysAvailable(w worlds, voters, holders set) bool {
 	return supersets(w.certain, w.all, func(now set) bool {
 		candidates := now & voters & holders & w.data
-		return candidates != 0 && wins(now, voters) && !wins(now&^holders, voters)
+		return candidates != 0 && isMajorityOf(now, voters) && !isMajorityOf(now&^holders, voters)
 	})
 }
 
-// tolerance returns how many of the peers in certain can fail, whichever they are, before
+// toleratedFailures returns how many of the peers in certain can fail, whichever they are, before
 // the voters lose their majority; -1 if they have none now.
-func tolerance(certain, voters set) int {
+func toleratedFailures(certain, voters set) int {
 	least := -1
 	for failed := 0; failed <= bits.OnesCount(uint(certain&voters)); failed++ {
 		if !supersets(0, certain&voters, func(down set) bool {
-			return bits.OnesCount(uint(down)) != failed || wins(certain&^down, voters)
+			return bits.OnesCount(uint(down)) != failed || isMajorityOf(certain&^down, voters)
 		}) {
 			break
 		}

@@ -24,7 +24,7 @@ const (
 	modelStates
 )
 
-func (s modelState) gone() bool { return s == isOrphan || s == isTombstone }
+func (s modelState) isRemoved() bool { return s == isOrphan || s == isTombstone }
 
 func (s modelState) processState() processState {
 	switch s {
@@ -137,9 +137,9 @@ func multisets(prefix, options []reportedPeer, n int, yield func([]reportedPeer)
 	}
 }
 
-// space describes a set of Regions: the maximum number of voters and learners, and their
+// regionSpace describes a set of Regions: the maximum number of voters and learners, and their
 // kinds.
-type space struct {
+type regionSpace struct {
 	voters, learners   []reportedPeer
 	most, mostLearners int
 }
@@ -154,17 +154,17 @@ func TestJudgeRemovalAgainstRaft(t *testing.T) {
 	learners := reportedPeerOptions([]PeerRole{Learner}, false, all...)
 	fewLearners := reportedPeerOptions([]PeerRole{Learner}, false, few...)
 
-	var spaces []space
+	var spaces []regionSpace
 	switch {
 	case os.Getenv("EBB_EXHAUSTIVE") != "":
-		spaces = []space{{reportedPeerOptions(voting, true, all...), learners, 5, 2}}
+		spaces = []regionSpace{{reportedPeerOptions(voting, true, all...), learners, 5, 2}}
 	case testing.Short():
-		spaces = []space{
+		spaces = []regionSpace{
 			{reportedPeerOptions(voting, true, all...), learners, 2, 1},
 			{reportedPeerOptions([]PeerRole{Voter}, true, all...), fewLearners, 4, 1},
 		}
 	default:
-		spaces = []space{
+		spaces = []regionSpace{
 			// All Regions without a joint state. Of the others some are enough, because
 			// only the joint state makes a difference.
 			{reportedPeerOptions([]PeerRole{Voter}, true, all...), learners, 5, 2},
@@ -340,14 +340,14 @@ func (run *removalRun) check(peers []reportedPeer) {
 			r.Leader = Peer{ID: 99, StoreID: reportedStore(7, isLive)} // of a live store
 		case leader == noLeader:
 			r.Leader = Peer{}
-		case first(peers, leader, noLeader) != leader:
+		case firstEqualPeer(peers, leader, noLeader) != leader:
 			continue
 		default:
 			r.Leader = r.Peers[leader]
 		}
 
 		for victim := range peers {
-			if first(peers, victim, leader) == victim {
+			if firstEqualPeer(peers, victim, leader) == victim {
 				run.compare(r, peers, leader, victim)
 			}
 		}
@@ -360,8 +360,8 @@ const (
 	noLeader = -1
 )
 
-// first returns the first peer that equals the one at i, without the leader.
-func first(peers []reportedPeer, i, leader int) int {
+// firstEqualPeer returns the first peer that equals the one at i, without the leader.
+func firstEqualPeer(peers []reportedPeer, i, leader int) int {
 	for j := range i {
 		if peers[j] == peers[i] && j != leader && i != leader {
 			return j
@@ -389,9 +389,9 @@ func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim i
 		switch {
 		case !worst:
 			logf("unsafe yes")
-		case !peers[victim].state.gone():
+		case !peers[victim].state.isRemoved():
 			logf("yes for the peer of a store that PD knows")
-		case tolerance(w.certain&^gone, w.voters&^gone) < tolerance(w.certain&^gone, w.voters):
+		case toleratedFailures(w.certain&^gone, w.voters&^gone) < toleratedFailures(w.certain&^gone, w.voters):
 			logf("yes, though the Region then survives fewer failures")
 		}
 
@@ -400,7 +400,7 @@ func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim i
 		if best {
 			run.refusals[v.Reason]++
 
-			if allowedRefusals[v.Reason] == "" || peers[victim].state.gone() {
+			if allowedRefusals[v.Reason] == "" || peers[victim].state.isRemoved() {
 				logf("a no, though it may be fine")
 			}
 		}
@@ -450,7 +450,7 @@ func (run *removalRun) sequence(r *Region, peers []reportedPeer, leader, victim 
 
 	more := false
 	for i, p := range left {
-		if !p.state.gone() {
+		if !p.state.isRemoved() {
 			continue
 		}
 
@@ -466,7 +466,7 @@ func (run *removalRun) sequence(r *Region, peers []reportedPeer, leader, victim 
 	}
 
 	w := worldsOf(toRaftPeers(left), false)
-	if !more && !wins(w.certain, w.voters) {
+	if !more && !isMajorityOf(w.certain, w.voters) {
 		run.fail("no live majority is left", RemovalVerdict{}, left, leader, -1)
 	}
 }

@@ -42,7 +42,7 @@ func halfCommits(peers []peer, up int, extra metapb.PeerRole) bool {
 	}
 
 	for quorum := 1; quorum < 1<<len(peers); quorum++ {
-		if quorum&^members == 0 && quorum&^up == 0 && 2*ones(quorum) > ones(members) {
+		if quorum&^members == 0 && quorum&^up == 0 && 2*countBits(quorum) > countBits(members) {
 			return true
 		}
 	}
@@ -50,7 +50,7 @@ func halfCommits(peers []peer, up int, extra metapb.PeerRole) bool {
 	return false
 }
 
-func ones(set int) (n int) {
+func countBits(set int) (n int) {
 	for ; set > 0; set &= set - 1 {
 		n++
 	}

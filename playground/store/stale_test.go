@@ -28,7 +28,7 @@ func (w *testModel) recoveredRegion() *region {
 	w.stop(w.stores[3])
 	w.advanceClock(w.timing.ElectionTimeout)
 	w.wantLeader(r, 0)
-	w.force(r, 1)
+	w.forceLeader(r, 1)
 	w.change(r, remove(r, 2))
 	w.change(r, remove(r, 3))
 	w.setLeader(r, r.leader) // exit the forced state
@@ -42,7 +42,7 @@ func (w *testModel) recoveredRegion() *region {
 	return r
 }
 
-func (w *testModel) force(r *region, store uint64) {
+func (w *testModel) forceLeader(r *region, store uint64) {
 	w.setLeader(r, r.peers[peerOnStore(r.peers, store)].id)
 	r.forced = true
 }
@@ -222,7 +222,7 @@ func TestNewestStaleReplicaLeads(t *testing.T) {
 	w.advanceClock(time.Second)
 	w.stop(w.stores[2])
 	w.advanceClock(w.timing.ElectionTimeout)
-	w.force(r, 1)
+	w.forceLeader(r, 1)
 	w.change(r, remove(r, 2))
 	w.change(r, remove(r, 3))
 	w.recordTombstones([]uint64{2, 3})

@@ -11,9 +11,9 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// secretive returns evidence with a secret in every field that can hold one.
-func secretive(t *testing.T) (*Evidence, []string) {
-	f := healthy(5, 10)
+// evidenceWithSecrets returns evidence with a secret in every field that can hold one.
+func evidenceWithSecrets(t *testing.T) (*Evidence, []string) {
+	f := newHealthyCluster(5, 10)
 	const host = "db7.corp.secret"
 
 	for i := range f.snap.Stores {
@@ -52,7 +52,7 @@ func secretive(t *testing.T) (*Evidence, []string) {
 	}}
 
 	f.regions[0].StartKey = []byte("kq-secret-0")
-	split := operator(0, "split: Region 1 use policy USEKEY and keys [6b712d736563726574]")
+	split := newOperator(0, "split: Region 1 use policy USEKEY and keys [6b712d736563726574]")
 	split.Text, split.Steps = "split with 6b712d736563726574", []string{"split region with policy USEKEY 6b712d736563726574"}
 	f.running, f.records = []cluster.Operator{split}, []cluster.Operator{split}
 	ev := f.collect(t)
@@ -81,8 +81,8 @@ func secretive(t *testing.T) (*Evidence, []string) {
 }
 
 func TestRedaction(t *testing.T) {
-	ev, secrets := secretive(t)
-	file := exported(t, ev)
+	ev, secrets := evidenceWithSecrets(t)
+	file := exportBundle(t, ev)
 	for _, secret := range secrets {
 		if at := strings.Index(file.String(), secret); at >= 0 {
 			t.Errorf("%q is in the file: ...%s...", secret, file.String()[max(at-60, 0):min(at+60, file.Len())])
@@ -100,7 +100,7 @@ func TestRedaction(t *testing.T) {
 	}
 }
 
-func exported(t testing.TB, ev *Evidence) *bytes.Buffer {
+func exportBundle(t testing.TB, ev *Evidence) *bytes.Buffer {
 	var file bytes.Buffer
 	if err := Export(&file, ev); err != nil {
 		t.Fatal(err)
@@ -122,8 +122,8 @@ func TestRedactionKeepsTheCauses(t *testing.T) {
 	}
 
 	for _, e := range examples {
-		ev := healthy(5, 40).collect(t, e.edits...)
-		back, err := Import(exported(t, ev))
+		ev := newHealthyCluster(5, 40).collect(t, e.edits...)
+		back, err := Import(exportBundle(t, ev))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -144,9 +144,9 @@ func TestImportRefuses(t *testing.T) {
 
 // A blocked Region still refers to its rule after the redaction.
 func TestRedactionKeepsRuleReferences(t *testing.T) {
-	ev, _ := secretive(t)
+	ev, _ := evidenceWithSecrets(t)
 
-	back, err := Import(exported(t, ev))
+	back, err := Import(exportBundle(t, ev))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestNamesAreQuotedInCommands(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 
-	a := &analyzer{Evidence: healthy(3, 1).collect(t)}
+	a := &analyzer{Evidence: newHealthyCluster(3, 1).collect(t)}
 	a.replication = new(cluster.ReplicationConfig)
 
 	got := a.deleteRuleCommand(placement.BlockedRegions{Rule: "a/../../../store/1"})
@@ -206,7 +206,7 @@ func TestNamesAreQuotedInCommands(t *testing.T) {
 
 // No input makes the diagnosis panic, and empty evidence is not reported as healthy.
 func FuzzImport(f *testing.F) {
-	f.Add(exported(f, healthy(5, 40).collect(f, standing, tiflash, silent(hour, 2))).Bytes())
+	f.Add(exportBundle(f, newHealthyCluster(5, 40).collect(f, noProgress, offlineTiFlashStore, noHeartbeatFor(hour, 2))).Bytes())
 	f.Add([]byte(`{"format":2,"asked":[4,5],"snapshot":{"stores":[{"id":4,"state":1}]},"outlook":{},"bound":{"4":null}}`))
 
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -219,6 +219,6 @@ func FuzzImport(f *testing.F) {
 			t.Error(r.Headline)
 		}
 
-		exported(t, ev)
+		exportBundle(t, ev)
 	})
 }

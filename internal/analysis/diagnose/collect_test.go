@@ -11,9 +11,9 @@ import (
 // PD needs 0.36 s to count the peers of a million Regions, so all lists share one count. Tombstone stores
 // without peers are not listed.
 func TestPeersAreCountedOnce(t *testing.T) {
-	f := healthy(5, 0)
-	ev := f.collect(t, only(5, 1, 2), region(8, 1, 2), region(9, 1, 2), silent(hour, 2), noList(9),
-		stores(func(s *cluster.Store) { s.State = cluster.Tombstone }, 7, 8, 9))
+	f := newHealthyCluster(5, 0)
+	ev := f.collect(t, singleRegionOn(5, 1, 2), addRegionOn(8, 1, 2), addRegionOn(9, 1, 2), noHeartbeatFor(hour, 2), regionListFails(9),
+		editStores(func(s *cluster.Store) { s.State = cluster.Tombstone }, 7, 8, 9))
 
 	for store, want := range map[id]any{5: 1, 2: 3, 8: 1, 9: 1, 7: nil, 1: nil} {
 		if got, _ := f.lists.Load(store); got != want {
@@ -41,9 +41,9 @@ func TestLongRegionListIsSkipped(t *testing.T) {
 		{"none is missing, but TiFlash can lack many", million, 3 * million, true},
 		{"the replicas of all were raised", million, 2 * million, true},
 	} {
-		c := newCollector(nil, healthy(5, 0).snap, CollectOptions{})
+		c := newCollector(nil, newHealthyCluster(5, 0).snap, CollectOptions{})
 		c.Stats = cluster.RegionStats{Regions: tt.regions, PeerCount: map[cluster.StoreID]int{1: tt.replicas}}
-		c.readLacking(healthy(5, 0).RegionsMissingPeers(t.Context()))
+		c.readLacking(newHealthyCluster(5, 0).RegionsMissingPeers(t.Context()))
 
 		if got := c.Absent[fieldLacking] != ""; got != tt.long {
 			t.Errorf("%s: long %t, want %t", tt.name, got, tt.long)
@@ -63,7 +63,7 @@ func (pd *listCountingPD) RegionsMissingPeers(context.Context) iter.Seq2[cluster
 
 func TestCheckUnderReplicatedSkipsLongList(t *testing.T) {
 	for regions, want := range map[int]int{1000: 1, 1_000_000: 0} {
-		pd := &listCountingPD{fakePD: healthy(5, 0)}
+		pd := &listCountingPD{fakePD: newHealthyCluster(5, 0)}
 		stats := &cluster.RegionStats{Regions: regions, PeerCount: map[cluster.StoreID]int{1: 2 * regions}}
 		CheckUnderReplicated(t.Context(), pd, pd.snap, stats, "")
 

@@ -27,9 +27,9 @@ type fakePD struct {
 	started          time.Time
 	// cutAt, if not 0, makes Region lists fail after that many Regions.
 	cutAt int
-	// unlisted is a store whose Regions cannot be read. gap describes a hole in the key space.
-	unlisted id
-	gap      error
+	// unreadableStore is a store whose Regions cannot be read. gapErr describes a hole in the key space.
+	unreadableStore id
+	gapErr          error
 	// reread overrides Regions that are read individually. later overrides the second sample of the
 	// stores.
 	reread map[cluster.RegionID]cluster.Region
@@ -38,16 +38,16 @@ type fakePD struct {
 	// lists records the Region list requests and the peer count passed to each.
 	lists sync.Map
 
-	// asked are the subject stores. If nil, the leaving stores are used.
-	asked []id
-	past  History
-	// beside adds the evidence that does not come from PD.
+	// subjects are the subject stores. If nil, the leaving stores are used.
+	subjects  []id
+	past      History
 	ownLimits []OwnLimit
-	beside    []func(*Evidence)
+	// evidenceEdits add the evidence that does not come from PD.
+	evidenceEdits []func(*Evidence)
 }
 
-// healthy returns a cluster of TiKV stores, the last of which is leaving with the given number of Regions.
-func healthy(stores, regions int) *fakePD {
+// newHealthyCluster returns a cluster of TiKV stores, the last of which is leaving with the given number of Regions.
+func newHealthyCluster(stores, regions int) *fakePD {
 	f := &fakePD{started: noon.Add(-time.Hour), reread: make(map[cluster.RegionID]cluster.Region)}
 	f.snap = &cluster.Snapshot{
 		ReadAt: noon, PDVersion: "v8.5.7", Limits: cluster.StoreLimits{}, Unread: cluster.Unread{},
@@ -65,10 +65,10 @@ func healthy(stores, regions int) *fakePD {
 		f.store(i + 1)
 	}
 
-	leaving(id(stores))(f)
+	offlineStores(id(stores))(f)
 
 	for i := range regions {
-		f.add(id(stores), id(1+i%(stores-1)), id(1+(i+1)%(stores-1)))
+		f.addRegion(id(stores), id(1+i%(stores-1)), id(1+(i+1)%(stores-1)))
 	}
 
 	return f
@@ -91,8 +91,8 @@ func (f *fakePD) store(n id) *cluster.Store {
 	return f.snap.Store(n)
 }
 
-// add returns a new Region with voters on some stores, led by the second.
-func (f *fakePD) add(stores ...id) *cluster.Region {
+// addRegion returns a new Region with voters on some stores, led by the second.
+func (f *fakePD) addRegion(stores ...id) *cluster.Region {
 	n := len(f.regions)
 	r := cluster.Region{
 		ID: cluster.RegionID(1000 + n), ApproximateSizeMiB: 96,
@@ -117,12 +117,12 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 		change(f)
 	}
 
-	if f.asked == nil {
-		f.asked = LeavingStores(f.snap)
+	if f.subjects == nil {
+		f.subjects = LeavingStores(f.snap)
 	}
 
 	ev, err := Collect(t.Context(), f, f.snap, CollectOptions{
-		Stores: f.asked, Past: map[id]History{5: f.past},
+		Stores: f.subjects, Past: map[id]History{5: f.past},
 		Sleep:  func(context.Context, time.Duration) error { return nil },
 		Limits: func() (cluster.StoreLimits, []OwnLimit, error) { return f.snap.Limits, f.ownLimits, nil },
 	})
@@ -135,7 +135,7 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 		ev.Nodes = append(ev.Nodes, TopologyNode{Address: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
 	}
 
-	for _, add := range f.beside {
+	for _, add := range f.evidenceEdits {
 		add(ev)
 	}
 
@@ -160,7 +160,7 @@ func (f *fakePD) list(keep func(cluster.Region) bool) iter.Seq2[cluster.Region, 
 func (f *fakePD) CountedRegionsOfStore(_ context.Context, store id, peers int) iter.Seq2[cluster.Region, error] {
 	f.lists.Store(store, peers)
 
-	if store == f.unlisted {
+	if store == f.unreadableStore {
 		return func(yield func(cluster.Region, error) bool) { yield(cluster.Region{}, errors.New("broken")) }
 	}
 
@@ -210,4 +210,4 @@ func (f *fakePD) Status(context.Context) (cluster.PDStatus, error) {
 	return cluster.PDStatus{StartTime: f.started}, nil
 }
 
-func (f *fakePD) CheckRegionGaps(context.Context) error { return f.gap }
+func (f *fakePD) CheckRegionGaps(context.Context) error { return f.gapErr }

@@ -19,8 +19,8 @@ func seedCount(all uint64) uint64 {
 	return all
 }
 
-// obstacles returns edits that can block the scale-in of the last store, alone or in combination.
-func obstacles(rnd *rand.Rand, last id) []edit {
+// randomObstacles returns edits that can block the scale-in of the last store, alone or in combination.
+func randomObstacles(rnd *rand.Rand, last id) []edit {
 	some := func(most int) (ids []id) {
 		for range 1 + rnd.IntN(most) {
 			ids = append(ids, 1+id(rnd.IntN(int(last)-1)))
@@ -33,12 +33,12 @@ func obstacles(rnd *rand.Rand, last id) []edit {
 	rnd.Shuffle(len(zones), func(i, j int) { zones[i], zones[j] = zones[j], zones[i] })
 
 	return []edit{
-		leaving(some(3)...), silent(minute, some(3)...), silent(hour, some(3)...), full(some(12)...),
-		labelled("specialUse", "reserved", some(12)...), isolated(string(zones)), policy("pd/default", some(5)...),
-		leaderless, noRules,
-		func(f *fakePD) { evicted(some(40)...)(f); ledFromLeaver(f) },
-		func(f *fakePD) { noRules(f); f.add(99, 1, last) },
-		func(f *fakePD) { silent(hour, last)(f); forced(last)(f) },
+		offlineStores(some(3)...), noHeartbeatFor(minute, some(3)...), noHeartbeatFor(hour, some(3)...), fullStores(some(12)...),
+		storeLabel("specialUse", "reserved", some(12)...), isolatedZones(string(zones)), ruleForStores("pd/default", some(5)...),
+		lastRegionLeaderless, noRules,
+		func(f *fakePD) { evictLeaderOn(some(40)...)(f); leadersOnOfflineStore(f) },
+		func(f *fakePD) { noRules(f); f.addRegion(99, 1, last) },
+		func(f *fakePD) { noHeartbeatFor(hour, last)(f); forceDeletedStores(last)(f) },
 	}
 }
 
@@ -50,8 +50,8 @@ func TestBlockedRegionsAlwaysYieldProblem(t *testing.T) {
 	for seed := range seedCount(600) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		n := 4 + rnd.IntN(5)
-		edits := obstacles(rnd, id(n))
-		r := Run(healthy(n, 1+rnd.IntN(60)).collect(t, edits[rnd.IntN(len(edits))], edits[rnd.IntN(len(edits))]))
+		edits := randomObstacles(rnd, id(n))
+		r := Run(newHealthyCluster(n, 1+rnd.IntN(60)).collect(t, edits[rnd.IntN(len(edits))], edits[rnd.IntN(len(edits))]))
 
 		stay := r.Forecast.CountBlocked(0)
 		for _, f := range r.Causes {
@@ -78,19 +78,19 @@ func TestTransientStatesAreNotProblems(t *testing.T) {
 	versions := []string{"v4.0.16", "v5.4.3", "v6.1.7", "v6.5.2", "v7.1.5", "v8.5.3", "v9.0.0-beta.2", "None"}
 	for seed := range seedCount(400) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
-		f := healthy(7+rnd.IntN(6), rnd.IntN(100))
+		f := newHealthyCluster(7+rnd.IntN(6), rnd.IntN(100))
 		for i := range f.regions {
-			f.untidy(rnd, &f.regions[i])
+			f.addTransientState(rnd, &f.regions[i])
 		}
 
-		edits := []edit{version(versions[rnd.IntN(len(versions))]), running(0, "add peer: store [1]")}
+		edits := []edit{pdVersion(versions[rnd.IntN(len(versions))]), runningOperator(0, "add peer: store [1]")}
 		for _, maybe := range []edit{
 			func(f *fakePD) { f.snap.Rules[0].Count = 5 },
 			noRules,
-			silent(30*second, 2),
+			noHeartbeatFor(30*second, 2),
 			func(f *fakePD) {
 				if f.snap.Replication.EnablePlacementRules { // otherwise PD refuses to register TiFlash
-					labelled("engine", "tiflash", 90)(f)
+					storeLabel("engine", "tiflash", 90)(f)
 				}
 			},
 		} {
@@ -103,20 +103,20 @@ func TestTransientStatesAreNotProblems(t *testing.T) {
 			t.Fatalf("seed %d: %s\n%+v", seed, r.Headline, r.Causes)
 		}
 
-		if list := Run(f.collect(t, upAgain)).PreflightChecks(); finding.Verdict(list) != finding.OK {
+		if list := Run(f.collect(t, cancelScaleIn)).PreflightChecks(); finding.Verdict(list) != finding.OK {
 			t.Fatalf("seed %d, before the scale-in: %+v", seed, list)
 		}
 	}
 }
 
-func upAgain(f *fakePD) {
-	s := f.store(f.asked[0])
+func cancelScaleIn(f *fakePD) {
+	s := f.store(f.subjects[0])
 	s.State, s.StateName = cluster.Up, cluster.StateUp
 }
 
-// untidy puts a Region into a transient state. Store 2 may be restarting, so its Regions have their leader
+// addTransientState puts a Region into a transient state. Store 2 may be restarting, so its Regions have their leader
 // elsewhere and no other unhealthy voter.
-func (f *fakePD) untidy(rnd *rand.Rand, r *cluster.Region) {
+func (f *fakePD) addTransientState(rnd *rand.Rand, r *cluster.Region) {
 	extra := cluster.Peer{ID: 5000, StoreID: 3}
 	for r.PeerOn(extra.StoreID) != nil {
 		extra.StoreID++
@@ -153,10 +153,10 @@ func TestLateStoresAreNoAlarm(t *testing.T) {
 	for seed := range uint64(300) {
 		rnd := rand.New(rand.NewPCG(seed, 4))
 		n := 7
-		f := healthy(n, 1+rnd.IntN(6))
+		f := newHealthyCluster(n, 1+rnd.IntN(6))
 
 		for i, r := range f.regions {
-			if f.untidy(rnd, &r); len(r.Peers) >= 3 { // a missing peer is a real fault
+			if f.addTransientState(rnd, &r); len(r.Peers) >= 3 { // a missing peer is a real fault
 				f.regions[i] = r
 			}
 		}
@@ -169,7 +169,7 @@ func TestLateStoresAreNoAlarm(t *testing.T) {
 		f.snap.HasRecentElection = true
 		age := time.Duration(30+rnd.IntN(270)) * second // the new leader has only the persisted heartbeats
 
-		for _, c := range Run(f.collect(t, silent(age, late...), responding(late...))).Causes {
+		for _, c := range Run(f.collect(t, noHeartbeatFor(age, late...), respondingStores(late...))).Causes {
 			if c.Result != note && !c.SpeedOnly && (c.Name != UnconfirmedName || c.Result != undecided) {
 				t.Errorf("seed %d, late stores %v: %+v", seed, late, c)
 			}

@@ -12,39 +12,39 @@ import (
 
 const second = time.Second
 
-func begun(f *fakePD) { f.past.Began = noon.Add(-7 * second) }
+func scaleInJustStarted(f *fakePD) { f.past.Began = noon.Add(-7 * second) }
 
 // The headline reports progress from the first available source, then the blocking cause.
 func TestHeadline(t *testing.T) {
 	for _, e := range []example{
-		given("records", `ok: 2.9 Regions per minute are leaving store 5; about 14 min remaining$`, moved(40*second),
-			moved(20*second)),
-		given("old records", `problem: store 5 has been stalled for 4 min: `, moved(5*minute), moved(4*minute)),
+		given("records", `ok: 2.9 Regions per minute are leaving store 5; about 14 min remaining$`, regionMovedAgo(40*second),
+			regionMovedAgo(20*second)),
+		given("old records", `problem: store 5 has been stalled for 4 min: `, regionMovedAgo(5*minute), regionMovedAgo(4*minute)),
 		given("an operator that does not end", `problem: store 5 has been stalled for 4 min: `,
-			running(4*minute, toStore4)),
-		given("begun from here", `ok: the scale-in of store 5 has just started; about a minute remaining$`, begun),
-		given("moves from before that", `ok: the scale-in of store 5 has just started`, begun, moved(3*minute)),
-		given("earlier readings", `problem: .* stalled for 2h00m: `, counted(3*hour, 44), counted(2*hour, 40)),
-		given("a reading from long ago", `ok: no Region has left store 5 for 3s; check again`, counted(9*hour, 1000)),
-		given("a recent reading", `ok: 60 Regions per minute are leaving store 5`, counted(50*second, 90)),
+			runningOperator(4*minute, toStore4)),
+		given("begun from here", `ok: the scale-in of store 5 has just started; about a minute remaining$`, scaleInJustStarted),
+		given("moves from before that", `ok: the scale-in of store 5 has just started`, scaleInJustStarted, regionMovedAgo(3*minute)),
+		given("earlier readings", `problem: .* stalled for 2h00m: `, pastRegionCount(3*hour, 44), pastRegionCount(2*hour, 40)),
+		given("a reading from long ago", `ok: no Region has left store 5 for 3s; check again`, pastRegionCount(9*hour, 1000)),
+		given("a recent reading", `ok: 60 Regions per minute are leaving store 5`, pastRegionCount(50*second, 90)),
 		given("a second look", `ok: 200 Regions per minute are leaving store 5`, func(f *fakePD) {
 			f.later = []cluster.Store{{
 				ID: 5, RegionCount: 490,
 			}}
 		}),
-		given("empty", `ok: no Region is left on store 5`, only(1, 2, 3)),
-		given("Tombstone", `ok: store 8 is Tombstone, and no Region has a peer on it$`, tombstone, planned(8)),
-		given("the first gate", `problem: .*: the rule checker is paused`, standing, paused("rule"), isolated("ababc")),
-		given("the gate that holds most", `problem: .*: 20 of 40 Regions can go only to`, standing, denied,
-			version("v6.5.2"), full(2, 3, 4)),
-		given("harm comes first", `problem: 1 Region has no leader.*; store 5 has been stalled`, standing, halted, leaderless),
-		given("leaders not reported yet", `problem: .*: the PD leader started`, restarted, moved(2*minute),
-			only(5, 1, 2), leaderless),
-		given("it is close", `unknown: cannot tell: space is tight: 3.8 GiB may not fit`, planned(5),
-			free(1<<30, 1, 2, 3, 4)),
-		given("not read", `unknown: cannot tell: 3 checks could not run$`, planned(5), unreadLimits),
+		given("empty", `ok: no Region is left on store 5`, singleRegionOn(1, 2, 3)),
+		given("Tombstone", `ok: store 8 is Tombstone, and no Region has a peer on it$`, tombstoneStore8, plannedScaleIn(8)),
+		given("the first gate", `problem: .*: the rule checker is paused`, noProgress, pausedCheckers("rule"), isolatedZones("ababc")),
+		given("the gate that holds most", `problem: .*: 20 of 40 Regions can go only to`, noProgress, scheduleDenyLabel,
+			pdVersion("v6.5.2"), fullStores(2, 3, 4)),
+		given("harm comes first", `problem: 1 Region has no leader.*; store 5 has been stalled`, noProgress, schedulingHalted, lastRegionLeaderless),
+		given("leaders not reported yet", `problem: .*: the PD leader started`, pdJustRestarted, regionMovedAgo(2*minute),
+			singleRegionOn(5, 1, 2), lastRegionLeaderless),
+		given("it is close", `unknown: cannot tell: space is tight: 3.8 GiB may not fit`, plannedScaleIn(5),
+			spareBytes(1<<30, 1, 2, 3, 4)),
+		given("not read", `unknown: cannot tell: 3 checks could not run$`, plannedScaleIn(5), unreadLimits),
 	} {
-		r := Run(healthy(5, 40).collect(t, e.edits...))
+		r := Run(newHealthyCluster(5, 40).collect(t, e.edits...))
 		if got := fmt.Sprint(r.Result, ": ", r.Headline); !regexp.MustCompile("^" + e.want).MatchString(got) {
 			t.Errorf("%s: %s\nwant %s", e.name, got, e.want)
 		}
@@ -56,48 +56,48 @@ func TestPreflightChecks(t *testing.T) {
 	const stuck = ` problem stuck-regions`
 	for _, e := range []example{
 		given("healthy", `ok`),
-		given("a peer too few", `ok`, region(5, 1)),
-		given("a peer too many", `ok`, region(5, 1, 2, 3)),
-		given("half done for a moment", `ok`, region(5, 1, 2, 3), halfDone),
-		given("others restart", `ok`, only(5, 1, 2), silent(30*second, 3, 4)),
-		given("another is dead", `ok D20 warning`, only(5, 1, 2), silent(hour, 4)),
-		given("all are busy", `ok D18 warning`, busy(1, 2, 3, 4)),
-		given("an early Tombstone", `ok D22 warning`, tombstone, region(8, 1, 2)),
-		given("no list for the machine count", `ok D40 warning $`, sharedHost, noList(1)),
-		given("another leaves too", `ok`, leaving(6), region(6, 1, 2), leaderless),
+		given("a peer too few", `ok`, addRegionOn(5, 1)),
+		given("a peer too many", `ok`, addRegionOn(5, 1, 2, 3)),
+		given("half done for a moment", `ok`, addRegionOn(5, 1, 2, 3), lastRegionInJointState),
+		given("others restart", `ok`, singleRegionOn(5, 1, 2), noHeartbeatFor(30*second, 3, 4)),
+		given("another is dead", `ok D20 warning`, singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 4)),
+		given("all are busy", `ok D18 warning`, busyStores(1, 2, 3, 4)),
+		given("an early Tombstone", `ok D22 warning`, tombstoneStore8, addRegionOn(8, 1, 2)),
+		given("no list for the machine count", `ok D40 warning $`, store2OnHost1, regionListFails(1)),
+		given("another leaves too", `ok`, offlineStores(6), addRegionOn(6, 1, 2), lastRegionLeaderless),
 
-		given("halted", `problem D13`+stuck, halted),
+		given("halted", `problem D13`+stuck, schedulingHalted),
 		given("no operators", `problem P07`+stuck, operatorLimit(0)),
-		given("paused", `problem P16`+stuck, paused("rule")),
-		given("a recovery", `problem D21`+stuck, recovery),
-		given("no store may lead", `problem D12`+stuck, evicted(1, 2, 3, 4), ledFromLeaver),
-		given("an unknown store, without rules", `problem D07`+stuck, noRules, region(99, 1, 5)),
-		given("no leader", `problem D02`+stuck, leaderless),
-		given("a forced store was never heard", `problem.* D02`+stuck, only(4, 5, 1),
-			last(func(r *cluster.Region) { r.Leader = r.Peers[2] }),
-			leaving(4), forced(4), unheard(4), silent(hour, 5)),
-		given("a majority is not known, and others are lost", `problem D02`+stuck, only(5, 1, 1), region(2, 3, 4),
-			silent(hour, 2, 3)),
-		given("half done for minutes", `problem D16`+stuck, only(5, 1, 2), halfDone, running(75*second, "")),
-		given("too few stores", `problem D01`+stuck, only(5, 1, 2), absent(3, 4)),
-		given("too many leave", `problem D11`+stuck, only(5, 1, 2), absent(3), leaving(4)),
-		given("isolation", `problem D14`+stuck, isolated("ababc")),
-		given("the others are dead", `problem D20`+stuck, only(5, 1, 2), silent(2*minute, 3, 4)),
-		given("full", `problem D10 problem low-space`, free(1<<20, 1, 2, 3, 4)),
-		given("another takes the room", `problem D10 problem low-space`, free(5<<30/4, 1, 2, 3, 4), leaving(6), func(f *fakePD) {
+		given("paused", `problem P16`+stuck, pausedCheckers("rule")),
+		given("a recovery", `problem D21`+stuck, unsafeRecoveryRunning),
+		given("no store may lead", `problem D12`+stuck, evictLeaderOn(1, 2, 3, 4), leadersOnOfflineStore),
+		given("an unknown store, without rules", `problem D07`+stuck, noRules, addRegionOn(99, 1, 5)),
+		given("no leader", `problem D02`+stuck, lastRegionLeaderless),
+		given("a forced store was never heard", `problem.* D02`+stuck, singleRegionOn(4, 5, 1),
+			editLastRegion(func(r *cluster.Region) { r.Leader = r.Peers[2] }),
+			offlineStores(4), forceDeletedStores(4), noHeartbeatEver(4), noHeartbeatFor(hour, 5)),
+		given("a majority is not known, and others are lost", `problem D02`+stuck, singleRegionOn(5, 1, 1), addRegionOn(2, 3, 4),
+			noHeartbeatFor(hour, 2, 3)),
+		given("half done for minutes", `problem D16`+stuck, singleRegionOn(5, 1, 2), lastRegionInJointState, runningOperator(75*second, "")),
+		given("too few stores", `problem D01`+stuck, singleRegionOn(5, 1, 2), withoutStores(3, 4)),
+		given("too many leave", `problem D11`+stuck, singleRegionOn(5, 1, 2), withoutStores(3), offlineStores(4)),
+		given("isolation", `problem D14`+stuck, isolatedZones("ababc")),
+		given("the others are dead", `problem D20`+stuck, singleRegionOn(5, 1, 2), noHeartbeatFor(2*minute, 3, 4)),
+		given("full", `problem D10 problem low-space`, spareBytes(1<<20, 1, 2, 3, 4)),
+		given("another takes the room", `problem D10 problem low-space`, spareBytes(5<<30/4, 1, 2, 3, 4), offlineStores(6), func(f *fakePD) {
 			for range 30 { // 40 Regions would fit, and 70 do not
-				f.add(6, 1, 2)
+				f.addRegion(6, 1, 2)
 			}
 		}),
 
-		given("it hardly fits", `unknown D10 unknown low-space`, free(1<<30, 1, 2, 3, 4)),
-		given("a gap, and others are lost", `unknown D02 warning .* D02 unknown stuck-regions$`, only(5, 1, 4),
-			region(2, 3, 4), labelled("a", "b", 6),
-			silent(hour, 2, 3), gap),
-		given("no list of another that leaves", `unknown D02 unknown stuck-regions$`, leaving(6), noList(6)),
+		given("it hardly fits", `unknown D10 unknown low-space`, spareBytes(1<<30, 1, 2, 3, 4)),
+		given("a gap, and others are lost", `unknown D02 warning .* D02 unknown stuck-regions$`, singleRegionOn(5, 1, 4),
+			addRegionOn(2, 3, 4), storeLabel("a", "b", 6),
+			noHeartbeatFor(hour, 2, 3), keyRangeGap),
+		given("no list of another that leaves", `unknown D02 unknown stuck-regions$`, offlineStores(6), regionListFails(6)),
 		given("the list breaks off", `unknown D02 unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
 	} {
-		list := Run(healthy(5, 40).collect(t, append(e.edits, planned(5))...)).PreflightChecks()
+		list := Run(newHealthyCluster(5, 40).collect(t, append(e.edits, plannedScaleIn(5))...)).PreflightChecks()
 		got := finding.Verdict(list).String()
 		for _, f := range list {
 			if f.Result != finding.OK {
@@ -112,8 +112,8 @@ func TestPreflightChecks(t *testing.T) {
 }
 
 func TestLimitsThatStopOneStoreRefuseTheNext(t *testing.T) {
-	asked := func(f *fakePD) { f.asked = []id{4, 5} }
-	list := Run(healthy(5, 40).collect(t, only(5, 1, 2), standing, addPeers(0.001, 1, 2, 3, 4), asked)).PreflightChecks()
+	asked := func(f *fakePD) { f.subjects = []id{4, 5} }
+	list := Run(newHealthyCluster(5, 40).collect(t, singleRegionOn(5, 1, 2), noProgress, addPeerLimit(0.001, 1, 2, 3, 4), asked)).PreflightChecks()
 	if f := list[0]; f.ID != "D03" || f.Result != finding.Problem || f.Risk != RiskStuckRegions {
 		t.Errorf("the first finding is %+v", f)
 	}
@@ -148,7 +148,7 @@ func TestStoreThatJoinsDuringTheDiagnosisHasNoOrphans(t *testing.T) {
 		f.later = []cluster.Store{joined}
 	}
 
-	for _, f := range Run(healthy(5, 40).collect(t, region(1, 2, 99), joins)).Causes {
+	for _, f := range Run(newHealthyCluster(5, 40).collect(t, addRegionOn(1, 2, 99), joins)).Causes {
 		if f.ID == "D07" {
 			t.Errorf("got the finding %q", f.Summary)
 		}

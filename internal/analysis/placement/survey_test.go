@@ -9,7 +9,7 @@ import (
 )
 
 // forecast returns the forecast for the leaving stores with n copies of the scene's Region.
-func (s *scene) forecast(n int, leaving ...cluster.StoreID) Forecast {
+func (s *fixture) forecast(n int, leaving ...cluster.StoreID) Forecast {
 	survey := New(s.Snapshot, leaving, nil).NewSurvey()
 	for _, id := range leaving {
 		for range n {
@@ -28,45 +28,45 @@ func TestRoom(t *testing.T) {
 		}
 	}
 
-	compressed := func(s *scene) {
+	compressed := func(s *fixture) {
 		s.Stores[0].RegionSizeMiB, s.Stores[0].Used = 48000, cluster.Size{Bytes: 24000 * cluster.MiB, Known: true}
 	}
 
-	bloated := func(s *scene) {
+	bloated := func(s *fixture) {
 		s.Stores[0].StateName = cluster.StateOffline
 		s.Stores[0].RegionSizeMiB, s.Stores[0].Used = 48000, cluster.Size{Bytes: 62000 * cluster.MiB, Known: true}
 		s.Stores[1].RegionSizeMiB, s.Stores[1].Used = 100, cluster.Size{Bytes: 100 * cluster.MiB, Known: true}
 	}
 
-	large := func(s *scene) { s.Store(5).Available.Bytes, s.Store(6).Available.Bytes = 900*gib, 900*gib }
+	large := func(s *fixture) { s.Store(5).Available.Bytes, s.Store(6).Available.Bytes = 900*gib, 900*gib }
 
-	given("too much", newScene("abca").forecast(500, 1), cluster.No, 0)
-	given("close", newScene("abca").forecast(400, 1), cluster.Inconclusive, 0)
-	given("compressed", newScene("abca", compressed).forecast(500, 1), cluster.Yes, 0)
-	given("not compressed, as only the store that leaves shows", newScene("abca", bloated).forecast(330, 1), cluster.Inconclusive, 0)
-	given("the rest goes to another zone", newScene("abcab").forecast(500, 1), cluster.Yes, 6)
+	given("too much", newFixture("abca").forecast(500, 1), cluster.No, 0)
+	given("close", newFixture("abca").forecast(400, 1), cluster.Inconclusive, 0)
+	given("compressed", newFixture("abca", compressed).forecast(500, 1), cluster.Yes, 0)
+	given("not compressed, as only the store that leaves shows", newFixture("abca", bloated).forecast(330, 1), cluster.Inconclusive, 0)
+	given("the rest goes to another zone", newFixture("abcab").forecast(500, 1), cluster.Yes, 6)
 
 	// Each of three new stores gets a replica of everything.
-	given("three leave", newScene("aaaaaa", large).forecast(300, 1, 2, 3), cluster.Yes, 0)
-	given("one new store is too small", newScene("aaaaaa", large).forecast(500, 1, 2, 3), cluster.No, 0)
-	given("also without rules", newScene("aaaaaa", large, rulesOff).forecast(500, 1, 2, 3), cluster.No, 0)
-	given("two in each zone", newScene("abcaabbcc", isolated).forecast(700, 1, 2, 3), cluster.Yes, 0)
-	given("these are too few", newScene("abcaabbcc", isolated).forecast(1000, 1, 2, 3), cluster.No, 0)
+	given("three leave", newFixture("aaaaaa", large).forecast(300, 1, 2, 3), cluster.Yes, 0)
+	given("one new store is too small", newFixture("aaaaaa", large).forecast(500, 1, 2, 3), cluster.No, 0)
+	given("also without rules", newFixture("aaaaaa", large, rulesOff).forecast(500, 1, 2, 3), cluster.No, 0)
+	given("two in each zone", newFixture("abcaabbcc", zoneIsolation).forecast(700, 1, 2, 3), cluster.Yes, 0)
+	given("these are too few", newFixture("abcaabbcc", zoneIsolation).forecast(1000, 1, 2, 3), cluster.No, 0)
 }
 
 // A store with little room, which takes one small Region, must not hide one that overflows.
 func TestRoomBesideNearlyFullStore(t *testing.T) {
-	s := newScene("abcab", isolated)
+	s := newFixture("abcab", zoneIsolation)
 	s.Store(5).Available.Bytes -= 40*gib - 10*cluster.MiB
 
 	survey := New(s.Snapshot, ids{1, 2}, nil).NewSurvey()
 
-	on(1, 5, 3)(s)
+	votersOn(1, 5, 3)(s)
 	for range 1000 {
 		survey.Add(s.region, 1)
 	}
 
-	on(2, 4, 3)(s)
+	votersOn(2, 4, 3)(s)
 	s.region.ApproximateSizeMiB = 1
 	survey.Add(s.region, 2)
 
@@ -78,7 +78,7 @@ func TestRoomBesideNearlyFullStore(t *testing.T) {
 // 60 Regions leave store 1.
 func TestTime(t *testing.T) {
 	given := func(zones, want string, edits ...edit) {
-		o := newScene(zones, edits...).forecast(60, 1)
+		o := newFixture(zones, edits...).forecast(60, 1)
 
 		got := o.UnknownTimeReason
 		if e := EstimateOf(o.AtLeast, o.Slowest); e != nil {
@@ -91,39 +91,39 @@ func TestTime(t *testing.T) {
 	}
 
 	limit := func(id cluster.StoreID, add, remove float64) edit {
-		return func(s *scene) { s.Limits[id] = cluster.StoreLimit{AddPeer: add, RemovePeer: remove} }
+		return func(s *fixture) { s.Limits[id] = cluster.StoreLimit{AddPeer: add, RemovePeer: remove} }
 	}
 
-	size := func(mib int64) edit { return func(s *scene) { s.region.ApproximateSizeMiB = mib } }
-	offline := func(s *scene) { s.Store(1).State, s.Store(1).StateName = cluster.Offline, cluster.StateOffline }
+	size := func(mib int64) edit { return func(s *fixture) { s.region.ApproximateSizeMiB = mib } }
+	offline := func(s *fixture) { s.Store(1).State, s.Store(1).StateName = cluster.Offline, cluster.StateOffline }
 
 	given("abcab", "4m0s, store limit: store 4 accepts 15 Regions per minute")
 	given("abcaa", "1m0s, store limit: stores 4 and 5 together accept 60 Regions per minute", limit(4, 45, 15))
-	given("abcaa", "4m0s, store limit: store 4 accepts 15 Regions per minute", silent(5, cluster.StateDisconnected))
+	given("abcaa", "4m0s, store limit: store 4 accepts 15 Regions per minute", storeInState(5, cluster.StateDisconnected))
 	given("abca", "48s, store limit: store 4 accepts 75 Regions per minute", size(20))
 	given("abca", "6m0s, store limit: store 1 releases 10 Regions per minute", limit(1, 15, 10), offline)
 	given("abca", "4m0s, store limit: store 4 accepts 15 Regions per minute", limit(1, 15, 10))
 
 	given("abca", "", size(1))
-	given("abca", "", func(s *scene) { s.Schedule.StoreLimitVersion = "v2" })
+	given("abca", "", func(s *fixture) { s.Schedule.StoreLimitVersion = "v2" })
 	given("abca", "PD moves only 64 Regions at a time (replica-schedule-limit)", limit(4, 0, 0))
 	given("abca", "PD does not yet know the size of 60 Regions", size(0))
-	given("abca", "60 Regions are waiting for store 4, which cannot receive Regions now", silent(4, cluster.StateDisconnected))
+	given("abca", "60 Regions are waiting for store 4, which cannot receive Regions now", storeInState(4, cluster.StateDisconnected))
 
 	// Without placement rules, PD waits for a learner. Only its own store can be the reason.
 	given("abcab", "Regions are waiting for a replica on a disconnected store",
-		rulesOff, learner(4), silent(4, cluster.StateDisconnected))
-	given("abcab", "", rulesOff, learner(4), silent(5, cluster.StateDisconnected))
+		rulesOff, learnerOn(4), storeInState(4, cluster.StateDisconnected))
+	given("abcab", "", rulesOff, learnerOn(4), storeInState(5, cluster.StateDisconnected))
 
 	// The only target store has an extra peer, which PD keeps while the leaving store is disconnected.
 	given("abca", "Regions are waiting for a replica on a disconnected store",
-		on(2, 1, 3), learner(4), silent(1, cluster.StateDisconnected))
+		votersOn(2, 1, 3), learnerOn(4), storeInState(1, cluster.StateDisconnected))
 }
 
 // The duration is unknown if it depends on PD's other work.
 func TestTimeBesideOtherWork(t *testing.T) {
 	given := func(asked, others int, want string, edits ...edit) {
-		s := newScene("abcaa", edits...)
+		s := newFixture("abcaa", edits...)
 		s.Store(4).State = cluster.Offline
 
 		survey := New(s.Snapshot, ids{1}, s.running).NewSurvey()
@@ -131,7 +131,7 @@ func TestTimeBesideOtherWork(t *testing.T) {
 			survey.Add(s.region, 1)
 		}
 
-		on(4, 2, 3)(s)
+		votersOn(4, 2, 3)(s)
 		for range others {
 			survey.AddOther(s.region, 4, New(s.Snapshot, nil, nil))
 		}
@@ -141,7 +141,7 @@ func TestTimeBesideOtherWork(t *testing.T) {
 		}
 	}
 
-	swaps := func(s *scene) { s.running = []cluster.Operator{{RegionID: 7, Desc: "replace-rule-swap-fit-peer"}} }
+	swaps := func(s *fixture) { s.running = []cluster.Operator{{RegionID: 7, Desc: "replace-rule-swap-fit-peer"}} }
 
 	given(40, 40, "")
 	given(2, 40, "other stores that are being scaled in share the same store limits")
@@ -151,23 +151,23 @@ func TestTimeBesideOtherWork(t *testing.T) {
 // The reported filter is the only one that rejects a target store.
 func TestBlockedRegions(t *testing.T) {
 	given := func(want string, edits ...edit) {
-		h := newScene("abca", edits...).forecast(1, 1).Blocked[0]
+		h := newFixture("abca", edits...).forecast(1, 1).Blocked[0]
 		if got := fmt.Sprint(h.Reason, " ", h.Filter, " ", h.Targets, h.Missing); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 
-	leaves := func(s *scene) { s.Store(4).State = cluster.Offline }
+	leaves := func(s *fixture) { s.Store(4).State = cluster.Offline }
 
-	given("target-busy busy [4] 0", busy)
-	given("no-target low-space [4] 1", full)
+	given("target-busy busy [4] 0", busyStore4)
+	given("no-target low-space [4] 1", fullStore4)
 	given("no-target removing [4] 1", leaves)
-	given("no-target has-peer [] 1", leaves, silent(4, cluster.StateDisconnected)) // it cannot stay
+	given("no-target has-peer [] 1", leaves, storeInState(4, cluster.StateDisconnected)) // it cannot stay
 }
 
 func TestLackingReplicas(t *testing.T) {
-	for _, edits := range [][]edit{{on(1)}, {on(1), rulesOff}} {
-		s := newScene("a", edits...)
+	for _, edits := range [][]edit{{votersOn(1)}, {votersOn(1), rulesOff}} {
+		s := newFixture("a", edits...)
 		survey := New(s.Snapshot, nil, nil).NewSurvey()
 		survey.AddLacking(s.region)
 
@@ -179,24 +179,24 @@ func TestLackingReplicas(t *testing.T) {
 
 // The cases count how many of 10 Regions lose quorum if a zone fails, before and after the scale-in.
 func TestExposure(t *testing.T) {
-	given := func(name string, s *scene, today, after int) {
+	given := func(name string, s *fixture, today, after int) {
 		if e := s.forecast(10, 1).Exposed[0]; e.Today.Count != today || e.After.Count != after {
 			t.Errorf("%s: %+v, want %d and %d", name, e, today, after)
 		}
 	}
 
-	unlabelled := func(s *scene) { s.Rules[0].LocationLabels, s.Replication.LocationLabels = nil, []string{"zone"} }
+	unlabelled := func(s *fixture) { s.Rules[0].LocationLabels, s.Replication.LocationLabels = nil, []string{"zone"} }
 
-	given("another zone is free", newScene("abcd"), 0, 0)
-	given("two replicas share a zone", newScene("abcb"), 0, 10)
-	given("they do already", newScene("abcb", on(1, 2, 4)), 10, 10)
-	given("a replica too many", newScene("abcd", on(1, 2, 3, 4)), 0, 0)
-	given("PD drops it, and then takes either store", newScene("abcdb", on(1, 2, 3, 4), unlabelled), 0, 10)
+	given("another zone is free", newFixture("abcd"), 0, 0)
+	given("two replicas share a zone", newFixture("abcb"), 0, 10)
+	given("they do already", newFixture("abcb", votersOn(1, 2, 4)), 10, 10)
+	given("a replica too many", newFixture("abcd", votersOn(1, 2, 3, 4)), 0, 0)
+	given("PD drops it, and then takes either store", newFixture("abcdb", votersOn(1, 2, 3, 4), unlabelled), 0, 10)
 }
 
 // A Region's target stores are based on its current peers, even while PD moves another of them.
 func TestExposureOfMovingRegion(t *testing.T) {
-	s := newScene("abcabc", operator("mv peer: store [2] to [5]", "region"))
+	s := newFixture("abcabc", runningOperator("mv peer: store [2] to [5]", "region"))
 
 	survey := New(s.Snapshot, ids{1}, s.running).NewSurvey()
 	survey.Add(s.region, 1)
@@ -208,7 +208,7 @@ func TestExposureOfMovingRegion(t *testing.T) {
 
 // 30 GiB go to the two other disks of the zone. A dead store does not count.
 func TestZones(t *testing.T) {
-	zones := newScene("abcaad", silent(6, cluster.StateDown)).forecast(320, 1).Zones
+	zones := newFixture("abcaad", storeInState(6, cluster.StateDown)).forecast(320, 1).Zones
 	a, b, d := zones[0], zones[1], zones[3]
 
 	if !a.Receives || a.Now.Stores != 3 || a.After.Stores != 2 || a.After.Disk != 0.55 || a.After.Regions != 1160 ||
@@ -219,7 +219,7 @@ func TestZones(t *testing.T) {
 
 // A store that receives nothing must not hide the load of the store that receives everything.
 func TestZoneForecastCountsOnlyTargetStores(t *testing.T) {
-	s := newScene("abcaa")
+	s := newFixture("abcaa")
 	s.Store(5).RegionCount = 0
 	s.Store(5).Labels = append(s.Store(5).Labels, cluster.Label{Key: "specialUse", Value: "reserved"})
 
@@ -230,7 +230,7 @@ func TestZoneForecastCountsOnlyTargetStores(t *testing.T) {
 
 // A zone has one peer of each of the 300 Regions, however high the weights of its stores are.
 func TestWeightsKeepZonesApart(t *testing.T) {
-	s := newScene("abcadd")
+	s := newFixture("abcadd")
 	for i, regions := range []int{300, 150, 150, 0, 150, 150} {
 		s.Stores[i].RegionCount, s.Stores[i].LeaderCount = regions, regions/3
 		s.Stores[i].Capacity.Bytes, s.Stores[i].Available.Bytes = 2000*gib, 1900*gib
@@ -246,12 +246,12 @@ func TestWeightsKeepZonesApart(t *testing.T) {
 
 // BenchmarkSurvey evaluates 30,000 Regions of one store among 90 in three zones.
 func BenchmarkSurvey(b *testing.B) {
-	s := newScene(strings.Repeat("abc", 30))
+	s := newFixture(strings.Repeat("abc", 30))
 
 	for b.Loop() {
 		survey := New(s.Snapshot, ids{1}, nil).NewSurvey()
 		for i := range cluster.StoreID(30_000) {
-			on(1, i%30*3+2, i/30%30*3+3)(s)
+			votersOn(1, i%30*3+2, i/30%30*3+3)(s)
 			survey.Add(s.region, 1)
 		}
 	}

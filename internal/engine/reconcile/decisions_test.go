@@ -17,9 +17,9 @@ import (
 )
 
 func TestJobOnlyNarrows(t *testing.T) {
-	specify(t, "an added store and a later target approve nothing", func(w *world) {
+	runInWorld(t, "an added store and a later target approve nothing", func(w *world) {
 		w.wantError(w.apply(func(p *reconcile.Pass) *reconcile.Change {
-			w.forge(func(j *job.Job) {
+			w.forgeJob(func(j *job.Job) {
 				j.Spec.Stores = []job.StoreSpec{{ID: 4, Target: job.Removed}, {ID: 5, Target: job.Removed}}
 			})
 
@@ -31,94 +31,94 @@ func TestJobOnlyNarrows(t *testing.T) {
 		w.wantTrace()
 	})
 
-	specify(t, "an earlier target stops the store", func(w *world) {
-		w.at(1, func() { w.forge(func(j *job.Job) { j.Spec.Stores[0].Target = job.Tombstone }) })
-		w.at(2, w.bury)
-		w.wantError(w.run(w.queue(), 4), "no longer includes the store")
+	runInWorld(t, "an earlier target stops the store", func(w *world) {
+		w.atMinute(1, func() { w.forgeJob(func(j *job.Job) { j.Spec.Stores[0].Target = job.Tombstone }) })
+		w.atMinute(2, w.endScaleIns)
+		w.wantError(w.run(w.queueOperation(), 4), "no longer includes the store")
 		w.wantTrace("start 4")
 	})
 
-	specify(t, "an erased cancellation stays in force", func(w *world) {
-		w.at(1, func() { w.cancel(5) })
-		w.at(2, func() { w.forge(func(j *job.Job) { j.Spec.Stores[1].Cancelled = nil }) })
-		w.at(3, w.bury)
-		w.must(w.run(w.queue(), 4, 5))
+	runInWorld(t, "an erased cancellation stays in force", func(w *world) {
+		w.atMinute(1, func() { w.cancel(5) })
+		w.atMinute(2, func() { w.forgeJob(func(j *job.Job) { j.Spec.Stores[1].Cancelled = nil }) })
+		w.atMinute(3, w.endScaleIns)
+		w.must(w.run(w.queueOperation(), 4, 5))
 		w.wantTrace("start 4", "clean 4")
 	})
 
-	specify(t, "a deleted job ends the operation", func(w *world) {
-		w.at(1, func() { w.deleteJobs(); w.bury() })
-		w.wantError(w.run(w.queue(), 4, 5), "cannot continue without the approved job")
+	runInWorld(t, "a deleted job ends the operation", func(w *world) {
+		w.atMinute(1, func() { w.deleteJobs(); w.endScaleIns() })
+		w.wantError(w.run(w.queueOperation(), 4, 5), "cannot continue without the approved job")
 		w.wantTrace("start 4")
 	})
 }
 
 func TestCancellation(t *testing.T) {
-	specify(t, "of a queued store lets the others finish", func(w *world) {
-		w.at(1, func() { w.cancel(5); w.bury() })
-		w.at(2, w.bury)
-		w.must(w.run(w.queue(), 4, 5, 6))
+	runInWorld(t, "of a queued store lets the others finish", func(w *world) {
+		w.atMinute(1, func() { w.cancel(5); w.endScaleIns() })
+		w.atMinute(2, w.endScaleIns)
+		w.must(w.run(w.queueOperation(), 4, 5, 6))
 		w.wantTrace("start 4", "clean 4", "start 6", "clean 6")
 		w.wantMessage("alice@ops cancelled store 5")
 	})
 
-	specify(t, "of an Offline store stops the queue", func(w *world) {
-		w.at(1, func() { w.cancel(4); w.pd.CancelDelete(4) })
-		w.wantKind(w.run(w.queue(), 4, 5), failure.Cancelled)
+	runInWorld(t, "of an Offline store stops the queue", func(w *world) {
+		w.atMinute(1, func() { w.cancel(4); w.pd.CancelDelete(4) })
+		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
 		w.wantTrace("start 4")
 	})
 
-	specify(t, "of a Tombstone store keeps its data", func(w *world) {
-		w.at(1, func() { w.bury(); w.cancel(4) })
-		w.wantKind(w.run(w.queue(), 4, 5), failure.Cancelled)
+	runInWorld(t, "of a Tombstone store keeps its data", func(w *world) {
+		w.atMinute(1, func() { w.endScaleIns(); w.cancel(4) })
+		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
 		w.wantTrace("start 4")
 	})
 
-	specify(t, "at the prompt holds", func(w *world) {
+	runInWorld(t, "at the prompt holds", func(w *world) {
 		w.config.Interactive = true
 		w.onConfirm = func() error { w.cancel(4); return nil }
-		w.must(w.run(w.queue(), 4))
+		w.must(w.run(w.queueOperation(), 4))
 		w.wantTrace()
 	})
 
-	specify(t, "during the wait for the lock holds", func(w *world) {
+	runInWorld(t, "during the wait for the lock holds", func(w *world) {
 		w.lockAsOther()
 		time.AfterFunc(pollInterval/4, func() { w.cancel(4); w.pd.Delete(state.ClusterLock) })
-		w.must(w.run(w.queue(), 4))
+		w.must(w.run(w.queueOperation(), 4))
 		w.wantTrace()
 	})
 
 	// cancelled leaves store 4 Up and cancelled, and its job deleted.
 	cancelled := func(w *world) {
-		w.at(1, func() { w.cancel(4); w.pd.CancelDelete(4) })
-		w.wantKind(w.run(w.queue(), 4), failure.Cancelled)
+		w.atMinute(1, func() { w.cancel(4); w.pd.CancelDelete(4) })
+		w.wantKind(w.run(w.queueOperation(), 4), failure.Cancelled)
 		w.deleteJobs()
-		w.at(1, w.bury)
-		w.at(2, w.bury)
+		w.atMinute(1, w.endScaleIns)
+		w.atMinute(2, w.endScaleIns)
 		w.trace = nil
 	}
 
-	specify(t, "outlives its job", func(w *world) {
+	runInWorld(t, "outlives its job", func(w *world) {
 		cancelled(w)
-		w.must(w.run(w.queue(), 4))
+		w.must(w.run(w.queueOperation(), 4))
 		w.wantTrace()
 		w.wantMessage("will not be removed")
 	})
 
-	specify(t, "is lifted by a person", func(w *world) {
+	runInWorld(t, "is lifted by a person", func(w *world) {
 		cancelled(w)
 		w.config.Interactive = true
-		w.must(w.run(w.queue(), 4))
+		w.must(w.run(w.queueOperation(), 4))
 		w.wantTrace("start 4", "clean 4")
 	})
 
-	specify(t, "is lifted by a command with other names", func(w *world) {
+	runInWorld(t, "is lifted by a command with other names", func(w *world) {
 		cancelled(w)
-		w.must(w.run(w.queue(), 4, 5))
+		w.must(w.run(w.queueOperation(), 4, 5))
 		w.wantTrace("start 4", "clean 4", "start 5", "clean 5")
 	})
 
-	specify(t, "holds against a command whose job is among the oldest", func(w *world) {
+	runInWorld(t, "holds against a command whose job is among the oldest", func(w *world) {
 		nothing := operation(job.Offline, pendingTask(func(context.Context, *reconcile.Pass) error { return nil }))
 
 		w.must(w.run(nothing, 4))
@@ -141,19 +141,19 @@ func TestCancellation(t *testing.T) {
 }
 
 func TestConflict(t *testing.T) {
-	specify(t, "stops the queue, and withdraws the approval of the store", func(w *world) {
-		w.at(1, func() { w.pd.CancelDelete(4) })
-		w.wantKind(w.run(w.queue(), 4, 5), failure.Cancelled)
+	runInWorld(t, "stops the queue, and withdraws the approval of the store", func(w *world) {
+		w.atMinute(1, func() { w.pd.CancelDelete(4) })
+		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
 
 		w.deleteJobs()
-		w.at(1, w.bury)
-		w.must(w.run(w.queue(), 4, 5))
+		w.atMinute(1, w.endScaleIns)
+		w.must(w.run(w.queueOperation(), 4, 5))
 		w.wantTrace("start 4", "start 5", "clean 5")
 		w.wantMessage("another tool cancelled it")
 	})
 
-	specify(t, "is found although no process was running", func(w *world) {
-		op := w.queue()
+	runInWorld(t, "is found although no process was running", func(w *world) {
+		op := w.queueOperation()
 		op.Timeout = time.Minute
 
 		w.wantKind(w.run(op, 4), failure.InProgress)
@@ -175,39 +175,39 @@ func TestRestore(t *testing.T) {
 		}
 	}
 
-	specify(t, "delays a job beyond the progress deadline", func(w *world) {
-		w.at(1, func() { restore(w) })
-		w.at(35, func() { w.did("resume"); w.pd.DeleteStore(4); w.pd.Delete(pdkeys.SchedulingKey) })
-		w.at(36, w.bury)
-		w.must(w.run(w.queue(), 4))
+	runInWorld(t, "delays a job beyond the progress deadline", func(w *world) {
+		w.atMinute(1, func() { restore(w) })
+		w.atMinute(35, func() { w.addTrace("resume"); w.pd.DeleteStore(4); w.pd.Delete(pdkeys.SchedulingKey) })
+		w.atMinute(36, w.endScaleIns)
+		w.must(w.run(w.queueOperation(), 4))
 		w.wantTrace("start 4", "resume", "clean 4")
 		w.wantMessage("PD was restored from a backup")
 		wantNoCancellation(w)
 	})
 
-	specify(t, "leaves a job in progress at its timeout", func(w *world) {
-		op := w.queue()
+	runInWorld(t, "leaves a job in progress at its timeout", func(w *world) {
+		op := w.queueOperation()
 		op.Timeout = 2 * time.Minute
 
-		w.at(1, func() { restore(w) })
+		w.atMinute(1, func() { restore(w) })
 		w.wantError(w.run(op, 4, 5), "waiting for ebb pd resume")
 		w.wantTrace("start 4")
 		wantNoCancellation(w)
 	})
 
-	specify(t, "of a backup in which the store was Up is no cancellation", func(w *world) {
-		w.at(1, func() { restore(w) })
-		w.at(2, func() { w.pd.Delete(pdkeys.SchedulingKey) })
-		w.wantError(w.run(w.queue(), 4, 5), "is Up since PD was restored")
+	runInWorld(t, "of a backup in which the store was Up is no cancellation", func(w *world) {
+		w.atMinute(1, func() { restore(w) })
+		w.atMinute(2, func() { w.pd.Delete(pdkeys.SchedulingKey) })
+		w.wantError(w.run(w.queueOperation(), 4, 5), "is Up since PD was restored")
 		w.wantTrace("start 4")
 	})
 
-	specify(t, "of a backup in which the only store was Up is no missed deadline", func(w *world) {
-		op := w.queue()
+	runInWorld(t, "of a backup in which the only store was Up is no missed deadline", func(w *world) {
+		op := w.queueOperation()
 		op.Unattended = false // a summary then follows only a deadline
 
-		w.at(1, func() { restore(w) })
-		w.at(2, func() { w.pd.Delete(pdkeys.SchedulingKey) })
+		w.atMinute(1, func() { restore(w) })
+		w.atMinute(2, func() { w.pd.Delete(pdkeys.SchedulingKey) })
 
 		err := w.run(op, 4)
 		if w.wantError(err, "is Up since PD was restored"); strings.Contains(fmt.Sprint(err), "finished") {

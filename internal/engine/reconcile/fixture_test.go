@@ -52,8 +52,8 @@ type world struct {
 	trace    []string
 }
 
-// specify runs a subtest in a new world.
-func specify(t *testing.T, name string, test func(w *world)) {
+// runInWorld runs a subtest in a new world.
+func runInWorld(t *testing.T, name string, test func(w *world)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := &world{T: t, pd: pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://pd:2379")), stateDir: t.TempDir()}
@@ -75,17 +75,17 @@ func (w *world) Confirm(context.Context, *reconcile.Confirmation) error {
 	return w.onConfirm()
 }
 
-func record[T any](w *world, list *[]T, item T) {
+func appendLocked[T any](w *world, list *[]T, item T) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	*list = append(*list, item)
 }
 
-func (w *world) Report(e reconcile.Event) { record(w, &w.events, e) }
-func (w *world) Note(text string)         { record(w, &w.messages, text) }
-func (w *world) Warn(text string)         { record(w, &w.messages, text) }
-func (w *world) Hint(text string)         { record(w, &w.messages, text) }
+func (w *world) Report(e reconcile.Event) { appendLocked(w, &w.events, e) }
+func (w *world) Note(text string)         { appendLocked(w, &w.messages, text) }
+func (w *world) Warn(text string)         { appendLocked(w, &w.messages, text) }
+func (w *world) Hint(text string)         { appendLocked(w, &w.messages, text) }
 
 func (w *world) StartRegionScan() (update func(int), done func()) { return func(int) {}, func() {} }
 
@@ -96,8 +96,10 @@ func (w *world) SaveBeforeChange(context.Context, *session.Session) {
 	}
 }
 
-// did adds an entry to the trace.
-func (w *world) did(format string, args ...any) { record(w, &w.trace, fmt.Sprintf(format, args...)) }
+// addTrace adds an entry to the trace.
+func (w *world) addTrace(format string, args ...any) {
+	appendLocked(w, &w.trace, fmt.Sprintf(format, args...))
+}
 
 // eventsOf returns the reported events of one type.
 func eventsOf[E reconcile.Event](w *world) (found []E) {
@@ -170,7 +172,7 @@ func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 // step returns a step that only adds its kind and its store to the trace.
 func (w *world) step(kind change.Kind, id cluster.StoreID) change.Step {
 	return change.Step{Kind: kind, StoreID: id, Text: string(kind), Do: func(context.Context) (string, error) {
-		w.did("%s %d", kind, id)
+		w.addTrace("%s %d", kind, id)
 		return "", nil
 	}}
 }
@@ -215,16 +217,16 @@ func (w *world) apply(build func(*reconcile.Pass) *reconcile.Change) error {
 	})), 4)
 }
 
-// queue returns a scale-in that removes its stores one by one. A store is Offline until [world.bury] is called for
+// queueOperation returns a scale-in that removes its stores one by one. A store is Offline until [world.endScaleIns] is called for
 // it. The trace gets "start N" and "clean N".
-func (w *world) queue() reconcile.Operation {
+func (w *world) queueOperation() reconcile.Operation {
 	start := pendingTask(func(ctx context.Context, p *reconcile.Pass) error {
 		id := p.Stores[0].ID
 
 		return p.Apply(ctx, &reconcile.Change{Plan: newPlan(p, change.Step{
 			Kind: change.StepSetOffline, StoreID: id,
 			Do: func(ctx context.Context) (string, error) {
-				w.did("start %d", id)
+				w.addTrace("start %d", id)
 				return "", p.Session.PD.DeleteStore(ctx, id)
 			},
 		})})
@@ -242,7 +244,7 @@ func (w *world) queue() reconcile.Operation {
 
 		return p.Apply(ctx, &reconcile.Change{
 			Plan: newPlan(p, change.Step{Kind: change.StepStopUnit, StoreID: id, Do: func(context.Context) (string, error) {
-				w.did("clean %d", id)
+				w.addTrace("clean %d", id)
 				return "", nil
 			}}),
 			Verify: func(context.Context) error {
@@ -273,11 +275,11 @@ func (w *world) monitor(ctx context.Context, p *reconcile.Pass) reconcile.Result
 	return reconcile.Done()
 }
 
-// bury makes the Offline stores Tombstone.
-func (w *world) bury() { w.pd.EndScaleIns() }
+// endScaleIns makes the Offline stores Tombstone.
+func (w *world) endScaleIns() { w.pd.EndScaleIns() }
 
-// at calls do after a number of minutes, between two passes.
-func (w *world) at(minutes int, do func()) {
+// atMinute calls do after a number of minutes, between two passes.
+func (w *world) atMinute(minutes int, do func()) {
 	timer := time.AfterFunc(time.Duration(minutes)*time.Minute+pollInterval/2, do)
 	w.Cleanup(func() { timer.Stop() })
 }
@@ -293,8 +295,8 @@ func (w *world) cancel(id cluster.StoreID) {
 	}
 }
 
-// forge edits the newest job, as anyone with access to PD can.
-func (w *world) forge(edit func(*job.Job)) {
+// forgeJob edits the newest job, as anyone with access to PD can.
+func (w *world) forgeJob(edit func(*job.Job)) {
 	sess, jobs := w.load()
 	w.must(job.Storage{Keys: sess.State, ClusterID: sess.Snap.ClusterID()}.Update(w.Context(), jobs.All[len(jobs.All)-1].ID, edit))
 }

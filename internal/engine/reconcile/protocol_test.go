@@ -18,10 +18,10 @@ import (
 
 func TestProposal(t *testing.T) {
 	for name, answer := range map[string]error{"declined": failure.ErrDeclined, "in a dry run": reconcile.ErrDryRun} {
-		specify(t, "changes nothing if "+name, func(w *world) {
+		runInWorld(t, "changes nothing if "+name, func(w *world) {
 			w.onConfirm = func() error { return answer }
 
-			w.wantError(w.run(w.queue(), 4), answer.Error())
+			w.wantError(w.run(w.queueOperation(), 4), answer.Error())
 			w.wantTrace()
 
 			if keys := w.pd.DurableValues(state.Prefix); len(keys) > 0 {
@@ -30,7 +30,7 @@ func TestProposal(t *testing.T) {
 		})
 	}
 
-	specify(t, "cannot apply even a step that needs no approval", func(w *world) {
+	runInWorld(t, "cannot apply even a step that needs no approval", func(w *world) {
 		op := operation(job.Offline)
 		op.Propose = func(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
 			return nil, p.Apply(ctx, &reconcile.Change{Plan: newPlan(p, w.step(change.StepStopEviction, 4))})
@@ -54,8 +54,8 @@ func TestProtocol(t *testing.T) {
 	}
 	hasUndoRecord := func(w *world) bool { return w.pd.Value(state.UndoPrefix+"4") != nil }
 
-	specify(t, "locks, rechecks, writes the undo record, runs the step, unlocks and verifies", func(w *world) {
-		observe := func(stage string) { w.did("%s: lock %v, undo %v", stage, w.isLocked(), hasUndoRecord(w)) }
+	runInWorld(t, "locks, rechecks, writes the undo record, runs the step, unlocks and verifies", func(w *world) {
+		observe := func(stage string) { w.addTrace("%s: lock %v, undo %v", stage, w.isLocked(), hasUndoRecord(w)) }
 
 		w.must(w.apply(func(p *reconcile.Pass) *reconcile.Change {
 			observe("plan")
@@ -70,7 +70,7 @@ func TestProtocol(t *testing.T) {
 			"verify: lock false, undo true")
 	})
 
-	specify(t, "compares with the job after the recheck, and before the undo record", func(w *world) {
+	runInWorld(t, "compares with the job after the recheck, and before the undo record", func(w *world) {
 		w.must(w.apply(leave(w, func() []finding.Finding { w.cancel(4); return nil })))
 		w.wantTrace()
 
@@ -79,18 +79,18 @@ func TestProtocol(t *testing.T) {
 		}
 	})
 
-	specify(t, "runs nothing while another process has the lock", func(w *world) {
+	runInWorld(t, "runs nothing while another process has the lock", func(w *world) {
 		w.lockAsOther()
-		w.wantError(w.apply(leave(w, func() []finding.Finding { w.did("recheck"); return nil })), "prune of bob@ops")
+		w.wantError(w.apply(leave(w, func() []finding.Finding { w.addTrace("recheck"); return nil })), "prune of bob@ops")
 		w.wantTrace()
 	})
 
-	specify(t, "releases the lock and does not verify after a failed step", func(w *world) {
+	runInWorld(t, "releases the lock and does not verify after a failed step", func(w *world) {
 		w.wantError(w.apply(func(p *reconcile.Pass) *reconcile.Change {
 			step := w.step(change.StepSetOffline, 4)
 			step.Do = func(context.Context) (string, error) { return "", errBroken }
 
-			return &reconcile.Change{Plan: newPlan(p, step), Verify: func(context.Context) error { w.did("verify"); return nil }}
+			return &reconcile.Change{Plan: newPlan(p, step), Verify: func(context.Context) error { w.addTrace("verify"); return nil }}
 		}), "broken")
 		w.wantTrace()
 
@@ -99,7 +99,7 @@ func TestProtocol(t *testing.T) {
 		}
 	})
 
-	specify(t, "fails if the verification fails", func(w *world) {
+	runInWorld(t, "fails if the verification fails", func(w *world) {
 		w.wantError(w.apply(func(p *reconcile.Pass) *reconcile.Change {
 			return &reconcile.Change{Plan: newPlan(p, w.step(change.StepSetOffline, 4)), Verify: func(context.Context) error { return errBroken }}
 		}), "broken")
@@ -111,7 +111,7 @@ func TestProtocol(t *testing.T) {
 		"without a store":         {Kind: change.StepSetOffline},
 		"beyond the target phase": {Kind: change.StepStopUnit, StoreID: 4},
 	} {
-		specify(t, "refuses a step "+name+", and reports the earlier steps", func(w *world) {
+		runInWorld(t, "refuses a step "+name+", and reports the earlier steps", func(w *world) {
 			err := w.apply(func(p *reconcile.Pass) *reconcile.Change {
 				return &reconcile.Change{Plan: newPlan(p,
 					w.step(change.StepSetOffline, 4), w.step(refused.Kind, refused.StoreID), w.step(change.StepEvictLeader, 4))}
@@ -140,7 +140,7 @@ func TestProtocol(t *testing.T) {
 		"stops at the same warning of a new store": {finding.Finding{Name: "space", Result: finding.Warning, Stores: []cluster.StoreID{2}}, true},
 		"stops at an inconclusive check":           {finding.Finding{Name: "space", Result: finding.Unknown}, true},
 	} {
-		specify(t, name, func(w *world) {
+		runInWorld(t, name, func(w *world) {
 			op := operation(job.Offline, pendingTask(func(ctx context.Context, p *reconcile.Pass) error {
 				return p.Apply(ctx, leave(w, func() []finding.Finding { return []finding.Finding{test.found} })(p))
 			}))

@@ -12,34 +12,34 @@ import (
 )
 
 func TestRunReturnsNil(t *testing.T) {
-	specify(t, "if each store has reached the target", func(w *world) {
-		w.at(1, w.bury)
-		w.at(2, w.bury)
-		w.must(w.run(w.queue(), 4, 5))
+	runInWorld(t, "if each store has reached the target", func(w *world) {
+		w.atMinute(1, w.endScaleIns)
+		w.atMinute(2, w.endScaleIns)
+		w.must(w.run(w.queueOperation(), 4, 5))
 
 		if last, _ := w.events[len(w.events)-1].(reconcile.Finished); len(last.Removed) != 2 {
 			w.Errorf("the last event is %+v, want Finished with two stores", last)
 		}
 	})
 
-	specify(t, "not if no task advances a store", func(w *world) {
+	runInWorld(t, "not if no task advances a store", func(w *world) {
 		w.wantError(w.run(operation(job.Offline), 4), "0 of 1 store finished")
 	})
 
-	specify(t, "not if a cancelled store has become Tombstone after all", func(w *world) {
-		w.at(1, func() { w.cancel(4) })
-		w.at(2, w.bury)
-		w.wantKind(w.run(w.queue(), 4), failure.Cancelled)
+	runInWorld(t, "not if a cancelled store has become Tombstone after all", func(w *world) {
+		w.atMinute(1, func() { w.cancel(4) })
+		w.atMinute(2, w.endScaleIns)
+		w.wantKind(w.run(w.queueOperation(), 4), failure.Cancelled)
 		w.wantTrace("start 4")
 	})
 
-	specify(t, "not after a timeout or an interrupt, while PD continues", func(w *world) {
-		op := w.queue()
+	runInWorld(t, "not after a timeout or an interrupt, while PD continues", func(w *world) {
+		op := w.queueOperation()
 		op.Timeout = time.Minute
 		w.wantKind(w.run(op, 4), failure.InProgress)
 
-		w.at(1, w.interrupt)
-		w.wantKind(w.run(w.queue(), 5), failure.InProgress)
+		w.atMinute(1, w.interrupt)
+		w.wantKind(w.run(w.queueOperation(), 5), failure.InProgress)
 	})
 }
 
@@ -54,7 +54,7 @@ func TestRetries(t *testing.T) {
 			Due:  func(stores reconcile.Stores) reconcile.Stores { return stores[:min(1, len(stores))] },
 			Run: func(_ context.Context, p *reconcile.Pass) reconcile.Result {
 				p.MarkChanged()
-				w.did("%d at %s", p.Stores[0].ID, time.Since(began).Round(time.Minute))
+				w.addTrace("%d at %s", p.Stores[0].ID, time.Since(began).Round(time.Minute))
 
 				if times--; times >= 0 && p.Stores[0].ID == 4 {
 					return result
@@ -70,7 +70,7 @@ func TestRetries(t *testing.T) {
 		return op
 	}
 
-	specify(t, "do not happen while an operator is present", func(w *world) {
+	runInWorld(t, "do not happen while an operator is present", func(w *world) {
 		op := failing(w, 1, reconcile.Retry(errBroken))
 		op.Unattended = false
 
@@ -78,12 +78,12 @@ func TestRetries(t *testing.T) {
 		w.wantTrace("4 at 0s")
 	})
 
-	specify(t, "follow the retry delay", func(w *world) {
+	runInWorld(t, "follow the retry delay", func(w *world) {
 		w.must(w.run(failing(w, 2, reconcile.Retry(errBroken)), 4))
 		w.wantTrace("4 at 0s", "4 at 1m0s", "4 at 2m0s")
 	})
 
-	specify(t, "ask for attention once, and end at the progress deadline", func(w *world) {
+	runInWorld(t, "ask for attention once, and end at the progress deadline", func(w *world) {
 		w.wantError(w.run(failing(w, 1000, reconcile.Retry(errBroken)), 4), "broken")
 
 		if last := w.trace[len(w.trace)-1]; last != "4 at "+reconcile.ProgressDeadline.String() {
@@ -95,22 +95,22 @@ func TestRetries(t *testing.T) {
 		}
 	})
 
-	specify(t, "skip a store that has failed for good, and the others continue", func(w *world) {
+	runInWorld(t, "skip a store that has failed for good, and the others continue", func(w *world) {
 		w.wantError(w.run(failing(w, 1, reconcile.Fail(errBroken)), 4, 5), "1 of 2 stores finished")
 		w.wantTrace("4 at 0s", "5 at 0s")
 	})
 
-	specify(t, "end if another cluster responds", func(w *world) {
+	runInWorld(t, "end if another cluster responds", func(w *world) {
 		w.wantKind(w.run(failing(w, 1, reconcile.Retry(pdclient.ErrOtherCluster)), 4, 5), failure.Partial)
 		w.wantTrace("4 at 0s")
 	})
 
-	specify(t, "have no deadline while a task waits on request", func(w *world) {
+	runInWorld(t, "have no deadline while a task waits on request", func(w *world) {
 		w.must(w.run(failing(w, 2, reconcile.Wait(time.Hour)), 4))
 		w.wantTrace("4 at 0s", "4 at 1h0m0s", "4 at 2h0m0s")
 	})
 
-	specify(t, "end if PD stays unreachable", func(w *world) {
+	runInWorld(t, "end if PD stays unreachable", func(w *world) {
 		w.wantError(w.run(failing(w, 1000, reconcile.NoContact(errBroken).After(time.Minute)), 4), "no response from PD for 30m")
 	})
 }
@@ -120,37 +120,37 @@ func TestBackgroundTask(t *testing.T) {
 	slow := func(w *world) reconcile.Operation {
 		w.config.DetachAfter = time.Second
 
-		op := w.queue()
+		op := w.queueOperation()
 		clean := op.Tasks[2].Run
 
 		op.Tasks[2].Run = func(ctx context.Context, p *reconcile.Pass) reconcile.Result {
 			if p.Stores[0].ID == 4 && pdclient.Sleep(ctx, 10*time.Minute) != nil {
-				w.did("stopped")
+				w.addTrace("stopped")
 				return reconcile.Retry(ctx.Err())
 			}
 
 			return clean(ctx, p)
 		}
 
-		w.at(1, w.bury)
-		w.at(2, w.bury)
+		w.atMinute(1, w.endScaleIns)
+		w.atMinute(2, w.endScaleIns)
 
 		return op
 	}
 
-	specify(t, "delays no other store, and runs once", func(w *world) {
+	runInWorld(t, "delays no other store, and runs once", func(w *world) {
 		w.must(w.run(slow(w), 4, 5))
 		w.wantTrace("start 4", "start 5", "clean 5", "clean 4")
 	})
 
-	specify(t, "sees a cancellation before its next step", func(w *world) {
-		w.at(3, func() { w.cancel(4) })
+	runInWorld(t, "sees a cancellation before its next step", func(w *world) {
+		w.atMinute(3, func() { w.cancel(4) })
 		w.wantKind(w.run(slow(w), 4), failure.Cancelled)
 		w.wantTrace("start 4")
 	})
 
-	specify(t, "has ended when an interrupted Run returns", func(w *world) {
-		w.at(3, w.interrupt)
+	runInWorld(t, "has ended when an interrupted Run returns", func(w *world) {
+		w.atMinute(3, w.interrupt)
 		w.wantKind(w.run(slow(w), 4), failure.Partial)
 		w.wantTrace("start 4", "stopped")
 	})

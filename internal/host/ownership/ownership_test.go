@@ -82,7 +82,7 @@ func (f *fixture) check(t *testing.T, h ownership.Host) *ownership.Report {
 	return evidence.Check(f.claim)
 }
 
-func (f *fixture) simulated() ownership.Host {
+func (f *fixture) simulatedHost() ownership.Host {
 	return hostFunc(func(c sshexec.Cmd) (string, error) { return f.files.Inspect(c, f.now), nil })
 }
 
@@ -96,12 +96,12 @@ func logsRotatedAway(_ *testing.T, f *fixture) {
 func recordDropped(_ *testing.T, f *fixture) { delete(f.claim.Stores, 4) }
 
 func identityRecorded(t *testing.T, f *fixture) {
-	f.claim.Recorded = f.check(t, f.simulated()).Fingerprints()
+	f.claim.Recorded = f.check(t, f.simulatedHost()).Fingerprints()
 }
 
-func confirmed(_ *testing.T, f *fixture) { f.claim.Confirmed = []string{f.dir} }
+func dirConfirmed(_ *testing.T, f *fixture) { f.claim.Confirmed = []string{f.dir} }
 
-func prove(dir string) edit { return func(_ *testing.T, f *fixture) { f.dir = f.root + dir } }
+func dirToProve(dir string) edit { return func(_ *testing.T, f *fixture) { f.dir = f.root + dir } }
 
 func remove(name string) edit {
 	return func(_ *testing.T, f *fixture) { f.files.Remove(f.root + name) }
@@ -232,7 +232,7 @@ func TestProve(t *testing.T) {
 			s.Created = s.Created.Add(25 * time.Hour)
 		})}, "conflict: the log shows its last start as store 9"},
 		{"all PD members were replaced since the start", []edit{otherStore("/data", oldPD), otherStore("/log", oldPD)}, byLog},
-		{"the same, and the data is deleted", []edit{otherStore("", oldPD), remove("/data"), prove("/deploy")},
+		{"the same, and the data is deleted", []edit{otherStore("", oldPD), remove("/data"), dirToProve("/deploy")},
 			"proof: its deploy directory is configured"},
 		{"a mismatch before the last start", []edit{appendTo("/log/tikv.log", func(f *fixture) string {
 			return f.store.Mismatch(f.now.Add(-3*time.Hour), 9) + f.store.Start(f.now.Add(-2*time.Hour))
@@ -254,10 +254,10 @@ func TestProve(t *testing.T) {
 			s.Created = s.Created.Add(time.Hour)
 		})}, "unproven: no log shows"},
 		{"the files of another program", []edit{remove("/data"), write("/data/ibdata1", "")}, "unproven: it has no database"},
-		{"the parent of the data directory", []edit{prove("")}, "unproven: it has no database"},
-		{"a copy that only stored state names", []edit{identityRecorded, copyData("/backup"), prove("/backup")},
+		{"the parent of the data directory", []edit{dirToProve("")}, "unproven: it has no database"},
+		{"a copy that only stored state names", []edit{identityRecorded, copyData("/backup"), dirToProve("/backup")},
 			"unproven: no store was started on it"},
-		{"a copy in the deploy directory", []edit{copyData("/deploy/old"), prove("/deploy")}, "unproven: it contains the data directory"},
+		{"a copy in the deploy directory", []edit{copyData("/deploy/old"), dirToProve("/deploy")}, "unproven: it contains the data directory"},
 		{"the fingerprint of another store", []edit{identityRecorded, logsRotatedAway, recordDropped, func(_ *testing.T, f *fixture) {
 			f.claim.StoreID = 0
 			f.claim.Recorded.StoreID = 4242
@@ -265,10 +265,10 @@ func TestProve(t *testing.T) {
 		{"a valid fingerprint of another store than the claimed one", []edit{
 			identityRecorded, logsRotatedAway, recordDropped, func(_ *testing.T, f *fixture) { f.claim.StoreID = 5 },
 		}, "unproven: no log shows"},
-		{"a person confirms it", []edit{logsRotatedAway, recordDropped, confirmed}, "confirmed: no log shows"},
+		{"a person confirms it", []edit{logsRotatedAway, recordDropped, dirConfirmed}, "confirmed: no log shows"},
 
 		{"another cluster in the log", []edit{otherStore("", otherCluster)}, "conflict: the log shows its last start in cluster"},
-		{"a confirmation does not override that", []edit{otherStore("", otherCluster), confirmed}, "conflict: the log"},
+		{"a confirmation does not override that", []edit{otherStore("", otherCluster), dirConfirmed}, "conflict: the log"},
 		{"another store in the log", []edit{otherStore("", func(s *ownershiptest.Store) { s.ID = 9 })},
 			"conflict: the log shows its last start as store 9"},
 		{"a live store in the log of a node without a record", []edit{
@@ -295,65 +295,65 @@ func TestProve(t *testing.T) {
 			s.Created = time.Date(2020, 1, 1, 12, 0, 0, 0, time.UTC) // ages are measured, and can be a second off
 		})}, "conflict: the data is from 2020-01-01"},
 
-		{"the deploy directory", []edit{prove("/deploy")}, "proof: its deploy directory is configured"},
-		{"the deploy directory after the data was deleted", []edit{remove("/data"), remove("/log"), recordDropped, prove("/deploy")},
+		{"the deploy directory", []edit{dirToProve("/deploy")}, "proof: its deploy directory is configured"},
+		{"the deploy directory after the data was deleted", []edit{remove("/data"), remove("/log"), recordDropped, dirToProve("/deploy")},
 			"proof: its deploy directory is configured"},
-		{"a deploy directory without scripts", []edit{remove("/deploy"), write("/deploy/notes", ""), prove("/deploy")},
+		{"a deploy directory without scripts", []edit{remove("/deploy"), write("/deploy/notes", ""), dirToProve("/deploy")},
 			"unproven: it has no database"},
 		{"the deploy directory of another cluster", []edit{
 			otherStore("", func(s *ownershiptest.Store) { s.PD = "10.9.0.1:2379" }), remove("/data"), logsRotatedAway,
-			prove("/deploy"),
+			dirToProve("/deploy"),
 		}, "conflict: it starts a store with the PD of another cluster"},
 		{"a deploy directory with another address", []edit{
-			otherStore("/deploy", func(s *ownershiptest.Store) { s.Address = "10.0.0.5:20160" }), prove("/deploy"),
+			otherStore("/deploy", func(s *ownershiptest.Store) { s.Address = "10.0.0.5:20160" }), dirToProve("/deploy"),
 		}, "conflict: it starts a store with a different address"},
 		{"a deploy directory with the data of another store", []edit{
-			identityRecorded, write("/data/db/IDENTITY", "other"), prove("/deploy"),
+			identityRecorded, write("/data/db/IDENTITY", "other"), dirToProve("/deploy"),
 		}, "conflict: it starts a store on"},
-		{"a deploy directory with the log of another cluster", []edit{otherStore("", otherCluster), remove("/data"), prove("/deploy")},
+		{"a deploy directory with the log of another cluster", []edit{otherStore("", otherCluster), remove("/data"), dirToProve("/deploy")},
 			"conflict: its log shows the last start in cluster"},
 		{"a deploy directory without a PD or data", []edit{
-			otherStore("/deploy", func(s *ownershiptest.Store) { s.PD = "" }), remove("/data"), prove("/deploy"),
+			otherStore("/deploy", func(s *ownershiptest.Store) { s.PD = "" }), remove("/data"), dirToProve("/deploy"),
 		}, "unproven: it has no database"},
-		{"the log directory", []edit{logsRotatedAway, remove("/data"), prove("/log")}, "proof: its deploy directory is configured"},
-		{"the log directory after the rest was wiped", []edit{remove("/data"), remove("/deploy"), prove("/log")},
+		{"the log directory", []edit{logsRotatedAway, remove("/data"), dirToProve("/log")}, "proof: its deploy directory is configured"},
+		{"the log directory after the rest was wiped", []edit{remove("/data"), remove("/deploy"), dirToProve("/log")},
 			"proof: its log shows a start"},
-		{"the log directory of another cluster", []edit{otherStore("", otherCluster), remove("/data"), remove("/deploy"), prove("/log")},
+		{"the log directory of another cluster", []edit{otherStore("", otherCluster), remove("/data"), remove("/deploy"), dirToProve("/log")},
 			"unproven: it has no database"},
 		{"the log directory of another store", []edit{
-			otherStore("", func(s *ownershiptest.Store) { s.ID = 9 }), remove("/data"), remove("/deploy"), prove("/log"),
+			otherStore("", func(s *ownershiptest.Store) { s.ID = 9 }), remove("/data"), remove("/deploy"), dirToProve("/log"),
 		}, "unproven: it has no database"},
 		{"a home directory with a copy of the log", []edit{
 			appendTo("/home/tikv.log", func(f *fixture) string { return f.store.Start(f.store.Created) }),
-			write("/home/dump.sql", ""), prove("/home"),
+			write("/home/dump.sql", ""), dirToProve("/home"),
 		}, "unproven: it has no database"},
-		{"a deploy directory that a PD shares", []edit{write("/deploy/scripts/run_pd.sh", "exec"), prove("/deploy")},
+		{"a deploy directory that a PD shares", []edit{write("/deploy/scripts/run_pd.sh", "exec"), dirToProve("/deploy")},
 			"unproven: it contains the start script"},
 		{"another deployment in the data directory", []edit{write("/data/pd-2379/scripts/run_pd.sh", "exec")},
 			"unproven: it contains the start script"},
 		{"a directory of exporters that a PD shares", []edit{
-			write("/shared/scripts/run_node_exporter.sh", "exec"), write("/shared/scripts/run_pd.sh", "exec"), prove("/shared"),
+			write("/shared/scripts/run_node_exporter.sh", "exec"), write("/shared/scripts/run_pd.sh", "exec"), dirToProve("/shared"),
 			func(_ *testing.T, f *fixture) { f.claim.ExporterDir = f.dir },
 		}, "unproven: it contains the start script"},
 		{"the parent of a TiKV in a directory named flash, claimed as TiFlash", []edit{
 			func(_ *testing.T, f *fixture) {
 				f.store.DataDir = f.root + "/mnt/flash"
 				f.files, f.claim.TiFlash, f.claim.TopologyDirs = f.store.Files(), true, nil
-			}, prove("/mnt"),
+			}, dirToProve("/mnt"),
 		}, "unproven: it has no database"},
 		{"a Raft directory that the configuration names", []edit{
 			appendTo("/data/last_tikv.toml", func(f *fixture) string { return fmt.Sprintf("[raft-engine]\ndir = %q\n", f.root+"/raft") }),
-			write("/raft/1.raftlog", ""), prove("/raft"),
+			write("/raft/1.raftlog", ""), dirToProve("/raft"),
 		}, "proof: last_tikv.toml of its database refers to"},
-		{"a Raft directory that nothing names", []edit{write("/raft/1.raftlog", ""), prove("/raft")}, "unproven: it has no database"},
+		{"a Raft directory that nothing names", []edit{write("/raft/1.raftlog", ""), dirToProve("/raft")}, "unproven: it has no database"},
 
 		{"TiFlash", []edit{tiflash}, byLog},
 		{"TiFlash with rotated logs", []edit{tiflash, logsRotatedAway}, byConfig},
 		{"TiFlash of another cluster", []edit{tiflash, otherStore("/log", otherCluster)}, "conflict: the log"},
-		{"a further disk of TiFlash", []edit{tiflash, prove("/data2")}, "proof: the configuration in its deploy directory"},
-		{"a further disk of TiFlash without a database or PD's record", []edit{tiflash, remove("/data"), recordDropped, prove("/data2")},
+		{"a further disk of TiFlash", []edit{tiflash, dirToProve("/data2")}, "proof: the configuration in its deploy directory"},
+		{"a further disk of TiFlash without a database or PD's record", []edit{tiflash, remove("/data"), recordDropped, dirToProve("/data2")},
 			"unproven: it has no database"},
-		{"a further disk of another cluster's TiFlash", []edit{tiflash, otherStore("/log", otherCluster), prove("/data2")},
+		{"a further disk of another cluster's TiFlash", []edit{tiflash, otherStore("/log", otherCluster), dirToProve("/data2")},
 			"unproven: it has no database"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -369,7 +369,7 @@ func TestProve(t *testing.T) {
 			}
 
 			// Other packages test with the simulated host, so it has to agree with the real script.
-			for name, h := range map[string]ownership.Host{"shell": localHost, "simulated host": f.simulated()} {
+			for name, h := range map[string]ownership.Host{"shell": localHost, "simulated host": f.simulatedHost()} {
 				if got := describe(f.check(t, h).Prove(f.dir)); !strings.HasPrefix(got, tt.want) {
 					t.Errorf("%s: got %q, want %q", name, got, tt.want)
 				}
@@ -435,7 +435,7 @@ func TestInspectFindsUnlistedDataDirs(t *testing.T) {
 	copyData("/new")(t, f)
 	f.dir, f.store.DataDir = f.root+"/new", f.root+"/new"
 
-	if got := f.check(t, f.simulated()).DataDirs(); !slices.Equal(got, []string{old, f.dir}) {
+	if got := f.check(t, f.simulatedHost()).DataDirs(); !slices.Equal(got, []string{old, f.dir}) {
 		t.Errorf("DataDirs() = %q", got)
 	}
 }

@@ -45,13 +45,13 @@ func TestStoreStatus(t *testing.T) {
 	}
 }
 
-// forwarding is a host that connects to one server, whatever address is dialed.
-type forwarding struct {
+// forwardingHost is a host that connects to one server, whatever address is dialed.
+type forwardingHost struct {
 	host.Runner
 	to string
 }
 
-func (f forwarding) Dial(ctx context.Context, network, _ string) (net.Conn, error) {
+func (f forwardingHost) Dial(ctx context.Context, network, _ string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, network, f.to)
 }
 
@@ -62,7 +62,7 @@ func TestStatusFromTheHost(t *testing.T) {
 	}))
 	defer server.Close()
 
-	host := forwarding{to: strings.TrimPrefix(server.URL, "http://")}
+	host := forwardingHost{to: strings.TrimPrefix(server.URL, "http://")}
 	if got := (Client{}).StoreStatusVia(t.Context(), host, "firewalled.invalid:20180"); got == nil ||
 		got.Regions != 7 {
 		t.Errorf("%+v", got)

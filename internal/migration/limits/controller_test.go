@@ -15,9 +15,9 @@ import (
 const withTTL, withoutTTL = pdtest.V8_5, pdtest.V26_3
 
 func TestRepairsHavePriority(t *testing.T) {
-	specify(t, "lowered limits yield, and return", func(w *world) {
-		a := w.start("a").follow(4)
-		a.set(limits.Settings{Rate: 5})
+	runInWorld(t, "lowered limits yield, and return", func(w *world) {
+		a := w.start("a").runScaleIn(4)
+		a.setSettings(limits.Settings{Rate: 5})
 
 		w.pd.Silence(2, time.Minute)
 		a.reconcile()
@@ -30,7 +30,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.wantAddPeer(4, cordoned)
 	}, withTTL, withoutTTL)
 
-	specify(t, "any process lifts a pause, and watch does not apply it again", func(w *world) {
+	runInWorld(t, "any process lifts a pause, and watch does not apply it again", func(w *world) {
 		w.start("pause").pause(time.Hour)
 		watch := w.start("watch", onlyLifts)
 
@@ -47,8 +47,8 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.wantLeavingRate(limits.Stopped)
 	}, withTTL, withoutTTL)
 
-	specify(t, "a lift needs no etcd", func(w *world) {
-		a := w.start("a").follow()
+	runInWorld(t, "a lift needs no etcd", func(w *world) {
+		a := w.start("a").runScaleIn()
 		a.pause(time.Hour)
 
 		w.failAlways("POST /v3/*")
@@ -58,10 +58,10 @@ func TestRepairsHavePriority(t *testing.T) {
 	}, withTTL, withoutTTL)
 
 	for pattern, wait := range map[string]time.Duration{"POST /v3/*": 30 * time.Second, "GET /config*": limits.Interval} {
-		specify(t, "a lift waits at most once for a request that hangs", func(w *world) {
-			w.start("b").follow(3)
+		runInWorld(t, "a lift waits at most once for a request that hangs", func(w *world) {
+			w.start("b").runScaleIn(3)
 
-			a := w.start("a").follow()
+			a := w.start("a").runScaleIn()
 			a.pause(time.Hour)
 			time.Sleep(time.Minute)
 
@@ -77,8 +77,8 @@ func TestRepairsHavePriority(t *testing.T) {
 		}, withTTL)
 	}
 
-	specify(t, "a limit that cannot be lifted keeps no other from it", func(w *world) {
-		a := w.start("a").follow(3, 4)
+	runInWorld(t, "a limit that cannot be lifted keeps no other from it", func(w *world) {
+		a := w.start("a").runScaleIn(3, 4)
 
 		w.failAlways("POST /store/3/limit")
 		w.pd.Silence(2, time.Minute)
@@ -90,9 +90,9 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.wantAddPeer(3, configured)
 	}, withTTL, withoutTTL)
 
-	specify(t, "limits end if ebb cannot check for repairs", func(w *world) {
+	runInWorld(t, "limits end if ebb cannot check for repairs", func(w *world) {
 		w.start("pause").pause(time.Hour)
-		a := w.start("a").follow(4)
+		a := w.start("a").runScaleIn(4)
 
 		w.failAlways("GET /regions/check/*")
 		w.run(limits.TTL+2*limits.Interval, a)
@@ -100,11 +100,11 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.wantAddPeer(4, configured)
 	}, withTTL, withoutTTL)
 
-	specify(t, "not for one failed check, long after another", func(w *world) {
-		a, failOnce := w.start("a").follow(4), pdtest.Fault{On: "GET /regions/check/*", Status: 400}
+	runInWorld(t, "not for one failed check, long after another", func(w *world) {
+		a, failOnce := w.start("a").runScaleIn(4), pdtest.Fault{On: "GET /regions/check/*", Status: 400}
 
 		w.failAlways(failOnce.On)
-		_ = a.wish(func(run *limits.Run) { run.Cordoned = nil })
+		_ = a.requestLimits(func(run *limits.Run) { run.Cordoned = nil })
 
 		w.pd.ClearFaults()
 		w.run(2*limits.TTL, a)
@@ -115,8 +115,8 @@ func TestRepairsHavePriority(t *testing.T) {
 		_ = a.Reconcile(w.Context())
 	}, withTTL)
 
-	specify(t, "a new PD leader gets a minute to receive heartbeats", func(w *world) {
-		a := w.start("a").follow()
+	runInWorld(t, "a new PD leader gets a minute to receive heartbeats", func(w *world) {
+		a := w.start("a").runScaleIn()
 		a.pause(time.Hour)
 
 		w.isLeaderNew = true
@@ -130,21 +130,21 @@ func TestRepairsHavePriority(t *testing.T) {
 }
 
 func TestLimitsEnd(t *testing.T) {
-	specify(t, "not while their process runs", func(w *world) {
-		a := w.start("a").follow(4)
-		a.set(limits.Settings{Rate: 5})
+	runInWorld(t, "not while their process runs", func(w *world) {
+		a := w.start("a").runScaleIn(4)
+		a.setSettings(limits.Settings{Rate: 5})
 
 		w.run(2*limits.TTL, a)
 		w.wantLeavingRate(5)
 		w.wantAddPeer(4, cordoned)
 
-		a.set(limits.Settings{})
+		a.setSettings(limits.Settings{})
 		a.exit()
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 
-	specify(t, "by themselves after a crash", func(w *world) {
-		a := w.start("a").follow(4).tune(60)
+	runInWorld(t, "by themselves after a crash", func(w *world) {
+		a := w.start("a").runScaleIn(4).tune(60)
 		a.pause(time.Hour)
 		a.kill()
 
@@ -154,14 +154,14 @@ func TestLimitsEnd(t *testing.T) {
 		w.wantAddPeer(5, configured)
 	}, withTTL)
 
-	specify(t, "with the next command after a crash", func(w *world) {
-		w.start("a").follow(4).tune(60).kill()
+	runInWorld(t, "with the next command after a crash", func(w *world) {
+		w.start("a").runScaleIn(4).tune(60).kill()
 		w.start("prune").exit()
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 
-	specify(t, "except for a pause, which outlasts its process", func(w *world) {
-		a := w.start("a").follow()
+	runInWorld(t, "except for a pause, which outlasts its process", func(w *world) {
+		a := w.start("a").runScaleIn()
 		a.pause(time.Hour)
 		a.exit()
 
@@ -172,8 +172,8 @@ func TestLimitsEnd(t *testing.T) {
 		w.wantLeavingRate(unlimited)
 	}, withTTL)
 
-	specify(t, "before a store is set Offline", func(w *world) {
-		a := w.start("a").follow(4)
+	runInWorld(t, "before a store is set Offline", func(w *world) {
+		a := w.start("a").runScaleIn(4)
 
 		w.must(w.start("b").PrepareOffline(w.Context(), 4))
 		a.reconcile()
@@ -185,11 +185,11 @@ func TestLimitsEnd(t *testing.T) {
 		}
 	}, withTTL, withoutTTL)
 
-	specify(t, "also if the response to their write was lost", func(w *world) {
+	runInWorld(t, "also if the response to their write was lost", func(w *world) {
 		a := w.start("a")
 
 		w.pd.Inject(pdtest.Fault{On: "POST /store/4/limit", Times: -1, LoseReply: true})
-		_ = a.wish(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
+		_ = a.requestLimits(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
 		w.wantAddPeer(4, cordoned)
 
 		w.pd.ClearFaults()
@@ -197,8 +197,8 @@ func TestLimitsEnd(t *testing.T) {
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 
-	specify(t, "with the rate that was configured meanwhile", func(w *world) {
-		a := w.start("a").follow(4)
+	runInWorld(t, "with the rate that was configured meanwhile", func(w *world) {
+		a := w.start("a").runScaleIn(4)
 
 		w.configure(4, 40)
 		a.exit()
@@ -210,10 +210,10 @@ func TestLimitsEnd(t *testing.T) {
 }
 
 func TestNoLimitWithoutUndoRecord(t *testing.T) {
-	specify(t, "if etcd stores nothing", func(w *world) {
+	runInWorld(t, "if etcd stores nothing", func(w *world) {
 		w.failAlways("POST /v3/kv/txn")
 
-		if w.start("a").wish(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} }) == nil {
+		if w.start("a").requestLimits(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} }) == nil {
 			w.Error("Wish returned no error")
 		}
 
@@ -222,8 +222,8 @@ func TestNoLimitWithoutUndoRecord(t *testing.T) {
 }
 
 func TestProcessesAgree(t *testing.T) {
-	specify(t, "without undoing each other's writes", func(w *world) {
-		a, b, watch := w.start("a").follow(3, 4), w.start("b").follow(4).tune(60), w.start("watch", onlyLifts)
+	runInWorld(t, "without undoing each other's writes", func(w *world) {
+		a, b, watch := w.start("a").runScaleIn(3, 4), w.start("b").runScaleIn(4).tune(60), w.start("watch", onlyLifts)
 		w.start("pause").pause(time.Hour)
 		w.run(limits.Interval, a, b, watch)
 
@@ -240,35 +240,35 @@ func TestProcessesAgree(t *testing.T) {
 		w.wantLeavingRate(limits.Stopped)
 	}, withTTL, withoutTTL)
 
-	specify(t, "if a write overtakes the end of a pause", func(w *world) {
-		a := w.start("a").follow()
-		a.pd.beforeSet = func() { w.start("unpause").set(limits.Settings{}) }
+	runInWorld(t, "if a write overtakes the end of a pause", func(w *world) {
+		a := w.start("a").runScaleIn()
+		a.pd.beforeSet = func() { w.start("unpause").setSettings(limits.Settings{}) }
 
 		a.pause(time.Hour)
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 
-	specify(t, "if a new pause follows a lift that is not yet recorded", func(w *world) {
-		a := w.start("a").follow()
+	runInWorld(t, "if a new pause follows a lift that is not yet recorded", func(w *world) {
+		a := w.start("a").runScaleIn()
 		a.pause(time.Hour)
 		a.pd.afterSet = func() { w.start("pause").pause(time.Hour) }
 
-		a.set(limits.Settings{})
+		a.setSettings(limits.Settings{})
 		w.wantLeavingRate(limits.Stopped)
 
-		a.set(limits.Settings{})
+		a.setSettings(limits.Settings{})
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 
-	specify(t, "if a lift overtakes a new pause", func(w *world) {
-		a := w.start("a").follow()
+	runInWorld(t, "if a lift overtakes a new pause", func(w *world) {
+		a := w.start("a").runScaleIn()
 		a.pause(time.Hour)
 		a.pd.beforeSet = func() { w.start("pause").pause(time.Hour) }
 
-		a.set(limits.Settings{})
+		a.setSettings(limits.Settings{})
 		w.wantLeavingRate(limits.Stopped)
 
-		a.set(limits.Settings{})
+		a.setSettings(limits.Settings{})
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 }
@@ -279,7 +279,7 @@ func TestSpeed(t *testing.T) {
 		"before the swap":   func(a *process, restore func()) { a.pd.beforeStores = restore },
 		"before the limits": func(a *process, restore func()) { a.pd.beforeSet = restore },
 	} {
-		specify(t, "stays restored if that happens "+name, func(w *world) {
+		runInWorld(t, "stays restored if that happens "+name, func(w *world) {
 			a := w.start("a").tune(30)
 			w.wantAddPeer(5, 30)
 
@@ -296,7 +296,7 @@ func TestSpeed(t *testing.T) {
 		}, withTTL)
 	}
 
-	specify(t, "is not raised during a restore", func(w *world) {
+	runInWorld(t, "is not raised during a restore", func(w *world) {
 		a, restore := w.start("a").tune(30), w.start("restore")
 		restore.pd.beforeSet = func() { a.tune(60) }
 
@@ -304,7 +304,7 @@ func TestSpeed(t *testing.T) {
 		w.wantRestored()
 	}, withTTL)
 
-	specify(t, "is left to the first process", func(w *world) {
+	runInWorld(t, "is left to the first process", func(w *world) {
 		w.start("a").tune(30)
 
 		b := w.start("b").tune(60)
@@ -314,7 +314,7 @@ func TestSpeed(t *testing.T) {
 		w.wantAddPeer(5, 30)
 	}, withTTL)
 
-	specify(t, "has one owner if two processes start at once", func(w *world) {
+	runInWorld(t, "has one owner if two processes start at once", func(w *world) {
 		a, b := w.start("a"), w.start("b")
 		b.pd.beforeStores = func() { a.tune(30) }
 
@@ -328,7 +328,7 @@ func TestSpeed(t *testing.T) {
 		"is killed": func(a *process) { a.kill() },
 		"hangs":     func(*process) { time.Sleep(limits.TTL) },
 	} {
-		specify(t, "passes to the second process if the first "+name, func(w *world) {
+		runInWorld(t, "passes to the second process if the first "+name, func(w *world) {
 			a, b := w.start("a").tune(30), w.start("b").tune(45)
 
 			end(a)
@@ -341,13 +341,13 @@ func TestSpeed(t *testing.T) {
 		}, withTTL)
 	}
 
-	specify(t, "is not renewed by another process", func(w *world) {
+	runInWorld(t, "is not renewed by another process", func(w *world) {
 		w.start("a").tune(30)
-		w.run(limits.TTL, w.start("b").follow())
+		w.run(limits.TTL, w.start("b").runScaleIn())
 		w.wantAddPeer(5, configured)
 	}, withTTL)
 
-	specify(t, "is never raised without a TTL", func(w *world) {
+	runInWorld(t, "is never raised without a TTL", func(w *world) {
 		w.start("a").tune(30)
 		w.pd.ExpectWrites(w)
 	}, withoutTTL)
@@ -368,9 +368,9 @@ func TestForgedRecordChangesNoConfiguredLimit(t *testing.T) {
 		"a low original":               fmt.Sprintf(written, "remove-peer", "rate", 0.001),
 		"an original with a TTL":       `{"written":[{"store_id":5,"type":"add-peer","rate":15,"cause":"cordon","original":900,"until":"2100-01-01T00:00:00Z","unconfirmed":true}]}`,
 	} {
-		specify(t, name, func(w *world) {
+		runInWorld(t, name, func(w *world) {
 			w.start("b")
-			a := w.start("a").follow()
+			a := w.start("a").runScaleIn()
 
 			w.pd.Put(recordKey, []byte(record))
 			w.run(limits.Interval, a)
@@ -400,8 +400,8 @@ func (w *world) wantRefresh(permanent, transfers int) {
 }
 
 func TestLiftRefreshesBuckets(t *testing.T) {
-	specify(t, "with the configured limit, also of an empty store", func(w *world) {
-		w.start("a").follow(4, 6).exit()
+	runInWorld(t, "with the configured limit, also of an empty store", func(w *world) {
+		w.start("a").runScaleIn(4, 6).exit()
 		w.wantRefresh(4, 0)
 		w.wantWarning("")
 
@@ -409,8 +409,8 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 		w.wantRestored()
 	}, pdtest.V8_5)
 
-	specify(t, "with the limit that is configured just before", func(w *world) {
-		a := w.start("a").follow(4)
+	runInWorld(t, "with the limit that is configured just before", func(w *world) {
+		a := w.start("a").runScaleIn(4)
 		a.pd.beforeSet = func() { w.configure(4, 40) }
 		a.exit()
 
@@ -418,8 +418,8 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 		w.wantAddPeer(4, 40)
 	}, pdtest.V8_5)
 
-	specify(t, "also of a cordon that has expired after a crash", func(w *world) {
-		w.start("a").follow(4).kill()
+	runInWorld(t, "also of a cordon that has expired after a crash", func(w *world) {
+		w.start("a").runScaleIn(4).kill()
 		time.Sleep(2 * limits.TTL)
 
 		w.start("prune").exit()
@@ -427,8 +427,8 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 		w.wantRestored()
 	}, pdtest.V8_5)
 
-	specify(t, "again after a failure", func(w *world) {
-		a := w.start("a").follow(4)
+	runInWorld(t, "again after a failure", func(w *world) {
+		a := w.start("a").runScaleIn(4)
 
 		w.failAlways("GET /regions*")
 		_ = a.Release(w.Context())
@@ -439,54 +439,54 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 		w.wantRestored()
 	}, pdtest.V7_1)
 
-	specify(t, "with a leader transfer", func(w *world) {
+	runInWorld(t, "with a leader transfer", func(w *world) {
 		w.hasSchedulingService = true
-		w.start("a").follow(4).exit()
+		w.start("a").runScaleIn(4).exit()
 		w.wantRefresh(0, 1)
 		w.wantWarning("")
 	}, pdtest.V7_1, pdtest.V8_5)
 
-	specify(t, "or warns if PD rejects the transfers", func(w *world) {
+	runInWorld(t, "or warns if PD rejects the transfers", func(w *world) {
 		w.failAlways("POST /operators")
-		w.start("a").follow(4).exit()
+		w.start("a").runScaleIn(4).exit()
 		w.wantWarning("limit of store 4 for up to 25 min")
 	}, pdtest.V7_1)
 
-	specify(t, "or warns of an empty store", func(w *world) {
-		w.start("a").follow(4, 6).exit()
+	runInWorld(t, "or warns of an empty store", func(w *world) {
+		w.start("a").runScaleIn(4, 6).exit()
 		w.wantWarning("limit of store 6 for up to 25 min")
 	}, pdtest.V7_1)
 
-	specify(t, "or warns of a PD that cannot", func(w *world) {
-		w.start("a").follow(4).exit()
+	runInWorld(t, "or warns of a PD that cannot", func(w *world) {
+		w.start("a").runScaleIn(4).exit()
 		w.wantRefresh(0, 0)
 		w.wantWarning("limit of store 4 for up to 2 min")
 	}, pdtest.V6_1)
 
-	specify(t, "not after a pause or a speed", func(w *world) {
+	runInWorld(t, "not after a pause or a speed", func(w *world) {
 		a := w.start("a").tune(60)
 		a.pause(time.Hour)
-		a.set(limits.Settings{})
+		a.setSettings(limits.Settings{})
 		a.exit()
 		w.wantRefresh(0, 0)
 	}, pdtest.V7_1, pdtest.V8_5)
 }
 
 func TestUndoRecordKeepsConfiguredRate(t *testing.T) {
-	specify(t, "if another process lowers the limit between two reads", func(w *world) {
+	runInWorld(t, "if another process lowers the limit between two reads", func(w *world) {
 		a, b := w.start("a"), w.start("b")
-		a.pd.beforeStores = func() { b.follow(4) }
+		a.pd.beforeStores = func() { b.runScaleIn(4) }
 
-		a.follow(4).exit()
+		a.runScaleIn(4).exit()
 		b.exit()
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 
-	specify(t, "if a store starts between the read and the write", func(w *world) {
-		a := w.start("a").follow(3)
+	runInWorld(t, "if a store starts between the read and the write", func(w *world) {
+		a := w.start("a").runScaleIn(3)
 		a.pd.beforeStores = func() { w.must(w.start("b").PrepareOffline(w.Context(), 4)) }
 
-		a.follow(3, 4)
+		a.runScaleIn(3, 4)
 
 		if n := w.pd.CountCalls("POST /store/4/limit"); n > 0 {
 			w.Errorf("%d limits were written that PD could make permanent", n)
@@ -495,11 +495,11 @@ func TestUndoRecordKeepsConfiguredRate(t *testing.T) {
 }
 
 func TestUnreadableLimits(t *testing.T) {
-	specify(t, "lose no undo record", func(w *world) {
+	runInWorld(t, "lose no undo record", func(w *world) {
 		a := w.start("a")
 		a.pd.beforeSet = func() { w.failAlways("GET /stores/limit") }
 
-		_ = a.wish(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
+		_ = a.requestLimits(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
 		_ = a.Release(w.Context())
 
 		w.pd.ClearFaults()
@@ -507,8 +507,8 @@ func TestUnreadableLimits(t *testing.T) {
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 
-	specify(t, "delay no lift of a limit with a TTL", func(w *world) {
-		a := w.start("a").follow()
+	runInWorld(t, "delay no lift of a limit with a TTL", func(w *world) {
+		a := w.start("a").runScaleIn()
 		a.pause(time.Hour)
 
 		w.failAlways("GET /stores/limit")
@@ -518,8 +518,8 @@ func TestUnreadableLimits(t *testing.T) {
 		w.wantLeavingRate(unlimited)
 	}, withTTL)
 
-	specify(t, "are not implied by unreadable stores", func(w *world) {
-		a := w.start("a").follow(4)
+	runInWorld(t, "are not implied by unreadable stores", func(w *world) {
+		a := w.start("a").runScaleIn(4)
 
 		w.failAlways("GET /stores")
 		w.run(limits.TTL+2*limits.Interval, a)
@@ -528,7 +528,7 @@ func TestUnreadableLimits(t *testing.T) {
 }
 
 func TestPauseEndsOnTime(t *testing.T) {
-	specify(t, "after a short extension", func(w *world) {
+	runInWorld(t, "after a short extension", func(w *world) {
 		w.start("pause").pause(30 * time.Second)
 		w.start("again").pause(80 * time.Second)
 
@@ -536,8 +536,8 @@ func TestPauseEndsOnTime(t *testing.T) {
 		w.wantLeavingRate(limits.Stopped)
 	}, withTTL)
 
-	specify(t, "if its process exits shortly before", func(w *world) {
-		a := w.start("a").follow()
+	runInWorld(t, "if its process exits shortly before", func(w *world) {
+		a := w.start("a").runScaleIn()
 		a.pause(limits.TTL - 30*time.Second)
 		a.exit()
 
@@ -547,20 +547,20 @@ func TestPauseEndsOnTime(t *testing.T) {
 }
 
 func TestLiftOnBetaTransfersLeader(t *testing.T) {
-	specify(t, "because 9.0 refreshes no bucket for a permanent limit", func(w *world) {
+	runInWorld(t, "because 9.0 refreshes no bucket for a permanent limit", func(w *world) {
 		a := w.start("a")
 		a.pd.version = "v9.0.0-beta.1"
 
-		a.follow(4).exit()
+		a.runScaleIn(4).exit()
 		w.wantRefresh(4, 1)
 	}, pdtest.V8_1)
 }
 
 func TestStoreLimitV2(t *testing.T) {
-	specify(t, "is no error for a process that would tune", func(w *world) {
+	runInWorld(t, "is no error for a process that would tune", func(w *world) {
 		w.pd.SetConfig("schedule.store-limit-version", "v2")
 
-		a := w.start("a").follow(4).tune(30)
+		a := w.start("a").runScaleIn(4).tune(30)
 		a.reconcile()
 		a.exit()
 		w.pd.ExpectWrites(w)
@@ -569,9 +569,9 @@ func TestStoreLimitV2(t *testing.T) {
 }
 
 func TestStatusNamesTheLimitThatPDHas(t *testing.T) {
-	specify(t, "a pause that never replaced a rate cap", func(w *world) {
-		a := w.start("a").follow()
-		a.set(limits.Settings{Rate: 5})
+	runInWorld(t, "a pause that never replaced a rate cap", func(w *world) {
+		a := w.start("a").runScaleIn()
+		a.setSettings(limits.Settings{Rate: 5})
 
 		w.failAlways("POST /store/1/limit")
 		w.pd.Silence(2, time.Minute)

@@ -33,8 +33,8 @@ type world struct {
 	isLeaderNew, hasSchedulingService bool
 }
 
-// specify runs a subtest in a new world for each profile.
-func specify(t *testing.T, name string, test func(*world), profiles ...pdtest.Profile) {
+// runInWorld runs a subtest in a new world for each profile.
+func runInWorld(t *testing.T, name string, test func(*world), profiles ...pdtest.Profile) {
 	for _, profile := range profiles {
 		t.Run(name+"/"+profile.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -139,17 +139,17 @@ func (w *world) start(id string, options ...func(*limits.Config)) *process {
 	return &process{limits.NewController(config), w, id, pd, func() { w.pd.Delete(running) }}
 }
 
-func (p *process) wish(edit func(*limits.Run)) error {
+func (p *process) requestLimits(edit func(*limits.Run)) error {
 	return p.Wish(p.w.Context(), func(run *limits.Run) {
 		run.ID, run.Stores = p.id, []cluster.StoreID{1}
 		edit(run)
 	})
 }
 
-// follow makes the process run the scale-in of store 1, with a cordon of some stores.
-func (p *process) follow(cordon ...cluster.StoreID) *process {
+// runScaleIn makes the process run the scale-in of store 1, with a cordon of some stores.
+func (p *process) runScaleIn(cordon ...cluster.StoreID) *process {
 	p.w.Helper()
-	p.w.must(p.wish(func(run *limits.Run) { run.Cordoned = cordon }))
+	p.w.must(p.requestLimits(func(run *limits.Run) { run.Cordoned = cordon }))
 
 	return p
 }
@@ -157,7 +157,7 @@ func (p *process) follow(cordon ...cluster.StoreID) *process {
 // tune wishes for a limit on store 5.
 func (p *process) tune(rate float64) *process {
 	p.w.Helper()
-	p.w.must(p.wish(func(run *limits.Run) {
+	p.w.must(p.requestLimits(func(run *limits.Run) {
 		run.Speed = &limits.Speed{
 			ID: p.id, Until: time.Now().Add(limits.TTL), Speed: rate / configured, AddPeer: map[cluster.StoreID]float64{5: rate},
 		}
@@ -166,8 +166,8 @@ func (p *process) tune(rate float64) *process {
 	return p
 }
 
-// set replaces the settings of store 1.
-func (p *process) set(settings limits.Settings) {
+// setSettings replaces the settings of store 1.
+func (p *process) setSettings(settings limits.Settings) {
 	p.w.Helper()
 
 	settings.AcceptsPermanent = true
@@ -179,7 +179,7 @@ func (p *process) set(settings limits.Settings) {
 
 func (p *process) pause(d time.Duration) {
 	p.w.Helper()
-	p.set(limits.Settings{Pause: &limits.Pause{Until: time.Now().Add(d)}})
+	p.setSettings(limits.Settings{Pause: &limits.Pause{Until: time.Now().Add(d)}})
 }
 
 func (p *process) restoreSpeed() { p.w.must(p.Edit(p.w.Context(), (*limits.Record).RestoreSpeed)) }

@@ -37,9 +37,9 @@ func latency(busy float64) time.Duration {
 	return min(500*time.Millisecond, time.Duration(busy/max(1-busy, 0.001)*float64(4*time.Millisecond)))
 }
 
-// second simulates one second with a limit in Regions per minute, and returns the number of Regions that
+// simulateSecond simulates one second with a limit in Regions per minute, and returns the number of Regions that
 // arrived.
-func (m *model) second(at time.Duration, limit float64) float64 {
+func (m *model) simulateSecond(at time.Duration, limit float64) float64 {
 	m.queue = min(m.queue+limit/60, 64)
 	got := min(m.queue, most/60/max(m.disk, 1))
 	m.queue -= got
@@ -63,9 +63,9 @@ func (m *model) tooSlow(at time.Duration, work float64) bool {
 	return float64(max(m.latencyAt(at, work), noiseFloor)) > 1.5*float64(max(m.latencyAt(at, own*share*m.disk), noiseFloor))
 }
 
-// best is the highest constant speed with which queries are too slow for at most 5 % of the
+// bestConstantSpeed is the highest constant speed with which queries are too slow for at most 5 % of the
 // time.
-func (m *model) best(whole time.Duration) (best float64) {
+func (m *model) bestConstantSpeed(whole time.Duration) (best float64) {
 	for speed := 1.0; speed <= most/own/max(m.disk, 1); speed *= 1.02 {
 		slow := 0
 		for part := range 1000 {
@@ -102,7 +102,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 
 	p, alive := NewPace(time.Time{}), time.Duration(0)
 	for at := time.Duration(0); at < whole; at += time.Second {
-		arrived := m.second(at, limit)
+		arrived := m.simulateSecond(at, limit)
 		got += arrived
 
 		r.speed += arrived * 60 / own / whole.Seconds()
@@ -162,9 +162,9 @@ func alternate(each time.Duration, first, second float64) func(time.Duration) fl
 // atTimes is true for five minutes in two hours.
 func atTimes(at time.Duration) bool { return at%(2*time.Hour)/(5*time.Minute) == 2 }
 
-// share is the mean of some runs, with the speed as a share of the best constant one.
-func (m *model) share(whole time.Duration, runs int) (mean run) {
-	best := m.best(whole) * float64(runs)
+// meanRelativeToBest is the mean of some runs, with the speed as a share of the best constant one.
+func (m *model) meanRelativeToBest(whole time.Duration, runs int) (mean run) {
+	best := m.bestConstantSpeed(whole) * float64(runs)
 	for seed := range runs {
 		r := m.run(whole, uint64(seed))
 		mean.speed, mean.slow = mean.speed+r.speed/best, mean.slow+r.slow/float64(runs)
@@ -211,7 +211,7 @@ func TestPaceApproachesBestConstantSpeed(t *testing.T) {
 			work float64
 		}{{"fast", 0.25}, {"usual", 1}, {"slow", 3}} {
 			test.m.disk = disk.work
-			begin, day := test.m.share(20*time.Minute, 10), test.m.share(24*time.Hour, 1)
+			begin, day := test.m.meanRelativeToBest(20*time.Minute, 10), test.m.meanRelativeToBest(24*time.Hour, 1)
 
 			t.Logf("%-14s %-5s %4.0f %% %4.1f %%  %4.0f %% %4.1f %%", test.name, disk.name, 100*begin.speed,
 				100*begin.slow, 100*day.speed, 100*day.slow)

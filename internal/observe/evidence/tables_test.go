@@ -20,8 +20,8 @@ import (
 	"ebb/topology"
 )
 
-// tidbs makes a topology with a TiDB server behind each handler.
-func tidbs(t *testing.T, handlers ...http.HandlerFunc) *session.Session {
+// sessionWithTiDBServers makes a topology with a TiDB server behind each handler.
+func sessionWithTiDBServers(t *testing.T, handlers ...http.HandlerFunc) *session.Session {
 	t.Helper()
 	var text strings.Builder
 	text.WriteString("pd_servers:\n  - host: 127.0.0.1\ntidb_servers:\n")
@@ -79,7 +79,7 @@ func TestTableNames(t *testing.T) {
 		{Rule: "TiDB_DDL_46/partition_rule_47_0"},
 	}}
 
-	Describe(t.Context(), tidbs(t, broken, notTiDB, works), ev)
+	Describe(t.Context(), sessionWithTiDBServers(t, broken, notTiDB, works), ev)
 
 	want := map[cluster.Table]diagnose.TableInfo{
 		{ID: 45}: {Name: "Shop.Orders"}, {ID: 46}: {Gone: true}, {ID: 47}: {Gone: true},
@@ -89,12 +89,12 @@ func TestTableNames(t *testing.T) {
 	}
 
 	// The owner is unknown: no names, and no error either.
-	if got := TableNames(t.Context(), tidbs(t, broken), []cluster.Table{{ID: 45}}); len(got) != 0 {
+	if got := TableNames(t.Context(), sessionWithTiDBServers(t, broken), []cluster.Table{{ID: 45}}); len(got) != 0 {
 		t.Errorf("names %+v", got)
 	}
 
 	// Neither another error of TiDB nor the 404 of another server shows that a table was dropped.
-	if got := TableNames(t.Context(), tidbs(t, works, http.NotFound), []cluster.Table{{ID: 48}}); len(got) != 0 {
+	if got := TableNames(t.Context(), sessionWithTiDBServers(t, works, http.NotFound), []cluster.Table{{ID: 48}}); len(got) != 0 {
 		t.Errorf("names %+v", got)
 	}
 
@@ -104,7 +104,7 @@ func TestTableNames(t *testing.T) {
 
 	many := slices.Repeat([]cluster.Table{{ID: 45}}, 1000)
 	asked = 0
-	TableNames(t.Context(), tidbs(t, works), many)
+	TableNames(t.Context(), sessionWithTiDBServers(t, works), many)
 
 	if asked != statusapi.MaxTableNames {
 		t.Errorf("asked %d times, want %d", asked, statusapi.MaxTableNames)
@@ -136,7 +136,7 @@ func TestTableNamesInKeyspaces(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	sess := tidbs(t, http.NotFound, serving(""), serving("lost"), serving("blog"), serving("shop"))
+	sess := sessionWithTiDBServers(t, http.NotFound, serving(""), serving("lost"), serving("blog"), serving("shop"))
 	sess.PD = client
 
 	ev := &diagnose.Evidence{Snapshot: new(cluster.Snapshot)}

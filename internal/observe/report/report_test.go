@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-var began = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+var startTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // A sample of a case is its second, its Regions, and its phase or "stalled". The report is made at second 1000.
 func TestScaleIns(t *testing.T) {
@@ -31,7 +31,7 @@ func TestScaleIns(t *testing.T) {
 			s, second := Sample{Phase: ScalingIn}, 0
 			_, _ = fmt.Sscan(text, &second, &s.Regions, &s.Phase)
 
-			if s.Time, s.Stalled = began.Add(time.Duration(second)*time.Second), s.Phase == "stalled"; s.Stalled {
+			if s.Time, s.Stalled = startTime.Add(time.Duration(second)*time.Second), s.Phase == "stalled"; s.Stalled {
 				s.Phase = ScalingIn
 			}
 
@@ -40,7 +40,7 @@ func TestScaleIns(t *testing.T) {
 
 		got := ""
 
-		for _, s := range ScaleIns(samples, began.Add(1000*time.Second)) {
+		for _, s := range ScaleIns(samples, startTime.Add(1000*time.Second)) {
 			got += fmt.Sprintf("%s %s %d", s.Outcome, s.LastSeen.Sub(s.Began), s.Moved())
 			for _, stall := range s.Stalls {
 				got += fmt.Sprint(" stall ", stall.To.Sub(stall.From))
@@ -63,11 +63,11 @@ func TestScaleIns(t *testing.T) {
 func TestAppend(t *testing.T) {
 	dir := t.TempDir()
 	for _, days := range []int{0, 30, 31} {
-		_ = os.WriteFile(fileOf(dir, began.AddDate(0, 0, -days)), []byte(`{"ti`), 0o600)
+		_ = os.WriteFile(fileOf(dir, startTime.AddDate(0, 0, -days)), []byte(`{"ti`), 0o600)
 	}
 
-	err := (&Sample{Measurement: Measurement{Time: began}}).Append(dir)
-	if samples, _ := Samples(dir, began); err != nil || len(samples) != 1 || len(files(dir)) != 2 {
+	err := (&Sample{Measurement: Measurement{Time: startTime}}).Append(dir)
+	if samples, _ := Samples(dir, startTime); err != nil || len(samples) != 1 || len(files(dir)) != 2 {
 		t.Errorf("%v in %v, %v", samples, files(dir), err)
 	}
 }

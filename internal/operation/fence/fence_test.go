@@ -20,8 +20,8 @@ import (
 	"ebb/topology"
 )
 
-// fencing is a bench for fence and force-remove.
-type fencing struct {
+// fixture is a bench for fence and force-remove.
+type fixture struct {
 	*hosttest.Bench
 	Fencer
 
@@ -37,8 +37,8 @@ type fencing struct {
 	verdicts, reports string
 }
 
-func newFencing(b *hosttest.Bench) *fencing {
-	f := &fencing{Bench: b, ids: []cluster.StoreID{4}, ctx: b.Context()}
+func newFixture(b *hosttest.Bench) *fixture {
+	f := &fixture{Bench: b, ids: []cluster.StoreID{4}, ctx: b.Context()}
 
 	f.Fencer = Fencer{
 		Site:   b.Input,
@@ -56,7 +56,7 @@ func newFencing(b *hosttest.Bench) *fencing {
 			return f.occupants
 		},
 		SwitchOff: func(_ context.Context, machine string, _ *cluster.Store) error {
-			defer f.happen("hook")
+			defer f.runAfterHook("hook")
 			return b.RecordChange("off", machine)
 		},
 		OnResult: func(r *Report) {
@@ -68,16 +68,16 @@ func newFencing(b *hosttest.Bench) *fencing {
 	return f
 }
 
-func (f *fencing) happen(what string) {
+func (f *fixture) runAfterHook(what string) {
 	if after := f.After[what]; after != nil {
 		after()
 	}
 }
 
-func (f *fencing) losses(
+func (f *fixture) losses(
 	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc,
 ) *Losses {
-	defer f.happen("scan")
+	defer f.runAfterHook("scan")
 
 	l := ScanLosses(snap, ids, judge, f.RegionsOfStore(ctx, 0))
 
@@ -96,7 +96,7 @@ func (f *fencing) losses(
 }
 
 // fence runs ebb fence. The outcome is the verdicts, if there are any.
-func (f *fencing) fence() (outcome, output string) {
+func (f *fixture) fence() (outcome, output string) {
 	f.Nodes = f.NodesOf(f.ids...)
 
 	plan, err := f.PlanFence(f.ctx)
@@ -121,14 +121,14 @@ func (f *fencing) fence() (outcome, output string) {
 	return outcome, fmt.Sprintln(output, f.reports, "after", f.Clock.Sub(clustertest.Now))
 }
 
-// beat lets store 4 send a heartbeat.
-func (f *fencing) beat() { f.Store.LastHeartbeat = f.Clock }
+// sendHeartbeat lets store 4 send a heartbeat.
+func (f *fixture) sendHeartbeat() { f.Store.LastHeartbeat = f.Clock }
 
-// hooked makes the machine unreachable and configures a hook.
-func (f *fencing) hooked() { f.PowerOff(); f.Hook = "hook" }
+// powerOffWithHook makes the machine unreachable and configures a hook.
+func (f *fixture) powerOffWithHook() { f.PowerOff(); f.Hook = "hook" }
 
 // secondDead adds store 5, which is dead and not in the topology.
-func (f *fencing) secondDead() {
+func (f *fixture) secondDead() {
 	clustertest.Dead(&f.AllStores[4])
 	f.ids = append(f.ids, 5)
 }
@@ -140,36 +140,36 @@ const (
 
 // A store that sends heartbeats is left alone, and silence counts only if PD's data is current.
 func TestFenceWatchesHeartbeats(t *testing.T) {
-	runCases(t, newFencing, (*fencing).fence, []testCase{
-		{"all is well", func(*fencing) {}, "FENCED", "mask", "after 30s"},
-		{"recent", func(f *fencing) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
-		{"none yet", func(f *fencing) {
+	runCases(t, newFixture, (*fixture).fence, []testCase{
+		{"all is well", func(*fixture) {}, "FENCED", "mask", "after 30s"},
+		{"recent", func(f *fixture) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
+		{"none yet", func(f *fixture) {
 			f.Store.LastHeartbeat = time.Time{}
 		}, inconclusive, "", "no heartbeat yet"},
-		{"later than PD's clock", func(f *fencing) {
+		{"later than PD's clock", func(f *fixture) {
 			f.Store.LastHeartbeat = clustertest.Now.Add(time.Hour)
 		}, inconclusive, "", ""},
-		{"PD cannot be read", func(f *fencing) {
+		{"PD cannot be read", func(f *fixture) {
 			f.StoresErr = clustertest.ErrLost
 		}, "ALIVE", "", "cannot read the heartbeats"},
-		{"one after the plan", func(f *fencing) {
-			f.AfterApproval = func() { f.beat(); f.Store.StateName = cluster.StateUp }
+		{"one after the plan", func(f *fixture) {
+			f.AfterApproval = func() { f.sendHeartbeat(); f.Store.StateName = cluster.StateUp }
 		}, "ALIVE", "", "may still be running"},
-		{"one while the majorities are checked again", func(f *fencing) {
+		{"one while the majorities are checked again", func(f *fixture) {
 			f.Unit["MainPID"] = "7"
-			f.AfterApproval = func() { f.After["scan"] = func() { f.beat(); f.Store.StateName = cluster.StateUp } }
+			f.AfterApproval = func() { f.After["scan"] = func() { f.sendHeartbeat(); f.Store.StateName = cluster.StateUp } }
 		}, "ALIVE", "", "may still be running"},
-		{"one at the end", func(f *fencing) {
-			f.Events[29*time.Second] = f.beat
+		{"one at the end", func(f *fixture) {
+			f.Events[29*time.Second] = f.sendHeartbeat
 		}, "ALIVE", "mask", "sent a heartbeat"},
-		{"none from any store", func(f *fencing) { f.Stale = true }, unfenced, "mask", "from any store"},
-		{"PD forgets the store", func(f *fencing) {
+		{"none from any store", func(f *fixture) { f.Stale = true }, unfenced, "mask", "from any store"},
+		{"PD forgets the store", func(f *fixture) {
 			f.Events[10*time.Second] = func() { *f.Store = clustertest.TiKV(8) }
 		}, unfenced, "mask", "no record of it"},
-		{"a new PD leader knows an older one", func(f *fencing) {
+		{"a new PD leader knows an older one", func(f *fixture) {
 			f.Events[20*time.Second] = func() { f.Store.LastHeartbeat = clustertest.Now.Add(-4 * time.Minute) }
 		}, "FENCED", "mask", "after 50s"},
-		{"an interrupt has no verdict", func(f *fencing) {
+		{"an interrupt has no verdict", func(f *fixture) {
 			f.ctx, f.Events[10*time.Second] = context.WithCancel(f.ctx)
 		}, stopped, "mask", "interrupted"},
 	})
@@ -177,64 +177,64 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 
 // The machine must be the store's, and nothing of the store may be running afterwards.
 func TestFenceInspectsHost(t *testing.T) {
-	afterMask := func(key, value string) func(*fencing) {
-		return func(f *fencing) { f.After["mask"] = func() { f.Unit[key] = value } }
+	afterMask := func(key, value string) func(*fixture) {
+		return func(f *fixture) { f.After["mask"] = func() { f.Unit[key] = value } }
 	}
 
 	const killed = "process 42 killed tikv-server"
 
-	listening := func(lines ...string) func(*fencing) {
-		return func(f *fencing) { f.ExtraLines, f.Listens, f.Ports[hosttest.TiKVAddress] = lines, true, host.PortOpen }
+	listening := func(lines ...string) func(*fixture) {
+		return func(f *fixture) { f.ExtraLines, f.Listens, f.Ports[hosttest.TiKVAddress] = lines, true, host.PortOpen }
 	}
 
-	runCases(t, newFencing, (*fencing).fence, []testCase{
-		{"no login", func(f *fencing) {
+	runCases(t, newFixture, (*fixture).fence, []testCase{
+		{"no login", func(f *fixture) {
 			f.LoginErr = errors.New("its key has changed")
 		}, refused, "", "its key has changed"},
-		{"no answer", func(f *fencing) { f.Errors["look"] = clustertest.ErrLost }, refused, "", "reply lost"},
-		{"no deploy path", func(f *fencing) { f.Store.DeployPath = "" }, "FENCED", "mask", ""},
-		{"another deploy path", func(f *fencing) {
+		{"no answer", func(f *fixture) { f.Errors["look"] = clustertest.ErrLost }, refused, "", "reply lost"},
+		{"no deploy path", func(f *fixture) { f.Store.DeployPath = "" }, "FENCED", "mask", ""},
+		{"another deploy path", func(f *fixture) {
 			f.Store.DeployPath = "/disk/bin"
 		}, refused, "", "a different deploy directory"},
-		{"a link leads there", func(f *fencing) {
+		{"a link leads there", func(f *fixture) {
 			f.Store.DeployPath, f.Links[hosttest.TiKVRoot] = "/disk/bin", "/disk"
 		}, "FENCED", "mask", ""},
-		{"another store", func(f *fencing) {
+		{"another store", func(f *fixture) {
 			f.StartAddress = "kv4:20160"
 		}, refused, "", "is a different store: kv4:20160"},
-		{"another store after the plan", func(f *fencing) {
+		{"another store after the plan", func(f *fixture) {
 			f.AfterApproval = func() { f.StartAddress = "kv4:20160" }
 		}, unfenced, "", "is a different store"},
-		{"another cluster", func(f *fencing) {
+		{"another cluster", func(f *fixture) {
 			f.PDs = "10.9.0.1:2379"
 		}, refused, "", "a PD that is not in this cluster"},
-		{"no unit", func(f *fencing) { f.Unit = hosttest.NoUnit() }, refused, "", "no unit file shows"},
-		{"a unit of something else", func(f *fencing) {
+		{"no unit", func(f *fixture) { f.Unit = hosttest.NoUnit() }, refused, "", "no unit file shows"},
+		{"a unit of something else", func(f *fixture) {
 			f.Unit["ExecStart"] = hosttest.TiKVRoot + "0/run"
 		}, refused, "", "a different program"},
-		{"masked before", func(f *fencing) {
+		{"masked before", func(f *fixture) {
 			f.Unit["LoadState"], f.Unit["ActiveState"] = "masked", "inactive"
 		}, "FENCED", "", ""},
 
-		{"another store has the disk", func(f *fencing) {
+		{"another store has the disk", func(f *fixture) {
 			f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{duplicated + ` "]`}, host.PortOpen
 		}, "FENCED", "", "empty disk"},
-		{"it waits for yet another store", func(f *fencing) {
+		{"it waits for yet another store", func(f *fixture) {
 			f.ExtraLines = []string{duplicated + `4 "]`}
 		}, "FENCED", "mask", ""},
-		{"the old disk is back meanwhile", func(f *fencing) {
+		{"the old disk is back meanwhile", func(f *fixture) {
 			f.ExtraLines = []string{duplicated + ` "]`}
 			f.Events[15*time.Second] = func() { f.ExtraLines = nil }
 		}, "ALIVE", "", "is active"},
 
-		{"it does not stop", func(f *fencing) {
+		{"it does not stop", func(f *fixture) {
 			f.Errors["mask"] = hosttest.ErrExit
 		}, "ALIVE", "mask", "mask its unit manually"},
 		{"it starts again", afterMask("ActiveState", "activating"), "ALIVE", "mask", "is activating"},
 		{"it is unmasked again", afterMask("LoadState", "loaded"), unfenced, "mask", "not masked"},
 		{"the host says no more", afterMask("LoadState", ""), unfenced, "mask", "incomplete response"},
-		{"a process is left", func(f *fencing) { f.Process = hosttest.TiKVData }, "ALIVE", "mask", "process 42"},
-		{"a listener is left", func(f *fencing) { f.Listens = true }, "ALIVE", "mask", "listener on ports"},
+		{"a process is left", func(f *fixture) { f.Process = hosttest.TiKVData }, "ALIVE", "mask", "process 42"},
+		{"a listener is left", func(f *fixture) { f.Listens = true }, "ALIVE", "mask", "listener on ports"},
 		{"a killed process waits for its disk", listening(killed, "owner 7001 killed 42"),
 			"FENCED", "mask", "its process was killed"},
 		{"it is closing its files", listening(killed, "owner 7001 none"),
@@ -243,26 +243,26 @@ func TestFenceInspectsHost(t *testing.T) {
 			"ALIVE", "mask", "listener on ports"},
 		{"the owner of its port is unknown", listening(killed), "ALIVE", "mask", "listener on ports"},
 		{"nothing explains its open port", listening("owner 7001 none"), "ALIVE", "mask", "listener on ports"},
-		{"it is killed, and its address answers elsewhere", func(f *fencing) {
+		{"it is killed, and its address answers elsewhere", func(f *fixture) {
 			f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{killed}, host.PortOpen
 		}, "ALIVE", "mask", "its ports accept connections"},
-		{"a firewall", func(f *fencing) { f.SetPorts(host.PortSilent) }, "FENCED", "mask", ""},
-		{"its port answers from here", func(f *fencing) {
+		{"a firewall", func(f *fixture) { f.SetPorts(host.PortSilent) }, "FENCED", "mask", ""},
+		{"its port answers from here", func(f *fixture) {
 			f.Ports[hosttest.TiKVAddress] = host.PortOpen
 		}, "ALIVE", "mask", hosttest.TiKVAddress},
-		{"its status address means this machine", func(f *fencing) {
+		{"its status address means this machine", func(f *fixture) {
 			f.Store.StatusAddress, f.Ports["0.0.0.0:20180"] = "0.0.0.0:20180", host.PortOpen
 		}, "FENCED", "mask", ""},
 
-		{"a dry run of one that runs", func(f *fencing) { f.dryRun = true }, "ALIVE", "", ""},
-		{"a dry run of a stopped one", func(f *fencing) {
+		{"a dry run of one that runs", func(f *fixture) { f.dryRun = true }, "ALIVE", "", ""},
+		{"a dry run of a stopped one", func(f *fixture) {
 			f.dryRun, f.Unit["ActiveState"] = true, "failed"
 		}, "FENCEABLE", "", ""},
-		{"a dry run warns that it is not masked", func(f *fencing) {
+		{"a dry run warns that it is not masked", func(f *fixture) {
 			f.dryRun, f.Unit["ActiveState"] = true, "failed"
 		}, "FENCEABLE", "", "warning unit"},
-		{"a dry run calls no hook", func(f *fencing) { f.hooked(); f.dryRun = true }, unfenced, "", ""},
-		{"no hook is needed", func(f *fencing) { f.Hook = "hook" }, "FENCED", "mask", ""},
+		{"a dry run calls no hook", func(f *fixture) { f.powerOffWithHook(); f.dryRun = true }, unfenced, "", ""},
+		{"no hook is needed", func(f *fixture) { f.Hook = "hook" }, "FENCED", "mask", ""},
 	})
 }
 
@@ -270,58 +270,58 @@ func TestFenceInspectsHost(t *testing.T) {
 func TestFenceByHook(t *testing.T) {
 	const off = "off 10.0.0.4"
 
-	hooked := func(b *hosttest.Bench) *fencing {
-		f := newFencing(b)
-		f.hooked()
+	hooked := func(b *hosttest.Bench) *fixture {
+		f := newFixture(b)
+		f.powerOffWithHook()
 
 		return f
 	}
 
-	afterHook := func(state host.PortState) func(*fencing) {
-		return func(f *fencing) { f.After["hook"] = func() { f.SetPorts(state) } }
+	afterHook := func(state host.PortState) func(*fixture) {
+		return func(f *fixture) { f.After["hook"] = func() { f.SetPorts(state) } }
 	}
 
-	runCases(t, hooked, (*fencing).fence, []testCase{
-		{"all is well", func(*fencing) {}, "FENCED-BY-HOOK", off, ""},
-		{"not in the topology", func(f *fencing) {
+	runCases(t, hooked, (*fixture).fence, []testCase{
+		{"all is well", func(*fixture) {}, "FENCED-BY-HOOK", off, ""},
+		{"not in the topology", func(f *fixture) {
 			f.Site.Topology.Instances, f.Named = nil, []string{hosttest.TiKVAddress}
 		}, "FENCED-BY-HOOK", off, ""},
-		{"there is none", func(f *fencing) { f.Hook = "" }, inconclusive, "", "--fence-hook"},
-		{"it fails", func(f *fencing) { f.Errors[off] = hosttest.ErrExit }, unfenced, off, "exit status 1"},
+		{"there is none", func(f *fixture) { f.Hook = "" }, inconclusive, "", "--fence-hook"},
+		{"it fails", func(f *fixture) { f.Errors[off] = hosttest.ErrExit }, unfenced, off, "exit status 1"},
 		{"the machine answers afterwards", afterHook(host.PortClosed), "ALIVE", off, "although hook reported"},
 		{"its name is gone afterwards", afterHook(host.PortUnknown), unfenced, off, "cannot determine whether"},
-		{"a heartbeat afterwards", func(f *fencing) {
-			f.Events[15*time.Second] = f.beat
+		{"a heartbeat afterwards", func(f *fixture) {
+			f.Events[15*time.Second] = f.sendHeartbeat
 		}, "ALIVE", off, "sent a heartbeat"},
 
-		{"it refuses connections", func(f *fencing) {
+		{"it refuses connections", func(f *fixture) {
 			f.Ports[hosttest.TiKVAddress] = host.PortClosed
 		}, refused, "", "10.0.0.4 responds"},
-		{"it does so after the plan", func(f *fencing) {
+		{"it does so after the plan", func(f *fixture) {
 			f.AfterApproval = func() { f.SetPorts(host.PortClosed) }
 		}, unfenced, "", "was not called"},
-		{"something runs there", func(f *fencing) {
+		{"something runs there", func(f *fixture) {
 			f.Ports[hosttest.TiKVAddress] = host.PortOpen
 		}, refused, "", "its ports accept connections"},
-		{"its name leads nowhere", func(f *fencing) {
+		{"its name leads nowhere", func(f *fixture) {
 			f.Ports["10.0.0.4:22"] = host.PortUnknown
 		}, inconclusive, "", "not be probed"},
-		{"a jump host", func(f *fencing) {
+		{"a jump host", func(f *fixture) {
 			f.LoginErr = sshexec.ErrIndirect
 		}, inconclusive, "", "may still be up"},
-		{"no live store answers", func(f *fencing) {
+		{"no live store answers", func(f *fixture) {
 			f.LiveAddresses = []string{"10.0.0.1:22"}
 		}, inconclusive, "", "cut off from the cluster"},
-		{"a neighbour", func(f *fencing) {
+		{"a neighbour", func(f *fixture) {
 			f.occupants.Obstacles = []string{"store 5 is on"}
 		}, inconclusive, "", "store 5 is on"},
-		{"another store has its address", func(f *fencing) {
+		{"another store has its address", func(f *fixture) {
 			f.AllStores[6].Address = hosttest.TiKVAddress
 		}, inconclusive, "", "PD has another store at its address"},
-		{"a neighbour starts after the plan", func(f *fencing) {
+		{"a neighbour starts after the plan", func(f *fixture) {
 			f.AfterApproval = func() { f.occupants.Obstacles = []string{"store 5 is on"} }
 		}, unfenced, "", "store 5 is on"},
-		{"a TiDB server there answers", func(f *fencing) {
+		{"a TiDB server there answers", func(f *fixture) {
 			f.occupants.Services = []*topology.Instance{{Host: "10.0.0.4", Port: 4000}}
 			f.Ports["10.0.0.4:4000"] = host.PortOpen
 		}, refused, "", "10.0.0.4:4000 accepts connections"},
@@ -332,42 +332,42 @@ func TestFenceByHook(t *testing.T) {
 func TestFenceKeepsTheMajority(t *testing.T) {
 	const lost = "would lose the majority"
 
-	needed := func(b *hosttest.Bench) *fencing {
+	needed := func(b *hosttest.Bench) *fixture {
 		clustertest.Dead(&b.AllStores[1])
-		return newFencing(b)
+		return newFixture(b)
 	}
 
-	runCases(t, needed, (*fencing).fence, []testCase{
-		{"it does not run", func(*fencing) {}, "FENCED", "mask", ""},
-		{"it has only lost its way to PD", func(f *fencing) { f.Unit["MainPID"] = "7" }, refused, "", lost},
-		{"it listens, and its log has an error", func(f *fencing) {
+	runCases(t, needed, (*fixture).fence, []testCase{
+		{"it does not run", func(*fixture) {}, "FENCED", "mask", ""},
+		{"it has only lost its way to PD", func(f *fixture) { f.Unit["MainPID"] = "7" }, refused, "", lost},
+		{"it listens, and its log has an error", func(f *fixture) {
 			f.Unit["MainPID"], f.Listens, f.ExtraLines = "7", true, []string{"stderr warning"}
 		}, refused, "", lost},
-		{"a thread of it waits for the disk", func(f *fencing) {
+		{"a thread of it waits for the disk", func(f *fixture) {
 			f.Unit["MainPID"], f.ExtraLines = "7", []string{"stuck D"}
 		}, refused, "", lost},
-		{"it ends at every start", func(f *fencing) {
+		{"it ends at every start", func(f *fixture) {
 			f.Unit["MainPID"], f.ExtraLines = "7", []string{"stderr Corruption"}
 		}, "FENCED", "mask", ""},
-		{"it starts after the plan", func(f *fencing) {
+		{"it starts after the plan", func(f *fixture) {
 			f.AfterApproval = func() { f.Unit["MainPID"] = "7" }
 		}, "ALIVE", "", lost},
-		{"the hook would switch it off", (*fencing).hooked, refused, "", lost},
-		{"its host stops answering after the plan", func(f *fencing) {
+		{"the hook would switch it off", (*fixture).powerOffWithHook, refused, "", lost},
+		{"its host stops answering after the plan", func(f *fixture) {
 			f.Hook, f.AfterApproval = "hook", f.PowerOff
 		}, unfenced, "", lost},
-		{"its host stops answering during the stop", func(f *fencing) {
+		{"its host stops answering during the stop", func(f *fixture) {
 			f.Hook, f.Errors["mask"], f.After["mask"] = "hook", clustertest.ErrLost, f.PowerOff
 		}, "ALIVE", "mask", lost},
-		{"its disk hangs", func(f *fencing) {
+		{"its disk hangs", func(f *fixture) {
 			*f.Store = clustertest.TiKV(4)
 			f.Store.Hangs = true
 		}, refused, "", "check the disk"},
-		{"its disk hangs, and it is not needed", func(f *fencing) {
+		{"its disk hangs, and it is not needed", func(f *fixture) {
 			f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
 			f.Store.Hangs = true
 		}, "FENCED", "mask", "can be stopped and masked"},
-		{"it was removed, and is back", func(f *fencing) {
+		{"it was removed, and is back", func(f *fixture) {
 			*f.Store, f.Returned = clustertest.TiKV(4), map[cluster.StoreID]int{4: 0}
 		}, refused, "", "ebb check prod -N 4"},
 	})
@@ -379,7 +379,7 @@ func TestFenceDistrustsPD(t *testing.T) {
 	const unproven = "is not proven to be this store"
 
 	// removed takes store 4 out of the topology, and leaves a record of its host.
-	removed := func(f *fencing) *topology.Instance {
+	removed := func(f *fixture) *topology.Instance {
 		in := f.Site.Topology.Instances[0]
 		f.Site.Topology.Instances = nil
 		f.Site.Removed["4"] = state.RemovedHost{ID: 4, Instance: &in}
@@ -387,46 +387,46 @@ func TestFenceDistrustsPD(t *testing.T) {
 		return &in
 	}
 
-	returned := func(f *fencing) *topology.Instance {
+	returned := func(f *fixture) *topology.Instance {
 		f.Returned = map[cluster.StoreID]int{4: 0}
 		return removed(f)
 	}
 
-	runCases(t, newFencing, (*fencing).fence, []testCase{
-		{"a genuine record", func(f *fencing) { returned(f) }, "FENCED", "mask", ""},
-		{"the record names another service", func(f *fencing) {
+	runCases(t, newFixture, (*fixture).fence, []testCase{
+		{"a genuine record", func(f *fixture) { returned(f) }, "FENCED", "mask", ""},
+		{"the record names another service", func(f *fixture) {
 			in := returned(f)
 			in.Unit, in.DeployDir, f.Store.DeployPath = "ssh.service", "/usr", ""
 			f.Unit["ExecStart"], f.StartAddress, f.PDs = "/usr/sbin/sshd -D", "", ""
 		}, refused, "", unproven},
-		{"it names the parent directory of another store", func(f *fencing) {
+		{"it names the parent directory of another store", func(f *fixture) {
 			returned(f).DeployDir, f.StartAddress, f.PDs = "/deploy", "", ""
 		}, refused, "", unproven},
-		{"it names another unit in the deploy directory", func(f *fencing) {
+		{"it names another unit in the deploy directory", func(f *fixture) {
 			returned(f).Unit = "node_exporter-9100.service"
 			f.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_node_exporter.sh"
 		}, refused, "", unproven},
-		{"the host does not tell its cluster", func(f *fencing) { returned(f); f.PDs = "" }, refused, "", unproven},
-		{"PD's deploy path is a parent directory", func(f *fencing) {
+		{"the host does not tell its cluster", func(f *fixture) { returned(f); f.PDs = "" }, refused, "", unproven},
+		{"PD's deploy path is a parent directory", func(f *fixture) {
 			returned(f)
 			f.Site.Removed, f.Store.DeployPath, f.StartAddress, f.PDs = nil, "/deploy/bin", "", ""
 		}, refused, "", unproven},
-		{"PD has another store at the address", func(f *fencing) {
+		{"PD has another store at the address", func(f *fixture) {
 			f.AllStores[4].Address = hosttest.TiKVAddress
 		}, refused, "", "may be a different store"},
 
-		{"the record names another machine for the hook", func(f *fencing) {
+		{"the record names another machine for the hook", func(f *fixture) {
 			removed(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}
-			f.hooked()
+			f.powerOffWithHook()
 		}, "FENCED-BY-HOOK", "off 10.0.0.4", ""},
-		{"it does so for a returned store", func(f *fencing) {
+		{"it does so for a returned store", func(f *fixture) {
 			returned(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}
-			f.hooked()
+			f.powerOffWithHook()
 			f.Ports["10.0.0.9:22"] = host.PortSilent
 		}, inconclusive, "", "does not confirm"},
-		{"only PD names the machine for the hook", func(f *fencing) {
+		{"only PD names the machine for the hook", func(f *fixture) {
 			f.Site.Topology.Instances, f.Named = nil, []string{"4"}
-			f.hooked()
+			f.powerOffWithHook()
 		}, inconclusive, "", "-N " + hosttest.TiKVAddress},
 	})
 }
@@ -471,26 +471,26 @@ func rejectWarnings(findings []finding.Finding) []finding.Finding {
 }
 
 func TestFenceRechecksBeforeHook(t *testing.T) {
-	hooked := func(b *hosttest.Bench) *fencing {
-		f := newFencing(b)
-		f.hooked()
+	hooked := func(b *hosttest.Bench) *fixture {
+		f := newFixture(b)
+		f.powerOffWithHook()
 
 		return f
 	}
 
-	runCases(t, hooked, (*fencing).fence, []testCase{
-		{"a new warning", func(f *fencing) {
+	runCases(t, hooked, (*fixture).fence, []testCase{
+		{"a new warning", func(f *fixture) {
 			f.RejectNewWarnings = rejectWarnings
 			f.AfterApproval = func() { f.Errors["regions"] = clustertest.ErrLost }
 		}, unfenced, "", "unknown majority hook was not called: could not read all Regions"},
-		{"the PD members cannot be read", func(f *fencing) {
+		{"the PD members cannot be read", func(f *fixture) {
 			f.AfterApproval = func() { f.Site.Snap.Unread[cluster.FieldHealth] = clustertest.ErrLost }
 		}, unfenced, "", "could not read the cluster from PD before the change"},
-		{"another service has come to the machine", func(f *fencing) {
+		{"another service has come to the machine", func(f *fixture) {
 			f.AfterApproval = func() { f.occupants.Obstacles = []string{"store 5 sends heartbeats"} }
 		}, unfenced, "", "unknown hook hook was not called"},
-		{"a heartbeat while the Regions are read", func(f *fencing) {
-			f.AfterApproval = func() { f.After["scan"] = func() { f.beat(); f.Store.StateName = cluster.StateUp } }
+		{"a heartbeat while the Regions are read", func(f *fixture) {
+			f.AfterApproval = func() { f.After["scan"] = func() { f.sendHeartbeat(); f.Store.StateName = cluster.StateUp } }
 		}, "ALIVE", "", "may still be running"},
 	})
 }

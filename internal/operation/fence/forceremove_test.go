@@ -14,7 +14,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-func (f *fencing) forceRemove() (outcome, output string) {
+func (f *fixture) forceRemove() (outcome, output string) {
 	f.Nodes = f.NodesOf(f.ids...)
 
 	plan, err := f.PlanForceRemove(f.ctx, "pd-ctl")
@@ -30,87 +30,90 @@ func (f *fencing) forceRemove() (outcome, output string) {
 	return outcome, fmt.Sprintln(output, plan.Instead)
 }
 
-// accepted makes the machine unreachable and accepts RiskUnfenced.
-func (f *fencing) accepted() { f.PowerOff(); f.Site.Request.Risks = []string{RiskUnfenced} }
+// powerOffAndAcceptRisk makes the machine unreachable and accepts RiskUnfenced.
+func (f *fixture) powerOffAndAcceptRisk() {
+	f.PowerOff()
+	f.Site.Request.Risks = []string{RiskUnfenced}
+}
 
-func writtenOff(s *cluster.Store) { clustertest.Offline(s); s.PhysicallyDestroyed = true }
+func markDestroyed(s *cluster.Store) { clustertest.Offline(s); s.PhysicallyDestroyed = true }
 
 const forced = "force 4, topology"
 
 // No store is deleted in PD unless every Region keeps its majority, both before and after fencing.
 func TestForceRemoveKeepsEveryRegion(t *testing.T) {
-	lose := func(f *fencing) { f.Regions = append(f.Regions, clustertest.Region(9, 1, 4)) }
-	longDead := func(f *fencing) { lose(f); f.Store.LastHeartbeat = clustertest.Now.Add(-time.Hour) }
+	lose := func(f *fixture) { f.Regions = append(f.Regions, clustertest.Region(9, 1, 4)) }
+	longDead := func(f *fixture) { lose(f); f.Store.LastHeartbeat = clustertest.Now.Add(-time.Hour) }
 
-	runCases(t, newFencing, (*fencing).forceRemove, []testCase{
-		{"all is well", func(*fencing) {}, done, "mask, " + forced, "none of 2 Regions"},
-		{"Up", func(f *fencing) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
-		{"Tombstone", func(f *fencing) { clustertest.Tombstone(f.Store) }, refused, "", "ebb prune"},
-		{"Offline after the plan", func(f *fencing) {
+	runCases(t, newFixture, (*fixture).forceRemove, []testCase{
+		{"all is well", func(*fixture) {}, done, "mask, " + forced, "none of 2 Regions"},
+		{"Up", func(f *fixture) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
+		{"Tombstone", func(f *fixture) { clustertest.Tombstone(f.Store) }, refused, "", "ebb prune"},
+		{"Offline after the plan", func(f *fixture) {
 			f.AfterApproval = func() { clustertest.Offline(f.Store) }
 		}, stopped, "", "was Up"},
-		{"PD's members are not known", func(f *fencing) {
+		{"PD's members are not known", func(f *fixture) {
 			f.Site.Snap.Members, f.PDs = nil, ""
 		}, inconclusive, "", "PD members"},
-		{"an unsafe recovery runs", func(f *fencing) {
+		{"an unsafe recovery runs", func(f *fixture) {
 			f.Site.Snap.UnsafeRecovery = "running"
 		}, refused, "", "unsafe-recovery"},
-		{"that is not known", func(f *fencing) {
+		{"that is not known", func(f *fixture) {
 			f.Site.Snap.Unread[cluster.FieldUnsafeRecovery] = clustertest.ErrLost
 		}, inconclusive, "", "unsafe-recovery"},
 
 		{"a Region loses its majority", lose, refused, "", "Region 9: 1 of 2 voters left, keys [09, 0A)"},
 		{"the store can still come back", lose, refused, "", "not yet: store 4"},
 		{"it has been dead for long", longDead, refused, "", "pd-ctl unsafe remove-failed-stores 4}"},
-		{"it runs without PD", func(f *fencing) {
+		{"it runs without PD", func(f *fixture) {
 			longDead(f)
 			f.Unit["MainPID"] = "7"
 		}, refused, "", "repair the connection between PD and store 4"},
-		{"one loses it after the plan", func(f *fencing) {
+		{"one loses it after the plan", func(f *fixture) {
 			f.AfterApproval = func() { lose(f) }
 		}, stopped, "mask", "majority"},
-		{"another dead store matters", func(f *fencing) {
+		{"another dead store matters", func(f *fixture) {
 			clustertest.Dead(&f.AllStores[2])
 		}, refused, "", "also dead: store 3"},
-		{"one has no leader", func(f *fencing) {
+		{"one has no leader", func(f *fixture) {
 			f.Regions[1].Leader = cluster.Peer{}
 		}, inconclusive, "", "have no leader"},
-		{"one has not reported", func(f *fencing) {
+		{"one has not reported", func(f *fixture) {
 			f.unreported = 1
 		}, inconclusive, "", "have sent no heartbeat"},
-		{"PD does not report that", func(f *fencing) {
+		{"PD does not report that", func(f *fixture) {
 			f.isOldPD = true
 		}, done, "mask, " + forced, "warning majority this PD version does not report"},
-		{"that is not known either", func(f *fencing) {
+		{"that is not known either", func(f *fixture) {
 			f.Errors["reported"] = clustertest.ErrLost
 		}, inconclusive, "", "could not read"},
-		{"the list breaks off", func(f *fencing) {
+		{"the list breaks off", func(f *fixture) {
 			f.Errors["regions"] = clustertest.ErrLost
 		}, inconclusive, "", "could not read"},
-		{"the list is empty", func(f *fencing) { f.Regions = nil }, inconclusive, "", "cache may be empty"},
+		{"the list is empty", func(f *fixture) { f.Regions = nil }, inconclusive, "", "cache may be empty"},
 
-		{"the last TiFlash replica", func(f *fencing) {
+		{"the last TiFlash replica", func(f *fixture) {
 			f.Store.Labels, f.Regions[0].Peers[2].Role = clustertest.TiFlash(4).Labels, cluster.Learner
 		}, done, "mask, " + forced, "1 Region would lose the last TiFlash replica"},
-		{"PD will not replace the peers", func(f *fencing) {
+		{"PD will not replace the peers", func(f *fixture) {
 			f.Site.Snap.Schedule.HaltScheduling = true
 		}, done, "mask, " + forced, "halt-scheduling"},
-		{"its disk is not mounted", func(f *fencing) {
+		{"its disk is not mounted", func(f *fixture) {
 			f.ExtraLines = []string{"unmounted /data"}
 		}, done, "mask, " + forced, "warning fencing /data is not mounted"},
-		{"its process still runs", func(*fencing) {}, done, "mask, " + forced, "is still running on 10.0.0.4:22, although"},
-		{"a Region has lost its majority since the store was deleted", func(f *fencing) {
-			writtenOff(f.Store)
+		{"its process still runs", func(*fixture) {}, done, "mask, " + forced, "is still running on 10.0.0.4:22, although"},
+		{"a Region has lost its majority since the store was deleted", func(f *fixture) {
+			markDestroyed(f.Store)
 			lose(f)
 		}, done, "topology", "warning majority PD cannot replace the peers"},
-		{"a new TiKV waits at its address", func(f *fencing) {
+		{"a new TiKV waits at its address", func(f *fixture) {
 			f.ExtraLines = []string{duplicated + ` "]`}
 		}, done, "force 4", ""},
-		{"PD's answer is lost", func(f *fencing) {
+		{"PD's answer is lost", func(f *fixture) {
 			f.Errors["force 4"] = clustertest.ErrLost
 		}, stopped, "mask, force 4", "unknown outcome"},
-		{"only the topology is left", func(f *fencing) {
-			writtenOff(f.Store)
+		{"only the topology is left", func(f *fixture) {
+			markDestroyed(f.Store)
 			clustertest.Tombstone(f.Store)
 		}, done, "topology", ""},
 	})
@@ -118,58 +121,58 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 
 // RiskUnfenced covers an unreachable machine, but never a running store.
 func TestForceRemoveWithTheRisk(t *testing.T) {
-	accepted := func(b *hosttest.Bench) *fencing {
-		f := newFencing(b)
-		f.accepted()
+	accepted := func(b *hosttest.Bench) *fixture {
+		f := newFixture(b)
+		f.powerOffAndAcceptRisk()
 
 		return f
 	}
 
-	runCases(t, accepted, (*fencing).forceRemove, []testCase{
-		{"it is taken", func(*fencing) {}, done, forced, ""},
-		{"it is not taken", func(f *fencing) { f.Site.Request.Risks = nil }, refused, "", "store may still be running"},
-		{"it is not there", func(f *fencing) { f.LoginErr = nil }, refused, "", "remove the flag"},
-		{"an empty name takes no other", func(f *fencing) {
+	runCases(t, accepted, (*fixture).forceRemove, []testCase{
+		{"it is taken", func(*fixture) {}, done, forced, ""},
+		{"it is not taken", func(f *fixture) { f.Site.Request.Risks = nil }, refused, "", "store may still be running"},
+		{"it is not there", func(f *fixture) { f.LoginErr = nil }, refused, "", "remove the flag"},
+		{"an empty name takes no other", func(f *fixture) {
 			f.Site.Request.Risks, f.Regions[0] = append(f.Site.Request.Risks, ""), clustertest.Region(1, 1, 4)
 		}, refused, "", "lose the majority"},
-		{"the machine refuses connections", func(f *fencing) { f.SetPorts(host.PortClosed) }, done, forced, ""},
-		{"a port is open", func(f *fencing) {
+		{"the machine refuses connections", func(f *fixture) { f.SetPorts(host.PortClosed) }, done, forced, ""},
+		{"a port is open", func(f *fixture) {
 			f.Ports[hosttest.TiKVAddress] = host.PortOpen
 		}, refused, "", "may be running"},
-		{"a port opens later", func(f *fencing) {
+		{"a port opens later", func(f *fixture) {
 			f.AfterApproval = func() { f.SetPorts(host.PortOpen) }
 		}, stopped, "", "ALIVE"},
-		{"a heartbeat while it is watched", func(f *fencing) {
-			f.Events[25*time.Second] = f.beat
+		{"a heartbeat while it is watched", func(f *fixture) {
+			f.Events[25*time.Second] = f.sendHeartbeat
 		}, stopped, "", "ALIVE"},
-		{"a heartbeat while the Regions are read", func(f *fencing) {
-			f.AfterApproval = func() { f.After["scan"] = f.beat }
+		{"a heartbeat while the Regions are read", func(f *fixture) {
+			f.AfterApproval = func() { f.After["scan"] = f.sendHeartbeat }
 		}, stopped, "", "has sent a heartbeat"},
-		{"no store sends heartbeats", func(f *fencing) { f.Stale = true }, stopped, "", unfenced},
-		{"the hook fails", func(f *fencing) {
+		{"no store sends heartbeats", func(f *fixture) { f.Stale = true }, stopped, "", unfenced},
+		{"the hook fails", func(f *fixture) {
 			f.Hook, f.Errors["off 10.0.0.4"] = "hook", hosttest.ErrExit
 		}, done, "off 10.0.0.4, " + forced, ""},
-		{"the hook fails without it", func(f *fencing) {
+		{"the hook fails without it", func(f *fixture) {
 			f.Hook, f.Errors["off 10.0.0.4"], f.Site.Request.Risks = "hook", hosttest.ErrExit, nil
 		}, stopped, "off 10.0.0.4", unfenced},
-		{"one of two stores wakes up", func(f *fencing) {
+		{"one of two stores wakes up", func(f *fixture) {
 			f.secondDead()
 			f.Events[25*time.Second] = func() { f.AllStores[4].LastHeartbeat = f.Clock }
 		}, stopped, "", "ALIVE"},
-		{"PD has the first of two already", func(f *fencing) {
+		{"PD has the first of two already", func(f *fixture) {
 			f.secondDead()
-			writtenOff(f.Store)
+			markDestroyed(f.Store)
 		}, done, "force 5, topology", ""},
 	})
 }
 
 func TestForceRemoveRechecksAfterFencing(t *testing.T) {
-	runCases(t, newFencing, (*fencing).forceRemove, []testCase{
-		{"a new warning", func(f *fencing) {
+	runCases(t, newFixture, (*fixture).forceRemove, []testCase{
+		{"a new warning", func(f *fixture) {
 			f.RejectNewWarnings = rejectWarnings
 			f.Events[10*time.Second] = func() { f.Store.Labels, f.Regions[0].Peers[2].Role = clustertest.TiFlash(4).Labels, cluster.Learner }
 		}, stopped, "mask", "refused by tiflash"},
-		{"the store was taken offline", func(f *fencing) {
+		{"the store was taken offline", func(f *fixture) {
 			f.Events[10*time.Second] = func() { clustertest.Offline(f.Store) }
 		}, stopped, "mask", "was Up"},
 	})

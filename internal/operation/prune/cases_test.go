@@ -16,13 +16,13 @@ const (
 // A testCase modifies the initial state of the bench, and describes the expected result.
 type testCase struct {
 	name  string
-	setup func(*pruning)
+	setup func(*fixture)
 	// See [hosttest.Bench.Expect].
 	outcome, changes, output string
 }
 
 // runCases runs command once for each case, on a new bench that prepare has set up.
-func runCases(t *testing.T, prepare func(*hosttest.Bench) *pruning, command func(*pruning) (outcome, output string), cases []testCase) {
+func runCases(t *testing.T, prepare func(*hosttest.Bench) *fixture, command func(*fixture) (outcome, output string), cases []testCase) {
 	t.Parallel()
 
 	for _, tt := range cases {

@@ -21,15 +21,15 @@ import (
 	"ebb/topology"
 )
 
-// pruning is a bench on which store 4 is Tombstone and has no peers.
-type pruning struct {
+// fixture is a bench on which store 4 is Tombstone and has no peers.
+type fixture struct {
 	*hosttest.Bench
 	Planner
 	status *statusapi.StoreStatus
 }
 
-func newPruning(b *hosttest.Bench) *pruning {
-	p := &pruning{Bench: b}
+func newFixture(b *hosttest.Bench) *fixture {
+	p := &fixture{Bench: b}
 	p.Scopes = map[string]Scope{"4": {IsUnlimited: true}, hosttest.TiKVAddress: {IsUnlimited: true}}
 	p.Site, p.Status = b.Input, func(context.Context, host.Runner, string) *statusapi.StoreStatus { return p.status }
 
@@ -39,7 +39,7 @@ func newPruning(b *hosttest.Bench) *pruning {
 	return p
 }
 
-func (p *pruning) prune() (outcome, output string) {
+func (p *fixture) prune() (outcome, output string) {
 	p.Teardowns = nil
 	p.Select(p.NodesOf(4))
 
@@ -55,11 +55,11 @@ func (p *pruning) prune() (outcome, output string) {
 
 var keepData = map[string]Scope{"4": {KeepData: true, IsUnlimited: true}, hosttest.TiKVAddress: {KeepData: true, IsUnlimited: true}}
 
-// successor gives the address of store 4 to another one.
-func (p *pruning) successor() { p.AllStores[6].Address = hosttest.TiKVAddress }
+// reuseAddress gives the address of store 4 to another one.
+func (p *fixture) reuseAddress() { p.AllStores[6].Address = hosttest.TiKVAddress }
 
-// unrecorded removes PD's record of store 4.
-func (p *pruning) unrecorded() { p.AllStores[3] = clustertest.TiKV(8) }
+// dropStoreRecord removes PD's record of store 4.
+func (p *fixture) dropStoreRecord() { p.AllStores[3] = clustertest.TiKV(8) }
 
 const (
 	stopping = "stop, remove, "
@@ -69,66 +69,66 @@ const (
 
 // Nothing is deleted until PD, the Regions and the process all confirm that the store is drained.
 func TestPruneWantsTheStoreDrained(t *testing.T) {
-	runCases(t, newPruning, (*pruning).prune, []testCase{
-		{"all is well", func(*pruning) {}, done, pruned, "after 0s"},
-		{"still Offline", func(p *pruning) { clustertest.Offline(p.Store) }, refused, "", "ebb watch prod"},
-		{"a no is not waited out before the question", func(p *pruning) {
+	runCases(t, newFixture, (*fixture).prune, []testCase{
+		{"all is well", func(*fixture) {}, done, pruned, "after 0s"},
+		{"still Offline", func(p *fixture) { clustertest.Offline(p.Store) }, refused, "", "ebb watch prod"},
+		{"a no is not waited out before the question", func(p *fixture) {
 			p.PostponeAll, p.status = true, &statusapi.StoreStatus{Regions: 70}
 		}, refused, "", "70 Regions"},
-		{"a Region names it", func(p *pruning) {
+		{"a Region names it", func(p *fixture) {
 			p.Regions[0] = clustertest.Region(1, 1, 2, 4)
 		}, refused, "", "still has a peer"},
-		{"PD counts a peer", func(p *pruning) { p.PeerCounts[4] = 1 }, refused, "", "during this check"},
-		{"a peer comes after the plan", func(p *pruning) {
+		{"PD counts a peer", func(p *fixture) { p.PeerCounts[4] = 1 }, refused, "", "during this check"},
+		{"a peer comes after the plan", func(p *fixture) {
 			p.AfterApproval = func() { p.PeerCounts[4] = 1 }
 		}, stopped, "", "drained"},
-		{"PD has an old count in its record", func(p *pruning) {
+		{"PD has an old count in its record", func(p *fixture) {
 			p.Store.RegionCount = 1
 		}, done, pruned, ""},
-		{"PD knows no Region", func(p *pruning) { p.Regions = nil }, inconclusive, "", "cache may be empty"},
-		{"PD lacks some Regions", func(p *pruning) {
+		{"PD knows no Region", func(p *fixture) { p.Regions = nil }, inconclusive, "", "cache may be empty"},
+		{"PD lacks some Regions", func(p *fixture) {
 			p.Errors["gap"] = clustertest.ErrLost
 		}, inconclusive, "", "could not count"},
 
-		{"Tombstone a moment ago", func(p *pruning) {
+		{"Tombstone a moment ago", func(p *fixture) {
 			p.Store.LastHeartbeat = clustertest.Now.Add(-4 * time.Second)
 		}, done, pruned, "after 10s"},
-		{"it goes on sending heartbeats", func(p *pruning) {
+		{"it goes on sending heartbeats", func(p *fixture) {
 			p.Store.LastHeartbeat = clustertest.Now
 			p.Events[10*time.Second] = func() { p.Store.LastHeartbeat = p.Clock }
 		}, refused, "", "received a heartbeat"},
 
-		{"PD's leader is new", func(p *pruning) { p.Leaderless = []int{3, 1, 0} }, done, pruned, "after 2m10s"},
-		{"a Region has no leader for good", func(p *pruning) {
+		{"PD's leader is new", func(p *fixture) { p.Leaderless = []int{3, 1, 0} }, done, pruned, "after 2m10s"},
+		{"a Region has no leader for good", func(p *fixture) {
 			p.Leaderless = []int{1}
 		}, done, pruned, "after 1m5s"},
-		{"PD's leader changes again", func(p *pruning) {
+		{"PD's leader changes again", func(p *fixture) {
 			p.Leaderless = []int{1, 3}
 		}, inconclusive, "", "may have just changed"},
-		{"it changes after the plan", func(p *pruning) { p.Leaderless = []int{0, 3} }, stopped, "", "may have just changed"},
+		{"it changes after the plan", func(p *fixture) { p.Leaderless = []int{0, 3} }, stopped, "", "may have just changed"},
 
-		{"its process holds Regions", func(p *pruning) {
+		{"its process holds Regions", func(p *fixture) {
 			p.status = &statusapi.StoreStatus{Regions: 70}
 		}, refused, "", "70 Regions"},
-		{"its metrics lag behind", func(p *pruning) {
+		{"its metrics lag behind", func(p *fixture) {
 			p.status = &statusapi.StoreStatus{Regions: 1}
 			p.Events[8*time.Second] = func() { p.status = new(statusapi.StoreStatus) }
 		}, done, pruned, "after 8s"},
-		{"its process holds a Region, and then stops responding", func(p *pruning) {
+		{"its process holds a Region, and then stops responding", func(p *fixture) {
 			p.status = &statusapi.StoreStatus{Regions: 1}
 			p.Events[8*time.Second] = func() { p.status = nil }
 		}, refused, "", "still holds 1 Region"},
-		{"it runs, and its status port is silent", func(p *pruning) {
+		{"it runs, and its status port is silent", func(p *fixture) {
 			p.Listens = true
 		}, inconclusive, "", "is still running"},
 
-		{"PD has no record", (*pruning).unrecorded, done, onHost + ", topology", ""},
-		{"no record, and a peer on an unknown store", func(p *pruning) {
-			p.unrecorded()
+		{"PD has no record", (*fixture).dropStoreRecord, done, onHost + ", topology", ""},
+		{"no record, and a peer on an unknown store", func(p *fixture) {
+			p.dropStoreRecord()
 			p.PeerCounts[4] = 1
 		}, refused, "", "also unknown to PD"},
-		{"no record, and the stores cannot be read", func(p *pruning) {
-			p.unrecorded()
+		{"no record, and the stores cannot be read", func(p *fixture) {
+			p.dropStoreRecord()
 			p.PeerCounts[1], p.Leaderless, p.StoresErr = 3, []int{1, 0}, clustertest.ErrLost
 		}, inconclusive, "", "could not count"},
 	})
@@ -136,86 +136,86 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 
 // Nothing is deleted that may belong to another store, instance or cluster.
 func TestPruneWantsItsOwn(t *testing.T) {
-	runCases(t, newPruning, (*pruning).prune, []testCase{
-		{"the unit runs something else", func(p *pruning) {
+	runCases(t, newFixture, (*fixture).prune, []testCase{
+		{"the unit runs something else", func(p *fixture) {
 			p.Unit["ExecStart"] = "/other"
 		}, refused, "", "owns the unit"},
-		{"the unit runs a store in a directory with the same suffix", func(p *pruning) {
+		{"the unit runs a store in a directory with the same suffix", func(p *fixture) {
 			p.Unit["ExecStart"] = "/other" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
 		}, refused, "", "owns the unit"},
-		{"the unit runs a store in a subdirectory", func(p *pruning) {
+		{"the unit runs a store in a subdirectory", func(p *fixture) {
 			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/other/scripts/run_tikv.sh"
 		}, refused, "", "owns the unit"},
-		{"the unit file is elsewhere", func(p *pruning) {
+		{"the unit file is elsewhere", func(p *fixture) {
 			p.Unit["FragmentPath"] = "/lib/x"
 		}, refused, "", "owns the unit"},
-		{"a stray process", func(p *pruning) {
+		{"a stray process", func(p *fixture) {
 			p.Unit["ActiveState"], p.Process = "inactive", hosttest.TiKVData
 		}, refused, "", "a process is using"},
-		{"a stray listener", func(p *pruning) {
+		{"a stray listener", func(p *fixture) {
 			p.Unit["ActiveState"], p.Listens = "inactive", true
 		}, refused, "", "a process is listening"},
-		{"a process survives the stop", func(p *pruning) {
+		{"a process survives the stop", func(p *fixture) {
 			p.Process = hosttest.TiKVData
 		}, stopped, "stop", "process 42"},
-		{"another process has its status port", func(p *pruning) {
+		{"another process has its status port", func(p *fixture) {
 			p.status = &statusapi.StoreStatus{DataDir: "/data/tikv-20161"}
 		}, refused, "", "not one of its directories"},
 
-		{"a link", func(p *pruning) { p.Links[hosttest.TiKVData] = "/home/x" }, refused, "", "symbolic link"},
-		{"a mount below", func(p *pruning) {
+		{"a link", func(p *fixture) { p.Links[hosttest.TiKVData] = "/home/x" }, refused, "", "symbolic link"},
+		{"a mount below", func(p *fixture) {
 			p.ExtraLines = []string{"mount " + hosttest.TiKVData + "/raft"}
 		}, refused, "", "unmount"},
-		{"a mount point cannot be renamed", func(p *pruning) {
+		{"a mount point cannot be renamed", func(p *fixture) {
 			p.Scopes, p.ExtraLines = keepData, []string{"mount " + hosttest.TiKVData}
 		}, refused, "", "cannot be renamed"},
-		{"the link of a neighbour leads into it", func(p *pruning) {
+		{"the link of a neighbour leads into it", func(p *fixture) {
 			p.Site.Tenants = []*topology.Topology{p.ParseTopology("pd_servers: [{host: 10.0.0.4}]")}
 			p.Links["/data/pd-2379"] = hosttest.TiKVData + "/db"
 		}, refused, "", "a remaining instance"},
-		{"the other clusters are not known", func(p *pruning) {
+		{"the other clusters are not known", func(p *fixture) {
 			p.Site.TenantsErr = clustertest.ErrLost
 		}, refused, "", "owns the data"},
 
-		{"another store is started there", func(p *pruning) {
+		{"another store is started there", func(p *fixture) {
 			p.StartAddress = p.AllStores[2].Address
 		}, refused, "", "store 3"},
-		{"a new store comes after the plan", func(p *pruning) {
-			p.AfterApproval = p.successor
+		{"a new store comes after the plan", func(p *fixture) {
+			p.AfterApproval = p.reuseAddress
 		}, stopped, "", "now use"},
-		{"a new store comes while it deletes", func(p *pruning) {
-			p.After["delete "+hosttest.TiKVRoot] = p.successor
+		{"a new store comes while it deletes", func(p *fixture) {
+			p.After["delete "+hosttest.TiKVRoot] = p.reuseAddress
 		}, done, onHost + ", records", ""},
-		{"it is of another cluster by now", func(p *pruning) {
+		{"it is of another cluster by now", func(p *fixture) {
 			p.PDs = "10.9.0.1:2379"
 		}, refused, "", "a PD that"},
-		{"its data is older than the cluster", func(p *pruning) {
-			p.unrecorded()
+		{"its data is older than the cluster", func(p *fixture) {
+			p.dropStoreRecord()
 			p.Site.Snap.Members.ClusterID, p.LogsRotated = uint64(clustertest.Now.Unix())<<32, true
 		}, refused, "", "belongs to another cluster"},
-		{"its data is newer than its last heartbeat", func(p *pruning) {
+		{"its data is newer than its last heartbeat", func(p *fixture) {
 			p.DataAge = 3540 * time.Second
 		}, refused, "", "belongs to another store"},
-		{"it has lived for a second only", func(p *pruning) {
+		{"it has lived for a second only", func(p *fixture) {
 			p.DataAge = 3599 * time.Second
 		}, done, pruned, ""},
 
-		{"its disk is not mounted", func(p *pruning) {
+		{"its disk is not mounted", func(p *fixture) {
 			p.Dirs[hosttest.TiKVData], p.ExtraLines = 0, []string{"unmounted /data"}
 		}, refused, "", "mount the disk"},
-		{"its disk was wiped", func(p *pruning) { p.Dirs[hosttest.TiKVData] = 0 }, done, pruned, ""},
-		{"the same after a new installation", func(p *pruning) {
+		{"its disk was wiped", func(p *fixture) { p.Dirs[hosttest.TiKVData] = 0 }, done, pruned, ""},
+		{"the same after a new installation", func(p *fixture) {
 			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"disk /dev/sdb"}
 		}, refused, "", "/dev/sdb"},
-		{"the same after a run that was cut off", func(p *pruning) {
+		{"the same after a run that was cut off", func(p *fixture) {
 			p.Site.Removed["4"] = state.RemovedHost{ID: 4, StartedOn: "7f3a"}
 			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"unmounted /data"}
 		}, refused, "", "not mounted: /data"},
 	})
 }
 
-// forge removes store 4 from the topology, and stores a modified copy of its instance as a host record.
-func (p *pruning) forge(change func(*topology.Instance)) {
+// forgeHostRecord removes store 4 from the topology, and stores a modified copy of its instance as a host record.
+func (p *fixture) forgeHostRecord(change func(*topology.Instance)) {
 	in := *p.Site.Topology.Instance(hosttest.TiKVAddress)
 	change(&in)
 
@@ -225,79 +225,79 @@ func (p *pruning) forge(change func(*topology.Instance)) {
 
 // No directory is removed without proof from the host, and stored state never widens what is removed.
 func TestPruneWantsProof(t *testing.T) {
-	noProof := func(p *pruning) {
-		p.unrecorded()
+	noProof := func(p *fixture) {
+		p.dropStoreRecord()
 		p.LogsRotated = true
 	}
 
-	runCases(t, newPruning, (*pruning).prune, []testCase{
-		{"the log is the proof", func(*pruning) {}, done, pruned, "the log shows its last start as store 4"},
-		{"the logs were rotated", func(p *pruning) { p.LogsRotated = true }, done, pruned, "last_tikv.toml"},
-		{"all PD members were replaced while the store was down", func(p *pruning) {
+	runCases(t, newFixture, (*fixture).prune, []testCase{
+		{"the log is the proof", func(*fixture) {}, done, pruned, "the log shows its last start as store 4"},
+		{"the logs were rotated", func(p *fixture) { p.LogsRotated = true }, done, pruned, "last_tikv.toml"},
+		{"all PD members were replaced while the store was down", func(p *fixture) {
 			p.Owner.PD, p.PDs = "10.0.0.9:2379", "10.0.0.9:2379"
 		}, done, pruned, "the log shows"},
 		{"no proof", noProof, inconclusive, "", "--confirm-dir 10.0.0.4:" + hosttest.TiKVData},
-		{"no proof for a rename", func(p *pruning) {
+		{"no proof for a rename", func(p *fixture) {
 			noProof(p)
 			p.Scopes = keepData
 		}, inconclusive, "", "--keep-data --confirm-dir"},
-		{"a person confirms the directory", func(p *pruning) {
+		{"a person confirms the directory", func(p *fixture) {
 			noProof(p)
 			p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
 		}, done, onHost + ", topology", "without proof"},
-		{"a person confirms it on another host", func(p *pruning) {
+		{"a person confirms it on another host", func(p *fixture) {
 			noProof(p)
 			p.Confirmed = []HostDir{{"10.0.0.5", hosttest.TiKVData}}
 		}, inconclusive, "", "--confirm-dir"},
-		{"the data is of another cluster", func(p *pruning) {
+		{"the data is of another cluster", func(p *fixture) {
 			p.Owner.ClusterID++
 			p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
 		}, refused, "", "--destroyed"},
-		{"the same, and no deletion was approved", func(p *pruning) {
+		{"the same, and no deletion was approved", func(p *fixture) {
 			p.Owner.ClusterID++
 			p.Scopes = map[string]Scope{"4": {}}
 		}, refused, "", "does not belong to this store"},
-		{"the same, and the machine of the store was destroyed", func(p *pruning) {
+		{"the same, and the machine of the store was destroyed", func(p *fixture) {
 			p.Owner.ClusterID++
 			p.Destroyed = true
 		}, done, "topology", "stays listed"},
-		{"that needs approval", func(p *pruning) {
+		{"that needs approval", func(p *fixture) {
 			p.Owner.ClusterID++
 			p.Destroyed = true
 		}, done, "topology", "warning host nothing will be stopped or deleted"},
-		{"the data is replaced after the plan", func(p *pruning) {
+		{"the data is replaced after the plan", func(p *fixture) {
 			p.AfterApproval = func() { p.Owner.ClusterID++ }
 		}, stopped, "", hosttest.TiKVData + " on 10.0.0.4:22 has changed"},
-		{"another store is deployed after the plan", func(p *pruning) {
+		{"another store is deployed after the plan", func(p *fixture) {
 			p.AfterApproval = func() { p.StartAddress = "10.0.0.4:20161" }
 		}, stopped, "", "the machine or its deployment"},
 
-		{"a key locates the store", func(p *pruning) { p.forge(func(*topology.Instance) {}) }, done, onHost + ", records", ""},
-		{"a key locates a live store", func(p *pruning) {
-			p.forge(func(*topology.Instance) {})
+		{"a key locates the store", func(p *fixture) { p.forgeHostRecord(func(*topology.Instance) {}) }, done, onHost + ", records", ""},
+		{"a key locates a live store", func(p *fixture) {
+			p.forgeHostRecord(func(*topology.Instance) {})
 			p.Owner.ID = 1
 		}, refused, "", "as store 1"},
-		{"a key names the unit of a neighbour in the same directory", func(p *pruning) {
-			p.forge(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
+		{"a key names the unit of a neighbour in the same directory", func(p *fixture) {
+			p.forgeHostRecord(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
 			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_pd.sh"
 		}, refused, "", "owns the unit"},
-		{"a key names the unit of a live store, and the end of the path of its deploy directory", func(p *pruning) {
-			p.forge(func(in *topology.Instance) { in.Unit = "tikv-20161.service" })
+		{"a key names the unit of a live store, and the end of the path of its deploy directory", func(p *fixture) {
+			p.forgeHostRecord(func(in *topology.Instance) { in.Unit = "tikv-20161.service" })
 			p.Unit["ExecStart"] = "/live" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
 		}, refused, "", "owns the unit"},
-		{"a key names a unit, and nothing identifies the store", func(p *pruning) {
-			p.forge(func(*topology.Instance) {})
+		{"a key names a unit, and nothing identifies the store", func(p *fixture) {
+			p.forgeHostRecord(func(*topology.Instance) {})
 			p.Dirs = nil
 		}, done, "", "no files of store 4"},
-		{"a key hides the neighbours behind another name of the host", func(p *pruning) {
-			p.forge(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
+		{"a key hides the neighbours behind another name of the host", func(p *fixture) {
+			p.forgeHostRecord(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
 			p.Site.Topology = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
 		}, done, stopping + "delete " + hosttest.TiKVData + ", records", "keep the deploy directory"},
-		{"a key hides the status port", func(p *pruning) {
-			p.forge(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
+		{"a key hides the status port", func(p *fixture) {
+			p.forgeHostRecord(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
 			p.Listens = true
 		}, inconclusive, "", "is still running"},
-		{"the exporters are another cluster's", func(p *pruning) {
+		{"the exporters are another cluster's", func(p *fixture) {
 			p.Site.Topology, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
 		}, done, pruned, "warning paths the exporters will remain"},
 	})
@@ -305,76 +305,76 @@ func TestPruneWantsProof(t *testing.T) {
 
 // PD's records stay until the host of every Tombstone store was verified clean.
 func TestPruneKeepsTheRecords(t *testing.T) {
-	runCases(t, newPruning, (*pruning).prune, []testCase{
-		{"its host is down", (*pruning).PowerOff, inconclusive, "", "--skip-unreachable"},
-		{"down, and skipped", func(p *pruning) {
+	runCases(t, newFixture, (*fixture).prune, []testCase{
+		{"its host is down", (*fixture).PowerOff, inconclusive, "", "--skip-unreachable"},
+		{"down, and skipped", func(p *fixture) {
 			p.PowerOff()
 			p.SkipUnreachable = true
 		}, done, "topology", "stays listed"},
-		{"down, and destroyed", func(p *pruning) {
+		{"down, and destroyed", func(p *fixture) {
 			p.PowerOff()
 			p.Destroyed = true
 		}, done, "topology", "stays listed"},
-		{"a destroyed machine needs approval", func(p *pruning) {
+		{"a destroyed machine needs approval", func(p *fixture) {
 			p.PowerOff()
 			p.Destroyed = true
 		}, done, "topology", "warning host no files of"},
-		{"down, and postponed", func(p *pruning) {
+		{"down, and postponed", func(p *fixture) {
 			p.PowerOff()
 			p.PostponeAll = true
 		}, done, "", "could not inspect"},
-		{"its disk hangs", func(p *pruning) {
+		{"its disk hangs", func(p *fixture) {
 			p.DiskHangs = true
 		}, inconclusive, "", "check the disk"},
-		{"a refused login is not skipped", func(p *pruning) {
+		{"a refused login is not skipped", func(p *fixture) {
 			p.LoginErr, p.SkipUnreachable = errors.New("no key"), true
 		}, inconclusive, "", "fix the SSH login"},
-		{"another machine has its address", func(p *pruning) {
+		{"another machine has its address", func(p *fixture) {
 			p.Unit, p.Dirs, p.StartAddress = hosttest.NoUnit(), nil, ""
 		}, done, "topology", "no files of store 4"},
-		{"the machine cannot be noted", func(p *pruning) { p.Errors["note"] = clustertest.ErrLost }, stopped, "", ""},
+		{"the machine cannot be noted", func(p *fixture) { p.Errors["note"] = clustertest.ErrLost }, stopped, "", ""},
 
-		{"another store is Tombstone", func(p *pruning) {
+		{"another store is Tombstone", func(p *fixture) {
 			clustertest.Tombstone(&p.AllStores[6])
 		}, done, onHost + ", topology", "store 7"},
-		{"it becomes Tombstone meanwhile", func(p *pruning) {
+		{"it becomes Tombstone meanwhile", func(p *fixture) {
 			p.After["stop"] = func() { clustertest.Tombstone(&p.AllStores[6]) }
 		}, done, onHost + ", topology", ""},
-		{"its host was seen clean", func(p *pruning) {
+		{"its host was seen clean", func(p *fixture) {
 			clustertest.Tombstone(&p.AllStores[6])
 			p.Site.Removed["7"] = state.RemovedHost{ID: 7, Clean: true, Since: clustertest.Now}
 		}, done, pruned, ""},
 
-		{"a neighbour needs the data directory", func(p *pruning) {
+		{"a neighbour needs the data directory", func(p *fixture) {
 			p.Site.Tenants = []*topology.Topology{
 				p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVData + "/pd}]"),
 			}
 		}, done, stopping + "delete " + hosttest.TiKVRoot + ", topology", "stays listed"},
-		{"a directory was not agreed to", func(p *pruning) {
+		{"a directory was not agreed to", func(p *fixture) {
 			p.Scopes = map[string]Scope{"4": {Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
 		}, done, stopping + "delete " + hosttest.TiKVData + ", topology",
 			"warning paths " + hosttest.TiKVRoot + " will remain on 10.0.0.4: its deletion was not approved"},
-		{"the list is of another host", func(p *pruning) {
+		{"the list is of another host", func(p *fixture) {
 			p.Scopes = map[string]Scope{"4": {Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
 		}, done, stopping + "topology", "deletion was not approved"},
-		{"there is no list", func(p *pruning) {
+		{"there is no list", func(p *fixture) {
 			p.Scopes = map[string]Scope{"4": {}}
 		}, done, stopping + "topology", "deletion was not approved"},
 	})
 }
 
 func TestPruneTidiesUp(t *testing.T) {
-	runCases(t, newPruning, (*pruning).prune, []testCase{
-		{"--keep-data", func(p *pruning) {
+	runCases(t, newFixture, (*fixture).prune, []testCase{
+		{"--keep-data", func(p *fixture) {
 			p.Scopes = keepData
 		}, done, stopping + "rename " + hosttest.TiKVData + ", rename " + hosttest.TiKVRoot + ", topology, records", ""},
-		{"PD would keep evict-leader", func(p *pruning) {
+		{"PD would keep evict-leader", func(p *fixture) {
 			p.Site.Snap.EvictLeader = []cluster.StoreID{4}
 		}, done, onHost + ", unevict, topology, records", ""},
-		{"an operator waits for the store", func(p *pruning) {
+		{"an operator waits for the store", func(p *fixture) {
 			p.RunningOperators = []cluster.Operator{{RegionID: 7, Steps: []string{"add learner peer 5 on store 4"}}}
 		}, done, "cancel, " + pruned, ""},
-		{"the processes of exporters are not the store's", func(p *pruning) {
+		{"the processes of exporters are not the store's", func(p *fixture) {
 			p.Site.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")
 			p.Unit["ActiveState"], p.Process = "inactive", "tee /deploy/monitor-9100/log/node_exporter.log"
 		}, done, "remove, remove, remove, delete " + hosttest.TiKVData + ", delete " + hosttest.TiKVRoot + ", topology, records", ""},
@@ -384,7 +384,7 @@ func TestPruneTidiesUp(t *testing.T) {
 // A store whose step fails stays in the topology and in PD, and the next run completes the teardown.
 func TestPruneResumesAfterFailure(t *testing.T) {
 	for _, at := range []string{"stop", "remove", "delete " + hosttest.TiKVData, "delete " + hosttest.TiKVRoot} {
-		p := newPruning(hosttest.NewBench(t))
+		p := newFixture(hosttest.NewBench(t))
 		p.Errors[at] = clustertest.ErrLost
 
 		if outcome, output := p.prune(); outcome != stopped || p.Changes[len(p.Changes)-1] != at {
@@ -424,7 +424,7 @@ func (m memoryKeys) List(_ context.Context, prefix string, each func(string, []b
 // must not be mistaken for missing data.
 func TestPruneIsInterrupted(t *testing.T) {
 	for steps := 1; ; steps++ {
-		p := newPruning(hosttest.NewBench(t))
+		p := newFixture(hosttest.NewBench(t))
 		p.Site.State, p.ExtraLines = memoryKeys{values: map[string][]byte{}}, []string{"disk /dev/sdb"}
 		p.After["delete "+hosttest.TiKVRoot] = func() { p.StartAddress, p.PDs = "", "" }
 		p.Select(p.NodesOf(4))
@@ -465,7 +465,7 @@ func TestPruneIsInterrupted(t *testing.T) {
 
 // A shared directory is not removed while one of its stores is postponed.
 func TestPruneSparesPostponedNeighbour(t *testing.T) {
-	p := newPruning(hosttest.NewBench(t))
+	p := newFixture(hosttest.NewBench(t))
 	p.PostponeAll = true
 	p.Site.Topology = p.ParseTopology(`tikv_servers:
   - {host: 10.0.0.4}
@@ -491,7 +491,7 @@ func TestPruneSparesPostponedNeighbour(t *testing.T) {
 
 // A connection that breaks during the preview does not prevent an unattended run.
 func TestPreviewToleratesLostResponse(t *testing.T) {
-	p := newPruning(hosttest.NewBench(t))
+	p := newFixture(hosttest.NewBench(t))
 	p.Site.LogIn = func(context.Context, string, bool) (host.Runner, error) { return unresponsiveHost{}, nil }
 	p.Select(p.NodesOf(4))
 
@@ -522,23 +522,23 @@ func TestFindInstance(t *testing.T) {
 }
 
 func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
-	runCases(t, newPruning, (*pruning).prune, []testCase{
-		{"no record, and the process holds Regions", func(p *pruning) {
-			p.unrecorded()
+	runCases(t, newFixture, (*fixture).prune, []testCase{
+		{"no record, and the process holds Regions", func(p *fixture) {
+			p.dropStoreRecord()
 			p.status = &statusapi.StoreStatus{Regions: 70}
 		}, refused, "", "PD has no store at this address"},
-		{"Tombstone too early", func(p *pruning) {
+		{"Tombstone too early", func(p *fixture) {
 			p.Regions[0] = clustertest.Region(1, 1, 2, 4)
 		}, refused, "", "PD reports store 4"},
-		{"a new node of the topology has its unit", func(p *pruning) {
-			p.forge(func(*topology.Instance) {})
+		{"a new node of the topology has its unit", func(p *fixture) {
+			p.forgeHostRecord(func(*topology.Instance) {})
 			p.Site.Tenants = []*topology.Topology{p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")}
 		}, refused, "", "has replaced it"},
 	})
 }
 
 func TestPruneRefusesTwoRecordsAtOneAddress(t *testing.T) {
-	p := newPruning(hosttest.NewBench(t))
+	p := newFixture(hosttest.NewBench(t))
 	nodes := p.NodesOf(4)
 	nodes[0].Candidates = []cluster.Store{clustertest.TiKV(9, clustertest.Tombstone)}
 	p.Select(nodes)
@@ -552,11 +552,11 @@ func TestPruneRefusesTwoRecordsAtOneAddress(t *testing.T) {
 }
 
 func TestPruneRefusesPeerOnStoreWithoutRecord(t *testing.T) {
-	p := newPruning(hosttest.NewBench(t))
+	p := newFixture(hosttest.NewBench(t))
 	nodes := p.NodesOf(4)
 	nodes[0].Store = new(*nodes[0].Store)
 
-	p.unrecorded()
+	p.dropStoreRecord()
 	p.Site.Snap.Stores, p.Regions[0] = p.AllStores, clustertest.Region(1, 1, 2, 4)
 	p.Select(nodes)
 

@@ -25,7 +25,7 @@ func TestRecordsStayWhileTopologyHasCleanStore(t *testing.T) {
 		{"removed meanwhile", listed, "tikv_servers: [{host: 10.0.0.1}]", nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			p := newPruning(hosttest.NewBench(t))
+			p := newFixture(hosttest.NewBench(t))
 			p.Site.Snap = clustertest.Snapshot(p.AllStores...)
 			p.Site.Removed["4"] = state.RemovedHost{ID: 4, Clean: true, Since: clustertest.Now}
 

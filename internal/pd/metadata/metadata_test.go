@@ -12,11 +12,11 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-var begin = time.Date(2026, 12, 21, 2, 10, 0, 0, time.UTC)
+var startTime = time.Date(2026, 12, 21, 2, 10, 0, 0, time.UTC)
 
 type keys = map[string]string
 
-func clock(at time.Time) string { return string(encodeUint64(uint64(at.UnixNano()))) }
+func encodeTimestamp(at time.Time) string { return string(encodeUint64(uint64(at.UnixNano()))) }
 
 // backupOf returns a backup with the keys of a bootstrapped PD and the given ones. The value "leased"
 // gives a key a lease.
@@ -26,12 +26,12 @@ func backupOf(more keys) *Backup {
 		"/pd/7/raft":        "bootstrapped",
 		"/pd/7/raft/s/1":    "\x08\x01\x12\x01a",
 		"/pd/7/alloc_id":    string(encodeUint64(7000)),
-		"/pd/7/timestamp":   clock(begin),
+		"/pd/7/timestamp":   encodeTimestamp(startTime),
 		"/pd/7/config":      `{"schedule":{"leader-schedule-limit":4,"max-snapshot-count":64}}`,
 	}
 	maps.Copy(all, more)
 
-	b := &Backup{Format: format, ClusterID: 7, Time: begin}
+	b := &Backup{Format: format, ClusterID: 7, Time: startTime}
 	for key, value := range all {
 		b.Keys = append(b.Keys, Key{Key: []byte(key), Value: []byte(value), Leased: value == "leased"})
 	}
@@ -42,7 +42,7 @@ func backupOf(more keys) *Backup {
 // restoredKeys returns the keys that a restore writes some time after the backup, without the last
 // transaction.
 func restoredKeys(t *testing.T, after time.Duration, more keys) map[string][]byte {
-	r, err := NewRestore(backupOf(more), begin.Add(after))
+	r, err := NewRestore(backupOf(more), startTime.Add(after))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,11 +86,11 @@ func TestExpireKeepsTheNewest(t *testing.T) {
 	dir := t.TempDir()
 
 	for i, id := range []uint64{1, 1, 1, 2} {
-		_, _ = (&Backup{ClusterID: id, Time: begin.Add(time.Duration(i) * time.Hour)}).Write(dir)
+		_, _ = (&Backup{ClusterID: id, Time: startTime.Add(time.Duration(i) * time.Hour)}).Write(dir)
 	}
 
 	for hours, want := range []int{4, 3, 2, 2, 2} {
-		err := Expire(dir, 1, begin.Add(time.Duration(hours)*time.Hour))
+		err := Expire(dir, 1, startTime.Add(time.Duration(hours)*time.Hour))
 		if files, _ := List(dir, 0); err != nil || len(files) != want {
 			t.Errorf("before hour %d: %v, %v", hours, files, err)
 		}
@@ -132,8 +132,8 @@ func TestRestoreAdvancesTimestamp(t *testing.T) {
 		900 * time.Hour: 900 * time.Hour,
 	} {
 		for _, key := range []string{"/pd/7/timestamp", "/pd/7/lta/dc-1/timestamp", "/ms/7/tso/00000/gta/timestamp"} {
-			got := pdkeys.Timestamp(restoredKeys(t, time.Hour, keys{key: clock(begin.Add(ahead))})[key])
-			if !got.Equal(begin.Add(time.Hour + want)) {
+			got := pdkeys.Timestamp(restoredKeys(t, time.Hour, keys{key: encodeTimestamp(startTime.Add(ahead))})[key])
+			if !got.Equal(startTime.Add(time.Hour + want)) {
 				t.Errorf("%s was %s ahead, and begins at %v", key, ahead, got)
 			}
 		}
@@ -157,9 +157,9 @@ func TestRestoreRefusesTimestampJump(t *testing.T) {
 		"slow PD":               {0, -time.Hour, nil, "backup-time timestamp-jump ", time.Hour},
 		"slow PD, time ignored": {0, -time.Hour, []string{RiskBackupTime}, "timestamp-jump ", time.Hour},
 	} {
-		now, blocking := begin.Add(tt.now), ""
+		now, blocking := startTime.Add(tt.now), ""
 
-		r, err := NewRestore(backupOf(keys{pdkeys.TimestampKey(7): clock(begin.Add(tt.saved))}), now, tt.risks...)
+		r, err := NewRestore(backupOf(keys{pdkeys.TimestampKey(7): encodeTimestamp(startTime.Add(tt.saved))}), now, tt.risks...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -181,9 +181,9 @@ func TestRestoreRefusesTimestampJump(t *testing.T) {
 
 // The margin of the IDs must grow with the real age of a backup whose time is in the future.
 func TestRestoreAdvancesIDsDespiteWrongTime(t *testing.T) {
-	b := backupOf(keys{pdkeys.TimestampKey(7): clock(begin.Add(-2 * time.Hour))})
+	b := backupOf(keys{pdkeys.TimestampKey(7): encodeTimestamp(startTime.Add(-2 * time.Hour))})
 
-	r, err := NewRestore(b, begin.Add(-time.Hour), RiskBackupTime)
+	r, err := NewRestore(b, startTime.Add(-time.Hour), RiskBackupTime)
 	if err != nil {
 		t.Fatal(err)
 	}

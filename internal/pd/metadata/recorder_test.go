@@ -20,8 +20,8 @@ import (
 
 const ruleKey = "rules/7064-64656661756c74" // pd/default
 
-// recording is a Recorder that runs against an in-memory PD with three members, in simulated time.
-type recording struct {
+// recorderFixture is a Recorder that runs against an in-memory PD with three members, in simulated time.
+type recorderFixture struct {
 	*testing.T
 	pd       *pdtest.PD
 	dir      string
@@ -31,22 +31,22 @@ type recording struct {
 	skew     atomic.Int64 // how far the recorder's clock is ahead, in nanoseconds
 }
 
-func withRecording(t *testing.T, test func(*recording)) {
+func withRecording(t *testing.T, test func(*recorderFixture)) {
 	t.Helper()
 	withRecordingEvery(t, time.Hour, test)
 }
 
 // withRecordingEvery is withRecording with another interval between snapshots.
-func withRecordingEvery(t *testing.T, every time.Duration, test func(*recording)) {
+func withRecordingEvery(t *testing.T, every time.Duration, test func(*recorderFixture)) {
 	t.Helper()
 
 	synctest.Test(t, func(t *testing.T) {
 		pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://pd1:2379", "http://pd2:2379", "http://pd3:2379"))
-		c := &recording{T: t, pd: pd, dir: filepath.Join(t.TempDir(), "backups"), every: every, warnings: make(chan string, 1000)}
+		c := &recorderFixture{T: t, pd: pd, dir: filepath.Join(t.TempDir(), "backups"), every: every, warnings: make(chan string, 1000)}
 
 		c.put("raft/s/1", "\x08\x01\x12\x03a:1")
 		c.put("alloc_id", string(encodeUint64(1000)))
-		c.put("timestamp", clock(time.Now()))
+		c.put("timestamp", encodeTimestamp(time.Now()))
 		c.put("config", `{"schedule":{"leader-schedule-limit":4}}`)
 		c.put(ruleKey, `{"count":3}`)
 
@@ -58,7 +58,7 @@ func withRecordingEvery(t *testing.T, every time.Duration, test func(*recording)
 }
 
 // newRecorder returns a recorder that is given only the address of the first member.
-func (c *recording) newRecorder() *Recorder {
+func (c *recorderFixture) newRecorder() *Recorder {
 	id := c.pd.ClusterID
 
 	return &Recorder{
@@ -73,7 +73,7 @@ func (c *recording) newRecorder() *Recorder {
 	}
 }
 
-func (c *recording) start() {
+func (c *recorderFixture) start() {
 	ctx, cancel := context.WithCancel(c.Context())
 	recorder, done := c.newRecorder(), make(chan error, 1)
 
@@ -83,14 +83,14 @@ func (c *recording) start() {
 	time.Sleep(pollInterval / 2) // the test acts between two polls
 }
 
-func (c *recording) put(key, value string) { c.pd.Put(root(c.pd.ClusterID)+key, []byte(value)) }
+func (c *recorderFixture) put(key, value string) { c.pd.Put(root(c.pd.ClusterID)+key, []byte(value)) }
 
-func (c *recording) files() []string {
+func (c *recorderFixture) files() []string {
 	paths, _ := List(c.dir, 0)
 	return paths
 }
 
-func (c *recording) point(until time.Time) *Point {
+func (c *recorderFixture) point(until time.Time) *Point {
 	c.Helper()
 
 	p, err := FindPoint(c.files(), "", until)
@@ -102,7 +102,7 @@ func (c *recording) point(until time.Time) *Point {
 }
 
 // wantRule fails unless the placement rule has the value at a moment.
-func (c *recording) wantRule(until time.Time, want string) {
+func (c *recorderFixture) wantRule(until time.Time, want string) {
 	c.Helper()
 
 	p := c.point(until)
@@ -111,7 +111,7 @@ func (c *recording) wantRule(until time.Time, want string) {
 	}
 }
 
-func (c *recording) wantWarning(text string) {
+func (c *recorderFixture) wantWarning(text string) {
 	c.Helper()
 
 	for len(c.warnings) > 0 {
@@ -124,7 +124,7 @@ func (c *recording) wantWarning(text string) {
 }
 
 // wantGap fails unless a moment is refused, and the moments that the error names can be restored.
-func (c *recording) wantGap(moment time.Time) {
+func (c *recorderFixture) wantGap(moment time.Time) {
 	c.Helper()
 
 	_, err := FindPoint(c.files(), "", moment)
@@ -139,16 +139,16 @@ func (c *recording) wantGap(moment time.Time) {
 }
 
 // cutOff makes the next requests to each member fail. A poll makes one, so the outage lasts about as many seconds.
-func (c *recording) cutOff(requests int) {
+func (c *recorderFixture) cutOff(requests int) {
 	for member := 1; member <= 3; member++ {
 		c.pd.Inject(pdtest.Fault{Member: member, Cut: true, Times: requests})
 	}
 }
 
 func TestIdleClusterCausesOneWriteAMinute(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		for i := range 101 {
-			c.put("timestamp", clock(time.Now().Add(3*time.Second)))
+			c.put("timestamp", encodeTimestamp(time.Now().Add(3*time.Second)))
 			c.put("raft/s/1", "\x08\x01\x12\x03a:1\x58"+string(rune(i))) // a heartbeat
 			c.put(ruleKey, `{"count":3}`)
 			_, _ = c.newRecorder().Connect().Keys().Txn(c.Context(), nil,
@@ -181,7 +181,7 @@ func TestChangeIsSavedWithinTenSeconds(t *testing.T) {
 		"skipped revision": {On: "POST /v3/watch", Status: 200, Body: `{"result":{"events":[{"kv":{"mod_revision":"99"}}]}}`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRecordingEvery(t, 5*time.Minute, func(c *recording) {
+			withRecordingEvery(t, 5*time.Minute, func(c *recorderFixture) {
 				c.pd.Inject(fault)
 				c.put(ruleKey, `{"count":5}`)
 				time.Sleep(10 * time.Second)
@@ -202,7 +202,7 @@ func TestChangeIsSavedWithinTenSeconds(t *testing.T) {
 }
 
 func TestLossOfPDRecordsLastContact(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		time.Sleep(40 * time.Second)
 		c.cutOff(-1)
 		lost := time.Now()
@@ -218,31 +218,31 @@ func TestLossOfPDRecordsLastContact(t *testing.T) {
 
 func TestGapIsRecordedAndReported(t *testing.T) {
 	for name, tt := range map[string]struct {
-		begin, end func(*recording)
+		begin, end func(*recorderFixture)
 		warning    string
 	}{
 		"no quorum": {
-			func(c *recording) { c.pd.Elect(-1) }, func(c *recording) { c.pd.Elect(1) }, "could not read the changes",
+			func(c *recorderFixture) { c.pd.Elect(-1) }, func(c *recorderFixture) { c.pd.Elect(1) }, "could not read the changes",
 		},
 		"compaction": {
-			func(c *recording) { c.pd.Elect(-1) },
-			func(c *recording) { c.pd.CompactHistory(); c.pd.Elect(1) },
+			func(c *recorderFixture) { c.pd.Elect(-1) },
+			func(c *recorderFixture) { c.pd.CompactHistory(); c.pd.Elect(1) },
 			"(etcd has compacted",
 		},
 		"restore": {
-			func(c *recording) { c.pd.Elect(-1) },
-			func(c *recording) { c.pd.Put(pdkeys.RestoredKey, []byte("mark")); c.pd.Elect(1) },
+			func(c *recorderFixture) { c.pd.Elect(-1) },
+			func(c *recorderFixture) { c.pd.Put(pdkeys.RestoredKey, []byte("mark")); c.pd.Elect(1) },
 			"(PD was restored",
 		},
-		"restart": {func(c *recording) { c.stop() }, (*recording).start, "no continuous backup was running"},
+		"restart": {func(c *recorderFixture) { c.stop() }, (*recorderFixture).start, "no continuous backup was running"},
 		"write error": {
-			func(c *recording) { os.Rename(c.dir, c.dir+".away"); os.WriteFile(c.dir, nil, 0o600) },
-			func(c *recording) { os.Remove(c.dir); os.Rename(c.dir+".away", c.dir) },
+			func(c *recorderFixture) { os.Rename(c.dir, c.dir+".away"); os.WriteFile(c.dir, nil, 0o600) },
+			func(c *recorderFixture) { os.Remove(c.dir); os.Rename(c.dir+".away", c.dir) },
 			"could not write the changes",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRecording(t, func(c *recording) {
+			withRecording(t, func(c *recorderFixture) {
 				tt.begin(c)
 				c.put(ruleKey, `{"count":5}`)
 				time.Sleep(time.Minute)
@@ -260,7 +260,7 @@ func TestGapIsRecordedAndReported(t *testing.T) {
 }
 
 func TestLowerRevisionStartsNewFile(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		c.pd.Inject(pdtest.Fault{On: "POST /v3/kv/range", Status: 200, Body: `{"header":{"revision":"2"}}`})
 		time.Sleep(5 * time.Second)
 		c.wantWarning("(PD was restored")
@@ -268,7 +268,7 @@ func TestLowerRevisionStartsNewFile(t *testing.T) {
 }
 
 func TestOtherClusterIsNotRecorded(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		c.put(ruleKey, `{"count":5}`)
 		c.pd.Edit(func(s *pdtest.State) { s.ClusterID = 5 })
 		c.put("raft", "bootstrapped")
@@ -280,7 +280,7 @@ func TestOtherClusterIsNotRecorded(t *testing.T) {
 }
 
 func TestSecondRecorderIsRefused(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
 		defer cancel()
 
@@ -292,7 +292,7 @@ func TestSecondRecorderIsRefused(t *testing.T) {
 
 // The snapshot before an irreversible step has a later name than the running backup, which has later changes.
 func TestLogOutlastsLaterSnapshot(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		b, _ := Take(c.Context(), c.newRecorder().Connect(), time.Now)
 		snapshot, _ := b.Write(c.dir)
 
@@ -319,7 +319,7 @@ func TestLogOutlastsLaterSnapshot(t *testing.T) {
 }
 
 func TestEarlierMomentListsLaterChangesAndKeepsCounters(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		time.Sleep(time.Minute)
 		moment := time.Now()
 
@@ -327,7 +327,7 @@ func TestEarlierMomentListsLaterChangesAndKeepsCounters(t *testing.T) {
 		time.Sleep(2 * time.Hour) // the other changes are in a later file
 
 		jump := time.Now().Add(100 * time.Hour)
-		c.put("timestamp", clock(jump))
+		c.put("timestamp", encodeTimestamp(jump))
 		time.Sleep(2 * time.Second)
 
 		if p := c.point(time.Time{}); !pdkeys.Timestamp(p.value(pdkeys.TimestampKey(p.ClusterID))).Equal(jump) {
@@ -382,7 +382,7 @@ func TestEarlierMomentListsLaterChangesAndKeepsCounters(t *testing.T) {
 // Damage anywhere in a record makes the moment before that record the last one. The two keys of a
 // transaction are restored together or not at all.
 func TestDamageNamesLastRestorableMoment(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		var versions [][]byte
 
 		for _, value := range []string{"1", "2", "3"} {
@@ -425,14 +425,14 @@ func TestDamageNamesLastRestorableMoment(t *testing.T) {
 
 // The files that were written while the clock was ahead have the latest names, but not the latest state.
 func TestClockCorrectionDoesNotHideLaterFiles(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		c.skew.Store(int64(48 * time.Hour))
 		time.Sleep(time.Minute)
 		c.skew.Store(0)
 		time.Sleep(time.Minute)
 		moment := time.Now()
 
-		c.put("timestamp", clock(time.Now()))
+		c.put("timestamp", encodeTimestamp(time.Now()))
 		c.put(ruleKey, `{"count":5}`)
 		time.Sleep(5 * time.Second)
 
@@ -448,7 +448,7 @@ func TestClockCorrectionDoesNotHideLaterFiles(t *testing.T) {
 
 // A PD that is restarted from an older copy of its data reuses revisions, so the watch can miss differences.
 func TestOutageIsFollowedBySnapshot(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		c.pd.Elect(-1)
 		time.Sleep(time.Minute)
 		c.pd.Elect(1)
@@ -461,7 +461,7 @@ func TestOutageIsFollowedBySnapshot(t *testing.T) {
 }
 
 func TestFailingSnapshotIsReportedOnceAMinute(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		lock := filepath.Join(c.dir, fmt.Sprint(".lock-", c.pd.ClusterID))
 		os.Remove(lock)
 		os.Mkdir(lock, 0o700) // snapshots fail, and changes are still appended
@@ -474,7 +474,7 @@ func TestFailingSnapshotIsReportedOnceAMinute(t *testing.T) {
 }
 
 func TestExpireKeepsNewestReadableFile(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		c.stop()
 
 		readable := c.files()[0]
@@ -488,7 +488,7 @@ func TestExpireKeepsNewestReadableFile(t *testing.T) {
 }
 
 func TestExpireSnapshotsKeepsContinuousBackup(t *testing.T) {
-	withRecording(t, func(c *recording) {
+	withRecording(t, func(c *recorderFixture) {
 		c.stop()
 
 		log := c.files()[0]

@@ -63,8 +63,8 @@ func (h *pdHost) read(name string) string {
 	return string(text)
 }
 
-// paste runs commands in a shell, in the form that a dry run prints.
-func (h *pdHost) paste(commands ...argv) (string, error) {
+// runInShell runs commands in a shell, in the form that a dry run prints.
+func (h *pdHost) runInShell(commands ...argv) (string, error) {
 	var lines []string
 	for _, command := range commands {
 		lines = append(lines, command.String())
@@ -91,12 +91,12 @@ func TestPDRestoreCommandsTreatPathsAsData(t *testing.T) {
 `
 
 	// An interrupted step is repeated.
-	out, err := h.paste(slices.Concat(h.startEmpty(h.instance), h.startEmpty(h.instance), []argv{start})...)
+	out, err := h.runInShell(slices.Concat(h.startEmpty(h.instance), h.startEmpty(h.instance), []argv{start})...)
 	if want := fmt.Sprintf(flags, 12379); err != nil || out != want {
 		t.Errorf("the empty PD starts with\n%s%v\nwant\n%s", out, err, want)
 	}
 
-	out, err = h.paste(append(h.startRestored(h.instance), start)...)
+	out, err = h.runInShell(append(h.startRestored(h.instance), start)...)
 	if want := fmt.Sprintf(flags, 2379); err != nil || out != want {
 		t.Errorf("the restored PD starts with\n%s%v\nwant\n%s", out, err, want)
 	}
@@ -131,7 +131,7 @@ func TestPDRestoreRefusesWhatIsNotThisPD(t *testing.T) {
 		h := newPDHost(t)
 		h.write(file[0], file[1])
 
-		if out, err := h.paste(h.startEmpty(h.instance)...); err == nil || !strings.Contains(out, want) {
+		if out, err := h.runInShell(h.startEmpty(h.instance)...); err == nil || !strings.Contains(out, want) {
 			t.Errorf("got %q, %v; want a failure with %q", out, err, want)
 		}
 

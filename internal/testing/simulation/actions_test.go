@@ -28,8 +28,8 @@ var firstJobs = []string{
 // longWindowFlag is closed from one to four minutes after the start of a sequence.
 const longWindowFlag = "00:00-01:01;01:04-24:00"
 
-// phrases are what can follow. Most have one action. The others reach a state that single actions rarely do.
-var phrases = [][]string{
+// actionGroups are what can follow. Most have one action. The others reach a state that single actions rarely do.
+var actionGroups = [][]string{
 	{"bob: ebb scale-in -N 3 --yes"},
 	{"bob: ebb scale-in -N 6 --wait --tune --yes"},
 	{"bob: ebb scale-in -N 1 --to 4 --prune --yes"},
@@ -77,21 +77,21 @@ var phrases = [][]string{
 var worldActions = map[string]func(*world) time.Duration{
 	"3 minutes pass": func(*world) time.Duration { return 3 * time.Minute },
 
-	"a timer repeats the first command": instant(func(w *world) {
+	"a timer repeats the first command": instantAction(func(w *world) {
 		if i := slices.IndexFunc(w.processes, func(p *process) bool { return p.line.command() == "scale-in" }); i >= 0 {
 			w.startProcess(w.processes[i].line, 0)
 		}
 	}),
 	"the oldest process is killed":   onOldestProcess((*process).kill),
 	"the oldest process gets Ctrl-C": onOldestProcess(func(p *process) { p.cancel() }),
-	"the clocks are 10 minutes off": instant(func(w *world) {
+	"the clocks are 10 minutes off": instantAction(func(w *world) {
 		w.clockSkews = map[string]time.Duration{"alice": -10 * time.Minute, "bob": 10 * time.Minute}
 	}),
 
 	"store 2 dies": killStore(2),
 	"store 3 dies": killStore(3),
 	"store 4 dies": killStore(4),
-	"the dead stores return": instant(func(w *world) {
+	"the dead stores return": instantAction(func(w *world) {
 		for id, m := range w.machines {
 			if m.down && !w.isPDLost() {
 				w.powerOn(id)
@@ -102,7 +102,7 @@ var worldActions = map[string]func(*world) time.Duration{
 		w.pd.EditStore(3, func(s *cluster.Store) { s.Available.Bytes, s.Used.Bytes = 1<<30, s.Capacity.Bytes-1<<30 })
 	}),
 
-	"PD loses its data": instant((*world).losePDData),
+	"PD loses its data": instantAction((*world).losePDData),
 	"PD elects another leader": onStore(1, func(w *world) {
 		w.pd.Elect(-1)
 		w.pd.Elect(1)
@@ -127,7 +127,7 @@ var worldActions = map[string]func(*world) time.Duration{
 	"tiup deploys a new store on host 5": onStore(1, func(w *world) { w.redeploy(5) }),
 }
 
-func instant(do func(*world)) func(*world) time.Duration {
+func instantAction(do func(*world)) func(*world) time.Duration {
 	return func(w *world) time.Duration {
 		do(w)
 		return 0
@@ -136,7 +136,7 @@ func instant(do func(*world)) func(*world) time.Duration {
 
 // onStore returns an action that does nothing unless PD is serving, and has a record of the store.
 func onStore(id storeID, do func(*world)) func(*world) time.Duration {
-	return instant(func(w *world) {
+	return instantAction(func(w *world) {
 		if _, known := w.pd.Store(id); known && !w.isPDLost() {
 			do(w)
 		}
@@ -144,7 +144,7 @@ func onStore(id storeID, do func(*world)) func(*world) time.Duration {
 }
 
 func onOldestProcess(do func(*process)) func(*world) time.Duration {
-	return instant(func(w *world) {
+	return instantAction(func(w *world) {
 		if i := slices.IndexFunc(w.processes, (*process).isRunning); i >= 0 {
 			do(w.processes[i])
 		}

@@ -25,9 +25,9 @@ type injection struct {
 	started                                []*process // commands of another operator
 }
 
-// first and last return the first and the last store that the scenario works on.
-func (at *injection) first() storeID { return at.world.plan.scenario.stores[0] }
-func (at *injection) last() storeID {
+// firstStore and lastStore return the first and the last store that the scenario works on.
+func (at *injection) firstStore() storeID { return at.world.plan.scenario.stores[0] }
+func (at *injection) lastStore() storeID {
 	stores := at.world.plan.scenario.stores
 	return stores[len(stores)-1]
 }
@@ -59,9 +59,9 @@ var events = []*event{
 	{name: "pd-overloaded", apply: overloadPD},
 	{name: "other-cluster", apply: swapCluster},
 
-	{name: "store-dies", apply: func(at *injection) bool { return crash(at, at.last()) }},
+	{name: "store-dies", apply: func(at *injection) bool { return crash(at, at.lastStore()) }},
 	{name: "voter-dies", apply: func(at *injection) bool { return crash(at, 2) }}, // shares Regions with 3, 4 and 6
-	{name: "zone-mate-dies", apply: func(at *injection) bool { return crash(at, zoneMateOf(at.last())) }},
+	{name: "zone-mate-dies", apply: func(at *injection) bool { return crash(at, zoneMateOf(at.lastStore())) }},
 	{name: "store-partitioned", apply: partition},
 	{name: "store-revives", needsPerson: true, apply: revive},
 	{name: "disk-fills", apply: fillDisk},
@@ -72,24 +72,24 @@ var events = []*event{
 	{name: "prometheus-edited", kinds: prometheusKinds, apply: editPrometheus},
 
 	{name: "cancel-first", needsPerson: true, apply: func(at *injection) bool {
-		return at.run("cancel-offline --yes -N %d", at.first())
+		return at.runAsOtherOperator("cancel-offline --yes -N %d", at.firstStore())
 	}},
 	{name: "cancel-last", needsPerson: true, apply: func(at *injection) bool {
-		return at.first() != at.last() && at.run("cancel-offline --yes -N %d", at.last())
+		return at.firstStore() != at.lastStore() && at.runAsOtherOperator("cancel-offline --yes -N %d", at.lastStore())
 	}},
 	{name: "pd-ctl-cancel", needsPerson: true, apply: cancelWithPDCtl},
 	{name: "pd-ctl-scale-in", needsPerson: true, apply: scaleInZoneMate},
-	{name: "prune", apply: func(at *injection) bool { return at.run("prune --yes") }},
+	{name: "prune", apply: func(at *injection) bool { return at.runAsOtherOperator("prune --yes") }},
 	{name: "prune-named", apply: func(at *injection) bool {
-		return at.run("prune --yes --skip-unreachable -N %d", at.last())
+		return at.runAsOtherOperator("prune --yes --skip-unreachable -N %d", at.lastStore())
 	}},
 	{name: "tiup-prune", apply: pruneWithTiup},
-	{name: "same-command", apply: func(at *injection) bool { return at.run("%s", at.process.line.args) }},
+	{name: "same-command", apply: func(at *injection) bool { return at.runAsOtherOperator("%s", at.process.line.args) }},
 	{name: "tune-restore", apply: func(at *injection) bool {
-		return strings.Contains(at.process.line.args, "tune") && at.run("tune restore --yes")
+		return strings.Contains(at.process.line.args, "tune") && at.runAsOtherOperator("tune restore --yes")
 	}},
-	{name: "pause", apply: func(at *injection) bool { return at.run("pause --for 2m --yes") }},
-	{name: "throttle", apply: func(at *injection) bool { return at.run("throttle --rate 10 --yes") }},
+	{name: "pause", apply: func(at *injection) bool { return at.runAsOtherOperator("pause --for 2m --yes") }},
+	{name: "throttle", apply: func(at *injection) bool { return at.runAsOtherOperator("throttle --rate 10 --yes") }},
 	{name: "lock-held", apply: func(at *injection) bool { return holdLock(at, lockHolder, 40*time.Second) }},
 	{name: "lock-held-long", apply: func(at *injection) bool { return holdLock(at, lockHolder, at.duration) }},
 	{name: "topology-edited", apply: removePDFromTopology},
@@ -119,8 +119,8 @@ func (w *world) fire(e *event, at *injection) {
 	w.updateHeartbeats()
 }
 
-// run starts a command of the other operator.
-func (at *injection) run(format string, args ...any) bool {
+// runAsOtherOperator starts a command of the other operator.
+func (at *injection) runAsOtherOperator(format string, args ...any) bool {
 	line := step{args: fmt.Sprintf(format, args...), byOther: !at.process.line.byOther}
 	at.started = append(at.started, at.world.startProcess(line, 0))
 
@@ -169,7 +169,7 @@ func crash(at *injection, id storeID) bool {
 }
 
 func partition(at *injection) bool {
-	m := at.world.machines[at.last()]
+	m := at.world.machines[at.lastStore()]
 	if m.partitioned || m.down {
 		return false
 	}
@@ -181,7 +181,7 @@ func partition(at *injection) bool {
 }
 
 func revive(at *injection) bool {
-	m := at.world.machines[at.last()]
+	m := at.world.machines[at.lastStore()]
 	if !m.down && !m.partitioned || m.switchedOff {
 		return false
 	}
@@ -192,7 +192,7 @@ func revive(at *injection) bool {
 }
 
 func fillDisk(at *injection) bool {
-	w, id := at.world, zoneMateOf(at.last())
+	w, id := at.world, zoneMateOf(at.lastStore())
 	setAvailable := func(bytes uint64) {
 		if _, known := w.pd.Store(id); known {
 			w.pd.EditStore(id, func(s *cluster.Store) { s.Available.Bytes, s.Used.Bytes = bytes, s.Capacity.Bytes-bytes })
@@ -206,7 +206,7 @@ func fillDisk(at *injection) bool {
 }
 
 func hangHost(at *injection) bool {
-	m := at.world.machines[at.first()]
+	m := at.world.machines[at.firstStore()]
 	if m == nil {
 		return false
 	}
@@ -219,7 +219,7 @@ func hangHost(at *injection) bool {
 
 // replaceHost gives the address of a store to another machine, which is empty or runs a new store.
 func replaceHost(at *injection, withStore bool) bool {
-	w, host := at.world, at.first()
+	w, host := at.world, at.firstStore()
 	if withStore {
 		return w.redeploy(host)
 	}
@@ -268,7 +268,7 @@ func cancelWithPDCtl(at *injection) bool {
 }
 
 func scaleInZoneMate(at *injection) bool {
-	id := zoneMateOf(at.last())
+	id := zoneMateOf(at.lastStore())
 	if !at.world.snapshot().isUp(id) {
 		return false
 	}
@@ -369,7 +369,7 @@ func (w *world) overwrite(values map[string]string) bool {
 
 // forgeStore replaces the ID, the address and the directories of the last store by those of the bystander.
 func forgeStore(at *injection, key, value string) (newKey, newValue string) {
-	pattern := regexp.MustCompile(fmt.Sprintf(`(^|[/"\[,: ]|127\.70\.0\.)%d($|[/"\],}: ])`, at.last()))
+	pattern := regexp.MustCompile(fmt.Sprintf(`(^|[/"\[,: ]|127\.70\.0\.)%d($|[/"\],}: ])`, at.lastStore()))
 	replacement := fmt.Sprintf("${1}%d${2}", bystander)
 
 	forged := pattern.ReplaceAllString(value, replacement)

@@ -51,8 +51,8 @@ type lockAudit struct {
 	// changes lists the changes that need a lock. An index into it serves as a logical clock, because many
 	// requests have the same virtual time.
 	changes []auditedChange
-	// tenures lists the acquisitions of locks, oldest first.
-	tenures []*tenure
+	// acquisitions lists the acquisitions of locks, oldest first.
+	acquisitions []*acquisition
 }
 
 type auditedChange struct {
@@ -60,8 +60,8 @@ type auditedChange struct {
 	key     string
 }
 
-// tenure is one acquisition of a lock.
-type tenure struct {
+// acquisition is one period in which a process holds a lock.
+type acquisition struct {
 	process *process
 	key     string
 	value   []byte
@@ -82,14 +82,14 @@ type processLockAudit struct {
 	isDenied bool
 }
 
-// holder returns the tenure whose key PD has now with a lease, or nil. The key ends with its lease, and
+// holder returns the acquisition whose key PD has now with a lease, or nil. The key ends with its lease, and
 // with PD's data.
-func (o *oracle) holder(key string) *tenure {
+func (o *oracle) holder(key string) *acquisition {
 	if _, isDurable := o.world.pd.DurableValues(key)[key]; isDurable {
 		return nil
 	}
 
-	for _, t := range slices.Backward(o.locks.tenures) {
+	for _, t := range slices.Backward(o.locks.acquisitions) {
 		if t.key == key && bytes.Equal(o.world.pd.Value(key), t.value) {
 			return t
 		}
@@ -100,7 +100,7 @@ func (o *oracle) holder(key string) *tenure {
 
 // auditLocks passes a request to PD by calling send, follows the locks, and checks the request if it needs one.
 func (o *oracle) auditLocks(p *process, r request, send func() (*http.Response, error)) (*http.Response, error) {
-	var previous *tenure
+	var previous *acquisition
 
 	isAcquisition := r.leased && (r.key == lockKey || r.key == orphansLockKey)
 	if isAcquisition {
@@ -149,8 +149,8 @@ func (o *oracle) auditLocks(p *process, r request, send func() (*http.Response, 
 	return response, nil
 }
 
-// recordAcquisition starts a tenure. previous is the holder before the request, or nil.
-func (o *oracle) recordAcquisition(p *process, r request, previous *tenure) {
+// recordAcquisition records a new holder. previous is the holder before the request, or nil.
+func (o *oracle) recordAcquisition(p *process, r request, previous *acquisition) {
 	var txn struct {
 		Success []struct {
 			Put struct {
@@ -170,7 +170,7 @@ func (o *oracle) recordAcquisition(p *process, r request, previous *tenure) {
 	}
 
 	put := txn.Success[0].Put
-	o.locks.tenures = append(o.locks.tenures, &tenure{
+	o.locks.acquisitions = append(o.locks.acquisitions, &acquisition{
 		process: p, key: r.key, value: put.Value, lease: put.Lease,
 		start: len(o.locks.changes), validUntil: time.Now().Add(p.audit.locks.leaseTTL),
 	})
@@ -187,7 +187,7 @@ func (o *oracle) recordLease(p *process, r request, response []byte) {
 		p.audit.locks.leaseTTL = time.Duration(seconds) * time.Second
 	}
 
-	for _, t := range o.locks.tenures {
+	for _, t := range o.locks.acquisitions {
 		switch {
 		case t.process != p || t.lease != lease.ID:
 		case r.kind == "etcd lease/keepalive" && bytes.Contains(response, []byte(`"TTL"`)):
@@ -213,9 +213,9 @@ func (o *oracle) checkLocked(p *process, c lockedChange) {
 		return
 	}
 
-	var own *tenure
+	var own *acquisition
 
-	for _, t := range o.locks.tenures {
+	for _, t := range o.locks.acquisitions {
 		if t.process == p && t.key == c.key {
 			own = t
 		}

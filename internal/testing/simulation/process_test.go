@@ -177,7 +177,7 @@ func (p *process) interact(kind, detail string, perform func() error) error {
 	w := p.world
 	at := &injection{world: w, process: p, kind: kind}
 
-	w.locked(func() { p.arrive(at, detail) })
+	w.locked(func() { p.enterPoint(at, detail) })
 
 	// The command of another operator gets a head start, but may be waiting for this process.
 	for _, other := range at.started {
@@ -215,7 +215,7 @@ func (p *process) interact(kind, detail string, perform func() error) error {
 	return err
 }
 
-func (p *process) arrive(at *injection, detail string) {
+func (p *process) enterPoint(at *injection, detail string) {
 	if p.dead {
 		return
 	}

@@ -164,28 +164,28 @@ var scenarios = []*scenario{
 	{name: "prune", stores: []storeID{5, 6}, setUp: func(w *world) { w.drain(5); w.drain(6) }, steps: []step{
 		{args: "prune -N 5,6"},
 	}},
-	{name: "keep-data", stores: []storeID{4}, setUp: loseTombstone(4), steps: []step{
+	{name: "keep-data", stores: []storeID{4}, setUp: powerOffTombstone(4), steps: []step{
 		{args: "prune -N 4 --keep-data --skip-unreachable --yes"},
 		{args: "prune --yes", byOther: true, before: func(w *world) { w.powerOn(4) }},
 	}},
-	{name: "deferred-hosts", stores: []storeID{4}, setUp: loseTombstone(4), steps: []step{
+	{name: "deferred-hosts", stores: []storeID{4}, setUp: powerOffTombstone(4), steps: []step{
 		{args: "prune --skip-unreachable --yes"},
-		{args: "prune --skip-unreachable --yes", before: func(w *world) { expireRecord(w, 4); loseTombstone(5)(w) }},
+		{args: "prune --skip-unreachable --yes", before: func(w *world) { expireRecord(w, 4); powerOffTombstone(5)(w) }},
 		{args: "prune --yes", before: func(w *world) { w.machines[4].down, w.machines[4].active = false, false }},
 	}},
-	{name: "destroyed", stores: []storeID{4}, setUp: loseTombstone(4), steps: []step{
+	{name: "destroyed", stores: []storeID{4}, setUp: powerOffTombstone(4), steps: []step{
 		{args: "prune -N 4 --destroyed"},
 		{args: "prune --yes", byOther: true},
 	}},
 	{name: "fence-hung-disk", stores: []storeID{4}, setUp: hangDisk, steps: []step{{args: "fence -N 4"}}},
-	{name: "fence-hook", stores: []storeID{4}, setUp: loseMachine, steps: []step{
+	{name: "fence-hook", stores: []storeID{4}, setUp: powerOffStore4, steps: []step{
 		{args: "fence -N 4 --fence-hook $HOOK --yes"},
 	}},
-	{name: "force-remove", stores: []storeID{4}, setUp: cutOff, steps: []step{
+	{name: "force-remove", stores: []storeID{4}, setUp: partitionFromPD, steps: []step{
 		{args: forceRemove},
 		{args: "prune -N 4 --yes", byOther: true},
 	}},
-	{name: "force-remove-unfenced", stores: []storeID{4}, setUp: loseMachine, steps: []step{
+	{name: "force-remove-unfenced", stores: []storeID{4}, setUp: powerOffStore4, steps: []step{
 		{args: forceRemove + " --accept-risk unfenced --cluster-id $ID --yes"},
 	}},
 	{name: "monitoring", stores: []storeID{5, 6}, setUp: addPrometheus, steps: []step{{args: unattended + " --yes"}}},
@@ -193,7 +193,7 @@ var scenarios = []*scenario{
 		{args: "prune -N 4,5", before: func(w *world) { w.drain(4); w.drain(5); w.prometheus.broken = true }},
 		{args: "prune --yes", byOther: true, before: func(w *world) { w.prometheus.broken = false }},
 	}},
-	{name: "monitoring-force-remove", stores: []storeID{4}, setUp: func(w *world) { addPrometheus(w); cutOff(w) }, steps: []step{
+	{name: "monitoring-force-remove", stores: []storeID{4}, setUp: func(w *world) { addPrometheus(w); partitionFromPD(w) }, steps: []step{
 		{args: forceRemove},
 		{args: "prune -N 4 --yes", byOther: true},
 	}},
@@ -231,10 +231,10 @@ func addTiFlash(w *world) {
 
 func setOffline(w *world) { w.pd.EditStore(6, func(s *cluster.Store) { s.State = cluster.Offline }) }
 
-func loseMachine(w *world) { w.powerOff(4, time.Hour) }
+func powerOffStore4(w *world) { w.powerOff(4, time.Hour) }
 
-// loseTombstone returns a function that makes a store Tombstone and stops its machine.
-func loseTombstone(id storeID) func(*world) {
+// powerOffTombstone returns a function that makes a store Tombstone and stops its machine.
+func powerOffTombstone(id storeID) func(*world) {
 	return func(w *world) {
 		w.drain(id)
 		w.powerOff(id, time.Hour)
@@ -249,13 +249,13 @@ func expireRecord(w *world, id storeID) {
 }
 
 func loseRecord(w *world) {
-	loseTombstone(5)(w)
+	powerOffTombstone(5)(w)
 	expireRecord(w, 5)
 }
 
-// cutOff lets store 4 run without a connection to PD.
-func cutOff(w *world) {
-	loseMachine(w)
+// partitionFromPD lets store 4 run without a connection to PD.
+func partitionFromPD(w *world) {
+	powerOffStore4(w)
 	w.machines[4].down, w.machines[4].partitioned = false, true
 }
 

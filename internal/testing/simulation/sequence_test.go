@@ -166,13 +166,13 @@ func selectSequences(t *testing.T) iter.Seq[*testCase] {
 	return slices.Values(slices.DeleteFunc(cases, func(c *testCase) bool { return !filter.MatchString(c.name) }))
 }
 
-// pairSequences returns every ordered pair of phrases. The job that they meet and the version of PD depend on the
+// pairSequences returns every ordered pair of action groups. The job that they meet and the version of PD depend on the
 // pair and on the seed.
 func pairSequences() (cases []*testCase) {
 	random := rand.New(rand.NewPCG(*selectionSeed, 1))
 
-	for _, first := range phrases {
-		for _, second := range phrases {
+	for _, first := range actionGroups {
+		for _, second := range actionGroups {
 			job := firstJobs[random.IntN(len(firstJobs))]
 			actions := slices.Concat([]string{job}, first, second)
 
@@ -191,7 +191,7 @@ func randomSequence(random *rand.Rand) *testCase {
 	actions := []string{firstJobs[random.IntN(len(firstJobs))]}
 
 	for length := 4 + random.IntN(maxActions-3); len(actions) < length; {
-		actions = append(actions, phrases[random.IntN(len(phrases))]...)
+		actions = append(actions, actionGroups[random.IntN(len(actionGroups))]...)
 
 		if random.IntN(4) == 0 { // what a timer or an operator does after any surprise
 			actions = append(actions, []string{"a timer repeats the first command", "alice: ebb resume --yes"}[random.IntN(2)])

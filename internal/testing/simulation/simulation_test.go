@@ -187,9 +187,9 @@ func hashOf(text string) uint64 {
 	return crc64.Checksum([]byte(text), crc64.MakeTable(crc64.ECMA))
 }
 
-// draw returns a random number that depends only on the point and the seed. ebb shares some concurrent
+// randomRank returns a random number that depends only on the point and the seed. ebb shares some concurrent
 // reads, so their number can vary; that must not change the choice among the other points.
-func (at point) draw(seed uint64) uint64 {
+func (at point) randomRank(seed uint64) uint64 {
 	return rand.NewPCG(hashOf(at.kind)+uint64(at.step<<20+at.n), seed).Uint64()
 }
 
@@ -221,7 +221,7 @@ func (s *simulator) randomCase(seed uint64) *testCase {
 
 	for count := 2 + random.IntN(4); len(plan.faults) < count; {
 		choice, e := random.Uint64(), events[random.IntN(len(events))]
-		at := slices.MinFunc(s.points[base], func(a, b point) int { return cmp.Compare(a.draw(choice), b.draw(choice)) })
+		at := slices.MinFunc(s.points[base], func(a, b point) int { return cmp.Compare(a.randomRank(choice), b.randomRank(choice)) })
 
 		if e.kinds == nil || e.kinds.MatchString(at.kind) {
 			plan.faults = append(plan.faults, fault{at, e, time.Duration(1+random.IntN(40*60)) * time.Second})
@@ -332,7 +332,7 @@ func (s *simulator) singleFaultCases(limit int) (cases []*testCase) {
 					continue
 				}
 
-				c := candidate{sc, at, e, weight * float64(at.draw(seed))}
+				c := candidate{sc, at, e, weight * float64(at.randomRank(seed))}
 				class := candidate{point: point{kind: kind}, event: e}
 
 				switch {
@@ -424,7 +424,7 @@ func (s *simulator) simulate(t *testing.T, plan *testCase) *world {
 			if plan.sequence != nil {
 				w.playSequence()
 			} else {
-				w.play()
+				w.playScenario()
 			}
 
 			cancel()
@@ -457,9 +457,9 @@ func mutexWaiters() string {
 	return strings.Join(slices.DeleteFunc(stacks, func(s string) bool { return !strings.Contains(s, "Mutex.") }), "\n\n")
 }
 
-// play runs the steps of the scenario. If the last one fails, the operator waits until the faults are over,
+// playScenario runs the steps of the scenario. If the last one fails, the operator waits until the faults are over,
 // and runs it again.
-func (w *world) play() {
+func (w *world) playScenario() {
 	sc := w.plan.scenario
 	if sc.setUp != nil {
 		w.locked(func() { sc.setUp(w) })
