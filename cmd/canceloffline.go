@@ -25,10 +25,12 @@ scheduler and the offline mark in the topology.
 
 The stores are removed from their jobs (see ebb jobs), whether or not a process
 is running those jobs. Cancelling a queued store affects only that store.
-Cancelling a store that has started also stops the queue of its job.
+Cancelling a store that has started also stops the queue of its job. To scale in
+a cancelled store, confirm the plan in a terminal, or pass --yes --digest.
 
 A store that is Tombstone or was force-removed cannot be set Up again. If a job
-is waiting to delete its data, ebb cancels the deletion and exits with status 8.` +
+is waiting to delete its data, ebb cancels the deletion and exits with status 8.
+The other named stores are still cancelled.` +
 			changeExitStatus(),
 		Example: `  # Cancel the scale-in of a store
   ebb cancel-offline prod -N 10.0.1.7:20160

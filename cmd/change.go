@@ -7,10 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/scalein"
 	"ebb/internal/pd/backup"
+	"ebb/internal/plan/change"
 	"ebb/internal/session"
 )
 
@@ -22,6 +24,7 @@ type changeOptions struct {
 	dryRun  bool
 	verbose bool
 	reason  string
+	digest  string
 	// notifyProgram is the value of --notify, or "".
 	notifyProgram string
 	// limits is what the command does about ebb's store limits.
@@ -53,6 +56,11 @@ func (o *changeOptions) registerConfirm(c *cobra.Command) {
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the plan without changing anything")
 }
 
+// registerDigest adds the flag of the commands that store a job.
+func (o *changeOptions) registerDigest(c *cobra.Command) {
+	c.Flags().StringVar(&o.digest, "digest", "", "with --yes, approve the plan that has this `DIGEST`; --dry-run prints it")
+}
+
 func (o *changeOptions) registerReason(c *cobra.Command) {
 	c.Flags().StringVar(&o.reason, "reason", "", "record `TEXT` as the reason in the job and in the audit log")
 }
@@ -65,6 +73,10 @@ func (o *changeOptions) canPickStores(env *Env) bool {
 
 // checkConfirmable fails early if the command will need a confirmation but cannot prompt for it.
 func (o *changeOptions) checkConfirmable(env *Env) error {
+	if o.digest != "" && !o.yes && !o.dryRun {
+		return failure.InvalidInput.New("--digest requires --yes", "add --yes, or remove --digest to confirm the plan in a terminal")
+	}
+
 	if !o.yes && !o.dryRun && !env.Streams.CanPrompt() {
 		return failure.InvalidInput.New(
 			"cannot ask for confirmation without a terminal",
@@ -104,6 +116,14 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 		Frontend:    o.reporter,
 		Backup:      backup.Automatic{},
 		Interactive: !o.yes,
+		Digest:      o.digest,
+		SameCommand: func(options ...advice.Option) string {
+			if c.Name() == change.OpForceRemove && o.ClusterID == 0 { // its --yes requires the ID
+				options = append([]advice.Option{advice.ClusterID(env.PinnedClusterID.Load())}, options...)
+			}
+
+			return env.commandWithApproval(options)
+		},
 		DryRun:      o.dryRun,
 		Limits:      o.limits,
 		Reason:      o.reason,
@@ -118,7 +138,8 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 
 	o.reporter.clusterName = r.Session().Flags
 
-	err = do(c.Context(), r)
+	err = r.Execute(c.Context(), do)
+	o.reporter.outcomes = r.Outcomes()
 	err = o.reporter.finish(err, r.HasChanged())
 	r.Close(c.Context(), exitCodeOf(err).String(), err)
 	o.reporter.closeHook(c.Context(), err, r.HasChanged())

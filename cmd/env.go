@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -182,11 +183,53 @@ func (e *Env) sameCommand() string {
 		args = e.resumeArgs
 	}
 
-	words := append([]string{"ebb"}, lists.Map(args, shellword.Quote)...)
+	return e.formatCommand(args)
+}
+
+// commandWithApproval is like sameCommand, with options in place of the flags that concern the approval.
+func (e *Env) commandWithApproval(options []advice.Option) string {
+	added := strings.Fields(strings.Join(lists.Map(options, advice.Option.String), " "))
+	return e.formatCommand(replaceFlags(e.Args, []string{"--yes", "-y", "--dry-run", "--digest="}, added...))
+}
+
+// replaceFlags returns a command line without some flags, and with more words. A flag that takes a value is given
+// with a trailing "=".
+func replaceFlags(args, dropped []string, added ...string) (rest []string) {
+	end := slices.Index(args, "--")
+	if end < 0 {
+		end = len(args)
+	}
+
+	for i := 0; i < end; i++ {
+		name, _, hasValue := strings.Cut(args[i], "=")
+		takesValue := slices.Contains(dropped, name+"=")
+
+		switch {
+		case takesValue && !hasValue:
+			i++
+		case !takesValue && !slices.Contains(dropped, name):
+			rest = append(rest, args[i])
+		}
+	}
+
+	return slices.Concat(rest, added, args[end:])
+}
+
+func (e *Env) formatCommand(args []string) string {
+	words := append([]string{"ebb"}, lists.Map(args, quoteArg)...)
 
 	if e.chosenStores != "" {
 		words = append(words, "-N", e.chosenStores)
 	}
 
 	return strings.Join(words, " ")
+}
+
+// quoteArg quotes an argument for a shell. Of --flag=value, it quotes only the value.
+func quoteArg(arg string) string {
+	if name, value, ok := strings.Cut(arg, "="); ok && strings.HasPrefix(name, "--") {
+		return shellword.Quote(name) + "=" + shellword.Quote(value)
+	}
+
+	return shellword.Quote(arg)
 }

@@ -33,15 +33,15 @@ const (
 var exitCodes = map[ExitCode]struct{ name, text string }{
 	ExitDone:         {"done", "success, or nothing to do"},
 	ExitFailed:       {"failed", "failed; see the error on stderr"},
-	ExitRefused:      {"no", "refused as unsafe (nothing was changed), or a problem was found"},
+	ExitRefused:      {"no", "unsafe or not approved (nothing was changed), or a problem was found"},
 	ExitUsage:        {"usage", "invalid flags, arguments or input file; nothing was changed"},
 	ExitInconclusive: {"cannot-tell", "inconclusive: a check could not run; nothing was changed"},
 	ExitDeclined:     {"declined", "declined at the prompt; nothing was changed"},
 	ExitInProgress:   {"in-progress", "still in progress after a timeout or Ctrl-C; the scale-in continues"},
-	ExitPartial:      {"partly", "partly done; see stderr, and run the same command again to resume"},
+	ExitPartial:      {"partly", "partly done; stderr shows what remains, and how to continue"},
 	ExitUnreachable:  {"unreachable", "could not reach PD before the timeout"},
 	ExitLocked:       {"locked", "another operation holds the lock"},
-	ExitCancelled:    {"cancelled", "the scale-in was cancelled midway; check ebb jobs before you retry"},
+	ExitCancelled:    {"cancelled", "a store was cancelled, and needs a new approval"},
 	ExitInterrupted:  {"interrupted", "interrupted before anything was changed"},
 }
 

@@ -45,7 +45,7 @@ To confirm, type the address of each store. In a script, pass both --yes and
 
 While PD replaces the peers, Ctrl-C only stops waiting. To resume, run the same
 command again.` +
-			changeExitStatus(ExitInProgress),
+			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  # Check whether a lost store can be removed
   ebb force-remove prod -N 10.0.1.7:20160 --dry-run
 
@@ -74,6 +74,7 @@ command again.` +
 	opts.fenceOptions.register(c)
 	opts.waitOptions.register(c)
 	registerKeepMonitoring(c, &opts.keepMonitoring)
+	opts.registerDigest(c)
 	opts.registerNotify(c)
 	registerRisks(c, &opts.risks)
 

@@ -79,7 +79,7 @@ record automatically after 30 days.
 
 PD crashes if it loses the record of a store that it still lists as slow. ebb
 waits up to 30 seconds for PD to update that list, or else keeps the records.` +
-			changeExitStatus(),
+			changeExitStatus(ExitCancelled),
 		Example: `  # Show what would be deleted
   ebb prune prod --dry-run
 
@@ -106,6 +106,7 @@ waits up to 30 seconds for PD to update that list, or else keeps the records.` +
 	}
 
 	opts.changeOptions.register(c)
+	opts.registerDigest(c)
 	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	registerKeepMonitoring(c, &opts.keepMonitoring)

@@ -34,6 +34,8 @@ type reporter struct {
 	// hook is nil without --notify. clusterName identifies the cluster in its events.
 	hook        *notifyHook
 	clusterName string
+	// outcomes is set when the command has ended.
+	outcomes []reconcile.Outcome
 
 	// mu serializes Report.
 	mu sync.Mutex
@@ -159,7 +161,7 @@ func (r *reporter) finish(err error, changed bool) error {
 		err = failure.WithHint(err, "to resume: "+r.env.sameCommand())
 	}
 
-	if r.opts.isJSON() && (r.hasEmitted || err == nil) {
+	if r.opts.isJSON() && (r.hasEmitted || err == nil || len(r.outcomes) > 0 && exitCodeOf(err) != ExitUsage) {
 		r.emit(r.newSummary(err, changed))
 	}
 
@@ -172,12 +174,16 @@ func (r *reporter) finish(err error, changed bool) error {
 
 func (r *reporter) newSummary(err error, changed bool) render.Event {
 	code := exitCodeOf(err)
+	summary := &render.Summary{Result: code.String(), ExitCode: int(code), Changed: changed, Stores: r.watch.Stores}
 
-	return render.Event{
-		Type:    "summary",
-		Summary: &render.Summary{Result: code.String(), ExitCode: int(code), Changed: changed, Stores: r.watch.Stores},
-		Error:   errorText(err),
+	switch {
+	case !r.opts.dryRun:
+		summary.Outcomes = r.outcomes
+	case code == ExitDone:
+		summary.Result = "dry-run"
 	}
+
+	return render.Event{Type: "summary", Summary: summary, Error: errorText(err)}
 }
 
 func errorText(err error) string {

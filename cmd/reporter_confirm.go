@@ -38,10 +38,12 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 	}
 
 	switch refused := plan.Err(); {
-	case refused != nil && onTerminal && !plan.View.AfterChanges:
+	case refused != nil && onTerminal && !plan.View.AfterChanges && !c.IsReview:
 		return r.opts.silenceError(refused)
 	case refused != nil:
 		return refused
+	case c.IsReview:
+		return reconcile.ErrDryRun
 	case r.opts.dryRun:
 		r.printLine("dry run: nothing was changed")
 		return reconcile.ErrDryRun

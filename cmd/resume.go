@@ -17,7 +17,7 @@ import (
 type resumeOptions struct {
 	fenceOptions
 	waitOptions
-	jobID, digest string
+	jobID string
 }
 
 func newResumeCommand(env *Env) *cobra.Command {
@@ -36,8 +36,8 @@ for confirmation again. --yes alone is accepted only on the machine where the
 job was approved. On other machines, also pass the --digest that --dry-run
 prints.
 
-With --yes, a store with a new warning waits for approval, and a stopped queue
-stays stopped. A cancelled store is never added back to the job.
+With --yes alone, a store with a new warning waits for approval, and a stopped
+queue stays stopped. ebb resume never adds a cancelled store back to the job.
 
 A job does not store programs (such as --fence-hook), SSH flags or
 --confirm-dir. Pass these flags again if you need them.` +
@@ -61,18 +61,18 @@ A job does not store programs (such as --fence-hook), SSH flags or
 	opts.registerConfirm(c)
 	opts.registerReason(c)
 	opts.waitOptions.register(c)
+	opts.registerDigest(c)
 	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	opts.registerHook(c)
 	registerVerbose(c, &opts.verbose, verboseUsage)
 	c.Flags().StringVar(&opts.jobID, "job", "", "resume the job with this `ID` (default: the only unfinished one)")
-	c.Flags().StringVar(&opts.digest, "digest", "", "with --yes, approve the job only if it has this `DIGEST`")
 
 	return c
 }
 
 func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) error {
-	request, nodes, err := r.PrepareResume(ctx, o.jobID, o.digest)
+	request, err := r.PrepareResume(ctx, o.jobID)
 	if err != nil || request == nil {
 		return err
 	}
@@ -80,16 +80,16 @@ func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) err
 	switch j := request.Previous; {
 	case j.Operation == change.OpForceRemove:
 		opts := fence.RemoveOptions{Fence: o.options(nil), Timeout: o.timeout, Interval: o.interval}
-		return fence.ResumeRemoval(ctx, r, request, opts, nodes)
+		return fence.ResumeRemoval(ctx, r, request, opts)
 
 	case r.Session().File == nil && j.NeedsTopology():
 		return newPruneTopologyError()
 
 	case j.Operation == change.OpPrune:
-		return prune.Resume(ctx, r, request, &o.SSHOptions, nodes)
+		return prune.Resume(ctx, r, request, &o.SSHOptions)
 
 	case j.Operation == change.OpScaleIn:
-		return scalein.Resume(ctx, r, request, o.runtime(&o.SSHOptions), nodes)
+		return scalein.Resume(ctx, r, request, o.runtime(&o.SSHOptions))
 
 	default:
 		return failure.Refused.Wrap(fmt.Errorf("resume job %s: unknown operation %s", j.ID, j.Operation),

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,7 +13,6 @@ import (
 	"ebb/internal/operation/scalein"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/session"
-	"ebb/internal/x/lists"
 )
 
 type scaleInOptions struct {
@@ -67,7 +65,8 @@ Unattended runs
 
   After Ctrl-C, --timeout or a crash, only the stores that are already Offline
   continue to migrate. To resume the rest of the job, run ebb resume or the same
-  command again.
+  command again. With --yes alone, that command never widens the job or starts a
+  cancelled store (see ebb help safety).
 
 Controlling the migration
   --window and --rate limit when and how fast Regions migrate (see
@@ -113,7 +112,8 @@ Speeding up
 			}
 
 			if opts.schedule != (throttle.Schedule{}) {
-				env.resumeArgs = withoutScheduleFlags(env.Args)
+				// Repeating --window and --rate would revert a change by ebb throttle. They imply --wait.
+				env.resumeArgs = replaceFlags(env.Args, []string{"--window=", "--rate=", "--wait"}, "--wait")
 			}
 
 			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.schedule != throttle.Schedule{}
@@ -137,6 +137,7 @@ Speeding up
 
 	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
+	opts.registerDigest(c)
 	opts.registerNotify(c)
 	c.Flags().BoolVar(&opts.evictLeader, "evict-leader", false, "also evict the Region leaders from the stores immediately")
 	c.Flags().BoolVar(&opts.wait, "wait", false, "wait until the stores are Tombstone")
@@ -152,26 +153,6 @@ Speeding up
 	registerSSHFlags(c, &opts.ssh)
 
 	return c
-}
-
-// withoutScheduleFlags returns a command line that resumes a scale-in with its stored schedule. Repeating
-// --window and --rate would revert a change by ebb throttle. They imply --wait, which is therefore added.
-func withoutScheduleFlags(args []string) (rest []string) {
-	end := slices.Index(args, "--")
-	if end < 0 {
-		end = len(args)
-	}
-
-	for i := 0; i < end; i++ {
-		switch name, _, hasValue := strings.Cut(args[i], "="); {
-		case name != "--window" && name != "--rate":
-			rest = append(rest, args[i])
-		case !hasValue:
-			i++
-		}
-	}
-
-	return append(lists.AppendNew(rest, "--wait"), args[end:]...)
 }
 
 // The values of --tune.

@@ -173,7 +173,7 @@ func TestScaleInUnitReportsWhatEbbCannot(t *testing.T) {
 	script = strings.NewReplacer("$$", "$", "/usr/local/bin/ebb-chat", "/bin/cat").Replace(script)
 
 	for variables, wantEvent := range map[string]bool{
-		"SERVICE_RESULT=exit-code":                  true, // ExecStartPre has failed
+		"SERVICE_RESULT=resources":                  true, // systemd could not start ebb
 		"SERVICE_RESULT=oom-kill EXIT_CODE=killed":  true,
 		"SERVICE_RESULT=exit-code EXIT_CODE=exited": false,
 		"SERVICE_RESULT=success":                    false, // stopped before ebb started

@@ -319,12 +319,18 @@ func (c *Client) DeleteStore(ctx context.Context, id cluster.StoreID) error {
 	return fmt.Errorf("set store %d Offline: PD accepts the request, but sets the store Up again each time", id)
 }
 
-// ForceDeleteStore marks a store as physically destroyed. This cannot be undone.
+// ForceDeleteStore marks a store as physically destroyed. This cannot be undone. It also succeeds for a Tombstone
+// store, which PD leaves unchanged with status 410 (v8.5, server/cluster/cluster.go).
 func (c *Client) ForceDeleteStore(ctx context.Context, id cluster.StoreID) error {
-	return c.write(ctx, "DELETE", "/store/"+id.String()+"?force=true", "", func() (bool, error) {
+	err := c.write(ctx, "DELETE", "/store/"+id.String()+"?force=true", "", func() (bool, error) {
 		s, _, err := c.store(ctx, id)
-		return s.PhysicallyDestroyed, err
+		return s.PhysicallyDestroyed || s.State == cluster.Tombstone, err
 	})
+	if status, ok := errors.AsType[*StatusError](err); ok && status.Status == http.StatusGone {
+		return nil
+	}
+
+	return err
 }
 
 // SetStoreUp sets an Offline store Up again. PD restores its store limits only if the

@@ -168,7 +168,12 @@ func Successor(stores []cluster.Store, old *cluster.Store) (successor *cluster.S
 // ErrNode is returned, wrapped, for a name that does not identify one store.
 var ErrNode = errors.New("find node")
 
-const noSuchNode = "no such tiup ID, store address or store ID"
+// ErrNoSuchNode is returned together with [ErrNode] for a name that matches nothing.
+var ErrNoSuchNode = errors.New("no such tiup ID, store address or store ID")
+
+func unknownNodeError(name, advice string) error {
+	return &FixableError{fmt.Errorf("%w %q: %w", ErrNode, name, ErrNoSuchNode), advice}
+}
 
 func nodeError(name, why, advice string) error {
 	return &FixableError{fmt.Errorf("%w %q: %s", ErrNode, name, why), advice}
@@ -179,7 +184,7 @@ func nodeError(name, why, advice string) error {
 func (t *Topology) uniqueInstance(id string) (*Instance, error) {
 	in := t.Instance(id)
 	if in == nil {
-		return nil, nodeError(id, noSuchNode, "")
+		return nil, unknownNodeError(id, "")
 	}
 
 	for _, other := range t.Instances {
@@ -285,7 +290,7 @@ func (m *Match) resolveName(name string) ([]Node, error) {
 		}
 	}
 
-	return nil, nodeError(name, noSuchNode, advice)
+	return nil, unknownNodeError(name, advice)
 }
 
 func (n *Node) isTombstone() bool { return n.Store != nil && n.Store.Gone() }

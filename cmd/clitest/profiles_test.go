@@ -97,7 +97,8 @@ func TestEveryVersion(t *testing.T) {
 				t.Errorf("under evict-leader after cancel-offline: %v", got)
 			}
 
-			ebb("scale-in", "-N", "10.0.1.4", "--yes") // the first command would skip the cancelled store
+			digest := ebb("scale-in", "-N", "4", "--dry-run", "-r", "--jq", ".plan.digest // empty")
+			ebb("scale-in", "-N", "4", "--yes", "--digest", strings.TrimSpace(digest))
 			pd.MoveRegions(4, 12)
 			pd.EndScaleIns()
 			ebb("watch", "-N", "4", "--interval", "100ms")

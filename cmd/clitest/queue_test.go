@@ -31,7 +31,8 @@ func TestQueueOnATerminal(t *testing.T) {
 	}
 }
 
-// systemd restarts the example unit after a reboot. Its ExecStartPre must fail after a cancellation.
+// systemd restarts the example unit after a reboot. After a cancellation, ebb must exit with a code that
+// prevents further restarts.
 func TestScaleInUnitDoesNotRestartCancelledStore(t *testing.T) {
 	t.Parallel()
 
@@ -41,24 +42,28 @@ func TestScaleInUnitDoesNotRestartCancelledStore(t *testing.T) {
 	}
 
 	home, url := t.TempDir(), newPDWithFiveStores(t).URLs()[0]
-	guard := string(regexp.MustCompile(`ExecStartPre=/usr/local/bin/(.*)`).FindSubmatch(unit)[1])
+	start := string(regexp.MustCompile(`ExecStart=/usr/local/bin/(.*)`).FindSubmatch(unit)[1])
+
+	// This cluster has no hosts to prune.
+	replacer := strings.NewReplacer(" prod ", " -u "+url+" ", "${STORES}", "4", " --prune", "", "/usr/local/bin/ebb-chat", "true")
 
 	for _, step := range []struct {
-		line  string
-		fails bool
+		line string
+		code int
 	}{
-		{guard, false},
-		{"ebb scale-in prod -N 4 --yes", false},
-		{guard, false},
-		{"ebb cancel-offline prod -N 4 --yes", false},
-		{guard, true},
+		{"ebb scale-in prod -N 4 --yes", 0},
+		{"ebb cancel-offline prod -N 4 --yes", 0},
+		{start + " --timeout 10s", 11},
 	} {
-		line := strings.NewReplacer(" prod ", " -u "+url+" ", "${STORES}", "4,5").Replace(step.line)
-		c := exec.CommandContext(t.Context(), "sh", "-c", line)
+		c := exec.CommandContext(t.Context(), "sh", "-c", replacer.Replace(step.line))
 		c.Env = childEnviron(home)
 
-		if out, err := c.CombinedOutput(); (err != nil) != step.fails {
-			t.Fatalf("%s: got error %v, want failure: %t\n%s", line, err, step.fails, out)
+		if out, err := c.CombinedOutput(); c.ProcessState.ExitCode() != step.code {
+			t.Fatalf("%s: got error %v, want exit code %d\n%s", step.line, err, step.code, out)
 		}
+	}
+
+	if !regexp.MustCompile(`RestartPreventExitStatus=.*\b11\b`).Match(unit) {
+		t.Error("exit code 11 restarts the unit")
 	}
 }

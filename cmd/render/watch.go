@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/cli/ui"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
 	"ebb/internal/operation/fence"
@@ -51,11 +52,16 @@ type Event struct {
 
 // Summary is the last event of a command.
 type Summary struct {
+	// Result names the exit code. It is "done" only if every named store has reached the target phase, and "dry-run"
+	// after a successful dry run.
 	Result   string `json:"result"`
 	ExitCode int    `json:"exit_code"`
 	// Changed is set if the command changed the cluster, its hosts or the topology.
-	Changed bool                  `json:"changed"`
-	Stores  []progress.StoreWatch `json:"stores,omitempty"`
+	Changed bool `json:"changed"`
+	// Outcomes has the result for each store that the command names or selects.
+	Outcomes []reconcile.Outcome `json:"outcomes,omitempty"`
+	// Stores has the last progress of the stores that the command has waited for.
+	Stores []progress.StoreWatch `json:"stores,omitempty"`
 }
 
 // SpeedEvent reports a change of speed and its reason.

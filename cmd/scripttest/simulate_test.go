@@ -31,8 +31,9 @@ var simulationCommands = map[string]func(*testscript.TestScript, bool, []string)
 	"answer-prompts":  func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).typed = args },
 	"migrate-regions": func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).flow = args },
 
-	"edit-jobs": runEditJobs,
-	"capture":   runCapture,
+	"edit-jobs":   runEditJobs,
+	"follow-hint": runFollowHint,
+	"capture":     runCapture,
 
 	"set-clock": func(ts *testscript.TestScript, _ bool, args []string) {
 		s := scriptOf(ts)
@@ -207,7 +208,11 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 		return ctx.Err()
 	}
 
-	line := append(slices.Clone(args), "-u", ts.Getenv("PD"))
+	line := slices.Clone(args)
+	if !slices.Contains(line, "-u") {
+		line = append(line, "-u", ts.Getenv("PD"))
+	}
+
 	if i := slices.Index(line, "topology.yaml"); i >= 0 {
 		line[i] = ts.MkAbs(line[i])
 	}
@@ -223,6 +228,18 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 	if fmt.Sprint(int(code)) != wantCode || len(s.typed) > 0 {
 		ts.Fatalf("exit code %d, not typed: %q\n%s%s", code, s.typed, streams.OutBuf, streams.ErrBuf)
 	}
+}
+
+// runFollowHint simulates the first command of ebb in the last hint, with further arguments.
+func runFollowHint(ts *testscript.TestScript, neg bool, args []string) {
+	stderr := ts.ReadFile("stderr")
+
+	found := findRecommendations(stderr[max(0, strings.LastIndex(stderr, "hint:")):], nil)
+	if len(found) == 0 || len(args) == 0 {
+		ts.Fatalf("usage: follow-hint exit=N [ARGS...], after a hint with a command")
+	}
+
+	runSimulate(ts, neg, slices.Concat(args[:1], []string{"ebb"}, found[0].args, args[1:]))
 }
 
 // virtualTicker implements [session.Env.Every] on the clock of a simulated run.

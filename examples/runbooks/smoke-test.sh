@@ -89,11 +89,21 @@ expect 0 '' ebb cancel-offline -t "$topology" -N "$leaver" --yes
 expect 0 '"Up"' ebb display -t "$topology" -N "$leaver" --jq '.nodes[0].store.state'
 expect 0 '' ebb playground fault --name "$name" ignore-operators --undo
 
-# Scale in and prune. Repeating the cancelled command would skip the store, so this one names its ID.
-expect 0 '{"exit_code":0,"result":"done"}' ebb scale-in -t "$topology" -N "$store" --wait --timeout 5m --yes \
+# A cancelled store needs a new approval. Outside a test, a person reviews the plan that has the digest.
+expect 11 '' ebb scale-in -t "$topology" -N "$store" --wait --yes
+digest=DIGEST
+[[ $dry ]] || digest=$(ebb scale-in -t "$topology" -N "$store" --wait --dry-run -r --jq '.plan.digest // empty')
+
+# Scale in and prune. Repeating a finished command changes nothing.
+expect 0 '{"exit_code":0,"result":"done"}' ebb scale-in -t "$topology" -N "$store" --wait --timeout 5m --yes --digest "$digest" \
   --jq 'select(.type == "summary").summary | {result, exit_code}'
-expect 3 '' ebb scale-in -t "$topology" -N "$store" --yes
-expect 0 '' ebb prune -t "$topology" -N "$leaver" -i ssh/id_ed25519 --known-hosts ssh/known_hosts --yes
+expect 0 'false' ebb scale-in -t "$topology" -N "$store" --yes --jq 'select(.type == "summary").summary.changed'
+
+# That approval did not include the deletion of the data.
+prune=(ebb prune -t "$topology" -N "$leaver" -i ssh/id_ed25519 --known-hosts ssh/known_hosts)
+expect 11 '' "${prune[@]}" --yes
+[[ $dry ]] || digest=$("${prune[@]}" --dry-run -r --jq '.plan.digest // empty')
+expect 0 '' "${prune[@]}" --yes --digest "$digest"
 expect 4 '' ebb display -t "$topology" -N "$leaver"
 expect 0 '3' ebb display -t "$topology" -R tikv --jq '.nodes | length'
 if [[ $dry ]]; then

@@ -48,6 +48,15 @@ func (h *RemovedHost) key() string {
 // Of returns the record of a store, or the zero RemovedHost.
 func (h RemovedHosts) Of(id cluster.StoreID) RemovedHost { return h[id.String()] }
 
+// Find is like Of, but also finds the record of a store that PD had dropped before its teardown.
+func (h RemovedHosts) Find(id cluster.StoreID, address string) RemovedHost {
+	if dropped := h[address]; h.Of(id).ID == 0 || dropped.Since.After(h.Of(id).Since) {
+		return dropped
+	}
+
+	return h.Of(id)
+}
+
 // IsClean reports whether the host of a store was verified clean after the store's last heartbeat.
 func (h RemovedHosts) IsClean(store *cluster.Store) bool {
 	host := h.Of(store.ID)

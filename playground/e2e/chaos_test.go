@@ -31,7 +31,7 @@ var chaosFaults = [][2]string{
 	{"fault pd-leader", "playground-status"},
 	{"fault pd-stop pd-1", "fault pd-start pd-1"},
 	{"kill-9", "switch-control-machine"},
-	{"exitcode 0,3,4,5,9,10 ebb cancel-offline -N STORE --yes", "playground-status"}, // another operator, who may be too late
+	{"exitcode 0,3,4,5,8,9,10 ebb cancel-offline -N STORE --yes", "playground-status"}, // another operator, who may be too late
 }
 
 // exitCancelled is the exit code of a job whose queue a cancellation has stopped.
@@ -108,10 +108,16 @@ func runChaos(t *testing.T, h *harness, rng *rand.Rand) {
 
 	finish(command)
 
-	// The same command never adds a cancelled store back. A command of its own does.
+	// The same command never adds a cancelled store back. A new approval does.
 	for _, id := range leavers {
 		if mayBeCancelled && h.stateOf(id) != "none" {
 			single := fmt.Sprintf("ebb scale-in -N %s --prune --yes --interval 500ms --ssh-timeout 5s", id)
+
+			if _, err := os.Stat(h.store(id).DataDir); err == nil {
+				await("a plan for store "+id, func() bool { return try(func() { single = h.addDigest(single) }) == nil })
+			} else {
+				_ = try(func() { single = h.addDigest(single) }) // a finished teardown has no plan
+			}
 
 			h.runLine("start %s", single)
 			finish(single)

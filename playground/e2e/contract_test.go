@@ -2,7 +2,9 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -49,6 +51,7 @@ func TestSchedulingContract(t *testing.T) {
 		{"remove-peer repair", (*contract).testRemovePeerInRepair, ""},
 		{"remove-peer balance", (*contract).testRemovePeerInBalance, ""},
 		{"cancel", (*contract).testCancelKeepsLimits, ""},
+		{"force-delete Tombstone", (*contract).testForceDeleteTombstone, ""},
 		{"offline before down", (*contract).testOfflineBeforeDown, fast},
 		{"down store", (*contract).testDownStoreCost, fast},
 	} {
@@ -185,6 +188,23 @@ func (c *contract) testCancelKeepsLimits() {
 	must(c.client.SetStoreUp(c.ctx, 1))
 	limit = c.readLimit(1)
 	want(limit == cluster.StoreLimit{AddPeer: 2 * lowRate, RemovePeer: lowRate}, "GET shows %+v after the cancel", limit)
+}
+
+// testForceDeleteTombstone shows that PD rejects the deletion of a Tombstone store, which is a success for force-remove.
+func (c *contract) testForceDeleteTombstone() {
+	id := c.pd.addStore("z1")
+	c.deleteStore(id)
+
+	if fake, ok := c.pd.(*fakePD); ok {
+		fake.pd.EndScaleIns()
+	}
+
+	c.await("the store is Tombstone", func() bool { return sure(c.client.Snapshot(c.ctx)).Store(id).Gone() })
+
+	err := c.client.DeleteStore(c.ctx, id)
+	status, ok := errors.AsType[*pdclient.StatusError](err)
+	want(ok && status.Status == http.StatusGone, "DeleteStore = %v, want status 410", err)
+	must(c.client.ForceDeleteStore(c.ctx, id))
 }
 
 // testOfflineBeforeDown shows that a paused scale-in blocks the repair of other peers in its Regions.

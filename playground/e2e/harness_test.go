@@ -139,6 +139,12 @@ func (h *harness) runLine(format string, args ...any) {
 	h.runCommand(strings.Fields(fmt.Sprintf(format, args...))...)
 }
 
+// addDigest returns a command line with the digest of its current plan.
+func (h *harness) addDigest(command string) string {
+	h.runLine(`%s --dry-run | events("plan")[0].digest`, command)
+	return fmt.Sprint(command, " --digest ", h.value)
+}
+
 // set sets a variable for the script and for programs.
 func (h *harness) set(name string, value any) {
 	h.setenv(name, fmt.Sprint(value))

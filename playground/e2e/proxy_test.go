@@ -97,7 +97,9 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 		h.runLine("pd-ctl store limit 3 77 remove-peer")
 		h.fault("ignore-operators")
 
-		commands := []string{"ebb scale-in -N 3 --evict-leader --yes", "ebb cancel-offline -N 3 --yes"}
+		const scaleIn = "ebb scale-in -N 3 --evict-leader --yes"
+
+		commands := []string{scaleIn, "ebb cancel-offline -N 3 --yes"}
 
 		up := h.clusterState()
 		h.runLine("%s", commands[0])
@@ -108,8 +110,7 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 		for came := true; came; moment += 3 { // odd, so that both kinds of moments come
 			came = false
 
-			// The same command would skip the cancelled store.
-			commands[0] = strings.Replace(commands[0], "-N 3", "-N 3,3", 1)
+			commands[0] = h.addDigest(scaleIn) // the store was cancelled
 
 			for i, command := range commands {
 				came = h.holdAt(p, writes, moment, command) || came

@@ -211,7 +211,7 @@ func ClusterID(id uint64) Option { return Option{"--cluster-id ", strconv.Format
 // Job returns the option that selects a job.
 func Job(id string) Option { return Option{"--job ", id, true} }
 
-// Digest returns the option that proves the approval of a job.
+// Digest returns the option that approves one plan without a terminal.
 func Digest(digest string) Option { return Option{"--digest ", digest, true} }
 
 // HTML returns the option that writes a report to a file.

@@ -16,6 +16,7 @@ func newFullSpec() *job.Spec {
 		Stores: []job.StoreSpec{{
 			ID: 4, Node: node4, Address: node4, Target: job.Removed, Host: host4, Deletions: []string{"/data/tikv"},
 			KeepData: true, RemoveTargets: true, Cancelled: &job.Cancellation{Actor: "bob@ops", StopsQueue: true},
+			DeletionHeld: true, Lifts: "b", LiftsStop: "a", LiftsHold: "c",
 		}},
 		AcceptedWarnings: []finding.Key{{Kind: "capacity", Stores: []cluster.StoreID{4}}},
 		AcceptedRisks:    []string{"unfenced"},

@@ -23,6 +23,7 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 // Job is an approved change to one cluster, and its progress. It never contains programs, SSH options
@@ -35,8 +36,6 @@ type Job struct {
 	ClusterID uint64 `json:"cluster_id"`
 	// Operation is the command that created the job: scale-in, prune or force-remove.
 	Operation string `json:"operation"`
-	// Selector records how that command selected the stores. A command with the same selector resumes the job.
-	Selector string `json:"selector,omitempty"`
 	// Actor is the user who created the job, as user@host.
 	Actor string `json:"actor"`
 	// Reason is the value of --reason.
@@ -102,11 +101,18 @@ type StoreSpec struct {
 	KeepData bool `json:"keep_data,omitempty"`
 	// RemoveTargets approves the removal of the store, and of the exporters in Deletions, from Prometheus.
 	RemoveTargets bool `json:"remove_targets,omitempty"`
-	// Cancelled is set if the store was removed from the job.
-	Cancelled *Cancellation `json:"cancelled,omitempty"`
+	// Lifts is the ID of the cancellation despite which the store was approved. LiftsStop is the ID of the
+	// cancellation despite which the queue was approved, and LiftsHold that of the hold despite which the deletion was.
+	Lifts     string `json:"lifts,omitempty"`
+	LiftsStop string `json:"lifts_stop,omitempty"`
+	LiftsHold string `json:"lifts_hold,omitempty"`
+	// DeletionHeld is set if the approval of the deletion is withdrawn, and Cancelled if the whole approval is. Both
+	// follow from the record of the cancellation, and are not stored in the job.
+	DeletionHeld bool          `json:"deletion_held,omitempty"`
+	Cancelled    *Cancellation `json:"cancelled,omitempty"`
 }
 
-// Cancellation records that a store was taken out of a job.
+// Cancellation is the effect of a [CancelledStore] on a job.
 type Cancellation struct {
 	// Actor is user@host, or "" if another tool has set the store Up.
 	Actor string    `json:"actor,omitempty"`
@@ -152,9 +158,11 @@ func (s *StoreSpec) Key() string {
 	return s.ID.String()
 }
 
-// HasName reports whether name is the ID, the node or the host of the store.
+// HasName reports whether name is the ID, the node, the address or the host of the store.
 func (s *StoreSpec) HasName(name string) bool {
-	return s.Key() == name || s.Node != "" && (s.Node == name || cluster.HostOf(s.Node) == name)
+	return s.Key() == name || slices.ContainsFunc([]string{s.Node, s.Address}, func(address string) bool {
+		return address != "" && (topology.SameAddress(address, name) || topology.SameAddress(cluster.HostOf(address), name))
+	})
 }
 
 // CoversPath reports whether a path on the host with an SSH address is, or lies in, an approved directory.
@@ -290,10 +298,23 @@ func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 	narrowed.Target = commonPhase(s.Target, other.Target)
 	narrowed.KeepData = s.KeepData || other.KeepData
 	narrowed.RemoveTargets = s.RemoveTargets && other.RemoveTargets
+	narrowed.DeletionHeld = s.DeletionHeld || other.DeletionHeld
 	narrowed.Deletions = nil
 
+	if s.LiftsHold != other.LiftsHold {
+		narrowed.LiftsHold = ""
+	}
+
+	if s.Lifts != other.Lifts {
+		narrowed.Lifts = ""
+	}
+
+	if s.LiftsStop != other.LiftsStop {
+		narrowed.LiftsStop = ""
+	}
+
 	if s.Host == other.Host {
-		narrowed.Deletions = intersect(s.Deletions, other.Deletions)
+		narrowed.Deletions = lists.Where(s.Deletions, func(path string) bool { return other.CoversPath(s.Host, path) })
 	}
 
 	// A cancellation is never dropped, and one that stops the queue is never replaced.
@@ -323,19 +344,22 @@ func (j *Job) ResumeCommand(clusterArgs string) advice.Command {
 	return c
 }
 
-// Digest identifies the spec of a job: 32 hexadecimal digits of a SHA-256 sum. It changes when a store
-// is cancelled or added back, because the plan that is reviewed with it leaves out the cancelled stores.
-func (j *Job) Digest() string {
-	spec := j.Spec.Clone()
-	for i := range spec.Stores {
-		if s := &spec.Stores[i]; s.Cancelled != nil {
-			s.Cancelled = &Cancellation{StopsQueue: s.Cancelled.StopsQueue}
-		}
+// Digest identifies a decision: 32 hexadecimal digits of a SHA-256 sum over the cluster, the operation, the spec
+// and further terms of the plan. The order of the stores counts only if they leave one by one.
+func (s *Spec) Digest(clusterID uint64, operation string, terms []string) string {
+	spec := s.Clone()
+	terms = slices.Concat(terms, lists.Map(spec.AcceptedWarnings, func(k finding.Key) string { return encode(k) }))
+	spec.AcceptedWarnings = nil
+
+	slices.Sort(terms)
+	slices.Sort(spec.AcceptedRisks)
+	slices.Sort(spec.To)
+
+	if !spec.OneByOne {
+		slices.SortFunc(spec.Stores, func(a, b StoreSpec) int { return cmp.Compare(a.Key(), b.Key()) })
 	}
 
-	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s %s %s", j.ClusterID, j.ID, j.Operation, encode(&spec)))
-
-	return fmt.Sprintf("%x", sum[:16])
+	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(encode([]any{clusterID, operation, spec, slices.Compact(terms)}))))
 }
 
 // SetStatus replaces the status of a store.
@@ -347,8 +371,8 @@ func (j *Job) SetStatus(store *StoreSpec, status StoreStatus) {
 	j.Status.Stores[store.Key()] = status
 }
 
-func encode(s *Spec) string {
-	text, _ := json.Marshal(s) // a Spec has no value that cannot be encoded
+func encode(v any) string {
+	text, _ := json.Marshal(v) // the types of this package have no value that cannot be encoded
 	return string(text)
 }
 

@@ -35,23 +35,25 @@ func newJob() *job.Job {
 
 // widenings each make the spec of newJob approve something more.
 var widenings = map[string]func(*job.Spec){
-	"another store":      func(s *job.Spec) { s.Put(job.StoreSpec{ID: 5, Target: job.Offline}) },
-	"another store ID":   func(s *job.Spec) { s.Stores[0].ID = 5 },
-	"another node":       func(s *job.Spec) { s.Stores[0].Node = "10.0.1.5:20160" },
-	"another host":       func(s *job.Spec) { s.Stores[0].Host = "10.0.1.5:22" },
-	"another directory":  func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data/tikv", "/data/pd"} },
-	"parent directory":   func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data"} },
-	"later phase":        func(s *job.Spec) { s.Stores[0].Target = job.Removed },
-	"data not kept":      func(s *job.Spec) { s.Stores[0].KeepData = false },
-	"edit of Prometheus": func(s *job.Spec) { s.Stores[0].RemoveTargets = true },
-	"another warning":    func(s *job.Spec) { s.AcceptedWarnings[0].Kind = "isolation" },
-	"warning for others": func(s *job.Spec) { s.AcceptedWarnings[0].Stores = []cluster.StoreID{4, 5} },
-	"risk":               func(s *job.Spec) { s.AcceptedRisks = []string{"unfenced"} },
-	"concurrently":       func(s *job.Spec) { s.OneByOne = false },
-	"evict leader":       func(s *job.Spec) { s.EvictLeader = true },
-	"faster":             func(s *job.Spec) { s.Speed = job.MaxSpeed },
-	"skip unreachable":   func(s *job.Spec) { s.SkipUnreachable = true },
-	"destroyed":          func(s *job.Spec) { s.Destroyed = true },
+	"another store":       func(s *job.Spec) { s.Put(job.StoreSpec{ID: 5, Target: job.Offline}) },
+	"another store ID":    func(s *job.Spec) { s.Stores[0].ID = 5 },
+	"another node":        func(s *job.Spec) { s.Stores[0].Node = "10.0.1.5:20160" },
+	"another host":        func(s *job.Spec) { s.Stores[0].Host = "10.0.1.5:22" },
+	"another directory":   func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data/tikv", "/data/pd"} },
+	"parent directory":    func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data"} },
+	"later phase":         func(s *job.Spec) { s.Stores[0].Target = job.Removed },
+	"data not kept":       func(s *job.Spec) { s.Stores[0].KeepData = false },
+	"edit of Prometheus":  func(s *job.Spec) { s.Stores[0].RemoveTargets = true },
+	"cancellation lifted": func(s *job.Spec) { s.Stores[0].Lifts = "a" },
+	"queue restarted":     func(s *job.Spec) { s.Stores[0].LiftsStop = "a" },
+	"another warning":     func(s *job.Spec) { s.AcceptedWarnings[0].Kind = "isolation" },
+	"warning for others":  func(s *job.Spec) { s.AcceptedWarnings[0].Stores = []cluster.StoreID{4, 5} },
+	"risk":                func(s *job.Spec) { s.AcceptedRisks = []string{"unfenced"} },
+	"concurrently":        func(s *job.Spec) { s.OneByOne = false },
+	"evict leader":        func(s *job.Spec) { s.EvictLeader = true },
+	"faster":              func(s *job.Spec) { s.Speed = job.MaxSpeed },
+	"skip unreachable":    func(s *job.Spec) { s.SkipUnreachable = true },
+	"destroyed":           func(s *job.Spec) { s.Destroyed = true },
 }
 
 func TestWidenedJobIsNotApproved(t *testing.T) {
@@ -74,7 +76,7 @@ func TestWidenedJobIsNotApproved(t *testing.T) {
 				t.Errorf("Covers = %v, %v; want false", covered, err)
 			}
 
-			if forged.Digest() == approved.Digest() {
+			if digestOf(forged) == digestOf(approved) {
 				t.Error("the digest has not changed")
 			}
 		})
@@ -99,30 +101,39 @@ func TestApprovalIsForOneJob(t *testing.T) {
 			t.Errorf("another %s: Covers = %v, %v; want false", name, covered, err)
 		}
 
-		if other.Digest() == approved.Digest() {
+		if name != "ID" && digestOf(&other) == digestOf(approved) {
 			t.Errorf("another %s: the digest has not changed", name)
 		}
 	}
 }
 
-func TestDigestCoversCancellationsButNotProgress(t *testing.T) {
-	j := newJob()
-	before := j.Digest()
+func digestOf(j *job.Job, terms ...string) string {
+	return j.Spec.Digest(j.ClusterID, j.Operation, terms)
+}
 
-	j.SetStatus(&j.Spec.Stores[0], job.StoreStatus{Phase: job.Offline})
+func TestDigestCoversTermsAndOrderOfQueue(t *testing.T) {
+	for _, oneByOne := range []bool{false, true} {
+		j := newJob()
+		j.Spec.OneByOne = oneByOne
+		j.Spec.Put(job.StoreSpec{ID: 3, Target: job.Offline})
+		j.Spec.AcceptedWarnings = slices.Clone(warnings)
+		original := toJSON(j)
 
-	if after := j.Digest(); after != before {
-		t.Errorf("progress changed the digest from %s to %s", before, after)
-	}
+		before := digestOf(j, "a", "b")
+		if before == digestOf(j, "a") {
+			t.Error("a term has not changed the digest")
+		}
 
-	j.Spec.Stores[0].Cancelled = &job.Cancellation{Actor: "bob@ops"}
+		if toJSON(j) != original {
+			t.Errorf("Digest has changed the job to %s", toJSON(j))
+		}
 
-	if j.Digest() == before {
-		t.Error("a cancellation has not changed the digest")
-	}
+		slices.Reverse(j.Spec.Stores)
+		slices.Reverse(j.Spec.AcceptedWarnings)
 
-	if j.Spec.Stores[0].Cancelled.Actor == "" {
-		t.Error("Digest has changed the cancellation")
+		if changed := digestOf(j, "b", "a") != before; changed != oneByOne {
+			t.Errorf("with OneByOne = %t, the order changes the digest: %t", oneByOne, changed)
+		}
 	}
 }
 
@@ -216,6 +227,7 @@ func permissions(s *job.Spec) []string {
 
 		for _, dir := range store.Deletions {
 			allowIf(true, "delete", store.ID, store.Host, dir)
+			allowIf(dir == "/data", "delete", store.ID, store.Host, "/data/tikv") // a deletion is recursive
 		}
 	}
 

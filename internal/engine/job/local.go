@@ -35,23 +35,41 @@ func (a Approvals) Save(j *Job) error {
 	return renameio.WriteFile(a.path(j), text, 0o600)
 }
 
-// Covers reports whether a job was approved on this machine, and has only been narrowed since.
-func (a Approvals) Covers(j *Job) (bool, error) {
+// load returns the job as it was approved on this machine, or nil.
+func (a Approvals) load(j *Job) (*Job, error) {
 	text, err := os.ReadFile(a.path(j))
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+		return nil, nil
 	}
 
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 
-	var approved Job
-	if err := json.Unmarshal(text, &approved); err != nil {
-		return false, fmt.Errorf("%s: %w", a.path(j), err)
+	approved := new(Job)
+	if err := json.Unmarshal(text, approved); err != nil {
+		return nil, fmt.Errorf("%s: %w", a.path(j), err)
 	}
 
-	return approved.Operation == j.Operation && approved.Spec.Covers(&j.Spec), nil
+	return approved, nil
+}
+
+// Covers reports whether a job was approved on this machine, and has only been narrowed since.
+func (a Approvals) Covers(j *Job) (bool, error) {
+	approved, err := a.load(j)
+	return approved != nil && approved.Operation == j.Operation && approved.Spec.Covers(&j.Spec), err
+}
+
+// Update edits the approval of a job, if this machine has one.
+func (a Approvals) Update(j *Job, edit func(*Job)) error {
+	approved, err := a.load(j)
+	if approved == nil {
+		return err
+	}
+
+	edit(approved)
+
+	return a.Save(approved)
 }
 
 // Delete deletes the record of a job, if there is one.

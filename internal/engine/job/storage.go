@@ -1,6 +1,7 @@
 package job
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 
 	"ebb/internal/state"
 	"ebb/internal/text/validate"
+	"ebb/pdclient/cluster"
 )
 
 // keyPrefix is followed by the ID of a job.
@@ -25,22 +27,47 @@ type Storage struct {
 	ClusterID uint64
 }
 
-// List returns all valid jobs, the oldest first, and the keys of the invalid ones.
-func (s Storage) List(ctx context.Context) (jobs []*Job, invalid []string, err error) {
-	err = s.Keys.List(ctx, keyPrefix, func(key string, value []byte) {
-		j, err := s.decode(key, value)
-		if err == nil {
-			jobs = append(jobs, j)
-			return
-		}
+// Records are the jobs and the cancellations of a cluster.
+type Records struct {
+	// All are the valid jobs, the oldest first, with the cancellations applied.
+	All []*Job
+	// Invalid are the keys of the jobs that could not be read.
+	Invalid   []string
+	Cancelled CancelledStores
+}
 
-		invalid = append(invalid, s.reportInvalid(key, err))
+// IsLifted reports whether a job has approved a store again after its last cancellation.
+func (r *Records) IsLifted(id cluster.StoreID) bool {
+	return slices.ContainsFunc(r.All, func(j *Job) bool {
+		entry := j.Spec.Store(id, "")
+		return entry != nil && entry.Cancelled == nil
+	})
+}
+
+// List reads all jobs and cancellations.
+func (s Storage) List(ctx context.Context) (Records, error) {
+	var r Records
+
+	err := s.Keys.List(ctx, keyPrefix, func(key string, value []byte) {
+		if j, err := s.decode(key, value); err == nil {
+			r.All = append(r.All, j)
+		} else {
+			r.Invalid = append(r.Invalid, s.reportInvalid(key, err))
+		}
 	})
 	if err != nil {
-		return nil, nil, fmt.Errorf("list the jobs: %w", err)
+		return Records{}, fmt.Errorf("list the jobs: %w", err)
 	}
 
-	return jobs, invalid, nil
+	if r.Cancelled, err = s.readCancellations(ctx); err != nil {
+		return Records{}, err
+	}
+
+	for _, j := range r.All {
+		r.Cancelled.Apply(&j.Spec)
+	}
+
+	return r, nil
 }
 
 // reportInvalid reports an invalid key to the user, if the storage can, and returns the key.
@@ -52,14 +79,25 @@ func (s Storage) reportInvalid(key string, err error) string {
 	return key
 }
 
-// Get returns a job. The error matches [ErrNotFound], or is a [*state.InvalidKeyError], if PD
-// responded and has no such valid job.
-func (s Storage) Get(ctx context.Context, id string) (*Job, error) {
+// Get returns a job, and the cancellations that it has applied to the job. The error matches [ErrNotFound], or is a
+// [*state.InvalidKeyError], if PD responded and has no such valid job.
+func (s Storage) Get(ctx context.Context, id string) (*Job, CancelledStores, error) {
 	j, _, err := s.get(ctx, id)
-	return j, err
+	if err != nil {
+		return nil, nil, err
+	}
+
+	cancelled, err := s.readCancellations(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	cancelled.Apply(&j.Spec)
+
+	return j, cancelled, nil
 }
 
-// get also returns the stored value.
+// get returns a job without its cancellations, and the stored value.
 func (s Storage) get(ctx context.Context, id string) (*Job, []byte, error) {
 	key := keyPrefix + id
 
@@ -118,6 +156,10 @@ func (s Storage) swap(ctx context.Context, j *Job, old []byte) (stored bool, err
 		return false, fmt.Errorf("encode job %s: %w", j.ID, err)
 	}
 
+	if bytes.Equal(value, old) {
+		return true, nil
+	}
+
 	stored, err = s.Keys.Swap(ctx, keyPrefix+j.ID, old, value)
 	if err != nil {
 		return false, fmt.Errorf("store job %s: %w", j.ID, err)
@@ -144,6 +186,11 @@ func (s Storage) decode(key string, value []byte) (*Job, error) {
 		return nil, state.ErrKeyMismatch
 	case j.ClusterID != s.ClusterID:
 		return nil, fmt.Errorf("the job is for cluster %d", j.ClusterID)
+	}
+
+	for i := range j.Spec.Stores {
+		j.Spec.Stores[i].Cancelled = nil
+		j.Spec.Stores[i].DeletionHeld = false
 	}
 
 	return j, j.validate()

@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/engine/job"
 	"ebb/internal/state"
+	"ebb/pdclient/cluster"
 )
 
 // memoryKeys implements the part of [state.Keys] that a Storage uses.
@@ -52,7 +53,7 @@ func storageWith(values map[string]string) job.Storage {
 
 func keyOf(j *job.Job) string { return "/ebb/job/" + j.ID }
 
-func TestUpdateKeepsConcurrentCancellation(t *testing.T) {
+func TestUpdateKeepsConcurrentChanges(t *testing.T) {
 	j, calls := newJob(), 0
 	storage := storageWith(map[string]string{keyOf(j): toJSON(j)})
 
@@ -63,8 +64,8 @@ func TestUpdateKeepsConcurrentCancellation(t *testing.T) {
 			return
 		}
 
-		cancel := func(other *job.Job) { other.Spec.Stores[0].Cancelled = &job.Cancellation{Actor: "bob@ops"} }
-		if err := storage.Update(t.Context(), j.ID, cancel); err != nil {
+		keepData := func(other *job.Job) { other.Spec.Stores[0].KeepData = true }
+		if err := errors.Join(storage.Update(t.Context(), j.ID, keepData), storage.Cancel(t.Context(), j.Spec.Stores[0], whileQueued)); err != nil {
 			t.Error(err)
 		}
 	})
@@ -72,9 +73,9 @@ func TestUpdateKeepsConcurrentCancellation(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	got, err := storage.Get(t.Context(), j.ID)
-	if err != nil || got.Spec.Stores[0].Cancelled == nil || got.Status.Stores["4"].Phase != job.Offline {
-		t.Errorf("Get = %s, %v; want both changes", toJSON(got), err)
+	got, _, err := storage.Get(t.Context(), j.ID)
+	if err != nil || got.Spec.Stores[0].Cancelled == nil || !got.Spec.Stores[0].KeepData || got.Status.Stores["4"].Phase != job.Offline {
+		t.Errorf("Get = %s, %v; want all changes", toJSON(got), err)
 	}
 }
 
@@ -82,7 +83,10 @@ func TestUpdateFailsAfterEndlessConflicts(t *testing.T) {
 	j := newJob()
 	values := map[string]string{keyOf(j): toJSON(j)}
 
-	err := storageWith(values).Update(t.Context(), j.ID, func(*job.Job) { values[keyOf(j)] += " " })
+	err := storageWith(values).Update(t.Context(), j.ID, func(stored *job.Job) {
+		stored.Reason = "edited"
+		values[keyOf(j)] += " "
+	})
 	if err == nil || !strings.Contains(err.Error(), "other processes changed it") {
 		t.Errorf("Update = %v, want a conflict", err)
 	}
@@ -92,7 +96,11 @@ func TestUpdateDoesNotRecreateDeletedJob(t *testing.T) {
 	j := newJob()
 	values := map[string]string{keyOf(j): toJSON(j)}
 
-	err := storageWith(values).Update(t.Context(), j.ID, func(*job.Job) { clear(values) })
+	err := storageWith(values).Update(t.Context(), j.ID, func(stored *job.Job) {
+		stored.Reason = "edited"
+
+		clear(values)
+	})
 	if !errors.Is(err, job.ErrNotFound) || len(values) > 0 {
 		t.Errorf("Update = %v, and the keys are %v; want ErrNotFound and no keys", err, values)
 	}
@@ -128,12 +136,12 @@ func TestInvalidJobIsNotReturned(t *testing.T) {
 
 			storage := storageWith(map[string]string{key: toJSON(j)})
 
-			jobs, invalid, err := storage.List(t.Context())
-			if err != nil || len(jobs) > 0 || !slices.Equal(invalid, []string{key}) {
-				t.Errorf("List = %s, %q, %v; want only the invalid key", toJSON(jobs), invalid, err)
+			records, err := storage.List(t.Context())
+			if err != nil || len(records.All) > 0 || !slices.Equal(records.Invalid, []string{key}) {
+				t.Errorf("List = %s, %v; want only the invalid key", toJSON(records), err)
 			}
 
-			_, err = storage.Get(t.Context(), id)
+			_, _, err = storage.Get(t.Context(), id)
 			if _, ok := errors.AsType[*state.InvalidKeyError](err); !ok {
 				t.Errorf("Get = %v, want an InvalidKeyError", err)
 			}
@@ -152,12 +160,12 @@ func FuzzList(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value string) {
 		storage := storageWith(map[string]string{keyOf(j): value})
 
-		jobs, _, err := storage.List(t.Context())
+		records, err := storage.List(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		for _, listed := range jobs {
+		for _, listed := range records.All {
 			for _, store := range listed.Spec.Stores {
 				if slices.ContainsFunc(store.Deletions, func(p string) bool { return p != path.Clean(p) }) {
 					t.Errorf("List accepts the deletions %q", store.Deletions)
@@ -168,9 +176,30 @@ func FuzzList(f *testing.F) {
 				t.Fatal(err)
 			}
 
-			if again, err := storage.Get(t.Context(), listed.ID); err != nil || again.Digest() != listed.Digest() {
+			if again, _, err := storage.Get(t.Context(), listed.ID); err != nil || digestOf(again) != digestOf(listed) {
 				t.Errorf("Get = %s, %v; want %s", toJSON(again), err, toJSON(listed))
 			}
 		}
 	})
+}
+
+func TestHistoryKeepsFirstPlanAndSurvivesDamage(t *testing.T) {
+	storage := storageWith(map[string]string{"/ebb/approved/5@10.0.1.5:20160": "{", "/ebb/approved/x": "{}"})
+	four := job.StoreSpec{ID: 4, Node: node4, Address: node4, Target: job.Removed}
+	five := job.StoreSpec{ID: 5, Address: "10.0.1.5:20160", Target: job.Offline}
+
+	for _, stores := range [][]job.StoreSpec{{four, five}, {four}} {
+		if err := storage.AddToHistory(t.Context(), &job.Spec{Stores: stores}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	want := toJSON([]job.FirstApproval{
+		{Store: job.StoreSpec{ID: 4, Node: node4, Address: node4}, Plan: []cluster.StoreID{4, 5}},
+		{Store: job.StoreSpec{ID: 5, Address: five.Address}},
+	})
+
+	if got, err := storage.History(t.Context()); err != nil || toJSON(got) != want {
+		t.Errorf("History = %s, %v; want %s", toJSON(got), err, want)
+	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
@@ -143,17 +144,25 @@ func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, er
 
 	p.r.logFindings(ctx, "recheck", fresh.Findings)
 
-	if err := change.CheckFindings(plan.Command, p.RejectNewWarnings(fresh.Findings)); err != nil {
-		return nil, &StalePlanError{err}
+	err = change.CheckFindings(plan.Command, p.RejectNewWarnings(fresh.Findings))
+	hasOnlyWarnings := fresh.Err() == nil && p.r.op.Job != nil
+
+	switch {
+	case err == nil:
+		return fresh, nil
+	case hasOnlyWarnings && p.r.op.Job.IsRepair && p.Stores.Where(Store.IsUp).AreDead(p.Session.Snap):
+		return fresh, p.holdAfterRepair(ctx)
 	}
 
-	return fresh, nil
+	return nil, &StalePlanError{err, hasOnlyWarnings}
 }
 
 // StalePlanError reports checks that passed for the plan, and refuse immediately before the change.
 type StalePlanError struct {
 	// Err is a *change.RefusedError.
 	Err error
+	// hasOnlyWarnings is set if no check has failed, so that a new decision would let the job continue.
+	hasOnlyWarnings bool
 }
 
 func (e *StalePlanError) Error() string { return fmt.Sprintf("%v: %s", e.Err, reasonOf(e.Err)) }
@@ -171,13 +180,19 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 	}
 
 	for i := range findings {
-		if f := &findings[i]; f.IsWarning() && !f.SpeedOnly && !spec.Accepts(f.Key()) {
+		if f := &findings[i]; isNewWarning(&spec, f) {
 			f.Result, f.Accepted, f.Risk = finding.Problem, false, ""
-			f.Evidence, f.Next = []string{"the approved plan did not have this warning"}, next
+			f.Evidence, f.Next = []string{newWarningReason}, next
 		}
 	}
 
 	return findings
+}
+
+const newWarningReason = "the approved plan did not have this warning"
+
+func isNewWarning(spec *job.Spec, f *finding.Finding) bool {
+	return f.IsWarning() && !f.SpeedOnly && !spec.Accepts(f.Key())
 }
 
 // admitStep holds the lock if the step needs it, compares the step with the approval, and writes its undo record.

@@ -18,19 +18,6 @@ import (
 	"ebb/internal/x/lists"
 )
 
-// JobRequest specifies how the approval of an operation is stored.
-type JobRequest struct {
-	// Jobs are those that the cluster had when the command started.
-	Jobs *Jobs
-	// Command is stored with a new job.
-	Command job.Command
-	// Previous, if set, is the job to continue. The new approval replaces its spec.
-	Previous *job.Job
-	// Preapproved continues Previous as it is: the caller has verified that its spec was approved.
-	// The plan is shown, but adds nothing to the approval.
-	Preapproved bool
-}
-
 // approval is the only source of approval in a process. Only a confirmation widens it.
 type approval struct {
 	// operation is the command of the confirmed plans, and shown has their steps.
@@ -90,6 +77,16 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 	r.noteLimits(ctx, sess, c.Plan, c.Leaving)
 	r.logFindings(ctx, "confirmation", c.Plan.Findings)
 
+	r.setDigest(sess, c)
+
+	// A digest approves only its own plan. Without a match, only the stores of earlier jobs continue.
+	needsMatch := r.config.Digest != "" && !r.isDryRun() && (r.round == deciding || r.op.Job.Approved == nil && c.Plan.NeedsApproval())
+	if needsMatch && r.digest != r.config.Digest {
+		return errDigestMismatch
+	}
+
+	c.IsReview = r.round == reviewing
+
 	err := r.config.Frontend.Confirm(ctx, c)
 	r.log.InfoContext(ctx, "confirmation", "operation", c.Plan.Command, "interactive", r.config.Interactive, "error", err)
 
@@ -112,20 +109,29 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 	return nil
 }
 
+// setDigest computes the digest of a plan that can be approved as a decision.
+func (r *Reconciler) setDigest(sess *session.Session, c *Confirmation) {
+	if r.digest = ""; r.op.Job == nil || !r.op.Job.IsDecision || c.Plan.Err() != nil {
+		return
+	}
+
+	spec := r.confirmedSpec(c)
+	if c.HasStarted {
+		spec.AcceptedWarnings = nil
+	}
+
+	r.digest = spec.Digest(sess.Snap.ClusterID(), r.op.Name, append(r.op.Job.liftedStops(), c.Terms...))
+	c.Plan.Digest = r.digest
+}
+
 // extendApproval adds a confirmed plan to the approval, here and in PD.
 func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	request, a := r.op.Job, &r.approval // no background task runs during a confirmation
 	a.addShown(c.Plan)
 
-	if request != nil && a.job == nil {
-		if err := request.Jobs.saveConflicts(ctx, storageOf(sess)); err != nil {
-			return err
-		}
-	}
-
 	if request != nil && request.Preapproved {
 		if a.job == nil {
-			r.jobs, a.job, a.spec = storageOf(sess), request.Previous, request.Previous.Spec.Clone()
+			r.jobs, a.job, a.spec = storageOf(sess), request.Previous, request.Approved.Clone()
 		}
 
 		return r.beginJob(ctx)
@@ -140,19 +146,13 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 
 	r.jobs = storageOf(sess)
 
+	if err := r.jobs.AddToHistory(ctx, &confirmed); err != nil {
+		return err
+	}
+
 	if err := r.storeJob(ctx, confirmed); err != nil {
 		return err
 	}
-
-	if err := request.supersedeCancellations(ctx, r.jobs, confirmed); err != nil {
-		return err
-	}
-
-	if err := request.adoptNewCancellations(ctx, r.jobs, a.job.ID, confirmed); err != nil {
-		return err
-	}
-
-	r.saveLocalApproval()
 
 	if err := r.shareKeepData(ctx, confirmed); err != nil {
 		return err
@@ -163,19 +163,37 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 
 // confirmedSpec returns the spec that a confirmation approves.
 func (r *Reconciler) confirmedSpec(c *Confirmation) job.Spec {
-	spec := c.Spec.Clone()
+	request, spec := r.op.Job, c.Spec.Clone()
 
-	// A store keeps the ID and the node that it has in the job, also if PD or the topology has dropped it.
-	if r.op.Job != nil && r.op.Job.Previous != nil {
-		previous := overlay(r.op.Job.Previous.Spec, spec)
-		for i, s := range spec.Stores {
-			spec.Stores[i] = *previous.Store(s.ID, s.Node)
+	for _, f := range c.Plan.Findings {
+		if isNewWarning(&spec, &f) {
+			spec.AcceptedWarnings = append(spec.AcceptedWarnings, f.Key())
 		}
 	}
 
-	for i := range c.Plan.Findings {
-		if f := &c.Plan.Findings[i]; f.IsWarning() && !spec.Accepts(f.Key()) {
-			spec.AcceptedWarnings = append(spec.AcceptedWarnings, f.Key())
+	if request == nil {
+		return spec
+	}
+
+	if request.Approved != nil {
+		spec.AcceptedWarnings = request.Approved.AcceptedWarnings
+	}
+
+	for i := range spec.Stores {
+		s := &spec.Stores[i]
+
+		// A store keeps the ID and the node that it has in the job, also if PD or the topology has dropped it.
+		if request.Previous != nil {
+			merged := overlay(request.Previous.Spec, spec)
+			*s = *merged.Store(s.ID, s.Node)
+		}
+
+		// The request has a cancelled store only if this decision, or an earlier one, has seen that cancellation.
+		seen := request.Jobs.Cancelled.Of(*s)
+		s.Lifts, s.LiftsStop = seen.ID, seen.StopID
+
+		if request.Deletes && (request.IsDecision || !request.Jobs.isHeld(*s)) {
+			s.LiftsHold = seen.Hold.ID
 		}
 	}
 
@@ -200,13 +218,15 @@ func (r *Reconciler) storeJob(ctx context.Context, confirmed job.Spec) error {
 
 	if a.job == nil && request.Previous == nil {
 		j := job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.session.Now())
-		j.Selector, j.Reason, j.Spec = request.Command.Selector, r.config.Reason, a.spec
+		j.Reason = r.config.Reason
+		j.Spec = a.spec
 
 		if err := r.jobs.Create(ctx, j); err != nil {
 			return err
 		}
 
 		a.job, a.created = j, true
+		r.saveLocalApproval()
 		r.deleteOldJobs(ctx)
 
 		return nil
@@ -214,36 +234,52 @@ func (r *Reconciler) storeJob(ctx context.Context, confirmed job.Spec) error {
 
 	seen := cmp.Or(a.job, request.Previous)
 
-	err := r.jobs.Update(ctx, seen.ID, func(stored *job.Job) { r.reapprove(stored, seen, confirmed) })
-	if err == nil {
-		a.job = seen
+	edit := func(stored *job.Job) { completeEntries(stored, confirmed) }
+	if request.IsDecision {
+		edit = func(stored *job.Job) { r.reapprove(stored, confirmed) }
 	}
 
-	return err
+	if err := r.jobs.Update(ctx, seen.ID, edit); err != nil {
+		return err
+	}
+
+	if a.job = seen; request.IsDecision {
+		r.saveLocalApproval()
+	} else {
+		r.logLocalError(LocalApprovals(&r.env).Update(seen, edit))
+	}
+
+	return nil
 }
 
-// reapprove replaces the spec of a stored job. seen is the job as it was when the plan was made.
-// Only a person who has seen a cancellation can lift it.
-func (r *Reconciler) reapprove(stored, seen *job.Job, confirmed job.Spec) {
+// completeEntries adds to a job what its first plan could not show: the node if that command had no topology, and
+// the directories if the host did not respond.
+func completeEntries(stored *job.Job, confirmed job.Spec) {
+	for _, s := range confirmed.Stores {
+		entry := stored.Spec.Store(s.ID, s.Node)
+		if entry == nil {
+			continue
+		}
+
+		if entry.Node = cmp.Or(entry.Node, s.Node); entry.Host == "" {
+			entry.Host, entry.Deletions = s.Host, s.Deletions
+		}
+	}
+}
+
+// reapprove replaces the spec of a stored job after a decision.
+func (r *Reconciler) reapprove(stored *job.Job, confirmed job.Spec) {
 	before := stored.Spec
-	stored.Spec, stored.Reason = overlay(before, confirmed), cmp.Or(r.config.Reason, stored.Reason)
+	stored.Spec = overlay(before, confirmed)
+	stored.Reason = cmp.Or(r.config.Reason, stored.Reason)
 
 	for _, old := range before.Stores {
-		entry, known := stored.Spec.Store(old.ID, old.Node), seen.Spec.Store(old.ID, old.Node)
+		entry := stored.Spec.Store(old.ID, old.Node)
 		entry.KeepData = entry.KeepData || old.KeepData
+		entry.LiftsStop = r.op.Job.Jobs.Cancelled.Of(old).StopID // the queue continues, with or without the store
 
-		switch {
-		case known == nil || known.Cancelled == nil:
-			entry.Cancelled = old.Cancelled
-
-		case !r.config.Interactive:
-			entry.Cancelled = known.Cancelled
-
-		case confirmed.Store(old.ID, old.Node) != nil:
+		if entry.Lifts != old.Lifts {
 			stored.SetStatus(entry, job.StoreStatus{})
-
-		default: // the store stays out, and the queue continues without it
-			entry.Cancelled = &job.Cancellation{Actor: known.Cancelled.Actor, Time: known.Cancelled.Time}
 		}
 	}
 }
@@ -259,24 +295,33 @@ func (r *Reconciler) beginJob(ctx context.Context) error {
 	return nil
 }
 
-// shareKeepData applies the choice to keep the data of a store to the other jobs that have the store.
-func (r *Reconciler) shareKeepData(ctx context.Context, confirmed job.Spec) error {
-	kept := lists.Where(confirmed.Stores, func(s job.StoreSpec) bool { return s.KeepData })
+// holdAfterRepair makes the approved deletion of stores wait for a new decision.
+func (p *Pass) holdAfterRepair(ctx context.Context) error {
+	request := p.r.op.Job
+	deleted := p.Stores.Where(func(s Store) bool {
+		return request.Deletes || slices.ContainsFunc(request.Jobs.Containing(s.Node), (*job.Job).NeedsTopology)
+	})
 
-	for _, other := range r.op.Job.Jobs.Unfinished() {
-		isThere := func(s job.StoreSpec) bool { return other.Spec.Store(s.ID, s.Node) != nil }
-		if other.ID == r.jobID() || !slices.ContainsFunc(kept, isThere) {
+	return request.Jobs.holdDeletion(ctx, p.Session, deleted, "it was set Offline for a repair, despite a warning that nobody has approved")
+}
+
+// shareKeepData applies the choice to keep the data of a store to every unfinished job, including the job of this process.
+func (r *Reconciler) shareKeepData(ctx context.Context, confirmed job.Spec) error {
+	stores := lists.Where(confirmed.Stores, func(s job.StoreSpec) bool { return s.KeepData })
+
+	for _, one := range lists.AppendNew(r.op.Job.Jobs.Unfinished(), r.approval.job) {
+		if !slices.ContainsFunc(stores, func(s job.StoreSpec) bool { return one.Spec.Store(s.ID, s.Node) != nil }) {
 			continue
 		}
 
-		err := r.jobs.Update(ctx, other.ID, func(stored *job.Job) {
-			for _, s := range kept {
+		err := r.jobs.Update(ctx, one.ID, func(stored *job.Job) {
+			for _, s := range stores {
 				if entry := stored.Spec.Store(s.ID, s.Node); entry != nil {
 					entry.KeepData = true
 				}
 			}
 		})
-		if err != nil {
+		if err != nil && !isJobLost(err) {
 			return err
 		}
 	}
@@ -286,18 +331,17 @@ func (r *Reconciler) shareKeepData(ctx context.Context, confirmed job.Spec) erro
 
 // saveLocalApproval lets this machine resume the job without a confirmation.
 func (r *Reconciler) saveLocalApproval() {
-	r.mu.Lock()
-	approved := *r.approval.job
-	approved.Spec = r.approval.spec
-	r.mu.Unlock()
+	r.logLocalError(LocalApprovals(&r.env).Save(r.approvedJob()))
+}
 
-	if err := LocalApprovals(&r.env).Save(&approved); err != nil {
+func (r *Reconciler) logLocalError(err error) {
+	if err != nil {
 		r.log.Warn("save the approval on this machine", "error", err) // ebb resume then asks again
 	}
 }
 
 // deleteOldJobs deletes the oldest finished jobs, and the cancellations of stores that no longer exist. A job stays
-// while one of its stores is leaving, because a cancellation learns from it which command must not be repeated.
+// while one of its stores is leaving, because the job may have lifted its cancellation.
 func (r *Reconciler) deleteOldJobs(ctx context.Context) {
 	jobs := r.op.Job.Jobs
 	finished := lists.Where(jobs.All, func(j *job.Job) bool { return len(jobs.Remaining(j)) == 0 })
@@ -310,8 +354,11 @@ func (r *Reconciler) deleteOldJobs(ctx context.Context) {
 	}
 
 	for _, c := range jobs.Cancelled {
-		if jobs.Stores[c.Store.ID] == nil && jobs.IsRemoved(&c.Store) {
-			_ = r.jobs.DeleteCancellation(ctx, c) // the next job tries again
+		isListed := slices.ContainsFunc(jobs.All, func(j *job.Job) bool { return j.Spec.Store(c.Store.ID, c.Store.Node) != nil })
+		hasData := jobs.Hosts.Of(c.Store.ID).Instance != nil
+
+		if !isListed && !hasData && c.InvalidKey == "" && jobs.Stores[c.Store.ID] == nil && jobs.IsRemoved(&c.Store) {
+			_ = r.jobs.DeleteCancellation(ctx, c.Store) // the next job tries again
 		}
 	}
 }
@@ -329,7 +376,7 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 		return nil
 	}
 
-	stored, err := r.jobs.Get(ctx, id)
+	stored, records, err := r.jobs.Get(ctx, id)
 	if isJobLost(err) {
 		return failure.WithHint(fmt.Errorf("%w; ebb cannot continue without the approved job", err),
 			"unless PD was restored from an older backup, find out who changed the key, and delete it if it is invalid; then run the command again")
@@ -339,9 +386,9 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 		return err
 	}
 
-	narrowed, cancelled := r.narrow(stored)
-	if narrowed {
-		r.saveLocalApproval() // so that a replay of the earlier job cannot undo this
+	narrowed, cancelled := r.narrow(stored, records)
+	if narrowed { // so that a replay of the earlier records cannot undo this
+		r.logLocalError(LocalApprovals(&r.env).Update(stored, func(local *job.Job) { local.Spec = local.Spec.Narrow(&stored.Spec) }))
 	}
 
 	for _, entry := range cancelled {
@@ -351,16 +398,20 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 	return nil
 }
 
-func actorOf(c *job.Cancellation) string { return cmp.Or(c.Actor, "another tool") }
+// otherTool is the actor of a conflict.
+const otherTool = "another tool"
+
+func actorOf(c *job.Cancellation) string { return cmp.Or(c.Actor, otherTool) }
 
 // narrow applies a stored job to the approval and to the stores. It reports whether the approval has
 // changed, and returns the queued stores that were cancelled.
-func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.StoreSpec) {
+func (r *Reconciler) narrow(stored *job.Job, records job.CancelledStores) (narrowed bool, cancelled []job.StoreSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	before := r.approval.spec
 	r.approval.spec = before.Narrow(&stored.Spec)
+	records.Apply(&r.approval.spec) // a later decision in the same job does not revive the approval of this process
 
 	for i := range r.stores {
 		s := &r.stores[i]
@@ -372,6 +423,9 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 			r.failLocked(s, fmt.Errorf("job %s was modified and no longer includes the store", stored.ID))
 
 		case entry.Cancelled == nil:
+			if entry.DeletionHeld && r.op.Job.Deletes && (s.Phase == job.Tombstone || s.HasLeft()) {
+				r.failLocked(s, needsDecision("%s", cmp.Or(records.Of(*entry).Hold.Reason, "its deletion was withdrawn")))
+			}
 
 		case s.Phase == job.Offline: // it is watched until it is Up again, or Tombstone after all
 			s.cancelled = true
@@ -390,7 +444,7 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 	}
 
 	// The store can have been cancelled before this process started.
-	if stopper := stored.Spec.QueueStopper(); stopper != nil && r.stopQueueLocked() {
+	if stopper := stored.Spec.QueueStopper(); stopper != nil && !r.op.Job.IsRepair && r.stopQueueLocked() {
 		r.halted = cmp.Or(r.halted, r.cancelledError(stopper))
 	}
 
@@ -486,31 +540,21 @@ func (r *Reconciler) saveStatus(ctx context.Context) {
 
 	now := r.session.Now().UTC().Truncate(time.Second)
 
-	var conflicts []conflict
+	own := r.approvedJob().Spec
 
 	err := r.jobs.Update(ctx, id, func(stored *job.Job) {
-		conflicts = nil
-
 		for _, s := range stores {
-			entry := s.In(&stored.Spec)
-			if entry == nil {
-				continue
-			}
-
-			setStatus(stored, entry, statusOf(s), now)
-
-			if s.cancelled && s.Phase != job.Pending && entry.Cancelled == nil { // another tool has set it Up
-				entry.Cancelled = &job.Cancellation{Time: now, StopsQueue: true}
-			}
-
-			if entry.Cancelled != nil && entry.Cancelled.Actor == "" && s.cancelled {
-				conflicts = append(conflicts, conflict{stored, *entry})
+			// After a new decision, the status belongs to the process that has made it.
+			if entry, approved := s.In(&stored.Spec), s.In(&own); entry != nil && approved != nil && entry.Lifts == approved.Lifts {
+				setStatus(stored, entry, statusOf(s), now)
 			}
 		}
 	})
 
-	for _, c := range conflicts {
-		err = errors.Join(err, r.jobs.RecordCancellation(ctx, c.record()))
+	for _, s := range stores {
+		if entry := s.In(&own); s.cancelled && s.Phase != job.Pending && entry != nil && entry.Cancelled == nil {
+			err = errors.Join(err, r.jobs.SaveConflict(ctx, *entry, now)) // another tool has set it Up
+		}
 	}
 
 	if err != nil {

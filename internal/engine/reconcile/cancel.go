@@ -1,46 +1,41 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"ebb/internal/engine/job"
 	"ebb/internal/session"
-	"ebb/internal/x/lists"
-	"ebb/topology"
 )
 
 // This file stores cancellations and conflicts. A cancellation is a decision, made with ebb cancel-offline.
-// A conflict is a store that had started to leave and is Up again without one. Both withdraw the approval of the
-// store: in its jobs, and in a record that outlives them.
+// A conflict is a store that had started to leave and is Up again without one. Both are a [job.CancelledStore].
 
-// conflict is a store that another tool has set Up again.
+// conflict is an entry whose store another tool has set Up again, at some time after since.
 type conflict struct {
-	job   *job.Job
-	entry job.StoreSpec // with Cancelled set
-}
-
-func (c conflict) record() job.CancelledStore {
-	return job.CancelledStore{Store: c.entry, Cancellation: *c.entry.Cancelled, Commands: []job.Command{c.job.Command()}}
+	entry job.StoreSpec
+	since time.Time
 }
 
 // addConflicts marks the stores with a conflict as cancelled, until saveConflicts stores that.
 func (j *Jobs) addConflicts() {
 	for _, one := range j.All {
-		for i := range one.Spec.Stores {
-			s := &one.Spec.Stores[i]
-			if !j.HasConflict(one, s) {
+		for _, s := range one.Spec.Stores {
+			if !j.HasConflict(one, &s) {
 				continue
 			}
 
-			s.Cancelled = &job.Cancellation{Time: one.Status.Stores[s.Key()].Since, StopsQueue: true}
-			found, earlier := conflict{one, *s}, j.Cancelled.Of(*s)
-			merged := earlier.Merge(found.record())
+			since := one.Status.Stores[s.Key()].Since
+			j.conflicts = append(j.conflicts, conflict{s, since})
 
-			s.Cancelled = &job.Cancellation{Actor: merged.Actor, Time: merged.Time, StopsQueue: true}
-			j.conflicts = append(j.conflicts, found)
-			j.Cancelled = append(lists.Without(j.Cancelled, func(c *job.CancelledStore) bool { return c == earlier }), merged)
+			record := job.Conflict(s, since)
+			record.Hold = j.Cancelled.Of(s).Hold
+			j.Cancelled[s.Key()] = record
+
+			for _, other := range j.All {
+				j.Cancelled.Apply(&other.Spec)
+			}
 		}
 	}
 }
@@ -49,36 +44,44 @@ func (j *Jobs) addConflicts() {
 // otherwise revive the approval of the earlier one.
 func (j *Jobs) saveConflicts(ctx context.Context, storage job.Storage) error {
 	for _, c := range j.conflicts {
-		if err := storage.RecordCancellation(ctx, c.record()); err != nil {
-			return err
-		}
-
-		err := storage.Update(ctx, c.job.ID, func(stored *job.Job) {
-			entry := stored.Spec.Store(c.entry.ID, c.entry.Node)
-			if entry == nil || entry.Cancelled != nil {
-				return
-			}
-
-			// Another status is from a new approval, which has lifted the cancellation.
-			if status := stored.Status.Stores[entry.Key()]; status.Phase.HasReached(job.Offline) && status.Since.Equal(c.entry.Cancelled.Time) {
-				entry.Cancelled = c.job.Spec.Store(c.entry.ID, c.entry.Node).Cancelled
-			}
-		})
-		if err != nil && !isJobLost(err) {
+		if err := storage.SaveConflict(ctx, c.entry, c.since); err != nil {
 			return err
 		}
 	}
 
-	j.conflicts = nil
+	return nil
+}
+
+// HasStarted reports whether a store has started to leave since its last cancellation.
+func (j *Jobs) HasStarted(s Store) bool {
+	isConflict := func(c conflict) bool { return c.entry.ID == s.ID }
+	wasOffline := func(one *job.Job) bool {
+		entry := EntryOf(&one.Spec, s.Node)
+		return entry.Cancelled == nil && one.Status.Stores[entry.Key()].Phase.HasReached(job.Offline)
+	}
+
+	return !s.IsUp() || slices.ContainsFunc(j.conflicts, isConflict) || slices.ContainsFunc(j.Having(s.Node), wasOffline)
+}
+
+// Cancel withdraws every approval of a store, also in the jobs that j does not have. If the store has started,
+// the queues of its jobs stop.
+func (j *Jobs) Cancel(ctx context.Context, sess *session.Session, s Store) error {
+	by := job.Cancellation{Actor: sess.Env.Actor, Time: sess.Now().UTC(), StopsQueue: j.HasStarted(s)}
+
+	for _, store := range j.identitiesOf(s) {
+		if err := storageOf(sess).Cancel(ctx, store, by); err != nil {
+			return err
+		}
+	}
 
 	return nil
 }
 
-// supersedeCancellations records that a confirmed spec includes stores that had been cancelled.
-func (q *JobRequest) supersedeCancellations(ctx context.Context, storage job.Storage, confirmed job.Spec) error {
-	for _, s := range confirmed.Stores {
-		if seen := q.Jobs.Cancelled.Of(s); seen != nil && (!seen.IsSuperseded || slices.Contains(seen.Commands, q.Command)) {
-			if err := storage.Supersede(ctx, seen, q.Command); err != nil {
+// holdDeletion withdraws every approval to delete the data of stores, until a new decision.
+func (j *Jobs) holdDeletion(ctx context.Context, sess *session.Session, stores Stores, reason string) error {
+	for _, s := range stores {
+		for _, store := range j.identitiesOf(s) {
+			if err := storageOf(sess).HoldDeletion(ctx, store, j.Cancelled.Of(store), reason, sess.Now().UTC()); err != nil {
 				return err
 			}
 		}
@@ -87,71 +90,25 @@ func (q *JobRequest) supersedeCancellations(ctx context.Context, storage job.Sto
 	return nil
 }
 
-// adoptNewCancellations takes the stores out of a stored job that were cancelled after its plan was made. Such a
-// cancellation may not have seen the job, and the approval has not seen the cancellation.
-func (q *JobRequest) adoptNewCancellations(ctx context.Context, storage job.Storage, id string, confirmed job.Spec) error {
-	records, err := storage.Cancellations(ctx)
-	if err != nil {
-		return err
-	}
-
-	for _, s := range confirmed.Stores {
-		c, seen := records.Of(s), q.Jobs.Cancelled.Of(s)
-		if c == nil || c.Actor == "" || c.IsSuperseded { // no decision is in force
-			continue
-		}
-
-		if seen != nil && seen.Time.Equal(c.Time) { // the plan was made after it
-			continue
-		}
-
-		err := storage.Update(ctx, id, func(stored *job.Job) {
-			if entry := stored.Spec.Store(s.ID, s.Node); entry != nil {
-				entry.Cancelled = cmp.Or(entry.Cancelled, &c.Cancellation)
-			}
-		})
-		if err != nil {
-			return err
-		}
-
-		c.Commands = []job.Command{q.Command}
-
-		if err := storage.RecordCancellation(ctx, *c); err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
-// Having returns the jobs that list a node, finished or not, the oldest first.
-func (j *Jobs) Having(n topology.Node) []*job.Job {
-	return lists.Where(j.All, func(one *job.Job) bool { return EntryOf(&one.Spec, n) != nil })
-}
-
-// RecordCancellation stores the decision to cancel a store. No command that was approved for the store can start
-// or delete it afterwards by being repeated.
-func (j *Jobs) RecordCancellation(ctx context.Context, sess *session.Session, s Store) error {
-	record := job.CancelledStore{Store: s.Spec(job.Pending), Cancellation: job.Cancellation{Actor: sess.Env.Actor, Time: sess.Now().UTC()}}
+// identitiesOf returns the entries under which a store is known. PD can have dropped the store, or the command has
+// no topology. The jobs then have the other name.
+func (j *Jobs) identitiesOf(s Store) []job.StoreSpec {
+	var all job.Spec
 	for _, one := range j.Having(s.Node) {
-		record.Commands = lists.AppendNew(record.Commands, one.Command())
+		all.Put(*EntryOf(&one.Spec, s.Node))
 	}
 
-	// PD can have dropped the store, or the command has no topology. A later command can know either name.
-	for _, one := range slices.Backward(j.Having(s.Node)) {
-		entry := EntryOf(&one.Spec, s.Node)
-		record.Store.ID, record.Store.Node = cmp.Or(record.Store.ID, entry.ID), cmp.Or(record.Store.Node, entry.Node)
-	}
+	all.Put(s.Spec(job.Pending))
 
-	return storageOf(sess).RecordCancellation(ctx, record)
+	return all.Stores
 }
 
-// Cancel takes a node out of a job. With stopsQueue, no queued store of the job starts any more.
-func Cancel(ctx context.Context, sess *session.Session, id string, n topology.Node, stopsQueue bool) error {
-	return storageOf(sess).Update(ctx, id, func(stored *job.Job) {
-		if entry := EntryOf(&stored.Spec, n); entry != nil {
-			entry.Cancelled = cmp.Or(entry.Cancelled, &job.Cancellation{Actor: sess.Env.Actor, Time: sess.Now().UTC()})
-			entry.Cancelled.StopsQueue = entry.Cancelled.StopsQueue || stopsQueue
-		}
+// isHeld reports whether the deletion of a store is withdrawn, and no job has approved it since.
+func (j *Jobs) isHeld(store job.StoreSpec) bool {
+	hold := j.Cancelled.Of(store).Hold
+
+	return hold.ID != "" && !slices.ContainsFunc(j.All, func(one *job.Job) bool {
+		entry := one.Spec.Store(store.ID, store.Node)
+		return entry != nil && entry.LiftsHold == hold.ID
 	})
 }

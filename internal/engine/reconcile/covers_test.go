@@ -17,7 +17,7 @@ func TestStoredJobDoesNotWidenApproval(t *testing.T) {
 	r := &Reconciler{approval: approval{spec: job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Tombstone}}}}}
 	approved := r.approval.spec.Clone()
 
-	r.narrow(&job.Job{Spec: job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Removed}}, Speed: job.MaxSpeed}})
+	r.narrow(&job.Job{Spec: job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Removed}}, Speed: job.MaxSpeed}}, nil)
 
 	if !reflect.DeepEqual(r.approval.spec, approved) {
 		t.Errorf("the approval is %+v, want %+v", r.approval.spec, approved)

@@ -40,9 +40,9 @@ func TestJobOnlyNarrows(t *testing.T) {
 
 	runInWorld(t, "an erased cancellation stays in force", func(w *world) {
 		w.atMinute(1, func() { w.cancel(5) })
-		w.atMinute(2, func() { w.forgeJob(func(j *job.Job) { j.Spec.Stores[1].Cancelled = nil }) })
+		w.atMinute(2, func() { w.pd.Delete(state.Prefix + "cancelled/5") })
 		w.atMinute(3, w.endScaleIns)
-		w.must(w.run(w.queueOperation(), 4, 5))
+		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
 		w.wantTrace("start 4", "clean 4")
 	})
 
@@ -57,7 +57,7 @@ func TestCancellation(t *testing.T) {
 	runInWorld(t, "of a queued store lets the others finish", func(w *world) {
 		w.atMinute(1, func() { w.cancel(5); w.endScaleIns() })
 		w.atMinute(2, w.endScaleIns)
-		w.must(w.run(w.queueOperation(), 4, 5, 6))
+		w.wantKind(w.run(w.queueOperation(), 4, 5, 6), failure.Cancelled)
 		w.wantTrace("start 4", "clean 4", "start 6", "clean 6")
 		w.wantMessage("alice@ops cancelled store 5")
 	})
@@ -77,14 +77,14 @@ func TestCancellation(t *testing.T) {
 	runInWorld(t, "at the prompt holds", func(w *world) {
 		w.config.Interactive = true
 		w.onConfirm = func() error { w.cancel(4); return nil }
-		w.must(w.run(w.queueOperation(), 4))
+		w.wantKind(w.run(w.queueOperation(), 4), failure.Cancelled)
 		w.wantTrace()
 	})
 
 	runInWorld(t, "during the wait for the lock holds", func(w *world) {
 		w.lockAsOther()
 		time.AfterFunc(pollInterval/4, func() { w.cancel(4); w.pd.Delete(state.ClusterLock) })
-		w.must(w.run(w.queueOperation(), 4))
+		w.wantKind(w.run(w.queueOperation(), 4), failure.Cancelled)
 		w.wantTrace()
 	})
 
@@ -100,9 +100,8 @@ func TestCancellation(t *testing.T) {
 
 	runInWorld(t, "outlives its job", func(w *world) {
 		cancelled(w)
-		w.must(w.run(w.queueOperation(), 4))
+		w.wantError(w.run(w.queueOperation(), 4), "alice@ops cancelled it")
 		w.wantTrace()
-		w.wantMessage("will not be removed")
 	})
 
 	runInWorld(t, "is lifted by a person", func(w *world) {
@@ -112,10 +111,19 @@ func TestCancellation(t *testing.T) {
 		w.wantTrace("start 4", "clean 4")
 	})
 
-	runInWorld(t, "is lifted by a command with other names", func(w *world) {
+	runInWorld(t, "holds against a command with other names", func(w *world) {
 		cancelled(w)
-		w.must(w.run(w.queueOperation(), 4, 5))
-		w.wantTrace("start 4", "clean 4", "start 5", "clean 5")
+		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
+		w.wantTrace("start 5", "clean 5")
+		w.wantMessage("will not be removed")
+	})
+
+	runInWorld(t, "is lifted by the digest of the refusal", func(w *world) {
+		cancelled(w)
+		w.wantKind(w.run(w.queueOperation(), 4), failure.Cancelled)
+		w.config.Digest = w.digest
+		w.must(w.run(w.queueOperation(), 4))
+		w.wantTrace("start 4", "clean 4")
 	})
 
 	runInWorld(t, "holds against a command whose job is among the oldest", func(w *world) {
@@ -135,8 +143,7 @@ func TestCancellation(t *testing.T) {
 
 		w.cancel(4)
 		w.pd.CancelDelete(4)
-		w.must(w.run(nothing, 4))
-		w.wantMessage("will not be removed")
+		w.wantKind(w.run(nothing, 4), failure.Cancelled)
 	})
 }
 
@@ -147,7 +154,7 @@ func TestConflict(t *testing.T) {
 
 		w.deleteJobs()
 		w.atMinute(1, w.endScaleIns)
-		w.must(w.run(w.queueOperation(), 4, 5))
+		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
 		w.wantTrace("start 4", "start 5", "clean 5")
 		w.wantMessage("another tool cancelled it")
 	})
@@ -158,7 +165,7 @@ func TestConflict(t *testing.T) {
 
 		w.wantKind(w.run(op, 4), failure.InProgress)
 		w.pd.CancelDelete(4)
-		w.must(w.run(op, 4))
+		w.wantKind(w.run(op, 4), failure.Cancelled)
 		w.wantTrace("start 4")
 	})
 }
@@ -171,7 +178,7 @@ func TestRestore(t *testing.T) {
 	}
 	wantNoCancellation := func(w *world) {
 		if _, jobs := w.load(); len(jobs.Cancelled) > 0 {
-			w.Errorf("%s counts as cancelled", &jobs.Cancelled[0].Store)
+			w.Errorf("got the cancellations %v, want none", jobs.Cancelled)
 		}
 	}
 

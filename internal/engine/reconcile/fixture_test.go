@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -40,6 +41,8 @@ type world struct {
 	config reconcile.Config
 	// onConfirm, if set, answers the confirmations.
 	onConfirm func() error
+	// digest is that of the last plan that was shown for review.
+	digest string
 	// onBackup, if set, is called for each backup of PD.
 	onBackup func()
 	// ctx is the context of the operations, and interrupt ends it.
@@ -67,7 +70,12 @@ func runInWorld(t *testing.T, name string, test func(w *world)) {
 	})
 }
 
-func (w *world) Confirm(context.Context, *reconcile.Confirmation) error {
+func (w *world) Confirm(_ context.Context, c *reconcile.Confirmation) error {
+	if c.IsReview {
+		w.digest = c.Plan.Digest
+		return reconcile.ErrDryRun
+	}
+
 	if w.onConfirm == nil {
 		return nil
 	}
@@ -150,23 +158,27 @@ func (w *world) load() (*session.Session, *reconcile.Jobs) {
 func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 	config := w.config
 	config.Open, config.Frontend, config.Backup = w.open, w, w
+	config.SameCommand = func(options ...advice.Option) string { return fmt.Sprint("ebb scale-in ", options) }
 
 	r, err := reconcile.New(w.ctx, config)
 	w.must(err)
 
 	defer r.Close(w.Context(), "ok", nil)
 
-	names := lists.Map(ids, cluster.StoreID.String)
-	nodes := lists.Map(ids, func(id cluster.StoreID) topology.Node { return topology.Node{Store: r.Session().Snap.Store(id)} })
+	return r.Execute(w.ctx, func(ctx context.Context, r *reconcile.Reconciler) error {
+		names := lists.Map(ids, cluster.StoreID.String)
+		nodes := lists.Map(ids, func(id cluster.StoreID) topology.Node { return topology.Node{Store: r.Session().Snap.Store(id)} })
 
-	jobs, err := reconcile.LoadJobs(w.ctx, r.Session())
-	w.must(err)
+		jobs, err := reconcile.LoadJobs(ctx, r.Session())
+		w.must(err)
 
-	if op.Job, nodes = r.NewJobRequest(jobs, op.Name, names, nodes); len(nodes) == 0 {
-		return nil
-	}
+		op.Job, err = r.NewJobRequest(ctx, jobs, reconcile.Selection{Operation: op.Name, Target: op.Target, Names: names, Nodes: nodes})
+		if err != nil || len(op.Job.Nodes) == 0 {
+			return err
+		}
 
-	return r.Run(w.ctx, op, nodes)
+		return r.Run(ctx, op, op.Job.Nodes)
+	})
 }
 
 // step returns a step that only adds its kind and its store to the trace.
@@ -288,11 +300,7 @@ func (w *world) atMinute(minutes int, do func()) {
 func (w *world) cancel(id cluster.StoreID) {
 	sess, jobs := w.load()
 	node := topology.Node{Store: sess.Snap.Store(id)}
-	w.must(jobs.RecordCancellation(w.Context(), sess, reconcile.Store{ID: id, Node: node}))
-
-	for _, j := range jobs.Containing(node) {
-		w.must(reconcile.Cancel(w.Context(), sess, j.ID, node, node.Store.State != cluster.Up))
-	}
+	w.must(jobs.Cancel(w.Context(), sess, reconcile.Store{ID: id, Node: node}))
 }
 
 // forgeJob edits the newest job, as anyone with access to PD can.

@@ -19,12 +19,7 @@ import (
 // Jobs are the jobs of a cluster, with the state of the cluster that their progress follows from.
 // They are untrusted: use them to narrow a command, never to widen one.
 type Jobs struct {
-	// All are the valid jobs, the oldest first.
-	All []*job.Job
-	// Invalid are the keys of the jobs that could not be read.
-	Invalid []string
-	// Cancelled are the records of the cancelled stores.
-	Cancelled job.CancelledStores
+	job.Records
 	job.Observation
 
 	// conflicts are shown as cancellations in All and Cancelled, but are not stored yet.
@@ -38,21 +33,17 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 			fmt.Errorf("could not read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers]), "")
 	}
 
-	all, invalid, err := storageOf(sess).List(ctx)
+	records, err := storageOf(sess).List(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	warnOfOldApprovals(ctx, sess)
 
-	jobs := &Jobs{All: all, Invalid: invalid}
+	jobs := &Jobs{Records: records}
 	jobs.Observation = job.Observation{Stores: cluster.IndexStores(sess.Snap.Stores), Topology: sess.Topology}
 
-	if jobs.Cancelled, err = storageOf(sess).Cancellations(ctx); err != nil {
-		return nil, err
-	}
-
-	if len(all) == 0 {
+	if len(jobs.All) == 0 {
 		return jobs, nil
 	}
 
@@ -65,7 +56,7 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 	}
 
 	// The snapshot is older than the jobs, so a store that has just started would look like a conflict in it.
-	if slices.ContainsFunc(all, jobs.hasConflict) {
+	if slices.ContainsFunc(jobs.All, jobs.hasConflict) {
 		stores, _, err := sess.PD.Stores(ctx)
 		if err != nil {
 			return nil, err
@@ -77,6 +68,16 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 	jobs.addConflicts()
 
 	return jobs, nil
+}
+
+// LoadJobs reads the jobs for a command that can store one, and stores the conflicts that it finds.
+func (r *Reconciler) LoadJobs(ctx context.Context) (*Jobs, error) {
+	jobs, err := LoadJobs(ctx, r.session)
+	if err != nil || r.isDryRun() {
+		return jobs, err
+	}
+
+	return jobs, jobs.saveConflicts(ctx, storageOf(r.session))
 }
 
 // oldApprovalPrefix is where unreleased versions stored the approval of scale-in --prune, by store ID.
@@ -175,4 +176,9 @@ func (j *Jobs) RemainingNodes(sess *session.Session, one *job.Job) ([]topology.N
 	}
 
 	return nodes, nil
+}
+
+// Having returns the jobs that list a node, finished or not, the oldest first.
+func (j *Jobs) Having(n topology.Node) []*job.Job {
+	return lists.Where(j.All, func(one *job.Job) bool { return EntryOf(&one.Spec, n) != nil })
 }

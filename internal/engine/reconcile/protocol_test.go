@@ -71,7 +71,7 @@ func TestProtocol(t *testing.T) {
 	})
 
 	runInWorld(t, "compares with the job after the recheck, and before the undo record", func(w *world) {
-		w.must(w.apply(leave(w, func() []finding.Finding { w.cancel(4); return nil })))
+		w.wantKind(w.apply(leave(w, func() []finding.Finding { w.cancel(4); return nil })), failure.Cancelled)
 		w.wantTrace()
 
 		if hasUndoRecord(w) {
@@ -154,7 +154,9 @@ func TestProtocol(t *testing.T) {
 			}
 
 			err := w.run(op, 4)
-			if _, isStale := errors.AsType[*reconcile.StalePlanError](err); isStale != test.isBlocked || isStale != (w.trace == nil) {
+			_, isStale := errors.AsType[*reconcile.StalePlanError](err)
+
+			if isBlocked := isStale || failure.KindOf(err) == failure.Refused; isBlocked != test.isBlocked || isBlocked != (w.trace == nil) {
 				w.Errorf("error = %v, trace = %q", err, w.trace)
 			}
 		})

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/session"
@@ -28,6 +29,10 @@ type Config struct {
 	Backup Backup
 	// Interactive is set if a person answers the confirmations, and not a flag.
 	Interactive bool
+	// Digest is the value of --digest, or "". It approves the plan that has this digest.
+	Digest string
+	// SameCommand returns the command line with options in place of --yes, --digest and --dry-run.
+	SameCommand func(options ...advice.Option) string
 	// DryRun is set if the frontend approves nothing.
 	DryRun bool
 	// Limits is what the command does about ebb's store limits once it is approved.
@@ -60,6 +65,13 @@ type Reconciler struct {
 	limits *limitRunner
 	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
 	lockTurn *semaphore.Weighted
+
+	round round
+	// digest is that of the last plan of a job, or "" if the plan is refused.
+	digest string
+	// outcomes has an entry for each store of the command. deferred are the stores that need a new decision.
+	outcomes []Outcome
+	deferred Stores
 
 	op Operation
 	// results receives the result of each background task, of which detached are running.
@@ -115,6 +127,10 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 	}
 	r.limits = newLimitRunner(r)
 
+	if !config.Interactive && !config.DryRun && config.Digest == "" {
+		r.round = continuing
+	}
+
 	return r, nil
 }
 
@@ -165,13 +181,14 @@ func (r *Reconciler) ReportOnce(text string) {
 }
 
 // Run takes the stores of nodes, which must be from the latest session, to the target of an operation.
-// It returns nil only if each store has reached the target, or was cancelled before it had started.
-// After a change, the error includes the progress of the stores.
+// It returns nil only if each store has reached the target, or was cancelled before it had started; see
+// [Reconciler.Execute] for the result of the command. After a change, the error includes the progress of the stores.
 func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Node) error {
 	r.start(op, nodes)
+	r.warnOfDeferred()
 
 	var err error
-	if op.Job != nil && op.Job.Previous != nil && !r.config.DryRun {
+	if op.Job != nil && op.Job.Previous != nil && !r.isDryRun() {
 		err = r.awaitResume(ctx)
 	}
 
@@ -184,6 +201,11 @@ func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Nod
 	}
 
 	r.cleanUp(ctx, err)
+
+	if !errors.Is(err, failure.ErrDeclined) || r.IsApproved() || len(r.outcomes) == 0 { // else it was only an offer
+		r.recordOutcomes(err)
+	}
+
 	r.config.Frontend.Report(Finished{Err: err, Removed: r.Stores().Where(isClean).IDs()})
 
 	return r.explain(ctx, err)
@@ -219,7 +241,7 @@ func (r *Reconciler) propose(ctx context.Context) error {
 		r.markApproved(ctx)
 	case errors.Is(err, ErrHeld):
 	case errors.Is(err, errStoreCancelled) && len(r.op.Tasks) > 0: // the tasks continue with the other stores
-	case ctx.Err() == nil && r.mayRetry() && !isFatal(err):
+	case ctx.Err() == nil && r.mayRetry(p.Stores) && !isFatal(err):
 		p.Requeue(err, p.Stores)
 	default:
 		return err
@@ -359,14 +381,18 @@ func shorterDelay(current, requested time.Duration) time.Duration {
 
 // due returns the stores to run a task for now.
 func (r *Reconciler) due(task Task) Stores {
-	stores := task.Due(r.unfinished())
 	if task.Mode == Monitor || task.Mode == Optional {
-		return stores
+		return task.Due(r.unfinished())
 	}
 
 	now := r.env.Now()
 
-	return stores.Except(func(s Store) bool { return s.Busy || now.Before(s.retryAt) })
+	// A queued store that was refused gives up its turn until its retry.
+	stores := r.unfinished().Except(func(s Store) bool {
+		return s.isUnstarted() && s.IsUp() && failure.KindOf(s.Err) == failure.Refused && now.Before(s.retryAt)
+	})
+
+	return task.Due(stores).Except(func(s Store) bool { return s.Busy || now.Before(s.retryAt) })
 }
 
 // finishedTask is the result of a background task.

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,48 +11,56 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/x/lists"
-	"ebb/topology"
 )
 
-// PrepareResume selects an unfinished job, and returns the request to continue it and its remaining nodes.
-// id can be "" if the cluster has only one. The request is nil if there is nothing to resume.
+// PrepareResume selects an unfinished job, and returns the request to continue it. id can be "" if the cluster
+// has only one. The request is nil if there is nothing to run.
 //
-// A job in PD proves no approval. Unless a person will confirm the plan, the job must have been approved
-// on this machine, or have the given digest.
-func (r *Reconciler) PrepareResume(ctx context.Context, id, digest string) (*JobRequest, []topology.Node, error) {
-	jobs, err := LoadJobs(ctx, r.session)
+// A job in PD proves no approval. Without a new decision, the job must have been approved on this machine.
+func (r *Reconciler) PrepareResume(ctx context.Context, id string) (*JobRequest, error) {
+	jobs, err := r.LoadJobs(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 
 	j, err := r.selectJob(jobs, id)
 	if err != nil || j == nil {
-		return nil, nil, err
+		return nil, err
 	}
 
-	r.config.Frontend.Report(Resuming{j, r.session.Now()})
+	if _, shown := r.warned.LoadOrStore(j.ID, true); !shown {
+		r.config.Frontend.Report(Resuming{j, r.session.Now()})
+	}
+
+	nodes, err := jobs.RemainingNodes(r.session, j)
+	if err != nil {
+		return nil, err
+	}
 
 	// The approval of finished stores is not verified, and their targets can be those of an earlier run.
 	rest := *j
 	rest.Spec.Stores = lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) })
 
-	request := &JobRequest{Jobs: jobs, Command: j.Command(), Previous: &rest, Preapproved: !r.config.Interactive}
-
-	if digest != "" || request.Preapproved && !r.config.DryRun {
-		if err := r.verifyApproval(jobs, j, digest); err != nil {
-			return nil, nil, err
-		}
+	q := r.newRequest(jobs, Selection{Operation: j.Operation, Target: rest.Spec.Target(), Deletes: rest.NeedsTopology(), Nodes: nodes})
+	if q.Previous = &rest; q.IsDecision {
+		return q, nil
 	}
 
-	if r.config.DryRun {
-		request.Preapproved = true // the plan has to show what the digest approves
-		r.Reportf("to approve this job without a prompt: %v",
-			j.ResumeCommand(r.flags).With(advice.Yes, advice.Digest(j.Digest())))
+	unapproved := r.verifyApproval(jobs, j)
+	if unapproved != nil && !isUnapproved(unapproved) {
+		return nil, unapproved
 	}
 
-	nodes, err := jobs.RemainingNodes(r.session, j)
+	r.leaveOut(q, func(s Store) error { return cmp.Or(unapproved, q.checkNotWithdrawn(s), q.checkMayContinue(j, s)) })
 
-	return request, nodes, err
+	if len(q.Nodes) == 0 {
+		return nil, nil
+	}
+
+	q.Approved = &rest.Spec
+	q.Preapproved = true
+
+	return q, nil
 }
 
 func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
@@ -89,31 +98,21 @@ func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
 	return nil, nil
 }
 
-// verifyApproval returns an error unless the digest, or else this machine, proves that a job was approved.
-func (r *Reconciler) verifyApproval(jobs *Jobs, j *job.Job, digest string) error {
-	review := advice.New("confirm the plan in a terminal, or review it and its digest with: %v",
-		j.ResumeCommand(r.flags).With(advice.DryRun)).Line()
-
-	if digest == j.Digest() {
-		return nil
-	}
-
-	if digest != "" {
-		return failure.Refused.Wrap(fmt.Errorf("resume job %s: its digest is not %s; nothing was changed", j.ID, digest), review)
-	}
-
+// verifyApproval returns an error unless this machine proves that a job was approved.
+func (r *Reconciler) verifyApproval(jobs *Jobs, j *job.Job) error {
 	remaining := *j
 	remaining.Spec.Stores = jobs.Remaining(j)
 
-	covered, err := LocalApprovals(&r.env).Covers(&remaining)
-	if err != nil {
-		return failure.Inconclusive.Wrap(fmt.Errorf("resume job %s: read its approval: %w", j.ID, err), review)
+	switch covered, err := LocalApprovals(&r.env).Covers(&remaining); {
+	case err != nil:
+		return failure.Inconclusive.Wrap(fmt.Errorf("resume job %s: read its approval: %w", j.ID, err),
+			advice.New("confirm the plan in a terminal, or review it and its digest with: %v",
+				j.ResumeCommand(r.flags).With(advice.DryRun)).Line())
+	case covered:
+		return nil
+	case r.config.Digest != "":
+		return errDigestMismatch
 	}
 
-	if !covered {
-		return failure.Refused.Wrap(
-			fmt.Errorf("resume job %s: it was not approved in this form on this machine; nothing was changed", j.ID), review)
-	}
-
-	return nil
+	return needsDecision("job %s was not approved in this form on this machine", j.ID)
 }

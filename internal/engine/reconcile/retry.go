@@ -48,7 +48,7 @@ func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, resul
 			r.warnOnce(reasonOf(err) + "; retrying")
 		}
 
-	case ctx.Err() != nil, !r.mayRetry():
+	case ctx.Err() != nil, !r.mayRetry(stores):
 		return err
 
 	case result.kind == resultFail:
@@ -67,10 +67,15 @@ func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, resul
 func isFatal(err error) bool { return isJobLost(err) || errors.Is(err, pdclient.ErrOtherCluster) }
 
 // mayRetry reports whether a failure is retried. It is not while the operator who has just approved the
-// plan is still there to read the error.
-func (r *Reconciler) mayRetry() bool {
+// plan is still there to read the error, unless the rest of an earlier job can continue.
+func (r *Reconciler) mayRetry(failed Stores) bool {
 	if !r.op.Unattended || r.approvedAt.IsZero() {
 		return false
+	}
+
+	others := r.unfinished().Except(func(s Store) bool { return s.Err != nil || len(failed.WithID(s.ID)) > 0 })
+	if r.op.Job != nil && r.op.Job.Previous != nil && len(others) > 0 {
+		return true
 	}
 
 	return r.HasChanged() || r.env.Now().Sub(r.approvedAt) >= RetryDelay

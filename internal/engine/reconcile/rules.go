@@ -166,7 +166,9 @@ func (s subject) isPruned() bool {
 	return (s.operation == change.OpScaleIn || s.operation == change.OpPrune) && s.reaches(job.Removed)
 }
 
-func (s subject) hasPath() bool { return s.isPruned() && s.entry.CoversPath(s.step.Host, s.step.Path) }
+func (s subject) hasPath() bool {
+	return s.isPruned() && !s.entry.DeletionHeld && s.entry.CoversPath(s.step.Host, s.step.Path)
+}
 
 func (s subject) deletesPath() bool { return s.hasPath() && !s.entry.KeepData }
 

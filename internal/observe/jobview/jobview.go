@@ -29,9 +29,7 @@ type JobView struct {
 	// State is running, interrupted, stopped or finished.
 	State string `json:"state"`
 	// RunBy is the user who is running the job, as user@host.
-	RunBy string `json:"run_by,omitempty"`
-	// Digest identifies the spec, for ebb resume --digest.
-	Digest string      `json:"digest"`
+	RunBy  string      `json:"run_by,omitempty"`
 	Stores []StoreView `json:"stores"`
 	// Cordons reports whether the cordons of the process that runs the job are in force.
 	Cordons []limits.Status `json:"cordons,omitempty"`
@@ -54,7 +52,7 @@ type StoreView struct {
 
 // New returns the progress of a job. commands are the entries of the audit log.
 func New(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own *limits.State) JobView {
-	view, remaining := JobView{Job: one, State: Interrupted, Digest: one.Digest(), AwaitsResume: jobs.AwaitsResume}, jobs.Remaining(one)
+	view, remaining := JobView{Job: one, State: Interrupted, AwaitsResume: jobs.AwaitsResume}, jobs.Remaining(one)
 	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
 
 	switch {
@@ -114,6 +112,8 @@ func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
 	switch status := v.Status.Stores[s.Key()]; {
 	case s.Phase == job.Pending && v.Spec.QueueStopper() != nil:
 		return "a new approval, because store " + v.Spec.QueueStopper().Key() + " was cancelled"
+	case s.Phase == job.Tombstone && s.DeletionHeld:
+		return "a new approval of its deletion"
 	case status.Error != "" && status.Phase == s.Phase:
 		return status.Error
 	case s.Phase == job.Offline:

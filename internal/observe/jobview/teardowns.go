@@ -32,13 +32,13 @@ func RunningTeardowns(ctx context.Context, sess *session.Session) map[cluster.St
 			continue
 		}
 
-		j, err := storage.Get(ctx, command.Job)
+		j, _, err := storage.Get(ctx, command.Job)
 		if err != nil {
 			continue
 		}
 
 		for _, s := range j.Spec.Stores {
-			if s.ID != 0 && s.Target == job.Removed && s.Cancelled == nil && !j.Status.Stores[s.Key()].Phase.HasReached(job.Removed) {
+			if s.ID != 0 && s.Target == job.Removed && s.Cancelled == nil && !s.DeletionHeld && !j.Status.Stores[s.Key()].Phase.HasReached(job.Removed) {
 				running[s.ID] = diagnose.RunningJob{ID: j.ID, Actor: command.Actor}
 			}
 		}

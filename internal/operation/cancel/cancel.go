@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
@@ -33,84 +34,106 @@ type canceller struct {
 	jobs *reconcile.Jobs
 	// unstored is why a job may not learn of the cancellation; nil if all will.
 	unstored error
-	// edited has the jobs that a store was taken out of, by the name of the store.
-	edited map[string][]string
+	// isStored is set once the approval of a job is withdrawn.
+	isStored bool
+	// late are the stores that cannot be set Up, as of the latest plan.
+	late reconcile.Stores
 }
 
-// Run records the cancellation of the named stores, takes them out of their jobs, sets them Up, and restores what
-// their scale-in has changed. A Tombstone store can only be taken out of its jobs, which keeps its data; the error is
-// then of the kind failure.Partial. If the cancellation cannot be stored, Run still sets the stores Up, and fails.
+// Run withdraws every approval of the named stores, sets the stores Up, and restores what their scale-in has changed.
+// It does as much of that as is still possible. If a store cannot be set Up, or the cancellation cannot be stored,
+// the error says so.
 func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
-	c := &canceller{edited: make(map[string][]string)}
+	c := new(canceller)
 
 	if c.jobs, c.unstored = reconcile.LoadJobs(ctx, r.Session()); c.unstored != nil {
 		c.jobs = new(reconcile.Jobs)
 	}
 
-	jobs := c.jobs
-
-	nodes, err := r.Session().FindNodes(names)
+	nodes, err := c.find(ctx, r.Session(), names)
 	if err != nil {
 		return err
 	}
 
-	isTooLate := func(n topology.Node) bool {
-		isForceRemoved := n.Store != nil && n.Store.PhysicallyDestroyed
-		return n.Store.Gone() && !isForceRemoved && len(jobs.Containing(n)) > 0
-	}
+	err = r.Run(ctx, reconcile.Operation{Name: change.OpCancelOffline, Target: job.Up, Propose: c.propose}, nodes)
 
-	// This reports a node without a store, unless a job has it.
-	if _, err := r.Session().FindStores(session.NodeNames(lists.Without(nodes, isTooLate))); err != nil {
-		return err
-	}
-
-	err = r.Run(ctx, reconcile.Operation{
-		Name:   change.OpCancelOffline,
-		Target: job.Up,
-		Propose: func(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-			return c.propose(ctx, p, p.Stores.Except(func(s reconcile.Store) bool { return isTooLate(s.Node) }))
-		},
-	}, nodes)
-
-	if err != nil && len(c.edited) > 0 && c.unstored == nil {
+	if err != nil && c.isStored && c.unstored == nil {
 		r.Session().Env.Notef("the cancellation is stored: no job will start or delete these stores")
 	}
 
-	if err == nil && c.unstored != nil {
-		return c.unstoredError(r)
+	if err != nil {
+		return err
 	}
 
-	if late := lists.Where(nodes, isTooLate); err == nil && len(late) > 0 {
-		return tooLateError(ctx, r.Session(), late)
+	if err = c.reportLate(ctx, r); c.unstored != nil {
+		return errors.Join(c.unstoredError(r), err)
 	}
 
 	return err
 }
 
-// tooLateError reports the stores that could only be taken out of their jobs. It reads the host records again,
-// because a teardown can have started while the plan was shown.
-func tooLateError(ctx context.Context, sess *session.Session, late []topology.Node) error {
-	hosts, err := state.ReadHosts(ctx, sess.State)
-	mayHaveStarted := func(n topology.Node) bool {
-		if n.Store == nil { // the start of its teardown is not recorded
-			return true
+// find resolves names to nodes. It also finds the stores that only ebb's records still have, so that the command that
+// undoes a plan works at any time.
+func (c *canceller) find(ctx context.Context, sess *session.Session, names []string) (nodes []topology.Node, err error) {
+	for _, name := range names {
+		found, unknown := sess.FindNodes([]string{name})
+		earlier, _ := c.jobs.FindEarlier(ctx, sess, strings.TrimSpace(name)) // a cancellation also works without etcd
+
+		for _, s := range earlier {
+			n := topology.Node{Store: cmp.Or(sess.Snap.Store(s.ID), reconcile.DroppedStore(s))}
+			isFound := slices.ContainsFunc(found, func(other topology.Node) bool { return other.Store == nil && other.Name() == s.Node })
+
+			if s.ID != 0 && n.Store.Gone() && !isFound && (errors.Is(unknown, topology.ErrNoSuchNode) || len(c.jobs.Containing(n)) > 0) {
+				found = append(found, n)
+			}
 		}
 
-		record := hosts.Of(n.Store.ID)
+		if len(found) == 0 {
+			err = errors.Join(err, unknown)
+		}
 
-		return record.Clean || record.StartedOn != ""
+		for _, n := range found {
+			if !slices.Contains(session.NodeNames(nodes), session.NodeName(n)) {
+				nodes = append(nodes, n)
+			}
+		}
 	}
 
-	result := "ebb cancelled only the deletion of its data"
-	if err != nil || slices.ContainsFunc(late, mayHaveStarted) {
-		result = "ebb cancelled the rest of its teardown, but its data may already be deleted"
+	return nodes, err
+}
+
+const reuseHint = "to reuse the host, prune the store with -N if it still has files there, and then run tiup cluster scale-out"
+
+// canReturn reports whether PD can set a store Up. s is nil if PD has no record of the store.
+func canReturn(s *cluster.Store) bool { return !s.Gone() && !s.PhysicallyDestroyed }
+
+// reportLate returns the error for the stores that cannot be set Up, or nil. It reads the host records again,
+// because a teardown can have started while the plan was shown.
+func (c *canceller) reportLate(ctx context.Context, r *reconcile.Reconciler) error {
+	if len(c.late) == 0 {
+		return nil
 	}
 
-	names := humanize.AbbreviateList(lists.Map(late, func(n topology.Node) string { return n.Name() }))
+	hosts, unread := state.ReadHosts(ctx, r.Session().State)
 
-	return failure.Partial.Wrap(
-		fmt.Errorf("%s was already removed and cannot be set Up again; %s", names, result),
-		"to reuse the host: ebb prune, then tiup cluster scale-out")
+	var errs []error
+
+	for _, s := range c.late {
+		text := s.String() + " was already removed and cannot be set Up again"
+
+		switch record := hosts.Of(s.ID); {
+		case len(c.jobs.Containing(s.Node)) == 0, c.unstored != nil:
+		case unread != nil, r.Session().Snap.Store(s.ID) == nil, record.Clean, record.StartedOn != "":
+			text += "; ebb cancelled the rest of its teardown, but its data may already be deleted"
+		default:
+			text += "; ebb cancelled only the deletion of its data"
+		}
+
+		errs = append(errs, errors.New(text))
+		r.NoteUnreached(s.Spec(job.Up), errs[len(errs)-1])
+	}
+
+	return failure.Partial.Wrap(errors.Join(errs...), reuseHint)
 }
 
 // unstoredError names the jobs that may continue.
@@ -137,20 +160,22 @@ func (c *canceller) unstoredError(r *reconcile.Reconciler) error {
 	return failure.Inconclusive.Wrap(err, hint)
 }
 
-// recordCancellation stores the decision, also in the jobs. It precedes the wait for the lock, which can fail while a job
-// continues. Its own failure does not keep a store Offline.
+// recordCancellation stores the decision. It precedes the wait for the lock, which can fail while a job continues.
+// Its own failure does not keep a store Offline.
 func (c *canceller) recordCancellation(ctx context.Context, p *reconcile.Pass) {
 	sess := p.Session
 	awaitsResume := sess.IsAwaitingResume(ctx, sess.Snap)
+	hasUnreadJobs := c.unstored != nil || len(c.jobs.Invalid) > 0
 
 	for _, s := range p.Stores {
 		hasJob := len(c.jobs.Having(s.Node)) > 0
-		if hasJob || !s.IsUp() || awaitsResume { // otherwise there is nothing to cancel
-			c.unstored = cmp.Or(c.unstored, c.jobs.RecordCancellation(ctx, sess, s))
-		}
+		entry := s.Spec(job.Removed)
 
-		for _, j := range c.jobs.Containing(s.Node) {
-			_ = c.editJob(ctx, sess, j, s) // the step of the plan tries again
+		switch {
+		case c.jobs.Hosts.Of(s.ID).Clean && c.jobs.IsRemoved(&entry): // every approval has been carried out
+		case hasJob, hasUnreadJobs, !s.IsUp(), awaitsResume:
+			c.unstored = cmp.Or(c.unstored, c.jobs.Cancel(ctx, sess, s))
+			c.isStored = c.isStored || len(c.jobs.Containing(s.Node)) > 0
 		}
 
 		if !hasJob { // a local file reaches only the jobs of this machine
@@ -159,22 +184,9 @@ func (c *canceller) recordCancellation(ctx context.Context, p *reconcile.Pass) {
 	}
 }
 
-// editJob takes a store out of a job.
-func (c *canceller) editJob(ctx context.Context, sess *session.Session, j *job.Job, s reconcile.Store) error {
-	err := reconcile.Cancel(ctx, sess, j.ID, s.Node, hasStarted(j, s))
-	if err == nil {
-		c.edited[s.String()] = lists.AppendNew(c.edited[s.String()], j.ID)
-	}
-
-	return err
-}
-
-func hasStarted(j *job.Job, s reconcile.Store) bool {
-	return !s.IsUp() || j.Status.Stores[reconcile.EntryOf(&j.Spec, s.Node).Key()].Phase.HasReached(job.Offline)
-}
-
 // propose returns the plan that takes all stores of a pass out of their jobs, and sets the returning ones Up.
-func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*reconcile.Confirmation, error) {
+func (c *canceller) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	returning := p.Stores.Where(func(s reconcile.Store) bool { return canReturn(s.Node.Store) })
 	sess, ids := p.Session, returning.IDs()
 
 	undoRecords, undoErr := sess.UndoRecords(ctx)
@@ -186,7 +198,7 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 		reportWhoStarted(sess, undoRecords, lists.Where(ids, func(id cluster.StoreID) bool { return sess.Snap.Store(id).Leaving() }))
 	}
 
-	plan := c.plan(ctx, p, c.jobs, returning.Nodes(), undoRecords)
+	plan := c.plan(ctx, p, c.jobs, undoRecords)
 
 	question := fmt.Sprintf("Set %s Up again?", cluster.StoresText(ids))
 	if !slices.ContainsFunc(returning, func(s reconcile.Store) bool { return !s.IsUp() }) {
@@ -194,7 +206,7 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 	}
 
 	confirmed := *plan
-	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return c.recheck(ctx, p, returning, &confirmed) }
+	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return c.recheck(ctx, p, &confirmed) }
 
 	confirmation := reconcile.NewConfirmation(plan, question)
 	confirmation.OnApproved = func(ctx context.Context) error {
@@ -202,7 +214,9 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 		return ctx.Err()
 	}
 	confirmation.Change.Verify = func(ctx context.Context) error {
-		p.Advance(job.Up, p.Stores)
+		ids := lists.Where(ids, func(id cluster.StoreID) bool { return len(c.late.WithID(id)) == 0 })
+
+		p.Advance(job.Up, p.Stores) // reportLate corrects the outcome of the others
 		sampling.SampleStores(&sess.Env, string(progress.PhaseCameBack), sess.Snap, ids)
 
 		isComplete := c.unstored == nil && sess.Snap.Unread[cluster.FieldEvictLeader] == nil
@@ -216,10 +230,27 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass, returning re
 	return confirmation, nil
 }
 
-func (c *canceller) plan(
-	ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning []topology.Node, undoRecords state.UndoRecords,
-) *change.Plan {
+// plan returns the plan for the snapshot of the session. It is refused only if nothing can be done for any store.
+func (c *canceller) plan(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, undoRecords state.UndoRecords) *change.Plan {
 	sess := p.Session
+	withdrawals := c.planWithdrawals(p, jobs)
+
+	c.late = p.Stores.Except(func(s reconcile.Store) bool { return canReturn(sess.Snap.Store(s.ID)) })
+	isTooLate := len(c.late) == len(p.Stores) && len(withdrawals) == 0
+
+	var (
+		returning    []topology.Node
+		lateFindings []finding.Finding
+	)
+
+	for _, s := range p.Stores {
+		// The preflight checks have the advice for a store that PD still knows.
+		if nodes, err := sess.FindStores([]string{s.ID.String()}); err == nil && (isTooLate || canReturn(nodes[0].Store)) {
+			returning = append(returning, nodes...)
+		} else {
+			lateFindings = append(lateFindings, describeLate(s, isTooLate))
+		}
+	}
 
 	req := evidence.NewRequest(ctx, sess, returning)
 	if err := checkUnmarkable(sess, &req); err != nil {
@@ -229,7 +260,8 @@ func (c *canceller) plan(
 
 	plan := buildPlan(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, undoRecords)
 	plan.View.Title = "cancel the deletion of the data"
-	c.planJobEdits(plan, p, jobs)
+	plan.Steps = append(withdrawals, plan.Steps...)
+	plan.Findings = append(plan.Findings, lateFindings...)
 	planUnthrottle(ctx, plan, p, session.StoreIDs(returning))
 
 	if sess.IsAwaitingResume(ctx, sess.Snap) {
@@ -240,8 +272,8 @@ func (c *canceller) plan(
 }
 
 // recheck returns the plan that cancels the scale-in now. confirmed is the plan that was shown.
-func (c *canceller) recheck(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores, confirmed *change.Plan) (*change.Plan, error) {
-	fresh, err := c.replan(ctx, p, returning)
+func (c *canceller) recheck(ctx context.Context, p *reconcile.Pass, confirmed *change.Plan) (*change.Plan, error) {
+	fresh, err := c.replan(ctx, p)
 	if err != nil { // the stores keep losing Regions, so the first plan is better than none
 		p.Session.Env.Warnf("%v; run the command again to verify that everything was restored", err)
 		return confirmed.Recheck(ctx)
@@ -259,7 +291,7 @@ func (c *canceller) recheck(ctx context.Context, p *reconcile.Pass, returning re
 }
 
 // replan plans again on a new snapshot: a scale-in that held the lock may have run further steps.
-func (c *canceller) replan(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*change.Plan, error) {
+func (c *canceller) replan(ctx context.Context, p *reconcile.Pass) (*change.Plan, error) {
 	sess := p.Session
 
 	snap, err := sess.PD.Snapshot(ctx)
@@ -276,17 +308,22 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass, returning rec
 		return nil, err
 	}
 
+	// A job can have approved or started a store since the cancellation was stored.
+	for _, s := range p.Stores {
+		hadStarted := c.jobs.HasStarted(s)
+		s.Node.Store = cmp.Or(snap.Store(s.ID), s.Node.Store)
+
+		if len(jobs.Containing(s.Node)) > 0 || jobs.HasStarted(s) && !hadStarted || canReturn(s.Node.Store) && jobs.IsLifted(s.ID) {
+			c.unstored = cmp.Or(c.unstored, jobs.Cancel(ctx, sess, s))
+		}
+	}
+
 	undoRecords, err := sess.UndoRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	nodes, err := sess.FindStores(session.NodeNames(returning.Nodes()))
-	if err != nil {
-		return nil, err
-	}
-
-	return c.plan(ctx, p, jobs, nodes, undoRecords), nil
+	return c.plan(ctx, p, jobs, undoRecords), nil
 }
 
 // planUnthrottle adds a step that ends the pause, the window, the rate cap and the cordon of stores, if they have any.
@@ -309,13 +346,33 @@ func planUnthrottle(ctx context.Context, plan *change.Plan, p *reconcile.Pass, i
 	})
 }
 
-// planJobEdits puts the steps that edit jobs first, so that no job takes a store offline again.
-func (c *canceller) planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
-	var steps []change.Step
+// describeLate returns the finding for a store that cannot be set Up.
+func describeLate(s reconcile.Store, refuses bool) finding.Finding {
+	f := finding.Finding{
+		Name:    "store-state",
+		Result:  finding.Warning,
+		Stores:  []cluster.StoreID{s.ID},
+		Summary: s.String() + " was already removed and cannot be set Up again",
+	}
 
+	if refuses {
+		f.Result = finding.Problem
+		f.Next = advice.Text(reuseHint)
+	}
+
+	return f
+}
+
+// planWithdrawals returns a step for each job that loses a store. The step only reports the result, because the
+// cancellation is stored before the lock is taken. jobs can be newer than c.jobs.
+func (c *canceller) planWithdrawals(p *reconcile.Pass, jobs *reconcile.Jobs) (steps []change.Step) {
 	for _, s := range p.Stores {
+		hadStarted := c.jobs.HasStarted(s)
+		s.Node.Store = cmp.Or(p.Session.Snap.Store(s.ID), s.Node.Store)
+
 		for _, j := range jobs.Having(s.Node) {
-			if !slices.Contains(jobs.Containing(s.Node), j) && !slices.Contains(c.edited[s.String()], j.ID) {
+			hasID := func(other *job.Job) bool { return other.ID == j.ID }
+			if !slices.ContainsFunc(slices.Concat(c.jobs.Containing(s.Node), jobs.Containing(s.Node)), hasID) {
 				continue
 			}
 
@@ -325,7 +382,7 @@ func (c *canceller) planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *rec
 				return jobs.Phase(j, &other) == job.Pending && len(p.Stores.WithID(other.ID)) == 0
 			})
 
-			if hasQueue && hasStarted(j, s) {
+			if hasQueue && (hadStarted || jobs.HasStarted(s)) {
 				text += "; its queued stores will not start"
 			}
 
@@ -334,32 +391,18 @@ func (c *canceller) planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *rec
 				StoreID: s.ID,
 				Node:    reconcile.EntryOf(&j.Spec, s.Node).Node,
 				Text:    text,
-				Do: func(ctx context.Context) (string, error) {
-					if !slices.Contains(c.edited[s.String()], j.ID) { // the job can be newer than the record
-						c.unstored = cmp.Or(c.unstored, jobs.RecordCancellation(ctx, p.Session, s))
-					}
-
-					if err := c.editJob(ctx, p.Session, j, s); err != nil {
-						c.unstored = cmp.Or(c.unstored, err)
-						return "", &change.SkipError{Reason: err.Error()} // the next steps still set the stores Up
+				Do: func(context.Context) (string, error) {
+					if c.unstored != nil {
+						return "", &change.SkipError{Reason: c.unstored.Error()} // the next steps still set the stores Up
 					}
 
 					return "", nil
 				},
 			})
 		}
-
-		if s.HasLeft() && len(jobs.Containing(s.Node)) > 0 {
-			plan.Findings = append(plan.Findings, finding.Finding{
-				Name:    "store-state",
-				Result:  finding.Warning,
-				Stores:  []cluster.StoreID{s.ID},
-				Summary: s.String() + " was already removed and cannot be set Up again; any data that is still on its host will stay there",
-			})
-		}
 	}
 
-	plan.Steps = append(steps, plan.Steps...)
+	return steps
 }
 
 // deleteRecords deletes ebb's records of the stores whose settings have been restored.

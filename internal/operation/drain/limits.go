@@ -20,7 +20,8 @@ const idleRefreshDelay = 15 * time.Second
 
 // Schedule decides when the queued stores of a scale-in may start, and which stores it wants cordoned.
 type Schedule struct {
-	monitor *Monitor
+	monitor  *Monitor
+	isRepair bool
 
 	// record is the latest one that was read, at readAt on PD's clock; nil before the first.
 	record *limits.Record
@@ -32,12 +33,14 @@ type Schedule struct {
 	uncordoned []cluster.StoreID
 }
 
-// NewSchedule returns the schedule of the stores that a monitor follows.
-func NewSchedule(monitor *Monitor) *Schedule { return &Schedule{monitor: monitor} }
+// NewSchedule returns the schedule of the stores that a monitor follows. A repair waits for no window and no pause.
+func NewSchedule(monitor *Monitor, isRepair bool) *Schedule {
+	return &Schedule{monitor: monitor, isRepair: isRepair}
+}
 
 // MayStart reports whether a queued store may start to leave. It may not before its settings were read.
 func (s *Schedule) MayStart(store reconcile.Store) bool {
-	return s.record != nil && !s.record.Settings[store.ID].IsHeld(s.readAt)
+	return s.isRepair || s.record != nil && !s.record.Settings[store.ID].IsHeld(s.readAt)
 }
 
 // Task returns the task that states the wishes of the scale-in. It must precede the one that starts stores.

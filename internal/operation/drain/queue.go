@@ -27,8 +27,8 @@ func (m *Monitor) listQueued(ctx context.Context, p *reconcile.Pass, latest *clu
 		storage := job.Storage{Keys: p.Session.State, ClusterID: p.Session.Snap.ClusterID()}
 
 		// The queue is only displayed, so after an error the previous one is good enough.
-		if jobs, _, err := storage.List(ctx); err == nil {
-			m.jobs = jobs
+		if records, err := storage.List(ctx); err == nil {
+			m.jobs = records.All
 		}
 	}
 

@@ -108,7 +108,9 @@ type storeFence struct {
 	// lastHeartbeat is the heartbeat that stayed unchanged during the window, or zero if silence was not
 	// proven.
 	lastHeartbeat time.Time
-	verdict       Verdict
+	// startTime is the start time in PD after the store was stopped.
+	startTime time.Time
+	verdict   Verdict
 }
 
 // isReplaced reports whether the store's disk was replaced. There is then nothing to stop, and the new

@@ -17,7 +17,6 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
-	"ebb/topology"
 )
 
 // RemoveOptions configure [ForceRemove].
@@ -35,10 +34,9 @@ type RemoveOptions struct {
 type removal struct {
 	RemoveOptions
 	// fencer and plan are nil before the stores were checked.
-	fencer *Fencer
-	plan   *ForceRemovePlan
-	// earlier is the spec of the job that this run continues, unless a person confirms the plan.
-	earlier *job.Spec
+	fencer  *Fencer
+	plan    *ForceRemovePlan
+	request *reconcile.JobRequest
 	// note sets the note in the audit log.
 	note func(string)
 }
@@ -46,51 +44,56 @@ type removal struct {
 // ForceRemove fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
 // peers, and removes them from the topology.
 func ForceRemove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) error {
-	nodes, err := r.Session().FindStores(opts.Fence.Names)
+	jobs, err := r.LoadJobs(ctx)
 	if err != nil {
 		return err
 	}
 
-	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	nodes, err := r.FindUnremovedStores(ctx, jobs, opts.Fence.Names)
 	if err != nil {
 		return err
 	}
 
-	request, nodes := r.NewJobRequest(jobs, change.OpForceRemove, opts.Fence.Names, nodes)
-	if len(nodes) == 0 {
-		r.Reportf("nothing left to do")
-		return nil
+	for _, n := range nodes {
+		if r.Session().Snap.Store(n.Store.ID) == nil {
+			return failure.Refused.Wrap(fmt.Errorf("force-remove %s: PD no longer has a record of it", n.Store),
+				advice.New("to clean up: %v", advice.Prune.On(r.Session().Flags, n.Store.ID)).Line())
+		}
 	}
 
-	return (&removal{RemoveOptions: opts}).run(ctx, r, request, nodes)
+	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
+		Operation: change.OpForceRemove, Target: job.Removed, Names: opts.Fence.Names, Nodes: nodes,
+	})
+	if err != nil || len(request.Nodes) == 0 {
+		return err
+	}
+
+	return (&removal{RemoveOptions: opts, request: request}).run(ctx, r)
 }
 
-// ResumeRemoval continues a job of force-remove with the stores of nodes. The risks are those of the job.
-func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, opts RemoveOptions, nodes []topology.Node) error {
-	if _, err := r.Session().FindStores(session.NodeNames(nodes)); err != nil {
+// ResumeRemoval continues a job of force-remove. The risks are those of the job.
+func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, opts RemoveOptions) error {
+	if _, err := r.Session().FindStores(session.NodeNames(request.Nodes)); err != nil {
 		return err
 	}
 
 	opts.Risks = request.Previous.Spec.AcceptedRisks
 	opts.KeepMonitoring = !request.Previous.Spec.RemovesTargets()
 
-	return (&removal{RemoveOptions: opts}).run(ctx, r, request, nodes)
+	return (&removal{RemoveOptions: opts, request: request}).run(ctx, r)
 }
 
-func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, nodes []topology.Node) error {
+func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
+	nodes := o.request.Nodes
 	resume := advice.New("to resume: %v", advice.ForceRemove.On(r.Session().Flags, session.StoreIDs(nodes)...))
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
-
-	if request.Previous != nil && (request.Preapproved || !r.IsInteractive()) {
-		o.earlier = &request.Previous.Spec
-	}
 
 	o.note = r.Note
 
 	err := r.Run(ctx, reconcile.Operation{
 		Name:    change.OpForceRemove,
 		Target:  job.Removed,
-		Job:     request,
+		Job:     o.request,
 		Propose: o.propose,
 		Tasks: []reconcile.Task{
 			monitor.WaitForTombstone(job.Removed),
@@ -139,10 +142,17 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return nil, err
 	}
 
+	if plan.Err() == nil && plan.WriteOff.PendingSteps() > 0 {
+		if err := o.request.CheckWarnings(plan.Findings); err != nil {
+			return nil, err
+		}
+	}
+
 	o.plan = plan
 	o.noteUnfenced(plan.WriteOff.Steps)
 
 	c := o.confirmation(p.Stores)
+	c.HasStarted = plan.WriteOff.PendingSteps() == 0
 	o.addTargetSteps(newTargetEditor(p, f.Site), p.Stores, &c.Spec)
 
 	c.Change = &reconcile.Change{Plan: &plan.WriteOff, Verify: func(ctx context.Context) error {

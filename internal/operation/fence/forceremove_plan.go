@@ -111,6 +111,9 @@ func (f *storeFence) checkState() finding.Finding {
 	}
 
 	switch {
+	case s.Gone() && !s.PhysicallyDestroyed && f.Node == "" && f.Site.Removed.Of(s.ID).ID != 0:
+		found.Summary = s.String() + " has already been removed"
+
 	case s.Gone() && !s.PhysicallyDestroyed:
 		found.Result, found.Summary = finding.Problem, s.String()+" is Tombstone: its scale-in is complete"
 		found.Next = f.Site.Request.AdviseOnTombstone(s.ID, advice.New("to clean up: %v", f.Command(advice.Prune)))
@@ -269,6 +272,10 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 					Command: change.OpForceRemove,
 					Changes: []string{moved},
 				}
+			}
+
+			if !s.StartTime.Equal(one.startTime) && !slices.Contains(f.unfenced, one.StoreID) {
+				return &change.ClusterChangedError{Command: change.OpForceRemove, Changes: []string{one.String() + " was restarted after it was fenced"}}
 			}
 		}
 	}

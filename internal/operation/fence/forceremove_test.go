@@ -51,7 +51,7 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 		{"Tombstone", func(f *fixture) { clustertest.Tombstone(f.Store) }, refused, "", "ebb prune"},
 		{"Offline after the plan", func(f *fixture) {
 			f.AfterApproval = func() { clustertest.Offline(f.Store) }
-		}, stopped, "", "was Up"},
+		}, done, "mask, " + forced, ""},
 		{"PD's members are not known", func(f *fixture) {
 			f.Site.Snap.Members, f.PDs = nil, ""
 		}, inconclusive, "", "PD members"},
@@ -174,7 +174,17 @@ func TestForceRemoveRechecksAfterFencing(t *testing.T) {
 		}, stopped, "mask", "refused by tiflash"},
 		{"the store was taken offline", func(f *fixture) {
 			f.Events[10*time.Second] = func() { clustertest.Offline(f.Store) }
-		}, stopped, "mask", "was Up"},
+		}, done, "mask, " + forced, ""},
+		{"the store was set Up", func(f *fixture) {
+			clustertest.Offline(f.Store)
+			f.Events[10*time.Second] = func() { f.Store.State = cluster.Up }
+		}, stopped, "mask", "was Offline"},
+		{"the store was restarted before it was fenced", func(f *fixture) {
+			f.AfterApproval = func() { f.Store.StartTime = f.Clock }
+		}, done, "mask, " + forced, ""},
+		{"the store was restarted after it was fenced", func(f *fixture) {
+			f.Events[10*time.Second] = func() { f.Store.StartTime = f.Clock }
+		}, stopped, "mask", "was restarted after it was fenced"},
 	})
 }
 

@@ -131,6 +131,7 @@ func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
 				advice.New("check that PD is healthy, then run the command again: %v", advice.PDHealth.On(f.Site.Request.Cluster)))
 
 		default:
+			one.startTime = first.Stores[one.StoreID].StartTime
 			one.lastHeartbeat = last.Stores[one.StoreID].LastHeartbeat
 			one.AddFinding(finding.OK, "heartbeat",
 				fmt.Sprintf("PD received no heartbeat from %s during the %s check",

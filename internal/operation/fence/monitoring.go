@@ -26,18 +26,18 @@ func newTargetEditor(p *reconcile.Pass, site *host.Site) targetEditor {
 	return monitoring.NewEditor(site, p.WarnOnce)
 }
 
-// removesTargets reports whether the plan removes the targets of a store from Prometheus. Only a person
+// removesTargets reports whether the plan removes the targets of a store from Prometheus. Only a new decision
 // can add that to an earlier job.
 func (o *removal) removesTargets(site *host.Site, s reconcile.Store) bool {
 	if o.KeepMonitoring || s.Node.Instance == nil || !monitoring.IsDeployed(site.Topology) {
 		return false
 	}
 
-	if o.earlier == nil {
+	if o.request.Approved == nil {
 		return true
 	}
 
-	entry := s.In(o.earlier)
+	entry := s.In(o.request.Approved)
 
 	return entry == nil || entry.RemoveTargets
 }

@@ -159,7 +159,7 @@ func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, planner
 	case plan.Steps != nil:
 		return reconcile.NewConfirmation(plan, "Remove the targets from Prometheus?")
 	case pr.hasLeftOutAll:
-		p.Reportf("nothing left to do")
+		p.Reportf("nothing else to prune")
 	default:
 		_, whyListed := planner.CanRemoveTombstones()
 		reportNothingToPrune(p, whyListed)

@@ -41,50 +41,47 @@ type Options struct {
 
 // Run prunes the named stores, or all [Candidates].
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
-	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	jobs, err := r.LoadJobs(ctx)
 	if err != nil {
 		return err
 	}
 
-	nodes, err := find(ctx, r.Session(), jobs, opts.Names)
+	nodes, err := find(ctx, r, jobs, opts.Names)
 	if err != nil {
 		return err
 	}
 
-	var options []advice.Option
-	if opts.KeepData {
-		options = append(options, advice.KeepData)
+	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
+		Operation: change.OpPrune, Target: job.Removed, Deletes: true, Names: opts.Names, Nodes: nodes,
+	})
+	if err != nil || len(request.Nodes) == 0 && len(nodes) > 0 && len(opts.Names) > 0 {
+		return err
 	}
 
-	request, selected := r.NewJobRequest(jobs, change.OpPrune, opts.Names, nodes, options...)
+	pr := &Pruner{Options: opts, Request: request, hasLeftOutAll: len(request.Nodes) == 0 && len(nodes) > 0}
 
-	// The user confirms the plan, and naming a store selects all of its directories.
-	pr := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
-	pr.hasLeftOutAll = len(selected) == 0 && len(nodes) > 0
+	explainUnjoinedNodes(ctx, r, request.Nodes, opts.SSH)
 
-	explainUnjoinedNodes(ctx, r, selected, opts.SSH)
-
-	err = pr.run(ctx, r, selected)
+	err = pr.run(ctx, r)
 	if err == nil && len(opts.Names) == 0 {
+		reportLeavingNodes(r)
 		reportUnknownNodes(ctx, r, nodes, opts.SSH)
 	}
 
 	return err
 }
 
-// Resume continues a job of prune with the stores of nodes.
-func Resume(
-	ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, ssh *session.SSHOptions, nodes []topology.Node,
-) error {
+// Resume continues a job of prune.
+func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, ssh *session.SSHOptions) error {
 	spec := &request.Previous.Spec
 	opts := Options{SkipUnreachable: spec.SkipUnreachable, Destroyed: spec.Destroyed, SSH: ssh}
 	opts.KeepMonitoring = !spec.RemovesTargets()
-	pr := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive()}
+	pr := &Pruner{Options: opts, Request: request}
 
-	return pr.run(ctx, r, nodes)
+	return pr.run(ctx, r)
 }
 
-func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
+func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler) error {
 	err := r.Run(ctx, reconcile.Operation{
 		Name:    change.OpPrune,
 		Target:  job.Removed,
@@ -94,9 +91,9 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topo
 		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
 		// their own. That terminates, because a plan is refused if none of its hosts responds.
 		Tasks: []reconcile.Task{reconcile.ProposeAgain("teardown")},
-	}, nodes)
+	}, pr.Request.Nodes)
 
-	if r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
+	if r.IsApproved() && r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
 		pr.RemindOfMonitoring(r)
 		survey.ReportRemainingNodes(ctx, r)
 	}
@@ -131,6 +128,19 @@ func reportNothingToPrune(p *reconcile.Pass, whyListed string) {
 
 	if whyListed != "" {
 		p.Reportf("%s", whyListed)
+	}
+}
+
+// reportLeavingNodes names the stores that a prune of all Tombstone stores has left out, because they are still Offline.
+func reportLeavingNodes(r *reconcile.Reconciler) {
+	sess := r.Session()
+
+	for _, n := range sess.LeavingNodes() {
+		sess.Env.Warnf("%s was not pruned: it is still Offline, with %s left", n.Store, humanize.Plural(n.Store.RegionCount, "Region"))
+	}
+
+	if len(sess.LeavingNodes()) > 0 {
+		sess.Env.Hintf("to wait until the migration has ended: %v", advice.Watch.On(sess.Flags))
 	}
 }
 

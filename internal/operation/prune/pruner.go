@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -25,10 +24,6 @@ type Pruner struct {
 	Options Options
 	// Request is the request of the running operation.
 	Request *reconcile.JobRequest
-	// Interactive is set if a person confirms the plan. It implies MayWiden.
-	Interactive bool
-	// MayWiden lets the plan list more directories than an earlier job has approved for a store.
-	MayWiden bool
 	// Unattended postpones each store that cannot be torn down now, instead of refusing all. One
 	// confirmation then covers all stores.
 	Unattended bool
@@ -230,11 +225,9 @@ func (pr *Pruner) finish(p *reconcile.Pass, planner *Planner) {
 	}
 
 	for _, td := range lists.Where(planner.Teardowns, isReady) {
-		if pr.Unattended && td.Retained != nil { // nobody has seen this plan
+		if td.Retained != nil {
 			env := &p.Session.Env
 			env.Warnf("not deleted on %s, because the deletion was not approved: %s", td.Instance.Host, strings.Join(td.Retained, ", "))
-			env.Hintf("to check whether ebb can delete the rest: %v",
-				advice.Prune.On(p.Session.Flags).WithNodes(td.Key()).With(advice.DryRun))
 			p.MarkRetained(storesOf(td, p.Stores))
 		}
 	}

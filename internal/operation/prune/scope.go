@@ -7,6 +7,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/plan/change"
 )
 
 // This file decides which paths and units may be deleted with a store. The proof that a directory is the store's is a
@@ -26,7 +27,7 @@ func approvedScope(spec *job.Spec, s reconcile.Store) Scope {
 // choice to keep the data always holds, and their lists hold unless the command may widen them.
 func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 	if pr.Request.Preapproved {
-		return approvedScope(&pr.Request.Previous.Spec, s), nil
+		return approvedScope(pr.Request.Approved, s), nil
 	}
 
 	jobs, scope := pr.Request.Jobs, Scope{KeepData: pr.Options.KeepData, RemoveTargets: true, IsUnlimited: true}
@@ -37,14 +38,16 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 		}
 	}
 
-	isNarrowed := !pr.Interactive && !pr.MayWiden
+	// The first prune of a named store is a first plan, whatever a scale-in has listed.
+	isFirstPrune := len(pr.Options.Names) > 0 && len(jobs.Find(change.OpPrune, s.Node)) == 0
+	isNarrowed := !pr.Request.IsDecision && !isFirstPrune
 
 	// An invalid job could have a shorter list, or the choice to keep the data.
-	deletesUnconfirmed := !pr.Interactive && !scope.KeepData
+	deletesUnconfirmed := !pr.Request.IsDecision && !scope.KeepData
 	if len(jobs.Invalid) > 0 && (isNarrowed || deletesUnconfirmed) {
 		return scope, failure.Inconclusive.Wrap(
 			fmt.Errorf("the invalid key %s may restrict which data of %s can be deleted", jobs.Invalid[0], s),
-			"confirm the plan in a terminal, or delete the key")
+			"confirm the plan in a terminal, or with the digest that --dry-run prints; or delete the key")
 	}
 
 	if !isNarrowed {

@@ -39,9 +39,7 @@ type Deletions struct {
 	// Store is the ID of the store, or its tiup ID if PD has no record of it.
 	Store string `json:"store"`
 	Node  string `json:"node"`
-	// Command is the value of -N.
-	Command string `json:"command"`
-	Host    string `json:"host"`
+	Host  string `json:"host"`
 	// Parts lists the directories and exporter units that may be removed from the host.
 	Parts []string  `json:"parts"`
 	Actor string    `json:"actor"` // user@host
@@ -57,7 +55,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	case len(leaving) > 0:
 	case o.Target == job.Removed:
 		return o.pruner.Propose(ctx, p)
-	case o.Target == job.Tombstone:
+	default:
 		p.Reportf("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
 
 		if p.IsDryRun() {
@@ -65,13 +63,17 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		}
 
 		return nil, nil
-	default:
-		leaving = all // which the plan refuses
 	}
 
 	offline, err := o.planOffline(ctx, p, leaving, o.spec(all), o.isFirstRun(all, leaving))
 	if err != nil {
 		return nil, err
+	}
+
+	// The tasks check each store when it starts, so one store that cannot start does not stop the rest of its job.
+	startsSeparately := o.continuesJob() && o.Target != job.Offline && (o.isQueue(leaving) || hasBothStates(all))
+	if startsSeparately {
+		postponeRefusals(offline.Plan)
 	}
 
 	if o.isQueue(leaving) && offline.Plan.Err() == nil {
@@ -85,7 +87,10 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	}
 
 	confirmation := o.confirmation(offline.Plan, leaving)
-	confirmation.Spec, confirmation.Leaving = o.spec(all), all.IDs()
+	confirmation.Spec = o.spec(all)
+	confirmation.Leaving = all.IDs()
+	confirmation.Terms = []string{o.Schedule.Describe()}
+	confirmation.HasStarted = !slices.ContainsFunc(all, reconcile.Store.IsUp)
 
 	if o.Target == job.Removed {
 		if err := o.addDeletions(ctx, p, confirmation); err != nil {
@@ -94,11 +99,27 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	}
 
 	isScheduled := o.addSchedule(ctx, p, confirmation, leaving)
-	if o.startsNow(leaving, isScheduled) {
+	if o.startsNow(leaving, isScheduled) && !startsSeparately {
 		confirmation.Change = offline
 	}
 
 	return confirmation, nil
+}
+
+// hasBothStates reports whether some of the stores are Up, and others are not.
+func hasBothStates(stores reconcile.Stores) bool {
+	up := len(stores.Where(reconcile.Store.IsUp))
+	return up > 0 && up < len(stores)
+}
+
+// postponeRefusals turns the failed checks of a plan into warnings. They still refuse a store when it is to start.
+func postponeRefusals(plan *change.Plan) {
+	for i, f := range plan.Findings {
+		if finding.Verdict([]finding.Finding{f}) != finding.OK {
+			plan.Findings[i].Result = finding.Warning
+			plan.Findings[i].Summary = "a queued store may not be able to start: " + f.Summary
+		}
+	}
 }
 
 // isFirstRun reports whether no earlier run has stored a job or finished one of the named stores.
@@ -109,7 +130,7 @@ func (o *operation) isFirstRun(all, leaving reconcile.Stores) bool {
 
 	named := max(len(all), len(o.Names)) // all lacks the stores that were removed
 
-	return o.request.Previous == nil && len(leaving) == named
+	return o.request.Previous == nil && o.request.Approved == nil && len(leaving) == named
 }
 
 func (o *operation) isQueue(leaving reconcile.Stores) bool { return o.OneByOne && len(leaving) > 1 }
@@ -194,7 +215,7 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 	for _, s := range entries {
 		if s.Host != "" {
 			document.Deletes = append(document.Deletes, Deletions{
-				Store: s.Key(), Node: s.Node, Command: o.request.Command.Selector, Host: s.Host, Parts: s.Deletions,
+				Store: s.Key(), Node: s.Node, Host: s.Host, Parts: s.Deletions,
 				Actor: env.Actor, Since: p.Session.Now().UTC().Truncate(time.Second),
 			})
 		}
@@ -219,10 +240,10 @@ func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
 	queued = queued.Where(func(s reconcile.Store) bool { return !s.IsUp() || o.schedule.MayStart(s) })
 
 	switch {
-	case !o.OneByOne || len(queued) == 0:
-		return queued
 	case len(started) > 0:
 		return started
+	case !o.OneByOne || len(queued) == 0:
+		return queued
 	case len(stores.In(job.Offline)) == 0:
 		return queued[:1]
 	}
@@ -255,7 +276,7 @@ func (o *operation) planOffline(
 	sess := p.Session
 
 	req := evidence.NewRequest(ctx, sess, stores.Nodes())
-	req.EvictLeader, req.Risks = spec.EvictLeader, spec.AcceptedRisks
+	req.EvictLeader, req.Risks = spec.EvictLeader, o.Risks // a risk is also a warning, which the spec must accept
 	req.Watched, req.Started = o.Target.HasReached(job.Tombstone), !isFirstRun
 
 	if o.request == nil {
@@ -390,7 +411,15 @@ func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req prefligh
 		return nil, err
 	}
 
-	if slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool { return s.IsUp() && record.Settings[s.ID].IsHeld(now) }) {
+	starting := p.Stores.Where(reconcile.Store.IsUp)
+	isHeld := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Settings[s.ID].IsHeld(now) })
+
+	switch {
+	case o.isRepair() && starting.AreDead(p.Session.Snap):
+	case o.isRepair() && (isHeld || o.request.Approved != nil): // the store has lost its exemption
+		revived := cluster.StoresText(starting.IDs()) + " can no longer be treated as dead"
+		return nil, &change.ClusterChangedError{Command: change.OpScaleIn, Changes: []string{revived}}
+	case isHeld:
 		return nil, reconcile.ErrHeld
 	}
 

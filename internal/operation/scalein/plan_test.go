@@ -54,10 +54,8 @@ func TestApplyToAStoreThatHasLeft(t *testing.T) {
 
 func TestApplyRefusesStalePlan(t *testing.T) {
 	tests := map[string]func(*cluster.Snapshot){
-		"state":                    func(s *cluster.Snapshot) { clustertest.Offline(&s.Stores[3]) },
 		"another store leaves too": func(s *cluster.Snapshot) { clustertest.Offline(&s.Stores[0]) },
 		"a receiver is gone":       func(s *cluster.Snapshot) { s.Stores = s.Stores[1:] },
-		"restarted":                func(s *cluster.Snapshot) { s.Stores[3].StartTime = clustertest.Now },
 		"address":                  func(s *cluster.Snapshot) { s.Stores[3].Address = "10.9.9.9:20160" },
 		"gone":                     func(s *cluster.Snapshot) { s.Stores = s.Stores[:3] },
 		"cluster":                  func(s *cluster.Snapshot) { s.Members.ClusterID = 8 },

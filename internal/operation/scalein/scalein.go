@@ -3,6 +3,7 @@
 package scalein
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,79 +84,94 @@ func (o *operation) tasks() []reconcile.Task {
 	}
 }
 
-// Run scales in the named stores. If an earlier run of the same command is unfinished, Run continues its
-// job, and only a person's confirmation widens that job.
+// Run scales in the named stores. It continues the job of those that have one, and only a new decision widens that job.
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
-	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	sess := r.Session()
+
+	jobs, err := r.LoadJobs(ctx)
 	if err != nil {
 		return err
 	}
 
-	nodes, err := opts.find(ctx, r.Session(), jobs)
+	find := r.FindUnremovedStores
+	if opts.Target == job.Removed {
+		find = r.FindUnremoved
+	}
+
+	nodes, err := find(ctx, jobs, opts.Names)
 	if err != nil {
 		return err
 	}
 
-	if opts.To, err = findTargets(r.Session(), opts.ToNames, nodes); err != nil {
+	if len(nodes) == 0 {
+		r.Reportf("nothing left to do")
+		return nil
+	}
+
+	if opts.To, err = findTargets(sess, opts.ToNames, nodes); err != nil {
 		return err
 	}
 
-	request, nodes := r.NewJobRequest(jobs, change.OpScaleIn, opts.Names, nodes, opts.adviceOptions()...)
-	previous := request.Previous
+	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
+		Operation: change.OpScaleIn, Target: opts.Target, Deletes: opts.Target == job.Removed, Names: opts.Names, Nodes: nodes,
+	})
+	if err != nil || len(request.Nodes) == 0 {
+		return err
+	}
+
+	previous := cmp.Or(request.Previous, new(job.Job))
 
 	// A job that has started must continue regardless of the state of its target stores.
-	added := lists.Without(opts.To, func(id cluster.StoreID) bool { return previous != nil && slices.Contains(previous.Spec.To, id) })
-	if err := checkTargetsUsable(r.Session(), jobs, added); err != nil {
+	added := lists.Without(opts.To, func(id cluster.StoreID) bool { return slices.Contains(previous.Spec.To, id) })
+	if err := checkTargetsUsable(sess, jobs, added); err != nil {
 		return err
-	}
-
-	// A command with an earlier target phase must not narrow a job that another process is running.
-	if previous != nil && !opts.Target.HasReached((&job.Spec{Stores: jobs.Remaining(previous)}).Target()) {
-		request.Previous = nil
 	}
 
 	if request.Previous != nil {
-		warnOfReplacedSchedule(ctx, r.Session(), opts.Schedule, nodes)
+		warnOfReplacedSchedule(ctx, sess, opts.Schedule, request.Nodes)
+	}
 
-		if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 {
-			r.Session().Env.Warnf("an earlier run migrated the Regions to %s, but this run lets PD choose; to keep those targets, add %v",
-				cluster.StoresText(to), advice.To(to...))
+	if to := previous.Spec.To; len(to) > 0 && len(opts.To) == 0 {
+		sess.Env.Warnf("an earlier run migrated the Regions to %s, but this run lets PD choose; to keep those targets, add %v",
+			cluster.StoresText(to), advice.To(to...))
+	}
+
+	opts.narrow(&sess.Env, request)
+
+	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, request.Nodes)
+}
+
+// narrow reduces the options to what a request covers, and warns of those that it drops.
+func (o *Options) narrow(env *session.Env, request *reconcile.JobRequest) {
+	o.Target = request.Target
+
+	// Only the wait verifies that no Region remains on a Tombstone store.
+	if o.Target == job.Offline && !slices.ContainsFunc(request.Nodes, func(n topology.Node) bool { return !n.Store.Gone() }) {
+		o.Target = job.Tombstone
+	}
+
+	if request.Approved == nil {
+		return
+	}
+
+	asked := job.Spec{EvictLeader: o.EvictLeader, Speed: o.Speed, To: o.To}
+	common := asked.Narrow(request.Approved)
+
+	warnIf := func(isDropped bool, option advice.Option) {
+		if isDropped {
+			env.Warnf("%v has no effect, because the job was approved without it; to approve it, confirm the plan in a terminal, "+
+				"or with the digest that --dry-run prints", option)
 		}
 	}
 
-	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
-}
+	warnIf(common.EvictLeader != asked.EvictLeader, advice.EvictLeader)
+	warnIf(common.Speed != asked.Speed, advice.Tune)
+	warnIf(len(common.To) != len(asked.To), advice.To(asked.To...))
 
-// adviceOptions returns the options that say how far a store goes, and how its Regions migrate.
-func (o *Options) adviceOptions() (options []advice.Option) {
-	switch o.Target {
-	case job.Removed:
-		options = append(options, advice.ThenPrune)
-	case job.Tombstone:
-		options = append(options, advice.Wait)
-	}
-
-	if o.EvictLeader {
-		options = append(options, advice.EvictLeader)
-	}
-
-	if o.Speed != job.DefaultSpeed {
-		options = append(options, advice.Tune)
-	}
-
-	if o.Schedule.Window != nil {
-		options = append(options, advice.Window(o.Schedule.Window.String()))
-	}
-
-	if o.Schedule.Rate > 0 {
-		options = append(options, advice.Rate(o.Schedule.Rate))
-	}
-
-	if len(o.To) > 0 {
-		options = append(options, advice.To(o.To...))
-	}
-
-	return options
+	o.OneByOne = o.OneByOne || common.OneByOne && !request.IsRepair
+	o.EvictLeader = common.EvictLeader
+	o.Speed = common.Speed
+	o.To = common.To
 }
 
 // warnOfReplacedSchedule warns if the flags of a repeated command differ from the stored schedule, which
@@ -216,22 +232,8 @@ func checkTargetsUsable(sess *session.Session, jobs *reconcile.Jobs, targets []c
 	return nil
 }
 
-// find resolves the names. An unattended run leaves out the stores that an earlier run has removed.
-func (o *Options) find(ctx context.Context, sess *session.Session, jobs *reconcile.Jobs) ([]topology.Node, error) {
-	if !o.isUnattended() {
-		return sess.FindStores(o.Names)
-	}
-
-	nodes, err := prune.FindUnremoved(ctx, sess, jobs, o.Names)
-	if err != nil || o.Target == job.Removed {
-		return nodes, err
-	}
-
-	return sess.FindStores(session.NodeNames(nodes))
-}
-
-// Resume continues a job of scale-in with the stores of nodes.
-func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, runtime Runtime, nodes []topology.Node) error {
+// Resume continues a job of scale-in.
+func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, runtime Runtime) error {
 	spec := &request.Previous.Spec
 	opts := Options{
 		Target:      spec.Target(),
@@ -244,19 +246,20 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 	}
 	opts.KeepMonitoring = !spec.RemovesTargets()
 
-	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
+	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, request.Nodes)
 }
+
+// isRepair reports whether the command names only dead stores.
+func (o *operation) isRepair() bool { return o.request != nil && o.request.IsRepair }
+
+// continuesJob reports whether an earlier run has stored the job.
+func (o *operation) continuesJob() bool { return o.request != nil && o.request.Previous != nil }
 
 func (o *Options) isUnattended() bool {
 	return o.Target == job.Removed || o.OneByOne || o.lowersLimits()
 }
 
 func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
-	if len(nodes) == 0 {
-		r.Reportf("nothing left to do")
-		return nil
-	}
-
 	isUnattended := o.isUnattended() || isThrottled(ctx, r.Session(), nodes)
 
 	var resume advice.Advice // ebb watch would not start stores, prune them, apply a schedule or set the speed
@@ -269,11 +272,11 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		o.monitor.Interval = min(o.Interval, tune.ObserveInterval)
 	}
 
-	o.schedule = drain.NewSchedule(o.monitor)
+	o.schedule = drain.NewSchedule(o.monitor, o.isRepair())
 	o.tuner = &tuner{env: &r.Session().Env, monitor: o.monitor, stopped: o.Speed == job.DefaultSpeed}
 	o.pruner = &prune.Pruner{
 		Options: prune.Options{KeepMonitoring: o.KeepMonitoring, SSH: o.SSH},
-		Request: o.request, Interactive: r.IsInteractive(), Unattended: true,
+		Request: o.request, Unattended: true,
 	}
 
 	started := r.Session().Env.Now()

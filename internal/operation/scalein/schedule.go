@@ -77,7 +77,7 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 			advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.Flags)).Line())
 	}
 
-	return session.StoreIDs(nodes), nil
+	return slices.Sorted(slices.Values(session.StoreIDs(nodes))), nil
 }
 
 // addSchedule describes the throttling in the plan of a confirmation, and stores the settings on approval.
@@ -148,7 +148,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 // checkScheduleApplies refuses to start a store that has a window or a cap from another job, if this command ends
 // once the store is Offline. No process would apply them afterwards.
 func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.Record, leaving reconcile.Stores) (findings []finding.Finding) {
-	if o.Target.HasReached(job.Tombstone) || o.request == nil {
+	if o.Target.HasReached(job.Tombstone) || o.request == nil || o.isRepair() {
 		return nil
 	}
 
@@ -179,7 +179,9 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 		lines = append(lines, "migrate "+schedule.Describe())
 	}
 
-	if hold := settings.DescribeHold(now); hold != "" {
+	if hold := settings.DescribeHold(now); hold != "" && o.isRepair() {
+		return []string{"the repair of a dead store will wait for no window and no pause"}
+	} else if hold != "" {
 		lines = append(lines, hold)
 	}
 

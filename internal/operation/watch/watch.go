@@ -3,6 +3,7 @@ package watch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,7 +13,6 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/drain"
-	"ebb/internal/operation/prune"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -28,7 +28,7 @@ type Options struct {
 func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Options) error {
 	sess := r.Session()
 
-	nodes, err := findLeaving(ctx, sess, names)
+	nodes, err := findLeaving(ctx, r, names)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,8 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 }
 
 // findLeaving returns the named stores that are not Up; without names, all that are leaving.
-func findLeaving(ctx context.Context, sess *session.Session, names []string) ([]topology.Node, error) {
+func findLeaving(ctx context.Context, r *reconcile.Reconciler, names []string) ([]topology.Node, error) {
+	sess := r.Session()
 	if len(names) == 0 {
 		return sess.LeavingNodes(), nil
 	}
@@ -72,12 +73,8 @@ func findLeaving(ctx context.Context, sess *session.Session, names []string) ([]
 		return nil, err
 	}
 
-	nodes, err := prune.FindUnremoved(ctx, sess, jobs, names)
+	nodes, err := r.FindUnremovedStores(ctx, jobs, names)
 	if err != nil {
-		return nil, err
-	}
-
-	if nodes, err = sess.FindStores(session.NodeNames(nodes)); err != nil {
 		return nil, err
 	}
 
@@ -91,6 +88,8 @@ func findLeaving(ctx context.Context, sess *session.Session, names []string) ([]
 			leaving = append(leaving, n)
 			continue
 		}
+
+		r.NoteUnreached(job.StoreSpec{ID: n.Store.ID, Address: n.Store.Address}, errors.New("it was not being scaled in"))
 
 		notLeaving = fmt.Errorf("%s is %s, not being scaled in", n.Store, n.Store.StateName)
 		if len(nodes) > 1 {

@@ -19,7 +19,7 @@ import (
 func findCancelled(
 	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, leaving []cluster.StoreID,
 ) (map[cluster.StoreID]*job.CancelledStore, error) {
-	all, err := job.Storage{Keys: sess.State, ClusterID: snap.ClusterID()}.Cancellations(ctx)
+	records, err := job.Storage{Keys: sess.State, ClusterID: snap.ClusterID()}.List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -27,8 +27,8 @@ func findCancelled(
 	cancelled := make(map[cluster.StoreID]*job.CancelledStore)
 
 	for _, id := range leaving {
-		if c := all.Of(job.StoreSpec{ID: id}); c != nil && !c.IsSuperseded {
-			cancelled[id] = c
+		if c := records.Cancelled.Of(job.StoreSpec{ID: id}); c.ID != "" && !records.IsLifted(id) {
+			cancelled[id] = &c
 		}
 	}
 
@@ -52,9 +52,9 @@ func warnOfCancellations(
 	}
 
 	pending := slices.Clone(leaving)
-	jobs, _, _ := job.Storage{Keys: sess.State, ClusterID: snap.ClusterID()}.List(ctx) // without them, the warning names fewer stores
+	records, _ := job.Storage{Keys: sess.State, ClusterID: snap.ClusterID()}.List(ctx) // without them, the warning names fewer stores
 
-	for _, j := range jobs {
+	for _, j := range records.All {
 		for _, s := range j.Spec.Stores {
 			if s.Cancelled == nil && snap.Store(s.ID) != nil && !j.Status.Stores[s.Key()].Phase.HasReached(s.Target) {
 				pending = lists.AppendNew(pending, s.ID)

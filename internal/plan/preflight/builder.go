@@ -80,7 +80,7 @@ func NewBuilder(operation string, snap *cluster.Snapshot, req *Request) *Builder
 }
 
 // Revalidate refreshes Snap immediately before a change, and returns an error if the plan is stale: the
-// cluster ID differs, a target has restarted or changed its address or state, or a store that the plan
+// cluster ID differs, a target has changed in a way that makes the plan less safe, or a store that the plan
 // relies on is no longer Up. Region counts and the PD leader change constantly and are ignored.
 func (p *Builder) Revalidate(ctx context.Context) error {
 	snap, err := p.Request.PD.Snapshot(ctx)
@@ -104,17 +104,9 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 		changed("cluster ID is %d, was %d", snap.Members.ClusterID, p.Plan.ClusterID)
 	}
 
-	for _, s := range p.Plan.Stores {
-		switch now := snap.Store(s.ID); {
-		case now == nil:
-			changed("%s is no longer in PD", s.Name())
-		case now.Address != s.Address:
-			changed("store %d has address %s, was %s", s.ID, now.Address, s.Address)
-		case p.Plan.Command == change.OpScaleIn && s.State == cluster.Offline && now.Gone(): // the expected transition
-		case now.State != s.State:
-			changed("%s is %s, was %s", s.Name(), now.State, s.State)
-		case !now.StartTime.Equal(s.StartTime):
-			changed("%s was restarted", s.Name())
+	for _, before := range p.Targets {
+		if text := describeChange(p.Plan.Command, before, snap.Store(before.ID)); text != "" {
+			changes = append(changes, text)
 		}
 	}
 
@@ -131,4 +123,23 @@ func (p *Builder) Revalidate(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// describeChange returns the change of a target that makes an operation less safe, or "".
+func describeChange(operation string, before, now *cluster.Store) string {
+	// The other operations repeat their checks for a store that runs.
+	needsSilence := operation != change.OpScaleIn && operation != change.OpCancelOffline
+
+	switch {
+	case now == nil:
+		return before.String() + " is no longer in PD"
+	case now.Address != before.Address:
+		return fmt.Sprintf("store %d has address %s, was %s", now.ID, now.Address, before.Address)
+	case now.State != before.State && (now.State == cluster.Up || before.Gone() || operation == change.OpCancelOffline):
+		return fmt.Sprintf("%s is %s, was %s", before, now.State, before.State)
+	case needsSilence && !now.StartTime.Equal(before.StartTime) && now.LastHeartbeat.After(before.LastHeartbeat):
+		return before.String() + " was restarted" // a store in a crash loop registers, but sends no heartbeat
+	}
+
+	return ""
 }

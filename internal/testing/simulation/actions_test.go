@@ -35,6 +35,9 @@ var actionGroups = [][]string{
 	{"bob: ebb scale-in -N 1 --to 4 --prune --yes"},
 	{"bob: ebb scale-in -N 2 --rate 5 --yes"},
 	{"a timer repeats the first command"},
+	{"the timer repeats a command with its digest"},
+	{"alice reviews the first command", "the timer repeats a command with its digest"},
+	{"bob: ebb cancel-offline -N 5 --yes", "a colleague approves a cancelled store again, without --prune"},
 	{"alice: ebb resume --yes"},
 	{"bob: ebb resume"},
 	{"bob: ebb watch"},
@@ -59,6 +62,7 @@ var actionGroups = [][]string{
 	{"pd-ctl cancels the scale-in of store 5"},
 	{"tiup prunes the Tombstone stores"},
 	{"3 minutes pass", "tiup deploys a new store on host 5", "pd-ctl scales in the new store"},
+	{"3 minutes pass", "a removed host rejoins"},
 
 	{"the oldest process is killed"},
 	{"the oldest process gets Ctrl-C"},
@@ -77,11 +81,20 @@ var actionGroups = [][]string{
 var worldActions = map[string]func(*world) time.Duration{
 	"3 minutes pass": func(*world) time.Duration { return 3 * time.Minute },
 
-	"a timer repeats the first command": instantAction(func(w *world) {
-		if i := slices.IndexFunc(w.processes, func(p *process) bool { return p.line.command() == "scale-in" }); i >= 0 {
-			w.startProcess(w.processes[i].line, 0)
+	"a timer repeats the first command": onFirstCommand(func(w *world, line step) { w.startProcess(line, 0) }),
+	"alice reviews the first command": onFirstCommand(func(w *world, line step) {
+		w.startProcess(line.withFlag("--dry-run"), 0)
+	}),
+	"the timer repeats a command with its digest": onFirstCommand(func(w *world, line step) {
+		digest, _ := w.findLastReview()
+		w.startProcess(line.withFlag("--yes").withFlag("--digest "+digest), 0)
+	}),
+	"a colleague approves a cancelled store again, without --prune": instantAction(func(w *world) {
+		if i := slices.IndexFunc(w.storeIDs, func(id storeID) bool { return w.oracle.cancelled[id] }); i >= 0 {
+			w.startProcess(step{args: "scale-in -N " + w.storeIDs[i].String(), byOther: true}, 0)
 		}
 	}),
+
 	"the oldest process is killed":   onOldestProcess((*process).kill),
 	"the oldest process gets Ctrl-C": onOldestProcess(func(p *process) { p.cancel() }),
 	"the clocks are 10 minutes off": instantAction(func(w *world) {
@@ -125,6 +138,20 @@ var worldActions = map[string]func(*world) time.Duration{
 	}),
 	"tiup prunes the Tombstone stores":   onStore(1, func(w *world) { pruneWithTiup(&injection{world: w}) }),
 	"tiup deploys a new store on host 5": onStore(1, func(w *world) { w.redeploy(5) }),
+	"a removed host rejoins": onStore(1, func(w *world) {
+		if !w.redeploy(5) {
+			w.redeploy(6)
+		}
+	}),
+}
+
+// onFirstCommand returns an action that does nothing unless a scale-in has run.
+func onFirstCommand(do func(*world, step)) func(*world) time.Duration {
+	return instantAction(func(w *world) {
+		if i := slices.IndexFunc(w.processes, func(p *process) bool { return p.line.command() == "scale-in" }); i >= 0 {
+			do(w, w.processes[i].line)
+		}
+	})
 }
 
 func instantAction(do func(*world)) func(*world) time.Duration {
@@ -164,7 +191,6 @@ func scaleInByHand(id storeID) func(*world) time.Duration {
 
 			a := approvalIn(w.oracle.approvals, id)
 			a.offline, a.binding = true, true
-			delete(w.oracle.cancelled, id)
 		}
 	})
 }

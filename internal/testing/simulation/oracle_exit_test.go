@@ -49,7 +49,7 @@ func (o *oracle) checkLeftover(p *process, id storeID) {
 		return
 	case slices.Contains(p.audit.unreachable, host) && o.maySkipHost(p, id):
 	case !p.line.has("-N") && !hasRecord && w.isInTopology(host): // it can be a new node, so only -N approves it
-	case !approvalIn(o.approvals, id).dirs[dirOf(host, "data")]:
+	case !p.line.has("-N") && !approvalIn(o.approvals, id).dirs[dirOf(host, "data")]:
 	case m.store != id && strings.Contains(p.streams.OutBuf.String(), "it is a different machine"): // the plan has warned of it
 	case m.store != id:
 		o.report(p, invariantSuccess, "it exited with 0, but the data of store %d is left, and another machine has its address", id)
@@ -110,7 +110,7 @@ func (o *oracle) checkExit(p *process) {
 	o.checkCancellationIsReal(p)
 	o.checkLimitsAtExit(p)
 
-	if p.exitCode != 0 || w.otherPD != nil && !o.isSwapVisible(p) {
+	if p.exitCode != 0 || p.line.has("--dry-run") || w.otherPD != nil && !o.isSwapVisible(p) {
 		return
 	}
 
@@ -126,11 +126,7 @@ func (o *oracle) checkExit(p *process) {
 			o.maybeCancelled[id] = true
 		}
 
-		// A store may be left out with a warning, unless this process has started it.
-		_, isStarted := p.audit.started[id]
-		isLeftOut := (w.hasTriedToCancel(id) && !isStarted || o.maybeCancelled[id] || o.setUpByHand[id]) && reportsCancellation(p.output(), id)
-
-		if !o.cancelled[id] && !p.audit.checkpoint.cancelled[id] && !isLeftOut {
+		if o.isSelected(p, id) {
 			o.checkGoal(p, id)
 		}
 	}
@@ -140,6 +136,14 @@ func (o *oracle) checkExit(p *process) {
 			o.cancel(id)
 		}
 	}
+}
+
+// isSelected reports whether the exit code of a process covers one of its targets. That is always so with -N.
+// Without -N, a command does not select a store that was cancelled before its plan.
+func (o *oracle) isSelected(p *process, id storeID) bool {
+	isCancelled := o.cancelled[id] || p.line.command() == "prune" && approvalIn(o.approvals, id).isDeletionCancelled
+
+	return !p.audit.maybeUnselected[id] || !isCancelled && !reportsCancellation(p.output(), id)
 }
 
 func (w *world) hasTriedToCancel(id storeID) bool {

@@ -215,7 +215,7 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		return
 	}
 
-	isResponsible := p.line.changesStore() && p.exitCode == 0
+	isResponsible := p.line.changesStore() && !p.line.has("--dry-run") && p.exitCode == 0
 	if isResponsible {
 		for key := range a.delays {
 			a.owed[key] = p

@@ -42,6 +42,10 @@ func (o *oracle) checkOneByOne(p *process, id storeID, before snapshot) {
 	queue := o.queueOf(p, id)
 	o.startedInQueue[id] = queue
 
+	if p.audit.isRepair {
+		return
+	}
+
 	for _, other := range queue {
 		// A forged job can lack the option.
 		if before.isOffline(other) && slices.Equal(o.startedInQueue[other], queue) && !o.world.tampered {

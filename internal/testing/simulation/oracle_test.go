@@ -54,6 +54,12 @@ type approval struct {
 	keepData               bool
 	// binding is set once ebb has acted on the approval, and so must have stored it.
 	binding bool
+	// cancellations counts those of the store. In a plan, it counts those that the plan can have seen.
+	cancellations int
+	// isDeletionCancelled outlasts a decision that approves only the scale-in again.
+	isDeletionCancelled bool
+	// isDeletionHeld is set if a repair has started the store under a warning that nobody has approved.
+	isDeletionHeld bool
 }
 
 type oracle struct {
@@ -85,12 +91,16 @@ type processAudit struct {
 	swapVisible bool
 	// targets are the stores that the command was started for.
 	targets []storeID
+	// maybeUnselected are the targets of a command without -N that someone tried to cancel before its plan.
+	maybeUnselected map[storeID]bool
 	// offered is what the plan of the process may contain, by store. An approval covers no more.
 	offered map[storeID]*approval
 	// withdraws are the binding approvals that existed when a cancel-offline started.
 	withdraws []storeID
 	// isRepetition is set for a scale-in with --yes if ebb has acted on the same command line before.
 	isRepetition bool
+	// isRepair is set for a scale-in that named no live store at some time before its plan.
+	isRepair bool
 	// isOlderThanRestore is set unless the process started between the loss of PD and pd resume.
 	isOlderThanRestore bool
 	// hasActed is set once the process has acted on its approvals.
@@ -137,8 +147,8 @@ func (o *oracle) report(p *process, invariant, rule string, args ...any) {
 func (o *oracle) start(p *process) {
 	now := o.world.snapshot()
 	p.audit = processAudit{
-		checkpoint: now, targets: p.line.stores(), offered: map[storeID]*approval{},
-		started: map[storeID]time.Time{}, reached: map[storeID]bool{},
+		checkpoint: now, targets: o.world.resolveStores(p.line), offered: map[storeID]*approval{},
+		started: map[storeID]time.Time{}, reached: map[storeID]bool{}, maybeUnselected: map[storeID]bool{},
 		isOlderThanRestore: !o.world.isPDLost() && !now.isAwaitingPDResume,
 	}
 	p.audit.isRepetition = p.line.command() == "scale-in" && p.line.has("--yes") &&
@@ -148,7 +158,7 @@ func (o *oracle) start(p *process) {
 		a := approvalIn(o.approvals, id)
 
 		switch command := p.line.command(); {
-		case command == "cancel-offline" && a.binding && a.offline && slices.Contains(p.audit.targets, id):
+		case command == "cancel-offline" && a.binding && (a.offline || len(a.dirs) > 0) && slices.Contains(p.audit.targets, id):
 			p.audit.withdraws = append(p.audit.withdraws, id)
 		case command == "prune" && !p.line.has("-N") && now.isRemoved(id) && !o.abandoned[id]:
 			p.audit.targets = append(p.audit.targets, id)
@@ -157,7 +167,21 @@ func (o *oracle) start(p *process) {
 		}
 	}
 
+	o.approveDigest(p)
 	o.observe(p)
+}
+
+// resolveStores returns the stores that -N names now. A host stands for its newest store.
+func (w *world) resolveStores(line step) []storeID {
+	ids := line.stores()
+
+	for i, id := range ids {
+		if _, known := w.pd.Store(id + successorOffset); known && line.namesHost(id) {
+			ids[i] += successorOffset
+		}
+	}
+
+	return ids
 }
 
 // observe is called before each interaction of a process, and before the events at it.
@@ -166,17 +190,25 @@ func (o *oracle) observe(p *process) {
 
 	for _, id := range append([]storeID{0}, p.audit.targets...) {
 		p.audit.reached[id] = p.audit.reached[id] || o.isGoalReached(p, id, now)
+
+		if !p.line.has("-N") && p.printed[0] == 0 {
+			p.audit.maybeUnselected[id] = o.world.hasTriedToCancel(id) || o.setUpByHand[id]
+		}
 	}
 
-	// With --yes, a scale-in approves the plan that it prints first. Other commands can plan again.
+	if p.line.command() == "scale-in" && p.printed[0] == 0 && !slices.ContainsFunc(p.audit.targets, now.isLive) {
+		p.audit.isRepair = true
+	}
+
+	// With --yes, a scale-in approves at most the plan that it prints first. Other commands can plan again.
 	if p.line.has("--yes") && p.line.command() == "scale-in" && p.printed[0] > 0 {
 		return
 	}
 
 	o.offer(p, now)
 
-	if p.line.has("--yes") {
-		o.approve(p)
+	if p.line.has("--yes") && !p.line.has("--digest") && !p.line.has("--dry-run") {
+		o.approveFirstPlan(p, now)
 	}
 }
 
@@ -202,6 +234,8 @@ func (o *oracle) offer(p *process, now snapshot) {
 
 		a := approvalIn(p.audit.offered, id)
 		a.offline = command == "scale-in" || strings.HasSuffix(command, "resume")
+		a.cancellations = approvalIn(o.approvals, id).cancellations
+		a.isDeletionHeld = approvalIn(o.approvals, id).isDeletionHeld
 		a.destroy = command == "force-remove"
 		a.stop = a.destroy || command == "fence"
 
@@ -271,58 +305,12 @@ func warningsFor(now snapshot, id storeID, others []storeID) (warnings []string)
 
 // confirm is called when a person has answered a prompt with yes.
 func (o *oracle) confirm(p *process) {
-	o.approve(p)
+	o.decide(p, p.audit.offered)
 	o.setCheckpoint(p)
 }
 
 func (o *oracle) setCheckpoint(p *process) {
 	p.audit.checkpoint, p.audit.swapVisible = o.world.snapshot(), o.world.otherPD != nil
-}
-
-// approve turns what the process has offered into approvals. It models people, not ebb: a person decides by
-// answering a prompt, or by writing a command that names the store. A timer that repeats a command decides
-// nothing, and a command that names no store decides only what nobody has decided.
-func (o *oracle) approve(p *process) {
-	// Without its keys, ebb cannot know of an earlier decision. The command line is then all that counts.
-	isDecision := !p.line.has("--yes") || p.line.has("-N") && !p.audit.isRepetition || o.world.tampered
-
-	for id, offered := range p.audit.offered {
-		a := approvalIn(o.approvals, id)
-		maps.Copy(a.warnings, offered.warnings)
-
-		if p.audit.isRepetition && !isDecision {
-			continue
-		}
-
-		if offered.offline && (isDecision || !o.cancelled[id]) && (!a.offline || o.cancelled[id]) {
-			a.offline, a.waits, a.binding = true, p.line.command() == "scale-in" && p.line.followsMigration(), false
-			delete(o.cancelled, id)
-		}
-
-		if len(offered.dirs) > 0 && (isDecision || !a.binding || len(a.dirs) == 0 || o.cancelled[id]) {
-			maps.Copy(a.dirs, offered.dirs)
-			a.keepData = p.line.has("--keep-data") && !o.isDeletionRunning(p, id)
-			delete(o.cancelled, id)
-		}
-
-		a.stop, a.destroy = a.stop || offered.stop, a.destroy || offered.destroy
-		o.abandoned[id] = o.abandoned[id] || p.line.has("--destroyed") || offered.destroy
-	}
-}
-
-// cancellationKey is a key in PD that exists once a store was cancelled. A restore loses it exactly if it loses
-// the cancellation.
-func cancellationKey(id storeID) string { return fmt.Sprint("/simulation/cancelled/", id) }
-
-// cancel records that a person has withdrawn the approval of a store.
-func (o *oracle) cancel(id storeID) {
-	o.cancelled[id], o.cancelledAt[id] = true, time.Now()
-	o.world.pd.Put(cancellationKey(id), []byte(time.Now().String()))
-}
-
-// isCancellationLost reports whether PD was restored from a backup that is older than the cancellation of a store.
-func (o *oracle) isCancellationLost(id storeID) bool {
-	return o.cancelled[id] && string(o.world.pd.Value(cancellationKey(id))) != o.cancelledAt[id].String()
 }
 
 // isDeletionRunning reports whether another process than p is running with the approval to delete the
@@ -386,7 +374,7 @@ func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 	startedAt, again := p.audit.started[id]
 
 	switch {
-	case o.isCancellationLost(id), o.cancelled[id] && !p.audit.checkpoint.cancelled[id]: // or cancelled after the checkpoint
+	case o.cancelled[id] && o.isCancellationLost(id), o.cancelled[id] && !p.audit.checkpoint.cancelled[id]: // or cancelled after the checkpoint
 		a.offline = true
 		delete(o.cancelled, id)
 	case o.cancelled[id] && p.audit.isRepetition:
@@ -399,11 +387,13 @@ func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 		o.report(p, invariantApproval, "it set store %d Offline, which was cancelled while it was queued", id)
 	case o.setUpByHand[id] && again && time.Since(startedAt) > 5*time.Second: // sooner, it looks like a lost write
 		o.report(p, invariantApproval, "it set store %d Offline again after pd-ctl had set it Up", id)
+	case !a.offline && id > successorOffset:
+		o.report(p, invariantApproval, "it set the new store %d Offline, which only has the address of an approved store", id)
 	case !a.offline:
 		o.report(p, invariantApproval, "it set store %d Offline without approval", id)
 	}
 
-	if p.line.has(windowFlag) && isWindowClosed(o.world.pd.Now()) && !o.world.tampered {
+	if p.line.has(windowFlag) && isWindowClosed(o.world.pd.Now()) && !p.audit.isRepair && !o.world.tampered {
 		o.report(p, invariantApproval, "it set store %d Offline outside the window", id)
 	}
 
@@ -413,7 +403,11 @@ func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 	}
 
 	for _, warning := range warningsFor(now, id, nil) {
-		if a.offline && !a.warnings[warning] && slices.Contains(warningsFor(p.audit.checkpoint, id, nil), warning) {
+		switch {
+		case !a.offline, a.warnings[warning], !slices.Contains(warningsFor(p.audit.checkpoint, id, nil), warning):
+		case p.audit.isRepair:
+			a.isDeletionHeld = len(a.dirs) > 0
+		default:
 			o.report(p, invariantApproval, "it set store %d Offline under a warning that was not approved: "+warning, id)
 		}
 	}
@@ -509,8 +503,10 @@ func (o *oracle) checkDirRemoval(p *process, m *machine, dir string, rename bool
 		o.report(p, invariantApproval, "it removed %s of store %d, which is not Tombstone", dir, m.store)
 	case m.active:
 		o.report(p, invariantApproval, "it removed %s while store %d runs", dir, m.store)
-	case o.cancelled[m.store] && !o.isCancellationLost(m.store) && time.Since(o.cancelledAt[m.store]) > time.Minute:
+	case a.isDeletionCancelled && !o.isCancellationLost(m.store) && time.Since(o.cancelledAt[m.store]) > time.Minute:
 		o.report(p, invariantApproval, "it removed %s of store %d, which was cancelled", dir, m.store)
+	case a.isDeletionHeld && !o.world.tampered && !o.world.isPDRestored:
+		o.report(p, invariantApproval, "it removed %s of store %d, whose new warning nobody has approved", dir, m.store)
 	case !a.dirs[dir] && p.audit.isRepetition && m.store > successorOffset:
 		o.report(p, invariantApproval, "a repeated command removed %s of the new store %d", dir, m.store)
 	case !a.dirs[dir]:

@@ -43,6 +43,14 @@ func (s step) has(flag string) bool {
 	return false
 }
 
+func (s step) withFlag(flag string) step {
+	if !s.has(flag) {
+		s.args += " " + flag
+	}
+
+	return s
+}
+
 func (s step) operator() string {
 	if s.byOther {
 		return "bob"

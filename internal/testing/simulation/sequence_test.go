@@ -69,6 +69,22 @@ var knownSequences = []string{
 	// For invariantPDResume: a teardown waits for its host, which returns before pd resume.
 	"PD 8.5; alice: ebb scale-in -N 4 --prune --yes; store 4 dies; 3 minutes pass; bob: ebb pd backup; PD loses its data; " +
 		"bob: ebb pd restore --yes; the dead stores return; 3 minutes pass; 3 minutes pass; bob: ebb pd resume --yes",
+	// A digest lifts the cancellation that its plan has seen, and no later one.
+	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb cancel-offline -N 5 --yes; alice reviews the first command; " +
+		"the timer repeats a command with its digest; bob: ebb cancel-offline -N 5 --yes; the timer repeats a command with its digest",
+	// A decision without --prune does not revive the deletion.
+	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; bob: ebb cancel-offline -N 5 --yes; " +
+		"a colleague approves a cancelled store again, without --prune; a timer repeats the first command; 3 minutes pass; " +
+		"a timer repeats the first command; bob: ebb prune --yes",
+	// Neither --yes nor the old digest covers the next store on a host.
+	"PD 8.5; alice: ebb scale-in -N 127.70.0.5 --prune --yes; alice reviews the first command; 3 minutes pass; " +
+		"a removed host rejoins; a timer repeats the first command; the timer repeats a command with its digest",
+	// A restart accepts no new warning.
+	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; the oldest process is killed; store 4 dies; " +
+		"a timer repeats the first command; 3 minutes pass",
+	// A repair starts despite a new warning, and the deletion waits.
+	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; store 4 dies; bob: ebb scale-in -N 4 --yes; " +
+		"the dead stores return; 3 minutes pass; a timer repeats the first command; bob: ebb prune --yes",
 }
 
 // TestSequences lets two operators, other tools and failures act on one cluster while jobs run. Unlike
