@@ -24,6 +24,10 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 	plan, onTerminal := c.Plan, r.env.Streams.Out.IsTerminal()
 	plan.View.Verbose = r.opts.verbose
 
+	if c.IsReview {
+		r.printLine("This plan needs a new approval, and will not be applied:")
+	}
+
 	var document any = plan
 	if c.Document != nil {
 		document = c.Document
