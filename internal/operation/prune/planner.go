@@ -20,7 +20,7 @@ import (
 )
 
 // A Planner builds the plan that removes Tombstone stores from their hosts, the topology and PD. Call
-// Select, and then Plan or Preview.
+// Select, and then Inspect and Plan, or Preview.
 type Planner struct {
 	Site      *host.Site
 	Teardowns []*Teardown
@@ -54,6 +54,7 @@ type Planner struct {
 
 	builder *preflight.Builder
 	counts  *peerCounts
+	futile  []diagnose.FutileOperators
 	// leaderless is the number of Regions that still had no leader after waitForStableCounts.
 	leaderless int
 }
@@ -112,30 +113,35 @@ func (p *Planner) Leftover(n topology.Node) string {
 	return "another store uses its address, so ebb cannot find its disk"
 }
 
-// Plan inspects PD and the hosts and returns the plan. It cleans the hosts concurrently, then edits the
+// Inspect reads PD and the hosts, and runs the preflight checks of each teardown. It changes nothing.
+func (p *Planner) Inspect(ctx context.Context) error {
+	if err := p.waitForStableCounts(ctx); err != nil {
+		return err
+	}
+
+	running, _ := p.Site.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
+	p.futile = diagnose.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
+
+	host.ForEach(p.Teardowns, func(td *Teardown) { td.runChecks(ctx) })
+
+	return ctx.Err()
+}
+
+// Plan returns the plan for the results of Inspect. It cleans the hosts concurrently, then edits the
 // topology, and removes PD's Tombstone records last. Those records keep an old TiKV from rejoining with
 // its data, so they stay until the host of every Tombstone store was verified clean, regardless of any
 // flag.
 //
 // If a step fails, its store stays in the topology and in PD, and the other hosts continue.
-func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
-	if err := p.waitForStableCounts(ctx); err != nil {
-		return nil, err
-	}
-
+func (p *Planner) Plan() *change.Plan {
 	builder := preflight.NewBuilder(change.OpPrune, p.Site.Snap, &p.Site.Request)
 	plan := builder.Plan
 	plan.Concurrency, plan.Findings = host.MaxConcurrency, []finding.Finding{builder.CheckPD()}
 	p.builder = builder
 
-	running, _ := p.Site.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
-	futile := diagnose.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
-
-	builder.AddOperatorCancellations(slices.DeleteFunc(futile, func(f diagnose.FutileOperators) bool {
+	builder.AddOperatorCancellations(slices.DeleteFunc(p.futile, func(f diagnose.FutileOperators) bool {
 		return !builder.IsTarget[f.Store]
 	}))
-
-	host.ForEach(p.Teardowns, func(td *Teardown) { td.runChecks(ctx) })
 
 	var leavingTopology []*host.Deployment
 	var leftUnclean []*cluster.Store
@@ -183,7 +189,7 @@ func (p *Planner) Plan(ctx context.Context) (*change.Plan, error) {
 	p.Site.AddTopologyRemoval(builder, "", leavingTopology)
 	p.addTombstoneRemoval(leftUnclean)
 
-	return plan, ctx.Err()
+	return plan
 }
 
 // titleWithoutStores returns the title of a plan that has no store of which PD has a record.

@@ -39,11 +39,19 @@ func newFixture(b *hosttest.Bench) *fixture {
 	return p
 }
 
+func (p *fixture) inspectAndPlan() (*change.Plan, error) {
+	if err := p.Inspect(p.Context()); err != nil {
+		return nil, err
+	}
+
+	return p.Plan(), nil
+}
+
 func (p *fixture) prune() (outcome, output string) {
 	p.Teardowns = nil
 	p.Select(p.NodesOf(4))
 
-	plan, err := p.Plan(p.Context())
+	plan, err := p.inspectAndPlan()
 	if err != nil || p.Changes != nil {
 		p.Fatalf("the plan has done %q: %v", p.Changes, err)
 	}
@@ -429,7 +437,7 @@ func TestPruneIsInterrupted(t *testing.T) {
 		p.After["delete "+hosttest.TiKVRoot] = func() { p.StartAddress, p.PDs = "", "" }
 		p.Select(p.NodesOf(4))
 
-		plan, err := p.Plan(p.Context())
+		plan, err := p.inspectAndPlan()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -479,7 +487,7 @@ func TestPruneSparesPostponedNeighbour(t *testing.T) {
 	nodes[0].Instance = p.Site.Topology.Instance("10.0.0.4:20161")
 	p.Select(nodes)
 
-	plan, err := p.Plan(p.Context())
+	plan, err := p.inspectAndPlan()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -543,7 +551,7 @@ func TestPruneRefusesTwoRecordsAtOneAddress(t *testing.T) {
 	nodes[0].Candidates = []cluster.Store{clustertest.TiKV(9, clustertest.Tombstone)}
 	p.Select(nodes)
 
-	plan, err := p.Plan(t.Context())
+	plan, err := p.inspectAndPlan()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -560,7 +568,7 @@ func TestPruneRefusesPeerOnStoreWithoutRecord(t *testing.T) {
 	p.Site.Snap.Stores, p.Regions[0] = p.AllStores, clustertest.Region(1, 1, 2, 4)
 	p.Select(nodes)
 
-	plan, err := p.Plan(t.Context())
+	plan, err := p.inspectAndPlan()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,12 @@
 // Package prune removes Tombstone stores: it tears down their services and data on the hosts, and removes
 // them from the topology and from PD.
 //
-// A [Pruner] connects the operation to the reconciler and decides the approved [Scope]. A [Planner] runs
-// the checks and builds the plan, with one [Teardown] per store.
+// A prune has three stages, which [Pruner] runs for the reconciler:
+//
+//  1. Inspect: [Planner.Inspect] reads PD and the hosts, and checks one [Teardown] for each store (inspect.go,
+//     drained.go, checks.go, ownership.go).
+//  2. Plan: [Planner.Plan] turns the results into steps, within the approved [Scope] (steps.go, tombstones.go).
+//  3. Execute: the reconciler runs the steps. They repeat the checks, because hours can have passed (removal.go).
 package prune
 
 import (

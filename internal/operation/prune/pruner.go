@@ -9,9 +9,7 @@ import (
 
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
-	"ebb/internal/failure"
 	"ebb/internal/observe/survey"
-	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
@@ -36,30 +34,25 @@ type Pruner struct {
 
 // Task returns the task that tears down Tombstone stores in the background, as far as the spec approves.
 func (pr *Pruner) Task() reconcile.Task {
-	return reconcile.Task{
-		Name: "teardown",
-		Mode: reconcile.Background,
-		Due:  dueForTeardown,
-		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
-			spec := p.Spec()
+	return reconcile.Task{Name: "teardown", Mode: reconcile.Background, Due: dueForTeardown, Run: reconcile.Retrying(pr.tearDown)}
+}
 
-			planner, err := pr.prepare(ctx, p, func(s reconcile.Store) (Scope, error) {
-				return approvedScope(&spec, s), nil
-			})
-			if err != nil {
-				return err
-			}
+// tearDown inspects, plans and executes without a confirmation.
+func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
+	spec := p.Spec()
 
-			planner.Approved = true
-
-			planned, err := pr.planChange(ctx, p, planner)
-			if err != nil || planned == nil {
-				return err
-			}
-
-			return p.Apply(ctx, planned)
-		}),
+	planner, err := pr.newPlanner(ctx, p, func(s reconcile.Store) (Scope, error) { return approvedScope(&spec, s), nil })
+	if err != nil {
+		return err
 	}
+
+	planner.Approved = true
+
+	if hasWork, err := pr.inspect(ctx, p, planner); err != nil || !hasWork {
+		return err
+	}
+
+	return p.Apply(ctx, pr.plan(p, planner))
 }
 
 // dueForTeardown selects the Tombstone stores, except those whose host is busy: they can share directories.
@@ -71,24 +64,23 @@ func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
 	})
 }
 
-// Propose inspects the hosts, and returns the plan that tears the stores down, or nil if there is nothing to do.
+// Propose inspects and plans, and returns nil if there is nothing to do. The reconciler shows the plan, and
+// executes it after the approval.
 func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-	planner, err := pr.prepare(ctx, p, pr.proposedScope)
+	planner, err := pr.newPlanner(ctx, p, pr.proposedScope)
 	if err != nil {
 		return nil, err
 	}
 
-	stores := p.Stores // planChange leaves out those that have to wait
-
-	planned, err := pr.planChange(ctx, p, planner)
-
-	switch {
+	switch hasWork, err := pr.inspect(ctx, p, planner); {
 	case err != nil:
 		return nil, err
-	case planned == nil:
+	case !hasWork:
 		return pr.proposeRetries(ctx, p, planner), nil
 	}
 
+	stores := p.Stores // the plan leaves out those that have to wait
+	planned := pr.plan(p, planner)
 	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
 
 	if !pr.Options.Destroyed {
@@ -109,8 +101,8 @@ func storesOf(td *Teardown, stores reconcile.Stores) reconcile.Stores {
 	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == td.Key() })
 }
 
-// prepare selects the paths and units to delete with each store of a pass.
-func (pr *Pruner) prepare(
+// newPlanner selects the paths and units to delete with each store of a pass.
+func (pr *Pruner) newPlanner(
 	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) (Scope, error),
 ) (*Planner, error) {
 	sess := p.Session
@@ -156,9 +148,8 @@ func (pr *Pruner) prepare(
 	return planner, p.CheckEditable(p.Stores, true)
 }
 
-// planChange returns the change that runs the teardowns and records the phase that each store has reached.
-// It returns nil if nothing is left to do for the stores.
-func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *Planner) (*reconcile.Change, error) {
+// inspect runs the preflight checks. If nothing is left to do, it advances the stores instead, and returns false.
+func (pr *Pruner) inspect(ctx context.Context, p *reconcile.Pass, planner *Planner) (bool, error) {
 	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
 
 	hasWork := len(planner.Teardowns) > 0
@@ -168,17 +159,19 @@ func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *Pl
 
 	if removedEarlier || !hasWork {
 		pr.finish(p, planner)
-		return nil, nil
+		return false, nil
 	}
 
 	if hosts, _ := locations(planner.Teardowns); hosts != nil { // the inspection can be slow
 		p.ReportOnce("inspecting " + humanize.AbbreviateList(hosts) + " …")
 	}
 
-	plan, err := planner.Plan(ctx)
-	if err != nil {
-		return nil, err
-	}
+	return true, planner.Inspect(ctx)
+}
+
+// plan returns the change that runs the teardowns and records the phase that each store has reached.
+func (pr *Pruner) plan(p *reconcile.Pass, planner *Planner) *reconcile.Change {
+	plan := planner.Plan()
 
 	for _, td := range planner.Teardowns {
 		switch waiting := storesOf(td, p.Stores); {
@@ -200,7 +193,7 @@ func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *Pl
 	return &reconcile.Change{Plan: plan, Verify: func(context.Context) error {
 		pr.finish(p, planner)
 		return nil
-	}}, nil
+	}}
 }
 
 func isReady(td *Teardown) bool { return td.Postponed == nil }
@@ -231,132 +224,4 @@ func (pr *Pruner) finish(p *reconcile.Pass, planner *Planner) {
 			p.MarkRetained(storesOf(td, p.Stores))
 		}
 	}
-}
-
-// confirmation asks for the name of the node, or for a yes if nothing is deleted.
-func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *change.Plan) *reconcile.Confirmation {
-	now := lists.Where(planner.Teardowns, isReady)
-	shown := lists.Where(now, (*Teardown).IsInspected)
-
-	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
-	later := lists.Where(now, (*Teardown).IsDeferred)
-	if pr.Unattended {
-		now, later = planner.Teardowns, lists.Without(planner.Teardowns, isReady)
-	}
-
-	if len(later) > 0 {
-		planner.announceTeardowns(plan, "When ebb reaches the host again", later)
-	}
-
-	confirmation := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
-		Stores:          entries(stores, planner, slices.Concat(shown, later)),
-		SkipUnreachable: pr.Options.SkipUnreachable,
-		Destroyed:       pr.Options.Destroyed,
-	}}
-
-	_, laterDirs := locations(later)
-	dirs := len(laterDirs) + len(lists.Where(plan.Steps, func(s change.Step) bool { return s.Path != "" && s.Unit == "" && !s.Done }))
-	nodes := humanize.Plural(len(now), "node")
-
-	switch {
-	case dirs > 0:
-		phrase := reconcile.Phrase{Action: "delete " + humanize.Plural(dirs, "directory"), Text: "prune " + nodes}
-		if keepsAllData(now) {
-			phrase.Action = "rename " + humanize.Plural(dirs, "directory")
-		}
-
-		if len(now) == 1 {
-			phrase.Text = now[0].Address
-		}
-
-		confirmation.Phrases = []reconcile.Phrase{phrase}
-
-	case len(now) == 0:
-		confirmation.Question = "Remove the Tombstone records from PD?"
-
-	case pr.Options.Destroyed:
-		confirmation.Question = "Stop trying to delete the data of " + nodes + "?"
-
-	default:
-		confirmation.Question = "Remove " + nodes + " from the topology? No files will be deleted."
-	}
-
-	return confirmation
-}
-
-// Preview adds to the plan of a scale-in the deletions that follow once the stores of a pass are Tombstone.
-// It logs in to their hosts, so that a refused login is found now. It returns the entries that approve the
-// deletions, and a function to call after the approval, which records the identity of the data.
-func (pr *Pruner) Preview(
-	ctx context.Context, p *reconcile.Pass, plan *change.Plan,
-) (approved []job.StoreSpec, recordIdentity func(context.Context) error, err error) {
-	for _, s := range p.Stores {
-		if s.Node.Instance == nil && !s.HasLeft() {
-			return nil, nil, failure.InvalidInput.Wrap(
-				fmt.Errorf("%s is not in the topology, so ebb cannot determine which data --prune would delete", s.Node.Name()),
-				"scale it in without --prune; then run ebb prune, which searches the host for the data")
-		}
-	}
-
-	planner, err := pr.prepare(ctx, p, pr.proposedScope)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	unreachable, err := planner.Preview(ctx, plan, pr.Options.SSH.ConnectTimeout)
-	if err != nil {
-		ways := append(failure.Hints(err), "you can still scale in the store without --prune")
-		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
-	}
-
-	if unreachable != nil {
-		plan.View.FollowUp += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now; ebb will retry later."
-	}
-
-	planner.announceTeardowns(plan, "After the migration", planner.Teardowns)
-
-	return entries(p.Stores, planner, planner.Teardowns), planner.SaveDisks, ctx.Err()
-}
-
-func keepsAllData(teardowns []*Teardown) bool {
-	return !slices.ContainsFunc(teardowns, func(td *Teardown) bool { return !td.KeepsData() })
-}
-
-// locations returns the distinct hosts and directories of teardowns.
-func locations(teardowns []*Teardown) (hosts, dirs []string) {
-	for _, td := range teardowns {
-		hosts, dirs = lists.AppendNew(hosts, td.Instance.Host), lists.AppendNew(dirs, td.DeletedDirs()...)
-	}
-
-	return hosts, dirs
-}
-
-// announceTeardowns adds the teardowns that follow its steps to a plan. when starts a sentence.
-func (p *Planner) announceTeardowns(plan *change.Plan, when string, teardowns []*Teardown) {
-	plan.SetFollowUp(strings.TrimSpace(plan.View.FollowUp + " " + when + ", " + describeDeletions(teardowns)))
-	plan.View.LaterTargets = p.describeTargets(teardowns)
-
-	for _, td := range teardowns {
-		for _, unit := range append([]string{td.Instance.Unit}, td.deletionPlan.ExporterUnits...) {
-			plan.View.LaterSteps = append(plan.View.LaterSteps, change.Step{Kind: change.StepStopUnit, Host: td.SSHAddress, Unit: unit})
-		}
-
-		kind := change.StepDeleteDir
-		if td.KeepsData() {
-			kind = change.StepRename
-		}
-
-		for _, dir := range td.DeletedDirs() {
-			plan.View.LaterSteps = append(plan.View.LaterSteps, change.Step{Kind: kind, Host: td.SSHAddress, Path: dir})
-		}
-	}
-}
-
-// describeDeletions ends a sentence about a later teardown.
-func describeDeletions(teardowns []*Teardown) string {
-	if _, dirs := locations(teardowns); len(dirs) == 0 {
-		return "no directory will be deleted."
-	}
-
-	return "ebb will prune " + humanize.Plural(len(teardowns), "node") + "."
 }
