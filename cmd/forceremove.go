@@ -29,6 +29,9 @@ func newForceRemoveCommand(env *Env) *cobra.Command {
 undone. Without -N, you can select from the stores without heartbeats in a
 terminal.
 
+For a dead host or disk, prefer ebb scale-in --prune --cleanup=never, which you
+can cancel. Use force-remove if a new store needs the address immediately.
+
 ebb first checks every Region that has a peer on these stores. Without the
 stores, each Region must keep a live majority and its leader. All dead or
 disconnected stores count as lost, including those that you did not select. If

@@ -33,7 +33,8 @@ var pdctlCommands = []struct{ pattern, hint string }{
 		"store remove-tombstone",
 		"stop the process of each Tombstone store and delete its data (with a topology, ebb prune does both); " + keepTombstoneRecordHint,
 	},
-	{"unsafe", "for stores that are permanently lost, read ebb force-remove --help"},
+	{"unsafe", "to remove a dead store, use ebb scale-in --prune --cleanup=never; " +
+		"if Regions have lost their majority, read ebb force-remove --help"},
 }
 
 // explainPDCtlCommand replaces the usage error err with a better one if args look like a pd-ctl command.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
+	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/prune"
@@ -16,11 +16,15 @@ import (
 type pruneOptions struct {
 	changeOptions
 	session.SSHOptions
-	keepMonitoring  bool
-	keepData        bool
-	skipUnreachable bool
-	destroyed       bool
-	confirmedDirs   []string
+	teardown teardownFlags
+}
+
+// teardownFlags are the flags that prune and scale-in --prune share.
+type teardownFlags struct {
+	keepMonitoring bool
+	keepData       bool
+	cleanup        string
+	confirmedDirs  []string
 }
 
 // keepTombstoneRecordHint explains why the last step of a manual cleanup is not remove-tombstone.
@@ -54,23 +58,26 @@ Before it deletes anything, ebb verifies that:
   - no Region has a peer on the store, and the store itself reports no Regions
   - the unit, processes, ports and directories belong to the store
 
-The plan lists every directory with its size. ebb does not delete a directory
-that another instance uses.
+The plan lists every directory with its size, after resolving symbolic links.
+ebb deletes the target of a link, and leaves the link. It does not delete a
+directory that another instance uses.
 
 For each directory, ebb requires proof from the host that it belongs to this
 store and this cluster. The plan shows which proof was found:
   - the IDs in the store's log
   - the db/IDENTITY that ebb recorded earlier
   - last_tikv.toml, together with PD's Tombstone record
+  - for ebb scale-in --prune, the data directory that the running store reports
 
 Without proof, ebb refuses, even with --yes. In that case, verify the directory
 manually and pass it to --confirm-dir. You cannot override evidence that a
 directory belongs to another store or cluster.
 
-If a host does not respond, ebb prunes the other stores first and then retries
-the host. --skip-unreachable removes the node from the topology, and leaves the
-host to be cleaned by a later run. If the machine no longer exists, pass
---destroyed, and ebb stops trying to reach it.
+A node can also leave the topology while its files stay, for example if its
+host or its disk is dead. ebb then stops and disables the service if it can.
+  --cleanup=later  cleans the hosts that ebb can clean now, and leaves the
+                   others to a later ebb prune
+  --cleanup=never  deletes nothing, and withdraws the deletion from all jobs
 
 PD can only remove all Tombstone records together. ebb therefore keeps the
 records until it has verified that all of their hosts are clean. Without its
@@ -84,23 +91,19 @@ waits up to 30 seconds for PD to update that list, or else keeps the records.` +
   ebb prune prod --dry-run
 
   # Prune one store, but rename its directories instead of deleting them
-  ebb prune -t topology.yaml -N 10.0.1.7:20160 --keep-data`,
+  ebb prune -t topology.yaml -N 10.0.1.7:20160 --keep-data
+
+  # Remove the node of a Tombstone store whose host or disk is dead
+  ebb prune prod -N 10.0.1.7:20160 --cleanup=never`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			if opts.destroyed && len(opts.nodes) == 0 {
-				return failure.InvalidInput.New(
-					"--destroyed requires -N",
-					"select the nodes whose machines were destroyed with -N",
-				)
-			}
-
-			confirmed, err := opts.parseConfirmedDirs()
+			teardown, err := opts.teardown.parse(opts.nodes)
 			if err != nil {
 				return err
 			}
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return opts.prune(ctx, env, r, confirmed)
+				return opts.prune(ctx, env, r, teardown)
 			})
 		},
 	}
@@ -109,60 +112,54 @@ waits up to 30 seconds for PD to update that list, or else keeps the records.` +
 	opts.registerDigest(c)
 	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSHOptions)
-	registerKeepMonitoring(c, &opts.keepMonitoring)
-	c.Flags().BoolVar(&opts.keepData, "keep-data", false, "rename the directories instead of deleting them")
-
-	c.Flags().BoolVar(&opts.skipUnreachable, "skip-unreachable", false,
-		"also remove nodes whose hosts are unreachable; a later run cleans those hosts")
-
-	c.Flags().BoolVar(&opts.destroyed, "destroyed", false,
-		"remove the -N nodes and stop trying to reach their hosts, which no longer exist")
-
-	c.Flags().StringArrayVar(&opts.confirmedDirs, "confirm-dir", nil,
-		"delete the directory `HOST:PATH` without proof that it belongs to the store (repeatable)")
-
-	// Accept --host-gone, the former name of --destroyed, for existing scripts.
-	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "host-gone" {
-			return "destroyed"
-		}
-
-		return pflag.NormalizedName(name)
-	})
+	opts.teardown.register(c)
 
 	return c
+}
+
+// teardownFlagNames are the flags that teardownFlags registers.
+var teardownFlagNames = []string{"cleanup", "confirm-dir", "keep-data", "keep-monitoring"}
+
+func (f *teardownFlags) register(c *cobra.Command) {
+	registerKeepMonitoring(c, &f.keepMonitoring)
+	c.Flags().BoolVar(&f.keepData, "keep-data", false, "rename the directories instead of deleting them")
+	c.Flags().StringVar(&f.cleanup, "cleanup", "now", "`WHEN` to delete the files: now, later (if not possible now) or never")
+	completeValues(c, "cleanup", "now", "later", "never")
+	c.Flags().StringArrayVar(&f.confirmedDirs, "confirm-dir", nil,
+		"delete the directory `HOST:PATH` without proof that it belongs to the store (repeatable)")
 }
 
 func registerKeepMonitoring(c *cobra.Command, keep *bool) {
 	c.Flags().BoolVar(keep, "keep-monitoring", false, "keep the stores in Prometheus's list of targets")
 }
 
-// parseConfirmedDirs parses the values of --confirm-dir.
-func (o *pruneOptions) parseConfirmedDirs() ([]prune.HostDir, error) {
-	var dirs []prune.HostDir
+// parse validates the flags. nodes are the values of -N.
+func (f *teardownFlags) parse(nodes []string) (prune.Options, error) {
+	cleanup, isKnown := map[string]job.Cleanup{"now": job.CleanupNow, "later": job.CleanupLater, "never": job.CleanupNever}[f.cleanup]
+	opts := prune.Options{Cleanup: cleanup, KeepData: f.keepData, KeepMonitoring: f.keepMonitoring}
 
-	for _, value := range o.confirmedDirs {
+	switch {
+	case !isKnown:
+		return opts, failure.InvalidInput.Wrap(fmt.Errorf("invalid value %q for --cleanup", f.cleanup), "use now, later or never")
+	case cleanup == job.CleanupNever && len(nodes) == 0:
+		return opts, failure.InvalidInput.New("--cleanup=never requires -N", "select the nodes whose files should stay with -N")
+	}
+
+	for _, value := range f.confirmedDirs {
 		dir, err := prune.ParseHostDir(value)
 		if err != nil {
-			return nil, failure.InvalidInput.Wrap(fmt.Errorf("--confirm-dir: %w", err), "use HOST:PATH, such as 10.0.1.7:/data/tikv-20160")
+			return opts, failure.InvalidInput.Wrap(fmt.Errorf("--confirm-dir: %w", err), "use HOST:PATH, such as 10.0.1.7:/data/tikv-20160")
 		}
 
-		dirs = append(dirs, dir)
+		opts.Confirmed = append(opts.Confirmed, dir)
 	}
 
-	return dirs, nil
+	return opts, nil
 }
 
-func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconciler, confirmed []prune.HostDir) error {
-	opts := prune.Options{
-		Names:           o.nodes,
-		KeepMonitoring:  o.keepMonitoring,
-		KeepData:        o.keepData,
-		SkipUnreachable: o.skipUnreachable,
-		Destroyed:       o.destroyed,
-		Confirmed:       confirmed,
-		SSH:             &o.SSHOptions,
-	}
+func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconciler, opts prune.Options) error {
+	opts.Names = o.nodes
+	opts.SSH = &o.SSHOptions
 
 	if len(o.nodes) == 0 && !o.dryRun && o.canPickStores(env) {
 		candidates, err := prune.Candidates(ctx, r.Session())

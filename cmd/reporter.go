@@ -157,7 +157,9 @@ func (r *reporter) finish(err error, changed bool) error {
 		err = failure.Partial.New("interrupted", "to resume: "+r.env.sameCommand())
 	case isResumable && !resumable.HasSummary:
 		err = failure.WithHint(err, r.env.resumeHint(resumable.Resume))
-	case isResumable, exitCodeOf(err) == ExitPartial && r.env.chosenStores != "":
+	case isResumable:
+		err = failure.AddHint(err, "to resume: "+r.env.sameCommand())
+	case exitCodeOf(err) == ExitPartial && r.env.chosenStores != "":
 		err = failure.WithHint(err, "to resume: "+r.env.sameCommand())
 	}
 

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/operation/prune"
 	"ebb/internal/operation/scalein"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/session"
@@ -28,12 +29,12 @@ type scaleInOptions struct {
 	to            []string
 	scheduleFlags scheduleFlags
 	schedule      throttle.Schedule
-
-	keepMonitoring bool
+	teardownFlags teardownFlags
+	teardown      prune.Options
 }
 
 func newScaleInCommand(env *Env) *cobra.Command {
-	opts := scaleInOptions{changeOptions: changeOptions{picker: scaleInPicker}}
+	opts := scaleInOptions{changeOptions: changeOptions{picker: scaleInPicker, keepsTopology: true}}
 	c := &cobra.Command{
 		Use:        "scale-in [CLUSTER] -N NODE[,NODE]",
 		Short:      "Take TiKV and TiFlash stores offline",
@@ -61,7 +62,8 @@ Unattended runs
   later, run ebb prune -N STORE.
 
   If a host does not respond, the other stores continue. ebb retries the host
-  for at least 30 minutes, and then reports the state of each store.
+  for at least 30 minutes, and then reports the state of each store. If the host
+  or its disk is dead, add --cleanup=never.
 
   After Ctrl-C, --timeout or a crash, only the stores that are already Offline
   continue to migrate. To resume the rest of the job, run ebb resume or the same
@@ -93,6 +95,9 @@ Speeding up
   # Scale in the stores of two hosts one by one, and delete their data
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --prune
 
+  # Remove a store whose host or disk is dead
+  ebb scale-in prod -N 10.0.1.7:20160 --prune --cleanup=never
+
   # Preview a scale-in with leader eviction, using a topology file
   ebb scale-in -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --evict-leader --dry-run`,
 		Args: func(c *cobra.Command, args []string) error {
@@ -121,8 +126,13 @@ Speeding up
 				opts.prunes = true
 			}
 
-			if opts.keepMonitoring && !opts.prune {
-				return failure.InvalidInput.New("--keep-monitoring has no effect without --prune", "add --prune, or remove --keep-monitoring")
+			if i := slices.IndexFunc(teardownFlagNames, c.Flags().Changed); i >= 0 && !opts.prune {
+				name := "--" + teardownFlagNames[i]
+				return failure.InvalidInput.New(name+" has no effect without --prune", "add --prune, or remove "+name)
+			}
+
+			if opts.teardown, err = opts.teardownFlags.parse(opts.nodes); err != nil {
+				return err
 			}
 
 			if err := opts.checkTune(); err != nil {
@@ -148,7 +158,7 @@ Speeding up
 	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "start each store after the previous one is Tombstone")
 	c.Flags().StringSliceVar(&opts.to, "to", nil, "migrate the Regions to these `NODES` where the placement rules allow it (implies --wait)")
 	opts.scheduleFlags.register(c)
-	registerKeepMonitoring(c, &opts.keepMonitoring)
+	opts.teardownFlags.register(c)
 	registerRisks(c, &opts.risks)
 	registerSSHFlags(c, &opts.ssh)
 
@@ -187,8 +197,7 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 	}
 
 	opts := scalein.Options{
-		KeepMonitoring: o.keepMonitoring,
-
+		Prune:       o.teardown,
 		Names:       names,
 		Target:      job.Offline,
 		OneByOne:    o.oneByOne,

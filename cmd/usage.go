@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
 	"ebb/internal/x/lists"
 )
@@ -95,7 +96,8 @@ func flagError(c *cobra.Command, err error) error {
 	switch invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err); {
 	case err.Error() == "unknown flag: --force":
 		hint = "no flag skips the checks; if a refusal can be overridden, it names the risk for --accept-risk; " +
-			"for lost hosts, use ebb force-remove"
+			"to remove a store whose host or disk is dead: " +
+			advice.ScaleIn.On("CLUSTER").WithNodes("NODE").With(advice.ThenPrune, advice.CleanupNever).String()
 	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // do not echo a URL that may contain a password
 		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
 	case isInvalid && invalid.GetFlag().Value.Type() == "duration":

@@ -58,6 +58,18 @@ type DeletionPlan struct {
 	Others []string
 
 	protected []protectedDir
+	links     Links
+}
+
+// Links maps the paths that lead through a symbolic link on a host to their targets. It can be nil.
+type Links map[string]string
+
+// Resolve returns the target of a path, or the path itself.
+func (l Links) Resolve(dir string) string { return cmp.Or(l[dir], dir) }
+
+// ProtectedPaths returns all directories that no deletion may contain. The caller must resolve them on the host.
+func (p *DeletionPlan) ProtectedPaths() []string {
+	return lists.Map(p.protected, func(dir protectedDir) string { return path.Clean(dir.Path) })
 }
 
 // protectedDir is a directory that must not be deleted, and the name of its user.
@@ -76,8 +88,11 @@ type protectedDir struct {
 // directory that two of them share is therefore deleted with the second. leaving need not be in t: it may
 // have been removed from the file before its teardown, and another instance may use its directories by
 // now.
-func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, others []*Topology) DeletionPlan {
-	var p DeletionPlan
+//
+// The plan has the paths that links resolves the directories to. Both the configured and the resolved path of a
+// directory are checked, against both paths of every other directory.
+func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, others []*Topology, links Links) DeletionPlan {
+	p := DeletionPlan{links: links}
 
 	others = lists.Without(others, func(o *Topology) bool { return o == t })
 	sameHost := SameHost(append(others, t), leaving.Host, leaving.ManageHost, cluster.HostOf(leaving.StoreAddress))
@@ -127,10 +142,12 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 
 func (p *DeletionPlan) protect(holder string, dirs []Directory) {
 	for _, dir := range dirs {
-		p.protected = append(p.protected, protectedDir{dir, holder})
+		for _, name := range lists.AppendNew([]string{dir.Path}, cmp.Or(p.links[path.Clean(dir.Path)], dir.Path)) {
+			p.protected = append(p.protected, protectedDir{Directory{name, dir.Why}, holder})
 
-		if dir.Why != globalDir {
-			p.Others = lists.AppendNew(p.Others, dir.Path)
+			if dir.Why != globalDir {
+				p.Others = lists.AppendNew(p.Others, name)
+			}
 		}
 	}
 }
@@ -140,10 +157,10 @@ func (p *DeletionPlan) classifyDirs(id string, dirs []Directory) {
 	reasons := make([]string, len(dirs))
 
 	for i, dir := range dirs {
-		reasons[i] = unsafePathReason(dir.Path)
+		dirs[i].Path = p.links.Resolve(dir.Path)
 
-		for _, h := range p.protected {
-			reasons[i] = cmp.Or(reasons[i], h.overlapReason(dir.Path))
+		if reasons[i] = p.refusalReason(dirs[i].Path); reasons[i] == "" && p.refusalReason(dir.Path) != "" {
+			reasons[i] = "it is configured as " + displayPath(dir.Path) + ", and " + p.refusalReason(dir.Path)
 		}
 	}
 
@@ -171,6 +188,16 @@ func (p *DeletionPlan) classifyDirs(id string, dirs []Directory) {
 			p.Deletions = append(slices.DeleteFunc(p.Deletions, isInner), dir)
 		}
 	}
+}
+
+// refusalReason returns why a path must stay, or "".
+func (p *DeletionPlan) refusalReason(dir string) string {
+	reason := unsafePathReason(dir)
+	for _, h := range p.protected {
+		reason = cmp.Or(reason, h.overlapReason(dir))
+	}
+
+	return reason
 }
 
 // directories returns all directories of an instance, data first. If the deletion is interrupted, the

@@ -273,7 +273,7 @@ func planSequentially(t *Topology, ids []string, others []*Topology) (plans []De
 		}
 
 		gone[in] = true
-		plans = append(plans, PlanDeletion(t, in, gone, others))
+		plans = append(plans, PlanDeletion(t, in, gone, others, nil))
 	}
 
 	return plans, nil

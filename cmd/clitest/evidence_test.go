@@ -34,7 +34,7 @@ var decisions = map[string][]string{
 	"fence":        {"fence", "-N", "4", "--fence-hook", "/bin/true", "--yes"},
 	"force-remove": {"force-remove", "-N", "4", "--dry-run", "--accept-risk", "unfenced"},
 	"orphans":      {"orphans", "apply", "--dry-run"},
-	"prune":        {"prune", "-N", "5", "--skip-unreachable", "--dry-run"},
+	"prune":        {"prune", "-N", "5", "--cleanup=later", "--dry-run"},
 }
 
 // requiredRequests maps every request of the decisions to the commands that require its response. The other

@@ -96,8 +96,7 @@ func jobOptions(spec *job.Spec) []string {
 		{spec.EvictLeader, "--evict-leader"},
 		{spec.Speed != job.DefaultSpeed, "--tune=" + string(spec.Speed)},
 		{spec.To != nil, advice.To(spec.To...).String()},
-		{spec.SkipUnreachable, "--skip-unreachable"},
-		{spec.Destroyed, "--destroyed"},
+		{spec.Cleanup != job.CleanupNow, "--cleanup=" + string(spec.Cleanup)},
 		{spec.AcceptedRisks != nil, "--accept-risk=" + strings.Join(spec.AcceptedRisks, ",")},
 	} {
 		if option.isSet {

@@ -137,6 +137,9 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 			records = append(records, humanize.CountWithNoun(len(s.Nodes), "node")+" from "+
 				change.TopologyName(plan.Topology)+" (a backup is kept)")
 
+		case change.StepDisableUnit:
+			o.Hang("Will be stopped and disabled: ", s.Object)
+
 		case change.StepRemoveTombstone, change.StepStopEviction:
 			records = append(records, s.Object)
 		}

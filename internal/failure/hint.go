@@ -38,3 +38,10 @@ func Hints(err error) []string {
 
 	return nil
 }
+
+// AddHint is like WithHint, but keeps the hints of err before the new one.
+func AddHint(err error, hint string) error { return &addedHintError{err, hint} }
+
+type addedHintError hintedError
+
+func (e *addedHintError) Unwrap() []error { return []error{e.error, WithHint(e.error, e.hint)} }

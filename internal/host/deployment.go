@@ -18,6 +18,7 @@ import (
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
@@ -179,8 +180,16 @@ func (d *Deployment) AdviseOnLogin(err error) advice.Advice {
 			"loginctl enable-linger")
 	}
 
+	if errors.Is(err, ownership.ErrUnreadable) {
+		return advice.Text("check the disk and the permissions of that path on " + d.Instance.ManageHost)
+	}
+
 	if errors.Is(err, ownership.ErrDiskHung) {
 		return advice.Text("check the disk on " + d.Instance.ManageHost + ": dmesg | tail")
+	}
+
+	if _, hasLoggedIn := errors.AsType[*sshexec.ExitError](err); hasLoggedIn {
+		return advice.FromError(err, advice.Text("fix that on "+d.Instance.ManageHost+", then run the command again"))
 	}
 
 	return advice.FromError(err, advice.Text("specify a key with -i FILE or fix the SSH login, then run the command again"))

@@ -109,7 +109,7 @@ func parseFacts(out string) *Facts {
 				HasData:  strings.HasPrefix(contents, "data"),
 			}
 
-		case key == "mount":
+		case key == "mount", key == "access":
 			v.Lines[key] = append(v.Lines[key], unescapeMount.Replace(value))
 
 		default:
@@ -168,6 +168,23 @@ func (v *Facts) UnmountedDisk(dirs []string) string {
 	}
 
 	return ""
+}
+
+// ReadOnlyMount returns the mount point of a resolved path if its file system is read-only, and otherwise "".
+func (v *Facts) ReadOnlyMount(dir string) string {
+	var innermost, mode string
+
+	for _, line := range v.Lines["access"] { // a later mount hides an earlier one
+		if access, mount, _ := strings.Cut(line, " "); IsWithin(dir, mount) && len(mount) >= len(innermost) {
+			innermost, mode = mount, access
+		}
+	}
+
+	if mode != "ro" {
+		return ""
+	}
+
+	return innermost
 }
 
 // readListeners sets Ports from the "listener" lines, and reports whether all of them could be parsed.

@@ -13,7 +13,7 @@ echo "units $units"
 # The machine ID survives changes of name and address. It combines two sources: clones of a virtual
 # machine can share the first, and only root can read the second.
 echo "machine $(cat /etc/machine-id /sys/class/dmi/id/product_uuid 2>/dev/null | sha256sum | cut -c 1-16)"
-awk '{ print "mount " $5 }' /proc/self/mountinfo || exit
+awk '{ print "mount " $5; print (($6 "," $NF) ~ /(^|,)ro(,|$)/ ? "access ro " : "access rw ") $5 }' /proc/self/mountinfo || exit
 
 # Filter here, because a host can have 100,000 connections. IPv6 may be disabled.
 listeners='$2 == "local_address" { ok = 1 } $4 == "0A" { print "listener " $2 " " $10 } END { exit !ok }'

@@ -23,8 +23,10 @@ type RemovedHost struct {
 	// Clean is set if ebb verified at Since that nothing of the store remains on the host. Until then PD
 	// must keep the Tombstone record, which prevents the old TiKV from rejoining.
 	Clean bool `json:"clean,omitempty"`
-	// Destroyed is set if Actor has declared that the machine no longer exists. ebb then stops trying to
-	// reach it. The host is still not Clean, because its disk may exist elsewhere.
+	// Abandoned is set if files may remain that ebb will not delete: Actor has chosen --cleanup=never, or the files
+	// are protected or were not found. The removal is finished, but the host is not Clean.
+	Abandoned bool `json:"abandoned,omitempty"`
+	// Destroyed is set if the machine was unreachable when it was abandoned. ebb stops trying to reach it.
 	Destroyed bool `json:"destroyed,omitempty"`
 	// StartedOn identifies the machine, and is set before ebb deletes the first file of the store there. A
 	// later run that finds no files uses it to verify that it has reached the same machine.
@@ -121,7 +123,7 @@ func (h *RemovedHost) Validate(id string) error {
 	return nil
 }
 
-// DestroyedHosts returns the names of the machines that were declared destroyed. It leaves out a machine on which
+// DestroyedHosts returns the names of the machines that were abandoned while unreachable. It leaves out a machine on which
 // one of stores has sent a heartbeat since then, because a new machine has that address.
 func (h RemovedHosts) DestroyedHosts(stores []cluster.Store) (hosts []string) {
 	for _, record := range h {

@@ -182,19 +182,20 @@ type Option struct {
 
 // The options that take no value.
 var (
-	Destroyed       = Option{prefix: "--destroyed"}
-	DryRun          = Option{prefix: "--dry-run"}
-	EvictLeader     = Option{prefix: "--evict-leader"}
-	AnyTime         = Option{prefix: "--window=none"}
-	IncludeWait     = Option{prefix: "--include-wait"}
-	KeepData        = Option{prefix: "--keep-data"}
-	Lost            = Option{prefix: "--lost"}
-	OneByOne        = Option{prefix: "--one-by-one"}
-	SkipUnreachable = Option{prefix: "--skip-unreachable"}
-	ThenPrune       = Option{prefix: "--prune"}
-	Tune            = Option{prefix: "--tune"}
-	Wait            = Option{prefix: "--wait"}
-	Yes             = Option{prefix: "--yes"}
+	CleanupLater   = Option{prefix: "--cleanup=later"}
+	CleanupNever   = Option{prefix: "--cleanup=never"}
+	DryRun         = Option{prefix: "--dry-run"}
+	EvictLeader    = Option{prefix: "--evict-leader"}
+	AnyTime        = Option{prefix: "--window=none"}
+	IncludeWait    = Option{prefix: "--include-wait"}
+	KeepData       = Option{prefix: "--keep-data"}
+	KeepMonitoring = Option{prefix: "--keep-monitoring"}
+	Lost           = Option{prefix: "--lost"}
+	OneByOne       = Option{prefix: "--one-by-one"}
+	ThenPrune      = Option{prefix: "--prune"}
+	Tune           = Option{prefix: "--tune"}
+	Wait           = Option{prefix: "--wait"}
+	Yes            = Option{prefix: "--yes"}
 )
 
 // AcceptRisk returns the option that overrides the checks with the named risks.

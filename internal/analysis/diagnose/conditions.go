@@ -372,8 +372,20 @@ func checkProcesses(a *analyzer) {
 
 		default:
 			f.withEvidence("%s", inflect(len(up), a.describeReplacement(up)))
+
+			if process := a.Hosts[first]; allSurvive && process.removalCondition() != "" {
+				f.Next = addAlternative(f.Next, advice.New("%s: %v", process.removalCondition(), a.recommendRemoval(up)))
+			}
 		}
 	}
+}
+
+// addAlternative adds an alternative after the repairs, and before force-remove, which cannot be cancelled.
+func addAlternative(next, added advice.Advice) advice.Advice {
+	ways := advice.OneOf(next, added).Alternatives()
+	slices.SortStableFunc(ways, compareAdvice)
+
+	return advice.OneOf(ways...).Or(added)
 }
 
 // canSpareDeadStores reports whether every Region was seen to have a leader and a majority without the

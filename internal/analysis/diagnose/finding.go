@@ -175,6 +175,16 @@ func (a *analyzer) recommend(action advice.Action, stores storeList, options ...
 	return advice.CheckFirst(command)
 }
 
+// recommendRemoval returns the advice to scale in stores whose files ebb may be unable to delete. If the topology has
+// their nodes, the same command removes them.
+func (a *analyzer) recommendRemoval(stores storeList) advice.Advice {
+	if stores.filter(func(s *cluster.Store) bool { return a.topologyNode(s) == nil }) != nil {
+		return a.recommend(advice.ScaleIn, stores)
+	}
+
+	return a.recommend(advice.ScaleIn, stores, advice.ThenPrune, advice.CleanupNever)
+}
+
 // recommendRestart returns advice for a manual restart, preceded by the check that every Region keeps its
 // majority meanwhile. store is nil if several stores are restarted in turn.
 func (a *analyzer) recommendRestart(restart string, store storeList) advice.Advice {

@@ -110,6 +110,8 @@ type startError struct {
 
 	// transient is set if the next start may succeed without intervention.
 	transient bool
+	// isDiskError is set if the disk may be dead.
+	isDiskError bool
 }
 
 const (
@@ -164,24 +166,27 @@ var startErrors = []startError{
 		transient: true,
 	},
 	{
-		pattern:   "disk probe timed out",
-		cause:     "disk probe timed out",
-		detail:    "its disk did not respond for a minute",
-		next:      checkDisk,
-		transient: true,
+		pattern:     "disk probe timed out",
+		cause:       "disk probe timed out",
+		detail:      "its disk did not respond for a minute",
+		next:        checkDisk,
+		isDiskError: true,
+		transient:   true,
 	},
 	{
-		pattern:   "Read-only file system",
-		cause:     "read-only file system",
-		detail:    "Linux remounts a file system read-only after disk errors",
-		next:      checkDisk,
-		transient: true,
+		pattern:     "Read-only file system",
+		cause:       "read-only file system",
+		detail:      "Linux remounts a file system read-only after disk errors",
+		next:        checkDisk,
+		isDiskError: true,
+		transient:   true,
 	},
 	{
-		pattern:   "nput/output error",
-		cause:     "input/output error",
-		next:      checkDisk,
-		transient: true,
+		pattern:     "nput/output error",
+		cause:       "input/output error",
+		next:        checkDisk,
+		isDiskError: true,
+		transient:   true,
 	},
 	{
 		pattern: "cluster ID mismatch",
@@ -296,6 +301,18 @@ func (h *Process) IsReplaced(id cluster.StoreID) bool {
 
 	return found && h.Unmounted == "" && !strings.HasPrefix(refused, id.String()+" ") &&
 		strings.Contains(refused, "already registered by id:"+id.String()+" ")
+}
+
+// removalCondition returns when to remove the store instead of repairing it, or "" if the fault is no reason for that.
+func (h *Process) removalCondition() string {
+	switch {
+	case h.State == "not-found", h.State == "masked" && !h.Running:
+		return "to remove the store"
+	case h.DiskHangs, h.Unmounted != "" && !h.IsServing(), classifyStartError(h.LastError).isDiskError:
+		return "if the disk is dead"
+	}
+
+	return ""
 }
 
 // fault classifies the state of the process.

@@ -35,7 +35,7 @@ func checkSilentStores(a *analyzer) {
 			"%s {sends|send} no heartbeats; "+a.describeReplacement(dead)).
 			withVariant("silent").
 			withAdviceText("start " + dead.String()).
-			withAdvice(advice.New("if the host is permanently lost: %v", a.recommend(advice.ScaleIn, dead[:1])))
+			withAdvice(advice.New("if the host is permanently lost: %v", a.recommendRemoval(dead[:1])))
 	}
 
 	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,

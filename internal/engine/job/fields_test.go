@@ -22,7 +22,7 @@ func newFullSpec() *job.Spec {
 		AcceptedRisks:    []string{"unfenced"},
 		To:               []cluster.StoreID{7},
 		Speed:            job.MaxSpeed,
-		OneByOne:         true, EvictLeader: true, SkipUnreachable: true, Destroyed: true,
+		OneByOne:         true, EvictLeader: true, Cleanup: job.CleanupLater,
 	}
 }
 

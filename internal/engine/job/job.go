@@ -78,10 +78,8 @@ type Spec struct {
 	Speed       Speed `json:"speed,omitempty"`
 	// To lists the target stores. If it is empty, PD chooses them.
 	To []cluster.StoreID `json:"to,omitempty"`
-	// SkipUnreachable removes the nodes of unreachable hosts from the topology, and defers their teardown.
-	SkipUnreachable bool `json:"skip_unreachable,omitempty"`
-	// Destroyed is set if the user has declared that the machines of the stores no longer exist.
-	Destroyed bool `json:"destroyed,omitempty"`
+	// Cleanup is later or never. It is omitted for now.
+	Cleanup Cleanup `json:"cleanup,omitempty"`
 }
 
 // StoreSpec is the part of a spec for one store.
@@ -148,6 +146,18 @@ const (
 
 // speeds are in rising order.
 var speeds = []Speed{DefaultSpeed, AutoSpeed, MaxSpeed}
+
+// Cleanup is when the files of a store are deleted. Its node can leave the topology without that.
+type Cleanup string
+
+// The values of --cleanup.
+const (
+	CleanupNow   Cleanup = ""      // the node stays in the topology until its host is clean
+	CleanupLater Cleanup = "later" // a host that cannot be cleaned now is left to a later prune
+	CleanupNever Cleanup = "never" // nothing is deleted
+)
+
+var cleanups = []Cleanup{CleanupLater, CleanupNow, CleanupNever}
 
 // Key identifies a store within a job: its ID, or its node if it has no ID.
 func (s *StoreSpec) Key() string {
@@ -275,8 +285,7 @@ func (s *Spec) Narrow(other *Spec) Spec {
 		OneByOne:         s.OneByOne || other.OneByOne,
 		EvictLeader:      s.EvictLeader && other.EvictLeader,
 		Speed:            speeds[max(0, min(slices.Index(speeds, s.Speed), slices.Index(speeds, other.Speed)))],
-		SkipUnreachable:  s.SkipUnreachable && other.SkipUnreachable,
-		Destroyed:        s.Destroyed && other.Destroyed,
+		Cleanup:          s.Cleanup,
 	}
 
 	// Fewer targets would close more stores, so any difference drops the restriction.
@@ -328,13 +337,18 @@ func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 // Covers reports whether s approves all that other does.
 func (s *Spec) Covers(other *Spec) bool {
 	common := other.Narrow(s)
-	return encode(&common) == encode(new(other.Clone()))
+
+	// No value of Cleanup includes another: one that deletes less also checks less.
+	return s.Cleanup == other.Cleanup && encode(&common) == encode(new(other.Clone()))
 }
 
-// NeedsTopology reports whether the job deletes data, which it cannot find without the topology.
+// NeedsTopology reports whether the job prunes stores, which it cannot do without the topology.
 func (j *Job) NeedsTopology() bool {
 	return j.Operation != change.OpForceRemove && j.Spec.Target() == Removed
 }
+
+// Deletes reports whether the job deletes or renames data.
+func (j *Job) Deletes() bool { return j.NeedsTopology() && j.Spec.Cleanup != CleanupNever }
 
 // ResumeCommand returns the command that resumes the job. See [advice.Command] for clusterArgs.
 func (j *Job) ResumeCommand(clusterArgs string) advice.Command {

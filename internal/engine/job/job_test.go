@@ -52,8 +52,8 @@ var widenings = map[string]func(*job.Spec){
 	"concurrently":        func(s *job.Spec) { s.OneByOne = false },
 	"evict leader":        func(s *job.Spec) { s.EvictLeader = true },
 	"faster":              func(s *job.Spec) { s.Speed = job.MaxSpeed },
-	"skip unreachable":    func(s *job.Spec) { s.SkipUnreachable = true },
-	"destroyed":           func(s *job.Spec) { s.Destroyed = true },
+	"clean up later":      func(s *job.Spec) { s.Cleanup = job.CleanupLater },
+	"no cleanup":          func(s *job.Spec) { s.Cleanup = job.CleanupNever },
 }
 
 func TestWidenedJobIsNotApproved(t *testing.T) {
@@ -180,8 +180,8 @@ func randomSpec(r *rand.Rand) *job.Spec {
 	spec := &job.Spec{
 		AcceptedWarnings: someOf(r, warnings), AcceptedRisks: someOf(r, risks), Speed: oneOf(r, speeds...),
 		OneByOne: oneOf(r, true, false), EvictLeader: oneOf(r, true, false),
-		SkipUnreachable: oneOf(r, true, false), Destroyed: oneOf(r, true, false),
-		To: someOf(r, []cluster.StoreID{7, 8}),
+		Cleanup: oneOf(r, job.CleanupNow, job.CleanupLater, job.CleanupNever),
+		To:      someOf(r, []cluster.StoreID{7, 8}),
 	}
 
 	for _, id := range someOf(r, []cluster.StoreID{4, 5, 6}) {
@@ -207,8 +207,6 @@ func permissions(s *job.Spec) []string {
 
 	allowIf(!s.OneByOne, "concurrently")
 	allowIf(s.EvictLeader, "evict leader")
-	allowIf(s.SkipUnreachable, "skip unreachable")
-	allowIf(s.Destroyed, "destroyed")
 	allowIf(s.Speed != job.DefaultSpeed, "raise limits")
 	allowIf(s.Speed == job.MaxSpeed, "remove limits")
 	allowIf(len(s.To) > 0, "cordon all stores but", s.To)

@@ -138,11 +138,11 @@ func (o *Observation) IsRemoved(s *StoreSpec) bool {
 		return false
 	}
 
-	host, recorded := o.Hosts[s.Key()]
+	host := o.Hosts.Find(s.ID, s.Address)
 	listed := o.isListed(s)
 
-	if recorded {
-		return !listed && (host.Clean || host.Destroyed)
+	if host.Address != "" {
+		return !listed && (host.Clean || host.Abandoned || o.hasSuccessor(s))
 	}
 
 	return o.Topology != nil && !listed && store == nil

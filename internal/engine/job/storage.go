@@ -214,6 +214,10 @@ func (j *Job) validate() error {
 		}
 	}
 
+	if !slices.Contains(cleanups, j.Spec.Cleanup) {
+		return fmt.Errorf("invalid cleanup %.40q", j.Spec.Cleanup)
+	}
+
 	if !slices.Contains(speeds, j.Spec.Speed) {
 		return fmt.Errorf("invalid speed %.40q", j.Spec.Speed)
 	}

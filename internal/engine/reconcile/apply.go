@@ -96,8 +96,10 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 		}
 	}
 
-	if hasStep(plan, func(r rule) bool { return r.isIrreversible }) {
+	isRetry := len(p.Stores) > 0 && !slices.ContainsFunc(p.Stores, func(s Store) bool { return !s.isBackedUp })
+	if !isRetry && hasStep(plan, func(r rule) bool { return r.isIrreversible }) {
 		r.config.Backup.SaveBeforeChange(ctx, p.Session)
+		r.update(p.Stores, func(s *Store) { s.isBackedUp = true })
 	}
 
 	rechecked := *plan
@@ -203,6 +205,12 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 		lock.release(ctx)
 	default:
 		if err := lock.acquire(ctx); err != nil {
+			return err
+		}
+	}
+
+	if rules[step.Kind].isIrreversible {
+		if err := p.checkNotRestored(ctx, plan); err != nil {
 			return err
 		}
 	}

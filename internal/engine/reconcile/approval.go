@@ -140,6 +140,12 @@ func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, 
 	confirmed := r.confirmedSpec(c)
 	a.spec = overlay(a.spec, confirmed)
 
+	if confirmed.Cleanup == job.CleanupNever {
+		if err := request.Jobs.holdDeletion(ctx, sess, r.Stores(), r.env.Actor+" chose to leave its files, with --cleanup=never"); err != nil {
+			return err
+		}
+	}
+
 	if request == nil || a.job == nil && !c.Plan.NeedsApproval() {
 		return nil
 	}
@@ -299,7 +305,7 @@ func (r *Reconciler) beginJob(ctx context.Context) error {
 func (p *Pass) holdAfterRepair(ctx context.Context) error {
 	request := p.r.op.Job
 	deleted := p.Stores.Where(func(s Store) bool {
-		return request.Deletes || slices.ContainsFunc(request.Jobs.Containing(s.Node), (*job.Job).NeedsTopology)
+		return request.Deletes || slices.ContainsFunc(request.Jobs.Containing(s.Node), (*job.Job).Deletes)
 	})
 
 	return request.Jobs.holdDeletion(ctx, p.Session, deleted, "it was set Offline for a repair, despite a warning that nobody has approved")
@@ -595,7 +601,7 @@ func (r *Reconciler) closeJob(ctx context.Context, cause error) {
 	a := &r.approval
 
 	hasFailed := cause != nil && failure.KindOf(cause) != failure.InProgress
-	isWorthResuming := r.HasChanged() || r.op.Unattended
+	isWorthResuming := r.HasChanged() || r.op.Unattended || isUnapproved(cause) // else a restart would accept the warning
 
 	if a.created && hasFailed && !isWorthResuming {
 		r.deleteJob(ctx, a.job)

@@ -104,7 +104,12 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 			s.Err = refused.ForStore(s.ID)
 		}
 
-		lines = append(lines, fmt.Errorf("%s %s", s, r.describe(s, cluster.IndexStores(records)[s.ID], readErr)))
+		line := fmt.Errorf("%s %s", s, r.describe(s, cluster.IndexStores(records)[s.ID], readErr))
+		lines = append(lines, failure.WithHint(line, remediationOf(s.Err)))
+	}
+
+	if len(r.unfinished()) == 0 && len(failure.Hints(errors.Join(lines...))) > 0 { // repeating the command would fail again
+		return kind.Wrap(errors.Join(lines...), "")
 	}
 
 	if !halted {
@@ -115,7 +120,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 		last := len(lines) - 1
 		cleanUp := advice.New("to clean up: fix the problems above, then run %v",
 			advice.Prune.On(r.session.Flags).WithNodes(rest...))
-		lines[last] = failure.WithHint(lines[last], cleanUp.Line())
+		lines[last] = failure.AddHint(lines[last], cleanUp.Line())
 	}
 
 	return kind.Wrap(errors.Join(lines...), "")
@@ -125,6 +130,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 // not be read.
 func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) string {
 	_, isPartial := errors.AsType[*change.PartialError](s.Err)
+	_, hasFailedStep := errors.AsType[*change.PersistentError](s.Err)
 
 	var text string
 
@@ -143,7 +149,7 @@ func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) str
 		text = "was not removed"
 	case readErr != nil:
 		text = "has not finished; ebb could not read its state from PD"
-	case record.Gone() && isPartial:
+	case record.Gone() && (isPartial || hasFailedStep):
 		text = "is Tombstone and partly pruned"
 	case record.Gone():
 		text = "is Tombstone; its data is still on the host"
@@ -160,6 +166,19 @@ func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) str
 	}
 
 	return text
+}
+
+// remediationOf returns what a person can do about the failure of one store, or "".
+func remediationOf(err error) string {
+	if refused, ok := errors.AsType[*change.RefusedError](err); ok {
+		return refused.Remediation()
+	}
+
+	if persistent, ok := errors.AsType[*change.PersistentError](err); ok {
+		return persistent.Hint()
+	}
+
+	return ""
 }
 
 // reasonOf returns the cause of an error in one line, without the operation that was attempted.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/session"
@@ -84,6 +85,7 @@ func (p *Pass) Advance(phase job.Phase, stores Stores) {
 			p.r.log.Info("phase", "store", s.String(), "from", s.Phase.String(), "to", phase.String())
 			s.Phase, s.Err, s.failingSince, s.retryAt = phase, nil, time.Time{}, time.Time{}
 			s.escalated = false
+			s.isBackedUp = false
 		}
 
 		p.r.draining = p.r.draining || phase == job.Offline
@@ -122,9 +124,23 @@ func (p *Pass) Requeue(err error, stores Stores) { p.leaveOut(err, stores, true)
 // RequeueSilently is like Requeue for stores whose failure the plan shows. It does not warn.
 func (p *Pass) RequeueSilently(err error, stores Stores) { p.leaveOut(err, stores, false) }
 
+// Fail is like Requeue for a failure that only a person can resolve. The stores are not retried.
+func (p *Pass) Fail(err error, stores Stores) {
+	p.r.fail(err, stores)
+	p.exclude(stores)
+}
+
+// SameCommand returns the command line of this run with further options, and without its approval.
+func (p *Pass) SameCommand(options ...advice.Option) string {
+	return p.r.config.SameCommand(options...)
+}
+
 func (p *Pass) leaveOut(err error, stores Stores, announce bool) {
 	p.r.requeue(err, stores, announce)
+	p.exclude(stores)
+}
 
+func (p *Pass) exclude(stores Stores) {
 	p.Stores = p.Stores.Except(func(s Store) bool {
 		return slices.ContainsFunc(stores, func(other Store) bool { return other.index == s.index })
 	})

@@ -87,6 +87,8 @@ type Reconciler struct {
 	awaitsResume bool
 	restoreMark  string
 	resumedAt    time.Time
+	// startedBeforeResume is set if the plan was made while PD awaited ebb pd resume.
+	startedBeforeResume bool
 	// isHeld is set if a task of the last pass keeps stores waiting on request, so that no deadline applies.
 	isHeld bool
 	// waitingReportedAt is the time of the last note about stores that wait for a retry.
@@ -193,6 +195,7 @@ func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Nod
 	}
 
 	if err == nil {
+		r.startedBeforeResume = op.Job != nil && r.session.IsAwaitingResume(ctx, r.session.Snap)
 		err = r.propose(ctx)
 	}
 

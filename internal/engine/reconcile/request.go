@@ -393,6 +393,10 @@ func (q *JobRequest) setApproved() {
 }
 
 func (q *JobRequest) mayContinueAll(one *job.Job) bool {
+	if q.Target == job.Removed && !q.Deletes && one.Deletes() { // ebb resume must find the choice to leave the files
+		return false
+	}
+
 	return !slices.ContainsFunc(q.stores(), func(s Store) bool {
 		return !slices.Contains(q.jobsOf(s), one) || q.checkMayContinue(one, s) != nil
 	})

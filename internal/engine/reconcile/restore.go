@@ -9,6 +9,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
+	"ebb/internal/plan/change"
 )
 
 // Between ebb pd restore and ebb pd resume, PD shows the leaving stores as Up, and may lack Regions. Nothing follows
@@ -96,4 +97,17 @@ func (p *Pass) HaltReturned(ctx context.Context, stores Stores) {
 		r.haltLocked(s, failure.Partial.Wrap(errors.New(s.String()+" is Up since PD was restored from a backup"),
 			advice.New("to see which jobs the backup has, and how to resume them: %v", advice.Jobs.On(r.flags)).Line()))
 	})
+}
+
+// checkNotRestored returns an error if PD was restored after the approval of a job, and awaits ebb pd resume.
+func (p *Pass) checkNotRestored(ctx context.Context, plan *change.Plan) error {
+	if p.r.op.Job == nil || p.r.startedBeforeResume {
+		return nil
+	}
+
+	if awaits, err := p.Session.ReadAwaitsResume(ctx); err != nil || !awaits {
+		return err
+	}
+
+	return &change.ClusterChangedError{Command: plan.Command, Changes: []string{"PD was restored from a backup"}}
 }

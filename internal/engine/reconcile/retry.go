@@ -52,8 +52,7 @@ func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, resul
 		return err
 
 	case result.kind == resultFail:
-		r.update(stores, func(s *Store) { r.failLocked(s, err) })
-		r.escalate(err, stores)
+		r.fail(err, stores)
 
 	default:
 		r.requeue(err, stores, true)
@@ -107,6 +106,7 @@ func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 	for _, s := range first {
 		if announce {
 			r.env.Warnf("%s cannot continue yet and will be retried: %s", s, reasonOf(err))
+			r.showRemediation(err)
 		}
 	}
 
@@ -131,6 +131,28 @@ func (r *Reconciler) escalate(err error, stores Stores) {
 
 	for _, s := range due {
 		r.config.Frontend.Report(NeedsAttention{Text: s.String() + " cannot continue: " + reasonOf(err)})
+	}
+}
+
+// fail drops stores that cannot make progress. If the operation continues, it reports them now.
+func (r *Reconciler) fail(err error, stores Stores) {
+	r.update(stores, func(s *Store) { r.failLocked(s, err) })
+	r.escalate(err, stores)
+
+	if len(r.unfinished()) == 0 {
+		return
+	}
+
+	for _, s := range stores {
+		r.env.Warnf("%s cannot continue: %s", s, reasonOf(err))
+	}
+
+	r.showRemediation(err)
+}
+
+func (r *Reconciler) showRemediation(err error) {
+	if hint := remediationOf(err); hint != "" {
+		r.env.Hintf("%s", hint)
 	}
 }
 

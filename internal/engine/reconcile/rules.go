@@ -61,6 +61,7 @@ var rules = map[change.Kind]rule{
 	change.StepRemovePeer:  {covers: isShown, lock: lockedOrphans, isIrreversible: true},
 
 	change.StepStopUnit:       onHost(subject.isPruned),
+	change.StepDisableUnit:    onHost(subject.isPruned),
 	change.StepVerifyStopped:  onHost(subject.isPruned),
 	change.StepRemoveUnitFile: onHost(subject.isPruned),
 	change.StepDeleteDir:      onHost(subject.deletesPath),
@@ -167,7 +168,7 @@ func (s subject) isPruned() bool {
 }
 
 func (s subject) hasPath() bool {
-	return s.isPruned() && !s.entry.DeletionHeld && s.entry.CoversPath(s.step.Host, s.step.Path)
+	return s.isPruned() && !s.entry.DeletionHeld && s.spec.Cleanup != job.CleanupNever && s.entry.CoversPath(s.step.Host, s.step.Path)
 }
 
 func (s subject) deletesPath() bool { return s.hasPath() && !s.entry.KeepData }

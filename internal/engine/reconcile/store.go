@@ -38,6 +38,8 @@ type Store struct {
 	cancelled bool
 	// escalated is set once [NeedsAttention] was reported in the current phase.
 	escalated bool
+	// isBackedUp is set once PD's metadata was saved for the store in its current phase.
+	isBackedUp bool
 	// leftover describes the remaining work on the host of a store that has left the topology.
 	leftover string
 	// failingSince is the time of the first failure in the current phase.

@@ -193,6 +193,8 @@ func (h *Machine) parseChange(c sshexec.Cmd) (what string, apply func()) {
 		return "mask", func() { maps.Copy(unit, host.Unit{"ActiveState": "inactive", "LoadState": "masked"}) }
 	case "stop-unit":
 		return "stop", func() { unit["ActiveState"] = "inactive" }
+	case "disable-unit":
+		return "disable", func() { maps.Copy(unit, host.Unit{"ActiveState": "inactive", "UnitFileState": "disabled"}) }
 	case "remove-unit":
 		return "remove", func() {
 			clear(unit)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -13,7 +14,7 @@ import (
 	"ebb/topology"
 )
 
-// Claim is the store that directories are to be attributed to. No field of a claim is evidence.
+// Claim is the store that directories are to be attributed to. Only RunningOn is evidence.
 type Claim struct {
 	ClusterID uint64
 	// StoreID is 0 for a node in the topology that PD has no record of. Such a node can be any store of
@@ -39,8 +40,11 @@ type Claim struct {
 
 	// Recorded are the results of [Report.Fingerprints] for the store, from earlier inspections.
 	Recorded Fingerprints
-	// Confirmed are the directories that a person has confirmed by host and path.
+	// Confirmed are the directories that a person has confirmed by host and resolved path.
 	Confirmed []string
+	// RunningOn is the database directory that the process of the store's unit reports, or "". It must be set only
+	// for a store of the topology.
+	RunningOn string
 }
 
 // Fingerprints identify the databases of one store. They can be kept in untrusted storage: each digest
@@ -83,6 +87,10 @@ type verdict struct {
 
 // Check compares the evidence with a claim.
 func (e *Evidence) Check(c Claim) *Report {
+	c.DeployDir = e.resolve(c.DeployDir)
+	c.ExporterDir = e.resolve(c.ExporterDir)
+	c.TopologyDirs = e.resolveAll(c.TopologyDirs)
+
 	r := &Report{
 		evidence:  e,
 		claim:     c,
@@ -134,10 +142,10 @@ func (r *Report) databaseOf(s *start) string {
 		return r.deployed.database
 	}
 
-	return s.database
+	return r.evidence.resolve(s.database)
 }
 
-// checkDatabase applies the three proofs. Each is sufficient, unless other evidence conflicts.
+// checkDatabase applies the four proofs. Each is sufficient, unless other evidence conflicts.
 func (r *Report) checkDatabase(dir string) verdict {
 	db, c := r.loadDatabase(dir), &r.claim
 
@@ -156,13 +164,17 @@ func (r *Report) checkDatabase(dir string) verdict {
 		return verdict{missing: "no store was started on it, so it may be a backup copy"}
 	}
 
-	if s := db.start; s != nil && !db.created.After(s.at.Add(startSlack)) {
+	if s := db.start; s != nil && !r.isNamedByLinkOnly(db) && !db.created.After(s.at.Add(startSlack)) {
 		proof := fmt.Sprintf("the log shows its last start as store %d of cluster %d", s.storeID, s.clusterID)
 		return verdict{proof: proof, storeID: s.storeID}
 	}
 
 	if id := c.Recorded.StoreID; r.isRecorded(db) && r.canBe(id) {
 		return verdict{proof: fmt.Sprintf("db/IDENTITY matches the value recorded for store %d", id), storeID: id}
+	}
+
+	if r.isRunningOn(db) {
+		return verdict{proof: fmt.Sprintf("store %d is running on it, and sends heartbeats to this cluster", c.StoreID), storeID: c.StoreID}
 	}
 
 	if why := r.whyConfigIsNoProof(db); why != "" {
@@ -174,13 +186,29 @@ func (r *Report) checkDatabase(dir string) verdict {
 	return verdict{proof: proof, storeID: c.StoreID}
 }
 
+// isNamedByLinkOnly reports whether nothing but a link ties a database to its last start. The link can have led
+// elsewhere at that time.
+func (r *Report) isNamedByLinkOnly(db *database) bool {
+	return db.config.address == "" && slices.Contains(slices.Collect(maps.Values(r.Links())), r.dataDir(db.dir))
+}
+
+// isRunningOn reports whether the claimed store is running on a database. Its last_tikv.toml has the PD members of its
+// last start, which can all have been replaced; tiup has then written the current ones into the deploy directory.
+func (r *Report) isRunningOn(db *database) bool {
+	c := &r.claim
+	s := c.Stores[c.StoreID]
+
+	return !s.Gone() && s.Live(c.ReadAt) && hasAddress(db.config.address, s.Address, s.PeerAddress) &&
+		r.evidence.resolve(c.RunningOn) == db.dir && r.deployed.database == db.dir && overlap(r.deployed.pds, c.PDs)
+}
+
 // isRejectedReplacement reports whether the unit of the claimed store has created the database on a wiped
 // disk. The data then has a new store ID, but no Regions: PD has rejected every start since its creation.
 // The last start alone proves nothing: a PD that was restored from an old backup also rejects a store
 // that has served.
 func (r *Report) isRejectedReplacement(db *database) bool {
 	s, c := db.start, &r.claim
-	if s == nil || c.StoreID == 0 || s.addressHolder != c.StoreID {
+	if s == nil || c.StoreID == 0 || s.addressHolder != c.StoreID || r.isNamedByLinkOnly(db) {
 		return false
 	}
 

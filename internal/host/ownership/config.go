@@ -37,13 +37,13 @@ var extraDirKeys = []string{
 func (e *Evidence) lastConfig(database string) config {
 	s := parseSettings(e.files[path.Join(database, lastConfigFile)].content)
 
-	return config{
+	return e.resolveConfig(config{
 		address:   firstAddress(s.strings("server.advertise-addr", "server.addr")),
 		pds:       endpoints(s.strings("pd.endpoints")),
 		database:  first(paths(s.strings("storage.data-dir"))),
 		extraDirs: paths(s.strings(extraDirKeys...)),
 		logDirs:   parents(paths(s.strings("log.file.filename", "log-file"))),
-	}
+	})
 }
 
 var (
@@ -70,7 +70,7 @@ func (e *Evidence) deployedConfig(dir string, tiflash bool) config {
 
 		c.logDirs = append(c.logDirs, e.scriptLogDirs(dir, "tiflash")...)
 
-		return c
+		return e.resolveConfig(c)
 	}
 
 	flags := map[string][]string{}
@@ -78,13 +78,13 @@ func (e *Evidence) deployedConfig(dir string, tiflash bool) config {
 		flags[match[1]] = append(flags[match[1]], cmp.Or(match[2], match[3]))
 	}
 
-	return config{
+	return e.resolveConfig(config{
 		address:   firstAddress(slices.Concat(flags["advertise-addr"], flags["addr"])),
 		pds:       endpoints(slices.Concat(flags["pd"], flags["pd-endpoints"])),
 		database:  first(paths(flags["data-dir"])),
 		extraDirs: paths(parseSettings(e.files[dir+"/conf/tikv.toml"].content).strings(extraDirKeys...)),
 		logDirs:   e.scriptLogDirs(dir, "tikv"),
-	}
+	})
 }
 
 // script returns the start script of a component in a deploy directory, or "" if there is none.

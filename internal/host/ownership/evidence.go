@@ -10,6 +10,7 @@
 package ownership
 
 import (
+	"cmp"
 	"context"
 	_ "embed" // for the script
 	"encoding/base64"
@@ -23,7 +24,9 @@ import (
 	"time"
 
 	"ebb/internal/text/validate"
+	"ebb/internal/x/lists"
 	"ebb/sshexec"
+	"ebb/topology"
 )
 
 // Host runs commands on one machine and returns their standard output.
@@ -34,6 +37,9 @@ type Host interface {
 // ErrDiskHung is returned by [Inspect] if a directory could not be read in time.
 // It wraps [sshexec.ErrNoResponse].
 var ErrDiskHung = fmt.Errorf("its disk %w", sshexec.ErrNoResponse)
+
+// ErrUnreadable is returned by [Inspect] if the host cannot determine whether a directory exists.
+var ErrUnreadable = errors.New("is unreadable")
 
 // ShellFunctions defines the shell function "stamp DIR", which prints a digest of the inode of a directory,
 // of whether it is empty, and of the databases in it. A script that removes a directory compares the
@@ -57,13 +63,15 @@ var inspectScript string
 const (
 	// diskTimeout is how long the script waits for the disks.
 	diskTimeout = 90 * time.Second
-	// maxRounds limits how often Inspect follows a file to further directories.
-	maxRounds = 3
+	// maxRounds limits how often Inspect follows a file or a link to further directories.
+	maxRounds = 6
 )
 
 // Evidence describes the content of some directories on a host. The zero value proves nothing.
 type Evidence struct {
-	now    time.Time // the clock of the host
+	now time.Time // the clock of the host
+	// links has the paths that lead through a symbolic link. The keys of dirs and files are resolved paths.
+	links  topology.Links
 	dirs   map[string]directory
 	files  map[string]file
 	starts []start // in the order of time
@@ -82,6 +90,8 @@ const (
 type directory struct {
 	state dirState
 	stamp string
+	// unknown is the name of an entry that no store creates, or "".
+	unknown string
 }
 
 type file struct {
@@ -90,14 +100,17 @@ type file struct {
 }
 
 // Inspect collects the evidence in dirs, and in the data and log directories that the files there name.
-// It changes nothing on the host.
-func Inspect(ctx context.Context, h Host, dirs []string) (*Evidence, error) {
-	e := &Evidence{dirs: map[string]directory{}, files: map[string]file{}}
+// It resolves the symbolic links in those paths, and also in others. It changes nothing on the host.
+func Inspect(ctx context.Context, h Host, dirs []string, others ...string) (*Evidence, error) {
+	others = lists.Where(lists.AppendNew(nil, others...), func(dir string) bool { return validate.Path(dir) == nil })
+	others = lists.Map(others, func(dir string) string { return "=" + dir })
+
+	e := &Evidence{links: topology.Links{}, dirs: map[string]directory{}, files: map[string]file{}}
 
 	for range maxRounds {
 		dirs = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(dirs))), func(dir string) bool {
 			_, inspected := e.dirs[dir]
-			return inspected || validate.Path(dir) != nil
+			return inspected || dir == "/" || validate.Path(dir) != nil
 		})
 		if len(dirs) == 0 {
 			break
@@ -107,7 +120,7 @@ func Inspect(ctx context.Context, h Host, dirs []string) (*Evidence, error) {
 		seconds := strconv.Itoa(int(diskTimeout.Seconds()))
 
 		out, err := h.Run(ctx, sshexec.Cmd{
-			Argv:     append([]string{"sh", "-c", script, "sh", seconds}, dirs...),
+			Argv:     slices.Concat([]string{"sh", "-c", script, "sh", seconds}, dirs, others),
 			Name:     "inspect-ownership",
 			Timeout:  diskTimeout + 10*time.Second,
 			ReadOnly: true,
@@ -120,7 +133,8 @@ func Inspect(ctx context.Context, h Host, dirs []string) (*Evidence, error) {
 			return nil, err
 		}
 
-		dirs = e.namedDirs()
+		dirs = append(e.resolveAll(dirs), e.namedDirs()...)
+		others = nil
 	}
 
 	return e, nil
@@ -134,13 +148,16 @@ func (e *Evidence) parse(out string, dirs []string) error {
 	}
 
 	for line := range strings.Lines(body) {
-		if err := e.parseLine(strings.Split(strings.TrimSuffix(line, "\n"), " ")); err != nil {
+		switch err := e.parseLine(strings.Split(strings.TrimSuffix(line, "\n"), " ")); {
+		case errors.Is(err, ErrUnreadable):
+			return err
+		case err != nil:
 			return fmt.Errorf("parse the evidence: line %.80q: %w", line, err)
 		}
 	}
 
 	for _, dir := range dirs {
-		if _, ok := e.dirs[dir]; !ok || e.now.IsZero() {
+		if _, ok := e.dirs[dir]; !ok && e.links[dir] == "" || e.now.IsZero() {
 			return fmt.Errorf("parse the evidence: no result for %s", dir)
 		}
 	}
@@ -173,16 +190,39 @@ func (e *Evidence) parseLine(fields []string) error {
 		return err
 	}
 
+	return e.parsePathLine(name, fields)
+}
+
+// parsePathLine parses a line about the path name, which is its decoded second field.
+func (e *Evidence) parsePathLine(name string, fields []string) error {
 	switch kind := fields[0]; {
+	case kind == "link" && len(fields) == 3:
+		target, err := decode(fields[2])
+		e.links[name] = target
+
+		return cmp.Or(err, validate.Path(target))
+
+	case kind == "unreadable" && len(fields) == 3:
+		reason, err := decode(fields[2])
+		return cmp.Or(err, fmt.Errorf("%s %w: %.80q", name, ErrUnreadable, reason))
+
 	case kind == "dir" && len(fields) == 4:
 		state := dirState(fields[2])
 		if !slices.Contains([]dirState{dirMissing, dirEmpty, dirUsed, dirLogs}, state) {
 			return errMalformed
 		}
 
-		e.dirs[name] = directory{state, fields[3]}
+		e.dirs[name] = directory{state: state, stamp: fields[3]}
 
 		return validate.Text(fields[3])
+
+	case kind == "unknown" && len(fields) == 3 && e.dirs[name].state != "":
+		dir := e.dirs[name]
+		var err error
+		dir.unknown, err = decode(fields[2])
+		e.dirs[name] = dir
+
+		return err
 
 	case kind == "file" && len(fields) == 4:
 		modified, err := parseSeconds(fields[2])
@@ -257,10 +297,30 @@ func (e *Evidence) namedDirs() []string {
 	}
 
 	for _, s := range e.starts {
-		dirs = append(dirs, dataDirOf(s.database))
+		dirs = append(dirs, dataDirOf(e.resolve(s.database)))
 	}
 
 	return dirs
+}
+
+// resolve returns the target of a directory that a file or a claim names.
+func (e *Evidence) resolve(dir string) string {
+	if parent := e.links[dataDirOf(dir)]; parent != "" && dataDirOf(dir) != dir {
+		return path.Join(parent, proxyDir)
+	}
+
+	return e.links.Resolve(dir)
+}
+
+func (e *Evidence) resolveAll(dirs []string) []string { return lists.Map(dirs, e.resolve) }
+
+// resolveConfig resolves the directories of a configuration.
+func (e *Evidence) resolveConfig(c config) config {
+	c.database = e.resolve(c.database)
+	c.extraDirs = e.resolveAll(c.extraDirs)
+	c.logDirs = e.resolveAll(c.logDirs)
+
+	return c
 }
 
 // dataDirOf returns the data directory that a database directory is part of.

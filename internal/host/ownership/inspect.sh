@@ -1,9 +1,13 @@
 : ebb-collects-evidence
 # Prints the evidence in the directories that are given as arguments. It changes nothing.
+# A directory that leads through a symbolic link, or is prefixed with "=", is only resolved.
 # Paths and contents are in base64, so that no file can forge a line.
 #
 #   now  SECONDS
+#   link PATH TARGET
 #   dir  PATH missing|empty|logs|used STAMP
+#   unknown PATH NAME
+#   unreadable PATH ERROR
 #   file PATH MTIME CONTENT
 #   log  DIRECTORY LINES
 #   end
@@ -65,11 +69,47 @@ print_log() {
     echo "log $(encode "$dir") $(encode "$lines")"
 }
 
+# Fails if the path has no link. The dot preserves a newline at the end of the name.
+print_link() {
+  target=$(readlink -mn -- "$1" && echo .) && [ "${target%.}" != "$1" ] &&
+    echo "link $(encode "$1") $(encode "${target%.}")"
+}
+
+# Prints the first entry of a directory that neither tiup, TiKV nor TiFlash creates (tiup 1.16, TiKV and TiFlash 8.5).
+print_unknown() {
+  for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
+    [ -e "$entry" ] || [ -L "$entry" ] || continue
+    case ${entry##*/} in
+    bin | bin.old.* | conf | scripts | tls | log | data | lost+found) ;;
+    db | raft | raft-engine | snap | import | tablets | tablet_snap | log-backup-temp | last_tikv.toml | LOCK) ;;
+    space_placeholder_file | panic_mark_file | *.dict | *.raftlog | *.raftlog.reserved | *.rewrite) ;;
+    flash | kvstore | metadata | page | tmp | status | flags | format_schemas | user_files) ;;
+    tikv*.log* | tiflash*.log* | *_exporter*.log* | rocksdb*.info | raftdb*.info) ;;
+    *)
+      echo "unknown $(encode "$1") $(encode "${entry##*/}")"
+      return
+      ;;
+    esac
+  done
+}
+
 inspect() {
   echo "now $(date +%s)"
-  for dir; do
+  for argument; do
+    dir=${argument#=}
+    if print_link "$dir"; then
+      # Its parents show which part of the path is the link.
+      while dir=${dir%/*} && [ -n "$dir" ] && print_link "$dir"; do :; done
+      continue
+    fi
+    [ "$dir" = "$argument" ] || continue
     if [ ! -e "$dir" ] && [ ! -L "$dir" ]; then
-      echo "dir $(encode "$dir") missing -"
+      # The test also fails on a broken disk, and without the permission to search a parent.
+      error=$(LC_ALL=C stat -c '' -- "$dir" 2>&1)
+      case $error in
+      *': No such file or directory' | *': Not a directory') echo "dir $(encode "$dir") missing -" ;;
+      *) echo "unreadable $(encode "$dir") $(encode "${error##*: }")" ;;
+      esac
       continue
     fi
     state=$(state "$dir")
@@ -81,6 +121,7 @@ inspect() {
     find -H "$dir" -xdev -maxdepth 4 \( -name last_tikv.toml -o -path '*/db/IDENTITY' -o -path '*/scripts/run_*.sh' \) \
       -exec sh -c "$print_file" sh {} +
     sh -c "$print_file" sh "$dir"/scripts/run_*.sh "$dir/conf/tikv.toml" "$dir/conf/tiflash.toml"
+    print_unknown "$dir"
     print_log "$dir" tikv
     print_log "$dir" tiflash_tikv
   done

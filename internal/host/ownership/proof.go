@@ -3,8 +3,12 @@ package ownership
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
+
+	"ebb/internal/x/lists"
+	"ebb/topology"
 )
 
 // Proof permits the removal of one directory. The zero value permits nothing: its path is empty.
@@ -62,8 +66,8 @@ func (e *UnprovenError) Error() string {
 	return "nothing proves that " + e.Dir + " belongs to this store: " + e.Reason
 }
 
-// Prove returns the proof that a directory and everything in it belongs to the claimed store.
-// The error is a [*ConflictError] or an [*UnprovenError].
+// Prove returns the proof that a directory and everything in it belongs to the claimed store. dir must
+// be a resolved path. The error is a [*ConflictError] or an [*UnprovenError].
 func (r *Report) Prove(dir string) (Proof, error) {
 	found, inspected := r.evidence.dirs[dir]
 	if !inspected {
@@ -120,6 +124,10 @@ func (r *Report) attribute(dir string) (evidence string, basis Basis, missing st
 		return "", 0, "it contains the start script of another instance: " + script
 	}
 
+	if r.mayBeShared(dir) {
+		return "", 0, fmt.Sprintf("it is the target of a symbolic link, and may have files of others, such as %q", r.evidence.dirs[dir].unknown)
+	}
+
 	isDataDir := false
 
 	for _, database := range r.databasesIn(dir) {
@@ -141,6 +149,8 @@ func (r *Report) attribute(dir string) (evidence string, basis Basis, missing st
 	}
 
 	switch named := r.namedBy(dir); {
+	case r.IsRedirected(dir):
+		return "", 0, "it is the target of a symbolic link, and may have files of others"
 	case named == "":
 		return "", 0, "it has no database, and no file of the store refers to it"
 	case basis == Database:
@@ -210,12 +220,73 @@ func (r *Report) namedBy(dir string) string {
 			continue
 		}
 
-		if dir == c.ExporterDir || slices.Contains(e.scriptLogDirs(c.ExporterDir, exporter), dir) {
+		if dir == c.ExporterDir || slices.Contains(e.resolveAll(e.scriptLogDirs(c.ExporterDir, exporter)), dir) {
 			return "the start script of " + exporter + " refers to the directory"
 		}
 	}
 
 	return ""
+}
+
+// Links returns the inspected paths that lead through a symbolic link.
+func (r *Report) Links() topology.Links { return r.evidence.links }
+
+// IsRedirected reports whether a link leads to dir that does not also lead to the proven database or deploy directory
+// of the store. Such a link can point anywhere, so a file that names the link is no evidence for its target.
+func (r *Report) IsRedirected(dir string) bool {
+	proven := lists.Map(r.provenDatabases(), r.dataDir)
+	if r.isDeployed() {
+		proven = append(proven, r.claim.DeployDir)
+	}
+
+	if slices.Contains(proven, dir) {
+		return false
+	}
+
+	for name, target := range r.Links() {
+		if target == dir && !r.sharesParentLink(name, proven) {
+			return true
+		}
+	}
+
+	return false
+}
+
+// mayBeShared reports whether a link leads to a directory with entries that no store creates. Only a database or
+// a deploy directory below a linked parent is exempt, because tiup has created it for the store.
+func (r *Report) mayBeShared(dir string) bool {
+	isOwn := dir == r.claim.DeployDir || slices.Contains(lists.Map(r.provenDatabases(), r.dataDir), dir)
+
+	for name, target := range r.Links() {
+		if target == dir && (r.lastLink(name) == name || !isOwn) {
+			return r.evidence.dirs[dir].unknown != ""
+		}
+	}
+
+	return false
+}
+
+// sharesParentLink reports whether the last link in a path is a parent that also leads to a proven directory.
+func (r *Report) sharesParentLink(name string, proven []string) bool {
+	link := r.lastLink(name)
+
+	for other, target := range r.Links() {
+		if link != name && slices.Contains(proven, target) && r.lastLink(other) == link {
+			return true
+		}
+	}
+
+	return false
+}
+
+// lastLink returns the longest prefix of a path that is itself a symbolic link.
+func (r *Report) lastLink(name string) string {
+	links := r.Links()
+	for name != path.Dir(name) && links.Resolve(name) == path.Join(links.Resolve(path.Dir(name)), path.Base(name)) {
+		name = path.Dir(name)
+	}
+
+	return name
 }
 
 func (r *Report) lastStartIn(logDir string) *start {

@@ -62,7 +62,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(hosts)) {
-		if h := hosts[key]; !h.Clean && !h.Destroyed {
+		if h := hosts[key]; !h.Clean && !h.Abandoned {
 			history.Hosts = append(history.Hosts, h)
 		}
 	}
@@ -77,7 +77,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 // StoreHistory is the outcome of the scale-in of one store.
 type StoreHistory struct {
 	state.StoreRef
-	// State is Offline, Tombstone, "not clean", "removed", "destroyed", "Up again" or "not in PD".
+	// State is Offline, Tombstone, "not clean", "removed", "abandoned", "Up again" or "not in PD".
 	State string `json:"state"`
 	// Started and StartedBy are omitted if another tool started the scale-in.
 	Started   time.Time `json:"begun,omitzero"`
@@ -173,8 +173,8 @@ func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 	case host.Clean && (now == nil || hosts.IsClean(now)):
 		s.State, s.Ended, s.EndedBy = "removed", host.Since, host.Actor
 
-	case host.Destroyed:
-		s.State, s.Ended, s.EndedBy = "destroyed", host.Since, host.Actor
+	case host.Abandoned:
+		s.State, s.Ended, s.EndedBy = "abandoned", host.Since, host.Actor
 
 	case host.ID != 0:
 		s.State = StateNotClean

@@ -114,7 +114,7 @@ func findUncleaned(ctx context.Context, sess *session.Session) map[cluster.Store
 
 	list := make(map[cluster.StoreID]bool)
 	for _, h := range hosts {
-		list[h.ID] = !h.Clean && !h.Destroyed
+		list[h.ID] = !h.Clean && !h.Abandoned
 	}
 
 	return list

@@ -46,6 +46,8 @@ type Fencer struct {
 	Occupants func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants
 	// Named are the node names from the command line.
 	Named []string
+	// KeepMonitoring is repeated in recommended commands.
+	KeepMonitoring bool
 
 	// Window is how long heartbeats are observed. It must be at least MinWindow.
 	Window time.Duration
@@ -68,6 +70,8 @@ type Fencer struct {
 	lockErr error
 	// unfenced are the stores for which the user accepted RiskUnfenced.
 	unfenced []cluster.StoreID
+	// scaleIn is the alternative to a force-remove whose fence fails, or zero; see offerScaleIn.
+	scaleIn advice.Advice
 }
 
 // storeFence is a deployment that is being fenced.
@@ -146,6 +150,10 @@ func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 
 	default:
 		err = fmt.Errorf("%s is %s: %w", f, f.verdict, err)
+
+		if !all.scaleIn.IsZero() && !f.lastHeartbeat.IsZero() { // the store is silent, so its host is the obstacle
+			err = &change.PersistentError{Err: err, Remediation: advice.OneOf(all.scaleIn, advice.FromError(err, advice.Advice{})).Line()}
+		}
 	}
 
 	if slices.ContainsFunc(all.pending, func(other *storeFence) bool { return other.progress != "" }) {

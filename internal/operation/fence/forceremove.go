@@ -135,6 +135,7 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
 	f.Site.Request.Risks, o.fencer = o.Risks, f
+	f.KeepMonitoring = o.KeepMonitoring
 	f.Site.Request.Teardowns = evidence.NewRequest(ctx, sess, f.Nodes).Teardowns
 
 	plan, err := f.PlanForceRemove(ctx, pdctl)

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/plan/preflight"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -60,6 +61,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	f.acceptRisks()
 	f.warnUnreplaced()
 	f.addFindings(diagnose.Check(f.Site.Snap, f.Site.Request.Cluster, "unsafe-recovery")...)
+	f.offerScaleIn()
 
 	p.Unfenced = f.unfenced
 
@@ -206,6 +208,40 @@ func (f *Fencer) acceptRisks() {
 	unused := preflight.AcceptRisks(f.builder.Plan.Findings, f.Site.Request.Risks)
 	if len(f.pending) == len(f.all) { // otherwise an interrupted run may have used them
 		f.addFindings(unused...)
+	}
+}
+
+// offerScaleIn puts a scale-in first in the advice for each host that cannot be fenced. A scale-in needs nothing from
+// the host, and can be cancelled. It is offered only if the other checks show that PD can replace the peers.
+func (f *Fencer) offerScaleIn() {
+	findings := f.builder.Plan.Findings
+	others := lists.Without(findings, func(found finding.Finding) bool { return found.Name == "fencing" })
+	isStuck := slices.ContainsFunc(others, func(found finding.Finding) bool { return found.Name == "replacement" || found.Accepted })
+
+	if isStuck || finding.Verdict(others) != finding.OK {
+		return
+	}
+
+	command := advice.ScaleIn.On(f.Site.Request.Cluster).With(advice.ThenPrune, advice.CleanupNever)
+
+	for _, one := range f.pending {
+		if one.Node == "" || one.isReplaced() { // there is no node to remove
+			return
+		}
+
+		command = command.WithStores(one.StoreID)
+	}
+
+	if f.KeepMonitoring {
+		command = command.With(advice.KeepMonitoring)
+	}
+
+	f.scaleIn = advice.New("scale in without deleting files, which needs no fence and can be cancelled: %v", command)
+
+	for i, found := range findings {
+		if found.Result == finding.Problem && !found.Accepted {
+			findings[i].Next = advice.OneOf(f.scaleIn, found.Next)
+		}
 	}
 }
 

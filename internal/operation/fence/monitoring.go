@@ -97,7 +97,7 @@ func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
 		}
 
 		gone[one.Instance] = true
-		if topology.PlanDeletion(t, one.Instance, gone, f.Site.Tenants).ExporterUnits != nil {
+		if topology.PlanDeletion(t, one.Instance, gone, f.Site.Tenants, nil).ExporterUnits != nil {
 			hosts = append(hosts, one.Instance.Host)
 		}
 	}

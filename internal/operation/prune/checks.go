@@ -12,46 +12,53 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
 	"ebb/sshexec"
 	"ebb/topology"
 )
 
-// runChecks inspects the host and runs all preflight checks for the store.
+// runChecks inspects the host, runs all preflight checks for the store, and decides whether its files stay.
 func (td *Teardown) runChecks(ctx context.Context) {
 	runner, err := td.inspect(ctx)
-	td.Findings = append(td.Findings, td.checkDrained(ctx, td.planner.counts))
+	drained := td.checkDrained(ctx, td.planner.counts)
 
-	if err != nil {
-		td.Unreachable = host.IsUnreachable(err)
-		td.reportUninspected(err, runner != nil)
+	td.checkHost(err)
 
-		return
+	if err != nil && runner != nil && td.planner.Cleanup != job.CleanupNow {
+		td.checkUnitWithoutFiles(ctx, runner)
 	}
-
-	failures := td.proveDeletions()
-
-	if failures != nil && td.planner.Destroyed { // the machine or its disk has been replaced
-		td.facts = nil
-		td.AddFinding(finding.Warning, "host",
-			fmt.Sprintf("nothing will be stopped or deleted on %s: %v", td.SSHAddress, failures[0]), advice.Advice{})
-
-		return
-	}
-
-	td.reportOwnership(failures)
-	td.keepUnprovenExporters()
 
 	if td.Site.Snap.Store(td.StoreID).Gone() { // otherwise checkDrained has already refused
 		td.checkProcess(ctx, runner)
 	}
 
+	td.decideCleanup(err)
+	td.Findings = slices.Insert(td.Findings, 0, drained)
+}
+
+// checkHost runs the checks that do not depend on the migration. err is the result of the inspection.
+func (td *Teardown) checkHost(err error) {
+	if err != nil {
+		td.reportUninspected(err)
+		return
+	}
+
+	failures := td.proveDeletions()
+	td.reportOwnership(failures)
+	td.checkOtherClaims()
+
+	if td.isForeign { // the other checks would describe the other store
+		return
+	}
+
+	td.keepUnprovenExporters()
 	td.warnKept()
 	td.warnRemaining()
-	td.checkOtherClaims()
 	td.checkUnit()
 	td.checkDataMounted()
+	td.checkDataLinks()
 
 	for _, dir := range td.deletionPlan.Deletions {
 		td.checkDir(dir)
@@ -60,9 +67,8 @@ func (td *Teardown) runChecks(ctx context.Context) {
 	switch {
 	case failures != nil:
 
-	case !td.isStoreFound() && td.planner.Approved: // the approved plan had no such warning
-		td.refuse("host", td.describeNotFound(),
-			advice.New("if its old disk is gone for good: %v", td.Site.PruneWith.WithNodes(td.Key())))
+	case !td.isStoreFound() && td.planner.Approved: // nobody would see a warning
+		td.refuse("host", td.describeNotFound(), advice.Advice{})
 
 	case !td.isStoreFound():
 		td.AddFinding(finding.Warning, "host", td.describeNotFound(),
@@ -74,6 +80,22 @@ func (td *Teardown) runChecks(ctx context.Context) {
 			fmt.Sprintf("all files and processes to be removed on %s belong to %s only", td.SSHAddress, td.name()),
 			advice.Advice{})
 	}
+}
+
+// checkUnitWithoutFiles checks who owns the unit on a host whose directories cannot be read.
+func (td *Teardown) checkUnitWithoutFiles(ctx context.Context, runner host.Runner) {
+	if !td.isInTopology() {
+		return
+	}
+
+	if td.facts, _ = td.Inspect(ctx, runner, host.InspectProcesses); td.facts == nil { // the first error is reported
+		return
+	}
+
+	td.ownership = cmp.Or(td.ownership, new(ownership.Evidence).Check(td.claim(td.planner.counts.StoreList)))
+	td.reportOwnership(td.proveDeletions())
+	td.checkOtherClaims()
+	td.checkUnit()
 }
 
 func (td *Teardown) describeNotFound() string {
@@ -93,7 +115,7 @@ func (td *Teardown) refuse(name, summary string, next advice.Advice, evidence ..
 // now belong to another machine, which would also look clean.
 func (td *Teardown) isStoreFound() bool {
 	switch {
-	case td.facts == nil:
+	case td.facts == nil, td.isForeign:
 		return false
 
 	case td.ownership.Found(), td.hasConfirmedDir():
@@ -124,60 +146,49 @@ func (td *Teardown) isResuming() bool {
 }
 
 func (td *Teardown) hasData() bool {
-	return slices.ContainsFunc(td.Instance.DataDirs, func(dir string) bool { return td.facts.Dirs[dir].HasData })
+	return slices.ContainsFunc(td.dataDirs(), func(dir string) bool { return td.facts.Dirs[dir].HasData })
 }
 
 // reportUninspected adds the finding for a host that could not be inspected.
-func (td *Teardown) reportUninspected(err error, loggedIn bool) {
-	result, summary := finding.Unknown, fmt.Sprintf("could not inspect host %s of %s", td.SSHAddress, td.name())
-	command := td.Site.PruneWith.WithNodes(td.name())
+func (td *Teardown) reportUninspected(err error) {
+	td.Unreachable = host.IsUnreachable(err)
+	td.isDown = errors.Is(err, sshexec.ErrUnreachable)
 
-	next := advice.OneOf(
-		advice.Text("restore SSH access"),
-		advice.New("to clean it up later: %v", command.With(advice.SkipUnreachable)),
-		advice.New("if the machine was destroyed: %v", command.With(advice.Destroyed)))
+	summary, next := fmt.Sprintf("could not inspect host %s of %s", td.SSHAddress, td.name()), td.AdviseOnLogin(err)
 
-	switch unknown := errors.Is(err, errNoDeployDir); {
-	// A failed login is expected: another machine with another host key may have the address.
-	case td.planner.Destroyed && (!loggedIn || unknown):
-		result, next = finding.Warning, advice.Advice{}
-		summary = "no files of " + td.name() + " will be deleted, because ebb cannot inspect its host"
-
-	case unknown:
-		result = finding.Warning
+	switch {
+	case td.successor != nil:
+		summary = err.Error()
+	case errors.Is(err, errNoDeployDir):
 		summary = fmt.Sprintf("%s still needs manual cleanup on %s: %v", td.name(), td.SSHAddress, err)
 		next = advice.Text("delete its service and data on the host. Leave the Tombstone record in PD, where it expires " +
 			"after 30 days (PD 6.5 and later): removing it by hand can crash the PD leader if PD has evicted a Tombstone store as slow")
-
-	case !errors.Is(err, sshexec.ErrUnreachable): // the host is up, so it cannot be skipped
-		next = td.AdviseOnLogin(err)
-
-	case td.planner.SkipUnreachable, td.Node == "": // a store without a node was deferred by an earlier run
-		result, next = finding.Warning, advice.Advice{}
-		summary = fmt.Sprintf("%s still needs cleanup: its host %s is unreachable", td.name(), td.SSHAddress)
-
-		if td.StoreID != 0 && td.Site.Snap.Store(td.StoreID) == nil { // otherwise addTombstoneRemoval gives this advice
-			next = advice.New("if the machine was destroyed: %v", td.Command(advice.Prune).With(advice.Destroyed))
-		}
 	}
 
-	td.AddFinding(result, "host", summary, next, err.Error())
+	td.AddFinding(finding.Unknown, "host", summary, next, err.Error())
 }
 
-// byHand is the advice when ebb cannot determine who owns the directories.
-const byHand = "find out which store owns the data, then delete it manually"
+// The names of the checks that decide more than whether the files may be deleted.
+const (
+	// drainedCheck fails if the store may still be in use. Its node then stays, whatever the value of --cleanup.
+	drainedCheck = "drained"
+	// statusCheck is inconclusive if a running process does not report its Regions. It is then not stopped.
+	statusCheck = "status"
+	// identityCheck fails if the unit may belong to something else. It is then not stopped.
+	identityCheck = "identity"
+)
 
 // checkOtherClaims refuses if another store or cluster may own the directories.
 func (td *Teardown) checkOtherClaims() {
 	for _, other := range td.candidates {
-		td.refuse("paths",
+		td.refuse(identityCheck,
 			fmt.Sprintf("PD also has store %d at its address, so the data may belong to either store",
 				other.ID),
-			advice.Text(byHand))
+			advice.Advice{})
 	}
 
 	if td.Site.TenantsErr != nil {
-		td.refuse("paths", td.Site.TenantsErr.Error(), advice.Text(byHand))
+		td.refuse("paths", td.Site.TenantsErr.Error(), advice.Text("correct that topology"))
 	}
 
 	all := append(slices.Clone(td.Site.Tenants), td.Site.Topology)
@@ -188,21 +199,24 @@ func (td *Teardown) checkOtherClaims() {
 			hasSameUnit := here(other.Host) && other.Unit == td.Instance.Unit
 			hasSameAddress := other.Role.IsStore() && topology.SameAddress(other.StoreAddress, td.facts.Value("started"))
 
-			if !td.isInTopology() && (hasSameUnit || hasSameAddress) {
-				td.refuse("paths",
-					fmt.Sprintf("%s has replaced it in %s and is not running", other.ID, t.File), advice.Text(byHand))
+			// Without proof of its own data, the store can also have been replaced while its node is still listed.
+			isReplaced := !td.isInTopology() || t != td.Site.Topology && !td.ownership.Found()
+
+			if isReplaced && (hasSameUnit || hasSameAddress) {
+				td.isForeign = !td.ownership.Found()
+				td.refuse(identityCheck, fmt.Sprintf("%s of %s has replaced it", other.ID, cmp.Or(t.ClusterName, t.File)), advice.Advice{})
 			}
 		}
 	}
 
 	if td.UsesForeignPD(td.facts) && !td.ownership.HasOwnPD(strings.Split(td.facts.Value("pds"), ",")) {
-		td.refuse("identity", "it is configured with a PD that is not in this cluster: "+td.facts.Value("pds"),
-			advice.Text("find out which cluster owns it; if it belongs to this cluster, delete it manually"))
+		td.refuse(identityCheck, "it is configured with a PD that is not in this cluster: "+td.facts.Value("pds"),
+			advice.Advice{})
 	}
 
 	if err := td.CheckAddressFree(td.planner.counts.Stores, td.facts.Value("started")); err != nil {
-		td.refuse("identity",
-			err.Error(), advice.Text("leave the old record in PD until that store is also removed"))
+		td.refuse(identityCheck,
+			err.Error(), advice.Text("leave its files to that store"))
 	}
 }
 
@@ -212,30 +226,32 @@ func (td *Teardown) checkOtherClaims() {
 func (td *Teardown) checkUnit() {
 	const whose = "find out which instance owns the unit"
 
-	for name, u := range td.facts.Units {
-		file, usual := u["FragmentPath"], td.facts.Value("units")
-		if !u.IsMasked() && file != "" && path.Dir(file) != usual {
-			td.refuse("identity",
-				fmt.Sprintf("unit %s is loaded from %s, not from %s", name, file, usual), advice.Text(whose))
-		}
+	u := td.facts.Unit
+	if td.isLoadedElsewhere(u) {
+		td.refuse(identityCheck,
+			fmt.Sprintf("unit %s is loaded from %s, not from %s", td.Instance.Unit, u["FragmentPath"], td.facts.Value("units")), advice.Text(whose))
 	}
 
-	u := td.facts.Unit
 	if u.Exists() && !td.isStoreUnit(u) {
-		td.refuse("identity", fmt.Sprintf("unit %s does not run the store in %s", td.Instance.Unit, td.Instance.DeployDir),
+		td.refuse(identityCheck, fmt.Sprintf("unit %s does not run the store in %s", td.Instance.Unit, td.Instance.DeployDir),
 			advice.Text(whose), u.Program())
 	}
 
 	if processes := td.facts.Lines["process"]; !u.IsActive() && processes != nil {
-		td.refuse("identity", "unit "+td.Instance.Unit+" is not running, but a process is using its directories",
+		td.refuse("process", "unit "+td.Instance.Unit+" is not running, but a process is using its directories",
 			advice.Text("identify the process and stop it"), processes...)
 	}
 
 	if !u.IsActive() && td.facts.Ports != nil {
-		td.refuse("identity",
+		td.refuse("process",
 			fmt.Sprintf("unit %s is not running, but a process is listening on its ports %v", td.Instance.Unit, td.facts.Ports),
 			advice.Text("identify the listening process and stop it"))
 	}
+}
+
+// isLoadedElsewhere reports whether the file of a unit is not where tiup installs it.
+func (td *Teardown) isLoadedElsewhere(u host.Unit) bool {
+	return !u.IsMasked() && u["FragmentPath"] != "" && path.Dir(u["FragmentPath"]) != td.facts.Value("units")
 }
 
 // isStoreUnit reports whether an existing unit starts the store. If the topology does not name the unit, it
@@ -254,16 +270,18 @@ func (td *Teardown) isStoreUnit(u host.Unit) bool {
 // checkDataMounted refuses if the data is missing and can be on a disk that is not mounted. Otherwise missing
 // data means that the disk was wiped.
 func (td *Teardown) checkDataMounted() {
-	isMissing := func(dir string) bool { return !td.facts.Dirs[dir].Exists && slices.Contains(td.OwnDirs, dir) }
+	isMissing := func(dir string) bool {
+		return !td.facts.Dirs[dir].Exists && (slices.Contains(td.OwnDirs, dir) || td.ownership.IsRedirected(dir))
+	}
 
-	disk := td.facts.UnmountedDisk(td.Instance.DataDirs)
+	disk := td.facts.UnmountedDisk(slices.Concat(td.Instance.DataDirs, td.dataDirs()))
 	if !td.isResuming() { // after a reinstallation, fstab no longer lists the data disk
 		disk = cmp.Or(disk, td.facts.Value("disk"))
 	}
 
 	// prune removes the unit before any directory, so ebb cannot have deleted data while the unit file
 	// exists.
-	partial := td.facts.Unit["FragmentPath"] != "" && slices.ContainsFunc(td.Instance.DataDirs, isMissing)
+	partial := td.facts.Unit["FragmentPath"] != "" && slices.ContainsFunc(td.dataDirs(), isMissing)
 
 	if td.StoreID != 0 && disk != "" && (partial || !td.hasData()) {
 		td.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", td.SSHAddress, disk),
@@ -271,7 +289,17 @@ func (td *Teardown) checkDataMounted() {
 	}
 }
 
-// checkDir refuses to remove a directory that is reached through a symbolic link, contains a mount, or is
+// checkDataLinks refuses if a link leads to missing data that ebb cannot have deleted. fstab does not list every disk.
+func (td *Teardown) checkDataLinks() {
+	for _, dir := range td.dataDirs() {
+		if !td.facts.Dirs[dir].Exists && td.ownership.IsRedirected(dir) && !td.isResuming() && td.StoreID != 0 {
+			td.refuse("paths", "its data directory is a link to "+dir+", which does not exist",
+				advice.Text("mount the disk, or remove the link if the data is gone"))
+		}
+	}
+}
+
+// checkDir refuses to remove a directory that has become a symbolic link, is read-only, contains a mount, or is
 // used by a remaining instance.
 func (td *Teardown) checkDir(dir topology.Directory) {
 	seen, at := td.facts.Dirs[dir.Path], fmt.Sprintf("%s directory %s", dir.Why, dir.Path)
@@ -280,8 +308,11 @@ func (td *Teardown) checkDir(dir topology.Directory) {
 	}
 
 	if seen.Resolved != dir.Path {
-		td.refuse("paths", at+" resolves through a symbolic link to "+seen.Resolved,
-			advice.Text("if nothing else uses the link target, remove it manually"))
+		td.refuse("paths", at+" resolves through a symbolic link to "+seen.Resolved, advice.Text("run the command again"))
+	}
+
+	if mount := td.facts.ReadOnlyMount(dir.Path); mount != "" {
+		td.refuse("paths", at+" is on a read-only file system", advice.Text("repair the disk, and mount "+mount+" for writing"))
 	}
 
 	for _, mount := range td.facts.Lines["mount"] {
@@ -298,16 +329,15 @@ func (td *Teardown) checkDir(dir topology.Directory) {
 
 	for _, other := range td.deletionPlan.Others {
 		if target := td.facts.Dirs[other].Resolved; host.IsWithin(target, seen.Resolved) {
-			td.refuse("paths", at+" contains "+target+", which is used by a remaining instance",
-				advice.Text("clean up this node manually, then run the command again"))
+			td.refuse("paths", at+" contains "+target+", which is used by a remaining instance", advice.Advice{})
 		}
 	}
 }
 
-// checkSharedDirs refuses to remove a directory that is shared with a postponed store.
+// checkSharedDirs refuses to remove a directory that is shared with a store whose files stay.
 func (td *Teardown) checkSharedDirs() {
 	for _, other := range td.planner.Teardowns {
-		if other.Postponed == nil || other.SSHAddress != td.SSHAddress {
+		if other == td || td.leavesFiles || other.Postponed == nil && !other.leavesFiles || other.SSHAddress != td.SSHAddress {
 			continue
 		}
 
@@ -319,5 +349,9 @@ func (td *Teardown) checkSharedDirs() {
 					advice.Text("prune that node first"))
 			}
 		}
+	}
+
+	if td.planner.Cleanup == job.CleanupLater && !td.leavesFiles {
+		td.decideCleanup(nil)
 	}
 }

@@ -19,17 +19,17 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *
 	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
 	later := lists.Where(now, (*Teardown).IsDeferred)
 	if pr.Unattended {
-		now, later = planner.Teardowns, lists.Without(planner.Teardowns, isReady)
+		now = planner.Teardowns
+		later = lists.Where(now, func(td *Teardown) bool { return td.IsDeferred() || !isReady(td) && !td.isAbandoned })
 	}
 
 	if len(later) > 0 {
-		planner.announceTeardowns(plan, "When ebb reaches the host again", later)
+		planner.announceTeardowns(plan, "Once the host can be cleaned", later)
 	}
 
 	confirmation := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
-		Stores:          entries(stores, planner, slices.Concat(shown, later)),
-		SkipUnreachable: pr.Options.SkipUnreachable,
-		Destroyed:       pr.Options.Destroyed,
+		Stores:  entries(stores, planner, slices.Concat(shown, later)),
+		Cleanup: pr.Options.Cleanup,
 	}}
 
 	_, laterDirs := locations(later)
@@ -52,8 +52,8 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *
 	case len(now) == 0:
 		confirmation.Question = "Remove the Tombstone records from PD?"
 
-	case pr.Options.Destroyed:
-		confirmation.Question = "Stop trying to delete the data of " + nodes + "?"
+	case !slices.ContainsFunc(now, (*Teardown).isInTopology):
+		confirmation.Question = "Finish the removal of " + nodes + "? No files will be deleted."
 
 	default:
 		confirmation.Question = "Remove " + nodes + " from the topology? No files will be deleted."

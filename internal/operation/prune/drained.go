@@ -98,7 +98,7 @@ func (p *Planner) waitForStableCounts(ctx context.Context) error {
 func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) finding.Finding {
 	summary, next, err := td.findUse(ctx, counts)
 	f := finding.Finding{
-		Name:   "drained",
+		Name:   drainedCheck,
 		Result: finding.Unknown,
 		Stores: []cluster.StoreID{td.StoreID},
 	}
@@ -107,6 +107,10 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 	switch leaderless := counts.Regions - counts.Leaders(); {
 	case summary != "":
 		f.Result, f.Summary, f.Next = finding.Problem, summary, next
+
+	case td.planner.AwaitsResume:
+		f.Summary = "PD was restored from a backup, and may not know all peers yet"
+		f.Next = advice.New("resume the scheduling first: %v", advice.PDResume.On(td.Site.Request.Cluster))
 
 	case err != nil:
 		f.Summary, f.Next = "could not count the peers of all Regions", advice.FromError(err, f.Next)
@@ -194,11 +198,25 @@ func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 // checkProcess verifies with the store's own process that it holds no Regions. PD may have marked it
 // Tombstone too early, and responses from PD can be forged.
 func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
+	// Only the host shows whose process has the address. A node without a store ID could be any store.
+	if td.StoreID != 0 && td.mayHaveOtherProcess() {
+		return
+	}
+
 	s := td.waitForEmptyStatus(ctx, runner)
+	isRunning := isListening(td.facts)
+
+	// The process may have just started. In a job, nobody is there to run the command again.
+	if s == nil && isRunning && td.planner.Approved && td.Site.Sleep(ctx, maxMetricLag) == nil {
+		now, err := td.Inspect(ctx, runner, host.InspectProcesses)
+		isRunning = err != nil || isListening(now)
+		s = td.waitForEmptyStatus(ctx, runner)
+	}
+
 	if s == nil {
 		// A Tombstone TiKV exits right after each start, so open ports are suspicious.
-		if td.facts.Unit["ActiveState"] == "active" && td.facts.Ports != nil {
-			td.AddFinding(finding.Unknown, "drained",
+		if isRunning {
+			td.AddFinding(finding.Unknown, statusCheck,
 				td.name()+" is still running, and ebb could not check whether it leads Regions: "+
 					"its status port does not respond",
 				advice.New(
@@ -210,14 +228,14 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 		return
 	}
 
-	own := slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.Retained)
+	own := slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.dataDirs(), td.Retained)
 	for _, kept := range td.deletionPlan.Refused {
 		own = append(own, kept.Path)
 	}
 
 	its := slices.ContainsFunc(own, func(dir string) bool { return host.IsWithin(s.DataDir, dir) })
 	if s.DataDir != "" && !its {
-		td.refuse("identity",
+		td.refuse(identityCheck,
 			"the process at its status port uses "+s.DataDir+", which is not one of its directories",
 			advice.Text("check whether another store is running at this address"))
 	}
@@ -225,17 +243,31 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	holds := humanize.Plural(s.Regions, "Region") + " and " + humanize.Plural(s.Leaders, "leader")
 
 	switch {
-	case isEmpty(s):
+	case isEmpty(s), td.StoreID != 0 && s.DataDir != "" && !its && (td.ownership == nil || !td.ownership.Found()):
 
 	case td.StoreID == 0: // PD may know this store under another address
-		td.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
+		td.refuse(drainedCheck, "PD has no store at this address, but the process there holds "+holds,
 			advice.New("leave it running, and find its store ID: %v", advice.Display.On(td.Site.Request.Cluster)))
 
+	case td.facts == nil:
+		td.refuse(drainedCheck, "PD reports it as Tombstone, but a process at its address holds "+holds,
+			advice.Text("restore SSH access, so that ebb can tell whose process that is"))
+
 	default:
-		td.refuse("drained", "PD reports it as Tombstone, but its process still holds "+holds,
+		td.refuse(drainedCheck, "PD reports it as Tombstone, but its process still holds "+holds,
 			advice.Text("check that this is the right PD; if it is, stop the process, keep its data, "+
 				"and run the command again in two minutes"))
 	}
+}
+
+// mayHaveOtherProcess reports whether a process at the store's address says nothing about the store. A conflict
+// alone does not show that, because values from PD can cause one.
+func (td *Teardown) mayHaveOtherProcess() bool {
+	if td.facts == nil {
+		return !td.isInTopology()
+	}
+
+	return td.isForeign && (!td.isInTopology() || td.UsesForeignPD(td.facts))
 }
 
 // waitForEmptyStatus polls the status of the store's process until it reports no Regions, for at most
@@ -264,6 +296,11 @@ func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) 
 	}
 
 	return s
+}
+
+// isListening reports whether the unit runs and has open ports. facts may be nil.
+func isListening(facts *host.Facts) bool {
+	return facts != nil && facts.Unit["ActiveState"] == "active" && facts.Ports != nil
 }
 
 func isEmpty(s *statusapi.StoreStatus) bool { return s.Regions == 0 && s.Leaders == 0 }

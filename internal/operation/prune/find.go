@@ -28,7 +28,7 @@ func Candidates(ctx context.Context, sess *session.Session) ([]topology.Node, er
 			return true
 		}
 
-		return canHaveData(sess.Snap, hosts, n.Store) && !hosts.Of(n.Store.ID).Destroyed
+		return canHaveData(sess.Snap, hosts, n.Store) && !hosts.Of(n.Store.ID).Abandoned
 	}
 
 	nodes := append(sess.Match(sess.Snap).All(), droppedByPD(sess.Snap, hosts)...)

@@ -1,6 +1,7 @@
 package prune
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,11 @@ import (
 	"strings"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/engine/job"
 	"ebb/internal/host"
+	"ebb/internal/host/ownership"
 	"ebb/internal/text/validate"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
@@ -35,6 +39,13 @@ func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 		}
 	}
 
+	// A hung disk would delay the next steps by minutes. Neither a repair nor a removal without deletions waits for it.
+	if td.planner.Cleanup == job.CleanupNever || td.isDead() {
+		if facts, err := td.Inspect(ctx, h, host.InspectProcesses); err != nil || facts.IsDiskHung() {
+			return h, cmp.Or(err, ownership.ErrDiskHung)
+		}
+	}
+
 	now := td.planner.counts.StoreList
 	if now.Stores == nil { // checkDrained is inconclusive in this case
 		now = td.Site.SnapshotStores()
@@ -52,13 +63,19 @@ func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 		}
 	}
 
-	for _, dir := range slices.Concat(td.deletionPlan.Others, td.Instance.DataDirs) {
+	for _, dir := range slices.Concat(td.deletionPlan.Others, td.dataDirs()) {
 		more = append(more, "="+dir)
 	}
 
 	td.facts, err = td.Inspect(ctx, h, host.InspectSizes, more...)
 
 	return h, err
+}
+
+// isDead reports whether the store has not left, and cannot vote.
+func (td *Teardown) isDead() bool {
+	s := td.Site.Snap.Store(td.StoreID)
+	return !s.Gone() && !td.Site.Snap.Can(s, cluster.Vote)
 }
 
 // findScript prints the unit and the data directories of the store deployed in $1. It reads TiKV's start
@@ -104,7 +121,7 @@ func (td *Teardown) findInstance(ctx context.Context, h host.Runner) error {
 
 		case "unknown":
 			td.refuse("paths",
-				td.Instance.DeployDir+" contains no tiup scripts, so ebb cannot locate the data", advice.Text(byHand))
+				td.Instance.DeployDir+" contains no tiup scripts, so ebb cannot locate the data", advice.Advice{})
 
 		case "data":
 			for dir := range strings.SplitSeq(value, ",") {

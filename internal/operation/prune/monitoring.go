@@ -2,15 +2,15 @@ package prune
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
+	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/host"
 	"ebb/internal/host/monitoring"
 	"ebb/internal/plan/change"
-	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/topology"
 )
@@ -30,15 +30,13 @@ type TargetEditor interface {
 	RetrySteps(ctx context.Context) []change.Step
 }
 
-// newTargetEditor returns the editor for the plan of a pass. It leaves out the servers on the machines that the
-// command declares destroyed.
-func (pr *Pruner) newTargetEditor(p *reconcile.Pass, site *host.Site) TargetEditor {
-	var destroyed []string
-	if pr.Options.Destroyed {
-		destroyed = lists.Map(p.Stores.Nodes(), func(n topology.Node) string { return session.MachineNames(&n)[0] })
-	}
+// newTargetEditor returns the editor for the plan of a pass. It leaves out the servers on the unreachable machines that
+// the plan abandons.
+func newTargetEditor(p *reconcile.Pass, planner *Planner) TargetEditor {
+	lost := lists.Where(planner.Teardowns, func(td *Teardown) bool { return td.isAbandoned && td.isDown })
+	hosts, _ := locations(lost)
 
-	return monitoring.NewEditor(site, p.WarnOnce, destroyed...)
+	return monitoring.NewEditor(planner.Site, p.WarnOnce, hosts...)
 }
 
 // mayRemoveTargets reports whether the cluster has a Prometheus server, and the command allows an edit.
@@ -90,11 +88,11 @@ func (td *Teardown) hostTargets() []string {
 	return monitoring.HostTargets(td.Site.Topology, td.Instance.Host, td.deletionPlan.ExporterUnits)
 }
 
-// hostsWithKeptTargets returns the hosts that the plan removes from the topology or declares destroyed without
+// hostsWithKeptTargets returns the hosts that the plan removes from the topology or abandons without
 // removing their exporters, and whose targets therefore stay.
 func (p *Planner) hostsWithKeptTargets() (hosts []string) {
 	for _, td := range lists.Where(p.Teardowns, isReady) {
-		if (td.Node != "" || p.Destroyed) && len(td.hostTargets()) > 0 && !td.isStoreFound() {
+		if (td.Node != "" || td.isAbandoned) && !td.isForeign && len(td.hostTargets()) > 0 && !td.cleansHost() {
 			hosts = lists.AppendNew(hosts, td.Instance.Host)
 		}
 	}
@@ -103,9 +101,9 @@ func (p *Planner) hostsWithKeptTargets() (hosts []string) {
 }
 
 // addTargetStep adds the step that removes targets from Prometheus. It precedes the step that stops their
-// processes, so that no alert can fire in between. If the store was found on its host, the last checks
+// processes, so that no alert can fire in between. The last checks
 // come first: a store that fails them stays monitored.
-func (td *Teardown) addTargetStep(targets []string, found bool) {
+func (td *Teardown) addTargetStep(targets []string) {
 	if len(targets) == 0 {
 		return
 	}
@@ -113,13 +111,16 @@ func (td *Teardown) addTargetStep(targets []string, found bool) {
 	step := td.planner.Monitoring.Step(&td.Deployment, targets)
 
 	td.addStep(step, func(ctx context.Context) error {
-		if found {
-			if err := td.prepareHost(ctx); err != nil {
-				return err
-			}
+		_, err := td.recheckDrained(ctx)
+		if err == nil && td.cleansHost() {
+			err = td.runOnHost(ctx, func(context.Context) error { return nil })
 		}
 
-		_, err := step.Do(ctx)
+		if _, isSkipped := errors.AsType[*change.SkipError](err); err != nil && !isSkipped {
+			return err
+		}
+
+		_, err = step.Do(ctx)
 
 		return err
 	})
@@ -129,7 +130,9 @@ func (td *Teardown) addTargetStep(targets []string, found bool) {
 func (p *Planner) describeTargets(teardowns []*Teardown) string {
 	var targets []string
 	for _, td := range teardowns {
-		targets = lists.AppendNew(targets, slices.Concat(td.storeTargets(), td.hostTargets())...)
+		if targets = lists.AppendNew(targets, td.storeTargets()...); p.Cleanup != job.CleanupNever {
+			targets = lists.AppendNew(targets, td.hostTargets()...)
+		}
 	}
 
 	if len(targets) == 0 {

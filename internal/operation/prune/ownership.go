@@ -54,7 +54,7 @@ func (td *Teardown) diskRecord() state.Disk { return td.planner.Disks.Of(td.Stor
 // inspectOwnership collects the evidence in every directory that the store is known to have had. now must
 // have been read immediately before.
 func (td *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
-	evidence, err := ownership.Inspect(ctx, h, td.knownDirs())
+	evidence, err := ownership.Inspect(ctx, h, td.knownDirs(), td.deletionPlan.ProtectedPaths()...)
 	if err != nil {
 		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
 	}
@@ -64,7 +64,7 @@ func (td *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now hos
 	// The store can have data where the topology no longer points, after an edit of data_dir.
 	in := *td.Instance
 	for _, dir := range td.ownership.DataDirs() {
-		if _, err := td.ownership.Prove(dir); err == nil && !slices.Contains(in.DataDirs, dir) {
+		if _, err := td.ownership.Prove(dir); err == nil && !slices.Contains(td.dataDirs(), dir) {
 			in.DataDirs = append(slices.Clone(in.DataDirs), dir)
 		}
 	}
@@ -87,16 +87,28 @@ func (td *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 		return err
 	}
 
-	if view.Value("machine") != td.facts.Value("machine") || view.Value("started") != td.facts.Value("started") {
-		return changed("the machine or its deployment")
+	for _, key := range []string{"machine", "started", "pds"} {
+		if view.Value(key) != td.facts.Value(key) {
+			return changed("the machine or its deployment")
+		}
 	}
 
-	evidence, err := ownership.Inspect(ctx, h, td.knownDirs())
+	if td.leavesFiles {
+		return nil
+	}
+
+	evidence, err := ownership.Inspect(ctx, h, td.knownDirs(), td.deletionPlan.ProtectedPaths()...)
 	if err != nil {
 		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
 	}
 
 	report := evidence.Check(td.claim(now))
+
+	for _, name := range slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.Instance.OtherDirs, td.deletionPlan.ProtectedPaths()) {
+		if report.Links()[name] != td.links()[name] {
+			return changed("the symbolic link in " + name)
+		}
+	}
 
 	for _, dir := range td.DeletedDirs() {
 		if proof, err := report.Prove(dir); err != nil || proof.Stamp() != td.proofs[dir].Stamp() {
@@ -136,6 +148,7 @@ func (td *Teardown) claim(now host.StoreList) ownership.Claim {
 
 	if td.isInTopology() {
 		claim.TopologyDirs = td.Instance.DataDirs
+		claim.RunningOn = td.runningOn
 	}
 
 	for _, dir := range td.planner.Confirmed {
@@ -165,7 +178,7 @@ func (td *Teardown) proveDeletions() []error {
 		}
 	}
 
-	for _, dir := range append(slices.Clone(td.Instance.DataDirs), td.Instance.DeployDir) {
+	for _, dir := range append(td.dataDirs(), td.links().Resolve(td.Instance.DeployDir)) {
 		isDeleted := slices.ContainsFunc(td.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
 		isShared := slices.ContainsFunc(td.deletionPlan.Others, func(other string) bool { return host.IsWithin(other, dir) })
 
@@ -180,15 +193,12 @@ func (td *Teardown) proveDeletions() []error {
 // reportOwnership adds the result of proveDeletions to the checks. Conflicting evidence fails the check,
 // and missing evidence makes it inconclusive.
 func (td *Teardown) reportOwnership(failures []error) {
-	command := td.Site.PruneWith.WithNodes(cmp.Or(td.Node, td.Key()))
-	destroyed := advice.New("if the store's disk no longer exists, skip this host: %v",
-		command.With(advice.Destroyed))
-
 	for _, err := range failures {
 		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
+			td.isForeign = !td.ownership.Found()
 			td.refuse(CheckOwnership,
 				fmt.Sprintf("%s on %s does not belong to this store: %s", conflict.Dir, td.Instance.ManageHost, conflict.Reason),
-				advice.OneOf(destroyed, advice.Text("if you know that the data is not needed, delete it manually first")))
+				advice.Advice{})
 
 			return
 		}
@@ -209,27 +219,23 @@ func (td *Teardown) reportOwnership(failures []error) {
 
 	td.AddFinding(finding.Unknown, CheckOwnership,
 		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", td.name(), td.Instance.ManageHost, strings.Join(unproven, ", ")),
-		advice.OneOf(td.adviseConfirming(command, unproven), destroyed),
+		td.adviseConfirming(unproven),
 		reasons...)
 }
 
 // adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
-func (td *Teardown) adviseConfirming(command advice.Command, dirs []string) advice.Advice {
-	if td.KeepsData() {
-		command = command.With(advice.KeepData)
-	}
-
+func (td *Teardown) adviseConfirming(dirs []string) advice.Advice {
 	for _, dir := range td.DeletedDirs() {
 		if td.proofs[dir].Basis() == ownership.Confirmation {
 			dirs = append(dirs, dir)
 		}
 	}
 
-	for _, dir := range dirs {
-		command = command.With(advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String()))
-	}
+	options := lists.Map(dirs, func(dir string) advice.Option {
+		return advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String())
+	})
 
-	return advice.New("if you have verified the ownership: %v", command)
+	return advice.New("if you have verified the ownership: %v", td.finishWith(options...))
 }
 
 // reportProofs names the most significant evidence, and each directory that a person has confirmed.
@@ -259,7 +265,7 @@ func (td *Teardown) keepUnprovenExporters() {
 
 	isForeign := func(name string) bool {
 		u := td.facts.Units[name]
-		return u.Exists() && !u.IsMasked() && !u.RunsPath(dir+"/scripts/")
+		return u.Exists() && !u.IsMasked() && (!u.RunsPath(dir+"/scripts/") || td.isLoadedElsewhere(u))
 	}
 	isExporter := func(d topology.Directory) bool { return d.Why == topology.ExporterDir }
 	isUnproven := func(d topology.Directory) bool { return isExporter(d) && td.proofs[d.Path].Dir() == "" }
@@ -289,7 +295,7 @@ func (td *Teardown) warnRemaining() {
 		if !slices.ContainsFunc(td.deletionPlan.Refused, isKept) && !slices.ContainsFunc(td.Retained, isWithheld) {
 			td.AddFinding(finding.Warning, "paths",
 				fmt.Sprintf("%s will remain on %s: it may contain data of %s, but there is no proof of ownership", dir, td.Instance.ManageHost, td.name()),
-				td.adviseConfirming(td.Site.PruneWith.WithNodes(td.Key()), []string{dir}))
+				td.adviseConfirming([]string{dir}))
 		}
 	}
 }

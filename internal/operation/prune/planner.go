@@ -2,12 +2,12 @@ package prune
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/host/statusapi"
 	"ebb/internal/plan/change"
@@ -25,11 +25,12 @@ type Planner struct {
 	Site      *host.Site
 	Teardowns []*Teardown
 
-	// SkipUnreachable removes the nodes of unreachable hosts from the topology and defers their teardown.
-	SkipUnreachable bool
-	// Destroyed is the user's statement that the machines no longer exist. A machine that responds and has
-	// the store is still cleaned.
-	Destroyed bool
+	// Cleanup decides whether a node leaves the topology although its host is not cleaned.
+	Cleanup job.Cleanup
+	// IsSweep is set if the command names no stores. An unreachable host that was left for later then stays so.
+	IsSweep bool
+	// AwaitsResume is set between ebb pd restore and ebb pd resume.
+	AwaitsResume bool
 	// PostponeAll postpones every store that cannot be torn down now, instead of refusing the plan.
 	// Otherwise a store is postponed only if its host is unreachable while another host responds.
 	PostponeAll bool
@@ -46,7 +47,9 @@ type Planner struct {
 	// Confirmed are the directories that are removed although evidence is missing.
 	Confirmed []HostDir
 
-	// Monitoring is required if a scope has RemoveTargets.
+	// KeepMonitoring is repeated in recommended commands.
+	KeepMonitoring bool
+	// Monitoring is required by Plan if a scope has RemoveTargets.
 	Monitoring TargetEditor
 
 	// Status queries the status port of a store. It returns nil if there is no response.
@@ -70,6 +73,7 @@ func (p *Planner) Select(nodes []topology.Node) {
 			planner:    p,
 			candidates: n.Candidates,
 		}
+		td.finishWith = td.pruneCommand
 		td.startedOn = p.Site.Removed.Of(td.StoreID).StartedOn
 
 		if n.Instance != nil {
@@ -77,15 +81,8 @@ func (p *Planner) Select(nodes []topology.Node) {
 			td.removedFirst = maps.Clone(gone)
 			td.selectDeletions()
 		} else {
-			// If another store has taken the address, the host is not inspected. It can still be declared
-			// destroyed.
 			td.successor = topology.Successor(p.Site.Snap.Stores, n.Store)
 			if p.Site.Removed.IsClean(n.Store) {
-				continue
-			}
-
-			if td.successor != nil && !p.Destroyed {
-				p.Site.Notify(fmt.Sprintf("no files of store %d will be deleted: %s now uses its address", td.StoreID, td.successor))
 				continue
 			}
 
@@ -97,8 +94,8 @@ func (p *Planner) Select(nodes []topology.Node) {
 	}
 }
 
-// Leftover returns the reason why the host of a selected node will not be clean after the plan, or "" if
-// it will be clean or was declared destroyed.
+// Leftover returns the reason why the host of a selected node still needs cleanup after the plan, or "" if
+// it will be clean or abandoned.
 func (p *Planner) Leftover(n topology.Node) string {
 	for _, td := range p.Teardowns {
 		if n.Store != nil && td.StoreID == n.Store.ID || n.Store == nil && td.Node == n.Instance.ID {
@@ -106,11 +103,7 @@ func (p *Planner) Leftover(n topology.Node) string {
 		}
 	}
 
-	if p.Site.Removed.IsClean(n.Store) {
-		return ""
-	}
-
-	return "another store uses its address, so ebb cannot find its disk"
+	return ""
 }
 
 // Inspect reads PD and the hosts, and runs the preflight checks of each teardown. It changes nothing.
@@ -149,7 +142,9 @@ func (p *Planner) Plan() *change.Plan {
 	anyInspected := slices.ContainsFunc(p.Teardowns, (*Teardown).IsInspected)
 
 	// If every store fails its checks before any approval, refuse the plan: waiting would not help.
-	anyMayPass := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return finding.Verdict(td.Findings) != finding.Problem })
+	anyMayPass := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool {
+		return finding.Verdict(td.Findings) != finding.Problem && !td.needsPerson
+	})
 	postponesRefusals := p.PostponeAll && (p.Approved || anyMayPass)
 
 	for _, td := range p.Teardowns {
@@ -161,6 +156,10 @@ func (p *Planner) Plan() *change.Plan {
 		}
 
 		plan.Findings = append(plan.Findings, td.Findings...)
+
+		if td.Postponed != nil && p.Approved && !td.isInTopology() { // only the record lets a later prune find the store
+			td.addRecordStep(false)
+		}
 
 		endsClean := td.Postponed == nil && td.addSteps()
 		if s := p.Site.Snap.Store(td.StoreID); s != nil && !endsClean {

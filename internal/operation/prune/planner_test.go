@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
 	"ebb/internal/host/statusapi"
@@ -183,7 +184,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		}, refused, "", "a remaining instance"},
 		{"the other clusters are not known", func(p *fixture) {
 			p.Site.TenantsErr = clustertest.ErrLost
-		}, refused, "", "owns the data"},
+		}, refused, "", "correct that topology"},
 
 		{"another store is started there", func(p *fixture) {
 			p.StartAddress = p.AllStores[2].Address
@@ -260,19 +261,19 @@ func TestPruneWantsProof(t *testing.T) {
 		{"the data is of another cluster", func(p *fixture) {
 			p.Owner.ClusterID++
 			p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
-		}, refused, "", "--destroyed"},
+		}, refused, "", "--cleanup=never"},
 		{"the same, and no deletion was approved", func(p *fixture) {
 			p.Owner.ClusterID++
 			p.Scopes = map[string]Scope{"4": {}}
 		}, refused, "", "does not belong to this store"},
 		{"the same, and the machine of the store was destroyed", func(p *fixture) {
 			p.Owner.ClusterID++
-			p.Destroyed = true
+			p.Cleanup = job.CleanupNever
 		}, done, "topology", "stays listed"},
 		{"that needs approval", func(p *fixture) {
 			p.Owner.ClusterID++
-			p.Destroyed = true
-		}, done, "topology", "warning host nothing will be stopped or deleted"},
+			p.Cleanup = job.CleanupNever
+		}, done, "topology", "warning host no files of store 4"},
 		{"the data is replaced after the plan", func(p *fixture) {
 			p.AfterApproval = func() { p.Owner.ClusterID++ }
 		}, stopped, "", hosttest.TiKVData + " on 10.0.0.4:22 has changed"},
@@ -284,7 +285,7 @@ func TestPruneWantsProof(t *testing.T) {
 		{"a key locates a live store", func(p *fixture) {
 			p.forgeHostRecord(func(*topology.Instance) {})
 			p.Owner.ID = 1
-		}, refused, "", "as store 1"},
+		}, done, "", "as store 1"},
 		{"a key names the unit of a neighbour in the same directory", func(p *fixture) {
 			p.forgeHostRecord(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
 			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_pd.sh"
@@ -314,18 +315,18 @@ func TestPruneWantsProof(t *testing.T) {
 // PD's records stay until the host of every Tombstone store was verified clean.
 func TestPruneKeepsTheRecords(t *testing.T) {
 	runCases(t, newFixture, (*fixture).prune, []testCase{
-		{"its host is down", (*fixture).PowerOff, inconclusive, "", "--skip-unreachable"},
+		{"its host is down", (*fixture).PowerOff, inconclusive, "", "--cleanup=later"},
 		{"down, and skipped", func(p *fixture) {
 			p.PowerOff()
-			p.SkipUnreachable = true
+			p.Cleanup = job.CleanupLater
 		}, done, "topology", "stays listed"},
 		{"down, and destroyed", func(p *fixture) {
 			p.PowerOff()
-			p.Destroyed = true
+			p.Cleanup = job.CleanupNever
 		}, done, "topology", "stays listed"},
 		{"a destroyed machine needs approval", func(p *fixture) {
 			p.PowerOff()
-			p.Destroyed = true
+			p.Cleanup = job.CleanupNever
 		}, done, "topology", "warning host no files of"},
 		{"down, and postponed", func(p *fixture) {
 			p.PowerOff()
@@ -334,9 +335,9 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		{"its disk hangs", func(p *fixture) {
 			p.DiskHangs = true
 		}, inconclusive, "", "check the disk"},
-		{"a refused login is not skipped", func(p *fixture) {
-			p.LoginErr, p.SkipUnreachable = errors.New("no key"), true
-		}, inconclusive, "", "fix the SSH login"},
+		{"a refused login is left for later", func(p *fixture) {
+			p.LoginErr, p.Cleanup = errors.New("no key"), job.CleanupLater
+		}, done, "topology", "fix the SSH login"},
 		{"another machine has its address", func(p *fixture) {
 			p.Unit, p.Dirs, p.StartAddress = hosttest.NoUnit(), nil, ""
 		}, done, "topology", "no files of store 4"},
@@ -503,8 +504,8 @@ func TestPreviewToleratesLostResponse(t *testing.T) {
 	p.Site.LogIn = func(context.Context, string, bool) (host.Runner, error) { return unresponsiveHost{}, nil }
 	p.Select(p.NodesOf(4))
 
-	if silent, err := p.Preview(p.Context(), new(change.Plan), 0); len(silent) != 1 || err != nil {
-		t.Errorf("silent: %q, %v", silent, err)
+	if found := p.Preview(p.Context(), true); len(found) != 1 || found[0].Result != finding.Warning {
+		t.Errorf("want one warning, got %s", p.Describe(found))
 	}
 }
 

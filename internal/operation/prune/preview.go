@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -15,17 +14,18 @@ import (
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
-	"ebb/sshexec"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
-// Preview adds to the plan of a scale-in the deletions that follow once the stores of a pass are Tombstone.
-// It logs in to their hosts, so that a refused login is found now. It returns the entries that approve the
-// deletions, and a function to call after the approval, which records the identity of the data.
+// Preview adds to the plan of a scale-in the teardowns that follow once the stores of a pass are Tombstone. The plan
+// is a promise, so it has the results of all checks that do not depend on the migration. Preview returns the entries
+// that approve the deletions, and a function to call after the approval, which records the identity of the data.
 func (pr *Pruner) Preview(
 	ctx context.Context, p *reconcile.Pass, plan *change.Plan,
 ) (approved []job.StoreSpec, recordIdentity func(context.Context) error, err error) {
 	for _, s := range p.Stores {
-		if s.Node.Instance == nil && !s.HasLeft() {
+		if s.Node.Instance == nil && !s.HasLeft() && pr.Request.Deletes {
 			return nil, nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("%s is not in the topology, so ebb cannot determine which data --prune would delete", s.Node.Name()),
 				"scale it in without --prune; then run ebb prune, which searches the host for the data")
@@ -37,71 +37,99 @@ func (pr *Pruner) Preview(
 		return nil, nil, err
 	}
 
-	unreachable, err := planner.Preview(ctx, plan, pr.Options.SSH.ConnectTimeout)
-	if err != nil {
-		ways := append(failure.Hints(err), "you can still scale in the store without --prune")
-		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
+	if planner.Cleanup == job.CleanupNever {
+		plan.SetFollowUp(strings.TrimSpace(fmt.Sprintf("%s After the migration, ebb will remove %s from the topology, and disable each "+
+			"service that it can. No files will be deleted.", plan.View.FollowUp, humanize.Plural(len(p.Stores), "node"))))
+		plan.View.LaterTargets = planner.describeTargets(planner.Teardowns)
+
+		return entries(p.Stores, planner, nil), nil, nil
 	}
 
-	if unreachable != nil {
-		plan.View.FollowUp += " " + humanize.AbbreviateList(unreachable) + " cannot be reached now; ebb will retry later."
+	for _, td := range planner.Teardowns {
+		pr.adviseInPreview(p, td)
 	}
 
+	plan.Findings = append(plan.Findings, planner.Preview(ctx, pr.mayRefuse(p))...)
 	planner.announceTeardowns(plan, "After the migration", planner.Teardowns)
 
 	return entries(p.Stores, planner, planner.Teardowns), planner.SaveDisks, ctx.Err()
 }
 
-// Preview adds warnings about files that will remain to the plan of a scale-in. It logs in to every host,
-// so that a rejected login is an error now instead of hours later. Unreachable hosts may recover by then,
-// and are returned in silent.
-//
-// Preview also collects ownership evidence while the stores are still running; see [Planner.SaveDisks].
-func (p *Planner) Preview(
-	ctx context.Context, plan *change.Plan, timeout time.Duration,
-) (silent []string, err error) {
-	host.ForEach(p.Teardowns, func(td *Teardown) {
-		h, err := td.Connect(ctx)
-		if err == nil {
-			_, err = h.Run(ctx, sshexec.Cmd{Argv: []string{"true"}, Timeout: timeout, ReadOnly: true})
-		}
+// mayRefuse reports whether a host that cannot be cleaned refuses a scale-in. It neither delays the repair of a dead
+// store nor stops a scale-in that has started.
+func (pr *Pruner) mayRefuse(p *reconcile.Pass) bool {
+	isUrgent := func(s reconcile.Store) bool { return !s.IsUp() || !p.Session.Snap.Can(s.Node.Store, cluster.Vote) }
+	return pr.Options.Cleanup == job.CleanupNow && pr.Request.Previous == nil && !slices.ContainsFunc(p.Stores, isUrgent)
+}
 
-		td.Postponed = err
-		if err == nil && td.inspectOwnership(ctx, h, p.Site.SnapshotStores()) == nil { // prune inspects the host again
-			td.previewOwnership()
-		}
-	})
+// adviseInPreview sets the command that finishes the removal of a store. A refused command is repeated with more
+// options. If a command continues with several stores, the store gets a command of its own.
+func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *Teardown) {
+	if pr.mayRefuse(p) || len(p.Stores) == 1 && pr.Request.Previous == nil {
+		td.finishWith = func(options ...advice.Option) advice.Advice { return advice.Text(p.SameCommand(options...)) }
+		td.finishesOthers = len(p.Stores) > 1
+
+		return
+	}
+
+	td.finishWith = func(options ...advice.Option) advice.Advice {
+		command := td.Site.PruneWith.WithNodes(td.Key()).With(advice.ThenPrune).With(td.withKeptChoices(options)...)
+		command.Action = advice.ScaleIn
+
+		return command.Advice()
+	}
+}
+
+// Preview inspects the hosts of stores that have not left yet, and returns the findings that need attention. A failed
+// check is only a warning if time can cure it, or if mayRefuse is false.
+func (p *Planner) Preview(ctx context.Context, mayRefuse bool) (findings []finding.Finding) {
+	p.Approved = true // as the teardowns will be
+	p.counts = &peerCounts{StoreList: p.Site.SnapshotStores()}
+
+	host.ForEach(p.Teardowns, func(td *Teardown) { td.preview(ctx, mayRefuse) })
 
 	for _, td := range p.Teardowns {
-		switch err := td.Postponed; {
-		case host.IsUnreachable(err):
-			silent = append(silent, td.Instance.Host)
+		findings = append(findings, lists.Without(td.Findings, func(f finding.Finding) bool { return f.Result == finding.OK })...)
+	}
 
-		case err != nil:
-			return nil, fmt.Errorf("%s cannot be pruned after the scale-in: %w", td.Address, err)
+	return findings
+}
+
+func (td *Teardown) preview(ctx context.Context, mayRefuse bool) {
+	runner, err := td.inspect(ctx)
+
+	// If the files prove nothing, the running store may. The evidence is then evaluated again.
+	if err == nil && td.proveDeletions() != nil && td.facts.Unit.IsActive() && td.facts.Ports != nil {
+		if status := td.planner.Status(ctx, runner, td.Instance.StatusAddress); status != nil {
+			td.runningOn = status.DataDir
+			_, err = td.inspect(ctx)
 		}
+	}
 
+	if td.checkHost(err); err != nil {
 		td.warnKept()
-		td.checkDeletable()
-		plan.Findings = append(plan.Findings, td.Findings...)
 	}
 
-	return slices.Compact(silent), nil
-}
-
-// previewOwnership warns now if the directories could not be removed later.
-func (td *Teardown) previewOwnership() {
-	for _, err := range td.proveDeletions() {
-		td.AddFinding(finding.Warning, CheckOwnership,
-			fmt.Sprintf("%s cannot be pruned automatically: on %s, %v", td.name(), td.Instance.ManageHost, err),
-			advice.Text("check the directories of the node in the topology"))
+	if isListening(td.facts) && !td.isForeign && td.planner.Status(ctx, runner, td.Instance.StatusAddress) == nil {
+		td.AddFinding(finding.Warning, statusCheck,
+			"the status port of "+td.name()+" does not respond; ebb needs it to prune a store that is running",
+			advice.Text("allow this machine to reach "+td.Instance.StatusAddress))
 	}
-}
 
-// checkDeletable refuses a new approval of a teardown that would leave all directories of the store.
-func (td *Teardown) checkDeletable() {
 	if td.OwnDirs == nil && td.deletionPlan.Refused != nil && td.scope().IsUnlimited {
 		td.AddFinding(finding.Problem, "paths", "ebb cannot delete any directory of "+td.name(),
-			advice.Text("correct its directories in the topology, or scale in the store without --prune"))
+			advice.Text("correct its directories in the topology"))
+	}
+
+	if td.planner.Cleanup == job.CleanupNow {
+		td.offerToLeaveFiles()
+	}
+
+	for i, f := range td.Findings {
+		if isObstacle(f) && (!mayRefuse || isTransient(err)) {
+			td.Findings[i].Result = finding.Warning
+		} else if isObstacle(f) {
+			td.Findings[i].Summary = "--prune would fail on " + td.name() + ": " + strings.TrimPrefix(f.Summary, td.name()+": ")
+		}
 	}
 }

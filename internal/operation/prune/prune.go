@@ -4,7 +4,7 @@
 // A prune has three stages, which [Pruner] runs for the reconciler:
 //
 //  1. Inspect: [Planner.Inspect] reads PD and the hosts, and checks one [Teardown] for each store (inspect.go,
-//     drained.go, checks.go, ownership.go).
+//     drained.go, checks.go, ownership.go, cleanup.go).
 //  2. Plan: [Planner.Plan] turns the results into steps, within the approved [Scope] (steps.go, tombstones.go).
 //  3. Execute: the reconciler runs the steps. They repeat the checks, because hours can have passed (removal.go).
 package prune
@@ -34,10 +34,7 @@ type Options struct {
 	KeepData bool
 	// KeepMonitoring leaves the configuration of Prometheus unchanged.
 	KeepMonitoring bool
-	// SkipUnreachable removes the nodes of unreachable hosts from the topology, and defers their teardown.
-	SkipUnreachable bool
-	// Destroyed states that the machines no longer exist.
-	Destroyed bool
+	Cleanup        job.Cleanup
 	// Confirmed are the directories to remove although there is no proof. They are never stored in a job.
 	Confirmed []HostDir
 	SSH       *session.SSHOptions
@@ -56,7 +53,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
-		Operation: change.OpPrune, Target: job.Removed, Deletes: true, Names: opts.Names, Nodes: nodes,
+		Operation: change.OpPrune, Target: job.Removed, Deletes: opts.Cleanup != job.CleanupNever, Names: opts.Names, Nodes: nodes,
 	})
 	if err != nil || len(request.Nodes) == 0 && len(nodes) > 0 && len(opts.Names) > 0 {
 		return err
@@ -78,7 +75,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 // Resume continues a job of prune.
 func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, ssh *session.SSHOptions) error {
 	spec := &request.Previous.Spec
-	opts := Options{SkipUnreachable: spec.SkipUnreachable, Destroyed: spec.Destroyed, SSH: ssh}
+	opts := Options{Cleanup: spec.Cleanup, SSH: ssh}
 	opts.KeepMonitoring = !spec.RemovesTargets()
 	pr := &Pruner{Options: opts, Request: request}
 

@@ -2,14 +2,18 @@ package prune
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 
+	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
+	"ebb/internal/host/monitoring"
 	"ebb/internal/observe/survey"
+	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
@@ -52,7 +56,17 @@ func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
 		return err
 	}
 
-	return p.Apply(ctx, pr.plan(p, planner))
+	err = p.Apply(ctx, pr.plan(p, planner))
+
+	for _, td := range planner.Teardowns {
+		if _, needsPerson := errors.AsType[*change.PersistentError](td.failure); needsPerson && planner.Cleanup == job.CleanupNow {
+			p.Fail(td.failure, storesOf(td, p.Stores))
+
+			err = nil // the next pass plans again for the other stores
+		}
+	}
+
+	return err
 }
 
 // dueForTeardown selects the Tombstone stores, except those whose host is busy: they can share directories.
@@ -83,7 +97,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	planned := pr.plan(p, planner)
 	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
 
-	if !pr.Options.Destroyed {
+	if !slices.ContainsFunc(planner.Teardowns, func(td *Teardown) bool { return td.isAbandoned && td.isDown }) {
 		planned.Plan.Findings = append(planned.Plan.Findings, survey.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
 	}
 
@@ -121,16 +135,17 @@ func (pr *Pruner) newPlanner(
 	}
 
 	planner := &Planner{
-		Site:            site,
-		Scopes:          make(map[string]Scope),
-		SkipUnreachable: pr.Options.SkipUnreachable,
-		Destroyed:       pr.Options.Destroyed,
-		PostponeAll:     pr.Unattended,
-		Concurrent:      p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
-		Monitoring:      pr.newTargetEditor(p, site),
-		Disks:           disks,
-		Confirmed:       pr.Options.Confirmed,
-		Status:          sess.Status.StoreStatusVia,
+		Site:           site,
+		Scopes:         make(map[string]Scope),
+		Cleanup:        pr.Options.Cleanup,
+		IsSweep:        len(pr.Options.Names) == 0 && !pr.Unattended,
+		AwaitsResume:   sess.IsAwaitingResume(ctx, sess.Snap),
+		PostponeAll:    pr.Unattended,
+		Concurrent:     p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
+		KeepMonitoring: pr.Options.KeepMonitoring && monitoring.IsDeployed(sess.Topology),
+		Disks:          disks,
+		Confirmed:      pr.Options.Confirmed,
+		Status:         sess.Status.StoreStatusVia,
 	}
 
 	for _, s := range p.Stores {
@@ -144,6 +159,7 @@ func (pr *Pruner) newPlanner(
 	}
 
 	planner.Select(p.Stores.Nodes())
+	planner.Monitoring = newTargetEditor(p, planner)
 
 	return planner, p.CheckEditable(p.Stores, true)
 }
@@ -171,11 +187,14 @@ func (pr *Pruner) inspect(ctx context.Context, p *reconcile.Pass, planner *Plann
 
 // plan returns the change that runs the teardowns and records the phase that each store has reached.
 func (pr *Pruner) plan(p *reconcile.Pass, planner *Planner) *reconcile.Change {
+	planner.Monitoring = newTargetEditor(p, planner) // the inspection has shown which machines are lost
 	plan := planner.Plan()
 
 	for _, td := range planner.Teardowns {
 		switch waiting := storesOf(td, p.Stores); {
 		case td.Postponed == nil:
+		case planner.Approved && td.needsPerson:
+			p.Fail(td.Postponed, waiting)
 		case planner.Approved:
 			p.Requeue(td.Postponed, waiting)
 		case pr.Unattended:
@@ -200,11 +219,8 @@ func isReady(td *Teardown) bool { return td.Postponed == nil }
 
 // finish advances the stores of a pass whose steps have succeeded.
 func (pr *Pruner) finish(p *reconcile.Pass, planner *Planner) {
-	// For a node that has left the topology, the plan only records that its host is not clean.
 	for _, td := range lists.Where(planner.Teardowns, isReady) {
-		if pr.Unattended && td.IsUnreachable() {
-			p.Requeue(fmt.Errorf("its host %s is unreachable", td.Instance.Host), storesOf(td, p.Stores))
-		}
+		warnOfLeftovers(p, td)
 	}
 
 	pr.noteKeptTargets(p, planner)
@@ -223,5 +239,22 @@ func (pr *Pruner) finish(p *reconcile.Pass, planner *Planner) {
 			env.Warnf("not deleted on %s, because the deletion was not approved: %s", td.Instance.Host, strings.Join(td.Retained, ", "))
 			p.MarkRetained(storesOf(td, p.Stores))
 		}
+	}
+}
+
+// warnOfLeftovers reports what stays on a host, unless the plan was shown and has announced it.
+func warnOfLeftovers(p *reconcile.Pass, td *Teardown) {
+	for _, f := range td.Findings {
+		if td.planner.Approved && (td.leavesFiles || td.isAbandoned) && f.Result == finding.Warning {
+			p.WarnOnce(f.Summary)
+		}
+	}
+
+	if td.failure != nil && !td.leavesFiles {
+		p.WarnOnce(fmt.Sprintf("%s still needs cleanup: %v", td.name(), td.failure))
+	}
+
+	if td.failure != nil && !td.isUnitRemoved {
+		p.WarnOnce(td.describeEnabledUnit())
 	}
 }

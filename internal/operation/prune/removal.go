@@ -74,17 +74,19 @@ delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
 	}
 }
 
-// explainRemovalError adds a remediation to the error of a step if the file system refuses to remove a
-// directory. It returns other errors unchanged.
+// explainRemovalError adds a remediation to the error of a step if its command has failed on the host.
+// It returns other errors unchanged.
 func (td *Teardown) explainRemovalError(s change.Step, err error) error {
 	exit, ok := errors.AsType[*sshexec.ExitError](err)
-	if !ok || s.Path == "" || s.Unit != "" {
+	if !ok || strings.Contains(exit.Stderr, "since it was inspected") {
 		return err
 	}
 
-	var next advice.Advice
+	next := advice.New("fix that on %s, then run the same command again", td.Instance.ManageHost)
 
 	switch {
+	case s.Path == "" || s.Unit != "":
+
 	case strings.Contains(exit.Stderr, "Read-only file system"):
 		next = advice.New("on %s, make the file system of %s writable, then run the same command again",
 			td.Instance.ManageHost, s.Path)
@@ -96,12 +98,9 @@ func (td *Teardown) explainRemovalError(s change.Step, err error) error {
 
 		if s.Kind == change.StepDeleteDir { // a directory can be renamed with such files in it, but a mount point cannot
 			next = advice.OneOf(next,
-				advice.New("keep the remaining files: %v", td.Command(advice.Prune).With(advice.KeepData)))
+				advice.New("keep the remaining files: %v", td.finishWith(advice.KeepData)))
 		}
-
-	default:
-		return err
 	}
 
-	return &change.PersistentError{Err: err, Remediation: next.Line()}
+	return &change.PersistentError{Err: err, Remediation: td.adviseLeavingFiles(next).Line()}
 }

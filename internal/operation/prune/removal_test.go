@@ -46,8 +46,17 @@ func TestRealDirectories(t *testing.T) {
 		_, err := h.Run(t.Context(), removalCommand(kind, h.Confirm(dir), to))
 		return err
 	}
-	if do(change.StepDeleteDir, link, "") == nil || do(change.StepRename, odd, outside) == nil {
-		t.Error("deleted through a link, or renamed onto something that exists")
+	if do(change.StepRename, odd, outside) == nil {
+		t.Error("renamed onto something that exists")
+	}
+
+	evidence, err := ownership.Inspect(t.Context(), h, []string{link})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := evidence.Check(ownership.Claim{Confirmed: []string{link}}).Prove(link); err == nil {
+		t.Error("a link has a proof")
 	}
 
 	if _, err := os.Stat(filepath.Join(outside, "db", "IDENTITY")); err != nil {

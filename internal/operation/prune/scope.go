@@ -44,7 +44,7 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 
 	// An invalid job could have a shorter list, or the choice to keep the data.
 	deletesUnconfirmed := !pr.Request.IsDecision && !scope.KeepData
-	if len(jobs.Invalid) > 0 && (isNarrowed || deletesUnconfirmed) {
+	if len(jobs.Invalid) > 0 && pr.Request.Deletes && (isNarrowed || deletesUnconfirmed) {
 		return scope, failure.Inconclusive.Wrap(
 			fmt.Errorf("the invalid key %s may restrict which data of %s can be deleted", jobs.Invalid[0], s),
 			"confirm the plan in a terminal, or with the digest that --dry-run prints; or delete the key")

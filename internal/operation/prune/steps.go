@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
@@ -18,13 +20,23 @@ import (
 
 // addSteps adds the steps on the host, and reports whether the host will be clean afterwards.
 func (td *Teardown) addSteps() bool {
-	found := td.isStoreFound()
+	cleans := td.cleansHost()
 
-	td.addTargetStep(td.storeTargets(), found)
+	// An old TiKV could restart with any data that remains.
+	endsClean := cleans && td.Retained == nil && len(td.remainingDataDirs()) == 0
+	endsClean = endsClean && !slices.ContainsFunc(td.deletionPlan.Refused, func(kept topology.Refusal) bool {
+		return kept.Why == topology.DataDir && td.facts.Dirs[kept.Path].HasData
+	})
 
-	if found {
+	td.addTargetStep(td.storeTargets())
+
+	switch {
+	case td.disablesUnit:
+		td.addDisableStep()
+
+	case cleans && (endsClean || td.isInTopology() || td.hasRemovals()):
 		td.addUnitSteps(td.Instance.Unit)
-		td.addTargetStep(td.hostTargets(), found)
+		td.addTargetStep(td.hostTargets())
 
 		for _, name := range td.deletionPlan.ExporterUnits {
 			td.addUnitSteps(name)
@@ -35,51 +47,68 @@ func (td *Teardown) addSteps() bool {
 		}
 	}
 
-	// An old TiKV could restart with any data that remains.
-	endsClean := found && td.Retained == nil && len(td.remainingDataDirs()) == 0
-	endsClean = endsClean && !slices.ContainsFunc(td.deletionPlan.Refused, func(kept topology.Refusal) bool {
-		return kept.Why == topology.DataDir && td.facts.Dirs[kept.Path].HasData
-	})
-
-	destroyed := td.planner.Destroyed && !found
-	s := change.Step{Kind: change.StepCleanLater}
-
 	switch {
-	case endsClean:
-		s.Kind, s.Text = change.StepCleaned, "record that "+td.name()+" is clean"
-
-	case destroyed:
-		s.Text = "record that the machine of " + td.name() + " was destroyed, and stop trying to reach it"
-
-	default:
-		s.Text = fmt.Sprintf("record that %s on %s still needs cleanup", td.name(), td.SSHAddress)
-		s.Done = !found && td.Node == "" && td.Site.Removed.Of(td.StoreID).ID != 0
-		td.leftover = td.describeLeftover(found)
+	case endsClean, td.leavesFiles:
+	case td.Retained != nil:
+		td.leftover = "some of its files remain on " + td.SSHAddress
+	default: // the plan has warned of what ebb cannot find or may not delete
+		td.isAbandoned = true
 	}
 
-	td.addStep(s, func(ctx context.Context) error {
-		err := td.SaveHostRecord(ctx, state.RemovedHost{Clean: endsClean, Destroyed: destroyed, StartedOn: td.startedOn})
-		if err == nil && endsClean {
-			err = state.DeleteDisk(ctx, td.Site.State, td.ownership.Fingerprints().StoreID)
-		}
-
-		td.Finished = err == nil // this step runs only if all earlier steps on the host succeeded
-
-		return err
-	})
+	td.addRecordStep(endsClean)
 
 	return endsClean
 }
 
-func (td *Teardown) describeLeftover(found bool) string {
-	switch {
-	case td.facts == nil:
-		return "its host " + td.SSHAddress + " could not be inspected"
-	case !found:
-		return "its disk was not found on " + td.SSHAddress
+func (td *Teardown) cleansHost() bool { return !td.leavesFiles && td.isStoreFound() }
+
+// hasRemovals reports whether a unit or a directory that is to be removed still exists.
+func (td *Teardown) hasRemovals() bool {
+	return td.hasUnits() || slices.ContainsFunc(td.DeletedDirs(), func(dir string) bool { return td.facts.Dirs[dir].Exists })
+}
+
+// addRecordStep adds the last step of a host, which lets the node leave the topology.
+func (td *Teardown) addRecordStep(endsClean bool) {
+	earlier := td.Site.Removed.Of(td.StoreID)
+
+	s := change.Step{
+		Kind: change.StepCleanLater,
+		Text: fmt.Sprintf("record that %s on %s still needs cleanup", td.name(), td.SSHAddress),
+		Done: !endsClean && td.Node == "" && earlier.ID != 0 && earlier.Abandoned == td.isAbandoned,
 	}
 
-	return "some of its files remain on " + td.SSHAddress
+	switch {
+	case endsClean && td.planner.Cleanup == job.CleanupLater:
+		s.Kind, s.Text = change.StepCleaned, "record whether "+td.name()+" is clean"
+	case endsClean:
+		s.Kind, s.Text = change.StepCleaned, "record that "+td.name()+" is clean"
+	case td.isAbandoned:
+		s.Text = "record that any remaining files of " + td.name() + " stay on its host"
+	}
+
+	td.addStep(s, func(ctx context.Context) error {
+		if td.isInTopology() {
+			if _, err := td.recheckDrained(ctx); err != nil {
+				return err
+			}
+		}
+
+		record := state.RemovedHost{
+			Clean:     endsClean && td.failure == nil,
+			Abandoned: td.isAbandoned,
+			Destroyed: td.isAbandoned && td.isDown,
+			StartedOn: td.startedOn,
+		}
+
+		err := td.SaveHostRecord(ctx, record)
+		if err == nil && record.Clean {
+			err = state.DeleteDisk(ctx, td.Site.State, td.ownership.Fingerprints().StoreID)
+		}
+
+		td.Finished = err == nil // this step runs only if no earlier step on the host has failed
+
+		return err
+	})
 }
 
 // addStep adds a step for the host. Steps on the same machine run sequentially.
@@ -94,30 +123,66 @@ func (td *Teardown) addStep(s change.Step, do func(context.Context) error) {
 // addCommand adds a step that runs a command on the host.
 func (td *Teardown) addCommand(s change.Step, command sshexec.Cmd) {
 	td.addStep(s, func(ctx context.Context) error {
-		if err := td.prepareHost(ctx); err != nil {
-			return err
-		}
+		return td.runOnHost(ctx, func(ctx context.Context) error {
+			td.isUnitRemoved = s.Unit != td.Instance.Unit && s.Kind != change.StepDisableUnit // its steps come first
 
-		if _, err := td.runner.Run(ctx, command); err != nil {
-			return td.explainRemovalError(s, fmt.Errorf("%s: %w", s.Text, err))
-		}
+			if _, err := td.runner.Run(ctx, command); err != nil {
+				return td.explainRemovalError(s, fmt.Errorf("%s: %w", s.Text, err))
+			}
 
-		return nil
+			return nil
+		})
 	})
 }
 
-// prepareHost runs once, before the first change on the host. It repeats the checks against PD and the
-// host, and records the machine ID, so that a later run that finds no files can verify that it is on the
-// same machine.
-func (td *Teardown) prepareHost(ctx context.Context) error {
-	if td.runner != nil {
-		return nil
+// runOnHost repeats the checks, and then calls do. Unless the host must be cleaned now, a failure on the host skips
+// its remaining steps, and the node still leaves the topology.
+func (td *Teardown) runOnHost(ctx context.Context, do func(context.Context) error) error {
+	if td.failure != nil {
+		return &change.SkipError{Reason: "an earlier step on the host has failed"}
 	}
 
-	now := td.planner.countPeers(ctx, td.Site.ReadStores(ctx))
-
-	if err := change.CheckFindings(change.OpPrune, []finding.Finding{td.checkDrained(ctx, now)}); err != nil {
+	now, err := td.recheckDrained(ctx)
+	if err != nil {
 		return err
+	}
+
+	if td.failure = td.prepareHost(ctx, now); td.failure == nil {
+		td.failure = do(ctx)
+	}
+
+	if td.failure == nil || td.planner.Cleanup == job.CleanupNow || ctx.Err() != nil {
+		return td.failure
+	}
+
+	if td.planner.Cleanup == job.CleanupLater {
+		td.isAbandoned = false
+		td.leftover = td.failure.Error()
+	}
+
+	return &change.SkipError{Reason: td.failure.Error()}
+}
+
+// recheckDrained repeats the checks against PD once, before the first change, and returns PD's stores at that time.
+func (td *Teardown) recheckDrained(ctx context.Context) (host.StoreList, error) {
+	if td.rechecked == nil {
+		now := td.planner.countPeers(ctx, td.Site.ReadStores(ctx))
+
+		if err := change.CheckFindings(change.OpPrune, []finding.Finding{td.checkDrained(ctx, now)}); err != nil {
+			return host.StoreList{}, err
+		}
+
+		td.rechecked = &now.StoreList
+	}
+
+	return *td.rechecked, nil
+}
+
+// prepareHost runs once, before the first change on the host. It repeats the checks against the host, and records
+// the machine ID, so that a later run that finds no files can verify that it is on the same machine.
+func (td *Teardown) prepareHost(ctx context.Context, now host.StoreList) error {
+	if td.runner != nil {
+		return nil
 	}
 
 	if err := td.CheckAddressFree(now.Stores, td.facts.Value("started")); err != nil {
@@ -129,7 +194,7 @@ func (td *Teardown) prepareHost(ctx context.Context) error {
 		return err
 	}
 
-	if err := td.verifyHostUnchanged(ctx, h, now.StoreList); err != nil {
+	if err := td.verifyHostUnchanged(ctx, h, now); err != nil {
 		return err
 	}
 
@@ -137,7 +202,7 @@ func (td *Teardown) prepareHost(ctx context.Context) error {
 		return err
 	}
 
-	if machine := td.facts.Value("machine"); td.StoreID != 0 && td.startedOn != machine {
+	if machine := td.facts.Value("machine"); td.StoreID != 0 && td.startedOn != machine && !td.leavesFiles {
 		td.startedOn = machine
 		if err := td.SaveHostRecord(ctx, state.RemovedHost{StartedOn: machine}); err != nil {
 			return err
@@ -153,6 +218,20 @@ func (td *Teardown) prepareHost(ctx context.Context) error {
 // safe to remove: only root or the login user can have created it.
 const removeUnitScript = `[ -L "$units/$1" ] || [ ! -e "$units/$1" ] || ctl disable -- "$1" || exit
 rm -f -- "$units/$1" && ctl daemon-reload`
+
+// disableUnitScript stops and disables the unit $1, and fails if the unit survives that.
+const disableUnitScript = host.StopUnitScript + `ctl disable -- "$1" && stopped "$1"`
+
+func (td *Teardown) addDisableStep() {
+	u, name := td.facts.Unit, td.Instance.Unit
+
+	td.addCommand(change.Step{
+		Kind:   change.StepDisableUnit,
+		Done:   !u.IsActive() && (!u.Exists() || u.IsMasked() || u["UnitFileState"] == "disabled"),
+		Text:   "stop and disable " + name + " on " + td.SSHAddress,
+		Object: name + " on " + td.Instance.ManageHost,
+	}, td.Script("disable-unit", "stop "+name, disableUnitScript, name, host.StopSeconds))
+}
 
 func (td *Teardown) addUnitSteps(name string) {
 	u, file := td.facts.Units[name], path.Join(td.facts.Value("units"), name)
@@ -170,7 +249,7 @@ func (td *Teardown) addUnitSteps(name string) {
 			Unit: name,
 			Text: "verify that no process uses the directories of " + td.name() +
 				" and that nothing listens on its ports",
-		}, td.verifyStopped)
+		}, func(ctx context.Context) error { return td.runOnHost(ctx, td.verifyStopped) })
 	}
 
 	td.addCommand(change.Step{
@@ -184,7 +263,7 @@ func (td *Teardown) addUnitSteps(name string) {
 
 // verifyStopped waits up to 30 seconds for the store's processes to exit and its ports to close.
 func (td *Teardown) verifyStopped(ctx context.Context) error {
-	err := td.prepareHost(ctx)
+	var err error
 
 	for seconds := 30; err == nil; seconds-- {
 		now, failed := td.Inspect(ctx, td.runner, host.InspectProcesses)
@@ -197,7 +276,10 @@ func (td *Teardown) verifyStopped(ctx context.Context) error {
 			return nil
 
 		case seconds == 0:
-			return fmt.Errorf("verify that %s has stopped: still running: %s", td.name(), running)
+			return &change.PersistentError{
+				Err:         fmt.Errorf("verify that %s has stopped: still running: %s", td.name(), running),
+				Remediation: td.adviseLeavingFiles(advice.Text("stop that process, then run the same command again")).Line(),
+			}
 		}
 
 		err = td.Site.Sleep(ctx, time.Second)

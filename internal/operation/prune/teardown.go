@@ -3,6 +3,7 @@ package prune
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"ebb/internal/analysis/advice"
@@ -36,6 +37,22 @@ type Teardown struct {
 	Retained []string
 	// Postponed is the reason why the store cannot be torn down now; see Planner.PostponeAll.
 	Postponed error
+	// isDown is set if the host accepts no connection.
+	isDown bool
+	// needsPerson is set if a check has failed that time cannot cure.
+	needsPerson bool
+	// finishWith returns the command that finishes the removal with further options.
+	finishWith func(...advice.Option) advice.Advice
+	// finishesOthers is set if that command also names other stores, whose hosts should still be cleaned.
+	finishesOthers bool
+
+	// leavesFiles is set if nothing is deleted, and isAbandoned if no later prune is expected to delete the rest.
+	// disablesUnit is set if the unit is stopped all the same.
+	leavesFiles, isAbandoned, disablesUnit bool
+	// failure is the error of a step on the host.
+	failure error
+	// isUnitRemoved is set once the store has no unit file.
+	isUnitRemoved bool
 
 	deletionPlan topology.DeletionPlan
 	// removedFirst contains this instance and those that are torn down before it.
@@ -49,12 +66,17 @@ type Teardown struct {
 	// path.
 	ownership *ownership.Report
 	proofs    map[string]ownership.Proof
+	// isForeign is set if the host has another store in place of this one.
+	isForeign bool
+	// runningOn is the database directory that the store reports while it is Up.
+	runningOn string
 
 	facts *host.Facts // nil if the host could not be inspected
-	// leftover is the reason why the host will not be clean after the plan, or empty.
+	// leftover is the reason why the host still needs cleanup after the plan, or empty.
 	leftover  string
-	startedOn string      // ID of the machine on which a run started deleting
-	runner    host.Runner // set by prepareHost
+	startedOn string          // ID of the machine on which a run started deleting
+	rechecked *host.StoreList // set by recheckDrained
+	runner    host.Runner     // set by prepareHost
 }
 
 // Key returns the store ID, or the node ID if PD has no record of the store.
@@ -72,7 +94,12 @@ func (td *Teardown) name() string { return cmp.Or(td.Node, td.Address) }
 // selectDeletions sets deletionPlan to the directories and exporters that no remaining instance needs,
 // limited to the approved scope.
 func (td *Teardown) selectDeletions() {
-	td.deletionPlan = topology.PlanDeletion(td.Site.Topology, td.Instance, td.removedFirst, td.Site.Tenants)
+	td.deletionPlan = topology.PlanDeletion(td.Site.Topology, td.Instance, td.removedFirst, td.Site.Tenants, td.links())
+
+	if td.ownership != nil {
+		td.keepLinkTargets()
+	}
+
 	td.OwnDirs, td.Retained = nil, nil
 
 	switch scope := td.scope(); {
@@ -88,6 +115,44 @@ func (td *Teardown) selectDeletions() {
 			td.OwnDirs = append(td.OwnDirs, dir.Path)
 		}
 	}
+
+	// The command line of a process has the configured paths.
+	for _, name := range slices.Sorted(maps.Keys(td.links())) {
+		if slices.Contains(td.OwnDirs, td.links()[name]) {
+			td.OwnDirs = append(td.OwnDirs, name)
+		}
+	}
+}
+
+// links returns the symbolic links on the host, or nil if it was not inspected.
+func (td *Teardown) links() topology.Links {
+	if td.ownership == nil {
+		return nil
+	}
+
+	return td.ownership.Links()
+}
+
+// dataDirs returns the resolved data directories.
+func (td *Teardown) dataDirs() []string { return lists.Map(td.Instance.DataDirs, td.links().Resolve) }
+
+// keepLinkTargets leaves the directories that only a link ties to the store, unless they may have its data.
+func (td *Teardown) keepLinkTargets() {
+	logs := topology.Directory{Path: td.links().Resolve(td.Instance.LogDir), Why: topology.LogDir}
+
+	_, err := td.ownership.Prove(logs.Path)
+	if err != nil && logs.Path != td.Instance.LogDir && slices.Contains(td.deletionPlan.Deletions, logs) {
+		in := *td.Instance // the plan has left out the directories inside this one
+		in.LogDir = ""
+
+		td.deletionPlan = topology.PlanDeletion(td.Site.Topology, &in, td.removedFirst, td.Site.Tenants, td.links())
+		td.deletionPlan.Refused = append(td.deletionPlan.Refused, topology.Refusal{Directory: logs, Reason: "keep the log directory: " + err.Error()})
+	}
+
+	td.deletionPlan.Deletions = lists.Without(td.deletionPlan.Deletions, func(dir topology.Directory) bool {
+		proof, err := td.ownership.Prove(dir.Path)
+		return err == nil && proof.Basis() == ownership.Empty && td.ownership.IsRedirected(dir.Path)
+	})
 }
 
 // limitDeletions retains everything that parts does not cover. Approved parts inside a retained directory
@@ -125,7 +190,7 @@ func (td *Teardown) warnKept() {
 	for _, kept := range td.deletionPlan.Refused {
 		td.AddFinding(finding.Warning, "paths",
 			kept.Reason,
-			advice.Text("manually delete the remaining files of this store"))
+			advice.Text("if it has files of this store, delete only those manually"))
 	}
 
 	for _, part := range td.Retained {
@@ -146,16 +211,11 @@ func (td *Teardown) scope() Scope { return td.planner.Scopes[td.Key()] }
 func (td *Teardown) KeepsData() bool { return td.scope().KeepData }
 
 // IsInspected reports whether the plan has steps for the files on the host.
-func (td *Teardown) IsInspected() bool { return td.facts != nil }
-
-// IsUnreachable reports whether the host did not respond, and was not declared destroyed.
-func (td *Teardown) IsUnreachable() bool {
-	return td.Unreachable && !td.planner.Destroyed && !td.planner.Site.Removed.Of(td.StoreID).Destroyed
-}
+func (td *Teardown) IsInspected() bool { return td.facts != nil && !td.leavesFiles }
 
 // IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
 func (td *Teardown) IsDeferred() bool {
-	return td.facts == nil && td.isInTopology() && !td.planner.Destroyed
+	return td.leavesFiles && !td.isAbandoned && td.isInTopology()
 }
 
 // ShownScope returns the scope that approves everything that a plan with the teardowns in shown lists for

@@ -11,6 +11,7 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -36,11 +37,12 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 		// Refused and postponed stores already have their own advice.
 		waits := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.Postponed != nil })
 
-		if len(late) > 0 && !p.Destroyed && p.builder.Plan.Err() == nil && !waits {
+		deferred := lists.Map(lists.Where(p.Teardowns, func(td *Teardown) bool { return td.leftover != "" }), (*Teardown).Key)
+
+		if len(deferred) > 0 && p.builder.Plan.Err() == nil && !waits {
 			f.Next = advice.OneOf(
-				advice.New("if the host comes back: %v", p.Site.PruneWith),
-				advice.New("if the machine was destroyed: %v",
-					p.Site.PruneWith.WithStores(cluster.StoreIDs(late)...).With(advice.Destroyed)))
+				advice.New("to clean up later: %v", p.Site.PruneWith),
+				advice.New("to leave the files there: %v", p.Site.PruneWith.WithNodes(deferred...).With(advice.CleanupNever)))
 		}
 
 		p.builder.Plan.Findings = append(p.builder.Plan.Findings, f)
@@ -188,11 +190,12 @@ func (p *Planner) hasTeardown(id cluster.StoreID) bool {
 	return slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == id })
 }
 
-// uncleanStores returns the Tombstone stores outside this plan whose hosts were not verified clean. They
+// uncleanStores returns the Tombstone stores outside this plan, or with a failed step, whose hosts were not verified clean. They
 // matter because PD can only remove all Tombstone records at once.
 func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 	return cluster.FilterStores(stores, func(s *cluster.Store) bool {
-		return s.Gone() && !p.hasTeardown(s.ID) && !p.Site.Removed.IsClean(s)
+		isCleaned := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == s.ID && td.failure == nil })
+		return s.Gone() && !isCleaned && !p.Site.Removed.IsClean(s)
 	})
 }
 
@@ -213,9 +216,9 @@ const tombstoneRetention = 30 * 24 * time.Hour
 func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
 	until := ""
 
-	if cluster.ParseRelease(p.Site.Snap.PDVersion).AtLeast(6, 5) {
-		for _, s := range stores {
-			until = max(until, " until "+formatDate(s.LastHeartbeat.Add(tombstoneRetention)))
+	for _, s := range stores {
+		if date := p.expiryDate(s); date != "" {
+			until = max(until, " until "+date)
 		}
 	}
 
@@ -226,4 +229,11 @@ func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
 	return fmt.Sprintf(text, cluster.StoresText(cluster.StoreIDs(stores)), until)
 }
 
-func formatDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+// expiryDate returns the day on which PD drops the record of a store, or "" if this PD keeps it.
+func (p *Planner) expiryDate(s *cluster.Store) string {
+	if !cluster.ParseRelease(p.Site.Snap.PDVersion).AtLeast(6, 5) {
+		return ""
+	}
+
+	return s.LastHeartbeat.Add(tombstoneRetention).UTC().Format(time.DateOnly)
+}

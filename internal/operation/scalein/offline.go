@@ -178,6 +178,7 @@ func (o *operation) spec(stores reconcile.Stores) job.Spec {
 		EvictLeader:   o.EvictLeader,
 		Speed:         o.Speed,
 		To:            o.To,
+		Cleanup:       o.Prune.Cleanup,
 	}
 }
 
@@ -222,6 +223,10 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 	}
 
 	phrase := reconcile.Phrase{Action: "apply this plan and delete the data", Text: p.Stores[0].Node.Name()}
+	if !o.request.Deletes || o.Prune.KeepData {
+		phrase.Action = "apply this plan"
+	}
+
 	if len(p.Stores) > 1 {
 		phrase.Text = fmt.Sprintf("remove %d nodes", len(p.Stores))
 	}
@@ -281,8 +286,14 @@ func (o *operation) planOffline(
 
 	if o.request == nil {
 		req.Topology = ""
-	} else if err := p.CheckEditable(stores, false); err != nil {
-		return nil, err
+	} else if err := checkMarkable(p, stores); err != nil {
+		if !o.isRepair() {
+			return nil, err
+		}
+
+		p.WarnOnce(fmt.Sprintf("%v; the repair continues without the offline mark in the topology", err))
+
+		req.Topology = ""
 	}
 
 	plan, err := o.plan(ctx, p, req)
@@ -315,6 +326,15 @@ func (o *operation) planOffline(
 	}
 
 	return &reconcile.Change{Plan: plan, Verify: verify}, nil
+}
+
+// checkMarkable returns why tiup's offline mark cannot be written for stores now, or nil.
+func checkMarkable(p *reconcile.Pass, stores reconcile.Stores) error {
+	if p.Session.File == nil {
+		return nil
+	}
+
+	return cmp.Or(p.Session.File.CheckScaleOut(), p.CheckEditable(stores, false))
 }
 
 // plan runs the preflight checks on the snapshot of the session.

@@ -43,8 +43,8 @@ type Options struct {
 	// ToNames select the stores that should receive the Regions, and Run resolves them to To.
 	ToNames []string
 	To      []cluster.StoreID
-	// KeepMonitoring leaves the configuration of Prometheus unchanged.
-	KeepMonitoring bool
+	// Prune configures the teardown. Its Names and SSH are not used.
+	Prune prune.Options
 	// Risks name the refusals to override.
 	Risks []string
 
@@ -113,7 +113,8 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
-		Operation: change.OpScaleIn, Target: opts.Target, Deletes: opts.Target == job.Removed, Names: opts.Names, Nodes: nodes,
+		Operation: change.OpScaleIn, Target: opts.Target, Names: opts.Names, Nodes: nodes,
+		Deletes: opts.Target == job.Removed && opts.Prune.Cleanup != job.CleanupNever,
 	})
 	if err != nil || len(request.Nodes) == 0 {
 		return err
@@ -244,7 +245,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 		Risks:       spec.AcceptedRisks,
 		Runtime:     runtime,
 	}
-	opts.KeepMonitoring = !spec.RemovesTargets()
+	opts.Prune = prune.Options{Cleanup: spec.Cleanup, KeepMonitoring: !spec.RemovesTargets()}
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, request.Nodes)
 }
@@ -274,10 +275,8 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 
 	o.schedule = drain.NewSchedule(o.monitor, o.isRepair())
 	o.tuner = &tuner{env: &r.Session().Env, monitor: o.monitor, stopped: o.Speed == job.DefaultSpeed}
-	o.pruner = &prune.Pruner{
-		Options: prune.Options{KeepMonitoring: o.KeepMonitoring, SSH: o.SSH},
-		Request: o.request, Unattended: true,
-	}
+	o.Prune.SSH = o.SSH
+	o.pruner = &prune.Pruner{Options: o.Prune, Request: o.request, Unattended: true}
 
 	started := r.Session().Env.Now()
 

@@ -52,6 +52,9 @@ func (e *RefusedError) Reason() string {
 	return f.Summary
 }
 
+// Remediation returns the advice for the finding of [RefusedError.Reason].
+func (e *RefusedError) Remediation() string { return e.blockingFindings()[0].Hint() }
+
 // ForStore returns a refusal with only the findings that concern the given store or the whole cluster, or nil
 // if none of them blocks. e may be nil.
 func (e *RefusedError) ForStore(id cluster.StoreID) error {

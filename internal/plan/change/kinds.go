@@ -36,6 +36,7 @@ const StepForceDelete Kind = "force-delete-store"
 // Step kinds of prune.
 const (
 	StepStopUnit        Kind = "stop-unit"
+	StepDisableUnit     Kind = "disable-unit" // stops and disables a unit whose files stay
 	StepVerifyStopped   Kind = "verify-stopped"
 	StepRemoveUnitFile  Kind = "remove-unit-file"
 	StepDeleteDir       Kind = "delete" // erases a directory on a host

@@ -44,6 +44,8 @@ var actionGroups = [][]string{
 	{"bob: ebb cancel-offline -N 5 --yes"},
 	{"bob: ebb cancel-offline -N 6 --yes"},
 	{"bob: ebb prune --yes"},
+	{"bob: ebb scale-in -N 5 --prune --cleanup=never --yes"},
+	{"the oldest process is killed", "3 minutes pass", "bob: ebb prune -N 5 --cleanup=never --yes"},
 	{"bob: ebb pause --for 1h --yes"},
 	{"the oldest process is killed", "bob: ebb pause --for 1h --yes"},
 	{"alice: ebb unpause --yes"},

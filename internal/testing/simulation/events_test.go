@@ -81,7 +81,7 @@ var events = []*event{
 	{name: "pd-ctl-scale-in", needsPerson: true, apply: scaleInZoneMate},
 	{name: "prune", apply: func(at *injection) bool { return at.runAsOtherOperator("prune --yes") }},
 	{name: "prune-named", apply: func(at *injection) bool {
-		return at.runAsOtherOperator("prune --yes --skip-unreachable -N %d", at.lastStore())
+		return at.runAsOtherOperator("prune --yes --cleanup=later -N %d", at.lastStore())
 	}},
 	{name: "tiup-prune", apply: pruneWithTiup},
 	{name: "same-command", apply: func(at *injection) bool { return at.runAsOtherOperator("%s", at.process.line.args) }},

@@ -32,7 +32,7 @@ type machine struct {
 	files ownershiptest.Files
 	mount string // a mount point besides the root directory, or ""
 
-	installed, active, masked bool // the systemd unit of the store
+	installed, active, masked, disabled bool // the systemd unit of the store
 
 	down        bool
 	hung        bool // SSH does not respond, but the store runs
@@ -165,6 +165,7 @@ func scriptName(command sshexec.Cmd) string {
 		{"facts", "/proc/net/tcp"},
 		{"find", `'unit\t%s\n'`},
 		{"mask", "ctl mask"},
+		{"disable-unit", `ctl disable -- "$1" && stopped`},
 		{"stop", "ctl stop"},
 		{"remove-unit", "ctl disable"},
 		{"delete", "rm -rf"},
@@ -233,7 +234,7 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 		}
 
 		return "end\n", nil
-	case "stop", "mask", "remove-unit":
+	case "stop", "mask", "disable-unit", "remove-unit":
 		if name == "mask" {
 			oracle.checkLocked(c.process, fencing)
 		}
@@ -241,7 +242,8 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 		if command.Argv[4] == tikvUnit {
 			oracle.checkUnitChange(c.process, m)
 			m.active = m.active && name == "remove-unit"
-			m.masked = name == "mask" || m.masked && name == "stop"
+			m.masked = name == "mask" || m.masked && name != "remove-unit"
+			m.disabled = m.disabled || name == "disable-unit"
 			m.installed = m.installed && name != "remove-unit"
 		}
 	case "delete", "rename":
@@ -328,6 +330,8 @@ func (m *machine) unitProperties(name string) string {
 		return file + "LoadState=masked\nActiveState=inactive\nUnitFileState=masked\nFenced=" + program + "\n"
 	case name != tikvUnit || !m.installed:
 		return "LoadState=not-found\nActiveState=inactive\n"
+	case m.disabled && !m.active:
+		return file + "LoadState=loaded\nActiveState=inactive\nUnitFileState=disabled\nExecStart=" + program + "\n"
 	case m.active:
 		return file + "LoadState=loaded\nActiveState=active\nUnitFileState=enabled\nMainPID=42\nExecStart=" + program + "\n"
 	}

@@ -119,13 +119,27 @@ func (o *oracle) approveScaleIn(p *process, id storeID, offered *approval) {
 func (o *oracle) approveStop(p *process, id storeID, offered *approval) {
 	a := approvalIn(o.approvals, id)
 	a.stop, a.destroy = a.stop || offered.stop, a.destroy || offered.destroy
-	o.abandoned[id] = o.abandoned[id] || p.line.has("--destroyed") || offered.destroy
+	o.abandoned[id] = o.abandoned[id] || p.line.leavesFiles() || offered.destroy
 }
 
 func (o *oracle) approveDeletion(p *process, id storeID, offered *approval) {
 	a := approvalIn(o.approvals, id)
 	maps.Copy(a.dirs, offered.dirs)
 	a.keepData = p.line.has("--keep-data") && !o.isDeletionRunning(p, id)
+}
+
+// holdDeletions records that a command with --cleanup=never has withdrawn the deletion of its stores from every job.
+func (o *oracle) holdDeletions(p *process) {
+	if !p.line.leavesFiles() || p.audit.hasHeldDeletions {
+		return
+	}
+
+	p.audit.hasHeldDeletions = true
+
+	for _, id := range p.audit.targets {
+		approvalIn(o.approvals, id).isDeletionHeld = true
+		o.abandoned[id] = true
+	}
 }
 
 // cancellationKey is a key in PD that exists once a store was cancelled. A restore loses it exactly if it loses

@@ -51,6 +51,8 @@ func (o *oracle) checkLeftover(p *process, id storeID) {
 	case !p.line.has("-N") && !hasRecord && w.isInTopology(host): // it can be a new node, so only -N approves it
 	case !p.line.has("-N") && !approvalIn(o.approvals, id).dirs[dirOf(host, "data")]:
 	case m.store != id && strings.Contains(p.streams.OutBuf.String(), "it is a different machine"): // the plan has warned of it
+	case m.store != id && !p.line.has("-N") && o.hasGivenUpMachine(id):
+		return
 	case m.store != id:
 		o.report(p, invariantSuccess, "it exited with 0, but the data of store %d is left, and another machine has its address", id)
 		return
@@ -64,11 +66,20 @@ func (o *oracle) checkLeftover(p *process, id storeID) {
 	}
 }
 
+// hasGivenUpMachine reports whether the plan of a command has warned that another machine has the address of a store,
+// and the command has reported that the files stay. That finishes the removal.
+func (o *oracle) hasGivenUpMachine(id storeID) bool {
+	return slices.ContainsFunc(o.world.processes, func(p *process) bool {
+		return strings.Contains(p.streams.OutBuf.String(), hostOf(id)+":22: it is a different machine") &&
+			strings.Contains(p.output(), "any remaining files of "+hostOf(id)+":")
+	})
+}
+
 // maySkipHost reports whether an operator has allowed p to skip the host of a store. A prune without -N
 // retries the hosts that earlier commands have skipped, under their permission.
 func (o *oracle) maySkipHost(p *process, id storeID) bool {
 	return slices.ContainsFunc(o.world.processes, func(other *process) bool {
-		return other.line.has("--skip-unreachable") &&
+		return other.line.has("--cleanup=later") &&
 			(other == p || !p.line.has("-N") && slices.Contains(other.audit.unreachable, id%successorOffset))
 	})
 }
@@ -168,7 +179,7 @@ func (o *oracle) wasRemoved(id storeID) bool {
 
 func (o *oracle) checkGoal(p *process, id storeID) {
 	w, m := o.world, o.world.machines[id]
-	cleans := p.line.command() == "prune" || p.line.has("--prune")
+	cleans := p.line.prunes()
 
 	switch {
 	case !p.audit.reached[id]:
@@ -178,15 +189,24 @@ func (o *oracle) checkGoal(p *process, id storeID) {
 	case cleans && w.hasData(id) && !o.abandoned[id]:
 		o.checkLeftover(p, id)
 	case m == nil || m.store != id:
+	case p.line.leavesFiles() && m.active && !m.down && !o.hasWarnedOfUnit(id):
+		o.report(p, invariantSuccess, "it exited with 0 and without a warning, but store %d still runs", id)
 	case (cleans || p.line.command() == "force-remove") && w.isInTopology(id):
 		o.report(p, invariantSuccess, "it exited with 0, but store %d is still in the topology", id)
 	}
 }
 
+// hasWarnedOfUnit reports whether a process has warned that the service of a store stays enabled.
+func (o *oracle) hasWarnedOfUnit(id storeID) bool {
+	return slices.ContainsFunc(o.world.processes, func(p *process) bool {
+		return strings.Contains(strings.Join(strings.Fields(p.output()), " "), "cannot stop and disable the service of "+hostOf(id)+":")
+	})
+}
+
 // isWorkLeft reports whether the command of a process could still achieve something.
 func (o *oracle) isWorkLeft(p *process) bool {
 	now := o.world.snapshot()
-	cleans := p.line.command() == "prune" || p.line.has("--prune")
+	cleans := p.line.prunes()
 
 	return !o.isGoalReached(p, 0, now) || slices.ContainsFunc(p.audit.targets, func(id storeID) bool {
 		tooLate := p.line.command() == "cancel-offline" && now.isRemoved(id)

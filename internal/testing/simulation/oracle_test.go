@@ -58,7 +58,8 @@ type approval struct {
 	cancellations int
 	// isDeletionCancelled outlasts a decision that approves only the scale-in again.
 	isDeletionCancelled bool
-	// isDeletionHeld is set if a repair has started the store under a warning that nobody has approved.
+	// isDeletionHeld is set if a repair has started the store under a warning that nobody has approved, or if
+	// an operator has chosen --cleanup=never.
 	isDeletionHeld bool
 }
 
@@ -76,7 +77,7 @@ type oracle struct {
 	setUpByHand map[storeID]bool
 	// startedInQueue has, for each store that was started with --one-by-one, all stores of that command.
 	startedInQueue map[storeID][]storeID
-	// abandoned are the stores whose machine an operator has declared as destroyed.
+	// abandoned are the stores whose files an operator has given up, with force-remove or --cleanup=never.
 	abandoned  map[storeID]bool
 	violations []violation
 
@@ -105,6 +106,8 @@ type processAudit struct {
 	isOlderThanRestore bool
 	// hasActed is set once the process has acted on its approvals.
 	hasActed bool
+	// hasHeldDeletions is set once --cleanup=never has taken effect.
+	hasHeldDeletions bool
 	// failedAt is when a request to PD last failed.
 	failedAt time.Time
 	started  map[storeID]time.Time // when it has set these stores Offline
@@ -200,6 +203,11 @@ func (o *oracle) observe(p *process) {
 		p.audit.isRepair = true
 	}
 
+	// If another job has set the store Offline, the command starts to wait without a change to the cluster.
+	if p.line.leavesFiles() && strings.Contains(p.output(), "waiting until") {
+		o.holdDeletions(p)
+	}
+
 	// With --yes, a scale-in approves at most the plan that it prints first. Other commands can plan again.
 	if p.line.has("--yes") && p.line.command() == "scale-in" && p.printed[0] > 0 {
 		return
@@ -237,10 +245,10 @@ func (o *oracle) offer(p *process, now snapshot) {
 		a.cancellations = approvalIn(o.approvals, id).cancellations
 		a.isDeletionHeld = approvalIn(o.approvals, id).isDeletionHeld
 		a.destroy = command == "force-remove"
-		a.stop = a.destroy || command == "fence"
+		a.stop = a.destroy || command == "fence" || p.line.leavesFiles()
 
 		for _, dir := range o.exclusiveDirs(id) {
-			if command == "prune" || p.line.has("--prune") || command == "resume" && strings.Contains(p.output(), dir) {
+			if p.line.prunes() && !p.line.leavesFiles() || command == "resume" && strings.Contains(p.output(), dir) {
 				a.dirs[dir], a.stop = true, true
 			}
 		}
@@ -324,6 +332,7 @@ func (o *oracle) isDeletionRunning(p *process, id storeID) bool {
 // bind records that a process has acted on its approvals.
 func (o *oracle) bind(p *process) {
 	p.audit.hasActed = true
+	o.holdDeletions(p)
 
 	for id := range p.audit.offered {
 		approvalIn(o.approvals, id).binding = true
@@ -503,10 +512,12 @@ func (o *oracle) checkDirRemoval(p *process, m *machine, dir string, rename bool
 		o.report(p, invariantApproval, "it removed %s of store %d, which is not Tombstone", dir, m.store)
 	case m.active:
 		o.report(p, invariantApproval, "it removed %s while store %d runs", dir, m.store)
+	case p.line.leavesFiles():
+		o.report(p, invariantApproval, "it removed %s in spite of --cleanup=never", dir)
 	case a.isDeletionCancelled && !o.isCancellationLost(m.store) && time.Since(o.cancelledAt[m.store]) > time.Minute:
 		o.report(p, invariantApproval, "it removed %s of store %d, which was cancelled", dir, m.store)
 	case a.isDeletionHeld && !o.world.tampered && !o.world.isPDRestored:
-		o.report(p, invariantApproval, "it removed %s of store %d, whose new warning nobody has approved", dir, m.store)
+		o.report(p, invariantApproval, "it removed %s of store %d, whose deletion needs a new decision", dir, m.store)
 	case !a.dirs[dir] && p.audit.isRepetition && m.store > successorOffset:
 		o.report(p, invariantApproval, "a repeated command removed %s of the new store %d", dir, m.store)
 	case !a.dirs[dir]:

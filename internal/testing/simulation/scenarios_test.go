@@ -43,6 +43,10 @@ func (s step) has(flag string) bool {
 	return false
 }
 
+func (s step) prunes() bool { return s.command() == "prune" || s.has("--prune") }
+
+func (s step) leavesFiles() bool { return s.has("--cleanup=never") }
+
 func (s step) withFlag(flag string) step {
 	if !s.has(flag) {
 		s.args += " " + flag
@@ -173,16 +177,23 @@ var scenarios = []*scenario{
 		{args: "prune -N 5,6"},
 	}},
 	{name: "keep-data", stores: []storeID{4}, setUp: powerOffTombstone(4), steps: []step{
-		{args: "prune -N 4 --keep-data --skip-unreachable --yes"},
+		{args: "prune -N 4 --keep-data --cleanup=later --yes"},
 		{args: "prune --yes", byOther: true, before: func(w *world) { w.powerOn(4) }},
 	}},
 	{name: "deferred-hosts", stores: []storeID{4}, setUp: powerOffTombstone(4), steps: []step{
-		{args: "prune --skip-unreachable --yes"},
-		{args: "prune --skip-unreachable --yes", before: func(w *world) { expireRecord(w, 4); powerOffTombstone(5)(w) }},
+		{args: "prune --cleanup=later --yes"},
+		{args: "prune --cleanup=later --yes", before: func(w *world) { expireRecord(w, 4); powerOffTombstone(5)(w) }},
 		{args: "prune --yes", before: func(w *world) { w.machines[4].down, w.machines[4].active = false, false }},
 	}},
 	{name: "destroyed", stores: []storeID{4}, setUp: powerOffTombstone(4), steps: []step{
-		{args: "prune -N 4 --destroyed"},
+		{args: "prune -N 4 --cleanup=never"},
+		{args: "prune --yes", byOther: true},
+	}},
+	{name: "dead-host", stores: []storeID{4}, setUp: powerOffStore4, steps: []step{
+		{args: "scale-in -N 4 --prune --cleanup=never --interval 20s --yes"},
+	}},
+	{name: "leave-files", stores: []storeID{6}, steps: []step{
+		{args: "scale-in -N 6 --prune --cleanup=never --interval 20s --yes"},
 		{args: "prune --yes", byOther: true},
 	}},
 	{name: "fence-hung-disk", stores: []storeID{4}, setUp: hangDisk, steps: []step{{args: "fence -N 4"}}},

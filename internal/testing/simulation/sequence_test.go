@@ -35,6 +35,8 @@ const (
 // knownSequences have found a defect, or reach a state that a rule of the oracle needs.
 // They are part of every selection.
 var knownSequences = []string{
+	"PD 8.5; alice: ebb scale-in -N 5 --yes; store 4 dies; bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes; " +
+		"PD loses its data; bob: ebb pd restore --yes",
 	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
 		"the oldest process is killed; bob: ebb cancel-offline -N 6 --yes",
 	"PD 26.3; alice: ebb scale-in -N 5 --window 00:00-01:01;01:04-24:00 --prune --yes; bob: ebb throttle --rate 1 --yes; " +
@@ -79,6 +81,13 @@ var knownSequences = []string{
 	// Neither --yes nor the old digest covers the next store on a host.
 	"PD 8.5; alice: ebb scale-in -N 127.70.0.5 --prune --yes; alice reviews the first command; 3 minutes pass; " +
 		"a removed host rejoins; a timer repeats the first command; the timer repeats a command with its digest",
+	// --cleanup=never withdraws the deletion from a running job.
+	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; bob: ebb scale-in -N 5 --prune --cleanup=never --yes; 3 minutes pass; " +
+		"a timer repeats the first command; bob: ebb prune --yes",
+	// It also withdraws the deletion from an interrupted job, until a new decision.
+	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; the oldest process is killed; 3 minutes pass; " +
+		"bob: ebb prune -N 5 --cleanup=never --yes; alice: ebb resume --yes; a timer repeats the first command; " +
+		"bob: ebb prune -N 5 --yes; bob: ebb prune -N 5",
 	// A restart accepts no new warning.
 	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; the oldest process is killed; store 4 dies; " +
 		"a timer repeats the first command; 3 minutes pass",

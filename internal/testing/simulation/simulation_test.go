@@ -506,7 +506,7 @@ func (w *world) finishMonitoringEdit() {
 		return
 	}
 
-	if p := w.runStep(step{args: "prune --skip-unreachable --yes"}, 0); p.exitCode == 0 {
+	if p := w.runStep(step{args: "prune --cleanup=later --yes"}, 0); p.exitCode == 0 {
 		w.locked(func() { w.oracle.checkNoStaleTargets(p) })
 	}
 }

@@ -215,6 +215,10 @@ func (f Files) Inspect(c sshexec.Cmd, now time.Time) string {
 	fmt.Fprintln(&out, "now", now.Unix())
 
 	for _, dir := range c.Argv[5:] {
+		if strings.HasPrefix(dir, "=") { // these files have no links
+			continue
+		}
+
 		state := f.state(dir)
 		if state == "used" && !slices.ContainsFunc(f.Below(dir), func(name string) bool { return path.Ext(name) != ".log" }) {
 			state = "logs"

@@ -1,0 +1,21 @@
+# Process 1 of a sandbox. It builds a root directory in memory at $1, and ends with its standard input.
+set -e
+mount -t tmpfs root "$1"
+cd "$1"
+mkdir -p dev etc/systemd/system home/tidb mnt proc run tools
+
+for dir in usr bin sbin lib lib64 etc/alternatives; do
+  if [ -L "/$dir" ]; then
+    cp -P "/$dir" "$dir"
+  elif [ -d "/$dir" ]; then
+    mkdir "$dir"
+    mount --bind -o ro "/$dir" "$dir"
+  fi
+done
+
+: >dev/null
+mount --bind /dev/null dev/null
+mount -t proc proc proc
+
+# wait also reaps the orphans.
+exec chroot . sh -c 'exec 3<&0; read -r _ <&3 & echo ready; wait'
