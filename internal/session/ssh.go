@@ -60,7 +60,7 @@ func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (
 		Notify:    sess.Env.Notifier.Note,
 	}
 
-	site.ReloadTopology = func() *topology.Topology { return cmp.Or(sess.currentTopology(), site.Topology) }
+	site.ReloadTopology = func() *topology.Topology { return cmp.Or(sess.CurrentTopology(), site.Topology) }
 
 	if sess.Topology != nil {
 		site.LogIn = dialer.Host

@@ -16,18 +16,23 @@ import (
 // ReloadTopology replaces Topology with the current contents of the file. It does nothing if there is
 // no file or the file cannot be loaded.
 func (sess *Session) ReloadTopology() {
-	if current := sess.currentTopology(); current != nil {
+	if current := sess.CurrentTopology(); current != nil {
 		sess.Topology, sess.matchedStores, sess.Reopened = current, 0, true
 	}
 }
 
-// currentTopology returns the current contents of the file, or nil if there is no file or it cannot be loaded.
-func (sess *Session) currentTopology() *topology.Topology {
+// CurrentTopology returns the current contents of the file, or nil if there is no file or it cannot be loaded.
+func (sess *Session) CurrentTopology() *topology.Topology {
 	if sess.File == nil {
 		return nil
 	}
 
-	return tryLoadTopology(sess.File.Path)
+	current := tryLoadTopology(sess.File.Path)
+	if current != nil {
+		current.ClusterName = sess.File.Topology.ClusterName
+	}
+
+	return current
 }
 
 // tryLoadTopology returns the contents of a topology file, or nil if it cannot be loaded.
