@@ -48,8 +48,41 @@ process_state() {
 # the main thread and are empty. Only /proc/PID/task has the facts.
 exiting=$(cat /proc/[0-9]*/stat 2>/dev/null | awk "$thread_stat"' killed && (state != "Z" || threads > 1) { print pid }')
 
+# Succeeds if $1 is the path of a log file. RocksDB's write-ahead logs, such as 000012.log, are data.
+is_log() {
+  case ${1##*/} in [!0-9]*.log | [!0-9]*.log[.-]* | rocksdb*.info | raftdb*.info) ;; *) false ;; esac
+}
+
+# Prints the process $1 and its descendants.
+process_tree() {
+  cat /proc/[0-9]*/stat 2>/dev/null | awk -v root="$1" "$thread_stat"' { parent[pid] = $2 }
+    function visit(p, child) { print p; for (child in parent) if (parent[child] == p && !seen[child]++) visit(child) }
+    END { visit(root) }'
+}
+
+# Succeeds if the process $1 has files open in the directories among the other arguments, and all of them are
+# logs that are open read-only. Its descendants count too, because "sudo tail" opens nothing itself. The mode
+# of a link in /proc/PID/fd is the access mode of the descriptor.
+only_reads_logs() (
+  reads=
+  for member in $(process_tree "$1"); do
+    handles=$(find "/proc/$member/fd" -maxdepth 1 -type l -printf '%M %l\n' 2>/dev/null) || exit
+    while read -r mode file; do
+      for dir; do
+        case $dir in /*) ;; *) continue ;; esac
+        case $file in "$dir" | "$dir"/*) ;; *) continue ;; esac
+        case $mode in lr-*) is_log "${file% (deleted)}" || exit ;; *) exit 1 ;; esac
+        reads=1
+      done
+    done <<HANDLES
+$handles
+HANDLES
+  done
+  [ -n "$reads" ]
+)
+
 # The processes of the store: the main process of its unit, and those of which an argument is, or lies
-# in, a directory of the store.
+# in, a directory of the store. A process that names only logs, and only reads them, is not among them.
 {
   for dir; do
     case $dir in /*) grep -lsF -e "$dir" /proc/[0-9]*/cmdline ;; esac
@@ -63,16 +96,22 @@ exiting=$(cat /proc/[0-9]*/stat 2>/dev/null | awk "$thread_stat"' killed && (sta
   done
   # Skip this script, its children, and the readers that an earlier run left blocked on a hung disk.
   ! grep -qsF $EBB_SCRIPT "$thread/cmdline" "$thread/environ" || continue
-  hit=
+  hit= names_log=
   [ "$pid" != "$main" ] || hit=1
   while IFS= read -r arg; do
     for dir; do
       case $dir in /*) ;; *) continue ;; esac
-      case $arg in "$dir" | "$dir"/* | *="$dir" | *="$dir"/*) hit=1 ;; esac
+      case $arg in
+      "$dir" | *="$dir" | *="$dir"/*) hit=1 ;;
+      "$dir"/*) if is_log "$arg"; then names_log=1; else hit=1; fi ;;
+      esac
     done
   done <<ARGS
 $args
 ARGS
+  if [ -z "$hit" ] && [ -n "$names_log" ]; then
+    only_reads_logs "$pid" "$@" || hit=1
+  fi
   # A process that has released its memory has no arguments. With cgroup v1 it has no cgroup either.
   if [ -z "$args" ]; then
     args=$(cat "/proc/$pid/comm" 2>/dev/null)

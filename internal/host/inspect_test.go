@@ -60,6 +60,59 @@ func TestInspectFindsProcesses(t *testing.T) {
 	}
 }
 
+func TestInspectIgnoresLogReaders(t *testing.T) {
+	// Each script gets the file as $1, prints a line when its files are open, and ends with its input.
+	const wait = "echo; read -r _"
+
+	for name, tt := range map[string]struct {
+		file, script      string
+		isMain, isIgnored bool
+	}{
+		"reader":             {file: "tikv.log", script: `exec 3<"$1"; ` + wait, isIgnored: true},
+		"deleted log":        {file: "tikv.log.1", script: `exec 3<"$1"; rm "$1"; ` + wait, isIgnored: true},
+		"parent of a reader": {file: "tikv.log", script: `(exec 3<"$1"; ` + wait + "); :", isIgnored: true},
+		"writer":             {file: "tikv.log", script: `exec 3<"$1" 4>>"$1"; ` + wait},
+		"read and write":     {file: "tikv.log", script: `exec 3<>"$1"; ` + wait},
+		"nothing open yet":   {file: "tikv.log", script: wait},
+		"also reads data":    {file: "tikv.log", script: `exec 3<"$1" 4<"${1%/*}/1.sst"; ` + wait},
+		"names data":         {file: "1.sst", script: `exec 3<"${1%/*}/tikv.log"; ` + wait},
+		"write-ahead log":    {file: "000012.log", script: `exec 3<"$1"; ` + wait},
+		"main process":       {file: "tikv.log", script: `exec 3<"$1"; ` + wait, isMain: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), `tikv 20160 \t$x'`)
+			h := hosttest.NewLocal(t, fmt.Sprintf(hosttest.ShowUnit, 0))
+
+			for _, file := range []string{tt.file, "tikv.log", "1.sst"} {
+				h.WriteFile(filepath.Join(dir, file), "")
+			}
+
+			c := exec.Command("sh", "-c", tt.script, "sh", filepath.Join(dir, tt.file))
+			stdin, _ := c.StdinPipe()
+			stdout, _ := c.StdoutPipe()
+
+			if err := c.Start(); err != nil {
+				t.Fatal(err)
+			}
+
+			t.Cleanup(func() { _ = stdin.Close(); _ = c.Wait() })
+
+			if _, err := stdout.Read(make([]byte, 1)); err != nil {
+				t.Fatal(err)
+			}
+
+			if tt.isMain {
+				h = hosttest.NewLocal(t, fmt.Sprintf(hosttest.ShowUnit, c.Process.Pid))
+			}
+
+			processes := h.Inspect(hosttest.DeployedIn("/nowhere", dir), host.InspectProcesses).Lines["process"]
+			if (processes == nil) != tt.isIgnored {
+				t.Errorf("got processes %q, want none: %t", processes, tt.isIgnored)
+			}
+		})
+	}
+}
+
 // A process stopped by SIGSTOP is distinguished from a running one.
 func TestInspectStoppedProcess(t *testing.T) {
 	for _, stopped := range []bool{false, true} {
