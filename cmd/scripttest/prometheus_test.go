@@ -23,7 +23,7 @@ func (h *prometheusHost) Run(ctx context.Context, c sshexec.Cmd) (string, error)
 	switch c.Name {
 	case "reload-prometheus":
 		if _, err := os.Stat(filepath.Join(h.deployDir, "broken")); err == nil {
-			return "", errors.New("unit is not active")
+			return "", errors.New("the reload has failed")
 		}
 
 		return "", nil

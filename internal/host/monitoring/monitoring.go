@@ -263,6 +263,12 @@ func (e *Editor) removeFromServer(ctx context.Context, in *topology.Instance, ta
 	case err == nil:
 		return nil
 
+	case errors.Is(err, errStopped):
+		e.site.Notify(fmt.Sprintf("Prometheus %s is stopped; the removal of %s applies at its next start",
+			in.ID, strings.Join(targets, ", ")))
+
+		return nil
+
 	case errors.Is(err, errProtected): // a retry could not confirm it either
 		e.warn(fmt.Sprintf("ebb removed %s from Prometheus %s, but could not confirm the reload: %v; "+
 			"verify that its /targets page no longer lists them", strings.Join(targets, ", "), in.ID, errProtected))

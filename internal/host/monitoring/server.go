@@ -42,6 +42,14 @@ PATH=$PATH:/usr/sbin:/sbin exec runuser -u "$owner" -- sh -c "$script" sh "$@"`
 const getScript = `if command -v curl >/dev/null; then exec curl -fsSg --noproxy '*' -m 5 "$1"; fi
 LC_ALL=C exec wget -nv --no-proxy -T 5 -t 1 -O - "$1"`
 
+// reloadScript reloads the unit $1. It prints "stopped" instead if the unit exists and has no process to reload.
+const reloadScript = `ctl reload -- "$1" && exit
+case $(ctl show --property=LoadState,SubState -- "$1") in
+*LoadState=not-found*) exit 1 ;;
+*SubState=dead* | *SubState=failed* | *SubState=auto-restart*) echo stopped ;;
+*) exit 1 ;;
+esac`
+
 const (
 	// statusChanged is the exit status of config.sh if the file has changed since it was read.
 	statusChanged = 75
@@ -58,6 +66,7 @@ const (
 var (
 	errNotLoaded = errors.New("the server has not loaded the new configuration")
 	errProtected = errors.New("its API requires HTTPS or a login")
+	errStopped   = errors.New("the server is stopped")
 )
 
 // protectedPattern matches how getDirectly, curl and wget report that a login is required, or status 400,
@@ -76,7 +85,7 @@ func configPath(in *topology.Instance) string { return path.Join(in.DeployDir, "
 
 // remove removes targets from the file and from the running process. If the reload fails, it restores the
 // file. If the API does not respond, the result is unknown, and the validated file stays. The same
-// holds for errProtected.
+// holds for errProtected and errStopped.
 func (s *server) remove(ctx context.Context, targets []string) error {
 	var err error
 	if s.runner, err = s.Connect(ctx); err != nil {
@@ -97,8 +106,11 @@ func (s *server) remove(ctx context.Context, targets []string) error {
 		return nil
 	}
 
-	if err := s.reload(ctx); err != nil {
+	switch isStopped, err := s.reload(ctx); {
+	case err != nil:
 		return s.restore(ctx, sum, err)
+	case isStopped:
+		return s.confirmStopped(ctx, sum, targets)
 	}
 
 	err = s.waitUntilLoaded(ctx, targets)
@@ -107,6 +119,19 @@ func (s *server) remove(ctx context.Context, targets []string) error {
 	}
 
 	return err
+}
+
+// confirmStopped returns errStopped unless the API responds although the unit is stopped. ebb cannot reload
+// such a process.
+func (s *server) confirmStopped(ctx context.Context, sum string, targets []string) error {
+	switch err := s.checkLoaded(ctx, targets); {
+	case err == nil: // the server has started since the edit
+		return nil
+	case errors.Is(err, errNotLoaded), errors.Is(err, errProtected):
+		return s.restore(ctx, sum, fmt.Errorf("reload %s: the server runs outside this unit", s.Instance.Unit))
+	}
+
+	return errStopped
 }
 
 func isConcurrentEdit(err error) bool {
@@ -147,14 +172,16 @@ func (s *server) runConfigScript(ctx context.Context, action string, args ...str
 	})
 }
 
-// reload makes systemd send SIGHUP. tiup does not enable the HTTP endpoint for a reload.
-func (s *server) reload(ctx context.Context) error {
+// reload makes systemd send SIGHUP, unless the unit is stopped. tiup does not enable the HTTP endpoint for a reload.
+func (s *server) reload(ctx context.Context) (isStopped bool, _ error) {
 	unit := s.Instance.Unit
-	if _, err := s.runner.Run(ctx, s.Script("reload-prometheus", "reload "+unit, `ctl reload -- "$1"`, unit)); err != nil {
-		return fmt.Errorf("reload %s: %w", unit, err)
+
+	out, err := s.runner.Run(ctx, s.Script("reload-prometheus", "reload "+unit, reloadScript, unit))
+	if err != nil {
+		return false, fmt.Errorf("reload %s: %w", unit, err)
 	}
 
-	return nil
+	return out == "stopped\n", nil
 }
 
 // reloadCommand returns the command that an operator runs on the host for a reload.
@@ -177,7 +204,7 @@ func (s *server) restore(ctx context.Context, sum string, cause error) error {
 	}
 
 	if errors.Is(cause, errNotLoaded) { // Prometheus can have applied a part of the file
-		if err := s.reload(ctx); err != nil {
+		if _, err := s.reload(ctx); err != nil {
 			return fmt.Errorf("%w; the previous file was restored; %w", cause, err)
 		}
 	}

@@ -154,6 +154,7 @@ func TestRemoveFromRealPrometheus(t *testing.T) {
 		{name: "earlier run did not reload", files: map[string]string{"conf/prometheus.yml": edited}},
 		{name: "promtool rejects", files: map[string]string{"conf/rules.yml": "{"}, wantErr: "edit "},
 		{name: "systemd fails", files: map[string]string{"bin/systemctl": "#!/bin/sh\nexit 1"}, wantErr: "was restored"},
+		{name: "runs outside its unit", files: map[string]string{"bin/systemctl": failingSystemctl("loaded", "dead")}, wantErr: "was restored"},
 		{name: "signal is lost", files: map[string]string{"bin/systemctl": "#!/bin/sh\n"}, wantErr: "has not loaded"},
 		{
 			name:    "Prometheus rejects",
@@ -210,6 +211,43 @@ func newStoppedServer(t *testing.T) *server {
 	writeFile(t, s.Instance.DeployDir+"/bin/prometheus/promtool", "#!/bin/sh\nid -un >promtool-user\n", 0o755)
 
 	return s
+}
+
+// failingSystemctl returns a systemctl that can only show the state of a unit.
+func failingSystemctl(loadState, subState string) string {
+	return fmt.Sprintf("#!/bin/sh\n[ $1 = show ] && echo LoadState=%s && echo SubState=%s\n", loadState, subState)
+}
+
+func TestEditOfStoppedServerStays(t *testing.T) {
+	for _, tt := range []struct {
+		loadState, subState string
+		isStopped           bool
+	}{
+		{"loaded", "dead", true},
+		{"loaded", "failed", true},
+		{"loaded", "auto-restart", true},
+		{"loaded", "running", false},
+		{"not-found", "dead", false},
+	} {
+		in := newStoppedServer(t).Instance
+		in.ID = "127.0.0.1:1"
+		writeFile(t, in.DeployDir+"/bin/systemctl", failingSystemctl(tt.loadState, tt.subState), 0o755)
+
+		var note string
+
+		editor := NewEditor(&host.Site{
+			Topology: new(topology.Topology),
+			LogIn:    func(context.Context, string, bool) (host.Runner, error) { return localHost{in.DeployDir + "/bin"}, nil },
+			Notify:   func(text string) { note = text },
+		}, func(warning string) { t.Error(warning) })
+
+		err := editor.removeFromServer(t.Context(), in, []string{"127.0.0.1:2"})
+		isEdited := readFile(t, configPath(in)) != loopbackConfig
+
+		if (err == nil) != tt.isStopped || isEdited != tt.isStopped || strings.Contains(note, "next start") != tt.isStopped {
+			t.Errorf("%+v: got error %v, note %q, edited: %t", tt, err, note, isEdited)
+		}
+	}
 }
 
 func TestReplaceRejectsIncompleteCopy(t *testing.T) {

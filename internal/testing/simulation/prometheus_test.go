@@ -60,7 +60,7 @@ func (c *connection) runOnPrometheus(command sshexec.Cmd) (string, error) {
 		return string(body), err
 	case "reload-prometheus":
 		if server.broken {
-			return "", &sshexec.ExitError{Status: 1, Stderr: "unit is not active"}
+			return "", &sshexec.ExitError{Status: 1, Stderr: "the reload has failed"}
 		}
 
 		server.loaded = server.file
