@@ -174,7 +174,12 @@ func (r *route) openConn(ctx context.Context) (net.Conn, error) {
 		return nil, r.unreachable(context.Cause(ctx))
 	case isWrongFamily, isSyscall && call.Syscall == "bind": // no packet was sent to the host
 		return nil, errorWithHint(hint, "connect to %s: %w", r, err)
+	case isSyscall && (call.Syscall == "socket" || slices.Contains(localConnectErrors, call.Err)):
+		return nil, errorWithHint("check the firewall and the resource limits of this machine", "connect to %s: %w", r, err)
 	}
 
 	return nil, r.unreachable(err)
 }
+
+// localConnectErrors are the errors of connect(2) that this machine causes.
+var localConnectErrors = []error{syscall.EPERM, syscall.EACCES, syscall.EADDRNOTAVAIL, syscall.EAGAIN, syscall.ENOBUFS}

@@ -179,6 +179,8 @@ type route struct {
 	config *hostConfig
 	// proxy is a shell command whose input and output are the connection; "" for a direct connection.
 	proxy string
+	// jumps are the hosts of ProxyJump, the nearest first.
+	jumps []hop
 }
 
 // resolveRoute reads the configuration of the host and of its jump hosts.
@@ -203,7 +205,7 @@ func (m *pooledHost) resolveRoute(ctx context.Context) (*route, error) {
 	r := &route{pooledHost: m, config: config, proxy: config.expandTokens(config.get("proxycommand"))}
 
 	if chain := config.get("proxyjump"); chain != "" {
-		r.proxy, err = m.jumpCommand(ctx, chain, config.address(), 0)
+		r.proxy, err = r.jumpCommand(ctx, chain, config.address(), 0)
 	}
 
 	return r, err

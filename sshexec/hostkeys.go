@@ -42,12 +42,12 @@ type hostKeyVerifier struct {
 const otherMachineHint = "check whether this is a different machine"
 
 // userKnownHostsFiles returns at least one file. New keys are added to the first.
-func (r *route) userKnownHostsFiles() []string {
-	if len(r.KnownHosts) > 0 {
-		return r.KnownHosts
+func (p *Pool) userKnownHostsFiles(config *hostConfig) []string {
+	if len(p.KnownHosts) > 0 {
+		return p.KnownHosts
 	}
 
-	if files := r.config.pathList("userknownhostsfile"); len(files) > 0 {
+	if files := config.pathList("userknownhostsfile"); len(files) > 0 {
 		return files
 	}
 
@@ -81,7 +81,7 @@ func (r *route) newHostKeyVerifier(ctx context.Context, remote net.Addr) (*hostK
 func (v *hostKeyVerifier) readFiles() error {
 	r := v.route
 
-	files := r.userKnownHostsFiles()
+	files := r.userKnownHostsFiles(r.config)
 	if len(r.KnownHosts) == 0 {
 		files = append(files, r.config.pathList("globalknownhostsfile")...)
 	}
@@ -337,7 +337,7 @@ func (v *hostKeyVerifier) acceptNew(key ssh.PublicKey) error {
 		lines = append(lines, name+" "+strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))))
 	}
 
-	if file := r.userKnownHostsFiles()[0]; file != os.DevNull && appendLine(file, strings.Join(lines, "\n")) == nil {
+	if file := r.userKnownHostsFiles(r.config)[0]; file != os.DevNull && appendLine(file, strings.Join(lines, "\n")) == nil {
 		r.saved++
 	}
 

@@ -20,6 +20,12 @@ func (m *pooledHost) logIn(ctx context.Context) (*ssh.Client, error) {
 	}
 
 	client, err := r.dialWithRetries(ctx)
+	if isUnknownKey(err) && !r.hasAcceptNew() {
+		if err = r.saveUnknownKeys(ctx); err == nil {
+			client, err = r.dialWithRetries(ctx)
+		}
+	}
+
 	if err != nil && r.proxy != "" {
 		err = fmt.Errorf("%w; %w", err, ErrIndirect)
 	}

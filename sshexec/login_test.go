@@ -201,6 +201,27 @@ func testUnreachable(t *testing.T, transport sshexec.Transport) {
 	}
 }
 
+func TestLocalFailureIsNotUnreachable(t *testing.T) {
+	t.Parallel()
+
+	forEachSSHTransport(t, func(t *testing.T, transport sshexec.Transport) {
+		s := startSSHD(t, "AllowTcpForwarding no")
+
+		for config, want := range map[string]string{
+			"ProxyCommand no-such-program %h":       "not found",
+			"ProxyCommand ssh -o NoSuchOption=1 %h": "Bad configuration option",
+			"ProxyJump localhost:" + s.port:         "prohibited",
+			"BindAddress 192.0.2.1":                 "bind",
+		} {
+			s.configure(t, "Host far", "HostName 127.0.0.1", config)
+
+			if err := s.poolWith(t, transport).checkLogin(config, "far:"+s.port, want); errors.Is(err, sshexec.ErrUnreachable) {
+				t.Errorf("%s: the host counts as unreachable: %v", config, err)
+			}
+		}
+	})
+}
+
 // A pool with zero-value options logs in as the current user, saves the host key in that user's
 // known_hosts, and refuses a changed key.
 func TestZeroOptionsVerifyHostKeys(t *testing.T) {

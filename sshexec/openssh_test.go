@@ -316,9 +316,9 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 					t.Errorf("got %v, want %q", err, tt.refusal)
 				}
 
-				// A host that is refused is running. Only for ssh itself, a wrong source address or
-				// address family looks like a failed connection.
-				isAddressError := transport == sshexec.System && strings.Contains(tt.config, "Address")
+				// A host that is refused is running. Only for ssh itself, a wrong address
+				// family looks like a failed connection.
+				isAddressError := transport == sshexec.System && strings.Contains(tt.config, "AddressFamily")
 				if errors.Is(err, sshexec.ErrUnreachable) && !isAddressError {
 					t.Errorf("%s: the host counts as unreachable: %v", transport, err)
 				}

@@ -36,6 +36,7 @@ var (
 	// running.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrUnreachable means that no connection could be established. The host may still be running.
+	// A failure of a program or a socket on this machine does not match it.
 	ErrUnreachable = errors.New("host unreachable over ssh")
 	// ErrNoResponse means that the result of a read-only command was lost or timed out.
 	ErrNoResponse = errors.New("does not respond")
@@ -85,7 +86,7 @@ type Transport string
 const (
 	// Builtin logs in with x/crypto/ssh, and applies the user's ssh_config.
 	Builtin Transport = "builtin"
-	// System logs in with the ssh program, OpenSSH 7.6 or later. It never prompts. Unlike tiup, it
+	// System logs in with the ssh program, OpenSSH 7.4 or later. It never prompts. Unlike tiup, it
 	// checks host keys.
 	System Transport = "system"
 	// Local runs commands on this machine, and refuses a host that is not a local address.
@@ -133,6 +134,8 @@ type Pool struct {
 	// life is canceled by Close.
 	life context.Context
 	end  context.CancelFunc
+	// hasAcceptNew caches the result of probeAcceptNew.
+	hasAcceptNew func() bool
 
 	mu    sync.Mutex
 	hosts map[string]*pooledHost
@@ -159,6 +162,7 @@ func NewPool(options PoolOptions) *Pool {
 	p.Logger = cmp.Or(p.Logger, slog.New(slog.DiscardHandler))
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
 	p.life, p.end = context.WithCancel(context.Background())
+	p.hasAcceptNew = sync.OnceValue(p.probeAcceptNew)
 
 	if p.OnWait == nil {
 		p.OnWait = func(string, string) func() { return func() {} }

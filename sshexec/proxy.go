@@ -21,21 +21,26 @@ const maxJumpHosts = 8
 // jumpCommand returns the shell command that connects to address through a chain of jump hosts,
 // "a,b". Each jump host gets its own ssh command line, because "ssh -J" passes no options on: an
 // inner jump host could prompt, or fail a host key check without a message that distinguishes it from an
-// unreachable host.
-func (p *Pool) jumpCommand(ctx context.Context, chain, address string, depth int) (string, error) {
+// unreachable host. It adds the jump hosts to r.jumps.
+func (r *route) jumpCommand(ctx context.Context, chain, address string, depth int) (string, error) {
 	if depth == maxJumpHosts {
 		return "", errors.New("ProxyJump has a cycle or too many jump hosts")
 	}
 
 	hops := strings.Split(chain, ",")
-	destination := "ssh://" + strings.TrimPrefix(hops[len(hops)-1], "ssh://")
+	destination, hopFlags := parseJumpHost(hops[len(hops)-1])
 
-	config, err := p.readConfig(ctx, destination)
+	config, err := r.readConfig(ctx, destination, hopFlags...)
 	if err != nil {
 		return "", fmt.Errorf("jump host %s: %w", hops[len(hops)-1], err)
 	}
 
-	argv := slices.Concat([]string{"ssh", "-W", address}, p.loginFlags(config, p.KnownHosts))
+	flags, err := r.loginFlags(config)
+	if err != nil {
+		return "", err
+	}
+
+	argv := slices.Concat([]string{"ssh", "-W", address}, hopFlags, flags)
 
 	previous := config.get("proxyjump")
 	if len(hops) > 1 {
@@ -43,7 +48,7 @@ func (p *Pool) jumpCommand(ctx context.Context, chain, address string, depth int
 	}
 
 	if previous != "" {
-		proxy, err := p.jumpCommand(ctx, previous, config.address(), depth+1)
+		proxy, err := r.jumpCommand(ctx, previous, config.address(), depth+1)
 		if err != nil {
 			return "", err
 		}
@@ -51,7 +56,27 @@ func (p *Pool) jumpCommand(ctx context.Context, chain, address string, depth int
 		argv = append(argv, "-o", "ProxyCommand="+escapeTokens(proxy))
 	}
 
-	return shellword.Join(append(argv, "--", destination)...), nil
+	argv = append(argv, "--", destination)
+	r.jumps = append(r.jumps, hop{config, argv[1:]})
+
+	return shellword.Join(argv...), nil
+}
+
+// parseJumpHost splits "[ssh://][user@]host[:port]" into the host and flags, because OpenSSH before 7.7
+// accepts no URI as a destination.
+func parseJumpHost(text string) (host string, flags []string) {
+	host = strings.TrimPrefix(text, "ssh://")
+
+	if at := strings.LastIndex(host, "@"); at >= 0 {
+		flags = append(flags, "-l", host[:at])
+		host = host[at+1:]
+	}
+
+	if name, port, err := net.SplitHostPort(host); err == nil {
+		return name, append(flags, "-p", port)
+	}
+
+	return strings.Trim(host, "[]"), flags
 }
 
 // proxyConn is a connection through a command.
@@ -114,6 +139,5 @@ func (r *route) hangUpError(conn net.Conn) error {
 		return errorWithHint(batchModeHint, "log in to the jump host of %s: %s", r, stderr)
 	}
 
-	return r.unreachable(
-		fmt.Errorf("%w, or a jump host did%s", errHungUp, strings.TrimSuffix(": "+stderr, ": ")))
+	return r.programError(proxy.stderr.String())
 }

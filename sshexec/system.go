@@ -9,10 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"ebb/internal/text/shellword"
 
 	"golang.org/x/crypto/ssh"
 )
@@ -35,9 +38,12 @@ var (
 		"Permission denied (", "Host key verification failed", "Too many authentication failures",
 		"Unable to negotiate", "Bad server host key",
 	}
-	unreachableMessages = []string{"ssh: connect to host", "ssh: Could not resolve hostname", "timed out"}
-	hangUpMessages      = []string{"_exchange_identification:", "Connection closed by", "Connection reset by"}
+	hangUpMessages = []string{"_exchange_identification:", "Connection closed by", "Connection reset by"}
 )
+
+// networkFailurePattern matches how ssh and common proxy commands report that a host was not reached.
+var networkFailurePattern = regexp.MustCompile(`(?i)connect failed|connection refused|timed out|(i/o|ncat:) timeout|` +
+	`no route to host|unreachable|host is down|could not resolve|name or service not known`)
 
 func containsAny(text string, parts []string) bool {
 	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
@@ -72,10 +78,21 @@ func identityFlags(files []string) (flags []string) {
 }
 
 // loginFlags returns the flags that make ssh use the keys of the pool, never prompt, and refuse a
-// changed host key. If knownHosts is empty, the files of ssh_config are used.
-func (p *Pool) loginFlags(config *hostConfig, knownHosts []string) []string {
+// changed host key.
+func (p *Pool) loginFlags(config *hostConfig) ([]string, error) {
+	knownHosts := p.userKnownHostsFiles(config)
+
+	if knownHosts[0] == os.DevNull { // detect a changed key at least during the life of the pool
+		file, err := p.temporaryKnownHosts()
+		if err != nil {
+			return nil, err
+		}
+
+		knownHosts = append([]string{file}, knownHosts[1:]...)
+	}
+
 	checking := "accept-new"
-	if config.isEnabled("stricthostkeychecking") {
+	if config.isEnabled("stricthostkeychecking") || !p.hasAcceptNew() {
 		checking = "yes"
 	}
 
@@ -85,35 +102,30 @@ func (p *Pool) loginFlags(config *hostConfig, knownHosts []string) []string {
 		"-o", "NoHostAuthenticationForLocalhost=no",
 		"-o", "VerifyHostKeyDNS=no", // a DNS record would override known_hosts
 		"-o", "LogLevel=INFO", // errors are classified by their text
-	}
-
-	if len(knownHosts) > 0 {
-		flags = append(flags, "-o", pathOption("UserKnownHostsFile", knownHosts...))
+		"-o", pathOption("UserKnownHostsFile", knownHosts...),
 	}
 
 	// The configured keys are repeated, because one key on the command line disables the defaults.
-	return slices.Concat(p.configFlags(), flags, identityFlags(existingFiles(p.keyFiles(config))))
+	return slices.Concat(p.configFlags(), flags, identityFlags(existingFiles(p.keyFiles(config)))), nil
 }
 
 // masterFlags returns the arguments for a control master that listens on socket.
 func (r *route) masterFlags(socket string) ([]string, error) {
-	knownHosts := r.userKnownHostsFiles()
-
-	if knownHosts[0] == os.DevNull { // detect a changed key at least during the life of the pool
-		file, err := r.temporaryKnownHosts()
-		if err != nil {
-			return nil, err
-		}
-
-		knownHosts = append([]string{file}, knownHosts[1:]...)
+	flags, err := r.loginFlags(r.config)
+	if err != nil {
+		return nil, err
 	}
 
-	flags := append(r.loginFlags(r.config, knownHosts),
+	flags = append(flags,
 		"-N", "-a", "-x", "-l", r.User, "-p", r.port,
 		"-o", "ControlMaster=yes", "-o", "ControlPersist=no", "-o", pathOption("ControlPath", socket),
 		"-o", "ServerAliveInterval=10", "-o", "ServerAliveCountMax=1",
 		"-o", "ClearAllForwardings=yes", "-o", "Tunnel=no",
-		"-o", "PermitLocalCommand=no", "-o", "RemoteCommand=none")
+		"-o", "PermitLocalCommand=no")
+
+	if r.config.get("remotecommand") != "" { // OpenSSH before 7.6 rejects the option
+		flags = append(flags, "-o", "RemoteCommand=none")
+	}
 
 	if len(r.KnownHosts) > 0 {
 		flags = append(flags, "-o", pathOption("GlobalKnownHostsFile", os.DevNull))
@@ -243,7 +255,7 @@ func (r *route) startMaster(dir string) (*controlMaster, error) {
 // messages returns the output of ssh so far.
 func (m *controlMaster) messages() string {
 	text, _ := os.ReadFile(m.logFile) // without it, a failure has no reason but is still a failure
-	return summarizeStderr(string(text))
+	return string(text)
 }
 
 // awaitMaster waits for the control socket, which ssh creates after the login.
@@ -256,33 +268,66 @@ func (r *route) awaitMaster(ctx context.Context, master *controlMaster) (*ssh.Cl
 		case <-ctx.Done():
 			return nil, r.unreachable(context.Cause(ctx))
 		case <-master.exited:
-			return nil, r.masterError(master.messages())
+			return nil, r.programError(master.messages())
 		case <-poll.C:
 		}
 
 		if client, err := dialControlSocket(ctx, master.socket); err == nil {
-			if strings.Contains(master.messages(), "Permanently added") && r.userKnownHostsFiles()[0] != os.DevNull {
-				r.mu.Lock()
-				r.saved++
-				r.mu.Unlock()
-			}
-
+			r.countSavedKey(master.messages())
 			return client, nil
 		}
 	}
 }
 
-// masterError classifies a failed login. An unknown message does not make the host unreachable.
-func (r *route) masterError(messages string) error {
+// countSavedKey counts a host key if the messages of ssh report that it was added to the user's known_hosts.
+func (r *route) countSavedKey(messages string) {
+	if strings.Contains(messages, "Permanently added") && r.userKnownHostsFiles(r.config)[0] != os.DevNull {
+		r.mu.Lock()
+		r.saved++
+		r.mu.Unlock()
+	}
+}
+
+// programError classifies a failed login by the messages of ssh and of the proxy command. An unknown message
+// does not make the host unreachable, because a program that fails on this machine also closes the connection.
+func (r *route) programError(stderr string) error {
+	messages := summarizeStderr(stderr)
+	isHangUp := r.proxy != "" || containsAny(messages, hangUpMessages)
+	isNetworkFailure := networkFailurePattern.MatchString(messages)
+
 	switch {
 	case containsAny(messages, refusalMessages):
-	case containsAny(messages, unreachableMessages):
+		return errorWithHint(batchModeHint, "log in to %s: ssh failed: %s", r, messages)
+	case isHangUp && (isNetworkFailure || r.proxy == "" || !hasUnknownMessage(stderr)):
+		return r.unreachable(r.describeHangUp(messages))
+	case isNetworkFailure:
 		return r.unreachable(errors.New(messages))
-	case containsAny(messages, hangUpMessages):
-		return r.unreachable(fmt.Errorf("%w: %s", errHungUp, messages))
 	}
 
-	return errorWithHint(batchModeHint, "log in to %s: ssh failed: %s", r, messages)
+	err := &failure{
+		error: fmt.Errorf("log in to %s: ssh or its proxy failed: %s", r, messages),
+		hint:  "check ssh and ssh_config on this machine: " + shellword.Join("ssh", "-v", "-l", r.User, "-p", r.port, r.host),
+	}
+	if isHangUp { // the message may be only the banner of a jump host, so the login is retried
+		err.kind = errHungUp
+	}
+
+	return err
+}
+
+// hasUnknownMessage reports whether stderr has a line that is about neither a closed connection nor a new host key.
+func hasUnknownMessage(stderr string) bool {
+	return slices.ContainsFunc(strings.Split(stderr, "\n"), func(line string) bool {
+		return strings.TrimSpace(line) != "" && !containsAny(line, hangUpMessages) && !strings.Contains(line, "list of known hosts")
+	})
+}
+
+func (r *route) describeHangUp(messages string) error {
+	if r.proxy == "" {
+		return fmt.Errorf("%w: %s", errHungUp, messages)
+	}
+
+	return fmt.Errorf("%w, or a jump host did%s", errHungUp, strings.TrimSuffix(": "+messages, ": "))
 }
 
 func dialControlSocket(ctx context.Context, socket string) (*ssh.Client, error) {
