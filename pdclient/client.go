@@ -67,6 +67,9 @@ type Config struct {
 	// UseProxy uses HTTP_PROXY and HTTPS_PROXY. They are ignored by default, because PD is
 	// an internal service.
 	UseProxy bool
+	// Dial opens the connections. The default is [net.Dialer.DialContext]. The certificate of a server is
+	// verified against the host of its URL, wherever Dial connects to.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// ClusterID is the only cluster that the client uses. With 0, it is the first one that responds.
 	ClusterID uint64
 	// Accept validates the cluster ID before any other request is sent. If it returns an error, the client
@@ -85,7 +88,7 @@ type Config struct {
 	// has level Info and the attribute change=true, and any other has level Debug. No record contains
 	// a response, an etcd value or a Region key.
 	Logger *slog.Logger
-	// Transport, if set, sends all requests instead of the client's own connections; TLS and UseProxy
+	// Transport, if set, sends all requests instead of the client's own connections; TLS, Dial and UseProxy
 	// do not apply to it. It must call the GotConn hook of [httptrace.ClientTrace] before it sends a
 	// request, because a write that failed before that call is sent again.
 	Transport http.RoundTripper
@@ -131,6 +134,10 @@ func New(config Config) (*Client, error) {
 	config.Timeout = cmp.Or(max(config.Timeout, 0), 30*time.Second)
 	config.Addresses = cmp.Or(config.Addresses, new(Addresses))
 
+	if config.Dial == nil {
+		config.Dial = new(net.Dialer).DialContext
+	}
+
 	if config.Sleep == nil {
 		config.Sleep = Sleep
 	}
@@ -158,7 +165,7 @@ func New(config Config) (*Client, error) {
 		discoveryLock:  semaphore.NewWeighted(1),
 		failedAt:       make(map[string]time.Time),
 		reads: &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: config.Timeout}).DialContext,
+			DialContext:         config.dialWithTimeout,
 			TLSClientConfig:     tlsConfig,
 			TLSHandshakeTimeout: config.Timeout,
 			MaxIdleConnsPerHost: 32,
@@ -187,6 +194,14 @@ func New(config Config) (*Client, error) {
 	c.writes.DisableKeepAlives = true
 
 	return c, nil
+}
+
+// dialWithTimeout bounds Dial, because net/http continues a dial after its request has ended.
+func (c *Config) dialWithTimeout(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+
+	return c.Dial(ctx, network, address)
 }
 
 // Close closes idle connections. The client can still be used.

@@ -90,7 +90,7 @@ type Instance struct {
 	PeerURL string `json:"PeerURL" yaml:"advertise_peer_addr"`
 
 	Host       string `json:"Host"`                          // IPv6 without brackets
-	ManageHost string `json:"ManageHost" yaml:"manage_host"` // for SSH
+	ManageHost string `json:"ManageHost" yaml:"manage_host"` // for SSH and probes
 	ListenHost string `json:"ListenHost" yaml:"listen_host"`
 	SSHPort    int    `json:"SSHPort" yaml:"ssh_port"`
 	Port       int    `json:"Port" yaml:"-"`  // the port in ID

@@ -15,13 +15,22 @@ import (
 // is retransmitted after a second.
 const dialTimeout = 2 * time.Second
 
-// ProbePort tries to connect to a TCP address. Only a refusal counts as closed, because a timeout can
-// be caused by a firewall.
-func (e *Env) ProbePort(ctx context.Context, address string) host.PortState {
+// ProbePort tries to connect to a TCP address, also at the manage_host of its instance. Only a refusal counts
+// as closed, because a timeout can be caused by a firewall. It is safe for concurrent use.
+func (sess *Session) ProbePort(ctx context.Context, address string) host.PortState {
+	return probePort(ctx, sess.withManageHost(sess.Env.Dial), address)
+}
+
+// ProbePortDirectly is like ProbePort, but ignores manage_host. It tests a network, and not an instance.
+func (sess *Session) ProbePortDirectly(ctx context.Context, address string) host.PortState {
+	return probePort(ctx, sess.Env.Dial, address)
+}
+
+func probePort(ctx context.Context, dial dialFunc, address string) host.PortState {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 
-	conn, err := e.Dial(dialing, "tcp", address)
+	conn, err := dial(dialing, "tcp", address)
 	switch {
 	case err == nil:
 		_ = conn.Close() // nothing was sent, nothing can be lost

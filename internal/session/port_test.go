@@ -22,17 +22,17 @@ func TestPortState(t *testing.T) {
 		},
 	} {
 		for _, err := range errs {
-			env := &Env{Dial: func(context.Context, string, string) (net.Conn, error) {
+			sess := &Session{Env: Env{Dial: func(context.Context, string, string) (net.Conn, error) {
 				return nil, &net.OpError{Op: "dial", Err: err}
-			}}
+			}}}
 
-			if got := env.ProbePort(t.Context(), "10.0.0.4:22"); got != want {
+			if got := sess.ProbePort(t.Context(), "10.0.0.4:22"); got != want {
 				t.Errorf("%v: state %d, want %d", err, got, want)
 			}
 
 			ended, cancel := context.WithCancel(t.Context())
 			if cancel(); want == host.PortSilent &&
-				env.ProbePort(ended, "10.0.0.4:22") != host.PortUnknown {
+				sess.ProbePort(ended, "10.0.0.4:22") != host.PortUnknown {
 				t.Errorf("%v after an interrupt: the machine was asked", err)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -83,6 +84,8 @@ type Session struct {
 	// before the first snapshot.
 	ShowsDiagnosis bool
 
+	// dialTopology is Topology for dials, which can run during ReloadTopology.
+	dialTopology atomic.Pointer[topology.Topology]
 	// hasNotedUntested is set once noteUntested has run.
 	hasNotedUntested bool
 	// isRestored is set while PD is known to await ebb pd resume.
@@ -107,6 +110,7 @@ func Open(env Env, opts Options) (*Session, error) {
 
 	if f != nil {
 		sess.Topology = f.Topology
+		sess.dialTopology.Store(f.Topology)
 		sess.TLS = cmp.Or(sess.TLS, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
 	}
 
@@ -123,12 +127,16 @@ func Open(env Env, opts Options) (*Session, error) {
 		return nil, damagedTopologyError(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "specify the PD URL with -u")
 	}
 
+	dial := sess.withManageHost(new(net.Dialer).DialContext)
+	sess.Status.Dial = dial
+
 	sess.PD, err = env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
 		Addresses: env.PDAddresses,
 		TLS:       sess.TLS,
 		Timeout:   opts.PDTimeout,
 		UseProxy:  opts.UseProxy,
+		Dial:      dial,
 		Logger:    env.Log,
 		ClusterID: env.PinnedClusterID.Load(),
 		Accept: func(id uint64) error {

@@ -113,10 +113,10 @@ func (sess *Session) probeStatusPort(ctx context.Context, address string) cluste
 		return cluster.Inconclusive
 	}
 
-	switch state := sess.Env.ProbePort(ctx, address); {
+	switch state := sess.ProbePort(ctx, address); {
 	case state == host.PortClosed:
 		return cluster.No
-	case state == host.PortOpen && sess.Status.IsResponding(ctx, sess.Env.Dial, address):
+	case state == host.PortOpen && sess.Status.IsResponding(ctx, sess.withManageHost(sess.Env.Dial), address):
 		return cluster.Yes
 	}
 

@@ -18,6 +18,7 @@ import (
 func (sess *Session) ReloadTopology() {
 	if current := sess.CurrentTopology(); current != nil {
 		sess.Topology, sess.matchedStores, sess.Reopened = current, 0, true
+		sess.dialTopology.Store(current)
 	}
 }
 

@@ -236,7 +236,7 @@ func (s *server) checkLoaded(ctx context.Context, targets []string) error {
 	}
 
 	for _, endpoint := range []string{"config", "runtimeinfo"} {
-		body, err := s.get(ctx, "http://"+s.Instance.ID+"/api/v1/status/"+endpoint)
+		body, err := s.get(ctx, "/api/v1/status/"+endpoint)
 		if err == nil {
 			err = json.Unmarshal(body, &status)
 		}
@@ -258,11 +258,16 @@ func (s *server) checkLoaded(ctx context.Context, targets []string) error {
 	return nil
 }
 
-// get requests a URL from the control machine or, if that fails, from the host of the server. It returns
+// get requests an endpoint from the control machine or, if that fails, from the host of the server. It returns
 // errProtected if the server rejects plain, anonymous requests.
-func (s *server) get(ctx context.Context, url string) ([]byte, error) {
+func (s *server) get(ctx context.Context, endpoint string) ([]byte, error) {
 	if !s.isHidden {
-		body, err := getDirectly(ctx, url)
+		address := s.Instance.ID
+		if in := s.Instance; in.ManageHost != in.Host {
+			address = topology.JoinHostPort(in.ManageHost, in.Port)
+		}
+
+		body, err := getDirectly(ctx, "http://"+address+endpoint)
 		if err == nil {
 			return body, nil
 		}
@@ -275,7 +280,7 @@ func (s *server) get(ctx context.Context, url string) ([]byte, error) {
 	}
 
 	body, err := s.runner.Run(ctx, sshexec.Cmd{
-		Argv: []string{"sh", "-c", getScript, "sh", url}, Name: "query-prometheus", ReadOnly: true,
+		Argv: []string{"sh", "-c", getScript, "sh", "http://" + s.Instance.ID + endpoint}, Name: "query-prometheus", ReadOnly: true,
 	})
 	if exit, ok := errors.AsType[*sshexec.ExitError](err); ok && protectedPattern.MatchString(exit.Stderr) {
 		return nil, errProtected

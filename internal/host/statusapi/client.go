@@ -50,8 +50,8 @@ const (
 type Client struct {
 	// TLS enables HTTPS if it is not nil.
 	TLS *tls.Config
-
-	dial func(ctx context.Context, network, address string) (net.Conn, error) // nil connects directly
+	// Dial opens the connections; nil connects directly.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // get returns the body and the status code of a response. The code is 0 if there was no response, and
@@ -69,7 +69,7 @@ func (c Client) get(ctx context.Context, address, path string) ([]byte, int) {
 func (c Client) fetch(ctx context.Context, address, path string) ([]byte, int) {
 	client := http.Client{
 		Timeout:   statusTimeout,
-		Transport: &http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true, DialContext: c.dial},
+		Transport: &http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true, DialContext: c.Dial},
 	}
 
 	scheme := "http://"
@@ -102,7 +102,7 @@ func (c Client) fetch(ctx context.Context, address, path string) ([]byte, int) {
 func (c Client) IsResponding(
 	ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), address string,
 ) bool {
-	c.dial = dial
+	c.Dial = dial
 	_, status := c.get(ctx, address, "/status")
 
 	return status == http.StatusOK
@@ -177,7 +177,7 @@ func (c Client) StoreStatusVia(
 	if way, ok := h.(interface {
 		Dial(ctx context.Context, network, address string) (net.Conn, error)
 	}); ok && status == nil {
-		c.dial = way.Dial
+		c.Dial = way.Dial
 		status = c.StoreStatus(ctx, address)
 	}
 

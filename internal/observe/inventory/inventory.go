@@ -71,7 +71,7 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 		}
 
 		wg.Go(func() {
-			state := sess.Env.ProbePort(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
+			state := sess.ProbePort(ctx, topology.JoinHostPort(in.Host, in.Port))
 
 			mu.Lock()
 			defer mu.Unlock()

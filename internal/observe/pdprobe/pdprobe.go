@@ -19,6 +19,7 @@ import (
 	"ebb/internal/x/parallel"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 // writeProbeTimeout bounds ProbeMembers. A healthy PD writes in a few milliseconds.
@@ -141,6 +142,20 @@ func testWrite(ctx context.Context, etcd *pdclient.Etcd) (err error) {
 	return err
 }
 
+// nodeAddress returns the "host:port" of an endpoint. It replaces a manage_host, because tiup accepts only the
+// ID of a node. t can be nil.
+func nodeAddress(t *topology.Topology, endpoint string) string {
+	_, address, _ := strings.Cut(endpoint, "://")
+
+	for _, pd := range cmp.Or(t, new(topology.Topology)).WithRole(topology.RolePD) {
+		if address == topology.JoinHostPort(pd.ManageHost, pd.Port) {
+			return pd.ID
+		}
+	}
+
+	return address
+}
+
 // ProbeMember checks that a member responds and can write.
 func ProbeMember(ctx context.Context, sess *session.Session, m cluster.Member) pdhealth.Probe {
 	p := pdhealth.Probe{Name: cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), State: pdhealth.Unreachable}
@@ -153,7 +168,7 @@ func ProbeMember(ctx context.Context, sess *session.Session, m cluster.Member) p
 	}
 
 	p.Endpoint = m.ClientURLs[0]
-	_, p.Address, _ = strings.Cut(p.Endpoint, "://")
+	p.Address = nodeAddress(sess.Topology, p.Endpoint)
 	p.Fix = "check the disk and the PD process of " + p.Address + ", then restart PD there"
 
 	etcd := sess.PD.Etcd(p.Endpoint).Unverified()
@@ -182,7 +197,7 @@ func ProbeMember(ctx context.Context, sess *session.Session, m cluster.Member) p
 		return p
 	}
 
-	switch port := sess.Env.ProbePort(context.WithoutCancel(ctx), p.Address); {
+	switch port := sess.ProbePort(context.WithoutCancel(ctx), p.Address); {
 	case port == host.PortClosed:
 		p.State, p.Error, p.Fix = pdhealth.Down, "its port refuses connections", "start PD on "+p.Address
 

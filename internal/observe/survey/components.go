@@ -235,7 +235,7 @@ func probePorts(
 	c.Components = parallel.Map(c.Components, func(one machine.Component) machine.Component {
 		if matches(one) {
 			in := sess.Topology.Instance(one.Node)
-			one.State = stateOf(in, sess.Env.ProbePort(ctx, topology.JoinHostPort(in.ManageHost, in.Port)))
+			one.State = stateOf(in, sess.ProbePort(ctx, topology.JoinHostPort(in.Host, in.Port)))
 		}
 
 		return one

@@ -101,7 +101,7 @@ func (r *removal) isDead(ctx context.Context, m *Machines) bool {
 			return false
 		}
 
-		return r.sess.Env.ProbePort(ctx, session.SSHAddress(n.Instance)) == host.PortSilent
+		return r.sess.ProbePort(ctx, session.SSHAddress(n.Instance)) == host.PortSilent
 	})
 }
 

@@ -111,7 +111,8 @@ func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation s
 	return &Fencer{
 		Site:          site,
 		Nodes:         p.Stores.Nodes(),
-		Dial:          sess.Env.ProbePort,
+		Dial:          sess.ProbePort,
+		DialDirectly:  sess.ProbePortDirectly,
 		LiveAddresses: storeprobe.LiveAddresses(sess, p.AllStores().IDs()...),
 		Hook:          o.Hook.Program,
 		Named:         strings.FieldsFunc(strings.Join(o.Names, ","), func(r rune) bool { return r == ',' || r == ' ' }),

@@ -41,10 +41,11 @@ func newFixture(b *hosttest.Bench) *fixture {
 	f := &fixture{Bench: b, ids: []cluster.StoreID{4}, ctx: b.Context()}
 
 	f.Fencer = Fencer{
-		Site:   b.Input,
-		Window: DefaultWindow,
-		Dial:   func(_ context.Context, address string) host.PortState { return b.Ports[address] },
-		Losses: f.losses,
+		Site:         b.Input,
+		Window:       DefaultWindow,
+		Dial:         func(_ context.Context, address string) host.PortState { return b.Ports[address] },
+		DialDirectly: func(_ context.Context, address string) host.PortState { return b.Ports[address] },
+		Losses:       f.losses,
 
 		RejectNewWarnings: func(findings []finding.Finding) []finding.Finding { return findings },
 		WithLock: func(ctx context.Context, do func(context.Context)) error {
@@ -311,6 +312,11 @@ func TestFenceByHook(t *testing.T) {
 		}, inconclusive, "", "may still be up"},
 		{"no live store answers", func(f *fixture) {
 			f.LiveAddresses = []string{"10.0.0.1:22"}
+		}, inconclusive, "", "cut off from the cluster"},
+		{"live stores respond only on another network", func(f *fixture) {
+			f.LiveAddresses = []string{"10.0.0.1:20160"}
+			f.Ports["10.0.0.1:20160"] = host.PortOpen
+			f.DialDirectly = func(context.Context, string) host.PortState { return host.PortSilent }
 		}, inconclusive, "", "cut off from the cluster"},
 		{"a neighbour", func(f *fixture) {
 			f.occupants.Obstacles = []string{"store 5 is on"}

@@ -37,6 +37,8 @@ type Fencer struct {
 	// cluster is reachable at all.
 	Dial          func(ctx context.Context, address string) host.PortState
 	LiveAddresses []string
+	// DialDirectly is like Dial, but does not try manage_host.
+	DialDirectly func(ctx context.Context, address string) host.PortState
 
 	// Hook is the name of the program that powers off unreachable machines, or empty. SwitchOff runs it.
 	Hook      string

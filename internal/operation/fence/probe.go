@@ -40,7 +40,7 @@ func (f *storeFence) probeMachine(ctx context.Context) {
 		addresses = append(addresses, topology.JoinHostPort(in.Host, in.Port))
 	}
 
-	states := f.fencer.dialAll(ctx, addresses)
+	states := dialAll(ctx, f.fencer.Dial, addresses)
 	f.responds, f.probeEvidence, f.openPorts = cluster.Inconclusive, nil, nil
 
 	for i, address := range addresses {
@@ -53,18 +53,31 @@ func (f *storeFence) probeMachine(ctx context.Context) {
 		}
 	}
 
-	switch living := f.fencer.LiveAddresses; {
+	switch {
 	case slices.Max(states) > host.PortSilent:
 		f.responds = cluster.Yes
 
 	case f.probeEvidence != nil, f.indirect: // inconclusive
 
-	case len(living) > 0 && slices.Max(f.fencer.dialAll(ctx, living)) <= host.PortSilent:
+	case f.isCutOff(ctx):
 		f.probeEvidence = []string{"no live store responds either, so this machine may be cut off from the cluster"}
 
 	default:
 		f.responds = cluster.No
 	}
+}
+
+// isCutOff reports whether no live store responds on the networks on which the store was probed. A response
+// at a manage_host is no evidence about the route to a store that has none.
+func (f *storeFence) isCutOff(ctx context.Context) bool {
+	dial := f.fencer.Dial
+	if f.Instance.ManageHost == f.Instance.Host {
+		dial = f.fencer.DialDirectly
+	}
+
+	living := f.fencer.LiveAddresses
+
+	return len(living) > 0 && slices.Max(dialAll(ctx, dial, living)) <= host.PortSilent
 }
 
 // isLocalAddress reports whether dialing address would reach this machine. A store that listens on all
@@ -76,6 +89,6 @@ func isLocalAddress(address string) bool {
 	return host == "" || host == "localhost" || ip.IsUnspecified() || ip.IsLoopback()
 }
 
-func (f *Fencer) dialAll(ctx context.Context, addresses []string) []host.PortState {
-	return parallel.Map(addresses, func(address string) host.PortState { return f.Dial(ctx, address) })
+func dialAll(ctx context.Context, dial func(context.Context, string) host.PortState, addresses []string) []host.PortState {
+	return parallel.Map(addresses, func(address string) host.PortState { return dial(ctx, address) })
 }

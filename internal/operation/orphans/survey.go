@@ -227,7 +227,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 		isSuccessor := func(store cluster.Store) bool { return !store.Gone() && store.Address == address }
 
 		return !slices.ContainsFunc(s.snap.Stores, isSuccessor) &&
-			s.sess.Env.ProbePort(ctx, address) == host.PortOpen
+			s.sess.ProbePort(ctx, address) == host.PortOpen
 	}
 
 	s.evaluator.Gone = slices.Clone(s.evaluator.Gone) // concurrent removals can still read the old slice

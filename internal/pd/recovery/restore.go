@@ -309,7 +309,7 @@ func (r *restorer) logIn(ctx context.Context, hosts session.Dialer) error {
 
 // isListening reports whether a PD accepts connections on its usual port.
 func (r *restorer) isListening(ctx context.Context, pd *topology.Instance) bool {
-	return r.env.ProbePort(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == host.PortOpen
+	return r.sess.ProbePort(ctx, topology.JoinHostPort(pd.Host, pd.Port)) == host.PortOpen
 }
 
 // The positions of the steps in restoreSteps.
