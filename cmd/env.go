@@ -21,6 +21,7 @@ import (
 	"ebb/internal/cli/buildinfo"
 	"ebb/internal/cli/ui"
 	"ebb/internal/session"
+	"ebb/internal/session/tiup"
 	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
 	"ebb/pdclient"
@@ -79,15 +80,16 @@ func NewEnv(streams *ui.Streams) *Env {
 		Streams:  streams,
 		Prompter: ui.NewPrompter(streams),
 		Env: session.Env{
-			Now:     time.Now,
-			Sleep:   pdclient.Sleep,
-			Every:   session.Every,
-			NewPD:   pdclient.New,
-			Dial:    new(net.Dialer).DialContext,
-			Lookup:  net.DefaultResolver.LookupHost,
-			Actor:   currentUser().Username + "@" + host,
-			PID:     os.Getpid(),
-			Version: buildinfo.Read().Version,
+			Now:      time.Now,
+			Sleep:    pdclient.Sleep,
+			Every:    session.Every,
+			NewPD:    pdclient.New,
+			Dial:     new(net.Dialer).DialContext,
+			Lookup:   net.DefaultResolver.LookupHost,
+			ListTiup: tiup.ListProcesses,
+			Actor:    currentUser().Username + "@" + host,
+			PID:      os.Getpid(),
+			Version:  buildinfo.Read().Version,
 		},
 		DetachAfter: time.Second,
 		keyring:     new(sshexec.Keyring),

@@ -18,6 +18,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/migration/limits"
 	"ebb/internal/session"
+	"ebb/internal/session/tiup"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -30,6 +31,8 @@ var simulationCommands = map[string]func(*testscript.TestScript, bool, []string)
 	"copy":            func(ts *testscript.TestScript, _ bool, args []string) { writeTo(ts, args[1], ts.ReadFile(args[0])) },
 	"answer-prompts":  func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).typed = args },
 	"migrate-regions": func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).flow = args },
+
+	"tiup-runs": func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).tiupArgs = args },
 
 	"edit-jobs":   runEditJobs,
 	"follow-hint": runFollowHint,
@@ -72,6 +75,8 @@ type simulation struct {
 	planned [][]string
 	typed   []string
 	flow    []string
+	// tiupArgs are the arguments of the running tiup command.
+	tiupArgs []string
 	// limits holds the lines of the file "limits"; budget is the number of Regions that may move.
 	limits []string
 	budget float64
@@ -166,6 +171,9 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 	env.Prompter = scriptPrompter{script: s, ts: ts}
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return s }
 	env.Dial, env.NewPD = s.dial, s.newPDClient
+	env.ListTiup = func(context.Context) ([]tiup.Process, error) {
+		return []tiup.Process{{PID: 4242, Args: s.tiupArgs}}, nil
+	}
 	env.DetachAfter = 0 // the clock of a simulated run serves one goroutine
 	env.Now = func() time.Time { return start.Add(s.advance(0)) }
 	env.Printed = func(document []byte) { ts.Check(clitest.CheckJSON(env.Command, document)) }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ebb/internal/session/tiup"
 	"ebb/pdclient"
 )
 
@@ -32,6 +33,8 @@ type Env struct {
 	Lookup func(ctx context.Context, host string) ([]string, error)
 	// Hosts returns a Dialer for the hosts of a session that has a topology. It does not connect yet.
 	Hosts func(sess *Session, opts *SSHOptions) Dialer
+	// ListTiup returns the processes of tiup on this machine.
+	ListTiup func(context.Context) ([]tiup.Process, error)
 	// Notifier receives the messages for the user.
 	Notifier Notifier
 	// Log is the log of the run, and must not be nil. A record with the attribute change=true makes the

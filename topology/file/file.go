@@ -182,6 +182,9 @@ func InventoryFiles() ([]string, error) {
 	return append(own, dm...), err
 }
 
+// ClusterDir returns the directory of the tiup cluster whose meta.yaml this is, or "" for any other file.
+func (f *File) ClusterDir() string { return f.clusterDir }
+
 // CheckScaleOut returns [ErrScaleOut] if tiup holds its scale-out lock, and another error if the lock
 // cannot be checked. Only the meta.yaml of a cluster can be locked.
 func (f *File) CheckScaleOut() error {

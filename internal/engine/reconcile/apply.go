@@ -91,7 +91,7 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	defer lock.release(ctx)
 
 	if hasStep(plan, func(r rule) bool { return r.lock != unlocked }) {
-		if err := lock.acquire(ctx); err != nil {
+		if err := lock.acquireAfterTiup(ctx, hasStep(plan, func(r rule) bool { return r.awaitsTiup })); err != nil {
 			return err
 		}
 	}
@@ -204,7 +204,7 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 	case lockedChecks:
 		lock.release(ctx)
 	default:
-		if err := lock.acquire(ctx); err != nil {
+		if err := lock.acquireAfterTiup(ctx, rules[step.Kind].awaitsTiup); err != nil {
 			return err
 		}
 	}
@@ -217,6 +217,13 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 
 	if err := p.r.checkStepCovered(ctx, step); err != nil {
 		return err
+	}
+
+	// The mark is part of the plan of a repair, which must not wait. The scale-in writes it later.
+	if step.Kind == change.StepMarkOffline {
+		if err := p.Session.CheckTiupIdle(ctx); err != nil {
+			return &change.SkipError{Reason: err.Error()}
+		}
 	}
 
 	if i := slices.Index(plan.StoreIDs(), step.StoreID); i >= 0 && step.Kind == change.StepSetOffline {

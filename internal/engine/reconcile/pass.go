@@ -18,7 +18,8 @@ type Pass struct {
 	// Stores are those that the task is due for.
 	Stores Stores
 
-	r *Reconciler
+	r    *Reconciler
+	mode Mode
 	// dialer is nil until the task works on hosts.
 	dialer session.Dialer
 }

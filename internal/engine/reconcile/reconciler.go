@@ -95,6 +95,8 @@ type Reconciler struct {
 	waitingReportedAt time.Time
 	// warned has the warnings that were shown, as keys.
 	warned sync.Map
+	// tiupDeadlines maps each tiup.Command to the time at which the wait for it ends.
+	tiupDeadlines sync.Map
 
 	// mu guards the fields below, which background tasks use as well.
 	mu     sync.Mutex
@@ -304,6 +306,13 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		}
 	}
 
+	if r.op.Finish != nil {
+		p := r.newPass(r.session, r.Stores())
+		defer p.close()
+
+		r.op.Finish(ctx, p)
+	}
+
 	return r.outcome()
 }
 
@@ -459,6 +468,10 @@ func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stor
 }
 
 func (r *Reconciler) runInOwnSession(ctx context.Context, task Task, stores Stores, previous *session.Session) Result {
+	if err := r.newPass(previous, stores).AwaitTiup(ctx); err != nil {
+		return Retry(err)
+	}
+
 	sess, err := r.config.Open(ctx, previous)
 	if err != nil {
 		return Retry(err)
@@ -474,6 +487,8 @@ func (r *Reconciler) runInOwnSession(ctx context.Context, task Task, stores Stor
 
 func (r *Reconciler) call(ctx context.Context, task Task, p *Pass) Result {
 	defer p.close()
+
+	p.mode = task.Mode
 
 	started := r.env.Now()
 	result := task.Run(ctx, p)

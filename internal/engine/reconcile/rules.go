@@ -20,6 +20,9 @@ type rule struct {
 	// isUndo is set for a step that only undoes a scale-in. A store loses Regions for as long as such a step waits,
 	// so it also runs if etcd stores neither the audit entry nor the lock, or another tool has PD's maintenance lock.
 	isUndo bool
+	// awaitsTiup is set for a step that would make a running tiup command fail, or that tiup would overwrite.
+	// No step of a repair or a cancellation has it.
+	awaitsTiup bool
 }
 
 // lockUse is how a step uses the lock.
@@ -72,7 +75,7 @@ var rules = map[change.Kind]rule{
 
 	change.StepRemoveTargets:      {covers: func(s subject) bool { return s.reaches(job.Removed) && s.entry.RemoveTargets }, lock: lockedChecks},
 	change.StepRemoveStaleTargets: {covers: isShown, lock: lockedChecks},
-	change.StepRemoveFromTopology: {covers: func(s subject) bool { return s.reaches(job.Removed) }, isIrreversible: true},
+	change.StepRemoveFromTopology: {covers: func(s subject) bool { return s.reaches(job.Removed) }, isIrreversible: true, awaitsTiup: true},
 	change.StepRemoveTombstone:    {covers: func(s subject) bool { return s.isShown || s.anyReaches(job.Removed) }, isIrreversible: true},
 
 	change.StepStopPD:           {covers: isShown},
@@ -91,7 +94,7 @@ var rules = map[change.Kind]rule{
 }
 
 func onHost(covers func(subject) bool) rule {
-	return rule{covers: covers, lock: lockedChecks, isIrreversible: true}
+	return rule{covers: covers, lock: lockedChecks, isIrreversible: true, awaitsTiup: true}
 }
 
 // errNotCovered stops a step that nobody has approved.

@@ -22,6 +22,8 @@ type Operation struct {
 	Propose func(context.Context, *Pass) (*Confirmation, error)
 	// Tasks run in this order in each pass, as far as they are due.
 	Tasks []Task
+	// Finish, if set, runs once no store can make further progress, while the approval still applies.
+	Finish func(context.Context, *Pass)
 
 	// Job, if set, stores the approval in PD, so that others can see, cancel and resume the operation.
 	Job *JobRequest
@@ -63,7 +65,7 @@ const (
 	// Foreground is for a short change. Its failure is a failure of its stores.
 	Foreground Mode = iota
 	// Background is for work on hosts, which can take hours. It is like Foreground, but the other
-	// tasks continue meanwhile. It implies Refresh.
+	// tasks continue meanwhile. It implies Refresh, and starts when tiup is idle; see [Pass.AwaitTiup].
 	Background
 	// Monitor is for the task that follows the migration. It also runs while PD counts as unreachable.
 	Monitor

@@ -253,7 +253,7 @@ func (c *canceller) plan(ctx context.Context, p *reconcile.Pass, jobs *reconcile
 	}
 
 	req := evidence.NewRequest(ctx, sess, returning)
-	if err := checkUnmarkable(sess, &req); err != nil {
+	if err := checkUnmarkable(ctx, sess, &req); err != nil {
 		p.WarnOnce(fmt.Sprintf("%v: the offline mark stays in the topology; run the same command again to remove it", err))
 		req.Topology = ""
 	}
@@ -436,7 +436,7 @@ func reportWhoStarted(sess *session.Session, undoRecords state.UndoRecords, ids 
 
 // checkUnmarkable returns why tiup's offline marks cannot be removed from the topology now.
 // That is no reason to leave a store Offline.
-func checkUnmarkable(sess *session.Session, req *preflight.Request) error {
+func checkUnmarkable(ctx context.Context, sess *session.Session, req *preflight.Request) error {
 	var marked []string
 
 	for _, target := range req.Targets {
@@ -449,7 +449,7 @@ func checkUnmarkable(sess *session.Session, req *preflight.Request) error {
 		return nil
 	}
 
-	if err := sess.File.CheckScaleOut(); err != nil {
+	if err := cmp.Or(sess.File.CheckScaleOut(), sess.CheckTiupIdle(ctx)); err != nil {
 		return err
 	}
 

@@ -237,6 +237,10 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 	o.dropUnapprovedTargetSteps(new(p.Spec()))
 
 	if o.plan.Forget.PendingSteps() > 0 {
+		if err := p.AwaitTiup(ctx); err != nil {
+			return reconcile.Retry(err)
+		}
+
 		if err := p.Session.File.Reload(); err != nil { // a node may have been added to the file during the wait
 			return reconcile.Retry(err)
 		}

@@ -42,6 +42,10 @@ type Options struct {
 
 // Run prunes the named stores, or all [Candidates].
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	if err := r.AwaitTiup(ctx); err != nil {
+		return err
+	}
+
 	jobs, err := r.LoadJobs(ctx)
 	if err != nil {
 		return err

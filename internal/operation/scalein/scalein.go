@@ -69,6 +69,7 @@ type operation struct {
 	schedule *drain.Schedule
 	tuner    *tuner
 	pruner   *prune.Pruner
+	edits    *editRepeater
 }
 
 // tasks returns the tasks of a scale-in, in order. The reconciler stops at the target phase.
@@ -80,6 +81,7 @@ func (o *operation) tasks() []reconcile.Task {
 		o.monitor.Unblock(),
 		o.tuner.task(),
 		o.tuner.restoreTask(),
+		o.edits.task(),
 		o.pruner.Task(),
 	}
 }
@@ -274,6 +276,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	}
 
 	o.schedule = drain.NewSchedule(o.monitor, o.isRepair())
+	o.edits = &editRepeater{r: r, target: o.Target, ssh: o.SSH, isSettled: make(map[edit]bool)}
 	o.tuner = &tuner{env: &r.Session().Env, monitor: o.monitor, stopped: o.Speed == job.DefaultSpeed}
 	o.Prune.SSH = o.SSH
 	o.pruner = &prune.Pruner{Options: o.Prune, Request: o.request, Unattended: true}
@@ -287,6 +290,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		Job:            o.request,
 		Propose:        o.propose,
 		Tasks:          o.tasks(),
+		Finish:         o.edits.finish,
 		Unattended:     isUnattended,
 		SkipsCancelled: true,
 		Timeout:        o.Timeout,

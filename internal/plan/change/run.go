@@ -151,8 +151,10 @@ func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 func (r *runner) canStart(ctx context.Context, s *Step, o *Outcome) bool {
 	err := r.admit(s)
 
-	switch {
+	switch _, isSkipped := errors.AsType[*SkipError](err); {
 	case err == nil:
+	case isSkipped:
+		o.setResult("", err)
 	case ctx.Err() != nil:
 		o.Result, o.Err = NotTried, ctx.Err()
 	default:

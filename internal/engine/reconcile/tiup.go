@@ -1,0 +1,124 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/failure"
+	"ebb/internal/session"
+	"ebb/internal/session/tiup"
+)
+
+const (
+	// tiupTimeout is how long ebb waits for a tiup command, which can stay at its prompt forever.
+	tiupTimeout = 30 * time.Minute
+	// tiupPollInterval is the time between two checks during that wait.
+	tiupPollInterval = 5 * time.Second
+)
+
+// AwaitTiup is like [Pass.AwaitTiup] for a command that has no plan yet. It replaces the session after a wait,
+// so that the plan includes tiup's changes. A dry run does not wait.
+func (r *Reconciler) AwaitTiup(ctx context.Context) error {
+	if isIdle := r.session.CheckTiupIdle(ctx) == nil; isIdle || r.config.DryRun {
+		return nil
+	}
+
+	if err := r.newPass(r.session, nil).AwaitTiup(ctx); err != nil {
+		return err
+	}
+
+	return r.Reopen(ctx)
+}
+
+// AwaitTiup waits until no tiup command on this machine is changing the cluster. It returns an error at the
+// deadline, or if a store of the pass is cancelled. The caller must not hold the lock. An [Optional] task gets
+// the error without a wait, which would delay the other tasks.
+func (p *Pass) AwaitTiup(ctx context.Context) error {
+	r := p.r
+
+	var deadline time.Time
+
+	for {
+		err := p.Session.CheckTiupIdle(ctx)
+
+		busy, isBusy := errors.AsType[*session.TiupBusyError](err)
+		if !isBusy || p.mode == Optional {
+			return err
+		}
+
+		now := r.env.Now()
+		deadline = r.rememberTiupDeadline(busy.Command, cmp.Or(deadline, now.Add(tiupTimeout)))
+
+		switch {
+		case !now.Before(deadline):
+			return fmt.Errorf("stopped waiting for tiup: %w", err)
+		case len(p.Stores) > 0 && r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
+			return failure.InProgress.Wrap(fmt.Errorf("--timeout expired: %w", err), "")
+		}
+
+		p.ReportOnce(fmt.Sprintf("waiting for %v to finish, until %s at the latest", busy.Command, deadline.Format("15:04")))
+
+		if err := r.env.Sleep(ctx, tiupPollInterval); err != nil {
+			return err
+		}
+
+		if err := p.checkNotCancelled(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// checkNotCancelled returns an error if a store of the pass has lost its approval. It ignores an outage of PD,
+// because each change reads the job again.
+func (p *Pass) checkNotCancelled(ctx context.Context) error {
+	if len(p.Stores) == 0 {
+		return nil
+	}
+
+	if err := p.r.checkCovered(ctx, p.Stores); errors.Is(err, errStoreCancelled) || isFatal(err) {
+		return err
+	}
+
+	for _, s := range p.Stores.In(job.Offline) { // checkCovered skips a store that has reached its target
+		if entry := s.In(new(p.Spec())); entry != nil && entry.Cancelled != nil {
+			err := p.r.cancelledError(entry)
+			p.Halt(err, Stores{s})
+
+			return err
+		}
+	}
+
+	return nil
+}
+
+// rememberTiupDeadline returns the first deadline that was proposed for a command, so that no retry extends it.
+func (r *Reconciler) rememberTiupDeadline(command tiup.Command, proposed time.Time) time.Time {
+	first, _ := r.tiupDeadlines.LoadOrStore(command, proposed)
+	deadline, _ := first.(time.Time)
+
+	return deadline
+}
+
+// acquireAfterTiup takes the lock. With awaitsTiup, it first waits for tiup, and releases the lock meanwhile.
+func (l *clusterLock) acquireAfterTiup(ctx context.Context, awaitsTiup bool) error {
+	isBlocked := func() bool { return awaitsTiup && l.pass.Session.CheckTiupIdle(ctx) != nil }
+
+	for {
+		if isBlocked() {
+			l.release(ctx)
+
+			if err := l.pass.AwaitTiup(ctx); err != nil {
+				return err
+			}
+		}
+
+		// tiup can start during the wait for the lock.
+		if err := l.acquire(ctx); err != nil || !isBlocked() {
+			return err
+		}
+	}
+}
