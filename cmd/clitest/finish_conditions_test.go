@@ -91,6 +91,7 @@ var hostConditions = []hostCondition{
 	{name: "The data moves behind a link during the migration", when: duringMigration, script: `relocate /tidb-data /mnt/nvme0`},
 
 	// Evidence.
+	{name: "Someone follows the log", script: `tail -f $deploy/log/tikv.log </dev/null >/dev/null 2>&1 & echo $! >>/run/strangers`},
 	{name: "The logs were deleted", script: `rm $deploy/log/*`},
 	{
 		name:   "The logs were deleted, and all PD members replaced",

@@ -33,8 +33,8 @@ func TestEveryFieldIsNarrowed(t *testing.T) {
 		t.Errorf("Narrow with an equal spec = %s, want %s", toJSON(narrowed), toJSON(full))
 	}
 
-	// These fields identify a store or a host, and approve nothing.
-	identifiers := []string{"ID", "Address", "Host"}
+	// These fields identify a store or a host, and approve nothing. Cleanup has no order, so Covers compares it.
+	identifiers := []string{"ID", "Address", "Host", "Cleanup"}
 
 	for _, structOf := range []func(*job.Spec) reflect.Value{
 		func(s *job.Spec) reflect.Value { return reflect.ValueOf(s).Elem() },

@@ -32,6 +32,16 @@ func (pr *Pruner) Preview(
 		}
 	}
 
+	if err := p.Session.CheckEditable(p.Stores.Nodes(), true); err != nil {
+		if !pr.Request.IsRepair {
+			return nil, nil, p.CheckEditable(p.Stores, true)
+		}
+
+		plan.Findings = append(plan.Findings, finding.Finding{
+			Name: "topology", Result: finding.Warning, Summary: err.Error(), Next: advice.Text(strings.Join(failure.Hints(err), "; ")),
+		})
+	}
+
 	planner, err := pr.newPlanner(ctx, p, pr.proposedScope)
 	if err != nil {
 		return nil, nil, err

@@ -11,6 +11,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
 	"ebb/internal/host/monitoring"
 	"ebb/internal/observe/survey"
 	"ebb/internal/plan/change"
@@ -43,6 +44,11 @@ func (pr *Pruner) Task() reconcile.Task {
 
 // tearDown inspects, plans and executes without a confirmation.
 func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
+	if err := p.Session.CheckEditable(p.Stores.Nodes(), true); err != nil {
+		p.Fail(&change.PersistentError{Err: err, Remediation: strings.Join(failure.Hints(err), "; ")}, p.Stores)
+		return nil
+	}
+
 	spec := p.Spec()
 
 	planner, err := pr.newPlanner(ctx, p, func(s reconcile.Store) (Scope, error) { return approvedScope(&spec, s), nil })
@@ -81,6 +87,10 @@ func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
 // Propose inspects and plans, and returns nil if there is nothing to do. The reconciler shows the plan, and
 // executes it after the approval.
 func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	if err := p.CheckEditable(p.Stores, true); err != nil {
+		return nil, err
+	}
+
 	planner, err := pr.newPlanner(ctx, p, pr.proposedScope)
 	if err != nil {
 		return nil, err
@@ -161,7 +171,7 @@ func (pr *Pruner) newPlanner(
 	planner.Select(p.Stores.Nodes())
 	planner.Monitoring = newTargetEditor(p, planner)
 
-	return planner, p.CheckEditable(p.Stores, true)
+	return planner, nil
 }
 
 // inspect runs the preflight checks. If nothing is left to do, it advances the stores instead, and returns false.
