@@ -21,7 +21,7 @@ func TestTopicsMentionExistingCommands(t *testing.T) {
 	}
 
 	// In these phrases, ebb is the subject of a sentence.
-	verbs := []string{"also", "changes", "cleans", "edits", "has", "queries", "refuses", "sees", "stores"}
+	verbs := []string{"also", "changes", "cleans", "edits", "has", "logs", "queries", "refuses", "sees", "stores"}
 
 	topics := 0
 	for _, topic := range root.Commands() {
