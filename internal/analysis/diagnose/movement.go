@@ -73,7 +73,8 @@ type Movement struct {
 	// For is the time since a Region last left, or since the first sample.
 	For time.Duration `json:"for_ns"`
 
-	// PerSecond is the rate at which Regions left during the last minute. It is 0 unless State is Moving.
+	// PerSecond is the rate at which Regions left during the last minute, or since a standstill ended. It is 0
+	// unless State is Moving.
 	PerSecond float64 `json:"regions_per_second"`
 
 	// TimeLeft is the estimated remaining time, or 0 if unknown.
@@ -105,6 +106,10 @@ type Track struct {
 	moved  bool          // a Region has left since the first sample
 	late   bool          // the samples do not reach back to the start of the scale-in
 	ahead  time.Duration // clock offset of new samples relative to the first
+
+	rateFrom Sample        // the rate excludes the time before this sample
+	gap      time.Duration // the last wait for a Region that exceeded MinPause
+	gapEnd   time.Time
 }
 
 // With returns the track with a sample added.
@@ -112,6 +117,7 @@ func (t Track) With(at time.Time, regions int) Track {
 	at = at.Add(-t.ahead)
 
 	if n := len(t.counts); n == 0 || regions < t.counts[n-1].Regions {
+		t = t.withoutIdleTime(Sample{at, regions})
 		t.since, t.moved = at, n > 0
 	}
 
@@ -121,6 +127,32 @@ func (t Track) With(at time.Time, regions int) Track {
 	}
 
 	t.counts = append(slices.Clone(t.counts[from:]), Sample{at, regions})
+
+	return t
+}
+
+// withoutIdleTime restarts the measurement of the rate at drop, a sample with fewer Regions, if it ends a standstill.
+// A wait that closely follows a similar one is no standstill: it is the pace of a slow migration.
+func (t Track) withoutIdleTime(drop Sample) Track {
+	if len(t.counts) == 0 {
+		return t
+	}
+
+	end := t.counts[len(t.counts)-1].At
+	if drop.At.Sub(end) > StallThreshold { // the time without samples can hide a stall
+		end = drop.At
+	}
+
+	gap := end.Sub(t.since)
+	if gap <= MinPause {
+		return t
+	}
+
+	if isUsual := gap < 2*t.gap && t.since.Sub(t.gapEnd) < rateWarmup; !isUsual {
+		t.rateFrom = drop
+	}
+
+	t.gap, t.gapEnd = gap, drop.At
 
 	return t
 }
@@ -197,6 +229,10 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 
 	if m.State != Started && m.State != Moving {
 		return m
+	}
+
+	if first.At.Before(t.rateFrom.At) {
+		first = t.rateFrom
 	}
 
 	span := last.At.Sub(first.At)
@@ -446,15 +482,22 @@ func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) Track {
 	}
 
 	for i, at := range moves {
-		t = t.With(at, regions+len(moves)-1-i)
+		before := regions + len(moves) - i // the records prove that no Region left in between
+		t = t.With(at, before).With(at, before-1)
 	}
 
 	t = t.withSparseSample(ev.ReadAt, regions)
+
+	recorded := t.since
 
 	// A Region can leave long before its operator ends, so a sample can prove later progress than the records.
 	for _, c := range past.Counts {
 		if c.Regions > regions && c.At.After(t.since) {
 			t.since, t.moved = c.At, true
+
+			if c.At.Sub(recorded) > MinPause {
+				t.rateFrom = c
+			}
 		}
 	}
 

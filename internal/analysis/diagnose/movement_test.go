@@ -103,3 +103,49 @@ func TestSamplesProveProgressWhileOperatorsRun(t *testing.T) {
 		t.Errorf("state = %s, want %s", got, Moving)
 	}
 }
+
+func TestRateExcludesIdleTime(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		moves []int // seconds since the start; the last one is now
+		want  string
+	}{
+		{"after a stall", []int{2, 4, 480, 484, 488}, "15"},
+		{"after a short standstill", []int{2, 4, 50, 54, 58}, "15"},
+		{"after a late start", []int{300, 304, 308}, "15"},
+		{"the first Region after a stall", []int{2, 4, 480}, "0"},
+		{"slow but steady", []int{120, 240, 360}, "0.5"},
+		{"in batches", []int{58, 59, 60, 118, 119, 120, 178, 179, 180}, "3"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			ev := &Evidence{Snapshot: new(cluster.Snapshot)}
+
+			var polled Track
+
+			at := noon
+
+			for i, seconds := range test.moves {
+				ev.ReadAt = noon.Add(time.Duration(seconds) * time.Second)
+				ev.Records = append(ev.Records, cluster.Operator{
+					Desc: "replace-rule-offline-peer", Brief: "mv peer: store [4] to [7]", Status: "SUCCESS",
+					CreatedAt: noon, FinishedAt: ev.ReadAt,
+				})
+
+				for ; at.Before(ev.ReadAt); at = at.Add(time.Second) {
+					polled = polled.With(at, 25+len(test.moves)-i)
+				}
+			}
+
+			recorded := ev.buildTrack(4, 25)
+			if m := recorded.Movement(4, 0); m.State != Moving || PerMinute(m.PerSecond) != test.want {
+				t.Errorf("from records: got %q, want %s per minute", m, test.want)
+			}
+
+			// Polls cover only the last minute, so they cannot measure less than one Region per minute.
+			polled = polled.With(at, 25)
+			if m := polled.Movement(4, 0); test.want != "0.5" && PerMinute(m.PerSecond) != test.want {
+				t.Errorf("from polls: got %q, want %s per minute", m, test.want)
+			}
+		})
+	}
+}
