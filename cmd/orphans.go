@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -168,7 +169,7 @@ func (o *orphansOptions) list(ctx context.Context, _ *session.Session, survey *o
 	err := o.show(ctx, o.env, orphansDocument{newEnvelope("orphans"), report}, func(out *ui.Output) {
 		if len(report.Orphans) == 0 {
 			all := humanize.CountWithNoun(report.Regions, "Region")
-			out.Line(ui.Green, "No orphan peers: none of "+all+" has a peer on a removed store.")
+			out.Line(ui.Green, "No orphan peers"+cmp.Or(report.DescribeFilter(), ": none of "+all+" has a peer on a removed store")+".")
 
 			return
 		}
@@ -196,14 +197,14 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 		return err
 	}
 
-	text := fmt.Appendf(nil, `# Orphan peers of cluster %d that were safe to remove at
+	text := fmt.Appendf(nil, `# Orphan peers%s of cluster %d that were safe to remove at
 # %s. Run these commands within minutes: pd-ctl does not check
 # majorities. Each command must print "Success!". pd-ctl exits with status 0
 # even if PD rejects the command.
-`, survey.Report.ClusterID, survey.Report.ReadAt.UTC().Format(time.RFC3339))
+`, survey.Report.DescribeFilter(), survey.Report.ClusterID, survey.Report.ReadAt.UTC().Format(time.RFC3339))
 
 	if len(survey.Report.Orphans) == 0 {
-		text = []byte("# No orphan peers were found.\n")
+		text = []byte("# No orphan peers were found" + survey.Report.DescribeFilter() + ".\n")
 	}
 
 	var changed cluster.RegionID

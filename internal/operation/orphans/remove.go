@@ -1,6 +1,7 @@
 package orphans
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +60,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	plan, total := s.planRemoval(opts.IncludeWait), len(s.Report.Orphans)
 	if len(plan.Steps) == 0 {
 		if total == 0 {
-			r.Reportf("no Region has a peer on a removed store")
+			r.Reportf("no Region has a peer%s", cmp.Or(s.Report.DescribeFilter(), " on a removed store"))
 		}
 
 		if err := opts.ShowEmptyPlan(plan); err != nil {

@@ -34,12 +34,23 @@ type Options struct {
 type Report struct {
 	ClusterID uint64    `json:"cluster_id"`
 	ReadAt    time.Time `json:"read_at"`
+	// Selected are the stores to which the report is limited. It is omitted if the report covers all stores.
+	Selected []cluster.StoreID `json:"selected_stores,omitempty"`
 	// Regions is the total number of Regions.
 	Regions int                      `json:"regions"`
 	Stores  []operators.RemovedStore `json:"stores"`
 	// Summary counts the orphans by their verdicts.
 	Summary map[string]int     `json:"summary"`
 	Orphans []operators.Orphan `json:"orphans"`
+}
+
+// DescribeFilter returns a suffix such as " on store 97", or "" if the report covers all stores.
+func (r *Report) DescribeFilter() string {
+	if len(r.Selected) == 0 {
+		return ""
+	}
+
+	return " on " + cluster.StoresText(r.Selected)
 }
 
 // Survey is the result of [Find]. It is not safe for concurrent use.
@@ -108,6 +119,7 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 	s.Report = Report{
 		ClusterID: s.snap.Members.ClusterID,
 		ReadAt:    s.snap.ReadAt,
+		Selected:  opts.Stores,
 		Regions:   stats.Regions,
 		Stores:    s.evaluator.Gone,
 		Summary:   countVerdicts(orphans),
@@ -165,10 +177,14 @@ func (s *Survey) selectStores() error {
 
 // readRegions returns the Regions of each selected store that still has peers, in the order of s.evaluator.Gone.
 func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([][]cluster.Region, error) {
-	var byStore [][]cluster.Region
+	var (
+		byStore  [][]cluster.Region
+		excluded []cluster.StoreID
+	)
 
 	for _, g := range operators.RemovedStores(stats, s.snap.Stores) {
 		if len(s.opts.Stores) > 0 && !slices.Contains(s.opts.Stores, g.ID) {
+			excluded = append(excluded, g.ID)
 			continue
 		}
 
@@ -185,6 +201,11 @@ func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([
 
 		s.evaluator.Gone = append(s.evaluator.Gone, g)
 		byStore = append(byStore, regions)
+	}
+
+	if len(excluded) > 0 {
+		s.sess.Env.Notef("--store excludes the orphan peers on %s; to list them: %v",
+			cluster.StoresText(excluded), advice.Orphans.On(s.sess.Flags))
 	}
 
 	return byStore, nil
@@ -267,7 +288,9 @@ func (s *Survey) CheckEmpty(text string) error {
 }
 
 // NoneSafeError is [Survey.CheckEmpty] for a caller that has found no orphan to remove.
-func (s *Survey) NoneSafeError() error { return s.CheckEmpty("no orphan peer is safe to remove now") }
+func (s *Survey) NoneSafeError() error {
+	return s.CheckEmpty("no orphan peer" + s.Report.DescribeFilter() + " is safe to remove now")
+}
 
 // WarnMissingReplicas warns if Regions lack replicas that PD cannot add, as can happen after a removal.
 func (s *Survey) WarnMissingReplicas(ctx context.Context) {

@@ -155,7 +155,13 @@ func Unpause(ctx context.Context, r *reconcile.Reconciler, names []string) error
 	}
 
 	if len(ids) == 0 {
-		r.Reportf("nothing to unpause: no scale-in is paused")
+		reason := "no scale-in is paused"
+		if len(names) > 0 {
+			reason = cluster.StoresText(session.StoreIDs(nodes)) + humanize.PluralWord(len(nodes), " is", " are") + " not paused"
+		}
+
+		r.Reportf("nothing to unpause: %s", reason)
+
 		return nil
 	}
 
