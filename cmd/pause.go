@@ -38,7 +38,7 @@ scale-ins.
 
 Regions that have already migrated stay where they are, and queued stores do not
 start. A few more Regions migrate after the command returns. The pause does not
-apply to empty Regions.
+apply to Regions of at most 1 MiB; the plan shows how many there are.
 
 A pause lowers a store limit, which can also delay the repair of Regions. For
 this reason, ebb refuses to pause while a store is down or a Region is missing a
@@ -210,7 +210,7 @@ const noLimit = "none"
 
 func (f *scheduleFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.window, "window", "", "migrate Regions only during `WINDOW`, such as \"Mon-Fri 22:00-06:00 Asia/Shanghai\"")
-	c.Flags().StringVar(&f.rate, "rate", "", "migrate at most `N` Regions per minute from each store")
+	c.Flags().StringVar(&f.rate, "rate", "", "migrate at most `N` Regions per minute from each store; more if they are 20 MiB or smaller")
 }
 
 func (f *scheduleFlags) parse() (s throttle.Schedule, err error) {

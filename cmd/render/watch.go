@@ -164,6 +164,9 @@ func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 	case s.NoHeartbeat:
 		return "no heartbeat", ui.Red
 
+	case s.Movement.Unlimited > 0:
+		return "paused except " + humanize.CountWithNoun(s.Movement.Unlimited, "Region"), ui.Yellow
+
 	case s.Movement.Hold != "":
 		return "paused", ui.Yellow
 

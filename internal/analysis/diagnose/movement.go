@@ -83,6 +83,9 @@ type Movement struct {
 	// Hold describes who paused the scale-in and until when, if State is Paused.
 	Hold string `json:"hold,omitempty"`
 
+	// Unlimited is the number of Regions that are too small for the pause to stop them, if State is Paused.
+	Unlimited int `json:"unlimited_regions,omitempty"`
+
 	// FinishAt is the estimated end of a scale-in that has a window or a pause.
 	FinishAt time.Time `json:"finish_at,omitzero"`
 }
@@ -288,10 +291,11 @@ type Schedule struct {
 	Finish func(work time.Duration) time.Time `json:"-"`
 }
 
-// Under returns the movement under a schedule. work is the least time that the remaining Regions need.
-func (m Movement) Under(s Schedule, work time.Duration) Movement {
+// Under returns the movement under a schedule. work is the least time that the remaining Regions need, and
+// unlimited is the number of those to which no store limit applies.
+func (m Movement) Under(s Schedule, work time.Duration, unlimited int) Movement {
 	if s.Hold != "" && m.State != Emptied {
-		m = Movement{State: Paused, Stores: m.Stores, Hold: s.Hold, TimeLeft: work.Round(time.Second)}
+		m = Movement{State: Paused, Stores: m.Stores, Hold: s.Hold, Unlimited: unlimited, TimeLeft: work.Round(time.Second)}
 	}
 
 	if s.Finish != nil && m.TimeLeft > 0 {
@@ -313,6 +317,7 @@ func CombineMovements(moves []Movement) (all Movement) {
 			case all.State == state:
 				all.Stores = slices.Concat(all.Stores, m.Stores)
 				all.PerSecond += m.PerSecond
+				all.Unlimited += m.Unlimited
 				all.For = min(all.For, m.For)
 				all.TimeLeft = max(all.TimeLeft, m.TimeLeft)
 
@@ -326,6 +331,15 @@ func CombineMovements(moves []Movement) (all Movement) {
 	return all
 }
 
+// DescribeHold returns Hold, followed by the Regions that it does not stop.
+func (m Movement) DescribeHold() string {
+	if m.Unlimited == 0 {
+		return m.Hold
+	}
+
+	return fmt.Sprintf("%s, except for %s of at most %d MiB", m.Hold, humanize.CountWithNoun(m.Unlimited, "Region"), cluster.EmptyRegionMiB)
+}
+
 // String summarizes the progress in a sentence without a final period.
 func (m Movement) String() string {
 	stores := cluster.StoresText(m.Stores)
@@ -336,7 +350,7 @@ func (m Movement) String() string {
 	case m.State == Emptied:
 		return "no Region is left on " + stores + "; PD will set Tombstone within ten seconds"
 	case m.State == Paused:
-		text = "the scale-in of " + stores + " is " + m.Hold
+		text = "the scale-in of " + stores + " is " + m.DescribeHold()
 	case m.State == NoProgress:
 		return "no Region has left " + stores + " for " + span
 	case m.State == Stalled:
@@ -430,7 +444,7 @@ func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 
 		tracks[s.ID] = t
 		m := t.Movement(s.ID, limits).WithOperators(ev.Running, ev.PDElected, ev.ReadAt)
-		moves = append(moves, m.Under(ev.Schedules[s.ID], limits))
+		moves = append(moves, m.Under(ev.Schedules[s.ID], limits, ev.Forecast.CountUnlimited(s.ID)))
 	}
 
 	return tracks, CombineMovements(moves)

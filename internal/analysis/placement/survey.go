@@ -33,6 +33,9 @@ type Survey struct {
 	surplus []amount
 	// misdirected groups the Regions for which a store of the wrong engine passes PD's filters.
 	misdirected []misdirectedGroup
+
+	// unlimited counts the Regions of each store that cost nothing against a store limit.
+	unlimited map[cluster.StoreID]int
 }
 
 // Forecast is the forecast for draining the stores of a [Survey].
@@ -312,6 +315,14 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Decision, asked 
 		s.asked.add(size)
 	}
 
+	if size.cost == 0 {
+		if s.unlimited == nil {
+			s.unlimited = make(map[cluster.StoreID]int)
+		}
+
+		s.unlimited[id]++
+	}
+
 	if size.mib <= 0 {
 		s.unsized++ // no Region heartbeat since PD started
 	}
@@ -403,6 +414,15 @@ func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Decision) {
 		same.Awaited = lists.AppendNew(same.Awaited, s.m.ids(disconnected)...)
 		slices.Sort(same.Awaited)
 	}
+}
+
+// CountUnlimited returns the number of Regions on a store that are too small for store limits to apply. o can be nil.
+func (o *Forecast) CountUnlimited(id cluster.StoreID) int {
+	if o == nil || o.survey == nil {
+		return 0
+	}
+
+	return o.survey.unlimited[id]
 }
 
 // Forecast returns the forecast for the Regions added so far.

@@ -98,6 +98,8 @@ type StoreWatch struct {
 	// perRegion is the minimum time per Region that the store limits allow, according to report.
 	perRegion time.Duration
 	report    *diagnose.Report
+	// unlimited and limited are the numbers of Regions that store limits ignore and count, according to report.
+	unlimited, limited int
 	// seen is set after the first update.
 	seen bool
 	// lastHeartbeat is the newest heartbeat that PD has reported. staleSince is when PD started to report
@@ -191,7 +193,7 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		case s.Phase.IsFinal():
 			continue
 		case s.Movement.Hold != before.Movement.Hold && s.Movement.Hold != "":
-			events = append(events, Event{Type: EventPaused, At: now, Store: s, Text: "is " + s.Movement.Hold})
+			events = append(events, Event{Type: EventPaused, At: now, Store: s, Text: "is " + s.Movement.DescribeHold()})
 		case s.Movement.Hold != before.Movement.Hold:
 			events = append(events, Event{Type: EventUnpaused, At: now, Store: s, Text: "is no longer paused"})
 		case s.IsStalled() && !before.IsStalled():
@@ -265,15 +267,19 @@ func (s *StoreWatch) measure(r *diagnose.Report, schedule diagnose.Schedule, now
 	if r != s.report && r.Forecast != nil {
 		s.report, s.Stuck = r, new(r.Forecast.CountBlocked(s.ID))
 		s.perRegion = r.Forecast.AtLeast / time.Duration(max(s.Regions, 1))
+		s.unlimited = r.Forecast.CountUnlimited(s.ID)
+		s.limited = max(s.Regions-s.unlimited, 0)
 	}
 
 	if schedule.Hold != "" { // the time of a pause must not count as a stall afterwards
 		s.track = diagnose.Track{}
 	}
 
+	s.unlimited = min(s.unlimited, max(s.Regions-s.limited, 0)) // these Regions leave first
+
 	work := s.perRegion * time.Duration(s.Regions)
 	s.track = s.track.With(now, s.Regions)
-	s.Movement = s.track.Movement(s.ID, work).Under(schedule, work)
+	s.Movement = s.track.Movement(s.ID, work).Under(schedule, work, s.unlimited)
 }
 
 // describeTransition returns the event type and text for a state change since the previous update. kind is

@@ -112,6 +112,10 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	plan.Findings = append(plan.Findings, o.checkScheduleApplies(sess, record, leaving)...)
 	slowDownForRate(plan, settings.Rate)
 
+	if (isScheduled || settings.Rate > 0) && !o.isRepair() {
+		plan.Findings = append(plan.Findings, throttle.NoteSmallRegions(ctx, sess, leaving.IDs(), settings.Rate > 0)...)
+	}
+
 	if settings.Pause != nil && !first.IsUp() {
 		if status, _ := sess.Limits(ctx, sess.Snap).StatusOf(first.ID); status.YieldsTo == limits.ForRepair {
 			settings.Pause = nil // the notes of the plan say that it is overridden

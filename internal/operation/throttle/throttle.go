@@ -84,6 +84,7 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 
 		plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), checkNoRepair(ctx, sess), checkPauseFollowed(ctx, p, until)}
 		plan.Findings = append(plan.Findings, warnOfShortenedPauses(ctx, sess, ids, pause)...)
+		plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, p.Stores.Except(reconcile.Store.IsUp).IDs(), false)...)
 		plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
 		plan.View.Title = "pause the scale-in of " + cluster.StoresText(ids)
 
@@ -198,6 +199,7 @@ func SetSchedule(ctx context.Context, r *reconcile.Reconciler, names []string, s
 		if schedule.IsRestrictive() {
 			plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), checkEnforced(ctx, p)}
 			plan.Findings = append(plan.Findings, WarnIfSuspended(ctx, sess)...)
+			plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, ids, schedule.Rate > 0)...)
 			plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, risks)...)
 		}
 
