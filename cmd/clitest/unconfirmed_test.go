@@ -87,7 +87,7 @@ func TestMissingHeartbeatsAloneProveNoLoss(t *testing.T) {
 func TestRestartIsNoNetworkProblem(t *testing.T) {
 	t.Parallel()
 
-	const network, started = "the network between PD and", "has just started"
+	const network, started = "the network between PD and", "has restarted"
 
 	register := func(pd *pdtest.PD) { pd.EditStore(1, func(s *cluster.Store) { s.StartTime = time.Now() }) }
 

@@ -72,7 +72,7 @@ func WeighProcesses(snap *cluster.Snapshot, hosts map[cluster.StoreID]Process) *
 
 	for _, s := range weighed.With(cluster.Silent) {
 		switch h := hosts[s.ID]; {
-		case h.State == "", s.Doubt == cluster.DoubtStarting && !h.DiskHangs:
+		case h.State == "", s.Doubt == cluster.DoubtStarting && !h.DiskHangs && h.LastError == "":
 		case h.IsServing() && !h.Ready.Before(h.Since) && snap.ReadAt.Sub(h.Ready) < firstHeartbeatTime:
 			s.Doubt = cluster.DoubtStarting
 		case s.Doubt == cluster.DoubtResponds && !h.DiskHangs:
@@ -100,8 +100,9 @@ func ProcessesOfDeadStores(snap *cluster.Snapshot, hosts map[cluster.StoreID]Pro
 	return dead
 }
 
-// startingSummary is the format that describes stores with cluster.DoubtStarting.
-const startingSummary = "%s {has|have} just started, and PD has not yet received {its heartbeat|their heartbeats}"
+// startingSummary is the format that describes stores with cluster.DoubtStarting. It promises no heartbeat,
+// because PD's record of a store in a crash loop looks the same.
+const startingSummary = "%s {has|have} restarted, and {has|have} sent no heartbeat since"
 
 // splitUnconfirmed returns those of the stores that are cluster.Unconfirmed: the ones whose heartbeats are overdue,
 // and the ones that have just started.
@@ -113,23 +114,26 @@ func splitUnconfirmed(snap *cluster.Snapshot, stores storeList) (overdue, starti
 	return stores.without(starting), starting
 }
 
-// DescribeUnconfirmed names the stores that are [cluster.Unconfirmed] and the likely cause, or returns "" if
-// there are none. unwritable has the names of the PD members that failed a test write. Stores that have just
-// started are named only if there are no others.
+// DescribeUnconfirmed names the stores that are [cluster.Unconfirmed] and, if they run, the likely cause.
+// It returns "" if there are none. unwritable has the names of the PD members that failed a test write.
+// Stores that have just started are named only if there are no others.
 func DescribeUnconfirmed(snap *cluster.Snapshot, unwritable []string) string {
 	stores, starting := splitUnconfirmed(snap, snap.With(cluster.Unconfirmed))
 	if len(stores) == 0 {
 		return starting.format(startingSummary)
 	}
 
-	state := "{is|are} running"
-	if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Doubt == cluster.DoubtUnverified }) {
-		state = "may be running"
+	fault := describePDFault(snap, unwritable)
+
+	if slices.ContainsFunc(stores, isUnverified) { // a host without power looks the same, so no cause is likely
+		return strings.TrimSuffix(stores.format("PD receives no heartbeats from %s, which may be running or down; ")+fault, "; ")
 	}
 
-	return stores.format("PD receives no heartbeats from %s, which "+state) + "; likely cause: " +
-		cmp.Or(describePDFault(snap, unwritable), "the network between PD and the "+inflect(len(stores), "{store|stores}"))
+	return stores.format("PD receives no heartbeats from %s, which {is|are} running") + "; likely cause: " +
+		cmp.Or(fault, "the network between PD and the "+inflect(len(stores), "{store|stores}"))
 }
+
+func isUnverified(s *cluster.Store) bool { return s.Doubt == cluster.DoubtUnverified }
 
 // describePDFault returns the fault of PD that explains missing heartbeats, or "".
 func describePDFault(snap *cluster.Snapshot, unwritable []string) string {
@@ -162,7 +166,7 @@ func describePDFault(snap *cluster.Snapshot, unwritable []string) string {
 var doubtTexts = map[cluster.Doubt]string{
 	cluster.DoubtResponds:   ", but its status port responds",
 	cluster.DoubtRuns:       ", but its process is running",
-	cluster.DoubtStarting:   ", but it has just started",
+	cluster.DoubtStarting:   ", but it has restarted since",
 	cluster.DoubtUnverified: "; ebb could not reach its status port",
 }
 
@@ -188,6 +192,10 @@ func checkUnconfirmedStores(a *analyzer) {
 
 	health := a.command(advice.PDHealth)
 	network := stores.format("check the network between PD and %s")
+
+	if slices.ContainsFunc(stores, isUnverified) {
+		network = stores.format("check the {host|hosts} of %s and {its|their} network to PD")
+	}
 
 	switch {
 	case isPDFaulty:

@@ -38,6 +38,8 @@ func TestDoubtOfSilentStore(t *testing.T) {
 		{name: "registered before an election", ports: ports{1: cluster.Yes}, started: noon.Add(-30 * time.Second),
 			election: true, want: cluster.DoubtResponds},
 		{name: "registered and exited", ports: ports{1: cluster.No}, started: noon},
+		{name: "registers in a crash loop", ports: ports{1: cluster.Yes}, started: noon,
+			process: Process{State: "activating", Tries: 9, LastError: "panic"}},
 		{name: "responds with a hung disk", ports: ports{1: cluster.Yes}, process: Process{State: "active", DiskHangs: true}},
 		{name: "responds outside its unit", ports: ports{1: cluster.Yes}, process: Process{State: "inactive"}, want: cluster.DoubtResponds},
 	} {
@@ -53,6 +55,18 @@ func TestDoubtOfSilentStore(t *testing.T) {
 
 		if got := WeighProcesses(snap, map[id]Process{1: tt.process}).Store(1).Doubt; got != tt.want {
 			t.Errorf("%s: got the doubt %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestSilenceIsDescribedWithoutGuess(t *testing.T) {
+	for doubt, want := range map[cluster.Doubt]string{
+		cluster.DoubtUnverified: "PD receives no heartbeats from store 1, which may be running or down",
+		cluster.DoubtStarting:   "store 1 has restarted, and has sent no heartbeat since",
+	} {
+		snap := &cluster.Snapshot{ReadAt: noon, Stores: []cluster.Store{{ID: 1, LastHeartbeat: noon.Add(-hour), Doubt: doubt}}}
+		if got := DescribeUnconfirmed(snap, nil); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

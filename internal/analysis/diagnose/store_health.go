@@ -47,6 +47,7 @@ func checkSilentStores(a *analyzer) {
 
 	a.reportStores(warning, starting, a.describeHeartbeat, startingSummary).
 		withVariant("no-heartbeat-yet").
+		withEvidence("a store in a crash loop looks the same to PD; if this finding stays, check the log of the store").
 		withAdviceText(awaitHeartbeat)
 
 	leaving := unexplained.filter(func(s *cluster.Store) bool {
