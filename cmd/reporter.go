@@ -378,6 +378,12 @@ func (r *reporter) showContact(err error) {
 		return
 	}
 
+	r.watch.DiscardEstimates() // the summary has the last progress
+
+	if r.frame != nil {
+		r.frame.Update(render.OutdatedWatch(r.watch, r.env.Streams.Err.Width()-1)...)
+	}
+
 	text := "no response from PD; retrying: " + err.Error()
 	r.showEvent(render.Event{Type: "contact-lost", Error: err.Error()}, text)
 }

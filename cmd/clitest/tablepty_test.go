@@ -164,6 +164,21 @@ func TestWatchOnATerminal(t *testing.T) {
 	}
 }
 
+func TestWatchReplacesTableDuringOutage(t *testing.T) {
+	t.Parallel()
+
+	pd := degradedPD(t)
+	m := onTerminal(t, []string{"NO_COLOR=1"}, "watch", "-u", pd.URLs()[0], "--interval", "100ms", "--pd-timeout", "2s")
+	m.answerPrompts("  all ", "")
+
+	pd.Elect(-1)
+	m.answerPrompts("The progress is unknown.", "")
+
+	pd.Elect(0)
+	m.answerPrompts("PD is responding again", "", "  all ", ctrlC)
+	m.end(cmd.ExitInProgress, initialTerminalMode(t))
+}
+
 // Of 40 stores that leave, 24 lines show the headline, those that need attention, and the total.
 func TestWatchManyStores(t *testing.T) {
 	t.Parallel()

@@ -98,6 +98,12 @@ func Watch(w *progress.Watch, width int, color bool) []string {
 	return append(headline, table...)
 }
 
+// OutdatedWatch returns the lines that replace the progress table while PD does not respond, fitted to width.
+func OutdatedWatch(w *progress.Watch, width int) []string {
+	left := humanize.CountWithNoun(progress.Total(w).Regions, "Region")
+	return ui.HangLines("", "The progress is unknown. PD last reported "+left+" left.", width)
+}
+
 // WatchedLimits returns the limits of a watch, without those that its progress already shows as "paused".
 func WatchedLimits(w *progress.Watch) []limits.Status {
 	return lists.Without(w.Limits, func(s limits.Status) bool {

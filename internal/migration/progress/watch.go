@@ -130,6 +130,19 @@ func (w *Watch) ResetHistory() {
 	}
 }
 
+// DiscardEstimates clears the rates and the remaining times until the next update.
+func (w *Watch) DiscardEstimates() {
+	for i := range w.Stores {
+		w.Stores[i].discardEstimates()
+	}
+}
+
+func (s *StoreWatch) discardEstimates() {
+	s.Movement.PerSecond = 0
+	s.Movement.TimeLeft = 0
+	s.Movement.FinishAt = time.Time{}
+}
+
 // Headline summarizes the migration in one line, including the cause of a stall.
 func (w *Watch) Headline() string {
 	var moves []diagnose.Movement
@@ -159,6 +172,7 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		store, before := snap.Store(s.ID), *s
 
 		if s.Phase.IsFinal() || s.isStale(store, now) {
+			s.discardEstimates()
 			continue
 		}
 
