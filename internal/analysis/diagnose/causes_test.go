@@ -339,7 +339,9 @@ var examples = []example{
 	given("D03 raised already", `warning 0: .* => $`, editEvidence(func(ev *Evidence) { ev.Tuned = true })),
 	given("D03 some stores", `warning 0: store limit: stores 1, 2 and 4 together accept 45 Regions per minute`,
 		storeLabel("specialUse", "reserved", 3)),
-	given("D03 the stores are slower", `warning 0: .* => check the disk, CPU`, regionMovedAgo(2*time.Second), regionMovedAgo(40*time.Second)),
+	given("D03 the stores are slower", `warning 0: .* => check the disk, CPU`, regionMovedAgo(2*time.Second), regionMovedAgo(40*time.Second),
+		regionMovedAgo(78*time.Second)),
+	given("D03 a stall has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second), regionMovedAgo(8*minute)),
 	given("D03 behind a closed gate", `note`, schedulingHalted),
 	given("D03 during a pause", `ok`, editEvidence(func(ev *Evidence) {
 		ev.Schedules = map[cluster.StoreID]Schedule{5: {Hold: "paused"}}

@@ -151,7 +151,7 @@ func (t Track) withoutIdleTime(drop Sample) Track {
 		return t
 	}
 
-	if isUsual := gap < 2*t.gap && t.since.Sub(t.gapEnd) < rateWarmup; !isUsual {
+	if isUsual := gap < max(2*t.gap, StallThreshold) && t.since.Sub(t.gapEnd) < rateWarmup; !isUsual {
 		t.rateFrom = drop
 	}
 

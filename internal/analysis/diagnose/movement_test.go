@@ -115,6 +115,7 @@ func TestRateExcludesIdleTime(t *testing.T) {
 		{"after a late start", []int{300, 304, 308}, "15"},
 		{"the first Region after a stall", []int{2, 4, 480}, "0"},
 		{"slow but steady", []int{120, 240, 360}, "0.5"},
+		{"slow and irregular", []int{25, 47, 97, 107}, "2"},
 		{"in batches", []int{58, 59, 60, 118, 119, 120, 178, 179, 180}, "3"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
