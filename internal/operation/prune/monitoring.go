@@ -165,7 +165,7 @@ func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, planner
 		p.Reportf("nothing else to prune")
 	default:
 		_, whyListed := planner.CanRemoveTombstones()
-		reportNothingToPrune(p, whyListed)
+		pr.reportNothingToPrune(p, whyListed)
 	}
 
 	return nil

@@ -128,8 +128,12 @@ func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) er
 
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
 // left.
-func reportNothingToPrune(p *reconcile.Pass, whyListed string) {
-	p.Reportf("nothing to prune: no node in the topology is Tombstone")
+func (pr *Pruner) reportNothingToPrune(p *reconcile.Pass, whyListed string) {
+	if len(pr.Options.Names) > 0 {
+		p.Reportf("nothing to prune for the named stores")
+	} else {
+		p.Reportf("nothing to prune: no node in the topology is Tombstone")
+	}
 
 	if whyListed != "" {
 		p.Reportf("%s", whyListed)
