@@ -71,14 +71,20 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 
 	snap.HasRecentElection = sess.isPDLeaderNewerThan(ctx, snap.ClusterID(), snap.ReadAt, reconnectTime)
 
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	var mu sync.Mutex
 	responds := map[cluster.StoreID]cluster.Answer{}
 
 	parallel.ForEach(len(stores), stores, func(_ int, s *cluster.Store) {
-		answer := sess.probeStatusPort(ctx, s.StatusAddress)
+		// Fast responses of other stores do not show how long an overloaded store needs.
+		responding := brief
+		if !isPreliminary && snap.Has(s, cluster.Silent) && (s.Slow() || s.IsBusy) {
+			responding = ctx
+		}
+
+		answer := sess.probeStatusPort(brief, responding, s.StatusAddress)
 
 		mu.Lock()
 		defer mu.Unlock()
@@ -107,16 +113,17 @@ func (sess *Session) hasStoreReturned(ctx context.Context, snap *cluster.Snapsho
 }
 
 // probeStatusPort returns Yes if a status port responds, and No if its host refuses the connection. An open
-// port is not enough, because the kernel accepts connections for a frozen process.
-func (sess *Session) probeStatusPort(ctx context.Context, address string) cluster.Answer {
+// port is not enough, because the kernel accepts connections for a frozen process. The contexts bound the
+// connection and the response.
+func (sess *Session) probeStatusPort(connecting, responding context.Context, address string) cluster.Answer {
 	if address == "" {
 		return cluster.Inconclusive
 	}
 
-	switch state := sess.ProbePort(ctx, address); {
+	switch state := sess.ProbePort(connecting, address); {
 	case state == host.PortClosed:
 		return cluster.No
-	case state == host.PortOpen && sess.Status.IsResponding(ctx, sess.withManageHost(sess.Env.Dial), address):
+	case state == host.PortOpen && sess.Status.IsResponding(responding, sess.withManageHost(sess.Env.Dial), address):
 		return cluster.Yes
 	}
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"ebb/internal/failure"
-	"ebb/internal/host/statusapi"
 	"ebb/internal/state/pdkeys"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -194,56 +193,6 @@ func (sess *Session) readElection(ctx context.Context, id uint64) (elected time.
 	}
 
 	return pdkeys.Timestamp(clock[0].Value), true
-}
-
-// failedProbes counts the probes to which a store has not responded.
-type failedProbes struct {
-	count int
-	// heartbeat is the last one that the store can have sent before the first probe.
-	heartbeat time.Time
-}
-
-// probeSuspectStores checks on their status ports whether suspect stores still write, and sets Hangs.
-// It reports whether the result is final. A store that does not respond may have exited just now, so
-// PD's view of it is trusted only after it has sent a newer heartbeat than the one in failed, which it updates.
-func (sess *Session) probeSuspectStores(ctx context.Context, snap *cluster.Snapshot, failed map[cluster.StoreID]failedProbes) bool {
-	suspects := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
-		return s.CanHang(snap.ReadAt) || snap.Has(s, cluster.CutOff)
-	})
-
-	var after map[cluster.StoreID]float64
-
-	before := sess.Status.Counters(ctx, suspects, statusapi.RaftLogWrites)
-	if len(before) > 0 && sess.Env.Sleep(ctx, probeInterval) == nil {
-		after = sess.Status.Counters(ctx, suspects, statusapi.RaftLogWrites)
-	}
-
-	settled := true
-
-	for _, s := range suspects {
-		was, answered := before[s.ID]
-		is, answers := after[s.ID]
-		s.Hangs = s.CanHang(snap.ReadAt) && is <= was
-
-		if answered && answers && is >= was { // a restarted process counts from 0
-			continue
-		}
-
-		probes := failed[s.ID]
-		if probes.count++; probes.count <= 2 { // the first snapshot precedes the first probe
-			probes.heartbeat = s.LastHeartbeat
-		}
-
-		failed[s.ID] = probes
-
-		if probes.heartbeat.Equal(s.LastHeartbeat) {
-			s.Hangs, settled = false, settled && probes.count >= maxProbes
-		}
-
-		s.HangUnconfirmed = s.Hangs
-	}
-
-	return settled
 }
 
 // RetryOnRegionGap calls read until PD knows all Regions, for at most 90 seconds. PD lacks Regions for

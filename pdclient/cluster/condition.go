@@ -47,6 +47,11 @@ var (
 	Hanging = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
 		return s.Hangs && s.hasRecentHeartbeat(now)
 	}}
+	// MayHang stores are either overloaded or Hanging. They are not known to lack an ability, but their votes
+	// count neither as live nor as lost.
+	MayHang = Condition{0, func(s *Store, now time.Time, _ *Snapshot) bool {
+		return s.mayHang(now)
+	}}
 	// CutOff stores send heartbeats, but most other stores do not reach them.
 	CutOff = Condition{Vote | Receive | Lead, (*Store).isCutOff}
 	// Full stores are low on space, by PD's low-space-ratio.
@@ -97,6 +102,9 @@ func (s *Store) canVote(now time.Time) bool { return s.can(Vote, now, &emptySnap
 func (s *Store) isUnconfirmed(now time.Time) bool {
 	return !s.Gone() && s.Doubt != "" && Silent.has(s, now, nil)
 }
+
+// mayHang reports whether s has the condition MayHang. s can be nil.
+func (s *Store) mayHang(now time.Time) bool { return s != nil && s.MayHang && s.Live(now) }
 
 // OverloadIndicators returns the indicators of overload on a store, named as in PD.
 func (s *Snapshot) OverloadIndicators(store *Store) (signs []string) {

@@ -28,6 +28,8 @@ const (
 	// LossNotHeard: it depends on stores that have not sent a heartbeat to this PD leader
 	// yet.
 	LossNotHeard LossReason = "stores-not-heard"
+	// LossMayHang: it depends on slow stores whose writes could not be observed.
+	LossMayHang LossReason = "may-hang"
 	// LossUnconfirmed: it depends on stores that send no heartbeats, but may be serving.
 	LossUnconfirmed LossReason = "stores-unconfirmed"
 	// LossLeaderGone: a majority seems to be left, but the Region has no leader on a live
@@ -65,7 +67,7 @@ type LossVerdict struct {
 //
 // A store counts as dead if it is unknown to PD, Tombstone, destroyed, Disconnected or Down, whether or
 // not it is in lost. The result is Inconclusive if it depends on stores that have not yet sent a heartbeat
-// to this PD leader, or that are [Unconfirmed].
+// to this PD leader, or that are [Unconfirmed] or [MayHang].
 func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
 	v := LossVerdict{Joint: r.InJointState(), LastTiFlash: losesTiFlash(r, stores, lost, now)}
 	var lead *Peer
@@ -81,6 +83,7 @@ func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 	isUnconfirmed := func(p Peer) bool {
 		return p.Role != Learner && !lost[p.StoreID] && stores[p.StoreID].isUnconfirmed(now)
 	}
+	mayHang := func(p Peer) bool { return p.Role != Learner && !lost[p.StoreID] && stores[p.StoreID].mayHang(now) }
 	mayLead := func(p Peer) bool { return isUnconfirmed(p) && (!r.HasLeader() || isLeader(r, &p)) }
 
 	if lead != nil {
@@ -88,6 +91,8 @@ func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 		switch {
 		case slices.ContainsFunc(r.Peers, mayLead):
 			v.Answer, v.Reason = Inconclusive, LossUnconfirmed
+		case !isLeader(r, lead) && mayHang(r.Leader):
+			v.Answer, v.Reason = Inconclusive, LossMayHang
 		case !isLeader(r, lead):
 			v.Answer, v.Reason = Inconclusive, LossLeaderGone
 		case !slices.ContainsFunc(r.Peers, func(p Peer) bool { return lost[p.StoreID] && p.Role != Learner }):
@@ -101,9 +106,13 @@ func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 		return !lost[p.StoreID] && peerMayLive(r, p, stores, now)
 	})
 	if lead != nil {
-		v.Reason = LossNotHeard
-		if slices.ContainsFunc(r.Peers, isUnconfirmed) {
+		switch {
+		case slices.ContainsFunc(r.Peers, isUnconfirmed):
 			v.Reason = LossUnconfirmed
+		case slices.ContainsFunc(r.Peers, mayHang):
+			v.Reason = LossMayHang
+		default:
+			v.Reason = LossNotHeard
 		}
 
 		return v
@@ -327,3 +336,6 @@ func (e *EarlyTombstone) Sentence(s *Store) string {
 
 	return text
 }
+
+// IsUnverified reports whether the verdict depends on stores that may have failed, and whose probes did not settle it.
+func (r LossReason) IsUnverified() bool { return r == LossUnconfirmed || r == LossMayHang }

@@ -28,11 +28,12 @@ func (a *Answer) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// PeerLive reports whether the vote of a peer counts: its store votes, and the leader
+// PeerLive reports whether the vote of a peer counts: its store is known to vote, and the leader
 // reports the peer neither as down nor as pending. A pending peer cannot acknowledge
 // entries before it has received its snapshot.
 func PeerLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
-	return stores[p.StoreID].canVote(now) && !r.IsDown(p.ID) && !r.IsPending(p.ID)
+	s := stores[p.StoreID]
+	return s.canVote(now) && !s.mayHang(now) && !r.IsDown(p.ID) && !r.IsPending(p.ID)
 }
 
 // Majority returns the number of votes that n voters need.

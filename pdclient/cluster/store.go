@@ -117,8 +117,8 @@ type Store struct {
 	// Hangs is set by the caller if it observed that the store's disk completes no writes. PD does not
 	// report this.
 	Hangs bool `json:"hangs,omitempty"`
-	// HangUnconfirmed is set with Hangs if the store could not be queried, so that only PD's metrics suggest it.
-	HangUnconfirmed    bool `json:"hang_unconfirmed,omitempty"`
+	// MayHang is set by the caller instead of Hangs if the store is slow, and its writes could not be observed.
+	MayHang            bool `json:"may_hang,omitempty"`
 	SendingSnapCount   int  `json:"sending_snap_count,omitempty"`
 	ReceivingSnapCount int  `json:"receiving_snap_count,omitempty"`
 	ApplyingSnapCount  int  `json:"applying_snap_count,omitempty"`

@@ -130,7 +130,7 @@ func (c *collector) countUnavailable(stores storeList, unsure bool) *cluster.Reg
 
 			v := cluster.EvaluateSuddenLoss(r, c.byID, failed, c.ReadAt)
 			if v.Answer == cluster.No ||
-				unsure && v.Answer != cluster.Yes && (failed[r.Leader.StoreID] || v.Reason == cluster.LossUnconfirmed) {
+				unsure && v.Answer != cluster.Yes && (failed[r.Leader.StoreID] || v.Reason.IsUnverified()) {
 				stops.Add(r.ID)
 
 				for _, down := range r.Down {
@@ -147,7 +147,7 @@ func (c *collector) countUnavailable(stores storeList, unsure bool) *cluster.Reg
 // for stores that share a machine if they have fewer than the given number of replicas in total. It reads
 // from all, or from the per-store lists if all is nil.
 func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Region, error], replicas int) {
-	for _, s := range c.With(cluster.Hanging) {
+	for _, s := range slices.Concat(c.With(cluster.Hanging), c.With(cluster.MayHang)) {
 		c.Bound[s.ID] = c.countUnavailable(storeList{s}, true)
 	}
 

@@ -294,25 +294,33 @@ func checkHungDisks(a *analyzer) {
 			f.Summary += ", which blocks requests to " + regions(s.LeaderCount)
 		}
 
-		bound := a.Bound[s.ID]
-		if bound != nil && bound.Count > 0 {
-			f.withEvidence("without this store, ebb could not confirm a majority for Region %s", *bound)
-			f.Regions = bound.Examples
-		}
-
-		if s.LeaderCount == 0 || bound == nil || bound.Count > 0 || !a.wasRead(FieldRegionGaps) {
-			f.withAdviceText("check the disk of " + s.String())
-			continue
-		}
-
-		f.withEvidence("all of its Regions have a majority without this store, and will elect leaders when it stops")
-
-		if s.HangUnconfirmed {
-			f.withEvidence("its status port did not respond, so ebb could not rule out an overloaded disk")
-		}
-
-		f.withAdvice(a.hungDiskAdvice(s))
+		a.adviseOnDisk(f, s)
 	}
+
+	for _, s := range a.filterByCondition(cluster.MayHang, a.all) {
+		f := a.reportStores(undecided, storeList{s}, a.describeLoad, "%s is overloaded, or its disk may hang").
+			withVariant("may-hang").
+			withEvidence("ebb could not observe its writes at its status port")
+
+		a.adviseOnDisk(f, s)
+	}
+}
+
+// adviseOnDisk recommends stopping a store whose disk hangs or may hang, if that helps and no Region needs the store.
+func (a *analyzer) adviseOnDisk(f *findingBuilder, s *cluster.Store) {
+	bound := a.Bound[s.ID]
+	if bound != nil && bound.Count > 0 {
+		f.withEvidence("without this store, ebb could not confirm a majority for Region %s", *bound)
+		f.Regions = bound.Examples
+	}
+
+	if s.LeaderCount == 0 || bound == nil || bound.Count > 0 || !a.wasRead(FieldRegionGaps) {
+		f.withAdviceText("check the disk of " + s.String())
+		return
+	}
+
+	f.withEvidence("all of its Regions have a majority without this store, and will elect leaders when it stops").
+		withAdvice(a.hungDiskAdvice(s))
 }
 
 // hungDiskAdvice returns how to end the process of a store whose disk hangs. If ebb could not confirm the
@@ -321,7 +329,7 @@ func (a *analyzer) hungDiskAdvice(s *cluster.Store) advice.Advice {
 	host := cluster.HostOf(s.Address)
 
 	var condition string
-	if s.HangUnconfirmed {
+	if s.MayHang {
 		condition = "check the disk on " + host + " with iostat -x 1; only if it completes no writes: "
 	}
 
@@ -395,7 +403,7 @@ func (a *analyzer) canSpareDeadStores() bool {
 		placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown,
 	)
 
-	return unclear == nil && a.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
+	return unclear == nil && a.With(cluster.MayHang) == nil && a.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
 }
 
 const mayBeNeeded = "ebb could not confirm that every Region has a live majority on other stores"

@@ -56,7 +56,11 @@ func (a *analyzer) markInconclusiveIfBlocked(reason placement.Reason) {
 	}
 }
 
-func checkUnavailableRegions(a *analyzer) {
+// markUnknownMajorities marks the current cause as inconclusive if majorities depend on stores of unknown health.
+// That does not refuse the scale-in of dead stores, which takes no vote from any Region.
+func (a *analyzer) markUnknownMajorities() {
+	earlier := len(a.inconclusive)
+
 	// A planned scale-in depends only on the Regions of its stores.
 	if unconfirmed := a.filterByCondition(cluster.Unconfirmed, a.all).withEngine(cluster.TiKV); unconfirmed != nil &&
 		len(a.nonVotingStores()) > 1 && a.planned == nil {
@@ -64,6 +68,37 @@ func checkUnavailableRegions(a *analyzer) {
 	}
 
 	a.markInconclusiveIfBlocked(placement.MajorityUnknown)
+
+	slow := a.filterByCondition(cluster.MayHang, a.all)
+
+	if a.isRepair() && (slow != nil || a.With(cluster.Unconfirmed) != nil) {
+		for i := earlier; i < len(a.inconclusive); i++ {
+			f := &a.inconclusive[i]
+			f.Result = warning
+			f.Risk = ""
+			f.Next = advice.New("for details: %v", a.command(advice.Diagnose))
+		}
+	}
+
+	// In a plan, checkHungDisks warns of these stores.
+	if slow != nil && len(slow)+len(a.nonVotingStores()) > 1 && a.current.Result == finding.OK {
+		a.current.Result = undecided
+		a.current.Reason = slow.format("ebb could not observe the writes of %s")
+	}
+}
+
+// isRepair reports whether all the stores to be scaled in are dead.
+func (a *analyzer) isRepair() bool {
+	stores := a.planned
+	if stores == nil {
+		stores = a.subjects
+	}
+
+	return stores != nil && len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
+}
+
+func checkUnavailableRegions(a *analyzer) {
+	a.markUnknownMajorities()
 
 	leaderless := a.blocked.countRegions(placement.NoLeader)
 	minority := a.blocked.countRegions(placement.NoMajority)

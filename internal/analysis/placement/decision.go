@@ -164,6 +164,7 @@ func (l *layout) decide(r *cluster.Region, p *placedPeer) Decision {
 		return Decision{Reason: NoMajority}
 	case !r.HasLeader() || quorum.Reason == cluster.LossLeaderGone:
 		return Decision{Reason: NoLeader}
+	case quorum.Reason == cluster.LossMayHang && cluster.LeaderLive(r, l.records, l.snap.ReadAt): // PD schedules it
 	case quorum.Answer == cluster.Inconclusive:
 		return Decision{Reason: MajorityUnknown}
 	}

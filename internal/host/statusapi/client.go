@@ -8,6 +8,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -24,9 +25,7 @@ import (
 )
 
 const (
-	// statusTimeout bounds one request. It is short because a stopped store never responds.
-	statusTimeout = 2 * time.Second
-	// maxStatusBody bounds a response, in bytes. Metrics and table definitions take a few MiB.
+	// maxStatusBody bounds a JSON response, in bytes. Table definitions take a few MiB.
 	maxStatusBody = 16 << 20
 	// tableNamesTimeout bounds one call of TableNames.
 	tableNamesTimeout = 3 * time.Second
@@ -54,47 +53,11 @@ type Client struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// get returns the body and the status code of a response. The code is 0 if there was no response, and
-// the body is nil unless the code is 200 and the read succeeded.
-func (c Client) get(ctx context.Context, address, path string) ([]byte, int) {
-	body, status := c.fetch(ctx, address, path)
-	if status != http.StatusOK {
-		return nil, status
-	}
-
-	return body, status
-}
-
-// fetch is like get, but also returns the body of an error response.
-func (c Client) fetch(ctx context.Context, address, path string) ([]byte, int) {
-	client := http.Client{
-		Timeout:   statusTimeout,
-		Transport: &http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true, DialContext: c.Dial},
-	}
-
-	scheme := "http://"
-	if c.TLS != nil {
-		scheme = "https://"
-	}
-
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+address+path, nil)
-	if err != nil {
-		return nil, 0
-	}
-
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, 0
-	}
-
-	defer resp.Body.Close()
-
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatusBody))
-	if err != nil {
-		return nil, resp.StatusCode
-	}
-
-	return body, resp.StatusCode
+// getJSON decodes a response into v.
+func (c Client) getJSON(ctx context.Context, address, path string, v any) error {
+	return c.get(ctx, address, path, func(body io.Reader) error {
+		return json.NewDecoder(io.LimitReader(body, maxStatusBody)).Decode(v)
+	})
 }
 
 // IsResponding reports whether the store at a status address responds to GET /status (TiKV 4.0 to master).
@@ -103,9 +66,7 @@ func (c Client) IsResponding(
 	ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), address string,
 ) bool {
 	c.Dial = dial
-	_, status := c.get(ctx, address, "/status")
-
-	return status == http.StatusOK
+	return c.get(ctx, address, "/status", func(io.Reader) error { return nil }) == nil
 }
 
 // StoreConfig is the part of GET /config that ebb uses. TiKV and TiFlash's proxy serve it (4.0 to
@@ -125,63 +86,58 @@ type StoreConfig struct {
 
 // Config returns the configuration of the store at a status address, and whether it could be read.
 func (c Client) Config(ctx context.Context, address string) (config StoreConfig, ok bool) {
-	body, _ := c.get(ctx, address, "/config")
-	err := json.NewDecoder(bytes.NewReader(body)).Decode(&config)
-
+	err := c.getJSON(ctx, address, "/config", &config)
 	return config, err == nil
 }
 
-// parseMetric returns a value from metrics in the Prometheus text format, and whether it is present.
-func parseMetric(metrics []byte, name string) (float64, bool) {
-	_, rest, _ := bytes.Cut(metrics, []byte(name+" "))
-
-	var n float64
-	if _, err := fmt.Sscan(string(rest[:min(len(rest), 64)]), &n); err != nil && rest != nil {
-		return parseMetric(rest, name) // that was its HELP or its TYPE
-	}
-
-	return n, rest != nil
-}
-
 // StoreStatus returns the data directory and the Region counts that the store at a status address
-// reports, or nil if they cannot be read. They reveal a store that has taken over the address, and a
-// PD that is wrong about the store.
-func (c Client) StoreStatus(ctx context.Context, address string) *StoreStatus {
-	config, ok := c.Config(ctx, address)
-	if !ok {
-		return nil
+// reports. They reveal a store that has taken over the address, and a PD that is wrong about the store.
+// The error can be [ErrSlow].
+func (c Client) StoreStatus(ctx context.Context, address string) (*StoreStatus, error) {
+	var config StoreConfig
+	if err := c.getJSON(ctx, address, "/config", &config); err != nil {
+		return nil, err
 	}
 
-	metrics, _ := c.get(ctx, address, "/metrics")
-	leaders, _ := parseMetric(metrics, leadersHeld)
-
-	regions, counted := parseMetric(metrics, regionsHeld) // not for the first seconds after a start
-	if !counted {
-		return nil
+	metrics, err := c.readMetrics(ctx, address, regionsHeld, leadersHeld) // missing for the first seconds after a start
+	if err != nil {
+		return nil, err
 	}
 
-	status := &StoreStatus{Regions: int(regions), Leaders: int(leaders)}
+	status := &StoreStatus{Regions: int(metrics[regionsHeld]), Leaders: int(metrics[leadersHeld])}
 	if dir := config.Storage.DataDir; path.IsAbs(dir) {
 		status.DataDir = path.Clean(dir)
 	}
 
-	return status
+	return status, nil
 }
 
 // StoreStatusVia is like StoreStatus, but retries through the host if the direct request fails. A
 // firewall may admit only the cluster's own machines.
-func (c Client) StoreStatusVia(
-	ctx context.Context, h host.Runner, address string,
-) *StoreStatus {
-	status := c.StoreStatus(ctx, address)
-	if way, ok := h.(interface {
+func (c Client) StoreStatusVia(ctx context.Context, h host.Runner, address string) (*StoreStatus, error) {
+	status, directErr := c.StoreStatus(ctx, address)
+
+	tunnel, ok := h.(interface {
 		Dial(ctx context.Context, network, address string) (net.Conn, error)
-	}); ok && status == nil {
-		c.Dial = way.Dial
-		status = c.StoreStatus(ctx, address)
+	})
+	if directErr == nil || !ok {
+		return status, directErr
 	}
 
-	return status
+	c.Dial = tunnel.Dial
+
+	status, err := c.StoreStatus(ctx, address)
+	if err != nil {
+		return nil, errors.Join(directErr, err)
+	}
+
+	return status, nil
+}
+
+// Counter reads one metric of the store at a status address. The error can be [ErrSlow].
+func (c Client) Counter(ctx context.Context, address, name string) (float64, error) {
+	metrics, err := c.readMetrics(ctx, address, name)
+	return metrics[name], err
 }
 
 // Counters reads one metric from each store concurrently. Stores that do not report it are omitted.
@@ -192,9 +148,7 @@ func (c Client) Counters(
 	counted := map[cluster.StoreID]float64{}
 
 	parallel.ForEach(len(stores), stores, func(_ int, store *cluster.Store) {
-		metrics, _ := c.get(ctx, store.StatusAddress, "/metrics")
-
-		if n, ok := parseMetric(metrics, name); ok {
+		if n, err := c.Counter(ctx, store.StatusAddress, name); err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 
@@ -257,8 +211,7 @@ func (c Client) keyspaceName(ctx context.Context, server string) (name string, o
 		KeyspaceName string `json:"keyspace-name"`
 	}
 
-	body, _ := c.get(ctx, server, "/settings")
-	err := json.Unmarshal(body, &settings)
+	err := c.getJSON(ctx, server, "/settings", &settings)
 
 	return settings.KeyspaceName, err == nil
 }
@@ -272,8 +225,18 @@ func (c Client) tableInfo(ctx context.Context, server string, id int64) (info di
 		Table struct{ Name struct{ O string } } `json:"table_info"`
 	}
 
-	body, status := c.fetch(ctx, server, fmt.Sprint("/db-table/", id))
+	var body []byte
+	var status int
+
+	err := c.request(ctx, server, fmt.Sprint("/db-table/", id), func(code int, r io.Reader) (err error) {
+		status = code
+		body, err = io.ReadAll(io.LimitReader(r, maxStatusBody))
+
+		return err
+	})
+
 	switch {
+	case err != nil:
 	case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
 		// TiDB also responds with 400 if it cannot load the schema, and any other server with 404.
 		gone := bytes.Contains(body, fmt.Appendf(nil, "Table which ID = %d does not exist", id))

@@ -37,7 +37,7 @@ func TestStoreStatus(t *testing.T) {
 			}))
 			defer server.Close()
 
-			got := Client{}.StoreStatus(t.Context(), strings.TrimPrefix(server.URL, "http://"))
+			got, _ := Client{}.StoreStatus(t.Context(), strings.TrimPrefix(server.URL, "http://"))
 			if (got == nil) != (tt.want == nil) || got != nil && *got != *tt.want {
 				t.Errorf("%+v, want %+v", got, tt.want)
 			}
@@ -63,7 +63,7 @@ func TestStatusFromTheHost(t *testing.T) {
 	defer server.Close()
 
 	host := forwardingHost{to: strings.TrimPrefix(server.URL, "http://")}
-	if got := (Client{}).StoreStatusVia(t.Context(), host, "firewalled.invalid:20180"); got == nil ||
+	if got, _ := (Client{}).StoreStatusVia(t.Context(), host, "firewalled.invalid:20180"); got == nil ||
 		got.Regions != 7 {
 		t.Errorf("%+v", got)
 	}

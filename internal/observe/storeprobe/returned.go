@@ -55,7 +55,7 @@ func ReturnedStores(ctx context.Context, sess *session.Session) map[cluster.Stor
 		switch {
 		case isSeenAfterRemoval(sess.Snap, hosts, s) && !s.Gone(), claim.leaders > 0 && recorded:
 			cache.leaders[s.ID] = claim.leaders
-		case claim.leaders > 0 && !s.Hangs: // the metrics of a hung store can stay stale indefinitely
+		case claim.leaders > 0 && !s.Hangs && !s.MayHang: // the metrics of a hung store can stay stale indefinitely
 			if counts, err := stats(); err == nil && claim.contradicts(counts, s.ID) {
 				unverified = append(unverified, s)
 			}
@@ -148,8 +148,8 @@ type regionClaim struct {
 // zero.
 func readClaims(ctx context.Context, sess *session.Session, stores []*cluster.Store) []regionClaim {
 	return parallel.Map(stores, func(s *cluster.Store) regionClaim {
-		status := sess.Status.StoreStatus(ctx, s.StatusAddress)
-		if status == nil {
+		status, err := sess.Status.StoreStatus(ctx, s.StatusAddress)
+		if err != nil {
 			return regionClaim{}
 		}
 

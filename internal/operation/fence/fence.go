@@ -113,6 +113,7 @@ func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation s
 		Nodes:         p.Stores.Nodes(),
 		Dial:          sess.ProbePort,
 		DialDirectly:  sess.ProbePortDirectly,
+		ProbeWrites:   sess.ProbeWrites,
 		LiveAddresses: storeprobe.LiveAddresses(sess, p.AllStores().IDs()...),
 		Hook:          o.Hook.Program,
 		Named:         strings.FieldsFunc(strings.Join(o.Names, ","), func(r rune) bool { return r == ',' || r == ' ' }),

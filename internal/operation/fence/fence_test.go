@@ -46,6 +46,7 @@ func newFixture(b *hosttest.Bench) *fixture {
 		Dial:         func(_ context.Context, address string) host.PortState { return b.Ports[address] },
 		DialDirectly: func(_ context.Context, address string) host.PortState { return b.Ports[address] },
 		Losses:       f.losses,
+		ProbeWrites:  func(context.Context, *cluster.Snapshot) {},
 
 		RejectNewWarnings: func(findings []finding.Finding) []finding.Finding { return findings },
 		WithLock: func(ctx context.Context, do func(context.Context)) error {

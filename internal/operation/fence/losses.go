@@ -268,6 +268,7 @@ var lossTexts = map[cluster.LossReason]string{
 	cluster.LossOnlyWitnesses: "would have only witnesses left, which hold no data and cannot lead",
 	cluster.LossNotHeard:      "depend on stores that have sent no heartbeat to this PD leader yet",
 	cluster.LossUnconfirmed:   "depend on stores that send no heartbeats to PD, but may be serving",
+	cluster.LossMayHang:       "depend on slow stores whose writes ebb could not observe",
 	cluster.LossLeaderGone: "have no leader on a remaining live store, " +
 		"so PD's data about them may be stale",
 	cluster.LossMalformed: "have inconsistent metadata in PD",
@@ -286,6 +287,8 @@ var lossAdvice = map[cluster.LossReason]string{
 	cluster.LossMalformed: "inspect one of the Regions: pd-ctl region ID",
 
 	cluster.LossUnconfirmed: adviceUnconfirmed,
+	cluster.LossMayHang: "check the disks of the slow stores, and allow this machine to reach their status ports; " +
+		"then run the command again",
 
 	cluster.LossLeaderGone: "run the command again in 5 minutes, " +
 		"when hibernating Regions have elected a leader; then inspect one of them: pd-ctl region ID",

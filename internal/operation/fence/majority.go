@@ -88,8 +88,8 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.EvaluateSuddenLoss).findings(next)
 
 	for i := range findings {
-		// Unconfirmed stores may be dead, and the stop would then cause an outage.
-		if findings[i].Result == finding.Unknown && back == nil && findings[i].Variant != string(cluster.LossUnconfirmed) {
+		// Stores of unknown health may have failed, and the stop would then cause an outage.
+		if findings[i].Result == finding.Unknown && back == nil && !cluster.LossReason(findings[i].Variant).IsUnverified() {
 			findings[i].Result = finding.Warning
 		}
 	}
@@ -115,6 +115,7 @@ func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*storeFen
 		}}
 	}
 
+	f.ProbeWrites(ctx, snap)
 	f.findOccupants(ctx, snap, hooked)
 
 	return lists.Where(f.RejectNewWarnings(f.checkMajority(ctx, snap, fences)), func(found finding.Finding) bool {

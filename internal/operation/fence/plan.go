@@ -61,7 +61,7 @@ func (f *Fencer) newFence(operation string, n topology.Node) *storeFence {
 		fencer:     f,
 		store:      n.Store,
 		source:     n,
-		stopsAlive: returned || operation == change.OpFence && n.Store.Hangs,
+		stopsAlive: returned || operation == change.OpFence && (n.Store.Hangs || n.Store.MayHang),
 		canLogIn:   n.Instance != nil || returned && f.Site.LogIn != nil,
 		inTopology: n.Instance != nil && topology.SameAddress(n.Instance.StoreAddress, n.Store.Address),
 	}

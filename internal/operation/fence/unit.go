@@ -144,7 +144,7 @@ func (f *storeFence) mask(ctx context.Context) {
 	seconds := host.StopSeconds
 
 	// TiKV ignores SIGTERM while its disk hangs. Killing it lets the other stores elect leaders.
-	if f.stopsAlive && f.store.Hangs {
+	if f.stopsAlive && (f.store.Hangs || f.store.MayHang) {
 		seconds = "0"
 	}
 

@@ -53,7 +53,7 @@ func (td *Teardown) decideCleanup(err error) {
 		td.leaveFiles(obstacles)
 
 	default:
-		td.needsPerson = !isTransient(err)
+		td.needsPerson = !isTransient(err) && slices.ContainsFunc(obstacles, func(f finding.Finding) bool { return f.Variant != slowVariant })
 		td.offerToLeaveFiles()
 	}
 }

@@ -203,26 +203,20 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 		return
 	}
 
-	s := td.waitForEmptyStatus(ctx, runner)
+	s, isSlow := td.waitForEmptyStatus(ctx, runner)
 	isRunning := isListening(td.facts)
 
 	// The process may have just started. In a job, nobody is there to run the command again.
 	if s == nil && isRunning && td.planner.Approved && td.Site.Sleep(ctx, maxMetricLag) == nil {
 		now, err := td.Inspect(ctx, runner, host.InspectProcesses)
 		isRunning = err != nil || isListening(now)
-		s = td.waitForEmptyStatus(ctx, runner)
+		s, isSlow = td.waitForEmptyStatus(ctx, runner)
 	}
 
 	if s == nil {
 		// A Tombstone TiKV exits right after each start, so open ports are suspicious.
 		if isRunning {
-			td.AddFinding(finding.Unknown, statusCheck,
-				td.name()+" is still running, and ebb could not check whether it leads Regions: "+
-					"its status port does not respond",
-				advice.New(
-					"allow this machine to reach %s, or stop the process with systemctl stop %s; "+
-						"then run the command again",
-					cmp.Or(td.Instance.StatusAddress, "its status port"), td.Instance.Unit))
+			td.reportUnreadStatus(isSlow)
 		}
 
 		return
@@ -260,6 +254,25 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	}
 }
 
+// slowVariant is the variant of the statusCheck for a port that accepts connections, but responds too late.
+const slowVariant = "slow"
+
+// reportUnreadStatus reports a running store whose Region counts could not be read.
+func (td *Teardown) reportUnreadStatus(isSlow bool) {
+	summary := td.name() + " is still running, and ebb could not check whether it leads Regions: "
+	otherwise := ", or stop the process with systemctl stop " + td.Instance.Unit + "; then run the command again"
+
+	if isSlow {
+		td.AddFinding(finding.Unknown, statusCheck, summary+statusapi.ErrSlow.Error(), advice.Text("wait until its load falls"+otherwise))
+		td.Findings[len(td.Findings)-1].Variant = slowVariant
+
+		return
+	}
+
+	td.AddFinding(finding.Unknown, statusCheck, summary+"its status port does not respond",
+		advice.Text("allow this machine to reach "+cmp.Or(td.Instance.StatusAddress, "its status port")+otherwise))
+}
+
 // mayHaveOtherProcess reports whether a process at the store's address says nothing about the store. A conflict
 // alone does not show that, because values from PD can cause one.
 func (td *Teardown) mayHaveOtherProcess() bool {
@@ -271,15 +284,15 @@ func (td *Teardown) mayHaveOtherProcess() bool {
 }
 
 // waitForEmptyStatus polls the status of the store's process until it reports no Regions, for at most
-// maxMetricLag. It returns the last response, or nil if there was none.
-func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) *statusapi.StoreStatus {
+// maxMetricLag. It returns the last response, or nil if there was none; isSlow then reports an open port.
+func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) (_ *statusapi.StoreStatus, isSlow bool) {
 	if td.Instance.StatusAddress == "" {
-		return nil
+		return nil, false
 	}
 
-	s := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
-	if s == nil || td.StoreID == 0 { // without a record in PD, nothing suggests that the store has drained
-		return s
+	s, err := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
+	if err != nil || td.StoreID == 0 { // without a record in PD, nothing suggests that the store has drained
+		return s, errors.Is(err, statusapi.ErrSlow)
 	}
 
 	for left := maxMetricLag; left > 0 && !isEmpty(s); left -= metricPollInterval {
@@ -287,15 +300,15 @@ func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) 
 			break
 		}
 
-		next := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
-		if next == nil { // each further request could take its whole timeout
+		next, err := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
+		if err != nil { // each further request could take its whole timeout
 			break
 		}
 
 		s = next
 	}
 
-	return s
+	return s, false
 }
 
 // isListening reports whether the unit runs and has open ports. facts may be nil.

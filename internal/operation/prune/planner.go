@@ -52,8 +52,8 @@ type Planner struct {
 	// Monitoring is required by Plan if a scope has RemoveTargets.
 	Monitoring TargetEditor
 
-	// Status queries the status port of a store. It returns nil if there is no response.
-	Status func(ctx context.Context, h host.Runner, address string) *statusapi.StoreStatus
+	// Status queries the status port of a store. The error can be [statusapi.ErrSlow].
+	Status func(ctx context.Context, h host.Runner, address string) (*statusapi.StoreStatus, error)
 
 	builder *preflight.Builder
 	counts  *peerCounts

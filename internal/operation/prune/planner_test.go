@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -27,12 +28,21 @@ type fixture struct {
 	*hosttest.Bench
 	Planner
 	status *statusapi.StoreStatus
+	// statusErr is returned while status is nil.
+	statusErr error
 }
 
 func newFixture(b *hosttest.Bench) *fixture {
-	p := &fixture{Bench: b}
+	p := &fixture{Bench: b, statusErr: syscall.ECONNREFUSED}
 	p.Scopes = map[string]Scope{"4": {IsUnlimited: true}, hosttest.TiKVAddress: {IsUnlimited: true}}
-	p.Site, p.Status = b.Input, func(context.Context, host.Runner, string) *statusapi.StoreStatus { return p.status }
+	p.Site = b.Input
+	p.Status = func(context.Context, host.Runner, string) (*statusapi.StoreStatus, error) {
+		if p.status == nil {
+			return nil, p.statusErr
+		}
+
+		return p.status, nil
+	}
 
 	b.Regions = []cluster.Region{clustertest.Region(1, 1, 2, 3), clustertest.Region(2, 1, 2, 3), clustertest.Region(3, 1, 2, 3)}
 	clustertest.Tombstone(b.Store)

@@ -2,6 +2,7 @@ package prune
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/host"
+	"ebb/internal/host/statusapi"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -110,7 +112,7 @@ func (td *Teardown) preview(ctx context.Context, mayRefuse bool) {
 
 	// If the files prove nothing, the running store may. The evidence is then evaluated again.
 	if err == nil && td.proveDeletions() != nil && td.facts.Unit.IsActive() && td.facts.Ports != nil {
-		if status := td.planner.Status(ctx, runner, td.Instance.StatusAddress); status != nil {
+		if status, _ := td.planner.Status(ctx, runner, td.Instance.StatusAddress); status != nil {
 			td.runningOn = status.DataDir
 			_, err = td.inspect(ctx)
 		}
@@ -120,10 +122,13 @@ func (td *Teardown) preview(ctx context.Context, mayRefuse bool) {
 		td.warnKept()
 	}
 
-	if isListening(td.facts) && !td.isForeign && td.planner.Status(ctx, runner, td.Instance.StatusAddress) == nil {
-		td.AddFinding(finding.Warning, statusCheck,
-			"the status port of "+td.name()+" does not respond; ebb needs it to prune a store that is running",
-			advice.Text("allow this machine to reach "+td.Instance.StatusAddress))
+	if isListening(td.facts) && !td.isForeign {
+		// The teardown waits for a port that is only slow.
+		if _, err := td.planner.Status(ctx, runner, td.Instance.StatusAddress); err != nil && !errors.Is(err, statusapi.ErrSlow) {
+			td.AddFinding(finding.Warning, statusCheck,
+				"the status port of "+td.name()+" does not respond; ebb needs it to prune a store that is running",
+				advice.Text("allow this machine to reach "+td.Instance.StatusAddress))
+		}
 	}
 
 	if td.OwnDirs == nil && td.deletionPlan.Refused != nil && td.scope().IsUnlimited {

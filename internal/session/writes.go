@@ -1,0 +1,109 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"ebb/internal/host/statusapi"
+	"ebb/internal/x/lists"
+	"ebb/internal/x/parallel"
+	"ebb/pdclient/cluster"
+)
+
+// hangIntervals is the number of successive probe intervals without a write after which a disk counts as hung.
+const hangIntervals = 2
+
+// errRestarted means that a counter has fallen: a restarted process counts from 0.
+var errRestarted = errors.New("the store has restarted")
+
+// writeProbe observes the counter of a store's Raft log writes.
+type writeProbe struct {
+	store      *cluster.Store
+	count      float64
+	hasWritten bool
+	// err is set if the result is unknown.
+	err error
+}
+
+// ProbeWrites checks on their status ports whether the slow stores in snap still write, and sets Hangs and MayHang.
+// [Session.Snapshot] includes it.
+func (sess *Session) ProbeWrites(ctx context.Context, snap *cluster.Snapshot) {
+	sess.probeWrites(ctx, snap, cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }))
+}
+
+func (sess *Session) probeWrites(ctx context.Context, snap *cluster.Snapshot, stores []*cluster.Store) []*writeProbe {
+	probes := parallel.Map(stores, func(s *cluster.Store) *writeProbe {
+		count, err := sess.Status.Counter(ctx, s.StatusAddress, statusapi.RaftLogWrites)
+		return &writeProbe{store: s, count: count, err: err}
+	})
+
+	for range hangIntervals {
+		pending := lists.Where(probes, func(p *writeProbe) bool { return p.err == nil && !p.hasWritten })
+		if len(pending) == 0 {
+			break
+		}
+
+		err := sess.Env.Sleep(ctx, probeInterval)
+
+		parallel.ForEach(len(pending), pending, func(_ int, p *writeProbe) {
+			if p.err = err; err == nil {
+				p.hasWritten, p.err = sess.hasWrittenSince(ctx, p.store, p.count)
+			}
+		})
+	}
+
+	for _, p := range probes {
+		isSuspect := p.store.CanHang(snap.ReadAt) && !p.hasWritten
+		p.store.Hangs = isSuspect && p.err == nil
+		p.store.MayHang = isSuspect && p.err != nil
+	}
+
+	return probes
+}
+
+func (sess *Session) hasWrittenSince(ctx context.Context, s *cluster.Store, before float64) (bool, error) {
+	count, err := sess.Status.Counter(ctx, s.StatusAddress, statusapi.RaftLogWrites)
+	if err == nil && count < before {
+		err = errRestarted
+	}
+
+	return err == nil && count > before, err
+}
+
+// failedProbes counts the probes to which a store has not responded.
+type failedProbes struct {
+	count int
+	// heartbeat is the last one that the store can have sent before the first probe.
+	heartbeat time.Time
+}
+
+// probeSuspectStores probes the writes of slow and partitioned stores, and reports whether the result is final.
+// A store that accepts no connection may have exited just now, so PD's view of it is trusted only after it has
+// sent a newer heartbeat than the one in failed, which it updates.
+func (sess *Session) probeSuspectStores(ctx context.Context, snap *cluster.Snapshot, failed map[cluster.StoreID]failedProbes) bool {
+	suspects := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+		return s.CanHang(snap.ReadAt) || snap.Has(s, cluster.CutOff)
+	})
+
+	settled := true
+
+	for _, p := range sess.probeWrites(ctx, snap, suspects) {
+		if p.err == nil || errors.Is(p.err, statusapi.ErrSlow) {
+			continue
+		}
+
+		probes := failed[p.store.ID]
+		if probes.count++; probes.count <= 2 { // the first snapshot precedes the first probe
+			probes.heartbeat = p.store.LastHeartbeat
+		}
+
+		failed[p.store.ID] = probes
+
+		if probes.heartbeat.Equal(p.store.LastHeartbeat) && probes.count < maxProbes {
+			settled = false
+		}
+	}
+
+	return settled
+}
