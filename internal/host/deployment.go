@@ -184,7 +184,7 @@ func (d *Deployment) AdviseOnLogin(err error) advice.Advice {
 		return advice.Text("check the disk and the permissions of that path on " + d.Instance.ManageHost)
 	}
 
-	if errors.Is(err, ownership.ErrDiskHung) {
+	if errors.Is(err, ownership.ErrDiskTimeout) {
 		return advice.Text("check the disk on " + d.Instance.ManageHost + ": dmesg | tail")
 	}
 

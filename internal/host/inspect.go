@@ -48,7 +48,7 @@ type Dir struct {
 
 // Inspect gathers facts about the store with one read-only command. mode is one of the Inspect modes, and
 // more are additional arguments for inspect.sh. Incomplete output is an error. A hung disk is an error
-// only with InspectSizes; otherwise see [Facts.IsDiskHung].
+// only with InspectSizes; otherwise see [Facts.HasDiskTimedOut].
 func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ...string) (*Facts, error) {
 	asked := slices.Concat([]string{d.Instance.Unit}, d.OwnDirs, more)
 
@@ -69,8 +69,8 @@ func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ..
 	case !v.isComplete() || !v.readListeners(d.Instance):
 		err = fmt.Errorf("incomplete response: %q", out)
 
-	case mode == InspectSizes && (v.IsDiskHung() || slices.ContainsFunc(asked, v.isMissing)):
-		err = ownership.ErrDiskHung
+	case mode == InspectSizes && (v.HasDiskTimedOut() || slices.ContainsFunc(asked, v.isMissing)):
+		err = ownership.ErrDiskTimeout
 
 	default:
 		return v, nil
@@ -137,9 +137,9 @@ func parseKiB(text string) uint64 { return uint64(parseInt(text)) << 10 }
 // Value returns the value of a key that occurs once in the output, or "" if it is absent.
 func (v *Facts) Value(key string) string { return strings.Join(v.Lines[key], " ") }
 
-// IsDiskHung reports whether the script timed out reading the disks. The facts about files are then
+// HasDiskTimedOut reports whether the script timed out reading the disks. The facts about files are then
 // incomplete.
-func (v *Facts) IsDiskHung() bool { return v.Lines["end"] == nil }
+func (v *Facts) HasDiskTimedOut() bool { return v.Lines["end"] == nil }
 
 // isComplete reports whether the output includes the mounts and the state of every unit.
 func (v *Facts) isComplete() bool {

@@ -224,7 +224,7 @@ func TestInspectHungDisk(t *testing.T) {
 	h.WriteFile(d.Instance.DeployDir+"/scripts/run_tikv.sh", `--advertise-addr "10.0.0.9:20160"`)
 	h.WriteFile(filepath.Join(h.Bin, "df"), "#!/bin/sh\nread -r _ <"+hangs)
 
-	if seen := h.Inspect(d, host.InspectFailure); !seen.IsDiskHung() || seen.Value("started") != "10.0.0.9:20160" ||
+	if seen := h.Inspect(d, host.InspectFailure); !seen.HasDiskTimedOut() || seen.Value("started") != "10.0.0.9:20160" ||
 		seen.Value("deploy") == "" {
 		t.Errorf("it reports %q", seen.Lines)
 	}

@@ -34,9 +34,9 @@ type Host interface {
 	Run(ctx context.Context, c sshexec.Cmd) (string, error)
 }
 
-// ErrDiskHung is returned by [Inspect] if a directory could not be read in time.
+// ErrDiskTimeout is returned by [Inspect] if a directory could not be read in time.
 // It wraps [sshexec.ErrNoResponse].
-var ErrDiskHung = fmt.Errorf("its disk %w", sshexec.ErrNoResponse)
+var ErrDiskTimeout = fmt.Errorf("its disk %w", sshexec.ErrNoResponse)
 
 // ErrUnreadable is returned by [Inspect] if the host cannot determine whether a directory exists.
 var ErrUnreadable = errors.New("is unreadable")
@@ -144,7 +144,7 @@ func Inspect(ctx context.Context, h Host, dirs []string, others ...string) (*Evi
 func (e *Evidence) parse(out string, dirs []string) error {
 	body, complete := strings.CutSuffix(out, "end\n")
 	if !complete {
-		return ErrDiskHung
+		return ErrDiskTimeout
 	}
 
 	for line := range strings.Lines(body) {

@@ -41,8 +41,8 @@ func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 
 	// A hung disk would delay the next steps by minutes. Neither a repair nor a removal without deletions waits for it.
 	if td.planner.Cleanup == job.CleanupNever || td.isDead() {
-		if facts, err := td.Inspect(ctx, h, host.InspectProcesses); err != nil || facts.IsDiskHung() {
-			return h, cmp.Or(err, ownership.ErrDiskHung)
+		if facts, err := td.Inspect(ctx, h, host.InspectProcesses); err != nil || facts.HasDiskTimedOut() {
+			return h, cmp.Or(err, ownership.ErrDiskTimeout)
 		}
 	}
 

@@ -202,7 +202,7 @@ func checkHostEmpty(ctx context.Context, d *host.Deployment) (host.Unit, error) 
 	hasData := slices.ContainsFunc(d.OwnDirs, func(dir string) bool { return facts.Dirs[dir].HasData })
 
 	switch running, _ := facts.Running(); {
-	case facts.IsDiskHung(), facts.UnmountedDisk(d.OwnDirs) != "":
+	case facts.HasDiskTimedOut(), facts.UnmountedDisk(d.OwnDirs) != "":
 		return nil, errors.New("ebb could not read its disk")
 	case running != "", hasData, facts.Dirs[d.Instance.DeployDir].Exists:
 		return nil, errors.New("its host has files or a process that can belong to a newer store")
