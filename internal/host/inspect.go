@@ -20,8 +20,9 @@ var inspectScript string
 // Modes of [Deployment.Inspect]. Every mode reports the units, processes and ports.
 const (
 	InspectProcesses = "stop"
-	InspectFailure   = "why"  // also collects the causes of missing heartbeats
-	InspectSizes     = "size" // also measures the directories
+	InspectFailure   = "why"   // also collects the causes of missing heartbeats
+	InspectFiles     = "files" // waits for a slow disk
+	InspectSizes     = "size"  // also measures the directories
 )
 
 // Facts is the parsed output of inspect.sh for one store.
@@ -47,15 +48,18 @@ type Dir struct {
 }
 
 // Inspect gathers facts about the store with one read-only command. mode is one of the Inspect modes, and
-// more are additional arguments for inspect.sh. Incomplete output is an error. A hung disk is an error
-// only with InspectSizes; otherwise see [Facts.HasDiskTimedOut].
+// more are additional arguments for inspect.sh. Incomplete output is an error. A disk timeout is an error
+// only with InspectFiles and InspectSizes; otherwise see [Facts.HasDiskTimedOut].
 func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ...string) (*Facts, error) {
 	asked := slices.Concat([]string{d.Instance.Unit}, d.OwnDirs, more)
 
 	c := d.Script("inspect-process", "", inspectScript, append([]string{mode, d.Instance.DeployDir}, asked...)...)
 	c.ReadOnly = true
 
-	if mode == InspectSizes {
+	switch mode {
+	case InspectFiles:
+		c.Timeout = 3 * time.Minute
+	case InspectSizes:
 		c.Timeout = 15 * time.Minute // a store can have millions of small files
 	}
 
@@ -69,7 +73,8 @@ func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ..
 	case !v.isComplete() || !v.readListeners(d.Instance):
 		err = fmt.Errorf("incomplete response: %q", out)
 
-	case mode == InspectSizes && (v.HasDiskTimedOut() || slices.ContainsFunc(asked, v.isMissing)):
+	case mode == InspectFiles && v.HasDiskTimedOut(),
+		mode == InspectSizes && (v.HasDiskTimedOut() || slices.ContainsFunc(asked, v.isMissing)):
 		err = ownership.ErrDiskTimeout
 
 	default:

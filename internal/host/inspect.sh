@@ -2,7 +2,7 @@
 # Prints facts about a store, one per line. $1 is the mode: "stop" reports what is running, "why" also
 # collects the causes of missing heartbeats, and "size" also measures the directories. $2 is the deploy
 # directory. The other arguments are unit names, the store's directories, exporter directories prefixed
-# with "+", and other directories prefixed with "=".
+# with "+", and other directories prefixed with "=". The mode "files" is "stop", but waits for a slow disk.
 what=$1 deploy=$2
 export EBB_SCRIPT=ebb-looks-at-a-store
 shift 2
@@ -215,6 +215,7 @@ disks() {
 # Reads from a hung disk block forever and cannot be killed. They therefore run in the background, with
 # nothing open but the pipe.
 limit=5
+[ "$what" != files ] || limit=90
 [ "$what" != size ] || limit=600
 (exec 2>/dev/null; disks "$@" &) | timeout $limit sed -u '/^end$/q'
 :

@@ -67,7 +67,8 @@ func (d *Deployment) Process(v *Facts, now time.Time) diagnose.Process {
 
 	// A process that still exists after logging a disk probe timeout is blocked on the disk.
 	gaveUp := p.Running && !p.Since.After(p.LastTry) && strings.Contains(p.LastError, "disk probe timed out")
-	p.DiskHangs = gaveUp || v.HasDiskTimedOut() || strings.Contains(v.Value("stuck"), "D")
+	p.DiskHangs = gaveUp || strings.Contains(v.Value("stuck"), "D")
+	p.DiskTimedOut = v.HasDiskTimedOut()
 
 	return p
 }

@@ -38,6 +38,8 @@ type Process struct {
 	// Stopped is set if the process received SIGSTOP, and DiskHangs if it is blocked on disk I/O.
 	Stopped   bool `json:"stopped,omitempty"`
 	DiskHangs bool `json:"disk_hangs,omitempty"`
+	// DiskTimedOut is set if the files of the store could not be read in time. The disk can be slow or hung.
+	DiskTimedOut bool `json:"disk_timed_out,omitempty"`
 
 	// Ready is when the store last became ready. Since then it has failed to start Tries times, between
 	// FirstTry and LastTry. LastError is the last FATAL line of its log.
@@ -290,7 +292,7 @@ func (h *Process) IsDown() bool {
 // IsServing reports whether the process appears healthy, so that its replicas are available even though PD
 // receives no heartbeats. It returns false for a nil Process.
 func (h *Process) IsServing() bool {
-	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs &&
+	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs && !h.DiskTimedOut &&
 		h.LastError == ""
 }
 
@@ -308,7 +310,7 @@ func (h *Process) removalCondition() string {
 	switch {
 	case h.State == "not-found", h.State == "masked" && !h.Running:
 		return "to remove the store"
-	case h.DiskHangs, h.Unmounted != "" && !h.IsServing(), classifyStartError(h.LastError).isDiskError:
+	case h.DiskHangs, h.DiskTimedOut, h.Unmounted != "" && !h.IsServing(), classifyStartError(h.LastError).isDiskError:
 		return "if the disk is dead"
 	}
 
@@ -345,6 +347,8 @@ func (h *Process) fault() processFault {
 
 	case h.DiskHangs:
 		return processFault{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not respond", checkDisk}
+	case h.DiskTimedOut:
+		return processFault{"{sends|send} no heartbeats, and {its disk on HOST is|their disks on HOST are} slow or hung", checkDisk}
 	case h.Unmounted != "" && !h.IsServing():
 		return processFault{
 			"{fails|fail} to start: " + h.Unmounted + " is not mounted on HOST",

@@ -36,7 +36,7 @@ type Host interface {
 
 // ErrDiskTimeout is returned by [Inspect] if a directory could not be read in time.
 // It wraps [sshexec.ErrNoResponse].
-var ErrDiskTimeout = fmt.Errorf("its disk %w", sshexec.ErrNoResponse)
+var ErrDiskTimeout = fmt.Errorf("its disk is slow or %w", sshexec.ErrNoResponse)
 
 // ErrUnreadable is returned by [Inspect] if the host cannot determine whether a directory exists.
 var ErrUnreadable = errors.New("is unreadable")

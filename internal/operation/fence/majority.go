@@ -22,7 +22,7 @@ func (f *storeFence) canVote() bool {
 	}
 
 	running, _ := f.facts.Running()
-	started := f.proc.Running && (f.proc.LastError == "" || f.proc.DiskHangs)
+	started := f.proc.Running && (f.proc.LastError == "" || f.proc.DiskHangs || f.proc.DiskTimedOut)
 
 	return running != "" && (started || f.facts.Ports != nil)
 }
@@ -68,7 +68,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 		case !one.canVote():
 			continue
 
-		case one.stopsAlive, one.proc.DiskHangs:
+		case one.stopsAlive, one.proc.DiskHangs, one.proc.DiskTimedOut:
 			next = advice.New("check the disk of store %d: these Regions need it", one.StoreID)
 
 		default:

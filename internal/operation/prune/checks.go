@@ -21,7 +21,7 @@ import (
 
 // runChecks inspects the host, runs all preflight checks for the store, and decides whether its files stay.
 func (td *Teardown) runChecks(ctx context.Context) {
-	runner, err := td.inspect(ctx)
+	runner, err := td.inspectWithRetries(ctx)
 	drained := td.checkDrained(ctx, td.planner.counts)
 
 	td.checkHost(err)

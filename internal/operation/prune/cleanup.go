@@ -26,7 +26,7 @@ func isObstacle(f finding.Finding) bool {
 
 // isTransient reports whether an error on a host can pass without a person.
 func isTransient(err error) bool {
-	if errors.Is(err, ownership.ErrDiskTimeout) { // each attempt would leave more blocked processes on the host
+	if errors.Is(err, ownership.ErrDiskTimeout) { // see diskAttempts
 		return false
 	}
 

@@ -36,3 +36,34 @@ func TestServingStoreKeepsItsNodeWithoutCleanup(t *testing.T) {
 
 	p.Expect(p.prune, refused, "", "holds 70 Regions")
 }
+
+// A job waits for what is only slow, and asks for help with what has failed.
+func TestSlowHostNeedsNoPerson(t *testing.T) {
+	for name, tt := range map[string]struct {
+		prepare                  func(*fixture)
+		isPostponed, needsPerson bool
+	}{
+		"slow disk": {prepare: func(p *fixture) {
+			p.DiskHangs = true
+			p.Events[diskRetryDelay] = func() { p.DiskHangs = false }
+		}},
+		"hung disk": {func(p *fixture) { p.DiskHangs = true }, true, true},
+		"slow status port": {func(p *fixture) {
+			p.Listens = true
+			p.statusErr = statusapi.ErrSlow
+		}, true, false},
+		"closed status port": {func(p *fixture) { p.Listens = true }, true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newFixture(hosttest.NewBench(t))
+			p.Approved = true
+			p.PostponeAll = true
+			tt.prepare(p)
+			p.prune()
+
+			if td := p.Teardowns[0]; (td.Postponed != nil) != tt.isPostponed || td.needsPerson != tt.needsPerson {
+				t.Errorf("postponed by %v; needs a person: %t", td.Postponed, td.needsPerson)
+			}
+		})
+	}
+}

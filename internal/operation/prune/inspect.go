@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
@@ -20,6 +21,25 @@ import (
 
 // errNoDeployDir is returned for a store that does not have tiup's directory layout.
 var errNoDeployDir = errors.New("PD has no record of its deploy directory")
+
+// The attempts of a job to read a disk are few, because each leaves blocked processes on a host whose disk hangs.
+const diskAttempts, diskRetryDelay = 3, 30 * time.Second
+
+// inspectWithRetries is like inspect, but a job that has to clean the host repeats it after a timeout of the disk.
+func (td *Teardown) inspectWithRetries(ctx context.Context) (host.Runner, error) {
+	mayRetry := td.planner.Approved && td.planner.Cleanup != job.CleanupNever
+
+	for attempt := 1; ; attempt++ {
+		runner, err := td.inspect(ctx)
+		if !errors.Is(err, ownership.ErrDiskTimeout) || !mayRetry || attempt == diskAttempts {
+			return runner, err
+		}
+
+		if td.Site.Sleep(ctx, diskRetryDelay) != nil {
+			return runner, err
+		}
+	}
+}
 
 // inspect gathers the facts and the ownership evidence for everything that is to be removed. It returns a
 // non-nil runner if the login succeeded, even with an error.

@@ -82,7 +82,12 @@ func (td *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 		return &change.ClusterChangedError{Command: change.OpPrune, Changes: []string{what + " on " + td.SSHAddress + " has changed"}}
 	}
 
-	view, err := td.Inspect(ctx, h, host.InspectProcesses)
+	mode := host.InspectFiles
+	if td.leavesFiles { // the disk may be dead
+		mode = host.InspectProcesses
+	}
+
+	view, err := td.Inspect(ctx, h, mode)
 	if err != nil {
 		return err
 	}
