@@ -49,6 +49,12 @@ var decisionsByQuorum = map[cluster.RemovalReason]Decision{
 		Remediation: "check again in 10 seconds",
 	},
 
+	cluster.RemovalMayHang: {
+		Verdict:     Hold,
+		Text:        "it depends on slow stores whose writes could not be observed",
+		Remediation: "check the disks of the slow stores, and allow this machine to reach their status ports",
+	},
+
 	cluster.RemovalMalformed: {
 		Verdict:     Hold,
 		Text:        "PD's record of the Region is inconsistent",

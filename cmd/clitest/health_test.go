@@ -49,6 +49,20 @@ func TestOverloadIsNotReportedAsHangingDisk(t *testing.T) {
 			if said := streams.OutBuf.String(); strings.Contains(said, "its disk hangs") != (writes == 0) {
 				t.Errorf("diagnose says:\n%s", said)
 			}
+
+			if writes != 0 {
+				return
+			}
+
+			for command, want := range map[string]string{
+				"diagnose":          "cannot write: its disk hangs, which blocks requests to",
+				"check -N 1 --lost": "would lose the majority",
+			} {
+				_, streams := runWithReplies(t, nil, append(strings.Fields(command), "-u", pd.URLs()[0])...)
+				if !strings.Contains(streams.OutBuf.String(), want) {
+					t.Errorf("ebb %s does not print %q:\n%s", command, want, streams.OutBuf)
+				}
+			}
 		})
 	}
 }

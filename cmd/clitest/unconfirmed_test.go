@@ -76,6 +76,13 @@ func TestMissingHeartbeatsAloneProveNoLoss(t *testing.T) {
 		}
 	}
 
+	pd.AddStores(6)
+	pd.EditStore(1, func(s *cluster.Store) { s.StatusAddress = "127.0.0.1:1" })
+
+	if code, output := ebb("scale-in", "-N", "1", "--dry-run"); code != 0 {
+		t.Errorf("exit %d; stores of unknown health refuse the scale-in of a dead one:\n%s", code, output)
+	}
+
 	silence("127.0.0.1:1")
 
 	if code, output := ebb("diagnose", "--rules"); code != int(cmd.ExitRefused) || !strings.Contains(output, "lost the majority") {

@@ -106,7 +106,7 @@ func newTestInventory(t *testing.T) *inventory.Inventory {
 
 	return &inventory.Inventory{
 		Cluster: "prod", Topology: topo, Snapshot: snap, Match: topology.MatchStores(topo, snap.Stores),
-		PortOpen:        map[string]bool{"10.0.1.1:4000": true},
+		PortOpen:        map[string]bool{"10.0.1.1:4000": true, "10.0.1.2:4000": false},
 		EarlyTombstones: map[cluster.StoreID]cluster.EarlyTombstone{4: {}},
 		Leaving: &progress.Watch{Stores: []progress.StoreWatch{{
 			ID: 2, Phase: progress.PhaseLeaving, Regions: 12345, InitialRegions: 20000,

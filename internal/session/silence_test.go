@@ -3,13 +3,16 @@ package session_test
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"ebb/internal/host/statusapi"
 	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -59,6 +62,20 @@ func openWithReturningStore(t *testing.T, onProbe func()) *session.Session {
 	time.Sleep(time.Hour) // the leader is no longer new
 	pd.Silence(3, 10*time.Minute)
 
+	return openWithStatusPorts(t, pd, func(address string) string {
+		if address == "10.0.1.3:20180" {
+			onProbe()
+			pd.EditStore(3, func(s *cluster.Store) { s.LastHeartbeat = s.LastHeartbeat.Add(time.Second) })
+		}
+
+		return ""
+	})
+}
+
+// openWithStatusPorts opens a cluster whose status ports send the body that respond returns.
+func openWithStatusPorts(t *testing.T, pd *pdtest.PD, respond func(address string) string) *session.Session {
+	t.Helper()
+
 	env := newEnv(t)
 	env.Now, env.Sleep = time.Now, pdclient.Sleep
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
@@ -75,16 +92,67 @@ func openWithReturningStore(t *testing.T, onProbe func()) *session.Session {
 				return
 			}
 
-			if address == "10.0.1.3:20180" {
-				onProbe()
-				pd.EditStore(3, func(s *cluster.Store) { s.LastHeartbeat = s.LastHeartbeat.Add(time.Second) })
-			}
-
-			_, _ = io.WriteString(server, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+			_, _ = io.WriteString(server, "HTTP/1.0 200 OK\r\n\r\n"+respond(address))
 		}()
 
 		return client, nil
 	}
 
-	return mustOpen(t, env, session.Options{PDEndpoints: pd.URLs()})
+	sess := mustOpen(t, env, session.Options{PDEndpoints: pd.URLs()})
+	sess.Status.Dial = env.Dial
+
+	return sess
+}
+
+// Each status port takes the given time, and its store completes the given number of writes between two requests.
+func TestSnapshotTellsSlowFromHungAndDead(t *testing.T) {
+	for name, tt := range map[string]struct {
+		delay    time.Duration
+		writes   float64
+		isSilent bool
+		want     string
+	}{
+		"overloaded":                     {delay: 5 * time.Second, writes: 1},
+		"one interval without a write":   {writes: 0.5},
+		"hung":                           {want: "hanging"},
+		"no response":                    {delay: time.Hour, want: "may hang"},
+		"overloaded, without heartbeats": {delay: 5 * time.Second, isSilent: true, want: "unconfirmed"},
+		"frozen":                         {delay: time.Hour, isSilent: true, want: "dead"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379"))
+				pd.AddStores(1, 2, 3)
+				time.Sleep(time.Hour) // the leader is no longer new
+				pd.EditStore(3, func(s *cluster.Store) { s.SlowScore, s.WriteLatency = 100, new(time.Second) })
+
+				if tt.isSilent {
+					pd.Silence(3, time.Minute)
+				}
+
+				var requests atomic.Int64
+
+				sess := openWithStatusPorts(t, pd, func(address string) string {
+					if address == "10.0.1.3:20180" {
+						_ = pdclient.Sleep(t.Context(), tt.delay)
+					}
+
+					return fmt.Sprintln(statusapi.RaftLogWrites, int(float64(requests.Add(1)-1)*tt.writes))
+				})
+
+				snap, err := sess.Snapshot(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				for name, c := range map[string]cluster.Condition{
+					"hanging": cluster.Hanging, "may hang": cluster.MayHang, "unconfirmed": cluster.Unconfirmed, "dead": cluster.Dead,
+				} {
+					if got := snap.Has(snap.Store(3), c); got != (name == tt.want) {
+						t.Errorf("%s: %t", name, got)
+					}
+				}
+			})
+		})
+	}
 }

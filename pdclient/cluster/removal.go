@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"time"
 )
 
@@ -30,6 +31,8 @@ const (
 	RemovalLeaderDead RemovalReason = "leader-not-live"
 	// RemovalNoMajority: there are too few live voters to commit the removal.
 	RemovalNoMajority RemovalReason = "no-majority"
+	// RemovalMayHang: it depends on slow stores whose writes could not be observed.
+	RemovalMayHang RemovalReason = "may-hang"
 	// RemovalNotHeard: it depends on stores that have not sent a heartbeat to this PD
 	// leader yet.
 	RemovalNotHeard RemovalReason = "stores-not-heard"
@@ -88,10 +91,12 @@ func EvaluateRemoval(r *Region, store StoreID, stores Stores, now time.Time) Rem
 }
 
 // explainRemovalRefusal returns no, or Inconclusive if stores that have not sent a heartbeat to this
-// PD leader yet can turn out to be live.
+// PD leader yet, or that are [MayHang], can turn out to be live.
 func explainRemovalRefusal(r *Region, store StoreID, stores Stores, now time.Time, sure QuorumReport) (Answer, RemovalReason) {
 	lead, _, _ := elect(r, stores, func(p *Peer) bool { return p.StoreID != store && peerMayLive(r, p, stores, now) })
 	switch {
+	case isLeader(r, lead) && slices.ContainsFunc(r.Peers, func(p Peer) bool { return stores[p.StoreID].mayHang(now) }):
+		return Inconclusive, RemovalMayHang
 	case isLeader(r, lead):
 		return Inconclusive, RemovalNotHeard
 	case !sure.OK():

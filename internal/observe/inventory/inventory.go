@@ -76,7 +76,9 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 			mu.Lock()
 			defer mu.Unlock()
 
-			inv.PortOpen[in.ID] = state == host.PortOpen
+			if state == host.PortOpen || state == host.PortClosed { // a timeout shows neither
+				inv.PortOpen[in.ID] = state == host.PortOpen
+			}
 		})
 	}
 

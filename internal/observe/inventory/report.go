@@ -214,6 +214,9 @@ func (inv *Inventory) newNode(node topology.Node) Node {
 
 	case !in.Role.IsStore():
 		n.Status = "Down"
+		if _, isKnown := inv.PortOpen[n.ID]; !isKnown {
+			n.Status = "N/A"
+		}
 	}
 
 	return n

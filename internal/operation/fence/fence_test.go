@@ -374,6 +374,11 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 			f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
 			f.Store.Hangs = true
 		}, "FENCED", "mask", "can be stopped and masked"},
+		{"the writes of a needed store become unknown before the stop", func(f *fixture) {
+			f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
+			f.Store.Hangs = true
+			f.ProbeWrites = func(_ context.Context, snap *cluster.Snapshot) { snap.Store(2).MayHang = true }
+		}, "ALIVE", "", "depend on slow stores"},
 		{"it was removed, and is back", func(f *fixture) {
 			*f.Store, f.Returned = clustertest.TiKV(4), map[cluster.StoreID]int{4: 0}
 		}, refused, "", "ebb check prod -N 4"},

@@ -286,6 +286,8 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 		return err
 	}
 
+	f.ProbeWrites(ctx, f.builder.Snap)
+
 	losses := f.Losses(ctx, f.builder.Snap, f.builder.Plan.StoreIDs(), cluster.EvaluateLoss)
 	findings := losses.findings(advice.Text("start one of the dead stores"))
 	preflight.AcceptRisks(findings, f.Site.Request.Risks)
