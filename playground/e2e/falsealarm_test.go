@@ -19,7 +19,8 @@ import (
 )
 
 // disturber generates the normal disturbances of a cluster: store restarts, PD elections, a frozen disk of PD's
-// leader, changing load, scale-outs, scale-ins, rebalancing, and stores that lose their last leader. All stores lag.
+// leader, changing load, overload with and without a dead store, scale-outs, scale-ins, rebalancing, and stores that
+// lose their last leader. All stores lag.
 type disturber struct {
 	*harness
 	t *testing.T
@@ -51,6 +52,8 @@ func (u *disturber) run(ctx context.Context) {
 		{"two PD elections", u.electTwice},
 		{"frozen disk of PD's leader", u.freezePDLeader},
 		{"load change", u.changeLoad},
+		{"overload", u.overload},
+		{"overload and a dead store", u.overloadWithDeadStore},
 		{"scale-out", u.scaleOut},
 		{"rebalancing", u.rebalance},
 		{"loss of the last leader", u.dropLeaders},
@@ -147,6 +150,43 @@ func (u *disturber) changeLags() {
 // changeLoad sets a client load between idle and far more than the disks can take.
 func (u *disturber) changeLoad(context.Context) {
 	u.Fleet.SetClientLoad([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
+}
+
+// overload overloads stores for 30 to 50 seconds.
+func (u *disturber) overload(ctx context.Context) {
+	stop := u.startOverload()
+	defer stop()
+
+	wait(ctx, 30*time.Second+rand.N(20*time.Second))
+}
+
+// overloadWithDeadStore stops one store during an overload, for long enough that a whole diagnosis sees the store as
+// Disconnected. No Region loses its majority.
+func (u *disturber) overloadWithDeadStore(ctx context.Context) {
+	stop := u.startOverload()
+	defer stop()
+
+	u.stopStoreFor(ctx, 50*time.Second+rand.N(20*time.Second))
+}
+
+// startOverload overloads between two and all of the initial stores, until stop is called.
+func (u *disturber) startOverload() (stop func()) {
+	indexes := rand.Perm(initialStores)[:2+rand.IntN(initialStores-1)]
+
+	set := func(isOverloaded bool) {
+		for _, i := range indexes {
+			id := u.Fleet.Stores()[i].ID
+			u.logf("store %d is overloaded: %t", id, isOverloaded)
+
+			if err := u.Fleet.SetOverloaded(id, isOverloaded); err != nil {
+				u.t.Error(err)
+			}
+		}
+	}
+
+	set(true)
+
+	return func() { set(false) }
 }
 
 // scaleOut adds a store, unless the cluster has reached its maximum size. In a long run, it reuses the
@@ -308,6 +348,11 @@ func (u *disturber) randomStore() uint64 {
 
 // restart stops a store for up to 40 seconds, the startup time of a large TiKV.
 func (u *disturber) restart(ctx context.Context) {
+	u.stopStoreFor(ctx, time.Duration(rand.IntN(40))*time.Second)
+}
+
+// stopStoreFor stops one of the initial stores, and starts it again after downtime.
+func (u *disturber) stopStoreFor(ctx context.Context, downtime time.Duration) {
 	s := u.Fleet.Stores()[rand.IntN(initialStores)]
 	u.note(s.ID, time.Time{})
 
@@ -315,7 +360,7 @@ func (u *disturber) restart(ctx context.Context) {
 		u.t.Error(err)
 	}
 
-	wait(ctx, time.Duration(rand.IntN(40))*time.Second)
+	wait(ctx, downtime)
 
 	if err := u.Fleet.StartStore(s.ID); err != nil && ctx.Err() == nil {
 		u.t.Error(err)

@@ -47,6 +47,12 @@ var faults = []fault{
 		inject: func(t *injection) error { return t.Fleet.SetStoreBusy(t.store, !t.Undo) },
 	},
 	{
+		use:    "overload STORE...",
+		flags:  "undo",
+		short:  "Make a store and its status port slow, while its writes complete",
+		inject: func(t *injection) error { return t.Fleet.SetOverloaded(t.store, !t.Undo) },
+	},
+	{
 		use:   "load FRACTION",
 		short: "Set the client load as a fraction of capacity (initially 0.03)",
 		inject: func(t *injection) error {

@@ -14,7 +14,7 @@ func (m *sim) updateHealth(s *simStore) {
 	after := time.Duration(float64(now.Sub(s.measuredAt)) * m.timing.Speed)
 	s.measuredAt = now
 	s.health.update(after, healthInput{
-		queries: m.clientUtilization(s), diskHangs: s.diskHangs, unreachable: m.unreachableStores(s),
+		queries: m.clientUtilization(s), isOverloaded: s.isOverloaded, diskHangs: s.diskHangs, unreachable: m.unreachableStores(s),
 	})
 	if s.health.hanging >= diskProbeTimeout && !s.diskTimedOut && m.fail != nil {
 		s.diskTimedOut = true

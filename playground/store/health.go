@@ -73,8 +73,9 @@ type health struct {
 type healthInput struct {
 	queries float64 // utilization by clients, 0 to 1
 
-	diskHangs   bool
-	unreachable []uint64 // store ids
+	isOverloaded bool
+	diskHangs    bool
+	unreachable  []uint64 // store ids
 }
 
 // update updates the metrics for the time that has elapsed since the last update.
@@ -86,6 +87,9 @@ func (h *health) update(after time.Duration, b healthInput) {
 	h.moved = 0
 	h.snapshots += (rate - h.snapshots) * (1 - math.Exp(-after.Seconds()/snapshotWindow.Seconds()))
 	h.latency = writeLatency(b.queries + snapshotShare*min(h.snapshots/snapshotRate, 1))
+	if b.isOverloaded {
+		h.latency = max(h.latency, overloadLatency)
+	}
 	var slow time.Duration // how long writes were slow in this interval
 	switch {
 	case b.diskHangs:
@@ -101,6 +105,9 @@ func (h *health) update(after time.Duration, b healthInput) {
 	// Clients are synchronous, so throughput falls as latency rises.
 	h.requests = fullRate * b.queries / (1 + h.latency.Seconds()/0.025)
 	h.disk = h.disk.after(cmp.Or(slow, after), slow > 0, 1900*time.Millisecond, 5*time.Minute)
+	if b.isOverloaded {
+		h.disk = 100
+	}
 	h.updateNetworkScores(after, b.unreachable)
 }
 

@@ -62,6 +62,15 @@ func (p *process) listen(ctx context.Context) error {
 
 // ServeHTTP implements the parts of TiKV's status server that identify a store and report its metrics.
 func (p *process) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	isOverloaded := p.fleet.state(p.store).Overloaded
+	if isOverloaded {
+		select {
+		case <-time.After(overloadStatusDelay):
+		case <-r.Context().Done():
+			return
+		}
+	}
+
 	switch r.URL.Path {
 	case "/status":
 	case "/config":
@@ -70,7 +79,12 @@ func (p *process) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		var text string
 
 		p.fleet.withSim(func(m *sim) { text = m.metrics(p.store) })
-		fmt.Fprint(w, text)
+
+		if isOverloaded {
+			writeFullMetrics(w, r, text)
+		} else {
+			fmt.Fprint(w, text)
+		}
 	default:
 		http.NotFound(w, r)
 	}

@@ -67,6 +67,7 @@ type simStore struct {
 
 	health       health
 	measuredAt   time.Time
+	isOverloaded bool
 	diskHangs    bool
 	diskTimedOut bool // the process exited because its disk hung
 

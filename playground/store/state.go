@@ -18,10 +18,11 @@ type StoreState struct {
 	Regions int    `json:"regions"` // peers here
 	Leaders int    `json:"leaders"`
 
-	Latency   time.Duration `json:"latency_ns"` // of a write, as the store reported it last
-	SlowScore uint64        `json:"slow_score"`
-	DiskHangs bool          `json:"disk_hangs,omitempty"`
-	Faults    []string      `json:"faults,omitempty"` // human-readable
+	Latency    time.Duration `json:"latency_ns"` // of a write, as the store reported it last
+	SlowScore  uint64        `json:"slow_score"`
+	Overloaded bool          `json:"overloaded,omitempty"`
+	DiskHangs  bool          `json:"disk_hangs,omitempty"`
+	Faults     []string      `json:"faults,omitempty"` // human-readable
 
 	// LastError is PD's latest refusal, such as "store is tombstone"; it is
 	// empty again after the next accepted heartbeat.
@@ -97,7 +98,8 @@ func (f *Fleet) Regions() (list []RegionState) {
 func (m *sim) storeState(s *simStore) StoreState {
 	state := StoreState{
 		ID: s.id, Spec: s.spec, Address: s.spec.address(), Running: s.running, Leaders: len(s.led),
-		Latency: s.health.latency, SlowScore: s.slowScore(), DiskHangs: s.diskHangs, LastError: s.lastError, Refused: s.failedStarts,
+		Latency: s.health.latency, SlowScore: s.slowScore(), Overloaded: s.isOverloaded, DiskHangs: s.diskHangs,
+		LastError: s.lastError, Refused: s.failedStarts,
 	}
 	state.Regions, _ = m.diskUsage(s)
 
@@ -109,6 +111,7 @@ func (m *sim) storeState(s *simStore) StoreState {
 
 	note(s.replaced, "replaced by a store with an empty disk")
 	note(s.diskHangs, "disk hangs")
+	note(s.isOverloaded, "overloaded")
 	note(state.SlowScore > 1, "slow")
 	note(s.busy, "busy")
 	note(s.ignoresOperators, "ignores operators")
