@@ -33,7 +33,8 @@ name for the state that PD calls Offline. The Disk column is the disk usage of
 the store.
 
 Below the table, ebb reports problems, the progress of any scale-in, and
-differences between the topology and PD.
+differences between the topology and PD. To find out whether a slow store is
+overloaded or its disk hangs, run ebb diagnose.
 
 If the nodes do not fit in the terminal, ebb shows only those that need
 attention, and a summary of each zone. During a scale-in, "3 -> 2" gives the
@@ -84,7 +85,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	if inv.Snapshot != nil {
 		doc.Limits = inv.Limits.Statuses()
 
-		storeprobe.WarnReturnedStores(ctx, sess)
+		storeprobe.WarnReturnedStoresOnRecord(ctx, sess)
 		sess.WarnTruncatedTopology()
 		defer noteUnfinishedJobs(ctx, sess)
 		defer throttle.WarnOfPermanentLimits(sess, inv.Limits)

@@ -56,9 +56,9 @@ func TestReturnedStoreDetection(t *testing.T) {
 
 			pd.EditStore(3, func(s *cluster.Store) { s.StatusAddress = strings.TrimPrefix(metrics.URL, "http://") })
 
-			_, streams := runWithReplies(t, nil, "display", "-u", pd.URLs()[0])
+			_, streams := runWithReplies(t, nil, "check", "-u", pd.URLs()[0])
 			if said := streams.ErrBuf.String(); strings.Contains(said, "leads 5 Regions in parallel") != test.warns {
-				t.Errorf("display says:\n%s", said)
+				t.Errorf("check says:\n%s", said)
 			}
 		})
 	}
@@ -81,7 +81,7 @@ func TestLaggingMetricsAreNotAReturnedStore(t *testing.T) {
 		{name: "status port fails", lag: 10 * time.Second, fails: true, want: "could not verify"},
 		{name: "contradiction persists", lag: time.Hour, reports: true},
 	} {
-		for _, command := range []string{"display", "diagnose"} {
+		for _, command := range []string{"check", "diagnose"} {
 			t.Run(test.name+"/"+command, func(t *testing.T) {
 				var elapsed atomic.Int64
 

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"encoding/base64"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -25,6 +26,9 @@ type StateStorage struct {
 	tls pdclient.TLSConfig
 	// reported contains the invalid keys that the user was warned of.
 	reported sync.Map
+
+	// preloaded is nil unless [StateStorage.Preload] was called.
+	preloaded atomic.Pointer[preloadedKeys]
 }
 
 // UndoPrefix is the key prefix of undo records in the state storage. The store ID follows it.
@@ -95,8 +99,39 @@ func (k *StateStorage) WarnIfLocal() {
 	}
 }
 
+// Preload reads all of ebb's keys, so that List needs no further request. List then sees no later write, so Preload
+// is only for a session that reports the state and ends. If the read fails, List returns that error.
+func (k *StateStorage) Preload(ctx context.Context) {
+	all := new(preloadedKeys)
+	all.err = k.List(ctx, state.Prefix, func(key string, value []byte) {
+		all.entries = append(all.entries, pdclient.KV{Key: []byte(key), Value: value})
+	})
+
+	k.preloaded.Store(all)
+}
+
+// preloadedKeys is the result of one read of all of ebb's keys.
+type preloadedKeys struct {
+	entries []pdclient.KV
+	err     error
+}
+
+func (p *preloadedKeys) list(prefix string, each func(key string, value []byte)) error {
+	for _, kv := range p.entries {
+		if key := string(kv.Key); strings.HasPrefix(key, prefix) {
+			each(key, kv.Value)
+		}
+	}
+
+	return p.err
+}
+
 // List implements state.Keys.
 func (k *StateStorage) List(ctx context.Context, prefix string, each func(key string, value []byte)) error {
+	if all := k.preloaded.Load(); all != nil && strings.HasPrefix(prefix, state.Prefix) {
+		return all.list(prefix, each)
+	}
+
 	if !k.isLocal() {
 		if err := k.pd.List(ctx, prefix, each); !k.fallBack(err) {
 			return err

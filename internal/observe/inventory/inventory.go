@@ -52,7 +52,8 @@ type Inventory struct {
 }
 
 // Collect queries PD and probes the other components concurrently. If PD cannot be read, it returns
-// the error together with an inventory of the topology.
+// the error together with an inventory of the topology. It preloads the state storage, so the session must not be
+// used for changes afterwards.
 func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv := &Inventory{Cluster: sess.Name(), Flags: sess.Flags, Topology: sess.Topology}
 	inv.PortOpen = make(map[string]bool)
@@ -82,7 +83,7 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 		})
 	}
 
-	snap, err := sess.Snapshot(ctx)
+	snap, err := sess.SnapshotForDisplay(ctx)
 	if err != nil {
 		inv.Match = topology.MatchStores(sess.Topology, nil)
 		return inv, err
@@ -90,12 +91,14 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 
 	sess.Snap = snap
 	wg.Go(func() { inv.Probe = pdprobe.ProbeMembers(ctx, sess, snap) })
+	wg.Go(func() { inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap) })
 	wg.Go(func() { inv.Hosts = storeprobe.InspectSilentStores(ctx, sess, snap) })
+
+	sess.State.Preload(ctx)
 
 	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)
 	inv.Limits = sess.Limits(ctx, snap)
 	inv.Leaving = scaleInProgress(ctx, sess, inv.Limits)
-	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap)
 	inv.Uncleaned = findUncleaned(ctx, sess)
 	inv.Teardowns = jobview.RunningTeardowns(ctx, sess)
 

@@ -31,8 +31,12 @@ func (inv *Inventory) describeConditions() (notes []string) {
 			"Regions with replicas on several of them may be unavailable")
 	}
 
-	findings := diagnose.Check(inv.Snapshot, inv.Flags,
-		"hanging-disk", "cut-off-store", "low-space", "invalid-address")
+	if slow := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }); len(slow) > 0 {
+		notes = append(notes, "PD reports slow writes on "+cluster.StoresText(cluster.StoreIDs(slow))+
+			": the cause can be overload or a hanging disk")
+	}
+
+	findings := diagnose.Check(inv.Snapshot, inv.Flags, "cut-off-store", "low-space", "invalid-address")
 
 	processes := diagnose.ExplainSilentStores(diagnose.ProcessesOfDeadStores(snap, inv.Hosts), "")
 

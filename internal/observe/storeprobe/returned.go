@@ -35,15 +35,32 @@ type returnedCache struct{ leaders map[cluster.StoreID]int }
 // contradictionWindow. A store that cannot be read is omitted. The result is cached.
 func ReturnedStores(ctx context.Context, sess *session.Session) map[cluster.StoreID]int {
 	cache := session.Cache(sess, func() *returnedCache { return new(returnedCache) })
-	if cache.leaders != nil || sess.Snap.Members == nil {
-		return cache.leaders
+	if cache.leaders == nil {
+		cache.leaders = findReturnedStores(ctx, sess, false)
+	}
+
+	return cache.leaders
+}
+
+// findReturnedStores implements [ReturnedStores]. If needsRecord is set, it queries only the stores whose removal is
+// on record. It returns nil if PD's members are unknown.
+func findReturnedStores(ctx context.Context, sess *session.Session, needsRecord bool) map[cluster.StoreID]int {
+	if sess.Snap.Members == nil {
+		return nil
 	}
 
 	hosts, _ := sess.RemovedHosts(ctx)
-	cache.leaders = make(map[cluster.StoreID]int)
+	isRecorded := func(s *cluster.Store) bool {
+		return hosts.Of(s.ID).ID != 0 || slices.Contains(sess.Snap.Recovered, s.ID)
+	}
+	leaders := make(map[cluster.StoreID]int)
 	stats := sync.OnceValues(func() (*cluster.RegionStats, error) { return sess.PD.RegionStats(ctx) })
 
 	suspects := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool {
+		if needsRecord && !isRecorded(s) {
+			return false
+		}
+
 		return mayHaveReturned(sess.Snap, hosts, s) && topology.Successor(sess.Snap.Stores, s) == nil // which would answer for it
 	})
 
@@ -51,10 +68,9 @@ func ReturnedStores(ctx context.Context, sess *session.Session) map[cluster.Stor
 
 	for i, claim := range readClaims(ctx, sess, suspects) {
 		s := suspects[i]
-		recorded := hosts.Of(s.ID).ID != 0 || slices.Contains(sess.Snap.Recovered, s.ID)
 		switch {
-		case isSeenAfterRemoval(sess.Snap, hosts, s) && !s.Gone(), claim.leaders > 0 && recorded:
-			cache.leaders[s.ID] = claim.leaders
+		case isSeenAfterRemoval(sess.Snap, hosts, s) && !s.Gone(), claim.leaders > 0 && isRecorded(s):
+			leaders[s.ID] = claim.leaders
 		case claim.leaders > 0 && !s.Hangs && !s.MayHang: // the metrics of a hung store can stay stale indefinitely
 			if counts, err := stats(); err == nil && claim.contradicts(counts, s.ID) {
 				unverified = append(unverified, s)
@@ -62,9 +78,9 @@ func ReturnedStores(ctx context.Context, sess *session.Session) map[cluster.Stor
 		}
 	}
 
-	maps.Copy(cache.leaders, verifyContradictions(ctx, sess, unverified))
+	maps.Copy(leaders, verifyContradictions(ctx, sess, unverified))
 
-	return cache.leaders
+	return leaders
 }
 
 // verifyContradictions returns the leader counts of the stores that contradict PD in every observation
@@ -172,7 +188,16 @@ func (c regionClaim) contradicts(stats *cluster.RegionStats, id cluster.StoreID)
 
 // WarnReturnedStores warns of each removed store that is running again.
 func WarnReturnedStores(ctx context.Context, sess *session.Session) {
-	back := ReturnedStores(ctx, sess)
+	warnReturned(sess, ReturnedStores(ctx, sess))
+}
+
+// WarnReturnedStoresOnRecord is like [WarnReturnedStores], but covers only the stores whose removal is on record. It
+// does not wait for other stores without leaders, which are often overloaded.
+func WarnReturnedStoresOnRecord(ctx context.Context, sess *session.Session) {
+	warnReturned(sess, findReturnedStores(ctx, sess, true))
+}
+
+func warnReturned(sess *session.Session, back map[cluster.StoreID]int) {
 	for _, id := range slices.Sorted(maps.Keys(back)) {
 		sess.Env.Warnf("%s", diagnose.DescribeReturnedStore(sess.Snap.Store(id), back[id]))
 		sess.Env.Hintf("to remove it again: %s", diagnose.RemovalAdvice(sess.Snap.Store(id), back[id], sess.Flags))
