@@ -84,7 +84,7 @@ type removal struct {
 }
 
 // isDead reports whether the machine of a removed node is recorded as destroyed, or does not respond. A host that
-// ebb has just cleaned is alive, also if only a jump host reaches it.
+// ebb has just reached is alive, also if only a jump host reaches it.
 func (r *removal) isDead(ctx context.Context, m *Machines) bool {
 	return slices.ContainsFunc(r.nodes, func(n topology.Node) bool {
 		record := r.records[n.Address()]
@@ -97,7 +97,7 @@ func (r *removal) isDead(ctx context.Context, m *Machines) bool {
 			return false
 		case record.Destroyed:
 			return true
-		case record.Clean, n.Instance == nil:
+		case record.Clean, record.Abandoned, n.Instance == nil:
 			return false
 		}
 
