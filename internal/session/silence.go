@@ -80,7 +80,7 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	parallel.ForEach(len(stores), stores, func(_ int, s *cluster.Store) {
 		// Fast responses of other stores do not show how long an overloaded store needs.
 		responding := brief
-		if !isPreliminary && snap.Has(s, cluster.Silent) && (s.Slow() || s.IsBusy) {
+		if !isPreliminary && snap.Has(s, cluster.Silent) && wasOverloaded(s) {
 			responding = ctx
 		}
 
@@ -94,6 +94,9 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 
 	diagnose.WeighStatusPorts(snap, responds, isPreliminary)
 }
+
+// wasOverloaded reports whether a store was slow or busy at its last heartbeat.
+func wasOverloaded(s *cluster.Store) bool { return s.Slow() || s.IsBusy }
 
 // hasStoreReturned reports whether a silent store that responded to its probe has registered with PD, or sent a
 // heartbeat, since snap was read. The snapshot is then outdated, and would show the store as cut off from PD.

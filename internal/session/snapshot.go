@@ -68,17 +68,17 @@ func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error 
 // received the heartbeats of the stores, and probes stores that are silent or may hang. Every command that
 // evaluates stores uses it, so that all report the same health for a store, and warn of an unfinished restore.
 func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
-	return sess.readSnapshot(ctx, func(*cluster.Snapshot) bool { return true })
+	return sess.readSnapshot(ctx, true)
 }
 
 // SnapshotForDisplay is like [Session.Snapshot], but does not wait to find out whether the disks of slow stores hang.
 // No check may use the result. It still probes if a store seems to be cut off, because so does one that has just died.
 func (sess *Session) SnapshotForDisplay(ctx context.Context) (*cluster.Snapshot, error) {
-	return sess.readSnapshot(ctx, func(snap *cluster.Snapshot) bool { return snap.With(cluster.CutOff) != nil })
+	return sess.readSnapshot(ctx, false)
 }
 
-// readSnapshot implements [Session.Snapshot]. It probes suspect stores only if needsProbes returns true.
-func (sess *Session) readSnapshot(ctx context.Context, needsProbes func(*cluster.Snapshot) bool) (*cluster.Snapshot, error) {
+// readSnapshot implements [Session.Snapshot].
+func (sess *Session) readSnapshot(ctx context.Context, awaitsSlowStores bool) (*cluster.Snapshot, error) {
 	began, failed := sess.Env.Now(), make(map[cluster.StoreID]failedProbes)
 	silence := silenceProber{sess: sess}
 
@@ -98,7 +98,10 @@ func (sess *Session) readSnapshot(ctx context.Context, needsProbes func(*cluster
 			sess.addHostAliases(snap)
 			sess.noteUntested(snap)
 
-			if !needsProbes(snap) || sess.probeSuspectStores(ctx, snap, failed) {
+			needsProbes := awaitsSlowStores || snap.With(cluster.CutOff) != nil
+			silence.isPreliminary = !awaitsSlowStores && slices.ContainsFunc(snap.With(cluster.Silent), wasOverloaded)
+
+			if !needsProbes || sess.probeSuspectStores(ctx, snap, failed) {
 				if isFinal, err := silence.probe(ctx, snap); err != nil {
 					return nil, err
 				} else if isFinal {
