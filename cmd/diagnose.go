@@ -206,7 +206,9 @@ func (o *diagnoseOptions) loadEvidence(
 	ev.Returned, ev.Unjoined = <-returned, <-unjoined
 	ev.Components = <-components
 	probe := <-probed
-	ev.Unwritable, ev.PDDatabase, ev.MembersProbed = probe.Unwritable, probe.Largest, true
+	ev.Unwritable, ev.WriteTimeouts = probe.Unwritable, probe.TimedOut
+	ev.PDDatabase = probe.Largest
+	ev.MembersProbed = true
 
 	return ev, nil
 }

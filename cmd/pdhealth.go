@@ -38,7 +38,10 @@ write is a lease that expires after 5 s and leaves no data. Then check that PD s
 timestamp (TSO), which it does every 3 to 5 s.
 
 PD's built-in health check only tests whether the HTTP ports respond. It reports PD as
-healthy even if the disk of the leader hangs.` +
+healthy even if the disk of the leader hangs.
+
+A timeout alone is inconclusive. A member has failed if it refuses connections or rejects
+writes, or if it times out and has also missed an election or failed PD's own check.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  # Check all PD members
   ebb pd health prod
@@ -103,7 +106,7 @@ func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
 		return err
 	}
 
-	if len(h.MembersIn(pdhealth.Up, pdhealth.ReadOnly, pdhealth.Untested)) == 0 && sess.Topology == nil {
+	if len(h.MembersIn(pdhealth.Up, pdhealth.WriteTimeout, pdhealth.ReadOnly, pdhealth.Untested)) == 0 && sess.Topology == nil {
 		return err // the address may simply be wrong
 	}
 

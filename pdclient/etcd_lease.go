@@ -2,9 +2,13 @@ package pdclient
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 	"time"
+
+	"ebb/pdclient/cluster"
 )
 
 // GrantLease creates a lease. A lease without keys is a write that needs a quorum and leaves nothing
@@ -12,6 +16,58 @@ import (
 func (e *Etcd) GrantLease(ctx context.Context, ttl time.Duration) (id int64, err error) {
 	out, err := e.call(ctx, "lease/grant", object{"TTL": fmt.Sprint(int64(ttl / time.Second))})
 	return out.ID, err
+}
+
+// ProbeWrite tests whether a member can write, with a lease that leaves no key behind. It returns No if the database
+// is full, or if the member has rejected every attempt. A timeout is Inconclusive. The error is nil only for Yes.
+//
+// Raft drops the proposals that it receives during a leader transfer (stepLeader in raft.go, etcd 3.4), so ProbeWrite
+// starts up to three attempts within a second. It does not cancel the earlier ones, which a slow disk may still complete.
+func (e *Etcd) ProbeWrite(ctx context.Context) (cluster.Answer, error) {
+	const attempts, interval = 3, 400 * time.Millisecond
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	results := make(chan error, attempts)
+
+	for i := range attempts {
+		go func() {
+			err := Sleep(ctx, time.Duration(i)*interval)
+			if err == nil {
+				_, err = e.GrantLease(ctx, 5*time.Second)
+			}
+
+			results <- err
+		}()
+	}
+
+	var rejection, unanswered error
+
+	for range attempts {
+		err := <-results
+		_, isGatewayOff := errors.AsType[*GatewayOffError](err)
+		_, isRejected := errors.AsType[*StatusError](err)
+
+		switch {
+		case err == nil:
+			return cluster.Yes, nil
+		case errors.Is(err, ErrNoSpace):
+			return cluster.No, err
+		case isGatewayOff, errors.Is(err, ErrOtherCluster), errors.Is(err, syscall.ECONNREFUSED):
+			return cluster.Inconclusive, err
+		case isRejected:
+			rejection = err
+		default:
+			unanswered = err
+		}
+	}
+
+	if unanswered != nil {
+		return cluster.Inconclusive, unanswered
+	}
+
+	return cluster.No, rejection
 }
 
 // holdTTL is how long a held key outlives a killed process. It is long enough to keep the key when PD

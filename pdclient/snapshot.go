@@ -82,9 +82,7 @@ func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[c
 			return err
 		},
 		cluster.FieldHealth: func() (err error) {
-			s.Health, err = getNonEmpty[cluster.MemberHealth](ctx, c, "/health")
-			sanitizeHealth(s.Health)
-
+			s.Health, err = c.Health(ctx)
 			return err
 		},
 		cluster.FieldPDVersion: func() error {
@@ -150,6 +148,14 @@ func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[c
 		},
 		cluster.FieldUnsafeRecovery: func() error { return c.readRecovery(ctx, s) },
 	}
+}
+
+// Health returns whether each member responds to PD's leader. It takes seconds if a member does not.
+func (c *Client) Health(ctx context.Context) ([]cluster.MemberHealth, error) {
+	health, err := getNonEmpty[cluster.MemberHealth](ctx, c, "/health")
+	sanitizeHealth(health)
+
+	return health, err
 }
 
 // parseQuota converts PD's quota-backend-bytes, such as "8GiB", to bytes. It returns 0 for invalid text.

@@ -7,6 +7,7 @@ import (
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/cli/ui"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
 // PDHealth prints the result of a health check, its evidence and advice, and a table of members.
@@ -38,6 +39,8 @@ func memberRow(m pdhealth.Probe) []ui.Cell {
 	if m.State == pdhealth.Up {
 		style = ui.Green
 		write = m.Write.Round(time.Millisecond).String()
+	} else if m.IsHealthy() == cluster.Inconclusive {
+		style = ui.Yellow
 	}
 
 	return []ui.Cell{

@@ -97,7 +97,7 @@ var examples = []example{
 		editEvidence(func(ev *Evidence) { ev.Components = &machine.Cluster{NeedsScheduling: true} })),
 	given("D41 a frozen disk", `warning 0: PD member pd-2 responds, but cannot write`,
 		editEvidence(func(ev *Evidence) { ev.Unwritable, ev.MembersProbed = []string{"pd-2"}, true })),
-	given("D44 a frozen PD member", `unknown \d+: .* stores 1, 2 and 3, which are running; .* PD member pd-2 cannot write => .* pd health`,
+	given("D44 a frozen PD member", `unknown \d+: .* stores 1, 2 and 3, which are running; .* PD member pd-2 completed no test write => .* pd health`,
 		noHeartbeatFor(minute, 1, 2, 3), respondingStores(1, 2, 3), editEvidence(func(ev *Evidence) { ev.Unwritable = []string{"pd-2"} })),
 	given("D44 one store", `problem \d+: .* which is running; likely cause: the network .* => check the network`,
 		noHeartbeatFor(hour, 2), respondingStores(2)),

@@ -473,22 +473,24 @@ func checkLeadersOnLeaving(a *analyzer) {
 	}
 }
 
-// checkUnwritableMembers reports the PD members that failed a test write. PD's own health check passes for
-// them. The result is a warning, because one write cannot distinguish a frozen disk from a slow one.
+// checkUnwritableMembers reports the PD members that completed no test write. PD's own health check passes for
+// them. The result is a warning, because PD still serves requests.
 func checkUnwritableMembers(a *analyzer) {
 	if !a.MembersProbed {
 		a.skip("ebb did not run a test write")
 		return
 	}
 
-	if len(a.Unwritable) == 0 {
-		return
+	report := func(names []string, summary, evidence string) {
+		if len(names) > 0 {
+			a.report(warning, inflect(len(names), "PD {member|members} %s "+summary), strings.Join(names, ", ")).
+				withEvidence("etcd: %s", evidence).
+				withAdvice(advice.New("check the disk of each affected member; for details: %v", a.command(advice.PDHealth)))
+		}
 	}
 
-	a.report(warning, inflect(len(a.Unwritable), "PD {member|members} %s {responds|respond}, but cannot write"),
-		strings.Join(a.Unwritable, ", ")).
-		withEvidence("etcd: a test write failed or did not complete in time").
-		withAdvice(advice.New("check the disk of each affected member; for details: %v", a.command(advice.PDHealth)))
+	report(a.Unwritable, "{responds|respond}, but cannot write", "a test write was rejected, or timed out after a missed election")
+	report(a.WriteTimeouts, "completed no test write in time", "a timeout does not show whether a member is slow or has failed")
 }
 
 // checkPDQuota reports a database of PD that is near the size at which etcd rejects all writes.

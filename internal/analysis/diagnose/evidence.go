@@ -114,9 +114,10 @@ type Evidence struct {
 	// Teardowns has the running job that will prune each store.
 	Teardowns map[cluster.StoreID]RunningJob `json:"teardowns,omitempty"`
 
-	// Unwritable has the names of the PD members that respond, but complete no write. MembersProbed is set
-	// if that was tested.
+	// Unwritable has the names of the PD members that respond, but cannot write, and WriteTimeouts of those that
+	// may only be slow. MembersProbed is set if that was tested.
 	Unwritable    []string `json:"unwritable_members,omitempty"`
+	WriteTimeouts []string `json:"write_timeout_members,omitempty"`
 	MembersProbed bool     `json:"members_probed,omitempty"`
 	// PDDatabase is the largest database among the PD members. It is zero if no member was probed.
 	PDDatabase pdhealth.Database `json:"pd_database,omitzero"`

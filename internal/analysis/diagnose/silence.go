@@ -116,7 +116,7 @@ func splitUnconfirmed(snap *cluster.Snapshot, stores storeList) (overdue, starti
 }
 
 // DescribeUnconfirmed names the stores that are [cluster.Unconfirmed] and, if they run, the likely cause.
-// It returns "" if there are none. unwritable has the names of the PD members that failed a test write.
+// It returns "" if there are none. unwritable has the names of the PD members that completed no test write.
 // Stores that have just started are named only if there are no others.
 func DescribeUnconfirmed(snap *cluster.Snapshot, unwritable []string) string {
 	stores, starting := splitUnconfirmed(snap, snap.With(cluster.Unconfirmed))
@@ -153,7 +153,7 @@ func describePDFault(snap *cluster.Snapshot, unwritable []string) string {
 		}
 	}
 
-	add(unwritable, " cannot write")
+	add(unwritable, " completed no test write")
 	add(unhealthy, " {is|are} not healthy")
 
 	if snap.HasRecentElection {
@@ -179,14 +179,15 @@ func checkUnconfirmedStores(a *analyzer) {
 		return
 	}
 
-	isPDFaulty := describePDFault(a.Snapshot, a.Unwritable) != ""
+	suspects := slices.Concat(a.Unwritable, a.WriteTimeouts)
+	isPDFaulty := describePDFault(a.Snapshot, suspects) != ""
 
 	result := undecided
 	if len(stores) == 1 && !isPDFaulty && stores[0].Doubt != cluster.DoubtUnverified {
 		result = problem
 	}
 
-	f := a.report(result, "%s", DescribeUnconfirmed(a.Snapshot, a.Unwritable)).
+	f := a.report(result, "%s", DescribeUnconfirmed(a.Snapshot, suspects)).
 		withStores(stores, a.describeHeartbeat).
 		withBlocked(a.blocked.countRegions(placement.MajorityUnknown).Count).
 		withDanger(stores.format("do not stop or remove %s: {its|their} replicas may be serving"))

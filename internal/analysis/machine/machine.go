@@ -39,12 +39,13 @@ type State string
 
 // The states of a component.
 const (
-	Unknown     State = ""
-	Up          State = "up"
-	Down        State = "down"
-	Unreachable State = "unreachable" // PD sees it running, but ebb could not reach it
-	Unwritable  State = "unwritable"  // a PD member that responds, but completes no write
-	NotMember   State = "not-member"  // a PD of the topology that is not a member of the cluster
+	Unknown      State = ""
+	Up           State = "up"
+	Down         State = "down"
+	Unreachable  State = "unreachable"   // PD sees it running, but ebb could not reach it
+	Unwritable   State = "unwritable"    // a PD member that responds, but cannot write
+	WriteTimeout State = "write-timeout" // a PD member that responds, and may only be slow
+	NotMember    State = "not-member"    // a PD of the topology that is not a member of the cluster
 )
 
 // A Component is a process of the cluster that holds no Regions.
@@ -75,7 +76,7 @@ func (c Component) String() string {
 }
 
 func (c Component) isRunning() bool {
-	return c.State == Up || c.State == Unreachable || c.State == Unwritable
+	return c.State == Up || c.State == Unreachable || c.State == Unwritable || c.State == WriteTimeout
 }
 
 // describeState returns a sentence about a component that is not Up.
@@ -83,6 +84,8 @@ func (c Component) describeState() string {
 	switch {
 	case c.State == Unwritable:
 		return c.String() + " responds, but cannot write"
+	case c.State == WriteTimeout:
+		return c.String() + " completed no test write in time"
 	case c.State == Down && c.Role == PD:
 		return c.String() + " is not healthy"
 	case c.State == Down:
@@ -200,7 +203,7 @@ func (c *Cluster) needs() (list []need) {
 				continue
 			case one.State == Up:
 				n.up++
-			case one.State == Unknown || one.State == Unreachable:
+			case one.State == Unknown || one.State == Unreachable || one.State == WriteTimeout:
 				n.unknown++
 			}
 

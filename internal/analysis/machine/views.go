@@ -94,8 +94,8 @@ func (n *need) describeFailures() []string {
 
 // adviseRepair returns how to meet a need without the machines.
 func (c *Cluster) adviseRepair(n *need) advice.Advice {
-	if slices.ContainsFunc(n.others, func(one Component) bool { return one.State == Unwritable }) {
-		return advice.Text("check the disks of the PD members that cannot write")
+	if slices.ContainsFunc(n.others, func(one Component) bool { return one.State == Unwritable || one.State == WriteTimeout }) {
+		return advice.Text("check the disks of the PD members that completed no test write")
 	}
 
 	startable := lists.Where(n.others, func(one Component) bool { return one.State != Up && !one.IsDestroyed })

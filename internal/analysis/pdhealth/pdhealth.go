@@ -12,6 +12,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
 // MemberState is the state of a member, as determined by a sequence of probes.
@@ -19,12 +20,13 @@ type MemberState string
 
 // The states, in the order of the probes that detect them.
 const (
-	Unreachable MemberState = "Unreachable"
-	Down        MemberState = "Down"
-	NoResponse  MemberState = "No answer"
-	Untested    MemberState = "Not tested"
-	ReadOnly    MemberState = "Cannot write"
-	Up          MemberState = "Up"
+	Unreachable  MemberState = "Unreachable"
+	Down         MemberState = "Down"
+	NoResponse   MemberState = "No answer"
+	Untested     MemberState = "Not tested"
+	WriteTimeout MemberState = "Write timeout"
+	ReadOnly     MemberState = "Cannot write"
+	Up           MemberState = "Up"
 )
 
 // Probe is the result of probing one PD member.
@@ -44,6 +46,22 @@ type Probe struct {
 	Term    uint64 `json:"-"` // the Raft term that the member reports
 	NoSpace bool   `json:"-"` // the write was rejected because the quota is exceeded
 	Fix     string `json:"-"` // how to recover the member
+
+	// IsConfirmed is set if a second source, such as PD's own health check, shows that the member has failed.
+	IsConfirmed bool `json:"-"`
+}
+
+// IsHealthy returns Yes for a member that has completed a write, and No for one that has failed. A timeout alone is
+// Inconclusive.
+func (p Probe) IsHealthy() cluster.Answer {
+	switch {
+	case p.State == Up:
+		return cluster.Yes
+	case p.State == Down, p.State == ReadOnly, p.IsConfirmed:
+		return cluster.No
+	}
+
+	return cluster.Inconclusive
 }
 
 // Health is the result of a health check. The caller sets Clock, Members and Cluster, and then calls
@@ -53,6 +71,8 @@ type Health struct {
 	Clock struct {
 		// Advances is set if PD or a TSO server has saved a new timestamp.
 		Advances bool `json:"advances"`
+		// IsUnknown is set if ebb could not read the timestamp for long enough to see it advance.
+		IsUnknown bool `json:"unknown,omitempty"`
 		// Behind is how far PD's own clock is behind the last timestamp.
 		Behind time.Duration `json:"behind_ns,omitempty"`
 	} `json:"clock"`
@@ -73,7 +93,7 @@ func (h *Health) MembersIn(states ...MemberState) []Probe {
 // Evaluate sets the finding to the most important cause, and adds evidence for each member that is not Up or is
 // near its quota.
 func (h *Health) Evaluate() {
-	h.clearStaleLeaders()
+	CompareTerms(h.Members)
 
 	switch {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
@@ -99,9 +119,9 @@ func (h *Health) Evaluate() {
 }
 
 // Preliminary summarizes probes that had only the given time, and needs only Name, State and NoSpace. It
-// returns "" unless a member is Unreachable or ReadOnly.
+// returns "" unless a member is Unreachable, WriteTimeout or ReadOnly.
 func (h *Health) Preliminary(timeout time.Duration) string {
-	silent, failed := h.MembersIn(Unreachable), h.MembersIn(Unreachable, ReadOnly)
+	silent, failed := h.MembersIn(Unreachable), h.MembersIn(Unreachable, WriteTimeout, ReadOnly)
 	silentNames, _ := describe(silent)
 	failedNames, _ := describe(failed)
 	total := len(h.Members)
@@ -125,20 +145,30 @@ func (h *Health) Preliminary(timeout time.Duration) string {
 	return fmt.Sprintf("PD responds, but completed no write within %s", timeout)
 }
 
-// clearStaleLeaders clears Leader for a member that has missed an election. Raft has at most one leader
-// in a term.
-func (h *Health) clearStaleLeaders() {
-	for i, m := range h.Members {
-		replaced := slices.ContainsFunc(h.Members, func(other Probe) bool {
+// CompareTerms updates the members that have missed an election. Such a member is not the leader, because Raft has
+// at most one in a term. If its test write has also timed out, it cannot write.
+func CompareTerms(members []Probe) {
+	for i, m := range members {
+		isBehind := slices.ContainsFunc(members, func(other Probe) bool {
 			return other.Term > m.Term && (other.Leader || other.State == Up)
 		})
-		if replaced {
-			h.Members[i].Leader = false
+		if !isBehind {
+			continue
+		}
+
+		members[i].Leader = false
+
+		if m.State == WriteTimeout {
+			members[i].State = ReadOnly
+			members[i].Error += "; the member has also missed an election"
 		}
 	}
 }
 
-const checkLoad = "check the load, disks and network of the PD hosts"
+const (
+	checkLoad  = "check the load, disks and network of the PD hosts"
+	waitLonger = checkLoad + ", or run the command again with a longer --pd-timeout"
+)
 
 // evaluateUnwritable sets the finding if no member has accepted a write.
 func (h *Health) evaluateUnwritable() {
@@ -149,7 +179,7 @@ func (h *Health) evaluateUnwritable() {
 	leader := slices.IndexFunc(h.Members, func(m Probe) bool { return m.Leader })
 
 	switch {
-	case h.Clock.Advances && len(h.MembersIn(NoResponse, ReadOnly)) > 0:
+	case h.Clock.Advances && len(h.MembersIn(NoResponse, WriteTimeout, ReadOnly)) > 0:
 		h.setFinding(finding.Warning, "slow",
 			"PD works, but slowly: it saves timestamps, but test writes time out", advice.Text(checkLoad))
 
@@ -163,7 +193,7 @@ func (h *Health) evaluateUnwritable() {
 			advice.Choose(needed, fixes...))
 		h.Recovery = h.describeRecovery()
 
-	case len(h.MembersIn(ReadOnly)) == 0:
+	case len(h.MembersIn(WriteTimeout, ReadOnly)) == 0:
 		h.setFinding(finding.Unknown, "untested", "ebb could not check whether PD can write", advice.Text(untested[0].Fix))
 
 	case leader < 0:
@@ -186,7 +216,7 @@ func (h *Health) describeRecovery() string {
 
 	when := "if most members are lost for good, keep them shut down and recover from a surviving member"
 
-	if survivors, _ := describe(h.MembersIn(ReadOnly, Untested)); survivors != "" {
+	if survivors, _ := describe(h.MembersIn(WriteTimeout, ReadOnly, Untested)); survivors != "" {
 		when = "if the other members are lost for good, keep them shut down and recover from a surviving member (" + survivors + ")"
 	}
 
@@ -195,8 +225,11 @@ func (h *Health) describeRecovery() string {
 
 // evaluateWritable sets the finding if a member has accepted a write, which proves that PD has quorum.
 func (h *Health) evaluateWritable() {
-	failed, untested := h.MembersIn(Unreachable, Down, NoResponse, ReadOnly), h.MembersIn(Untested)
+	failed := lists.Where(h.Members, func(m Probe) bool { return m.IsHealthy() == cluster.No })
 	names, fixes := describe(failed)
+	silentNames, _ := describe(h.MembersIn(Unreachable, Down, NoResponse))
+	timedOutNames, _ := describe(h.MembersIn(Unreachable, NoResponse, WriteTimeout))
+	untested := h.MembersIn(Untested)
 	quorum := len(h.Members)/2 + 1
 	slowest := slices.MaxFunc(h.Members, func(a, b Probe) int {
 		return cmp.Compare(a.Write, b.Write)
@@ -211,19 +244,26 @@ func (h *Health) evaluateWritable() {
 			advice.Text("check the time on the PD hosts (NTP)"),
 			"locks of interrupted transactions remain until the clock catches up")
 
-	case !h.Clock.Advances:
+	case !h.Clock.Advances && !h.Clock.IsUnknown:
 		h.setOutage("clock", "PD can write, but the TSO does not advance",
 			advice.Text("read the log of the PD leader, or of the TSO servers if there are any; "+
 				"to change the PD leader: pd-ctl member leader resign"))
 
-	case len(h.MembersIn(Up, ReadOnly, Untested)) < quorum:
-		h.setFinding(finding.Unknown, "unreached", "PD works, but ebb could not reach "+names,
+	case len(h.MembersIn(Up, WriteTimeout, ReadOnly, Untested)) < quorum:
+		h.setFinding(finding.Unknown, "unreached", "PD works, but ebb could not reach "+silentNames,
 			advice.Text("run the command on a host that can reach all PD members"))
 
 	case len(failed) > 0:
 		h.setFinding(finding.Problem, "member-failed", "PD works, but without "+names,
 			advice.Choose(len(failed), fixes...),
-			fmt.Sprintf("%d members are healthy, and the quorum is %d", len(h.Members)-len(failed), quorum))
+			fmt.Sprintf("%d members are healthy, and the quorum is %d", len(h.MembersIn(Up)), quorum))
+
+	case h.Clock.IsUnknown:
+		h.setFinding(finding.Unknown, "clock-unknown", "PD can write, but ebb could not check whether the TSO advances",
+			advice.Text(waitLonger))
+
+	case timedOutNames != "":
+		h.setFinding(finding.Unknown, "timeout", "PD works, but the test of "+timedOutNames+" timed out", advice.Text(waitLonger))
 
 	case slices.ContainsFunc(h.Members, Probe.IsNearQuota):
 		h.setFinding(finding.Warning, "near-quota", "PD works, but its database is near the quota",

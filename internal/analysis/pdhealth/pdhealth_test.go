@@ -13,6 +13,8 @@ var probes = map[rune]Probe{
 	'W': {State: Up, Write: 2 * time.Second},
 	'D': {State: Down},
 	'H': {State: NoResponse},
+	'C': {State: NoResponse, IsConfirmed: true},
+	'O': {State: WriteTimeout},
 	'X': {State: Unreachable},
 	'T': {State: Untested},
 	'R': {State: ReadOnly},
@@ -20,14 +22,19 @@ var probes = map[rune]Probe{
 	'S': {State: ReadOnly, NoSpace: true},
 }
 
-// In a test case, + means that the clock advances, and < that it is a minute behind.
+// In a test case, + means that the clock advances, ? that it was not read, and < that it is a minute behind.
 func TestJudge(t *testing.T) {
 	for letters, want := range map[string]string{
 		"U+":     "ok healthy",
 		"UUW+":   "warning slow: PD works, but slowly: a write through pd-3 took 2.0s",
 		"HHR+":   "warning slow",
 		"UTD+":   "problem member-failed: PD works, but without pd-3; start pd-3",
-		"UUUHH+": "problem member-failed: PD works, but without pd-4 and pd-5; 2 of these",
+		"UUH+":   "unknown timeout",
+		"UUX+":   "unknown timeout",
+		"UOO+":   "unknown timeout",
+		"OOO+":   "warning slow",
+		"UUU?":   "unknown clock-unknown",
+		"UUUCC+": "problem member-failed: PD works, but without pd-4 and pd-5; 2 of these",
 		"UHX+":   "unknown unreached: PD works, but ebb could not reach pd-2 and pd-3",
 		"UTT+":   "unknown untested: PD works",
 		"T+":     "unknown untested: ebb could not check",
@@ -42,7 +49,7 @@ func TestJudge(t *testing.T) {
 	} {
 		var h Health
 
-		for i, letter := range strings.TrimRight(letters, "+<") {
+		for i, letter := range strings.TrimRight(letters, "+<?") {
 			m := probes[letter]
 			m.Name, m.Fix = fmt.Sprint("pd-", i+1), fmt.Sprint("start pd-", i+1)
 			h.Members = append(h.Members, m)
@@ -50,6 +57,7 @@ func TestJudge(t *testing.T) {
 
 		h.Clock.Advances = strings.HasSuffix(letters, "+")
 		h.Clock.Behind = time.Duration(strings.Count(letters, "<")) * time.Minute
+		h.Clock.IsUnknown = strings.HasSuffix(letters, "?")
 		h.Evaluate()
 
 		if got := fmt.Sprintf("%s %s: %s; %s", h.Result, h.Name, h.Summary, h.Hint()); !strings.HasPrefix(got, want) {

@@ -52,7 +52,8 @@ func Collect(
 		return nil, err
 	}
 
-	ev.Hosts, ev.Unwritable = hosts, probe.Unwritable
+	ev.Hosts = hosts
+	ev.Unwritable, ev.WriteTimeouts = probe.Unwritable, probe.TimedOut
 	ev.Components = <-components
 	ev.Schedules = own.Schedules()
 	ev.Tuned = own.Speed().IsAboveDefault()

@@ -96,3 +96,27 @@ func TestPreliminaryReportsPDOutage(t *testing.T) {
 		})
 	}
 }
+
+// Raft drops the writes that it receives during a leader transfer.
+func TestPreliminaryIgnoresDroppedWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isDropped atomic.Bool
+
+		pd := newThreeMembers(t)
+		env := newTestEnv(t, func(r *http.Request) (*http.Response, error) {
+			if r.URL.Path == "/v3/lease/grant" && !isDropped.Swap(true) {
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			}
+
+			return pd.RoundTrip(r)
+		})
+
+		opts := session.Options{PDEndpoints: pd.URLs()}
+
+		err := ReportPreliminary(t.Context(), env, opts, session.SSHOptions{}, func(line string) { t.Errorf("reported %q", line) })
+		if err != nil || !isDropped.Load() {
+			t.Errorf("error: %v; a write was dropped: %t", err, isDropped.Load())
+		}
+	})
+}

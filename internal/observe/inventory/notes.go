@@ -18,7 +18,7 @@ import (
 // describeConditions returns a note for each problem that affects the stores.
 func (inv *Inventory) describeConditions() (notes []string) {
 	snap := diagnose.WeighProcesses(inv.Snapshot, inv.Hosts)
-	if text := diagnose.DescribeUnconfirmed(snap, inv.Probe.Unwritable); text != "" {
+	if text := diagnose.DescribeUnconfirmed(snap, slices.Concat(inv.Probe.Unwritable, inv.Probe.TimedOut)); text != "" {
 		notes = append(notes, text)
 	}
 

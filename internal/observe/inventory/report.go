@@ -245,6 +245,8 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 		switch {
 		case slices.Contains(inv.Probe.Unwritable, m.Name):
 			status = string(pdhealth.ReadOnly)
+		case slices.Contains(inv.Probe.TimedOut, m.Name):
+			status = string(pdhealth.WriteTimeout)
 		case slices.Contains(inv.Probe.Unreachable, m.Name):
 			status = "Unreachable"
 		case m.Healthy:

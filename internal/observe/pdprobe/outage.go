@@ -2,7 +2,6 @@ package pdprobe
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
-	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
@@ -41,28 +39,9 @@ func DescribeOutage(ctx context.Context, sess *session.Session) string {
 	defer cancel()
 
 	health := pdhealth.Health{Members: parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
-		state, noSpace := probeMemberState(probing, sess, m)
-		return pdhealth.Probe{Name: m.Name, State: state, NoSpace: noSpace}
+		p, _ := testMember(probing, sess.PD, m.Name, m.ClientURLs) // the early result gives no reasons
+		return p
 	})}
 
 	return health.Preliminary(outageProbeTimeout)
-}
-
-// probeMemberState is a short form of [ProbeMember] that returns when ctx ends. It does not determine why a
-// member does not respond.
-func probeMemberState(ctx context.Context, sess *session.Session, m cluster.Member) (_ pdhealth.MemberState, noSpace bool) {
-	if len(m.ClientURLs) == 0 {
-		return pdhealth.Untested, false
-	}
-
-	etcd := sess.PD.Etcd(m.ClientURLs[0]).Unverified()
-	if _, err := etcd.Status(ctx); err != nil {
-		return pdhealth.Unreachable, false
-	}
-
-	if _, err := etcd.GrantLease(ctx, 5*time.Second); err != nil {
-		return pdhealth.ReadOnly, errors.Is(err, pdclient.ErrNoSpace)
-	}
-
-	return pdhealth.Up, false
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"ebb/internal/analysis/pdhealth"
@@ -27,8 +28,11 @@ const writeProbeTimeout = 2 * time.Second
 
 // MemberProbe lists the PD members, by name, that PD shows as healthy but that completed no test write.
 type MemberProbe struct {
-	// Unwritable members respond to other requests.
+	// Unwritable members respond, but have rejected the write, or have also missed an election.
 	Unwritable []string
+
+	// TimedOut members respond, and may only be slow.
+	TimedOut []string
 
 	// Unreachable members do not respond to ebb. The cause can be the network of ebb.
 	Unreachable []string
@@ -43,47 +47,27 @@ func ProbeMembers(ctx context.Context, sess *session.Session, snap *cluster.Snap
 	ctx, cancel := context.WithTimeout(ctx, writeProbeTimeout)
 	defer cancel()
 
-	type result struct {
-		responds, passes bool
-		status           pdclient.EtcdStatus
-	}
-
 	healthy := lists.Where(snap.Health, func(m cluster.MemberHealth) bool { return m.Healthy })
 
-	results := parallel.Map(healthy, func(m cluster.MemberHealth) result {
-		if len(m.ClientURLs) == 0 {
-			return result{passes: true}
-		}
-
-		// A member with a frozen disk cannot serve the read that verifies the cluster ID.
-		etcd := sess.PD.Etcd(m.ClientURLs[0]).Unverified()
-
-		// Both requests get the whole time, so that a slow network does not fail only the write.
-		responded := make(chan result, 1)
-		go func() {
-			status, err := etcd.Status(ctx)
-			responded <- result{responds: err == nil, status: status}
-		}()
-
-		err := testWrite(ctx, etcd)
-
-		r := <-responded
-		r.passes = err == nil || isGatewayOff(err)
-
-		return r
+	members := parallel.Map(healthy, func(m cluster.MemberHealth) pdhealth.Probe {
+		p, _ := testMember(ctx, sess.PD, m.Name, m.ClientURLs) // ebb pd health gives the reasons
+		return p
 	})
+	pdhealth.CompareTerms(members)
 
-	for i, m := range healthy {
-		if status := results[i].status; status.Size > probe.Largest.Size {
-			probe.Largest = pdhealth.Database{Size: status.Size, InUse: status.InUse, Quota: snap.EtcdQuota}
+	for _, m := range members {
+		if m.Size > probe.Largest.Size {
+			probe.Largest = pdhealth.Database{Size: m.Size, InUse: m.InUse, Quota: snap.EtcdQuota}
 		}
 
-		switch {
-		case results[i].passes:
-		case results[i].responds:
+		switch m.State {
+		case pdhealth.ReadOnly:
 			probe.Unwritable = append(probe.Unwritable, m.Name)
-		default:
+		case pdhealth.WriteTimeout:
+			probe.TimedOut = append(probe.TimedOut, m.Name)
+		case pdhealth.Unreachable:
 			probe.Unreachable = append(probe.Unreachable, m.Name)
+		default:
 		}
 	}
 
@@ -110,36 +94,56 @@ func ListMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, er
 	return members, err
 }
 
-// testWrite grants a lease, which leaves no key behind. Raft drops the proposals that it receives during a leader
-// transfer (stepLeader in raft.go, etcd 3.4), so testWrite starts further attempts until one has succeeded. It does
-// not cancel the earlier ones, which a slow disk may still complete.
-func testWrite(ctx context.Context, etcd *pdclient.Etcd) (err error) {
-	const attempts, interval = 3, 400 * time.Millisecond
-
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
-	results := make(chan error, attempts)
-
-	for i := range attempts {
-		go func() {
-			err := pdclient.Sleep(ctx, time.Duration(i)*interval)
-			if err == nil {
-				_, err = etcd.GrantLease(ctx, 5*time.Second)
-			}
-
-			results <- err
-		}()
+// testMember reads the status of a member and makes a test write. The error explains a state other than Up. A member
+// that does not respond is Unreachable, whatever the reason.
+func testMember(ctx context.Context, pd *pdclient.Client, name string, urls []string) (pdhealth.Probe, error) {
+	p := pdhealth.Probe{Name: name, State: pdhealth.Untested}
+	if len(urls) == 0 {
+		return p, errors.New("it has no usable address")
 	}
 
-	for range attempts {
-		err = <-results
-		if err == nil || errors.Is(err, pdclient.ErrNoSpace) || isGatewayOff(err) {
-			break
-		}
+	// A member with a frozen disk cannot serve the read that verifies the cluster ID.
+	etcd := pd.Etcd(urls[0]).Unverified()
+
+	var (
+		status    pdclient.EtcdStatus
+		statusErr error
+		wg        sync.WaitGroup
+	)
+
+	// Both requests get the whole time, so that a slow network does not fail only the write.
+	wg.Go(func() { status, statusErr = etcd.Status(ctx) })
+
+	began := time.Now()
+	canWrite, err := etcd.ProbeWrite(ctx)
+	elapsed := time.Since(began)
+
+	wg.Wait()
+
+	p.Endpoint = urls[0]
+	p.Term, p.Leader = status.Term, status.Leads
+	p.Size, p.InUse = status.Size, status.InUse
+	p.NoSpace = errors.Is(err, pdclient.ErrNoSpace)
+
+	switch {
+	case canWrite == cluster.Yes:
+		p.State, p.Write = pdhealth.Up, elapsed
+	case isGatewayOff(err):
+	case statusErr != nil:
+		p.State, err = pdhealth.Unreachable, statusErr
+	case canWrite == cluster.No:
+		p.State, err = pdhealth.ReadOnly, fmt.Errorf("PD responds, but cannot write: %w", err)
+	case isTimeout(err):
+		p.State, err = pdhealth.WriteTimeout, fmt.Errorf("PD responds, but completed no test write: %w", err)
+	default: // the connection broke
+		p.State = pdhealth.Unreachable
 	}
 
-	return err
+	return p, err
+}
+
+func isTimeout(err error) bool {
+	return errors.Is(err, pdclient.ErrNoResponse) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // nodeAddress returns the "host:port" of an endpoint. It replaces a manage_host, because tiup accepts only the
@@ -156,44 +160,26 @@ func nodeAddress(t *topology.Topology, endpoint string) string {
 	return address
 }
 
-// ProbeMember checks that a member responds and can write.
+// ProbeMember checks that a member responds and can write. It also reads the quota of the member, or finds out why
+// the member does not respond.
 func ProbeMember(ctx context.Context, sess *session.Session, m cluster.Member) pdhealth.Probe {
-	p := pdhealth.Probe{Name: cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), State: pdhealth.Unreachable}
+	p, err := testMember(ctx, sess.PD, cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), m.ClientURLs)
+	if err != nil {
+		p.Error = err.Error()
+	}
 
-	if len(m.ClientURLs) == 0 {
-		p.Error = "it has no usable address"
+	if p.Endpoint == "" {
+		p.State, p.IsConfirmed = pdhealth.Unreachable, true
 		p.Fix = fmt.Sprint("if it never started, remove it: pd-ctl member delete id ", m.ID)
 
 		return p
 	}
 
-	p.Endpoint = m.ClientURLs[0]
 	p.Address = nodeAddress(sess.Topology, p.Endpoint)
 	p.Fix = "check the disk and the PD process of " + p.Address + ", then restart PD there"
 
-	etcd := sess.PD.Etcd(p.Endpoint).Unverified()
-
-	status, err := etcd.Status(ctx)
-	if err == nil {
-		quota := make(chan int64, 1)
-		go func() {
-			bytes, _ := etcd.Quota(ctx) // an unknown quota is shown as such
-			quota <- bytes
-		}()
-
-		began := time.Now()
-		err = testWrite(ctx, etcd)
-		p.Term = status.Term
-		p.Leader, p.Size, p.NoSpace = status.Leads, status.Size, errors.Is(err, pdclient.ErrNoSpace)
-
-		if err != nil {
-			p.State, p.Error = pdhealth.ReadOnly, "PD responds, but cannot write: "+err.Error()
-		} else {
-			p.State, p.Write = pdhealth.Up, time.Since(began)
-		}
-
-		p.InUse, p.Quota = status.InUse, <-quota
-
+	if p.State != pdhealth.Unreachable && p.State != pdhealth.Untested {
+		p.Quota, _ = sess.PD.Etcd(p.Endpoint).Quota(ctx) // an unknown quota is shown as such
 		return p
 	}
 
@@ -208,11 +194,11 @@ func ProbeMember(ctx context.Context, sess *session.Session, m cluster.Member) p
 	case port != host.PortOpen:
 		p.Error, p.Fix = "its host does not respond", "check the host of "+p.Address+", and the network to it"
 
-	case errors.Is(err, pdclient.ErrNoResponse), errors.Is(err, context.DeadlineExceeded):
+	case isTimeout(err):
 		p.State, p.Error = pdhealth.NoResponse, "its port is open, but PD does not respond"
 
 	default:
-		p.State, p.Error, p.Fix = pdhealth.Untested, err.Error(), strings.Join(failure.Hints(err), "; ")
+		p.State, p.Fix = pdhealth.Untested, strings.Join(failure.Hints(err), "; ")
 	}
 
 	return p

@@ -31,9 +31,12 @@ func Components(ctx context.Context, sess *session.Session, snap *cluster.Snapsh
 		probe := pdprobe.ProbeMembers(ctx, sess, snap)
 
 		for i, one := range c.Components {
-			if slices.Contains(probe.Unwritable, one.Member) {
+			switch {
+			case slices.Contains(probe.Unwritable, one.Member):
 				c.Components[i].State = machine.Unwritable
-			} else if slices.Contains(probe.Unreachable, one.Member) {
+			case slices.Contains(probe.TimedOut, one.Member):
+				c.Components[i].State = machine.WriteTimeout
+			case slices.Contains(probe.Unreachable, one.Member):
 				c.Components[i].State = machine.Unreachable
 			}
 		}

@@ -30,8 +30,8 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 	testing, stop := context.WithTimeout(ctx, 2*timeout+time.Second)
 	defer stop()
 
-	advances := make(chan bool, 1)
-	go func() { advances <- awaitClockAdvance(testing, sess.PD) }()
+	advances := make(chan cluster.Answer, 1)
+	go func() { advances <- awaitClockAdvance(testing, sess.PD, timeout) }()
 
 	h := &pdhealth.Health{Cluster: sess.Flags}
 	h.Members = parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
@@ -46,7 +46,9 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 		stop() // it is known by now whether the clock was saved
 	}
 
-	h.Clock.Advances = <-advances
+	answer := <-advances
+	h.Clock.Advances, h.Clock.IsUnknown = answer == cluster.Yes, answer == cluster.Inconclusive
+
 	if writes && !h.Clock.Advances {
 		saved := pdkeys.SavedClock(ctx, sess.PD.Keys().Unverified()) // first, so that latency does not look like lag
 		if clock, err := sess.PD.Clock(ctx); err == nil {
@@ -61,11 +63,27 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 
 	if writes { // the records need a quorum
 		adviseOnDestroyedMembers(ctx, sess, h)
+		confirmFailures(ctx, sess.PD, h.Members)
 	}
 
 	h.Evaluate()
 
 	return h, ctx.Err()
+}
+
+// confirmFailures marks the members whose probes were inconclusive, and which PD's leader does not reach either.
+func confirmFailures(ctx context.Context, pd *pdclient.Client, members []pdhealth.Probe) {
+	if !slices.ContainsFunc(members, func(m pdhealth.Probe) bool { return m.IsHealthy() == cluster.Inconclusive }) {
+		return
+	}
+
+	health, _ := pd.Health(ctx) // without it, the probes stay inconclusive
+
+	for i, m := range members {
+		if slices.ContainsFunc(health, func(h cluster.MemberHealth) bool { return h.Name == m.Name && !h.Healthy }) {
+			members[i].IsConfirmed = true
+		}
+	}
 }
 
 // adviseOnDestroyedMembers replaces the advice to start a member whose machine is recorded as destroyed.
@@ -89,25 +107,33 @@ func adviseOnDestroyedMembers(ctx context.Context, sess *session.Session, h *pdh
 		}
 
 		nodes := lists.AppendNew(newLocator(ctx, sess, new(cluster.Snapshot)).find(name).ServiceIDs(), node)
+		h.Members[i].IsConfirmed = true
 		h.Members[i].Error += "; its machine is recorded as destroyed"
 		h.Members[i].Fix = "add a PD member on another machine, and remove the nodes of " + name + ": " +
 			machine.RemoveCommand(t.ClusterName, nodes, true)
 	}
 }
 
-// awaitClockAdvance reports whether PD saves a newer timestamp before ctx ends.
-func awaitClockAdvance(ctx context.Context, pd *pdclient.Client) bool {
-	var first int64 // 0 until PD has answered
+// awaitClockAdvance reports whether PD saves a newer timestamp before ctx ends. It returns No only if two reads that
+// are at least minSpan apart have succeeded.
+func awaitClockAdvance(ctx context.Context, pd *pdclient.Client, minSpan time.Duration) cluster.Answer {
+	var first, firstReadAt time.Time
+
+	answer := cluster.Inconclusive
 
 	for ctx.Err() == nil {
-		saved := pdkeys.SavedClock(ctx, pd.Keys().Unverified()).UnixNano()
-		first = cmp.Or(first, saved)
-		if saved > first {
-			return true
+		switch saved := pdkeys.SavedClock(ctx, pd.Keys().Unverified()); {
+		case saved.UnixNano() == 0: // PD has not responded
+		case first.IsZero():
+			first, firstReadAt = saved, time.Now()
+		case saved.After(first):
+			return cluster.Yes
+		case time.Since(firstReadAt) >= minSpan:
+			answer = cluster.No
 		}
 
 		_ = pdclient.Sleep(ctx, 300*time.Millisecond) // the loop asks the context
 	}
 
-	return false
+	return answer
 }

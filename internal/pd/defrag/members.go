@@ -157,9 +157,9 @@ func (d *defragmenter) probe(ctx context.Context, m *Member) error {
 		return err
 	}
 
-	// A follower with a frozen disk can still serve reads. The lease leaves no key behind.
+	// A follower with a frozen disk can still serve reads.
 	if !status.NoSpace {
-		if _, err := m.client.Etcd().GrantLease(ctx, 5*time.Second); err != nil && !errors.Is(err, pdclient.ErrNoSpace) {
+		if _, err := m.client.Etcd().ProbeWrite(ctx); err != nil && !errors.Is(err, pdclient.ErrNoSpace) {
 			return err
 		}
 	}
