@@ -10,6 +10,7 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/machine"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
@@ -31,6 +32,7 @@ type diagnoseOptions struct {
 	sampleInterval time.Duration
 	bundle, from   string
 	redact         bool
+	failOnWarning  bool
 	list, rules    bool
 }
 
@@ -62,6 +64,10 @@ Only the complete report recommends changes.
 
 Use -N to diagnose specific stores. A store that is Up is evaluated as if its
 scale-in started now.
+
+The result is ok, warning, unknown or problem. A warning, such as a store that
+has just stopped, exits with 0. For a health gate, pass --fail-on-warning. A
+warning that concerns only the speed of a scale-in leaves the result ok.
 
 --bundle saves the collected data to a file, without Region keys, hosts, names
 or label values. --redact=false keeps them, for use within your own team.
@@ -97,6 +103,7 @@ or label values. --redact=false keeps them, for use within your own team.
 	f.StringVar(&opts.from, "from", "",
 		"diagnose the bundle in `FILE` instead of a cluster")
 
+	f.BoolVar(&opts.failOnWarning, "fail-on-warning", false, "exit with 3 if the result is a warning")
 	f.BoolVar(&opts.list, "list", false, "list all known causes and exit")
 	f.BoolVar(&opts.rules, "rules", false, "also list the checks that found no problem")
 
@@ -128,6 +135,10 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 	err = o.show(ctx, env, diagnosisDocument{newEnvelope("diagnose"), report}, func(out *ui.Output) {
 		render.Diagnose(out, report, o.rules)
 	})
+
+	if report.Result == finding.Warning && !o.failOnWarning {
+		return err
+	}
 
 	return errors.Join(err, o.diagnosisError(report.Result, "diagnose: "+report.Headline, report.Causes))
 }

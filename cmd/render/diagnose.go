@@ -18,6 +18,7 @@ import (
 var (
 	headlineStyles = map[finding.Result]ui.Style{
 		finding.OK:      ui.Green,
+		finding.Warning: ui.Yellow,
 		finding.Problem: ui.Red,
 		finding.Unknown: ui.Yellow,
 	}

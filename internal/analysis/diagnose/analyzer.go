@@ -153,6 +153,12 @@ func (a *analyzer) summarize(r *Report) (finding.Result, string) {
 			inflect(len(a.Asked), " {is|are} Tombstone, and no Region has a peer on {it|them}")
 	}
 
+	// A warning about speed does not count, because a healthy scale-in runs at its store limit.
+	result := finding.OK
+	if slices.ContainsFunc(r.Causes, func(c finding.Finding) bool { return c.Result == warning && !c.SpeedOnly }) {
+		result = warning
+	}
+
 	r.TopInHeadline = top.Result == problem
 
 	switch {
@@ -168,10 +174,10 @@ func (a *analyzer) summarize(r *Report) (finding.Result, string) {
 	case unchecked > 0:
 		return undecided, "cannot tell: " + couldNot
 	case a.started:
-		return finding.OK, Headline(a.movement, r.Causes)
+		return result, Headline(a.movement, r.Causes)
 	case top.Result == warning:
 		r.TopInHeadline = true
-		return finding.OK, atRest + ", but " + top.Summary
+		return result, atRest + ", but " + top.Summary
 	case len(a.subjects)+len(r.Causes) == 0:
 		return finding.OK, "no problem found"
 	}

@@ -215,7 +215,7 @@ func FuzzImport(f *testing.F) {
 			return
 		}
 
-		if r := Run(ev); ev.Forecast == nil && r.Result == finding.OK {
+		if r := Run(ev); ev.Forecast == nil && (r.Result == finding.OK || r.Result == warning) {
 			t.Error(r.Headline)
 		}
 

@@ -44,7 +44,7 @@ type Report struct {
 	ClusterID uint64    `json:"cluster_id,omitempty"`
 	PDVersion string    `json:"pd_version,omitempty"`
 
-	// Result is Problem, Unknown or OK. Headline summarizes the report in one sentence.
+	// Result is Problem, Unknown, Warning or OK. Headline summarizes the report in one sentence.
 	Result   finding.Result `json:"result"`
 	Headline string         `json:"headline"`
 	Stores   []StoreSummary `json:"stores"`

@@ -99,7 +99,7 @@ func TestTransientStatesAreNotProblems(t *testing.T) {
 			}
 		}
 
-		if r := Run(f.collect(t, edits...)); r.Result != finding.OK {
+		if r := Run(f.collect(t, edits...)); r.Result != finding.OK && r.Result != warning {
 			t.Fatalf("seed %d: %s\n%+v", seed, r.Headline, r.Causes)
 		}
 
