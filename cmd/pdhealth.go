@@ -35,7 +35,8 @@ func newPDHealthCommand(env *Env) *cobra.Command {
 		Short: "Check whether PD can write and allocate timestamps",
 		Long: `Check that each PD member accepts connections, responds, and can write to etcd. The test
 write is a lease that expires after 5 s and leaves no data. Then check that PD saves a new
-timestamp (TSO), which it does every 3 to 5 s.
+timestamp (TSO), which it does every 3 to 5 s. With microservices, also check that the
+required TSO and scheduling servers run.
 
 PD's built-in health check only tests whether the HTTP ports respond. It reports PD as
 healthy even if the disk of the leader hangs.

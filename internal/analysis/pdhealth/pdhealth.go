@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/machine"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -64,7 +65,7 @@ func (p Probe) IsHealthy() cluster.Answer {
 	return cluster.Inconclusive
 }
 
-// Health is the result of a health check. The caller sets Clock, Members and Cluster, and then calls
+// Health is the result of a health check. The caller sets Clock, Members, Services and Cluster, and then calls
 // [Health.Evaluate].
 type Health struct {
 	finding.Finding
@@ -79,6 +80,8 @@ type Health struct {
 	Members []Probe `json:"members"`
 	// Recovery is the alternative to Next if PD has no quorum, and its members cannot be brought back.
 	Recovery string `json:"recovery,omitempty"`
+	// Services has the states of PD's microservices. It is empty if PD cannot write.
+	Services machine.Cluster `json:"-"`
 	// Cluster is the arguments that select the cluster in advice.
 	Cluster string `json:"-"`
 }
@@ -235,7 +238,17 @@ func (h *Health) evaluateWritable() {
 		return cmp.Compare(a.Write, b.Write)
 	})
 
+	outages := lists.Where(h.Services.Outages(), func(o machine.Outage) bool {
+		return o.Role == machine.TSO || o.Role == machine.Scheduling
+	})
+	isClockStopped := !h.Clock.Advances && !h.Clock.IsUnknown
+
 	switch {
+	// A missing scheduling server does not explain a stopped clock, which is worse.
+	case len(outages) > 0 && (outages[0].Role == machine.TSO || !isClockStopped):
+		o := outages[0]
+		h.setFinding(finding.Problem, "service-down", "PD can write, but "+o.Summary, o.Next, o.Evidence...)
+
 	// PD saves a time 3 s ahead. If its clock is further behind, it only increments the logical part of
 	// timestamps.
 	case h.Clock.Behind > 5*time.Second:
@@ -244,7 +257,7 @@ func (h *Health) evaluateWritable() {
 			advice.Text("check the time on the PD hosts (NTP)"),
 			"locks of interrupted transactions remain until the clock catches up")
 
-	case !h.Clock.Advances && !h.Clock.IsUnknown:
+	case isClockStopped:
 		h.setOutage("clock", "PD can write, but the TSO does not advance",
 			advice.Text("read the log of the PD leader, or of the TSO servers if there are any; "+
 				"to change the PD leader: pd-ctl member leader resign"))
@@ -276,6 +289,10 @@ func (h *Health) evaluateWritable() {
 			"PD works, but ebb could not test all members",
 			advice.Text(untested[0].Fix),
 		)
+
+	case h.Services.Unread[machine.TSO] != "":
+		h.setFinding(finding.Unknown, "services-unknown", "PD works, but ebb could not check its microservices",
+			advice.Text(waitLonger), h.Services.Unread[machine.TSO])
 
 	case slowest.Write >= time.Second: // a healthy PD needs a few milliseconds
 		h.setFinding(finding.Warning, "slow",

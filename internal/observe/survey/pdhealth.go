@@ -64,6 +64,7 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 	if writes { // the records need a quorum
 		adviseOnDestroyedMembers(ctx, sess, h)
 		confirmFailures(ctx, sess.PD, h.Members)
+		h.Services = *Cluster(ctx, sess, new(cluster.Snapshot), false)
 	}
 
 	h.Evaluate()
