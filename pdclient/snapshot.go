@@ -100,12 +100,17 @@ func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[c
 			wire, err := get[struct {
 				PDServer          struct{ DashboardAddress string }
 				QuotaBackendBytes string
+				ReplicationMode   struct{ ReplicationMode string }
 			}](ctx, c, "/config")
 			if address := wire.PDServer.DashboardAddress; validate.URL(address) == nil { // or "auto", "none"
 				s.DashboardURL = address
 			}
 
 			s.EtcdQuota = parseQuota(wire.QuotaBackendBytes)
+
+			if wire.ReplicationMode.ReplicationMode == "dr-auto-sync" {
+				s.DRAutoSync = c.readDRAutoSync(ctx)
+			}
 
 			return err
 		},
@@ -156,6 +161,16 @@ func (c *Client) Health(ctx context.Context) ([]cluster.MemberHealth, error) {
 	sanitizeHealth(health)
 
 	return health, err
+}
+
+// readDRAutoSync returns the state of DR auto-sync, which is empty if it could not be read.
+func (c *Client) readDRAutoSync(ctx context.Context) *cluster.DRAutoSync {
+	wire, err := get[struct{ DRAutoSync cluster.DRAutoSync }](ctx, c, "/replication_mode/status")
+	if err != nil || validate.Text(wire.DRAutoSync.State) != nil {
+		return new(cluster.DRAutoSync)
+	}
+
+	return &wire.DRAutoSync
 }
 
 // parseQuota converts PD's quota-backend-bytes, such as "8GiB", to bytes. It returns 0 for invalid text.

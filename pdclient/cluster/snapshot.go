@@ -73,10 +73,37 @@ type Snapshot struct {
 	// Recovered are the stores that the current or last unsafe recovery removed. Their hosts must stay
 	// off.
 	Recovered []StoreID `json:"recovered,omitempty"`
+	// DRAutoSync is nil unless PD's configuration was read, and has that replication mode.
+	DRAutoSync *DRAutoSync `json:"dr_auto_sync,omitempty"`
 	// HasRecentElection is set by the caller if stores are silent, and may not have reached a new PD leader yet.
 	HasRecentElection bool `json:"recent_election,omitempty"`
 
 	Unread Unread `json:"-"`
+}
+
+// DRAutoSync is the state of the replication from a primary site to a disaster recovery (DR) site
+// (HTTPReplicationStatus in pkg/replication/replication_mode.go, PD 7.5.7 and 8.5.7).
+type DRAutoSync struct {
+	// State is sync, async_wait, async or sync_recover. It is "" if it could not be read.
+	State string `json:"state"`
+	// ACIDConsistent is false while the DR site catches up, Region by Region. It is nil if PD does not report it.
+	ACIDConsistent *bool `json:"acid_consistent,omitempty"`
+}
+
+// RecoveryRisks returns what an operator must know before an unsafe recovery from the DR site. d can be nil.
+func (d *DRAutoSync) RecoveryRisks() []string {
+	switch {
+	case d == nil || d.State == "sync":
+		return nil
+	case d.State == "":
+		return []string{"ebb could not read the state of DR auto-sync; before a recovery from the DR site, " +
+			"check acid_consistent in PD's /pd/api/v1/replication_mode/status"}
+	case d.ACIDConsistent != nil && !*d.ACIDConsistent:
+		return []string{"DR auto-sync is in state " + d.State + ", and PD reports acid_consistent: false; " +
+			"a recovery from the DR site can lose committed writes and leave partial transactions"}
+	}
+
+	return []string{"DR auto-sync is in state " + d.State + ": the DR site can lack committed writes"}
 }
 
 // Store returns a store by id, or nil if PD has no record of it.

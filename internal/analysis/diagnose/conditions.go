@@ -363,6 +363,7 @@ func checkProcesses(a *analyzer) {
 			f.Next = advice.Text("keep it stopped: an unsafe recovery is removing dead stores")
 		case a.UnsafeRecovery != "":
 		case a.hasOutage():
+			f.Evidence = append(a.DRAutoSync.RecoveryRisks(), f.Evidence...)
 			f.Next = a.adviseDuringOutage(f.Next, stores)
 
 		case up == nil && !allSurvive:

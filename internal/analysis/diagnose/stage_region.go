@@ -136,6 +136,7 @@ func checkUnavailableRegions(a *analyzer) {
 
 	both := minority.Plus(leaderless)
 	f.Regions, f.Blocked = both.Examples, blocked
+	f.Evidence = append(f.Evidence, a.DRAutoSync.RecoveryRisks()...)
 
 	voteless := a.nonVotingStores()
 	failed := a.all.withEngine(cluster.TiKV).filter(func(s *cluster.Store) bool {

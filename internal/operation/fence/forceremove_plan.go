@@ -140,6 +140,10 @@ func (f *Fencer) checkLosses(p *ForceRemovePlan, pdctl string) {
 	// A partitioned store still has its data, so no recovery is needed.
 	if isDead && p.Losses.Lost > 0 && len(p.Losses.CutOff) == 0 {
 		p.Instead = f.alternatives(p.Losses, pdctl)
+
+		for _, risk := range f.Site.Snap.DRAutoSync.RecoveryRisks() {
+			f.addFindings(finding.Finding{Name: "dr-auto-sync", Result: finding.Warning, Summary: risk})
+		}
 	}
 
 	for _, found := range p.Losses.findings(next) {
