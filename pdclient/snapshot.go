@@ -82,7 +82,9 @@ func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[c
 			return err
 		},
 		cluster.FieldHealth: func() (err error) {
-			s.Health, err = c.Health(ctx)
+			s.Health, err = getNonEmpty[cluster.MemberHealth](ctx, c, "/health")
+			sanitizeHealth(s.Health)
+
 			return err
 		},
 		cluster.FieldPDVersion: func() error {
@@ -155,9 +157,20 @@ func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[c
 	}
 }
 
-// Health returns whether each member responds to PD's leader. It takes seconds if a member does not.
-func (c *Client) Health(ctx context.Context) ([]cluster.MemberHealth, error) {
-	health, err := getNonEmpty[cluster.MemberHealth](ctx, c, "/health")
+// HealthAt requests PD's own health check from one member. It makes one attempt with the whole timeout, because PD
+// waits 3 seconds for each silent member (CheckHealth in server/cluster/cluster.go, 8.5.7).
+func (c *Client) HealthAt(ctx context.Context, endpoint string) ([]cluster.MemberHealth, error) {
+	member := c.Etcd(endpoint)
+	if member.err != nil {
+		return nil, member.err
+	}
+
+	a, err := c.send(ctx, member.base, apiRequest{path: "/health"}, c.config.Timeout)
+	if err != nil {
+		return nil, err
+	}
+
+	health, err := decode[[]cluster.MemberHealth](a)
 	sanitizeHealth(health)
 
 	return health, err

@@ -63,7 +63,7 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 
 	if writes { // the records need a quorum
 		adviseOnDestroyedMembers(ctx, sess, h)
-		confirmFailures(ctx, sess.PD, h.Members)
+		confirmFailures(ctx, sess.PD, h.MembersIn(pdhealth.Up)[0].Endpoint, h.Members)
 		h.Services = *Cluster(ctx, sess, new(cluster.Snapshot), false)
 	}
 
@@ -72,13 +72,13 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 	return h, ctx.Err()
 }
 
-// confirmFailures marks the members whose probes were inconclusive, and which PD's leader does not reach either.
-func confirmFailures(ctx context.Context, pd *pdclient.Client, members []pdhealth.Probe) {
+// confirmFailures marks the members whose probes were inconclusive, and which the PD at endpoint does not reach either.
+func confirmFailures(ctx context.Context, pd *pdclient.Client, endpoint string, members []pdhealth.Probe) {
 	if !slices.ContainsFunc(members, func(m pdhealth.Probe) bool { return m.IsHealthy() == cluster.Inconclusive }) {
 		return
 	}
 
-	health, _ := pd.Health(ctx) // without it, the probes stay inconclusive
+	health, _ := pd.HealthAt(ctx, endpoint) // without it, the probes stay inconclusive
 
 	for i, m := range members {
 		if slices.ContainsFunc(health, func(h cluster.MemberHealth) bool { return h.Name == m.Name && !h.Healthy }) {
