@@ -240,10 +240,10 @@ func (d *defragmenter) checkMembers() (found []finding.Finding) {
 
 		switch {
 		case m.Error != "" && d.planned.isFull():
-			f.Name, f.Summary = "member-skipped", m.Name+" is not healthy, and its database can raise the alarm again"
+			f.Name, f.Summary = "member-skipped", m.Name+" did not pass its health check, and its database can raise the alarm again"
 			f.Evidence, f.Next = []string{m.Error}, advice.Text("run the same command again as soon as "+m.Name+" is back")
 		case m.Error != "":
-			f.Name, f.Summary = "member-skipped", m.Name+" is not healthy, and will not be defragmented"
+			f.Name, f.Summary = "member-skipped", m.Name+" did not pass its health check, and will not be defragmented"
 			f.Evidence, f.Next = []string{m.Error}, advice.Text("run the same command again when "+m.Name+" is back")
 		case m.Quota == 0:
 			f.Name, f.Summary = "quota-unknown", "ebb could not read the quota of "+m.Name+" from its /metrics"

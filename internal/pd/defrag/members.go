@@ -215,7 +215,7 @@ func (d *defragmenter) settleTimeout() time.Duration { return 2 * d.opts.PDTimeo
 // checkHealthy returns an error if the member is not healthy.
 func checkHealthy(m Member) error {
 	if !isHealthy(m) {
-		return fmt.Errorf("%s is not healthy: %s", m.Name, m.Error)
+		return fmt.Errorf("%s did not pass its health check: %s", m.Name, m.Error)
 	}
 
 	return nil
