@@ -187,12 +187,6 @@ func (o *diagnoseOptions) loadEvidence(
 		return nil, err
 	}
 
-	for _, m := range sess.Snap.Health {
-		if !m.Healthy {
-			env.printMessage(kindNote, "PD member %s is not healthy. Details: ebb pd health %s", m.Name, sess.Flags)
-		}
-	}
-
 	probed := make(chan pdprobe.MemberProbe, 1)
 	go func(snap *cluster.Snapshot) { probed <- pdprobe.ProbeMembers(ctx, sess, snap) }(sess.Snap)
 

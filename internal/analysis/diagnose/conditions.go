@@ -99,7 +99,7 @@ var storeConditions = stage{causes: []Cause{
 	{
 		ID:    "D41",
 		Name:  "pd-cannot-write",
-		Title: "A PD member responds, but cannot write",
+		Title: "A PD member is unhealthy, or cannot write",
 		check: checkUnwritableMembers,
 	},
 	{
@@ -474,8 +474,8 @@ func checkLeadersOnLeaving(a *analyzer) {
 	}
 }
 
-// checkUnwritableMembers reports the PD members that completed no test write. PD's own health check passes for
-// them. The result is a warning, because PD still serves requests.
+// checkUnwritableMembers reports the PD members that fail PD's own health check, or pass it but completed no test
+// write. The result is a warning, because PD still serves requests.
 func checkUnwritableMembers(a *analyzer) {
 	if !a.MembersProbed {
 		a.skip("ebb did not run a test write")
@@ -492,6 +492,14 @@ func checkUnwritableMembers(a *analyzer) {
 
 	report(a.Unwritable, "{responds|respond}, but cannot write", "a test write was rejected, or timed out after a missed election")
 	report(a.WriteTimeouts, "completed no test write in time", "a timeout does not show whether a member is slow or has failed")
+
+	for _, m := range a.Health {
+		if !m.Healthy && !slices.Contains(a.Unwritable, m.Name) && !slices.Contains(a.WriteTimeouts, m.Name) {
+			a.report(warning, "PD member %s is not healthy", m.Name).
+				withEvidence("health: the member failed PD's own check").
+				withAdvice(a.command(advice.PDHealth).Advice())
+		}
+	}
 }
 
 // checkPDQuota reports a database of PD that is near the size at which etcd rejects all writes.
