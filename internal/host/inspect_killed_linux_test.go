@@ -138,6 +138,7 @@ func startStoreProcess(t *testing.T, mode, dir string) storeProcess {
 
 	d := hosttest.DeployedIn(dir)
 	d.Instance.Host, d.Instance.Ports = "127.0.77.1", []int{listener.Addr().(*net.TCPAddr).Port}
+	d.Instance.ListenHost = d.Instance.Host // other tests may use the same port at another address
 
 	return storeProcess{d, c.Process.Pid, socket}
 }
