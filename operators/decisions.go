@@ -175,7 +175,7 @@ var (
 	tombstoneNeeded = Decision{
 		Verdict:     Refuse,
 		Reason:      "tombstone-needed",
-		Text:        "its store became Tombstone too early, and Regions need its process",
+		Text:        "its store became Tombstone too early, and Regions may need its process",
 		Remediation: cluster.KeepProcess,
 	}
 

@@ -285,8 +285,19 @@ func hasSingleVoter(r *Region, stores Stores) bool {
 // ServesWithout reports whether a Region certainly survives if the process of a store is
 // stopped. The leader can be on that store, because PD ignores reports of a Tombstone
 // store. The other peers then elect a leader, unless only a witness has the last entries.
+//
+// The vote of a slow store never counts (see [Store.CanHang]), so the caller need not probe its writes.
 func ServesWithout(r *Region, id StoreID, stores Stores, now time.Time) bool {
-	v := EvaluateLoss(r, stores, map[StoreID]bool{id: true}, now)
+	lost := map[StoreID]bool{id: true}
+
+	for _, p := range r.Peers {
+		if s := stores[p.StoreID]; s != nil && s.CanHang(now) {
+			lost[s.ID] = true
+		}
+	}
+
+	v := EvaluateLoss(r, stores, lost, now)
+
 	return v.Answer == Yes || v.Reason == LossLeaderGone && !hasWitness(r)
 }
 
@@ -295,8 +306,8 @@ const (
 	StopProcess = "stop its process and keep its data; " +
 		"the other replicas then elect leaders, and PD removes the peers on it"
 	KeepOff     = "keep its host off: PD removes these replicas unless its scheduling is stopped"
-	KeepProcess = "keep its process running and keep its data, since Regions need it for their majority; " +
-		"start the stores of their other replicas"
+	KeepProcess = "keep its process running and keep its data, since Regions may need it for their majority; " +
+		"start the stores of their other replicas, and check the disks of slow stores"
 )
 
 // Advice returns the remediation for the store's process and data.
