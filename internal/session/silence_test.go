@@ -156,3 +156,39 @@ func TestSnapshotTellsSlowFromHungAndDead(t *testing.T) {
 		})
 	}
 }
+
+// Store 2 fails while ebb waits for the status port of store 3.
+func TestSnapshotShowsFailureDuringSlowProbe(t *testing.T) {
+	slow := func(s *cluster.Store) { s.SlowScore, s.WriteLatency = 100, new(time.Second) }
+
+	for name, fail := range map[string]func(*pdtest.PD){
+		"dead": func(pd *pdtest.PD) { pd.Silence(2, time.Minute) },
+		"hung": func(pd *pdtest.PD) { pd.EditStore(2, slow) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379"))
+				pd.AddStores(1, 2, 3)
+				time.Sleep(time.Hour) // the leader is no longer new
+				pd.EditStore(3, slow)
+
+				sess := openWithStatusPorts(t, pd, func(address string) string {
+					if address == "10.0.1.3:20180" && pdclient.Sleep(t.Context(), 14*time.Second) == nil {
+						fail(pd)
+					}
+
+					return fmt.Sprintln(statusapi.RaftLogWrites, 1)
+				})
+
+				snap, err := sess.Snapshot(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				if snap.Can(snap.Store(2), cluster.Vote) {
+					t.Error("the vote of store 2 still counts")
+				}
+			})
+		})
+	}
+}

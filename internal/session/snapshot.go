@@ -22,6 +22,10 @@ const (
 	// a stopped store as disconnected, 20 seconds after a heartbeat that can be as late as the second snapshot.
 	maxProbes = int(cluster.DisconnectedAfter/probeInterval) + 3
 
+	// The probes of a slow store can take minutes. After maxSnapshotAge, Snapshot checks that no store has failed
+	// in the meantime. If one has, Snapshot starts again, for at most snapshotAttempts in total.
+	maxSnapshotAge, snapshotAttempts = 5 * time.Second, 3
+
 	// A new PD leader has only the persisted heartbeats until each store sends its next one. A stable
 	// leader receives them long before heartbeatTimeout.
 	heartbeatInterval, heartbeatTimeout = 10 * time.Second, time.Minute
@@ -68,7 +72,42 @@ func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error 
 // received the heartbeats of the stores, and probes stores that are silent or may hang. Every command that
 // evaluates stores uses it, so that all report the same health for a store, and warn of an unfinished restore.
 func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
-	return sess.readSnapshot(ctx, true)
+	for attempt := 1; ; attempt++ {
+		began := sess.Env.Now()
+
+		snap, err := sess.readSnapshot(ctx, true)
+		if err != nil || sess.Env.Now().Sub(began) < maxSnapshotAge {
+			return snap, err
+		}
+
+		degraded, err := sess.findDegradedStores(ctx, snap)
+		if err != nil {
+			return nil, err
+		}
+
+		if len(degraded) == 0 || attempt == snapshotAttempts {
+			for _, s := range degraded {
+				s.MayHang = !s.Hangs // its health is unknown, so its vote must not count
+			}
+
+			return snap, nil
+		}
+	}
+}
+
+// findDegradedStores returns the live stores of snap that have become silent or slow since it was read.
+func (sess *Session) findDegradedStores(ctx context.Context, snap *cluster.Snapshot) ([]*cluster.Store, error) {
+	stores, now, err := sess.PD.Stores(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	current := cluster.IndexStores(stores)
+
+	return cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+		latest := current[s.ID]
+		return s.Live(snap.ReadAt) && (!latest.Live(now) || latest.CanHang(now) && !s.CanHang(snap.ReadAt))
+	}), nil
 }
 
 // SnapshotForDisplay is like [Session.Snapshot], but does not wait to find out whether the disks of slow stores hang.
