@@ -1,11 +1,13 @@
 package prune
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"ebb/internal/engine/job"
+	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
 	"ebb/internal/host/statusapi"
 )
@@ -65,5 +67,29 @@ func TestSlowHostNeedsNoPerson(t *testing.T) {
 				t.Errorf("postponed by %v; needs a person: %t", td.Postponed, td.needsPerson)
 			}
 		})
+	}
+}
+
+// The metrics of a drained store lag, so one timeout must not make its first response final.
+func TestLaggingMetricsAreReadAgainAfterTimeout(t *testing.T) {
+	p := newFixture(hosttest.NewBench(t))
+	p.Approved = true
+	p.PostponeAll = true
+
+	requests := 0
+	p.Status = func(context.Context, host.Runner, string) (*statusapi.StoreStatus, error) {
+		switch requests++; requests {
+		case 1:
+			return &statusapi.StoreStatus{Regions: 1}, nil
+		case 2:
+			return nil, statusapi.ErrSlow
+		}
+
+		return new(statusapi.StoreStatus), nil
+	}
+	p.prune()
+
+	if err := p.Teardowns[0].Postponed; err != nil || requests < 3 {
+		t.Errorf("postponed by %v after %d requests", err, requests)
 	}
 }

@@ -283,8 +283,8 @@ func (td *Teardown) mayHaveOtherProcess() bool {
 	return td.isForeign && (!td.isInTopology() || td.UsesForeignPD(td.facts))
 }
 
-// waitForEmptyStatus polls the status of the store's process until it reports no Regions, for at most
-// maxMetricLag. It returns the last response, or nil if there was none; isSlow then reports an open port.
+// waitForEmptyStatus polls the status of the store's process until it reports no Regions. Its pauses add up to at
+// most maxMetricLag. It returns the last response, or nil if there was none; isSlow then reports an open port.
 func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) (_ *statusapi.StoreStatus, isSlow bool) {
 	if td.Instance.StatusAddress == "" {
 		return nil, false
@@ -295,12 +295,19 @@ func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) 
 		return s, errors.Is(err, statusapi.ErrSlow)
 	}
 
+	hasTimedOut := false
+
 	for left := maxMetricLag; left > 0 && !isEmpty(s); left -= metricPollInterval {
 		if td.Site.Sleep(ctx, metricPollInterval) != nil {
 			break
 		}
 
 		next, err := td.planner.Status(ctx, runner, td.Instance.StatusAddress)
+		if errors.Is(err, statusapi.ErrSlow) && !hasTimedOut {
+			hasTimedOut = true
+			continue
+		}
+
 		if err != nil { // each further request could take its whole timeout
 			break
 		}
