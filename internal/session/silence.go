@@ -62,6 +62,10 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	}
 
 	live := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.Live(snap.ReadAt) })
+	if prompt := slices.DeleteFunc(slices.Clone(live), wasOverloaded); len(prompt) > 0 {
+		live = prompt // the others may not respond in time
+	}
+
 	stores := slices.Concat(silent, live[:min(len(live), maxControlStores)])
 
 	timeout := silenceProbeTimeout
