@@ -88,6 +88,8 @@ type Session struct {
 	dialTopology atomic.Pointer[topology.Topology]
 	// hasNotedUntested is set once noteUntested has run.
 	hasNotedUntested bool
+	// hasNotedSlowProbe is set once the user was told that status ports are slow.
+	hasNotedSlowProbe atomic.Bool
 	// isRestored is set while PD is known to await ebb pd resume.
 	isRestored atomic.Bool
 	// matchedStores is the number of stores when MatchAddresses last ran.

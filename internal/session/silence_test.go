@@ -72,12 +72,21 @@ func openWithReturningStore(t *testing.T, onProbe func()) *session.Session {
 	})
 }
 
+// noteCounter counts the notes for the user.
+type noteCounter struct {
+	session.Notifier
+	notes atomic.Int64
+}
+
+func (n *noteCounter) Note(string) { n.notes.Add(1) }
+
 // openWithStatusPorts opens a cluster whose status ports send the body that respond returns.
 func openWithStatusPorts(t *testing.T, pd *pdtest.PD, respond func(address string) string) *session.Session {
 	t.Helper()
 
 	env := newEnv(t)
 	env.Now, env.Sleep = time.Now, pdclient.Sleep
+	env.Notifier = new(noteCounter)
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Transport = pd
 		return pdclient.New(config)
@@ -161,9 +170,23 @@ func TestSnapshotTellsSlowFromHungAndDead(t *testing.T) {
 func TestSnapshotShowsFailureDuringSlowProbe(t *testing.T) {
 	slow := func(s *cluster.Store) { s.SlowScore, s.WriteLatency = 100, new(time.Second) }
 
-	for name, fail := range map[string]func(*pdtest.PD){
-		"dead": func(pd *pdtest.PD) { pd.Silence(2, time.Minute) },
-		"hung": func(pd *pdtest.PD) { pd.EditStore(2, slow) },
+	die := func(pd *pdtest.PD) { pd.Silence(2, time.Minute) }
+	recheck := func(sess *session.Session, ctx context.Context) (*cluster.Snapshot, error) {
+		snap, err := sess.PD.Snapshot(ctx)
+		if err != nil {
+			return nil, err
+		}
+
+		return snap, sess.ProbeWrites(ctx, snap)
+	}
+
+	for name, tt := range map[string]struct {
+		fail func(*pdtest.PD)
+		read func(*session.Session, context.Context) (*cluster.Snapshot, error)
+	}{
+		"dead":                  {die, (*session.Session).Snapshot},
+		"hung":                  {func(pd *pdtest.PD) { pd.EditStore(2, slow) }, (*session.Session).Snapshot},
+		"dead during a recheck": {die, recheck},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -174,21 +197,75 @@ func TestSnapshotShowsFailureDuringSlowProbe(t *testing.T) {
 
 				sess := openWithStatusPorts(t, pd, func(address string) string {
 					if address == "10.0.1.3:20180" && pdclient.Sleep(t.Context(), 14*time.Second) == nil {
-						fail(pd)
+						tt.fail(pd)
 					}
 
 					return fmt.Sprintln(statusapi.RaftLogWrites, 1)
 				})
 
-				snap, err := sess.Snapshot(t.Context())
+				snap, err := tt.read(sess, t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
 
-				if snap.Can(snap.Store(2), cluster.Vote) {
+				if s := snap.Store(2); snap.Can(s, cluster.Vote) && !snap.Has(s, cluster.MayHang) {
 					t.Error("the vote of store 2 still counts")
 				}
 			})
 		})
 	}
+}
+
+// PD's leader is new, so only the response of a live store shows that the silence of store 5 is no fault of PD.
+func TestDeadStoreIsComparedWithStoreThatIsNotOverloaded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379"))
+		pd.AddStores(1, 2, 3, 4, 5)
+		pd.Put(fmt.Sprintf("/pd/%d/leader", pd.ClusterID), []byte("pd-1"))
+		pd.Silence(5, time.Minute)
+
+		for _, id := range []cluster.StoreID{1, 2, 3} {
+			pd.EditStore(id, func(s *cluster.Store) { s.IsBusy = true })
+		}
+
+		sess := openWithStatusPorts(t, pd, func(address string) string {
+			if address != "10.0.1.4:20180" {
+				_ = pdclient.Sleep(t.Context(), time.Hour)
+			}
+
+			return ""
+		})
+
+		snap, err := sess.Snapshot(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if !snap.HasRecentElection || !snap.Has(snap.Store(5), cluster.Dead) {
+			t.Errorf("recent election: %t, doubt %q; want an election and a dead store", snap.HasRecentElection, snap.Store(5).Doubt)
+		}
+	})
+}
+
+func TestSlowProbesAreExplainedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379"))
+		pd.AddStores(1, 2, 3)
+		pd.EditStore(3, func(s *cluster.Store) { s.SlowScore, s.WriteLatency = 100, new(time.Second) })
+
+		sess := openWithStatusPorts(t, pd, func(string) string {
+			time.Sleep(5 * time.Second)
+			return fmt.Sprintln(statusapi.RaftLogWrites, time.Now().Unix())
+		})
+
+		for range 2 {
+			if _, err := sess.Snapshot(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		if got := sess.Env.Notifier.(*noteCounter).notes.Load(); got != 1 {
+			t.Errorf("got %d notes, want 1", got)
+		}
+	})
 }

@@ -76,38 +76,41 @@ func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 		began := sess.Env.Now()
 
 		snap, err := sess.readSnapshot(ctx, true)
-		if err != nil || sess.Env.Now().Sub(began) < maxSnapshotAge {
-			return snap, err
-		}
-
-		degraded, err := sess.findDegradedStores(ctx, snap)
 		if err != nil {
 			return nil, err
 		}
 
-		if len(degraded) == 0 || attempt == snapshotAttempts {
-			for _, s := range degraded {
-				s.MayHang = !s.Hangs // its health is unknown, so its vote must not count
-			}
-
+		if found, err := sess.markDegradedStores(ctx, snap, began); err != nil {
+			return nil, err
+		} else if !found || attempt == snapshotAttempts {
 			return snap, nil
 		}
 	}
 }
 
-// findDegradedStores returns the live stores of snap that have become silent or slow since it was read.
-func (sess *Session) findDegradedStores(ctx context.Context, snap *cluster.Snapshot) ([]*cluster.Store, error) {
+// markDegradedStores sets MayHang for the live stores of snap that have become silent or slow during probes that
+// started at began, so that their votes do not count. It reports whether there are any.
+func (sess *Session) markDegradedStores(ctx context.Context, snap *cluster.Snapshot, began time.Time) (bool, error) {
+	if sess.Env.Now().Sub(began) < maxSnapshotAge {
+		return false, nil
+	}
+
 	stores, now, err := sess.PD.Stores(ctx)
 	if err != nil {
-		return nil, err
+		return false, err
 	}
 
 	current := cluster.IndexStores(stores)
-
-	return cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+	degraded := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		latest := current[s.ID]
 		return s.Live(snap.ReadAt) && (!latest.Live(now) || latest.CanHang(now) && !s.CanHang(snap.ReadAt))
-	}), nil
+	})
+
+	for _, s := range degraded {
+		s.MayHang = !s.Hangs
+	}
+
+	return len(degraded) > 0, nil
 }
 
 // SnapshotForDisplay is like [Session.Snapshot], but does not wait to find out whether the disks of slow stores hang.

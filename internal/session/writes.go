@@ -14,6 +14,9 @@ import (
 // hangIntervals is the number of successive probe intervals without a write after which a disk counts as hung.
 const hangIntervals = 2
 
+// probeNoteDelay is how long the first reading of a probe may take before the user is told what ebb waits for.
+const probeNoteDelay = 2 * time.Second
+
 // errRestarted means that a counter has fallen: a restarted process counts from 0.
 var errRestarted = errors.New("the store has restarted")
 
@@ -27,16 +30,34 @@ type writeProbe struct {
 }
 
 // ProbeWrites checks on their status ports whether the slow stores in snap still write, and sets Hangs and MayHang.
+// MayHang is also set for a store that fails during a slow probe; an error means that PD could not be asked for those.
 // [Session.Snapshot] includes it.
-func (sess *Session) ProbeWrites(ctx context.Context, snap *cluster.Snapshot) {
+func (sess *Session) ProbeWrites(ctx context.Context, snap *cluster.Snapshot) error {
+	began := sess.Env.Now()
 	sess.probeWrites(ctx, snap, cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }))
+	_, err := sess.markDegradedStores(ctx, snap, began)
+
+	return err
 }
 
 func (sess *Session) probeWrites(ctx context.Context, snap *cluster.Snapshot, stores []*cluster.Store) []*writeProbe {
+	if len(stores) == 0 {
+		return nil
+	}
+
+	ids := cluster.StoreIDs(stores)
+	explanation := time.AfterFunc(probeNoteDelay, func() {
+		if !sess.Reopened && !sess.hasNotedSlowProbe.Swap(true) {
+			sess.Env.Notef("waiting for slow status ports, to check the writes of %s", cluster.StoresText(ids))
+		}
+	})
+
 	probes := parallel.Map(stores, func(s *cluster.Store) *writeProbe {
 		count, err := sess.Status.Counter(ctx, s.StatusAddress, statusapi.RaftLogWrites)
 		return &writeProbe{store: s, count: count, err: err}
 	})
+
+	explanation.Stop()
 
 	for range hangIntervals {
 		pending := lists.Where(probes, func(p *writeProbe) bool { return p.err == nil && !p.hasWritten })

@@ -46,7 +46,7 @@ func newFixture(b *hosttest.Bench) *fixture {
 		Dial:         func(_ context.Context, address string) host.PortState { return b.Ports[address] },
 		DialDirectly: func(_ context.Context, address string) host.PortState { return b.Ports[address] },
 		Losses:       f.losses,
-		ProbeWrites:  func(context.Context, *cluster.Snapshot) {},
+		ProbeWrites:  func(context.Context, *cluster.Snapshot) error { return nil },
 
 		RejectNewWarnings: func(findings []finding.Finding) []finding.Finding { return findings },
 		WithLock: func(ctx context.Context, do func(context.Context)) error {
@@ -377,7 +377,10 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 		{"the writes of a needed store become unknown before the stop", func(f *fixture) {
 			f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
 			f.Store.Hangs = true
-			f.ProbeWrites = func(_ context.Context, snap *cluster.Snapshot) { snap.Store(2).MayHang = true }
+			f.ProbeWrites = func(_ context.Context, snap *cluster.Snapshot) error {
+				snap.Store(2).MayHang = true
+				return nil
+			}
 		}, "ALIVE", "", "depend on slow stores"},
 		{"it was removed, and is back", func(f *fixture) {
 			*f.Store, f.Returned = clustertest.TiKV(4), map[cluster.StoreID]int{4: 0}

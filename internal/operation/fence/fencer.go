@@ -40,7 +40,7 @@ type Fencer struct {
 	// DialDirectly is like Dial, but does not try manage_host.
 	DialDirectly func(ctx context.Context, address string) host.PortState
 	// ProbeWrites marks the stores in a snapshot whose disks hang or may hang.
-	ProbeWrites func(ctx context.Context, snap *cluster.Snapshot)
+	ProbeWrites func(ctx context.Context, snap *cluster.Snapshot) error
 
 	// Hook is the name of the program that powers off unreachable machines, or empty. SwitchOff runs it.
 	Hook      string

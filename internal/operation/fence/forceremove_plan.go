@@ -290,7 +290,9 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 		return err
 	}
 
-	f.ProbeWrites(ctx, f.builder.Snap)
+	if err := f.ProbeWrites(ctx, f.builder.Snap); err != nil {
+		return err
+	}
 
 	losses := f.Losses(ctx, f.builder.Snap, f.builder.Plan.StoreIDs(), cluster.EvaluateLoss)
 	findings := losses.findings(advice.Text("start one of the dead stores"))

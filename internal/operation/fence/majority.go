@@ -101,6 +101,10 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 // returns the findings that forbid it. It refreshes the occupants of the machines in hooked first.
 func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*storeFence) []finding.Finding {
 	snap, err := f.Site.Request.PD.Snapshot(ctx)
+	if err == nil {
+		err = f.ProbeWrites(ctx, snap)
+	}
+
 	if err == nil && hooked != nil {
 		err = snap.Unread[cluster.FieldHealth] // needed to find the PD members on the machines
 	}
@@ -115,7 +119,6 @@ func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*storeFen
 		}}
 	}
 
-	f.ProbeWrites(ctx, snap)
 	f.findOccupants(ctx, snap, hooked)
 
 	return lists.Where(f.RejectNewWarnings(f.checkMajority(ctx, snap, fences)), func(found finding.Finding) bool {
