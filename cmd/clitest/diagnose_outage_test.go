@@ -102,7 +102,7 @@ func TestDiagnoseAnswersBeforeFrozenStore(t *testing.T) {
 	r := newOutageRun(t)
 
 	status := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		r.awaitNote("the disk of store 2 (10.0.1.2:20160) may hang")
+		r.awaitNote("store 2 (10.0.1.2:20160) is overloaded, or its disk may hang")
 		_, _ = w.Write([]byte("raft_engine_write_duration_seconds_count 7\n"))
 	}))
 	defer status.Close()

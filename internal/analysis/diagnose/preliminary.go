@@ -19,10 +19,8 @@ func HasFaultyStores(snap *cluster.Snapshot) bool {
 func Preliminary(ev *Evidence) (lines []string) {
 	a := newAnalyzer(ev)
 
-	for _, s := range a.all {
-		if s.CanHang(ev.ReadAt) {
-			lines = append(lines, "the disk of "+s.String()+" may hang: the store "+a.describeLoad(s))
-		}
+	if slow := a.all.filter(func(s *cluster.Store) bool { return s.CanHang(ev.ReadAt) }); slow != nil {
+		lines = append(lines, slow.format("%s {is|are} overloaded, or {its disk|their disks} may hang"))
 	}
 
 	var problems []string
