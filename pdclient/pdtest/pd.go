@@ -172,6 +172,9 @@ func Start(p Profile, opts ...Option) *PD {
 		opt(pd)
 	}
 
+	pd.mu.Lock() // the handlers read the list of members
+	defer pd.mu.Unlock()
+
 	for i := range pd.servers {
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			pd.serve(w, r, i)
