@@ -111,6 +111,11 @@ func (r *report) endTest(e event) {
 	switch e.Action {
 	case "pass":
 		r.passed++
+
+		// go test attributes a race report to the test that printed last, which may have passed.
+		if i := slices.Index(output, "WARNING: DATA RACE\n"); i >= 0 {
+			fmt.Fprint(r.out, strings.Join(output[i:], ""))
+		}
 	case "fail":
 		r.failed++
 		fmt.Fprint(r.out, strings.Join(output, ""))

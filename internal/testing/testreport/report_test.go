@@ -43,6 +43,12 @@ func TestSummarize(t *testing.T) {
 ` + failingPackage,
 		},
 		{
+			name: "race report in a passing test", wantOutput: "DATA RACE", wantErr: "failed",
+			events: `{"Action":"output","Package":"p","Test":"TestC","Output":"WARNING: DATA RACE\n"}
+{"Action":"pass","Package":"p","Test":"TestC"}
+` + failingPackage,
+		},
+		{
 			name: "timeout", wantOutput: "panic: test timed out\n", wantErr: "failed",
 			events: `{"Action":"output","Package":"p","Test":"TestC","Output":"panic: test timed out\n"}
 ` + failingPackage,
