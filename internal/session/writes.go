@@ -46,8 +46,9 @@ func (sess *Session) probeWrites(ctx context.Context, snap *cluster.Snapshot, st
 	}
 
 	ids := cluster.StoreIDs(stores)
+	isReopened := sess.Reopened // the timer can outlive this call
 	explanation := time.AfterFunc(probeNoteDelay, func() {
-		if !sess.Reopened && !sess.hasNotedSlowProbe.Swap(true) {
+		if !isReopened && !sess.hasNotedSlowProbe.Swap(true) {
 			sess.Env.Notef("waiting for slow status ports, to check the writes of %s", cluster.StoresText(ids))
 		}
 	})
