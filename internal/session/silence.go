@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/host"
+	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 )
@@ -62,7 +63,7 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	}
 
 	live := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.Live(snap.ReadAt) })
-	if prompt := slices.DeleteFunc(slices.Clone(live), wasOverloaded); len(prompt) > 0 {
+	if prompt := lists.Without(live, wasOverloaded); len(prompt) > 0 {
 		live = prompt // the others may not respond in time
 	}
 

@@ -369,8 +369,9 @@ func (q *JobRequest) setApproved() {
 	var entries []job.StoreSpec
 
 	for _, s := range q.stores() {
-		if i := slices.IndexFunc(q.jobsOf(s), q.mayContinueAll); i >= 0 {
-			q.Previous = q.jobsOf(s)[i]
+		jobs := q.jobsOf(s)
+		if i := slices.IndexFunc(jobs, q.mayContinueAll); i >= 0 {
+			q.Previous = jobs[i]
 			q.Approved = &q.Previous.Spec
 
 			break

@@ -130,8 +130,7 @@ func (td *Teardown) leaveFiles(obstacles []finding.Finding) {
 		td.AddFinding(finding.Warning, "host", summary+strings.TrimPrefix(first.Summary, td.name()+": "), first.Next, first.Evidence...)
 	}
 
-	// Conflicting evidence about the data does not show that the unit belongs to another store.
-	isReplaced := td.successor != nil || td.isForeign && (!td.isInTopology() || td.UsesForeignPD(td.facts))
+	isReplaced := td.successor != nil || td.hasForeignDeployment()
 
 	if hasUnit := td.facts == nil || td.facts.Unit.Exists(); hasUnit && !td.disablesUnit && !isReplaced {
 		td.AddFinding(finding.Warning, "unit", td.describeEnabledUnit(), advice.Advice{})

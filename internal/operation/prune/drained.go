@@ -273,13 +273,18 @@ func (td *Teardown) reportUnreadStatus(isSlow bool) {
 		advice.Text("allow this machine to reach "+cmp.Or(td.Instance.StatusAddress, "its status port")+otherwise))
 }
 
-// mayHaveOtherProcess reports whether a process at the store's address says nothing about the store. A conflict
-// alone does not show that, because values from PD can cause one.
+// mayHaveOtherProcess reports whether a process at the store's address says nothing about the store.
 func (td *Teardown) mayHaveOtherProcess() bool {
 	if td.facts == nil {
 		return !td.isInTopology()
 	}
 
+	return td.hasForeignDeployment()
+}
+
+// hasForeignDeployment reports whether the unit and its process belong to another store. Conflicting evidence about
+// the data alone does not show that, because values from PD can cause a conflict.
+func (td *Teardown) hasForeignDeployment() bool {
 	return td.isForeign && (!td.isInTopology() || td.UsesForeignPD(td.facts))
 }
 
