@@ -86,7 +86,7 @@ or label values. --redact=false keeps them, for use within your own team.
   ebb diagnose -u http://10.0.1.2:2379 --bundle bundle.json
 
   # List the causes found in a bundle
-  ebb diagnose --from bundle.json -o json --jq '.causes[] | .id'`,
+  ebb diagnose --from bundle.json -o json --jq '.causes[] | .name'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
 	}

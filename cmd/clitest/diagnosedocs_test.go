@@ -23,17 +23,17 @@ func TestCausePages(t *testing.T) {
 
 	known := map[string]bool{"README.md": true, "zh-CN": true}
 	for _, r := range diagnose.Catalog() {
-		name := filepath.Base(r.Doc())
+		name := r.Name + ".md"
 		known[name] = true
 
-		data, err := os.ReadFile("../../" + r.Doc())
+		data, err := os.ReadFile(filepath.Join(causesDir, name))
 		if err != nil {
 			t.Error(err)
 			continue
 		}
 
 		text := string(data)
-		if first, _, _ := strings.Cut(text, "\n"); first != fmt.Sprintf("# %s %s: %s", r.ID, r.Name, r.Title) {
+		if first, _, _ := strings.Cut(text, "\n"); first != fmt.Sprintf("# %s: %s", r.Name, r.Title) {
 			t.Errorf("%s: title %q, of the rule %q", name, first, r.Title)
 		}
 
@@ -50,7 +50,7 @@ func TestCausePages(t *testing.T) {
 			t.Errorf("%s: %d lines", name, n)
 		}
 
-		if line := fmt.Sprintf("| [%s](%s) | %s | ", r.ID, name, r.Title); !strings.Contains(string(index), line) {
+		if line := fmt.Sprintf("| [%s](%s) | %s | ", r.Name, name, r.Title); !strings.Contains(string(index), line) {
 			t.Errorf("README.md: has no row %q", line)
 		}
 	}
@@ -81,7 +81,7 @@ func TestCauseIndexListsTestCoverage(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, m := range regexp.MustCompile(`cause(?: |\(")([DP]\d\d)`).FindAllStringSubmatch(string(data), -1) {
+		for _, m := range regexp.MustCompile(`cause(?: |\(")([a-z-]+)`).FindAllStringSubmatch(string(data), -1) {
 			named[m[1]] = true
 		}
 	}
@@ -92,8 +92,8 @@ func TestCauseIndexListsTestCoverage(t *testing.T) {
 	}
 
 	for _, r := range diagnose.Catalog() {
-		if excused := strings.Contains(string(index), "\n- "+r.ID+": "); excused == named[r.ID] {
-			t.Errorf("%s: the playground has it: %t; README.md says why it cannot: %t", r.ID, named[r.ID], excused)
+		if excused := strings.Contains(string(index), "\n- `"+r.Name+"`: "); excused == named[r.Name] {
+			t.Errorf("%s: the playground has it: %t; README.md says why it cannot: %t", r.Name, named[r.Name], excused)
 		}
 	}
 }

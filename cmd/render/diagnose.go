@@ -139,7 +139,7 @@ func printChecks(o *ui.Output, rules []diagnose.CauseResult, all bool) {
 
 		seen[j.Reason] = true
 
-		o.Hang("  "+o.Paint(ui.Yellow, j.ID+" "+j.Name)+"  ", j.Reason)
+		o.Hang("  "+o.Paint(ui.Yellow, j.Name)+"  ", j.Reason)
 	}
 
 	if all {
@@ -151,7 +151,7 @@ func printChecks(o *ui.Output, rules []diagnose.CauseResult, all bool) {
 				text += ": " + j.Reason
 			}
 
-			o.Hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID), text)
+			o.Hang(fmt.Sprintf("  %-9s %-22s  ", j.Result, j.Name), text)
 		}
 	}
 }
@@ -160,7 +160,6 @@ func printChecks(o *ui.Output, rules []diagnose.CauseResult, all bool) {
 func Catalog(o *ui.Output, causes []diagnose.Cause) {
 	o.Table(lists.Map(causes, func(c diagnose.Cause) []ui.Cell {
 		return []ui.Cell{
-			ui.Text("ID", 0, c.ID),
 			ui.Text("Name", 0, c.Name),
 			ui.Text("Title", 0, c.Title).WithMinWidth(30),
 		}
@@ -186,7 +185,7 @@ func (c *Causes) Write(o *ui.Output) {
 	}
 
 	for i, cause := range c.Causes {
-		o.Hang("  ", fmt.Sprintf("%d. %s %s: %s", i+1, cause.ID, cause.Name, cause.Summary))
+		o.Hang("  ", fmt.Sprintf("%d. %s: %s", i+1, cause.Name, cause.Summary))
 
 		if !cause.Next.IsZero() {
 			o.Hang("     ", "next: "+cause.Hint())
@@ -197,13 +196,13 @@ func (c *Causes) Write(o *ui.Output) {
 // printCause prints a finding. If headline is set, it omits the summary, which the caller has already
 // printed.
 func printCause(o *ui.Output, c *finding.Finding, headline bool) {
-	name := "  " + o.Paint(causeStyles[c.Result], strings.TrimSpace(c.ID+" "+c.Name))
+	name := "  " + o.Paint(causeStyles[c.Result], c.Name)
 
 	o.Blank()
 
 	if !headline {
 		o.Hang(name+"  ", c.Summary)
-	} else if c.ID != "" { // a name without an ID has no documentation page, and would be mistaken for a statement
+	} else if c.Help != "" { // a name without a help topic would be mistaken for a statement
 		o.Printf("%s\n", name)
 	}
 
@@ -220,6 +219,10 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 
 	if c.Danger != "" && !c.Next.IsZero() {
 		o.Hang("    "+o.Paint(ui.Cyan, "risk")+"  ", c.Danger)
+	}
+
+	if c.Help != "" && c.Result != finding.Note {
+		o.Hang("    see   ", c.Help)
 	}
 }
 

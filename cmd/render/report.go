@@ -65,7 +65,7 @@ func describeStalls(s *report.ScaleIn) (lines []string) {
 			humanize.FormatDuration(stall.To.Sub(stall.From)))
 
 		for _, c := range stall.Causes {
-			text += ". " + c.ID + ": " + c.Sentence
+			text += ". " + c.Name + ": " + c.Sentence
 		}
 
 		lines = append(lines, ui.Clean(text))

@@ -22,7 +22,7 @@ func TestPageIsSelfContained(t *testing.T) {
 			Address:     evil,
 			Phase:       report.ScalingIn,
 			Stalled:     i == 2,
-			Causes:      []report.StallCause{{ID: "D03", Sentence: evil}},
+			Causes:      []report.StallCause{{Name: "add-peer-limit", Sentence: evil}},
 		})
 	}
 
@@ -38,7 +38,7 @@ func TestPageIsSelfContained(t *testing.T) {
 	for _, want := range []string{
 		PageMark,
 		"default-src 'none'",
-		"5 Regions stalled for 10s. D03: ",
+		"5 Regions stalled for 10s. add-peer-limit: ",
 		"2ms, max 3ms",
 		`d="M0.00 0.00h0L10.00 50.00L20.00 50.00M100.00 50.00h0"`,
 	} {

@@ -4,4 +4,4 @@
 #   $ ebb diagnose prod --jq "$(cat causes.jq)"
 .causes[]
 | select(.regions_blocked > 0 or (.name == "low-space" and .result == "problem"))
-| {id, name, regions_blocked, next}
+| {name, regions_blocked, next}

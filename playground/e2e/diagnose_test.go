@@ -18,8 +18,8 @@ type diagnosis struct {
 }
 
 type namedCause struct {
-	ID, Name, Result, Summary, Next string
-	Stores, Regions                 []uint64
+	Name, Result, Summary, Next string
+	Stores, Regions             []uint64
 }
 
 // diagnosis runs ebb diagnose, and checks that its exit code is that of its result.
@@ -36,8 +36,8 @@ func (h *harness) diagnose(args ...string) { h.diagnosis(args...) }
 // waitCause polls until diagnose reports a cause whose result matches a pattern. Without a pattern, the cause
 // must be the first problem. No other problem may be reported meanwhile, except those prefixed with "+".
 func (h *harness) waitCause(args ...string) {
-	id, result := args[0], "problem"
-	also := []string{"D37"} // stores with a fast clock miss a dead one before PD does
+	name, result := args[0], "problem"
+	also := []string{"partitioned-store"} // stores with a fast clock miss a dead one before PD does
 
 	for args = args[1:]; len(args) > 0 && args[0] != "-N"; args = args[1:] {
 		if other, ok := strings.CutPrefix(args[0], "+"); ok {
@@ -47,18 +47,18 @@ func (h *harness) waitCause(args ...string) {
 		}
 	}
 
-	await("diagnose names "+id, func() (named bool) {
+	await("diagnose names "+name, func() (named bool) {
 		first := true
 
 		for _, c := range h.diagnosis(args...).Causes {
-			meant := c.ID == id && regexp.MustCompile(result).MatchString(c.Result)
+			meant := c.Name == name && regexp.MustCompile(result).MatchString(c.Result)
 			if meant && !named && (first || result != "problem") {
 				h.named, named = c, true
 			}
 
 			if c.Result == "problem" {
-				want(meant || slices.Contains(also, c.ID), "%s is no problem here", c.ID)
-				first = first && c.ID == "D37"
+				want(meant || slices.Contains(also, c.Name), "%s is no problem here", c.Name)
+				first = first && c.Name == "partitioned-store"
 			}
 		}
 
@@ -149,7 +149,7 @@ func TestRaisedLimitsTakeEffect(t *testing.T) {
 	runOnPlayground(t, "--regions 120", func(h *harness) {
 		h.setStoreLimits("0.0001")
 		h.setOffline("1")
-		h.waitCause("D03")
+		h.waitCause("add-peer-limit")
 
 		h.setStoreLimits(unthrottledLimit)
 		h.scaleInAndWait("1")

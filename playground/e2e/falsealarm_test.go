@@ -407,7 +407,7 @@ func (u *disturber) wasPDFrozen(began time.Time) bool {
 func (u *disturber) falseAlarm(d diagnosis, began time.Time) string {
 	for _, c := range d.Causes {
 		if c.Result != "note" && !u.isRealCause(&c, began) {
-			return fmt.Sprintf("%s %s (%s): %s", c.ID, c.Name, c.Result, c.Summary)
+			return fmt.Sprintf("%s (%s): %s", c.Name, c.Result, c.Summary)
 		}
 	}
 
@@ -435,7 +435,7 @@ func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 		return slices.ContainsFunc(u.Fleet.Stores(), func(s store.StoreState) bool { return u.wasDown(s.ID, began) })
 	}
 
-	if c.ID == "P23" {
+	if c.Name == "pd-restarted" {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 
@@ -443,10 +443,10 @@ func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 	}
 
 	return len(c.Stores) > 0 && !slices.ContainsFunc(c.Stores, func(id uint64) bool {
-		switch c.ID {
-		case "D19", "D20", "D23":
+		switch c.Name {
+		case "dead-target", "dead-store", "process-failure":
 			return !u.wasDown(id, began)
-		case "D15", "D18":
+		case "remaining-leaders", "busy-targets":
 			return u.store(fmt.Sprint(id)).SlowScore == 1 && !u.wasDown(id, began) // it was slow when it ended
 		}
 

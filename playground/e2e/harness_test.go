@@ -389,7 +389,7 @@ func (h *harness) expectOutput(texts ...string) {
 
 // definitions are available to all jq programs.
 const definitions = `
-	def cause($id): first(.causes[] | select(.id == $id)) // null;
+	def cause($name): first(.causes[] | select(.name == $name)) // null;
 	def refused($check): any(.. | objects; .name == $check and .result == "problem");
 	def events($type): map(select(.type == $type) | .[$type]);
 	def store($id): .stores[] | select(.id == $id);

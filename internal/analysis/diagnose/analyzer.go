@@ -57,11 +57,11 @@ func (a *analyzer) markInconclusive(reason string) {
 	a.current.Reason = reason
 
 	f := finding.Finding{
-		ID:       a.current.ID,
 		Name:     a.current.Name,
 		Summary:  "could not check that " + a.current.stage.requirement,
 		Evidence: []string{reason},
 		Variant:  finding.Inconclusive,
+		Help:     a.current.Help(),
 	}
 
 	switch {
@@ -97,7 +97,7 @@ func (a *analyzer) rankFindings() {
 		hasEffect := a.stalled || a.started && !f.cause.stage.slows
 
 		switch {
-		case blocked && f.ID == standstillID:
+		case blocked && f.Name == standstillName:
 			f.Result = note
 		case a.isTransient(f) && a.planned == nil && !a.stalled:
 			f.Result = note
@@ -266,7 +266,7 @@ func (a *analyzer) isMostRegions(regions int) bool {
 // fault of a store is reported.
 func (a *analyzer) unreported(stores storeList) storeList {
 	for _, f := range a.found {
-		if f.Result == problem || f.ID == a.current.ID {
+		if f.Result == problem || f.Name == a.current.Name {
 			stores = stores.without(a.stores(f.Stores...))
 		}
 	}

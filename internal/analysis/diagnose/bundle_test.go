@@ -115,7 +115,7 @@ func TestRedactionKeepsTheCauses(t *testing.T) {
 
 	causes := func(ev *Evidence) (text string) {
 		for _, f := range Run(ev).Causes {
-			text += fmt.Sprintln(f.ID, f.Result, f.Blocked, f.Regions)
+			text += fmt.Sprintln(f.Name, f.Result, f.Blocked, f.Regions)
 		}
 
 		return text

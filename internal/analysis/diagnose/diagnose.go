@@ -67,7 +67,7 @@ type Report struct {
 	// Stuck lists manual moves that restart PD's scheduling after it has stalled with nothing blocking it.
 	Stuck []Transfer `json:"stuck_moves,omitempty"`
 
-	// Rules holds the result of every cause, sorted by ID.
+	// Rules holds the result of every cause, sorted by name.
 	Rules []CauseResult `json:"rules"`
 
 	// Tracks holds the progress history of each store being scaled in.
@@ -114,7 +114,7 @@ func Run(ev *Evidence) *Report {
 
 	for _, st := range stages {
 		for _, c := range st.causes {
-			results[c.ID] = a.evaluate(st, c)
+			results[c.Name] = a.evaluate(st, c)
 		}
 	}
 
@@ -133,10 +133,10 @@ func Run(ev *Evidence) *Report {
 	}
 
 	for _, c := range Catalog() {
-		r.Rules = append(r.Rules, *results[c.ID])
+		r.Rules = append(r.Rules, *results[c.Name])
 	}
 
-	if len(r.Causes) > 0 && r.Causes[0].ID == standstillID {
+	if len(r.Causes) > 0 && r.Causes[0].Name == standstillName {
 		r.Stuck = a.unblockingMoves()
 	}
 
@@ -156,7 +156,7 @@ func compareSeverity(a, b finding.Result) int {
 // IsBlocking reports whether a finding keeps Regions on the stores being scaled in. Other findings do not
 // explain a stall.
 func IsBlocking(c *finding.Finding) bool {
-	return (c.Result >= warning || c.Name == UnconfirmedName) && (c.Blocked > 0 || c.ID == standstillID)
+	return (c.Result >= warning || c.Name == UnconfirmedName) && (c.Blocked > 0 || c.Name == standstillName)
 }
 
 // asPreflight converts the finding to a preflight check. A scale-in can be canceled until the store is
@@ -190,12 +190,13 @@ func (r *Report) PreflightChecks() []finding.Finding {
 
 // asFinding returns the finding for a cause that was ruled out or was inconclusive.
 func (j *CauseResult) asFinding() finding.Finding {
-	f := finding.Finding{ID: j.ID, Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
+	f := finding.Finding{Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
 	if j.Result == undecided {
 		f.Result, f.Variant = undecided, finding.Inconclusive
 		f.Summary = "could not check " + j.Name
 		f.Evidence = []string{j.Reason}
 		f.Next = retryAdvice
+		f.Help = j.Help()
 	}
 
 	return f

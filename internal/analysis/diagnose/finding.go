@@ -29,9 +29,8 @@ type findingBuilder struct {
 // report adds a finding for the current cause.
 func (a *analyzer) report(result finding.Result, format string, args ...any) *findingBuilder {
 	f := &findingBuilder{cause: a.current}
-	f.ID = a.current.ID
 	f.Name = a.current.Name
-	f.Doc = a.current.Doc()
+	f.Help = a.current.Help()
 	f.Result = result
 	f.Summary = fmt.Sprintf(format, args...)
 

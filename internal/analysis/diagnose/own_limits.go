@@ -11,7 +11,7 @@ import (
 
 const (
 	// OwnLimitName is the name of the cause for store limits of ebb.
-	OwnLimitName = "own-limit"
+	OwnLimitName = "ebb-store-limit"
 	// UnwantedLimit is the variant of its findings for a limit that any command which changes a store restores.
 	UnwantedLimit = "unwanted"
 )

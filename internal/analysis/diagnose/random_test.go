@@ -57,7 +57,7 @@ func TestBlockedRegionsAlwaysYieldProblem(t *testing.T) {
 		for _, f := range r.Causes {
 			if f.Result == finding.Problem && !f.Next.IsZero() {
 				stay -= f.Blocked
-				seen[f.ID]++
+				seen[f.Name]++
 			}
 		}
 

@@ -60,48 +60,48 @@ func TestPreflightChecks(t *testing.T) {
 		given("a peer too many", `ok`, addRegionOn(5, 1, 2, 3)),
 		given("half done for a moment", `ok`, addRegionOn(5, 1, 2, 3), lastRegionInJointState),
 		given("others restart", `ok`, singleRegionOn(5, 1, 2), noHeartbeatFor(30*second, 3, 4)),
-		given("another is dead", `ok D20 warning`, singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 4)),
-		given("all are busy", `ok D18 warning`, busyStores(1, 2, 3, 4)),
-		given("an early Tombstone", `ok D22 warning`, tombstoneStore8, addRegionOn(8, 1, 2)),
-		given("no list for the machine count", `ok D40 warning $`, store2OnHost1, regionListFails(1)),
+		given("another is dead", `ok dead-store warning`, singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 4)),
+		given("all are busy", `ok busy-targets warning`, busyStores(1, 2, 3, 4)),
+		given("an early Tombstone", `ok early-tombstone warning`, tombstoneStore8, addRegionOn(8, 1, 2)),
+		given("no list for the machine count", `ok shared-machine warning $`, store2OnHost1, regionListFails(1)),
 		given("another leaves too", `ok`, offlineStores(6), addRegionOn(6, 1, 2), lastRegionLeaderless),
 
-		given("halted", `problem D13`+stuck, schedulingHalted),
-		given("no operators", `problem P07`+stuck, operatorLimit(0)),
-		given("paused", `problem P16`+stuck, pausedCheckers("rule")),
-		given("a recovery", `problem D21`+stuck, unsafeRecoveryRunning),
-		given("no store may lead", `problem D12`+stuck, evictLeaderOn(1, 2, 3, 4), leadersOnOfflineStore),
-		given("an unknown store, without rules", `problem D07`+stuck, noRules, addRegionOn(99, 1, 5)),
-		given("no leader", `problem D02`+stuck, lastRegionLeaderless),
-		given("a forced store was never heard", `problem.* D02`+stuck, singleRegionOn(4, 5, 1),
+		given("halted", `problem scheduling-halted`+stuck, schedulingHalted),
+		given("no operators", `problem replica-schedule-limit`+stuck, operatorLimit(0)),
+		given("paused", `problem checker-paused`+stuck, pausedCheckers("rule")),
+		given("a recovery", `problem unsafe-recovery`+stuck, unsafeRecoveryRunning),
+		given("no store may lead", `problem evict-leader`+stuck, evictLeaderOn(1, 2, 3, 4), leadersOnOfflineStore),
+		given("an unknown store, without rules", `problem orphan-peers`+stuck, noRules, addRegionOn(99, 1, 5)),
+		given("no leader", `problem no-leader-or-majority`+stuck, lastRegionLeaderless),
+		given("a forced store was never heard", `problem.* no-leader-or-majority`+stuck, singleRegionOn(4, 5, 1),
 			editLastRegion(func(r *cluster.Region) { r.Leader = r.Peers[2] }),
 			offlineStores(4), forceDeletedStores(4), noHeartbeatEver(4), noHeartbeatFor(hour, 5)),
-		given("a majority is not known, and others are lost", `problem D02`+stuck, singleRegionOn(5, 1, 1), addRegionOn(2, 3, 4),
+		given("a majority is not known, and others are lost", `problem no-leader-or-majority`+stuck, singleRegionOn(5, 1, 1), addRegionOn(2, 3, 4),
 			noHeartbeatFor(hour, 2, 3)),
-		given("half done for minutes", `problem D16`+stuck, singleRegionOn(5, 1, 2), lastRegionInJointState, runningOperator(75*second, "")),
-		given("too few stores", `problem D01`+stuck, singleRegionOn(5, 1, 2), withoutStores(3, 4)),
-		given("too many leave", `problem D11`+stuck, singleRegionOn(5, 1, 2), withoutStores(3), offlineStores(4)),
-		given("isolation", `problem D14`+stuck, isolatedZones("ababc")),
-		given("the others are dead", `problem D20`+stuck, singleRegionOn(5, 1, 2), noHeartbeatFor(2*minute, 3, 4)),
-		given("full", `problem D10 problem low-space`, spareBytes(1<<20, 1, 2, 3, 4)),
-		given("another takes the room", `problem D10 problem low-space`, spareBytes(5<<30/4, 1, 2, 3, 4), offlineStores(6), func(f *fakePD) {
+		given("half done for minutes", `problem stuck-conf-change`+stuck, singleRegionOn(5, 1, 2), lastRegionInJointState, runningOperator(75*second, "")),
+		given("too few stores", `problem not-enough-stores`+stuck, singleRegionOn(5, 1, 2), withoutStores(3, 4)),
+		given("too many leave", `problem concurrent-scale-in`+stuck, singleRegionOn(5, 1, 2), withoutStores(3), offlineStores(4)),
+		given("isolation", `problem labels-or-isolation`+stuck, isolatedZones("ababc")),
+		given("the others are dead", `problem dead-store`+stuck, singleRegionOn(5, 1, 2), noHeartbeatFor(2*minute, 3, 4)),
+		given("full", `problem low-space problem low-space`, spareBytes(1<<20, 1, 2, 3, 4)),
+		given("another takes the room", `problem low-space problem low-space`, spareBytes(5<<30/4, 1, 2, 3, 4), offlineStores(6), func(f *fakePD) {
 			for range 30 { // 40 Regions would fit, and 70 do not
 				f.addRegion(6, 1, 2)
 			}
 		}),
 
-		given("it hardly fits", `unknown D10 unknown low-space`, spareBytes(1<<30, 1, 2, 3, 4)),
-		given("a gap, and others are lost", `unknown D02 warning .* D02 unknown stuck-regions$`, singleRegionOn(5, 1, 4),
+		given("it hardly fits", `unknown low-space unknown low-space`, spareBytes(1<<30, 1, 2, 3, 4)),
+		given("a gap, and others are lost", `unknown no-leader-or-majority warning .* no-leader-or-majority unknown stuck-regions$`, singleRegionOn(5, 1, 4),
 			addRegionOn(2, 3, 4), storeLabel("a", "b", 6),
 			noHeartbeatFor(hour, 2, 3), keyRangeGap),
-		given("no list of another that leaves", `unknown D02 unknown stuck-regions$`, offlineStores(6), regionListFails(6)),
-		given("the list breaks off", `unknown D02 unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
+		given("no list of another that leaves", `unknown no-leader-or-majority unknown stuck-regions$`, offlineStores(6), regionListFails(6)),
+		given("the list breaks off", `unknown no-leader-or-majority unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
 	} {
 		list := Run(newHealthyCluster(5, 40).collect(t, append(e.edits, plannedScaleIn(5))...)).PreflightChecks()
 		got := finding.Verdict(list).String()
 		for _, f := range list {
 			if f.Result != finding.OK {
-				got += fmt.Sprint(" ", f.ID, " ", f.Result, " ", f.Risk)
+				got += fmt.Sprint(" ", f.Name, " ", f.Result, " ", f.Risk)
 			}
 		}
 
@@ -114,7 +114,7 @@ func TestPreflightChecks(t *testing.T) {
 func TestLimitsThatStopOneStoreRefuseTheNext(t *testing.T) {
 	asked := func(f *fakePD) { f.subjects = []id{4, 5} }
 	list := Run(newHealthyCluster(5, 40).collect(t, singleRegionOn(5, 1, 2), noProgress, addPeerLimit(0.001, 1, 2, 3, 4), asked)).PreflightChecks()
-	if f := list[0]; f.ID != "D03" || f.Result != finding.Problem || f.Risk != RiskStuckRegions {
+	if f := list[0]; f.Name != "add-peer-limit" || f.Result != finding.Problem || f.Risk != RiskStuckRegions {
 		t.Errorf("the first finding is %+v", f)
 	}
 }
@@ -149,7 +149,7 @@ func TestStoreThatJoinsDuringTheDiagnosisHasNoOrphans(t *testing.T) {
 	}
 
 	for _, f := range Run(newHealthyCluster(5, 40).collect(t, addRegionOn(1, 2, 99), joins)).Causes {
-		if f.ID == "D07" {
+		if f.Name == "orphan-peers" {
 			t.Errorf("got the finding %q", f.Summary)
 		}
 	}

@@ -9,16 +9,15 @@ import (
 
 // Cause is a store condition or a reason why Regions are blocked at a scheduling stage.
 type Cause struct {
-	ID    string `json:"id"`
 	Name  string `json:"name"`
 	Title string `json:"title"`
 
 	check func(*analyzer)
 }
 
-// Doc returns the path of the cause's documentation, relative to the repository root.
-func (c *Cause) Doc() string {
-	return "docs/causes/" + c.ID + "-" + c.Name + ".md"
+// Help returns the command that prints the cause's page in docs/causes.
+func (c *Cause) Help() string {
+	return "ebb help " + c.Name
 }
 
 // stage is a scheduling stage: a requirement for PD to move a Region, and the causes that violate it.
@@ -41,21 +40,21 @@ var stages = []*stage{&storeConditions, &schedulingStage, &regionStage, &targetS
 // harmfulCauses endanger data or availability and outrank other causes. The worst is last.
 var harmfulCauses = []string{
 	"no-leader-or-majority",
-	"forced-too-early",
+	"early-force-delete",
 	"hanging-disk",
 	"early-tombstone",
 	"unsafe-recovery",
-	"removed-store-back",
+	"rejoined-store",
 }
 
-// Catalog returns all causes sorted by ID.
+// Catalog returns all causes sorted by name.
 func Catalog() (all []Cause) {
 	for _, st := range stages {
 		all = append(all, st.causes...)
 	}
 
 	slices.SortFunc(all, func(a, b Cause) int {
-		return cmp.Compare(a.ID, b.ID)
+		return cmp.Compare(a.Name, b.Name)
 	})
 
 	return all

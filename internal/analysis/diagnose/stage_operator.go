@@ -18,23 +18,21 @@ var operatorStage = stage{
 	needs:       []cluster.Field{fieldOperators},
 	causes: []Cause{
 		{
-			ID:    "D19",
 			Name:  "dead-target",
 			Title: "Operators are waiting for an unresponsive store",
 			check: checkFutileOperators,
 		},
 		{
-			ID:    standstillID,
-			Name:  "slow-operators",
+			Name:  standstillName,
 			Title: "Operators do not finish",
 			check: checkStall,
 		},
 	},
 }
 
-// standstillID identifies the last cause, which is the fallback when a scale-in has stalled and no earlier
+// standstillName identifies the last cause, which is the fallback when a scale-in has stalled and no earlier
 // stage explains why.
-const standstillID = "P20"
+const standstillName = "slow-operators"
 
 // checkFutileOperators reports operators waiting for an unresponsive store. They block their Regions until
 // they time out after 10 to 30 minutes (pd#11143).

@@ -20,25 +20,21 @@ var regionStage = stage{
 	needs:       []cluster.Field{FieldRegions, FieldRegionGaps},
 	causes: []Cause{
 		{
-			ID:    "D02",
 			Name:  "no-leader-or-majority",
 			Title: "Regions without a leader or a live majority",
 			check: checkUnavailableRegions,
 		},
 		{
-			ID:    "D07",
 			Name:  "orphan-peers",
 			Title: "Regions have peers on a store that PD has no record of",
 			check: checkOrphanPeers,
 		},
 		{
-			ID:    "D16",
-			Name:  "stuck-change",
+			Name:  "stuck-conf-change",
 			Title: "A membership change does not finish",
 			check: checkStuckChanges,
 		},
 		{
-			ID:    "D39",
 			Name:  "too-few-replicas",
 			Title: "Regions have fewer replicas than a placement rule requires",
 			check: checkUnderReplicated,

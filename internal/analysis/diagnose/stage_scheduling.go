@@ -15,43 +15,36 @@ var schedulingStage = stage{
 	refuses:     true,
 	causes: []Cause{
 		{
-			ID:    "D21",
 			Name:  "unsafe-recovery",
 			Title: "An unsafe recovery is running",
 			check: checkUnsafeRecovery,
 		},
 		{
-			ID:    "D47",
 			Name:  "no-scheduling-server",
 			Title: "No scheduling server is running",
 			check: checkSchedulingServers,
 		},
 		{
-			ID:    "D13",
 			Name:  "scheduling-halted",
 			Title: "PD's scheduling is halted",
 			check: checkSchedulingHalted,
 		},
 		{
-			ID:    "P16",
 			Name:  "checker-paused",
 			Title: "A PD checker is paused",
 			check: checkPausedCheckers,
 		},
 		{
-			ID:    "P07",
 			Name:  "replica-schedule-limit",
 			Title: "PD runs too few operators concurrently",
 			check: checkReplicaLimit,
 		},
 		{
-			ID:    "D31",
-			Name:  "replacing-off",
+			Name:  "replacement-disabled",
 			Title: "PD does not replace replicas on Offline stores",
 			check: checkReplaceOffline,
 		},
 		{
-			ID:    "D32",
 			Name:  "schedule-denied",
 			Title: "Scheduling is denied for some key ranges",
 			check: checkScheduleDenied,

@@ -21,43 +21,36 @@ var speedStage = stage{
 	needs:       []cluster.Field{FieldRegions, cluster.FieldSchedule},
 	causes: []Cause{
 		{
-			ID:    "D03",
 			Name:  "add-peer-limit",
 			Title: "Store limits restrict the speed",
 			check: checkAddPeerLimit,
 		},
 		{
-			ID:    "P06",
 			Name:  "remove-peer-limit",
 			Title: "The remove-peer limit of a store being scaled in was lowered",
 			check: checkRemovePeerLimit,
 		},
 		{
-			ID:    "D27",
 			Name:  "surplus-peers",
 			Title: "A store must first remove surplus peers",
 			check: checkSurplusPeers,
 		},
 		{
-			ID:    "P08",
-			Name:  "old-limits",
+			Name:  "legacy-limits",
 			Title: "Settings from before PD 5.3 slow down the scale-in",
 			check: checkOldDefaults,
 		},
 		{
-			ID:    "D17",
-			Name:  "big-regions",
+			Name:  "large-regions",
 			Title: "Large Regions are slow to move",
 			check: checkBigRegions,
 		},
 		{
-			ID:    "P12",
 			Name:  "down-peers",
 			Title: "Regions have peers that are down",
 			check: checkDownPeers,
 		},
 		{
-			ID:    "P23",
 			Name:  "pd-restarted",
 			Title: "PD has just started",
 			check: checkPDRestarted,

@@ -29,73 +29,61 @@ var targetStage = stage{
 	needs:       targetNeeds,
 	causes: []Cause{
 		{
-			ID:    "D01",
 			Name:  "not-enough-stores",
 			Title: "Too few stores remain for a placement rule",
 			check: checkTooFewStores,
 		},
 		{
-			ID:    "D11",
-			Name:  "several-leaving",
+			Name:  "concurrent-scale-in",
 			Title: "Too many stores are being scaled in concurrently",
 			check: checkNoTarget,
 		},
 		{
-			ID:    "D04",
 			Name:  "tiflash-replicas",
 			Title: "Too few TiFlash stores remain for a table's replicas",
 			check: checkNoTarget,
 		},
 		{
-			ID:    "D14",
 			Name:  "labels-or-isolation",
 			Title: "No store has the labels or location that a rule requires",
 			check: checkNoTarget,
 		},
 		{
-			ID:    "D26",
 			Name:  unmatchedRuleCause,
 			Title: "A placement rule matches no store",
 			check: checkUnmatchedRules,
 		},
 		{
-			ID:    "D20",
 			Name:  "dead-store",
 			Title: "A store is dead",
 			check: checkSilentStores,
 		},
 		{
-			ID:    "D10",
 			Name:  "low-space",
 			Title: "Stores are low on space",
 			check: checkFullStores,
 		},
 		{
-			ID:    "D18",
 			Name:  "busy-targets",
 			Title: "Regions are waiting for busy stores",
 			check: checkBusyStores,
 		},
 		{
-			ID:    "D12",
 			Name:  "evict-leader",
 			Title: "Remaining stores accept no leaders",
 			check: checkEvictLeader,
 		},
 		{
-			ID:    "D25",
 			Name:  "refused-by-pd",
 			Title: "PD refuses to take the stores offline",
 			check: checkRefusedByPD,
 		},
 		{
-			ID:    "D49",
 			Name:  "wrong-engine-target",
 			Title: "PD can move TiKV replicas to a store of another engine",
 			check: checkWrongEngineTargets,
 		},
 		{
-			ID:    "D28",
 			Name:  "unused-stores",
 			Title: "New stores will receive no Regions",
 			check: checkUnusedStores,
@@ -124,11 +112,11 @@ func (a *analyzer) causeOf(h placement.BlockedRegions) string {
 		return "busy-targets"
 	case h.Filter == placement.Removing.String() &&
 		a.filterByAbility(cluster.Vote, a.stores(h.Targets...)) != nil:
-		return "several-leaving"
+		return "concurrent-scale-in"
 	case a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
 		return "tiflash-replicas"
 	case len(a.keepStoreAdvice(h, h.Missing)) >= max(1, h.Missing):
-		return "several-leaving"
+		return "concurrent-scale-in"
 	case slices.ContainsFunc(a.staying.withEngine(a.engineFor(h)), func(s *cluster.Store) bool {
 		return !a.ruleFor(h).Accepts(s)
 	}):
@@ -340,7 +328,7 @@ func checkRefusedByPD(a *analyzer) {
 
 	reported := slices.ContainsFunc(a.found, func(f *findingBuilder) bool {
 		return f.Result == problem &&
-			(f.Name == "not-enough-stores" || f.Name == "several-leaving")
+			(f.Name == "not-enough-stores" || f.Name == "concurrent-scale-in")
 	})
 
 	replicas := a.replication.MaxReplicas

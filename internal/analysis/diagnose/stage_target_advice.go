@@ -113,7 +113,7 @@ func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string
 
 	f.withAdviceText(a.addTargetAdvice(h, 1, false) + humanize.PluralWord(n, "", " (each new store counts as one)"))
 
-	if a.causeOf(h) == "several-leaving" {
+	if a.causeOf(h) == "concurrent-scale-in" {
 		leaving := len(a.all.withEngine(engine).without(a.staying).without(a.all.filter((*cluster.Store).Gone)))
 
 		return fmt.Sprint(leaving, " ", engine.Name(),

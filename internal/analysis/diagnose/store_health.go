@@ -154,7 +154,7 @@ func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
 }
 
 // nonVotingCauses are the names of the causes that prevent a store from voting.
-var nonVotingCauses = []string{"hanging-disk", "process-state", "cut-off-store"}
+var nonVotingCauses = []string{"hanging-disk", "process-failure", "partitioned-store"}
 
 // checkFullStores reports Regions blocked by a full store, data that does not fit, and stores that are low
 // on space.

@@ -35,9 +35,6 @@ const Inconclusive = "inconclusive"
 
 // Finding is the result of one check.
 type Finding struct {
-	// ID identifies the documentation page of the check, such as "D10". It is empty for the checks of
-	// commands that delete data.
-	ID string `json:"id,omitempty"`
 	// Name is the stable name of the check, such as "low-space".
 	Name   string `json:"name"`
 	Result Result `json:"result"`
@@ -58,8 +55,9 @@ type Finding struct {
 	Risk string `json:"risk,omitempty"`
 	// Accepted is set if the user has accepted the risk. Result does not change.
 	Accepted bool `json:"accepted,omitempty"`
-	// Doc is the documentation page of the check, or "".
-	Doc string `json:"doc,omitempty"`
+	// Help is the command that explains the cause, such as "ebb help low-space". It is empty if the check has no
+	// help topic.
+	Help string `json:"help,omitempty"`
 
 	// Variant distinguishes the dangers that one check can report. It is part of the Key, which is stored
 	// with an approval, so it must stay stable.

@@ -36,7 +36,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 			": the cause can be overload or a hanging disk")
 	}
 
-	findings := diagnose.Check(inv.Snapshot, inv.Flags, "cut-off-store", "low-space", "invalid-address")
+	findings := diagnose.Check(inv.Snapshot, inv.Flags, "partitioned-store", "low-space", "invalid-address")
 
 	processes := diagnose.ExplainSilentStores(diagnose.ProcessesOfDeadStores(snap, inv.Hosts), "")
 

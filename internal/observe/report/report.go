@@ -48,7 +48,7 @@ const (
 
 // StallCause is a reason why the Regions of a store do not move.
 type StallCause struct {
-	ID       string `json:"id"`
+	Name     string `json:"name"`
 	Sentence string `json:"sentence,omitempty"`
 }
 

@@ -91,7 +91,7 @@ func (s *Sampler) ObserveLatency(stores []cluster.Store, at time.Time) {
 // ObserveDiagnosis keeps the likeliest causes of a stall for the store's next sample.
 func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
 	for _, c := range diagnose.TopBlockingCauses(found) {
-		s.causes[id] = append(s.causes[id], report.StallCause{ID: c.ID, Sentence: c.Summary})
+		s.causes[id] = append(s.causes[id], report.StallCause{Name: c.Name, Sentence: c.Summary})
 	}
 }
 

@@ -210,7 +210,7 @@ func (c *Choice) rank(scenarios []*Scenario) {
 		for _, f := range scenario.Findings {
 			// A warning counts as common if its cause is, even if the summary differs.
 			if !slices.ContainsFunc(c.Common, func(common finding.Finding) bool {
-				return common.ID == f.ID && (f.Result == finding.Warning || common.Summary == f.Summary)
+				return common.Help == f.Help && (f.Result == finding.Warning || common.Summary == f.Summary)
 			}) {
 				scenario.Objection = cmp.Or(scenario.Objection, f.Summary)
 			}
@@ -237,7 +237,7 @@ func (c *Choice) findCommon(scenarios []*Scenario) {
 	for _, scenario := range scenarios {
 		for _, f := range scenario.Findings {
 			found[f.Summary]++
-			if f.ID != "" && found[f.Summary] == len(scenarios)/2+1 {
+			if f.Help != "" && found[f.Summary] == len(scenarios)/2+1 {
 				f.Stores = change.IDsOf(scenario.Stores)
 				c.Common = append(c.Common, f)
 			}

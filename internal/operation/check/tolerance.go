@@ -28,7 +28,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 	}
 
 	mislabelled := slices.IndexFunc(report.Causes, func(c finding.Finding) bool {
-		return c.Name == "one-machine"
+		return c.Name == "shared-machine"
 	})
 
 	for _, e := range forecast.Exposed {
@@ -49,7 +49,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 		case mislabelled < 0:
 			f.Next = advice.Text("add a store on another host")
 		default:
-			f.ID, f.Doc = report.Causes[mislabelled].ID, report.Causes[mislabelled].Doc
+			f.Help = report.Causes[mislabelled].Help
 			f.Next = advice.Text("correct the labels first, so that PD can isolate the replicas")
 		}
 	}

@@ -23,7 +23,7 @@ func FourStores() *cluster.Snapshot {
 // PassedDiagnosis returns a diagnosis in which every check passed.
 func PassedDiagnosis() *diagnose.Report {
 	return &diagnose.Report{Rules: []diagnose.CauseResult{
-		{Cause: diagnose.Cause{ID: "D01", Name: "not-enough-stores"}, Result: finding.OK},
+		{Cause: diagnose.Cause{Name: "not-enough-stores"}, Result: finding.OK},
 	}}
 }
 
