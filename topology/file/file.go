@@ -82,9 +82,24 @@ func Load(path string) (*File, error) {
 
 	if t.Meta && filepath.Base(resolved) == metaName && filepath.Base(filepath.Dir(dir)) == "clusters" {
 		f.clusterDir = dir
+		t.ClusterName = findClusterName(dir)
 	}
 
 	return f, nil
+}
+
+// findClusterName returns the name by which tiup finds the cluster in dir. It returns "" for a directory outside
+// tiup's home, because a tiup command with that name could change another cluster.
+func findClusterName(dir string) string {
+	name := filepath.Base(dir)
+	given, givenErr := os.Stat(dir)
+	known, knownErr := os.Stat(filepath.Join(clustersDir("cluster"), name))
+
+	if givenErr != nil || knownErr != nil || !os.SameFile(given, known) {
+		return ""
+	}
+
+	return name
 }
 
 // LoadCluster reads the meta.yaml of a cluster that tiup manages from this machine. If tiup has no such

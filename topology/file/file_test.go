@@ -246,13 +246,24 @@ func TestTiupCluster(t *testing.T) {
 			t.Errorf("%s: backup %s, key %s, %v", name, backup, f.SSHKey, err)
 		}
 
-		if name == "prod" && (f.Topology.ClusterName != name || f.TLS.Key != prod+"tls/client.pem") {
+		if f.Topology.ClusterName != "prod" || name == "prod" && f.TLS.Key != prod+"tls/client.pem" {
 			t.Errorf("%+v", f)
 		}
 
 		if f.clusterDir = f.Path; f.CheckScaleOut() == nil {
 			t.Error("a directory that cannot be read has no lock")
 		}
+	}
+}
+
+// For tiup, the name of a cluster in another home means no cluster, or another one.
+func TestClusterOutsideTiupHomeHasNoName(t *testing.T) {
+	chdirTempHome(t)
+	write(t, prod+"meta.yaml", sample)
+	write(t, "copy/clusters/prod/meta.yaml", sample)
+
+	if name := load(t, "copy/clusters/prod/meta.yaml").Topology.ClusterName; name != "" {
+		t.Errorf("the copy has the name %q", name)
 	}
 }
 
