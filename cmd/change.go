@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -92,7 +93,8 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 	if len(o.nodes) == 0 && o.picker != nil && !o.canPickStores(env) {
 		return failure.InvalidInput.New(
 			"no node specified",
-			"select nodes with -N, as listed by ebb display; see "+c.CommandPath()+" --help",
+			fmt.Sprintf("select nodes with -N, as listed by %v; see %s --help",
+				advice.Display.On(o.adviceArgs(env, args)), c.CommandPath()),
 		)
 	}
 
@@ -187,7 +189,7 @@ func (o *changeOptions) resolveNodeNames(ctx context.Context, env *Env, sess *se
 
 	eligible := sess.FilterNodes(o.picker.isEligible)
 	if len(eligible) == 0 {
-		return nil, o.picker.emptyError(env)
+		return nil, o.picker.emptyError(env, sess)
 	}
 
 	return pickNodes(ctx, env, sess, o.picker.question, eligible)

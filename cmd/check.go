@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
@@ -95,7 +96,7 @@ second question, and the exit status reflects that one.` +
 			case opts.pick < 1 || named && c.Flags().Changed("pick"):
 				return failure.InvalidInput.New(
 					"--pick must be at least 1, and cannot be used with -N or --zone",
-					"for example: ebb check prod --pick 3",
+					"for example: "+advice.Check.On(opts.adviceArgs(env, args)).With(advice.Pick(3)).String(),
 				)
 			case opts.lost && !named:
 				return failure.InvalidInput.New("--lost requires -N or --zone", "select the stores whose loss you want to check")
@@ -242,7 +243,8 @@ func (o *checkOptions) selectNodes(sess *session.Session, names []string) ([]top
 		if value == "" || len(inZone) == 0 {
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("no store has the label %s", zone),
-				"use LABEL=VALUE, such as --zone zone=eu-1; to list the labels: ebb display --wide",
+				"use LABEL=VALUE, such as --zone zone=eu-1; to list the labels: "+
+					advice.Display.On(sess.Flags).With(advice.Wide).String(),
 			)
 		}
 
@@ -256,7 +258,7 @@ func (o *checkOptions) selectNodes(sess *session.Session, names []string) ([]top
 func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.Session) error {
 	nodes := sess.FilterNodes(scaleInPicker.isEligible)
 	if len(nodes) == 0 {
-		return scaleInPicker.emptyError(env)
+		return scaleInPicker.emptyError(env, sess)
 	}
 
 	choice, err := check.RankStores(ctx, sess, nodes, check.RankOptions{MaxSetSize: o.pick, All: o.verbose || o.isJSON()})

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/session"
@@ -21,9 +22,11 @@ type storePicker struct {
 	question string
 	// isEligible reports whether the store belongs in the list. now is PD's time.
 	isEligible func(s *cluster.Store, now time.Time) bool
-	// emptyMessage, emptyHint and emptyKind form the error for an empty list.
+	// emptyMessage, emptyHint and emptyKind form the error for an empty list. The command of emptyAction ends
+	// the hint.
 	emptyMessage string
 	emptyHint    string
+	emptyAction  advice.Action
 	emptyKind    failure.Kind
 }
 
@@ -32,7 +35,8 @@ var (
 		question:     "Which stores do you want to scale in?",
 		isEligible:   func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Up },
 		emptyMessage: "no store is Up",
-		emptyHint:    "see ebb display",
+		emptyHint:    "see",
+		emptyAction:  advice.Display,
 		emptyKind:    failure.Refused,
 	}
 	cancelPicker = &storePicker{
@@ -52,7 +56,8 @@ func newSilentStorePicker(verb string) *storePicker {
 		question:     "Which stores do you want to " + verb + "?",
 		isEligible:   (*cluster.Store).Silent,
 		emptyMessage: "nothing to " + verb + ": no store has stopped sending heartbeats",
-		emptyHint:    "take running stores offline with ebb scale-in",
+		emptyHint:    "take running stores offline with",
+		emptyAction:  advice.ScaleIn,
 		emptyKind:    failure.Refused,
 	}
 }
@@ -89,13 +94,13 @@ func pickNodes(
 }
 
 // emptyError returns the result of a command that has no eligible store.
-func (c *storePicker) emptyError(env *Env) error {
+func (c *storePicker) emptyError(env *Env, sess *session.Session) error {
 	if c.emptyKind == failure.None {
 		fmt.Fprintln(env.Streams.Err, c.emptyMessage)
 		return failure.None.New(c.emptyMessage, "")
 	}
 
-	return c.emptyKind.New(c.emptyMessage, c.emptyHint)
+	return c.emptyKind.New(c.emptyMessage, c.emptyHint+" "+c.emptyAction.On(sess.Flags).String())
 }
 
 // formatNodeOptions returns one aligned line per node, omitting empty columns. Every node must have a

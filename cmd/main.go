@@ -88,7 +88,7 @@ func Run(ctx context.Context, env *Env, args []string) ExitCode {
 
 	// Honor -o json even if the command line could not be parsed.
 	flags, _, _ := strings.Cut(strings.Join(args, " "), " -- ")
-	env.printError(err, code, env.wantsJSON() || code == ExitUsage && jsonFlag.MatchString(flags))
+	env.printError(addPDCommand(env, err), code, env.wantsJSON() || code == ExitUsage && jsonFlag.MatchString(flags))
 
 	return code
 }

@@ -3,11 +3,13 @@ package cmd
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/cli/ui"
@@ -88,7 +90,7 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 	})
 
 	if h.Name == "no-quorum" {
-		env.printMessage(kindNote, "if all PDs have lost their data: ebb pd restore %s", sess.Flags)
+		env.printMessage(kindNote, "if all PDs have lost their data: %v", advice.PDRestore.On(sess.Flags))
 	}
 
 	return errors.Join(err, o.silenceError(resultError(h.Result, "pd health: "+h.Summary, h.Hint())))
@@ -116,4 +118,26 @@ func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
 		failure.WithHint(errors.New(h.Evidence[0]), h.Recovery),
 		failure.WithHint(err, h.Hint()), // replaces the hint of err
 	)
+}
+
+// addPDCommand adds the command that goes with a hint of pdclient, which knows no commands of ebb.
+func addPDCommand(env *Env, err error) error {
+	sess := env.lastSession.Load()
+	hints := failure.Hints(err)
+
+	status, hasStatusHint := errors.AsType[*pdclient.StatusError](err)
+	hasStatusHint = hasStatusHint && slices.Contains(hints, status.Hint())
+
+	unreachable, hasUnreachableHint := errors.AsType[*pdclient.UnreachableError](err)
+	hasUnreachableHint = hasUnreachableHint && slices.Contains(hints, unreachable.Hint())
+
+	switch {
+	case sess == nil:
+	case hasStatusHint && errors.Is(status, pdclient.ErrNoSpace):
+		return failure.AddHint(err, "to do that: "+advice.PDDefrag.On(sess.Flags).String())
+	case hasUnreachableHint, hasStatusHint && errors.Is(status, pdclient.ErrNoLeader):
+		return failure.AddHint(err, "to test each PD member: "+advice.PDHealth.On(sess.Flags).String())
+	}
+
+	return err
 }

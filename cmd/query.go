@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/jq"
@@ -108,7 +109,8 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 		if id, err = strconv.ParseUint(args[last], 10, 64); id == 0 || err != nil {
 			return failure.InvalidInput.Wrap(
 				fmt.Errorf("%q is not a valid %s ID", args[last], q.noun),
-				"put a positive number after the cluster name; to look up an address, use ebb display -N ADDRESS",
+				"put a positive number after the cluster name; to look up an address, use "+
+					advice.Display.On(q.adviceArgs(env, args[:last])).WithNodes("ADDRESS").String(),
 			)
 		}
 
@@ -189,12 +191,13 @@ func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *sess
 	case errors.Is(err, pdclient.ErrNotFound):
 		return failure.WithHint(
 			fmt.Errorf("store %d not found in PD: %w", id, err),
-			"PD may have removed its Tombstone record; to list the store IDs: ebb display "+sess.Flags,
+			"PD may have removed its Tombstone record; to list the store IDs: "+advice.Display.On(sess.Flags).String(),
 		)
 	case errors.Is(err, pdclient.ErrPanicked) && q.noun == "Region":
 		return failure.WithHint(
 			fmt.Errorf("read Region %d: this version of PD panics on a Region that has no leader", id),
-			fmt.Sprintf("search the full list instead: ebb region %s --jq '.regions[] | select(.id == %d)'", sess.Flags, id),
+			"search the full list instead: "+
+				advice.Region.On(sess.Flags).With(advice.JQ(fmt.Sprintf(".regions[] | select(.id == %d)", id))).String(),
 		)
 	case err != nil:
 		return err

@@ -78,6 +78,12 @@ func withDefaultCluster(env *Env, s session.Options, args ...string) session.Opt
 	return s
 }
 
+// adviceArgs returns the arguments that select the cluster in a hint, for a command that has no session yet.
+func (s *clusterOptions) adviceArgs(env *Env, args []string) string {
+	selected := withDefaultCluster(env, s.Options, args...)
+	return selected.Flags()
+}
+
 // open opens the cluster without sending a request. It stores the defaults that it used in s.
 func (s *clusterOptions) open(env *Env, args []string) (*session.Session, error) {
 	s.Options = withDefaultCluster(env, s.Options, args...)

@@ -143,7 +143,7 @@ var otherPorts = map[string]string{
 // Hint names the mistake in an endpoint if the error or the port shows it.
 func (e *UnreachableError) Hint() string {
 	if errors.Is(e, ErrNoLeader) {
-		return "PD responds but has no leader; to find the cause: ebb pd health"
+		return "PD responds but has no leader; check that a majority of its members are running"
 	}
 
 	for _, t := range e.Tries {
@@ -174,8 +174,7 @@ func (e *UnreachableError) Hint() string {
 		}
 	}
 
-	return "check the PD address, the network, and the TLS files if PD uses TLS; " +
-		"ebb pd health tests each member"
+	return "check the PD address, the network, and the TLS files if PD uses TLS"
 }
 
 // StatusError is a response from PD with a status other than 2xx.
@@ -283,9 +282,9 @@ func (e *StatusError) Hint() string {
 	case strings.HasPrefix(e.Message, "need to clean up TTL first"): // no code: see server/api/config.go
 		return "another tool (a backup or an import) set this temporarily; wait until the setting expires"
 	case errors.Is(e, ErrNoLeader):
-		return "PD has no leader; to find the cause: ebb pd health"
+		return "PD has no leader; check that a majority of its members are running"
 	case errors.Is(e, ErrNoSpace):
-		return "PD's database is full; to shrink it and clear the alarm: ebb pd defrag"
+		return "PD's database is full; compact and defragment it, then clear the alarm"
 	case e.Status == http.StatusTooManyRequests:
 		return "PD is rate limiting this request; wait and retry"
 	case e.Status/100 == 3:

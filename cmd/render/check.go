@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/cli/ui"
@@ -69,7 +70,7 @@ func printNext(o *ui.Output, stores []change.PlannedStore, topologyErr error, vi
 		return
 	}
 
-	o.Hang("", "Next (asks for confirmation): ebb scale-in "+view.Cluster+" -N "+joinStoreIDs(stores))
+	o.Hang("", "Next (asks for confirmation): "+advice.ScaleIn.On(view.Cluster, storeIDs(stores)...).String())
 }
 
 // Loss prints the consequences of losing the stores now.
@@ -148,7 +149,7 @@ func Choice(o *ui.Output, c *check.Choice, size int, view change.View) {
 	}
 
 	if len(also) > 0 {
-		o.Hang("      ", fmt.Sprint("Details: ebb check ", view.Cluster, " -N ", also[0].Stores[0]))
+		o.Hang("      ", "Details: "+advice.Check.On(view.Cluster, also[0].Stores[0]).String())
 	}
 
 	if len(c.Best) > 0 {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/cli/ui"
 	"ebb/internal/migration/tune"
@@ -22,7 +23,7 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	printForecast(o, plan.Stores, plan.Forecast, plan.View,
 		"until the "+are+" Tombstone:",
-		"ebb cancel-offline"+storeArgs(plan))
+		advice.CancelOffline.On(plan.View.Cluster, storeIDs(plan.Stores)...).String())
 
 	text := "The scale-in is already running."
 	if slices.ContainsFunc(pending, isOfflineStep) {

@@ -105,9 +105,8 @@ func formatPlannedStores(stores []change.PlannedStore) string {
 	return fmt.Sprintf("store %d (%s, %s)", s.ID, s.Address, kind)
 }
 
-// joinStoreIDs formats stores as a value for -N.
-func joinStoreIDs(stores []change.PlannedStore) string {
-	return humanize.Join(change.IDsOf(stores), ",")
+func storeIDs(stores []change.PlannedStore) []cluster.StoreID {
+	return lists.Map(stores, func(s change.PlannedStore) cluster.StoreID { return s.ID })
 }
 
 // trimStoreName removes the store's name from the start of a sentence, for output that has already named
@@ -257,28 +256,19 @@ func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		}
 	}
 
-	printUndo(o, plan, undo)
+	printUndo(o, undo)
 }
 
 // printUndo prints how to undo a plan.
-func printUndo(o *ui.Output, plan *change.Plan, undo []string) {
+func printUndo(o *ui.Output, undo []string) {
 	if slices.Contains(undo, change.NoUndo) { // one irreversible step makes the whole plan irreversible
 		o.Printf("This cannot be undone.\n")
 		return
 	}
 
 	for _, how := range undo {
-		if plan.Command == change.OpCancelOffline {
-			how += storeArgs(plan)
-		}
-
 		o.Hang("Undo: ", how)
 	}
-}
-
-// storeArgs returns the arguments that select the cluster and the stores of a plan, with a leading space.
-func storeArgs(plan *change.Plan) string {
-	return " " + plan.View.Cluster + " -N " + joinStoreIDs(plan.Stores)
 }
 
 // Outcome prints the result of one step.

@@ -56,7 +56,7 @@ var adviceExemptions = []struct {
 	{regexp.MustCompile(`[Ii]f (it|the host) comes back: COMMAND`), "it is for the time when the host is reachable again"},
 	{regexp.MustCompile(`when they are back, run: COMMAND`), "it is for the time when PD knows all Regions again"},
 	{regexp.MustCompile(`^hint: to resume: COMMAND`), "it repeats a command after its failure has been fixed"},
-	{regexp.MustCompile(`^Undo: COMMAND`), "it is for the time after the change"},
+	{regexp.MustCompile(`(^Undo: |"undo": ?")COMMAND`), "it is for the time after the change"},
 	{regexp.MustCompile(`^ {14}COMMAND$`), "a plan offers it until the store is Tombstone, which the same run awaits"},
 	{regexp.MustCompile(`if all PDs have lost their data: COMMAND`), "its condition does not hold"},
 }

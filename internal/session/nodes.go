@@ -32,7 +32,7 @@ func (sess *Session) FindNodes(names []string) ([]topology.Node, error) {
 func (sess *Session) SelectNodes(match *topology.Match, names []string) ([]topology.Node, error) {
 	nodes, err := match.Select(names)
 	if err != nil && len(failure.Hints(err)) == 0 {
-		err = failure.WithHint(err, fmt.Sprintf("to list the nodes and their store IDs: ebb display %s", sess.Flags))
+		err = failure.WithHint(err, "to list the nodes and their store IDs: "+advice.Display.On(sess.Flags).String())
 	}
 
 	return nodes, err

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
 	"ebb/internal/host/statusapi"
 	"ebb/internal/state"
@@ -217,7 +218,7 @@ func (o *Options) loadTopology() (f *file.File, err error) {
 	switch invalid, isInvalid := errors.AsType[*file.InvalidError](err); {
 	case isInvalid:
 		return nil, damagedTopologyError(err, invalid.Path,
-			"correct the file; to see the cluster without it: ebb display -u http://HOST:2379")
+			"correct the file; to see the cluster without it: "+advice.Display.On("-u http://HOST:2379").String())
 	case o.TopologyPath != "" && errors.Is(err, fs.ErrNotExist):
 		return nil, failure.InvalidInput.Wrap(err, "-t takes a file; specify a tiup cluster by name, without -t")
 	case err != nil:
@@ -241,7 +242,7 @@ func damagedTopologyError(err error, path, hint string) error {
 	}
 
 	return errors.Join(
-		failure.InvalidInput.Wrap(err, "to see the cluster without the file: ebb display "+pd),
+		failure.InvalidInput.Wrap(err, "to see the cluster without the file: "+advice.Display.On(pd).String()),
 		failure.InvalidInput.Wrap(
 			fmt.Errorf("its latest backup is from %s and does not include later changes",
 				written.Format("2006-01-02 15:04")),
@@ -279,7 +280,7 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 	case remembered != id:
 		other := fmt.Errorf("its ID is %d, but %s belongs to cluster %d", id, sess.File.Path, remembered)
 		hint := fmt.Sprintf("check the PD addresses; if the topology now describes cluster %d, "+
-			"confirm that once: ebb display %s --cluster-id %d", id, sess.Flags, id)
+			"confirm that once: %v", id, advice.Display.On(sess.Flags).With(advice.ClusterID(id)))
 
 		if o.Mutating {
 			return failure.Refused.Wrap(other, hint)

@@ -187,6 +187,7 @@ var (
 	DryRun         = Option{prefix: "--dry-run"}
 	EvictLeader    = Option{prefix: "--evict-leader"}
 	AnyTime        = Option{prefix: "--window=none"}
+	Help           = Option{prefix: "--help"}
 	IncludeWait    = Option{prefix: "--include-wait"}
 	KeepData       = Option{prefix: "--keep-data"}
 	KeepMonitoring = Option{prefix: "--keep-monitoring"}
@@ -195,6 +196,7 @@ var (
 	ThenPrune      = Option{prefix: "--prune"}
 	Tune           = Option{prefix: "--tune"}
 	Wait           = Option{prefix: "--wait"}
+	Wide           = Option{prefix: "--wide"}
 	Yes            = Option{prefix: "--yes"}
 )
 
@@ -202,6 +204,15 @@ var (
 func AcceptRisk(risks ...string) Option {
 	return Option{"--accept-risk=", strings.Join(risks, ","), true}
 }
+
+// Bundle returns the option with which diagnose saves its evidence to a file.
+func Bundle(file string) Option { return Option{"--bundle ", file, true} }
+
+// JQ returns the option that filters the output with a jq program.
+func JQ(program string) Option { return Option{"--jq ", program, true} }
+
+// Pick returns the option with which check ranks sets of n stores.
+func Pick(n int) Option { return Option{"--pick ", strconv.Itoa(n), true} }
 
 // ConfirmDir returns the option that confirms a directory, given as HOST:/PATH, for deletion.
 func ConfirmDir(hostDir string) Option { return Option{"--confirm-dir ", hostDir, true} }

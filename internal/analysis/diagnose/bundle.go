@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -17,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/text/validate"
 )
 
@@ -42,7 +42,7 @@ func Import(r io.Reader) (*Evidence, error) {
 	case err != nil:
 		return nil, err
 	case ev.Snapshot == nil || ev.Forecast == nil:
-		return nil, errors.New("the file was not written by ebb diagnose --bundle FILE")
+		return nil, fmt.Errorf("the file was not written by %v", advice.Diagnose.On("").With(advice.Bundle("FILE")))
 	}
 
 	return validateEvidence(&ev)

@@ -88,7 +88,7 @@ func (p *Pass) HaltReturned(ctx context.Context, stores Stores) {
 	r.update(stores, func(s *Store) {
 		if err != nil || mark == r.restoreMark || s.cancelled {
 			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s),
-				advice.New("%v shows who cancelled it", advice.Audit.On("")).Line()))
+				advice.New("%v shows who cancelled it", advice.Audit.On(p.Session.Flags)).Line()))
 
 			return
 		}

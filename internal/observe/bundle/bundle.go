@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/failure"
 )
@@ -38,7 +39,7 @@ func Read(path string) (*diagnose.Evidence, error) {
 	if err != nil {
 		return nil, failure.InvalidInput.Wrap(
 			fmt.Errorf("read bundle %s: %w", path, err),
-			"create one with ebb diagnose --bundle FILE",
+			"create one with "+advice.Diagnose.On("").With(advice.Bundle("FILE")).String(),
 		)
 	}
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/observe/pdprobe"
 	"ebb/internal/observe/storeprobe"
@@ -66,7 +67,7 @@ func ReportPreliminary(
 
 	wg.Go(func() {
 		if line := pdprobe.DescribeOutage(ctx, sess); line != "" {
-			reportFault(line + "; details: ebb pd health " + sess.Flags)
+			reportFault(line + "; details: " + advice.PDHealth.On(sess.Flags).String())
 		}
 	})
 

@@ -47,16 +47,17 @@ func (inv *Inventory) describeConditions() (notes []string) {
 	}
 
 	if notes != nil {
-		notes[len(notes)-1] += ". Details: ebb diagnose " + inv.Flags
+		notes[len(notes)-1] += ". Details: " + advice.Diagnose.On(inv.Flags).String()
 	}
 
 	for _, name := range inv.Probe.Unwritable {
-		notes = append(notes, "PD member "+name+" responds, but cannot write. Details: ebb pd health "+inv.Flags)
+		notes = append(notes, "PD member "+name+" responds, but cannot write. "+
+			"Details: "+advice.PDHealth.On(inv.Flags).String())
 	}
 
 	for _, name := range inv.Probe.Unreachable {
 		notes = append(notes, "ebb could not reach PD member "+name+", which PD shows as healthy. "+
-			"Details: ebb pd health "+inv.Flags)
+			"Details: "+advice.PDHealth.On(inv.Flags).String())
 	}
 
 	if unasked := diagnose.DescribeInspectionErrors(inv.Hosts); unasked != "" {
@@ -87,13 +88,12 @@ func (inv *Inventory) describeProgress() string {
 		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, "Region") + " migrated"
 	}
 
-	verb := "watch"
+	action := advice.Watch
 	if r := inv.Leaving.Report; r != nil && len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
-		verb = "diagnose"
+		action = advice.Diagnose
 	}
 
-	return fmt.Sprintf("scale-in of %s: %s. Details: ebb %s %s",
-		cluster.StoresText(stores), how, verb, inv.Flags)
+	return fmt.Sprintf("scale-in of %s: %s. Details: %v", cluster.StoresText(stores), how, action.On(inv.Flags))
 }
 
 // describeDrift returns one note for each kind of difference between the topology and PD.
@@ -147,11 +147,12 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 		return "Tombstone: NODES. To delete their data and services: " + advice.Prune.On(inv.Flags).String()
 
 	case in != nil && s.Leaving() && !marked && byTiup:
-		return "Offline in PD, but not marked offline in the topology: NODES. Run ebb scale-in to add the mark"
+		return "Offline in PD, but not marked offline in the topology: NODES. " +
+			"To add the mark: " + advice.ScaleIn.On(inv.Flags).WithNodes(n.Name()).String()
 
 	case marked && !s.Leaving():
 		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
-			"To remove the mark: ebb cancel-offline " + inv.Flags + " -N " + n.Name()
+			"To remove the mark: " + advice.CancelOffline.On(inv.Flags).WithNodes(n.Name()).String()
 
 	case in != nil || inv.Topology == nil:
 

@@ -48,7 +48,7 @@ func buildPlan(
 			Kind:    change.StepSetUp,
 			StoreID: s.ID,
 			Done:    s.State == cluster.Up,
-			Undo:    "ebb scale-in",
+			Undo:    p.Command(advice.ScaleIn).String(),
 			Text:    fmt.Sprintf("set %s Up; it will keep its remaining Regions", s.Name()),
 			Do:      preflight.StepFunc(req.PD.SetStoreUp, s.ID),
 		})

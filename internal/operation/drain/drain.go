@@ -178,7 +178,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluste
 		case progress.PhaseCameBack:
 			p.HaltReturned(ctx, stores)
 		case progress.PhaseEarlyTombstone:
-			p.Halt(earlyTombstoneError(e.Store), stores)
+			p.Halt(earlyTombstoneError(p.Session, e.Store), stores)
 		}
 
 		if e.Type == progress.EventStalled || e.Type == progress.EventMoving || e.Type == progress.EventUnpaused { // the causes have changed
@@ -206,13 +206,13 @@ func (m *Monitor) observeLimits(own *limits.State) {
 func (m *Monitor) requestDiagnosis() { m.nextDiagnosis = time.Time{} }
 
 // earlyTombstoneError returns the error for a store that is gone while Regions still have a peer on it.
-func earlyTombstoneError(w *progress.StoreWatch) error {
+func earlyTombstoneError(sess *session.Session, w *progress.StoreWatch) error {
 	if w.State == "" {
 		regions := humanize.PluralWithVerb(w.Regions, "Region", "still has", "still have")
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
 
 		return failure.Refused.Wrap(err,
-			advice.New("keep its data; %v shows what to do with each peer", advice.Orphans.On("")).Line())
+			advice.New("keep its data; %v shows what to do with each peer", advice.Orphans.On(sess.Flags)).Line())
 	}
 
 	err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))

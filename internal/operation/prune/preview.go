@@ -30,7 +30,8 @@ func (pr *Pruner) Preview(
 		if s.Node.Instance == nil && !s.HasLeft() && pr.Request.Deletes {
 			return nil, nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("%s is not in the topology, so ebb cannot determine which data --prune would delete", s.Node.Name()),
-				"scale it in without --prune; then run ebb prune, which searches the host for the data")
+				fmt.Sprintf("scale it in without --prune; then run %v, which searches the host for the data",
+					advice.Prune.On(p.Session.Flags, s.ID)))
 		}
 	}
 

@@ -33,7 +33,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 			Kind:    change.StepSetOffline,
 			StoreID: s.ID,
 			Text:    "set " + s.Name() + " Offline",
-			Undo:    "ebb cancel-offline, until it is Tombstone",
+			Undo:    p.Command(advice.CancelOffline).String() + ", until it is Tombstone",
 			Done:    s.State == cluster.Offline,
 			Do:      preflight.StepFunc(req.PD.DeleteStore, s.ID),
 		})
@@ -94,7 +94,7 @@ func (p *planner) addEvictLeader(s *change.PlannedStore) {
 		Kind:    change.StepEvictLeader,
 		StoreID: s.ID,
 		Done:    s.EvictLeader,
-		Undo:    "ebb cancel-offline; the entry is removed automatically when the store is Tombstone",
+		Undo:    p.Command(advice.CancelOffline).String() + "; the entry is removed automatically when the store is Tombstone",
 		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
 		Recheck: func(context.Context) error {
 			if now := p.Snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
@@ -90,7 +92,7 @@ func (p *Builder) AddOfflineMark(offline bool) {
 		return
 	}
 
-	kind, verb, undo := change.StepMarkOffline, "mark as offline", "ebb cancel-offline"
+	kind, verb, undo := change.StepMarkOffline, "mark as offline", p.Command(advice.CancelOffline).String()
 	if !offline {
 		kind, verb, undo = change.StepUnmarkOffline, "remove the offline mark", ""
 	}
@@ -103,4 +105,10 @@ func (p *Builder) AddOfflineMark(offline bool) {
 		Text:  verb + ": " + humanize.Plural(len(nodes), "node") + " in " + change.TopologyName(p.Plan.Topology),
 		Do:    func(context.Context) (string, error) { return p.Request.Editor.MarkOffline(nodes, offline) },
 	})
+}
+
+// Command returns the command that runs an action on all stores of the plan.
+func (p *Builder) Command(action advice.Action) advice.Command {
+	ids := lists.Map(p.Plan.Stores, func(s change.PlannedStore) cluster.StoreID { return s.ID })
+	return action.On(p.Request.Cluster, ids...)
 }
