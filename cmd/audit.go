@@ -6,24 +6,39 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"ebb/cmd/render"
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/cli/ui"
+	"ebb/internal/failure"
 	"ebb/internal/observe/audit"
 	"ebb/internal/observe/jobview"
+	"ebb/internal/observe/report"
+	"ebb/internal/observe/sampling"
+	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
+
+type auditOptions struct {
+	selection
+	outputOptions
+	since string
+	html  string
+}
 
 // auditDocument is printed by ebb audit.
 type auditDocument struct {
 	envelope
+	ClusterID uint64 `json:"cluster_id"`
 	audit.History
 }
 
@@ -39,63 +54,157 @@ var nextCommandByState = map[string]struct {
 }
 
 func newAuditCommand(env *Env) *cobra.Command {
-	var opts historyOptions
+	var opts auditOptions
 
 	c := &cobra.Command{
-		Use:        "audit [CLUSTER]",
-		Short:      "Show the audit log and the history of each store",
-		SuggestFor: []string{"history", "journal", "log", "logs"},
-		Long: `List the commands that changed a cluster, from all machines, oldest first. Then
-list the current state of each affected store: Offline, Tombstone, removed with
-its data, or Up again. For unfinished work, ebb suggests the next command.
+		Use:        "audit [CLUSTER] [-N NODE[,NODE]]",
+		Short:      "Show past commands, jobs and migrations",
+		SuggestFor: []string{"history", "journal", "log", "logs", "report"},
+		Long: `Show the history of a cluster in four tables:
+
+  Commands       who changed the cluster, from any machine, and the result
+  Finished jobs  what was approved; ebb display shows the unfinished jobs
+  Stores         the current state of each affected store
+  Migrations     the duration, the stalls and the write latency of each scale-in
 
 Scale-ins started by tiup or pd-ctl are also listed. They have no date, because
 PD does not record one.
 
 The audit log is stored in PD's etcd under /ebb/. It keeps up to 100 commands
-from the last 90 days, and all stores that ebb has removed.` +
+from the last 90 days, and all stores that ebb has removed.
+
+The migrations are based on samples that ebb records when it starts a scale-in
+and while it waits for one. This machine keeps them for 30 days. If PD is
+unreachable, ebb still shows them, and exits with 9. --html saves them as a
+self-contained web page, with charts of the Region counts and the write latency.` +
 			readExitStatus(ExitInconclusive),
 		Example: `  # Show the last 30 days
   ebb audit prod --since 30d
 
+  # Save the migration of one store as a web page
+  ebb audit prod -N 10.0.1.7:20160 --html report.html
+
   # List the stores that were removed
   ebb audit prod --jq '.stores[] | select(.state == "removed")'`,
 		Args: clusterArg,
-		RunE: env.runE(opts.audit),
+		RunE: env.runE(opts.run),
 	}
 
-	opts.registerCluster(c)
+	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	c.Flags().StringVar(&opts.since, "since", "", sinceUsage)
+	c.Flags().StringVar(&opts.since, "since", "", "show only entries since `TIME`: a date, or an age such as 7d")
+	c.Flags().StringVar(&opts.html, "html", "", "save the migrations as a web page with charts in `FILE`")
 
 	return c
 }
 
-func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) error {
-	if _, err := parseTime(o.since, env.Now()); err != nil {
-		return err
-	}
-
-	sess, err := o.read(ctx, env, args)
+func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
+	since, err := parseTime(o.since, env.Now())
 	if err != nil {
 		return err
 	}
 
-	now := sess.Now()
+	doc := &auditDocument{envelope: newEnvelope("audit")}
 
-	since, err := parseTime(o.since, now)
-	if err != nil {
-		return err
+	sess, pdErr := o.loadRecords(ctx, env, args, doc)
+	if pdErr != nil && (doc.ClusterID == 0 || ctx.Err() != nil) {
+		return pdErr
 	}
+
+	var (
+		snap  *cluster.Snapshot
+		nodes []topology.Node
+	)
+
+	if sess != nil {
+		snap = sess.Snap
+		match := sess.Match(snap)
+		nodes = match.All()
+	}
+
+	samples, samplesErr := report.Samples(sampling.Dir(&env.Env, doc.ClusterID), time.Time{})
+	doc.AddScaleIns(report.ScaleIns(samples, env.Now()), snap, since)
+
+	if len(o.nodes) > 0 {
+		doc.Filter(o.nodes, nodes)
+	}
+
+	readErr := cmp.Or(pdErr, samplesErr)
+
+	switch {
+	case !doc.IsEmpty():
+	case sess == nil:
+		return cmp.Or(readErr, newNoSamplesError())
+	case len(o.nodes) > 0:
+		return cmp.Or(readErr, failure.Inconclusive.New("no entry matches -N "+strings.Join(o.nodes, ","),
+			advice.New("to show all entries: %v", advice.Audit.On(sess.Flags)).Line()))
+	}
+
+	if o.html != "" {
+		if err := o.savePage(env, doc); err != nil {
+			return cmp.Or(samplesErr, err)
+		}
+	}
+
+	err = o.show(ctx, env, doc, func(*ui.Output) {
+		if sess == nil {
+			doc.writeTables(env, time.UTC)
+			return
+		}
+
+		zone := sess.Now().Location()
+		doc.writeTables(env, zone)
+
+		if len(doc.Operations)+len(o.nodes) == 0 {
+			env.printMessage(kindNote, "ebb has made no changes to this cluster since %s",
+				cmp.Or(formatDate(since, zone), "90 days ago"))
+		}
+
+		doc.writeNotes(env, sess.Flags, jobview.RunningTeardowns(ctx, sess), sess.Now())
+	})
+
+	return cmp.Or(err, readErr)
+}
+
+// loadRecords fills doc with the records in PD. It returns a nil session if it has not read them, and then still sets
+// the cluster ID if this machine has it.
+func (o *auditOptions) loadRecords(
+	ctx context.Context, env *Env, args []string, doc *auditDocument,
+) (*session.Session, error) {
+	if named := withDefaultCluster(env, o.Options, args...); !named.IsNamed() {
+		if doc.ClusterID = findOnlySampledCluster(env); doc.ClusterID != 0 {
+			env.printMessage(kindNote, "no cluster given, so ebb shows only the migrations that this machine recorded")
+			return nil, nil
+		}
+	}
+
+	sess, err := o.open(env, args)
+	if err != nil {
+		return nil, err
+	}
+
+	err = readCluster(ctx, sess)
+	doc.ClusterID = o.findClusterID(env, sess)
+
+	if err != nil {
+		return nil, err
+	}
+
+	since, err := parseTime(o.since, sess.Now()) // unlike the samples, the records use PD's clock
+	if err != nil {
+		return nil, err
+	}
+
+	sess.State.Preload(ctx)
 
 	history, err := audit.Load(ctx, sess, since)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	doc := auditDocument{envelope: newEnvelope("audit"), History: *history}
+	doc.History = *history
 
-	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, jobview.RunningTeardowns(ctx, sess), since, now) })
+	return sess, nil
 }
 
 // resultLabels replaces the stored results and target phases that are unclear in a table.
@@ -109,23 +218,37 @@ var resultLabels = map[string]string{
 	"unreachable": "PD unreachable",
 }
 
-// write prints the tables on stdout and the remaining work on stderr.
-func (doc *auditDocument) write(
-	env *Env, flags string, teardowns map[cluster.StoreID]diagnose.RunningJob, since, now time.Time,
-) {
+// writeTables prints each table that has rows on stdout, and the stalls on stderr.
+func (doc *auditDocument) writeTables(env *Env, zone *time.Location) {
+	type table struct {
+		title string
+		rows  [][]ui.Cell
+	}
+
 	out := env.Streams.Out
-
-	out.Table(lists.Map(doc.Operations, func(o state.Operation) []ui.Cell { return operationRow(o, now.Location()) }))
-
-	if len(doc.Operations) == 0 {
-		env.printMessage(kindNote, "ebb has made no changes to this cluster since %s", cmp.Or(formatDate(since, now.Location()), "90 days ago"))
+	tables := []table{
+		{"Commands", lists.Map(doc.Operations, func(o state.Operation) []ui.Cell { return operationRow(o, zone) })},
+		{"Finished jobs", render.FinishedJobRows(doc.Jobs, zone)},
+		{"Stores", lists.Map(doc.Stores, func(s *audit.StoreHistory) []ui.Cell { return historyRow(s, zone) })},
+		{"Migrations", lists.Map(doc.ScaleIns, render.MigrationRow)},
 	}
 
-	if len(doc.Stores) > 0 {
-		out.Blank()
-		out.Table(lists.Map(doc.Stores, func(s *audit.StoreHistory) []ui.Cell { return historyRow(s, now.Location()) }))
+	for i, t := range lists.Where(tables, func(t table) bool { return len(t.rows) > 0 }) {
+		if i > 0 {
+			out.Blank()
+		}
+
+		out.Line(ui.Bold, t.title)
+		out.Table(t.rows)
 	}
 
+	render.Stalls(env.Streams.Err, doc.ScaleIns)
+}
+
+// writeNotes prints the remaining work on stderr.
+func (doc *auditDocument) writeNotes(
+	env *Env, flags string, teardowns map[cluster.StoreID]diagnose.RunningJob, now time.Time,
+) {
 	todo := make(map[string][]cluster.StoreID)
 	commands := make(map[string]advice.Command)
 

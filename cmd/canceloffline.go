@@ -23,7 +23,7 @@ ebb also reverts the other changes of the scale-in. It restores the store
 limits, which PD loses when its leader changes. It removes the evict-leader
 scheduler and the offline mark in the topology.
 
-The stores are removed from their jobs (see ebb jobs), whether or not a process
+The stores are removed from their jobs (see ebb display), whether or not a process
 is running those jobs. Cancelling a queued store affects only that store.
 Cancelling a store that has started also stops the queue of its job. To scale in
 a cancelled store, confirm the plan in a terminal, or pass --yes --digest.

@@ -29,6 +29,7 @@ type diagnoseOptions struct {
 	selection
 	outputOptions
 	session.SSHOptions
+	region         uint64
 	sampleInterval time.Duration
 	bundle, from   string
 	redact         bool
@@ -53,7 +54,7 @@ func newDiagnoseCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:        "diagnose [CLUSTER] [-N NODE[,NODE]]",
 		Short:      "Explain why a scale-in is stuck or slow",
-		SuggestFor: []string{"doctor", "why"},
+		SuggestFor: []string{"doctor", "explain", "why"},
 		Long: `Explain why Regions remain on the stores that are being scaled in, or why the
 migration is slow. The first line is the conclusion. The causes follow, most
 severe first, each with a recommended fix.
@@ -64,6 +65,10 @@ Only the complete report recommends changes.
 
 Use -N to diagnose specific stores. A store that is Up is evaluated as if its
 scale-in started now.
+
+--region explains why one Region has not left its store. It shows the peers,
+PD's current operator, the possible target stores, and why PD cannot use the
+other stores.
 
 The result is ok, warning, unknown or problem. A warning, such as a store that
 has just stopped, exits with 0. For a health gate, pass --fail-on-warning. A
@@ -82,12 +87,15 @@ or label values. --redact=false keeps them, for use within your own team.
   # Diagnose one store, and measure its migration rate for 30 seconds
   ebb diagnose prod -N 10.0.1.7:20160 --for 30s
 
+  # Explain why Region 4711 has not migrated
+  ebb diagnose prod --region 4711
+
   # Save a bundle
   ebb diagnose -u http://10.0.1.2:2379 --bundle bundle.json
 
   # List the causes found in a bundle
   ebb diagnose --from bundle.json -o json --jq '.causes[] | .name'`,
-		Args: clusterArg,
+		Args: cobra.MatchAll(clusterArg, opts.checkRegionFlags),
 		RunE: env.runE(opts.run),
 	}
 
@@ -95,6 +103,7 @@ or label values. --redact=false keeps them, for use within your own team.
 	opts.outputOptions.register(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	f := c.Flags()
+	f.Uint64Var(&opts.region, "region", 0, "diagnose only the Region with this `ID`")
 	f.DurationVar(&opts.sampleInterval, "for", 0,
 		"measure the migration rate for `DURATION` (0: do not measure)")
 
@@ -111,6 +120,10 @@ or label values. --redact=false keeps them, for use within your own team.
 }
 
 func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) error {
+	if o.region != 0 {
+		return o.diagnoseRegion(ctx, env, args)
+	}
+
 	if o.list {
 		causes := diagnose.Catalog()
 

@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/inventory"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/observe/storeprobe"
 	"ebb/internal/operation/throttle"
 	"ebb/topology"
@@ -26,13 +28,17 @@ func newDisplayCommand(env *Env) *cobra.Command {
 	var opts displayOptions
 	c := &cobra.Command{
 		Use:        "display [CLUSTER]",
-		Short:      "Show cluster nodes and scale-in progress",
-		SuggestFor: []string{"list", "ls", "show", "status"},
+		Short:      "Show nodes, unfinished jobs and scale-in progress",
+		SuggestFor: []string{"job", "jobs", "list", "ls", "queue", "show", "status"},
 		Long: `Show all nodes in the topology and all stores in PD. "Pending Offline" is tiup's
 name for the state that PD calls Offline. The Disk column is the disk usage of
 the store.
 
-Below the table, ebb reports problems, the progress of any scale-in, and
+The unfinished jobs follow the table. A job is an approved plan of scale-in,
+prune or force-remove. ebb shows who approved it, whether a process runs it, and
+what each store waits for. For finished jobs, run ebb audit.
+
+At the end, ebb reports problems, the progress of any scale-in, and
 differences between the topology and PD. To find out whether a slow store is
 overloaded or its disk hangs, run ebb diagnose.
 
@@ -41,7 +47,7 @@ attention, and a summary of each zone. During a scale-in, "3 -> 2" gives the
 values of a zone now and after the scale-in.
 
 --wide shows all nodes, and adds hosts, ports, directories and labels.` +
-			readExitStatus(),
+			readExitStatus(ExitInconclusive),
 		Example: `  # Show a tiup cluster
   ebb display prod
 
@@ -82,12 +88,14 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 
 	doc := render.NewDisplay(inv)
 
+	var jobsErr error
+
 	if inv.Snapshot != nil {
+		doc.Jobs, _, jobsErr = jobview.Load(ctx, sess, inv.Limits)
 		doc.Limits = inv.Limits.Statuses()
 
 		storeprobe.WarnReturnedStoresOnRecord(ctx, sess)
 		sess.WarnTruncatedTopology()
-		defer noteUnfinishedJobs(ctx, sess)
 		defer throttle.WarnOfPermanentLimits(sess, inv.Limits)
 		defer throttle.NoteLimits(sess, doc.Limits)
 	}
@@ -106,6 +114,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		}
 
 		render.Display(out, doc)
+		render.Jobs(out, doc.Jobs, sess.Flags, sess.Now())
 
 		for _, note := range doc.Notes {
 			env.printMessage(kindNote, "%s", note)
@@ -115,5 +124,5 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		return err
 	}
 
-	return pdErr
+	return cmp.Or(pdErr, jobsErr)
 }

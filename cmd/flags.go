@@ -73,16 +73,6 @@ func toStoreIDs(ids []uint) []cluster.StoreID {
 	return lists.Map(ids, func(id uint) cluster.StoreID { return cluster.StoreID(id) })
 }
 
-// historyOptions are the flags of ebb audit and ebb report.
-type historyOptions struct {
-	selection
-	outputOptions
-	since string
-	html  string // ebb report only
-}
-
-const sinceUsage = "show only entries since `TIME`: a date, or an age such as 7d"
-
 // parseTime parses a date, or an age relative to now. It returns the zero time for "".
 func parseTime(text string, now time.Time) (time.Time, error) {
 	number, inDays := strings.CutSuffix(text, "d")

@@ -102,7 +102,7 @@ Examples: help COMMAND. All commands and topics: --help
 }
 
 // namedOnly are the commands that the short help has no room to describe.
-var namedOnly = []string{"audit", "explain", "region", "report", "store", "throttle", "unpause"}
+var namedOnly = []string{"audit", "region", "store", "throttle", "unpause"}
 
 func shortList(root *cobra.Command, group string) (list string) {
 	var also []string

@@ -18,7 +18,7 @@ var pdctlCommands = []struct{ pattern, hint string }{
 	{"cluster|label", "did you mean ebb display --wide?"},
 	{"hot|keyspace|tso|store (label|weight)", "use pd-ctl"},
 	{"operator add", "use pd-ctl; for peers on a store that is gone, see ebb orphans --help"},
-	{"operator check", "did you mean ebb explain ID?"},
+	{"operator check", "did you mean ebb diagnose --region ID?"},
 	{"operator", "did you mean ebb diagnose?"},
 	{"region store", "did you mean ebb region --store ID?"},
 	{

@@ -29,7 +29,7 @@ func newResumeCommand(env *Env) *cobra.Command {
 		SuggestFor: []string{"continue", "retry"},
 		Long: `Resume a scale-in, prune or force-remove job. You can run this command from any
 machine, without repeating the original flags. If there are several unfinished
-jobs, list them with ebb jobs and select one with --job.
+jobs, list them with ebb display and select one with --job.
 
 Anyone with write access to PD can forge a job, so ebb shows the plan and asks
 for confirmation again. --yes alone is accepted only on the machine where the

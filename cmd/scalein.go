@@ -57,7 +57,7 @@ Unattended runs
   after the previous store is Tombstone.
 
   ebb asks for all confirmations at the start, and stores the approval as a job
-  in PD (see ebb jobs). A store with a new warning waits for your approval. ebb
+  in PD (see ebb display). A store with a new warning waits for your approval. ebb
   deletes only the paths that you approved. To delete paths that were added
   later, run ebb prune -N STORE.
 

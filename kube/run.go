@@ -16,7 +16,7 @@ import (
 
 // runnable lists the ebb commands that need only PD. The others use SSH, or make changes that TiDB
 // Operator would revert.
-const runnable = "check, diagnose, display, explain, orphans, region, store, tune, watch"
+const runnable = "check, diagnose, display, orphans, region, store, tune, watch"
 
 func (k *kube) runCommand() *cobra.Command {
 	return &cobra.Command{

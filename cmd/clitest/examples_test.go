@@ -137,7 +137,7 @@ func runExample(t *testing.T, dir, line string) {
 	absent := slices.ContainsFunc([]string{
 		"ebb shell",
 		"--from bundle.json",
-		"ebb report",
+		"--html",
 		"ebb pd restore",
 		"ebb pd health",
 		"ebb kube",

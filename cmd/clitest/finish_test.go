@@ -340,7 +340,7 @@ func (r *removal) finish(c hostCondition, route removalRoute) string {
 		r.expectNodeRemoved()
 	}
 
-	if _, jobs := r.ebb("jobs -o json -t " + r.topology); !regexp.MustCompile(`"jobs": ?\[\]`).MatchString(jobs) {
+	if _, jobs := r.ebb("display -o json -t " + r.topology); !regexp.MustCompile(`"jobs": ?\[\]`).MatchString(jobs) {
 		r.t.Error("a job is unfinished")
 	}
 

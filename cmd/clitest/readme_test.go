@@ -162,7 +162,7 @@ func newReader(t *testing.T) *reader {
 }
 
 func (r *reader) run(t *testing.T, commands []string) {
-	if strings.HasPrefix(commands[0], "ebb report") {
+	if strings.HasPrefix(commands[0], "ebb audit") {
 		commands = append([]string{"ebb scale-in prod -N 5 --wait"}, commands...) // records the samples for the report
 	}
 

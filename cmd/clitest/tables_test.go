@@ -58,7 +58,7 @@ var tableRuns = map[string]string{
 	"check":               "check -t topology.yaml -u $PD -N 1",
 	"diagnose":            "diagnose -u $PD --rules",
 	"diagnose-list":       "diagnose --list",
-	"explain":             "explain 100 -u $PD",
+	"diagnose-region":     "diagnose --region 100 -u $PD",
 	"orphans":             "orphans -u $PD",
 	"orphans-apply":       "orphans apply -u $PD --dry-run",
 	"audit":               "audit -u $CALM",

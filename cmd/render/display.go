@@ -46,7 +46,7 @@ func Display(o *ui.Output, d *inventory.Report) {
 	}
 
 	zones := zoneLines(d.Zones, d.HasForecast, o.Width())
-	room := o.Height() - len(d.Notes) - spareRows
+	room := o.Height() - len(d.Notes) - countJobLines(d.Jobs) - spareRows
 
 	if len(d.Nodes) > room && !o.IsWide() {
 		printNodeSummary(o, d, room-len(zones))

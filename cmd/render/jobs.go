@@ -17,14 +17,8 @@ import (
 
 // Jobs prints each job with a table of its stores. flags name the cluster in advice.
 func Jobs(o *ui.Output, jobs []jobview.JobView, flags string, now time.Time) {
-	if len(jobs) == 0 {
-		o.Line(ui.Green, "No unfinished jobs.")
-	}
-
-	for i, j := range jobs {
-		if i > 0 {
-			o.Blank()
-		}
+	for _, j := range jobs {
+		o.Blank()
 
 		state := j.State
 		if j.RunBy != "" {
@@ -34,21 +28,47 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, flags string, now time.Time) {
 		o.Line(ui.Bold, fmt.Sprintf("Job %s: %s, %s", j.ID, j.Operation, state))
 		JobApproval(o, j.Job, now)
 		printSchedule(o, j.Stores)
-
-		for _, status := range j.Limits() {
-			o.Hang("  Limit     ", status.String())
-		}
-
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		switch {
 		case j.State != jobview.Interrupted && j.State != jobview.Stopped:
 		case j.AwaitsResume:
-			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.ResumeCommand(flags)).Line())
+			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.Job.ResumeCommand(flags)).Line())
 		default:
-			o.Hang("", advice.New("To resume: %v", j.ResumeCommand(flags)).Line())
+			o.Hang("", advice.New("To resume: %v", j.Job.ResumeCommand(flags)).Line())
 		}
 	}
+}
+
+// countJobLines estimates the number of lines that [Jobs] prints.
+func countJobLines(jobs []jobview.JobView) (lines int) {
+	const linesAroundStores = 7
+
+	for _, j := range jobs {
+		lines += linesAroundStores + len(j.Stores)
+	}
+
+	return lines
+}
+
+// FinishedJobRows returns a table with a row for each store of the jobs.
+func FinishedJobRows(jobs []jobview.JobView, zone *time.Location) (rows [][]ui.Cell) {
+	for _, j := range jobs {
+		for _, s := range j.Stores {
+			rows = append(rows, []ui.Cell{
+				ui.Text("Job", 0, j.ID),
+				ui.Text("Approved", 4, j.Created.In(zone).Format("2006-01-02 15:04")),
+				ui.Text("By", 2, j.Actor),
+				ui.Text("What", 0, j.Operation),
+				ui.Text("Store", 0, s.Key()),
+				ui.Text("Target", 0, describeTarget(s)),
+				ui.Text("Options", 1, strings.Join(jobOptions(&j.Spec), " ")).Optional(),
+				ui.Text("Reason", 3, j.Reason).Optional(),
+			})
+		}
+	}
+
+	return rows
 }
 
 // JobApproval prints who approved a job, when, why, and with which options.
@@ -107,20 +127,23 @@ func jobOptions(spec *job.Spec) []string {
 	return options
 }
 
+// describeTarget returns the target phase of a store, or who cancelled the store.
+func describeTarget(s jobview.StoreView) string {
+	switch {
+	case s.Cancelled != nil:
+		return "cancelled by " + cmp.Or(s.Cancelled.Actor, "another tool")
+	case s.KeepData:
+		return s.Target.String() + ", data kept"
+	}
+
+	return s.Target.String()
+}
+
 func jobRow(s jobview.StoreView) []ui.Cell {
-	target, note := s.Target.String(), s.WaitingFor
-	if s.KeepData {
-		target += ", data kept"
-	}
-
-	if s.Cancelled != nil {
-		target, note = "cancelled", "nothing: cancelled by "+cmp.Or(s.Cancelled.Actor, "another tool")
-	}
-
 	return []ui.Cell{
 		ui.Text("Store", 0, strings.TrimPrefix(s.String(), "store ")),
 		ui.Text("Phase", 0, s.Phase.String()),
-		ui.Text("Target", 0, target),
-		ui.Text("Waits for", 0, note).Optional().WithMinWidth(24),
+		ui.Text("Target", 0, describeTarget(s)),
+		ui.Text("Waits for", 0, s.WaitingFor).Optional().WithMinWidth(24),
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/observe/report"
 	"ebb/internal/text/humanize"
-	"ebb/internal/x/lists"
 )
 
 var outcomeLabels = map[string]string{
@@ -23,8 +22,8 @@ var outcomeLabels = map[string]string{
 	"came-back":              "Up again",
 }
 
-// reportRow defines the columns of ebb report, for both text and HTML.
-func reportRow(s *report.ScaleIn) []ui.Cell {
+// MigrationRow defines the columns of a sampled scale-in, for both text and HTML.
+func MigrationRow(s *report.ScaleIn) []ui.Cell {
 	var latencies []time.Duration
 	for _, p := range s.Points {
 		if p.Latency > 0 { // measured only while ebb waits for the store
@@ -58,7 +57,7 @@ func formatReportTime(at time.Time) string {
 // describeStalls returns one line for each period in which no Region moved.
 func describeStalls(s *report.ScaleIn) (lines []string) {
 	for _, stall := range s.Stalls {
-		text := fmt.Sprintf("%s  store %d: %s stalled for %s",
+		text := fmt.Sprintf("%s UTC  store %d: %s stalled for %s",
 			formatReportTime(stall.From),
 			s.StoreID,
 			humanize.CountWithNoun(stall.Regions, "Region"),
@@ -74,19 +73,17 @@ func describeStalls(s *report.ScaleIn) (lines []string) {
 	return lines
 }
 
-// Report prints a table of past scale-ins to o, and their stalls to prose.
-func Report(o, prose *ui.Output, scaleIns []*report.ScaleIn) {
-	o.Table(lists.Map(scaleIns, reportRow))
-
+// Stalls prints the periods in which no Region moved.
+func Stalls(o *ui.Output, scaleIns []*report.ScaleIn) {
 	for _, s := range scaleIns {
 		for _, line := range describeStalls(s) {
-			prose.Hang("", line)
+			o.Hang("", line)
 		}
 	}
 }
 
 // PageMark appears in every page that Page writes, and identifies a file as a report.
-const PageMark = `<meta name="generator" content="ebb report">`
+const PageMark = `<meta name="generator" content="ebb audit">`
 
 //go:embed report.html
 var pageText string
@@ -106,7 +103,7 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 	}
 
 	page := template.New("report").Funcs(template.FuncMap{
-		"row":    reportRow,
+		"row":    MigrationRow,
 		"stalls": describeStalls,
 	})
 

@@ -383,7 +383,7 @@ func TestAdviceVerifier(t *testing.T) {
 		"add a store, then: ebb scale-in -u PD -N 3,4":      adviceExempt,
 		"add a store, then: ebb scale-in -u PD --nodes 4":   adviceWrong,
 		"ebb scale-out -u PD":                               adviceWrong,
-		"ebb explain -u PD 7 says why":                      adviceParsed,
+		"ebb diagnose -u PD --region 7 says why":            adviceParsed,
 		"did you mean ebb region --store ID?":               adviceParsed,
 	} {
 		dir := t.TempDir()

@@ -157,7 +157,7 @@ func (h *harness) cordon(id, flags string) {
 	h.startScaleIn(flags)
 
 	// A queued store is cordoned only after the first store has started.
-	h.runCommand("eventually", "ebb", "jobs", "|", `any(.. | objects; .cause == "cordon" and .effect == "in-force")`)
+	h.runCommand("eventually", "ebb", "display", "|", `any(.. | objects; .cause == "cordon" and .effect == "in-force")`)
 	h.runLine("pd-ctl store limit %s %s add-peer", id, unthrottledLimit)
 	h.runCommand("eventually", "count-moved-regions", "7", "|", ". == 1")
 }

@@ -20,10 +20,8 @@ const (
 	Check         Action = "check"
 	Diagnose      Action = "diagnose"
 	Display       Action = "display"
-	Explain       Action = "explain"
 	Fence         Action = "fence"
 	ForceRemove   Action = "force-remove"
-	Jobs          Action = "jobs"
 	Orphans       Action = "orphans"
 	OrphansApply  Action = "orphans apply"
 	Pause         Action = "pause"
@@ -34,7 +32,6 @@ const (
 	PDResume      Action = "pd resume"
 	Prune         Action = "prune"
 	Region        Action = "region"
-	Report        Action = "report"
 	Resume        Action = "resume"
 	ScaleIn       Action = "scale-in"
 	Throttle      Action = "throttle"
@@ -244,6 +241,9 @@ func Window(window string) Option { return Option{"--window ", window, true} }
 func Rate(rate float64) Option {
 	return Option{"--rate ", strconv.FormatFloat(rate, 'f', -1, 64), true}
 }
+
+// OnlyRegion returns the option that limits diagnose to one Region.
+func OnlyRegion(id cluster.RegionID) Option { return Option{"--region ", id.String(), true} }
 
 // OnlyStore returns the option that limits orphans to the peers on one store.
 func OnlyStore(id cluster.StoreID) Option { return Option{"--store ", id.String(), true} }

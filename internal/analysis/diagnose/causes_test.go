@@ -459,11 +459,11 @@ func TestCauses(t *testing.T) {
 	}
 }
 
-// ebb diagnose and ebb explain share their advice, so it must not recommend either command.
+// ebb diagnose prints this advice, with or without --region, so the advice must not recommend that command.
 func TestAdviceIsNotCircular(t *testing.T) {
 	for _, e := range examples {
 		for _, f := range Run(newHealthyCluster(5, 40).collect(t, e.edits...)).Causes {
-			if f.Next.Recommends(advice.Explain) || f.Next.Recommends(advice.Diagnose) {
+			if f.Next.Recommends(advice.Diagnose) {
 				t.Errorf("%s: %s", e.name, f.Next)
 			}
 		}

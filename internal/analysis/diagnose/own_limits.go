@@ -106,7 +106,7 @@ func checkOwnLimits(a *analyzer) {
 				withBlocked(a.countStalled()).
 				withEvidence("the Regions need a target store that is cordoned").
 				withAdvice(advice.New("wait a minute: a job ends its cordon when its store stalls; to see the job: %v",
-					a.command(advice.Jobs)))
+					a.command(advice.Display)))
 
 		default:
 			continue

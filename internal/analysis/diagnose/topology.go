@@ -95,7 +95,7 @@ func checkPruneState(a *analyzer) {
 		running := a.Teardowns[stores[0].ID]
 
 		a.reportStores(note, stores, a.describeHeartbeat, "%s {is|are} Tombstone, and %v is pruning {it|them}", running).
-			withAdvice(advice.New("to see its progress: %v", a.command(advice.Jobs)))
+			withAdvice(advice.New("to see its progress: %v", a.command(advice.Display)))
 	}
 
 	a.reportTombstones(tombstones)

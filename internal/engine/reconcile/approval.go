@@ -458,11 +458,11 @@ func (r *Reconciler) narrow(stored *job.Job, records job.CancelledStores) (narro
 }
 
 // cancelledError reports the cancellation that stops a job. The hint is not ebb resume, because the job may
-// be finished or deleted when this run ends; ebb jobs prints that command for a job that remains.
+// be finished or deleted when this run ends; ebb display prints that command for a job that remains.
 func (r *Reconciler) cancelledError(entry *job.StoreSpec) error {
 	return failure.Cancelled.Wrap(
 		fmt.Errorf("%s cancelled %s, which stopped the job", actorOf(entry.Cancelled), entry),
-		advice.New("to resume any queued stores, see: %v", advice.Jobs.On(r.flags)).Line())
+		advice.New("to resume any queued stores, see: %v", advice.Display.On(r.flags)).Line())
 }
 
 func (r *Reconciler) haltLocked(s *Store, err error) {

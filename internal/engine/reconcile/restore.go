@@ -95,7 +95,7 @@ func (p *Pass) HaltReturned(ctx context.Context, stores Stores) {
 
 		s.Phase = job.Pending
 		r.haltLocked(s, failure.Partial.Wrap(errors.New(s.String()+" is Up since PD was restored from a backup"),
-			advice.New("to see which jobs the backup has, and how to resume them: %v", advice.Jobs.On(r.flags)).Line()))
+			advice.New("to see which jobs the backup has, and how to resume them: %v", advice.Display.On(r.flags)).Line()))
 	})
 }
 

@@ -65,7 +65,7 @@ func (r *Reconciler) PrepareResume(ctx context.Context, id string) (*JobRequest,
 
 func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
 	hasID := func(j *job.Job) bool { return j.ID == id }
-	list := advice.New("to list the jobs: %v", advice.Jobs.On(r.flags)).Line()
+	list := advice.New("to list the jobs: %v", advice.Display.On(r.flags)).Line()
 
 	unfinished := jobs.Unfinished()
 	if id != "" {

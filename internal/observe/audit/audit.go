@@ -1,4 +1,5 @@
-// Package audit reconstructs the history of a cluster's scale-ins from ebb's records and PD's stores.
+// Package audit reconstructs the history of a cluster's scale-ins from ebb's records, PD's stores and the samples
+// on this machine.
 package audit
 
 import (
@@ -10,6 +11,8 @@ import (
 
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
+	"ebb/internal/observe/jobview"
+	"ebb/internal/observe/report"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -19,18 +22,22 @@ import (
 // StateNotClean is the state of a removed store whose host still has to be cleaned.
 const StateNotClean = "not clean"
 
-// History lists the changes to a cluster and their outcome.
+// History lists the changes to a cluster and their outcome. If PD was not read, it has only ScaleIns.
 type History struct {
 	// Operations lists the commands that changed the cluster, oldest first.
-	Operations []state.Operation `json:"operations"`
+	Operations []state.Operation `json:"operations,omitzero"`
 	// Stores has the outcome of every scale-in, including those that another tool started.
-	Stores []*StoreHistory `json:"stores"`
+	Stores []*StoreHistory `json:"stores,omitzero"`
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
-	Leaving []state.UndoRecord `json:"leaving"`
+	Leaving []state.UndoRecord `json:"leaving,omitzero"`
 	// Raised lists the store limits that are currently raised.
 	Raised *limits.Speed `json:"raised,omitempty"`
 	// Hosts lists the hosts that still need cleanup.
-	Hosts []state.RemovedHost `json:"hosts"`
+	Hosts []state.RemovedHost `json:"hosts,omitzero"`
+	// Jobs lists the finished jobs, oldest first.
+	Jobs []jobview.JobView `json:"jobs,omitzero"`
+	// ScaleIns has the migrations that this machine has sampled, oldest first. A store can appear more than once.
+	ScaleIns []*report.ScaleIn `json:"scale_ins"`
 }
 
 // Load reads the history of the session's cluster. It omits the entries that finished before since.
@@ -40,16 +47,22 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	undoRecords, undoErr := sess.UndoRecords(ctx)
 	own := sess.Limits(ctx, sess.Snap)
 	hosts, hostsErr := state.ReadHosts(ctx, sess.State)
+	_, jobs, jobsErr := jobview.Load(ctx, sess, own)
 
-	sess.State.WarnIfLocal()
-
-	for _, err := range []error{operationsErr, undoErr, own.Err, hostsErr} {
+	for _, err := range []error{operationsErr, undoErr, own.Err, hostsErr, jobsErr} {
 		if err != nil {
 			return nil, failure.Inconclusive.Wrap(err, "")
 		}
 	}
 
-	history := &History{Raised: own.Speed()}
+	// The lists are not nil, so that JSON distinguishes an empty list from one that was not read.
+	history := &History{
+		Operations: append([]state.Operation{}, operations...),
+		Stores:     []*StoreHistory{},
+		Leaving:    []state.UndoRecord{},
+		Raised:     own.Speed(),
+		Hosts:      []state.RemovedHost{},
+	}
 
 	for _, s := range storeHistories(sess.Snap, operations, undoRecords, hosts) {
 		if s.IsUnfinished() || !s.Started.Before(since) || !s.Ended.Before(since) {
@@ -67,11 +80,36 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 		}
 	}
 
-	history.Operations = slices.DeleteFunc(operations, func(o state.Operation) bool {
+	history.Operations = slices.DeleteFunc(history.Operations, func(o state.Operation) bool {
 		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != state.Running
 	})
 
+	history.Jobs = slices.DeleteFunc(jobs, func(j jobview.JobView) bool {
+		hasRunSince := slices.ContainsFunc(history.Operations, func(o state.Operation) bool { return o.Job == j.ID })
+		return j.Created.Before(since) && !hasRunSince
+	})
+
 	return history, nil
+}
+
+// AddScaleIns adds the sampled scale-ins that were last seen at or after since. snap is nil if PD was not read.
+func (h *History) AddScaleIns(scaleIns []*report.ScaleIn, snap *cluster.Snapshot, since time.Time) {
+	for _, s := range scaleIns {
+		if snap != nil && s.Outcome == report.ScalingIn {
+			if now := snap.Store(s.StoreID); now == nil || !now.Leaving() {
+				s.Outcome = report.Unseen
+			}
+		}
+
+		if !s.LastSeen.Before(since) {
+			h.ScaleIns = append(h.ScaleIns, s)
+		}
+	}
+}
+
+// IsEmpty reports whether the history has no entries.
+func (h *History) IsEmpty() bool {
+	return len(h.Operations)+len(h.Stores)+len(h.Hosts)+len(h.Jobs)+len(h.ScaleIns) == 0
 }
 
 // StoreHistory is the outcome of the scale-in of one store.

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/analysis/placement"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -33,6 +34,8 @@ type Report struct {
 
 	// Headline summarizes the running scale-ins, if there are any.
 	Headline string `json:"headline,omitempty"`
+	// Jobs lists the unfinished jobs, oldest first. It is omitted if they could not be read.
+	Jobs []jobview.JobView `json:"jobs,omitzero"`
 	// Limits reports whether the store limits that ebb has lowered are in force.
 	Limits []limits.Status `json:"limits,omitempty"`
 }
@@ -317,8 +320,8 @@ func positiveOrNil(figure float64) *float64 {
 	return &figure
 }
 
-// Filter keeps only the nodes with one of the names and one of the roles. An empty list matches every
-// node. A name is any name of a store in match, or the ID or host of another node. Filter returns an
+// Filter keeps only the nodes with one of the names and one of the roles, and their jobs. An empty list matches
+// every node. A name is any name of a store in match, or the ID or host of another node. Filter returns an
 // error for the first name that matches nothing, but still applies the other names.
 func (r *Report) Filter(match *topology.Match, names, roles []string) error {
 	var firstErr error
@@ -342,5 +345,14 @@ func (r *Report) Filter(match *topology.Match, names, roles []string) error {
 			len(wanted) > 0 && !slices.Contains(wanted, n.ID) && !slices.Contains(wanted, n.Host)
 	})
 
+	if len(names)+len(roles) > 0 {
+		r.Jobs = slices.DeleteFunc(r.Jobs, func(j jobview.JobView) bool { return !slices.ContainsFunc(j.Stores, r.hasStore) })
+	}
+
 	return firstErr
+}
+
+// hasStore reports whether the report lists the node of a store of a job.
+func (r *Report) hasStore(s jobview.StoreView) bool {
+	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.ID == s.Node || n.Store != nil && n.Store.ID == s.ID })
 }

@@ -4,15 +4,16 @@ package jobview
 
 import (
 	"cmp"
-	"fmt"
+	"context"
 	"slices"
+	"time"
 
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
+	"ebb/internal/session"
 	"ebb/internal/state"
-	"ebb/internal/x/lists"
-	"ebb/pdclient/cluster"
 )
 
 // The states of a job.
@@ -25,7 +26,16 @@ const (
 
 // JobView is a job with its progress, as the cluster shows it now.
 type JobView struct {
-	*job.Job
+	// Job is the stored record, whose format is not part of the JSON output.
+	Job *job.Job `json:"-"`
+
+	ID        string `json:"id"`
+	Operation string `json:"operation"`
+	// Actor is the user who approved the job, as user@host.
+	Actor   string    `json:"actor"`
+	Reason  string    `json:"reason,omitempty"`
+	Created time.Time `json:"created"`
+	Spec    job.Spec  `json:"spec"`
 	// State is running, interrupted, stopped or finished.
 	State string `json:"state"`
 	// RunBy is the user who is running the job, as user@host.
@@ -42,6 +52,8 @@ type StoreView struct {
 	job.StoreSpec
 	// Phase is Pending, Offline, Tombstone or Removed.
 	Phase job.Phase `json:"phase"`
+	// Since is when ebb saw the store reach its phase. It is omitted if no process was running the job then.
+	Since time.Time `json:"since,omitzero"`
 	// WaitingFor describes the next required event. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Throttle contains the pause, the window and the rate cap of the store.
@@ -50,13 +62,52 @@ type StoreView struct {
 	Limit *limits.Status `json:"limit,omitempty"`
 }
 
-// New returns the progress of a job. commands are the entries of the audit log.
-func New(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own *limits.State) JobView {
-	view, remaining := JobView{Job: one, State: Interrupted, AwaitsResume: jobs.AwaitsResume}, jobs.Remaining(one)
+// Load returns the unfinished and the finished jobs of a session that has a snapshot, oldest first. The lists are
+// nil only after an error.
+func Load(ctx context.Context, sess *session.Session, own *limits.State) (unfinished, finished []JobView, err error) {
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil {
+		return nil, nil, failure.Inconclusive.Wrap(err, "")
+	}
+
+	commands, err := state.Operations(ctx, sess.State)
+	if err != nil {
+		return nil, nil, failure.Inconclusive.Wrap(err, "")
+	}
+
+	sess.State.WarnIfLocal()
+
+	unfinished, finished = []JobView{}, []JobView{}
+
+	for _, j := range jobs.All {
+		if view := newView(jobs, j, commands, own); view.State == Finished {
+			finished = append(finished, view)
+		} else {
+			unfinished = append(unfinished, view)
+		}
+	}
+
+	return unfinished, finished, nil
+}
+
+// newView returns the progress of a job. commands are the entries of the audit log.
+func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own *limits.State) JobView {
+	view := JobView{
+		Job:          one,
+		ID:           one.ID,
+		Operation:    one.Operation,
+		Actor:        one.Actor,
+		Reason:       one.Reason,
+		Created:      one.Created,
+		Spec:         one.Spec,
+		State:        Interrupted,
+		AwaitsResume: jobs.AwaitsResume,
+	}
+
 	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
 
 	switch {
-	case len(remaining) == 0:
+	case len(jobs.Remaining(one)) == 0:
 		view.State = Finished
 	case running >= 0:
 		view.State, view.RunBy = Running, commands[running].Actor
@@ -69,6 +120,9 @@ func New(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own *li
 
 	for i, s := range one.Spec.Stores {
 		store := StoreView{StoreSpec: s, Phase: jobs.Phase(one, &s)}
+		if status := one.Status.Stores[s.Key()]; status.Phase == store.Phase {
+			store.Since = status.Since
+		}
 
 		if s.Cancelled == nil && !store.Phase.HasReached(s.Target) {
 			store.WaitingFor = view.waitingFor(&store, ahead)
@@ -89,27 +143,8 @@ func New(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own *li
 	return view
 }
 
-// Limits returns the status of the job's pauses, windows, rate caps and cordons. Stores with the same status share
-// an entry.
-func (v *JobView) Limits() (all []limits.Status) {
-	limited := lists.Where(v.Stores, func(s StoreView) bool { return s.Limit != nil })
-	withoutStores := func(s StoreView) string {
-		return fmt.Sprint(s.Limit.Cause, s.Limit.Effect, s.Limit.Reason, s.Limit.Actor)
-	}
-
-	for _, group := range lists.Groups(limited, withoutStores) {
-		status := *group[0].Limit
-		status.Stores = lists.Map(group, func(s StoreView) cluster.StoreID { return s.ID })
-		slices.Sort(status.Stores)
-
-		all = append(all, status)
-	}
-
-	return append(all, v.Cordons...)
-}
-
 func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
-	switch status := v.Status.Stores[s.Key()]; {
+	switch status := v.Job.Status.Stores[s.Key()]; {
 	case s.Phase == job.Pending && v.Spec.QueueStopper() != nil:
 		return "a new approval, because store " + v.Spec.QueueStopper().Key() + " was cancelled"
 	case s.Phase == job.Tombstone && s.DeletionHeld:

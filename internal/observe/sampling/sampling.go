@@ -24,7 +24,7 @@ func Dir(env *session.Env, clusterID uint64) string {
 	return filepath.Join(env.StateDir, "samples", fmt.Sprint(clusterID))
 }
 
-// A Sampler records the progress of scale-ins for ebb report. After a write error it notifies the user
+// A Sampler records the progress of scale-ins for ebb audit. After a write error it notifies the user
 // once and stops recording. It is not safe for concurrent use.
 type Sampler struct {
 	env       *session.Env
@@ -77,7 +77,7 @@ func (s *Sampler) RecordEvent(e progress.Event) {
 
 	if err := sample.Append(Dir(s.env, s.clusterID)); err != nil {
 		s.clusterID = 0
-		s.env.Notef("could not record samples for ebb report: %v", err)
+		s.env.Notef("could not record samples for ebb audit: %v", err)
 	}
 }
 

@@ -30,7 +30,7 @@ const minReportedWait = time.Minute
 // ReportTombstones prints the next steps for the stores that have become Tombstone.
 func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
 	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
-		r.Reportf("details: %v", advice.Report.On(sess.Flags).With(advice.HTML("report.html")))
+		r.Reportf("details: %v", advice.Audit.On(sess.Flags, r.Stores().IDs()...).With(advice.HTML("report.html")))
 	}
 
 	RemindToPrune(ctx, r, r.Stores().In(job.Tombstone).IDs())

@@ -19,7 +19,7 @@ func (s *Survey) advise(o *operators.Orphan) advice.Advice {
 		return takeOut
 	case string(cluster.RemovalJoint):
 		return advice.New("wait a minute; to see why PD does not finish the change: %v",
-			advice.Explain.On(flags).WithArgs(region))
+			advice.Diagnose.On(flags).With(advice.OnlyRegion(o.RegionID)))
 	case operators.ReasonPDRepairs:
 		return advice.New("check again in a minute; to remove it now and have one replica fewer until PD adds another: %v",
 			apply.With(advice.IncludeWait))

@@ -392,7 +392,7 @@ func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcile.Stores) advice.Advice {
 	jobs, err := reconcile.LoadJobs(ctx, sess)
 	if err != nil {
-		return advice.New("to find the job to resume: %v", advice.Jobs.On(sess.Flags))
+		return advice.New("to find the job to resume: %v", advice.Display.On(sess.Flags))
 	}
 
 	var (

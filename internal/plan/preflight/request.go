@@ -88,7 +88,7 @@ type Request struct {
 // store. The advice then names that job.
 func (r *Request) AdviseOnTombstone(id cluster.StoreID, prune advice.Advice) advice.Advice {
 	if running, ok := r.Teardowns[id]; ok {
-		return advice.New("%s is pruning the store; to see its progress: %v", running.String(), advice.Jobs.On(r.Cluster))
+		return advice.New("%s is pruning the store; to see its progress: %v", running.String(), advice.Display.On(r.Cluster))
 	}
 
 	return prune

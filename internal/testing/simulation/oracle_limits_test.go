@@ -313,7 +313,7 @@ func (o *oracle) checkNoLimitIsPermanent(p *process) {
 }
 
 // statusCommands show whether a scale-in is paused.
-var statusCommands = []string{"jobs -o json", "display -o json", "diagnose -o json"}
+var statusCommands = []string{"display -o json", "diagnose -o json"}
 
 // status has the parts of the output of statusCommands that describe a pause.
 type status struct {
@@ -347,6 +347,13 @@ func (o *oracle) findUntruth(p *process) (rule string, store storeID) {
 		}
 	}
 
+	// The jobs and the sentences must each be true, so that neither hides an error of the other.
+	if rule, store = o.comparePauses(isShownPaused, false); rule != "" {
+		return rule, store
+	}
+
+	clear(isShownPaused)
+
 	for _, match := range pausedPattern.FindAllStringSubmatch(shown.Headline+"\n"+p.streams.ErrBuf.String(), -1) {
 		for _, number := range numberPattern.FindAllString(match[1], -1) {
 			id, _ := strconv.Atoi(number)
@@ -354,6 +361,11 @@ func (o *oracle) findUntruth(p *process) (rule string, store storeID) {
 		}
 	}
 
+	return o.comparePauses(isShownPaused, p.line.command() == "display" && shown.Headline != "")
+}
+
+// comparePauses compares the stores that are shown as paused, or as not paused, with the limits in PD.
+func (o *oracle) comparePauses(isShownPaused map[storeID]bool, hasHeadline bool) (rule string, store storeID) {
 	w, now := o.world, o.world.snapshot()
 	leaving := slices.DeleteFunc(slices.Clone(w.storeIDs), func(id storeID) bool { return !now.isOffline(id) })
 
@@ -361,7 +373,7 @@ func (o *oracle) findUntruth(p *process) (rule string, store storeID) {
 		isPaused, isShown := isShownPaused[id]
 
 		// A headline describes only the stores in the most significant state, which can also be a failure.
-		isShown = isShown || len(leaving) == 1 && p.line.command() == "display" && shown.Headline != ""
+		isShown = isShown || len(leaving) == 1 && hasHeadline
 
 		switch {
 		case now.stores[id].peers == 0, w.pd.Config("schedule.halt-scheduling") == "true": // no Region moves anyway
