@@ -85,7 +85,7 @@ self-contained web page, with charts of the Region counts and the write latency.
   ebb audit prod -N 10.0.1.7:20160 --html report.html
 
   # List the stores that were removed
-  ebb audit prod --jq '.stores[] | select(.state == "removed")'`,
+  ebb audit prod --jq '.stores[] | select(.state == "Removed")'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
 	}
@@ -207,13 +207,12 @@ func (o *auditOptions) loadRecords(
 	return sess, nil
 }
 
-// resultLabels replaces the stored results and target phases that are unclear in a table.
+// resultLabels replaces the stored results that are unclear in a table.
 var resultLabels = map[string]string{
-	"begun":       "started",
 	"no":          "refused",
 	"usage":       "failed",
 	"cannot-tell": "inconclusive",
-	"in-progress": "in progress",
+	"in-progress": "stopped waiting",
 	"partly":      "partly done",
 	"unreachable": "PD unreachable",
 }
@@ -275,7 +274,7 @@ func (doc *auditDocument) writeNotes(
 		}
 	}
 
-	if r := doc.Raised; r.IsAboveDefault() {
+	if r := doc.Speed; r.IsAboveDefault() {
 		env.printMessage(kindNote, "%s has been speeding up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
 		env.printMessage(kindHint, "to restore PD's default speed: ebb tune restore %s", flags)
 	}
@@ -287,11 +286,19 @@ func (doc *auditDocument) writeNotes(
 func operationRow(o state.Operation, zone *time.Location) []ui.Cell {
 	result, style := resultLabels[o.Result], ui.Yellow
 	if o.Result == ExitDone.String() {
-		result, style = cmp.Or(resultLabels[o.TargetPhase], o.TargetPhase), ui.Green
+		style = ui.Green
+
+		if o.TargetPhase != "" {
+			result = "reached " + o.TargetPhase
+		}
+	}
+
+	if o.Result == ExitInProgress.String() { // the rest, such as "the scale-in continues", was true only then
+		o.Error, _, _ = strings.Cut(o.Error, "; ")
 	}
 
 	return []ui.Cell{
-		ui.Text("When", 0, formatDate(o.Began, zone)),
+		ui.Text("When", 0, formatDate(o.Started, zone)),
 		ui.Text("Who", 0, o.Actor).WithMinWidth(12),
 		ui.Text("What", 0, o.Command),
 		ui.Text("Store", 0, formatStores(o.Stores...)).WithMinWidth(20),

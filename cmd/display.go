@@ -55,7 +55,7 @@ values of a zone now and after the scale-in.
   ebb display topology.yaml
 
   # List the nodes that are being scaled in
-  ebb display -u http://10.0.1.2:2379 -o json --jq '.nodes[] | select(.store.leaving) | .id'`,
+  ebb display -u http://10.0.1.2:2379 -o json --jq '.nodes[] | select(.store.progress) | .id'`,
 		Args: clusterArg,
 		RunE: env.runE(opts.run),
 	}

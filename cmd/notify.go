@@ -31,7 +31,7 @@ const (
 const eventNeedsAttention = "needs-attention"
 
 // notifiedEvents are the types of progress events that the program of --notify receives.
-var notifiedEvents = []string{progress.EventStalled, string(progress.PhaseCameBack), string(progress.PhaseEarlyTombstone)}
+var notifiedEvents = []string{progress.EventStalled, progress.EventCameBack, progress.EventEarlyTombstone}
 
 func (o *changeOptions) registerNotify(c *cobra.Command) {
 	c.Flags().StringVar(&o.notifyProgram, "notify", "",

@@ -13,15 +13,6 @@ import (
 	"ebb/internal/text/humanize"
 )
 
-var outcomeLabels = map[string]string{
-	report.ScalingIn:         "scaling in",
-	report.Unseen:            "last seen Offline",
-	"tombstone":              "Tombstone",
-	"gone":                   "removed from PD",
-	"tombstone-with-regions": "Tombstone too early",
-	"came-back":              "Up again",
-}
-
 // MigrationRow defines the columns of a sampled scale-in, for both text and HTML.
 func MigrationRow(s *report.ScaleIn) []ui.Cell {
 	var latencies []time.Duration
@@ -41,9 +32,9 @@ func MigrationRow(s *report.ScaleIn) []ui.Cell {
 	return []ui.Cell{
 		ui.Number("Store", 0, s.StoreID.String()),
 		ui.Text("Address", 3, s.Address),
-		ui.Text("Outcome", 0, outcomeLabels[s.Outcome]),
-		ui.Text("Started (UTC)", 1, formatReportTime(s.Began)),
-		ui.Number("Duration", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Began))),
+		ui.Text("Outcome", 0, s.Outcome),
+		ui.Text("Started (UTC)", 1, formatReportTime(s.Started)),
+		ui.Number("Duration", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Started))),
 		ui.Number("Migrated", 0, humanize.Count(s.Moved())),
 		ui.Number("Write latency", 2, writes),
 	}
@@ -110,7 +101,7 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 	return template.Must(page.Parse(pageText)).Execute(w, map[string]any{
 		"Name":     ui.Clean(name),
 		"ScaleIns": scaleIns,
-		"From":     formatReportTime(scaleIns[0].Began),
+		"From":     formatReportTime(scaleIns[0].Started),
 		"To":       formatReportTime(to),
 		"Charts": []chart{
 			newChart("Regions on each store", scaleIns, to, regions),
@@ -134,7 +125,7 @@ func newChart(
 	value func(report.Measurement) float64,
 ) chart {
 	c := chart{Title: title, Top: 1}
-	from := scaleIns[0].Began
+	from := scaleIns[0].Started
 
 	for _, s := range scaleIns {
 		for _, p := range s.Points {

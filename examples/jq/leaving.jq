@@ -3,5 +3,5 @@
 #
 #   $ ebb display prod --jq "$(cat leaving.jq)"
 .nodes[]
-| select(.store.leaving)
-| {id, store: .store.id, regions: .store.regions, leaders: .store.leaders, eta_seconds: .store.leaving.eta_seconds}
+| select(.store.progress)
+| {id, store: .store.id, regions: .store.regions, leaders: .store.leaders, eta_seconds: .store.progress.eta_seconds}

@@ -14,20 +14,20 @@ import (
 // Operation is an entry of the audit log: one run of a command that changed the cluster, or tried to.
 type Operation struct {
 	ID      string     `json:"id"` // starts with the time, so IDs sort chronologically
-	Command string     `json:"verb"`
+	Command string     `json:"command"`
 	Actor   string     `json:"actor"` // user@host
 	Stores  []StoreRef `json:"stores,omitempty"`
 	// Job is the ID of the job that the command ran. Reason is the value of --reason.
 	Job    string `json:"job,omitempty"`
 	Reason string `json:"reason,omitempty"`
 	// Ended is zero if the operation is running or its process died.
-	Began time.Time `json:"began"`
-	Ended time.Time `json:"ended,omitzero"`
+	Started time.Time `json:"started"`
+	Ended   time.Time `json:"ended,omitzero"`
 	// Result is the name of the exit code, or Running or CutOff.
 	Result string `json:"result,omitempty"`
 	Error  string `json:"error,omitempty"`
-	// TargetPhase is the target phase of a scale-in: "begun", "Tombstone" or "removed".
-	TargetPhase string `json:"goal,omitempty"`
+	// TargetPhase is the target phase of a scale-in: Offline, Tombstone or Removed.
+	TargetPhase string `json:"target_phase,omitempty"`
 	// Note records a decision of the user that no check could verify, or the speed that was restored.
 	Note string `json:"note,omitempty"`
 }
@@ -53,7 +53,7 @@ func NewOperation(h Holder, stores []StoreRef) *Operation {
 		Command: h.Command,
 		Actor:   h.Actor,
 		Stores:  stores,
-		Began:   h.Since.Truncate(time.Second),
+		Started: h.Since.Truncate(time.Second),
 	}
 }
 

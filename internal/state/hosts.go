@@ -30,7 +30,7 @@ type RemovedHost struct {
 	Destroyed bool `json:"destroyed,omitempty"`
 	// StartedOn identifies the machine, and is set before ebb deletes the first file of the store there. A
 	// later run that finds no files uses it to verify that it has reached the same machine.
-	StartedOn string `json:"begun_on,omitempty"`
+	StartedOn string `json:"started_on,omitempty"`
 	// Instance is the store's entry in the topology, which is needed to tear down the host later.
 	Instance *topology.Instance `json:"instance,omitempty"`
 	Actor    string             `json:"actor"` // user@host

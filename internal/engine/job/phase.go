@@ -11,7 +11,7 @@ import (
 // Phase is how far a store has come. Each operation takes stores along one of these paths:
 //
 //	Pending ──▶ Offline ──▶ Tombstone ──▶ Removed     scale-in, watch, prune, force-remove
-//	Pending ──▶ Up                                    cancel-offline
+//	Pending ──▶ Cancelled                             cancel-offline
 //	Pending ──▶ Fenced                                fence
 //
 // Phases on different paths have no order, so a Phase is not a number: use == or [Phase.HasReached]. The zero
@@ -35,12 +35,15 @@ var (
 	Offline   = Phase{removalPath, 1}      // PD migrates its Regions
 	Tombstone = Phase{removalPath, 2}      // no Region has a peer on it
 	Removed   = Phase{removalPath, 3}      // the topology does not have it
-	Up        = Phase{cancellationPath, 1} // its scale-in is cancelled
+	Cancelled = Phase{cancellationPath, 1} // its scale-in is cancelled
 	Fenced    = Phase{fencePath, 1}        // its process is stopped and cannot start
 )
 
+// phaseNames has the names that users see. Only the phases of a removal are stored and shown, and there a Pending
+// store is Up. "Pending" would be mistaken for tiup's "Pending Offline".
 var phaseNames = map[Phase]string{
-	Pending: "Pending", Offline: "Offline", Tombstone: "Tombstone", Removed: "Removed", Up: "Up", Fenced: "Fenced",
+	Pending: "Up", Offline: "Offline", Tombstone: "Tombstone", Removed: "Removed",
+	Cancelled: "Cancelled", Fenced: "Fenced",
 }
 
 // HasReached reports whether p is other, or follows it on the same path.

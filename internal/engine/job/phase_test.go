@@ -9,12 +9,12 @@ import (
 
 func TestPhaseReachesOnlyItsOwnPath(t *testing.T) {
 	reached := map[string][]string{
-		"Pending":   {"Pending"},
-		"Offline":   {"Pending", "Offline"},
-		"Tombstone": {"Pending", "Offline", "Tombstone"},
-		"Removed":   {"Pending", "Offline", "Tombstone", "Removed"},
-		"Up":        {"Pending", "Up"},
-		"Fenced":    {"Pending", "Fenced"},
+		"Up":        {"Up"},
+		"Offline":   {"Up", "Offline"},
+		"Tombstone": {"Up", "Offline", "Tombstone"},
+		"Removed":   {"Up", "Offline", "Tombstone", "Removed"},
+		"Cancelled": {"Up", "Cancelled"},
+		"Fenced":    {"Up", "Fenced"},
 	}
 
 	parse := func(name string) (p job.Phase) {

@@ -139,7 +139,9 @@ func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) str
 		return "was removed"
 	case s.Phase == job.Fenced:
 		return "is fenced"
-	case s.Phase == r.op.Target:
+	case s.Phase == job.Cancelled:
+		return "is Up"
+	case s.Phase == r.op.Target && s.Phase != job.Pending:
 		return "is " + s.Phase.String()
 	case s.isSkipped():
 		return "was cancelled before it started"

@@ -21,18 +21,18 @@ type Phase string
 
 // All phases except PhaseLeaving are final.
 const (
-	PhaseLeaving Phase = "leaving"
+	PhaseLeaving Phase = cluster.StateOffline
 	// PhaseTombstone means that the store is Tombstone and no Region has a peer on it.
-	PhaseTombstone Phase = "tombstone"
+	PhaseTombstone Phase = cluster.StateTombstone
 	// PhaseEarlyTombstone means that the store is Tombstone or unknown to PD although Regions still have a
 	// peer on it. PD 9.0-beta.2 and master decide by Region size, which is 0 after a restart.
-	PhaseEarlyTombstone Phase = "tombstone-with-regions"
+	PhaseEarlyTombstone Phase = "Tombstone with Regions"
 	// PhaseCameBack means that the store is Up again because the scale-in was cancelled.
-	PhaseCameBack Phase = "came-back"
+	PhaseCameBack Phase = "Up"
 	// PhaseGone means that PD no longer has a record of the store.
-	PhaseGone Phase = "gone"
+	PhaseGone Phase = "not in PD"
 	// PhaseRemoved means that the command has also removed the store from the topology.
-	PhaseRemoved Phase = "removed"
+	PhaseRemoved Phase = "Removed"
 )
 
 // IsFinal reports whether a store in this phase is no longer polled.
@@ -40,7 +40,7 @@ func (p Phase) IsFinal() bool { return p != PhaseLeaving }
 
 // An Event reports the progress or a state change of a watched store.
 type Event struct {
-	// Type is a final Phase or another event type listed in docs/json.md.
+	// Type is one of the event types listed in docs/json.md.
 	Type  string
 	At    time.Time
 	Store *StoreWatch
@@ -55,6 +55,9 @@ const (
 	EventUnpaused = "unpaused" // it no longer does
 	EventStalled  = "stalled"  // Regions have stopped leaving the store
 	EventMoving   = "moving"   // Regions are leaving the store again
+
+	EventCameBack       = "came-back"              // the store has reached PhaseCameBack
+	EventEarlyTombstone = "tombstone-with-regions" // the store has reached PhaseEarlyTombstone
 )
 
 // A Watch tracks the progress of leaving stores. It is not safe for concurrent use.
@@ -301,14 +304,14 @@ func (s *StoreWatch) measure(r *diagnose.Report, schedule diagnose.Schedule, now
 func (s *StoreWatch) describeTransition(before *StoreWatch) (kind, text string) {
 	switch {
 	case s.Phase == PhaseTombstone:
-		return string(s.Phase), "is Tombstone, and no Region has a peer on it"
+		return "tombstone", "is Tombstone, and no Region has a peer on it"
 	case s.Phase == PhaseGone:
-		return string(s.Phase), "was removed from PD, and no Region has a peer on it"
+		return "gone", "was removed from PD, and no Region has a peer on it"
 	case s.Phase == PhaseEarlyTombstone:
 		state := cmp.Or(s.State, "unknown to PD")
-		return string(s.Phase), "is " + state + ", but still has peers of " + humanize.Plural(s.Regions, "Region")
+		return EventEarlyTombstone, "is " + state + ", but still has peers of " + humanize.Plural(s.Regions, "Region")
 	case s.Phase == PhaseCameBack:
-		return string(s.Phase), "is " + s.State + " again"
+		return EventCameBack, "is " + s.State + " again"
 	case !before.seen:
 		return "watching", ""
 	case s.NoHeartbeat && !before.NoHeartbeat:

@@ -28,10 +28,10 @@ type History struct {
 	Operations []state.Operation `json:"operations,omitzero"`
 	// Stores has the outcome of every scale-in, including those that another tool started.
 	Stores []*StoreHistory `json:"stores,omitzero"`
-	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
-	Leaving []state.UndoRecord `json:"leaving,omitzero"`
-	// Raised lists the store limits that are currently raised.
-	Raised *limits.Speed `json:"raised,omitempty"`
+	// UndoRecords has the earlier settings of the stores that ebb has taken offline, until they are Tombstone.
+	UndoRecords []state.UndoRecord `json:"undo_records,omitzero"`
+	// Speed lists the store limits that are currently raised.
+	Speed *limits.Speed `json:"speed,omitempty"`
 	// Hosts lists the hosts that still need cleanup.
 	Hosts []state.RemovedHost `json:"hosts,omitzero"`
 	// Jobs lists the finished jobs, oldest first.
@@ -57,11 +57,11 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 
 	// The lists are not nil, so that JSON distinguishes an empty list from one that was not read.
 	history := &History{
-		Operations: append([]state.Operation{}, operations...),
-		Stores:     []*StoreHistory{},
-		Leaving:    []state.UndoRecord{},
-		Raised:     own.Speed(),
-		Hosts:      []state.RemovedHost{},
+		Operations:  append([]state.Operation{}, operations...),
+		Stores:      []*StoreHistory{},
+		UndoRecords: []state.UndoRecord{},
+		Speed:       own.Speed(),
+		Hosts:       []state.RemovedHost{},
 	}
 
 	for _, s := range storeHistories(sess.Snap, operations, undoRecords, hosts) {
@@ -70,7 +70,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 		}
 
 		if undo, ok := undoRecords[s.ID]; ok && s.State == cluster.StateOffline {
-			history.Leaving = append(history.Leaving, undo)
+			history.UndoRecords = append(history.UndoRecords, undo)
 		}
 	}
 
@@ -81,7 +81,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	}
 
 	history.Operations = slices.DeleteFunc(history.Operations, func(o state.Operation) bool {
-		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != state.Running
+		return o.Started.Before(since) && o.Ended.Before(since) && o.Result != state.Running
 	})
 
 	history.Jobs = slices.DeleteFunc(jobs, func(j jobview.JobView) bool {
@@ -115,11 +115,11 @@ func (h *History) IsEmpty() bool {
 // StoreHistory is the outcome of the scale-in of one store.
 type StoreHistory struct {
 	state.StoreRef
-	// State is Offline, Tombstone, "not clean", "removed", "abandoned", "Up again" or "not in PD".
+	// State is Offline, Tombstone, "not clean", "Removed", "abandoned", "Up" or "not in PD".
 	State string `json:"state"`
 	// Started and StartedBy are omitted if another tool started the scale-in.
-	Started   time.Time `json:"begun,omitzero"`
-	StartedBy string    `json:"begun_by,omitempty"`
+	Started   time.Time `json:"started,omitzero"`
+	StartedBy string    `json:"started_by,omitempty"`
 	// Ended and EndedBy record when and by whom the host was cleaned or declared destroyed, or the
 	// scale-in was cancelled.
 	Ended   time.Time `json:"ended,omitzero"`
@@ -158,11 +158,11 @@ func storeHistories(
 			case o.Command == change.OpCancelOffline && up:
 				first := scaleIns[ref.ID]
 				byID[ref.ID] = &StoreHistory{
-					StoreRef: ref, Started: first.Began, StartedBy: first.Actor, Ended: o.Began, EndedBy: o.Actor,
+					StoreRef: ref, Started: first.Started, StartedBy: first.Actor, Ended: o.Started, EndedBy: o.Actor,
 				}
 
 			case o.Command == change.OpForceRemove && !up && byID[ref.ID] == nil:
-				byID[ref.ID] = &StoreHistory{StoreRef: ref, Started: o.Began, StartedBy: o.Actor}
+				byID[ref.ID] = &StoreHistory{StoreRef: ref, Started: o.Started, StartedBy: o.Actor}
 			}
 		}
 	}
@@ -203,13 +203,13 @@ func storeHistories(
 func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 	switch host := hosts.Of(s.ID); {
 	case now != nil && now.State == cluster.Up:
-		s.State = "Up again"
+		s.State = "Up"
 
 	case now != nil && now.State == cluster.Offline:
 		s.State = cluster.StateOffline
 
 	case host.Clean && (now == nil || hosts.IsClean(now)):
-		s.State, s.Ended, s.EndedBy = "removed", host.Since, host.Actor
+		s.State, s.Ended, s.EndedBy = "Removed", host.Since, host.Actor
 
 	case host.Abandoned:
 		s.State, s.Ended, s.EndedBy = "abandoned", host.Since, host.Actor

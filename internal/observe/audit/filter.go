@@ -34,7 +34,7 @@ func (h *History) Filter(names []string, nodes []topology.Node) {
 	}
 
 	h.Stores = slices.DeleteFunc(h.Stores, func(s *StoreHistory) bool { return !isSelected(s.ID, s.Address) })
-	h.Leaving = slices.DeleteFunc(h.Leaving, func(s state.UndoRecord) bool { return !isSelected(s.StoreID, s.Address) })
+	h.UndoRecords = slices.DeleteFunc(h.UndoRecords, func(s state.UndoRecord) bool { return !isSelected(s.StoreID, s.Address) })
 	h.Hosts = slices.DeleteFunc(h.Hosts, func(s state.RemovedHost) bool { return !isSelected(s.ID, s.Address) })
 	h.ScaleIns = lists.Where(h.ScaleIns, func(s *report.ScaleIn) bool { return isSelected(s.StoreID, s.Address) })
 

@@ -93,13 +93,13 @@ type StoreInfo struct {
 
 	// Live is false if the store is Tombstone or has sent no heartbeat for 20 s. State does not show this
 	// for a store that is being scaled in.
-	Live    bool                `json:"live"`
-	Leaving *LeavingInfo        `json:"leaving,omitempty"`
-	Limit   *cluster.StoreLimit `json:"limit,omitempty"`
+	Live     bool                `json:"live"`
+	Progress *Progress           `json:"progress,omitempty"`
+	Limit    *cluster.StoreLimit `json:"limit,omitempty"`
 }
 
-// LeavingInfo is the progress of a store that is being scaled in.
-type LeavingInfo struct {
+// Progress is the progress of a store that is being scaled in.
+type Progress struct {
 	// Fraction is the share of Regions moved, from 0 to 1. It is null if the initial count is unknown or
 	// nothing has moved.
 	Fraction         *float64 `json:"fraction"`
@@ -300,7 +300,7 @@ func (inv *Inventory) newStoreInfo(s *cluster.Store) *StoreInfo {
 
 	for _, w := range inv.Leaving.Leaving() {
 		if w.ID == s.ID {
-			info.Leaving = &LeavingInfo{
+			info.Progress = &Progress{
 				Fraction:         positiveOrNil(progress.MovedShare(&w)),
 				RegionsPerSecond: positiveOrNil(w.Movement.PerSecond),
 				ETASeconds:       positiveOrNil(w.Movement.TimeLeft.Seconds()),

@@ -50,7 +50,7 @@ type JobView struct {
 // StoreView is the progress of one store of a job.
 type StoreView struct {
 	job.StoreSpec
-	// Phase is Pending, Offline, Tombstone or Removed.
+	// Phase is Up, Offline, Tombstone or Removed.
 	Phase job.Phase `json:"phase"`
 	// Since is when ebb saw the store reach its phase. It is omitted if no process was running the job then.
 	Since time.Time `json:"since,omitzero"`

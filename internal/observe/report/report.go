@@ -42,8 +42,8 @@ type Sample struct {
 // ScalingIn is the phase before the end. All others are an end; Unseen is one that no command
 // of ebb on this machine has seen.
 const (
-	ScalingIn = "leaving"
-	Unseen    = "unseen"
+	ScalingIn = cluster.StateOffline
+	Unseen    = "last seen Offline"
 )
 
 // StallCause is a reason why the Regions of a store do not move.
@@ -120,10 +120,10 @@ type ScaleIn struct {
 	StoreID cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`
 	Node    string          `json:"node,omitempty"`
-	// Outcome describes how the scale-in ended. It is "leaving" if the scale-in is still running, and
-	// "unseen" if the outcome is unknown.
+	// Outcome describes how the scale-in ended. It is "Offline" if the scale-in is still running, and
+	// "last seen Offline" if the outcome is unknown.
 	Outcome string    `json:"outcome"`
-	Began   time.Time `json:"began"`
+	Started time.Time `json:"started"`
 	// LastSeen is the end time of the scale-in, or the time of its last sample.
 	LastSeen time.Time     `json:"last_seen"`
 	Stalls   []*Stall      `json:"stalls"`
@@ -159,7 +159,7 @@ func ScaleIns(samples []Sample, now time.Time) (all []*ScaleIn) {
 				continue // watched again after its end
 			}
 
-			s = &ScaleIn{StoreID: sample.StoreID, Address: sample.Address, Began: sample.Time}
+			s = &ScaleIn{StoreID: sample.StoreID, Address: sample.Address, Started: sample.Time}
 			latest[s.StoreID], all = s, append(all, s)
 		}
 

@@ -13,16 +13,16 @@ var startTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 // A sample of a case is its second, its Regions, and its phase or "stalled". The report is made at second 1000.
 func TestScaleIns(t *testing.T) {
 	for name, tt := range map[string]struct{ samples, want string }{
-		"to its end":                  {"0 30, 2 20, 4 0 tombstone", "tombstone 4s 30;"},
-		"watched again after its end": {"0 30, 4 0 tombstone, 90 0 tombstone", "tombstone 4s 30;"},
-		"not finished":                {"990 30, 999 20", "leaving 9s 10;"},
-		"its end was not seen":        {"0 30, 2 20", "unseen 2s 10;"},
-		"cancelled, and begun again":  {"0 30, 2 20, 990 30", "unseen 2s 10;leaving 0s 0;"},
-		"not watched for a while":     {"0 30, 990 20", "leaving 16m30s 10 gap;"},
+		"to its end":                  {"0 30, 2 20, 4 0 Tombstone", "Tombstone 4s 30;"},
+		"watched again after its end": {"0 30, 4 0 Tombstone, 90 0 Tombstone", "Tombstone 4s 30;"},
+		"not finished":                {"990 30, 999 20", "Offline 9s 10;"},
+		"its end was not seen":        {"0 30, 2 20", "last seen Offline 2s 10;"},
+		"cancelled, and begun again":  {"0 30, 2 20, 990 30", "last seen Offline 2s 10;Offline 0s 0;"},
+		"not watched for a while":     {"0 30, 990 20", "Offline 16m30s 10 gap;"},
 
 		"two stalls": {
 			"980 30, 982 20, 984 20, 990 20 stalled, 992 20 stalled, 994 19, 999 19 stalled",
-			"leaving 19s 11 stall 10s stall 5s;",
+			"Offline 19s 11 stall 10s stall 5s;",
 		},
 	} {
 		var samples []Sample
@@ -41,7 +41,7 @@ func TestScaleIns(t *testing.T) {
 		got := ""
 
 		for _, s := range ScaleIns(samples, startTime.Add(1000*time.Second)) {
-			got += fmt.Sprintf("%s %s %d", s.Outcome, s.LastSeen.Sub(s.Began), s.Moved())
+			got += fmt.Sprintf("%s %s %d", s.Outcome, s.LastSeen.Sub(s.Started), s.Moved())
 			for _, stall := range s.Stalls {
 				got += fmt.Sprint(" stall ", stall.To.Sub(stall.From))
 			}

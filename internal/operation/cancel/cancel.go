@@ -55,7 +55,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 		return err
 	}
 
-	err = r.Run(ctx, reconcile.Operation{Name: change.OpCancelOffline, Target: job.Up, Propose: c.propose}, nodes)
+	err = r.Run(ctx, reconcile.Operation{Name: change.OpCancelOffline, Target: job.Cancelled, Propose: c.propose}, nodes)
 
 	if err != nil && c.isStored && c.unstored == nil {
 		r.Session().Env.Notef("the cancellation is stored: no job will start or delete these stores")
@@ -130,7 +130,7 @@ func (c *canceller) reportLate(ctx context.Context, r *reconcile.Reconciler) err
 		}
 
 		errs = append(errs, errors.New(text))
-		r.NoteUnreached(s.Spec(job.Up), errs[len(errs)-1])
+		r.NoteUnreached(s.Spec(job.Cancelled), errs[len(errs)-1])
 	}
 
 	return failure.Partial.Wrap(errors.Join(errs...), reuseHint)
@@ -216,7 +216,7 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	confirmation.Change.Verify = func(ctx context.Context) error {
 		ids := lists.Where(ids, func(id cluster.StoreID) bool { return len(c.late.WithID(id)) == 0 })
 
-		p.Advance(job.Up, p.Stores) // reportLate corrects the outcome of the others
+		p.Advance(job.Cancelled, p.Stores) // reportLate corrects the outcome of the others
 		sampling.SampleStores(&sess.Env, string(progress.PhaseCameBack), sess.Snap, ids)
 
 		isComplete := c.unstored == nil && sess.Snap.Unread[cluster.FieldEvictLeader] == nil

@@ -320,7 +320,7 @@ func (o *operation) auditTarget() string {
 		return ""
 	}
 
-	return map[job.Phase]string{job.Offline: "begun", job.Tombstone: cluster.StateTombstone, job.Removed: "removed"}[o.Target]
+	return o.Target.String()
 }
 
 // conclude prints the next steps after the stores have reached the target phase.
