@@ -1,7 +1,6 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/inventory"
-	"ebb/internal/observe/jobview"
 	"ebb/internal/observe/storeprobe"
 	"ebb/internal/operation/throttle"
 	"ebb/topology"
@@ -82,16 +80,13 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	sess.WarnScaleOut()
 
 	inv, pdErr := inventory.Collect(ctx, sess)
-	if pdErr != nil && sess.Topology == nil {
+	if inv.Snapshot == nil && sess.Topology == nil {
 		return pdErr
 	}
 
 	doc := render.NewDisplay(inv)
 
-	var jobsErr error
-
 	if inv.Snapshot != nil {
-		doc.Jobs, _, jobsErr = jobview.Load(ctx, sess, inv.Limits)
 		doc.Limits = inv.Limits.Statuses()
 
 		storeprobe.WarnReturnedStoresOnRecord(ctx, sess)
@@ -104,7 +99,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		doc.Notes = append(sess.RestoreNotes(), doc.Notes...)
 	}
 
-	if err := doc.Filter(&inv.Match, o.nodes, o.roles); err != nil && pdErr == nil {
+	if err := doc.Filter(&inv.Match, o.nodes, o.roles); err != nil && inv.Snapshot != nil {
 		return err
 	}
 
@@ -124,5 +119,5 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		return err
 	}
 
-	return cmp.Or(pdErr, jobsErr)
+	return pdErr
 }

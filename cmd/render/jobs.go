@@ -13,6 +13,7 @@ import (
 	"ebb/internal/text/humanize"
 	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
 // Jobs prints each job with a table of its stores. flags name the cluster in advice.
@@ -34,6 +35,9 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, flags string, now time.Time) {
 		case j.State != jobview.Interrupted && j.State != jobview.Stopped:
 		case j.AwaitsResume:
 			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.Job.ResumeCommand(flags)).Line())
+		case len(j.DeadStores) > 0:
+			o.Hang("", advice.New("Check why PD receives no heartbeats from %s, and then run: %v",
+				cluster.StoresText(j.DeadStores), j.Job.ResumeCommand(flags)).Line())
 		default:
 			o.Hang("", advice.New("To resume: %v", j.Job.ResumeCommand(flags)).Line())
 		}

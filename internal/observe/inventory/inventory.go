@@ -45,15 +45,15 @@ type Inventory struct {
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone
 	// Uncleaned has an entry for each removed store. It is true if the host still has to be cleaned.
 	Uncleaned map[cluster.StoreID]bool
-	// Teardowns has the running job that will prune each store.
-	Teardowns map[cluster.StoreID]diagnose.RunningJob
+	// Jobs are the unfinished jobs. They are nil if they could not be read.
+	Jobs []jobview.JobView
 	// Hosts has the state of the process of each store that sends no heartbeats.
 	Hosts map[cluster.StoreID]diagnose.Process
 }
 
 // Collect queries PD and probes the other components concurrently. If PD cannot be read, it returns
-// the error together with an inventory of the topology. It preloads the state storage, so the session must not be
-// used for changes afterwards.
+// the error together with an inventory of the topology. If only the jobs cannot be read, the inventory lacks only
+// them. It preloads the state storage, so the session must not be used for changes afterwards.
 func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv := &Inventory{Cluster: sess.Name(), Flags: sess.Flags, Topology: sess.Topology}
 	inv.PortOpen = make(map[string]bool)
@@ -100,9 +100,9 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv.Limits = sess.Limits(ctx, snap)
 	inv.Leaving = scaleInProgress(ctx, sess, inv.Limits)
 	inv.Uncleaned = findUncleaned(ctx, sess)
-	inv.Teardowns = jobview.RunningTeardowns(ctx, sess)
+	inv.Jobs, _, err = jobview.Load(ctx, sess, inv.Limits)
 
-	return inv, nil
+	return inv, err
 }
 
 // findUncleaned reports for each removed store whether its host is still to be cleaned.

@@ -9,6 +9,7 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/migration/progress"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -129,7 +130,6 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	}
 
 	early, wasRead := inv.EarlyTombstones[s.ID]
-	running, hasJob := inv.Teardowns[s.ID]
 
 	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
 	case early.Regions > 0: // reported by describeConditions
@@ -137,8 +137,7 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	case s.Gone() && !wasRead:
 		return "Tombstone, but ebb could not check that no Region has a peer there: NODES"
 
-	case s.Gone() && hasJob && (in != nil || uncleaned || !removed):
-		return fmt.Sprintf("Tombstone, and being pruned by %v: NODES", running)
+	case s.Gone() && inv.hasPruningJob(s.ID, in == nil && uncleaned): // the job shows the next step
 
 	case in == nil && uncleaned:
 		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.Flags).String()
@@ -167,4 +166,11 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	}
 
 	return ""
+}
+
+// hasPruningJob reports whether an unfinished job is approved to prune a store.
+func (inv *Inventory) hasPruningJob(id cluster.StoreID, mustBeRunning bool) bool {
+	return slices.ContainsFunc(inv.Jobs, func(j jobview.JobView) bool {
+		return j.IsPruning(id) && (j.State == jobview.Running || !mustBeRunning)
+	})
 }

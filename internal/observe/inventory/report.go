@@ -115,6 +115,7 @@ func NewReport(inv *Inventory) *Report {
 		Type:          "display",
 		Cluster:       Cluster{Name: inv.Cluster},
 		Nodes:         lists.Map(inv.Match.Nodes, inv.newNode),
+		Jobs:          slices.Clone(inv.Jobs),
 	}
 
 	if t := inv.Topology; t != nil {

@@ -14,6 +14,8 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/session"
 	"ebb/internal/state"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
 // The states of a job.
@@ -43,6 +45,9 @@ type JobView struct {
 	Stores []StoreView `json:"stores"`
 	// Cordons reports whether the cordons of the process that runs the job are in force.
 	Cordons []limits.Status `json:"cordons,omitempty"`
+	// DeadStores are the other stores that send no heartbeats, if the job has queued stores. They can make the
+	// preflight checks fail.
+	DeadStores []cluster.StoreID `json:"-"`
 	// AwaitsResume is set between ebb pd restore and ebb pd resume.
 	AwaitsResume bool `json:"-"`
 }
@@ -83,6 +88,7 @@ func Load(ctx context.Context, sess *session.Session, own *limits.State) (unfini
 		if view := newView(jobs, j, commands, own); view.State == Finished {
 			finished = append(finished, view)
 		} else {
+			view.DeadStores = view.findDeadStores(sess.Snap)
 			unfinished = append(unfinished, view)
 		}
 	}
@@ -141,6 +147,24 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 	}
 
 	return view
+}
+
+// IsPruning reports whether the teardown of a store is the job's next step for that store.
+func (v *JobView) IsPruning(id cluster.StoreID) bool {
+	return slices.ContainsFunc(v.Stores, func(s StoreView) bool {
+		return s.ID == id && s.Phase == job.Tombstone && s.Target == job.Removed && s.Cancelled == nil && !s.DeletionHeld
+	})
+}
+
+// findDeadStores returns the value of DeadStores.
+func (v *JobView) findDeadStores(snap *cluster.Snapshot) []cluster.StoreID {
+	if !slices.ContainsFunc(v.Stores, func(s StoreView) bool { return s.Phase == job.Pending && s.Cancelled == nil }) {
+		return nil
+	}
+
+	return lists.Without(cluster.StoreIDs(snap.With(cluster.Dead)), func(id cluster.StoreID) bool {
+		return slices.ContainsFunc(v.Stores, func(s StoreView) bool { return s.ID == id })
+	})
 }
 
 func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
