@@ -88,8 +88,13 @@ func (o *changeOptions) checkConfirmable(env *Env) error {
 	return nil
 }
 
-// run creates a reconciler, passes it to do, and records the result in the audit log.
-func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(context.Context, *reconcile.Reconciler) error) error {
+// run executes a command with a new reconciler.
+func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, command func(context.Context, *reconcile.Reconciler) error) error {
+	return o.withReconciler(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error { return r.Execute(ctx, command) })
+}
+
+// withReconciler creates a reconciler, passes it to do, and records the result in the audit log.
+func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string, do func(context.Context, *reconcile.Reconciler) error) error {
 	if len(o.nodes) == 0 && o.picker != nil && !o.canPickStores(env) {
 		return failure.InvalidInput.New(
 			"no node specified",
@@ -140,7 +145,7 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 
 	o.reporter.clusterName = r.Session().Flags
 
-	err = r.Execute(c.Context(), do)
+	err = do(c.Context(), r)
 	o.reporter.outcomes = r.Outcomes()
 	err = o.reporter.finish(err, r.HasChanged())
 	r.Close(c.Context(), exitCodeOf(err).String(), err)

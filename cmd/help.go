@@ -26,7 +26,7 @@ func newHelpCommand(env *Env) *cobra.Command {
 topics. ebb COMMAND --help prints the same text.` + exitStatus(ExitDone, ExitUsage),
 		Example: `  # Show help for a command
   ebb help scale-in
-  ebb help tune apply
+  ebb help pd backup
 
   # Read a help topic
   ebb help safety`,
@@ -102,7 +102,7 @@ Examples: help COMMAND. All commands and topics: --help
 }
 
 // namedOnly are the commands that the short help has no room to describe.
-var namedOnly = []string{"audit", "region", "store", "throttle", "unpause"}
+var namedOnly = []string{"audit", "region", "store"}
 
 func shortList(root *cobra.Command, group string) (list string) {
 	var also []string

@@ -26,6 +26,7 @@ func JSONTypes() map[string]reflect.Type {
 		"pd-health":       reflect.TypeFor[pdHealthDocument](),
 		"audit":           reflect.TypeFor[auditDocument](),
 		"pd-backup":       reflect.TypeFor[pdBackupDocument](),
+		"tune":           reflect.TypeFor[tuneDocument](),
 		"version":         reflect.TypeFor[versionDocument](),
 		"error":           reflect.TypeFor[errorDocument](),
 		"message":         reflect.TypeFor[messageDocument](),
@@ -34,8 +35,7 @@ func JSONTypes() map[string]reflect.Type {
 		"plan of scale-in":       reflect.TypeFor[scalein.PruningPlan](),
 		"plan of cancel-offline": reflect.TypeFor[change.Plan](),
 		"plan of pause":          reflect.TypeFor[change.Plan](),
-		"plan of unpause":        reflect.TypeFor[change.Plan](),
-		"plan of throttle":       reflect.TypeFor[change.Plan](),
+		"plan of resume":         reflect.TypeFor[change.Plan](),
 		"plan of fence":          reflect.TypeFor[change.Plan](),
 		"plan of prune":          reflect.TypeFor[change.Plan](),
 		"plan of force-remove":   reflect.TypeFor[fence.ForceRemovePlan](),
@@ -43,7 +43,6 @@ func JSONTypes() map[string]reflect.Type {
 		"plan of pd defrag":      reflect.TypeFor[defrag.Plan](),
 		"plan of pd restore":     reflect.TypeFor[change.Plan](),
 		"plan of pd resume":      reflect.TypeFor[change.Plan](),
-		"plan of tune apply":     reflect.TypeFor[change.Plan](),
-		"plan of tune restore":   reflect.TypeFor[change.Plan](),
+		"plan of tune":           reflect.TypeFor[change.Plan](),
 	}
 }

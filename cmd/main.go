@@ -146,6 +146,10 @@ can cancel the scale-in with ebb cancel-offline.` + exitStatus(ExitDone, ExitUsa
 			env.Streams.SetWide(wide || env.wide)
 			env.startLog(c)
 
+			if err := c.ValidateFlagGroups(); err != nil { // cobra would report it as a failure of the command
+				return failure.InvalidInput.Wrap(err, "remove one of these flags")
+			}
+
 			return checkValues(c, env.Args)
 		},
 		SilenceUsage:  true,
@@ -182,8 +186,6 @@ can cancel the scale-in with ebb cancel-offline.` + exitStatus(ExitDone, ExitUsa
 		newScaleInCommand(env),
 		newResumeCommand(env),
 		newPauseCommand(env),
-		newUnpauseCommand(env),
-		newThrottleCommand(env),
 		newCancelOfflineCommand(env),
 		newPruneCommand(env),
 		newTuneCommand(env),

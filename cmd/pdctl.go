@@ -28,7 +28,7 @@ var pdctlCommands = []struct{ pattern, hint string }{
 	{"store check", "did you mean ebb display?"},
 	{"store cancel-delete", "did you mean ebb cancel-offline -N ID?"},
 	{"store delete", "did you mean ebb scale-in -N ID?"},
-	{"store limit", "did you mean ebb tune apply?"},
+	{"store limit", "did you mean ebb tune?"},
 	{
 		"store remove-tombstone",
 		"stop the process of each Tombstone store and delete its data (with a topology, ebb prune does both); " + keepTombstoneRecordHint,

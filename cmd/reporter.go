@@ -260,9 +260,6 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	host := o.Step.Host
 
 	switch {
-	case o.Step.Kind == change.StepSetSpeed && !r.opts.isJSON():
-		return // the command reports its result
-
 	case plan.Command == orphans.OpApply && o.Result == change.NotTried:
 		return // there can be thousands, and the summary counts them
 

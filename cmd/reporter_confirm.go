@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"ebb/cmd/render"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/migration/tune"
 	"ebb/internal/operation/orphans"
-	"ebb/internal/operation/throttle"
 	"ebb/internal/pd/defrag"
 	"ebb/internal/pd/recovery"
 	"ebb/internal/text/humanize"
@@ -74,9 +71,6 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 
 func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	switch d := c.Document.(type) {
-	case throttle.RestorePlan:
-		o.Hang("", fmt.Sprintf("%s has controlled the speed since %s: %s",
-			d.Raised.Actor, d.Raised.Since.Local().Format(time.TimeOnly), tune.DescribeSpeed(d.Raised.Speed)))
 	case defrag.Plan:
 		render.DefragPlan(o, d)
 	case orphans.Plan:

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/operation/fence"
 	"ebb/internal/operation/prune"
+	"ebb/internal/operation/resume"
 	"ebb/internal/operation/scalein"
 	"ebb/internal/plan/change"
 )
@@ -24,26 +25,27 @@ func newResumeCommand(env *Env) *cobra.Command {
 	var opts resumeOptions
 
 	c := &cobra.Command{
-		Use:        "resume [CLUSTER]",
-		Short:      "Resume an unfinished job",
-		SuggestFor: []string{"continue", "retry"},
-		Long: `Resume a scale-in, prune or force-remove job. You can run this command from any
-machine, without repeating the original flags. If there are several unfinished
-jobs, list them with ebb display and select one with --job.
+		Use:        "resume [CLUSTER] [-N NODE[,NODE]]",
+		Short:      "End a pause, or continue an interrupted job",
+		SuggestFor: []string{"continue", "retry", "unpause"},
+		Long: `Continue a scale-in: end its pause, and run its job if no process does. A job is
+an approved scale-in, prune or force-remove. You can resume it from any machine,
+without the original flags. -N or --job selects one of several jobs.
 
-Anyone with write access to PD can forge a job, so ebb shows the plan and asks
-for confirmation again. --yes alone is accepted only on the machine where the
-job was approved. On other machines, also pass the --digest that --dry-run
-prints.
+With --yes, ebb ends a pause only for the stores that -N names. In a timer,
+repeat the original command instead, which never ends a pause.
 
-With --yes alone, a store with a new warning waits for approval, and a stopped
-queue stays stopped. ebb resume never adds a cancelled store back to the job.
+Anyone who can write to PD can forge a job, so ebb shows its plan again. --yes
+runs it only as it was approved on this machine; otherwise add the --digest that
+--dry-run prints. A cancelled store is never added back.
 
-A job does not store programs (such as --fence-hook), SSH flags or
---confirm-dir. Pass these flags again if you need them.` +
+A job does not store programs (such as --notify) or SSH flags. Pass them again.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
-		Example: `  # Resume the only unfinished job
+		Example: `  # Continue after ebb pause, Ctrl-C or a crash
   ebb resume prod
+
+  # End the pause of one store from a script
+  ebb resume prod -N 10.0.1.7:20160 --yes
 
   # Show the plan and the digest of a specific job
   ebb resume prod --job 20261226-073800-k3qa --dry-run`,
@@ -53,28 +55,32 @@ A job does not store programs (such as --fence-hook), SSH flags or
 				return err
 			}
 
-			return opts.changeOptions.run(c, env, args, opts.resume)
+			opts.keepsTopology = true // a pause can end during a scale-out
+
+			return opts.withReconciler(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
+				return resume.Run(ctx, r, resume.Options{Names: opts.nodes, JobID: opts.jobID, Timeout: opts.timeout, RunJob: opts.runJob})
+			})
 		},
 	}
 
-	opts.registerCluster(c)
-	opts.registerConfirm(c)
-	opts.registerReason(c)
+	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
 	opts.registerDigest(c)
 	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	opts.registerHook(c)
-	registerVerbose(c, &opts.verbose, verboseUsage)
-	c.Flags().StringVar(&opts.jobID, "job", "", "resume the job with this `ID` (default: the only unfinished one)")
+	c.Flags().StringVar(&opts.jobID, "job", "", "resume the job with this `ID`")
 
 	return c
 }
 
-func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) error {
-	request, err := r.PrepareResume(ctx, o.jobID)
-	if err != nil || request == nil {
-		return err
+func (o *resumeOptions) runJob(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest) error {
+	o.keepsTopology = false
+
+	if file := r.Session().File; file != nil {
+		if err := file.CheckScaleOut(); err != nil {
+			return err
+		}
 	}
 
 	switch j := request.Previous; {

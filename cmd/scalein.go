@@ -2,7 +2,6 @@ package cmd
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -25,9 +24,9 @@ type scaleInOptions struct {
 	evictLeader   bool
 	wait          bool
 	risks         []string
-	tune          string
+	speed         job.Speed
 	to            []string
-	scheduleFlags scheduleFlags
+	pace          paceFlags
 	schedule      throttle.Schedule
 	teardownFlags teardownFlags
 	teardown      prune.Options
@@ -72,7 +71,7 @@ Unattended runs
 
 Controlling the migration
   --window and --rate limit when and how fast Regions migrate (see
-  ebb throttle). --to names the stores that replace the leaving stores, so that
+  ebb tune). --to names the stores that replace the leaving stores, so that
   each replica is copied only once.
 
   These three flags imply --wait, and work by lowering store limits. ebb lifts
@@ -81,16 +80,16 @@ Controlling the migration
   can then stay unused for 25 more minutes, unless you run ebb resume.
 
 Speeding up
-  --tune raises the speed as long as the write latency stays normal (see
+  --speed auto raises the speed as long as the write latency stays normal (see
   ebb tune). PD returns to its default speed when the scale-in ends, on Ctrl-C,
-  and after a crash. --tune=max migrates as fast as the disks and the network
+  and after a crash. --speed max migrates as fast as the disks and the network
   allow. Use it only on an idle cluster.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  # Scale in a store, and wait until it is Tombstone
   ebb scale-in prod -N 10.0.1.7:20160 --wait
 
   # Do the same, as fast as the workload allows
-  ebb scale-in prod -N 10.0.1.7:20160 --wait --tune
+  ebb scale-in prod -N 10.0.1.7:20160 --speed auto
 
   # Scale in the stores of two hosts one by one, and delete their data
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --prune
@@ -100,28 +99,19 @@ Speeding up
 
   # Preview a scale-in with leader eviction, using a topology file
   ebb scale-in -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --evict-leader --dry-run`,
-		Args: func(c *cobra.Command, args []string) error {
-			if opts.tune != "" && slices.Contains(args, tuneMax) { // an optional flag value requires "="
-				return failure.InvalidInput.Wrap(
-					fmt.Errorf("--tune %s: the value must follow an equals sign", tuneMax),
-					"use --tune="+tuneMax,
-				)
-			}
-
-			return clusterArg(c, args)
-		},
+		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			var err error
-			if opts.schedule, err = opts.scheduleFlags.parse(); err != nil {
+			if opts.speed, opts.schedule, err = opts.pace.parse(c); err != nil {
 				return err
 			}
 
 			if opts.schedule != (throttle.Schedule{}) {
-				// Repeating --window and --rate would revert a change by ebb throttle. They imply --wait.
+				// Repeating --window and --rate would revert a change by ebb tune. They imply --wait.
 				env.resumeArgs = replaceFlags(env.Args, []string{"--window=", "--rate=", "--wait"}, "--wait")
 			}
 
-			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.schedule != throttle.Schedule{}
+			opts.wait = opts.wait || opts.prune || opts.oneByOne || opts.to != nil || opts.speed != job.DefaultSpeed || opts.schedule != throttle.Schedule{}
 			if opts.prune {
 				opts.prunes = true
 			}
@@ -132,10 +122,6 @@ Speeding up
 			}
 
 			if opts.teardown, err = opts.teardownFlags.parse(opts.nodes); err != nil {
-				return err
-			}
-
-			if err := opts.checkTune(); err != nil {
 				return err
 			}
 
@@ -151,41 +137,15 @@ Speeding up
 	opts.registerNotify(c)
 	c.Flags().BoolVar(&opts.evictLeader, "evict-leader", false, "also evict the Region leaders from the stores immediately")
 	c.Flags().BoolVar(&opts.wait, "wait", false, "wait until the stores are Tombstone")
-	c.Flags().StringVar(&opts.tune, "tune", "", "with --wait, speed up while latency stays normal; --tune=max ignores latency")
-	c.Flags().Lookup("tune").NoOptDefVal = tuneAuto
-	completeValues(c, "tune", tuneAuto, tuneMax)
 	c.Flags().BoolVar(&opts.prune, "prune", false, "wait until the stores are Tombstone, then delete their services and data")
 	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "start each store after the previous one is Tombstone")
 	c.Flags().StringSliceVar(&opts.to, "to", nil, "migrate the Regions to these `NODES` where the placement rules allow it (implies --wait)")
-	opts.scheduleFlags.register(c)
+	opts.pace.register(c)
 	opts.teardownFlags.register(c)
 	registerRisks(c, &opts.risks)
 	registerSSHFlags(c, &opts.ssh)
 
 	return c
-}
-
-// The values of --tune.
-const (
-	tuneAuto = "auto"
-	tuneMax  = "max"
-)
-
-func (o *scaleInOptions) checkTune() error {
-	switch {
-	case o.tune != "" && o.tune != tuneAuto && o.tune != tuneMax:
-		return failure.InvalidInput.Wrap(
-			fmt.Errorf("unknown speed --tune=%s", o.tune),
-			"use --tune to speed up while latency stays normal, or --tune=max to ignore latency",
-		)
-	case o.tune != "" && !o.wait && !o.dryRun:
-		return failure.InvalidInput.New(
-			"--tune requires --wait, because ebb must monitor the stores",
-			"add --wait, or run ebb tune apply after ebb scale-in",
-		)
-	}
-
-	return nil
 }
 
 func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Reconciler) error {
@@ -202,7 +162,7 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Rec
 		Target:      job.Offline,
 		OneByOne:    o.oneByOne,
 		EvictLeader: o.evictLeader,
-		Speed:       job.Speed(o.tune),
+		Speed:       o.speed,
 		Schedule:    o.schedule,
 		ToNames:     o.to,
 		Risks:       o.risks,

@@ -1,116 +1,214 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
-
-	"ebb/internal/engine/job"
-	"ebb/internal/engine/reconcile"
-	"ebb/internal/operation/scalein"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
+	"ebb/internal/cli/ui"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/migration/window"
+	"ebb/internal/operation/scalein"
 	"ebb/internal/operation/throttle"
+	"ebb/internal/session"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
-func newTuneCommand(env *Env) *cobra.Command {
-	c := &cobra.Command{
-		Use:        "tune",
-		Short:      "Speed up a scale-in while monitoring latency",
-		SuggestFor: []string{"limit", "limits", "speed", "store-limit"},
-		Long: `Speed up a scale-in as long as the write latency of the stores stays normal. By
-default, PD migrates 15 Regions per minute to each store, regardless of the
-hardware. For a running scale-in, use ebb tune apply. For a new one, use
-ebb scale-in --wait --tune.
-
-ebb starts at PD's default speed and measures the write latency of each store.
-It then raises the store limits of the target stores in steps. If a store slows
-down, ebb returns to the default speed, determines whether the scale-in was the
-cause, and continues.
-
-PD reports only write latency. ebb cannot detect slower reads, or queries that
-are delayed for other reasons, so monitor your application as well.
-
-Each raised limit expires after 3 minutes unless ebb renews it. If ebb is
-killed, PD returns to its default speed automatically.` + exitStatus(ExitDone, ExitUsage),
-		Example: `  # Speed up the running scale-in
-  ebb tune apply prod
-
-  # Return to PD's default speed
-  ebb tune restore prod`,
-		Args: noArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-
-	c.AddCommand(newTuneApplyCommand(env), newTuneRestoreCommand(env))
-
-	return c
+type tuneOptions struct {
+	changeOptions
+	waitOptions
+	pace  paceFlags
+	reset bool
+	risks []string
 }
 
-func newTuneApplyCommand(env *Env) *cobra.Command {
-	opts := watchOptions{changeOptions: changeOptions{keepsTopology: true}}
-	unlimited := false
+// tuneDocument is printed by ebb tune without a change.
+type tuneDocument struct {
+	envelope
+	// Stores is empty if PD runs with store-limit-version v2.
+	Stores []limits.StoreLimits `json:"stores"`
+	// Speed is omitted unless a process controls the speed.
+	Speed *limits.Speed `json:"speed,omitempty"`
+	// Limits reports whether each pause, window, rate and cordon is in force.
+	Limits []limits.Status `json:"limits,omitempty"`
+}
+
+func newTuneCommand(env *Env) *cobra.Command {
+	opts := tuneOptions{changeOptions: changeOptions{keepsTopology: true}}
 
 	c := &cobra.Command{
-		Use:   "apply [CLUSTER]",
-		Short: "Speed up a running scale-in",
-		Long: `Raise the speed of a running scale-in as long as the write latency stays normal.
-The command runs until the scale-in is finished. It monitors the stores, and
-prints a line each time it changes the speed.
+		Use:        "tune [CLUSTER] [-N NODE[,NODE]]",
+		Short:      "Speed up or slow down a scale-in, or show the store limits",
+		SuggestFor: []string{"limit", "limits", "slow", "speed", "store-limit", "throttle", "window"},
+		Long: `Change how fast and when a running scale-in migrates Regions. Without flags,
+show the store limits that are in force, and who set them.
 
-Ctrl-C is safe: the scale-in continues at PD's default speed.
+--speed auto raises the limits in steps while the write latency of the stores
+stays normal. ebb cannot detect slower reads, so monitor your application too.
+--speed max ignores latency; use it only on an idle cluster. With both, ebb runs
+until the stores are Tombstone. After Ctrl-C, PD returns to its default speed.
 
-With --max, Regions migrate as fast as the disks and the network allow,
-regardless of latency. Use it only on an idle cluster.` +
+--rate and --window slow a scale-in down, and the value "none" removes them.
+They apply while an ebb process runs the scale-in, and yield to repairs.
+A window is "[DAYS] HH:MM-HH:MM [ZONE]"; separate several with semicolons.
+
+--reset ends the speed, the rate and the window, and restores the limits that a
+killed process has left. To end a pause, run ebb resume.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  # Speed up the running scale-in
-  ebb tune apply prod
+  ebb tune prod --speed auto
 
-  # Use the maximum speed for up to two hours, without confirmation
-  ebb tune apply -t topology.yaml --max --timeout 2h --yes`,
+  # Migrate at most 5 Regions per minute, and only on weekday nights
+  ebb tune prod --rate 5 --window "Mon-Fri 22:00-06:00 Asia/Shanghai"
+
+  # Return to the configured limits
+  ebb tune prod --reset`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			speed := job.AutoSpeed
-			if unlimited {
-				speed = job.MaxSpeed
-			}
-
-			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return scalein.SpeedUp(ctx, r, speed, opts.runtime(nil))
-			})
-		},
+		RunE: func(c *cobra.Command, args []string) error { return opts.tune(c, env, args) },
 	}
 
-	opts.selection.registerCluster(c)
-	opts.registerConfirm(c)
+	opts.pace.register(c)
+	c.Flags().BoolVar(&opts.reset, "reset", false, "restore the configured store limits")
+	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
 	opts.registerNotify(c)
-	c.Flags().BoolVar(&unlimited, "max", false, "ignore latency and use the maximum speed (for idle clusters only)")
+	registerRisks(c, &opts.risks)
+
+	for _, name := range []string{"speed", "rate", "window"} {
+		c.MarkFlagsMutuallyExclusive("reset", name)
+	}
 
 	return c
 }
 
-func newTuneRestoreCommand(env *Env) *cobra.Command {
-	opts := changeOptions{keepsTopology: true}
-	c := &cobra.Command{
-		Use:   "restore [CLUSTER]",
-		Short: "Restore PD's default speed",
-		Long: `Immediately return a scale-in to PD's default speed, no matter who raised the
-speed or from which machine. The command that raised it keeps waiting, but no
-longer changes the speed.` +
-			changeExitStatus(),
-		Example: `  # Restore PD's default speed
-  ebb tune restore prod
-
-  # Preview the change, using a PD address
-  ebb tune restore -u http://10.0.1.1:2379 --dry-run`,
-		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c, env, args, throttle.RestoreSpeed)
-		},
+func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
+	speed, schedule, err := o.pace.parse(c)
+	if err != nil {
+		return err
 	}
 
-	opts.selection.registerCluster(c)
-	opts.registerConfirm(c)
+	if speed != job.DefaultSpeed {
+		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
+			return scalein.SpeedUp(ctx, r, scalein.Options{Names: o.nodes, Speed: speed, Schedule: schedule, Risks: o.risks, Runtime: o.runtime(nil)})
+		})
+	}
 
-	return c
+	for _, name := range []string{"timeout", "interval", "notify"} {
+		if c.Flags().Changed(name) {
+			return failure.InvalidInput.New("--"+name+" has no effect, because only --speed auto and --speed max wait", "remove --"+name)
+		}
+	}
+
+	if o.pace == (paceFlags{}) && !o.reset {
+		return o.showLimits(c.Context(), env, args)
+	}
+
+	return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
+		return throttle.Tune(ctx, r, throttle.TuneOptions{
+			Names: o.nodes, Schedule: schedule, RestoresSpeed: o.pace.speed != "", Resets: o.reset, Risks: o.risks,
+		})
+	})
+}
+
+func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) error {
+	o.Mutating = false
+
+	sess, err := o.read(ctx, env, args)
+	if err != nil {
+		return err
+	}
+
+	nodes, err := sess.FindStores(o.nodes)
+	if err != nil {
+		return err
+	}
+
+	own := sess.Limits(ctx, sess.Snap)
+
+	temporary, err := sess.PD.TemporaryStoreLimits(ctx)
+	if err != nil {
+		env.Warnf("could not read the temporary limits of other tools: %v", err)
+	}
+
+	all := own.ListStores(sess.Snap, temporary)
+	if err := cmp.Or(own.Err, sess.Snap.Unread[cluster.FieldLimits]); err != nil && len(all) > 0 {
+		return failure.Inconclusive.Wrap(fmt.Errorf("read the store limits: %w", err), "")
+	}
+
+	doc := tuneDocument{envelope: newEnvelope("tune"), Stores: []limits.StoreLimits{}, Speed: own.Speed(), Limits: own.Statuses()}
+
+	for _, s := range all {
+		if len(nodes) == 0 || slices.Contains(session.StoreIDs(nodes), s.ID) {
+			doc.Stores = append(doc.Stores, s)
+		}
+	}
+
+	if err := o.show(ctx, env, doc, func(out *ui.Output) { render.StoreLimits(out, doc.Stores, doc.Speed, own.Now) }); err != nil {
+		return err
+	}
+
+	throttle.NoteLimits(sess, lists.Where(doc.Limits, func(s limits.Status) bool { return s.Effect != limits.InForce }))
+	throttle.WarnOfPermanentLimits(sess, own)
+
+	if own.IsEmpty() && len(all) > 0 && len(sess.LeavingNodes()) > 0 {
+		env.Hintf("to speed up the scale-in: %v", advice.Tune.On(sess.Flags).With(advice.Speed(string(job.AutoSpeed))))
+	}
+
+	return nil
+}
+
+// paceFlags are --speed, --rate and --window, which scale-in and tune share.
+type paceFlags struct{ speed, rate, window string }
+
+// noLimit is the value that removes a window or a rate cap.
+const noLimit = "none"
+
+// speeds has the values of --speed.
+var speeds = map[string]job.Speed{"default": job.DefaultSpeed, "auto": job.AutoSpeed, "max": job.MaxSpeed}
+
+func (f *paceFlags) register(c *cobra.Command) {
+	c.Flags().StringVar(&f.speed, "speed", "", "`SPEED`: default, auto (watch latency) or max")
+	c.Flags().StringVar(&f.rate, "rate", "", "migrate at most `N` Regions/min from each store")
+	c.Flags().StringVar(&f.window, "window", "", "migrate only in `WINDOW`, such as 22:00-06:00")
+	completeValues(c, "speed", slices.Sorted(maps.Keys(speeds))...)
+}
+
+func (f *paceFlags) parse(c *cobra.Command) (speed job.Speed, s throttle.Schedule, err error) {
+	speed, isKnown := speeds[f.speed]
+	if !isKnown && c.Flags().Changed("speed") {
+		return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("unknown speed %.40q", f.speed),
+			"use --speed auto to speed up while latency stays normal, --speed max to ignore latency, or --speed default")
+	}
+
+	s.SetWindow = c.Flags().Changed("window")
+	s.SetRate = c.Flags().Changed("rate")
+
+	if s.SetWindow && f.window != noLimit {
+		if s.Window, err = window.Parse(f.window); err != nil {
+			return speed, s, failure.InvalidInput.Wrap(err, `for example: --window "Mon-Fri 22:00-06:00 Asia/Shanghai"`)
+		}
+	}
+
+	if s.SetRate && f.rate != noLimit {
+		rate, err := strconv.ParseUint(f.rate, 10, 20)
+		if err != nil || rate < limits.MinRate {
+			return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("invalid rate %.40q", f.rate),
+				"specify a whole number of Regions per minute, at least 1; to stop the migration, use ebb pause")
+		}
+
+		s.Rate = float64(rate)
+	}
+
+	return speed, s, nil
 }

@@ -70,9 +70,9 @@ func (e *Etcd) ProbeWrite(ctx context.Context) (cluster.Answer, error) {
 	return cluster.No, rejection
 }
 
-// holdTTL is how long a held key outlives a killed process. It is long enough to keep the key when PD
+// LeaseTTL is how long a held key outlives a killed process. It is long enough to keep the key when PD
 // takes 15 s per response.
-const holdTTL = time.Minute
+const LeaseTTL = time.Minute
 
 // Hold writes a key under a lease and renews the lease until release is called. The key must have the
 // value old, or be absent if old is nil; otherwise nothing changes and ok is false. The returned context
@@ -83,7 +83,7 @@ func (e *Etcd) Hold(
 ) (held context.Context, release func(), ok bool, err error) {
 	granted := time.Now()
 
-	id, err := e.GrantLease(ctx, holdTTL)
+	id, err := e.GrantLease(ctx, LeaseTTL)
 	if err != nil {
 		return nil, nil, false, err
 	}
@@ -99,7 +99,7 @@ func (e *Etcd) Hold(
 
 		// Revoke the lease so that the next holder need not wait for it to expire. After an interrupt the
 		// user is waiting, so allow only 300 ms.
-		revokeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTTL/2)
+		revokeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), LeaseTTL/2)
 		defer cancel()
 		defer context.AfterFunc(ctx, func() { time.AfterFunc(300*time.Millisecond, cancel) })()
 
@@ -125,7 +125,7 @@ func (e *Etcd) Hold(
 	}
 
 	go keepLeaseAlive(renewing, granted, renew, func() {
-		lose(fmt.Errorf("%s was lost: no response from PD for %s", strings.TrimPrefix(key, "/"), holdTTL))
+		lose(fmt.Errorf("%s was lost: no response from PD for %s", strings.TrimPrefix(key, "/"), LeaseTTL))
 	})
 
 	return held, release, true, nil
@@ -135,19 +135,19 @@ func (e *Etcd) Hold(
 // without a renewal, but continues to renew: a new etcd leader may still have the lease, and other
 // processes then see that this one is alive.
 func keepLeaseAlive(ctx context.Context, granted time.Time, renew func(context.Context) (bool, error), lost func()) {
-	expiry := time.AfterFunc(holdTTL-time.Since(granted), lost)
+	expiry := time.AfterFunc(LeaseTTL-time.Since(granted), lost)
 	defer expiry.Stop()
 
-	for asked := granted; Sleep(ctx, holdTTL/5-time.Since(asked)) == nil; {
+	for asked := granted; Sleep(ctx, LeaseTTL/5-time.Since(asked)) == nil; {
 		// One unanswered request must not use up the remaining TTL.
 		asked = time.Now()
-		attempt, cancel := context.WithTimeout(ctx, holdTTL/3)
+		attempt, cancel := context.WithTimeout(ctx, LeaseTTL/3)
 		alive, err := renew(attempt)
 
 		cancel()
 
 		if alive {
-			expiry.Reset(holdTTL - time.Since(asked))
+			expiry.Reset(LeaseTTL - time.Since(asked))
 		} else if err == nil {
 			lost()
 			return

@@ -39,7 +39,7 @@ func TestKeepLeaseAlive(t *testing.T) {
 		"it has expired": {0, 0, false, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 10*holdTTL)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*LeaseTTL)
 			defer cancel()
 
 			var lost atomic.Bool

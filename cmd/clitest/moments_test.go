@@ -96,7 +96,7 @@ func moments(n int) map[string]moment {
 
 	return map[string]moment{
 		"scale-in": {func(*pdtest.PD) {}, []string{"scale-in", "topology.yaml", "-N", few}, "(y/N)"},
-		"tuned":    {func(*pdtest.PD) {}, []string{"scale-in", "topology.yaml", "-N", few, "--wait", "--tune"}, "(y/N)"},
+		"tuned":    {func(*pdtest.PD) {}, []string{"scale-in", "topology.yaml", "-N", few, "--wait", "--speed=auto"}, "(y/N)"},
 		"refused": {func(pd *pdtest.PD) {
 			leave(pd)
 			pd.SetRules(cluster.Rule{

@@ -62,7 +62,7 @@ var tableRuns = map[string]string{
 	"orphans":             "orphans -u $PD",
 	"orphans-apply":       "orphans apply -u $PD --dry-run",
 	"audit":               "audit -u $CALM",
-	"tune-apply":          "tune apply -u $PD --dry-run",
+	"tune-apply":          "tune -u $PD --speed auto --dry-run",
 	"scale-in":            "scale-in -t topology.yaml -u $PD -N 1 --dry-run",
 	"scale-in-two-stores": "scale-in -t topology.yaml -u $PD -N 1,9 --dry-run",
 	"force-remove":        "force-remove -u $PD -N 3 --dry-run",

@@ -132,7 +132,7 @@ func describeWeights(all []placement.StoreWeights, engines map[cluster.Engine]bo
 }
 
 // describeDuration returns the estimated duration of a scale-in and its basis. It adds the estimate with
-// --tune if that is much shorter.
+// --speed auto if that is much shorter.
 func describeDuration(o *placement.Forecast, tuned bool) []string {
 	const until = " until the problem above is fixed"
 
@@ -169,7 +169,7 @@ func describeDuration(o *placement.Forecast, tuned bool) []string {
 
 	between := "between " + least + " and " + most
 	if !tuned {
-		between = most + "; with --tune " + between
+		between = most + "; with --speed auto " + between
 	}
 
 	return []string{between, own.Basis}

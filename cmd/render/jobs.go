@@ -118,7 +118,7 @@ func jobOptions(spec *job.Spec) []string {
 	}{
 		{spec.OneByOne, "--one-by-one"},
 		{spec.EvictLeader, "--evict-leader"},
-		{spec.Speed != job.DefaultSpeed, "--tune=" + string(spec.Speed)},
+		{spec.Speed != job.DefaultSpeed, "--speed " + string(spec.Speed)},
 		{spec.To != nil, advice.To(spec.To...).String()},
 		{spec.Cleanup != job.CleanupNow, "--cleanup=" + string(spec.Cleanup)},
 		{spec.AcceptedRisks != nil, "--accept-risk=" + strings.Join(spec.AcceptedRisks, ",")},

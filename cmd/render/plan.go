@@ -59,6 +59,9 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	case !allowed:
 		o.Printf("\nNothing was changed.\n")
 
+	case plan.View.IsSpeedOnly:
+		printSpeedUp(o, plan, pending)
+
 	case plan.Command == change.OpScaleIn:
 		printScaleIn(o, plan, pending)
 

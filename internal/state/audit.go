@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -147,6 +148,15 @@ func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
 	})
 
 	return list, errors.Join(err, unread)
+}
+
+// IsRunningHere reports whether another live process on this machine runs the operation. It returns false after an error.
+func (o *Operation) IsRunningHere(ctx context.Context, keys Keys) (isRunning bool) {
+	_ = Read(ctx, keys, runningPrefix, func(id string, h Holder) {
+		isRunning = isRunning || id == o.ID && h.Machine == machineID() && h.PID != os.Getpid() && !h.isDead()
+	})
+
+	return isRunning
 }
 
 // RunningOperations returns the IDs of the operations whose process is alive.

@@ -48,7 +48,7 @@ func TestRepairsHavePriority(t *testing.T) {
 			later := time.Now().UTC().Add(2 * time.Hour)
 
 			h.startScaleIn("-N 7 --wait")
-			h.ebb("throttle", "--yes", "--window", later.Format(clock)+"-"+later.Add(time.Hour).Format(clock)+" UTC")
+			h.ebb("tune", "--yes", "--window", later.Format(clock)+"-"+later.Add(time.Hour).Format(clock)+" UTC")
 			h.waitOutput("until its window opens")
 			h.expectPace(". == 0")
 		}, "2", expectLift},
@@ -62,7 +62,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		{"speed", func(h *harness) {
 			h.runLine("pd-ctl store limit 1 3 add-peer")
 			h.runLine("pd-ctl store limit 4 3 add-peer")
-			h.startScaleIn("-N 7 --wait --tune -o json")
+			h.startScaleIn("-N 7 --wait --speed auto -o json")
 			h.waitOutput(`"type":"speed"`)
 		}, "2", func(h *harness) {
 			// The repair would take minutes at the configured limits.

@@ -110,9 +110,11 @@ func (a Advice) Commands() []Command { return slices.Clone(a.commands) }
 // Alternatives returns the entries of a list that [OneOf] made, and nil for other advice.
 func (a Advice) Alternatives() []Advice { return slices.Clone(a.alternatives) }
 
-// Recommends reports whether one of the commands has the action.
-func (a Advice) Recommends(action Action) bool {
-	return slices.ContainsFunc(a.commands, func(c Command) bool { return c.Action == action })
+// Recommends reports whether one of the commands runs an action, with at least the given options.
+func (a Advice) Recommends(action Action, options ...Option) bool {
+	return slices.ContainsFunc(a.commands, func(c Command) bool {
+		return c.Action == action && !slices.ContainsFunc(options, func(o Option) bool { return !c.Has(o) })
+	})
 }
 
 // String returns the text, with each alternative on a line of its own.

@@ -34,10 +34,7 @@ const (
 	Region        Action = "region"
 	Resume        Action = "resume"
 	ScaleIn       Action = "scale-in"
-	Throttle      Action = "throttle"
-	TuneApply     Action = "tune apply"
-	TuneRestore   Action = "tune restore"
-	Unpause       Action = "unpause"
+	Tune          Action = "tune"
 	Watch         Action = "watch"
 )
 
@@ -45,6 +42,11 @@ const (
 // See [Command.Cluster] for the form of clusterArgs.
 func (a Action) On(clusterArgs string, stores ...cluster.StoreID) Command {
 	return Command{Action: a, Cluster: clusterArgs, Stores: stores}
+}
+
+// ResetLimits returns the command that restores the store limits which a killed process has left.
+func ResetLimits(clusterArgs string, stores ...cluster.StoreID) Command {
+	return Tune.On(clusterArgs, stores...).With(Reset)
 }
 
 // CheckScaleIn returns the advice to use in place of [ScaleIn] for stores whose preflight checks have not
@@ -191,7 +193,8 @@ var (
 	Lost           = Option{prefix: "--lost"}
 	OneByOne       = Option{prefix: "--one-by-one"}
 	ThenPrune      = Option{prefix: "--prune"}
-	Tune           = Option{prefix: "--tune"}
+	Reset          = Option{prefix: "--reset"}
+	AnyRate        = Option{prefix: "--rate=none"}
 	Wait           = Option{prefix: "--wait"}
 	Wide           = Option{prefix: "--wide"}
 	Yes            = Option{prefix: "--yes"}
@@ -233,6 +236,9 @@ func Offline(stores ...cluster.StoreID) Option {
 
 // To returns the option that names the target stores of a scale-in.
 func To(stores ...cluster.StoreID) Option { return Option{"--to ", humanize.Join(stores, ","), true} }
+
+// Speed returns the option that sets the speed of a scale-in to default, auto or max.
+func Speed(speed string) Option { return Option{"--speed ", speed, true} }
 
 // Window returns the option that limits a scale-in to a time window.
 func Window(window string) Option { return Option{"--window ", window, true} }

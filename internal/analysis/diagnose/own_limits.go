@@ -157,7 +157,7 @@ func (a *analyzer) reportUnwantedLimit(l *OwnLimit) *findingBuilder {
 
 	f := a.report(problem, summary, l, l.Reason).
 		withVariant(UnwantedLimit).
-		withAdvice(advice.New("restore the store limits: %v", advice.Unpause.On(a.flags(), l.Stores...)))
+		withAdvice(advice.New("restore the store limits: %v", advice.ResetLimits(a.flags(), l.Stores...)))
 
 	if l.IsPermanent {
 		f.withEvidence("stores/limit: the limit has no TTL, so PD never restores it")
@@ -175,7 +175,7 @@ func (a *analyzer) reportUnwantedLimit(l *OwnLimit) *findingBuilder {
 	case l.Kind != CordonLimit && l.Kind != RateLimit && l.IsLeftOver:
 		f.Blocked = a.blocked.onStores(l.Stores...).countRegions().Count
 	case l.Kind == PauseLimit:
-		f.withDanger("the pause ends, and does not return after the repair")
+		f.withDanger("only a running job applies the pause again after the repair")
 	}
 
 	return f
@@ -194,9 +194,9 @@ func (a *analyzer) reportSharedRegions(l *OwnLimit, shared []SharedRegions) *fin
 	slices.Sort(waiting)
 	slices.Sort(stopped)
 
-	next := advice.New("wait, or end the pause: %v", advice.Unpause.On(a.flags(), stopped...))
+	next := advice.New("wait, or end the pause: %v", advice.Resume.On(a.flags(), stopped...))
 	if l.Kind == WindowLimit {
-		next = advice.New("wait, or remove the window: %v", advice.Throttle.On(a.flags(), stopped...).With(advice.AnyTime))
+		next = advice.New("wait, or remove the window: %v", advice.Tune.On(a.flags(), stopped...).With(advice.AnyTime))
 	}
 
 	return a.report(warning, "%s can block %s of %s", l, regions(count), cluster.StoresText(waiting)).

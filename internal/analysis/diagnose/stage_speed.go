@@ -115,7 +115,7 @@ func checkAddPeerLimit(a *analyzer) {
 				moreLoad, limit))
 
 	default:
-		f.withAdvice(a.command(advice.TuneApply).Advice()).
+		f.withAdvice(a.command(advice.Tune).With(advice.Speed("auto")).Advice()).
 			withDanger(moreLoad + "; ebb lowers the limits if write latency rises")
 	}
 }

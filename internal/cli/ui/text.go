@@ -85,7 +85,7 @@ func Wrap(text string, width int) (lines []string) {
 
 // ebbCommand matches the start of a command of ebb, but not a sentence such as "ebb will retry".
 const ebbCommand = `ebb (?:--[a-z]+|audit|cancel-offline|check|completion|diagnose|display|explain|fence|force-remove|` +
-	`help|jobs|kube|orphans|pause|pd|playground|prune|region|report|resume|scale-in|shell|store|throttle|tune|unpause|` +
+	`help|jobs|kube|orphans|pause|pd|playground|prune|region|report|resume|scale-in|shell|store|tune|` +
 	`version|watch)\b`
 
 // trailingCommand matches a shell command that follows the last colon of a text, or is the whole text.

@@ -36,6 +36,19 @@ func (r *Reconciler) ApplyOnce(ctx context.Context, nodes []topology.Node, c *Co
 	return r.Run(ctx, Operation{Propose: func(context.Context, *Pass) (*Confirmation, error) { return c, nil }}, nodes)
 }
 
+// ApplyBeforeJob is like [Reconciler.ApplyOnce] for a command that can continue with a job. The change gets its own
+// entry in the audit log, and approves nothing of what follows.
+func (r *Reconciler) ApplyBeforeJob(ctx context.Context, nodes []topology.Node, c *Confirmation) error {
+	err := r.ApplyOnce(ctx, nodes, c)
+	if err == nil {
+		r.Close(ctx, string(Reached), nil)
+		r.start(Operation{}, nil)
+		r.outcomes = nil
+	}
+
+	return err
+}
+
 // Apply makes a change, if its checks pass and the approval covers each of its steps. No prompt and no wait for
 // the lock comes between the checks and the steps.
 func (p *Pass) Apply(ctx context.Context, c *Change) error {

@@ -80,7 +80,8 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 	r.setDigest(sess, c)
 
 	// A digest approves only its own plan. Without a match, only the stores of earlier jobs continue.
-	needsMatch := r.config.Digest != "" && !r.isDryRun() && (r.round == deciding || r.op.Job.Approved == nil && c.Plan.NeedsApproval())
+	needsMatch := r.config.Digest != "" && r.op.Job != nil && !r.IsDryRun() &&
+		(r.round == deciding || r.op.Job.Approved == nil && c.Plan.NeedsApproval())
 	if needsMatch && r.digest != r.config.Digest {
 		return errDigestMismatch
 	}

@@ -47,6 +47,10 @@ func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stor
 	}
 
 	holder := state.NewHolder(name, a.env.Actor, a.env.PID, a.now())
+	if next := a.holder.Since.Add(time.Millisecond); holder.Since.Before(next) { // the ID must differ from that of the last entry
+		holder.Since = next
+	}
+
 	operation := state.NewOperation(holder, refs)
 	operation.Job, operation.Reason, operation.TargetPhase = jobID, a.reason, target
 

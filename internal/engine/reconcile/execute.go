@@ -135,5 +135,3 @@ func isUnapproved(err error) bool {
 
 	return isDecision || isStale && stale.hasOnlyWarnings
 }
-
-func (r *Reconciler) isDryRun() bool { return r.config.DryRun || r.round == reviewing }

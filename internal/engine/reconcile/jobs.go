@@ -73,7 +73,7 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 // LoadJobs reads the jobs for a command that can store one, and stores the conflicts that it finds.
 func (r *Reconciler) LoadJobs(ctx context.Context) (*Jobs, error) {
 	jobs, err := LoadJobs(ctx, r.session)
-	if err != nil || r.isDryRun() {
+	if err != nil || r.IsDryRun() {
 		return jobs, err
 	}
 

@@ -107,7 +107,7 @@ func (p *Pass) MarkRetained(stores Stores) {
 }
 
 // IsDryRun reports whether the operation ends after its plan.
-func (p *Pass) IsDryRun() bool { return p.r.isDryRun() }
+func (p *Pass) IsDryRun() bool { return p.r.IsDryRun() }
 
 // CheckEditable returns an error if the topology entries of stores cannot be marked offline or, with
 // removed, cannot be deleted.

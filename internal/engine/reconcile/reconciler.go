@@ -157,6 +157,12 @@ func (r *Reconciler) Reopen(ctx context.Context) error {
 // IsInteractive reports whether a person answers the confirmations.
 func (r *Reconciler) IsInteractive() bool { return r.config.Interactive }
 
+// CanDecide reports whether a person or a digest can approve more than earlier commands have.
+func (r *Reconciler) CanDecide() bool { return r.round == deciding }
+
+// IsDryRun reports whether plans are only shown.
+func (r *Reconciler) IsDryRun() bool { return r.config.DryRun || r.round == reviewing }
+
 // HasChanged reports whether a step of this command has changed something.
 func (r *Reconciler) HasChanged() bool { return r.audit.hasChanged() }
 
@@ -192,7 +198,7 @@ func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Nod
 	r.warnOfDeferred()
 
 	var err error
-	if op.Job != nil && op.Job.Previous != nil && !r.isDryRun() {
+	if op.Job != nil && op.Job.Previous != nil && !r.IsDryRun() {
 		err = r.awaitResume(ctx)
 	}
 

@@ -2,10 +2,7 @@ package reconcile
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"slices"
-	"strings"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
@@ -13,21 +10,11 @@ import (
 	"ebb/internal/x/lists"
 )
 
-// PrepareResume selects an unfinished job, and returns the request to continue it. id can be "" if the cluster
-// has only one. The request is nil if there is nothing to run.
+// PrepareResume returns the request to continue an unfinished job, which is one of jobs. The request is nil if there
+// is nothing to run.
 //
 // A job in PD proves no approval. Without a new decision, the job must have been approved on this machine.
-func (r *Reconciler) PrepareResume(ctx context.Context, id string) (*JobRequest, error) {
-	jobs, err := r.LoadJobs(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	j, err := r.selectJob(jobs, id)
-	if err != nil || j == nil {
-		return nil, err
-	}
-
+func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) {
 	if _, shown := r.warned.LoadOrStore(j.ID, true); !shown {
 		r.config.Frontend.Report(Resuming{j, r.session.Now()})
 	}
@@ -61,41 +48,6 @@ func (r *Reconciler) PrepareResume(ctx context.Context, id string) (*JobRequest,
 	q.Preapproved = true
 
 	return q, nil
-}
-
-func (r *Reconciler) selectJob(jobs *Jobs, id string) (*job.Job, error) {
-	hasID := func(j *job.Job) bool { return j.ID == id }
-	list := advice.New("to list the jobs: %v", advice.Display.On(r.flags)).Line()
-
-	unfinished := jobs.Unfinished()
-	if id != "" {
-		unfinished = lists.Where(unfinished, hasID)
-	}
-
-	switch {
-	case len(unfinished) == 1:
-		return unfinished[0], nil
-
-	case len(unfinished) > 1:
-		ids := strings.Join(lists.Map(unfinished, func(j *job.Job) string { return j.ID }), ", ")
-		return nil, failure.InvalidInput.Wrap(fmt.Errorf("resume: there are %d unfinished jobs: %s", len(unfinished), ids),
-			"select one with --job; "+list)
-
-	case slices.ContainsFunc(jobs.All, hasID):
-		r.Reportf("nothing to resume: job %s is finished", id)
-
-	case len(jobs.Invalid) > 0:
-		return nil, failure.Inconclusive.Wrap(fmt.Errorf("resume: key %s is not a valid job", jobs.Invalid[0]),
-			"delete the key, and run the original command again")
-
-	case id != "":
-		return nil, failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", id), list)
-
-	default:
-		r.Reportf("nothing to resume: no unfinished jobs")
-	}
-
-	return nil, nil
 }
 
 // verifyApproval returns an error unless this machine proves that a job was approved.

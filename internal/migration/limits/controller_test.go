@@ -242,7 +242,7 @@ func TestProcessesAgree(t *testing.T) {
 
 	runInWorld(t, "if a write overtakes the end of a pause", func(w *world) {
 		a := w.start("a").runScaleIn()
-		a.pd.beforeSet = func() { w.start("unpause").setSettings(limits.Settings{}) }
+		a.pd.beforeSet = func() { w.start("resume").setSettings(limits.Settings{}) }
 
 		a.pause(time.Hour)
 		w.wantRestored()
@@ -503,7 +503,7 @@ func TestUnreadableLimits(t *testing.T) {
 		_ = a.Release(w.Context())
 
 		w.pd.ClearFaults()
-		w.start("unpause").exit()
+		w.start("resume").exit()
 		w.wantRestored()
 	}, withTTL, withoutTTL)
 

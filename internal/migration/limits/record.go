@@ -38,6 +38,9 @@ type Settings struct {
 	// Rate is the maximum number of Regions that leave the store per minute; 0 means no cap. PD counts a
 	// Region of up to 20 MiB as 0.2, and a Region of up to 1 MiB as 0 (pkg/core/storelimit/store_limit.go).
 	Rate float64 `json:"rate,omitempty"`
+	// WindowActor and RateActor are who has last changed each of the two, as user@host.
+	WindowActor string `json:"window_actor,omitempty"`
+	RateActor   string `json:"rate_actor,omitempty"`
 	// AcceptsPermanent is set if the user has accepted [RiskPermanent].
 	AcceptsPermanent bool `json:"accepts_permanent,omitempty"`
 }

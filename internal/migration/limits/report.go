@@ -1,9 +1,11 @@
 package limits
 
 import (
+	"cmp"
 	"slices"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -89,4 +91,76 @@ func (s *State) yieldingStores(stores []cluster.StoreID) (ids []cluster.StoreID)
 	}
 
 	return ids
+}
+
+// EffectiveLimit is one of the two limits of a store, as PD applies it.
+type EffectiveLimit struct {
+	// Rate and Configured are in peers a minute. 100,000,000 means unlimited.
+	Rate       float64 `json:"rate"`
+	Configured float64 `json:"configured"`
+	// Cause is pause, window, rate, cordon or speed. It is omitted unless ebb has changed the limit.
+	Cause Cause `json:"cause,omitempty"`
+	// Actor is who has changed the limit with ebb, as user@host. It is omitted if that is no longer known.
+	Actor string `json:"actor,omitempty"`
+}
+
+// StoreLimits are the limits of one store, and its settings, which need not be in force.
+type StoreLimits struct {
+	ID         cluster.StoreID `json:"store_id"`
+	Address    string          `json:"address"`
+	AddPeer    EffectiveLimit  `json:"add_peer"`
+	RemovePeer EffectiveLimit  `json:"remove_peer"`
+	Settings
+}
+
+// ListStores returns the limits of all stores of a snapshot that are not Tombstone. temporary are the limits with
+// a TTL, which other tools can set too. The result is empty with store-limit-version v2.
+func (s *State) ListStores(snap *cluster.Snapshot, temporary cluster.StoreLimits) []StoreLimits {
+	if isVersion2(snap) {
+		return nil
+	}
+
+	configured := *snap
+	configured.Limits = s.ConfiguredLimits(snap.Limits)
+
+	effective := func(k Key) EffectiveLimit {
+		rate := Cluster{Snapshot: &configured}.configuredRate(k)
+		if w := s.findInForce(k); w != nil {
+			return EffectiveLimit{Rate: w.Rate, Configured: rate, Cause: w.Cause, Actor: s.findActor(w.Limit)}
+		}
+
+		return EffectiveLimit{Rate: cmp.Or(temporary[k.Store].Rate(k.Type), rate), Configured: rate}
+	}
+
+	return lists.Map(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() }), func(store *cluster.Store) StoreLimits {
+		return StoreLimits{
+			ID:         store.ID,
+			Address:    store.Address,
+			AddPeer:    effective(Key{store.ID, cluster.AddPeer}),
+			RemovePeer: effective(Key{store.ID, cluster.RemovePeer}),
+			Settings:   s.Settings[store.ID],
+		}
+	})
+}
+
+// findActor returns who has wished for a limit, or "" if the record no longer has the wish.
+func (s *State) findActor(l Limit) string {
+	switch settings := s.Settings[l.Store]; l.Cause {
+	case Paused:
+		return cmp.Or(settings.Pause, new(Pause)).Actor
+	case WindowClosed:
+		return settings.WindowActor
+	case RateCapped:
+		return settings.RateActor
+	case Tuned:
+		return cmp.Or(s.Speed(), new(Speed)).Actor
+	}
+
+	for _, run := range slices.Concat(s.Runs, s.dead) {
+		if slices.Contains(run.Cordoned, l.Store) {
+			return run.Actor
+		}
+	}
+
+	return ""
 }

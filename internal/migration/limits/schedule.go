@@ -63,7 +63,7 @@ func (s *State) DescribeExpiry(id cluster.StoreID) string {
 		return FormatTime(w.Until, s.Now)
 	}
 
-	return "you run ebb unpause"
+	return "you run ebb resume"
 }
 
 // IsFollowed reports whether a running process applies the settings of a store.

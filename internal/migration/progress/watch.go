@@ -52,7 +52,7 @@ type Event struct {
 const (
 	EventProgress = "progress" // sent on every update while the store is leaving
 	EventPaused   = "paused"   // a pause or a closed window stops the migration
-	EventUnpaused = "unpaused" // it no longer does
+	EventResumed  = "resumed"  // it no longer does
 	EventStalled  = "stalled"  // Regions have stopped leaving the store
 	EventMoving   = "moving"   // Regions are leaving the store again
 
@@ -212,7 +212,7 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		case s.Movement.Hold != before.Movement.Hold && s.Movement.Hold != "":
 			events = append(events, Event{Type: EventPaused, At: now, Store: s, Text: "is " + s.Movement.DescribeHold()})
 		case s.Movement.Hold != before.Movement.Hold:
-			events = append(events, Event{Type: EventUnpaused, At: now, Store: s, Text: "is no longer paused"})
+			events = append(events, Event{Type: EventResumed, At: now, Store: s, Text: "is no longer paused"})
 		case s.IsStalled() && !before.IsStalled():
 			text := "is stalled with " + humanize.Plural(s.Regions, "Region")
 			events = append(events, Event{Type: EventStalled, At: now, Store: s, Text: text})

@@ -181,7 +181,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluste
 			p.Halt(earlyTombstoneError(p.Session, e.Store), stores)
 		}
 
-		if e.Type == progress.EventStalled || e.Type == progress.EventMoving || e.Type == progress.EventUnpaused { // the causes have changed
+		if e.Type == progress.EventStalled || e.Type == progress.EventMoving || e.Type == progress.EventResumed { // the causes have changed
 			m.requestDiagnosis()
 			m.unexplained[e.Store.ID] = e.Store.IsStalled()
 		}

@@ -80,7 +80,7 @@ func nodeOf(s reconcile.Store) string { return s.Spec(s.Phase).Node }
 
 // findLost returns the approved stores whose entry in the topology file does not fit their phase.
 func (e *editRepeater) findLost(p *reconcile.Pass) reconcile.Stores {
-	if p.JobID() == "" { // tune apply edits nothing
+	if p.JobID() == "" { // ebb tune edits nothing
 		return nil
 	}
 

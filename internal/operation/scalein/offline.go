@@ -195,6 +195,11 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 		}
 	}
 
+	if o.request == nil {
+		plan.View.IsSpeedOnly = true
+		question = "Speed up the scale-in"
+	}
+
 	if o.isQueue(leaving) {
 		plan.SetFollowUp("The stores will be taken offline one at a time.")
 		plan.View.SequentialStores = len(leaving)
@@ -380,7 +385,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 
 		// A warning needs no attention if this command remedies it.
 		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
-			return f.Result == finding.Warning && f.Next.Recommends(advice.TuneApply)
+			return f.Result == finding.Warning && f.Next.Recommends(advice.Tune, advice.Speed(string(job.AutoSpeed)))
 		})
 	}
 

@@ -1,5 +1,5 @@
 // Package scalein takes stores offline and follows them to a target phase. It implements scale-in, the
-// resumption of its job, and tune apply, which controls the speed of a scale-in that is already running.
+// resumption of its job, and tune --speed, which controls the speed of a scale-in that is already running.
 package scalein
 
 import (
@@ -64,6 +64,8 @@ type operation struct {
 	// name is the command. request is nil for one that only changes the speed.
 	name    string
 	request *reconcile.JobRequest
+	// queued are stores of other processes that get the schedule too.
+	queued []cluster.StoreID
 
 	monitor  *drain.Monitor
 	schedule *drain.Schedule
@@ -168,7 +170,7 @@ func (o *Options) narrow(env *session.Env, request *reconcile.JobRequest) {
 	}
 
 	warnIf(common.EvictLeader != asked.EvictLeader, advice.EvictLeader)
-	warnIf(common.Speed != asked.Speed, advice.Tune)
+	warnIf(common.Speed != asked.Speed, advice.Speed(string(asked.Speed)))
 	warnIf(len(common.To) != len(asked.To), advice.To(asked.To...))
 
 	o.OneByOne = o.OneByOne || common.OneByOne && !request.IsRepair
@@ -178,7 +180,7 @@ func (o *Options) narrow(env *session.Env, request *reconcile.JobRequest) {
 }
 
 // warnOfReplacedSchedule warns if the flags of a repeated command differ from the stored schedule, which
-// ebb throttle can have changed since the first run.
+// ebb tune can have changed since the first run.
 func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags throttle.Schedule, nodes []topology.Node) {
 	if flags == (throttle.Schedule{}) {
 		return
@@ -297,7 +299,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		Resume:         resume,
 	}, nodes)
 
-	// ebb throttle can have set a schedule during the run.
+	// ebb tune can have set a schedule during the run.
 	if resumable, ok := errors.AsType[*reconcile.ResumableError](err); ok && !resume.IsZero() {
 		ctx, end := reconcile.CleanupContext(ctx)
 		defer end()

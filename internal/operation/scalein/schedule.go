@@ -94,8 +94,8 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	}
 	edit := func(r *limits.Record) {
 		r.Edit(leaving.Where(isNew).IDs(), func(s *limits.Settings) { *s = limits.Settings{Pause: s.Pause} })
-		r.Edit(leaving.IDs(), func(s *limits.Settings) {
-			o.Schedule.ApplyTo(s)
+		r.Edit(slices.Concat(leaving.IDs(), o.queued), func(s *limits.Settings) {
+			o.Schedule.ApplyTo(s, sess.Env.Actor)
 			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, limits.RiskPermanent)
 		})
 	}
@@ -179,7 +179,7 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings limits.Settings) (lines []string) {
 	now := sess.Now()
 
-	if schedule := (throttle.Schedule{Window: settings.Window, Rate: settings.Rate}); schedule.IsRestrictive() {
+	if schedule := throttle.ScheduleOf(settings); schedule.IsRestrictive() {
 		lines = append(lines, "migrate "+schedule.Describe())
 	}
 

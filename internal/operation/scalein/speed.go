@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -16,26 +17,39 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
 	"ebb/internal/operation/drain"
+	"ebb/internal/operation/throttle"
+	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
-// SpeedUp sets the speed of the running scale-ins until they are finished. It creates no job: the limits
-// expire soon after the process ends.
-func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runtime Runtime) error {
-	nodes := r.Session().LeavingNodes()
-	if len(nodes) == 0 {
-		start := advice.ScaleIn.On(r.Session().Flags).WithNodes("NODE").With(advice.Wait, advice.Tune)
-		return failure.Refused.New("tune apply: no scale-in is running", advice.New("to start one: %v", start).Line())
+// SpeedUp sets the speed and the schedule of running scale-ins, and waits until the stores that are leaving now are
+// Tombstone. It creates no job: the limits expire soon after the process ends.
+func SpeedUp(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	sess := r.Session()
+
+	if len(sess.LeavingNodes()) == 0 {
+		start := advice.ScaleIn.On(sess.Flags).WithNodes("NODE").With(advice.Speed(string(opts.Speed)))
+		return failure.Refused.New("tune: no store is being scaled in", advice.New("to start a scale-in: %v", start).Line())
 	}
 
-	o := &operation{Options: Options{Target: job.Tombstone, Speed: speed, Runtime: runtime}, name: "tune apply"}
-	if speed == job.MaxSpeed {
-		o.name += " --max"
+	nodes, err := throttle.FindActive(ctx, sess, change.OpTune, opts.Names)
+	if err != nil {
+		return err
 	}
 
-	return o.run(ctx, r, nodes)
+	isLeaving := func(n topology.Node) bool { return n.Store.Leaving() }
+	if !slices.ContainsFunc(nodes, isLeaving) {
+		return failure.Refused.New("tune: the named stores are still queued",
+			advice.New("to speed up the stores before them: %v", advice.Tune.On(sess.Flags).With(advice.Speed(string(opts.Speed)))).Line())
+	}
+
+	opts.Target = job.Tombstone
+	o := &operation{Options: opts, name: throttle.SpeedCommand + string(opts.Speed), queued: session.StoreIDs(lists.Without(nodes, isLeaving))}
+
+	return o.run(ctx, r, lists.Where(nodes, isLeaving))
 }
 
 // describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
@@ -131,7 +145,8 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 	case diagnosed == nil:
 		return errors.New("could not set the speed: the target stores are not known yet")
 	case t.isTakenBy(own.Speed()):
-		p.ReportOnce(own.Speed().Actor + " is already controlling the speed; this command will take over when that run ends")
+		p.ReportOnce(fmt.Sprintf("%s is already controlling the speed; this command will take over when that run ends, or after: %v",
+			own.Speed().Actor, advice.Tune.On(p.Session.Flags).With(advice.Speed("default"))))
 		t.wish, t.pace = nil, tune.NewPace(t.decidedAt)
 		_ = p.Wish(ctx, func(run *limits.Run) { run.Speed = nil }) // it warns, and retries
 	default:

@@ -9,6 +9,9 @@ const (
 	OpFence         = "fence"
 	OpForceRemove   = "force-remove"
 	OpCheck         = "check"
+	OpPause         = "pause"
+	OpResume        = "resume"
+	OpTune          = "tune"
 	OpPDResume      = "pd resume"
 )
 

@@ -96,8 +96,9 @@ type View struct {
 	Announcement string
 	// AfterChanges is set if the command has already changed something before this plan.
 	AfterChanges bool
-	// Speed describes the speed of a scale-in with --tune.
-	Speed string
+	// Speed describes the speed of a scale-in with --speed. IsSpeedOnly is set if the plan omits the rest of the scale-in.
+	Speed       string
+	IsSpeedOnly bool
 	// Schedule describes the window and the rate cap of a scale-in, and Targets the stores that receive its
 	// Regions. Each has one sentence per element.
 	Schedule, Targets []string

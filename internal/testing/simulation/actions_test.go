@@ -20,7 +20,7 @@ var firstJobs = []string{
 	"alice: ebb scale-in -N 127.70.0.5,127.70.0.6 --one-by-one --prune --yes",
 	"alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes",
 	"alice: ebb scale-in -N 5 --window " + longWindowFlag + " --prune --yes",
-	"alice: ebb scale-in -N 5,6 --one-by-one --tune=max --yes",
+	"alice: ebb scale-in -N 5,6 --one-by-one --speed max --yes",
 	"alice: ebb scale-in -N 5 --rate 2 --prune",
 	"alice: ebb scale-in -N 5 --yes",
 }
@@ -31,7 +31,7 @@ const longWindowFlag = "00:00-01:01;01:04-24:00"
 // actionGroups are what can follow. Most have one action. The others reach a state that single actions rarely do.
 var actionGroups = [][]string{
 	{"bob: ebb scale-in -N 3 --yes"},
-	{"bob: ebb scale-in -N 6 --wait --tune --yes"},
+	{"bob: ebb scale-in -N 6 --wait --speed auto --yes"},
 	{"bob: ebb scale-in -N 1 --to 4 --prune --yes"},
 	{"bob: ebb scale-in -N 2 --rate 5 --yes"},
 	{"a timer repeats the first command"},
@@ -48,8 +48,9 @@ var actionGroups = [][]string{
 	{"the oldest process is killed", "3 minutes pass", "bob: ebb prune -N 5 --cleanup=never --yes"},
 	{"bob: ebb pause --for 1h --yes"},
 	{"the oldest process is killed", "bob: ebb pause --for 1h --yes"},
-	{"alice: ebb unpause --yes"},
-	{"bob: ebb throttle --rate 1 --yes"},
+	{"alice: ebb resume -N 5 --yes"},
+	{"bob: ebb tune --reset --yes"},
+	{"bob: ebb tune --rate 1 --yes"},
 	{"store 4 dies", "bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes"},
 	{"store 4 dies", "bob: ebb scale-in -N 4 --yes"},
 

@@ -86,10 +86,10 @@ var events = []*event{
 	{name: "tiup-prune", apply: pruneWithTiup},
 	{name: "same-command", apply: func(at *injection) bool { return at.runAsOtherOperator("%s", at.process.line.args) }},
 	{name: "tune-restore", apply: func(at *injection) bool {
-		return strings.Contains(at.process.line.args, "tune") && at.runAsOtherOperator("tune restore --yes")
+		return strings.Contains(at.process.line.args, "--speed") && at.runAsOtherOperator("tune --speed default --yes")
 	}},
 	{name: "pause", apply: func(at *injection) bool { return at.runAsOtherOperator("pause --for 2m --yes") }},
-	{name: "throttle", apply: func(at *injection) bool { return at.runAsOtherOperator("throttle --rate 10 --yes") }},
+	{name: "throttle", apply: func(at *injection) bool { return at.runAsOtherOperator("tune --rate 10 --yes") }},
 	{name: "lock-held", apply: func(at *injection) bool { return holdLock(at, lockHolder, 40*time.Second) }},
 	{name: "lock-held-long", apply: func(at *injection) bool { return holdLock(at, lockHolder, at.duration) }},
 	{name: "topology-edited", apply: removePDFromTopology},

@@ -15,13 +15,13 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 	switch {
 	case id == 0 && command == "orphans apply":
 		return !slices.ContainsFunc(slices.Concat(now.voters...), now.isRemoved)
-	case id == 0 && command == "tune apply":
+	case id == 0 && command == "tune" && p.line.followsMigration():
 		return !slices.ContainsFunc(w.storeIDs, func(id storeID) bool { return !now.isUp(id) && !now.isRemoved(id) })
 	case id == 0 && command == "pd restore":
 		return !w.isPDLost()
 	case id == 0 && command == "pd resume":
 		return w.pd.Config("schedule.halt-scheduling") == "false" || w.tampered
-	case id == 0, command == "pause", command == "unpause", command == "throttle":
+	case id == 0, command == "pause", command == "tune":
 		return true
 	case command == "cancel-offline":
 		return now.isUp(id)
@@ -152,9 +152,33 @@ func (o *oracle) checkExit(p *process) {
 // isSelected reports whether the exit code of a process covers one of its targets. That is always so with -N.
 // Without -N, a command does not select a store that was cancelled before its plan.
 func (o *oracle) isSelected(p *process, id storeID) bool {
+	if p.line.command() == "resume" && o.leavesJobToOthers(p, id) {
+		return false
+	}
+
 	isCancelled := o.cancelled[id] || p.line.command() == "prune" && approvalIn(o.approvals, id).isDeletionCancelled
 
 	return !p.audit.maybeUnselected[id] || !isCancelled && !reportsCancellation(p.output(), id)
+}
+
+// leavesJobToOthers reports whether resume does not answer for the job of a store. That holds if it has only been asked
+// to end a pause, if -N has selected another job, or if it has run one job while another process has that of the store.
+func (o *oracle) leavesJobToOthers(p *process, id storeID) bool {
+	if !strings.Contains(p.output(), "Resuming job ") {
+		return p.line.has("-N") || strings.HasPrefix(p.streams.OutBuf.String(), "End the pause of ")
+	}
+
+	isNamed := slices.Contains(p.line.stores(), id)
+
+	return !isNamed && (p.line.has("-N") || p.audit.hadOtherJobs) && !slices.Contains(p.plannedStores(), id)
+}
+
+var planTitlePattern = regexp.MustCompile(`(?m)^(Scale in|Prune|Remove) .*`)
+
+// plannedStores returns the stores in the titles of the plans that a process has printed.
+func (p *process) plannedStores() []storeID {
+	titles := strings.Join(planTitlePattern.FindAllString(p.streams.OutBuf.String(), -1), "\n")
+	return slices.DeleteFunc(slices.Clone(p.world.storeIDs), func(id storeID) bool { return !mentionsStore(titles, id) })
 }
 
 func (w *world) hasTriedToCancel(id storeID) bool {

@@ -80,9 +80,11 @@ func (p *process) isRunning() bool { return !p.dead && !p.ended }
 // followsMigration reports whether the command keeps running while Regions migrate.
 func (s step) followsMigration() bool {
 	switch s.command() {
+	case "tune":
+		return s.has("--speed") && !s.has("default")
 	case "scale-in":
-		return slices.ContainsFunc([]string{"--wait", "--prune", "--one-by-one", "--to", "--rate", "--window"}, s.has)
-	case "resume", "watch", "force-remove", "tune apply":
+		return slices.ContainsFunc([]string{"--wait", "--prune", "--one-by-one", "--to", "--rate", "--window", "--speed"}, s.has)
+	case "resume", "watch", "force-remove":
 		return true
 	}
 

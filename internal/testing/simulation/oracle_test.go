@@ -102,6 +102,8 @@ type processAudit struct {
 	isRepetition bool
 	// isRepair is set for a scale-in that named no live store at some time before its plan.
 	isRepair bool
+	// hadOtherJobs is set if another process ran a job at the start, or appeared to.
+	hadOtherJobs bool
 	// isOlderThanRestore is set unless the process started between the loss of PD and pd resume.
 	isOlderThanRestore bool
 	// hasActed is set once the process has acted on its approvals.
@@ -154,6 +156,9 @@ func (o *oracle) start(p *process) {
 		started: map[storeID]time.Time{}, reached: map[storeID]bool{}, maybeUnselected: map[storeID]bool{},
 		isOlderThanRestore: !o.world.isPDLost() && !now.isAwaitingPDResume,
 	}
+	p.audit.hadOtherJobs = slices.ContainsFunc(o.world.processes, func(other *process) bool {
+		return other != p && (other.isRunning() && other.line.changesStore() || o.appearsToMigrate(other))
+	})
 	p.audit.isRepetition = p.line.command() == "scale-in" && p.line.has("--yes") &&
 		slices.ContainsFunc(o.world.processes, func(other *process) bool { return other.audit.hasActed && other.line.args == p.line.args })
 
@@ -230,6 +235,8 @@ func (o *oracle) offer(p *process, now snapshot) {
 		switch {
 		case command == "pd resume", command == "resume" && !p.line.has("--yes"):
 			named = p.hasMentioned(id)
+		case command == "resume": // its -N approves only the end of a pause
+			named = false
 		case command == "prune" && !p.line.has("-N"):
 			named = now.isRemoved(id)
 		case id > successorOffset && p.line.namesHost(id%successorOffset):

@@ -122,7 +122,7 @@ var scenarios = []*scenario{
 	}},
 	{name: "unattended", stores: []storeID{5, 6}, steps: []step{{args: unattended + " --yes"}}},
 	{name: "three-stores", stores: []storeID{4, 5, 6}, steps: []step{
-		{args: "scale-in -N 4,5,6 --one-by-one --prune --tune --evict-leader --interval 20s --yes"},
+		{args: "scale-in -N 4,5,6 --one-by-one --prune --speed auto --evict-leader --interval 20s --yes"},
 	}},
 	{name: "attended", stores: []storeID{6}, steps: []step{{args: "scale-in -N 6 --prune --interval 20s"}}},
 	{name: "url-only", stores: []storeID{5, 6}, steps: []step{
@@ -157,21 +157,21 @@ var scenarios = []*scenario{
 		{args: "scale-in -N 6 --window " + windowFlag + " --interval 20s --yes"},
 	}},
 	{name: "throttle", stores: []storeID{6}, setUp: setOffline, steps: []step{
-		{args: "throttle --rate 5 -u $PD", byOther: true},
+		{args: "tune --rate 5 -u $PD", byOther: true},
 		{args: "scale-in -N 6 --wait --interval 20s --yes"},
 	}},
 	{name: "pause", stores: []storeID{6}, setUp: setOffline, steps: []step{
 		{args: "pause --for 3m -u $PD"},
 		{args: "scale-in -N 6 --wait --interval 20s --yes", killAfter: 30 * time.Second},
-		{args: "unpause --yes", byOther: true},
+		{args: "resume -N 6 --yes", byOther: true},
 	}},
-	{name: "tune-max", stores: []storeID{6}, steps: []step{{args: "scale-in -N 6 --wait --tune=max --interval 10s --yes"}}},
+	{name: "tune-max", stores: []storeID{6}, steps: []step{{args: "scale-in -N 6 --wait --speed max --interval 10s --yes"}}},
 	{name: "tune-apply", stores: []storeID{6}, setUp: setOffline, steps: []step{
-		{args: "tune apply --max --interval 10s -u $PD"},
+		{args: "tune --speed max --interval 10s -u $PD"},
 	}},
 	{name: "tune-restore", stores: []storeID{6}, setUp: setOffline, steps: []step{
-		{args: "tune apply --max --interval 10s --yes", killAfter: 5 * time.Second},
-		{args: "tune restore --yes -u $PD", byOther: true},
+		{args: "tune --speed max --interval 10s --yes", killAfter: 5 * time.Second},
+		{args: "tune --reset --yes -u $PD", byOther: true},
 	}},
 	{name: "prune", stores: []storeID{5, 6}, setUp: func(w *world) { w.drain(5); w.drain(6) }, steps: []step{
 		{args: "prune -N 5,6"},

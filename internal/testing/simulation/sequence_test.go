@@ -39,7 +39,7 @@ var knownSequences = []string{
 		"PD loses its data; bob: ebb pd restore --yes",
 	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
 		"the oldest process is killed; bob: ebb cancel-offline -N 6 --yes",
-	"PD 26.3; alice: ebb scale-in -N 5 --window 00:00-01:01;01:04-24:00 --prune --yes; bob: ebb throttle --rate 1 --yes; " +
+	"PD 26.3; alice: ebb scale-in -N 5 --window 00:00-01:01;01:04-24:00 --prune --yes; bob: ebb tune --rate 1 --yes; " +
 		"the oldest process is killed",
 	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; tiup prunes the Tombstone stores; " +
 		"alice: ebb resume --yes; store 3 dies; a timer repeats the first command; " +
@@ -47,8 +47,8 @@ var knownSequences = []string{
 		"a timer repeats the first command; the oldest process gets Ctrl-C; bob: ebb prune --yes; " +
 		"the oldest process is killed",
 	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; bob: ebb pause --for 1h --yes; " +
-		"alice: ebb unpause --yes",
-	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the oldest process is killed; bob: ebb throttle --rate 1 --yes",
+		"alice: ebb resume -N 5 --yes",
+	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; the oldest process is killed; bob: ebb tune --rate 1 --yes",
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 6 --yes; 3 minutes pass; " +
 		"a timer repeats the first command",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb pd backup; PD loses its data; bob: ebb pd restore --yes; " +

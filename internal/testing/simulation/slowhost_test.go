@@ -35,7 +35,7 @@ func TestSlowHostBlocksNeitherQueueNorSpeedControl(t *testing.T) {
 	}
 
 	w := newSimulator(t).simulate(t, &testCase{name: t.Name(), scenario: &scenario{
-		stores: []storeID{5, 6}, setUp: setUp, steps: []step{{args: unattended + " --tune=max --yes"}},
+		stores: []storeID{5, 6}, setUp: setUp, steps: []step{{args: unattended + " --speed max --yes"}},
 	}})
 
 	for _, v := range w.oracle.violations {

@@ -1,0 +1,349 @@
+// Package resume continues a scale-in: it ends a pause, and runs the job if no process does.
+//
+// The two parts are approved separately. Anyone may end a pause, but a job can delete data, and needs a proof of
+// its approval.
+package resume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+	"ebb/pdclient"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// Options configure [Run].
+type Options struct {
+	// Names select the pauses of these stores, and the jobs that have one of them; nil for all.
+	Names []string
+	// JobID selects one job and the pauses of its stores; "" for all.
+	JobID string
+	// Timeout limits the wait for the lease of another process; 0 means no limit.
+	Timeout time.Duration
+	// RunJob runs a job of any operation.
+	RunJob func(context.Context, *reconcile.Reconciler, *reconcile.JobRequest) error
+}
+
+// selection is what the options select at one time.
+type selection struct {
+	jobs *reconcile.Jobs
+	own  *limits.State
+
+	named, paused []cluster.StoreID
+	// idle are the unfinished jobs that need this process, and running the others.
+	idle    []*job.Job
+	running []state.Operation
+}
+
+// Run ends the selected pauses, and then runs the selected job. It calls [reconcile.Reconciler.Execute] itself.
+//
+// Without a person, it ends only the pauses of named stores. Otherwise a timer would end the pause of a colleague.
+func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	s, err := selectWork(ctx, r, opts)
+	if err != nil {
+		return err
+	}
+
+	if len(s.paused) > 0 && (r.IsInteractive() || len(s.named) > 0) {
+		return s.endPauseAndRun(ctx, r, opts)
+	}
+
+	if len(s.idle) == 0 && len(s.running) > 0 && len(s.named) == 0 && !r.IsDryRun() {
+		if s, err = s.awaitLease(ctx, r, opts); err != nil {
+			return err
+		}
+	}
+
+	if len(s.paused) > 0 {
+		kept := fmt.Errorf("%s, and %v ends a pause only for the stores that -N names", s.describePause(s.paused[:1]), advice.Yes)
+		hint := advice.New("to end the pause: %v", advice.Resume.On(r.Session().Flags, s.paused...).With(advice.Yes)).Line()
+
+		if len(s.idle) == 0 {
+			return failure.Refused.Wrap(fmt.Errorf("resume: %w", kept), hint)
+		}
+
+		r.Session().Env.Warnf("%v; %s", kept, hint)
+	}
+
+	if len(s.idle) == 1 {
+		return runJob(ctx, r, s.idle[0].ID, opts)
+	}
+
+	return s.explainNoJob(r, opts)
+}
+
+func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*selection, error) {
+	sess := r.Session()
+
+	nodes, err := sess.FindStores(opts.Names)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &selection{named: session.StoreIDs(nodes), own: sess.Limits(ctx, sess.Snap)}
+
+	if s.jobs, err = r.LoadJobs(ctx); err != nil {
+		return nil, err
+	}
+
+	if s.own.Err != nil && s.own.IsEmpty() {
+		return nil, failure.Inconclusive.Wrap(s.own.Err, "")
+	}
+
+	selected := lists.Where(s.jobs.Unfinished(), func(j *job.Job) bool {
+		hasNode := slices.ContainsFunc(nodes, func(n topology.Node) bool { return slices.Contains(s.jobs.Containing(n), j) })
+		return (opts.JobID == "" || j.ID == opts.JobID) && (len(nodes) == 0 || hasNode)
+	})
+
+	for _, store := range sess.Snap.Stores {
+		isInJob := slices.ContainsFunc(selected, func(j *job.Job) bool { return j.Spec.Store(store.ID, "") != nil })
+		isSelected := (opts.JobID == "" || isInJob) && (len(nodes) == 0 || slices.Contains(s.named, store.ID))
+
+		if isSelected && !store.Gone() && s.own.Settings[store.ID].Pause != nil {
+			s.paused = append(s.paused, store.ID)
+		}
+	}
+
+	commands, _ := state.Operations(ctx, sess.State) // a second process for a job does no harm
+
+	for _, j := range selected {
+		i := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == j.ID && o.Result == state.Running })
+
+		// A running process never widens its approval, so the process that obtains a new one has to carry it out.
+		if i < 0 || r.CanDecide() && s.hasBlockedStore(j) {
+			s.idle = append(s.idle, j)
+		} else {
+			s.running = append(s.running, commands[i])
+		}
+	}
+
+	return s, nil
+}
+
+// hasBlockedStore reports whether a store of a job may need a new decision.
+func (s *selection) hasBlockedStore(j *job.Job) bool {
+	return j.Spec.QueueStopper() != nil || slices.ContainsFunc(s.jobs.Remaining(j), func(store job.StoreSpec) bool {
+		return store.DeletionHeld || j.Status.Stores[store.Key()].Error != ""
+	})
+}
+
+// awaitLease selects again until a job has lost its process, or a lease has expired. A process that was killed on
+// another machine appears to run until then.
+func (s *selection) awaitLease(ctx context.Context, r *reconcile.Reconciler, opts Options) (*selection, error) {
+	const interval = 2 * time.Second
+
+	remote := lists.Without(s.running, func(o state.Operation) bool { return o.IsRunningHere(ctx, r.Session().State) })
+	if len(remote) == 0 {
+		return s, nil
+	}
+
+	limit := min(pdclient.LeaseTTL, cmp.Or(opts.Timeout, pdclient.LeaseTTL))
+	r.Reportf("%s; waiting up to %v, in case that process was killed", describeRun(remote[0]), limit)
+
+	for waited := time.Duration(0); waited <= limit+interval && len(s.idle) == 0 && len(s.running) > 0; waited += interval {
+		if err := r.Session().Env.Sleep(ctx, interval); err != nil {
+			return nil, err
+		}
+
+		live, err := state.RunningOperations(ctx, r.Session().State)
+		if err != nil || !slices.ContainsFunc(s.running, func(o state.Operation) bool { return !live[o.ID] }) {
+			continue
+		}
+
+		if err := r.Reopen(ctx); err != nil {
+			return nil, err
+		}
+
+		if s, err = selectWork(ctx, r, opts); err != nil {
+			return nil, err
+		}
+	}
+
+	return s, nil
+}
+
+func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	sess := r.Session()
+	nodes := sess.FilterNodes(func(store *cluster.Store, _ time.Time) bool { return slices.Contains(s.paused, store.ID) })
+
+	isDryRun := r.IsDryRun() // a refused job ends with one
+
+	err := r.ApplyBeforeJob(ctx, nodes, reconcile.NewConfirmation(s.planEndOfPause(r), "End the pause?"))
+	if len(s.idle) != 1 || err != nil && !errors.Is(err, reconcile.ErrDryRun) {
+		return err
+	}
+
+	if err = r.Reopen(ctx); err == nil {
+		err = runJob(ctx, r, s.idle[0].ID, opts)
+	}
+
+	stopped := fmt.Errorf("the pause has ended, but no process is running job %s, so no window or rate applies", s.idle[0].ID)
+
+	switch kind := failure.KindOf(err); {
+	case err == nil, isDryRun, kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
+		return err
+	case kind == failure.Declined, kind == failure.Interrupted:
+		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.idle[0].ResumeCommand(sess.Flags)).Line())
+	}
+
+	return failure.Partial.Wrap(errors.Join(stopped, err), "")
+}
+
+// planEndOfPause returns a plan that also states what follows for each job.
+func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
+	sess := r.Session()
+
+	plan := change.NewPlan(change.OpResume, sess.Snap)
+	plan.View.Title = "end the pause of " + cluster.StoresText(s.paused)
+
+	note := func(name, text string) {
+		plan.Findings = append(plan.Findings, finding.Finding{Name: name, Result: finding.Note, Summary: text})
+	}
+
+	for _, ids := range lists.Groups(s.paused, func(id cluster.StoreID) string { return s.own.Settings[id].DescribeHold(s.own.Now) }) {
+		note("pause", s.describePause(ids))
+	}
+
+	if r.IsDryRun() && len(s.named) == 0 {
+		note("pause", fmt.Sprintf("to end the pause with %v, add -N %s", advice.Yes, humanize.Join(s.paused, ",")))
+	}
+
+	for _, run := range s.running {
+		note("job", describeRun(run)+", so this command will not run it")
+	}
+
+	switch {
+	case len(s.idle) == 1:
+		plan.View.Title += ", and then run job " + s.idle[0].ID
+		note("job", fmt.Sprintf("job %s needs a process to run it; its plan will follow", s.idle[0].ID))
+	case len(s.idle) > 1:
+		for _, j := range s.idle {
+			plan.Findings = append(plan.Findings, finding.Finding{
+				Name:    "job",
+				Result:  finding.Warning,
+				Summary: fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate applies without a process", j.ID),
+				Next:    j.ResumeCommand(sess.Flags).Advice(),
+			})
+		}
+	case len(s.running) == 0:
+		note("job", "there is no job to run: PD will migrate the Regions without ebb")
+	}
+
+	plan.Add(change.Step{
+		Kind: change.StepSetThrottle,
+		Text: "end the pause of " + cluster.StoresText(s.paused),
+		Undo: advice.Pause.On(sess.Flags, s.paused...).String(),
+		Do: func(ctx context.Context) (string, error) {
+			return "", r.LimitController().Edit(ctx, func(record *limits.Record) {
+				record.Edit(s.paused, func(settings *limits.Settings) { settings.Pause = nil })
+			})
+		},
+	})
+
+	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, s.checkSamePauses(ctx, sess) }
+
+	return plan
+}
+
+// checkSamePauses returns an error if someone has paused a store again, so that the plan has named another pause.
+func (s *selection) checkSamePauses(ctx context.Context, sess *session.Session) error {
+	record, err := limits.ReadRecord(ctx, sess.State, s.own.Now)
+
+	for _, id := range s.paused {
+		if hold := record.Settings[id].DescribeHold(s.own.Now); record.Settings[id].Pause != nil && hold != s.own.Settings[id].DescribeHold(s.own.Now) {
+			return &change.ClusterChangedError{Command: change.OpResume, Changes: []string{fmt.Sprintf("store %d is now %s", id, hold)}}
+		}
+	}
+
+	return err
+}
+
+// describePause returns a sentence about stores that have the same pause.
+func (s *selection) describePause(ids []cluster.StoreID) string {
+	return cluster.StoresText(ids) + humanize.PluralWord(len(ids), " is ", " are ") + s.own.Settings[ids[0]].DescribeHold(s.own.Now)
+}
+
+func describeRun(run state.Operation) string { return run.Actor + " is running job " + run.Job }
+
+func runJob(ctx context.Context, r *reconcile.Reconciler, id string, opts Options) error {
+	return r.Execute(ctx, func(ctx context.Context, r *reconcile.Reconciler) error {
+		jobs, err := r.LoadJobs(ctx)
+		if err != nil {
+			return err
+		}
+
+		found := lists.Where(jobs.Unfinished(), func(j *job.Job) bool { return j.ID == id })
+		if len(found) == 0 {
+			return (&selection{jobs: jobs}).explainNoJob(r, Options{JobID: id})
+		}
+
+		request, err := r.PrepareResume(jobs, found[0])
+		if err != nil || request == nil {
+			return err
+		}
+
+		return opts.RunJob(ctx, r, request)
+	})
+}
+
+// explainNoJob reports why no job is run. It returns nil if there is nothing to do.
+func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
+	flags := r.Session().Flags
+	list := advice.New("to list the jobs: %v", advice.Display.On(flags)).Line()
+	hasID := func(j *job.Job) bool { return j.ID == opts.JobID }
+
+	notPaused := "no scale-in is paused"
+	if len(s.named) > 0 {
+		notPaused = cluster.StoresText(s.named) + humanize.PluralWord(len(s.named), " is", " are") + " not paused"
+	}
+
+	switch {
+	case len(s.idle) > 1:
+		ids := strings.Join(lists.Map(s.idle, func(j *job.Job) string { return j.ID }), ", ")
+		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there are %d unfinished jobs: %s", len(s.idle), ids), "select one with --job; "+list)
+
+	case len(s.running) > 0 && len(s.named) == 0 && !r.IsDryRun(): // a script would take exit 0 for the end of the job
+		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", advice.Watch.On(flags)).Line())
+
+	case len(s.running) > 0:
+		r.Reportf("nothing to resume: %s, and %s", notPaused, describeRun(s.running[0]))
+
+	case slices.ContainsFunc(s.jobs.Unfinished(), hasID):
+		return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s has no work left for %s", opts.JobID, cluster.StoresText(s.named)), list)
+
+	case slices.ContainsFunc(s.jobs.All, hasID):
+		r.Reportf("nothing to resume: job %s is finished", opts.JobID)
+
+	case len(s.jobs.Invalid) > 0:
+		return failure.Inconclusive.Wrap(fmt.Errorf("resume: key %s is not a valid job", s.jobs.Invalid[0]),
+			"delete the key, and run the original command again")
+
+	case opts.JobID != "":
+		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", opts.JobID), list)
+
+	case len(s.named) > 0:
+		r.Reportf("nothing to resume: %s, and in no unfinished job", notPaused)
+
+	default:
+		r.Reportf("nothing to resume: no unfinished jobs, and %s", notPaused)
+	}
+
+	return nil
+}
