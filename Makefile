@@ -129,6 +129,7 @@ $(LINT):
 
 docs: ## regenerate the help texts in docs/commands and the JSON schemas
 	go test ./cmd ./cmd/clitest -run '^(TestHelp|TestSchema)$$' -count=1 -update
+	go test -C kube . -run '^TestSchema$$' -count=1 -update
 
 golden: ## regenerate all expected output: tables, screens, help, schema, and the files in scripts
 	go test ./cmd/render ./internal/cli/ui -count=1 -update

@@ -38,7 +38,6 @@ type auditOptions struct {
 // auditDocument is printed by ebb audit.
 type auditDocument struct {
 	envelope
-	ClusterID uint64 `json:"cluster_id"`
 	audit.History
 }
 
@@ -104,10 +103,10 @@ func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
 		return err
 	}
 
-	doc := &auditDocument{envelope: newEnvelope("audit")}
+	doc := &auditDocument{envelope: newEnvelope("audit", 0)}
 
 	sess, pdErr := o.loadRecords(ctx, env, args, doc)
-	if pdErr != nil && (doc.ClusterID == 0 || ctx.Err() != nil) {
+	if pdErr != nil && (doc.Cluster.ID == 0 || ctx.Err() != nil) {
 		return pdErr
 	}
 
@@ -122,7 +121,7 @@ func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
 		nodes = match.All()
 	}
 
-	samples, samplesErr := report.Samples(sampling.Dir(&env.Env, doc.ClusterID), time.Time{})
+	samples, samplesErr := report.Samples(sampling.Dir(&env.Env, doc.Cluster.ID), time.Time{})
 	doc.AddScaleIns(report.ScaleIns(samples, env.Now()), snap, since)
 
 	if len(o.nodes) > 0 {
@@ -172,7 +171,7 @@ func (o *auditOptions) loadRecords(
 	ctx context.Context, env *Env, args []string, doc *auditDocument,
 ) (*session.Session, error) {
 	if named := withDefaultCluster(env, o.Options, args...); !named.IsNamed() {
-		if doc.ClusterID = findOnlySampledCluster(env); doc.ClusterID != 0 {
+		if doc.Cluster.ID = findOnlySampledCluster(env); doc.Cluster.ID != 0 {
 			env.printMessage(kindNote, "no cluster given, so ebb shows only the migrations that this machine recorded")
 			return nil, nil
 		}
@@ -184,7 +183,7 @@ func (o *auditOptions) loadRecords(
 	}
 
 	err = readCluster(ctx, sess)
-	doc.ClusterID = o.findClusterID(env, sess)
+	doc.Cluster.ID = o.findClusterID(env, sess)
 
 	if err != nil {
 		return nil, err
@@ -209,11 +208,9 @@ func (o *auditOptions) loadRecords(
 
 // resultLabels replaces the stored results that are unclear in a table.
 var resultLabels = map[string]string{
-	"no":          "refused",
 	"usage":       "failed",
-	"cannot-tell": "inconclusive",
 	"in-progress": "stopped waiting",
-	"partly":      "partly done",
+	"partial":     "partly done",
 	"unreachable": "PD unreachable",
 }
 
@@ -298,7 +295,7 @@ func operationRow(o state.Operation, zone *time.Location) []ui.Cell {
 	}
 
 	return []ui.Cell{
-		ui.Text("When", 0, formatDate(o.Started, zone)),
+		ui.Text("When", 0, formatDate(o.StartedAt, zone)),
 		ui.Text("Who", 0, o.Actor).WithMinWidth(12),
 		ui.Text("What", 0, o.Command),
 		ui.Text("Store", 0, formatStores(o.Stores...)).WithMinWidth(20),
@@ -317,9 +314,9 @@ func historyRow(s *audit.StoreHistory, zone *time.Location) []ui.Cell {
 	return []ui.Cell{
 		ui.Text("Store", 0, formatStores(s.StoreRef)),
 		ui.Text("Now", 0, s.State).WithStyle(style),
-		ui.Text("Started", 0, formatDate(s.Started, zone)),
+		ui.Text("Started", 0, formatDate(s.StartedAt, zone)),
 		ui.Text("By", 0, cmp.Or(s.StartedBy, "not ebb")),
-		ui.Text("Ended", 1, formatDate(s.Ended, zone)).Optional(),
+		ui.Text("Ended", 1, formatDate(s.EndedAt, zone)).Optional(),
 		ui.Text("Ended by", 2, s.EndedBy).Optional(),
 	}
 }

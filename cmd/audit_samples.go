@@ -51,7 +51,7 @@ func (o *auditOptions) savePage(env *Env, doc *auditDocument) error {
 		return newNoSamplesError()
 	}
 
-	page := func(w io.Writer) error { return render.Page(w, fmt.Sprint("cluster ", doc.ClusterID), doc.ScaleIns) }
+	page := func(w io.Writer) error { return render.Page(w, fmt.Sprint("cluster ", doc.Cluster.ID), doc.ScaleIns) }
 	if err := writePage(o.html, page); err != nil {
 		return err
 	}

@@ -87,7 +87,7 @@ second question, and the exit status reflects that one.` +
   ebb check -t topology.yaml --zone zone=eu-1 --lost
 
   # Print one field of the JSON result
-  ebb check -u http://10.0.1.1:2379 -N 4 --jq .leave.outlook.exposed`,
+  ebb check -u http://10.0.1.1:2379 -N 4 --jq .scale_in.forecast.exposed`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			named := len(opts.nodes)+len(opts.zones) > 0
@@ -154,7 +154,7 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 		return err
 	}
 
-	findings := report.Leave.Findings
+	findings := report.ScaleIn.Findings
 	if !o.lost { // an unwanted limit is among the findings
 		throttle.NoteLimits(sess, lists.Without(sess.Limits(ctx, sess.Snap).Statuses(), limits.Status.IsUnwanted))
 	}

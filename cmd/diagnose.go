@@ -46,7 +46,7 @@ type diagnosisDocument struct {
 // causesDocument is printed by ebb diagnose --list.
 type causesDocument struct {
 	envelope
-	Rules []diagnose.Cause `json:"rules"`
+	Causes []diagnose.Cause `json:"causes"`
 }
 
 func newDiagnoseCommand(env *Env) *cobra.Command {
@@ -127,7 +127,7 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 	if o.list {
 		causes := diagnose.Catalog()
 
-		return o.show(ctx, env, causesDocument{newEnvelope("diagnose-rules"), causes}, func(out *ui.Output) {
+		return o.show(ctx, env, causesDocument{newEnvelope("diagnose-causes", 0), causes}, func(out *ui.Output) {
 			render.Catalog(out, causes)
 		})
 	}
@@ -145,7 +145,7 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 
 	report := diagnose.Run(ev)
 
-	err = o.show(ctx, env, diagnosisDocument{newEnvelope("diagnose"), report}, func(out *ui.Output) {
+	err = o.show(ctx, env, diagnosisDocument{newEnvelope("diagnose", report.ClusterID), report}, func(out *ui.Output) {
 		render.Diagnose(out, report, o.rules)
 	})
 

@@ -69,7 +69,7 @@ func (o *diagnoseOptions) diagnoseRegion(ctx context.Context, env *Env, args []s
 	}
 
 	e := diagnose.Explain(ev, r)
-	err = o.show(ctx, env, regionDiagnosisDocument{newEnvelope("diagnose-region"), e}, func(out *ui.Output) {
+	err = o.show(ctx, env, regionDiagnosisDocument{newEnvelope("diagnose-region", env.clusterID()), e}, func(out *ui.Output) {
 		render.WriteExplanation(out, e)
 	})
 

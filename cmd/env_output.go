@@ -23,7 +23,7 @@ func (e *Env) printMessage(kind messageKind, format string, args ...any) {
 	switch text, screen := fmt.Sprintf(format, args...), e.Streams.Err; {
 	case e.wantsJSON():
 		e.Log.Info("message", "text", string(kind)+": "+text)
-		e.printJSONMessage(messageDocument{newEnvelope(string(kind)), text})
+		e.printJSONMessage(messageDocument{newEnvelope(string(kind), e.clusterID()), text})
 	case kind == kindHint:
 		e.Streams.Hint("%s", text)
 	default:
@@ -35,7 +35,7 @@ func (e *Env) printMessage(kind messageKind, format string, args ...any) {
 // noteUnlogged shows a note that can contain secrets, and keeps it out of the log.
 func (e *Env) noteUnlogged(text string) {
 	if e.wantsJSON() {
-		e.printJSONMessage(messageDocument{newEnvelope(string(kindNote)), text})
+		e.printJSONMessage(messageDocument{newEnvelope(string(kindNote), e.clusterID()), text})
 		return
 	}
 
@@ -49,7 +49,7 @@ func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 
 	if asJSON {
 		e.printJSONMessage(errorDocument{
-			envelope: newEnvelope("error"),
+			envelope: newEnvelope("error", e.clusterID()),
 			Message:  err.Error(),
 			Hints:    hints,
 			Log:      e.logPath,
@@ -83,6 +83,15 @@ func (e *Env) printJSONMessage(document any) {
 
 	e.notifyPrinted(line)
 	fmt.Fprintf(e.Streams.Err, "%s\n", line)
+}
+
+// clusterID returns the ID of the cluster that the command has opened, or 0 if there is none.
+func (e *Env) clusterID() uint64 {
+	if e.PinnedClusterID == nil { // no command has started
+		return 0
+	}
+
+	return e.PinnedClusterID.Load()
 }
 
 // notifyPrinted calls e.Printed, if it is set.

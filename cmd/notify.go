@@ -31,7 +31,7 @@ const (
 const eventNeedsAttention = "needs-attention"
 
 // notifiedEvents are the types of progress events that the program of --notify receives.
-var notifiedEvents = []string{progress.EventStalled, progress.EventCameBack, progress.EventEarlyTombstone}
+var notifiedEvents = []string{progress.EventStalled, progress.EventUpAgain, progress.EventEarlyTombstone}
 
 func (o *changeOptions) registerNotify(c *cobra.Command) {
 	c.Flags().StringVar(&o.notifyProgram, "notify", "",
@@ -209,7 +209,8 @@ func (r *reporter) closeHook(ctx context.Context, err error, changed bool) {
 // newNotification completes an event for the hook, which reads it on another goroutine.
 func (r *reporter) newNotification(e render.Event, message string) render.Event {
 	e.SchemaVersion, e.Time = cluster.SchemaVersion, r.env.Now()
-	e.Cluster, e.Message = r.clusterName, message
+	e.Cluster = cluster.Ref{ID: r.env.clusterID(), Name: r.clusterName}
+	e.Message = message
 
 	if e.Store != nil {
 		e.Store = new(*e.Store) // the next poll overwrites the original

@@ -166,7 +166,7 @@ func (o *orphansOptions) list(ctx context.Context, _ *session.Session, survey *o
 	report := survey.Report
 	peers := humanize.CountWithNoun(len(report.Orphans), "orphan peer")
 
-	err := o.show(ctx, o.env, orphansDocument{newEnvelope("orphans"), report}, func(out *ui.Output) {
+	err := o.show(ctx, o.env, orphansDocument{newEnvelope("orphans", report.ClusterID), report}, func(out *ui.Output) {
 		if len(report.Orphans) == 0 {
 			all := humanize.CountWithNoun(report.Regions, "Region")
 			out.Line(ui.Green, "No orphan peers"+cmp.Or(report.DescribeFilter(), ": none of "+all+" has a peer on a removed store")+".")

@@ -127,10 +127,13 @@ type envelope struct {
 	SchemaVersion int `json:"schema_version"`
 	// Type identifies the kind of document.
 	Type string `json:"type"`
+	// Cluster is omitted if the command has not identified a cluster.
+	Cluster cluster.Ref `json:"cluster,omitzero"`
 }
 
-func newEnvelope(documentType string) envelope {
-	return envelope{SchemaVersion: cluster.SchemaVersion, Type: documentType}
+// newEnvelope returns the envelope of a document. clusterID is 0 if it is unknown.
+func newEnvelope(documentType string, clusterID uint64) envelope {
+	return envelope{SchemaVersion: cluster.SchemaVersion, Type: documentType, Cluster: cluster.Ref{ID: clusterID}}
 }
 
 // errorDocument is the final error of a command with -o json. It is always the last line on stderr.

@@ -71,7 +71,7 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 
 	show := func(saved metadata.Contents) error {
-		return o.show(ctx, env, pdBackupDocument{newEnvelope("pd-backup"), saved}, func(out *ui.Output) {
+		return o.show(ctx, env, pdBackupDocument{newEnvelope("pd-backup", saved.ClusterID), saved}, func(out *ui.Output) {
 			out.Hang("", "Saved PD's metadata in "+saved.String())
 		})
 	}

@@ -85,7 +85,7 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 		h.Evidence = append(h.Evidence, sess.RestoreNotes()...)
 	}
 
-	err = o.show(ctx, env, pdHealthDocument{newEnvelope("pd-health"), h}, func(out *ui.Output) {
+	err = o.show(ctx, env, pdHealthDocument{newEnvelope("pd-health", env.clusterID()), h}, func(out *ui.Output) {
 		render.PDHealth(out, h)
 	})
 

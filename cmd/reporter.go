@@ -1,11 +1,13 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ebb/cmd/render"
@@ -48,6 +50,8 @@ type reporter struct {
 	watch       *progress.Watch // the stores that the command waited for
 	limits      []limits.Status // the state of the store limits that was shown last
 	writeErr    error           // the first error from writing an event
+	// plannedClusterID is the cluster ID of the last plan. pd restore takes it from the backup, and not from PD.
+	plannedClusterID atomic.Uint64
 	// endChange has, for each running plan, the function that restores the default handling of SIGPIPE.
 	endChange map[*change.Plan]func()
 	// hostSteps collects the prune steps of each host, which are printed as one summary line.
@@ -216,6 +220,7 @@ func (r *reporter) markPrinted(text string) bool {
 
 func (r *reporter) emit(e render.Event) {
 	e.SchemaVersion, e.Time = cluster.SchemaVersion, r.env.Now()
+	e.Cluster.ID = cmp.Or(r.plannedClusterID.Load(), r.env.clusterID())
 	r.hasEmitted = true
 
 	if err := r.opts.print(context.Background(), r.env, e); err != nil && r.writeErr == nil {
@@ -364,14 +369,14 @@ func (r *reporter) showEvent(e render.Event, text string) {
 
 // showSpeed reports a new speed, as a multiple of PD's default speed, and the reason for the change.
 func (r *reporter) showSpeed(times float64, why string) {
-	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: times, Why: why}}
+	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Factor: times, Reason: why}}
 	r.showEvent(e, tune.DescribeSpeed(times)+": "+why)
 }
 
 // showContact reports that PD has stopped responding or, if err is nil, that it responds again.
 func (r *reporter) showContact(err error) {
 	if err == nil {
-		r.showEvent(render.Event{Type: "contact-regained"}, "PD is responding again")
+		r.showEvent(render.Event{Type: "pd-reachable"}, "PD is responding again")
 		return
 	}
 
@@ -382,7 +387,7 @@ func (r *reporter) showContact(err error) {
 	}
 
 	text := "no response from PD; retrying: " + err.Error()
-	r.showEvent(render.Event{Type: "contact-lost", Error: err.Error()}, text)
+	r.showEvent(render.Event{Type: "pd-unreachable", Error: err.Error()}, text)
 }
 
 // closeFrame closes the live frame. The last progress stays on the screen if the scale-in continues.

@@ -25,6 +25,8 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 		r.printLine("This plan needs a new approval, and will not be applied:")
 	}
 
+	r.plannedClusterID.Store(plan.ClusterID)
+
 	var document any = plan
 	if c.Document != nil {
 		document = c.Document

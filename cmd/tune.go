@@ -146,7 +146,7 @@ func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) e
 		return failure.Inconclusive.Wrap(fmt.Errorf("read the store limits: %w", err), "")
 	}
 
-	doc := tuneDocument{envelope: newEnvelope("tune"), Stores: []limits.StoreLimits{}, Speed: own.Speed(), Limits: own.Statuses()}
+	doc := tuneDocument{envelope: newEnvelope("tune", env.clusterID()), Stores: []limits.StoreLimits{}, Speed: own.Speed(), Limits: own.Statuses()}
 
 	for _, s := range all {
 		if len(nodes) == 0 || slices.Contains(session.StoreIDs(nodes), s.ID) {

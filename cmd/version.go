@@ -46,7 +46,7 @@ the platform.` + exitStatus(ExitDone, ExitFailed, ExitUsage),
 		RunE: func(c *cobra.Command, _ []string) error {
 			build := buildinfo.Read()
 			v := versionDocument{
-				envelope: newEnvelope("version"),
+				envelope: newEnvelope("version", 0),
 				Version:  build.Version,
 				Commit:   build.Commit,
 				Date:     build.Date,

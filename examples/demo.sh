@@ -33,7 +33,7 @@ a=$(sed -n 4p <<<"$tikv") b=$(sed -n 5p <<<"$tikv") c=$(sed -n 3p <<<"$tikv")
 flash=$(ebb display "$topology" -R tiflash -r --jq '.nodes[].id')
 # Read the cluster ID while all stores run. ebb display logs in to the host of a dead store, and would add
 # the host key to the user's own known_hosts.
-id=$(ebb display "$topology" --jq .cluster.id)
+id=$(ebb display "$topology" -r --jq .cluster.id)
 ssh=(-i ssh/id_ed25519 --known-hosts ssh/known_hosts)
 run ebb display "$topology"
 

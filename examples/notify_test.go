@@ -129,7 +129,7 @@ func decodeBody(t *testing.T, r *http.Request) (body map[string]any, text string
 func runChatHook(t *testing.T, service, webhook string) (string, error) {
 	hook := exec.CommandContext(t.Context(), "notify/chat.py")
 	hook.Env = append(os.Environ(), "CHAT_SERVICE="+service, "CHAT_URL="+webhook, "CHAT_SECRET="+chatSecret, "no_proxy=*")
-	hook.Stdin = strings.NewReader(`{"type":"stalled","cluster":"prod","message":"store 4 <存储>"}`)
+	hook.Stdin = strings.NewReader(`{"type":"stalled","cluster":{"name":"prod"},"message":"store 4 <存储>"}`)
 
 	out, err := hook.CombinedOutput()
 

@@ -197,13 +197,13 @@ func (b *backup) explainDeletion() *finding {
 		return f.conclude(waiting, "The deletion of %s has just started.", b)
 
 	default:
-		f.Next = []step{b.k.checkOperatorStep()}
+		f.Remediations = []step{b.k.checkOperatorStep()}
 		f.conclude(stuck, "TiDB Operator has not handled the deletion of %s, which was requested %s ago.",
 			b, formatSince(*b.DeletionTimestamp))
 	}
 
-	if !b.namespaceTerminating && b.checkRelease().Answer == yes {
-		f.Next = slices.DeleteFunc(f.Next, func(s step) bool { return s != b.k.checkOperatorStep() })
+	if !b.namespaceTerminating && b.checkRelease().Result == yes {
+		f.Remediations = slices.DeleteFunc(f.Remediations, func(s step) bool { return s != b.k.checkOperatorStep() })
 		f.advise("the Backup has no data, so release it", b.k.selfCommand("release "+b.String()))
 	}
 
@@ -238,7 +238,7 @@ func (b *backup) explainStall() *finding {
 		return f.conclude(stuck, "%s cannot start: %s.", b, strings.TrimSuffix(retry.Message, "."))
 
 	case time.Since(b.CreationTimestamp.Time) > time.Minute:
-		f.Next = []step{b.k.checkOperatorStep()}
+		f.Remediations = []step{b.k.checkOperatorStep()}
 		return f.conclude(stuck, "TiDB Operator has not handled %s, which was created %s ago.",
 			b, formatSince(b.CreationTimestamp))
 	}

@@ -117,15 +117,15 @@ func TestRelease(t *testing.T) {
 		{"never started", unstarted + denied, exitDone, "BR was never started"},
 		{"log backup that was stopped", logBackup + "{" + logStarted + ", " + logStopped + "}", exitDone, "is empty"},
 
-		{"data", full, exitNo, "contains 2 objects, 10 B, with backupmeta"},
-		{"the whole bucket", "/none/ => ''", exitNo, "3 objects, 15 B, 1 unfinished upload, without backupmeta"},
-		{"a prefix in the bucket", "bucket: tidb, prefix: /none/ => bucket: tidb/full", exitNo, "2 objects"},
-		{"an unfinished upload", "/none => /began", exitNo, "1 unfinished upload"},
-		{"never started, but there is data", unstarted + full, exitNo, "has data"},
-		{"no status, and there is data", noStatus + full, exitNo, "has data"},
-		{"clean job still runs", jobRuns, exitNo, "job/clean-nightly of backup/nightly has not finished"},
-		{"a pod still runs", podRuns, exitNo, "pod/p of backup/nightly has not finished"},
-		{"not being deleted", "deletionTimestamp => creationTimestamp", exitNo, "not being deleted"},
+		{"data", full, exitRefused, "contains 2 objects, 10 B, with backupmeta"},
+		{"the whole bucket", "/none/ => ''", exitRefused, "3 objects, 15 B, 1 unfinished upload, without backupmeta"},
+		{"a prefix in the bucket", "bucket: tidb, prefix: /none/ => bucket: tidb/full", exitRefused, "2 objects"},
+		{"an unfinished upload", "/none => /began", exitRefused, "1 unfinished upload"},
+		{"never started, but there is data", unstarted + full, exitRefused, "has data"},
+		{"no status, and there is data", noStatus + full, exitRefused, "has data"},
+		{"clean job still runs", jobRuns, exitRefused, "job/clean-nightly of backup/nightly has not finished"},
+		{"a pod still runs", podRuns, exitRefused, "pod/p of backup/nightly has not finished"},
+		{"not being deleted", "deletionTimestamp => creationTimestamp", exitRefused, "not being deleted"},
 
 		{"access denied", denied, exitInconclusive, "Access Denied | must be confirmed interactively"},
 		{"no such bucket", "bucket: tidb => bucket: other", exitInconclusive, "bucket does not exist"},
@@ -174,8 +174,8 @@ func TestReleaseWithoutTerminal(t *testing.T) {
 		fmt.Fprintf(w.Out, "%s", action.(k8stesting.PatchAction).GetPatch())
 		return true, nil, apierrors.NewConflict(pods.GroupResource(), "nightly", nil)
 	})
-	w.run(exitNo, "release backup/nightly --yes -o json",
-		`"type":"kube-release","object":"backup/nightly","answer":"yes"`, "it has changed since it was read",
+	w.run(exitRefused, "release backup/nightly --yes -o json",
+		`"type":"kube-release","object":"backup/nightly","result":"yes"`, "it has changed since it was read",
 		`"test", "path": "/metadata/uid", "value": "u1"`, `"test", "path": "/metadata/resourceVersion", "value": "7"`,
 		`"test", "path": "/metadata/finalizers/1", "value": "tidb.pingcap.com/backup-protection"`)
 }
@@ -188,28 +188,28 @@ func TestStuckBackups(t *testing.T) {
 	)
 
 	runCases(t, deletingBackup(t), "stuck", func(*fixture, testCase) {}, []testCase{
-		{"failed clean job", full, exitNo, "its clean job has failed | kubectl -n tidb delete job clean-nightly | " +
+		{"failed clean job", full, exitRefused, "its clean job has failed | kubectl -n tidb delete job clean-nightly | " +
 			"do not change cleanPolicy to Retain | with backupmeta | logs job/clean-nightly"},
-		{"failed clean job, and no data", "", exitNo, "ebb kube release backup/nightly -n tidb | !delete job"},
-		{"failed clean job, and nothing is known", denied, exitNo, "delete job | !release"},
-		{"another Backup has the same storage", full + shared, exitNo, "including the data of backup/weekly"},
+		{"failed clean job, and no data", "", exitRefused, "ebb kube release backup/nightly -n tidb | !delete job"},
+		{"failed clean job, and nothing is known", denied, exitRefused, "delete job | !release"},
+		{"another Backup has the same storage", full + shared, exitRefused, "including the data of backup/weekly"},
 
-		{"Retain for one that has failed", full + noJob + retain, exitNo, `{"cleanPolicy":"Delete"} | !OnFailure`},
-		{"Retain for a good one", full + noJob + retain + "type: Failed => type: Complete", exitNo, `:"OnFailure"`},
+		{"Retain for one that has failed", full + noJob + retain, exitRefused, `{"cleanPolicy":"Delete"} | !OnFailure`},
+		{"Retain for a good one", full + noJob + retain + "type: Failed => type: Complete", exitRefused, `:"OnFailure"`},
 		{"namespace is being deleted", full + noJob + `{name: tidb} => {name: tidb, deletionTimestamp: "2026-05-01T02:00:00Z"}`,
-			exitNo, "blocks the deletion of its namespace | directly in the storage"},
+			exitRefused, "blocks the deletion of its namespace | directly in the storage"},
 
 		{"clean job runs", jobRuns, exitDone, "is waiting for job/clean-nightly | failed 2 times"},
 		{"a pod still runs on a silent node", podRuns, exitDone, "is waiting for pod/p"},
-		{"clean job does not start", jobRuns + pullFails, exitNo, "cannot start: ImagePullBackOff."},
-		{"operator does not react", noJob + unstarted + denied, exitNo, "has not handled | get pods -A | release"},
-		{"secret is missing", full + noJob + "type: Failed => type: RetryFailed", exitNo,
+		{"clean job does not start", jobRuns + pullFails, exitRefused, "cannot start: ImagePullBackOff."},
+		{"operator does not react", noJob + unstarted + denied, exitRefused, "has not handled | get pods -A | release"},
+		{"secret is missing", full + noJob + "type: Failed => type: RetryFailed", exitRefused,
 			"cannot start the clean job | TiDB Operator: broken"},
-		{"another finalizer", ", tidb.pingcap.com/backup-protection =>", exitNo, "does not belong to TiDB Operator: other/finalizer"},
+		{"another finalizer", ", tidb.pingcap.com/backup-protection =>", exitRefused, "does not belong to TiDB Operator: other/finalizer"},
 
-		{"invalid Restore", restore + "type: Running => type: Invalid", exitNo, "restore/nightly cannot be deleted: it is invalid"},
+		{"invalid Restore", restore + "type: Running => type: Invalid", exitRefused, "restore/nightly cannot be deleted: it is invalid"},
 		{"Restore that does not begin", restore + "deletionTimestamp => creationTimestamp | type: Failed => type: Scheduled",
-			exitNo, "has not handled restore/nightly"},
+			exitRefused, "has not handled restore/nightly"},
 		{"nothing", "deletionTimestamp => creationTimestamp", exitDone, "No Backup, Restore or scale-in is stuck"},
 	})
 }

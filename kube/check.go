@@ -66,7 +66,7 @@ func (k *kube) check(ctx context.Context, args []string) error {
 				return err
 			}
 
-			return answerCodes[f.Answer]
+			return resultCodes[f.Result]
 		}
 	}
 
@@ -229,11 +229,11 @@ func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 	local := find(s.volumes, func(v volume) bool { return v.host != "" })
 
 	switch {
-	case f.Answer == no && s.isKubeletReporting():
+	case f.Result == no && s.isKubeletReporting():
 		f.advise("delete the pod normally; if it remains, check its finalizers and the volume's events",
 			k.kubectlCommand("delete pod %s", s.pod.Name))
 
-	case f.Answer == no:
+	case f.Result == no:
 		f.advise("keep the pod, and repair the kubelet or the network of "+node, "")
 		f.advise("if "+node+" must be removed, add a store first", scaleOut)
 
@@ -241,7 +241,7 @@ func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 		f.advise(wait, scaleOut)
 		f.advise("a replacement cannot run elsewhere: volume "+local.claim+" exists only on "+local.host, "")
 
-	case f.Answer == yes:
+	case f.Result == yes:
 		f.advise("force-delete the pod", k.kubectlCommand("delete pod %s --force --grace-period=0", s.pod.Name))
 
 	default:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
@@ -27,6 +28,15 @@ state in PD. CLUSTER can be omitted if the namespace has only one cluster.`,
 	}
 }
 
+// displayDocument is the JSON output of display.
+type displayDocument struct {
+	Cluster   cluster.Ref `json:"cluster"`
+	Namespace string      `json:"namespace"`
+	// Operator is the release of TiDB Operator.
+	Operator string     `json:"operator"`
+	Stores   []storeRow `json:"stores"`
+}
+
 // storeRow is a store in the JSON output of display.
 type storeRow struct {
 	Pod       string   `json:"pod,omitempty"`
@@ -38,8 +48,8 @@ type storeRow struct {
 	State   string          `json:"state,omitempty"`
 	Regions int             `json:"regions"`
 
-	// HeartbeatAge is in seconds. It is nil if PD has received no heartbeat.
-	HeartbeatAge *float64 `json:"heartbeat_age_s,omitempty"`
+	// HeartbeatAge is nil if PD has received no heartbeat.
+	HeartbeatAge *time.Duration `json:"heartbeat_age_ns,omitempty"`
 
 	Problem string `json:"problem,omitempty"`
 }
@@ -67,11 +77,11 @@ func (k *kube) display(ctx context.Context, args []string) error {
 	}
 
 	if k.format == "json" {
-		err = printJSON(k.Out, "kube-display", map[string]any{
-			"cluster":   c.Name,
-			"namespace": k.namespace,
-			"operator":  c.operator.release,
-			"stores":    rows,
+		err = printJSON(k.Out, "kube-display", displayDocument{
+			Cluster:   v.clusterRef(),
+			Namespace: k.namespace,
+			Operator:  c.operator.release,
+			Stores:    rows,
 		})
 	} else {
 		if k.Out.IsTerminal() {
@@ -123,7 +133,7 @@ func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
 		id, regions, heartbeat = s.pd.ID.String(), humanize.Count(row.Regions), "none yet"
 
 		if !s.pd.LastHeartbeat.IsZero() {
-			row.HeartbeatAge, heartbeat = new(s.age.Seconds()), humanize.Age(s.age)
+			row.HeartbeatAge, heartbeat = new(s.age), humanize.Age(s.age)
 		}
 	}
 
@@ -169,4 +179,14 @@ func (v *view) problem(s *store) string {
 	}
 
 	return ""
+}
+
+// clusterRef identifies the cluster. It has no ID if PD could not be read.
+func (v *view) clusterRef() cluster.Ref {
+	ref := cluster.Ref{Name: v.cluster.Name}
+	if v.pdErr == nil {
+		ref.ID = v.pd.ClusterID()
+	}
+
+	return ref
 }

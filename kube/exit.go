@@ -13,7 +13,7 @@ import (
 const (
 	exitDone         = 0
 	exitFailed       = 1
-	exitNo           = 3
+	exitRefused      = 3
 	exitUsage        = 4
 	exitInconclusive = 5
 	exitDeclined     = 6
@@ -24,9 +24,9 @@ const (
 // exitNames maps exit codes to the "code" field of a JSON error.
 var exitNames = map[int]string{
 	exitFailed:       "failed",
-	exitNo:           "no",
+	exitRefused:      "refused",
 	exitUsage:        "usage",
-	exitInconclusive: "cannot-tell",
+	exitInconclusive: "inconclusive",
 	exitDeclined:     "declined",
 	exitUnreachable:  "unreachable",
 	exitInterrupted:  "interrupted",

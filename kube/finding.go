@@ -12,8 +12,8 @@ type finding struct {
 	// Object is the subject in kubectl's notation, such as "pod/basic-tikv-1".
 	Object string `json:"object"`
 
-	// Answer is yes, no or cannot-tell for a check, and stuck or waiting for an unfinished operation.
-	Answer string `json:"answer"`
+	// Result is yes, no or inconclusive for a check, and stuck or waiting for an unfinished operation.
+	Result string `json:"result"`
 
 	// Summary is the conclusion in one or two sentences.
 	Summary string `json:"summary"`
@@ -21,8 +21,8 @@ type finding struct {
 	// Evidence lists the facts that support the conclusion.
 	Evidence []string `json:"evidence,omitempty"`
 
-	// Next lists the suggested steps, the best first.
-	Next []step `json:"next,omitempty"`
+	// Remediations lists the suggested steps, the best first.
+	Remediations []step `json:"remediations,omitempty"`
 }
 
 // step is a suggested action. Command is empty if no command performs it.
@@ -31,26 +31,26 @@ type step struct {
 	Command string `json:"command,omitempty"`
 }
 
-// Values of finding.Answer.
+// Values of finding.Result.
 const (
 	yes          = "yes"
 	no           = "no"
-	inconclusive = "cannot-tell"
+	inconclusive = "inconclusive"
 	stuck        = "stuck"
 	waiting      = "waiting"
 )
 
 var (
-	answerCodes  = map[string]silentExit{no: exitNo, inconclusive: exitInconclusive, stuck: exitNo}
-	answerStyles = map[string]ui.Style{yes: ui.Green, no: ui.Red, stuck: ui.Red}
+	resultCodes  = map[string]silentExit{no: exitRefused, inconclusive: exitInconclusive, stuck: exitRefused}
+	resultStyles = map[string]ui.Style{yes: ui.Green, no: ui.Red, stuck: ui.Red}
 )
 
 // newFinding returns an empty finding about an object.
 func newFinding(object any) *finding { return &finding{Object: fmt.Sprint(object)} }
 
-// conclude sets the answer and the summary, and returns f.
-func (f *finding) conclude(answer, format string, args ...any) *finding {
-	f.Answer = answer
+// conclude sets the result and the summary, and returns f.
+func (f *finding) conclude(result, format string, args ...any) *finding {
+	f.Result = result
 	f.Summary = fmt.Sprintf(format, args...)
 
 	return f
@@ -63,7 +63,7 @@ func (f *finding) note(format string, args ...any) {
 
 // advise adds a next step and returns f. The command may be empty.
 func (f *finding) advise(text, command string) *finding {
-	f.Next = append(f.Next, step{text, command})
+	f.Remediations = append(f.Remediations, step{text, command})
 	return f
 }
 
@@ -78,18 +78,18 @@ func (k *kube) printFinding(documentType string, f *finding) error {
 
 // show prints the summary, the evidence and the next steps as text.
 func (f *finding) show(o *ui.Output) error {
-	style := cmp.Or(answerStyles[f.Answer], ui.Yellow)
+	style := cmp.Or(resultStyles[f.Result], ui.Yellow)
 	o.Line(style, f.Summary)
 
 	for _, fact := range f.Evidence {
 		o.Hang("  ", fact)
 	}
 
-	if len(f.Next) > 0 {
+	if len(f.Remediations) > 0 {
 		fmt.Fprintln(o, "Next:")
 	}
 
-	for _, s := range f.Next {
+	for _, s := range f.Remediations {
 		o.Hang("  - ", s.Text)
 
 		if s.Command != "" { // never wrapped, so that it can be copied

@@ -48,12 +48,12 @@ func (k *kube) release(ctx context.Context, object string, assumeYes bool) error
 		return err
 	}
 
-	if f.Answer == no {
-		return silentExit(exitNo)
+	if f.Result == no {
+		return silentExit(exitRefused)
 	}
 
-	if !assumeYes || f.Answer != yes {
-		if err := k.confirm(ctx, b, f.Answer == yes); err != nil {
+	if !assumeYes || f.Result != yes {
+		if err := k.confirm(ctx, b, f.Result == yes); err != nil {
 			return err
 		}
 	}
@@ -146,7 +146,7 @@ func (k *kube) removeFinalizer(ctx context.Context, b *backup) error {
 
 	switch {
 	case apierrors.IsInvalid(err) || apierrors.IsConflict(err) || apierrors.IsNotFound(err):
-		return fail(exitNo, "run the command again",
+		return fail(exitRefused, "run the command again",
 			"release %s: it has changed since it was read; nothing was changed: %w", b, err)
 	case err != nil:
 		return fmt.Errorf("release %s: %w", b, err)

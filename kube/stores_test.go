@@ -75,9 +75,9 @@ basic-tikv-10  worker-1  Ready       tikv-10 (local)      1  Up             0   
 -              -         -           -                    7  Up             0         0s  has no pod here, but its process is alive
 hint: to check whether a scale-in is stuck: ebb kube stuck -n tidb
 `)
-	w.run(exitDone, "display basic -o json", `"schema_version":3,"type":"kube-display","cluster":"basic"`, `"store_id":4`)
-	w.run(exitNo, "check pod/basic-tikv-10 -o json --context c",
-		`"type":"kube-check","object":"pod/basic-tikv-10","answer":"no"`, "kubectl --context=c -n tidb delete pod")
+	w.run(exitDone, "display basic -o json", `"schema_version":3,"type":"kube-display","cluster":{"id":"7034215976384921731","name":"basic"}`, `"store_id":4`)
+	w.run(exitRefused, "check pod/basic-tikv-10 -o json --context c",
+		`"type":"kube-check","object":"pod/basic-tikv-10","result":"no"`, "kubectl --context=c -n tidb delete pod")
 
 	w.run(exitUsage, "check basic-tikv-7", "basic-tikv-7", "hint: ")
 	w.run(exitUsage, "display other", "no TiDB cluster other")
@@ -136,10 +136,10 @@ func TestCheck(t *testing.T) {
 			w.pd.Silence(4, time.Hour)
 		}
 	}, []testCase{
-		{"alive", movable, exitNo, `sent a heartbeat to PD 0s ago. Only the kubelet | "replicas":3 | !--force | !power off`},
-		{"alive, whatever a person says", outOfService, exitNo, "is alive"},
-		{"alive, whatever the cloud says", shutDown, exitNo, "is alive"},
-		{"alive in another process", "nodeName: worker-2 =>", exitNo, "is alive"},
+		{"alive", movable, exitRefused, `sent a heartbeat to PD 0s ago. Only the kubelet | "replicas":3 | !--force | !power off`},
+		{"alive, whatever a person says", outOfService, exitRefused, "is alive"},
+		{"alive, whatever the cloud says", shutDown, exitRefused, "is alive"},
+		{"alive in another process", "nodeName: worker-2 =>", exitRefused, "is alive"},
 
 		{"never scheduled", "nodeName: worker-2 =>", exitDone, "never run"},
 		{"shut down", shutDown + movable, exitDone, "is shut down | --force | !power off"},
@@ -148,10 +148,10 @@ func TestCheck(t *testing.T) {
 		{"the person is not known", outOfService + taintedBy("kube-controller-manager"), exitDone, "it has the taint"},
 		{"ended when it was deleted", ended("02:01:00") + deleted, exitDone, "all containers have terminated"},
 
-		{"the node works", works + movable, exitNo, "Delete the pod normally | !--force"},
-		{"the kubelet reports trouble", `status: Unknown => status: "False"`, exitNo, "Delete the pod normally"},
-		{"shut down, and back", shutDown + " | " + works, exitNo, "kubelet of worker-2 is healthy"},
-		{"said to be off, and working", outOfService + " | " + works, exitNo, "kubelet of worker-2 is healthy"},
+		{"the node works", works + movable, exitRefused, "Delete the pod normally | !--force"},
+		{"the kubelet reports trouble", `status: Unknown => status: "False"`, exitRefused, "Delete the pod normally"},
+		{"shut down, and back", shutDown + " | " + works, exitRefused, "kubelet of worker-2 is healthy"},
+		{"said to be off, and working", outOfService + " | " + works, exitRefused, "kubelet of worker-2 is healthy"},
 
 		{"both are silent", movable, exitInconclusive, "but may still be up | power off | !--force"},
 		{"silent with a local volume", "", exitInconclusive, "exists only on worker-2 | !power off | !--force"},
@@ -185,13 +185,13 @@ func TestStuckScaleIns(t *testing.T) {
 			w.setState(4, cluster.Tombstone)
 		}
 	}, []testCase{
-		{"Up", "", exitNo, "The scale-in of basic has not started | TiDB Operator: too few"},
+		{"Up", "", exitRefused, "The scale-in of basic has not started | TiDB Operator: too few"},
 		{"Up while leaders move", begun, exitDone, "is evicting the leaders from pod/basic-tikv-"},
-		{"Offline without a place to go", "", exitNo, "ebb kube run basic -n tidb -- diagnose"},
+		{"Offline without a place to go", "", exitRefused, "ebb kube run basic -n tidb -- diagnose"},
 
 		{"Tombstone", "", exitDone, "TiDB Operator is removing pod/basic-tikv-2"},
-		{"Tombstone with a wrong label", `store-id: "4" => store-id: "3"`, exitNo, "store-id=4 --overwrite"},
-		{"Tombstone that was not asked for", three, exitNo, "no scale-in was requested | !kubectl"},
+		{"Tombstone with a wrong label", `store-id: "4" => store-id: "3"`, exitRefused, "store-id=4 --overwrite"},
+		{"Tombstone that was not asked for", three, exitRefused, "no scale-in was requested | !kubectl"},
 		{"Tombstone and a new pod of its name", three + " | Running => Pending", exitDone, "No Backup, Restore or scale-in"},
 	})
 }
@@ -219,13 +219,13 @@ metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic, pingca
 
 	w := newFixture(t, manifest)
 	w.pd.AddStores(4)
-	w.run(exitNo, "check x", "Store 4 sent a heartbeat")
-	w.run(exitNo, "stuck", "has not started", "tikv/x (store 4) is marked offline", "edit clusters.core.pingcap.com/basic")
+	w.run(exitRefused, "check x", "Store 4 sent a heartbeat")
+	w.run(exitRefused, "stuck", "has not started", "tikv/x (store 4) is marked offline", "edit clusters.core.pingcap.com/basic")
 
 	w.setState(4, cluster.Tombstone)
 	w.run(exitDone, "stuck", "TiDB Operator is removing pod/x")
 
 	w = newFixture(t, manifest, "offline: true => offline: false")
 	w.pd.AddStores(4)
-	w.run(exitNo, "stuck", "has not started", "is paused")
+	w.run(exitRefused, "stuck", "has not started", "is paused")
 }

@@ -49,14 +49,14 @@ func (k *kube) stuck(ctx context.Context, _ []string) error {
 
 	order := []string{stuck, inconclusive, waiting}
 	slices.SortStableFunc(found, func(a, b *finding) int {
-		return slices.Index(order, a.Answer) - slices.Index(order, b.Answer)
+		return slices.Index(order, a.Result) - slices.Index(order, b.Result)
 	})
 
 	if err := k.printFindings(found); err != nil || len(found) == 0 {
 		return err
 	}
 
-	return answerCodes[found[0].Answer]
+	return resultCodes[found[0].Result]
 }
 
 // findStuck returns a finding for each object and the error of each read. Both slices can contain nil
@@ -88,9 +88,15 @@ func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
 	return found, errs
 }
 
+// stuckDocument is the JSON output of stuck.
+type stuckDocument struct {
+	Namespace string     `json:"namespace"`
+	Findings  []*finding `json:"findings"`
+}
+
 func (k *kube) printFindings(found []*finding) error {
 	if k.format == "json" {
-		return printJSON(k.Out, "kube-stuck", map[string]any{"namespace": k.namespace, "findings": found})
+		return printJSON(k.Out, "kube-stuck", stuckDocument{Namespace: k.namespace, Findings: found})
 	}
 
 	if len(found) == 0 {

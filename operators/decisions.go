@@ -26,9 +26,9 @@ const (
 
 // Values of [Decision.Reason] that a caller can resolve with its own checks or options.
 const (
-	ReasonPDRepairs   = "pd-repairs-it"   // PD will replace the peer
-	ReasonNetwork     = "network"         // a voter is in [Evaluator.Partitioned]
-	ReasonProcessRuns = "process-answers" // [RemovedStore.Runs] is set
+	ReasonPDRepairs   = "pd-repairs-it"    // PD will replace the peer
+	ReasonNetwork     = "network"          // a voter is in [Evaluator.Partitioned]
+	ReasonProcessRuns = "process-responds" // [RemovedStore.Running] is set
 )
 
 const (
@@ -43,7 +43,7 @@ var decisionsByQuorum = map[cluster.RemovalReason]Decision{
 		Text:    "the other live voters form a majority",
 	},
 
-	cluster.RemovalNotHeard: {
+	cluster.RemovalNoHeartbeat: {
 		Verdict:     Hold,
 		Text:        "it depends on stores that have not sent a heartbeat to the PD leader yet",
 		Remediation: "check again in 10 seconds",
@@ -151,7 +151,7 @@ var (
 	// An unsafe recovery leaves such learners. A Region that the process still leads then exists twice.
 	learnerRuns = Decision{
 		Verdict: Refuse,
-		Reason:  "learner-answers",
+		Reason:  "learner-responds",
 		Text: "its process responds, and the peer is a learner: " +
 			"TiFlash, or a TiKV that an unsafe recovery has removed",
 		Remediation: "for TiFlash, " + restart + "for TiKV, stop it and keep its data",

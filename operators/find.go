@@ -22,7 +22,7 @@ type Reader interface {
 //
 // The verdicts rely on PD alone. PD cannot detect whether the process of a removed store still runs,
 // or whether the other voters reach each other. Before a removal, check both, and pass the results
-// to an [Evaluator] in [RemovedStore.Runs] and [Evaluator.Partitioned], as "ebb orphans" does.
+// to an [Evaluator] in [RemovedStore.Running] and [Evaluator.Partitioned], as "ebb orphans" does.
 func FindOrphans(ctx context.Context, pd Reader) ([]Orphan, error) {
 	stats, err := pd.RegionStats(ctx)
 	if err != nil {

@@ -36,8 +36,8 @@ type RemovedStore struct {
 	Address string `json:"address,omitempty"`
 	// Peers is the number of its peers in all Regions.
 	Peers int `json:"peers"`
-	// Runs is set if the process of the store accepts connections. The caller sets it.
-	Runs bool `json:"runs,omitempty"`
+	// Running is set if the process of the store accepts connections. The caller sets it.
+	Running bool `json:"running,omitempty"`
 	// MayBeInTopology reports that the topology has a store that is unknown to PD and could be this one. The
 	// caller sets it.
 	MayBeInTopology bool `json:"-"`
@@ -142,10 +142,10 @@ func (j *Evaluator) evaluate(r *cluster.Region, g *RemovedStore) Orphan {
 	case risk.Verdict != "":
 		decision = risk
 
-	case j.Starting && (removal.Answer == cluster.Yes || removal.Reason == cluster.RemovalNoLeader):
+	case j.Starting && (removal.Safe == cluster.Yes || removal.Reason == cluster.RemovalNoLeader):
 		decision = starting
 
-	case removal.Answer == cluster.Yes:
+	case removal.Safe == cluster.Yes:
 		if delay := j.checkDelay(r, g.ID); delay.Verdict != "" {
 			decision = delay
 		}
@@ -159,7 +159,7 @@ func (j *Evaluator) evaluate(r *cluster.Region, g *RemovedStore) Orphan {
 func (j *Evaluator) checkStoreRisk(r *cluster.Region, g *RemovedStore, votes cluster.RemovalReason) Decision {
 	// PD ignores the heartbeats of a Tombstone store, so its process can lead the Region unnoticed.
 	leads := votes == cluster.RemovalNoLeader || votes == cluster.RemovalIsLeader
-	tooEarly := j.stores[g.ID] != nil && (g.Runs || leads && !j.Starting)
+	tooEarly := j.stores[g.ID] != nil && (g.Running || leads && !j.Starting)
 
 	switch {
 	case j.snap.UnsafeRecovery != "":
@@ -174,10 +174,10 @@ func (j *Evaluator) checkStoreRisk(r *cluster.Region, g *RemovedStore, votes clu
 	case tooEarly:
 		return tombstoneEarly
 
-	case g.Runs && r.PeerOn(g.ID).Role == cluster.Learner:
+	case g.Running && r.PeerOn(g.ID).Role == cluster.Learner:
 		return learnerRuns
 
-	case g.Runs:
+	case g.Running:
 		return processRuns
 
 	case g.MayBeInTopology:

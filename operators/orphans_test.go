@@ -88,12 +88,12 @@ func TestVerdicts(t *testing.T) {
 		{"refuse no-majority", on{1, 2, 8, 9}, nil},
 		{"refuse no-majority", on{1, 8, 9}, func(s *fakeCluster) { s.Starting = true }},
 		{"refuse no-leader", usual, func(s *fakeCluster) { s.region.Leader = cluster.Peer{} }},
-		{"refuse process-answers", usual, func(s *fakeCluster) { s.Gone[1].Runs = true }},
-		{"refuse learner-answers", usual, func(s *fakeCluster) { s.Gone[1].Runs, s.region.Peers[2].Role = true, cluster.Learner }},
+		{"refuse process-responds", usual, func(s *fakeCluster) { s.Gone[1].Running = true }},
+		{"refuse learner-responds", usual, func(s *fakeCluster) { s.Gone[1].Running, s.region.Peers[2].Role = true, cluster.Learner }},
 		{"refuse store-in-topology", usual, func(s *fakeCluster) { s.Gone[1].MayBeInTopology = true }},
-		{"refuse tombstone-too-early", on{1, 2, 8}, func(s *fakeCluster) { s.Gone[0].Runs = true }},
-		{"refuse tombstone-needed", on{1, 8}, func(s *fakeCluster) { s.Gone[0].Runs = true }},
-		{"refuse removed-by-unsafe-recovery", on{1, 2, 8}, func(s *fakeCluster) { s.Gone[0].Runs, s.Recovered = true, on{8} }},
+		{"refuse tombstone-too-early", on{1, 2, 8}, func(s *fakeCluster) { s.Gone[0].Running = true }},
+		{"refuse tombstone-needed", on{1, 8}, func(s *fakeCluster) { s.Gone[0].Running = true }},
+		{"refuse removed-by-unsafe-recovery", on{1, 2, 8}, func(s *fakeCluster) { s.Gone[0].Running, s.Recovered = true, on{8} }},
 	} {
 		s := newFakeCluster(tt.stores...)
 		if tt.edit != nil {

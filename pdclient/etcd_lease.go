@@ -23,7 +23,7 @@ func (e *Etcd) GrantLease(ctx context.Context, ttl time.Duration) (id int64, err
 //
 // Raft drops the proposals that it receives during a leader transfer (stepLeader in raft.go, etcd 3.4), so ProbeWrite
 // starts up to three attempts within a second. It does not cancel the earlier ones, which a slow disk may still complete.
-func (e *Etcd) ProbeWrite(ctx context.Context) (cluster.Answer, error) {
+func (e *Etcd) ProbeWrite(ctx context.Context) (cluster.Ternary, error) {
 	const attempts, interval = 3, 400 * time.Millisecond
 
 	ctx, cancel := context.WithCancel(ctx)

@@ -11,7 +11,7 @@ const statusText = `STORE	ADDRESS	ENGINE	PROCESS	REGIONS	LEADERS	LATENCY	FAULTS
 {{.ID}}	{{.Address}}	{{.Engine}}	{{if .Running}}running{{else}}stopped{{end}}	{{.Regions}}	{{.Leaders}}	{{.Latency.Round 100000}}	{{or (join .Faults ", ") "-"}}
 {{end}}
 PD leader: {{or .PDLeader "none"}}
-{{with .Unanswered}}Regions that do not respond to clients: {{len .}}
+{{with .Unresponsive}}Regions that do not respond to clients: {{len .}}
 {{end}}{{with .NoMajority}}Regions without a majority: {{.}}
 {{end}}{{with .TwoLeaders}}Regions with two leaders: {{.}}
 {{end}}`

@@ -81,42 +81,42 @@ func (r Role) IsStore() bool { return r == RoleTiKV || r == RoleTiFlash }
 // Instance is one process of the cluster. Its JSON form is stored in PD's etcd, and must not change.
 type Instance struct {
 	// ID is the tiup ID, "host:port". For TiFlash it differs from StoreAddress.
-	ID   string `json:"ID" yaml:"-"`
-	Role Role   `json:"Role" yaml:"-"`
-	Unit string `json:"Unit" yaml:"-"`
+	ID   string `json:"id" yaml:"-"`
+	Role Role   `json:"role" yaml:"-"`
+	Unit string `json:"unit" yaml:"-"`
 
 	// Name is the member name of a PD, and PeerURL is its advertised peer URL.
-	Name    string `json:"Name"`
-	PeerURL string `json:"PeerURL" yaml:"advertise_peer_addr"`
+	Name    string `json:"name"`
+	PeerURL string `json:"peer_url" yaml:"advertise_peer_addr"`
 
-	Host       string `json:"Host"`                          // IPv6 without brackets
-	ManageHost string `json:"ManageHost" yaml:"manage_host"` // for SSH and probes
-	ListenHost string `json:"ListenHost" yaml:"listen_host"`
-	SSHPort    int    `json:"SSHPort" yaml:"ssh_port"`
-	Port       int    `json:"Port" yaml:"-"`  // the port in ID
-	Ports      []int  `json:"Ports" yaml:"-"` // all ports, in tiup's order
+	Host       string `json:"host"`                           // IPv6 without brackets
+	ManageHost string `json:"manage_host" yaml:"manage_host"` // for SSH and probes
+	ListenHost string `json:"listen_host" yaml:"listen_host"`
+	SSHPort    int    `json:"ssh_port" yaml:"ssh_port"`
+	Port       int    `json:"port" yaml:"-"`  // the port in ID
+	Ports      []int  `json:"ports" yaml:"-"` // all ports, in tiup's order
 
 	// All directories are absolute and clean. OtherDirs appear only in the configuration of a store, such
 	// as raft-engine.dir of TiKV; tiup does not delete them.
-	DeployDir string   `json:"DeployDir" yaml:"deploy_dir"`
-	LogDir    string   `json:"LogDir" yaml:"log_dir"`
-	DataDirs  []string `json:"DataDirs" yaml:"-"`
-	OtherDirs []string `json:"OtherDirs" yaml:"-"`
+	DeployDir string   `json:"deploy_dir" yaml:"deploy_dir"`
+	LogDir    string   `json:"log_dir" yaml:"log_dir"`
+	DataDirs  []string `json:"data_dirs" yaml:"-"`
+	OtherDirs []string `json:"other_dirs" yaml:"-"`
 
 	// StoreAddress is the address of a store in PD; "" for other roles.
-	StoreAddress string `json:"StoreAddress" yaml:"advertise_addr"`
+	StoreAddress string `json:"store_address" yaml:"advertise_addr"`
 	// StatusAddress is the address of the HTTP status server of TiKV, TiFlash, TiDB or TiProxy.
-	StatusAddress string `json:"StatusAddress" yaml:"advertise_status_addr"`
+	StatusAddress string `json:"status_address" yaml:"advertise_status_addr"`
 	// KnownAs is the address of the store in PD if it differs from StoreAddress. The caller sets it.
 	KnownAs string `json:"-" yaml:"-"`
 	// HostLabel is the label "host" of a store.
 	HostLabel string `json:"-" yaml:"-"`
 
-	Offline        bool   `json:"Offline"` // set by tiup when a scale-in starts
-	IgnoreExporter bool   `json:"IgnoreExporter" yaml:"ignore_exporter"`
-	OS             string `json:"OS"`
-	Arch           string `json:"Arch"`
-	Line           int    `json:"Line" yaml:"-"` // first line of the entry in the file
+	Offline        bool   `json:"offline"` // set by tiup when a scale-in starts
+	IgnoreExporter bool   `json:"ignore_exporter" yaml:"ignore_exporter"`
+	OS             string `json:"os"`
+	Arch           string `json:"arch"`
+	Line           int    `json:"line" yaml:"-"` // first line of the entry in the file
 
 	at position
 }

@@ -46,13 +46,13 @@ func TestDiagnoseEveryVersion(t *testing.T) {
 			pd := leavingCluster(t, p)
 			stdout, stderr, code := ebb(t, "diagnose", "-u", strings.Join(pd.URLs(), ","), "-o", "json")
 
-			var r struct{ Outlook placement.Forecast }
+			var r struct{ Forecast placement.Forecast }
 			if err := json.Unmarshal([]byte(stdout), &r); code != cmd.ExitDone || err != nil {
 				t.Fatalf("exit %d, %v\n%s%s", code, err, stdout, stderr)
 			}
 
-			if len(r.Outlook.Blocked) != 1 || r.Outlook.Blocked[0].Reason != placement.Waiting {
-				t.Errorf("outlook %+v", r.Outlook)
+			if len(r.Forecast.Blocked) != 1 || r.Forecast.Blocked[0].Reason != placement.Waiting {
+				t.Errorf("forecast %+v", r.Forecast)
 			}
 
 			pd.ExpectWrites(t)

@@ -35,7 +35,7 @@ func TestHints(t *testing.T) {
 		{"refused", &change.RefusedError{Findings: []finding.Finding{
 			{Result: finding.Unknown, Next: advice.Text("look")}, {Result: finding.Problem, Next: advice.Text("fix it")},
 		}}, []string{"fix it"}},
-		{"partly", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint()}},
+		{"partial", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint()}},
 	}
 
 	for _, tt := range tests {

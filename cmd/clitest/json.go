@@ -3,7 +3,6 @@ package clitest
 import (
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"strings"
 	"sync"
 
@@ -11,27 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd"
-	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/finding"
-	"ebb/internal/analysis/placement"
-	"ebb/internal/engine/job"
-	"ebb/internal/migration/window"
-	"ebb/pdclient/cluster"
+	"ebb/internal/testing/schematest"
 )
-
-// schemaOptions override the schemas of types whose JSON form differs from their Go type.
-var schemaOptions = &jsonschema.ForOptions{TypeSchemas: map[reflect.Type]*jsonschema.Schema{
-	reflect.TypeFor[advice.Advice]():   {Type: "string"},
-	reflect.TypeFor[window.Window]():   {Type: "string"},
-	reflect.TypeFor[job.Phase]():       {Type: "string"},
-	reflect.TypeFor[finding.Result]():  {Type: "string"},
-	reflect.TypeFor[json.RawMessage](): {},
-
-	reflect.TypeFor[map[cluster.StoreID]float64](): {Type: "object"}, // by store
-	reflect.TypeFor[[]byte]():                      {Type: "string"},
-	reflect.TypeFor[cluster.Answer]():              {Type: "string"},
-	reflect.TypeFor[placement.Filter]():            {Type: "string"},
-}}
 
 // schemas caches the results of schemaOf. Deriving all schemas would take most of the time of a command in
 // a script.
@@ -49,8 +29,8 @@ func schemaOf(name string) (*jsonschema.Resolved, error) {
 		return nil, fmt.Errorf("cmd.JSONTypes has no type %q", name)
 	}
 
-	s, err := jsonschema.ForType(of, schemaOptions)
-	if err != nil {
+	var s jsonschema.Schema
+	if err := json.Unmarshal(schematest.GenerateStrict(of), &s); err != nil {
 		return nil, err
 	}
 

@@ -67,7 +67,7 @@ func TestEveryVersion(t *testing.T) {
 
 			before := pd.Limit(4)
 
-			if out := ebb("check", "-N", "4", "-o", "json", "--jq", ".leave.answer, .loss.answer"); out != "yes\nyes\n" &&
+			if out := ebb("check", "-N", "4", "-o", "json", "--jq", ".scale_in.safe, .loss.safe"); out != "yes\nyes\n" &&
 				out != "\"yes\"\n\"yes\"\n" {
 				t.Errorf("check says %s", out)
 			}
@@ -111,9 +111,9 @@ func TestEveryVersion(t *testing.T) {
 }
 
 // validDisplayQuery is a jq program that validates the display output in TestEveryVersion.
-const validDisplayQuery = `.cluster.id == 7034215976384921731 and .cluster.pd_version != "" and (.nodes | length) == 4 and
+const validDisplayQuery = `.cluster.id == "7034215976384921731" and .pd_version != "" and (.nodes | length) == 4 and
 	all(.nodes[].store; .regions == 9 and .region_size_mib == 864 and .capacity_bytes == 2199023255552 and
-		.heartbeat_age_seconds >= 0 and .limit["add-peer"] == 15 and .node_state > "")`
+		.heartbeat_age_ns >= 0 and .limit["add-peer"] == 15 and .node_state > "")`
 
 // Whenever PD refuses to delete a store, check predicts it. Check refuses more cases, because PD ignores
 // placement rules here.
@@ -147,7 +147,7 @@ func TestForecastOfDelete(t *testing.T) {
 				}
 
 				out, _, _ := ebb(t, "check", "-u", pd.URLs()[0], "-N", tt.leaves.String(), "--jq",
-					`.leave.findings[] | select(.name == "refused-by-pd" or .result == "problem") | .result`)
+					`.scale_in.findings[] | select(.name == "refused-by-pd" or .result == "problem") | .result`)
 
 				req, err := http.NewRequestWithContext(t.Context(), http.MethodDelete,
 					pd.URLs()[0]+"/pd/api/v1/store/"+tt.leaves.String(), nil)

@@ -20,11 +20,11 @@ import (
 // Check prints whether a set of stores can be scaled in, and whether the cluster survives their loss.
 func Check(o *ui.Output, r *check.Report, view change.View) {
 	name := formatPlannedStores(r.Stores)
-	possible := r.Leave.Answer == cluster.Yes
+	possible := r.ScaleIn.Safe == cluster.Yes
 
 	title := "Can be scaled in: " + name
-	if printVerdict(o, title, "scale in "+name, r.Stores, r.Leave.Findings, view) {
-		printForecast(o, r.Stores, r.Leave.Forecast, view)
+	if printVerdict(o, title, "scale in "+name, r.Stores, r.ScaleIn.Findings, view) {
+		printForecast(o, r.Stores, r.ScaleIn.Forecast, view)
 	}
 
 	o.Blank()
@@ -32,7 +32,7 @@ func Check(o *ui.Output, r *check.Report, view change.View) {
 	these := humanize.PluralWord(len(r.Stores), "this store", "these stores")
 
 	switch l := r.Loss.Losses; {
-	case r.Loss.Answer == cluster.No && l.Err == nil && l.Lost > 0:
+	case r.Loss.Safe == cluster.No && l.Err == nil && l.Lost > 0:
 		regions := humanize.CountWithNoun(l.Lost, "Region")
 
 		warning := "Do not shut down " + these + ": " + regions + " would become unavailable."
@@ -42,7 +42,7 @@ func Check(o *ui.Output, r *check.Report, view change.View) {
 
 		o.Line(ui.Yellow, warning)
 
-	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0 && !r.Loss.StopsServices():
+	case r.Loss.Safe == cluster.Yes && l.LastTiFlash.Count == 0 && !r.Loss.StopsServices():
 		o.Hang("", "If "+these+" failed now, all data would stay available.")
 
 		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
@@ -77,7 +77,7 @@ func printNext(o *ui.Output, stores []change.PlannedStore, topologyErr error, vi
 func Loss(o *ui.Output, r *check.Report) {
 	head, style := "Cannot tell whether the cluster would survive the loss of %s", ui.Red
 
-	switch r.Loss.Answer {
+	switch r.Loss.Safe {
 	case cluster.Yes:
 		head, style = "The cluster would survive the loss of %s", ui.Green
 
@@ -131,7 +131,7 @@ func Choice(o *ui.Output, c *check.Choice, size int, view change.View) {
 	}
 
 	objection := func(s check.RatedStore) string {
-		return trimStoreName(s.Objection, &s.PlannedStore)
+		return trimStoreName(s.WorstFinding, &s.PlannedStore)
 	}
 
 	for _, stores := range lists.Groups(shown, objection) {
@@ -165,7 +165,7 @@ func printBest(o *ui.Output, c *check.Choice, size int) []finding.Finding {
 
 	if len(c.Best) == 0 {
 		head := "None of the " + all + " can be scaled in now"
-		if c.Stores[0].Answer == cluster.Inconclusive {
+		if c.Stores[0].Safe == cluster.Inconclusive {
 			head = "Cannot tell which store can be scaled in"
 		}
 
@@ -181,7 +181,7 @@ func printBest(o *ui.Output, c *check.Choice, size int) []finding.Finding {
 	}
 
 	possible := lists.Where(c.Stores, func(s check.RatedStore) bool {
-		return s.Answer == cluster.Yes
+		return s.Safe == cluster.Yes
 	})
 
 	if len(c.Stores) < c.Up {
@@ -192,15 +192,15 @@ func printBest(o *ui.Output, c *check.Choice, size int) []finding.Finding {
 
 	for i, best := range c.Best {
 		outcome := "no Region has to move"
-		if best.Receivers.Stores > 0 {
-			outcome = "target stores would reach " + formatLoad(best.Receivers)
+		if best.TargetLoad.Stores > 0 {
+			outcome = "target stores would reach " + formatLoad(best.TargetLoad)
 		}
 
 		stores := cluster.StoresText(change.IDsOf(best.Stores))
 		printFact(o, "Best "+humanize.Count(i+1), stores+": "+outcome)
 
-		if best.Objection != "" && i > 0 {
-			printFact(o, "", "but "+best.Objection)
+		if best.WorstFinding != "" && i > 0 {
+			printFact(o, "", "but "+best.WorstFinding)
 		}
 	}
 
@@ -223,19 +223,19 @@ func candidateRow(c check.RatedStore) []ui.Cell {
 	possible, style := "yes", ui.Green
 
 	switch {
-	case c.Answer == cluster.No:
+	case c.Safe == cluster.No:
 		possible, style = "no", ui.Red
 
-	case c.Answer == cluster.Inconclusive:
-		possible, style = "cannot tell", ui.Yellow
+	case c.Safe == cluster.Inconclusive:
+		possible, style = "inconclusive", ui.Yellow
 
-	case c.Objection != "":
+	case c.WorstFinding != "":
 		possible, style = "yes, but", ui.Yellow
 	}
 
-	if c.Answer == cluster.Yes {
-		if c.Receivers.Stores > 0 {
-			receivers = formatLoad(c.Receivers)
+	if c.Safe == cluster.Yes {
+		if c.TargetLoad.Stores > 0 {
+			receivers = formatLoad(c.TargetLoad)
 		}
 
 		if c.Regions == 0 {

@@ -55,7 +55,7 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 		printRemaining(o, r)
 	}
 
-	printChecks(o, r.Rules, all)
+	printChecks(o, r.Checks, all)
 
 	footer := fmt.Sprintf("PD %s, %s. %s, %s",
 		cmp.Or(r.PDVersion, "-"),
@@ -99,10 +99,10 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 
 	for _, s := range r.Stores {
 		regions += s.Regions
-		mib += s.SizeMiB
+		mib += s.RegionSizeMiB
 
-		if s.Silent > 0 {
-			s.State += fmt.Sprintf(" (no heartbeat for %s)", s.Silent.Round(time.Second))
+		if s.HeartbeatAge > 0 {
+			s.State += fmt.Sprintf(" (no heartbeat for %s)", s.HeartbeatAge.Round(time.Second))
 		}
 
 		if len(r.Stores) <= maxListed {
@@ -111,7 +111,7 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 				s.State,
 				humanize.Plural(s.Regions, "Region"),
 				humanize.Plural(s.Leaders, "leader"),
-				humanize.FormatMiB(s.SizeMiB))
+				humanize.FormatMiB(s.RegionSizeMiB))
 
 			o.Hang(fmt.Sprintf("Store %d   ", s.ID), text)
 		}
@@ -151,7 +151,7 @@ func printChecks(o *ui.Output, rules []diagnose.CauseResult, all bool) {
 				text += ": " + j.Reason
 			}
 
-			o.Hang(fmt.Sprintf("  %-9s %-22s  ", j.Result, j.Name), text)
+			o.Hang(fmt.Sprintf("  %-12s %-22s  ", j.Result, j.Name), text)
 		}
 	}
 }

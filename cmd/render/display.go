@@ -37,11 +37,11 @@ func Display(o *ui.Output, d *inventory.Report) {
 		return
 	}
 
-	if c := d.Cluster; c.ReadAt != nil {
+	if c := d.Cluster; d.ReadAt != nil {
 		name := cmp.Or(c.Name, fmt.Sprint("cluster ", c.ID))
-		clock := c.ReadAt.UTC().Format("15:04:05 UTC")
+		clock := d.ReadAt.UTC().Format("15:04:05 UTC")
 
-		o.Hang("", name+"  PD "+c.PDVersion+", "+clock)
+		o.Hang("", name+"  PD "+d.PDVersion+", "+clock)
 		o.Blank()
 	}
 
@@ -104,7 +104,7 @@ func nodeRow(n inventory.Node) []ui.Cell {
 	heartbeat := ui.Number("Heartbeat", 4, "none yet")
 
 	if s.HeartbeatAge != nil {
-		heartbeat.Text = humanize.Age(time.Duration(*s.HeartbeatAge) * time.Second)
+		heartbeat.Text = humanize.Age(s.HeartbeatAge.Truncate(time.Second))
 	}
 
 	switch {

@@ -55,14 +55,14 @@ func printCandidates(o *ui.Output, list []placement.Candidate) {
 
 	for _, c := range list {
 		outcome := c.Eligible.String()
-		if len(c.Fails) > 0 {
-			outcome += " (" + c.Fails[0].String() + ")"
+		if len(c.RejectedBy) > 0 {
+			outcome += " (" + c.RejectedBy[0].String() + ")"
 		}
 
 		stores[outcome] = append(stores[outcome], c.Store)
 	}
 
-	for _, outcome := range slices.Backward(slices.Sorted(maps.Keys(stores))) { // yes, no, cannot tell
+	for _, outcome := range slices.Backward(slices.Sorted(maps.Keys(stores))) { // yes, no, inconclusive
 		o.Hang(fmt.Sprintf("  %-22s", outcome), "store "+cluster.IDList(stores[outcome]))
 	}
 }

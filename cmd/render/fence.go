@@ -43,12 +43,12 @@ func Alternatives(o *ui.Output, list []fence.Alternative) {
 	}
 
 	for i, a := range list {
-		o.Hang(fmt.Sprintf("  %d. ", i+1), a.Title+": "+a.How.String())
+		o.Hang(fmt.Sprintf("  %d. ", i+1), a.Title+": "+a.Procedure.String())
 
 		if a.Command != "" {
 			o.Printf("     %s\n", ui.Clean(a.Command))
 		}
 
-		o.Hang("     "+o.Paint(ui.Cyan, "cost")+"  ", a.Costs)
+		o.Hang("     "+o.Paint(ui.Cyan, "cost")+"  ", a.Drawback)
 	}
 }

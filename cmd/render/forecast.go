@@ -71,8 +71,8 @@ func printForecast(
 		printFact(o, "Duration", describeDuration(ahead, view.Speed != "")...)
 	}
 
-	if view.SequentialStores > 1 && ahead.AtLeast > 0 && ahead.CountBlocked(0) == 0 {
-		inTurns := ahead.AtLeast * time.Duration(view.SequentialStores)
+	if view.SequentialStores > 1 && ahead.MinDuration > 0 && ahead.CountBlocked(0) == 0 {
+		inTurns := ahead.MinDuration * time.Duration(view.SequentialStores)
 		printFact(o, "", "with --one-by-one: up to "+formatEstimate(inTurns))
 	}
 
@@ -136,7 +136,7 @@ func describeWeights(all []placement.StoreWeights, engines map[cluster.Engine]bo
 func describeDuration(o *placement.Forecast, tuned bool) []string {
 	const until = " until the problem above is fixed"
 
-	own := placement.EstimateOf(o.AtLeast, o.Slowest)
+	own := placement.EstimateOf(o.MinDuration, o.LimitBottleneck)
 
 	switch stay := o.CountBlocked(0); {
 	case o.Regions == 0:
@@ -155,7 +155,7 @@ func describeDuration(o *placement.Forecast, tuned bool) []string {
 		return []string{"depends on disks and network; no store limit slows it down"}
 	}
 
-	best := tune.BestCaseDuration(own.TimeLeft, o.AtBest)
+	best := tune.BestCaseDuration(own.TimeLeft, o.MaxSpeedDuration)
 	most := formatEstimate(own.TimeLeft)
 	least := formatEstimate(best)
 
@@ -189,11 +189,11 @@ func describeFaultTolerance(o *placement.Forecast, engines map[cluster.Engine]bo
 
 	for _, e := range o.Exposed {
 		if n := e.After.Count; n == 0 {
-			safe = append(safe, e.Of)
-		} else if n <= e.Today.Count {
+			safe = append(safe, e.DomainKind)
+		} else if n <= e.Now.Count {
 			regions := humanize.PluralWord(n, "Region", "Regions")
 			sentences = append(sentences,
-				fmt.Sprintf("losing one %s would make up to %d migrated %s unavailable (unchanged)", e.Of, n, regions))
+				fmt.Sprintf("losing one %s would make up to %d migrated %s unavailable (unchanged)", e.DomainKind, n, regions))
 		}
 	}
 

@@ -78,7 +78,7 @@ func FinishedJobRows(jobs []jobview.JobView, zone *time.Location) (rows [][]ui.C
 // JobApproval prints who approved a job, when, why, and with which options.
 func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
 	o.Hang("  Approved  ", fmt.Sprintf("by %s, %s ago (%s)",
-		j.Actor, humanize.Age(max(now.Sub(j.Created), 0)), j.Created.In(now.Location()).Format("2006-01-02 15:04")))
+		j.Actor, humanize.Age(max(now.Sub(j.CreatedAt), 0)), j.CreatedAt.In(now.Location()).Format("2006-01-02 15:04")))
 
 	if j.Reason != "" {
 		o.Hang("  Reason    ", j.Reason)

@@ -75,7 +75,7 @@ func printDirs(o *ui.Output, steps []change.Step, hasSizes bool) {
 // dirRows returns a row for each directory, sorted by size. A path that exists on several hosts is listed once.
 func dirRows(all removal, hasSizes bool) (rows [][]ui.Cell) {
 	paths := lists.Groups(all.dirs, func(s change.Step) string {
-		return s.Path + s.To
+		return s.Path + s.NewPath
 	})
 
 	dirs := lists.Map(paths, summarizeRemoval)
@@ -85,7 +85,7 @@ func dirRows(all removal, hasSizes bool) (rows [][]ui.Cell) {
 
 	for _, d := range dirs {
 		path := d.dirs[0].Path
-		if to := d.dirs[0].To; to != "" {
+		if to := d.dirs[0].NewPath; to != "" {
 			path += " to " + to
 		}
 

@@ -16,7 +16,7 @@ import (
 // MigrationRow defines the columns of a sampled scale-in, for both text and HTML.
 func MigrationRow(s *report.ScaleIn) []ui.Cell {
 	var latencies []time.Duration
-	for _, p := range s.Points {
+	for _, p := range s.Measurements {
 		if p.Latency > 0 { // measured only while ebb waits for the store
 			latencies = append(latencies, p.Latency.Round(100*time.Microsecond))
 		}
@@ -32,9 +32,9 @@ func MigrationRow(s *report.ScaleIn) []ui.Cell {
 	return []ui.Cell{
 		ui.Number("Store", 0, s.StoreID.String()),
 		ui.Text("Address", 3, s.Address),
-		ui.Text("Outcome", 0, s.Outcome),
-		ui.Text("Started (UTC)", 1, formatReportTime(s.Started)),
-		ui.Number("Duration", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Started))),
+		ui.Text("Outcome", 0, s.Result),
+		ui.Text("Started (UTC)", 1, formatReportTime(s.StartedAt)),
+		ui.Number("Duration", 0, humanize.FormatDuration(s.LastSeen.Sub(s.StartedAt))),
 		ui.Number("Migrated", 0, humanize.Count(s.Moved())),
 		ui.Number("Write latency", 2, writes),
 	}
@@ -55,7 +55,7 @@ func describeStalls(s *report.ScaleIn) (lines []string) {
 			humanize.FormatDuration(stall.To.Sub(stall.From)))
 
 		for _, c := range stall.Causes {
-			text += ". " + c.Name + ": " + c.Sentence
+			text += ". " + c.Name + ": " + c.Summary
 		}
 
 		lines = append(lines, ui.Clean(text))
@@ -101,7 +101,7 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 	return template.Must(page.Parse(pageText)).Execute(w, map[string]any{
 		"Name":     ui.Clean(name),
 		"ScaleIns": scaleIns,
-		"From":     formatReportTime(scaleIns[0].Started),
+		"From":     formatReportTime(scaleIns[0].StartedAt),
 		"To":       formatReportTime(to),
 		"Charts": []chart{
 			newChart("Regions on each store", scaleIns, to, regions),
@@ -125,10 +125,10 @@ func newChart(
 	value func(report.Measurement) float64,
 ) chart {
 	c := chart{Title: title, Top: 1}
-	from := scaleIns[0].Started
+	from := scaleIns[0].StartedAt
 
 	for _, s := range scaleIns {
-		for _, p := range s.Points {
+		for _, p := range s.Measurements {
 			c.Top = max(c.Top, value(p))
 		}
 	}
@@ -136,7 +136,7 @@ func newChart(
 	for _, s := range scaleIns {
 		var path []byte
 
-		for i, p := range s.Points {
+		for i, p := range s.Measurements {
 			stroke := "L%.2f %.2f"
 			if i == 0 || p.Gap {
 				stroke = "M%.2f %.2fh0" // h0 makes a single point visible

@@ -22,7 +22,7 @@ func TestPageIsSelfContained(t *testing.T) {
 			Address:     evil,
 			Phase:       report.ScalingIn,
 			Stalled:     i == 2,
-			Causes:      []report.StallCause{{Name: "add-peer-limit", Sentence: evil}},
+			Causes:      []report.StallCause{{Name: "add-peer-limit", Summary: evil}},
 		})
 	}
 

@@ -44,7 +44,7 @@ func StoreLimits(o *ui.Output, stores []limits.StoreLimits, speed *limits.Speed,
 	}
 
 	printSetting("Pause", func(s limits.StoreLimits) bool { return s.Pause != nil },
-		func(s limits.StoreLimits) string { return s.DescribeHold(now) })
+		func(s limits.StoreLimits) string { return s.DescribePause(now) })
 	printSetting("Window", func(s limits.StoreLimits) bool { return s.Window != nil },
 		func(s limits.StoreLimits) string { return fmt.Sprintf("%s, set by %s", s.Window, s.WindowActor) })
 	printSetting("Rate", func(s limits.StoreLimits) bool { return s.Rate > 0 },

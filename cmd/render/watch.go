@@ -16,6 +16,7 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
 // Event is one line of the JSON output of a long-running command. Type determines which other fields are
@@ -25,8 +26,8 @@ type Event struct {
 	Type          string    `json:"type"`
 	Time          time.Time `json:"time"`
 
-	// Cluster contains the arguments that select the cluster, usually its name. It is set only for --notify.
-	Cluster string `json:"cluster,omitempty"`
+	// Cluster is omitted if the command has not identified a cluster.
+	Cluster cluster.Ref `json:"cluster,omitzero"`
 	// Message is a human-readable description of the event. It is set for type "needs-attention", and for
 	// --notify.
 	Message string `json:"message,omitempty"`
@@ -46,7 +47,7 @@ type Event struct {
 	// Diagnosis is set for type "diagnosis", which follows "stalled".
 	Diagnosis *Causes `json:"diagnosis,omitempty"`
 
-	Error   string   `json:"error,omitempty"`   // "step", "diagnosis", "contact-lost", "summary"
+	Error   string   `json:"error,omitempty"`   // "step", "diagnosis", "pd-unreachable", "summary"
 	Summary *Summary `json:"summary,omitempty"` // type "summary", always the last
 }
 
@@ -66,9 +67,9 @@ type Summary struct {
 
 // SpeedEvent reports a change of speed and its reason.
 type SpeedEvent struct {
-	// Times is the speed as a multiple of PD's default speed. 0 means unlimited.
-	Times float64 `json:"times"`
-	Why   string  `json:"why"`
+	// Factor is the speed as a multiple of PD's default speed. 0 means unlimited.
+	Factor float64 `json:"factor"`
+	Reason string  `json:"reason"`
 }
 
 // Watch returns the lines of the live progress table, fitted to width. It has one row per store, and a
@@ -173,17 +174,17 @@ func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 	case s.Movement.Unlimited > 0:
 		return "paused except " + humanize.CountWithNoun(s.Movement.Unlimited, "Region"), ui.Yellow
 
-	case s.Movement.Hold != "":
+	case s.Movement.PauseReason != "":
 		return "paused", ui.Yellow
 
-	case s.IsStalled() && s.Stuck != nil && *s.Stuck > 0:
-		return humanize.Count(*s.Stuck) + " stuck", ui.Yellow
+	case s.IsStalled() && s.Blocked != nil && *s.Blocked > 0:
+		return humanize.Count(*s.Blocked) + " stuck", ui.Yellow
 
 	case s.IsStalled():
 		return "stalled", ui.Yellow
 
-	case s.Movement.State == diagnose.NoProgress && s.Movement.For >= diagnose.MinPause:
-		return "no progress for " + humanize.FormatDuration(s.Movement.For), ""
+	case s.Movement.State == diagnose.NoProgress && s.Movement.Idle >= diagnose.MinPause:
+		return "no progress for " + humanize.FormatDuration(s.Movement.Idle), ""
 
 	case s.Regions == 0 && s.ID != 0:
 		return "empty, done in 10s", ""

@@ -22,8 +22,8 @@ func newTestWatch() *progress.Watch {
 		},
 		{
 			ID: 15, Address: "存储节点-十五.example:20160", Phase: progress.PhaseLeaving, State: "Offline",
-			Regions: 30, InitialRegions: 30, RegionSizeMiB: 2880, Stuck: new(12),
-			Movement: diagnose.Movement{State: diagnose.Stalled, Stores: []cluster.StoreID{15}, For: 3 * time.Minute},
+			Regions: 30, InitialRegions: 30, RegionSizeMiB: 2880, Blocked: new(12),
+			Movement: diagnose.Movement{State: diagnose.Stalled, Stores: []cluster.StoreID{15}, Idle: 3 * time.Minute},
 		},
 		{ID: 200, Phase: progress.PhaseTombstone},
 	}}

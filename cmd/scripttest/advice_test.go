@@ -379,7 +379,7 @@ func TestAdviceVerifier(t *testing.T) {
 	for line, want := range map[string]string{
 		"ebb tries again, and ebb diagnose names the cause": "",
 		"hint: ebb scale-in -u PD -N 4; then wait":          adviceAccepted,
-		`{"next":"ebb scale-in -u PD -N 3,4"}`:              adviceWrong,
+		`{"remediation":"ebb scale-in -u PD -N 3,4"}`:       adviceWrong,
 		"add a store, then: ebb scale-in -u PD -N 3,4":      adviceExempt,
 		"add a store, then: ebb scale-in -u PD --nodes 4":   adviceWrong,
 		"ebb scale-out -u PD":                               adviceWrong,

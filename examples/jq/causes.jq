@@ -3,5 +3,5 @@
 #
 #   $ ebb diagnose prod --jq "$(cat causes.jq)"
 .causes[]
-| select(.regions_blocked > 0 or (.name == "low-space" and .result == "problem"))
+| select(.blocked_regions > 0 or (.name == "low-space" and .result == "problem"))
 | {name, regions_blocked, next}

@@ -4,4 +4,4 @@
 #   $ ebb display prod --jq "$(cat leaving.jq)"
 .nodes[]
 | select(.store.progress)
-| {id, store: .store.id, regions: .store.regions, leaders: .store.leaders, eta_seconds: .store.progress.eta_seconds}
+| {id, store: .store.store_id, regions: .store.regions, leaders: .store.leaders, time_left_ns: .store.progress.time_left_ns}

@@ -1,6 +1,6 @@
 # Why stores cannot be scaled in, and the fix. Prints nothing if all checks pass.
 #
 #   $ ebb check prod -N 1,2,3 --jq "$(cat refusals.jq)"
-.leave.findings[]
-| select(.result == "problem" or .result == "unknown")
-| {check: .name, summary, fix: .next}
+.scale_in.findings[]
+| select(.result == "problem" or .result == "inconclusive")
+| {check: .name, summary, fix: .remediation}

@@ -2,5 +2,5 @@
 #
 #   $ ebb display prod --jq "$(cat silent.jq)"
 .nodes[]
-| select(.store.heartbeat_age_seconds > 20)
-| {id, store: .store.id, state: .store.state, silent_seconds: (.store.heartbeat_age_seconds | floor)}
+| select(.store.heartbeat_age_ns > 20e9)
+| {id, store: .store.store_id, state: .store.state, silent_seconds: (.store.heartbeat_age_ns / 1e9 | floor)}

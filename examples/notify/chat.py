@@ -12,7 +12,7 @@ The settings are environment variables, because other users can read a command l
 Set CHAT_SECRET if a DingTalk or Feishu bot requires a signature. If a bot requires a keyword, use "ebb".
 To test the settings:
 
-  echo '{"cluster": "prod", "message": "test"}' | ./chat.py
+  echo '{"cluster": {"name": "prod"}, "message": "test"}' | ./chat.py
 """
 
 import base64
@@ -82,7 +82,7 @@ def main():
         sys.exit("set CHAT_URL to the URL of the webhook, and CHAT_SERVICE to one of: " + ", ".join(SERVICES))
 
     event = json.loads(sys.stdin.buffer.read())
-    text = "[ebb {}] {}".format(event.get("cluster", ""), event["message"])
+    text = "[ebb {}] {}".format(event.get("cluster", {}).get("name", ""), event["message"])
     text = text.encode()[:MAX_TEXT_BYTES].decode(errors="ignore")
 
     build, field = SERVICES[service]

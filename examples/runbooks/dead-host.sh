@@ -19,7 +19,7 @@ usage: dead-host.sh [-n] [-C CLUSTER_ID] [-t FILE | -c CLUSTER] [-i KEY] [-k KNO
                     [-H HOOK | -U] NODE...
 
   -n  dry run: check and show the plan; change nothing
-  -C  cluster ID (ebb display CLUSTER --jq .cluster.id); skips the confirmation.
+  -C  cluster ID (ebb display CLUSTER -r --jq .cluster.id); skips the confirmation.
       Without -C, you confirm by typing the address of each store.
   -t  topology.yaml or meta.yaml      -c  name of the tiup cluster (prod)
   -i  SSH private key                 -k  known_hosts file

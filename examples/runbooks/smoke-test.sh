@@ -65,7 +65,7 @@ leaver=NODE store=ID
 if [[ ! $dry ]]; then
   cd "$work/cluster"
   leaver=$(ebb display -t "$topology" -R tikv -r --jq '.nodes[-1].id')
-  store=$(ebb display -t "$topology" -N "$leaver" -r --jq '.nodes[0].store.id')
+  store=$(ebb display -t "$topology" -N "$leaver" -r --jq '.nodes[0].store.store_id')
 fi
 
 # Inspect the cluster.
@@ -76,7 +76,7 @@ expect 0 '' ebb orphans -t "$topology" -o json
 # Refused: no node, no --yes without a terminal, too few stores left, no PD.
 expect 4 '' ebb scale-in -t "$topology" --yes
 expect 4 '' ebb scale-in -t "$topology" -N "$leaver" </dev/null
-expect 3 '"no"' ebb check -t "$topology" -N 1,2 --jq .leave.answer
+expect 3 '"no"' ebb check -t "$topology" -N 1,2 --jq .scale_in.safe
 expect 9 '' ebb display -u http://127.0.0.1:1 --pd-timeout 2s
 
 # A dry run changes nothing, and a scale-in can be cancelled. No Region moves meanwhile, or the

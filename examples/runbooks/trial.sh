@@ -172,8 +172,8 @@ step "remove the dead store $dead" force-remove "$cluster" -N "$dead" --timeout 
 # PD's unsafe recovery makes a dead store Tombstone immediately. This leaves orphan peers, but no Region
 # loses its majority.
 kill_store "$removed"
-version=$(ask .cluster.pd_version) pd=$(ask '[.nodes[] | select(.role == "pd") | .id][0]')
-store=$(ask ".nodes[] | select(.id == \"$removed\") | .store.id")
+version=$(ask .pd_version) pd=$(ask '[.nodes[] | select(.role == "pd") | .id][0]')
+store=$(ask ".nodes[] | select(.id == \"$removed\") | .store.store_id")
 since=$SECONDS
 tiup "ctl:$version" pd -u "http://$pd" unsafe remove-failed-stores "$store" >>"$report" 2>&1 </dev/null || fail "cannot make $removed Tombstone"
 for ((try = 0; try < 60; try++)); do

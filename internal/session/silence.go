@@ -80,7 +80,7 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	defer cancel()
 
 	var mu sync.Mutex
-	responds := map[cluster.StoreID]cluster.Answer{}
+	responds := map[cluster.StoreID]cluster.Ternary{}
 
 	parallel.ForEach(len(stores), stores, func(_ int, s *cluster.Store) {
 		// Fast responses of other stores do not show how long an overloaded store needs.
@@ -123,7 +123,7 @@ func (sess *Session) hasStoreReturned(ctx context.Context, snap *cluster.Snapsho
 // probeStatusPort returns Yes if a status port responds, and No if its host refuses the connection. An open
 // port is not enough, because the kernel accepts connections for a frozen process. The contexts bound the
 // connection and the response.
-func (sess *Session) probeStatusPort(connecting, responding context.Context, address string) cluster.Answer {
+func (sess *Session) probeStatusPort(connecting, responding context.Context, address string) cluster.Ternary {
 	if address == "" {
 		return cluster.Inconclusive
 	}

@@ -21,10 +21,10 @@ type Operation struct {
 	// Job is the ID of the job that the command ran. Reason is the value of --reason.
 	Job    string `json:"job,omitempty"`
 	Reason string `json:"reason,omitempty"`
-	// Ended is zero if the operation is running or its process died.
-	Started time.Time `json:"started"`
-	Ended   time.Time `json:"ended,omitzero"`
-	// Result is the name of the exit code, or Running or CutOff.
+	// EndedAt is zero if the operation is running or its process died.
+	StartedAt time.Time `json:"started_at"`
+	EndedAt   time.Time `json:"ended_at,omitzero"`
+	// Result is the name of the exit code, or Running or Aborted.
 	Result string `json:"result,omitempty"`
 	Error  string `json:"error,omitempty"`
 	// TargetPhase is the target phase of a scale-in: Offline, Tombstone or Removed.
@@ -36,12 +36,12 @@ type Operation struct {
 // Results of an operation that has not ended.
 const (
 	Running = "running"
-	CutOff  = "cut off"
+	Aborted = "aborted"
 )
 
 // StoreRef identifies a store even after PD has deleted its record.
 type StoreRef struct {
-	ID      cluster.StoreID `json:"id"`
+	ID      cluster.StoreID `json:"store_id"`
 	Address string          `json:"address,omitempty"`
 }
 
@@ -50,11 +50,11 @@ const idTimeLayout = "20060102T150405.000"
 // NewOperation returns an operation of the process h that starts at h.Since.
 func NewOperation(h Holder, stores []StoreRef) *Operation {
 	return &Operation{
-		ID:      fmt.Sprintf("%s-%d", h.Since.Format(idTimeLayout), h.PID),
-		Command: h.Command,
-		Actor:   h.Actor,
-		Stores:  stores,
-		Started: h.Since.Truncate(time.Second),
+		ID:        fmt.Sprintf("%s-%d", h.Since.Format(idTimeLayout), h.PID),
+		Command:   h.Command,
+		Actor:     h.Actor,
+		Stores:    stores,
+		StartedAt: h.Since.Truncate(time.Second),
 	}
 }
 
@@ -115,7 +115,7 @@ func trimAuditLog(ctx context.Context, keys Keys, now time.Time) error {
 // End records the result of the operation, and at most 160 characters of the first line of cause, which
 // may be nil.
 func (o *Operation) End(ctx context.Context, keys Keys, at time.Time, result string, cause error) error {
-	o.Ended, o.Result = at.UTC().Truncate(time.Second), result
+	o.EndedAt, o.Result = at.UTC().Truncate(time.Second), result
 	if cause != nil {
 		o.Error, _, _ = strings.Cut(fmt.Sprintf("%.160s", cause), "\n")
 	}
@@ -137,11 +137,11 @@ func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
 
 	err := Read(ctx, keys, operationPrefix, func(id string, o Operation) {
 		switch {
-		case !o.Ended.IsZero():
+		case !o.EndedAt.IsZero():
 		case live[id]:
 			o.Result = Running
 		default:
-			o.Result = CutOff
+			o.Result = Aborted
 		}
 
 		list = append(list, o)

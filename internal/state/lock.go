@@ -23,7 +23,7 @@ const (
 
 // Holder identifies the process that holds a key.
 type Holder struct {
-	Command string    `json:"verb"`
+	Command string    `json:"command"`
 	Actor   string    `json:"actor"`
 	PID     int       `json:"pid"`
 	Since   time.Time `json:"since"`

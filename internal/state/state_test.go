@@ -257,7 +257,7 @@ func TestLockFromBeforeAReboot(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
 		keys.Write(t.Context(), state.ClusterLock,
-			[]byte(`{"verb":"prune","actor":"ann@a","pid":1,"machine":"boot-1 pid:[4026531836]"}`)))
+			[]byte(`{"command":"prune","actor":"ann@a","pid":1,"machine":"boot-1 pid:[4026531836]"}`)))
 
 	_, release, waited, err := lock(t, keys, "bob@a", os.Getpid(), func() {})
 	must(t, err)
@@ -289,7 +289,7 @@ func TestLockOfAKilledProcess(t *testing.T) {
 	client, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs()})
 	must(t, err)
 	must(t, client.Keys().Write(t.Context(), "/ebb/x", []byte("1")))
-	elsewhere := []byte(`{"verb":"prune","actor":"ann@a","pid":7,"machine":"another"}`)
+	elsewhere := []byte(`{"command":"prune","actor":"ann@a","pid":7,"machine":"another"}`)
 	_, _, ok, err := client.Keys().Hold(t.Context(), state.ClusterLock, elsewhere, nil)
 	if must(t, err); !ok {
 		t.Fatal("not held")

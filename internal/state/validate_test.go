@@ -51,7 +51,7 @@ func readAll(ctx context.Context, keys state.Keys) (s storedValues, err error) {
 
 // hostWith returns a valid record of store 4, with one field of its instance replaced.
 func hostWith(field string) string {
-	return `{"store_id":4,"instance":{"Role":"tikv","Host":"a","ManageHost":"a","SSHPort":22,` + field + `}}`
+	return `{"store_id":4,"instance":{"role":"tikv","host":"a","manage_host":"a","ssh_port":22,` + field + `}}`
 }
 
 var invalidKeys = []struct{ key, value, reason string }{
@@ -59,12 +59,12 @@ var invalidKeys = []struct{ key, value, reason string }{
 	{"/ebb/host/4", `{"store_id":5}`, "another key"},
 	{"/ebb/host/4", `{"store_id":4,"address":"$(id):1"}`, "invalid address"},
 	{"/ebb/host/4", `{"store_id":4,"addresses":["a"]}`, "invalid address"},
-	{"/ebb/host/4", hostWith(`"ManageHost":"$(id)"`), "invalid host"},
-	{"/ebb/host/4", hostWith(`"ManageHost":""`), "invalid host"},
-	{"/ebb/host/4", hostWith(`"Unit":"tikv-*.service"`), "invalid unit"},
-	{"/ebb/host/4", hostWith(`"DataDirs":["/data/../etc"]`), "invalid path"},
-	{"/ebb/host/4", hostWith(`"OtherDirs":[""]`), "invalid path"},
-	{"/ebb/host/4", hostWith(`"Role":"pd"`), "not a store"},
+	{"/ebb/host/4", hostWith(`"manage_host":"$(id)"`), "invalid host"},
+	{"/ebb/host/4", hostWith(`"manage_host":""`), "invalid host"},
+	{"/ebb/host/4", hostWith(`"unit":"tikv-*.service"`), "invalid unit"},
+	{"/ebb/host/4", hostWith(`"data_dirs":["/data/../etc"]`), "invalid path"},
+	{"/ebb/host/4", hostWith(`"other_dirs":[""]`), "invalid path"},
+	{"/ebb/host/4", hostWith(`"role":"pd"`), "not a store"},
 	{"/ebb/operation/a", `{"id":"a","stores":[{"address":"a\n:1"}]}`, "invalid address"},
 	{"/ebb/running/a", `{"pid":-1}`, "invalid pid"},
 	{"/ebb/store/4", `{"store_id":5}`, "another key"},
@@ -105,7 +105,7 @@ func TestInvalidLockIsNamed(t *testing.T) {
 
 // Whatever a key contains, the names that are read from it are valid.
 func FuzzRead(f *testing.F) {
-	f.Add("/ebb/host/4", hostWith(`"Unit":"tikv-1.service","DataDirs":["/data/a b"]`))
+	f.Add("/ebb/host/4", hostWith(`"unit":"tikv-1.service","data_dirs":["/data/a b"]`))
 
 	for _, tc := range invalidKeys {
 		f.Add(tc.key, tc.value)

@@ -117,7 +117,7 @@ func TestReaderOfANamespace(t *testing.T) {
 }
 
 func TestRunReachesPDThroughTheAPIServer(t *testing.T) {
-	if got := strings.Fields(ebb(t, 0, "run basic -n tidb -- display --jq '.nodes[].store.id'").out); !slices.Equal(got, e2e.stores) {
+	if got := strings.Fields(ebb(t, 0, "run basic -n tidb -- display --jq '.nodes[].store.store_id'").out); !slices.Equal(got, e2e.stores) {
 		t.Errorf("stores %q, want %q", got, e2e.stores)
 	}
 	ebb(t, 0, "run basic -n tidb -- diagnose")

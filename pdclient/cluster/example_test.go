@@ -20,7 +20,7 @@ func Example() {
 
 	for _, lost := range []map[cluster.StoreID]bool{{3: true}, {2: true, 3: true}} {
 		verdict := cluster.EvaluateLoss(region, stores, lost, now)
-		fmt.Printf("%d lost: %s (%s)\n", len(lost), verdict.Answer, verdict.Reason)
+		fmt.Printf("%d lost: %s (%s)\n", len(lost), verdict.Safe, verdict.Reason)
 	}
 	// Output:
 	// 1 lost: yes (keeps-majority)

@@ -25,9 +25,9 @@ const (
 	LossNoNewMajority LossReason = "no-new-majority" // of a joint configuration
 	LossOnlyWitnesses LossReason = "only-witnesses"  // votes are left, but no peer with data that can lead
 
-	// LossNotHeard: it depends on stores that have not sent a heartbeat to this PD leader
+	// LossNoHeartbeat: it depends on stores that have not sent a heartbeat to this PD leader
 	// yet.
-	LossNotHeard LossReason = "stores-not-heard"
+	LossNoHeartbeat LossReason = "no-heartbeat"
 	// LossMayHang: it depends on slow stores whose writes could not be observed.
 	LossMayHang LossReason = "may-hang"
 	// LossUnconfirmed: it depends on stores that send no heartbeats, but may be serving.
@@ -44,7 +44,7 @@ const (
 
 // LossVerdict reports whether a Region survives the permanent loss of some stores.
 type LossVerdict struct {
-	Answer Answer     `json:"answer"`
+	Safe   Ternary    `json:"safe"`
 	Reason LossReason `json:"reason"`
 	Joint  bool       `json:"joint,omitempty"`
 	// Old and New count the votes that are certainly left in each half. They are equal if
@@ -87,14 +87,14 @@ func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 	mayLead := func(p Peer) bool { return isUnconfirmed(p) && (!r.HasLeader() || isLeader(r, &p)) }
 
 	if lead != nil {
-		v.Answer, v.Reason = Yes, LossKeepsMajority
+		v.Safe, v.Reason = Yes, LossKeepsMajority
 		switch {
 		case slices.ContainsFunc(r.Peers, mayLead):
-			v.Answer, v.Reason = Inconclusive, LossUnconfirmed
+			v.Safe, v.Reason = Inconclusive, LossUnconfirmed
 		case !isLeader(r, lead) && mayHang(r.Leader):
-			v.Answer, v.Reason = Inconclusive, LossMayHang
+			v.Safe, v.Reason = Inconclusive, LossMayHang
 		case !isLeader(r, lead):
-			v.Answer, v.Reason = Inconclusive, LossLeaderGone
+			v.Safe, v.Reason = Inconclusive, LossLeaderGone
 		case !slices.ContainsFunc(r.Peers, func(p Peer) bool { return lost[p.StoreID] && p.Role != Learner }):
 			v.Reason = LossLearnersOnly
 		}
@@ -112,13 +112,13 @@ func EvaluateLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 		case slices.ContainsFunc(r.Peers, mayHang):
 			v.Reason = LossMayHang
 		default:
-			v.Reason = LossNotHeard
+			v.Reason = LossNoHeartbeat
 		}
 
 		return v
 	}
 
-	v.Answer, v.Reason = No, lossReason(v.Joint, oldBest, newBest)
+	v.Safe, v.Reason = No, lossReason(v.Joint, oldBest, newBest)
 
 	return v
 }
@@ -206,7 +206,7 @@ func EvaluateSuddenLoss(r *Region, stores Stores, lost map[StoreID]bool, now tim
 		return v // no such peer leads
 	}
 
-	v.Answer, v.Reason = Yes, LossElects
+	v.Safe, v.Reason = Yes, LossElects
 
 	return v
 }
@@ -298,7 +298,7 @@ func ServesWithout(r *Region, id StoreID, stores Stores, now time.Time) bool {
 
 	v := EvaluateLoss(r, stores, lost, now)
 
-	return v.Answer == Yes || v.Reason == LossLeaderGone && !hasWitness(r)
+	return v.Safe == Yes || v.Reason == LossLeaderGone && !hasWitness(r)
 }
 
 // Remediations for a store that became Tombstone too early.

@@ -194,7 +194,7 @@ func (l *lossProof) check(peers []modelPeer) {
 		v := EvaluateLoss(modelRegion(peers, leader), l.stores, l.lost, testNow)
 		l.cases.Add(1)
 
-		switch v.Answer {
+		switch v.Safe {
 		case Yes:
 			l.yes.Add(1)
 

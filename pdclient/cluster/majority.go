@@ -5,26 +5,26 @@ import (
 	"time"
 )
 
-// Answer is a three-valued result. The zero value is Inconclusive, so that an unset result is never Yes.
-type Answer int
+// Ternary is a three-valued result. The zero value is Inconclusive, so that an unset result is never Yes.
+type Ternary int
 
-// The values of Answer.
+// The values of Ternary.
 const (
-	Inconclusive Answer = iota
+	Inconclusive Ternary = iota
 	Yes
 	No
 )
 
-var answerNames = []string{"cannot tell", "yes", "no"}
+var ternaryNames = []string{"inconclusive", "yes", "no"}
 
-func (a Answer) String() string { return answerNames[a] }
+func (a Ternary) String() string { return ternaryNames[a] }
 
-// MarshalText encodes a as "yes", "no" or "cannot tell".
-func (a Answer) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
+// MarshalText encodes a as "yes", "no" or "inconclusive".
+func (a Ternary) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
 // UnmarshalText is the inverse of MarshalText. Unknown text decodes as Inconclusive.
-func (a *Answer) UnmarshalText(text []byte) error {
-	*a = Answer(max(slices.Index(answerNames, string(text)), 0))
+func (a *Ternary) UnmarshalText(text []byte) error {
+	*a = Ternary(max(slices.Index(ternaryNames, string(text)), 0))
 	return nil
 }
 

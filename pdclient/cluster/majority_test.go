@@ -52,7 +52,7 @@ func lossOf(ids ...StoreID) map[StoreID]bool {
 
 func TestJudgeRemoval(t *testing.T) {
 	for _, tt := range []struct {
-		want    Answer
+		want    Ternary
 		reason  RemovalReason
 		regions []string
 	}{
@@ -102,14 +102,14 @@ func TestJudgeRemoval(t *testing.T) {
 			"live* live !live",
 			"live* live !unheard",
 		}},
-		{Inconclusive, RemovalNotHeard, []string{
+		{Inconclusive, RemovalNoHeartbeat, []string{
 			"live* unheard orphan",
 			"live live unheard* orphan",
 		}},
 	} {
 		for _, peers := range tt.regions {
 			r, going := regionOf(peers)
-			if v := EvaluateRemoval(r, going[0], reportedStores(), testNow); v.Answer != tt.want || v.Reason != tt.reason {
+			if v := EvaluateRemoval(r, going[0], reportedStores(), testNow); v.Safe != tt.want || v.Reason != tt.reason {
 				t.Errorf("%s: %+v, want %v, %s", peers, v, tt.want, tt.reason)
 			}
 		}
@@ -129,11 +129,11 @@ func TestMalformedRegionIsNeverSafe(t *testing.T) {
 		r, going := regionOf("live* live live orphan live live")
 		stubResponse(r)
 
-		if v := EvaluateRemoval(r, going[0], reportedStores(), testNow); v.Answer == Yes {
+		if v := EvaluateRemoval(r, going[0], reportedStores(), testNow); v.Safe == Yes {
 			t.Errorf("%s: removal %+v", name, v)
 		}
 
-		if v := EvaluateLoss(r, reportedStores(), lossOf(going...), testNow); v.Answer != Inconclusive {
+		if v := EvaluateLoss(r, reportedStores(), lossOf(going...), testNow); v.Safe != Inconclusive {
 			t.Errorf("%s: loss %+v", name, v)
 		}
 	}
@@ -143,7 +143,7 @@ func TestMalformedRegionIsNeverSafe(t *testing.T) {
 func TestJudgeLoss(t *testing.T) {
 	for _, tt := range []struct {
 		peers          string
-		want           Answer
+		want           Ternary
 		reason, sudden LossReason
 	}{
 		{"live* live !live", Yes, LossKeepsMajority, ""},
@@ -155,7 +155,7 @@ func TestJudgeLoss(t *testing.T) {
 		{"witness-live witness-live !live*", No, LossOnlyWitnesses, ""},
 		{"live* incoming-live incoming-live !demoting-live !demoting-live", No, LossNoOldMajority, ""},
 		{"live* !incoming-live !incoming-live demoting-live demoting-live", No, LossNoNewMajority, ""},
-		{"live* unheard !live", Inconclusive, LossNotHeard, ""},
+		{"live* unheard !live", Inconclusive, LossNoHeartbeat, ""},
 		{"!live* live live", Inconclusive, LossLeaderGone, LossElects},
 		{"!live live live", Inconclusive, LossLeaderGone, ""},
 		{"!disconnected* live live", Inconclusive, LossLeaderGone, ""},
@@ -164,7 +164,7 @@ func TestJudgeLoss(t *testing.T) {
 		{"!live* live witness-live", Inconclusive, LossLeaderGone, ""},
 	} {
 		r, going := regionOf(tt.peers)
-		if v := EvaluateLoss(r, reportedStores(), lossOf(going...), testNow); v.Answer != tt.want || v.Reason != tt.reason {
+		if v := EvaluateLoss(r, reportedStores(), lossOf(going...), testNow); v.Safe != tt.want || v.Reason != tt.reason {
 			t.Errorf("%s: %+v, want %v, %s", tt.peers, v, tt.want, tt.reason)
 		}
 
@@ -173,7 +173,7 @@ func TestJudgeLoss(t *testing.T) {
 		}
 
 		v := EvaluateSuddenLoss(r, reportedStores(), lossOf(going...), testNow)
-		if v.Answer != tt.want || v.Reason != tt.reason {
+		if v.Safe != tt.want || v.Reason != tt.reason {
 			t.Errorf("%s, suddenly: %+v, want %v, %s", tt.peers, v, tt.want, tt.reason)
 		}
 	}
@@ -193,7 +193,7 @@ func TestTheLastTiFlashReplica(t *testing.T) {
 			stores[p.StoreID].Labels = []Label{{EngineLabel, "tiflash"}}
 		}
 
-		if v := EvaluateLoss(r, stores, lossOf(going...), testNow); v.Answer != Yes || v.LastTiFlash != want {
+		if v := EvaluateLoss(r, stores, lossOf(going...), testNow); v.Safe != Yes || v.LastTiFlash != want {
 			t.Errorf("%s: %+v", peers, v)
 		}
 	}
@@ -203,7 +203,7 @@ func TestTheLastTiFlashReplica(t *testing.T) {
 func TestQuorumUnderNetworkPartition(t *testing.T) {
 	for _, tt := range []struct {
 		peers, cuts string
-		want        Answer
+		want        Ternary
 	}{
 		{"live* live live", "02 12", Yes},
 		{"live* live live", "20 21", Yes},
@@ -226,11 +226,11 @@ func TestQuorumUnderNetworkPartition(t *testing.T) {
 			stores[r.Peers[cut[0]-'0'].StoreID].NetworkSlowScore[r.Peers[cut[1]-'0'].StoreID] = 100
 		}
 
-		if v := EvaluateLoss(r, stores, lossOf(going...), testNow); v.Answer != tt.want {
+		if v := EvaluateLoss(r, stores, lossOf(going...), testNow); v.Safe != tt.want {
 			t.Errorf("%s, cut %s: %+v, want %v", tt.peers, tt.cuts, v, tt.want)
 		}
 
-		if going != nil && EvaluateRemoval(r, going[0], stores, testNow).Answer != No {
+		if going != nil && EvaluateRemoval(r, going[0], stores, testNow).Safe != No {
 			t.Errorf("%s, cut %s: the peer may be removed", tt.peers, tt.cuts)
 		}
 	}

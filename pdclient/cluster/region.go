@@ -213,7 +213,7 @@ type Operator struct {
 	FinishedAt  time.Time     `json:"finished_at"` // records only
 	CurrentStep int           `json:"current_step"`
 	Steps       []string      `json:"steps,omitempty"`
-	Timeout     time.Duration `json:"timeout,omitempty"`
+	Timeout     time.Duration `json:"timeout_ns,omitempty"`
 	Text        string        `json:"text"`
 }
 

@@ -35,7 +35,7 @@ func (r Release) AtLeast(major, minor int) bool {
 
 // Reached reports whether PD has a feature that was added in 26.3 or later. The result is Inconclusive for
 // an unknown release and for 9.0 betas, because all builds of the master branch have that version too.
-func (r Release) Reached(major, minor int) Answer {
+func (r Release) Reached(major, minor int) Ternary {
 	switch {
 	case r.AtLeast(major, minor):
 		return Yes

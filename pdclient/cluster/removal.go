@@ -33,16 +33,16 @@ const (
 	RemovalNoMajority RemovalReason = "no-majority"
 	// RemovalMayHang: it depends on slow stores whose writes could not be observed.
 	RemovalMayHang RemovalReason = "may-hang"
-	// RemovalNotHeard: it depends on stores that have not sent a heartbeat to this PD
+	// RemovalNoHeartbeat: it depends on stores that have not sent a heartbeat to this PD
 	// leader yet.
-	RemovalNotHeard RemovalReason = "stores-not-heard"
+	RemovalNoHeartbeat RemovalReason = "no-heartbeat"
 	// RemovalMalformed: the record of the Region in PD is invalid.
 	RemovalMalformed RemovalReason = "malformed"
 )
 
 // RemovalVerdict reports whether a peer can be safely removed from a Region.
 type RemovalVerdict struct {
-	Answer Answer        `json:"answer"`
+	Safe   Ternary       `json:"safe"`
 	Reason RemovalReason `json:"reason"`
 	// Votes counts the voters of the Region. The peer to be removed is counted in Voters,
 	// but never in Live.
@@ -72,19 +72,19 @@ func EvaluateRemoval(r *Region, store StoreID, stores Stores, now time.Time) Rem
 	case isMalformed(r):
 		v.Reason = RemovalMalformed
 	case p == nil:
-		v.Answer, v.Reason = No, RemovalNoPeer
+		v.Safe, v.Reason = No, RemovalNoPeer
 	case !stores[store].Gone():
-		v.Answer, v.Reason = No, RemovalStoreKnown
+		v.Safe, v.Reason = No, RemovalStoreKnown
 	case r.InJointState():
-		v.Answer, v.Reason = No, RemovalJoint
+		v.Safe, v.Reason = No, RemovalJoint
 	case !r.HasLeader():
-		v.Answer, v.Reason = No, RemovalNoLeader
+		v.Safe, v.Reason = No, RemovalNoLeader
 	case r.Leader.StoreID == store:
-		v.Answer, v.Reason = No, RemovalIsLeader
+		v.Safe, v.Reason = No, RemovalIsLeader
 	case isLeader(r, lead):
-		v.Answer, v.Reason = Yes, RemovalKeepsMajority
+		v.Safe, v.Reason = Yes, RemovalKeepsMajority
 	default:
-		v.Answer, v.Reason = explainRemovalRefusal(r, store, stores, now, v.Votes)
+		v.Safe, v.Reason = explainRemovalRefusal(r, store, stores, now, v.Votes)
 	}
 
 	return v
@@ -92,13 +92,13 @@ func EvaluateRemoval(r *Region, store StoreID, stores Stores, now time.Time) Rem
 
 // explainRemovalRefusal returns no, or Inconclusive if stores that have not sent a heartbeat to this
 // PD leader yet, or that are [MayHang], can turn out to be live.
-func explainRemovalRefusal(r *Region, store StoreID, stores Stores, now time.Time, sure QuorumReport) (Answer, RemovalReason) {
+func explainRemovalRefusal(r *Region, store StoreID, stores Stores, now time.Time, sure QuorumReport) (Ternary, RemovalReason) {
 	lead, _, _ := elect(r, stores, func(p *Peer) bool { return p.StoreID != store && peerMayLive(r, p, stores, now) })
 	switch {
 	case isLeader(r, lead) && slices.ContainsFunc(r.Peers, func(p Peer) bool { return stores[p.StoreID].mayHang(now) }):
 		return Inconclusive, RemovalMayHang
 	case isLeader(r, lead):
-		return Inconclusive, RemovalNotHeard
+		return Inconclusive, RemovalNoHeartbeat
 	case !sure.OK():
 		return No, RemovalNoMajority
 	}

@@ -225,7 +225,7 @@ type removalProof struct {
 // removalCount counts cases.
 type removalCount struct {
 	regions, cases, failures int
-	verdicts                 map[Answer]map[RemovalReason]int
+	verdicts                 map[Ternary]map[RemovalReason]int
 	refusals                 map[RemovalReason]int
 	sequences                int
 }
@@ -243,7 +243,7 @@ func newRemovalProof(t *testing.T) *removalProof {
 
 func newRemovalCount() removalCount {
 	return removalCount{
-		verdicts: map[Answer]map[RemovalReason]int{Yes: {}, No: {}, Inconclusive: {}},
+		verdicts: map[Ternary]map[RemovalReason]int{Yes: {}, No: {}, Inconclusive: {}},
 		refusals: make(map[RemovalReason]int),
 	}
 }
@@ -272,14 +272,14 @@ func (p *removalProof) report() {
 	p.t.Logf("%d Regions, %d cases, %d sequences", p.total.regions, p.total.cases, p.total.sequences)
 
 	for _, expect := range []struct {
-		answer  Answer
+		answer  Ternary
 		reasons []RemovalReason
 	}{
 		{Yes, []RemovalReason{RemovalKeepsMajority}},
 		{No, []RemovalReason{
 			RemovalStoreKnown, RemovalJoint, RemovalIsLeader, RemovalNoLeader, RemovalLeaderDead, RemovalNoMajority,
 		}},
-		{Inconclusive, []RemovalReason{RemovalNotHeard}},
+		{Inconclusive, []RemovalReason{RemovalNoHeartbeat}},
 	} {
 		got := p.total.verdicts[expect.answer]
 		p.t.Logf("%v: %v", expect.answer, got)
@@ -374,7 +374,7 @@ func firstEqualPeer(peers []reportedPeer, i, leader int) int {
 func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim int) {
 	run.cases++
 	v := EvaluateRemoval(r, r.Peers[victim].StoreID, run.stores, testNow)
-	run.verdicts[v.Answer][v.Reason]++
+	run.verdicts[v.Safe][v.Reason]++
 	worst, best := run.model(peers, leader, victim)
 
 	logf := func(what string) { run.fail(what, v, peers, leader, victim) }
@@ -382,7 +382,7 @@ func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim i
 		logf("votes miscounted")
 	}
 
-	switch v.Answer {
+	switch v.Safe {
 	case Yes:
 		w := worldsOf(toRaftPeers(peers), false)
 		gone := set(1) << victim
@@ -457,7 +457,7 @@ func (run *removalRun) sequence(r *Region, peers []reportedPeer, leader, victim 
 		more = true
 
 		v := EvaluateRemoval(&next, next.Peers[i].StoreID, run.stores, testNow)
-		if worst, _ := run.model(left, leader, i); v.Answer != Yes || !worst {
+		if worst, _ := run.model(left, leader, i); v.Safe != Yes || !worst {
 			run.fail("an orphan is stuck after another was removed", v, left, leader, i)
 			continue
 		}

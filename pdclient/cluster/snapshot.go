@@ -40,6 +40,16 @@ type Unread map[Field]error
 // fields are only added.
 const SchemaVersion = 3
 
+// Ref identifies a cluster. It is the field "cluster" of every JSON document.
+type Ref struct {
+	// ID is PD's cluster ID, and is omitted if it is unknown. JSON has it as a string, because JavaScript and jq 1.6
+	// round numbers of this size.
+	ID uint64 `json:"id,omitempty,string"`
+	// Name is the name of the cluster, for people. Only display and notifications have it. In a notification, it has
+	// the arguments that select the cluster.
+	Name string `json:"name,omitempty"`
+}
+
 // Snapshot is the state of the cluster, read from PD in parallel requests. A field that
 // could not be read is empty; Unread then has the reason.
 type Snapshot struct {

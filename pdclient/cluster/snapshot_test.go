@@ -60,7 +60,7 @@ func TestParseRelease(t *testing.T) {
 	}
 
 	// PD 8.5 keeps a store with Regions Offline, whoever leads.
-	for text, want := range map[string]Answer{
+	for text, want := range map[string]Ternary{
 		"v26.3.1": Yes, "v27.1.0": Yes, "v8.5.7": No, "v9.0.0-beta.2.pre": Inconclusive, "None": Inconclusive,
 	} {
 		if got := ParseRelease(text).Reached(26, 3); got != want {

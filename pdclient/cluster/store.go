@@ -367,7 +367,7 @@ const (
 // PD uses exact sizes but returns rounded ones. The result is Inconclusive if it depends on the rounding, if
 // conf is nil, or if PD has no capacity for the store. PD accepts such a store until it receives a
 // heartbeat.
-func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
+func (s *Store) LowSpace(conf *ScheduleConfig) Ternary {
 	if !s.Capacity.Known || s.Capacity.Bytes == 0 || !s.Available.Known {
 		return Inconclusive
 	}

@@ -65,7 +65,7 @@ func TestLowSpace(t *testing.T) {
 		regions             int
 		capacity, available Size
 		conf                *ScheduleConfig
-		want                Answer
+		want                Ternary
 	}{
 		{"at the threshold", 1000, exactly(400 * gib), exactly(100 * gib), conf, No},
 		{"a byte below it", 1000, exactly(400 * gib), exactly(100*gib - 1), conf, Yes},

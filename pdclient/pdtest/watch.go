@@ -23,7 +23,7 @@ func (e *FakeEtcd) watch(start int64) reply {
 
 	text, _ := json.Marshal(object{"result": result}) // has only strings, bytes and switches
 
-	return reply{200, plain(`{"result":{"created":true}}` + "\n" + string(text))}
+	return reply{200, plain(`{"result":{"created_at":true}}` + "\n" + string(text))}
 }
 
 func (e *FakeEtcd) eventsFrom(start int64) (events []object) {

@@ -18,15 +18,15 @@ type diagnosis struct {
 }
 
 type namedCause struct {
-	Name, Result, Summary, Next string
-	Stores, Regions             []uint64
+	Name, Result, Summary, Remediation string
+	Stores, Regions                    []uint64
 }
 
 // diagnosis runs ebb diagnose, and checks that its exit code is that of its result.
 func (h *harness) diagnosis(args ...string) (d diagnosis) {
 	code := h.launch(append([]string{"ebb", "diagnose", "-o", "json"}, args...)...).wait()
 	must(json.Unmarshal([]byte(h.last.out.String()), &d))
-	want(code == map[string]int{"problem": 3, "unknown": 5}[d.Result], "exit code %d for the result %s", code, d.Result)
+	want(code == map[string]int{"problem": 3, "inconclusive": 5}[d.Result], "exit code %d for the result %s", code, d.Result)
 
 	return d
 }
@@ -71,8 +71,8 @@ func (h *harness) waitCause(args ...string) {
 func (h *harness) applyRemediation(args ...string) {
 	first := sure(strconv.Atoi(append(args, "1")[0])) - 1
 
-	ways, needed := []string{h.named.Next}, 1
-	if head, list, ok := strings.Cut(h.named.Next, " of these:\n- "); ok {
+	ways, needed := []string{h.named.Remediation}, 1
+	if head, list, ok := strings.Cut(h.named.Remediation, " of these:\n- "); ok {
 		ways = strings.Split(list, "\n- ")
 		fmt.Sscan(head, &needed) // or "one"
 	}
@@ -90,7 +90,7 @@ func (h *harness) applyRemediation(args ...string) {
 		}
 	}
 
-	want(done, "the test does not know how to %q", h.named.Next)
+	want(done, "the test does not know how to %q", h.named.Remediation)
 }
 
 var (

@@ -411,7 +411,7 @@ func (u *disturber) falseAlarm(d diagnosis, began time.Time) string {
 		}
 	}
 
-	if d.Result == "unknown" && !u.wasPDFrozen(began) {
+	if d.Result == "inconclusive" && !u.wasPDFrozen(began) {
 		return d.Headline
 	}
 
@@ -423,7 +423,7 @@ func (u *disturber) falseAlarm(d diagnosis, began time.Time) string {
 // are no problem, and ebb may only say that it cannot tell.
 func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 	if c.Name == "no-contact-with-pd" {
-		return c.Result == "unknown" && u.wasPDFrozen(began)
+		return c.Result == "inconclusive" && u.wasPDFrozen(began)
 	}
 
 	// Every write goes through etcd's leader, so its frozen disk blocks all members until they have elected another.

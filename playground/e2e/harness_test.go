@@ -392,7 +392,7 @@ const definitions = `
 	def cause($name): first(.causes[] | select(.name == $name)) // null;
 	def refused($check): any(.. | objects; .name == $check and .result == "problem");
 	def events($type): map(select(.type == $type) | .[$type]);
-	def store($id): .stores[] | select(.id == $id);
+	def store($id): .stores[] | select(.store_id == $id);
 `
 
 // query returns the first result of a jq program. Multiple JSON values are passed to it as one array.

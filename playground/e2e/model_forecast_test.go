@@ -73,7 +73,7 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 
 	switch {
 	case reported == checks.Unknown:
-		return "cannot tell"
+		return "inconclusive"
 	case reported == checks.Problem && (stuck || pd.waited):
 		return refusedAndStuck
 	case reported == checks.Problem && findings[0].Name == "refused-by-pd":
@@ -83,13 +83,13 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	case stuck:
 		t.Fatalf("ebb calls it safe, and %d peers stay", pd.stay)
 	case report.Forecast.UnknownTimeReason != "":
-		limits := report.Forecast.Slowest
-		t.Logf("the limits need %.0f s, PD takes %s: %s", 60*limits.Need/limits.Have, pd.took, report.Forecast.UnknownTimeReason)
+		limits := report.Forecast.LimitBottleneck
+		t.Logf("the limits need %.0f s, PD takes %s: %s", 60*limits.Required/limits.Available, pd.took, report.Forecast.UnknownTimeReason)
 
 		return "as foretold, time not known"
 	}
 
-	wantAbout(t, report.Forecast.AtLeast, pd.took, 10*time.Second)
+	wantAbout(t, report.Forecast.MinDuration, pd.took, 10*time.Second)
 
 	return safeAndDone
 }
@@ -146,7 +146,7 @@ func TestEstimateMatchesPD(t *testing.T) {
 				survey.Add(&r, w.leaver)
 			}
 
-			reported := survey.Forecast().AtLeast
+			reported := survey.Forecast().MinDuration
 
 			pd := w.drain(t)
 			if pd.stay > 0 {

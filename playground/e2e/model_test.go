@@ -226,7 +226,7 @@ var priorityOperators = map[placement.Reason]string{placement.Split: opSplit, pl
 
 // compare checks the Region's early and late placement against the model's decisions.
 func (c *comparison) compare(soon, late *cluster.Region) {
-	lasting := make(map[cluster.Answer]int)
+	lasting := make(map[cluster.Ternary]int)
 	for store, f := range c.fates {
 		if f.Reason != placement.Staying {
 			lasting[f.Reason.IsPermanent()]++
@@ -265,7 +265,7 @@ func (c *comparison) hasScarceTargets() bool {
 		}
 
 		free := slices.DeleteFunc(f.Place.Candidates(), func(s placement.Candidate) bool {
-			return len(s.Unknown) > 0 || slices.ContainsFunc(s.Fails, keeps)
+			return len(s.Unknown) > 0 || slices.ContainsFunc(s.RejectedBy, keeps)
 		})
 
 		if spare := len(free) - max(c.leaving, f.Needs); spare < 0 || spare == 0 && c.leaving > 1 {

@@ -71,10 +71,10 @@ func (c *trial) shape() string {
 
 // forecast is the result of ebb check for a scale-in.
 type forecast struct {
-	Answer   string
+	Safe     string
 	Findings []struct{ Name, Result, Summary string }
 	Estimate struct {
-		Left time.Duration `json:"left_ns"`
+		Left time.Duration `json:"time_left_ns"`
 	}
 }
 
@@ -93,10 +93,12 @@ func (c *trial) run() {
 	c.injectFault(leaver)
 	leaving := append(c.startOtherScaleIn(leaver), leaver)
 
-	var reported struct{ Leave forecast }
+	var reported struct {
+		ScaleIn forecast `json:"scale_in"`
+	}
 	c.make("exitcode 0,3,5 ebb check -N %d -o json", leaver)
 	must(json.Unmarshal([]byte(c.last.out.String()), &reported))
-	c.t.Logf("ebb says %s, in %s", reported.Leave.Answer, reported.Leave.Estimate.Left)
+	c.t.Logf("ebb says %s, in %s", reported.ScaleIn.Safe, reported.ScaleIn.Estimate.Left)
 
 	if status, text := c.sendRequest(http.MethodDelete, fmt.Sprint("/store/", leaver), ""); status != http.StatusOK {
 		c.t.Log("PD refuses:", text)
@@ -106,9 +108,9 @@ func (c *trial) run() {
 	stay, took := c.drain(leaving)
 	c.t.Logf("%d peers stay after %s", stay, took.Round(time.Second))
 
-	want(stay > 0 || reported.Leave.Answer != "no", "ebb refuses, and PD is done")
-	if stay > 0 && reported.Leave.Answer == "yes" {
-		c.wantStallExplained(&reported.Leave, stay)
+	want(stay > 0 || reported.ScaleIn.Safe != "no", "ebb refuses, and PD is done")
+	if stay > 0 && reported.ScaleIn.Safe == "yes" {
+		c.wantStallExplained(&reported.ScaleIn, stay)
 	}
 }
 

@@ -323,9 +323,9 @@ type State struct {
 	Stores   []store.StoreState `json:"stores"`
 
 	// The remaining fields contain the IDs of unhealthy Regions.
-	NoMajority []uint64 `json:"no_majority"`
-	TwoLeaders []uint64 `json:"two_leaders"`
-	Unanswered []uint64 `json:"unanswered"` // client requests block
+	NoMajority   []uint64 `json:"no_majority"`
+	TwoLeaders   []uint64 `json:"two_leaders"`
+	Unresponsive []uint64 `json:"unresponsive"` // client requests block
 }
 
 // State returns the current state of the playground.
@@ -345,10 +345,10 @@ func (p *Playground) State(ctx context.Context) State {
 	leader, _ := p.PD.Leader(ctx) // an empty name shows that there is no leader
 
 	return State{
-		PDLeader:   leader,
-		Stores:     p.Fleet.Stores(),
-		NoMajority: those(func(r store.RegionState) bool { return !r.HasMajority }),
-		TwoLeaders: those(func(r store.RegionState) bool { return r.TwoLeaders }),
-		Unanswered: those(func(r store.RegionState) bool { return !r.Available }),
+		PDLeader:     leader,
+		Stores:       p.Fleet.Stores(),
+		NoMajority:   those(func(r store.RegionState) bool { return !r.HasMajority }),
+		TwoLeaders:   those(func(r store.RegionState) bool { return r.TwoLeaders }),
+		Unresponsive: those(func(r store.RegionState) bool { return !r.Available }),
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // StoreState is the actual state of one simulated store.
 type StoreState struct {
-	ID uint64 `json:"id"`
+	ID uint64 `json:"store_id"`
 	Spec
 	Address string `json:"address"` // as registered with PD
 	Running bool   `json:"running"`

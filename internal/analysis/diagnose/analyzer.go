@@ -139,7 +139,7 @@ func (a *analyzer) summarize(r *Report) (finding.Result, string) {
 		top = r.Causes[0]
 	}
 
-	unchecked := len(lists.Where(r.Rules, func(j CauseResult) bool {
+	unchecked := len(lists.Where(r.Checks, func(j CauseResult) bool {
 		return j.Result == undecided
 	}))
 

@@ -187,7 +187,7 @@ func ExportUnredacted(w io.Writer, ev *Evidence) error { return json.NewEncoder(
 var publicFields = strings.Fields(`
 	tool pd_version kernel_type version binary_version store_limit_version absent
 	state state_name engine result paused_checkers
-	doubt role op reason filter room time_unknown limit_kind desc kinds status`)
+	doubt role op reason filter enough_space time_unknown limit_kind desc kinds status`)
 
 // publicLabels are the label keys whose values PD itself interprets.
 var publicLabels = []string{"engine", "engine_role", "specialuse"}
@@ -218,11 +218,11 @@ func (a aliases) redactString(field, text string, parent map[string]any) string 
 		return ""
 	case "address", "peer_address", "status_address", "client_urls", "hosts", "host":
 		return a.redactAddress(text)
-	case "hold": // it names a person and a reason
+	case "pause_reason": // it names a person and a reason
 		return "paused"
 	case "id", "group_id":
 		return a.redactRuleID(text)
-	case "key", "location_labels", "isolation_level", "of":
+	case "key", "location_labels", "isolation_level", "domain_kind":
 		return a.redactLabelKey(text)
 	case "value", "values", "zone":
 		if key, _ := parent["key"].(string); slices.Contains(publicLabels, strings.ToLower(key)) {

@@ -68,7 +68,7 @@ func evidenceWithSecrets(t *testing.T) (*Evidence, []string) {
 	}
 
 	ev.Lacking = append(ev.Lacking, placement.BlockedRegions{Rule: "secret/group/on-db7.secret"})
-	ev.Forecast.Exposed = append(ev.Forecast.Exposed, placement.Exposure{Of: "secret-room"})
+	ev.Forecast.Exposed = append(ev.Forecast.Exposed, placement.Exposure{DomainKind: "secret-room"})
 
 	ev.Unread[cluster.FieldSchedule] = fmt.Sprintf("GET https://user:pass-secret@%s:2379/pd/api/v1/regions/key?key=kq-secret-a&end_key=kq-secret-b: lookup other.corp.secret on [fd00:8:7::6]:53",
 		host)
@@ -171,7 +171,7 @@ func TestImportRefusesInvalidNames(t *testing.T) {
 		`"snapshot":{"stores":[{"id":1,"status_address":"a:1|sh"}]}`,
 		`"snapshot":{"members":{"leader":{"client_urls":["-K/etc/passwd"]}}}`,
 	} {
-		_, err := Import(strings.NewReader(`{"format":2,"snapshot":{},"outlook":{},` + fields + `}`))
+		_, err := Import(strings.NewReader(`{"format":2,"snapshot":{},"forecast":{},` + fields + `}`))
 		if err == nil || !strings.HasPrefix(err.Error(), "invalid ") {
 			t.Errorf("%s: got %v, want an invalid value", fields, err)
 		}
@@ -179,7 +179,7 @@ func TestImportRefusesInvalidNames(t *testing.T) {
 }
 
 func TestImportKeepsTextOnOneLine(t *testing.T) {
-	ev, err := Import(strings.NewReader(`{"format":2,"snapshot":{},"outlook":{},"unread":{"regions":"a\nhint: reboot"}}`))
+	ev, err := Import(strings.NewReader(`{"format":2,"snapshot":{},"forecast":{},"unread":{"regions":"a\nhint: reboot"}}`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func TestNamesAreQuotedInCommands(t *testing.T) {
 // No input makes the diagnosis panic, and empty evidence is not reported as healthy.
 func FuzzImport(f *testing.F) {
 	f.Add(exportBundle(f, newHealthyCluster(5, 40).collect(f, noProgress, offlineTiFlashStore, noHeartbeatFor(hour, 2))).Bytes())
-	f.Add([]byte(`{"format":2,"asked":[4,5],"snapshot":{"stores":[{"id":4,"state":1}]},"outlook":{},"bound":{"4":null}}`))
+	f.Add([]byte(`{"format":2,"asked":[4,5],"snapshot":{"stores":[{"id":4,"state":1}]},"forecast":{},"bound":{"4":null}}`))
 
 	f.Fuzz(func(t *testing.T, data []byte) {
 		ev, err := Import(bytes.NewReader(data))

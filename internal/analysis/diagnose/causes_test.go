@@ -344,7 +344,7 @@ var examples = []example{
 	given("add-peer-limit a stall has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second), regionMovedAgo(8*minute)),
 	given("add-peer-limit behind a closed gate", `note`, schedulingHalted),
 	given("add-peer-limit during a pause", `ok`, editEvidence(func(ev *Evidence) {
-		ev.Schedules = map[cluster.StoreID]Schedule{5: {Hold: "paused"}}
+		ev.Schedules = map[cluster.StoreID]Schedule{5: {PauseReason: "paused"}}
 	})),
 	given("add-peer-limit nothing moves", `ok`, noProgress),
 	given("add-peer-limit v2", `n/a`, unreadLimits, func(f *fakePD) { f.snap.Schedule.StoreLimitVersion = "v2" }),
@@ -438,7 +438,7 @@ func formatFinding(r *Report, cause string) string {
 		}
 	}
 
-	return lists.Where(r.Rules, func(j CauseResult) bool { return j.Name == cause })[0].Result.String()
+	return lists.Where(r.Checks, func(j CauseResult) bool { return j.Name == cause })[0].Result.String()
 }
 
 func TestCauses(t *testing.T) {

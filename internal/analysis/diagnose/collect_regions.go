@@ -43,7 +43,7 @@ func (c *collector) prepareSurvey(q *Subjects, asked []cluster.StoreID) {
 		*sum = StoreSummary{ID: s.ID, Address: s.Address, Engine: s.Engine(), State: s.StateName}
 
 		if c.Has(s, cluster.Silent) {
-			sum.Silent, _ = s.HeartbeatAge(c.ReadAt)
+			sum.HeartbeatAge, _ = s.HeartbeatAge(c.ReadAt)
 		}
 
 		c.addVisitor(s.ID, func(r *cluster.Region) {
@@ -72,7 +72,7 @@ func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Regio
 	c.countShared(q, id, r)
 
 	sum.Regions++
-	sum.SizeMiB += r.ApproximateSizeMiB
+	sum.RegionSizeMiB += r.ApproximateSizeMiB
 
 	if r.Leader.StoreID == id {
 		sum.Leaders++
@@ -94,7 +94,7 @@ func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Regio
 		return d.Peer.StoreID != id
 	})
 
-	count(&q.Fragile, down && cluster.EvaluateLoss(r, c.byID, nil, c.ReadAt).Answer != cluster.No)
+	count(&q.Fragile, down && cluster.EvaluateLoss(r, c.byID, nil, c.ReadAt).Safe != cluster.No)
 	count(&q.Big, r.ApproximateSizeMiB >= bigRegionMiB)
 
 	count(&q.Orphaned, slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool {
@@ -129,8 +129,8 @@ func (c *collector) countUnavailable(stores storeList, unsure bool) *cluster.Reg
 			}
 
 			v := cluster.EvaluateSuddenLoss(r, c.byID, failed, c.ReadAt)
-			if v.Answer == cluster.No ||
-				unsure && v.Answer != cluster.Yes && (failed[r.Leader.StoreID] || v.Reason.IsUnverified()) {
+			if v.Safe == cluster.No ||
+				unsure && v.Safe != cluster.Yes && (failed[r.Leader.StoreID] || v.Reason.IsUnverified()) {
 				stops.Add(r.ID)
 
 				for _, down := range r.Down {
@@ -253,7 +253,7 @@ func (c *collector) finishSurvey(ctx context.Context, q *Subjects) {
 		if sum := &q.Summaries[i]; !c.wasRead(FieldRegions) {
 			sum.Regions = s.RegionCount
 			sum.Leaders = s.LeaderCount
-			sum.SizeMiB = s.RegionSizeMiB
+			sum.RegionSizeMiB = s.RegionSizeMiB
 		}
 	}
 

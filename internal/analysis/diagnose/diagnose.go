@@ -41,7 +41,7 @@ const (
 // Report is the result of a diagnosis.
 type Report struct {
 	ReadAt    time.Time `json:"read_at"`
-	ClusterID uint64    `json:"cluster_id,omitempty"`
+	ClusterID uint64    `json:"-"`
 	PDVersion string    `json:"pd_version,omitempty"`
 
 	// Result is Problem, Unknown, Warning or OK. Headline summarizes the report in one sentence.
@@ -56,7 +56,7 @@ type Report struct {
 	Causes []finding.Finding `json:"causes"`
 
 	// Forecast is the forecast for the subject stores. It is nil if their Regions could not be read.
-	Forecast *placement.Forecast `json:"outlook,omitempty"`
+	Forecast *placement.Forecast `json:"forecast,omitempty"`
 
 	// Movement is nil when no store is being scaled in.
 	Movement *Movement `json:"movement,omitempty"`
@@ -64,11 +64,11 @@ type Report struct {
 	// Futile lists the operators that are waiting for an unresponsive store.
 	Futile []FutileOperators `json:"futile_operators,omitempty"`
 
-	// Stuck lists manual moves that restart PD's scheduling after it has stalled with nothing blocking it.
-	Stuck []Transfer `json:"stuck_moves,omitempty"`
+	// SuggestedMoves lists manual moves that restart PD's scheduling after it has stalled with nothing blocking it.
+	SuggestedMoves []Transfer `json:"suggested_moves,omitempty"`
 
-	// Rules holds the result of every cause, sorted by name.
-	Rules []CauseResult `json:"rules"`
+	// Checks holds the result of every cause, sorted by name.
+	Checks []CauseResult `json:"checks"`
 
 	// Tracks holds the progress history of each store being scaled in.
 	Tracks map[cluster.StoreID]Track `json:"-"`
@@ -133,11 +133,11 @@ func Run(ev *Evidence) *Report {
 	}
 
 	for _, c := range Catalog() {
-		r.Rules = append(r.Rules, *results[c.Name])
+		r.Checks = append(r.Checks, *results[c.Name])
 	}
 
 	if len(r.Causes) > 0 && r.Causes[0].Name == standstillName {
-		r.Stuck = a.unblockingMoves()
+		r.SuggestedMoves = a.unblockingMoves()
 	}
 
 	r.inconclusive = a.inconclusive
@@ -179,7 +179,7 @@ func (f findingBuilder) asPreflight() finding.Finding {
 func (r *Report) PreflightChecks() []finding.Finding {
 	list := slices.Clone(r.preflightFindings)
 
-	for _, j := range r.Rules {
+	for _, j := range r.Checks {
 		if j.Result == finding.OK || j.Result == note {
 			list = append(list, j.asFinding())
 		}

@@ -134,7 +134,7 @@ type Evidence struct {
 type Subjects struct {
 	Asked     []cluster.StoreID   `json:"asked"`
 	Summaries []StoreSummary      `json:"summaries"`
-	Forecast  *placement.Forecast `json:"outlook,omitempty"`
+	Forecast  *placement.Forecast `json:"forecast,omitempty"`
 
 	// TargetStores repeats Forecast.TargetStores, which the JSON of a forecast omits.
 	TargetStores []cluster.StoreID `json:"target_stores,omitempty"`
@@ -153,16 +153,16 @@ type Subjects struct {
 
 // StoreSummary describes one subject store.
 type StoreSummary struct {
-	ID      cluster.StoreID `json:"id"`
-	Address string          `json:"address"`
-	Engine  cluster.Engine  `json:"engine"`
-	State   string          `json:"state"`
-	Regions int             `json:"regions"`
-	Leaders int             `json:"leaders"`
-	SizeMiB int64           `json:"size_mib"`
+	ID            cluster.StoreID `json:"store_id"`
+	Address       string          `json:"address"`
+	Engine        cluster.Engine  `json:"engine"`
+	State         string          `json:"state"`
+	Regions       int             `json:"regions"`
+	Leaders       int             `json:"leaders"`
+	RegionSizeMiB int64           `json:"region_size_mib"`
 
-	// Silent is the time since the last heartbeat, or 0 if the store is sending heartbeats.
-	Silent time.Duration `json:"silent_ns,omitempty"`
+	// HeartbeatAge is the time since the last heartbeat, or 0 if the store is sending heartbeats.
+	HeartbeatAge time.Duration `json:"heartbeat_age_ns,omitempty"`
 }
 
 // TableInfo is the result of looking up a table ID in TiDB.

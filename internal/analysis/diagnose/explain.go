@@ -55,7 +55,7 @@ type ExplainedStore struct {
 
 // reasonTexts explain why a Region is still on a store when no cause applies.
 var reasonTexts = map[placement.Reason]string{
-	placement.NotHere:         "the Region has no peer on this store",
+	placement.NoPeer:          "the Region has no peer on this store",
 	placement.Moving:          "PD is moving the Region",
 	placement.JointState:      "PD must first complete a membership change",
 	placement.Split:           "PD must first split the Region, which crosses a rule boundary",
@@ -92,7 +92,7 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 		}
 
 		if !found {
-			found = s.Reason != placement.NotHere
+			found = s.Reason != placement.NoPeer
 			suffix = fmt.Sprintf(" on store %d: %s", id, cmp.Or(reasonTexts[s.Reason], string(s.Reason)))
 		}
 

@@ -18,7 +18,7 @@ type MovementState string
 // Values of MovementState.
 const (
 	// Stalled means that the scale-in has stalled; see [StallThreshold]. This is always a problem.
-	Stalled MovementState = "standing-still"
+	Stalled MovementState = "stalled"
 
 	// Moving means that a Region left recently.
 	Moving MovementState = "moving"
@@ -26,16 +26,16 @@ const (
 	// NoProgress means that no Region has left recently, but the scale-in does not count as stalled yet:
 	// there is no earlier history, the pause is long for the previous rate, operators are still advancing, or
 	// PD has a new leader.
-	NoProgress MovementState = "unmoved"
+	NoProgress MovementState = "no-progress"
 
 	// Started means that the scale-in just started and no Region has left yet.
-	Started MovementState = "begun"
+	Started MovementState = "started"
 
 	// Paused means that ebb has stopped the migration on request.
 	Paused MovementState = "paused"
 
-	// Emptied means that no Region is left and PD is about to set Tombstone.
-	Emptied MovementState = "emptied"
+	// Drained means that no Region is left and PD is about to set Tombstone.
+	Drained MovementState = "drained"
 )
 
 const (
@@ -70,18 +70,18 @@ type Movement struct {
 	State  MovementState     `json:"state"`
 	Stores []cluster.StoreID `json:"stores"`
 
-	// For is the time since a Region last left, or since the first sample.
-	For time.Duration `json:"for_ns"`
+	// Idle is the time since a Region last left, or since the first sample.
+	Idle time.Duration `json:"idle_ns"`
 
 	// PerSecond is the rate at which Regions left during the last minute, or since a standstill ended. It is 0
 	// unless State is Moving.
 	PerSecond float64 `json:"regions_per_second"`
 
 	// TimeLeft is the estimated remaining time, or 0 if unknown.
-	TimeLeft time.Duration `json:"left_ns"`
+	TimeLeft time.Duration `json:"time_left_ns"`
 
-	// Hold describes who paused the scale-in and until when, if State is Paused.
-	Hold string `json:"hold,omitempty"`
+	// PauseReason describes who paused the scale-in and until when, if State is Paused.
+	PauseReason string `json:"pause_reason,omitempty"`
 
 	// Unlimited is the number of Regions that are too small for the pause to stop them, if State is Paused.
 	Unlimited int `json:"unlimited_regions,omitempty"`
@@ -98,8 +98,8 @@ type Sample struct {
 
 // History is ebb's own history of a scale-in: its start time and earlier samples.
 type History struct {
-	Began  time.Time `json:"began,omitzero"`
-	Counts []Sample  `json:"counts,omitempty"`
+	StartedAt time.Time `json:"started_at,omitzero"`
+	Counts    []Sample  `json:"counts,omitempty"`
 }
 
 // Track is the recent history of a store's Region count. It is immutable; With returns an updated copy.
@@ -214,15 +214,15 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 
 	first := t.counts[0]
 	last := t.counts[len(t.counts)-1]
-	m.For = max(last.At.Sub(t.since), 0) // the first samples may come from another clock
+	m.Idle = max(last.At.Sub(t.since), 0) // the first samples may come from another clock
 
 	// A store with few Regions loses one only occasionally while other stores lose many.
 	threshold := min(max(StallThreshold, 5*limits/time.Duration(max(last.Regions, 1))), maxStallThreshold)
 
 	switch {
-	case last.Regions == 0 && m.For < StallThreshold:
-		m.State = Emptied
-	case m.For >= threshold:
+	case last.Regions == 0 && m.Idle < StallThreshold:
+		m.State = Drained
+	case m.Idle >= threshold:
 		m.State = Stalled
 	case t.moved && !t.isPaused():
 		m.State = Moving
@@ -253,7 +253,7 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 }
 
 // MayBeAdvancing reports whether the result of [Movement.WithOperators] depends on its arguments.
-func (m Movement) MayBeAdvancing() bool { return m.State == Stalled && m.For < maxStallThreshold }
+func (m Movement) MayBeAdvancing() bool { return m.State == Stalled && m.Idle < maxStallThreshold }
 
 // WithOperators returns the movement of one store, given the operators that run now, and the time of the last
 // change of the PD leader (zero if unknown). Both times are on PD's clock.
@@ -270,7 +270,7 @@ func (m Movement) WithOperators(running []cluster.Operator, elected, now time.Ti
 	}
 
 	isAdvancing := len(moves) > 0 && !slices.ContainsFunc(moves, isLate)
-	wasInterrupted := !elected.IsZero() && now.Sub(elected).Abs() < min(m.For, electionSetback)
+	wasInterrupted := !elected.IsZero() && now.Sub(elected).Abs() < min(m.Idle, electionSetback)
 
 	if m.MayBeAdvancing() && (isAdvancing || wasInterrupted) {
 		m.State = NoProgress
@@ -281,8 +281,8 @@ func (m Movement) WithOperators(running []cluster.Operator, elected, now time.Ti
 
 // Schedule is how ebb restricts the scale-in of one store. The zero value is no restriction.
 type Schedule struct {
-	// Hold is the reason why no Region may leave now; "" if they may.
-	Hold string `json:"hold,omitempty"`
+	// PauseReason is the reason why no Region may leave now; "" if they may.
+	PauseReason string `json:"pause_reason,omitempty"`
 	// IsCapped is set if ebb has lowered the remove-peer limit.
 	IsCapped bool `json:"capped,omitempty"`
 	// Rate is the cap that is in force, in Regions per minute; 0 if there is none.
@@ -294,8 +294,8 @@ type Schedule struct {
 // Under returns the movement under a schedule. work is the least time that the remaining Regions need, and
 // unlimited is the number of those to which no store limit applies.
 func (m Movement) Under(s Schedule, work time.Duration, unlimited int) Movement {
-	if s.Hold != "" && m.State != Emptied {
-		m = Movement{State: Paused, Stores: m.Stores, Hold: s.Hold, Unlimited: unlimited, TimeLeft: work.Round(time.Second)}
+	if s.PauseReason != "" && m.State != Drained {
+		m = Movement{State: Paused, Stores: m.Stores, PauseReason: s.PauseReason, Unlimited: unlimited, TimeLeft: work.Round(time.Second)}
 	}
 
 	if s.Finish != nil && m.TimeLeft > 0 {
@@ -308,7 +308,7 @@ func (m Movement) Under(s Schedule, work time.Duration, unlimited int) Movement 
 // CombineMovements combines the progress of several stores. It includes only the stores in the most significant
 // state; a stalled store takes precedence.
 func CombineMovements(moves []Movement) (all Movement) {
-	for _, state := range []MovementState{Stalled, Moving, Paused, NoProgress, Started, Emptied} {
+	for _, state := range []MovementState{Stalled, Moving, Paused, NoProgress, Started, Drained} {
 		for _, m := range moves {
 			switch {
 			case m.State != state:
@@ -318,7 +318,7 @@ func CombineMovements(moves []Movement) (all Movement) {
 				all.Stores = slices.Concat(all.Stores, m.Stores)
 				all.PerSecond += m.PerSecond
 				all.Unlimited += m.Unlimited
-				all.For = min(all.For, m.For)
+				all.Idle = min(all.Idle, m.Idle)
 				all.TimeLeft = max(all.TimeLeft, m.TimeLeft)
 
 				if m.FinishAt.After(all.FinishAt) {
@@ -331,31 +331,31 @@ func CombineMovements(moves []Movement) (all Movement) {
 	return all
 }
 
-// DescribeHold returns Hold, followed by the Regions that it does not stop.
-func (m Movement) DescribeHold() string {
+// DescribePause returns Hold, followed by the Regions that it does not stop.
+func (m Movement) DescribePause() string {
 	if m.Unlimited == 0 {
-		return m.Hold
+		return m.PauseReason
 	}
 
-	return fmt.Sprintf("%s, except for %s of at most %d MiB", m.Hold, humanize.CountWithNoun(m.Unlimited, "Region"), cluster.EmptyRegionMiB)
+	return fmt.Sprintf("%s, except for %s of at most %d MiB", m.PauseReason, humanize.CountWithNoun(m.Unlimited, "Region"), cluster.EmptyRegionMiB)
 }
 
 // String summarizes the progress in a sentence without a final period.
 func (m Movement) String() string {
 	stores := cluster.StoresText(m.Stores)
-	span := humanize.FormatDuration(m.For)
+	span := humanize.FormatDuration(m.Idle)
 	text := "the scale-in of " + stores + " has just started"
 
 	switch {
-	case m.State == Emptied:
+	case m.State == Drained:
 		return "no Region is left on " + stores + "; PD will set Tombstone within ten seconds"
 	case m.State == Paused:
-		text = "the scale-in of " + stores + " is " + m.DescribeHold()
+		text = "the scale-in of " + stores + " is " + m.DescribePause()
 	case m.State == NoProgress:
 		return "no Region has left " + stores + " for " + span
 	case m.State == Stalled:
-		if m.For < time.Hour {
-			span = fmt.Sprint(int(m.For.Minutes()), " min")
+		if m.Idle < time.Hour {
+			span = fmt.Sprint(int(m.Idle.Minutes()), " min")
 		}
 
 		return stores + inflect(len(m.Stores), " {has|have} been stalled for ") + span
@@ -421,7 +421,7 @@ func (ev *Evidence) MayBeAdvancing() bool {
 func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 	var limits time.Duration
 	if ev.Limits != nil {
-		limits = ev.Forecast.AtLeast
+		limits = ev.Forecast.MinDuration
 	}
 
 	var moves []Movement
@@ -459,7 +459,7 @@ func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) Track {
 
 	for _, op := range slices.Concat(ev.Records, ev.Running) {
 		if op.CreatedAt.IsZero() || !op.RemovesPeerFrom(id) ||
-			op.CreatedAt.Before(past.Began) {
+			op.CreatedAt.Before(past.StartedAt) {
 			continue
 		}
 
@@ -483,7 +483,7 @@ func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) Track {
 	}
 
 	seen := first.Before(ev.ReadAt)
-	t := Track{late: !seen && past.Began.IsZero()}
+	t := Track{late: !seen && past.StartedAt.IsZero()}
 
 	for _, c := range past.Counts {
 		if c.At.Before(first) {
@@ -537,7 +537,7 @@ func (ev *Evidence) hasHiddenMoves(id cluster.StoreID, moves []time.Time) bool {
 
 // buildTrackFromSamples is buildTrack for incomplete records. These prove progress, but neither a rate nor a stall.
 func (ev *Evidence) buildTrackFromSamples(past History, regions int, moves []time.Time) Track {
-	t := Track{late: past.Began.IsZero()}
+	t := Track{late: past.StartedAt.IsZero()}
 	for _, c := range past.Counts {
 		t = t.withSparseSample(c.At, c.Regions)
 	}

@@ -66,7 +66,7 @@ func TestReplacedRecordsAreNoStall(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}, Records: test.records}
 			ev.Forecast = &placement.Forecast{TargetStores: []cluster.StoreID{7}}
-			ev.Past = map[cluster.StoreID]History{4: {Began: began, Counts: append([]Sample{{began, 200}}, test.samples...)}}
+			ev.Past = map[cluster.StoreID]History{4: {StartedAt: began, Counts: append([]Sample{{began, 200}}, test.samples...)}}
 
 			track := ev.buildTrack(4, 100)
 			if got := track.Movement(4, 0).State; got != test.want {

@@ -12,7 +12,7 @@ import (
 
 const second = time.Second
 
-func scaleInJustStarted(f *fakePD) { f.past.Began = noon.Add(-7 * second) }
+func scaleInJustStarted(f *fakePD) { f.past.StartedAt = noon.Add(-7 * second) }
 
 // The headline reports progress from the first available source, then the blocking cause.
 func TestHeadline(t *testing.T) {

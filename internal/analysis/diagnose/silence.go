@@ -28,7 +28,7 @@ const firstHeartbeatTime = 15 * time.Second
 //
 // If ebb reaches no status port, it trusts PD, unless PD's leader is new or receives no heartbeats at all. A
 // preliminary answer trusts PD only about a single silent store.
-func WeighStatusPorts(snap *cluster.Snapshot, responds map[cluster.StoreID]cluster.Answer, isPreliminary bool) {
+func WeighStatusPorts(snap *cluster.Snapshot, responds map[cluster.StoreID]cluster.Ternary, isPreliminary bool) {
 	var reachesPorts, hasLiveStore bool
 
 	for _, s := range snap.Stores {

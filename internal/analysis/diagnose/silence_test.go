@@ -9,7 +9,7 @@ import (
 
 // Stores 1 and 2 are silent, and store 3 is live.
 func TestDoubtOfSilentStore(t *testing.T) {
-	type ports = map[id]cluster.Answer
+	type ports = map[id]cluster.Ternary
 
 	serving := Process{State: "active", Running: true}
 

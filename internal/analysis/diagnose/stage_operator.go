@@ -281,5 +281,5 @@ func (a *analyzer) unblockingMoves() []Transfer {
 	}
 
 	// PD exempts such a move from the store limits, which are all that holds a paused store.
-	return slices.DeleteFunc(slices.Clone(a.Free), func(t Transfer) bool { return a.Schedules[t.From].Hold != "" })
+	return slices.DeleteFunc(slices.Clone(a.Free), func(t Transfer) bool { return a.Schedules[t.From].PauseReason != "" })
 }

@@ -71,8 +71,8 @@ func (a *analyzer) hasStoreLimits() bool {
 // checkAddPeerLimit reports when the add-peer limits of the target stores determine the speed. If Regions
 // move far more slowly than the limits allow, or not at all, the limits are not the cause.
 func checkAddPeerLimit(a *analyzer) {
-	least := a.Forecast.AtLeast
-	slowest := a.Forecast.Slowest
+	least := a.Forecast.MinDuration
+	slowest := a.Forecast.LimitBottleneck
 	stores := a.stores(slowest.Stores...)
 
 	crawls := least >= StallThreshold*time.Duration(a.remaining) // less than a Region a minute
@@ -132,7 +132,7 @@ func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.
 
 // checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
 func checkRemovePeerLimit(a *analyzer) {
-	slowest := a.Forecast.Slowest
+	slowest := a.Forecast.LimitBottleneck
 	if !a.hasStoreLimits() || !slowest.Leaving || a.Schedules[cmp.Or(slowest.Stores...)].IsCapped {
 		return
 	}
@@ -150,7 +150,7 @@ func checkRemovePeerLimit(a *analyzer) {
 // checkSurplusPeers reports a remaining store whose remove-peer limit is the bottleneck, because it holds
 // peers that no placement rule requires.
 func checkSurplusPeers(a *analyzer) {
-	slowest := a.Forecast.Slowest
+	slowest := a.Forecast.LimitBottleneck
 	if !a.hasStoreLimits() || !slowest.Surplus {
 		return
 	}

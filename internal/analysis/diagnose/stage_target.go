@@ -212,20 +212,20 @@ func (a *analyzer) checkCapacity() {
 		return
 	}
 
-	stores := a.stores(o.Full.Stores...)
-	excess := o.Full.Need - o.Full.Have
-	need := humanize.FormatBytes(uint64(o.Full.Need))
+	stores := a.stores(o.SpaceBottleneck.Stores...)
+	excess := o.SpaceBottleneck.Required - o.SpaceBottleneck.Available
+	need := humanize.FormatBytes(uint64(o.SpaceBottleneck.Required))
 
 	var f *findingBuilder
 
 	switch {
-	case o.Room == cluster.No && stores != nil:
+	case o.EnoughSpace == cluster.No && stores != nil:
 		f = a.reportStores(problem, stores, describeSpace,
 			"not enough space: %[2]s can go only to %[1]s, with room for %[3]s",
-			need, humanize.FormatBytes(uint64(max(0, o.Full.Have)))).
+			need, humanize.FormatBytes(uint64(max(0, o.SpaceBottleneck.Available)))).
 			withVariant("does-not-fit")
 
-	case o.Room == cluster.Inconclusive && stores != nil:
+	case o.EnoughSpace == cluster.Inconclusive && stores != nil:
 		f = a.reportStores(warning, stores, describeSpace,
 			"space is tight: %[2]s may not fit on %[1]s",
 			need).
@@ -235,7 +235,7 @@ func (a *analyzer) checkCapacity() {
 		}
 
 	case o.Misplaced > 0:
-		stores = a.stores(o.Crowded...)
+		stores = a.stores(o.LowSpaceStores...)
 		excess = float64(o.Misplaced)
 		f = a.reportStores(warning, stores, describeSpace,
 			"%s will fill up: PD will put two replicas of %s of data in one location, "+

@@ -83,7 +83,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 // Otherwise it returns "".
 func (a *analyzer) waitForDownAdvice(h placement.BlockedRegions) string {
 	dead := a.filterByCondition(cluster.Silent, a.stores(h.Targets...))
-	if dead == nil || !h.Others {
+	if dead == nil || !h.HasFallback {
 		return ""
 	}
 

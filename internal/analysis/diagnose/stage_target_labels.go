@@ -109,7 +109,7 @@ func checkUnusedStores(a *analyzer) {
 
 	// If the target stores fill up, PD uses other stores too.
 	targets := a.stores(a.TargetStores...).withEngine(cluster.TiKV)
-	if targets == nil || a.Forecast.Room != cluster.Yes || a.Forecast.Misplaced > 0 || !a.wasRead(targetNeeds...) {
+	if targets == nil || a.Forecast.EnoughSpace != cluster.Yes || a.Forecast.Misplaced > 0 || !a.wasRead(targetNeeds...) {
 		return
 	}
 

@@ -23,7 +23,7 @@ const (
 	Problem                     // the check failed
 )
 
-var resultNames = []string{"unknown", "ok", "n/a", "note", "warning", "problem"}
+var resultNames = []string{"inconclusive", "ok", "n/a", "note", "warning", "problem"}
 
 func (r Result) String() string { return resultNames[r] }
 
@@ -40,7 +40,7 @@ type Finding struct {
 	Result Result `json:"result"`
 	// Blocked is the number of Regions that cannot leave for this reason. It is 0 if there are none or
 	// they were not counted.
-	Blocked int `json:"regions_blocked,omitempty"`
+	Blocked int `json:"blocked_regions,omitempty"`
 	// Summary is one sentence without a final period.
 	Summary string `json:"summary"`
 	// Evidence lists the facts that support the summary, each with its source.
@@ -48,7 +48,7 @@ type Finding struct {
 	Stores   []cluster.StoreID  `json:"stores,omitempty"`
 	Regions  []cluster.RegionID `json:"regions,omitempty"` // examples, at most cluster.MaxExamples
 	// Next is the remediation, if there is one. Danger describes its risks, and can be empty.
-	Next   advice.Advice `json:"next,omitzero"`
+	Next   advice.Advice `json:"remediation,omitzero"`
 	Danger string        `json:"danger,omitempty"`
 	// Risk is the value of --accept-risk that overrides a Problem or Unknown result. It is empty if the
 	// finding cannot be overridden.

@@ -226,7 +226,7 @@ func (c *Cluster) affectedNeeds() []need {
 func (n *need) total() int { return len(n.selected) + len(n.others) }
 
 // isMet reports whether enough components work without the machines.
-func (n *need) isMet() cluster.Answer {
+func (n *need) isMet() cluster.Ternary {
 	switch {
 	case n.up >= n.minimum:
 		return cluster.Yes

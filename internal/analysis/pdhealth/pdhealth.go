@@ -23,7 +23,7 @@ type MemberState string
 const (
 	Unreachable  MemberState = "Unreachable"
 	Down         MemberState = "Down"
-	NoResponse   MemberState = "No answer"
+	NoResponse   MemberState = "No response"
 	Untested     MemberState = "Not tested"
 	WriteTimeout MemberState = "Write timeout"
 	ReadOnly     MemberState = "Cannot write"
@@ -54,7 +54,7 @@ type Probe struct {
 
 // IsHealthy returns Yes for a member that has completed a write, and No for one that has failed. A timeout alone is
 // Inconclusive.
-func (p Probe) IsHealthy() cluster.Answer {
+func (p Probe) IsHealthy() cluster.Ternary {
 	switch {
 	case p.State == Up:
 		return cluster.Yes

@@ -74,10 +74,10 @@ func (f *flows) add(way flowKey, a amount) {
 // Bottleneck describes the stores that limit the amount or the speed of a migration.
 type Bottleneck struct {
 	Stores []cluster.StoreID `json:"stores"`
-	// Need is the load that only these stores can take, and Have is their capacity. For space, both are
-	// bytes. For time, Need is in Regions (a small one counts as 0.2) and Have in Regions per minute.
-	Need float64 `json:"need"`
-	Have float64 `json:"have"`
+	// Required is the load that only these stores can take, and Available is their capacity. For space, both are
+	// bytes. For time, Required is in Regions (a small one counts as 0.2) and Available in Regions per minute.
+	Required  float64 `json:"required"`
+	Available float64 `json:"available"`
 	// Regions is the unweighted number of Regions in Need.
 	Regions int `json:"regions,omitempty"`
 	// Leaving is set if Stores are source stores, whose remove-peer limit is the bottleneck.
@@ -208,13 +208,13 @@ func (alloc *allocation) findBottleneck(m *Model, list []*flow) {
 
 		if fill <= level*near && level <= alloc.nextFill(s.at)*near {
 			alloc.full = alloc.full.union(setOf(s))
-			alloc.Need += alloc.load[s.at]
-			alloc.Have += alloc.capacity[s.at]
+			alloc.Required += alloc.load[s.at]
+			alloc.Available += alloc.capacity[s.at]
 			regions += alloc.regions[s.at]
 		}
 	}
 
 	alloc.Stores = m.ids(alloc.full)
-	alloc.Need = math.Round(alloc.Need*1000) / 1000
+	alloc.Required = math.Round(alloc.Required*1000) / 1000
 	alloc.Regions = int(math.Round(regions))
 }

@@ -15,8 +15,8 @@ const (
 	// MajorityUnknown means that quorum cannot be evaluated, because this PD leader has no heartbeat from
 	// too many voters' stores or the Region is malformed.
 	MajorityUnknown Reason = "majority-unknown"
-	// NotHere means that the Region has no peer on the store.
-	NotHere Reason = "not-here"
+	// NoPeer means that the Region has no peer on the store.
+	NoPeer Reason = "no-peer"
 	// NoMajority means that too few voters are live for a membership change.
 	NoMajority Reason = "no-majority"
 	// NoLeader means that the Region has no leader in PD or the leader's store is silent, so no store executes PD's
@@ -53,7 +53,7 @@ const (
 )
 
 // IsPermanent reports whether the Region stays blocked until someone intervenes.
-func (r Reason) IsPermanent() cluster.Answer {
+func (r Reason) IsPermanent() cluster.Ternary {
 	switch r {
 	case Unknown, Undecided, LeaderUndecided, MajorityUnknown:
 		return cluster.Inconclusive
@@ -148,7 +148,7 @@ func (m *Model) Decide(r *cluster.Region, id cluster.StoreID) Decision {
 		return p.StoreID == id
 	})
 	if at < 0 {
-		return Decision{Reason: NotHere}
+		return Decision{Reason: NoPeer}
 	}
 
 	return l.decide(r, l.peers[at])
@@ -160,12 +160,12 @@ func (l *layout) decide(r *cluster.Region, p *placedPeer) Decision {
 	switch quorum := cluster.EvaluateLoss(r, l.records, nil, l.snap.ReadAt); {
 	case quorum.Reason == cluster.LossMalformed, quorum.Reason == cluster.LossUnconfirmed:
 		return Decision{Reason: MajorityUnknown}
-	case quorum.Answer == cluster.No:
+	case quorum.Safe == cluster.No:
 		return Decision{Reason: NoMajority}
 	case !r.HasLeader() || quorum.Reason == cluster.LossLeaderGone:
 		return Decision{Reason: NoLeader}
 	case quorum.Reason == cluster.LossMayHang && cluster.LeaderLive(r, l.records, l.snap.ReadAt): // PD schedules it
-	case quorum.Answer == cluster.Inconclusive:
+	case quorum.Safe == cluster.Inconclusive:
 		return Decision{Reason: MajorityUnknown}
 	}
 

@@ -151,7 +151,7 @@ func TestJudge(t *testing.T) {
 	given("an extra peer goes first", Waiting, ids{4}, learnerOn(4))
 	given("an extra peer stays while another is pending", Waiting, ids{5, 6}, learnerOn(4), secondPeerPending)
 
-	given("no peer here", NotHere, nil, votersOn(4, 2, 3))
+	given("no peer here", NoPeer, nil, votersOn(4, 2, 3))
 	given("joint state", JointState, nil, func(s *fixture) { s.region.Peers[2].Role = cluster.DemotingVoter })
 	given("a rule boundary", Split, nil, func(s *fixture) { s.Rules[0].EndKey = []byte("m") })
 	given("no leader", NoLeader, nil, func(s *fixture) { s.region.Leader = cluster.Peer{} })

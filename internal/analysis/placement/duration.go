@@ -44,13 +44,13 @@ func (s *Survey) forecastTime(o *Forecast) {
 	}
 
 	o.TargetStores = s.m.ids(targets)
-	o.AtLeast = own.duration()
-	o.Slowest = own.Bottleneck
-	o.AtBest = s.allocateTime(queue, o.Fastest).duration()
+	o.MinDuration = own.duration()
+	o.LimitBottleneck = own.Bottleneck
+	o.MaxSpeedDuration = s.allocateTime(queue, o.Fastest).duration()
 
 	o.UnknownTimeReason = s.unknownTimeReason(o, own)
 	if o.UnknownTimeReason != "" {
-		o.AtLeast = 0
+		o.MinDuration = 0
 	}
 }
 
@@ -99,13 +99,13 @@ func (s *Survey) allocateTime(queue []*flow, least float64) *allocation {
 		limit := m.snap.Limits[f.from.ID].RemovePeer
 		limited := f.asked && f.from.StateName == cluster.StateOffline && limit > 0
 
-		if limited && sum.cost*alloc.Have > alloc.Need*limit {
+		if limited && sum.cost*alloc.Available > alloc.Required*limit {
 			alloc.Bottleneck = Bottleneck{
-				Stores:  []cluster.StoreID{f.from.ID},
-				Need:    sum.cost,
-				Have:    limit,
-				Regions: int(sum.regions),
-				Leaving: true,
+				Stores:    []cluster.StoreID{f.from.ID},
+				Required:  sum.cost,
+				Available: limit,
+				Regions:   int(sum.regions),
+				Leaving:   true,
 			}
 		}
 	}
@@ -131,11 +131,11 @@ func (s *Survey) limitBySurplus(alloc *allocation, least float64) {
 		limit = max(limit, least)
 		if sum.cost/limit > max(alloc.duration(), negligible).Minutes() {
 			alloc.Bottleneck = Bottleneck{
-				Stores:  []cluster.StoreID{store.ID},
-				Need:    sum.cost,
-				Have:    limit,
-				Regions: int(math.Round(sum.regions)),
-				Surplus: true,
+				Stores:    []cluster.StoreID{store.ID},
+				Required:  sum.cost,
+				Available: limit,
+				Regions:   int(math.Round(sum.regions)),
+				Surplus:   true,
 			}
 		}
 	}
@@ -143,7 +143,7 @@ func (s *Survey) limitBySurplus(alloc *allocation, least float64) {
 
 // duration returns the time that the bottleneck needs, or 0 if no limit applies.
 func (alloc *allocation) duration() time.Duration {
-	return time.Duration(alloc.Need / cmp.Or(alloc.Have, 1) * float64(time.Minute)).Round(time.Millisecond)
+	return time.Duration(alloc.Required / cmp.Or(alloc.Available, 1) * float64(time.Minute)).Round(time.Millisecond)
 }
 
 // unknownTimeReason explains why the store limits do not predict the duration, or returns "" if they do.
@@ -171,7 +171,7 @@ func (s *Survey) unknownTimeReason(o *Forecast, schedule *allocation) string {
 	case s.unsized > many:
 		return "PD does not yet know the size of " + humanize.Plural(s.unsized, "Region")
 	case o.Misplaced > 0:
-		return cluster.StoresText(o.Crowded) + " will fill up during the migration"
+		return cluster.StoresText(o.LowSpaceStores) + " will fill up during the migration"
 	case slices.ContainsFunc(o.TargetStores, isBusy):
 		return "a target store is busy, so PD sends it no Regions"
 	case slices.ContainsFunc(o.Blocked, awaitsPeer):
@@ -179,7 +179,7 @@ func (s *Survey) unknownTimeReason(o *Forecast, schedule *allocation) string {
 	case s.twice > many:
 		return "PD may move " + humanize.Plural(s.twice, "Region") +
 			" twice, to keep the peers of several rules apart"
-	case atOnce > 0 && o.Slowest.PerMinute() > float64(60*atOnce): // each takes a second or more
+	case atOnce > 0 && o.LimitBottleneck.PerMinute() > float64(60*atOnce): // each takes a second or more
 		return "PD moves only " + humanize.Plural(atOnce, "Region") +
 			" at a time (replica-schedule-limit)"
 	case elsewhere > maxElsewhere:
@@ -213,7 +213,7 @@ func (s *Survey) dependsOnOrder(schedule *allocation) bool {
 
 // PerMinute returns the Regions per minute that the store limits allow, given the Regions' sizes.
 func (b *Bottleneck) PerMinute() float64 {
-	return float64(b.Regions) * b.Have / b.Need
+	return float64(b.Regions) * b.Available / b.Required
 }
 
 // Rate formats PerMinute, for example as "45 Regions".
@@ -227,7 +227,7 @@ func (b *Bottleneck) Rate() string {
 
 // Estimate is the time needed to drain the stores under the store limits, with an explanation.
 type Estimate struct {
-	TimeLeft time.Duration `json:"left_ns"`
+	TimeLeft time.Duration `json:"time_left_ns"`
 	Basis    string        `json:"basis"`
 }
 

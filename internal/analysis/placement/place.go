@@ -185,10 +185,10 @@ func (p *Place) Stores() []cluster.StoreID { return p.m.ids(p.best) }
 type Candidate struct {
 	Store    cluster.StoreID `json:"store_id"`
 	Address  string          `json:"address"`
-	Eligible cluster.Answer  `json:"eligible"`
-	// Fails lists the filters that reject the store. Unknown lists those that PD's data cannot decide.
-	Fails   []Filter `json:"fails,omitempty"`
-	Unknown []Filter `json:"unknown,omitempty"`
+	Eligible cluster.Ternary `json:"eligible"`
+	// RejectedBy lists the filters that reject the store. Unknown lists those that PD's data cannot decide.
+	RejectedBy []Filter `json:"rejected_by,omitempty"`
+	Unknown    []Filter `json:"unknown,omitempty"`
 }
 
 // Candidates evaluates every store that is not Tombstone, sorted by ID.
@@ -204,11 +204,11 @@ func (p *Place) Candidates() []Candidate {
 		unknown := LowSpace.when(p.m.unsure.contains(s)) | BestLocation.when(p.best.contains(s) && !better.isEmpty())
 
 		c := Candidate{
-			Store:    s.ID,
-			Address:  s.Address,
-			Eligible: cluster.Yes,
-			Fails:    fails.list(),
-			Unknown:  unknown.list(),
+			Store:      s.ID,
+			Address:    s.Address,
+			Eligible:   cluster.Yes,
+			RejectedBy: fails.list(),
+			Unknown:    unknown.list(),
 		}
 		if fails != 0 {
 			c.Eligible = cluster.No

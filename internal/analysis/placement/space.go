@@ -18,7 +18,7 @@ const nearlyFull = 0.85
 // space, then uses stores in the same location as another peer.
 func (s *Survey) forecastSpace(o *Forecast) {
 	best, crowded := s.allocateSpace(s.best)
-	o.Room, o.Full, o.mayOverflow = best, crowded.Bottleneck, best != cluster.Yes
+	o.EnoughSpace, o.SpaceBottleneck, o.mayOverflow = best, crowded.Bottleneck, best != cluster.Yes
 	o.Zones = s.m.zones(s.balance(crowded, s.best))
 
 	needsOthers := func(f *flow) bool { return f.dependsOn(storeSet{}) }
@@ -27,7 +27,7 @@ func (s *Survey) forecastSpace(o *Forecast) {
 	}
 
 	room, full := s.allocateSpace(s.anywhere)
-	o.Room, o.Full = room, full.Bottleneck
+	o.EnoughSpace, o.SpaceBottleneck = room, full.Bottleneck
 
 	if room != cluster.Yes || best == cluster.Yes {
 		return
@@ -36,7 +36,7 @@ func (s *Survey) forecastSpace(o *Forecast) {
 	// Other Regions may fill the only target stores of this flow.
 	for _, f := range s.anywhere.list {
 		if !f.to.isEmpty() && f.to.isSubsetOf(crowded.full) {
-			o.Room, o.Full = cluster.Inconclusive, crowded.Bottleneck
+			o.EnoughSpace, o.SpaceBottleneck = cluster.Inconclusive, crowded.Bottleneck
 		}
 	}
 
@@ -45,19 +45,19 @@ func (s *Survey) forecastSpace(o *Forecast) {
 	}
 
 	// The excess puts two replicas into one location.
-	o.Misplaced, o.Crowded = int64(crowded.Need-crowded.Have), crowded.Stores
+	o.Misplaced, o.LowSpaceStores = int64(crowded.Required-crowded.Available), crowded.Stores
 	regions := math.Ceil(float64(o.Misplaced) / cluster.MiB / max(s.asked.mib, 1) * s.asked.regions)
 
 	for i := range o.Exposed {
-		if e := &o.Exposed[i]; e.Of != "host" {
-			e.After.Count = max(e.After.Count, e.Today.Count+int(regions))
+		if e := &o.Exposed[i]; e.DomainKind != "host" {
+			e.After.Count = max(e.After.Count, e.Now.Count+int(regions))
 		}
 	}
 }
 
 // allocateSpace allocates the bytes of the flows and reports whether they fit before the stores are low on
 // space. It returns Inconclusive if the margin is small.
-func (s *Survey) allocateSpace(all flows) (cluster.Answer, *allocation) {
+func (s *Survey) allocateSpace(all flows) (cluster.Ternary, *allocation) {
 	tikv, tiflash := s.m.density(cluster.TiKV), s.m.density(cluster.TiFlash)
 
 	alloc := s.m.allocate(all.list, s.usableSpace, func(f *flow) float64 {
@@ -74,9 +74,9 @@ func (s *Survey) allocateSpace(all flows) (cluster.Answer, *allocation) {
 	last := 2 * s.total.mib / s.total.regions * cluster.MiB
 
 	switch {
-	case alloc.Need <= alloc.Have*nearlyFull:
+	case alloc.Required <= alloc.Available*nearlyFull:
 		return cluster.Yes, alloc
-	case alloc.Need/max(1, tikv, tiflash) > alloc.Have+last*float64(len(alloc.Stores)):
+	case alloc.Required/max(1, tikv, tiflash) > alloc.Available+last*float64(len(alloc.Stores)):
 		return cluster.No, alloc
 	}
 
@@ -142,9 +142,9 @@ type Zone struct {
 	Now    Load     `json:"now"`
 	// After is a forecast in which stores receive data in proportion to their free space. If the target stores differ
 	// in weight, it is the state after PD has balanced them.
-	After Load `json:"afterwards"`
-	// Receives is set if Regions move to its stores.
-	Receives bool `json:"receives"`
+	After Load `json:"after"`
+	// IsTarget is set if Regions move to its stores.
+	IsTarget bool `json:"is_target"`
 }
 
 func (z *Zone) weight() float64 {
@@ -245,7 +245,7 @@ func (m *Model) zones(alloc *allocation) (zones []Zone) {
 
 		if s.stays() {
 			z.After.add(s, alloc.regions[s.at], alloc.load[s.at])
-			z.Receives = z.Receives || alloc.regions[s.at] > 0
+			z.IsTarget = z.IsTarget || alloc.regions[s.at] > 0
 		}
 	}
 

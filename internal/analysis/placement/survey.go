@@ -41,22 +41,22 @@ type Survey struct {
 // Forecast is the forecast for draining the stores of a [Survey].
 type Forecast struct {
 	Regions int   `json:"regions"`
-	MiB     int64 `json:"size_mib"`
+	MiB     int64 `json:"region_size_mib"`
 	// Stopped is the reason PD moves no Regions at all, or "" if scheduling is running.
 	Stopped string `json:"-"`
 	// Blocked groups the Regions by the reason for their wait, largest group first.
-	Blocked []BlockedRegions `json:"holds"`
+	Blocked []BlockedRegions `json:"blocked"`
 	// Misdirected groups the Regions that PD can move to a store whose engine cannot hold them.
 	Misdirected []MisdirectedRegions `json:"misdirected,omitempty"`
 
-	// Room reports whether the data fits on the target stores. Full describes the limiting stores: the
+	// EnoughSpace reports whether the data fits on the target stores. SpaceBottleneck describes the limiting stores: the
 	// bytes only they can take, and the bytes available until they are low on space.
-	Room cluster.Answer `json:"room"`
-	Full Bottleneck     `json:"full"`
+	EnoughSpace     cluster.Ternary `json:"enough_space"`
+	SpaceBottleneck Bottleneck      `json:"space_bottleneck"`
 	// Misplaced is the number of bytes that will share a location with another peer of their Region
-	// because the best stores fill up first. Crowded lists those stores.
-	Misplaced int64             `json:"misplaced_bytes,omitempty"`
-	Crowded   []cluster.StoreID `json:"crowded,omitempty"`
+	// because the best stores fill up first. LowSpaceStores lists those stores.
+	Misplaced      int64             `json:"misplaced_bytes,omitempty"`
+	LowSpaceStores []cluster.StoreID `json:"low_space_stores,omitempty"`
 
 	// Zones holds the load of each zone, now and after the scale-in.
 	Zones []Zone `json:"zones,omitempty"`
@@ -65,11 +65,11 @@ type Forecast struct {
 	// Exposed counts the Regions that depend on one host or one zone.
 	Exposed []Exposure `json:"exposed"`
 
-	// AtLeast is the minimum duration under the store limits. Slowest describes the limiting stores.
-	AtLeast time.Duration `json:"at_least_ns"`
-	Slowest Bottleneck    `json:"slowest"`
-	// AtBest is the duration under the highest limits that TiKV can use.
-	AtBest time.Duration `json:"at_best_ns"`
+	// MinDuration is the minimum duration under the store limits. LimitBottleneck describes the limiting stores.
+	MinDuration     time.Duration `json:"min_duration_ns"`
+	LimitBottleneck Bottleneck    `json:"limit_bottleneck"`
+	// MaxSpeedDuration is the duration under the highest limits that TiKV can use.
+	MaxSpeedDuration time.Duration `json:"max_speed_duration_ns"`
 	// TargetGroups lists each set of stores that some Regions can go to.
 	TargetGroups []TargetGroup `json:"-"`
 	// TargetStores are the target stores. Fastest is the highest add-peer limit that a TiKV can use. Cost is
@@ -96,15 +96,15 @@ type BlockedRegions struct {
 	// If Targets is empty, more stores are needed.
 	Filter  string            `json:"filter,omitempty"`
 	Targets []cluster.StoreID `json:"targets,omitempty"`
-	// Others is set if stores in a worse location become eligible once PD stops waiting for Targets.
-	Others bool `json:"others,omitempty"`
+	// HasFallback is set if stores in a worse location become eligible once PD stops waiting for Targets.
+	HasFallback bool `json:"has_fallback,omitempty"`
 	// Awaited are the disconnected stores that the Regions wait for, if Reason is OtherPeer. It is empty if they
 	// wait only for peers on connected stores.
 	Awaited []cluster.StoreID `json:"awaited,omitempty"`
 	// Missing is the number of additional stores needed.
 	Missing int                 `json:"missing,omitempty"`
 	Regions cluster.RegionCount `json:"regions"`
-	MiB     int64               `json:"size_mib"`
+	MiB     int64               `json:"region_size_mib"`
 }
 
 // TargetGroup is the stores that PD selects from for some Regions.
@@ -115,13 +115,13 @@ type TargetGroup struct {
 // Exposure counts the Regions of the leaving stores that lose quorum if one failure domain fails, now and
 // after the scale-in.
 type Exposure struct {
-	// Of is the kind of failure domain: "host" or a location label such as "zone".
-	Of string `json:"of"`
-	// Places is the number of such domains among the remaining TiKV stores.
-	Places int                 `json:"places"`
-	Today  cluster.RegionCount `json:"today"`
+	// DomainKind is the kind of failure domain: "host" or a location label such as "zone".
+	DomainKind string `json:"domain_kind"`
+	// Domains is the number of such domains among the remaining TiKV stores.
+	Domains int                 `json:"domains"`
+	Now     cluster.RegionCount `json:"now"`
 	// After includes Regions for which the outcome depends on the store PD selects.
-	After cluster.RegionCount `json:"afterwards"`
+	After cluster.RegionCount `json:"after"`
 
 	// failures maps each store to the failure domains it belongs to.
 	failures map[cluster.StoreID][]storeSet
@@ -133,7 +133,7 @@ func (m *Model) NewSurvey() *Survey {
 	s := &Survey{m: m}
 
 	for _, level := range m.snap.Levels() {
-		if e := m.exposure(level); e.Places > 1 {
+		if e := m.exposure(level); e.Domains > 1 {
 			s.exposed = append(s.exposed, e)
 		}
 	}
@@ -165,7 +165,7 @@ func (m *Model) exposure(level cluster.Level) Exposure {
 		failures[id] = slices.Compact(sets) // a host can have several names
 	}
 
-	return Exposure{Of: level.Of, Places: len(staying), failures: failures}
+	return Exposure{DomainKind: level.Of, Domains: len(staying), failures: failures}
 }
 
 // queuedRegion is a Region awaiting evaluation of its peer on store.
@@ -225,7 +225,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 	for i := range s.exposed {
 		e := &s.exposed[i]
 		if s.m.losesQuorum(e, today, storeSet{}) {
-			e.Today.Add(r.ID)
+			e.Now.Add(r.ID)
 		}
 
 		if s.m.losesQuorum(e, after, targets) {
@@ -387,7 +387,7 @@ func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Decision) {
 
 	if f.Reason == NoTarget || f.Reason == TargetBusy {
 		h.Filter, h.Targets, h.Missing = f.Place.obstacle.String(), s.m.ids(f.Place.rejected), f.Missing
-		h.Others = f.Reason == TargetBusy && f.Place.best != f.Place.passing
+		h.HasFallback = f.Reason == TargetBusy && f.Place.best != f.Place.passing
 
 		if f.Rule != nil {
 			h.Rule = f.Rule.Name()
@@ -396,7 +396,7 @@ func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Decision) {
 
 	at := slices.IndexFunc(s.groups, func(o BlockedRegions) bool {
 		return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule &&
-			o.Filter == h.Filter && o.Missing == h.Missing && o.Others == h.Others
+			o.Filter == h.Filter && o.Missing == h.Missing && o.HasFallback == h.HasFallback
 	})
 	if at < 0 {
 		at, s.groups = len(s.groups), append(s.groups, h)

@@ -22,9 +22,9 @@ func (s *fixture) forecast(n int, leaving ...cluster.StoreID) Forecast {
 
 // Each store takes 40 GiB until it is low on space, and 500 Regions have 46.9 GiB.
 func TestRoom(t *testing.T) {
-	given := func(name string, o Forecast, want cluster.Answer, misplacedGiB int64) {
-		if o.Room != want || o.Misplaced/gib != misplacedGiB {
-			t.Errorf("%s: room %v, %d bytes misplaced, full %+v", name, o.Room, o.Misplaced, o.Full)
+	given := func(name string, o Forecast, want cluster.Ternary, misplacedGiB int64) {
+		if o.EnoughSpace != want || o.Misplaced/gib != misplacedGiB {
+			t.Errorf("%s: room %v, %d bytes misplaced, full %+v", name, o.EnoughSpace, o.Misplaced, o.SpaceBottleneck)
 		}
 	}
 
@@ -70,8 +70,8 @@ func TestRoomBesideNearlyFullStore(t *testing.T) {
 	s.region.ApproximateSizeMiB = 1
 	survey.Add(s.region, 2)
 
-	if o := survey.Forecast(); o.Room != cluster.No {
-		t.Errorf("room %v, full %+v", o.Room, o.Full)
+	if o := survey.Forecast(); o.EnoughSpace != cluster.No {
+		t.Errorf("room %v, full %+v", o.EnoughSpace, o.SpaceBottleneck)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestTime(t *testing.T) {
 		o := newFixture(zones, edits...).forecast(60, 1)
 
 		got := o.UnknownTimeReason
-		if e := EstimateOf(o.AtLeast, o.Slowest); e != nil {
+		if e := EstimateOf(o.MinDuration, o.LimitBottleneck); e != nil {
 			got = fmt.Sprint(e.TimeLeft, ", ", e.Basis)
 		}
 
@@ -180,7 +180,7 @@ func TestLackingReplicas(t *testing.T) {
 // The cases count how many of 10 Regions lose quorum if a zone fails, before and after the scale-in.
 func TestExposure(t *testing.T) {
 	given := func(name string, s *fixture, today, after int) {
-		if e := s.forecast(10, 1).Exposed[0]; e.Today.Count != today || e.After.Count != after {
+		if e := s.forecast(10, 1).Exposed[0]; e.Now.Count != today || e.After.Count != after {
 			t.Errorf("%s: %+v, want %d and %d", name, e, today, after)
 		}
 	}
@@ -211,8 +211,8 @@ func TestZones(t *testing.T) {
 	zones := newFixture("abcaad", storeInState(6, cluster.StateDown)).forecast(320, 1).Zones
 	a, b, d := zones[0], zones[1], zones[3]
 
-	if !a.Receives || a.Now.Stores != 3 || a.After.Stores != 2 || a.After.Disk != 0.55 || a.After.Regions != 1160 ||
-		b.Receives || b.After != b.Now || d.Now.Stores != 0 {
+	if !a.IsTarget || a.Now.Stores != 3 || a.After.Stores != 2 || a.After.Disk != 0.55 || a.After.Regions != 1160 ||
+		b.IsTarget || b.After != b.Now || d.Now.Stores != 0 {
 		t.Errorf("%+v", zones)
 	}
 }

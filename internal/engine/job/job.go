@@ -32,17 +32,17 @@ type Job struct {
 	// Version is the version of the stored format.
 	Version int `json:"version"`
 	// ID starts with the creation time in UTC, as in "20261226-073800-k3qa".
-	ID        string `json:"id"`
-	ClusterID uint64 `json:"cluster_id"`
+	ID      string      `json:"id"`
+	Cluster cluster.Ref `json:"cluster"`
 	// Operation is the command that created the job: scale-in, prune or force-remove.
-	Operation string `json:"operation"`
+	Operation string `json:"command"`
 	// Actor is the user who created the job, as user@host.
 	Actor string `json:"actor"`
 	// Reason is the value of --reason.
-	Reason  string    `json:"reason,omitempty"`
-	Created time.Time `json:"created"`
-	Spec    Spec      `json:"spec"`
-	Status  Status    `json:"status"`
+	Reason    string    `json:"reason,omitempty"`
+	CreatedAt time.Time `json:"created_at"`
+	Spec      Spec      `json:"spec"`
+	Status    Status    `json:"status"`
 }
 
 // formatVersion is the Version of the jobs that this program writes and reads.
@@ -55,10 +55,10 @@ func New(clusterID uint64, operation, actor string, now time.Time) *Job {
 	return &Job{
 		Version:   formatVersion,
 		ID:        now.Format(idTimeLayout) + "-" + strings.ToLower(rand.Text()[:4]),
-		ClusterID: clusterID,
+		Cluster:   cluster.Ref{ID: clusterID},
 		Operation: operation,
 		Actor:     actor,
-		Created:   now,
+		CreatedAt: now,
 	}
 }
 
@@ -77,7 +77,7 @@ type Spec struct {
 	EvictLeader bool  `json:"evict_leader,omitempty"`
 	Speed       Speed `json:"speed,omitempty"`
 	// To lists the target stores. If it is empty, PD chooses them.
-	To []cluster.StoreID `json:"to,omitempty"`
+	To []cluster.StoreID `json:"targets,omitempty"`
 	// Cleanup is later or never. It is omitted for now.
 	Cleanup Cleanup `json:"cleanup,omitempty"`
 }

@@ -18,7 +18,7 @@ type Approvals struct {
 }
 
 func (a Approvals) path(j *Job) string {
-	return filepath.Join(a.Dir, fmt.Sprintf("%d-%s.json", j.ClusterID, j.ID))
+	return filepath.Join(a.Dir, fmt.Sprintf("%d-%s.json", j.Cluster.ID, j.ID))
 }
 
 // Save records the approval of a job.

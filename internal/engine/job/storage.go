@@ -184,8 +184,8 @@ func (s Storage) decode(key string, value []byte) (*Job, error) {
 		return nil, fmt.Errorf("job format %d, but this ebb reads format %d", j.Version, formatVersion)
 	case key != keyPrefix+j.ID:
 		return nil, state.ErrKeyMismatch
-	case j.ClusterID != s.ClusterID:
-		return nil, fmt.Errorf("the job is for cluster %d", j.ClusterID)
+	case j.Cluster.ID != s.ClusterID:
+		return nil, fmt.Errorf("the job is for cluster %d", j.Cluster.ID)
 	}
 
 	for i := range j.Spec.Stores {

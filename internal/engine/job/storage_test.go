@@ -116,7 +116,7 @@ func TestCreateDoesNotOverwrite(t *testing.T) {
 func TestInvalidJobIsNotReturned(t *testing.T) {
 	for name, edit := range map[string]func(*job.Job){
 		"later format":        func(j *job.Job) { j.Version++ },
-		"other cluster":       func(j *job.Job) { j.ClusterID++ },
+		"other cluster":       func(j *job.Job) { j.Cluster.ID++ },
 		"other key":           func(j *job.Job) { j.ID += "x" },
 		"operation":           func(j *job.Job) { j.Operation = "$(id)" },
 		"risk":                func(j *job.Job) { j.Spec.AcceptedRisks = []string{"--yes"} },

@@ -319,7 +319,7 @@ func (w *world) isLocked() bool { return w.pd.Value(state.ClusterLock) != nil }
 
 // lockAsOther lets another process hold the lock of the cluster.
 func (w *world) lockAsOther() {
-	w.pd.Put(state.ClusterLock, []byte(`{"verb":"prune","actor":"bob@ops","pid":2,"machine":"other"}`))
+	w.pd.Put(state.ClusterLock, []byte(`{"command":"prune","actor":"bob@ops","pid":2,"machine":"other"}`))
 }
 
 func (w *world) must(err error) {

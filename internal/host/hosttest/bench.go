@@ -259,7 +259,7 @@ func (b *Bench) NodesOf(ids ...cluster.StoreID) (nodes []topology.Node) {
 // Outcomes of [Bench.Execute].
 const (
 	Refused      = "refused"
-	Inconclusive = "cannot tell"
+	Inconclusive = "inconclusive"
 	Stopped      = "stopped"
 	Done         = "done"
 )

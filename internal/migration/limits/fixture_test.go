@@ -120,7 +120,7 @@ func (w *world) start(id string, options ...func(*limits.Config)) *process {
 	w.Cleanup(func() { client.Close() })
 
 	pd, running := &hookedPD{Client: client}, state.Prefix+"running/"+id
-	w.pd.Put(running, []byte(`{"verb":"scale-in","actor":"bob@ops","pid":2,"machine":"other"}`))
+	w.pd.Put(running, []byte(`{"command":"scale-in","actor":"bob@ops","pid":2,"machine":"other"}`))
 
 	config := limits.Config{
 		PD: pd, Keys: client.Keys(),

@@ -250,9 +250,9 @@ func (r *Record) putWritten(w Written) {
 // IsHeld reports whether no Region may leave at a time.
 func (s Settings) IsHeld(now time.Time) bool { return s.Pause != nil || !s.Window.IsOpen(now) }
 
-// DescribeHold returns the reason for [Settings.IsHeld], as in "paused by alice@ops until Mon 2026-03-02 18:00".
+// DescribePause returns the reason for [Settings.IsHeld], as in "paused by alice@ops until Mon 2026-03-02 18:00".
 // It returns "" if Regions may leave.
-func (s Settings) DescribeHold(now time.Time) string {
+func (s Settings) DescribePause(now time.Time) string {
 	switch {
 	case s.Pause != nil && s.Pause.Reason != "":
 		return fmt.Sprintf("paused by %s until %s (%s)", s.Pause.Actor, FormatTime(s.Pause.Until, now), s.Pause.Reason)

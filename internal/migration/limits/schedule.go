@@ -15,7 +15,7 @@ func (s *State) Schedules() map[cluster.StoreID]diagnose.Schedule {
 
 	for _, w := range s.inForce {
 		if w.Type == cluster.RemovePeer && w.IsLowered() && w.Cause != Cordoned {
-			schedules[w.Store] = diagnose.Schedule{Hold: s.DescribeStop(w.Store), IsCapped: true, Rate: s.Settings[w.Store].Rate}
+			schedules[w.Store] = diagnose.Schedule{PauseReason: s.DescribeStop(w.Store), IsCapped: true, Rate: s.Settings[w.Store].Rate}
 		}
 	}
 
@@ -39,7 +39,7 @@ func (s *State) DescribeStop(id cluster.StoreID) string {
 	case !s.IsStopped(id):
 		return ""
 	case settings.IsHeld(s.Now):
-		return settings.DescribeHold(s.Now)
+		return settings.DescribePause(s.Now)
 	}
 
 	return "paused by a limit that ebb has not restored yet"

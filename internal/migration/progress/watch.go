@@ -27,10 +27,10 @@ const (
 	// PhaseEarlyTombstone means that the store is Tombstone or unknown to PD although Regions still have a
 	// peer on it. PD 9.0-beta.2 and master decide by Region size, which is 0 after a restart.
 	PhaseEarlyTombstone Phase = "Tombstone with Regions"
-	// PhaseCameBack means that the store is Up again because the scale-in was cancelled.
-	PhaseCameBack Phase = "Up"
-	// PhaseGone means that PD no longer has a record of the store.
-	PhaseGone Phase = "not in PD"
+	// PhaseUpAgain means that the store is Up again because the scale-in was cancelled.
+	PhaseUpAgain Phase = "Up"
+	// PhaseNotInPD means that PD no longer has a record of the store.
+	PhaseNotInPD Phase = "not in PD"
 	// PhaseRemoved means that the command has also removed the store from the topology.
 	PhaseRemoved Phase = "Removed"
 )
@@ -56,7 +56,7 @@ const (
 	EventStalled  = "stalled"  // Regions have stopped leaving the store
 	EventMoving   = "moving"   // Regions are leaving the store again
 
-	EventCameBack       = "came-back"              // the store has reached PhaseCameBack
+	EventUpAgain        = "up-again"               // the store has reached PhaseUpAgain
 	EventEarlyTombstone = "tombstone-with-regions" // the store has reached PhaseEarlyTombstone
 )
 
@@ -91,8 +91,8 @@ type StoreWatch struct {
 	// watch.
 	InitialRegions int               `json:"initial_regions"`
 	Movement       diagnose.Movement `json:"movement"`
-	// Stuck is the number of Regions that cannot leave without intervention, or nil if unknown.
-	Stuck *int `json:"stuck,omitempty"`
+	// Blocked is the number of Regions that cannot leave without intervention, or nil if unknown.
+	Blocked *int `json:"blocked_regions,omitempty"`
 
 	// Remaining describes the Regions that are left in PhaseEarlyTombstone.
 	Remaining cluster.EarlyTombstone `json:"-"`
@@ -192,7 +192,7 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 				err = finishErr
 			}
 		case store.State == cluster.Up:
-			s.Phase = PhaseCameBack
+			s.Phase = PhaseUpAgain
 		default:
 			s.measure(w.Report, w.Schedules[s.ID], now, !before.seen)
 
@@ -209,9 +209,9 @@ func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster
 		switch {
 		case s.Phase.IsFinal():
 			continue
-		case s.Movement.Hold != before.Movement.Hold && s.Movement.Hold != "":
-			events = append(events, Event{Type: EventPaused, At: now, Store: s, Text: "is " + s.Movement.DescribeHold()})
-		case s.Movement.Hold != before.Movement.Hold:
+		case s.Movement.PauseReason != before.Movement.PauseReason && s.Movement.PauseReason != "":
+			events = append(events, Event{Type: EventPaused, At: now, Store: s, Text: "is " + s.Movement.DescribePause()})
+		case s.Movement.PauseReason != before.Movement.PauseReason:
 			events = append(events, Event{Type: EventResumed, At: now, Store: s, Text: "is no longer paused"})
 		case s.IsStalled() && !before.IsStalled():
 			text := "is stalled with " + humanize.Plural(s.Regions, "Region")
@@ -248,7 +248,7 @@ func (s *StoreWatch) isStale(store *cluster.Store, now time.Time) bool {
 // finish sets the final phase of a store that is Tombstone or unknown to PD, depending on whether Regions
 // still have a peer on it.
 func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cluster.Snapshot) (err error) {
-	s.Movement, s.Stuck = diagnose.Movement{}, nil
+	s.Movement, s.Blocked = diagnose.Movement{}, nil
 
 	regions := pd.RegionsOfStore(ctx, s.ID)
 
@@ -263,7 +263,7 @@ func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cl
 	case s.Regions > 0:
 		s.Phase = PhaseEarlyTombstone
 	case s.State == "":
-		s.Phase = PhaseGone
+		s.Phase = PhaseNotInPD
 	default:
 		s.Phase = PhaseTombstone
 	}
@@ -282,13 +282,13 @@ func (s *StoreWatch) measure(r *diagnose.Report, schedule diagnose.Schedule, now
 	}
 
 	if r != s.report && r.Forecast != nil {
-		s.report, s.Stuck = r, new(r.Forecast.CountBlocked(s.ID))
-		s.perRegion = r.Forecast.AtLeast / time.Duration(max(s.Regions, 1))
+		s.report, s.Blocked = r, new(r.Forecast.CountBlocked(s.ID))
+		s.perRegion = r.Forecast.MinDuration / time.Duration(max(s.Regions, 1))
 		s.unlimited = r.Forecast.CountUnlimited(s.ID)
 		s.limited = max(s.Regions-s.unlimited, 0)
 	}
 
-	if schedule.Hold != "" { // the time of a pause must not count as a stall afterwards
+	if schedule.PauseReason != "" { // the time of a pause must not count as a stall afterwards
 		s.track = diagnose.Track{}
 	}
 
@@ -305,13 +305,13 @@ func (s *StoreWatch) describeTransition(before *StoreWatch) (kind, text string) 
 	switch {
 	case s.Phase == PhaseTombstone:
 		return "tombstone", "is Tombstone, and no Region has a peer on it"
-	case s.Phase == PhaseGone:
-		return "gone", "was removed from PD, and no Region has a peer on it"
+	case s.Phase == PhaseNotInPD:
+		return "not-in-pd", "was removed from PD, and no Region has a peer on it"
 	case s.Phase == PhaseEarlyTombstone:
 		state := cmp.Or(s.State, "unknown to PD")
 		return EventEarlyTombstone, "is " + state + ", but still has peers of " + humanize.Plural(s.Regions, "Region")
-	case s.Phase == PhaseCameBack:
-		return EventCameBack, "is " + s.State + " again"
+	case s.Phase == PhaseUpAgain:
+		return EventUpAgain, "is " + s.State + " again"
 	case !before.seen:
 		return "watching", ""
 	case s.NoHeartbeat && !before.NoHeartbeat:

@@ -88,12 +88,12 @@ func TestWatchEstimatesTimeLeft(t *testing.T) {
 		{"the rest waits for one store", 30, 5, limits, limits * 180 / 300, diagnose.Moving},
 		{"no limits", 30, 2, 0, 90 * time.Second, diagnose.Moving},
 		{"it grows", -10, 5, 0, 0, diagnose.Started},
-		{"the last has left", 100, 4, limits, 0, diagnose.Emptied},
+		{"the last has left", 100, 4, limits, 0, diagnose.Drained},
 		{"standing still", 0, 7, limits, 0, diagnose.Stalled},
 	} {
 		w := Watch{
 			Stores: []StoreWatch{{ID: 4, Phase: PhaseLeaving}},
-			Report: &diagnose.Report{Forecast: &placement.Forecast{AtLeast: tt.limits}},
+			Report: &diagnose.Report{Forecast: &placement.Forecast{MinDuration: tt.limits}},
 		}
 
 		for i := range tt.readings {

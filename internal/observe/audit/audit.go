@@ -65,7 +65,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	}
 
 	for _, s := range storeHistories(sess.Snap, operations, undoRecords, hosts) {
-		if s.IsUnfinished() || !s.Started.Before(since) || !s.Ended.Before(since) {
+		if s.IsUnfinished() || !s.StartedAt.Before(since) || !s.EndedAt.Before(since) {
 			history.Stores = append(history.Stores, s)
 		}
 
@@ -81,7 +81,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	}
 
 	history.Operations = slices.DeleteFunc(history.Operations, func(o state.Operation) bool {
-		return o.Started.Before(since) && o.Ended.Before(since) && o.Result != state.Running
+		return o.StartedAt.Before(since) && o.EndedAt.Before(since) && o.Result != state.Running
 	})
 
 	history.Jobs = slices.DeleteFunc(jobs, func(j jobview.JobView) bool {
@@ -95,9 +95,9 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 // AddScaleIns adds the sampled scale-ins that were last seen at or after since. snap is nil if PD was not read.
 func (h *History) AddScaleIns(scaleIns []*report.ScaleIn, snap *cluster.Snapshot, since time.Time) {
 	for _, s := range scaleIns {
-		if snap != nil && s.Outcome == report.ScalingIn {
+		if snap != nil && s.Result == report.ScalingIn {
 			if now := snap.Store(s.StoreID); now == nil || !now.Leaving() {
-				s.Outcome = report.Unseen
+				s.Result = report.Unseen
 			}
 		}
 
@@ -117,12 +117,12 @@ type StoreHistory struct {
 	state.StoreRef
 	// State is Offline, Tombstone, "not clean", "Removed", "abandoned", "Up" or "not in PD".
 	State string `json:"state"`
-	// Started and StartedBy are omitted if another tool started the scale-in.
-	Started   time.Time `json:"started,omitzero"`
+	// StartedAt and StartedBy are omitted if another tool started the scale-in.
+	StartedAt time.Time `json:"started_at,omitzero"`
 	StartedBy string    `json:"started_by,omitempty"`
-	// Ended and EndedBy record when and by whom the host was cleaned or declared destroyed, or the
+	// EndedAt and EndedBy record when and by whom the host was cleaned or declared destroyed, or the
 	// scale-in was cancelled.
-	Ended   time.Time `json:"ended,omitzero"`
+	EndedAt time.Time `json:"ended_at,omitzero"`
 	EndedBy string    `json:"ended_by,omitempty"`
 	// ReplacedBy is the store that now has the address of this Tombstone store, or 0. The directories in the
 	// topology then belong to the new store, so there is nothing to prune.
@@ -158,18 +158,18 @@ func storeHistories(
 			case o.Command == change.OpCancelOffline && up:
 				first := scaleIns[ref.ID]
 				byID[ref.ID] = &StoreHistory{
-					StoreRef: ref, Started: first.Started, StartedBy: first.Actor, Ended: o.Started, EndedBy: o.Actor,
+					StoreRef: ref, StartedAt: first.StartedAt, StartedBy: first.Actor, EndedAt: o.StartedAt, EndedBy: o.Actor,
 				}
 
 			case o.Command == change.OpForceRemove && !up && byID[ref.ID] == nil:
-				byID[ref.ID] = &StoreHistory{StoreRef: ref, Started: o.Started, StartedBy: o.Actor}
+				byID[ref.ID] = &StoreHistory{StoreRef: ref, StartedAt: o.StartedAt, StartedBy: o.Actor}
 			}
 		}
 	}
 
 	for id, undo := range undoRecords {
 		s := ensure(id, undo.Address)
-		*s = StoreHistory{StoreRef: s.StoreRef, Started: undo.Since, StartedBy: undo.Actor}
+		*s = StoreHistory{StoreRef: s.StoreRef, StartedAt: undo.Since, StartedBy: undo.Actor}
 	}
 
 	for _, s := range snap.Stores {
@@ -209,10 +209,10 @@ func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 		s.State = cluster.StateOffline
 
 	case host.Clean && (now == nil || hosts.IsClean(now)):
-		s.State, s.Ended, s.EndedBy = "Removed", host.Since, host.Actor
+		s.State, s.EndedAt, s.EndedBy = "Removed", host.Since, host.Actor
 
 	case host.Abandoned:
-		s.State, s.Ended, s.EndedBy = "abandoned", host.Since, host.Actor
+		s.State, s.EndedAt, s.EndedBy = "abandoned", host.Since, host.Actor
 
 	case host.ID != 0:
 		s.State = StateNotClean

@@ -20,10 +20,16 @@ import (
 
 // Report describes all nodes of a cluster. It is printed by ebb display.
 type Report struct {
-	SchemaVersion int     `json:"schema_version"`
-	Type          string  `json:"type"` // "display"
-	Cluster       Cluster `json:"cluster"`
-	Nodes         []Node  `json:"nodes"`
+	SchemaVersion int         `json:"schema_version"`
+	Type          string      `json:"type"` // "display"
+	Cluster       cluster.Ref `json:"cluster,omitzero"`
+	// TopologyVersion is the version of TiDB in tiup's metadata.
+	TopologyVersion string `json:"topology_version,omitempty"`
+	PDVersion       string `json:"pd_version,omitempty"`
+	PDLeader        string `json:"pd_leader,omitempty"`
+	// ReadAt is nil if PD could not be read.
+	ReadAt *time.Time `json:"read_at"`
+	Nodes  []Node     `json:"nodes"`
 
 	// Zones summarizes the live stores by zone, including the forecast for running scale-ins.
 	Zones []placement.Zone `json:"zones,omitempty"`
@@ -38,16 +44,6 @@ type Report struct {
 	Jobs []jobview.JobView `json:"jobs,omitzero"`
 	// Limits reports whether the store limits that ebb has lowered are in force.
 	Limits []limits.Status `json:"limits,omitempty"`
-}
-
-// Cluster identifies the cluster of a Report.
-type Cluster struct {
-	Name      string     `json:"name,omitempty"`
-	ID        uint64     `json:"id,omitempty"`
-	Version   string     `json:"version,omitempty"`
-	PDVersion string     `json:"pd_version,omitempty"`
-	PDLeader  string     `json:"pd_leader,omitempty"`
-	ReadAt    *time.Time `json:"read_at"`
 }
 
 // Node is a component in the topology, a store in PD, or both.
@@ -76,7 +72,7 @@ type Node struct {
 
 // StoreInfo is PD's record of the store of a node.
 type StoreInfo struct {
-	ID             cluster.StoreID `json:"id"`
+	ID             cluster.StoreID `json:"store_id"`
 	Address        string          `json:"address"`
 	State          string          `json:"state"`
 	NodeState      string          `json:"node_state,omitempty"`
@@ -89,7 +85,7 @@ type StoreInfo struct {
 	Version        string          `json:"version,omitempty"`
 	Labels         []cluster.Label `json:"labels,omitempty"`
 	Zone           string          `json:"zone,omitempty"` // derived from the location labels
-	HeartbeatAge   *float64        `json:"heartbeat_age_seconds"`
+	HeartbeatAge   *time.Duration  `json:"heartbeat_age_ns"`
 
 	// Live is false if the store is Tombstone or has sent no heartbeat for 20 s. State does not show this
 	// for a store that is being scaled in.
@@ -102,9 +98,9 @@ type StoreInfo struct {
 type Progress struct {
 	// Fraction is the share of Regions moved, from 0 to 1. It is null if the initial count is unknown or
 	// nothing has moved.
-	Fraction         *float64 `json:"fraction"`
-	RegionsPerSecond *float64 `json:"regions_per_second"`
-	ETASeconds       *float64 `json:"eta_seconds"`
+	Fraction         *float64       `json:"fraction"`
+	RegionsPerSecond *float64       `json:"regions_per_second"`
+	TimeLeft         *time.Duration `json:"time_left_ns"`
 }
 
 // NewReport builds the report. Nodes are sorted by role, host and port, as in tiup. Stores that are not in
@@ -113,13 +109,13 @@ func NewReport(inv *Inventory) *Report {
 	r := &Report{
 		SchemaVersion: cluster.SchemaVersion,
 		Type:          "display",
-		Cluster:       Cluster{Name: inv.Cluster},
+		Cluster:       cluster.Ref{Name: inv.Cluster},
 		Nodes:         lists.Map(inv.Match.Nodes, inv.newNode),
 		Jobs:          slices.Clone(inv.Jobs),
 	}
 
 	if t := inv.Topology; t != nil {
-		r.Cluster.Version = t.Version
+		r.TopologyVersion = t.Version
 
 		for _, in := range t.Instances {
 			if !in.Role.IsStore() {
@@ -142,12 +138,12 @@ func NewReport(inv *Inventory) *Report {
 		return r
 	}
 
-	r.Cluster.PDVersion = snap.PDVersion
-	r.Cluster.ReadAt = &snap.ReadAt
+	r.PDVersion = snap.PDVersion
+	r.ReadAt = &snap.ReadAt
 
 	if snap.Members != nil {
 		r.Cluster.ID = snap.Members.ClusterID
-		r.Cluster.PDLeader = snap.Members.Leader.Name
+		r.PDLeader = snap.Members.Leader.Name
 	}
 
 	r.Zones = placement.Zones(snap)
@@ -292,7 +288,7 @@ func (inv *Inventory) newStoreInfo(s *cluster.Store) *StoreInfo {
 	}
 
 	if age, ok := s.HeartbeatAge(snap.ReadAt); ok {
-		info.HeartbeatAge = new(age.Seconds())
+		info.HeartbeatAge = &age
 	}
 
 	if limit, ok := snap.Limits[s.ID]; ok {
@@ -304,7 +300,7 @@ func (inv *Inventory) newStoreInfo(s *cluster.Store) *StoreInfo {
 			info.Progress = &Progress{
 				Fraction:         positiveOrNil(progress.MovedShare(&w)),
 				RegionsPerSecond: positiveOrNil(w.Movement.PerSecond),
-				ETASeconds:       positiveOrNil(w.Movement.TimeLeft.Seconds()),
+				TimeLeft:         positiveOrNil(w.Movement.TimeLeft),
 			}
 		}
 	}
@@ -313,7 +309,7 @@ func (inv *Inventory) newStoreInfo(s *cluster.Store) *StoreInfo {
 }
 
 // positiveOrNil returns nil for a value that has not been measured yet.
-func positiveOrNil(figure float64) *float64 {
+func positiveOrNil[T float64 | time.Duration](figure T) *T {
 	if figure <= 0 {
 		return nil
 	}

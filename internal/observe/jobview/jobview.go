@@ -104,7 +104,7 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 		Operation:    one.Operation,
 		Actor:        one.Actor,
 		Reason:       one.Reason,
-		Created:      one.Created,
+		Created:      one.CreatedAt,
 		Spec:         one.Spec,
 		State:        Interrupted,
 		AwaitsResume: jobs.AwaitsResume,
@@ -196,7 +196,7 @@ func (s *StoreView) describeLimit(own *limits.State) {
 	}
 
 	if s.Phase == job.Pending {
-		s.WaitingFor = cmp.Or(s.Throttle.DescribeHold(own.Now), s.WaitingFor)
+		s.WaitingFor = cmp.Or(s.Throttle.DescribePause(own.Now), s.WaitingFor)
 	} else {
 		s.WaitingFor = cmp.Or(own.DescribeStop(s.ID), s.WaitingFor)
 	}

@@ -48,8 +48,8 @@ const (
 
 // StallCause is a reason why the Regions of a store do not move.
 type StallCause struct {
-	Name     string `json:"name"`
-	Sentence string `json:"sentence,omitempty"`
+	Name    string `json:"name"`
+	Summary string `json:"summary,omitempty"`
 }
 
 func fileOf(dir string, day time.Time) string {
@@ -120,14 +120,14 @@ type ScaleIn struct {
 	StoreID cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`
 	Node    string          `json:"node,omitempty"`
-	// Outcome describes how the scale-in ended. It is "Offline" if the scale-in is still running, and
+	// Result describes how the scale-in ended. It is "Offline" if the scale-in is still running, and
 	// "last seen Offline" if the outcome is unknown.
-	Outcome string    `json:"outcome"`
-	Started time.Time `json:"started"`
+	Result    string    `json:"result"`
+	StartedAt time.Time `json:"started_at"`
 	// LastSeen is the end time of the scale-in, or the time of its last sample.
-	LastSeen time.Time     `json:"last_seen"`
-	Stalls   []*Stall      `json:"stalls"`
-	Points   []Measurement `json:"points"`
+	LastSeen     time.Time     `json:"last_seen"`
+	Stalls       []*Stall      `json:"stalls"`
+	Measurements []Measurement `json:"measurements"`
 
 	due, moved time.Time // when the next sample has to be there; when a Region moved last
 	regions    int       // at the last sample
@@ -144,7 +144,7 @@ type Stall struct {
 
 // Moved is the number of Regions that were moved off the store while ebb was watching.
 func (s *ScaleIn) Moved() int {
-	return max(s.Points[0].Regions-s.regions, 0)
+	return max(s.Measurements[0].Regions-s.regions, 0)
 }
 
 // ScaleIns returns the scale-ins of some samples, in the order of their beginning. A store can have several.
@@ -154,12 +154,12 @@ func ScaleIns(samples []Sample, now time.Time) (all []*ScaleIn) {
 	for _, sample := range samples {
 		// A store that has gained Regions while ebb was not watching was Up meanwhile.
 		s := latest[sample.StoreID]
-		if s == nil || s.Outcome != ScalingIn || sample.Time.After(s.due) && sample.Regions > s.regions {
+		if s == nil || s.Result != ScalingIn || sample.Time.After(s.due) && sample.Regions > s.regions {
 			if sample.Phase != ScalingIn {
 				continue // watched again after its end
 			}
 
-			s = &ScaleIn{StoreID: sample.StoreID, Address: sample.Address, Started: sample.Time}
+			s = &ScaleIn{StoreID: sample.StoreID, Address: sample.Address, StartedAt: sample.Time}
 			latest[s.StoreID], all = s, append(all, s)
 		}
 
@@ -167,8 +167,8 @@ func ScaleIns(samples []Sample, now time.Time) (all []*ScaleIn) {
 	}
 
 	for _, s := range all {
-		if s.Outcome == ScalingIn && now.After(s.due) {
-			s.Outcome = Unseen
+		if s.Result == ScalingIn && now.After(s.due) {
+			s.Result = Unseen
 		}
 	}
 
@@ -190,9 +190,9 @@ func (s *ScaleIn) add(sample Sample) {
 		s.stall.To, s.stall.Causes = sample.Time, append(s.stall.Causes, sample.Causes...)
 	}
 
-	sample.Gap = unwatched && s.Points != nil
-	s.Points = append(s.Points, sample.Measurement)
-	s.Outcome, s.LastSeen, s.regions = sample.Phase, sample.Time, sample.Regions
+	sample.Gap = unwatched && s.Measurements != nil
+	s.Measurements = append(s.Measurements, sample.Measurement)
+	s.Result, s.LastSeen, s.regions = sample.Phase, sample.Time, sample.Regions
 	s.Node = cmp.Or(sample.Node, s.Node)
 
 	// A sample can be late, because PD or this machine is busy.

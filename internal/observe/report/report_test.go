@@ -41,12 +41,12 @@ func TestScaleIns(t *testing.T) {
 		got := ""
 
 		for _, s := range ScaleIns(samples, startTime.Add(1000*time.Second)) {
-			got += fmt.Sprintf("%s %s %d", s.Outcome, s.LastSeen.Sub(s.Started), s.Moved())
+			got += fmt.Sprintf("%s %s %d", s.Result, s.LastSeen.Sub(s.StartedAt), s.Moved())
 			for _, stall := range s.Stalls {
 				got += fmt.Sprint(" stall ", stall.To.Sub(stall.From))
 			}
 
-			if s.Points[len(s.Points)-1].Gap {
+			if s.Measurements[len(s.Measurements)-1].Gap {
 				got += " gap"
 			}
 

@@ -91,7 +91,7 @@ func (s *Sampler) ObserveLatency(stores []cluster.Store, at time.Time) {
 // ObserveDiagnosis keeps the likeliest causes of a stall for the store's next sample.
 func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
 	for _, c := range diagnose.TopBlockingCauses(found) {
-		s.causes[id] = append(s.causes[id], report.StallCause{Name: c.Name, Sentence: c.Summary})
+		s.causes[id] = append(s.causes[id], report.StallCause{Name: c.Name, Summary: c.Summary})
 	}
 }
 
@@ -107,8 +107,8 @@ func History(
 	for _, id := range ids {
 		if undo, ok := begun[id]; ok {
 			past[id] = diagnose.History{
-				Began:  undo.Since,
-				Counts: []diagnose.Sample{{At: undo.Since, Regions: undo.Regions}},
+				StartedAt: undo.Since,
+				Counts:    []diagnose.Sample{{At: undo.Since, Regions: undo.Regions}},
 			}
 		}
 	}
@@ -123,7 +123,7 @@ func History(
 		case s.Phase != report.ScalingIn:
 			p.Counts = nil // what comes next is another scale-in
 
-		case at.After(p.Began):
+		case at.After(p.StartedAt):
 			p.Counts = append(p.Counts, diagnose.Sample{At: at, Regions: s.Regions})
 		}
 

@@ -169,7 +169,7 @@ func findStopper(id cluster.StoreID, at time.Time, history []state.Operation) (w
 		stops := o.Command == change.OpFence ||
 			o.Command == change.OpForceRemove
 
-		after := at.Sub(o.Started)
+		after := at.Sub(o.StartedAt)
 
 		for _, s := range o.Stores {
 			if stops && s.ID == id && after > -time.Second && after < maxStopDuration {

@@ -30,7 +30,7 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 	testing, stop := context.WithTimeout(ctx, 2*timeout+time.Second)
 	defer stop()
 
-	advances := make(chan cluster.Answer, 1)
+	advances := make(chan cluster.Ternary, 1)
 	go func() { advances <- awaitClockAdvance(testing, sess.PD, timeout) }()
 
 	h := &pdhealth.Health{Cluster: sess.Flags}
@@ -117,7 +117,7 @@ func adviseOnDestroyedMembers(ctx context.Context, sess *session.Session, h *pdh
 
 // awaitClockAdvance reports whether PD saves a newer timestamp before ctx ends. It returns No only if two reads that
 // are at least minSpan apart have succeeded.
-func awaitClockAdvance(ctx context.Context, pd *pdclient.Client, minSpan time.Duration) cluster.Answer {
+func awaitClockAdvance(ctx context.Context, pd *pdclient.Client, minSpan time.Duration) cluster.Ternary {
 	var first, firstReadAt time.Time
 
 	answer := cluster.Inconclusive

@@ -217,7 +217,7 @@ func (c *canceller) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		ids := lists.Where(ids, func(id cluster.StoreID) bool { return len(c.late.WithID(id)) == 0 })
 
 		p.Advance(job.Cancelled, p.Stores) // reportLate corrects the outcome of the others
-		sampling.SampleStores(&sess.Env, string(progress.PhaseCameBack), sess.Snap, ids)
+		sampling.SampleStores(&sess.Env, string(progress.PhaseUpAgain), sess.Snap, ids)
 
 		isComplete := c.unstored == nil && sess.Snap.Unread[cluster.FieldEvictLeader] == nil
 		if plan.PendingSteps() == 0 || !isComplete {

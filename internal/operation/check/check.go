@@ -25,12 +25,12 @@ func newPlanner(snap *cluster.Snapshot, req *preflight.Request) *planner {
 
 // Header identifies the cluster and the time of a check.
 type Header struct {
-	SchemaVersion int       `json:"schema_version"`
-	Type          string    `json:"type"` // "check" or "check-stores"
-	ClusterID     uint64    `json:"cluster_id"`
-	PDVersion     string    `json:"pd_version"`
-	PDLeader      string    `json:"pd_leader"`
-	ReadAt        time.Time `json:"read_at"`
+	SchemaVersion int         `json:"schema_version"`
+	Type          string      `json:"type"` // "check" or "check-stores"
+	Cluster       cluster.Ref `json:"cluster"`
+	PDVersion     string      `json:"pd_version"`
+	PDLeader      string      `json:"pd_leader"`
+	ReadAt        time.Time   `json:"read_at"`
 }
 
 // A Report is the result of ebb check. It reports whether a set of stores can be scaled in, and
@@ -38,25 +38,25 @@ type Header struct {
 type Report struct {
 	Header
 	// Stores are the checked stores.
-	Stores []change.PlannedStore `json:"stores"`
-	Leave  LeaveReport           `json:"leave"`
-	Loss   LossReport            `json:"loss"`
+	Stores  []change.PlannedStore `json:"stores"`
+	ScaleIn ScaleInReport         `json:"scale_in"`
+	Loss    LossReport            `json:"loss"`
 	// TopologyErr is why the stores cannot be marked offline in the topology, or nil.
 	TopologyErr error `json:"-"`
 }
 
-// A LeaveReport holds the results of the preflight checks of a scale-in.
-type LeaveReport struct {
-	Answer   cluster.Answer      `json:"answer"`
+// A ScaleInReport holds the results of the preflight checks of a scale-in.
+type ScaleInReport struct {
+	Safe     cluster.Ternary     `json:"safe"`
 	Findings []finding.Finding   `json:"findings"`
-	Forecast *placement.Forecast `json:"outlook,omitempty"` // nil if the Regions were not read
+	Forecast *placement.Forecast `json:"forecast,omitempty"` // nil if the Regions were not read
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 }
 
 // A LossReport describes the effect of losing all the stores now, in addition to any that are already
 // dead.
 type LossReport struct {
-	Answer   cluster.Answer    `json:"answer"`
+	Safe     cluster.Ternary   `json:"safe"`
 	Findings []finding.Finding `json:"findings"`
 	Losses   *fence.Losses     `json:"losses"`
 	// Hosts are the machines that are lost as a whole. It is empty if only stores are lost.
@@ -78,7 +78,7 @@ func newReport(
 	dead := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
 	})
-	loss := losses.SuddenLossFindings(req.Cluster, leave.Answer == cluster.Yes && req.TopologyErr == nil, tables, dead)
+	loss := losses.SuddenLossFindings(req.Cluster, leave.Safe == cluster.Yes && req.TopologyErr == nil, tables, dead)
 
 	// As with the last TiFlash replica, the cluster survives: TiKV still serves all data.
 	loss = append(loss, p.WarnOfComputeNodes()...)
@@ -86,9 +86,9 @@ func newReport(
 	return &Report{
 		Header:      p.newHeader("check"),
 		Stores:      p.Plan.Stores,
-		Leave:       leave,
+		ScaleIn:     leave,
 		TopologyErr: req.TopologyErr,
-		Loss:        LossReport{Answer: answerOf(loss), Findings: loss, Losses: losses},
+		Loss:        LossReport{Safe: answerOf(loss), Findings: loss, Losses: losses},
 	}
 }
 
@@ -96,14 +96,14 @@ func (p *planner) newHeader(kind string) Header {
 	return Header{
 		SchemaVersion: cluster.SchemaVersion,
 		Type:          kind,
-		ClusterID:     p.Plan.ClusterID,
+		Cluster:       cluster.Ref{ID: p.Plan.ClusterID},
 		PDVersion:     p.Plan.PDVersion,
 		PDLeader:      p.Plan.PDLeader,
 		ReadAt:        p.Plan.ReadAt,
 	}
 }
 
-func answerOf(findings []finding.Finding) cluster.Answer {
+func answerOf(findings []finding.Finding) cluster.Ternary {
 	switch finding.Verdict(findings) {
 	case finding.OK:
 		return cluster.Yes
@@ -116,9 +116,9 @@ func answerOf(findings []finding.Finding) cluster.Answer {
 
 // ScaleIn runs all preflight checks of a scale-in of the targets of b. It also replaces the Region and leader
 // counts in the plan of b, which come from PD's store list, with those that the diagnosis counted.
-func ScaleIn(b *preflight.Builder, report *diagnose.Report) LeaveReport {
+func ScaleIn(b *preflight.Builder, report *diagnose.Report) ScaleInReport {
 	p := &planner{b}
-	r := LeaveReport{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
+	r := ScaleInReport{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
 
 	for i, s := range p.Targets {
 		r.Findings = append(r.Findings, p.checkStoreState(s))
@@ -135,10 +135,10 @@ func ScaleIn(b *preflight.Builder, report *diagnose.Report) LeaveReport {
 
 	if forecast := report.Forecast; forecast != nil {
 		r.Findings = append(r.Findings, p.checkTolerance(report)...)
-		r.Estimate = placement.EstimateOf(forecast.AtLeast, forecast.Slowest)
+		r.Estimate = placement.EstimateOf(forecast.MinDuration, forecast.LimitBottleneck)
 	}
 
-	r.Answer = answerOf(r.Findings)
+	r.Safe = answerOf(r.Findings)
 
 	return r
 }

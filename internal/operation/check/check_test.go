@@ -64,7 +64,7 @@ func TestZoneWarningKeys(t *testing.T) {
 		}
 
 		report := plantest.PassedDiagnosis()
-		report.Forecast = &placement.Forecast{Exposed: []placement.Exposure{{Of: of}}}
+		report.Forecast = &placement.Forecast{Exposed: []placement.Exposure{{DomainKind: of}}}
 		report.Forecast.Exposed[0].After.Count = 1
 
 		for _, f := range findingsOf(snap, report, leaving...) {

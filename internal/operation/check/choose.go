@@ -39,11 +39,11 @@ type Choice struct {
 // and omit the checks that passed.
 type Scenario struct {
 	Stores []change.PlannedStore `json:"stores,omitempty"`
-	LeaveReport
-	// Receivers is the highest resulting load among the zones that receive Regions.
-	Receivers placement.Load `json:"receivers"`
-	// Objection is the summary of the worst finding that is not in Common, or empty.
-	Objection string `json:"objection,omitempty"`
+	ScaleInReport
+	// TargetLoad is the highest resulting load among the zones that receive Regions.
+	TargetLoad placement.Load `json:"target_load"`
+	// WorstFinding is the summary of the worst finding that is not in Common, or empty.
+	WorstFinding string `json:"worst_finding,omitempty"`
 
 	// live counts the live stores in the set. deadNeighbors counts the dead stores that remain in their
 	// zones.
@@ -82,7 +82,7 @@ func choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, 
 		}
 
 		scenarios := lists.Map(reports, p.newScenario)
-		refused := slices.ContainsFunc(scenarios, func(scenario *Scenario) bool { return scenario.Answer != cluster.Yes })
+		refused := slices.ContainsFunc(scenarios, func(scenario *Scenario) bool { return scenario.Safe != cluster.Yes })
 
 		if refused && len(c.Best) == 0 && len(groups) < c.Up { // a similar store may still be able to leave
 			return choose(snap, req, size, true, evaluate)
@@ -91,7 +91,7 @@ func choose(snap *cluster.Snapshot, req preflight.Request, size int, each bool, 
 		c.rank(scenarios)
 
 		best := scenarios[0]
-		if best.Answer != cluster.Yes {
+		if best.Safe != cluster.Yes {
 			break
 		}
 
@@ -139,7 +139,7 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 	})
 
 	p = newPlanner(p.Snap, &preflight.Request{Targets: targets})
-	scenario := &Scenario{Stores: p.Plan.Stores, LeaveReport: ScaleIn(p.Builder, report), live: len(targets)}
+	scenario := &Scenario{Stores: p.Plan.Stores, ScaleInReport: ScaleIn(p.Builder, report), live: len(targets)}
 
 	scenario.Findings = slices.DeleteFunc(scenario.Findings, func(f finding.Finding) bool {
 		return f.Result == finding.OK
@@ -147,10 +147,10 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 	slices.SortStableFunc(scenario.Findings, finding.WorstFirst)
 
 	for _, z := range cmp.Or(scenario.Forecast, new(placement.Forecast)).Zones {
-		if z.Receives {
-			scenario.Receivers.Stores += z.After.Stores
-			scenario.Receivers.Disk = max(scenario.Receivers.Disk, z.After.Disk)
-			scenario.Receivers.Regions = max(scenario.Receivers.Regions, z.After.Regions)
+		if z.IsTarget {
+			scenario.TargetLoad.Stores += z.After.Stores
+			scenario.TargetLoad.Disk = max(scenario.TargetLoad.Disk, z.After.Disk)
+			scenario.TargetLoad.Regions = max(scenario.TargetLoad.Regions, z.After.Regions)
 		}
 	}
 
@@ -179,7 +179,7 @@ func (c *Choice) extendSet(set []change.PlannedStore, groups [][]cluster.StoreID
 	for _, s := range c.Stores {
 		// The first store of a group was evaluated for all of them.
 		at := slices.IndexFunc(groups, func(group []cluster.StoreID) bool { return group[0] == s.ID })
-		canJoin := s.Answer == cluster.Yes && s.Engine == set[0].Engine
+		canJoin := s.Safe == cluster.Yes && s.Engine == set[0].Engine
 
 		for _, id := range groups[at] {
 			switch ids := change.IDsOf(set); {
@@ -212,7 +212,7 @@ func (c *Choice) rank(scenarios []*Scenario) {
 			if !slices.ContainsFunc(c.Common, func(common finding.Finding) bool {
 				return common.Help == f.Help && (f.Result == finding.Warning || common.Summary == f.Summary)
 			}) {
-				scenario.Objection = cmp.Or(scenario.Objection, f.Summary)
+				scenario.WorstFinding = cmp.Or(scenario.WorstFinding, f.Summary)
 			}
 		}
 	}
@@ -257,18 +257,18 @@ func (s *Scenario) costs() []int {
 	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute, cluster.UnknownEngine}
 
 	return []int{
-		slices.Index([]cluster.Answer{cluster.Yes, cluster.Inconclusive, cluster.No}, s.Answer),
+		slices.Index([]cluster.Ternary{cluster.Yes, cluster.Inconclusive, cluster.No}, s.Safe),
 		slices.Index(engines, s.Stores[0].Engine),
 		s.live,
 		s.deadNeighbors,
-		oneIf(s.Objection != ""),
-		oneIf(s.Receivers.Stores > 0),
-		int(math.Round(s.Receivers.Disk * 20)),
-		coarse(float64(s.Receivers.Regions)),
+		oneIf(s.WorstFinding != ""),
+		oneIf(s.TargetLoad.Stores > 0),
+		int(math.Round(s.TargetLoad.Disk * 20)),
+		coarse(float64(s.TargetLoad.Regions)),
 		oneIf(forecast.UnknownTimeReason != ""),
-		coarse(forecast.AtLeast.Round(time.Minute).Minutes()),
+		coarse(forecast.MinDuration.Round(time.Minute).Minutes()),
 		coarse(float64(forecast.MiB)),
-		s.Receivers.Regions,
+		s.TargetLoad.Regions,
 	}
 }
 

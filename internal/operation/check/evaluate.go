@@ -61,7 +61,7 @@ func EvaluateStores(
 	losses.ResolveUnsized(ctx, sess.Snap, sess.PD.ReportedEmpty)
 
 	if opts.CheckNetwork {
-		losses.Unreached = storeprobe.PartitionedStores(ctx, sess, sess.Snap, losses.RequiredStores())
+		losses.PossiblyPartitioned = storeprobe.PartitionedStores(ctx, sess, sess.Snap, losses.RequiredStores())
 	}
 
 	tables := evidence.TableNames(ctx, sess, losses.Tables())

@@ -28,10 +28,10 @@ func newStorelessReport(sess *session.Session) *Report {
 	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
 
 	return &Report{
-		Header: newPlanner(sess.Snap, &req).newHeader("check"),
-		Stores: []change.PlannedStore{},
-		Leave:  LeaveReport{Answer: cluster.Yes, Findings: []finding.Finding{noStore}},
-		Loss:   LossReport{Answer: cluster.Yes, Findings: []finding.Finding{noStore}, Losses: losses},
+		Header:  newPlanner(sess.Snap, &req).newHeader("check"),
+		Stores:  []change.PlannedStore{},
+		ScaleIn: ScaleInReport{Safe: cluster.Yes, Findings: []finding.Finding{noStore}},
+		Loss:    LossReport{Safe: cluster.Yes, Findings: []finding.Finding{noStore}, Losses: losses},
 	}
 }
 
@@ -52,5 +52,5 @@ func (r *LossReport) addMachines(ctx context.Context, sess *session.Session, hos
 
 	r.Hosts = hosts
 	r.Findings = append(r.Findings, found...)
-	r.Answer = answerOf(r.Findings)
+	r.Safe = answerOf(r.Findings)
 }

@@ -33,19 +33,19 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 
 	for _, e := range forecast.Exposed {
 		// Report the increase only: some Regions may already depend on a single host or zone.
-		more := e.After.Count - e.Today.Count
+		more := e.After.Count - e.Now.Count
 		if more <= 0 {
 			continue
 		}
 
 		f.Result, f.Regions = finding.Warning, e.After.Examples
-		f.Variant, f.Concerns = e.Of, cluster.StoreIDs(p.Targets)
-		f.Summary = fmt.Sprintf("after the scale-in, losing one %s would make up to %d more %s unavailable", e.Of, more,
+		f.Variant, f.Concerns = e.DomainKind, cluster.StoreIDs(p.Targets)
+		f.Summary = fmt.Sprintf("after the scale-in, losing one %s would make up to %d more %s unavailable", e.DomainKind, more,
 			humanize.PluralWord(more, "Region", "Regions"))
 
 		switch {
-		case e.Of != "host":
-			p.adviseOnZones(&f, e.Of)
+		case e.DomainKind != "host":
+			p.adviseOnZones(&f, e.DomainKind)
 		case mislabelled < 0:
 			f.Next = advice.Text("add a store on another host")
 		default:

@@ -175,7 +175,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluste
 		m.sampler.RecordEvent(e)
 
 		switch stores := p.AllStores().WithID(e.Store.ID); e.Store.Phase {
-		case progress.PhaseCameBack:
+		case progress.PhaseUpAgain:
 			p.HaltReturned(ctx, stores)
 		case progress.PhaseEarlyTombstone:
 			p.Halt(earlyTombstoneError(p.Session, e.Store), stores)

@@ -72,7 +72,7 @@ func (s *Schedule) run(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 	case s.record == nil:
 		return reconcile.Wait(limits.Interval)
 	case len(held) > 0:
-		p.ReportOnce(fmt.Sprintf("%s is queued, and %s", held[0], s.record.Settings[held[0].ID].DescribeHold(s.readAt)))
+		p.ReportOnce(fmt.Sprintf("%s is queued, and %s", held[0], s.record.Settings[held[0].ID].DescribePause(s.readAt)))
 		return reconcile.Wait(limits.Interval)
 	case len(s.record.Settings) > 0, len(cordoned) > 0:
 		return reconcile.Done().After(limits.Interval)

@@ -132,7 +132,7 @@ func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation s
 		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc) *Losses {
 			losses := ScanLosses(snap, ids, judge, sess.AllRegions(ctx))
 			losses.ResolveUnsized(ctx, snap, sess.PD.ReportedEmpty)
-			losses.Unreached = storeprobe.PartitionedStores(ctx, sess, snap, losses.RequiredStores())
+			losses.PossiblyPartitioned = storeprobe.PartitionedStores(ctx, sess, snap, losses.RequiredStores())
 
 			return losses
 		},

@@ -103,7 +103,7 @@ type storeFence struct {
 	proc   diagnose.Process
 
 	// These are the results of probeMachine. openPorts are the store's addresses that accept connections.
-	responds                 cluster.Answer
+	responds                 cluster.Ternary
 	probeEvidence, openPorts []string
 
 	// progress describes the changes made so far, for the report after an interrupt. It is empty if there

@@ -105,7 +105,7 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}, nodes)
 
 	if o.plan != nil && !r.IsApproved() {
-		o.Fence.Reporter.ShowAlternatives(o.plan.Instead)
+		o.Fence.Reporter.ShowAlternatives(o.plan.Alternatives)
 	}
 
 	if err == nil {

@@ -27,8 +27,8 @@ type ForceRemovePlan struct {
 	Losses *Losses `json:"losses"`
 	// Unfenced are the stores for which the risk was accepted.
 	Unfenced []cluster.StoreID `json:"unfenced_accepted,omitempty"`
-	// Instead lists the alternatives if Regions would be lost.
-	Instead []Alternative `json:"instead,omitempty"`
+	// Alternatives lists the alternatives if Regions would be lost.
+	Alternatives []Alternative `json:"alternatives,omitempty"`
 
 	// WriteOff has the steps that run before PD replaces the peers, and Forget those that run afterwards.
 	WriteOff change.Plan `json:"-"`
@@ -37,10 +37,10 @@ type ForceRemovePlan struct {
 
 // An Alternative is a manual recovery procedure that force-remove suggests when it refuses.
 type Alternative struct {
-	Title   string        `json:"title"`
-	How     advice.Advice `json:"how"`
-	Costs   string        `json:"costs"`
-	Command string        `json:"command,omitempty"`
+	Title     string        `json:"title"`
+	Procedure advice.Advice `json:"procedure"`
+	Drawback  string        `json:"drawback"`
+	Command   string        `json:"command,omitempty"`
 }
 
 // PlanForceRemove inspects the machines and all Regions, and returns one plan for all stores. It fences
@@ -138,8 +138,8 @@ func (f *Fencer) checkLosses(p *ForceRemovePlan, pdctl string) {
 	next, isDead := f.adviseOnLoss()
 
 	// A partitioned store still has its data, so no recovery is needed.
-	if isDead && p.Losses.Lost > 0 && len(p.Losses.CutOff) == 0 {
-		p.Instead = f.alternatives(p.Losses, pdctl)
+	if isDead && p.Losses.Lost > 0 && len(p.Losses.Partitioned) == 0 {
+		p.Alternatives = f.alternatives(p.Losses, pdctl)
 
 		for _, risk := range f.Site.Snap.DRAutoSync.RecoveryRisks() {
 			f.addFindings(finding.Finding{Name: "dr-auto-sync", Result: finding.Warning, Summary: risk})
@@ -357,12 +357,12 @@ func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
 	}
 
 	ways := []Alternative{
-		{Title: "Restart one of the dead stores", How: advice.Text(start), Costs: "nothing is lost"},
+		{Title: "Restart one of the dead stores", Procedure: advice.Text(start), Drawback: "nothing is lost"},
 		{
 			Title: "Move the data directory to another host",
-			How: advice.Text("stop the store, move its disk or a complete copy, " +
+			Procedure: advice.Text("stop the store, move its disk or a complete copy, " +
 				"and start it there with the same address or a new advertise-addr. Never start two copies"),
-			Costs: "nothing is lost if the copy is complete and the process was stopped",
+			Drawback: "nothing is lost if the copy is complete and the process was stopped",
 		},
 		f.unsafeRecovery(slices.Concat(f.builder.Targets, others), pdctl),
 	}
@@ -380,12 +380,12 @@ func (f *Fencer) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative
 
 	a := Alternative{
 		Title: "Online unsafe recovery",
-		How: advice.New(
+		Procedure: advice.New(
 			"list all dead TiKV and TiFlash stores in one command. First verify that none of them is running, "+
 				"and never start them again: %v. To monitor the recovery: "+
 				"%s unsafe remove-failed-stores show",
 			advice.CheckFence(f.Site.Request.Cluster, cluster.StoreIDs(dead)...), pdctl),
-		Costs: "recent writes to these Regions can be lost, a Region with no surviving replica becomes empty, " +
+		Drawback: "recent writes to these Regions can be lost, a Region with no surviving replica becomes empty, " +
 			"and indexes can become inconsistent with rows. Run ADMIN CHECK TABLE afterwards, " +
 			"or restore the tables from a backup. This cannot be undone",
 		Command: pdctl + " unsafe remove-failed-stores " + ids,
@@ -394,7 +394,7 @@ func (f *Fencer) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative
 	back := slices.DeleteFunc(dead, func(s *cluster.Store) bool { return !s.MayReturn(f.Site.Snap.ReadAt) })
 	if len(back) > 0 {
 		a.Command = ""
-		a.How = advice.New(
+		a.Procedure = advice.New(
 			"not yet: %s may still come back (last heartbeat less than %.0f minutes ago). "+
 				"Wait, then run the command again",
 			cluster.StoresText(cluster.StoreIDs(back)), cluster.RestartTime.Minutes())

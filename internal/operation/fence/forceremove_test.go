@@ -27,7 +27,7 @@ func (f *fixture) forceRemove() (outcome, output string) {
 		_, _ = plan.Forget.Run(f.ctx, func(*change.Step) error { return nil }, nil)
 	}
 
-	return outcome, fmt.Sprintln(output, plan.Instead)
+	return outcome, fmt.Sprintln(output, plan.Alternatives)
 }
 
 // powerOffAndAcceptRisk makes the machine unreachable and accepts RiskUnfenced.
@@ -189,7 +189,7 @@ func TestForceRemoveRechecksAfterFencing(t *testing.T) {
 }
 
 func TestLossIsRefusedIfOtherVoterIsCutOff(t *testing.T) {
-	losses := &Losses{Regions: 2, CutOff: []cluster.StoreID{3}, Groups: []*LossGroup{{Answer: cluster.No, Count: 1}}}
+	losses := &Losses{Regions: 2, Partitioned: []cluster.StoreID{3}, Groups: []*LossGroup{{Safe: cluster.No, Count: 1}}}
 
 	clustertest.ExpectFinding(t, losses.findings(advice.Advice{}), finding.Problem, "1 of 2 Regions")
 }

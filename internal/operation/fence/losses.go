@@ -34,15 +34,15 @@ type Losses struct {
 	// Err is set if the Region scan was incomplete. The counts then prove nothing.
 	Err     error `json:"-"`
 	Regions int   `json:"regions"`
-	Lost    int   `json:"would_be_lost"`
+	Lost    int   `json:"lost"`
 	// Groups counts the Regions by reason, in order of first occurrence.
 	Groups []*LossGroup `json:"groups,omitempty"`
 	// LastTiFlash are the Regions that lose their last TiFlash replica.
 	LastTiFlash LossGroup `json:"last_tiflash"`
-	// CutOff are partitioned stores. Their votes are not counted, and Regions would be lost without them.
-	CutOff []cluster.StoreID `json:"cut_off,omitempty"`
-	// Unreached are stores whose votes are counted although they may be partitioned.
-	Unreached []cluster.StoreID `json:"unreached,omitempty"`
+	// Partitioned are partitioned stores. Their votes are not counted, and Regions would be lost without them.
+	Partitioned []cluster.StoreID `json:"partitioned,omitempty"`
+	// PossiblyPartitioned are stores whose votes are counted although they may be partitioned.
+	PossiblyPartitioned []cluster.StoreID `json:"possibly_partitioned,omitempty"`
 
 	// voters has the stores of the remaining voters. The value is true if one of their Regions would be
 	// lost.
@@ -61,7 +61,7 @@ type evaluatedRegion struct {
 // A LossGroup counts the Regions that have the same outcome.
 type LossGroup struct {
 	Reason   cluster.LossReason `json:"reason,omitempty"`
-	Answer   cluster.Answer     `json:"answer"`
+	Safe     cluster.Ternary    `json:"safe"`
 	Count    int                `json:"count"`
 	Examples []LossExample      `json:"examples,omitempty"` // the first cluster.MaxExamples
 }
@@ -93,9 +93,9 @@ func NewLosses(
 	snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc,
 ) (l *Losses, add func(r *cluster.Region, store cluster.StoreID)) {
 	l = &Losses{
-		Stores: slices.Sorted(slices.Values(ids)),
-		CutOff: cluster.StoreIDs(snap.With(cluster.CutOff)),
-		voters: make(map[cluster.StoreID]bool),
+		Stores:      slices.Sorted(slices.Values(ids)),
+		Partitioned: cluster.StoreIDs(snap.With(cluster.CutOff)),
+		voters:      make(map[cluster.StoreID]bool),
 	}
 
 	stores, lost := cluster.IndexStores(snap.Stores), make(map[cluster.StoreID]bool)
@@ -115,7 +115,7 @@ func NewLosses(
 		mu.Lock()
 		defer mu.Unlock()
 
-		if verdict.Answer == cluster.Yes && r.ApproximateSizeMiB == 0 {
+		if verdict.Safe == cluster.Yes && r.ApproximateSizeMiB == 0 {
 			l.unsized = append(l.unsized, evaluatedRegion{*r, verdict})
 		} else {
 			l.add(r, verdict)
@@ -176,14 +176,14 @@ func (l *Losses) ResolveUnsized(
 
 	for _, u := range l.unsized {
 		if heard != nil && !heard[u.ID] {
-			u.Answer, u.Reason = cluster.Inconclusive, cluster.LossNotReported
+			u.Safe, u.Reason = cluster.Inconclusive, cluster.LossNotReported
 		}
 
 		l.add(&u.Region, u.LossVerdict)
 	}
 
 	l.unsized = nil
-	l.CutOff = slices.DeleteFunc(l.CutOff, func(id cluster.StoreID) bool {
+	l.Partitioned = slices.DeleteFunc(l.Partitioned, func(id cluster.StoreID) bool {
 		return !l.voters[id]
 	})
 }
@@ -201,13 +201,13 @@ func (l *Losses) RequiredStores() []cluster.StoreID {
 func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 	l.Regions++
 
-	if v.Answer == cluster.No {
+	if v.Safe == cluster.No {
 		l.Lost++
 	}
 
 	for _, p := range r.Peers {
 		if p.Role != cluster.Learner && !slices.Contains(l.Stores, p.StoreID) {
-			l.voters[p.StoreID] = l.voters[p.StoreID] || v.Answer == cluster.No
+			l.voters[p.StoreID] = l.voters[p.StoreID] || v.Safe == cluster.No
 		}
 	}
 
@@ -215,7 +215,7 @@ func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 		return g.Reason == v.Reason
 	})
 	if at < 0 {
-		at, l.Groups = len(l.Groups), append(l.Groups, &LossGroup{Reason: v.Reason, Answer: v.Answer})
+		at, l.Groups = len(l.Groups), append(l.Groups, &LossGroup{Reason: v.Reason, Safe: v.Safe})
 	}
 
 	l.Groups[at].add(r, v)
@@ -266,7 +266,7 @@ var lossTexts = map[cluster.LossReason]string{
 	cluster.LossNoNewMajority: "are in a joint configuration " +
 		"and would lose the majority of its new half",
 	cluster.LossOnlyWitnesses: "would have only witnesses left, which hold no data and cannot lead",
-	cluster.LossNotHeard:      "depend on stores that have sent no heartbeat to this PD leader yet",
+	cluster.LossNoHeartbeat:   "depend on stores that have sent no heartbeat to this PD leader yet",
 	cluster.LossUnconfirmed:   "depend on stores that send no heartbeats to PD, but may be serving",
 	cluster.LossMayHang:       "depend on slow stores whose writes ebb could not observe",
 	cluster.LossLeaderGone: "have no leader on a remaining live store, " +
@@ -283,8 +283,8 @@ const adviceUnconfirmed = "check the PD members, and the network between PD and 
 
 // lossAdvice has the advice for the inconclusive reasons.
 var lossAdvice = map[cluster.LossReason]string{
-	cluster.LossNotHeard:  "run the command again in 10s",
-	cluster.LossMalformed: "inspect one of the Regions: pd-ctl region ID",
+	cluster.LossNoHeartbeat: "run the command again in 10s",
+	cluster.LossMalformed:   "inspect one of the Regions: pd-ctl region ID",
 
 	cluster.LossUnconfirmed: adviceUnconfirmed,
 	cluster.LossMayHang: "check the disks of the slow stores, and allow this machine to reach their status ports; " +
@@ -325,17 +325,17 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 			g.addExamplesTo(f)
 		}
 
-		switch cutOff := cluster.StoresText(l.CutOff); {
+		switch cutOff := cluster.StoresText(l.Partitioned); {
 		case g.Reason == cluster.LossElects:
 			elect = fmt.Sprintf("; %d will elect a new leader", g.Count)
 
-		case g.Answer == cluster.Inconclusive:
+		case g.Safe == cluster.Inconclusive:
 			refuse(finding.Unknown, advice.Text(lossAdvice[g.Reason]))
 
-		case g.Answer == cluster.No && len(l.CutOff) == 0:
+		case g.Safe == cluster.No && len(l.Partitioned) == 0:
 			refuse(finding.Problem, lossRemedy)
 
-		case g.Answer == cluster.No:
+		case g.Safe == cluster.No:
 			refuse(finding.Problem, advice.Text("repair the network of "+cutOff),
 				"not counted: "+cutOff+", which the other stores cannot reach")
 		}
@@ -353,14 +353,14 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 			advice.Text("if the PD leader has just changed, wait a few minutes")).Variant = "unreported-regions"
 	}
 
-	if len(l.Unreached) > 0 {
+	if len(l.PossiblyPartitioned) > 0 {
 		f := add(finding.Unknown, "network",
-			"cannot determine whether the other stores can reach "+cluster.StoresText(l.Unreached)+
+			"cannot determine whether the other stores can reach "+cluster.StoresText(l.PossiblyPartitioned)+
 				": this requires PD 8.5.5 or later with TiKV's network inspection",
 			advice.Text("check the network between the TiKV stores, "+
 				"and that their status ports are reachable from this machine"),
 			"their status ports do not show that they receive Raft messages")
-		f.Stores, f.Risk = l.Unreached, RiskNetwork
+		f.Stores, f.Risk = l.PossiblyPartitioned, RiskNetwork
 	}
 
 	if g := &l.LastTiFlash; g.Count > 0 {
@@ -422,7 +422,7 @@ func (l *Losses) filterNeeded(stores []*cluster.Store) []*cluster.Store {
 func (l *Losses) Tables() (ids []cluster.Table) {
 	for _, g := range append(slices.Clone(l.Groups), &l.LastTiFlash) {
 		for _, e := range g.Examples {
-			if e.TableID != 0 && g.Answer != cluster.Yes {
+			if e.TableID != 0 && g.Safe != cluster.Yes {
 				ids = lists.AppendNew(ids, e.table())
 			}
 		}

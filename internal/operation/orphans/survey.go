@@ -32,7 +32,7 @@ type Options struct {
 
 // Report lists the orphans of a cluster.
 type Report struct {
-	ClusterID uint64    `json:"cluster_id"`
+	ClusterID uint64    `json:"-"`
 	ReadAt    time.Time `json:"read_at"`
 	// Selected are the stores to which the report is limited. It is omitted if the report covers all stores.
 	Selected []cluster.StoreID `json:"selected_stores,omitempty"`
@@ -264,7 +264,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 			addresses, g.MayBeInTopology = unknown, len(s.sess.UnregisteredNodes(s.snap)) > 0
 		}
 
-		wg.Go(func() { g.Runs = g.Runs || slices.ContainsFunc(addresses, isRunning) })
+		wg.Go(func() { g.Running = g.Running || slices.ContainsFunc(addresses, isRunning) })
 	}
 
 	wg.Wait()

@@ -303,12 +303,12 @@ func (td *Teardown) addDirStep(dir topology.Directory) {
 	case s.Done:
 
 	case td.KeepsData():
-		s.Kind, s.To = change.StepRename, dir.Path+".ebb-"+td.Site.Snap.ReadAt.UTC().Format("20060102T150405")
-		s.Text = "rename " + at + " to " + s.To
+		s.Kind, s.NewPath = change.StepRename, dir.Path+".ebb-"+td.Site.Snap.ReadAt.UTC().Format("20060102T150405")
+		s.Text = "rename " + at + " to " + s.NewPath
 
 	case slices.Contains(td.facts.Lines["mount"], dir.Path):
 		s.Kind, s.Text = change.StepEmpty, "delete everything in "+at+", which is a mount point"
 	}
 
-	td.addCommand(s, removalCommand(s.Kind, td.proofs[dir.Path], s.To))
+	td.addCommand(s, removalCommand(s.Kind, td.proofs[dir.Path], s.NewPath))
 }

@@ -217,7 +217,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 		plan.Findings = append(plan.Findings, finding.Finding{Name: name, Result: finding.Note, Summary: text})
 	}
 
-	for _, ids := range lists.Groups(s.paused, func(id cluster.StoreID) string { return s.own.Settings[id].DescribeHold(s.own.Now) }) {
+	for _, ids := range lists.Groups(s.paused, func(id cluster.StoreID) string { return s.own.Settings[id].DescribePause(s.own.Now) }) {
 		note("pause", s.describePause(ids))
 	}
 
@@ -267,7 +267,7 @@ func (s *selection) checkSamePauses(ctx context.Context, sess *session.Session) 
 	record, err := limits.ReadRecord(ctx, sess.State, s.own.Now)
 
 	for _, id := range s.paused {
-		if hold := record.Settings[id].DescribeHold(s.own.Now); record.Settings[id].Pause != nil && hold != s.own.Settings[id].DescribeHold(s.own.Now) {
+		if hold := record.Settings[id].DescribePause(s.own.Now); record.Settings[id].Pause != nil && hold != s.own.Settings[id].DescribePause(s.own.Now) {
 			return &change.ClusterChangedError{Command: change.OpResume, Changes: []string{fmt.Sprintf("store %d is now %s", id, hold)}}
 		}
 	}
@@ -277,7 +277,7 @@ func (s *selection) checkSamePauses(ctx context.Context, sess *session.Session) 
 
 // describePause returns a sentence about stores that have the same pause.
 func (s *selection) describePause(ids []cluster.StoreID) string {
-	return cluster.StoresText(ids) + humanize.PluralWord(len(ids), " is ", " are ") + s.own.Settings[ids[0]].DescribeHold(s.own.Now)
+	return cluster.StoresText(ids) + humanize.PluralWord(len(ids), " is ", " are ") + s.own.Settings[ids[0]].DescribePause(s.own.Now)
 }
 
 func describeRun(run state.Operation) string { return run.Actor + " is running job " + run.Job }

@@ -30,20 +30,20 @@ import (
 // PruningPlan is the plan of a scale-in that also deletes the data.
 type PruningPlan struct {
 	*change.Plan
-	// Deletes lists the paths and units that may be deleted for each store.
-	Deletes []Deletions `json:"deletes,omitempty"`
+	// Teardowns lists the paths and units that may be deleted for each store.
+	Teardowns []PlannedTeardown `json:"teardowns,omitempty"`
 }
 
-// Deletions lists the paths and units that may be deleted with a store once it is Tombstone.
-type Deletions struct {
+// PlannedTeardown lists the paths and units that may be deleted with a store once it is Tombstone.
+type PlannedTeardown struct {
 	// Store is the ID of the store, or its tiup ID if PD has no record of it.
 	Store string `json:"store"`
 	Node  string `json:"node"`
 	Host  string `json:"host"`
-	// Parts lists the directories and exporter units that may be removed from the host.
-	Parts []string  `json:"parts"`
-	Actor string    `json:"actor"` // user@host
-	Since time.Time `json:"since"`
+	// Deletions lists the directories and exporter units that may be removed from the host.
+	Deletions []string  `json:"deletions"`
+	Actor     string    `json:"actor"` // user@host
+	Since     time.Time `json:"since"`
 }
 
 // propose returns the plan for all stores, which needs the one confirmation.
@@ -220,8 +220,8 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 
 	for _, s := range entries {
 		if s.Host != "" {
-			document.Deletes = append(document.Deletes, Deletions{
-				Store: s.Key(), Node: s.Node, Host: s.Host, Parts: s.Deletions,
+			document.Teardowns = append(document.Teardowns, PlannedTeardown{
+				Store: s.Key(), Node: s.Node, Host: s.Host, Deletions: s.Deletions,
 				Actor: env.Actor, Since: p.Session.Now().UTC().Truncate(time.Second),
 			})
 		}
@@ -377,11 +377,11 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	forecast, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
 
 	if tune.CheckTunable(sess.Snap, unlimited) != nil {
-		forecast.AtBest = forecast.AtLeast
+		forecast.MaxSpeedDuration = forecast.MinDuration
 	}
 
 	if o.Speed != job.DefaultSpeed {
-		plan.View.Speed = describeSpeed(sess, unlimited, forecast.Slowest.Stores)
+		plan.View.Speed = describeSpeed(sess, unlimited, forecast.LimitBottleneck.Stores)
 
 		// A warning needs no attention if this command remedies it.
 		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {

@@ -69,7 +69,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 
 // dropOwnAdvice removes advice to run or check this same scale-in, since it already performs the remediation.
 func (p *planner) dropOwnAdvice(report *diagnose.Report) {
-	if len(report.Futile)+len(report.Stuck) == 0 {
+	if len(report.Futile)+len(report.SuggestedMoves) == 0 {
 		return
 	}
 

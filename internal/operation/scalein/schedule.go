@@ -183,7 +183,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 		lines = append(lines, "migrate "+schedule.Describe())
 	}
 
-	if hold := settings.DescribeHold(now); hold != "" && o.isRepair() {
+	if hold := settings.DescribePause(now); hold != "" && o.isRepair() {
 		return []string{"the repair of a dead store will wait for no window and no pause"}
 	} else if hold != "" {
 		lines = append(lines, hold)
@@ -194,7 +194,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 	}
 
 	if f := plan.Forecast; f != nil && f.UnknownTimeReason == "" && f.CountBlocked(0) == 0 {
-		work := max(f.AtLeast, o.durationAtRate(plan, settings.Rate))
+		work := max(f.MinDuration, o.durationAtRate(plan, settings.Rate))
 		plan.FinishAt = settings.Finish(now, work).UTC().Truncate(time.Second)
 
 		lines = append(lines, fmt.Sprintf("will finish on %s at the earliest, after %s of migration",
@@ -310,13 +310,13 @@ func slowDownForRate(plan *change.Plan, rate float64) {
 	need := float64(largest.Regions) * f.Cost
 	duration := time.Duration(need / rate * float64(time.Minute))
 
-	f.AtBest = max(f.AtBest, duration)
-	if duration > f.AtLeast {
-		f.AtLeast = duration
-		f.Slowest = placement.Bottleneck{
-			Stores: []cluster.StoreID{largest.ID}, Need: need, Have: rate, Regions: largest.Regions, Leaving: true,
+	f.MaxSpeedDuration = max(f.MaxSpeedDuration, duration)
+	if duration > f.MinDuration {
+		f.MinDuration = duration
+		f.LimitBottleneck = placement.Bottleneck{
+			Stores: []cluster.StoreID{largest.ID}, Required: need, Available: rate, Regions: largest.Regions, Leaving: true,
 		}
-		plan.Estimate = placement.EstimateOf(f.AtLeast, f.Slowest)
+		plan.Estimate = placement.EstimateOf(f.MinDuration, f.LimitBottleneck)
 	}
 }
 

@@ -68,7 +68,7 @@ func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []clu
 	longer := lists.Where(ids, func(id cluster.StoreID) bool {
 		return record.Settings[id].Pause != nil && record.Settings[id].Pause.Until.After(pause.Until)
 	})
-	describe := func(id cluster.StoreID) string { return record.Settings[id].DescribeHold(now) }
+	describe := func(id cluster.StoreID) string { return record.Settings[id].DescribePause(now) }
 
 	for _, group := range lists.Groups(longer, describe) {
 		findings = append(findings, finding.Finding{

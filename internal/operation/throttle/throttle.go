@@ -28,7 +28,7 @@ import (
 
 // followedName is the name of the finding about whether an ebb process follows the scale-in. The value is part of
 // the JSON output.
-const followedName = "guard"
+const followedName = "running-process"
 
 // Schedule changes the window and the rate cap of a scale-in. The zero value changes neither.
 type Schedule struct {

@@ -246,8 +246,8 @@ func findNewestReadable(paths []string) int {
 // Contents summarizes a backup for the user.
 type Contents struct {
 	File      string    `json:"file"`
-	ClusterID uint64    `json:"cluster_id"`
-	Began     time.Time `json:"began"`
+	ClusterID uint64    `json:"-"`
+	StartedAt time.Time `json:"started_at"`
 	// Stores counts stores by their state: Up, Offline, Tombstone.
 	Stores map[string]int `json:"stores"`
 	// Rules counts placement rules.
@@ -261,7 +261,7 @@ func (b *Backup) Contents(file string) Contents {
 		stores[s.State.String()]++
 	}
 
-	return Contents{File: file, ClusterID: b.ClusterID, Began: b.Time, Stores: stores, Rules: len(b.values("rules/"))}
+	return Contents{File: file, ClusterID: b.ClusterID, StartedAt: b.Time, Stores: stores, Rules: len(b.values("rules/"))}
 }
 
 func (c Contents) String() string {

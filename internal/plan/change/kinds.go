@@ -18,7 +18,7 @@ const (
 // Step kinds of scale-in and cancel-offline. Package reconcile has a rule for each kind in this file, and refuses
 // a step of any other kind.
 const (
-	StepSetOffline    Kind = "delete-store" // PD calls it "delete"; it is reversible until the store is Tombstone
+	StepSetOffline    Kind = "set-offline" // PD calls it "delete"; it is reversible until the store is Tombstone
 	StepEvictLeader   Kind = "evict-leader"
 	StepMarkOffline   Kind = "mark-offline"
 	StepCancelInJob   Kind = "cancel-in-job"

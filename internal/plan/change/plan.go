@@ -16,8 +16,8 @@ import (
 // Plan is a list of steps, with the cluster state and the findings that they are based on.
 type Plan struct {
 	SchemaVersion int            `json:"schema_version"`
-	Command       string         `json:"verb"`
-	ClusterID     uint64         `json:"cluster_id"`
+	Command       string         `json:"command"`
+	ClusterID     uint64         `json:"-"`
 	PDVersion     string         `json:"pd_version"`
 	PDLeader      string         `json:"pd_leader,omitempty"`
 	ReadAt        time.Time      `json:"read_at"`
@@ -25,12 +25,12 @@ type Plan struct {
 	Stores        []PlannedStore `json:"stores,omitempty"`
 	// RemainingStores lists the remaining Up stores. The preflight checks of a scale-in rely on them, so the plan
 	// is stale if one of them starts to leave.
-	RemainingStores []cluster.StoreID `json:"counts_on,omitempty"`
+	RemainingStores []cluster.StoreID `json:"remaining_stores,omitempty"`
 	Steps           []Step            `json:"steps,omitempty"`
 	Findings        []finding.Finding `json:"findings,omitempty"`
 	// Forecast is the forecast of a scale-in: the target stores and the minimum duration. It is nil for
 	// other commands.
-	Forecast *placement.Forecast `json:"outlook,omitempty"`
+	Forecast *placement.Forecast `json:"forecast,omitempty"`
 	// Estimate is nil if no store limit constrains the scale-in.
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 

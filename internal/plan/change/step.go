@@ -30,13 +30,13 @@ type Step struct {
 	Regions []cluster.RegionID `json:"regions,omitempty"`
 	// Limit is the value that a restore-limit step sets.
 	Limit *cluster.StoreLimit `json:"limit,omitempty"`
-	// Host, Unit, Path, To and Bytes describe a step on a host: the host, the systemd unit, the file or
+	// Host, Unit, Path, NewPath and Bytes describe a step on a host: the host, the systemd unit, the file or
 	// directory, its new name after a rename, and its size.
-	Host  string `json:"host,omitempty"`
-	Unit  string `json:"unit,omitempty"`
-	Path  string `json:"path,omitempty"`
-	To    string `json:"to,omitempty"`
-	Bytes uint64 `json:"bytes,omitempty"`
+	Host    string `json:"host,omitempty"`
+	Unit    string `json:"unit,omitempty"`
+	Path    string `json:"path,omitempty"`
+	NewPath string `json:"new_path,omitempty"`
+	Bytes   uint64 `json:"bytes,omitempty"`
 	// Guessed is set if the previous limit is unknown and Limit was copied from the other stores. Such a
 	// limit is applied only if PD has left the store unlimited.
 	Guessed bool `json:"guessed,omitempty"`
@@ -80,11 +80,11 @@ type StepResult string
 // Results of a step.
 const (
 	Done        StepResult = "done"
-	AlreadyDone StepResult = "already" // the step was done before the run
-	Skipped     StepResult = "skipped" // not applied, but not a failure; the note has the reason
-	Failed      StepResult = "failed"  // the step returned an error
-	Unknown     StepResult = "unknown" // the request was sent, but may not have been applied
-	NotTried    StepResult = "left"    // an earlier step failed, or the run was interrupted
+	AlreadyDone StepResult = "already-done" // the step was done before the run
+	Skipped     StepResult = "skipped"      // not applied, but not a failure; the note has the reason
+	Failed      StepResult = "failed"       // the step returned an error
+	Unknown     StepResult = "unknown"      // the request was sent, but may not have been applied
+	NotTried    StepResult = "not-tried"    // an earlier step failed, or the run was interrupted
 )
 
 // Outcome is a step with its result.

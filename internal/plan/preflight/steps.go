@@ -24,7 +24,7 @@ func StepFunc[ID any](do func(context.Context, ID) error, id ID) func(context.Co
 func (p *Builder) AddRemediation(report *diagnose.Report) {
 	p.AddOperatorCancellations(report.Futile)
 
-	for _, m := range report.Stuck {
+	for _, m := range report.SuggestedMoves {
 		p.Plan.Add(change.Step{
 			Kind:    change.StepMoveRegion,
 			StoreID: m.From,

@@ -22,7 +22,7 @@ func FourStores() *cluster.Snapshot {
 
 // PassedDiagnosis returns a diagnosis in which every check passed.
 func PassedDiagnosis() *diagnose.Report {
-	return &diagnose.Report{Rules: []diagnose.CauseResult{
+	return &diagnose.Report{Checks: []diagnose.CauseResult{
 		{Cause: diagnose.Cause{Name: "not-enough-stores"}, Result: finding.OK},
 	}}
 }

@@ -308,7 +308,7 @@ func pruneWithTiup(at *injection) (pruned bool) {
 
 const (
 	lockKey    = "/ebb/lock/cluster"
-	lockHolder = `{"verb":"scale-in","actor":"carol@ops3","pid":1,"machine":"other"}`
+	lockHolder = `{"command":"scale-in","actor":"carol@ops3","pid":1,"machine":"other"}`
 )
 
 func holdLock(at *injection, value string, d time.Duration) bool {

@@ -1,0 +1,88 @@
+package schematest
+
+import (
+	"cmp"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// source reads what reflection does not provide from the Go files: comments and constants.
+type source struct {
+	t        testing.TB
+	root     string
+	packages map[string][]ast.Spec
+}
+
+// listSpecs returns the top-level types, constants and variables in the package of a type of ebb.
+func (s *source) listSpecs(of reflect.Type) []ast.Spec {
+	dir, isOwn := strings.CutPrefix(of.PkgPath(), "ebb/")
+	if !isOwn || s.packages[dir] != nil {
+		return s.packages[dir]
+	}
+
+	paths, _ := filepath.Glob(filepath.Join(s.root, dir, "*.go")) // the pattern is valid
+
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+
+		for _, decl := range file.Decls {
+			if group, ok := decl.(*ast.GenDecl); ok {
+				s.packages[dir] = append(s.packages[dir], group.Specs...)
+			}
+		}
+	}
+
+	return s.packages[dir]
+}
+
+// findComment returns the comment of a field as one line, or "".
+func (s *source) findComment(f field) string {
+	hasName := func(name *ast.Ident) bool { return name.Name == f.Name }
+
+	for _, spec := range s.listSpecs(f.owner) {
+		if named, ok := spec.(*ast.TypeSpec); !ok || named.Name.Name != f.owner.Name() {
+			continue
+		}
+
+		for node := range ast.Preorder(spec) {
+			if declared, ok := node.(*ast.Field); ok && slices.ContainsFunc(declared.Names, hasName) {
+				return strings.Join(strings.Fields(cmp.Or(declared.Doc.Text(), declared.Comment.Text())), " ")
+			}
+		}
+	}
+
+	return ""
+}
+
+// listValues returns the values of an enumeration: the strings in the constants of a type such as Phase, and in the
+// variable phaseNames.
+func (s *source) listValues(of reflect.Type) (values []string) {
+	for _, spec := range s.listSpecs(of) {
+		declared, ok := spec.(*ast.ValueSpec)
+		if !ok || fmt.Sprint(declared.Type) != of.Name() && !strings.EqualFold(declared.Names[0].Name, of.Name()+"Names") {
+			continue
+		}
+
+		for node := range ast.Preorder(spec) {
+			if literal, ok := node.(*ast.BasicLit); ok && literal.Kind == token.STRING {
+				values = append(values, strings.Trim(literal.Value, `"`))
+			}
+		}
+	}
+
+	return values
+}
