@@ -173,7 +173,7 @@ extras: ebb
 	$(BIN)/ebb completion bash >$(EXTRAS)/completions/ebb.bash
 	$(BIN)/ebb completion zsh >$(EXTRAS)/completions/_ebb
 	$(BIN)/ebb completion fish >$(EXTRAS)/completions/ebb.fish
-	find LICENSE *.md docs examples -type f ! -name '*_test.go' -exec cp --parents -t $(EXTRAS)/doc {} +
+	find LICENSE *.md docs examples -type f ! -name '*_test.go' ! -name docs.go -exec cp --parents -t $(EXTRAS)/doc {} +
 	chmod -R u=rwX,go=rX $(EXTRAS)
 
 dist: $(GORELEASER) extras ## build archives, deb and rpm packages and checksums in dist/ (PLATFORM=OS-ARCH for one platform)

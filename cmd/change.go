@@ -63,7 +63,7 @@ func (o *changeOptions) registerDigest(c *cobra.Command) {
 }
 
 func (o *changeOptions) registerReason(c *cobra.Command) {
-	c.Flags().StringVar(&o.reason, "reason", "", "record `TEXT` as the reason in the job and in the audit log")
+	c.Flags().StringVar(&o.reason, "reason", "", "record `TEXT` in the job and in the audit log")
 }
 
 // canPickStores reports whether stores may be selected interactively. That requires a terminal, and none

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/topology"
@@ -18,8 +19,8 @@ import (
 )
 
 // registerCompletions sets up shell completion for c and its subcommands. A completion that fails returns
-// no candidates and prints nothing. --accept-risk and --cluster-id are deliberately not completed: the
-// user must take their values from the plan.
+// no candidates and prints nothing. --cluster-id is deliberately not completed: the user must take its value
+// from the plan.
 //
 // Call it only to answer a completion request: cobra keeps the functions, and with them the whole command, in a
 // global map for the life of the process.
@@ -36,6 +37,7 @@ func registerCompletions(env *Env, c *cobra.Command) {
 		return completeNodes(env, c, args, typed)
 	}
 	_ = c.RegisterFlagCompletionFunc("node", nodes) // fails if the command has no such flag
+	_ = c.RegisterFlagCompletionFunc("accept-risk", completeRisks)
 
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if values := f.Annotations[valuesAnnotation]; values != nil {
@@ -66,6 +68,37 @@ func completeClusters(_ *cobra.Command, args []string, _ string) (names []string
 	}
 
 	return slices.DeleteFunc(names, unsafeCompletion.MatchString), noFiles
+}
+
+// completeRisks completes the last element of a comma-separated list of risks.
+func completeRisks(c *cobra.Command, _ []string, typed string) (offers []string, _ cobra.ShellCompDirective) {
+	for _, name := range risksOf(c) {
+		offers = append(offers, typed[:strings.LastIndex(typed, ",")+1]+name)
+	}
+
+	return slices.DeleteFunc(offers, unsafeCompletion.MatchString), noFiles
+}
+
+// completeHelp completes the arguments of ebb help: commands, topics and causes.
+func completeHelp(c *cobra.Command, args []string, _ string) (offers []string, _ cobra.ShellCompDirective) {
+	parent, rest, _ := c.Root().Find(args)
+	if len(rest) > 0 {
+		return nil, noFiles
+	}
+
+	for _, sub := range parent.Commands() {
+		if !sub.Hidden {
+			offers = append(offers, sub.Name()+"\t"+sub.Short)
+		}
+	}
+
+	if len(args) == 0 {
+		for _, cause := range diagnose.Catalog() {
+			offers = append(offers, cause.Name+"\t"+cause.Title)
+		}
+	}
+
+	return offers, noFiles
 }
 
 // completionTimeout limits the requests to PD during completion, so that Tab never blocks the shell for

@@ -78,8 +78,7 @@ warning that concerns only the speed of a scale-in leaves the result ok.
 or label values. --redact=false keeps them, for use within your own team.
 --from diagnoses a saved bundle on any machine.
 
---list lists all causes that ebb can detect. They are described in docs/causes
-(installed in share/doc/ebb).` +
+--list lists all causes that ebb can detect. ebb help CAUSE describes each one.` +
 			readExitStatus(ExitRefused, ExitInconclusive),
 		Example: `  # Diagnose all running scale-ins
   ebb diagnose prod

@@ -45,31 +45,8 @@ ebb refuses to fence a store that sends heartbeats; use ebb scale-in instead.
 The exception is a removed store that has come back with its old data. Without
 -N, you can select from the stores without heartbeats in a terminal.
 
-Use --fence-hook to power off a host that does not respond. Afterwards, the host
-must remain unreachable. If the store is not in the topology, -N must give its
-address. ebb does not run the hook in these cases:
-  - another store or a PD member runs on the host
-  - a store on the host may be restarting
-  - a Region needs a store on the host
-  - the last TiDB, TSO or required scheduling server still runs on the host
-
-Each store gets one of these results:
-  FENCED                  the store is stopped and masked. If it could not run
-                          anyway, the text output is "nothing to stop"
-  FENCED-BY-HOOK          the hook powered off the host
-  ALIVE                   the store is still running (exit status 3)
-  UNREACHABLE-NOT-FENCED  the host does not respond, and may still be running
-                          the store (exit status 5)
-  FENCEABLE               the store can be fenced (only in JSON, with --dry-run)
-
-If one of several hosts does not respond, ebb fences the other stores first and
-then retries that host. If it still does not respond, the exit status is 8.
-
-To undo the fencing of a store that has not been removed since, run these
-commands on its host as root:
-  systemctl unmask UNIT
-  mv /etc/systemd/system/UNIT.ebb-fenced /etc/systemd/system/UNIT
-  systemctl daemon-reload && systemctl enable --now UNIT` +
+Use --fence-hook to power off a host that does not respond. For the limits of
+the hook, the results, and how to undo the fencing, see ebb help fencing.` +
 			changeExitStatus(),
 		Example: `  # Check whether a store can be fenced
   ebb fence prod -N 10.0.1.7:20160 --dry-run

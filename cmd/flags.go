@@ -19,15 +19,20 @@ type flagGroup string
 
 // The groups of flags. A flag without an annotation belongs to the operation.
 const (
-	operationFlags  flagGroup = "Flags:"
-	connectionFlags flagGroup = "Connection flags:"
-	sshFlags        flagGroup = "SSH flags:"
-	outputFlags     flagGroup = "Output flags:"
-	globalFlags     flagGroup = "Global flags:"
+	operationFlags  flagGroup = ""
+	connectionFlags flagGroup = "Connection"
+	sshFlags        flagGroup = "SSH"
+	outputFlags     flagGroup = "Output"
 )
 
-// flagGroups lists the groups in the order of the help.
-var flagGroups = []flagGroup{operationFlags, connectionFlags, sshFlags, outputFlags, globalFlags}
+// sharedFlagGroups lists the groups of ebb help flags, in order.
+var sharedFlagGroups = []flagGroup{connectionFlags, sshFlags, outputFlags}
+
+// commonFlags are the flags that the help lists first in their group, in this order.
+var commonFlags = []string{
+	"node", "wait", "prune", "cleanup", "one-by-one", "speed", "dry-run", "yes", "rate", "window",
+	"topology", "pd", "output", "jq", "raw-output",
+}
 
 const groupAnnotation = "ebb_group"
 
@@ -44,10 +49,6 @@ func flagGroupOf(f *pflag.Flag) flagGroup {
 		return flagGroup(group[0])
 	}
 
-	if f.Name == "help" { // cobra registers this flag
-		return globalFlags
-	}
-
 	return operationFlags
 }
 
@@ -55,12 +56,10 @@ const verboseUsage = "also list the checks that passed"
 
 func registerVerbose(c *cobra.Command, verbose *bool, usage string) {
 	c.Flags().BoolVarP(verbose, "verbose", "v", false, usage)
-	setFlagGroup(c.Flags(), outputFlags, "verbose")
 }
 
 func registerRisks(c *cobra.Command, risks *[]string) {
-	c.Flags().StringSliceVar(risks, "accept-risk", nil,
-		"override a refusal by accepting the `RISK` that it names")
+	c.Flags().StringSliceVar(risks, "accept-risk", nil, "accept a refusal's `RISK` (see ebb help risks)")
 }
 
 func registerDir(c *cobra.Command, dir *string) {

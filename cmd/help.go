@@ -12,30 +12,49 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ebb/cmd/render"
+	"ebb/docs"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/cli/ui"
+	"ebb/internal/session"
 	"ebb/internal/state"
+	"ebb/internal/x/lists"
 )
 
 // newHelpCommand replaces cobra's help command, which succeeds for any argument. Here an unknown command
 // or topic is a usage error.
 func newHelpCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "help [COMMAND]",
-		Short: "Show help for a command or a topic",
-		Long: `Show help for a command or a topic. Without an argument, list all commands and
-topics. ebb COMMAND --help prints the same text.` + exitStatus(ExitDone, ExitUsage),
+		Use:   "help [COMMAND|TOPIC|CAUSE]",
+		Short: "Show help for a command, a topic or a cause",
+		Long: `Show help for a command, a topic, or a cause that ebb diagnose reports. Without
+an argument, list all commands and topics.` + exitStatus(ExitDone, ExitUsage),
 		Example: `  # Show help for a command
   ebb help scale-in
   ebb help pd backup
 
   # Read a help topic
-  ebb help safety`,
-		RunE: func(c *cobra.Command, args []string) error {
+  ebb help safety
+
+  # Read about the cause of a stuck scale-in
+  ebb help dead-store`,
+		ValidArgsFunction: completeHelp,
+		Args: func(c *cobra.Command, args []string) error {
+			if _, isCause := docs.Cause(strings.Join(args, " ")); isCause {
+				return nil
+			}
+
 			about, rest, _ := c.Root().Find(args)
-			if err := noArgs(about, rest); err != nil {
+
+			return noArgs(about, rest)
+		},
+		RunE: func(c *cobra.Command, args []string) error {
+			if page, isCause := docs.Cause(strings.Join(args, " ")); isCause {
+				_, err := fmt.Fprint(env.Streams.Out, render.CausePage(page, limitHelpWidth(env.Streams.Out.Width())))
 				return err
 			}
 
+			about, _, _ := c.Root().Find(args)
 			if env.inShell && about.HasExample() { // the shell has no pager, so keep it short
 				env.Streams.Out.Printf("%s\n\n%s\n\nFor the full help and all flags, run: %s --help\n",
 					about.Short, about.Example, about.CommandPath())
@@ -56,7 +75,7 @@ topics. ebb COMMAND --help prints the same text.` + exitStatus(ExitDone, ExitUsa
 var topicFiles embed.FS
 
 // newTopics returns the help topics.
-func newTopics() []*cobra.Command {
+func newTopics(root *cobra.Command) []*cobra.Command {
 	topics := []*cobra.Command{{
 		Use:   "exit-codes",
 		Short: "Exit codes and their meanings",
@@ -64,6 +83,7 @@ func newTopics() []*cobra.Command {
 			strings.TrimPrefix(exitStatus(slices.Collect(maps.Keys(exitCodes))...), exitTitle) +
 			"\n\nExit code 2 is not used. It indicates a crash.",
 	}}
+	topics = append(topics, newCausesTopic(), newFlagsTopic(root), newRisksTopic())
 
 	files, _ := topicFiles.ReadDir("topics") // embedded, so it cannot fail
 	for _, file := range files {
@@ -75,14 +95,47 @@ func newTopics() []*cobra.Command {
 		topics = append(topics, &cobra.Command{Use: name, Short: short, Long: long})
 	}
 
+	slices.SortFunc(topics, func(a, b *cobra.Command) int { return cmp.Compare(a.Name(), b.Name()) })
+
 	return topics
 }
 
-// shortHelp returns the overview of the commands for tiup clusters. It fits a 24-line screen.
+func newCausesTopic() *cobra.Command {
+	text := "ebb diagnose checks for these causes. To read about one, run: ebb help CAUSE\n"
+	for _, cause := range diagnose.Catalog() {
+		text += fmt.Sprintf("\n  %-22s  %s", cause.Name, cause.Title)
+	}
+
+	return &cobra.Command{Use: "causes", Short: "Why a scale-in is stuck or slow; also ebb help CAUSE", Long: text}
+}
+
+// newFlagsTopic describes the shared flags, which the help of a command only names.
+func newFlagsTopic(root *cobra.Command) *cobra.Command {
+	c := new(cobra.Command)
+	new(clusterOptions).registerCluster(c)
+	new(outputOptions).register(c)
+	registerSSHFlags(c, new(session.SSHOptions))
+	c.Flags().AddFlagSet(root.PersistentFlags())
+
+	text := `Many commands share these flags. The help of a command names those that it
+accepts. As in tiup, --format json and --format default also select the output
+format.`
+
+	for _, group := range sharedFlagGroups {
+		text += "\n\n" + string(group)
+
+		for _, f := range flagsIn(c, group) {
+			name, usage, _ := strings.Cut(strings.TrimSpace(describeFlags(f)), "   ")
+			text += fmt.Sprintf("\n  %-24s  %s", name, usage)
+		}
+	}
+
+	return &cobra.Command{Use: "flags", Short: "Connection, SSH and output flags", Long: text}
+}
+
+// shortHelp returns the overview of the commands. It fits a 24-line screen.
 func shortHelp(root *cobra.Command, inShell bool) string {
 	frame := `Usage: ebb COMMAND [CLUSTER] [flags]
-Inspect:
-%sChange:
 %s
 To try ebb on a local test cluster: ebb playground
 Details: ebb help COMMAND. All commands and topics: ebb --help
@@ -90,40 +143,41 @@ Details: ebb help COMMAND. All commands and topics: ebb --help
 
 	if inShell {
 		frame = `Usage: COMMAND [flags]
-Inspect:
-%sChange:
 %s
 Tab completes commands. Ctrl-R searches the history. Type exit to leave.
 Examples: help COMMAND. All commands and topics: --help
 `
 	}
 
-	return fmt.Sprintf(frame, shortList(root, groupRead), shortList(root, groupChange))
-}
+	var list string
 
-// namedOnly are the commands that the short help has no room to describe.
-var namedOnly = []string{"audit", "region", "store"}
-
-func shortList(root *cobra.Command, group string) (list string) {
-	var also []string
-
-	for line := range strings.Lines(commandList(root, group)) {
-		if name := strings.Fields(line)[0]; slices.Contains(namedOnly, name) {
-			also = append(also, name)
-		} else {
-			list += line
+	for _, g := range root.Groups() {
+		if g.ID != groupRecover && g.ID != groupOther {
+			list += g.Title + "\n" + commandList(root, g.ID)
+			continue
 		}
+
+		members := lists.Where(root.Commands(), func(c *cobra.Command) bool { return c.GroupID == g.ID })
+		list += g.Title + " " + strings.Join(lists.Map(members, (*cobra.Command).Name), ", ") + "\n"
 	}
 
-	return list + "  also: " + strings.Join(also, ", ") + "\n"
+	return fmt.Sprintf(frame, list)
 }
 
-// helpWidth is the maximum width of the flag and exit status sections, in columns.
-const helpWidth = 100
+// helpWidth is the maximum width of the help, in columns.
+const helpWidth = 80
 
-// helpText returns the output of --help, wrapped to width. A width of 0 means that the output is not a
-// terminal.
+// limitHelpWidth returns the width of the help on a terminal. A width of 0 means that the output is not a terminal.
+func limitHelpWidth(width int) int { return min(cmp.Or(width, helpWidth), helpWidth) }
+
+// exitCodeColumn matches the codes in the exit status section of a command.
+var exitCodeColumn = regexp.MustCompile(`(?m)^ +\d+`)
+
+// helpText returns the output of --help for a terminal of the given width. It only names the shared flags and the
+// exit codes, which help topics and the man page describe.
 func helpText(c *cobra.Command, width int) string {
+	width = limitHelpWidth(width)
+
 	about, exits, _ := strings.Cut(c.Long, exitTitle)
 	text := reflow(about, width) + "\n"
 
@@ -137,46 +191,80 @@ func helpText(c *cobra.Command, width int) string {
 		}
 	}
 
-	usage, ungrouped := "  "+c.UseLine(), "Commands:"
-	if c.HasAvailableSubCommands() {
+	for _, g := range c.Groups() {
+		block(g.Title, commandList(c, g.ID))
+	}
+
+	usage := "  " + c.UseLine()
+	if !c.HasParent() {
+		usage = "  ebb COMMAND [CLUSTER] [flags]"
+	} else if c.HasAvailableSubCommands() {
 		usage += "\n  " + c.CommandPath() + " COMMAND"
 	}
 
 	block("Usage:", usage)
-
-	for _, g := range c.Groups() {
-		block(g.Title, commandList(c, g.ID))
-		ungrouped = "Other:"
-	}
-
-	width = min(cmp.Or(width, helpWidth), helpWidth)
-
-	block(ungrouped, commandList(c, ""))
+	block("Commands:", commandList(c, ""))
 	block("Examples:", c.Example)
-
-	for _, group := range flagGroups {
-		block(string(group), reflow(flagList(c, group), width))
-	}
-
-	block("Exit status:", reflow(exits, width))
+	block("Flags:", reflow(describeFlags(flagsIn(c, operationFlags)...), width))
+	block("Shared flags (see ebb help flags):", reflow(nameSharedFlags(c), width))
 	block("Help topics (ebb help TOPIC):", commandList(c, groupTopics))
 
-	return text
+	codes := lists.Map(exitCodeColumn.FindAllString(exits, -1), strings.TrimSpace)
+
+	return text + "\n" + reflow("Exit status: "+strings.Join(codes, ", ")+" (see ebb help exit-codes)", width) + "\n"
 }
 
-// flagList returns one line for each flag of c in the group.
-func flagList(c *cobra.Command, group flagGroup) string {
-	members := pflag.NewFlagSet(string(group), pflag.ContinueOnError)
+// flagsIn returns the flags of c in the group: the common flags, and then the others by name.
+func flagsIn(c *cobra.Command, group flagGroup) (flags []*pflag.Flag) {
 	add := func(f *pflag.Flag) {
-		if flagGroupOf(f) == group {
-			members.AddFlag(f)
+		if flagGroupOf(f) == group && !f.Hidden && f.Name != "help" {
+			flags = append(flags, f)
 		}
 	}
 
 	c.LocalFlags().VisitAll(add)
 	c.InheritedFlags().VisitAll(add)
 
-	return members.FlagUsages()
+	rank := func(f *pflag.Flag) int { return cmp.Or(slices.Index(commonFlags, f.Name)+1, len(commonFlags)+1) }
+	slices.SortStableFunc(flags, func(a, b *pflag.Flag) int { return rank(a) - rank(b) })
+
+	return flags
+}
+
+// describeFlags returns one line for each flag.
+func describeFlags(flags ...*pflag.Flag) string {
+	set := pflag.NewFlagSet("", pflag.ContinueOnError)
+	set.SortFlags = false
+
+	for _, f := range flags {
+		set.AddFlag(f)
+	}
+
+	return set.FlagUsages()
+}
+
+// nameSharedFlags returns one line for each group of shared flags that c has.
+func nameSharedFlags(c *cobra.Command) (list string) {
+	name := func(f *pflag.Flag) string {
+		text := "--" + f.Name
+		if f.Shorthand != "" {
+			text = "-" + f.Shorthand + "/" + text
+		}
+
+		if f.Name == "output" {
+			text += " " + outputJSON
+		}
+
+		return text
+	}
+
+	for _, group := range sharedFlagGroups {
+		if flags := flagsIn(c, group); flags != nil {
+			list += fmt.Sprintf("  %-10s  %s\n", group, strings.Join(lists.Map(flags, name), " "))
+		}
+	}
+
+	return list
 }
 
 // commandList returns one line for each subcommand of c in the group.

@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ebb/docs"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/cli/ui"
 	"ebb/internal/session"
 	"ebb/internal/testing/golden"
@@ -107,10 +110,12 @@ func TestCommandsAreDocumented(t *testing.T) {
 				t.Error("Long has no exit status")
 			}
 
+			isTopLevelChange := c.GroupID != "" && isInChangeGroup(c)
+
 			// A command with subcommands makes changes only in its apply subcommand.
-			if c.GroupID == groupChange && !c.HasSubCommands() || c.Name() == "apply" {
+			if isTopLevelChange && !c.HasSubCommands() || c.Name() == "apply" {
 				flags := []string{"dry-run", "yes", "output", "jq"}
-				if c.GroupID == groupChange && c.Name() != "resume" { // its job has the nodes
+				if isTopLevelChange && c.Name() != "resume" { // its job has the nodes
 					flags = append(flags, "node")
 				}
 
@@ -142,16 +147,15 @@ func TestShorthandsAreConsistent(t *testing.T) {
 	}
 }
 
-// The help lists the connection, SSH, output and global flags apart from the flags of the operation.
+// The help lists the connection, SSH and output flags apart from the flags of the operation.
 func TestSharedFlagsHaveAGroup(t *testing.T) {
 	registrations := map[flagGroup]func(*cobra.Command){
 		connectionFlags: new(clusterOptions).registerCluster,
 		sshFlags:        func(c *cobra.Command) { registerSSHFlags(c, new(session.SSHOptions)) },
 		outputFlags: func(c *cobra.Command) {
 			new(outputOptions).register(c)
-			registerVerbose(c, new(bool), verboseUsage)
+			c.Flags().AddFlagSet(commands(t)[0].PersistentFlags())
 		},
-		globalFlags: func(c *cobra.Command) { c.Flags().AddFlagSet(commands(t)[0].PersistentFlags()) },
 	}
 
 	groups := make(map[string]flagGroup) // by flag name
@@ -193,6 +197,65 @@ func TestHelpOnANarrowTerminal(t *testing.T) {
 			if w := ui.Width(strings.TrimRight(line, "\n")); w > width && strings.Contains(strings.TrimSpace(line), " ") &&
 				!strings.Contains(line, "ebb ") {
 				t.Errorf("%s: %d columns: %s", c.CommandPath(), w, line)
+			}
+		}
+	}
+}
+
+// The help of each command fits in 70 rows of a terminal with 80 columns, and still names every flag.
+func TestHelpIsShort(t *testing.T) {
+	for _, c := range commands(t) {
+		if !c.Runnable() {
+			continue
+		}
+
+		text := helpText(c, 80)
+
+		rows := 0
+		for line := range strings.Lines(text) {
+			rows += max(1, (ui.Width(strings.TrimSuffix(line, "\n"))+79)/80)
+		}
+
+		if rows > 70 {
+			t.Errorf("%s: %d rows; move details to a help topic", c.CommandPath(), rows)
+		}
+
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden && !regexp.MustCompile("--"+f.Name+`\s`).MatchString(text) {
+				t.Errorf("%s: the help lacks --%s", c.CommandPath(), f.Name)
+			}
+		})
+	}
+}
+
+// ebb help CAUSE prints every word of the cause's page, without markup.
+func TestHelpOfCauses(t *testing.T) {
+	root := commands(t)[0]
+	omitted := regexp.MustCompile(`\]\([^)]*\)|.*\n\|---.*`) // the targets of links, and the headers of tables
+	markup := regexp.MustCompile("`" + `|\]\(|\*\*|##|\|---|中文`)
+	nonWord := regexp.MustCompile(`\W+`)
+
+	for _, cause := range diagnose.Catalog() {
+		if c, _, _ := root.Find([]string{cause.Name}); c != root {
+			t.Errorf("%s is also a command or a topic", cause.Name)
+		}
+
+		streams := ui.NewTestStreams("")
+		if code := Run(t.Context(), NewEnv(streams.Streams), strings.Fields(cause.Help())[1:]); code != ExitDone {
+			t.Errorf("%s: exit code %d", cause.Help(), code)
+		}
+
+		text := streams.OutBuf.String()
+		page, _ := docs.Cause(cause.Name)
+
+		want := nonWord.ReplaceAllString(omitted.ReplaceAllString(page, ""), "")
+		if !strings.HasPrefix(nonWord.ReplaceAllString(text, ""), want) {
+			t.Errorf("%s differs from its page:\n%s", cause.Help(), text)
+		}
+
+		for line := range strings.SplitSeq(text, "\n") {
+			if markup.MatchString(line) || ui.Width(line) > 80 && !strings.HasPrefix(line, "    ebb ") {
+				t.Errorf("%s: markup, or more than 80 columns: %s", cause.Help(), line)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -62,7 +63,7 @@ func Run(ctx context.Context, env *Env, args []string) ExitCode {
 	root.SetArgs(joinJQArgs(args))
 	env.Command, _, _ = root.Find(joinJQArgs(args))
 
-	if c := env.Command; c.GroupID == groupChange || c.HasParent() && c.Parent().GroupID == groupChange {
+	if isInChangeGroup(env.Command) {
 		defer env.Streams.IgnoreBrokenPipe()()
 	}
 
@@ -106,11 +107,26 @@ func hangUpSignals() []os.Signal {
 
 // The groups of commands in the help.
 const (
-	groupRead   = "read"
-	groupChange = "change"
-	groupLocal  = "local"
-	groupTopics = "topics"
+	groupRemove  = "remove"
+	groupInspect = "inspect"
+	groupControl = "control"
+	groupRecover = "recover"
+	groupOther   = "other"
+	groupTopics  = "topics"
 )
+
+// The help lists commands in the order in which they are added.
+func init() { cobra.EnableCommandSorting = false }
+
+// isInChangeGroup reports whether c, or its parent, is in a group of commands that change a cluster. It is false for
+// a command that only starts another program.
+func isInChangeGroup(c *cobra.Command) bool {
+	if c.GroupID == "" && c.HasParent() {
+		c = c.Parent()
+	}
+
+	return slices.Contains([]string{groupRemove, groupControl, groupRecover}, c.GroupID) && !c.DisableFlagParsing
+}
 
 // NewCommandTree returns the root command with all commands and help topics, for generating documentation.
 // To run a command, call [Main].
@@ -123,12 +139,7 @@ func newRoot(env *Env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "ebb",
 		Short: "Scale in TiKV and TiFlash stores of a TiDB cluster",
-		Long: `ebb safely scales in the TiKV and TiFlash stores of a TiDB cluster. It reads a
-tiup topology and uses PD's HTTP API.
-
-During a scale-in, a store changes from Up to Offline. PD migrates its Regions
-to other stores, and then sets it Tombstone. Until the store is Tombstone, you
-can cancel the scale-in with ebb cancel-offline.` + exitStatus(ExitDone, ExitUsage),
+		Long:  "ebb safely scales in the TiKV and TiFlash stores of a TiDB cluster." + exitStatus(ExitDone, ExitUsage),
 		Example: `  # Start a local test cluster
   ebb playground --background
 
@@ -170,37 +181,50 @@ can cancel the scale-in with ebb cancel-offline.` + exitStatus(ExitDone, ExitUsa
 	root.Flags().Bool("version", false, "print the version")
 	root.PersistentFlags().Bool("debug", false, "log PD requests, remote commands and decisions to stderr")
 	root.PersistentFlags().Bool("wide", false, "show all table columns, even if lines wrap")
-	setFlagGroup(root.PersistentFlags(), globalFlags, "debug", "wide")
-
-	addGroup(root, groupRead, "Inspect:",
-		newDisplayCommand(env),
-		newCheckCommand(env),
-		newWatchCommand(env),
-		newDiagnoseCommand(env),
-		newAuditCommand(env),
-		newRegionCommand(env),
-		newStoreCommand(env),
-	)
-
-	addGroup(root, groupChange, "Change:",
-		newScaleInCommand(env),
-		newResumeCommand(env),
-		newPauseCommand(env),
-		newCancelOfflineCommand(env),
-		newPruneCommand(env),
-		newTuneCommand(env),
-		newFenceCommand(env),
-		newForceRemoveCommand(env),
-		newOrphansCommand(env),
-		newPDCommand(env),
-	)
-
-	addGroup(root, groupLocal, "Try out:", newPlaygroundCommand(env))
+	setFlagGroup(root.PersistentFlags(), outputFlags, "debug", "wide")
 
 	help := newHelpCommand(env)
 	root.SetHelpCommand(help)
-	root.AddCommand(help, newKubeCommand(env), newShellCommand(env), newVersionCommand(env), newCompletionCommand(env))
-	root.AddCommand(newTopics()...)
+
+	addGroup(root, groupRemove, "Remove stores:",
+		newScaleInCommand(env),
+		newCancelOfflineCommand(env),
+		newPruneCommand(env),
+		newForceRemoveCommand(env),
+		newOrphansCommand(env),
+	)
+
+	addGroup(root, groupInspect, "Inspect:",
+		newDisplayCommand(env),
+		newWatchCommand(env),
+		newAuditCommand(env),
+		newCheckCommand(env),
+		newDiagnoseCommand(env),
+	)
+
+	addGroup(root, groupControl, "Control a scale-in:",
+		newPauseCommand(env),
+		newResumeCommand(env),
+		newTuneCommand(env),
+	)
+
+	addGroup(root, groupRecover, "Recover:",
+		newFenceCommand(env),
+		newPDCommand(env),
+		newKubeCommand(env),
+	)
+
+	addGroup(root, groupOther, "Other:",
+		newRegionCommand(env),
+		newStoreCommand(env),
+		newShellCommand(env),
+		newPlaygroundCommand(env),
+		newCompletionCommand(env),
+		newVersionCommand(env),
+		help,
+	)
+
+	root.AddCommand(newTopics(root)...)
 
 	return root
 }

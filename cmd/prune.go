@@ -53,39 +53,16 @@ Without -N, ebb prunes all Tombstone nodes in the topology and in PD, and the
 hosts that an earlier run could not clean. In a terminal, you can select them
 from a list.
 
-Before it deletes anything, ebb verifies that:
-  - the store is Tombstone in PD
-  - no Region has a peer on the store, and the store itself reports no Regions
-  - the unit, processes, ports and directories belong to the store
-
-The plan lists every directory with its size, after resolving symbolic links.
-ebb deletes the target of a link, and leaves the link. It does not delete a
-directory that another instance uses.
-
-For each directory, ebb requires proof from the host that it belongs to this
-store and this cluster. The plan shows which proof was found:
-  - the IDs in the store's log
-  - the db/IDENTITY that ebb recorded earlier
-  - last_tikv.toml, together with PD's Tombstone record
-  - for ebb scale-in --prune, the data directory that the running store reports
-
-Without proof, ebb refuses, even with --yes. In that case, verify the directory
-manually and pass it to --confirm-dir. You cannot override evidence that a
-directory belongs to another store or cluster.
+The plan lists every directory. ebb deletes a directory only if the store has
+no Regions, and the host proves that the directory belongs to the store. PD
+keeps its Tombstone records until all their hosts are clean, for at most 30
+days. For details, see ebb help deletion.
 
 A node can also leave the topology while its files stay, for example if its
 host or its disk is dead. ebb then stops and disables the service if it can.
   --cleanup=later  cleans the hosts that ebb can clean now, and leaves the
                    others to a later ebb prune
-  --cleanup=never  deletes nothing, and withdraws the deletion from all jobs
-
-PD can only remove all Tombstone records together. ebb therefore keeps the
-records until it has verified that all of their hosts are clean. Without its
-record, an old TiKV could rejoin the cluster with stale data. PD removes a
-record automatically after 30 days.
-
-PD crashes if it loses the record of a store that it still lists as slow. ebb
-waits up to 30 seconds for PD to update that list, or else keeps the records.` +
+  --cleanup=never  deletes nothing, and withdraws the deletion from all jobs` +
 			changeExitStatus(ExitCancelled),
 		Example: `  # Show what would be deleted
   ebb prune prod --dry-run

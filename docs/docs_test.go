@@ -1,4 +1,3 @@
-// Package docs checks that links resolve and that Chinese pages show the same commands as English ones.
 package docs
 
 import (

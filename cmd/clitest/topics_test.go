@@ -13,7 +13,7 @@ import (
 // The commands and flags that help topics mention exist.
 func TestTopicsMentionExistingCommands(t *testing.T) {
 	root := cmd.NewCommandTree()
-	flags := map[string]bool{"--help": true}
+	flags := map[string]bool{"--help": true, "--format": true, "--now": true} // --now is for systemctl
 	for _, c := range allCommands(cmd.NewCommandTree()) {
 		for _, line := range strings.Fields(c.Flags().FlagUsages() + c.PersistentFlags().FlagUsages()) {
 			flags[strings.TrimRight(line, ",")] = true
@@ -21,7 +21,11 @@ func TestTopicsMentionExistingCommands(t *testing.T) {
 	}
 
 	// In these phrases, ebb is the subject of a sentence.
-	verbs := []string{"also", "changes", "cleans", "edits", "has", "logs", "queries", "refuses", "sees", "stores"}
+	verbs := []string{
+		"also", "asks", "blocks", "cannot", "changes", "cleans", "could", "counts", "deletes", "does", "edits", "fences",
+		"has", "ignores", "is", "lifts", "logs", "queries", "recorded", "refuses", "reports", "requires", "restores",
+		"retries", "sees", "stores", "therefore", "verifies", "waits",
+	}
 
 	topics := 0
 	for _, topic := range root.Commands() {
@@ -46,7 +50,7 @@ func TestTopicsMentionExistingCommands(t *testing.T) {
 		}
 	}
 
-	if topics != 4 {
+	if topics != 11 {
 		t.Errorf("%d topics", topics)
 	}
 }
