@@ -108,9 +108,8 @@ func (e *Env) wantsJSON() bool {
 	}
 
 	output, _ := e.Command.Flags().GetString("output")
-	format, _ := e.Command.Flags().GetString("format") // of a script
 
-	return output == outputJSON || format == outputJSON
+	return output == outputJSON
 }
 
 // commandLog is the log of the running command.

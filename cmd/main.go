@@ -3,6 +3,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func Run(ctx context.Context, env *Env, args []string) ExitCode {
 		env.printLogPath()
 		return code
 	case code == ExitUsage:
-		err = explainPDCtlCommand(args, err)
+		err = cmp.Or(explainTiupCommand(root, args), explainPDCtlCommand(args, err))
 	case code == ExitUnreachable:
 		err = explainUnreachablePD(ctx, env, err)
 	case code == ExitInterrupted && !failure.HasKind(err):
@@ -94,7 +95,7 @@ func Run(ctx context.Context, env *Env, args []string) ExitCode {
 	return code
 }
 
-var jsonFlag = regexp.MustCompile(`(^| )(-o ?=?|--output[ =])json( |$)`)
+var jsonFlag = regexp.MustCompile(`(^| )(-o ?=?|--(output|format)[ =])json( |$)`)
 
 // hangUpSignals returns SIGHUP, or nil if the signal is ignored, as under nohup.
 func hangUpSignals() []os.Signal {

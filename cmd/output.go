@@ -12,6 +12,7 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/cli/tiupflag"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/text/humanize"
@@ -34,6 +35,7 @@ type outputOptions struct {
 
 func (o *outputOptions) register(c *cobra.Command) {
 	c.Flags().StringVarP(&o.format, "output", "o", outputText, "output `FORMAT`: text or json")
+	tiupflag.AcceptFormat(c.Flags())
 	c.Flags().StringVar(&o.filter, "jq", "", "filter the output with a jq `PROGRAM` (implies -o json)")
 	c.Flags().BoolVarP(&o.raw, "raw-output", "r", false, "with --jq, print strings without quotes")
 	setFlagGroup(c.Flags(), outputFlags, "output", "jq", "raw-output")

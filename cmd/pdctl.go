@@ -28,6 +28,7 @@ var pdctlCommands = []struct{ pattern, hint string }{
 	{"store check", "did you mean ebb display?"},
 	{"store cancel-delete", "did you mean ebb cancel-offline -N ID?"},
 	{"store delete", "did you mean ebb scale-in -N ID?"},
+	{`store limit (all|\d+)`, "to speed up a scale-in, use ebb tune --speed auto; to slow it down, use ebb tune --rate 10"},
 	{"store limit", "did you mean ebb tune?"},
 	{
 		"store remove-tombstone",

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -216,4 +217,22 @@ func joinJQArgs(words []string) []string {
 	}
 
 	return words
+}
+
+// tiupCommand matches the start of a command line of tiup cluster, and captures the subcommand.
+var tiupCommand = regexp.MustCompile(`^(?:tiup )?cluster ([a-z][a-z-]*)( |$)`)
+
+// explainTiupCommand returns a usage error if args look like a command of tiup cluster, and otherwise nil.
+func explainTiupCommand(root *cobra.Command, args []string) error {
+	found := tiupCommand.FindStringSubmatch(strings.Join(args, " "))
+	if found == nil || found[1] == "status" { // "cluster status" belongs to pd-ctl
+		return nil
+	}
+
+	hint := "to manage a cluster, use tiup cluster; see " + root.CommandPath() + " --help"
+	if c, _, _ := root.Find(found[1:2]); c != root && c.Runnable() {
+		hint = "did you mean " + c.CommandPath() + "?"
+	}
+
+	return failure.InvalidInput.New(`"cluster" is a tiup command, not an ebb command`, hint)
 }

@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"ebb/internal/cli/buildinfo"
+	"ebb/internal/cli/tiupflag"
 	"ebb/internal/cli/ui"
 	"ebb/internal/text/shellword"
 	"ebb/pdclient/cluster"
@@ -131,6 +132,7 @@ and "run" with a command that changes PD.`,
 	root.AddCommand(k.displayCommand(), k.checkCommand(), k.stuckCommand(), k.releaseCommand())
 	for _, c := range root.Commands() {
 		c.Flags().StringVarP(&k.format, "output", "o", "text", "output format: text, json")
+		tiupflag.AcceptFormat(c.Flags())
 	}
 
 	root.AddCommand(k.runCommand())

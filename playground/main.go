@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cli/buildinfo"
+	"ebb/internal/cli/tiupflag"
 )
 
 // The exit codes are the same as ebb's.
@@ -88,6 +89,7 @@ func (f *format) Set(text string) error {
 
 func (f *format) addFlag(cmd *cobra.Command) {
 	cmd.Flags().VarP(f, "output", "o", "output format: text or json")
+	tiupflag.AcceptFormat(cmd.Flags())
 }
 
 // print writes value as JSON, or with the template text, in which tabs separate columns.
