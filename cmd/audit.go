@@ -209,7 +209,7 @@ func (o *auditOptions) loadRecords(
 // resultLabels replaces the stored results that are unclear in a table.
 var resultLabels = map[string]string{
 	"usage":       "failed",
-	"in-progress": "stopped waiting",
+	"in-progress": "wait ended",
 	"partial":     "partly done",
 	"unreachable": "PD unreachable",
 }
@@ -283,11 +283,7 @@ func (doc *auditDocument) writeNotes(
 func operationRow(o state.Operation, zone *time.Location) []ui.Cell {
 	result, style := resultLabels[o.Result], ui.Yellow
 	if o.Result == ExitDone.String() {
-		style = ui.Green
-
-		if o.TargetPhase != "" {
-			result = "reached " + o.TargetPhase
-		}
+		result, style = o.TargetPhase, ui.Green
 	}
 
 	if o.Result == ExitInProgress.String() { // the rest, such as "the scale-in continues", was true only then

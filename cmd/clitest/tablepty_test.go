@@ -82,6 +82,7 @@ var volatileCells = []struct {
 	{regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`), "2026-01-02T03:04:05Z"},
 	{regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d`), "2026-01-02 03:04"},
 	{regexp.MustCompile(`\b\d{8}T\d{6}-[A-Z2-7]{6}`), "20260102T030405-ABCDEF"},
+	{regexp.MustCompile(`\b\d{8}-\d{6}-\w{4}`), "20260102-030405-abcd"},
 	{regexp.MustCompile(`\b\d\d:\d\d:\d\d`), "03:04:05"},
 	{regexp.MustCompile(`127\.0\.0\.1:\d{5}`), "127.0.0.1:12345"},
 	{regexp.MustCompile(`\b[0-9]s\b`), "0s"},

@@ -82,6 +82,15 @@ func Load(ctx context.Context, sess *session.Session, own *limits.State) (unfini
 
 	sess.State.WarnIfLocal()
 
+	// The audit log orders the jobs of the same second.
+	firstRun := func(j *job.Job) int {
+		return slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == j.ID })
+	}
+
+	slices.SortStableFunc(jobs.All, func(a, b *job.Job) int {
+		return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(firstRun(a), firstRun(b)))
+	})
+
 	unfinished, finished = []JobView{}, []JobView{}
 
 	for _, j := range jobs.All {
