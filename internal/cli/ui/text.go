@@ -92,6 +92,10 @@ const ebbCommand = `ebb (?:--[a-z]+|audit|cancel-offline|check|completion|diagno
 var trailingCommand = regexp.MustCompile(
 	`^(.*: |- |)((?:` + ebbCommand + `|(?:pd-ctl|tiup|cp|curl|diff|loginctl|ssh-keygen|systemctl|ALTER TABLE) ).*)$`)
 
+// sentenceVerb matches a sentence about a command, such as "ebb audit will not show this". A command has such a
+// word only in quotes.
+var sentenceVerb = regexp.MustCompile(`^[^'"]* (?:will|would|is|was|has|does|can|cannot|needs) `)
+
 // minWrapWidth is the width at or below which text is not wrapped.
 const minWrapWidth = 20
 
@@ -101,7 +105,11 @@ const minWrapWidth = 20
 func HangLines(head, text string, width int) (lines []string) {
 	indent := strings.Repeat(" ", Width(head))
 	room := width - len(indent)
+
 	found := trailingCommand.FindStringSubmatch(text)
+	if found != nil && sentenceVerb.MatchString(found[2]) {
+		found = nil
+	}
 
 	switch {
 	case room <= minWrapWidth, Width(text) <= room, found != nil && !strings.Contains(found[1], ":"):

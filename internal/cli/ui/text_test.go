@@ -60,6 +60,8 @@ func TestHangLines(t *testing.T) {
 			[]string{"      do  or:", "  ebb watch topology.yaml -N 4,5"},
 		},
 		{"", "ebb will lift these limits if Regions need repair", []string{"ebb will lift these limits if Regions", "need repair"}},
+		{"", "ebb audit will not show this command: etcd is full", []string{"ebb audit will not show this command:", "etcd is full"}},
+		{"", "ebb prune prod -N 4 --reason 'the disk is dead'", []string{"ebb prune prod -N 4 --reason 'the disk is dead'"}},
 		{"", "- ebb watch topology.yaml -N 10.0.1.4:20160", []string{"- ebb watch topology.yaml -N 10.0.1.4:20160"}},
 	}
 
