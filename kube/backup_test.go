@@ -142,15 +142,15 @@ func TestRelease(t *testing.T) {
 	})
 }
 
-// If there is proof, the user confirms with yes. Otherwise the user must type the name, even with --yes.
+// The user types the name of the Backup. Without proof, --yes does not replace that.
 func TestReleaseConfirmation(t *testing.T) {
 	for _, test := range []struct {
 		edits, flag string
 		answer      uitest.Reply
 		code        int
 	}{
-		{"", "", uitest.Confirm("Remove the finalizer of backup/nightly?", true), exitDone},
-		{"", "", uitest.Confirm("Remove", false), exitDeclined},
+		{"", "", uitest.Typed("remove the finalizer of backup/nightly", "nightly", "nightly"), exitDone},
+		{"", "", uitest.Typed("remove", "nightly", "yes"), exitDeclined},
 		{denied, "", uitest.Typed("may have data", "nightly", "nightly"), exitDone},
 		{denied, "--yes", uitest.Typed("may have data", "nightly", "no"), exitDeclined},
 	} {

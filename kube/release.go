@@ -22,8 +22,8 @@ func (k *kube) releaseCommand() *cobra.Command {
 Kubernetes can delete it. Nothing is deleted from the storage.
 
 ebb removes the finalizer only if the Backup has written nothing, or if its storage
-prefix is empty. If ebb cannot determine this, you must confirm by typing the name of
-the Backup. Other finalizers are kept. The exit code is 0 only if the finalizer was
+prefix is empty. If ebb cannot determine this, you must confirm in a terminal, even
+with --yes. Other finalizers are kept. The exit code is 0 only if the finalizer was
 removed.`,
 		Example: k.examples("release backup/nightly -n tidb"),
 		Args:    cobra.ExactArgs(1),
@@ -100,10 +100,10 @@ func (k *kube) findBackup(ctx context.Context, object string) (found *backup, er
 	return found, nil
 }
 
-// confirm prompts the user. If the Backup is proven to have no data, "yes" is enough. Otherwise the user
-// must type its name.
-func (k *kube) confirm(ctx context.Context, b *backup, proven bool) (err error) {
-	var confirmed bool
+// confirm makes the user type the name of the Backup, because a release cannot be undone. proven is set if the
+// Backup has no data.
+func (k *kube) confirm(ctx context.Context, b *backup, proven bool) error {
+	action := "remove the finalizer of " + b.String()
 
 	switch {
 	case !k.CanPrompt() && proven:
@@ -112,15 +112,11 @@ func (k *kube) confirm(ctx context.Context, b *backup, proven bool) (err error) 
 	case !k.CanPrompt():
 		return fail(exitInconclusive, "", "this must be confirmed interactively in a terminal; nothing was changed")
 
-	case proven:
-		confirmed, err = k.prompter.Confirm(ctx, "Remove the finalizer of "+b.String()+"?")
-
-	default:
-		confirmed, err = k.prompter.TypedConfirm(ctx,
-			"remove the finalizer of "+b.String()+" although it may have data, which will remain in the storage",
-			b.Name)
+	case !proven:
+		action += " although it may have data, which will remain in the storage"
 	}
 
+	confirmed, err := k.prompter.TypedConfirm(ctx, action, b.Name)
 	if err == nil && !confirmed {
 		return fail(exitDeclined, "", "declined; nothing was changed")
 	}

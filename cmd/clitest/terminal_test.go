@@ -171,8 +171,8 @@ func TestDialogues(t *testing.T) {
 		"Ctrl-C, waits": {"scale-in -N 41 --yes --wait", "", []string{"0.0%", ctrlC}, cmd.ExitInProgress, offline},
 
 		"typed wrong twice": {"force-remove -N 9 --accept-risk=unfenced", "", []string{
-			"Type 127.9.9.9:20160 to ", "y\r",
-			"Type 127.9.9.9:20160 to ", "127.9.9.9\r",
+			`Type "127.9.9.9:20160" to `, "y\r",
+			`Type "127.9.9.9:20160" to `, "127.9.9.9\r",
 		}, cmd.ExitDeclined, nil},
 
 		"what was typed ahead is no answer": {"shell", "", []string{
@@ -257,15 +257,15 @@ func TestDialogues(t *testing.T) {
 func TestOrphansPrompt(t *testing.T) {
 	t.Parallel()
 
-	const prompt = "Type 1 to remove 1 peer"
+	const prompt = `Type "1 peer" to apply this plan`
 
 	for _, tt := range []struct {
 		turns  []string
 		code   cmd.ExitCode
 		writes []string
 	}{
-		{[]string{"cannot be undone", "", prompt, "1\r"}, cmd.ExitDone, []string{"POST /operators"}},
-		{[]string{prompt, "y\r", "Type 1 to", "2\r"}, cmd.ExitDeclined, nil},
+		{[]string{"cannot be undone", "", prompt, "1 peer\r"}, cmd.ExitDone, []string{"POST /operators"}},
+		{[]string{prompt, "y\r", prompt, "2 peers\r"}, cmd.ExitDeclined, nil},
 		{[]string{prompt, "1" + ctrlC}, cmd.ExitInterrupted, nil},
 	} {
 		pd := pdtest.New(t, pdtest.V8_5)

@@ -19,11 +19,11 @@ import (
 
 // Prompter asks the user for confirmations and selections. Anything but an explicit yes counts as no.
 type Prompter interface {
-	// Confirm asks a yes-or-no question. Enter alone means no.
+	// Confirm asks a yes-or-no question, for a change that can be undone. Enter alone means no.
 	Confirm(ctx context.Context, question string) (bool, error)
 
-	// TypedConfirm requires the user to type expected exactly. what describes the action, such as "delete
-	// the data of store 4". The user gets two attempts.
+	// TypedConfirm is for a change that cannot be undone. The user has two attempts to type expected, which names
+	// the object of the change. what describes the action, such as "delete 3 directories".
 	TypedConfirm(ctx context.Context, what, expected string) (bool, error)
 
 	// Choose shows a filterable multi-select list and returns the selected indices in ascending order. The
@@ -58,13 +58,8 @@ func (p terminalPrompter) TypedConfirm(ctx context.Context, what, expected strin
 		return false, fmt.Errorf("cannot ask to type %q", expected)
 	}
 
-	shown := expected
-	if strings.Contains(shown, " ") {
-		shown = strconv.Quote(shown)
-	}
-
 	for range 2 {
-		answer, err := p.promptLine(ctx, "Type "+shown+" to "+what+": ")
+		answer, err := p.promptLine(ctx, "Type "+strconv.Quote(expected)+" to "+what+": ")
 		if answer == "" || answer == expected {
 			return answer == expected, err
 		}

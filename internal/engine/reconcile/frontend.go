@@ -6,6 +6,7 @@ import (
 
 	"ebb/internal/engine/job"
 	"ebb/internal/plan/change"
+	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
 )
 
@@ -57,5 +58,16 @@ func NewConfirmation(plan *change.Plan, question string) *Confirmation {
 // Phrase is a text that the operator types in order to confirm an action.
 type Phrase struct {
 	// Action completes the sentence "Type TEXT to ...".
-	Action, Text string
+	Action string
+	// Text is the object of the action: its name, or a number with a noun, such as "3 nodes".
+	Text string
+}
+
+// NewNodePhrase returns the phrase for an action on the nodes with these addresses.
+func NewNodePhrase(action string, addresses ...string) Phrase {
+	if len(addresses) == 1 {
+		return Phrase{Action: action, Text: addresses[0]}
+	}
+
+	return Phrase{Action: action, Text: humanize.Plural(len(addresses), "node")}
 }

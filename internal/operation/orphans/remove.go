@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -92,8 +91,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 
 // apply runs a plan once the user has typed the number of its peers. It returns how many were removed.
 func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int, err error) {
-	peers := len(plan.Removed)
-	phrase := reconcile.Phrase{Action: "remove " + humanize.CountWithNoun(peers, "peer"), Text: strconv.Itoa(peers)}
+	phrase := reconcile.Phrase{Action: "apply this plan", Text: humanize.Plural(len(plan.Removed), "peer")}
 
 	var count atomic.Int64
 

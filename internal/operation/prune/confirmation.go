@@ -1,6 +1,7 @@
 package prune
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -11,7 +12,7 @@ import (
 	"ebb/internal/x/lists"
 )
 
-// confirmation asks for the name of the node, or for a yes if nothing is deleted.
+// confirmation asks for a typed phrase, because a prune cannot be undone even if it deletes no files.
 func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *change.Plan) *reconcile.Confirmation {
 	now := lists.Where(planner.Teardowns, isReady)
 	shown := lists.Where(now, (*Teardown).IsInspected)
@@ -34,30 +35,21 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *
 
 	_, laterDirs := locations(later)
 	dirs := len(laterDirs) + len(lists.Where(plan.Steps, func(s change.Step) bool { return s.Path != "" && s.Unit == "" && !s.Done }))
-	nodes := humanize.Plural(len(now), "node")
+	addresses := lists.Map(now, func(td *Teardown) string { return cmp.Or(td.Address, td.Key()) })
+	phrase := reconcile.NewNodePhrase("finish the removal without deleting files", addresses...)
 
 	switch {
+	case dirs > 0 && keepsAllData(now):
+		phrase.Action = "rename " + humanize.Plural(dirs, "directory")
+
 	case dirs > 0:
-		phrase := reconcile.Phrase{Action: "delete " + humanize.Plural(dirs, "directory"), Text: "prune " + nodes}
-		if keepsAllData(now) {
-			phrase.Action = "rename " + humanize.Plural(dirs, "directory")
-		}
-
-		if len(now) == 1 {
-			phrase.Text = now[0].Address
-		}
-
-		confirmation.Phrases = []reconcile.Phrase{phrase}
+		phrase.Action = "delete " + humanize.Plural(dirs, "directory")
 
 	case len(now) == 0:
-		confirmation.Question = "Remove the Tombstone records from PD?"
-
-	case !slices.ContainsFunc(now, (*Teardown).isInTopology):
-		confirmation.Question = "Finish the removal of " + nodes + "? No files will be deleted."
-
-	default:
-		confirmation.Question = "Remove " + nodes + " from the topology? No files will be deleted."
+		phrase = reconcile.Phrase{Action: "remove them from PD", Text: "Tombstone records"}
 	}
+
+	confirmation.Phrases = []reconcile.Phrase{phrase}
 
 	return confirmation
 }

@@ -24,6 +24,7 @@ import (
 	"ebb/internal/plan/preflight"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -227,13 +228,11 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 		}
 	}
 
-	phrase := reconcile.Phrase{Action: "apply this plan and delete the data", Text: p.Stores[0].Node.Name()}
+	names := lists.Map(p.Stores, func(s reconcile.Store) string { return s.Node.Name() })
+
+	phrase := reconcile.NewNodePhrase("apply this plan and delete the data", names...)
 	if !o.request.Deletes || o.Prune.KeepData {
 		phrase.Action = "apply this plan"
-	}
-
-	if len(p.Stores) > 1 {
-		phrase.Text = fmt.Sprintf("remove %d nodes", len(p.Stores))
 	}
 
 	c.Document, c.Phrases = document, []reconcile.Phrase{phrase}

@@ -134,7 +134,9 @@ func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Fron
 		}
 
 		r.addSteps(first)
-		err = frontend.Confirm(ctx, &reconcile.Confirmation{Plan: r.plan, Question: "Restore this backup?"})
+
+		phrase := reconcile.Phrase{Action: "restore the backup of this cluster", Text: fmt.Sprint(r.plan.ClusterID)}
+		err = frontend.Confirm(ctx, &reconcile.Confirmation{Plan: r.plan, Phrases: []reconcile.Phrase{phrase}})
 	}
 
 	if err != nil {
