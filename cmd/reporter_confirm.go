@@ -80,6 +80,10 @@ func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	default:
 		render.Plan(o, c.Plan)
 	}
+
+	if dir := c.Plan.MetadataBackupDir; dir != "" {
+		o.Hang("", "ebb will save PD's metadata in "+dir)
+	}
 }
 
 func (r *reporter) promptConfirmation(ctx context.Context, c *reconcile.Confirmation) (bool, error) {

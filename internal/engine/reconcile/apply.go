@@ -109,8 +109,7 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 		}
 	}
 
-	isRetry := len(p.Stores) > 0 && !slices.ContainsFunc(p.Stores, func(s Store) bool { return !s.isBackedUp })
-	if !isRetry && hasStep(plan, func(r rule) bool { return r.isIrreversible }) {
+	if !p.isBackedUp() && hasStep(plan, func(r rule) bool { return r.isIrreversible }) {
 		r.config.Backup.SaveBeforeChange(ctx, p.Session)
 		r.update(p.Stores, func(s *Store) { s.isBackedUp = true })
 	}
@@ -126,6 +125,11 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	})
 
 	return p.recordOutcome(err)
+}
+
+// isBackedUp reports whether an earlier attempt has saved PD's metadata for all stores of the pass.
+func (p *Pass) isBackedUp() bool {
+	return len(p.Stores) > 0 && !slices.ContainsFunc(p.Stores, func(s Store) bool { return !s.isBackedUp })
 }
 
 func lockKeyOf(plan *change.Plan) string {

@@ -97,6 +97,9 @@ func (w *world) Hint(text string)         { appendLocked(w, &w.messages, text) }
 
 func (w *world) StartRegionScan() (update func(int), done func()) { return func(int) {}, func() {} }
 
+// Dir implements [reconcile.Backup].
+func (*world) Dir(*session.Env) string { return "metadata" }
+
 // SaveBeforeChange implements [reconcile.Backup].
 func (w *world) SaveBeforeChange(context.Context, *session.Session) {
 	if w.onBackup != nil {

@@ -49,6 +49,8 @@ type Backup interface {
 	// SaveBeforeChange is called before the first step of a plan that has an irreversible step. It reports its
 	// own failure, which does not stop the plan.
 	SaveBeforeChange(ctx context.Context, sess *session.Session)
+	// Dir returns the directory of the backups.
+	Dir(env *session.Env) string
 }
 
 // Reconciler runs the operations of one command. Its methods must be called from one goroutine.
@@ -271,6 +273,10 @@ func (r *Reconciler) proposeAndApply(ctx context.Context, p *Pass) error {
 	c, err := r.op.Propose(ctx, p)
 	if err != nil || c == nil {
 		return err
+	}
+
+	if c.leadsToIrreversibleStep() && !p.isBackedUp() {
+		c.Plan.MetadataBackupDir = r.config.Backup.Dir(&r.env)
 	}
 
 	if err := r.confirm(ctx, p.Session, c); err != nil || c.Change == nil {

@@ -214,3 +214,11 @@ func (a *approval) covers(step *change.Step, named Stores) bool {
 func hasStep(plan *change.Plan, match func(rule) bool) bool {
 	return slices.ContainsFunc(plan.Steps, func(s change.Step) bool { return !s.Done && match(rules[s.Kind]) })
 }
+
+// leadsToIrreversibleStep reports whether an approval lets such a step run, now or in a later task. Every removal
+// ends with one, also if its first plan only sets a store Offline.
+func (c *Confirmation) leadsToIrreversibleStep() bool {
+	removesLater := c.Plan.HasLaterChanges && subject{spec: &c.Spec}.anyReaches(job.Removed)
+
+	return c.Plan.Err() == nil && (removesLater || hasStep(c.Plan, func(r rule) bool { return r.isIrreversible }))
+}

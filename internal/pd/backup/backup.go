@@ -37,6 +37,9 @@ func Save(ctx context.Context, sess *session.Session, dir string, keep time.Dura
 // Automatic makes the backups that the reconciler requests. It keeps them for 90 days in [DefaultDir].
 type Automatic struct{}
 
+// Dir returns [DefaultDir].
+func (Automatic) Dir(env *session.Env) string { return DefaultDir(env) }
+
 // SaveBeforeChange saves PD's metadata before an irreversible step. A failure is only a warning,
 // because the safety of the step does not depend on the backup.
 func (Automatic) SaveBeforeChange(ctx context.Context, sess *session.Session) {

@@ -44,6 +44,10 @@ type Plan struct {
 	// what the command will do about it.
 	LimitNotes []string `json:"limit_notes,omitempty"`
 
+	// MetadataBackupDir is the directory on this machine in which ebb saves PD's metadata before the first irreversible
+	// step. It is omitted if the plan leads to no such step.
+	MetadataBackupDir string `json:"metadata_backup_dir,omitempty"`
+
 	// View controls how the plan is displayed.
 	View View `json:"-"`
 	// Recheck, if set, is called with the lock held, before the first step. It reads the cluster again, and returns an
