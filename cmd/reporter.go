@@ -56,6 +56,8 @@ type reporter struct {
 	endChange map[*change.Plan]func()
 	// hostSteps collects the prune steps of each host, which are printed as one summary line.
 	hostSteps map[string][]change.Outcome
+	// listedSteps are the steps that the last plan has listed.
+	listedSteps render.StepNumbers
 }
 
 func newReporter(env *Env, out *changeOptions) *reporter {
@@ -287,8 +289,13 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	r.showOutcome(o)
 }
 
+// showOutcome prints the result of a step. If the reader has seen the step in the plan, a success has only its number.
 func (r *reporter) showOutcome(o change.Outcome) {
 	r.show(render.Event{Type: "step", Step: &o, Error: errorText(o.Err)}, func(w *ui.Output) {
+		if number := r.listedSteps[o.Step.Text]; number > 0 && o.Result == change.Done && r.env.Streams.IsMerged() {
+			o.Step.Text = fmt.Sprint("step ", number)
+		}
+
 		render.Outcome(w, o)
 	})
 }

@@ -32,11 +32,11 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 		document = c.Document
 	}
 
-	if err := r.showPlan(document, func(o *ui.Output) { printPlan(o, c) }); err != nil {
+	if err := r.showPlan(document, func(o *ui.Output) { r.printPlan(o, c) }); err != nil {
 		return err
 	}
 
-	if !onTerminal { // a script may log only stderr
+	if !r.env.Streams.IsMerged() || r.opts.filter != "" { // a script may log only stderr, and a filter may drop the plan
 		r.printWarnings(plan)
 	}
 
@@ -71,19 +71,26 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 	return nil
 }
 
-func printPlan(o *ui.Output, c *reconcile.Confirmation) {
+func (r *reporter) printPlan(o *ui.Output, c *reconcile.Confirmation) {
+	var listed render.StepNumbers
+
 	switch d := c.Document.(type) {
 	case defrag.Plan:
-		render.DefragPlan(o, d)
+		listed = render.DefragPlan(o, d)
 	case orphans.Plan:
 		printOrphansPlan(o, d)
 	default:
-		render.Plan(o, c.Plan)
+		listed = render.Plan(o, c.Plan)
 	}
 
 	if dir := c.Plan.MetadataBackupDir; dir != "" {
 		o.Hang("", "ebb will save PD's metadata in "+dir)
 	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.listedSteps = listed
 }
 
 func (r *reporter) promptConfirmation(ctx context.Context, c *reconcile.Confirmation) (bool, error) {

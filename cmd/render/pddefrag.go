@@ -9,10 +9,10 @@ import (
 
 // DefragPlan prints the result of the preflight checks. If they allow the plan, it also prints the sizes of
 // the databases, and all steps in their order.
-func DefragPlan(o *ui.Output, plan defrag.Plan) {
+func DefragPlan(o *ui.Output, plan defrag.Plan) StepNumbers {
 	if !printVerdict(o, capitalize(plan.View.Title), plan.View.Title, nil, plan.Findings, plan.View) {
 		o.Printf("\nNothing was changed.\n")
-		return
+		return nil
 	}
 
 	o.Table(lists.Map(plan.Members, func(m defrag.Member) []ui.Cell {
@@ -33,9 +33,7 @@ func DefragPlan(o *ui.Output, plan defrag.Plan) {
 	}))
 	o.Blank()
 
-	for _, step := range plan.Steps {
-		o.Hang("  - ", step.Text)
-	}
+	return listSteps(o, plan.Steps, len(plan.Steps))
 }
 
 // DefragResult prints the size of each database before and after a defragmentation.

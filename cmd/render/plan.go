@@ -27,8 +27,8 @@ var planTitleFormats = map[string]string{
 }
 
 // Plan prints the result of the preflight checks. If they allow the plan, it also prints the changes,
-// their duration and how to undo them.
-func Plan(o *ui.Output, plan *change.Plan) {
+// their duration and how to undo them. It returns the steps that it has listed.
+func Plan(o *ui.Output, plan *change.Plan) StepNumbers {
 	pending := lists.Without(plan.Steps, func(s change.Step) bool {
 		return s.Done
 	})
@@ -69,8 +69,10 @@ func Plan(o *ui.Output, plan *change.Plan) {
 		printDeletions(o, plan, pending)
 
 	default:
-		printSteps(o, plan, pending)
+		return printSteps(o, plan, pending)
 	}
+
+	return nil
 }
 
 // describePurpose returns a verb phrase for the plan, such as "prune store 4".
@@ -230,9 +232,40 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 	}
 }
 
-// printSteps lists the first few pending steps of each kind and counts the rest. It then prints the undo
-// instructions for all steps of the first reversible kind.
-func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) {
+// StepNumbers maps the text of each step that a plan has listed to its number, or to 0 if several have that text.
+type StepNumbers map[string]int
+
+// listSteps prints a numbered list with at most perKind steps of each kind, and counts the rest.
+func listSteps(o *ui.Output, steps []change.Step, perKind int) StepNumbers {
+	numbers := make(StepNumbers)
+	counts := make(map[change.Kind]int)
+	listed := 0
+
+	for _, s := range steps {
+		if counts[s.Kind]++; counts[s.Kind] > perKind {
+			continue
+		}
+
+		listed++
+		o.Hang(fmt.Sprintf("  %d. ", listed), s.Text)
+
+		if _, isAmbiguous := numbers[s.Text]; isAmbiguous {
+			numbers[s.Text] = 0
+		} else {
+			numbers[s.Text] = listed
+		}
+	}
+
+	if listed < len(steps) {
+		o.Printf("     and %s\n", humanize.Plural(len(steps)-listed, "more similar step"))
+	}
+
+	return numbers
+}
+
+// printSteps lists the first few pending steps of each kind. It then prints the undo instructions for all steps
+// of the first reversible kind.
+func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) StepNumbers {
 	const most = 2
 
 	var undo []string
@@ -244,22 +277,17 @@ func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	for _, steps := range kinds {
 		first := undo == nil
 
-		for i, s := range steps {
-			if i < most {
-				o.Hang("  - ", s.Text)
-			}
-
+		for _, s := range steps {
 			if first && s.Undo != "" || s.Undo == change.NoUndo {
 				undo = lists.AppendNew(undo, s.Undo)
 			}
 		}
-
-		if len(steps) > most {
-			o.Printf("    and %d more similar steps\n", len(steps)-most)
-		}
 	}
 
+	numbers := listSteps(o, pending, most)
 	printUndo(o, undo)
+
+	return numbers
 }
 
 // printUndo prints how to undo a plan.

@@ -36,6 +36,7 @@ type Streams struct {
 	Getenv   func(string) string
 
 	inTTY           bool
+	isSameFile      bool // stdout and stderr are one pipe or file
 	wide            bool
 	ignorePipeCount atomic.Int32
 	frame           atomic.Pointer[Frame]      // the live frame, or nil
@@ -49,8 +50,15 @@ func System() *Streams {
 	s.Out = &Output{streams: s, w: os.Stdout, fd: unix.Stdout, tty: term.IsTerminal(unix.Stdout)}
 	s.Err = &Output{streams: s, w: os.Stderr, fd: unix.Stderr, tty: term.IsTerminal(unix.Stderr)}
 
+	stdout, _ := os.Stdout.Stat() // after an error, SameFile returns false
+	stderr, _ := os.Stderr.Stat()
+	s.isSameFile = os.SameFile(stdout, stderr)
+
 	return s
 }
+
+// IsMerged reports whether the reader of stderr also sees stdout, as in a terminal or with 2>&1.
+func (s *Streams) IsMerged() bool { return s.isSameFile || s.Out.tty && s.Err.tty }
 
 // CanPrompt reports whether stdin and stderr are both terminals. stdout may be redirected, because it
 // carries only data.
