@@ -2,7 +2,7 @@ package session
 
 import (
 	"errors"
-	"path/filepath"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -50,7 +50,7 @@ func tryLoadTopology(path string) *topology.Topology {
 func (sess *Session) BaseRequest() preflight.Request {
 	req := preflight.Request{PD: sess.PD, Cluster: sess.Flags}
 	if sess.File != nil {
-		req.Topology, req.Editor = sess.File.Path, &fileEditor{sess.File, sess.Env.Now}
+		req.Topology, req.Editor = sess.File.Path, &fileEditor{sess.File, sess.Env.Now, sess.Env.Log}
 	}
 
 	return req
@@ -104,48 +104,45 @@ func (sess *Session) CheckTopologyUnchanged(p *change.Plan) error {
 type fileEditor struct {
 	file *file.File
 	now  func() time.Time
+	log  *slog.Logger
 }
 
 // MarkOffline sets or clears the offline mark of the nodes.
 func (e *fileEditor) MarkOffline(nodes []string, offline bool) (note string, err error) {
-	_, note, err = e.edit(func(path string, data []byte) ([]byte, []string, error) {
+	_, err = e.edit(func(path string, data []byte) ([]byte, []string, error) {
 		return topology.SetOffline(path, data, nodes, offline)
 	})
-	return note, err
+
+	return "", err
 }
 
 // RemoveNodes deletes the entries of the nodes.
 func (e *fileEditor) RemoveNodes(nodes []string) (note string, err error) {
-	removed, note, err := e.edit(func(path string, data []byte) ([]byte, []string, error) {
+	removed, err := e.edit(func(path string, data []byte) ([]byte, []string, error) {
 		return topology.Remove(path, data, nodes)
 	})
-	if note != "" {
-		note = strings.Join(removed, ", ") + "; " + note
-	}
 
-	return note, err
+	return strings.Join(removed, ", "), err
 }
 
 // edit applies change to the current contents of the file, which may have been edited since the plan
 // was made.
-func (e *fileEditor) edit(
-	change func(path string, data []byte) ([]byte, []string, error),
-) (changed []string, note string, _ error) {
+func (e *fileEditor) edit(change func(path string, data []byte) ([]byte, []string, error)) (changed []string, _ error) {
 	if err := e.file.RefreshForWrite(); err != nil {
-		return nil, "", err
+		return nil, err
 	}
 
 	edited, changed, err := change(e.file.Path, e.file.Data)
 	if err != nil || len(changed) == 0 {
-		return nil, "", err
+		return nil, err
 	}
 
 	backup, err := e.file.Write(edited, e.now())
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
 
-	backup = strings.TrimPrefix(backup, filepath.Dir(e.file.Path)+"/") // the step has named the file
+	e.log.Info("edited the topology", "path", e.file.Path, "backup", backup)
 
-	return changed, "backup: " + backup, nil
+	return changed, nil
 }
