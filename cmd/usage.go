@@ -96,9 +96,11 @@ func flagError(c *cobra.Command, err error) error {
 
 	switch invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err); {
 	case err.Error() == "unknown flag: --force":
-		hint = "no flag skips the checks; if a refusal can be overridden, it names the risk for --accept-risk; " +
-			"to remove a store whose host or disk is dead: " +
-			advice.ScaleIn.On("CLUSTER").WithNodes("NODE").With(advice.ThenPrune, advice.CleanupNever).String()
+		scaleIn := advice.ScaleIn.On("CLUSTER").WithNodes("NODE").With(advice.ThenPrune, advice.CleanupNever)
+		hint = advice.New("a plain scale-in also works for a dead host or disk: %v", scaleIn).Line()
+
+		return failure.AddHint(failure.InvalidInput.Wrap(err, hint),
+			"no flag skips the checks; if a refusal can be overridden, it names the risk for --accept-risk")
 	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // do not echo a URL that may contain a password
 		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
 	case isInvalid && invalid.GetFlag().Value.Type() == "duration":
