@@ -8,12 +8,14 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/creack/pty"
 	"github.com/itchyny/gojq"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -41,6 +43,7 @@ func scriptCommands() map[string]func(*harness, ...string) {
 		// Programs.
 		"ebb":                (*harness).ebb,
 		"exitcode":           (*harness).exitcode,
+		"in-terminal":        (*harness).runInTerminal,
 		"start":              (*harness).start,
 		"wait-output":        (*harness).waitOutput,
 		"interrupt":          (*harness).interrupt,
@@ -49,6 +52,7 @@ func scriptCommands() map[string]func(*harness, ...string) {
 
 		// Assertions on the last output.
 		"expect-output": (*harness).expectOutput,
+		"expect-lines":  (*harness).expectLines,
 		"expect-json":   (*harness).expectJSON,
 		"let":           (*harness).let,
 		"eventually":    (*harness).eventually,
@@ -339,6 +343,35 @@ func (h *harness) launch(args ...string) *process {
 	h.last = p
 
 	return p
+}
+
+// runInTerminal runs a program in a terminal with 80 columns. The terminal cannot redraw, so every line stays.
+func (h *harness) runInTerminal(args ...string) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*eventually)
+	defer cancel()
+
+	c := exec.CommandContext(ctx, "env", append([]string{"TERM=dumb"}, args...)...)
+	c.Dir, c.Env = h.dir, h.env
+
+	terminal, err := pty.StartWithSize(c, &pty.Winsize{Cols: 80, Rows: 24})
+	must(err)
+
+	defer terminal.Close()
+
+	screen, _ := io.ReadAll(terminal) // Linux ends it with EIO
+	h.print(strings.ReplaceAll(string(screen), "\r", ""))
+	must(c.Wait())
+}
+
+// progressLine matches a line that reports a wait, with its indented continuation.
+var progressLine = regexp.MustCompile(`(?m)^(\d\d:\d\d:\d\d |waiting|inspecting|cleaning up) .*\n( +.*\n)*`)
+
+func (h *harness) expectLines(most ...string) {
+	limit, err := strconv.Atoi(most[0])
+	must(err)
+
+	lines := strings.Count(progressLine.ReplaceAllString(h.last.String(), ""), "\n")
+	want(lines <= limit, "%d lines apart from progress, want at most %d", lines, limit)
 }
 
 // print sets the last output.
