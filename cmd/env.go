@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -114,6 +115,7 @@ func (e *Env) resetForCommand() {
 	e.PinnedClusterID = new(atomic.Uint64)
 	e.PDClockOffset = new(pdclient.ClockOffset)
 	e.PDAddresses = new(pdclient.Addresses)
+	e.ReportedKeys = new(sync.Map)
 	e.OnSlowPD = e.slowPD.newCallback(e)
 	e.Notifier = &notifier{env: e}
 	e.StateDir = e.stateDir()

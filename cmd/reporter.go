@@ -38,6 +38,8 @@ type reporter struct {
 	clusterName string
 	// outcomes is set when the command has ended.
 	outcomes []reconcile.Outcome
+	// shownWarnings has the summaries of the warnings of earlier plans.
+	shownWarnings []string
 
 	// mu serializes Report.
 	mu sync.Mutex
@@ -252,14 +254,24 @@ func (r *reporter) showPlan(document any, text func(*ui.Output)) error {
 	return r.env.Streams.Out.TakeWriteError()
 }
 
-// printWarnings repeats the warnings of a plan on stderr. They do not stop a reversible step, and a script
-// may log only stderr.
+// printWarnings repeats the new warnings of a plan on stderr, unless its reader has seen the plan. A warning does not
+// stop a reversible step, a script may log only stderr, and --jq may drop the plan.
 func (r *reporter) printWarnings(p *change.Plan) {
-	for i := range p.Findings {
-		if f := &p.Findings[i]; f.Result == finding.Warning && !f.Accepted {
+	isSeen := r.env.Streams.IsMerged() && r.opts.filter == ""
+
+	for _, f := range p.Findings {
+		if f.Result != finding.Warning || f.Accepted || r.isShownWarning(f) {
+			continue
+		}
+
+		if r.shownWarnings = append(r.shownWarnings, f.Summary); !isSeen {
 			r.env.printMessage(kindWarning, "%s", f.Summary)
 		}
 	}
+}
+
+func (r *reporter) isShownWarning(f finding.Finding) bool {
+	return f.Result == finding.Warning && slices.Contains(r.shownWarnings, f.Summary)
 }
 
 // reportStep prints the outcome of a step, unless the plan's command summarizes or omits such steps.

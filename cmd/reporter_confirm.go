@@ -14,6 +14,7 @@ import (
 	"ebb/internal/pd/defrag"
 	"ebb/internal/pd/recovery"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 )
 
 // Confirm implements reconcile.Frontend.
@@ -36,9 +37,7 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 		return err
 	}
 
-	if !r.env.Streams.IsMerged() || r.opts.filter != "" { // a script may log only stderr, and a filter may drop the plan
-		r.printWarnings(plan)
-	}
+	r.printWarnings(plan)
 
 	switch refused := plan.Err(); {
 	case refused != nil && onTerminal && !plan.View.AfterChanges && !c.IsReview:
@@ -80,7 +79,12 @@ func (r *reporter) printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	case orphans.Plan:
 		printOrphansPlan(o, d)
 	default:
-		listed = render.Plan(o, c.Plan)
+		plan := *c.Plan
+		if plan.Err() != nil { // a plan that can be approved shows all that the approval covers
+			plan.Findings = lists.Without(plan.Findings, r.isShownWarning)
+		}
+
+		listed = render.Plan(o, &plan)
 	}
 
 	if dir := c.Plan.MetadataBackupDir; dir != "" {

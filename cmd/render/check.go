@@ -24,7 +24,7 @@ func Check(o *ui.Output, r *check.Report, view change.View) {
 
 	title := "Can be scaled in: " + name
 	if printVerdict(o, title, "scale in "+name, r.Stores, r.ScaleIn.Findings, view) {
-		printForecast(o, r.Stores, r.ScaleIn.Forecast, view)
+		printForecast(o, r.Stores, r.ScaleIn.Forecast, r.ScaleIn.Findings, view)
 	}
 
 	o.Blank()

@@ -3,11 +3,13 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/cli/ui"
 	"ebb/internal/migration/tune"
@@ -21,7 +23,7 @@ import (
 func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	are := humanize.PluralWord(len(plan.Stores), "store is", "stores are")
 
-	printForecast(o, plan.Stores, plan.Forecast, plan.View,
+	printForecast(o, plan.Stores, plan.Forecast, plan.Findings, plan.View,
 		"until the "+are+" Tombstone:",
 		advice.CancelOffline.On(plan.View.Cluster, storeIDs(plan.Stores)...).String())
 
@@ -59,6 +61,7 @@ func printForecast(
 	o *ui.Output,
 	stores []change.PlannedStore,
 	ahead *placement.Forecast,
+	findings []finding.Finding,
 	view change.View,
 	undo ...string,
 ) {
@@ -68,7 +71,7 @@ func printForecast(
 		regions := humanize.CountWithNoun(ahead.Regions, "Region")
 
 		printFact(o, "Data", regions+", "+humanize.FormatMiB(ahead.MiB))
-		printFact(o, "Duration", describeDuration(ahead, view.Speed != "")...)
+		printFact(o, "Duration", omitWarnings(describeDuration(ahead, view.Speed != ""), findings)...)
 	}
 
 	if view.SequentialStores > 1 && ahead.MinDuration > 0 && ahead.CountBlocked(0) == 0 {
@@ -102,6 +105,18 @@ func printForecast(
 	if lines := zoneLines(zones, true, max(o.Width()-2, 0)); lines != nil {
 		o.Printf("\n  %s\n", strings.Join(lines, "\n  "))
 	}
+}
+
+// addressInName matches the address in "store 3 (10.0.1.3:20160)".
+var addressInName = regexp.MustCompile(` \(\S+:\d+\)`)
+
+// omitWarnings returns the sentences that the verdict has not already printed as warnings.
+func omitWarnings(sentences []string, findings []finding.Finding) []string {
+	return lists.Without(sentences, func(text string) bool {
+		return slices.ContainsFunc(findings, func(f finding.Finding) bool {
+			return f.IsWarning() && addressInName.ReplaceAllString(f.Summary, "") == text
+		})
+	})
 }
 
 // describeWeights lists the stores of the engines whose weights are not the default.

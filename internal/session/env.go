@@ -49,6 +49,9 @@ type Env struct {
 	// PDAddresses is shared by all sessions of one command, so that each knows the PD members that any of
 	// them has seen. If it is nil, each session has its own list.
 	PDAddresses *pdclient.Addresses
+	// ReportedKeys is shared by all sessions of one command, so that a reopened session does not repeat a warning
+	// about the state storage. If it is nil, each session has its own.
+	ReportedKeys *sync.Map
 
 	// Actor ("user@host") and PID identify this process in locks and in the audit log.
 	Actor string

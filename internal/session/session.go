@@ -159,6 +159,7 @@ func Open(env Env, opts Options) (*Session, error) {
 	}
 
 	sess.State = &StateStorage{pd: sess.PD.Keys(), env: &sess.Env, tls: sess.TLS}
+	sess.State.reported = cmp.Or(env.ReportedKeys, new(sync.Map))
 
 	sess.Status.TLS, err = sess.TLS.Load()
 	if err != nil {

@@ -18,14 +18,13 @@ type StateStorage struct {
 	pd   *pdclient.Etcd
 	file state.FileKeys
 	env  *Env
-	// gatewayErr is the reason for the fallback, or nil. warned is set once the user was warned.
+	// gatewayErr is the reason for the fallback, or nil.
 	gatewayErr atomic.Pointer[error]
-	warned     atomic.Bool
 
 	// tls is used for the commands in hints.
 	tls pdclient.TLSConfig
-	// reported contains the invalid keys that the user was warned of.
-	reported sync.Map
+	// reported contains the invalid keys, and the path of the local file, once the user was warned of them.
+	reported *sync.Map
 
 	// preloaded is nil unless [StateStorage.Preload] was called.
 	preloaded atomic.Pointer[preloadedKeys]
@@ -94,7 +93,7 @@ func (k *StateStorage) fallBack(err error) bool {
 
 // WarnIfLocal warns, once, if the state is kept in a local file. Read-only commands need not call it.
 func (k *StateStorage) WarnIfLocal() {
-	if reason := k.gatewayErr.Load(); reason != nil && !k.warned.Swap(true) {
+	if reason := k.gatewayErr.Load(); reason != nil && k.IsFirstReport(k.file.Path) {
 		k.env.Warnf("%v: ebb stores its state on this machine, where other machines cannot see it", *reason)
 	}
 }
