@@ -62,13 +62,20 @@ func printDirs(o *ui.Output, steps []change.Step, hasSizes bool) {
 
 	if deleted := summarizeRemoval(lists.Without(steps, isRename)); deleted.dirs != nil {
 		o.Hang("", "Will be permanently deleted on "+humanize.AbbreviateList(deleted.hosts)+":")
-		o.Table(dirRows(deleted, hasSizes))
+		printDirTable(o, deleted, hasSizes)
 		o.Hang("  ", "To rename the directories instead, use --keep-data.")
 	}
 
 	if renamed := summarizeRemoval(lists.Where(steps, isRename)); renamed.dirs != nil {
 		o.Hang("", "Will be renamed on "+humanize.AbbreviateList(renamed.hosts)+":")
-		o.Table(dirRows(renamed, hasSizes))
+		printDirTable(o, renamed, hasSizes)
+	}
+}
+
+// printDirTable ignores the width of the terminal, because the operator must see each path in full to approve it.
+func printDirTable(o *ui.Output, all removal, hasSizes bool) {
+	for _, line := range ui.TableLines(dirRows(all, hasSizes), 0, false) {
+		o.Printf("%s\n", line)
 	}
 }
 
