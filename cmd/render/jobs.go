@@ -61,7 +61,7 @@ func FinishedJobRows(jobs []jobview.JobView, zone *time.Location) (rows [][]ui.C
 		for _, s := range j.Stores {
 			rows = append(rows, []ui.Cell{
 				ui.Text("Job", 0, j.ID),
-				ui.Text("Approved", 4, j.Created.In(zone).Format("2006-01-02 15:04")),
+				ui.Text("Approved", 4, j.CreatedAt.In(zone).Format("2006-01-02 15:04")),
 				ui.Text("By", 2, j.Actor),
 				ui.Text("What", 0, j.Operation),
 				ui.Text("Store", 0, s.Key()),

@@ -159,7 +159,7 @@ func TestOperations(t *testing.T) {
 				got = append(got, fmt.Sprint(o.Command, " ", o.Actor, " ", o.Stores[0].ID, " ", o.Result, " ", o.Error))
 			}
 
-			if want := []string{"killed ann@a 4 cut off ", "ended ann@a 4 failed first", "runs ann@a 4 running "}; !slices.Equal(got,
+			if want := []string{"killed ann@a 4 aborted ", "ended ann@a 4 failed first", "runs ann@a 4 running "}; !slices.Equal(got,
 				want) {
 				t.Errorf("bob sees %q", got)
 			}

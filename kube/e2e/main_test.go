@@ -148,7 +148,7 @@ func (b *harness) startPlayground(ctx context.Context) error {
 	}
 	facts := strings.Fields(b.bash(ctx, `
 		ebb-playground list -o json | jq -r '.[].pd[]'
-		ebb-playground status --name e2e -o json | jq '.stores[].id'`).out)
+		ebb-playground status --name e2e -o json | jq '.stores[].store_id'`).out)
 	if len(facts) < 2 {
 		return errors.New("it does not say where PD is")
 	}

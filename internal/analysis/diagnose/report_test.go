@@ -40,9 +40,9 @@ func TestHeadline(t *testing.T) {
 		given("harm comes first", `problem: 1 Region has no leader.*; store 5 has been stalled`, noProgress, schedulingHalted, lastRegionLeaderless),
 		given("leaders not reported yet", `problem: .*: the PD leader started`, pdJustRestarted, regionMovedAgo(2*minute),
 			singleRegionOn(5, 1, 2), lastRegionLeaderless),
-		given("it is close", `unknown: cannot tell: space is tight: 3.8 GiB may not fit`, plannedScaleIn(5),
+		given("it is close", `inconclusive: cannot tell: space is tight: 3.8 GiB may not fit`, plannedScaleIn(5),
 			spareBytes(1<<30, 1, 2, 3, 4)),
-		given("not read", `unknown: cannot tell: 3 checks could not run$`, plannedScaleIn(5), unreadLimits),
+		given("not read", `inconclusive: cannot tell: 3 checks could not run$`, plannedScaleIn(5), unreadLimits),
 	} {
 		r := Run(newHealthyCluster(5, 40).collect(t, e.edits...))
 		if got := fmt.Sprint(r.Result, ": ", r.Headline); !regexp.MustCompile("^" + e.want).MatchString(got) {
@@ -90,12 +90,12 @@ func TestPreflightChecks(t *testing.T) {
 			}
 		}),
 
-		given("it hardly fits", `unknown low-space unknown low-space`, spareBytes(1<<30, 1, 2, 3, 4)),
-		given("a gap, and others are lost", `unknown no-leader-or-majority warning .* no-leader-or-majority unknown stuck-regions$`, singleRegionOn(5, 1, 4),
+		given("it hardly fits", `inconclusive low-space inconclusive low-space`, spareBytes(1<<30, 1, 2, 3, 4)),
+		given("a gap, and others are lost", `inconclusive no-leader-or-majority warning .* no-leader-or-majority inconclusive stuck-regions$`, singleRegionOn(5, 1, 4),
 			addRegionOn(2, 3, 4), storeLabel("a", "b", 6),
 			noHeartbeatFor(hour, 2, 3), keyRangeGap),
-		given("no list of another that leaves", `unknown no-leader-or-majority unknown stuck-regions$`, offlineStores(6), regionListFails(6)),
-		given("the list breaks off", `unknown no-leader-or-majority unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
+		given("no list of another that leaves", `inconclusive no-leader-or-majority inconclusive stuck-regions$`, offlineStores(6), regionListFails(6)),
+		given("the list breaks off", `inconclusive no-leader-or-majority inconclusive stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
 	} {
 		list := Run(newHealthyCluster(5, 40).collect(t, append(e.edits, plannedScaleIn(5))...)).PreflightChecks()
 		got := finding.Verdict(list).String()

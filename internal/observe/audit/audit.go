@@ -86,7 +86,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 
 	history.Jobs = slices.DeleteFunc(jobs, func(j jobview.JobView) bool {
 		hasRunSince := slices.ContainsFunc(history.Operations, func(o state.Operation) bool { return o.Job == j.ID })
-		return j.Created.Before(since) && !hasRunSince
+		return j.CreatedAt.Before(since) && !hasRunSince
 	})
 
 	return history, nil

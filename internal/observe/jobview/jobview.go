@@ -32,12 +32,12 @@ type JobView struct {
 	Job *job.Job `json:"-"`
 
 	ID        string `json:"id"`
-	Operation string `json:"operation"`
+	Operation string `json:"command"`
 	// Actor is the user who approved the job, as user@host.
-	Actor   string    `json:"actor"`
-	Reason  string    `json:"reason,omitempty"`
-	Created time.Time `json:"created"`
-	Spec    job.Spec  `json:"spec"`
+	Actor     string    `json:"actor"`
+	Reason    string    `json:"reason,omitempty"`
+	CreatedAt time.Time `json:"created_at"`
+	Spec      job.Spec  `json:"spec"`
 	// State is running, interrupted, stopped or finished.
 	State string `json:"state"`
 	// RunBy is the user who is running the job, as user@host.
@@ -113,7 +113,7 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 		Operation:    one.Operation,
 		Actor:        one.Actor,
 		Reason:       one.Reason,
-		Created:      one.CreatedAt,
+		CreatedAt:    one.CreatedAt,
 		Spec:         one.Spec,
 		State:        Interrupted,
 		AwaitsResume: jobs.AwaitsResume,

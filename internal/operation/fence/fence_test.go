@@ -497,13 +497,13 @@ func TestFenceRechecksBeforeHook(t *testing.T) {
 		{"a new warning", func(f *fixture) {
 			f.RejectNewWarnings = rejectWarnings
 			f.AfterApproval = func() { f.Errors["regions"] = clustertest.ErrLost }
-		}, unfenced, "", "unknown majority hook was not called: could not read all Regions"},
+		}, unfenced, "", "inconclusive majority hook was not called: could not read all Regions"},
 		{"the PD members cannot be read", func(f *fixture) {
 			f.AfterApproval = func() { f.Site.Snap.Unread[cluster.FieldHealth] = clustertest.ErrLost }
 		}, unfenced, "", "could not read the cluster from PD before the change"},
 		{"another service has come to the machine", func(f *fixture) {
 			f.AfterApproval = func() { f.occupants.Obstacles = []string{"store 5 sends heartbeats"} }
-		}, unfenced, "", "unknown hook hook was not called"},
+		}, unfenced, "", "inconclusive hook hook was not called"},
 		{"a heartbeat while the Regions are read", func(f *fixture) {
 			f.AfterApproval = func() { f.After["scan"] = func() { f.sendHeartbeat(); f.Store.StateName = cluster.StateUp } }
 		}, "ALIVE", "", "may still be running"},

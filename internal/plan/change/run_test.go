@@ -88,7 +88,7 @@ func TestRun(t *testing.T) {
 		{
 			"one group fails",
 			map[string]error{"a1": errLost},
-			"a1 unknown, a2 left, b1 done, b2 done, last left, always done",
+			"a1 unknown, a2 pending, b1 done, b2 done, last pending, always done",
 			errLost,
 		},
 		{
@@ -100,19 +100,19 @@ func TestRun(t *testing.T) {
 		{
 			"the recheck fails",
 			map[string]error{"recheck a1": errFull},
-			"a1 failed, a2 left, b1 done, b2 done, last left, always done",
+			"a1 failed, a2 pending, b1 done, b2 done, last pending, always done",
 			errFull,
 		},
 		{
 			"a StopError ends all groups",
 			map[string]error{"a1": &StopError{errFull}},
-			"a1 failed, a2 left, b1 left, b2 left, last left, always left",
+			"a1 failed, a2 pending, b1 pending, b2 pending, last pending, always pending",
 			errFull,
 		},
 		{
 			"a step is partly applied",
 			map[string]error{"a1": &StopError{&PartialStepError{errFull}}},
-			"a1 failed, a2 left, b1 left, b2 left, last left, always left",
+			"a1 failed, a2 pending, b1 pending, b2 pending, last pending, always pending",
 			errFull,
 		},
 	} {

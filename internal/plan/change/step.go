@@ -80,11 +80,11 @@ type StepResult string
 // Results of a step.
 const (
 	Done        StepResult = "done"
-	AlreadyDone StepResult = "already-done" // the step was done before the run
-	Skipped     StepResult = "skipped"      // not applied, but not a failure; the note has the reason
-	Failed      StepResult = "failed"       // the step returned an error
-	Unknown     StepResult = "unknown"      // the request was sent, but may not have been applied
-	NotTried    StepResult = "not-tried"    // an earlier step failed, or the run was interrupted
+	AlreadyDone StepResult = "already" // the step was done before the run
+	Skipped     StepResult = "skipped" // not applied, but not a failure; the note has the reason
+	Failed      StepResult = "failed"  // the step returned an error
+	Unknown     StepResult = "unknown" // the request was sent, but may not have been applied
+	NotTried    StepResult = "pending" // an earlier step failed, or the run was interrupted
 )
 
 // Outcome is a step with its result.
