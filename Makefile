@@ -135,6 +135,7 @@ golden: ## regenerate all expected output: tables, screens, help, schema, and th
 	go test ./cmd/render ./internal/cli/ui -count=1 -update
 	go test ./cmd ./cmd/clitest ./cmd/scripttest -short -parallel 12 -count=1 -update \
 		-run '^Test(Help|Schema|Tables|Moments|.*OnATerminal|WatchManyStores|Scripts)$$'
+	go test -C kube . -run '^TestSchema$$' -count=1 -update
 
 readme: ebb playground ## record a scale-in on a playground for the animation in both READMEs
 	@.ci/deps tmux jq termtosvg

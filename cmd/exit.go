@@ -117,7 +117,7 @@ func resultError(r finding.Result, text, hint string) error {
 	switch r {
 	case finding.OK:
 		return nil
-	case finding.Unknown:
+	case finding.Inconclusive:
 		kind = failure.Inconclusive
 	}
 

@@ -92,7 +92,7 @@ func (r *reporter) Report(event reconcile.Event) {
 		r.reportStep(e.Plan, e.Outcome)
 	case reconcile.Resuming:
 		if !r.opts.isJSON() {
-			r.printLine("Resuming job %s: %s", e.Job.ID, e.Job.Operation)
+			r.printLine("Resuming job %s: %s", e.Job.ID, e.Job.Command)
 			render.JobApproval(r.env.Streams.Err, e.Job, e.Now)
 		}
 	case reconcile.CleanupFailed:
@@ -279,7 +279,7 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	host := o.Step.Host
 
 	switch {
-	case plan.Command == orphans.OpApply && o.Result == change.NotTried:
+	case plan.Command == orphans.OpApply && o.Result == change.Pending:
 		return // there can be thousands, and the summary counts them
 
 	case plan.Command != change.OpPrune || r.opts.isJSON():

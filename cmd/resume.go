@@ -84,21 +84,21 @@ func (o *resumeOptions) runJob(ctx context.Context, r *reconcile.Reconciler, req
 	}
 
 	switch j := request.Previous; {
-	case j.Operation == change.OpForceRemove:
+	case j.Command == change.OpForceRemove:
 		opts := fence.RemoveOptions{Fence: o.options(nil), Timeout: o.timeout, Interval: o.interval}
 		return fence.ResumeRemoval(ctx, r, request, opts)
 
 	case r.Session().File == nil && j.NeedsTopology():
 		return newPruneTopologyError()
 
-	case j.Operation == change.OpPrune:
+	case j.Command == change.OpPrune:
 		return prune.Resume(ctx, r, request, &o.SSHOptions)
 
-	case j.Operation == change.OpScaleIn:
+	case j.Command == change.OpScaleIn:
 		return scalein.Resume(ctx, r, request, o.runtime(&o.SSHOptions))
 
 	default:
-		return failure.Refused.Wrap(fmt.Errorf("resume job %s: unknown operation %s", j.ID, j.Operation),
+		return failure.Refused.Wrap(fmt.Errorf("resume job %s: unknown operation %s", j.ID, j.Command),
 			"use the version of ebb that created the job")
 	}
 }

@@ -309,7 +309,7 @@ func (k *kube) diagnoseLeavingStores(ctx context.Context, v *view) (*finding, er
 	}
 
 	report, name := diagnose.Run(ev), v.cluster.Name
-	answers := map[result.Result]string{result.Problem: stuck, result.Unknown: inconclusive}
+	answers := map[result.Result]string{result.Problem: stuck, result.Inconclusive: inconclusive}
 	f := newFinding(v.cluster).conclude(cmp.Or(answers[report.Result], waiting), "%s: %s", name, report.Headline)
 
 	for i, cause := range report.Causes {

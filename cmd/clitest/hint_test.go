@@ -33,7 +33,7 @@ func TestHints(t *testing.T) {
 		{"joined twice", errors.Join(one, errors.Join(one, two)), []string{"one", "two"}},
 		{"two %w", fmt.Errorf("%w and %w", two, one), []string{"two", "one"}},
 		{"refused", &change.RefusedError{Findings: []finding.Finding{
-			{Result: finding.Unknown, Next: advice.Text("look")}, {Result: finding.Problem, Next: advice.Text("fix it")},
+			{Result: finding.Inconclusive, Remediation: advice.Text("look")}, {Result: finding.Problem, Remediation: advice.Text("fix it")},
 		}}, []string{"fix it"}},
 		{"partial", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint()}},
 	}

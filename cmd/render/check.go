@@ -103,8 +103,8 @@ func Loss(o *ui.Output, r *check.Report) {
 
 		printEvidence(o, "    ", f.Evidence)
 
-		if !f.Next.IsZero() && f.Result != finding.OK {
-			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", f.Next.String())
+		if !f.Remediation.IsZero() && f.Result != finding.OK {
+			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", f.Remediation.String())
 		}
 	}
 }

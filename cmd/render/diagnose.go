@@ -17,10 +17,10 @@ import (
 // headlineStyles and causeStyles are the colors of the headline and of the name of a finding.
 var (
 	headlineStyles = map[finding.Result]ui.Style{
-		finding.OK:      ui.Green,
-		finding.Warning: ui.Yellow,
-		finding.Problem: ui.Red,
-		finding.Unknown: ui.Yellow,
+		finding.OK:           ui.Green,
+		finding.Warning:      ui.Yellow,
+		finding.Problem:      ui.Red,
+		finding.Inconclusive: ui.Yellow,
 	}
 
 	causeStyles = map[finding.Result]ui.Style{
@@ -76,16 +76,16 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 func dropRepeats(c *finding.Finding, printed map[string]bool) {
 	c.Evidence = lists.Without(c.Evidence, func(fact string) bool { return printed[fact] })
 
-	if printed[c.Next.String()] {
-		c.Next = advice.Advice{}
+	if printed[c.Remediation.String()] {
+		c.Remediation = advice.Advice{}
 	}
 
 	for _, fact := range c.Evidence {
 		printed[fact] = true
 	}
 
-	printed[c.Next.String()] = true
-	for _, alternative := range c.Next.Alternatives() {
+	printed[c.Remediation.String()] = true
+	for _, alternative := range c.Remediation.Alternatives() {
 		printed[alternative.String()] = true
 	}
 }
@@ -129,7 +129,7 @@ func printChecks(o *ui.Output, rules []diagnose.CauseResult, all bool) {
 	seen := map[string]bool{"": true} // a check without a reason is already reported as a cause
 
 	for _, j := range rules {
-		if j.Result != finding.Unknown || seen[j.Reason] {
+		if j.Result != finding.Inconclusive || seen[j.Reason] {
 			continue
 		}
 
@@ -187,7 +187,7 @@ func (c *Causes) Write(o *ui.Output) {
 	for i, cause := range c.Causes {
 		o.Hang("  ", fmt.Sprintf("%d. %s: %s", i+1, cause.Name, cause.Summary))
 
-		if !cause.Next.IsZero() {
+		if !cause.Remediation.IsZero() {
 			o.Hang("     ", "next: "+cause.Hint())
 		}
 	}
@@ -212,12 +212,12 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 
 	head := "    " + o.Paint(ui.Cyan, "do") + "    "
 
-	for line := range strings.Lines(c.Next.String()) {
+	for line := range strings.Lines(c.Remediation.String()) {
 		o.Hang(head, strings.TrimSuffix(line, "\n"))
 		head = "          "
 	}
 
-	if c.Danger != "" && !c.Next.IsZero() {
+	if c.Danger != "" && !c.Remediation.IsZero() {
 		o.Hang("    "+o.Paint(ui.Cyan, "risk")+"  ", c.Danger)
 	}
 

@@ -26,7 +26,7 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, flags string, now time.Time) {
 			state += " (" + j.RunBy + ")"
 		}
 
-		o.Line(ui.Bold, fmt.Sprintf("Job %s: %s, %s", j.ID, j.Operation, state))
+		o.Line(ui.Bold, fmt.Sprintf("Job %s: %s, %s", j.ID, j.Command, state))
 		JobApproval(o, j.Job, now)
 		printSchedule(o, j.Stores)
 		o.Table(lists.Map(j.Stores, jobRow))
@@ -63,7 +63,7 @@ func FinishedJobRows(jobs []jobview.JobView, zone *time.Location) (rows [][]ui.C
 				ui.Text("Job", 0, j.ID),
 				ui.Text("Approved", 4, j.CreatedAt.In(zone).Format("2006-01-02 15:04")),
 				ui.Text("By", 2, j.Actor),
-				ui.Text("What", 0, j.Operation),
+				ui.Text("What", 0, j.Command),
 				ui.Text("Store", 0, s.Key()),
 				ui.Text("Target", 0, describeTarget(s)),
 				ui.Text("Options", 1, strings.Join(jobOptions(&j.Spec), " ")).Optional(),

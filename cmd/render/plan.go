@@ -130,7 +130,7 @@ func splitByResult(findings []finding.Finding) (against, warnings, notes, passed
 		switch {
 		case f.Accepted:
 			f.Summary += " (risk accepted)"
-			f.Evidence, f.Next = nil, advice.Advice{}
+			f.Evidence, f.Remediation = nil, advice.Advice{}
 
 			fallthrough
 
@@ -143,7 +143,7 @@ func splitByResult(findings []finding.Finding) (against, warnings, notes, passed
 		case f.Result == finding.OK:
 			passed = append(passed, f)
 
-		case f.Result == finding.Problem || f.Result == finding.Unknown:
+		case f.Result == finding.Problem || f.Result == finding.Inconclusive:
 			against = append(against, f)
 		}
 	}
@@ -212,7 +212,7 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 	slices.SortStableFunc(against, finding.WorstFirst)
 
 	head := "Cannot "
-	if against[0].Result == finding.Unknown {
+	if against[0].Result == finding.Inconclusive {
 		head = "Cannot verify that it is safe to "
 	}
 

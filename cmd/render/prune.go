@@ -218,7 +218,7 @@ func HostSummary(o *ui.Output, outcomes []change.Outcome) {
 
 	result := change.Done
 	if undone > 0 {
-		result = change.NotTried
+		result = change.Pending
 		parts = append(parts, humanize.Count(undone)+" of "+humanize.CountWithNoun(len(outcomes), "step")+" remaining")
 	}
 

@@ -175,11 +175,11 @@ func TestPlan(t *testing.T) {
 	unknown := finding.Finding{Name: "placement", Summary: "could not read the rules", Evidence: []string{"\x1b[2J503"}}
 
 	refused := finding.Finding{
-		Name:    "regions",
-		Result:  finding.Problem,
-		Summary: "7 Regions have no leader",
-		Next:    advice.Text("start the stores that hold their other peers"),
-		Risk:    "stuck-regions",
+		Name:        "regions",
+		Result:      finding.Problem,
+		Summary:     "7 Regions have no leader",
+		Remediation: advice.Text("start the stores that hold their other peers"),
+		Risk:        "stuck-regions",
 	}
 
 	accepted := refused
@@ -269,7 +269,7 @@ func TestCleaned(t *testing.T) {
 		for i, s := range steps {
 			result := change.Done
 			if i >= done {
-				result = change.NotTried
+				result = change.Pending
 			}
 
 			outcomes = append(outcomes, change.Outcome{Step: s, Result: result})

@@ -130,12 +130,12 @@ func (d *Deployment) DefaultUnit() string {
 // AddFinding records the result of a check on the store.
 func (d *Deployment) AddFinding(result finding.Result, name, summary string, next advice.Advice, evidence ...string) {
 	d.Findings = append(d.Findings, finding.Finding{
-		Name:     name,
-		Result:   result,
-		Stores:   []cluster.StoreID{d.StoreID},
-		Summary:  summary,
-		Next:     next,
-		Evidence: evidence,
+		Name:        name,
+		Result:      result,
+		Stores:      []cluster.StoreID{d.StoreID},
+		Summary:     summary,
+		Remediation: next,
+		Evidence:    evidence,
 	})
 }
 

@@ -72,7 +72,7 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	}
 
 	switch {
-	case reported == checks.Unknown:
+	case reported == checks.Inconclusive:
 		return "inconclusive"
 	case reported == checks.Problem && (stuck || pd.waited):
 		return refusedAndStuck

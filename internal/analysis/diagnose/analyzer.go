@@ -60,7 +60,7 @@ func (a *analyzer) markInconclusive(reason string) {
 		Name:     a.current.Name,
 		Summary:  "could not check that " + a.current.stage.requirement,
 		Evidence: []string{reason},
-		Variant:  finding.Inconclusive,
+		Variant:  finding.VariantUnread,
 		Help:     a.current.Help(),
 	}
 
@@ -71,7 +71,7 @@ func (a *analyzer) markInconclusive(reason string) {
 		return
 
 	case a.current.stage.refuses:
-		f.Next, f.Risk = retryAdvice, RiskStuckRegions
+		f.Remediation, f.Risk = retryAdvice, RiskStuckRegions
 	case a.current.stage.slows:
 		f.Result, f.SpeedOnly = warning, true
 	default:

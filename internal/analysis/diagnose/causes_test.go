@@ -450,7 +450,7 @@ func TestCauses(t *testing.T) {
 			}
 
 			for _, f := range r.Causes {
-				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Next.IsZero() ||
+				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Remediation.IsZero() ||
 					strings.Contains(fmt.Sprint(f), "%!") || inflectionPattern.MatchString(f.Summary) {
 					t.Errorf("it lacks evidence, a cure or a word: %+v", f)
 				}
@@ -463,8 +463,8 @@ func TestCauses(t *testing.T) {
 func TestAdviceIsNotCircular(t *testing.T) {
 	for _, e := range examples {
 		for _, f := range Run(newHealthyCluster(5, 40).collect(t, e.edits...)).Causes {
-			if f.Next.Recommends(advice.Diagnose) {
-				t.Errorf("%s: %s", e.name, f.Next)
+			if f.Remediation.Recommends(advice.Diagnose) {
+				t.Errorf("%s: %s", e.name, f.Remediation)
 			}
 		}
 	}
@@ -478,7 +478,7 @@ func TestDisruptiveAdviceIsCheckedFirst(t *testing.T) {
 		isOther := func(store id) bool { return !slices.Contains(ev.Asked, store) }
 
 		for _, f := range Run(ev).Causes {
-			commands := f.Next.Commands()
+			commands := f.Remediation.Commands()
 
 			for i, c := range commands {
 				if !c.IsDisruptive() || c.Action == advice.ScaleIn && !slices.ContainsFunc(c.Stores, isOther) {
@@ -594,7 +594,7 @@ func TestFailedRequestIsInconclusive(t *testing.T) {
 		ev := newHealthyCluster(5, 40).collect(t, pdVersion("v6.5.2"))
 		ev.Unread[cluster.Field(field)] = "broken"
 
-		if r := Run(ev); r.Result != finding.Unknown {
+		if r := Run(ev); r.Result != finding.Inconclusive {
 			t.Errorf("without %s: %s", field, r.Headline)
 		}
 	}

@@ -336,17 +336,17 @@ func checkProcesses(a *analyzer) {
 
 		f := a.report(problem, "%s", explained.Summary)
 
-		f.Evidence, f.Next = explained.Evidence, explained.Next
+		f.Evidence, f.Remediation = explained.Evidence, explained.Remediation
 		f.withStores(stores, a.describeHeartbeat)
 
 		switch up := stores.filter(isUp); {
 		case a.UnsafeRecovery != "" &&
 			(len(a.Recovered) == 0 || slices.Contains(a.Recovered, first)):
-			f.Next = advice.Text("keep it stopped: an unsafe recovery is removing dead stores")
+			f.Remediation = advice.Text("keep it stopped: an unsafe recovery is removing dead stores")
 		case a.UnsafeRecovery != "":
 		case a.hasOutage():
 			f.Evidence = append(a.DRAutoSync.RecoveryRisks(), f.Evidence...)
-			f.Next = a.adviseDuringOutage(f.Next, stores)
+			f.Remediation = a.adviseDuringOutage(f.Remediation, stores)
 
 		case up == nil && !allSurvive:
 			f.Result = warning
@@ -355,7 +355,7 @@ func checkProcesses(a *analyzer) {
 		case up == nil:
 			f.Result = note
 			f.Summary += inflect(len(stores), needNotStart)
-			f.Next = advice.Advice{}
+			f.Remediation = advice.Advice{}
 
 		case allSurvive && classifyStartError(a.Hosts[first].LastError).cause == damaged:
 			f.withEvidence("every Region has a live majority without it, so its data is not needed").
@@ -365,7 +365,7 @@ func checkProcesses(a *analyzer) {
 			f.withEvidence("%s", inflect(len(up), a.describeReplacement(up)))
 
 			if process := a.Hosts[first]; allSurvive && process.removalCondition() != "" {
-				f.Next = addAlternative(f.Next, advice.New("%s: %v", process.removalCondition(), a.recommendRemoval(up)))
+				f.Remediation = addAlternative(f.Remediation, advice.New("%s: %v", process.removalCondition(), a.recommendRemoval(up)))
 			}
 		}
 	}

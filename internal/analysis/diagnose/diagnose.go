@@ -33,7 +33,7 @@ const (
 
 const (
 	problem   = finding.Problem
-	undecided = finding.Unknown
+	undecided = finding.Inconclusive
 	warning   = finding.Warning
 	note      = finding.Note
 )
@@ -44,7 +44,7 @@ type Report struct {
 	ClusterID uint64    `json:"-"`
 	PDVersion string    `json:"pd_version,omitempty"`
 
-	// Result is Problem, Unknown, Warning or OK. Headline summarizes the report in one sentence.
+	// Result is Problem, Inconclusive, Warning or OK. Headline summarizes the report in one sentence.
 	Result   finding.Result `json:"result"`
 	Headline string         `json:"headline"`
 	Stores   []StoreSummary `json:"stores"`
@@ -192,10 +192,10 @@ func (r *Report) PreflightChecks() []finding.Finding {
 func (j *CauseResult) asFinding() finding.Finding {
 	f := finding.Finding{Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
 	if j.Result == undecided {
-		f.Result, f.Variant = undecided, finding.Inconclusive
+		f.Result, f.Variant = undecided, finding.VariantUnread
 		f.Summary = "could not check " + j.Name
 		f.Evidence = []string{j.Reason}
-		f.Next = retryAdvice
+		f.Remediation = retryAdvice
 		f.Help = j.Help()
 	}
 

@@ -75,7 +75,7 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 	suffix := " can stay: none of its stores is being scaled in"
 
 	if !r.HasLeader() { // a new PD leader may not have the Region's heartbeat yet
-		e.Result = finding.Unknown
+		e.Result = finding.Inconclusive
 		suffix = " has no leader known to PD"
 	}
 
@@ -97,7 +97,7 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 		}
 
 		if s.Reason.IsPermanent() == cluster.Inconclusive {
-			e.Result = finding.Unknown
+			e.Result = finding.Inconclusive
 		}
 
 		e.Stores = append(e.Stores, s)

@@ -101,7 +101,7 @@ func (f *findingBuilder) withEvidence(format string, args ...any) *findingBuilde
 // withAdvice adds alternative remediations, fastest first. It skips zero values.
 func (f *findingBuilder) withAdvice(ways ...advice.Advice) *findingBuilder {
 	f.alternatives = append(f.alternatives, ways...)
-	f.Next = advice.Choose(f.needed, f.alternatives...)
+	f.Remediation = advice.Choose(f.needed, f.alternatives...)
 
 	return f
 }
@@ -109,7 +109,7 @@ func (f *findingBuilder) withAdvice(ways ...advice.Advice) *findingBuilder {
 // withSufficientAdvice adds a remediation that is enough alone, even if several of the earlier ones are needed.
 func (f *findingBuilder) withSufficientAdvice(way advice.Advice) *findingBuilder {
 	if f.needed > 1 {
-		f.alternatives, f.needed = []advice.Advice{f.Next.Inline()}, 1
+		f.alternatives, f.needed = []advice.Advice{f.Remediation.Inline()}, 1
 	}
 
 	return f.withAdvice(way)

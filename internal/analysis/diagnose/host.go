@@ -412,10 +412,10 @@ func ExplainSilentStores(hosts map[cluster.StoreID]Process, flags string) (list 
 		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.expand(filled, flags, ids) })
 
 		f := finding.Finding{
-			Result:  problem,
-			Stores:  ids,
-			Summary: cluster.StoresText(ids) + " " + filled.Replace(inflect(len(ids), a.summary)),
-			Next:    advice.OneOf(ways...),
+			Result:      problem,
+			Stores:      ids,
+			Summary:     cluster.StoresText(ids) + " " + filled.Replace(inflect(len(ids), a.summary)),
+			Remediation: advice.OneOf(ways...),
 		}
 
 		if means := classifyStartError(first.LastError).detail; means != "" {
@@ -430,7 +430,7 @@ func ExplainSilentStores(hosts map[cluster.StoreID]Process, flags string) (list 
 	}
 
 	slices.SortStableFunc(list, func(a, b finding.Finding) int {
-		return compareAdvice(a.Next, b.Next)
+		return compareAdvice(a.Remediation, b.Remediation)
 	})
 
 	return list

@@ -331,7 +331,7 @@ func CombineMovements(moves []Movement) (all Movement) {
 	return all
 }
 
-// DescribePause returns Hold, followed by the Regions that it does not stop.
+// DescribePause returns PauseReason, followed by the Regions that it does not stop.
 func (m Movement) DescribePause() string {
 	if m.Unlimited == 0 {
 		return m.PauseReason

@@ -55,7 +55,7 @@ func TestBlockedRegionsAlwaysYieldProblem(t *testing.T) {
 
 		stay := r.Forecast.CountBlocked(0)
 		for _, f := range r.Causes {
-			if f.Result == finding.Problem && !f.Next.IsZero() {
+			if f.Result == finding.Problem && !f.Remediation.IsZero() {
 				stay -= f.Blocked
 				seen[f.Name]++
 			}

@@ -253,7 +253,7 @@ func (a *analyzer) adviseLastResort(f *findingBuilder, groups blockedList) {
 	case len(groups) == 0:
 		f.withAdviceText(searchPDLog)
 	case a.ownLimit != nil:
-		f.withAdvice(a.ownLimit.Next).withDanger(a.ownLimit.Danger)
+		f.withAdvice(a.ownLimit.Remediation).withDanger(a.ownLimit.Danger)
 	case leaderless || groups.withReason(placement.Waiting) == nil ||
 		!a.wasRead(FieldRegions, fieldOperators):
 		f.withAdviceText(searchLogsAdvice(groups.countRegions()))

@@ -72,7 +72,7 @@ func (a *analyzer) markUnknownMajorities() {
 			f := &a.inconclusive[i]
 			f.Result = warning
 			f.Risk = ""
-			f.Next = advice.New("for details: %v", a.command(advice.Diagnose))
+			f.Remediation = advice.New("for details: %v", a.command(advice.Diagnose))
 		}
 	}
 
@@ -197,7 +197,7 @@ func checkOrphanPeers(a *analyzer) {
 	f.Stores = unknownIDs
 	f.Regions = a.Orphaned.Examples
 	f.Blocked = a.blocked.countRegions(placement.UnknownStore).Count
-	f.Next = a.command(advice.Orphans).Advice()
+	f.Remediation = a.command(advice.Orphans).Advice()
 
 	// This happens after PD is restored from a backup that predates the store.
 	if forgotten := lists.Where(a.Nodes, func(n TopologyNode) bool {
@@ -259,7 +259,7 @@ func checkUnderReplicated(a *analyzer) {
 	switch h := append(a.Lacking.withReason(placement.NoTarget), a.Lacking...)[0]; { // prefer a permanent reason
 	case a.stopped != nil:
 		f.Summary += ", and PD is not adding any: " + a.stopReason
-		f.Next = a.stopped.Next
+		f.Remediation = a.stopped.Remediation
 		f.Danger = a.stopped.Danger
 
 	case h.Reason == placement.NoTarget, h.Reason == placement.TargetBusy:
@@ -274,6 +274,6 @@ func checkUnderReplicated(a *analyzer) {
 	default:
 		f.Result = warning
 		a.adviseLastResort(f, a.Lacking)
-		f.Next = advice.New("check again in a minute. If PD has not started to add them, %v", f.Next)
+		f.Remediation = advice.New("check again in a minute. If PD has not started to add them, %v", f.Remediation)
 	}
 }

@@ -133,8 +133,8 @@ func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
 	for _, f := range a.found {
 		rest := stores.without(a.stores(f.Stores...))
 
-		if slices.Contains(nonVotingCauses, f.Name) && len(rest) < len(stores) && !f.Next.IsZero() {
-			ways = append(ways, f.Next.Inline())
+		if slices.Contains(nonVotingCauses, f.Name) && len(rest) < len(stores) && !f.Remediation.IsZero() {
+			ways = append(ways, f.Remediation.Inline())
 			stores = rest
 		}
 	}

@@ -53,7 +53,7 @@ func (n *UnjoinedNode) Explain(flags string) finding.Finding {
 		ways = append(ways, advice.New("to remove the node: %v", advice.CheckFirst(advice.Prune.On(flags).WithNodes(n.Address))))
 	}
 
-	f.Next = advice.OneOf(ways...)
+	f.Remediation = advice.OneOf(ways...)
 
 	return f
 }
@@ -76,7 +76,7 @@ func checkUnjoinedNodes(a *analyzer) {
 			}
 
 			explained := n.Explain(a.flags())
-			a.report(explained.Result, "%s", explained.Summary).withAdvice(explained.Next).Evidence = explained.Evidence
+			a.report(explained.Result, "%s", explained.Summary).withAdvice(explained.Remediation).Evidence = explained.Evidence
 		}
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Result is the outcome of a check. The zero value is Unknown, so that a check that sets no result never
+// Result is the outcome of a check. The zero value is Inconclusive, so that a check that sets no result never
 // counts as passed.
 type Result int
 
 // The results of a check.
 const (
-	Unknown       Result = iota // the check was inconclusive
+	Inconclusive  Result = iota // the check was inconclusive
 	OK                          // the check passed
 	NotApplicable               // the check does not apply to this PD or cluster
 	Note                        // for information only
@@ -30,8 +30,8 @@ func (r Result) String() string { return resultNames[r] }
 // MarshalText encodes the result as its name.
 func (r Result) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
-// Inconclusive is the Variant of a finding whose check could not read its input.
-const Inconclusive = "inconclusive"
+// VariantUnread is the Variant of a finding whose check could not read its input.
+const VariantUnread = "inconclusive"
 
 // Finding is the result of one check.
 type Finding struct {
@@ -47,10 +47,10 @@ type Finding struct {
 	Evidence []string           `json:"evidence,omitempty"`
 	Stores   []cluster.StoreID  `json:"stores,omitempty"`
 	Regions  []cluster.RegionID `json:"regions,omitempty"` // examples, at most cluster.MaxExamples
-	// Next is the remediation, if there is one. Danger describes its risks, and can be empty.
-	Next   advice.Advice `json:"remediation,omitzero"`
-	Danger string        `json:"danger,omitempty"`
-	// Risk is the value of --accept-risk that overrides a Problem or Unknown result. It is empty if the
+	// Remediation is the advice, if there is any. Danger describes its risks, and can be empty.
+	Remediation advice.Advice `json:"remediation,omitzero"`
+	Danger      string        `json:"danger,omitempty"`
+	// Risk is the value of --accept-risk that overrides a Problem or Inconclusive result. It is empty if the
 	// finding cannot be overridden.
 	Risk string `json:"risk,omitempty"`
 	// Accepted is set if the user has accepted the risk. Result does not change.
@@ -68,8 +68,8 @@ type Finding struct {
 	SpeedOnly bool `json:"-"`
 }
 
-// Hint returns Next on one line.
-func (f *Finding) Hint() string { return f.Next.Line() }
+// Hint returns Remediation on one line.
+func (f *Finding) Hint() string { return f.Remediation.Line() }
 
 // Key identifies the danger that a finding reports, independently of its wording and its numbers.
 type Key struct {
@@ -108,7 +108,7 @@ func (f *Finding) IsWarning() bool { return f.Result == Warning || f.Accepted }
 // Blocks reports whether the finding stops a change.
 func (f *Finding) Blocks() bool { return f.Result == Problem && !f.Accepted }
 
-// Verdict combines findings. It returns Problem if one blocks, otherwise Unknown if one is inconclusive
+// Verdict combines findings. It returns Problem if one blocks, otherwise Inconclusive if one is inconclusive
 // and not accepted, otherwise OK.
 func Verdict(findings []Finding) Result {
 	verdict := OK
@@ -116,8 +116,8 @@ func Verdict(findings []Finding) Result {
 		switch {
 		case findings[i].Blocks():
 			return Problem
-		case findings[i].Result == Unknown && !findings[i].Accepted:
-			verdict = Unknown
+		case findings[i].Result == Inconclusive && !findings[i].Accepted:
+			verdict = Inconclusive
 		}
 	}
 

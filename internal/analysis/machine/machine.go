@@ -112,7 +112,7 @@ type Cluster struct {
 }
 
 // ComputeNodes returns the TiFlash compute nodes of a snapshot that are not leaving. A node that may be
-// restarting is Unknown.
+// restarting is Inconclusive.
 func ComputeNodes(snap *cluster.Snapshot, isSelected func(cluster.StoreID) bool) (nodes []Component) {
 	for _, s := range snap.Stores {
 		if s.Engine() != cluster.TiFlashCompute || s.State != cluster.Up {

@@ -41,7 +41,7 @@ func parse(text string) *Cluster {
 }
 
 func TestNeeds(t *testing.T) {
-	const survives, refused, inconclusive = finding.OK, finding.Problem, finding.Unknown
+	const survives, refused, inconclusive = finding.OK, finding.Problem, finding.Inconclusive
 
 	for _, tt := range []struct {
 		cluster string

@@ -14,12 +14,12 @@ import (
 
 // CheckLoss returns a finding for each need that has a component on the machines, and one for their other
 // components. An unmet need is a Problem, also if its components on the machines are already down. A need that
-// depends on a component that ebb cannot reach is Unknown. The rest are warnings.
+// depends on a component that ebb cannot reach is Inconclusive. The rest are warnings.
 func (c *Cluster) CheckLoss() (list []finding.Finding) {
 	for _, s := range services {
 		if err, isUnread := c.Unread[s.role]; isUnread {
 			f := finding.Finding{Name: s.check, Summary: "could not read the state of the " + s.noun + "s", Evidence: []string{err}}
-			f.Next = advice.Text("run the command again when PD responds")
+			f.Remediation = advice.Text("run the command again when PD responds")
 			list = append(list, f)
 		}
 	}
@@ -57,9 +57,9 @@ func (c *Cluster) checkNeed(n *need) finding.Finding {
 	case cluster.Yes:
 		f.Result = finding.Warning
 	case cluster.No:
-		f.Result, f.Next = finding.Problem, c.adviseRepair(n)
+		f.Result, f.Remediation = finding.Problem, c.adviseRepair(n)
 	default:
-		f.Next = advice.New("run this check from a host that can reach the other %ss, or %v", n.noun, c.adviseRepair(n))
+		f.Remediation = advice.New("run this check from a host that can reach the other %ss, or %v", n.noun, c.adviseRepair(n))
 	}
 
 	return f

@@ -78,7 +78,7 @@ type Health struct {
 		Behind time.Duration `json:"behind_ns,omitempty"`
 	} `json:"clock"`
 	Members []Probe `json:"members"`
-	// Recovery is the alternative to Next if PD has no quorum, and its members cannot be brought back.
+	// Recovery is the alternative to Remediation if PD has no quorum, and its members cannot be brought back.
 	Recovery string `json:"recovery,omitempty"`
 	// Services has the states of PD's microservices. It is empty if PD cannot write.
 	Services machine.Cluster `json:"-"`
@@ -197,7 +197,7 @@ func (h *Health) evaluateUnwritable() {
 		h.Recovery = h.describeRecovery()
 
 	case len(h.MembersIn(WriteTimeout, ReadOnly)) == 0:
-		h.setFinding(finding.Unknown, "untested", "ebb could not check whether PD can write", advice.Text(untested[0].Fix))
+		h.setFinding(finding.Inconclusive, "untested", "ebb could not check whether PD can write", advice.Text(untested[0].Fix))
 
 	case leader < 0:
 		h.setOutage("no-leader", "PD cannot write: its members respond, but have no leader",
@@ -263,7 +263,7 @@ func (h *Health) evaluateWritable() {
 				"to change the PD leader: pd-ctl member leader resign"))
 
 	case len(h.MembersIn(Up, WriteTimeout, ReadOnly, Untested)) < quorum:
-		h.setFinding(finding.Unknown, "unreached", "PD works, but ebb could not reach "+silentNames,
+		h.setFinding(finding.Inconclusive, "unreached", "PD works, but ebb could not reach "+silentNames,
 			advice.Text("run the command on a host that can reach all PD members"))
 
 	case len(failed) > 0:
@@ -272,11 +272,11 @@ func (h *Health) evaluateWritable() {
 			fmt.Sprintf("%d members are healthy, and the quorum is %d", len(h.MembersIn(Up)), quorum))
 
 	case h.Clock.IsUnknown:
-		h.setFinding(finding.Unknown, "clock-unknown", "PD can write, but ebb could not check whether the TSO advances",
+		h.setFinding(finding.Inconclusive, "clock-unknown", "PD can write, but ebb could not check whether the TSO advances",
 			advice.Text(waitLonger))
 
 	case timedOutNames != "":
-		h.setFinding(finding.Unknown, "timeout", "PD works, but the test of "+timedOutNames+" timed out", advice.Text(waitLonger))
+		h.setFinding(finding.Inconclusive, "timeout", "PD works, but the test of "+timedOutNames+" timed out", advice.Text(waitLonger))
 
 	case slices.ContainsFunc(h.Members, Probe.IsNearQuota):
 		h.setFinding(finding.Warning, "near-quota", "PD works, but its database is near the quota",
@@ -284,14 +284,14 @@ func (h *Health) evaluateWritable() {
 
 	case len(untested) > 0:
 		h.setFinding(
-			finding.Unknown,
+			finding.Inconclusive,
 			"untested",
 			"PD works, but ebb could not test all members",
 			advice.Text(untested[0].Fix),
 		)
 
 	case h.Services.Unread[machine.TSO] != "":
-		h.setFinding(finding.Unknown, "services-unknown", "PD works, but ebb could not check its microservices",
+		h.setFinding(finding.Inconclusive, "services-unknown", "PD works, but ebb could not check its microservices",
 			advice.Text(waitLonger), h.Services.Unread[machine.TSO])
 
 	case slowest.Write >= time.Second: // a healthy PD needs a few milliseconds
@@ -312,11 +312,11 @@ func (h *Health) evaluateWritable() {
 
 func (h *Health) setFinding(result finding.Result, name, summary string, next advice.Advice, evidence ...string) {
 	h.Finding = finding.Finding{
-		Name:     name,
-		Result:   result,
-		Summary:  summary,
-		Next:     next,
-		Evidence: evidence,
+		Name:        name,
+		Result:      result,
+		Summary:     summary,
+		Remediation: next,
+		Evidence:    evidence,
 	}
 }
 

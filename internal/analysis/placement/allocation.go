@@ -78,7 +78,7 @@ type Bottleneck struct {
 	// bytes. For time, Required is in Regions (a small one counts as 0.2) and Available in Regions per minute.
 	Required  float64 `json:"required"`
 	Available float64 `json:"available"`
-	// Regions is the unweighted number of Regions in Need.
+	// Regions is the unweighted number of Regions in Required.
 	Regions int `json:"regions,omitempty"`
 	// Leaving is set if Stores are source stores, whose remove-peer limit is the bottleneck.
 	Leaving bool `json:"leaving,omitempty"`

@@ -77,7 +77,7 @@ type Forecast struct {
 	TargetStores []cluster.StoreID `json:"-"`
 	Fastest      float64           `json:"-"`
 	Cost         float64           `json:"-"`
-	// UnknownTimeReason, if not empty, explains why the duration is unknown. AtLeast is then 0.
+	// UnknownTimeReason, if not empty, explains why the duration is unknown. MinDuration is then 0.
 	UnknownTimeReason string `json:"time_unknown,omitempty"`
 
 	// mayOverflow is set unless the data is known to fit on the best isolated stores.

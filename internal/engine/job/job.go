@@ -34,8 +34,8 @@ type Job struct {
 	// ID starts with the creation time in UTC, as in "20261226-073800-k3qa".
 	ID      string      `json:"id"`
 	Cluster cluster.Ref `json:"cluster"`
-	// Operation is the command that created the job: scale-in, prune or force-remove.
-	Operation string `json:"command"`
+	// Command is the command that created the job: scale-in, prune or force-remove.
+	Command string `json:"command"`
 	// Actor is the user who created the job, as user@host.
 	Actor string `json:"actor"`
 	// Reason is the value of --reason.
@@ -56,7 +56,7 @@ func New(clusterID uint64, operation, actor string, now time.Time) *Job {
 		Version:   formatVersion,
 		ID:        now.Format(idTimeLayout) + "-" + strings.ToLower(rand.Text()[:4]),
 		Cluster:   cluster.Ref{ID: clusterID},
-		Operation: operation,
+		Command:   operation,
 		Actor:     actor,
 		CreatedAt: now,
 	}
@@ -344,7 +344,7 @@ func (s *Spec) Covers(other *Spec) bool {
 
 // NeedsTopology reports whether the job prunes stores, which it cannot do without the topology.
 func (j *Job) NeedsTopology() bool {
-	return j.Operation != change.OpForceRemove && j.Spec.Target() == Removed
+	return j.Command != change.OpForceRemove && j.Spec.Target() == Removed
 }
 
 // Deletes reports whether the job deletes or renames data.

@@ -92,7 +92,7 @@ func TestApprovalIsForOneJob(t *testing.T) {
 	for name, edit := range map[string]func(*job.Job){
 		"cluster":   func(j *job.Job) { j.Cluster.ID++ },
 		"ID":        func(j *job.Job) { j.ID += "x" },
-		"operation": func(j *job.Job) { j.Operation = "force-remove" },
+		"operation": func(j *job.Job) { j.Command = "force-remove" },
 	} {
 		other := *approved
 		edit(&other)
@@ -108,7 +108,7 @@ func TestApprovalIsForOneJob(t *testing.T) {
 }
 
 func digestOf(j *job.Job, terms ...string) string {
-	return j.Spec.Digest(j.Cluster.ID, j.Operation, terms)
+	return j.Spec.Digest(j.Cluster.ID, j.Command, terms)
 }
 
 func TestDigestCoversTermsAndOrderOfQueue(t *testing.T) {

@@ -57,7 +57,7 @@ func (a Approvals) load(j *Job) (*Job, error) {
 // Covers reports whether a job was approved on this machine, and has only been narrowed since.
 func (a Approvals) Covers(j *Job) (bool, error) {
 	approved, err := a.load(j)
-	return approved != nil && approved.Operation == j.Operation && approved.Spec.Covers(&j.Spec), err
+	return approved != nil && approved.Command == j.Command && approved.Spec.Covers(&j.Spec), err
 }
 
 // Update edits the approval of a job, if this machine has one.

@@ -208,7 +208,7 @@ func (j *Job) validate() error {
 		return fmt.Errorf("invalid job ID %.40q", j.ID)
 	}
 
-	for _, word := range append([]string{j.Operation}, j.Spec.AcceptedRisks...) {
+	for _, word := range append([]string{j.Command}, j.Spec.AcceptedRisks...) {
 		if !wordPattern.MatchString(word) {
 			return fmt.Errorf("invalid operation or risk %.40q", word)
 		}

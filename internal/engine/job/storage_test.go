@@ -118,7 +118,7 @@ func TestInvalidJobIsNotReturned(t *testing.T) {
 		"later format":        func(j *job.Job) { j.Version++ },
 		"other cluster":       func(j *job.Job) { j.Cluster.ID++ },
 		"other key":           func(j *job.Job) { j.ID += "x" },
-		"operation":           func(j *job.Job) { j.Operation = "$(id)" },
+		"operation":           func(j *job.Job) { j.Command = "$(id)" },
 		"risk":                func(j *job.Job) { j.Spec.AcceptedRisks = []string{"--yes"} },
 		"speed":               func(j *job.Job) { j.Spec.Speed = "warp" },
 		"repeated store":      func(j *job.Job) { j.Spec.Stores = append(j.Spec.Stores, j.Spec.Stores[0]) },

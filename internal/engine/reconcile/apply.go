@@ -201,7 +201,7 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 	for i := range findings {
 		if f := &findings[i]; isNewWarning(&spec, f) {
 			f.Result, f.Accepted, f.Risk = finding.Problem, false, ""
-			f.Evidence, f.Next = []string{newWarningReason}, next
+			f.Evidence, f.Remediation = []string{newWarningReason}, next
 		}
 	}
 

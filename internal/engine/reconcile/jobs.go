@@ -148,7 +148,7 @@ func (j *Jobs) Containing(n topology.Node) []*job.Job {
 
 // Find returns the jobs of one operation in which a node remains, the oldest first.
 func (j *Jobs) Find(operation string, n topology.Node) []*job.Job {
-	return lists.Where(j.Containing(n), func(one *job.Job) bool { return one.Operation == operation })
+	return lists.Where(j.Containing(n), func(one *job.Job) bool { return one.Command == operation })
 }
 
 // RemainingNodes returns the nodes of the remaining stores of a job, as a session has them now.

@@ -122,7 +122,7 @@ func TestProtocol(t *testing.T) {
 			w.wantTrace(string(change.StepSetOffline) + " 4")
 
 			got := lists.Map(eventsOf[reconcile.StepFinished](w), func(e reconcile.StepFinished) change.StepResult { return e.Outcome.Result })
-			if want := []change.StepResult{change.Done, change.Failed, change.NotTried}; !slices.Equal(got, want) {
+			if want := []change.StepResult{change.Done, change.Failed, change.Pending}; !slices.Equal(got, want) {
 				w.Errorf("results = %v, want %v", got, want)
 			}
 		})
@@ -138,7 +138,7 @@ func TestProtocol(t *testing.T) {
 		"continues under a new warning of speed":   {finding.Finding{Name: "slow", Result: finding.Warning, SpeedOnly: true}, false},
 		"stops at a new warning":                   {finding.Finding{Name: "quorum", Result: finding.Warning}, true},
 		"stops at the same warning of a new store": {finding.Finding{Name: "space", Result: finding.Warning, Stores: []cluster.StoreID{2}}, true},
-		"stops at an inconclusive check":           {finding.Finding{Name: "space", Result: finding.Unknown}, true},
+		"stops at an inconclusive check":           {finding.Finding{Name: "space", Result: finding.Inconclusive}, true},
 	} {
 		runInWorld(t, name, func(w *world) {
 			op := operation(job.Offline, pendingTask(func(ctx context.Context, p *reconcile.Pass) error {

@@ -161,7 +161,7 @@ func (q *JobRequest) isCovered(s Store) bool {
 
 	return slices.ContainsFunc(q.Jobs.Having(s.Node), func(one *job.Job) bool {
 		entry := EntryOf(&one.Spec, s.Node)
-		isSameKind := (one.Operation == change.OpForceRemove) == (q.Operation == change.OpForceRemove)
+		isSameKind := (one.Command == change.OpForceRemove) == (q.Operation == change.OpForceRemove)
 		// An approval that was carried out covers neither a store that is Up again nor a node that has returned.
 		isSpent := q.Jobs.isFinished(one, entry) && (s.IsUp() || s.ID == 0)
 
@@ -255,7 +255,7 @@ func (r *Reconciler) checkFirstPlanAllowed(q *JobRequest, s Store) error {
 // jobsOf returns the unfinished jobs of the operation that approve a store, the newest first.
 func (q *JobRequest) jobsOf(s Store) (found []*job.Job) {
 	for _, one := range slices.Backward(q.Jobs.Unfinished()) {
-		if entry := s.In(&one.Spec); one.Operation == q.Operation && entry != nil && entry.Cancelled == nil {
+		if entry := s.In(&one.Spec); one.Command == q.Operation && entry != nil && entry.Cancelled == nil {
 			found = append(found, one)
 		}
 	}
@@ -412,7 +412,7 @@ func (q *JobRequest) findJobToReplace() *job.Job {
 			return !slices.Contains(entries, one.Spec.Store(s.ID, s.Node)) || !q.Target.HasReached(s.Target)
 		}
 
-		if one.Operation == q.Operation && !slices.Contains(entries, nil) && !slices.ContainsFunc(q.Jobs.Remaining(one), isBeyondCommand) {
+		if one.Command == q.Operation && !slices.Contains(entries, nil) && !slices.ContainsFunc(q.Jobs.Remaining(one), isBeyondCommand) {
 			return one
 		}
 	}

@@ -28,7 +28,7 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 	rest := *j
 	rest.Spec.Stores = lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) })
 
-	q := r.newRequest(jobs, Selection{Operation: j.Operation, Target: rest.Spec.Target(), Deletes: rest.Deletes(), Nodes: nodes})
+	q := r.newRequest(jobs, Selection{Operation: j.Command, Target: rest.Spec.Target(), Deletes: rest.Deletes(), Nodes: nodes})
 	if q.Previous = &rest; q.IsDecision {
 		return q, nil
 	}

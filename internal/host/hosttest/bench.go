@@ -272,7 +272,7 @@ func (b *Bench) Execute(ctx context.Context, plan *change.Plan) (outcome, output
 	switch finding.Verdict(plan.Findings) {
 	case finding.Problem:
 		return Refused, output
-	case finding.Unknown:
+	case finding.Inconclusive:
 		return Inconclusive, output
 	}
 
@@ -288,9 +288,9 @@ func (b *Bench) Execute(ctx context.Context, plan *change.Plan) (outcome, output
 // Describe formats each finding as "RESULT NAME SUMMARY ...", and fails the test if a refusal has no advice.
 func (b *Bench) Describe(findings []finding.Finding) (output string) {
 	for _, f := range findings {
-		output += fmt.Sprintln(f.Result, f.Name, f.Summary, f.Evidence, f.Next)
+		output += fmt.Sprintln(f.Result, f.Name, f.Summary, f.Evidence, f.Remediation)
 
-		if f.Next.IsZero() && (f.Result == finding.Problem || f.Result == finding.Unknown) {
+		if f.Remediation.IsZero() && (f.Result == finding.Problem || f.Result == finding.Inconclusive) {
 			b.Errorf("no way forward: %s", f.Summary)
 		}
 	}

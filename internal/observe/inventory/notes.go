@@ -42,7 +42,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 	processes := diagnose.ExplainSilentStores(diagnose.ProcessesOfDeadStores(snap, inv.Hosts), "")
 
 	for _, f := range slices.Concat(findings, processes) {
-		if f.Result == finding.Warning || f.Result == finding.Problem || f.Result == finding.Unknown && f.Stores != nil {
+		if f.Result == finding.Warning || f.Result == finding.Problem || f.Result == finding.Inconclusive && f.Stores != nil {
 			notes = append(notes, f.Summary)
 		}
 	}

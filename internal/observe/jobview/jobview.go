@@ -31,8 +31,8 @@ type JobView struct {
 	// Job is the stored record, whose format is not part of the JSON output.
 	Job *job.Job `json:"-"`
 
-	ID        string `json:"id"`
-	Operation string `json:"command"`
+	ID      string `json:"id"`
+	Command string `json:"command"`
 	// Actor is the user who approved the job, as user@host.
 	Actor     string    `json:"actor"`
 	Reason    string    `json:"reason,omitempty"`
@@ -110,7 +110,7 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 	view := JobView{
 		Job:          one,
 		ID:           one.ID,
-		Operation:    one.Operation,
+		Command:      one.Command,
 		Actor:        one.Actor,
 		Reason:       one.Reason,
 		CreatedAt:    one.CreatedAt,

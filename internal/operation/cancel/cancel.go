@@ -357,7 +357,7 @@ func describeLate(s reconcile.Store, refuses bool) finding.Finding {
 
 	if refuses {
 		f.Result = finding.Problem
-		f.Next = advice.Text(reuseHint)
+		f.Remediation = advice.Text(reuseHint)
 	}
 
 	return f

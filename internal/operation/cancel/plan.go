@@ -60,7 +60,7 @@ func buildPlan(
 	p.AddOfflineMark(false)
 
 	for i := range p.Plan.Findings { // a refusal would let the store keep losing Regions
-		if f := &p.Plan.Findings[i]; f.Result == finding.Unknown && preflight.HasPDLeader(snap) {
+		if f := &p.Plan.Findings[i]; f.Result == finding.Inconclusive && preflight.HasPDLeader(snap) {
 			f.Result = finding.Warning
 		}
 	}
@@ -74,18 +74,18 @@ func (p *planner) checkCancellable(s *cluster.Store, early cluster.EarlyTombston
 	switch {
 	case s.State == cluster.Tombstone && early.Regions > 0:
 		f.Summary = early.Sentence(s) + "; a Tombstone store cannot be set Up again"
-		f.Next = advice.Text(early.Advice())
+		f.Remediation = advice.Text(early.Advice())
 	case s.State == cluster.Tombstone:
 		f.Summary = s.String() + " is Tombstone and cannot be set Up again"
-		f.Next = p.Request.AdviseOnTombstone(s.ID,
+		f.Remediation = p.Request.AdviseOnTombstone(s.ID,
 			advice.New("to reuse the host: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.Cluster, s.ID)))
 		if !read {
-			f.Next = advice.New("keep its data; %v shows whether Regions still have a peer on it",
+			f.Remediation = advice.New("keep its data; %v shows whether Regions still have a peer on it",
 				advice.Diagnose.On(p.Request.Cluster))
 		}
 	case s.PhysicallyDestroyed:
 		f.Summary = s.String() + " was removed by force, which cannot be cancelled"
-		f.Next = advice.Text("let it become Tombstone, then start the host as a new store with an empty data directory")
+		f.Remediation = advice.Text("let it become Tombstone, then start the host as a new store with an empty data directory")
 	case s.State == cluster.Up:
 		f.Result, f.Summary = finding.OK, s.String()+" is already "+s.StateName
 	default:

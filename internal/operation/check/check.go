@@ -155,7 +155,7 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 	case s.Gone():
 		f.Result, f.Summary = finding.Problem, "is already Tombstone"
 		f.Variant = "tombstone"
-		f.Next = p.Request.AdviseOnTombstone(s.ID,
+		f.Remediation = p.Request.AdviseOnTombstone(s.ID,
 			advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.Cluster, s.ID)))
 	case s.Leaving() && s.PhysicallyDestroyed:
 		f.Variant = "destroyed"
@@ -168,11 +168,11 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 	case p.Snap.Has(s, cluster.Unconfirmed):
 		f.Variant = "silent"
 		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s, but may be serving", s.StateName, age)
-		f.Next = advice.New("find out why first: %v", advice.Diagnose.On(p.Request.Cluster))
+		f.Remediation = advice.New("find out why first: %v", advice.Diagnose.On(p.Request.Cluster))
 	case !s.Live(p.Plan.ReadAt):
 		f.Variant = "silent"
 		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s"+copies, s.StateName, age)
-		f.Next = advice.Text("if the store can be restarted, restart it first")
+		f.Remediation = advice.Text("if the store can be restarted, restart it first")
 	default:
 		f.Result, f.Summary = finding.OK, fmt.Sprintf("is %s, heartbeat %s ago", s.StateName, age)
 	}

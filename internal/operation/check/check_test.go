@@ -40,7 +40,7 @@ func TestScaleInChecks(t *testing.T) {
 	given(finding.Warning, "2 of 3 PD members", func(s *cluster.Snapshot) {
 		s.Health = append(s.Health, s.Health[0], down)
 	})
-	given(finding.Unknown, "could not read the PD members", func(s *cluster.Snapshot) { s.Members = nil })
+	given(finding.Inconclusive, "could not read the PD members", func(s *cluster.Snapshot) { s.Members = nil })
 
 	given(finding.Problem, "is already Tombstone", func(s *cluster.Snapshot) { clustertest.Tombstone(s.Store(4)) })
 	given(finding.OK, "is already being scaled in", func(s *cluster.Snapshot) { clustertest.Offline(s.Store(4)) })

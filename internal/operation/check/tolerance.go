@@ -47,10 +47,10 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 		case e.DomainKind != "host":
 			p.adviseOnZones(&f, e.DomainKind)
 		case mislabelled < 0:
-			f.Next = advice.Text("add a store on another host")
+			f.Remediation = advice.Text("add a store on another host")
 		default:
 			f.Help = report.Causes[mislabelled].Help
-			f.Next = advice.Text("correct the labels first, so that PD can isolate the replicas")
+			f.Remediation = advice.Text("correct the labels first, so that PD can isolate the replicas")
 		}
 	}
 
@@ -70,7 +70,7 @@ func (p *planner) checkTiFlashTolerance(forecast *placement.Forecast) []finding.
 	staying := lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up && !p.IsTarget[s.ID] })
 	machine := cluster.MachineOfAll(staying)
 
-	f := finding.Finding{Name: faultToleranceName, Result: finding.Warning, Next: advice.Text("add a TiFlash store")}
+	f := finding.Finding{Name: faultToleranceName, Result: finding.Warning, Remediation: advice.Text("add a TiFlash store")}
 
 	f.Concerns = cluster.StoreIDs(lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up }))
 
@@ -91,7 +91,7 @@ func (p *planner) checkTiFlashTolerance(forecast *placement.Forecast) []finding.
 // adviseOnZones explains in f why Regions cannot stay in their zone: the remaining stores there are full
 // or dead, or there are none. label is the location label of the zone.
 func (p *planner) adviseOnZones(f *finding.Finding, label string) {
-	f.Next = advice.Text("add a store in another " + label)
+	f.Remediation = advice.Text("add a store in another " + label)
 
 	// The leaving stores whose zones cannot take their Regions, and the stores that remain there.
 	var stranded []cluster.StoreID
@@ -118,14 +118,14 @@ func (p *planner) adviseOnZones(f *finding.Finding, label string) {
 		switch {
 		case !isFirst: // the summary names one zone
 		case len(rest) == 0:
-			f.Next = add
+			f.Remediation = add
 		case p.Snap.Has(rest[0], cluster.Full):
 			f.Summary += fmt.Sprintf(": the disk of store %d in %s %s is %s full", rest[0].ID, label, zone,
 				humanize.Percent(rest[0].DiskUsed(0)))
-			f.Next = advice.OneOf(advice.Text("free space on "+rest[0].String()), add)
+			f.Remediation = advice.OneOf(advice.Text("free space on "+rest[0].String()), add)
 		default:
 			f.Summary += fmt.Sprintf(": store %d in %s %s is dead", rest[0].ID, label, zone)
-			f.Next = advice.OneOf(advice.Text("start "+rest[0].String()), add)
+			f.Remediation = advice.OneOf(advice.Text("start "+rest[0].String()), add)
 		}
 	}
 }

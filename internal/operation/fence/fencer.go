@@ -249,7 +249,7 @@ func (f *storeFence) setVerdict() {
 	case verdict == finding.Problem:
 		f.verdict = Alive
 
-	case verdict == finding.Unknown:
+	case verdict == finding.Inconclusive:
 		f.verdict = NotFenced
 
 	case f.poweredOff:
@@ -290,7 +290,7 @@ func (f *storeFence) verify(ctx context.Context) {
 			f.Instance.ManageHost+" responds, although "+f.fencer.Hook+" reported that it is powered off", advice.Text(next), f.probeEvidence...)
 
 	case f.poweredOff && f.responds == cluster.Inconclusive:
-		f.AddFinding(finding.Unknown, "ports-from-here",
+		f.AddFinding(finding.Inconclusive, "ports-from-here",
 			"cannot determine whether "+f.Instance.ManageHost+" responds",
 			advice.Text(next),
 			f.probeEvidence...)

@@ -118,7 +118,7 @@ func (f *storeFence) checkState() finding.Finding {
 
 	case s.Gone() && !s.PhysicallyDestroyed:
 		found.Result, found.Summary = finding.Problem, s.String()+" is Tombstone: its scale-in is complete"
-		found.Next = f.Site.Request.AdviseOnTombstone(s.ID, advice.New("to clean up: %v", f.Command(advice.Prune)))
+		found.Remediation = f.Site.Request.AdviseOnTombstone(s.ID, advice.New("to clean up: %v", f.Command(advice.Prune)))
 
 	case s.PhysicallyDestroyed && (s.Gone() || finding.Verdict(running) != finding.Problem):
 		found.Summary = s.String() + " has already been force-removed"
@@ -147,7 +147,7 @@ func (f *Fencer) checkLosses(p *ForceRemovePlan, pdctl string) {
 	}
 
 	for _, found := range p.Losses.findings(next) {
-		if f.pending == nil && (found.Result == finding.Problem || found.Result == finding.Unknown) {
+		if f.pending == nil && (found.Result == finding.Problem || found.Result == finding.Inconclusive) {
 			found.Result, found.Risk = finding.Warning, ""
 			found.Summary = "PD cannot replace the peers: " + found.Summary
 		}
@@ -244,7 +244,7 @@ func (f *Fencer) offerScaleIn() {
 
 	for i, found := range findings {
 		if found.Result == finding.Problem && !found.Accepted {
-			findings[i].Next = advice.OneOf(f.scaleIn, found.Next)
+			findings[i].Remediation = advice.OneOf(f.scaleIn, found.Remediation)
 		}
 	}
 }
@@ -273,11 +273,11 @@ func (f *Fencer) warnUnreplaced() {
 	} {
 		if why.text != "" {
 			f.addFindings(finding.Finding{
-				Name:    "replacement",
-				Result:  finding.Warning,
-				Summary: "PD will not replace the lost replicas: " + why.text,
-				Variant: why.variant,
-				Next:    advice.Diagnose.On(f.Site.Request.Cluster).Advice(),
+				Name:        "replacement",
+				Result:      finding.Warning,
+				Summary:     "PD will not replace the lost replicas: " + why.text,
+				Variant:     why.variant,
+				Remediation: advice.Diagnose.On(f.Site.Request.Cluster).Advice(),
 			})
 		}
 	}

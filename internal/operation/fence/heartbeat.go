@@ -34,13 +34,13 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 	switch {
 	case s.Address == "" && !s.PhysicallyDestroyed:
 		found.Summary = s.String() + " cannot be fenced: PD has no valid address for it"
-		found.Next = advice.New("let PD replace its peers, which needs no address: %v", f.CheckScaleIn())
+		found.Remediation = advice.New("let PD replace its peers, which needs no address: %v", f.CheckScaleIn())
 
 	case !heard:
-		found.Result = finding.Unknown
+		found.Result = finding.Inconclusive
 		found.Summary = s.String() + ": PD has received no heartbeat yet, " +
 			"so it is unknown how long the store has been down"
-		found.Next = advice.New("wait a minute and run the command again; "+
+		found.Remediation = advice.New("wait a minute and run the command again; "+
 			"if the store never starts, take it offline: %v", f.CheckScaleIn())
 
 	case age > cluster.DisconnectedAfter, s.Disconnected(), f.stopsAlive:
@@ -55,7 +55,7 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 		retry := (cluster.DisconnectedAfter - age + preflight.ClockSlack).Truncate(time.Second)
 		found.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it may still be running",
 			s, age.Round(time.Second))
-		found.Next = advice.New(
+		found.Remediation = advice.New(
 			"if the store is down, retry in %s, after %s without a heartbeat; if it is running, %s",
 			retry, cluster.DisconnectedAfter, instead)
 	}
@@ -79,7 +79,7 @@ func (f *storeFence) checkSilent(now host.StoreList) bool {
 			reason = now.Err.Error()
 		}
 
-		f.AddFinding(finding.Unknown, "heartbeat",
+		f.AddFinding(finding.Inconclusive, "heartbeat",
 			"cannot read the heartbeats of "+f.String()+" from PD",
 			advice.Text("run the command again"),
 			reason)
@@ -125,7 +125,7 @@ func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
 					one.CheckScaleIn()))
 
 		case !others:
-			one.AddFinding(finding.Unknown, "heartbeat",
+			one.AddFinding(finding.Inconclusive, "heartbeat",
 				"PD received no heartbeat from any store during the check, "+
 					"so there is no proof that "+one.String()+" is down",
 				advice.New("check that PD is healthy, then run the command again: %v", advice.PDHealth.On(f.Site.Request.Cluster)))

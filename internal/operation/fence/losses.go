@@ -301,15 +301,15 @@ var lossAdvice = map[cluster.LossReason]string{
 func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 	add := func(result finding.Result, name, summary string, next advice.Advice, evidence ...string) *finding.Finding {
 		list = append(list, finding.Finding{
-			Name: name, Result: result, Stores: l.Stores, Summary: summary, Next: next, Evidence: evidence,
+			Name: name, Result: result, Stores: l.Stores, Summary: summary, Remediation: next, Evidence: evidence,
 		})
 
 		return &list[len(list)-1]
 	}
 
 	if l.Err != nil {
-		add(finding.Unknown, "majority", "could not read all Regions",
-			advice.FromError(l.Err, advice.Text("run the command again when PD responds")), l.Err.Error()).Variant = finding.Inconclusive
+		add(finding.Inconclusive, "majority", "could not read all Regions",
+			advice.FromError(l.Err, advice.Text("run the command again when PD responds")), l.Err.Error()).Variant = finding.VariantUnread
 
 		return list
 	}
@@ -330,7 +330,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 			elect = fmt.Sprintf("; %d will elect a new leader", g.Count)
 
 		case g.Safe == cluster.Inconclusive:
-			refuse(finding.Unknown, advice.Text(lossAdvice[g.Reason]))
+			refuse(finding.Inconclusive, advice.Text(lossAdvice[g.Reason]))
 
 		case g.Safe == cluster.No && len(l.Partitioned) == 0:
 			refuse(finding.Problem, lossRemedy)
@@ -354,7 +354,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 	}
 
 	if len(l.PossiblyPartitioned) > 0 {
-		f := add(finding.Unknown, "network",
+		f := add(finding.Inconclusive, "network",
 			"cannot determine whether the other stores can reach "+cluster.StoresText(l.PossiblyPartitioned)+
 				": this requires PD 8.5.5 or later with TiKV's network inspection",
 			advice.Text("check the network between the TiKV stores, "+

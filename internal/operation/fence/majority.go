@@ -89,7 +89,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 
 	for i := range findings {
 		// Stores of unknown health may have failed, and the stop would then cause an outage.
-		if findings[i].Result == finding.Unknown && back == nil && !cluster.LossReason(findings[i].Variant).IsUnverified() {
+		if findings[i].Result == finding.Inconclusive && back == nil && !cluster.LossReason(findings[i].Variant).IsUnverified() {
 			findings[i].Result = finding.Warning
 		}
 	}
@@ -111,17 +111,17 @@ func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*storeFen
 
 	if err != nil {
 		return []finding.Finding{{
-			Name:     "majority",
-			Result:   finding.Unknown,
-			Summary:  "could not read the cluster from PD before the change",
-			Evidence: []string{err.Error()},
-			Next:     advice.Text("run the command again when PD responds"),
+			Name:        "majority",
+			Result:      finding.Inconclusive,
+			Summary:     "could not read the cluster from PD before the change",
+			Evidence:    []string{err.Error()},
+			Remediation: advice.Text("run the command again when PD responds"),
 		}}
 	}
 
 	f.findOccupants(ctx, snap, hooked)
 
 	return lists.Where(f.RejectNewWarnings(f.checkMajority(ctx, snap, fences)), func(found finding.Finding) bool {
-		return found.Result == finding.Problem || found.Result == finding.Unknown
+		return found.Result == finding.Problem || found.Result == finding.Inconclusive
 	})
 }

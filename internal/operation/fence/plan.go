@@ -89,7 +89,7 @@ func (f *Fencer) PlanFence(ctx context.Context) (*change.Plan, error) {
 	for _, one := range f.all {
 		for _, found := range one.Findings {
 			if found.Risk != "" && one.responds != cluster.Yes {
-				found.Result = finding.Unknown
+				found.Result = finding.Inconclusive
 			}
 
 			found.Risk = "" // fence has no --accept-risk

@@ -44,13 +44,13 @@ func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) 
 
 	case f.responds == cluster.Yes:
 		f.AddFinding(finding.Problem, "fencing", obstacle,
-			advice.OneOf(identity.Next, advice.New("if the store is no longer on that machine, %v", replace)),
+			advice.OneOf(identity.Remediation, advice.New("if the store is no longer on that machine, %v", replace)),
 			evidence...)
 
 	default:
 		f.AddFinding(finding.Problem, "fencing",
 			obstacle,
-			advice.Text(next).Or(identity.Next),
+			advice.Text(next).Or(identity.Remediation),
 			evidence...)
 	}
 
@@ -124,8 +124,8 @@ func (f *Fencer) switchOffHosts(ctx context.Context, fences []*storeFence) {
 
 	for _, one := range hooked {
 		for _, found := range refusals { // inconclusive: it is still unknown whether the store runs
-			one.AddFinding(finding.Unknown, found.Name, f.Hook+" was not called: "+found.Summary,
-				found.Next, found.Evidence...)
+			one.AddFinding(finding.Inconclusive, found.Name, f.Hook+" was not called: "+found.Summary,
+				found.Remediation, found.Evidence...)
 		}
 
 		if refusals == nil && ctx.Err() == nil && one.checkSilent(f.Site.ReadStores(ctx)) {
@@ -142,7 +142,7 @@ func (f *storeFence) switchOff(ctx context.Context) {
 	hook := f.fencer.Hook
 
 	if obstacle, _ := f.hookObstacle(ctx); obstacle != "" {
-		f.AddFinding(finding.Unknown, "hook",
+		f.AddFinding(finding.Inconclusive, "hook",
 			hook+" was not called: "+obstacle,
 			next,
 			append(f.probeEvidence, f.occupants.Obstacles...)...)
@@ -156,7 +156,7 @@ func (f *storeFence) switchOff(ctx context.Context) {
 	f.progress = "the fence hook was called: the machine may be powered off"
 
 	if err := f.fencer.SwitchOff(ctx, f.Instance.ManageHost, f.store); err != nil {
-		f.AddFinding(finding.Unknown, "hook",
+		f.AddFinding(finding.Inconclusive, "hook",
 			hook+" did not power off "+f.Instance.ManageHost,
 			next,
 			err.Error())

@@ -38,7 +38,7 @@ func (f *storeFence) identify(ctx context.Context) {
 	f.Findings, f.runner, f.proc, f.needsHook = nil, nil, diagnose.Process{}, false
 
 	if !f.canLogIn {
-		f.AddFinding(finding.Unknown, "host-identity",
+		f.AddFinding(finding.Inconclusive, "host-identity",
 			f.String()+" is not in the topology, so ebb cannot log in to its host",
 			advice.Text("use -t FILE to specify a topology that contains it"))
 
@@ -53,7 +53,7 @@ func (f *storeFence) identify(ctx context.Context) {
 	f.Unreachable, f.indirect = host.IsUnreachable(err), errors.Is(err, sshexec.ErrIndirect)
 
 	if err != nil {
-		f.AddFinding(finding.Unknown, "host-identity",
+		f.AddFinding(finding.Inconclusive, "host-identity",
 			"ebb could not inspect "+f.SSHAddress,
 			f.AdviseOnLogin(err),
 			err.Error())
@@ -62,7 +62,7 @@ func (f *storeFence) identify(ctx context.Context) {
 	}
 
 	if why := f.unitMismatch(); why != "" {
-		f.AddFinding(finding.Unknown, "store-identity",
+		f.AddFinding(finding.Inconclusive, "store-identity",
 			f.Instance.Unit+" on "+f.SSHAddress+" "+why,
 			advice.Text("find out what that machine is used for"))
 
@@ -154,7 +154,7 @@ func (f *storeFence) mask(ctx context.Context) {
 	f.progress = "ebb requested a stop, but the unit is not masked and can start again"
 
 	if _, err := f.runner.Run(ctx, f.Script("mask-unit", "stop "+f.Instance.Unit, maskUnitScript, f.Instance.Unit, seconds)); err != nil {
-		f.AddFinding(finding.Unknown, "unit",
+		f.AddFinding(finding.Inconclusive, "unit",
 			"could not stop, disable and mask "+f.Instance.Unit+" on "+f.SSHAddress,
 			advice.Text(maskByHand),
 			err.Error())
@@ -170,7 +170,7 @@ func (f *storeFence) mask(ctx context.Context) {
 func (f *storeFence) verifyUnit(ctx context.Context) bool {
 	now, err := f.Inspect(ctx, f.runner, host.InspectFailure)
 	if err != nil {
-		f.AddFinding(finding.Unknown, "unit",
+		f.AddFinding(finding.Inconclusive, "unit",
 			"could not list the processes on "+f.SSHAddress,
 			advice.Text(maskByHand),
 			err.Error())
@@ -205,7 +205,7 @@ func (f *storeFence) verifyUnit(ctx context.Context) bool {
 			at+" is stopped and masked: neither a reboot nor tiup can start it", advice.Advice{})
 
 	case f.fencer.approved:
-		f.AddFinding(finding.Unknown, "unit",
+		f.AddFinding(finding.Inconclusive, "unit",
 			at+" is stopped, but not masked: it can start again",
 			advice.Text(maskByHand))
 

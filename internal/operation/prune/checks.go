@@ -165,7 +165,7 @@ func (td *Teardown) reportUninspected(err error) {
 			"after 30 days (PD 6.5 and later): removing it by hand can crash the PD leader if PD has evicted a Tombstone store as slow")
 	}
 
-	td.AddFinding(finding.Unknown, "host", summary, next, err.Error())
+	td.AddFinding(finding.Inconclusive, "host", summary, next, err.Error())
 }
 
 // The names of the checks that decide more than whether the files may be deleted.

@@ -61,7 +61,7 @@ func (td *Teardown) decideCleanup(err error) {
 // offerToLeaveFiles adds the command that finishes the removal to the first obstacle.
 func (td *Teardown) offerToLeaveFiles() {
 	if i := slices.IndexFunc(td.Findings, isObstacle); i >= 0 {
-		td.Findings[i].Next = td.adviseLeavingFiles(td.Findings[i].Next)
+		td.Findings[i].Remediation = td.adviseLeavingFiles(td.Findings[i].Remediation)
 	}
 }
 
@@ -122,12 +122,12 @@ func (td *Teardown) leaveFiles(obstacles []finding.Finding) {
 
 		switch {
 		case !td.isAbandoned && td.StoreID != 0 && td.Site.Snap.Store(td.StoreID) == nil: // else addTombstoneRemoval has this advice
-			first.Next = advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever))
+			first.Remediation = advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever))
 		case td.isDown, td.successor != nil, td.planner.Cleanup == job.CleanupNever:
-			first.Next = advice.Advice{}
+			first.Remediation = advice.Advice{}
 		}
 
-		td.AddFinding(finding.Warning, "host", summary+strings.TrimPrefix(first.Summary, td.name()+": "), first.Next, first.Evidence...)
+		td.AddFinding(finding.Warning, "host", summary+strings.TrimPrefix(first.Summary, td.name()+": "), first.Remediation, first.Evidence...)
 	}
 
 	isReplaced := td.successor != nil || td.hasForeignDeployment()

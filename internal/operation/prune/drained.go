@@ -99,21 +99,21 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 	summary, next, err := td.findUse(ctx, counts)
 	f := finding.Finding{
 		Name:   drainedCheck,
-		Result: finding.Unknown,
+		Result: finding.Inconclusive,
 		Stores: []cluster.StoreID{td.StoreID},
 	}
-	f.Next = advice.Text("run the command again in a minute, after the Regions have sent heartbeats")
+	f.Remediation = advice.Text("run the command again in a minute, after the Regions have sent heartbeats")
 
 	switch leaderless := counts.Regions - counts.Leaders(); {
 	case summary != "":
-		f.Result, f.Summary, f.Next = finding.Problem, summary, next
+		f.Result, f.Summary, f.Remediation = finding.Problem, summary, next
 
 	case td.planner.AwaitsResume:
 		f.Summary = "PD was restored from a backup, and may not know all peers yet"
-		f.Next = advice.New("resume the scheduling first: %v", advice.PDResume.On(td.Site.Request.Cluster))
+		f.Remediation = advice.New("resume the scheduling first: %v", advice.PDResume.On(td.Site.Request.Cluster))
 
 	case err != nil:
-		f.Summary, f.Next = "could not count the peers of all Regions", advice.FromError(err, f.Next)
+		f.Summary, f.Remediation = "could not count the peers of all Regions", advice.FromError(err, f.Remediation)
 		f.Evidence = []string{err.Error()}
 
 	case counts.Regions == 0:
@@ -124,13 +124,13 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 			leaderless, counts.Regions)
 
 	default:
-		f.Result, f.Next = finding.OK, advice.Advice{}
+		f.Result, f.Remediation = finding.OK, advice.Advice{}
 		f.Summary = fmt.Sprintf("%s is removed, and none of the %d Regions has a peer on it", td.name(), counts.Regions)
 	}
 
 	if f.Result != finding.OK && slices.Contains(td.Site.Snap.Recovered, td.StoreID) {
 		early := cluster.EarlyTombstone{Recovered: true, Stopped: td.Site.Snap.SchedulingStopReason()}
-		f.Next = advice.Text(early.Advice() + "; then run the command again")
+		f.Remediation = advice.Text(early.Advice() + "; then run the command again")
 	}
 
 	return f
@@ -263,13 +263,13 @@ func (td *Teardown) reportUnreadStatus(isSlow bool) {
 	otherwise := ", or stop the process with systemctl stop " + td.Instance.Unit + "; then run the command again"
 
 	if isSlow {
-		td.AddFinding(finding.Unknown, statusCheck, summary+statusapi.ErrSlow.Error(), advice.Text("wait until its load falls"+otherwise))
+		td.AddFinding(finding.Inconclusive, statusCheck, summary+statusapi.ErrSlow.Error(), advice.Text("wait until its load falls"+otherwise))
 		td.Findings[len(td.Findings)-1].Variant = slowVariant
 
 		return
 	}
 
-	td.AddFinding(finding.Unknown, statusCheck, summary+"its status port does not respond",
+	td.AddFinding(finding.Inconclusive, statusCheck, summary+"its status port does not respond",
 		advice.Text("allow this machine to reach "+cmp.Or(td.Instance.StatusAddress, "its status port")+otherwise))
 }
 

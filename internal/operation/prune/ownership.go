@@ -222,7 +222,7 @@ func (td *Teardown) reportOwnership(failures []error) {
 		return
 	}
 
-	td.AddFinding(finding.Unknown, CheckOwnership,
+	td.AddFinding(finding.Inconclusive, CheckOwnership,
 		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", td.name(), td.Instance.ManageHost, strings.Join(unproven, ", ")),
 		td.adviseConfirming(unproven),
 		reasons...)

@@ -148,7 +148,7 @@ func (p *Planner) Plan() *change.Plan {
 	postponesRefusals := p.PostponeAll && (p.Approved || anyMayPass)
 
 	for _, td := range p.Teardowns {
-		waitsForHost := anyInspected && td.Unreachable && finding.Verdict(td.Findings) == finding.Unknown
+		waitsForHost := anyInspected && td.Unreachable && finding.Verdict(td.Findings) == finding.Inconclusive
 		td.checkSharedDirs()
 
 		if postponesRefusals || waitsForHost {

@@ -41,7 +41,7 @@ func (pr *Pruner) Preview(
 		}
 
 		plan.Findings = append(plan.Findings, finding.Finding{
-			Name: "topology", Result: finding.Warning, Summary: err.Error(), Next: advice.Text(strings.Join(failure.Hints(err), "; ")),
+			Name: "topology", Result: finding.Warning, Summary: err.Error(), Remediation: advice.Text(strings.Join(failure.Hints(err), "; ")),
 		})
 	}
 

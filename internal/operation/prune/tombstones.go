@@ -40,7 +40,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 		deferred := lists.Map(lists.Where(p.Teardowns, func(td *Teardown) bool { return td.leftover != "" }), (*Teardown).Key)
 
 		if len(deferred) > 0 && p.builder.Plan.Err() == nil && !waits {
-			f.Next = advice.OneOf(
+			f.Remediation = advice.OneOf(
 				advice.New("to clean up later: %v", p.Site.PruneWith),
 				advice.New("to leave the files there: %v", p.Site.PruneWith.WithNodes(deferred...).With(advice.CleanupNever)))
 		}

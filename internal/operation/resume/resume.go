@@ -236,10 +236,10 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 	case len(s.idle) > 1:
 		for _, j := range s.idle {
 			plan.Findings = append(plan.Findings, finding.Finding{
-				Name:    "job",
-				Result:  finding.Warning,
-				Summary: fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate applies without a process", j.ID),
-				Next:    j.ResumeCommand(sess.Flags).Advice(),
+				Name:        "job",
+				Result:      finding.Warning,
+				Summary:     fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate applies without a process", j.ID),
+				Remediation: j.ResumeCommand(sess.Flags).Advice(),
 			})
 		}
 	case len(s.running) == 0:

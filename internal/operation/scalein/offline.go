@@ -384,7 +384,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 
 		// A warning needs no attention if this command remedies it.
 		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
-			return f.Result == finding.Warning && f.Next.Recommends(advice.Tune, advice.Speed(string(job.AutoSpeed)))
+			return f.Result == finding.Warning && f.Remediation.Recommends(advice.Tune, advice.Speed(string(job.AutoSpeed)))
 		})
 	}
 

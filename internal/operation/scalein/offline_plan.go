@@ -43,7 +43,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 	switch unused := preflight.AcceptRisks(p.Plan.Findings, req.Risks); {
 	case p.Plan.PendingSteps() == 0:
 		for i, f := range p.Plan.Findings {
-			if f.Result == finding.Problem || f.Result == finding.Unknown {
+			if f.Result == finding.Problem || f.Result == finding.Inconclusive {
 				p.Plan.Findings[i].Result = finding.Warning
 			}
 		}
@@ -83,8 +83,8 @@ func (p *planner) dropOwnAdvice(report *diagnose.Report) {
 	}
 
 	for i, f := range p.Plan.Findings {
-		if slices.ContainsFunc(f.Next.Commands(), isOwn) {
-			p.Plan.Findings[i].Next, p.Plan.Findings[i].Danger = advice.Advice{}, ""
+		if slices.ContainsFunc(f.Remediation.Commands(), isOwn) {
+			p.Plan.Findings[i].Remediation, p.Plan.Findings[i].Danger = advice.Advice{}, ""
 		}
 	}
 }

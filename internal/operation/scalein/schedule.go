@@ -165,11 +165,11 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 		}
 
 		findings = append(findings, finding.Finding{
-			Name:    "schedule",
-			Result:  finding.Problem,
-			Stores:  []cluster.StoreID{s.ID},
-			Summary: fmt.Sprintf("store %d is queued in job %s with a window or a rate cap, which only a running ebb applies", s.ID, jobs[0].ID),
-			Next:    advice.New("add %v, or resume the job: %v", advice.Wait, jobs[0].ResumeCommand(sess.Flags)),
+			Name:        "schedule",
+			Result:      finding.Problem,
+			Stores:      []cluster.StoreID{s.ID},
+			Summary:     fmt.Sprintf("store %d is queued in job %s with a window or a rate cap, which only a running ebb applies", s.ID, jobs[0].ID),
+			Remediation: advice.New("add %v, or resume the job: %v", advice.Wait, jobs[0].ResumeCommand(sess.Flags)),
 		})
 	}
 

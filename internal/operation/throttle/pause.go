@@ -77,7 +77,7 @@ func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []clu
 			Stores: group,
 			Summary: fmt.Sprintf("%s %s already %s; this command makes that pause shorter",
 				cluster.StoresText(group), humanize.PluralWord(len(group), "is", "are"), describe(group[0])),
-			Next: advice.Text("to keep the longer pause, do not approve this plan"),
+			Remediation: advice.Text("to keep the longer pause, do not approve this plan"),
 		})
 	}
 
@@ -86,15 +86,15 @@ func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []clu
 
 // checkNoRepair checks that no lowered limit would delay a repair now.
 func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
-	f := finding.Finding{Name: "repair", Next: advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags))}
+	f := finding.Finding{Name: "repair", Remediation: advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags))}
 
 	switch repair, err := findRepair(ctx, sess); {
 	case err != nil:
-		f.Result, f.Summary = finding.Unknown, "could not check whether Regions need repair: "+err.Error()
+		f.Result, f.Summary = finding.Inconclusive, "could not check whether Regions need repair: "+err.Error()
 	case repair != nil:
 		f.Result, f.Summary = finding.Problem, repair.Reason+", and a pause would delay the repair of Regions"
 	default:
-		f.Result, f.Summary, f.Next = finding.OK, "no Region needs repair", advice.Advice{}
+		f.Result, f.Summary, f.Remediation = finding.OK, "no Region needs repair", advice.Advice{}
 	}
 
 	return f
@@ -113,10 +113,10 @@ func checkPauseFollowed(ctx context.Context, p *reconcile.Pass, until string) fi
 	}
 
 	return finding.Finding{
-		Name:    followedName,
-		Result:  finding.Warning,
-		Stores:  unfollowed,
-		Summary: "no ebb process is running this scale-in: if a store dies, the pause can delay repairs until " + until,
-		Next:    advice.New("to lift the pause as soon as a repair is needed, keep this running: %v", advice.Watch.On(p.Session.Flags)),
+		Name:        followedName,
+		Result:      finding.Warning,
+		Stores:      unfollowed,
+		Summary:     "no ebb process is running this scale-in: if a store dies, the pause can delay repairs until " + until,
+		Remediation: advice.New("to lift the pause as soon as a repair is needed, keep this running: %v", advice.Watch.On(p.Session.Flags)),
 	}
 }

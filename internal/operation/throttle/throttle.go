@@ -151,10 +151,10 @@ func CheckCanLower(snap *cluster.Snapshot) finding.Finding {
 		f.Result, f.Summary = finding.OK, "lowered store limits expire automatically"
 	case errors.Is(err, limits.ErrNoTTL):
 		f.Summary, f.Risk = err.Error(), limits.RiskPermanent
-		f.Next = advice.New("if you accept the risk, %v lists the lowered limits, and %v restores those of a killed process",
+		f.Remediation = advice.New("if you accept the risk, %v lists the lowered limits, and %v restores those of a killed process",
 			advice.Tune.On(""), advice.ResetLimits(""))
 	default:
-		f.Summary, f.Next = err.Error(), advice.Text("set store-limit-version to v1, or let PD control the speed")
+		f.Summary, f.Remediation = err.Error(), advice.Text("set store-limit-version to v1, or let PD control the speed")
 	}
 
 	return f
@@ -179,12 +179,12 @@ func WarnIfSuspended(ctx context.Context, sess *session.Session) []finding.Findi
 	}
 
 	return []finding.Finding{{
-		Name:      "repair",
-		Result:    finding.Warning,
-		SpeedOnly: true,
-		Summary:   repair.Reason + ", so ebb will lower no store limit until that is repaired",
-		Evidence:  []string{"until then, a leaving store ignores the window, the rate cap and the target stores"},
-		Next:      advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags)),
+		Name:        "repair",
+		Result:      finding.Warning,
+		SpeedOnly:   true,
+		Summary:     repair.Reason + ", so ebb will lower no store limit until that is repaired",
+		Evidence:    []string{"until then, a leaving store ignores the window, the rate cap and the target stores"},
+		Remediation: advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags)),
 	}}
 }
 
@@ -197,11 +197,11 @@ func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 	}
 
 	return finding.Finding{
-		Name:    followedName,
-		Result:  finding.Warning,
-		Stores:  unfollowed,
-		Summary: "the schedule applies only while ebb runs the scale-in, and no ebb process is running for " + cluster.StoresText(unfollowed),
-		Next:    adviseFollowing(ctx, p.Session, p.Stores.Where(func(s reconcile.Store) bool { return slices.Contains(unfollowed, s.ID) })),
+		Name:        followedName,
+		Result:      finding.Warning,
+		Stores:      unfollowed,
+		Summary:     "the schedule applies only while ebb runs the scale-in, and no ebb process is running for " + cluster.StoresText(unfollowed),
+		Remediation: adviseFollowing(ctx, p.Session, p.Stores.Where(func(s reconcile.Store) bool { return slices.Contains(unfollowed, s.ID) })),
 	}
 }
 

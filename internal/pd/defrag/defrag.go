@@ -210,7 +210,7 @@ func (d *defragmenter) checkQuorum(state members, isAccepted bool) finding.Findi
 
 	switch {
 	case healthy == 0:
-		f.Result, f.Summary, f.Next = finding.Problem, "no PD member is healthy", repair
+		f.Result, f.Summary, f.Remediation = finding.Problem, "no PD member is healthy", repair
 
 	case state.isFull():
 		f.Summary = "PD cannot write anyway, so pausing a member interrupts nothing"
@@ -219,12 +219,12 @@ func (d *defragmenter) checkQuorum(state members, isAccepted bool) finding.Findi
 		f.Summary = fmt.Sprintf("PD keeps its quorum while one member is paused: %d of %d are healthy", healthy, len(state))
 
 	default:
-		f.Result, f.Risk, f.Accepted, f.Next = finding.Problem, RiskQuorum, isAccepted, repair
+		f.Result, f.Risk, f.Accepted, f.Remediation = finding.Problem, RiskQuorum, isAccepted, repair
 		f.Summary = fmt.Sprintf("pausing a member would cost PD its quorum: %d of %d are healthy", healthy, len(state))
 
 		if len(state) == 1 {
 			f.Summary = "pausing the only member would cost PD its quorum"
-			f.Next = advice.Text("scale out PD to 3 members, or choose a time at which TiDB may stop")
+			f.Remediation = advice.Text("scale out PD to 3 members, or choose a time at which TiDB may stop")
 		}
 
 		f.Evidence = append(f.Evidence, "TiDB would get no timestamps for about 2 s for each 100 MiB in use")
@@ -241,10 +241,10 @@ func (d *defragmenter) checkMembers() (found []finding.Finding) {
 		switch {
 		case m.Error != "" && d.planned.isFull():
 			f.Name, f.Summary = "member-skipped", m.Name+" did not pass its health check, and its database can raise the alarm again"
-			f.Evidence, f.Next = []string{m.Error}, advice.Text("run the same command again as soon as "+m.Name+" is back")
+			f.Evidence, f.Remediation = []string{m.Error}, advice.Text("run the same command again as soon as "+m.Name+" is back")
 		case m.Error != "":
 			f.Name, f.Summary = "member-skipped", m.Name+" did not pass its health check, and will not be defragmented"
-			f.Evidence, f.Next = []string{m.Error}, advice.Text("run the same command again when "+m.Name+" is back")
+			f.Evidence, f.Remediation = []string{m.Error}, advice.Text("run the same command again when "+m.Name+" is back")
 		case m.Quota == 0:
 			f.Name, f.Summary = "quota-unknown", "ebb could not read the quota of "+m.Name+" from its /metrics"
 			f.Evidence = []string{"etcd still enforces the quota, and raises the alarm if the database exceeds it"}

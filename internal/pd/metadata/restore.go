@@ -206,13 +206,13 @@ func checkClocks(taken, now time.Time, lead time.Duration, risks []string) (foun
 
 	addProblem := func(risk, summary, evidence, next string) {
 		found = append(found, finding.Finding{
-			Name:     risk,
-			Result:   finding.Problem,
-			Summary:  summary,
-			Evidence: []string{evidence},
-			Next:     advice.Text(next),
-			Risk:     risk,
-			Accepted: slices.Contains(risks, risk),
+			Name:        risk,
+			Result:      finding.Problem,
+			Summary:     summary,
+			Evidence:    []string{evidence},
+			Remediation: advice.Text(next),
+			Risk:        risk,
+			Accepted:    slices.Contains(risks, risk),
 		})
 	}
 
@@ -239,10 +239,10 @@ func findingsOf(b *Backup) []finding.Finding {
 	for _, w := range warnings {
 		if b.values(w.pattern) != nil {
 			found = append(found, finding.Finding{
-				Name:    "backup",
-				Result:  finding.Warning,
-				Summary: w.summary,
-				Next:    advice.Text(w.next),
+				Name:        "backup",
+				Result:      finding.Warning,
+				Summary:     w.summary,
+				Remediation: advice.Text(w.next),
 			})
 		}
 	}

@@ -43,11 +43,11 @@ func warnOfCancellations(
 ) (found []finding.Finding) {
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
 		found = append(found, finding.Finding{
-			Name:    "cancelled",
-			Result:  finding.Warning,
-			Stores:  []cluster.StoreID{id},
-			Summary: fmt.Sprintf("store %d was leaving in the backup, but stays Up: %s cancelled it", id, cmp.Or(cancelled[id].Actor, "another tool")),
-			Next:    advice.New("to scale it in again, %v", advice.CheckScaleIn(sess.Flags, id)),
+			Name:        "cancelled",
+			Result:      finding.Warning,
+			Stores:      []cluster.StoreID{id},
+			Summary:     fmt.Sprintf("store %d was leaving in the backup, but stays Up: %s cancelled it", id, cmp.Or(cancelled[id].Actor, "another tool")),
+			Remediation: advice.New("to scale it in again, %v", advice.CheckScaleIn(sess.Flags, id)),
 		})
 	}
 
@@ -67,9 +67,9 @@ func warnOfCancellations(
 	}
 
 	return append(found, finding.Finding{
-		Name:    "lost-cancellations",
-		Result:  finding.Warning,
-		Summary: "cancellations that are newer than the backup are lost: the removal of " + cluster.StoresText(pending) + " will continue",
-		Next:    advice.New("if a store was cancelled after the backup, cancel it again first: %v", advice.CancelOffline.On(sess.Flags).WithNodes("STORE")),
+		Name:        "lost-cancellations",
+		Result:      finding.Warning,
+		Summary:     "cancellations that are newer than the backup are lost: the removal of " + cluster.StoresText(pending) + " will continue",
+		Remediation: advice.New("if a store was cancelled after the backup, cancel it again first: %v", advice.CancelOffline.On(sess.Flags).WithNodes("STORE")),
 	})
 }

@@ -67,10 +67,10 @@ func (r *restorer) newRestoreAt(clock time.Time) (*metadata.Restore, error) {
 	accept := advice.FlagAcceptRisk + " " + riskPDClock
 	f := finding.Finding{
 		Name:     riskPDClock,
-		Result:   finding.Unknown,
+		Result:   finding.Inconclusive,
 		Summary:  "the clocks of PD and of this machine differ: PD's is " + humanize.Age(lag) + " behind",
 		Evidence: []string{"if PD's clock was set back, PD can allocate timestamps twice, which corrupts data"},
-		Next: advice.Text("correct the wrong clock (NTP), and run the same command again; " +
+		Remediation: advice.Text("correct the wrong clock (NTP), and run the same command again; " +
 			"if PD's clock is correct, add " + accept),
 		Risk:     riskPDClock,
 		Accepted: slices.Contains(r.opts.Risks, riskPDClock),
@@ -79,7 +79,7 @@ func (r *restorer) newRestoreAt(clock time.Time) (*metadata.Restore, error) {
 	if lead > maxClockSkew {
 		f.Summary = fmt.Sprintf("PD's clock may have been set back by %s: it was %s ahead of the backup host",
 			humanize.Age(lag), humanize.Age(lead))
-		f.Next = advice.Text("check the clocks of the PD hosts (NTP); if the clock of the backup host was slow, " +
+		f.Remediation = advice.Text("check the clocks of the PD hosts (NTP); if the clock of the backup host was slow, " +
 			"or once PD has been down for more than " + humanize.Age(lag) + ", add " + accept)
 	}
 
@@ -96,7 +96,7 @@ func refuseFindings(findings []finding.Finding) error {
 		switch {
 		case f.Blocks():
 			return refuse(errors.New(f.Summary), f.Hint())
-		case verdict == finding.Unknown && f.Result == verdict && !f.Accepted:
+		case verdict == finding.Inconclusive && f.Result == verdict && !f.Accepted:
 			return refuseInconclusive(errors.New(f.Summary), f.Hint())
 		}
 	}

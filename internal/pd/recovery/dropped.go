@@ -90,11 +90,11 @@ func (r *resumer) planDropped(
 ) (planned []cluster.StoreID) {
 	if sess.Topology == nil {
 		plan.Findings = append(plan.Findings, finding.Finding{
-			Name:    riskDroppedStores,
-			Result:  finding.Warning,
-			Summary: "without a topology, ebb cannot check whether a store was removed after the backup",
-			Next:    advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(sess.Flags)),
-			Variant: "no-topology",
+			Name:        riskDroppedStores,
+			Result:      finding.Warning,
+			Summary:     "without a topology, ebb cannot check whether a store was removed after the backup",
+			Remediation: advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(sess.Flags)),
+			Variant:     "no-topology",
 		})
 	}
 
@@ -139,7 +139,7 @@ func (r *resumer) planDropped(
 
 // refuseDropped turns the finding about a dropped store into a refusal that riskDroppedStores overrides.
 func (r *resumer) refuseDropped(found *finding.Finding, next advice.Advice) {
-	found.Result, found.Next = finding.Problem, next
+	found.Result, found.Remediation = finding.Problem, next
 	found.Evidence = []string{"PD would move Regions onto the store whenever its process runs"}
 	found.Risk, found.Accepted = riskDroppedStores, slices.Contains(r.opts.Risks, riskDroppedStores)
 }

@@ -160,7 +160,7 @@ func (r *restorer) reportOnce(text string) {
 
 // addWarning adds a warning to the plan. next is repeated as a hint after the restore.
 func (r *restorer) addWarning(name, summary string, next advice.Advice) {
-	f := finding.Finding{Name: name, Result: finding.Warning, Summary: summary, Next: next}
+	f := finding.Finding{Name: name, Result: finding.Warning, Summary: summary, Remediation: next}
 	r.plan.Findings = append(r.plan.Findings, f)
 }
 
@@ -185,7 +185,7 @@ func (r *restorer) apply(ctx context.Context) error {
 	}
 
 	for _, f := range lists.Without(r.plan.Findings[1:], isClockProblem) {
-		r.env.Hintf("%s", f.Next)
+		r.env.Hintf("%s", f.Remediation)
 	}
 
 	r.env.Hintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(r.sess.Flags))

@@ -187,15 +187,15 @@ func (r *resumer) checkStores(
 ) (found []finding.Finding, hasAllRegions bool, err error) {
 	addProblem := func(variant, summary string, next advice.Advice, stores ...cluster.StoreID) {
 		found = append(found, finding.Finding{
-			Name:     riskMissingStores,
-			Result:   finding.Problem,
-			Summary:  summary,
-			Evidence: []string{"PD would replace the missing replicas"},
-			Next:     next,
-			Variant:  variant,
-			Concerns: stores,
-			Risk:     riskMissingStores,
-			Accepted: slices.Contains(r.opts.Risks, riskMissingStores),
+			Name:        riskMissingStores,
+			Result:      finding.Problem,
+			Summary:     summary,
+			Evidence:    []string{"PD would replace the missing replicas"},
+			Remediation: next,
+			Variant:     variant,
+			Concerns:    stores,
+			Risk:        riskMissingStores,
+			Accepted:    slices.Contains(r.opts.Risks, riskMissingStores),
 		})
 	}
 

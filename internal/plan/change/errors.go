@@ -39,7 +39,9 @@ func (e *RefusedError) Error() string {
 }
 
 // IsInconclusive reports whether no check has failed, but at least one was inconclusive.
-func (e *RefusedError) IsInconclusive() bool { return finding.Verdict(e.Findings) == finding.Unknown }
+func (e *RefusedError) IsInconclusive() bool {
+	return finding.Verdict(e.Findings) == finding.Inconclusive
+}
 
 // Reason returns the summary and first evidence of the first blocking finding, for output that omits the
 // plan.

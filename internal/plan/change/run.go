@@ -92,7 +92,7 @@ func (r *runner) runStage(ctx context.Context, steps []Step, concurrency int) {
 
 func (r *runner) runGroup(ctx context.Context, steps []*Step, failed bool) {
 	for _, s := range steps {
-		o, stopped := Outcome{Step: *s, Result: NotTried}, false
+		o, stopped := Outcome{Step: *s, Result: Pending}, false
 
 		if !failed || s.Always {
 			stopped = ctx.Err() != nil
@@ -124,7 +124,7 @@ func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 		o.setResult("", s.Recheck(ctx))
 
 		if ctx.Err() != nil {
-			o.Result, o.Err = NotTried, ctx.Err()
+			o.Result, o.Err = Pending, ctx.Err()
 		}
 
 		if o.Result != Done {
@@ -156,7 +156,7 @@ func (r *runner) canStart(ctx context.Context, s *Step, o *Outcome) bool {
 	case isSkipped:
 		o.setResult("", err)
 	case ctx.Err() != nil:
-		o.Result, o.Err = NotTried, ctx.Err()
+		o.Result, o.Err = Pending, ctx.Err()
 	default:
 		o.Result, o.Err = Failed, &StopError{fmt.Errorf("%s: not started: %w", s.Text, err)}
 	}

@@ -84,7 +84,7 @@ const (
 	Skipped     StepResult = "skipped" // not applied, but not a failure; the note has the reason
 	Failed      StepResult = "failed"  // the step returned an error
 	Unknown     StepResult = "unknown" // the request was sent, but may not have been applied
-	NotTried    StepResult = "pending" // an earlier step failed, or the run was interrupted
+	Pending     StepResult = "pending" // an earlier step failed, or the run was interrupted
 )
 
 // Outcome is a step with its result.

@@ -16,12 +16,12 @@ import (
 // describes the field to the user.
 func (p *Builder) Unreadable(check string, field cluster.Field, what string) finding.Finding {
 	return finding.Finding{
-		Name:     check,
-		Variant:  finding.Inconclusive,
-		Result:   finding.Unknown,
-		Summary:  "could not read " + what,
-		Evidence: []string{fmt.Sprint(p.Snap.Unread[field])},
-		Next:     advice.Text("run the command again when PD responds"),
+		Name:        check,
+		Variant:     finding.VariantUnread,
+		Result:      finding.Inconclusive,
+		Summary:     "could not read " + what,
+		Evidence:    []string{fmt.Sprint(p.Snap.Unread[field])},
+		Remediation: advice.Text("run the command again when PD responds"),
 	}
 }
 
@@ -34,7 +34,7 @@ func (p *Builder) CheckPD() finding.Finding {
 	case p.Snap.Members == nil:
 		return p.Unreadable(f.Name, cluster.FieldMembers, "the PD members")
 	case !HasPDLeader(p.Snap):
-		f.Summary, f.Next = "PD has no leader", advice.Text("wait for an election, and check the PD members that are down")
+		f.Summary, f.Remediation = "PD has no leader", advice.Text("wait for an election, and check the PD members that are down")
 		return f
 	case p.Snap.Unread[cluster.FieldHealth] != nil:
 		return p.Unreadable(f.Name, cluster.FieldHealth, "the health of the PD members")
@@ -56,7 +56,7 @@ func (p *Builder) CheckPD() finding.Finding {
 
 	switch {
 	case healthy < cluster.Majority(total):
-		f.Next = advice.Text("start the PD members first")
+		f.Remediation = advice.Text("start the PD members first")
 	case healthy < total:
 		slices.Sort(unhealthy)
 		f.Result, f.Variant = finding.Warning, "unhealthy:"+strings.Join(unhealthy, ",")
@@ -78,7 +78,7 @@ func (p *Builder) CheckComputeNodes() (list []finding.Finding) {
 	for _, f := range c.CheckLoss() {
 		if f.Result != finding.Warning {
 			f.Result, f.Risk, f.Evidence = finding.Problem, RiskLastComputeNode, nil
-			f.Next = advice.Text("add or start another TiFlash compute node first")
+			f.Remediation = advice.Text("add or start another TiFlash compute node first")
 			list = append(list, f)
 		}
 	}
@@ -115,10 +115,10 @@ func AcceptRisks(findings []finding.Finding, risks []string) (unused []finding.F
 
 		if !used {
 			unused = append(unused, finding.Finding{
-				Name:    "accept-risk",
-				Result:  finding.Problem,
-				Next:    advice.Text("remove the flag"),
-				Summary: fmt.Sprintf("--accept-risk=%s was given, but no check reports that risk", risk),
+				Name:        "accept-risk",
+				Result:      finding.Problem,
+				Remediation: advice.Text("remove the flag"),
+				Summary:     fmt.Sprintf("--accept-risk=%s was given, but no check reports that risk", risk),
 			})
 		}
 	}
