@@ -93,7 +93,7 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 
 		if !found {
 			found = s.Reason != placement.NoPeer
-			suffix = fmt.Sprintf(" on store %d: %s", id, cmp.Or(reasonTexts[s.Reason], string(s.Reason)))
+			suffix = fmt.Sprintf(" on store %d: %s", id, describeDecision(ev, s))
 		}
 
 		if s.Reason.IsPermanent() == cluster.Inconclusive {
@@ -129,6 +129,17 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 	e.Operator = latestOperator(ev, r.ID)
 
 	return e
+}
+
+// describeDecision returns why the Region is still on a store. The placement model has no limits of ebb.
+func describeDecision(ev *Evidence, s ExplainedStore) string {
+	for _, l := range ev.OwnLimits {
+		if s.Reason == placement.Waiting && l.stops(s.Store) {
+			return l.String() + " blocks the move"
+		}
+	}
+
+	return cmp.Or(reasonTexts[s.Reason], string(s.Reason))
 }
 
 // latestOperator returns the latest operator of a Region, nil if there is none.
