@@ -77,6 +77,10 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		postponeRefusals(offline.Plan)
 	}
 
+	if o.Schedule.IsRestrictive() {
+		requireCanLower(offline.Plan, p.Session.Snap)
+	}
+
 	if o.isQueue(leaving) && offline.Plan.Err() == nil {
 		if err := o.addWarningsOfNext(ctx, p, offline.Plan, leaving); err != nil {
 			return nil, err

@@ -92,9 +92,10 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	isNew := func(s reconcile.Store) bool {
 		return isNewJob && s.IsUp() && len(o.request.Jobs.Find(change.OpScaleIn, s.Node)) == 0
 	}
+	scheduled := slices.Concat(leaving.IDs(), o.queued)
 	edit := func(r *limits.Record) {
 		r.Edit(leaving.Where(isNew).IDs(), func(s *limits.Settings) { *s = limits.Settings{Pause: s.Pause} })
-		r.Edit(slices.Concat(leaving.IDs(), o.queued), func(s *limits.Settings) {
+		r.Edit(scheduled, func(s *limits.Settings) {
 			o.Schedule.ApplyTo(s, sess.Env.Actor)
 			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, limits.RiskPermanent)
 		})
@@ -125,6 +126,11 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
 	plan.View.Targets = o.describeTargets(sess, plan, leaving)
 
+	if o.request == nil && o.Schedule != (throttle.Schedule{}) {
+		plan.View.Schedule = append(plan.View.Schedule, fmt.Sprintf("Ctrl-C will not undo the new schedule of %s: %s",
+			cluster.StoresText(scheduled), o.Schedule.Describe()))
+	}
+
 	if !isStored && !o.Schedule.IsRestrictive() {
 		return isScheduled
 	}
@@ -147,6 +153,18 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	}
 
 	return isScheduled
+}
+
+// requireCanLower refuses a schedule that ebb would not apply. The other failed checks are only warnings once the
+// scale-in has started.
+func requireCanLower(plan *change.Plan, snap *cluster.Snapshot) {
+	check := throttle.CheckCanLower(snap)
+
+	for i, f := range plan.Findings {
+		if f.Name == check.Name && !f.Accepted {
+			plan.Findings[i] = check
+		}
+	}
 }
 
 // checkScheduleApplies refuses to start a store that has a window or a cap from another job, if this command ends
