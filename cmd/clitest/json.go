@@ -63,6 +63,10 @@ func CheckJSON(c *cobra.Command, document []byte) error {
 	name, _ := value["type"].(string)
 	if plan, ok := value["plan"]; ok && name == "plan" {
 		verb := strings.TrimPrefix(c.CommandPath(), "ebb ")
+		if fields, _ := plan.(map[string]any); verb == "resume" { // it also prints the plan of the job's command
+			verb = fmt.Sprint(fields["command"])
+		}
+
 		if err := validateJSON("plan of "+verb, plan); err != nil {
 			return fmt.Errorf("the plan of %q does not fit its type in cmd.JSONTypes: %w: %.2000s", verb, err, document)
 		}

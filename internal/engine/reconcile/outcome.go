@@ -99,6 +99,8 @@ func (r *Reconciler) findShortfall(s Store, err error) error {
 		return &decisionError{actorOf(entry.Cancelled) + " cancelled it", true}
 	case s.dropped && s.Err == nil && failure.KindOf(r.halted) == failure.Cancelled:
 		return &decisionError{reasonOf(r.halted), true}
+	case s.Err == nil && errors.Is(err, failure.ErrDeclined) && r.HasChanged():
+		return errors.New("its plan was declined")
 	}
 
 	return cmp.Or(s.Err, err, errStoresFailed)

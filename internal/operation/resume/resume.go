@@ -29,6 +29,8 @@ import (
 	"ebb/topology"
 )
 
+const invalidJobHint = "delete the key, and run the original command again"
+
 // Options configure [Run].
 type Options struct {
 	// Names select the pauses of these stores, and the jobs that have one of them; nil for all.
@@ -50,6 +52,8 @@ type selection struct {
 	// idle are the unfinished jobs that need this process, and running the others.
 	idle    []*job.Job
 	running []state.Operation
+	// blocked are those of idle that have a process, and need this one only for a new decision.
+	blocked []*job.Job
 }
 
 // Run ends the selected pauses, and then runs the selected job. It calls [reconcile.Reconciler.Execute] itself.
@@ -61,7 +65,35 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	if len(s.paused) > 0 && (r.IsInteractive() || len(s.named) > 0) {
+	if err = s.run(ctx, r, opts); err != nil && !errors.Is(err, reconcile.ErrDryRun) {
+		return err
+	}
+
+	return cmp.Or(s.checkNotCancelled(r.Session()), err)
+}
+
+func (s *selection) canEndPause(r *reconcile.Reconciler) bool {
+	return r.IsInteractive() || len(s.named) > 0
+}
+
+// checkNotCancelled returns an error if a named store stays Up because of a cancellation. No job reports such a store.
+func (s *selection) checkNotCancelled(sess *session.Session) error {
+	cancelled := lists.Where(s.named, func(id cluster.StoreID) bool {
+		store := s.jobs.Stores[id]
+		stays := store != nil && store.State == cluster.Up && len(s.jobs.Containing(topology.Node{Store: store})) == 0
+
+		return stays && s.jobs.Cancelled.Of(job.StoreSpec{ID: id}).ID != ""
+	})
+	if len(cancelled) == 0 {
+		return nil
+	}
+
+	return failure.Cancelled.New("resume: the scale-in of "+cluster.StoresText(cancelled)+" was cancelled",
+		advice.New("to see who cancelled it, and why: %v", advice.Audit.On(sess.Flags)).Line())
+}
+
+func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Options) (err error) {
+	if len(s.paused) > 0 && s.canEndPause(r) {
 		return s.endPauseAndRun(ctx, r, opts)
 	}
 
@@ -112,11 +144,20 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 		return (opts.JobID == "" || j.ID == opts.JobID) && (len(nodes) == 0 || hasNode)
 	})
 
+	var expired []cluster.StoreID // a PD without TTLs keeps the limit of such a pause
+
+	for _, status := range s.own.Statuses() {
+		if status.Cause == limits.Paused && status.Effect == limits.LeftOver && s.canEndPause(r) {
+			expired = append(expired, status.Stores...)
+		}
+	}
+
 	for _, store := range sess.Snap.Stores {
 		isInJob := slices.ContainsFunc(selected, func(j *job.Job) bool { return j.Spec.Store(store.ID, "") != nil })
 		isSelected := (opts.JobID == "" || isInJob) && (len(nodes) == 0 || slices.Contains(s.named, store.ID))
+		isPaused := s.own.Settings[store.ID].Pause != nil || slices.Contains(expired, store.ID)
 
-		if isSelected && !store.Gone() && s.own.Settings[store.ID].Pause != nil {
+		if isSelected && !store.Gone() && isPaused {
 			s.paused = append(s.paused, store.ID)
 		}
 	}
@@ -127,9 +168,13 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 		i := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == j.ID && o.Result == state.Running })
 
 		// A running process never widens its approval, so the process that obtains a new one has to carry it out.
-		if i < 0 || r.CanDecide() && s.hasBlockedStore(j) {
+		switch {
+		case i < 0:
 			s.idle = append(s.idle, j)
-		} else {
+		case r.CanDecide() && s.hasBlockedStore(j):
+			s.idle = append(s.idle, j)
+			s.blocked = append(s.blocked, j)
+		default:
 			s.running = append(s.running, commands[i])
 		}
 	}
@@ -186,6 +231,10 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	isDryRun := r.IsDryRun() // a refused job ends with one
 
 	err := r.ApplyBeforeJob(ctx, nodes, reconcile.NewConfirmation(s.planEndOfPause(r), "End the pause?"))
+	if err == nil && len(s.idle)+len(s.running) == 0 && len(s.jobs.Invalid) > 0 {
+		return failure.Partial.New("the pause has ended, but key "+s.jobs.Invalid[0]+" is not a valid job", invalidJobHint)
+	}
+
 	if len(s.idle) != 1 || err != nil && !errors.Is(err, reconcile.ErrDryRun) {
 		return err
 	}
@@ -195,6 +244,9 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	}
 
 	stopped := fmt.Errorf("the pause has ended, but no process is running job %s, so no window or rate applies", s.idle[0].ID)
+	if len(s.blocked) > 0 {
+		stopped = fmt.Errorf("the pause has ended, but this command has not finished job %s", s.idle[0].ID)
+	}
 
 	switch kind := failure.KindOf(err); {
 	case err == nil, isDryRun, kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
@@ -217,7 +269,9 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 		plan.Findings = append(plan.Findings, finding.Finding{Name: name, Result: finding.Note, Summary: text})
 	}
 
-	for _, ids := range lists.Groups(s.paused, func(id cluster.StoreID) string { return s.own.Settings[id].DescribePause(s.own.Now) }) {
+	unexpired := lists.Where(s.paused, func(id cluster.StoreID) bool { return s.own.Settings[id].Pause != nil })
+
+	for _, ids := range lists.Groups(unexpired, func(id cluster.StoreID) string { return s.own.Settings[id].DescribePause(s.own.Now) }) {
 		note("pause", s.describePause(ids))
 	}
 
@@ -231,8 +285,13 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 
 	switch {
 	case len(s.idle) == 1:
+		why := "needs a process to run it"
+		if len(s.blocked) > 0 {
+			why = "is running, but has a blocked store"
+		}
+
 		plan.View.Title += ", and then run job " + s.idle[0].ID
-		note("job", fmt.Sprintf("job %s needs a process to run it; its plan will follow", s.idle[0].ID))
+		note("job", fmt.Sprintf("job %s %s; its plan will follow", s.idle[0].ID, why))
 	case len(s.idle) > 1:
 		for _, j := range s.idle {
 			plan.Findings = append(plan.Findings, finding.Finding{
@@ -242,8 +301,8 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 				Remediation: j.ResumeCommand(sess.Flags).Advice(),
 			})
 		}
-	case len(s.running) == 0:
-		note("job", "there is no job to run: PD will migrate the Regions without ebb")
+	case len(s.running)+len(s.jobs.Invalid) == 0:
+		note("job", "there is no job to run: PD migrates the Regions of an Offline store without ebb")
 	}
 
 	plan.Add(change.Step{
@@ -332,8 +391,7 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 		r.Reportf("nothing to resume: job %s is finished", opts.JobID)
 
 	case len(s.jobs.Invalid) > 0:
-		return failure.Inconclusive.Wrap(fmt.Errorf("resume: key %s is not a valid job", s.jobs.Invalid[0]),
-			"delete the key, and run the original command again")
+		return failure.Inconclusive.Wrap(fmt.Errorf("resume: key %s is not a valid job", s.jobs.Invalid[0]), invalidJobHint)
 
 	case opts.JobID != "":
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", opts.JobID), list)

@@ -145,7 +145,7 @@ func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, o
 
 	for _, s := range cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && isSelected(s.ID) }) {
 		settings := own.Settings[s.ID]
-		mayHaveJob := err != nil || len(jobs.Containing(topology.Node{Store: s})) > 0
+		mayHaveJob := err != nil || len(jobs.Invalid) > 0 || len(jobs.Containing(topology.Node{Store: s})) > 0
 
 		if settings.Pause != nil {
 			paused = append(paused, s.ID)
