@@ -273,7 +273,7 @@ func (doc *auditDocument) writeNotes(
 
 	if r := doc.Speed; r.IsAboveDefault() {
 		env.printMessage(kindNote, "%s has been speeding up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
-		env.printMessage(kindHint, "to restore PD's default speed: ebb tune %s --speed default", flags)
+		env.printMessage(kindHint, "to restore PD's default speed: %v", advice.Tune.On(flags).With(advice.Speed("default")))
 	}
 
 	env.printMessage(kindNote, "times are in %s; stores pruned by tiup or pd-ctl may be missing", now.Format("MST"))

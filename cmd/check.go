@@ -178,7 +178,7 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 }
 
 func (o *checkOptions) view(sess *session.Session) change.View {
-	return change.View{Cluster: sess.Flags, Verbose: o.verbose}
+	return change.View{Cluster: sess.Flags, FlagOwner: advice.ScaleIn, Verbose: o.verbose}
 }
 
 // selectHosts returns the values of -N that name a machine of the cluster, and the names of the stores to

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
@@ -52,7 +53,7 @@ To end the pause early, run ebb resume.` + changeExitStatus(),
   ebb pause prod -N 10.0.1.7:20160 --until 18:00`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			until, err := opts.endTime(env.Now())
+			until, err := opts.endTime(opts.adviceArgs(env, args), env.Now())
 			if err != nil {
 				return err
 			}
@@ -78,7 +79,7 @@ To end the pause early, run ebb resume.` + changeExitStatus(),
 	return c
 }
 
-func (o *pauseOptions) endTime(now time.Time) (time.Time, error) {
+func (o *pauseOptions) endTime(clusterArgs string, now time.Time) (time.Time, error) {
 	until := now.Add(o.duration)
 
 	if o.until != "" {
@@ -91,7 +92,8 @@ func (o *pauseOptions) endTime(now time.Time) (time.Time, error) {
 
 	if length := until.Sub(now); length < 10*time.Second || length > maxPause {
 		return until, failure.InvalidInput.Wrap(fmt.Errorf("cannot pause until %s", limits.FormatTime(until, now)),
-			"a pause must last between 10 seconds and 7 days; to cancel the scale-in, use ebb cancel-offline")
+			"a pause must last between 10 seconds and 7 days; to cancel the scale-in, use "+
+				advice.CancelOffline.On(clusterArgs).WithNodes(o.nodes...).String())
 	}
 
 	return until, nil

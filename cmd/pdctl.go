@@ -6,41 +6,65 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
 )
 
-// pdctlCommands maps prefixes of pd-ctl commands to a hint with the equivalent ebb command. Users type
-// them out of habit, especially in ebb shell. The first match wins. ID in a hint is replaced with the
-// number after the prefix.
-var pdctlCommands = []struct{ pattern, hint string }{
-	{"config|scheduler", "use pd-ctl; ebb diagnose lists the settings and schedulers that block a scale-in"},
-	{"member|health|ping", "did you mean ebb pd health?"},
-	{"cluster|label", "did you mean ebb display --wide?"},
-	{"hot|keyspace|tso|store (label|weight)", "use pd-ctl"},
-	{"operator add", "use pd-ctl; for peers on a store that is gone, see ebb orphans --help"},
-	{"operator check", "did you mean ebb diagnose --region ID?"},
-	{"operator", "did you mean ebb diagnose?"},
-	{"region store", "did you mean ebb region --store ID?"},
-	{
-		`region (check|keys?|scan|sibling|top\w+)`,
-		"select with --jq, as in: ebb region --jq '.regions[] | select(.down_peers) | .id'",
-	},
-	{"store check", "did you mean ebb display?"},
-	{"store cancel-delete", "did you mean ebb cancel-offline -N ID?"},
-	{"store delete", "did you mean ebb scale-in -N ID?"},
-	{`store limit (all|\d+)`, "to speed up a scale-in, use ebb tune --speed auto; to slow it down, use ebb tune --rate 10"},
-	{"store limit", "did you mean ebb tune?"},
-	{
-		"store remove-tombstone",
-		"stop the process of each Tombstone store and delete its data (with a topology, ebb prune does both); " + keepTombstoneRecordHint,
-	},
-	{"unsafe", "to remove a dead store, use ebb scale-in --prune --cleanup=never; " +
-		"if Regions have lost their majority, read ebb force-remove --help"},
+// A pdctlCommand has a pattern for the prefix of a pd-ctl command, and a hint with the equivalent ebb command.
+type pdctlCommand struct {
+	pattern string
+	hint    advice.Advice
+}
+
+// listPDCtlCommands returns the commands that users type out of habit, especially in ebb shell. The first match
+// wins. ID at the end of a hint is replaced with the number after the prefix.
+func listPDCtlCommands(on string) []pdctlCommand {
+	suggest := func(c advice.Command) advice.Advice { return advice.New("did you mean %v?", c) }
+
+	return []pdctlCommand{
+		{"config|scheduler", advice.New("use pd-ctl; %v lists the settings and schedulers that block a scale-in",
+			advice.Diagnose.On(on))},
+		{"member|health|ping", suggest(advice.PDHealth.On(on))},
+		{"cluster|label", suggest(advice.Display.On(on).With(advice.Wide))},
+		{"hot|keyspace|tso|store (label|weight)", advice.Text("use pd-ctl")},
+		{"operator add", advice.New("use pd-ctl; for peers on a store that is gone, see %v",
+			advice.Orphans.On("").With(advice.Help))},
+		{"operator check", suggest(advice.Diagnose.On(on).With(advice.SomeRegion))},
+		{"operator", suggest(advice.Diagnose.On(on))},
+		{"region store", suggest(advice.Region.On(on).With(advice.SomeStore))},
+		{`region (check|keys?|scan|sibling|top\w+)`, advice.New("select with --jq, as in: %v",
+			advice.Region.On(on).With(advice.JQ(".regions[] | select(.down_peers) | .id")))},
+		{"store check", suggest(advice.Display.On(on))},
+		{"store cancel-delete", suggest(advice.CancelOffline.On(on).WithNodes("ID"))},
+		{"store delete", suggest(advice.ScaleIn.On(on).WithNodes("ID"))},
+		{`store limit (all|\d+)`, advice.New("to speed up a scale-in, use %v; to slow it down, use %v",
+			advice.Tune.On(on).With(advice.Speed("auto")), advice.Tune.On(on).With(advice.Rate(10)))},
+		{"store limit", suggest(advice.Tune.On(on))},
+		{"store remove-tombstone", advice.Text("stop the process of each Tombstone store and delete its data " +
+			"(with a topology, ebb prune does both); " + keepTombstoneRecordHint)},
+		{"unsafe", advice.New("to remove a dead store, use %v; if Regions have lost their majority, read %v",
+			advice.ScaleIn.On(on).With(advice.ThenPrune, advice.CleanupNever),
+			advice.ForceRemove.On("").With(advice.Help))},
+	}
+}
+
+// findClusterFlags returns the flags that select a cluster in a command line that is otherwise invalid.
+func findClusterFlags(args []string) string {
+	var opts clusterOptions
+
+	c := &cobra.Command{FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
+	c.InitDefaultHelpFlag()
+	opts.registerCluster(c)
+	_ = c.ParseFlags(args) // the flags before an error are set
+
+	return formatUncheckedFlags(opts.Options)
 }
 
 // explainPDCtlCommand replaces the usage error err with a better one if args look like a pd-ctl command.
 func explainPDCtlCommand(args []string, err error) error {
-	for _, c := range pdctlCommands {
+	for _, c := range listPDCtlCommands(findClusterFlags(args)) {
 		pattern := regexp.MustCompile(`^(?:pd-ctl )?(` + c.pattern + `) (\d*)`)
 
 		if found := pattern.FindStringSubmatch(strings.Join(args, " ") + " "); found != nil {
@@ -48,7 +72,7 @@ func explainPDCtlCommand(args []string, err error) error {
 
 			return failure.InvalidInput.Wrap(
 				fmt.Errorf("%q is a pd-ctl command, not an ebb command", found[1]),
-				strings.Replace(c.hint, "ID", id, 1),
+				strings.Replace(c.hint.Line(), "ID?", id+"?", 1),
 			)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -21,6 +22,10 @@ import (
 func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error {
 	plan, onTerminal := c.Plan, r.env.Streams.Out.IsTerminal()
 	plan.View.Verbose = r.opts.verbose
+
+	if r.env.Command.CommandPath() == "ebb resume" { // it shows the plans of other commands
+		plan.View.FlagOwner = advice.Action(plan.Command)
+	}
 
 	if c.IsReview {
 		r.printLine("This plan needs a new approval, and will not be applied:")

@@ -58,7 +58,7 @@ is safe; to resume, run the same command again. See also ebb help unattended
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			var err error
-			if opts.speed, opts.schedule, err = opts.pace.parse(c); err != nil {
+			if opts.speed, opts.schedule, err = opts.pace.parse(c, opts.adviceArgs(env, args)); err != nil {
 				return err
 			}
 

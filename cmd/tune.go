@@ -93,7 +93,7 @@ killed process has left. To end a pause, run ebb resume.` +
 }
 
 func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
-	speed, schedule, err := o.pace.parse(c)
+	speed, schedule, err := o.pace.parse(c, o.adviceArgs(env, args))
 	if err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func (f *paceFlags) register(c *cobra.Command) {
 	completeValues(c, "speed", slices.Sorted(maps.Keys(speeds))...)
 }
 
-func (f *paceFlags) parse(c *cobra.Command) (speed job.Speed, s throttle.Schedule, err error) {
+func (f *paceFlags) parse(c *cobra.Command, clusterArgs string) (speed job.Speed, s throttle.Schedule, err error) {
 	speed, isKnown := speeds[f.speed]
 	if !isKnown && c.Flags().Changed("speed") {
 		return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("unknown speed %.40q", f.speed),
@@ -204,7 +204,8 @@ func (f *paceFlags) parse(c *cobra.Command) (speed job.Speed, s throttle.Schedul
 		rate, err := strconv.ParseUint(f.rate, 10, 20)
 		if err != nil || rate < limits.MinRate {
 			return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("invalid rate %.40q", f.rate),
-				"specify a whole number of Regions per minute, at least 1; to stop the migration, use ebb pause")
+				"specify a whole number of Regions per minute, at least 1; to stop the migration, use "+
+					advice.Pause.On(clusterArgs).String())
 		}
 
 		s.Rate = float64(rate)

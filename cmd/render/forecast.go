@@ -70,13 +70,18 @@ func printForecast(
 	} else {
 		regions := humanize.CountWithNoun(ahead.Regions, "Region")
 
+		var faster string
+		if view.Speed == "" {
+			faster = view.FormatOption(advice.Speed("auto"))
+		}
+
 		printFact(o, "Data", regions+", "+humanize.FormatMiB(ahead.MiB))
-		printFact(o, "Duration", omitWarnings(describeDuration(ahead, view.Speed != ""), findings)...)
+		printFact(o, "Duration", omitWarnings(describeDuration(ahead, faster), findings)...)
 	}
 
 	if view.SequentialStores > 1 && ahead.MinDuration > 0 && ahead.CountBlocked(0) == 0 {
 		inTurns := ahead.MinDuration * time.Duration(view.SequentialStores)
-		printFact(o, "", "with --one-by-one: up to "+formatEstimate(inTurns))
+		printFact(o, "", "one by one: up to "+formatEstimate(inTurns))
 	}
 
 	if view.Speed != "" {
@@ -147,8 +152,8 @@ func describeWeights(all []placement.StoreWeights, engines map[cluster.Engine]bo
 }
 
 // describeDuration returns the estimated duration of a scale-in and its basis. It adds the estimate with
-// --speed auto if that is much shorter.
-func describeDuration(o *placement.Forecast, tuned bool) []string {
+// --speed auto if that is much shorter. faster spells that flag, and is "" if the speed is raised already.
+func describeDuration(o *placement.Forecast, faster string) []string {
 	const until = " until the problem above is fixed"
 
 	own := placement.EstimateOf(o.MinDuration, o.LimitBottleneck)
@@ -183,8 +188,8 @@ func describeDuration(o *placement.Forecast, tuned bool) []string {
 	}
 
 	between := "between " + least + " and " + most
-	if !tuned {
-		between = most + "; with --speed auto " + between
+	if faster != "" {
+		between = most + "; with " + faster + " " + between
 	}
 
 	return []string{between, own.Basis}

@@ -165,7 +165,7 @@ func printVerdict(
 
 	switch {
 	case against != nil:
-		printRefusal(o, what, stores, against)
+		printRefusal(o, what, stores, against, view)
 
 	case warnings != nil:
 		o.Line(ui.Bold, title)
@@ -208,7 +208,7 @@ func printVerdict(
 }
 
 // printRefusal prints the blocking findings, worst first.
-func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, against []finding.Finding) {
+func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, against []finding.Finding, view change.View) {
 	slices.SortStableFunc(against, finding.WorstFirst)
 
 	head := "Cannot "
@@ -227,7 +227,7 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 		printCause(o, &f, i == 0)
 
 		if f.Risk != "" {
-			o.Hang("    or    ", "continue anyway with --accept-risk="+f.Risk)
+			o.Hang("    or    ", "continue anyway with "+view.FormatOption(advice.AcceptRisk(f.Risk)))
 		}
 	}
 }

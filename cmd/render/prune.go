@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/cli/ui"
 	"ebb/internal/operation/prune"
@@ -57,13 +58,13 @@ func hostOf(s *change.Step) string {
 }
 
 // printDirs prints the directories that steps delete, and then those that they rename.
-func printDirs(o *ui.Output, steps []change.Step, hasSizes bool) {
+func printDirs(o *ui.Output, view *change.View, steps []change.Step, hasSizes bool) {
 	isRename := func(s change.Step) bool { return s.Kind == change.StepRename }
 
 	if deleted := summarizeRemoval(lists.Without(steps, isRename)); deleted.dirs != nil {
 		o.Hang("", "Will be permanently deleted on "+humanize.AbbreviateList(deleted.hosts)+":")
 		printDirTable(o, deleted, hasSizes)
-		o.Hang("  ", "To rename the directories instead, use --keep-data.")
+		o.Hang("  ", "To rename the directories instead, use "+view.FormatOption(advice.KeepData)+".")
 	}
 
 	if renamed := summarizeRemoval(lists.Where(steps, isRename)); renamed.dirs != nil {
@@ -122,7 +123,7 @@ func printUnits(o *ui.Output, steps []change.Step) {
 
 // printLaterDeletions prints everything that the follow-up of a plan will remove.
 func printLaterDeletions(o *ui.Output, view *change.View) {
-	printDirs(o, view.LaterSteps, false)
+	printDirs(o, view, view.LaterSteps, false)
 	printUnits(o, view.LaterSteps)
 
 	if view.LaterTargets != "" {
@@ -132,7 +133,7 @@ func printLaterDeletions(o *ui.Output, view *change.View) {
 
 // printDeletions prints everything that a prune will remove.
 func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	printDirs(o, pending, true)
+	printDirs(o, &plan.View, pending, true)
 	printProofs(o, plan)
 	printUnits(o, pending)
 

@@ -103,7 +103,7 @@ func printSpeedUp(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	printFact(o, "Schedule", plan.View.Schedule...)
 
 	if plan.Forecast != nil {
-		printFact(o, "Duration", describeDuration(plan.Forecast, true)...)
+		printFact(o, "Duration", describeDuration(plan.Forecast, "")...)
 	}
 
 	printFact(o, "Undo", "press Ctrl-C; the scale-in continues at PD's default speed")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Posts an event of "ebb --notify" to Slack, DingTalk, Feishu or WeCom.
+"""Posts an event of "ebb scale-in --notify" to Slack, DingTalk, Feishu or WeCom.
 
 The settings are environment variables, because other users can read a command line:
 

@@ -200,6 +200,12 @@ var (
 	Yes            = Option{prefix: "--yes"}
 )
 
+// The options with a placeholder for an ID.
+var (
+	SomeRegion = Option{prefix: "--region ID"}
+	SomeStore  = Option{prefix: "--store ID"}
+)
+
 // AcceptRisk returns the option that overrides the checks with the named risks.
 func AcceptRisk(risks ...string) Option {
 	return Option{"--accept-risk=", strings.Join(risks, ","), true}

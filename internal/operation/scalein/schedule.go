@@ -219,7 +219,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 			limits.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
 	}
 
-	return append(lines, "ebb will lift these limits if Regions need repair; "+throttle.DescribeCrash(sess.Snap, "the migration continues"))
+	return append(lines, "ebb will lift these limits if Regions need repair; "+throttle.DescribeCrash(sess, "the migration continues"))
 }
 
 // durationAtRate returns how long the stores of a plan need under a rate cap; 0 without one.
@@ -256,7 +256,7 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 			lines = append(lines, "the target stores do not have space for all Regions, so other stores will also receive some")
 		}
 
-		return append(lines, "balancing of the other stores will be suspended; "+throttle.DescribeCrash(sess.Snap, "PD chooses the targets again"))
+		return append(lines, "balancing of the other stores will be suspended; "+throttle.DescribeCrash(sess, "PD chooses the targets again"))
 
 	case len(empty) > 0 && canLower && o.request != nil:
 		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",

@@ -104,7 +104,7 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 func checkPauseFollowed(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
 	unfollowed := unfollowedStores(ctx, p, p.Stores.Except(reconcile.Store.IsUp))
 	if len(unfollowed) == 0 {
-		summary := "the running ebb process will lift the pause if Regions need repair; " + DescribeCrash(p.Session.Snap, "the migration continues")
+		summary := "the running ebb process will lift the pause if Regions need repair; " + DescribeCrash(p.Session, "the migration continues")
 		return finding.Finding{Name: followedName, Result: finding.OK, Summary: summary}
 	}
 

@@ -151,8 +151,6 @@ func CheckCanLower(snap *cluster.Snapshot) finding.Finding {
 		f.Result, f.Summary = finding.OK, "lowered store limits expire automatically"
 	case errors.Is(err, limits.ErrNoTTL):
 		f.Summary, f.Risk = err.Error(), limits.RiskPermanent
-		f.Remediation = advice.New("if you accept the risk, %v lists the lowered limits, and %v restores those of a killed process",
-			advice.Tune.On(""), advice.ResetLimits(""))
 	default:
 		f.Summary, f.Remediation = err.Error(), advice.Text("set store-limit-version to v1, or let PD control the speed")
 	}
@@ -192,7 +190,7 @@ func WarnIfSuspended(ctx context.Context, sess *session.Session) []finding.Findi
 func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 	unfollowed := unfollowedStores(ctx, p, p.Stores)
 	if len(unfollowed) == 0 {
-		summary := "the running ebb process will apply the schedule; " + DescribeCrash(p.Session.Snap, "the migration continues")
+		summary := "the running ebb process will apply the schedule; " + DescribeCrash(p.Session, "the migration continues")
 		return finding.Finding{Name: followedName, Result: finding.OK, Summary: summary}
 	}
 
@@ -253,9 +251,10 @@ func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.S
 }
 
 // DescribeCrash describes the lowered limits after a crash of ebb. expired is the effect of their expiry.
-func DescribeCrash(snap *cluster.Snapshot, expired string) string {
-	if limits.CheckSupported(snap) != nil {
-		return "if ebb is killed, the limits remain until you run ebb resume or ebb tune --reset"
+func DescribeCrash(sess *session.Session, expired string) string {
+	if limits.CheckSupported(sess.Snap) != nil {
+		return fmt.Sprintf("if ebb is killed, the limits remain until you run %v or %v",
+			advice.Resume.On(sess.Flags), advice.ResetLimits(sess.Flags))
 	}
 
 	return "if ebb is killed, " + expired

@@ -5,8 +5,10 @@ package change
 import (
 	"context"
 	"path/filepath"
+	"strings"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
@@ -88,6 +90,8 @@ type View struct {
 	Title string
 	// Cluster is the arguments that selected the cluster, for use in suggested commands.
 	Cluster string
+	// FlagOwner is the command that has the flags which the plan suggests, or "" for the command that shows the plan.
+	FlagOwner advice.Action
 	// Verbose also lists the checks that passed.
 	Verbose bool
 	// FollowUp describes the work that follows the steps of the plan.
@@ -109,6 +113,11 @@ type View struct {
 	// SequentialStores is the number of stores that are scaled in one by one. The forecast assumes that they leave
 	// together.
 	SequentialStores int
+}
+
+// FormatOption returns a flag for a suggestion, after the name of its command if that is another one.
+func (v *View) FormatOption(option advice.Option) string {
+	return strings.TrimSpace(string(v.FlagOwner) + " " + option.String())
 }
 
 // ClusterOf returns the name of the cluster if path is a meta.yaml in tiup's directory, else "".
