@@ -132,7 +132,10 @@ func isInChangeGroup(c *cobra.Command) bool {
 // NewCommandTree returns the root command with all commands and help topics, for generating documentation.
 // To run a command, call [Main].
 func NewCommandTree() *cobra.Command {
-	return newRoot(NewEnv(ui.System()))
+	root := newRoot(NewEnv(ui.System()))
+	annotateRisks(root)
+
+	return root
 }
 
 // newRoot builds the command tree. The tree holds the flag values, so each command line needs a new one.

@@ -137,3 +137,14 @@ skips all checks.`
 
 	return &cobra.Command{Use: "risks", Short: "The values of --accept-risk", Long: text}
 }
+
+// annotateRisks lists the values of --accept-risk for c and its subcommands, as for other flags with fixed values.
+func annotateRisks(c *cobra.Command) {
+	if names := risksOf(c); names != nil {
+		completeValues(c, "accept-risk", names...)
+	}
+
+	for _, sub := range c.Commands() {
+		annotateRisks(sub)
+	}
+}

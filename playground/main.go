@@ -42,12 +42,7 @@ func run() int {
 	defer stop()
 	context.AfterFunc(ctx, stop)
 
-	root := newUpCmd()
-	root.AddCommand(newStopCmd(), newListCmd(), newStatusCmd(), newFaultCmd(), newScaleOutCmd())
-	root.Version = buildinfo.Read().Version
-	root.SilenceErrors = true
-	root.SilenceUsage = true
-	root.CompletionOptions.HiddenDefaultCmd = true
+	root := newRoot()
 
 	// cobra calls this after it has validated the flags and arguments.
 	parsed := false
@@ -69,6 +64,17 @@ func run() int {
 	}
 
 	return exitFailed
+}
+
+func newRoot() *cobra.Command {
+	root := newUpCmd()
+	root.AddCommand(newStopCmd(), newListCmd(), newStatusCmd(), newFaultCmd(), newScaleOutCmd())
+	root.Version = buildinfo.Read().Version
+	root.SilenceErrors = true
+	root.SilenceUsage = true
+	root.CompletionOptions.HiddenDefaultCmd = true
+
+	return root
 }
 
 // format is the value of --output.

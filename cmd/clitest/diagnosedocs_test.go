@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/cmd"
 	"ebb/internal/analysis/diagnose"
 )
 
@@ -98,33 +97,6 @@ func TestCauseIndexListsTestCoverage(t *testing.T) {
 	}
 }
 
-// checkCommandLine parses a command of ebb and runs nothing.
-func checkCommandLine(t *testing.T, where, line string) {
-	t.Helper()
-	checkCommand(t, where, strings.Fields(line))
-}
-
-// checkCommand is checkCommandLine for words that are split already.
-func checkCommand(t *testing.T, where string, words []string) {
-	t.Helper()
-	line := strings.Join(words, " ")
-	root := cmd.NewCommandTree()
-	c, rest, err := root.Find(words[1:])
-	if err != nil || c == root {
-		t.Errorf("%s: %q: no such command: %v", where, line, err)
-		return
-	}
-
-	if err := c.ParseFlags(rest); err != nil {
-		t.Errorf("%s: %q: %v", where, line, err)
-		return
-	}
-
-	if err := c.ValidateArgs(c.Flags().Args()); err != nil {
-		t.Errorf("%s: %q: %v", where, line, err)
-	}
-}
-
 func TestCommandsInCausePages(t *testing.T) {
 	files, err := filepath.Glob(causesDir + "/*.md")
 	if err != nil || len(files) == 0 {
@@ -145,7 +117,6 @@ func TestCommandsInCausePages(t *testing.T) {
 				inside = !inside
 			case inside && strings.HasPrefix(line, "ebb "):
 				commands++
-				checkCommandLine(t, filepath.Base(file), line)
 			case inside && !strings.HasPrefix(line, "# "):
 				t.Errorf("%s: %q is neither a command of ebb nor a comment", filepath.Base(file), line)
 			}
@@ -154,42 +125,5 @@ func TestCommandsInCausePages(t *testing.T) {
 		if commands == 0 {
 			t.Errorf("%s: no command", filepath.Base(file))
 		}
-	}
-}
-
-// The commands that causes recommend exist, with the flags that they are given.
-func TestCommandsOfCauses(t *testing.T) {
-	files, err := filepath.Glob("../../internal/analysis/diagnose/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	declarations, err := os.ReadFile("../../internal/analysis/advice/command.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	spelling := make(map[string]string) // of each action and option, by its name in Go
-	for _, m := range regexp.MustCompile(`(\w+) +(?:Action = |= Option\{prefix: )"(.*?)"`).FindAllSubmatch(declarations, -1) {
-		spelling[string(m[1])] = string(m[2])
-	}
-
-	used := regexp.MustCompile(`a\.command\(advice\.(\w+)(?:.*\.With\(advice\.(\w+)\))?`)
-
-	found := 0
-	for _, file := range files {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		for _, m := range used.FindAllSubmatch(source, -1) {
-			found++
-			checkCommandLine(t, filepath.Base(file), "ebb "+spelling[string(m[1])]+" "+spelling[string(m[2])])
-		}
-	}
-
-	if found < 12 {
-		t.Errorf("found %d commands only", found)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/kballard/go-shellquote"
-	"github.com/spf13/cobra"
 
 	"ebb/cmd"
 	"ebb/internal/cli/ui"
 	"ebb/internal/cli/ui/uitest"
+	"ebb/internal/testing/commandtest"
 	"ebb/pdclient"
 )
 
@@ -64,7 +64,7 @@ func isExampleComment(line string) bool { return line == "\n" || strings.HasPref
 // values are valid.
 func TestExamples(t *testing.T) {
 	dir := exampleFiles(t)
-	for _, c := range allCommands(cmd.NewCommandTree()) {
+	for _, c := range commandtest.ListCommands(cmd.NewCommandTree()) {
 		for line := range strings.Lines(c.Example) {
 			if isExampleComment(line) {
 				continue
@@ -151,14 +151,4 @@ func runExample(t *testing.T, dir, line string) {
 	if text := streams.ErrBuf.String(); strings.Contains(text, "flag") || strings.Contains(text, "argument") {
 		t.Errorf("exit %d\n%s", code, text)
 	}
-}
-
-// allCommands returns c and all commands and help topics below it.
-func allCommands(c *cobra.Command) []*cobra.Command {
-	list := []*cobra.Command{c}
-	for _, sub := range c.Commands() {
-		list = append(list, allCommands(sub)...)
-	}
-
-	return list
 }

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -90,30 +89,6 @@ func documents(t *testing.T) map[string]string {
 	}
 
 	return texts
-}
-
-// A command in a sentence or a table exists, with the flags that it is given. The same goes for
-// force-remove in a code block, which TestReadme cannot run.
-func TestCommandsInText(t *testing.T) {
-	quoted := regexp.MustCompile("`(ebb [^`\n]*)`|\n\\$ (ebb force-remove .*)")
-	found := 0
-	for path, text := range documents(t) {
-		for _, m := range quoted.FindAllStringSubmatch(text, -1) {
-			command := m[1] + m[2]
-			words, err := splitCommand(strings.ReplaceAll(command, "…", "1"))
-			if err != nil {
-				t.Errorf("%s: %s: %v", path, command, err)
-				continue
-			}
-
-			found++
-			checkCommand(t, path, words)
-		}
-	}
-
-	if found < 20 {
-		t.Errorf("found %d commands only", found)
-	}
 }
 
 // A reader has the cluster prod in tiup, and topology.yaml of the same cluster.

@@ -25,6 +25,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/host"
 	"ebb/internal/session"
+	"ebb/internal/testing/commandtest"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
@@ -59,98 +60,28 @@ var adviceExemptions = []struct {
 	{regexp.MustCompile(`(^Undo: |"undo": ?")COMMAND`), "it is for the time after the change"},
 	{regexp.MustCompile(`^ {14}COMMAND$`), "a plan offers it until the store is Tombstone, which the same run awaits"},
 	{regexp.MustCompile(`if all PDs have lost their data: COMMAND`), "its condition does not hold"},
+	{regexp.MustCompile(`if ebb is killed, .*COMMAND`), "it is for the time after a crash"},
+	{regexp.MustCompile(`^hint: (did you mean|.*to (speed up a|cancel the|stop the) \S+, use) `), "it corrects a usage error"},
 }
 
-// recommendation is a command of ebb that was found in the output.
-type recommendation struct {
-	args []string
-	// line is the line of output, with COMMAND in place of the command.
-	line string
+// quotesInput matches the lines that repeat a wrong command line, or the flags with which a job was approved.
+var quotesInput = regexp.MustCompile(`unknown (flag|speed)|no check reports that risk|invalid argument|` +
+	`^  (Options|Schedule) +--|\S@\S+  .*  --`)
+
+var placeholder = regexp.MustCompile(`\b[A-Z]{2,}\b`)
+
+// splitOutput returns the lines of text, and a line for each string in JSON.
+func splitOutput(output string) []string {
+	return strings.Split(strings.NewReplacer(`\n`, "\n", `","`, "\"\n\"").Replace(output), "\n")
 }
 
-var (
-	commandStart = regexp.MustCompile(`(?:^|[\s"(])(ebb) [a-z]`)
-	shellWord    = regexp.MustCompile(`^ ((?:'[^']*'|[^\s'"])+)`)
-	placeholder  = regexp.MustCompile(`\b[A-Z]{2,}\b`)
-	operand      = regexp.MustCompile(`^(\d+|[A-Z]{2,})$`)
-)
-
-// findRecommendations returns the commands in text or JSON output. A command ends at punctuation or at
-// the first word of prose. clusterNames are the words that may be the name of a cluster.
-func findRecommendations(output string, clusterNames []string) (found []recommendation) {
-	for line := range strings.Lines(strings.ReplaceAll(output, `\n`, "\n")) {
-		for _, at := range commandStart.FindAllStringSubmatchIndex(line, -1) {
-			if args, rest := cutCommand(line[at[3]:], clusterNames); args != nil {
-				found = append(found, recommendation{args, line[:at[2]] + "COMMAND" + strings.TrimRight(rest, "\n")})
-			}
-		}
+// findRecommendations returns the commands in the output, except for mere names.
+func findRecommendations(checker *commandtest.Checker, output string) (found []commandtest.Mention) {
+	for _, line := range splitOutput(output) {
+		found = append(found, checker.Find(line)...)
 	}
 
-	return found
-}
-
-// commandTrees holds trees in which no command line was parsed. Building one takes longer than most commands.
-var commandTrees = sync.Pool{New: func() any { return cmd.NewCommandTree() }}
-
-// cutCommand splits the text that follows "ebb" into arguments and the rest. It returns no arguments for
-// prose, which includes the mere name of a command.
-func cutCommand(text string, clusterNames []string) (args []string, rest string) {
-	c := commandTrees.Get().(*cobra.Command)
-	defer commandTrees.Put(c)
-
-	names, isValue := 0, false
-
-	for m := shellWord.FindStringSubmatch(text); m != nil; m = shellWord.FindStringSubmatch(text) {
-		word := strings.TrimRight(m[1], ".,;:?)")
-		sub := slices.IndexFunc(c.Commands(), func(sub *cobra.Command) bool { return sub.Name() == word })
-		isFlag := len(word) > 1 && word[0] == '-'
-		precedesFlag := len(args) == names && word == m[1] && strings.HasPrefix(text[len(m[0]):], " -")
-		isOperand := c.HasParent() && (operand.MatchString(word) || slices.Contains(clusterNames, word))
-
-		if sub >= 0 && len(args) == names {
-			c = c.Commands()[sub]
-			names++
-		} else if !isValue && !isFlag && !isOperand && !precedesFlag {
-			break
-		}
-
-		unquoted, err := shellquote.Split(word)
-		if err != nil {
-			break
-		}
-
-		args, text = append(args, unquoted...), text[1+len(word):]
-		isValue = isFlag && takesValue(c, word)
-	}
-
-	if len(args) == names || len(args) > names && args[names] == "and" {
-		return nil, text
-	}
-
-	return args, text
-}
-
-func takesValue(c *cobra.Command, word string) bool {
-	f := c.Flags().Lookup(strings.TrimPrefix(word, "--"))
-	if len(word) == 2 {
-		f = c.Flags().ShorthandLookup(word[1:])
-	}
-
-	return f != nil && f.NoOptDefVal == ""
-}
-
-// parseCommand checks the command name, the flags and the number of arguments.
-func parseCommand(args []string) (*cobra.Command, error) {
-	c, words, err := cmd.NewCommandTree().Find(args)
-	if err != nil || c.DisableFlagParsing || slices.Contains(args, "--help") {
-		return c, err
-	}
-
-	if err := c.ParseFlags(words); err != nil {
-		return c, err
-	}
-
-	return c, c.ValidateArgs(c.Flags().Args())
+	return slices.DeleteFunc(found, func(m commandtest.Mention) bool { return m.IsName() })
 }
 
 // adviceVerifier verifies the commands that one run of ebb recommends, without disturbing the script.
@@ -167,6 +98,9 @@ type adviceVerifier struct {
 	mu     sync.Mutex
 	offset int // of the output that is not verified yet
 	seen   map[string]bool
+	// checker and command, which is the one that runs, are set at the first use.
+	checker *commandtest.Checker
+	command *cobra.Command
 }
 
 // verify verifies the commands in the output that it has not seen yet, and appends the outcomes to the report.
@@ -177,30 +111,40 @@ func (v *adviceVerifier) verify() error {
 	output := v.output.String()[v.offset:]
 	v.offset += len(output)
 
-	// TestExamples verifies the commands in the help, which are for no particular cluster.
+	// TestMentions verifies the commands in the help, which are for no particular cluster.
 	isHelp := len(v.args) == 0 || slices.ContainsFunc(v.args, func(arg string) bool {
 		return arg == "help" || arg == "--help" || arg == "-h"
 	})
-	if isHelp || !strings.Contains(output, "ebb ") {
+	if isHelp || !strings.Contains(output, "ebb ") && !strings.Contains(output, " -") {
 		return nil
 	}
 
 	if v.seen == nil {
+		root := cmd.NewCommandTree()
 		v.seen = make(map[string]bool)
+		v.checker = commandtest.New(root, "ebb")
+		v.checker.Clusters = append(v.clusterNames(), v.args[1:]...)
+		v.command, _, _ = root.Find(v.args)
 	}
 
 	var report strings.Builder
 
-	for _, r := range findRecommendations(output, v.clusterNames()) {
-		command := shellquote.Join(r.args...)
-		if v.seen[command] {
+	for _, line := range splitOutput(output) {
+		if err := v.checker.Check(line, v.command); err != nil && !quotesInput.MatchString(line) {
+			fmt.Fprintf(&report, "%s\tebb %s prints %q\n", adviceWrong, shellquote.Join(v.args...), err)
+		}
+	}
+
+	for _, r := range findRecommendations(v.checker, output) {
+		command := shellquote.Join(r.Args...)
+		if v.seen[command] || r.Err != nil {
 			continue
 		}
 
 		outcome, detail := v.evaluate(r)
 		v.seen[command] = outcome != adviceExempt // another line can recommend it without a condition
 		fmt.Fprintf(&report, "%s\tebb %s recommends ebb %s in %q: %q\n",
-			outcome, shellquote.Join(v.args...), command, r.line, detail)
+			outcome, shellquote.Join(v.args...), command, r.Before+"COMMAND"+r.After, detail)
 	}
 
 	f, err := os.OpenFile(v.getenv(adviceReportVar), os.O_WRONLY|os.O_APPEND, 0)
@@ -222,39 +166,31 @@ func (v *adviceVerifier) clusterNames() (names []string) {
 	return names
 }
 
-func (v *adviceVerifier) evaluate(r recommendation) (outcome, detail string) {
-	hasPlaceholder := slices.ContainsFunc(r.args, func(arg string) bool {
+func (v *adviceVerifier) evaluate(r commandtest.Mention) (outcome, detail string) {
+	hasPlaceholder := slices.ContainsFunc(r.Args, func(arg string) bool {
 		return !strings.HasPrefix(arg, "/") && placeholder.MatchString(arg)
 	})
 
-	args := slices.Clone(r.args)
-	for i := range args {
-		if operand.MatchString(args[i]) && hasPlaceholder {
-			args[i] = "1"
-		}
+	if r.LacksValue {
+		return adviceWrong, "a flag has no value"
 	}
 
-	c, err := parseCommand(args)
-	if err != nil {
-		return adviceWrong, err.Error()
-	}
-
-	namesCluster := c.Flags().Changed("pd") || c.Flags().Changed("topology") || c.Flags().NArg() > 0
-	if c.Flags().Lookup("dry-run") == nil || hasPlaceholder || !namesCluster || v.getenv(adviceParseOnlyVar) != "" {
+	namesCluster := slices.Contains(r.Flags, "pd") || slices.Contains(r.Flags, "topology") || len(r.Operands) > 0
+	if r.Command.Flag("dry-run") == nil || hasPlaceholder || !namesCluster || v.getenv(adviceParseOnlyVar) != "" {
 		return adviceParsed, ""
 	}
 
-	if c.Flags().Changed("dry-run") {
+	if slices.Contains(r.Flags, "dry-run") {
 		return adviceExempt, "it is recommended for what it shows, which can be a refusal"
 	}
 
 	for _, e := range adviceExemptions {
-		if e.pattern.MatchString(r.line) {
+		if e.pattern.MatchString(r.Before + "COMMAND" + r.After) {
 			return adviceExempt, e.reason
 		}
 	}
 
-	return v.dryRun(r.args)
+	return v.dryRun(r.Args)
 }
 
 // dryRun runs a command with --dry-run, on a copy of the local state and with a clock of its own.
@@ -382,6 +318,7 @@ func TestAdviceVerifier(t *testing.T) {
 		`{"remediation":"ebb scale-in -u PD -N 3,4"}`:       adviceWrong,
 		"add a store, then: ebb scale-in -u PD -N 3,4":      adviceExempt,
 		"add a store, then: ebb scale-in -u PD --nodes 4":   adviceWrong,
+		"hint: add --keep-data":                             adviceWrong,
 		"ebb scale-out -u PD":                               adviceWrong,
 		"ebb diagnose -u PD --region 7 says why":            adviceParsed,
 		"did you mean ebb region --store ID?":               adviceParsed,

@@ -19,6 +19,7 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/session"
 	"ebb/internal/session/tiup"
+	"ebb/internal/testing/commandtest"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -241,13 +242,14 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 // runFollowHint simulates the first command of ebb in the last hint, with further arguments.
 func runFollowHint(ts *testscript.TestScript, neg bool, args []string) {
 	stderr := ts.ReadFile("stderr")
+	checker := commandtest.New(cmd.NewCommandTree(), "ebb")
 
-	found := findRecommendations(stderr[max(0, strings.LastIndex(stderr, "hint:")):], nil)
+	found := findRecommendations(checker, stderr[max(0, strings.LastIndex(stderr, "hint:")):])
 	if len(found) == 0 || len(args) == 0 {
 		ts.Fatalf("usage: follow-hint exit=N [ARGS...], after a hint with a command")
 	}
 
-	runSimulate(ts, neg, slices.Concat(args[:1], []string{"ebb"}, found[0].args, args[1:]))
+	runSimulate(ts, neg, slices.Concat(args[:1], []string{"ebb"}, found[0].Args, args[1:]))
 }
 
 // virtualTicker implements [session.Env.Every] on the clock of a simulated run.
