@@ -4,4 +4,4 @@
 #   $ ebb diagnose prod --jq "$(cat causes.jq)"
 .causes[]
 | select(.blocked_regions > 0 or (.name == "low-space" and .result == "problem"))
-| {name, regions_blocked, next}
+| {name, blocked_regions, remediation}
