@@ -184,6 +184,10 @@ func (c *lostPDs) Run(ctx context.Context, command sshexec.Cmd) (string, error) 
 
 func (c *lostPDs) Close() {}
 
+func (c *lostPDs) TypedConfirm(ctx context.Context, action, _ string) (bool, error) {
+	return c.Confirm(ctx, action)
+}
+
 func (c *lostPDs) Confirm(context.Context, string) (bool, error) {
 	c.meanwhile()
 
@@ -343,7 +347,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"PD works, and a moment is named | --until 1m --yes | 3 | restores only into new PDs": func(c *lostPDs) {
 			c.pd("2379", lostID, 1)
 		},
-		"PD may be slow | --dry-run --pd-timeout 2m | 0 | new PDs - stop PD again": func(c *lostPDs) {
+		"PD may be slow | --dry-run --pd-timeout 2m | 0 | new PDs 4. stop PD again": func(c *lostPDs) {
 			c.Cleanup(func() {
 				if c.client.Timeout != 2*time.Minute {
 					c.Errorf("PD is taken for lost after %s", c.client.Timeout)
@@ -362,12 +366,12 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"another restore advances during the confirmation |  | 3 | now at a different step": func(c *lostPDs) {
 			c.meanwhile = func() { c.pd("12379", emptyPD, 3) }
 		},
-		"one is still at its new port | --dry-run | 0 | them). - start PD on its usual port": func(c *lostPDs) {
+		"one is still at its new port | --dry-run | 0 | them). 1. start PD on its usual port": func(c *lostPDs) {
 			c.pd("2379", lostID, 1)
 			c.simulateInterruptedRestore("123", lostData)
 		},
 
-		"one was not started again | --dry-run | 0 | them). - start PD on its usual port": func(c *lostPDs) {
+		"one was not started again | --dry-run | 0 | them). 1. start PD on its usual port": func(c *lostPDs) {
 			c.pd("2379", lostID, 1)
 			c.data("123", c.backup(lostBackups, time.Second)+lostData)
 		},

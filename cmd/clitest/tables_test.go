@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -62,7 +63,8 @@ var tableRuns = map[string]string{
 	"orphans":             "orphans -u $PD",
 	"orphans-apply":       "orphans apply -u $PD --dry-run",
 	"audit":               "audit -u $CALM",
-	"tune-apply":          "tune -u $PD --speed auto --dry-run",
+	"tune":                "tune -u $PD",
+	"tune-speed":          "tune -u $PD --speed auto --dry-run",
 	"scale-in":            "scale-in -t topology.yaml -u $PD -N 1 --dry-run",
 	"scale-in-two-stores": "scale-in -t topology.yaml -u $PD -N 1,9 --dry-run",
 	"force-remove":        "force-remove -u $PD -N 3 --dry-run",
@@ -117,11 +119,12 @@ func TestTables(t *testing.T) {
 		args := strings.Fields(fill.Replace(line))
 		for _, width := range []int{80, 200} {
 			t.Run(fmt.Sprint(name, "-", width), func(t *testing.T) {
-				env, streams := newTableEnv(t, pd, t.TempDir()) // with an earlier sample, a rate would depend on real time
+				state := t.TempDir()
+				env, streams := newTableEnv(t, pd, state) // with an earlier sample, a rate would depend on real time
 				streams.SetTTY(false, true, true)
 				streams.SetSize(width, 50)
 				cmd.Run(context.Background(), env, args)
-				out := streams.OutBuf.String()
+				out := regexp.MustCompile(`\s`+regexp.QuoteMeta(state)).ReplaceAllString(streams.OutBuf.String(), " STATE")
 				golden.Check(t, fmt.Sprintf("tables/%s-%d.txt", name, width), withoutPaths(normalizeOutput(out), home))
 				checkWidth(t, out, width)
 			})

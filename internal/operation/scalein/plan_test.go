@@ -30,7 +30,7 @@ func TestApplyInOrder(t *testing.T) {
 		t.Fatalf("Run() = %d outcomes, %v", len(outcomes), err)
 	}
 
-	want := []string{"delete-store/4", "delete-store/5", "evict-leader/4", "evict-leader/5", "mark-offline"}
+	want := []string{"set-offline/4", "set-offline/5", "evict-leader/4", "evict-leader/5", "mark-offline"}
 	if !slices.Equal(j.steps, want) {
 		t.Errorf("record:\n got %q\nwant %q", j.steps, want)
 	}
