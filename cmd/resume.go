@@ -30,7 +30,8 @@ func newResumeCommand(env *Env) *cobra.Command {
 		SuggestFor: []string{"continue", "retry", "unpause"},
 		Long: `Continue a scale-in: end its pause, and run its job if no process does. A job is
 an approved scale-in, prune or force-remove. You can resume it from any machine,
-without the original flags. -N or --job selects one of several jobs.
+without the original flags. -N or --job selects one of several jobs. ebb runs
+the whole job, including the stores that -N does not name.
 
 With --yes, ebb ends a pause only for the stores that -N names. In a timer,
 repeat the original command instead, which never ends a pause.

@@ -105,7 +105,7 @@ func checkAddPeerLimit(a *analyzer) {
 	switch {
 	case crawls && limit < usual:
 		f.withAdviceText(raise(a.staying.withEngine(first.Engine()), usual))
-	case a.movement.State == Moving && a.movement.TimeLeft > 2*least:
+	case a.movement.State == Moving && a.movement.TimeLeft > 2*least && len(a.Schedules) == 0: // a cap slows the last minute too
 		f.Summary += " at most; the actual rate is lower, so the target stores are the bottleneck"
 		f.withAdviceText("check the disk, CPU and network of " + stores.String())
 	case a.Tuned:

@@ -132,7 +132,9 @@ func (p *Pass) LimitController() *limits.Controller { return p.r.limits.controll
 // noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the runner.
 func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan *change.Plan, leaving []cluster.StoreID) {
 	startsRunner := r.config.Limits == ReconcilesLimits && !r.IsApproved()
-	if !startsRunner || sess.Snap == nil || plan.Err() != nil {
+	isAboutLimits := plan.Command == change.OpResume // the notes would repeat the plan
+
+	if !startsRunner || isAboutLimits || sess.Snap == nil || plan.Err() != nil {
 		return
 	}
 
@@ -263,7 +265,7 @@ func (lr *limitRunner) warnOfUnfollowed() {
 		case status.Cause == limits.Paused && status.Effect == limits.InForce:
 			lr.r.warnOnce("the pause continues without ebb, and can delay repairs until " + s.DescribeExpiry(id))
 		case status.YieldsTo == limits.NoProcess && status.Effect == limits.Overridden:
-			lr.r.warnOnce("without ebb, PD will migrate the Regions at its default speed, even outside the window")
+			lr.r.warnOnce("without ebb, PD will migrate the Regions at its default speed, regardless of any window or rate")
 		}
 	}
 }

@@ -113,6 +113,11 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	plan.Findings = append(plan.Findings, o.checkScheduleApplies(sess, record, leaving)...)
 	slowDownForRate(plan, settings.Rate)
 
+	if plan.View.Speed != "" && settings.Rate > 0 && !o.Schedule.SetRate {
+		plan.View.Speed += fmt.Sprintf(". The rate cap will still apply; to remove it: %v",
+			advice.Tune.On(sess.Flags, leaving.IDs()...).With(advice.AnyRate))
+	}
+
 	if (isScheduled || settings.Rate > 0) && !o.isRepair() {
 		plan.Findings = append(plan.Findings, throttle.NoteSmallRegions(ctx, sess, leaving.IDs(), settings.Rate > 0)...)
 	}

@@ -117,7 +117,7 @@ func FindActive(ctx context.Context, sess *session.Session, operation string, na
 		}
 	}
 
-	hint := advice.New("to see the running scale-ins: %v", advice.Display.On(sess.Flags)).Line()
+	hint := advice.New("to see the state of the stores: %v", advice.Display.On(sess.Flags)).Line()
 
 	for _, n := range nodes {
 		if !isActive(n.Store, sess.Snap.ReadAt) {

@@ -103,7 +103,10 @@ func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.St
 		plan.Add(change.Step{
 			Kind: change.StepSetThrottle,
 			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), opts.Schedule.Describe()),
-			Do:   func(ctx context.Context) (string, error) { return "", limits.Update(ctx, sess.State, sess.Now(), edit) },
+			Do: func(ctx context.Context) (string, error) {
+				r.Note(opts.Schedule.Describe())
+				return "", limits.Update(ctx, sess.State, sess.Now(), edit)
+			},
 		})
 
 		if opts.RestoresSpeed {
@@ -177,6 +180,7 @@ func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, o
 			Kind: change.StepSetThrottle,
 			Text: fmt.Sprintf("remove the schedule of %s (was: %s)", cluster.StoresText(ids), describe(ids[0])),
 			Do: func(ctx context.Context) (string, error) {
+				r.Note("reset; was " + describe(ids[0]))
 				return "", r.LimitController().Edit(ctx, editSettings(ids, nil, remove))
 			},
 		})
