@@ -49,7 +49,7 @@ func (h *harness) countReplacementPeers() int {
 	observe()
 	before := len(peers)
 
-	h.runCommand("scale-out", "--stores", "3", "|", `map(.id | tostring) | join(",")`)
+	h.runCommand("scale-out", "--stores", "3", "|", `map(.store_id | tostring) | join(",")`)
 	targets := fmt.Sprint(h.value)
 	h.setStoreLimits("60")
 	h.runLine("start ebb scale-in -N 4,5,6 --to %s --one-by-one --timeout 10m --yes", targets)

@@ -60,7 +60,7 @@ func TestStoresThatDoNotStart(t *testing.T) {
 			h.waitDisconnected("5")
 
 			h.eventually("diagnose", "|", fmt.Sprintf(
-				`(.headline | contains("fails to start") and contains(%q)) and (cause("process-failure").next | contains(%q))`,
+				`(.headline | contains("fails to start") and contains(%q)) and (cause("process-failure").remediation | contains(%q))`,
 				start.summary, start.next))
 		}
 
