@@ -13,7 +13,6 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/audit"
@@ -243,7 +242,7 @@ func (doc *auditDocument) writeTables(env *Env, zone *time.Location) {
 
 // writeNotes prints the remaining work on stderr.
 func (doc *auditDocument) writeNotes(
-	env *Env, flags string, teardowns map[cluster.StoreID]diagnose.RunningJob, now time.Time,
+	env *Env, flags string, teardowns map[cluster.StoreID]advice.RunningJob, now time.Time,
 ) {
 	todo := make(map[string][]cluster.StoreID)
 	commands := make(map[string]advice.Command)

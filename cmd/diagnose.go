@@ -11,6 +11,7 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/machine"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
@@ -208,10 +209,10 @@ func (o *diagnoseOptions) loadEvidence(
 	returned := make(chan map[cluster.StoreID]int, 1)
 	go func() { returned <- storeprobe.ReturnedStores(ctx, sess) }()
 
-	unjoined, nodes := make(chan []diagnose.UnjoinedNode, 1), sess.Match(sess.Snap).Nodes
+	unjoined, nodes := make(chan []liveness.UnjoinedNode, 1), sess.Match(sess.Snap).Nodes
 	go func() { unjoined <- storeprobe.InspectUnjoinedNodes(ctx, sess, nodes, o.SSHOptions) }()
 
-	opts := diagnose.CollectOptions{Stores: diagnose.LeavingStores(sess.Snap), For: o.sampleInterval}
+	opts := diagnose.CollectOptions{Stores: cluster.LeavingStores(sess.Snap), For: o.sampleInterval}
 
 	ev, err := o.collectEvidence(ctx, sess, opts)
 	if err != nil {

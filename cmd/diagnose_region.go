@@ -59,7 +59,7 @@ func (o *diagnoseOptions) diagnoseRegion(ctx context.Context, env *Env, args []s
 		return fmt.Errorf("diagnose Region %d: %w", o.region, err)
 	}
 
-	leaving := slices.DeleteFunc(diagnose.LeavingStores(sess.Snap), func(id cluster.StoreID) bool {
+	leaving := slices.DeleteFunc(cluster.LeavingStores(sess.Snap), func(id cluster.StoreID) bool {
 		return r.PeerOn(id) == nil
 	})
 

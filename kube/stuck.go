@@ -298,7 +298,7 @@ func (k *kube) diagnoseLeavingStores(ctx context.Context, v *view) (*finding, er
 		return nil, err
 	}
 
-	leaving := diagnose.LeavingStores(snap)
+	leaving := cluster.LeavingStores(snap)
 	if len(leaving) == 0 {
 		return nil, nil
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/cli/ui"
 	"ebb/internal/migration/progress"
 	"ebb/internal/observe/inventory"
@@ -110,8 +110,8 @@ func newTestInventory(t *testing.T) *inventory.Inventory {
 		EarlyTombstones: map[cluster.StoreID]cluster.EarlyTombstone{4: {}},
 		Leaving: &progress.Watch{Stores: []progress.StoreWatch{{
 			ID: 2, Phase: progress.PhaseLeaving, Regions: 12345, InitialRegions: 20000,
-			Movement: diagnose.Movement{
-				State: diagnose.Moving, Stores: []cluster.StoreID{2}, PerSecond: 12.6, TimeLeft: 16 * time.Minute,
+			Movement: movement.Movement{
+				State: movement.Moving, Stores: []cluster.StoreID{2}, PerSecond: 12.6, TimeLeft: 16 * time.Minute,
 			},
 		}}},
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/migration/limits"
@@ -121,7 +121,7 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 	}
 
 	if s.Movement.PerSecond > 0 {
-		speed = diagnose.PerMinute(s.Movement.PerSecond) + "/min"
+		speed = movement.PerMinute(s.Movement.PerSecond) + "/min"
 	}
 
 	note, style := watchNote(&s)
@@ -183,7 +183,7 @@ func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 	case s.IsStalled():
 		return "stalled", ui.Yellow
 
-	case s.Movement.State == diagnose.NoProgress && s.Movement.Idle >= diagnose.MinPause:
+	case s.Movement.State == movement.NoProgress && s.Movement.Idle >= movement.MinPause:
 		return "no progress for " + humanize.FormatDuration(s.Movement.Idle), ""
 
 	case s.Regions == 0 && s.ID != 0:

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/progress"
 	"ebb/internal/testing/golden"
 	"ebb/pdclient/cluster"
@@ -18,12 +18,12 @@ func newTestWatch() *progress.Watch {
 		{
 			ID: 4, Address: "10.0.1.4:20160", Phase: progress.PhaseLeaving, State: "Offline",
 			Regions: 480, InitialRegions: 1200, Leaders: 7, RegionSizeMiB: 480 * 96,
-			Movement: diagnose.Movement{State: diagnose.Moving, PerSecond: 4, TimeLeft: 2 * time.Minute},
+			Movement: movement.Movement{State: movement.Moving, PerSecond: 4, TimeLeft: 2 * time.Minute},
 		},
 		{
 			ID: 15, Address: "存储节点-十五.example:20160", Phase: progress.PhaseLeaving, State: "Offline",
 			Regions: 30, InitialRegions: 30, RegionSizeMiB: 2880, Blocked: new(12),
-			Movement: diagnose.Movement{State: diagnose.Stalled, Stores: []cluster.StoreID{15}, Idle: 3 * time.Minute},
+			Movement: movement.Movement{State: movement.Stalled, Stores: []cluster.StoreID{15}, Idle: 3 * time.Minute},
 		},
 		{ID: 200, Phase: progress.PhaseTombstone},
 	}}

@@ -3,27 +3,27 @@ package host
 import (
 	"cmp"
 	"context"
-	_ "embed" // for the script
+	_ "embed"
 	"encoding/json"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/topology"
 )
 
 // InspectProcess inspects the host of an instance to find out why PD receives no heartbeats from it.
 func InspectProcess(
 	ctx context.Context, h Runner, t *topology.Topology, in *topology.Instance, now time.Time,
-) (diagnose.Process, error) {
+) (liveness.Process, error) {
 	site := Site{Topology: t}
 	d := site.DeploymentOf(&topology.Node{Instance: in})
 
 	v, err := d.Inspect(ctx, h, InspectFailure)
 	if err != nil {
-		return diagnose.Process{}, err
+		return liveness.Process{}, err
 	}
 
 	return d.Process(v, now), nil
@@ -31,8 +31,8 @@ func InspectProcess(
 
 // Process derives the state of the store's process from facts. Timestamps are converted to the local
 // clock, whose current time is now.
-func (d *Deployment) Process(v *Facts, now time.Time) diagnose.Process {
-	p := diagnose.Process{
+func (d *Deployment) Process(v *Facts, now time.Time) liveness.Process {
+	p := liveness.Process{
 		Name:      d.Instance.ManageHost,
 		Unit:      d.Instance.Unit,
 		UserUnits: d.HasUserUnits(),
@@ -74,7 +74,7 @@ func (d *Deployment) Process(v *Facts, now time.Time) diagnose.Process {
 }
 
 // readLog counts the failed starts since the store was last ready.
-func (v *Facts) readLog(p *diagnose.Process, now time.Time) {
+func (v *Facts) readLog(p *liveness.Process, now time.Time) {
 	for _, line := range v.Lines["log"] {
 		entry := parseLog(line)
 		at := v.parseTime(entry.Time, now)

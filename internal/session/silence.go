@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/host"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
@@ -97,7 +97,7 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 		responds[s.ID] = answer
 	})
 
-	diagnose.WeighStatusPorts(snap, responds, isPreliminary)
+	liveness.WeighStatusPorts(snap, responds, isPreliminary)
 }
 
 // wasOverloaded reports whether a store was slow or busy at its last heartbeat.

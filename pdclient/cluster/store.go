@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -394,4 +395,12 @@ func (s *Store) LowSpace(conf *ScheduleConfig) Ternary {
 	}
 
 	return No
+}
+
+// LeavingStores returns the sorted IDs of the stores that PD is draining.
+func LeavingStores(snap *Snapshot) []StoreID {
+	ids := StoreIDs(FilterStores(snap.Stores, (*Store).Leaving))
+	slices.Sort(ids) // PD lists them in any order
+
+	return ids
 }

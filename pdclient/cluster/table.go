@@ -115,3 +115,11 @@ func decodeKey(key []byte) (raw []byte) {
 
 	return nil
 }
+
+// TableInfo is the result of looking up a table ID in TiDB.
+type TableInfo struct {
+	Name string `json:"name,omitempty"` // database.table
+
+	// Gone is set if the table was dropped. Its placement rule remains until TiDB's GC runs.
+	Gone bool `json:"gone,omitempty"`
+}

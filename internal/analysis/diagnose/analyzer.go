@@ -7,6 +7,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -150,7 +151,7 @@ func (a *analyzer) summarize(r *Report) (finding.Result, string) {
 		atRest = cluster.StoresText(a.planned.ids()) + " can be scaled in"
 	} else if len(a.subjects) > 0 {
 		atRest = cluster.StoresText(a.Asked) +
-			inflect(len(a.Asked), " {is|are} Tombstone, and no Region has a peer on {it|them}")
+			humanize.Inflect(len(a.Asked), " {is|are} Tombstone, and no Region has a peer on {it|them}")
 	}
 
 	// A warning about speed does not count, because a healthy scale-in runs at its store limit.
@@ -202,8 +203,8 @@ type analyzer struct {
 	// remaining is the number of Regions on the subjects.
 	remaining int
 
-	tracks   map[cluster.StoreID]Track
-	movement Movement
+	tracks   map[cluster.StoreID]movement.Track
+	movement movement.Movement
 
 	// started is set if a scale-in is running; otherwise the analysis is a forecast. stalled is set if the
 	// scale-in has stopped making progress.
@@ -252,7 +253,7 @@ func newAnalyzer(ev *Evidence) *analyzer {
 
 	a.tracks, a.movement = ev.buildTracks()
 	a.started = a.movement.State != ""
-	a.stalled = a.movement.State == Stalled
+	a.stalled = a.movement.State == movement.Stalled
 
 	return a
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/text/validate"
 )
 
@@ -233,7 +234,7 @@ func (a aliases) redactString(field, text string, parent map[string]any) string 
 	case "brief", "steps", "step":
 		return splitKeys.ReplaceAllString(text, "$1...")
 	case "last_error":
-		if words := regexp.MustCompile(classifyStartError(text).pattern).FindString(text); words != "" {
+		if words := liveness.FindKnownError(text); words != "" {
 			return words
 		}
 	}

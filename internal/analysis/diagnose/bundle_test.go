@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/placement"
 	"ebb/pdclient/cluster"
 )
@@ -56,9 +57,9 @@ func evidenceWithSecrets(t *testing.T) (*Evidence, []string) {
 	split.Text, split.Steps = "split with 6b712d736563726574", []string{"split region with policy USEKEY 6b712d736563726574"}
 	f.running, f.records = []cluster.Operator{split}, []cluster.Operator{split}
 	ev := f.collect(t)
-	ev.Tables[cluster.Table{ID: 45}] = TableInfo{Name: "secret.orders"}
+	ev.Tables[cluster.Table{ID: 45}] = cluster.TableInfo{Name: "secret.orders"}
 
-	ev.Hosts[5] = Process{
+	ev.Hosts[5] = liveness.Process{
 		Name:      "db3.corp.secret",
 		Unit:      "tikv-secret.service",
 		LastError: "no route to 10.8.7.6",

@@ -11,7 +11,10 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/machine"
+	"ebb/internal/analysis/movement"
+	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -49,10 +52,10 @@ var examples = []example{
 		addRegionOn(8, 1, 2)),
 	given("early-tombstone empty", `ok`, tombstoneStore8),
 	given("process-failure it runs", `problem 0: store 2 is running on h2, but PD`, noHeartbeatFor(hour, 2),
-		hostProcess(2, Process{State: "active", Running: true})),
-	given("process-failure it leaves", `note 0: .* do not need to start it => $`, noHeartbeatFor(hour, 5), hostProcess(5, Process{State: "inactive"})),
+		hostProcess(2, liveness.Process{State: "active", Running: true})),
+	given("process-failure it leaves", `note 0: .* do not need to start it => $`, noHeartbeatFor(hour, 5), hostProcess(5, liveness.Process{State: "inactive"})),
 	given("process-failure it leaves, and its Regions are not read", `warning 0: .* was stopped at [^;]* => .*systemctl start`,
-		noHeartbeatFor(hour, 5), regionListFails(5), hostProcess(5, Process{State: "inactive"})),
+		noHeartbeatFor(hour, 5), regionListFails(5), hostProcess(5, liveness.Process{State: "inactive"})),
 	given("dead-store it leaves, and PD lacks Regions", `note 0: store 5 \S+ sends no heartbeats => start store 5`,
 		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 5), keyRangeGap),
 	given("dead-store too few stores would remain", `warning 0: .* add a TiKV store, then: check the scale-in with`,
@@ -62,29 +65,29 @@ var examples = []example{
 	given("dead-store a dead host, without a topology", `warning .* permanently lost: .* ebb check CLUSTER -N 2$`,
 		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), editEvidence(func(ev *Evidence) { ev.Nodes = nil })),
 	given("process-failure a dead disk", `problem .* => check the disk .*; or if the disk is dead: .* -N 2 --prune --cleanup=never$`,
-		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, Process{State: "activating", LastError: "Input/output error"})),
+		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "activating", LastError: "Input/output error"})),
 	given("process-failure a dead disk, and PD lacks Regions", `problem .* => check the disk [^;]*$`, keyRangeGap,
-		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, Process{State: "activating", LastError: "Input/output error"})),
+		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "activating", LastError: "Input/output error"})),
 	given("process-failure a missing disk", `problem .* => on h2: mount .*; or if the disk is dead: .* -N 2 --prune --cleanup=never$`,
-		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, Process{State: "activating", Unmounted: "/data"})),
+		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "activating", Unmounted: "/data"})),
 	given("process-failure a reinstalled host", `problem .* => to remove the store: .* --prune --cleanup=never; or ebb force-remove`,
-		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, Process{State: "not-found"})),
+		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "not-found"})),
 	given("process-failure its disk was replaced", `problem 0: .* => ebb force-remove CLUSTER -N 2 --dry-run, then the same`,
-		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, Process{State: "activating", LastError: "duplicated store address"})),
+		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "activating", LastError: "duplicated store address"})),
 	given("process-failure the soonest cure first", `problem 0: store 3 is down`, noHeartbeatFor(hour, 2, 3),
-		hostProcess(2, Process{State: "not-found"}), hostProcess(3, Process{State: "inactive"})),
+		hostProcess(2, liveness.Process{State: "not-found"}), hostProcess(3, liveness.Process{State: "inactive"})),
 	given("process-failure two on one machine", `problem .* => on h2: systemctl start tikv.service$`, noHeartbeatFor(hour, 2, 3),
-		hostProcess(2, Process{State: "inactive"}), hostProcess(3, Process{State: "inactive", Name: "h2", Unit: "other.service"})),
+		hostProcess(2, liveness.Process{State: "inactive"}), hostProcess(3, liveness.Process{State: "inactive", Name: "h2", Unit: "other.service"})),
 	given("process-failure damaged, and not needed", `problem .* damaged => .* ebb check CLUSTER -N 2, then: ebb scale-in CLUSTER -N 2 --prune$`,
-		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, Process{State: "activating", LastError: "Corruption"})),
+		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "activating", LastError: "Corruption"})),
 	given("process-failure damaged, and PD lacks Regions", `problem .* damaged => keep its disk`, keyRangeGap,
-		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, Process{State: "activating", LastError: "Corruption"})),
+		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "activating", LastError: "Corruption"})),
 	given("not-in-topology silent", `problem 0: store 2 .* but not from PD`, noHeartbeatFor(hour, 2), store2NotInTopology),
 	given("not-in-topology alive", `note 0: .* -N 2; or to keep it, add .* meta.yaml`, store2NotInTopology),
 	given("never-joined refused by PD", `problem 0: node h:1 of the topology is not in PD: it fails to start .* => upgrade .* ebb prune CLUSTER -N h:1`,
 		editEvidence(func(ev *Evidence) {
 			ev.Nodes = []TopologyNode{}
-			ev.Unjoined = []UnjoinedNode{{"h:1", Process{Name: "h", State: "activating", LastError: "should compatible with version"}}}
+			ev.Unjoined = []liveness.UnjoinedNode{{"h:1", liveness.Process{Name: "h", State: "activating", LastError: "should compatible with version"}}}
 		})),
 	given("invalid-address a line break", `problem 0: .* address for store 2 `,
 		editStores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),
@@ -109,18 +112,18 @@ var examples = []example{
 	given("pd-near-quota at 85%", `warning 0: PD's database is at 85% of its quota .* => .* ebb pd defrag`,
 		editEvidence(func(ev *Evidence) { ev.PDDatabase.Size, ev.PDDatabase.Quota = 85<<20, 100<<20 })),
 	given("ebb-store-limit a pause delays a repair", `problem 0: ebb's pause of store 5 is still in force, although store 2 is dead => .*: ebb tune CLUSTER -N 5 --reset$`,
-		ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{5}, IsBlocking: true, Reason: "store 2 is dead"}), noHeartbeatFor(hour, 2)),
+		ownLimit(movement.OwnLimit{Kind: movement.PauseLimit, Stores: []id{5}, IsBlocking: true, Reason: "store 2 is dead"}), noHeartbeatFor(hour, 2)),
 	given("ebb-store-limit a permanent cordon, and no scale-in", `problem 0: ebb's cordon of stores 1 and 2 is still in force: it has ended => .* -N 1,2 --reset$`,
-		ownLimit(OwnLimit{Kind: CordonLimit, Stores: []id{1, 2}, IsLeftOver: true, Reason: "it has ended", IsPermanent: true}), plannedScaleIn()),
+		ownLimit(movement.OwnLimit{Kind: movement.CordonLimit, Stores: []id{1, 2}, IsLeftOver: true, Reason: "it has ended", IsPermanent: true}), plannedScaleIn()),
 	given("ebb-store-limit a cordon that will expire", `warning 0: `, ownLimit(leftoverCordon)),
 	given("ebb-store-limit a cordon stalls a scale-in", `problem 40: .* ebb tune CLUSTER -N 4 --reset$`, ownLimit(leftoverCordon), noProgress),
 	given("ebb-store-limit the cordon of a running job", `problem 40: ebb's cordon of store 4 can block 40 Regions => wait`,
-		ownLimit(OwnLimit{Kind: CordonLimit, Stores: []id{4}}), noProgress),
+		ownLimit(movement.OwnLimit{Kind: movement.CordonLimit, Stores: []id{4}}), noProgress),
 	given("ebb-store-limit a pause holds up another scale-in", `problem 1: ebb's pause of store 4 can block 1 Region of store 5 => .* ebb resume CLUSTER -N 4$`,
-		ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{4}}), offlineStores(4), singleRegionOn(4, 5, 1), noProgress),
+		ownLimit(movement.OwnLimit{Kind: movement.PauseLimit, Stores: []id{4}}), offlineStores(4), singleRegionOn(4, 5, 1), noProgress),
 	given("ebb-store-limit a window holds up a planned scale-in", `warning 1: .* ebb tune CLUSTER -N 4 --window=none$`,
-		ownLimit(OwnLimit{Kind: WindowLimit, Stores: []id{4}}), offlineStores(4), singleRegionOn(4, 5, 1), plannedScaleIn(5)),
-	given("ebb-store-limit a pause of the only leaving store", `ok`, ownLimit(OwnLimit{Kind: PauseLimit, Stores: []id{5}})),
+		ownLimit(movement.OwnLimit{Kind: movement.WindowLimit, Stores: []id{4}}), offlineStores(4), singleRegionOn(4, 5, 1), plannedScaleIn(5)),
+	given("ebb-store-limit a pause of the only leaving store", `ok`, ownLimit(movement.OwnLimit{Kind: movement.PauseLimit, Stores: []id{5}})),
 	given("pd-near-quota at 79%", `ok`,
 		editEvidence(func(ev *Evidence) { ev.PDDatabase.Size, ev.PDDatabase.Quota = 79<<20, 100<<20 })),
 	given("rejoined-store it leads", `problem 0: .* leads 243 Regions in parallel with .* => ebb fence`,
@@ -185,7 +188,7 @@ var examples = []example{
 	given("no-leader-or-majority an election in between", `ok`, func(f *fakePD) { f.reread[1039] = f.regions[39] }, lastRegionLeaderless),
 	given("no-leader-or-majority the soonest cure first",
 		`problem .* => on h3: systemctl start .*; or if its data is permanently lost.* unsafe recovery.* CLUSTER -N 2 --dry-run`,
-		noHeartbeatFor(hour, 2, 3), hostProcess(2, Process{State: "not-found"}), hostProcess(3, Process{State: "inactive"})),
+		noHeartbeatFor(hour, 2, 3), hostProcess(2, liveness.Process{State: "not-found"}), hostProcess(3, liveness.Process{State: "inactive"})),
 	given("orphan-peers elsewhere", `problem 0: 3 peers on 2 stores`, addRegionOn(1, 2, 99), addRegionOn(1, 99, 98)),
 	given("orphan-peers without rules", `problem 1`, noRules, addRegionOn(99, 1, 5)),
 	given("stuck-conf-change timed out", `note 0: the last move of 1 Region`, finishedOperator(minute, toStore4, "TIMEOUT")),
@@ -216,10 +219,10 @@ var examples = []example{
 	given("not-enough-stores forced stores cannot stay", `problem 1`, singleRegionOn(5, 1, 2), offlineStores(3, 4), forceDeletedStores(3, 4, 5)),
 	given("tiflash-replicas by id", `problem 1: .* table or partition 45 has 2 TiFlash replicas, but 1 TiFlash store .* replica_count > 1`, offlineTiFlashStore),
 	given("tiflash-replicas by name", `problem 1: .* => ALTER TABLE shop.orders SET TIFLASH REPLICA 1;`, offlineTiFlashStore,
-		tableInfo(TableInfo{Name: "shop.orders"})),
+		tableInfo(cluster.TableInfo{Name: "shop.orders"})),
 	given("tiflash-replicas dropped",
 		`problem 1: .* dropped table or partition 45.* -X DELETE http://pd/pd/api/v1/config/rule/tiflash/table-45-r$`, offlineTiFlashStore,
-		tableInfo(TableInfo{Gone: true})),
+		tableInfo(cluster.TableInfo{Gone: true})),
 	given("tiflash-replicas enough", `ok`, offlineTiFlashStore, storeLabel("engine", "tiflash", 93)),
 	given("low-space the only ones",
 		`problem 20: 20 of 40 Regions can go only to stores 2, 3 and 4, which are low on space`, fullStores(2, 3, 4)),
@@ -245,15 +248,15 @@ var examples = []example{
 	given("labels-or-isolation reserved", `problem 10: .* stores 3 and 4 are reserved`,
 		storeLabel("specialUse", "reserved", 3, 4)),
 	given("labels-or-isolation of a table", `problem 40: .*_rule_45_0 \(table shop.orders\) requires`,
-		ruleForStores("TiDB_DDL_45/table_rule_45_0", 1, 2, 5), tableInfo(TableInfo{Name: "shop.orders"})),
+		ruleForStores("TiDB_DDL_45/table_rule_45_0", 1, 2, 5), tableInfo(cluster.TableInfo{Name: "shop.orders"})),
 	given("labels-or-isolation of a table without a name", `problem 40: .* \(table or partition 45\) .* the table was dropped: curl .*TiDB_DDL_45`,
 		ruleForStores("TiDB_DDL_45/table_rule_45_0", 1, 2, 5)),
 	given("labels-or-isolation of a dropped partition",
 		`problem 40: .* dropped table or partition 45.* -X DELETE http://pd/pd/api/v1/config/placement-rule/TiDB_DDL_45$`,
-		ruleForStores("TiDB_DDL_45/partition_rule_45_0", 1, 2, 5), tableInfo(TableInfo{Gone: true})),
+		ruleForStores("TiDB_DDL_45/partition_rule_45_0", 1, 2, 5), tableInfo(cluster.TableInfo{Gone: true})),
 	given("labels-or-isolation of a dropped partition of a table that lives",
 		`problem 40: .*/config/rule/TiDB_DDL_44/partition_rule_45_0$`,
-		ruleForStores("TiDB_DDL_44/partition_rule_45_0", 1, 2, 5), tableInfo(TableInfo{Gone: true})),
+		ruleForStores("TiDB_DDL_44/partition_rule_45_0", 1, 2, 5), tableInfo(cluster.TableInfo{Gone: true})),
 	given("busy-targets the only one", `problem 1: the only Region can go only to store 4 .*, which is busy`, singleRegionOn(5, 1, 2),
 		withoutStores(3), busyStores(4)),
 	given("busy-targets one of several", `note 0: store 1 .* is busy`, busyStores(1)),
@@ -292,7 +295,7 @@ var examples = []example{
 	given("dead-store the only ones respond, for an hour", `problem 1: `, singleRegionOn(5, 1, 4), noHeartbeatFor(hour, 2, 3), respondingStores(2, 3)),
 	given("dead-store the leaving one", `note 0: store 5 .* do not need to start it`, noHeartbeatFor(hour, 5)),
 	given("dead-store not heard yet", `warning 0: .* not yet received a heartbeat from store 4 `, singleRegionOn(5, 1, 2), noHeartbeatEver(4)),
-	given("dead-store its host knows more", `ok`, noHeartbeatFor(hour, 2), hostProcess(2, Process{State: "inactive"})),
+	given("dead-store its host knows more", `ok`, noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "inactive"})),
 	given("dead-store removed without PD", `ok`, noHeartbeatFor(hour, 2), store2NotInTopology),
 	given("refused-by-pd TiFlash counts", `problem 0: .* 1 store would remain Up.* => add 2 TiKV stores$`, plannedScaleIn(9),
 		withoutStores(2, 3, 4, 5), storeLabel("engine", "tiflash", 9)),
@@ -343,11 +346,11 @@ var examples = []example{
 		regionMovedAgo(78*time.Second)),
 	given("add-peer-limit a rate cap has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second),
 		regionMovedAgo(40*time.Second), regionMovedAgo(78*time.Second),
-		editEvidence(func(ev *Evidence) { ev.Schedules = map[cluster.StoreID]Schedule{5: {}} })),
+		editEvidence(func(ev *Evidence) { ev.Schedules = map[cluster.StoreID]movement.Restriction{5: {}} })),
 	given("add-peer-limit a stall has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second), regionMovedAgo(8*minute)),
 	given("add-peer-limit behind a closed gate", `note`, schedulingHalted),
 	given("add-peer-limit during a pause", `ok`, editEvidence(func(ev *Evidence) {
-		ev.Schedules = map[cluster.StoreID]Schedule{5: {PauseReason: "paused"}}
+		ev.Schedules = map[cluster.StoreID]movement.Restriction{5: {PauseReason: "paused"}}
 	})),
 	given("add-peer-limit nothing moves", `ok`, noProgress),
 	given("add-peer-limit v2", `n/a`, unreadLimits, func(f *fakePD) { f.snap.Schedule.StoreLimitVersion = "v2" }),
@@ -454,7 +457,7 @@ func TestCauses(t *testing.T) {
 
 			for _, f := range r.Causes {
 				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Remediation.IsZero() ||
-					strings.Contains(fmt.Sprint(f), "%!") || inflectionPattern.MatchString(f.Summary) {
+					strings.Contains(fmt.Sprint(f), "%!") || humanize.Inflect(1, f.Summary) != f.Summary {
 					t.Errorf("it lacks evidence, a cure or a word: %+v", f)
 				}
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
@@ -56,10 +57,10 @@ type CollectOptions struct {
 
 	// Limits, if not nil, returns the store limits that replace those of the snapshot, and the limits that ebb has
 	// lowered. It is called concurrently with the first requests to PD. Its results also count after an error.
-	Limits func() (cluster.StoreLimits, []OwnLimit, error)
+	Limits func() (cluster.StoreLimits, []movement.OwnLimit, error)
 
 	// Past is ebb's own history of each scale-in.
-	Past map[cluster.StoreID]History
+	Past map[cluster.StoreID]movement.History
 
 	// For is the interval between two samples of the Region counts. If it is 0, a second sample is taken
 	// only when there is no other evidence of progress.
@@ -351,7 +352,7 @@ func (c *collector) findFreeMoves(ctx context.Context) {
 		return
 	}
 
-	leaving := lists.Where(LeavingStores(c.Snapshot), func(id cluster.StoreID) bool { return slices.Contains(c.Asked, id) })
+	leaving := lists.Where(cluster.LeavingStores(c.Snapshot), func(id cluster.StoreID) bool { return slices.Contains(c.Asked, id) })
 	taken := map[cluster.StoreID]bool{}
 
 	for _, h := range blockedList(c.Forecast.Blocked).withReason(placement.Waiting).onStores(leaving...) {
@@ -369,7 +370,7 @@ func (c *collector) findFreeMoves(ctx context.Context) {
 			if to := lists.Where(decision.Place.Stores(), func(id cluster.StoreID) bool {
 				return !taken[id]
 			}); to != nil {
-				c.Free = append(c.Free, Transfer{id, h.Store, to[0]})
+				c.Free = append(c.Free, movement.Transfer{id, h.Store, to[0]})
 				taken[to[0]] = true
 			}
 		}
@@ -382,7 +383,7 @@ func (c *collector) readWaits(ctx context.Context) {
 	const most = 200 // more than PD normally runs concurrently
 
 	old := lists.Where(c.Running, func(op cluster.Operator) bool {
-		return len(op.Steps) > 0 && c.operatorAge(op) >= longStep
+		return len(op.Steps) > 0 && c.operatorAge(op) >= movement.LongStep
 	})
 
 	slices.SortFunc(old, func(a, b cluster.Operator) int {
@@ -408,8 +409,8 @@ func (c *collector) readSecondSample(ctx context.Context) {
 		tracks, _ := c.buildTracks()
 
 		for id, t := range tracks {
-			if !t.isConclusive() && c.byID[id].RegionCount > 0 {
-				after = sampleInterval
+			if !t.IsConclusive() && c.byID[id].RegionCount > 0 {
+				after = movement.SampleInterval
 			}
 		}
 	}
@@ -420,8 +421,8 @@ func (c *collector) readSecondSample(ctx context.Context) {
 
 	stores, _, _ := c.pd.Stores(ctx)
 
-	c.Later = map[cluster.StoreID]Sample{}
+	c.Later = map[cluster.StoreID]movement.Sample{}
 	for _, s := range stores {
-		c.Later[s.ID] = Sample{c.ReadAt.Add(after), s.RegionCount}
+		c.Later[s.ID] = movement.Sample{c.ReadAt.Add(after), s.RegionCount}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
@@ -166,34 +167,12 @@ func checkInvalidAddresses(a *analyzer) {
 func checkReturnedStores(a *analyzer) {
 	for _, s := range a.all {
 		if leaders, back := a.Returned[s.ID]; back {
-			a.report(problem, "%s", DescribeReturnedStore(s, leaders)).
+			a.report(problem, "%s", liveness.DescribeReturnedStore(s, leaders)).
 				withStores(storeList{s}, a.describeHeartbeat).
 				withEvidence("status port: the store leads %s", regions(leaders)).
-				withAdvice(RemovalAdvice(s, leaders, a.flags()))
+				withAdvice(liveness.RemovalAdvice(s, leaders, a.flags()))
 		}
 	}
-}
-
-// DescribeReturnedStore describes a removed store that has rejoined the cluster. leaders is the number of leaders that
-// the store itself reports.
-func DescribeReturnedStore(s *cluster.Store, leaders int) string {
-	text := s.String() + " was removed from the cluster, but has rejoined with its old data"
-	if leaders > s.LeaderCount {
-		text += ": it leads " + regions(leaders) +
-			" in parallel with the real leaders, and writes to it are lost"
-	}
-
-	return text
-}
-
-// RemovalAdvice returns how to remove a rejoined store. The store is fenced if it has leaders unknown
-// to PD or has no Regions. Otherwise it is scaled in, so that PD migrates its Regions.
-func RemovalAdvice(s *cluster.Store, leaders int, flags string) advice.Advice {
-	if leaders <= s.LeaderCount && s.RegionCount > 0 {
-		return advice.CheckScaleIn(flags, s.ID)
-	}
-
-	return advice.CheckFence(flags, s.ID)
 }
 
 // checkEarlyTombstones reports Tombstone stores that still have peers. PD 9.0 and later set Tombstone
@@ -330,7 +309,7 @@ func checkProcesses(a *analyzer) {
 
 	allSurvive := a.canSpareDeadStores()
 
-	for _, explained := range ExplainSilentStores(ProcessesOfDeadStores(a.Snapshot, a.Hosts), a.flags()) {
+	for _, explained := range liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(a.Snapshot, a.Hosts), a.flags()) {
 		stores := a.stores(explained.Stores...)
 		first := explained.Stores[0]
 
@@ -354,18 +333,18 @@ func checkProcesses(a *analyzer) {
 
 		case up == nil:
 			f.Result = note
-			f.Summary += inflect(len(stores), needNotStart)
+			f.Summary += humanize.Inflect(len(stores), needNotStart)
 			f.Remediation = advice.Advice{}
 
-		case allSurvive && classifyStartError(a.Hosts[first].LastError).cause == damaged:
+		case allSurvive && liveness.IsDataDamaged(a.Hosts[first].LastError):
 			f.withEvidence("every Region has a live majority without it, so its data is not needed").
 				withAdvice(a.recommend(advice.ScaleIn, stores, advice.ThenPrune))
 
 		default:
-			f.withEvidence("%s", inflect(len(up), a.describeReplacement(up)))
+			f.withEvidence("%s", humanize.Inflect(len(up), a.describeReplacement(up)))
 
-			if process := a.Hosts[first]; allSurvive && process.removalCondition() != "" {
-				f.Remediation = addAlternative(f.Remediation, advice.New("%s: %v", process.removalCondition(), a.recommendRemoval(up)))
+			if process := a.Hosts[first]; allSurvive && process.RemovalCondition() != "" {
+				f.Remediation = addAlternative(f.Remediation, advice.New("%s: %v", process.RemovalCondition(), a.recommendRemoval(up)))
 			}
 		}
 	}
@@ -374,7 +353,7 @@ func checkProcesses(a *analyzer) {
 // addAlternative adds an alternative after the repairs, and before force-remove, which cannot be cancelled.
 func addAlternative(next, added advice.Advice) advice.Advice {
 	ways := advice.OneOf(next, added).Alternatives()
-	slices.SortStableFunc(ways, compareAdvice)
+	slices.SortStableFunc(ways, liveness.CompareAdvice)
 
 	return advice.OneOf(ways...).Or(added)
 }
@@ -466,7 +445,7 @@ func checkUnwritableMembers(a *analyzer) {
 
 	report := func(names []string, summary, evidence string) {
 		if len(names) > 0 {
-			a.report(warning, inflect(len(names), "PD {member|members} %s "+summary), strings.Join(names, ", ")).
+			a.report(warning, humanize.Inflect(len(names), "PD {member|members} %s "+summary), strings.Join(names, ", ")).
 				withEvidence("etcd: %s", evidence).
 				withAdvice(advice.New("check the disk of each affected member; for details: %v", a.command(advice.PDHealth)))
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -59,19 +60,19 @@ type Report struct {
 	Forecast *placement.Forecast `json:"forecast,omitempty"`
 
 	// Movement is nil when no store is being scaled in.
-	Movement *Movement `json:"movement,omitempty"`
+	Movement *movement.Movement `json:"movement,omitempty"`
 
 	// Futile lists the operators that are waiting for an unresponsive store.
-	Futile []FutileOperators `json:"futile_operators,omitempty"`
+	Futile []movement.FutileOperators `json:"futile_operators,omitempty"`
 
 	// SuggestedMoves lists manual moves that restart PD's scheduling after it has stalled with nothing blocking it.
-	SuggestedMoves []Transfer `json:"suggested_moves,omitempty"`
+	SuggestedMoves []movement.Transfer `json:"suggested_moves,omitempty"`
 
 	// Checks holds the result of every cause, sorted by name.
 	Checks []CauseResult `json:"checks"`
 
 	// Tracks holds the progress history of each store being scaled in.
-	Tracks map[cluster.StoreID]Track `json:"-"`
+	Tracks map[cluster.StoreID]movement.Track `json:"-"`
 
 	// preflightFindings are the findings converted to preflight checks. inconclusive has a finding for
 	// each distinct reason that a stage could not be checked.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/movement"
 	"ebb/pdclient/cluster"
 )
 
@@ -283,27 +285,29 @@ func regionMovedAgo(ago time.Duration) edit { return finishedOperator(ago, toSto
 
 // pastRegionCount adds an earlier sample of the Region count of store 5.
 func pastRegionCount(ago time.Duration, regions int) edit {
-	return func(f *fakePD) { f.past.Counts = append(f.past.Counts, Sample{noon.Add(-ago), regions}) }
+	return func(f *fakePD) { f.past.Counts = append(f.past.Counts, movement.Sample{noon.Add(-ago), regions}) }
 }
 
 // noProgress simulates ten minutes without progress.
 func noProgress(f *fakePD) { pastRegionCount(10*time.Minute, len(f.regions))(f) }
 
-func ownLimit(l OwnLimit) edit { return func(f *fakePD) { f.ownLimits = append(f.ownLimits, l) } }
+func ownLimit(l movement.OwnLimit) edit {
+	return func(f *fakePD) { f.ownLimits = append(f.ownLimits, l) }
+}
 
-var leftoverCordon = OwnLimit{Kind: CordonLimit, Stores: []id{4}, IsLeftOver: true, Reason: "it has ended"}
+var leftoverCordon = movement.OwnLimit{Kind: movement.CordonLimit, Stores: []id{4}, IsLeftOver: true, Reason: "it has ended"}
 
 func editEvidence(add func(*Evidence)) edit {
 	return func(f *fakePD) { f.evidenceEdits = append(f.evidenceEdits, add) }
 }
 
 // hostProcess sets the result of inspecting a store's host.
-func hostProcess(store id, h Process) edit {
+func hostProcess(store id, h liveness.Process) edit {
 	h.Name, h.Unit = cmp.Or(h.Name, "h"+store.String()), cmp.Or(h.Unit, "tikv.service")
 	return editEvidence(func(ev *Evidence) { ev.Hosts[store] = h })
 }
 
-func tableInfo(t TableInfo) edit {
+func tableInfo(t cluster.TableInfo) edit {
 	return editEvidence(func(ev *Evidence) { ev.Tables[cluster.Table{ID: 45}] = t })
 }
 

@@ -4,7 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/machine"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
@@ -39,7 +42,7 @@ type Evidence struct {
 
 	// Free lists moves that PD could start now. It is set only if no operator is moving a peer off the
 	// subject stores.
-	Free []Transfer `json:"free_moves,omitempty"`
+	Free []movement.Transfer `json:"free_moves,omitempty"`
 
 	// DenyRules are the IDs of the Region label rules that set schedule=deny.
 	DenyRules []string            `json:"deny_rules,omitempty"`
@@ -82,16 +85,16 @@ type Evidence struct {
 	Region cluster.RegionID `json:"region,omitempty"`
 
 	// OwnLimits are the store limits that ebb has lowered, and that PD has.
-	OwnLimits []OwnLimit `json:"own_limits,omitempty"`
+	OwnLimits []movement.OwnLimit `json:"own_limits,omitempty"`
 
 	// Past is ebb's own history of each scale-in. Later is an optional second sample of the Region counts.
-	Past  map[cluster.StoreID]History `json:"past,omitempty"`
-	Later map[cluster.StoreID]Sample  `json:"later,omitempty"`
+	Past  map[cluster.StoreID]movement.History `json:"past,omitempty"`
+	Later map[cluster.StoreID]movement.Sample  `json:"later,omitempty"`
 
 	// The remaining fields do not come from PD. The caller of Collect sets them.
 
 	// Schedules has the pauses, windows and rate caps of the stores.
-	Schedules map[cluster.StoreID]Schedule `json:"schedules,omitempty"`
+	Schedules map[cluster.StoreID]movement.Restriction `json:"schedules,omitempty"`
 
 	// Tuned is set while ebb has raised the store limits. Restored is set between ebb pd restore and ebb
 	// pd resume.
@@ -99,7 +102,7 @@ type Evidence struct {
 	Restored bool `json:"restored,omitempty"`
 
 	// Tables maps table IDs to the information that a TiDB server returned.
-	Tables map[cluster.Table]TableInfo `json:"tables"`
+	Tables map[cluster.Table]cluster.TableInfo `json:"tables"`
 
 	// Nodes lists the store instances of the topology. It is nil if no topology was read.
 	Nodes []TopologyNode `json:"nodes"`
@@ -109,10 +112,10 @@ type Evidence struct {
 	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
 
 	// Unjoined lists the nodes of the topology that PD has no record of. It is nil if they were not inspected.
-	Unjoined []UnjoinedNode `json:"unjoined"`
+	Unjoined []liveness.UnjoinedNode `json:"unjoined"`
 
 	// Teardowns has the running job that will prune each store.
-	Teardowns map[cluster.StoreID]RunningJob `json:"teardowns,omitempty"`
+	Teardowns map[cluster.StoreID]advice.RunningJob `json:"teardowns,omitempty"`
 
 	// Unwritable has the names of the PD members that respond, but cannot write, and WriteTimeouts of those that
 	// may only be slow. MembersProbed is set if that was tested.
@@ -126,7 +129,7 @@ type Evidence struct {
 	Components *machine.Cluster `json:"components,omitempty"`
 
 	// Hosts holds the inspected process state of the stores that send no heartbeats.
-	Hosts map[cluster.StoreID]Process `json:"hosts,omitempty"`
+	Hosts map[cluster.StoreID]liveness.Process `json:"hosts,omitempty"`
 }
 
 // Subjects holds the stores under diagnosis and statistics of their Regions. A subject store that is still
@@ -165,14 +168,6 @@ type StoreSummary struct {
 	HeartbeatAge time.Duration `json:"heartbeat_age_ns,omitempty"`
 }
 
-// TableInfo is the result of looking up a table ID in TiDB.
-type TableInfo struct {
-	Name string `json:"name,omitempty"` // database.table
-
-	// Gone is set if the table was dropped. Its placement rule remains until TiDB's GC runs.
-	Gone bool `json:"gone,omitempty"`
-}
-
 // TopologyNode is a TiKV or TiFlash instance in the topology.
 type TopologyNode struct {
 	Address string          `json:"address"`
@@ -180,15 +175,6 @@ type TopologyNode struct {
 	Offline bool            `json:"offline,omitempty"`  // tiup's offline flag
 	Restart string          `json:"-"`                  // instructions for a restart
 }
-
-// RunningJob is a job that a process is running.
-type RunningJob struct {
-	ID    string `json:"job"`
-	Actor string `json:"actor"` // who runs it, as user@host
-}
-
-// String returns "job ID (run by user@host)".
-func (j RunningJob) String() string { return "job " + j.ID + " (run by " + j.Actor + ")" }
 
 // Keys of Evidence.Unread and Evidence.Absent for data that is not part of the snapshot.
 const (
@@ -267,12 +253,4 @@ func (ev *Evidence) isSilent(s *cluster.Store) bool {
 // nonVotingStores returns the stores that are silent, hung or partitioned.
 func (ev *Evidence) nonVotingStores() storeList {
 	return slices.Concat(ev.With(cluster.Silent), ev.With(cluster.Hanging), ev.With(cluster.CutOff))
-}
-
-// LeavingStores returns the sorted IDs of the stores that PD is draining.
-func LeavingStores(snap *cluster.Snapshot) []cluster.StoreID {
-	ids := cluster.StoreIDs(cluster.FilterStores(snap.Stores, (*cluster.Store).Leaving))
-	slices.Sort(ids) // PD lists them in any order
-
-	return ids
 }

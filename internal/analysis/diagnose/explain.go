@@ -134,7 +134,7 @@ func Explain(ev *Evidence, r *cluster.Region) *Explanation {
 // describeDecision returns why the Region is still on a store. The placement model has no limits of ebb.
 func describeDecision(ev *Evidence, s ExplainedStore) string {
 	for _, l := range ev.OwnLimits {
-		if s.Reason == placement.Waiting && l.stops(s.Store) {
+		if s.Reason == placement.Waiting && l.Stops(s.Store) {
 			return l.String() + " blocks the move"
 		}
 	}

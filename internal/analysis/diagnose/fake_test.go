@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -40,8 +42,8 @@ type fakePD struct {
 
 	// subjects are the subject stores. If nil, the leaving stores are used.
 	subjects  []id
-	past      History
-	ownLimits []OwnLimit
+	past      movement.History
+	ownLimits []movement.OwnLimit
 	// evidenceEdits add the evidence that does not come from PD.
 	evidenceEdits []func(*Evidence)
 }
@@ -118,19 +120,19 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 	}
 
 	if f.subjects == nil {
-		f.subjects = LeavingStores(f.snap)
+		f.subjects = cluster.LeavingStores(f.snap)
 	}
 
 	ev, err := Collect(t.Context(), f, f.snap, CollectOptions{
-		Stores: f.subjects, Past: map[id]History{5: f.past},
+		Stores: f.subjects, Past: map[id]movement.History{5: f.past},
 		Sleep:  func(context.Context, time.Duration) error { return nil },
-		Limits: func() (cluster.StoreLimits, []OwnLimit, error) { return f.snap.Limits, f.ownLimits, nil },
+		Limits: func() (cluster.StoreLimits, []movement.OwnLimit, error) { return f.snap.Limits, f.ownLimits, nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	ev.Tables, ev.Hosts = make(map[cluster.Table]TableInfo), make(map[id]Process)
+	ev.Tables, ev.Hosts = make(map[cluster.Table]cluster.TableInfo), make(map[id]liveness.Process)
 	for _, s := range f.snap.Stores {
 		ev.Nodes = append(ev.Nodes, TopologyNode{Address: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
 	}

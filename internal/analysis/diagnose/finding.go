@@ -3,7 +3,6 @@ package diagnose
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -49,7 +48,7 @@ func (a *analyzer) reportStores(
 		return new(findingBuilder)
 	}
 
-	f := a.report(result, inflect(len(stores), format), append([]any{stores}, args...)...)
+	f := a.report(result, humanize.Inflect(len(stores), format), append([]any{stores}, args...)...)
 
 	return f.withStores(stores, fact)
 }
@@ -62,7 +61,7 @@ func (a *analyzer) reportRegions(
 		return new(findingBuilder)
 	}
 
-	f := a.report(result, inflect(some.Count, format), append([]any{regions(some.Count)}, args...)...)
+	f := a.report(result, humanize.Inflect(some.Count, format), append([]any{regions(some.Count)}, args...)...)
 	f.Blocked, f.Regions = some.Count, some.Examples
 
 	return f.withEvidence("Region %s", some)
@@ -136,13 +135,6 @@ func (f *findingBuilder) speedOnly() *findingBuilder {
 func (f *findingBuilder) withDanger(danger string) *findingBuilder {
 	f.Danger = danger
 	return f
-}
-
-var inflectionPattern = regexp.MustCompile(`\{([^{|]*)\|([^}]*)\}`)
-
-// inflect replaces each "{singular|plural}" in text with the form for n.
-func inflect(n int, text string) string {
-	return inflectionPattern.ReplaceAllString(text, humanize.PluralWord(n, "$1", "$2"))
 }
 
 // regions returns "1 Region" or "2 Regions".

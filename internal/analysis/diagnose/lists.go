@@ -67,7 +67,7 @@ func (l storeList) format(format string) string {
 		return ""
 	}
 
-	return fmt.Sprintf(inflect(len(l), format), l)
+	return fmt.Sprintf(humanize.Inflect(len(l), format), l)
 }
 
 // String formats a single store with its address, and several stores by ID.

@@ -4,42 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/pdclient/cluster"
 )
-
-// A rate describes the recent past. A pause that is long for the previous pace is reported as a standstill.
-func TestRateEndsWithTheMigration(t *testing.T) {
-	for _, test := range []struct {
-		name        string
-		pace, pause time.Duration // between two Regions, and since the last one
-		want        string        // empty if Regions are moving
-	}{
-		{"moving", time.Second, 0, ""},
-		{"PD's counts lag", time.Second, 15 * time.Second, ""},
-		{"stopped", time.Second, 45 * time.Second, "no Region has left store 1 for 45s"},
-		{"slow but steady", 30 * time.Second, 29 * time.Second, ""},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			var track Track
-
-			at := time.Unix(1_700_000_000, 0)
-
-			for regions := 200; regions >= 100; regions-- {
-				at = at.Add(test.pace)
-				track = track.With(at, regions)
-			}
-
-			track = track.With(at.Add(test.pause), 100)
-
-			m := track.Movement(1, 0)
-			if moves := test.want == ""; (m.State == Moving) != moves || (m.PerSecond > 0) != moves ||
-				!moves && m.String() != test.want {
-				t.Errorf("got %+v (%s), want standstill %q", m, m, test.want)
-			}
-		})
-	}
-}
 
 // PD's record of a move is replaced when the leader of that Region follows to the new store.
 func TestReplacedRecordsAreNoStall(t *testing.T) {
@@ -55,18 +23,18 @@ func TestReplacedRecordsAreNoStall(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		records []cluster.Operator
-		samples []Sample
-		want    MovementState
+		samples []movement.Sample
+		want    movement.State
 	}{
-		{"complete records", []cluster.Operator{move}, nil, Stalled},
-		{"replaced records", []cluster.Operator{move, transfer}, nil, NoProgress},
-		{"samples show progress", []cluster.Operator{move, transfer}, []Sample{{now.Add(-30 * time.Second), 108}}, Moving},
-		{"samples show a stall", []cluster.Operator{move, transfer}, []Sample{{now.Add(-2 * time.Minute), 100}}, Stalled},
+		{"complete records", []cluster.Operator{move}, nil, movement.Stalled},
+		{"replaced records", []cluster.Operator{move, transfer}, nil, movement.NoProgress},
+		{"samples show progress", []cluster.Operator{move, transfer}, []movement.Sample{{At: now.Add(-30 * time.Second), Regions: 108}}, movement.Moving},
+		{"samples show a stall", []cluster.Operator{move, transfer}, []movement.Sample{{At: now.Add(-2 * time.Minute), Regions: 100}}, movement.Stalled},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}, Records: test.records}
 			ev.Forecast = &placement.Forecast{TargetStores: []cluster.StoreID{7}}
-			ev.Past = map[cluster.StoreID]History{4: {StartedAt: began, Counts: append([]Sample{{began, 200}}, test.samples...)}}
+			ev.Past = map[cluster.StoreID]movement.History{4: {StartedAt: began, Counts: append([]movement.Sample{{At: began, Regions: 200}}, test.samples...)}}
 
 			track := ev.buildTrack(4, 100)
 			if got := track.Movement(4, 0).State; got != test.want {
@@ -79,9 +47,9 @@ func TestReplacedRecordsAreNoStall(t *testing.T) {
 func TestCancelledScaleInIsNoStall(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 
-	for regions, want := range map[int]MovementState{20: Stalled, 22: Stalled, 31: NoProgress} {
+	for regions, want := range map[int]movement.State{20: movement.Stalled, 22: movement.Stalled, 31: movement.NoProgress} {
 		ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}}
-		ev.Past = map[cluster.StoreID]History{4: {Counts: []Sample{{now.Add(-4 * time.Minute), 20}}}}
+		ev.Past = map[cluster.StoreID]movement.History{4: {Counts: []movement.Sample{{At: now.Add(-4 * time.Minute), Regions: 20}}}}
 
 		track := ev.buildTrack(4, regions)
 		if got := track.Movement(4, 0).State; got != want {
@@ -96,11 +64,11 @@ func TestSamplesProveProgressWhileOperatorsRun(t *testing.T) {
 	ev := &Evidence{Snapshot: &cluster.Snapshot{ReadAt: now}}
 	ev.Forecast = new(placement.Forecast)
 	ev.Running = []cluster.Operator{{Desc: "replace-rule-offline-peer", Brief: "mv peer: store [4] to [7]", CreatedAt: now.Add(-2 * time.Minute)}}
-	ev.Past = map[cluster.StoreID]History{4: {Counts: []Sample{{now.Add(-10 * time.Second), 29}}}}
+	ev.Past = map[cluster.StoreID]movement.History{4: {Counts: []movement.Sample{{At: now.Add(-10 * time.Second), Regions: 29}}}}
 
 	track := ev.buildTrack(4, 27)
-	if got := track.Movement(4, 0).State; got != Moving {
-		t.Errorf("state = %s, want %s", got, Moving)
+	if got := track.Movement(4, 0).State; got != movement.Moving {
+		t.Errorf("state = %s, want %s", got, movement.Moving)
 	}
 }
 
@@ -121,7 +89,7 @@ func TestRateExcludesIdleTime(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			ev := &Evidence{Snapshot: new(cluster.Snapshot)}
 
-			var polled Track
+			var polled movement.Track
 
 			at := noon
 
@@ -138,13 +106,13 @@ func TestRateExcludesIdleTime(t *testing.T) {
 			}
 
 			recorded := ev.buildTrack(4, 25)
-			if m := recorded.Movement(4, 0); m.State != Moving || PerMinute(m.PerSecond) != test.want {
+			if m := recorded.Movement(4, 0); m.State != movement.Moving || movement.PerMinute(m.PerSecond) != test.want {
 				t.Errorf("from records: got %q, want %s per minute", m, test.want)
 			}
 
 			// Polls cover only the last minute, so they cannot measure less than one Region per minute.
 			polled = polled.With(at, 25)
-			if m := polled.Movement(4, 0); test.want != "0.5" && PerMinute(m.PerSecond) != test.want {
+			if m := polled.Movement(4, 0); test.want != "0.5" && movement.PerMinute(m.PerSecond) != test.want {
 				t.Errorf("from polls: got %q, want %s per minute", m, test.want)
 			}
 		})

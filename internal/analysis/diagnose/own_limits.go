@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -16,41 +17,6 @@ const (
 	UnwantedLimit = "unwanted"
 )
 
-// LimitKind is why ebb has lowered a store limit.
-type LimitKind string
-
-// The kinds of limits. Each is a noun for a sentence.
-const (
-	PauseLimit  LimitKind = "pause"
-	WindowLimit LimitKind = "closed window"
-	RateLimit   LimitKind = "rate cap"
-	CordonLimit LimitKind = "cordon"
-)
-
-// OwnLimit is a store limit that ebb has lowered, and that PD has.
-type OwnLimit struct {
-	Kind   LimitKind         `json:"limit_kind"`
-	Stores []cluster.StoreID `json:"stores"`
-	// Actor is who has set the limit, as user@host, or "" if that is unknown.
-	Actor string `json:"actor,omitempty"`
-	// IsBlocking is set if the limit should yield, for example to a repair. IsLeftOver is set if it has ended. In both
-	// cases, Reason is a clause that says why.
-	IsBlocking bool   `json:"blocking,omitempty"`
-	IsLeftOver bool   `json:"left_over,omitempty"`
-	Reason     string `json:"reason,omitempty"`
-	// IsPermanent is set if the limit has no TTL.
-	IsPermanent bool `json:"permanent,omitempty"`
-}
-
-// stops reports whether the limit lets no Region leave a store.
-func (l *OwnLimit) stops(id cluster.StoreID) bool {
-	return (l.Kind == PauseLimit || l.Kind == WindowLimit) && slices.Contains(l.Stores, id)
-}
-
-func (l *OwnLimit) String() string {
-	return "ebb's " + string(l.Kind) + " of " + cluster.StoresText(l.Stores)
-}
-
 // SharedRegions counts the Regions of a subject store that also have a peer on a store that ebb has stopped. PD
 // replaces only the first down or offline peer of a Region (fixRulePeer in rule_checker.go, 8.5.7), so they can wait.
 type SharedRegions struct {
@@ -61,7 +27,7 @@ type SharedRegions struct {
 
 // isStopped reports whether a limit of ebb lets no Region leave a store.
 func (ev *Evidence) isStopped(id cluster.StoreID) bool {
-	return slices.ContainsFunc(ev.OwnLimits, func(l OwnLimit) bool { return l.stops(id) })
+	return slices.ContainsFunc(ev.OwnLimits, func(l movement.OwnLimit) bool { return l.Stops(id) })
 }
 
 // countShared adds a Region of a subject store to q.Shared, if it has a peer on another store that is stopped.
@@ -91,7 +57,7 @@ func checkOwnLimits(a *analyzer) {
 
 	for i := range a.OwnLimits {
 		l := &a.OwnLimits[i]
-		shared := lists.Where(a.Shared, func(s SharedRegions) bool { return l.stops(s.Stopped) })
+		shared := lists.Where(a.Shared, func(s SharedRegions) bool { return l.Stops(s.Stopped) })
 
 		var f *findingBuilder
 
@@ -100,7 +66,7 @@ func checkOwnLimits(a *analyzer) {
 			f = a.reportUnwantedLimit(l)
 		case len(shared) > 0:
 			f = a.reportSharedRegions(l, shared)
-		case l.Kind == CordonLimit && a.countStalled() > 0 && slices.ContainsFunc(l.Stores, isTarget):
+		case l.Kind == movement.CordonLimit && a.countStalled() > 0 && slices.ContainsFunc(l.Stores, isTarget):
 			f = a.report(problem, "%s can block %s", l, regions(a.countStalled())).
 				withVariant("cordon").
 				withBlocked(a.countStalled()).
@@ -149,7 +115,7 @@ func (a *analyzer) countStalled() int {
 	return a.blocked.onStores(a.movement.Stores...).countRegions(placement.Waiting, placement.Unknown).Count
 }
 
-func (a *analyzer) reportUnwantedLimit(l *OwnLimit) *findingBuilder {
+func (a *analyzer) reportUnwantedLimit(l *movement.OwnLimit) *findingBuilder {
 	summary := "%s is still in force: %s"
 	if l.IsBlocking {
 		summary = "%s is still in force, although %s"
@@ -170,18 +136,18 @@ func (a *analyzer) reportUnwantedLimit(l *OwnLimit) *findingBuilder {
 	}
 
 	switch {
-	case l.Kind == CordonLimit && a.countStalled() > 0:
+	case l.Kind == movement.CordonLimit && a.countStalled() > 0:
 		f.Result, f.Blocked = problem, a.countStalled()
-	case l.Kind != CordonLimit && l.Kind != RateLimit && l.IsLeftOver:
+	case l.Kind != movement.CordonLimit && l.Kind != movement.RateLimit && l.IsLeftOver:
 		f.Blocked = a.blocked.onStores(l.Stores...).countRegions().Count
-	case l.Kind == PauseLimit:
+	case l.Kind == movement.PauseLimit:
 		f.withDanger("only a running job applies the pause again after the repair")
 	}
 
 	return f
 }
 
-func (a *analyzer) reportSharedRegions(l *OwnLimit, shared []SharedRegions) *findingBuilder {
+func (a *analyzer) reportSharedRegions(l *movement.OwnLimit, shared []SharedRegions) *findingBuilder {
 	var (
 		waiting, stopped []cluster.StoreID
 		count            int
@@ -195,7 +161,7 @@ func (a *analyzer) reportSharedRegions(l *OwnLimit, shared []SharedRegions) *fin
 	slices.Sort(stopped)
 
 	next := advice.New("wait, or end the pause: %v", advice.Resume.On(a.flags(), stopped...))
-	if l.Kind == WindowLimit {
+	if l.Kind == movement.WindowLimit {
 		next = advice.New("wait, or remove the window: %v", advice.Tune.On(a.flags(), stopped...).With(advice.AnyTime))
 	}
 

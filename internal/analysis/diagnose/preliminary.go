@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"ebb/internal/analysis/liveness"
 	"ebb/pdclient/cluster"
 )
 
@@ -48,11 +49,11 @@ func Preliminary(ev *Evidence) (lines []string) {
 
 // DescribeProcess returns the result of inspecting the host of one silent store, without advice. It
 // returns "" if no inspection was attempted.
-func DescribeProcess(id cluster.StoreID, p Process) string {
-	hosts := map[cluster.StoreID]Process{id: p}
-	if explained := ExplainSilentStores(hosts, ""); len(explained) > 0 {
+func DescribeProcess(id cluster.StoreID, p liveness.Process) string {
+	hosts := map[cluster.StoreID]liveness.Process{id: p}
+	if explained := liveness.ExplainSilentStores(hosts, ""); len(explained) > 0 {
 		return explained[0].Summary
 	}
 
-	return DescribeInspectionErrors(hosts)
+	return liveness.DescribeInspectionErrors(hosts)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/movement"
 	"ebb/pdclient/cluster"
 )
 
@@ -125,13 +126,13 @@ func TestStallThresholdFollowsStoreLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		regions int
 		limits  time.Duration
-		want    MovementState
+		want    movement.State
 	}{
-		"15 a minute":                  {30, 2 * time.Minute, Stalled},
-		"one in two minutes":           {30, time.Hour, NoProgress},
-		"empty, and not yet Tombstone": {0, 0, Stalled},
+		"15 a minute":                  {30, 2 * time.Minute, movement.Stalled},
+		"one in two minutes":           {30, time.Hour, movement.NoProgress},
+		"empty, and not yet Tombstone": {0, 0, movement.Stalled},
 	} {
-		track := Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute),
+		track := movement.Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute),
 			c.regions)
 
 		if m := track.Movement(5, c.limits); m.State != c.want {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -37,7 +38,7 @@ const standstillName = "slow-operators"
 // checkFutileOperators reports operators waiting for an unresponsive store. They block their Regions until
 // they time out after 10 to 30 minutes (pd#11143).
 func checkFutileOperators(a *analyzer) {
-	alike := func(f FutileOperators) string {
+	alike := func(f movement.FutileOperators) string {
 		return fmt.Sprint(f.Dead)
 	}
 
@@ -47,7 +48,7 @@ func checkFutileOperators(a *analyzer) {
 }
 
 // reportFutile adds one finding for a group of operators whose stores are either all dead or all live.
-func (a *analyzer) reportFutile(group []FutileOperators) {
+func (a *analyzer) reportFutile(group []movement.FutileOperators) {
 	var (
 		awaited storeList
 		all     cluster.RegionCount
@@ -185,7 +186,7 @@ func (a *analyzer) reportSlowOperators(all []Wait) {
 
 	switch {
 	case first.Data &&
-		strings.HasPrefix(first.Step, transferLeader): // PD keeps selecting the same store (pd#1649)
+		strings.HasPrefix(first.Step, movement.TransferLeader): // PD keeps selecting the same store (pd#1649)
 		report("{is|are} waiting for a new leader: PD has chosen %[2]s, which has no data yet").
 			withAdvice(advice.New("let PD choose other stores: %v",
 				a.recommend(advice.ScaleIn, a.subjects.without(a.planned), advice.EvictLeader)))
@@ -221,7 +222,7 @@ func (a *analyzer) reportNoOperator() {
 	}
 
 	justMoved := slices.ContainsFunc(slices.Concat(a.Running, a.Records), func(op cluster.Operator) bool {
-		return a.isManualMove(op) && a.ReadAt.Sub(op.CreatedAt) < StallThreshold
+		return a.isManualMove(op) && a.ReadAt.Sub(op.CreatedAt) < movement.StallThreshold
 	})
 
 	switch {
@@ -230,7 +231,7 @@ func (a *analyzer) reportNoOperator() {
 	case len(a.unblockingMoves()) > 0:
 		free := a.blocked.withReason(placement.Waiting)
 		f.Blocked = free.countRegions().Count
-		f.Summary = "PD is running no operator for " + a.describeShare(free) + inflect(f.Blocked,
+		f.Summary = "PD is running no operator for " + a.describeShare(free) + humanize.Inflect(f.Blocked,
 			", although other stores can accept {it|them}")
 
 		f.withEvidence("before 8.5.6, this happens after a store limit near 0 is raised (pd#10108)").
@@ -271,7 +272,7 @@ func (a *analyzer) isManualMove(op cluster.Operator) bool {
 // unblockingMoves returns manual moves that make PD resume scheduling. Before 8.5.6, PD keeps applying an
 // old store limit until an operator for that store finishes (pd#10108). It returns nil for 6.4 to 7.0,
 // where this does not help, if a manual move has already been tried, and while a limit of ebb may be the cause.
-func (a *analyzer) unblockingMoves() []Transfer {
+func (a *analyzer) unblockingMoves() []movement.Transfer {
 	tried := slices.ContainsFunc(a.Records, func(op cluster.Operator) bool {
 		return a.isManualMove(op) && op.Status == "SUCCESS"
 	})
@@ -281,5 +282,5 @@ func (a *analyzer) unblockingMoves() []Transfer {
 	}
 
 	// PD exempts such a move from the store limits, which are all that holds a paused store.
-	return slices.DeleteFunc(slices.Clone(a.Free), func(t Transfer) bool { return a.Schedules[t.From].PauseReason != "" })
+	return slices.DeleteFunc(slices.Clone(a.Free), func(t movement.Transfer) bool { return a.Schedules[t.From].PauseReason != "" })
 }

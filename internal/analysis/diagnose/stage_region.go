@@ -159,7 +159,7 @@ func checkUnavailableRegions(a *analyzer) {
 
 // searchLogsAdvice refers the user to the TiKV logs, for faults that PD cannot see.
 func searchLogsAdvice(some cluster.RegionCount) string {
-	return "search for Region " + some.String() + inflect(some.Count, " in the logs of {its|their} stores")
+	return "search for Region " + some.String() + humanize.Inflect(some.Count, " in the logs of {its|their} stores")
 }
 
 // checkOrphanPeers reports peers on stores unknown to PD. With placement rules, PD repairs such Regions.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -75,9 +76,9 @@ func checkAddPeerLimit(a *analyzer) {
 	slowest := a.Forecast.LimitBottleneck
 	stores := a.stores(slowest.Stores...)
 
-	crawls := least >= StallThreshold*time.Duration(a.remaining) // less than a Region a minute
+	crawls := least >= movement.StallThreshold*time.Duration(a.remaining) // less than a Region a minute
 	if !a.hasStoreLimits() || least < time.Second || slowest.Leaving || slowest.Surplus || stores == nil ||
-		(a.stalled || a.movement.State == Paused) && !crawls {
+		(a.stalled || a.movement.State == movement.Paused) && !crawls {
 		return
 	}
 
@@ -85,7 +86,7 @@ func checkAddPeerLimit(a *analyzer) {
 	limit := a.LimitOf(first).AddPeer
 	usual := cluster.DefaultStoreLimit(first.Engine()).AddPeer
 
-	f := a.report(warning, inflect(len(stores),
+	f := a.report(warning, humanize.Inflect(len(stores),
 		"store limit: %s {accepts|together accept} %s per minute"), stores, slowest.Rate()).
 		withEvidence("stores/limit: add-peer of store %d is %g", first.ID, limit)
 
@@ -105,7 +106,7 @@ func checkAddPeerLimit(a *analyzer) {
 	switch {
 	case crawls && limit < usual:
 		f.withAdviceText(raise(a.staying.withEngine(first.Engine()), usual))
-	case a.movement.State == Moving && a.movement.TimeLeft > 2*least && len(a.Schedules) == 0: // a cap slows the last minute too
+	case a.movement.State == movement.Moving && a.movement.TimeLeft > 2*least && len(a.Schedules) == 0: // a cap slows the last minute too
 		f.Summary += " at most; the actual rate is lower, so the target stores are the bottleneck"
 		f.withAdviceText("check the disk, CPU and network of " + stores.String())
 	case a.Tuned:
@@ -244,7 +245,7 @@ func checkDownPeers(a *analyzer) {
 // move since its start proves otherwise.
 func (a *analyzer) isPDStarting() bool {
 	for _, t := range a.tracks {
-		if t.moved && !t.since.Before(a.PDStarted) {
+		if t.HasMovedSince(a.PDStarted) {
 			return false
 		}
 	}

@@ -32,7 +32,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	rule := a.ruleFor(h)
 
 	explainUnhealthy := func(state string, fact func(*cluster.Store) string, remedies ...advice.Advice) {
-		f.Summary += " can go only to " + stores.String() + ", which " + inflect(len(stores), state)
+		f.Summary += " can go only to " + stores.String() + ", which " + humanize.Inflect(len(stores), state)
 
 		f.withStores(stores, fact).
 			withAdvice(remedies...).
@@ -117,7 +117,7 @@ func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string
 		leaving := len(a.all.withEngine(engine).without(a.staying).without(a.all.filter((*cluster.Store).Gone)))
 
 		return fmt.Sprint(leaving, " ", engine.Name(),
-			inflect(leaving,
+			humanize.Inflect(leaving,
 				" {store is|stores are} leaving, and too few stores remain"))
 	}
 
@@ -157,7 +157,7 @@ func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
 		f.withAdviceText(add, a.pdctl("store label %d specialUse none", stores[0].ID)).
 			withDanger("the label reserves the store for another purpose")
 
-		return stores.String() + inflect(len(stores),
+		return stores.String() + humanize.Inflect(len(stores),
 			" {is|are} reserved by the label specialUse")
 
 	case h.Filter != placement.Isolation.String():
@@ -365,7 +365,7 @@ func (a *analyzer) engineFor(h placement.BlockedRegions) cluster.Engine {
 }
 
 func addStoresAdvice(n int, engine cluster.Engine) string {
-	return inflect(n, fmt.Sprintf("add {a|%d} %s {store|stores}", n, engine.Name()))
+	return humanize.Inflect(n, fmt.Sprintf("add {a|%d} %s {store|stores}", n, engine.Name()))
 }
 
 // addTargetAdvice recommends adding n stores with those labels of the source store that matter to the

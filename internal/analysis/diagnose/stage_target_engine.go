@@ -98,7 +98,7 @@ func checkWrongEngineReplicas(a *analyzer) {
 		return
 	}
 
-	f.withAdviceText(inflect(len(stores), "wait until PD has moved the replicas to TiKV: "+
+	f.withAdviceText(humanize.Inflect(len(stores), "wait until PD has moved the replicas to TiKV: "+
 		"no placement rule accepts the {store|stores} now. Do not stop a TiKV store until then"))
 }
 
@@ -201,7 +201,7 @@ func (a *analyzer) adviseExclusion(f *findingBuilder) {
 				strings.Join(lists.Map(stores.ids(), cluster.StoreID.String), " "), a.pdctl("store label $id exclusive no-data"))
 		}
 
-		f.withAdviceText(inflect(len(stores), "exclude the {store|stores} from all rules: ") + command)
+		f.withAdviceText(humanize.Inflect(len(stores), "exclude the {store|stores} from all rules: ") + command)
 	}
 
 	var engines []string

@@ -126,7 +126,7 @@ func checkUnusedStores(a *analyzer) {
 			return "has no label " + findMissingLabel(s, targets, keys)
 		}, "%s will receive no Regions: {it lacks|they lack} a location label, so PD prefers %s", targets).
 			speedOnly().
-			withAdviceText(inflect(len(unlabeled), "set the label{| of each store}: ") +
+			withAdviceText(humanize.Inflect(len(unlabeled), "set the label{| of each store}: ") +
 				a.pdctl("store label %d %s VALUE", unlabeled[0].ID, shellword.Quote(key))).
 			withDanger("the value must be the real location, or PD can put two replicas of a Region in one " + key)
 	}

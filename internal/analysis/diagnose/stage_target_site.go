@@ -43,7 +43,7 @@ func (a *analyzer) adviseLeavingSite(f *findingBuilder, groups blockedList) {
 	})
 
 	f.withSufficientAdvice(advice.Text(fmt.Sprintf(
-		inflect(len(names), "to leave the site, delete {rule|rules} %s (the other rules keep %s): %s"),
+		humanize.Inflect(len(names), "to leave the site, delete {rule|rules} %s (the other rules keep %s): %s"),
 		strings.Join(names, ", "), humanize.Plural(voters, "voter"), strings.Join(commands, "; "))))
 
 	const danger = "without the rule, PD removes its replicas, so the data no longer has a copy on that site"

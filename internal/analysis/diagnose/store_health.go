@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
@@ -112,7 +114,7 @@ func (a *analyzer) describeReplacement(dead storeList) string {
 	case stuck != nil:
 		return fmt.Sprintf("PD cannot replace %d of {its|their} %s: %s",
 			stuck.countRegions().Count, replicas, a.describeMissing(stuck))
-	case wait <= 0 && slices.ContainsFunc(a.OwnLimits, func(l OwnLimit) bool { return l.IsBlocking || l.IsLeftOver }):
+	case wait <= 0 && slices.ContainsFunc(a.OwnLimits, func(l movement.OwnLimit) bool { return l.IsBlocking || l.IsLeftOver }):
 		return "a store limit of ebb can keep PD from replacing {its|their} " + replicas
 	case wait <= 0 && isReplacing:
 		return "PD is replacing {its|their} " + replicas
@@ -148,7 +150,7 @@ func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
 			format("wait for the first heartbeat of %s")),
 		advice.Text(a.filterByAbility(cluster.Vote, stores).format("check the network between %s and the other TiKV stores")))
 
-	slices.SortStableFunc(ways, compareAdvice)
+	slices.SortStableFunc(ways, liveness.CompareAdvice)
 
 	return ways
 }

@@ -3,60 +3,8 @@ package diagnose
 import (
 	"slices"
 
-	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/finding"
 	"ebb/pdclient/cluster"
 )
-
-// UnjoinedNode is a TiKV or TiFlash instance of the topology that PD has no record of, and that was not scaled in.
-type UnjoinedNode struct {
-	// Address is the tiup ID.
-	Address string  `json:"address"`
-	Process Process `json:"process"`
-}
-
-// Explain returns a problem if the node fails to start, and otherwise a warning. flags selects the cluster in advice.
-func (n *UnjoinedNode) Explain(flags string) finding.Finding {
-	h := &n.Process
-	filled := placeholderReplacer([]cluster.StoreID{0}, map[cluster.StoreID]Process{0: *h})
-	f := finding.Finding{Result: warning, Summary: "node " + n.Address + " of the topology is not in PD"}
-
-	if h.State == "" {
-		f.Evidence = []string{"ssh: " + h.Err}
-	} else {
-		f.Summary += ": it " + filled.Replace(inflect(1, h.fault().summary))
-	}
-
-	if line := h.FatalLine(); line != "" {
-		f.Evidence = append(f.Evidence, "log: "+line)
-	}
-
-	// A node that is merely stopped gets no advice to start it: if its Tombstone record was removed, it would
-	// register again with its old data.
-	var ways []advice.Advice
-
-	if h.LastError != "" {
-		f.Result = problem
-
-		for _, r := range h.fault().next {
-			if !r.command.IsDisruptive() { // such a command needs a store
-				ways = append(ways, r.expand(filled, flags, nil))
-			}
-		}
-	}
-
-	if ways == nil {
-		ways = append(ways, advice.Text(filled.Replace("check the log in its deploy directory on HOST")))
-	}
-
-	if !h.IsServing() { // otherwise it can be a store that PD knows under another address
-		ways = append(ways, advice.New("to remove the node: %v", advice.CheckFirst(advice.Prune.On(flags).WithNodes(n.Address))))
-	}
-
-	f.Remediation = advice.OneOf(ways...)
-
-	return f
-}
 
 // checkUnjoinedNodes reports the nodes that PD has refused, or that have never started.
 func checkUnjoinedNodes(a *analyzer) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
 	"ebb/internal/testing/clustertest"
@@ -89,7 +89,7 @@ func (h Local) Inspect(d *host.Deployment, mode string, more ...string) *host.Fa
 }
 
 // Process inspects the host and returns the state of the store's process.
-func (h Local) Process(d *host.Deployment) diagnose.Process {
+func (h Local) Process(d *host.Deployment) liveness.Process {
 	return d.Process(h.Inspect(d, host.InspectFailure), clustertest.Now)
 }
 

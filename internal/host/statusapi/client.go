@@ -17,7 +17,6 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/host"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
@@ -167,11 +166,11 @@ func (c Client) Counters(
 func (c Client) TableNames(
 	ctx context.Context, servers []string, tables []cluster.Table,
 	findKeyspace func(ctx context.Context, name string) (cluster.Keyspace, error),
-) map[cluster.Table]diagnose.TableInfo {
+) map[cluster.Table]cluster.TableInfo {
 	ctx, cancel := context.WithTimeout(ctx, tableNamesTimeout)
 	defer cancel()
 
-	names := map[cluster.Table]diagnose.TableInfo{}
+	names := map[cluster.Table]cluster.TableInfo{}
 	pending := tables[:min(len(tables), MaxTableNames)]
 
 	for _, server := range servers {
@@ -198,7 +197,7 @@ func (c Client) TableNames(
 			names[table] = info
 		}
 
-		pending = lists.Where(pending, func(t cluster.Table) bool { return names[t] == diagnose.TableInfo{} })
+		pending = lists.Where(pending, func(t cluster.Table) bool { return names[t] == cluster.TableInfo{} })
 	}
 
 	return names
@@ -217,7 +216,7 @@ func (c Client) keyspaceName(ctx context.Context, server string) (name string, o
 }
 
 // tableInfo looks up one table. ok is false if the server does not respond as a TiDB does.
-func (c Client) tableInfo(ctx context.Context, server string, id int64) (info diagnose.TableInfo, ok bool) {
+func (c Client) tableInfo(ctx context.Context, server string, id int64) (info cluster.TableInfo, ok bool) {
 	var wire struct { // O is the name as the user wrote it
 		DB struct {
 			Name struct{ O string } `json:"db_name"`
@@ -240,10 +239,10 @@ func (c Client) tableInfo(ctx context.Context, server string, id int64) (info di
 	case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
 		// TiDB also responds with 400 if it cannot load the schema, and any other server with 404.
 		gone := bytes.Contains(body, fmt.Appendf(nil, "Table which ID = %d does not exist", id))
-		return diagnose.TableInfo{Gone: gone}, gone
+		return cluster.TableInfo{Gone: gone}, gone
 	case json.Unmarshal(body, &wire) == nil && wire.Table.Name.O != "":
-		return diagnose.TableInfo{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, true
+		return cluster.TableInfo{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, true
 	}
 
-	return diagnose.TableInfo{}, false
+	return cluster.TableInfo{}, false
 }

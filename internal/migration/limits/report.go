@@ -4,27 +4,27 @@ import (
 	"cmp"
 	"slices"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
 // kinds has the noun for each cause of a lowered limit.
-var kinds = map[Cause]diagnose.LimitKind{
-	Paused:       diagnose.PauseLimit,
-	WindowClosed: diagnose.WindowLimit,
-	RateCapped:   diagnose.RateLimit,
-	Cordoned:     diagnose.CordonLimit,
+var kinds = map[Cause]movement.LimitKind{
+	Paused:       movement.PauseLimit,
+	WindowClosed: movement.WindowLimit,
+	RateCapped:   movement.RateLimit,
+	Cordoned:     movement.CordonLimit,
 }
 
 // OwnLimits returns the lowered limits that PD has, as evidence for a diagnosis.
-func (s *State) OwnLimits() (all []diagnose.OwnLimit) {
+func (s *State) OwnLimits() (all []movement.OwnLimit) {
 	for _, status := range s.Statuses() {
 		if status.Effect != InForce && !status.IsUnwanted() {
 			continue
 		}
 
-		all = append(all, diagnose.OwnLimit{
+		all = append(all, movement.OwnLimit{
 			Kind:       kinds[status.Cause],
 			Stores:     status.Stores,
 			Actor:      status.Actor,

@@ -4,18 +4,18 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
 // Schedules returns how ebb restricts the scale-in of each store. A store counts as held only if PD has the limit.
-func (s *State) Schedules() map[cluster.StoreID]diagnose.Schedule {
-	schedules := make(map[cluster.StoreID]diagnose.Schedule)
+func (s *State) Schedules() map[cluster.StoreID]movement.Restriction {
+	schedules := make(map[cluster.StoreID]movement.Restriction)
 
 	for _, w := range s.inForce {
 		if w.Type == cluster.RemovePeer && w.IsLowered() && w.Cause != Cordoned {
-			schedules[w.Store] = diagnose.Schedule{PauseReason: s.DescribeStop(w.Store), IsCapped: true, Rate: s.Settings[w.Store].Rate}
+			schedules[w.Store] = movement.Restriction{PauseReason: s.DescribeStop(w.Store), IsCapped: true, Rate: s.Settings[w.Store].Rate}
 		}
 	}
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/limits"
 	"ebb/internal/plan/preflight"
 	"ebb/internal/text/humanize"
@@ -63,7 +64,7 @@ const (
 // A Watch tracks the progress of leaving stores. It is not safe for concurrent use.
 type Watch struct {
 	// Schedules has the pauses and windows of the stores.
-	Schedules map[cluster.StoreID]diagnose.Schedule
+	Schedules map[cluster.StoreID]movement.Restriction
 	// Limits reports whether the limits that ebb has lowered in the cluster are in force.
 	Limits []limits.Status
 	Stores []StoreWatch
@@ -90,14 +91,14 @@ type StoreWatch struct {
 	// InitialRegions is the Region count at the start of the scale-in or, if that is unknown, of the
 	// watch.
 	InitialRegions int               `json:"initial_regions"`
-	Movement       diagnose.Movement `json:"movement"`
+	Movement       movement.Movement `json:"movement"`
 	// Blocked is the number of Regions that cannot leave without intervention, or nil if unknown.
 	Blocked *int `json:"blocked_regions,omitempty"`
 
 	// Remaining describes the Regions that are left in PhaseEarlyTombstone.
 	Remaining cluster.EarlyTombstone `json:"-"`
 
-	track diagnose.Track
+	track movement.Track
 	// perRegion is the minimum time per Region that the store limits allow, according to report.
 	perRegion time.Duration
 	report    *diagnose.Report
@@ -111,7 +112,7 @@ type StoreWatch struct {
 }
 
 // IsStalled reports whether Regions have stopped leaving the store.
-func (s *StoreWatch) IsStalled() bool { return s.Movement.State == diagnose.Stalled }
+func (s *StoreWatch) IsStalled() bool { return s.Movement.State == movement.Stalled }
 
 // Has reports whether the watch contains a store, in any phase.
 func (w *Watch) Has(id cluster.StoreID) bool {
@@ -129,7 +130,7 @@ func (w *Watch) Done() bool { return len(w.Leaving()) == 0 }
 // ResetHistory discards the earlier Region counts, so that the time until now does not count as a stall.
 func (w *Watch) ResetHistory() {
 	for i := range w.Stores {
-		w.Stores[i].track = diagnose.Track{}
+		w.Stores[i].track = movement.Track{}
 	}
 }
 
@@ -148,14 +149,14 @@ func (s *StoreWatch) discardEstimates() {
 
 // Headline summarizes the migration in one line, including the cause of a stall.
 func (w *Watch) Headline() string {
-	var moves []diagnose.Movement
+	var moves []movement.Movement
 	for _, s := range w.Leaving() {
 		moves = append(moves, s.Movement)
 	}
 
 	report := cmp.Or(w.Report, new(diagnose.Report))
 
-	return diagnose.Headline(diagnose.CombineMovements(moves), report.Causes)
+	return diagnose.Headline(movement.Combine(moves), report.Causes)
 }
 
 func (w *Watch) readElection(ctx context.Context, snap *cluster.Snapshot) time.Time {
@@ -248,7 +249,7 @@ func (s *StoreWatch) isStale(store *cluster.Store, now time.Time) bool {
 // finish sets the final phase of a store that is Tombstone or unknown to PD, depending on whether Regions
 // still have a peer on it.
 func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cluster.Snapshot) (err error) {
-	s.Movement, s.Blocked = diagnose.Movement{}, nil
+	s.Movement, s.Blocked = movement.Movement{}, nil
 
 	regions := pd.RegionsOfStore(ctx, s.ID)
 
@@ -272,7 +273,7 @@ func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cl
 }
 
 // measure updates the migration rate. The first call seeds the history from the diagnosis.
-func (s *StoreWatch) measure(r *diagnose.Report, schedule diagnose.Schedule, now time.Time, first bool) {
+func (s *StoreWatch) measure(r *diagnose.Report, schedule movement.Restriction, now time.Time, first bool) {
 	if first {
 		s.InitialRegions = max(s.InitialRegions, s.Regions)
 
@@ -289,7 +290,7 @@ func (s *StoreWatch) measure(r *diagnose.Report, schedule diagnose.Schedule, now
 	}
 
 	if schedule.PauseReason != "" { // the time of a pause must not count as a stall afterwards
-		s.track = diagnose.Track{}
+		s.track = movement.Track{}
 	}
 
 	s.unlimited = min(s.unlimited, max(s.Regions-s.limited, 0)) // these Regions leave first

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/plan/preflight"
 	"ebb/pdclient/cluster"
@@ -32,13 +33,13 @@ func TestWatchAwaitsAdvancingOperators(t *testing.T) {
 		name      string
 		unchanged time.Duration
 		running   []cluster.Operator
-		want      diagnose.MovementState
+		want      movement.State
 	}{
-		{"no operator", 70 * time.Second, nil, diagnose.Stalled},
-		{"an operator advances", 70 * time.Second, []cluster.Operator{advancing}, diagnose.NoProgress},
-		{"another operator hangs", 70 * time.Second, []cluster.Operator{advancing, hanging}, diagnose.Stalled},
-		{"the operator is for another store", 70 * time.Second, []cluster.Operator{move("5", 0, 0)}, diagnose.Stalled},
-		{"PD keeps replacing the operator", 5 * time.Minute, []cluster.Operator{move("4", 0, 0)}, diagnose.Stalled},
+		{"no operator", 70 * time.Second, nil, movement.Stalled},
+		{"an operator advances", 70 * time.Second, []cluster.Operator{advancing}, movement.NoProgress},
+		{"another operator hangs", 70 * time.Second, []cluster.Operator{advancing, hanging}, movement.Stalled},
+		{"the operator is for another store", 70 * time.Second, []cluster.Operator{move("5", 0, 0)}, movement.Stalled},
+		{"PD keeps replacing the operator", 5 * time.Minute, []cluster.Operator{move("4", 0, 0)}, movement.Stalled},
 	} {
 		w := Watch{Stores: []StoreWatch{{ID: 4, Phase: PhaseLeaving}}}
 
@@ -60,7 +61,7 @@ func TestWatchAwaitsNewPDLeader(t *testing.T) {
 		PDElectedAt: func(context.Context, uint64) time.Time { return now.Add(time.Minute) },
 	}
 
-	for i, want := range []diagnose.MovementState{diagnose.Started, diagnose.NoProgress, diagnose.Stalled} {
+	for i, want := range []movement.State{movement.Started, movement.NoProgress, movement.Stalled} {
 		at := now.Add(time.Duration(i) * 80 * time.Second)
 		stores := []cluster.Store{{ID: 4, State: cluster.Offline, RegionCount: 2}}
 		w.Update(t.Context(), operatorsPD{}, &cluster.Snapshot{Stores: stores, ReadAt: at}, at)
@@ -79,17 +80,17 @@ func TestWatchEstimatesTimeLeft(t *testing.T) {
 		name           string
 		each, readings int
 		limits, left   time.Duration // 0 if unknown
-		state          diagnose.MovementState
+		state          movement.State
 	}{
-		{"nothing to go by", 0, 1, 0, 0, diagnose.Started},
-		{"the limits", 10, 1, limits, limits, diagnose.Started},
-		{"too early to measure", 10, 3, limits, limits * 280 / 300, diagnose.Moving},
-		{"slower than the limits", 1, 7, limits, 2940 * time.Second, diagnose.Moving},
-		{"the rest waits for one store", 30, 5, limits, limits * 180 / 300, diagnose.Moving},
-		{"no limits", 30, 2, 0, 90 * time.Second, diagnose.Moving},
-		{"it grows", -10, 5, 0, 0, diagnose.Started},
-		{"the last has left", 100, 4, limits, 0, diagnose.Drained},
-		{"standing still", 0, 7, limits, 0, diagnose.Stalled},
+		{"nothing to go by", 0, 1, 0, 0, movement.Started},
+		{"the limits", 10, 1, limits, limits, movement.Started},
+		{"too early to measure", 10, 3, limits, limits * 280 / 300, movement.Moving},
+		{"slower than the limits", 1, 7, limits, 2940 * time.Second, movement.Moving},
+		{"the rest waits for one store", 30, 5, limits, limits * 180 / 300, movement.Moving},
+		{"no limits", 30, 2, 0, 90 * time.Second, movement.Moving},
+		{"it grows", -10, 5, 0, 0, movement.Started},
+		{"the last has left", 100, 4, limits, 0, movement.Drained},
+		{"standing still", 0, 7, limits, 0, movement.Stalled},
 	} {
 		w := Watch{
 			Stores: []StoreWatch{{ID: 4, Phase: PhaseLeaving}},

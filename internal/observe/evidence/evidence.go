@@ -7,7 +7,9 @@ import (
 	"context"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/machine"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/limits"
 	"ebb/internal/observe/pdprobe"
 	"ebb/internal/observe/sampling"
@@ -26,18 +28,18 @@ func Collect(
 	var own *limits.State
 
 	opts.Sleep = sess.Env.Sleep
-	opts.Limits = func() (cluster.StoreLimits, []diagnose.OwnLimit, error) {
+	opts.Limits = func() (cluster.StoreLimits, []movement.OwnLimit, error) {
 		own = sess.Limits(ctx, snap)
 		return own.EffectiveLimits(snap.Limits), own.OwnLimits(), own.Err
 	}
 
-	if begun := diagnose.LeavingStores(snap); len(begun) > 0 {
+	if begun := cluster.LeavingStores(snap); len(begun) > 0 {
 		opts.Past = sampling.History(ctx, sess, snap, begun)
 	}
 
 	// The processes decide which stores count as dead, so the Regions are evaluated afterwards.
 	hosts := storeprobe.InspectSilentStores(ctx, sess, snap)
-	snap = diagnose.WeighProcesses(snap, hosts)
+	snap = liveness.WeighProcesses(snap, hosts)
 
 	var probe pdprobe.MemberProbe
 	if snap.With(cluster.Unconfirmed) != nil {
@@ -112,7 +114,7 @@ func DiagnoseLeaving(
 
 // TableNames resolves table IDs through the TiDB servers of the topology. It returns nil without a
 // topology, and omits tables that no server resolves in time.
-func TableNames(ctx context.Context, sess *session.Session, tables []cluster.Table) map[cluster.Table]diagnose.TableInfo {
+func TableNames(ctx context.Context, sess *session.Session, tables []cluster.Table) map[cluster.Table]cluster.TableInfo {
 	if sess.Topology == nil {
 		return nil
 	}

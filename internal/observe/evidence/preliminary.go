@@ -7,6 +7,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/observe/pdprobe"
 	"ebb/internal/observe/storeprobe"
 	"ebb/internal/session"
@@ -42,7 +43,7 @@ func ReportPreliminary(
 	}
 
 	sess.SSH = ssh
-	reportProcess := func(id cluster.StoreID, p diagnose.Process) {
+	reportProcess := func(id cluster.StoreID, p liveness.Process) {
 		if line := diagnose.DescribeProcess(id, p); line != "" && ctx.Err() == nil {
 			report(line)
 		}
@@ -76,7 +77,7 @@ func ReportPreliminary(
 
 // reportFaultyStores reports the faults of stores that PD shows, and then inspects the hosts.
 func reportFaultyStores(
-	ctx context.Context, sess *session.Session, report func(line string), reportProcess func(cluster.StoreID, diagnose.Process),
+	ctx context.Context, sess *session.Session, report func(line string), reportProcess func(cluster.StoreID, liveness.Process),
 ) error {
 	snap, isComplete, err := sess.PreliminarySnapshot(ctx)
 	if err != nil {
@@ -108,7 +109,7 @@ func diagnosePreliminary(ctx context.Context, sess *session.Session, snap *clust
 	defer cancel()
 
 	// After the timeout, the evidence lists the missing parts as unread.
-	ev, _ := diagnose.Collect(ctx, sess.PD, snap, diagnose.CollectOptions{Stores: diagnose.LeavingStores(snap)})
+	ev, _ := diagnose.Collect(ctx, sess.PD, snap, diagnose.CollectOptions{Stores: cluster.LeavingStores(snap)})
 
 	return diagnose.Preliminary(ev)
 }

@@ -81,7 +81,7 @@ func TestTableNames(t *testing.T) {
 
 	Describe(t.Context(), sessionWithTiDBServers(t, broken, notTiDB, works), ev)
 
-	want := map[cluster.Table]diagnose.TableInfo{
+	want := map[cluster.Table]cluster.TableInfo{
 		{ID: 45}: {Name: "Shop.Orders"}, {ID: 46}: {Gone: true}, {ID: 47}: {Gone: true},
 	}
 	if !maps.Equal(ev.Tables, want) {
@@ -147,7 +147,7 @@ func TestTableNamesInKeyspaces(t *testing.T) {
 	}}
 	Describe(t.Context(), sess, ev)
 
-	want := map[cluster.Table]diagnose.TableInfo{
+	want := map[cluster.Table]cluster.TableInfo{
 		{Keyspace: cluster.Keyspace{ID: 7, Valid: true}, ID: 45}: {Name: "Shop.Orders"},
 		{Keyspace: cluster.Keyspace{ID: 8, Valid: true}, ID: 45}: {Gone: true},
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/host"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
@@ -48,7 +49,7 @@ type Inventory struct {
 	// Jobs are the unfinished jobs. They are nil if they could not be read.
 	Jobs []jobview.JobView
 	// Hosts has the state of the process of each store that sends no heartbeats.
-	Hosts map[cluster.StoreID]diagnose.Process
+	Hosts map[cluster.StoreID]liveness.Process
 }
 
 // Collect queries PD and probes the other components concurrently. If PD cannot be read, it returns

@@ -8,6 +8,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/migration/progress"
 	"ebb/internal/observe/jobview"
 	"ebb/internal/text/humanize"
@@ -18,7 +19,7 @@ import (
 
 // describeConditions returns a note for each problem that affects the stores.
 func (inv *Inventory) describeConditions() (notes []string) {
-	snap := diagnose.WeighProcesses(inv.Snapshot, inv.Hosts)
+	snap := liveness.WeighProcesses(inv.Snapshot, inv.Hosts)
 	if text := diagnose.DescribeUnconfirmed(snap, slices.Concat(inv.Probe.Unwritable, inv.Probe.TimedOut)); text != "" {
 		notes = append(notes, text)
 	}
@@ -39,7 +40,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 
 	findings := diagnose.Check(inv.Snapshot, inv.Flags, "partitioned-store", "low-space", "invalid-address")
 
-	processes := diagnose.ExplainSilentStores(diagnose.ProcessesOfDeadStores(snap, inv.Hosts), "")
+	processes := liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(snap, inv.Hosts), "")
 
 	for _, f := range slices.Concat(findings, processes) {
 		if f.Result == finding.Warning || f.Result == finding.Problem || f.Result == finding.Inconclusive && f.Stores != nil {
@@ -61,7 +62,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 			"Details: "+advice.PDHealth.On(inv.Flags).String())
 	}
 
-	if unasked := diagnose.DescribeInspectionErrors(inv.Hosts); unasked != "" {
+	if unasked := liveness.DescribeInspectionErrors(inv.Hosts); unasked != "" {
 		notes = append(notes, unasked)
 	}
 

@@ -3,7 +3,7 @@ package jobview
 import (
 	"context"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -13,7 +13,7 @@ import (
 // RunningTeardowns returns the running job that will prune each store. It only replaces the advice to run
 // ebb prune, so it returns nil if the jobs cannot be read. It reads nothing unless the snapshot has a store that is
 // Offline or Tombstone.
-func RunningTeardowns(ctx context.Context, sess *session.Session) map[cluster.StoreID]diagnose.RunningJob {
+func RunningTeardowns(ctx context.Context, sess *session.Session) map[cluster.StoreID]advice.RunningJob {
 	removed := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool { return s.Leaving() || s.Gone() })
 	if len(removed) == 0 {
 		return nil
@@ -25,7 +25,7 @@ func RunningTeardowns(ctx context.Context, sess *session.Session) map[cluster.St
 	}
 
 	storage := job.Storage{Keys: sess.State, ClusterID: sess.Snap.ClusterID()}
-	running := make(map[cluster.StoreID]diagnose.RunningJob)
+	running := make(map[cluster.StoreID]advice.RunningJob)
 
 	for _, command := range commands {
 		if command.Job == "" || command.Result != state.Running {
@@ -39,7 +39,7 @@ func RunningTeardowns(ctx context.Context, sess *session.Session) map[cluster.St
 
 		for _, s := range j.Spec.Stores {
 			if s.ID != 0 && s.Target == job.Removed && s.Cancelled == nil && !s.DeletionHeld && !j.Status.Stores[s.Key()].Phase.HasReached(job.Removed) {
-				running[s.ID] = diagnose.RunningJob{ID: j.ID, Actor: command.Actor}
+				running[s.ID] = advice.RunningJob{ID: j.ID, Actor: command.Actor}
 			}
 		}
 	}

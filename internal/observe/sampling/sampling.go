@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/progress"
 	"ebb/internal/migration/tune"
 	"ebb/internal/observe/report"
@@ -99,16 +100,16 @@ func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
 // clock. Read errors are ignored.
 func History(
 	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, ids []cluster.StoreID,
-) map[cluster.StoreID]diagnose.History {
-	past := make(map[cluster.StoreID]diagnose.History)
+) map[cluster.StoreID]movement.History {
+	past := make(map[cluster.StoreID]movement.History)
 	shift := snap.ReadAt.Sub(sess.Env.Now())
 	begun, _ := sess.UndoRecords(ctx)
 
 	for _, id := range ids {
 		if undo, ok := begun[id]; ok {
-			past[id] = diagnose.History{
+			past[id] = movement.History{
 				StartedAt: undo.Since,
-				Counts:    []diagnose.Sample{{At: undo.Since, Regions: undo.Regions}},
+				Counts:    []movement.Sample{{At: undo.Since, Regions: undo.Regions}},
 			}
 		}
 	}
@@ -124,7 +125,7 @@ func History(
 			p.Counts = nil // what comes next is another scale-in
 
 		case at.After(p.StartedAt):
-			p.Counts = append(p.Counts, diagnose.Sample{At: at, Regions: s.Regions})
+			p.Counts = append(p.Counts, movement.Sample{At: at, Regions: s.Regions})
 		}
 
 		past[s.StoreID] = p

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
@@ -38,22 +38,22 @@ type inspection struct {
 	turn   *semaphore.Weighted
 	stores []cluster.StoreID
 	at     time.Time
-	hosts  map[cluster.StoreID]diagnose.Process
+	hosts  map[cluster.StoreID]liveness.Process
 }
 
 // InspectSilentStores inspects the hosts of stores that send no heartbeats. The result for a host that
 // cannot be reached has Err set. Results are cached for 30 seconds.
 func InspectSilentStores(
 	ctx context.Context, sess *session.Session, snap *cluster.Snapshot,
-) map[cluster.StoreID]diagnose.Process {
-	return StreamSilentStores(ctx, sess, snap, func(cluster.StoreID, diagnose.Process) {})
+) map[cluster.StoreID]liveness.Process {
+	return StreamSilentStores(ctx, sess, snap, func(cluster.StoreID, liveness.Process) {})
 }
 
 // StreamSilentStores is like [InspectSilentStores], but also passes the result of each host to each as it arrives,
 // unless the results are cached. Calls of each can overlap.
 func StreamSilentStores(
-	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, each func(cluster.StoreID, diagnose.Process),
-) map[cluster.StoreID]diagnose.Process {
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, each func(cluster.StoreID, liveness.Process),
+) map[cluster.StoreID]liveness.Process {
 	nodes := slices.DeleteFunc(sess.Match(snap).All(), func(n topology.Node) bool {
 		s := n.Store
 
@@ -83,7 +83,7 @@ func StreamSilentStores(
 		defer dialer.Close()
 	}
 
-	answers := parallel.Map(nodes, func(n topology.Node) diagnose.Process {
+	answers := parallel.Map(nodes, func(n topology.Node) liveness.Process {
 		p := inspectProcess(ctx, dialer, sess, n.Instance, snap.ReadAt)
 		each(n.Store.ID, p)
 
@@ -92,7 +92,7 @@ func StreamSilentStores(
 
 	last.stores = ids
 	last.at = sess.Env.Now()
-	last.hosts = map[cluster.StoreID]diagnose.Process{}
+	last.hosts = map[cluster.StoreID]liveness.Process{}
 
 	history := sync.OnceValues(func() ([]state.Operation, error) {
 		return state.Operations(ctx, sess.State)
@@ -114,19 +114,19 @@ func StreamSilentStores(
 // offline. The process of a node whose host cannot be reached has Err set. The result is never nil.
 func InspectUnjoinedNodes(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, ssh session.SSHOptions,
-) []diagnose.UnjoinedNode {
+) []liveness.UnjoinedNode {
 	nodes = lists.Where(nodes, func(n topology.Node) bool {
 		return n.Missing() && n.Instance.Role.IsStore() && !n.Instance.Offline
 	})
 	if len(nodes) == 0 {
-		return []diagnose.UnjoinedNode{}
+		return []liveness.UnjoinedNode{}
 	}
 
 	dialer := inspectionDialer(sess, ssh)
 	defer dialer.Close()
 
-	return parallel.Map(nodes, func(n topology.Node) diagnose.UnjoinedNode {
-		return diagnose.UnjoinedNode{Address: n.Instance.ID, Process: inspectProcess(ctx, dialer, sess, n.Instance, sess.Env.Now())}
+	return parallel.Map(nodes, func(n topology.Node) liveness.UnjoinedNode {
+		return liveness.UnjoinedNode{Address: n.Instance.ID, Process: inspectProcess(ctx, dialer, sess, n.Instance, sess.Env.Now())}
 	})
 }
 
@@ -141,14 +141,14 @@ func inspectionDialer(sess *session.Session, opts session.SSHOptions) session.Di
 // inspectProcess returns the state of an instance's process on its host. The instance can be nil.
 func inspectProcess(
 	ctx context.Context, dialer session.Dialer, sess *session.Session, in *topology.Instance, now time.Time,
-) diagnose.Process {
+) liveness.Process {
 	if in == nil {
-		return diagnose.Process{
+		return liveness.Process{
 			Err: "its host was not inspected: ebb needs a topology that lists the store (-t) to log in",
 		}
 	}
 
-	var answer diagnose.Process
+	var answer liveness.Process
 
 	runner, err := dialer.Host(ctx, session.SSHAddress(in), false)
 	if err == nil {
@@ -156,7 +156,7 @@ func inspectProcess(
 	}
 
 	if err != nil {
-		return diagnose.Process{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
+		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
 	}
 
 	return answer

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/x/parallel"
@@ -199,7 +199,7 @@ func WarnReturnedStoresOnRecord(ctx context.Context, sess *session.Session) {
 
 func warnReturned(sess *session.Session, back map[cluster.StoreID]int) {
 	for _, id := range slices.Sorted(maps.Keys(back)) {
-		sess.Env.Warnf("%s", diagnose.DescribeReturnedStore(sess.Snap.Store(id), back[id]))
-		sess.Env.Hintf("to remove it again: %s", diagnose.RemovalAdvice(sess.Snap.Store(id), back[id], sess.Flags))
+		sess.Env.Warnf("%s", liveness.DescribeReturnedStore(sess.Snap.Store(id), back[id]))
+		sess.Env.Hintf("to remove it again: %s", liveness.RemovalAdvice(sess.Snap.Store(id), back[id], sess.Flags))
 	}
 }

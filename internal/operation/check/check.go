@@ -68,7 +68,7 @@ func newReport(
 	snap *cluster.Snapshot,
 	report *diagnose.Report,
 	losses *fence.Losses,
-	tables map[cluster.Table]diagnose.TableInfo,
+	tables map[cluster.Table]cluster.TableInfo,
 	req preflight.Request,
 ) *Report {
 	p := newPlanner(snap, &req)

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/failure"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/storeprobe"
@@ -41,7 +42,7 @@ func EvaluateStores(
 	go func() { topologyErr <- checkTopology(sess, nodes) }()
 
 	ids := session.StoreIDs(nodes)
-	snap := diagnose.WeighProcesses(sess.Snap, storeprobe.InspectSilentStores(ctx, sess, sess.Snap))
+	snap := liveness.WeighProcesses(sess.Snap, storeprobe.InspectSilentStores(ctx, sess, sess.Snap))
 	losses, add := fence.NewLosses(snap, ids, cluster.EvaluateSuddenLoss)
 
 	ev, err := evidence.Collect(ctx, sess, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Each: add})

@@ -262,7 +262,7 @@ const (
 // diagnosis.
 func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, latest *cluster.Snapshot) {
 	sess := p.Session
-	leaving := slices.DeleteFunc(diagnose.LeavingStores(latest), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
+	leaving := slices.DeleteFunc(cluster.LeavingStores(latest), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
 
 	started := sess.Env.Now()
 	if len(leaving) == 0 || started.Before(m.nextDiagnosis) {

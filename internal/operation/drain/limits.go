@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
@@ -138,7 +137,7 @@ func (s *Schedule) targetGroups(leaving reconcile.Stores) []placement.TargetGrou
 		return nil
 	}
 
-	if !slices.ContainsFunc(diagnose.LeavingStores(snap), func(id cluster.StoreID) bool { return len(leaving.WithID(id)) > 0 }) {
+	if !slices.ContainsFunc(cluster.LeavingStores(snap), func(id cluster.StoreID) bool { return len(leaving.WithID(id)) > 0 }) {
 		s.monitor.requestDiagnosis()
 		return nil
 	}

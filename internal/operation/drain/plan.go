@@ -15,7 +15,7 @@ import (
 // planUnblock returns a plan with the remediation for the stalls in a diagnosis.
 func planUnblock(operation string, snap *cluster.Snapshot, report *diagnose.Report, pd preflight.PDClient) *change.Plan {
 	p := preflight.NewBuilder(operation, snap, &preflight.Request{PD: pd})
-	p.AddRemediation(report)
+	p.AddRemediation(report.Futile, report.SuggestedMoves)
 
 	return p.Plan
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -100,7 +100,7 @@ type storeFence struct {
 	// inspection.
 	runner host.Runner
 	facts  *host.Facts
-	proc   diagnose.Process
+	proc   liveness.Process
 
 	// These are the results of probeMachine. openPorts are the store's addresses that accept connections.
 	responds                 cluster.Ternary

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -377,7 +376,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 // the dead stores that the Regions need, or else to scale in. canLeave is set if the preflight checks of
 // that scale-in have passed.
 func (l *Losses) SuddenLossFindings(
-	clusterArgs string, canLeave bool, tables map[cluster.Table]diagnose.TableInfo, dead []*cluster.Store,
+	clusterArgs string, canLeave bool, tables map[cluster.Table]cluster.TableInfo, dead []*cluster.Store,
 ) []finding.Finding {
 	next := advice.New("do not power them off; scale them in, which migrates the Regions first: %v",
 		advice.ScaleIn.On(clusterArgs, l.Stores...))

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/liveness"
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/pdclient/cluster"
@@ -35,7 +35,7 @@ func (f *storeFence) addressRival() *cluster.Store {
 // identify logs in and verifies that the machine is the store's. SSH rejects a changed host key but
 // accepts an unknown one, so the unit and its command are checked as well.
 func (f *storeFence) identify(ctx context.Context) {
-	f.Findings, f.runner, f.proc, f.needsHook = nil, nil, diagnose.Process{}, false
+	f.Findings, f.runner, f.proc, f.needsHook = nil, nil, liveness.Process{}, false
 
 	if !f.canLogIn {
 		f.AddFinding(finding.Inconclusive, "host-identity",

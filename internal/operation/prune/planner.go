@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/host/statusapi"
@@ -57,7 +57,7 @@ type Planner struct {
 
 	builder *preflight.Builder
 	counts  *peerCounts
-	futile  []diagnose.FutileOperators
+	futile  []movement.FutileOperators
 	// leaderless is the number of Regions that still had no leader after waitForStableCounts.
 	leaderless int
 }
@@ -113,7 +113,7 @@ func (p *Planner) Inspect(ctx context.Context) error {
 	}
 
 	running, _ := p.Site.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
-	p.futile = diagnose.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
+	p.futile = movement.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
 
 	host.ForEach(p.Teardowns, func(td *Teardown) { td.runChecks(ctx) })
 
@@ -132,7 +132,7 @@ func (p *Planner) Plan() *change.Plan {
 	plan.Concurrency, plan.Findings = host.MaxConcurrency, []finding.Finding{builder.CheckPD()}
 	p.builder = builder
 
-	builder.AddOperatorCancellations(slices.DeleteFunc(p.futile, func(f diagnose.FutileOperators) bool {
+	builder.AddOperatorCancellations(slices.DeleteFunc(p.futile, func(f movement.FutileOperators) bool {
 		return !builder.IsTarget[f.Store]
 	}))
 

@@ -58,7 +58,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 	}
 
 	if !req.Watched {
-		p.AddRemediation(report)
+		p.AddRemediation(report.Futile, report.SuggestedMoves)
 	}
 
 	p.dropOwnAdvice(report)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
@@ -182,7 +181,7 @@ func (t *tuner) decide(p *reconcile.Pass, own *limits.State) float64 {
 
 	if t.baseline == nil {
 		var movedUntil time.Time // an earlier speed can still affect the latency
-		if len(diagnose.LeavingStores(p.Session.Snap)) > 0 {
+		if len(cluster.LeavingStores(p.Session.Snap)) > 0 {
 			movedUntil = t.decidedAt
 		}
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/pdclient/cluster"
 )
 
@@ -81,7 +80,7 @@ type Request struct {
 	// TopologyErr is why the topology cannot be edited. Only ebb check sets it; other commands refuse.
 	TopologyErr error
 	// Teardowns has the running job that will prune each store. It can be nil if no target is Tombstone.
-	Teardowns map[cluster.StoreID]diagnose.RunningJob
+	Teardowns map[cluster.StoreID]advice.RunningJob
 }
 
 // AdviseOnTombstone returns prune, the advice to prune a Tombstone store, unless a running job already prunes the

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
@@ -21,10 +21,10 @@ func StepFunc[ID any](do func(context.Context, ID) error, id ID) func(context.Co
 
 // AddRemediation adds the steps that unblock PD's scheduling: it cancels operators that cannot finish, and
 // creates operators for Regions that PD has stopped moving.
-func (p *Builder) AddRemediation(report *diagnose.Report) {
-	p.AddOperatorCancellations(report.Futile)
+func (p *Builder) AddRemediation(futile []movement.FutileOperators, moves []movement.Transfer) {
+	p.AddOperatorCancellations(futile)
 
-	for _, m := range report.SuggestedMoves {
+	for _, m := range moves {
 		p.Plan.Add(change.Step{
 			Kind:    change.StepMoveRegion,
 			StoreID: m.From,
@@ -41,7 +41,7 @@ func (p *Builder) AddRemediation(report *diagnose.Report) {
 
 // AddOperatorCancellations adds steps that cancel the operators waiting for a store that cannot respond.
 // PD would cancel them only after ten minutes or more.
-func (p *Builder) AddOperatorCancellations(futile []diagnose.FutileOperators) {
+func (p *Builder) AddOperatorCancellations(futile []movement.FutileOperators) {
 	for _, f := range futile {
 		p.Plan.Add(change.Step{
 			Kind:    change.StepCancelWaiting,

@@ -1,4 +1,4 @@
-package diagnose
+package liveness
 
 import (
 	"cmp"
@@ -261,6 +261,14 @@ func classifyStartError(line string) startError {
 	}
 }
 
+// FindKnownError returns the words of a FATAL log line that identify a known error, or "".
+func FindKnownError(line string) string {
+	return regexp.MustCompile(classifyStartError(line).pattern).FindString(line)
+}
+
+// IsDataDamaged reports whether a FATAL log line shows that the data of the store is damaged.
+func IsDataDamaged(line string) bool { return classifyStartError(line).cause == damaged }
+
 // errorWrapping matches the quotes, source locations and type names that TiKV adds each time it wraps an
 // error.
 var errorWrapping = regexp.MustCompile(`\\*"|\[[^][ ]+\.rs:\d+\]: ?|\b[A-Z]\w*\(|\)+$`)
@@ -305,8 +313,8 @@ func (h *Process) IsReplaced(id cluster.StoreID) bool {
 		strings.Contains(refused, "already registered by id:"+id.String()+" ")
 }
 
-// removalCondition returns when to remove the store instead of repairing it, or "" if the fault is no reason for that.
-func (h *Process) removalCondition() string {
+// RemovalCondition returns when to remove the store instead of repairing it, or "" if the fault is no reason for that.
+func (h *Process) RemovalCondition() string {
 	switch {
 	case h.State == "not-found", h.State == "masked" && !h.Running:
 		return "to remove the store"
@@ -412,9 +420,9 @@ func ExplainSilentStores(hosts map[cluster.StoreID]Process, flags string) (list 
 		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.expand(filled, flags, ids) })
 
 		f := finding.Finding{
-			Result:      problem,
+			Result:      finding.Problem,
 			Stores:      ids,
-			Summary:     cluster.StoresText(ids) + " " + filled.Replace(inflect(len(ids), a.summary)),
+			Summary:     cluster.StoresText(ids) + " " + filled.Replace(humanize.Inflect(len(ids), a.summary)),
 			Remediation: advice.OneOf(ways...),
 		}
 
@@ -430,14 +438,14 @@ func ExplainSilentStores(hosts map[cluster.StoreID]Process, flags string) (list 
 	}
 
 	slices.SortStableFunc(list, func(a, b finding.Finding) int {
-		return compareAdvice(a.Remediation, b.Remediation)
+		return CompareAdvice(a.Remediation, b.Remediation)
 	})
 
 	return list
 }
 
-// compareAdvice sorts force-remove last, because it takes longest and can lose data.
-func compareAdvice(a, b advice.Advice) int {
+// CompareAdvice sorts force-remove last, because it takes longest and can lose data.
+func CompareAdvice(a, b advice.Advice) int {
 	switch slowA, slowB := a.Recommends(advice.ForceRemove), b.Recommends(advice.ForceRemove); {
 	case slowA == slowB:
 		return 0
@@ -451,6 +459,8 @@ func compareAdvice(a, b advice.Advice) int {
 // placeholderReplacer returns the replacer for the placeholders of a processFault that affects the given
 // stores.
 func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
+	const maxListed = 3
+
 	var names []string
 	for _, id := range ids {
 		names = append(names, hosts[id].Name)

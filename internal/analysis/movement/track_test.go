@@ -1,0 +1,39 @@
+package movement
+
+import (
+	"testing"
+	"time"
+)
+
+// A rate describes the recent past. A pause that is long for the previous pace is reported as a standstill.
+func TestRateEndsWithTheMigration(t *testing.T) {
+	for _, test := range []struct {
+		name        string
+		pace, pause time.Duration // between two Regions, and since the last one
+		want        string        // empty if Regions are moving
+	}{
+		{"moving", time.Second, 0, ""},
+		{"PD's counts lag", time.Second, 15 * time.Second, ""},
+		{"stopped", time.Second, 45 * time.Second, "no Region has left store 1 for 45s"},
+		{"slow but steady", 30 * time.Second, 29 * time.Second, ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			var track Track
+
+			at := time.Unix(1_700_000_000, 0)
+
+			for regions := 200; regions >= 100; regions-- {
+				at = at.Add(test.pace)
+				track = track.With(at, regions)
+			}
+
+			track = track.With(at.Add(test.pause), 100)
+
+			m := track.Movement(1, 0)
+			if moves := test.want == ""; (m.State == Moving) != moves || (m.PerSecond > 0) != moves ||
+				!moves && m.String() != test.want {
+				t.Errorf("got %+v (%s), want standstill %q", m, m, test.want)
+			}
+		})
+	}
+}
