@@ -17,7 +17,6 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/observe/audit"
 	"ebb/internal/observe/jobview"
-	"ebb/internal/observe/report"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -120,8 +119,8 @@ func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
 		nodes = match.All()
 	}
 
-	samples, samplesErr := report.Samples(sampling.Dir(&env.Env, doc.Cluster.ID), time.Time{})
-	doc.AddScaleIns(report.ScaleIns(samples, env.Now()), snap, since)
+	samples, samplesErr := sampling.Samples(sampling.Dir(&env.Env, doc.Cluster.ID), time.Time{})
+	doc.AddScaleIns(sampling.ScaleIns(samples, env.Now()), snap, since)
 
 	if len(o.nodes) > 0 {
 		doc.Filter(o.nodes, nodes)

@@ -14,7 +14,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
-	"ebb/internal/observe/survey"
+	"ebb/internal/observe/probe"
 	"ebb/internal/operation/check"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
@@ -191,7 +191,7 @@ func (o *checkOptions) selectHosts(ctx context.Context, sess *session.Session) (
 			continue
 		}
 
-		m := survey.FindMachines(ctx, sess, name)
+		m := probe.FindMachines(ctx, sess, name)
 		hasServices := len(m.Members)+len(m.Services) > 0
 
 		if hasServices || len(m.Stores) > 0 {
@@ -224,7 +224,7 @@ func appendCoveredHosts(ctx context.Context, sess *session.Session, hosts []stri
 
 	for i := range nodes {
 		host := session.MachineNames(&nodes[i])[0]
-		if !slices.Contains(hosts, host) && !slices.ContainsFunc(survey.FindMachines(ctx, sess, host).Stores, isOther) {
+		if !slices.Contains(hosts, host) && !slices.ContainsFunc(probe.FindMachines(ctx, sess, host).Stores, isOther) {
 			hosts = append(hosts, host)
 		}
 	}

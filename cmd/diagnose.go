@@ -15,13 +15,10 @@ import (
 	"ebb/internal/analysis/machine"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/observe/bundle"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/jobview"
-	"ebb/internal/observe/pdprobe"
+	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
-	"ebb/internal/observe/storeprobe"
-	"ebb/internal/observe/survey"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 )
@@ -157,7 +154,7 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 }
 
 func (o *diagnoseOptions) writeBundle(env *Env, ev *diagnose.Evidence) error {
-	if err := bundle.Write(o.bundle, ev, o.redact); err != nil {
+	if err := evidence.WriteBundle(o.bundle, ev, o.redact); err != nil {
 		return err
 	}
 
@@ -182,7 +179,7 @@ func (o *diagnoseOptions) loadEvidence(
 			)
 		}
 
-		return bundle.Read(o.from)
+		return evidence.ReadBundle(o.from)
 	}
 
 	sess, err := o.open(env, args)
@@ -200,17 +197,17 @@ func (o *diagnoseOptions) loadEvidence(
 		return nil, err
 	}
 
-	probed := make(chan pdprobe.MemberProbe, 1)
-	go func(snap *cluster.Snapshot) { probed <- pdprobe.ProbeMembers(ctx, sess, snap) }(sess.Snap)
+	probed := make(chan probe.PDStatus, 1)
+	go func(snap *cluster.Snapshot) { probed <- probe.PDMembers(ctx, sess, snap) }(sess.Snap)
 
 	components := make(chan *machine.Cluster, 1)
-	go func(snap *cluster.Snapshot) { components <- survey.Cluster(ctx, sess, snap, true) }(sess.Snap)
+	go func(snap *cluster.Snapshot) { components <- probe.Cluster(ctx, sess, snap, true) }(sess.Snap)
 
 	returned := make(chan map[cluster.StoreID]int, 1)
-	go func() { returned <- storeprobe.ReturnedStores(ctx, sess) }()
+	go func() { returned <- probe.ReturnedStores(ctx, sess) }()
 
 	unjoined, nodes := make(chan []liveness.UnjoinedNode, 1), sess.Match(sess.Snap).Nodes
-	go func() { unjoined <- storeprobe.InspectUnjoinedNodes(ctx, sess, nodes, o.SSHOptions) }()
+	go func() { unjoined <- probe.InspectUnjoinedNodes(ctx, sess, nodes, o.SSHOptions) }()
 
 	opts := diagnose.CollectOptions{Stores: cluster.LeavingStores(sess.Snap), For: o.sampleInterval}
 

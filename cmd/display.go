@@ -10,8 +10,8 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/observe/inventory"
-	"ebb/internal/observe/storeprobe"
+	"ebb/internal/observe/display"
+	"ebb/internal/observe/probe"
 	"ebb/internal/operation/throttle"
 	"ebb/topology"
 )
@@ -79,7 +79,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 
 	sess.WarnScaleOut()
 
-	inv, pdErr := inventory.Collect(ctx, sess)
+	inv, pdErr := display.Collect(ctx, sess)
 	if inv.Snapshot == nil && sess.Topology == nil {
 		return pdErr
 	}
@@ -89,7 +89,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	if inv.Snapshot != nil {
 		doc.Limits = inv.Limits.Statuses()
 
-		storeprobe.WarnReturnedStoresOnRecord(ctx, sess)
+		probe.WarnReturnedStoresOnRecord(ctx, sess)
 		sess.WarnTruncatedTopology()
 		defer throttle.WarnOfPermanentLimits(sess, inv.Limits)
 		defer throttle.NoteLimits(sess, doc.Limits)

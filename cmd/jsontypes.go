@@ -4,7 +4,7 @@ import (
 	"reflect"
 
 	"ebb/cmd/render"
-	"ebb/internal/observe/inventory"
+	"ebb/internal/observe/display"
 	"ebb/internal/operation/check"
 	"ebb/internal/operation/fence"
 	"ebb/internal/operation/scalein"
@@ -16,7 +16,7 @@ import (
 // Every other document with a time is a [render.Event].
 func JSONTypes() map[string]reflect.Type {
 	return map[string]reflect.Type{
-		"display":         reflect.TypeFor[inventory.Report](),
+		"display":         reflect.TypeFor[display.Listing](),
 		"check":           reflect.TypeFor[check.Report](),
 		"check-stores":    reflect.TypeFor[check.Choice](),
 		"diagnose":        reflect.TypeFor[diagnosisDocument](),

@@ -14,7 +14,7 @@ import (
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
-	"ebb/internal/observe/survey"
+	"ebb/internal/observe/probe"
 	"ebb/pdclient"
 )
 
@@ -72,7 +72,7 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 		return err
 	}
 
-	h, err := survey.CheckPDHealth(ctx, sess, o.PDTimeout)
+	h, err := probe.CheckPDHealth(ctx, sess, o.PDTimeout)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func explainUnreachablePD(ctx context.Context, env *Env, err error) error {
 		return err
 	}
 
-	h, failed := survey.CheckPDHealth(ctx, sess, 2*time.Second)
+	h, failed := probe.CheckPDHealth(ctx, sess, 2*time.Second)
 	if failed != nil || h.Result != finding.Problem {
 		return err
 	}

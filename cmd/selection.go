@@ -9,7 +9,7 @@ import (
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/observe/evidence"
-	"ebb/internal/observe/storeprobe"
+	"ebb/internal/observe/probe"
 	"ebb/internal/session"
 	"ebb/topology/file"
 )
@@ -116,7 +116,7 @@ func readCluster(ctx context.Context, sess *session.Session) error {
 
 	err := sess.Refresh(ctx)
 	if err == nil {
-		storeprobe.WarnReturnedStores(ctx, sess)
+		probe.WarnReturnedStores(ctx, sess)
 		sess.WarnTruncatedTopology()
 	}
 

@@ -10,7 +10,7 @@ import (
 
 	"ebb/internal/analysis/placement"
 	"ebb/internal/cli/ui"
-	"ebb/internal/observe/inventory"
+	"ebb/internal/observe/display"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -18,8 +18,8 @@ import (
 
 // NewDisplay returns the document of ebb display: the inventory's report, with a headline if stores
 // are being scaled in.
-func NewDisplay(inv *inventory.Inventory) *inventory.Report {
-	report := inventory.NewReport(inv)
+func NewDisplay(inv *display.Inventory) *display.Listing {
+	report := display.NewReport(inv)
 	if inv.Snapshot != nil && !inv.Leaving.Done() {
 		report.Headline = Headline(inv.Leaving)
 	}
@@ -29,7 +29,7 @@ func NewDisplay(inv *inventory.Inventory) *inventory.Report {
 
 // Display prints the table of nodes. If the terminal is too short, it replaces the nodes that are Up with
 // a summary by zone. During a scale-in, or if stores have weights, it also prints the zones if there is room.
-func Display(o *ui.Output, d *inventory.Report) {
+func Display(o *ui.Output, d *display.Listing) {
 	const spareRows = 8 // rows needed around the table and the notes
 
 	if !o.IsTerminal() {
@@ -65,23 +65,23 @@ func Display(o *ui.Output, d *inventory.Report) {
 
 // printNodeSummary lists the nodes that are not Up, and counts the rest. If the list needs more than room
 // rows, live Offline stores and Tombstone stores are also only counted.
-func printNodeSummary(o *ui.Output, d *inventory.Report, room int) {
+func printNodeSummary(o *ui.Output, d *display.Listing, room int) {
 	const leastRoom = 4
 
-	up := func(n inventory.Node) bool {
+	up := func(n display.Node) bool {
 		return strings.HasPrefix(n.Status, "Up")
 	}
 
 	crowded := len(lists.Without(d.Nodes, up)) > max(room, leastRoom)
 
-	calm := func(n inventory.Node) bool {
-		s := cmp.Or(n.Store, new(inventory.StoreInfo))
+	calm := func(n display.Node) bool {
+		s := cmp.Or(n.Store, new(display.StoreInfo))
 		return up(n) || crowded && (s.Live || s.State == cluster.StateTombstone)
 	}
 
 	o.Table(lists.Map(lists.Without(d.Nodes, calm), nodeRow))
 
-	status := func(n inventory.Node) string {
+	status := func(n display.Node) string {
 		word, _, _ := strings.Cut(n.Status, "|")
 		return word
 	}
@@ -98,8 +98,8 @@ func printNodeSummary(o *ui.Output, d *inventory.Report, room int) {
 }
 
 // nodeRow defines the columns of ebb display: tiup's columns, with PD's statistics after the status.
-func nodeRow(n inventory.Node) []ui.Cell {
-	s := cmp.Or(n.Store, new(inventory.StoreInfo))
+func nodeRow(n display.Node) []ui.Cell {
+	s := cmp.Or(n.Store, new(display.StoreInfo))
 	status := ui.Text("Status", 0, n.Status).WithStyle(statusStyle(n.Status))
 	heartbeat := ui.Number("Heartbeat", 4, "none yet")
 

@@ -14,7 +14,7 @@ import (
 	"ebb/internal/analysis/movement"
 	"ebb/internal/cli/ui"
 	"ebb/internal/migration/progress"
-	"ebb/internal/observe/inventory"
+	"ebb/internal/observe/display"
 	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/testing/golden"
@@ -79,7 +79,7 @@ func silent(age time.Duration, name string) func(*cluster.Store) {
 }
 
 // newTestInventory returns a cluster in which every node has a different status.
-func newTestInventory(t *testing.T) *inventory.Inventory {
+func newTestInventory(t *testing.T) *display.Inventory {
 	t.Helper()
 
 	topo, err := topology.Parse("topology.yaml", []byte(inventoryYAML))
@@ -104,7 +104,7 @@ func newTestInventory(t *testing.T) *inventory.Inventory {
 		Limits: cluster.StoreLimits{1: {AddPeer: 15, RemovePeer: 15}},
 	}
 
-	return &inventory.Inventory{
+	return &display.Inventory{
 		Cluster: "prod", Topology: topo, Snapshot: snap, Match: topology.MatchStores(topo, snap.Stores),
 		PortOpen:        map[string]bool{"10.0.1.1:4000": true, "10.0.1.2:4000": false},
 		EarlyTombstones: map[cluster.StoreID]cluster.EarlyTombstone{4: {}},
@@ -134,11 +134,11 @@ func TestDisplay(t *testing.T) {
 
 // A store with a problem stays on the first screen, however many stores are being scaled in.
 func TestDisplayOfManyStores(t *testing.T) {
-	d := &inventory.Report{Nodes: []inventory.Node{{ID: "dead", Status: "Down", Store: &inventory.StoreInfo{}}}}
+	d := &display.Listing{Nodes: []display.Node{{ID: "dead", Status: "Down", Store: &display.StoreInfo{}}}}
 
 	for range 30 {
 		for _, status := range []string{"Up", "Offline"} {
-			d.Nodes = append(d.Nodes, inventory.Node{Status: status, Store: &inventory.StoreInfo{Live: true}})
+			d.Nodes = append(d.Nodes, display.Node{Status: status, Store: &display.StoreInfo{Live: true}})
 		}
 	}
 

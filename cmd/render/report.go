@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"ebb/internal/cli/ui"
-	"ebb/internal/observe/report"
+	"ebb/internal/observe/sampling"
 	"ebb/internal/text/humanize"
 )
 
 // MigrationRow defines the columns of a sampled scale-in, for both text and HTML.
-func MigrationRow(s *report.ScaleIn) []ui.Cell {
+func MigrationRow(s *sampling.ScaleIn) []ui.Cell {
 	var latencies []time.Duration
 	for _, p := range s.Measurements {
 		if p.Latency > 0 { // measured only while ebb waits for the store
@@ -46,7 +46,7 @@ func formatReportTime(at time.Time) string {
 }
 
 // describeStalls returns one line for each period in which no Region moved.
-func describeStalls(s *report.ScaleIn) (lines []string) {
+func describeStalls(s *sampling.ScaleIn) (lines []string) {
 	for _, stall := range s.Stalls {
 		text := fmt.Sprintf("%s UTC  store %d: %s stalled for %s",
 			formatReportTime(stall.From),
@@ -65,7 +65,7 @@ func describeStalls(s *report.ScaleIn) (lines []string) {
 }
 
 // Stalls prints the periods in which no Region moved.
-func Stalls(o *ui.Output, scaleIns []*report.ScaleIn) {
+func Stalls(o *ui.Output, scaleIns []*sampling.ScaleIn) {
 	for _, s := range scaleIns {
 		for _, line := range describeStalls(s) {
 			o.Hang("", line)
@@ -80,16 +80,16 @@ const PageMark = `<meta name="generator" content="ebb audit">`
 var pageText string
 
 // Page writes the scale-ins as a self-contained HTML page without scripts. scaleIns must not be empty.
-func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
-	to := slices.MaxFunc(scaleIns, func(a, b *report.ScaleIn) int {
+func Page(w io.Writer, name string, scaleIns []*sampling.ScaleIn) error {
+	to := slices.MaxFunc(scaleIns, func(a, b *sampling.ScaleIn) int {
 		return a.LastSeen.Compare(b.LastSeen)
 	}).LastSeen
 
-	regions := func(p report.Measurement) float64 {
+	regions := func(p sampling.Measurement) float64 {
 		return float64(p.Regions)
 	}
 
-	latency := func(p report.Measurement) float64 {
+	latency := func(p sampling.Measurement) float64 {
 		return float64(p.Latency.Microseconds()) / 1000
 	}
 
@@ -120,9 +120,9 @@ type chart struct {
 // newChart plots one measurement of the scale-ins, from the start of the first until to.
 func newChart(
 	title string,
-	scaleIns []*report.ScaleIn,
+	scaleIns []*sampling.ScaleIn,
 	to time.Time,
-	value func(report.Measurement) float64,
+	value func(sampling.Measurement) float64,
 ) chart {
 	c := chart{Title: title, Top: 1}
 	from := scaleIns[0].StartedAt

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/observe/report"
+	"ebb/internal/observe/sampling"
 )
 
 // The page loads no resources and runs no scripts, even with hostile names. Its lines span the chart, with
@@ -14,20 +14,20 @@ import (
 func TestPageIsSelfContained(t *testing.T) {
 	const evil = `"></svg><img src=x onerror=alert(1)><script>`
 
-	var samples []report.Sample
+	var samples []sampling.Sample
 
 	for i, second := range []int64{0, 10, 20, 100} {
-		samples = append(samples, report.Sample{
-			Measurement: report.Measurement{Time: time.Unix(second, 0), Regions: 10 >> min(i, 1), Latency: time.Duration(i) * time.Millisecond},
+		samples = append(samples, sampling.Sample{
+			Measurement: sampling.Measurement{Time: time.Unix(second, 0), Regions: 10 >> min(i, 1), Latency: time.Duration(i) * time.Millisecond},
 			Address:     evil,
-			Phase:       report.ScalingIn,
+			Phase:       sampling.ScalingIn,
 			Stalled:     i == 2,
-			Causes:      []report.StallCause{{Name: "add-peer-limit", Summary: evil}},
+			Causes:      []sampling.StallCause{{Name: "add-peer-limit", Summary: evil}},
 		})
 	}
 
 	var page strings.Builder
-	if err := Page(&page, evil, report.ScaleIns(samples, time.Now())); err != nil {
+	if err := Page(&page, evil, sampling.ScaleIns(samples, time.Now())); err != nil {
 		t.Fatal(err)
 	}
 

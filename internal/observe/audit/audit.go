@@ -12,7 +12,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
 	"ebb/internal/observe/jobview"
-	"ebb/internal/observe/report"
+	"ebb/internal/observe/sampling"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -37,7 +37,7 @@ type History struct {
 	// Jobs lists the finished jobs, oldest first.
 	Jobs []jobview.JobView `json:"jobs,omitzero"`
 	// ScaleIns has the migrations that this machine has sampled, oldest first. A store can appear more than once.
-	ScaleIns []*report.ScaleIn `json:"scale_ins"`
+	ScaleIns []*sampling.ScaleIn `json:"scale_ins"`
 }
 
 // Load reads the history of the session's cluster. It omits the entries that finished before since.
@@ -93,11 +93,11 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 }
 
 // AddScaleIns adds the sampled scale-ins that were last seen at or after since. snap is nil if PD was not read.
-func (h *History) AddScaleIns(scaleIns []*report.ScaleIn, snap *cluster.Snapshot, since time.Time) {
+func (h *History) AddScaleIns(scaleIns []*sampling.ScaleIn, snap *cluster.Snapshot, since time.Time) {
 	for _, s := range scaleIns {
-		if snap != nil && s.Result == report.ScalingIn {
+		if snap != nil && s.Result == sampling.ScalingIn {
 			if now := snap.Store(s.StoreID); now == nil || !now.Leaving() {
-				s.Result = report.Unseen
+				s.Result = sampling.Unseen
 			}
 		}
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"ebb/internal/observe/jobview"
-	"ebb/internal/observe/report"
+	"ebb/internal/observe/sampling"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -36,7 +36,7 @@ func (h *History) Filter(names []string, nodes []topology.Node) {
 	h.Stores = slices.DeleteFunc(h.Stores, func(s *StoreHistory) bool { return !isSelected(s.ID, s.Address) })
 	h.UndoRecords = slices.DeleteFunc(h.UndoRecords, func(s state.UndoRecord) bool { return !isSelected(s.StoreID, s.Address) })
 	h.Hosts = slices.DeleteFunc(h.Hosts, func(s state.RemovedHost) bool { return !isSelected(s.ID, s.Address) })
-	h.ScaleIns = lists.Where(h.ScaleIns, func(s *report.ScaleIn) bool { return isSelected(s.StoreID, s.Address) })
+	h.ScaleIns = lists.Where(h.ScaleIns, func(s *sampling.ScaleIn) bool { return isSelected(s.StoreID, s.Address) })
 
 	h.Operations = slices.DeleteFunc(h.Operations, func(o state.Operation) bool {
 		return !slices.ContainsFunc(o.Stores, func(s state.StoreRef) bool { return isSelected(s.ID, s.Address) })

@@ -1,6 +1,5 @@
-// Package evidence collects the input of a diagnosis and of the preflight checks: the state of the stores and their
-// Regions, from PD, the hosts, TiDB and the topology. It includes what survey finds about the machines, and unlike
-// inventory, it collects for a decision and not a list to display. Packages diagnose and preflight evaluate it.
+// Package evidence collects the input of a diagnosis and of the preflight checks, from PD, the probes, TiDB and the
+// topology. A bundle stores it in a file, so that it can be diagnosed on another machine.
 package evidence
 
 import (
@@ -11,10 +10,8 @@ import (
 	"ebb/internal/analysis/machine"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/limits"
-	"ebb/internal/observe/pdprobe"
+	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
-	"ebb/internal/observe/storeprobe"
-	"ebb/internal/observe/survey"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -38,16 +35,16 @@ func Collect(
 	}
 
 	// The processes decide which stores count as dead, so the Regions are evaluated afterwards.
-	hosts := storeprobe.InspectSilentStores(ctx, sess, snap)
+	hosts := probe.InspectSilentStores(ctx, sess, snap)
 	snap = liveness.WeighProcesses(snap, hosts)
 
-	var probe pdprobe.MemberProbe
+	var members probe.PDStatus
 	if snap.With(cluster.Unconfirmed) != nil {
-		probe = pdprobe.ProbeMembers(ctx, sess, snap)
+		members = probe.PDMembers(ctx, sess, snap)
 	}
 
 	components := make(chan *machine.Cluster, 1)
-	go func() { components <- survey.Cluster(ctx, sess, snap, false) }()
+	go func() { components <- probe.Cluster(ctx, sess, snap, false) }()
 
 	ev, err := diagnose.Collect(ctx, sess.PD, snap, opts)
 	if err != nil {
@@ -55,7 +52,7 @@ func Collect(
 	}
 
 	ev.Hosts = hosts
-	ev.Unwritable, ev.WriteTimeouts = probe.Unwritable, probe.TimedOut
+	ev.Unwritable, ev.WriteTimeouts = members.Unwritable, members.TimedOut
 	ev.Components = <-components
 	ev.Schedules = own.Schedules()
 	ev.Tuned = own.Speed().IsAboveDefault()

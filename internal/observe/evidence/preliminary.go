@@ -8,8 +8,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/liveness"
-	"ebb/internal/observe/pdprobe"
-	"ebb/internal/observe/storeprobe"
+	"ebb/internal/observe/probe"
 	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -67,7 +66,7 @@ func ReportPreliminary(
 	defer wg.Wait()
 
 	wg.Go(func() {
-		if line := pdprobe.DescribeOutage(ctx, sess); line != "" {
+		if line := probe.DescribePDOutage(ctx, sess); line != "" {
 			reportFault(line + "; details: " + advice.PDHealth.On(sess.Flags).String())
 		}
 	})
@@ -93,7 +92,7 @@ func reportFaultyStores(
 		report(line)
 	}
 
-	storeprobe.StreamSilentStores(ctx, sess, snap, reportProcess)
+	probe.StreamSilentStores(ctx, sess, snap, reportProcess)
 
 	return ctx.Err()
 }

@@ -1,5 +1,5 @@
-// Package sampling records the progress of scale-ins on this machine, and reads what earlier commands have recorded.
-// Package report defines the files and summarizes them.
+// Package sampling records the progress of scale-ins on this machine, and summarizes what earlier commands have
+// recorded. A cluster has a directory with a file for each day, and a sample on each line.
 package sampling
 
 import (
@@ -14,7 +14,6 @@ import (
 	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/progress"
 	"ebb/internal/migration/tune"
-	"ebb/internal/observe/report"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -35,7 +34,7 @@ type Sampler struct {
 	latency   time.Duration // of the slowest store
 	last      map[cluster.StoreID]time.Time
 	// causes are the findings since the last sample of a store.
-	causes map[cluster.StoreID][]report.StallCause
+	causes map[cluster.StoreID][]StallCause
 }
 
 // NewSampler returns a Sampler for the cluster of snap, which the caller polls at the given interval.
@@ -46,7 +45,7 @@ func NewSampler(env *session.Env, snap *cluster.Snapshot, interval time.Duration
 		began:     env.Now(),
 		interval:  interval,
 		last:      make(map[cluster.StoreID]time.Time),
-		causes:    make(map[cluster.StoreID][]report.StallCause),
+		causes:    make(map[cluster.StoreID][]StallCause),
 	}
 }
 
@@ -63,8 +62,8 @@ func (s *Sampler) RecordEvent(e progress.Event) {
 		return
 	}
 
-	sample := report.Sample{
-		Measurement: report.Measurement{Time: e.At, Regions: w.Regions, Latency: s.latency},
+	sample := Sample{
+		Measurement: Measurement{Time: e.At, Regions: w.Regions, Latency: s.latency},
 		StoreID:     w.ID,
 		Address:     w.Address,
 		Node:        w.Node,
@@ -92,7 +91,7 @@ func (s *Sampler) ObserveLatency(stores []cluster.Store, at time.Time) {
 // ObserveDiagnosis keeps the likeliest causes of a stall for the store's next sample.
 func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
 	for _, c := range diagnose.TopBlockingCauses(found) {
-		s.causes[id] = append(s.causes[id], report.StallCause{Name: c.Name, Summary: c.Summary})
+		s.causes[id] = append(s.causes[id], StallCause{Name: c.Name, Summary: c.Summary})
 	}
 }
 
@@ -115,13 +114,13 @@ func History(
 	}
 
 	// A scale-in can take days, but a standstill of more than one is no news.
-	samples, _ := report.Samples(Dir(&sess.Env, snap.ClusterID()), sess.Env.Now().AddDate(0, 0, -1))
+	samples, _ := Samples(Dir(&sess.Env, snap.ClusterID()), sess.Env.Now().AddDate(0, 0, -1))
 
 	for _, s := range samples {
 		p := past[s.StoreID]
 
 		switch at := s.Time.Add(shift); {
-		case s.Phase != report.ScalingIn:
+		case s.Phase != ScalingIn:
 			p.Counts = nil // what comes next is another scale-in
 
 		case at.After(p.StartedAt):
@@ -137,14 +136,14 @@ func History(
 // SampleLeavingStores records a sample of each store that is being scaled in, for later commands.
 func SampleLeavingStores(env *session.Env, snap *cluster.Snapshot) {
 	leaving := cluster.FilterStores(snap.Stores, (*cluster.Store).Leaving)
-	SampleStores(env, report.ScalingIn, snap, cluster.StoreIDs(leaving))
+	SampleStores(env, ScalingIn, snap, cluster.StoreIDs(leaving))
 }
 
 // SampleStores records a sample of the given stores with the given phase. Write errors are ignored.
 func SampleStores(env *session.Env, phase string, snap *cluster.Snapshot, ids []cluster.StoreID) {
 	for _, s := range snap.Stores {
-		sample := report.Sample{
-			Measurement: report.Measurement{Time: env.Now(), Regions: s.RegionCount},
+		sample := Sample{
+			Measurement: Measurement{Time: env.Now(), Regions: s.RegionCount},
 			StoreID:     s.ID,
 			Address:     s.Address,
 			Phase:       phase,

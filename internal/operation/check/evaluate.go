@@ -8,7 +8,7 @@ import (
 	"ebb/internal/analysis/liveness"
 	"ebb/internal/failure"
 	"ebb/internal/observe/evidence"
-	"ebb/internal/observe/storeprobe"
+	"ebb/internal/observe/probe"
 	"ebb/internal/operation/fence"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
@@ -42,7 +42,7 @@ func EvaluateStores(
 	go func() { topologyErr <- checkTopology(sess, nodes) }()
 
 	ids := session.StoreIDs(nodes)
-	snap := liveness.WeighProcesses(sess.Snap, storeprobe.InspectSilentStores(ctx, sess, sess.Snap))
+	snap := liveness.WeighProcesses(sess.Snap, probe.InspectSilentStores(ctx, sess, sess.Snap))
 	losses, add := fence.NewLosses(snap, ids, cluster.EvaluateSuddenLoss)
 
 	ev, err := evidence.Collect(ctx, sess, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Each: add})
@@ -62,7 +62,7 @@ func EvaluateStores(
 	losses.ResolveUnsized(ctx, sess.Snap, sess.PD.ReportedEmpty)
 
 	if opts.CheckNetwork {
-		losses.PossiblyPartitioned = storeprobe.PartitionedStores(ctx, sess, sess.Snap, losses.RequiredStores())
+		losses.PossiblyPartitioned = probe.PartitionedStores(ctx, sess, sess.Snap, losses.RequiredStores())
 	}
 
 	tables := evidence.TableNames(ctx, sess, losses.Tables())

@@ -6,7 +6,7 @@ import (
 
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/machine"
-	"ebb/internal/observe/survey"
+	"ebb/internal/observe/probe"
 	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
@@ -37,7 +37,7 @@ func newStorelessReport(sess *session.Session) *Report {
 
 // addMachines adds the effect of losing everything on the machines that holds no Regions.
 func (r *LossReport) addMachines(ctx context.Context, sess *session.Session, hosts []string) {
-	found := survey.Components(ctx, sess, sess.Snap, survey.FindMachines(ctx, sess, hosts...)).CheckLoss()
+	found := probe.Components(ctx, sess, sess.Snap, probe.FindMachines(ctx, sess, hosts...)).CheckLoss()
 
 	if sess.Topology == nil {
 		found = append(found, finding.Finding{

@@ -12,8 +12,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/host"
-	"ebb/internal/observe/storeprobe"
-	"ebb/internal/observe/survey"
+	"ebb/internal/observe/probe"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
@@ -65,7 +64,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 // propose inspects the hosts, and returns the plan that fences the stores whose hosts respond.
 func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
 	f := o.newFencing(ctx, p, change.OpFence)
-	f.Returned = storeprobe.ReturnedStores(ctx, p.Session)
+	f.Returned = probe.ReturnedStores(ctx, p.Session)
 
 	plan, err := f.PlanFence(ctx)
 	if err != nil {
@@ -114,7 +113,7 @@ func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation s
 		Dial:          sess.ProbePort,
 		DialDirectly:  sess.ProbePortDirectly,
 		ProbeWrites:   sess.ProbeWrites,
-		LiveAddresses: storeprobe.LiveAddresses(sess, p.AllStores().IDs()...),
+		LiveAddresses: probe.LiveAddresses(sess, p.AllStores().IDs()...),
 		Hook:          o.Hook.Program,
 		Named:         strings.FieldsFunc(strings.Join(o.Names, ","), func(r rune) bool { return r == ',' || r == ' ' }),
 		Window:        o.Window,
@@ -127,12 +126,12 @@ func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation s
 			return o.Hook.powerOff(ctx, machine, s, o.Reporter.ShowHookOutput)
 		},
 		Occupants: func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants {
-			return survey.Occupants(ctx, sess, site, snap, session.MachineNames(n), fenced)
+			return probe.Occupants(ctx, sess, site, snap, session.MachineNames(n), fenced)
 		},
 		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc) *Losses {
 			losses := ScanLosses(snap, ids, judge, sess.AllRegions(ctx))
 			losses.ResolveUnsized(ctx, snap, sess.PD.ReportedEmpty)
-			losses.PossiblyPartitioned = storeprobe.PartitionedStores(ctx, sess, snap, losses.RequiredStores())
+			losses.PossiblyPartitioned = probe.PartitionedStores(ctx, sess, snap, losses.RequiredStores())
 
 			return losses
 		},

@@ -12,7 +12,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/observe/evidence"
-	"ebb/internal/observe/survey"
+	"ebb/internal/observe/probe"
 	"ebb/internal/operation/drain"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
@@ -109,7 +109,7 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}
 
 	if err == nil {
-		survey.ReportRemainingNodes(ctx, r)
+		probe.ReportRemainingNodes(ctx, r)
 	}
 
 	return err

@@ -14,7 +14,7 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/host"
-	"ebb/internal/observe/storeprobe"
+	"ebb/internal/observe/probe"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/operators"
@@ -269,7 +269,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 	wg.Wait()
 
-	s.evaluator.Partitioned = storeprobe.PartitionedStores(ctx, s.sess, s.snap, s.voters)
+	s.evaluator.Partitioned = probe.PartitionedStores(ctx, s.sess, s.snap, s.voters)
 }
 
 // CheckEmpty returns nil if there are no orphans. Otherwise it returns an error of the kind

@@ -18,8 +18,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/observe/storeprobe"
-	"ebb/internal/observe/survey"
+	"ebb/internal/observe/probe"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -100,7 +99,7 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler) error {
 
 	if r.IsApproved() && r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
 		pr.RemindOfMonitoring(r)
-		survey.ReportRemainingNodes(ctx, r)
+		probe.ReportRemainingNodes(ctx, r)
 	}
 
 	return err
@@ -181,7 +180,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 // explainUnjoinedNodes reports the last fatal error of each node that has not joined the cluster. Pruning the node
 // deletes its log.
 func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node, ssh *session.SSHOptions) {
-	for _, n := range storeprobe.InspectUnjoinedNodes(ctx, r.Session(), nodes, *ssh) {
+	for _, n := range probe.InspectUnjoinedNodes(ctx, r.Session(), nodes, *ssh) {
 		if line := n.Process.FatalLine(); line != "" {
 			r.Reportf("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
 		}

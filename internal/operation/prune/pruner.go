@@ -13,7 +13,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/host/monitoring"
-	"ebb/internal/observe/survey"
+	"ebb/internal/observe/probe"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -108,7 +108,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
 
 	if !slices.ContainsFunc(planner.Teardowns, func(td *Teardown) bool { return td.isAbandoned && td.isDown }) {
-		planned.Plan.Findings = append(planned.Plan.Findings, survey.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
+		planned.Plan.Findings = append(planned.Plan.Findings, probe.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
 	}
 
 	confirmation := pr.confirmation(stores, planner, planned.Plan)

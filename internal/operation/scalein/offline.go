@@ -18,7 +18,7 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
 	"ebb/internal/observe/evidence"
-	"ebb/internal/observe/survey"
+	"ebb/internal/observe/probe"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -357,7 +357,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		return nil, err
 	}
 
-	extra := survey.NoteMachineNeeds(ctx, sess, p.Stores.Nodes())
+	extra := probe.NoteMachineNeeds(ctx, sess, p.Stores.Nodes())
 	if o.lowersLimits() || slices.Contains(req.Risks, limits.RiskPermanent) {
 		extra = append(extra, throttle.CheckCanLower(sess.Snap))
 	}

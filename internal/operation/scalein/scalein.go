@@ -16,9 +16,8 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/tune"
 	"ebb/internal/migration/window"
-	"ebb/internal/observe/report"
+	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
-	"ebb/internal/observe/survey"
 	"ebb/internal/operation/drain"
 	"ebb/internal/operation/prune"
 	"ebb/internal/operation/throttle"
@@ -338,7 +337,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 			state = "has started"
 		}
 
-		sampling.SampleStores(&sess.Env, report.ScalingIn, sess.Snap, stores.IDs())
+		sampling.SampleStores(&sess.Env, sampling.ScalingIn, sess.Snap, stores.IDs())
 		r.Reportf("the scale-in %s; to watch it: %v", state, drain.WatchCommand(sess, stores.Nodes()))
 
 	case o.Target == job.Tombstone:
@@ -346,7 +345,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 
 	default:
 		o.pruner.RemindOfMonitoring(r)
-		survey.ReportRemainingNodes(ctx, r)
+		probe.ReportRemainingNodes(ctx, r)
 
 		return o.pruner.OfferRetained(ctx, r)
 	}

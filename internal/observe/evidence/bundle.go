@@ -1,6 +1,4 @@
-// Package bundle stores the evidence of a diagnosis in a file, so that it can be diagnosed on another
-// machine. diagnose.Export defines the format and the redaction.
-package bundle
+package evidence
 
 import (
 	"errors"
@@ -12,8 +10,8 @@ import (
 	"ebb/internal/failure"
 )
 
-// Write writes the evidence to a new file that only its owner can read. It fails if the file exists.
-func Write(path string, ev *diagnose.Evidence, redact bool) error {
+// WriteBundle writes the evidence to a new file that only its owner can read. It fails if the file exists.
+func WriteBundle(path string, ev *diagnose.Evidence, redact bool) error {
 	export := diagnose.Export
 	if !redact {
 		export = diagnose.ExportUnredacted
@@ -33,8 +31,8 @@ func Write(path string, ev *diagnose.Evidence, redact bool) error {
 	return nil
 }
 
-// Read reads a file that Write created. Every error is of kind failure.InvalidInput.
-func Read(path string) (*diagnose.Evidence, error) {
+// ReadBundle reads a file that Write created. Every error is of kind failure.InvalidInput.
+func ReadBundle(path string) (*diagnose.Evidence, error) {
 	ev, err := importFile(path)
 	if err != nil {
 		return nil, failure.InvalidInput.Wrap(

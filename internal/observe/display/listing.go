@@ -1,4 +1,4 @@
-package inventory
+package display
 
 import (
 	"cmp"
@@ -18,8 +18,8 @@ import (
 	"ebb/topology"
 )
 
-// Report describes all nodes of a cluster. It is printed by ebb display.
-type Report struct {
+// Listing describes all nodes of a cluster. It is printed by ebb display.
+type Listing struct {
 	SchemaVersion int         `json:"schema_version"`
 	Type          string      `json:"type"` // "display"
 	Cluster       cluster.Ref `json:"cluster,omitzero"`
@@ -105,8 +105,8 @@ type Progress struct {
 
 // NewReport builds the report. Nodes are sorted by role, host and port, as in tiup. Stores that are not in
 // the topology come last. Headline is left to the caller.
-func NewReport(inv *Inventory) *Report {
-	r := &Report{
+func NewReport(inv *Inventory) *Listing {
+	r := &Listing{
 		SchemaVersion: cluster.SchemaVersion,
 		Type:          "display",
 		Cluster:       cluster.Ref{Name: inv.Cluster},
@@ -320,7 +320,7 @@ func positiveOrNil[T float64 | time.Duration](figure T) *T {
 // Filter keeps only the nodes with one of the names and one of the roles, and their jobs. An empty list matches
 // every node. A name is any name of a store in match, or the ID or host of another node. Filter returns an
 // error for the first name that matches nothing, but still applies the other names.
-func (r *Report) Filter(match *topology.Match, names, roles []string) error {
+func (r *Listing) Filter(match *topology.Match, names, roles []string) error {
 	var firstErr error
 
 	wanted := slices.Clone(names)
@@ -350,6 +350,6 @@ func (r *Report) Filter(match *topology.Match, names, roles []string) error {
 }
 
 // hasStore reports whether the report lists the node of a store of a job.
-func (r *Report) hasStore(s jobview.StoreView) bool {
+func (r *Listing) hasStore(s jobview.StoreView) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.ID == s.Node || n.Store != nil && n.Store.ID == s.ID })
 }

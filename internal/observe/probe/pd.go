@@ -1,6 +1,4 @@
-// Package pdprobe tests the members of PD one by one. PD reports a member as healthy if it responds, so only a test
-// write shows that its disk and its quorum work.
-package pdprobe
+package probe
 
 import (
 	"cmp"
@@ -26,8 +24,8 @@ import (
 // writeProbeTimeout bounds ProbeMembers. A healthy PD writes in a few milliseconds.
 const writeProbeTimeout = 2 * time.Second
 
-// MemberProbe lists the PD members, by name, that PD shows as healthy but that completed no test write.
-type MemberProbe struct {
+// PDStatus lists the PD members, by name, that PD shows as healthy but that completed no test write.
+type PDStatus struct {
 	// Unwritable members respond, but have rejected the write, or have also missed an election.
 	Unwritable []string
 
@@ -41,9 +39,9 @@ type MemberProbe struct {
 	Largest pdhealth.Database
 }
 
-// ProbeMembers makes a test write on each PD member that snap shows as healthy. It leaves out a member
+// PDMembers makes a test write on each PD member that snap shows as healthy. It leaves out a member
 // that has no client URL or no etcd gateway, because ebb cannot test it. It returns within 2 seconds.
-func ProbeMembers(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) (probe MemberProbe) {
+func PDMembers(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) (probe PDStatus) {
 	ctx, cancel := context.WithTimeout(ctx, writeProbeTimeout)
 	defer cancel()
 
@@ -74,9 +72,9 @@ func ProbeMembers(ctx context.Context, sess *session.Session, snap *cluster.Snap
 	return probe
 }
 
-// ListMembers returns PD's members. If no member responds, it returns the endpoints that were tried,
+// ListPDMembers returns PD's members. If no member responds, it returns the endpoints that were tried,
 // together with the error.
-func ListMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, error) {
+func ListPDMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, error) {
 	members, err := pd.EtcdMembers(ctx)
 
 	silent, ok := errors.AsType[*pdclient.UnreachableError](err)
@@ -160,9 +158,9 @@ func nodeAddress(t *topology.Topology, endpoint string) string {
 	return address
 }
 
-// ProbeMember checks that a member responds and can write. It also reads the quota of the member, or finds out why
+// PDMember checks that a member responds and can write. It also reads the quota of the member, or finds out why
 // the member does not respond.
-func ProbeMember(ctx context.Context, sess *session.Session, m cluster.Member) pdhealth.Probe {
+func PDMember(ctx context.Context, sess *session.Session, m cluster.Member) pdhealth.Probe {
 	p, err := testMember(ctx, sess.PD, cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), m.ClientURLs)
 	if err != nil {
 		p.Error = err.Error()

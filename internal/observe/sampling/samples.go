@@ -1,6 +1,4 @@
-// Package report records how stores are scaled in, to show it later. A cluster has a directory with
-// a file for each day, and a sample on each line.
-package report
+package sampling
 
 import (
 	"bytes"

@@ -1,6 +1,5 @@
-// Package inventory lists every node of a cluster with its status for ebb display, and compares the topology with
-// PD. Unlike survey (machines) and evidence (stores and Regions), its result is only displayed.
-package inventory
+// Package display lists every node of a cluster with its status, and compares the topology with PD.
+package display
 
 import (
 	"cmp"
@@ -14,15 +13,14 @@ import (
 	"ebb/internal/migration/progress"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/jobview"
-	"ebb/internal/observe/pdprobe"
+	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
-	"ebb/internal/observe/storeprobe"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
-// Inventory is the raw data from which a Report is built.
+// Inventory is the raw data from which a Listing is built.
 type Inventory struct {
 	Cluster string
 	// Flags are the arguments that select the cluster in suggested commands.
@@ -36,7 +34,7 @@ type Inventory struct {
 	// probed.
 	PortOpen map[string]bool
 	// Probe lists the PD members that completed no test write.
-	Probe pdprobe.MemberProbe
+	Probe probe.PDStatus
 	// Limits is the state of ebb's own store limits. It is nil only if Snapshot is.
 	Limits *limits.State
 	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
@@ -91,9 +89,9 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	}
 
 	sess.Snap = snap
-	wg.Go(func() { inv.Probe = pdprobe.ProbeMembers(ctx, sess, snap) })
+	wg.Go(func() { inv.Probe = probe.PDMembers(ctx, sess, snap) })
 	wg.Go(func() { inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap) })
-	wg.Go(func() { inv.Hosts = storeprobe.InspectSilentStores(ctx, sess, snap) })
+	wg.Go(func() { inv.Hosts = probe.InspectSilentStores(ctx, sess, snap) })
 
 	sess.State.Preload(ctx)
 

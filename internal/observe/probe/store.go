@@ -1,6 +1,4 @@
-// Package storeprobe asks stores and their hosts for what PD does not know: why a store is silent, whether it reaches
-// the other stores, and whether a removed store is running again. It changes nothing.
-package storeprobe
+package probe
 
 import (
 	"cmp"

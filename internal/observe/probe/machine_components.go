@@ -1,8 +1,4 @@
-// Package survey finds which components run on which machines and whether they work, to show what depends on a
-// machine. Unlike inventory, it collects input for checks and not a list to display; unlike evidence, its subject
-// is machines and PD's members, not Regions. It combines the topology, PD's view and probes. Packages machine and
-// pdhealth evaluate the results.
-package survey
+package probe
 
 import (
 	"context"
@@ -13,7 +9,6 @@ import (
 
 	"ebb/internal/analysis/machine"
 	"ebb/internal/host"
-	"ebb/internal/observe/pdprobe"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
@@ -28,7 +23,7 @@ func Components(ctx context.Context, sess *session.Session, snap *cluster.Snapsh
 	c := listComponents(ctx, sess, snap, m)
 
 	if len(m.Members) > 0 {
-		probe := pdprobe.ProbeMembers(ctx, sess, snap)
+		probe := PDMembers(ctx, sess, snap)
 
 		for i, one := range c.Components {
 			switch {

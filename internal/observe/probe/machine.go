@@ -1,4 +1,4 @@
-package survey
+package probe
 
 import (
 	"cmp"

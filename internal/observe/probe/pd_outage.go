@@ -1,4 +1,4 @@
-package pdprobe
+package probe
 
 import (
 	"context"
@@ -17,13 +17,13 @@ import (
 // outageProbeTimeout bounds the listing of PD's members, and then the probes of the members.
 const outageProbeTimeout = time.Second
 
-// DescribeOutage names the PD members that do not respond or cannot write. It returns "" if all members
+// DescribePDOutage names the PD members that do not respond or cannot write. It returns "" if all members
 // work, or if ebb cannot test them.
-func DescribeOutage(ctx context.Context, sess *session.Session) string {
+func DescribePDOutage(ctx context.Context, sess *session.Session) string {
 	listing, cancel := context.WithTimeout(ctx, outageProbeTimeout)
 	defer cancel()
 
-	members, err := ListMembers(listing, sess.PD)
+	members, err := ListPDMembers(listing, sess.PD)
 	if len(members) == 0 {
 		return ""
 	}

@@ -1,4 +1,4 @@
-package survey
+package probe
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 
 	"ebb/internal/analysis/machine"
 	"ebb/internal/analysis/pdhealth"
-	"ebb/internal/observe/pdprobe"
 	"ebb/internal/session"
 	"ebb/internal/state/pdkeys"
 	"ebb/internal/x/lists"
@@ -21,7 +20,7 @@ import (
 // CheckPDHealth probes all PD members and PD's clock concurrently. The timeout applies to each
 // request.
 func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Duration) (*pdhealth.Health, error) {
-	members, unknown := pdprobe.ListMembers(ctx, sess.PD)
+	members, unknown := ListPDMembers(ctx, sess.PD)
 	if len(members) == 0 {
 		return nil, cmp.Or(unknown, errors.New("PD returned no members"))
 	}
@@ -35,7 +34,7 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 
 	h := &pdhealth.Health{Cluster: sess.Flags}
 	h.Members = parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
-		return pdprobe.ProbeMember(testing, sess, m)
+		return PDMember(testing, sess, m)
 	})
 	slices.SortFunc(h.Members, func(a, b pdhealth.Probe) int {
 		return cmp.Compare(a.Name, b.Name)

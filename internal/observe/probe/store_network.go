@@ -1,4 +1,4 @@
-package storeprobe
+package probe
 
 import (
 	"context"
