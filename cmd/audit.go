@@ -134,7 +134,7 @@ func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
 		return cmp.Or(readErr, newNoSamplesError())
 	case len(o.nodes) > 0:
 		return cmp.Or(readErr, failure.Inconclusive.New("no entry matches -N "+strings.Join(o.nodes, ","),
-			advice.New("to show all entries: %v", advice.Audit.On(sess.Flags)).Line()))
+			advice.New("to show all entries: %v", advice.Audit.On(sess.ClusterArgs)).Line()))
 	}
 
 	if o.html != "" {
@@ -157,7 +157,7 @@ func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
 				cmp.Or(formatDate(since, zone), "90 days ago"))
 		}
 
-		doc.writeNotes(env, sess.Flags, jobview.RunningTeardowns(ctx, sess), sess.Now())
+		doc.writeNotes(env, sess.ClusterArgs, jobview.RunningTeardowns(ctx, sess), sess.Now())
 	})
 
 	return cmp.Or(err, readErr)
@@ -241,7 +241,7 @@ func (doc *auditDocument) writeTables(env *Env, zone *time.Location) {
 
 // writeNotes prints the remaining work on stderr.
 func (doc *auditDocument) writeNotes(
-	env *Env, flags string, teardowns map[cluster.StoreID]advice.RunningJob, now time.Time,
+	env *Env, clusterArgs string, teardowns map[cluster.StoreID]advice.RunningJob, now time.Time,
 ) {
 	todo := make(map[string][]cluster.StoreID)
 	commands := make(map[string]advice.Command)
@@ -254,7 +254,7 @@ func (doc *auditDocument) writeNotes(
 			env.printMessage(kindNote, "%v is pruning store %d", running, s.ID)
 		} else if next, ok := nextCommandByState[s.State]; ok {
 			todo[next.format] = append(todo[next.format], s.ID)
-			commands[next.format] = next.action.On(flags)
+			commands[next.format] = next.action.On(clusterArgs)
 		}
 	}
 
@@ -265,13 +265,13 @@ func (doc *auditDocument) writeNotes(
 	for _, h := range doc.Hosts {
 		if h.ID == 0 { // a node that never registered as a store
 			next := nextCommandByState[audit.StateNotClean]
-			env.printMessage(kindNote, next.format, h.Address, next.action.On(flags))
+			env.printMessage(kindNote, next.format, h.Address, next.action.On(clusterArgs))
 		}
 	}
 
 	if r := doc.Speed; r.IsAboveDefault() {
 		env.printMessage(kindNote, "%s has been speeding up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
-		env.printMessage(kindHint, "to restore PD's default speed: %v", advice.Tune.On(flags).With(advice.Speed("default")))
+		env.printMessage(kindHint, "to restore PD's default speed: %v", advice.Tune.On(clusterArgs).With(advice.Speed("default")))
 	}
 
 	env.printMessage(kindNote, "times are in %s; stores pruned by tiup or pd-ctl may be missing", now.Format("MST"))

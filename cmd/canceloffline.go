@@ -3,11 +3,10 @@ package cmd
 import (
 	"context"
 
-	"ebb/internal/engine/reconcile"
-
 	"github.com/spf13/cobra"
 
-	"ebb/internal/operation/cancel"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/operation/canceloffline"
 )
 
 func newCancelOfflineCommand(env *Env) *cobra.Command {
@@ -46,7 +45,7 @@ The other named stores are still cancelled.` +
 					return err
 				}
 
-				return cancel.Run(ctx, r, names)
+				return canceloffline.Run(ctx, r, names)
 			})
 		},
 	}

@@ -143,7 +143,7 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 		return err
 	}
 
-	o.reporter.clusterName = r.Session().Flags
+	o.reporter.clusterName = r.Session().ClusterArgs
 
 	err = do(c.Context(), r)
 	o.reporter.outcomes = r.Outcomes()

@@ -178,7 +178,7 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 }
 
 func (o *checkOptions) view(sess *session.Session) change.View {
-	return change.View{Cluster: sess.Flags, FlagOwner: advice.ScaleIn, Verbose: o.verbose}
+	return change.View{ClusterArgs: sess.ClusterArgs, FlagOwner: advice.ScaleIn, Verbose: o.verbose}
 }
 
 // selectHosts returns the values of -N that name a machine of the cluster, and the names of the stores to
@@ -244,7 +244,7 @@ func (o *checkOptions) selectNodes(sess *session.Session, names []string) ([]top
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("no store has the label %s", zone),
 				"use LABEL=VALUE, such as --zone zone=eu-1; to list the labels: "+
-					advice.Display.On(sess.Flags).With(advice.Wide).String(),
+					advice.Display.On(sess.ClusterArgs).With(advice.Wide).String(),
 			)
 		}
 

@@ -17,7 +17,7 @@ import (
 func JSONTypes() map[string]reflect.Type {
 	return map[string]reflect.Type{
 		"display":         reflect.TypeFor[display.Listing](),
-		"check":           reflect.TypeFor[check.Report](),
+		"check":           reflect.TypeFor[check.Assessment](),
 		"check-stores":    reflect.TypeFor[check.Choice](),
 		"diagnose":        reflect.TypeFor[diagnosisDocument](),
 		"diagnose-causes": reflect.TypeFor[causesDocument](),

@@ -35,7 +35,7 @@ type orphansOptions struct {
 // orphansDocument is printed by ebb orphans.
 type orphansDocument struct {
 	envelope
-	orphans.Report
+	orphans.Listing
 }
 
 // registerOrphansFlags adds the flags that all orphans commands have.

@@ -90,7 +90,7 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 	})
 
 	if h.Name == "no-quorum" {
-		env.printMessage(kindNote, "if all PDs have lost their data: %v", advice.PDRestore.On(sess.Flags))
+		env.printMessage(kindNote, "if all PDs have lost their data: %v", advice.PDRestore.On(sess.ClusterArgs))
 	}
 
 	return errors.Join(err, o.silenceError(resultError(h.Result, "pd health: "+h.Summary, h.Hint())))
@@ -134,9 +134,9 @@ func addPDCommand(env *Env, err error) error {
 	switch {
 	case sess == nil:
 	case hasStatusHint && errors.Is(status, pdclient.ErrNoSpace):
-		return failure.AddHint(err, "to do that: "+advice.PDDefrag.On(sess.Flags).String())
+		return failure.AddHint(err, "to do that: "+advice.PDDefrag.On(sess.ClusterArgs).String())
 	case hasUnreachableHint, hasStatusHint && errors.Is(status, pdclient.ErrNoLeader):
-		return failure.AddHint(err, "to test each PD member: "+advice.PDHealth.On(sess.Flags).String())
+		return failure.AddHint(err, "to test each PD member: "+advice.PDHealth.On(sess.ClusterArgs).String())
 	}
 
 	return err

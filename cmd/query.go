@@ -191,13 +191,13 @@ func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *sess
 	case errors.Is(err, pdclient.ErrNotFound):
 		return failure.WithHint(
 			fmt.Errorf("store %d not found in PD: %w", id, err),
-			"PD may have removed its Tombstone record; to list the store IDs: "+advice.Display.On(sess.Flags).String(),
+			"PD may have removed its Tombstone record; to list the store IDs: "+advice.Display.On(sess.ClusterArgs).String(),
 		)
 	case errors.Is(err, pdclient.ErrPanicked) && q.noun == "Region":
 		return failure.WithHint(
 			fmt.Errorf("read Region %d: this version of PD panics on a Region that has no leader", id),
 			"search the full list instead: "+
-				advice.Region.On(sess.Flags).With(advice.JQ(fmt.Sprintf(".regions[] | select(.id == %d)", id))).String(),
+				advice.Region.On(sess.ClusterArgs).With(advice.JQ(fmt.Sprintf(".regions[] | select(.id == %d)", id))).String(),
 		)
 	case err != nil:
 		return err

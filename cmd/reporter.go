@@ -131,7 +131,7 @@ func (r *reporter) showDefragResult(result defrag.Result) {
 }
 
 // ShowFence implements [fence.Reporter].
-func (r *reporter) ShowFence(report *fence.Report) {
+func (r *reporter) ShowFence(report *fence.Outcome) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -162,7 +162,7 @@ func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) e
 	throttle.WarnOfPermanentLimits(sess, own)
 
 	if own.IsEmpty() && len(all) > 0 && len(sess.LeavingNodes()) > 0 {
-		env.Hintf("to speed up the scale-in: %v", advice.Tune.On(sess.Flags).With(advice.Speed(string(job.AutoSpeed))))
+		env.Hintf("to speed up the scale-in: %v", advice.Tune.On(sess.ClusterArgs).With(advice.Speed(string(job.AutoSpeed))))
 	}
 
 	return nil

@@ -18,7 +18,7 @@ import (
 )
 
 // Check prints whether a set of stores can be scaled in, and whether the cluster survives their loss.
-func Check(o *ui.Output, r *check.Report, view change.View) {
+func Check(o *ui.Output, r *check.Assessment, view change.View) {
 	name := formatPlannedStores(r.Stores)
 	possible := r.ScaleIn.Safe == cluster.Yes
 
@@ -70,11 +70,11 @@ func printNext(o *ui.Output, stores []change.PlannedStore, topologyErr error, vi
 		return
 	}
 
-	o.Hang("", "Next (asks for confirmation): "+advice.ScaleIn.On(view.Cluster, storeIDs(stores)...).String())
+	o.Hang("", "Next (asks for confirmation): "+advice.ScaleIn.On(view.ClusterArgs, storeIDs(stores)...).String())
 }
 
 // Loss prints the consequences of losing the stores now.
-func Loss(o *ui.Output, r *check.Report) {
+func Loss(o *ui.Output, r *check.Assessment) {
 	head, style := "Cannot tell whether the cluster would survive the loss of %s", ui.Red
 
 	switch r.Loss.Safe {
@@ -149,7 +149,7 @@ func Choice(o *ui.Output, c *check.Choice, size int, view change.View) {
 	}
 
 	if len(also) > 0 {
-		o.Hang("      ", "Details: "+advice.Check.On(view.Cluster, also[0].Stores[0]).String())
+		o.Hang("      ", "Details: "+advice.Check.On(view.ClusterArgs, also[0].Stores[0]).String())
 	}
 
 	if len(c.Best) > 0 {

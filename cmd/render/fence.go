@@ -11,7 +11,7 @@ import (
 )
 
 // Fence prints the result of fencing one store, and the checks that did not pass.
-func Fence(o *ui.Output, r *fence.Report) {
+func Fence(o *ui.Output, r *fence.Outcome) {
 	open := lists.Without(r.Checks, func(f finding.Finding) bool {
 		return f.Result == finding.OK
 	})

@@ -25,7 +25,7 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	printForecast(o, plan.Stores, plan.Forecast, plan.Findings, plan.View,
 		"until the "+are+" Tombstone:",
-		advice.CancelOffline.On(plan.View.Cluster, storeIDs(plan.Stores)...).String())
+		advice.CancelOffline.On(plan.View.ClusterArgs, storeIDs(plan.Stores)...).String())
 
 	text := "The scale-in is already running."
 	if slices.ContainsFunc(pending, isOfflineStep) {

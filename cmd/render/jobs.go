@@ -16,8 +16,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Jobs prints each job with a table of its stores. flags name the cluster in advice.
-func Jobs(o *ui.Output, jobs []jobview.JobView, flags string, now time.Time) {
+// Jobs prints each job with a table of its stores. clusterArgs name the cluster in advice.
+func Jobs(o *ui.Output, jobs []jobview.JobView, clusterArgs string, now time.Time) {
 	for _, j := range jobs {
 		o.Blank()
 
@@ -34,12 +34,12 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, flags string, now time.Time) {
 		switch {
 		case j.State != jobview.Interrupted && j.State != jobview.Stopped:
 		case j.AwaitsResume:
-			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.Job.ResumeCommand(flags)).Line())
+			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.Job.ResumeCommand(clusterArgs)).Line())
 		case len(j.DeadStores) > 0:
 			o.Hang("", advice.New("Check why PD receives no heartbeats from %s, and then run: %v",
-				cluster.StoresText(j.DeadStores), j.Job.ResumeCommand(flags)).Line())
+				cluster.StoresText(j.DeadStores), j.Job.ResumeCommand(clusterArgs)).Line())
 		default:
-			o.Hang("", advice.New("To resume: %v", j.Job.ResumeCommand(flags)).Line())
+			o.Hang("", advice.New("To resume: %v", j.Job.ResumeCommand(clusterArgs)).Line())
 		}
 	}
 }

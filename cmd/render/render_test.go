@@ -200,7 +200,7 @@ func TestPlan(t *testing.T) {
 			Stores:   []change.PlannedStore{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
 			Steps:    []change.Step{{Kind: change.StepSetOffline}},
 			Findings: findings,
-			View:     change.View{Cluster: "prod"},
+			View:     change.View{ClusterArgs: "prod"},
 		})
 
 		screen := showEscapes(streams.OutBuf.String())
@@ -213,7 +213,7 @@ func TestPlan(t *testing.T) {
 // newPrunePlan returns a plan that prunes n stores on separate hosts.
 func newPrunePlan(n int) *change.Plan {
 	p := &change.Plan{
-		Command: change.OpPrune, Topology: "topology.yaml", View: change.View{Cluster: "topology.yaml"},
+		Command: change.OpPrune, Topology: "topology.yaml", View: change.View{ClusterArgs: "topology.yaml"},
 		Findings: []finding.Finding{{Name: "host", Result: finding.OK}},
 	}
 
@@ -284,7 +284,7 @@ func TestCleaned(t *testing.T) {
 // The text output does not show the raw JSON verdict.
 func TestFenceDryRun(t *testing.T) {
 	streams := ui.NewTestStreams("")
-	Fence(streams.Out, &fence.Report{StoreID: 4, Verdict: fence.Fenceable})
+	Fence(streams.Out, &fence.Outcome{StoreID: 4, Verdict: fence.Fenceable})
 
 	if screen := streams.OutBuf.String(); !strings.Contains(screen, "can be fenced") {
 		t.Error(screen)

@@ -35,7 +35,7 @@ type Event struct {
 	Plan  any                  `json:"plan,omitempty"`  // type "plan": the plan of the command
 	Step  *change.Outcome      `json:"step,omitempty"`  // type "step"
 	Store *progress.StoreWatch `json:"store,omitempty"` // types of progress.Event
-	Fence *fence.Report        `json:"fence,omitempty"` // type "fence": the result of fencing one store
+	Fence *fence.Outcome       `json:"fence,omitempty"` // type "fence": the result of fencing one store
 	Speed *SpeedEvent          `json:"speed,omitempty"` // type "speed"
 
 	// Limits is set for type "limits": the state of all store limits that ebb has lowered. It is omitted if none is left.

@@ -24,7 +24,7 @@ import (
 
 // A Deployment is a store as installed on its host, together with the findings of the checks on it.
 type Deployment struct {
-	Site     *Site
+	Cluster  *Cluster
 	Instance *topology.Instance
 
 	StoreID    cluster.StoreID // 0 if PD has no record of the node
@@ -43,8 +43,8 @@ type Deployment struct {
 
 // DeploymentOf returns the deployment of a node. For a store outside the topology, the instance is derived
 // from PD and the stored host record, and is not trustworthy.
-func (s *Site) DeploymentOf(n *topology.Node) Deployment {
-	d := Deployment{Site: s, Instance: n.Instance, Address: n.Address()}
+func (s *Cluster) DeploymentOf(n *topology.Node) Deployment {
+	d := Deployment{Cluster: s, Instance: n.Instance, Address: n.Address()}
 
 	if n.Store != nil {
 		d.StoreID = n.Store.ID
@@ -68,7 +68,7 @@ func (s *Site) DeploymentOf(n *topology.Node) Deployment {
 
 // storedInstance returns the instance of a store outside the topology, preferring the stored host record.
 // The record can add addresses and ports to those in PD, but cannot hide any from the checks.
-func (s *Site) storedInstance(store *cluster.Store) *topology.Instance {
+func (s *Cluster) storedInstance(store *cluster.Store) *topology.Instance {
 	known, stored := s.instanceFromPD(store), s.Removed.Of(store.ID).Instance
 	if stored == nil {
 		return known
@@ -82,7 +82,7 @@ func (s *Site) storedInstance(store *cluster.Store) *topology.Instance {
 }
 
 // instanceFromPD derives an instance from PD's record of a store.
-func (s *Site) instanceFromPD(store *cluster.Store) *topology.Instance {
+func (s *Cluster) instanceFromPD(store *cluster.Store) *topology.Instance {
 	host := cluster.HostOf(store.Address)
 
 	in := &topology.Instance{
@@ -148,25 +148,25 @@ func (d *Deployment) AddWarning(name, variant, summary string, next advice.Advic
 // Command returns the command that runs an action on the store.
 func (d *Deployment) Command(action advice.Action) advice.Command {
 	if d.StoreID == 0 { // PD has no record of it
-		return action.On(d.Site.Request.Cluster).WithNodes(d.Node)
+		return action.On(d.Cluster.Request.ClusterArgs).WithNodes(d.Node)
 	}
 
-	return action.On(d.Site.Request.Cluster, d.StoreID)
+	return action.On(d.Cluster.Request.ClusterArgs, d.StoreID)
 }
 
 // CheckScaleIn returns the advice to check whether the store can be scaled in.
 func (d *Deployment) CheckScaleIn() advice.Advice {
-	return advice.CheckScaleIn(d.Site.Request.Cluster, d.StoreID)
+	return advice.CheckScaleIn(d.Cluster.Request.ClusterArgs, d.StoreID)
 }
 
 // HasUserUnits reports whether the cluster runs as systemd user units.
 func (d *Deployment) HasUserUnits() bool {
-	return d.Site.Topology.Global.SystemdMode == topology.UserUnits
+	return d.Cluster.Topology.Global.SystemdMode == topology.UserUnits
 }
 
 // Connect logs in to the host, with sudo unless the cluster uses systemd user units.
 func (d *Deployment) Connect(ctx context.Context) (Runner, error) {
-	return d.Site.LogIn(ctx, d.SSHAddress, !d.HasUserUnits())
+	return d.Cluster.LogIn(ctx, d.SSHAddress, !d.HasUserUnits())
 }
 
 // noBusPattern matches the errors of various systemctl versions when the user's systemd instance is not
@@ -204,13 +204,13 @@ func IsWithin(p, dir string) bool {
 // host is clean, the record includes the instance, so that a later prune can find the data.
 func (d *Deployment) SaveHostRecord(ctx context.Context, h state.RemovedHost) error {
 	h.ID, h.Address, h.Node, h.Addresses = d.StoreID, d.Address, d.Instance.ID, d.Instance.Addresses()
-	h.Actor, h.Since = d.Site.Actor, d.Site.PDNow().UTC()
+	h.Actor, h.Since = d.Cluster.Actor, d.Cluster.PDNow().UTC()
 
 	if !h.Clean {
 		h.Instance = d.Instance
 	}
 
-	return h.Write(ctx, d.Site.State)
+	return h.Write(ctx, d.Cluster.State)
 }
 
 // CheckAddressFree returns an error if another store now has this store's address, or the address started,

@@ -2,7 +2,7 @@ package host
 
 import (
 	"context"
-	_ "embed" // for inspect.sh
+	_ "embed"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -280,9 +280,9 @@ func (v *Facts) isSocketAbandoned(inode string, storeKilled bool) bool {
 func (d *Deployment) UsesForeignPD(v *Facts) bool {
 	pds := strings.Fields(strings.ReplaceAll(v.Value("pds"), ",", " "))
 
-	ours := slices.ContainsFunc(d.Site.Topology.WithRole(topology.RolePD), func(pd *topology.Instance) bool {
+	ours := slices.ContainsFunc(d.Cluster.Topology.WithRole(topology.RolePD), func(pd *topology.Instance) bool {
 		return slices.Contains(pds, pd.ID)
 	})
 
-	return len(pds) > 0 && !ours && !d.Site.Snap.Members.Has(pds)
+	return len(pds) > 0 && !ours && !d.Cluster.Snap.Members.Has(pds)
 }

@@ -18,8 +18,8 @@ import (
 func InspectProcess(
 	ctx context.Context, h Runner, t *topology.Topology, in *topology.Instance, now time.Time,
 ) (liveness.Process, error) {
-	site := Site{Topology: t}
-	d := site.DeploymentOf(&topology.Node{Instance: in})
+	hostCluster := Cluster{Topology: t}
+	d := hostCluster.DeploymentOf(&topology.Node{Instance: in})
 
 	v, err := d.Inspect(ctx, h, InspectFailure)
 	if err != nil {

@@ -32,7 +32,7 @@ func (sess *Session) FindNodes(names []string) ([]topology.Node, error) {
 func (sess *Session) SelectNodes(match *topology.Match, names []string) ([]topology.Node, error) {
 	nodes, err := match.Select(names)
 	if err != nil && len(failure.Hints(err)) == 0 {
-		err = failure.WithHint(err, "to list the nodes and their store IDs: "+advice.Display.On(sess.Flags).String())
+		err = failure.WithHint(err, "to list the nodes and their store IDs: "+advice.Display.On(sess.ClusterArgs).String())
 	}
 
 	return nodes, err
@@ -46,7 +46,7 @@ func (sess *Session) FindStores(names []string) ([]topology.Node, error) {
 			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
 				fmt.Sprintf("restart it if it should join the cluster; to remove it: %v",
-					advice.Prune.On(sess.Flags).WithNodes(nodes[i].Name())),
+					advice.Prune.On(sess.ClusterArgs).WithNodes(nodes[i].Name())),
 			)
 		}
 	}

@@ -51,7 +51,7 @@ func (sess *Session) setRestored(isRestored, hasFinding bool) {
 }
 
 func (sess *Session) resumeHint() string {
-	return fmt.Sprintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(sess.Flags))
+	return fmt.Sprintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(sess.ClusterArgs))
 }
 
 // RestoreNotes returns the warning of [Session.WarnIfRestored] with its hint, for the notes of a JSON

@@ -71,8 +71,8 @@ type Session struct {
 	State *StateStorage
 	// TLS names the certificate files for PD and the status ports.
 	TLS pdclient.TLSConfig
-	// Flags are the arguments that name this cluster in hints; see [Options.Flags].
-	Flags string
+	// ClusterArgs are the arguments that name this cluster in hints; see [Options.Flags].
+	ClusterArgs string
 
 	// SSH is the login for the inspection of the hosts of silent stores.
 	SSH SSHOptions
@@ -109,7 +109,7 @@ func Open(env Env, opts Options) (*Session, error) {
 		return nil, err
 	}
 
-	sess := &Session{Env: env, File: f, TLS: opts.TLS, Flags: opts.Flags()}
+	sess := &Session{Env: env, File: f, TLS: opts.TLS, ClusterArgs: opts.Flags()}
 
 	if f != nil {
 		sess.Topology = f.Topology
@@ -281,7 +281,7 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 	case remembered != id:
 		other := fmt.Errorf("its ID is %d, but %s belongs to cluster %d", id, sess.File.Path, remembered)
 		hint := fmt.Sprintf("check the PD addresses; if the topology now describes cluster %d, "+
-			"confirm that once: %v", id, advice.Display.On(sess.Flags).With(advice.ClusterID(id)))
+			"confirm that once: %v", id, advice.Display.On(sess.ClusterArgs).With(advice.ClusterID(id)))
 
 		if o.Mutating {
 			return failure.Refused.Wrap(other, hint)

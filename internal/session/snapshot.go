@@ -167,7 +167,7 @@ func (sess *Session) readSnapshot(ctx context.Context, awaitsSlowStores bool) (*
 
 func (sess *Session) changingLeaderError() error {
 	err := fmt.Errorf("the PD leader has kept changing for %s and is missing store heartbeats", heartbeatTimeout)
-	return failure.Unreachable.Wrap(err, "to find the cause: "+advice.PDHealth.On(sess.Flags).String())
+	return failure.Unreachable.Wrap(err, "to find the cause: "+advice.PDHealth.On(sess.ClusterArgs).String())
 }
 
 // PreliminarySnapshot is a fast form of [Session.Snapshot] that lacks the health of PD's members, and does not wait

@@ -43,34 +43,34 @@ type SSHOptions struct {
 	MayPrompt bool
 }
 
-// Site returns the shared input of the commands that work on hosts. It does not connect to any host.
-// The dialer is unused, and can be nil, if the session has no topology. Site.Notify sends notes to the
+// HostCluster returns the shared input of the commands that work on hosts. It does not connect to any host.
+// The dialer is unused, and can be nil, if the session has no topology. Cluster.Notify sends notes to the
 // Notifier. An error means that the list of removed stores is incomplete; the site is still returned.
-func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (*host.Site, error) {
-	site := &host.Site{
+func (sess *Session) HostCluster(ctx context.Context, dialer Dialer, ssh *SSHOptions) (*host.Cluster, error) {
+	hostCluster := &host.Cluster{
 		Request:   sess.BaseRequest(),
 		Snap:      sess.Snap,
 		Topology:  cmp.Or(sess.Topology, new(topology.Topology)),
 		State:     sess.State,
 		Actor:     sess.Env.Actor,
-		PruneWith: advice.Prune.On(sess.Flags + ssh.Flags()),
+		PruneWith: advice.Prune.On(sess.ClusterArgs + ssh.Flags()),
 		Now:       sess.Env.Now,
 		PDNow:     sess.Now,
 		Sleep:     sess.Env.Sleep,
 		Notify:    sess.Env.Notifier.Note,
 	}
 
-	site.ReloadTopology = func() *topology.Topology { return cmp.Or(sess.CurrentTopology(), site.Topology) }
+	hostCluster.ReloadTopology = func() *topology.Topology { return cmp.Or(sess.CurrentTopology(), hostCluster.Topology) }
 
 	if sess.Topology != nil {
-		site.LogIn = dialer.Host
-		site.Tenants, site.TenantsErr = sess.Tenants()
+		hostCluster.LogIn = dialer.Host
+		hostCluster.Tenants, hostCluster.TenantsErr = sess.Tenants()
 	}
 
 	var err error
-	site.Removed, err = sess.RemovedHosts(ctx)
+	hostCluster.Removed, err = sess.RemovedHosts(ctx)
 
-	return site, err
+	return hostCluster, err
 }
 
 // Flags returns the shell-quoted flags that select the same login, each preceded by a space.

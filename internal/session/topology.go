@@ -48,7 +48,7 @@ func tryLoadTopology(path string) *topology.Topology {
 
 // BaseRequest returns the input of a plan that has no target stores.
 func (sess *Session) BaseRequest() preflight.Request {
-	req := preflight.Request{PD: sess.PD, Cluster: sess.Flags}
+	req := preflight.Request{PD: sess.PD, ClusterArgs: sess.ClusterArgs}
 	if sess.File != nil {
 		req.Topology, req.Editor = sess.File.Path, &fileEditor{sess.File, sess.Env.Now, sess.Env.Log}
 	}

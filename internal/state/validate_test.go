@@ -143,7 +143,7 @@ func TestUpdateRejectsInvalidValue(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "state")}
 
 	err := state.Update(t.Context(), keys, "/ebb/limits", func(*limits.Record) (*limits.Record, error) {
-		return &limits.Record{Runs: []limits.Run{{Speed: &limits.Speed{Speed: -1}}}}, nil
+		return &limits.Record{Processes: []limits.ProcessWishes{{Speed: &limits.Speed{Speed: -1}}}}, nil
 	})
 	if err == nil || !strings.Contains(err.Error(), "invalid speed") {
 		t.Errorf("got error %v, want one about the speed", err)

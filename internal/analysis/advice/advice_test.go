@@ -32,7 +32,7 @@ func TestCommandWithoutTopology(t *testing.T) {
 	for want, command := range map[string]advice.Command{
 		"ebb prune CLUSTER -N 4" + elsewhere:            advice.Prune.On("-u pd:2379", 4),
 		"ebb scale-in CLUSTER -N 4 --prune" + elsewhere: advice.ScaleIn.On("-u pd:2379", 4).With(advice.ThenPrune),
-		"ebb resume CLUSTER" + elsewhere:                {Action: advice.Resume, Cluster: "-u pd:2379", NeedsTopology: true},
+		"ebb resume CLUSTER" + elsewhere:                {Action: advice.Resume, ClusterArgs: "-u pd:2379", NeedsTopology: true},
 		"ebb resume -u pd:2379":                         advice.Resume.On("-u pd:2379"),
 		"ebb prune prod -u pd:2379 -N 4":                advice.Prune.On("prod -u pd:2379", 4),
 	} {

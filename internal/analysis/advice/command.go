@@ -39,9 +39,9 @@ const (
 )
 
 // On returns the command that runs the action on a cluster and, optionally, on some of its stores.
-// See [Command.Cluster] for the form of clusterArgs.
+// See [Command.ClusterArgs] for the form of clusterArgs.
 func (a Action) On(clusterArgs string, stores ...cluster.StoreID) Command {
-	return Command{Action: a, Cluster: clusterArgs, Stores: stores}
+	return Command{Action: a, ClusterArgs: clusterArgs, Stores: stores}
 }
 
 // ResetLimits returns the command that restores the store limits which a killed process has left.
@@ -73,20 +73,20 @@ func CheckFirst(c Command) Advice {
 
 		return a
 	case len(c.Options) == 0:
-		return CheckScaleIn(c.Cluster, c.Stores...)
+		return CheckScaleIn(c.ClusterArgs, c.Stores...)
 	}
 
-	return New("%v, then: %v", CheckScaleIn(c.Cluster, c.Stores...), c)
+	return New("%v, then: %v", CheckScaleIn(c.ClusterArgs, c.Stores...), c)
 }
 
 // Command is a command line of ebb.
 type Command struct {
 	Action Action
 
-	// Cluster holds the arguments with which this run selected the cluster and logged in to its
+	// ClusterArgs holds the arguments with which this run selected the cluster and logged in to its
 	// hosts, such as "prod --ssh system". They are already quoted for a shell, and begin with -u only
 	// if they name no topology.
-	Cluster string
+	ClusterArgs string
 
 	// Args are positional arguments other than the cluster, such as the ID of a Region.
 	Args []string
@@ -141,18 +141,18 @@ func (c Command) Advice() Advice { return New("%v", c) }
 // topology has the directories of a store.
 func (c Command) lacksTopology() bool {
 	needsTopology := c.NeedsTopology || c.Action == Prune || c.Has(ThenPrune)
-	return needsTopology && strings.HasPrefix(c.Cluster, "-u ")
+	return needsTopology && strings.HasPrefix(c.ClusterArgs, "-u ")
 }
 
 // String returns the command line, quoted for a POSIX shell. If the command needs a topology that this run
 // does not have, the line has a placeholder for the cluster, and is followed by where to run it.
 func (c Command) String() string {
 	if c.lacksTopology() {
-		c.Cluster = "CLUSTER"
+		c.ClusterArgs = "CLUSTER"
 		return c.String() + " (on the machine that has the topology)"
 	}
 
-	words := []string{"ebb", string(c.Action), c.Cluster, shellword.Join(c.Args...)}
+	words := []string{"ebb", string(c.Action), c.ClusterArgs, shellword.Join(c.Args...)}
 
 	var selected []string
 	for _, id := range c.Stores {

@@ -162,10 +162,10 @@ func CollectEach(
 // Regions or nothing is known to prevent PD from adding the replicas. It also returns nil if stats show that PD
 // would have to list too many Regions.
 func CheckUnderReplicated(
-	ctx context.Context, pd Reader, snap *cluster.Snapshot, stats *cluster.RegionStats, flags string,
+	ctx context.Context, pd Reader, snap *cluster.Snapshot, stats *cluster.RegionStats, clusterArgs string,
 ) *finding.Finding {
 	c := newCollector(pd, snap, CollectOptions{})
-	c.Cluster, c.Stats = flags, *stats
+	c.ClusterArgs, c.Stats = clusterArgs, *stats
 	c.readLacking(pd.RegionsMissingPeers(ctx))
 
 	for _, f := range Run(c.Evidence).Causes {

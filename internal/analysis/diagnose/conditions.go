@@ -170,7 +170,7 @@ func checkReturnedStores(a *analyzer) {
 			a.report(problem, "%s", liveness.DescribeReturnedStore(s, leaders)).
 				withStores(storeList{s}, a.describeHeartbeat).
 				withEvidence("status port: the store leads %s", regions(leaders)).
-				withAdvice(liveness.RemovalAdvice(s, leaders, a.flags()))
+				withAdvice(liveness.RemovalAdvice(s, leaders, a.clusterArgs()))
 		}
 	}
 }
@@ -309,7 +309,7 @@ func checkProcesses(a *analyzer) {
 
 	allSurvive := a.canSpareDeadStores()
 
-	for _, explained := range liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(a.Snapshot, a.Hosts), a.flags()) {
+	for _, explained := range liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(a.Snapshot, a.Hosts), a.clusterArgs()) {
 		stores := a.stores(explained.Stores...)
 		first := explained.Stores[0]
 
@@ -476,5 +476,5 @@ func checkPDQuota(a *analyzer) {
 
 	a.report(warning, "PD's database is at %s", a.PDDatabase.DescribeQuota()).
 		withEvidence(pdhealth.QuotaConsequence).
-		withAdvice(advice.New("shrink the database: %v", advice.PDDefrag.On(a.Cluster)))
+		withAdvice(advice.New("shrink the database: %v", advice.PDDefrag.On(a.ClusterArgs)))
 }

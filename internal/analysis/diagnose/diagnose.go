@@ -204,14 +204,14 @@ func (j *CauseResult) asFinding() finding.Finding {
 }
 
 // Check evaluates the named causes using only a snapshot. Causes in stages that do not refuse a scale-in,
-// such as store conditions, yield at most a warning. flags selects the cluster in advice.
-func Check(snap *cluster.Snapshot, flags string, names ...string) (list []finding.Finding) {
+// such as store conditions, yield at most a warning. clusterArgs selects the cluster in advice.
+func Check(snap *cluster.Snapshot, clusterArgs string, names ...string) (list []finding.Finding) {
 	for _, st := range stages {
 		for _, c := range lists.Where(st.causes, func(c Cause) bool {
 			return slices.Contains(names, c.Name)
 		}) {
 			a := newAnalyzer(newEvidence(snap))
-			a.Cluster = flags
+			a.ClusterArgs = clusterArgs
 
 			if j := a.evaluate(st, c); len(a.found) == 0 {
 				list = append(list, j.asFinding())

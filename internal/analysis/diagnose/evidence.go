@@ -21,9 +21,9 @@ type Evidence struct {
 	// Tool is the name and version of the program that collected the evidence.
 	Tool string `json:"tool,omitempty"`
 
-	// Cluster holds the command-line arguments that select the cluster. Certificates holds the TLS options
+	// ClusterArgs holds the command-line arguments that select the cluster. Certificates holds the TLS options
 	// that pd-ctl and curl need to reach PD.
-	Cluster, Certificates string `json:"-"`
+	ClusterArgs, Certificates string `json:"-"`
 
 	*cluster.Snapshot `json:"snapshot"`
 	Subjects

@@ -190,12 +190,12 @@ func (a *analyzer) recommendRestart(restart string, store storeList) advice.Advi
 // command returns an ebb command for this cluster and the given stores. For a command that stops or
 // removes them, use recommend.
 func (a *analyzer) command(action advice.Action, stores ...*cluster.Store) advice.Command {
-	return action.On(a.flags(), cluster.StoreIDs(stores)...)
+	return action.On(a.clusterArgs(), cluster.StoreIDs(stores)...)
 }
 
-// flags returns the arguments that select the cluster, or a placeholder.
-func (a *analyzer) flags() string {
-	return cmp.Or(a.Cluster, "CLUSTER")
+// clusterArgs returns the arguments that select the cluster, or a placeholder.
+func (a *analyzer) clusterArgs() string {
+	return cmp.Or(a.ClusterArgs, "CLUSTER")
 }
 
 // pdctl returns a pd-ctl command line.

@@ -123,7 +123,7 @@ func (a *analyzer) reportUnwantedLimit(l *movement.OwnLimit) *findingBuilder {
 
 	f := a.report(problem, summary, l, l.Reason).
 		withVariant(UnwantedLimit).
-		withAdvice(advice.New("restore the store limits: %v", advice.ResetLimits(a.flags(), l.Stores...)))
+		withAdvice(advice.New("restore the store limits: %v", advice.ResetLimits(a.clusterArgs(), l.Stores...)))
 
 	if l.IsPermanent {
 		f.withEvidence("stores/limit: the limit has no TTL, so PD never restores it")
@@ -160,9 +160,9 @@ func (a *analyzer) reportSharedRegions(l *movement.OwnLimit, shared []SharedRegi
 	slices.Sort(waiting)
 	slices.Sort(stopped)
 
-	next := advice.New("wait, or end the pause: %v", advice.Resume.On(a.flags(), stopped...))
+	next := advice.New("wait, or end the pause: %v", advice.Resume.On(a.clusterArgs(), stopped...))
 	if l.Kind == movement.WindowLimit {
-		next = advice.New("wait, or remove the window: %v", advice.Tune.On(a.flags(), stopped...).With(advice.AnyTime))
+		next = advice.New("wait, or remove the window: %v", advice.Tune.On(a.clusterArgs(), stopped...).With(advice.AnyTime))
 	}
 
 	return a.report(warning, "%s can block %s of %s", l, regions(count), cluster.StoresText(waiting)).

@@ -49,7 +49,7 @@ func checkMissingFromTopology(a *analyzer) {
 
 	// tiup starts the stores of a scale-out before it saves the topology.
 	way := advice.New("if no scale-out is running and the topology is current: %v",
-		advice.CheckScaleIn(a.flags(), cluster.StoreIDs(extra)...))
+		advice.CheckScaleIn(a.clusterArgs(), cluster.StoreIDs(extra)...))
 
 	// A node without a store suggests an outdated topology or a changed address, so the store may be in
 	// use.

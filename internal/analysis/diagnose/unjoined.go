@@ -23,7 +23,7 @@ func checkUnjoinedNodes(a *analyzer) {
 				continue
 			}
 
-			explained := n.Explain(a.flags())
+			explained := n.Explain(a.clusterArgs())
 			a.report(explained.Result, "%s", explained.Summary).withAdvice(explained.Remediation).Evidence = explained.Evidence
 		}
 	}

@@ -88,12 +88,12 @@ type remedy struct {
 func manual(text string) []remedy { return []remedy{{text: text}} }
 
 // expand fills in the template for the given stores.
-func (r remedy) expand(filled *strings.Replacer, flags string, ids []cluster.StoreID) advice.Advice {
+func (r remedy) expand(filled *strings.Replacer, clusterArgs string, ids []cluster.StoreID) advice.Advice {
 	if r.command.Action == "" {
 		return advice.Text(filled.Replace(r.text))
 	}
 
-	r.command.Cluster = flags
+	r.command.ClusterArgs = clusterArgs
 	if r.command.Action != advice.PDHealth { // pd health takes no stores
 		r.command.Stores = ids
 	}
@@ -402,8 +402,8 @@ func (h *Process) fault() processFault {
 }
 
 // ExplainSilentStores returns findings that explain why stores send no heartbeats, one per distinct fault, with the
-// fastest remediation first. flags selects the cluster in advice.
-func ExplainSilentStores(hosts map[cluster.StoreID]Process, flags string) (list []finding.Finding) {
+// fastest remediation first. clusterArgs selects the cluster in advice.
+func ExplainSilentStores(hosts map[cluster.StoreID]Process, clusterArgs string) (list []finding.Finding) {
 	alike := func(id cluster.StoreID) string {
 		h := hosts[id]
 		if h.State == "" {
@@ -417,7 +417,7 @@ func ExplainSilentStores(hosts map[cluster.StoreID]Process, flags string) (list 
 		first := hosts[ids[0]]
 		a := first.fault()
 		filled := placeholderReplacer(ids, hosts)
-		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.expand(filled, flags, ids) })
+		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.expand(filled, clusterArgs, ids) })
 
 		f := finding.Finding{
 			Result:      finding.Problem,

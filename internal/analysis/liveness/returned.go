@@ -20,10 +20,10 @@ func DescribeReturnedStore(s *cluster.Store, leaders int) string {
 
 // RemovalAdvice returns how to remove a rejoined store. The store is fenced if it has leaders unknown
 // to PD or has no Regions. Otherwise it is scaled in, so that PD migrates its Regions.
-func RemovalAdvice(s *cluster.Store, leaders int, flags string) advice.Advice {
+func RemovalAdvice(s *cluster.Store, leaders int, clusterArgs string) advice.Advice {
 	if leaders <= s.LeaderCount && s.RegionCount > 0 {
-		return advice.CheckScaleIn(flags, s.ID)
+		return advice.CheckScaleIn(clusterArgs, s.ID)
 	}
 
-	return advice.CheckFence(flags, s.ID)
+	return advice.CheckFence(clusterArgs, s.ID)
 }

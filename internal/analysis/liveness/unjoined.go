@@ -14,8 +14,8 @@ type UnjoinedNode struct {
 	Process Process `json:"process"`
 }
 
-// Explain returns a problem if the node fails to start, and otherwise a warning. flags selects the cluster in advice.
-func (n *UnjoinedNode) Explain(flags string) finding.Finding {
+// Explain returns a problem if the node fails to start, and otherwise a warning. clusterArgs selects the cluster in advice.
+func (n *UnjoinedNode) Explain(clusterArgs string) finding.Finding {
 	h := &n.Process
 	filled := placeholderReplacer([]cluster.StoreID{0}, map[cluster.StoreID]Process{0: *h})
 	f := finding.Finding{Result: finding.Warning, Summary: "node " + n.Address + " of the topology is not in PD"}
@@ -39,7 +39,7 @@ func (n *UnjoinedNode) Explain(flags string) finding.Finding {
 
 		for _, r := range h.fault().next {
 			if !r.command.IsDisruptive() { // such a command needs a store
-				ways = append(ways, r.expand(filled, flags, nil))
+				ways = append(ways, r.expand(filled, clusterArgs, nil))
 			}
 		}
 	}
@@ -49,7 +49,7 @@ func (n *UnjoinedNode) Explain(flags string) finding.Finding {
 	}
 
 	if !h.IsServing() { // otherwise it can be a store that PD knows under another address
-		ways = append(ways, advice.New("to remove the node: %v", advice.CheckFirst(advice.Prune.On(flags).WithNodes(n.Address))))
+		ways = append(ways, advice.New("to remove the node: %v", advice.CheckFirst(advice.Prune.On(clusterArgs).WithNodes(n.Address))))
 	}
 
 	f.Remediation = advice.OneOf(ways...)

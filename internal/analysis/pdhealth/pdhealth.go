@@ -82,8 +82,8 @@ type Health struct {
 	Recovery string `json:"recovery,omitempty"`
 	// Services has the states of PD's microservices. It is empty if PD cannot write.
 	Services machine.Cluster `json:"-"`
-	// Cluster is the arguments that select the cluster in advice.
-	Cluster string `json:"-"`
+	// ClusterArgs is the arguments that select the cluster in advice.
+	ClusterArgs string `json:"-"`
 }
 
 // MembersIn returns the members in one of the states.
@@ -101,7 +101,7 @@ func (h *Health) Evaluate() {
 	switch {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
 		h.setOutage("no-space", "PD cannot write: its database has reached the quota",
-			advice.New("shrink the database and clear the alarm: %v", advice.PDDefrag.On(h.Cluster)))
+			advice.New("shrink the database and clear the alarm: %v", advice.PDDefrag.On(h.ClusterArgs)))
 
 	case len(h.MembersIn(Up)) == 0:
 		h.evaluateUnwritable()
@@ -280,7 +280,7 @@ func (h *Health) evaluateWritable() {
 
 	case slices.ContainsFunc(h.Members, Probe.IsNearQuota):
 		h.setFinding(finding.Warning, "near-quota", "PD works, but its database is near the quota",
-			advice.New("shrink the database: %v", advice.PDDefrag.On(h.Cluster)), QuotaConsequence)
+			advice.New("shrink the database: %v", advice.PDDefrag.On(h.ClusterArgs)), QuotaConsequence)
 
 	case len(untested) > 0:
 		h.setFinding(

@@ -195,7 +195,7 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 
 	next := advice.Text("run the command again to review and approve the new warning")
 	if j := p.r.approvedJob(); j != nil && p.r.op.Unattended {
-		next = advice.New("to review and approve the new warning: %v", j.ResumeCommand(p.Session.Flags))
+		next = advice.New("to review and approve the new warning: %v", j.ResumeCommand(p.Session.ClusterArgs))
 	}
 
 	for i := range findings {

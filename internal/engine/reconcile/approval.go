@@ -463,7 +463,7 @@ func (r *Reconciler) narrow(stored *job.Job, records job.CancelledStores) (narro
 func (r *Reconciler) cancelledError(entry *job.StoreSpec) error {
 	return failure.Cancelled.Wrap(
 		fmt.Errorf("%s cancelled %s, which stopped the job", actorOf(entry.Cancelled), entry),
-		advice.New("to resume any queued stores, see: %v", advice.Display.On(r.flags)).Line())
+		advice.New("to resume any queued stores, see: %v", advice.Display.On(r.clusterArgs)).Line())
 }
 
 func (r *Reconciler) haltLocked(s *Store, err error) {

@@ -82,7 +82,7 @@ func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, 
 	hint := "to review the plan again: " + r.config.SameCommand(advice.DryRun)
 
 	if kind == failure.Cancelled && len(r.deferred) == 0 { // nobody is likely to reverse a cancellation at once
-		hint = advice.New("to see who cancelled it, and why: %v", advice.Audit.On(r.flags)).Line()
+		hint = advice.New("to see who cancelled it, and why: %v", advice.Audit.On(r.clusterArgs)).Line()
 	} else if !r.config.Interactive {
 		r.digest = ""
 		review := repeat(reviewing)

@@ -103,7 +103,7 @@ func warnOfOldApprovals(ctx context.Context, sess *session.Session) {
 	if ids != nil && sess.State.IsFirstReport(oldApprovalPrefix) {
 		sess.Env.Warnf("an unreleased version of ebb approved the removal of %s (keys below %s), and this version ignores that approval",
 			cluster.StoresText(ids), oldApprovalPrefix)
-		sess.Env.Hintf("to approve it again: %v", advice.ScaleIn.On(sess.Flags, ids...).With(advice.ThenPrune))
+		sess.Env.Hintf("to approve it again: %v", advice.ScaleIn.On(sess.ClusterArgs, ids...).With(advice.ThenPrune))
 	}
 }
 

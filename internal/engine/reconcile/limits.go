@@ -44,7 +44,7 @@ type limitRunner struct {
 
 	mu sync.Mutex
 	// own are the wishes of this process.
-	own limits.Run
+	own limits.ProcessWishes
 	// isRepairing is set while limits yield to a repair that was reported.
 	isRepairing bool
 	// unmetSince has the stores whose schedule is not in force. The time is zero once that was reported.
@@ -95,7 +95,7 @@ func (p *Pass) Limits(ctx context.Context) *limits.State {
 
 // Wish changes the store limits that this process wants until the operation ends. It drops a speed that is not
 // approved. After an error, which is reported as a warning, the wish is applied as soon as possible.
-func (p *Pass) Wish(ctx context.Context, edit func(*limits.Run)) error {
+func (p *Pass) Wish(ctx context.Context, edit func(*limits.ProcessWishes)) error {
 	r, lr := p.r, p.r.limits
 
 	// The wishes last as long as the audit log shows this process as running.
@@ -103,7 +103,7 @@ func (p *Pass) Wish(ctx context.Context, edit func(*limits.Run)) error {
 	if err == nil {
 		id, mayTune := r.audit.id(), p.Spec().Speed != job.DefaultSpeed
 
-		err = lr.controller.Wish(ctx, func(run *limits.Run) {
+		err = lr.controller.Wish(ctx, func(run *limits.ProcessWishes) {
 			run.ID, run.Actor = id, r.env.Actor
 			if edit(run); !mayTune {
 				run.Speed = nil

@@ -18,7 +18,7 @@ import (
 const configuredRate, cordonRate = 15, 0.04
 
 // queueWithLimits returns a queue that has wishes for the store limits.
-func (w *world) queueWithLimits(edit func(*limits.Run)) reconcile.Operation {
+func (w *world) queueWithLimits(edit func(*limits.ProcessWishes)) reconcile.Operation {
 	op := w.queueOperation()
 	op.Tasks = slices.Insert(op.Tasks, 0, reconcile.Task{
 		Name: "wish", Mode: reconcile.Optional, Due: reconcile.InPhase(job.Offline),
@@ -30,7 +30,9 @@ func (w *world) queueWithLimits(edit func(*limits.Run)) reconcile.Operation {
 
 // queueWithCordon returns a queue for the stores 4 and 5 that cordons store 6.
 func (w *world) queueWithCordon() reconcile.Operation {
-	return w.queueWithLimits(func(run *limits.Run) { run.Stores, run.Cordoned = []cluster.StoreID{4, 5}, []cluster.StoreID{6} })
+	return w.queueWithLimits(func(run *limits.ProcessWishes) {
+		run.Stores, run.Cordoned = []cluster.StoreID{4, 5}, []cluster.StoreID{6}
+	})
 }
 
 // wantAddPeer verifies the limit of store 6.
@@ -92,6 +94,6 @@ func TestLimits(t *testing.T) {
 		})
 
 		speed := &limits.Speed{Until: time.Now().Add(time.Hour), Speed: 2, AddPeer: map[cluster.StoreID]float64{6: 30}}
-		w.must(w.run(w.queueWithLimits(func(run *limits.Run) { run.Speed = speed }), 4))
+		w.must(w.run(w.queueWithLimits(func(run *limits.ProcessWishes) { run.Speed = speed }), 4))
 	})
 }

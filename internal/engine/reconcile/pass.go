@@ -34,14 +34,14 @@ func (p *Pass) close() {
 	}
 }
 
-// Site returns the cluster with its hosts. The connections last until the task returns.
-// See [session.Session.Site] for the error.
-func (p *Pass) Site(ctx context.Context, ssh *session.SSHOptions) (*host.Site, error) {
+// HostCluster returns the cluster with its hosts. The connections last until the task returns.
+// See [session.Session.HostCluster] for the error.
+func (p *Pass) HostCluster(ctx context.Context, ssh *session.SSHOptions) (*host.Cluster, error) {
 	if p.dialer == nil && p.Session.Topology != nil {
 		p.dialer = p.Session.Env.Hosts(p.Session, ssh)
 	}
 
-	site, err := p.Session.Site(ctx, p.dialer, ssh)
+	site, err := p.Session.HostCluster(ctx, p.dialer, ssh)
 	site.Notify = p.ReportOnce
 
 	return site, err

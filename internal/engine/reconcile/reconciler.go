@@ -60,11 +60,11 @@ type Reconciler struct {
 	log    *slog.Logger
 	// session is the latest one of the foreground. Background tasks have their own.
 	session *session.Session
-	// flags name the cluster in advice.
-	flags  string
-	jobs   job.Storage
-	audit  *auditEntry
-	limits *limitRunner
+	// clusterArgs name the cluster in advice.
+	clusterArgs string
+	jobs        job.Storage
+	audit       *auditEntry
+	limits      *limitRunner
 	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
 	lockTurn *semaphore.Weighted
 
@@ -123,13 +123,13 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 	}
 
 	r := &Reconciler{
-		config:   config,
-		env:      sess.Env,
-		log:      sess.Env.Log,
-		session:  sess,
-		flags:    sess.Flags,
-		audit:    &auditEntry{mu: semaphore.NewWeighted(1), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
-		lockTurn: semaphore.NewWeighted(1),
+		config:      config,
+		env:         sess.Env,
+		log:         sess.Env.Log,
+		session:     sess,
+		clusterArgs: sess.ClusterArgs,
+		audit:       &auditEntry{mu: semaphore.NewWeighted(1), env: sess.Env, now: sess.Now, keys: sess.State, reason: config.Reason},
+		lockTurn:    semaphore.NewWeighted(1),
 	}
 	r.limits = newLimitRunner(r)
 

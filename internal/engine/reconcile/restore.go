@@ -31,7 +31,7 @@ func (r *Reconciler) checkRestore(ctx context.Context) error {
 		return nil
 	}
 
-	text := fmt.Sprintf("PD was restored from a backup; waiting until scheduling is resumed with: %v", advice.PDResume.On(r.flags))
+	text := fmt.Sprintf("PD was restored from a backup; waiting until scheduling is resumed with: %v", advice.PDResume.On(r.clusterArgs))
 	r.env.Warnf("%s", text)
 	r.config.Frontend.Report(NeedsAttention{Text: text})
 
@@ -88,14 +88,14 @@ func (p *Pass) HaltReturned(ctx context.Context, stores Stores) {
 	r.update(stores, func(s *Store) {
 		if err != nil || mark == r.restoreMark || s.cancelled {
 			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s),
-				advice.New("%v shows who cancelled it", advice.Audit.On(p.Session.Flags)).Line()))
+				advice.New("%v shows who cancelled it", advice.Audit.On(p.Session.ClusterArgs)).Line()))
 
 			return
 		}
 
 		s.Phase = job.Pending
 		r.haltLocked(s, failure.Partial.Wrap(errors.New(s.String()+" is Up since PD was restored from a backup"),
-			advice.New("to see which jobs the backup has, and how to resume them: %v", advice.Display.On(r.flags)).Line()))
+			advice.New("to see which jobs the backup has, and how to resume them: %v", advice.Display.On(r.clusterArgs)).Line()))
 	})
 }
 

@@ -59,7 +59,7 @@ func (r *Reconciler) verifyApproval(jobs *Jobs, j *job.Job) error {
 	case err != nil:
 		return failure.Inconclusive.Wrap(fmt.Errorf("resume job %s: read its approval: %w", j.ID, err),
 			advice.New("confirm the plan in a terminal, or review it and its digest with: %v",
-				j.ResumeCommand(r.flags).With(advice.DryRun)).Line())
+				j.ResumeCommand(r.clusterArgs).With(advice.DryRun)).Line())
 	case covered:
 		return nil
 	case r.config.Digest != "":

@@ -32,7 +32,7 @@ type Bench struct {
 	*testing.T
 	Machine
 
-	Input     *host.Site
+	Input     *host.Cluster
 	Store     *cluster.Store // store 4
 	AllStores []cluster.Store
 	Regions   []cluster.Region
@@ -84,11 +84,11 @@ func NewBench(t *testing.T) *Bench {
 	b.Store = &b.AllStores[3]
 	b.Store.DeployPath = TiKVRoot + "/bin"
 
-	b.Input = &host.Site{
+	b.Input = &host.Cluster{
 		ReloadTopology: func() *topology.Topology { return b.Input.Topology },
 
 		PruneWith: advice.Prune.On("prod"),
-		Request:   preflight.Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
+		Request:   preflight.Request{PD: b, ClusterArgs: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
 		Snap:      clustertest.Snapshot(b.AllStores...),
 		State:     b,
 		Removed:   state.RemovedHosts{},

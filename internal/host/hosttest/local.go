@@ -74,8 +74,8 @@ func (h Local) Confirm(dir string) ownership.Proof {
 
 // DeployedIn returns a deployment with the given directories and a systemd user unit.
 func DeployedIn(dirs ...string) *host.Deployment {
-	site := &host.Site{Topology: &topology.Topology{Global: topology.Global{SystemdMode: topology.UserUnits}}}
-	return &host.Deployment{Site: site, Instance: &topology.Instance{Unit: TiKVUnit}, OwnDirs: dirs}
+	hostCluster := &host.Cluster{Topology: &topology.Topology{Global: topology.Global{SystemdMode: topology.UserUnits}}}
+	return &host.Deployment{Cluster: hostCluster, Instance: &topology.Instance{Unit: TiKVUnit}, OwnDirs: dirs}
 }
 
 // Inspect inspects a deployment, and fails the test on an error.

@@ -66,8 +66,8 @@ func regenerateCommand(t *topology.Topology) string {
 
 // An Editor builds the steps of one plan. The steps can run concurrently.
 type Editor struct {
-	site *host.Site
-	warn func(text string)
+	hostCluster *host.Cluster
+	warn        func(text string)
 	// servers are those of the topology whose machines are not destroyed.
 	servers []*topology.Instance
 
@@ -79,16 +79,16 @@ type Editor struct {
 
 // NewEditor returns an editor for the servers in the topology of site. It leaves out the servers on the hosts in
 // destroyed, and on those that an earlier command has recorded as destroyed. warn receives each failure.
-func NewEditor(site *host.Site, warn func(text string), destroyed ...string) *Editor {
-	e := &Editor{site: site, warn: warn, lock: semaphore.NewWeighted(1), failed: make(map[string]error)}
-	topologies := []*topology.Topology{site.Topology}
+func NewEditor(hostCluster *host.Cluster, warn func(text string), destroyed ...string) *Editor {
+	e := &Editor{hostCluster: hostCluster, warn: warn, lock: semaphore.NewWeighted(1), failed: make(map[string]error)}
+	topologies := []*topology.Topology{hostCluster.Topology}
 
-	for _, in := range site.Topology.WithRole(rolePrometheus) {
+	for _, in := range hostCluster.Topology.WithRole(rolePrometheus) {
 		switch isItsHost := topology.SameHost(topologies, in.Host); {
 		case slices.ContainsFunc(destroyed, isItsHost):
-		case slices.ContainsFunc(site.Removed.DestroyedHosts(site.Snap.Stores), isItsHost):
+		case slices.ContainsFunc(hostCluster.Removed.DestroyedHosts(hostCluster.Snap.Stores), isItsHost):
 			warn(fmt.Sprintf("ebb does not update Prometheus %s, because its machine is recorded as destroyed; "+
-				"if it runs again: %s", in.ID, regenerateCommand(site.Topology)))
+				"if it runs again: %s", in.ID, regenerateCommand(hostCluster.Topology)))
 		default:
 			e.servers = append(e.servers, in)
 		}
@@ -113,7 +113,7 @@ func (e *Editor) Step(d *host.Deployment, targets []string) change.Step {
 	step := e.newStep(change.StepRemoveTargets, targets)
 	step.StoreID, step.Node = d.StoreID, d.Node
 	step.Do = func(ctx context.Context) (string, error) {
-		now := e.site.ReadStores(ctx)
+		now := e.hostCluster.ReadStores(ctx)
 		if now.Err != nil {
 			return "", fmt.Errorf("read the stores before changing Prometheus: %w", now.Err)
 		}
@@ -135,7 +135,7 @@ func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
 		return nil
 	}
 
-	stale, err := state.ReadStaleTargets(ctx, e.site.State)
+	stale, err := state.ReadStaleTargets(ctx, e.hostCluster.State)
 	if err != nil {
 		e.warn(fmt.Sprintf("could not check for targets to remove from Prometheus: %v", err))
 	}
@@ -147,7 +147,7 @@ func (e *Editor) RetrySteps(ctx context.Context) []change.Step {
 
 	step := e.newStep(change.StepRemoveStaleTargets, targets)
 	step.Do = func(ctx context.Context) (string, error) {
-		now := e.site.ReadStores(ctx)
+		now := e.hostCluster.ReadStores(ctx)
 		if now.Err != nil {
 			return "", fmt.Errorf("read the stores before changing Prometheus: %w", now.Err)
 		}
@@ -177,9 +177,9 @@ func (e *Editor) newStep(kind change.Kind, targets []string) change.Step {
 // isInUse reports whether a target belongs to an instance of the topology, to a store that is not Tombstone,
 // or to the host of either.
 func (e *Editor) isInUse(target string) bool {
-	t := e.site.Topology
+	t := e.hostCluster.Topology
 
-	return e.isUsedByStore(target, cluster.IndexStores(e.site.Snap.Stores)) ||
+	return e.isUsedByStore(target, cluster.IndexStores(e.hostCluster.Snap.Stores)) ||
 		slices.ContainsFunc(slices.Concat(t.Instances, t.Unknown), func(in topology.Instance) bool {
 			return e.isUsedOn(target, in.Host, in.Addresses()...)
 		})
@@ -197,7 +197,7 @@ func (e *Editor) isUsedByStore(target string, stores cluster.Stores) bool {
 
 // isUsedOn reports whether a target is one of the addresses, or one of the targets of a host.
 func (e *Editor) isUsedOn(target, hostName string, addresses ...string) bool {
-	ports := e.site.Topology.Monitored
+	ports := e.hostCluster.Topology.Monitored
 	used := slices.Concat(addresses, []string{
 		hostName, topology.JoinHostPort(hostName, ports.NodeExporterPort), topology.JoinHostPort(hostName, ports.BlackboxExporterPort),
 	})
@@ -213,7 +213,7 @@ func (e *Editor) remove(ctx context.Context, targets []string) error {
 	defer e.lock.Release(1)
 
 	// The records come first, so that an interrupted edit is retried too.
-	recordErr := state.WriteStaleTargets(ctx, e.site.State, targets)
+	recordErr := state.WriteStaleTargets(ctx, e.hostCluster.State, targets)
 
 	err := e.removeFromServers(ctx, targets)
 	if ctx.Err() != nil {
@@ -221,20 +221,20 @@ func (e *Editor) remove(ctx context.Context, targets []string) error {
 	}
 
 	if err == nil {
-		if err := state.DeleteStaleTargets(ctx, e.site.State, targets); err != nil {
+		if err := state.DeleteStaleTargets(ctx, e.hostCluster.State, targets); err != nil {
 			e.warn(fmt.Sprintf("the next prune will check Prometheus again: %v", err))
 		}
 
 		return nil
 	}
 
-	next := fmt.Sprintf("to retry: %v", e.site.PruneWith)
+	next := fmt.Sprintf("to retry: %v", e.hostCluster.PruneWith)
 
 	switch {
 	case recordErr != nil:
 		next = fmt.Sprintf("remove them manually, because ebb cannot retry: %v", recordErr)
 	case errors.Is(err, errLayout):
-		next = fmt.Sprintf("to verify the result: %v", e.site.PruneWith)
+		next = fmt.Sprintf("to verify the result: %v", e.hostCluster.PruneWith)
 	}
 
 	e.warn(fmt.Sprintf("Prometheus may still raise alerts for %s: %v; %s", strings.Join(targets, ", "), err, next))
@@ -257,14 +257,14 @@ func (e *Editor) removeFromServer(ctx context.Context, in *topology.Instance, ta
 		return err
 	}
 
-	s := &server{Deployment: e.site.DeploymentOf(&topology.Node{Instance: in})}
+	s := &server{Deployment: e.hostCluster.DeploymentOf(&topology.Node{Instance: in})}
 
 	switch err := s.remove(ctx, targets); {
 	case err == nil:
 		return nil
 
 	case errors.Is(err, errStopped):
-		e.site.Notify(fmt.Sprintf("Prometheus %s is stopped; the removal of %s applies at its next start",
+		e.hostCluster.Notify(fmt.Sprintf("Prometheus %s is stopped; the removal of %s applies at its next start",
 			in.ID, strings.Join(targets, ", ")))
 
 		return nil

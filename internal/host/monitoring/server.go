@@ -3,7 +3,7 @@ package monitoring
 import (
 	"context"
 	"crypto/sha256"
-	_ "embed" // for the script
+	_ "embed"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -219,7 +219,7 @@ func (s *server) waitUntilLoaded(ctx context.Context, targets []string) error {
 			return err
 		}
 
-		if err := s.Site.Sleep(ctx, pollInterval); err != nil {
+		if err := s.Cluster.Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 	}

@@ -110,7 +110,7 @@ func deploy(t *testing.T, config, rules string) *server {
 	in.ID = address
 	writeFile(t, dir+"/bin/systemctl", fmt.Sprintf("#!/bin/sh\n[ \"$*\" = 'reload -- %s' ] && kill -HUP %d\n", in.Unit, pid), 0o755)
 
-	return &server{Deployment: host.Deployment{Instance: in, Site: &host.Site{
+	return &server{Deployment: host.Deployment{Instance: in, Cluster: &host.Cluster{
 		Topology: new(topology.Topology),
 		LogIn:    func(context.Context, string, bool) (host.Runner, error) { return localHost{dir + "/bin"}, nil },
 		Sleep: func(_ context.Context, d time.Duration) error {
@@ -235,7 +235,7 @@ func TestEditOfStoppedServerStays(t *testing.T) {
 
 		var note string
 
-		editor := NewEditor(&host.Site{
+		editor := NewEditor(&host.Cluster{
 			Topology: new(topology.Topology),
 			LogIn:    func(context.Context, string, bool) (host.Runner, error) { return localHost{in.DeployDir + "/bin"}, nil },
 			Notify:   func(text string) { note = text },

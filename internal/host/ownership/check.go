@@ -38,7 +38,7 @@ type Claim struct {
 	// do not belong here: the host has to name them, too.
 	TopologyDirs []string
 
-	// Recorded are the results of [Report.Fingerprints] for the store, from earlier inspections.
+	// Recorded are the results of [Comparison.Fingerprints] for the store, from earlier inspections.
 	Recorded Fingerprints
 	// Confirmed are the directories that a person has confirmed by host and resolved path.
 	Confirmed []string
@@ -69,8 +69,8 @@ const (
 	startSlack = 2 * time.Second
 )
 
-// Report is the result of comparing evidence with a claim.
-type Report struct {
+// Comparison is the result of comparing evidence with a claim.
+type Comparison struct {
 	evidence *Evidence
 	claim    Claim
 	// deployed is the configuration in the deploy directory.
@@ -86,12 +86,12 @@ type verdict struct {
 }
 
 // Check compares the evidence with a claim.
-func (e *Evidence) Check(c Claim) *Report {
+func (e *Evidence) Check(c Claim) *Comparison {
 	c.DeployDir = e.resolve(c.DeployDir)
 	c.ExporterDir = e.resolve(c.ExporterDir)
 	c.TopologyDirs = e.resolveAll(c.TopologyDirs)
 
-	r := &Report{
+	r := &Comparison{
 		evidence:  e,
 		claim:     c,
 		deployed:  e.deployedConfig(c.DeployDir, c.TiFlash),
@@ -118,7 +118,7 @@ type database struct {
 	start *start
 }
 
-func (r *Report) loadDatabase(dir string) *database {
+func (r *Comparison) loadDatabase(dir string) *database {
 	e := r.evidence
 	db := &database{dir: dir, config: e.lastConfig(dir), created: e.files[path.Join(dir, lastConfigFile)].modified}
 
@@ -137,7 +137,7 @@ func (r *Report) loadDatabase(dir string) *database {
 
 // databaseOf returns the directory that a start has opened. If the log does not name it, it is that of
 // the deployment that writes the log.
-func (r *Report) databaseOf(s *start) string {
+func (r *Comparison) databaseOf(s *start) string {
 	if s.database == "" && (slices.Contains(r.deployed.logDirs, s.logDir) || within(s.logDir, r.claim.DeployDir)) {
 		return r.deployed.database
 	}
@@ -146,7 +146,7 @@ func (r *Report) databaseOf(s *start) string {
 }
 
 // checkDatabase applies the four proofs. Each is sufficient, unless other evidence conflicts.
-func (r *Report) checkDatabase(dir string) verdict {
+func (r *Comparison) checkDatabase(dir string) verdict {
 	db, c := r.loadDatabase(dir), &r.claim
 
 	if r.isRejectedReplacement(db) && r.configConflict(db) == "" {
@@ -188,13 +188,13 @@ func (r *Report) checkDatabase(dir string) verdict {
 
 // isNamedByLinkOnly reports whether nothing but a link ties a database to its last start. The link can have led
 // elsewhere at that time.
-func (r *Report) isNamedByLinkOnly(db *database) bool {
+func (r *Comparison) isNamedByLinkOnly(db *database) bool {
 	return db.config.address == "" && slices.Contains(slices.Collect(maps.Values(r.Links())), r.dataDir(db.dir))
 }
 
 // isRunningOn reports whether the claimed store is running on a database. Its last_tikv.toml has the PD members of its
 // last start, which can all have been replaced; tiup has then written the current ones into the deploy directory.
-func (r *Report) isRunningOn(db *database) bool {
+func (r *Comparison) isRunningOn(db *database) bool {
 	c := &r.claim
 	s := c.Stores[c.StoreID]
 
@@ -206,7 +206,7 @@ func (r *Report) isRunningOn(db *database) bool {
 // disk. The data then has a new store ID, but no Regions: PD has rejected every start since its creation.
 // The last start alone proves nothing: a PD that was restored from an old backup also rejects a store
 // that has served.
-func (r *Report) isRejectedReplacement(db *database) bool {
+func (r *Comparison) isRejectedReplacement(db *database) bool {
 	s, c := db.start, &r.claim
 	if s == nil || c.StoreID == 0 || s.addressHolder != c.StoreID || r.isNamedByLinkOnly(db) {
 		return false
@@ -233,14 +233,14 @@ func (r *Report) isRejectedReplacement(db *database) bool {
 
 // HasOwnPD reports whether one of the endpoints, as "host:port", is a PD of the claimed cluster, or was one
 // at a start that the host has logged. All PD members can have been replaced while the store was down.
-func (r *Report) HasOwnPD(endpoints []string) bool {
+func (r *Comparison) HasOwnPD(endpoints []string) bool {
 	return overlap(endpoints, r.claim.PDs) || slices.ContainsFunc(r.evidence.starts, func(s start) bool {
 		return s.clusterID == r.claim.ClusterID && overlap(endpoints, s.pds)
 	})
 }
 
 // canBe reports whether data with a store ID can be that of the claimed store.
-func (r *Report) canBe(id cluster.StoreID) bool {
+func (r *Comparison) canBe(id cluster.StoreID) bool {
 	if r.claim.StoreID != 0 {
 		return id == r.claim.StoreID
 	}
@@ -248,7 +248,7 @@ func (r *Report) canBe(id cluster.StoreID) bool {
 	return r.claim.Stores[id].Gone()
 }
 
-func (r *Report) logConflict(db *database) string {
+func (r *Comparison) logConflict(db *database) string {
 	switch s := db.start; {
 	case s == nil:
 		return ""
@@ -263,7 +263,7 @@ func (r *Report) logConflict(db *database) string {
 	return ""
 }
 
-func (r *Report) configConflict(db *database) string {
+func (r *Comparison) configConflict(db *database) string {
 	c := db.config
 
 	for _, s := range r.claim.Stores {
@@ -294,7 +294,7 @@ func (r *Report) configConflict(db *database) string {
 
 // identityConflict checks db/IDENTITY. RocksDB writes it once, when it creates the database: after the
 // cluster was bootstrapped, and before the first heartbeat of the store.
-func (r *Report) identityConflict(db *database) string {
+func (r *Comparison) identityConflict(db *database) string {
 	if db.identity == "" {
 		return ""
 	}
@@ -320,13 +320,13 @@ func (r *Report) identityConflict(db *database) string {
 	return ""
 }
 
-func (r *Report) isRecorded(db *database) bool {
+func (r *Comparison) isRecorded(db *database) bool {
 	c := &r.claim
 	return db.identity != "" && slices.Contains(c.Recorded.Digests, digest(c.ClusterID, c.Recorded.StoreID, db.identity))
 }
 
 // whyConfigIsNoProof returns "" if last_tikv.toml and PD's record together prove the claim.
-func (r *Report) whyConfigIsNoProof(db *database) string {
+func (r *Comparison) whyConfigIsNoProof(db *database) string {
 	switch s := r.claim.Stores[r.claim.StoreID]; {
 	case db.config.address == "":
 		return "it has no readable last_tikv.toml"
@@ -344,10 +344,10 @@ func (r *Report) whyConfigIsNoProof(db *database) string {
 }
 
 // pdTime converts a time of the host's clock to PD's clock.
-func (r *Report) pdTime(t time.Time) time.Time { return r.claim.ReadAt.Add(t.Sub(r.evidence.now)) }
+func (r *Comparison) pdTime(t time.Time) time.Time { return r.claim.ReadAt.Add(t.Sub(r.evidence.now)) }
 
 // dataDir returns the data directory of the claimed store that a database directory is part of.
-func (r *Report) dataDir(database string) string {
+func (r *Comparison) dataDir(database string) string {
 	if r.claim.TiFlash {
 		return dataDirOf(database)
 	}

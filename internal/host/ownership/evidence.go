@@ -1,7 +1,7 @@
 // Package ownership proves that a directory on a host belongs to one store of one cluster.
 //
 // [Inspect] collects the files that TiKV, TiFlash and tiup leave on a host. [Evidence.Check] compares them with a
-// [Claim], and [Report.Prove] returns the [Proof] that the deletion of a directory requires. There is no
+// [Claim], and [Comparison.Prove] returns the [Proof] that the deletion of a directory requires. There is no
 // other way to construct a Proof.
 //
 // The rules follow TiKV 6.1 to 8.5 (components/server/src/common.rs, src/server/raft_server.rs) and the
@@ -12,7 +12,7 @@ package ownership
 import (
 	"cmp"
 	"context"
-	_ "embed" // for the script
+	_ "embed"
 	"encoding/base64"
 	"errors"
 	"fmt"

@@ -71,7 +71,7 @@ func newFixture(t *testing.T) *fixture {
 	return f
 }
 
-func (f *fixture) check(t *testing.T, h ownership.Host) *ownership.Report {
+func (f *fixture) check(t *testing.T, h ownership.Host) *ownership.Comparison {
 	t.Helper()
 
 	evidence, err := ownership.Inspect(t.Context(), h, []string{f.dir, f.store.DeployDir, f.store.DataDir})

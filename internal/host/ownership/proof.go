@@ -68,7 +68,7 @@ func (e *UnprovenError) Error() string {
 
 // Prove returns the proof that a directory and everything in it belongs to the claimed store. dir must
 // be a resolved path. The error is a [*ConflictError] or an [*UnprovenError].
-func (r *Report) Prove(dir string) (Proof, error) {
+func (r *Comparison) Prove(dir string) (Proof, error) {
 	found, inspected := r.evidence.dirs[dir]
 	if !inspected {
 		return Proof{}, &UnprovenError{dir, "it was not inspected"}
@@ -96,7 +96,7 @@ func (r *Report) Prove(dir string) (Proof, error) {
 
 // Conflict returns a [*ConflictError] if there is evidence that dir, or something in it, belongs to
 // another store or cluster. Otherwise it returns nil.
-func (r *Report) Conflict(dir string) error {
+func (r *Comparison) Conflict(dir string) error {
 	for _, database := range r.databasesIn(dir) {
 		if reason := r.databases[database].conflict; reason != "" {
 			return &ConflictError{r.dataDir(database), reason}
@@ -110,7 +110,7 @@ func (r *Report) Conflict(dir string) error {
 	return nil
 }
 
-func (r *Report) databasesIn(dir string) []string {
+func (r *Comparison) databasesIn(dir string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.databases)), func(database string) bool {
 		return !within(database, dir)
 	})
@@ -119,7 +119,7 @@ func (r *Report) databasesIn(dir string) []string {
 // attribute returns the evidence for a directory that has files, or else a description of the missing evidence.
 // Every database in the directory needs a proof, and so does the directory itself: containing the
 // store's database does not make it the store's.
-func (r *Report) attribute(dir string) (evidence string, basis Basis, missing string) {
+func (r *Comparison) attribute(dir string) (evidence string, basis Basis, missing string) {
 	if script := r.foreignScript(dir); script != "" {
 		return "", 0, "it contains the start script of another instance: " + script
 	}
@@ -162,7 +162,7 @@ func (r *Report) attribute(dir string) (evidence string, basis Basis, missing st
 
 // isDataDirOf reports whether dir is the data directory of a proven database. The role in a claim is not
 // evidence, so the parent of a directory named "flash" must be named as that of TiFlash, too.
-func (r *Report) isDataDirOf(dir, database string) bool {
+func (r *Comparison) isDataDirOf(dir, database string) bool {
 	if r.dataDir(database) != dir {
 		return false
 	}
@@ -172,7 +172,7 @@ func (r *Report) isDataDirOf(dir, database string) bool {
 
 // foreignScript returns a start script in dir that is not that of the claimed store or of an exporter,
 // or "" if there is none. Clusters that were imported from TiDB Ansible share deploy directories.
-func (r *Report) foreignScript(dir string) string {
+func (r *Comparison) foreignScript(dir string) string {
 	own := r.claim.DeployDir + "/scripts/run_tikv.sh"
 	if r.claim.TiFlash {
 		own = r.claim.DeployDir + "/scripts/run_tiflash.sh"
@@ -189,7 +189,7 @@ func (r *Report) foreignScript(dir string) string {
 }
 
 // namedBy returns the evidence for a directory that is not the data directory of a database, or "".
-func (r *Report) namedBy(dir string) string {
+func (r *Comparison) namedBy(dir string) string {
 	e, c := r.evidence, &r.claim
 
 	for _, database := range r.provenDatabases() {
@@ -229,11 +229,11 @@ func (r *Report) namedBy(dir string) string {
 }
 
 // Links returns the inspected paths that lead through a symbolic link.
-func (r *Report) Links() topology.Links { return r.evidence.links }
+func (r *Comparison) Links() topology.Links { return r.evidence.links }
 
 // IsRedirected reports whether a link leads to dir that does not also lead to the proven database or deploy directory
 // of the store. Such a link can point anywhere, so a file that names the link is no evidence for its target.
-func (r *Report) IsRedirected(dir string) bool {
+func (r *Comparison) IsRedirected(dir string) bool {
 	proven := lists.Map(r.provenDatabases(), r.dataDir)
 	if r.isDeployed() {
 		proven = append(proven, r.claim.DeployDir)
@@ -254,7 +254,7 @@ func (r *Report) IsRedirected(dir string) bool {
 
 // mayBeShared reports whether a link leads to a directory with entries that no store creates. Only a database or
 // a deploy directory below a linked parent is exempt, because tiup has created it for the store.
-func (r *Report) mayBeShared(dir string) bool {
+func (r *Comparison) mayBeShared(dir string) bool {
 	isOwn := dir == r.claim.DeployDir || slices.Contains(lists.Map(r.provenDatabases(), r.dataDir), dir)
 
 	for name, target := range r.Links() {
@@ -267,7 +267,7 @@ func (r *Report) mayBeShared(dir string) bool {
 }
 
 // sharesParentLink reports whether the last link in a path is a parent that also leads to a proven directory.
-func (r *Report) sharesParentLink(name string, proven []string) bool {
+func (r *Comparison) sharesParentLink(name string, proven []string) bool {
 	link := r.lastLink(name)
 
 	for other, target := range r.Links() {
@@ -280,7 +280,7 @@ func (r *Report) sharesParentLink(name string, proven []string) bool {
 }
 
 // lastLink returns the longest prefix of a path that is itself a symbolic link.
-func (r *Report) lastLink(name string) string {
+func (r *Comparison) lastLink(name string) string {
 	links := r.Links()
 	for name != path.Dir(name) && links.Resolve(name) == path.Join(links.Resolve(path.Dir(name)), path.Base(name)) {
 		name = path.Dir(name)
@@ -289,7 +289,7 @@ func (r *Report) lastLink(name string) string {
 	return name
 }
 
-func (r *Report) lastStartIn(logDir string) *start {
+func (r *Comparison) lastStartIn(logDir string) *start {
 	for i, s := range slices.Backward(r.evidence.starts) {
 		if s.logDir == logDir {
 			return &r.evidence.starts[i]
@@ -299,17 +299,17 @@ func (r *Report) lastStartIn(logDir string) *start {
 	return nil
 }
 
-func (r *Report) provenDatabases() []string {
+func (r *Comparison) provenDatabases() []string {
 	return slices.DeleteFunc(r.databasesIn("/"), func(database string) bool { return r.databases[database].proof == "" })
 }
 
 // isDeployed reports whether the deploy directory is proven to be that of the store.
-func (r *Report) isDeployed() bool {
+func (r *Comparison) isDeployed() bool {
 	ours := r.HasOwnPD(r.deployed.pds) || r.databases[r.deployed.database].proof != ""
 	return ours && r.deployed.address != "" && r.deploymentConflict() == ""
 }
 
-func (r *Report) deploymentConflict() string {
+func (r *Comparison) deploymentConflict() string {
 	d, c := r.deployed, &r.claim
 
 	if d.address != "" && !hasAddress(d.address, c.Addresses...) {
@@ -334,11 +334,11 @@ func (r *Report) deploymentConflict() string {
 }
 
 // Found reports whether the host is proven to have the database or the deploy directory of the store.
-func (r *Report) Found() bool { return len(r.provenDatabases()) > 0 || r.isDeployed() }
+func (r *Comparison) Found() bool { return len(r.provenDatabases()) > 0 || r.isDeployed() }
 
 // DataDirs returns the data directories that have a database of the store, or can have one: all that
 // were inspected, except those with conflicting evidence. A host is not clean while one of them remains.
-func (r *Report) DataDirs() []string {
+func (r *Comparison) DataDirs() []string {
 	var dirs []string
 
 	for _, database := range r.databasesIn("/") {
@@ -352,7 +352,7 @@ func (r *Report) DataDirs() []string {
 
 // Fingerprints returns the fingerprints of the proven databases, together with those of the claim.
 // With them a later inspection needs neither the logs nor PD's record.
-func (r *Report) Fingerprints() Fingerprints {
+func (r *Comparison) Fingerprints() Fingerprints {
 	f := Fingerprints{StoreID: r.claim.StoreID}
 
 	for _, database := range r.provenDatabases() {

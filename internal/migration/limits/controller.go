@@ -59,7 +59,7 @@ type Controller struct {
 	// turn guards the fields below. It is held during requests.
 	turn *semaphore.Weighted
 	// own has the wishes of this process. Unlike their copy in the record, they can be trusted.
-	own Run
+	own ProcessWishes
 	// isSpeedRestored is set once another command has ended the speed of this process.
 	isSpeedRestored atomic.Bool
 	// record and snap are the last ones that could be read. The configuration in snap is from configAt.
@@ -82,7 +82,7 @@ func (c *Controller) State() *State { return c.latest.Load() }
 func (c *Controller) IsSpeedRestored() bool { return c.isSpeedRestored.Load() }
 
 // Wish changes the wishes of this process, and reconciles if they differ from the last ones.
-func (c *Controller) Wish(ctx context.Context, edit func(*Run)) error {
+func (c *Controller) Wish(ctx context.Context, edit func(*ProcessWishes)) error {
 	if err := c.turn.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (c *Controller) PrepareOffline(ctx context.Context, id cluster.StoreID) err
 	now := c.config.PD.Now()
 
 	record, err := ReadRecord(ctx, c.config.Keys, now)
-	if err != nil || len(record.Runs)+len(record.Written) == 0 {
+	if err != nil || len(record.Processes)+len(record.Written) == 0 {
 		return err
 	}
 
@@ -142,7 +142,7 @@ func (c *Controller) Release(ctx context.Context) error {
 	}
 	defer c.turn.Release(1)
 
-	c.own = Run{ID: c.own.ID}
+	c.own = ProcessWishes{ID: c.own.ID}
 
 	return c.reconcile(ctx)
 }
@@ -302,25 +302,25 @@ func (c *Controller) isAwaitingHeartbeats(ctx context.Context, now time.Time) bo
 	return now.Sub(c.silentSince) < maxHeartbeatWait && c.config.IsLeaderNew(ctx, c.snap)
 }
 
-// mergeOwn replaces the run of this process in a record with its current wishes, and deletes the dead runs.
-func (c *Controller) mergeOwn(r *Record, dead []Run, now time.Time) {
+// mergeOwn replaces the process of this process in a record with its current wishes, and deletes the dead runs.
+func (c *Controller) mergeOwn(r *Record, dead []ProcessWishes, now time.Time) {
 	own := c.own
 
-	r.Runs = lists.Without(r.Runs, func(run Run) bool {
-		if run.ID == own.ID && run.Speed != nil && run.Speed.Restoring {
+	r.Processes = lists.Without(r.Processes, func(process ProcessWishes) bool {
+		if process.ID == own.ID && process.Speed != nil && process.Speed.Restoring {
 			c.isSpeedRestored.Store(true)
 		}
 
-		return run.ID == own.ID || slices.ContainsFunc(dead, func(other Run) bool { return other.ID == run.ID })
+		return process.ID == own.ID || slices.ContainsFunc(dead, func(other ProcessWishes) bool { return other.ID == process.ID })
 	})
 
-	if c.isSpeedRestored.Load() || slices.ContainsFunc(r.Runs, func(run Run) bool { return run.Speed.isActive(now) }) {
+	if c.isSpeedRestored.Load() || slices.ContainsFunc(r.Processes, func(process ProcessWishes) bool { return process.Speed.isActive(now) }) {
 		own.Speed = nil
 	}
 
 	hasSettings := slices.ContainsFunc(own.Stores, func(id cluster.StoreID) bool { return r.Settings[id] != Settings{} })
 	if hasSettings || len(own.Cordoned) > 0 || own.Speed != nil {
-		r.Runs = append(r.Runs, own)
+		r.Processes = append(r.Processes, own)
 	}
 }
 
@@ -373,7 +373,7 @@ func (c *Controller) diff(s *State, maySet bool) (d difference) {
 
 	isGone := func(id cluster.StoreID) bool { return s.cluster.Store(id).Gone() }
 	hasObsoleteSettings := slices.ContainsFunc(slices.Collect(maps.Keys(s.Settings)), isGone)
-	d.isRecordOutdated = s.Err == nil && (hasObsoleteSettings || !isSameRuns(s.Runs, c.record.Runs))
+	d.isRecordOutdated = s.Err == nil && (hasObsoleteSettings || !isSameProcesses(s.Processes, c.record.Processes))
 
 	return d
 }
@@ -388,13 +388,13 @@ func (s *State) needsRenewal(have, want Limit) bool {
 	return have.Until.Sub(want.Until).Abs() >= RenewAfter
 }
 
-func isSameRuns(a, b []Run) bool {
-	return len(a) == len(b) && !slices.ContainsFunc(a, func(run Run) bool {
-		return !slices.ContainsFunc(b, run.isEqual)
+func isSameProcesses(a, b []ProcessWishes) bool {
+	return len(a) == len(b) && !slices.ContainsFunc(a, func(process ProcessWishes) bool {
+		return !slices.ContainsFunc(b, process.isEqual)
 	})
 }
 
-func (r Run) isEqual(other Run) bool {
+func (r ProcessWishes) isEqual(other ProcessWishes) bool {
 	a, b := cmp.Or(r.Speed, new(Speed)), cmp.Or(other.Speed, new(Speed))
 
 	return r.ID == other.ID && slices.Equal(r.Stores, other.Stores) && slices.Equal(r.Cordoned, other.Cordoned) &&

@@ -104,7 +104,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		a, failOnce := w.start("a").runScaleIn(4), pdtest.Fault{On: "GET /regions/check/*", Status: 400}
 
 		w.failAlways(failOnce.On)
-		_ = a.requestLimits(func(run *limits.Run) { run.Cordoned = nil })
+		_ = a.requestLimits(func(run *limits.ProcessWishes) { run.Cordoned = nil })
 
 		w.pd.ClearFaults()
 		w.run(2*limits.TTL, a)
@@ -189,7 +189,7 @@ func TestLimitsEnd(t *testing.T) {
 		a := w.start("a")
 
 		w.pd.Inject(pdtest.Fault{On: "POST /store/4/limit", Times: -1, LoseReply: true})
-		_ = a.requestLimits(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
+		_ = a.requestLimits(func(run *limits.ProcessWishes) { run.Cordoned = []cluster.StoreID{4} })
 		w.wantAddPeer(4, cordoned)
 
 		w.pd.ClearFaults()
@@ -213,7 +213,7 @@ func TestNoLimitWithoutUndoRecord(t *testing.T) {
 	runInWorld(t, "if etcd stores nothing", func(w *world) {
 		w.failAlways("POST /v3/kv/txn")
 
-		if w.start("a").requestLimits(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} }) == nil {
+		if w.start("a").requestLimits(func(run *limits.ProcessWishes) { run.Cordoned = []cluster.StoreID{4} }) == nil {
 			w.Error("Wish returned no error")
 		}
 
@@ -499,7 +499,7 @@ func TestUnreadableLimits(t *testing.T) {
 		a := w.start("a")
 		a.pd.beforeSet = func() { w.failAlways("GET /stores/limit") }
 
-		_ = a.requestLimits(func(run *limits.Run) { run.Cordoned = []cluster.StoreID{4} })
+		_ = a.requestLimits(func(run *limits.ProcessWishes) { run.Cordoned = []cluster.StoreID{4} })
 		_ = a.Release(w.Context())
 
 		w.pd.ClearFaults()

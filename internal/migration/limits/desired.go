@@ -14,8 +14,8 @@ import (
 // Wish is a limit that someone wants.
 type Wish struct {
 	Limit
-	// Run is the process that guards the limit, or nil if none does. Only a pause applies without one.
-	Run *Run
+	// Process is the process that guards the limit, or nil if none does. Only a pause applies without one.
+	Process *ProcessWishes
 }
 
 // Cluster is the state of the cluster that decides about the wishes.
@@ -94,7 +94,7 @@ func (c Cluster) overrides(wishes []Wish) []*Override {
 
 	held := make(map[cluster.StoreID]bool)
 	for _, w := range wishes {
-		if w.stops() && (w.Run != nil || w.Cause == Paused) {
+		if w.stops() && (w.Process != nil || w.Cause == Paused) {
 			held[w.Store] = true
 		}
 	}
@@ -104,7 +104,7 @@ func (c Cluster) overrides(wishes []Wish) []*Override {
 
 	return lists.Map(wishes, func(w Wish) *Override {
 		switch {
-		case w.Run == nil && w.Cause != Paused:
+		case w.Process == nil && w.Cause != Paused:
 			return &Override{NoProcess, "no ebb process is running the scale-in"}
 		case w.IsLowered() && c.Repair != nil:
 			return c.Repair
@@ -119,7 +119,7 @@ func (c Cluster) overrides(wishes []Wish) []*Override {
 		}
 
 		for _, s := range moving {
-			if sharesRegions(s) && !slices.Contains(w.Run.Stores, s.ID) {
+			if sharesRegions(s) && !slices.Contains(w.Process.Stores, s.ID) {
 				return &Override{ForScaleIn, fmt.Sprintf("store %d is being scaled in too, and needs target stores", s.ID)}
 			}
 		}
@@ -133,7 +133,7 @@ func (c Cluster) configuredRate(k Key) float64 {
 	return cmp.Or(c.LimitOf(c.Store(k.Store)).Rate(k.Type), cluster.LimitUnlimited)
 }
 
-// wishes returns what the settings and the runs of a record want at a time. The runs must be alive.
+// wishes returns what the settings and the processes of a record want at a time. The runs must be alive.
 func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 	if isVersion2(snap) {
 		return nil
@@ -141,60 +141,60 @@ func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 
 	hasTTL := CheckSupported(snap) == nil
 
-	add := func(run *Run, id cluster.StoreID, t cluster.LimitType, rate float64, cause Cause, until time.Time) {
+	add := func(process *ProcessWishes, id cluster.StoreID, t cluster.LimitType, rate float64, cause Cause, until time.Time) {
 		if !hasTTL {
 			until = time.Time{}
 		}
 
-		wishes = append(wishes, Wish{Limit{Key{id, t}, rate, cause, until}, run})
+		wishes = append(wishes, Wish{Limit{Key{id, t}, rate, cause, until}, process})
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(r.Settings)) {
-		s, run, until := r.Settings[id], r.findFollower(id), now.Add(TTL)
+		s, process, until := r.Settings[id], r.findFollower(id), now.Add(TTL)
 
 		switch {
 		case !CanLower(snap, s.AcceptsPermanent):
-		case s.Pause != nil && run == nil: // it outlasts the processes
+		case s.Pause != nil && process == nil: // it outlasts the processes
 			add(nil, id, cluster.RemovePeer, Stopped, Paused, s.Pause.Until)
 		case s.Pause != nil:
-			add(run, id, cluster.RemovePeer, Stopped, Paused, until)
+			add(process, id, cluster.RemovePeer, Stopped, Paused, until)
 		case !s.Window.IsOpen(now):
-			add(run, id, cluster.RemovePeer, Stopped, WindowClosed, until)
+			add(process, id, cluster.RemovePeer, Stopped, WindowClosed, until)
 		case s.Rate > 0:
-			add(run, id, cluster.RemovePeer, s.Rate, RateCapped, until)
+			add(process, id, cluster.RemovePeer, s.Rate, RateCapped, until)
 		}
 	}
 
-	for i := range r.Runs {
-		run := &r.Runs[i]
+	for i := range r.Processes {
+		process := &r.Processes[i]
 
-		for _, id := range run.neededCordon(snap) {
+		for _, id := range process.neededCordon(snap) {
 			rate := cordonRate(snap, snap.Store(id))
-			add(run, id, cluster.AddPeer, rate, Cordoned, now.Add(TTL))
+			add(process, id, cluster.AddPeer, rate, Cordoned, now.Add(TTL))
 
 			// PD would balance Regions from a store that stays to the empty ones, and move others back afterwards.
-			if !slices.Contains(run.Stores, id) {
-				add(run, id, cluster.RemovePeer, rate, Cordoned, now.Add(TTL))
+			if !slices.Contains(process.Stores, id) {
+				add(process, id, cluster.RemovePeer, rate, Cordoned, now.Add(TTL))
 			}
 		}
 
-		if !hasTTL || !run.Speed.isActive(now) {
+		if !hasTTL || !process.Speed.isActive(now) {
 			continue
 		}
 
 		// Moving a leader leaves a learner on the target store, which PD has to remove.
-		for _, id := range slices.Sorted(maps.Keys(run.Speed.AddPeer)) {
-			add(run, id, cluster.AddPeer, run.Speed.AddPeer[id], Tuned, run.Speed.Until)
-			add(run, id, cluster.RemovePeer, run.Speed.AddPeer[id], Tuned, run.Speed.Until)
+		for _, id := range slices.Sorted(maps.Keys(process.Speed.AddPeer)) {
+			add(process, id, cluster.AddPeer, process.Speed.AddPeer[id], Tuned, process.Speed.Until)
+			add(process, id, cluster.RemovePeer, process.Speed.AddPeer[id], Tuned, process.Speed.Until)
 		}
 	}
 
 	return wishes
 }
 
-// neededCordon returns the cordoned stores that exist. A cordon ends with the last store of its run, also if
+// neededCordon returns the cordoned stores that exist. A cordon ends with the last store of its process, also if
 // the process was killed and appears alive until its lease ends.
-func (r *Run) neededCordon(snap *cluster.Snapshot) []cluster.StoreID {
+func (r *ProcessWishes) neededCordon(snap *cluster.Snapshot) []cluster.StoreID {
 	if !slices.ContainsFunc(r.Stores, func(id cluster.StoreID) bool { return !snap.Store(id).Gone() }) {
 		return nil
 	}
@@ -202,10 +202,10 @@ func (r *Run) neededCordon(snap *cluster.Snapshot) []cluster.StoreID {
 	return lists.Without(r.Cordoned, func(id cluster.StoreID) bool { return snap.Store(id) == nil })
 }
 
-// findFollower returns a run that has a store, or nil.
-func (r *Record) findFollower(id cluster.StoreID) *Run {
-	if i := slices.IndexFunc(r.Runs, func(run Run) bool { return slices.Contains(run.Stores, id) }); i >= 0 {
-		return &r.Runs[i]
+// findFollower returns a process that has a store, or nil.
+func (r *Record) findFollower(id cluster.StoreID) *ProcessWishes {
+	if i := slices.IndexFunc(r.Processes, func(process ProcessWishes) bool { return slices.Contains(process.Stores, id) }); i >= 0 {
+		return &r.Processes[i]
 	}
 
 	return nil

@@ -46,8 +46,8 @@ func withFull(id cluster.StoreID) func(*Cluster) {
 
 // TestDesired documents the priorities. In each case, store 1 is leaving, and one process runs its scale-in.
 func TestDesired(t *testing.T) {
-	run := &Run{Stores: []cluster.StoreID{1}}
-	wish := func(run *Run, cause Cause, id cluster.StoreID, t cluster.LimitType, rate float64) Wish {
+	run := &ProcessWishes{Stores: []cluster.StoreID{1}}
+	wish := func(run *ProcessWishes, cause Cause, id cluster.StoreID, t cluster.LimitType, rate float64) Wish {
 		return Wish{Limit{Key: Key{id, t}, Rate: rate, Cause: cause}, run}
 	}
 

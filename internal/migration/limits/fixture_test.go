@@ -139,8 +139,8 @@ func (w *world) start(id string, options ...func(*limits.Config)) *process {
 	return &process{limits.NewController(config), w, id, pd, func() { w.pd.Delete(running) }}
 }
 
-func (p *process) requestLimits(edit func(*limits.Run)) error {
-	return p.Wish(p.w.Context(), func(run *limits.Run) {
+func (p *process) requestLimits(edit func(*limits.ProcessWishes)) error {
+	return p.Wish(p.w.Context(), func(run *limits.ProcessWishes) {
 		run.ID, run.Stores = p.id, []cluster.StoreID{1}
 		edit(run)
 	})
@@ -149,7 +149,7 @@ func (p *process) requestLimits(edit func(*limits.Run)) error {
 // runScaleIn makes the process run the scale-in of store 1, with a cordon of some stores.
 func (p *process) runScaleIn(cordon ...cluster.StoreID) *process {
 	p.w.Helper()
-	p.w.must(p.requestLimits(func(run *limits.Run) { run.Cordoned = cordon }))
+	p.w.must(p.requestLimits(func(run *limits.ProcessWishes) { run.Cordoned = cordon }))
 
 	return p
 }
@@ -157,7 +157,7 @@ func (p *process) runScaleIn(cordon ...cluster.StoreID) *process {
 // tune wishes for a limit on store 5.
 func (p *process) tune(rate float64) *process {
 	p.w.Helper()
-	p.w.must(p.requestLimits(func(run *limits.Run) {
+	p.w.must(p.requestLimits(func(run *limits.ProcessWishes) {
 		run.Speed = &limits.Speed{
 			ID: p.id, Until: time.Now().Add(limits.TTL), Speed: rate / configured, AddPeer: map[cluster.StoreID]float64{5: rate},
 		}

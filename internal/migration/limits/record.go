@@ -22,8 +22,8 @@ type Record struct {
 	// Settings are the pauses, windows and rates. They are not part of a job's spec, because they also apply to a
 	// scale-in that tiup has started, and because changing them needs no approval.
 	Settings map[cluster.StoreID]Settings `json:"settings,omitempty"`
-	// Runs are the wishes of running processes.
-	Runs []Run `json:"runs,omitempty"`
+	// Processes are the wishes of running processes.
+	Processes []ProcessWishes `json:"runs,omitempty"`
 	// Starting has the stores that are about to be set Offline, each with the time until which it gets no limit.
 	Starting map[cluster.StoreID]time.Time `json:"starting,omitempty"`
 	// Written are the limits that PD can have. An entry is added before PD is changed, and is deleted when the
@@ -55,8 +55,8 @@ type Pause struct {
 	Until  time.Time `json:"until"`
 }
 
-// Run has the wishes of one process. They end with it.
-type Run struct {
+// ProcessWishes has the wishes of one process. They end with it.
+type ProcessWishes struct {
 	// ID is that of the process in the audit log, which shows whether it is running.
 	ID    string `json:"id"`
 	Actor string `json:"actor"` // user@host
@@ -68,29 +68,31 @@ type Run struct {
 	Speed *Speed `json:"speed,omitempty"`
 }
 
-// IsCordonedFor reports whether a run that follows a store wishes for a cordon.
+// IsCordonedFor reports whether a process that follows a store wishes for a cordon.
 func (r *Record) IsCordonedFor(id cluster.StoreID) bool {
-	return slices.ContainsFunc(r.Runs, func(run Run) bool { return len(run.Cordoned) > 0 && slices.Contains(run.Stores, id) })
+	return slices.ContainsFunc(r.Processes, func(process ProcessWishes) bool {
+		return len(process.Cordoned) > 0 && slices.Contains(process.Stores, id)
+	})
 }
 
-// Withdraw ends the settings of stores, and takes them out of the runs that follow them.
+// Withdraw ends the settings of stores, and takes them out of the processes that follow them.
 func (r *Record) Withdraw(ids []cluster.StoreID) {
 	r.Edit(ids, func(s *Settings) { *s = Settings{} })
 
-	for i, run := range r.Runs {
-		isWithdrawn := func(id cluster.StoreID) bool { return slices.Contains(ids, id) && slices.Contains(run.Stores, id) }
-		r.Runs[i].Stores, r.Runs[i].Cordoned = lists.Without(run.Stores, isWithdrawn), lists.Without(run.Cordoned, isWithdrawn)
+	for i, process := range r.Processes {
+		isWithdrawn := func(id cluster.StoreID) bool { return slices.Contains(ids, id) && slices.Contains(process.Stores, id) }
+		r.Processes[i].Stores, r.Processes[i].Cordoned = lists.Without(process.Stores, isWithdrawn), lists.Without(process.Cordoned, isWithdrawn)
 	}
 }
 
 // concerns reports whether the process follows or cordons a store.
-func (r Run) concerns(id cluster.StoreID) bool {
+func (r ProcessWishes) concerns(id cluster.StoreID) bool {
 	return slices.Contains(r.Stores, id) || slices.Contains(r.Cordoned, id)
 }
 
 // Speed is the wish to raise store limits. Only one process at a time has it.
 type Speed struct {
-	// ID identifies the run.
+	// ID identifies the process.
 	ID    string    `json:"id"`
 	Actor string    `json:"actor"` // user@host
 	Since time.Time `json:"since"`
@@ -104,7 +106,7 @@ type Speed struct {
 	Restoring bool `json:"restoring,omitempty"`
 }
 
-// IsAboveDefault reports whether any limit is raised. A run also stores its speed while that is 1. s may be nil.
+// IsAboveDefault reports whether any limit is raised. A process also stores its speed while that is 1. s may be nil.
 func (s *Speed) IsAboveDefault() bool { return s != nil && len(s.AddPeer) > 0 }
 
 // isActive reports whether the wish holds at a time. s may be nil.
@@ -136,8 +138,8 @@ func (r *Record) Validate(id string) error {
 		}
 	}
 
-	for _, run := range r.Runs {
-		if s := run.Speed; s != nil && (s.Speed < 0 || slices.ContainsFunc(slices.Collect(maps.Values(s.AddPeer)), isNegative)) {
+	for _, process := range r.Processes {
+		if s := process.Speed; s != nil && (s.Speed < 0 || slices.ContainsFunc(slices.Collect(maps.Values(s.AddPeer)), isNegative)) {
 			return fmt.Errorf("invalid speed %v with the limits %v", s.Speed, s.AddPeer)
 		}
 	}
@@ -190,7 +192,7 @@ func (r *Record) expire(now time.Time) {
 
 // IsEmpty reports whether there is neither a wish nor a limit.
 func (r *Record) IsEmpty() bool {
-	return len(r.Settings)+len(r.Runs)+len(r.Starting)+len(r.Written) == 0
+	return len(r.Settings)+len(r.Processes)+len(r.Starting)+len(r.Written) == 0
 }
 
 // Update calls edit for the record, and stores the result with compare-and-swap. edit can be called several times.
@@ -227,9 +229,9 @@ func (r *Record) Edit(stores []cluster.StoreID, edit func(*Settings)) {
 
 // RestoreSpeed ends the wish of every process to raise limits.
 func (r *Record) RestoreSpeed() {
-	for _, run := range r.Runs {
-		if run.Speed != nil {
-			run.Speed.Restoring = true
+	for _, process := range r.Processes {
+		if process.Speed != nil {
+			process.Speed.Restoring = true
 		}
 	}
 }

@@ -156,9 +156,9 @@ func (s *State) findActor(l Limit) string {
 		return cmp.Or(s.Speed(), new(Speed)).Actor
 	}
 
-	for _, run := range slices.Concat(s.Runs, s.dead) {
-		if slices.Contains(run.Cordoned, l.Store) {
-			return run.Actor
+	for _, process := range slices.Concat(s.Processes, s.dead) {
+		if slices.Contains(process.Cordoned, l.Store) {
+			return process.Actor
 		}
 	}
 

@@ -69,16 +69,16 @@ func (s *State) DescribeExpiry(id cluster.StoreID) string {
 // IsFollowed reports whether a running process applies the settings of a store.
 func (s *State) IsFollowed(id cluster.StoreID) bool { return s.findFollower(id) != nil }
 
-// CordonsOf returns the status of the cordons that a run wishes.
+// CordonsOf returns the status of the cordons that a process wishes.
 func (s *State) CordonsOf(runID string) []Status {
-	i := slices.IndexFunc(s.Runs, func(run Run) bool { return run.ID == runID })
+	i := slices.IndexFunc(s.Processes, func(process ProcessWishes) bool { return process.ID == runID })
 	if i < 0 {
 		return nil
 	}
 
 	return lists.Where(s.Statuses(), func(status Status) bool {
-		return status.Cause == Cordoned && status.Actor == s.Runs[i].Actor &&
-			slices.ContainsFunc(status.Stores, func(id cluster.StoreID) bool { return slices.Contains(s.Runs[i].Cordoned, id) })
+		return status.Cause == Cordoned && status.Actor == s.Processes[i].Actor &&
+			slices.ContainsFunc(status.Stores, func(id cluster.StoreID) bool { return slices.Contains(s.Processes[i].Cordoned, id) })
 	})
 }
 

@@ -33,7 +33,7 @@ type PD interface {
 // State has the wishes, the desired limits and the limits in PD at one time. It is immutable. The zero value
 // has no wishes and no limits.
 type State struct {
-	// Record has only the runs that are alive.
+	// Record has only the processes that are alive.
 	Record
 	// Now is the time on PD's clock.
 	Now time.Time
@@ -45,8 +45,8 @@ type State struct {
 	desired []Limit
 	// inForce are the entries of Written that PD has, each with the rate that it has.
 	inForce []Written
-	// dead are the runs whose process has ended.
-	dead []Run
+	// dead are the processes whose process has ended.
+	dead []ProcessWishes
 }
 
 // Read returns the state of the limits in a cluster. After an error, the result is incomplete and has Err set.
@@ -66,14 +66,14 @@ func Read(ctx context.Context, pd PD, keys state.Keys, snap *cluster.Snapshot) *
 	return s
 }
 
-// observe reads which runs of a record are alive, and which of its limits PD has. The run self is alive.
+// observe reads which processes of a record are alive, and which of its limits PD has. The run self is alive.
 func observe(ctx context.Context, pd PD, keys state.Keys, record *Record, snap *cluster.Snapshot, self string) *State {
 	s := &State{Record: *record, Now: pd.Now()}
 
-	if slices.ContainsFunc(s.Runs, func(run Run) bool { return run.ID != self }) {
+	if slices.ContainsFunc(s.Processes, func(process ProcessWishes) bool { return process.ID != self }) {
 		running, err := state.RunningOperations(ctx, keys)
-		isDead := func(run Run) bool { return err == nil && run.ID != self && !running[run.ID] }
-		s.Runs, s.dead, s.Err = lists.Without(s.Runs, isDead), lists.Where(s.Runs, isDead), err
+		isDead := func(process ProcessWishes) bool { return err == nil && process.ID != self && !running[process.ID] }
+		s.Processes, s.dead, s.Err = lists.Without(s.Processes, isDead), lists.Where(s.Processes, isDead), err
 	}
 
 	actual, isKnown := snap.Limits, snap.Limits != nil
@@ -148,13 +148,13 @@ func (s *State) IsStopped(id cluster.StoreID) bool {
 // Speed returns the wish to raise limits, or nil if there is none. The wish of a process that was killed counts
 // for as long as PD has its limits.
 func (s *State) Speed() *Speed {
-	runs := s.Runs
+	processes := s.Processes
 	if slices.ContainsFunc(s.inForce, func(w Written) bool { return !w.IsLowered() }) {
-		runs = slices.Concat(runs, s.dead)
+		processes = slices.Concat(processes, s.dead)
 	}
 
-	if i := slices.IndexFunc(runs, func(run Run) bool { return run.Speed.isActive(s.Now) }); i >= 0 {
-		return runs[i].Speed
+	if i := slices.IndexFunc(processes, func(process ProcessWishes) bool { return process.Speed.isActive(s.Now) }); i >= 0 {
+		return processes[i].Speed
 	}
 
 	return nil
@@ -309,7 +309,7 @@ func (s *State) statusOf(w Wish, override *Override) Status {
 		return status
 	case s.Err != nil:
 		status.Effect, status.Reason = Unknown, s.Err.Error()
-	case w.Run == nil:
+	case w.Process == nil:
 		status.Effect, status.Reason = NotApplied, "PD does not have the limit, and no ebb process is running the scale-in"
 	default:
 		status.Effect, status.Reason = NotApplied, "PD does not have the limit yet"
@@ -328,7 +328,7 @@ func (s *State) actorOf(w Wish) string {
 	case Paused:
 		return s.Settings[w.Store].Pause.Actor
 	case Cordoned:
-		return w.Run.Actor
+		return w.Process.Actor
 	}
 
 	return ""

@@ -23,8 +23,8 @@ import (
 // Inventory is the raw data from which a Listing is built.
 type Inventory struct {
 	Cluster string
-	// Flags are the arguments that select the cluster in suggested commands.
-	Flags string
+	// ClusterArgs are the arguments that select the cluster in suggested commands.
+	ClusterArgs string
 	// Topology is nil if the cluster was named only by its PD endpoints.
 	Topology *topology.Topology
 	// Snapshot is nil when PD could not be read.
@@ -54,7 +54,7 @@ type Inventory struct {
 // the error together with an inventory of the topology. If only the jobs cannot be read, the inventory lacks only
 // them. It preloads the state storage, so the session must not be used for changes afterwards.
 func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
-	inv := &Inventory{Cluster: sess.Name(), Flags: sess.Flags, Topology: sess.Topology}
+	inv := &Inventory{Cluster: sess.Name(), ClusterArgs: sess.ClusterArgs, Topology: sess.Topology}
 	inv.PortOpen = make(map[string]bool)
 
 	var (

@@ -38,7 +38,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 			": the cause can be overload or a hanging disk")
 	}
 
-	findings := diagnose.Check(inv.Snapshot, inv.Flags, "partitioned-store", "low-space", "invalid-address")
+	findings := diagnose.Check(inv.Snapshot, inv.ClusterArgs, "partitioned-store", "low-space", "invalid-address")
 
 	processes := liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(snap, inv.Hosts), "")
 
@@ -49,17 +49,17 @@ func (inv *Inventory) describeConditions() (notes []string) {
 	}
 
 	if notes != nil {
-		notes[len(notes)-1] += ". Details: " + advice.Diagnose.On(inv.Flags).String()
+		notes[len(notes)-1] += ". Details: " + advice.Diagnose.On(inv.ClusterArgs).String()
 	}
 
 	for _, name := range inv.Probe.Unwritable {
 		notes = append(notes, "PD member "+name+" responds, but cannot write. "+
-			"Details: "+advice.PDHealth.On(inv.Flags).String())
+			"Details: "+advice.PDHealth.On(inv.ClusterArgs).String())
 	}
 
 	for _, name := range inv.Probe.Unreachable {
 		notes = append(notes, "ebb could not reach PD member "+name+", which PD shows as healthy. "+
-			"Details: "+advice.PDHealth.On(inv.Flags).String())
+			"Details: "+advice.PDHealth.On(inv.ClusterArgs).String())
 	}
 
 	if unasked := liveness.DescribeInspectionErrors(inv.Hosts); unasked != "" {
@@ -95,7 +95,7 @@ func (inv *Inventory) describeProgress() string {
 		action = advice.Diagnose
 	}
 
-	return fmt.Sprintf("scale-in of %s: %s. Details: %v", cluster.StoresText(stores), how, action.On(inv.Flags))
+	return fmt.Sprintf("scale-in of %s: %s. Details: %v", cluster.StoresText(stores), how, action.On(inv.ClusterArgs))
 }
 
 // describeDrift returns one note for each kind of difference between the topology and PD.
@@ -141,18 +141,18 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	case s.Gone() && inv.hasPruningJob(s.ID, in == nil && uncleaned): // the job shows the next step
 
 	case in == nil && uncleaned:
-		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.Flags).String()
+		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.ClusterArgs).String()
 
 	case in != nil && s.Gone():
-		return "Tombstone: NODES. To delete their data and services: " + advice.Prune.On(inv.Flags).String()
+		return "Tombstone: NODES. To delete their data and services: " + advice.Prune.On(inv.ClusterArgs).String()
 
 	case in != nil && s.Leaving() && !marked && byTiup:
 		return "Offline in PD, but not marked offline in the topology: NODES. " +
-			"To add the mark: " + advice.ScaleIn.On(inv.Flags).WithNodes(n.Name()).String()
+			"To add the mark: " + advice.ScaleIn.On(inv.ClusterArgs).WithNodes(n.Name()).String()
 
 	case marked && !s.Leaving():
 		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
-			"To remove the mark: " + advice.CancelOffline.On(inv.Flags).WithNodes(n.Name()).String()
+			"To remove the mark: " + advice.CancelOffline.On(inv.ClusterArgs).WithNodes(n.Name()).String()
 
 	case in != nil || inv.Topology == nil:
 
@@ -163,7 +163,7 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 		return "removed, no action needed: NODES. PD lists such stores as Tombstone for 30 days"
 
 	case topology.Successor(inv.Snapshot.Stores, s) == nil:
-		return "Tombstone in PD, but not in the topology: NODES. To clean up the host: " + advice.Prune.On(inv.Flags).String()
+		return "Tombstone in PD, but not in the topology: NODES. To clean up the host: " + advice.Prune.On(inv.ClusterArgs).String()
 	}
 
 	return ""

@@ -69,7 +69,7 @@ func Collect(
 // Describe adds the names of the cluster, its nodes and its tables to the evidence.
 func Describe(ctx context.Context, sess *session.Session, ev *diagnose.Evidence) {
 	ev.Tool = "ebb " + sess.Env.Version
-	ev.Cluster = sess.Flags
+	ev.ClusterArgs = sess.ClusterArgs
 	ev.Certificates = sess.CertificateFlags()
 
 	if sess.Topology == nil {

@@ -67,7 +67,7 @@ func ReportPreliminary(
 
 	wg.Go(func() {
 		if line := probe.DescribePDOutage(ctx, sess); line != "" {
-			reportFault(line + "; details: " + advice.PDHealth.On(sess.Flags).String())
+			reportFault(line + "; details: " + advice.PDHealth.On(sess.ClusterArgs).String())
 		}
 	})
 

@@ -133,13 +133,13 @@ func addressOf(url string) string {
 // fenced and those that have been silent for longer than a restart takes. Package machine decides about the
 // other components of the cluster.
 func Occupants(
-	ctx context.Context, sess *session.Session, site *host.Site, snap *cluster.Snapshot, names []string, fenced []cluster.StoreID,
+	ctx context.Context, sess *session.Session, hostCluster *host.Cluster, snap *cluster.Snapshot, names []string, fenced []cluster.StoreID,
 ) (found host.Occupants) {
-	if site.TenantsErr != nil {
-		found.Obstacles = append(found.Obstacles, site.TenantsErr.Error())
+	if hostCluster.TenantsErr != nil {
+		found.Obstacles = append(found.Obstacles, hostCluster.TenantsErr.Error())
 	}
 
-	m := newLocator(ctx, sess, snap, site.Tenants...).find(names...)
+	m := newLocator(ctx, sess, snap, hostCluster.Tenants...).find(names...)
 	found.Services = m.Services
 
 	add := func(name string, hosts ...string) {
@@ -160,7 +160,7 @@ func Occupants(
 		}
 	}
 
-	for _, other := range site.Tenants {
+	for _, other := range hostCluster.Tenants {
 		for _, in := range other.WithRole(topology.RoleTiKV, topology.RoleTiFlash, topology.RolePD) {
 			add(in.ID+" of cluster "+other.ClusterName, in.Host, in.ManageHost)
 		}

@@ -32,7 +32,7 @@ func CheckPDHealth(ctx context.Context, sess *session.Session, timeout time.Dura
 	advances := make(chan cluster.Ternary, 1)
 	go func() { advances <- awaitClockAdvance(testing, sess.PD, timeout) }()
 
-	h := &pdhealth.Health{Cluster: sess.Flags}
+	h := &pdhealth.Health{ClusterArgs: sess.ClusterArgs}
 	h.Members = parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
 		return PDMember(testing, sess, m)
 	})

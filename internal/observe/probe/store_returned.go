@@ -127,7 +127,7 @@ func verifyContradictions(ctx context.Context, sess *session.Session, stores []*
 
 func warnUnverified(sess *session.Session, s *cluster.Store, reason string) {
 	sess.Env.Warnf("could not verify the leaders of %s: %s", s, reason)
-	sess.Env.Hintf("check again in a minute: %v", advice.Diagnose.On(sess.Flags))
+	sess.Env.Hintf("check again in a minute: %v", advice.Diagnose.On(sess.ClusterArgs))
 }
 
 // isSeenAfterRemoval reports whether a store has sent a heartbeat since ebb removed it, or is still
@@ -200,6 +200,6 @@ func WarnReturnedStoresOnRecord(ctx context.Context, sess *session.Session) {
 func warnReturned(sess *session.Session, back map[cluster.StoreID]int) {
 	for _, id := range slices.Sorted(maps.Keys(back)) {
 		sess.Env.Warnf("%s", liveness.DescribeReturnedStore(sess.Snap.Store(id), back[id]))
-		sess.Env.Hintf("to remove it again: %s", liveness.RemovalAdvice(sess.Snap.Store(id), back[id], sess.Flags))
+		sess.Env.Hintf("to remove it again: %s", liveness.RemovalAdvice(sess.Snap.Store(id), back[id], sess.ClusterArgs))
 	}
 }

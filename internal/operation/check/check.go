@@ -33,29 +33,29 @@ type Header struct {
 	ReadAt        time.Time   `json:"read_at"`
 }
 
-// A Report is the result of ebb check. It reports whether a set of stores can be scaled in, and
+// An Assessment is the result of ebb check. It reports whether a set of stores can be scaled in, and
 // whether the cluster would survive losing them now.
-type Report struct {
+type Assessment struct {
 	Header
 	// Stores are the checked stores.
 	Stores  []change.PlannedStore `json:"stores"`
-	ScaleIn ScaleInReport         `json:"scale_in"`
-	Loss    LossReport            `json:"loss"`
+	ScaleIn ScaleInAssessment     `json:"scale_in"`
+	Loss    LossAssessment        `json:"loss"`
 	// TopologyErr is why the stores cannot be marked offline in the topology, or nil.
 	TopologyErr error `json:"-"`
 }
 
-// A ScaleInReport holds the results of the preflight checks of a scale-in.
-type ScaleInReport struct {
+// A ScaleInAssessment holds the results of the preflight checks of a scale-in.
+type ScaleInAssessment struct {
 	Safe     cluster.Ternary     `json:"safe"`
 	Findings []finding.Finding   `json:"findings"`
 	Forecast *placement.Forecast `json:"forecast,omitempty"` // nil if the Regions were not read
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 }
 
-// A LossReport describes the effect of losing all the stores now, in addition to any that are already
+// A LossAssessment describes the effect of losing all the stores now, in addition to any that are already
 // dead.
-type LossReport struct {
+type LossAssessment struct {
 	Safe     cluster.Ternary   `json:"safe"`
 	Findings []finding.Finding `json:"findings"`
 	Losses   *fence.Losses     `json:"losses"`
@@ -70,7 +70,7 @@ func newReport(
 	losses *fence.Losses,
 	tables map[cluster.Table]cluster.TableInfo,
 	req preflight.Request,
-) *Report {
+) *Assessment {
 	p := newPlanner(snap, &req)
 
 	leave := ScaleIn(p.Builder, report)
@@ -78,17 +78,17 @@ func newReport(
 	dead := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
 	})
-	loss := losses.SuddenLossFindings(req.Cluster, leave.Safe == cluster.Yes && req.TopologyErr == nil, tables, dead)
+	loss := losses.SuddenLossFindings(req.ClusterArgs, leave.Safe == cluster.Yes && req.TopologyErr == nil, tables, dead)
 
 	// As with the last TiFlash replica, the cluster survives: TiKV still serves all data.
 	loss = append(loss, p.WarnOfComputeNodes()...)
 
-	return &Report{
+	return &Assessment{
 		Header:      p.newHeader("check"),
 		Stores:      p.Plan.Stores,
 		ScaleIn:     leave,
 		TopologyErr: req.TopologyErr,
-		Loss:        LossReport{Safe: answerOf(loss), Findings: loss, Losses: losses},
+		Loss:        LossAssessment{Safe: answerOf(loss), Findings: loss, Losses: losses},
 	}
 }
 
@@ -116,9 +116,9 @@ func answerOf(findings []finding.Finding) cluster.Ternary {
 
 // ScaleIn runs all preflight checks of a scale-in of the targets of b. It also replaces the Region and leader
 // counts in the plan of b, which come from PD's store list, with those that the diagnosis counted.
-func ScaleIn(b *preflight.Builder, report *diagnose.Report) ScaleInReport {
+func ScaleIn(b *preflight.Builder, report *diagnose.Report) ScaleInAssessment {
 	p := &planner{b}
-	r := ScaleInReport{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
+	r := ScaleInAssessment{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
 
 	for i, s := range p.Targets {
 		r.Findings = append(r.Findings, p.checkStoreState(s))
@@ -156,7 +156,7 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 		f.Result, f.Summary = finding.Problem, "is already Tombstone"
 		f.Variant = "tombstone"
 		f.Remediation = p.Request.AdviseOnTombstone(s.ID,
-			advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.Cluster, s.ID)))
+			advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.ClusterArgs, s.ID)))
 	case s.Leaving() && s.PhysicallyDestroyed:
 		f.Variant = "destroyed"
 		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"
@@ -168,7 +168,7 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 	case p.Snap.Has(s, cluster.Unconfirmed):
 		f.Variant = "silent"
 		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s, but may be serving", s.StateName, age)
-		f.Remediation = advice.New("find out why first: %v", advice.Diagnose.On(p.Request.Cluster))
+		f.Remediation = advice.New("find out why first: %v", advice.Diagnose.On(p.Request.ClusterArgs))
 	case !s.Live(p.Plan.ReadAt):
 		f.Variant = "silent"
 		f.Summary = fmt.Sprintf("is %s, no heartbeat for %s"+copies, s.StateName, age)

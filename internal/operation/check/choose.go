@@ -39,7 +39,7 @@ type Choice struct {
 // and omit the checks that passed.
 type Scenario struct {
 	Stores []change.PlannedStore `json:"stores,omitempty"`
-	ScaleInReport
+	ScaleInAssessment
 	// TargetLoad is the highest resulting load among the zones that receive Regions.
 	TargetLoad placement.Load `json:"target_load"`
 	// WorstFinding is the summary of the worst finding that is not in Common, or empty.
@@ -139,7 +139,7 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 	})
 
 	p = newPlanner(p.Snap, &preflight.Request{Targets: targets})
-	scenario := &Scenario{Stores: p.Plan.Stores, ScaleInReport: ScaleIn(p.Builder, report), live: len(targets)}
+	scenario := &Scenario{Stores: p.Plan.Stores, ScaleInAssessment: ScaleIn(p.Builder, report), live: len(targets)}
 
 	scenario.Findings = slices.DeleteFunc(scenario.Findings, func(f finding.Finding) bool {
 		return f.Result == finding.OK

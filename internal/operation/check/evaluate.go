@@ -29,7 +29,7 @@ type EvaluateOptions struct {
 // their sudden loss. Both results come from one scan of their Regions. It changes nothing.
 func EvaluateStores(
 	ctx context.Context, sess *session.Session, nodes []topology.Node, opts EvaluateOptions,
-) (*Report, error) {
+) (*Assessment, error) {
 	if len(nodes) == 0 {
 		report := newStorelessReport(sess)
 		report.Loss.addMachines(ctx, sess, opts.Hosts)

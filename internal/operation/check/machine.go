@@ -15,28 +15,28 @@ import (
 
 // StopsServices reports whether the loss includes a PD member, another service or the last TiFlash compute
 // node.
-func (r *LossReport) StopsServices() bool {
+func (r *LossAssessment) StopsServices() bool {
 	return slices.ContainsFunc(r.Findings, func(f finding.Finding) bool {
 		return f.Result != finding.Note && machine.IsCheck(f.Name)
 	})
 }
 
 // newStorelessReport returns the report for machines that have no store, before their services are checked.
-func newStorelessReport(sess *session.Session) *Report {
+func newStorelessReport(sess *session.Session) *Assessment {
 	req := sess.BaseRequest()
 	losses, _ := fence.NewLosses(sess.Snap, nil, cluster.EvaluateSuddenLoss)
 	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
 
-	return &Report{
+	return &Assessment{
 		Header:  newPlanner(sess.Snap, &req).newHeader("check"),
 		Stores:  []change.PlannedStore{},
-		ScaleIn: ScaleInReport{Safe: cluster.Yes, Findings: []finding.Finding{noStore}},
-		Loss:    LossReport{Safe: cluster.Yes, Findings: []finding.Finding{noStore}, Losses: losses},
+		ScaleIn: ScaleInAssessment{Safe: cluster.Yes, Findings: []finding.Finding{noStore}},
+		Loss:    LossAssessment{Safe: cluster.Yes, Findings: []finding.Finding{noStore}, Losses: losses},
 	}
 }
 
 // addMachines adds the effect of losing everything on the machines that holds no Regions.
-func (r *LossReport) addMachines(ctx context.Context, sess *session.Session, hosts []string) {
+func (r *LossAssessment) addMachines(ctx context.Context, sess *session.Session, hosts []string) {
 	found := probe.Components(ctx, sess, sess.Snap, probe.FindMachines(ctx, sess, hosts...)).CheckLoss()
 
 	if sess.Topology == nil {

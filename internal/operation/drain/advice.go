@@ -16,7 +16,7 @@ import (
 
 // WatchCommand returns the command that follows the stores of nodes.
 func WatchCommand(sess *session.Session, nodes []topology.Node) advice.Command {
-	return advice.Watch.On(sess.Flags).WithNodes(session.NodeNames(nodes)...)
+	return advice.Watch.On(sess.ClusterArgs).WithNodes(session.NodeNames(nodes)...)
 }
 
 // AdviseWatching returns the advice for an interrupted wait that ebb watch can continue.
@@ -30,7 +30,7 @@ const minReportedWait = time.Minute
 // ReportTombstones prints the next steps for the stores that have become Tombstone.
 func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
 	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
-		r.Reportf("details: %v", advice.Audit.On(sess.Flags, r.Stores().IDs()...).With(advice.HTML("report.html")))
+		r.Reportf("details: %v", advice.Audit.On(sess.ClusterArgs, r.Stores().IDs()...).With(advice.HTML("report.html")))
 	}
 
 	RemindToPrune(ctx, r, r.Stores().In(job.Tombstone).IDs())
@@ -51,5 +51,5 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		return
 	}
 
-	r.Reportf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().Flags, rest...))
+	r.Reportf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
 }

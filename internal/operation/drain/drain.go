@@ -212,7 +212,7 @@ func earlyTombstoneError(sess *session.Session, w *progress.StoreWatch) error {
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
 
 		return failure.Refused.Wrap(err,
-			advice.New("keep its data; %v shows what to do with each peer", advice.Orphans.On(sess.Flags)).Line())
+			advice.New("keep its data; %v shows what to do with each peer", advice.Orphans.On(sess.ClusterArgs)).Line())
 	}
 
 	err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))
@@ -247,7 +247,7 @@ func (m *Monitor) checkLeaderIsStable(ctx context.Context, sess *session.Session
 	}
 
 	return failure.Unreachable.New("the PD leader keeps changing",
-		advice.New("to find the cause: %v", advice.PDHealth.On(sess.Flags)).Line())
+		advice.New("to find the cause: %v", advice.PDHealth.On(sess.ClusterArgs)).Line())
 }
 
 const (

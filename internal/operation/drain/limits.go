@@ -17,8 +17,8 @@ import (
 // idleRefreshDelay is how long no Region leaves before the stores that the remaining ones need are determined again.
 const idleRefreshDelay = 15 * time.Second
 
-// Schedule decides when the queued stores of a scale-in may start, and which stores it wants cordoned.
-type Schedule struct {
+// Throttler decides when the queued stores of a scale-in may start, and which stores it wants cordoned.
+type Throttler struct {
 	monitor  *Monitor
 	isRepair bool
 
@@ -32,18 +32,18 @@ type Schedule struct {
 	uncordoned []cluster.StoreID
 }
 
-// NewSchedule returns the schedule of the stores that a monitor follows. A repair waits for no window and no pause.
-func NewSchedule(monitor *Monitor, isRepair bool) *Schedule {
-	return &Schedule{monitor: monitor, isRepair: isRepair}
+// NewThrottler returns the schedule of the stores that a monitor follows. A repair waits for no window and no pause.
+func NewThrottler(monitor *Monitor, isRepair bool) *Throttler {
+	return &Throttler{monitor: monitor, isRepair: isRepair}
 }
 
 // MayStart reports whether a queued store may start to leave. It may not before its settings were read.
-func (s *Schedule) MayStart(store reconcile.Store) bool {
+func (s *Throttler) MayStart(store reconcile.Store) bool {
 	return s.isRepair || s.record != nil && !s.record.Settings[store.ID].IsHeld(s.readAt)
 }
 
 // Task returns the task that states the wishes of the scale-in. It must precede the one that starts stores.
-func (s *Schedule) Task() reconcile.Task {
+func (s *Throttler) Task() reconcile.Task {
 	return reconcile.Task{
 		Name: "schedule",
 		Mode: reconcile.Optional,
@@ -52,7 +52,7 @@ func (s *Schedule) Task() reconcile.Task {
 	}
 }
 
-func (s *Schedule) run(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+func (s *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result {
 	if now := p.Session.Now(); now.Sub(s.readAt).Abs() >= limits.Interval {
 		if record, err := limits.ReadRecord(ctx, p.Session.State, now); err == nil {
 			s.record, s.readAt = record, now
@@ -62,7 +62,7 @@ func (s *Schedule) run(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 	stores := p.Stores.Where(func(store reconcile.Store) bool { return !store.Phase.HasReached(job.Tombstone) }).IDs()
 	cordoned := s.selectCordoned(p)
 
-	_ = p.Wish(ctx, func(run *limits.Run) { run.Stores, run.Cordoned = stores, cordoned }) // it warns, and retries
+	_ = p.Wish(ctx, func(run *limits.ProcessWishes) { run.Stores, run.Cordoned = stores, cordoned }) // it warns, and retries
 	p.Limits(ctx)
 
 	held := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp).Except(s.MayStart)
@@ -81,7 +81,7 @@ func (s *Schedule) run(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 }
 
 // selectCordoned returns the stores to keep Regions off now.
-func (s *Schedule) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
+func (s *Throttler) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
 	spec, all, snap := p.Spec(), p.AllStores(), p.Session.Snap
 	queued, leaving := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp), p.Stores.In(job.Offline)
 
@@ -116,7 +116,7 @@ func (s *Schedule) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
 
 // hasStalled reports whether a store that is leaving has ever stalled. The forecast can be wrong about the stores
 // that a Region may use, and the scale-in must not hang.
-func (s *Schedule) hasStalled(p *reconcile.Pass) bool {
+func (s *Throttler) hasStalled(p *reconcile.Pass) bool {
 	leaving := s.monitor.watch.Leaving()
 
 	for _, w := range leaving {
@@ -131,7 +131,7 @@ func (s *Schedule) hasStalled(p *reconcile.Pass) bool {
 
 // targetGroups returns the stores that the leaving Regions can go to. It is empty until the diagnosis covers a
 // store that is leaving now: the last Regions of the previous store must not open stores for the next one.
-func (s *Schedule) targetGroups(leaving reconcile.Stores) []placement.TargetGroup {
+func (s *Throttler) targetGroups(leaving reconcile.Stores) []placement.TargetGroup {
 	report, snap := s.monitor.Diagnosis()
 	if report == nil || report.Forecast == nil {
 		return nil
@@ -147,7 +147,7 @@ func (s *Schedule) targetGroups(leaving reconcile.Stores) []placement.TargetGrou
 
 // refreshWhenIdle requests one diagnosis when no Region has left for a while, and some wait for a cordoned store.
 // They may be the last ones, and the regular diagnosis can come so late that the wait is reported as a stall.
-func (s *Schedule) refreshWhenIdle(hasWaitingRegions bool, now time.Time) {
+func (s *Throttler) refreshWhenIdle(hasWaitingRegions bool, now time.Time) {
 	remaining := 0
 	for _, w := range s.monitor.watch.Leaving() {
 		remaining += w.Regions

@@ -35,7 +35,7 @@ type Options struct {
 // Reporter shows the results of fencing. It must be safe for concurrent use.
 type Reporter interface {
 	// ShowFence shows the result for one store.
-	ShowFence(*Report)
+	ShowFence(*Outcome)
 	// ShowHookOutput shows the end of the output of a hook that has failed. The output can contain passwords,
 	// and must not be logged.
 	ShowHookOutput(program, output string)
@@ -88,7 +88,7 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 			p.Session.Env.Warnf("%s", found.Summary)
 		}
 
-		f.Site.Notify(plan.View.Announcement)
+		f.Cluster.Notify(plan.View.Announcement)
 
 		return nil, cmp.Or(f.Run(ctx), reconcile.ErrDryRun)
 	}
@@ -105,10 +105,10 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 // newFencing connects the fencing of the stores of a pass with the session.
 func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation string) *Fencer {
 	sess := p.Session
-	site, _ := p.Site(ctx, o.SSH) // without the stored hosts, PD's record locates a removed store
+	hostCluster, _ := p.HostCluster(ctx, o.SSH) // without the stored hosts, PD's record locates a removed store
 
 	return &Fencer{
-		Site:          site,
+		Cluster:       hostCluster,
 		Nodes:         p.Stores.Nodes(),
 		Dial:          sess.ProbePort,
 		DialDirectly:  sess.ProbePortDirectly,
@@ -126,7 +126,7 @@ func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation s
 			return o.Hook.powerOff(ctx, machine, s, o.Reporter.ShowHookOutput)
 		},
 		Occupants: func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants {
-			return probe.Occupants(ctx, sess, site, snap, session.MachineNames(n), fenced)
+			return probe.Occupants(ctx, sess, hostCluster, snap, session.MachineNames(n), fenced)
 		},
 		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc) *Losses {
 			losses := ScanLosses(snap, ids, judge, sess.AllRegions(ctx))

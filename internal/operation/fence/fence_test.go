@@ -41,7 +41,7 @@ func newFixture(b *hosttest.Bench) *fixture {
 	f := &fixture{Bench: b, ids: []cluster.StoreID{4}, ctx: b.Context()}
 
 	f.Fencer = Fencer{
-		Site:         b.Input,
+		Cluster:      b.Input,
 		Window:       DefaultWindow,
 		Dial:         func(_ context.Context, address string) host.PortState { return b.Ports[address] },
 		DialDirectly: func(_ context.Context, address string) host.PortState { return b.Ports[address] },
@@ -61,7 +61,7 @@ func newFixture(b *hosttest.Bench) *fixture {
 			defer f.runAfterHook("hook")
 			return b.RecordChange("off", machine)
 		},
-		OnResult: func(r *Report) {
+		OnResult: func(r *Outcome) {
 			f.verdicts += string(r.Verdict)
 			f.reports += b.Describe(r.Checks)
 		},
@@ -286,7 +286,7 @@ func TestFenceByHook(t *testing.T) {
 	runCases(t, hooked, (*fixture).fence, []testCase{
 		{"all is well", func(*fixture) {}, "FENCED-BY-HOOK", off, ""},
 		{"not in the topology", func(f *fixture) {
-			f.Site.Topology.Instances, f.Named = nil, []string{hosttest.TiKVAddress}
+			f.Cluster.Topology.Instances, f.Named = nil, []string{hosttest.TiKVAddress}
 		}, "FENCED-BY-HOOK", off, ""},
 		{"there is none", func(f *fixture) { f.Hook = "" }, inconclusive, "", "--fence-hook"},
 		{"it fails", func(f *fixture) { f.Errors[off] = hosttest.ErrExit }, unfenced, off, "exit status 1"},
@@ -395,9 +395,9 @@ func TestFenceDistrustsPD(t *testing.T) {
 
 	// removed takes store 4 out of the topology, and leaves a record of its host.
 	removed := func(f *fixture) *topology.Instance {
-		in := f.Site.Topology.Instances[0]
-		f.Site.Topology.Instances = nil
-		f.Site.Removed["4"] = state.RemovedHost{ID: 4, Instance: &in}
+		in := f.Cluster.Topology.Instances[0]
+		f.Cluster.Topology.Instances = nil
+		f.Cluster.Removed["4"] = state.RemovedHost{ID: 4, Instance: &in}
 
 		return &in
 	}
@@ -424,7 +424,7 @@ func TestFenceDistrustsPD(t *testing.T) {
 		{"the host does not tell its cluster", func(f *fixture) { returned(f); f.PDs = "" }, refused, "", unproven},
 		{"PD's deploy path is a parent directory", func(f *fixture) {
 			returned(f)
-			f.Site.Removed, f.Store.DeployPath, f.StartAddress, f.PDs = nil, "/deploy/bin", "", ""
+			f.Cluster.Removed, f.Store.DeployPath, f.StartAddress, f.PDs = nil, "/deploy/bin", "", ""
 		}, refused, "", unproven},
 		{"PD has another store at the address", func(f *fixture) {
 			f.AllStores[4].Address = hosttest.TiKVAddress
@@ -440,7 +440,7 @@ func TestFenceDistrustsPD(t *testing.T) {
 			f.Ports["10.0.0.9:22"] = host.PortSilent
 		}, inconclusive, "", "does not confirm"},
 		{"only PD names the machine for the hook", func(f *fixture) {
-			f.Site.Topology.Instances, f.Named = nil, []string{"4"}
+			f.Cluster.Topology.Instances, f.Named = nil, []string{"4"}
 			f.powerOffWithHook()
 		}, inconclusive, "", "-N " + hosttest.TiKVAddress},
 	})
@@ -499,7 +499,7 @@ func TestFenceRechecksBeforeHook(t *testing.T) {
 			f.AfterApproval = func() { f.Errors["regions"] = clustertest.ErrLost }
 		}, unfenced, "", "inconclusive majority hook was not called: could not read all Regions"},
 		{"the PD members cannot be read", func(f *fixture) {
-			f.AfterApproval = func() { f.Site.Snap.Unread[cluster.FieldHealth] = clustertest.ErrLost }
+			f.AfterApproval = func() { f.Cluster.Snap.Unread[cluster.FieldHealth] = clustertest.ErrLost }
 		}, unfenced, "", "could not read the cluster from PD before the change"},
 		{"another service has come to the machine", func(f *fixture) {
 			f.AfterApproval = func() { f.occupants.Obstacles = []string{"store 5 sends heartbeats"} }

@@ -28,8 +28,8 @@ const (
 // A Fencer plans and performs the fencing of a set of stores, for fence and force-remove. It is used for
 // one plan.
 type Fencer struct {
-	Site  *host.Site
-	Nodes []topology.Node
+	Cluster *host.Cluster
+	Nodes   []topology.Node
 	// Returned are the removed stores that are running again with their old data.
 	Returned map[cluster.StoreID]int
 
@@ -63,7 +63,7 @@ type Fencer struct {
 	// RejectNewWarnings turns the warnings that were not approved into problems.
 	RejectNewWarnings func([]finding.Finding) []finding.Finding
 	// OnResult receives the report for each store.
-	OnResult func(*Report)
+	OnResult func(*Outcome)
 
 	builder *preflight.Builder
 	// all has one entry per node. pending omits the stores that force-remove has already deleted in PD.
@@ -208,7 +208,7 @@ func (f *Fencer) Run(ctx context.Context) error {
 
 	for _, one := range f.pending {
 		one.setVerdict()
-		f.OnResult(&Report{
+		f.OnResult(&Outcome{
 			StoreID: one.StoreID,
 			Address: one.Address,
 			Verdict: one.verdict,

@@ -57,7 +57,7 @@ func ForceRemove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOption
 	for _, n := range nodes {
 		if r.Session().Snap.Store(n.Store.ID) == nil {
 			return failure.Refused.Wrap(fmt.Errorf("force-remove %s: PD no longer has a record of it", n.Store),
-				advice.New("to clean up: %v", advice.Prune.On(r.Session().Flags, n.Store.ID)).Line())
+				advice.New("to clean up: %v", advice.Prune.On(r.Session().ClusterArgs, n.Store.ID)).Line())
 		}
 	}
 
@@ -85,7 +85,7 @@ func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconc
 
 func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 	nodes := o.request.Nodes
-	resume := advice.New("to resume: %v", advice.ForceRemove.On(r.Session().Flags, session.StoreIDs(nodes)...))
+	resume := advice.New("to resume: %v", advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(nodes)...))
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
 
 	o.note = r.Note
@@ -134,9 +134,9 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	}
 
 	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
-	f.Site.Request.Risks, o.fencer = o.Risks, f
+	f.Cluster.Request.Risks, o.fencer = o.Risks, f
 	f.KeepMonitoring = o.KeepMonitoring
-	f.Site.Request.Teardowns = evidence.NewRequest(ctx, sess, f.Nodes).Teardowns
+	f.Cluster.Request.Teardowns = evidence.NewRequest(ctx, sess, f.Nodes).Teardowns
 
 	plan, err := f.PlanForceRemove(ctx, pdctl)
 	if err != nil {
@@ -154,7 +154,7 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	c := o.confirmation(p.Stores)
 	c.HasStarted = plan.WriteOff.PendingSteps() == 0
-	o.addTargetSteps(newTargetEditor(p, f.Site), p.Stores, &c.Spec)
+	o.addTargetSteps(newTargetEditor(p, f.Cluster), p.Stores, &c.Spec)
 
 	c.Change = &reconcile.Change{Plan: &plan.WriteOff, Verify: func(ctx context.Context) error {
 		p.Advance(job.Offline, p.Stores)

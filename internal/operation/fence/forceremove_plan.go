@@ -50,7 +50,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	f.startPlan(ctx, change.OpForceRemove)
 
 	p := &ForceRemovePlan{Plan: f.builder.Plan}
-	p.Losses = f.Losses(ctx, f.Site.Snap, p.StoreIDs(), cluster.EvaluateLoss)
+	p.Losses = f.Losses(ctx, f.Cluster.Snap, p.StoreIDs(), cluster.EvaluateLoss)
 
 	for _, one := range f.all {
 		f.addFindings(one.checkState())
@@ -60,7 +60,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	f.checkBystanders(ctx)
 	f.acceptRisks()
 	f.warnUnreplaced()
-	f.addFindings(diagnose.Check(f.Site.Snap, f.Site.Request.Cluster, "unsafe-recovery")...)
+	f.addFindings(diagnose.Check(f.Cluster.Snap, f.Cluster.Request.ClusterArgs, "unsafe-recovery")...)
 	f.offerScaleIn()
 
 	p.Unfenced = f.unfenced
@@ -79,7 +79,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 				"which then replaces its peers",
 			Undo: change.NoUndo,
 			Done: !slices.Contains(f.pending, one),
-			Do:   preflight.StepFunc(f.Site.Request.PD.ForceDeleteStore, one.StoreID),
+			Do:   preflight.StepFunc(f.Cluster.Request.PD.ForceDeleteStore, one.StoreID),
 		}
 
 		if !s.Done && one == f.pending[0] { // a failure also prevents all later steps
@@ -95,7 +95,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	}
 
 	p.WriteOff = *p.Plan
-	f.Site.AddTopologyRemoval(f.builder, "when PD has replaced all peers: ", forgotten)
+	f.Cluster.AddTopologyRemoval(f.builder, "when PD has replaced all peers: ", forgotten)
 
 	p.Forget = *p.Plan
 	p.Forget.Steps, p.Forget.Recheck = p.Steps[len(p.WriteOff.Steps):], nil
@@ -105,7 +105,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 
 // checkState checks that the store is silent and has not completed a regular scale-in.
 func (f *storeFence) checkState() finding.Finding {
-	s, running := f.store, f.checkHeartbeatAge(f.store, f.Site.Snap.ReadAt)
+	s, running := f.store, f.checkHeartbeatAge(f.store, f.Cluster.Snap.ReadAt)
 	found := finding.Finding{
 		Name:   "store-state",
 		Result: finding.OK,
@@ -113,12 +113,12 @@ func (f *storeFence) checkState() finding.Finding {
 	}
 
 	switch {
-	case s.Gone() && !s.PhysicallyDestroyed && f.Node == "" && f.Site.Removed.Of(s.ID).ID != 0:
+	case s.Gone() && !s.PhysicallyDestroyed && f.Node == "" && f.Cluster.Removed.Of(s.ID).ID != 0:
 		found.Summary = s.String() + " has already been removed"
 
 	case s.Gone() && !s.PhysicallyDestroyed:
 		found.Result, found.Summary = finding.Problem, s.String()+" is Tombstone: its scale-in is complete"
-		found.Remediation = f.Site.Request.AdviseOnTombstone(s.ID, advice.New("to clean up: %v", f.Command(advice.Prune)))
+		found.Remediation = f.Cluster.Request.AdviseOnTombstone(s.ID, advice.New("to clean up: %v", f.Command(advice.Prune)))
 
 	case s.PhysicallyDestroyed && (s.Gone() || finding.Verdict(running) != finding.Problem):
 		found.Summary = s.String() + " has already been force-removed"
@@ -141,7 +141,7 @@ func (f *Fencer) checkLosses(p *ForceRemovePlan, pdctl string) {
 	if isDead && p.Losses.Lost > 0 && len(p.Losses.Partitioned) == 0 {
 		p.Alternatives = f.alternatives(p.Losses, pdctl)
 
-		for _, risk := range f.Site.Snap.DRAutoSync.RecoveryRisks() {
+		for _, risk := range f.Cluster.Snap.DRAutoSync.RecoveryRisks() {
 			f.addFindings(finding.Finding{Name: "dr-auto-sync", Result: finding.Warning, Summary: risk})
 		}
 	}
@@ -163,21 +163,21 @@ func (f *Fencer) checkBystanders(ctx context.Context) {
 	if slices.ContainsFunc(f.pending, func(one *storeFence) bool {
 		return one.needsHook && slices.ContainsFunc(one.occupants.Stores, isBystander)
 	}) {
-		f.addFindings(f.checkMajority(ctx, f.Site.Snap, f.pending)...)
+		f.addFindings(f.checkMajority(ctx, f.Cluster.Snap, f.pending)...)
 	}
 }
 
 // adviseOnLoss returns the advice for Regions that would be lost. isDead reports whether none of the
 // stores is running, and no other store is unconfirmed; a recovery without a running store would lose the writes that it commits.
 func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
-	if f.Site.Snap.With(cluster.Unconfirmed) != nil {
+	if f.Cluster.Snap.With(cluster.Unconfirmed) != nil {
 		return advice.New("%s. Do not remove stores that may be serving: %s",
-			diagnose.DescribeUnconfirmed(f.Site.Snap, nil), adviceUnconfirmed), false
+			diagnose.DescribeUnconfirmed(f.Cluster.Snap, nil), adviceUnconfirmed), false
 	}
 
 	for _, one := range f.all {
 		switch {
-		case one.store.Live(f.Site.Snap.ReadAt):
+		case one.store.Live(f.Cluster.Snap.ReadAt):
 			return advice.Text("leave the store running"), false
 
 		case one.proc.IsServing():
@@ -204,12 +204,12 @@ func (f *Fencer) acceptRisks() {
 	for _, one := range f.pending {
 		f.addFindings(one.Findings...)
 
-		if one.Findings != nil && one.Findings[0].Risk != "" && slices.Contains(f.Site.Request.Risks, RiskUnfenced) {
+		if one.Findings != nil && one.Findings[0].Risk != "" && slices.Contains(f.Cluster.Request.Risks, RiskUnfenced) {
 			f.unfenced = append(f.unfenced, one.StoreID)
 		}
 	}
 
-	unused := preflight.AcceptRisks(f.builder.Plan.Findings, f.Site.Request.Risks)
+	unused := preflight.AcceptRisks(f.builder.Plan.Findings, f.Cluster.Request.Risks)
 	if len(f.pending) == len(f.all) { // otherwise an interrupted run may have used them
 		f.addFindings(unused...)
 	}
@@ -226,7 +226,7 @@ func (f *Fencer) offerScaleIn() {
 		return
 	}
 
-	command := advice.ScaleIn.On(f.Site.Request.Cluster).With(advice.ThenPrune, advice.CleanupNever)
+	command := advice.ScaleIn.On(f.Cluster.Request.ClusterArgs).With(advice.ThenPrune, advice.CleanupNever)
 
 	for _, one := range f.pending {
 		if one.Node == "" || one.isReplaced() { // there is no node to remove
@@ -254,9 +254,9 @@ func (f *Fencer) offerScaleIn() {
 func (f *Fencer) warnUnreplaced() {
 	var short string
 
-	for _, r := range f.Site.Snap.Rules {
-		places := cluster.FilterStores(f.Site.Snap.Stores, func(s *cluster.Store) bool {
-			return !f.builder.IsTarget[s.ID] && s.State == cluster.Up && f.Site.Snap.Can(s, cluster.Vote) && r.Accepts(s)
+	for _, r := range f.Cluster.Snap.Rules {
+		places := cluster.FilterStores(f.Cluster.Snap.Stores, func(s *cluster.Store) bool {
+			return !f.builder.IsTarget[s.ID] && s.State == cluster.Up && f.Cluster.Snap.Can(s, cluster.Vote) && r.Accepts(s)
 		})
 
 		if len(places) < r.Count && slices.ContainsFunc(f.builder.Targets, r.Accepts) {
@@ -268,7 +268,7 @@ func (f *Fencer) warnUnreplaced() {
 	}
 
 	for _, why := range []struct{ variant, text string }{
-		{"scheduling-stopped", f.Site.Snap.SchedulingStopReason()},
+		{"scheduling-stopped", f.Cluster.Snap.SchedulingStopReason()},
 		{"too-few-stores", short},
 	} {
 		if why.text != "" {
@@ -277,7 +277,7 @@ func (f *Fencer) warnUnreplaced() {
 				Result:      finding.Warning,
 				Summary:     "PD will not replace the lost replicas: " + why.text,
 				Variant:     why.variant,
-				Remediation: advice.Diagnose.On(f.Site.Request.Cluster).Advice(),
+				Remediation: advice.Diagnose.On(f.Cluster.Request.ClusterArgs).Advice(),
 			})
 		}
 	}
@@ -296,9 +296,9 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 
 	losses := f.Losses(ctx, f.builder.Snap, f.builder.Plan.StoreIDs(), cluster.EvaluateLoss)
 	findings := losses.findings(advice.Text("start one of the dead stores"))
-	preflight.AcceptRisks(findings, f.Site.Request.Risks)
+	preflight.AcceptRisks(findings, f.Cluster.Request.Risks)
 
-	now := f.Site.ReadStores(ctx) // read last, because the Region scan can take minutes
+	now := f.Cluster.ReadStores(ctx) // read last, because the Region scan can take minutes
 	if now.Err != nil {
 		return now.Err
 	}
@@ -336,7 +336,7 @@ func (f *Fencer) SaveHostRecords(ctx context.Context) error {
 				return err
 			}
 		} else if one.Node != "" {
-			f.Site.Notify(one.Address + " is free: the new TiKV at this address will join when it next starts, within 15 s")
+			f.Cluster.Notify(one.Address + " is free: the new TiKV at this address will join when it next starts, within 15 s")
 		}
 	}
 
@@ -346,8 +346,8 @@ func (f *Fencer) SaveHostRecords(ctx context.Context) error {
 // alternatives returns the recovery options for Regions that would be lost, least costly first.
 func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
 	// Exclude stores that have only just registered: unsafe recovery would remove them.
-	others := cluster.FilterStores(f.Site.Snap.Stores, func(s *cluster.Store) bool {
-		return !s.Gone() && !f.builder.IsTarget[s.ID] && !s.Live(f.Site.Snap.ReadAt) && !s.Unheard()
+	others := cluster.FilterStores(f.Cluster.Snap.Stores, func(s *cluster.Store) bool {
+		return !s.Gone() && !f.builder.IsTarget[s.ID] && !s.Live(f.Cluster.Snap.ReadAt) && !s.Unheard()
 	})
 
 	start := "one more live voter restores the majority; then scale in the other stores one at a time"
@@ -384,14 +384,14 @@ func (f *Fencer) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative
 			"list all dead TiKV and TiFlash stores in one command. First verify that none of them is running, "+
 				"and never start them again: %v. To monitor the recovery: "+
 				"%s unsafe remove-failed-stores show",
-			advice.CheckFence(f.Site.Request.Cluster, cluster.StoreIDs(dead)...), pdctl),
+			advice.CheckFence(f.Cluster.Request.ClusterArgs, cluster.StoreIDs(dead)...), pdctl),
 		Drawback: "recent writes to these Regions can be lost, a Region with no surviving replica becomes empty, " +
 			"and indexes can become inconsistent with rows. Run ADMIN CHECK TABLE afterwards, " +
 			"or restore the tables from a backup. This cannot be undone",
 		Command: pdctl + " unsafe remove-failed-stores " + ids,
 	}
 
-	back := slices.DeleteFunc(dead, func(s *cluster.Store) bool { return !s.MayReturn(f.Site.Snap.ReadAt) })
+	back := slices.DeleteFunc(dead, func(s *cluster.Store) bool { return !s.MayReturn(f.Cluster.Snap.ReadAt) })
 	if len(back) > 0 {
 		a.Command = ""
 		a.Procedure = advice.New(

@@ -33,7 +33,7 @@ func (f *fixture) forceRemove() (outcome, output string) {
 // powerOffAndAcceptRisk makes the machine unreachable and accepts RiskUnfenced.
 func (f *fixture) powerOffAndAcceptRisk() {
 	f.PowerOff()
-	f.Site.Request.Risks = []string{RiskUnfenced}
+	f.Cluster.Request.Risks = []string{RiskUnfenced}
 }
 
 func markDestroyed(s *cluster.Store) { clustertest.Offline(s); s.PhysicallyDestroyed = true }
@@ -53,13 +53,13 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 			f.AfterApproval = func() { clustertest.Offline(f.Store) }
 		}, done, "mask, " + forced, ""},
 		{"PD's members are not known", func(f *fixture) {
-			f.Site.Snap.Members, f.PDs = nil, ""
+			f.Cluster.Snap.Members, f.PDs = nil, ""
 		}, inconclusive, "", "PD members"},
 		{"an unsafe recovery runs", func(f *fixture) {
-			f.Site.Snap.UnsafeRecovery = "running"
+			f.Cluster.Snap.UnsafeRecovery = "running"
 		}, refused, "", "unsafe-recovery"},
 		{"that is not known", func(f *fixture) {
-			f.Site.Snap.Unread[cluster.FieldUnsafeRecovery] = clustertest.ErrLost
+			f.Cluster.Snap.Unread[cluster.FieldUnsafeRecovery] = clustertest.ErrLost
 		}, inconclusive, "", "unsafe-recovery"},
 
 		{"a Region loses its majority", lose, refused, "", "Region 9: 1 of 2 voters left, keys [09, 0A)"},
@@ -96,7 +96,7 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 			f.Store.Labels, f.Regions[0].Peers[2].Role = clustertest.TiFlash(4).Labels, cluster.Learner
 		}, done, "mask, " + forced, "1 Region would lose the last TiFlash replica"},
 		{"PD will not replace the peers", func(f *fixture) {
-			f.Site.Snap.Schedule.HaltScheduling = true
+			f.Cluster.Snap.Schedule.HaltScheduling = true
 		}, done, "mask, " + forced, "halt-scheduling"},
 		{"its disk is not mounted", func(f *fixture) {
 			f.ExtraLines = []string{"unmounted /data"}
@@ -130,10 +130,10 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 
 	runCases(t, accepted, (*fixture).forceRemove, []testCase{
 		{"it is taken", func(*fixture) {}, done, forced, ""},
-		{"it is not taken", func(f *fixture) { f.Site.Request.Risks = nil }, refused, "", "store may still be running"},
+		{"it is not taken", func(f *fixture) { f.Cluster.Request.Risks = nil }, refused, "", "store may still be running"},
 		{"it is not there", func(f *fixture) { f.LoginErr = nil }, refused, "", "remove the flag"},
 		{"an empty name takes no other", func(f *fixture) {
-			f.Site.Request.Risks, f.Regions[0] = append(f.Site.Request.Risks, ""), clustertest.Region(1, 1, 4)
+			f.Cluster.Request.Risks, f.Regions[0] = append(f.Cluster.Request.Risks, ""), clustertest.Region(1, 1, 4)
 		}, refused, "", "lose the majority"},
 		{"the machine refuses connections", func(f *fixture) { f.SetPorts(host.PortClosed) }, done, forced, ""},
 		{"a port is open", func(f *fixture) {
@@ -153,7 +153,7 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 			f.Hook, f.Errors["off 10.0.0.4"] = "hook", hosttest.ErrExit
 		}, done, "off 10.0.0.4, " + forced, ""},
 		{"the hook fails without it", func(f *fixture) {
-			f.Hook, f.Errors["off 10.0.0.4"], f.Site.Request.Risks = "hook", hosttest.ErrExit, nil
+			f.Hook, f.Errors["off 10.0.0.4"], f.Cluster.Request.Risks = "hook", hosttest.ErrExit, nil
 		}, stopped, "off 10.0.0.4", unfenced},
 		{"one of two stores wakes up", func(f *fixture) {
 			f.secondDead()

@@ -49,7 +49,7 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 	default:
 		instead := advice.New("take it offline without data loss: %v", f.CheckScaleIn())
 		if s.Leaving() {
-			instead = advice.New("watch its scale-in, which loses no data: %v", advice.Watch.On(f.Site.Request.Cluster))
+			instead = advice.New("watch its scale-in, which loses no data: %v", advice.Watch.On(f.Cluster.Request.ClusterArgs))
 		}
 
 		retry := (cluster.DisconnectedAfter - age + preflight.ClockSlack).Truncate(time.Second)
@@ -65,7 +65,7 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 
 // filterSilent returns the stores that are silent now, and adds a refusal to the others.
 func (f *Fencer) filterSilent(ctx context.Context, fences []*storeFence) []*storeFence {
-	now := f.Site.ReadStores(ctx)
+	now := f.Cluster.ReadStores(ctx)
 
 	return lists.Where(fences, func(one *storeFence) bool { return one.checkSilent(now) })
 }
@@ -97,16 +97,16 @@ func (f *storeFence) checkSilent(now host.StoreList) bool {
 // last heartbeat of each store, so polling misses none. The window is measured on the local clock, which a
 // PD leader change does not affect.
 func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
-	first, end := f.Site.ReadStores(ctx), f.Site.Now().Add(f.Window)
+	first, end := f.Cluster.ReadStores(ctx), f.Cluster.Now().Add(f.Window)
 	last := first
 
-	for f.Site.Now().Before(end) && f.Site.Sleep(ctx, min(5*time.Second, end.Sub(f.Site.Now()))) == nil {
-		last = f.Site.ReadStores(ctx)
+	for f.Cluster.Now().Before(end) && f.Cluster.Sleep(ctx, min(5*time.Second, end.Sub(f.Cluster.Now()))) == nil {
+		last = f.Cluster.ReadStores(ctx)
 
 		// A new PD leader reports the heartbeats that were last persisted (every 5 minutes; PD 4.0 to
 		// master), so the window starts over.
 		if slices.ContainsFunc(fences, func(one *storeFence) bool { return last.HeartbeatAdvance(first, one.StoreID) < 0 }) {
-			first, end = last, f.Site.Now().Add(f.Window)
+			first, end = last, f.Cluster.Now().Add(f.Window)
 		}
 	}
 
@@ -128,7 +128,7 @@ func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
 			one.AddFinding(finding.Inconclusive, "heartbeat",
 				"PD received no heartbeat from any store during the check, "+
 					"so there is no proof that "+one.String()+" is down",
-				advice.New("check that PD is healthy, then run the command again: %v", advice.PDHealth.On(f.Site.Request.Cluster)))
+				advice.New("check that PD is healthy, then run the command again: %v", advice.PDHealth.On(f.Cluster.Request.ClusterArgs)))
 
 		default:
 			one.startTime = first.Stores[one.StoreID].StartTime

@@ -82,7 +82,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 		return nil
 	}
 
-	next = next.Or(advice.New("migrate these Regions first: %v", advice.CheckScaleIn(f.Site.Request.Cluster, back...)))
+	next = next.Or(advice.New("migrate these Regions first: %v", advice.CheckScaleIn(f.Cluster.Request.ClusterArgs, back...)))
 
 	slices.Sort(stopped)
 	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.EvaluateSuddenLoss).findings(next)
@@ -100,7 +100,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 // recheckMajority runs checkMajority on a new snapshot, immediately before stores are stopped, and
 // returns the findings that forbid it. It refreshes the occupants of the machines in hooked first.
 func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*storeFence) []finding.Finding {
-	snap, err := f.Site.Request.PD.Snapshot(ctx)
+	snap, err := f.Cluster.Request.PD.Snapshot(ctx)
 	if err == nil {
 		err = f.ProbeWrites(ctx, snap)
 	}

@@ -22,14 +22,14 @@ type targetEditor interface {
 	Step(d *host.Deployment, targets []string) change.Step
 }
 
-func newTargetEditor(p *reconcile.Pass, site *host.Site) targetEditor {
-	return monitoring.NewEditor(site, p.WarnOnce)
+func newTargetEditor(p *reconcile.Pass, hostCluster *host.Cluster) targetEditor {
+	return monitoring.NewEditor(hostCluster, p.WarnOnce)
 }
 
 // removesTargets reports whether the plan removes the targets of a store from Prometheus. Only a new decision
 // can add that to an earlier job.
-func (o *removal) removesTargets(site *host.Site, s reconcile.Store) bool {
-	if o.KeepMonitoring || s.Node.Instance == nil || !monitoring.IsDeployed(site.Topology) {
+func (o *removal) removesTargets(hostCluster *host.Cluster, s reconcile.Store) bool {
+	if o.KeepMonitoring || s.Node.Instance == nil || !monitoring.IsDeployed(hostCluster.Topology) {
 		return false
 	}
 
@@ -51,13 +51,13 @@ func (f *Fencer) leavesTopology(s reconcile.Store) bool {
 // addTargetSteps adds the steps that remove the stores from Prometheus once they are Tombstone, and
 // approves them in spec. The exporters are not removed, so the targets of the hosts stay.
 func (o *removal) addTargetSteps(editor targetEditor, stores reconcile.Stores, spec *job.Spec) {
-	f, site := o.fencer, o.fencer.Site
+	f, hostCluster := o.fencer, o.fencer.Cluster
 
 	var steps []change.Step
 
 	for _, s := range stores {
-		if f.leavesTopology(s) && o.removesTargets(site, s) {
-			d := site.DeploymentOf(&s.Node)
+		if f.leavesTopology(s) && o.removesTargets(hostCluster, s) {
+			d := hostCluster.DeploymentOf(&s.Node)
 			step := editor.Step(&d, d.Instance.MetricsAddresses())
 			step.Text = "once Tombstone, " + step.Text
 			s.In(spec).RemoveTargets = true
@@ -82,7 +82,7 @@ func (o *removal) dropUnapprovedTargetSteps(spec *job.Spec) {
 
 // describeKeptTargets returns a reminder of the targets that Prometheus still scrapes after the plan, or "".
 func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
-	t := f.Site.Topology
+	t := f.Cluster.Topology
 	if !monitoring.IsDeployed(t) {
 		return ""
 	}
@@ -97,7 +97,7 @@ func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
 		}
 
 		gone[one.Instance] = true
-		if topology.PlanDeletion(t, one.Instance, gone, f.Site.Tenants, nil).ExporterUnits != nil {
+		if topology.PlanDeletion(t, one.Instance, gone, f.Cluster.Tenants, nil).ExporterUnits != nil {
 			hosts = append(hosts, one.Instance.Host)
 		}
 	}

@@ -31,15 +31,15 @@ func (f *Fencer) startPlan(ctx context.Context, operation string) {
 		}
 
 		f.all = append(f.all, one)
-		f.Site.Request.Targets = append(f.Site.Request.Targets, preflight.Target{StoreID: one.StoreID, Node: one.Node})
+		f.Cluster.Request.Targets = append(f.Cluster.Request.Targets, preflight.Target{StoreID: one.StoreID, Node: one.Node})
 	}
 
-	f.builder = preflight.NewBuilder(operation, f.Site.Snap, &f.Site.Request)
+	f.builder = preflight.NewBuilder(operation, f.Cluster.Snap, &f.Cluster.Request)
 	f.addFindings(f.builder.CheckPD())
 	f.addFindings(f.builder.WarnOfComputeNodes()...)
-	f.addFindings(diagnose.Check(f.Site.Snap, f.Site.Request.Cluster, "invalid-address")...)
+	f.addFindings(diagnose.Check(f.Cluster.Snap, f.Cluster.Request.ClusterArgs, "invalid-address")...)
 
-	f.findOccupants(ctx, f.Site.Snap, f.pending)
+	f.findOccupants(ctx, f.Cluster.Snap, f.pending)
 	host.ForEach(f.pending, func(one *storeFence) { one.preview(ctx) })
 
 	for _, one := range f.all {
@@ -51,21 +51,21 @@ func (f *Fencer) newFence(operation string, n topology.Node) *storeFence {
 	_, returned := f.Returned[n.Store.ID]
 
 	// Use the stored host record only for a returned store, and only to log in.
-	site := *f.Site
+	hostCluster := *f.Cluster
 	if !returned {
-		site.Removed = nil
+		hostCluster.Removed = nil
 	}
 
 	one := &storeFence{
-		Deployment: site.DeploymentOf(&n),
+		Deployment: hostCluster.DeploymentOf(&n),
 		fencer:     f,
 		store:      n.Store,
 		source:     n,
 		stopsAlive: returned || operation == change.OpFence && (n.Store.Hangs || n.Store.MayHang),
-		canLogIn:   n.Instance != nil || returned && f.Site.LogIn != nil,
+		canLogIn:   n.Instance != nil || returned && f.Cluster.LogIn != nil,
 		inTopology: n.Instance != nil && topology.SameAddress(n.Instance.StoreAddress, n.Store.Address),
 	}
-	one.Site = f.Site
+	one.Cluster = f.Cluster
 	one.Instance.Unit = cmp.Or(one.Instance.Unit, one.DefaultUnit())
 
 	return one
@@ -77,14 +77,14 @@ func (f *Fencer) addFindings(findings ...finding.Finding) {
 
 // PlanFence inspects the machines of the stores and returns the plan of ebb fence.
 func (f *Fencer) PlanFence(ctx context.Context) (*change.Plan, error) {
-	f.Site.Request.Topology = "" // fence does not edit the topology
+	f.Cluster.Request.Topology = "" // fence does not edit the topology
 	f.startPlan(ctx, change.OpFence)
 
 	for _, one := range f.all {
-		f.addFindings(one.checkHeartbeatAge(one.store, f.Site.Snap.ReadAt)...)
+		f.addFindings(one.checkHeartbeatAge(one.store, f.Cluster.Snap.ReadAt)...)
 	}
 
-	f.addFindings(f.checkMajority(ctx, f.Site.Snap, f.all)...)
+	f.addFindings(f.checkMajority(ctx, f.Cluster.Snap, f.all)...)
 
 	for _, one := range f.all {
 		for _, found := range one.Findings {
@@ -113,14 +113,14 @@ func (f *Fencer) clusterWarnings() []finding.Finding {
 
 // UnreachableReports returns a report for each store whose unreachable host blocks the plan of PlanFence.
 // It returns nil if another check has failed, because that refuses all stores.
-func (f *Fencer) UnreachableReports() (reports []*Report) {
+func (f *Fencer) UnreachableReports() (reports []*Outcome) {
 	others := f.builder.Plan.Findings
 
 	for _, one := range f.all {
 		its := func(found finding.Finding) bool { return found.Name == "fencing" && found.Stores[0] == one.StoreID }
 
 		if checks := lists.Where(others, its); one.Unreachable && finding.Verdict(checks) != finding.OK {
-			reports = append(reports, &Report{StoreID: one.StoreID, Address: one.Address, Verdict: NotFenced, Checks: checks})
+			reports = append(reports, &Outcome{StoreID: one.StoreID, Address: one.Address, Verdict: NotFenced, Checks: checks})
 			others = lists.Without(others, its)
 		}
 	}
@@ -146,7 +146,7 @@ func (f *storeFence) preview(ctx context.Context) {
 	f.Findings = nil
 
 	switch {
-	case f.store.Live(f.Site.Snap.ReadAt) && !f.stopsAlive:
+	case f.store.Live(f.Cluster.Snap.ReadAt) && !f.stopsAlive:
 
 	case f.runner != nil:
 		f.previewStop()

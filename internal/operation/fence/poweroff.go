@@ -38,7 +38,7 @@ func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) 
 		f.AddWarning("fencing", "switch-off",
 			f.Instance.ManageHost+" does not respond; "+f.fencer.Hook+" will power it off", advice.Advice{}, evidence...)
 
-		if !slices.Contains(f.Site.Request.Risks, RiskUnfenced) { // an accepted risk applies if the hook fails
+		if !slices.Contains(f.Cluster.Request.Risks, RiskUnfenced) { // an accepted risk applies if the hook fails
 			return
 		}
 
@@ -128,7 +128,7 @@ func (f *Fencer) switchOffHosts(ctx context.Context, fences []*storeFence) {
 				found.Remediation, found.Evidence...)
 		}
 
-		if refusals == nil && ctx.Err() == nil && one.checkSilent(f.Site.ReadStores(ctx)) {
+		if refusals == nil && ctx.Err() == nil && one.checkSilent(f.Cluster.ReadStores(ctx)) {
 			one.switchOff(ctx)
 		}
 	}

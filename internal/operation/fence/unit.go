@@ -22,8 +22,8 @@ import (
 // addressRival returns another store that PD lists at the address of this one; nil if there is none. PD
 // itself registers no such store, so one of the two records is not genuine.
 func (f *storeFence) addressRival() *cluster.Store {
-	for i := range f.Site.Snap.Stores {
-		s := &f.Site.Snap.Stores[i]
+	for i := range f.Cluster.Snap.Stores {
+		s := &f.Cluster.Snap.Stores[i]
 		if s.ID != f.StoreID && !s.Gone() && !s.PhysicallyDestroyed && topology.SameAddress(s.Address, f.Address) {
 			return s
 		}
@@ -71,7 +71,7 @@ func (f *storeFence) identify(ctx context.Context) {
 
 	f.AddFinding(finding.OK, "store-identity",
 		fmt.Sprintf("%s on %s runs the store in %s", f.Instance.Unit, f.SSHAddress, f.Instance.DeployDir), advice.Advice{})
-	f.runner, f.proc = h, f.Process(f.facts, f.Site.Now())
+	f.runner, f.proc = h, f.Process(f.facts, f.Cluster.Now())
 }
 
 // unitMismatch returns the reason why the unit may not be this store's, or "" if it is. tiup uses the same
@@ -180,7 +180,7 @@ func (f *storeFence) verifyUnit(ctx context.Context) bool {
 
 	f.facts = now
 	if f.isReplaced() { // the old disk may have been put back
-		f.proc = f.Process(now, f.Site.Now())
+		f.proc = f.Process(now, f.Cluster.Now())
 	}
 
 	running, killed := now.Running()

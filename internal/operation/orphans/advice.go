@@ -8,18 +8,18 @@ import (
 
 // advise returns an alternative to removing an orphan, with the ebb command where there is one.
 func (s *Survey) advise(o *operators.Orphan) advice.Advice {
-	flags, region := s.applyCommand.Cluster, o.RegionID.String()
-	apply := advice.OrphansApply.On(flags).With(s.applyCommand.Options...)
-	takeOut := advice.New("scale in the store: %v", advice.CheckScaleIn(flags, o.StoreID))
+	clusterArgs, region := s.applyCommand.ClusterArgs, o.RegionID.String()
+	apply := advice.OrphansApply.On(clusterArgs).With(s.applyCommand.Options...)
+	takeOut := advice.New("scale in the store: %v", advice.CheckScaleIn(clusterArgs, o.StoreID))
 
 	switch o.Reason {
 	case string(cluster.RemovalMalformed):
-		return advice.New("inspect the Region: %v", advice.Region.On(flags).WithArgs(region))
+		return advice.New("inspect the Region: %v", advice.Region.On(clusterArgs).WithArgs(region))
 	case string(cluster.RemovalStoreKnown):
 		return takeOut
 	case string(cluster.RemovalJoint):
 		return advice.New("wait a minute; to see why PD does not finish the change: %v",
-			advice.Diagnose.On(flags).With(advice.OnlyRegion(o.RegionID)))
+			advice.Diagnose.On(clusterArgs).With(advice.OnlyRegion(o.RegionID)))
 	case operators.ReasonPDRepairs:
 		return advice.New("check again in a minute; to remove it now and have one replica fewer until PD adds another: %v",
 			apply.With(advice.IncludeWait))

@@ -30,8 +30,8 @@ type Options struct {
 	SkipNetworkCheck bool
 }
 
-// Report lists the orphans of a cluster.
-type Report struct {
+// Listing lists the orphans of a cluster.
+type Listing struct {
 	ClusterID uint64    `json:"-"`
 	ReadAt    time.Time `json:"read_at"`
 	// Selected are the stores to which the report is limited. It is omitted if the report covers all stores.
@@ -45,7 +45,7 @@ type Report struct {
 }
 
 // DescribeFilter returns a suffix such as " on store 97", or "" if the report covers all stores.
-func (r *Report) DescribeFilter() string {
+func (r *Listing) DescribeFilter() string {
 	if len(r.Selected) == 0 {
 		return ""
 	}
@@ -55,7 +55,7 @@ func (r *Report) DescribeFilter() string {
 
 // Survey is the result of [Find]. It is not safe for concurrent use.
 type Survey struct {
-	Report Report
+	Report Listing
 
 	opts      Options
 	sess      *session.Session
@@ -116,7 +116,7 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 		orphans[i].Remediation = s.advise(&orphans[i]).Line()
 	}
 
-	s.Report = Report{
+	s.Report = Listing{
 		ClusterID: s.snap.Members.ClusterID,
 		ReadAt:    s.snap.ReadAt,
 		Selected:  opts.Stores,
@@ -160,13 +160,13 @@ func countVerdicts(orphans []operators.Orphan) map[string]int {
 
 // selectStores verifies that the selected stores are removed, and limits the recommended command to them.
 func (s *Survey) selectStores() error {
-	s.applyCommand = advice.OrphansApply.On(s.sess.Flags)
+	s.applyCommand = advice.OrphansApply.On(s.sess.ClusterArgs)
 
 	for _, id := range s.opts.Stores {
 		if store := s.snap.Store(id); !store.Gone() {
 			return failure.InvalidInput.New(
 				fmt.Sprintf("%v: the store is %s in PD, so its peers are not orphans", advice.OnlyStore(id), store.StateName),
-				fmt.Sprintf("scale it in: %v", advice.CheckScaleIn(s.sess.Flags, id)))
+				fmt.Sprintf("scale it in: %v", advice.CheckScaleIn(s.sess.ClusterArgs, id)))
 		}
 
 		s.applyCommand = s.applyCommand.With(advice.OnlyStore(id))
@@ -205,7 +205,7 @@ func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([
 
 	if len(excluded) > 0 {
 		s.sess.Env.Notef("--store excludes the orphan peers on %s; to list them: %v",
-			cluster.StoresText(excluded), advice.Orphans.On(s.sess.Flags))
+			cluster.StoresText(excluded), advice.Orphans.On(s.sess.ClusterArgs))
 	}
 
 	return byStore, nil
@@ -294,7 +294,7 @@ func (s *Survey) NoneSafeError() error {
 
 // WarnMissingReplicas warns if Regions lack replicas that PD cannot add, as can happen after a removal.
 func (s *Survey) WarnMissingReplicas(ctx context.Context) {
-	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.stats, s.sess.Flags); f != nil {
+	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.stats, s.sess.ClusterArgs); f != nil {
 		s.sess.Env.Warnf("%s", f.Summary)
 		s.sess.Env.Hintf("%s", f.Hint())
 	}

@@ -30,7 +30,7 @@ func (td *Teardown) runChecks(ctx context.Context) {
 		td.checkUnitWithoutFiles(ctx, runner)
 	}
 
-	if td.Site.Snap.Store(td.StoreID).Gone() { // otherwise checkDrained has already refused
+	if td.Cluster.Snap.Store(td.StoreID).Gone() { // otherwise checkDrained has already refused
 		td.checkProcess(ctx, runner)
 	}
 
@@ -187,11 +187,11 @@ func (td *Teardown) checkOtherClaims() {
 			advice.Advice{})
 	}
 
-	if td.Site.TenantsErr != nil {
-		td.refuse("paths", td.Site.TenantsErr.Error(), advice.Text("correct that topology"))
+	if td.Cluster.TenantsErr != nil {
+		td.refuse("paths", td.Cluster.TenantsErr.Error(), advice.Text("correct that topology"))
 	}
 
-	all := append(slices.Clone(td.Site.Tenants), td.Site.Topology)
+	all := append(slices.Clone(td.Cluster.Tenants), td.Cluster.Topology)
 	here := topology.SameHost(all, td.Instance.Host, td.Instance.ManageHost)
 
 	for _, t := range all {
@@ -200,7 +200,7 @@ func (td *Teardown) checkOtherClaims() {
 			hasSameAddress := other.Role.IsStore() && topology.SameAddress(other.StoreAddress, td.facts.Value("started"))
 
 			// Without proof of its own data, the store can also have been replaced while its node is still listed.
-			isReplaced := !td.isInTopology() || t != td.Site.Topology && !td.ownership.Found()
+			isReplaced := !td.isInTopology() || t != td.Cluster.Topology && !td.ownership.Found()
 
 			if isReplaced && (hasSameUnit || hasSameAddress) {
 				td.isForeign = !td.ownership.Found()

@@ -81,7 +81,7 @@ func (td *Teardown) adviseLeavingFiles(remediation advice.Advice) advice.Advice 
 }
 
 func (td *Teardown) pruneCommand(options ...advice.Option) advice.Advice {
-	return td.Site.PruneWith.WithNodes(td.Key()).With(td.withKeptChoices(options)...).Advice()
+	return td.Cluster.PruneWith.WithNodes(td.Key()).With(td.withKeptChoices(options)...).Advice()
 }
 
 // withKeptChoices adds the options of this run that a recommended command must not lose.
@@ -121,7 +121,7 @@ func (td *Teardown) leaveFiles(obstacles []finding.Finding) {
 		}
 
 		switch {
-		case !td.isAbandoned && td.StoreID != 0 && td.Site.Snap.Store(td.StoreID) == nil: // else addTombstoneRemoval has this advice
+		case !td.isAbandoned && td.StoreID != 0 && td.Cluster.Snap.Store(td.StoreID) == nil: // else addTombstoneRemoval has this advice
 			first.Remediation = advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever))
 		case td.isDown, td.successor != nil, td.planner.Cleanup == job.CleanupNever:
 			first.Remediation = advice.Advice{}
@@ -141,7 +141,7 @@ func (td *Teardown) leaveFiles(obstacles []finding.Finding) {
 func (td *Teardown) describeEnabledUnit() string {
 	when := "at any time, because PD has no record of it"
 
-	if s := td.Site.Snap.Store(td.StoreID); s != nil {
+	if s := td.Cluster.Snap.Store(td.StoreID); s != nil {
 		when = "if its Tombstone record is removed"
 		if date := td.planner.expiryDate(s); date != "" {
 			when = "after " + date + ", when its Tombstone record expires"

@@ -46,9 +46,9 @@ func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCo
 		return c
 	}
 
-	stats, err := p.Site.Request.PD.RegionStats(ctx)
+	stats, err := p.Cluster.Request.PD.RegionStats(ctx)
 	if err == nil {
-		c.RegionStats, err = *stats, p.Site.Request.PD.CheckRegionGaps(ctx)
+		c.RegionStats, err = *stats, p.Cluster.Request.PD.CheckRegionGaps(ctx)
 	}
 
 	c.Err = err
@@ -64,18 +64,18 @@ func (p *Planner) waitForStableCounts(ctx context.Context) error {
 	var wait time.Duration
 
 	for _, td := range p.Teardowns {
-		if s := p.Site.Snap.Store(td.StoreID); s != nil && s.Gone() {
-			if age, heard := s.HeartbeatAge(p.Site.Snap.ReadAt); heard {
+		if s := p.Cluster.Snap.Store(td.StoreID); s != nil && s.Gone() {
+			if age, heard := s.HeartbeatAge(p.Cluster.Snap.ReadAt); heard {
 				wait = max(wait, minHeartbeatAge+preflight.ClockSlack-age)
 			}
 		}
 	}
 
-	stores := p.Site.SnapshotStores()
+	stores := p.Cluster.SnapshotStores()
 
-	for p.leaderless = math.MaxInt; wait == 0 || p.Site.Sleep(ctx, wait) == nil; wait = regionReportDelay {
+	for p.leaderless = math.MaxInt; wait == 0 || p.Cluster.Sleep(ctx, wait) == nil; wait = regionReportDelay {
 		if wait > 0 {
-			stores = p.Site.ReadStores(ctx)
+			stores = p.Cluster.ReadStores(ctx)
 		}
 
 		p.counts = p.countPeers(ctx, stores)
@@ -87,7 +87,7 @@ func (p *Planner) waitForStableCounts(ctx context.Context) error {
 			break
 		}
 
-		p.Site.Notify(fmt.Sprintf("PD reports no leader for %s; waiting %s in case the PD leader has just changed",
+		p.Cluster.Notify(fmt.Sprintf("PD reports no leader for %s; waiting %s in case the PD leader has just changed",
 			humanize.Plural(n, "Region"), regionReportDelay))
 	}
 
@@ -110,7 +110,7 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 
 	case td.planner.AwaitsResume:
 		f.Summary = "PD was restored from a backup, and may not know all peers yet"
-		f.Remediation = advice.New("resume the scheduling first: %v", advice.PDResume.On(td.Site.Request.Cluster))
+		f.Remediation = advice.New("resume the scheduling first: %v", advice.PDResume.On(td.Cluster.Request.ClusterArgs))
 
 	case err != nil:
 		f.Summary, f.Remediation = "could not count the peers of all Regions", advice.FromError(err, f.Remediation)
@@ -128,8 +128,8 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 		f.Summary = fmt.Sprintf("%s is removed, and none of the %d Regions has a peer on it", td.name(), counts.Regions)
 	}
 
-	if f.Result != finding.OK && slices.Contains(td.Site.Snap.Recovered, td.StoreID) {
-		early := cluster.EarlyTombstone{Recovered: true, Stopped: td.Site.Snap.SchedulingStopReason()}
+	if f.Result != finding.OK && slices.Contains(td.Cluster.Snap.Recovered, td.StoreID) {
+		early := cluster.EarlyTombstone{Recovered: true, Stopped: td.Cluster.Snap.SchedulingStopReason()}
 		f.Remediation = advice.Text(early.Advice() + "; then run the command again")
 	}
 
@@ -143,13 +143,13 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 // can permanently overwrite a newer one (PD 8.1, BasicCluster.UpdateStoreStatus).
 func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary string, next advice.Advice, err error) {
 	keep := advice.New("keep its data and restart its process, so that it registers with PD again; "+
-		"to check each peer: %v", advice.Orphans.On(td.Site.Request.Cluster))
+		"to check each peer: %v", advice.Orphans.On(td.Cluster.Request.ClusterArgs))
 
 	s := counts.Stores[td.StoreID]
 	if !s.Gone() {
 		next = advice.New("take it offline first: %v", td.CheckScaleIn())
 		if s.Leaving() {
-			next = advice.New("wait until PD has migrated its Regions: %v", advice.Watch.On(td.Site.Request.Cluster))
+			next = advice.New("wait until PD has migrated its Regions: %v", advice.Watch.On(td.Cluster.Request.ClusterArgs))
 		}
 
 		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), next, nil
@@ -168,8 +168,8 @@ func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 		return "", advice.Advice{}, counts.Err
 	}
 
-	early, err := cluster.EvaluateTombstone(td.Site.Request.PD.RegionsOfStore(ctx, td.StoreID), td.StoreID, counts.Stores, counts.ReadAt)
-	early.SetRecovery(td.Site.Snap, td.StoreID)
+	early, err := cluster.EvaluateTombstone(td.Cluster.Request.PD.RegionsOfStore(ctx, td.StoreID), td.StoreID, counts.Stores, counts.ReadAt)
+	early.SetRecovery(td.Cluster.Snap, td.StoreID)
 
 	switch {
 	case early.Regions > 0 && s != nil:
@@ -207,7 +207,7 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	isRunning := isListening(td.facts)
 
 	// The process may have just started. In a job, nobody is there to run the command again.
-	if s == nil && isRunning && td.planner.Approved && td.Site.Sleep(ctx, maxMetricLag) == nil {
+	if s == nil && isRunning && td.planner.Approved && td.Cluster.Sleep(ctx, maxMetricLag) == nil {
 		now, err := td.Inspect(ctx, runner, host.InspectProcesses)
 		isRunning = err != nil || isListening(now)
 		s, isSlow = td.waitForEmptyStatus(ctx, runner)
@@ -241,7 +241,7 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 
 	case td.StoreID == 0: // PD may know this store under another address
 		td.refuse(drainedCheck, "PD has no store at this address, but the process there holds "+holds,
-			advice.New("leave it running, and find its store ID: %v", advice.Display.On(td.Site.Request.Cluster)))
+			advice.New("leave it running, and find its store ID: %v", advice.Display.On(td.Cluster.Request.ClusterArgs)))
 
 	case td.facts == nil:
 		td.refuse(drainedCheck, "PD reports it as Tombstone, but a process at its address holds "+holds,
@@ -303,7 +303,7 @@ func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) 
 	hasTimedOut := false
 
 	for left := maxMetricLag; left > 0 && !isEmpty(s); left -= metricPollInterval {
-		if td.Site.Sleep(ctx, metricPollInterval) != nil {
+		if td.Cluster.Sleep(ctx, metricPollInterval) != nil {
 			break
 		}
 

@@ -35,7 +35,7 @@ func (td *Teardown) inspectWithRetries(ctx context.Context) (host.Runner, error)
 			return runner, err
 		}
 
-		if td.Site.Sleep(ctx, diskRetryDelay) != nil {
+		if td.Cluster.Sleep(ctx, diskRetryDelay) != nil {
 			return runner, err
 		}
 	}
@@ -68,7 +68,7 @@ func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 
 	now := td.planner.counts.StoreList
 	if now.Stores == nil { // checkDrained is inconclusive in this case
-		now = td.Site.SnapshotStores()
+		now = td.Cluster.SnapshotStores()
 	}
 
 	if err := td.inspectOwnership(ctx, h, now); err != nil {
@@ -94,8 +94,8 @@ func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 
 // isDead reports whether the store has not left, and cannot vote.
 func (td *Teardown) isDead() bool {
-	s := td.Site.Snap.Store(td.StoreID)
-	return !s.Gone() && !td.Site.Snap.Can(s, cluster.Vote)
+	s := td.Cluster.Snap.Store(td.StoreID)
+	return !s.Gone() && !td.Cluster.Snap.Can(s, cluster.Vote)
 }
 
 // findScript prints the unit and the data directories of the store deployed in $1. It reads TiKV's start

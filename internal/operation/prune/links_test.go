@@ -48,7 +48,7 @@ func newLinkedHost(t *testing.T) *linkedHost {
 	}
 
 	h := &linkedHost{fixture: newFixture(hosttest.NewBench(t)), local: hosttest.NewLocal(t, stoppedUnits), root: root}
-	h.Site.LogIn = func(context.Context, string, bool) (host.Runner, error) { return h, nil }
+	h.Cluster.LogIn = func(context.Context, string, bool) (host.Runner, error) { return h, nil }
 
 	h.local.WriteFile(h.local.Bin+"/lsblk", "#!/bin/sh\n")
 	h.local.WriteFile(h.local.Bin+"/.config/systemd/user/"+hosttest.TiKVUnit, "ExecStart="+h.path("kv/deploy/scripts/run_tikv.sh\n"))
@@ -90,7 +90,7 @@ func (h *linkedHost) setTopology(servers string) {
 
 	parsed, err := topology.Parse("topology.yaml", []byte(strings.ReplaceAll(common+servers, "@", h.root)))
 	h.must(err)
-	h.Site.Topology = parsed
+	h.Cluster.Topology = parsed
 }
 
 func (h *linkedHost) write(name, text string) {

@@ -36,7 +36,7 @@ func newTargetEditor(p *reconcile.Pass, planner *Planner) TargetEditor {
 	lost := lists.Where(planner.Teardowns, func(td *Teardown) bool { return td.isAbandoned && td.isDown })
 	hosts, _ := locations(lost)
 
-	return monitoring.NewEditor(planner.Site, p.WarnOnce, hosts...)
+	return monitoring.NewEditor(planner.Cluster, p.WarnOnce, hosts...)
 }
 
 // mayRemoveTargets reports whether the cluster has a Prometheus server, and the command allows an edit.
@@ -48,7 +48,7 @@ func (pr *Pruner) mayRemoveTargets(t *topology.Topology) bool {
 // those of a node stay.
 func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *Planner) {
 	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
-		p.ReportOnce(monitoring.DescribeKeptHosts(planner.Site.Topology, hosts))
+		p.ReportOnce(monitoring.DescribeKeptHosts(planner.Cluster.Topology, hosts))
 	}
 
 	for _, s := range p.Stores {
@@ -85,7 +85,7 @@ func (td *Teardown) hostTargets() []string {
 		return nil
 	}
 
-	return monitoring.HostTargets(td.Site.Topology, td.Instance.Host, td.deletionPlan.ExporterUnits)
+	return monitoring.HostTargets(td.Cluster.Topology, td.Instance.Host, td.deletionPlan.ExporterUnits)
 }
 
 // hostsWithKeptTargets returns the hosts that the plan removes from the topology or abandons without

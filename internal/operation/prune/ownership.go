@@ -126,7 +126,7 @@ func (td *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 
 // knownDirs returns every directory that the store is known to have had.
 func (td *Teardown) knownDirs() []string {
-	m := td.Site.Topology.Monitored
+	m := td.Cluster.Topology.Monitored
 
 	return slices.Concat([]string{td.Instance.DeployDir, td.Instance.LogDir, m.DeployDir, m.DataDir, m.LogDir},
 		td.Instance.DataDirs, td.Instance.OtherDirs, td.diskRecord().DataDirs, td.scope().Deletions)
@@ -135,15 +135,15 @@ func (td *Teardown) knownDirs() []string {
 func (td *Teardown) claim(now host.StoreList) ownership.Claim {
 	disk := td.diskRecord()
 	claim := ownership.Claim{
-		ClusterID:   td.Site.Snap.ClusterID(),
+		ClusterID:   td.Cluster.Snap.ClusterID(),
 		StoreID:     td.StoreID,
 		TiFlash:     td.Instance.Role == topology.RoleTiFlash,
 		Addresses:   append(td.Instance.Addresses(), td.Address, td.Instance.StoreAddress),
 		Stores:      now.Stores,
 		ReadAt:      now.ReadAt,
-		PDs:         td.Site.PDEndpoints(),
+		PDs:         td.Cluster.PDEndpoints(),
 		DeployDir:   td.Instance.DeployDir,
-		ExporterDir: td.Site.Topology.Monitored.DeployDir,
+		ExporterDir: td.Cluster.Topology.Monitored.DeployDir,
 		Recorded:    ownership.Fingerprints{StoreID: disk.StoreID, Digests: disk.Fingerprints},
 	}
 
@@ -266,7 +266,7 @@ func (td *Teardown) reportProofs() {
 // keepUnprovenExporters leaves the exporters on the host unless they are deployed as specified in the topology.
 // They hold no data, so that is no reason to refuse.
 func (td *Teardown) keepUnprovenExporters() {
-	dir := td.Site.Topology.Monitored.DeployDir
+	dir := td.Cluster.Topology.Monitored.DeployDir
 
 	isForeign := func(name string) bool {
 		u := td.facts.Units[name]
@@ -345,7 +345,7 @@ func (td *Teardown) saveDisk(ctx context.Context) error {
 		return nil
 	}
 
-	return disk.Write(ctx, td.Site.State)
+	return disk.Write(ctx, td.Cluster.State)
 }
 
 // SaveDisks records the data directories that [Planner.Preview] has found, with their fingerprints.

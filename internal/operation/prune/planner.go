@@ -22,7 +22,7 @@ import (
 // A Planner builds the plan that removes Tombstone stores from their hosts, the topology and PD. Call
 // Select, and then Inspect and Plan, or Preview.
 type Planner struct {
-	Site      *host.Site
+	Cluster   *host.Cluster
 	Teardowns []*Teardown
 
 	// Cleanup decides whether a node leaves the topology although its host is not cleaned.
@@ -69,20 +69,20 @@ func (p *Planner) Select(nodes []topology.Node) {
 
 	for _, n := range nodes {
 		td := &Teardown{
-			Deployment: p.Site.DeploymentOf(&n),
+			Deployment: p.Cluster.DeploymentOf(&n),
 			planner:    p,
 			candidates: n.Candidates,
 		}
 		td.finishWith = td.pruneCommand
-		td.startedOn = p.Site.Removed.Of(td.StoreID).StartedOn
+		td.startedOn = p.Cluster.Removed.Of(td.StoreID).StartedOn
 
 		if n.Instance != nil {
 			gone[n.Instance] = true
 			td.removedFirst = maps.Clone(gone)
 			td.selectDeletions()
 		} else {
-			td.successor = topology.Successor(p.Site.Snap.Stores, n.Store)
-			if p.Site.Removed.IsClean(n.Store) {
+			td.successor = topology.Successor(p.Cluster.Snap.Stores, n.Store)
+			if p.Cluster.Removed.IsClean(n.Store) {
 				continue
 			}
 
@@ -90,7 +90,7 @@ func (p *Planner) Select(nodes []topology.Node) {
 		}
 
 		p.Teardowns = append(p.Teardowns, td)
-		p.Site.Request.Targets = append(p.Site.Request.Targets, preflight.Target{StoreID: td.StoreID, Node: td.Node})
+		p.Cluster.Request.Targets = append(p.Cluster.Request.Targets, preflight.Target{StoreID: td.StoreID, Node: td.Node})
 	}
 }
 
@@ -112,7 +112,7 @@ func (p *Planner) Inspect(ctx context.Context) error {
 		return err
 	}
 
-	running, _ := p.Site.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
+	running, _ := p.Cluster.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
 	p.futile = movement.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
 
 	host.ForEach(p.Teardowns, func(td *Teardown) { td.runChecks(ctx) })
@@ -127,7 +127,7 @@ func (p *Planner) Inspect(ctx context.Context) error {
 //
 // If a step fails, its store stays in the topology and in PD, and the other hosts continue.
 func (p *Planner) Plan() *change.Plan {
-	builder := preflight.NewBuilder(change.OpPrune, p.Site.Snap, &p.Site.Request)
+	builder := preflight.NewBuilder(change.OpPrune, p.Cluster.Snap, &p.Cluster.Request)
 	plan := builder.Plan
 	plan.Concurrency, plan.Findings = host.MaxConcurrency, []finding.Finding{builder.CheckPD()}
 	p.builder = builder
@@ -162,7 +162,7 @@ func (p *Planner) Plan() *change.Plan {
 		}
 
 		endsClean := td.Postponed == nil && td.addSteps()
-		if s := p.Site.Snap.Store(td.StoreID); s != nil && !endsClean {
+		if s := p.Cluster.Snap.Store(td.StoreID); s != nil && !endsClean {
 			leftUnclean = append(leftUnclean, s)
 		}
 
@@ -185,7 +185,7 @@ func (p *Planner) Plan() *change.Plan {
 		plan.View.Title = p.titleWithoutStores()
 	}
 
-	p.Site.AddTopologyRemoval(builder, "", leavingTopology)
+	p.Cluster.AddTopologyRemoval(builder, "", leavingTopology)
 	p.addTombstoneRemoval(leftUnclean)
 
 	return plan

@@ -35,7 +35,7 @@ type fixture struct {
 func newFixture(b *hosttest.Bench) *fixture {
 	p := &fixture{Bench: b, statusErr: syscall.ECONNREFUSED}
 	p.Scopes = map[string]Scope{"4": {IsUnlimited: true}, hosttest.TiKVAddress: {IsUnlimited: true}}
-	p.Site = b.Input
+	p.Cluster = b.Input
 	p.Status = func(context.Context, host.Runner, string) (*statusapi.StoreStatus, error) {
 		if p.status == nil {
 			return nil, p.statusErr
@@ -189,11 +189,11 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.Scopes, p.ExtraLines = keepData, []string{"mount " + hosttest.TiKVData}
 		}, refused, "", "cannot be renamed"},
 		{"the link of a neighbour leads into it", func(p *fixture) {
-			p.Site.Tenants = []*topology.Topology{p.ParseTopology("pd_servers: [{host: 10.0.0.4}]")}
+			p.Cluster.Tenants = []*topology.Topology{p.ParseTopology("pd_servers: [{host: 10.0.0.4}]")}
 			p.Links["/data/pd-2379"] = hosttest.TiKVData + "/db"
 		}, refused, "", "a remaining instance"},
 		{"the other clusters are not known", func(p *fixture) {
-			p.Site.TenantsErr = clustertest.ErrLost
+			p.Cluster.TenantsErr = clustertest.ErrLost
 		}, refused, "", "correct that topology"},
 
 		{"another store is started there", func(p *fixture) {
@@ -210,7 +210,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		}, refused, "", "a PD that"},
 		{"its data is older than the cluster", func(p *fixture) {
 			p.dropStoreRecord()
-			p.Site.Snap.Members.ClusterID, p.LogsRotated = uint64(clustertest.Now.Unix())<<32, true
+			p.Cluster.Snap.Members.ClusterID, p.LogsRotated = uint64(clustertest.Now.Unix())<<32, true
 		}, refused, "", "belongs to another cluster"},
 		{"its data is newer than its last heartbeat", func(p *fixture) {
 			p.DataAge = 3540 * time.Second
@@ -227,7 +227,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"disk /dev/sdb"}
 		}, refused, "", "/dev/sdb"},
 		{"the same after a run that was cut off", func(p *fixture) {
-			p.Site.Removed["4"] = state.RemovedHost{ID: 4, StartedOn: "7f3a"}
+			p.Cluster.Removed["4"] = state.RemovedHost{ID: 4, StartedOn: "7f3a"}
 			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"unmounted /data"}
 		}, refused, "", "not mounted: /data"},
 	})
@@ -235,11 +235,11 @@ func TestPruneWantsItsOwn(t *testing.T) {
 
 // forgeHostRecord removes store 4 from the topology, and stores a modified copy of its instance as a host record.
 func (p *fixture) forgeHostRecord(change func(*topology.Instance)) {
-	in := *p.Site.Topology.Instance(hosttest.TiKVAddress)
+	in := *p.Cluster.Topology.Instance(hosttest.TiKVAddress)
 	change(&in)
 
-	p.Site.Removed["4"] = state.RemovedHost{ID: 4, Address: hosttest.TiKVAddress, Instance: &in, StartedOn: "7f3a"}
-	p.Site.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
+	p.Cluster.Removed["4"] = state.RemovedHost{ID: 4, Address: hosttest.TiKVAddress, Instance: &in, StartedOn: "7f3a"}
+	p.Cluster.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
 }
 
 // No directory is removed without proof from the host, and stored state never widens what is removed.
@@ -310,14 +310,14 @@ func TestPruneWantsProof(t *testing.T) {
 		}, done, "", "no files of store 4"},
 		{"a key hides the neighbours behind another name of the host", func(p *fixture) {
 			p.forgeHostRecord(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
-			p.Site.Topology = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
+			p.Cluster.Topology = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
 		}, done, stopping + "delete " + hosttest.TiKVData + ", records", "keep the deploy directory"},
 		{"a key hides the status port", func(p *fixture) {
 			p.forgeHostRecord(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
 			p.Listens = true
 		}, inconclusive, "", "is still running"},
 		{"the exporters are another cluster's", func(p *fixture) {
-			p.Site.Topology, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
+			p.Cluster.Topology, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
 		}, done, pruned, "warning paths the exporters will remain"},
 	})
 }
@@ -361,11 +361,11 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, onHost + ", topology", ""},
 		{"its host was seen clean", func(p *fixture) {
 			clustertest.Tombstone(&p.AllStores[6])
-			p.Site.Removed["7"] = state.RemovedHost{ID: 7, Clean: true, Since: clustertest.Now}
+			p.Cluster.Removed["7"] = state.RemovedHost{ID: 7, Clean: true, Since: clustertest.Now}
 		}, done, pruned, ""},
 
 		{"a neighbour needs the data directory", func(p *fixture) {
-			p.Site.Tenants = []*topology.Topology{
+			p.Cluster.Tenants = []*topology.Topology{
 				p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVData + "/pd}]"),
 			}
 		}, done, stopping + "delete " + hosttest.TiKVRoot + ", topology", "stays listed"},
@@ -388,13 +388,13 @@ func TestPruneTidiesUp(t *testing.T) {
 			p.Scopes = keepData
 		}, done, stopping + "rename " + hosttest.TiKVData + ", rename " + hosttest.TiKVRoot + ", topology, records", ""},
 		{"PD would keep evict-leader", func(p *fixture) {
-			p.Site.Snap.EvictLeader = []cluster.StoreID{4}
+			p.Cluster.Snap.EvictLeader = []cluster.StoreID{4}
 		}, done, onHost + ", unevict, topology, records", ""},
 		{"an operator waits for the store", func(p *fixture) {
 			p.RunningOperators = []cluster.Operator{{RegionID: 7, Steps: []string{"add learner peer 5 on store 4"}}}
 		}, done, "cancel, " + pruned, ""},
 		{"the processes of exporters are not the store's", func(p *fixture) {
-			p.Site.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")
+			p.Cluster.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")
 			p.Unit["ActiveState"], p.Process = "inactive", "tee /deploy/monitor-9100/log/node_exporter.log"
 		}, done, "remove, remove, remove, delete " + hosttest.TiKVData + ", delete " + hosttest.TiKVRoot + ", topology, records", ""},
 	})
@@ -444,7 +444,7 @@ func (m memoryKeys) List(_ context.Context, prefix string, each func(string, []b
 func TestPruneIsInterrupted(t *testing.T) {
 	for steps := 1; ; steps++ {
 		p := newFixture(hosttest.NewBench(t))
-		p.Site.State, p.ExtraLines = memoryKeys{values: map[string][]byte{}}, []string{"disk /dev/sdb"}
+		p.Cluster.State, p.ExtraLines = memoryKeys{values: map[string][]byte{}}, []string{"disk /dev/sdb"}
 		p.After["delete "+hosttest.TiKVRoot] = func() { p.StartAddress, p.PDs = "", "" }
 		p.Select(p.NodesOf(4))
 
@@ -469,11 +469,11 @@ func TestPruneIsInterrupted(t *testing.T) {
 
 		first := p.Changes
 		if slices.Contains(first, "topology") {
-			p.Site.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
+			p.Cluster.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.1}]")
 		}
 
 		p.Changes = nil
-		p.Site.Removed, _ = state.ReadHosts(p.Context(), p.Site.State)
+		p.Cluster.Removed, _ = state.ReadHosts(p.Context(), p.Cluster.State)
 
 		outcome, output := p.prune()
 		if did := strings.Join(append(first, p.Changes...), ", "); err == nil || outcome != done || did != pruned {
@@ -486,7 +486,7 @@ func TestPruneIsInterrupted(t *testing.T) {
 func TestPruneSparesPostponedNeighbour(t *testing.T) {
 	p := newFixture(hosttest.NewBench(t))
 	p.PostponeAll = true
-	p.Site.Topology = p.ParseTopology(`tikv_servers:
+	p.Cluster.Topology = p.ParseTopology(`tikv_servers:
   - {host: 10.0.0.4}
   - {host: 10.0.0.4, port: 20161, status_port: 20181, data_dir: ` + hosttest.TiKVRoot + `/other}`)
 
@@ -495,7 +495,7 @@ func TestPruneSparesPostponedNeighbour(t *testing.T) {
 	p.Regions[0] = clustertest.Region(1, 1, 2, 5)
 
 	nodes := p.NodesOf(5, 4)
-	nodes[0].Instance = p.Site.Topology.Instance("10.0.0.4:20161")
+	nodes[0].Instance = p.Cluster.Topology.Instance("10.0.0.4:20161")
 	p.Select(nodes)
 
 	plan, err := p.inspectAndPlan()
@@ -511,7 +511,7 @@ func TestPruneSparesPostponedNeighbour(t *testing.T) {
 // A connection that breaks during the preview does not prevent an unattended run.
 func TestPreviewToleratesLostResponse(t *testing.T) {
 	p := newFixture(hosttest.NewBench(t))
-	p.Site.LogIn = func(context.Context, string, bool) (host.Runner, error) { return unresponsiveHost{}, nil }
+	p.Cluster.LogIn = func(context.Context, string, bool) (host.Runner, error) { return unresponsiveHost{}, nil }
 	p.Select(p.NodesOf(4))
 
 	if found := p.Preview(p.Context(), true); len(found) != 1 || found[0].Result != finding.Warning {
@@ -551,7 +551,7 @@ func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
 		}, refused, "", "PD reports store 4"},
 		{"a new node of the topology has its unit", func(p *fixture) {
 			p.forgeHostRecord(func(*topology.Instance) {})
-			p.Site.Tenants = []*topology.Topology{p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")}
+			p.Cluster.Tenants = []*topology.Topology{p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")}
 		}, refused, "", "has replaced it"},
 	})
 }
@@ -576,7 +576,7 @@ func TestPruneRefusesPeerOnStoreWithoutRecord(t *testing.T) {
 	nodes[0].Store = new(*nodes[0].Store)
 
 	p.dropStoreRecord()
-	p.Site.Snap.Stores, p.Regions[0] = p.AllStores, clustertest.Region(1, 1, 2, 4)
+	p.Cluster.Snap.Stores, p.Regions[0] = p.AllStores, clustertest.Region(1, 1, 2, 4)
 	p.Select(nodes)
 
 	plan, err := p.inspectAndPlan()

@@ -31,7 +31,7 @@ func (pr *Pruner) Preview(
 			return nil, nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("%s is not in the topology, so ebb cannot determine which data --prune would delete", s.Node.Name()),
 				fmt.Sprintf("scale it in without --prune; then run %v, which searches the host for the data",
-					advice.Prune.On(p.Session.Flags, s.ID)))
+					advice.Prune.On(p.Session.ClusterArgs, s.ID)))
 		}
 	}
 
@@ -86,7 +86,7 @@ func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *Teardown) {
 	}
 
 	td.finishWith = func(options ...advice.Option) advice.Advice {
-		command := td.Site.PruneWith.WithNodes(td.Key()).With(advice.ThenPrune).With(td.withKeptChoices(options)...)
+		command := td.Cluster.PruneWith.WithNodes(td.Key()).With(advice.ThenPrune).With(td.withKeptChoices(options)...)
 		command.Action = advice.ScaleIn
 
 		return command.Advice()
@@ -97,7 +97,7 @@ func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *Teardown) {
 // check is only a warning if time can cure it, or if mayRefuse is false.
 func (p *Planner) Preview(ctx context.Context, mayRefuse bool) (findings []finding.Finding) {
 	p.Approved = true // as the teardowns will be
-	p.counts = &peerCounts{StoreList: p.Site.SnapshotStores()}
+	p.counts = &peerCounts{StoreList: p.Cluster.SnapshotStores()}
 
 	host.ForEach(p.Teardowns, func(td *Teardown) { td.preview(ctx, mayRefuse) })
 

@@ -148,7 +148,7 @@ func reportLeavingNodes(r *reconcile.Reconciler) {
 	}
 
 	if len(sess.LeavingNodes()) > 0 {
-		sess.Env.Hintf("to wait until the migration has ended: %v", advice.Watch.On(sess.Flags))
+		sess.Env.Hintf("to wait until the migration has ended: %v", advice.Watch.On(sess.ClusterArgs))
 	}
 }
 
@@ -164,7 +164,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 		case !n.Missing() || slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() }):
 		case n.Instance.Offline:
 			r.Reportf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
-				n.Instance.ID, advice.Prune.On(sess.Flags).WithNodes(n.Instance.ID))
+				n.Instance.ID, advice.Prune.On(sess.ClusterArgs).WithNodes(n.Instance.ID))
 		default:
 			unmarked = append(unmarked, n)
 		}

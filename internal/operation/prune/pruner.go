@@ -134,7 +134,7 @@ func (pr *Pruner) newPlanner(
 		return nil, fmt.Errorf("read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers])
 	}
 
-	site, err := p.Site(ctx, pr.Options.SSH)
+	hostCluster, err := p.HostCluster(ctx, pr.Options.SSH)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (pr *Pruner) newPlanner(
 	}
 
 	planner := &Planner{
-		Site:           site,
+		Cluster:        hostCluster,
 		Scopes:         make(map[string]Scope),
 		Cleanup:        pr.Options.Cleanup,
 		IsSweep:        len(pr.Options.Names) == 0 && !pr.Unattended,

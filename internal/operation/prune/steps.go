@@ -69,7 +69,7 @@ func (td *Teardown) hasRemovals() bool {
 
 // addRecordStep adds the last step of a host, which lets the node leave the topology.
 func (td *Teardown) addRecordStep(endsClean bool) {
-	earlier := td.Site.Removed.Of(td.StoreID)
+	earlier := td.Cluster.Removed.Of(td.StoreID)
 
 	s := change.Step{
 		Kind: change.StepCleanLater,
@@ -102,7 +102,7 @@ func (td *Teardown) addRecordStep(endsClean bool) {
 
 		err := td.SaveHostRecord(ctx, record)
 		if err == nil && record.Clean {
-			err = state.DeleteDisk(ctx, td.Site.State, td.ownership.Fingerprints().StoreID)
+			err = state.DeleteDisk(ctx, td.Cluster.State, td.ownership.Fingerprints().StoreID)
 		}
 
 		td.Finished = err == nil // this step runs only if no earlier step on the host has failed
@@ -166,7 +166,7 @@ func (td *Teardown) runOnHost(ctx context.Context, do func(context.Context) erro
 // recheckDrained repeats the checks against PD once, before the first change, and returns PD's stores at that time.
 func (td *Teardown) recheckDrained(ctx context.Context) (host.StoreList, error) {
 	if td.rechecked == nil {
-		now := td.planner.countPeers(ctx, td.Site.ReadStores(ctx))
+		now := td.planner.countPeers(ctx, td.Cluster.ReadStores(ctx))
 
 		if err := change.CheckFindings(change.OpPrune, []finding.Finding{td.checkDrained(ctx, now)}); err != nil {
 			return host.StoreList{}, err
@@ -282,7 +282,7 @@ func (td *Teardown) verifyStopped(ctx context.Context) error {
 			}
 		}
 
-		err = td.Site.Sleep(ctx, time.Second)
+		err = td.Cluster.Sleep(ctx, time.Second)
 	}
 
 	return err
@@ -303,7 +303,7 @@ func (td *Teardown) addDirStep(dir topology.Directory) {
 	case s.Done:
 
 	case td.KeepsData():
-		s.Kind, s.NewPath = change.StepRename, dir.Path+".ebb-"+td.Site.Snap.ReadAt.UTC().Format("20060102T150405")
+		s.Kind, s.NewPath = change.StepRename, dir.Path+".ebb-"+td.Cluster.Snap.ReadAt.UTC().Format("20060102T150405")
 		s.Text = "rename " + at + " to " + s.NewPath
 
 	case slices.Contains(td.facts.Lines["mount"], dir.Path):

@@ -64,7 +64,7 @@ type Teardown struct {
 
 	// ownership is nil if the host could not be inspected. proofs has the proofs for deletionPlan, by
 	// path.
-	ownership *ownership.Report
+	ownership *ownership.Comparison
 	proofs    map[string]ownership.Proof
 	// isForeign is set if the host has another store in place of this one.
 	isForeign bool
@@ -94,7 +94,7 @@ func (td *Teardown) name() string { return cmp.Or(td.Node, td.Address) }
 // selectDeletions sets deletionPlan to the directories and exporters that no remaining instance needs,
 // limited to the approved scope.
 func (td *Teardown) selectDeletions() {
-	td.deletionPlan = topology.PlanDeletion(td.Site.Topology, td.Instance, td.removedFirst, td.Site.Tenants, td.links())
+	td.deletionPlan = topology.PlanDeletion(td.Cluster.Topology, td.Instance, td.removedFirst, td.Cluster.Tenants, td.links())
 
 	if td.ownership != nil {
 		td.keepLinkTargets()
@@ -145,7 +145,7 @@ func (td *Teardown) keepLinkTargets() {
 		in := *td.Instance // the plan has left out the directories inside this one
 		in.LogDir = ""
 
-		td.deletionPlan = topology.PlanDeletion(td.Site.Topology, &in, td.removedFirst, td.Site.Tenants, td.links())
+		td.deletionPlan = topology.PlanDeletion(td.Cluster.Topology, &in, td.removedFirst, td.Cluster.Tenants, td.links())
 		td.deletionPlan.Refused = append(td.deletionPlan.Refused, topology.Refusal{Directory: logs, Reason: "keep the log directory: " + err.Error()})
 	}
 
@@ -196,7 +196,7 @@ func (td *Teardown) warnKept() {
 	for _, part := range td.Retained {
 		td.AddFinding(finding.Warning, "paths",
 			fmt.Sprintf("%s will remain on %s: its deletion was not approved", part, td.Instance.Host),
-			advice.New("to check whether ebb can delete it: %v", td.Site.PruneWith.WithNodes(td.name()).With(advice.DryRun)))
+			advice.New("to check whether ebb can delete it: %v", td.Cluster.PruneWith.WithNodes(td.name()).With(advice.DryRun)))
 	}
 }
 

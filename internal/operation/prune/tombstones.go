@@ -22,7 +22,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 	// Whichever concurrent plan finishes last removes the records.
 	isConcurrent := func(s *cluster.Store) bool { return slices.Contains(p.Concurrent, s.ID) }
 
-	if unclean := append(slices.DeleteFunc(p.uncleanStores(p.Site.Snap.Stores), isConcurrent), late...); len(unclean) > 0 {
+	if unclean := append(slices.DeleteFunc(p.uncleanStores(p.Cluster.Snap.Stores), isConcurrent), late...); len(unclean) > 0 {
 		f := finding.Finding{
 			Name:    "records",
 			Result:  finding.Warning,
@@ -30,7 +30,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 			Summary: p.describeKeptTombstones(unclean),
 		}
 
-		if gone := cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
+		if gone := cluster.FilterStores(p.Cluster.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
 			f.Summary += "; the clean stores also stay listed for 30 days, because PD can only remove all records together"
 		}
 
@@ -41,8 +41,8 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 
 		if len(deferred) > 0 && p.builder.Plan.Err() == nil && !waits {
 			f.Remediation = advice.OneOf(
-				advice.New("to clean up later: %v", p.Site.PruneWith),
-				advice.New("to leave the files there: %v", p.Site.PruneWith.WithNodes(deferred...).With(advice.CleanupNever)))
+				advice.New("to clean up later: %v", p.Cluster.PruneWith),
+				advice.New("to leave the files there: %v", p.Cluster.PruneWith.WithNodes(deferred...).With(advice.CleanupNever)))
 		}
 
 		p.builder.Plan.Findings = append(p.builder.Plan.Findings, f)
@@ -50,7 +50,7 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 		return
 	}
 
-	ids := cluster.StoreIDs(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone))
+	ids := cluster.StoreIDs(cluster.FilterStores(p.Cluster.Snap.Stores, (*cluster.Store).Gone))
 	if len(ids) == 0 {
 		return
 	}
@@ -86,12 +86,12 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 			return "", err
 		}
 
-		eviction, err := p.Site.Request.PD.SlowEviction(ctx)
+		eviction, err := p.Cluster.Request.PD.SlowEviction(ctx)
 		if err != nil {
 			return "", fmt.Errorf("read PD's slow stores before removing the Tombstone records: %w", err)
 		}
 
-		if eviction.Stopped || p.Site.Snap.UnsafeRecovery != "" {
+		if eviction.Stopped || p.Cluster.Snap.UnsafeRecovery != "" {
 			runnable = 0
 		}
 
@@ -103,14 +103,14 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 
 		switch {
 		case len(slow) == 0:
-			return "", p.Site.Request.PD.RemoveTombstones(ctx)
+			return "", p.Cluster.Request.PD.RemoveTombstones(ctx)
 		case waited >= maxSlowSchedulerWait:
 			return "", &change.SkipError{Reason: p.describeSlowTombstones(slow, eviction.Unknown)}
 		case waited == 0:
-			p.Site.Notify(fmt.Sprintf("waiting up to %v for PD to update its list of slow stores", maxSlowSchedulerWait))
+			p.Cluster.Notify(fmt.Sprintf("waiting up to %v for PD to update its list of slow stores", maxSlowSchedulerWait))
 		}
 
-		if err := p.Site.Sleep(ctx, slowSchedulerInterval); err != nil {
+		if err := p.Cluster.Sleep(ctx, slowSchedulerInterval); err != nil {
 			return "", err
 		}
 
@@ -122,12 +122,12 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 // whose records the removal can include: the Tombstone stores, and the empty Offline stores, which PD can set to
 // Tombstone at any moment. The error is a [*change.SkipError] if the records must stay.
 func (p *Planner) recheckTombstones(ctx context.Context) ([]*cluster.Store, error) {
-	stores, _, err := p.Site.Request.PD.Stores(ctx)
+	stores, _, err := p.Cluster.Request.PD.Stores(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read the stores before removing the Tombstone records: %w", err)
 	}
 
-	if p.Site.Removed, err = state.ReadHosts(ctx, p.Site.State); err != nil {
+	if p.Cluster.Removed, err = state.ReadHosts(ctx, p.Cluster.State); err != nil {
 		return nil, err
 	}
 
@@ -162,16 +162,16 @@ func (p *Planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) 
 
 	return fmt.Sprintf("PD %s %s as slow, and would crash without the Tombstone records; "+
 		"check that its evict-slow schedulers are not paused or halted, and finish the removal later: %v",
-		verb, cluster.StoresText(ids), p.Site.PruneWith)
+		verb, cluster.StoresText(ids), p.Cluster.PruneWith)
 }
 
 // listedTombstones returns the Tombstone stores outside this plan whose nodes are still in the topology. Without
 // its record, such a node could not be distinguished from one that has never joined the cluster.
 func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreID) {
-	current := p.Site.ReloadTopology()
+	current := p.Cluster.ReloadTopology()
 
-	// Only Site.Topology has the addresses in PD that differ from those in the file.
-	for _, n := range topology.MatchStores(p.Site.Topology, stores).Nodes {
+	// Only Cluster.Topology has the addresses in PD that differ from those in the file.
+	for _, n := range topology.MatchStores(p.Cluster.Topology, stores).Nodes {
 		isOtherTombstone := n.Store != nil && n.Store.Gone() && !p.hasTeardown(n.Store.ID)
 		if isOtherTombstone && current.Instance(n.Instance.ID) != nil {
 			ids = append(ids, n.Store.ID)
@@ -183,7 +183,7 @@ func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreI
 
 func (p *Planner) describeListedTombstones(ids []cluster.StoreID) string {
 	return fmt.Sprintf("PD keeps its Tombstone records while the topology has %s; to finish the removal: %v",
-		cluster.StoresText(ids), p.Site.PruneWith.WithStores(ids...))
+		cluster.StoresText(ids), p.Cluster.PruneWith.WithStores(ids...))
 }
 
 func (p *Planner) hasTeardown(id cluster.StoreID) bool {
@@ -195,18 +195,18 @@ func (p *Planner) hasTeardown(id cluster.StoreID) bool {
 func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 	return cluster.FilterStores(stores, func(s *cluster.Store) bool {
 		isCleaned := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == s.ID && td.failure == nil })
-		return s.Gone() && !isCleaned && !p.Site.Removed.IsClean(s)
+		return s.Gone() && !isCleaned && !p.Cluster.Removed.IsClean(s)
 	})
 }
 
 // CanRemoveTombstones reports whether PD has Tombstone records that can be removed, as after a run that
 // was interrupted before its last step. If records must stay, stay is the reason.
 func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
-	if reason := p.explainKeptTombstones(p.Site.Snap.Stores); reason != "" {
+	if reason := p.explainKeptTombstones(p.Cluster.Snap.Stores); reason != "" {
 		return false, reason
 	}
 
-	return len(cluster.FilterStores(p.Site.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
+	return len(cluster.FilterStores(p.Cluster.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
 }
 
 // tombstoneRetention is how long PD keeps the record of a Tombstone store after its last heartbeat
@@ -231,7 +231,7 @@ func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
 
 // expiryDate returns the day on which PD drops the record of a store, or "" if this PD keeps it.
 func (p *Planner) expiryDate(s *cluster.Store) string {
-	if !cluster.ParseRelease(p.Site.Snap.PDVersion).AtLeast(6, 5) {
+	if !cluster.ParseRelease(p.Cluster.Snap.PDVersion).AtLeast(6, 5) {
 		return ""
 	}
 

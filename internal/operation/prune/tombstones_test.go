@@ -26,12 +26,12 @@ func TestRecordsStayWhileTopologyHasCleanStore(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := newFixture(hosttest.NewBench(t))
-			p.Site.Snap = clustertest.Snapshot(p.AllStores...)
-			p.Site.Removed["4"] = state.RemovedHost{ID: 4, Clean: true, Since: clustertest.Now}
+			p.Cluster.Snap = clustertest.Snapshot(p.AllStores...)
+			p.Cluster.Removed["4"] = state.RemovedHost{ID: 4, Clean: true, Since: clustertest.Now}
 
-			p.Site.Topology = p.ParseTopology(tt.opened)
-			p.Site.Topology.Stores()[0].KnownAs = hosttest.TiKVAddress
-			p.Site.ReloadTopology = func() *topology.Topology { return p.ParseTopology(tt.current) }
+			p.Cluster.Topology = p.ParseTopology(tt.opened)
+			p.Cluster.Topology.Stores()[0].KnownAs = hosttest.TiKVAddress
+			p.Cluster.ReloadTopology = func() *topology.Topology { return p.ParseTopology(tt.current) }
 
 			if got := p.listedTombstones(p.AllStores); !slices.Equal(got, tt.want) {
 				t.Errorf("listedTombstones = %v, want %v", got, tt.want)

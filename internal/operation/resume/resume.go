@@ -89,7 +89,7 @@ func (s *selection) checkNotCancelled(sess *session.Session) error {
 	}
 
 	return failure.Cancelled.New("resume: the scale-in of "+cluster.StoresText(cancelled)+" was cancelled",
-		advice.New("to see who cancelled it, and why: %v", advice.Audit.On(sess.Flags)).Line())
+		advice.New("to see who cancelled it, and why: %v", advice.Audit.On(sess.ClusterArgs)).Line())
 }
 
 func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Options) (err error) {
@@ -105,7 +105,7 @@ func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Optio
 
 	if len(s.paused) > 0 {
 		kept := fmt.Errorf("%s, and %v ends a pause only for the stores that -N names", s.describePause(s.paused[:1]), advice.Yes)
-		hint := advice.New("to end the pause: %v", advice.Resume.On(r.Session().Flags, s.paused...).With(advice.Yes)).Line()
+		hint := advice.New("to end the pause: %v", advice.Resume.On(r.Session().ClusterArgs, s.paused...).With(advice.Yes)).Line()
 
 		if len(s.idle) == 0 {
 			return failure.Refused.Wrap(fmt.Errorf("resume: %w", kept), hint)
@@ -252,7 +252,7 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	case err == nil, isDryRun, kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
 		return err
 	case kind == failure.Declined, kind == failure.Interrupted:
-		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.idle[0].ResumeCommand(sess.Flags)).Line())
+		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.idle[0].ResumeCommand(sess.ClusterArgs)).Line())
 	}
 
 	return failure.Partial.Wrap(errors.Join(stopped, err), "")
@@ -298,7 +298,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 				Name:        "job",
 				Result:      finding.Warning,
 				Summary:     fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate applies without a process", j.ID),
-				Remediation: j.ResumeCommand(sess.Flags).Advice(),
+				Remediation: j.ResumeCommand(sess.ClusterArgs).Advice(),
 			})
 		}
 	case len(s.running)+len(s.jobs.Invalid) == 0:
@@ -308,7 +308,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 	plan.Add(change.Step{
 		Kind: change.StepSetThrottle,
 		Text: "end the pause of " + cluster.StoresText(s.paused),
-		Undo: advice.Pause.On(sess.Flags, s.paused...).String(),
+		Undo: advice.Pause.On(sess.ClusterArgs, s.paused...).String(),
 		Do: func(ctx context.Context) (string, error) {
 			return "", r.LimitController().Edit(ctx, func(record *limits.Record) {
 				record.Edit(s.paused, func(settings *limits.Settings) { settings.Pause = nil })
@@ -364,8 +364,8 @@ func runJob(ctx context.Context, r *reconcile.Reconciler, id string, opts Option
 
 // explainNoJob reports why no job is run. It returns nil if there is nothing to do.
 func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
-	flags := r.Session().Flags
-	list := advice.New("to list the jobs: %v", advice.Display.On(flags)).Line()
+	clusterArgs := r.Session().ClusterArgs
+	list := advice.New("to list the jobs: %v", advice.Display.On(clusterArgs)).Line()
 	hasID := func(j *job.Job) bool { return j.ID == opts.JobID }
 
 	notPaused := "no scale-in is paused"
@@ -379,7 +379,7 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there are %d unfinished jobs: %s", len(s.idle), ids), "select one with --job; "+list)
 
 	case len(s.running) > 0 && len(s.named) == 0 && !r.IsDryRun(): // a script would take exit 0 for the end of the job
-		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", advice.Watch.On(flags)).Line())
+		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", advice.Watch.On(clusterArgs)).Line())
 
 	case len(s.running) > 0:
 		r.Reportf("nothing to resume: %s, and %s", notPaused, describeRun(s.running[0]))

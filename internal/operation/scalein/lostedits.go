@@ -148,7 +148,7 @@ func (e *editRepeater) repeatMark(ctx context.Context, p *reconcile.Pass, s reco
 func (e *editRepeater) repeatRemoval(ctx context.Context, p *reconcile.Pass, s reconcile.Store) error {
 	sess := p.Session
 
-	site, err := p.Site(ctx, e.ssh)
+	hostCluster, err := p.HostCluster(ctx, e.ssh)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (e *editRepeater) repeatRemoval(ctx context.Context, p *reconcile.Pass, s r
 		return nil
 	}
 
-	deployment := site.DeploymentOf(&nodes[0])
+	deployment := hostCluster.DeploymentOf(&nodes[0])
 
 	unit, err := checkHostEmpty(ctx, &deployment)
 	if err != nil {
@@ -173,9 +173,9 @@ func (e *editRepeater) repeatRemoval(ctx context.Context, p *reconcile.Pass, s r
 
 	deployment.Finished = true
 
-	builder := preflight.NewBuilder(change.OpPrune, sess.Snap, &site.Request)
+	builder := preflight.NewBuilder(change.OpPrune, sess.Snap, &hostCluster.Request)
 	builder.Plan.View.Announcement = nodeOf(s) + " was pruned, but is in the topology again"
-	site.AddTopologyRemoval(builder, "", []*host.Deployment{&deployment})
+	hostCluster.AddTopologyRemoval(builder, "", []*host.Deployment{&deployment})
 
 	err = p.Apply(ctx, &reconcile.Change{Plan: builder.Plan})
 	if err == nil && unit.Exists() {
@@ -218,11 +218,11 @@ func (e *editRepeater) report(sess *session.Session, s reconcile.Store, reason e
 
 	if s.Phase == job.Removed {
 		sess.Env.Warnf("%s is in the topology after its store was removed, and ebb leaves it there: %v", node, reason)
-		sess.Env.Hintf("to see which store the node is: %v", advice.Display.On(sess.Flags))
+		sess.Env.Hintf("to see which store the node is: %v", advice.Display.On(sess.ClusterArgs))
 
 		return
 	}
 
 	sess.Env.Warnf("%s has no offline mark, so tiup cluster prune will ignore it: %v", node, reason)
-	sess.Env.Hintf("ebb needs no mark to remove the node: %v", advice.ScaleIn.On(sess.Flags, s.ID).With(advice.ThenPrune))
+	sess.Env.Hintf("ebb needs no mark to remove the node: %v", advice.ScaleIn.On(sess.ClusterArgs, s.ID).With(advice.ThenPrune))
 }

@@ -250,7 +250,7 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
 	queued := stores.In(job.Pending).Except(reconcile.Store.HasLeft)
 	started := queued.Except(reconcile.Store.IsUp)
-	queued = queued.Where(func(s reconcile.Store) bool { return !s.IsUp() || o.schedule.MayStart(s) })
+	queued = queued.Where(func(s reconcile.Store) bool { return !s.IsUp() || o.throttler.MayStart(s) })
 
 	switch {
 	case len(started) > 0:

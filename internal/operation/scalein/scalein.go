@@ -66,17 +66,17 @@ type operation struct {
 	// queued are stores of other processes that get the schedule too.
 	queued []cluster.StoreID
 
-	monitor  *drain.Monitor
-	schedule *drain.Schedule
-	tuner    *tuner
-	pruner   *prune.Pruner
-	edits    *editRepeater
+	monitor   *drain.Monitor
+	throttler *drain.Throttler
+	tuner     *tuner
+	pruner    *prune.Pruner
+	edits     *editRepeater
 }
 
 // tasks returns the tasks of a scale-in, in order. The reconciler stops at the target phase.
 func (o *operation) tasks() []reconcile.Task {
 	return []reconcile.Task{
-		o.schedule.Task(),
+		o.throttler.Task(),
 		{Name: "set-offline", Due: o.nextToLeave, Run: o.setOffline, Refresh: true},
 		o.monitor.WaitForTombstone(o.Target),
 		o.monitor.Unblock(),
@@ -229,7 +229,7 @@ func checkTargetsUsable(sess *session.Session, jobs *reconcile.Jobs, targets []c
 
 		if found := jobs.Find(change.OpScaleIn, topology.Node{Store: s}); len(found) > 0 {
 			return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: it is queued for a scale-in in job %s", s, found[0].ID),
-				advice.New("specify another store, or remove it from the job: %v", advice.CancelOffline.On(sess.Flags, id)).Line())
+				advice.New("specify another store, or remove it from the job: %v", advice.CancelOffline.On(sess.ClusterArgs, id)).Line())
 		}
 	}
 
@@ -276,7 +276,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		o.monitor.Interval = min(o.Interval, tune.ObserveInterval)
 	}
 
-	o.schedule = drain.NewSchedule(o.monitor, o.isRepair())
+	o.throttler = drain.NewThrottler(o.monitor, o.isRepair())
 	o.edits = &editRepeater{r: r, target: o.Target, ssh: o.SSH, isSettled: make(map[edit]bool)}
 	o.tuner = &tuner{env: &r.Session().Env, monitor: o.monitor, stopped: o.Speed == job.DefaultSpeed}
 	o.Prune.SSH = o.SSH

@@ -74,7 +74,7 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 		}
 
 		return nil, failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: %s", n.Store, why),
-			advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.Flags)).Line())
+			advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.ClusterArgs)).Line())
 	}
 
 	return slices.Sorted(slices.Values(session.StoreIDs(nodes))), nil
@@ -115,7 +115,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 	if plan.View.Speed != "" && settings.Rate > 0 && !o.Schedule.SetRate {
 		plan.View.Speed += fmt.Sprintf(". The rate cap will still apply; to remove it: %v",
-			advice.Tune.On(sess.Flags, leaving.IDs()...).With(advice.AnyRate))
+			advice.Tune.On(sess.ClusterArgs, leaving.IDs()...).With(advice.AnyRate))
 	}
 
 	if (isScheduled || settings.Rate > 0) && !o.isRepair() {
@@ -192,7 +192,7 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 			Result:      finding.Problem,
 			Stores:      []cluster.StoreID{s.ID},
 			Summary:     fmt.Sprintf("store %d is queued in job %s with a window or a rate cap, which only a running ebb applies", s.ID, jobs[0].ID),
-			Remediation: advice.New("add %v, or resume the job: %v", advice.Wait, jobs[0].ResumeCommand(sess.Flags)),
+			Remediation: advice.New("add %v, or resume the job: %v", advice.Wait, jobs[0].ResumeCommand(sess.ClusterArgs)),
 		})
 	}
 

@@ -30,7 +30,7 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	sess := r.Session()
 
 	if len(sess.LeavingNodes()) == 0 {
-		start := advice.ScaleIn.On(sess.Flags).WithNodes("NODE").With(advice.Speed(string(opts.Speed)))
+		start := advice.ScaleIn.On(sess.ClusterArgs).WithNodes("NODE").With(advice.Speed(string(opts.Speed)))
 		return failure.Refused.New("tune: no store is being scaled in", advice.New("to start a scale-in: %v", start).Line())
 	}
 
@@ -42,7 +42,7 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	isLeaving := func(n topology.Node) bool { return n.Store.Leaving() }
 	if !slices.ContainsFunc(nodes, isLeaving) {
 		return failure.Refused.New("tune: the named stores are still queued",
-			advice.New("to speed up the stores before them: %v", advice.Tune.On(sess.Flags).With(advice.Speed(string(opts.Speed)))).Line())
+			advice.New("to speed up the stores before them: %v", advice.Tune.On(sess.ClusterArgs).With(advice.Speed(string(opts.Speed)))).Line())
 	}
 
 	opts.Target = job.Tombstone
@@ -145,9 +145,9 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 		return errors.New("could not set the speed: the target stores are not known yet")
 	case t.isTakenBy(own.Speed()):
 		p.ReportOnce(fmt.Sprintf("%s is already controlling the speed; this command will take over when that run ends, or after: %v",
-			own.Speed().Actor, advice.Tune.On(p.Session.Flags).With(advice.Speed("default"))))
+			own.Speed().Actor, advice.Tune.On(p.Session.ClusterArgs).With(advice.Speed("default"))))
 		t.wish, t.pace = nil, tune.NewPace(t.decidedAt)
-		_ = p.Wish(ctx, func(run *limits.Run) { run.Speed = nil }) // it warns, and retries
+		_ = p.Wish(ctx, func(run *limits.ProcessWishes) { run.Speed = nil }) // it warns, and retries
 	default:
 		t.raise(ctx, p, t.decide(p, own))
 	}
@@ -216,7 +216,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
 
 		p.MarkChanged()
 
-		_ = p.Wish(ctx, func(run *limits.Run) { // it warns, and retries
+		_ = p.Wish(ctx, func(run *limits.ProcessWishes) { // it warns, and retries
 			t.wish = &limits.Speed{
 				ID: run.ID, Actor: run.Actor, Since: since, Until: now.Add(limits.TTL), Speed: speed, AddPeer: t.scope.Limits(speed),
 			}
@@ -237,7 +237,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
 func (t *tuner) stop(ctx context.Context, p *reconcile.Pass, why string) {
 	t.stopped = true
 
-	err := p.Wish(ctx, func(run *limits.Run) { run.Speed = nil })
+	err := p.Wish(ctx, func(run *limits.ProcessWishes) { run.Speed = nil })
 	if err == nil && (t.wish.IsAboveDefault() || p.LimitController().IsSpeedRestored()) {
 		p.Report(reconcile.SpeedChanged{Times: 1, Why: why})
 	}

@@ -46,7 +46,7 @@ func Pause(ctx context.Context, r *reconcile.Reconciler, opts PauseOptions) erro
 		plan.Add(change.Step{
 			Kind: change.StepSetThrottle,
 			Text: fmt.Sprintf("pause %s until %s; migrated Regions will not move back", cluster.StoresText(ids), until),
-			Undo: advice.Resume.On(sess.Flags, ids...).String(),
+			Undo: advice.Resume.On(sess.ClusterArgs, ids...).String(),
 			Do: func(ctx context.Context) (string, error) {
 				return "", p.LimitController().Edit(ctx, editSettings(ids, opts.Risks, func(s *limits.Settings) { s.Pause = pause }))
 			},
@@ -86,7 +86,7 @@ func warnOfShortenedPauses(ctx context.Context, sess *session.Session, ids []clu
 
 // checkNoRepair checks that no lowered limit would delay a repair now.
 func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
-	f := finding.Finding{Name: "repair", Remediation: advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags))}
+	f := finding.Finding{Name: "repair", Remediation: advice.New("to find the cause: %v", advice.Diagnose.On(sess.ClusterArgs))}
 
 	switch repair, err := findRepair(ctx, sess); {
 	case err != nil:
@@ -117,6 +117,6 @@ func checkPauseFollowed(ctx context.Context, p *reconcile.Pass, until string) fi
 		Result:      finding.Warning,
 		Stores:      unfollowed,
 		Summary:     "no ebb process is running this scale-in: if a store dies, the pause can delay repairs until " + until,
-		Remediation: advice.New("to lift the pause as soon as a repair is needed, keep this running: %v", advice.Watch.On(p.Session.Flags)),
+		Remediation: advice.New("to lift the pause as soon as a repair is needed, keep this running: %v", advice.Watch.On(p.Session.ClusterArgs)),
 	}
 }

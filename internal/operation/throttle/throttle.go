@@ -117,7 +117,7 @@ func FindActive(ctx context.Context, sess *session.Session, operation string, na
 		}
 	}
 
-	hint := advice.New("to see the state of the stores: %v", advice.Display.On(sess.Flags)).Line()
+	hint := advice.New("to see the state of the stores: %v", advice.Display.On(sess.ClusterArgs)).Line()
 
 	for _, n := range nodes {
 		if !isActive(n.Store, sess.Snap.ReadAt) {
@@ -182,7 +182,7 @@ func WarnIfSuspended(ctx context.Context, sess *session.Session) []finding.Findi
 		SpeedOnly:   true,
 		Summary:     repair.Reason + ", so ebb will lower no store limit until that is repaired",
 		Evidence:    []string{"until then, a leaving store ignores the window, the rate cap and the target stores"},
-		Remediation: advice.New("to find the cause: %v", advice.Diagnose.On(sess.Flags)),
+		Remediation: advice.New("to find the cause: %v", advice.Diagnose.On(sess.ClusterArgs)),
 	}}
 }
 
@@ -208,7 +208,7 @@ func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
 func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcile.Stores) advice.Advice {
 	jobs, err := reconcile.LoadJobs(ctx, sess)
 	if err != nil {
-		return advice.New("to find the job to resume: %v", advice.Display.On(sess.Flags))
+		return advice.New("to find the job to resume: %v", advice.Display.On(sess.ClusterArgs))
 	}
 
 	var (
@@ -224,9 +224,9 @@ func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcil
 		}
 	}
 
-	commands := lists.Map(resumed, func(j *job.Job) advice.Command { return j.ResumeCommand(sess.Flags) })
+	commands := lists.Map(resumed, func(j *job.Job) advice.Command { return j.ResumeCommand(sess.ClusterArgs) })
 	if len(withoutJob) > 0 {
-		commands = append(commands, advice.ScaleIn.On(sess.Flags, withoutJob...).With(advice.Wait))
+		commands = append(commands, advice.ScaleIn.On(sess.ClusterArgs, withoutJob...).With(advice.Wait))
 	}
 
 	next := commands[0].Advice()
@@ -254,7 +254,7 @@ func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.S
 func DescribeCrash(sess *session.Session, expired string) string {
 	if limits.CheckSupported(sess.Snap) != nil {
 		return fmt.Sprintf("if ebb is killed, the limits remain until you run %v or %v",
-			advice.Resume.On(sess.Flags), advice.ResetLimits(sess.Flags))
+			advice.Resume.On(sess.ClusterArgs), advice.ResetLimits(sess.ClusterArgs))
 	}
 
 	return "if ebb is killed, " + expired
@@ -265,11 +265,11 @@ func NoteLimits(sess *session.Session, statuses []limits.Status) {
 	for _, status := range statuses {
 		switch {
 		case status.IsUnwanted():
-			sess.Env.Warnf("%s; to restore the limit: %v", status, advice.ResetLimits(sess.Flags, status.Stores...))
+			sess.Env.Warnf("%s; to restore the limit: %v", status, advice.ResetLimits(sess.ClusterArgs, status.Stores...))
 		case status.Effect == limits.InForce:
 			sess.Env.Notef("%s", status)
 		case status.Effect == limits.NotApplied && status.Cause == limits.Paused:
-			sess.Env.Warnf("%s; to pause again: %v", status, advice.Pause.On(sess.Flags, status.Stores...))
+			sess.Env.Warnf("%s; to pause again: %v", status, advice.Pause.On(sess.ClusterArgs, status.Stores...))
 		default:
 			sess.Env.Warnf("%s", status)
 		}
@@ -288,9 +288,9 @@ func WarnOfPermanentLimits(sess *session.Session, own *limits.State) {
 
 		ids := lists.AppendNew(nil, lists.Map(group, func(l limits.Limit) cluster.StoreID { return l.Store })...)
 
-		restore := advice.ResetLimits(sess.Flags)
+		restore := advice.ResetLimits(sess.ClusterArgs)
 		if isPause(group[0]) {
-			restore = advice.Resume.On(sess.Flags, ids...)
+			restore = advice.Resume.On(sess.ClusterArgs, ids...)
 		}
 
 		sess.Env.Warnf("ebb lowered %s of %s, which PD does not restore automatically; to restore: %v",

@@ -164,12 +164,12 @@ func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, o
 	}
 
 	if len(paused) > 0 {
-		sess.Env.Notef("%v does not end the pause of %s; to end it: %v", advice.Reset, cluster.StoresText(paused), advice.Resume.On(sess.Flags, paused...))
+		sess.Env.Notef("%v does not end the pause of %s; to end it: %v", advice.Reset, cluster.StoresText(paused), advice.Resume.On(sess.ClusterArgs, paused...))
 	}
 
 	if len(kept) > 0 {
 		sess.Env.Notef("the schedule of %s will apply again when the job is resumed; to remove it: %v",
-			cluster.StoresText(kept), advice.Tune.On(sess.Flags, kept...).With(advice.AnyTime, advice.AnyRate))
+			cluster.StoresText(kept), advice.Tune.On(sess.ClusterArgs, kept...).With(advice.AnyTime, advice.AnyRate))
 	}
 
 	describe := func(id cluster.StoreID) string { return ScheduleOf(own.Settings[id]).Describe() }

@@ -102,7 +102,7 @@ func findLeaving(ctx context.Context, r *reconcile.Reconciler, names []string) (
 	}
 
 	if len(leaving) == 0 && notLeaving != nil {
-		start := advice.New("to start one, %v", advice.CheckScaleIn(sess.Flags, session.StoreIDs(nodes)...))
+		start := advice.New("to start one, %v", advice.CheckScaleIn(sess.ClusterArgs, session.StoreIDs(nodes)...))
 		return nil, failure.Refused.Wrap(fmt.Errorf("watch: %w", notLeaving), start.Line())
 	}
 

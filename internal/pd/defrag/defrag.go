@@ -206,7 +206,7 @@ func (d *defragmenter) checkQuorum(state members, isAccepted bool) finding.Findi
 		f.Evidence = append(f.Evidence, m.Name+": "+m.Error)
 	}
 
-	repair := advice.New("repair the members first; for details: %v", advice.PDHealth.On(d.sess.Flags))
+	repair := advice.New("repair the members first; for details: %v", advice.PDHealth.On(d.sess.ClusterArgs))
 
 	switch {
 	case healthy == 0:

@@ -208,7 +208,7 @@ func (d *defragmenter) defragment(ctx context.Context, id uint64) (string, error
 		return "", &change.PersistentError{
 			Err: fmt.Errorf("defragment %s: %w", before.Name, requestErr),
 			Remediation: fmt.Sprintf("%s may still be defragmenting; run the same command again when it is Up in: %v",
-				before.Name, advice.PDHealth.On(d.sess.Flags)),
+				before.Name, advice.PDHealth.On(d.sess.ClusterArgs)),
 		}
 	case err != nil:
 		return "", &change.PartialStepError{Err: fmt.Errorf("wait for %s to catch up: %w", before.Name, err)}
@@ -278,7 +278,7 @@ func (d *defragmenter) verify(ctx context.Context) (string, error) {
 	return "", &change.PersistentError{
 		Err: errors.New("etcd has raised the NOSPACE alarm, although the healthy members are below the quota"),
 		Remediation: fmt.Sprintf("run the same command again, on a host that can reach all members; for details: %v",
-			advice.PDHealth.On(d.sess.Flags)),
+			advice.PDHealth.On(d.sess.ClusterArgs)),
 	}
 }
 

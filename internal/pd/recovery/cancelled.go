@@ -47,7 +47,7 @@ func warnOfCancellations(
 			Result:      finding.Warning,
 			Stores:      []cluster.StoreID{id},
 			Summary:     fmt.Sprintf("store %d was leaving in the backup, but stays Up: %s cancelled it", id, cmp.Or(cancelled[id].Actor, "another tool")),
-			Remediation: advice.New("to scale it in again, %v", advice.CheckScaleIn(sess.Flags, id)),
+			Remediation: advice.New("to scale it in again, %v", advice.CheckScaleIn(sess.ClusterArgs, id)),
 		})
 	}
 
@@ -70,6 +70,6 @@ func warnOfCancellations(
 		Name:        "lost-cancellations",
 		Result:      finding.Warning,
 		Summary:     "cancellations that are newer than the backup are lost: the removal of " + cluster.StoresText(pending) + " will continue",
-		Remediation: advice.New("if a store was cancelled after the backup, cancel it again first: %v", advice.CancelOffline.On(sess.Flags).WithNodes("STORE")),
+		Remediation: advice.New("if a store was cancelled after the backup, cancel it again first: %v", advice.CancelOffline.On(sess.ClusterArgs).WithNodes("STORE")),
 	})
 }

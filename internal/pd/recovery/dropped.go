@@ -57,13 +57,13 @@ func newDroppedSet(nodes []topology.Node, cancelled map[cluster.StoreID]*job.Can
 // advise returns how to make PD and the topology agree on a store.
 func (d droppedSet) advise(sess *session.Session, id cluster.StoreID) advice.Advice {
 	if slices.Contains(d.cancelled, id) {
-		return advice.New("its scale-in was cancelled, so remove the mark: %v", advice.CancelOffline.On(sess.Flags, d.cancelled...))
+		return advice.New("its scale-in was cancelled, so remove the mark: %v", advice.CancelOffline.On(sess.ClusterArgs, d.cancelled...))
 	}
 
 	undecided := lists.Without(cluster.StoreIDs(d.stores), func(id cluster.StoreID) bool { return slices.Contains(d.cancelled, id) })
 
 	return advice.OneOf(
-		advice.New("if it was removed after the backup: %v", advice.PDResume.On(sess.Flags).With(advice.Offline(undecided...))),
+		advice.New("if it was removed after the backup: %v", advice.PDResume.On(sess.ClusterArgs).With(advice.Offline(undecided...))),
 		advice.Text("if it belongs to the cluster, add it to the topology"))
 }
 
@@ -75,7 +75,7 @@ func (r *resumer) checkOffline(sess *session.Session, snap *cluster.Snapshot) er
 	for _, id := range r.opts.Offline {
 		if s := snap.Store(id); s == nil || s.State == cluster.Up && !slices.Contains(dropped, id) {
 			return failure.InvalidInput.Wrap(fmt.Errorf("%s: store %d: %w", advice.FlagOffline, id, errNotDropped),
-				"specify the cluster or its topology; to list such stores: "+advice.PDResume.On(sess.Flags).With(advice.DryRun).String())
+				"specify the cluster or its topology; to list such stores: "+advice.PDResume.On(sess.ClusterArgs).With(advice.DryRun).String())
 		}
 	}
 
@@ -93,7 +93,7 @@ func (r *resumer) planDropped(
 			Name:        riskDroppedStores,
 			Result:      finding.Warning,
 			Summary:     "without a topology, ebb cannot check whether a store was removed after the backup",
-			Remediation: advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(sess.Flags)),
+			Remediation: advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(sess.ClusterArgs)),
 			Variant:     "no-topology",
 		})
 	}

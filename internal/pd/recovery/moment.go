@@ -140,8 +140,8 @@ func (r *restorer) commandFor(until string) string {
 		args = append(args, advice.FlagPortOffset, strconv.Itoa(r.opts.PortOffset))
 	}
 
-	command := advice.PDRestore.On(r.sess.Flags)
-	if id := r.opts.Cluster.ClusterID; id != 0 && !strings.Contains(r.sess.Flags, advice.FlagClusterID) {
+	command := advice.PDRestore.On(r.sess.ClusterArgs)
+	if id := r.opts.Cluster.ClusterID; id != 0 && !strings.Contains(r.sess.ClusterArgs, advice.FlagClusterID) {
 		command = command.With(advice.ClusterID(id))
 	}
 
@@ -241,5 +241,5 @@ func (r *restorer) reportLaterChanges(p *metadata.Point) {
 	r.reportf("To restore the state just before a change, pass its time to %s.", advice.FlagUntil)
 	r.addWarning("later-changes",
 		fmt.Sprintf("the restore will omit %s after %s", humanize.CountWithNoun(len(p.Later), "change"), moment),
-		advice.New("repeat the changes that you want to keep before you run %v", advice.PDResume.On(r.sess.Flags)))
+		advice.New("repeat the changes that you want to keep before you run %v", advice.PDResume.On(r.sess.ClusterArgs)))
 }

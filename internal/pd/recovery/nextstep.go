@@ -125,7 +125,7 @@ func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
 	}
 
 	return 0, refuse(errors.New("PD is serving this cluster, so there is nothing to restore"),
-		"if you have just restored PD, resume scheduling: "+advice.PDResume.On(r.sess.Flags).String()+
+		"if you have just restored PD, resume scheduling: "+advice.PDResume.On(r.sess.ClusterArgs).String()+
 			"; to find a wrong change: "+r.commandFor("1h ago")+" "+advice.DryRun.String())
 }
 
@@ -148,7 +148,7 @@ func (r *restorer) refuseRollback() error {
 	}
 
 	return refuse(errors.New("PD is running, and ebb restores only into new PDs"),
-		way+"; if you have just restored PD: "+advice.PDResume.On(r.sess.Flags).String())
+		way+"; if you have just restored PD: "+advice.PDResume.On(r.sess.ClusterArgs).String())
 }
 
 // findStepForLostPDs returns the first step, and refuses if a host can still have PD's data, of this cluster

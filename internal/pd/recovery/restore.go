@@ -188,7 +188,7 @@ func (r *restorer) apply(ctx context.Context) error {
 		r.env.Hintf("%s", f.Remediation)
 	}
 
-	r.env.Hintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(r.sess.Flags))
+	r.env.Hintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(r.sess.ClusterArgs))
 	r.env.Hintf("then restart the TiDB servers one at a time; until then, they detect schema changes late")
 
 	return nil
@@ -270,7 +270,7 @@ func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (
 		r.addWarning(riskDroppedStores,
 			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", s),
 			advice.New("if store %d was removed after the backup, do not start it, "+
-				"and resume with: %v", s.ID, advice.PDResume.On(r.sess.Flags).With(advice.Offline(s.ID))))
+				"and resume with: %v", s.ID, advice.PDResume.On(r.sess.ClusterArgs).With(advice.Offline(s.ID))))
 	}
 
 	return shared

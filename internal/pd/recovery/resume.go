@@ -128,7 +128,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 			Do: func(ctx context.Context) (string, error) {
 				// PD would make the store Tombstone while it has Regions that PD does not know.
 				if plan.Findings[0].Result != finding.OK {
-					why := fmt.Sprintf("some Regions are still missing; when they are back, run: %v", advice.ScaleIn.On(sess.Flags, id))
+					why := fmt.Sprintf("some Regions are still missing; when they are back, run: %v", advice.ScaleIn.On(sess.ClusterArgs, id))
 
 					return "", &change.SkipError{Reason: why}
 				}
@@ -222,9 +222,9 @@ func (r *resumer) checkStores(
 		}
 
 		next := advice.New("start the store; if it was removed after the backup, remove it again with %v",
-			advice.CheckFirst(advice.ForceRemove.On(sess.Flags, s.ID)))
+			advice.CheckFirst(advice.ForceRemove.On(sess.ClusterArgs, s.ID)))
 		if !gap && stats.PeerCount[s.ID] == 0 {
-			next = advice.New("the store has no peers, so do not start it: %v", advice.CheckScaleIn(sess.Flags, s.ID))
+			next = advice.New("the store has no peers, so do not start it: %v", advice.CheckScaleIn(sess.ClusterArgs, s.ID))
 		}
 
 		addProblem("silent", fmt.Sprint("no heartbeats from store ", s.ID), next, s.ID)
@@ -239,7 +239,7 @@ func (r *resumer) checkStores(
 			addProblem("unknown-store", fmt.Sprintf("Regions have peers on store %d, which is not registered in PD", g.ID),
 				advice.New(`restart the store (one store at a time). If it exits with "duplicated store address", `+
 					"PD has an older store at that address: remove the older store with %v",
-					advice.CheckFirst(advice.ForceRemove.On(sess.Flags).WithNodes("ID"))), g.ID)
+					advice.CheckFirst(advice.ForceRemove.On(sess.ClusterArgs).WithNodes("ID"))), g.ID)
 		}
 	}
 

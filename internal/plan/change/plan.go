@@ -88,8 +88,8 @@ func (s *PlannedStore) Name() string { return cluster.StoreName(s.ID, s.Address)
 type View struct {
 	// Title describes a plan that does not act on stores, such as "let PD schedule again".
 	Title string
-	// Cluster is the arguments that selected the cluster, for use in suggested commands.
-	Cluster string
+	// ClusterArgs is the arguments that selected the cluster, for use in suggested commands.
+	ClusterArgs string
 	// FlagOwner is the command that has the flags which the plan suggests, or "" for the command that shows the plan.
 	FlagOwner advice.Action
 	// Verbose also lists the checks that passed.

@@ -31,7 +31,7 @@ func NewBuilder(operation string, snap *cluster.Snapshot, req *Request) *Builder
 			PDVersion:     snap.PDVersion,
 			ReadAt:        snap.ReadAt,
 			Topology:      req.Topology,
-			View:          change.View{Cluster: req.Cluster},
+			View:          change.View{ClusterArgs: req.ClusterArgs},
 		},
 		Request:  req,
 		Snap:     snap,

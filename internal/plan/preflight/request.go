@@ -63,8 +63,8 @@ type Target struct {
 type Request struct {
 	PD      PDClient
 	Targets []Target
-	// Cluster holds the command-line arguments that select the cluster. It is used in advice.
-	Cluster string
+	// ClusterArgs holds the command-line arguments that select the cluster. It is used in advice.
+	ClusterArgs string
 	// EvictLeader adds the stores to PD's evict-leader scheduler.
 	EvictLeader bool
 	// Risks are the values of --accept-risk. Started is set if the scale-in has already started; a risk that
@@ -87,7 +87,7 @@ type Request struct {
 // store. The advice then names that job.
 func (r *Request) AdviseOnTombstone(id cluster.StoreID, prune advice.Advice) advice.Advice {
 	if running, ok := r.Teardowns[id]; ok {
-		return advice.New("%s is pruning the store; to see its progress: %v", running.String(), advice.Display.On(r.Cluster))
+		return advice.New("%s is pruning the store; to see its progress: %v", running.String(), advice.Display.On(r.ClusterArgs))
 	}
 
 	return prune

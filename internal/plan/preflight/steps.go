@@ -110,5 +110,5 @@ func (p *Builder) AddOfflineMark(offline bool) {
 // Command returns the command that runs an action on all stores of the plan.
 func (p *Builder) Command(action advice.Action) advice.Command {
 	ids := lists.Map(p.Plan.Stores, func(s change.PlannedStore) cluster.StoreID { return s.ID })
-	return action.On(p.Request.Cluster, ids...)
+	return action.On(p.Request.ClusterArgs, ids...)
 }

@@ -33,9 +33,9 @@ func ForEach[T any](list []T, do func(T)) {
 	parallel.ForEach(MaxConcurrency, list, func(_ int, item T) { do(item) })
 }
 
-// A Site is a cluster together with access to its hosts. It is the common input of prune, fence and
+// A Cluster is a cluster together with access to its hosts. It is the common input of prune, fence and
 // force-remove.
-type Site struct {
+type Cluster struct {
 	Request preflight.Request
 	Snap    *cluster.Snapshot
 
@@ -73,7 +73,7 @@ type StoreList struct {
 }
 
 // ReadStores reads the current stores from PD. An error is returned in the Err field.
-func (s *Site) ReadStores(ctx context.Context) StoreList {
+func (s *Cluster) ReadStores(ctx context.Context) StoreList {
 	stores, readAt, err := s.Request.PD.Stores(ctx)
 	if err != nil {
 		return StoreList{Err: err}
@@ -85,7 +85,7 @@ func (s *Site) ReadStores(ctx context.Context) StoreList {
 // AddTopologyRemoval adds a step that removes nodes from the topology file. When it runs, the step skips
 // deployments that are not Finished or whose address another store has taken. when is a prefix for the
 // text of the step.
-func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Deployment) {
+func (s *Cluster) AddTopologyRemoval(p *preflight.Builder, when string, list []*Deployment) {
 	step := change.Step{
 		Kind:   change.StepRemoveFromTopology,
 		Undo:   "from the backup that ebb saves next to the file",
@@ -129,7 +129,7 @@ func (s *Site) AddTopologyRemoval(p *preflight.Builder, when string, list []*Dep
 
 // PDEndpoints returns the addresses by which a store of this cluster reaches PD. PD's own member list counts
 // only if the topology names none of the members: a client of PD can add a member with any URL.
-func (s *Site) PDEndpoints() []string {
+func (s *Cluster) PDEndpoints() []string {
 	var endpoints []string
 	for _, pd := range s.Topology.WithRole(topology.RolePD) {
 		endpoints = append(endpoints, pd.ID)
@@ -150,7 +150,7 @@ func (s *Site) PDEndpoints() []string {
 }
 
 // SnapshotStores returns the stores in Snap.
-func (s *Site) SnapshotStores() StoreList {
+func (s *Cluster) SnapshotStores() StoreList {
 	return StoreList{Stores: cluster.IndexStores(s.Snap.Stores), ReadAt: s.Snap.ReadAt}
 }
 

@@ -24,8 +24,8 @@ const (
 	Fenceable Verdict = "FENCEABLE"
 )
 
-// A Report holds the verdict and the evidence for one store.
-type Report struct {
+// An Outcome holds the verdict and the evidence for one store.
+type Outcome struct {
 	StoreID cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`
 	Verdict Verdict         `json:"verdict"`

@@ -1,5 +1,5 @@
-// Package cancel implements cancel-offline, which sets leaving stores Up again and takes them out of their jobs.
-package cancel
+// Package canceloffline implements cancel-offline, which sets leaving stores Up again and takes them out of their jobs.
+package canceloffline
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package cancel
+package canceloffline
 
 import (
 	"context"
@@ -78,10 +78,10 @@ func (p *planner) checkCancellable(s *cluster.Store, early cluster.EarlyTombston
 	case s.State == cluster.Tombstone:
 		f.Summary = s.String() + " is Tombstone and cannot be set Up again"
 		f.Remediation = p.Request.AdviseOnTombstone(s.ID,
-			advice.New("to reuse the host: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.Cluster, s.ID)))
+			advice.New("to reuse the host: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.ClusterArgs, s.ID)))
 		if !read {
 			f.Remediation = advice.New("keep its data; %v shows whether Regions still have a peer on it",
-				advice.Diagnose.On(p.Request.Cluster))
+				advice.Diagnose.On(p.Request.ClusterArgs))
 		}
 	case s.PhysicallyDestroyed:
 		f.Summary = s.String() + " was removed by force, which cannot be cancelled"

@@ -1,4 +1,4 @@
-package cancel
+package canceloffline
 
 import (
 	"errors"
