@@ -16,7 +16,6 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
-	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -203,27 +202,48 @@ func (j *CauseResult) asFinding() finding.Finding {
 	return f
 }
 
-// Check evaluates the named causes using only a snapshot. Causes in stages that do not refuse a scale-in,
-// such as store conditions, yield at most a warning. clusterArgs selects the cluster in advice.
-func Check(snap *cluster.Snapshot, clusterArgs string, names ...string) (list []finding.Finding) {
+// A SnapshotCheck is a cause that [Check] can evaluate without the Regions. Only this package can define one.
+type SnapshotCheck struct {
+	stage *stage
+	cause Cause
+}
+
+// The checks that need only a snapshot.
+var (
+	InvalidAddress   = mustFindCheck("invalid-address")
+	LowSpace         = mustFindCheck("low-space")
+	PartitionedStore = mustFindCheck("partitioned-store")
+	UnsafeRecovery   = mustFindCheck("unsafe-recovery")
+)
+
+// mustFindCheck panics for an unknown name, so that renaming a cause cannot silently disable a safety check.
+func mustFindCheck(name string) SnapshotCheck {
 	for _, st := range stages {
-		for _, c := range lists.Where(st.causes, func(c Cause) bool {
-			return slices.Contains(names, c.Name)
-		}) {
-			a := newAnalyzer(newEvidence(snap))
-			a.ClusterArgs = clusterArgs
+		if i := slices.IndexFunc(st.causes, func(c Cause) bool { return c.Name == name }); i >= 0 {
+			return SnapshotCheck{st, st.causes[i]}
+		}
+	}
 
-			if j := a.evaluate(st, c); len(a.found) == 0 {
-				list = append(list, j.asFinding())
+	panic("diagnose: unknown cause " + name)
+}
+
+// Check returns at least one finding for each check. Causes in stages that do not refuse a scale-in, such as store
+// conditions, yield at most a warning. clusterArgs selects the cluster in advice.
+func Check(snap *cluster.Snapshot, clusterArgs string, checks ...SnapshotCheck) (list []finding.Finding) {
+	for _, c := range checks {
+		a := newAnalyzer(newEvidence(snap))
+		a.ClusterArgs = clusterArgs
+
+		if result := a.evaluate(c.stage, c.cause); len(a.found) == 0 {
+			list = append(list, result.asFinding())
+		}
+
+		for _, f := range a.found {
+			if !c.stage.refuses {
+				f.Result = min(f.Result, warning)
 			}
 
-			for _, f := range a.found {
-				if !st.refuses {
-					f.Result = min(f.Result, warning)
-				}
-
-				list = append(list, f.Finding)
-			}
+			list = append(list, f.Finding)
 		}
 	}
 

@@ -38,7 +38,7 @@ func (inv *Inventory) describeConditions() (notes []string) {
 			": the cause can be overload or a hanging disk")
 	}
 
-	findings := diagnose.Check(inv.Snapshot, inv.ClusterArgs, "partitioned-store", "low-space", "invalid-address")
+	findings := diagnose.Check(inv.Snapshot, inv.ClusterArgs, diagnose.InvalidAddress, diagnose.PartitionedStore, diagnose.LowSpace)
 
 	processes := liveness.ExplainSilentStores(liveness.ProcessesOfDeadStores(snap, inv.Hosts), "")
 

@@ -60,7 +60,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 	f.checkBystanders(ctx)
 	f.acceptRisks()
 	f.warnUnreplaced()
-	f.addFindings(diagnose.Check(f.Cluster.Snap, f.Cluster.Request.ClusterArgs, "unsafe-recovery")...)
+	f.addFindings(diagnose.Check(f.Cluster.Snap, f.Cluster.Request.ClusterArgs, diagnose.UnsafeRecovery)...)
 	f.offerScaleIn()
 
 	p.Unfenced = f.unfenced

@@ -37,7 +37,7 @@ func (f *Fencer) startPlan(ctx context.Context, operation string) {
 	f.builder = preflight.NewBuilder(operation, f.Cluster.Snap, &f.Cluster.Request)
 	f.addFindings(f.builder.CheckPD())
 	f.addFindings(f.builder.WarnOfComputeNodes()...)
-	f.addFindings(diagnose.Check(f.Cluster.Snap, f.Cluster.Request.ClusterArgs, "invalid-address")...)
+	f.addFindings(diagnose.Check(f.Cluster.Snap, f.Cluster.Request.ClusterArgs, diagnose.InvalidAddress)...)
 
 	f.findOccupants(ctx, f.Cluster.Snap, f.pending)
 	host.ForEach(f.pending, func(one *storeFence) { one.preview(ctx) })
