@@ -401,7 +401,7 @@ func (r ProcessWishes) isEqual(other ProcessWishes) bool {
 		a.Speed == b.Speed && a.Until.Equal(b.Until) && a.Restoring == b.Restoring && maps.Equal(a.AddPeer, b.AddPeer)
 }
 
-// write applies a difference. Lifting comes first and needs no etcd, because a repair may be waiting.
+// write applies a difference, in steps 2 to 5 of the protocol in the package comment.
 func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 	liftErrs := forEach(d.lift, func(w Written) error { return c.lift(ctx, s, w) })
 

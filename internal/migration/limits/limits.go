@@ -1,12 +1,3 @@
-// Package limits owns the store limits that ebb changes temporarily, for the whole cluster.
-//
-// Pauses, windows, rates, cordons and speeds are wishes. Commands store them in one [Record], and write no limit
-// themselves. [Desired] turns all wishes and the state of the cluster into limits, and a [Controller] applies the
-// difference to what PD has. Every process computes the same limits from the same record, so none undoes the
-// writes of another, and none needs a lock. Commands that only read use the same [State].
-//
-// PD applies the same limits to the repair of Regions (ExceedStoreLimit in operator_controller.go, 8.5.7), so every
-// lowered limit yields to a repair, and has a TTL where PD supports that.
 package limits
 
 import (
