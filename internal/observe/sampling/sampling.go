@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/progress"
 	"ebb/internal/migration/tune"
@@ -89,8 +89,8 @@ func (s *Sampler) ObserveLatency(stores []cluster.Store, at time.Time) {
 }
 
 // ObserveDiagnosis keeps the likeliest causes of a stall for the store's next sample.
-func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
-	for _, c := range diagnose.TopBlockingCauses(found) {
+func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, causes []finding.Finding) {
+	for _, c := range causes {
 		s.causes[id] = append(s.causes[id], StallCause{Name: c.Name, Summary: c.Summary})
 	}
 }

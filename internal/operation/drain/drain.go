@@ -304,7 +304,7 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, latest *clust
 	for _, w := range m.watch.Leaving() {
 		if m.unexplained[w.ID] {
 			delete(m.unexplained, w.ID)
-			m.sampler.ObserveDiagnosis(w.ID, report)
+			m.sampler.ObserveDiagnosis(w.ID, diagnose.TopBlockingCauses(report))
 			p.Report(reconcile.Stalled{Store: &w, Report: report})
 		}
 	}
