@@ -31,6 +31,9 @@ func (e *ResumableError) Unwrap() error { return e.Err }
 // errStoresFailed ends an operation in which a store has failed for good. The store has the reason.
 var errStoresFailed = errors.New("not all stores have finished")
 
+// errTimeout ends an operation whose remaining work does not continue without this process.
+var errTimeout = errors.New("--timeout expired")
+
 // explain returns the error of an operation that has ended with err.
 func (r *Reconciler) explain(ctx context.Context, err error) error {
 	stores := r.Stores()
@@ -56,7 +59,7 @@ func (r *Reconciler) explain(ctx context.Context, err error) error {
 	hasProgress := r.HasChanged() || kind == failure.InProgress
 
 	switch {
-	case storesCanDiffer && hasProgress, errors.Is(err, errDeadline), errors.Is(err, errStoresFailed):
+	case storesCanDiffer && hasProgress, errors.Is(err, errDeadline), errors.Is(err, errTimeout), errors.Is(err, errStoresFailed):
 		return r.summarize(ctx, err, halted)
 	case kind == failure.InProgress:
 		return &ResumableError{Err: err, Resume: r.op.Resume}

@@ -264,7 +264,7 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 		return r.stopped(context.Canceled, "stopped watching")
 
 	case r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
-		return r.stopped(errors.New("--timeout expired"), "not finished in time")
+		return r.stopped(errTimeout, "not finished in time")
 
 	case r.contactErr != nil && outage >= maxOutage:
 		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
