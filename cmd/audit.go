@@ -305,9 +305,14 @@ func historyRow(s *audit.StoreHistory, zone *time.Location) []ui.Cell {
 		style = ui.Yellow
 	}
 
+	now := s.State
+	if s.FilesLeft {
+		now += ", files left"
+	}
+
 	return []ui.Cell{
 		ui.Text("Store", 0, formatStores(s.StoreRef)),
-		ui.Text("Now", 0, s.State).WithStyle(style),
+		ui.Text("State", 0, now).WithStyle(style),
 		ui.Text("Started", 0, formatDate(s.StartedAt, zone)),
 		ui.Text("By", 0, cmp.Or(s.StartedBy, "not ebb")),
 		ui.Text("Ended", 1, formatDate(s.EndedAt, zone)).Optional(),

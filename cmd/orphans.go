@@ -56,6 +56,10 @@ func registerOrphansReport(
 
 	c.RunE = func(c *cobra.Command, args []string) error {
 		sess, err := o.open(env, args)
+		if err != nil && len(args) > 0 && len(c.SuggestionsFor(args[0])) > 0 {
+			return argsError(c, args, "%v", err)
+		}
+
 		if err != nil {
 			return err
 		}
@@ -129,8 +133,9 @@ The exit status is 3 if there are orphans but none is safe to remove.` +
 	registerOrphansReport(env, script, (*orphansOptions).script).Mutating = true // the script changes the cluster
 
 	apply := &cobra.Command{
-		Use:   "apply [CLUSTER]",
-		Short: "Remove the safe orphans",
+		Use:        "apply [CLUSTER]",
+		SuggestFor: []string{"clean", "delete", "fix", "remove"},
+		Short:      "Remove the safe orphans",
 		Long: `Show the orphans that are safe to remove, ask for confirmation, and remove them.
 
 Before each removal, ebb reads the Region again and repeats the checks. It then

@@ -75,7 +75,7 @@ func (a *analyzer) reportFutile(group []movement.FutileOperators) {
 		state = "{receives|receive} no data from the other stores"
 		next = a.ignoredStoreAdvice(awaited)
 	case a.started:
-		next = advice.New("cancel the operators: %v", a.recommend(advice.ScaleIn, a.subjects.without(a.planned)))
+		next = advice.New("repeat the scale-in, which cancels the operators: %v", a.recommend(advice.ScaleIn, a.subjects.without(a.planned)))
 	}
 
 	if a.isReplicaLimitReached() && 2*all.Count >= a.schedule.ReplicaScheduleLimit {

@@ -84,8 +84,8 @@ func Wrap(text string, width int) (lines []string) {
 }
 
 // ebbCommand matches the start of a command of ebb, but not a sentence such as "ebb will retry".
-const ebbCommand = `ebb (?:--[a-z]+|audit|cancel-offline|check|completion|diagnose|display|explain|fence|force-remove|` +
-	`help|jobs|kube|orphans|pause|pd|playground|prune|region|report|resume|scale-in|shell|store|tune|` +
+const ebbCommand = `ebb (?:--[a-z]+|audit|cancel-offline|check|completion|diagnose|display|fence|force-remove|` +
+	`help|kube|orphans|pause|pd|playground|prune|region|resume|scale-in|shell|store|tune|` +
 	`version|watch)\b`
 
 // trailingCommand matches a shell command that follows the last colon of a text, or is the whole text.
@@ -119,7 +119,12 @@ func HangLines(head, text string, width int) (lines []string) {
 			indent = ""
 		}
 
-		return append(HangLines(head, strings.TrimSpace(found[1]), width), indent+"  "+found[2])
+		before, isSecond := strings.CutSuffix(strings.TrimSpace(found[1]), ", then:")
+		if lines = HangLines(head, before, width); isSecond { // before can end with a command too
+			lines = append(lines, indent+"then:")
+		}
+
+		return append(lines, indent+"  "+found[2])
 	}
 
 	for _, line := range Wrap(text, room) {

@@ -59,6 +59,7 @@ func TestHangLines(t *testing.T) {
 			"or: ebb watch topology.yaml -N 4,5",
 			[]string{"      do  or:", "  ebb watch topology.yaml -N 4,5"},
 		},
+		{"", "check: ebb check prod -N 4, then: ebb scale-in prod -N 4", []string{"check: ebb check prod -N 4", "then:", "  ebb scale-in prod -N 4"}},
 		{"", "ebb will lift these limits if Regions need repair", []string{"ebb will lift these limits if Regions", "need repair"}},
 		{"", "ebb audit will not show this command: etcd is full", []string{"ebb audit will not show this command:", "etcd is full"}},
 		{"", "ebb prune prod -N 4 --reason 'the disk is dead'", []string{"ebb prune prod -N 4 --reason 'the disk is dead'"}},

@@ -115,8 +115,10 @@ func (h *History) IsEmpty() bool {
 // StoreHistory is the outcome of the scale-in of one store.
 type StoreHistory struct {
 	state.StoreRef
-	// State is Offline, Tombstone, "not clean", "Removed", "abandoned", "Up" or "not in PD".
+	// State is Offline, Tombstone, "not clean", Removed, Up or "not in PD".
 	State string `json:"state"`
+	// FilesLeft is set if the store was removed without cleaning its host.
+	FilesLeft bool `json:"files_left,omitempty"`
 	// StartedAt and StartedBy are omitted if another tool started the scale-in.
 	StartedAt time.Time `json:"started_at,omitzero"`
 	StartedBy string    `json:"started_by,omitempty"`
@@ -212,7 +214,8 @@ func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 		s.State, s.EndedAt, s.EndedBy = "Removed", host.Since, host.Actor
 
 	case host.Abandoned:
-		s.State, s.EndedAt, s.EndedBy = "abandoned", host.Since, host.Actor
+		s.State, s.EndedAt, s.EndedBy = "Removed", host.Since, host.Actor
+		s.FilesLeft = true
 
 	case host.ID != 0:
 		s.State = StateNotClean

@@ -65,6 +65,10 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 		return err
 	}
 
+	if up := r.Stores().Except(func(s reconcile.Store) bool { return s.IsUp() || len(c.late.WithID(s.ID)) > 0 }); len(up) > 0 {
+		r.Reportf("%s %s Up again", cluster.StoresText(up.IDs()), humanize.PluralWord(len(up), "is", "are"))
+	}
+
 	if err = c.reportLate(ctx, r); c.unstored != nil {
 		return errors.Join(c.unstoredError(r), err)
 	}

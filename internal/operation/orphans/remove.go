@@ -81,6 +81,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	s.WarnMissingReplicas(ctx)
 
 	if removed == total {
+		r.Reportf("removed %s", humanize.CountWithNoun(removed, "orphan peer"))
 		return nil
 	}
 
@@ -121,6 +122,7 @@ func (s *Survey) planRemoval(includeWait bool) Plan {
 
 	for _, o := range s.Report.Orphans {
 		if o.Verdict == operators.Safe || o.Verdict == operators.Wait && includeWait {
+			o.Remediation = "" // the alternatives to a removal
 			plan.Removed = append(plan.Removed, o)
 			plan.Add(newRemovalStep(o, rm))
 		} else {

@@ -128,7 +128,7 @@ func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) er
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
 // left.
 func (pr *Pruner) reportNothingToPrune(p *reconcile.Pass, whyListed string) {
-	if len(pr.Options.Names) > 0 {
+	if len(pr.Request.Names) > 0 {
 		p.Reportf("nothing to prune for the named stores")
 	} else {
 		p.Reportf("nothing to prune: no node in the topology is Tombstone")
