@@ -45,6 +45,8 @@ type Env struct {
 	chosenStores string
 	// resumeArgs, if not nil, replace Args in the command that resumes the operation.
 	resumeArgs []string
+	// printedOnce has, as keys, the lines of progress that are not repeated.
+	printedOnce *sync.Map
 	// lastSession is the session that the command opened last.
 	lastSession *atomic.Pointer[session.Session]
 	// DetachAfter is passed to the reconciler.
@@ -112,6 +114,7 @@ func (e *Env) resetForCommand() {
 	e.lastSession = new(atomic.Pointer[session.Session])
 	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
 	e.resumeArgs = nil
+	e.printedOnce = new(sync.Map)
 	e.PinnedClusterID = new(atomic.Uint64)
 	e.PDClockOffset = new(pdclient.ClockOffset)
 	e.PDAddresses = new(pdclient.Addresses)

@@ -180,6 +180,21 @@ func (n *notifier) Note(text string) { n.printMessage(kindNote, text) }
 func (n *notifier) Warn(text string) { n.printMessage(kindWarning, text) }
 func (n *notifier) Hint(text string) { n.printMessage(kindHint, text) }
 
+func (n *notifier) Progress(text string, once bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	if once {
+		if _, isRepeated := n.env.printedOnce.LoadOrStore(text, true); isRepeated {
+			return
+		}
+	}
+
+	if !n.env.wantsJSON() {
+		n.env.Streams.Err.Hang("", text)
+	}
+}
+
 func (n *notifier) printMessage(kind messageKind, text string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

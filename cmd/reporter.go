@@ -45,13 +45,12 @@ type reporter struct {
 	mu sync.Mutex
 	// frame is nil until there is progress to show, because a live frame would interfere with plans and
 	// prompts.
-	frame       *ui.Frame
-	lastLine    map[cluster.StoreID]time.Time
-	printedOnce []string
-	hasEmitted  bool            // at least one JSON event was written
-	watch       *progress.Watch // the stores that the command waited for
-	limits      []limits.Status // the state of the store limits that was shown last
-	writeErr    error           // the first error from writing an event
+	frame      *ui.Frame
+	lastLine   map[cluster.StoreID]time.Time
+	hasEmitted bool            // at least one JSON event was written
+	watch      *progress.Watch // the stores that the command waited for
+	limits     []limits.Status // the state of the store limits that was shown last
+	writeErr   error           // the first error from writing an event
 	// plannedClusterID is the cluster ID of the last plan. pd restore takes it from the backup, and not from PD.
 	plannedClusterID atomic.Uint64
 	// endChange has, for each running plan, the function that restores the default handling of SIGPIPE.
@@ -79,10 +78,6 @@ func (r *reporter) Report(event reconcile.Event) {
 	defer r.mu.Unlock()
 
 	switch e := event.(type) {
-	case reconcile.Message:
-		if !e.Once || r.markPrinted(e.Text) {
-			r.printLine("%s", e.Text)
-		}
 	case reconcile.ChangeStarted:
 		r.endChange[e.Plan] = r.env.Streams.IgnoreBrokenPipe()
 	case reconcile.ChangeFinished:
@@ -209,17 +204,6 @@ func (r *reporter) printLine(format string, args ...any) {
 	if !r.opts.isJSON() {
 		r.env.Streams.Err.Hang("", fmt.Sprintf(format, args...))
 	}
-}
-
-// markPrinted records a message and reports whether this is its first occurrence.
-func (r *reporter) markPrinted(text string) bool {
-	if slices.Contains(r.printedOnce, text) {
-		return false
-	}
-
-	r.printedOnce = append(r.printedOnce, text)
-
-	return true
 }
 
 func (r *reporter) emit(e render.Event) {
@@ -370,7 +354,8 @@ func (r *reporter) showLimits(w *progress.Watch) {
 
 	r.show(render.Event{Type: "limits", Limits: w.Limits}, func(o *ui.Output) {
 		for _, status := range render.WatchedLimits(w) {
-			if text := status.String(); !o.CanRedraw() && !slices.ContainsFunc(before, status.IsSameLimit) && !slices.Contains(r.printedOnce, text) {
+			text := status.String()
+			if _, isPrinted := r.env.printedOnce.Load(text); !o.CanRedraw() && !slices.ContainsFunc(before, status.IsSameLimit) && !isPrinted {
 				o.Hang(r.env.Now().Format("15:04:05  "), text)
 			}
 		}

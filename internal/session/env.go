@@ -82,6 +82,9 @@ func Every(ctx context.Context, interval time.Duration, do func(context.Context)
 
 // A Notifier shows messages to the user. It must be safe for concurrent use.
 type Notifier interface {
+	// Progress shows what a command is doing or has done. JSON output omits it, because the events have the same facts.
+	// With once, a text that was shown before is not repeated.
+	Progress(text string, once bool)
 	// Note shows information.
 	Note(text string)
 	// Warn shows a problem that does not stop the command.
@@ -92,6 +95,14 @@ type Notifier interface {
 	// to update, and calls done to remove the display.
 	StartRegionScan() (update func(regions int), done func())
 }
+
+// Progressf formats a line of progress and sends it to the Notifier.
+func (e *Env) Progressf(format string, args ...any) {
+	e.Notifier.Progress(fmt.Sprintf(format, args...), false)
+}
+
+// ProgressOnce sends a line of progress that is not repeated.
+func (e *Env) ProgressOnce(text string) { e.Notifier.Progress(text, true) }
 
 // Notef formats a note and sends it to the Notifier.
 func (e *Env) Notef(format string, args ...any) { e.Notifier.Note(fmt.Sprintf(format, args...)) }

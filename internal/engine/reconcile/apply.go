@@ -95,7 +95,7 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	}
 
 	if plan.View.Announcement != "" {
-		p.Reportf("%s", plan.View.Announcement)
+		p.Session.Env.Progressf("%s", plan.View.Announcement)
 	}
 
 	lock := p.newLock(plan.Command, lockKeyOf(plan))

@@ -18,12 +18,6 @@ type Event interface{ isEvent() }
 
 // The events of the reconciler.
 type (
-	// Message is a line of progress for people. With Once, a repetition is not shown.
-	Message struct {
-		Text string
-		Once bool
-	}
-
 	// ChangeStarted precedes the steps of a plan, and ChangeFinished follows them.
 	ChangeStarted struct{ Plan *change.Plan }
 	// ChangeFinished follows the steps of a plan, also after a failure.
@@ -83,7 +77,6 @@ type (
 	}
 )
 
-func (Message) isEvent()        {}
 func (ChangeStarted) isEvent()  {}
 func (ChangeFinished) isEvent() {}
 func (StepFinished) isEvent()   {}

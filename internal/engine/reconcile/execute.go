@@ -98,7 +98,7 @@ func (r *Reconciler) concludeDryRun(err error) error {
 	case r.config.Digest != "" && r.config.Digest != r.digest:
 		return failure.Refused.Wrap(errDigestMismatch, r.adviseApproval())
 	default:
-		r.Reportf("%s", r.adviseApproval())
+		r.env.Progressf("%s", r.adviseApproval())
 	}
 
 	return err

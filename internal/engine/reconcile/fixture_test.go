@@ -91,6 +91,7 @@ func appendLocked[T any](w *world, list *[]T, item T) {
 }
 
 func (w *world) Report(e reconcile.Event) { appendLocked(w, &w.events, e) }
+func (w *world) Progress(string, bool)    {}
 func (w *world) Note(text string)         { appendLocked(w, &w.messages, text) }
 func (w *world) Warn(text string)         { appendLocked(w, &w.messages, text) }
 func (w *world) Hint(text string)         { appendLocked(w, &w.messages, text) }

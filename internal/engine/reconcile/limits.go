@@ -177,13 +177,13 @@ func (lr *limitRunner) reportOverrides(statuses []limits.Status, isCurrent bool)
 		lr.r.env.Warnf("%s, so ebb is restoring all lowered store limits to allow repairs", statuses[i].Reason)
 	case i < 0 && lr.isRepairing && isCurrent:
 		if lr.isRepairing = false; len(statuses) > 0 { // otherwise the controller has not checked for repairs
-			lr.r.Reportf("no Region needs repair anymore")
+			lr.r.env.Progressf("no Region needs repair anymore")
 		}
 	}
 
 	for _, s := range statuses {
 		if s.Effect == limits.Overridden && (s.YieldsTo == limits.ForLowSpace || s.YieldsTo == limits.ForScaleIn) {
-			lr.r.ReportOnce(s.String())
+			lr.r.env.ProgressOnce(s.String())
 		}
 	}
 }

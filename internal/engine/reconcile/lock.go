@@ -77,7 +77,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, sess.Now())
 
 	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, r.env.Sleep, func(other *state.Holder) {
-		r.ReportOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
+		r.env.ProgressOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
 	})
 	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
 

@@ -42,7 +42,7 @@ func (p *Pass) HostCluster(ctx context.Context, ssh *session.SSHOptions) (*host.
 	}
 
 	site, err := p.Session.HostCluster(ctx, p.dialer, ssh)
-	site.Notify = p.ReportOnce
+	site.Notify = p.Session.Env.ProgressOnce
 
 	return site, err
 }
@@ -69,12 +69,6 @@ func (p *Pass) MarkChanged() { p.r.audit.setChanged() }
 
 // Report passes an event to the frontend.
 func (p *Pass) Report(e Event) { p.r.config.Frontend.Report(e) }
-
-// Reportf reports a [Message].
-func (p *Pass) Reportf(format string, args ...any) { p.r.Reportf(format, args...) }
-
-// ReportOnce reports a [Message] that is not repeated.
-func (p *Pass) ReportOnce(text string) { p.r.ReportOnce(text) }
 
 // WarnOnce shows a warning, unless this command has shown it before.
 func (p *Pass) WarnOnce(text string) { p.r.warnOnce(text) }

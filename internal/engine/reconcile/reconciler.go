@@ -143,6 +143,9 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 // Session returns the latest session.
 func (r *Reconciler) Session() *session.Session { return r.session }
 
+// Env returns the environment of all sessions, which receives the messages for the user. It is safe for concurrent use.
+func (r *Reconciler) Env() *session.Env { return &r.env }
+
 // Reopen replaces the session with a new one.
 func (r *Reconciler) Reopen(ctx context.Context) error {
 	sess, err := r.config.Open(ctx, r.session)
@@ -180,16 +183,6 @@ func (r *Reconciler) Stores() Stores {
 	defer r.mu.Unlock()
 
 	return slices.Clone(r.stores)
-}
-
-// Reportf reports a [Message].
-func (r *Reconciler) Reportf(format string, args ...any) {
-	r.config.Frontend.Report(Message{Text: fmt.Sprintf(format, args...)})
-}
-
-// ReportOnce reports a [Message] that is not repeated.
-func (r *Reconciler) ReportOnce(text string) {
-	r.config.Frontend.Report(Message{Text: text, Once: true})
 }
 
 // Run takes the stores of nodes, which must be from the latest session, to the target of an operation.

@@ -27,7 +27,7 @@ func (r *Reconciler) checkRestore(ctx context.Context) error {
 
 	if r.awaitsResume = awaits; !awaits {
 		r.resumedAt = r.env.Now()
-		r.Reportf("PD has resumed after its restore; continuing")
+		r.env.Progressf("PD has resumed after its restore; continuing")
 		return nil
 	}
 

@@ -60,7 +60,7 @@ func (p *Pass) AwaitTiup(ctx context.Context) error {
 			return failure.InProgress.Wrap(fmt.Errorf("--timeout expired: %w", err), "")
 		}
 
-		p.ReportOnce(fmt.Sprintf("waiting for %v to finish, until %s at the latest", busy.Command, deadline.Format("15:04")))
+		p.Session.Env.ProgressOnce(fmt.Sprintf("waiting for %v to finish, until %s at the latest", busy.Command, deadline.Format("15:04")))
 
 		if err := r.env.Sleep(ctx, tiupPollInterval); err != nil {
 			return err

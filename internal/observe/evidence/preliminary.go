@@ -116,9 +116,10 @@ func diagnosePreliminary(ctx context.Context, sess *session.Session, snap *clust
 // discardNotifier is a Notifier that shows nothing.
 type discardNotifier struct{}
 
-func (discardNotifier) Note(string) {}
-func (discardNotifier) Warn(string) {}
-func (discardNotifier) Hint(string) {}
+func (discardNotifier) Progress(string, bool) {}
+func (discardNotifier) Note(string)           {}
+func (discardNotifier) Warn(string)           {}
+func (discardNotifier) Hint(string)           {}
 
 func (discardNotifier) StartRegionScan() (update func(regions int), done func()) {
 	return func(int) {}, func() {}

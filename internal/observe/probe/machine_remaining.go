@@ -72,7 +72,7 @@ func ReportRemainingNodes(ctx context.Context, r *reconcile.Reconciler) {
 	done := removal{sess: sess, nodes: removed, records: records}
 
 	for _, text := range slices.Concat(done.describeEmptied(ctx, emptied), done.describeOccupied(ctx, others)) {
-		r.ReportOnce(text)
+		r.Env().ProgressOnce(text)
 	}
 }
 

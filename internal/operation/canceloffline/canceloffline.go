@@ -58,7 +58,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 	err = r.Run(ctx, reconcile.Operation{Name: change.OpCancelOffline, Target: job.Cancelled, Propose: c.propose}, nodes)
 
 	if err != nil && c.isStored && c.unstored == nil {
-		r.Session().Env.Notef("the cancellation is stored: no job will start or delete these stores")
+		r.Env().Notef("the cancellation is stored: no job will start or delete these stores")
 	}
 
 	if err != nil {
@@ -66,7 +66,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 	}
 
 	if up := r.Stores().Except(func(s reconcile.Store) bool { return s.IsUp() || len(c.late.WithID(s.ID)) > 0 }); len(up) > 0 {
-		r.Reportf("%s %s Up again", cluster.StoresText(up.IDs()), humanize.PluralWord(len(up), "is", "are"))
+		r.Env().Progressf("%s %s Up again", cluster.StoresText(up.IDs()), humanize.PluralWord(len(up), "is", "are"))
 	}
 
 	if err = c.reportLate(ctx, r); c.unstored != nil {

@@ -30,7 +30,7 @@ const minReportedWait = time.Minute
 // ReportTombstones prints the next steps for the stores that have become Tombstone.
 func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
 	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
-		r.Reportf("details: %v", advice.Audit.On(sess.ClusterArgs, r.Stores().IDs()...).With(advice.HTML("report.html")))
+		r.Env().Progressf("details: %v", advice.Audit.On(sess.ClusterArgs, r.Stores().IDs()...).With(advice.HTML("report.html")))
 	}
 
 	RemindToPrune(ctx, r, r.Stores().In(job.Tombstone).IDs())
@@ -43,7 +43,7 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 	hasJob := func(id cluster.StoreID) bool { return teardowns[id].ID != "" }
 
 	for _, id := range lists.Where(ids, hasJob) {
-		r.Reportf("%v will prune store %d", teardowns[id], id)
+		r.Env().Progressf("%v will prune store %d", teardowns[id], id)
 	}
 
 	rest := lists.Without(ids, hasJob)
@@ -51,5 +51,5 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		return
 	}
 
-	r.Reportf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
+	r.Env().Progressf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
 }

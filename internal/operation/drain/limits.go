@@ -71,7 +71,7 @@ func (s *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result
 	case s.record == nil:
 		return reconcile.Wait(limits.Interval)
 	case len(held) > 0:
-		p.ReportOnce(fmt.Sprintf("%s is queued, and %s", held[0], s.record.Settings[held[0].ID].DescribePause(s.readAt)))
+		p.Session.Env.ProgressOnce(fmt.Sprintf("%s is queued, and %s", held[0], s.record.Settings[held[0].ID].DescribePause(s.readAt)))
 		return reconcile.Wait(limits.Interval)
 	case len(s.record.Settings) > 0, len(cordoned) > 0:
 		return reconcile.Done().After(limits.Interval)
@@ -122,7 +122,7 @@ func (s *Throttler) hasStalled(p *reconcile.Pass) bool {
 	for _, w := range leaving {
 		if w.IsStalled() && !slices.Contains(s.uncordoned, w.ID) {
 			s.uncordoned = append(s.uncordoned, w.ID)
-			p.Reportf("store %d has stalled, so any store may now receive its Regions", w.ID)
+			p.Session.Env.Progressf("store %d has stalled, so any store may now receive its Regions", w.ID)
 		}
 	}
 

@@ -251,7 +251,7 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 	}
 
 	if reminder := o.fencer.describeKeptTargets(new(p.Spec())); reminder != "" {
-		p.ReportOnce(reminder)
+		p.Session.Env.ProgressOnce(reminder)
 	}
 
 	p.Advance(job.Removed, p.Stores)

@@ -59,7 +59,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	plan, total := s.planRemoval(opts.IncludeWait), len(s.Report.Orphans)
 	if len(plan.Steps) == 0 {
 		if total == 0 {
-			r.Reportf("no Region has a peer%s", cmp.Or(s.Report.DescribeFilter(), " on a removed store"))
+			r.Env().Progressf("no Region has a peer%s", cmp.Or(s.Report.DescribeFilter(), " on a removed store"))
 		}
 
 		if err := opts.ShowEmptyPlan(plan); err != nil {
@@ -81,7 +81,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	s.WarnMissingReplicas(ctx)
 
 	if removed == total {
-		r.Reportf("removed %s", humanize.CountWithNoun(removed, "orphan peer"))
+		r.Env().Progressf("removed %s", humanize.CountWithNoun(removed, "orphan peer"))
 		return nil
 	}
 

@@ -48,7 +48,7 @@ func (pr *Pruner) mayRemoveTargets(t *topology.Topology) bool {
 // those of a node stay.
 func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *Planner) {
 	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
-		p.ReportOnce(monitoring.DescribeKeptHosts(planner.Cluster.Topology, hosts))
+		p.Session.Env.ProgressOnce(monitoring.DescribeKeptHosts(planner.Cluster.Topology, hosts))
 	}
 
 	for _, s := range p.Stores {
@@ -61,7 +61,7 @@ func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *Planner) {
 // RemindOfMonitoring prints the tiup command that updates Prometheus, if nodes were removed without that edit.
 func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
 	if t := r.Session().Topology; pr.keptTargets.Load() && monitoring.IsDeployed(t) {
-		r.ReportOnce(monitoring.DescribeKeptNodes(t))
+		r.Env().ProgressOnce(monitoring.DescribeKeptNodes(t))
 	}
 }
 
@@ -162,7 +162,7 @@ func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, planner
 	case plan.Steps != nil:
 		return reconcile.NewConfirmation(plan, "Remove the targets from Prometheus?")
 	case pr.hasLeftOutAll:
-		p.Reportf("nothing else to prune")
+		p.Session.Env.Progressf("nothing else to prune")
 	default:
 		_, whyListed := planner.CanRemoveTombstones()
 		pr.reportNothingToPrune(p, whyListed)

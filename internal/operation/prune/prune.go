@@ -129,13 +129,13 @@ func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) er
 // left.
 func (pr *Pruner) reportNothingToPrune(p *reconcile.Pass, whyListed string) {
 	if len(pr.Request.Names) > 0 {
-		p.Reportf("nothing to prune for the named stores")
+		p.Session.Env.Progressf("nothing to prune for the named stores")
 	} else {
-		p.Reportf("nothing to prune: no node in the topology is Tombstone")
+		p.Session.Env.Progressf("nothing to prune: no node in the topology is Tombstone")
 	}
 
 	if whyListed != "" {
-		p.Reportf("%s", whyListed)
+		p.Session.Env.Progressf("%s", whyListed)
 	}
 }
 
@@ -163,7 +163,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 		switch {
 		case !n.Missing() || slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() }):
 		case n.Instance.Offline:
-			r.Reportf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
+			r.Env().Progressf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
 				n.Instance.ID, advice.Prune.On(sess.ClusterArgs).WithNodes(n.Instance.ID))
 		default:
 			unmarked = append(unmarked, n)
@@ -171,7 +171,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 	}
 
 	if len(unmarked) > 0 {
-		r.Reportf("skipped, in the topology but not in PD (to prune, specify with -N): %s",
+		r.Env().Progressf("skipped, in the topology but not in PD (to prune, specify with -N): %s",
 			humanize.AbbreviateList(session.NodeNames(unmarked)))
 		explainUnjoinedNodes(ctx, r, unmarked, ssh)
 	}
@@ -182,7 +182,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node, ssh *session.SSHOptions) {
 	for _, n := range probe.InspectUnjoinedNodes(ctx, r.Session(), nodes, *ssh) {
 		if line := n.Process.FatalLine(); line != "" {
-			r.Reportf("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
+			r.Env().Progressf("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
 		}
 	}
 }

@@ -189,7 +189,7 @@ func (pr *Pruner) inspect(ctx context.Context, p *reconcile.Pass, planner *Plann
 	}
 
 	if hosts, _ := locations(planner.Teardowns); hosts != nil { // the inspection can be slow
-		p.ReportOnce("inspecting " + humanize.AbbreviateList(hosts) + " …")
+		p.Session.Env.ProgressOnce("inspecting " + humanize.AbbreviateList(hosts) + " …")
 	}
 
 	return true, planner.Inspect(ctx)

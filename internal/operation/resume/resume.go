@@ -111,7 +111,7 @@ func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Optio
 			return failure.Refused.Wrap(fmt.Errorf("resume: %w", kept), hint)
 		}
 
-		r.Session().Env.Warnf("%v; %s", kept, hint)
+		r.Env().Warnf("%v; %s", kept, hint)
 	}
 
 	if len(s.idle) == 1 {
@@ -200,7 +200,7 @@ func (s *selection) awaitLease(ctx context.Context, r *reconcile.Reconciler, opt
 	}
 
 	limit := min(pdclient.LeaseTTL, cmp.Or(opts.Timeout, pdclient.LeaseTTL))
-	r.Reportf("%s; waiting up to %v, in case that process was killed", describeRun(remote[0]), limit)
+	r.Env().Progressf("%s; waiting up to %v, in case that process was killed", describeRun(remote[0]), limit)
 
 	for waited := time.Duration(0); waited <= limit+interval && len(s.idle) == 0 && len(s.running) > 0; waited += interval {
 		if err := r.Session().Env.Sleep(ctx, interval); err != nil {
@@ -382,13 +382,13 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", advice.Watch.On(clusterArgs)).Line())
 
 	case len(s.running) > 0:
-		r.Reportf("nothing to resume: %s, and %s", notPaused, describeRun(s.running[0]))
+		r.Env().Progressf("nothing to resume: %s, and %s", notPaused, describeRun(s.running[0]))
 
 	case slices.ContainsFunc(s.jobs.Unfinished(), hasID):
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s has no work left for %s", opts.JobID, cluster.StoresText(s.named)), list)
 
 	case slices.ContainsFunc(s.jobs.All, hasID):
-		r.Reportf("nothing to resume: job %s is finished", opts.JobID)
+		r.Env().Progressf("nothing to resume: job %s is finished", opts.JobID)
 
 	case len(s.jobs.Invalid) > 0:
 		return failure.Inconclusive.Wrap(fmt.Errorf("resume: key %s is not a valid job", s.jobs.Invalid[0]), invalidJobHint)
@@ -397,10 +397,10 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", opts.JobID), list)
 
 	case len(s.named) > 0:
-		r.Reportf("nothing to resume: %s, and in no unfinished job", notPaused)
+		r.Env().Progressf("nothing to resume: %s, and in no unfinished job", notPaused)
 
 	default:
-		r.Reportf("nothing to resume: no unfinished jobs, and %s", notPaused)
+		r.Env().Progressf("nothing to resume: no unfinished jobs, and %s", notPaused)
 	}
 
 	return nil

@@ -57,7 +57,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	case o.Target == job.Removed:
 		return o.pruner.Propose(ctx, p)
 	default:
-		p.Reportf("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
+		p.Session.Env.Progressf("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
 
 		if p.IsDryRun() {
 			return nil, reconcile.ErrDryRun

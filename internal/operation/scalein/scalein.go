@@ -107,7 +107,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	if len(nodes) == 0 {
-		r.Reportf("nothing left to do")
+		r.Env().Progressf("nothing left to do")
 		return nil
 	}
 
@@ -338,7 +338,7 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 		}
 
 		sampling.SampleStores(&sess.Env, sampling.ScalingIn, sess.Snap, stores.IDs())
-		r.Reportf("the scale-in %s; to watch it: %v", state, drain.WatchCommand(sess, stores.Nodes()))
+		r.Env().Progressf("the scale-in %s; to watch it: %v", state, drain.WatchCommand(sess, stores.Nodes()))
 
 	case o.Target == job.Tombstone:
 		drain.ReportTombstones(ctx, r, started)

@@ -74,7 +74,7 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 	case own.Err != nil:
 		return failure.Inconclusive.Wrap(own.Err, "")
 	default:
-		r.Reportf("nothing to restore: %s", nothing)
+		r.Env().Progressf("nothing to restore: %s", nothing)
 		return nil
 	}
 

@@ -88,7 +88,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		opts.PDTimeout = session.DefaultPDTimeout
 	}
 
-	d := &defragmenter{opts: opts, sess: r.Session(), reportf: r.Reportf}
+	d := &defragmenter{opts: opts, sess: r.Session(), reportf: r.Env().Progressf}
 
 	if err := d.discover(ctx); err != nil {
 		return err
@@ -101,7 +101,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		}
 
 		m := d.planned.largest()
-		r.Reportf("nothing to do: no member reaches the threshold; the largest database has %s, of which %s is free",
+		r.Env().Progressf("nothing to do: no member reaches the threshold; the largest database has %s, of which %s is free",
 			formatBytes(m.Size), humanize.Percent(m.Fragmentation()))
 
 		return nil

@@ -150,14 +150,6 @@ func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Fron
 	return r.apply(ctx)
 }
 
-func (r *restorer) reportf(format string, args ...any) {
-	r.frontend.Report(reconcile.Message{Text: fmt.Sprintf(format, args...)})
-}
-
-func (r *restorer) reportOnce(text string) {
-	r.frontend.Report(reconcile.Message{Text: text, Once: true})
-}
-
 // addWarning adds a warning to the plan. next is repeated as a hint after the restore.
 func (r *restorer) addWarning(name, summary string, next advice.Advice) {
 	f := finding.Finding{Name: name, Result: finding.Warning, Summary: summary, Remediation: next}
@@ -174,7 +166,7 @@ func (r *restorer) apply(ctx context.Context) error {
 		r.env.Warnf("%v", err)
 	}
 
-	r.reportf("The backup was written to PD. Next steps:")
+	r.env.Progressf("The backup was written to PD. Next steps:")
 
 	if r.loginErr != nil {
 		r.reportManualSteps(stepStopAgain)
@@ -434,7 +426,7 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 	var pd *pdclient.Client
 	var clock time.Time
 
-	err = poll(ctx, r.env, r.reportOnce, "the new PDs", time.Minute, func() (_ bool, err error) {
+	err = poll(ctx, r.env, r.env.ProgressOnce, "the new PDs", time.Minute, func() (_ bool, err error) {
 		if pd, _, err = r.readTenant(ctx, r.newEndpoints()); err == nil {
 			clock, err = pd.Clock(ctx)
 		}

@@ -42,7 +42,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 
 	var plan *change.Plan
 
-	err := poll(ctx, &sess.Env, r.ReportOnce, "PD and the stores", opts.Timeout, func() (ready bool, err error) {
+	err := poll(ctx, &sess.Env, r.Env().ProgressOnce, "PD and the stores", opts.Timeout, func() (ready bool, err error) {
 		plan, err = resumer.plan(ctx, sess)
 
 		return err != nil || plan == nil || plan.Findings[0].Result == finding.OK, err
@@ -52,7 +52,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 	}
 
 	if plan == nil {
-		r.Reportf("nothing to do: no restore has halted scheduling")
+		r.Env().Progressf("nothing to do: no restore has halted scheduling")
 		return nil
 	}
 
@@ -60,7 +60,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 		return err
 	}
 
-	r.Reportf("Scheduling has resumed.")
+	r.Env().Progressf("Scheduling has resumed.")
 
 	return nil
 }
