@@ -209,6 +209,20 @@ linters:
           files: ["**/internal/pd/**", "!$test"]
           deny:
             - {pkg: ebb/internal/operation, desc: it is not below this family}
+        diagnosis:
+          list-mode: lax
+          files:
+            - "**/internal/host/**"
+            - "**/internal/session/**"
+            - "**/internal/plan/**"
+            - "**/internal/pd/**"
+            - "**/internal/migration/limits/**"
+            - "**/internal/observe/probe/**"
+            - "**/internal/operation/prune/**"
+            - "!$test"
+          deny:
+            - pkg: ebb/internal/analysis/diagnose
+              desc: it is for code that diagnoses or shows a diagnosis; see liveness and movement
         no-io:
           list-mode: lax
           files:
