@@ -85,18 +85,7 @@ func (s *Throttler) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
 	spec, all, snap := p.Spec(), p.AllStores(), p.Session.Snap
 	queued, leaving := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp), p.Stores.In(job.Offline)
 
-	wantsCordon := len(queued) > 0 || len(spec.To) > 0
-	isDrained := len(p.Stores.In(job.Pending)) == 0 && len(leaving) == 0
-	hasStarted := len(all.In(job.Pending).Where(reconcile.Store.IsUp)) < len(all)
-	// With target stores, the cordon has to be in force before the first Region leaves.
-	startsWithTargets := len(spec.To) > 0 && slices.ContainsFunc(queued, s.MayStart)
-
-	switch {
-	case !wantsCordon, isDrained:
-		return nil
-	case !limits.CanLower(snap, slices.Contains(spec.AcceptedRisks, limits.RiskPermanent)):
-		return nil
-	case !hasStarted && !startsWithTargets, s.hasStalled(p):
+	if !s.needsCordon(spec, snap, all, p.Stores) || s.hasStalled(p) {
 		return nil
 	}
 
@@ -112,6 +101,26 @@ func (s *Throttler) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
 	s.refreshWhenIdle(hasWaitingRegions, p.Session.Env.Now())
 
 	return cordoned
+}
+
+// needsCordon reports whether a cordon is both useful and allowed. unfinished is a subset of all.
+func (s *Throttler) needsCordon(spec job.Spec, snap *cluster.Snapshot, all, unfinished reconcile.Stores) bool {
+	queued := unfinished.In(job.Pending).Where(reconcile.Store.IsUp)
+
+	wantsCordon := len(queued) > 0 || len(spec.To) > 0
+	isDrained := len(unfinished.In(job.Pending)) == 0 && len(unfinished.In(job.Offline)) == 0
+	hasStarted := len(all.In(job.Pending).Where(reconcile.Store.IsUp)) < len(all)
+	// With target stores, the cordon has to be in force before the first Region leaves.
+	startsWithTargets := len(spec.To) > 0 && slices.ContainsFunc(queued, s.MayStart)
+
+	switch {
+	case !wantsCordon, isDrained:
+		return false
+	case !limits.CanLower(snap, slices.Contains(spec.AcceptedRisks, limits.RiskPermanent)):
+		return false
+	}
+
+	return hasStarted || startsWithTargets
 }
 
 // hasStalled reports whether a store that is leaving has ever stalled. The forecast can be wrong about the stores

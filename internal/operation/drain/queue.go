@@ -32,6 +32,11 @@ func (m *Monitor) listQueued(ctx context.Context, p *reconcile.Pass, latest *clu
 		}
 	}
 
+	return m.listQueuedInJobs(latest)
+}
+
+// listQueuedInJobs names the stores that will start in the jobs of the leaving stores.
+func (m *Monitor) listQueuedInJobs(latest *cluster.Snapshot) []string {
 	isLeaving := func(s job.StoreSpec) bool {
 		return s.Cancelled == nil && m.watch.Has(s.ID) && latest.Store(s.ID) != nil && latest.Store(s.ID).Leaving()
 	}
