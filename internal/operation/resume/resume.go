@@ -152,18 +152,30 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 		}
 	}
 
-	for _, store := range sess.Snap.Stores {
+	s.selectPauses(sess.Snap.Stores, expired, selected, opts.JobID)
+
+	commands, _ := state.Operations(ctx, sess.State) // a second process for a job does no harm
+	s.classifyJobs(selected, commands, r.CanDecide())
+
+	return s, nil
+}
+
+// selectPauses sets paused. The stores in expired count as paused. With a job ID, only the stores of the selected
+// jobs count.
+func (s *selection) selectPauses(stores []cluster.Store, expired []cluster.StoreID, selected []*job.Job, jobID string) {
+	for _, store := range stores {
 		isInJob := slices.ContainsFunc(selected, func(j *job.Job) bool { return j.Spec.Store(store.ID, "") != nil })
-		isSelected := (opts.JobID == "" || isInJob) && (len(nodes) == 0 || slices.Contains(s.named, store.ID))
+		isSelected := (jobID == "" || isInJob) && (len(s.named) == 0 || slices.Contains(s.named, store.ID))
 		isPaused := s.own.Settings[store.ID].Pause != nil || slices.Contains(expired, store.ID)
 
 		if isSelected && !store.Gone() && isPaused {
 			s.paused = append(s.paused, store.ID)
 		}
 	}
+}
 
-	commands, _ := state.Operations(ctx, sess.State) // a second process for a job does no harm
-
+// classifyJobs sets idle, blocked and running. commands are the entries of the audit log.
+func (s *selection) classifyJobs(selected []*job.Job, commands []state.Operation, canDecide bool) {
 	for _, j := range selected {
 		i := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == j.ID && o.Result == state.Running })
 
@@ -171,15 +183,13 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 		switch {
 		case i < 0:
 			s.idle = append(s.idle, j)
-		case r.CanDecide() && s.hasBlockedStore(j):
+		case canDecide && s.hasBlockedStore(j):
 			s.idle = append(s.idle, j)
 			s.blocked = append(s.blocked, j)
 		default:
 			s.running = append(s.running, commands[i])
 		}
 	}
-
-	return s, nil
 }
 
 // hasBlockedStore reports whether a store of a job may need a new decision.
