@@ -242,11 +242,14 @@ func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcil
 func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.Stores) []cluster.StoreID {
 	operations, _ := state.Operations(ctx, p.Session.State)
 
-	return lists.Without(stores.IDs(), func(id cluster.StoreID) bool {
-		return slices.ContainsFunc(operations, func(o state.Operation) bool {
-			return o.Result == state.Running && (o.Command == change.OpScaleIn || strings.HasPrefix(o.Command, SpeedCommand)) &&
-				slices.ContainsFunc(o.Stores, func(s state.StoreRef) bool { return s.ID == id })
-		})
+	return lists.Without(stores.IDs(), func(id cluster.StoreID) bool { return hasRunningScaleIn(operations, id) })
+}
+
+// hasRunningScaleIn reports whether one of the operations is running, and applies the limits of a store.
+func hasRunningScaleIn(operations []state.Operation, id cluster.StoreID) bool {
+	return slices.ContainsFunc(operations, func(o state.Operation) bool {
+		return o.Result == state.Running && (o.Command == change.OpScaleIn || strings.HasPrefix(o.Command, SpeedCommand)) &&
+			slices.ContainsFunc(o.Stores, func(s state.StoreRef) bool { return s.ID == id })
 	})
 }
 
