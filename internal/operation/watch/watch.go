@@ -14,6 +14,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/operation/drain"
 	"ebb/internal/session"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -82,29 +83,30 @@ func findLeaving(ctx context.Context, r *reconcile.Reconciler, names []string) (
 		return nil, err
 	}
 
-	var (
-		leaving    []topology.Node
-		notLeaving error // about the last store that is Up
-	)
-
-	for _, n := range nodes {
-		if n.Store.State != cluster.Up {
-			leaving = append(leaving, n)
-			continue
-		}
-
+	for _, n := range lists.Where(nodes, isUp) {
 		r.NoteUnreached(job.StoreSpec{ID: n.Store.ID, Address: n.Store.Address}, errors.New("it was not being scaled in"))
 
-		notLeaving = fmt.Errorf("%s is %s, not being scaled in", n.Store, n.Store.StateName)
 		if len(nodes) > 1 {
-			sess.Env.Notef("%v", notLeaving)
+			sess.Env.Notef("%s", describeUp(n))
 		}
 	}
 
-	if len(leaving) == 0 && notLeaving != nil {
-		start := advice.New("to start one, %v", advice.CheckScaleIn(sess.ClusterArgs, session.StoreIDs(nodes)...))
-		return nil, failure.Refused.Wrap(fmt.Errorf("watch: %w", notLeaving), start.Line())
+	return selectLeaving(nodes, sess.ClusterArgs)
+}
+
+// selectLeaving returns the nodes that are not Up. It returns a refusal if there are nodes, and all are Up.
+func selectLeaving(nodes []topology.Node, clusterArgs string) ([]topology.Node, error) {
+	leaving := lists.Without(nodes, isUp)
+	if len(leaving) == 0 && len(nodes) > 0 {
+		start := advice.New("to start one, %v", advice.CheckScaleIn(clusterArgs, session.StoreIDs(nodes)...))
+		return nil, failure.Refused.New("watch: "+describeUp(nodes[len(nodes)-1]), start.Line())
 	}
 
 	return leaving, nil
+}
+
+func isUp(n topology.Node) bool { return n.Store.State == cluster.Up }
+
+func describeUp(n topology.Node) string {
+	return fmt.Sprintf("%s is %s, not being scaled in", n.Store, n.Store.StateName)
 }
