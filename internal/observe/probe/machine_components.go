@@ -208,17 +208,23 @@ func probeTiDB(ctx context.Context, sess *session.Session, c *machine.Cluster) {
 	})
 
 	probePorts(ctx, sess, c, isTiDB, func(in *topology.Instance, port host.PortState) machine.State {
-		switch {
-		case port == host.PortOpen:
-			return machine.Up
-		case slices.ContainsFunc(registered, func(address string) bool { return topology.SameAddress(address, in.ID) }):
-			return machine.Unreachable
-		case err == nil && port == host.PortSilent:
-			return machine.Down
-		}
-
-		return stateOfPort(port)
+		isIt := func(address string) bool { return topology.SameAddress(address, in.ID) }
+		return stateOfTiDB(port, slices.ContainsFunc(registered, isIt), err)
 	})
+}
+
+// stateOfTiDB returns the state of one TiDB server. registryErr is the error of reading tidbRegistry.
+func stateOfTiDB(port host.PortState, isRegistered bool, registryErr error) machine.State {
+	switch {
+	case port == host.PortOpen:
+		return machine.Up
+	case isRegistered:
+		return machine.Unreachable
+	case registryErr == nil && port == host.PortSilent:
+		return machine.Down
+	}
+
+	return stateOfPort(port)
 }
 
 func stateOfPort(port host.PortState) machine.State {
