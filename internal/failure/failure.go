@@ -70,10 +70,10 @@ func KindOf(err error) Kind {
 		return Partial
 	case isClassified:
 		return classified.kind
-	case isAny(err, topology.ErrNode, pdclient.ErrTLSFile):
-		return InvalidInput
 	case isPartial:
 		return Partial
+	case isAny(err, topology.ErrNode, pdclient.ErrTLSFile):
+		return InvalidInput
 	case isRefused && !refused.IsInconclusive(), is[*change.ClusterChangedError](err), errors.Is(err, file.ErrChanged):
 		return Refused
 	case isRefused, is[*pdclient.RegionGapError](err):
