@@ -224,6 +224,9 @@ func (d *defragmenter) checkQuorum(state members, isAccepted bool) finding.Findi
 
 		if len(state) == 1 {
 			f.Summary = "pausing the only member would cost PD its quorum"
+		}
+
+		if healthy == len(state) {
 			f.Remediation = advice.Text("scale out PD to 3 members, or choose a time at which TiDB may stop")
 		}
 
