@@ -158,9 +158,12 @@ func countVerdicts(orphans []operators.Orphan) map[string]int {
 	return counts
 }
 
-// selectStores verifies that the selected stores are removed, and limits the recommended command to them.
+// selectStores verifies that the selected stores are removed, and adds the options to the recommended command.
 func (s *Survey) selectStores() error {
 	s.applyCommand = advice.OrphansApply.On(s.sess.ClusterArgs)
+	if s.opts.SkipNetworkCheck {
+		s.applyCommand = s.applyCommand.With(advice.AcceptRisk("network"))
+	}
 
 	for _, id := range s.opts.Stores {
 		if store := s.snap.Store(id); !store.Gone() {
