@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"ebb/internal/analysis/finding"
-	"ebb/internal/analysis/movement"
 	"ebb/pdclient/cluster"
 )
 
@@ -117,27 +116,6 @@ func TestLimitsThatStopOneStoreRefuseTheNext(t *testing.T) {
 	list := Run(newHealthyCluster(5, 40).collect(t, singleRegionOn(5, 1, 2), noProgress, addPeerLimit(0.001, 1, 2, 3, 4), asked)).PreflightChecks()
 	if f := list[0]; f.Name != "add-peer-limit" || f.Result != finding.Problem || f.Risk != RiskStuckRegions {
 		t.Errorf("the first finding is %+v", f)
-	}
-}
-
-// The stall threshold depends on the store limits. An empty store that stays Offline also counts as
-// stalled.
-func TestStallThresholdFollowsStoreLimits(t *testing.T) {
-	for name, c := range map[string]struct {
-		regions int
-		limits  time.Duration
-		want    movement.State
-	}{
-		"15 a minute":                  {30, 2 * time.Minute, movement.Stalled},
-		"one in two minutes":           {30, time.Hour, movement.NoProgress},
-		"empty, and not yet Tombstone": {0, 0, movement.Stalled},
-	} {
-		track := movement.Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute),
-			c.regions)
-
-		if m := track.Movement(5, c.limits); m.State != c.want {
-			t.Errorf("%s: %+v", name, m)
-		}
 	}
 }
 

@@ -37,3 +37,24 @@ func TestRateEndsWithTheMigration(t *testing.T) {
 		})
 	}
 }
+
+// The stall threshold depends on the store limits. An empty store that stays Offline also counts as
+// stalled.
+func TestStallThresholdFollowsStoreLimits(t *testing.T) {
+	for name, c := range map[string]struct {
+		regions int
+		limits  time.Duration
+		want    State
+	}{
+		"15 a minute":                  {30, 2 * time.Minute, Stalled},
+		"one in two minutes":           {30, time.Hour, NoProgress},
+		"empty, and not yet Tombstone": {0, 0, Stalled},
+	} {
+		track := Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute),
+			c.regions)
+
+		if m := track.Movement(5, c.limits); m.State != c.want {
+			t.Errorf("%s: %+v", name, m)
+		}
+	}
+}
