@@ -1,0 +1,130 @@
+package resume
+
+import (
+	"slices"
+	"testing"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/internal/testing/clustertest"
+	"ebb/pdclient/cluster"
+)
+
+type ids = []cluster.StoreID
+
+// Stores 1 and 2 are Up, 3 is Offline and 4 is Tombstone.
+var stores = []cluster.Store{
+	clustertest.TiKV(1), clustertest.TiKV(2),
+	clustertest.TiKV(3, clustertest.Offline), clustertest.TiKV(4, clustertest.Tombstone),
+}
+
+func newJob(id cluster.StoreID) *job.Job {
+	return &job.Job{ID: "a", Spec: job.Spec{Stores: []job.StoreSpec{{ID: id, Target: job.Removed}}}}
+}
+
+func newSelection(named ids, jobs ...*job.Job) *selection {
+	s := &selection{named: named, jobs: new(reconcile.Jobs), own: new(limits.State)}
+	s.jobs.All = jobs
+	s.jobs.Stores = cluster.IndexStores(stores)
+
+	return s
+}
+
+func TestUnattendedRunEndsOnlyNamedPauses(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		named ids
+		want  bool
+	}{
+		{"without -N", nil, false},
+		{"with -N", ids{3}, true},
+	} {
+		if got := newSelection(test.named).canEndPause(new(reconcile.Reconciler)); got != test.want {
+			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
+		}
+	}
+}
+
+func TestSelectPauses(t *testing.T) {
+	paused := limits.Settings{Pause: new(limits.Pause)}
+
+	for _, test := range []struct {
+		name                 string
+		jobID                string
+		named, expired, want ids
+	}{
+		{name: "all but the Tombstone store", want: ids{2, 3}},
+		{name: "named store", named: ids{2}, want: ids{2}},
+		{name: "named store without a pause", named: ids{1}},
+		{name: "limit of an expired pause", expired: ids{1}, want: ids{1, 2, 3}},
+		{name: "one job", jobID: "a", want: ids{3}},
+		{name: "named store outside the job", jobID: "a", named: ids{2}},
+	} {
+		s := newSelection(test.named, newJob(3))
+		s.own.Settings = map[cluster.StoreID]limits.Settings{1: {Rate: 5}, 2: paused, 3: paused, 4: paused}
+		s.selectPauses(stores, test.expired, s.jobs.All, test.jobID)
+
+		if got := s.paused; !slices.Equal(got, test.want) {
+			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
+		}
+	}
+}
+
+func TestRunningJobIsJoinedOnlyForNewDecision(t *testing.T) {
+	type counts struct{ idle, blocked, running int }
+
+	running := state.Operation{Job: "a", Result: state.Running}
+
+	held, failing, stopped := newJob(3), newJob(3), newJob(3)
+	held.Spec.Stores[0].DeletionHeld = true
+	failing.Status.Stores = map[string]job.StoreStatus{"3": {Error: "a new warning"}}
+	stopped.Spec.Stores = append(stopped.Spec.Stores,
+		job.StoreSpec{ID: 1, Cancelled: &job.Cancellation{StopsQueue: true}})
+
+	for _, test := range []struct {
+		name      string
+		job       *job.Job
+		process   state.Operation
+		canDecide bool
+		want      counts
+	}{
+		{"its process has ended", newJob(3), state.Operation{Job: "a"}, false, counts{idle: 1}},
+		{"another job runs", newJob(3), state.Operation{Job: "b", Result: state.Running}, false, counts{idle: 1}},
+		{"running", newJob(3), running, true, counts{running: 1}},
+		{"held deletion", held, running, true, counts{idle: 1, blocked: 1}},
+		{"failing store", failing, running, true, counts{idle: 1, blocked: 1}},
+		{"stopped queue", stopped, running, true, counts{idle: 1, blocked: 1}},
+		{"nobody can decide", held, running, false, counts{running: 1}},
+	} {
+		s := newSelection(nil, test.job)
+		s.classifyJobs(s.jobs.All, []state.Operation{test.process}, test.canDecide)
+
+		if got := (counts{len(s.idle), len(s.blocked), len(s.running)}); got != test.want {
+			t.Errorf("%s: got %+v, want %+v", test.name, got, test.want)
+		}
+	}
+}
+
+func TestCancelledStoreIsNoSuccess(t *testing.T) {
+	for _, test := range []struct {
+		name      string
+		selection *selection
+		want      failure.Kind
+	}{
+		{"cancelled", newSelection(ids{1}), failure.Cancelled},
+		{"not named", newSelection(nil), failure.None},
+		{"never cancelled", newSelection(ids{2}), failure.None},
+		{"queued again", newSelection(ids{1}, newJob(1)), failure.None},
+		{"Offline again", newSelection(ids{3}), failure.None},
+	} {
+		test.selection.jobs.Cancelled = job.CancelledStores{"1": {ID: "c"}, "3": {ID: "c"}}
+
+		if got := failure.KindOf(test.selection.checkNotCancelled(new(session.Session))); got != test.want {
+			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
+		}
+	}
+}
