@@ -1,0 +1,93 @@
+package jobview
+
+import (
+	"strings"
+	"testing"
+
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/migration/limits"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+type specs = []job.StoreSpec
+
+var (
+	queued    = job.StoreSpec{ID: 1, Target: job.Removed}
+	offline   = job.StoreSpec{ID: 2, Target: job.Removed}
+	tombstone = job.StoreSpec{ID: 3, Target: job.Removed}
+	held      = job.StoreSpec{ID: 3, Target: job.Removed, DeletionHeld: true}
+	reached   = job.StoreSpec{ID: 3, Target: job.Tombstone}
+	stopper   = job.StoreSpec{ID: 4, Target: job.Removed, Cancelled: &job.Cancellation{StopsQueue: true}}
+)
+
+// viewOf returns the view of job "a", which removes one store at a time. A process is running the job runningID.
+func viewOf(stores specs, runningID string) JobView {
+	jobs := new(reconcile.Jobs)
+	jobs.Stores = cluster.IndexStores([]cluster.Store{
+		{ID: 1}, {ID: 2, State: cluster.Offline}, {ID: 3, State: cluster.Tombstone}, {ID: 4},
+	})
+	commands := []state.Operation{{Job: "a"}, {Job: runningID, Result: state.Running}}
+
+	return newView(jobs, &job.Job{ID: "a", Spec: job.Spec{Stores: stores, OneByOne: true}}, commands, new(limits.State))
+}
+
+func TestStateOfJob(t *testing.T) {
+	for _, test := range []struct {
+		name            string
+		stores          specs
+		runningID, want string
+	}{
+		{"with a process", specs{offline}, "a", Running},
+		{"only another job runs", specs{offline}, "b", Interrupted},
+		{"stopped queue", specs{stopper, queued}, "b", Stopped},
+		{"stopped queue with a process", specs{tombstone, stopper, queued}, "a", Running},
+		{"held deletion", specs{held}, "b", Interrupted},
+		{"each store is done or cancelled", specs{reached, stopper}, "a", Finished},
+	} {
+		if got := viewOf(test.stores, test.runningID).State; got != test.want {
+			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
+		}
+	}
+}
+
+func TestWhatTheLastStoreWaitsFor(t *testing.T) {
+	for _, test := range []struct {
+		name            string
+		stores          specs
+		runningID, want string
+	}{
+		{"Offline needs no process", specs{offline}, "b", "PD to migrate"},
+		{"behind a leaving store", specs{offline, queued}, "a", "store 2"},
+		{"behind a Tombstone store", specs{tombstone, queued}, "a", "preflight checks"},
+		{"behind a cancellation", specs{stopper, queued}, "a", "a new approval"},
+		{"held deletion", specs{held}, "a", "a new approval"},
+		{"teardown", specs{tombstone}, "a", "cleanup"},
+		{"teardown without a process", specs{tombstone}, "b", "ebb resume"},
+	} {
+		got := viewOf(test.stores, test.runningID).Stores[len(test.stores)-1].WaitingFor
+		if !strings.Contains(got, test.want) {
+			t.Errorf("%s: got %q, want it to contain %q", test.name, got, test.want)
+		}
+	}
+}
+
+func TestIsPruning(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		store job.StoreSpec
+		want  bool
+	}{
+		{"approved", tombstone, true},
+		{"still Offline", offline, false},
+		{"without --prune", reached, false},
+		{"held deletion", held, false},
+		{"cancelled", job.StoreSpec{ID: 3, Target: job.Removed, Cancelled: new(job.Cancellation)}, false},
+	} {
+		view := viewOf(specs{test.store}, "a")
+		if got := view.IsPruning(test.store.ID); got != test.want {
+			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
+		}
+	}
+}
