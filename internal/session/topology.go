@@ -100,7 +100,7 @@ func (sess *Session) CheckTopologyUnchanged(p *change.Plan) error {
 	return err
 }
 
-// fileEditor implements preflight.TopologyEditor for a topology file.
+// fileEditor implements change.TopologyEditor for a topology file.
 type fileEditor struct {
 	file *file.File
 	now  func() time.Time

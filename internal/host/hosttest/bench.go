@@ -27,7 +27,7 @@ import (
 // A Bench is a fake cluster of seven stores with a simulated clock. Store 4 has sent no heartbeat for a
 // minute. Its machine is reachable, its process hangs, and every Region keeps its majority without it.
 type Bench struct {
-	preflight.PDClient
+	change.PDClient
 	state.Keys
 	*testing.T
 	Machine
@@ -144,7 +144,7 @@ func (b *Bench) SetPorts(state host.PortState) {
 	}
 }
 
-// Stores implements [preflight.PDClient].
+// Stores implements [change.PDClient].
 func (b *Bench) Stores(context.Context) ([]cluster.Store, time.Time, error) {
 	stores := slices.Clone(b.AllStores)
 
@@ -157,7 +157,7 @@ func (b *Bench) Stores(context.Context) ([]cluster.Store, time.Time, error) {
 	return stores, b.Clock, b.StoresErr
 }
 
-// Snapshot implements [preflight.PDClient].
+// Snapshot implements [change.PDClient].
 func (b *Bench) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	snap := *b.Input.Snap
 	snap.Stores, snap.ReadAt, _ = b.Stores(ctx)
@@ -165,7 +165,7 @@ func (b *Bench) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	return &snap, nil
 }
 
-// RegionStats implements [preflight.PDClient].
+// RegionStats implements [change.PDClient].
 func (b *Bench) RegionStats(context.Context) (*cluster.RegionStats, error) {
 	n := len(b.Regions)
 	leaders := map[cluster.StoreID]int{1: n - b.Leaderless[0]}
@@ -193,33 +193,33 @@ func (b *Bench) RecordChange(words ...any) error {
 	return b.Errors[what]
 }
 
-// CheckRegionGaps implements [preflight.PDClient].
+// CheckRegionGaps implements [change.PDClient].
 func (b *Bench) CheckRegionGaps(context.Context) error { return b.Errors["gap"] }
 
-// Operators implements [preflight.PDClient].
+// Operators implements [change.PDClient].
 func (b *Bench) Operators(context.Context) ([]cluster.Operator, error) {
 	return b.RunningOperators, nil
 }
 
-// SlowEviction implements [preflight.PDClient].
+// SlowEviction implements [change.PDClient].
 func (b *Bench) SlowEviction(context.Context) (cluster.SlowEviction, error) {
 	return cluster.SlowEviction{}, nil
 }
 
-// CancelOperator implements [preflight.PDClient].
+// CancelOperator implements [change.PDClient].
 func (b *Bench) CancelOperator(context.Context, cluster.RegionID) error {
 	return b.RecordChange("cancel")
 }
 
-// RemoveEvictLeader implements [preflight.PDClient].
+// RemoveEvictLeader implements [change.PDClient].
 func (b *Bench) RemoveEvictLeader(context.Context, cluster.StoreID) error {
 	return b.RecordChange("unevict")
 }
 
-// RemoveTombstones implements [preflight.PDClient].
+// RemoveTombstones implements [change.PDClient].
 func (b *Bench) RemoveTombstones(context.Context) error { return b.RecordChange("records") }
 
-// ForceDeleteStore implements [preflight.PDClient].
+// ForceDeleteStore implements [change.PDClient].
 func (b *Bench) ForceDeleteStore(_ context.Context, id cluster.StoreID) error {
 	return b.RecordChange("force", id)
 }
@@ -238,7 +238,7 @@ func (b *Bench) List(_ context.Context, prefix string, yield func(string, []byte
 func (b *Bench) Write(context.Context, string, []byte) error { return b.Errors["note"] }
 
 type editor struct {
-	preflight.TopologyEditor
+	change.TopologyEditor
 	b *Bench
 }
 

@@ -11,7 +11,7 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/limits"
-	"ebb/internal/plan/preflight"
+	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -170,7 +170,7 @@ func (w *Watch) readElection(ctx context.Context, snap *cluster.Snapshot) time.T
 // Update applies a snapshot and returns the resulting events. now is the local time. If the Regions of a
 // Tombstone store cannot be read, that store stays in PhaseLeaving, the others are still updated, and
 // Update returns the first such error.
-func (w *Watch) Update(ctx context.Context, pd preflight.PDClient, snap *cluster.Snapshot, now time.Time) (events []Event, err error) {
+func (w *Watch) Update(ctx context.Context, pd change.PDClient, snap *cluster.Snapshot, now time.Time) (events []Event, err error) {
 	for i := range w.Stores {
 		s := &w.Stores[i]
 		store, before := snap.Store(s.ID), *s
@@ -248,7 +248,7 @@ func (s *StoreWatch) isStale(store *cluster.Store, now time.Time) bool {
 
 // finish sets the final phase of a store that is Tombstone or unknown to PD, depending on whether Regions
 // still have a peer on it.
-func (s *StoreWatch) finish(ctx context.Context, pd preflight.PDClient, snap *cluster.Snapshot) (err error) {
+func (s *StoreWatch) finish(ctx context.Context, pd change.PDClient, snap *cluster.Snapshot) (err error) {
 	s.Movement, s.Blocked = movement.Movement{}, nil
 
 	regions := pd.RegionsOfStore(ctx, s.ID)

@@ -8,13 +8,13 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
-	"ebb/internal/plan/preflight"
+	"ebb/internal/plan/change"
 	"ebb/pdclient/cluster"
 )
 
 // operatorsPD is a PD that only lists operators.
 type operatorsPD struct {
-	preflight.PDClient
+	change.PDClient
 	running []cluster.Operator
 }
 

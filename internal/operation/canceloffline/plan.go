@@ -50,7 +50,7 @@ func buildPlan(
 			Done:    s.State == cluster.Up,
 			Undo:    p.Command(advice.ScaleIn).String(),
 			Text:    fmt.Sprintf("set %s Up; it will keep its remaining Regions", s.Name()),
-			Do:      preflight.StepFunc(req.PD.SetStoreUp, s.ID),
+			Do:      change.StepFunc(req.PD.SetStoreUp, s.ID),
 		})
 
 		p.addRestoreLimit(s, before, recorded)
@@ -135,7 +135,7 @@ func (p *planner) addRestoreLimit(s *change.PlannedStore, before state.UndoRecor
 // restoreLimit sets only the limits that differ. PD restores the old limit itself unless its leader has
 // changed since the store was deleted. If another tool deleted the store while it had a temporary limit, PD restores
 // that one. offline are the limits from before the store was set Up, or nil; its add-peer limit is the configured one.
-func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step, offline *cluster.StoreLimit) error {
+func restoreLimit(ctx context.Context, pd change.PDClient, step *change.Step, offline *cluster.StoreLimit) error {
 	current, err := pd.StoreLimits(ctx)
 	if err != nil {
 		return fmt.Errorf("read the limits of store %d: %w", step.StoreID, err)

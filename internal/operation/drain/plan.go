@@ -13,7 +13,7 @@ import (
 )
 
 // planUnblock returns a plan with the remediation for the stalls in a diagnosis.
-func planUnblock(operation string, snap *cluster.Snapshot, report *diagnose.Report, pd preflight.PDClient) *change.Plan {
+func planUnblock(operation string, snap *cluster.Snapshot, report *diagnose.Report, pd change.PDClient) *change.Plan {
 	p := preflight.NewBuilder(operation, snap, &preflight.Request{PD: pd})
 	p.AddRemediation(report.Futile, report.SuggestedMoves)
 
@@ -22,7 +22,7 @@ func planUnblock(operation string, snap *cluster.Snapshot, report *diagnose.Repo
 
 // planEvictLeaderRemoval returns a plan that removes Tombstone stores from the evict-leader scheduler. PD
 // (4.0 to master) would keep them there forever.
-func planEvictLeaderRemoval(snap *cluster.Snapshot, ids []cluster.StoreID, pd preflight.PDClient) *change.Plan {
+func planEvictLeaderRemoval(snap *cluster.Snapshot, ids []cluster.StoreID, pd change.PDClient) *change.Plan {
 	req := preflight.Request{PD: pd}
 	for _, id := range ids {
 		s := snap.Store(id)
@@ -48,7 +48,7 @@ func planEvictLeaderRemoval(snap *cluster.Snapshot, ids []cluster.StoreID, pd pr
 
 // stopEvictingDroppedStore returns the step for a store whose record another tool has removed. If PD rejects
 // the request for such a store, that must not keep the store from being pruned.
-func stopEvictingDroppedStore(id cluster.StoreID, pd preflight.PDClient) change.Step {
+func stopEvictingDroppedStore(id cluster.StoreID, pd change.PDClient) change.Step {
 	return change.Step{
 		Kind:    change.StepStopEviction,
 		StoreID: id,

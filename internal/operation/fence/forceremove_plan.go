@@ -79,7 +79,7 @@ func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemov
 				"which then replaces its peers",
 			Undo: change.NoUndo,
 			Done: !slices.Contains(f.pending, one),
-			Do:   preflight.StepFunc(f.Cluster.Request.PD.ForceDeleteStore, one.StoreID),
+			Do:   change.StepFunc(f.Cluster.Request.PD.ForceDeleteStore, one.StoreID),
 		}
 
 		if !s.Done && one == f.pending[0] { // a failure also prevents all later steps

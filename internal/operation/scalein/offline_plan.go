@@ -35,7 +35,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 			Text:    "set " + s.Name() + " Offline",
 			Undo:    p.Command(advice.CancelOffline).String() + ", until it is Tombstone",
 			Done:    s.State == cluster.Offline,
-			Do:      preflight.StepFunc(req.PD.DeleteStore, s.ID),
+			Do:      change.StepFunc(req.PD.DeleteStore, s.ID),
 		})
 	}
 
@@ -103,6 +103,6 @@ func (p *planner) addEvictLeader(s *change.PlannedStore) {
 
 			return nil
 		},
-		Do: preflight.StepFunc(p.Request.PD.AddEvictLeader, s.ID),
+		Do: change.StepFunc(p.Request.PD.AddEvictLeader, s.ID),
 	})
 }

@@ -16,7 +16,7 @@ import (
 
 // snapshotPD responds only to Snapshot.
 type snapshotPD struct {
-	PDClient
+	change.PDClient
 	snap *cluster.Snapshot
 }
 

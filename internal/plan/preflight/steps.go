@@ -14,11 +14,6 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// StepFunc adapts a PD call on one store or Region to the Do function of a step.
-func StepFunc[ID any](do func(context.Context, ID) error, id ID) func(context.Context) (string, error) {
-	return func(ctx context.Context) (string, error) { return "", do(ctx, id) }
-}
-
 // AddRemediation adds the steps that unblock PD's scheduling: it cancels operators that cannot finish, and
 // creates operators for Regions that PD has stopped moving.
 func (p *Builder) AddRemediation(futile []movement.FutileOperators, moves []movement.Transfer) {
@@ -70,7 +65,7 @@ func (p *Builder) AddStopEviction(s *change.PlannedStore, before state.UndoRecor
 		p.Plan.Add(change.Step{
 			Kind:    change.StepStopEviction,
 			StoreID: s.ID,
-			Do:      StepFunc(p.Request.PD.RemoveEvictLeader, s.ID),
+			Do:      change.StepFunc(p.Request.PD.RemoveEvictLeader, s.ID),
 			Text:    fmt.Sprintf("remove %s from the evict-leader scheduler", s.Name()),
 			Object:  s.Name() + " from the evict-leader scheduler",
 		})

@@ -10,6 +10,7 @@ import (
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
 	"ebb/internal/testing/clustertest"
 	"ebb/pdclient/cluster"
@@ -39,7 +40,7 @@ func Request(ids ...cluster.StoreID) preflight.Request {
 
 // PD fails the test unless it receives exactly the expected writes.
 type PD struct {
-	preflight.PDClient
+	change.PDClient
 	t       *testing.T
 	Snap    *cluster.Snapshot
 	expect  []string // writes, in order
@@ -66,51 +67,51 @@ func (f *PD) write(format string, args ...any) error {
 	return f.fail[w]
 }
 
-// Snapshot implements [preflight.PDClient].
+// Snapshot implements [change.PDClient].
 func (f *PD) Snapshot(context.Context) (*cluster.Snapshot, error) { return f.Snap, nil }
 
-// DeleteStore implements [preflight.PDClient].
+// DeleteStore implements [change.PDClient].
 func (f *PD) DeleteStore(_ context.Context, id cluster.StoreID) error {
 	return f.write("delete %d", id)
 }
 
-// StoreLimits implements [preflight.PDClient].
+// StoreLimits implements [change.PDClient].
 func (f *PD) StoreLimits(context.Context) (cluster.StoreLimits, error) { return f.Snap.Limits, nil }
 
-// SetStoreUp implements [preflight.PDClient].
+// SetStoreUp implements [change.PDClient].
 func (f *PD) SetStoreUp(_ context.Context, id cluster.StoreID) error {
 	return f.write("up %d", id)
 }
 
-// SetStoreLimit implements [preflight.PDClient].
+// SetStoreLimit implements [change.PDClient].
 func (f *PD) SetStoreLimit(_ context.Context, id cluster.StoreID, t cluster.LimitType, rate float64) error {
 	return f.write("limit %d %s %g", id, t, rate)
 }
 
-// AddEvictLeader implements [preflight.PDClient].
+// AddEvictLeader implements [change.PDClient].
 func (f *PD) AddEvictLeader(_ context.Context, id cluster.StoreID) error {
 	return f.write("evict %d", id)
 }
 
-// MoveRegion implements [preflight.PDClient].
+// MoveRegion implements [change.PDClient].
 func (*PD) MoveRegion(context.Context, cluster.RegionID, cluster.StoreID, cluster.StoreID) error {
 	return nil
 }
 
-// CancelOperator implements [preflight.PDClient].
+// CancelOperator implements [change.PDClient].
 func (f *PD) CancelOperator(_ context.Context, id cluster.RegionID) error {
 	return f.write("cancel-operator %d", id)
 }
 
-// RemoveEvictLeader implements [preflight.PDClient].
+// RemoveEvictLeader implements [change.PDClient].
 func (f *PD) RemoveEvictLeader(_ context.Context, id cluster.StoreID) error {
 	return f.write("unevict %d", id)
 }
 
-// CheckRegionGaps implements [preflight.PDClient].
+// CheckRegionGaps implements [change.PDClient].
 func (*PD) CheckRegionGaps(context.Context) error { return nil }
 
-// RegionsOfStore implements [preflight.PDClient].
+// RegionsOfStore implements [change.PDClient].
 func (f *PD) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
 	return func(yield func(cluster.Region, error) bool) {
 		for _, r := range f.regions[id] {
