@@ -8,8 +8,8 @@ import (
 
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
+	"ebb/internal/pd/backup"
 	"ebb/internal/pd/metadata"
-	"ebb/internal/pd/recovery"
 	"ebb/internal/session"
 )
 
@@ -77,7 +77,7 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 
 	if o.every > 0 {
-		return recovery.Record(ctx, recovery.RecordOptions{
+		return backup.Record(ctx, backup.RecordOptions{
 			Dir: o.dir, Keep: o.keep, Every: o.every, Saved: show,
 			Open: func() (*session.Session, error) { return o.open(env, args) },
 		})
@@ -89,7 +89,7 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 	defer sess.PD.Close()
 
-	saved, err := recovery.Backup(ctx, sess, o.dir, o.keep)
+	saved, err := backup.Save(ctx, sess, o.dir, o.keep)
 	if err != nil {
 		return err
 	}

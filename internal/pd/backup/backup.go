@@ -3,6 +3,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"time"
@@ -17,9 +18,19 @@ const beforeChangeTimeout = 30 * time.Second
 // DefaultDir returns the default directory for backups of PD's metadata.
 func DefaultDir(env *session.Env) string { return filepath.Join(env.StateDir, "metadata") }
 
-// Save saves the keys of PD's etcd to a new file in dir. It first deletes snapshots older than
+// Save saves PD's metadata in dir, and deletes the snapshots there that are older than keep. An empty dir
+// selects the default directory. Any other directory is linked from the default one, so that a restore
+// finds it.
+func Save(ctx context.Context, sess *session.Session, dir string, keep time.Duration) (metadata.Contents, error) {
+	defer rememberDir(&sess.Env, dir)
+	defer warnOfSkew(sess)
+
+	return saveSnapshot(ctx, sess, cmp.Or(dir, DefaultDir(&sess.Env)), keep)
+}
+
+// saveSnapshot saves the keys of PD's etcd to a new file in dir. It first deletes snapshots older than
 // keep, because the disk can be full.
-func Save(ctx context.Context, sess *session.Session, dir string, keep time.Duration) (saved metadata.Contents, err error) {
+func saveSnapshot(ctx context.Context, sess *session.Session, dir string, keep time.Duration) (saved metadata.Contents, err error) {
 	b, err := metadata.Take(ctx, sess.PD, sess.Now)
 	if err != nil {
 		return saved, err
@@ -46,7 +57,7 @@ func (Automatic) SaveBeforeChange(ctx context.Context, sess *session.Session) {
 	ctx, cancel := context.WithTimeout(ctx, beforeChangeTimeout)
 	defer cancel()
 
-	if _, err := Save(ctx, sess, DefaultDir(&sess.Env), 90*24*time.Hour); err != nil {
+	if _, err := saveSnapshot(ctx, sess, DefaultDir(&sess.Env), 90*24*time.Hour); err != nil {
 		sess.Env.Warnf("PD's metadata was not saved before this change: %v", err)
 	}
 }

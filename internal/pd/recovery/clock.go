@@ -11,35 +11,11 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/pd/backup"
 	"ebb/internal/pd/metadata"
-	"ebb/internal/session"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 )
-
-// maxClockSkew is how much the clocks of PD and of this machine may differ without a finding.
-const maxClockSkew = 10 * time.Second
-
-const checkPDClocks = "check the clocks of the PD hosts (NTP), because PD's timestamps depend on them"
-
-// describeSkew returns a warning if the time on PD's clock is far from the local time, and otherwise "".
-// Backups and restores use only PD's clock, so this is the only sign that it is wrong.
-func describeSkew(env *session.Env, clock time.Time) string {
-	skew := clock.Sub(env.Now()).Abs()
-	if skew <= maxClockSkew {
-		return ""
-	}
-
-	return fmt.Sprintf("the clocks of PD and of this machine differ by %s; ebb uses PD's clock", humanize.Age(skew))
-}
-
-// warnOfSkew prints the result of describeSkew for a session that has reached PD.
-func warnOfSkew(sess *session.Session) {
-	if text := describeSkew(&sess.Env, sess.Now()); text != "" {
-		sess.Env.Warnf("%s", text)
-		sess.Env.Hintf("%s", checkPDClocks)
-	}
-}
 
 // isClockProblem reports whether a finding of a restore depends on the time.
 func isClockProblem(f finding.Finding) bool {
@@ -60,7 +36,7 @@ func (r *restorer) newRestoreAt(clock time.Time) (*metadata.Restore, error) {
 	lead := max(r.backup.ClockLead, 0)
 
 	lag := r.env.Now().Add(lead).Sub(clock)
-	if lag <= maxClockSkew {
+	if lag <= backup.MaxClockSkew {
 		return restore, nil
 	}
 
@@ -76,7 +52,7 @@ func (r *restorer) newRestoreAt(clock time.Time) (*metadata.Restore, error) {
 		Accepted: slices.Contains(r.opts.Risks, riskPDClock),
 	}
 
-	if lead > maxClockSkew {
+	if lead > backup.MaxClockSkew {
 		f.Summary = fmt.Sprintf("PD's clock may have been set back by %s: it was %s ahead of the backup host",
 			humanize.Age(lag), humanize.Age(lead))
 		f.Remediation = advice.Text("check the clocks of the PD hosts (NTP); if the clock of the backup host was slow, " +
@@ -135,15 +111,15 @@ func (r *restorer) checkClocks() {
 
 	if err != nil {
 		r.addWarning(riskPDClock, "ebb could not read PD's clock, and will check it before it writes the backup: "+err.Error(),
-			advice.Text(checkPDClocks))
+			advice.Text(backup.ClockAdvice))
 
 		return
 	}
 
 	r.plan.Findings = append(r.plan.Findings, lists.Where(restore.Findings, isClockProblem)...)
 
-	if r.clockLead > maxClockSkew {
-		r.addWarning(riskPDClock, describeSkew(r.env, r.now()), advice.Text(checkPDClocks))
+	if r.clockLead > backup.MaxClockSkew {
+		r.addWarning(riskPDClock, backup.DescribeSkew(r.env, r.now()), advice.Text(backup.ClockAdvice))
 	}
 }
 

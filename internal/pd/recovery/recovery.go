@@ -1,4 +1,4 @@
-// Package recovery recovers a cluster that has lost all PD members. [Backup] saves PD's metadata,
+// Package recovery recovers a cluster that has lost all PD members. Package backup saves PD's metadata,
 // [Restore] writes it into new members with scheduling halted, and [Resume] enables scheduling again.
 // Package metadata has the format of the backups.
 package recovery

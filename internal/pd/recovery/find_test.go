@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"ebb/internal/pd/backup"
 )
 
 // A restore that misses a directory would select an older backup without a warning.
@@ -27,7 +29,7 @@ func TestFindBackupsInDirectoriesWithSimilarNames(t *testing.T) {
 		}
 
 		for range 2 {
-			if err := linkBackupDir(defaultDir, dir); err != nil {
+			if err := backup.LinkDir(defaultDir, dir); err != nil {
 				t.Fatal(err)
 			}
 		}

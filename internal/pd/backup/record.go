@@ -1,0 +1,87 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/failure"
+	"ebb/internal/pd/metadata"
+	"ebb/internal/session"
+	"ebb/pdclient"
+)
+
+// RecordOptions are the options of [Record].
+type RecordOptions struct {
+	// Dir and Keep are as in [Save].
+	Dir  string
+	Keep time.Duration
+	// Every is the time between two snapshots.
+	Every time.Duration
+	// Open opens the cluster. It is called for each snapshot, because the PD members can change.
+	Open func() (*session.Session, error)
+	// Saved is called for each snapshot.
+	Saved func(metadata.Contents) error
+}
+
+// Record saves snapshots of PD's metadata and the changes between them until ctx ends. It returns an error
+// only if the cluster cannot be opened at the start, or if another process records it in the same directory.
+func Record(ctx context.Context, opts RecordOptions) error {
+	sess, err := opts.Open()
+	if err != nil {
+		return err
+	}
+
+	env, isFirst, hasSaved := &sess.Env, true, false
+
+	recorder := metadata.Recorder{
+		Dir: cmp.Or(opts.Dir, DefaultDir(env)), Every: opts.Every, Keep: opts.Keep,
+		Now: func() time.Time { return sess.Now() }, Sleep: env.Sleep,
+		Warnf: func(format string, args ...any) { warnWithHints(env, format, args...) },
+		Saved: func(saved metadata.Contents) error {
+			if !hasSaved {
+				hasSaved = true
+				rememberDir(env, opts.Dir)
+				warnOfSkew(sess)
+			}
+
+			return opts.Saved(saved)
+		},
+		Connect: func() *pdclient.Client {
+			// An empty PD has a temporary cluster ID, which a restore replaces.
+			if !hasSaved {
+				env.PinnedClusterID.Store(0)
+			}
+
+			if isFirst {
+				isFirst = false
+			} else if reopened, err := opts.Open(); err != nil {
+				env.Warnf("%v; using the known PD members", err)
+			} else {
+				sess = reopened
+			}
+
+			return sess.PD
+		},
+	}
+
+	if err := recorder.Run(ctx); err != nil {
+		return failure.Locked.Wrap(err, "stop the other process, or choose another directory with "+advice.FlagDir)
+	}
+
+	return nil
+}
+
+// warnWithHints prints a warning, and the hints of the errors among its arguments.
+func warnWithHints(env *session.Env, format string, args ...any) {
+	env.Warnf(format, args...)
+
+	for _, arg := range args {
+		if err, ok := arg.(error); ok {
+			for _, hint := range failure.Hints(err) {
+				env.Hintf("%s", hint)
+			}
+		}
+	}
+}
