@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/operation/fence"
 	"ebb/internal/operation/orphans"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -76,7 +76,7 @@ func registerOrphansReport(
 }
 
 func (o *orphansOptions) options() orphans.Options {
-	return orphans.Options{Stores: toStoreIDs(o.stores), SkipNetworkCheck: slices.Contains(o.risks, fence.RiskNetwork)}
+	return orphans.Options{Stores: toStoreIDs(o.stores), SkipNetworkCheck: slices.Contains(o.risks, loss.RiskNetwork)}
 }
 
 func newOrphansCommand(env *Env) *cobra.Command {
@@ -244,7 +244,7 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 }
 
 func (o *orphansOptions) apply(c *cobra.Command, args []string) error {
-	if slices.ContainsFunc(o.risks, func(risk string) bool { return risk != fence.RiskNetwork }) {
+	if slices.ContainsFunc(o.risks, func(risk string) bool { return risk != loss.RiskNetwork }) {
 		return failure.InvalidInput.New("unknown --accept-risk", "the only risk that can be accepted is network")
 	}
 

@@ -9,8 +9,8 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/placement"
-	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
 	"ebb/pdclient/cluster"
@@ -58,7 +58,7 @@ type ScaleInAssessment struct {
 type LossAssessment struct {
 	Safe     cluster.Ternary   `json:"safe"`
 	Findings []finding.Finding `json:"findings"`
-	Losses   *fence.Losses     `json:"losses"`
+	Losses   *loss.Summary     `json:"losses"`
 	// Hosts are the machines that are lost as a whole. It is empty if only stores are lost.
 	Hosts []string `json:"hosts,omitempty"`
 }
@@ -67,7 +67,7 @@ type LossAssessment struct {
 func newReport(
 	snap *cluster.Snapshot,
 	report *diagnose.Report,
-	losses *fence.Losses,
+	losses *loss.Summary,
 	tables map[cluster.Table]cluster.TableInfo,
 	req preflight.Request,
 ) *Assessment {
@@ -78,17 +78,17 @@ func newReport(
 	dead := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
 	})
-	loss := losses.SuddenLossFindings(req.ClusterArgs, leave.Safe == cluster.Yes && req.TopologyErr == nil, tables, dead)
+	lossFindings := losses.SuddenLossFindings(req.ClusterArgs, leave.Safe == cluster.Yes && req.TopologyErr == nil, tables, dead)
 
 	// As with the last TiFlash replica, the cluster survives: TiKV still serves all data.
-	loss = append(loss, p.WarnOfComputeNodes()...)
+	lossFindings = append(lossFindings, p.WarnOfComputeNodes()...)
 
 	return &Assessment{
 		Header:      p.newHeader("check"),
 		Stores:      p.Plan.Stores,
 		ScaleIn:     leave,
 		TopologyErr: req.TopologyErr,
-		Loss:        LossAssessment{Safe: answerOf(loss), Findings: loss, Losses: losses},
+		Loss:        LossAssessment{Safe: answerOf(lossFindings), Findings: lossFindings, Losses: losses},
 	}
 }
 

@@ -6,10 +6,10 @@ import (
 
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/failure"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
-	"ebb/internal/operation/fence"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -43,7 +43,7 @@ func EvaluateStores(
 
 	ids := session.StoreIDs(nodes)
 	snap := liveness.WeighProcesses(sess.Snap, probe.InspectSilentStores(ctx, sess, sess.Snap))
-	losses, add := fence.NewLosses(snap, ids, cluster.EvaluateSuddenLoss)
+	losses, add := loss.NewSummary(snap, ids, cluster.EvaluateSuddenLoss)
 
 	ev, err := evidence.Collect(ctx, sess, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Each: add})
 	if err != nil {

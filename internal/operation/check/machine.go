@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/machine"
 	"ebb/internal/observe/probe"
-	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
@@ -24,7 +24,7 @@ func (r *LossAssessment) StopsServices() bool {
 // newStorelessReport returns the report for machines that have no store, before their services are checked.
 func newStorelessReport(sess *session.Session) *Assessment {
 	req := sess.BaseRequest()
-	losses, _ := fence.NewLosses(sess.Snap, nil, cluster.EvaluateSuddenLoss)
+	losses, _ := loss.NewSummary(sess.Snap, nil, cluster.EvaluateSuddenLoss)
 	noStore := finding.Finding{Name: "stores", Result: finding.OK, Summary: "no store runs on this machine"}
 
 	return &Assessment{

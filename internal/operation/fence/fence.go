@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/analysis/loss"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/host"
@@ -128,8 +129,8 @@ func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation s
 		Occupants: func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants {
 			return probe.Occupants(ctx, sess, hostCluster, snap, session.MachineNames(n), fenced)
 		},
-		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc) *Losses {
-			losses := ScanLosses(snap, ids, judge, sess.AllRegions(ctx))
+		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge loss.Func) *loss.Summary {
+			losses := loss.Scan(snap, ids, judge, sess.AllRegions(ctx))
 			losses.ResolveUnsized(ctx, snap, sess.PD.ReportedEmpty)
 			losses.PossiblyPartitioned = probe.PartitionedStores(ctx, sess, snap, losses.RequiredStores())
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
 	"ebb/internal/state"
@@ -77,11 +78,11 @@ func (f *fixture) runAfterHook(what string) {
 }
 
 func (f *fixture) losses(
-	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc,
-) *Losses {
+	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge loss.Func,
+) *loss.Summary {
 	defer f.runAfterHook("scan")
 
-	l := ScanLosses(snap, ids, judge, f.RegionsOfStore(ctx, 0))
+	l := loss.Scan(snap, ids, judge, f.RegionsOfStore(ctx, 0))
 
 	l.ResolveUnsized(ctx, snap, func(context.Context, *cluster.Snapshot) (map[cluster.RegionID]bool, error) {
 		heard := map[cluster.RegionID]bool{1: true, 2: true}

@@ -9,6 +9,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -56,7 +57,7 @@ type Fencer struct {
 	// Window is how long heartbeats are observed. It must be at least MinWindow.
 	Window time.Duration
 	// Losses evaluates every Region that has a peer on one of the stores.
-	Losses func(context.Context, *cluster.Snapshot, []cluster.StoreID, LossFunc) *Losses
+	Losses func(context.Context, *cluster.Snapshot, []cluster.StoreID, loss.Func) *loss.Summary
 	// WithLock calls a function while holding the cluster lock. The lock is not held during the
 	// observation window.
 	WithLock func(context.Context, func(context.Context)) error

@@ -8,6 +8,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -24,7 +25,7 @@ const RiskUnfenced = "unfenced"
 // A ForceRemovePlan is the plan of force-remove with the evidence for it.
 type ForceRemovePlan struct {
 	*change.Plan
-	Losses *Losses `json:"losses"`
+	Losses *loss.Summary `json:"losses"`
 	// Unfenced are the stores for which the risk was accepted.
 	Unfenced []cluster.StoreID `json:"unfenced_accepted,omitempty"`
 	// Alternatives lists the alternatives if Regions would be lost.
@@ -146,7 +147,7 @@ func (f *Fencer) checkLosses(p *ForceRemovePlan, pdctl string) {
 		}
 	}
 
-	for _, found := range p.Losses.findings(next) {
+	for _, found := range p.Losses.Findings(next) {
 		if f.pending == nil && (found.Result == finding.Problem || found.Result == finding.Inconclusive) {
 			found.Result, found.Risk = finding.Warning, ""
 			found.Summary = "PD cannot replace the peers: " + found.Summary
@@ -172,7 +173,7 @@ func (f *Fencer) checkBystanders(ctx context.Context) {
 func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
 	if f.Cluster.Snap.With(cluster.Unconfirmed) != nil {
 		return advice.New("%s. Do not remove stores that may be serving: %s",
-			diagnose.DescribeUnconfirmed(f.Cluster.Snap, nil), adviceUnconfirmed), false
+			diagnose.DescribeUnconfirmed(f.Cluster.Snap, nil), loss.AdviceUnconfirmed), false
 	}
 
 	for _, one := range f.all {
@@ -295,7 +296,7 @@ func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
 	}
 
 	losses := f.Losses(ctx, f.builder.Snap, f.builder.Plan.StoreIDs(), cluster.EvaluateLoss)
-	findings := losses.findings(advice.Text("start one of the dead stores"))
+	findings := losses.Findings(advice.Text("start one of the dead stores"))
 	preflight.AcceptRisks(findings, f.Cluster.Request.Risks)
 
 	now := f.Cluster.ReadStores(ctx) // read last, because the Region scan can take minutes
@@ -344,14 +345,14 @@ func (f *Fencer) SaveHostRecords(ctx context.Context) error {
 }
 
 // alternatives returns the recovery options for Regions that would be lost, least costly first.
-func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
+func (f *Fencer) alternatives(l *loss.Summary, pdctl string) []Alternative {
 	// Exclude stores that have only just registered: unsafe recovery would remove them.
 	others := cluster.FilterStores(f.Cluster.Snap.Stores, func(s *cluster.Store) bool {
 		return !s.Gone() && !f.builder.IsTarget[s.ID] && !s.Live(f.Cluster.Snap.ReadAt) && !s.Unheard()
 	})
 
 	start := "one more live voter restores the majority; then scale in the other stores one at a time"
-	needed := l.filterNeeded(others)
+	needed := l.FilterNeeded(others)
 	if len(needed) > 0 {
 		start += "; also dead: " + humanize.Join(needed, ", ")
 	}

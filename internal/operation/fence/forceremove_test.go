@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/finding"
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
 	"ebb/internal/plan/change"
@@ -186,10 +184,4 @@ func TestForceRemoveRechecksAfterFencing(t *testing.T) {
 			f.Events[10*time.Second] = func() { f.Store.StartTime = f.Clock }
 		}, stopped, "mask", "was restarted after it was fenced"},
 	})
-}
-
-func TestLossIsRefusedIfOtherVoterIsCutOff(t *testing.T) {
-	losses := &Losses{Regions: 2, Partitioned: []cluster.StoreID{3}, Groups: []*LossGroup{{Safe: cluster.No, Count: 1}}}
-
-	clustertest.ExpectFinding(t, losses.findings(advice.Advice{}), finding.Problem, "1 of 2 Regions")
 }

@@ -85,7 +85,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 	next = next.Or(advice.New("migrate these Regions first: %v", advice.CheckScaleIn(f.Cluster.Request.ClusterArgs, back...)))
 
 	slices.Sort(stopped)
-	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.EvaluateSuddenLoss).findings(next)
+	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.EvaluateSuddenLoss).Findings(next)
 
 	for i := range findings {
 		// Stores of unknown health may have failed, and the stop would then cause an outage.

@@ -1,4 +1,5 @@
-package fence
+// Package loss evaluates which Regions lose their majority if a set of stores is lost.
+package loss
 
 import (
 	"cmp"
@@ -22,22 +23,22 @@ import (
 // RiskNetwork is the risk that a store whose votes are counted is partitioned from the others.
 const RiskNetwork = "network"
 
-// A LossFunc decides whether a Region survives the loss of some stores. Use cluster.EvaluateLoss for dead
+// A Func decides whether a Region survives the loss of some stores. Use cluster.EvaluateLoss for dead
 // stores and cluster.EvaluateSuddenLoss for running ones.
-type LossFunc func(*cluster.Region, cluster.Stores, map[cluster.StoreID]bool, time.Time) cluster.LossVerdict
+type Func func(*cluster.Region, cluster.Stores, map[cluster.StoreID]bool, time.Time) cluster.LossVerdict
 
-// Losses summarizes the effect of losing some stores on the Regions that have a peer on them. It keeps
+// A Summary describes the effect of losing some stores on the Regions that have a peer on them. It keeps
 // counts and a few examples instead of the Regions.
-type Losses struct {
+type Summary struct {
 	Stores []cluster.StoreID `json:"stores"`
 	// Err is set if the Region scan was incomplete. The counts then prove nothing.
 	Err     error `json:"-"`
 	Regions int   `json:"regions"`
 	Lost    int   `json:"lost"`
 	// Groups counts the Regions by reason, in order of first occurrence.
-	Groups []*LossGroup `json:"groups,omitempty"`
+	Groups []*Group `json:"groups,omitempty"`
 	// LastTiFlash are the Regions that lose their last TiFlash replica.
-	LastTiFlash LossGroup `json:"last_tiflash"`
+	LastTiFlash Group `json:"last_tiflash"`
 	// Partitioned are partitioned stores. Their votes are not counted, and Regions would be lost without them.
 	Partitioned []cluster.StoreID `json:"partitioned,omitempty"`
 	// PossiblyPartitioned are stores whose votes are counted although they may be partitioned.
@@ -57,16 +58,16 @@ type evaluatedRegion struct {
 	cluster.LossVerdict
 }
 
-// A LossGroup counts the Regions that have the same outcome.
-type LossGroup struct {
+// A Group counts the Regions that have the same outcome.
+type Group struct {
 	Reason   cluster.LossReason `json:"reason,omitempty"`
 	Safe     cluster.Ternary    `json:"safe"`
 	Count    int                `json:"count"`
-	Examples []LossExample      `json:"examples,omitempty"` // the first cluster.MaxExamples
+	Examples []Example          `json:"examples,omitempty"` // the first cluster.MaxExamples
 }
 
-// A LossExample identifies a Region by its key range, which remains useful after the Region is gone.
-type LossExample struct {
+// A Example identifies a Region by its key range, which remains useful after the Region is gone.
+type Example struct {
 	RegionID cluster.RegionID `json:"region_id"`
 	StartKey string           `json:"start_key"` // upper-case hex, as in PD
 	EndKey   string           `json:"end_key"`   // "" is the end of the key space
@@ -77,7 +78,7 @@ type LossExample struct {
 }
 
 // table returns the table of the Region. Its ID is 0 if the Region has other data.
-func (e *LossExample) table() cluster.Table {
+func (e *Example) table() cluster.Table {
 	table := cluster.Table{ID: e.TableID}
 	if e.KeyspaceID != nil {
 		table.Keyspace = cluster.Keyspace{ID: *e.KeyspaceID, Valid: true}
@@ -86,12 +87,12 @@ func (e *LossExample) table() cluster.Table {
 	return table
 }
 
-// NewLosses returns empty Losses for a set of stores. Call add for each Region in the list of each store,
-// and then [Losses.ResolveUnsized]. add is safe for concurrent use.
-func NewLosses(
-	snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc,
-) (l *Losses, add func(r *cluster.Region, store cluster.StoreID)) {
-	l = &Losses{
+// NewSummary returns an empty Summary for a set of stores. Call add for each Region in the list of each store,
+// and then [Summary.ResolveUnsized]. add is safe for concurrent use.
+func NewSummary(
+	snap *cluster.Snapshot, ids []cluster.StoreID, judge Func,
+) (l *Summary, add func(r *cluster.Region, store cluster.StoreID)) {
+	l = &Summary{
 		Stores:      slices.Sorted(slices.Values(ids)),
 		Partitioned: cluster.StoreIDs(snap.With(cluster.CutOff)),
 		voters:      make(map[cluster.StoreID]bool),
@@ -123,7 +124,7 @@ func NewLosses(
 }
 
 // firstStore returns the first lost store that has a peer of r, or 0.
-func (l *Losses) firstStore(r *cluster.Region) cluster.StoreID {
+func (l *Summary) firstStore(r *cluster.Region) cluster.StoreID {
 	for _, id := range l.Stores {
 		if r.PeerOn(id) != nil {
 			return id
@@ -133,12 +134,12 @@ func (l *Losses) firstStore(r *cluster.Region) cluster.StoreID {
 	return 0
 }
 
-// ScanLosses is like NewLosses, but scans all Regions. PD's per-store lists can be incomplete for minutes
+// Scan is like NewSummary, but scans all Regions. PD's per-store lists can be incomplete for minutes
 // (seen in 8.5.7 after an unsafe recovery).
-func ScanLosses(
-	snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc, all iter.Seq2[cluster.Region, error],
-) *Losses {
-	l, add := NewLosses(snap, ids, judge)
+func Scan(
+	snap *cluster.Snapshot, ids []cluster.StoreID, judge Func, all iter.Seq2[cluster.Region, error],
+) *Summary {
+	l, add := NewSummary(snap, ids, judge)
 	l.Err = errors.New("PD reports no Regions: its cache may be empty")
 
 	for r, err := range all {
@@ -159,7 +160,7 @@ func ScanLosses(
 //
 // reported returns the smallest Regions that have sent a heartbeat to this leader, or nil if PD cannot
 // report that.
-func (l *Losses) ResolveUnsized(
+func (l *Summary) ResolveUnsized(
 	ctx context.Context,
 	snap *cluster.Snapshot,
 	reported func(context.Context, *cluster.Snapshot) (map[cluster.RegionID]bool, error),
@@ -189,7 +190,7 @@ func (l *Losses) ResolveUnsized(
 
 // RequiredStores returns the stores whose votes keep the Regions available. It returns nil if Regions
 // would be lost or the scan failed.
-func (l *Losses) RequiredStores() []cluster.StoreID {
+func (l *Summary) RequiredStores() []cluster.StoreID {
 	if l.Err != nil || l.Lost > 0 {
 		return nil
 	}
@@ -197,7 +198,7 @@ func (l *Losses) RequiredStores() []cluster.StoreID {
 	return slices.Sorted(maps.Keys(l.voters))
 }
 
-func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
+func (l *Summary) add(r *cluster.Region, v cluster.LossVerdict) {
 	l.Regions++
 
 	if v.Safe == cluster.No {
@@ -210,11 +211,11 @@ func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 		}
 	}
 
-	at := slices.IndexFunc(l.Groups, func(g *LossGroup) bool {
+	at := slices.IndexFunc(l.Groups, func(g *Group) bool {
 		return g.Reason == v.Reason
 	})
 	if at < 0 {
-		at, l.Groups = len(l.Groups), append(l.Groups, &LossGroup{Reason: v.Reason, Safe: v.Safe})
+		at, l.Groups = len(l.Groups), append(l.Groups, &Group{Reason: v.Reason, Safe: v.Safe})
 	}
 
 	l.Groups[at].add(r, v)
@@ -224,13 +225,13 @@ func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 	}
 }
 
-func (g *LossGroup) add(r *cluster.Region, v cluster.LossVerdict) {
+func (g *Group) add(r *cluster.Region, v cluster.LossVerdict) {
 	g.Count++
 	if g.Count <= cluster.MaxExamples {
 		table, _ := cluster.TableOfKey(r.StartKey)
 		start, end := fmt.Sprintf("%X", r.StartKey), fmt.Sprintf("%X", r.EndKey)
 
-		example := LossExample{RegionID: r.ID, StartKey: start, EndKey: end, TableID: table.ID, Verdict: v}
+		example := Example{RegionID: r.ID, StartKey: start, EndKey: end, TableID: table.ID, Verdict: v}
 		if table.Keyspace.Valid {
 			example.KeyspaceID = &table.Keyspace.ID
 		}
@@ -240,7 +241,7 @@ func (g *LossGroup) add(r *cluster.Region, v cluster.LossVerdict) {
 }
 
 // addExamplesTo adds the examples of the group to a finding.
-func (g *LossGroup) addExamplesTo(f *finding.Finding) {
+func (g *Group) addExamplesTo(f *finding.Finding) {
 	for _, e := range g.Examples {
 		text, v := "Region "+e.RegionID.String(), e.Verdict
 		if e.TableID != 0 {
@@ -276,8 +277,8 @@ var lossTexts = map[cluster.LossReason]string{
 		"so PD does not know which of their replicas are down",
 }
 
-// adviceUnconfirmed is the advice while stores are cluster.Unconfirmed.
-const adviceUnconfirmed = "check the PD members, and the network between PD and the stores; " +
+// AdviceUnconfirmed is the advice while stores are cluster.Unconfirmed.
+const AdviceUnconfirmed = "check the PD members, and the network between PD and the stores; " +
 	"run the command again when PD receives their heartbeats"
 
 // lossAdvice has the advice for the inconclusive reasons.
@@ -285,7 +286,7 @@ var lossAdvice = map[cluster.LossReason]string{
 	cluster.LossNoHeartbeat: "run the command again in 10s",
 	cluster.LossMalformed:   "inspect one of the Regions: pd-ctl region ID",
 
-	cluster.LossUnconfirmed: adviceUnconfirmed,
+	cluster.LossUnconfirmed: AdviceUnconfirmed,
 	cluster.LossMayHang: "check the disks of the slow stores, and allow this machine to reach their status ports; " +
 		"then run the command again",
 
@@ -296,8 +297,8 @@ var lossAdvice = map[cluster.LossReason]string{
 		"a Region that still sends no heartbeat has probably lost its majority: start the stores of its replicas",
 }
 
-// findings returns the results of the majority checks. lossRemedy is the advice for Regions that would be lost.
-func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
+// Findings returns the results of the majority checks. lossRemedy is the advice for Regions that would be lost.
+func (l *Summary) Findings(lossRemedy advice.Advice) (list []finding.Finding) {
 	add := func(result finding.Result, name, summary string, next advice.Advice, evidence ...string) *finding.Finding {
 		list = append(list, finding.Finding{
 			Name: name, Result: result, Stores: l.Stores, Summary: summary, Remediation: next, Evidence: evidence,
@@ -375,7 +376,7 @@ func (l *Losses) findings(lossRemedy advice.Advice) (list []finding.Finding) {
 // SuddenLossFindings returns the findings for the loss of running stores. The advice is to start those of
 // the dead stores that the Regions need, or else to scale in. canLeave is set if the preflight checks of
 // that scale-in have passed.
-func (l *Losses) SuddenLossFindings(
+func (l *Summary) SuddenLossFindings(
 	clusterArgs string, canLeave bool, tables map[cluster.Table]cluster.TableInfo, dead []*cluster.Store,
 ) []finding.Finding {
 	next := advice.New("do not power them off; scale them in, which migrates the Regions first: %v",
@@ -384,12 +385,12 @@ func (l *Losses) SuddenLossFindings(
 		next = advice.New("do not power them off; to see what prevents a scale-in: %v", advice.Check.On(clusterArgs, l.Stores...))
 	}
 
-	dead = l.filterNeeded(dead)
+	dead = l.FilterNeeded(dead)
 	if len(dead) > 0 {
 		next = advice.Text("start " + humanize.Join(dead, ", ") + "; until then, do not power off any other store")
 	}
 
-	findings := l.findings(next)
+	findings := l.Findings(next)
 
 	var names []string
 
@@ -410,15 +411,15 @@ func (l *Losses) SuddenLossFindings(
 	return findings
 }
 
-// filterNeeded returns the stores that are in l.Stores or have a voter of a Region that would be lost.
-func (l *Losses) filterNeeded(stores []*cluster.Store) []*cluster.Store {
+// FilterNeeded returns the stores that are in l.Stores or have a voter of a Region that would be lost.
+func (l *Summary) FilterNeeded(stores []*cluster.Store) []*cluster.Store {
 	return lists.Without(stores, func(s *cluster.Store) bool {
 		return !l.voters[s.ID] && !slices.Contains(l.Stores, s.ID)
 	})
 }
 
 // Tables returns the tables of the examples that may be lost or lose their last TiFlash replica.
-func (l *Losses) Tables() (ids []cluster.Table) {
+func (l *Summary) Tables() (ids []cluster.Table) {
 	for _, g := range append(slices.Clone(l.Groups), &l.LastTiFlash) {
 		for _, e := range g.Examples {
 			if e.TableID != 0 && g.Safe != cluster.Yes {
