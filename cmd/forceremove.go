@@ -8,6 +8,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/fence"
+	"ebb/internal/operation/forceremove"
 )
 
 type forceRemoveOptions struct {
@@ -66,8 +67,8 @@ command again.` +
 			}
 
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler, f fence.Options) error {
-				return fence.ForceRemove(ctx, r, fence.RemoveOptions{
-					Fence: f, Risks: opts.risks, Timeout: opts.timeout, Interval: opts.interval,
+				return forceremove.Run(ctx, r, forceremove.Options{
+					Fence: f, Reporter: opts.reporter, Risks: opts.risks, Timeout: opts.timeout, Interval: opts.interval,
 					KeepMonitoring: opts.keepMonitoring,
 				})
 			})

@@ -6,7 +6,7 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/observe/display"
 	"ebb/internal/operation/check"
-	"ebb/internal/operation/fence"
+	"ebb/internal/operation/forceremove"
 	"ebb/internal/operation/scalein"
 	"ebb/internal/pd/defrag"
 	"ebb/internal/plan/change"
@@ -38,7 +38,7 @@ func JSONTypes() map[string]reflect.Type {
 		"plan of resume":         reflect.TypeFor[change.Plan](),
 		"plan of fence":          reflect.TypeFor[change.Plan](),
 		"plan of prune":          reflect.TypeFor[change.Plan](),
-		"plan of force-remove":   reflect.TypeFor[fence.ForceRemovePlan](),
+		"plan of force-remove":   reflect.TypeFor[forceremove.Plan](),
 		"plan of orphans apply":  reflect.TypeFor[change.Plan](),
 		"plan of pd defrag":      reflect.TypeFor[defrag.Plan](),
 		"plan of pd restore":     reflect.TypeFor[change.Plan](),

@@ -20,6 +20,7 @@ import (
 	"ebb/internal/migration/progress"
 	"ebb/internal/migration/tune"
 	"ebb/internal/operation/fence"
+	"ebb/internal/operation/forceremove"
 	"ebb/internal/operation/orphans"
 	"ebb/internal/pd/defrag"
 	"ebb/internal/pd/recovery"
@@ -141,8 +142,8 @@ func (r *reporter) ShowHookOutput(program, output string) {
 	r.env.noteUnlogged(program + " printed:\n" + output)
 }
 
-// ShowAlternatives implements [fence.Reporter].
-func (r *reporter) ShowAlternatives(list []fence.Alternative) {
+// ShowAlternatives implements [forceremove.Reporter].
+func (r *reporter) ShowAlternatives(list []forceremove.Alternative) {
 	if !r.opts.isJSON() { // in JSON they are part of the plan
 		render.Alternatives(r.env.Streams.Out, list)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/operation/fence"
+	"ebb/internal/operation/forceremove"
 	"ebb/internal/operation/prune"
 	"ebb/internal/operation/resume"
 	"ebb/internal/operation/scalein"
@@ -86,8 +86,8 @@ func (o *resumeOptions) runJob(ctx context.Context, r *reconcile.Reconciler, req
 
 	switch j := request.Previous; {
 	case j.Command == change.OpForceRemove:
-		opts := fence.RemoveOptions{Fence: o.options(nil), Timeout: o.timeout, Interval: o.interval}
-		return fence.ResumeRemoval(ctx, r, request, opts)
+		opts := forceremove.Options{Fence: o.options(nil), Reporter: o.reporter, Timeout: o.timeout, Interval: o.interval}
+		return forceremove.Resume(ctx, r, request, opts)
 
 	case r.Session().File == nil && j.NeedsTopology():
 		return newPruneTopologyError()

@@ -6,6 +6,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/cli/ui"
 	"ebb/internal/operation/fence"
+	"ebb/internal/operation/forceremove"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 )
@@ -37,7 +38,7 @@ func Fence(o *ui.Output, r *fence.Outcome) {
 }
 
 // Alternatives prints the options that remain when force-remove refuses.
-func Alternatives(o *ui.Output, list []fence.Alternative) {
+func Alternatives(o *ui.Output, list []forceremove.Alternative) {
 	if len(list) > 0 {
 		o.Title("Alternatives")
 	}

@@ -1,9 +1,11 @@
-package fence
+package fence_test
 
 import (
 	"testing"
 
 	"ebb/internal/host/hosttest"
+	"ebb/internal/operation/fence"
+	"ebb/internal/operation/fence/fencetest"
 )
 
 const (
@@ -11,7 +13,11 @@ const (
 	inconclusive = hosttest.Inconclusive
 	stopped      = hosttest.Stopped
 	done         = hosttest.Done
+
+	unfenced = string(fence.NotFenced)
 )
+
+type fixture = fencetest.Fixture
 
 // A testCase modifies the initial state of the bench, and describes the expected result.
 type testCase struct {

@@ -1,5 +1,11 @@
-// Package fence implements the operations for failed stores. [Run] prevents stores from running, and
-// [ForceRemove] also removes them from the cluster. Both use a [Fencer], which holds the checks and steps.
+// Package fence proves that failed stores cannot run. [Run] is ebb fence, and a [Fencer] holds its checks and steps.
+//
+// Package forceremove puts the same steps at the start of its own plan:
+//
+//  1. [Options.NewFencer] connects a Fencer with the session.
+//  2. [Fencer.StartPlan] inspects the hosts and adds the steps. [Fencer.Stores] has the results.
+//  3. [Fencer.CheckBystanders] and [Fencer.AcceptUnfenced] complete the checks.
+//  4. After the steps, [Store.CheckCleared] decides whether a store may be marked as destroyed.
 package fence
 
 import (
@@ -40,8 +46,6 @@ type Reporter interface {
 	// ShowHookOutput shows the end of the output of a hook that has failed. The output can contain passwords,
 	// and must not be logged.
 	ShowHookOutput(program, output string)
-	// ShowAlternatives lists the recovery options after a removal that was not approved.
-	ShowAlternatives([]Alternative)
 }
 
 // Run fences the named stores.
@@ -64,7 +68,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 
 // propose inspects the hosts, and returns the plan that fences the stores whose hosts respond.
 func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-	f := o.newFencing(ctx, p, change.OpFence)
+	f := o.NewFencer(ctx, p, change.OpFence)
 	f.Returned = probe.ReturnedStores(ctx, p.Session)
 
 	plan, err := f.PlanFence(ctx)
@@ -72,7 +76,7 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return nil, err
 	}
 
-	if unanswered := f.UnreachableReports(); len(unanswered) > 0 && len(unanswered) < len(p.Stores) {
+	if unanswered := f.unreachableReports(); len(unanswered) > 0 && len(unanswered) < len(p.Stores) {
 		for _, report := range unanswered {
 			f.OnResult(report)
 			p.RequeueSilently(change.CheckFindings(change.OpFence, report.Checks), p.Stores.WithID(report.StoreID))
@@ -84,7 +88,7 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	plan.View.Announcement = fmt.Sprintf("waiting %s to verify that PD receives no heartbeat", o.Window)
 
 	// Skip the observation window for a store that is known to be running.
-	if p.IsDryRun() && plan.Err() == nil && !f.StopsLiveStore() {
+	if p.IsDryRun() && plan.Err() == nil && !f.stopsLiveStore() {
 		for _, found := range f.clusterWarnings() {
 			p.Session.Env.Warnf("%s", found.Summary)
 		}
@@ -103,8 +107,8 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	return c, nil
 }
 
-// newFencing connects the fencing of the stores of a pass with the session.
-func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation string) *Fencer {
+// NewFencer connects the fencing of the stores of a pass with the session.
+func (o *Options) NewFencer(ctx context.Context, p *reconcile.Pass, operation string) *Fencer {
 	sess := p.Session
 	hostCluster, _ := p.HostCluster(ctx, o.SSH) // without the stored hosts, PD's record locates a removed store
 

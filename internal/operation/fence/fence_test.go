@@ -1,19 +1,15 @@
-package fence
+package fence_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
-	"ebb/internal/analysis/finding"
-	"ebb/internal/analysis/loss"
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
+	"ebb/internal/operation/fence/fencetest"
 	"ebb/internal/state"
 	"ebb/internal/testing/clustertest"
 	"ebb/pdclient/cluster"
@@ -21,129 +17,35 @@ import (
 	"ebb/topology"
 )
 
-// fixture is a bench for fence and force-remove.
-type fixture struct {
-	*hosttest.Bench
-	Fencer
+// runFence runs ebb fence. The outcome is the verdicts, if there are any.
+func runFence(f *fixture) (outcome, output string) {
+	f.Nodes = f.NodesOf(f.IDs...)
 
-	ids       []cluster.StoreID
-	ctx       context.Context
-	dryRun    bool
-	occupants host.Occupants
-	// unreported is a Region that has sent no heartbeat to the PD leader.
-	unreported cluster.RegionID
-	// isOldPD is set if PD cannot list the Regions that have sent a heartbeat.
-	isOldPD bool
-	// verdicts and reports accumulate the results for the stores.
-	verdicts, reports string
-}
-
-func newFixture(b *hosttest.Bench) *fixture {
-	f := &fixture{Bench: b, ids: []cluster.StoreID{4}, ctx: b.Context()}
-
-	f.Fencer = Fencer{
-		Cluster:      b.Input,
-		Window:       DefaultWindow,
-		Dial:         func(_ context.Context, address string) host.PortState { return b.Ports[address] },
-		DialDirectly: func(_ context.Context, address string) host.PortState { return b.Ports[address] },
-		Losses:       f.losses,
-		ProbeWrites:  func(context.Context, *cluster.Snapshot) error { return nil },
-
-		RejectNewWarnings: func(findings []finding.Finding) []finding.Finding { return findings },
-		WithLock: func(ctx context.Context, do func(context.Context)) error {
-			do(ctx)
-			return nil
-		},
-
-		Occupants: func(context.Context, *cluster.Snapshot, *topology.Node, []cluster.StoreID) host.Occupants {
-			return f.occupants
-		},
-		SwitchOff: func(_ context.Context, machine string, _ *cluster.Store) error {
-			defer f.runAfterHook("hook")
-			return b.RecordChange("off", machine)
-		},
-		OnResult: func(r *Outcome) {
-			f.verdicts += string(r.Verdict)
-			f.reports += b.Describe(r.Checks)
-		},
-	}
-
-	return f
-}
-
-func (f *fixture) runAfterHook(what string) {
-	if after := f.After[what]; after != nil {
-		after()
-	}
-}
-
-func (f *fixture) losses(
-	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge loss.Func,
-) *loss.Summary {
-	defer f.runAfterHook("scan")
-
-	l := loss.Scan(snap, ids, judge, f.RegionsOfStore(ctx, 0))
-
-	l.ResolveUnsized(ctx, snap, func(context.Context, *cluster.Snapshot) (map[cluster.RegionID]bool, error) {
-		heard := map[cluster.RegionID]bool{1: true, 2: true}
-		delete(heard, f.unreported)
-
-		if f.isOldPD {
-			heard = nil
-		}
-
-		return heard, f.Errors["reported"]
-	})
-
-	return l
-}
-
-// fence runs ebb fence. The outcome is the verdicts, if there are any.
-func (f *fixture) fence() (outcome, output string) {
-	f.Nodes = f.NodesOf(f.ids...)
-
-	plan, err := f.PlanFence(f.ctx)
+	plan, err := f.PlanFence(f.Ctx)
 	if err != nil || f.Changes != nil {
 		f.Fatalf("the plan has done %q: %v", f.Changes, err)
 	}
 
-	if f.dryRun {
-		_ = f.Fencer.Run(f.ctx) // the test checks the verdict
-		return f.verdicts, f.reports
+	if f.DryRun {
+		_ = f.Fencer.Run(f.Ctx) // the test checks the verdict
+		return f.Verdicts, f.Reports
 	}
 
-	outcome, output = f.Execute(f.ctx, plan)
-	if fenced := f.verdicts == "FENCED" || f.verdicts == "FENCED-BY-HOOK"; fenced != (outcome == done) {
-		f.Errorf("%s with the verdict %q", outcome, f.verdicts)
+	outcome, output = f.Execute(f.Ctx, plan)
+	if fenced := f.Verdicts == "FENCED" || f.Verdicts == "FENCED-BY-HOOK"; fenced != (outcome == done) {
+		f.Errorf("%s with the verdict %q", outcome, f.Verdicts)
 	}
 
-	if f.verdicts != "" {
-		outcome = f.verdicts
+	if f.Verdicts != "" {
+		outcome = f.Verdicts
 	}
 
-	return outcome, fmt.Sprintln(output, f.reports, "after", f.Clock.Sub(clustertest.Now))
+	return outcome, fmt.Sprintln(output, f.Reports, "after", f.Clock.Sub(clustertest.Now))
 }
-
-// sendHeartbeat lets store 4 send a heartbeat.
-func (f *fixture) sendHeartbeat() { f.Store.LastHeartbeat = f.Clock }
-
-// powerOffWithHook makes the machine unreachable and configures a hook.
-func (f *fixture) powerOffWithHook() { f.PowerOff(); f.Hook = "hook" }
-
-// secondDead adds store 5, which is dead and not in the topology.
-func (f *fixture) secondDead() {
-	clustertest.Dead(&f.AllStores[4])
-	f.ids = append(f.ids, 5)
-}
-
-const (
-	unfenced   = string(NotFenced)
-	duplicated = `log [2026/12/22 01:50:00.123 +00:00] [FATAL] [server.rs:1] ["duplicated store address: id:9 address:, already registered by id:4`
-)
 
 // A store that sends heartbeats is left alone, and silence counts only if PD's data is current.
 func TestFenceWatchesHeartbeats(t *testing.T) {
-	runCases(t, newFixture, (*fixture).fence, []testCase{
+	runCases(t, fencetest.New, runFence, []testCase{
 		{"all is well", func(*fixture) {}, "FENCED", "mask", "after 30s"},
 		{"recent", func(f *fixture) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
 		{"none yet", func(f *fixture) {
@@ -156,14 +58,14 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 			f.StoresErr = clustertest.ErrLost
 		}, "ALIVE", "", "cannot read the heartbeats"},
 		{"one after the plan", func(f *fixture) {
-			f.AfterApproval = func() { f.sendHeartbeat(); f.Store.StateName = cluster.StateUp }
+			f.AfterApproval = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp }
 		}, "ALIVE", "", "may still be running"},
 		{"one while the majorities are checked again", func(f *fixture) {
 			f.Unit["MainPID"] = "7"
-			f.AfterApproval = func() { f.After["scan"] = func() { f.sendHeartbeat(); f.Store.StateName = cluster.StateUp } }
+			f.AfterApproval = func() { f.After["scan"] = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp } }
 		}, "ALIVE", "", "may still be running"},
 		{"one at the end", func(f *fixture) {
-			f.Events[29*time.Second] = f.sendHeartbeat
+			f.Events[29*time.Second] = f.SendHeartbeat
 		}, "ALIVE", "mask", "sent a heartbeat"},
 		{"none from any store", func(f *fixture) { f.Stale = true }, unfenced, "mask", "from any store"},
 		{"PD forgets the store", func(f *fixture) {
@@ -173,7 +75,7 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 			f.Events[20*time.Second] = func() { f.Store.LastHeartbeat = clustertest.Now.Add(-4 * time.Minute) }
 		}, "FENCED", "mask", "after 50s"},
 		{"an interrupt has no verdict", func(f *fixture) {
-			f.ctx, f.Events[10*time.Second] = context.WithCancel(f.ctx)
+			f.Ctx, f.Events[10*time.Second] = context.WithCancel(f.Ctx)
 		}, stopped, "mask", "interrupted"},
 	})
 }
@@ -190,7 +92,7 @@ func TestFenceInspectsHost(t *testing.T) {
 		return func(f *fixture) { f.ExtraLines, f.Listens, f.Ports[hosttest.TiKVAddress] = lines, true, host.PortOpen }
 	}
 
-	runCases(t, newFixture, (*fixture).fence, []testCase{
+	runCases(t, fencetest.New, runFence, []testCase{
 		{"no login", func(f *fixture) {
 			f.LoginErr = errors.New("its key has changed")
 		}, refused, "", "its key has changed"},
@@ -220,13 +122,13 @@ func TestFenceInspectsHost(t *testing.T) {
 		}, "FENCED", "", ""},
 
 		{"another store has the disk", func(f *fixture) {
-			f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{duplicated + ` "]`}, host.PortOpen
+			f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{fencetest.DuplicatedAddress + ` "]`}, host.PortOpen
 		}, "FENCED", "", "empty disk"},
 		{"it waits for yet another store", func(f *fixture) {
-			f.ExtraLines = []string{duplicated + `4 "]`}
+			f.ExtraLines = []string{fencetest.DuplicatedAddress + `4 "]`}
 		}, "FENCED", "mask", ""},
 		{"the old disk is back meanwhile", func(f *fixture) {
-			f.ExtraLines = []string{duplicated + ` "]`}
+			f.ExtraLines = []string{fencetest.DuplicatedAddress + ` "]`}
 			f.Events[15*time.Second] = func() { f.ExtraLines = nil }
 		}, "ALIVE", "", "is active"},
 
@@ -257,14 +159,14 @@ func TestFenceInspectsHost(t *testing.T) {
 			f.Store.StatusAddress, f.Ports["0.0.0.0:20180"] = "0.0.0.0:20180", host.PortOpen
 		}, "FENCED", "mask", ""},
 
-		{"a dry run of one that runs", func(f *fixture) { f.dryRun = true }, "ALIVE", "", ""},
+		{"a dry run of one that runs", func(f *fixture) { f.DryRun = true }, "ALIVE", "", ""},
 		{"a dry run of a stopped one", func(f *fixture) {
-			f.dryRun, f.Unit["ActiveState"] = true, "failed"
+			f.DryRun, f.Unit["ActiveState"] = true, "failed"
 		}, "FENCEABLE", "", ""},
 		{"a dry run warns that it is not masked", func(f *fixture) {
-			f.dryRun, f.Unit["ActiveState"] = true, "failed"
+			f.DryRun, f.Unit["ActiveState"] = true, "failed"
 		}, "FENCEABLE", "", "warning unit"},
-		{"a dry run calls no hook", func(f *fixture) { f.powerOffWithHook(); f.dryRun = true }, unfenced, "", ""},
+		{"a dry run calls no hook", func(f *fixture) { f.PowerOffWithHook(); f.DryRun = true }, unfenced, "", ""},
 		{"no hook is needed", func(f *fixture) { f.Hook = "hook" }, "FENCED", "mask", ""},
 	})
 }
@@ -274,8 +176,8 @@ func TestFenceByHook(t *testing.T) {
 	const off = "off 10.0.0.4"
 
 	hooked := func(b *hosttest.Bench) *fixture {
-		f := newFixture(b)
-		f.powerOffWithHook()
+		f := fencetest.New(b)
+		f.PowerOffWithHook()
 
 		return f
 	}
@@ -284,7 +186,7 @@ func TestFenceByHook(t *testing.T) {
 		return func(f *fixture) { f.After["hook"] = func() { f.SetPorts(state) } }
 	}
 
-	runCases(t, hooked, (*fixture).fence, []testCase{
+	runCases(t, hooked, runFence, []testCase{
 		{"all is well", func(*fixture) {}, "FENCED-BY-HOOK", off, ""},
 		{"not in the topology", func(f *fixture) {
 			f.Cluster.Topology.Instances, f.Named = nil, []string{hosttest.TiKVAddress}
@@ -294,7 +196,7 @@ func TestFenceByHook(t *testing.T) {
 		{"the machine answers afterwards", afterHook(host.PortClosed), "ALIVE", off, "although hook reported"},
 		{"its name is gone afterwards", afterHook(host.PortUnknown), unfenced, off, "cannot determine whether"},
 		{"a heartbeat afterwards", func(f *fixture) {
-			f.Events[15*time.Second] = f.sendHeartbeat
+			f.Events[15*time.Second] = f.SendHeartbeat
 		}, "ALIVE", off, "sent a heartbeat"},
 
 		{"it refuses connections", func(f *fixture) {
@@ -321,16 +223,16 @@ func TestFenceByHook(t *testing.T) {
 			f.DialDirectly = func(context.Context, string) host.PortState { return host.PortSilent }
 		}, inconclusive, "", "cut off from the cluster"},
 		{"a neighbour", func(f *fixture) {
-			f.occupants.Obstacles = []string{"store 5 is on"}
+			f.Neighbors.Obstacles = []string{"store 5 is on"}
 		}, inconclusive, "", "store 5 is on"},
 		{"another store has its address", func(f *fixture) {
 			f.AllStores[6].Address = hosttest.TiKVAddress
 		}, inconclusive, "", "PD has another store at its address"},
 		{"a neighbour starts after the plan", func(f *fixture) {
-			f.AfterApproval = func() { f.occupants.Obstacles = []string{"store 5 is on"} }
+			f.AfterApproval = func() { f.Neighbors.Obstacles = []string{"store 5 is on"} }
 		}, unfenced, "", "store 5 is on"},
 		{"a TiDB server there answers", func(f *fixture) {
-			f.occupants.Services = []*topology.Instance{{Host: "10.0.0.4", Port: 4000}}
+			f.Neighbors.Services = []*topology.Instance{{Host: "10.0.0.4", Port: 4000}}
 			f.Ports["10.0.0.4:4000"] = host.PortOpen
 		}, refused, "", "10.0.0.4:4000 accepts connections"},
 	})
@@ -342,10 +244,10 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 
 	needed := func(b *hosttest.Bench) *fixture {
 		clustertest.Dead(&b.AllStores[1])
-		return newFixture(b)
+		return fencetest.New(b)
 	}
 
-	runCases(t, needed, (*fixture).fence, []testCase{
+	runCases(t, needed, runFence, []testCase{
 		{"it does not run", func(*fixture) {}, "FENCED", "mask", ""},
 		{"it has only lost its way to PD", func(f *fixture) { f.Unit["MainPID"] = "7" }, refused, "", lost},
 		{"it listens, and its log has an error", func(f *fixture) {
@@ -360,7 +262,7 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 		{"it starts after the plan", func(f *fixture) {
 			f.AfterApproval = func() { f.Unit["MainPID"] = "7" }
 		}, "ALIVE", "", lost},
-		{"the hook would switch it off", (*fixture).powerOffWithHook, refused, "", lost},
+		{"the hook would switch it off", (*fixture).PowerOffWithHook, refused, "", lost},
 		{"its host stops answering after the plan", func(f *fixture) {
 			f.Hook, f.AfterApproval = "hook", f.PowerOff
 		}, unfenced, "", lost},
@@ -408,7 +310,7 @@ func TestFenceDistrustsPD(t *testing.T) {
 		return removed(f)
 	}
 
-	runCases(t, newFixture, (*fixture).fence, []testCase{
+	runCases(t, fencetest.New, runFence, []testCase{
 		{"a genuine record", func(f *fixture) { returned(f) }, "FENCED", "mask", ""},
 		{"the record names another service", func(f *fixture) {
 			in := returned(f)
@@ -433,80 +335,41 @@ func TestFenceDistrustsPD(t *testing.T) {
 
 		{"the record names another machine for the hook", func(f *fixture) {
 			removed(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}
-			f.powerOffWithHook()
+			f.PowerOffWithHook()
 		}, "FENCED-BY-HOOK", "off 10.0.0.4", ""},
 		{"it does so for a returned store", func(f *fixture) {
 			returned(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}
-			f.powerOffWithHook()
+			f.PowerOffWithHook()
 			f.Ports["10.0.0.9:22"] = host.PortSilent
 		}, inconclusive, "", "does not confirm"},
 		{"only PD names the machine for the hook", func(f *fixture) {
 			f.Cluster.Topology.Instances, f.Named = nil, []string{"4"}
-			f.powerOffWithHook()
+			f.PowerOffWithHook()
 		}, inconclusive, "", "-N " + hosttest.TiKVAddress},
 	})
 }
 
-// Masking is idempotent and preserves the unit file, which still identifies the program after systemd has
-// unloaded the unit.
-func TestMaskKeepsTheUnitFile(t *testing.T) {
-	h, d := hosttest.NewLocal(t, `case $2 in
-show) printf 'LoadState=not-found\nActiveState=inactive\n' ;;
-stop) exit 5 ;;
-mask) [ ! -f "$HOME/.config/systemd/user/$4" ] && ln -sfn /dev/null "$HOME/.config/systemd/user/$4" ;;
-esac`), hosttest.DeployedIn()
-
-	file := filepath.Join(h.Bin, ".config/systemd/user", hosttest.TiKVUnit)
-	h.WriteFile(file, "ExecStart=x")
-
-	for _, when := range []string{"first", "again, with the mask in place", "with neither file nor mask"} {
-		_, err := h.Run(t.Context(), d.Script("mask-unit", "", maskUnitScript, hosttest.TiKVUnit, host.StopSeconds))
-		target, _ := os.Readlink(file)
-
-		if ran := h.Inspect(d, host.InspectProcesses).Unit.Program(); err != nil || ran != "x" || target != "/dev/null" {
-			t.Errorf("%s: %v; it ran %q, and leads to %q", when, err, ran, target)
-		}
-
-		if when != "first" {
-			_ = os.Remove(file)
-		}
-	}
-}
-
-// rejectWarnings simulates a job that has approved no warnings.
-func rejectWarnings(findings []finding.Finding) []finding.Finding {
-	findings = slices.Clone(findings)
-
-	for i := range findings {
-		if findings[i].Result == finding.Warning {
-			findings[i].Result = finding.Problem
-		}
-	}
-
-	return findings
-}
-
 func TestFenceRechecksBeforeHook(t *testing.T) {
 	hooked := func(b *hosttest.Bench) *fixture {
-		f := newFixture(b)
-		f.powerOffWithHook()
+		f := fencetest.New(b)
+		f.PowerOffWithHook()
 
 		return f
 	}
 
-	runCases(t, hooked, (*fixture).fence, []testCase{
+	runCases(t, hooked, runFence, []testCase{
 		{"a new warning", func(f *fixture) {
-			f.RejectNewWarnings = rejectWarnings
+			f.RejectNewWarnings = fencetest.RejectWarnings
 			f.AfterApproval = func() { f.Errors["regions"] = clustertest.ErrLost }
 		}, unfenced, "", "inconclusive majority hook was not called: could not read all Regions"},
 		{"the PD members cannot be read", func(f *fixture) {
 			f.AfterApproval = func() { f.Cluster.Snap.Unread[cluster.FieldHealth] = clustertest.ErrLost }
 		}, unfenced, "", "could not read the cluster from PD before the change"},
 		{"another service has come to the machine", func(f *fixture) {
-			f.AfterApproval = func() { f.occupants.Obstacles = []string{"store 5 sends heartbeats"} }
+			f.AfterApproval = func() { f.Neighbors.Obstacles = []string{"store 5 sends heartbeats"} }
 		}, unfenced, "", "inconclusive hook hook was not called"},
 		{"a heartbeat while the Regions are read", func(f *fixture) {
-			f.AfterApproval = func() { f.After["scan"] = func() { f.sendHeartbeat(); f.Store.StateName = cluster.StateUp } }
+			f.AfterApproval = func() { f.After["scan"] = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp } }
 		}, "ALIVE", "", "may still be running"},
 	})
 }

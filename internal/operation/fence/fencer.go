@@ -51,8 +51,8 @@ type Fencer struct {
 	Occupants func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants
 	// Named are the node names from the command line.
 	Named []string
-	// KeepMonitoring is repeated in recommended commands.
-	KeepMonitoring bool
+	// Fallback, if set, is the first advice when the step of a silent store fails.
+	Fallback advice.Advice
 
 	// Window is how long heartbeats are observed. It must be at least MinWindow.
 	Window time.Duration
@@ -68,22 +68,21 @@ type Fencer struct {
 
 	builder *preflight.Builder
 	// all has one entry per node. pending omits the stores that force-remove has already deleted in PD.
-	all, pending []*storeFence
+	all, pending []*Store
 	// approved is set when the first step runs. Until then, Run changes nothing.
 	approved bool
 	// lockErr is set if Run could not take the lock, and therefore changed nothing.
 	lockErr error
 	// unfenced are the stores for which the user accepted RiskUnfenced.
 	unfenced []cluster.StoreID
-	// scaleIn is the alternative to a force-remove whose fence fails, or zero; see offerScaleIn.
-	scaleIn advice.Advice
 }
 
-// storeFence is a deployment that is being fenced.
-type storeFence struct {
+// A Store is a deployment that is being fenced.
+type Store struct {
 	host.Deployment
 	fencer *Fencer
-	store  *cluster.Store
+	// Record is PD's record of the store at the time of the plan.
+	Record *cluster.Store
 
 	// stopsAlive is set for a store that is stopped although it sends heartbeats.
 	stopsAlive bool
@@ -122,13 +121,13 @@ type storeFence struct {
 	verdict   Verdict
 }
 
-// isReplaced reports whether the store's disk was replaced. There is then nothing to stop, and the new
+// IsReplaced reports whether the store's disk was replaced. There is then nothing to stop, and the new
 // TiKV that is waiting for the address must keep running.
-func (f *storeFence) isReplaced() bool { return f.proc.IsReplaced(f.StoreID) }
+func (f *Store) IsReplaced() bool { return f.proc.IsReplaced(f.StoreID) }
 
 // runStep returns the result of fencing this store. The first call fences all stores, so that they share
 // one observation window.
-func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
+func (f *Store) runStep(ctx context.Context) (note string, err error) {
 	all := f.fencer
 	if !all.approved {
 		all.approved = true
@@ -156,12 +155,12 @@ func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 	default:
 		err = fmt.Errorf("%s is %s: %w", f, f.verdict, err)
 
-		if !all.scaleIn.IsZero() && !f.lastHeartbeat.IsZero() { // the store is silent, so its host is the obstacle
-			err = &change.PersistentError{Err: err, Remediation: advice.OneOf(all.scaleIn, advice.FromError(err, advice.Advice{})).Line()}
+		if !all.Fallback.IsZero() && !f.lastHeartbeat.IsZero() { // the store is silent, so its host is the obstacle
+			err = &change.PersistentError{Err: err, Remediation: advice.OneOf(all.Fallback, advice.FromError(err, advice.Advice{})).Line()}
 		}
 	}
 
-	if slices.ContainsFunc(all.pending, func(other *storeFence) bool { return other.progress != "" }) {
+	if slices.ContainsFunc(all.pending, func(other *Store) bool { return other.progress != "" }) {
 		err = &change.PartialStepError{Err: err}
 	}
 
@@ -170,7 +169,7 @@ func (f *storeFence) runStep(ctx context.Context) (note string, err error) {
 
 // isCleared reports whether force-remove may delete the store: it is fenced, or the user accepted the
 // risk. The risk never covers a store that is alive or whose silence is not proven.
-func (f *storeFence) isCleared() bool {
+func (f *Store) isCleared() bool {
 	accepted := slices.Contains(f.fencer.unfenced, f.StoreID)
 	return !f.lastHeartbeat.IsZero() && f.verdict != Alive && (f.verdict != NotFenced || accepted)
 }
@@ -182,9 +181,9 @@ func (f *storeFence) isCleared() bool {
 // machine off, then observes PD's heartbeats for the window. Only then does it inspect the machine and
 // probe its ports, to detect anything that restarted in the meantime.
 func (f *Fencer) Run(ctx context.Context) error {
-	host.ForEach(f.pending, func(one *storeFence) { one.identify(ctx) })
+	host.ForEach(f.pending, func(one *Store) { one.identify(ctx) })
 
-	var silent []*storeFence
+	var silent []*Store
 
 	if f.approved {
 		f.lockErr = f.WithLock(ctx, func(ctx context.Context) {
@@ -199,7 +198,7 @@ func (f *Fencer) Run(ctx context.Context) error {
 	}
 
 	f.watchHeartbeats(ctx, silent)
-	host.ForEach(f.pending, func(one *storeFence) { one.verify(ctx) })
+	host.ForEach(f.pending, func(one *Store) { one.verify(ctx) })
 
 	if ctx.Err() != nil { // interrupted checks are no evidence
 		return ctx.Err()
@@ -225,27 +224,27 @@ func (f *Fencer) Run(ctx context.Context) error {
 
 // maskUnits stops and masks the units, except for stores whose votes Regions have come to need since the
 // plan. It returns the stores that are still being fenced.
-func (f *Fencer) maskUnits(ctx context.Context, fences []*storeFence) []*storeFence {
-	if slices.ContainsFunc(fences, (*storeFence).canVote) {
+func (f *Fencer) maskUnits(ctx context.Context, fences []*Store) []*Store {
+	if slices.ContainsFunc(fences, (*Store).canVote) {
 		refusals := f.recheckMajority(ctx, fences, nil)
 
-		for _, one := range lists.Where(fences, (*storeFence).canVote) {
+		for _, one := range lists.Where(fences, (*Store).canVote) {
 			one.Findings = append(one.Findings, refusals...)
 		}
 
 		if refusals != nil {
-			fences = lists.Without(fences, (*storeFence).canVote)
+			fences = lists.Without(fences, (*Store).canVote)
 		}
 
 		fences = f.filterSilent(ctx, fences) // reading all Regions can take minutes
 	}
 
-	host.ForEach(fences, func(one *storeFence) { one.mask(ctx) })
+	host.ForEach(fences, func(one *Store) { one.mask(ctx) })
 
 	return fences
 }
 
-func (f *storeFence) setVerdict() {
+func (f *Store) setVerdict() {
 	switch verdict := finding.Verdict(f.Findings); {
 	case verdict == finding.Problem:
 		f.verdict = Alive
@@ -256,7 +255,7 @@ func (f *storeFence) setVerdict() {
 	case f.poweredOff:
 		f.verdict = FencedByHook
 
-	case f.facts.Unit.IsMasked() || f.isReplaced():
+	case f.facts.Unit.IsMasked() || f.IsReplaced():
 		f.verdict = FencedByHost
 
 	default:
@@ -265,7 +264,7 @@ func (f *storeFence) setVerdict() {
 }
 
 // verify inspects the machine and probes its ports. A hook's exit status alone proves nothing.
-func (f *storeFence) verify(ctx context.Context) {
+func (f *Store) verify(ctx context.Context) {
 	const next = "find out what is responding, then run the command again"
 
 	if finding.Verdict(f.Findings) == finding.Problem { // the store is alive; leave it alone
@@ -276,7 +275,7 @@ func (f *storeFence) verify(ctx context.Context) {
 	f.probeMachine(ctx)
 
 	switch {
-	case f.isReplaced():
+	case f.IsReplaced():
 
 	case killed && f.facts.Ports != nil: // Linux accepts connections for the killed process
 

@@ -14,16 +14,16 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// adviseReconnecting returns the advice for a store that is running but sends no heartbeats.
-func (f *storeFence) adviseReconnecting() advice.Advice {
+// AdviseReconnecting returns the advice for a store that is running but sends no heartbeats.
+func (f *Store) AdviseReconnecting() advice.Advice {
 	return advice.Text("repair the connection between PD and store " + f.StoreID.String() + ", whose process is running. " +
 		"If it is still starting, wait; if it hangs, stop it on its host")
 }
 
-// checkHeartbeatAge returns a refusal unless the store has been silent for cluster.DisconnectedAfter or is
+// CheckHeartbeatAge returns a refusal unless the store has been silent for cluster.DisconnectedAfter or is
 // meant to be stopped alive. A running store can be scaled in without loss instead. s is PD's record at
 // the time at.
-func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding.Finding {
+func (f *Store) CheckHeartbeatAge(s *cluster.Store, at time.Time) []finding.Finding {
 	found := finding.Finding{
 		Name:   "store-state",
 		Result: finding.Problem,
@@ -64,14 +64,14 @@ func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding
 }
 
 // filterSilent returns the stores that are silent now, and adds a refusal to the others.
-func (f *Fencer) filterSilent(ctx context.Context, fences []*storeFence) []*storeFence {
+func (f *Fencer) filterSilent(ctx context.Context, fences []*Store) []*Store {
 	now := f.Cluster.ReadStores(ctx)
 
-	return lists.Where(fences, func(one *storeFence) bool { return one.checkSilent(now) })
+	return lists.Where(fences, func(one *Store) bool { return one.checkSilent(now) })
 }
 
-// checkSilent reports whether the store passes checkHeartbeatAge in now. Otherwise it adds a finding.
-func (f *storeFence) checkSilent(now host.StoreList) bool {
+// checkSilent reports whether the store passes CheckHeartbeatAge in now. Otherwise it adds a finding.
+func (f *Store) checkSilent(now host.StoreList) bool {
 	s := now.Stores[f.StoreID]
 	if s == nil {
 		reason := "PD has no record of it"
@@ -87,7 +87,7 @@ func (f *storeFence) checkSilent(now host.StoreList) bool {
 		return false
 	}
 
-	running := f.checkHeartbeatAge(s, now.ReadAt)
+	running := f.CheckHeartbeatAge(s, now.ReadAt)
 	f.Findings = append(f.Findings, running...)
 
 	return running == nil
@@ -96,7 +96,7 @@ func (f *storeFence) checkSilent(now host.StoreList) bool {
 // watchHeartbeats checks that PD receives no heartbeat from the stores during the window. PD keeps the
 // last heartbeat of each store, so polling misses none. The window is measured on the local clock, which a
 // PD leader change does not affect.
-func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
+func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*Store) {
 	first, end := f.Cluster.ReadStores(ctx), f.Cluster.Now().Add(f.Window)
 	last := first
 
@@ -105,7 +105,7 @@ func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
 
 		// A new PD leader reports the heartbeats that were last persisted (every 5 minutes; PD 4.0 to
 		// master), so the window starts over.
-		if slices.ContainsFunc(fences, func(one *storeFence) bool { return last.HeartbeatAdvance(first, one.StoreID) < 0 }) {
+		if slices.ContainsFunc(fences, func(one *Store) bool { return last.HeartbeatAdvance(first, one.StoreID) < 0 }) {
 			first, end = last, f.Cluster.Now().Add(f.Window)
 		}
 	}

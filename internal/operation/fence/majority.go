@@ -12,12 +12,12 @@ import (
 
 // canVote reports whether stopping the store on its host can take a vote from a Region. PD counts a
 // store without heartbeats as dead, but the other stores may still reach it.
-func (f *storeFence) canVote() bool {
+func (f *Store) canVote() bool {
 	switch {
 	case f.stopsAlive:
 		return true
 
-	case f.runner == nil, f.isReplaced(), f.proc.Stopped:
+	case f.runner == nil, f.IsReplaced(), f.proc.Stopped:
 		return false
 	}
 
@@ -28,7 +28,7 @@ func (f *storeFence) canVote() bool {
 }
 
 // findOccupants records the other components that the hook would switch off with each of the stores.
-func (f *Fencer) findOccupants(ctx context.Context, snap *cluster.Snapshot, fences []*storeFence) {
+func (f *Fencer) findOccupants(ctx context.Context, snap *cluster.Snapshot, fences []*Store) {
 	if f.Hook == "" {
 		return
 	}
@@ -50,7 +50,7 @@ func (f *Fencer) findOccupants(ctx context.Context, snap *cluster.Snapshot, fenc
 // checkMajority checks that every Region keeps its majority without all that fencing stops: the stores
 // that may vote, and every store on a machine that the hook switches off. Fencing can be undone, so an
 // inconclusive result is a warning. It returns nil if fencing stops nothing that may vote.
-func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fences []*storeFence) []finding.Finding {
+func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fences []*Store) []finding.Finding {
 	var stopped, back []cluster.StoreID
 	var next advice.Advice
 
@@ -72,7 +72,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 			next = advice.New("check the disk of store %d: these Regions need it", one.StoreID)
 
 		default:
-			next = one.adviseReconnecting()
+			next = one.AdviseReconnecting()
 		}
 
 		stopped = append(stopped, one.StoreID)
@@ -99,7 +99,7 @@ func (f *Fencer) checkMajority(ctx context.Context, snap *cluster.Snapshot, fenc
 
 // recheckMajority runs checkMajority on a new snapshot, immediately before stores are stopped, and
 // returns the findings that forbid it. It refreshes the occupants of the machines in hooked first.
-func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*storeFence) []finding.Finding {
+func (f *Fencer) recheckMajority(ctx context.Context, fences, hooked []*Store) []finding.Finding {
 	snap, err := f.Cluster.Request.PD.Snapshot(ctx)
 	if err == nil {
 		err = f.ProbeWrites(ctx, snap)

@@ -17,9 +17,9 @@ import (
 	"ebb/topology"
 )
 
-// startPlan inspects the machines and adds a fence step for each store. The caller decides how the
+// StartPlan inspects the machines and adds a fence step for each store. The caller decides how the
 // findings of each store enter the plan.
-func (f *Fencer) startPlan(ctx context.Context, operation string) {
+func (f *Fencer) StartPlan(ctx context.Context, operation string) *preflight.Builder {
 	for _, n := range f.Nodes {
 		one := f.newFence(operation, n)
 
@@ -40,14 +40,16 @@ func (f *Fencer) startPlan(ctx context.Context, operation string) {
 	f.addFindings(diagnose.Check(f.Cluster.Snap, f.Cluster.Request.ClusterArgs, diagnose.InvalidAddress)...)
 
 	f.findOccupants(ctx, f.Cluster.Snap, f.pending)
-	host.ForEach(f.pending, func(one *storeFence) { one.preview(ctx) })
+	host.ForEach(f.pending, func(one *Store) { one.preview(ctx) })
 
 	for _, one := range f.all {
 		f.builder.Plan.Add(one.step())
 	}
+
+	return f.builder
 }
 
-func (f *Fencer) newFence(operation string, n topology.Node) *storeFence {
+func (f *Fencer) newFence(operation string, n topology.Node) *Store {
 	_, returned := f.Returned[n.Store.ID]
 
 	// Use the stored host record only for a returned store, and only to log in.
@@ -56,10 +58,10 @@ func (f *Fencer) newFence(operation string, n topology.Node) *storeFence {
 		hostCluster.Removed = nil
 	}
 
-	one := &storeFence{
+	one := &Store{
 		Deployment: hostCluster.DeploymentOf(&n),
 		fencer:     f,
-		store:      n.Store,
+		Record:     n.Store,
 		source:     n,
 		stopsAlive: returned || operation == change.OpFence && (n.Store.Hangs || n.Store.MayHang),
 		canLogIn:   n.Instance != nil || returned && f.Cluster.LogIn != nil,
@@ -78,10 +80,10 @@ func (f *Fencer) addFindings(findings ...finding.Finding) {
 // PlanFence inspects the machines of the stores and returns the plan of ebb fence.
 func (f *Fencer) PlanFence(ctx context.Context) (*change.Plan, error) {
 	f.Cluster.Request.Topology = "" // fence does not edit the topology
-	f.startPlan(ctx, change.OpFence)
+	f.StartPlan(ctx, change.OpFence)
 
 	for _, one := range f.all {
-		f.addFindings(one.checkHeartbeatAge(one.store, f.Cluster.Snap.ReadAt)...)
+		f.addFindings(one.CheckHeartbeatAge(one.Record, f.Cluster.Snap.ReadAt)...)
 	}
 
 	f.addFindings(f.checkMajority(ctx, f.Cluster.Snap, f.all)...)
@@ -107,13 +109,13 @@ func (f *Fencer) clusterWarnings() []finding.Finding {
 		isSame := func(own finding.Finding) bool { return own.Name == found.Name && own.Summary == found.Summary }
 
 		return found.Result == finding.Warning &&
-			!slices.ContainsFunc(f.all, func(one *storeFence) bool { return slices.ContainsFunc(one.Findings, isSame) })
+			!slices.ContainsFunc(f.all, func(one *Store) bool { return slices.ContainsFunc(one.Findings, isSame) })
 	})
 }
 
-// UnreachableReports returns a report for each store whose unreachable host blocks the plan of PlanFence.
+// unreachableReports returns a report for each store whose unreachable host blocks the plan of PlanFence.
 // It returns nil if another check has failed, because that refuses all stores.
-func (f *Fencer) UnreachableReports() (reports []*Outcome) {
+func (f *Fencer) unreachableReports() (reports []*Outcome) {
 	others := f.builder.Plan.Findings
 
 	for _, one := range f.all {
@@ -132,21 +134,21 @@ func (f *Fencer) UnreachableReports() (reports []*Outcome) {
 	return reports
 }
 
-// StopsLiveStore reports whether the plan stops a store that sends heartbeats.
-func (f *Fencer) StopsLiveStore() bool {
-	return slices.ContainsFunc(f.all, func(one *storeFence) bool { return one.stopsAlive })
+// stopsLiveStore reports whether the plan stops a store that sends heartbeats.
+func (f *Fencer) stopsLiveStore() bool {
+	return slices.ContainsFunc(f.all, func(one *Store) bool { return one.stopsAlive })
 }
 
 // preview sets one finding that reports whether the store can be fenced. A live store gets none, because
-// checkHeartbeatAge refuses it.
-func (f *storeFence) preview(ctx context.Context) {
+// CheckHeartbeatAge refuses it.
+func (f *Store) preview(ctx context.Context) {
 	f.identify(ctx)
 
 	identity := f.Findings[0]
 	f.Findings = nil
 
 	switch {
-	case f.store.Live(f.Cluster.Snap.ReadAt) && !f.stopsAlive:
+	case f.Record.Live(f.Cluster.Snap.ReadAt) && !f.stopsAlive:
 
 	case f.runner != nil:
 		f.previewStop()
@@ -157,9 +159,9 @@ func (f *storeFence) preview(ctx context.Context) {
 }
 
 // previewStop reports the effect of fencing on a machine that was identified as the store's.
-func (f *storeFence) previewStop() {
+func (f *Store) previewStop() {
 	switch running, _ := f.facts.Running(); {
-	case f.isReplaced():
+	case f.IsReplaced():
 		f.AddFinding(finding.OK, "fencing",
 			fmt.Sprintf("%s has lost its data: the TiKV on %s is a different store", f, f.SSHAddress), advice.Advice{})
 
@@ -182,7 +184,7 @@ func (f *storeFence) previewStop() {
 	}
 }
 
-func (f *storeFence) step() change.Step {
+func (f *Store) step() change.Step {
 	s := change.Step{
 		Kind:    change.StepFence,
 		StoreID: f.StoreID,
@@ -195,7 +197,7 @@ func (f *storeFence) step() change.Step {
 		Always: true,
 	}
 
-	if f.isReplaced() {
+	if f.IsReplaced() {
 		s.Text = "stop nothing on " + f.SSHAddress + ": the TiKV there is a different store, " +
 			"and can join once the address is free"
 

@@ -15,7 +15,7 @@ import (
 
 // previewHook reports the remaining options for a store that cannot be stopped over SSH. identity is the
 // failed result of identify.
-func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) {
+func (f *Store) previewHook(ctx context.Context, identity finding.Finding) {
 	obstacle, next := f.hookObstacle(ctx)
 	evidence := slices.Concat([]string{identity.Summary}, identity.Evidence, f.probeEvidence, f.occupants.Obstacles)
 	replace := advice.New("let PD replace its peers: %v", f.CheckScaleIn())
@@ -63,7 +63,7 @@ func (f *storeFence) previewHook(ctx context.Context, identity finding.Finding) 
 // hookObstacle returns the reason why the hook must not power off the machine, or "" if it may. A machine
 // that responds is never powered off: either it is not known to be the store's, or the store can be
 // stopped over SSH.
-func (f *storeFence) hookObstacle(ctx context.Context) (obstacle, next string) {
+func (f *Store) hookObstacle(ctx context.Context) (obstacle, next string) {
 	f.probeMachine(ctx)
 
 	switch {
@@ -101,7 +101,7 @@ func (f *storeFence) hookObstacle(ctx context.Context) (obstacle, next string) {
 
 // isHostNamed reports whether the operator has named the store by its host or address, and not
 // only by its ID.
-func (f *storeFence) isHostNamed() bool {
+func (f *Store) isHostNamed() bool {
 	return slices.ContainsFunc(f.fencer.Named, func(name string) bool {
 		return topology.SameAddress(name, f.Instance.ID) || topology.SameAddress(name, f.Instance.Host) ||
 			topology.SameAddress(name, f.Instance.ManageHost)
@@ -110,12 +110,12 @@ func (f *storeFence) isHostNamed() bool {
 
 // switchOffHosts runs the hook for the stores that could not be stopped over SSH. The plan may not have
 // foreseen that, so the checks are repeated.
-func (f *Fencer) switchOffHosts(ctx context.Context, fences []*storeFence) {
+func (f *Fencer) switchOffHosts(ctx context.Context, fences []*Store) {
 	for _, one := range fences {
 		one.needsHook = f.Hook != "" && finding.Verdict(one.Findings) != finding.OK
 	}
 
-	hooked := lists.Where(fences, func(one *storeFence) bool { return one.needsHook })
+	hooked := lists.Where(fences, func(one *Store) bool { return one.needsHook })
 	if len(hooked) == 0 {
 		return
 	}
@@ -135,7 +135,7 @@ func (f *Fencer) switchOffHosts(ctx context.Context, fences []*storeFence) {
 }
 
 // switchOff runs the hook unless there is an obstacle.
-func (f *storeFence) switchOff(ctx context.Context) {
+func (f *Store) switchOff(ctx context.Context) {
 	next := advice.New("power off the machine manually, then run: %v",
 		f.Command(advice.ForceRemove).With(advice.AcceptRisk(RiskUnfenced)))
 
@@ -155,7 +155,7 @@ func (f *storeFence) switchOff(ctx context.Context) {
 
 	f.progress = "the fence hook was called: the machine may be powered off"
 
-	if err := f.fencer.SwitchOff(ctx, f.Instance.ManageHost, f.store); err != nil {
+	if err := f.fencer.SwitchOff(ctx, f.Instance.ManageHost, f.Record); err != nil {
 		f.AddFinding(finding.Inconclusive, "hook",
 			hook+" did not power off "+f.Instance.ManageHost,
 			next,

@@ -22,9 +22,9 @@ var portTexts = map[host.PortState]string{
 // probeMachine dials the SSH port and the ports of the store and of other services on its machine. Any
 // response, including a refused connection, shows that the machine is up. It counts as down only if every
 // dial was conclusive and silent, while a live store is reachable.
-func (f *storeFence) probeMachine(ctx context.Context) {
+func (f *Store) probeMachine(ctx context.Context) {
 	addresses := []string{f.SSHAddress}
-	byPD := []string{f.Address, f.store.PeerAddress, f.store.StatusAddress}
+	byPD := []string{f.Address, f.Record.PeerAddress, f.Record.StatusAddress}
 
 	for _, address := range append(byPD, f.Instance.Addresses()...) {
 		misleads := isLocalAddress(address) && !isLocalAddress(f.Address)
@@ -69,7 +69,7 @@ func (f *storeFence) probeMachine(ctx context.Context) {
 
 // isCutOff reports whether no live store responds on the networks on which the store was probed. A response
 // at a manage_host is no evidence about the route to a store that has none.
-func (f *storeFence) isCutOff(ctx context.Context) bool {
+func (f *Store) isCutOff(ctx context.Context) bool {
 	dial := f.fencer.Dial
 	if f.Instance.ManageHost == f.Instance.Host {
 		dial = f.fencer.DialDirectly

@@ -21,7 +21,7 @@ import (
 
 // addressRival returns another store that PD lists at the address of this one; nil if there is none. PD
 // itself registers no such store, so one of the two records is not genuine.
-func (f *storeFence) addressRival() *cluster.Store {
+func (f *Store) addressRival() *cluster.Store {
 	for i := range f.Cluster.Snap.Stores {
 		s := &f.Cluster.Snap.Stores[i]
 		if s.ID != f.StoreID && !s.Gone() && !s.PhysicallyDestroyed && topology.SameAddress(s.Address, f.Address) {
@@ -34,7 +34,7 @@ func (f *storeFence) addressRival() *cluster.Store {
 
 // identify logs in and verifies that the machine is the store's. SSH rejects a changed host key but
 // accepts an unknown one, so the unit and its command are checked as well.
-func (f *storeFence) identify(ctx context.Context) {
+func (f *Store) identify(ctx context.Context) {
 	f.Findings, f.runner, f.proc, f.needsHook = nil, nil, liveness.Process{}, false
 
 	if !f.canLogIn {
@@ -77,8 +77,8 @@ func (f *storeFence) identify(ctx context.Context) {
 // unitMismatch returns the reason why the unit may not be this store's, or "" if it is. tiup uses the same
 // unit name and directory for a port on every machine, so the name proves nothing. If the disk hangs, only
 // the unit itself can be checked.
-func (f *storeFence) unitMismatch() string {
-	deployed, program, started := f.store.DeployPath, f.facts.Unit.Program(), f.facts.Value("started")
+func (f *Store) unitMismatch() string {
+	deployed, program, started := f.Record.DeployPath, f.facts.Unit.Program(), f.facts.Value("started")
 	// TiKV reports its path without symbolic links.
 	resolved := cmp.Or(f.facts.Value("deploy"), f.facts.Dirs[f.Instance.DeployDir].Resolved, f.Instance.DeployDir)
 
@@ -112,7 +112,7 @@ func (f *storeFence) unitMismatch() string {
 }
 
 // isRunScript reports whether the command of a unit runs tiup's start script of the store.
-func (f *storeFence) isRunScript(program string) bool {
+func (f *Store) isRunScript(program string) bool {
 	script := path.Join(f.Instance.DeployDir, "scripts", "run_"+string(f.Instance.Role)+".sh")
 	words := strings.FieldsFunc(program, func(r rune) bool { return strings.ContainsRune(` ='"`, r) })
 
@@ -132,8 +132,8 @@ ctl mask -- "$1"`
 const maskByHand = "stop the process and mask its unit manually, then run the command again"
 
 // mask stops and masks the store's unit.
-func (f *storeFence) mask(ctx context.Context) {
-	if f.runner == nil || f.isReplaced() {
+func (f *Store) mask(ctx context.Context) {
+	if f.runner == nil || f.IsReplaced() {
 		return
 	}
 
@@ -144,7 +144,7 @@ func (f *storeFence) mask(ctx context.Context) {
 	seconds := host.StopSeconds
 
 	// TiKV ignores SIGTERM while its disk hangs. Killing it lets the other stores elect leaders.
-	if f.stopsAlive && (f.store.Hangs || f.store.MayHang) {
+	if f.stopsAlive && (f.Record.Hangs || f.Record.MayHang) {
 		seconds = "0"
 	}
 
@@ -167,7 +167,7 @@ func (f *storeFence) mask(ctx context.Context) {
 
 // verifyUnit checks that the store is not running and cannot restart. It reports whether a killed process
 // is still blocked on its disk.
-func (f *storeFence) verifyUnit(ctx context.Context) bool {
+func (f *Store) verifyUnit(ctx context.Context) bool {
 	now, err := f.Inspect(ctx, f.runner, host.InspectFailure)
 	if err != nil {
 		f.AddFinding(finding.Inconclusive, "unit",
@@ -179,7 +179,7 @@ func (f *storeFence) verifyUnit(ctx context.Context) bool {
 	}
 
 	f.facts = now
-	if f.isReplaced() { // the old disk may have been put back
+	if f.IsReplaced() { // the old disk may have been put back
 		f.proc = f.Process(now, f.Cluster.Now())
 	}
 
@@ -187,7 +187,7 @@ func (f *storeFence) verifyUnit(ctx context.Context) bool {
 	at := f.Instance.Unit + " on " + f.SSHAddress
 
 	switch {
-	case f.isReplaced():
+	case f.IsReplaced():
 		f.AddFinding(finding.OK, "unit", at+" is a different store with an empty disk", advice.Advice{})
 
 	case running != "":

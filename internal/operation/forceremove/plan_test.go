@@ -1,4 +1,4 @@
-package fence
+package forceremove
 
 import (
 	"fmt"
@@ -7,31 +7,33 @@ import (
 
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
+	"ebb/internal/operation/fence"
+	"ebb/internal/operation/fence/fencetest"
 	"ebb/internal/plan/change"
 	"ebb/internal/testing/clustertest"
 	"ebb/pdclient/cluster"
 )
 
-func (f *fixture) forceRemove() (outcome, output string) {
-	f.Nodes = f.NodesOf(f.ids...)
+func forceRemove(f *fixture) (outcome, output string) {
+	f.Nodes = f.NodesOf(f.IDs...)
 
-	plan, err := f.PlanForceRemove(f.ctx, "pd-ctl")
+	plan, err := newPlanner(&f.Fencer, false).buildPlan(f.Ctx, "pd-ctl")
 	if err != nil {
 		f.Fatal(err)
 	}
 
-	if outcome, output = f.Execute(f.ctx, &plan.WriteOff); outcome == done {
+	if outcome, output = f.Execute(f.Ctx, &plan.WriteOff); outcome == done {
 		// A failure shows in the recorded changes.
-		_, _ = plan.Forget.Run(f.ctx, func(*change.Step) error { return nil }, nil)
+		_, _ = plan.Forget.Run(f.Ctx, func(*change.Step) error { return nil }, nil)
 	}
 
 	return outcome, fmt.Sprintln(output, plan.Alternatives)
 }
 
 // powerOffAndAcceptRisk makes the machine unreachable and accepts RiskUnfenced.
-func (f *fixture) powerOffAndAcceptRisk() {
+func powerOffAndAcceptRisk(f *fixture) {
 	f.PowerOff()
-	f.Cluster.Request.Risks = []string{RiskUnfenced}
+	f.Cluster.Request.Risks = []string{fence.RiskUnfenced}
 }
 
 func markDestroyed(s *cluster.Store) { clustertest.Offline(s); s.PhysicallyDestroyed = true }
@@ -43,7 +45,7 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 	lose := func(f *fixture) { f.Regions = append(f.Regions, clustertest.Region(9, 1, 4)) }
 	longDead := func(f *fixture) { lose(f); f.Store.LastHeartbeat = clustertest.Now.Add(-time.Hour) }
 
-	runCases(t, newFixture, (*fixture).forceRemove, []testCase{
+	runCases(t, fencetest.New, forceRemove, []testCase{
 		{"all is well", func(*fixture) {}, done, "mask, " + forced, "none of 2 Regions"},
 		{"Up", func(f *fixture) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
 		{"Tombstone", func(f *fixture) { clustertest.Tombstone(f.Store) }, refused, "", "ebb prune"},
@@ -77,10 +79,10 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 			f.Regions[1].Leader = cluster.Peer{}
 		}, inconclusive, "", "have no leader"},
 		{"one has not reported", func(f *fixture) {
-			f.unreported = 1
+			f.Unreported = 1
 		}, inconclusive, "", "have sent no heartbeat"},
 		{"PD does not report that", func(f *fixture) {
-			f.isOldPD = true
+			f.IsOldPD = true
 		}, done, "mask, " + forced, "warning majority this PD version does not report"},
 		{"that is not known either", func(f *fixture) {
 			f.Errors["reported"] = clustertest.ErrLost
@@ -105,7 +107,7 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 			lose(f)
 		}, done, "topology", "warning majority PD cannot replace the peers"},
 		{"a new TiKV waits at its address", func(f *fixture) {
-			f.ExtraLines = []string{duplicated + ` "]`}
+			f.ExtraLines = []string{fencetest.DuplicatedAddress + ` "]`}
 		}, done, "force 4", ""},
 		{"PD's answer is lost", func(f *fixture) {
 			f.Errors["force 4"] = clustertest.ErrLost
@@ -120,13 +122,13 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 // RiskUnfenced covers an unreachable machine, but never a running store.
 func TestForceRemoveWithTheRisk(t *testing.T) {
 	accepted := func(b *hosttest.Bench) *fixture {
-		f := newFixture(b)
-		f.powerOffAndAcceptRisk()
+		f := fencetest.New(b)
+		powerOffAndAcceptRisk(f)
 
 		return f
 	}
 
-	runCases(t, accepted, (*fixture).forceRemove, []testCase{
+	runCases(t, accepted, forceRemove, []testCase{
 		{"it is taken", func(*fixture) {}, done, forced, ""},
 		{"it is not taken", func(f *fixture) { f.Cluster.Request.Risks = nil }, refused, "", "store may still be running"},
 		{"it is not there", func(f *fixture) { f.LoginErr = nil }, refused, "", "remove the flag"},
@@ -141,10 +143,10 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 			f.AfterApproval = func() { f.SetPorts(host.PortOpen) }
 		}, stopped, "", "ALIVE"},
 		{"a heartbeat while it is watched", func(f *fixture) {
-			f.Events[25*time.Second] = f.sendHeartbeat
+			f.Events[25*time.Second] = f.SendHeartbeat
 		}, stopped, "", "ALIVE"},
 		{"a heartbeat while the Regions are read", func(f *fixture) {
-			f.AfterApproval = func() { f.After["scan"] = f.sendHeartbeat }
+			f.AfterApproval = func() { f.After["scan"] = f.SendHeartbeat }
 		}, stopped, "", "has sent a heartbeat"},
 		{"no store sends heartbeats", func(f *fixture) { f.Stale = true }, stopped, "", unfenced},
 		{"the hook fails", func(f *fixture) {
@@ -154,20 +156,20 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 			f.Hook, f.Errors["off 10.0.0.4"], f.Cluster.Request.Risks = "hook", hosttest.ErrExit, nil
 		}, stopped, "off 10.0.0.4", unfenced},
 		{"one of two stores wakes up", func(f *fixture) {
-			f.secondDead()
+			f.AddDeadStore()
 			f.Events[25*time.Second] = func() { f.AllStores[4].LastHeartbeat = f.Clock }
 		}, stopped, "", "ALIVE"},
 		{"PD has the first of two already", func(f *fixture) {
-			f.secondDead()
+			f.AddDeadStore()
 			markDestroyed(f.Store)
 		}, done, "force 5, topology", ""},
 	})
 }
 
 func TestForceRemoveRechecksAfterFencing(t *testing.T) {
-	runCases(t, newFixture, (*fixture).forceRemove, []testCase{
+	runCases(t, fencetest.New, forceRemove, []testCase{
 		{"a new warning", func(f *fixture) {
-			f.RejectNewWarnings = rejectWarnings
+			f.RejectNewWarnings = fencetest.RejectWarnings
 			f.Events[10*time.Second] = func() { f.Store.Labels, f.Regions[0].Peers[2].Role = clustertest.TiFlash(4).Labels, cluster.Learner }
 		}, stopped, "mask", "refused by tiflash"},
 		{"the store was taken offline", func(f *fixture) {

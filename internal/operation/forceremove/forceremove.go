@@ -1,4 +1,6 @@
-package fence
+// Package forceremove removes dead stores without a migration. [Run] lists the order of work. Package fence proves
+// that the stores cannot run, and package loss that every Region keeps its majority.
+package forceremove
 
 import (
 	"cmp"
@@ -14,14 +16,17 @@ import (
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
 	"ebb/internal/operation/drain"
+	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 )
 
-// RemoveOptions configure [ForceRemove].
-type RemoveOptions struct {
-	Fence Options
+// Options configure [Run].
+type Options struct {
+	Fence fence.Options
+	// Reporter must be set.
+	Reporter Reporter
 	// Risks name the refusals to override.
 	Risks []string
 	// KeepMonitoring leaves the configuration of Prometheus unchanged.
@@ -30,20 +35,26 @@ type RemoveOptions struct {
 	Timeout, Interval time.Duration
 }
 
+// Reporter shows the results that are not part of fencing.
+type Reporter interface {
+	// ShowAlternatives lists the recovery options after a removal that was not approved.
+	ShowAlternatives([]Alternative)
+}
+
 // removal is one run of force-remove.
 type removal struct {
-	RemoveOptions
-	// fencer and plan are nil before the stores were checked.
-	fencer  *Fencer
-	plan    *ForceRemovePlan
+	Options
+	// planner and plan are nil before the stores were checked.
+	planner *planner
+	plan    *Plan
 	request *reconcile.JobRequest
 	// note sets the note in the audit log.
 	note func(string)
 }
 
-// ForceRemove fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
+// Run fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
 // peers, and removes them from the topology.
-func ForceRemove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) error {
+func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	jobs, err := r.LoadJobs(ctx)
 	if err != nil {
 		return err
@@ -68,11 +79,11 @@ func ForceRemove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOption
 		return err
 	}
 
-	return (&removal{RemoveOptions: opts, request: request}).run(ctx, r)
+	return (&removal{Options: opts, request: request}).run(ctx, r)
 }
 
-// ResumeRemoval continues a job of force-remove. The risks are those of the job.
-func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, opts RemoveOptions) error {
+// Resume continues a job of force-remove. The risks are those of the job.
+func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, opts Options) error {
 	if _, err := r.Session().FindStores(session.NodeNames(request.Nodes)); err != nil {
 		return err
 	}
@@ -80,7 +91,7 @@ func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconc
 	opts.Risks = request.Previous.Spec.AcceptedRisks
 	opts.KeepMonitoring = !request.Previous.Spec.RemovesTargets()
 
-	return (&removal{RemoveOptions: opts, request: request}).run(ctx, r)
+	return (&removal{Options: opts, request: request}).run(ctx, r)
 }
 
 func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
@@ -105,7 +116,7 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}, nodes)
 
 	if o.plan != nil && !r.IsApproved() {
-		o.Fence.Reporter.ShowAlternatives(o.plan.Alternatives)
+		o.Reporter.ShowAlternatives(o.plan.Alternatives)
 	}
 
 	if err == nil {
@@ -133,12 +144,14 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		pdctl = sess.PDCtlCommand(url)
 	}
 
-	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
-	f.Cluster.Request.Risks, o.fencer = o.Risks, f
-	f.KeepMonitoring = o.KeepMonitoring
+	f := o.Fence.NewFencer(ctx, p, change.OpForceRemove)
+	f.Cluster.Request.Risks = o.Risks
 	f.Cluster.Request.Teardowns = evidence.NewRequest(ctx, sess, f.Nodes).Teardowns
 
-	plan, err := f.PlanForceRemove(ctx, pdctl)
+	planner := newPlanner(f, o.KeepMonitoring)
+	o.planner = planner
+
+	plan, err := planner.buildPlan(ctx, pdctl)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +171,7 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	c.Change = &reconcile.Change{Plan: &plan.WriteOff, Verify: func(ctx context.Context) error {
 		p.Advance(job.Offline, p.Stores)
-		return f.SaveHostRecords(ctx)
+		return planner.saveHostRecords(ctx)
 	}}
 
 	return c, nil
@@ -250,7 +263,7 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 		return reconcile.Retry(err)
 	}
 
-	if reminder := o.fencer.describeKeptTargets(new(p.Spec())); reminder != "" {
+	if reminder := o.planner.describeKeptTargets(new(p.Spec())); reminder != "" {
 		p.Session.Env.ProgressOnce(reminder)
 	}
 

@@ -1,4 +1,4 @@
-package fence
+package forceremove
 
 import (
 	"slices"
@@ -7,6 +7,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/host"
 	"ebb/internal/host/monitoring"
+	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 	"ebb/topology"
@@ -44,19 +45,19 @@ func (o *removal) removesTargets(hostCluster *host.Cluster, s reconcile.Store) b
 
 // leavesTopology reports whether the plan removes the node of a store. The node stays, and needs its targets, if
 // a new TiKV has its address.
-func (f *Fencer) leavesTopology(s reconcile.Store) bool {
-	return slices.ContainsFunc(f.all, func(one *storeFence) bool { return one.StoreID == s.ID && one.Finished })
+func (p *planner) leavesTopology(s reconcile.Store) bool {
+	return slices.ContainsFunc(p.all, func(one *fence.Store) bool { return one.StoreID == s.ID && one.Finished })
 }
 
 // addTargetSteps adds the steps that remove the stores from Prometheus once they are Tombstone, and
 // approves them in spec. The exporters are not removed, so the targets of the hosts stay.
 func (o *removal) addTargetSteps(editor targetEditor, stores reconcile.Stores, spec *job.Spec) {
-	f, hostCluster := o.fencer, o.fencer.Cluster
+	hostCluster := o.planner.cluster
 
 	var steps []change.Step
 
 	for _, s := range stores {
-		if f.leavesTopology(s) && o.removesTargets(hostCluster, s) {
+		if o.planner.leavesTopology(s) && o.removesTargets(hostCluster, s) {
 			d := hostCluster.DeploymentOf(&s.Node)
 			step := editor.Step(&d, d.Instance.MetricsAddresses())
 			step.Text = "once Tombstone, " + step.Text
@@ -81,8 +82,8 @@ func (o *removal) dropUnapprovedTargetSteps(spec *job.Spec) {
 }
 
 // describeKeptTargets returns a reminder of the targets that Prometheus still scrapes after the plan, or "".
-func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
-	t := f.Cluster.Topology
+func (p *planner) describeKeptTargets(spec *job.Spec) string {
+	t := p.cluster.Topology
 	if !monitoring.IsDeployed(t) {
 		return ""
 	}
@@ -91,13 +92,13 @@ func (f *Fencer) describeKeptTargets(spec *job.Spec) string {
 
 	gone := make(map[*topology.Instance]bool)
 
-	for _, one := range lists.Where(f.all, func(one *storeFence) bool { return one.Finished }) {
+	for _, one := range lists.Where(p.all, func(one *fence.Store) bool { return one.Finished }) {
 		if entry := spec.Store(one.StoreID, ""); entry == nil || !entry.RemoveTargets {
 			return monitoring.DescribeKeptNodes(t)
 		}
 
 		gone[one.Instance] = true
-		if topology.PlanDeletion(t, one.Instance, gone, f.Cluster.Tenants, nil).ExporterUnits != nil {
+		if topology.PlanDeletion(t, one.Instance, gone, p.cluster.Tenants, nil).ExporterUnits != nil {
 			hosts = append(hosts, one.Instance.Host)
 		}
 	}
