@@ -69,7 +69,7 @@ func Plan(o *ui.Output, plan *change.Plan) StepNumbers {
 		printDeletions(o, plan, pending)
 
 	default:
-		return printSteps(o, plan, pending)
+		return printSteps(o, pending)
 	}
 
 	return nil
@@ -265,7 +265,7 @@ func listSteps(o *ui.Output, steps []change.Step, perKind int) StepNumbers {
 
 // printSteps lists the first few pending steps of each kind. It then prints the undo instructions for all steps
 // of the first reversible kind.
-func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) StepNumbers {
+func printSteps(o *ui.Output, pending []change.Step) StepNumbers {
 	const most = 2
 
 	var undo []string

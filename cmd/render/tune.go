@@ -107,7 +107,7 @@ func printSpeedUp(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	}
 
 	printFact(o, "Undo", "press Ctrl-C; the scale-in continues at PD's default speed")
-	printSteps(o, plan, pending)
+	printSteps(o, pending)
 	o.Blank()
 	o.Hang("", plan.View.FollowUp)
 }

@@ -2,7 +2,7 @@ package host
 
 import (
 	"context"
-	_ "embed"
+	_ "embed" // for the script
 	"fmt"
 	"net/netip"
 	"slices"

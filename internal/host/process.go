@@ -3,7 +3,7 @@ package host
 import (
 	"cmp"
 	"context"
-	_ "embed"
+	_ "embed" // for the script
 	"encoding/json"
 	"regexp"
 	"strconv"

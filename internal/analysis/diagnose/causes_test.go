@@ -87,7 +87,9 @@ var examples = []example{
 	given("never-joined refused by PD", `problem 0: node h:1 of the topology is not in PD: it fails to start .* => upgrade .* ebb prune CLUSTER -N h:1`,
 		editEvidence(func(ev *Evidence) {
 			ev.Nodes = []TopologyNode{}
-			ev.Unjoined = []liveness.UnjoinedNode{{"h:1", liveness.Process{Name: "h", State: "activating", LastError: "should compatible with version"}}}
+			ev.Unjoined = []liveness.UnjoinedNode{{
+				Address: "h:1", Process: liveness.Process{Name: "h", State: "activating", LastError: "should compatible with version"},
+			}}
 		})),
 	given("invalid-address a line break", `problem 0: .* address for store 2 `,
 		editStores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),

@@ -370,7 +370,7 @@ func (c *collector) findFreeMoves(ctx context.Context) {
 			if to := lists.Where(decision.Place.Stores(), func(id cluster.StoreID) bool {
 				return !taken[id]
 			}); to != nil {
-				c.Free = append(c.Free, movement.Transfer{id, h.Store, to[0]})
+				c.Free = append(c.Free, movement.Transfer{Region: id, From: h.Store, To: to[0]})
 				taken[to[0]] = true
 			}
 		}
@@ -423,6 +423,6 @@ func (c *collector) readSecondSample(ctx context.Context) {
 
 	c.Later = map[cluster.StoreID]movement.Sample{}
 	for _, s := range stores {
-		c.Later[s.ID] = movement.Sample{c.ReadAt.Add(after), s.RegionCount}
+		c.Later[s.ID] = movement.Sample{At: c.ReadAt.Add(after), Regions: s.RegionCount}
 	}
 }

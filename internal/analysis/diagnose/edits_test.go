@@ -285,7 +285,9 @@ func regionMovedAgo(ago time.Duration) edit { return finishedOperator(ago, toSto
 
 // pastRegionCount adds an earlier sample of the Region count of store 5.
 func pastRegionCount(ago time.Duration, regions int) edit {
-	return func(f *fakePD) { f.past.Counts = append(f.past.Counts, movement.Sample{noon.Add(-ago), regions}) }
+	return func(f *fakePD) {
+		f.past.Counts = append(f.past.Counts, movement.Sample{At: noon.Add(-ago), Regions: regions})
+	}
 }
 
 // noProgress simulates ten minutes without progress.

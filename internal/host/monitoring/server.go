@@ -3,7 +3,7 @@ package monitoring
 import (
 	"context"
 	"crypto/sha256"
-	_ "embed"
+	_ "embed" // for the script
 	"encoding/base64"
 	"encoding/json"
 	"errors"

@@ -12,7 +12,7 @@ package ownership
 import (
 	"cmp"
 	"context"
-	_ "embed"
+	_ "embed" // for the script
 	"encoding/base64"
 	"errors"
 	"fmt"
