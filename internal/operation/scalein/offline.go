@@ -304,22 +304,14 @@ func (o *operation) planOffline(
 		req.Topology = ""
 	}
 
-	plan, err := o.plan(ctx, p, req)
+	builder, err := o.plan(ctx, p, req)
 	if err != nil {
 		return nil, err
 	}
 
-	if revalidate := plan.Recheck; slices.ContainsFunc(stores, reconcile.Store.IsUp) {
-		plan.Recheck = func(ctx context.Context) (*change.Plan, error) {
-			if _, err := revalidate(ctx); err != nil {
-				return nil, err
-			}
-
-			findings, err := o.recheck(ctx, p, req)
-
-			return plan.WithFindings(findings), err
-		}
-	}
+	plan := builder.Plan
+	startsStore := slices.ContainsFunc(stores, reconcile.Store.IsUp)
+	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return o.recheck(ctx, p, builder, startsStore) }
 
 	verify := func(ctx context.Context) error {
 		if o.Target == job.Offline && plan.PendingSteps() > 0 { // else the monitor verifies it
@@ -345,8 +337,8 @@ func checkMarkable(p *reconcile.Pass, stores reconcile.Stores) error {
 	return cmp.Or(p.Session.File.CheckScaleOut(), p.CheckEditable(stores, false))
 }
 
-// plan runs the preflight checks on the snapshot of the session.
-func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.Request) (*change.Plan, error) {
+// plan runs the preflight checks on the snapshot of the session, and returns the builder of the finished plan.
+func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.Request) (*preflight.Builder, error) {
 	sess, opts := p.Session, diagnose.CollectOptions{Preflight: true}
 	for _, target := range req.Targets {
 		opts.Stores = append(opts.Stores, target.StoreID)
@@ -367,7 +359,8 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		return nil, err
 	}
 
-	plan := buildOfflinePlan(snap, diagnose.Run(ev), req, extra...)
+	builder := buildOfflinePlan(snap, diagnose.Run(ev), req, extra...)
+	plan := builder.Plan
 	prepareLimitsFirst(plan, p.LimitController())
 
 	// This command restores such a limit, and the notes of the plan say so.
@@ -392,7 +385,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		})
 	}
 
-	return plan, nil
+	return builder, nil
 }
 
 // withConfiguredLimits returns the snapshot of a session without the limits that ebb has lowered. A PD without TTLs
@@ -424,41 +417,6 @@ func prepareLimitsFirst(plan *change.Plan, controller *limits.Controller) {
 			return step.Do(ctx)
 		}
 	}
-}
-
-// recheck returns the findings for a request on a new snapshot, or reconcile.ErrHeld.
-func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req preflight.Request) ([]finding.Finding, error) {
-	if err := p.Session.Refresh(ctx); err != nil {
-		return nil, err
-	}
-
-	now := p.Session.Now()
-
-	record, err := limits.ReadRecord(ctx, p.Session.State, now)
-	if err != nil {
-		return nil, err
-	}
-
-	starting := p.Stores.Where(reconcile.Store.IsUp)
-	isHeld := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Settings[s.ID].IsHeld(now) })
-
-	switch {
-	case o.isRepair() && starting.AreDead(p.Session.Snap):
-	case o.isRepair() && (isHeld || o.request.Approved != nil): // the store has lost its exemption
-		revived := cluster.StoresText(starting.IDs()) + " can no longer be treated as dead"
-		return nil, &change.ClusterChangedError{Command: change.OpScaleIn, Changes: []string{revived}}
-	case isHeld:
-		return nil, reconcile.ErrHeld
-	}
-
-	req.Started = true
-
-	plan, err := o.plan(ctx, p, req)
-	if err != nil {
-		return nil, err
-	}
-
-	return plan.Findings, nil
 }
 
 // verifyLeaving returns an error if PD shows one of the stores as Up. PD has accepted the change, so a

@@ -17,9 +17,9 @@ import (
 // planner is a [preflight.Builder] with the steps of a scale-in.
 type planner struct{ *preflight.Builder }
 
-// buildOfflinePlan returns the plan that takes the targets offline. report is their diagnosis. The plan
+// buildOfflinePlan builds the plan that takes the targets offline. report is their diagnosis. The plan
 // contains all findings even if some of them refuse it.
-func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request, extra ...finding.Finding) *change.Plan {
+func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request, extra ...finding.Finding) *preflight.Builder {
 	p := &planner{preflight.NewBuilder(change.OpScaleIn, snap, &req)}
 	leave := check.ScaleIn(p.Builder, report)
 	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = append(leave.Findings, extra...), leave.Forecast, leave.Estimate
@@ -64,7 +64,7 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 	p.dropOwnAdvice(report)
 	p.AddOfflineMark(true)
 
-	return p.Plan
+	return p.Builder
 }
 
 // dropOwnAdvice removes advice to run or check this same scale-in, since it already performs the remediation.

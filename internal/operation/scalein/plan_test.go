@@ -18,7 +18,7 @@ func scaleInPlan(pd *plantest.PD, topo *fakeTopology, ids ...cluster.StoreID) *c
 		req.Targets[i].Node = pd.Snap.Store(req.Targets[i].StoreID).Address
 	}
 
-	return buildOfflinePlan(pd.Snap, plantest.PassedDiagnosis(), req)
+	return buildOfflinePlan(pd.Snap, plantest.PassedDiagnosis(), req).Plan
 }
 
 func TestApplyInOrder(t *testing.T) {
