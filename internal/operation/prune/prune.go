@@ -1,12 +1,20 @@
 // Package prune removes Tombstone stores: it tears down their services and data on the hosts, and removes
 // them from the topology and from PD.
 //
-// A prune has three stages, which [Pruner] runs for the reconciler:
+// [Pruner.Propose] has the order of a prune, and hands the last two stages to the reconciler:
 //
-//  1. Inspect: [Planner.Inspect] reads PD and the hosts, and checks one [Teardown] for each store (inspect.go,
-//     drained.go, checks.go, ownership.go, cleanup.go).
-//  2. Plan: [Planner.Plan] turns the results into steps, within the approved [Scope] (steps.go, tombstones.go).
-//  3. Execute: the reconciler runs the steps. They repeat the checks, because hours can have passed (removal.go).
+//  1. Select: newPlanner chooses the paths and units of each store, within its scope (scope.go, teardown.go).
+//  2. Inspect: planChange reads PD and the hosts, and runs the checks (inspect.go, drained.go, checks.go,
+//     ownership.go, cleanup.go).
+//  3. Plan: planChange turns the results into steps (planner.go, steps.go, tombstones.go).
+//  4. Print: the reconciler shows the plan, and asks for the phrase (confirmation.go).
+//  5. Execute: the reconciler runs the steps. They repeat the checks, because hours can have passed (steps.go,
+//     removal.go).
+//
+// A scale-in gets the approval before the migration, with [Pruner.Preview]. [Pruner.Task] later runs the same stages
+// without the fourth.
+//
+// There is one [Pruner] for a command, one planner for each of its plans, and one teardown for each store of a plan.
 package prune
 
 import (
@@ -14,7 +22,6 @@ import (
 	"errors"
 	"slices"
 
-	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -22,7 +29,7 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
-	"ebb/topology"
+	"ebb/internal/x/lists"
 )
 
 // Options configure [Run].
@@ -105,6 +112,72 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler) error {
 	return err
 }
 
+// Propose inspects and plans, and returns nil if there is nothing to do. The reconciler shows the plan, and
+// executes it after the approval.
+func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	if err := p.CheckEditable(p.Stores, true); err != nil {
+		return nil, err
+	}
+
+	planner, err := pr.newPlanner(ctx, p, pr.proposedScope)
+	if err != nil {
+		return nil, err
+	}
+
+	stores := p.Stores // the plan leaves out those that have to wait
+
+	planned, err := pr.planChange(ctx, p, planner)
+	if err != nil {
+		return nil, err
+	}
+
+	if planned == nil {
+		return pr.proposeRetries(ctx, p, planner), nil
+	}
+
+	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
+
+	if !slices.ContainsFunc(planner.Teardowns, func(td *Teardown) bool { return td.isAbandoned && td.isDown }) {
+		planned.Plan.Findings = append(planned.Plan.Findings, probe.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
+	}
+
+	confirmation := pr.confirmation(stores, planner, planned.Plan)
+	confirmation.Change = planned
+
+	return confirmation, nil
+}
+
+// planChange inspects PD and the hosts, and returns the change that runs the teardowns and records the phase that each
+// store has reached. If nothing is left to do, it advances the stores instead, and returns nil.
+func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *Planner) (*reconcile.Change, error) {
+	if !pr.hasWork(p, planner) {
+		pr.finish(p, planner)
+		return nil, nil
+	}
+
+	if hosts, _ := locations(planner.Teardowns); hosts != nil { // the inspection can be slow
+		p.Session.Env.ProgressOnce("inspecting " + humanize.AbbreviateList(hosts) + " …")
+	}
+
+	if err := planner.Inspect(ctx); err != nil {
+		return nil, err
+	}
+
+	planner.Monitoring = newTargetEditor(p, planner) // the inspection has shown which machines are lost
+	plan := planner.Plan()
+
+	pr.requeuePostponed(p, planner)
+
+	if ready := lists.Where(planner.Teardowns, isReady); len(ready) > 0 {
+		plan.View.Announcement = "cleaning up " + humanize.Plural(len(ready), "node")
+	}
+
+	return &reconcile.Change{Plan: plan, Verify: func(context.Context) error {
+		pr.finish(p, planner)
+		return nil
+	}}, nil
+}
+
 // OfferRetained offers to delete the files that the last operation retained because they were not approved
 // at its start. It does nothing unless the session is interactive.
 func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) error {
@@ -123,66 +196,4 @@ func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) er
 	}
 
 	return failure.Partial.Wrap(err, "")
-}
-
-// reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
-// left.
-func (pr *Pruner) reportNothingToPrune(p *reconcile.Pass, whyListed string) {
-	if len(pr.Request.Names) > 0 {
-		p.Session.Env.Progressf("nothing to prune for the named stores")
-	} else {
-		p.Session.Env.Progressf("nothing to prune: no node in the topology is Tombstone")
-	}
-
-	if whyListed != "" {
-		p.Session.Env.Progressf("%s", whyListed)
-	}
-}
-
-// reportLeavingNodes names the stores that a prune of all Tombstone stores has left out, because they are still Offline.
-func reportLeavingNodes(r *reconcile.Reconciler) {
-	sess := r.Session()
-
-	for _, n := range sess.LeavingNodes() {
-		sess.Env.Warnf("%s was not pruned: it is still Offline, with %s left", n.Store, humanize.Plural(n.Store.RegionCount, "Region"))
-	}
-
-	if len(sess.LeavingNodes()) > 0 {
-		sess.Env.Hintf("to wait until the migration has ended: %v", advice.Watch.On(sess.ClusterArgs))
-	}
-}
-
-// reportUnknownNodes names the nodes that a prune of all Tombstone stores has left out, because PD has no
-// record of them.
-func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []topology.Node, ssh *session.SSHOptions) {
-	sess := r.Session()
-
-	var unmarked []topology.Node
-
-	for _, n := range sess.Match(sess.Snap).Nodes {
-		switch {
-		case !n.Missing() || slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() }):
-		case n.Instance.Offline:
-			r.Env().Progressf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
-				n.Instance.ID, advice.Prune.On(sess.ClusterArgs).WithNodes(n.Instance.ID))
-		default:
-			unmarked = append(unmarked, n)
-		}
-	}
-
-	if len(unmarked) > 0 {
-		r.Env().Progressf("skipped, in the topology but not in PD (to prune, specify with -N): %s",
-			humanize.AbbreviateList(session.NodeNames(unmarked)))
-		explainUnjoinedNodes(ctx, r, unmarked, ssh)
-	}
-}
-
-// explainUnjoinedNodes reports the last fatal error of each node that has not joined the cluster. Pruning the node
-// deletes its log.
-func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node, ssh *session.SSHOptions) {
-	for _, n := range probe.InspectUnjoinedNodes(ctx, r.Session(), nodes, *ssh) {
-		if line := n.Process.FatalLine(); line != "" {
-			r.Env().Progressf("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
-		}
-	}
 }

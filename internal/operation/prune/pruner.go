@@ -13,11 +13,9 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/host/monitoring"
-	"ebb/internal/observe/probe"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
-	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -58,11 +56,12 @@ func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
 
 	planner.Approved = true
 
-	if hasWork, err := pr.inspect(ctx, p, planner); err != nil || !hasWork {
+	planned, err := pr.planChange(ctx, p, planner)
+	if err != nil || planned == nil {
 		return err
 	}
 
-	err = p.Apply(ctx, pr.plan(p, planner))
+	err = p.Apply(ctx, planned)
 
 	for _, td := range planner.Teardowns {
 		if _, needsPerson := errors.AsType[*change.PersistentError](td.failure); needsPerson && planner.Cleanup == job.CleanupNow {
@@ -82,39 +81,6 @@ func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
 			return other.Busy && cluster.HostOf(other.Node.Address()) == cluster.HostOf(s.Node.Address())
 		})
 	})
-}
-
-// Propose inspects and plans, and returns nil if there is nothing to do. The reconciler shows the plan, and
-// executes it after the approval.
-func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-	if err := p.CheckEditable(p.Stores, true); err != nil {
-		return nil, err
-	}
-
-	planner, err := pr.newPlanner(ctx, p, pr.proposedScope)
-	if err != nil {
-		return nil, err
-	}
-
-	switch hasWork, err := pr.inspect(ctx, p, planner); {
-	case err != nil:
-		return nil, err
-	case !hasWork:
-		return pr.proposeRetries(ctx, p, planner), nil
-	}
-
-	stores := p.Stores // the plan leaves out those that have to wait
-	planned := pr.plan(p, planner)
-	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
-
-	if !slices.ContainsFunc(planner.Teardowns, func(td *Teardown) bool { return td.isAbandoned && td.isDown }) {
-		planned.Plan.Findings = append(planned.Plan.Findings, probe.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
-	}
-
-	confirmation := pr.confirmation(stores, planner, planned.Plan)
-	confirmation.Change = planned
-
-	return confirmation, nil
 }
 
 // keyOf returns the [Teardown.Key] of a store.
@@ -174,8 +140,8 @@ func (pr *Pruner) newPlanner(
 	return planner, nil
 }
 
-// inspect runs the preflight checks. If nothing is left to do, it advances the stores instead, and returns false.
-func (pr *Pruner) inspect(ctx context.Context, p *reconcile.Pass, planner *Planner) (bool, error) {
+// hasWork reports whether there is a host to clean, or a Tombstone record to remove.
+func (pr *Pruner) hasWork(p *reconcile.Pass, planner *Planner) bool {
 	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
 
 	hasWork := len(planner.Teardowns) > 0
@@ -183,23 +149,11 @@ func (pr *Pruner) inspect(ctx context.Context, p *reconcile.Pass, planner *Plann
 		hasWork, _ = planner.CanRemoveTombstones()
 	}
 
-	if removedEarlier || !hasWork {
-		pr.finish(p, planner)
-		return false, nil
-	}
-
-	if hosts, _ := locations(planner.Teardowns); hosts != nil { // the inspection can be slow
-		p.Session.Env.ProgressOnce("inspecting " + humanize.AbbreviateList(hosts) + " …")
-	}
-
-	return true, planner.Inspect(ctx)
+	return hasWork && !removedEarlier
 }
 
-// plan returns the change that runs the teardowns and records the phase that each store has reached.
-func (pr *Pruner) plan(p *reconcile.Pass, planner *Planner) *reconcile.Change {
-	planner.Monitoring = newTargetEditor(p, planner) // the inspection has shown which machines are lost
-	plan := planner.Plan()
-
+// requeuePostponed takes the stores that the plan has postponed out of the pass.
+func (pr *Pruner) requeuePostponed(p *reconcile.Pass, planner *Planner) {
 	for _, td := range planner.Teardowns {
 		switch waiting := storesOf(td, p.Stores); {
 		case td.Postponed == nil:
@@ -214,15 +168,6 @@ func (pr *Pruner) plan(p *reconcile.Pass, planner *Planner) *reconcile.Change {
 			p.RequeueSilently(td.Postponed, waiting)
 		}
 	}
-
-	if ready := lists.Where(planner.Teardowns, isReady); len(ready) > 0 {
-		plan.View.Announcement = "cleaning up " + humanize.Plural(len(ready), "node")
-	}
-
-	return &reconcile.Change{Plan: plan, Verify: func(context.Context) error {
-		pr.finish(p, planner)
-		return nil
-	}}
 }
 
 func isReady(td *Teardown) bool { return td.Postponed == nil }
