@@ -20,7 +20,7 @@ import (
 )
 
 // runChecks inspects the host, runs all preflight checks for the store, and decides whether its files stay.
-func (td *Teardown) runChecks(ctx context.Context) {
+func (td *teardown) runChecks(ctx context.Context) {
 	runner, err := td.inspectWithRetries(ctx)
 	drained := td.checkDrained(ctx, td.planner.counts)
 
@@ -39,7 +39,7 @@ func (td *Teardown) runChecks(ctx context.Context) {
 }
 
 // checkHost runs the checks that do not depend on the migration. err is the result of the inspection.
-func (td *Teardown) checkHost(err error) {
+func (td *teardown) checkHost(err error) {
 	if err != nil {
 		td.reportUninspected(err)
 		return
@@ -83,7 +83,7 @@ func (td *Teardown) checkHost(err error) {
 }
 
 // checkUnitWithoutFiles checks who owns the unit on a host whose directories cannot be read.
-func (td *Teardown) checkUnitWithoutFiles(ctx context.Context, runner host.Runner) {
+func (td *teardown) checkUnitWithoutFiles(ctx context.Context, runner host.Runner) {
 	if !td.isInTopology() {
 		return
 	}
@@ -98,7 +98,7 @@ func (td *Teardown) checkUnitWithoutFiles(ctx context.Context, runner host.Runne
 	td.checkUnit()
 }
 
-func (td *Teardown) describeNotFound() string {
+func (td *teardown) describeNotFound() string {
 	store := td.Node
 	if td.StoreID != 0 {
 		store = "store " + td.StoreID.String()
@@ -107,13 +107,13 @@ func (td *Teardown) describeNotFound() string {
 	return fmt.Sprintf("no files of %s were found on %s: it is a different machine, or its disk was wiped", store, td.SSHAddress)
 }
 
-func (td *Teardown) refuse(name, summary string, next advice.Advice, evidence ...string) {
+func (td *teardown) refuse(name, summary string, next advice.Advice, evidence ...string) {
 	td.AddFinding(finding.Problem, name, td.name()+": "+summary, next, evidence...)
 }
 
 // isStoreFound reports whether the inspected machine is the store's. The address alone is no proof: it may
 // now belong to another machine, which would also look clean.
-func (td *Teardown) isStoreFound() bool {
+func (td *teardown) isStoreFound() bool {
 	switch {
 	case td.facts == nil, td.isForeign:
 		return false
@@ -131,26 +131,26 @@ func (td *Teardown) isStoreFound() bool {
 	return mayBeUndeployed || td.isResuming() || td.facts.Unit.Exists()
 }
 
-func (td *Teardown) hasConfirmedDir() bool {
+func (td *teardown) hasConfirmedDir() bool {
 	return slices.ContainsFunc(td.DeletedDirs(), func(dir string) bool { return td.proofs[dir].Basis() == ownership.Confirmation })
 }
 
 // hasUnits reports whether the unit of the store, or of an exporter that goes with it, exists.
-func (td *Teardown) hasUnits() bool {
+func (td *teardown) hasUnits() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(td.facts.Units)), host.Unit.Exists)
 }
 
 // isResuming reports whether an earlier run started deleting on the same machine.
-func (td *Teardown) isResuming() bool {
+func (td *teardown) isResuming() bool {
 	return td.startedOn != "" && td.startedOn == td.facts.Value("machine")
 }
 
-func (td *Teardown) hasData() bool {
+func (td *teardown) hasData() bool {
 	return slices.ContainsFunc(td.dataDirs(), func(dir string) bool { return td.facts.Dirs[dir].HasData })
 }
 
 // reportUninspected adds the finding for a host that could not be inspected.
-func (td *Teardown) reportUninspected(err error) {
+func (td *teardown) reportUninspected(err error) {
 	td.Unreachable = host.IsUnreachable(err)
 	td.isDown = errors.Is(err, sshexec.ErrUnreachable)
 
@@ -179,7 +179,7 @@ const (
 )
 
 // checkOtherClaims refuses if another store or cluster may own the directories.
-func (td *Teardown) checkOtherClaims() {
+func (td *teardown) checkOtherClaims() {
 	for _, other := range td.candidates {
 		td.refuse(identityCheck,
 			fmt.Sprintf("PD also has store %d at its address, so the data may belong to either store",
@@ -223,7 +223,7 @@ func (td *Teardown) checkOtherClaims() {
 // checkUnit refuses if the unit runs something else, as when its name or the host was reused. It also
 // refuses if a process outside the unit uses the directories or ports, because stopping the unit would not
 // end it.
-func (td *Teardown) checkUnit() {
+func (td *teardown) checkUnit() {
 	const whose = "find out which instance owns the unit"
 
 	u := td.facts.Unit
@@ -250,13 +250,13 @@ func (td *Teardown) checkUnit() {
 }
 
 // isLoadedElsewhere reports whether the file of a unit is not where tiup installs it.
-func (td *Teardown) isLoadedElsewhere(u host.Unit) bool {
+func (td *teardown) isLoadedElsewhere(u host.Unit) bool {
 	return !u.IsMasked() && u["FragmentPath"] != "" && path.Dir(u["FragmentPath"]) != td.facts.Value("units")
 }
 
 // isStoreUnit reports whether an existing unit starts the store. If the topology does not name the unit, it
 // must run the start script of a store: other components can have the same deploy directory.
-func (td *Teardown) isStoreUnit(u host.Unit) bool {
+func (td *teardown) isStoreUnit(u host.Unit) bool {
 	if td.isInTopology() {
 		return u.IsMasked() || u.RunsPath(td.Instance.DeployDir+"/scripts/")
 	}
@@ -269,7 +269,7 @@ func (td *Teardown) isStoreUnit(u host.Unit) bool {
 
 // checkDataMounted refuses if the data is missing and can be on a disk that is not mounted. Otherwise missing
 // data means that the disk was wiped.
-func (td *Teardown) checkDataMounted() {
+func (td *teardown) checkDataMounted() {
 	isMissing := func(dir string) bool {
 		return !td.facts.Dirs[dir].Exists && (slices.Contains(td.OwnDirs, dir) || td.ownership.IsRedirected(dir))
 	}
@@ -290,7 +290,7 @@ func (td *Teardown) checkDataMounted() {
 }
 
 // checkDataLinks refuses if a link leads to missing data that ebb cannot have deleted. fstab does not list every disk.
-func (td *Teardown) checkDataLinks() {
+func (td *teardown) checkDataLinks() {
 	for _, dir := range td.dataDirs() {
 		if !td.facts.Dirs[dir].Exists && td.ownership.IsRedirected(dir) && !td.isResuming() && td.StoreID != 0 {
 			td.refuse("paths", "its data directory is a link to "+dir+", which does not exist",
@@ -301,7 +301,7 @@ func (td *Teardown) checkDataLinks() {
 
 // checkDir refuses to remove a directory that has become a symbolic link, is read-only, contains a mount, or is
 // used by a remaining instance.
-func (td *Teardown) checkDir(dir topology.Directory) {
+func (td *teardown) checkDir(dir topology.Directory) {
 	seen, at := td.facts.Dirs[dir.Path], fmt.Sprintf("%s directory %s", dir.Why, dir.Path)
 	if !seen.Exists {
 		return
@@ -335,7 +335,7 @@ func (td *Teardown) checkDir(dir topology.Directory) {
 }
 
 // checkSharedDirs refuses to remove a directory that is shared with a store whose files stay.
-func (td *Teardown) checkSharedDirs() {
+func (td *teardown) checkSharedDirs() {
 	for _, other := range td.planner.Teardowns {
 		if other == td || td.leavesFiles || other.Postponed == nil && !other.leavesFiles || other.SSHAddress != td.SSHAddress {
 			continue

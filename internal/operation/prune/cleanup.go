@@ -35,7 +35,7 @@ func isTransient(err error) bool {
 
 // decideCleanup decides what becomes of the obstacles on the host: the files stay, or the plan is refused. err is the
 // result of the inspection.
-func (td *Teardown) decideCleanup(err error) {
+func (td *teardown) decideCleanup(err error) {
 	obstacles := lists.Where(td.Findings, isObstacle)
 
 	// The node has already left, and ebb will never find anything of the store there.
@@ -59,14 +59,14 @@ func (td *Teardown) decideCleanup(err error) {
 }
 
 // offerToLeaveFiles adds the command that finishes the removal to the first obstacle.
-func (td *Teardown) offerToLeaveFiles() {
+func (td *teardown) offerToLeaveFiles() {
 	if i := slices.IndexFunc(td.Findings, isObstacle); i >= 0 {
 		td.Findings[i].Remediation = td.adviseLeavingFiles(td.Findings[i].Remediation)
 	}
 }
 
 // adviseLeavingFiles adds the alternatives to the remediation of a host.
-func (td *Teardown) adviseLeavingFiles(remediation advice.Advice) advice.Advice {
+func (td *teardown) adviseLeavingFiles(remediation advice.Advice) advice.Advice {
 	if td.finishesOthers {
 		return advice.OneOf(remediation, advice.New("to remove the node even if its host cannot be cleaned: %v", td.finishWith(advice.CleanupLater)))
 	}
@@ -80,12 +80,12 @@ func (td *Teardown) adviseLeavingFiles(remediation advice.Advice) advice.Advice 
 	return advice.OneOf(remediation, never)
 }
 
-func (td *Teardown) pruneCommand(options ...advice.Option) advice.Advice {
+func (td *teardown) pruneCommand(options ...advice.Option) advice.Advice {
 	return td.Cluster.PruneWith.WithNodes(td.Key()).With(td.withKeptChoices(options)...).Advice()
 }
 
 // withKeptChoices adds the options of this run that a recommended command must not lose.
-func (td *Teardown) withKeptChoices(options []advice.Option) []advice.Option {
+func (td *teardown) withKeptChoices(options []advice.Option) []advice.Option {
 	if td.KeepsData() && !slices.Contains(options, advice.CleanupNever) {
 		options = slices.Insert(options, 0, advice.KeepData)
 	}
@@ -98,7 +98,7 @@ func (td *Teardown) withKeptChoices(options []advice.Option) []advice.Option {
 }
 
 // leaveFiles replaces the findings about the host with warnings about what stays there.
-func (td *Teardown) leaveFiles(obstacles []finding.Finding) {
+func (td *teardown) leaveFiles(obstacles []finding.Finding) {
 	mayNotBeOwn := slices.ContainsFunc(obstacles, func(f finding.Finding) bool {
 		return f.Name == identityCheck || f.Name == statusCheck || f.Name == CheckOwnership && f.Result == finding.Problem
 	})
@@ -138,7 +138,7 @@ func (td *Teardown) leaveFiles(obstacles []finding.Finding) {
 }
 
 // describeEnabledUnit warns of a service that ebb has not disabled.
-func (td *Teardown) describeEnabledUnit() string {
+func (td *teardown) describeEnabledUnit() string {
 	when := "at any time, because PD has no record of it"
 
 	if s := td.Cluster.Snap.Store(td.StoreID); s != nil {

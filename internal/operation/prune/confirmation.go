@@ -13,15 +13,15 @@ import (
 )
 
 // confirmation asks for a typed phrase, because a prune cannot be undone even if it deletes no files.
-func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *change.Plan) *reconcile.Confirmation {
+func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *change.Plan) *reconcile.Confirmation {
 	now := lists.Where(planner.Teardowns, isReady)
-	shown := lists.Where(now, (*Teardown).IsInspected)
+	shown := lists.Where(now, (*teardown).IsInspected)
 
 	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
-	later := lists.Where(now, (*Teardown).IsDeferred)
+	later := lists.Where(now, (*teardown).IsDeferred)
 	if pr.Unattended {
 		now = planner.Teardowns
-		later = lists.Where(now, func(td *Teardown) bool { return td.IsDeferred() || !isReady(td) && !td.isAbandoned })
+		later = lists.Where(now, func(td *teardown) bool { return td.IsDeferred() || !isReady(td) && !td.isAbandoned })
 	}
 
 	if len(later) > 0 {
@@ -35,7 +35,7 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *
 
 	_, laterDirs := locations(later)
 	dirs := len(laterDirs) + len(lists.Where(plan.Steps, func(s change.Step) bool { return s.Path != "" && s.Unit == "" && !s.Done }))
-	addresses := lists.Map(now, func(td *Teardown) string { return cmp.Or(td.Address, td.Key()) })
+	addresses := lists.Map(now, func(td *teardown) string { return cmp.Or(td.Address, td.Key()) })
 	phrase := reconcile.NewNodePhrase("finish the removal without deleting files", addresses...)
 
 	switch {
@@ -54,12 +54,12 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *Planner, plan *
 	return confirmation
 }
 
-func keepsAllData(teardowns []*Teardown) bool {
-	return !slices.ContainsFunc(teardowns, func(td *Teardown) bool { return !td.KeepsData() })
+func keepsAllData(teardowns []*teardown) bool {
+	return !slices.ContainsFunc(teardowns, func(td *teardown) bool { return !td.KeepsData() })
 }
 
 // locations returns the distinct hosts and directories of teardowns.
-func locations(teardowns []*Teardown) (hosts, dirs []string) {
+func locations(teardowns []*teardown) (hosts, dirs []string) {
 	for _, td := range teardowns {
 		hosts, dirs = lists.AppendNew(hosts, td.Instance.Host), lists.AppendNew(dirs, td.DeletedDirs()...)
 	}
@@ -68,7 +68,7 @@ func locations(teardowns []*Teardown) (hosts, dirs []string) {
 }
 
 // announceTeardowns adds the teardowns that follow its steps to a plan. when starts a sentence.
-func (p *Planner) announceTeardowns(plan *change.Plan, when string, teardowns []*Teardown) {
+func (p *planner) announceTeardowns(plan *change.Plan, when string, teardowns []*teardown) {
 	plan.SetFollowUp(strings.TrimSpace(plan.View.FollowUp + " " + when + ", " + describeDeletions(teardowns)))
 	plan.View.LaterTargets = p.describeTargets(teardowns)
 
@@ -89,7 +89,7 @@ func (p *Planner) announceTeardowns(plan *change.Plan, when string, teardowns []
 }
 
 // describeDeletions ends a sentence about a later teardown.
-func describeDeletions(teardowns []*Teardown) string {
+func describeDeletions(teardowns []*teardown) string {
 	if _, dirs := locations(teardowns); len(dirs) == 0 {
 		return "no directory will be deleted."
 	}

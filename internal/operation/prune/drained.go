@@ -40,7 +40,7 @@ type peerCounts struct {
 	cluster.RegionStats
 }
 
-func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCounts {
+func (p *planner) countPeers(ctx context.Context, stores host.StoreList) *peerCounts {
 	c := &peerCounts{StoreList: stores}
 	if c.Err != nil { // without the stores, every peer would look orphaned
 		return c
@@ -60,7 +60,7 @@ func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCo
 // just become Tombstone still has a recent heartbeat, and a new PD leader does not yet know the leaders of
 // all Regions. Once the number of leaderless Regions stops falling, the rest are considered permanently
 // leaderless.
-func (p *Planner) waitForStableCounts(ctx context.Context) error {
+func (p *planner) waitForStableCounts(ctx context.Context) error {
 	var wait time.Duration
 
 	for _, td := range p.Teardowns {
@@ -95,7 +95,7 @@ func (p *Planner) waitForStableCounts(ctx context.Context) error {
 }
 
 // checkDrained checks that the store is Tombstone or unknown to PD, and that no evidence contradicts this.
-func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) finding.Finding {
+func (td *teardown) checkDrained(ctx context.Context, counts *peerCounts) finding.Finding {
 	summary, next, err := td.findUse(ctx, counts)
 	f := finding.Finding{
 		Name:   drainedCheck,
@@ -141,7 +141,7 @@ func (td *Teardown) checkDrained(ctx context.Context, counts *peerCounts) findin
 //
 // The counts in PD's store record are not used. They are copied under a different lock, so a stale copy
 // can permanently overwrite a newer one (PD 8.1, BasicCluster.UpdateStoreStatus).
-func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary string, next advice.Advice, err error) {
+func (td *teardown) findUse(ctx context.Context, counts *peerCounts) (summary string, next advice.Advice, err error) {
 	keep := advice.New("keep its data and restart its process, so that it registers with PD again; "+
 		"to check each peer: %v", advice.Orphans.On(td.Cluster.Request.ClusterArgs))
 
@@ -197,7 +197,7 @@ func (td *Teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 
 // checkProcess verifies with the store's own process that it holds no Regions. PD may have marked it
 // Tombstone too early, and responses from PD can be forged.
-func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
+func (td *teardown) checkProcess(ctx context.Context, runner host.Runner) {
 	// Only the host shows whose process has the address. A node without a store ID could be any store.
 	if td.StoreID != 0 && td.mayHaveOtherProcess() {
 		return
@@ -258,7 +258,7 @@ func (td *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
 const slowVariant = "slow"
 
 // reportUnreadStatus reports a running store whose Region counts could not be read.
-func (td *Teardown) reportUnreadStatus(isSlow bool) {
+func (td *teardown) reportUnreadStatus(isSlow bool) {
 	summary := td.name() + " is still running, and ebb could not check whether it leads Regions: "
 	otherwise := ", or stop the process with systemctl stop " + td.Instance.Unit + "; then run the command again"
 
@@ -274,7 +274,7 @@ func (td *Teardown) reportUnreadStatus(isSlow bool) {
 }
 
 // mayHaveOtherProcess reports whether a process at the store's address says nothing about the store.
-func (td *Teardown) mayHaveOtherProcess() bool {
+func (td *teardown) mayHaveOtherProcess() bool {
 	if td.facts == nil {
 		return !td.isInTopology()
 	}
@@ -284,13 +284,13 @@ func (td *Teardown) mayHaveOtherProcess() bool {
 
 // hasForeignDeployment reports whether the unit and its process belong to another store. Conflicting evidence about
 // the data alone does not show that, because values from PD can cause a conflict.
-func (td *Teardown) hasForeignDeployment() bool {
+func (td *teardown) hasForeignDeployment() bool {
 	return td.isForeign && (!td.isInTopology() || td.UsesForeignPD(td.facts))
 }
 
 // waitForEmptyStatus polls the status of the store's process until it reports no Regions. Its pauses add up to at
 // most maxMetricLag. It returns the last response, or nil if there was none; isSlow then reports an open port.
-func (td *Teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) (_ *statusapi.StoreStatus, isSlow bool) {
+func (td *teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) (_ *statusapi.StoreStatus, isSlow bool) {
 	if td.Instance.StatusAddress == "" {
 		return nil, false
 	}

@@ -26,7 +26,7 @@ var errNoDeployDir = errors.New("PD has no record of its deploy directory")
 const diskAttempts, diskRetryDelay = 3, 30 * time.Second
 
 // inspectWithRetries is like inspect, but a job that has to clean the host repeats it after a timeout of the disk.
-func (td *Teardown) inspectWithRetries(ctx context.Context) (host.Runner, error) {
+func (td *teardown) inspectWithRetries(ctx context.Context) (host.Runner, error) {
 	mayRetry := td.planner.Approved && td.planner.Cleanup != job.CleanupNever
 
 	for attempt := 1; ; attempt++ {
@@ -43,7 +43,7 @@ func (td *Teardown) inspectWithRetries(ctx context.Context) (host.Runner, error)
 
 // inspect gathers the facts and the ownership evidence for everything that is to be removed. It returns a
 // non-nil runner if the login succeeded, even with an error.
-func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
+func (td *teardown) inspect(ctx context.Context) (host.Runner, error) {
 	if td.successor != nil {
 		return nil, fmt.Errorf("%s now uses its address", td.successor)
 	}
@@ -93,7 +93,7 @@ func (td *Teardown) inspect(ctx context.Context) (host.Runner, error) {
 }
 
 // isDead reports whether the store has not left, and cannot vote.
-func (td *Teardown) isDead() bool {
+func (td *teardown) isDead() bool {
 	s := td.Cluster.Snap.Store(td.StoreID)
 	return !s.Gone() && !td.Cluster.Snap.Can(s, cluster.Vote)
 }
@@ -113,7 +113,7 @@ echo end`
 
 // findInstance discovers the unit and the data directories of a store outside the topology. If the host
 // has no unit for the store, it assumes tiup's default name.
-func (td *Teardown) findInstance(ctx context.Context, h host.Runner) error {
+func (td *teardown) findInstance(ctx context.Context, h host.Runner) error {
 	if td.Instance.DeployDir == "" {
 		return errNoDeployDir
 	}

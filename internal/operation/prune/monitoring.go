@@ -18,8 +18,8 @@ import (
 // This file has all Prometheus code of prune. No deletion depends on its outcome: a failed edit is a
 // warning.
 
-// A TargetEditor builds the steps that remove scrape targets. [monitoring.Editor] implements it.
-type TargetEditor interface {
+// A targetEditor builds the steps that remove scrape targets. [monitoring.Editor] implements it.
+type targetEditor interface {
 	// HasServers reports whether there is a server to edit.
 	HasServers() bool
 	// Files names the configuration files that the steps edit.
@@ -32,8 +32,8 @@ type TargetEditor interface {
 
 // newTargetEditor returns the editor for the plan of a pass. It leaves out the servers on the unreachable machines that
 // the plan abandons.
-func newTargetEditor(p *reconcile.Pass, planner *Planner) TargetEditor {
-	lost := lists.Where(planner.Teardowns, func(td *Teardown) bool { return td.isAbandoned && td.isDown })
+func newTargetEditor(p *reconcile.Pass, planner *planner) targetEditor {
+	lost := lists.Where(planner.Teardowns, func(td *teardown) bool { return td.isAbandoned && td.isDown })
 	hosts, _ := locations(lost)
 
 	return monitoring.NewEditor(planner.Cluster, p.WarnOnce, hosts...)
@@ -46,7 +46,7 @@ func (pr *Pruner) mayRemoveTargets(t *topology.Topology) bool {
 
 // noteKeptTargets reports the hosts whose targets stay after a plan, and records for RemindOfMonitoring whether
 // those of a node stay.
-func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *Planner) {
+func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *planner) {
 	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
 		p.Session.Env.ProgressOnce(monitoring.DescribeKeptHosts(planner.Cluster.Topology, hosts))
 	}
@@ -65,13 +65,13 @@ func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
 	}
 }
 
-func (td *Teardown) removesTargets() bool {
+func (td *teardown) removesTargets() bool {
 	return td.scope().RemoveTargets && td.planner.Monitoring.HasServers()
 }
 
 // storeTargets returns the targets of the store that the plan removes from Prometheus. A store outside the
 // topology has none: its ports would come from etcd, and its targets were removed with its node.
-func (td *Teardown) storeTargets() []string {
+func (td *teardown) storeTargets() []string {
 	if !td.removesTargets() || td.Node == "" {
 		return nil
 	}
@@ -80,7 +80,7 @@ func (td *Teardown) storeTargets() []string {
 }
 
 // hostTargets returns the targets of the exporters that are removed with the store.
-func (td *Teardown) hostTargets() []string {
+func (td *teardown) hostTargets() []string {
 	if !td.removesTargets() {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (td *Teardown) hostTargets() []string {
 
 // hostsWithKeptTargets returns the hosts that the plan removes from the topology or abandons without
 // removing their exporters, and whose targets therefore stay.
-func (p *Planner) hostsWithKeptTargets() (hosts []string) {
+func (p *planner) hostsWithKeptTargets() (hosts []string) {
 	for _, td := range lists.Where(p.Teardowns, isReady) {
 		if (td.Node != "" || td.isAbandoned) && !td.isForeign && len(td.hostTargets()) > 0 && !td.cleansHost() {
 			hosts = lists.AppendNew(hosts, td.Instance.Host)
@@ -103,7 +103,7 @@ func (p *Planner) hostsWithKeptTargets() (hosts []string) {
 // addTargetStep adds the step that removes targets from Prometheus. It precedes the step that stops their
 // processes, so that no alert can fire in between. The last checks
 // come first: a store that fails them stays monitored.
-func (td *Teardown) addTargetStep(targets []string) {
+func (td *teardown) addTargetStep(targets []string) {
 	if len(targets) == 0 {
 		return
 	}
@@ -127,7 +127,7 @@ func (td *Teardown) addTargetStep(targets []string) {
 }
 
 // describeTargets returns a sentence about the targets that later teardowns remove, or "".
-func (p *Planner) describeTargets(teardowns []*Teardown) string {
+func (p *planner) describeTargets(teardowns []*teardown) string {
 	var targets []string
 	for _, td := range teardowns {
 		if targets = lists.AppendNew(targets, td.storeTargets()...); p.Cleanup != job.CleanupNever {
@@ -144,7 +144,7 @@ func (p *Planner) describeTargets(teardowns []*Teardown) string {
 
 // retrySteps returns the steps that repeat failed edits of Prometheus. Only the plan of a prune has them,
 // because no job approves them.
-func (pr *Pruner) retrySteps(ctx context.Context, planner *Planner) []change.Step {
+func (pr *Pruner) retrySteps(ctx context.Context, planner *planner) []change.Step {
 	if pr.Unattended || pr.Options.KeepMonitoring || pr.Request.Preapproved {
 		return nil
 	}
@@ -154,7 +154,7 @@ func (pr *Pruner) retrySteps(ctx context.Context, planner *Planner) []change.Ste
 
 // proposeRetries returns the plan with the steps of retrySteps, for a prune that has nothing else to do.
 // It returns nil if there are none.
-func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, planner *Planner) *reconcile.Confirmation {
+func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, planner *planner) *reconcile.Confirmation {
 	plan := change.NewPlan(change.OpPrune, p.Session.Snap)
 	plan.Steps, plan.View.Title = pr.retrySteps(ctx, planner), "update Prometheus"
 

@@ -47,13 +47,13 @@ func (d HostDir) String() string { return net.JoinHostPort(d.Host, d.Path) }
 
 // isInTopology reports whether the topology describes the store. Otherwise its instance comes from PD or
 // from ebb's keys in PD, and is only a hint where to look.
-func (td *Teardown) isInTopology() bool { return td.Node != "" }
+func (td *teardown) isInTopology() bool { return td.Node != "" }
 
-func (td *Teardown) diskRecord() state.Disk { return td.planner.Disks.Of(td.StoreID, td.Address) }
+func (td *teardown) diskRecord() state.Disk { return td.planner.Disks.Of(td.StoreID, td.Address) }
 
 // inspectOwnership collects the evidence in every directory that the store is known to have had. now must
 // have been read immediately before.
-func (td *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
+func (td *teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
 	evidence, err := ownership.Inspect(ctx, h, td.knownDirs(), td.deletionPlan.ProtectedPaths()...)
 	if err != nil {
 		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
@@ -77,7 +77,7 @@ func (td *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now hos
 
 // verifyHostUnchanged returns an error if the machine, the unit or a directory is no longer the one that
 // the plan was made for. A confirmation and a wait for the lock can have taken hours.
-func (td *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now host.StoreList) error {
+func (td *teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now host.StoreList) error {
 	changed := func(what string) error {
 		return &change.ClusterChangedError{Command: change.OpPrune, Changes: []string{what + " on " + td.SSHAddress + " has changed"}}
 	}
@@ -125,14 +125,14 @@ func (td *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 }
 
 // knownDirs returns every directory that the store is known to have had.
-func (td *Teardown) knownDirs() []string {
+func (td *teardown) knownDirs() []string {
 	m := td.Cluster.Topology.Monitored
 
 	return slices.Concat([]string{td.Instance.DeployDir, td.Instance.LogDir, m.DeployDir, m.DataDir, m.LogDir},
 		td.Instance.DataDirs, td.Instance.OtherDirs, td.diskRecord().DataDirs, td.scope().Deletions)
 }
 
-func (td *Teardown) claim(now host.StoreList) ownership.Claim {
+func (td *teardown) claim(now host.StoreList) ownership.Claim {
 	disk := td.diskRecord()
 	claim := ownership.Claim{
 		ClusterID:   td.Cluster.Snap.ClusterID(),
@@ -167,7 +167,7 @@ func (td *Teardown) claim(now host.StoreList) ownership.Claim {
 
 // proveDeletions obtains the proof for each directory that is to be removed. It returns the errors of
 // those without one, and of data directories that stay but belong to another store.
-func (td *Teardown) proveDeletions() []error {
+func (td *teardown) proveDeletions() []error {
 	var failures []error
 
 	td.proofs = make(map[string]ownership.Proof)
@@ -197,7 +197,7 @@ func (td *Teardown) proveDeletions() []error {
 
 // reportOwnership adds the result of proveDeletions to the checks. Conflicting evidence fails the check,
 // and missing evidence makes it inconclusive.
-func (td *Teardown) reportOwnership(failures []error) {
+func (td *teardown) reportOwnership(failures []error) {
 	for _, err := range failures {
 		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
 			td.isForeign = !td.ownership.Found()
@@ -229,7 +229,7 @@ func (td *Teardown) reportOwnership(failures []error) {
 }
 
 // adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
-func (td *Teardown) adviseConfirming(dirs []string) advice.Advice {
+func (td *teardown) adviseConfirming(dirs []string) advice.Advice {
 	for _, dir := range td.DeletedDirs() {
 		if td.proofs[dir].Basis() == ownership.Confirmation {
 			dirs = append(dirs, dir)
@@ -244,7 +244,7 @@ func (td *Teardown) adviseConfirming(dirs []string) advice.Advice {
 }
 
 // reportProofs names the most significant evidence, and each directory that a person has confirmed.
-func (td *Teardown) reportProofs() {
+func (td *teardown) reportProofs() {
 	var best ownership.Proof
 
 	for _, dir := range td.DeletedDirs() {
@@ -265,7 +265,7 @@ func (td *Teardown) reportProofs() {
 
 // keepUnprovenExporters leaves the exporters on the host unless they are deployed as specified in the topology.
 // They hold no data, so that is no reason to refuse.
-func (td *Teardown) keepUnprovenExporters() {
+func (td *teardown) keepUnprovenExporters() {
 	dir := td.Cluster.Topology.Monitored.DeployDir
 
 	isForeign := func(name string) bool {
@@ -285,14 +285,14 @@ func (td *Teardown) keepUnprovenExporters() {
 }
 
 // remainingDataDirs returns the data directories that can hold data of the store after the prune.
-func (td *Teardown) remainingDataDirs() []string {
+func (td *teardown) remainingDataDirs() []string {
 	return lists.Without(td.ownership.DataDirs(), func(dir string) bool {
 		return slices.ContainsFunc(td.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
 	})
 }
 
 // warnRemaining names the data directories that stay and that no other warning names.
-func (td *Teardown) warnRemaining() {
+func (td *teardown) warnRemaining() {
 	for _, dir := range td.remainingDataDirs() {
 		isKept := func(kept topology.Refusal) bool { return host.IsWithin(dir, kept.Path) }
 		isWithheld := func(part string) bool { return host.IsWithin(dir, part) }
@@ -307,7 +307,7 @@ func (td *Teardown) warnRemaining() {
 
 // deletionOrder returns the directories in the order of their removal. Each is removed before the
 // directory that has the evidence for it, so that an interrupted prune can be resumed.
-func (td *Teardown) deletionOrder() []topology.Directory {
+func (td *teardown) deletionOrder() []topology.Directory {
 	rank := func(dir topology.Directory) int {
 		switch {
 		case dir.Why == topology.ExporterDir:
@@ -329,7 +329,7 @@ func (td *Teardown) deletionOrder() []topology.Directory {
 }
 
 // saveDisk records where the data of the store is, and how to recognize it without logs or PD's record.
-func (td *Teardown) saveDisk(ctx context.Context) error {
+func (td *teardown) saveDisk(ctx context.Context) error {
 	disk := td.diskRecord()
 	disk.StoreID, disk.Address = cmp.Or(td.StoreID, disk.StoreID), td.Address
 
@@ -348,8 +348,8 @@ func (td *Teardown) saveDisk(ctx context.Context) error {
 	return disk.Write(ctx, td.Cluster.State)
 }
 
-// SaveDisks records the data directories that [Planner.Preview] has found, with their fingerprints.
-func (p *Planner) SaveDisks(ctx context.Context) error {
+// SaveDisks records the data directories that [planner.Preview] has found, with their fingerprints.
+func (p *planner) SaveDisks(ctx context.Context) error {
 	for _, td := range p.Teardowns {
 		if err := td.saveDisk(ctx); err != nil {
 			return err

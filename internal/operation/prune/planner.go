@@ -19,11 +19,11 @@ import (
 	"ebb/topology"
 )
 
-// A Planner builds the plan that removes Tombstone stores from their hosts, the topology and PD. Call
+// A planner builds the plan that removes Tombstone stores from their hosts, the topology and PD. Call
 // Select, and then Inspect and Plan, or Preview.
-type Planner struct {
+type planner struct {
 	Cluster   *host.Cluster
-	Teardowns []*Teardown
+	Teardowns []*teardown
 
 	// Cleanup decides whether a node leaves the topology although its host is not cleaned.
 	Cleanup job.Cleanup
@@ -35,8 +35,8 @@ type Planner struct {
 	// Otherwise a store is postponed only if its host is unreachable while another host responds.
 	PostponeAll bool
 
-	// Scopes limit the paths and units that may be removed with each store. The key is [Teardown.Key].
-	Scopes map[string]Scope
+	// Scopes limit the paths and units that may be removed with each store. The key is [teardown.Key].
+	Scopes map[string]deletionScope
 	// Approved is set if an earlier approval covers the plan, which is then not shown.
 	Approved bool
 	// Concurrent are the stores that other plans of this process are tearing down.
@@ -50,7 +50,7 @@ type Planner struct {
 	// KeepMonitoring is repeated in recommended commands.
 	KeepMonitoring bool
 	// Monitoring is required by Plan if a scope has RemoveTargets.
-	Monitoring TargetEditor
+	Monitoring targetEditor
 
 	// Status queries the status port of a store. The error can be [statusapi.ErrSlow].
 	Status func(ctx context.Context, h host.Runner, address string) (*statusapi.StoreStatus, error)
@@ -64,11 +64,11 @@ type Planner struct {
 
 // Select adds a teardown for each node that may have files on a host. Teardowns run in this order, and a
 // shared directory is removed with the last store that uses it.
-func (p *Planner) Select(nodes []topology.Node) {
+func (p *planner) Select(nodes []topology.Node) {
 	gone := make(map[*topology.Instance]bool)
 
 	for _, n := range nodes {
-		td := &Teardown{
+		td := &teardown{
 			Deployment: p.Cluster.DeploymentOf(&n),
 			planner:    p,
 			candidates: n.Candidates,
@@ -96,7 +96,7 @@ func (p *Planner) Select(nodes []topology.Node) {
 
 // Leftover returns the reason why the host of a selected node still needs cleanup after the plan, or "" if
 // it will be clean or abandoned.
-func (p *Planner) Leftover(n topology.Node) string {
+func (p *planner) Leftover(n topology.Node) string {
 	for _, td := range p.Teardowns {
 		if n.Store != nil && td.StoreID == n.Store.ID || n.Store == nil && td.Node == n.Instance.ID {
 			return td.leftover
@@ -107,7 +107,7 @@ func (p *Planner) Leftover(n topology.Node) string {
 }
 
 // Inspect reads PD and the hosts, and runs the preflight checks of each teardown. It changes nothing.
-func (p *Planner) Inspect(ctx context.Context) error {
+func (p *planner) Inspect(ctx context.Context) error {
 	if err := p.waitForStableCounts(ctx); err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (p *Planner) Inspect(ctx context.Context) error {
 	running, _ := p.Cluster.Request.PD.Operators(ctx) // optional: PD cancels them itself after some minutes
 	p.futile = movement.FindOperatorsOnDeadStores(running, p.counts.Stores, p.counts.ReadAt)
 
-	host.ForEach(p.Teardowns, func(td *Teardown) { td.runChecks(ctx) })
+	host.ForEach(p.Teardowns, func(td *teardown) { td.runChecks(ctx) })
 
 	return ctx.Err()
 }
@@ -126,7 +126,7 @@ func (p *Planner) Inspect(ctx context.Context) error {
 // flag.
 //
 // If a step fails, its store stays in the topology and in PD, and the other hosts continue.
-func (p *Planner) Plan() *change.Plan {
+func (p *planner) Plan() *change.Plan {
 	builder := preflight.NewBuilder(change.OpPrune, p.Cluster.Snap, &p.Cluster.Request)
 	plan := builder.Plan
 	plan.Concurrency, plan.Findings = host.MaxConcurrency, []finding.Finding{builder.CheckPD()}
@@ -139,10 +139,10 @@ func (p *Planner) Plan() *change.Plan {
 	var leavingTopology []*host.Deployment
 	var leftUnclean []*cluster.Store
 
-	anyInspected := slices.ContainsFunc(p.Teardowns, (*Teardown).IsInspected)
+	anyInspected := slices.ContainsFunc(p.Teardowns, (*teardown).IsInspected)
 
 	// If every store fails its checks before any approval, refuse the plan: waiting would not help.
-	anyMayPass := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool {
+	anyMayPass := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool {
 		return finding.Verdict(td.Findings) != finding.Problem && !td.needsPerson
 	})
 	postponesRefusals := p.PostponeAll && (p.Approved || anyMayPass)
@@ -173,7 +173,7 @@ func (p *Planner) Plan() *change.Plan {
 
 	if !p.PostponeAll { // postponed stores get a separate plan
 		plan.Stores = slices.DeleteFunc(plan.Stores, func(s change.PlannedStore) bool {
-			return slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == s.ID && td.Postponed != nil })
+			return slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.StoreID == s.ID && td.Postponed != nil })
 		})
 	}
 
@@ -192,17 +192,17 @@ func (p *Planner) Plan() *change.Plan {
 }
 
 // titleWithoutStores returns the title of a plan that has no store of which PD has a record.
-func (p *Planner) titleWithoutStores() string {
+func (p *planner) titleWithoutStores() string {
 	if len(p.Teardowns) == 0 {
 		return "clean up after stores that were removed"
 	}
 
-	return "prune " + humanize.AbbreviateList(lists.Map(p.Teardowns, (*Teardown).name))
+	return "prune " + humanize.AbbreviateList(lists.Map(p.Teardowns, (*teardown).name))
 }
 
 // postpone moves the store's refusals into Postponed and downgrades its findings to warnings, so that they
 // do not block the other stores.
-func (td *Teardown) postpone() {
+func (td *teardown) postpone() {
 	td.Postponed = change.CheckFindings(change.OpPrune, slices.Clone(td.Findings))
 
 	for i := range td.Findings {

@@ -26,7 +26,7 @@ import (
 // fixture is a bench on which store 4 is Tombstone and has no peers.
 type fixture struct {
 	*hosttest.Bench
-	Planner
+	planner
 	status *statusapi.StoreStatus
 	// statusErr is returned while status is nil.
 	statusErr error
@@ -34,7 +34,7 @@ type fixture struct {
 
 func newFixture(b *hosttest.Bench) *fixture {
 	p := &fixture{Bench: b, statusErr: syscall.ECONNREFUSED}
-	p.Scopes = map[string]Scope{"4": {IsUnlimited: true}, hosttest.TiKVAddress: {IsUnlimited: true}}
+	p.Scopes = map[string]deletionScope{"4": {IsUnlimited: true}, hosttest.TiKVAddress: {IsUnlimited: true}}
 	p.Cluster = b.Input
 	p.Status = func(context.Context, host.Runner, string) (*statusapi.StoreStatus, error) {
 		if p.status == nil {
@@ -72,7 +72,7 @@ func (p *fixture) prune() (outcome, output string) {
 	return outcome, fmt.Sprintln(output, "after", p.Clock.Sub(clustertest.Now))
 }
 
-var keepData = map[string]Scope{"4": {KeepData: true, IsUnlimited: true}, hosttest.TiKVAddress: {KeepData: true, IsUnlimited: true}}
+var keepData = map[string]deletionScope{"4": {KeepData: true, IsUnlimited: true}, hosttest.TiKVAddress: {KeepData: true, IsUnlimited: true}}
 
 // reuseAddress gives the address of store 4 to another one.
 func (p *fixture) reuseAddress() { p.AllStores[6].Address = hosttest.TiKVAddress }
@@ -274,7 +274,7 @@ func TestPruneWantsProof(t *testing.T) {
 		}, refused, "", "--cleanup=never"},
 		{"the same, and no deletion was approved", func(p *fixture) {
 			p.Owner.ClusterID++
-			p.Scopes = map[string]Scope{"4": {}}
+			p.Scopes = map[string]deletionScope{"4": {}}
 		}, refused, "", "does not belong to this store"},
 		{"the same, and the machine of the store was destroyed", func(p *fixture) {
 			p.Owner.ClusterID++
@@ -370,14 +370,14 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			}
 		}, done, stopping + "delete " + hosttest.TiKVRoot + ", topology", "stays listed"},
 		{"a directory was not agreed to", func(p *fixture) {
-			p.Scopes = map[string]Scope{"4": {Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
+			p.Scopes = map[string]deletionScope{"4": {Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
 		}, done, stopping + "delete " + hosttest.TiKVData + ", topology",
 			"warning paths " + hosttest.TiKVRoot + " will remain on 10.0.0.4: its deletion was not approved"},
 		{"the list is of another host", func(p *fixture) {
-			p.Scopes = map[string]Scope{"4": {Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
+			p.Scopes = map[string]deletionScope{"4": {Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
 		}, done, stopping + "topology", "deletion was not approved"},
 		{"there is no list", func(p *fixture) {
-			p.Scopes = map[string]Scope{"4": {}}
+			p.Scopes = map[string]deletionScope{"4": {}}
 		}, done, stopping + "topology", "deletion was not approved"},
 	})
 }
@@ -532,7 +532,7 @@ func TestFindInstance(t *testing.T) {
 	h.WriteFile(deploy+"/conf/tiflash.toml", "[storage.main]\ndir = [\"/data/a\", \"/data/b\"]\n")
 	h.WriteFile(h.Bin+"/.config/systemd/user/kv-1.service", "ExecStart="+deploy+"/scripts/run_tikv.sh")
 
-	td := Teardown{Deployment: *hosttest.DeployedIn(), planner: new(Planner)}
+	td := teardown{Deployment: *hosttest.DeployedIn(), planner: new(planner)}
 	td.Instance.DeployDir = deploy
 
 	if err := td.findInstance(t.Context(), h); fmt.Sprint(td.Instance.Unit, td.Instance.DataDirs) != "kv-1.service[/data/kv /data/a /data/b]" {

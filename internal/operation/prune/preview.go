@@ -77,7 +77,7 @@ func (pr *Pruner) mayRefuse(p *reconcile.Pass) bool {
 
 // adviseInPreview sets the command that finishes the removal of a store. A refused command is repeated with more
 // options. If a command continues with several stores, the store gets a command of its own.
-func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *Teardown) {
+func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *teardown) {
 	if pr.mayRefuse(p) || len(p.Stores) == 1 && pr.Request.Previous == nil {
 		td.finishWith = func(options ...advice.Option) advice.Advice { return advice.Text(p.SameCommand(options...)) }
 		td.finishesOthers = len(p.Stores) > 1
@@ -95,11 +95,11 @@ func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *Teardown) {
 
 // Preview inspects the hosts of stores that have not left yet, and returns the findings that need attention. A failed
 // check is only a warning if time can cure it, or if mayRefuse is false.
-func (p *Planner) Preview(ctx context.Context, mayRefuse bool) (findings []finding.Finding) {
+func (p *planner) Preview(ctx context.Context, mayRefuse bool) (findings []finding.Finding) {
 	p.Approved = true // as the teardowns will be
 	p.counts = &peerCounts{StoreList: p.Cluster.SnapshotStores()}
 
-	host.ForEach(p.Teardowns, func(td *Teardown) { td.preview(ctx, mayRefuse) })
+	host.ForEach(p.Teardowns, func(td *teardown) { td.preview(ctx, mayRefuse) })
 
 	for _, td := range p.Teardowns {
 		findings = append(findings, lists.Without(td.Findings, func(f finding.Finding) bool { return f.Result == finding.OK })...)
@@ -108,7 +108,7 @@ func (p *Planner) Preview(ctx context.Context, mayRefuse bool) (findings []findi
 	return findings
 }
 
-func (td *Teardown) preview(ctx context.Context, mayRefuse bool) {
+func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 	runner, err := td.inspect(ctx)
 
 	// If the files prove nothing, the running store may. The evidence is then evaluated again.

@@ -137,7 +137,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
 
-	if !slices.ContainsFunc(planner.Teardowns, func(td *Teardown) bool { return td.isAbandoned && td.isDown }) {
+	if !slices.ContainsFunc(planner.Teardowns, func(td *teardown) bool { return td.isAbandoned && td.isDown }) {
 		planned.Plan.Findings = append(planned.Plan.Findings, probe.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
 	}
 
@@ -149,7 +149,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 // planChange inspects PD and the hosts, and returns the change that runs the teardowns and records the phase that each
 // store has reached. If nothing is left to do, it advances the stores instead, and returns nil.
-func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *Planner) (*reconcile.Change, error) {
+func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *planner) (*reconcile.Change, error) {
 	if !pr.hasWork(p, planner) {
 		pr.finish(p, planner)
 		return nil, nil

@@ -49,7 +49,7 @@ func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
 
 	spec := p.Spec()
 
-	planner, err := pr.newPlanner(ctx, p, func(s reconcile.Store) (Scope, error) { return approvedScope(&spec, s), nil })
+	planner, err := pr.newPlanner(ctx, p, func(s reconcile.Store) (deletionScope, error) { return approvedScope(&spec, s), nil })
 	if err != nil {
 		return err
 	}
@@ -83,18 +83,18 @@ func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
 	})
 }
 
-// keyOf returns the [Teardown.Key] of a store.
+// keyOf returns the [teardown.Key] of a store.
 func keyOf(s reconcile.Store) string { return session.NodeName(s.Node) }
 
 // storesOf returns the stores that a teardown removes.
-func storesOf(td *Teardown, stores reconcile.Stores) reconcile.Stores {
+func storesOf(td *teardown, stores reconcile.Stores) reconcile.Stores {
 	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == td.Key() })
 }
 
 // newPlanner selects the paths and units to delete with each store of a pass.
 func (pr *Pruner) newPlanner(
-	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) (Scope, error),
-) (*Planner, error) {
+	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) (deletionScope, error),
+) (*planner, error) {
 	sess := p.Session
 	if sess.Snap.Members == nil {
 		return nil, fmt.Errorf("read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers])
@@ -110,9 +110,9 @@ func (pr *Pruner) newPlanner(
 		return nil, err
 	}
 
-	planner := &Planner{
+	planner := &planner{
 		Cluster:        hostCluster,
-		Scopes:         make(map[string]Scope),
+		Scopes:         make(map[string]deletionScope),
 		Cleanup:        pr.Options.Cleanup,
 		IsSweep:        len(pr.Options.Names) == 0 && !pr.Unattended,
 		AwaitsResume:   sess.IsAwaitingResume(ctx, sess.Snap),
@@ -141,7 +141,7 @@ func (pr *Pruner) newPlanner(
 }
 
 // hasWork reports whether there is a host to clean, or a Tombstone record to remove.
-func (pr *Pruner) hasWork(p *reconcile.Pass, planner *Planner) bool {
+func (pr *Pruner) hasWork(p *reconcile.Pass, planner *planner) bool {
 	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
 
 	hasWork := len(planner.Teardowns) > 0
@@ -153,7 +153,7 @@ func (pr *Pruner) hasWork(p *reconcile.Pass, planner *Planner) bool {
 }
 
 // requeuePostponed takes the stores that the plan has postponed out of the pass.
-func (pr *Pruner) requeuePostponed(p *reconcile.Pass, planner *Planner) {
+func (pr *Pruner) requeuePostponed(p *reconcile.Pass, planner *planner) {
 	for _, td := range planner.Teardowns {
 		switch waiting := storesOf(td, p.Stores); {
 		case td.Postponed == nil:
@@ -170,10 +170,10 @@ func (pr *Pruner) requeuePostponed(p *reconcile.Pass, planner *Planner) {
 	}
 }
 
-func isReady(td *Teardown) bool { return td.Postponed == nil }
+func isReady(td *teardown) bool { return td.Postponed == nil }
 
 // finish advances the stores of a pass whose steps have succeeded.
-func (pr *Pruner) finish(p *reconcile.Pass, planner *Planner) {
+func (pr *Pruner) finish(p *reconcile.Pass, planner *planner) {
 	for _, td := range lists.Where(planner.Teardowns, isReady) {
 		warnOfLeftovers(p, td)
 	}
@@ -198,7 +198,7 @@ func (pr *Pruner) finish(p *reconcile.Pass, planner *Planner) {
 }
 
 // warnOfLeftovers reports what stays on a host, unless the plan was shown and has announced it.
-func warnOfLeftovers(p *reconcile.Pass, td *Teardown) {
+func warnOfLeftovers(p *reconcile.Pass, td *teardown) {
 	for _, f := range td.Findings {
 		if td.planner.Approved && (td.leavesFiles || td.isAbandoned) && f.Result == finding.Warning {
 			p.WarnOnce(f.Summary)

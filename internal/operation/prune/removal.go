@@ -76,7 +76,7 @@ delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
 
 // explainRemovalError adds a remediation to the error of a step if its command has failed on the host.
 // It returns other errors unchanged.
-func (td *Teardown) explainRemovalError(s change.Step, err error) error {
+func (td *teardown) explainRemovalError(s change.Step, err error) error {
 	exit, ok := errors.AsType[*sshexec.ExitError](err)
 	if !ok || strings.Contains(exit.Stderr, "since it was inspected") {
 		return err

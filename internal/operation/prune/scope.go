@@ -14,23 +14,23 @@ import (
 // separate matter: see package ownership.
 
 // approvedScope returns the scope of a teardown without a confirmation: exactly the deletions in the spec.
-func approvedScope(spec *job.Spec, s reconcile.Store) Scope {
+func approvedScope(spec *job.Spec, s reconcile.Store) deletionScope {
 	entry := s.In(spec)
 	if entry == nil {
-		return Scope{}
+		return deletionScope{}
 	}
 
-	return Scope{Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData, RemoveTargets: entry.RemoveTargets}
+	return deletionScope{Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData, RemoveTargets: entry.RemoveTargets}
 }
 
 // proposedScope returns the scope of a plan that is still to be confirmed. Earlier jobs narrow it: the
 // choice to keep the data always holds, and their lists hold unless the command may widen them.
-func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
+func (pr *Pruner) proposedScope(s reconcile.Store) (deletionScope, error) {
 	if pr.Request.Preapproved {
 		return approvedScope(pr.Request.Approved, s), nil
 	}
 
-	jobs, scope := pr.Request.Jobs, Scope{KeepData: pr.Options.KeepData, RemoveTargets: true, IsUnlimited: true}
+	jobs, scope := pr.Request.Jobs, deletionScope{KeepData: pr.Options.KeepData, RemoveTargets: true, IsUnlimited: true}
 
 	for _, j := range jobs.All {
 		if entry := s.In(&j.Spec); entry != nil && entry.KeepData {
@@ -66,14 +66,14 @@ func (pr *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 
 // entries returns the entries of a job that approve the plan of a prune. shown are the stores whose
 // directories the plan lists; the others keep the scope that they had.
-func entries(stores reconcile.Stores, p *Planner, shown []*Teardown) []job.StoreSpec {
+func entries(stores reconcile.Stores, p *planner, shown []*teardown) []job.StoreSpec {
 	specs := stores.Specs(job.Removed)
 
 	for i, s := range stores {
 		scope := p.Scopes[keyOf(s)]
 		specs[i].RemoveTargets = scope.RemoveTargets
 
-		if at := slices.IndexFunc(shown, func(td *Teardown) bool { return td.Key() == keyOf(s) }); at >= 0 {
+		if at := slices.IndexFunc(shown, func(td *teardown) bool { return td.Key() == keyOf(s) }); at >= 0 {
 			scope = shown[at].ShownScope(shown)
 		}
 

@@ -19,7 +19,7 @@ import (
 )
 
 // addSteps adds the steps on the host, and reports whether the host will be clean afterwards.
-func (td *Teardown) addSteps() bool {
+func (td *teardown) addSteps() bool {
 	cleans := td.cleansHost()
 
 	// An old TiKV could restart with any data that remains.
@@ -60,15 +60,15 @@ func (td *Teardown) addSteps() bool {
 	return endsClean
 }
 
-func (td *Teardown) cleansHost() bool { return !td.leavesFiles && td.isStoreFound() }
+func (td *teardown) cleansHost() bool { return !td.leavesFiles && td.isStoreFound() }
 
 // hasRemovals reports whether a unit or a directory that is to be removed still exists.
-func (td *Teardown) hasRemovals() bool {
+func (td *teardown) hasRemovals() bool {
 	return td.hasUnits() || slices.ContainsFunc(td.DeletedDirs(), func(dir string) bool { return td.facts.Dirs[dir].Exists })
 }
 
 // addRecordStep adds the last step of a host, which lets the node leave the topology.
-func (td *Teardown) addRecordStep(endsClean bool) {
+func (td *teardown) addRecordStep(endsClean bool) {
 	earlier := td.Cluster.Removed.Of(td.StoreID)
 
 	s := change.Step{
@@ -112,7 +112,7 @@ func (td *Teardown) addRecordStep(endsClean bool) {
 }
 
 // addStep adds a step for the host. Steps on the same machine run sequentially.
-func (td *Teardown) addStep(s change.Step, do func(context.Context) error) {
+func (td *teardown) addStep(s change.Step, do func(context.Context) error) {
 	s.StoreID, s.Node, s.Host = td.StoreID, td.Node, td.SSHAddress
 	s.Group = "host " + td.SSHAddress
 	s.Do = func(ctx context.Context) (string, error) { return "", do(ctx) }
@@ -121,7 +121,7 @@ func (td *Teardown) addStep(s change.Step, do func(context.Context) error) {
 }
 
 // addCommand adds a step that runs a command on the host.
-func (td *Teardown) addCommand(s change.Step, command sshexec.Cmd) {
+func (td *teardown) addCommand(s change.Step, command sshexec.Cmd) {
 	td.addStep(s, func(ctx context.Context) error {
 		return td.runOnHost(ctx, func(ctx context.Context) error {
 			td.isUnitRemoved = s.Unit != td.Instance.Unit && s.Kind != change.StepDisableUnit // its steps come first
@@ -137,7 +137,7 @@ func (td *Teardown) addCommand(s change.Step, command sshexec.Cmd) {
 
 // runOnHost repeats the checks, and then calls do. Unless the host must be cleaned now, a failure on the host skips
 // its remaining steps, and the node still leaves the topology.
-func (td *Teardown) runOnHost(ctx context.Context, do func(context.Context) error) error {
+func (td *teardown) runOnHost(ctx context.Context, do func(context.Context) error) error {
 	if td.failure != nil {
 		return &change.SkipError{Reason: "an earlier step on the host has failed"}
 	}
@@ -164,7 +164,7 @@ func (td *Teardown) runOnHost(ctx context.Context, do func(context.Context) erro
 }
 
 // recheckDrained repeats the checks against PD once, before the first change, and returns PD's stores at that time.
-func (td *Teardown) recheckDrained(ctx context.Context) (host.StoreList, error) {
+func (td *teardown) recheckDrained(ctx context.Context) (host.StoreList, error) {
 	if td.rechecked == nil {
 		now := td.planner.countPeers(ctx, td.Cluster.ReadStores(ctx))
 
@@ -180,7 +180,7 @@ func (td *Teardown) recheckDrained(ctx context.Context) (host.StoreList, error) 
 
 // prepareHost runs once, before the first change on the host. It repeats the checks against the host, and records
 // the machine ID, so that a later run that finds no files can verify that it is on the same machine.
-func (td *Teardown) prepareHost(ctx context.Context, now host.StoreList) error {
+func (td *teardown) prepareHost(ctx context.Context, now host.StoreList) error {
 	if td.runner != nil {
 		return nil
 	}
@@ -222,7 +222,7 @@ rm -f -- "$units/$1" && ctl daemon-reload`
 // disableUnitScript stops and disables the unit $1, and fails if the unit survives that.
 const disableUnitScript = host.StopUnitScript + `ctl disable -- "$1" && stopped "$1"`
 
-func (td *Teardown) addDisableStep() {
+func (td *teardown) addDisableStep() {
 	u, name := td.facts.Unit, td.Instance.Unit
 
 	td.addCommand(change.Step{
@@ -233,7 +233,7 @@ func (td *Teardown) addDisableStep() {
 	}, td.Script("disable-unit", "stop "+name, disableUnitScript, name, host.StopSeconds))
 }
 
-func (td *Teardown) addUnitSteps(name string) {
+func (td *teardown) addUnitSteps(name string) {
 	u, file := td.facts.Units[name], path.Join(td.facts.Value("units"), name)
 
 	td.addCommand(change.Step{
@@ -262,7 +262,7 @@ func (td *Teardown) addUnitSteps(name string) {
 }
 
 // verifyStopped waits up to 30 seconds for the store's processes to exit and its ports to close.
-func (td *Teardown) verifyStopped(ctx context.Context) error {
+func (td *teardown) verifyStopped(ctx context.Context) error {
 	var err error
 
 	for seconds := 30; err == nil; seconds-- {
@@ -288,7 +288,7 @@ func (td *Teardown) verifyStopped(ctx context.Context) error {
 	return err
 }
 
-func (td *Teardown) addDirStep(dir topology.Directory) {
+func (td *teardown) addDirStep(dir topology.Directory) {
 	seen := td.facts.Dirs[dir.Path]
 	at := fmt.Sprintf("%s directory %s:%s (%s)", dir.Why, td.SSHAddress, dir.Path, humanize.FormatBytes(seen.Bytes))
 	s := change.Step{

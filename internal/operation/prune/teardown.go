@@ -15,8 +15,8 @@ import (
 	"ebb/topology"
 )
 
-// Scope limits the teardown of a store. The zero value deletes nothing.
-type Scope struct {
+// deletionScope limits the teardown of a store. The zero value deletes nothing.
+type deletionScope struct {
 	// KeepData renames directories instead of deleting them.
 	KeepData bool
 	// RemoveTargets also removes the store and its exporters from Prometheus.
@@ -28,14 +28,14 @@ type Scope struct {
 	Deletions   []string
 }
 
-// A Teardown is a deployment that is being removed from its host.
-type Teardown struct {
+// A teardown is a deployment that is being removed from its host.
+type teardown struct {
 	host.Deployment
-	planner *Planner
+	planner *planner
 
 	// Retained are the directories and exporter units that remain only because they were not approved.
 	Retained []string
-	// Postponed is the reason why the store cannot be torn down now; see Planner.PostponeAll.
+	// Postponed is the reason why the store cannot be torn down now; see planner.PostponeAll.
 	Postponed error
 	// isDown is set if the host accepts no connection.
 	isDown bool
@@ -80,7 +80,7 @@ type Teardown struct {
 }
 
 // Key returns the store ID, or the node ID if PD has no record of the store.
-func (td *Teardown) Key() string {
+func (td *teardown) Key() string {
 	if td.StoreID == 0 {
 		return td.Node
 	}
@@ -89,11 +89,11 @@ func (td *Teardown) Key() string {
 }
 
 // name returns the node ID, or the address of a store outside the topology.
-func (td *Teardown) name() string { return cmp.Or(td.Node, td.Address) }
+func (td *teardown) name() string { return cmp.Or(td.Node, td.Address) }
 
 // selectDeletions sets deletionPlan to the directories and exporters that no remaining instance needs,
 // limited to the approved scope.
-func (td *Teardown) selectDeletions() {
+func (td *teardown) selectDeletions() {
 	td.deletionPlan = topology.PlanDeletion(td.Cluster.Topology, td.Instance, td.removedFirst, td.Cluster.Tenants, td.links())
 
 	if td.ownership != nil {
@@ -125,7 +125,7 @@ func (td *Teardown) selectDeletions() {
 }
 
 // links returns the symbolic links on the host, or nil if it was not inspected.
-func (td *Teardown) links() topology.Links {
+func (td *teardown) links() topology.Links {
 	if td.ownership == nil {
 		return nil
 	}
@@ -134,10 +134,10 @@ func (td *Teardown) links() topology.Links {
 }
 
 // dataDirs returns the resolved data directories.
-func (td *Teardown) dataDirs() []string { return lists.Map(td.Instance.DataDirs, td.links().Resolve) }
+func (td *teardown) dataDirs() []string { return lists.Map(td.Instance.DataDirs, td.links().Resolve) }
 
 // keepLinkTargets leaves the directories that only a link ties to the store, unless they may have its data.
-func (td *Teardown) keepLinkTargets() {
+func (td *teardown) keepLinkTargets() {
 	logs := topology.Directory{Path: td.links().Resolve(td.Instance.LogDir), Why: topology.LogDir}
 
 	_, err := td.ownership.Prove(logs.Path)
@@ -157,7 +157,7 @@ func (td *Teardown) keepLinkTargets() {
 
 // limitDeletions retains everything that parts does not cover. Approved parts inside a retained directory
 // are still deleted.
-func (td *Teardown) limitDeletions(parts []string) {
+func (td *teardown) limitDeletions(parts []string) {
 	dirs, units := td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits
 	td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits = nil, nil
 
@@ -186,7 +186,7 @@ func (td *Teardown) limitDeletions(parts []string) {
 }
 
 // warnKept adds a warning for everything that will remain on the host.
-func (td *Teardown) warnKept() {
+func (td *teardown) warnKept() {
 	for _, kept := range td.deletionPlan.Refused {
 		td.AddFinding(finding.Warning, "paths",
 			kept.Reason,
@@ -201,28 +201,28 @@ func (td *Teardown) warnKept() {
 }
 
 // DeletedDirs returns the directories that are removed with the store, including those of exporters.
-func (td *Teardown) DeletedDirs() []string {
+func (td *teardown) DeletedDirs() []string {
 	return lists.Map(td.deletionPlan.Deletions, func(dir topology.Directory) string { return dir.Path })
 }
 
-func (td *Teardown) scope() Scope { return td.planner.Scopes[td.Key()] }
+func (td *teardown) scope() deletionScope { return td.planner.Scopes[td.Key()] }
 
 // KeepsData reports whether the directories are renamed instead of deleted.
-func (td *Teardown) KeepsData() bool { return td.scope().KeepData }
+func (td *teardown) KeepsData() bool { return td.scope().KeepData }
 
 // IsInspected reports whether the plan has steps for the files on the host.
-func (td *Teardown) IsInspected() bool { return td.facts != nil && !td.leavesFiles }
+func (td *teardown) IsInspected() bool { return td.facts != nil && !td.leavesFiles }
 
 // IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
-func (td *Teardown) IsDeferred() bool {
+func (td *teardown) IsDeferred() bool {
 	return td.leavesFiles && !td.isAbandoned && td.isInTopology()
 }
 
 // ShownScope returns the scope that approves everything that a plan with the teardowns in shown lists for
 // this host. It includes the other stores' directories, because a shared directory is removed with
 // whichever store is last.
-func (td *Teardown) ShownScope(shown []*Teardown) Scope {
-	scope := Scope{KeepData: td.KeepsData(), Host: td.SSHAddress}
+func (td *teardown) ShownScope(shown []*teardown) deletionScope {
+	scope := deletionScope{KeepData: td.KeepsData(), Host: td.SSHAddress}
 
 	for _, other := range shown {
 		if other.SSHAddress == td.SSHAddress {

@@ -18,7 +18,7 @@ import (
 
 // addTombstoneRemoval adds the step that removes PD's Tombstone records, or a warning that explains why
 // they must stay. late are the stores of this plan whose hosts will not be clean.
-func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
+func (p *planner) addTombstoneRemoval(late []*cluster.Store) {
 	// Whichever concurrent plan finishes last removes the records.
 	isConcurrent := func(s *cluster.Store) bool { return slices.Contains(p.Concurrent, s.ID) }
 
@@ -35,9 +35,9 @@ func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
 		}
 
 		// Refused and postponed stores already have their own advice.
-		waits := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.Postponed != nil })
+		waits := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.Postponed != nil })
 
-		deferred := lists.Map(lists.Where(p.Teardowns, func(td *Teardown) bool { return td.leftover != "" }), (*Teardown).Key)
+		deferred := lists.Map(lists.Where(p.Teardowns, func(td *teardown) bool { return td.leftover != "" }), (*teardown).Key)
 
 		if len(deferred) > 0 && p.builder.Plan.Err() == nil && !waits {
 			f.Remediation = advice.OneOf(
@@ -77,7 +77,7 @@ const (
 
 // removeTombstones removes the records once PD lists no Tombstone store as slow. PD would panic before that; see
 // [cluster.SlowEviction].
-func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
+func (p *planner) removeTombstones(ctx context.Context) (string, error) {
 	var runnable time.Duration // how long the schedulers have been able to run
 
 	for waited := time.Duration(0); ; waited += slowSchedulerInterval {
@@ -121,7 +121,7 @@ func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
 // recheckTombstones repeats the checks of the plan, because the deletions may have taken hours. It returns the stores
 // whose records the removal can include: the Tombstone stores, and the empty Offline stores, which PD can set to
 // Tombstone at any moment. The error is a [*change.SkipError] if the records must stay.
-func (p *Planner) recheckTombstones(ctx context.Context) ([]*cluster.Store, error) {
+func (p *planner) recheckTombstones(ctx context.Context) ([]*cluster.Store, error) {
 	stores, _, err := p.Cluster.Request.PD.Stores(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read the stores before removing the Tombstone records: %w", err)
@@ -142,7 +142,7 @@ func (p *Planner) recheckTombstones(ctx context.Context) ([]*cluster.Store, erro
 
 // explainKeptTombstones returns why a store outside this plan requires PD to keep its Tombstone records, or "" if
 // none does.
-func (p *Planner) explainKeptTombstones(stores []cluster.Store) string {
+func (p *planner) explainKeptTombstones(stores []cluster.Store) string {
 	if unclean := p.uncleanStores(stores); len(unclean) > 0 {
 		return p.describeKeptTombstones(unclean)
 	}
@@ -154,7 +154,7 @@ func (p *Planner) explainKeptTombstones(stores []cluster.Store) string {
 	return ""
 }
 
-func (p *Planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) string {
+func (p *planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) string {
 	verb := "still lists"
 	if isUnknown {
 		verb = "may still list"
@@ -167,7 +167,7 @@ func (p *Planner) describeSlowTombstones(ids []cluster.StoreID, isUnknown bool) 
 
 // listedTombstones returns the Tombstone stores outside this plan whose nodes are still in the topology. Without
 // its record, such a node could not be distinguished from one that has never joined the cluster.
-func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreID) {
+func (p *planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreID) {
 	current := p.Cluster.ReloadTopology()
 
 	// Only Cluster.Topology has the addresses in PD that differ from those in the file.
@@ -181,27 +181,27 @@ func (p *Planner) listedTombstones(stores []cluster.Store) (ids []cluster.StoreI
 	return ids
 }
 
-func (p *Planner) describeListedTombstones(ids []cluster.StoreID) string {
+func (p *planner) describeListedTombstones(ids []cluster.StoreID) string {
 	return fmt.Sprintf("PD keeps its Tombstone records while the topology has %s; to finish the removal: %v",
 		cluster.StoresText(ids), p.Cluster.PruneWith.WithStores(ids...))
 }
 
-func (p *Planner) hasTeardown(id cluster.StoreID) bool {
-	return slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == id })
+func (p *planner) hasTeardown(id cluster.StoreID) bool {
+	return slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.StoreID == id })
 }
 
 // uncleanStores returns the Tombstone stores outside this plan, or with a failed step, whose hosts were not verified clean. They
 // matter because PD can only remove all Tombstone records at once.
-func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
+func (p *planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 	return cluster.FilterStores(stores, func(s *cluster.Store) bool {
-		isCleaned := slices.ContainsFunc(p.Teardowns, func(td *Teardown) bool { return td.StoreID == s.ID && td.failure == nil })
+		isCleaned := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.StoreID == s.ID && td.failure == nil })
 		return s.Gone() && !isCleaned && !p.Cluster.Removed.IsClean(s)
 	})
 }
 
 // CanRemoveTombstones reports whether PD has Tombstone records that can be removed, as after a run that
 // was interrupted before its last step. If records must stay, stay is the reason.
-func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
+func (p *planner) CanRemoveTombstones() (removable bool, stay string) {
 	if reason := p.explainKeptTombstones(p.Cluster.Snap.Stores); reason != "" {
 		return false, reason
 	}
@@ -213,7 +213,7 @@ func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
 // (gcTombstoneInterval, PD 6.5 to master).
 const tombstoneRetention = 30 * 24 * time.Hour
 
-func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
+func (p *planner) describeKeptTombstones(stores []*cluster.Store) string {
 	until := ""
 
 	for _, s := range stores {
@@ -230,7 +230,7 @@ func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
 }
 
 // expiryDate returns the day on which PD drops the record of a store, or "" if this PD keeps it.
-func (p *Planner) expiryDate(s *cluster.Store) string {
+func (p *planner) expiryDate(s *cluster.Store) string {
 	if !cluster.ParseRelease(p.Cluster.Snap.PDVersion).AtLeast(6, 5) {
 		return ""
 	}
