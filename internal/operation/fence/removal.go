@@ -49,14 +49,14 @@ func (f *Fencer) AcceptUnfenced() []cluster.StoreID {
 func (f *Store) IsServing() bool { return f.proc.IsServing() }
 
 // CheckCleared returns an error unless the store may be marked as destroyed: it is fenced or the risk was accepted,
-// and it has stayed silent. records are PD's records of the store, read after its step; a nil record is an error.
-func (f *Store) CheckCleared(records ...*cluster.Store) error {
+// and it has stayed silent. earlier and later are its records in PD, both read after its step; nil is an error.
+func (f *Store) CheckCleared(earlier, later *cluster.Store) error {
 	if !f.isCleared() {
 		return fmt.Errorf("force-remove store %d: it is not fenced", f.StoreID)
 	}
 
 	// A new PD leader can report an older heartbeat, so any difference counts.
-	for _, s := range records {
+	for _, s := range []*cluster.Store{earlier, later} {
 		if s == nil || !s.LastHeartbeat.Equal(f.lastHeartbeat) {
 			moved := f.String() + " has sent a heartbeat, or the PD leader has changed"
 			return &change.ClusterChangedError{

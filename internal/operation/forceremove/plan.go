@@ -125,7 +125,7 @@ func (p *planner) buildPlan(ctx context.Context, pdctl string) (*Plan, error) {
 // checkState checks that the store is silent and has not completed a regular scale-in.
 func checkState(one *fence.Store) finding.Finding {
 	s := one.Record
-	running := one.CheckHeartbeatAge(one.Record, one.Cluster.Snap.ReadAt)
+	running := one.CheckHeartbeatAge(s, one.Cluster.Snap.ReadAt)
 	found := finding.Finding{
 		Name:   "store-state",
 		Result: finding.OK,
