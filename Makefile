@@ -45,7 +45,7 @@ LINT_VERSION := v2.15.0
 LINT         := $(BIN)/golangci-lint-$(LINT_VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: build ebb playground kube test test-main test-playground test-kube e2e kube-e2e demo bench lint docs golden readme picture fmt clean install uninstall deps help
+.PHONY: build ebb playground kube test test-main test-playground test-kube e2e compat kube-e2e demo bench lint docs golden readme picture fmt clean install uninstall deps help
 
 build: ebb playground kube ## build bin/ebb, bin/ebb-playground and bin/ebb-kube
 
@@ -92,6 +92,13 @@ TEST_WITH_PD = cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(
 
 e2e: deps build $(BIN)/testreport ## run the tests with a real PD (PD_SERVER=FILE for another PD)
 	$(TEST_WITH_PD) ./e2e/... | $(REPORT)
+
+# The list of expected skips is empty: a skipped script proves nothing about a version.
+compat: ## run the main commands against the PD in PD_SERVER=FILE
+	@[ -f '$(PD_SERVER)' ] && [ -x '$(PD_SERVER)' ] || { echo "PD_SERVER='$(PD_SERVER)' is not a program; run make compat PD_SERVER=/path/to/pd-server" >&2; exit 1; }
+	@'$(abspath $(PD_SERVER))' --version
+	@$(MAKE) --no-print-directory ebb $(BIN)/testreport
+	$(TEST_WITH_PD) ./e2e -run '^TestCompat|^TestScripts$$/^compat_' | $(CURDIR)/$(BIN)/testreport -strict -skips /dev/null
 
 exhaustive: deps build $(BIN)/testreport ## run the tests of all modules without -short, and the fuzz targets
 	GOGC=400 $(GOTEST) $(LONG) -parallel 12 ./... | $(REPORT)

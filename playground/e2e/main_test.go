@@ -22,7 +22,7 @@ import (
 )
 
 // short is the default of -run under -short: a few scripts that do not wait for a silent store.
-const short = "^TestScripts$/^(scalein_journey|check_loss|prune_exactly|playground_usage)$"
+const short = "^TestCompat|^TestScripts$/^(compat_scalein_journey|check_loss|compat_prune_exactly|playground_usage)$"
 
 // defaultParallel is the default of -parallel. An idle playground uses a few percent of a core.
 const defaultParallel = "8"
