@@ -4,9 +4,12 @@
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 
-# Without a tag the version is 0.0.0-gCOMMIT, because the version of a Debian package must start with a digit.
-VERSION  ?= $(shell { git describe --tags --match 'v[0-9]*' --always --dirty 2>/dev/null || echo vdev; } | sed '/^v/!s/^/0.0.0-g/; s/^v//')
+# The version is the tag of an unmodified tree, and otherwise BASE-dev[.gCOMMIT][.dirty], as in package buildinfo.
+BASE     := $(shell sed -n 's/^const baseVersion = "\(.*\)"$$/\1/p' internal/cli/buildinfo/buildinfo.go)
 COMMIT   := $(shell git rev-parse HEAD 2>/dev/null)
+DIRTY    := $(if $(shell git status --porcelain 2>/dev/null),.dirty)
+TAG      := $(if $(DIRTY),,$(shell git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null))
+VERSION  ?= $(or $(TAG:v%=%),$(BASE)-dev$(if $(COMMIT),$(shell printf .g%.8s $(COMMIT)))$(DIRTY))
 DATE     := $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format=%cd 2>/dev/null)
 PREFIX   ?= /usr/local
 BIN      := bin
@@ -193,8 +196,9 @@ dist-test: ## build the archive and the packages for this machine twice, and tes
 	.ci/package --dist
 
 release: $(GORELEASER) extras ## build the current tag and upload it as a draft release (needs GITHUB_TOKEN)
-	awk '/^## / { found = index($$0, "## [$(VERSION)]") == 1; next } found' CHANGELOG.md >$(BIN)/release-notes.md
-	@[ -s $(BIN)/release-notes.md ] || { echo "CHANGELOG.md has no section for $(VERSION); see docs/releasing.md" >&2; exit 1; }
+	@[ -n '$(TAG)' ] && [ '$(firstword $(subst -, ,$(VERSION)))' = '$(BASE)' ] || { echo "cannot release $(VERSION): needs an unmodified tree with the tag v$(BASE); see docs/releasing.md" >&2; exit 1; }
+	awk '/^## / { found = index($$0, "## [$(BASE)]") == 1; next } found' CHANGELOG.md >$(BIN)/release-notes.md
+	@[ -s $(BIN)/release-notes.md ] || { echo "CHANGELOG.md has no section for $(BASE); see docs/releasing.md" >&2; exit 1; }
 	$(RELEASE) --release-notes $(BIN)/release-notes.md
 
 $(BIN)/goreleaser-$(GORELEASER_VERSION):

@@ -13,7 +13,7 @@ import (
 // versionDocument is printed by ebb version.
 type versionDocument struct {
 	envelope
-	// Version is the version of ebb, or "dev" for an unversioned build.
+	// Version is the version of ebb. The version of a development build contains "-dev".
 	Version string `json:"version"`
 	// Commit is the Git commit that ebb was built from.
 	Commit string `json:"commit,omitempty"`
@@ -40,7 +40,7 @@ func newVersionCommand(env *Env) *cobra.Command {
 		Use:   "version",
 		Short: "Print the version",
 		Long: `Print the version of ebb, its Git commit and commit date, the Go version, and
-the platform.` + exitStatus(ExitDone, ExitFailed, ExitUsage),
+the platform. The version of a development build contains "-dev".` + exitStatus(ExitDone, ExitFailed, ExitUsage),
 		Example: "  ebb version\n  ebb version -o json",
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -2,16 +2,25 @@
 package buildinfo
 
 import (
+	"fmt"
+	"regexp"
 	"runtime/debug"
 	"strings"
 )
+
+// baseVersion is the release that this source leads up to. The Makefile reads this line.
+const baseVersion = "0.1.0"
+
+// untaggedPattern matches the versions that the go command gives to a commit without a tag and to a modified tree.
+var untaggedPattern = regexp.MustCompile(`(\d{14}-[0-9a-f]{12}|\+dirty)$`)
 
 // The Makefile sets these variables with the linker's -X flag.
 var version, commit, date string
 
 // Info identifies the source that a program was built from.
 type Info struct {
-	// Version is a semantic version without the leading "v", or "dev" if the version is unknown.
+	// Version is a semantic version without the leading "v". It is the tag of a release, or
+	// BASE-dev[.gCOMMIT][.dirty] for a development build.
 	Version string
 	// Commit is the full hash of the Git commit, or empty if the commit is unknown.
 	Commit string
@@ -34,13 +43,12 @@ func Read() Info {
 	return fromGoBuild(build)
 }
 
+// fromGoBuild forms the version as the Makefile does.
 func fromGoBuild(build *debug.BuildInfo) Info {
-	info := Info{Version: "dev"}
-
-	// The version is "(devel)" or empty in a test, and in a build outside a repository.
-	if v, ok := strings.CutPrefix(build.Main.Version, "v"); ok {
-		info.Version = v
-	}
+	var (
+		info       Info
+		isModified bool
+	)
 
 	for _, setting := range build.Settings {
 		switch setting.Key {
@@ -48,7 +56,24 @@ func fromGoBuild(build *debug.BuildInfo) Info {
 			info.Commit = setting.Value
 		case "vcs.time":
 			info.Date = setting.Value
+		case "vcs.modified":
+			isModified = setting.Value == "true"
 		}
+	}
+
+	// The version is "(devel)" or empty in a test, and in a build outside a repository.
+	if tag, ok := strings.CutPrefix(build.Main.Version, "v"); ok && !untaggedPattern.MatchString(tag) {
+		info.Version = tag
+		return info
+	}
+
+	info.Version = baseVersion + "-dev"
+	if info.Commit != "" {
+		info.Version += fmt.Sprintf(".g%.8s", info.Commit)
+	}
+
+	if isModified {
+		info.Version += ".dirty"
 	}
 
 	return info
