@@ -87,10 +87,10 @@ var (
 	// operatorText is Operator.String of pkg/schedule/operator (server/schedule in older versions):
 	// "desc {brief} (kind:a,b, region:1(version, confver), createAt:..., startAt:..., currentStep:0,
 	// size:96, steps:[0:{...}], timeout:[1m0s])". A record adds "finished" or "timeout" if it ended so,
-	// and the time.
+	// and the time. PD 6.5.12 has a full-width comma and no space before the timeout.
 	operatorText = regexp.MustCompile(`^(?:status: (\w+), operator: )?(\S+) (?s:\{(.*?)\}) ` +
 		`\(kind:([^ ]*), region:(\d+)\((\d+), ?(\d+)\), createAt:(.*?), startAt:(.*?), currentStep:(\d+),` +
-		`.*? steps:\[(?s:(.*?))\], timeout:\[([^\]]*)\]\)` +
+		`.*? steps:\[(?s:(.*?))\][,\x{ff0c}] ?timeout:\[([^\]]*)\]\)` +
 		`(?:.*?(?: (finished|timeout))? \(finishAt:(.*?), duration:.*\))?`)
 	stepText     = regexp.MustCompile(`\d+:\{([^}]*)\}`)
 	recordStatus = map[string]string{"finished": "SUCCESS", "timeout": "TIMEOUT"}

@@ -3,6 +3,7 @@ package pdclient
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -176,6 +177,11 @@ func TestParseOperator(t *testing.T) {
 		CreatedAt: when, StartedAt: when, FinishedAt: when, Timeout: 17 * time.Minute,
 		CurrentStep: 1, Steps: []string{"add learner peer 8 on store 5", "promote 8, demote 6"},
 	})
+
+	// PD 6.5.12 has a full-width comma before the timeout.
+	old, _ := parseOperator(strings.Replace(op.Text, ", timeout:", "\uff0ctimeout:", 1))
+	old.Text = op.Text
+	checkEqual(t, old, op)
 
 	for text, status := range map[string]string{
 		"status: RUNNING, operator: " + text: "RUNNING",
