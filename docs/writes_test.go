@@ -29,8 +29,7 @@ func TestWritesListsAllState(t *testing.T) {
 		}
 
 		for _, m := range matches {
-			// ebb never writes below /ebb/agreed/.
-			if m[1] != "agreed/" && !strings.Contains(string(page), "\n| `"+prefix+m[1]) {
+			if !strings.Contains(string(page), "\n| `"+prefix+m[1]) {
 				t.Errorf("writes.md has no row for %s%s", prefix, m[1])
 			}
 		}

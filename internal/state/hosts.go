@@ -82,13 +82,7 @@ func (h RemovedHosts) FindRemoved(name string) (RemovedHost, bool) {
 // ReadHosts reads all RemovedHost records. After an error, it also returns those that it could read.
 func ReadHosts(ctx context.Context, keys Keys) (RemovedHosts, error) {
 	all := make(RemovedHosts)
-	err := Read(ctx, keys, hostPrefix, func(_ string, h RemovedHost) {
-		// Earlier versions used the address as the key, so a store can have two records. The newer one
-		// wins.
-		if !all[h.key()].Since.After(h.Since) {
-			all[h.key()] = h
-		}
-	})
+	err := Read(ctx, keys, hostPrefix, func(_ string, h RemovedHost) { all[h.key()] = h })
 
 	return all, err
 }
@@ -100,7 +94,7 @@ func (h *RemovedHost) Write(ctx context.Context, keys Keys) error {
 
 // Validate implements [Value].
 func (h *RemovedHost) Validate(id string) error {
-	if id == "" || id != h.key() && id != h.Address { // earlier versions used the address
+	if id == "" || id != h.key() {
 		return ErrKeyMismatch
 	}
 

@@ -73,12 +73,11 @@ func TestStateIsSharedBetweenProcesses(t *testing.T) {
 	}
 }
 
-// Earlier versions kept one record per address. Such a record applies only to the store that it names, not
-// to others that had the address.
-func TestReadHostsWithAddressKeys(t *testing.T) {
+// A record applies only to the store that it names, not to others that had the address.
+func TestHostRecordAppliesToOneStore(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
-		keys.Write(t.Context(), "/ebb/host/10.0.1.4:20160",
+		keys.Write(t.Context(), "/ebb/host/4",
 			[]byte(`{"address":"10.0.1.4:20160","store_id":4,"clean":true,"since":"2026-01-02T03:04:05Z"}`)))
 
 	must(t,

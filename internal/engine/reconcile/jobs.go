@@ -6,11 +6,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/session"
-	"ebb/internal/state"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -37,8 +35,6 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 	if err != nil {
 		return nil, err
 	}
-
-	warnOfOldApprovals(ctx, sess)
 
 	jobs := &Jobs{Records: records}
 	jobs.Observation = job.Observation{Stores: cluster.IndexStores(sess.Snap.Stores), Topology: sess.Topology}
@@ -78,33 +74,6 @@ func (r *Reconciler) LoadJobs(ctx context.Context) (*Jobs, error) {
 	}
 
 	return jobs, jobs.saveConflicts(ctx, storageOf(r.session))
-}
-
-// oldApprovalPrefix is where unreleased versions stored the approval of scale-in --prune, by store ID.
-const oldApprovalPrefix = state.Prefix + "agreed/"
-
-// warnOfOldApprovals warns of such approvals for stores that are still leaving. They approve nothing.
-func warnOfOldApprovals(ctx context.Context, sess *session.Session) {
-	notUp := cluster.FilterStores(sess.Snap.Stores, func(s *cluster.Store) bool { return s.State != cluster.Up })
-	if len(notUp) == 0 {
-		return
-	}
-
-	var ids []cluster.StoreID
-
-	_ = sess.State.List(ctx, oldApprovalPrefix, func(key string, _ []byte) { // without a response, nothing is lost
-		for _, s := range notUp {
-			if key == oldApprovalPrefix+s.ID.String() {
-				ids = append(ids, s.ID)
-			}
-		}
-	})
-
-	if ids != nil && sess.State.IsFirstReport(oldApprovalPrefix) {
-		sess.Env.Warnf("an unreleased version of ebb approved the removal of %s (keys below %s), and this version ignores that approval",
-			cluster.StoresText(ids), oldApprovalPrefix)
-		sess.Env.Hintf("to approve it again: %v", advice.ScaleIn.On(sess.ClusterArgs, ids...).With(advice.ThenPrune))
-	}
 }
 
 func (j *Jobs) hasConflict(one *job.Job) bool {

@@ -15,13 +15,13 @@ import (
 	"ebb/pdclient"
 )
 
-// Earlier versions of ebb appended later changes to a backup. Here key a is updated and key b is deleted.
+// Later changes are appended to a backup. Here key a is updated and key b is deleted.
 func TestReadsBackupWithChanges(t *testing.T) {
 	var text bytes.Buffer
 
 	for _, object := range []string{
 		`{"format":1,"cluster_id":7,"revision":1,"changes":[{"key":"YQ==","value":"MQ=="},{"key":"Yg==","value":"MQ=="}]}`,
-		`{"revision":2,"changes":[{"key":"YQ==","value":"Mg=="},{"key":"Yg==","deleted":true}]}`,
+		`{"revision":2,"previous":1,"changes":[{"key":"YQ==","value":"Mg=="},{"key":"Yg==","deleted":true}]}`,
 	} {
 		z := gzip.NewWriter(&text)
 		fmt.Fprintln(z, object)
@@ -37,8 +37,8 @@ func TestReadsBackupWithChanges(t *testing.T) {
 	}
 }
 
-// The file was written by a version of ebb that took only snapshots.
-func TestReadsSnapshotOfEarlierVersion(t *testing.T) {
+// A stored backup of format 1 must stay readable.
+func TestReadsFormat1(t *testing.T) {
 	paths, _ := List("testdata", 0)
 
 	p, err := FindPoint(paths, "", time.Time{})

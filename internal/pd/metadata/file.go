@@ -29,7 +29,7 @@ type record struct {
 	// Time is the time on PD's clock just after etcd reported Revision as its latest.
 	Time     time.Time `json:"time"`
 	Revision int64     `json:"revision"`
-	// Previous is the revision of the record before this one. Earlier versions of ebb did not set it.
+	// Previous is the revision of the record before this one.
 	Previous int64 `json:"previous,omitempty"`
 	Gap      *Gap  `json:"gap,omitempty"`
 	Keys     []Key `json:"changes"`
@@ -212,22 +212,20 @@ func decode(data []byte, limit int64) (*backupFile, error) {
 	return f, nil
 }
 
-// parse adds the records of one gzip member. Earlier versions of ebb wrote several into one.
+// parse adds the record of one gzip member.
 func (f *backupFile) parse(text []byte) error {
-	for d := json.NewDecoder(bytes.NewReader(text)); d.More(); {
-		var r record
+	var r record
 
-		err := d.Decode(&r)
+	err := json.Unmarshal(text, &r)
 
-		switch n := len(f.records); {
-		case err != nil, n == 0 && r.Format != format:
-			return errNoBackup
-		case n > 0 && (r.Format != 0 || r.Previous != 0 && r.Previous != f.records[n-1].Revision):
-			return fmt.Errorf("it does not follow revision %d", f.records[n-1].Revision)
-		}
-
-		f.records = append(f.records, r)
+	switch n := len(f.records); {
+	case err != nil, n == 0 && r.Format != format:
+		return errNoBackup
+	case n > 0 && (r.Format != 0 || r.Previous != f.records[n-1].Revision):
+		return fmt.Errorf("it does not follow revision %d", f.records[n-1].Revision)
 	}
+
+	f.records = append(f.records, r)
 
 	return nil
 }
