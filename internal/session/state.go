@@ -3,11 +3,13 @@ package session
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"ebb/internal/state"
+	"ebb/internal/state/pdkeys"
 	"ebb/internal/text/shellword"
 	"ebb/pdclient"
 )
@@ -52,13 +54,18 @@ func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 
 	k.env.Warnf("ignoring an invalid value in ebb's state storage: %v", err)
 
+	condition := "unless a newer ebb wrote the key"
+	if errors.Is(err, state.ErrNewerFormat) {
+		condition = "upgrade ebb; or, if no newer ebb needs the key"
+	}
+
 	if k.isLocal() {
-		k.env.Hintf("unless a newer ebb wrote the key, delete it from %s", k.file.Path)
+		k.env.Hintf("%s, delete it from %s", condition, k.file.Path)
 		return
 	}
 
 	request := `{"key":"` + base64.StdEncoding.EncodeToString([]byte(err.Key)) + `"}`
-	k.env.Hintf("unless a newer ebb wrote the key, delete it: curl%s %s",
+	k.env.Hintf("%s, delete it: curl%s %s", condition,
 		certificateFlags(k.tls), shellword.Join(k.pd.URL()+"/v3/kv/deleterange", "-d", request))
 }
 
@@ -104,6 +111,10 @@ func (k *StateStorage) Preload(ctx context.Context) {
 	all := new(preloadedKeys)
 	all.err = k.List(ctx, state.Prefix, func(key string, value []byte) {
 		all.entries = append(all.entries, pdclient.KV{Key: []byte(key), Value: value})
+
+		if err := state.CheckFormat(value); err != nil && key != pdkeys.RestoredKey { // that one is plain text
+			k.ReportInvalidKey(&state.InvalidKeyError{Key: key, Err: err})
+		}
 	})
 
 	k.preloaded.Store(all)

@@ -2,7 +2,6 @@ package state
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -37,7 +36,7 @@ func NewHolder(command, actor string, pid int, since time.Time) Holder {
 }
 
 func (h Holder) encode() []byte {
-	text, _ := json.Marshal(h) // strings, a number and a time always encode
+	text, _ := Marshal(h) // strings, a number and a time always encode
 	return text
 }
 
@@ -152,7 +151,7 @@ func tryLock(
 // a later version of ebb can hold it.
 func parseHolder(text []byte) Holder {
 	var h Holder
-	if json.Unmarshal(text, &h) != nil || h.Validate("") != nil {
+	if Unmarshal(text, &h) != nil || h.Validate("") != nil {
 		return Holder{}
 	}
 

@@ -10,7 +10,6 @@ package state
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 )
@@ -80,7 +79,7 @@ func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each
 // decode returns the value that text encodes, or nil and the reason why it is not valid.
 func decode[T any, P Value[T]](text []byte, id string) (*T, error) {
 	value := new(T)
-	if err := json.Unmarshal(text, value); err != nil {
+	if err := Unmarshal(text, value); err != nil {
 		return nil, err
 	}
 
@@ -95,7 +94,7 @@ func decode[T any, P Value[T]](text []byte, id string) (*T, error) {
 func Write(ctx context.Context, keys Keys, key string, value any) (err error) {
 	var text []byte
 	if value != nil {
-		text, err = json.Marshal(value)
+		text, err = Marshal(value)
 	}
 
 	if err == nil {
@@ -146,7 +145,7 @@ func Update[T any, P Value[T]](ctx context.Context, keys Keys, key string, edit 
 
 		var value []byte
 		if next != nil {
-			if value, err = json.Marshal(next); err == nil {
+			if value, err = Marshal(next); err == nil {
 				_, err = decode[T, P](value, "")
 			}
 

@@ -3,10 +3,14 @@ package state
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 )
+
+// binding is the record of one topology file.
+type binding struct {
+	ClusterID uint64 `json:"cluster_id,string"`
+}
 
 // topologies returns the local file that maps topology files to cluster IDs, and the key for a topology,
 // which is its canonical path.
@@ -19,19 +23,21 @@ func topologies(dir, topology string) (*FileKeys, string) {
 
 // ClusterOf returns the ID of the cluster that a topology file is bound to, or 0. dir is the local state
 // directory.
-func ClusterOf(dir, topology string) (id uint64, err error) {
+func ClusterOf(dir, topology string) (uint64, error) {
+	var bound binding
+
 	file, key := topologies(dir, topology)
 
 	keys, err := file.read()
 	if keys[key] != nil {
-		err = json.Unmarshal(keys[key], &id)
+		err = Unmarshal(keys[key], &bound)
 	}
 
 	if err != nil {
 		return 0, fmt.Errorf("look up the cluster of %s: %w", topology, err)
 	}
 
-	return id, nil
+	return bound.ClusterID, nil
 }
 
 // SetClusterOf binds a topology file to a cluster. An id of 0 removes the binding.
@@ -42,5 +48,5 @@ func SetClusterOf(dir, topology string, id uint64) error {
 
 	file, key := topologies(dir, topology)
 
-	return Write(context.Background(), file, key, id)
+	return Write(context.Background(), file, key, binding{id})
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -124,7 +123,7 @@ func (s Storage) readCancellations(ctx context.Context) (CancelledStores, error)
 	err := s.Keys.List(ctx, cancelledPrefix, func(key string, value []byte) {
 		c, name := CancelledStore{}, strings.TrimPrefix(key, cancelledPrefix)
 
-		if err := cmp.Or(json.Unmarshal(value, &c), c.Validate(name)); err != nil {
+		if err := cmp.Or(state.Unmarshal(value, &c), c.Validate(name)); err != nil {
 			c = CancelledStore{ID: shortHash(value), StopID: shortHash(value), InvalidKey: s.reportInvalid(key, err)}
 
 			if id, err := strconv.ParseUint(name, 10, 64); err == nil {

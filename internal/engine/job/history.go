@@ -3,7 +3,6 @@ package job
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -38,7 +37,7 @@ func (s Storage) History(ctx context.Context) (all []FirstApproval, err error) {
 		}
 
 		var first FirstApproval
-		if err := cmp.Or(json.Unmarshal(value, &first), first.Store.validate()); err != nil {
+		if err := cmp.Or(state.Unmarshal(value, &first), first.Store.validate()); err != nil {
 			s.reportInvalid(key, err)
 			first = FirstApproval{}
 		}
@@ -62,7 +61,9 @@ func (s Storage) AddToHistory(ctx context.Context, spec *Spec) error {
 		identity := StoreSpec{ID: store.ID, Node: store.Node, Address: store.Address, Target: store.Target}
 		key := historyPrefix + store.Key() + "@" + store.Address
 
-		if _, err := s.Keys.Swap(ctx, key, nil, []byte(encode(FirstApproval{identity, plan}))); err != nil {
+		value, _ := state.Marshal(FirstApproval{identity, plan}) // strings and numbers always encode
+
+		if _, err := s.Keys.Swap(ctx, key, nil, value); err != nil {
 			return fmt.Errorf("record the approval of %s: %w", &store, err)
 		}
 	}

@@ -29,8 +29,6 @@ import (
 // Job is an approved change to one cluster, and its progress. It never contains programs, SSH options
 // or paths of the control machine.
 type Job struct {
-	// Version is the version of the stored format.
-	Version int `json:"version"`
 	// ID starts with the creation time in UTC, as in "20261226-073800-k3qa".
 	ID      string      `json:"id"`
 	Cluster cluster.Ref `json:"cluster"`
@@ -45,15 +43,11 @@ type Job struct {
 	Status    Status    `json:"status"`
 }
 
-// formatVersion is the Version of the jobs that this program writes and reads.
-const formatVersion = 1
-
 // New returns a job without stores.
 func New(clusterID uint64, operation, actor string, now time.Time) *Job {
 	now = now.UTC().Truncate(time.Second)
 
 	return &Job{
-		Version:   formatVersion,
 		ID:        now.Format(idTimeLayout) + "-" + strings.ToLower(rand.Text()[:4]),
 		Cluster:   cluster.Ref{ID: clusterID},
 		Command:   operation,

@@ -1,12 +1,13 @@
 package job
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"ebb/internal/state"
 
 	"github.com/google/renameio/v2"
 )
@@ -23,7 +24,7 @@ func (a Approvals) path(j *Job) string {
 
 // Save records the approval of a job.
 func (a Approvals) Save(j *Job) error {
-	text, err := json.Marshal(j)
+	text, err := state.Marshal(j)
 	if err != nil {
 		return err
 	}
@@ -47,7 +48,7 @@ func (a Approvals) load(j *Job) (*Job, error) {
 	}
 
 	approved := new(Job)
-	if err := json.Unmarshal(text, approved); err != nil {
+	if err := state.Unmarshal(text, approved); err != nil {
 		return nil, fmt.Errorf("%s: %w", a.path(j), err)
 	}
 

@@ -3,7 +3,6 @@ package job
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -151,7 +150,7 @@ func (s Storage) Update(ctx context.Context, id string, edit func(*Job)) error {
 }
 
 func (s Storage) swap(ctx context.Context, j *Job, old []byte) (stored bool, err error) {
-	value, err := json.Marshal(j)
+	value, err := state.Marshal(j)
 	if err != nil {
 		return false, fmt.Errorf("encode job %s: %w", j.ID, err)
 	}
@@ -175,13 +174,11 @@ func (s Storage) Delete(ctx context.Context, j *Job) error {
 
 func (s Storage) decode(key string, value []byte) (*Job, error) {
 	j := new(Job)
-	if err := json.Unmarshal(value, j); err != nil {
+	if err := state.Unmarshal(value, j); err != nil {
 		return nil, err
 	}
 
 	switch {
-	case j.Version != formatVersion:
-		return nil, fmt.Errorf("job format %d, but this ebb reads format %d", j.Version, formatVersion)
 	case key != keyPrefix+j.ID:
 		return nil, state.ErrKeyMismatch
 	case j.Cluster.ID != s.ClusterID:

@@ -115,7 +115,6 @@ func TestCreateDoesNotOverwrite(t *testing.T) {
 
 func TestInvalidJobIsNotReturned(t *testing.T) {
 	for name, edit := range map[string]func(*job.Job){
-		"later format":        func(j *job.Job) { j.Version++ },
 		"other cluster":       func(j *job.Job) { j.Cluster.ID++ },
 		"other key":           func(j *job.Job) { j.ID += "x" },
 		"operation":           func(j *job.Job) { j.Command = "$(id)" },

@@ -3,13 +3,13 @@ package sampling
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
@@ -69,7 +69,7 @@ func (s *Sample) Append(dir string) error {
 		}
 	}
 
-	line, err := json.Marshal(s)
+	line, err := state.Marshal(s)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func Samples(dir string, since time.Time) (samples []Sample, err error) {
 		}
 
 		for line := range bytes.Lines(text) {
-			if s := (Sample{}); json.Unmarshal(line, &s) == nil {
+			if s := (Sample{}); state.Unmarshal(line, &s) == nil {
 				samples = append(samples, s)
 			}
 		}

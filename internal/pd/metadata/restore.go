@@ -15,6 +15,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/state"
 	"ebb/internal/state/pdkeys"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -302,7 +303,7 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 	// A backup that was taken while scheduling was halted already has the original settings.
 	held := b.value(pdkeys.SchedulingKey)
 	if held == nil || !wasHeld {
-		held, _ = json.Marshal(before) // maps of valid JSON can always be encoded
+		held, _ = state.Marshal(before) // maps of valid JSON can always be encoded
 	}
 
 	config["schedule"], _ = json.Marshal(schedule)
@@ -324,7 +325,7 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 func ParseSavedScheduling(value []byte, supportsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
 	var held struct{ Leaving []cluster.StoreID }
 
-	if err := json.Unmarshal(value, &settings); err != nil {
+	if err := state.Unmarshal(value, &settings); err != nil {
 		return nil, nil, &invalidHeldError{err}
 	}
 
@@ -333,6 +334,7 @@ func ParseSavedScheduling(value []byte, supportsHalt bool) (settings map[string]
 	}
 
 	delete(settings, "leaving")
+	delete(settings, "version")
 
 	for name := range settings {
 		if short, ok := strings.CutPrefix(name, "schedule."); !ok || haltedSettings[short] == "" {

@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,6 +17,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/pd/backup"
 	"ebb/internal/pd/metadata"
+	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/text/shellword"
 )
@@ -80,7 +80,7 @@ func (r *restorer) resumeMoment(clusterID uint64, until time.Time) (time.Time, e
 	}
 
 	if err == nil {
-		err = json.Unmarshal(text, &saved)
+		err = state.Unmarshal(text, &saved)
 	}
 
 	switch {
@@ -110,7 +110,7 @@ func (r *restorer) saveMoment() error {
 		return r.deleteMoment()
 	}
 
-	text, err := json.Marshal(unfinishedRestore{Until: r.opts.Until, Moment: r.until, Started: r.env.Now()})
+	text, err := state.Marshal(unfinishedRestore{Until: r.opts.Until, Moment: r.until, Started: r.env.Now()})
 	if err != nil {
 		return err
 	}
