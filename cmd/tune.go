@@ -135,6 +135,9 @@ func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) e
 	}
 
 	own := sess.Limits(ctx, sess.Snap)
+	if err := throttle.CheckRecord(sess, own); err != nil {
+		return err
+	}
 
 	temporary, err := sess.PD.TemporaryStoreLimits(ctx)
 	if err != nil {

@@ -159,6 +159,12 @@ func (o *Operation) IsRunningHere(ctx context.Context, keys Keys) (isRunning boo
 	return isRunning
 }
 
+// HasOperation reports whether the audit log has an entry with an ID, even one that cannot be read.
+func HasOperation(ctx context.Context, keys Keys, id string) (bool, error) {
+	value, err := Get(ctx, keys, operationPrefix+id)
+	return value != nil, err
+}
+
 // RunningOperations returns the IDs of the operations whose process is alive.
 func RunningOperations(ctx context.Context, keys Keys) (map[string]bool, error) {
 	live := make(map[string]bool)

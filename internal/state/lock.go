@@ -35,6 +35,15 @@ func NewHolder(command, actor string, pid int, since time.Time) Holder {
 	return Holder{Command: command, Actor: actor, PID: pid, Since: since.UTC(), Machine: machineID()}
 }
 
+// Describe returns "prune of alice@ops". The zero Holder stands for a value that cannot be read.
+func (h *Holder) Describe() string {
+	if h.PID == 0 {
+		return "a lock that is damaged, or from a newer ebb"
+	}
+
+	return h.Command + " of " + h.Actor
+}
+
 func (h Holder) encode() []byte {
 	text, _ := Marshal(h) // strings, a number and a time always encode
 	return text

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -40,6 +39,8 @@ type clusterLock struct {
 	operation, key string
 	// isOptional lets the change continue if the lock cannot be stored, or another tool has PD's.
 	isOptional bool
+	// isUrgent lets the change continue if the key of the lock cannot be read.
+	isUrgent bool
 
 	// mu guards the fields below. It is held during requests, and a wait for a sync.Mutex would stop the clock
 	// of testing/synctest.
@@ -76,10 +77,30 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	started := r.env.Now()
 	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, sess.Now())
 
-	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, r.env.Sleep, func(other *state.Holder) {
-		r.env.ProgressOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
+	// An unreadable lock may never end, and a store can become Tombstone while its cancellation waits.
+	var isUnreadable bool
+
+	sleep := func(ctx context.Context, d time.Duration) error {
+		if isUnreadable && l.isOptional {
+			return &state.LockedError{Key: l.key}
+		}
+
+		return r.env.Sleep(ctx, d)
+	}
+
+	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, sleep, func(other *state.Holder) {
+		isUnreadable = other.PID == 0
+		r.env.ProgressOnce("waiting for " + other.Describe())
 	})
 	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
+
+	if locked, ok := errors.AsType[*state.LockedError](err); ok && l.isUrgent && locked.Holder.PID == 0 {
+		r.env.Warnf("%v; %s cannot wait, so it continues without the lock", err, l.operation)
+
+		held = context.WithoutCancel(ctx)
+		unlock = func() {}
+		err = nil
+	}
 
 	if l.isOptional && isStorageFailure(ctx, err) {
 		r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
@@ -139,12 +160,12 @@ func (l *clusterLock) startMaintenance(ctx context.Context) error {
 	err := sess.PD.StartMaintenance(ctx, task)
 
 	if busy, ok := errors.AsType[*pdclient.MaintenanceBusyError](err); ok && busy.Task.Type == maintenanceType {
-		known, readErr := state.Operations(ctx, sess.State)
+		isKnown, readErr := state.HasOperation(ctx, sess.State, busy.Task.ID)
 		if readErr != nil {
 			return readErr
 		}
 
-		if slices.ContainsFunc(known, func(o state.Operation) bool { return o.ID == busy.Task.ID }) {
+		if isKnown {
 			if err := sess.PD.EndMaintenance(ctx, maintenanceType, busy.Task.ID); err != nil {
 				return err
 			}

@@ -96,6 +96,7 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 		return q, nil
 	}
 
+	r.reduceToRepair(q)
 	r.leaveOut(q, func(s Store) error { return cmp.Or(checkHistory(s), r.checkFirstPlanAllowed(q, s)) })
 
 	if err := r.lowerTarget(ctx, q); err != nil {
@@ -192,7 +193,7 @@ func (q *JobRequest) checkNotCancelled(s Store) error {
 	}
 
 	switch {
-	case c.ID == "":
+	case c.ID == "", c.InvalidKey != "" && q.IsRepair && q.Target != job.Removed:
 		return nil
 	case c.InvalidKey != "":
 		return &decisionError{"ebb cannot read the record of its cancellation, " + c.InvalidKey, true}
@@ -261,6 +262,26 @@ func (q *JobRequest) jobsOf(s Store) (found []*job.Job) {
 	}
 
 	return found
+}
+
+// reduceToRepair ends a repair at the phase Tombstone if a record that ebb cannot read may forbid the removal. Such a
+// record never keeps a dead store Up.
+func (r *Reconciler) reduceToRepair(q *JobRequest) {
+	key := cmp.Or(lists.Map(q.stores(), func(s Store) string { return q.Jobs.Cancelled.Of(s.Spec(q.Target)).InvalidKey })...)
+	if q.Deletes {
+		key = cmp.Or(key, cmp.Or(q.Jobs.Invalid...))
+	}
+
+	if !q.IsRepair || q.Target != job.Removed || key == "" {
+		return
+	}
+
+	for _, s := range q.stores() {
+		r.deferToDecision(s, needsDecision("ebb cannot read the key %s, which may restrict its removal", key))
+	}
+
+	q.Target = job.Tombstone
+	q.Deletes = false
 }
 
 // lowerTarget lets a command that goes further than the jobs of its stores continue as far as they do. If the command

@@ -19,7 +19,7 @@ func ApplyWithoutPD(ctx context.Context, env *session.Env, frontend Frontend, pl
 	holder := state.NewHolder(plan.Command, env.Actor, env.PID, env.Now())
 
 	held, unlock, err := state.Lock(ctx, keys, state.ClusterLock, holder, env.Now, env.Sleep, func(other *state.Holder) {
-		env.ProgressOnce(fmt.Sprintf("waiting for %s of %s", other.Command, other.Actor))
+		env.ProgressOnce("waiting for " + other.Describe())
 	})
 	if err != nil {
 		return err

@@ -167,6 +167,12 @@ func (c *Controller) reconcile(ctx context.Context) (err error) {
 			c.latest.Store(s)
 		}
 
+		if c.record.IsInvalid && round == 0 {
+			if err := c.yieldInvalid(ctx); err != nil && ctx.Err() == nil {
+				c.config.Warn("could not check whether a store limit delays a repair: " + err.Error())
+			}
+		}
+
 		d := c.diff(s, maySet)
 		if d.isEmpty() || err != nil || round == maxRounds {
 			return cmp.Or(err, s.Err)

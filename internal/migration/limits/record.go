@@ -29,6 +29,9 @@ type Record struct {
 	// Written are the limits that PD can have. An entry is added before PD is changed, and is deleted when the
 	// configured limit has taken effect again.
 	Written []Written `json:"written,omitempty"`
+
+	// IsInvalid is set if the stored record is damaged or from a newer ebb. The other fields are then empty.
+	IsInvalid bool `json:"-"`
 }
 
 // Settings specify when and how fast the Regions of one store may leave. The zero value leaves that to PD.
@@ -172,6 +175,10 @@ func (w Written) isValid() bool {
 // ReadRecord returns the record without the wishes that have expired. It is empty after an error.
 func ReadRecord(ctx context.Context, keys state.Keys, now time.Time) (*Record, error) {
 	r := new(Record)
+	if reporter, ok := keys.(state.InvalidKeyReporter); ok { // otherwise an invalid record is an error
+		keys = recordKeys{keys, reporter, r}
+	}
+
 	err := state.Read(ctx, keys, key, func(_ string, stored Record) { *r = stored })
 	r.expire(now)
 

@@ -54,7 +54,7 @@ type State struct {
 func Read(ctx context.Context, pd PD, keys state.Keys, snap *cluster.Snapshot) *State {
 	record, err := ReadRecord(ctx, keys, pd.Now())
 	if err != nil || record.IsEmpty() {
-		return &State{Now: pd.Now(), Err: err}
+		return &State{Record: Record{IsInvalid: record.IsInvalid}, Now: pd.Now(), Err: err}
 	}
 
 	repair, err := FindRepair(ctx, pd, snap)

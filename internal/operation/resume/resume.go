@@ -19,6 +19,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -390,6 +391,9 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 
 	case len(s.running) > 0 && len(s.named) == 0 && !r.IsDryRun(): // a script would take exit 0 for the end of the job
 		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", advice.Watch.On(clusterArgs)).Line())
+
+	case s.own != nil && s.own.IsInvalid: // it can have a pause
+		return throttle.CheckRecord(r.Session(), s.own)
 
 	case len(s.running) > 0:
 		r.Env().Progressf("nothing to resume: %s, and %s", notPaused, describeRun(s.running[0]))

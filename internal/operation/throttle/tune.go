@@ -45,6 +45,10 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 		return failure.Inconclusive.Wrap(own.Err, "")
 	}
 
+	if err := CheckRecord(sess, own); err != nil && !opts.Resets {
+		return err
+	}
+
 	if opts.Schedule != (Schedule{}) {
 		return changeSchedule(ctx, r, own, opts)
 	}
@@ -83,6 +87,16 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 	}
 
 	return r.ApplyOnce(ctx, nodes, reconcile.NewConfirmation(plan, "Restore the store limits?"))
+}
+
+// CheckRecord returns an error if the record of the limits is invalid, so that it is unknown which limits are ebb's.
+func CheckRecord(sess *session.Session, own *limits.State) error {
+	if !own.IsInvalid {
+		return nil
+	}
+
+	return failure.Inconclusive.New("read ebb's store limits: their record is damaged, or from a newer ebb",
+		advice.New("to lift the limits and delete the record: %v", advice.ResetLimits(sess.ClusterArgs)).Line())
 }
 
 func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.State, opts TuneOptions) error {
@@ -183,6 +197,14 @@ func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, o
 				r.Note("reset; was " + describe(ids[0]))
 				return "", r.LimitController().Edit(ctx, editSettings(ids, nil, remove))
 			},
+		})
+	}
+
+	if own.IsInvalid {
+		plan.Add(change.Step{
+			Kind: change.StepSetThrottle,
+			Text: "delete the unreadable record of the limits, and lift all temporarily lowered limits of all stores, including pauses",
+			Do:   func(ctx context.Context) (string, error) { return "", r.LimitController().DiscardInvalid(ctx) },
 		})
 	}
 
