@@ -68,7 +68,7 @@ func TestConflictReplacesOnlyLiftedCancellation(t *testing.T) {
 		{lifted, job.Conflict(lifted, since)}, // a second process observes the same conflict
 	} {
 		err := storageWith(values).SaveConflict(t.Context(), step.entry, since)
-		if got := values["/ebb/cancelled/4"]; err != nil || got != toJSON(step.want) {
+		if got := values["/ebb/cancelled/4"]; err != nil || got != `{"version":1,`+toJSON(step.want)[1:] {
 			t.Errorf("step %d: SaveConflict stored %s, %v; want %s", i, got, err, toJSON(step.want))
 		}
 	}
