@@ -37,7 +37,7 @@ type Evidence struct {
 	Running []cluster.Operator `json:"operators,omitempty"`
 	Records []cluster.Operator `json:"operator_records,omitempty"`
 
-	// Waits describes the operators that have been running for at least longStep.
+	// Waits describes the operators that have been running for at least movement.LongStep.
 	Waits []Wait `json:"waits,omitempty"`
 
 	// Free lists moves that PD could start now. It is set only if no operator is moving a peer off the

@@ -1,7 +1,7 @@
 // Package machine decides what a cluster needs a machine for: PD's quorum, the last TSO server, the last
 // scheduling server if PD has no fallback, the last TiDB server and the last TiFlash compute node. The
 // majorities of Regions are the remaining need; [cluster.EvaluateSuddenLoss] decides them for the stores that
-// package survey finds on the same machine.
+// package probe finds on the same machine.
 //
 // The table [services] is the only definition of these needs. Each kind of command has one view of it:
 //

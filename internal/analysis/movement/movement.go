@@ -16,7 +16,7 @@ import (
 // State describes whether Regions are leaving the stores being scaled in.
 type State string
 
-// Values of MovementState.
+// Values of State.
 const (
 	// Stalled means that the scale-in has stalled; see [StallThreshold]. This is always a problem.
 	Stalled State = "stalled"

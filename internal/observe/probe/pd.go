@@ -21,7 +21,7 @@ import (
 	"ebb/topology"
 )
 
-// writeProbeTimeout bounds ProbeMembers. A healthy PD writes in a few milliseconds.
+// writeProbeTimeout bounds PDMembers. A healthy PD writes in a few milliseconds.
 const writeProbeTimeout = 2 * time.Second
 
 // PDStatus lists the PD members, by name, that PD shows as healthy but that completed no test write.

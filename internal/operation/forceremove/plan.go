@@ -364,7 +364,7 @@ func (p *planner) alternatives(l *loss.Summary, pdctl string) []Alternative {
 	return ways
 }
 
-// unsafeRecovery returns the last resort. Costs summarizes PD's documentation.
+// unsafeRecovery returns the last resort. Drawback summarizes PD's documentation.
 func (p *planner) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative {
 	ids := humanize.Join(cluster.StoreIDs(dead), ",")
 
