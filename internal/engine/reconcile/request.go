@@ -96,7 +96,10 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 		return q, nil
 	}
 
-	r.reduceToRepair(q)
+	if err := r.reduceToRepair(ctx, q); err != nil {
+		return nil, err
+	}
+
 	r.leaveOut(q, func(s Store) error { return cmp.Or(checkHistory(s), r.checkFirstPlanAllowed(q, s)) })
 
 	if err := r.lowerTarget(ctx, q); err != nil {
@@ -172,7 +175,10 @@ func (q *JobRequest) isCovered(s Store) bool {
 
 // checkNotWithdrawn returns an error if a cancellation or a hold keeps the command from working on a store now.
 func (q *JobRequest) checkNotWithdrawn(s Store) error {
-	if err := q.checkNotCancelled(s); err != nil && !q.isCovered(s) {
+	// The job of a repair lifts an unreadable cancellation without a decision, and the store can have revived since.
+	mayBeCancelled := s.IsUp() && q.invalidCancellationKey(s) != ""
+
+	if err := q.checkNotCancelled(s); err != nil && (mayBeCancelled || !q.isCovered(s)) {
 		return err
 	}
 
@@ -266,14 +272,23 @@ func (q *JobRequest) jobsOf(s Store) (found []*job.Job) {
 
 // reduceToRepair ends a repair at the phase Tombstone if a record that ebb cannot read may forbid the removal. Such a
 // record never keeps a dead store Up.
-func (r *Reconciler) reduceToRepair(q *JobRequest) {
-	key := cmp.Or(lists.Map(q.stores(), func(s Store) string { return q.Jobs.Cancelled.Of(s.Spec(q.Target)).InvalidKey })...)
+func (r *Reconciler) reduceToRepair(ctx context.Context, q *JobRequest) error {
+	key := cmp.Or(lists.Map(q.stores(), q.invalidCancellationKey)...)
 	if q.Deletes {
 		key = cmp.Or(key, cmp.Or(q.Jobs.Invalid...))
 	}
 
 	if !q.IsRepair || q.Target != job.Removed || key == "" {
-		return
+		return nil
+	}
+
+	// The job will not record --keep-data or --cleanup=never, so a later prune must not count as a first plan. An
+	// unreadable cancellation already has that effect, and a hold would replace it.
+	unheld := q.stores().Where(func(s Store) bool {
+		return q.invalidCancellationKey(s) == "" && !q.Jobs.isHeld(s.Spec(q.Target))
+	})
+	if err := q.Jobs.holdDeletion(ctx, r.session, unheld, "it was repaired while a record was unreadable"); err != nil {
+		return err
 	}
 
 	for _, s := range q.stores() {
@@ -282,6 +297,13 @@ func (r *Reconciler) reduceToRepair(q *JobRequest) {
 
 	q.Target = job.Tombstone
 	q.Deletes = false
+
+	return nil
+}
+
+// invalidCancellationKey returns the key of a store's cancellation if ebb cannot read it, or "".
+func (q *JobRequest) invalidCancellationKey(s Store) string {
+	return q.Jobs.Cancelled.Of(s.Spec(q.Target)).InvalidKey
 }
 
 // lowerTarget lets a command that goes further than the jobs of its stores continue as far as they do. If the command
