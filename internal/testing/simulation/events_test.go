@@ -94,7 +94,7 @@ var events = []*event{
 	{name: "lock-held-long", apply: func(at *injection) bool { return holdLock(at, lockHolder, at.duration) }},
 	{name: "topology-edited", apply: removePDFromTopology},
 
-	{name: "lock-corrupted", apply: func(at *injection) bool { return holdLock(at, "", at.duration) }},
+	{name: "lock-corrupted", apply: func(at *injection) bool { return holdLock(at, corruptedLock, at.duration) }},
 	{name: "key-corrupted", needsPerson: true, apply: tamperWith(func(_ *injection, key, value string) (string, string) {
 		return key, value[:len(value)/2]
 	})},
@@ -307,8 +307,9 @@ func pruneWithTiup(at *injection) (pruned bool) {
 }
 
 const (
-	lockKey    = "/ebb/lock/cluster"
-	lockHolder = `{"command":"scale-in","actor":"carol@ops3","pid":1,"machine":"other"}`
+	lockKey       = "/ebb/lock/cluster"
+	lockHolder    = `{"command":"scale-in","actor":"carol@ops3","pid":1,"machine":"other"}`
+	corruptedLock = ""
 )
 
 func holdLock(at *injection, value string, d time.Duration) bool {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -80,6 +81,8 @@ type processLockAudit struct {
 	sawFullPD bool
 	// isDenied is set if a request that acquires a lock, or its lease, has failed.
 	isDenied bool
+	// sawCorruptedLock is set if lockKey was corrupted when the process last tried to acquire it.
+	sawCorruptedLock bool
 }
 
 // holder returns the acquisition whose key PD has now with a lease, or nil. The key ends with its lease, and
@@ -105,6 +108,8 @@ func (o *oracle) auditLocks(p *process, r request, send func() (*http.Response, 
 	isAcquisition := r.leased && (r.key == lockKey || r.key == orphansLockKey)
 	if isAcquisition {
 		previous = o.holder(r.key)
+		value, exists := o.world.pd.DurableValues(r.key)[r.key]
+		p.audit.locks.sawCorruptedLock = exists && value == corruptedLock
 	}
 
 	if strings.HasPrefix(r.kind, memberReads) {
@@ -121,7 +126,7 @@ func (o *oracle) auditLocks(p *process, r request, send func() (*http.Response, 
 		kind += " remove-peer"
 	}
 
-	if c, needsLock := lockedRequests[kind]; needsLock {
+	if c, needsLock := lockedRequests[kind]; needsLock && !p.maySkipLock(r) {
 		o.checkLocked(p, c)
 	}
 
@@ -147,6 +152,19 @@ func (o *oracle) auditLocks(p *process, r request, send func() (*http.Response, 
 	}
 
 	return response, nil
+}
+
+// maySkipLock reports whether a request is one of the two that a corrupted lock must not block: it sets a store Up,
+// or a dead store Offline. Both can be undone.
+func (p *process) maySkipLock(r request) bool {
+	if !p.audit.locks.sawCorruptedLock {
+		return false
+	}
+
+	id, _ := strconv.ParseUint(numberPattern.FindString(r.path), 10, 64)
+	isRepair := r.kind == "DELETE /store/N" && !strings.Contains(r.path, "force") && !p.audit.checkpoint.isLive(storeID(id))
+
+	return isRepair || strings.HasSuffix(r.path, "/state?state=Up")
 }
 
 // recordAcquisition records a new holder. previous is the holder before the request, or nil.

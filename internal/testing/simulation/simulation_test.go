@@ -72,6 +72,8 @@ var regressions = []string{
 	"keep-data,1,etcd put /ebb/running,1,cancel-first",
 	"pause,2,sleep,5,throttle",
 	"cancel,2,etcd put /ebb/lock,1,request-fails",
+	"cancel,2,etcd put /ebb/lock,1,lock-corrupted",
+	"dead-host,1,etcd put /ebb/lock,1,lock-corrupted",
 }
 
 // TestSimulation runs the commands that change a cluster against a simulated cluster, in virtual time.
