@@ -100,7 +100,6 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 
 	lock := p.newLock(plan.Command, lockKeyOf(plan))
 	lock.isOptional = isUndo
-	lock.isUrgent = isUndo || r.op.Job != nil && r.op.Job.IsRepair && plan.Command == change.OpScaleIn
 
 	defer lock.release(ctx)
 

@@ -39,8 +39,6 @@ type clusterLock struct {
 	operation, key string
 	// isOptional lets the change continue if the lock cannot be stored, or another tool has PD's.
 	isOptional bool
-	// isUrgent lets the change continue if the key of the lock cannot be read.
-	isUrgent bool
 
 	// mu guards the fields below. It is held during requests, and a wait for a sync.Mutex would stop the clock
 	// of testing/synctest.
@@ -48,6 +46,8 @@ type clusterLock struct {
 	// held ends when the lock is lost. held and unlock are nil while the lock is not held.
 	held   context.Context
 	unlock func()
+	// isSkipped is set while the change runs without the lock, because its key cannot be read.
+	isSkipped bool
 	// hasMaintenance is set while PD can have the maintenance task of this command.
 	hasMaintenance bool
 }
@@ -59,10 +59,19 @@ func (p *Pass) newLock(operation, key string) *clusterLock {
 	return &clusterLock{mu: semaphore.NewWeighted(1), pass: p, operation: operation, key: key}
 }
 
+// isUrgent reports whether the change continues if the key of the lock cannot be read: it is an undo or a repair.
+func (l *clusterLock) isUrgent() bool {
+	return l.isOptional || l.operation == change.OpScaleIn && l.pass.Stores.AreDead(l.pass.Session.Snap)
+}
+
 // acquire takes the lock. If the lock is held already, it returns an error if the lock was lost.
 func (l *clusterLock) acquire(ctx context.Context) error {
 	_ = l.mu.Acquire(context.WithoutCancel(ctx), 1) // it fails only if the context ends
 	defer l.mu.Release(1)
+
+	if l.isSkipped && !l.isUrgent() { // a store has revived during the wait
+		return &state.LockedError{Key: l.key}
+	}
 
 	if l.held != nil {
 		return context.Cause(l.held)
@@ -94,9 +103,10 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	})
 	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
 
-	if locked, ok := errors.AsType[*state.LockedError](err); ok && l.isUrgent && locked.Holder.PID == 0 {
+	if locked, ok := errors.AsType[*state.LockedError](err); ok && locked.Holder.PID == 0 && l.isUrgent() {
 		r.env.Warnf("%v; %s cannot wait, so it continues without the lock", err, l.operation)
 
+		l.isSkipped = true
 		held = context.WithoutCancel(ctx)
 		unlock = func() {}
 		err = nil
@@ -202,6 +212,8 @@ func (l *clusterLock) releaseLocked(ctx context.Context) {
 	}
 
 	l.unlock()
-	l.held, l.hasMaintenance = nil, false
+	l.held = nil
+	l.isSkipped = false
+	l.hasMaintenance = false
 	r.lockTurn.Release(1)
 }
