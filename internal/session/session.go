@@ -269,10 +269,13 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 		return nil
 	}
 
+	confirm := advice.Display.On(sess.ClusterArgs).With(advice.ClusterID(id))
+
 	remembered, err := state.ClusterOf(sess.Env.StateDir, sess.File.Path)
 	switch {
-	case err != nil:
+	case err != nil && id != o.ClusterID:
 		sess.Env.Warnf("%v", err)
+		sess.Env.Hintf("if the topology describes cluster %d, confirm that once: %v", id, confirm)
 	case remembered == 0 || id == o.ClusterID:
 		// Where nothing can be written, the next command remembers it.
 		if err := state.SetClusterOf(sess.Env.StateDir, sess.File.Path, id); err != nil && o.ClusterID != 0 {
@@ -280,8 +283,7 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 		}
 	case remembered != id:
 		other := fmt.Errorf("its ID is %d, but %s belongs to cluster %d", id, sess.File.Path, remembered)
-		hint := fmt.Sprintf("check the PD addresses; if the topology now describes cluster %d, "+
-			"confirm that once: %v", id, advice.Display.On(sess.ClusterArgs).With(advice.ClusterID(id)))
+		hint := fmt.Sprintf("check the PD addresses; if the topology now describes cluster %d, confirm that once: %v", id, confirm)
 
 		if o.Mutating {
 			return failure.Refused.Wrap(other, hint)

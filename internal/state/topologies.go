@@ -42,8 +42,8 @@ func ClusterOf(dir, topology string) (uint64, error) {
 
 // SetClusterOf binds a topology file to a cluster. An id of 0 removes the binding.
 func SetClusterOf(dir, topology string, id uint64) error {
-	if before, err := ClusterOf(dir, topology); err != nil || before == id {
-		return err
+	if before, err := ClusterOf(dir, topology); err == nil && before == id {
+		return nil
 	}
 
 	file, key := topologies(dir, topology)
