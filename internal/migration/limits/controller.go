@@ -96,9 +96,24 @@ func (c *Controller) Wish(ctx context.Context, edit func(*ProcessWishes)) error 
 	return c.reconcile(ctx)
 }
 
+// Update changes the stored wishes, which the next reconciliation applies. edit can be called several times.
+// If the record is invalid, Update lifts every lowered limit that has a TTL, and starts with an empty record.
+func (c *Controller) Update(ctx context.Context, edit func(*Record)) error {
+	record, err := ReadRecord(ctx, c.config.Keys, c.config.PD.Now())
+	if err != nil {
+		return err
+	}
+
+	if err := c.prepareToReplace(ctx, record); err != nil {
+		return err
+	}
+
+	return updateRecord(ctx, c.config.Keys, c.config.PD.Now(), edit)
+}
+
 // Edit changes the stored wishes, and reconciles.
 func (c *Controller) Edit(ctx context.Context, edit func(*Record)) error {
-	if err := Update(ctx, c.config.Keys, c.config.PD.Now(), edit); err != nil {
+	if err := c.Update(ctx, edit); err != nil {
 		return err
 	}
 
@@ -115,7 +130,7 @@ func (c *Controller) PrepareOffline(ctx context.Context, id cluster.StoreID) err
 		return err
 	}
 
-	err = Update(ctx, c.config.Keys, now, func(r *Record) {
+	err = updateRecord(ctx, c.config.Keys, now, func(r *Record) {
 		if r.Starting == nil {
 			r.Starting = make(map[cluster.StoreID]time.Time)
 		}
@@ -308,7 +323,7 @@ func (c *Controller) isAwaitingHeartbeats(ctx context.Context, now time.Time) bo
 	return now.Sub(c.silentSince) < maxHeartbeatWait && c.config.IsLeaderNew(ctx, c.snap)
 }
 
-// mergeOwn replaces the process of this process in a record with its current wishes, and deletes the dead runs.
+// mergeOwn replaces the entry of this process in a record with its current wishes, and deletes those of dead processes.
 func (c *Controller) mergeOwn(r *Record, dead []ProcessWishes, now time.Time) {
 	own := c.own
 
@@ -409,6 +424,10 @@ func (r ProcessWishes) isEqual(other ProcessWishes) bool {
 
 // write applies a difference, in steps 2 to 5 of the protocol in the package comment.
 func (c *Controller) write(ctx context.Context, s *State, d difference) error {
+	if err := c.prepareToReplace(ctx, c.record); err != nil {
+		return err
+	}
+
 	liftErrs := forEach(d.lift, func(w Written) error { return c.lift(ctx, s, w) })
 
 	var lifted []Written
@@ -426,7 +445,7 @@ func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 
 	var set []Written
 
-	err := Update(ctx, c.config.Keys, s.Now, func(r *Record) {
+	err := updateRecord(ctx, c.config.Keys, s.Now, func(r *Record) {
 		// A limit that another process has changed since the read waits for the next round. On a PD without TTLs,
 		// its Original could be the rate of that process.
 		set = lists.Without(d.set, func(w Written) bool { return r.hasChangedSince(&s.Record, w.Key) })
@@ -452,7 +471,7 @@ func (c *Controller) write(ctx context.Context, s *State, d difference) error {
 	setErrs := forEach(set, func(w Written) error { return c.set(ctx, w.Limit, w.Until.Sub(s.Now)) })
 
 	// Writing each entry again also records those that a concurrent lift has deleted too early.
-	err = Update(ctx, c.config.Keys, s.Now, func(r *Record) {
+	err = updateRecord(ctx, c.config.Keys, s.Now, func(r *Record) {
 		for i, w := range set {
 			if setErrs[i] == nil {
 				w.Unconfirmed, w.Replaces = false, 0

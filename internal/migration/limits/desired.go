@@ -133,7 +133,7 @@ func (c Cluster) configuredRate(k Key) float64 {
 	return cmp.Or(c.LimitOf(c.Store(k.Store)).Rate(k.Type), cluster.LimitUnlimited)
 }
 
-// wishes returns what the settings and the processes of a record want at a time. The runs must be alive.
+// wishes returns what the settings and the processes of a record want at a time. The processes must be alive.
 func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 	if isVersion2(snap) {
 		return nil

@@ -39,15 +39,19 @@
 //   - A and B both set a limit on a PD without TTLs. The later one could save the other's rate as Original. Step 3
 //     therefore skips a limit whose entry has changed since step 1 (hasChangedSince).
 //
-// Three more rules limit the damage of a failure:
+// Four more rules limit the damage of a failure:
 //
 //   - PD makes the current limits of a store permanent if it is set Offline and then Up. [Controller.PrepareOffline]
 //     lists the store in Record.Starting first, which lifts its limits and makes step 3 of all processes skip it.
+//     It does nothing if the record has neither a process nor a limit.
 //   - A process that cannot read everything in step 1 lifts limits, but sets and renews none, so they expire.
 //   - Only the process that has a wish in its own memory raises a limit, or sets one without a TTL other than a pause.
+//   - The limits of a record that is damaged, or from a newer ebb, stay until a repair is needed or a process has to
+//     replace the record. That process then lifts every lowered limit with a TTL, also one of another tool (invalid.go).
 //
-// One gap remains. If A deletes B's entry as above, and B is killed between steps 4 and 5, PD has a limit without
-// an entry. It lasts until its TTL ends; on a PD without TTLs, that is part of [RiskPermanent].
+// Two gaps remain, in which PD has a limit without an entry: A deletes B's entry as above, and B is killed between
+// steps 4 and 5; or the record becomes invalid between steps 1 and 5. The limit lasts until its TTL ends; on a PD
+// without TTLs, that is part of [RiskPermanent].
 //
 // TestProcessesAgree and TestNoLimitWithoutUndoRecord test these interleavings, and TestSequences in package simulation
 // runs several processes with kills.

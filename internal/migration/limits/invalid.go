@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"ebb/internal/state"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -23,18 +24,19 @@ func (k recordKeys) ReportInvalidKey(err *state.InvalidKeyError) {
 	k.reporter.ReportInvalidKey(err)
 }
 
-// DiscardInvalid lifts every lowered limit that has a TTL, and then deletes the record if it is still invalid.
-func (c *Controller) DiscardInvalid(ctx context.Context) error {
+// prepareToReplace lifts the limits of a record if it is invalid. Once a valid record has replaced it, no process would
+// lift them for a repair.
+func (c *Controller) prepareToReplace(ctx context.Context, r *Record) error {
+	if !r.IsInvalid {
+		return nil
+	}
+
 	snap, err := c.config.PD.Snapshot(ctx)
 	if err != nil {
 		return err
 	}
 
-	if err := c.liftUnrecorded(ctx, snap); err != nil {
-		return err
-	}
-
-	return c.Edit(ctx, func(*Record) {})
+	return c.liftUnrecorded(ctx, snap)
 }
 
 // yieldInvalid lifts the limits of an invalid record if a repair is needed. Otherwise they stay, because they can be
@@ -67,6 +69,10 @@ func (c *Controller) liftUnrecorded(ctx context.Context, snap *cluster.Snapshot)
 				s.inForce = append(s.inForce, Written{Limit: Limit{Key: k, Rate: rate, Cause: Cordoned, Until: s.Now.Add(TTL)}})
 			}
 		}
+	}
+
+	if stores := slices.Compact(lists.Map(s.inForce, func(w Written) cluster.StoreID { return w.Store })); len(stores) > 0 {
+		c.config.Warn("ebb cannot read the key " + key + ", so it is lifting the lowered limits of " + cluster.StoresText(stores))
 	}
 
 	errs := forEach(s.inForce, func(w Written) error { return c.lift(ctx, s, w) })

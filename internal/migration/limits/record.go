@@ -202,9 +202,9 @@ func (r *Record) IsEmpty() bool {
 	return len(r.Settings)+len(r.Processes)+len(r.Starting)+len(r.Written) == 0
 }
 
-// Update calls edit for the record, and stores the result with compare-and-swap. edit can be called several times.
+// updateRecord calls edit for the record, and stores the result with compare-and-swap. edit can be called several times.
 // An invalid record counts as empty.
-func Update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Record)) error {
+func updateRecord(ctx context.Context, keys state.Keys, now time.Time, edit func(*Record)) error {
 	return state.Update(ctx, keys, key, func(r *Record) (*Record, error) {
 		if r == nil {
 			r = new(Record)

@@ -142,7 +142,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 	next := c.OnApproved
 	c.OnApproved = func(ctx context.Context) error {
-		if err := limits.Update(ctx, sess.State, sess.Now(), edit); err != nil {
+		if err := p.LimitController().Update(ctx, edit); err != nil {
 			return err
 		}
 

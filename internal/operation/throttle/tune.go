@@ -119,7 +119,7 @@ func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.St
 			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), opts.Schedule.Describe()),
 			Do: func(ctx context.Context) (string, error) {
 				r.Note(opts.Schedule.Describe())
-				return "", limits.Update(ctx, sess.State, sess.Now(), edit)
+				return "", p.LimitController().Update(ctx, edit)
 			},
 		})
 
@@ -204,7 +204,9 @@ func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, o
 		plan.Add(change.Step{
 			Kind: change.StepSetThrottle,
 			Text: "delete the unreadable record of the limits, and lift all temporarily lowered limits of all stores, including pauses",
-			Do:   func(ctx context.Context) (string, error) { return "", r.LimitController().DiscardInvalid(ctx) },
+			Do: func(ctx context.Context) (string, error) {
+				return "", r.LimitController().Edit(ctx, func(*limits.Record) {}) // any edit replaces an invalid record
+			},
 		})
 	}
 
