@@ -70,7 +70,7 @@ var invalidKeys = []struct{ key, value, reason string }{
 	{"/ebb/store/4", `{"store_id":5}`, "another key"},
 	{"/ebb/store/4", `{"store_id":4,"limit":{"remove-peer":-1}}`, "invalid store limits"},
 	{"/ebb/limits2", `{}`, "another key"},
-	{"/ebb/limits", `{"runs":[{"speed":{"add_peer":{"1":-1}}}]}`, "invalid speed"},
+	{"/ebb/limits", `{"processes":[{"speed":{"add_peer":{"1":-1}}}]}`, "invalid speed"},
 	{"/ebb/limits", `{"settings":{"1":{"rate":0.5}}}`, "invalid rate"},
 	{"/ebb/limits", `{"written":[{"store_id":1,"type":"add-peer","rate":15,"cause":"cordon","original":999}]}`, "invalid limit"},
 }

@@ -355,7 +355,7 @@ func TestSpeed(t *testing.T) {
 
 func TestForgedRecordChangesNoConfiguredLimit(t *testing.T) {
 	const (
-		speed   = `{"runs":[{"id":%q,"speed":{"id":"x","until":"2100-01-01T00:00:00Z","speed":9,"add_peer":{"5":900}}}]}`
+		speed   = `{"processes":[{"id":%q,"speed":{"id":"x","until":"2100-01-01T00:00:00Z","speed":9,"add_peer":{"5":900}}}]}`
 		written = `{"written":[{"store_id":5,"type":%q,"rate":15,"cause":%q,"original":%v}]}`
 	)
 

@@ -23,7 +23,7 @@ type Record struct {
 	// scale-in that tiup has started, and because changing them needs no approval.
 	Settings map[cluster.StoreID]Settings `json:"settings,omitempty"`
 	// Processes are the wishes of running processes.
-	Processes []ProcessWishes `json:"runs,omitempty"`
+	Processes []ProcessWishes `json:"processes,omitempty"`
 	// Starting has the stores that are about to be set Offline, each with the time until which it gets no limit.
 	Starting map[cluster.StoreID]time.Time `json:"starting,omitempty"`
 	// Written are the limits that PD can have. An entry is added before PD is changed, and is deleted when the
