@@ -130,15 +130,22 @@ const maxConflicts = 10
 // missing or invalid, and returns the new one, or nil to delete the key. It can be called several times, and
 // its error ends the update. A value that [Read] would skip is an error, and is not written.
 func Update[T any, P Value[T]](ctx context.Context, keys Keys, key string, edit func(*T) (*T, error)) error {
+	return UpdateText[T, P](ctx, keys, key, func(text []byte) (*T, error) {
+		stored, _ := decode[T, P](text, "")
+		return edit(stored)
+	})
+}
+
+// UpdateText is like [Update], for records whose invalid values have a meaning. edit receives the stored text, which is
+// nil only if the key is missing.
+func UpdateText[T any, P Value[T]](ctx context.Context, keys Keys, key string, edit func(text []byte) (*T, error)) error {
 	for range maxConflicts {
 		old, err := Get(ctx, keys, key)
 		if err != nil {
 			return err
 		}
 
-		stored, _ := decode[T, P](old, "")
-
-		next, err := edit(stored)
+		next, err := edit(old)
 		if err != nil {
 			return err
 		}

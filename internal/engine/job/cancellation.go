@@ -121,25 +121,35 @@ func (s Storage) readCancellations(ctx context.Context) (CancelledStores, error)
 	all := make(CancelledStores)
 
 	err := s.Keys.List(ctx, cancelledPrefix, func(key string, value []byte) {
-		c, name := CancelledStore{}, strings.TrimPrefix(key, cancelledPrefix)
-
-		if err := cmp.Or(state.Unmarshal(value, &c), c.Validate(name)); err != nil {
-			c = CancelledStore{ID: shortHash(value), StopID: shortHash(value), InvalidKey: s.reportInvalid(key, err)}
-
-			if id, err := strconv.ParseUint(name, 10, 64); err == nil {
-				c.Store.ID = cluster.StoreID(id)
-			} else {
-				c.Store.Node = name
-			}
-		}
-
-		all[name] = c
+		name := strings.TrimPrefix(key, cancelledPrefix)
+		all[name] = s.decodeCancellation(name, value)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the cancellations: %w", err)
 	}
 
 	return all, nil
+}
+
+// decodeCancellation returns the record of the store whose [StoreSpec.Key] is name. An unreadable value is a
+// cancellation that stops the queue.
+func (s Storage) decodeCancellation(name string, value []byte) CancelledStore {
+	var c CancelledStore
+
+	err := cmp.Or(state.Unmarshal(value, &c), c.Validate(name))
+	if err == nil {
+		return c
+	}
+
+	c = CancelledStore{ID: shortHash(value), StopID: shortHash(value), InvalidKey: s.reportInvalid(cancelledPrefix+name, err)}
+
+	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
+		c.Store.ID = cluster.StoreID(id)
+	} else {
+		c.Store.Node = name
+	}
+
+	return c
 }
 
 // Cancel withdraws all approvals of a store.
@@ -150,7 +160,7 @@ func (s Storage) Cancel(ctx context.Context, store StoreSpec, by Cancellation) e
 }
 
 // HoldDeletion withdraws all approvals to delete the data of a store. seen is its last record that was read, which
-// stands in for a damaged one.
+// stands in for a missing one.
 func (s Storage) HoldDeletion(ctx context.Context, store StoreSpec, seen CancelledStore, reason string, now time.Time) error {
 	return s.updateCancellation(ctx, store, func(stored *CancelledStore) *CancelledStore {
 		next := *cmp.Or(stored, &seen)
@@ -182,8 +192,12 @@ func (s Storage) SaveConflict(ctx context.Context, entry StoreSpec, since time.T
 }
 
 func (s Storage) updateCancellation(ctx context.Context, store StoreSpec, edit func(*CancelledStore) *CancelledStore) error {
-	err := state.Update(ctx, s.Keys, cancelledPrefix+store.Key(), func(c *CancelledStore) (*CancelledStore, error) {
-		return edit(c), nil
+	err := state.UpdateText(ctx, s.Keys, cancelledPrefix+store.Key(), func(value []byte) (*CancelledStore, error) {
+		if value == nil {
+			return edit(nil), nil
+		}
+
+		return edit(new(s.decodeCancellation(store.Key(), value))), nil
 	})
 	if err != nil {
 		return fmt.Errorf("store the cancellation of %s: %w", &store, err)

@@ -73,3 +73,27 @@ func TestConflictReplacesOnlyLiftedCancellation(t *testing.T) {
 		}
 	}
 }
+
+// A newer ebb can cancel a store after this process has read the records.
+func TestUnreadableCancellationSurvivesOtherWrites(t *testing.T) {
+	j := newJob()
+	store := j.Spec.Stores[0]
+
+	for name, write := range map[string]func(job.Storage) error{
+		"hold": func(s job.Storage) error {
+			return s.HoldDeletion(t.Context(), store, job.CancelledStore{}, "reason", time.Unix(1, 0))
+		},
+		"cancel while queued": func(s job.Storage) error { return s.Cancel(t.Context(), store, whileQueued) },
+		"conflict":            func(s job.Storage) error { return s.SaveConflict(t.Context(), store, time.Unix(1, 0)) },
+	} {
+		storage := storageWith(map[string]string{keyOf(j): toJSON(j), "/ebb/cancelled/4": `{"version":2}`})
+		if err := write(storage); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+
+		got, _, err := storage.Get(t.Context(), j.ID)
+		if err != nil || got.Spec.QueueStopper() == nil {
+			t.Errorf("%s: Get = %s, %v; want a stopped queue", name, toJSON(got), err)
+		}
+	}
+}
