@@ -275,7 +275,9 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 	switch {
 	case err != nil && id != o.ClusterID:
 		sess.Env.Warnf("%v", err)
-		sess.Env.Hintf("if the topology describes cluster %d, confirm that once: %v", id, confirm)
+
+		rebind := fmt.Sprintf("if the topology describes cluster %d, confirm that once: %v", id, confirm)
+		sess.Env.Hintf("%s", cmp.Or(append(failure.Hints(err), rebind)...))
 	case remembered == 0 || id == o.ClusterID:
 		// Where nothing can be written, the next command remembers it.
 		if err := state.SetClusterOf(sess.Env.StateDir, sess.File.Path, id); err != nil && o.ClusterID != 0 {

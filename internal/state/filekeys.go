@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 
+	"ebb/internal/text/shellword"
+
 	"github.com/google/renameio/v2"
 )
 
@@ -21,6 +23,24 @@ import (
 // and is invisible to other machines.
 type FileKeys struct {
 	Path string
+}
+
+// unreadableFileError reports a file of which no key can be read. ebb never replaces such a file, because it can
+// contain cancellations.
+type unreadableFileError struct {
+	path string
+	err  error
+}
+
+func (e *unreadableFileError) Error() string { return fmt.Sprintf("%s: %v", e.path, e.err) }
+func (e *unreadableFileError) Unwrap() error { return e.err }
+
+func (e *unreadableFileError) Hint() string {
+	if _, ok := errors.AsType[*fs.PathError](e.err); ok {
+		return "make the file readable for this user, or set XDG_STATE_HOME to another directory"
+	}
+
+	return "repair the file; or, to continue without its records: " + shellword.Join("mv", e.path, e.path+".damaged")
 }
 
 // List implements Keys.
@@ -36,7 +56,7 @@ func (f *FileKeys) List(_ context.Context, prefix string, each func(key string, 
 }
 
 func (f *FileKeys) read() (map[string]json.RawMessage, error) {
-	keys := make(map[string]json.RawMessage)
+	var keys map[string]json.RawMessage
 
 	text, err := os.ReadFile(f.Path)
 	if err == nil {
@@ -44,7 +64,11 @@ func (f *FileKeys) read() (map[string]json.RawMessage, error) {
 	}
 
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", f.Path, err)
+		return nil, &unreadableFileError{f.Path, err}
+	}
+
+	if keys == nil {
+		keys = make(map[string]json.RawMessage)
 	}
 
 	// The file is local, so holders from an earlier boot have exited.

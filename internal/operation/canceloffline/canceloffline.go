@@ -25,6 +25,7 @@ import (
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -152,16 +153,20 @@ func (c *canceller) unstoredError(r *reconcile.Reconciler) error {
 	err := fmt.Errorf("the cancellation was not stored, so %s may still scale in and delete %s: %w",
 		cmp.Or(strings.Join(ids, " and "), "a job that ebb cannot see"), stores, c.unstored)
 
-	hint := "stop the process that runs the job, or run the same command again when PD works"
-	if r.Session().State.LocalReason() != nil {
-		hint = "run the same command as the user and on the machine that started the scale-in"
+	switch _, isGatewayOff := errors.AsType[*pdclient.GatewayOffError](err); {
+	case r.Session().State.LocalReason() == nil:
+		err = failure.WithHint(err, "stop the process that runs the job, or run the same command again when PD works")
+	case isGatewayOff:
+		err = failure.WithHint(err, "run the same command as the user and on the machine that started the scale-in")
+	default:
+		err = failure.AddHint(err, "stop the process that runs the job, or run the same command again when ebb can use its file")
 	}
 
 	if r.HasChanged() {
-		return failure.Partial.Wrap(err, hint)
+		return failure.Partial.Wrap(err, "")
 	}
 
-	return failure.Inconclusive.Wrap(err, hint)
+	return failure.Inconclusive.Wrap(err, "")
 }
 
 // recordCancellation stores the decision. It precedes the wait for the lock, which can fail while a job continues.
