@@ -56,13 +56,13 @@ func TestReleaseByAPerson(t *testing.T) {
 	createStuckBackup(t, "unknown", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
 	const release = `
 		terminal() { tmux -S $DIR/tmux "$@"; }
+		await() { until terminal capture-pane -p | grep "$1"; do ((SECONDS < 120)) || exit 1; sleep 0.1; done; }
+		trap 'terminal capture-pane -p; terminal kill-server' EXIT
 		terminal new-session -d -x 200 -y 50 'ebb kube release backup/unknown -n backup; echo "exit code $?"; read'
-		until terminal capture-pane -p | grep "Type unknown to"; do sleep 0.1; done
+		await 'Type "unknown" to'
 		%s
 		terminal send-keys unknown Enter
-		until terminal capture-pane -p | grep "exit code"; do sleep 0.1; done
-		terminal capture-pane -p
-		terminal kill-server`
+		await 'exit code'`
 	changed := e2e.bash(t.Context(), fmt.Sprintf(release, "kubectl label -n backup backup/unknown changed=yes"))
 	if !strings.Contains(changed.out, "it has changed since") || !strings.Contains(changed.out, "exit code 3") {
 		t.Errorf("a Backup that changed meanwhile:\n%s%s", changed.out, changed.errs)
