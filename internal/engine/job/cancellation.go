@@ -33,8 +33,9 @@ type CancelledStore struct {
 	Time  time.Time `json:"time"`
 	// Hold is the last withdrawal of only the deletion. The store can still leave.
 	Hold Hold `json:"hold,omitzero"`
-	// InvalidKey is set if the record cannot be decoded. It then counts as a cancellation that stops the queue.
-	InvalidKey string `json:"-"`
+	// InvalidKey is set if the record cannot be decoded. It then counts as a cancellation that stops the queue,
+	// but not a repair. It is stored, so that adding a hold does not change that. [CancelledStore.Next] clears it.
+	InvalidKey string `json:"invalid_key,omitempty"`
 }
 
 // Hold makes the deletion of a store's data wait for a new decision. The zero value holds nothing.

@@ -91,9 +91,14 @@ func TestUnreadableCancellationSurvivesOtherWrites(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 
-		got, _, err := storage.Get(t.Context(), j.ID)
+		got, records, err := storage.Get(t.Context(), j.ID)
 		if err != nil || got.Spec.QueueStopper() == nil {
 			t.Errorf("%s: Get = %s, %v; want a stopped queue", name, toJSON(got), err)
+		}
+
+		// Only a decision may keep a dead store Up.
+		if isDecision := records.Of(store).InvalidKey == ""; isDecision != (name == "cancel while queued") {
+			t.Errorf("%s: the record counts as a decision: %t", name, isDecision)
 		}
 	}
 }
