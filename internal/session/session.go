@@ -276,8 +276,11 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 	case err != nil && id != o.ClusterID:
 		sess.Env.Warnf("%v", err)
 
-		rebind := fmt.Sprintf("if the topology describes cluster %d, confirm that once: %v", id, confirm)
-		sess.Env.Hintf("%s", cmp.Or(append(failure.Hints(err), rebind)...))
+		if hints := failure.Hints(err); len(hints) > 0 { // the whole file is unreadable
+			sess.Env.Hintf("%s", hints[0])
+		} else {
+			sess.Env.Hintf("if the topology describes cluster %d, confirm that once: %v", id, confirm)
+		}
 	case remembered == 0 || id == o.ClusterID:
 		// Where nothing can be written, the next command remembers it.
 		if err := state.SetClusterOf(sess.Env.StateDir, sess.File.Path, id); err != nil && o.ClusterID != 0 {

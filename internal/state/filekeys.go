@@ -37,10 +37,10 @@ func (e *unreadableFileError) Unwrap() error { return e.err }
 
 func (e *unreadableFileError) Hint() string {
 	if _, ok := errors.AsType[*fs.PathError](e.err); ok {
-		return "make the file readable for this user, or set XDG_STATE_HOME to another directory"
+		return "make the file and its directories readable for this user"
 	}
 
-	return "repair the file; or, to continue without its records: " + shellword.Join("mv", e.path, e.path+".damaged")
+	return "repair the file; or, to discard its records, including any jobs and cancellations: " + shellword.Join("mv", e.path, e.path+".damaged")
 }
 
 // List implements Keys.

@@ -159,7 +159,7 @@ func (c *canceller) unstoredError(r *reconcile.Reconciler) error {
 	case isGatewayOff:
 		err = failure.WithHint(err, "run the same command as the user and on the machine that started the scale-in")
 	default:
-		err = failure.AddHint(err, "stop the process that runs the job, or run the same command again when ebb can use its file")
+		err = failure.AddHint(err, "stop the process that runs the job, or run the same command again when the local state file is repaired")
 	}
 
 	if r.HasChanged() {
