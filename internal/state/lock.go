@@ -159,12 +159,12 @@ func tryLock(
 // parseHolder returns the zero Holder for an invalid value. Such a lock is not taken over, because
 // a later version of ebb can hold it.
 func parseHolder(text []byte) Holder {
-	var h Holder
-	if Unmarshal(text, &h) != nil || h.Validate("") != nil {
+	h, err := Decode[Holder](text, "")
+	if err != nil {
 		return Holder{}
 	}
 
-	return h
+	return *h
 }
 
 // Validate implements [Value].

@@ -53,7 +53,7 @@ func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each
 	err := keys.List(ctx, prefix, func(key string, text []byte) {
 		id := strings.TrimPrefix(key, prefix)
 
-		value, err := decode[T, P](text, id)
+		value, err := Decode[T, P](text, id)
 		if err == nil {
 			each(id, *value)
 			return
@@ -76,8 +76,8 @@ func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each
 	return nil
 }
 
-// decode returns the value that text encodes, or nil and the reason why it is not valid.
-func decode[T any, P Value[T]](text []byte, id string) (*T, error) {
+// Decode returns the value that text encodes, or nil and the reason why it is not valid. id is passed to Validate.
+func Decode[T any, P Value[T]](text []byte, id string) (*T, error) {
 	value := new(T)
 	if err := Unmarshal(text, value); err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ const maxConflicts = 10
 // its error ends the update. A value that [Read] would skip is an error, and is not written.
 func Update[T any, P Value[T]](ctx context.Context, keys Keys, key string, edit func(*T) (*T, error)) error {
 	return UpdateText[T, P](ctx, keys, key, func(text []byte) (*T, error) {
-		stored, _ := decode[T, P](text, "")
+		stored, _ := Decode[T, P](text, "")
 		return edit(stored)
 	})
 }
@@ -153,7 +153,7 @@ func UpdateText[T any, P Value[T]](ctx context.Context, keys Keys, key string, e
 		var value []byte
 		if next != nil {
 			if value, err = Marshal(next); err == nil {
-				_, err = decode[T, P](value, "")
+				_, err = Decode[T, P](value, "")
 			}
 
 			if err != nil {

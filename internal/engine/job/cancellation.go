@@ -123,7 +123,7 @@ func (s Storage) readCancellations(ctx context.Context) (CancelledStores, error)
 
 	err := s.Keys.List(ctx, cancelledPrefix, func(key string, value []byte) {
 		name := strings.TrimPrefix(key, cancelledPrefix)
-		all[name] = s.decodeCancellation(name, value)
+		all[name] = *s.decodeCancellation(name, value)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the cancellations: %w", err)
@@ -134,15 +134,13 @@ func (s Storage) readCancellations(ctx context.Context) (CancelledStores, error)
 
 // decodeCancellation returns the record of the store whose [StoreSpec.Key] is name. An unreadable value is a
 // cancellation that stops the queue.
-func (s Storage) decodeCancellation(name string, value []byte) CancelledStore {
-	var c CancelledStore
-
-	err := cmp.Or(state.Unmarshal(value, &c), c.Validate(name))
+func (s Storage) decodeCancellation(name string, value []byte) *CancelledStore {
+	c, err := state.Decode[CancelledStore](value, name)
 	if err == nil {
 		return c
 	}
 
-	c = CancelledStore{ID: shortHash(value), StopID: shortHash(value), InvalidKey: s.reportInvalid(cancelledPrefix+name, err)}
+	c = &CancelledStore{ID: shortHash(value), StopID: shortHash(value), InvalidKey: s.reportInvalid(cancelledPrefix+name, err)}
 
 	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
 		c.Store.ID = cluster.StoreID(id)
@@ -198,7 +196,7 @@ func (s Storage) updateCancellation(ctx context.Context, store StoreSpec, edit f
 			return edit(nil), nil
 		}
 
-		return edit(new(s.decodeCancellation(store.Key(), value))), nil
+		return edit(s.decodeCancellation(store.Key(), value)), nil
 	})
 	if err != nil {
 		return fmt.Errorf("store the cancellation of %s: %w", &store, err)
