@@ -15,11 +15,12 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
+	"ebb/internal/x/lists"
 	"ebb/sshexec"
 	"ebb/topology"
 )
 
-// runChecks inspects the host, runs all preflight checks for the store, and decides whether its files stay.
+// runChecks inspects the host, and runs all preflight checks for the store.
 func (td *teardown) runChecks(ctx context.Context) {
 	runner, err := td.inspectWithRetries(ctx)
 	drained := td.checkDrained(ctx, td.planner.counts)
@@ -34,9 +35,37 @@ func (td *teardown) runChecks(ctx context.Context) {
 		td.checkProcess(ctx, runner)
 	}
 
-	td.decideCleanup(err)
 	td.Findings = slices.Insert(td.Findings, 0, drained)
 }
+
+// inspection returns the result of runChecks.
+func (td *teardown) inspection() inspection {
+	in := inspection{
+		Err:           td.inspectErr,
+		Obstacles:     lists.Where(td.Findings, isObstacle),
+		IsInTopology:  td.isInTopology(),
+		IsStoreFound:  td.isStoreFound(),
+		IsReplaced:    td.isForeign || td.successor != nil,
+		HasUnapproved: td.Retained != nil,
+	}
+
+	if in.IsStoreFound {
+		in.HasRemovals = td.hasRemovals()
+		in.HasRemainingData = td.hasRemainingData()
+	}
+
+	return in
+}
+
+// hasRemainingData reports whether data stays with which an old TiKV could restart.
+func (td *teardown) hasRemainingData() bool {
+	return len(td.remainingDataDirs()) > 0 || slices.ContainsFunc(td.deletionPlan.Refused, func(kept topology.Refusal) bool {
+		return kept.Why == topology.DataDir && td.facts.Dirs[kept.Path].HasData
+	})
+}
+
+// isDown reports whether the host accepts no connection.
+func (td *teardown) isDown() bool { return errors.Is(td.inspectErr, sshexec.ErrUnreachable) }
 
 // checkHost runs the checks that do not depend on the migration. err is the result of the inspection.
 func (td *teardown) checkHost(err error) {
@@ -142,7 +171,7 @@ func (td *teardown) hasUnits() bool {
 
 // isResuming reports whether an earlier run started deleting on the same machine.
 func (td *teardown) isResuming() bool {
-	return td.startedOn != "" && td.startedOn == td.facts.Value("machine")
+	return td.run.startedOn != "" && td.run.startedOn == td.facts.Value("machine")
 }
 
 func (td *teardown) hasData() bool {
@@ -152,7 +181,7 @@ func (td *teardown) hasData() bool {
 // reportUninspected adds the finding for a host that could not be inspected.
 func (td *teardown) reportUninspected(err error) {
 	td.Unreachable = host.IsUnreachable(err)
-	td.isDown = errors.Is(err, sshexec.ErrUnreachable)
+	td.inspectErr = err
 
 	summary, next := fmt.Sprintf("could not inspect host %s of %s", td.SSHAddress, td.name()), td.AdviseOnLogin(err)
 
@@ -337,7 +366,7 @@ func (td *teardown) checkDir(dir topology.Directory) {
 // checkSharedDirs refuses to remove a directory that is shared with a store whose files stay.
 func (td *teardown) checkSharedDirs() {
 	for _, other := range td.planner.Teardowns {
-		if other == td || td.leavesFiles || other.Postponed == nil && !other.leavesFiles || other.SSHAddress != td.SSHAddress {
+		if other == td || td.plan.LeavesFiles || other.Postponed == nil && !other.plan.LeavesFiles || other.SSHAddress != td.SSHAddress {
 			continue
 		}
 
@@ -351,7 +380,7 @@ func (td *teardown) checkSharedDirs() {
 		}
 	}
 
-	if td.planner.Cleanup == job.CleanupLater && !td.leavesFiles {
-		td.decideCleanup(nil)
+	if td.planner.Cleanup == job.CleanupLater && !td.plan.LeavesFiles {
+		td.planHost()
 	}
 }

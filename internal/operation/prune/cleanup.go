@@ -1,8 +1,6 @@
 package prune
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,52 +8,41 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
-	"ebb/internal/host"
-	"ebb/internal/host/ownership"
 	"ebb/internal/x/lists"
-	"ebb/sshexec"
 )
 
-// This file separates removing a node from cleaning its host. The node of a drained store can always leave the
-// topology: that deletes nothing, so it needs no proof, and PD keeps the Tombstone record.
+// This file explains the decision of decide.go to the operator.
 
-// isObstacle reports whether a finding forbids cleaning the host, but not removing the node.
-func isObstacle(f finding.Finding) bool {
-	return f.Name != drainedCheck && finding.Verdict([]finding.Finding{f}) != finding.OK
-}
+// planHost decides what happens on the host, and adapts the findings to that decision.
+func (td *teardown) planHost() {
+	in := td.inspection()
+	td.plan = decide(in, td.planner.Cleanup, td.planner.IsSweep)
 
-// isTransient reports whether an error on a host can pass without a person.
-func isTransient(err error) bool {
-	if errors.Is(err, ownership.ErrDiskTimeout) { // see diskAttempts
-		return false
-	}
-
-	return host.IsUnreachable(err) || errors.Is(err, sshexec.ErrOutcomeUnknown) || errors.Is(err, context.DeadlineExceeded)
-}
-
-// decideCleanup decides what becomes of the obstacles on the host: the files stay, or the plan is refused. err is the
-// result of the inspection.
-func (td *teardown) decideCleanup(err error) {
-	obstacles := lists.Where(td.Findings, isObstacle)
-
-	// The node has already left, and ebb will never find anything of the store there.
-	isHopeless := !td.isInTopology() && (td.isForeign || td.successor != nil || errors.Is(err, errNoDeployDir))
-
-	switch cleanup := td.planner.Cleanup; {
-	case cleanup == job.CleanupNever, isHopeless:
-		td.isAbandoned = true
-		td.leaveFiles(obstacles)
-
-	case len(obstacles) == 0:
-
-	case cleanup == job.CleanupLater, td.planner.IsSweep && !td.isInTopology() && td.isDown:
-		td.leftover = obstacles[0].Summary
-		td.leaveFiles(obstacles)
-
-	default:
-		td.needsPerson = !isTransient(err) && slices.ContainsFunc(obstacles, func(f finding.Finding) bool { return f.Variant != slowVariant })
+	if td.plan.LeavesFiles {
+		td.warnOfLeftFiles(in.Obstacles)
+	} else {
 		td.offerToLeaveFiles()
 	}
+}
+
+// leftover returns the reason why the host still needs cleanup after the plan, or "".
+func (td *teardown) leftover() string {
+	switch {
+	case td.run.failure != nil && td.planner.Cleanup == job.CleanupLater:
+		return td.run.failure.Error()
+	case td.plan.Disposition != hostDeferred:
+		return ""
+	case td.plan.LeavesFiles:
+		return td.plan.Reason
+	}
+
+	return "some of its files remain on " + td.SSHAddress
+}
+
+// isAbandoned reports whether no later prune is expected to delete the remaining files.
+func (td *teardown) isAbandoned() bool {
+	isExecuted := td.plan.LeavesFiles || td.Postponed == nil
+	return td.plan.Disposition == hostAbandoned && isExecuted && td.leftover() == ""
 }
 
 // offerToLeaveFiles adds the command that finishes the removal to the first obstacle.
@@ -73,7 +60,7 @@ func (td *teardown) adviseLeavingFiles(remediation advice.Advice) advice.Advice 
 
 	never := advice.New("to remove the node and leave its files: %v", td.finishWith(advice.CleanupNever))
 
-	if td.isDown {
+	if td.isDown() {
 		return advice.OneOf(never, advice.New("if the host will come back: %v", td.finishWith(advice.CleanupLater)))
 	}
 
@@ -97,20 +84,14 @@ func (td *teardown) withKeptChoices(options []advice.Option) []advice.Option {
 	return options
 }
 
-// leaveFiles replaces the findings about the host with warnings about what stays there.
-func (td *teardown) leaveFiles(obstacles []finding.Finding) {
-	mayNotBeOwn := slices.ContainsFunc(obstacles, func(f finding.Finding) bool {
-		return f.Name == identityCheck || f.Name == statusCheck || f.Name == CheckOwnership && f.Result == finding.Problem
-	})
-
-	td.leavesFiles = true
-	td.disablesUnit = td.isStoreFound() && !mayNotBeOwn
+// warnOfLeftFiles replaces the findings about the host with warnings about what stays there.
+func (td *teardown) warnOfLeftFiles(obstacles []finding.Finding) {
 	td.Retained = nil
 	td.Findings = lists.Where(td.Findings, func(f finding.Finding) bool { return f.Name == drainedCheck })
 
 	if len(obstacles) > 0 {
 		first, summary := obstacles[0], td.name()+" still needs cleanup: "
-		if td.isAbandoned {
+		if td.isAbandoned() {
 			summary = "no files of " + td.String() + " will be deleted: "
 		}
 
@@ -121,9 +102,9 @@ func (td *teardown) leaveFiles(obstacles []finding.Finding) {
 		}
 
 		switch {
-		case !td.isAbandoned && td.StoreID != 0 && td.Cluster.Snap.Store(td.StoreID) == nil: // else addTombstoneRemoval has this advice
+		case !td.isAbandoned() && td.StoreID != 0 && td.Cluster.Snap.Store(td.StoreID) == nil: // else addTombstoneRemoval has this advice
 			first.Remediation = advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever))
-		case td.isDown, td.successor != nil, td.planner.Cleanup == job.CleanupNever:
+		case td.isDown(), td.successor != nil, td.planner.Cleanup == job.CleanupNever:
 			first.Remediation = advice.Advice{}
 		}
 
@@ -132,7 +113,7 @@ func (td *teardown) leaveFiles(obstacles []finding.Finding) {
 
 	isReplaced := td.successor != nil || td.hasForeignDeployment()
 
-	if hasUnit := td.facts == nil || td.facts.Unit.Exists(); hasUnit && !td.disablesUnit && !isReplaced {
+	if hasUnit := td.facts == nil || td.facts.Unit.Exists(); hasUnit && td.plan.Unit != disableUnit && !isReplaced {
 		td.AddFinding(finding.Warning, "unit", td.describeEnabledUnit(), advice.Advice{})
 	}
 }

@@ -63,8 +63,8 @@ func TestSlowHostNeedsNoPerson(t *testing.T) {
 			tt.prepare(p)
 			p.prune()
 
-			if td := p.Teardowns[0]; (td.Postponed != nil) != tt.isPostponed || td.needsPerson != tt.needsPerson {
-				t.Errorf("postponed by %v; needs a person: %t", td.Postponed, td.needsPerson)
+			if td := p.Teardowns[0]; (td.Postponed != nil) != tt.isPostponed || (td.plan.Disposition == hostRefused) != tt.needsPerson {
+				t.Errorf("postponed by %v; needs a person: %t", td.Postponed, (td.plan.Disposition == hostRefused))
 			}
 		})
 	}

@@ -21,7 +21,7 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *
 	later := lists.Where(now, (*teardown).IsDeferred)
 	if pr.Unattended {
 		now = planner.Teardowns
-		later = lists.Where(now, func(td *teardown) bool { return td.IsDeferred() || !isReady(td) && !td.isAbandoned })
+		later = lists.Where(now, func(td *teardown) bool { return td.IsDeferred() || !isReady(td) && !td.isAbandoned() })
 	}
 
 	if len(later) > 0 {

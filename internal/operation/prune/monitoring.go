@@ -33,7 +33,7 @@ type targetEditor interface {
 // newTargetEditor returns the editor for the plan of a pass. It leaves out the servers on the unreachable machines that
 // the plan abandons.
 func newTargetEditor(p *reconcile.Pass, planner *planner) targetEditor {
-	lost := lists.Where(planner.Teardowns, func(td *teardown) bool { return td.isAbandoned && td.isDown })
+	lost := lists.Where(planner.Teardowns, func(td *teardown) bool { return td.isAbandoned() && td.isDown() })
 	hosts, _ := locations(lost)
 
 	return monitoring.NewEditor(planner.Cluster, p.WarnOnce, hosts...)
@@ -92,7 +92,7 @@ func (td *teardown) hostTargets() []string {
 // removing their exporters, and whose targets therefore stay.
 func (p *planner) hostsWithKeptTargets() (hosts []string) {
 	for _, td := range lists.Where(p.Teardowns, isReady) {
-		if (td.Node != "" || td.isAbandoned) && !td.isForeign && len(td.hostTargets()) > 0 && !td.cleansHost() {
+		if (td.Node != "" || td.isAbandoned()) && !td.isForeign && len(td.hostTargets()) > 0 && !td.cleansHost() {
 			hosts = lists.AppendNew(hosts, td.Instance.Host)
 		}
 	}

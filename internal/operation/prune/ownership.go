@@ -13,7 +13,6 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
-	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/internal/text/validate"
 	"ebb/internal/x/lists"
@@ -71,55 +70,6 @@ func (td *teardown) inspectOwnership(ctx context.Context, h host.Runner, now hos
 
 	td.Instance = &in
 	td.selectDeletions()
-
-	return nil
-}
-
-// verifyHostUnchanged returns an error if the machine, the unit or a directory is no longer the one that
-// the plan was made for. A confirmation and a wait for the lock can have taken hours.
-func (td *teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now host.StoreList) error {
-	changed := func(what string) error {
-		return &change.ClusterChangedError{Command: change.OpPrune, Changes: []string{what + " on " + td.SSHAddress + " has changed"}}
-	}
-
-	mode := host.InspectFiles
-	if td.leavesFiles { // the disk may be dead
-		mode = host.InspectProcesses
-	}
-
-	view, err := td.Inspect(ctx, h, mode)
-	if err != nil {
-		return err
-	}
-
-	for _, key := range []string{"machine", "started", "pds"} {
-		if view.Value(key) != td.facts.Value(key) {
-			return changed("the machine or its deployment")
-		}
-	}
-
-	if td.leavesFiles {
-		return nil
-	}
-
-	evidence, err := ownership.Inspect(ctx, h, td.knownDirs(), td.deletionPlan.ProtectedPaths()...)
-	if err != nil {
-		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
-	}
-
-	report := evidence.Check(td.claim(now))
-
-	for _, name := range slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.Instance.OtherDirs, td.deletionPlan.ProtectedPaths()) {
-		if report.Links()[name] != td.links()[name] {
-			return changed("the symbolic link in " + name)
-		}
-	}
-
-	for _, dir := range td.DeletedDirs() {
-		if proof, err := report.Prove(dir); err != nil || proof.Stamp() != td.proofs[dir].Stamp() {
-			return changed(dir)
-		}
-	}
 
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // A planner builds the plan that removes Tombstone stores from their hosts, the topology and PD. Call
-// Select, and then Inspect and Plan, or Preview.
+// Select, and then Inspect, Decide and Plan, or Preview.
 type planner struct {
 	Cluster   *host.Cluster
 	Teardowns []*teardown
@@ -74,7 +74,7 @@ func (p *planner) Select(nodes []topology.Node) {
 			candidates: n.Candidates,
 		}
 		td.finishWith = td.pruneCommand
-		td.startedOn = p.Cluster.Removed.Of(td.StoreID).StartedOn
+		td.run.startedOn = p.Cluster.Removed.Of(td.StoreID).StartedOn
 
 		if n.Instance != nil {
 			gone[n.Instance] = true
@@ -99,7 +99,7 @@ func (p *planner) Select(nodes []topology.Node) {
 func (p *planner) Leftover(n topology.Node) string {
 	for _, td := range p.Teardowns {
 		if n.Store != nil && td.StoreID == n.Store.ID || n.Store == nil && td.Node == n.Instance.ID {
-			return td.leftover
+			return td.leftover()
 		}
 	}
 
@@ -120,7 +120,14 @@ func (p *planner) Inspect(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Plan returns the plan for the results of Inspect. It cleans the hosts concurrently, then edits the
+// Decide determines what happens on each host, from the results of Inspect.
+func (p *planner) Decide() {
+	for _, td := range p.Teardowns {
+		td.planHost()
+	}
+}
+
+// Plan returns the plan for the results of Decide. It cleans the hosts concurrently, then edits the
 // topology, and removes PD's Tombstone records last. Those records keep an old TiKV from rejoining with
 // its data, so they stay until the host of every Tombstone store was verified clean, regardless of any
 // flag.
@@ -143,7 +150,7 @@ func (p *planner) Plan() *change.Plan {
 
 	// If every store fails its checks before any approval, refuse the plan: waiting would not help.
 	anyMayPass := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool {
-		return finding.Verdict(td.Findings) != finding.Problem && !td.needsPerson
+		return finding.Verdict(td.Findings) != finding.Problem && td.plan.Disposition != hostRefused
 	})
 	postponesRefusals := p.PostponeAll && (p.Approved || anyMayPass)
 
@@ -161,7 +168,11 @@ func (p *planner) Plan() *change.Plan {
 			td.addRecordStep(false)
 		}
 
-		endsClean := td.Postponed == nil && td.addSteps()
+		if td.Postponed == nil {
+			td.addSteps()
+		}
+
+		endsClean := td.Postponed == nil && td.plan.EndsClean
 		if s := p.Cluster.Snap.Store(td.StoreID); s != nil && !endsClean {
 			leftUnclean = append(leftUnclean, s)
 		}

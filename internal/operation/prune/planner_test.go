@@ -55,6 +55,8 @@ func (p *fixture) inspectAndPlan() (*change.Plan, error) {
 		return nil, err
 	}
 
+	p.Decide()
+
 	return p.Plan(), nil
 }
 

@@ -5,10 +5,11 @@
 //
 //  1. Select: newPlanner chooses the paths and units of each store, within its scope (scope.go, teardown.go).
 //  2. Inspect: planChange reads PD and the hosts, and runs the checks (inspect.go, drained.go, checks.go,
-//     ownership.go, cleanup.go).
-//  3. Plan: planChange turns the results into steps (planner.go, steps.go, tombstones.go).
+//     ownership.go).
+//  3. Decide: a pure function turns the results for each host into a hostPlan (decide.go), from which the steps
+//     follow (planner.go, steps.go, tombstones.go).
 //  4. Print: the reconciler shows the plan, and asks for the phrase (confirmation.go).
-//  5. Execute: the reconciler runs the steps. They repeat the checks, because hours can have passed (steps.go,
+//  5. Run: the reconciler runs the steps. They repeat the checks, because hours can have passed (run.go,
 //     removal.go).
 //
 // A scale-in gets the approval before the migration, with [Pruner.Preview]. [Pruner.Task] later runs the same stages
@@ -137,7 +138,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
 
-	if !slices.ContainsFunc(planner.Teardowns, func(td *teardown) bool { return td.isAbandoned && td.isDown }) {
+	if !slices.ContainsFunc(planner.Teardowns, func(td *teardown) bool { return td.isAbandoned() && td.isDown() }) {
 		planned.Plan.Findings = append(planned.Plan.Findings, probe.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
 	}
 
@@ -163,7 +164,8 @@ func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *pl
 		return nil, err
 	}
 
-	planner.Monitoring = newTargetEditor(p, planner) // the inspection has shown which machines are lost
+	planner.Decide()
+	planner.Monitoring = newTargetEditor(p, planner) // the decisions have shown which machines are lost
 	plan := planner.Plan()
 
 	pr.requeuePostponed(p, planner)

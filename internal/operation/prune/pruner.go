@@ -64,8 +64,8 @@ func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
 	err = p.Apply(ctx, planned)
 
 	for _, td := range planner.Teardowns {
-		if _, needsPerson := errors.AsType[*change.PersistentError](td.failure); needsPerson && planner.Cleanup == job.CleanupNow {
-			p.Fail(td.failure, storesOf(td, p.Stores))
+		if _, needsPerson := errors.AsType[*change.PersistentError](td.run.failure); needsPerson && planner.Cleanup == job.CleanupNow {
+			p.Fail(td.run.failure, storesOf(td, p.Stores))
 
 			err = nil // the next pass plans again for the other stores
 		}
@@ -157,7 +157,7 @@ func (pr *Pruner) requeuePostponed(p *reconcile.Pass, planner *planner) {
 	for _, td := range planner.Teardowns {
 		switch waiting := storesOf(td, p.Stores); {
 		case td.Postponed == nil:
-		case planner.Approved && td.needsPerson:
+		case planner.Approved && td.plan.Disposition == hostRefused:
 			p.Fail(td.Postponed, waiting)
 		case planner.Approved:
 			p.Requeue(td.Postponed, waiting)
@@ -200,16 +200,16 @@ func (pr *Pruner) finish(p *reconcile.Pass, planner *planner) {
 // warnOfLeftovers reports what stays on a host, unless the plan was shown and has announced it.
 func warnOfLeftovers(p *reconcile.Pass, td *teardown) {
 	for _, f := range td.Findings {
-		if td.planner.Approved && (td.leavesFiles || td.isAbandoned) && f.Result == finding.Warning {
+		if td.planner.Approved && (td.plan.LeavesFiles || td.isAbandoned()) && f.Result == finding.Warning {
 			p.WarnOnce(f.Summary)
 		}
 	}
 
-	if td.failure != nil && !td.leavesFiles {
-		p.WarnOnce(fmt.Sprintf("%s still needs cleanup: %v", td.name(), td.failure))
+	if td.run.failure != nil && !td.plan.LeavesFiles {
+		p.WarnOnce(fmt.Sprintf("%s still needs cleanup: %v", td.name(), td.run.failure))
 	}
 
-	if td.failure != nil && !td.isUnitRemoved {
+	if td.run.failure != nil && td.facts.Unit.Exists() && !td.run.isUnitRemoved {
 		p.WarnOnce(td.describeEnabledUnit())
 	}
 }

@@ -5,10 +5,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"time"
 
-	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/plan/change"
@@ -18,23 +15,15 @@ import (
 	"ebb/topology"
 )
 
-// addSteps adds the steps on the host, and reports whether the host will be clean afterwards.
-func (td *teardown) addSteps() bool {
-	cleans := td.cleansHost()
-
-	// An old TiKV could restart with any data that remains.
-	endsClean := cleans && td.Retained == nil && len(td.remainingDataDirs()) == 0
-	endsClean = endsClean && !slices.ContainsFunc(td.deletionPlan.Refused, func(kept topology.Refusal) bool {
-		return kept.Why == topology.DataDir && td.facts.Dirs[kept.Path].HasData
-	})
-
+// addSteps adds the steps that carry out the decision for the host.
+func (td *teardown) addSteps() {
 	td.addTargetStep(td.storeTargets())
 
-	switch {
-	case td.disablesUnit:
+	switch td.plan.Unit {
+	case disableUnit:
 		td.addDisableStep()
 
-	case cleans && (endsClean || td.isInTopology() || td.hasRemovals()):
+	case removeUnit:
 		td.addUnitSteps(td.Instance.Unit)
 		td.addTargetStep(td.hostTargets())
 
@@ -47,20 +36,10 @@ func (td *teardown) addSteps() bool {
 		}
 	}
 
-	switch {
-	case endsClean, td.leavesFiles:
-	case td.Retained != nil:
-		td.leftover = "some of its files remain on " + td.SSHAddress
-	default: // the plan has warned of what ebb cannot find or may not delete
-		td.isAbandoned = true
-	}
-
-	td.addRecordStep(endsClean)
-
-	return endsClean
+	td.addRecordStep(td.plan.EndsClean)
 }
 
-func (td *teardown) cleansHost() bool { return !td.leavesFiles && td.isStoreFound() }
+func (td *teardown) cleansHost() bool { return !td.plan.LeavesFiles && td.isStoreFound() }
 
 // hasRemovals reports whether a unit or a directory that is to be removed still exists.
 func (td *teardown) hasRemovals() bool {
@@ -74,7 +53,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 	s := change.Step{
 		Kind: change.StepCleanLater,
 		Text: fmt.Sprintf("record that %s on %s still needs cleanup", td.name(), td.SSHAddress),
-		Done: !endsClean && td.Node == "" && earlier.ID != 0 && earlier.Abandoned == td.isAbandoned,
+		Done: !endsClean && td.Node == "" && earlier.ID != 0 && earlier.Abandoned == td.isAbandoned(),
 	}
 
 	switch {
@@ -82,7 +61,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 		s.Kind, s.Text = change.StepCleaned, "record whether "+td.name()+" is clean"
 	case endsClean:
 		s.Kind, s.Text = change.StepCleaned, "record that "+td.name()+" is clean"
-	case td.isAbandoned:
+	case td.isAbandoned():
 		s.Text = "record that any remaining files of " + td.name() + " stay on its host"
 	}
 
@@ -94,10 +73,10 @@ func (td *teardown) addRecordStep(endsClean bool) {
 		}
 
 		record := state.RemovedHost{
-			Clean:     endsClean && td.failure == nil,
-			Abandoned: td.isAbandoned,
-			Destroyed: td.isAbandoned && td.isDown,
-			StartedOn: td.startedOn,
+			Clean:     endsClean && td.run.failure == nil,
+			Abandoned: td.isAbandoned(),
+			Destroyed: td.isAbandoned() && td.isDown(),
+			StartedOn: td.run.startedOn,
 		}
 
 		err := td.SaveHostRecord(ctx, record)
@@ -124,94 +103,17 @@ func (td *teardown) addStep(s change.Step, do func(context.Context) error) {
 func (td *teardown) addCommand(s change.Step, command sshexec.Cmd) {
 	td.addStep(s, func(ctx context.Context) error {
 		return td.runOnHost(ctx, func(ctx context.Context) error {
-			td.isUnitRemoved = s.Unit != td.Instance.Unit && s.Kind != change.StepDisableUnit // its steps come first
-
-			if _, err := td.runner.Run(ctx, command); err != nil {
+			if _, err := td.run.runner.Run(ctx, command); err != nil {
 				return td.explainRemovalError(s, fmt.Errorf("%s: %w", s.Text, err))
+			}
+
+			if s.Kind == change.StepRemoveUnitFile && s.Unit == td.Instance.Unit {
+				td.run.isUnitRemoved = true
 			}
 
 			return nil
 		})
 	})
-}
-
-// runOnHost repeats the checks, and then calls do. Unless the host must be cleaned now, a failure on the host skips
-// its remaining steps, and the node still leaves the topology.
-func (td *teardown) runOnHost(ctx context.Context, do func(context.Context) error) error {
-	if td.failure != nil {
-		return &change.SkipError{Reason: "an earlier step on the host has failed"}
-	}
-
-	now, err := td.recheckDrained(ctx)
-	if err != nil {
-		return err
-	}
-
-	if td.failure = td.prepareHost(ctx, now); td.failure == nil {
-		td.failure = do(ctx)
-	}
-
-	if td.failure == nil || td.planner.Cleanup == job.CleanupNow || ctx.Err() != nil {
-		return td.failure
-	}
-
-	if td.planner.Cleanup == job.CleanupLater {
-		td.isAbandoned = false
-		td.leftover = td.failure.Error()
-	}
-
-	return &change.SkipError{Reason: td.failure.Error()}
-}
-
-// recheckDrained repeats the checks against PD once, before the first change, and returns PD's stores at that time.
-func (td *teardown) recheckDrained(ctx context.Context) (host.StoreList, error) {
-	if td.rechecked == nil {
-		now := td.planner.countPeers(ctx, td.Cluster.ReadStores(ctx))
-
-		if err := change.CheckFindings(change.OpPrune, []finding.Finding{td.checkDrained(ctx, now)}); err != nil {
-			return host.StoreList{}, err
-		}
-
-		td.rechecked = &now.StoreList
-	}
-
-	return *td.rechecked, nil
-}
-
-// prepareHost runs once, before the first change on the host. It repeats the checks against the host, and records
-// the machine ID, so that a later run that finds no files can verify that it is on the same machine.
-func (td *teardown) prepareHost(ctx context.Context, now host.StoreList) error {
-	if td.runner != nil {
-		return nil
-	}
-
-	if err := td.CheckAddressFree(now.Stores, td.facts.Value("started")); err != nil {
-		return err
-	}
-
-	h, err := td.Connect(ctx)
-	if err != nil {
-		return err
-	}
-
-	if err := td.verifyHostUnchanged(ctx, h, now); err != nil {
-		return err
-	}
-
-	if err := td.saveDisk(ctx); err != nil {
-		return err
-	}
-
-	if machine := td.facts.Value("machine"); td.StoreID != 0 && td.startedOn != machine && !td.leavesFiles {
-		td.startedOn = machine
-		if err := td.SaveHostRecord(ctx, state.RemovedHost{StartedOn: machine}); err != nil {
-			return err
-		}
-	}
-
-	td.runner = h
-
-	return nil
 }
 
 // removeUnitScript disables the unit $1 and removes its file. A symbolic link there, such as a mask, is
@@ -259,33 +161,6 @@ func (td *teardown) addUnitSteps(name string) {
 		Done: !u.Exists() || u["FragmentPath"] == "",
 		Text: "disable the unit and remove its file " + file,
 	}, td.Script("remove-unit", "", removeUnitScript, name))
-}
-
-// verifyStopped waits up to 30 seconds for the store's processes to exit and its ports to close.
-func (td *teardown) verifyStopped(ctx context.Context) error {
-	var err error
-
-	for seconds := 30; err == nil; seconds-- {
-		now, failed := td.Inspect(ctx, td.runner, host.InspectProcesses)
-		if failed != nil {
-			return failed
-		}
-
-		switch running, _ := now.Running(); {
-		case running == "":
-			return nil
-
-		case seconds == 0:
-			return &change.PersistentError{
-				Err:         fmt.Errorf("verify that %s has stopped: still running: %s", td.name(), running),
-				Remediation: td.adviseLeavingFiles(advice.Text("stop that process, then run the same command again")).Line(),
-			}
-		}
-
-		err = td.Cluster.Sleep(ctx, time.Second)
-	}
-
-	return err
 }
 
 func (td *teardown) addDirStep(dir topology.Directory) {

@@ -28,55 +28,48 @@ type deletionScope struct {
 	Deletions   []string
 }
 
-// A teardown is a deployment that is being removed from its host.
+// A teardown is a deployment that is being removed from its host. Each group of fields is written by one stage.
 type teardown struct {
 	host.Deployment
 	planner *planner
 
-	// Retained are the directories and exporter units that remain only because they were not approved.
-	Retained []string
-	// Postponed is the reason why the store cannot be torn down now; see planner.PostponeAll.
-	Postponed error
-	// isDown is set if the host accepts no connection.
-	isDown bool
-	// needsPerson is set if a check has failed that time cannot cure.
-	needsPerson bool
+	// The selection.
+
+	// removedFirst contains this instance and those that are torn down before it.
+	removedFirst map[*topology.Instance]bool
+	// candidates are PD's other records with the same address. successor is the store that has the address now.
+	candidates []cluster.Store
+	successor  *cluster.Store
 	// finishWith returns the command that finishes the removal with further options.
 	finishWith func(...advice.Option) advice.Advice
 	// finishesOthers is set if that command also names other stores, whose hosts should still be cleaned.
 	finishesOthers bool
 
-	// leavesFiles is set if nothing is deleted, and isAbandoned if no later prune is expected to delete the rest.
-	// disablesUnit is set if the unit is stopped all the same.
-	leavesFiles, isAbandoned, disablesUnit bool
-	// failure is the error of a step on the host.
-	failure error
-	// isUnitRemoved is set once the store has no unit file.
-	isUnitRemoved bool
+	// The inspection.
 
+	// inspectErr is the reason why the host could not be inspected. facts and ownership can then be nil.
+	inspectErr error
+	facts      *host.Facts
+	ownership  *ownership.Comparison
+	// deletionPlan has the approved directories and exporters, and proofs has their proofs by path.
 	deletionPlan topology.DeletionPlan
-	// removedFirst contains this instance and those that are torn down before it.
-	removedFirst map[*topology.Instance]bool
-	// candidates are PD's other records with the same address. successor is the store that has the address
-	// now.
-	candidates []cluster.Store
-	successor  *cluster.Store
-
-	// ownership is nil if the host could not be inspected. proofs has the proofs for deletionPlan, by
-	// path.
-	ownership *ownership.Comparison
-	proofs    map[string]ownership.Proof
+	proofs       map[string]ownership.Proof
+	// Retained are the directories and exporter units that remain only because they were not approved.
+	Retained []string
 	// isForeign is set if the host has another store in place of this one.
 	isForeign bool
 	// runningOn is the database directory that the store reports while it is Up.
 	runningOn string
 
-	facts *host.Facts // nil if the host could not be inspected
-	// leftover is the reason why the host still needs cleanup after the plan, or empty.
-	leftover  string
-	startedOn string          // ID of the machine on which a run started deleting
-	rechecked *host.StoreList // set by recheckDrained
-	runner    host.Runner     // set by prepareHost
+	// The decision.
+
+	plan hostPlan
+	// Postponed is the reason why the store cannot be torn down now; see planner.PostponeAll.
+	Postponed error
+
+	// The run.
+
+	run hostRun
 }
 
 // Key returns the store ID, or the node ID if PD has no record of the store.
@@ -211,11 +204,11 @@ func (td *teardown) scope() deletionScope { return td.planner.Scopes[td.Key()] }
 func (td *teardown) KeepsData() bool { return td.scope().KeepData }
 
 // IsInspected reports whether the plan has steps for the files on the host.
-func (td *teardown) IsInspected() bool { return td.facts != nil && !td.leavesFiles }
+func (td *teardown) IsInspected() bool { return td.facts != nil && !td.plan.LeavesFiles }
 
 // IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
 func (td *teardown) IsDeferred() bool {
-	return td.leavesFiles && !td.isAbandoned && td.isInTopology()
+	return td.plan.LeavesFiles && !td.isAbandoned() && td.isInTopology()
 }
 
 // ShownScope returns the scope that approves everything that a plan with the teardowns in shown lists for

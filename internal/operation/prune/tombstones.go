@@ -37,7 +37,7 @@ func (p *planner) addTombstoneRemoval(late []*cluster.Store) {
 		// Refused and postponed stores already have their own advice.
 		waits := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.Postponed != nil })
 
-		deferred := lists.Map(lists.Where(p.Teardowns, func(td *teardown) bool { return td.leftover != "" }), (*teardown).Key)
+		deferred := lists.Map(lists.Where(p.Teardowns, func(td *teardown) bool { return td.leftover() != "" }), (*teardown).Key)
 
 		if len(deferred) > 0 && p.builder.Plan.Err() == nil && !waits {
 			f.Remediation = advice.OneOf(
@@ -194,7 +194,7 @@ func (p *planner) hasTeardown(id cluster.StoreID) bool {
 // matter because PD can only remove all Tombstone records at once.
 func (p *planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 	return cluster.FilterStores(stores, func(s *cluster.Store) bool {
-		isCleaned := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.StoreID == s.ID && td.failure == nil })
+		isCleaned := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.StoreID == s.ID && td.run.failure == nil })
 		return s.Gone() && !isCleaned && !p.Cluster.Removed.IsClean(s)
 	})
 }

@@ -1,0 +1,173 @@
+package prune
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
+	"ebb/internal/host"
+	"ebb/internal/host/ownership"
+	"ebb/sshexec"
+)
+
+// This file decides what happens on the host of a store. It does no I/O.
+//
+// Removing a node is separate from cleaning its host. The node of a drained store can always leave the topology: that
+// deletes nothing, so it needs no proof, and PD keeps the Tombstone record.
+
+// An inspection is the result of the checks on the host of a store.
+type inspection struct {
+	// Err is the reason why the host could not be inspected, or nil.
+	Err error
+	// Obstacles are the findings that forbid cleaning the host.
+	Obstacles []finding.Finding
+
+	// IsInTopology is false if the node has already left the topology.
+	IsInTopology bool
+	// IsStoreFound is set if the inspected machine is proven to be that of the store.
+	IsStoreFound bool
+	// IsReplaced is set if another store has the address or the directories.
+	IsReplaced bool
+	// HasRemovals is set if a unit or a directory that may be removed still exists.
+	HasRemovals bool
+	// HasUnapproved is set if a directory or an exporter stays only because its deletion was not approved.
+	HasUnapproved bool
+	// HasRemainingData is set if data of the store is in a directory that ebb will not delete.
+	HasRemainingData bool
+}
+
+// isDown reports whether the host accepts no connection.
+func (in inspection) isDown() bool { return errors.Is(in.Err, sshexec.ErrUnreachable) }
+
+// A disposition is the state in which a plan leaves a host.
+type disposition int
+
+const (
+	// hostRefused means that the node stays until a person has removed an obstacle.
+	hostRefused disposition = iota
+	// hostRetried means that the node stays, and that a later attempt can succeed without a person.
+	hostRetried
+	// hostCleaned means that the store's files and its unit are removed.
+	hostCleaned
+	// hostDeferred means that the node leaves the topology, and that a later prune has to clean the host.
+	hostDeferred
+	// hostAbandoned means that the node leaves the topology, and that its files stay permanently.
+	hostAbandoned
+)
+
+// A unitAction is what a plan does to the systemd unit of a store.
+type unitAction int
+
+const (
+	keepUnit unitAction = iota
+	// disableUnit stops and disables the unit, and deletes nothing.
+	disableUnit
+	// removeUnit stops and removes the unit, and then the approved exporters and files.
+	removeUnit
+)
+
+// A hostPlan is the decision for the host of a store. For hostRefused and hostRetried, its other fields describe what
+// would happen without the obstacles.
+type hostPlan struct {
+	Disposition disposition
+	Unit        unitAction
+	// LeavesFiles is set if the node leaves the topology without any deletion. Obstacles are then only warnings.
+	LeavesFiles bool
+	// EndsClean is set if no data of the store remains, so that PD's Tombstone record can be removed.
+	EndsClean bool
+	// Reason is the summary of the obstacle for which the host is left to a later prune, or "".
+	Reason string
+}
+
+// decide returns the plan for a host. isSweep is set for a prune that names no stores.
+func decide(in inspection, cleanup job.Cleanup, isSweep bool) hostPlan {
+	if cleanup == job.CleanupNever || hasNothingToClean(in) {
+		return planWithoutDeletion(in, hostAbandoned)
+	}
+
+	plan := planRemoval(in)
+	if len(in.Obstacles) == 0 {
+		return plan
+	}
+
+	isSkipped := isSweep && !in.IsInTopology && in.isDown()
+	if cleanup == job.CleanupLater || isSkipped {
+		plan = planWithoutDeletion(in, hostDeferred)
+		plan.Reason = in.Obstacles[0].Summary
+
+		return plan
+	}
+
+	plan.Disposition = hostRefused
+	if isRetryable(in) {
+		plan.Disposition = hostRetried
+	}
+
+	return plan
+}
+
+// hasNothingToClean reports whether the node has already left, and ebb will never find files of the store.
+func hasNothingToClean(in inspection) bool {
+	if in.IsInTopology {
+		return false
+	}
+
+	return in.IsReplaced || errors.Is(in.Err, errNoDeployDir)
+}
+
+// planRemoval returns the plan that removes everything that is approved.
+func planRemoval(in inspection) hostPlan {
+	if in.IsStoreFound && !in.HasUnapproved && !in.HasRemainingData {
+		return hostPlan{Disposition: hostCleaned, Unit: removeUnit, EndsClean: true}
+	}
+
+	plan := hostPlan{Disposition: hostAbandoned}
+	if in.HasUnapproved {
+		plan.Disposition = hostDeferred
+	}
+
+	hasWork := in.IsInTopology || in.HasRemovals
+	if in.IsStoreFound && hasWork {
+		plan.Unit = removeUnit
+	}
+
+	return plan
+}
+
+// planWithoutDeletion returns the plan that leaves all files. It disables a unit that is provably the store's.
+func planWithoutDeletion(in inspection, d disposition) hostPlan {
+	plan := hostPlan{Disposition: d, LeavesFiles: true}
+	if in.IsStoreFound && !slices.ContainsFunc(in.Obstacles, forbidsStopping) {
+		plan.Unit = disableUnit
+	}
+
+	return plan
+}
+
+// forbidsStopping reports whether an obstacle shows that the unit may run something other than the drained store.
+func forbidsStopping(f finding.Finding) bool {
+	isConflict := f.Name == CheckOwnership && f.Result == finding.Problem
+	return isConflict || f.Name == identityCheck || f.Name == statusCheck
+}
+
+// isRetryable reports whether all obstacles can pass without a person.
+func isRetryable(in inspection) bool {
+	needsPerson := func(f finding.Finding) bool { return f.Variant != slowVariant }
+	return isTransient(in.Err) || !slices.ContainsFunc(in.Obstacles, needsPerson)
+}
+
+// isTransient reports whether an error on a host can pass without a person.
+func isTransient(err error) bool {
+	if errors.Is(err, ownership.ErrDiskTimeout) { // see diskAttempts
+		return false
+	}
+
+	return host.IsUnreachable(err) || errors.Is(err, sshexec.ErrOutcomeUnknown) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// isObstacle reports whether a finding forbids cleaning the host, but not removing the node.
+func isObstacle(f finding.Finding) bool {
+	return f.Name != drainedCheck && finding.Verdict([]finding.Finding{f}) != finding.OK
+}
