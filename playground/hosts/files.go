@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -36,12 +37,25 @@ func (h *Host) writeFiles() error {
 	if !h.isIsolated() {
 		return nil // without namespaces, the exporters of all hosts would share one path
 	}
-	for program, port := range map[string]int{"node_exporter": layout.NodeExporterPort, "blackbox_exporter": layout.BlackboxExporterPort} {
-		if err := h.writeService(fmt.Sprintf("%s-%d.service", program, port), program, h.set.cfg.MonitoredDir, "exec sleep infinity\n"); err != nil {
-			return err
-		}
-	}
-	return nil
+	return errors.Join(
+		h.writeExporter("node_exporter", layout.NodeExporterPort),
+		h.writeExporter("blackbox_exporter", layout.BlackboxExporterPort),
+		h.writeConfig(h.set.cfg.MonitoredDir, "blackbox.yml", unreadConfig),
+	)
+}
+
+// writeExporter writes the program, the log and the unit of an exporter, with the names that tiup 1.16 gives them
+// (embed/templates/scripts/run_node_exporter.sh.tpl and run_blackbox_exporter.sh.tpl).
+func (h *Host) writeExporter(name string, port int) error {
+	dir := h.set.cfg.MonitoredDir
+	program := filepath.Join("bin", name, name)
+	log := filepath.Join(dir, "log", name+".log")
+
+	return errors.Join(
+		writeFile(h.localPath(filepath.Join(dir, program)), "#!/bin/sh\nexec sleep infinity\n", 0o755),
+		writeFile(h.localPath(log), "", 0o644),
+		h.writeService(fmt.Sprintf("%s-%d.service", name, port), name, dir, fmt.Sprintf("exec %s >> %q 2>&1\n", program, log)),
+	)
 }
 
 // serviceText is tiup's unit file. Its arguments are the component, the script, the restart delay in

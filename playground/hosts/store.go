@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -11,14 +12,14 @@ import (
 )
 
 // storeProgram stands in for tikv-server and tiflash. writeStore puts the variables report,
-// listen, unit, logs and log before it, and for TiFlash also the settings that TiKV takes as flags.
+// listen, unit, logs and log before it, and for TiFlash also tiflashStart.
 //
 // The program leaves the files that identify a real store. Like TiKV 8.5 (src/config/mod.rs),
 // it resolves symbolic links in the data directory, writes last_tikv.toml even if the start
 // fails later, and leaves the file alone if its content is the same.
 const storeProgram = `
 # The playground does the work of this store, and has its ports open, for as long as
-# this process runs. It also sends the lines to log.
+# this process runs. It also sends the lines to log; "engine" marks those of TiFlash's engine.
 while [ $# -gt 0 ]; do
 	case $1 in
 	--addr) addr=$2 ;;
@@ -33,7 +34,7 @@ exec 3<>"/dev/tcp/$report" || exit 1
 
 empty=
 [ -e "$data/db" ] || empty=" empty"
-mkdir -p "$logs" "$data"/{db,import,raft-engine,snap} "${directories[@]}" || exit 1
+mkdir -p "$logs" "$data"/{db,import,raft-engine,snap} || exit 1
 data=$(cd "$data" && pwd -P) || exit 1
 for file in LOCK rocksdb.info raftdb.info space_placeholder_file; do : >>"$data/$file"; done
 [ -e "$data/db/IDENTITY" ] || printf %s "$(</proc/sys/kernel/random/uuid)" >"$data/db/IDENTITY"
@@ -102,26 +103,31 @@ fi
 	printf '"storage":{"data-dir":"%s","engine":"raft-kv"},"pd":{"endpoints":["%s"]},' "$data" "${pd//,/\",\"}"
 	printf '"raftstore":{"raftdb-path":"%s/raft"},"rocksdb":{"wal-dir":""},"raft-engine":{"enable":true,"dir":"%s/raft-engine"}}\n' "$data" "$data"
 } >&3
-while IFS= read -r line; do printf '%s\n' "$line"; done <&3 >>"$logs/$log"
+while IFS= read -r line; do
+	case $line in
+	"engine "*) log_engine "${line#engine }" ;;
+	*) printf '%s\n' "$line" ;;
+	esac
+done <&3 >>"$logs/$log" 2>/dev/null
 while [ -e "$EBB_HOST/run/$unit.hangs" ]; do sleep 0.1; done # no process ends while its disk hangs
 exit 1
 `
 
-// tiflashConfig is an excerpt of the conf/tiflash.toml that tiup writes. Its arguments are the
-// service address, the PD addresses and the data directories.
-const tiflashConfig = `[flash]
-service_addr = "%s"
-
-[raft]
-pd_addr = "%s"
-
-[storage]
-[storage.main]
-dir = ["%s"]
+// tikvCommand starts TiKV with the flags of tiup 1.16 (embed/templates/scripts/run_tikv.sh.tpl). Its arguments are
+// the address, the status address, the PD addresses, the data directory and the log directory.
+const tikvCommand = `exec bin/tikv-server --addr %q --advertise-addr %[1]q --status-addr %q --pd %q --data-dir %q \
+    --config conf/tikv.toml --log-file "%[5]s/tikv.log" 2>> "%[5]s/tikv_stderr.log"
 `
+
+// unreadConfig is the content of a configuration file of which only the name matters.
+const unreadConfig = "# The playground does not read this file.\n"
 
 // writeStore writes the program, the unit and the initial data of a store.
 func (h *Host) writeStore(spec store.Spec) error {
+	if err := os.MkdirAll(h.localPath(logDir(spec)), 0o755); err != nil {
+		return err
+	}
+
 	if spec.Engine == store.TiFlash {
 		return h.writeTiFlash(spec)
 	}
@@ -134,54 +140,31 @@ func (h *Host) writeStore(spec store.Spec) error {
 		return err
 	}
 
-	run := fmt.Sprintf("exec bin/tikv-server --addr %q --advertise-addr %[1]q --status-addr %q --pd %q --data-dir %q\n",
-		joinPort(spec.Host, spec.Port), joinPort(spec.Host, spec.StatusPort), h.set.pdAddresses(), spec.DataDir)
+	if err := h.writeConfig(spec.DeployDir, "tikv.toml", unreadConfig); err != nil {
+		return err
+	}
+
+	run := fmt.Sprintf(tikvCommand,
+		joinPort(spec.Host, spec.Port), joinPort(spec.Host, spec.StatusPort), h.set.pdAddresses(), spec.DataDir, logDir(spec))
 
 	return h.writeService(unitName(spec), spec.Engine, spec.DeployDir, run)
 }
 
-// writeTiFlash is writeStore for TiFlash. Its proxy keeps the files of a TiKV in flash/ of the
-// first data directory. Nothing in the other data directories identifies the store
-// (TiFlash 8.5, dbms/src/Storages/PathPool.cpp).
-func (h *Host) writeTiFlash(spec store.Spec) error {
-	dirs, pd := strings.Split(spec.DataDir, ","), h.set.pdAddresses()
-	settings := fmt.Sprintf("log=tiflash_tikv.log addr=%q advertise=%[1]q status=%q pd=%q data=%q\n",
-		joinPort(spec.Host, spec.PeerPort), joinPort(spec.Host, spec.StatusPort), pd, filepath.Join(dirs[0], "flash"))
-	settings += fmt.Sprintf("directories=(%q/{flags,format_schemas,kvstore,metadata,tmp,user_files})", dirs[0])
-
-	for _, dir := range dirs {
-		settings += fmt.Sprintf("\ndirectories+=(%q/{data/system,page})", dir)
-
-		if err := h.writeDataFile(dir, "data/t_100/stable/dmf_1/1.dat"); err != nil {
-			return err
-		}
-	}
-
-	if err := h.writeDataFile(dirs[0], "flash/db/000021.sst"); err != nil {
-		return err
-	}
-
-	if err := h.writeStoreProgram(spec, "bin/tiflash/tiflash", settings); err != nil {
-		return err
-	}
-
-	config := fmt.Sprintf(tiflashConfig, joinPort(spec.Host, spec.Port), pd, strings.Join(dirs, `", "`))
-	if err := writeFile(h.localPath(filepath.Join(spec.DeployDir, "conf", "tiflash.toml")), config, 0o644); err != nil {
-		return err
-	}
-
-	return h.writeService(unitName(spec), spec.Engine, spec.DeployDir, "exec bin/tiflash/tiflash server --config-file conf/tiflash.toml\n")
-}
-
 // writeStoreProgram writes storeProgram to path in the deploy directory. The settings are shell
-// assignments that depend on the engine.
+// commands that depend on the engine.
 func (h *Host) writeStoreProgram(spec store.Spec, path, settings string) error {
 	report := strings.Replace(h.set.Processes.Addr().String(), ":", "/", 1)
-	logs := cmp.Or(spec.LogDir, filepath.Join(spec.DeployDir, "log"))
 	header := fmt.Sprintf("#!%s\nreport=%q listen=%q unit=%q logs=%q\n%s\n",
-		shell, report, joinPort(spec.Host, spec.Port), unitName(spec), logs, settings)
+		shell, report, joinPort(spec.Host, spec.Port), unitName(spec), logDir(spec), settings)
 
 	return writeFile(h.localPath(filepath.Join(spec.DeployDir, path)), header+storeProgram, 0o755)
+}
+
+func logDir(spec store.Spec) string { return cmp.Or(spec.LogDir, filepath.Join(spec.DeployDir, "log")) }
+
+// writeConfig writes a file to conf in a deploy directory.
+func (h *Host) writeConfig(deployDir, name, text string) error {
+	return writeFile(h.localPath(filepath.Join(deployDir, "conf", name)), text, 0o644)
 }
 
 // writeDataFile writes 1 MiB that cannot be compressed to path in the data directory dir.

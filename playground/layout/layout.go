@@ -127,7 +127,9 @@ func (f *topologyFile) spec(s server, tiflash bool) (store.Spec, error) {
 	if tiflash {
 		spec.Engine = store.TiFlash
 		spec.Port, spec.PeerPort, spec.StatusPort = 3930, 20170, 20292
-		spec.MorePorts = []int{TiFlashTCPPort, 8123, 8234}
+		spec.MorePorts = []int{8234} // since 7.1, tcp_port and http_port are closed (tiup 1.16, spec/tiflash.go)
+		spec.MainDirs = lookupList(s.Config, "storage.main.dir")
+		spec.LatestDirs = lookupList(s.Config, "storage.latest.dir")
 		labels = lookupSetting(s.LearnerConfig, "server.labels")
 	}
 
@@ -139,7 +141,7 @@ func (f *topologyFile) spec(s server, tiflash bool) (store.Spec, error) {
 	}
 
 	spec.DeployDir = cmp.Or(s.DeployDir, filepath.Join(f.Global.DeployDir, Instance(spec)))
-	spec.DataDir = resolveDirs(spec, cmp.Or(s.storageDirs(), s.DataDir), f.Global.DataDir, "data")
+	spec.DataDir = resolveDirs(spec, cmp.Or(storageDirs(spec), s.DataDir), f.Global.DataDir, "data")
 	spec.LogDir = resolveDirs(spec, s.LogDir, f.Global.LogDir, "log")
 
 	if s.TCPPort != 0 && s.TCPPort != TiFlashTCPPort {
@@ -177,16 +179,12 @@ func Instance(spec store.Spec) string {
 
 // storageDirs returns the data directories from a TiFlash configuration, separated by commas. The first
 // directory of storage.latest (or else storage.main) comes first, and the rest are sorted.
-func (s server) storageDirs() string {
+func storageDirs(spec store.Spec) string {
 	var dirs []string
 
-	for _, key := range []string{"storage.latest.dir", "storage.main.dir"} {
-		list, _ := lookupSetting(s.Config, key).([]any)
-
-		for _, item := range list {
-			if dir := fmt.Sprint(item); !slices.Contains(dirs, dir) {
-				dirs = append(dirs, dir)
-			}
+	for _, dir := range slices.Concat(spec.LatestDirs, spec.MainDirs) {
+		if !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
 		}
 	}
 
@@ -209,4 +207,14 @@ func lookupSetting(c config, name string) any {
 	}
 
 	return c[name]
+}
+
+// lookupList returns the items of the list at a dotted key, or nil if there is none.
+func lookupList(c config, name string) (items []string) {
+	list, _ := lookupSetting(c, name).([]any)
+	for _, item := range list {
+		items = append(items, fmt.Sprint(item))
+	}
+
+	return items
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -8,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -71,6 +74,11 @@ func (p *process) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 
+	if path, ok := strings.CutPrefix(r.URL.Path, "/tiflash/"); ok && p.fleet.state(p.store).Engine == TiFlash {
+		p.serveEngine(w, r, path)
+		return
+	}
+
 	switch r.URL.Path {
 	case "/status":
 	case "/config":
@@ -90,25 +98,63 @@ func (p *process) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// configOf has the keys of TiKV's /config that identify a store. TiFlash's proxy
-// serves its raft port as server.addr and the flash service as engine-addr, and
-// keeps its own data in the subdirectory flash.
-func configOf(s Spec) map[string]any {
-	server := map[string]any{"addr": s.peerAddress(), "advertise-addr": s.peerAddress()}
-	data, _, _ := strings.Cut(s.DataDir, ",")
-
-	if s.Engine == TiFlash {
-		server["engine-addr"] = s.address()
-		data = filepath.Join(data, "flash")
+// serveEngine serves a path below /tiflash/ (TiFlash 8.5, ProxyFFIStatusService.cpp).
+func (p *process) serveEngine(w http.ResponseWriter, r *http.Request, path string) {
+	if path == "store-status" {
+		fmt.Fprint(w, "Running")
+		return
 	}
 
-	return map[string]any{"server": server, "storage": map[string]any{"data-dir": data}}
+	var table int64
+	if _, err := fmt.Sscanf(path, "sync-status/%d", &table); err != nil {
+		http.NotFound(w, r)
+		return
+	}
+
+	var ids []string
+
+	p.fleet.withSim(func(m *sim) { ids = m.syncedRegions(p.store, table) })
+	fmt.Fprintf(w, "%d\n%s\n", len(ids), strings.Join(ids, " "))
 }
 
-const metricsText = `tikv_raftstore_region_count{type="region"} %d
-tikv_raftstore_region_count{type="leader"} %d
-tikv_server_raft_message_recv_total %d
-raft_engine_write_duration_seconds_count %d
+// syncedRegions returns the IDs of the Regions of a table whose data is on s.
+func (m *sim) syncedRegions(s *simStore, table int64) (ids []string) {
+	isSynced := func(p peer) bool { return p.store == s.id && !p.pending }
+
+	for _, r := range m.sortedRegions() {
+		isInTable := bytes.Compare(r.start, tableKey(table)) >= 0 && bytes.Compare(r.start, tableKey(table+1)) < 0
+		if isInTable && slices.ContainsFunc(r.peers, isSynced) {
+			ids = append(ids, strconv.FormatUint(r.id, 10))
+		}
+	}
+
+	return ids
+}
+
+// configOf has the keys of /config that identify a store. TiFlash nests the configurations of its proxy and its
+// engine (tidb-engine-ext 8.5, status_server). The proxy has its Raft port as server.addr, and keeps its data in
+// the subdirectory flash.
+func configOf(s Spec) map[string]any {
+	type object = map[string]any
+
+	server := object{"addr": s.peerAddress(), "advertise-addr": s.peerAddress()}
+	if s.Engine != TiFlash {
+		return object{"server": server, "storage": object{"data-dir": s.DataDir}}
+	}
+
+	server["engine-addr"] = s.address()
+	data, _, _ := strings.Cut(s.DataDir, ",")
+
+	return object{
+		"raftstore-proxy": object{"server": server, "storage": object{"data-dir": filepath.Join(data, "flash")}},
+		"engine-store":    object{"flash": object{"service_addr": s.address()}},
+	}
+}
+
+const metricsText = `%[1]stikv_raftstore_region_count{type="region"} %[2]d
+%[1]stikv_raftstore_region_count{type="leader"} %[3]d
+%[1]stikv_server_raft_message_recv_total %[4]d
+%[1]sraft_engine_write_duration_seconds_count %[5]d
 `
 
 // metrics returns the body of /metrics. The Raft message counter increases while another store can reach
@@ -126,5 +172,10 @@ func (m *sim) metrics(s *simStore) string {
 
 	counts := m.publishedGauges(s)
 
-	return fmt.Sprintf(metricsText, counts.replicas, counts.leaders, s.received, s.written)
+	prefix := ""
+	if s.spec.Engine == TiFlash {
+		prefix = "tiflash_proxy_" // tidb-engine-ext 8.5, status_server
+	}
+
+	return fmt.Sprintf(metricsText, prefix, counts.replicas, counts.leaders, s.received, s.written)
 }

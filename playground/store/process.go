@@ -134,15 +134,15 @@ func (p *process) recordError(err error) {
 	})
 }
 
-// storeMeta returns the metadata for PutStore. As the deploy path, TiKV reports the directory of its
-// binary, and TiFlash's proxy the binary itself.
+// storeMeta returns the metadata for PutStore. As the deploy path, a store reports the directory of its
+// binary. tiup 1.16 installs TiFlash as bin/tiflash/tiflash (embed/templates/scripts/run_tiflash.sh.tpl).
 func (f *Fleet) storeMeta(s *simStore) *metapb.Store {
 	spec := f.state(s).Spec
-	labels, binary := map[string]string{}, "bin"
+	labels, binDir := map[string]string{}, "bin"
 	maps.Copy(labels, spec.Labels)
 
 	if spec.Engine == TiFlash {
-		labels["engine"], binary = TiFlash, "bin/tiflash"
+		labels["engine"], binDir = TiFlash, "bin/tiflash"
 	}
 
 	meta := &metapb.Store{
@@ -162,7 +162,7 @@ func (f *Fleet) storeMeta(s *simStore) *metapb.Store {
 	}
 
 	if spec.DeployDir != "" {
-		meta.DeployPath = filepath.Join(spec.DeployDir, binary)
+		meta.DeployPath = filepath.Join(spec.DeployDir, binDir)
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(labels)) {

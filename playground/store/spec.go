@@ -40,6 +40,9 @@ type Spec struct {
 	// be a comma-separated list.
 	DeployDir string `json:"deploy_dir,omitempty"`
 	DataDir   string `json:"data_dir,omitempty"`
+	// MainDirs and LatestDirs are TiFlash's storage.main.dir and storage.latest.dir, or nil. DataDir includes them.
+	MainDirs   []string `json:"-"`
+	LatestDirs []string `json:"-"`
 	// LogDir is where the process of a hosted store writes its log. Empty means log in DeployDir.
 	LogDir string `json:"log_dir,omitempty"`
 

@@ -52,6 +52,9 @@ func logLine(level, site, message string, fields ...string) string {
 		time.Now().Format("2006/01/02 15:04:05.000 -07:00"), level, site, quoteLogValue(message), strings.Join(fields, ""))
 }
 
+// engineLine is like logLine, for the logs of TiFlash's engine. The process on the host removes the first word.
+func engineLine(level, site, message string) string { return "engine " + logLine(level, site, message) }
+
 func logField(key string, value any) string {
 	return fmt.Sprintf("[%s=%s] ", key, quoteLogValue(fmt.Sprint(value)))
 }
@@ -70,6 +73,10 @@ func quoteLogValue(text string) string {
 func (p *process) logConfig() {
 	if p.link == nil {
 		return
+	}
+
+	if p.store.spec.Engine == TiFlash {
+		p.writeLog(engineLine("INFO", "BaseDaemon.cpp:1178", "Welcome to TiFlash"))
 	}
 
 	p.writeLog(logLine("INFO", "lib.rs:86", startLog[p.store.spec.Engine].welcome) +
@@ -123,7 +130,8 @@ func readyLine(engine string) string {
 }
 
 // fatalLine returns the last log line of a failed process. TiKV has a dedicated error for a Tombstone
-// store, and wraps all other errors from PD.
+// store, and wraps all other errors from PD. Any other failure of TiFlash is an exception of its engine, which has
+// the level ERROR and is not in the log of the proxy (TiFlash 6.5 to 8.5, Server.cpp and Exception.cpp).
 func fatalLine(engine string, err error) string {
 	log, message := startLog[engine], err.Error()
 
@@ -132,6 +140,9 @@ func fatalLine(engine string, err error) string {
 		message = fmt.Sprintf("%s: StoreTombstone(%q)", log.failure, message)
 	case ok:
 		message = fmt.Sprintf("%s: Other(%q)", log.failure, "[components/pd_client/src/util.rs:953]: "+message)
+	case engine == TiFlash:
+		return engineLine("ERROR", "Exception.cpp:96",
+			"Code: 49, e.displayText() = DB::Exception: "+message+", e.what() = DB::Exception, Stack trace:\n\n0x1\tDB::Server::main")
 	}
 
 	return logLine("FATAL", log.refused, message)

@@ -50,6 +50,14 @@ func (s Store) Files() Files {
 		files = map[string]string{
 			s.DeployDir + "/scripts/run_tiflash.sh": "exec bin/tiflash/tiflash server --config-file conf/tiflash.toml\n",
 			s.DeployDir + "/conf/tiflash.toml":      fmt.Sprintf(tiflashConfig, s.Address, s.LogDir, s.PD, s.DataDir),
+
+			// The engine has logs of its own, and names them on standard error (TiFlash 8.5, BaseDaemon.cpp).
+			s.LogDir + "/tiflash.log":        "",
+			s.LogDir + "/tiflash_error.log":  "",
+			s.LogDir + "/tiflash_stderr.log": "Logging errors to " + s.LogDir + "/tiflash_error.log\n",
+
+			// The proxy has a configuration of its own (tiup 1.16, pkg/cluster/spec/tiflash.go).
+			s.DeployDir + "/conf/tiflash-learner.toml": fmt.Sprintf("[storage]\ndata-dir = %q\n", database),
 		}
 	}
 
