@@ -16,13 +16,16 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
+// storeConfigLine is a response to GET /config. Metrics can follow, so that one body serves both paths.
+const storeConfigLine = `{"storage": {"data-dir": "/data"}}` + "\n"
+
 // A store that claims to lead Regions that PD lists elsewhere was removed and has returned; writes to it
 // are lost. Two other stores make the same claim: one whose leaders a new PD leader has not seen yet, and
 // a partitioned one, for 40 seconds.
 func TestReturnedStoreDetection(t *testing.T) {
 	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w,
-			"{}\ntikv_raftstore_region_count{type=\"leader\"} 5\ntikv_raftstore_region_count{type=\"region\"} 12\n")
+			storeConfigLine+"tikv_raftstore_region_count{type=\"leader\"} 5\ntikv_raftstore_region_count{type=\"region\"} 12\n")
 	}))
 	defer metrics.Close()
 
@@ -96,7 +99,7 @@ func TestLaggingMetricsAreNotAReturnedStore(t *testing.T) {
 						return
 					}
 
-					fmt.Fprintf(w, "{}\ntikv_raftstore_region_count{type=\"leader\"} %d\n"+
+					fmt.Fprintf(w, storeConfigLine+"tikv_raftstore_region_count{type=\"leader\"} %d\n"+
 						"tikv_raftstore_region_count{type=\"region\"} %[1]d\n", count)
 				}))
 				defer metrics.Close()
@@ -133,7 +136,7 @@ func TestLaggingMetricsAreNotAReturnedStore(t *testing.T) {
 func TestNewStoreAtTheAddressOfARemovedOne(t *testing.T) {
 	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w,
-			"{}\ntikv_raftstore_region_count{type=\"leader\"} 5\ntikv_raftstore_region_count{type=\"region\"} 12\n")
+			storeConfigLine+"tikv_raftstore_region_count{type=\"leader\"} 5\ntikv_raftstore_region_count{type=\"region\"} 12\n")
 	}))
 	defer metrics.Close()
 

@@ -85,17 +85,41 @@ type StoreConfig struct {
 
 // Config returns the configuration of the store at a status address, and whether it could be read.
 func (c Client) Config(ctx context.Context, address string) (config StoreConfig, ok bool) {
-	err := c.getJSON(ctx, address, "/config", &config)
+	config, err := c.readConfig(ctx, address)
 	return config, err == nil
+}
+
+// readConfig returns the configuration of a TiKV, or of the proxy of a TiFlash, which nests it beside that of its
+// engine (tidb-engine-ext 8.5, status_server).
+func (c Client) readConfig(ctx context.Context, address string) (StoreConfig, error) {
+	var response struct {
+		StoreConfig
+
+		Proxy *StoreConfig `json:"raftstore-proxy"`
+	}
+
+	if err := c.getJSON(ctx, address, "/config", &response); err != nil {
+		return StoreConfig{}, err
+	}
+
+	if response.Proxy != nil {
+		return *response.Proxy, nil
+	}
+
+	return response.StoreConfig, nil
 }
 
 // StoreStatus returns the data directory and the Region counts that the store at a status address
 // reports. They reveal a store that has taken over the address, and a PD that is wrong about the store.
-// The error can be [ErrSlow].
+// A response that lacks either is an error. The error can be [ErrSlow].
 func (c Client) StoreStatus(ctx context.Context, address string) (*StoreStatus, error) {
-	var config StoreConfig
-	if err := c.getJSON(ctx, address, "/config", &config); err != nil {
+	config, err := c.readConfig(ctx, address)
+	if err != nil {
 		return nil, err
+	}
+
+	if !path.IsAbs(config.Storage.DataDir) {
+		return nil, errors.New("GET /config: the response has no absolute data directory")
 	}
 
 	metrics, err := c.readMetrics(ctx, address, regionsHeld, leadersHeld) // missing for the first seconds after a start
@@ -103,12 +127,11 @@ func (c Client) StoreStatus(ctx context.Context, address string) (*StoreStatus, 
 		return nil, err
 	}
 
-	status := &StoreStatus{Regions: int(metrics[regionsHeld]), Leaders: int(metrics[leadersHeld])}
-	if dir := config.Storage.DataDir; path.IsAbs(dir) {
-		status.DataDir = path.Clean(dir)
-	}
-
-	return status, nil
+	return &StoreStatus{
+		DataDir: path.Clean(config.Storage.DataDir),
+		Regions: int(metrics[regionsHeld]),
+		Leaders: int(metrics[leadersHeld]),
+	}, nil
 }
 
 // StoreStatusVia is like StoreStatus, but retries through the host if the direct request fails. A

@@ -12,24 +12,33 @@ import (
 	"ebb/internal/host"
 )
 
+const (
+	tikvConfig    = `{"storage": {"data-dir": "/data/tikv/"}}`
+	regionsMetric = "tikv_raftstore_region_count{type=\"region\"} 70\n"
+)
+
 // PD, or a proxy in front of it, can be wrong about a store. The store itself reports what it holds.
 func TestStoreStatus(t *testing.T) {
-	const config = `{"storage": {"data-dir": "/data/tikv/"}}`
 	for _, tt := range []struct {
 		name, config, metrics string
 		want                  *StoreStatus
 	}{
-		{"TiKV", config,
-			"# TYPE tikv_raftstore_region_count gauge\ntikv_raftstore_region_count{type=\"leader\"} 23\ntikv_raftstore_region_count{type=\"region\"} 70\n",
-			&StoreStatus{DataDir: "/data/tikv", Regions: 70, Leaders: 23}},
 		{
-			"TiFlash",
-			config,
-			"tiflash_proxy_tikv_raftstore_region_count{type=\"region\"} 7\n",
-			&StoreStatus{DataDir: "/data/tikv", Regions: 7},
+			name:    "TiKV",
+			config:  tikvConfig,
+			metrics: "# TYPE tikv_raftstore_region_count gauge\ntikv_raftstore_region_count{type=\"leader\"} 23\n" + regionsMetric,
+			want:    &StoreStatus{DataDir: "/data/tikv", Regions: 70, Leaders: 23},
 		},
-		{"no metrics", config, "", nil},
-		{"no store", "<html>", "", nil},
+		{
+			name:    "TiFlash",
+			config:  `{"raftstore-proxy": {"storage": {"data-dir": "/data/flash"}}, "engine-store": {"path": "/data"}}`,
+			metrics: "tiflash_proxy_" + regionsMetric,
+			want:    &StoreStatus{DataDir: "/data/flash", Regions: 70},
+		},
+		{name: "unknown shape", config: `{"future": ` + tikvConfig + `}`, metrics: regionsMetric},
+		{name: "relative directory", config: `{"storage": {"data-dir": "data"}}`, metrics: regionsMetric},
+		{name: "no metrics", config: tikvConfig},
+		{name: "no store", config: "<html>"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +67,7 @@ func (f forwardingHost) Dial(ctx context.Context, network, _ string) (net.Conn, 
 // A firewall can block the status port for this machine, but not for the store's host.
 func TestStatusFromTheHost(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, "{}\ntikv_raftstore_region_count{type=\"region\"} 7\n")
+		_, _ = io.WriteString(w, tikvConfig+"\ntikv_raftstore_region_count{type=\"region\"} 7\n")
 	}))
 	defer server.Close()
 
