@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	_ "embed" // for the script
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -71,7 +72,7 @@ func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ..
 	case err != nil:
 
 	case !v.isComplete() || !v.readListeners(d.Instance):
-		err = fmt.Errorf("incomplete response: %q", out)
+		err = errors.New("incomplete response") // the output has the arguments of units, which can contain passwords
 
 	case mode == InspectFiles && v.HasDiskTimedOut(),
 		mode == InspectSizes && (v.HasDiskTimedOut() || slices.ContainsFunc(asked, v.isMissing)):
@@ -237,8 +238,8 @@ func (v *Facts) Running() (what string, killed bool) {
 
 	for _, line := range v.Lines["process"] {
 		pid, rest, _ := strings.Cut(line, " ")
-		if state, command, _ := strings.Cut(rest, " "); state != "killed" {
-			return fmt.Sprintf("process %s (%s)", pid, strings.TrimSpace(command)), false
+		if state, name, _ := strings.Cut(rest, " "); state != "killed" {
+			return fmt.Sprintf("process %s (%s)", pid, name), false
 		}
 
 		killed = true

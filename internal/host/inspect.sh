@@ -96,6 +96,7 @@ HANDLES
   done
   # Skip this script, its children, and the readers that an earlier run left blocked on a hung disk.
   ! grep -qsF $EBB_SCRIPT "$thread/cmdline" "$thread/environ" || continue
+  name=$(tr -cd '[:print:]' 2>/dev/null <"/proc/$pid/comm")
   hit= names_log=
   [ "$pid" != "$main" ] || hit=1
   while IFS= read -r arg; do
@@ -114,13 +115,12 @@ ARGS
   fi
   # A process that has released its memory has no arguments. With cgroup v1 it has no cgroup either.
   if [ -z "$args" ]; then
-    args=$(cat "/proc/$pid/comm" 2>/dev/null)
-    case $args in tikv-server | TiFlashMain) hit=1 ;; esac
+    case $name in tikv-server | TiFlashMain) hit=1 ;; esac
     ! grep -qsF -e "/$main_unit" "/proc/$pid"/task/*/cgroup || hit=1
   fi
   [ -n "$hit" ] || continue
   state=$(process_state "$pid")
-  [ -z "$state" ] || say "process $pid $state $(say "$args" | tr '\n' ' ' | cut -c 1-200)"
+  [ -z "$state" ] || say "process $pid $state $name" # arguments can contain passwords
 done
 
 # Prints "DIRECTORY TARGET" for the open files of all processes. It reads links, and follows none.

@@ -233,3 +233,19 @@ func TestInspectHungDisk(t *testing.T) {
 		t.Errorf("processes of the store: %q", processes)
 	}
 }
+
+// Arguments can contain passwords, and messages are stored in PD.
+func TestInspectOmitsArguments(t *testing.T) {
+	dir := t.TempDir()
+	pid := start(t, "sh", "-c", "sleep 60; :", "backup", "--password=hunter2", "--path="+dir)
+	h, d := hosttest.NewLocal(t, `printf 'LoadState=loaded\nActiveState=inactive\n'`), hosttest.DeployedIn(dir)
+
+	if got, _ := h.Inspect(d, host.InspectProcesses).Running(); got != fmt.Sprintf("process %d (sh)", pid) {
+		t.Errorf("got %q, want only the PID and the name", got)
+	}
+
+	_, err := d.Inspect(t.Context(), fixedOutput("ExecStart=/bin/backup --password=hunter2\n"), host.InspectProcesses)
+	if err == nil || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("got error %v, want one without the arguments", err)
+	}
+}

@@ -70,9 +70,20 @@ func (u Unit) IsActive() bool {
 	return u.Exists() && u["ActiveState"] != "inactive" && u["ActiveState"] != "failed"
 }
 
-// Program returns the unit's ExecStart. For a fenced unit it comes from the saved unit file, also if
-// fencing was interrupted before the unit was masked.
+// Program returns the executable of the unit, or "" if it has none. Messages use it instead of the command line,
+// whose arguments can contain passwords.
 func (u Unit) Program() string {
+	words := strings.Fields(strings.TrimPrefix(u.CommandLine(), "{ path="))
+	if len(words) == 0 {
+		return ""
+	}
+
+	return words[0]
+}
+
+// CommandLine returns the unit's ExecStart. For a fenced unit it comes from the saved unit file, also if
+// fencing was interrupted before the unit was masked.
+func (u Unit) CommandLine() string {
 	if u["Fenced"] != "" && (u.IsMasked() || !u.Exists()) {
 		return u["Fenced"]
 	}
@@ -83,7 +94,7 @@ func (u Unit) Program() string {
 // RunsPath reports whether the unit's command contains a path that starts with prefix. A substring match
 // is not enough: "/tikv/scripts/" also occurs in the unit of a store in "/deploy/tikv".
 func (u Unit) RunsPath(prefix string) bool {
-	command := " " + u.Program()
+	command := " " + u.CommandLine()
 
 	return slices.ContainsFunc([]string{" ", "=", "'", `"`}, func(separator string) bool {
 		return strings.Contains(command, separator+prefix)

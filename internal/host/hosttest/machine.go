@@ -281,7 +281,7 @@ func (h *Machine) InspectOutput(args []string) string {
 		}
 
 		if arg == dir && strings.Contains(h.Process, dir) {
-			lines = append(lines, "process 42 runs "+h.Process)
+			lines = append(lines, "process 42 runs "+path.Base(strings.Fields(h.Process)[0]))
 		}
 
 		exists, data := "", ""

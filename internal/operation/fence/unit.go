@@ -103,7 +103,7 @@ func (f *Store) unitMismatch() string {
 			"; if it belongs to this cluster, stop and mask it manually"
 
 	// Without the topology, only the host can prove that the unit starts this store of this cluster.
-	case !f.inTopology && (started == "" || f.facts.Value("pds") == "" || !f.isRunScript(program)):
+	case !f.inTopology && (started == "" || f.facts.Value("pds") == "" || !f.isRunScript(f.facts.Unit.CommandLine())):
 		return "is not proven to be this store: the topology does not contain " + f.Address +
 			", and no start script of the unit has that address; if it is the store, stop and mask it manually"
 	}
@@ -112,9 +112,9 @@ func (f *Store) unitMismatch() string {
 }
 
 // isRunScript reports whether the command of a unit runs tiup's start script of the store.
-func (f *Store) isRunScript(program string) bool {
+func (f *Store) isRunScript(commandLine string) bool {
 	script := path.Join(f.Instance.DeployDir, "scripts", "run_"+string(f.Instance.Role)+".sh")
-	words := strings.FieldsFunc(program, func(r rune) bool { return strings.ContainsRune(` ='"`, r) })
+	words := strings.FieldsFunc(commandLine, func(r rune) bool { return strings.ContainsRune(` ='"`, r) })
 
 	return slices.Contains(words, script)
 }
