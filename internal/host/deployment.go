@@ -122,9 +122,21 @@ func (s *Cluster) instanceFromPD(store *cluster.Store) *topology.Instance {
 
 func (d *Deployment) String() string { return cluster.StoreName(d.StoreID, d.Address) }
 
-// DefaultUnit returns the name that tiup gives the store's systemd unit.
+// tiflashDirName matches tiup's default name of the deploy directory of a TiFlash.
+var tiflashDirName = regexp.MustCompile(`^tiflash-\d{4,5}$`)
+
+// DefaultUnit returns the name that tiup gives the store's systemd unit. The unit of a TiFlash is named after its
+// tcp_port (tiup 1.16, pkg/cluster/spec/tiflash.go), which PD has only in the name of a default deploy directory.
 func (d *Deployment) DefaultUnit() string {
-	return fmt.Sprintf("%s-%s.service", d.Instance.Role, d.Address[strings.LastIndex(d.Address, ":")+1:])
+	if d.Instance.Role != topology.RoleTiFlash {
+		return fmt.Sprintf("%s-%s.service", d.Instance.Role, d.Address[strings.LastIndex(d.Address, ":")+1:])
+	}
+
+	if name := path.Base(d.Instance.DeployDir); tiflashDirName.MatchString(name) {
+		return name + ".service"
+	}
+
+	return "tiflash-9000.service"
 }
 
 // AddFinding records the result of a check on the store.

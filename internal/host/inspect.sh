@@ -81,13 +81,29 @@ HANDLES
   [ -n "$reads" ]
 )
 
-# The processes of the store: the main process of its unit, and those of which an argument is, or lies
-# in, a directory of the store. A process that names only logs, and only reads them, is not among them.
+# Prints the deploy directory without symbolic links, or nothing if its disk hangs.
+resolve_deploy() { (exec 2>/dev/null; readlink -m -- "$deploy" &) | timeout 2 sed q; }
+
+# Prints the TiFlash processes that run in the deploy directory. Their arguments have no absolute path (tiup 1.16,
+# run_tiflash.sh.tpl). The name (TiFlash 6.5 to 8.5, Server.cpp) distinguishes them from a shell in that directory.
+find_tiflash() {
+  resolved=$(resolve_deploy)
+  grep -lsx TiFlashMain /proc/[0-9]*/comm | cut -d / -f 3 | while read -r pid; do
+    cwd=$(readlink "/proc/$pid/cwd") || continue
+    [ "${cwd% (deleted)}" != "${resolved:-$deploy}" ] || echo "$pid"
+  done
+}
+
+servers=${main:-0}
+case $main_unit in tiflash*) servers="$servers $(find_tiflash)" ;; esac
+
+# The processes of the store: its servers, and those of which an argument is, or lies in, a directory
+# of the store. A process that names only logs, and only reads them, is not among them.
 {
   for dir; do
     case $dir in /*) grep -lsF -e "$dir" /proc/[0-9]*/cmdline ;; esac
   done | cut -d / -f 3
-  printf '%s\n' $exiting "${main:-0}"
+  printf '%s\n' $exiting $servers
 } | sort -u | while read -r pid; do
   args=
   for thread in "/proc/$pid" "/proc/$pid"/task/*; do
@@ -98,7 +114,7 @@ HANDLES
   ! grep -qsF $EBB_SCRIPT "$thread/cmdline" "$thread/environ" || continue
   name=$(tr -cd '[:print:]' 2>/dev/null <"/proc/$pid/comm")
   hit= names_log=
-  [ "$pid" != "$main" ] || hit=1
+  for server in $servers; do [ "$pid" != "$server" ] || hit=1; done
   while IFS= read -r arg; do
     for dir; do
       case $dir in /*) ;; *) continue ;; esac
@@ -151,7 +167,7 @@ if [ -n "$exiting" ]; then
 fi
 
 # Resolve the deploy directory now: disks() would not get that far if the data disk hangs.
-[ "$what" != why ] || (exec 2>/dev/null; readlink -m -- "$deploy" &) | timeout 2 sed 's/^/deploy /; q'
+[ "$what" != why ] || resolve_deploy | sed 's/^/deploy /'
 
 # Report threads of the main process and its children that make no progress for a second, with their
 # state: T is stopped, D is blocked on a disk. tiup's start script has a child until it execs TiKV.
