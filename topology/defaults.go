@@ -38,7 +38,7 @@ func (d *document) setDefaults() {
 }
 
 // resolve fills in the hosts, ports and names of an instance.
-func (e *entry) resolve(g *Global, ports []port) (err error) {
+func (e *entry) resolve(g *Global, c component) (err error) {
 	e.Host = strings.Trim(e.Host, "[]")
 	e.ManageHost = strings.Trim(cmp.Or(e.ManageHost, e.Host), "[]")
 	e.SSHPort = cmp.Or(e.SSHPort, g.SSHPort)
@@ -50,14 +50,18 @@ func (e *entry) resolve(g *Global, ports []port) (err error) {
 		e.ListenHost = "::"
 	}
 
-	for _, p := range ports {
+	for i, p := range c.ports {
 		n, isNumber := e.Others[p.field].(int)
 		if !isNumber && e.Others[p.field] != nil {
 			err = fmt.Errorf("line %d: %s is not a number", e.Line, p.field)
 		}
 
 		n = cmp.Or(n, p.defaultValue)
-		if n != 0 {
+		if i == 0 {
+			e.Port = n
+		}
+
+		if n != 0 && slices.Contains(c.listenPorts(), p) {
 			e.Ports = append(e.Ports, n)
 		}
 
@@ -66,7 +70,6 @@ func (e *entry) resolve(g *Global, ports []port) (err error) {
 		}
 	}
 
-	e.Port = cmp.Or(e.Ports...)
 	e.ID = JoinHostPort(e.Host, e.Port)
 	e.Unit = fmt.Sprintf("%s-%d.service", e.Role, e.Port)
 

@@ -24,6 +24,16 @@ type component struct {
 	ports   []port // as tiup lists them; the first one is in the id
 }
 
+// listenPorts returns the ports that every version of the component opens. The tcp_port of TiFlash only names
+// the instance: like http_port, it is closed since 7.1 (tiup 1.16, spec/tiflash.go), so any program can have it.
+func (c component) listenPorts() []port {
+	if c.role == RoleTiFlash {
+		return c.ports[1:]
+	}
+
+	return c.ports
+}
+
 // port is the key of a port in an instance, and its default. A default of 0 means unused.
 type port struct {
 	field        string
@@ -49,7 +59,6 @@ var components = []component{
 		{"flash_proxy_port", 20170},
 		{"flash_proxy_status_port", 20292},
 		{"metrics_port", 8234},
-		{"http_port", 8123},
 	}},
 	{"drainer_servers", "drainer", []port{{"port", 8249}}},
 	{"cdc_servers", "cdc", []port{{"port", 8300}}},
@@ -249,7 +258,7 @@ func (d *document) takeSection(c component) (found []Instance, err error) {
 			return nil, atField(&item, err)
 		}
 
-		err = errors.Join(err, e.resolve(&d.Global, c.ports))
+		err = errors.Join(err, e.resolve(&d.Global, c))
 		e.resolveDirs(&d.Global, d.Configs[c.role])
 
 		if err := e.validateResolved(); err != nil {

@@ -94,10 +94,10 @@ type Instance struct {
 	ListenHost string `json:"listen_host" yaml:"listen_host"`
 	SSHPort    int    `json:"ssh_port" yaml:"ssh_port"`
 	Port       int    `json:"port" yaml:"-"`  // the port in ID
-	Ports      []int  `json:"ports" yaml:"-"` // all ports, in tiup's order
+	Ports      []int  `json:"ports" yaml:"-"` // the ports that it listens on, in tiup's order
 
 	// All directories are absolute and clean. OtherDirs appear only in the configuration of a store, such
-	// as raft-engine.dir of TiKV; tiup does not delete them.
+	// as raft-engine.dir of TiKV; of these, tiup deletes only the remote cache of TiFlash.
 	DeployDir string   `json:"deploy_dir" yaml:"deploy_dir"`
 	LogDir    string   `json:"log_dir" yaml:"log_dir"`
 	DataDirs  []string `json:"data_dirs" yaml:"-"`
@@ -140,7 +140,7 @@ func (e *FixableError) Unwrap() error { return e.Err }
 // Hint returns the advice.
 func (e *FixableError) Hint() string { return e.Advice }
 
-// Addresses returns "host:port" for all ports of the instance.
+// Addresses returns "host:port" for each port that the instance listens on.
 func (in *Instance) Addresses() []string {
 	return lists.Map(in.Ports, func(port int) string { return JoinHostPort(in.Host, port) })
 }
@@ -163,7 +163,7 @@ func (in *Instance) addressOf(field string) string { return JoinHostPort(in.Host
 // portOf returns the port that has the key field in the file, or 0 if the instance has no such port.
 func (in *Instance) portOf(field string) int {
 	for _, c := range components {
-		i := slices.IndexFunc(c.ports, func(p port) bool { return p.field == field })
+		i := slices.IndexFunc(c.listenPorts(), func(p port) bool { return p.field == field })
 		if c.role == in.Role && i >= 0 && i < len(in.Ports) {
 			return in.Ports[i]
 		}

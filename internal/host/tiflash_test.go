@@ -2,6 +2,7 @@ package host_test
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -61,6 +62,26 @@ func TestInspectFindsTiFlashOutsideItsUnit(t *testing.T) {
 
 		if got := h.Inspect(d, host.InspectProcesses).Lines["process"]; !slices.Equal(got, tt.want) {
 			t.Errorf("%s: got processes %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+func TestInspectIgnoresClosedPortsOfTiFlash(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.77.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+
+	port := listener.Addr().(*net.TCPAddr).Port
+	h, d := hosttest.NewLocal(t, fmt.Sprintf(hosttest.ShowUnit, 0)), hosttest.DeployedIn()
+
+	for field, want := range map[string]bool{"tcp_port": false, "http_port": false, "flash_service_port": true, "metrics_port": true} {
+		text := fmt.Sprintf("tiflash_servers: [{host: 127.0.77.1, %s: %d}]", field, port)
+		d.Instance = hosttest.NewBench(t).ParseTopology(text).Stores()[0]
+
+		if got := slices.Contains(h.Inspect(d, host.InspectProcesses).Ports, port); got != want {
+			t.Errorf("a listener on %s counts as the store's: %t, want %t", field, got, want)
 		}
 	}
 }
