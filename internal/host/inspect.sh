@@ -186,14 +186,23 @@ started() {
   sed -n "s/^ *$2 *= *\"\(.*\)\".*/\1/p" "$deploy/conf/tiflash.toml"
 }
 
+# Prints the last lines of the log $2 that match $3, after the word $1.
+search_log() {
+  [ ! -f "$2" ] || tail -c 30000000 "$2" | grep -aE -e "$3" | tail -n 500 | cut -c 1-1500 | sed "s/^/$1 /"
+}
+
 # Prints the log lines that record the result of a start, and the last line of standard error if it is
-# newer than the log. A TiKV that cannot write its log reports the reason there.
+# newer than the log. A store that cannot write its log reports the reason there. A healthy TiFlash names
+# its logs there (TiFlash 6.5 to 8.5, BaseDaemon.cpp).
 logs() {
-  for log in "$1/tikv.log" "$1/tiflash_tikv.log"; do
-    [ ! -f "$log" ] || tail -c 30000000 "$log" | grep -a -e 'TiKV is ready to serve' -e FATAL | tail -n 500 | cut -c 1-1500 | sed 's/^/log /'
+  for log in tikv.log tiflash_tikv.log; do
+    search_log log "$1/$log" 'TiKV is ready to serve|FATAL'
   done
-  [ ! -f "$1/tikv_stderr.log" ] || [ "$1/tikv.log" -nt "$1/tikv_stderr.log" ] ||
-    tail -n 20 "$1/tikv_stderr.log" | grep -a . | tail -n 1 | sed 's/^/stderr /'
+  search_log exception "$1/tiflash_error.log" '^[^]]*] \[(FATAL]|ERROR] \[Exception\.cpp:|ERROR].*Server::main)'
+  for log in "$1/tikv" "$1/tiflash"; do
+    [ ! -f "${log}_stderr.log" ] || [ "$log.log" -nt "${log}_stderr.log" ] ||
+      tail -n 20 "${log}_stderr.log" | grep -a . | tail -n 1 | sed '/^Logging /d; s/^/stderr /'
+  done
 }
 
 disks() {

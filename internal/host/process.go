@@ -93,12 +93,52 @@ func (v *Facts) readLog(p *liveness.Process, now time.Time) {
 		}
 	}
 
+	v.readExceptions(p, now)
+
 	p.LastError = cmp.Or(p.LastError, v.Value("stderr")) // only reported if newer than the log
 
 	if p.IsErrorOutdated(now) {
 		p.OutdatedError = p.LastError
 		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
 	}
+}
+
+// maxExitDelay is the longest time from a fatal exception to the last change in the state of the unit. The process
+// shuts down or dumps its core, and systemd starts it again 15 seconds later.
+const maxExitDelay = 2 * time.Minute
+
+// exceptionWrapping matches the code before the reason of an exception, and the stack trace after it.
+var exceptionWrapping = regexp.MustCompile(`(?s)^.*?DB::\w*Exception: |, e\.what\(\) = .*`)
+
+// readExceptions reports the exception that has ended the engine of a TiFlash, unless its proxy has failed since.
+// TiFlash logs the exceptions that it survives in the same way (6.5 to 8.5, Exception.cpp), so only the last one
+// before the end of a process counts, with its earlier occurrences.
+func (v *Facts) readExceptions(p *liveness.Process, now time.Time) {
+	var reason string
+	var last time.Time
+
+	occurrences := map[string][]time.Time{}
+
+	for _, line := range v.Lines["exception"] {
+		entry := parseLog(line)
+		at := v.parseTime(entry.Time, now)
+
+		hasSurvived := p.Running && !at.Before(p.Since)
+		if hasSurvived || at.Before(p.Ready) {
+			continue
+		}
+
+		reason, last = exceptionWrapping.ReplaceAllString(entry.Message, ""), at
+		occurrences[reason] = append(occurrences[reason], at)
+	}
+
+	explainsExit := p.Since.Sub(last) <= maxExitDelay && p.Result != "oom-kill"
+	if !explainsExit || !last.After(p.LastTry) {
+		return
+	}
+
+	p.LastError, p.LastTry = reason, last
+	p.Tries, p.FirstTry = len(occurrences[reason]), occurrences[reason][0]
 }
 
 var localTime = regexp.MustCompile(`\d+-\d+-\d+ \d+:\d+:\d+`)

@@ -106,3 +106,64 @@ func TestDefaultUnitOfTiFlash(t *testing.T) {
 		}
 	}
 }
+
+func TestInspectReadsLogsOfTiFlash(t *testing.T) {
+	// The state of the unit has changed at 12:00:00.
+	const (
+		exited  = "ActiveState=activating MainPID=0"
+		running = "ActiveState=active MainPID=99999999"
+		logging = "Logging errors to /log/tiflash_error.log\n"
+	)
+
+	line := func(at, level, site, message string) string {
+		return fmt.Sprintf("[2025/01/01 %s.000 +08:00] [%s] [%s:1] [%q] [thread_id=1]\n", at, level, site, message)
+	}
+	exception := func(at, reason string) string {
+		return line(at, "ERROR", "Exception.cpp",
+			fmt.Sprintf("Code: 49, e.displayText() = DB::Exception: %s, e.what() = DB::Exception, Stack trace:%2000s", reason, at))
+	}
+	ready := func(at string) string { return line(at, "INFO", "server.rs", "TiKV is ready to serve") }
+
+	for name, tt := range map[string]struct {
+		unit, engine, proxy, stderr string
+		wantError                   string
+		wantTries                   int
+	}{
+		"crash loop": {
+			unit: exited, stderr: logging, proxy: ready("08:00:00"),
+			engine:    exception("09:00:00", "harmless") + exception("11:50:00", "bad page") + exception("12:00:00", "bad page"),
+			wantError: "bad page", wantTries: 2,
+		},
+		"crash after the proxy is ready": {
+			unit: exited, proxy: ready("11:59:59"), engine: exception("11:59:59", "bad page"),
+			wantError: "bad page", wantTries: 1,
+		},
+		"FATAL line": {
+			unit: exited, engine: line("11:59:59", "FATAL", "Server.cpp", "bad setting"),
+			wantError: "bad setting", wantTries: 1,
+		},
+		"later failure of the proxy": {
+			unit: exited, engine: exception("11:59:40", "harmless"), proxy: line("11:59:59", "FATAL", "run.rs", "refused"),
+			wantError: "refused", wantTries: 1,
+		},
+		"unsupported CPU":                {unit: exited, stderr: logging + "avx2 not supported\n", wantError: "avx2 not supported"},
+		"start after an old message":     {unit: exited, stderr: "avx2 not supported\n" + logging},
+		"failed query":                   {unit: exited, engine: line("11:59:59", "ERROR", "MPPTask.cpp", "DB::Exception: FATAL")},
+		"exception long before the exit": {unit: exited, engine: exception("11:00:00", "harmless")},
+		"out of memory":                  {unit: exited + " Result=oom-kill", engine: exception("11:59:59", "harmless")},
+		"exception that it has survived": {unit: running, engine: exception("12:00:00", "checksum mismatch")},
+		"recovered":                      {unit: running, engine: exception("11:59:45", "checksum mismatch"), proxy: ready("12:00:05")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			h := hosttest.NewLocal(t, `printf '%s\n' LoadState=loaded 'StateChangeTimestamp=Wed 2025-01-01 12:00:00 CST' `+tt.unit)
+			h.WriteFile(dir+"/tiflash_error.log", tt.engine)
+			h.WriteFile(dir+"/tiflash_tikv.log", tt.proxy)
+			h.WriteFile(dir+"/tiflash_stderr.log", tt.stderr)
+
+			if p := h.Process(hosttest.DeployedIn(dir)); p.LastError != tt.wantError || p.Tries != tt.wantTries {
+				t.Errorf("got %q after %d tries, want %q after %d", p.LastError, p.Tries, tt.wantError, tt.wantTries)
+			}
+		})
+	}
+}

@@ -42,7 +42,7 @@ type Process struct {
 	DiskTimedOut bool `json:"disk_timed_out,omitempty"`
 
 	// Ready is when the store last became ready. Since then it has failed to start Tries times, between
-	// FirstTry and LastTry. LastError is the last FATAL line of its log.
+	// FirstTry and LastTry. LastError is the last FATAL line of its log, or the exception that ended a TiFlash.
 	Ready     time.Time `json:"ready,omitzero"`
 	Tries     int       `json:"tries,omitempty"`
 	FirstTry  time.Time `json:"first_try,omitzero"`
@@ -71,7 +71,7 @@ type Process struct {
 }
 
 // processFault is a reason why a process sends no heartbeats. Its texts may contain the placeholders HOST,
-// SYSTEMCTL, UNIT, UNITS, SINCE and TRIES; see placeholderReplacer.
+// SYSTEMCTL, UNIT, UNITS, LOGFILES, PDSETTING, SINCE and TRIES; see placeholderReplacer.
 type processFault struct {
 	summary string   // follows the name of the store
 	next    []remedy // alternatives
@@ -195,7 +195,7 @@ var startErrors = []startError{
 		cause:   "cluster ID mismatch",
 		detail:  "its data belongs to another cluster, or it was started with the PD of another cluster",
 		next: []remedy{{
-			text:    "on HOST: compare --pd in scripts/run_tikv.sh with ",
+			text:    "on HOST: compare PDSETTING with ",
 			command: advice.Command{Action: advice.PDHealth},
 			after:   ", and check the mounts",
 		}},
@@ -256,7 +256,7 @@ func classifyStartError(line string) startError {
 
 	return startError{
 		cause:     strconv.Quote(unwrapLogLine(line)),
-		next:      manual("check the end of log/tikv.log in its deploy directory on HOST"),
+		next:      manual("check the end of LOGFILES in its deploy directory on HOST"),
 		transient: true,
 	}
 }
@@ -378,7 +378,7 @@ func (h *Process) fault() processFault {
 	case h.Running && h.Ready.Before(h.Since):
 		return processFault{
 			"{has|have} been starting since SINCE on HOST",
-			manual("wait, and check log/tikv.log in its deploy directory on HOST"),
+			manual("wait, and check LOGFILES in its deploy directory on HOST"),
 		}
 
 	case h.Running:
@@ -491,7 +491,14 @@ func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Proces
 		units = "~/.config/systemd/user"
 	}
 
+	logs, pdSetting := "log/tikv.log", "--pd in scripts/run_tikv.sh"
+	if strings.HasPrefix(first.Unit, "tiflash") {
+		logs = "log/tiflash_error.log, log/tiflash_tikv.log and log/tiflash_stderr.log"
+		pdSetting = "pd_addr in conf/tiflash.toml"
+	}
+
 	return strings.NewReplacer(
+		"LOGFILES", logs, "PDSETTING", pdSetting,
 		"HOST", strings.Join(names, ", "),
 		"SYSTEMCTL", ctl, "UNITS", units, "UNIT", first.Unit, "SINCE", at, "TRIES", tries)
 }
