@@ -26,7 +26,7 @@ const (
 	// (TiKV pd-heartbeat-tick-interval, 60 s).
 	regionReportDelay = 65 * time.Second
 	// maxMetricLag is how long the metrics of a drained store may still count a Region. TiKV updates
-	// tikv_raftstore_region_count with each store heartbeat (10 s), after it has destroyed the peer.
+	// tikv_raftstore_region_count every 10 s (8.5, region_info_accessor.rs), after it has destroyed the peer.
 	maxMetricLag = 30 * time.Second
 	// metricPollInterval is the time between two reads of those metrics.
 	metricPollInterval = 2 * time.Second
