@@ -42,8 +42,8 @@ func (e *entry) resolve(g *Global, c component) (err error) {
 	e.Host = strings.Trim(e.Host, "[]")
 	e.ManageHost = strings.Trim(cmp.Or(e.ManageHost, e.Host), "[]")
 	e.SSHPort = cmp.Or(e.SSHPort, g.SSHPort)
-	e.OS = cmp.Or(e.OS, g.OS, "linux")
-	e.Arch = cmp.Or(e.Arch, g.Arch)
+	e.OS = cmp.Or(e.OS, string(g.OS), "linux")
+	e.Arch = cmp.Or(e.Arch, string(g.Arch))
 
 	e.ListenHost = cmp.Or(e.ListenHost, g.ListenHost, "0.0.0.0")
 	if e.ListenHost == "0.0.0.0" && strings.Contains(e.Host, ":") {

@@ -101,8 +101,8 @@ var (
 type document struct {
 	Global    Global
 	Monitored Monitored
-	Configs   map[Role]map[string]any `yaml:"server_configs"`
-	Sections  map[string]yaml.Node    `yaml:",inline"`
+	Configs   storeConfigs         `yaml:"server_configs"`
+	Sections  map[string]yaml.Node `yaml:",inline"`
 
 	User     string
 	Version  string `yaml:"tidb_version"`
@@ -120,8 +120,8 @@ type entry struct {
 }
 
 // Parse reads a topology.yaml or meta.yaml. name is used in messages. An invalid host, port, user,
-// directory or PD member name is an error with its line; see [Instance.Validate]. Parse does not
-// repeat the other checks that tiup makes at deployment.
+// directory or PD member name is an error with its line; see [Instance.Validate]. An invalid value that
+// ebb does not need is ignored. Parse does not repeat the other checks that tiup makes at deployment.
 func Parse(name string, data []byte) (*Topology, error) {
 	if len(bytes.Trim(data, " \t\r\n\x00")) == 0 { // a crash can leave zeros
 		return nil, fmt.Errorf("%s: the file is empty", name)
@@ -243,30 +243,49 @@ func (d *document) takeSection(c component) (found []Instance, err error) {
 	err = list.Decode(&items)
 
 	for i, item := range items {
-		var e entry
-		err = errors.Join(err, item.Decode(&e))
+		at := position{c.section, i, list.Style == yaml.FlowStyle}
 
-		if e.Host == "" {
-			err = errors.Join(err, fmt.Errorf("line %d: host is missing", item.Line))
-			continue
+		in, itemErr := d.parseInstance(c, at, &item)
+		if itemErr != nil {
+			in, itemErr = d.parseInstance(c, at, d.dropInvalidOptions(c, at, &item))
 		}
 
-		e.Role, e.Line = c.role, item.Line
-		e.at = position{c.section, i, list.Style == yaml.FlowStyle}
-
-		if err := e.validateWritten(c.ports, d.Configs[c.role]); err != nil {
-			return nil, atField(&item, err)
+		if _, invalid := errors.AsType[*fieldError](itemErr); invalid {
+			return nil, itemErr
 		}
 
-		err = errors.Join(err, e.resolve(&d.Global, c))
-		e.resolveDirs(&d.Global, d.Configs[c.role])
+		err = errors.Join(err, itemErr)
 
-		if err := e.validateResolved(); err != nil {
-			return nil, atField(&item, err)
+		if in != nil {
+			found = append(found, *in)
 		}
-
-		found = append(found, e.Instance)
 	}
 
 	return found, err
+}
+
+// parseInstance parses one item of a section. After a value of the wrong type, it returns both the instance and
+// an error.
+func (d *document) parseInstance(c component, at position, item *yaml.Node) (*Instance, error) {
+	var e entry
+
+	err := item.Decode(&e)
+	if e.Host == "" {
+		return nil, errors.Join(err, fmt.Errorf("line %d: host is missing", item.Line))
+	}
+
+	e.Role, e.Line, e.at = c.role, item.Line, at
+
+	if err := e.validateWritten(c.ports, d.Configs[c.role]); err != nil {
+		return nil, atField(item, err)
+	}
+
+	err = errors.Join(err, e.resolve(&d.Global, c))
+	e.resolveDirs(&d.Global, d.Configs[c.role])
+
+	if err := e.validateResolved(); err != nil {
+		return nil, atField(item, err)
+	}
+
+	return &e.Instance, err
 }

@@ -112,7 +112,7 @@ func TestParseErrors(t *testing.T) {
 		},
 		{"no list", "pd_servers:\n  host: a\n", "t.yaml:2: unexpected mapping, want a list of instances"},
 		{"no instance", "tikv_servers:\n  - a\n", "t.yaml:2: unexpected str `a`, want an instance"},
-		{"no truth", pd + "    offline: 1\n", "t.yaml:3: unexpected int `1`, want true or false"},
+		{"no truth", oneTiKV + "    offline: 1\n", "t.yaml:3: unexpected int `1`, want true or false"},
 		{"no port", pd + "    peer_port: '1'\n", "t.yaml:2: peer_port is not a number"},
 		{"slip", pd + "tikv_server: []\n", `t.yaml: unknown section "tikv_server": did you mean tikv_servers?`},
 		{"other slip", pd + "tikv_servars: []\n", `t.yaml: unknown section "tikv_servars": did you mean tikv_servers?`},

@@ -37,7 +37,7 @@ type Topology struct {
 // Global is the section "global". Its directories can be relative.
 type Global struct {
 	User        string
-	OS, Arch    string
+	OS, Arch    DisplayText
 	SSHPort     int     `yaml:"ssh_port"`
 	EnableTLS   bool    `yaml:"enable_tls"`
 	ListenHost  string  `yaml:"listen_host"`

@@ -65,9 +65,9 @@ func (in *Instance) Validate() error {
 
 	if in.Role == RolePD {
 		c.checkIfSet("name", validate.MemberName, in.Name)
-		c.checkIfSet("advertise_peer_addr", validate.URL, in.PeerURL)
 	}
 
+	c.checkIfSet("advertise_peer_addr", validate.URL, in.PeerURL)
 	c.checkIfSet("name", validate.Text, in.Name)
 	c.checkIfSet("os", validate.Text, in.OS)
 	c.checkIfSet("arch", validate.Text, in.Arch)
