@@ -32,6 +32,8 @@ type changeOptions struct {
 	limits reconcile.LimitsRole
 	// reporter is set by run.
 	reporter *reporter
+	// sameCommandOn is set by run, for its sessions.
+	sameCommandOn func(clusterName string) string
 	// picker lets the user select stores if -N is missing. It is nil if the command does not require -N.
 	picker *storePicker
 	// keepsTopology is set if the command can run without editing the topology. prunes is set if it
@@ -112,6 +114,7 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 	}
 
 	o.Options = withDefaultCluster(env, o.Options, args...)
+	o.sameCommandOn = env.newSameCommandOn(c, o.Options)
 	o.reporter = newReporter(env, o)
 	o.reporter.clusterName = strings.Join(args, " ")
 	o.reporter.startHook(c.Context())
@@ -160,6 +163,8 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 	if err != nil {
 		return nil, err
 	}
+
+	sess.SameCommandOn = o.sameCommandOn
 
 	if sess.File == nil && o.prunes {
 		return nil, newPruneTopologyError()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/buildinfo"
@@ -199,6 +200,47 @@ func (e *Env) commandWithApproval(options []advice.Option) string {
 	return e.formatCommand(replaceFlags(e.Args, []string{"--yes", "-y", "--dry-run", "--digest="}, added...))
 }
 
+// newSameCommandOn returns a function for [session.Session.SameCommandOn]. The flags for PD come from opts, because
+// a line of ebb shell that names a cluster does not inherit them.
+func (e *Env) newSameCommandOn(c *cobra.Command, opts session.Options) func(clusterName string) string {
+	flags := listFlags(c, e.Args, "topology", "pd", "pd-proxy", "cacert", "cert", "key", "yes", "dry-run", "digest")
+
+	return func(clusterName string) string {
+		named := opts
+		named.Cluster, named.TopologyPath = clusterName, ""
+
+		return e.formatArgs("ebb "+c.Name()+" "+named.Flags(), flags)
+	}
+}
+
+// listFlags returns the flags of a valid command line with their values, except the flags with the dropped names.
+func listFlags(c *cobra.Command, args []string, dropped ...string) (words []string) {
+	parser := pflag.NewFlagSet(c.Name(), pflag.ContinueOnError)
+	parser.SetNormalizeFunc(c.Flags().GetNormalizeFunc())
+	parser.AddFlagSet(c.Flags())
+
+	_ = parser.ParseAll(joinJQArgs(args), func(f *pflag.Flag, value string) error { // cobra has accepted args
+		name := "--" + f.Name
+		if f.Shorthand != "" {
+			name = "-" + f.Shorthand
+		}
+
+		switch needsValue := f.NoOptDefVal == ""; {
+		case slices.Contains(dropped, f.Name):
+		case needsValue:
+			words = append(words, name, value)
+		case value == f.NoOptDefVal:
+			words = append(words, name)
+		default:
+			words = append(words, name+"="+value)
+		}
+
+		return nil
+	})
+
+	return words
+}
+
 // replaceFlags returns a command line without some flags, and with more words. A flag that takes a value is given
 // with a trailing "=".
 func replaceFlags(args, dropped []string, added ...string) (rest []string) {
@@ -222,8 +264,11 @@ func replaceFlags(args, dropped []string, added ...string) (rest []string) {
 	return slices.Concat(rest, added, args[end:])
 }
 
-func (e *Env) formatCommand(args []string) string {
-	words := append([]string{"ebb"}, lists.Map(args, quoteArg)...)
+func (e *Env) formatCommand(args []string) string { return e.formatArgs("ebb", args) }
+
+// formatArgs returns the start of a command, followed by the quoted args and the interactively picked stores.
+func (e *Env) formatArgs(start string, args []string) string {
+	words := append([]string{start}, lists.Map(args, quoteArg)...)
 
 	if e.chosenStores != "" {
 		words = append(words, "-N", e.chosenStores)

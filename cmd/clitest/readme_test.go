@@ -165,6 +165,10 @@ func (r *reader) runOne(t *testing.T, command string) {
 	}
 
 	args := words[1:]
+	if slices.Contains(args, "topology.yaml") { // the documents use the file for a cluster that tiup does not manage
+		t.Setenv("TIUP_HOME", t.TempDir())
+	}
+
 	if slices.Contains([]string{"cancel-offline", "tune", "watch", "prune"}, args[0]) {
 		r.pd.EditStore(5, func(s *cluster.Store) { s.State = cluster.Offline })
 	}

@@ -51,11 +51,66 @@ func runProcess(env *cmd.Env, args []string) int {
 func TestScripts(t *testing.T) {
 	t.Parallel()
 
+	params := newScriptParams(t)
+
+	folders, err := os.ReadDir("testdata")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, folder := range folders {
+		if folder.Name() == localTiupFolder {
+			continue
+		}
+
+		t.Run(folder.Name(), func(t *testing.T) {
+			t.Parallel()
+
+			params := params
+			params.Dir = filepath.Join("testdata", folder.Name())
+			testscript.Run(t, params)
+		})
+	}
+}
+
+// localTiupFolder has the scripts of TestLocalTiup.
+const localTiupFolder = "local-tiup"
+
+// TestLocalTiup runs the scripts in which a simulated run needs the script's TIUP_HOME and working directory. Both
+// belong to the process, so these scripts run one at a time.
+func TestLocalTiup(t *testing.T) {
+	files, err := filepath.Glob(filepath.Join("testdata", localTiupFolder, "*.txtar"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	shared := newScriptParams(t)
+
+	for _, file := range files {
+		t.Run(filepath.Base(file), func(t *testing.T) {
+			params := shared
+			params.Files = []string{file}
+			params.Setup = func(env *testscript.Env) error {
+				err := shared.Setup(env)
+				t.Setenv("TIUP_HOME", env.Getenv("TIUP_HOME"))
+				t.Chdir(env.WorkDir)
+
+				return err
+			}
+
+			testscript.Run(t, params)
+		})
+	}
+}
+
+func newScriptParams(t *testing.T) testscript.Params {
+	t.Helper()
+
 	commands := scriptCommands()
 	tally := &adviceTally{counts: make(map[string]int)}
 	t.Cleanup(func() { t.Logf("recommended commands: %v", tally.counts) })
 
-	params := testscript.Params{
+	return testscript.Params{
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		UpdateScripts:       golden.Update(),
@@ -74,21 +129,6 @@ func TestScripts(t *testing.T) {
 
 			return setUpScript(env, &script{commands: commands})
 		},
-	}
-
-	folders, err := os.ReadDir("testdata")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	for _, folder := range folders {
-		t.Run(folder.Name(), func(t *testing.T) {
-			t.Parallel()
-
-			params := params
-			params.Dir = filepath.Join("testdata", folder.Name())
-			testscript.Run(t, params)
-		})
 	}
 }
 

@@ -243,6 +243,7 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 func runFollowHint(ts *testscript.TestScript, neg bool, args []string) {
 	stderr := ts.ReadFile("stderr")
 	checker := commandtest.New(cmd.NewCommandTree(), "ebb")
+	checker.Clusters = (&adviceVerifier{getenv: ts.Getenv}).clusterNames()
 
 	found := findRecommendations(checker, stderr[max(0, strings.LastIndex(stderr, "hint:")):])
 	if len(found) == 0 || len(args) == 0 {

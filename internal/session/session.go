@@ -73,6 +73,9 @@ type Session struct {
 	TLS pdclient.TLSConfig
 	// ClusterArgs are the arguments that name this cluster in hints; see [Options.Flags].
 	ClusterArgs string
+	// SameCommandOn returns the running command with the name of a tiup cluster in place of its topology file, and
+	// without its approval. A command that removes nodes must set it.
+	SameCommandOn func(clusterName string) string
 
 	// SSH is the login for the inspection of the hosts of silent stores.
 	SSH SSHOptions

@@ -3,10 +3,15 @@ package session
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
 	"ebb/internal/session/tiup"
+	"ebb/internal/text/humanize"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+	"ebb/topology/file"
 )
 
 // TiupBusyError reports a tiup command that is changing the cluster.
@@ -33,4 +38,55 @@ func (sess *Session) CheckTiupIdle(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// checkNotListedByTiup returns an error if removing the nodes from the session's file would leave one of them in the
+// meta.yaml of the local tiup. The next tiup cluster reload would fail on that node.
+func (sess *Session) checkNotListedByTiup(nodes []topology.Node) error {
+	if isTiupFile := sess.File.Topology.ClusterName != ""; isTiupFile {
+		return nil
+	}
+
+	names, _ := file.ClusterNames() // Tenants reports what cannot be read
+
+	for _, name := range names {
+		meta, err := file.LoadCluster(name)
+		if err != nil || !sess.isSameCluster(meta.Topology) {
+			continue
+		}
+
+		if listed := sess.findListed(meta.Topology, nodes); len(listed) > 0 {
+			return failure.InvalidInput.Wrap(
+				fmt.Errorf("tiup cluster %s also lists %s, but ebb would edit only %s; the next tiup cluster reload would fail",
+					name, humanize.AbbreviateList(listed), sess.File.Path),
+				"specify the cluster by name: "+sess.SameCommandOn(name))
+		}
+	}
+
+	return nil
+}
+
+// isSameCluster reports whether a topology has a PD or a live store of this cluster. The address of a dead store
+// proves nothing, because another cluster can have reused it.
+func (sess *Session) isSameCluster(other *topology.Topology) bool {
+	isLive := func(n topology.Node) bool { return !n.Store.Gone() && sess.Snap.Can(n.Store, cluster.Vote) }
+	return other.SameCluster(sess.Topology) || slices.ContainsFunc(topology.MatchStores(other, sess.Snap.Stores).Nodes, isLive)
+}
+
+// findListed returns the IDs under which another topology of this cluster lists the nodes.
+func (sess *Session) findListed(other *topology.Topology, nodes []topology.Node) (ids []string) {
+	for _, listed := range topology.MatchStores(other, sess.Snap.Stores).Nodes {
+		isSame := func(n topology.Node) bool {
+			hasSameID := n.Instance != nil && topology.SameAddress(n.Instance.ID, listed.Instance.ID)
+			hasSameStore := n.Store != nil && listed.Store != nil && n.Store.ID == listed.Store.ID
+
+			return hasSameID || hasSameStore
+		}
+
+		if slices.ContainsFunc(nodes, isSame) {
+			ids = append(ids, listed.Instance.ID)
+		}
+	}
+
+	return ids
 }

@@ -57,10 +57,17 @@ func (sess *Session) BaseRequest() preflight.Request {
 }
 
 // CheckEditable returns an InvalidInput error if the topology entries of the nodes cannot be marked
-// offline or, if removed is set, deleted. Call it before changing the stores.
+// offline or, if removed is set, deleted. A node cannot be deleted from a copy of the topology while the local tiup
+// lists it. Call CheckEditable before changing the stores.
 func (sess *Session) CheckEditable(nodes []topology.Node, removed bool) error {
 	if sess.File == nil {
 		return nil
+	}
+
+	if removed {
+		if err := sess.checkNotListedByTiup(nodes); err != nil {
+			return err
+		}
 	}
 
 	var ids []string

@@ -82,24 +82,36 @@ func Load(path string) (*File, error) {
 
 	if t.Meta && filepath.Base(resolved) == metaName && filepath.Base(filepath.Dir(dir)) == "clusters" {
 		f.clusterDir = dir
-		t.ClusterName = findClusterName(dir)
+	}
+
+	// Only a cluster in tiup's home gets a name, because a tiup command with that name could change another cluster.
+	if managed := findClusterDir(resolved); managed != "" {
+		f.clusterDir, t.ClusterName = managed, filepath.Base(managed)
 	}
 
 	return f, nil
 }
 
-// findClusterName returns the name by which tiup finds the cluster in dir. It returns "" for a directory outside
-// tiup's home, because a tiup command with that name could change another cluster.
-func findClusterName(dir string) string {
-	name := filepath.Base(dir)
-	given, givenErr := os.Stat(dir)
-	known, knownErr := os.Stat(filepath.Join(clustersDir("cluster"), name))
+// findClusterDir returns the directory in tiup's home whose meta.yaml is the file at a resolved path, or "". It
+// compares directories and names, because a write does not change the other hard links of a file.
+func findClusterDir(resolved string) string {
+	paths, _ := clusterFiles("cluster", metaName) // a file can be used without tiup
 
-	if givenErr != nil || knownErr != nil || !os.SameFile(given, known) {
-		return ""
+	for _, path := range paths {
+		target, err := filepath.EvalSymlinks(path)
+		if err == nil && filepath.Base(target) == filepath.Base(resolved) && hasSameParent(target, resolved) {
+			return filepath.Dir(path)
+		}
 	}
 
-	return name
+	return ""
+}
+
+func hasSameParent(a, b string) bool {
+	dirA, errA := os.Stat(filepath.Dir(a))
+	dirB, errB := os.Stat(filepath.Dir(b))
+
+	return errA == nil && errB == nil && os.SameFile(dirA, dirB)
 }
 
 // LoadCluster reads the meta.yaml of a cluster that tiup manages from this machine. If tiup has no such

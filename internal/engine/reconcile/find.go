@@ -108,15 +108,17 @@ func (f *finder) resolveEarlier(ctx context.Context, name string, unknown error)
 	for _, store := range earlier {
 		gone, host := DroppedStore(store), f.jobs.Hosts.Find(store.ID, store.Address)
 		hasSuccessor := slices.ContainsFunc(sess.Snap.Stores, func(s cluster.Store) bool { return !s.Gone() && topology.SameAddress(s.Address, store.Address) })
-		listed := slices.IndexFunc(f.match.Nodes, func(n topology.Node) bool { return n.Instance.ID == store.Node && n.Missing() })
+		listed := slices.IndexFunc(f.match.Nodes, func(n topology.Node) bool {
+			return n.Missing() && (n.Instance.ID == store.Node || topology.SameAddress(n.Address(), store.Address))
+		})
 
 		switch {
 		case !sess.Snap.Store(store.ID).Gone(), hasSuccessor && name != store.ID.String():
 			return nil, unknown
+		case listed >= 0 && f.tearsDown: // even if the host is clean: the removal can have edited another file
+			nodes = append(nodes, f.match.Nodes[listed])
 		case host.Clean:
 			f.r.noteRemoved(store, fmt.Sprintf("%s was removed by %s %s ago", &store, host.Actor, humanize.Age(sess.Now().Sub(host.Since))))
-		case listed >= 0 && f.tearsDown:
-			nodes = append(nodes, f.match.Nodes[listed])
 		case store.ID != 0 && (listed >= 0 || host.Instance != nil && f.tearsDown):
 			nodes = append(nodes, topology.Node{Store: gone})
 		case host.Address != "":

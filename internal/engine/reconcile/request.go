@@ -219,6 +219,10 @@ func (q *JobRequest) checkNotSuccessor(sess *session.Session, history []job.Firs
 
 	var places []string
 
+	if s.ID == 0 && len(q.Names) > 0 { // the ID of an earlier store can have selected the node
+		places = append(places, s.Node.Name(), s.Node.Address())
+	}
+
 	for _, name := range q.Names {
 		selected, _ := match.Select([]string{name}) // the name of a removed store selects nothing
 		if !slices.ContainsFunc(selected, s.matches) {

@@ -51,7 +51,8 @@ func find(ctx context.Context, r *reconcile.Reconciler, jobs *reconcile.Jobs, na
 	}
 
 	dropped := lists.Where(droppedByPD(sess.Snap, hosts), func(n topology.Node) bool {
-		return slices.Contains(names, session.NodeName(n))
+		isListed := sess.Topology.Instance(hosts.Of(n.Store.ID).Node) != nil // FindUnremoved returns its node
+		return slices.Contains(names, session.NodeName(n)) && !isListed
 	})
 	others := lists.Without(names, func(name string) bool { return slices.Contains(session.NodeNames(dropped), name) })
 

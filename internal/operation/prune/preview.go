@@ -36,7 +36,8 @@ func (pr *Pruner) Preview(
 	}
 
 	if err := p.Session.CheckEditable(p.Stores.Nodes(), true); err != nil {
-		if !pr.Request.IsRepair {
+		needsRepair := func(s reconcile.Store) bool { return s.IsUp() && !p.Session.Snap.Can(s.Node.Store, cluster.Vote) }
+		if !pr.Request.IsRepair && !slices.ContainsFunc(p.Stores, needsRepair) {
 			return nil, nil, p.CheckEditable(p.Stores, true)
 		}
 
