@@ -3,7 +3,6 @@ package topology
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -76,10 +75,10 @@ func (e *entry) resolve(g *Global, c component) (err error) {
 	switch e.Role {
 	case RoleTiKV:
 		e.StoreAddress = cmp.Or(e.StoreAddress, e.ID)
-		e.HostLabel, _ = flatten(e.Config)["server.labels.host"].(string)
+		e.HostLabel, _ = MergeSettings(e.Config)["server.labels.host"].(string)
 	case RoleTiFlash:
 		e.StoreAddress = e.addressOf("flash_service_port")
-		e.HostLabel, _ = flatten(e.Others)["learner_config.server.labels.host"].(string)
+		e.HostLabel, _ = MergeSettings(e.Others)["learner_config.server.labels.host"].(string)
 	case RolePD:
 		e.Name = cmp.Or(e.Name, fmt.Sprintf("pd-%s-%d", e.Host, e.Port))
 		e.PeerURL = cmp.Or(e.PeerURL, g.url(e.Host, e.portOf("peer_port")))
@@ -93,9 +92,8 @@ func (e *entry) resolve(g *Global, c component) (err error) {
 }
 
 // resolveDirs applies tiup's rules for paths (spec/spec.go setCustomDefaults, spec/parse_topology.go
-// expandRelativePath). Relative data and log directories are inside deploy_dir. config is the entry of the
-// role in server_configs.
-func (e *entry) resolveDirs(g *Global, config map[string]any) {
+// expandRelativePath). Relative data and log directories are inside deploy_dir.
+func (e *entry) resolveDirs(g *Global, configs storeConfigs) {
 	leaf := fmt.Sprintf("%s-%d", e.Role, e.Port)
 
 	// An imported instance has its own directory even below a relative global one.
@@ -116,10 +114,8 @@ func (e *entry) resolveDirs(g *Global, config map[string]any) {
 
 	// tiup uses these settings of TiFlash in place of data_dir only if the instance has them as
 	// dotted keys. TiFlash reads the other forms as well.
-	var configured []string
 	if e.Role == RoleTiFlash {
 		e.DataDirs = dirsIn(e.Config, "storage.latest.dir", "storage.main.dir")
-		configured = dirsIn(e.Others, "tmp_path")
 	}
 
 	if e.DataDirs == nil {
@@ -128,37 +124,39 @@ func (e *entry) resolveDirs(g *Global, config map[string]any) {
 		}
 	}
 
-	for _, dir := range append(configured, dirsIn(flatten(config, e.Config), dirSettings[e.Role]...)...) {
-		if !slices.ContainsFunc(e.directories(), func(own Directory) bool { return isWithin(dir, own.Path) }) {
-			e.OtherDirs = append(e.OtherDirs, dir)
+	tikv, tiflash := e.settings(configs)
+	own := e.Directories()
+
+	for _, dir := range slices.Concat(tiflash.Directories(RoleTiFlash, e.DeployDir), tikv.Directories(RoleTiKV, e.DeployDir)) {
+		if !slices.Contains(own, dir) {
+			e.OtherDirs = lists.AppendNew(e.OtherDirs, dir)
 		}
 	}
 }
 
+// settings returns the effective settings of a store. For a TiFlash, tikv has those of its proxy.
+func (e *entry) settings(configs storeConfigs) (tikv, tiflash Settings) {
+	switch e.Role {
+	case RoleTiKV:
+		return MergeSettings(configs[RoleTiKV], e.Config).WithoutFlags(), nil
+
+	case RoleTiFlash:
+		learner, _ := e.Others["learner_config"].(map[string]any)
+		return MergeSettings(configs["tiflash-learner"], learner), MergeSettings(configs[RoleTiFlash], e.Config)
+	}
+
+	return nil, nil
+}
+
 // dirsIn returns the distinct absolute directories in the named settings.
-func dirsIn(settings map[string]any, names ...string) (dirs []string) {
-	for _, dir := range stringsIn(settings, names...) {
+func dirsIn(settings Settings, names ...string) (dirs []string) {
+	for _, dir := range settings.Strings(names...) {
 		if path.IsAbs(dir) {
 			dirs = lists.AppendNew(dirs, path.Clean(dir))
 		}
 	}
 
 	return dirs
-}
-
-// stringsIn returns the strings in the named settings. Each setting is a string or a list.
-func stringsIn(settings map[string]any, names ...string) (texts []string) {
-	for _, name := range names {
-		list, _ := settings[name].([]any)
-
-		for _, item := range append(list, settings[name]) {
-			if text, ok := item.(string); ok {
-				texts = append(texts, text)
-			}
-		}
-	}
-
-	return texts
 }
 
 // inHome resolves dir relative to /home/<user>. tiup does so regardless of the user's real home.
@@ -171,23 +169,4 @@ func resolvePath(base, dir string) string {
 	}
 
 	return path.Join(base, dir)
-}
-
-// flatten merges configurations into one map with dotted keys. Later ones win. To tiup,
-// dotted keys and nested mappings are the same.
-func flatten(configs ...map[string]any) map[string]any {
-	flat := make(map[string]any)
-
-	for _, config := range configs {
-		for _, key := range slices.Sorted(maps.Keys(config)) {
-			flat[key] = config[key]
-
-			nested, _ := config[key].(map[string]any)
-			for name, value := range flatten(nested) {
-				flat[key+"."+name] = value
-			}
-		}
-	}
-
-	return flat
 }

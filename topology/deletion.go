@@ -15,29 +15,6 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Purpose is the kind of content of a directory.
-type Purpose string
-
-// The purposes of directories.
-const (
-	DataDir     Purpose = "data"
-	ConfigDir   Purpose = "config" // see Instance.OtherDirs
-	LogDir      Purpose = "log"
-	DeployDir   Purpose = "deploy"
-	ExporterDir Purpose = "exporter"
-
-	// globalDir is a directory of the section "global", in which each instance has a subdirectory.
-	globalDir Purpose = "global"
-)
-
-// Directory is a directory of an instance. Path is literal: blanks, '$', '*' and '~' are part
-// of the name. tiup joins "~/deploy" to the home directory like any relative path (Abs in spec/util.go, tiup
-// 1.16), and no shell expands the '~' in /home/tidb/~/deploy.
-type Directory struct {
-	Path string
-	Why  Purpose
-}
-
 // Refusal is a directory that must not be deleted.
 type Refusal struct {
 	Directory
@@ -46,7 +23,7 @@ type Refusal struct {
 
 // DeletionPlan lists the directories and units that can be deleted together with an instance.
 type DeletionPlan struct {
-	// Deletions can be deleted recursively. They never overlap.
+	// Deletions are the directories whose [Directory.Entries] can be deleted. One can be inside another.
 	Deletions []Directory
 	Refused   []Refusal
 
@@ -66,6 +43,12 @@ type Links map[string]string
 
 // Resolve returns the target of a path, or the path itself.
 func (l Links) Resolve(dir string) string { return cmp.Or(l[dir], dir) }
+
+// ResolveDir is like Resolve for a directory.
+func (l Links) ResolveDir(dir Directory) Directory {
+	dir.Path = l.Resolve(dir.Path)
+	return dir
+}
 
 // ProtectedPaths returns all directories that no deletion may contain. The caller must resolve them on the host.
 func (p *DeletionPlan) ProtectedPaths() []string {
@@ -101,7 +84,7 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 
 	for _, in := range t.allInstances() {
 		if sameHost(in.Host) && !gone[in] {
-			p.protect(in.ID, in.directories())
+			p.protect(in.ID, in.Directories())
 			exportersStay = true
 		}
 	}
@@ -114,8 +97,8 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 				continue
 			}
 
-			p.protect(in.ID+" of "+o.name(), in.directories())
-			p.protect(o.name(), append(o.Monitored.directories(), o.Global.directories()...))
+			p.protect(in.ID+" of "+o.name(), in.Directories())
+			p.protect(o.name(), append(o.Monitored.Directories(), o.Global.directories()...))
 
 			exportersStay = exportersStay || in.IgnoreExporter ||
 				o.Monitored.NodeExporterPort == exporters.NodeExporterPort ||
@@ -123,12 +106,12 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 		}
 	}
 
-	own := leaving.directories()
+	own := leaving.Directories()
 
 	if exportersStay {
-		p.protect(t.name(), exporters.directories())
+		p.protect(t.name(), exporters.Directories())
 	} else {
-		own = append(own, exporters.directories()...)
+		own = append(own, exporters.Directories()...)
 		p.ExporterUnits = []string{
 			fmt.Sprintf("node_exporter-%d.service", exporters.NodeExporterPort),
 			fmt.Sprintf("blackbox_exporter-%d.service", exporters.BlackboxExporterPort),
@@ -143,9 +126,10 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 func (p *DeletionPlan) protect(holder string, dirs []Directory) {
 	for _, dir := range dirs {
 		for _, name := range lists.AppendNew([]string{dir.Path}, cmp.Or(p.links[path.Clean(dir.Path)], dir.Path)) {
-			p.protected = append(p.protected, protectedDir{Directory{name, dir.Why}, holder})
+			dir.Path = name
+			p.protected = append(p.protected, protectedDir{dir, holder})
 
-			if dir.Why != globalDir {
+			if !mayContainInstances(dir) {
 				p.Others = lists.AppendNew(p.Others, name)
 			}
 		}
@@ -159,8 +143,8 @@ func (p *DeletionPlan) classifyDirs(id string, dirs []Directory) {
 	for i, dir := range dirs {
 		dirs[i].Path = p.links.Resolve(dir.Path)
 
-		if reasons[i] = p.refusalReason(dirs[i].Path); reasons[i] == "" && p.refusalReason(dir.Path) != "" {
-			reasons[i] = "it is configured as " + displayPath(dir.Path) + ", and " + p.refusalReason(dir.Path)
+		if reasons[i] = p.refusalReason(dirs[i]); reasons[i] == "" && p.refusalReason(dir) != "" {
+			reasons[i] = "it is configured as " + DisplayPath(dir.Path) + ", and " + p.refusalReason(dir)
 		}
 	}
 
@@ -169,67 +153,49 @@ func (p *DeletionPlan) classifyDirs(id string, dirs []Directory) {
 
 		for j, inner := range dirs {
 			if reasons[j] != "" && isWithin(path.Clean(inner.Path), dir.Path) {
-				reason = cmp.Or(reason, "it contains "+displayPath(inner.Path)+", which is still in use")
+				reason = cmp.Or(reason, "it contains "+DisplayPath(inner.Path)+", which is still in use")
 			}
 		}
 
 		if reason != "" {
-			reason = fmt.Sprintf("keep the %s directory %s of %s: %s", dir.Why, displayPath(dir.Path), id, reason)
+			reason = fmt.Sprintf("keep the %s directory %s of %s: %s", dir.Kind(), DisplayPath(dir.Path), id, reason)
 			p.Refused = append(p.Refused, Refusal{dir, reason})
 
 			continue
 		}
 
-		// Of two directories that overlap, the outer one is enough.
-		isOuter := func(d Directory) bool { return isWithin(dir.Path, d.Path) }
-		isInner := func(d Directory) bool { return isWithin(d.Path, dir.Path) }
-
-		if !slices.ContainsFunc(p.Deletions, isOuter) {
-			p.Deletions = append(slices.DeleteFunc(p.Deletions, isInner), dir)
-		}
+		p.Deletions = lists.AppendNew(p.Deletions, dir)
 	}
+
+	// A directory such as db/titandb is removed with the entry that contains it.
+	p.Deletions = lists.Without(p.Deletions, func(dir Directory) bool { return p.Covers(dir.Path + "/") })
+}
+
+// Covers reports whether the deletions include a path; see [Entries.Covers].
+func (p *DeletionPlan) Covers(name string) bool {
+	return slices.ContainsFunc(p.Deletions, func(dir Directory) bool { return dir.Covers(name) })
+}
+
+// mayContainInstances reports whether other instances can have their own directories inside a directory.
+func mayContainInstances(dir Directory) bool {
+	return dir.Role == globalDir || dir.Role == LogFileDir || dir.Role == InfoLogDir
 }
 
 // refusalReason returns why a path must stay, or "".
-func (p *DeletionPlan) refusalReason(dir string) string {
+func (p *DeletionPlan) refusalReason(dir Directory) string {
 	reason := unsafePathReason(dir)
 	for _, h := range p.protected {
-		reason = cmp.Or(reason, h.overlapReason(dir))
+		reason = cmp.Or(reason, h.overlapReason(dir.Path))
 	}
 
 	return reason
 }
 
-// directories returns all directories of an instance, data first. If the deletion is interrupted, the
-// scripts and logs remain to identify the rest.
-func (in *Instance) directories() []Directory {
-	return slices.Concat(
-		dirsFor(DataDir, in.DataDirs...),
-		dirsFor(ConfigDir, in.OtherDirs...),
-		dirsFor(LogDir, in.LogDir),
-		dirsFor(DeployDir, in.DeployDir),
-	)
-}
-
-func (m *Monitored) directories() []Directory {
-	return dirsFor(ExporterDir, m.DataDir, m.LogDir, m.DeployDir)
-}
-
 // directories returns the default parents of instance directories. They may also contain instances of
 // topologies that ebb cannot see.
 func (g *Global) directories() []Directory {
-	dirs := dirsFor(globalDir, g.inHome(g.DeployDir), g.DataDir, g.LogDir)
+	dirs := DirsFor("", globalDir, g.inHome(g.DeployDir), g.DataDir, g.LogDir)
 	return slices.DeleteFunc(dirs, func(d Directory) bool { return !path.IsAbs(d.Path) })
-}
-
-func dirsFor(why Purpose, paths ...string) (dirs []Directory) {
-	for _, p := range paths {
-		if p != "" {
-			dirs = append(dirs, Directory{p, why})
-		}
-	}
-
-	return dirs
 }
 
 // name returns the name of a topology for messages.
@@ -292,7 +258,8 @@ var (
 
 // unsafePathReason returns why a path must never be deleted, or "". It errs on the side of refusal,
 // because a refused directory can still be deleted by hand.
-func unsafePathReason(p string) string {
+func unsafePathReason(dir Directory) string {
+	p := dir.Path
 	parts := strings.Split(strings.TrimPrefix(p, "/"), "/")
 	isOdd := func(part string) bool { return strings.TrimSpace(part) != part }
 
@@ -303,7 +270,7 @@ func unsafePathReason(p string) string {
 		return "its name contains invisible characters"
 	case path.Clean(p) != p, slices.ContainsFunc(parts, isOdd):
 		return "its name is ambiguous: it contains '..', an extra slash, or a leading or trailing space"
-	case len(parts) == 1:
+	case len(parts) == 1 && !isDataDisk(dir):
 		return "it is a top-level directory, which may be a whole file system or a system directory"
 	case systemTree.MatchString(top), top == "usr" && parts[1] != "local":
 		return "it is a system directory"
@@ -316,6 +283,12 @@ func unsafePathReason(p string) string {
 	}
 
 	return ""
+}
+
+// isDataDisk reports whether a top-level directory can be a disk with the data of a TiKV, such as /data1.
+func isDataDisk(dir Directory) bool {
+	standard := []string{"/", "/home", "/media", "/mnt", "/opt", "/root", "/srv", "/tmp", "/usr", "/var"}
+	return dir.Component == RoleTiKV && dir.Role == DataDir && !slices.Contains(standard, dir.Path)
 }
 
 // overlapReason describes how a clean path overlaps with h. It returns "" if they do not overlap.
@@ -332,7 +305,7 @@ func (h *protectedDir) overlapReason(p string) string {
 		how = "is"
 	case isWithin(dir, p):
 		how = "contains"
-	case h.Why == globalDir:
+	case mayContainInstances(h.Directory):
 		return ""
 	case isWithin(p, dir):
 		how = "is inside"
@@ -342,7 +315,7 @@ func (h *protectedDir) overlapReason(p string) string {
 		return ""
 	}
 
-	return fmt.Sprintf("it %s %s, the %s directory of %s", how, displayPath(h.Path), h.Why, h.holder)
+	return fmt.Sprintf("it %s %s, the %s directory of %s", how, DisplayPath(h.Path), h.Kind(), h.holder)
 }
 
 // isWithin reports whether the clean path p is dir or is below it.
@@ -356,8 +329,8 @@ func hasInvisible(p string) bool {
 	return !utf8.ValidString(p) || strings.ContainsFunc(p, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// displayPath returns a path for a message, quoted if it could be misread.
-func displayPath(p string) string {
+// DisplayPath returns a path for a message, quoted if it could be misread.
+func DisplayPath(p string) string {
 	if hasInvisible(p) || strings.ContainsAny(p, ` "`) {
 		return strconv.Quote(p)
 	}

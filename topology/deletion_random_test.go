@@ -63,7 +63,7 @@ func (e topologyGenerator) topology(name string) *Topology {
 			DeployDir:      e.dir(),
 			DataDirs:       e.dirs(),
 			LogDir:         e.dir(),
-			OtherDirs:      e.dirs(),
+			OtherDirs:      DirsFor(RoleTiKV, RaftLogDir, e.dirs()...),
 			IgnoreExporter: e.IntN(3) == 0,
 		}
 
@@ -174,11 +174,11 @@ func TestPlanDeletionsRandom(t *testing.T) {
 // checkPlan checks a plan against the instances in rest, which remain on the host.
 func checkPlan(plan *DeletionPlan, leaving *Instance, own *Topology, rest []*Instance) error {
 	mine := append([]string{leaving.DeployDir, leaving.LogDir},
-		append(slices.Clone(leaving.DataDirs), leaving.OtherDirs...)...)
+		append(slices.Clone(leaving.DataDirs), PathsOf(leaving.OtherDirs)...)...)
 
 	m := own.Monitored
-	for i, d := range plan.Deletions {
-		if d.Why == ExporterDir {
+	for _, d := range plan.Deletions {
+		if d.IsExporter() {
 			mine = []string{m.DeployDir, m.DataDir, m.LogDir}
 		}
 
@@ -187,7 +187,7 @@ func checkPlan(plan *DeletionPlan, leaving *Instance, own *Topology, rest []*Ins
 		}
 
 		for _, in := range rest {
-			for _, dir := range slices.Concat([]string{in.DeployDir, in.LogDir}, in.DataDirs, in.OtherDirs) {
+			for _, dir := range slices.Concat([]string{in.DeployDir, in.LogDir}, in.DataDirs, PathsOf(in.OtherDirs)) {
 				if dir != "" && overlaps(d.Path, dir) {
 					return fmt.Errorf("%q touches %q of %s", d.Path, dir, in.ID)
 				}
@@ -204,15 +204,18 @@ func checkPlan(plan *DeletionPlan, leaving *Instance, own *Topology, rest []*Ins
 			return fmt.Errorf("%q belongs to no cluster", d.Path)
 		}
 
-		for _, other := range plan.Deletions[:i] {
-			if overlaps(d.Path, other.Path) {
-				return fmt.Errorf("%q and %q overlap", d.Path, other.Path)
-			}
-		}
-
 		for _, r := range plan.Refused {
 			if path.IsAbs(r.Path) && overlaps(d.Path, r.Path) && len(d.Path) <= len(path.Clean(r.Path)) {
 				return fmt.Errorf("%q takes %q along, which stays", d.Path, r.Path)
+			}
+		}
+	}
+
+	outermost := Outermost(plan.Deletions)
+	for i, d := range outermost {
+		for _, other := range outermost[:i] {
+			if overlaps(d.Path, other.Path) {
+				return fmt.Errorf("%q and %q overlap", d.Path, other.Path)
 			}
 		}
 	}

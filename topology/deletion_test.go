@@ -10,8 +10,8 @@ import (
 // describe summarizes a plan: its deletions, its refusals with their reasons, and the exporters.
 func describe(p *DeletionPlan) []string {
 	var lines []string
-	for _, d := range p.Deletions {
-		lines = append(lines, string(d.Why)+" "+d.Path)
+	for _, d := range Outermost(p.Deletions) {
+		lines = append(lines, d.Kind()+" "+d.Path)
 	}
 
 	for _, r := range p.Refused {
@@ -47,7 +47,25 @@ func TestPlanDeletions(t *testing.T) {
 			want: []string{"data /d/data/tikv-20160", "deploy /d/deploy/tikv-20160"}},
 		{name: "directories of one's own choice",
 			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: '/x/kv-data, /y/kv', log_dir: /x/log, config: {raft-engine.dir: /n/raft, rocksdb.wal-dir: /x/kv-data/wal}, ignore_exporter: true}]\n",
-			want: []string{"data /x/kv-data", "data /y/kv", "config /n/raft", "log /x/log", "deploy /x/kv"}},
+			want: []string{"data /x/kv-data", "data /y/kv", "Raft log /n/raft", "log /x/log", "deploy /x/kv"}},
+		{name: "only the data of a TiKV can be at the top of a disk",
+			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: '/data1,/etc,/usr', log_dir: /logs, ignore_exporter: true}]\n",
+			want: []string{"data /data1", "deploy /x/kv",
+				"keep the data directory /etc of a:20160: it is a system directory",
+				"keep the data directory /usr of a:20160: it is a top-level directory, which may be a whole file system or a system directory",
+				"keep the log directory /logs of a:20160: it is a top-level directory, which may be a whole file system or a system directory"}},
+		{name: "a relative setting, and settings that tiup overrides",
+			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, ignore_exporter: true, config: " +
+				"{rocksdb.titan.dirname: ../titan, storage.data-dir: /y/unused, log.file.filename: /y/log/tikv.log}}]\n",
+			want: []string{"Titan /x/titan", "deploy /x/kv"}},
+		{name: "the proxy of TiFlash, and the field tmp_path, which tiup ignores", leaving: "a:9000",
+			text: "server_configs: {tiflash-learner: {raft-engine.dir: /y/raft}}\n" +
+				"tiflash_servers: [{host: a, deploy_dir: /x/f, tmp_path: /y/unused, ignore_exporter: true, " +
+				"config: {tmp_path: /y/tmp}, learner_config: {storage: {data-dir: /y/proxy}}}]\n",
+			want: []string{"temporary /y/tmp", "data /y/proxy", "Raft log /y/raft", "deploy /x/f"}},
+		{name: "the slow log of a neighbor does not protect the whole disk",
+			text: "tikv_servers: [{host: a, deploy_dir: /x/kv}, {host: a, port: 2, config: {slow-log-file: /x/slow.log}}]\n",
+			want: []string{"deploy /x/kv"}},
 		{name: "one directory for everything",
 			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: '/x/kv/', log_dir: /x/kv, ignore_exporter: true}]\n",
 			want: []string{"data /x/kv"}},
@@ -100,7 +118,7 @@ func TestPlanDeletions(t *testing.T) {
 		{name: "the directory of all instances",
 			text: global + "monitored: {deploy_dir: /m/m, data_dir: /m/n}\ntikv_servers: [{host: a, deploy_dir: /d/deploy, data_dir: /d, log_dir: /d/log, ignore_exporter: true}]\n",
 			want: []string{"log /d/log",
-				"keep the data directory /d of a:20160: it is a top-level directory, which may be a whole file system or a system directory",
+				"keep the data directory /d of a:20160: it contains /d/deploy, the global directory of t.yaml",
 				"keep the deploy directory /d/deploy of a:20160: it is /d/deploy, the global directory of t.yaml"}},
 
 		{name: "the same by manage_host",
@@ -225,7 +243,7 @@ func TestUnsafePaths(t *testing.T) {
 		"/var/cache/apt", "/var/lib/x/y/z",
 		"/home/tidb", "/home/tidb/.ssh", "/home/tidb/.tiup/storage/cluster", "/root/.ssh", "/root/.tiup/x",
 	} {
-		if unsafePathReason(p) == "" {
+		if unsafePathReason(Directory{Path: p}) == "" {
 			t.Errorf("%q may go", p)
 		}
 	}
@@ -238,7 +256,7 @@ func TestUnsafePaths(t *testing.T) {
 		"/home/tidb/deploy", "/home/tidb/deploy/tikv-20160", "/root/tidb", "/library/x", "/x/.hidden", "/x/...",
 		"/x/~/y", "/~/x", "/x/a b", "/x/$y", "/x/*", "/x/-rf", "/x/ü",
 	} {
-		if reason := unsafePathReason(p); reason != "" {
+		if reason := unsafePathReason(Directory{Path: p}); reason != "" {
 			t.Errorf("%q stays: %s", p, reason)
 		}
 	}
@@ -255,7 +273,7 @@ func TestProtectedDirectories(t *testing.T) {
 		{"/x/~/y", "/x/y", ""},
 		{"/$x/y", "/z/y", "it may overlap with /$x/y, the log directory of H"}, {"/x/$y", "/z/y", ""}, {"/x/a~b", "/x/y", ""},
 	} {
-		h := protectedDir{Directory{tc.held, LogDir}, "H"}
+		h := protectedDir{Directory{Path: tc.held, Role: LogDir}, "H"}
 		if got := h.overlapReason(tc.path); got != tc.want {
 			t.Errorf("%q beside %q: %q, want %q", tc.path, tc.held, got, tc.want)
 		}

@@ -73,16 +73,6 @@ var components = []component{
 // withoutData are the components that have no data directory.
 var withoutData = []Role{"tiproxy", RoleTiDB, "grafana", "tispark-master", "tispark-worker"}
 
-// dirSettings are the settings in the configuration of a store that name directories.
-var dirSettings = map[Role][]string{
-	RoleTiKV: {
-		"storage.data-dir", "raft-engine.dir", "raftstore.raftdb-path", "rocksdb.wal-dir", "raftdb.wal-dir",
-	},
-	RoleTiFlash: {
-		"storage.latest.dir", "storage.main.dir", "storage.raft.dir", "storage.remote.cache.dir", "tmp_path",
-	},
-}
-
 // Roles returns all components that a tiup topology can hold.
 func Roles() []Role {
 	return lists.Map(components, func(c component) Role { return c.role })
@@ -276,12 +266,12 @@ func (d *document) parseInstance(c component, at position, item *yaml.Node) (*In
 
 	e.Role, e.Line, e.at = c.role, item.Line, at
 
-	if err := e.validateWritten(c.ports, d.Configs[c.role]); err != nil {
+	if err := e.validateWritten(c.ports, d.Configs); err != nil {
 		return nil, atField(item, err)
 	}
 
 	err = errors.Join(err, e.resolve(&d.Global, c))
-	e.resolveDirs(&d.Global, d.Configs[c.role])
+	e.resolveDirs(&d.Global, d.Configs)
 
 	if err := e.validateResolved(); err != nil {
 		return nil, atField(item, err)

@@ -64,8 +64,8 @@ func TestExamples(t *testing.T) {
 			fmt.Fprintf(&b, "\n  %s, ssh %s, listens on %s\n", in.Unit, JoinHostPort(in.ManageHost, in.SSHPort),
 				in.ListenHost)
 
-			for _, dir := range in.directories() {
-				fmt.Fprintf(&b, "  %s %s\n", dir.Why, dir.Path)
+			for _, dir := range in.Directories() {
+				fmt.Fprintf(&b, "  %s %s\n", dir.Kind(), dir.Path)
 			}
 
 			if in.Role.IsStore() {

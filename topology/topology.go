@@ -98,10 +98,10 @@ type Instance struct {
 
 	// All directories are absolute and clean. OtherDirs appear only in the configuration of a store, such
 	// as raft-engine.dir of TiKV; of these, tiup deletes only the remote cache of TiFlash.
-	DeployDir string   `json:"deploy_dir" yaml:"deploy_dir"`
-	LogDir    string   `json:"log_dir" yaml:"log_dir"`
-	DataDirs  []string `json:"data_dirs" yaml:"-"`
-	OtherDirs []string `json:"other_dirs" yaml:"-"`
+	DeployDir string      `json:"deploy_dir" yaml:"deploy_dir"`
+	LogDir    string      `json:"log_dir" yaml:"log_dir"`
+	DataDirs  []string    `json:"data_dirs" yaml:"-"`
+	OtherDirs []Directory `json:"other_dirs" yaml:"-"`
 
 	// StoreAddress is the address of a store in PD; "" for other roles.
 	StoreAddress string `json:"store_address" yaml:"advertise_addr"`

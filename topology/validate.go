@@ -79,15 +79,14 @@ func (in *Instance) Validate() error {
 	}
 
 	for _, dir := range in.OtherDirs {
-		c.add("config", validate.Path(dir))
+		c.add("config", dir.validate())
 	}
 
 	return c.err
 }
 
-// validateWritten checks the ports and directories of an entry before its defaults are resolved. config is
-// the entry of the role in server_configs.
-func (e *entry) validateWritten(ports []port, config map[string]any) error {
+// validateWritten checks the ports and directories of an entry before its defaults are resolved.
+func (e *entry) validateWritten(ports []port, configs storeConfigs) error {
 	var c fieldChecker
 
 	for _, p := range ports {
@@ -98,8 +97,9 @@ func (e *entry) validateWritten(ports []port, config map[string]any) error {
 	c.checkIfSet("deploy_dir", validateWrittenDir, e.DeployDir)
 	c.checkIfSet("log_dir", validateWrittenDir, e.LogDir)
 	c.checkIfSet("data_dir", validateWrittenDir, strings.Split(e.DataDir, ",")...)
-	c.checkIfSet("config", validateWrittenDir, stringsIn(flatten(config, e.Config), dirSettings[e.Role]...)...)
-	c.checkIfSet("tmp_path", validateWrittenDir, stringsIn(e.Others, "tmp_path")...)
+
+	tikv, tiflash := e.settings(configs)
+	c.checkIfSet("config", validateWrittenDir, slices.Concat(tikv.dataPaths(RoleTiKV), tiflash.dataPaths(RoleTiFlash))...)
 
 	return c.err
 }

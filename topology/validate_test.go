@@ -115,11 +115,11 @@ func FuzzParse(f *testing.F) {
 		}
 
 		results := []error{validate.User(topo.User)}
-		dirs := topo.Monitored.directories()
+		dirs := topo.Monitored.Directories()
 
 		for _, in := range topo.allInstances() {
 			results = append(results, validate.Host(in.Host), validate.Host(in.ManageHost), validate.Port(in.SSHPort))
-			dirs = append(dirs, in.directories()...)
+			dirs = append(dirs, in.Directories()...)
 		}
 
 		for _, in := range topo.Instances {

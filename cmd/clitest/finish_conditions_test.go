@@ -20,6 +20,8 @@ type hostCondition struct {
 
 	// keepsData is set if a prune succeeds without deleting the data.
 	keepsData bool
+	// ownLink is a symbolic link that may be removed with the store.
+	ownLink string
 	// mayKeepUnit is set if ebb may warn instead of stopping and disabling the unit.
 	mayKeepUnit bool
 	// isFoundLate is set if only a step of the teardown reveals the condition.
@@ -53,8 +55,8 @@ const (
 //     off the wrong machine or other instances, or has failed.
 //   - All: PD is unhealthy; the cluster has changed since the plan; the topology cannot be edited; a job is invalid.
 //
-// Four refusals protect directories, and have no row: another topology is unreadable; a directory is shared with a store
-// that stays; --keep-data cannot rename a mount point; the store is not in the topology.
+// Three refusals protect directories, and have no row: another topology is unreadable; a directory is shared with a store
+// that stays; the store is not in the topology.
 var hostConditions = []hostCondition{
 	{name: "The host is healthy"},
 
@@ -69,18 +71,55 @@ var hostConditions = []hostCondition{
 	{name: "The data disk is full", script: `disk /tidb-data; mount -o remount,size=12k disk /tidb-data`},
 	{name: "The data disk was wiped", script: stopUnit + `rm -r $data`},
 	{name: "The data directory is a mount point", script: `disk $data`},
+	{name: "A disk is mounted below the data directory", script: `disk $data/backup`},
+	{name: "A disk is mounted inside the database", script: `mkdir $data/db/old; echo 1 >$data/db/old/file; disk $data/db/old`, wantText: "mounted below"},
+	{name: "The data directory is at the top level", prepare: (*removal).useTopLevelData, wantText: "/data1/backup/"},
+	{name: "The Raft log, the WAL and Titan have their own directories", prepare: (*removal).useSeparateDirs, wantText: "/mnt/raft/backup/"},
+	{name: "Only the host has the settings for those directories", wantText: "/mnt/titan/backup/", prepare: func(r *removal) {
+		r.useSeparateDirs()
+		r.writeTopology(finishTopology)
+	}},
 	{
-		name:     "A disk is mounted below the data directory",
-		script:   `mkdir $data/backup; echo 1 >$data/backup/file; disk $data/backup`,
-		wantText: "mounted below",
+		name:     "The disk of the Raft log is not mounted",
+		prepare:  (*removal).useSeparateDirs,
+		script:   stopUnit + `mv /mnt/raft /mnt/detached; mkdir /mnt/raft; echo '/dev/nvme1n1 /mnt/raft ext4' >/etc/fstab`,
+		wantText: "is not mounted",
 	},
+	{
+		name:    "Another program runs in the directory of the Raft log",
+		prepare: (*removal).useSeparateDirs,
+		script:  `disk /mnt/raft; stranger 0 --datadir=/mnt/raft/data/mysql /mnt/raft/data 3>>/mnt/raft/data/mysql/ibdata1`,
+	},
+	{name: "A live store has a directory inside that of the WAL", wantText: "Titan directory of", prepare: func(r *removal) {
+		r.addNeighbor()
+		r.useSeparateDirs()
+		r.editTopology("20181}", "20181, config: {rocksdb.titan.dirname: /mnt/wal/data}}")
+	}},
 	{name: "Another disk is not mounted", script: `echo '/dev/sdc /old xfs' >/etc/fstab; tool lsblk 'echo /dev/sdc xfs'`},
 
 	// Links.
 	{name: "The parent of the data directory is a link", script: `relocate /tidb-data /mnt/nvme0`, wantText: "/mnt/nvme0/tikv-20160"},
 	{name: "The data and deploy directories are links", script: `relocate $data /mnt/data; relocate $deploy /mnt/deploy`},
 	{name: "The log directory is a link to shared logs", script: `relocate $deploy/log /mnt/log; echo 1 >/mnt/log/messages`},
-	{name: "The data directory contains links", script: `ln -s / $data/root; ln -s ${data}0 $data/db/old`},
+	{name: "The data directory contains links", script: `ln -s / $data/root; ln -s ${data}0 $data/db/old`, ownLink: finishData + "/db/old"},
+	{
+		name:     "The database is a link",
+		prepare:  func(r *removal) { r.addUnrelatedFiles(finishData + "/db") },
+		script:   `relocate $data/db /mnt/db`,
+		ownLink:  finishData + "/db",
+		wantText: "/mnt/db/backup/",
+	},
+	{
+		name:    "A live store has a link into the data directory",
+		prepare: (*removal).addNeighbor,
+		script:  `ln -s $data/backup /tidb-data/tikv-20161/raft-engine; echo 1 >$data/backup/0000000000000001.raftlog`,
+	},
+	{
+		name:     "A live store has a link to files that ebb would delete",
+		prepare:  (*removal).addNeighbor,
+		script:   `mkdir $data/raft; ln -s $data/raft /tidb-data/tikv-20161/raft; echo 1 >$data/raft/000001.sst`,
+		wantText: "a remaining instance uses",
+	},
 	{name: "The data directory is a link to the root", script: stopUnit + `rm -r $data; ln -s / $data`},
 	{
 		name:        "The data directory is a link to that of a live store",
@@ -92,17 +131,17 @@ var hostConditions = []hostCondition{
 
 	// Evidence.
 	{name: "Someone follows the log", script: `tail -f $deploy/log/tikv.log </dev/null >/dev/null 2>&1 & echo $! >>/run/strangers`},
-	{name: "The logs were deleted", script: `rm $deploy/log/*`},
+	{name: "The logs were deleted", script: `rm $deploy/log/tikv*.log`},
 	{
 		name:   "The logs were deleted, and all PD members replaced",
-		script: `rm $deploy/log/*; sed -i s/127.9.8.100/127.9.8.99/ $data/last_tikv.toml`,
+		script: `rm $deploy/log/tikv*.log; sed -i s/127.9.8.100/127.9.8.99/ $data/last_tikv.toml`,
 	},
 	{name: "The start script has only former PD members", prepare: func(r *removal) {
 		r.store.PD = "127.9.8.99:2379"
 		r.deploy(storeFileMode, r.store)
 	}},
 	{name: "The deploy directory was deleted", script: `rm -r $deploy`},
-	{name: "The deploy directory has a copy of the data", script: `cp -a $data $deploy/data.bak`, wantText: "backup copy"},
+	{name: "The deploy directory has a copy of the data", script: `cp -a $data $deploy/data.bak; chmod -R go+r $deploy/data.bak`, wantText: "data.bak/"},
 	{name: "The data was copied without its timestamps", script: `touch -d tomorrow $data/db/IDENTITY`, mayKeepUnit: true},
 	{name: "The topology has another data directory", prepare: func(r *removal) { r.editTopology("/tidb-data", "/data1") }},
 	{name: "PD has another deploy directory", prepare: func(r *removal) {
@@ -111,7 +150,7 @@ var hostConditions = []hostCondition{
 
 	// Units and processes.
 	{name: "The unit was deleted", script: stopUnit + `rm $unit /run/*.enabled`},
-	{name: "The unit was masked", script: stopUnit + `rm /run/*.enabled; ln -sf /dev/null $unit`},
+	{name: "The unit was masked", script: stopUnit + `rm /run/*.enabled; ln -sf /dev/null $unit`, ownLink: "/etc/systemd/system/" + finishUnit},
 	{name: "The unit file is in another directory", script: `mkdir /run/vendor; mv $unit /run/vendor`, mayKeepUnit: true, wantText: "loaded from"},
 	{
 		name:     "The unit runs another program",
@@ -120,6 +159,7 @@ var hostConditions = []hostCondition{
 	},
 	{name: "systemd does not respond", script: `tool systemctl 'echo Failed to connect to bus >&2; exit 1'`, mayKeepUnit: true},
 	{name: "Another process uses the data directory", script: `stranger 0 --data-dir $data`, isFoundLate: true, wantText: "process"},
+	{name: "Another process writes to a file of the store", script: `stranger 0 3>>$data/db/CURRENT`, isFoundLate: true, wantText: "open for writing"},
 	{
 		name:     "Another process has the port",
 		prepare:  func(r *removal) { r.isPortOpen = true },
@@ -160,7 +200,7 @@ var hostConditions = []hostCondition{
 		r.pd.Silence(7, 100*time.Hour)
 		r.pd.EditStore(7, func(s *cluster.Store) { s.State = cluster.Tombstone })
 	}},
-	{name: "The start script has another address", script: `sed -i s/127.9.8.4:/127.9.8.3:/ $deploy/scripts/*`, mayKeepUnit: true},
+	{name: "The start script has another address", script: `sed -i s/127.9.8.4:/127.9.8.3:/ $deploy/scripts/run_tikv.sh`, mayKeepUnit: true},
 	{name: "A skipped host returns", when: afterSkip},
 	{name: "A skipped host returns without its disk", when: afterSkip, script: killDisk, wantText: "is not mounted"},
 	{name: "A skipped host returns without its scripts", when: afterSkip, script: `rm -r $deploy/scripts`},

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -118,8 +117,9 @@ const shellPrelude = `umask 022
 data=` + finishData + ` deploy=` + finishDeploy + ` unit=/etc/systemd/system/` + finishUnit + `
 tool() { printf '#!/bin/sh\n%s\n' "$2" >"/tools/$1"; chmod +x "/tools/$1"; }
 stranger() { daemon "$@" >>/run/strangers; }
+own() { install -D -m 600 /dev/null "$1"; }
 relocate() { mv "$1" "$2"; ln -s "$2" "$1"; }
-disk() { mv "$1" /run/disk; mkdir "$1"; mount -t tmpfs disk "$1"; mv /run/disk/* "$1"; rmdir /run/disk; }
+disk() { mv "$1" /run/disk; mkdir "$1"; mount -t tmpfs disk "$1"; find /run/disk -mindepth 1 -maxdepth 1 -exec mv -t "$1" {} +; rmdir /run/disk; }
 `
 
 func (s *sandbox) shell(script string, args ...string) string {
@@ -146,11 +146,12 @@ func (s *sandbox) enter(ctx context.Context, argv []string) (string, error) {
 	return string(out), err
 }
 
-// inventory returns a line for each file, which starts with its mode, and for each process that "stranger" has started.
+// inventory returns an item for each file and link, which starts with its mode and ends with its path, and for each
+// process that "stranger" has started.
 func (s *sandbox) inventory() []string {
-	return slices.Collect(strings.Lines(s.shell(`
-find / -regex '/\(proc\|usr\|s?bin\|lib\|lib64\|etc/alternatives\)' -prune -o -type f -printf '%m %s %T@ %p\n'
-while read -r pid; do [ ! -e "/proc/$pid/exe" ] || echo "process $pid"; done </run/strangers`)))
+	return strings.Split(s.shell(`
+find / -regex '/\(proc\|usr\|s?bin\|lib\|lib64\|etc/alternatives\)' -prune -o -type f,l -printf '%m %s %T@ %p\0'
+while read -r pid; do [ ! -e "/proc/$pid/exe" ] || printf 'process %s\0' "$pid"; done </run/strangers`), "\x00")
 }
 
 func (s *sandbox) isUnitRunning() bool { return s.has("/run/" + finishUnit + ".pid") }

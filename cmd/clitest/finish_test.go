@@ -22,6 +22,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/internal/session"
+	"ebb/internal/x/lists"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
@@ -30,11 +31,12 @@ import (
 
 // The deployment of store 4, which the operator removes.
 const (
-	finishHost   = "127.9.8.4"
-	finishUnit   = "tikv-20160.service"
-	finishDeploy = "/tidb-deploy/tikv-20160"
-	finishData   = "/tidb-data/tikv-20160"
-	finishPD     = "127.9.8.100:2379"
+	finishHost      = "127.9.8.4"
+	finishUnit      = "tikv-20160.service"
+	finishDeploy    = "/tidb-deploy/tikv-20160"
+	finishData      = "/tidb-data/tikv-20160"
+	finishExporters = "/tidb-deploy/monitor-9100"
+	finishPD        = "127.9.8.100:2379"
 
 	finishNode     = "  - {host: " + finishHost + ", port: 20160}\n"
 	finishTopology = `global:
@@ -153,7 +155,8 @@ func newRemoval(t *testing.T, home string) *removal {
 	r.host.write(otherFileMode, ownershiptest.Files{
 		"/etc/fstab": {}, "/etc/machine-id": {Content: "1"}, finishData + "0/db/CURRENT": {}, "/tidb-deploy/notes": {},
 	})
-	r.host.shell(`stranger 0 "${data}0"`)
+	r.host.write(storeFileMode, ordinaryFiles())
+	r.host.shell(`stranger 0 "${data}0"; mkdir /tidb-data/monitor-9100`)
 
 	status := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if s, _ := r.pd.Store(4); req.URL.Path == "/metrics" {
@@ -297,6 +300,8 @@ func (r *removal) follow(line string) {
 func (r *removal) finish(c hostCondition, route removalRoute) string {
 	line := route.command + " -t " + r.topology + " -N 4"
 
+	r.addUnrelatedFiles(finishData, finishDeploy, finishDeploy+"/log", finishExporters)
+
 	if route.isDead {
 		r.pd.Silence(4, time.Hour)
 	} else {
@@ -369,13 +374,14 @@ func (r *removal) expectNodeRemoved() {
 // verifyHost compares the host with its inventory before the removal.
 func (r *removal) verifyHost(c hostCondition, before []string) {
 	isOwn := func(line string) bool { return strings.HasPrefix(line, fmt.Sprintf("%o ", storeFileMode)) }
-	isOwnData := func(line string) bool { return isOwn(line) && strings.HasSuffix(line, "/db/IDENTITY\n") }
+	isOwnData := func(line string) bool { return isOwn(line) && strings.HasSuffix(line, "/db/IDENTITY") }
 
 	after := r.host.inventory()
 
 	for _, line := range before {
-		if !isOwn(line) && !slices.Contains(after, line) {
-			r.t.Errorf("this does not belong to the store, and was changed: %s", line)
+		isOwnLink := c.ownLink != "" && strings.HasSuffix(line, " "+c.ownLink)
+		if !isOwn(line) && !isOwnLink && !slices.Contains(after, line) {
+			r.t.Errorf("this does not belong to the store, and was changed: %q", line)
 		}
 	}
 
@@ -385,6 +391,10 @@ func (r *removal) verifyHost(c hostCondition, before []string) {
 
 	if want := leavesFiles && slices.ContainsFunc(before, isOwnData); hasData != want {
 		r.t.Errorf("the data of the store exists: %t, want %t", hasData, want)
+	}
+
+	if !leavesFiles {
+		r.verifyCleanHost(c, lists.Where(after, isOwn))
 	}
 
 	if _, hasRecord := r.pd.Store(4); leavesFiles && !hasRecord {
@@ -398,5 +408,24 @@ func (r *removal) verifyHost(c hostCondition, before []string) {
 
 	if !strings.HasPrefix(r.commands[0], "force-remove") && !strings.Contains(r.output, c.wantText) {
 		r.t.Errorf("the output does not contain %q", c.wantText)
+	}
+}
+
+// verifyCleanHost verifies a host that ebb has cleaned. left are the remaining files of the store and of the exporters.
+func (r *removal) verifyCleanHost(c hostCondition, left []string) {
+	hasNeighbor := strings.Contains(readText(r.t, r.topology), finishHost)
+
+	for _, line := range left {
+		if !hasNeighbor || !strings.Contains(line, finishExporters) {
+			r.t.Errorf("this belongs to the store, and was left: %q", line)
+		}
+	}
+
+	if name := finishDeploy + "/backup/"; r.host.has(name) && c.when == beforePlan && strings.Count(r.output, "/backup/\n") < 2 {
+		r.t.Errorf("the plan and the result do not name %s", name)
+	}
+
+	if strings.ContainsAny(r.output, "\x1b\xff") {
+		r.t.Error("the output has the raw name of a hostile file")
 	}
 }

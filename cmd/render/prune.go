@@ -34,7 +34,7 @@ type removal struct {
 func summarizeRemoval(steps []change.Step) (r removal) {
 	for _, s := range steps {
 		switch s.Kind {
-		case change.StepDeleteDir, change.StepEmpty, change.StepRename:
+		case change.StepDeleteDir, change.StepRename:
 			r.dirs = append(r.dirs, s)
 			r.hosts = lists.AppendNew(r.hosts, hostOf(&s))
 			r.bytes += s.Bytes
@@ -71,7 +71,36 @@ func printDirs(o *ui.Output, view *change.View, steps []change.Step, hasSizes bo
 		o.Hang("", "Will be renamed on "+humanize.AbbreviateList(renamed.hosts)+":")
 		printDirTable(o, renamed, hasSizes)
 	}
+
+	for _, onHost := range lists.Groups(steps, func(s change.Step) string { return hostOf(&s) }) {
+		printKept(o, "Will stay on %s, not recognized as the store's:", onHost, view.Verbose)
+	}
 }
+
+// printKept prints the entries that the steps on one host leave in their directories. The argument of title is the host.
+func printKept(o *ui.Output, title string, steps []change.Step, listsAll bool) {
+	const maxPerDir = 20
+
+	steps = lists.Where(steps, hasKept)
+	if steps == nil {
+		return
+	}
+
+	o.Hang("", fmt.Sprintf(title, hostOf(&steps[0])))
+
+	for _, s := range steps {
+		for i, name := range s.Kept {
+			if i == maxPerDir && !listsAll {
+				o.Printf("  and %s more in %s\n", humanize.Count(len(s.Kept)-i), s.Path)
+				break
+			}
+
+			o.Printf("  %s\n", name)
+		}
+	}
+}
+
+func hasKept(s change.Step) bool { return s.Kept != nil }
 
 // printDirTable ignores the width of the terminal, because the operator must see each path in full to approve it.
 func printDirTable(o *ui.Output, all removal, hasSizes bool) {
@@ -95,6 +124,10 @@ func dirRows(all removal, hasSizes bool) (rows [][]ui.Cell) {
 		path := d.dirs[0].Path
 		if to := d.dirs[0].NewPath; to != "" {
 			path += " to " + to
+		}
+
+		if slices.ContainsFunc(d.dirs, hasKept) {
+			path += " (only the store's files)"
 		}
 
 		where := ""
@@ -211,7 +244,12 @@ func HostSummary(o *ui.Output, outcomes []change.Outcome) {
 		parts = append(parts, humanize.CountWithNoun(len(r.units), "service")+" removed")
 	}
 
-	if dirs := humanize.Plural(len(r.dirs), "directory"); r.renames {
+	dirs := humanize.Plural(len(r.dirs), "directory")
+	if slices.ContainsFunc(r.dirs, hasKept) {
+		dirs = "its files in " + dirs
+	}
+
+	if r.renames {
 		parts = append(parts, dirs+" renamed")
 	} else if r.dirs != nil {
 		parts = append(parts, dirs+" deleted ("+humanize.FormatBytes(r.bytes)+")")
@@ -232,4 +270,5 @@ func HostSummary(o *ui.Output, outcomes []change.Outcome) {
 	}
 
 	printResult(o, result, fmt.Sprintf("%s on %s: %s", store, hostOf(first), said))
+	printKept(o, "Left on %s, not recognized as the store's:", made, false)
 }

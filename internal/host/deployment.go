@@ -32,7 +32,7 @@ type Deployment struct {
 	Node       string // tiup ID; empty if the store is not in the topology
 	SSHAddress string // "host:port", shared by all stores on a machine
 
-	// OwnDirs are the directories that only the store's processes use.
+	// OwnDirs are the directories whose entries only the store's processes use.
 	OwnDirs  []string
 	Findings []finding.Finding
 	// Unreachable is set if an attempt to inspect the host got no response.
@@ -59,7 +59,8 @@ func (s *Cluster) DeploymentOf(n *topology.Node) Deployment {
 	d.SSHAddress = topology.JoinHostPort(d.Instance.ManageHost, d.Instance.SSHPort)
 
 	// Remove duplicates, or inspect.sh would read a log twice.
-	dirs := slices.Concat([]string{d.Instance.DeployDir, d.Instance.LogDir}, d.Instance.DataDirs, d.Instance.OtherDirs)
+	dirs := slices.Concat([]string{d.Instance.DeployDir, d.Instance.LogDir}, d.Instance.DataDirs,
+		topology.PathsOf(lists.Where(d.Instance.OtherDirs, topology.Directory.HoldsData)))
 	d.OwnDirs = slices.Compact(slices.Sorted(slices.Values(dirs)))
 	d.OwnDirs = slices.DeleteFunc(d.OwnDirs, func(dir string) bool { return dir == "" })
 

@@ -12,11 +12,14 @@ import (
 	"time"
 
 	"ebb/internal/host/ownership"
+	"ebb/internal/text/shellword"
 	"ebb/topology"
 )
 
 //go:embed inspect.sh
-var inspectScript string
+var inspectBody string
+
+var inspectScript = "store_entries=" + shellword.Quote(topology.StoreEntryPattern()) + "\n" + ownership.ShellFunctions + inspectBody
 
 // Modes of [Deployment.Inspect]. Every mode reports the units, processes and ports.
 const (
@@ -43,7 +46,7 @@ type Facts struct {
 type Dir struct {
 	Resolved string // the path with all symbolic links resolved
 	Exists   bool
-	Bytes    uint64 // disk usage on this file system only (du -x)
+	Bytes    uint64 // disk usage of the selected entries, on this file system only (du -x)
 	// HasData is set if the directory is the data directory of a store.
 	HasData bool
 }
@@ -106,12 +109,12 @@ func parseFacts(out string) *Facts {
 			current = Unit{}
 			v.Units[value] = current
 
-		case key == "dir" && len(fields) == 5 && v.isMissing(fields[0]): // only the first line for a directory has its size
+		case key == "dir" && len(fields) == 5:
 			dir, resolved, exists, size, contents := fields[0], fields[1], fields[2], fields[3], fields[4]
 			v.Dirs[dir] = Dir{
 				Resolved: resolved,
 				Exists:   exists != "",
-				Bytes:    parseKiB(size),
+				Bytes:    max(parseKiB(size), v.Dirs[dir].Bytes), // a directory can have several lines
 				HasData:  strings.HasPrefix(contents, "data"),
 			}
 
@@ -160,8 +163,8 @@ func (v *Facts) isComplete() bool {
 
 // isMissing reports whether the output has no entry for an argument of inspect.sh.
 func (v *Facts) isMissing(arg string) bool {
-	_, told := v.Dirs[strings.TrimLeft(arg, "+=")]
-	return !told && v.Units[arg] == nil
+	_, told := v.Dirs[strings.TrimPrefix(arg, "=")]
+	return !told && v.Units[arg] == nil && !strings.HasPrefix(arg, "%")
 }
 
 // UnmountedDisk returns a mount point from /etc/fstab that contains one of dirs and is not mounted, or ""

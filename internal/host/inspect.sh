@@ -1,8 +1,9 @@
 : ebb-looks-at-a-store
 # Prints facts about a store, one per line. $1 is the mode: "stop" reports what is running, "why" also
 # collects the causes of missing heartbeats, and "size" also measures the directories. $2 is the deploy
-# directory. The other arguments are unit names, the store's directories, exporter directories prefixed
-# with "+", and other directories prefixed with "=". The mode "files" is "stop", but waits for a slow disk.
+# directory. The other arguments are unit names, the store's directories, and other directories prefixed
+# with "=". Those with the prefix "%" select the entries that make up the size of the next directory.
+# The mode "files" is "stop", but waits for a slow disk.
 what=$1 deploy=$2
 export EBB_SCRIPT=ebb-looks-at-a-store
 shift 2
@@ -22,7 +23,7 @@ awk "$listeners" /proc/net/tcp || exit
 
 main= main_unit=
 for unit; do
-  case $unit in /* | [+=]*) continue ;; esac
+  case $unit in /* | [%=]*) continue ;; esac
   echo "unit $unit"
   said=$(ctl show --property=LoadState,ActiveState,UnitFileState,FragmentPath,ExecStart,MainPID,StateChangeTimestamp,NRestarts,Result -- "$unit") || exit
   say "$said"
@@ -52,6 +53,9 @@ exiting=$(cat /proc/[0-9]*/stat 2>/dev/null | awk "$thread_stat"' killed && (sta
 is_log() {
   case ${1##*/} in [!0-9]*.log | [!0-9]*.log[.-]* | rocksdb*.info | raftdb*.info) ;; *) false ;; esac
 }
+
+# Succeeds if a store creates the path $1, which is relative to one of its directories.
+is_store_entry() { [ -z "$1" ] || say "${1%/}" | LC_ALL=C grep -qxE -e "$store_entries"; }
 
 # Prints the process $1 and its descendants.
 process_tree() {
@@ -97,8 +101,8 @@ find_tiflash() {
 servers=${main:-0}
 case $main_unit in tiflash*) servers="$servers $(find_tiflash)" ;; esac
 
-# The processes of the store: its servers, and those of which an argument is, or lies in, a directory
-# of the store. A process that names only logs, and only reads them, is not among them.
+# The processes of the store: its servers, and those of which an argument is a directory of the store,
+# or an entry that a store creates there. A process that names only logs, and only reads them, is not among them.
 {
   for dir; do
     case $dir in /*) grep -lsF -e "$dir" /proc/[0-9]*/cmdline ;; esac
@@ -119,8 +123,12 @@ case $main_unit in tiflash*) servers="$servers $(find_tiflash)" ;; esac
     for dir; do
       case $dir in /*) ;; *) continue ;; esac
       case $arg in
-      "$dir" | *="$dir" | *="$dir"/*) hit=1 ;;
-      "$dir"/*) if is_log "$arg"; then names_log=1; else hit=1; fi ;;
+      "$dir" | *="$dir") hit=1 ;;
+      *="$dir"/*) ! is_store_entry "${arg#*="$dir"/}" || hit=1 ;;
+      "$dir"/*)
+        is_store_entry "${arg#"$dir"/}" || continue
+        if is_log "$arg"; then names_log=1; else hit=1; fi
+        ;;
       esac
     done
   done <<ARGS
@@ -205,7 +213,15 @@ logs() {
   done
 }
 
+# Prints the size in KiB of the entries that $1 selects.
+measure() {
+  select_entries "$1"
+  [ -d "$parent" ] || { echo 0; return; }
+  find_entries "$parent" -exec du -skx -- {} + | awk '{ sum += $1 } END { printf "%.0f\n", sum }'
+}
+
 disks() {
+  size=0
   echo "started $(started advertise-addr service_addr | head -n 1)"
   echo "pds $(started pd pd_addr | head -n 1)"
   echo "disk $(lsblk -nrpo NAME,FSTYPE,MOUNTPOINT | sed -nE 's/ (ext4|xfs) *$//p' | head -n 1)"
@@ -215,17 +231,15 @@ disks() {
   for dir; do
     case $dir in
     /*) own=1 ;;
-    +*) own=1 dir=${dir#+} ;;
+    %*) size=$((size + $(measure "$dir"))); continue ;;
     =*) own= dir=${dir#=} ;;
     *) continue ;;
     esac
-    exists= size= data=
-    if [ -e "$dir" ] || [ -L "$dir" ]; then
-      exists=exists
-      [ -z "$own" ] || [ "$what" != size ] || size=$(du -skx -- "$dir" | cut -f 1)
-    fi
+    exists= data=
+    if [ -e "$dir" ] || [ -L "$dir" ]; then exists=exists; fi
     if [ -e "$dir/db" ] || [ -e "$dir/raft-engine" ] || [ -e "$dir/flash" ]; then data=data; fi
     printf 'dir %s\t%s\t%s\t%s\t%s\n' "$dir" "$(readlink -m -- "$dir")" "$exists" "$size" "$data"
+    size=0
     if [ "$what" = why ] && [ -n "$own" ]; then
       # A TiKV needs some space to start.
       df -Pk -- "$dir" | while read -r _ size _ free _ at; do

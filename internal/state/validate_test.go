@@ -11,6 +11,7 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/state"
 	"ebb/internal/text/validate"
+	"ebb/topology"
 )
 
 // oneKey is a state storage with a single key, which can have any value.
@@ -63,7 +64,9 @@ var invalidKeys = []struct{ key, value, reason string }{
 	{"/ebb/host/4", hostWith(`"manage_host":""`), "invalid host"},
 	{"/ebb/host/4", hostWith(`"unit":"tikv-*.service"`), "invalid unit"},
 	{"/ebb/host/4", hostWith(`"data_dirs":["/data/../etc"]`), "invalid path"},
-	{"/ebb/host/4", hostWith(`"other_dirs":[""]`), "invalid path"},
+	{"/ebb/host/4", hostWith(`"other_dirs":[{"path":""}]`), "invalid path"},
+	{"/ebb/host/4", hostWith(`"other_dirs":[{"path":"/a/b","component":"pd","role":"data"}]`), "unknown role"},
+	{"/ebb/host/4", hostWith(`"other_dirs":[{"path":"/a/b","component":"tikv","role":"log file","file":"ibdata1"}]`), "invalid name"},
 	{"/ebb/host/4", hostWith(`"role":"pd"`), "not a store"},
 	{"/ebb/operation/a", `{"id":"a","stores":[{"address":"a\n:1"}]}`, "invalid address"},
 	{"/ebb/running/a", `{"pid":-1}`, "invalid pid"},
@@ -129,7 +132,7 @@ func FuzzRead(f *testing.F) {
 				check(validate.Host, in.Host, in.ManageHost)
 				check(validate.Unit, in.Unit)
 				check(validate.Path, append(in.DataDirs, in.DeployDir, in.LogDir)...)
-				check(validate.Path, in.OtherDirs...)
+				check(validate.Path, topology.PathsOf(in.OtherDirs)...)
 			}
 		}
 

@@ -68,7 +68,6 @@ var rules = map[change.Kind]rule{
 	change.StepVerifyStopped:  onHost(subject.isPruned),
 	change.StepRemoveUnitFile: onHost(subject.isPruned),
 	change.StepDeleteDir:      onHost(subject.deletesPath),
-	change.StepEmpty:          onHost(subject.deletesPath),
 	change.StepRename:         onHost(subject.hasPath),
 	change.StepCleaned:        onHost(subject.isPruned),
 	change.StepCleanLater:     onHost(subject.isPruned),

@@ -93,7 +93,6 @@ func TestApprovalCoversStep(t *testing.T) {
 		"another directory is not deleted":      {deleting, change.Step{Kind: change.StepDeleteDir, StoreID: 4, Host: host4, Path: "/data/pd"}, false},
 		"nothing is deleted on another host":    {deleting, change.Step{Kind: change.StepDeleteDir, StoreID: 4, Host: "10.0.1.5:22", Path: dir4}, false},
 		"kept data is not deleted":              {keeping, step(change.StepDeleteDir), false},
-		"a kept mount point is not emptied":     {keeping, step(change.StepEmpty), false},
 		"kept data is renamed":                  {keeping, step(change.StepRename), true},
 		"another directory is not renamed":      {keeping, change.Step{Kind: change.StepRename, StoreID: 4, Host: host4, Path: "/data/pd"}, false},
 		"a step without a store covers nothing": {deleting, change.Step{Kind: change.StepDeleteDir, Host: host4, Path: dir4}, false},

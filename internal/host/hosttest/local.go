@@ -56,15 +56,15 @@ func (h Local) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
 }
 
 // Confirm returns the proof for a directory that a person has confirmed.
-func (h Local) Confirm(dir string) ownership.Proof {
+func (h Local) Confirm(dir topology.Directory) ownership.Proof {
 	h.t.Helper()
 
-	evidence, err := ownership.Inspect(h.t.Context(), h, []string{dir})
+	evidence, err := ownership.Inspect(h.t.Context(), h, ownership.Request{Dirs: []topology.Directory{dir}})
 	if err != nil {
 		h.t.Fatal(err)
 	}
 
-	proof, err := evidence.Check(ownership.Claim{Confirmed: []string{dir}, ReadAt: time.Now()}).Prove(dir)
+	proof, err := evidence.Check(ownership.Claim{Confirmed: []string{dir.Path}, ReadAt: time.Now()}).Prove(dir)
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -185,7 +185,7 @@ func (h *Machine) inspect(c sshexec.Cmd) (string, error) {
 
 // parseChange returns the entry of Changes for a command, and a function that applies the command.
 func (h *Machine) parseChange(c sshexec.Cmd) (what string, apply func()) {
-	script, target := c.Argv[2], c.Argv[4]
+	target := c.Argv[4]
 	unit := h.unit(target)
 
 	switch c.Name {
@@ -202,15 +202,9 @@ func (h *Machine) parseChange(c sshexec.Cmd) (what string, apply func()) {
 		}
 	}
 
-	remove := func() {
+	return c.Name + " " + target, func() {
 		maps.DeleteFunc(h.Dirs, func(dir string, _ int) bool { return host.IsWithin(dir, target) })
 	}
-
-	if strings.Contains(script, "mv -T") {
-		return "rename " + target, remove
-	}
-
-	return "delete " + target, remove
 }
 
 func (h *Machine) unit(name string) host.Unit {
@@ -266,7 +260,11 @@ func (h *Machine) InspectOutput(args []string) string {
 	}
 
 	for _, arg := range args {
-		dir := strings.TrimLeft(arg, "+=")
+		if strings.HasPrefix(arg, "%") {
+			continue
+		}
+
+		dir := strings.TrimPrefix(arg, "=")
 		if !path.IsAbs(dir) {
 			lines = append(lines, "unit "+arg)
 			for key, value := range h.unit(arg) {

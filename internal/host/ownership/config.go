@@ -10,6 +10,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"ebb/internal/text/validate"
+	"ebb/internal/x/lists"
+	"ebb/topology"
 )
 
 // config is how a store was started, or will be. The zero value is for a missing or malformed file.
@@ -21,28 +23,25 @@ type config struct {
 	pds []string
 	// database is the data directory of TiKV, or that of the proxy of TiFlash.
 	database string
-	// extraDirs are further directories with data, which have no evidence of their own.
-	extraDirs []string
-	logDirs   []string
+	// dirs are all directories that it names, including database.
+	dirs []topology.Directory
 }
 
-// extraDirKeys are the settings of TiKV and TiFlash that name further directories with data.
-var extraDirKeys = []string{
-	"raft-engine.dir", "raftstore.raftdb-path", "rocksdb.wal-dir", "raftdb.wal-dir",
-	"path", "storage.main.dir", "storage.latest.dir", "storage.raft.dir", "storage.remote.cache.dir", "tmp_path",
+// logDirs returns the directories that can have a log of the starts.
+func (c config) logDirs() []string {
+	return topology.PathsOf(lists.Where(c.dirs, func(dir topology.Directory) bool { return dir.Role == topology.LogDir }))
 }
 
 // lastConfig returns the configuration that TiKV saved in a database directory at its last start.
 // A start that fails also saves it, once PD has responded.
 func (e *Evidence) lastConfig(database string) config {
-	s := parseSettings(e.files[path.Join(database, lastConfigFile)].content)
+	s := e.settings(path.Join(database, lastConfigFile))
 
 	return e.resolveConfig(config{
-		address:   firstAddress(s.strings("server.advertise-addr", "server.addr")),
-		pds:       endpoints(s.strings("pd.endpoints")),
-		database:  first(paths(s.strings("storage.data-dir"))),
-		extraDirs: paths(s.strings(extraDirKeys...)),
-		logDirs:   parents(paths(s.strings("log.file.filename", "log-file"))),
+		address:  firstAddress(s.Strings("server.advertise-addr", "server.addr")),
+		pds:      endpoints(s.Strings("pd.endpoints")),
+		database: first(paths(s.Strings("storage.data-dir"))),
+		dirs:     s.Directories(topology.RoleTiKV, ""),
 	})
 }
 
@@ -56,21 +55,7 @@ var (
 // deployedConfig returns the configuration that tiup has written into a deploy directory.
 func (e *Evidence) deployedConfig(dir string, tiflash bool) config {
 	if tiflash {
-		s := parseSettings(e.files[dir+"/conf/tiflash.toml"].content)
-		c := config{
-			address:   firstAddress(s.strings("flash.service_addr")),
-			pds:       endpoints(s.strings("raft.pd_addr")),
-			extraDirs: paths(s.strings(extraDirKeys...)),
-			logDirs:   parents(paths(s.strings("logger.log"))),
-		}
-
-		if dir := first(paths(s.strings("storage.latest.dir", "storage.main.dir", "path"))); dir != "" {
-			c.database = path.Join(dir, proxyDir)
-		}
-
-		c.logDirs = append(c.logDirs, e.scriptLogDirs(dir, "tiflash")...)
-
-		return e.resolveConfig(c)
+		return e.deployedTiFlashConfig(dir)
 	}
 
 	flags := map[string][]string{}
@@ -78,12 +63,39 @@ func (e *Evidence) deployedConfig(dir string, tiflash bool) config {
 		flags[match[1]] = append(flags[match[1]], cmp.Or(match[2], match[3]))
 	}
 
+	database := first(paths(flags["data-dir"]))
+
 	return e.resolveConfig(config{
-		address:   firstAddress(slices.Concat(flags["advertise-addr"], flags["addr"])),
-		pds:       endpoints(slices.Concat(flags["pd"], flags["pd-endpoints"])),
-		database:  first(paths(flags["data-dir"])),
-		extraDirs: paths(parseSettings(e.files[dir+"/conf/tikv.toml"].content).strings(extraDirKeys...)),
-		logDirs:   e.scriptLogDirs(dir, "tikv"),
+		address:  firstAddress(slices.Concat(flags["advertise-addr"], flags["addr"])),
+		pds:      endpoints(slices.Concat(flags["pd"], flags["pd-endpoints"])),
+		database: database,
+		dirs: slices.Concat(
+			topology.DirsFor(topology.RoleTiKV, topology.DataDir, database),
+			topology.DirsFor(topology.RoleTiKV, topology.LogDir, e.scriptLogDirs(dir, "tikv")...),
+			e.settings(dir+"/conf/tikv.toml").WithoutFlags().Directories(topology.RoleTiKV, dir),
+		),
+	})
+}
+
+func (e *Evidence) deployedTiFlashConfig(dir string) config {
+	engine := e.settings(dir + "/conf/tiflash.toml")
+	proxy := e.settings(dir + "/conf/tiflash-learner.toml")
+
+	// The proxy's own setting takes precedence over the first data directory.
+	databases := paths(proxy.Strings("storage.data-dir"))
+	for _, data := range paths(engine.Strings("storage.latest.dir", "storage.main.dir", "path")) {
+		databases = append(databases, path.Join(data, proxyDir))
+	}
+
+	return e.resolveConfig(config{
+		address:  firstAddress(engine.Strings("flash.service_addr")),
+		pds:      endpoints(engine.Strings("raft.pd_addr")),
+		database: first(databases),
+		dirs: slices.Concat(
+			engine.Directories(topology.RoleTiFlash, dir),
+			proxy.Directories(topology.RoleTiKV, dir),
+			topology.DirsFor(topology.RoleTiFlash, topology.LogDir, e.scriptLogDirs(dir, "tiflash")...),
+		),
 	})
 }
 
@@ -101,44 +113,14 @@ func (e *Evidence) scriptLogDirs(dir, component string) []string {
 	return parents(paths(logs))
 }
 
-// settings is a TOML document.
-type settings map[string]any
-
-// parseSettings returns nil for a malformed document, which is no evidence.
-func parseSettings(text string) settings {
-	var s map[string]any
-	if err := toml.Unmarshal([]byte(text), &s); err != nil {
+// settings parses a TOML file. It returns nil for a malformed file, which is no evidence.
+func (e *Evidence) settings(name string) topology.Settings {
+	var document map[string]any
+	if err := toml.Unmarshal([]byte(e.files[name].content), &document); err != nil {
 		return nil
 	}
 
-	return s
-}
-
-// strings returns the values of dotted keys, in the order of the keys. A value is a string or a list of
-// strings. TiFlash's "path" has commas between its directories.
-func (s settings) strings(keys ...string) []string {
-	var found []string
-
-	for _, key := range keys {
-		var value any = map[string]any(s)
-		for part := range strings.SplitSeq(key, ".") {
-			table, _ := value.(map[string]any)
-			value = table[part]
-		}
-
-		list, _ := value.([]any)
-		for _, item := range append(list, value) {
-			switch text, _ := item.(string); {
-			case text == "":
-			case key == "path":
-				found = append(found, strings.Split(text, ",")...)
-			default:
-				found = append(found, text)
-			}
-		}
-	}
-
-	return found
+	return topology.MergeSettings(document)
 }
 
 func first(list []string) string { return cmp.Or(list...) }

@@ -16,7 +16,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -41,22 +40,6 @@ var ErrDiskTimeout = fmt.Errorf("its disk is slow or %w", sshexec.ErrNoResponse)
 // ErrUnreadable is returned by [Inspect] if the host cannot determine whether a directory exists.
 var ErrUnreadable = errors.New("is unreadable")
 
-// ShellFunctions defines the shell function "stamp DIR", which prints a digest of the inode of a directory,
-// of whether it is empty, and of the databases in it. A script that removes a directory compares the
-// result with [Proof.Stamp], so that it never removes another directory than the one that was inspected.
-const ShellFunctions = `state() {
-  if [ -n "$(find -H "$1" -xdev -name lost+found ! -readable -prune -o ! -type d -print -quit 2>/dev/null ||
-    echo unreadable)" ]; then echo used; else echo empty; fi
-}
-stamp() {
-  {
-    stat -L -c %d:%i -- "$1"
-    state "$1"
-    find -H "$1" -xdev -maxdepth 4 -path '*/db/IDENTITY' -type f -exec sha256sum -- {} + | tr -d '\\' | cut -c 1-64 | sort
-  } 2>/dev/null | sha256sum | cut -c 1-16
-}
-`
-
 //go:embed inspect.sh
 var inspectScript string
 
@@ -70,57 +53,69 @@ const (
 // Evidence describes the content of some directories on a host. The zero value proves nothing.
 type Evidence struct {
 	now time.Time // the clock of the host
-	// links has the paths that lead through a symbolic link. The keys of dirs and files are resolved paths.
-	links  topology.Links
-	dirs   map[string]directory
-	files  map[string]file
-	starts []start // in the order of time
+	// links has the paths that lead through a symbolic link. All other fields have resolved paths.
+	links topology.Links
+	// inspected are the directories whose entries were listed, and stamps has their stamps by path.
+	inspected []topology.Directory
+	stamps    map[string]string
+	// listings has the entries of those directories, by their [EntriesArg].
+	listings map[string]listing
+	// reached has the targets of the symbolic links in each directory of Request.Neighbors.
+	reached map[string][]string
+	files   map[string]file
+	starts  []start // in the order of time
 }
 
-// dirState is whether a directory exists and contains anything but other directories.
-type dirState string
-
-const (
-	dirMissing dirState = "missing"
-	dirEmpty   dirState = "empty"
-	dirUsed    dirState = "used" // or it could not be read
-	dirLogs    dirState = "logs" // it has only log files
-)
-
-type directory struct {
-	state dirState
-	stamp string
-	// unknown is the name of an entry that no store creates, or "".
-	unknown string
-}
+// missingStamp is the stamp of a directory that does not exist.
+const missingStamp = "-"
 
 type file struct {
 	modified time.Time
 	content  string
 }
 
-// Inspect collects the evidence in dirs, and in the data and log directories that the files there name.
-// It resolves the symbolic links in those paths, and also in others. It changes nothing on the host.
-func Inspect(ctx context.Context, h Host, dirs []string, others ...string) (*Evidence, error) {
-	others = lists.Where(lists.AppendNew(nil, others...), func(dir string) bool { return validate.Path(dir) == nil })
-	others = lists.Map(others, func(dir string) string { return "=" + dir })
+// A Request lists what [Inspect] reads. Invalid paths are ignored.
+type Request struct {
+	// Dirs are the directories that the store is known to have had.
+	Dirs []topology.Directory
+	// Protected are paths that are only resolved.
+	Protected []string
+	// Neighbors are the directories of other instances. They are searched for symbolic links.
+	Neighbors []string
+}
 
-	e := &Evidence{links: topology.Links{}, dirs: map[string]directory{}, files: map[string]file{}}
+// Inspect collects the evidence in the requested directories, and in those to which their files and links refer.
+// It resolves the symbolic links in all paths, and changes nothing on the host.
+func Inspect(ctx context.Context, h Host, request Request) (*Evidence, error) {
+	e := &Evidence{
+		links:    topology.Links{},
+		stamps:   map[string]string{},
+		listings: map[string]listing{},
+		reached:  map[string][]string{},
+		files:    map[string]file{},
+	}
+
+	dirs := request.Dirs
+	args := slices.Concat(prefixPaths("=", request.Protected), prefixPaths("@", request.Neighbors))
 
 	for range maxRounds {
-		dirs = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(dirs))), func(dir string) bool {
-			_, inspected := e.dirs[dir]
-			return inspected || dir == "/" || validate.Path(dir) != nil
+		dirs = lists.Without(lists.AppendNew(nil, dirs...), func(dir topology.Directory) bool {
+			return slices.Contains(e.inspected, dir) || dir.Path == "/" || validate.Path(dir.Path) != nil
 		})
 		if len(dirs) == 0 {
 			break
+		}
+
+		for _, dir := range dirs {
+			args = append(args, dir.Path)
+			args = append(args, lists.Map(dir.Entries(), EntriesArg)...)
 		}
 
 		script := "limit=$1\nshift\n" + ShellFunctions + inspectScript
 		seconds := strconv.Itoa(int(diskTimeout.Seconds()))
 
 		out, err := h.Run(ctx, sshexec.Cmd{
-			Argv:     slices.Concat([]string{"sh", "-c", script, "sh", seconds}, dirs, others),
+			Argv:     append([]string{"sh", "-c", script, "sh", seconds}, args...),
 			Name:     "inspect-ownership",
 			Timeout:  diskTimeout + 10*time.Second,
 			ReadOnly: true,
@@ -133,15 +128,26 @@ func Inspect(ctx context.Context, h Host, dirs []string, others ...string) (*Evi
 			return nil, err
 		}
 
-		dirs = append(e.resolveAll(dirs), e.namedDirs()...)
-		others = nil
+		dirs = append(lists.Map(dirs, e.links.ResolveDir), e.namedDirs()...)
+		args = nil
 	}
 
 	return e, nil
 }
 
+// prefixPaths returns the valid paths as arguments of inspect.sh.
+func prefixPaths(prefix string, dirs []string) (args []string) {
+	for _, dir := range dirs {
+		if validate.Path(dir) == nil {
+			args = lists.AppendNew(args, prefix+dir)
+		}
+	}
+
+	return args
+}
+
 // parse adds the output of inspect.sh for dirs.
-func (e *Evidence) parse(out string, dirs []string) error {
+func (e *Evidence) parse(out string, dirs []topology.Directory) error {
 	body, complete := strings.CutSuffix(out, "end\n")
 	if !complete {
 		return ErrDiskTimeout
@@ -157,9 +163,15 @@ func (e *Evidence) parse(out string, dirs []string) error {
 	}
 
 	for _, dir := range dirs {
-		if _, ok := e.dirs[dir]; !ok && e.links[dir] == "" || e.now.IsZero() {
-			return fmt.Errorf("parse the evidence: no result for %s", dir)
+		if e.links[dir.Path] != "" {
+			continue
 		}
+
+		if e.stamps[dir.Path] == "" || e.now.IsZero() {
+			return fmt.Errorf("parse the evidence: no result for %s", dir.Path)
+		}
+
+		e.inspected = append(e.inspected, dir)
 	}
 
 	slices.SortStableFunc(e.starts, func(a, b start) int { return a.at.Compare(b.at) })
@@ -186,8 +198,13 @@ func (e *Evidence) parseLine(fields []string) error {
 		return err
 	}
 
-	if err := validate.Path(name); err != nil {
-		return err
+	if fields[0] == "entries" || fields[0] == "entry-link" {
+		return e.parseEntriesLine(name, fields)
+	}
+
+	// Anyone can create a file with an unprintable name. It is no evidence, and must not block the removal.
+	if validate.Path(name) != nil {
+		return nil //nolint:nilerr // the line is ignored
 	}
 
 	return e.parsePathLine(name, fields)
@@ -206,21 +223,13 @@ func (e *Evidence) parsePathLine(name string, fields []string) error {
 		reason, err := decode(fields[2])
 		return cmp.Or(err, fmt.Errorf("%s %w: %.80q", name, ErrUnreadable, reason))
 
-	case kind == "dir" && len(fields) == 4:
-		state := dirState(fields[2])
-		if !slices.Contains([]dirState{dirMissing, dirEmpty, dirUsed, dirLogs}, state) {
-			return errMalformed
-		}
+	case kind == "dir" && len(fields) == 3:
+		e.stamps[name] = fields[2]
+		return validate.Text(fields[2])
 
-		e.dirs[name] = directory{state: state, stamp: fields[3]}
-
-		return validate.Text(fields[3])
-
-	case kind == "unknown" && len(fields) == 3 && e.dirs[name].state != "":
-		dir := e.dirs[name]
-		var err error
-		dir.unknown, err = decode(fields[2])
-		e.dirs[name] = dir
+	case kind == "reaches" && len(fields) == 3:
+		targets, err := decodeList(fields[2])
+		e.reached[name] = targets
 
 		return err
 
@@ -269,7 +278,7 @@ func (e *Evidence) databases() []string {
 
 	for name := range e.files {
 		for _, marker := range []string{identityFile, lastConfigFile} {
-			if dir, ok := strings.CutSuffix(name, "/"+marker); ok && dir != "" {
+			if dir, ok := strings.CutSuffix(name, "/"+marker); ok && e.isInspected(dir) {
 				dirs = append(dirs, dir)
 			}
 		}
@@ -278,35 +287,45 @@ func (e *Evidence) databases() []string {
 	return slices.Compact(slices.Sorted(slices.Values(dirs)))
 }
 
-// namedDirs returns the data and log directories that the evidence refers to.
-func (e *Evidence) namedDirs() []string {
-	var configs []config
+// isInspected reports whether a path is in an inspected directory. The parent of a linked "db" is not.
+func (e *Evidence) isInspected(name string) bool {
+	return slices.ContainsFunc(e.inspected, func(dir topology.Directory) bool { return within(name, dir.Path) })
+}
 
-	for _, dir := range e.databases() {
-		configs = append(configs, e.lastConfig(dir))
+// namedDirs returns the directories that the evidence refers to.
+func (e *Evidence) namedDirs() (dirs []topology.Directory) {
+	for _, database := range e.databases() {
+		dirs = append(dirs, e.lastConfig(database).dirs...)
 	}
 
-	for dir := range maps.Keys(e.dirs) {
-		configs = append(configs, e.deployedConfig(dir, false), e.deployedConfig(dir, true))
-	}
+	for _, dir := range e.inspected {
+		dirs = append(dirs, e.linkedDirs(dir)...)
 
-	var dirs []string
+		if dir.Role == topology.DeployDir {
+			dirs = append(dirs, e.deployedConfig(dir.Path, dir.Component == topology.RoleTiFlash).dirs...)
+		}
 
-	for _, c := range configs {
-		dirs = append(append(dirs, dataDirOf(c.database)), c.logDirs...)
+		if isDatabaseDir(dir) && path.Base(dir.Path) == proxyDir {
+			dirs = append(dirs, topology.DirsFor(topology.RoleTiFlash, topology.DataDir, path.Dir(dir.Path))...)
+		}
 	}
 
 	for _, s := range e.starts {
-		dirs = append(dirs, dataDirOf(e.resolve(s.database)))
+		dirs = append(dirs, topology.DirsFor(topology.RoleTiKV, topology.DataDir, e.resolve(s.database))...)
 	}
 
 	return dirs
 }
 
+// isDatabaseDir reports whether dir is the data directory of a TiKV, or of the proxy of a TiFlash.
+func isDatabaseDir(dir topology.Directory) bool {
+	return dir.Component == topology.RoleTiKV && dir.Role == topology.DataDir
+}
+
 // resolve returns the target of a directory that a file or a claim names.
 func (e *Evidence) resolve(dir string) string {
 	if parent := e.links[dataDirOf(dir)]; parent != "" && dataDirOf(dir) != dir {
-		return path.Join(parent, proxyDir)
+		dir = path.Join(parent, proxyDir)
 	}
 
 	return e.links.Resolve(dir)
@@ -317,8 +336,7 @@ func (e *Evidence) resolveAll(dirs []string) []string { return lists.Map(dirs, e
 // resolveConfig resolves the directories of a configuration.
 func (e *Evidence) resolveConfig(c config) config {
 	c.database = e.resolve(c.database)
-	c.extraDirs = e.resolveAll(c.extraDirs)
-	c.logDirs = e.resolveAll(c.logDirs)
+	c.dirs = lists.Map(c.dirs, e.links.ResolveDir)
 
 	return c
 }

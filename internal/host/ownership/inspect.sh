@@ -1,12 +1,15 @@
 : ebb-collects-evidence
 # Prints the evidence in the directories that are given as arguments. It changes nothing.
-# A directory that leads through a symbolic link, or is prefixed with "=", is only resolved.
+# A directory that leads through a symbolic link, or is prefixed with "=", is only resolved. One with the prefix "@"
+# is only searched for links. Arguments with the prefix "%" select the entries of the directory before them.
 # Paths and contents are in base64, so that no file can forge a line.
 #
 #   now  SECONDS
 #   link PATH TARGET
-#   dir  PATH missing|empty|logs|used STAMP
-#   unknown PATH NAME
+#   dir  PATH STAMP
+#   entries ARGUMENT empty|used OTHER-NAMES
+#   entry-link ARGUMENT PATH TARGET
+#   reaches PATH TARGETS
 #   unreadable PATH ERROR
 #   file PATH MTIME CONTENT
 #   log  DIRECTORY LINES
@@ -75,28 +78,48 @@ print_link() {
     echo "link $(encode "$1") $(encode "${target%.}")"
 }
 
-# Prints the first entry of a directory that neither tiup, TiKV nor TiFlash creates (tiup 1.16, TiKV and TiFlash 8.5).
-print_unknown() {
-  for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
-    [ -e "$entry" ] || [ -L "$entry" ] || continue
-    case ${entry##*/} in
-    bin | bin.old.* | conf | scripts | tls | log | data | lost+found) ;;
-    db | raft | raft-engine | snap | import | tablets | tablet_snap | log-backup-temp | last_tikv.toml | LOCK) ;;
-    space_placeholder_file | panic_mark_file | *.dict | *.raftlog | *.raftlog.reserved | *.rewrite) ;;
-    flash | kvstore | metadata | page | tmp | status | flags | format_schemas | user_files) ;;
-    tikv*.log* | tiflash*.log* | *_exporter*.log* | rocksdb*.info | raftdb*.info) ;;
-    *)
-      echo "unknown $(encode "$1") $(encode "${entry##*/}")"
-      return
-      ;;
-    esac
-  done
+print_entry_links='for link; do
+  echo "entry-link $key $(printf %s "$link" | base64 -w 0) $(readlink -mn -- "$link" | base64 -w 0)"
+done'
+search_entries='find "$@" -xdev -maxdepth 3 -type l -exec sh -c "$print_entry_links" sh {} + -o \
+  \( -name last_tikv.toml -o -path "*/db/IDENTITY" \) -exec sh -c "$print_file" sh {} +'
+export print_file print_entry_links search_entries
+
+# Prints the databases and the links in the entries that $1 selects, and the names of the other entries.
+print_entries() {
+  select_entries "$1"
+  [ -d "$parent" ] || [ -L "$parent" ] || return 0
+  key=$(encode "$1")
+  export key
+  if [ -L "$parent" ]; then
+    sh -c "$print_entry_links" sh "$parent"
+    return
+  fi
+
+  state=empty
+  if has_files "$parent"; then
+    state=used
+    find_entries "$parent" ! -type f -exec sh -c 'eval "$search_entries"' sh {} +
+  fi
+  others=$(find_entries "$parent" -o -type d -printf '%f/\0' -o -printf '%f\0' | head -c 262144 | base64 -w 0)
+  echo "entries $key $state $others"
 }
 
 inspect() {
   echo "now $(date +%s)"
   for argument; do
-    dir=${argument#=}
+    dir=${argument#[=@]}
+    case $argument in
+    %*)
+      [ -z "$exists" ] || print_entries "$argument"
+      continue
+      ;;
+    @*)
+      echo "reaches $(encode "$dir") $(find -H "$dir" -xdev -maxdepth 3 -type l -exec readlink -mz -- {} + | base64 -w 0)"
+      continue
+      ;;
+    esac
+    exists=
     if print_link "$dir"; then
       # Its parents show which part of the path is the link.
       while dir=${dir%/*} && [ -n "$dir" ] && print_link "$dir"; do :; done
@@ -107,21 +130,15 @@ inspect() {
       # The test also fails on a broken disk, and without the permission to search a parent.
       error=$(LC_ALL=C stat -c '' -- "$dir" 2>&1)
       case $error in
-      *': No such file or directory' | *': Not a directory') echo "dir $(encode "$dir") missing -" ;;
+      *': No such file or directory' | *': Not a directory') echo "dir $(encode "$dir") -" ;;
       *) echo "unreadable $(encode "$dir") $(encode "${error##*: }")" ;;
       esac
       continue
     fi
-    state=$(state "$dir")
-    if [ "$state" = used ] &&
-      other=$(find -H "$dir" -xdev ! -type d ! -name '*.log' ! -name '*.log.*' -print -quit) && [ -z "$other" ]; then
-      state=logs
-    fi
-    echo "dir $(encode "$dir") $state $(stamp "$dir")"
-    find -H "$dir" -xdev -maxdepth 4 \( -name last_tikv.toml -o -path '*/db/IDENTITY' -o -path '*/scripts/run_*.sh' \) \
-      -exec sh -c "$print_file" sh {} +
-    sh -c "$print_file" sh "$dir"/scripts/run_*.sh "$dir/conf/tikv.toml" "$dir/conf/tiflash.toml"
-    print_unknown "$dir"
+    exists=1
+    echo "dir $(encode "$dir") $(stamp "$dir")"
+    sh -c "$print_file" sh "$dir/last_tikv.toml" "$dir"/scripts/run_*.sh \
+      "$dir/conf/tikv.toml" "$dir/conf/tiflash.toml" "$dir/conf/tiflash-learner.toml"
     print_log "$dir" tikv
     print_log "$dir" tiflash_tikv
   done

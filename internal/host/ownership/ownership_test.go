@@ -18,6 +18,7 @@ import (
 	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
+	"ebb/topology"
 )
 
 const (
@@ -43,8 +44,9 @@ type fixture struct {
 	store ownershiptest.Store
 	files ownershiptest.Files
 	claim ownership.Claim
-	// dir is the directory to prove.
-	dir string
+	// dir is the directory to prove, in a role.
+	dir  string
+	role topology.DirRole
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -53,7 +55,7 @@ func newFixture(t *testing.T) *fixture {
 		t.Fatal(err)
 	}
 
-	f := &fixture{root: root + "/a b'c", now: time.Now()}
+	f := &fixture{root: root + "/a b'c", now: time.Now(), role: topology.DataDir}
 	f.store = ownershiptest.Store{
 		ClusterID: clusterID, ID: 4, Address: "10.0.0.4:20160", PD: ourPD, Created: f.now.Add(-24 * time.Hour),
 		DeployDir: f.root + "/deploy", DataDir: f.root + "/data", LogDir: f.root + "/log",
@@ -71,10 +73,28 @@ func newFixture(t *testing.T) *fixture {
 	return f
 }
 
+func (f *fixture) component() topology.Role {
+	if f.claim.TiFlash {
+		return topology.RoleTiFlash
+	}
+
+	return topology.RoleTiKV
+}
+
+func (f *fixture) directory() topology.Directory {
+	if f.dir == f.claim.ExporterDir {
+		return topology.Directory{Path: f.dir, Role: f.role, Component: topology.RoleExporter}
+	}
+
+	return topology.Directory{Path: f.dir, Role: f.role, Component: f.component()}
+}
+
 func (f *fixture) check(t *testing.T, h ownership.Host) *ownership.Comparison {
 	t.Helper()
 
-	evidence, err := ownership.Inspect(t.Context(), h, []string{f.dir, f.store.DeployDir, f.store.DataDir})
+	in := topology.Instance{Role: f.component(), DeployDir: f.store.DeployDir, DataDirs: []string{f.store.DataDir}}
+
+	evidence, err := ownership.Inspect(t.Context(), h, ownership.Request{Dirs: append(in.Directories(), f.directory())})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +121,9 @@ func identityRecorded(t *testing.T, f *fixture) {
 
 func dirConfirmed(_ *testing.T, f *fixture) { f.claim.Confirmed = []string{f.dir} }
 
-func dirToProve(dir string) edit { return func(_ *testing.T, f *fixture) { f.dir = f.root + dir } }
+func dirToProve(role topology.DirRole, dir string) edit {
+	return func(_ *testing.T, f *fixture) { f.dir, f.role = f.root+dir, role }
+}
 
 func remove(name string) edit {
 	return func(_ *testing.T, f *fixture) { f.files.Remove(f.root + name) }
@@ -181,6 +203,7 @@ func TestProve(t *testing.T) {
 	t.Parallel()
 
 	const (
+		hasNoFiles = "proof: it has no files of a store"
 		byLog      = "proof: the log shows its last start as store 4 of cluster 7034215976384921731"
 		byIdentity = "proof: db/IDENTITY matches the value recorded"
 		byConfig   = "proof: last_tikv.toml has its address"
@@ -202,7 +225,7 @@ func TestProve(t *testing.T) {
 		{"last_tikv.toml and PD's record suffice", []edit{logsRotatedAway}, byConfig},
 		{"partitioned-raft-kv has no IDENTITY", []edit{logsRotatedAway, remove("/data/db")}, byConfig},
 		{"a missing directory", []edit{remove("/data"), recordDropped}, "proof: it is missing"},
-		{"a wiped disk", []edit{remove("/data"), write("/data/lost+found/", "")}, "proof: it is empty"},
+		{"a wiped disk", []edit{remove("/data"), write("/data/lost+found/", "")}, hasNoFiles},
 		{"a wiped disk on which the unit was restarted", []edit{identityRecorded, restartedOnWipedDisk(9)},
 			"proof: the log shows that PD rejected it"},
 		{"the same, and PD has accepted the new store since", []edit{
@@ -232,7 +255,7 @@ func TestProve(t *testing.T) {
 			s.Created = s.Created.Add(25 * time.Hour)
 		})}, "conflict: the log shows its last start as store 9"},
 		{"all PD members were replaced since the start", []edit{otherStore("/data", oldPD), otherStore("/log", oldPD)}, byLog},
-		{"the same, and the data is deleted", []edit{otherStore("", oldPD), remove("/data"), dirToProve("/deploy")},
+		{"the same, and the data is deleted", []edit{otherStore("", oldPD), remove("/data"), dirToProve(topology.DeployDir, "/deploy")},
 			"proof: its deploy directory is configured"},
 		{"a mismatch before the last start", []edit{appendTo("/log/tikv.log", func(f *fixture) string {
 			return f.store.Mismatch(f.now.Add(-3*time.Hour), 9) + f.store.Start(f.now.Add(-2*time.Hour))
@@ -253,11 +276,15 @@ func TestProve(t *testing.T) {
 		{"data that is newer than the logged start", []edit{recordDropped, otherStore("/data", func(s *ownershiptest.Store) {
 			s.Created = s.Created.Add(time.Hour)
 		})}, "unproven: no log shows"},
-		{"the files of another program", []edit{remove("/data"), write("/data/ibdata1", "")}, "unproven: it has no database"},
-		{"the parent of the data directory", []edit{dirToProve("")}, "unproven: it has no database"},
-		{"a copy that only stored state names", []edit{identityRecorded, copyData("/backup"), dirToProve("/backup")},
+		{"the files of another program", []edit{remove("/data"), write("/data/ibdata1", "")}, hasNoFiles},
+		{"the same, with a name that TiKV uses", []edit{remove("/data"), write("/data/db/ibdata1", "")}, "unproven: it has no database"},
+		{"the parent of the data directory", []edit{write("/db/x", ""), dirToProve(topology.DataDir, "")}, "unproven: it has no database"},
+		{"a copy that only stored state names", []edit{identityRecorded, copyData("/backup"), dirToProve(topology.DataDir, "/backup")},
 			"unproven: no store was started on it"},
-		{"a copy in the deploy directory", []edit{copyData("/deploy/old"), dirToProve("/deploy")}, "unproven: it contains the data directory"},
+		{"the log directory in the role of data", []edit{write("/log/db/x", ""), dirToProve(topology.DataDir, "/log")}, "unproven: it has no database"},
+		{"the data directory in the role of a WAL", []edit{write("/data/000001.log", ""), dirToProve(topology.WALDir, "/data")}, "unproven: it has no database"},
+		{"a copy beside the database", []edit{copyData("/data/old")}, byLog},
+		{"a copy inside the database", []edit{copyData("/data/db/old")}, "unproven: it contains the data directory"},
 		{"the fingerprint of another store", []edit{identityRecorded, logsRotatedAway, recordDropped, func(_ *testing.T, f *fixture) {
 			f.claim.StoreID = 0
 			f.claim.Recorded.StoreID = 4242
@@ -295,65 +322,66 @@ func TestProve(t *testing.T) {
 			s.Created = time.Date(2020, 1, 1, 12, 0, 0, 0, time.UTC) // ages are measured, and can be a second off
 		})}, "conflict: the data is from 2020-01-01"},
 
-		{"the deploy directory", []edit{dirToProve("/deploy")}, "proof: its deploy directory is configured"},
-		{"the deploy directory after the data was deleted", []edit{remove("/data"), remove("/log"), recordDropped, dirToProve("/deploy")},
+		{"the deploy directory", []edit{dirToProve(topology.DeployDir, "/deploy")}, "proof: its deploy directory is configured"},
+		{"the deploy directory after the data was deleted", []edit{remove("/data"), remove("/log"), recordDropped, dirToProve(topology.DeployDir, "/deploy")},
 			"proof: its deploy directory is configured"},
-		{"a deploy directory without scripts", []edit{remove("/deploy"), write("/deploy/notes", ""), dirToProve("/deploy")},
+		{"a deploy directory without scripts", []edit{remove("/deploy"), write("/deploy/conf/tikv.toml", ""), dirToProve(topology.DeployDir, "/deploy")},
 			"unproven: it has no database"},
 		{"the deploy directory of another cluster", []edit{
 			otherStore("", func(s *ownershiptest.Store) { s.PD = "10.9.0.1:2379" }), remove("/data"), logsRotatedAway,
-			dirToProve("/deploy"),
+			dirToProve(topology.DeployDir, "/deploy"),
 		}, "conflict: it starts a store with the PD of another cluster"},
 		{"a deploy directory with another address", []edit{
-			otherStore("/deploy", func(s *ownershiptest.Store) { s.Address = "10.0.0.5:20160" }), dirToProve("/deploy"),
+			otherStore("/deploy", func(s *ownershiptest.Store) { s.Address = "10.0.0.5:20160" }), dirToProve(topology.DeployDir, "/deploy"),
 		}, "conflict: it starts a store with a different address"},
 		{"a deploy directory with the data of another store", []edit{
-			identityRecorded, write("/data/db/IDENTITY", "other"), dirToProve("/deploy"),
+			identityRecorded, write("/data/db/IDENTITY", "other"), dirToProve(topology.DeployDir, "/deploy"),
 		}, "conflict: it starts a store on"},
-		{"a deploy directory with the log of another cluster", []edit{otherStore("", otherCluster), remove("/data"), dirToProve("/deploy")},
+		{"a deploy directory with the log of another cluster", []edit{otherStore("", otherCluster), remove("/data"), dirToProve(topology.DeployDir, "/deploy")},
 			"conflict: its log shows the last start in cluster"},
 		{"a deploy directory without a PD or data", []edit{
-			otherStore("/deploy", func(s *ownershiptest.Store) { s.PD = "" }), remove("/data"), dirToProve("/deploy"),
+			otherStore("/deploy", func(s *ownershiptest.Store) { s.PD = "" }), remove("/data"), dirToProve(topology.DeployDir, "/deploy"),
 		}, "unproven: it has no database"},
-		{"the log directory", []edit{logsRotatedAway, remove("/data"), dirToProve("/log")}, "proof: its deploy directory is configured"},
-		{"the log directory after the rest was wiped", []edit{remove("/data"), remove("/deploy"), dirToProve("/log")},
+		{"the log directory", []edit{logsRotatedAway, remove("/data"), dirToProve(topology.LogDir, "/log")}, "proof: its deploy directory is configured"},
+		{"the log directory after the rest was wiped", []edit{remove("/data"), remove("/deploy"), dirToProve(topology.LogDir, "/log")},
 			"proof: its log shows a start"},
-		{"the log directory of another cluster", []edit{otherStore("", otherCluster), remove("/data"), remove("/deploy"), dirToProve("/log")},
+		{"the log directory of another cluster", []edit{otherStore("", otherCluster), remove("/data"), remove("/deploy"), dirToProve(topology.LogDir, "/log")},
 			"unproven: it has no database"},
 		{"the log directory of another store", []edit{
-			otherStore("", func(s *ownershiptest.Store) { s.ID = 9 }), remove("/data"), remove("/deploy"), dirToProve("/log"),
+			otherStore("", func(s *ownershiptest.Store) { s.ID = 9 }), remove("/data"), remove("/deploy"), dirToProve(topology.LogDir, "/log"),
 		}, "unproven: it has no database"},
 		{"a home directory with a copy of the log", []edit{
 			appendTo("/home/tikv.log", func(f *fixture) string { return f.store.Start(f.store.Created) }),
-			write("/home/dump.sql", ""), dirToProve("/home"),
+			write("/home/db/dump.sql", ""), dirToProve(topology.DataDir, "/home"),
 		}, "unproven: it has no database"},
-		{"a deploy directory that a PD shares", []edit{write("/deploy/scripts/run_pd.sh", "exec"), dirToProve("/deploy")},
+		{"a deploy directory that a PD shares", []edit{write("/deploy/scripts/run_pd.sh", "exec"), dirToProve(topology.DeployDir, "/deploy")},
 			"unproven: it contains the start script"},
-		{"another deployment in the data directory", []edit{write("/data/pd-2379/scripts/run_pd.sh", "exec")},
-			"unproven: it contains the start script"},
+		{"another deployment in the data directory", []edit{write("/data/pd-2379/scripts/run_pd.sh", "exec")}, byLog},
+		{"a script of the operator", []edit{write("/deploy/scripts/run_backup.sh", "exec"), dirToProve(topology.DeployDir, "/deploy")},
+			"proof: its deploy directory is configured"},
 		{"a directory of exporters that a PD shares", []edit{
-			write("/shared/scripts/run_node_exporter.sh", "exec"), write("/shared/scripts/run_pd.sh", "exec"), dirToProve("/shared"),
+			write("/shared/scripts/run_node_exporter.sh", "exec"), write("/shared/scripts/run_pd.sh", "exec"), dirToProve(topology.DeployDir, "/shared"),
 			func(_ *testing.T, f *fixture) { f.claim.ExporterDir = f.dir },
 		}, "unproven: it contains the start script"},
 		{"the parent of a TiKV in a directory named flash, claimed as TiFlash", []edit{
 			func(_ *testing.T, f *fixture) {
 				f.store.DataDir = f.root + "/mnt/flash"
 				f.files, f.claim.TiFlash, f.claim.TopologyDirs = f.store.Files(), true, nil
-			}, dirToProve("/mnt"),
+			}, dirToProve(topology.DataDir, "/mnt"),
 		}, "unproven: it has no database"},
 		{"a Raft directory that the configuration names", []edit{
 			appendTo("/data/last_tikv.toml", func(f *fixture) string { return fmt.Sprintf("[raft-engine]\ndir = %q\n", f.root+"/raft") }),
-			write("/raft/1.raftlog", ""), dirToProve("/raft"),
+			write("/raft/1.raftlog", ""), dirToProve(topology.RaftLogDir, "/raft"),
 		}, "proof: last_tikv.toml of its database refers to"},
-		{"a Raft directory that nothing names", []edit{write("/raft/1.raftlog", ""), dirToProve("/raft")}, "unproven: it has no database"},
+		{"a Raft directory that nothing names", []edit{write("/raft/1.raftlog", ""), dirToProve(topology.RaftLogDir, "/raft")}, "unproven: it has no database"},
 
 		{"TiFlash", []edit{tiflash}, byLog},
 		{"TiFlash with rotated logs", []edit{tiflash, logsRotatedAway}, byConfig},
 		{"TiFlash of another cluster", []edit{tiflash, otherStore("/log", otherCluster)}, "conflict: the log"},
-		{"a further disk of TiFlash", []edit{tiflash, dirToProve("/data2")}, "proof: the configuration in its deploy directory"},
-		{"a further disk of TiFlash without a database or PD's record", []edit{tiflash, remove("/data"), recordDropped, dirToProve("/data2")},
+		{"a further disk of TiFlash", []edit{tiflash, dirToProve(topology.DataDir, "/data2")}, "proof: the configuration in its deploy directory"},
+		{"a further disk of TiFlash without a database or PD's record", []edit{tiflash, remove("/data"), recordDropped, dirToProve(topology.DataDir, "/data2")},
 			"unproven: it has no database"},
-		{"a further disk of another cluster's TiFlash", []edit{tiflash, otherStore("/log", otherCluster), dirToProve("/data2")},
+		{"a further disk of another cluster's TiFlash", []edit{tiflash, otherStore("/log", otherCluster), dirToProve(topology.DataDir, "/data2")},
 			"unproven: it has no database"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -370,7 +398,7 @@ func TestProve(t *testing.T) {
 
 			// Other packages test with the simulated host, so it has to agree with the real script.
 			for name, h := range map[string]ownership.Host{"shell": localHost, "simulated host": f.simulatedHost()} {
-				if got := describe(f.check(t, h).Prove(f.dir)); !strings.HasPrefix(got, tt.want) {
+				if got := describe(f.check(t, h).Prove(f.directory())); !strings.HasPrefix(got, tt.want) {
 					t.Errorf("%s: got %q, want %q", name, got, tt.want)
 				}
 			}
@@ -409,7 +437,7 @@ func TestInspectReadsRotatedLogs(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if got := describe(f.check(t, localHost).Prove(f.dir)); !strings.HasPrefix(got, "proof: the log") {
+	if got := describe(f.check(t, localHost).Prove(f.directory())); !strings.HasPrefix(got, "proof: the log") {
 		t.Error(got)
 	}
 }
@@ -417,13 +445,15 @@ func TestInspectReadsRotatedLogs(t *testing.T) {
 // A directory that cannot be read, because of its permissions or a failing disk, is not empty.
 func TestUnreadableDirectoryIsNotEmpty(t *testing.T) {
 	f, bin := newFixture(t), t.TempDir()
+	f.files.Remove(f.dir + "/last_tikv.toml")
+
 	if err := errors.Join(f.files.Write(), os.Symlink("/bin/false", bin+"/find")); err != nil {
 		t.Fatal(err)
 	}
 
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 
-	if got := describe(f.check(t, localHost).Prove(f.dir)); !strings.HasPrefix(got, "unproven") {
+	if got := describe(f.check(t, localHost).Prove(f.directory())); !strings.HasPrefix(got, "unproven") {
 		t.Error(got)
 	}
 }
@@ -435,16 +465,16 @@ func TestInspectFindsUnlistedDataDirs(t *testing.T) {
 	copyData("/new")(t, f)
 	f.dir, f.store.DataDir = f.root+"/new", f.root+"/new"
 
-	if got := f.check(t, f.simulatedHost()).DataDirs(); !slices.Equal(got, []string{old, f.dir}) {
+	if got := topology.PathsOf(f.check(t, f.simulatedHost()).DataDirs()); !slices.Equal(got, []string{f.dir, old}) {
 		t.Errorf("DataDirs() = %q", got)
 	}
 }
 
 func TestInspectRejectsIncompleteOutput(t *testing.T) {
-	for _, out := range []string{"", "now 1\n", "now 1\nend\n", "dir L2RhdGE= used x\nend\n", "now 1\ndir L2RhdGE= fine x\nend\n"} {
+	for _, out := range []string{"", "now 1\n", "now 1\nend\n", "dir L2RhdGE= x\nend\n", "now 1\ndir L2RhdGE= fine x\nend\n"} {
 		h := hostFunc(func(sshexec.Cmd) (string, error) { return out, nil })
 
-		if _, err := ownership.Inspect(t.Context(), h, []string{"/data"}); err == nil {
+		if _, err := ownership.Inspect(t.Context(), h, ownership.Request{Dirs: topology.DirsFor(topology.RoleTiKV, topology.DataDir, "/data")}); err == nil {
 			t.Errorf("Inspect accepted %q", out)
 		}
 	}
@@ -466,14 +496,16 @@ func FuzzEvidence(f *testing.F) {
 
 		h := hostFunc(func(c sshexec.Cmd) (string, error) { return extra + files.Inspect(c, time.Now()), nil })
 
-		evidence, err := ownership.Inspect(t.Context(), h, []string{"/data", "/deploy", "/log"})
+		in := topology.Instance{Role: topology.RoleTiKV, DataDirs: []string{"/data"}, DeployDir: "/deploy", LogDir: "/log"}
+
+		evidence, err := ownership.Inspect(t.Context(), h, ownership.Request{Dirs: in.Directories()})
 		if err != nil {
 			return
 		}
 
 		proof, err := evidence.Check(ownership.Claim{
 			ClusterID: clusterID, StoreID: 4, Addresses: []string{"h:1"}, DeployDir: "/deploy", TopologyDirs: []string{"/data"},
-		}).Prove("/data")
+		}).Prove(in.Directories()[0])
 
 		if err == nil && extra == "" && !strings.Contains(log, fmt.Sprint(uint64(clusterID))) {
 			t.Errorf("proof without the cluster ID: %s", proof)

@@ -2,7 +2,6 @@ package ownership
 
 import (
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -11,11 +10,12 @@ import (
 	"ebb/topology"
 )
 
-// Proof permits the removal of one directory. The zero value permits nothing: its path is empty.
+// Proof permits the removal of the entries of one directory. The zero value permits nothing: its path is empty.
 type Proof struct {
-	dir, stamp string
-	evidence   string
-	basis      Basis
+	dir      topology.Directory
+	stamp    string
+	evidence string
+	basis    Basis
 }
 
 // Basis is the kind of evidence behind a proof.
@@ -23,7 +23,8 @@ type Basis int
 
 // The kinds of evidence, from the least to the most significant for a reader of the plan.
 const (
-	// Empty is for a directory that is missing or has no files.
+	// Empty is for a directory that is missing, or whose entries have no files. It permits only the removal of
+	// empty directories.
 	Empty Basis = iota
 	// Deployment is for a directory that the store's scripts or configuration identify or name.
 	Deployment
@@ -33,8 +34,11 @@ const (
 	Confirmation
 )
 
-// Dir returns the path of the directory.
-func (p Proof) Dir() string { return p.dir }
+// Dir returns the directory.
+func (p Proof) Dir() topology.Directory { return p.dir }
+
+// Exists reports whether the directory existed at the time of the inspection.
+func (p Proof) Exists() bool { return p.stamp != missingStamp }
 
 // Stamp returns the output of the shell function "stamp" at the time of the inspection.
 // See [ShellFunctions].
@@ -66,161 +70,189 @@ func (e *UnprovenError) Error() string {
 	return "nothing proves that " + e.Dir + " belongs to this store: " + e.Reason
 }
 
-// Prove returns the proof that a directory and everything in it belongs to the claimed store. dir must
-// be a resolved path. The error is a [*ConflictError] or an [*UnprovenError].
-func (r *Comparison) Prove(dir string) (Proof, error) {
-	found, inspected := r.evidence.dirs[dir]
-	if !inspected {
-		return Proof{}, &UnprovenError{dir, "it was not inspected"}
+// Prove returns the proof that the entries of a directory belong to the claimed store. The evidence must match the
+// role, because the role decides what is deleted. dir must have a resolved path. The error is a [*ConflictError] or
+// an [*UnprovenError].
+func (r *Comparison) Prove(dir topology.Directory) (Proof, error) {
+	if !slices.Contains(r.evidence.inspected, dir) {
+		return Proof{}, &UnprovenError{dir.Path, "it was not inspected"}
 	}
 
-	if found.state == dirMissing || found.state == dirEmpty {
-		return Proof{dir, found.stamp, "it is " + string(found.state), Empty}, nil
+	stamp := r.evidence.stamps[dir.Path]
+	if stamp == missingStamp {
+		return Proof{dir, stamp, "it is missing", Empty}, nil
 	}
 
-	if err := r.Conflict(dir); err != nil {
-		return Proof{}, err
-	}
-
+	conflict := r.Conflict(dir)
 	evidence, basis, missing := r.attribute(dir)
 
 	switch {
-	case missing == "":
-		return Proof{dir, found.stamp, evidence, basis}, nil
-	case slices.Contains(r.claim.Confirmed, dir):
-		return Proof{dir, found.stamp, missing, Confirmation}, nil
+	case conflict == nil && missing == "":
+		return Proof{dir, stamp, evidence, basis}, nil
+	case !r.HasFiles(dir):
+		return Proof{dir, stamp, "it has no files of a store", Empty}, nil
+	case conflict != nil:
+		return Proof{}, conflict
+	case r.IsConfirmed(dir.Path):
+		return Proof{dir, stamp, missing, Confirmation}, nil
 	}
 
-	return Proof{}, &UnprovenError{dir, missing}
+	return Proof{}, &UnprovenError{dir.Path, missing}
 }
 
-// Conflict returns a [*ConflictError] if there is evidence that dir, or something in it, belongs to
+// IsConfirmed reports whether a person has confirmed a resolved path.
+func (r *Comparison) IsConfirmed(dir string) bool { return slices.Contains(r.claim.Confirmed, dir) }
+
+// Conflict returns a [*ConflictError] if there is evidence that entries of dir belong to
 // another store or cluster. Otherwise it returns nil.
-func (r *Comparison) Conflict(dir string) error {
+func (r *Comparison) Conflict(dir topology.Directory) error {
 	for _, database := range r.databasesIn(dir) {
 		if reason := r.databases[database].conflict; reason != "" {
 			return &ConflictError{r.dataDir(database), reason}
 		}
 	}
 
-	if reason := r.deploymentConflict(); dir == r.claim.DeployDir && reason != "" {
-		return &ConflictError{dir, reason}
+	if reason := r.deploymentConflict(); dir.Path == r.claim.DeployDir && reason != "" {
+		return &ConflictError{dir.Path, reason}
 	}
 
 	return nil
 }
 
-func (r *Comparison) databasesIn(dir string) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.databases)), func(database string) bool {
-		return !within(database, dir)
+// databasesIn returns the databases that would lose files with the entries of dir.
+func (r *Comparison) databasesIn(dir topology.Directory) []string {
+	return lists.Where(r.evidence.databases(), func(database string) bool {
+		owner := topology.Directory{Path: database, Role: topology.DataDir, Component: topology.RoleTiKV}
+		isPart := slices.ContainsFunc(owner.Entries(), func(e topology.Entries) bool { return e.Dir == dir.Path })
+
+		return (isPart && dir.HoldsData()) || dir.Covers(database+"/")
 	})
 }
 
-// attribute returns the evidence for a directory that has files, or else a description of the missing evidence.
-// Every database in the directory needs a proof, and so does the directory itself: containing the
+// attribute returns the evidence for a directory, or else a description of the missing evidence.
+// Every database in its entries needs a proof, and so does the directory itself: containing the
 // store's database does not make it the store's.
-func (r *Comparison) attribute(dir string) (evidence string, basis Basis, missing string) {
+func (r *Comparison) attribute(dir topology.Directory) (evidence string, basis Basis, missing string) {
 	if script := r.foreignScript(dir); script != "" {
 		return "", 0, "it contains the start script of another instance: " + script
 	}
 
-	if r.mayBeShared(dir) {
-		return "", 0, fmt.Sprintf("it is the target of a symbolic link, and may have files of others, such as %q", r.evidence.dirs[dir].unknown)
-	}
-
-	isDataDir := false
-
 	for _, database := range r.databasesIn(dir) {
-		v := r.databases[database]
-
-		switch {
-		case v.proof != "":
-			evidence, basis = v.proof, Database
-			isDataDir = isDataDir || r.isDataDirOf(dir, database)
-		case r.dataDir(database) == dir:
+		switch v := r.databases[database]; {
+		case v.proof == "" && within(dir.Path, r.dataDir(database)):
 			return "", 0, v.missing
-		default:
+		case v.proof == "":
 			return "", 0, fmt.Sprintf("it contains the data directory %s; %s", r.dataDir(database), v.missing)
+		case r.isDataDirOf(dir, database):
+			evidence = v.proof
 		}
 	}
 
-	if isDataDir {
-		return evidence, basis, ""
+	if evidence != "" {
+		return evidence, Database, ""
 	}
 
-	switch named := r.namedBy(dir); {
-	case r.IsRedirected(dir):
-		return "", 0, "it is the target of a symbolic link, and may have files of others"
-	case named == "":
-		return "", 0, "it has no database, and no file of the store refers to it"
-	case basis == Database:
-		return evidence, basis, ""
-	default:
+	named := r.namedBy(dir)
+
+	switch s := r.lastStartIn(dir.Path); {
+	case named != "" && !r.IsRedirected(dir.Path):
 		return named, Deployment, ""
-	}
-}
-
-// isDataDirOf reports whether dir is the data directory of a proven database. The role in a claim is not
-// evidence, so the parent of a directory named "flash" must be named as that of TiFlash, too.
-func (r *Comparison) isDataDirOf(dir, database string) bool {
-	if r.dataDir(database) != dir {
-		return false
+	case dir.Role == topology.LogDir && dir.Component == r.component() && r.isOwnStart(s):
+		return fmt.Sprintf("its log shows a start as store %d of cluster %d", s.storeID, s.clusterID), Deployment, ""
+	case r.IsRedirected(dir.Path):
+		return "", 0, "it is the target of a symbolic link, and may have files of others"
 	}
 
-	return database == dir || database == r.deployed.database || slices.Contains(r.claim.TopologyDirs, dir)
+	return "", 0, "it has no database, and no file of the store refers to it"
 }
 
-// foreignScript returns a start script in dir that is not that of the claimed store or of an exporter,
-// or "" if there is none. Clusters that were imported from TiDB Ansible share deploy directories.
-func (r *Comparison) foreignScript(dir string) string {
-	own := r.claim.DeployDir + "/scripts/run_tikv.sh"
+func (r *Comparison) component() topology.Role {
 	if r.claim.TiFlash {
-		own = r.claim.DeployDir + "/scripts/run_tiflash.sh"
+		return topology.RoleTiFlash
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(r.evidence.files)) {
-		isScript := strings.HasSuffix(name, ".sh") && !strings.HasSuffix(name, "_exporter.sh")
-		if isScript && name != own && within(name, dir) {
-			return name
+	return topology.RoleTiKV
+}
+
+// isOwnStart reports whether s, which can be nil, is a start of the claimed store.
+func (r *Comparison) isOwnStart(s *start) bool {
+	return s != nil && s.clusterID == r.claim.ClusterID && s.storeID != 0 && r.canBe(s.storeID)
+}
+
+// isDataDirOf reports whether dir is the data directory of a proven database. The component in a claim is not
+// evidence, so the parent of a directory named "flash" must be named as that of TiFlash, too.
+func (r *Comparison) isDataDirOf(dir topology.Directory, database string) bool {
+	if isDatabaseDir(dir) {
+		return database == dir.Path
+	}
+
+	isNamed := slices.Contains(r.deployed.dirs, dir) || slices.Contains(r.claim.TopologyDirs, dir.Path)
+
+	return isNamed && database == path.Join(dir.Path, proxyDir)
+}
+
+// foreignScript returns the start script of another instance in a deploy directory, or "" if there is none. Clusters
+// that were imported from TiDB Ansible share deploy directories, and with them certificates and old binaries.
+func (r *Comparison) foreignScript(dir topology.Directory) string {
+	if dir.Role != topology.DeployDir {
+		return ""
+	}
+
+	for _, role := range topology.Roles() {
+		isOwn := role == r.component() && dir.Path == r.claim.DeployDir
+		if !isOwn && r.evidence.script(dir.Path, string(role)) != "" {
+			return fmt.Sprintf("%s/scripts/run_%s.sh", dir.Path, role)
 		}
 	}
 
 	return ""
 }
 
-// namedBy returns the evidence for a directory that is not the data directory of a database, or "".
-func (r *Comparison) namedBy(dir string) string {
-	e, c := r.evidence, &r.claim
+// namedBy returns the evidence for a directory that has no database, or "".
+func (r *Comparison) namedBy(dir topology.Directory) string {
+	if dir.IsExporter() {
+		return r.namedByExporter(dir)
+	}
+
+	// Without its database, a data directory can be another disk at the same mount point.
+	if isDatabaseDir(dir) && !within(dir.Path, r.claim.DeployDir) {
+		return ""
+	}
 
 	for _, database := range r.provenDatabases() {
-		if last := e.lastConfig(database); slices.Contains(last.extraDirs, dir) || slices.Contains(last.logDirs, dir) {
+		if slices.Contains(r.evidence.lastConfig(database).dirs, dir) {
 			return "last_tikv.toml of its database refers to the directory"
 		}
 	}
 
-	if r.isDeployed() {
-		if dir == c.DeployDir || slices.Contains(r.deployed.logDirs, dir) {
-			return "its deploy directory is configured with its address and for this cluster"
-		}
+	isDeployDir := dir == topology.Directory{Path: r.claim.DeployDir, Role: topology.DeployDir, Component: r.component()}
+	isConfigured := isDeployDir || slices.Contains(r.deployed.dirs, dir)
 
-		// Without a database, only PD's record ties the address in the configuration to the store.
-		if slices.Contains(r.deployed.extraDirs, dir) && (len(r.provenDatabases()) > 0 || c.Stores[c.StoreID] != nil) {
-			return "the configuration in its deploy directory refers to the directory"
-		}
+	switch {
+	case !isConfigured || !r.isDeployed():
+		return ""
+
+	case !dir.HoldsData() || within(dir.Path, r.claim.DeployDir):
+		return "its deploy directory is configured with its address and for this cluster"
+
+	// Without a database, only PD's record ties the address in the configuration to the store.
+	case len(r.provenDatabases()) > 0 || r.claim.Stores[r.claim.StoreID] != nil:
+		return "the configuration in its deploy directory refers to the directory"
 	}
 
-	// Someone can have copied a log to any directory, so it proves nothing about other files there.
-	s := r.lastStartIn(dir)
-	if e.dirs[dir].state == dirLogs && s != nil && s.clusterID == c.ClusterID && s.storeID != 0 && r.canBe(s.storeID) {
-		return fmt.Sprintf("its log shows a start as store %d of cluster %d", s.storeID, s.clusterID)
-	}
+	return ""
+}
+
+// namedByExporter returns the evidence for a directory of the exporters, or "".
+func (r *Comparison) namedByExporter(dir topology.Directory) string {
+	e, deployDir := r.evidence, r.claim.ExporterDir
 
 	for _, exporter := range []string{"node_exporter", "blackbox_exporter"} {
-		if e.script(c.ExporterDir, exporter) == "" {
+		if e.script(deployDir, exporter) == "" {
 			continue
 		}
 
-		if dir == c.ExporterDir || slices.Contains(e.resolveAll(e.scriptLogDirs(c.ExporterDir, exporter)), dir) {
+		if within(dir.Path, deployDir) || slices.Contains(e.resolveAll(e.scriptLogDirs(deployDir, exporter)), dir.Path) {
 			return "the start script of " + exporter + " refers to the directory"
 		}
 	}
@@ -246,20 +278,6 @@ func (r *Comparison) IsRedirected(dir string) bool {
 	for name, target := range r.Links() {
 		if target == dir && !r.sharesParentLink(name, proven) {
 			return true
-		}
-	}
-
-	return false
-}
-
-// mayBeShared reports whether a link leads to a directory with entries that no store creates. Only a database or
-// a deploy directory below a linked parent is exempt, because tiup has created it for the store.
-func (r *Comparison) mayBeShared(dir string) bool {
-	isOwn := dir == r.claim.DeployDir || slices.Contains(lists.Map(r.provenDatabases(), r.dataDir), dir)
-
-	for name, target := range r.Links() {
-		if target == dir && (r.lastLink(name) == name || !isOwn) {
-			return r.evidence.dirs[dir].unknown != ""
 		}
 	}
 
@@ -300,7 +318,7 @@ func (r *Comparison) lastStartIn(logDir string) *start {
 }
 
 func (r *Comparison) provenDatabases() []string {
-	return slices.DeleteFunc(r.databasesIn("/"), func(database string) bool { return r.databases[database].proof == "" })
+	return slices.DeleteFunc(r.evidence.databases(), func(database string) bool { return r.databases[database].proof == "" })
 }
 
 // isDeployed reports whether the deploy directory is proven to be that of the store.
@@ -320,7 +338,7 @@ func (r *Comparison) deploymentConflict() string {
 		return "it starts a store on " + r.dataDir(d.database) + ", and " + reason
 	}
 
-	for _, logDir := range d.logDirs {
+	for _, logDir := range d.logDirs() {
 		if s := r.lastStartIn(logDir); s != nil && s.clusterID != 0 && s.clusterID != c.ClusterID {
 			return fmt.Sprintf("its log shows the last start in cluster %d, not in %d", s.clusterID, c.ClusterID)
 		}
@@ -338,16 +356,56 @@ func (r *Comparison) Found() bool { return len(r.provenDatabases()) > 0 || r.isD
 
 // DataDirs returns the data directories that have a database of the store, or can have one: all that
 // were inspected, except those with conflicting evidence. A host is not clean while one of them remains.
-func (r *Comparison) DataDirs() []string {
-	var dirs []string
+func (r *Comparison) DataDirs() []topology.Directory {
+	return lists.Where(r.evidence.inspected, func(dir topology.Directory) bool {
+		database := dir.Path
 
-	for _, database := range r.databasesIn("/") {
-		if r.databases[database].conflict == "" {
-			dirs = append(dirs, r.dataDir(database))
+		if !isDatabaseDir(dir) {
+			// The configuration shows whether the parent of a proxy's directory has the data of TiFlash.
+			isNamed := slices.Contains(r.deployed.dirs, dir) || r.deployed.database != path.Join(dir.Path, proxyDir)
+			if dir.Role != topology.DataDir || dir.Component != r.component() || !isNamed {
+				return false
+			}
+
+			database = path.Join(dir.Path, proxyDir)
+		}
+
+		v, hasDatabase := r.databases[database]
+
+		return hasDatabase && v.conflict == ""
+	})
+}
+
+// FurtherDirs returns the directories in which the store can have files according to the host, except the known ones:
+// other data directories, those in its configuration, and the targets of links in its data. Each still needs a proof.
+func (r *Comparison) FurtherDirs(known []topology.Directory) []topology.Directory {
+	var configured []topology.Directory
+
+	if r.isDeployed() {
+		configured = slices.Clone(r.deployed.dirs)
+	}
+
+	for _, database := range r.provenDatabases() {
+		configured = append(configured, r.evidence.lastConfig(database).dirs...)
+	}
+
+	known = lists.Map(known, r.Links().ResolveDir)
+	all := lists.AppendNew(slices.Clone(known), r.DataDirs()...)
+
+	for _, dir := range configured {
+		mayBeUnmounted := dir.HoldsData() && !r.Exists(path.Dir(dir.Path))
+		mayHaveFiles := r.Exists(dir.Path) || mayBeUnmounted
+
+		if mayHaveFiles && !isDatabaseDir(dir) {
+			all = lists.AppendNew(all, dir)
 		}
 	}
 
-	return dirs
+	for i := 0; i < len(all); i++ { // the target of a link can have further links
+		all = lists.AppendNew(all, r.evidence.linkedDirs(all[i])...)
+	}
+
+	return all[len(known):]
 }
 
 // Fingerprints returns the fingerprints of the proven databases, together with those of the claim.

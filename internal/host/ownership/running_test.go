@@ -34,7 +34,7 @@ func TestRunningStoreIsProof(t *testing.T) {
 			f.claim.RunningOn = f.dir
 			c.edit(f)
 
-			if proof, err := f.check(t, f.simulatedHost()).Prove(f.dir); (err == nil) != c.isProven {
+			if proof, err := f.check(t, f.simulatedHost()).Prove(f.directory()); (err == nil) != c.isProven {
 				t.Errorf("proof %q, error %v", proof, err)
 			}
 		})

@@ -51,17 +51,9 @@ func (td *teardown) inspection() inspection {
 
 	if in.IsStoreFound {
 		in.HasRemovals = td.hasRemovals()
-		in.HasRemainingData = td.hasRemainingData()
 	}
 
 	return in
-}
-
-// hasRemainingData reports whether data stays with which an old TiKV could restart.
-func (td *teardown) hasRemainingData() bool {
-	return len(td.remainingDataDirs()) > 0 || slices.ContainsFunc(td.deletionPlan.Refused, func(kept topology.Refusal) bool {
-		return kept.Why == topology.DataDir && td.facts.Dirs[kept.Path].HasData
-	})
 }
 
 // isDown reports whether the host accepts no connection.
@@ -83,13 +75,12 @@ func (td *teardown) checkHost(err error) {
 	}
 
 	td.keepUnprovenExporters()
-	td.warnKept()
-	td.warnRemaining()
+	td.reportKept()
 	td.checkUnit()
 	td.checkDataMounted()
 	td.checkDataLinks()
 
-	for _, dir := range td.deletionPlan.Deletions {
+	for _, dir := range td.roots() {
 		td.checkDir(dir)
 	}
 
@@ -161,7 +152,9 @@ func (td *teardown) isStoreFound() bool {
 }
 
 func (td *teardown) hasConfirmedDir() bool {
-	return slices.ContainsFunc(td.DeletedDirs(), func(dir string) bool { return td.proofs[dir].Basis() == ownership.Confirmation })
+	return slices.ContainsFunc(td.deletionPlan.Deletions, func(dir topology.Directory) bool {
+		return td.proofs[dir].Basis() == ownership.Confirmation
+	})
 }
 
 // hasUnits reports whether the unit of the store, or of an exporter that goes with it, exists.
@@ -171,7 +164,7 @@ func (td *teardown) hasUnits() bool {
 
 // isResuming reports whether an earlier run started deleting on the same machine.
 func (td *teardown) isResuming() bool {
-	return td.run.startedOn != "" && td.run.startedOn == td.facts.Value("machine")
+	return td.facts != nil && td.run.startedOn != "" && td.run.startedOn == td.facts.Value("machine")
 }
 
 func (td *teardown) hasData() bool {
@@ -312,26 +305,39 @@ func (td *teardown) checkDataMounted() {
 	// exists.
 	partial := td.facts.Unit["FragmentPath"] != "" && slices.ContainsFunc(td.dataDirs(), isMissing)
 
-	if td.StoreID != 0 && disk != "" && (partial || !td.hasData()) {
+	if td.hasData() && !partial { // the Raft log or other parts of the data can have disks of their own
+		disk = td.facts.UnmountedDisk(topology.PathsOf(lists.Where(td.directories(), td.lacksData)))
+	}
+
+	if td.StoreID != 0 && disk != "" {
 		td.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", td.SSHAddress, disk),
 			advice.Text("mount the disk so that ebb can inspect it, then run the command again"), td.OwnDirs...)
 	}
 }
 
+// lacksData reports whether a directory should hold data of the store, but has none.
+func (td *teardown) lacksData(dir topology.Directory) bool {
+	return dir.HoldsData() && !td.ownership.HasFiles(dir)
+}
+
 // checkDataLinks refuses if a link leads to missing data that ebb cannot have deleted. fstab does not list every disk.
 func (td *teardown) checkDataLinks() {
-	for _, dir := range td.dataDirs() {
-		if !td.facts.Dirs[dir].Exists && td.ownership.IsRedirected(dir) && !td.isResuming() && td.StoreID != 0 {
-			td.refuse("paths", "its data directory is a link to "+dir+", which does not exist",
+	if td.isResuming() || td.StoreID == 0 {
+		return
+	}
+
+	for _, dir := range topology.Outermost(lists.Where(td.directories(), td.lacksData)) {
+		if dir.Path != "/" && !td.ownership.Exists(dir.Path) && td.ownership.IsRedirected(dir.Path) {
+			td.refuse("paths", fmt.Sprintf("its %s directory is a link to %s, which does not exist", dir.Kind(), dir.Path),
 				advice.Text("mount the disk, or remove the link if the data is gone"))
 		}
 	}
 }
 
-// checkDir refuses to remove a directory that has become a symbolic link, is read-only, contains a mount, or is
-// used by a remaining instance.
+// checkDir refuses to work in a root that has become a symbolic link or is read-only, or whose entries contain a mount
+// or are used by a remaining instance.
 func (td *teardown) checkDir(dir topology.Directory) {
-	seen, at := td.facts.Dirs[dir.Path], fmt.Sprintf("%s directory %s", dir.Why, dir.Path)
+	seen, at := td.facts.Dirs[dir.Path], fmt.Sprintf("%s directory %s", dir.Kind(), dir.Path)
 	if !seen.Exists {
 		return
 	}
@@ -344,15 +350,21 @@ func (td *teardown) checkDir(dir topology.Directory) {
 		td.refuse("paths", at+" is on a read-only file system", advice.Text("repair the disk, and mount "+mount+" for writing"))
 	}
 
-	for _, mount := range td.facts.Lines["mount"] {
-		switch {
-		case mount == dir.Path && td.KeepsData():
-			td.refuse("paths", at+" is a mount point and cannot be renamed",
-				advice.Text("omit --keep-data to delete its contents, or move them manually"))
+	subdirs := subdirsOf(dir.Path, entriesOf(td.dirsIn(dir.Path)))
 
-		case mount != dir.Path && host.IsWithin(mount, dir.Path):
-			td.refuse("paths",
-				"a file system is mounted below "+at+": "+mount, advice.Text("unmount it first"))
+	for _, mount := range td.facts.Lines["mount"] {
+		isInEntry := host.IsWithin(mount, dir.Path) && td.deletionPlan.Covers(mount)
+		if isInEntry || slices.Contains(subdirs, mount) {
+			td.refuse("paths", "a file system is mounted below "+at+": "+topology.DisplayPath(mount), advice.Text("unmount it first"))
+		}
+	}
+
+	for _, inner := range td.dirsIn(dir.Path) {
+		if neighbor, target := td.ownership.NeighborLink(inner); neighbor != "" {
+			td.refuse("paths", fmt.Sprintf("a remaining instance uses %s through a symbolic link in %s", topology.DisplayPath(target), neighbor),
+				advice.Text("move the files of that instance out of "+dir.Path))
+
+			break
 		}
 	}
 

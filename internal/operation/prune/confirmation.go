@@ -83,7 +83,7 @@ func (p *planner) announceTeardowns(plan *change.Plan, when string, teardowns []
 		}
 
 		for _, dir := range td.DeletedDirs() {
-			plan.View.LaterSteps = append(plan.View.LaterSteps, change.Step{Kind: kind, Host: td.SSHAddress, Path: dir})
+			plan.View.LaterSteps = append(plan.View.LaterSteps, change.Step{Kind: kind, Host: td.SSHAddress, Path: dir, Kept: td.keptIn(dir)})
 		}
 	}
 }

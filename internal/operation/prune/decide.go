@@ -34,8 +34,6 @@ type inspection struct {
 	HasRemovals bool
 	// HasUnapproved is set if a directory or an exporter stays only because its deletion was not approved.
 	HasUnapproved bool
-	// HasRemainingData is set if data of the store is in a directory that ebb will not delete.
-	HasRemainingData bool
 }
 
 // isDown reports whether the host accepts no connection.
@@ -119,7 +117,7 @@ func hasNothingToClean(in inspection) bool {
 
 // planRemoval returns the plan that removes everything that is approved.
 func planRemoval(in inspection) hostPlan {
-	if in.IsStoreFound && !in.HasUnapproved && !in.HasRemainingData {
+	if in.IsStoreFound && !in.HasUnapproved {
 		return hostPlan{Disposition: hostCleaned, Unit: removeUnit, EndsClean: true}
 	}
 

@@ -269,7 +269,7 @@ func (td *teardown) reportUnreadStatus(isSlow bool) {
 		return
 	}
 
-	td.AddFinding(finding.Inconclusive, statusCheck, summary+"its status port does not respond",
+	td.AddFinding(finding.Inconclusive, statusCheck, summary+"its status port gives no valid response",
 		advice.Text("allow this machine to reach "+cmp.Or(td.Instance.StatusAddress, "its status port")+otherwise))
 }
 

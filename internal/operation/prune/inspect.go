@@ -15,8 +15,8 @@ import (
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
 	"ebb/internal/text/validate"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
-	"ebb/topology"
 )
 
 // errNoDeployDir is returned for a store that does not have tiup's directory layout.
@@ -77,10 +77,9 @@ func (td *teardown) inspect(ctx context.Context) (host.Runner, error) {
 
 	more := slices.Clone(td.deletionPlan.ExporterUnits)
 
-	for _, dir := range td.deletionPlan.Deletions {
-		if dir.Why == topology.ExporterDir {
-			more = append(more, "+"+dir.Path)
-		}
+	for _, root := range td.DeletedDirs() {
+		more = append(more, lists.Map(entriesOf(td.dirsIn(root)), ownership.EntriesArg)...)
+		more = append(more, "="+root)
 	}
 
 	for _, dir := range slices.Concat(td.deletionPlan.Others, td.dataDirs()) {

@@ -60,7 +60,7 @@ func newLinkedHost(t *testing.T) *linkedHost {
 
 // Run refuses every removal outside the root.
 func (h *linkedHost) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
-	removals := []change.Kind{change.StepDeleteDir, change.StepEmpty, change.StepRename}
+	removals := []change.Kind{change.StepDeleteDir, change.StepRename}
 	if slices.Contains(removals, change.Kind(c.Name)) && !host.IsWithin(c.Argv[4], h.root) {
 		h.Errorf("tried to %s", c.Activity)
 		return "", os.ErrPermission
@@ -173,7 +173,8 @@ type linkCase struct {
 	name             string // without commas, which would split the paths in the topology
 	arrange          func(*linkedHost)
 	outcome, changes string
-	// deleted are the directories that the plan shows and deletes, in sorted order. All other files must remain.
+	// deleted are the directories that the plan shows and deletes, in sorted order. All other files must remain, and
+	// so must those named "thesis".
 	deleted string
 	output  string
 }
@@ -189,7 +190,9 @@ func runLinkCases(t *testing.T, cases []linkCase) {
 
 			want := h.files()
 			for dir := range strings.FieldsSeq(c.deleted) {
-				want = slices.DeleteFunc(want, func(name string) bool { return host.IsWithin(name, h.path(dir)) })
+				want = slices.DeleteFunc(want, func(name string) bool {
+					return host.IsWithin(name, h.path(dir)) && filepath.Base(name) != "thesis"
+				})
 			}
 
 			plan, err := h.inspectAndPlan()
@@ -243,10 +246,10 @@ func TestLinksToOwnFiles(t *testing.T) {
 			h.move("kv/data2", "disk2/a")
 			h.Confirmed = []HostDir{{"10.0.0.4", h.path("disk2/a")}}
 		}, done, nodeAndRecord, "disk1/a disk2/a kv/deploy kv/log", ""},
-		{"data inside a kept log directory", func(h *linkedHost) {
+		{"data inside the log directory", func(h *linkedHost) {
 			h.move("kv/log", "disk")
 			h.move("kv/data", "disk/a")
-		}, done, nodeAndRecord, "disk/a kv/deploy", "keep the log directory"},
+		}, done, nodeAndRecord, "disk kv/deploy", ""},
 		{"data on a detached disk", func(h *linkedHost) {
 			h.move("kv/data", "disk/a")
 			h.rename("disk", "detached")
@@ -279,23 +282,23 @@ func TestLinksToForeignFiles(t *testing.T) {
 			h.setTopology(withNeighbour)
 			h.move("kv/data", "disk/a")
 			h.link("other/data", "disk/a")
-		}, done, nodeOnly, "kv/deploy kv/log", "keep the data directory"},
+		}, refused, "", "", "keep the data directory"},
 
 		{"log directory", func(h *linkedHost) {
-			h.write("other/thesis", "")
+			h.write("other/tikv.log", "")
 			h.link("kv/log", "other")
 		}, done, nodeAndRecord, "kv/data kv/deploy", "keep the log directory"},
 		{"shared log directory", func(h *linkedHost) {
 			h.move("kv/log", "logs")
-			h.write("logs/billing/audit.log", "")
-		}, done, nodeAndRecord, "kv/data kv/deploy", "keep the log directory"},
+			h.write("logs/billing/thesis", "")
+		}, done, nodeAndRecord, "kv/data kv/deploy logs", ""},
 		{"two links that resemble a linked parent", func(h *linkedHost) {
-			h.write("disk/log/thesis", "")
+			h.write("disk/log/tikv.log", "")
 			h.move("kv/data", "disk/data")
 			h.link("kv/log", "disk/log")
 		}, done, nodeAndRecord, "disk/data kv/deploy", "keep the log directory"},
 		{"tree with one writable directory", func(h *linkedHost) {
-			h.write("other/thesis", "")
+			h.write("other/tikv.log", "")
 			h.move("kv/data", "other/uploads/a")
 			h.link("kv/log", "other")
 			h.write("kv/deploy/scripts/run_tikv.sh", "--addr 10.0.0.4:20160 --pd 10.0.0.1:2379 --data-dir @/kv/log/uploads/a")
@@ -307,7 +310,7 @@ func TestLinksToForeignFiles(t *testing.T) {
 			h.link("kv/raft", "other")
 		}, inconclusive, "", "", "target of a symbolic link"},
 		{"exporter directory", func(h *linkedHost) {
-			h.write("other/thesis", "")
+			h.write("other/conf/blackbox.yml", "")
 			h.link("kv/monitor", "other")
 		}, done, nodeAndRecord, "kv/data kv/deploy kv/log", "the exporters will remain"},
 		{"exporters of another cluster", func(h *linkedHost) {
@@ -350,11 +353,32 @@ func TestLinkIntoSharedDirectory(t *testing.T) {
 		{"data in a shared directory", func(h *linkedHost) {
 			h.move("kv/data", "shared")
 			h.write("shared/alice/thesis", "")
-		}, inconclusive, "", "", ""},
+		}, done, nodeAndRecord, "kv/deploy kv/log shared", ""},
 		{"parent leads to a foreign sibling", func(h *linkedHost) {
 			h.rename("kv/log", "oldlog")
 			h.move("kv", "srv")
 			h.write("srv/log/thesis", "")
-		}, done, nodeAndRecord, "srv/data srv/deploy", ""},
+		}, done, nodeAndRecord, "srv/data srv/deploy srv/log", ""},
+	})
+}
+
+func TestTiFlashLosesOnlyItsEntries(t *testing.T) {
+	runLinkCases(t, []linkCase{
+		{"everyday names", func(h *linkedHost) {
+			h.useTiFlash()
+
+			for name := range strings.FieldsSeq(`data/data/t_9/stable/dmf_1/1.dat data/metadata/db_2.sql data/metadata/db_2/t_9.sql
+				data/tmp/tmp_sort_1 data/cores/core.7 data/page/kvstore/wal/log_1_0 data/status log/stdout log/tiflash.log.2026-01-31-23_59_59.123.gz
+				data/data/mysql/thesis data/tmp/thesis data/metadata/thesis data2/status/thesis deploy/bin/thesis`) {
+				h.write("kv/"+name, "")
+			}
+		}, done, nodeAndRecord, "kv/data kv/data2 kv/deploy kv/log", ""},
+		{"the proxy has other directories", func(h *linkedHost) {
+			h.useTiFlash()
+			h.rename("kv/data/flash", "nvme/flash")
+			h.write("kv/deploy/conf/tiflash-learner.toml", "storage.data-dir = '@/nvme/flash'\nraft-engine.dir = '../raft'")
+			h.write("kv/raft/0000000000000001.raftlog", "")
+			h.write("nvme/page/1", "")
+		}, done, nodeAndRecord, "kv/data kv/data2 kv/deploy kv/log kv/raft nvme/flash", ""},
 	})
 }

@@ -53,20 +53,16 @@ func (td *teardown) diskRecord() state.Disk { return td.planner.Disks.Of(td.Stor
 // inspectOwnership collects the evidence in every directory that the store is known to have had. now must
 // have been read immediately before.
 func (td *teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
-	evidence, err := ownership.Inspect(ctx, h, td.knownDirs(), td.deletionPlan.ProtectedPaths()...)
+	evidence, err := ownership.Inspect(ctx, h, td.ownershipRequest())
 	if err != nil {
 		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
 	}
 
 	td.ownership = evidence.Check(td.claim(now))
 
-	// The store can have data where the topology no longer points, after an edit of data_dir.
+	// The store can have files where the topology does not point: after an edit of data_dir, or behind a link.
 	in := *td.Instance
-	for _, dir := range td.ownership.DataDirs() {
-		if _, err := td.ownership.Prove(dir); err == nil && !slices.Contains(td.dataDirs(), dir) {
-			in.DataDirs = append(slices.Clone(in.DataDirs), dir)
-		}
-	}
+	in.OtherDirs = slices.Concat(in.OtherDirs, td.ownership.FurtherDirs(in.Directories()))
 
 	td.Instance = &in
 	td.selectDeletions()
@@ -74,12 +70,15 @@ func (td *teardown) inspectOwnership(ctx context.Context, h host.Runner, now hos
 	return nil
 }
 
-// knownDirs returns every directory that the store is known to have had.
-func (td *teardown) knownDirs() []string {
-	m := td.Cluster.Topology.Monitored
+// ownershipRequest returns every directory that the store is known to have had, and those of its neighbors.
+func (td *teardown) ownershipRequest() ownership.Request {
+	recorded := topology.DirsFor(td.Instance.Role, topology.DataDir, td.diskRecord().DataDirs...)
 
-	return slices.Concat([]string{td.Instance.DeployDir, td.Instance.LogDir, m.DeployDir, m.DataDir, m.LogDir},
-		td.Instance.DataDirs, td.Instance.OtherDirs, td.diskRecord().DataDirs, td.scope().Deletions)
+	return ownership.Request{
+		Dirs:      slices.Concat(td.Instance.Directories(), td.Cluster.Topology.Monitored.Directories(), recorded),
+		Protected: td.deletionPlan.ProtectedPaths(),
+		Neighbors: td.deletionPlan.Others,
+	}
 }
 
 func (td *teardown) claim(now host.StoreList) ownership.Claim {
@@ -120,22 +119,22 @@ func (td *teardown) claim(now host.StoreList) ownership.Claim {
 func (td *teardown) proveDeletions() []error {
 	var failures []error
 
-	td.proofs = make(map[string]ownership.Proof)
+	td.proofs = make(map[topology.Directory]ownership.Proof)
 
 	for _, dir := range td.deletionPlan.Deletions {
-		proof, err := td.ownership.Prove(dir.Path)
+		proof, err := td.ownership.Prove(dir)
 
 		switch {
 		case err == nil:
-			td.proofs[dir.Path] = proof
-		case dir.Why != topology.ExporterDir: // see keepUnprovenExporters
+			td.proofs[dir] = proof
+		case !dir.IsExporter(): // see keepUnprovenExporters
 			failures = append(failures, err)
 		}
 	}
 
-	for _, dir := range append(td.dataDirs(), td.links().Resolve(td.Instance.DeployDir)) {
-		isDeleted := slices.ContainsFunc(td.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
-		isShared := slices.ContainsFunc(td.deletionPlan.Others, func(other string) bool { return host.IsWithin(other, dir) })
+	for _, dir := range td.directories() {
+		isDeleted := slices.Contains(td.deletionPlan.Deletions, dir)
+		isShared := slices.ContainsFunc(td.deletionPlan.Others, func(other string) bool { return host.IsWithin(other, dir.Path) })
 
 		if err := td.ownership.Conflict(dir); err != nil && !isDeleted && !isShared {
 			failures = append(failures, err)
@@ -163,7 +162,8 @@ func (td *teardown) reportOwnership(failures []error) {
 
 	for _, err := range failures {
 		if missing, ok := errors.AsType[*ownership.UnprovenError](err); ok {
-			unproven, reasons = append(unproven, missing.Dir), append(reasons, missing.Dir+": "+missing.Reason)
+			unproven = lists.AppendNew(unproven, missing.Dir)
+			reasons = lists.AppendNew(reasons, missing.Dir+": "+missing.Reason)
 		}
 	}
 
@@ -180,11 +180,7 @@ func (td *teardown) reportOwnership(failures []error) {
 
 // adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
 func (td *teardown) adviseConfirming(dirs []string) advice.Advice {
-	for _, dir := range td.DeletedDirs() {
-		if td.proofs[dir].Basis() == ownership.Confirmation {
-			dirs = append(dirs, dir)
-		}
-	}
+	dirs = lists.AppendNew(dirs, lists.Where(topology.PathsOf(td.directories()), td.ownership.IsConfirmed)...)
 
 	options := lists.Map(dirs, func(dir string) advice.Option {
 		return advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String())
@@ -197,11 +193,11 @@ func (td *teardown) adviseConfirming(dirs []string) advice.Advice {
 func (td *teardown) reportProofs() {
 	var best ownership.Proof
 
-	for _, dir := range td.DeletedDirs() {
+	for _, dir := range td.deletionPlan.Deletions {
 		switch proof := td.proofs[dir]; {
 		case proof.Basis() == ownership.Confirmation:
 			td.AddFinding(finding.Warning, CheckOwnership,
-				fmt.Sprintf("%s on %s will be removed without proof of ownership (--confirm-dir)", dir, td.Instance.ManageHost),
+				fmt.Sprintf("%s on %s will be removed without proof of ownership (--confirm-dir)", dir.Path, td.Instance.ManageHost),
 				advice.Advice{}, proof.String())
 		case proof.Basis() > best.Basis():
 			best = proof
@@ -222,60 +218,15 @@ func (td *teardown) keepUnprovenExporters() {
 		u := td.facts.Units[name]
 		return u.Exists() && !u.IsMasked() && (!u.RunsPath(dir+"/scripts/") || td.isLoadedElsewhere(u))
 	}
-	isExporter := func(d topology.Directory) bool { return d.Why == topology.ExporterDir }
-	isUnproven := func(d topology.Directory) bool { return isExporter(d) && td.proofs[d.Path].Dir() == "" }
+	isUnproven := func(d topology.Directory) bool { return d.IsExporter() && td.proofs[d].Dir() != d }
 
 	if slices.ContainsFunc(td.deletionPlan.ExporterUnits, isForeign) || slices.ContainsFunc(td.deletionPlan.Deletions, isUnproven) {
 		td.AddFinding(finding.Warning, "paths",
 			fmt.Sprintf("the exporters will remain on %s: the topology specifies %s, but they are not deployed there", td.Instance.ManageHost, dir),
 			advice.Text("if no other cluster uses them, remove them manually"))
 
-		td.deletionPlan.ExporterUnits, td.deletionPlan.Deletions = nil, lists.Without(td.deletionPlan.Deletions, isExporter)
+		td.deletionPlan.ExporterUnits, td.deletionPlan.Deletions = nil, lists.Without(td.deletionPlan.Deletions, topology.Directory.IsExporter)
 	}
-}
-
-// remainingDataDirs returns the data directories that can hold data of the store after the prune.
-func (td *teardown) remainingDataDirs() []string {
-	return lists.Without(td.ownership.DataDirs(), func(dir string) bool {
-		return slices.ContainsFunc(td.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
-	})
-}
-
-// warnRemaining names the data directories that stay and that no other warning names.
-func (td *teardown) warnRemaining() {
-	for _, dir := range td.remainingDataDirs() {
-		isKept := func(kept topology.Refusal) bool { return host.IsWithin(dir, kept.Path) }
-		isWithheld := func(part string) bool { return host.IsWithin(dir, part) }
-
-		if !slices.ContainsFunc(td.deletionPlan.Refused, isKept) && !slices.ContainsFunc(td.Retained, isWithheld) {
-			td.AddFinding(finding.Warning, "paths",
-				fmt.Sprintf("%s will remain on %s: it may contain data of %s, but there is no proof of ownership", dir, td.Instance.ManageHost, td.name()),
-				td.adviseConfirming([]string{dir}))
-		}
-	}
-}
-
-// deletionOrder returns the directories in the order of their removal. Each is removed before the
-// directory that has the evidence for it, so that an interrupted prune can be resumed.
-func (td *teardown) deletionOrder() []topology.Directory {
-	rank := func(dir topology.Directory) int {
-		switch {
-		case dir.Why == topology.ExporterDir:
-			return 0
-		case dir.Why == topology.DeployDir:
-			return 4
-		case dir.Why == topology.LogDir:
-			return 3
-		case td.proofs[dir.Path].Basis() == ownership.Database:
-			return 2
-		}
-
-		return 1
-	}
-
-	return slices.SortedStableFunc(slices.Values(td.deletionPlan.Deletions), func(a, b topology.Directory) int {
-		return cmp.Compare(rank(a), rank(b))
-	})
 }
 
 // saveDisk records where the data of the store is, and how to recognize it without logs or PD's record.
@@ -288,7 +239,7 @@ func (td *teardown) saveDisk(ctx context.Context) error {
 	} else {
 		f := td.ownership.Fingerprints()
 		disk.StoreID, disk.Fingerprints = f.StoreID, f.Digests
-		disk.DataDirs = lists.AppendNew(disk.DataDirs, td.ownership.DataDirs()...)
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, topology.PathsOf(topology.Outermost(td.ownership.DataDirs()))...)
 	}
 
 	if disk.StoreID == 0 {

@@ -187,9 +187,9 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		{"a mount below", func(p *fixture) {
 			p.ExtraLines = []string{"mount " + hosttest.TiKVData + "/raft"}
 		}, refused, "", "unmount"},
-		{"a mount point cannot be renamed", func(p *fixture) {
+		{"the files of a mount point are moved", func(p *fixture) {
 			p.Scopes, p.ExtraLines = keepData, []string{"mount " + hosttest.TiKVData}
-		}, refused, "", "cannot be renamed"},
+		}, done, strings.ReplaceAll(pruned, "delete", "rename"), ""},
 		{"the link of a neighbour leads into it", func(p *fixture) {
 			p.Cluster.Tenants = []*topology.Topology{p.ParseTopology("pd_servers: [{host: 10.0.0.4}]")}
 			p.Links["/data/pd-2379"] = hosttest.TiKVData + "/db"
@@ -370,7 +370,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			p.Cluster.Tenants = []*topology.Topology{
 				p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVData + "/pd}]"),
 			}
-		}, done, stopping + "delete " + hosttest.TiKVRoot + ", topology", "stays listed"},
+		}, refused, "", "its data would remain"},
 		{"a directory was not agreed to", func(p *fixture) {
 			p.Scopes = map[string]deletionScope{"4": {Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
 		}, done, stopping + "delete " + hosttest.TiKVData + ", topology",

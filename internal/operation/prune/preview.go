@@ -121,14 +121,14 @@ func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 	}
 
 	if td.checkHost(err); err != nil {
-		td.warnKept()
+		td.reportKept()
 	}
 
 	if isListening(td.facts) && !td.isForeign {
 		// The teardown waits for a port that is only slow.
 		if _, err := td.planner.Status(ctx, runner, td.Instance.StatusAddress); err != nil && !errors.Is(err, statusapi.ErrSlow) {
 			td.AddFinding(finding.Warning, statusCheck,
-				"the status port of "+td.name()+" does not respond; ebb needs it to prune a store that is running",
+				"the status port of "+td.name()+" gives no valid response; ebb needs it to prune a store that is running",
 				advice.Text("allow this machine to reach "+td.Instance.StatusAddress))
 		}
 	}

@@ -1,9 +1,12 @@
 package prune
 
 import (
+	_ "embed" // for the script
 	"errors"
 	"fmt"
 	"path"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,66 +15,132 @@ import (
 	"ebb/internal/host/ownership"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 	"ebb/sshexec"
+	"ebb/topology"
 )
 
-// removalCommand returns the command that deletes, empties or renames the directory of a proof. It is the
-// only command in ebb that removes store data, and it fails if the directory has changed since it was
-// inspected. The evidence is deleted last, so that an interrupted or failed deletion can be resumed.
+//go:embed removal.sh
+var removalScript string
+
+// A removal deletes or moves the entries of a directory of a store, and of its directories inside that one.
+type removal struct {
+	root topology.Directory
+	// proofs are in the order of the removal. Without them, the command fails.
+	proofs []ownership.Proof
+	// links select the symbolic links that lead only to files of the store.
+	links []topology.Entries
+	// moveTo is the directory that receives the entries, or "" to delete them.
+	moveTo string
+}
+
+// entriesOf returns the distinct entries of directories.
+func entriesOf(dirs []topology.Directory) (entries []topology.Entries) {
+	for _, dir := range dirs {
+		entries = lists.AppendNew(entries, dir.Entries()...)
+	}
+
+	return entries
+}
+
+// subdirsOf returns the directories below root that lead to entries. A parent precedes its subdirectories.
+func subdirsOf(root string, entries []topology.Entries) (dirs []string) {
+	for _, e := range entries {
+		for dir := e.Dir; strings.HasPrefix(dir, root+"/"); dir = path.Dir(dir) {
+			dirs = lists.AppendNew(dirs, dir)
+		}
+	}
+
+	slices.Sort(dirs)
+
+	return dirs
+}
+
+func (r *removal) kind() change.Kind {
+	if r.moveTo != "" {
+		return change.StepRename
+	}
+
+	return change.StepDeleteDir
+}
+
+// command returns the only command in ebb that removes store data. It changes nothing if a directory has changed since
+// it was inspected, or if a process has one of the entries open for writing.
 //
-// The command never follows a symbolic link: the owner of a parent directory could insert one at any time,
-// and the command runs as root. It changes into the parent, verifies the working directory against
-// /proc/self/cwd, and then uses only relative names. It also stays on one file system. rm and find compare
-// device numbers and would enter a bind mount of the same file system, so the command first verifies the
-// mounts; a disk that is to be emptied must still be mounted.
-//
-// A deletion on a hung disk cannot be killed, and its timeout is hours. The command therefore starts with
-// a small write that must complete within 20 s.
-func removalCommand(kind change.Kind, proof ownership.Proof, to string) sshexec.Cmd {
-	const enter = `[ -n "$1" ] || { echo "no proof of ownership" >&2; exit 1; }
-mounted=$(while read -r _ _ _ _ at _; do
-  case $at in "$6" | "$6"/*) printf '%s\n' "$at" ;; esac
-done </proc/self/mountinfo) || exit
-[ "$(printf %s "$mounted" | uniq)" = "$4" ] || { echo "the mounts at $1 have changed" >&2; exit 1; }
-cd -P -- "$2" || exit
-[ "$(readlink /proc/self/cwd)" = "$2" ] || { echo "the path $2 now contains a symbolic link" >&2; exit 1; }
-[ ! -L "./$3" ] || { echo "$1 is now a symbolic link" >&2; exit 1; }
-(exec 2>/dev/null; { touch -ch -- "./$3"; echo; } &) | timeout 20 head -n 1 >/dev/null ||
-  { echo "the disk of $1 does not respond" >&2; exit 1; }
-[ "$(stamp "./$3")" = "$7" ] || { echo "$1 has changed since it was inspected" >&2; exit 1; }
-`
+// The command never follows a symbolic link: the owner of a parent directory could insert one at any time, and the
+// command runs as root. It changes into each directory, verifies the working directory against /proc/self/cwd, and then
+// uses only relative names. It also stays on one file system. rm and find compare device numbers and would enter a bind
+// mount of the same file system, so the command first verifies the mounts.
+func (r *removal) command() sshexec.Cmd {
+	argv := []string{"sh", "-c", ownership.ShellFunctions + removalScript, "sh", r.root.Path}
 
-	const deleteFiles = `target=./$3
-delete() { find "$target" -xdev ! -type d "$@" -delete; }
-delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
-  ! -name run_tikv.sh ! -name tiflash.toml ! -name 'run_*_exporter.sh' &&
-  delete -name last_tikv.toml &&
-  delete -name IDENTITY &&
-  delete -name '*tikv*.log' &&
-  `
-
-	script := map[change.Kind]string{
-		change.StepDeleteDir: deleteFiles + `rm -rf --one-file-system -- "./$3" && [ ! -e "./$3" ]`,
-		change.StepEmpty:     deleteFiles + `find . -xdev -mindepth 1 -delete`,
-		change.StepRename:    `[ ! -e "./$5" ] && [ ! -L "./$5" ] && mv -T -- "./$3" "./$5"`,
-	}[kind]
-
-	dir := proof.Dir()
-
-	parent, name, mount := path.Dir(dir), path.Base(dir), ""
-	if kind == change.StepEmpty {
-		parent, name, mount = dir, ".", host.EscapeMount.Replace(dir)
+	if entries := entriesOf(lists.Map(r.proofs, ownership.Proof.Dir)); entries != nil {
+		entries = append(entries, r.links...)
+		argv = slices.Concat(argv, r.verifications(entries), r.changes(entries))
 	}
 
 	return sshexec.Cmd{
-		Argv: []string{
-			"sh", "-c", ownership.ShellFunctions + enter + script, "sh",
-			dir, parent, name, mount, path.Base(to), host.EscapeMount.Replace(dir), proof.Stamp(),
-		},
-		Name:     string(kind),
+		Argv:     argv,
+		Name:     string(r.kind()),
 		Timeout:  6 * time.Hour, // terabytes on a slow disk
-		Activity: fmt.Sprintf("%s %s", kind, dir),
+		Activity: fmt.Sprintf("%s %s", r.kind(), r.root.Path),
 	}
+}
+
+// verifications returns the instructions for removal.sh that precede the first change.
+func (r *removal) verifications(entries []topology.Entries) (words []string) {
+	for _, proof := range r.proofs {
+		if proof.Exists() {
+			words = append(words, "verify_stamp", proof.Dir().Path, proof.Stamp())
+		}
+
+		if proof.Basis() == ownership.Empty {
+			for _, e := range proof.Dir().Entries() {
+				words = append(words, "verify_empty", ownership.EntriesArg(e), "")
+			}
+		}
+	}
+
+	var mounts []string
+
+	for _, dir := range subdirsOf(r.root.Path, entries) {
+		mounts = append(mounts, regexp.QuoteMeta(host.EscapeMount.Replace(dir)))
+	}
+
+	for _, e := range entries {
+		e.Dir = host.EscapeMount.Replace(e.Dir)
+		mounts = append(mounts, e.Pattern())
+	}
+
+	return append(words,
+		"verify_unmounted", strings.Join(mounts, "|"), "",
+		"verify_unused", strings.Join(lists.Map(entries, topology.Entries.Pattern), "|"), "")
+}
+
+// changes returns the instructions for removal.sh that remove the entries, and then the empty directories.
+func (r *removal) changes(entries []topology.Entries) (words []string) {
+	dirs := append([]string{r.root.Path}, subdirsOf(r.root.Path, entries)...)
+	targetOf := func(dir string) string { return r.moveTo + strings.TrimPrefix(dir, r.root.Path) }
+
+	if r.moveTo == "" {
+		for _, e := range entries {
+			words = append(words, "delete", ownership.EntriesArg(e), "")
+		}
+	} else {
+		for _, dir := range dirs {
+			words = append(words, "create", dir, targetOf(dir))
+		}
+
+		for _, e := range entries {
+			words = append(words, "move", ownership.EntriesArg(e), targetOf(e.Dir))
+		}
+	}
+
+	for _, dir := range slices.Backward(dirs) {
+		words = append(words, "remove_if_empty", dir, "")
+	}
+
+	return words
 }
 
 // explainRemovalError adds a remediation to the error of a step if its command has failed on the host.
@@ -96,7 +165,7 @@ func (td *teardown) explainRemovalError(s change.Step, err error) error {
 			"clear the attribute with chattr -ia FILE, then run the same command again",
 			td.Instance.ManageHost, shellword.Quote(s.Path))
 
-		if s.Kind == change.StepDeleteDir { // a directory can be renamed with such files in it, but a mount point cannot
+		if s.Kind == change.StepDeleteDir { // a directory can be moved with such files in it
 			next = advice.OneOf(next,
 				advice.New("keep the remaining files: %v", td.finishWith(advice.KeepData)))
 		}

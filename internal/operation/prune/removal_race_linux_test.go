@@ -9,6 +9,7 @@ import (
 
 	"ebb/internal/host/hosttest"
 	"ebb/internal/plan/change"
+	"ebb/topology"
 )
 
 // The owner of a parent directory keeps swapping it for a symbolic link. The removal must never touch the
@@ -38,11 +39,14 @@ func TestRemovalIgnoresSwappedParents(t *testing.T) {
 				}
 
 				h, dir := hosttest.NewLocal(t, ""), filepath.Join(own, "tikv")
-				proof := h.Confirm(dir)
+				r := confirmRemoval(h, topology.DataDir, dir)
+				if kind == change.StepRename {
+					r.moveTo = dir + ".kept"
+				}
 
 				stop := swapForever(t, own, link)
 				// An error is acceptable: the directory may be swapped out at that moment.
-				_, _ = h.Run(t.Context(), removalCommand(kind, proof, dir+".kept"))
+				_, _ = h.Run(t.Context(), r.command())
 				stop()
 
 				if _, err := os.Stat(precious); err != nil {

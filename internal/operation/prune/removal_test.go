@@ -12,8 +12,14 @@ import (
 	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
 	"ebb/internal/host/ownership"
-	"ebb/internal/plan/change"
+	"ebb/topology"
 )
+
+// confirmRemoval returns the deletion of a directory of a TiKV that a person has confirmed.
+func confirmRemoval(h hosttest.Local, role topology.DirRole, path string) *removal {
+	dir := topology.Directory{Path: path, Role: role, Component: topology.RoleTiKV}
+	return &removal{root: dir, proofs: []ownership.Proof{h.Confirm(dir)}}
+}
 
 // This test runs the inspection and removal scripts on real directories.
 func TestRealDirectories(t *testing.T) {
@@ -33,8 +39,12 @@ func TestRealDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	dirs := h.Inspect(hosttest.DeployedIn(odd, link), host.InspectSizes, "="+odd, "="+root+"/none").Dirs
-	if d := dirs[odd]; !d.Exists || d.Resolved != odd || d.Bytes < 1<<20 || !d.HasData {
+	h.WriteFile(odd+"/backup", strings.Repeat("x", 1<<20))
+
+	database := ownership.EntriesArg(topology.Entries{Dir: odd, Trees: "db"})
+
+	dirs := h.Inspect(hosttest.DeployedIn(odd, link), host.InspectSizes, database, "="+odd, "="+root+"/none").Dirs
+	if d := dirs[odd]; !d.Exists || d.Resolved != odd || d.Bytes>>20 != 1 || !d.HasData {
 		t.Errorf("directory: %+v", d)
 	}
 
@@ -42,20 +52,29 @@ func TestRealDirectories(t *testing.T) {
 		t.Errorf("%+v", dirs)
 	}
 
-	do := func(kind change.Kind, dir, to string) error {
-		_, err := h.Run(t.Context(), removalCommand(kind, h.Confirm(dir), to))
+	do := func(dir, moveTo string) error {
+		r := confirmRemoval(h, topology.DataDir, dir)
+		r.moveTo = moveTo
+		_, err := h.Run(t.Context(), r.command())
+
 		return err
 	}
-	if do(change.StepRename, odd, outside) == nil {
+	if do(odd, outside) == nil {
 		t.Error("renamed onto something that exists")
 	}
 
-	evidence, err := ownership.Inspect(t.Context(), h, []string{link})
+	if err := os.Symlink(t.TempDir(), root+"/planted"); err != nil || do(odd, root+"/planted") == nil {
+		t.Errorf("moved files through a link: %v", err)
+	}
+
+	linked := topology.DirsFor(topology.RoleTiKV, topology.DataDir, link)
+
+	evidence, err := ownership.Inspect(t.Context(), h, ownership.Request{Dirs: linked})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	if _, err := evidence.Check(ownership.Claim{Confirmed: []string{link}}).Prove(link); err == nil {
+	if _, err := evidence.Check(ownership.Claim{Confirmed: []string{link}}).Prove(linked[0]); err == nil {
 		t.Error("a link has a proof")
 	}
 
@@ -64,18 +83,21 @@ func TestRealDirectories(t *testing.T) {
 	}
 
 	renamed := odd + ".ebb"
-	if err := do(change.StepRename, odd, renamed); err != nil {
+	if err := do(odd, renamed); err != nil {
 		t.Error(err)
 	}
 
-	if do(change.StepEmpty, renamed, "") == nil {
-		t.Error("a disk that is not mounted counts as emptied")
-	}
-
-	if err := do(change.StepDeleteDir, renamed, ""); err != nil {
+	if err := do(renamed, ""); err != nil {
 		t.Error(err)
 	}
 
+	if _, err := os.Stat(renamed); err == nil {
+		t.Error("the empty directory remains")
+	}
+
+	if left, err := os.ReadDir(odd); len(left) != 1 || left[0].Name() != "backup" {
+		t.Errorf("the directory has %v, want only the backup: %v", left, err)
+	}
 }
 
 // The removal script verifies on the host that the directory is still the one that was inspected.
@@ -88,7 +110,7 @@ func TestRemovalVerifiesTheProof(t *testing.T) {
 
 	for name, modify := range map[string]func(h hosttest.Local, dir string){
 		"another database":   func(h hosttest.Local, dir string) { h.WriteFile(dir+"/db/IDENTITY", "other") },
-		"a further database": func(h hosttest.Local, dir string) { h.WriteFile(dir+"/x/db/IDENTITY", "other") },
+		"a further database": func(h hosttest.Local, dir string) { h.WriteFile(dir+"/db/db/IDENTITY", "other") },
 		"another directory": func(h hosttest.Local, dir string) {
 			_ = os.Rename(dir, dir+".old")
 			h.WriteFile(dir+"/db/IDENTITY", "own")
@@ -101,99 +123,39 @@ func TestRemovalVerifiesTheProof(t *testing.T) {
 		dir := root + "/disk/data"
 
 		h.WriteFile(dir+"/db/IDENTITY", "own")
-		proof := h.Confirm(dir)
+		r := confirmRemoval(h, topology.DataDir, dir)
 		modify(h, dir)
 
-		_, err := h.Run(t.Context(), removalCommand(change.StepDeleteDir, proof, ""))
+		_, err := h.Run(t.Context(), r.command())
 		if _, gone := os.Stat(dir + "/db/IDENTITY"); err == nil || gone != nil {
 			t.Errorf("%s: removal returned %v; the data: %v", name, err, gone)
 		}
 	}
 
-	if _, err := hosttest.NewLocal(t, "").Run(t.Context(), removalCommand(change.StepDeleteDir, ownership.Proof{}, "")); err == nil {
+	unproven := removal{root: topology.Directory{Path: t.TempDir()}, proofs: []ownership.Proof{{}}}
+	if _, err := hosttest.NewLocal(t, "").Run(t.Context(), unproven.command()); err == nil {
 		t.Error("removal ran without a proof")
 	}
 }
 
-// A deletion that fails leaves the evidence, so the next run can prove the directory again.
-func TestRemovalDeletesEvidenceLast(t *testing.T) {
-	h := hosttest.NewLocal(t, "")
-	root, _ := filepath.EvalSymlinks(t.TempDir())
-	dir := root + "/deploy"
-
-	evidence := []string{"data/db/IDENTITY", "data/last_tikv.toml", "log/tikv.log", "scripts/run_tikv.sh", "conf/tiflash.toml"}
-	for _, name := range append(evidence, "data/db/000021.sst", "conf/tikv.toml", "scripts/run_tiflash.sh") {
-		h.WriteFile(dir+"/"+name, "x")
-	}
-
-	proof := h.Confirm(dir)
-	h.WriteFile(h.Bin+"/find", "#!/bin/sh\nPATH=${PATH#*:} find \"$@\"\ncase $* in *-delete) exit 1 ;; esac")
-
-	if _, err := h.Run(t.Context(), removalCommand(change.StepDeleteDir, proof, "")); err == nil {
-		t.Fatal("removal ignored a failure")
-	}
-
-	// A directory in which only one of these remained would have no proof.
-	for _, name := range []string{"data/db/000021.sst", "conf/tikv.toml", "scripts/run_tiflash.sh"} {
-		if _, err := os.Stat(dir + "/" + name); err == nil {
-			t.Errorf("the first pass left %s", name)
-		}
-	}
-
-	for _, name := range evidence {
-		if _, err := os.Stat(dir + "/" + name); err != nil {
-			t.Error(err)
-		}
-	}
-}
-
-// db/IDENTITY is recorded before the removal. last_tikv.toml alone would be no proof without PD's record.
-func TestRemovalDeletesIdentityAfterConfig(t *testing.T) {
-	h := hosttest.NewLocal(t, "")
-	root, _ := filepath.EvalSymlinks(t.TempDir())
-	dir := root + "/data"
-
-	h.WriteFile(dir+"/db/IDENTITY", "x")
-	h.WriteFile(dir+"/last_tikv.toml", "x")
-
-	proof := h.Confirm(dir)
-	h.WriteFile(h.Bin+"/find", "#!/bin/sh\nPATH=${PATH#*:} find \"$@\" && [ -e data/last_tikv.toml ]")
-
-	if _, err := h.Run(t.Context(), removalCommand(change.StepDeleteDir, proof, "")); err == nil {
-		t.Fatal("removal ignored a failure")
-	}
-
-	if _, err := os.Stat(dir + "/last_tikv.toml"); err == nil {
-		t.Error("the removal ended before it reached the evidence")
-	}
-
-	if _, err := os.Stat(dir + "/db/IDENTITY"); err != nil {
-		t.Error(err)
-	}
-}
-
-// A mount point is emptied. A mount below a directory prevents its removal.
+// A mount point is emptied. A mount in the entries of a directory prevents their removal.
 func TestRealMounts(t *testing.T) {
 	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {
 		t.Skipf("no mounts of our own: %v %s", err, out)
 	}
 
 	for _, tt := range []struct {
-		kind    change.Kind
 		at      string
 		emptied bool
-	}{{change.StepEmpty, "", true},
-		{change.StepEmpty, "/raft", false},
-		{change.StepDeleteDir, "", false},
-		{change.StepDeleteDir, "/raft", false}} {
+	}{{at: "", emptied: true}, {at: "/raft"}, {at: "/db"}, {at: "/db/a b"}} {
 		h, disk := hosttest.NewLocal(t, ""), t.TempDir()
-		h.WriteFile(disk+"/IDENTITY", "")
+		h.WriteFile(disk+"/LOCK", "")
 		dir := filepath.Join(t.TempDir(), "tikv 1")
 
 		const mount = `mkdir -p "$2" && mount --bind "$1" "$2" && shift 2 && exec "$@"`
 		h.Prefix = []string{"unshare", "-rm", "sh", "-c", mount, "sh", disk, dir + tt.at}
 
-		_, err := h.Run(t.Context(), removalCommand(tt.kind, h.Confirm(dir), ""))
+		_, err := h.Run(t.Context(), confirmRemoval(h, topology.DataDir, dir).command())
 		if files, _ := os.ReadDir(disk); (err == nil) != tt.emptied || (len(files) == 0) != tt.emptied {
 			t.Errorf("%+v: %v; on the disk: %v", tt, err, files)
 		}
@@ -206,13 +168,27 @@ func TestRemovalOnAFrozenDisk(t *testing.T) {
 	dir, _ := filepath.EvalSymlinks(t.TempDir())
 
 	h.WriteFile(dir+"/data/db", "")
-	proof := h.Confirm(dir + "/data")
+	r := confirmRemoval(h, topology.DataDir, dir+"/data")
 	h.WriteFile(h.Bin+"/touch", "#!/bin/sh\nwhile [ -e $0 ]; do sleep 0.05; done")
 	h.WriteFile(h.Bin+"/timeout", "#!/bin/sh\nshift; PATH=${PATH#*:} exec timeout 0.01 \"$@\"")
 
-	_, err := h.Run(t.Context(), removalCommand(change.StepDeleteDir, proof, ""))
+	_, err := h.Run(t.Context(), r.command())
 
 	if _, gone := os.Stat(dir + "/data/db"); err == nil || gone != nil {
 		t.Errorf("%v; the data: %v", err, gone)
+	}
+}
+
+// A directory without files of a store needs no proof, so files that appear there later must stay.
+func TestRemovalWithoutEvidenceDeletesNoFiles(t *testing.T) {
+	h := hosttest.NewLocal(t, "")
+	dir, _ := filepath.EvalSymlinks(t.TempDir())
+
+	r := confirmRemoval(h, topology.WALDir, dir)
+	h.WriteFile(dir+"/000012.log", "")
+
+	_, err := h.Run(t.Context(), r.command())
+	if _, gone := os.Stat(dir + "/000012.log"); err == nil || gone != nil {
+		t.Errorf("removal returned %v; the file: %v", err, gone)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/host/ownership"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
+	"ebb/topology"
 )
 
 // A hostRun is the state that the steps on one host share. The steps change neither the inspection nor the decision.
@@ -130,22 +131,32 @@ func (td *teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 		return nil
 	}
 
-	evidence, err := ownership.Inspect(ctx, h, td.knownDirs(), td.deletionPlan.ProtectedPaths()...)
+	evidence, err := ownership.Inspect(ctx, h, td.ownershipRequest())
 	if err != nil {
 		return fmt.Errorf("inspect %s on its host: %w", td.Instance.ID, err)
 	}
 
 	report := evidence.Check(td.claim(now))
 
-	for _, name := range slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.Instance.OtherDirs, td.deletionPlan.ProtectedPaths()) {
+	for _, name := range slices.Concat(td.OwnDirs, topology.PathsOf(td.Instance.Directories()), td.deletionPlan.ProtectedPaths()) {
 		if report.Links()[name] != td.links()[name] {
 			return changed("the symbolic link in " + name)
 		}
 	}
 
-	for _, dir := range td.DeletedDirs() {
+	for _, dir := range report.FurtherDirs(td.Instance.Directories()) {
+		if dir.HoldsData() && report.HasFiles(dir) {
+			return changed(dir.Path)
+		}
+	}
+
+	for _, dir := range td.deletionPlan.Deletions {
 		if proof, err := report.Prove(dir); err != nil || proof.Stamp() != td.proofs[dir].Stamp() {
-			return changed(dir)
+			return changed(dir.Path)
+		}
+
+		if neighbor, _ := report.NeighborLink(dir); neighbor != "" {
+			return changed("a symbolic link in " + neighbor)
 		}
 	}
 

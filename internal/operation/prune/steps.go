@@ -12,7 +12,6 @@ import (
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/sshexec"
-	"ebb/topology"
 )
 
 // addSteps adds the steps that carry out the decision for the host.
@@ -31,8 +30,8 @@ func (td *teardown) addSteps() {
 			td.addUnitSteps(name)
 		}
 
-		for _, dir := range td.deletionOrder() {
-			td.addDirStep(dir)
+		for _, r := range td.removals() {
+			td.addRemovalStep(r)
 		}
 	}
 
@@ -163,27 +162,26 @@ func (td *teardown) addUnitSteps(name string) {
 	}, td.Script("remove-unit", "", removeUnitScript, name))
 }
 
-func (td *teardown) addDirStep(dir topology.Directory) {
-	seen := td.facts.Dirs[dir.Path]
-	at := fmt.Sprintf("%s directory %s:%s (%s)", dir.Why, td.SSHAddress, dir.Path, humanize.FormatBytes(seen.Bytes))
+func (td *teardown) addRemovalStep(r removal) {
+	seen := td.facts.Dirs[r.root.Path]
 	s := change.Step{
-		Kind:  change.StepDeleteDir,
-		Path:  dir.Path,
-		Bytes: seen.Bytes,
-		Done:  !seen.Exists,
-		Text:  "delete " + at,
+		Kind:    r.kind(),
+		Path:    r.root.Path,
+		NewPath: r.moveTo,
+		Bytes:   seen.Bytes,
+		Kept:    td.keptIn(r.root.Path),
+		Done:    !seen.Exists,
 	}
 
-	switch {
-	case s.Done:
-
-	case td.KeepsData():
-		s.Kind, s.NewPath = change.StepRename, dir.Path+".ebb-"+td.Cluster.Snap.ReadAt.UTC().Format("20060102T150405")
-		s.Text = "rename " + at + " to " + s.NewPath
-
-	case slices.Contains(td.facts.Lines["mount"], dir.Path):
-		s.Kind, s.Text = change.StepEmpty, "delete everything in "+at+", which is a mount point"
+	object := fmt.Sprintf("%s directory %s:%s (%s)", r.root.Kind(), td.SSHAddress, s.Path, humanize.FormatBytes(s.Bytes))
+	if s.Kept != nil {
+		object = "the store's files in " + object
 	}
 
-	td.addCommand(s, removalCommand(s.Kind, td.proofs[dir.Path], s.NewPath))
+	s.Text = "delete " + object
+	if r.moveTo != "" {
+		s.Text = "rename " + object + " to " + r.moveTo
+	}
+
+	td.addCommand(s, r.command())
 }

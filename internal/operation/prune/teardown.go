@@ -51,9 +51,9 @@ type teardown struct {
 	inspectErr error
 	facts      *host.Facts
 	ownership  *ownership.Comparison
-	// deletionPlan has the approved directories and exporters, and proofs has their proofs by path.
+	// deletionPlan has the approved directories and exporters, and proofs has their proofs.
 	deletionPlan topology.DeletionPlan
-	proofs       map[string]ownership.Proof
+	proofs       map[topology.Directory]ownership.Proof
 	// Retained are the directories and exporter units that remain only because they were not approved.
 	Retained []string
 	// isForeign is set if the host has another store in place of this one.
@@ -104,8 +104,8 @@ func (td *teardown) selectDeletions() {
 	}
 
 	for _, dir := range td.deletionPlan.Deletions {
-		if dir.Why != topology.ExporterDir {
-			td.OwnDirs = append(td.OwnDirs, dir.Path)
+		if !dir.IsExporter() {
+			td.OwnDirs = lists.AppendNew(td.OwnDirs, dir.Path)
 		}
 	}
 
@@ -126,25 +126,37 @@ func (td *teardown) links() topology.Links {
 	return td.ownership.Links()
 }
 
+// directories returns all directories of the store with resolved paths, also those that stay.
+func (td *teardown) directories() []topology.Directory {
+	return lists.Map(td.Instance.Directories(), td.links().ResolveDir)
+}
+
 // dataDirs returns the resolved data directories.
-func (td *teardown) dataDirs() []string { return lists.Map(td.Instance.DataDirs, td.links().Resolve) }
+func (td *teardown) dataDirs() []string {
+	return topology.PathsOf(lists.Where(td.directories(), func(dir topology.Directory) bool { return dir.Role == topology.DataDir }))
+}
 
 // keepLinkTargets leaves the directories that only a link ties to the store, unless they may have its data.
 func (td *teardown) keepLinkTargets() {
-	logs := topology.Directory{Path: td.links().Resolve(td.Instance.LogDir), Why: topology.LogDir}
+	plan := &td.deletionPlan
 
-	_, err := td.ownership.Prove(logs.Path)
-	if err != nil && logs.Path != td.Instance.LogDir && slices.Contains(td.deletionPlan.Deletions, logs) {
-		in := *td.Instance // the plan has left out the directories inside this one
-		in.LogDir = ""
+	plan.Deletions = lists.Without(plan.Deletions, func(dir topology.Directory) bool {
+		if !td.ownership.IsRedirected(dir.Path) {
+			return false
+		}
 
-		td.deletionPlan = topology.PlanDeletion(td.Cluster.Topology, &in, td.removedFirst, td.Cluster.Tenants, td.links())
-		td.deletionPlan.Refused = append(td.deletionPlan.Refused, topology.Refusal{Directory: logs, Reason: "keep the log directory: " + err.Error()})
-	}
+		proof, err := td.ownership.Prove(dir)
+		if err == nil {
+			return proof.Basis() == ownership.Empty
+		}
 
-	td.deletionPlan.Deletions = lists.Without(td.deletionPlan.Deletions, func(dir topology.Directory) bool {
-		proof, err := td.ownership.Prove(dir.Path)
-		return err == nil && proof.Basis() == ownership.Empty && td.ownership.IsRedirected(dir.Path)
+		if dir.HoldsData() || dir.Role == topology.DeployDir {
+			return false
+		}
+
+		plan.Refused = append(plan.Refused, topology.Refusal{Directory: dir, Reason: fmt.Sprintf("keep the %s directory: %v", dir.Kind(), err)})
+
+		return true
 	})
 }
 
@@ -154,20 +166,12 @@ func (td *teardown) limitDeletions(parts []string) {
 	dirs, units := td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits
 	td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits = nil, nil
 
-	for _, dir := range dirs {
-		if slices.ContainsFunc(parts, func(part string) bool { return host.IsWithin(dir.Path, part) }) {
-			td.deletionPlan.Deletions = append(td.deletionPlan.Deletions, dir)
-			continue
-		}
-
-		td.Retained = append(td.Retained, dir.Path)
-
-		for _, part := range parts {
-			if host.IsWithin(part, dir.Path) {
-				td.deletionPlan.Deletions = append(td.deletionPlan.Deletions, topology.Directory{Path: part, Why: dir.Why})
-			}
-		}
+	isApproved := func(dir topology.Directory) bool {
+		return slices.ContainsFunc(parts, func(part string) bool { return host.IsWithin(dir.Path, part) })
 	}
+
+	td.deletionPlan.Deletions = lists.Where(dirs, isApproved)
+	td.Retained = topology.PathsOf(topology.Outermost(lists.Without(dirs, isApproved)))
 
 	for _, name := range units {
 		if slices.Contains(parts, name) {
@@ -178,12 +182,26 @@ func (td *teardown) limitDeletions(parts []string) {
 	}
 }
 
-// warnKept adds a warning for everything that will remain on the host.
-func (td *teardown) warnKept() {
+// reportKept adds a finding for each directory and exporter that will remain on the host. If data of the store would
+// remain in a directory that ebb may not delete, the operator has to decide.
+func (td *teardown) reportKept() {
+	var withData []string
+
 	for _, kept := range td.deletionPlan.Refused {
-		td.AddFinding(finding.Warning, "paths",
-			kept.Reason,
-			advice.Text("if it has files of this store, delete only those manually"))
+		isReported := slices.ContainsFunc(withData, func(dir string) bool { return host.IsWithin(kept.Path, dir) })
+		hasData := kept.HoldsData() && td.ownership != nil && td.ownership.HasFiles(kept.Directory)
+
+		switch {
+		case isReported:
+
+		case hasData:
+			withData = append(withData, kept.Path)
+			td.refuse("paths", "its data would remain, because ebb has to "+kept.Reason,
+				advice.Text("once the store is Tombstone, stop it, delete only its own files there, and run the command again"))
+
+		default:
+			td.AddFinding(finding.Warning, "paths", kept.Reason, advice.Text("if it has files of this store, delete only those manually"))
+		}
 	}
 
 	for _, part := range td.Retained {
@@ -193,10 +211,8 @@ func (td *teardown) warnKept() {
 	}
 }
 
-// DeletedDirs returns the directories that are removed with the store, including those of exporters.
-func (td *teardown) DeletedDirs() []string {
-	return lists.Map(td.deletionPlan.Deletions, func(dir topology.Directory) string { return dir.Path })
-}
+// DeletedDirs returns the outermost directories whose entries are removed with the store, including those of exporters.
+func (td *teardown) DeletedDirs() []string { return topology.PathsOf(td.roots()) }
 
 func (td *teardown) scope() deletionScope { return td.planner.Scopes[td.Key()] }
 

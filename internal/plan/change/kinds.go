@@ -42,8 +42,7 @@ const (
 	StepDisableUnit     Kind = "disable-unit" // stops and disables a unit whose files stay
 	StepVerifyStopped   Kind = "verify-stopped"
 	StepRemoveUnitFile  Kind = "remove-unit-file"
-	StepDeleteDir       Kind = "delete" // erases a directory on a host
-	StepEmpty           Kind = "empty"  // deletes the contents of a mount point
+	StepDeleteDir       Kind = "delete" // erases a store's files in a directory, and then the directory if it is empty
 	StepRename          Kind = "rename"
 	StepCleanLater      Kind = "clean-later"
 	StepCleaned         Kind = "cleaned" // records that the host is clean

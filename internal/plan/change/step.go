@@ -37,6 +37,9 @@ type Step struct {
 	Path    string `json:"path,omitempty"`
 	NewPath string `json:"new_path,omitempty"`
 	Bytes   uint64 `json:"bytes,omitempty"`
+	// Kept lists what stays in Path, or behind links there, because ebb does not recognize it as the store's. The path of
+	// a subdirectory ends with a slash. A path with blanks or unprintable characters is quoted as in Go.
+	Kept []string `json:"kept,omitempty"`
 	// Guessed is set if the previous limit is unknown and Limit was copied from the other stores. Such a
 	// limit is applied only if PD has left the store unlimited.
 	Guessed bool `json:"guessed,omitempty"`

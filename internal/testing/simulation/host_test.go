@@ -64,15 +64,6 @@ func (w *world) deploy(host, id storeID) {
 	}
 }
 
-// remove deletes a directory. A mount point remains as an empty directory.
-func (m *machine) remove(dir string) {
-	m.files.Remove(dir)
-
-	if dir == m.mount {
-		m.files[dir+"/"] = ownershiptest.File{}
-	}
-}
-
 // machineAt returns the machine with an address of the form "host:port", or nil.
 func (w *world) machineAt(address string) *machine {
 	for id, m := range w.machines {
@@ -150,7 +141,7 @@ func (c *connection) isBroken() bool {
 
 // scriptName recognizes a command of ebb. The scripts have their own tests, with a real shell.
 func scriptName(command sshexec.Cmd) string {
-	if strings.Contains(command.Name, "-prometheus") {
+	if strings.Contains(command.Name, "-prometheus") || command.Name == "delete" || command.Name == "rename" {
 		return command.Name
 	}
 
@@ -168,9 +159,6 @@ func scriptName(command sshexec.Cmd) string {
 		{"disable-unit", `ctl disable -- "$1" && stopped`},
 		{"stop", "ctl stop"},
 		{"remove-unit", "ctl disable"},
-		{"delete", "rm -rf"},
-		{"delete", "-mindepth 1 -delete"}, // empties a mount point
-		{"rename", "mv -T"},
 	} {
 		if strings.Contains(text, script.marker) {
 			return script.name
@@ -259,31 +247,16 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 	return "", nil
 }
 
-// removeDir does what the removal script does, including its comparison of the mounts and the stamp.
+// removeDir does what the removal script does. A mount point remains as a directory.
 func (c *connection) removeDir(command sshexec.Cmd, rename bool) error {
-	files, dir, newName, stamp := c.machine.files, command.Argv[4], command.Argv[8], command.Argv[10]
+	files, dir := c.machine.files, command.Argv[4]
 
-	if expectsMount := command.Argv[7] != ""; expectsMount != (dir == c.machine.mount) {
-		return fmt.Errorf("exit status 1: the mounts at %s have changed", dir)
+	err := files.RunRemoval(command, func() { c.process.world.oracle.checkDirRemoval(c.process, c.machine, dir, rename) })
+	if dir == c.machine.mount {
+		files[dir+"/"] = ownershiptest.File{}
 	}
 
-	if strings.Contains(command.Argv[2], `$(stamp "./$3")`) && files.Stamp(dir) != stamp {
-		return fmt.Errorf("exit status 1: %s has changed since it was inspected", dir)
-	}
-
-	if files.Has(dir) {
-		c.process.world.oracle.checkDirRemoval(c.process, c.machine, dir, rename)
-	}
-
-	if rename {
-		for _, name := range files.Below(dir) {
-			files[path.Join(path.Dir(dir), newName, strings.TrimPrefix(name, dir))] = files[name]
-		}
-	}
-
-	c.machine.remove(dir)
-
-	return nil
+	return err
 }
 
 // facts returns the output of the script that gathers facts about units and directories.
@@ -306,7 +279,8 @@ func (m *machine) facts(args []string) string {
 	}
 
 	for _, arg := range args {
-		switch dir := strings.TrimLeft(arg, "+="); {
+		switch dir := strings.TrimPrefix(arg, "="); {
+		case strings.HasPrefix(arg, "%"):
 		case !path.IsAbs(dir):
 			fmt.Fprintf(&out, "unit %s\n%s", arg, m.unitProperties(arg))
 		case m.files.Has(dir + "/db"):

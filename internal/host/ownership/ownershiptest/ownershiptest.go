@@ -5,16 +5,19 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"maps"
+	"io"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"ebb/internal/x/lists"
 	"ebb/sshexec"
+	"ebb/topology"
 )
 
 // Store describes a store that was deployed and started.
@@ -173,10 +176,16 @@ func Exporters(deployDir string) Files {
 func (f Files) Has(dir string) bool { return len(f.Below(dir)) > 0 }
 
 // Below returns the keys at or below a path, in sorted order.
-func (f Files) Below(dir string) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(name string) bool {
-		return !strings.HasPrefix(name+"/", dir+"/")
-	})
+func (f Files) Below(dir string) (names []string) {
+	for name := range f {
+		if name == dir || strings.HasPrefix(name, dir+"/") {
+			names = append(names, name)
+		}
+	}
+
+	slices.Sort(names)
+
+	return names
 }
 
 // Remove removes everything at or below a path.
@@ -211,66 +220,127 @@ func IsInspection(c sshexec.Cmd) bool {
 	return len(c.Argv) > 4 && strings.Contains(c.Argv[2], "ebb-collects-evidence")
 }
 
-var evidenceFile = regexp.MustCompile(`/(last_tikv\.toml|db/IDENTITY|scripts/run_\w+\.sh|conf/\w+\.toml)$`)
+var (
+	// deployedFile matches the files that are read in each directory, and databaseFile those in the entries of a store.
+	deployedFile = regexp.MustCompile(`^/(last_tikv\.toml|scripts/run_\w+\.sh|conf/[-\w]+\.toml)$`)
+	databaseFile = regexp.MustCompile(`/(last_tikv\.toml|db/IDENTITY)$`)
+)
+
+func encode(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
 // Inspect returns the output of an inspection on a host with these files, whose clock shows now.
-// It is for tests that are too many to start a shell.
+// It is for tests that are too many to start a shell. These files have no links.
 func (f Files) Inspect(c sshexec.Cmd, now time.Time) string {
-	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
-
 	var out strings.Builder
 
 	fmt.Fprintln(&out, "now", now.Unix())
 
-	for _, dir := range c.Argv[5:] {
-		if strings.HasPrefix(dir, "=") { // these files have no links
-			continue
-		}
-
-		state := f.state(dir)
-		if state == "used" && !slices.ContainsFunc(f.Below(dir), func(name string) bool { return path.Ext(name) != ".log" }) {
-			state = "logs"
-		}
-
-		fmt.Fprintln(&out, "dir", encode(dir), state, f.Stamp(dir))
-
-		for _, name := range f.Below(dir) {
-			switch file := f[name]; {
-			case evidenceFile.MatchString(name):
-				fmt.Fprintln(&out, "file", encode(name), file.Modified.Unix(), encode(file.Content))
-			case path.Dir(name) == dir && strings.HasSuffix(name, "tikv.log"):
-				fmt.Fprintln(&out, "log", encode(dir), encode(splitStarts(file.Content)))
-			}
+	for _, arg := range c.Argv[5:] {
+		switch arg[0] {
+		case '/':
+			f.printDir(&out, arg)
+		case '%':
+			f.printEntries(&out, arg)
 		}
 	}
 
 	return out.String() + "end\n"
 }
 
-func (f Files) state(dir string) string {
-	names := f.Below(dir)
-
-	switch {
-	case len(names) == 0:
-		return "missing"
-	case slices.ContainsFunc(names, func(name string) bool { return !strings.HasSuffix(name, "/") }):
-		return "used"
-	}
-
-	return "empty"
-}
-
-// Stamp returns the stamp that Inspect reports for a directory.
-func (f Files) Stamp(dir string) string {
-	stamp := f.state(dir)
+func (f Files) printDir(out io.Writer, dir string) {
+	fmt.Fprintln(out, "dir", encode(dir), f.stamp(dir))
 
 	for _, name := range f.Below(dir) {
-		if strings.HasSuffix(name, "/db/IDENTITY") {
-			stamp += ":" + f[name].Content
+		switch {
+		case deployedFile.MatchString(strings.TrimPrefix(name, dir)):
+			f.printFile(out, name)
+		case path.Dir(name) == dir && strings.HasSuffix(name, "tikv.log"):
+			fmt.Fprintln(out, "log", encode(dir), encode(splitStarts(f[name].Content)))
+		}
+	}
+}
+
+func (f Files) printFile(out io.Writer, name string) {
+	fmt.Fprintln(out, "file", encode(name), f[name].Modified.Unix(), encode(f[name].Content))
+}
+
+func (f Files) printEntries(out io.Writer, arg string) {
+	entries := parseEntries(arg)
+	if !f.Has(entries.Dir) {
+		return
+	}
+
+	state, others := "empty", ""
+
+	for _, name := range f.Below(entries.Dir) {
+		entry := strings.SplitAfter(strings.TrimPrefix(name, entries.Dir+"/"), "/")[0]
+
+		switch {
+		case entry == "":
+		case !entries.Covers(name):
+			others += entry + "\x00"
+		case databaseFile.MatchString(name):
+			state = "used"
+			f.printFile(out, name)
+		case !strings.HasSuffix(name, "/"):
+			state = "used"
 		}
 	}
 
-	return stamp
+	fmt.Fprintln(out, "entries", encode(arg), state, encode(others))
+}
+
+// parseEntries reverses ownership.EntriesArg.
+func parseEntries(arg string) topology.Entries {
+	parts := strings.Split(strings.TrimPrefix(arg, "%"), "/")
+	n := len(parts) - 2
+
+	return topology.Entries{Dir: strings.Join(parts[:n], "/"), Files: parts[n], Trees: parts[n+1]}
+}
+
+func (f Files) stamp(dir string) string {
+	if !f.Has(dir) {
+		return "-"
+	}
+
+	return "exists:" + f[dir+"/db/IDENTITY"].Content + f[dir+"/flash/db/IDENTITY"].Content
+}
+
+// RunRemoval executes the instructions of prune's removal script. It calls beforeChange once, after the verifications.
+func (f Files) RunRemoval(c sshexec.Cmd, beforeChange func()) error {
+	beforeChange = sync.OnceFunc(beforeChange)
+	errChanged := fmt.Errorf("exit status 1: %s has changed since it was inspected", c.Argv[4])
+
+	for words := range slices.Chunk(c.Argv[5:], 3) {
+		switch instruction, subject, value := words[0], words[1], words[2]; instruction {
+		case "verify_stamp":
+			if f.stamp(subject) != value {
+				return errChanged
+			}
+
+		case "verify_empty":
+			if entries := parseEntries(subject); slices.ContainsFunc(f.Below(entries.Dir), entries.Covers) {
+				return errChanged
+			}
+
+		case "delete", "move":
+			beforeChange()
+
+			entries := parseEntries(subject)
+			for _, name := range lists.Where(f.Below(entries.Dir), entries.Covers) {
+				if instruction == "move" {
+					f[value+strings.TrimPrefix(name, entries.Dir)] = f[name]
+				}
+
+				delete(f, name)
+			}
+
+		case "remove_if_empty":
+			delete(f, subject+"/")
+		}
+	}
+
+	return nil
 }
 
 // splitStarts marks the starts and the configuration lines in a log, as the real script does.

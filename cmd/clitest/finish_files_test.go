@@ -1,0 +1,130 @@
+package clitest
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"ebb/internal/host/ownership/ownershiptest"
+	"ebb/internal/x/lists"
+)
+
+// ordinaryFiles returns the files that tiup 1.16 and TiKV 8.5 leave besides those that identify a store.
+func ordinaryFiles() ownershiptest.Files {
+	files := ownershiptest.Exporters(finishExporters)
+
+	for dir, names := range map[string]string{
+		finishData: `LOCK space_placeholder_file rocksdb.info raftdb.info rocksdb-2026-01-31T23-59-59.123.info db/000021.sst
+			db/titandb/000007.blob import/.temp/upload snap/gen_12_6_7_default.sst raft-engine/LOCK
+			raft-engine/0000000000000001.raftlog raft-engine/.raft_disk_fail_fast_probe.tmp`,
+		finishDeploy: `bin/tikv-server bin.old.v8.5.6/tikv-server conf/tikv.toml tls/ca.crt tls/tikv.pem log/tikv_stderr.log
+			log/tikv-2026-01-31T23-59-59.123.log`,
+		finishExporters: `bin/node_exporter/node_exporter bin/blackbox_exporter/LICENSE conf/blackbox.yml log/node_exporter.log`,
+	} {
+		for name := range strings.FieldsSeq(names) {
+			files[dir+"/"+name] = ownershiptest.File{}
+		}
+	}
+
+	return files
+}
+
+// unrelatedNames are everyday names, names that resemble those of a store, and names that attack a shell or a terminal.
+var unrelatedNames = []string{
+	"backup/backupmeta", "data/mysql/ibdata1", "tmp/dump.sql", "log/access.log", "bin/mysqld", "scripts/run_backup.sh",
+	"import/orders.csv", "archive/2025.tar", "raft-engine/notes",
+	"db.bak/CURRENT", "tikv.log.bak", "2026-report.log", "000099.log/file", "lock",
+	"-rf", "*", " ", "$(reboot)", "a'b\"c\\", "x\ndb", "LOCK\n", "\nend\n", "\x1b[2J", "\xff", ".hidden", "scripts/run_\n.sh",
+}
+
+// addUnrelatedFiles puts files of other programs in and beside directories.
+func (r *removal) addUnrelatedFiles(dirs ...string) {
+	files := ownershiptest.Files{}
+
+	for _, dir := range dirs {
+		files[strings.TrimSuffix(dir, "/db")+".old/LOCK"] = ownershiptest.File{}
+
+		for _, name := range unrelatedNames {
+			files[dir+"/"+name] = ownershiptest.File{}
+		}
+	}
+
+	r.host.write(otherFileMode, files)
+}
+
+// useSeparateDirs configures further directories, in the topology and on the host.
+func (r *removal) useSeparateDirs() {
+	var settings []string
+
+	for _, s := range []struct{ key, value, file string }{
+		{key: "raft-engine.dir", value: "/mnt/raft", file: "/mnt/raft/0000000000000001.raftlog"},
+		{key: "rocksdb.wal-dir", value: "/mnt/wal", file: "/mnt/wal/000012.log"},
+		{key: "rocksdb.titan.dirname", value: "../../mnt/titan", file: "/mnt/titan/000007.blob"},
+		{key: "slow-log-file", value: "/mnt/logs/slow.log", file: "/mnt/logs/slow.log"},
+	} {
+		settings = append(settings, s.key+": "+s.value)
+		r.host.shell(`echo "$1 = '$2'" >>$deploy/conf/tikv.toml; own "$3"`, s.key, s.value, s.file)
+		r.addUnrelatedFiles(path.Dir(s.file))
+	}
+
+	r.editTopology("port: 20160}", "port: 20160, config: {"+strings.Join(settings, ", ")+"}}")
+}
+
+// useTopLevelData moves the data to /data1, and stops the store.
+func (r *removal) useTopLevelData() {
+	r.host.shell(stopUnit + `mv $data /data1`)
+	r.store.DataDir = "/data1"
+	r.deploy(storeFileMode, r.store)
+	r.editTopology("port: 20160}", "port: 20160, data_dir: /data1}")
+}
+
+func TestOrdinaryHostEndsClean(t *testing.T) {
+	t.Parallel()
+
+	r := newRemoval(t, t.TempDir())
+	r.host.shell(`relocate $deploy/log /mnt/log; systemctl start ` + finishUnit)
+	r.follow("scale-in --prune -N 4 -t " + r.topology)
+
+	for _, dir := range []string{finishData, finishDeploy, finishExporters, "/tidb-data/monitor-9100", "/mnt/log"} {
+		if r.host.has(dir) {
+			t.Errorf("%s remains:\n%s", dir, r.host.shell(`find "$1"`, dir))
+		}
+	}
+
+	if _, hasRecord := r.pd.Store(4); hasRecord || len(r.commands) != 1 || strings.Contains(r.output, "not recognized") {
+		t.Errorf("the removal took the commands %q; PD has the store: %t", r.commands, hasRecord)
+	}
+}
+
+// --keep-data moves exactly the files that a prune deletes, also on a mount point.
+func TestKeepDataMovesOnlyOwnFiles(t *testing.T) {
+	t.Parallel()
+
+	r := newRemoval(t, t.TempDir())
+	r.addUnrelatedFiles(finishData, finishDeploy)
+	r.useSeparateDirs()
+	r.host.shell(`disk $data; rm /run/*.enabled`)
+
+	before := r.host.inventory()
+	r.follow("scale-in --prune --keep-data -N 4 -t " + r.topology)
+
+	target := regexp.MustCompile(`[./]ebb-\d{8}T\d{6}`)
+	restored := lists.Map(r.host.inventory(), func(item string) string {
+		if isOwn := strings.HasPrefix(item, fmt.Sprintf("%o ", storeFileMode)); isOwn != target.MatchString(item) {
+			t.Errorf("in the wrong place: %q", item)
+		}
+
+		return target.ReplaceAllString(item, "")
+	})
+
+	for _, item := range before {
+		if !slices.Contains(restored, item) && !strings.HasSuffix(item, finishUnit) {
+			t.Errorf("lost: %q", item)
+		}
+	}
+
+	r.host.shell(`ls $data/ebb-*/db/IDENTITY $deploy.ebb-*/log/tikv.log`)
+}
