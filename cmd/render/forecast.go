@@ -39,6 +39,11 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 		case change.StepMarkOffline:
 			text += " ebb will mark " + humanize.CountWithNoun(len(s.Nodes), "node") + " as offline in the topology."
+
+		case change.StepSetOffline: // the first sentence describes it
+
+		default:
+			text += " ebb will " + s.Text + "."
 		}
 	}
 

@@ -40,12 +40,8 @@ func summarizeRemoval(steps []change.Step) (r removal) {
 			r.bytes += s.Bytes
 			r.renames = r.renames || s.Kind == change.StepRename
 
-		case change.StepVerifyStopped:
-
-		default:
-			if s.Unit != "" {
-				r.units = lists.AppendNew(r.units, s.Unit)
-			}
+		case change.StepStopUnit, change.StepRemoveUnitFile:
+			r.units = lists.AppendNew(r.units, s.Unit)
 		}
 	}
 
@@ -164,7 +160,7 @@ func printLaterDeletions(o *ui.Output, view *change.View) {
 	}
 }
 
-// printDeletions prints everything that a prune will remove.
+// printDeletions prints everything that a prune will do. A kind of step that it does not summarize gets its own line.
 func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	printDirs(o, &plan.View, pending, true)
 	printProofs(o, plan)
@@ -183,6 +179,13 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 		case change.StepRemoveTombstone, change.StepStopEviction:
 			records = append(records, s.Object)
+
+		case change.StepDeleteDir, change.StepRename, change.StepStopUnit, change.StepRemoveUnitFile: // printed above
+		case change.StepRemoveTargets, change.StepRemoveStaleTargets: // printed below
+		case change.StepVerifyStopped, change.StepCleaned: // they verify and record the steps above
+
+		default:
+			o.Hang("", "ebb will "+s.Text+".")
 		}
 	}
 

@@ -259,6 +259,22 @@ func TestPrunePlan(t *testing.T) {
 	}
 }
 
+// A plan that summarizes its steps must not hide a kind of step that it has no summary for.
+func TestPlanShowsNewKindOfStep(t *testing.T) {
+	for _, command := range []string{change.OpPrune, change.OpScaleIn} {
+		streams := ui.NewTestStreams("")
+
+		plan := newPrunePlan(1)
+		plan.Command = command
+		plan.Add(change.Step{Kind: "format-disk", Unit: "tikv-20160.service", Text: "format /dev/sdb"})
+		Plan(streams.Out, plan)
+
+		if got := streams.OutBuf.String(); !strings.Contains(got, "ebb will format /dev/sdb.") {
+			t.Errorf("the plan of %s hides the step:\n%s", command, got)
+		}
+	}
+}
+
 // The summary of a host is one line, however many steps have completed.
 func TestCleaned(t *testing.T) {
 	streams, steps := ui.NewTestStreams(""), newPrunePlan(1).Steps[:6]
