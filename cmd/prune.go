@@ -45,7 +45,7 @@ func newPruneCommand(env *Env) *cobra.Command {
 		Short:      "Delete the data and services of Tombstone stores",
 		SuggestFor: []string{"clean", "cleanup", "destroy", "remove-tombstone"},
 		Long: `Clean up Tombstone stores. For each node, ebb stops and disables the service,
-deletes the unit file and the directories, removes the node from the topology,
+deletes the unit file and the store's files, removes the node from the topology,
 and removes the store from PD. Until it is pruned, the process of a Tombstone
 store may still be running.
 
@@ -53,10 +53,10 @@ Without -N, ebb prunes all Tombstone nodes in the topology and in PD, and the
 hosts that an earlier run could not clean. In a terminal, you can select them
 from a list.
 
-The plan lists every directory. ebb deletes a directory only if the store has
-no Regions, and the host proves that the directory belongs to the store. PD
-keeps its Tombstone records until all their hosts are clean, for at most 30
-days. For details, see ebb help deletion.
+ebb deletes files only if the store has no Regions, and the host proves that
+they belong to the store. The plan lists every directory, and the other files
+in it, which stay. PD keeps its Tombstone records until all their hosts are
+clean, for at most 30 days. For details, see ebb help deletion.
 
 A node can also leave the topology while its files stay, for example if its
 host or its disk is dead. ebb then stops and disables the service if it can.
@@ -67,7 +67,7 @@ host or its disk is dead. ebb then stops and disables the service if it can.
 		Example: `  # Show what would be deleted
   ebb prune prod --dry-run
 
-  # Prune one store, but rename its directories instead of deleting them
+  # Prune one store, but move its files aside instead of deleting them
   ebb prune -t topology.yaml -N 10.0.1.7:20160 --keep-data
 
   # Remove the node of a Tombstone store whose host or disk is dead
@@ -99,7 +99,7 @@ var teardownFlagNames = []string{"cleanup", "confirm-dir", "keep-data", "keep-mo
 
 func (f *teardownFlags) register(c *cobra.Command) {
 	registerKeepMonitoring(c, &f.keepMonitoring)
-	c.Flags().BoolVar(&f.keepData, "keep-data", false, "rename the directories instead of deleting them")
+	c.Flags().BoolVar(&f.keepData, "keep-data", false, "move the store's files aside instead of deleting them")
 	c.Flags().StringVar(&f.cleanup, "cleanup", "now", "`WHEN` to delete the files: now, later (if not possible now) or never")
 	completeValues(c, "cleanup", "now", "later", "never")
 	c.Flags().StringArrayVar(&f.confirmedDirs, "confirm-dir", nil,

@@ -18,8 +18,6 @@ type hostCondition struct {
 	prepare func(*removal)
 	script  string
 
-	// keepsData is set if a prune succeeds without deleting the data.
-	keepsData bool
 	// ownLink is a symbolic link that may be removed with the store.
 	ownLink string
 	// mayKeepUnit is set if ebb may warn instead of stopping and disabling the unit.
@@ -192,7 +190,7 @@ var hostConditions = []hostCondition{
 
 	// The whole host.
 	{name: "The host is down", prepare: func(r *removal) { r.host.loginErr = sshexec.ErrUnreachable }, mayKeepUnit: true},
-	{name: "The host was reinstalled", script: wipeHost, keepsData: true, wantText: "no files of store 4"},
+	{name: "The host was reinstalled", script: wipeHost, wantText: "no files of store 4"},
 	{name: "The host has a second store", prepare: (*removal).addNeighbor},
 	{name: "The host has joined another cluster", prepare: (*removal).joinOtherCluster, wantText: "in cluster 42"},
 	{name: "PD has an older store at the same address", mayKeepUnit: true, prepare: func(r *removal) {
@@ -203,8 +201,9 @@ var hostConditions = []hostCondition{
 	{name: "The start script has another address", script: `sed -i s/127.9.8.4:/127.9.8.3:/ $deploy/scripts/run_tikv.sh`, mayKeepUnit: true},
 	{name: "A skipped host returns", when: afterSkip},
 	{name: "A skipped host returns without its disk", when: afterSkip, script: killDisk, wantText: "is not mounted"},
+	{name: "A skipped host returns with a wiped disk", when: afterSkip, script: stopUnit + `rm -r $data`, wantText: "is not attached"},
 	{name: "A skipped host returns without its scripts", when: afterSkip, script: `rm -r $deploy/scripts`},
-	{name: "A skipped host joins another cluster", when: afterSkip, prepare: (*removal).joinOtherCluster, keepsData: true, wantText: "in cluster 42"},
+	{name: "A skipped host joins another cluster", when: afterSkip, prepare: (*removal).joinOtherCluster, wantText: "in cluster 42"},
 	{name: "A skipped host rejoins, and PD drops the old record", when: afterSkip, prepare: (*removal).rejoin},
 }
 

@@ -7,9 +7,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"ebb/cmd"
 	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/internal/x/lists"
+	"ebb/sshexec"
 )
 
 // ordinaryFiles returns the files that tiup 1.16 and TiKV 8.5 leave besides those that identify a store.
@@ -127,4 +130,34 @@ func TestKeepDataMovesOnlyOwnFiles(t *testing.T) {
 	}
 
 	r.host.shell(`ls $data/ebb-*/db/IDENTITY $deploy.ebb-*/log/tikv.log`)
+}
+
+// A host that was left for later boots without its disks. A nightly prune must neither fail nor give the host up.
+func TestDeferredHostIsCleanedWhenItsDisksReturn(t *testing.T) {
+	t.Parallel()
+
+	r := newRemoval(t, t.TempDir())
+	r.pd.Silence(4, time.Hour)
+	r.host.loginErr = sshexec.ErrUnreachable
+	r.follow("scale-in --prune --cleanup=later -N 4 -t " + r.topology)
+	r.host.loginErr = nil
+
+	for _, script := range []string{`mv $data /mnt/data; mv $deploy /mnt/deploy`, `mv /mnt/deploy $deploy`} {
+		r.host.shell(script)
+
+		if code, output := r.ebb("prune --yes -t " + r.topology); code != cmd.ExitDone || !strings.Contains(output, "still needs cleanup") {
+			t.Fatalf("after %s, prune exits with %d, or does not name the host", script, code)
+		}
+	}
+
+	if r.host.has("/run/" + finishUnit + ".enabled") {
+		t.Error("the unit is still enabled")
+	}
+
+	r.host.shell(`mv /mnt/data $data`)
+	r.follow("prune -t " + r.topology)
+
+	if r.host.has(finishData) {
+		t.Error("the data remains")
+	}
 }

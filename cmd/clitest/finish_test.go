@@ -319,7 +319,7 @@ func (r *removal) finish(c hostCondition, route removalRoute) string {
 		r.expectNodeRemoved()
 		r.host.loginErr = nil
 		r.output = ""
-		line = "prune -t " + r.topology
+		line = "prune -N 4 -t " + r.topology
 	}
 
 	var before []string
@@ -339,6 +339,8 @@ func (r *removal) finish(c hostCondition, route removalRoute) string {
 		apply()
 	}
 
+	_, hadRecord := r.pd.Store(4)
+
 	r.follow(line)
 
 	if c.when != afterSkip {
@@ -353,7 +355,7 @@ func (r *removal) finish(c hostCondition, route removalRoute) string {
 		r.t.Error("the plan of the scale-in did not report the condition")
 	}
 
-	r.verifyHost(c, before)
+	r.verifyHost(c, before, hadRecord)
 
 	cell := strconv.Itoa(len(r.commands))
 	if flag := regexp.MustCompile(`--(?:cleanup=)?(never|later|confirm-dir|keep-data|digest)`).FindStringSubmatch(r.lastCommand()); flag != nil {
@@ -372,7 +374,7 @@ func (r *removal) expectNodeRemoved() {
 }
 
 // verifyHost compares the host with its inventory before the removal.
-func (r *removal) verifyHost(c hostCondition, before []string) {
+func (r *removal) verifyHost(c hostCondition, before []string, hadRecord bool) {
 	isOwn := func(line string) bool { return strings.HasPrefix(line, fmt.Sprintf("%o ", storeFileMode)) }
 	isOwnData := func(line string) bool { return isOwn(line) && strings.HasSuffix(line, "/db/IDENTITY") }
 
@@ -386,7 +388,7 @@ func (r *removal) verifyHost(c hostCondition, before []string) {
 	}
 
 	isForced := strings.HasPrefix(r.lastCommand(), "force-remove")
-	leavesFiles := isForced || strings.Contains(r.lastCommand(), "--cleanup=never") || c.keepsData
+	leavesFiles := isForced || strings.Contains(r.lastCommand(), "--cleanup=never")
 	hasData := slices.ContainsFunc(after, isOwnData)
 
 	if want := leavesFiles && slices.ContainsFunc(before, isOwnData); hasData != want {
@@ -397,7 +399,7 @@ func (r *removal) verifyHost(c hostCondition, before []string) {
 		r.verifyCleanHost(c, lists.Where(after, isOwn))
 	}
 
-	if _, hasRecord := r.pd.Store(4); leavesFiles && !hasRecord {
+	if _, hasRecord := r.pd.Store(4); leavesFiles && hadRecord && !hasRecord {
 		r.t.Error("the Tombstone record was removed, although the host was not cleaned")
 	}
 

@@ -141,6 +141,9 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 	case "data-dir":
 		h.Owner.DataDir = args[2]
 		h.Dirs[args[2]] = 1024
+	case "log-dir":
+		h.Owner.LogDir = args[2]
+		h.Dirs[args[2]] = 1024
 	case "data-copy":
 		h.DataCopy = args[2]
 		h.Dirs[args[2]] = 1024

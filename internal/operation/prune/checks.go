@@ -45,7 +45,6 @@ func (td *teardown) inspection() inspection {
 		Obstacles:     lists.Where(td.Findings, isObstacle),
 		IsInTopology:  td.isInTopology(),
 		IsStoreFound:  td.isStoreFound(),
-		IsReplaced:    td.isForeign || td.successor != nil,
 		HasUnapproved: td.Retained != nil,
 	}
 
@@ -87,19 +86,33 @@ func (td *teardown) checkHost(err error) {
 	switch {
 	case failures != nil:
 
-	case !td.isStoreFound() && td.planner.Approved: // nobody would see a warning
-		td.refuse("host", td.describeNotFound(), advice.Advice{})
-
 	case !td.isStoreFound():
-		td.AddFinding(finding.Warning, "host", td.describeNotFound(),
-			advice.Text("if its old disk still exists, "+
-				"delete the data there before that machine joins the network again"))
+		td.refuse("host", td.describeNotFound(), advice.Text("if its disk still exists, attach and mount it"))
+		td.Findings[len(td.Findings)-1].Variant = absentVariant
+
+	case td.hasReturnedWithoutData():
+		td.AddFinding(finding.Inconclusive, "paths",
+			fmt.Sprintf("%s: its data is missing from %s: the disk was wiped, or is not attached", td.name(), strings.Join(td.dataDirs(), ", ")),
+			advice.OneOf(advice.Text("attach and mount the disk"), advice.New("if it was wiped: %v", td.confirmCommand(td.dataDirs()))))
 
 	case finding.Verdict(td.Findings) == finding.OK:
 		td.AddFinding(finding.OK, "host",
 			fmt.Sprintf("all files and processes to be removed on %s belong to %s only", td.SSHAddress, td.name()),
 			advice.Advice{})
 	}
+}
+
+// absentVariant is the variant of the finding for a machine that has nothing of the store.
+const absentVariant = "absent"
+
+// hasReturnedWithoutData reports whether a host that was left for later lacks data that ebb has not deleted, and no
+// other check explains that. Such a host often boots without its failed disk, which can come back.
+func (td *teardown) hasReturnedWithoutData() bool {
+	if td.isInTopology() || td.isResuming() || slices.ContainsFunc(td.Findings, isObstacle) {
+		return false
+	}
+
+	return td.dataDirs() != nil && !td.hasData() && !slices.ContainsFunc(td.dataDirs(), td.ownership.IsConfirmed)
 }
 
 // checkUnitWithoutFiles checks who owns the unit on a host whose directories cannot be read.
@@ -180,9 +193,10 @@ func (td *teardown) reportUninspected(err error) {
 
 	switch {
 	case td.successor != nil:
-		summary = err.Error()
+		td.refuse(identityCheck, err.Error()+", so ebb cannot reach its old disk", advice.Advice{})
+		return
 	case errors.Is(err, errNoDeployDir):
-		summary = fmt.Sprintf("%s still needs manual cleanup on %s: %v", td.name(), td.SSHAddress, err)
+		summary = fmt.Sprintf("%s: ebb cannot locate its files on %s", td.name(), td.SSHAddress)
 		next = advice.Text("delete its service and data on the host. Leave the Tombstone record in PD, where it expires " +
 			"after 30 days (PD 6.5 and later): removing it by hand can crash the PD leader if PD has evicted a Tombstone store as slow")
 	}

@@ -39,11 +39,8 @@ func (td *teardown) leftover() string {
 	return "some of its files remain on " + td.SSHAddress
 }
 
-// isAbandoned reports whether no later prune is expected to delete the remaining files.
-func (td *teardown) isAbandoned() bool {
-	isExecuted := td.plan.LeavesFiles || td.Postponed == nil
-	return td.plan.Disposition == hostAbandoned && isExecuted && td.leftover() == ""
-}
+// isAbandoned reports whether the operator has chosen to leave the files permanently.
+func (td *teardown) isAbandoned() bool { return td.plan.Disposition == hostAbandoned }
 
 // offerToLeaveFiles adds the command that finishes the removal to the first obstacle.
 func (td *teardown) offerToLeaveFiles() {

@@ -28,16 +28,11 @@ type inspection struct {
 	IsInTopology bool
 	// IsStoreFound is set if the inspected machine is proven to be that of the store.
 	IsStoreFound bool
-	// IsReplaced is set if another store has the address or the directories.
-	IsReplaced bool
 	// HasRemovals is set if a unit or a directory that may be removed still exists.
 	HasRemovals bool
 	// HasUnapproved is set if a directory or an exporter stays only because its deletion was not approved.
 	HasUnapproved bool
 }
-
-// isDown reports whether the host accepts no connection.
-func (in inspection) isDown() bool { return errors.Is(in.Err, sshexec.ErrUnreachable) }
 
 // A disposition is the state in which a plan leaves a host.
 type disposition int
@@ -79,9 +74,10 @@ type hostPlan struct {
 	Reason string
 }
 
-// decide returns the plan for a host. isSweep is set for a prune that names no stores.
+// decide returns the plan for a host. isSweep is set for a prune that names no stores. Only the operator gives
+// up a host, with --cleanup=never.
 func decide(in inspection, cleanup job.Cleanup, isSweep bool) hostPlan {
-	if cleanup == job.CleanupNever || hasNothingToClean(in) {
+	if cleanup == job.CleanupNever {
 		return planWithoutDeletion(in, hostAbandoned)
 	}
 
@@ -90,7 +86,7 @@ func decide(in inspection, cleanup job.Cleanup, isSweep bool) hostPlan {
 		return plan
 	}
 
-	isSkipped := isSweep && !in.IsInTopology && in.isDown()
+	isSkipped := isSweep && isSkippedBySweep(in)
 	if cleanup == job.CleanupLater || isSkipped {
 		plan = planWithoutDeletion(in, hostDeferred)
 		plan.Reason = in.Obstacles[0].Summary
@@ -106,13 +102,11 @@ func decide(in inspection, cleanup job.Cleanup, isSweep bool) hostPlan {
 	return plan
 }
 
-// hasNothingToClean reports whether the node has already left, and ebb will never find files of the store.
-func hasNothingToClean(in inspection) bool {
-	if in.IsInTopology {
-		return false
-	}
-
-	return in.IsReplaced || errors.Is(in.Err, errNoDeployDir)
+// isSkippedBySweep reports whether a prune of all stores leaves a host with obstacles for later, instead of failing.
+// Its node has already left, or the machine has nothing of the store.
+func isSkippedBySweep(in inspection) bool {
+	isOnlyAbsent := len(in.Obstacles) == 1 && in.Obstacles[0].Variant == absentVariant
+	return !in.IsInTopology || isOnlyAbsent
 }
 
 // planRemoval returns the plan that removes everything that is approved.
@@ -121,10 +115,7 @@ func planRemoval(in inspection) hostPlan {
 		return hostPlan{Disposition: hostCleaned, Unit: removeUnit, EndsClean: true}
 	}
 
-	plan := hostPlan{Disposition: hostAbandoned}
-	if in.HasUnapproved {
-		plan.Disposition = hostDeferred
-	}
+	plan := hostPlan{Disposition: hostDeferred}
 
 	hasWork := in.IsInTopology || in.HasRemovals
 	if in.IsStoreFound && hasWork {

@@ -22,6 +22,7 @@ func TestDecide(t *testing.T) {
 		unproven    = obstacle(CheckOwnership, finding.Inconclusive)
 		conflict    = obstacle(CheckOwnership, finding.Problem)
 		otherUnit   = obstacle(identityCheck, finding.Problem)
+		absent      = []finding.Finding{{Name: "host", Variant: absentVariant, Summary: reason}}
 		slowPort    = []finding.Finding{{Name: statusCheck, Variant: slowVariant, Summary: reason}}
 	)
 
@@ -111,9 +112,26 @@ func TestDecide(t *testing.T) {
 			want:    hostPlan{Disposition: hostDeferred, LeavesFiles: true, Reason: reason},
 		},
 		{
-			name: "a deferred host with another store is abandoned",
-			in:   inspection{IsReplaced: true, Obstacles: conflict},
-			want: hostPlan{Disposition: hostAbandoned, LeavesFiles: true},
+			name: "a named host with another store is not given up",
+			in:   inspection{Obstacles: conflict},
+			want: hostPlan{Disposition: hostRefused},
+		},
+		{
+			name: "a named host without the store is not given up",
+			in:   inspection{IsInTopology: true, Obstacles: absent},
+			want: hostPlan{Disposition: hostRefused},
+		},
+		{
+			name:    "a prune of all stores leaves such a host for later",
+			in:      inspection{IsInTopology: true, Obstacles: absent},
+			isSweep: true,
+			want:    hostPlan{Disposition: hostDeferred, LeavesFiles: true, Reason: reason},
+		},
+		{
+			name:    "a prune of all stores disables the unit of a deferred host that it cannot clean",
+			in:      inspection{IsStoreFound: true, Obstacles: readOnly},
+			isSweep: true,
+			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, LeavesFiles: true, Reason: reason},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -174,19 +174,19 @@ func (td *teardown) reportOwnership(failures []error) {
 
 	td.AddFinding(finding.Inconclusive, CheckOwnership,
 		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", td.name(), td.Instance.ManageHost, strings.Join(unproven, ", ")),
-		td.adviseConfirming(unproven),
+		advice.New("if you have verified the ownership: %v", td.confirmCommand(unproven)),
 		reasons...)
 }
 
-// adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
-func (td *teardown) adviseConfirming(dirs []string) advice.Advice {
+// confirmCommand returns the command that confirms directories. It keeps the other choices of this run.
+func (td *teardown) confirmCommand(dirs []string) advice.Advice {
 	dirs = lists.AppendNew(dirs, lists.Where(topology.PathsOf(td.directories()), td.ownership.IsConfirmed)...)
 
 	options := lists.Map(dirs, func(dir string) advice.Option {
 		return advice.ConfirmDir(HostDir{td.Instance.ManageHost, dir}.String())
 	})
 
-	return advice.New("if you have verified the ownership: %v", td.finishWith(options...))
+	return td.finishWith(options...)
 }
 
 // reportProofs names the most significant evidence, and each directory that a person has confirmed.

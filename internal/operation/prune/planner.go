@@ -27,7 +27,7 @@ type planner struct {
 
 	// Cleanup decides whether a node leaves the topology although its host is not cleaned.
 	Cleanup job.Cleanup
-	// IsSweep is set if the command names no stores. An unreachable host that was left for later then stays so.
+	// IsSweep is set if the command names no stores. A host that was left for later then cannot make it fail.
 	IsSweep bool
 	// AwaitsResume is set between ebb pd restore and ebb pd resume.
 	AwaitsResume bool
@@ -82,7 +82,7 @@ func (p *planner) Select(nodes []topology.Node) {
 			td.selectDeletions()
 		} else {
 			td.successor = topology.Successor(p.Cluster.Snap.Stores, n.Store)
-			if p.Cluster.Removed.IsClean(n.Store) {
+			if p.isClean(n.Store) {
 				continue
 			}
 
@@ -92,6 +92,16 @@ func (p *planner) Select(nodes []topology.Node) {
 		p.Teardowns = append(p.Teardowns, td)
 		p.Cluster.Request.Targets = append(p.Cluster.Request.Targets, preflight.Target{StoreID: td.StoreID, Node: td.Node})
 	}
+}
+
+// isClean reports whether a prune has cleaned the host of a store. If PD had dropped the store by then, the record has
+// only its address.
+func (p *planner) isClean(s *cluster.Store) bool {
+	if p.Cluster.Snap.Store(s.ID) == nil {
+		return p.Cluster.Removed.Find(s.ID, s.Address).Clean
+	}
+
+	return p.Cluster.Removed.IsClean(s)
 }
 
 // Leftover returns the reason why the host of a selected node still needs cleanup after the plan, or "" if

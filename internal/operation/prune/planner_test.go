@@ -297,7 +297,7 @@ func TestPruneWantsProof(t *testing.T) {
 		{"a key locates a live store", func(p *fixture) {
 			p.forgeHostRecord(func(*topology.Instance) {})
 			p.Owner.ID = 1
-		}, done, "", "as store 1"},
+		}, refused, "", "as store 1"},
 		{"a key names the unit of a neighbour in the same directory", func(p *fixture) {
 			p.forgeHostRecord(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
 			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_pd.sh"
@@ -309,7 +309,7 @@ func TestPruneWantsProof(t *testing.T) {
 		{"a key names a unit, and nothing identifies the store", func(p *fixture) {
 			p.forgeHostRecord(func(*topology.Instance) {})
 			p.Dirs = nil
-		}, done, "", "no files of store 4"},
+		}, refused, "", "no files of store 4"},
 		{"a key hides the neighbours behind another name of the host", func(p *fixture) {
 			p.forgeHostRecord(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
 			p.Cluster.Topology = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
@@ -352,7 +352,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, "topology", "fix the SSH login"},
 		{"another machine has its address", func(p *fixture) {
 			p.Unit, p.Dirs, p.StartAddress = hosttest.NoUnit(), nil, ""
-		}, done, "topology", "no files of store 4"},
+		}, refused, "", "no files of store 4"},
 		{"the machine cannot be noted", func(p *fixture) { p.Errors["note"] = clustertest.ErrLost }, stopped, "", ""},
 
 		{"another store is Tombstone", func(p *fixture) {

@@ -50,9 +50,7 @@ func (o *oracle) checkLeftover(p *process, id storeID) {
 	case slices.Contains(p.audit.unreachable, host) && o.maySkipHost(p, id):
 	case !p.line.has("-N") && !hasRecord && w.isInTopology(host): // it can be a new node, so only -N approves it
 	case !p.line.has("-N") && !approvalIn(o.approvals, id).dirs[dirOf(host, "data")]:
-	case m.store != id && strings.Contains(p.streams.OutBuf.String(), "it is a different machine"): // the plan has warned of it
-	case m.store != id && !p.line.has("-N") && o.hasGivenUpMachine(id):
-		return
+	case m.store != id && (p.line.has("--cleanup=later") || p.line.command() == "prune" && !p.line.has("-N")):
 	case m.store != id:
 		o.report(p, invariantSuccess, "it exited with 0, but the data of store %d is left, and another machine has its address", id)
 		return
@@ -64,15 +62,6 @@ func (o *oracle) checkLeftover(p *process, id storeID) {
 	if !mentionsStore(p.output(), id) && !strings.Contains(p.output(), hostOf(host)) {
 		o.report(p, invariantSuccess, "it exited with 0, and does not name store %d, whose data is left", id)
 	}
-}
-
-// hasGivenUpMachine reports whether the plan of a command has warned that another machine has the address of a store,
-// and the command has reported that the files stay. That finishes the removal.
-func (o *oracle) hasGivenUpMachine(id storeID) bool {
-	return slices.ContainsFunc(o.world.processes, func(p *process) bool {
-		return strings.Contains(p.streams.OutBuf.String(), hostOf(id)+":22: it is a different machine") &&
-			strings.Contains(p.output(), "any remaining files of "+hostOf(id)+":")
-	})
 }
 
 // maySkipHost reports whether an operator has allowed p to skip the host of a store. A prune without -N
