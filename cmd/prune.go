@@ -103,7 +103,7 @@ func (f *teardownFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.cleanup, "cleanup", "now", "`WHEN` to delete the files: now, later (if not possible now) or never")
 	completeValues(c, "cleanup", "now", "later", "never")
 	c.Flags().StringArrayVar(&f.confirmedDirs, "confirm-dir", nil,
-		"delete the directory `HOST:PATH` without proof that it belongs to the store (repeatable)")
+		"delete the store's files in `HOST:PATH` without proof of ownership (repeatable)")
 }
 
 func registerKeepMonitoring(c *cobra.Command, keep *bool) {

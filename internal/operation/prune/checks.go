@@ -151,11 +151,11 @@ func (td *teardown) isStoreFound() bool {
 	case td.facts == nil, td.isForeign:
 		return false
 
-	case td.ownership.Found(), td.hasConfirmedDir():
+	case td.hasOwnFiles():
 		return true
 
 	case !td.isInTopology(): // stored state alone must not make ebb stop or remove a unit
-		return td.isResuming() && !td.hasUnits()
+		return td.isResuming() && !td.facts.Unit.Exists()
 	}
 
 	// A node without a store may never have been deployed. Only a plan that is shown can rely on that.
@@ -164,8 +164,9 @@ func (td *teardown) isStoreFound() bool {
 	return mayBeUndeployed || td.isResuming() || td.facts.Unit.Exists()
 }
 
-func (td *teardown) hasConfirmedDir() bool {
-	return slices.ContainsFunc(td.deletionPlan.Deletions, func(dir topology.Directory) bool {
+// hasOwnFiles reports whether the host has the database or the deploy directory of the store, or a confirmed directory.
+func (td *teardown) hasOwnFiles() bool {
+	return td.ownership.Found() || slices.ContainsFunc(td.deletionPlan.Deletions, func(dir topology.Directory) bool {
 		return td.proofs[dir].Basis() == ownership.Confirmation
 	})
 }

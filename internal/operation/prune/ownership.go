@@ -220,13 +220,22 @@ func (td *teardown) keepUnprovenExporters() {
 	}
 	isUnproven := func(d topology.Directory) bool { return d.IsExporter() && td.proofs[d].Dir() != d }
 
-	if slices.ContainsFunc(td.deletionPlan.ExporterUnits, isForeign) || slices.ContainsFunc(td.deletionPlan.Deletions, isUnproven) {
-		td.AddFinding(finding.Warning, "paths",
-			fmt.Sprintf("the exporters will remain on %s: the topology specifies %s, but they are not deployed there", td.Instance.ManageHost, dir),
-			advice.Text("if no other cluster uses them, remove them manually"))
+	var reason string
 
-		td.deletionPlan.ExporterUnits, td.deletionPlan.Deletions = nil, lists.Without(td.deletionPlan.Deletions, topology.Directory.IsExporter)
+	switch {
+	case slices.ContainsFunc(td.deletionPlan.ExporterUnits, isForeign), slices.ContainsFunc(td.deletionPlan.Deletions, isUnproven):
+		reason = "the topology specifies " + dir + ", but they are not deployed there"
+	case !td.isInTopology() && !td.hasOwnFiles() && td.hasUnits(): // stored state alone must not make ebb stop a unit
+		reason = "no file there shows that it was the host of " + td.name()
+	default:
+		return
 	}
+
+	td.AddFinding(finding.Warning, "paths", fmt.Sprintf("the exporters will remain on %s: %s", td.Instance.ManageHost, reason),
+		advice.Text("if no other cluster uses them, remove them manually"))
+
+	td.deletionPlan.ExporterUnits = nil
+	td.deletionPlan.Deletions = lists.Without(td.deletionPlan.Deletions, topology.Directory.IsExporter)
 }
 
 // saveDisk records where the data of the store is, and how to recognize it without logs or PD's record.
