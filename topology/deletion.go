@@ -18,7 +18,7 @@ import (
 // Refusal is a directory that must not be deleted.
 type Refusal struct {
 	Directory
-	Reason string // a sentence that names the directory
+	Reason string // a sentence of the form "keep the ... directory ...: reason"
 }
 
 // DeletionPlan lists the directories and units that can be deleted together with an instance.

@@ -61,8 +61,8 @@ const (
 	rocksDBFiles  = diskFiles + `|` + walFiles + `|` + manifestFiles + `|IDENTITY|OPTIONS-[0-9]+(\.dbtmp)?|[0-9]+\.sst|LOG(\.old\.[0-9]+)?`
 	infoLogFiles  = `(rocksdb|raftdb)` + rotated + `\.info(\.[0-9][-0-9T:.]*)?`
 
-	// TiFlash names tables and databases by their IDs. "system" and "default" are from ClickHouse.
-	tableTrees = `(\.?ks_[0-9]+_)?(t|db)_[0-9]+|system|default`
+	// TiFlash names tables and databases by their IDs.
+	tableTrees = `(\.?ks_[0-9]+_)?(t|db)_[0-9]+`
 	spillFiles = `tmp_` + anyName
 
 	// oldBinaries are left by an upgrade or a patch (tiup 1.16, task/backup_component.go).
@@ -155,8 +155,12 @@ var dirLayouts = []dirLayout{
 		component: RoleTiFlash, role: DataDir, holdsData: true,
 		keys: []string{"storage.latest.dir", "storage.main.dir", "path"},
 		entries: []Entries{
+			{Dir: "data/default"},
+			{Dir: "data/system"},
+			{Dir: "metadata/default"},
+			{Dir: "metadata/system"},
 			{Dir: "data", Trees: tableTrees},
-			{Dir: "metadata", Files: `(` + tableTrees + `)\.sql(\.tmp)?`, Trees: tableTrees},
+			{Dir: "metadata", Files: `(` + tableTrees + `|system|default)\.sql(\.tmp)?`, Trees: tableTrees},
 			{Dir: "tmp", Files: spillFiles},
 			{Dir: "cores", Files: `core(\.[0-9]+)?`},
 			{Dir: "flags"},

@@ -33,11 +33,11 @@ func TestEachRoleIsDocumented(t *testing.T) {
 func TestEntriesAreSpecificAndPortable(t *testing.T) {
 	for _, layout := range dirLayouts {
 		for _, e := range layout.entries {
-			if _, err := regexp.CompilePOSIX(e.Pattern()); err != nil || strings.Contains(e.Dir+e.Files+e.Trees, "/") {
+			if _, err := regexp.CompilePOSIX(e.Pattern()); err != nil || strings.Contains(e.Files+e.Trees, "/") {
 				t.Errorf("invalid entries %+v: %v", e, err)
 			}
 
-			for name := range strings.FieldsSeq("archive backup bin conf data import log lost+found scripts tmp") {
+			for name := range strings.FieldsSeq("archive backup bin conf data default system import log lost+found scripts tmp") {
 				if e.Covers(e.Dir + "/" + name) {
 					t.Errorf("the %s directory of %s loses everything named %s", layout.role, layout.component, name)
 				}

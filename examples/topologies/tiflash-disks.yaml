@@ -1,4 +1,4 @@
-# TiFlash on several disks. ebb prune deletes the directories listed here, not their
+# TiFlash on several disks. ebb prune deletes its files in the directories listed here, and nothing in their
 # parents such as /nvme1.
 global:
   user: tidb

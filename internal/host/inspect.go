@@ -26,7 +26,7 @@ const (
 	InspectProcesses = "stop"
 	InspectFailure   = "why"   // also collects the causes of missing heartbeats
 	InspectFiles     = "files" // waits for a slow disk
-	InspectSizes     = "size"  // also measures the directories
+	InspectSizes     = "size"  // waits up to 10 minutes, so that entries can be measured
 )
 
 // Facts is the parsed output of inspect.sh for one store.
@@ -163,8 +163,8 @@ func (v *Facts) isComplete() bool {
 
 // isMissing reports whether the output has no entry for an argument of inspect.sh.
 func (v *Facts) isMissing(arg string) bool {
-	_, told := v.Dirs[strings.TrimPrefix(arg, "=")]
-	return !told && v.Units[arg] == nil && !strings.HasPrefix(arg, "%")
+	_, isReported := v.Dirs[strings.TrimPrefix(arg, "=")]
+	return !isReported && v.Units[arg] == nil && !strings.HasPrefix(arg, "%")
 }
 
 // UnmountedDisk returns a mount point from /etc/fstab that contains one of dirs and is not mounted, or ""

@@ -1,6 +1,6 @@
 : ebb-looks-at-a-store
 # Prints facts about a store, one per line. $1 is the mode: "stop" reports what is running, "why" also
-# collects the causes of missing heartbeats, and "size" also measures the directories. $2 is the deploy
+# collects the causes of missing heartbeats, and "size" waits for slow measurements. $2 is the deploy
 # directory. The other arguments are unit names, the store's directories, and other directories prefixed
 # with "=". Those with the prefix "%" select the entries that make up the size of the next directory.
 # The mode "files" is "stop", but waits for a slow disk.

@@ -107,9 +107,9 @@ func (r *Comparison) HasFiles(dir topology.Directory) bool {
 	})
 }
 
-// Unrecognized returns the paths in a resolved directory that are not its entries, and the targets of the links in its
+// UnrecognizedPaths returns the paths in a resolved directory that are not its entries, and the targets of the links in its
 // data. The paths of subdirectories end with a slash. They can contain any bytes; see [topology.DisplayPath].
-func (r *Comparison) Unrecognized(dir topology.Directory) (paths []string) {
+func (r *Comparison) UnrecognizedPaths(dir topology.Directory) (paths []string) {
 	for _, entries := range dir.Entries() {
 		for _, name := range r.evidence.listings[EntriesArg(entries)].others {
 			paths = append(paths, entries.Dir+"/"+name)
@@ -126,8 +126,8 @@ func (r *Comparison) Unrecognized(dir topology.Directory) (paths []string) {
 // NeighborLink returns a directory of [Request.Neighbors] from which a symbolic link leads to the entries of a resolved
 // directory, and the target of that link. Both are "" if there is no such link.
 func (r *Comparison) NeighborLink(dir topology.Directory) (neighbor, target string) {
-	for _, neighbor := range slices.Sorted(maps.Keys(r.evidence.reached)) {
-		for _, target := range r.evidence.reached[neighbor] {
+	for _, neighbor := range slices.Sorted(maps.Keys(r.evidence.neighborLinks)) {
+		for _, target := range r.evidence.neighborLinks[neighbor] {
 			isParent := slices.ContainsFunc(dir.Entries(), func(entries topology.Entries) bool { return entries.Dir == target })
 			if isParent || dir.Covers(target) {
 				return neighbor, target

@@ -60,10 +60,10 @@ type Evidence struct {
 	stamps    map[string]string
 	// listings has the entries of those directories, by their [EntriesArg].
 	listings map[string]listing
-	// reached has the targets of the symbolic links in each directory of Request.Neighbors.
-	reached map[string][]string
-	files   map[string]file
-	starts  []start // in the order of time
+	// neighborLinks has the targets of the symbolic links in each directory of Request.Neighbors.
+	neighborLinks map[string][]string
+	files         map[string]file
+	starts        []start // in the order of time
 }
 
 // missingStamp is the stamp of a directory that does not exist.
@@ -88,11 +88,11 @@ type Request struct {
 // It resolves the symbolic links in all paths, and changes nothing on the host.
 func Inspect(ctx context.Context, h Host, request Request) (*Evidence, error) {
 	e := &Evidence{
-		links:    topology.Links{},
-		stamps:   map[string]string{},
-		listings: map[string]listing{},
-		reached:  map[string][]string{},
-		files:    map[string]file{},
+		links:         topology.Links{},
+		stamps:        map[string]string{},
+		listings:      map[string]listing{},
+		neighborLinks: map[string][]string{},
+		files:         map[string]file{},
 	}
 
 	dirs := request.Dirs
@@ -229,7 +229,7 @@ func (e *Evidence) parsePathLine(name string, fields []string) error {
 
 	case kind == "reaches" && len(fields) == 3:
 		targets, err := decodeList(fields[2])
-		e.reached[name] = targets
+		e.neighborLinks[name] = targets
 
 		return err
 

@@ -361,9 +361,9 @@ func (r *Comparison) DataDirs() []topology.Directory {
 		database := dir.Path
 
 		if !isDatabaseDir(dir) {
-			// The configuration shows whether the parent of a proxy's directory has the data of TiFlash.
-			isNamed := slices.Contains(r.deployed.dirs, dir) || r.deployed.database != path.Join(dir.Path, proxyDir)
-			if dir.Role != topology.DataDir || dir.Component != r.component() || !isNamed {
+			// The configuration can have the proxy here without listing its parent as a data directory.
+			hasOnlyProxy := r.deployed.database == path.Join(dir.Path, proxyDir) && !slices.Contains(r.deployed.dirs, dir)
+			if dir.Role != topology.DataDir || dir.Component != r.component() || hasOnlyProxy {
 				return false
 			}
 

@@ -74,7 +74,7 @@ func (td *teardown) checkHost(err error) {
 	}
 
 	td.keepUnprovenExporters()
-	td.reportKept()
+	td.checkRemainingDirs()
 	td.checkUnit()
 	td.checkDataMounted()
 	td.checkDataLinks()
@@ -390,10 +390,11 @@ func (td *teardown) checkDir(dir topology.Directory) {
 	}
 }
 
-// checkSharedDirs refuses to remove a directory that is shared with a store whose files stay.
+// checkSharedDirs refuses to remove a directory that is shared with a store whose files stay. It needs the decisions
+// for the other stores, so it runs in Plan. With --cleanup=later, it repeats the decision for this host.
 func (td *teardown) checkSharedDirs() {
 	for _, other := range td.planner.Teardowns {
-		if other == td || td.plan.LeavesFiles || other.Postponed == nil && !other.plan.LeavesFiles || other.SSHAddress != td.SSHAddress {
+		if other == td || td.plan.DeletesNothing || other.Postponed == nil && !other.plan.DeletesNothing || other.SSHAddress != td.SSHAddress {
 			continue
 		}
 
@@ -407,7 +408,7 @@ func (td *teardown) checkSharedDirs() {
 		}
 	}
 
-	if td.planner.Cleanup == job.CleanupLater && !td.plan.LeavesFiles {
+	if td.planner.Cleanup == job.CleanupLater && !td.plan.DeletesNothing {
 		td.planHost()
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"ebb/internal/x/lists"
 )
 
-// This file explains the decision of decide.go to the operator.
+// This file calls decide, and adapts the findings and their advice to the result.
 
 // planHost decides what happens on the host, and adapts the findings to that decision.
 func (td *teardown) planHost() {
 	in := td.inspection()
 	td.plan = decide(in, td.planner.Cleanup, td.planner.IsSweep)
 
-	if td.plan.LeavesFiles {
+	if td.plan.DeletesNothing {
 		td.warnOfLeftFiles(in.Obstacles)
 	} else {
 		td.offerToLeaveFiles()
@@ -32,7 +32,7 @@ func (td *teardown) leftover() string {
 		return td.run.failure.Error()
 	case td.plan.Disposition != hostDeferred:
 		return ""
-	case td.plan.LeavesFiles:
+	case td.plan.DeletesNothing:
 		return td.plan.Reason
 	}
 
@@ -41,6 +41,9 @@ func (td *teardown) leftover() string {
 
 // isAbandoned reports whether the operator has chosen to leave the files permanently.
 func (td *teardown) isAbandoned() bool { return td.plan.Disposition == hostAbandoned }
+
+// isDestroyed reports whether the host is abandoned and unreachable.
+func (td *teardown) isDestroyed() bool { return td.isAbandoned() && td.isDown() }
 
 // offerToLeaveFiles adds the command that finishes the removal to the first obstacle.
 func (td *teardown) offerToLeaveFiles() {
@@ -101,7 +104,7 @@ func (td *teardown) warnOfLeftFiles(obstacles []finding.Finding) {
 		switch {
 		case !td.isAbandoned() && td.StoreID != 0 && td.Cluster.Snap.Store(td.StoreID) == nil: // else addTombstoneRemoval has this advice
 			first.Remediation = advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever))
-		case td.isDown(), td.successor != nil, td.planner.Cleanup == job.CleanupNever:
+		case td.isDown(), td.successor != nil, td.isAbandoned():
 			first.Remediation = advice.Advice{}
 		}
 

@@ -18,10 +18,10 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *
 	shown := lists.Where(now, (*teardown).IsInspected)
 
 	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
-	later := lists.Where(now, (*teardown).IsDeferred)
+	later := lists.Where(now, (*teardown).IsRemovedBeforeCleanup)
 	if pr.Unattended {
 		now = planner.Teardowns
-		later = lists.Where(now, func(td *teardown) bool { return td.IsDeferred() || !isReady(td) && !td.isAbandoned() })
+		later = lists.Where(now, func(td *teardown) bool { return td.IsRemovedBeforeCleanup() || !isReady(td) && !td.isAbandoned() })
 	}
 
 	if len(later) > 0 {

@@ -66,16 +66,16 @@ const (
 type hostPlan struct {
 	Disposition disposition
 	Unit        unitAction
-	// LeavesFiles is set if the node leaves the topology without any deletion. Obstacles are then only warnings.
-	LeavesFiles bool
+	// DeletesNothing is set if the node leaves the topology without any deletion. Obstacles are then only warnings.
+	DeletesNothing bool
 	// EndsClean is set if no data of the store remains, so that PD's Tombstone record can be removed.
 	EndsClean bool
 	// Reason is the summary of the obstacle for which the host is left to a later prune, or "".
 	Reason string
 }
 
-// decide returns the plan for a host. isSweep is set for a prune that names no stores. Only the operator gives
-// up a host, with --cleanup=never.
+// decide returns the plan for a host. isSweep is set for a prune that names no stores. Only the operator abandons
+// a host, with --cleanup=never.
 func decide(in inspection, cleanup job.Cleanup, isSweep bool) hostPlan {
 	if cleanup == job.CleanupNever {
 		return planWithoutDeletion(in, hostAbandoned)
@@ -127,7 +127,7 @@ func planRemoval(in inspection) hostPlan {
 
 // planWithoutDeletion returns the plan that leaves all files. It disables a unit that is provably the store's.
 func planWithoutDeletion(in inspection, d disposition) hostPlan {
-	plan := hostPlan{Disposition: d, LeavesFiles: true}
+	plan := hostPlan{Disposition: d, DeletesNothing: true}
 	if in.IsStoreFound && !slices.ContainsFunc(in.Obstacles, forbidsStopping) {
 		plan.Unit = disableUnit
 	}
@@ -141,13 +141,13 @@ func forbidsStopping(f finding.Finding) bool {
 	return isConflict || f.Name == identityCheck || f.Name == statusCheck
 }
 
-// isRetryable reports whether all obstacles can pass without a person.
+// isRetryable reports whether all obstacles can clear without operator action.
 func isRetryable(in inspection) bool {
 	needsPerson := func(f finding.Finding) bool { return f.Variant != slowVariant }
 	return isTransient(in.Err) || !slices.ContainsFunc(in.Obstacles, needsPerson)
 }
 
-// isTransient reports whether an error on a host can pass without a person.
+// isTransient reports whether an error on a host can clear without operator action.
 func isTransient(err error) bool {
 	if errors.Is(err, ownership.ErrDiskTimeout) { // see diskAttempts
 		return false

@@ -48,7 +48,7 @@ func TestDecide(t *testing.T) {
 			name:    "never only disables the unit",
 			in:      inspection{IsInTopology: true, IsStoreFound: true},
 			cleanup: job.CleanupNever,
-			want:    hostPlan{Disposition: hostAbandoned, Unit: disableUnit, LeavesFiles: true},
+			want:    hostPlan{Disposition: hostAbandoned, Unit: disableUnit, DeletesNothing: true},
 		},
 		{
 			name: "an unapproved directory is left for later",
@@ -85,31 +85,31 @@ func TestDecide(t *testing.T) {
 			name:    "later disables the unit although a proof is missing",
 			in:      inspection{IsInTopology: true, IsStoreFound: true, Obstacles: unproven},
 			cleanup: job.CleanupLater,
-			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, LeavesFiles: true, Reason: reason},
+			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, DeletesNothing: true, Reason: reason},
 		},
 		{
 			name:    "a unit on the data of another store is not stopped",
 			in:      inspection{IsInTopology: true, IsStoreFound: true, Obstacles: conflict},
 			cleanup: job.CleanupNever,
-			want:    hostPlan{Disposition: hostAbandoned, LeavesFiles: true},
+			want:    hostPlan{Disposition: hostAbandoned, DeletesNothing: true},
 		},
 		{
 			name:    "a unit that runs another program is not stopped",
 			in:      inspection{IsInTopology: true, IsStoreFound: true, Obstacles: otherUnit},
 			cleanup: job.CleanupNever,
-			want:    hostPlan{Disposition: hostAbandoned, LeavesFiles: true},
+			want:    hostPlan{Disposition: hostAbandoned, DeletesNothing: true},
 		},
 		{
 			name:    "a process that may hold Regions is not stopped",
 			in:      inspection{IsInTopology: true, IsStoreFound: true, Obstacles: slowPort},
 			cleanup: job.CleanupNever,
-			want:    hostPlan{Disposition: hostAbandoned, LeavesFiles: true},
+			want:    hostPlan{Disposition: hostAbandoned, DeletesNothing: true},
 		},
 		{
 			name:    "a prune of all stores skips a deferred host that is still down",
 			in:      inspection{Err: sshexec.ErrUnreachable, Obstacles: uninspected},
 			isSweep: true,
-			want:    hostPlan{Disposition: hostDeferred, LeavesFiles: true, Reason: reason},
+			want:    hostPlan{Disposition: hostDeferred, DeletesNothing: true, Reason: reason},
 		},
 		{
 			name: "a named host with another store is not given up",
@@ -125,13 +125,13 @@ func TestDecide(t *testing.T) {
 			name:    "a prune of all stores leaves such a host for later",
 			in:      inspection{IsInTopology: true, Obstacles: absent},
 			isSweep: true,
-			want:    hostPlan{Disposition: hostDeferred, LeavesFiles: true, Reason: reason},
+			want:    hostPlan{Disposition: hostDeferred, DeletesNothing: true, Reason: reason},
 		},
 		{
 			name:    "a prune of all stores disables the unit of a deferred host that it cannot clean",
 			in:      inspection{IsStoreFound: true, Obstacles: readOnly},
 			isSweep: true,
-			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, LeavesFiles: true, Reason: reason},
+			want:    hostPlan{Disposition: hostDeferred, Unit: disableUnit, DeletesNothing: true, Reason: reason},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

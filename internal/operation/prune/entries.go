@@ -56,22 +56,32 @@ func (td *teardown) removals() (removals []removal) {
 	return removals
 }
 
+// The order in which directories are removed.
+const (
+	rankExporter = iota
+	rankLinkTarget
+	rankOther
+	rankDatabase
+	rankLog
+	rankDeploy
+)
+
 // removalRank returns the position of a directory in the order of the removal.
 func (td *teardown) removalRank(dir topology.Directory) int {
 	switch {
-	case dir.IsExporter(): // their deploy directory is already the last of them
-		return 0
+	case dir.IsExporter(): // the topology lists their deploy directory last, and the sort is stable
+		return rankExporter
 	case dir.Role == topology.DeployDir:
-		return 5
+		return rankDeploy
 	case dir.Role == topology.LogDir:
-		return 4
+		return rankLog
 	case td.proofs[dir].Basis() == ownership.Database:
-		return 3
+		return rankDatabase
 	case td.ownership.IsRedirected(dir.Path): // only the link leads to it
-		return 1
+		return rankLinkTarget
 	}
 
-	return 2
+	return rankOther
 }
 
 // moveTarget returns the directory to which --keep-data moves the entries of a root: beside it, or inside a mount point.
@@ -99,10 +109,10 @@ func (td *teardown) unrecognizedIn(root string) (paths []string) {
 
 	dirs := td.dirsIn(root)
 	subdirs := subdirsOf(root, entriesOf(dirs))
-	linkTargets := topology.PathsOf(td.deletionPlan.Deletions)
+	deletedDirs := topology.PathsOf(td.deletionPlan.Deletions)
 
 	for _, dir := range dirs {
-		paths = append(paths, td.ownership.Unrecognized(dir)...)
+		paths = append(paths, td.ownership.UnrecognizedPaths(dir)...)
 	}
 
 	slices.Sort(paths)
@@ -112,7 +122,8 @@ func (td *teardown) unrecognizedIn(root string) (paths []string) {
 			return slices.Contains(subdirs, dir) || path.Base(dir) == "lost+found" || td.deletionPlan.Covers(name)
 		}
 
-		return slices.Contains(linkTargets, name) || td.deletionPlan.Covers(name)
+		// A name without a trailing slash is a file, or the target of a link.
+		return slices.Contains(deletedDirs, name) || td.deletionPlan.Covers(name)
 	})
 }
 

@@ -33,7 +33,7 @@ type targetEditor interface {
 // newTargetEditor returns the editor for the plan of a pass. It leaves out the servers on the unreachable machines that
 // the plan abandons.
 func newTargetEditor(p *reconcile.Pass, planner *planner) targetEditor {
-	lost := lists.Where(planner.Teardowns, func(td *teardown) bool { return td.isAbandoned() && td.isDown() })
+	lost := lists.Where(planner.Teardowns, (*teardown).isDestroyed)
 	hosts, _ := locations(lost)
 
 	return monitoring.NewEditor(planner.Cluster, p.WarnOnce, hosts...)

@@ -121,7 +121,7 @@ func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 	}
 
 	if td.checkHost(err); err != nil {
-		td.reportKept()
+		td.checkRemainingDirs()
 	}
 
 	if isListening(td.facts) && !td.isForeign {

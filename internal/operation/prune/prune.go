@@ -37,7 +37,7 @@ import (
 type Options struct {
 	// Names are the names that selected the stores; nil for all Tombstone stores.
 	Names []string
-	// KeepData renames the directories instead of deleting them.
+	// KeepData moves the files instead of deleting them.
 	KeepData bool
 	// KeepMonitoring leaves the configuration of Prometheus unchanged.
 	KeepMonitoring bool
@@ -138,7 +138,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	planned.Plan.Steps = append(planned.Plan.Steps, pr.retrySteps(ctx, planner)...)
 
-	if !slices.ContainsFunc(planner.Teardowns, func(td *teardown) bool { return td.isAbandoned() && td.isDown() }) {
+	if !slices.ContainsFunc(planner.Teardowns, (*teardown).isDestroyed) {
 		planned.Plan.Findings = append(planned.Plan.Findings, probe.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
 	}
 
@@ -165,7 +165,7 @@ func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *pl
 	}
 
 	planner.Decide()
-	planner.Monitoring = newTargetEditor(p, planner) // the decisions have shown which machines are lost
+	planner.Monitoring = newTargetEditor(p, planner) // the decisions have shown which machines are abandoned and unreachable
 	plan := planner.Plan()
 
 	pr.requeuePostponed(p, planner)

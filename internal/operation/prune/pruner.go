@@ -200,12 +200,12 @@ func (pr *Pruner) finish(p *reconcile.Pass, planner *planner) {
 // warnOfLeftovers reports what stays on a host, unless the plan was shown and has announced it.
 func warnOfLeftovers(p *reconcile.Pass, td *teardown) {
 	for _, f := range td.Findings {
-		if td.planner.Approved && td.plan.LeavesFiles && f.Result == finding.Warning {
+		if td.planner.Approved && td.plan.DeletesNothing && f.Result == finding.Warning {
 			p.WarnOnce(f.Summary)
 		}
 	}
 
-	if td.run.failure != nil && !td.plan.LeavesFiles {
+	if td.run.failure != nil && !td.plan.DeletesNothing {
 		p.WarnOnce(fmt.Sprintf("%s still needs cleanup: %v", td.name(), td.run.failure))
 	}
 

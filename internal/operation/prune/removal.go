@@ -165,7 +165,7 @@ func (td *teardown) explainRemovalError(s change.Step, err error) error {
 			"clear the attribute with chattr -ia FILE, then run the same command again",
 			td.Instance.ManageHost, shellword.Quote(s.Path))
 
-		if s.Kind == change.StepDeleteDir { // a directory can be moved with such files in it
+		if s.Kind == change.StepDeleteDir { // this helps if the file is in an entry that moves as a whole, such as db
 			next = advice.OneOf(next,
 				advice.New("keep the remaining files: %v", td.finishWith(advice.KeepData)))
 		}

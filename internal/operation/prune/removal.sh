@@ -17,8 +17,9 @@ change_to() {
 
 # Changes from the root to the directory $1 inside it. It ends the instruction if there is no such directory.
 enter() {
-  [ -d ".${1#"$root"}" ] && [ ! -L ".${1#"$root"}" ] || exit 0
-  change_to ".${1#"$root"}" "$1"
+  relative=.${1#"$root"}
+  [ -d "$relative" ] && [ ! -L "$relative" ] && [ ! -L "${relative%/*}" ] || exit 0
+  change_to "$relative" "$1"
 }
 
 verify_stamp() {
@@ -53,6 +54,7 @@ verify_unused() {
 evidence='IDENTITY|last_tikv[.]toml|tiflash[.]toml|(tiflash_)?tikv(-2[^/]*)?[.]log'
 export evidence
 
+# Deletes the entries that $1 selects in three passes: files that are not evidence, last_tikv.toml, and the rest.
 delete() {
   select_entries "$1"
   enter "$parent"
@@ -86,6 +88,7 @@ move() {
     move_matching
 }
 
+# Moves the selected entries that match a find expression. mv -n can skip a name silently, so the result is verified.
 move_matching() {
   find_entries . "$@" -exec mv -n -t /proc/self/fd/3/ -- {} + || exit
   [ -z "$(find_entries . "$@" -print -quit)" ] || fail "$target already has files with the same names as $parent"

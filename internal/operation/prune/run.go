@@ -92,7 +92,7 @@ func (td *teardown) prepareHost(ctx context.Context, now host.StoreList) error {
 		return err
 	}
 
-	if machine := td.facts.Value("machine"); td.StoreID != 0 && td.run.startedOn != machine && !td.plan.LeavesFiles {
+	if machine := td.facts.Value("machine"); td.StoreID != 0 && td.run.startedOn != machine && !td.plan.DeletesNothing {
 		td.run.startedOn = machine
 		if err := td.SaveHostRecord(ctx, state.RemovedHost{StartedOn: machine}); err != nil {
 			return err
@@ -112,7 +112,7 @@ func (td *teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 	}
 
 	mode := host.InspectFiles
-	if td.plan.LeavesFiles { // the disk may be dead
+	if td.plan.DeletesNothing { // the disk may be dead
 		mode = host.InspectProcesses
 	}
 
@@ -127,7 +127,7 @@ func (td *teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 		}
 	}
 
-	if td.plan.LeavesFiles {
+	if td.plan.DeletesNothing {
 		return nil
 	}
 

@@ -38,7 +38,7 @@ func (td *teardown) addSteps() {
 	td.addRecordStep(td.plan.EndsClean)
 }
 
-func (td *teardown) cleansHost() bool { return !td.plan.LeavesFiles && td.isStoreFound() }
+func (td *teardown) cleansHost() bool { return !td.plan.DeletesNothing && td.isStoreFound() }
 
 // hasRemovals reports whether a unit or a directory that is to be removed still exists.
 func (td *teardown) hasRemovals() bool {
@@ -74,7 +74,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 		record := state.RemovedHost{
 			Clean:     endsClean && td.run.failure == nil,
 			Abandoned: td.isAbandoned(),
-			Destroyed: td.isAbandoned() && td.isDown(),
+			Destroyed: td.isDestroyed(),
 			StartedOn: td.run.startedOn,
 		}
 
@@ -83,7 +83,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 			err = state.DeleteDisk(ctx, td.Cluster.State, td.ownership.Fingerprints().StoreID)
 		}
 
-		td.Finished = err == nil // this step runs only if no earlier step on the host has failed
+		td.Finished = err == nil // with --cleanup=later or never, the node also leaves after a failed step
 
 		return err
 	})

@@ -17,7 +17,7 @@ import (
 
 // deletionScope limits the teardown of a store. The zero value deletes nothing.
 type deletionScope struct {
-	// KeepData renames directories instead of deleting them.
+	// KeepData moves the files instead of deleting them.
 	KeepData bool
 	// RemoveTargets also removes the store and its exporters from Prometheus.
 	RemoveTargets bool
@@ -28,7 +28,7 @@ type deletionScope struct {
 	Deletions   []string
 }
 
-// A teardown is a deployment that is being removed from its host. Each group of fields is written by one stage.
+// A teardown is a deployment that is being removed from its host. Its fields are grouped by the stage that sets them.
 type teardown struct {
 	host.Deployment
 	planner *planner
@@ -182,9 +182,9 @@ func (td *teardown) limitDeletions(parts []string) {
 	}
 }
 
-// reportKept adds a finding for each directory and exporter that will remain on the host. If data of the store would
+// checkRemainingDirs adds a finding for each directory and exporter that will remain on the host. If data of the store would
 // remain in a directory that ebb may not delete, the operator has to decide.
-func (td *teardown) reportKept() {
+func (td *teardown) checkRemainingDirs() {
 	var withData []string
 
 	for _, kept := range td.deletionPlan.Refused {
@@ -216,15 +216,15 @@ func (td *teardown) DeletedDirs() []string { return topology.PathsOf(td.roots())
 
 func (td *teardown) scope() deletionScope { return td.planner.Scopes[td.Key()] }
 
-// KeepsData reports whether the directories are renamed instead of deleted.
+// KeepsData reports whether the files are moved instead of deleted.
 func (td *teardown) KeepsData() bool { return td.scope().KeepData }
 
 // IsInspected reports whether the plan has steps for the files on the host.
-func (td *teardown) IsInspected() bool { return td.facts != nil && !td.plan.LeavesFiles }
+func (td *teardown) IsInspected() bool { return td.facts != nil && !td.plan.DeletesNothing }
 
-// IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
-func (td *teardown) IsDeferred() bool {
-	return td.plan.LeavesFiles && !td.isAbandoned() && td.isInTopology()
+// IsRemovedBeforeCleanup reports whether the plan removes the node from the topology and leaves its host for later.
+func (td *teardown) IsRemovedBeforeCleanup() bool {
+	return td.plan.DeletesNothing && !td.isAbandoned() && td.isInTopology()
 }
 
 // ShownScope returns the scope that approves everything that a plan with the teardowns in shown lists for
