@@ -148,6 +148,13 @@ func (p *DeletionPlan) classifyDirs(id string, dirs []Directory) {
 		}
 	}
 
+	// An accepted data directory at the top level is also accepted in its other roles.
+	for i, dir := range dirs {
+		if first := slices.IndexFunc(dirs, func(d Directory) bool { return d.Path == dir.Path }); reasons[first] == "" && path.Dir(dir.Path) == "/" {
+			reasons[i] = ""
+		}
+	}
+
 	for i, dir := range dirs {
 		reason := reasons[i]
 

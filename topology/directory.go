@@ -98,12 +98,7 @@ type Entries struct {
 
 // Pattern returns a regular expression for the paths of the entries and of everything below them.
 func (e Entries) Pattern() string {
-	prefix := ""
-	if e.Dir != "" {
-		prefix = regexp.QuoteMeta(e.Dir) + "/"
-	}
-
-	return fmt.Sprintf("%s((%s)|(%s)(/.*)?)", prefix, e.Files, e.Trees)
+	return fmt.Sprintf("%s/((%s)|(%s)(/.*)?)", regexp.QuoteMeta(e.Dir), e.Files, e.Trees)
 }
 
 // Covers reports whether a path is one of the entries, or is below one. The path of a directory ends with a slash.
@@ -136,25 +131,19 @@ func matchesName(pattern, name string) bool {
 	return compiled.MatchString(name)
 }
 
-// StoreEntryPattern returns a regular expression for the entries of all roles of stores, relative to their directory.
-func StoreEntryPattern() string {
-	var patterns []string
-
-	for _, layout := range dirLayouts {
-		if layout.component.IsStore() {
-			patterns = lists.AppendNew(patterns, lists.Map(layout.entries, Entries.Pattern)...)
-		}
-	}
-
-	return strings.Join(patterns, "|")
-}
-
 // LinkedDir returns the directory to which a symbolic link in the data of a store leads, such as the link "db". It
-// returns false if the name of the link does not show that the target has data.
+// returns false if the names do not show that the target has data.
 func LinkedDir(link, target string) (Directory, bool) {
 	for _, layout := range dirLayouts {
 		if slices.Contains(layout.linkNames, path.Base(link)) {
 			dir := Directory{Path: target, Role: layout.role, Component: layout.component}
+			return dir, dir.validate() == nil
+		}
+	}
+
+	// Single files, such as SST files, are also moved when a disk is full.
+	for _, role := range []DirRole{RocksDBDir, TitanDir, RaftLogDir} {
+		if dir := (Directory{Path: path.Dir(target), Role: role, Component: RoleTiKV}); dir.Covers(target) {
 			return dir, dir.validate() == nil
 		}
 	}

@@ -56,7 +56,7 @@ const (
 	// raftLogFiles are from raft-engine for TiKV 6.5 to 8.5, format.rs.
 	raftLogFiles = diskFiles + `|[0-9]+\.(raftlog|rewrite|raftlog\.reserved)`
 	// walFiles, manifestFiles and rocksDBFiles are from TiKV's RocksDB, file/filename.cc.
-	walFiles      = `[0-9]{6,}\.log`
+	walFiles      = `([0-9]{6,7}|([013-9][0-9]|2[1-9])[0-9]{6,})\.log` // but not a date, such as 20260131.log
 	manifestFiles = `CURRENT|MANIFEST-[0-9]+|[0-9]+\.dbtmp`
 	rocksDBFiles  = diskFiles + `|` + walFiles + `|` + manifestFiles + `|IDENTITY|OPTIONS-[0-9]+(\.dbtmp)?|[0-9]+\.sst|LOG(\.old\.[0-9]+)?`
 	infoLogFiles  = `(rocksdb|raftdb)` + rotated + `\.info(\.[0-9][-0-9T:.]*)?`
@@ -82,13 +82,14 @@ var dirLayouts = []dirLayout{
 		keys: []string{"storage.data-dir"}, linkNames: []string{"flash"},
 		entries: []Entries{
 			{Dir: "import", Files: `[-0-9a-f]{36}_` + anyName + `\.sst`, Trees: `\.temp|\.clone`},
-			{Dir: "snap", Files: `(gen|rev|del_range)_?[0-9]` + anyName},
+			{Dir: "snap", Files: `((gen|rev)_[0-9]+_[0-9]+_|del_range_)[0-9]` + anyName},
 			{Dir: "raft-engine", Files: raftLogFiles},
 			{Dir: "raft", Files: rocksDBFiles, Trees: `titandb`},
+			{Trees: `heap-[a-z0-9]{0,5}[A-Z][A-Za-z0-9]{0,5}`}, // six random characters; without a capital, it can be a word
 			{
 				Files: diskFiles + `|` + infoLogFiles +
 					`|(last|tmp)_tikv\.toml|panic_mark_file|(key|file)\.(dict|[0-9]+\.tmp)|MIGRATING-RAFT`,
-				Trees: `db|tablets|tablet_snap|snap_v2|log-backup-temp|heap-[A-Za-z0-9]{6}|(raft|raft-engine)\.REMOVE`,
+				Trees: `db|tablets|tablet_snap|snap_v2|log-backup-temp|(raft|raft-engine)\.REMOVE`,
 			},
 		},
 	},

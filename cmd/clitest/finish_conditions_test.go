@@ -86,13 +86,32 @@ var hostConditions = []hostCondition{
 	{
 		name:    "Another program runs in the directory of the Raft log",
 		prepare: (*removal).useSeparateDirs,
-		script:  `disk /mnt/raft; stranger 0 --datadir=/mnt/raft/data/mysql /mnt/raft/data 3>>/mnt/raft/data/mysql/ibdata1`,
+		script:  `disk /mnt/raft; stranger 0 --datadir=/mnt/raft/data/mysql /mnt/raft/db --logs=/mnt/logs 3>>/mnt/raft/data/mysql/ibdata1`,
 	},
 	{name: "A live store has a directory inside that of the WAL", wantText: "Titan directory of", prepare: func(r *removal) {
 		r.addNeighbor()
 		r.useSeparateDirs()
 		r.editTopology("20181}", "20181, config: {rocksdb.titan.dirname: /mnt/wal/data}}")
 	}},
+	{name: "The log directory is a mount point", script: `disk $deploy/log`},
+	{
+		name:     "A live store is configured with the same Raft directory",
+		prepare:  func(r *removal) { r.addNeighbor(); r.useSeparateDirs() },
+		script:   `printf '[raft-engine]\nspill-dir = "/mnt/raft"' >>/tidb-data/tikv-20161/last_tikv.toml`,
+		wantText: "a remaining instance uses",
+	},
+	{
+		name:        "The Raft directory is in the data of an unknown store",
+		prepare:     (*removal).useSeparateDirs,
+		script:      `sed "s|$data|/mnt|; s/:20160/:20170/" $data/last_tikv.toml >/mnt/last_tikv.toml`,
+		mayKeepUnit: true,
+		wantText:    "does not belong",
+	},
+	{
+		name:    "The Raft directory has a copy of another store's configuration",
+		prepare: (*removal).useSeparateDirs,
+		script:  `sed s/20160/20170/ $data/last_tikv.toml >/mnt/raft/last_tikv.toml`,
+	},
 	{name: "Another disk is not mounted", script: `echo '/dev/sdc /old xfs' >/etc/fstab; tool lsblk 'echo /dev/sdc xfs'`},
 
 	// Links.
@@ -107,6 +126,7 @@ var hostConditions = []hostCondition{
 		ownLink:  finishData + "/db",
 		wantText: "/mnt/db/backup/",
 	},
+	{name: "An SST file is a link", script: `mkdir /mnt/a; relocate $data/db/000021.sst /mnt/a/000021.sst`, ownLink: finishData + "/db/000021.sst"},
 	{
 		name:    "A live store has a link into the data directory",
 		prepare: (*removal).addNeighbor,
@@ -139,6 +159,11 @@ var hostConditions = []hostCondition{
 		r.deploy(storeFileMode, r.store)
 	}},
 	{name: "The deploy directory was deleted", script: `rm -r $deploy`},
+	{
+		name: "Only an unproven database names the Titan directory",
+		script: `rm -r $deploy; own /mnt/titan/000007.blob
+			sed -i '/endpoints/c [rocksdb.titan]\ndirname = "/mnt/titan"' $data/last_tikv.toml`,
+	},
 	{name: "The deploy directory has a copy of the data", script: `cp -a $data $deploy/data.bak; chmod -R go+r $deploy/data.bak`, wantText: "data.bak/"},
 	{name: "The data was copied without its timestamps", script: `touch -d tomorrow $data/db/IDENTITY`, mayKeepUnit: true},
 	{name: "The topology has another data directory", prepare: func(r *removal) { r.editTopology("/tidb-data", "/data1") }},
@@ -157,7 +182,7 @@ var hostConditions = []hostCondition{
 	},
 	{name: "systemd does not respond", script: `tool systemctl 'echo Failed to connect to bus >&2; exit 1'`, mayKeepUnit: true},
 	{name: "Another process uses the data directory", script: `stranger 0 --data-dir $data`, isFoundLate: true, wantText: "process"},
-	{name: "Another process writes to a file of the store", script: `stranger 0 3>>$data/db/CURRENT`, isFoundLate: true, wantText: "open for writing"},
+	{name: "Another process writes to a file of the store", script: `mount --bind $data/db /mnt; stranger 0 3>>/mnt/CURRENT; umount -l /mnt`, isFoundLate: true, wantText: "open for writing"},
 	{
 		name:     "Another process has the port",
 		prepare:  func(r *removal) { r.isPortOpen = true },

@@ -39,7 +39,7 @@ func ordinaryFiles() ownershiptest.Files {
 var unrelatedNames = []string{
 	"backup/backupmeta", "data/mysql/ibdata1", "tmp/dump.sql", "log/access.log", "bin/mysqld", "scripts/run_backup.sh",
 	"import/orders.csv", "archive/2025.tar", "raft-engine/notes",
-	"db.bak/CURRENT", "tikv.log.bak", "2026-report.log", "000099.log/file", "lock",
+	"db.bak/CURRENT", "tikv.log.bak", "2026-report.log", "20260131.log", "heap-backup/file", "snap/rev2-schema.sql", "000099.log/file", "lock",
 	"-rf", "*", " ", "$(reboot)", "a'b\"c\\", "x\ndb", "LOCK\n", "\nend\n", "\x1b[2J", "\xff", ".hidden", "scripts/run_\n.sh",
 }
 
@@ -81,6 +81,7 @@ func (r *removal) useTopLevelData() {
 	r.host.shell(stopUnit + `mv $data /data1`)
 	r.store.DataDir = "/data1"
 	r.deploy(storeFileMode, r.store)
+	r.host.shell(`echo 'slow-log-file = "/data1/slow.log"' >$deploy/conf/tikv.toml; own /data1/slow.log`)
 	r.editTopology("port: 20160}", "port: 20160, data_dir: /data1}")
 }
 
@@ -109,7 +110,7 @@ func TestKeepDataMovesOnlyOwnFiles(t *testing.T) {
 	r := newRemoval(t, t.TempDir())
 	r.addUnrelatedFiles(finishData, finishDeploy)
 	r.useSeparateDirs()
-	r.host.shell(`disk $data; rm /run/*.enabled`)
+	r.host.shell(`disk $data; disk $deploy/log; rm /run/*.enabled`)
 
 	before := r.host.inventory()
 	r.follow("scale-in --prune --keep-data -N 4 -t " + r.topology)
@@ -129,7 +130,7 @@ func TestKeepDataMovesOnlyOwnFiles(t *testing.T) {
 		}
 	}
 
-	r.host.shell(`ls $data/ebb-*/db/IDENTITY $deploy.ebb-*/log/tikv.log`)
+	r.host.shell(`ls $data/ebb-*/db/IDENTITY $deploy.ebb-*/conf/tikv.toml $deploy/log/ebb-*/tikv.log`)
 }
 
 // A host that was left for later boots without its disks. A nightly prune must neither fail nor give the host up.
@@ -137,12 +138,17 @@ func TestDeferredHostIsCleanedWhenItsDisksReturn(t *testing.T) {
 	t.Parallel()
 
 	r := newRemoval(t, t.TempDir())
+	r.useSeparateDirs()
 	r.pd.Silence(4, time.Hour)
 	r.host.loginErr = sshexec.ErrUnreachable
 	r.follow("scale-in --prune --cleanup=later -N 4 -t " + r.topology)
 	r.host.loginErr = nil
 
-	for _, script := range []string{`mv $data /mnt/data; mv $deploy /mnt/deploy`, `mv /mnt/deploy $deploy`} {
+	for _, script := range []string{
+		`mv $data /mnt/data; mv $deploy /mnt/deploy`,
+		`mv /mnt/deploy $deploy`,
+		`mv /mnt/data $data; mv /mnt/raft /mnt/detached`,
+	} {
 		r.host.shell(script)
 
 		if code, output := r.ebb("prune --yes -t " + r.topology); code != cmd.ExitDone || !strings.Contains(output, "still needs cleanup") {
@@ -154,10 +160,25 @@ func TestDeferredHostIsCleanedWhenItsDisksReturn(t *testing.T) {
 		t.Error("the unit is still enabled")
 	}
 
-	r.host.shell(`mv /mnt/data $data`)
+	r.host.shell(`mv /mnt/detached /mnt/raft`)
 	r.follow("prune -t " + r.topology)
 
 	if r.host.has(finishData) {
 		t.Error("the data remains")
+	}
+}
+
+// A prune that failed before its first deletion does not explain why the data is missing later.
+func TestFailedPruneDoesNotExcuseMissingData(t *testing.T) {
+	t.Parallel()
+
+	r := newRemoval(t, t.TempDir())
+	r.host.shell(`mount --rbind -o ro /etc /etc`)
+	r.follow("scale-in --prune --cleanup=later -N 4 -t " + r.topology)
+	r.host.shell(`umount -l /etc; mv $data /mnt/detached`)
+	r.follow("prune -t " + r.topology)
+
+	if _, hasRecord := r.pd.Store(4); !hasRecord || !strings.Contains(r.output, "is not attached") {
+		t.Error("the host counts as clean")
 	}
 }

@@ -33,7 +33,9 @@ type Deployment struct {
 	SSHAddress string // "host:port", shared by all stores on a machine
 
 	// OwnDirs are the directories whose entries only the store's processes use.
-	OwnDirs  []string
+	OwnDirs []string
+	// Links are the symbolic links in the paths of the directories. It is nil until the caller has resolved them.
+	Links    topology.Links
 	Findings []finding.Finding
 	// Unreachable is set if an attempt to inspect the host got no response.
 	Unreachable bool

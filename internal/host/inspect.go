@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,13 +14,12 @@ import (
 
 	"ebb/internal/host/ownership"
 	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 	"ebb/topology"
 )
 
 //go:embed inspect.sh
-var inspectBody string
-
-var inspectScript = "store_entries=" + shellword.Quote(topology.StoreEntryPattern()) + "\n" + ownership.ShellFunctions + inspectBody
+var inspectScript string
 
 // Modes of [Deployment.Inspect]. Every mode reports the units, processes and ports.
 const (
@@ -57,7 +57,9 @@ type Dir struct {
 func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ...string) (*Facts, error) {
 	asked := slices.Concat([]string{d.Instance.Unit}, d.OwnDirs, more)
 
-	c := d.Script("inspect-process", "", inspectScript, append([]string{mode, d.Instance.DeployDir}, asked...)...)
+	script := "store_paths=" + shellword.Quote(d.pathPattern()) + "\n" + ownership.ShellFunctions + inspectScript
+
+	c := d.Script("inspect-process", "", script, append([]string{mode, d.Instance.DeployDir}, asked...)...)
 	c.ReadOnly = true
 
 	switch mode {
@@ -86,6 +88,33 @@ func (d *Deployment) Inspect(ctx context.Context, h Runner, mode string, more ..
 	}
 
 	return nil, fmt.Errorf("inspect %s on its host: %w", d.Instance.ID, err)
+}
+
+// pathPattern returns a regular expression for the paths that mark a process as the store's if they are among its
+// arguments: the data and deploy directories, and the store's entries in each directory.
+func (d *Deployment) pathPattern() string {
+	var patterns []string
+
+	for _, own := range d.OwnDirs {
+		if d.Instance.DataDirs == nil { // PD knows only the deploy directory, and the data can be anywhere in it
+			patterns = append(patterns, regexp.QuoteMeta(own)+"(/.*)?")
+		}
+
+		for _, dir := range d.Instance.Directories() {
+			if d.Links.Resolve(dir.Path) != d.Links.Resolve(own) {
+				continue
+			}
+
+			dir.Path = own
+			patterns = lists.AppendNew(patterns, lists.Map(dir.Entries(), topology.Entries.Pattern)...)
+
+			if dir.Role == topology.DataDir || dir.Role == topology.DeployDir {
+				patterns = append(patterns, regexp.QuoteMeta(own))
+			}
+		}
+	}
+
+	return strings.Join(patterns, "|")
 }
 
 func parseFacts(out string) *Facts {

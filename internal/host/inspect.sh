@@ -54,9 +54,6 @@ is_log() {
   case ${1##*/} in [!0-9]*.log | [!0-9]*.log[.-]* | rocksdb*.info | raftdb*.info) ;; *) false ;; esac
 }
 
-# Succeeds if a store creates the path $1, which is relative to one of its directories.
-is_store_entry() { [ -z "$1" ] || say "${1%/}" | LC_ALL=C grep -qxE -e "$store_entries"; }
-
 # Prints the process $1 and its descendants.
 process_tree() {
   cat /proc/[0-9]*/stat 2>/dev/null | awk -v root="$1" "$thread_stat"' { parent[pid] = $2 }
@@ -101,8 +98,8 @@ find_tiflash() {
 servers=${main:-0}
 case $main_unit in tiflash*) servers="$servers $(find_tiflash)" ;; esac
 
-# The processes of the store: its servers, and those of which an argument is a directory of the store,
-# or an entry that a store creates there. A process that names only logs, and only reads them, is not among them.
+# The processes of the store: its servers, and those of which an argument matches $store_paths, which the caller
+# sets. A process that names only logs, and only reads them, is not among them.
 {
   for dir; do
     case $dir in /*) grep -lsF -e "$dir" /proc/[0-9]*/cmdline ;; esac
@@ -120,19 +117,12 @@ case $main_unit in tiflash*) servers="$servers $(find_tiflash)" ;; esac
   hit= names_log=
   for server in $servers; do [ "$pid" != "$server" ] || hit=1; done
   while IFS= read -r arg; do
-    for dir; do
-      case $dir in /*) ;; *) continue ;; esac
-      case $arg in
-      "$dir" | *="$dir") hit=1 ;;
-      *="$dir"/*) ! is_store_entry "${arg#*="$dir"/}" || hit=1 ;;
-      "$dir"/*)
-        is_store_entry "${arg#"$dir"/}" || continue
-        if is_log "$arg"; then names_log=1; else hit=1; fi
-        ;;
-      esac
-    done
+    case $arg in
+    /*) if is_log "$arg"; then names_log=1; else hit=1; fi ;;
+    *=/*) hit=1 ;;
+    esac
   done <<ARGS
-$args
+$(say "$args" | sed 's|/$||' | LC_ALL=C grep -axE -e "(.*=)?($store_paths)")
 ARGS
   if [ -z "$hit" ] && [ -n "$names_log" ]; then
     only_reads_logs "$pid" "$@" || hit=1

@@ -115,8 +115,12 @@ func (e *Evidence) scriptLogDirs(dir, component string) []string {
 
 // settings parses a TOML file. It returns nil for a malformed file, which is no evidence.
 func (e *Evidence) settings(name string) topology.Settings {
+	return parseSettings(e.files[name].content)
+}
+
+func parseSettings(text string) topology.Settings {
 	var document map[string]any
-	if err := toml.Unmarshal([]byte(e.files[name].content), &document); err != nil {
+	if err := toml.Unmarshal([]byte(text), &document); err != nil {
 		return nil
 	}
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ebb/internal/text/validate"
+	"ebb/internal/x/lists"
 	"ebb/topology"
 )
 
@@ -62,6 +63,17 @@ func (e *Evidence) parseEntriesLine(arg string, fields []string) error {
 	return errors.Join(nameErr, targetErr)
 }
 
+// parseNeighbor parses the encoded link targets and last_tikv.toml in the directory of another instance.
+func (e *Evidence) parseNeighbor(dir, links, lastConfig string) error {
+	targets, linkErr := decodeList(links)
+	text, configErr := decode(lastConfig)
+
+	configured := lists.Where(parseSettings(text).Directories(topology.RoleTiKV, ""), topology.Directory.HoldsData)
+	e.neighborPaths[dir] = append(targets, topology.PathsOf(configured)...)
+
+	return errors.Join(linkErr, configErr)
+}
+
 // decodeList decodes strings that each end with a zero byte. It drops a last string that the script has truncated.
 func decodeList(field string) ([]string, error) {
 	text, err := decode(field)
@@ -87,7 +99,7 @@ func (e *Evidence) dataLinks(dir topology.Directory) (links []link) {
 func (e *Evidence) linkedDirs(dir topology.Directory) (dirs []topology.Directory) {
 	for _, l := range e.dataLinks(dir) {
 		if target, ok := topology.LinkedDir(l.path, e.links[l.path]); ok {
-			dirs = append(dirs, target)
+			dirs = lists.AppendNew(dirs, target)
 		}
 	}
 
@@ -123,11 +135,11 @@ func (r *Comparison) UnrecognizedPaths(dir topology.Directory) (paths []string) 
 	return paths
 }
 
-// NeighborLink returns a directory of [Request.Neighbors] from which a symbolic link leads to the entries of a resolved
-// directory, and the target of that link. Both are "" if there is no such link.
-func (r *Comparison) NeighborLink(dir topology.Directory) (neighbor, target string) {
-	for _, neighbor := range slices.Sorted(maps.Keys(r.evidence.neighborLinks)) {
-		for _, target := range r.evidence.neighborLinks[neighbor] {
+// NeighborUse returns a directory of [Request.Neighbors] with a symbolic link or a setting that leads to the entries
+// of a resolved directory, and the path that it leads to. Both are "" if there is none.
+func (r *Comparison) NeighborUse(dir topology.Directory) (neighbor, target string) {
+	for _, neighbor := range slices.Sorted(maps.Keys(r.evidence.neighborPaths)) {
+		for _, target := range r.evidence.neighborPaths[neighbor] {
 			isParent := slices.ContainsFunc(dir.Entries(), func(entries topology.Entries) bool { return entries.Dir == target })
 			if isParent || dir.Covers(target) {
 				return neighbor, target

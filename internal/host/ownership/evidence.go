@@ -60,8 +60,8 @@ type Evidence struct {
 	stamps    map[string]string
 	// listings has the entries of those directories, by their [EntriesArg].
 	listings map[string]listing
-	// neighborLinks has the targets of the symbolic links in each directory of Request.Neighbors.
-	neighborLinks map[string][]string
+	// neighborPaths has the paths to which the links and the configuration in each of Request.Neighbors lead.
+	neighborPaths map[string][]string
 	files         map[string]file
 	starts        []start // in the order of time
 }
@@ -80,7 +80,7 @@ type Request struct {
 	Dirs []topology.Directory
 	// Protected are paths that are only resolved.
 	Protected []string
-	// Neighbors are the directories of other instances. They are searched for symbolic links.
+	// Neighbors are the directories of other instances. Their symbolic links and last_tikv.toml are read.
 	Neighbors []string
 }
 
@@ -91,7 +91,7 @@ func Inspect(ctx context.Context, h Host, request Request) (*Evidence, error) {
 		links:         topology.Links{},
 		stamps:        map[string]string{},
 		listings:      map[string]listing{},
-		neighborLinks: map[string][]string{},
+		neighborPaths: map[string][]string{},
 		files:         map[string]file{},
 	}
 
@@ -227,11 +227,8 @@ func (e *Evidence) parsePathLine(name string, fields []string) error {
 		e.stamps[name] = fields[2]
 		return validate.Text(fields[2])
 
-	case kind == "reaches" && len(fields) == 3:
-		targets, err := decodeList(fields[2])
-		e.neighborLinks[name] = targets
-
-		return err
+	case kind == "reaches" && len(fields) == 4:
+		return e.parseNeighbor(name, fields[2], fields[3])
 
 	case kind == "file" && len(fields) == 4:
 		modified, err := parseSeconds(fields[2])
@@ -277,14 +274,23 @@ func (e *Evidence) databases() []string {
 	var dirs []string
 
 	for name := range e.files {
-		for _, marker := range []string{identityFile, lastConfigFile} {
-			if dir, ok := strings.CutSuffix(name, "/"+marker); ok && e.isInspected(dir) {
-				dirs = append(dirs, dir)
-			}
+		if dir, ok := strings.CutSuffix(name, "/"+identityFile); ok && e.isInspected(dir) {
+			dirs = append(dirs, dir)
+		}
+
+		if dir, ok := strings.CutSuffix(name, "/"+lastConfigFile); ok && dir != "" && !e.isCopiedConfig(dir) {
+			dirs = append(dirs, dir)
 		}
 	}
 
 	return slices.Compact(slices.Sorted(slices.Values(dirs)))
+}
+
+// isCopiedConfig reports whether the last_tikv.toml in dir is an unrelated file: it is not among the entries of an
+// inspected directory, and describes another directory.
+func (e *Evidence) isCopiedConfig(dir string) bool {
+	isEntry := slices.ContainsFunc(e.inspected, func(d topology.Directory) bool { return d.Covers(path.Join(dir, lastConfigFile)) })
+	return !isEntry && e.lastConfig(dir).database != dir
 }
 
 // isInspected reports whether a path is in an inspected directory. The parent of a linked "db" is not.

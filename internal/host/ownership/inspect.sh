@@ -1,7 +1,7 @@
 : ebb-collects-evidence
 # Prints the evidence in the directories that are given as arguments. It changes nothing.
 # A directory that leads through a symbolic link, or is prefixed with "=", is only resolved. One with the prefix "@"
-# is only searched for links. Arguments with the prefix "%" select the entries of the directory before them.
+# is a neighbor. Arguments with the prefix "%" select the entries of the directory before them.
 # Paths and contents are in base64, so that no file can forge a line.
 #
 #   now  SECONDS
@@ -9,7 +9,7 @@
 #   dir  PATH STAMP
 #   entries ARGUMENT empty|used OTHER-NAMES
 #   entry-link ARGUMENT PATH TARGET
-#   reaches PATH TARGETS
+#   reaches PATH TARGETS LAST-CONFIG
 #   unreadable PATH ERROR
 #   file PATH MTIME CONTENT
 #   log  DIRECTORY LINES
@@ -115,7 +115,8 @@ inspect() {
       continue
       ;;
     @*)
-      echo "reaches $(encode "$dir") $(find -H "$dir" -xdev -maxdepth 3 -type l -exec readlink -mz -- {} + | base64 -w 0)"
+      echo "reaches $(encode "$dir") $(find -H "$dir" -xdev -maxdepth 3 -type l -exec readlink -mz -- {} + | base64 -w 0)" \
+        "$(head -qc 262144 -- "$dir/last_tikv.toml" "$dir/flash/last_tikv.toml" | base64 -w 0)"
       continue
       ;;
     esac
@@ -137,7 +138,7 @@ inspect() {
     fi
     exists=1
     echo "dir $(encode "$dir") $(stamp "$dir")"
-    sh -c "$print_file" sh "$dir/last_tikv.toml" "$dir"/scripts/run_*.sh \
+    sh -c "$print_file" sh "$dir/last_tikv.toml" "${dir%/*}/last_tikv.toml" "$dir"/scripts/run_*.sh \
       "$dir/conf/tikv.toml" "$dir/conf/tiflash.toml" "$dir/conf/tiflash-learner.toml"
     print_log "$dir" tikv
     print_log "$dir" tiflash_tikv

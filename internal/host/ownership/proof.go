@@ -123,7 +123,7 @@ func (r *Comparison) Conflict(dir topology.Directory) error {
 func (r *Comparison) databasesIn(dir topology.Directory) []string {
 	return lists.Where(r.evidence.databases(), func(database string) bool {
 		owner := topology.Directory{Path: database, Role: topology.DataDir, Component: topology.RoleTiKV}
-		isPart := slices.ContainsFunc(owner.Entries(), func(e topology.Entries) bool { return e.Dir == dir.Path })
+		isPart := owner.Covers(dir.Path+"/") || slices.ContainsFunc(owner.Entries(), func(e topology.Entries) bool { return e.Dir == dir.Path })
 
 		return (isPart && dir.HoldsData()) || dir.Covers(database+"/")
 	})
@@ -385,8 +385,10 @@ func (r *Comparison) FurtherDirs(known []topology.Directory) []topology.Director
 		configured = slices.Clone(r.deployed.dirs)
 	}
 
-	for _, database := range r.provenDatabases() {
-		configured = append(configured, r.evidence.lastConfig(database).dirs...)
+	for _, database := range r.evidence.databases() {
+		if r.databases[database].conflict == "" {
+			configured = append(configured, r.evidence.lastConfig(database).dirs...)
+		}
 	}
 
 	known = lists.Map(known, r.Links().ResolveDir)

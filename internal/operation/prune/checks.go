@@ -83,17 +83,17 @@ func (td *teardown) checkHost(err error) {
 		td.checkDir(dir)
 	}
 
-	switch {
+	switch missing := td.missingAfterReturn(); {
 	case failures != nil:
 
 	case !td.isStoreFound():
 		td.refuse("host", td.describeNotFound(), advice.Text("if its disk still exists, attach and mount it"))
 		td.Findings[len(td.Findings)-1].Variant = absentVariant
 
-	case td.hasReturnedWithoutData():
+	case missing != nil:
 		td.AddFinding(finding.Inconclusive, "paths",
-			fmt.Sprintf("%s: its data is missing from %s: the disk was wiped, or is not attached", td.name(), strings.Join(td.dataDirs(), ", ")),
-			advice.OneOf(advice.Text("attach and mount the disk"), advice.New("if it was wiped: %v", td.confirmCommand(td.dataDirs()))))
+			fmt.Sprintf("%s: its data is missing from %s: the disk was wiped, or is not attached", td.name(), strings.Join(missing, ", ")),
+			advice.OneOf(advice.Text("attach and mount the disk"), advice.New("if it was wiped: %v", td.confirmCommand(missing))))
 
 	case finding.Verdict(td.Findings) == finding.OK:
 		td.AddFinding(finding.OK, "host",
@@ -105,14 +105,16 @@ func (td *teardown) checkHost(err error) {
 // absentVariant is the variant of the finding for a machine that has nothing of the store.
 const absentVariant = "absent"
 
-// hasReturnedWithoutData reports whether a host that was left for later lacks data that ebb has not deleted, and no
-// other check explains that. Such a host often boots without its failed disk, which can come back.
-func (td *teardown) hasReturnedWithoutData() bool {
-	if td.isInTopology() || td.isResuming() || slices.ContainsFunc(td.Findings, isObstacle) {
-		return false
+// missingAfterReturn returns the directories without data on a host that was left for later, unless ebb has deleted the
+// data or another check has failed. Such a host often boots without a failed disk, which can come back.
+func (td *teardown) missingAfterReturn() []string {
+	if td.isInTopology() || td.mayHaveDeleted() || slices.ContainsFunc(td.Findings, isObstacle) {
+		return nil
 	}
 
-	return td.dataDirs() != nil && !td.hasData() && !slices.ContainsFunc(td.dataDirs(), td.ownership.IsConfirmed)
+	disks := topology.Outermost(lists.Where(td.directories(), topology.Directory.HoldsData))
+
+	return lists.Without(topology.PathsOf(lists.Where(disks, td.lacksData)), td.ownership.IsConfirmed)
 }
 
 // checkUnitWithoutFiles checks who owns the unit on a host whose directories cannot be read.
@@ -155,7 +157,7 @@ func (td *teardown) isStoreFound() bool {
 		return true
 
 	case !td.isInTopology(): // stored state alone must not make ebb stop or remove a unit
-		return td.isResuming() && !td.facts.Unit.Exists()
+		return td.mayHaveDeleted()
 	}
 
 	// A node without a store may never have been deployed. Only a plan that is shown can rely on that.
@@ -180,6 +182,9 @@ func (td *teardown) hasUnits() bool {
 func (td *teardown) isResuming() bool {
 	return td.facts != nil && td.run.startedOn != "" && td.run.startedOn == td.facts.Value("machine")
 }
+
+// mayHaveDeleted reports whether an earlier run can have deleted files on this machine. It removes the unit first.
+func (td *teardown) mayHaveDeleted() bool { return td.isResuming() && !td.facts.Unit.Exists() }
 
 func (td *teardown) hasData() bool {
 	return slices.ContainsFunc(td.dataDirs(), func(dir string) bool { return td.facts.Dirs[dir].HasData })
@@ -312,7 +317,7 @@ func (td *teardown) checkDataMounted() {
 	}
 
 	disk := td.facts.UnmountedDisk(slices.Concat(td.Instance.DataDirs, td.dataDirs()))
-	if !td.isResuming() { // after a reinstallation, fstab no longer lists the data disk
+	if !td.mayHaveDeleted() { // after a reinstallation, fstab no longer lists the data disk
 		disk = cmp.Or(disk, td.facts.Value("disk"))
 	}
 
@@ -337,7 +342,7 @@ func (td *teardown) lacksData(dir topology.Directory) bool {
 
 // checkDataLinks refuses if a link leads to missing data that ebb cannot have deleted. fstab does not list every disk.
 func (td *teardown) checkDataLinks() {
-	if td.isResuming() || td.StoreID == 0 {
+	if td.mayHaveDeleted() || td.StoreID == 0 {
 		return
 	}
 
@@ -365,7 +370,7 @@ func (td *teardown) checkDir(dir topology.Directory) {
 		td.refuse("paths", at+" is on a read-only file system", advice.Text("repair the disk, and mount "+mount+" for writing"))
 	}
 
-	subdirs := subdirsOf(dir.Path, entriesOf(td.dirsIn(dir.Path)))
+	subdirs := subdirsOnSameDisk(dir.Path, td.dirsIn(dir.Path))
 
 	for _, mount := range td.facts.Lines["mount"] {
 		isInEntry := host.IsWithin(mount, dir.Path) && td.deletionPlan.Covers(mount)
@@ -375,8 +380,8 @@ func (td *teardown) checkDir(dir topology.Directory) {
 	}
 
 	for _, inner := range td.dirsIn(dir.Path) {
-		if neighbor, target := td.ownership.NeighborLink(inner); neighbor != "" {
-			td.refuse("paths", fmt.Sprintf("a remaining instance uses %s through a symbolic link in %s", topology.DisplayPath(target), neighbor),
+		if neighbor, target := td.ownership.NeighborUse(inner); neighbor != "" {
+			td.refuse("paths", fmt.Sprintf("a remaining instance uses %s, according to a link or a setting in %s", topology.DisplayPath(target), neighbor),
 				advice.Text("move the files of that instance out of "+dir.Path))
 
 			break

@@ -40,6 +40,11 @@ func (td *teardown) removals() (removals []removal) {
 		r := removal{root: root}
 		if td.KeepsData() {
 			r.moveTo = td.moveTarget(root.Path)
+			r.moveToOnMount = make(map[string]string)
+
+			for _, mount := range td.facts.Lines["mount"] {
+				r.moveToOnMount[mount] = td.moveTarget(mount)
+			}
 		}
 
 		for _, dir := range slices.SortedStableFunc(slices.Values(td.dirsIn(root.Path)), byRank) {
@@ -129,7 +134,7 @@ func (td *teardown) unrecognizedIn(root string) (paths []string) {
 
 // isOwnLink reports whether a path is a symbolic link to a directory of the store in which nothing else stays.
 func (td *teardown) isOwnLink(name string) bool {
-	target := td.links()[name]
+	target := td.Links[name]
 	if !slices.Contains(topology.PathsOf(td.directories()), target) {
 		return false
 	}

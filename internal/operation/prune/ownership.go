@@ -59,6 +59,7 @@ func (td *teardown) inspectOwnership(ctx context.Context, h host.Runner, now hos
 	}
 
 	td.ownership = evidence.Check(td.claim(now))
+	td.Links = td.ownership.Links()
 
 	// The store can have files where the topology does not point: after an edit of data_dir, or behind a link.
 	in := *td.Instance
@@ -199,7 +200,7 @@ func (td *teardown) reportProofs() {
 			td.AddFinding(finding.Warning, CheckOwnership,
 				fmt.Sprintf("%s on %s will be removed without proof of ownership (--confirm-dir)", dir.Path, td.Instance.ManageHost),
 				advice.Advice{}, proof.String())
-		case proof.Basis() > best.Basis():
+		case proof.Basis() > best.Basis() && !dir.IsExporter():
 			best = proof
 		}
 	}

@@ -32,6 +32,8 @@ type removal struct {
 	links []topology.Entries
 	// moveTo is the directory that receives the entries, or "" to delete them.
 	moveTo string
+	// moveToOnMount has such a directory for each mount point below the root.
+	moveToOnMount map[string]string
 }
 
 // entriesOf returns the distinct entries of directories.
@@ -56,6 +58,27 @@ func subdirsOf(root string, entries []topology.Entries) (dirs []string) {
 	return dirs
 }
 
+// subdirsOnSameDisk returns the subdirectories that must not be mount points. A directory with a proof of its own can
+// be on any disk.
+func subdirsOnSameDisk(root string, dirs []topology.Directory) []string {
+	return lists.Without(subdirsOf(root, entriesOf(dirs)), func(subdir string) bool {
+		return slices.ContainsFunc(dirs, func(dir topology.Directory) bool { return host.IsWithin(dir.Path, subdir) })
+	})
+}
+
+// targetOf returns the directory that receives the entries of dir, on the same file system.
+func (r *removal) targetOf(dir string) string {
+	if dir == r.root.Path {
+		return r.moveTo
+	}
+
+	if target, isMount := r.moveToOnMount[dir]; isMount {
+		return target
+	}
+
+	return path.Join(r.targetOf(path.Dir(dir)), path.Base(dir))
+}
+
 func (r *removal) kind() change.Kind {
 	if r.moveTo != "" {
 		return change.StepRename
@@ -74,8 +97,8 @@ func (r *removal) kind() change.Kind {
 func (r *removal) command() sshexec.Cmd {
 	argv := []string{"sh", "-c", ownership.ShellFunctions + removalScript, "sh", r.root.Path}
 
-	if entries := entriesOf(lists.Map(r.proofs, ownership.Proof.Dir)); entries != nil {
-		entries = append(entries, r.links...)
+	if len(r.proofs) > 0 && !slices.Contains(r.proofs, ownership.Proof{}) {
+		entries := append(entriesOf(lists.Map(r.proofs, ownership.Proof.Dir)), r.links...)
 		argv = slices.Concat(argv, r.verifications(entries), r.changes(entries))
 	}
 
@@ -103,24 +126,23 @@ func (r *removal) verifications(entries []topology.Entries) (words []string) {
 
 	var mounts []string
 
-	for _, dir := range subdirsOf(r.root.Path, entries) {
+	for _, dir := range subdirsOnSameDisk(r.root.Path, lists.Map(r.proofs, ownership.Proof.Dir)) {
 		mounts = append(mounts, regexp.QuoteMeta(host.EscapeMount.Replace(dir)))
 	}
 
 	for _, e := range entries {
+		words = append(words, "verify_unwritten", ownership.EntriesArg(e), "")
+
 		e.Dir = host.EscapeMount.Replace(e.Dir)
 		mounts = append(mounts, e.Pattern())
 	}
 
-	return append(words,
-		"verify_unmounted", strings.Join(mounts, "|"), "",
-		"verify_unused", strings.Join(lists.Map(entries, topology.Entries.Pattern), "|"), "")
+	return append([]string{"verify_unmounted", strings.Join(mounts, "|"), ""}, words...)
 }
 
 // changes returns the instructions for removal.sh that remove the entries, and then the empty directories.
 func (r *removal) changes(entries []topology.Entries) (words []string) {
 	dirs := append([]string{r.root.Path}, subdirsOf(r.root.Path, entries)...)
-	targetOf := func(dir string) string { return r.moveTo + strings.TrimPrefix(dir, r.root.Path) }
 
 	if r.moveTo == "" {
 		for _, e := range entries {
@@ -128,11 +150,11 @@ func (r *removal) changes(entries []topology.Entries) (words []string) {
 		}
 	} else {
 		for _, dir := range dirs {
-			words = append(words, "create", dir, targetOf(dir))
+			words = append(words, "create", dir, r.targetOf(dir))
 		}
 
 		for _, e := range entries {
-			words = append(words, "move", ownership.EntriesArg(e), targetOf(e.Dir))
+			words = append(words, "move", ownership.EntriesArg(e), r.targetOf(e.Dir))
 		}
 	}
 

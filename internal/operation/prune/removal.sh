@@ -39,14 +39,21 @@ verify_unmounted() {
   [ $? -eq 1 ] || fail "the mounts at $root have changed"
 }
 
-# Fails if a process has a file open for writing whose path matches the pattern $1. The mode of a link in
-# /proc/PID/fd is the access mode of the descriptor.
-verify_unused() {
-  writer=$(find /proc/[0-9]*/fd -maxdepth 1 -type l -perm -u+w -printf '%h %l\n' 2>/dev/null |
-    LC_ALL=C grep -a -m 1 -xE -e "/proc/[0-9]+/fd ($1)")
-  [ $? -ne 1 ] || return 0
-  pid=$(printf '%s\n' "$writer" | cut -d / -f 3)
-  fail "process $pid ($(tr -cd '[:print:]' <"/proc/$pid/comm")) has a file of the store in $root open for writing"
+# Prints "DEVICE:INODE /proc/PID/fd/N" for each file that is open for writing, and then "end". Paths would miss a process
+# that reaches the file through another mount. The mode of a link in /proc/PID/fd is the access mode of the descriptor.
+list_writers() {
+  find /proc/[0-9]*/fd -maxdepth 1 -type l -perm -u+w -lname '/*' ! -lname '/dev/*' -exec stat -L -c '%d:%i %n' {} +
+  echo end
+}
+
+verify_unwritten() {
+  select_entries "$1"
+  enter "$parent"
+  pid=$({
+    printf '%s\n' "$writers"
+    find_entries . -exec sh -c 'find "$@" -xdev -type f -printf "%D:%i\n"' sh {} +
+  } | awk 'NF == 2 { split($2, path, "/"); pids[$1] = path[3] } NF == 1 && $1 in pids { pid = pids[$1] } END { print pid }') || exit
+  [ -z "$pid" ] || fail "process $pid ($(tr -cd '[:print:]' <"/proc/$pid/comm")) has a file of the store in $parent open for writing"
 }
 
 # The files that prove the owner are removed last, so that an interrupted removal can be proven again. db/IDENTITY
@@ -106,6 +113,9 @@ change_to "$root" "$root"
 
 # A deletion on a hung disk could not be killed, so a small write must complete first.
 (exec 2>/dev/null; { touch -c .; echo; } &) | timeout 20 head -n 1 >/dev/null || fail "the disk of $root does not respond"
+
+writers=$( (exec 2>/dev/null; list_writers &) | timeout 60 sed -u '/^end$/q')
+case $writers in *end) ;; *) fail "cannot list the open files: a file system of this host does not respond" ;; esac
 
 while [ $# -gt 0 ]; do
   ("$1" "$2" "$3") || exit

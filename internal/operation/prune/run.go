@@ -139,7 +139,7 @@ func (td *teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 	report := evidence.Check(td.claim(now))
 
 	for _, name := range slices.Concat(td.OwnDirs, topology.PathsOf(td.Instance.Directories()), td.deletionPlan.ProtectedPaths()) {
-		if report.Links()[name] != td.links()[name] {
+		if report.Links()[name] != td.Links[name] {
 			return changed("the symbolic link in " + name)
 		}
 	}
@@ -155,8 +155,8 @@ func (td *teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 			return changed(dir.Path)
 		}
 
-		if neighbor, _ := report.NeighborLink(dir); neighbor != "" {
-			return changed("a symbolic link in " + neighbor)
+		if neighbor, _ := report.NeighborUse(dir); neighbor != "" {
+			return changed("the instance in " + neighbor)
 		}
 	}
 

@@ -87,7 +87,7 @@ func (td *teardown) name() string { return cmp.Or(td.Node, td.Address) }
 // selectDeletions sets deletionPlan to the directories and exporters that no remaining instance needs,
 // limited to the approved scope.
 func (td *teardown) selectDeletions() {
-	td.deletionPlan = topology.PlanDeletion(td.Cluster.Topology, td.Instance, td.removedFirst, td.Cluster.Tenants, td.links())
+	td.deletionPlan = topology.PlanDeletion(td.Cluster.Topology, td.Instance, td.removedFirst, td.Cluster.Tenants, td.Links)
 
 	if td.ownership != nil {
 		td.keepLinkTargets()
@@ -110,25 +110,16 @@ func (td *teardown) selectDeletions() {
 	}
 
 	// The command line of a process has the configured paths.
-	for _, name := range slices.Sorted(maps.Keys(td.links())) {
-		if slices.Contains(td.OwnDirs, td.links()[name]) {
+	for _, name := range slices.Sorted(maps.Keys(td.Links)) {
+		if slices.Contains(td.OwnDirs, td.Links[name]) {
 			td.OwnDirs = append(td.OwnDirs, name)
 		}
 	}
 }
 
-// links returns the symbolic links on the host, or nil if it was not inspected.
-func (td *teardown) links() topology.Links {
-	if td.ownership == nil {
-		return nil
-	}
-
-	return td.ownership.Links()
-}
-
 // directories returns all directories of the store with resolved paths, also those that stay.
 func (td *teardown) directories() []topology.Directory {
-	return lists.Map(td.Instance.Directories(), td.links().ResolveDir)
+	return lists.Map(td.Instance.Directories(), td.Links.ResolveDir)
 }
 
 // dataDirs returns the resolved data directories.
@@ -197,7 +188,7 @@ func (td *teardown) checkRemainingDirs() {
 		case hasData:
 			withData = append(withData, kept.Path)
 			td.refuse("paths", "its data would remain, because ebb has to "+kept.Reason,
-				advice.Text("once the store is Tombstone, stop it, delete only its own files there, and run the command again"))
+				advice.Text("scale the store in without --prune, then stop it, delete only its own files there, and prune it"))
 
 		default:
 			td.AddFinding(finding.Warning, "paths", kept.Reason, advice.Text("if it has files of this store, delete only those manually"))
