@@ -43,7 +43,7 @@ func TestRemovalIsInterruptedAfterEachFile(t *testing.T) {
 		keepsData, isSlow bool
 	}{
 		{name: "TiKV", arrange: useTiKV},
-		{name: "TiKV with kept data", arrange: useTiKV, keepsData: true},
+		{name: "TiKV with kept data", isSlow: true, arrange: useTiKV, keepsData: true},
 		{name: "TiKV without PD's record", isSlow: true, arrange: func(h *linkedHost) {
 			useTiKV(h)
 			h.dropStoreRecord()

@@ -188,7 +188,7 @@ func (td *teardown) checkRemainingDirs() {
 		case hasData:
 			withData = append(withData, kept.Path)
 			td.refuse("paths", "its data would remain, because ebb has to "+kept.Reason,
-				advice.Text("scale the store in without --prune, then stop it, delete only its own files there, and prune it"))
+				advice.Text("once the store is Tombstone, stop it, delete only its own files there, and prune it"))
 
 		default:
 			td.AddFinding(finding.Warning, "paths", kept.Reason, advice.Text("if it has files of this store, delete only those manually"))
