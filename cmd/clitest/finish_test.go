@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"ebb/cmd"
 	"ebb/internal/cli/ui"
@@ -427,7 +428,7 @@ func (r *removal) verifyCleanHost(c hostCondition, left []string) {
 		r.t.Errorf("the plan and the result do not name %s", name)
 	}
 
-	if strings.ContainsAny(r.output, "\x1b\xff") {
+	if strings.Contains(r.output, "\x1b") || !utf8.ValidString(r.output) {
 		r.t.Error("the output has the raw name of a hostile file")
 	}
 }

@@ -19,6 +19,8 @@ func (td *teardown) addSteps() {
 	td.addTargetStep(td.storeTargets())
 
 	switch td.plan.Unit {
+	case keepUnit:
+
 	case disableUnit:
 		td.addDisableStep()
 
