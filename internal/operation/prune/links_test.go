@@ -382,3 +382,13 @@ func TestTiFlashLosesOnlyItsEntries(t *testing.T) {
 		}, done, nodeAndRecord, "kv/data kv/data2 kv/deploy kv/log kv/raft nvme/flash", ""},
 	})
 }
+
+func TestForgedRecordAddsNoDirectory(t *testing.T) {
+	runLinkCases(t, []linkCase{
+		{"it has only files of others", func(h *linkedHost) {
+			h.write("other/thesis", "")
+			h.forgeHostRecord(func(in *topology.Instance) { in.LogDir = h.path("other") })
+			h.setTopology("tikv_servers: [{host: 10.0.0.1}]")
+		}, done, "records", "kv/data kv/deploy kv/log", ""},
+	})
+}

@@ -91,6 +91,7 @@ func (td *teardown) selectDeletions() {
 
 	if td.ownership != nil {
 		td.keepLinkTargets()
+		td.deletionPlan.Deletions = lists.Without(td.deletionPlan.Deletions, td.isUnrelated)
 	}
 
 	td.OwnDirs, td.Retained = nil, nil
@@ -149,6 +150,13 @@ func (td *teardown) keepLinkTargets() {
 
 		return true
 	})
+}
+
+// isUnrelated reports whether only stored state ties a directory to the store, and it has only files of others. Anyone
+// can forge that state, so ebb does not work there at all.
+func (td *teardown) isUnrelated(dir topology.Directory) bool {
+	proof, err := td.ownership.Prove(dir)
+	return !td.isInTopology() && err == nil && proof.Basis() == ownership.Empty && td.keptIn(dir.Path) != nil
 }
 
 // limitDeletions retains everything that parts does not cover. Approved parts inside a retained directory
