@@ -366,8 +366,13 @@ func (td *teardown) checkDir(dir topology.Directory) {
 		td.refuse("paths", at+" resolves through a symbolic link to "+seen.Resolved, advice.Text("run the command again"))
 	}
 
-	if mount := td.facts.ReadOnlyMount(dir.Path); mount != "" {
-		td.refuse("paths", at+" is on a read-only file system", advice.Text("repair the disk, and mount "+mount+" for writing"))
+	for _, inner := range td.dirsIn(dir.Path) { // each can have its own disk
+		if mount := td.facts.ReadOnlyMount(inner.Path); mount != "" {
+			td.refuse("paths", fmt.Sprintf("%s directory %s is on a read-only file system", inner.Kind(), inner.Path),
+				advice.Text("repair the disk, and mount "+mount+" for writing"))
+
+			break
+		}
 	}
 
 	subdirs := subdirsOnSameDisk(dir.Path, td.dirsIn(dir.Path))

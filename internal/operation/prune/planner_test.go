@@ -184,6 +184,9 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		}, refused, "", "not one of its directories"},
 
 		{"a link", func(p *fixture) { p.Links[hosttest.TiKVData] = "/home/x" }, refused, "", "symbolic link"},
+		{"a read-only disk inside the deploy directory", func(p *fixture) {
+			p.ExtraLines = []string{"mount " + hosttest.TiKVRoot + "/log", "access ro " + hosttest.TiKVRoot + "/log"}
+		}, refused, "", "read-only"},
 		{"a mount below", func(p *fixture) {
 			p.ExtraLines = []string{"mount " + hosttest.TiKVData + "/raft"}
 		}, refused, "", "unmount"},
