@@ -26,6 +26,8 @@ type changeOptions struct {
 	verbose bool
 	reason  string
 	digest  string
+	// overrides are the IDs of the protections to override.
+	overrides []string
 	// notifyProgram is the value of --notify, or "".
 	notifyProgram string
 	// limits is what the command does about ebb's store limits.
@@ -61,7 +63,11 @@ func (o *changeOptions) registerConfirm(c *cobra.Command) {
 
 // registerDigest adds the flag of the commands that store a job.
 func (o *changeOptions) registerDigest(c *cobra.Command) {
-	c.Flags().StringVar(&o.digest, "digest", "", "with --yes, approve the plan that has this `DIGEST`; --dry-run prints it")
+	c.Flags().StringVar(&o.digest, "digest", "", "with --yes, refuse any plan without this `DIGEST`; --dry-run prints it")
+}
+
+func (o *changeOptions) registerOverride(c *cobra.Command) {
+	c.Flags().StringSliceVar(&o.overrides, "override", nil, "override the protection with this `ID`; a refusal prints it")
 }
 
 func (o *changeOptions) registerReason(c *cobra.Command) {
@@ -127,12 +133,13 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 		Backup:      backup.Automatic{},
 		Interactive: !o.yes,
 		Digest:      o.digest,
-		SameCommand: func(options ...advice.Option) string {
+		Overrides:   o.overrides,
+		SameCommand: func(nodes []string, options ...advice.Option) string {
 			if c.Name() == change.OpForceRemove && o.ClusterID == 0 { // its --yes requires the ID
 				options = append([]advice.Option{advice.ClusterID(env.PinnedClusterID.Load())}, options...)
 			}
 
-			return env.commandWithApproval(options)
+			return env.commandWithApproval(nodes, options)
 		},
 		DryRun:      o.dryRun,
 		Limits:      o.limits,

@@ -194,10 +194,20 @@ func (e *Env) sameCommand() string {
 	return e.formatCommand(args)
 }
 
-// commandWithApproval is like sameCommand, with options in place of the flags that concern the approval.
-func (e *Env) commandWithApproval(options []advice.Option) string {
+// commandWithApproval is like sameCommand, with options in place of the flags that concern the approval. Unless nodes is
+// nil, it selects those nodes instead.
+func (e *Env) commandWithApproval(nodes []string, options []advice.Option) string {
 	added := strings.Fields(strings.Join(lists.Map(options, advice.Option.String), " "))
-	return e.formatCommand(replaceFlags(e.Args, []string{"--yes", "-y", "--dry-run", "--digest="}, added...))
+
+	args := replaceFlags(e.Args, []string{"--yes", "-y", "--dry-run", "--digest="}, added...)
+	if nodes == nil {
+		return e.formatCommand(args)
+	}
+
+	args = replaceFlags(args, []string{"-N=", "--node="})
+	args = lists.Without(args, func(arg string) bool { return strings.HasPrefix(arg, "-N") }) // as in -N5,6
+
+	return "ebb " + strings.Join(lists.Map(replaceFlags(args, nil, "-N", strings.Join(nodes, ",")), quoteArg), " ")
 }
 
 // newSameCommandOn returns a function for [session.Session.SameCommandOn]. The flags for PD come from opts, because

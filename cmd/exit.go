@@ -41,7 +41,7 @@ var exitCodes = map[ExitCode]struct{ name, text string }{
 	ExitPartial:      {"partial", "partly done; stderr shows what remains, and how to continue"},
 	ExitUnreachable:  {"unreachable", "could not reach PD before the timeout"},
 	ExitLocked:       {"locked", "another operation holds the lock"},
-	ExitCancelled:    {"cancelled", "a store was cancelled, and needs a new approval"},
+	ExitCancelled:    {"cancelled", "a store was cancelled; stderr shows by whom, and how to continue"},
 	ExitInterrupted:  {"interrupted", "interrupted before anything was changed"},
 }
 

@@ -79,6 +79,7 @@ command again.` +
 	opts.waitOptions.register(c)
 	registerKeepMonitoring(c, &opts.keepMonitoring)
 	opts.registerDigest(c)
+	opts.registerOverride(c)
 	opts.registerNotify(c)
 	registerRisks(c, &opts.risks)
 

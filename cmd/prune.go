@@ -62,7 +62,7 @@ A node can also leave the topology while its files stay, for example if its
 host or its disk is dead. ebb then stops and disables the service if it can.
   --cleanup=later  cleans the hosts that ebb can clean now, and leaves the
                    others to a later ebb prune
-  --cleanup=never  deletes nothing, and withdraws the deletion from all jobs` +
+  --cleanup=never  deletes nothing, and protects the files from all jobs` +
 			changeExitStatus(ExitCancelled),
 		Example: `  # Show what would be deleted
   ebb prune prod --dry-run
@@ -87,6 +87,7 @@ host or its disk is dead. ebb then stops and disables the service if it can.
 
 	opts.changeOptions.register(c)
 	opts.registerDigest(c)
+	opts.registerOverride(c)
 	opts.registerNotify(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	opts.teardown.register(c)

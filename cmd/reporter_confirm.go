@@ -27,10 +27,6 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 		plan.View.FlagOwner = advice.Action(plan.Command)
 	}
 
-	if c.IsReview {
-		r.printLine("This plan needs a new approval, and will not be applied:")
-	}
-
 	r.plannedClusterID.Store(plan.ClusterID)
 
 	var document any = plan
@@ -45,12 +41,10 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 	r.printWarnings(plan)
 
 	switch refused := plan.Err(); {
-	case refused != nil && onTerminal && !plan.View.AfterChanges && !c.IsReview:
+	case refused != nil && onTerminal && !plan.View.AfterChanges:
 		return r.opts.silenceError(refused)
 	case refused != nil:
 		return refused
-	case c.IsReview:
-		return reconcile.ErrDryRun
 	case r.opts.dryRun:
 		r.printLine("dry run: nothing was changed")
 		return reconcile.ErrDryRun

@@ -33,12 +33,12 @@ an approved scale-in, prune or force-remove. You can resume it from any machine,
 without the original flags. -N or --job selects one of several jobs. ebb runs
 the whole job, including the stores that -N does not name.
 
-With --yes, ebb ends a pause only for the stores that -N names. In a timer,
-repeat the original command instead, which never ends a pause.
+In a timer, repeat the original command instead, which never ends a pause.
 
-Anyone who can write to PD can forge a job, so ebb shows its plan again. --yes
-runs it only as it was approved on this machine; otherwise add the --digest that
---dry-run prints. A cancelled store is never added back.
+ebb runs only what the job still approves, and obeys later protections. Anyone
+who can write to PD can forge a job. On another machine, the plan therefore
+needs a confirmation or the --digest that --dry-run prints, and the job's
+--accept-risk and --override do not apply.
 
 A job does not store programs (such as --notify) or SSH flags. Pass them again.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
@@ -84,7 +84,7 @@ func (o *resumeOptions) runJob(ctx context.Context, r *reconcile.Reconciler, req
 		}
 	}
 
-	switch j := request.Previous; {
+	switch j := request.Resumed; {
 	case j.Command == change.OpForceRemove:
 		opts := forceremove.Options{Fence: o.options(nil), Reporter: o.reporter, Timeout: o.timeout, Interval: o.interval}
 		return forceremove.Resume(ctx, r, request, opts)

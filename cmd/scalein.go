@@ -90,6 +90,7 @@ is safe; to resume, run the same command again. See also ebb help unattended
 	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
 	opts.registerDigest(c)
+	opts.registerOverride(c)
 	opts.registerNotify(c)
 	c.Flags().BoolVar(&opts.evictLeader, "evict-leader", false, "also evict the stores' leaders immediately")
 	c.Flags().BoolVar(&opts.wait, "wait", false, "wait until the stores are Tombstone")

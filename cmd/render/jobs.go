@@ -1,7 +1,6 @@
 package render
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -34,12 +33,12 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, clusterArgs string, now time.Tim
 		switch {
 		case j.State != jobview.Interrupted && j.State != jobview.Stopped:
 		case j.AwaitsResume:
-			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.Job.ResumeCommand(clusterArgs)).Line())
+			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.ContinueCommand(clusterArgs)).Line())
 		case len(j.DeadStores) > 0:
 			o.Hang("", advice.New("Check why PD receives no heartbeats from %s, and then run: %v",
-				cluster.StoresText(j.DeadStores), j.Job.ResumeCommand(clusterArgs)).Line())
+				cluster.StoresText(j.DeadStores), j.ContinueCommand(clusterArgs)).Line())
 		default:
-			o.Hang("", advice.New("To resume: %v", j.Job.ResumeCommand(clusterArgs)).Line())
+			o.Hang("", advice.New("To resume: %v", j.ContinueCommand(clusterArgs)).Line())
 		}
 	}
 }
@@ -122,6 +121,7 @@ func jobOptions(spec *job.Spec) []string {
 		{spec.To != nil, advice.To(spec.To...).String()},
 		{spec.Cleanup != job.CleanupNow, "--cleanup=" + string(spec.Cleanup)},
 		{spec.AcceptedRisks != nil, "--accept-risk=" + strings.Join(spec.AcceptedRisks, ",")},
+		{spec.Overrides() != nil, advice.Override(spec.Overrides()...).String()},
 	} {
 		if option.isSet {
 			options = append(options, option.flag)
@@ -134,8 +134,11 @@ func jobOptions(spec *job.Spec) []string {
 // describeTarget returns the target phase of a store, or who cancelled the store.
 func describeTarget(s jobview.StoreView) string {
 	switch {
-	case s.Cancelled != nil:
-		return "cancelled by " + cmp.Or(s.Cancelled.Actor, "another tool")
+	case s.IsCancelled():
+		return "cancelled by " + s.Cancellation().Who()
+	case s.Target != job.Removed:
+	case s.LeaveFiles:
+		return s.Target.String() + ", files left"
 	case s.KeepData:
 		return s.Target.String() + ", data kept"
 	}

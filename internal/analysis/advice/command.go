@@ -211,6 +211,15 @@ func AcceptRisk(risks ...string) Option {
 	return Option{"--accept-risk=", strings.Join(risks, ","), true}
 }
 
+// Override returns the option that overrides the protections with these IDs. Without IDs, it adds nothing.
+func Override(ids ...string) Option {
+	if len(ids) == 0 {
+		return Option{}
+	}
+
+	return Option{"--override=", strings.Join(ids, ","), true}
+}
+
 // Bundle returns the option with which diagnose saves its evidence to a file.
 func Bundle(file string) Option { return Option{"--bundle ", file, true} }
 
@@ -229,7 +238,7 @@ func ClusterID(id uint64) Option { return Option{"--cluster-id ", strconv.Format
 // Job returns the option that selects a job.
 func Job(id string) Option { return Option{"--job ", id, true} }
 
-// Digest returns the option that approves one plan without a terminal.
+// Digest returns the option that refuses any other plan.
 func Digest(digest string) Option { return Option{"--digest ", digest, true} }
 
 // HTML returns the option that writes a report to a file.

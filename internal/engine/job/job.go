@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/finding"
 	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -62,8 +61,6 @@ const idTimeLayout = "20060102-150405"
 type Spec struct {
 	// Stores lists the stores in the order in which they are scaled in.
 	Stores []StoreSpec `json:"stores"`
-	// AcceptedWarnings are the warnings that the approved plan showed. Any other warning blocks a store.
-	AcceptedWarnings []finding.Key `json:"accepted_warnings,omitempty"`
 	// AcceptedRisks are the values of --accept-risk.
 	AcceptedRisks []string `json:"accepted_risks,omitempty"`
 	// OneByOne starts a store only after the previous store is Tombstone.
@@ -72,7 +69,7 @@ type Spec struct {
 	Speed       Speed `json:"speed,omitempty"`
 	// To lists the target stores. If it is empty, PD chooses them.
 	To []cluster.StoreID `json:"targets,omitempty"`
-	// Cleanup is later or never. It is omitted for now.
+	// Cleanup is either "later" or "never". It is omitted for the default, "now".
 	Cleanup Cleanup `json:"cleanup,omitempty"`
 }
 
@@ -89,28 +86,15 @@ type StoreSpec struct {
 	Host string `json:"host,omitempty"`
 	// Deletions lists the directories and exporter units that were shown and approved.
 	Deletions []string `json:"deletions,omitempty"`
-	// KeepData renames the directories instead of deleting them.
-	KeepData bool `json:"keep_data,omitempty"`
+	// KeepData moves the files aside instead of deleting them. LeaveFiles leaves them where they are, and takes precedence.
+	KeepData   bool `json:"keep_data,omitempty"`
+	LeaveFiles bool `json:"leave_files,omitempty"`
 	// RemoveTargets approves the removal of the store, and of the exporters in Deletions, from Prometheus.
 	RemoveTargets bool `json:"remove_targets,omitempty"`
-	// Lifts is the ID of the cancellation despite which the store was approved. LiftsStop is the ID of the
-	// cancellation despite which the queue was approved, and LiftsHold that of the hold despite which the deletion was.
-	Lifts     string `json:"lifts,omitempty"`
-	LiftsStop string `json:"lifts_stop,omitempty"`
-	LiftsHold string `json:"lifts_hold,omitempty"`
-	// DeletionHeld is set if the approval of the deletion is withdrawn, and Cancelled if the whole approval is. Both
-	// follow from the record of the cancellation, and are not stored in the job.
-	DeletionHeld bool          `json:"deletion_held,omitempty"`
-	Cancelled    *Cancellation `json:"cancelled,omitempty"`
-}
-
-// Cancellation is the effect of a [CancelledStore] on a job.
-type Cancellation struct {
-	// Actor is user@host, or "" if another tool has set the store Up.
-	Actor string    `json:"actor,omitempty"`
-	Time  time.Time `json:"time"`
-	// StopsQueue is set if the scale-in of the store had started. In that case, no queued store starts.
-	StopsQueue bool `json:"stops_queue,omitempty"`
+	// Overrides are the IDs of the protections that this approval overrides.
+	Overrides []string `json:"overrides,omitempty"`
+	// Protections are the other protections of the store. They have records of their own, and are not stored in the job.
+	Protections Protections `json:"protections,omitempty"`
 }
 
 // Status records the events since the approval that cannot be read from the cluster.
@@ -212,9 +196,47 @@ func (s *Spec) Put(store StoreSpec) {
 	*old = store
 }
 
-// Accepts reports whether a warning is among the accepted ones.
-func (s *Spec) Accepts(warning finding.Key) bool {
-	return slices.ContainsFunc(s.AcceptedWarnings, func(accepted finding.Key) bool { return accepted.Covers(warning) })
+// Includes reports whether the spec takes each of the stores at least to its target phase.
+func (s *Spec) Includes(stores []StoreSpec) bool {
+	return !slices.ContainsFunc(stores, func(store StoreSpec) bool {
+		entry := s.Store(store.ID, store.Node)
+		return entry == nil || !entry.Target.HasReached(store.Target)
+	})
+}
+
+// Overrides returns the overrides of all stores.
+func (s *Spec) Overrides() (ids []string) {
+	for _, store := range s.Stores {
+		ids = lists.AppendNew(ids, store.Overrides...)
+	}
+
+	return ids
+}
+
+// Extend adds the approval of a repeated command. It keeps the options and the deletions that the command lacks,
+// because another process may still be running with them. What happens to a store's files follows the new command.
+func (s *Spec) Extend(added *Spec) {
+	s.AcceptedRisks = lists.AppendNew(s.AcceptedRisks, added.AcceptedRisks...)
+	s.OneByOne = s.OneByOne || added.OneByOne
+	s.EvictLeader = s.EvictLeader || added.EvictLeader
+	s.Cleanup = added.Cleanup
+
+	if added.Speed != DefaultSpeed {
+		s.Speed = added.Speed
+	}
+
+	if len(added.To) > 0 {
+		s.To = added.To
+	}
+
+	for _, store := range added.Stores {
+		if old := s.Store(store.ID, store.Node); old != nil && (store.Host == "" || store.Host == old.Host) {
+			store.Host = old.Host
+			store.Deletions = lists.AppendNew(old.Deletions, store.Deletions...)
+		}
+
+		s.Put(store)
+	}
 }
 
 // Target returns the phase that all stores which are not cancelled are approved for.
@@ -222,7 +244,7 @@ func (s *Spec) Target() Phase {
 	target := Removed
 
 	for _, store := range s.Stores {
-		if store.Cancelled == nil {
+		if !store.IsCancelled() {
 			target = commonPhase(target, store.Target)
 		}
 	}
@@ -238,7 +260,7 @@ func (s *Spec) RemovesTargets() bool {
 // QueueStopper returns the store whose cancellation has stopped the queue, or nil.
 func (s *Spec) QueueStopper() *StoreSpec {
 	for i, store := range s.Stores {
-		if store.Cancelled != nil && store.Cancelled.StopsQueue {
+		if store.StopsQueue() {
 			return &s.Stores[i]
 		}
 	}
@@ -251,20 +273,23 @@ func (s *Spec) QueueStopper() *StoreSpec {
 func (s *Spec) Clone() Spec {
 	clone := *s
 	clone.AcceptedRisks, clone.To = append([]string(nil), s.AcceptedRisks...), slices.Clone(s.To)
-	clone.Stores, clone.AcceptedWarnings = nil, nil
+	clone.Stores = nil
 
 	for _, store := range s.Stores {
 		store.Deletions = append([]string(nil), store.Deletions...)
-		if store.Cancelled != nil {
-			store.Cancelled = new(*store.Cancelled)
-		}
-
+		store.Overrides = slices.Clone(store.Overrides)
+		store.Protections = slices.Clone(store.Protections)
 		clone.Stores = append(clone.Stores, store)
 	}
 
-	for _, warning := range s.AcceptedWarnings {
-		warning.Stores = slices.Clone(warning.Stores)
-		clone.AcceptedWarnings = append(clone.AcceptedWarnings, warning)
+	return clone
+}
+
+// withoutProtections returns a copy of the spec as it is stored.
+func (s *Spec) withoutProtections() Spec {
+	clone := s.Clone()
+	for i := range clone.Stores {
+		clone.Stores[i].Protections = nil
 	}
 
 	return clone
@@ -274,12 +299,11 @@ func (s *Spec) Clone() Spec {
 // that s does not.
 func (s *Spec) Narrow(other *Spec) Spec {
 	narrowed := Spec{
-		AcceptedWarnings: lists.Where(s.AcceptedWarnings, other.Accepts),
-		AcceptedRisks:    intersect(s.AcceptedRisks, other.AcceptedRisks),
-		OneByOne:         s.OneByOne || other.OneByOne,
-		EvictLeader:      s.EvictLeader && other.EvictLeader,
-		Speed:            speeds[max(0, min(slices.Index(speeds, s.Speed), slices.Index(speeds, other.Speed)))],
-		Cleanup:          s.Cleanup,
+		AcceptedRisks: intersect(s.AcceptedRisks, other.AcceptedRisks),
+		OneByOne:      s.OneByOne || other.OneByOne,
+		EvictLeader:   s.EvictLeader && other.EvictLeader,
+		Speed:         speeds[max(0, min(slices.Index(speeds, s.Speed), slices.Index(speeds, other.Speed)))],
+		Cleanup:       s.Cleanup,
 	}
 
 	// Fewer targets would close more stores, so any difference drops the restriction.
@@ -301,28 +325,16 @@ func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 	narrowed.Target = commonPhase(s.Target, other.Target)
 	narrowed.KeepData = s.KeepData || other.KeepData
 	narrowed.RemoveTargets = s.RemoveTargets && other.RemoveTargets
-	narrowed.DeletionHeld = s.DeletionHeld || other.DeletionHeld
+	narrowed.LeaveFiles = s.LeaveFiles || other.LeaveFiles
+	narrowed.Overrides = intersect(s.Overrides, other.Overrides)
 	narrowed.Deletions = nil
-
-	if s.LiftsHold != other.LiftsHold {
-		narrowed.LiftsHold = ""
-	}
-
-	if s.Lifts != other.Lifts {
-		narrowed.Lifts = ""
-	}
-
-	if s.LiftsStop != other.LiftsStop {
-		narrowed.LiftsStop = ""
-	}
 
 	if s.Host == other.Host {
 		narrowed.Deletions = lists.Where(s.Deletions, func(path string) bool { return other.CoversPath(s.Host, path) })
 	}
 
-	// A cancellation is never dropped, and one that stops the queue is never replaced.
-	if s.Cancelled == nil || (other.Cancelled != nil && !s.Cancelled.StopsQueue) {
-		narrowed.Cancelled = other.Cancelled
+	for _, p := range other.Protections {
+		narrowed.protect(p)
 	}
 
 	return narrowed
@@ -341,8 +353,29 @@ func (j *Job) NeedsTopology() bool {
 	return j.Command != change.OpForceRemove && j.Spec.Target() == Removed
 }
 
-// Deletes reports whether the job deletes or renames data.
-func (j *Job) Deletes() bool { return j.NeedsTopology() && j.Spec.Cleanup != CleanupNever }
+// RepeatCommand returns a command line that does the work of the job for some of its stores. It has no accepted risks and
+// no overrides, because anyone can forge a job, and no flags for the protections, which apply anyway.
+func (j *Job) RepeatCommand(clusterArgs string, stores []StoreSpec) advice.Command {
+	spec := &j.Spec
+	isScaleIn := j.Command == change.OpScaleIn
+	c := advice.Action(j.Command).On(clusterArgs).WithNodes(lists.Map(stores, func(s StoreSpec) string { return s.Key() })...)
+
+	addIf := func(isSet bool, option advice.Option) {
+		if isSet {
+			c = c.With(option)
+		}
+	}
+
+	addIf(spec.OneByOne, advice.OneByOne)
+	addIf(isScaleIn && spec.Target() == Tombstone && !spec.OneByOne, advice.Wait)
+	addIf(isScaleIn && spec.Target() == Removed, advice.ThenPrune)
+	addIf(spec.Cleanup == CleanupLater, advice.CleanupLater)
+	addIf(spec.EvictLeader, advice.EvictLeader)
+	addIf(spec.Speed != DefaultSpeed, advice.Speed(string(spec.Speed)))
+	addIf(len(spec.To) > 0, advice.To(spec.To...))
+
+	return c
+}
 
 // ResumeCommand returns the command that resumes the job. See [advice.Command] for clusterArgs.
 func (j *Job) ResumeCommand(clusterArgs string) advice.Command {
@@ -352,12 +385,11 @@ func (j *Job) ResumeCommand(clusterArgs string) advice.Command {
 	return c
 }
 
-// Digest identifies a decision: 32 hexadecimal digits of a SHA-256 sum over the cluster, the operation, the spec
+// Digest identifies a plan: 32 hexadecimal digits of a SHA-256 sum over the cluster, the operation, the spec
 // and further terms of the plan. The order of the stores counts only if they leave one by one.
 func (s *Spec) Digest(clusterID uint64, operation string, terms []string) string {
-	spec := s.Clone()
-	terms = slices.Concat(terms, lists.Map(spec.AcceptedWarnings, func(k finding.Key) string { return encode(k) }))
-	spec.AcceptedWarnings = nil
+	spec := s.withoutProtections() // their effects count, but not their IDs
+	terms = slices.Clone(terms)
 
 	slices.Sort(terms)
 	slices.Sort(spec.AcceptedRisks)

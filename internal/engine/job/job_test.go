@@ -216,8 +216,8 @@ func permissions(s *job.Spec) []string {
 	}
 
 	for _, store := range s.Stores {
-		allowIf(store.Cancelled == nil || !store.Cancelled.StopsQueue, "continue after", store.ID)
-		allowIf(store.Cancelled == nil, "change", store.ID, store.Node)
+		allowIf(!store.IsCancelled() || !store.Cancelled.StopsQueue, "continue after", store.ID)
+		allowIf(!store.IsCancelled(), "change", store.ID, store.Node)
 		allowIf(store.Target.HasReached(job.Tombstone), "wait for", store.ID)
 		allowIf(store.Target.HasReached(job.Removed), "remove", store.ID)
 		allowIf(!store.KeepData, "delete data of", store.ID)

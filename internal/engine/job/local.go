@@ -61,6 +61,20 @@ func (a Approvals) Covers(j *Job) (bool, error) {
 	return approved != nil && approved.Command == j.Command && approved.Spec.Covers(&j.Spec), err
 }
 
+// Extend adds a confirmed spec to what this machine has approved of a job. It trusts nothing in the spec of j.
+func (a Approvals) Extend(j *Job, confirmed *Spec) error {
+	approved := *j
+	approved.Spec = Spec{}
+
+	if earlier, _ := a.load(j); earlier != nil && earlier.Command == j.Command { // a damaged file is replaced
+		approved.Spec = earlier.Spec
+	}
+
+	approved.Spec.Extend(confirmed)
+
+	return a.Save(&approved)
+}
+
 // Update edits the approval of a job, if this machine has one.
 func (a Approvals) Update(j *Job, edit func(*Job)) error {
 	approved, err := a.load(j)

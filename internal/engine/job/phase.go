@@ -100,9 +100,16 @@ func (o *Observation) Phase(j *Job, s *StoreSpec) Phase {
 		return verified
 	}
 
-	switch store := o.Stores[s.ID]; {
-	case o.IsRemoved(s):
+	if o.IsRemoved(s) {
 		return Removed
+	}
+
+	return o.phaseInPD(s)
+}
+
+// phaseInPD returns Pending, Offline or Tombstone.
+func (o *Observation) phaseInPD(s *StoreSpec) Phase {
+	switch store := o.Stores[s.ID]; {
 	case store.Gone():
 		return Tombstone
 	case store.Leaving():
@@ -165,7 +172,7 @@ func (o *Observation) hasSuccessor(s *StoreSpec) bool {
 // although the job records no cancellation.
 func (o *Observation) HasConflict(j *Job, s *StoreSpec) bool {
 	hasStarted := j.Status.Stores[s.Key()].Phase.HasReached(Offline)
-	return hasStarted && s.Cancelled == nil && o.Phase(j, s) == Pending && !o.AwaitsResume
+	return hasStarted && !s.IsCancelled() && o.Phase(j, s) == Pending && !o.AwaitsResume
 }
 
 // Remaining returns the stores of a job that have not reached their target phase and are not cancelled.
@@ -174,7 +181,7 @@ func (o *Observation) Remaining(j *Job) []StoreSpec {
 	var remaining []StoreSpec
 
 	for _, s := range j.Spec.Stores {
-		if s.Cancelled == nil && !o.HasConflict(j, &s) && !o.Phase(j, &s).HasReached(s.Target) {
+		if !s.IsCancelled() && !o.HasConflict(j, &s) && !o.Phase(j, &s).HasReached(s.Target) {
 			remaining = append(remaining, s)
 		}
 	}

@@ -26,24 +26,24 @@ type Storage struct {
 	ClusterID uint64
 }
 
-// Records are the jobs and the cancellations of a cluster.
+// Records are the jobs and the protections of a cluster.
 type Records struct {
-	// All are the valid jobs, the oldest first, with the cancellations applied.
+	// All are the valid jobs, the oldest first, with the protections applied.
 	All []*Job
 	// Invalid are the keys of the jobs that could not be read.
-	Invalid   []string
-	Cancelled CancelledStores
+	Invalid     []string
+	Protections Protections
 }
 
-// IsLifted reports whether a job has approved a store again after its last cancellation.
-func (r *Records) IsLifted(id cluster.StoreID) bool {
+// IsReapproved reports whether a job has approved a store again after its last cancellation.
+func (r *Records) IsReapproved(id cluster.StoreID) bool {
 	return slices.ContainsFunc(r.All, func(j *Job) bool {
 		entry := j.Spec.Store(id, "")
-		return entry != nil && entry.Cancelled == nil
+		return entry != nil && entry.Protections.Find(Protection.IsCancellation) == nil
 	})
 }
 
-// List reads all jobs and cancellations.
+// List reads all jobs and protections.
 func (s Storage) List(ctx context.Context) (Records, error) {
 	var r Records
 
@@ -52,18 +52,22 @@ func (s Storage) List(ctx context.Context) (Records, error) {
 			r.All = append(r.All, j)
 		} else {
 			r.Invalid = append(r.Invalid, s.reportInvalid(key, err))
+			r.Protections = append(r.Protections, Protection{ID: ProtectionID(key, value), Kind: KindInvalidJob, InvalidKey: key})
 		}
 	})
 	if err != nil {
 		return Records{}, fmt.Errorf("list the jobs: %w", err)
 	}
 
-	if r.Cancelled, err = s.readCancellations(ctx); err != nil {
+	stored, err := s.readProtections(ctx)
+	if err != nil {
 		return Records{}, err
 	}
 
+	r.Protections = append(stored, r.Protections...)
+
 	for _, j := range r.All {
-		r.Cancelled.Apply(&j.Spec)
+		r.Protections.Apply(&j.Spec)
 	}
 
 	return r, nil
@@ -78,25 +82,29 @@ func (s Storage) reportInvalid(key string, err error) string {
 	return key
 }
 
-// Get returns a job, and the cancellations that it has applied to the job. The error matches [ErrNotFound], or is a
+// Get returns a job, and the protections that it has applied to the job. The error matches [ErrNotFound], or is a
 // [*state.InvalidKeyError], if PD responded and has no such valid job.
-func (s Storage) Get(ctx context.Context, id string) (*Job, CancelledStores, error) {
-	j, _, err := s.get(ctx, id)
+func (s Storage) Get(ctx context.Context, id string) (*Job, Protections, error) {
+	records, err := s.List(ctx)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read job %s: %w", id, err)
+	}
+
+	if i := slices.IndexFunc(records.All, func(j *Job) bool { return j.ID == id }); i >= 0 {
+		return records.All[i], records.Protections, nil
+	}
+
+	j, _, err := s.get(ctx, id) // it reports whether the job is missing or invalid
 	if err != nil {
 		return nil, nil, err
 	}
 
-	cancelled, err := s.readCancellations(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
+	records.Protections.Apply(&j.Spec)
 
-	cancelled.Apply(&j.Spec)
-
-	return j, cancelled, nil
+	return j, records.Protections, nil
 }
 
-// get returns a job without its cancellations, and the stored value.
+// get returns a job without its protections, and the stored value.
 func (s Storage) get(ctx context.Context, id string) (*Job, []byte, error) {
 	key := keyPrefix + id
 
@@ -150,7 +158,10 @@ func (s Storage) Update(ctx context.Context, id string, edit func(*Job)) error {
 }
 
 func (s Storage) swap(ctx context.Context, j *Job, old []byte) (stored bool, err error) {
-	value, err := state.Marshal(j)
+	record := *j
+	record.Spec = j.Spec.withoutProtections()
+
+	value, err := state.Marshal(&record)
 	if err != nil {
 		return false, fmt.Errorf("encode job %s: %w", j.ID, err)
 	}
@@ -185,10 +196,7 @@ func (s Storage) decode(key string, value []byte) (*Job, error) {
 		return nil, fmt.Errorf("the job is for cluster %d", j.Cluster.ID)
 	}
 
-	for i := range j.Spec.Stores {
-		j.Spec.Stores[i].Cancelled = nil
-		j.Spec.Stores[i].DeletionHeld = false
-	}
+	j.Spec = j.Spec.withoutProtections()
 
 	return j, j.validate()
 }
@@ -238,14 +246,8 @@ func (s *StoreSpec) validate() error {
 		return fmt.Errorf("invalid target phase %s", s.Target)
 	}
 
-	for _, address := range []string{s.Node, s.Address, s.Host} {
-		if address == "" {
-			continue
-		}
-
-		if err := validate.Address(address); err != nil {
-			return err
-		}
+	if err := s.validateAddresses(); err != nil {
+		return err
 	}
 
 	for _, deletion := range s.Deletions {
@@ -255,6 +257,20 @@ func (s *StoreSpec) validate() error {
 		}
 
 		if err := check(deletion); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (s *StoreSpec) validateAddresses() error {
+	for _, address := range []string{s.Node, s.Address, s.Host} {
+		if address == "" {
+			continue
+		}
+
+		if err := validate.Address(address); err != nil {
 			return err
 		}
 	}

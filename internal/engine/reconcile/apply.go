@@ -11,7 +11,6 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
-	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
@@ -163,55 +162,59 @@ func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, er
 
 	p.r.logFindings(ctx, "recheck", fresh.Findings)
 
-	err = change.CheckFindings(plan.Command, p.RejectNewWarnings(fresh.Findings))
-	hasOnlyWarnings := fresh.Err() == nil && p.r.op.Job != nil
-
-	switch {
-	case err == nil:
-		return fresh, nil
-	case hasOnlyWarnings && p.r.op.Job.IsRepair && p.Stores.Where(Store.IsUp).AreDead(p.Session.Snap):
-		return fresh, p.holdAfterRepair(ctx)
+	findings := fresh.Findings
+	if plan.Command != change.OpScaleIn && plan.Command != change.OpPrune {
+		findings = p.RejectNewWarnings(findings)
 	}
 
-	return nil, &StalePlanError{err, hasOnlyWarnings}
+	if err := change.CheckFindings(plan.Command, findings); err != nil {
+		return nil, &StalePlanError{err}
+	}
+
+	return fresh, nil
 }
 
 // StalePlanError reports checks that passed for the plan, and refuse immediately before the change.
 type StalePlanError struct {
 	// Err is a *change.RefusedError.
 	Err error
-	// hasOnlyWarnings is set if no check has failed, so that a new decision would let the job continue.
-	hasOnlyWarnings bool
 }
 
 func (e *StalePlanError) Error() string { return fmt.Sprintf("%v: %s", e.Err, reasonOf(e.Err)) }
 func (e *StalePlanError) Unwrap() error { return e.Err }
 
-// RejectNewWarnings returns the findings, with a problem in place of each warning and each accepted risk
-// that the spec does not list. A warning that only concerns the speed needs no approval.
+// RejectNewWarnings returns the findings, with a problem in place of each warning and each accepted risk that the
+// confirmed plan did not show. A scale-in and a prune do not use it: warnings never block them.
 func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
-	spec := p.Spec()
 	findings = slices.Clone(findings)
 
-	next := advice.Text("run the command again to review and approve the new warning")
-	if j := p.r.approvedJob(); j != nil && p.r.op.Unattended {
-		next = advice.New("to review and approve the new warning: %v", j.ResumeCommand(p.Session.ClusterArgs))
-	}
-
 	for i := range findings {
-		if f := &findings[i]; isNewWarning(&spec, f) {
-			f.Result, f.Accepted, f.Risk = finding.Problem, false, ""
-			f.Evidence, f.Remediation = []string{newWarningReason}, next
+		f := &findings[i]
+
+		wasShown := slices.ContainsFunc(p.r.approval.warnings, func(shown finding.Key) bool { return shown.Covers(f.Key()) })
+		if !isDanger(f) || wasShown {
+			continue
 		}
+
+		f.Result, f.Accepted, f.Risk = finding.Problem, false, ""
+		f.Evidence = []string{"the approved plan did not have this warning"}
+		f.Remediation = advice.Text("run the command again to review and approve the new warning")
 	}
 
 	return findings
 }
 
-const newWarningReason = "the approved plan did not have this warning"
+// isDanger reports whether a finding is an accepted risk, or a warning about more than the speed.
+func isDanger(f *finding.Finding) bool { return f.IsWarning() && !f.SpeedOnly }
 
-func isNewWarning(spec *job.Spec, f *finding.Finding) bool {
-	return f.IsWarning() && !f.SpeedOnly && !spec.Accepts(f.Key())
+func warningsOf(plan *change.Plan) (keys []finding.Key) {
+	for _, f := range plan.Findings {
+		if isDanger(&f) {
+			keys = append(keys, f.Key())
+		}
+	}
+
+	return keys
 }
 
 // admitStep holds the lock if the step needs it, compares the step with the approval, and writes its undo record.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/plan/change"
@@ -20,9 +21,10 @@ import (
 
 // approval is the only source of approval in a process. Only a confirmation widens it.
 type approval struct {
-	// operation is the command of the confirmed plans, and shown has their steps.
+	// operation is the command of the confirmed plans, shown has their steps, and warnings those of the last plan.
 	operation string
 	shown     map[shownStep]bool
+	warnings  []finding.Key
 	spec      job.Spec
 	// job is nil if the approval is not stored in PD. Its Spec is not used.
 	job *job.Job
@@ -55,41 +57,32 @@ func (r *Reconciler) jobID() string {
 	return r.approval.job.ID
 }
 
-// approvedJob returns a copy of the job with the spec that this process has approved, or nil if the approval
-// is not stored in PD.
-func (r *Reconciler) approvedJob() *job.Job {
+// approvedSpec returns a copy of the approval of this process.
+func (r *Reconciler) approvedSpec() job.Spec {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.approval.job == nil {
-		return nil
-	}
-
-	approved := *r.approval.job
-	approved.Spec = r.approval.spec
-
-	return &approved
+	return r.approval.spec.Clone()
 }
 
 // confirm asks for the approval of a plan, and stores it.
 func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	c.Plan.View.AfterChanges = r.HasChanged()
 	r.noteLimits(ctx, sess, c.Plan, c.Leaving)
-	r.logFindings(ctx, "confirmation", c.Plan.Findings)
 
-	r.setDigest(sess, c)
-
-	// A digest approves only its own plan. Without a match, only the stores of earlier jobs continue.
-	needsMatch := r.config.Digest != "" && r.op.Job != nil && !r.IsDryRun() &&
-		(r.round == deciding || r.op.Job.Approved == nil && c.Plan.NeedsApproval())
-	if needsMatch && r.digest != r.config.Digest {
-		return errDigestMismatch
+	if r.op.Job != nil {
+		c.Plan.Findings = append(c.Plan.Findings, r.describeDecision(r.op.Job)...)
+		c.setDigest(sess.Snap.ClusterID(), r.op.Name)
 	}
 
-	c.IsReview = r.round == reviewing
+	r.logFindings(ctx, "confirmation", c.Plan.Findings)
 
 	err := r.config.Frontend.Confirm(ctx, c)
 	r.log.InfoContext(ctx, "confirmation", "operation", c.Plan.Command, "interactive", r.config.Interactive, "error", err)
+
+	if refused := r.checkDigest(c.Plan.Digest); refused != nil {
+		return refused
+	}
 
 	if err != nil {
 		return err
@@ -101,7 +94,7 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 		}
 	}
 
-	if err := r.extendApproval(ctx, sess, c); err != nil {
+	if err := r.storeApproval(ctx, sess, c); err != nil {
 		return fmt.Errorf("%s: %w", c.Plan.Command, r.audit.noteUnchanged(err))
 	}
 
@@ -110,185 +103,109 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 	return nil
 }
 
-// setDigest computes the digest of a plan that can be approved as a decision.
-func (r *Reconciler) setDigest(sess *session.Session, c *Confirmation) {
-	if r.digest = ""; r.op.Job == nil || !r.op.Job.IsDecision || c.Plan.Err() != nil {
+// setDigest sets the digest of a plan that is not refused.
+func (c *Confirmation) setDigest(clusterID uint64, operation string) {
+	if c.Plan.Err() != nil {
 		return
 	}
 
-	spec := r.confirmedSpec(c)
-	if c.HasStarted {
-		spec.AcceptedWarnings = nil
+	terms := c.Terms
+	if !c.HasStarted {
+		terms = slices.Concat(terms, lists.Map(warningsOf(c.Plan), func(k finding.Key) string { return fmt.Sprint(k) }))
 	}
 
-	r.digest = spec.Digest(sess.Snap.ClusterID(), r.op.Name, append(r.op.Job.liftedStops(), c.Terms...))
-	c.Plan.Digest = r.digest
+	c.Plan.Digest = c.Spec.Digest(clusterID, operation, terms)
 }
 
-// extendApproval adds a confirmed plan to the approval, here and in PD.
-func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, c *Confirmation) error {
-	request, a := r.op.Job, &r.approval // no background task runs during a confirmation
-	a.addShown(c.Plan)
-
-	if request != nil && request.Preapproved {
-		if a.job == nil {
-			r.jobs, a.job, a.spec = storageOf(sess), request.Previous, request.Approved.Clone()
-		}
-
-		return r.beginJob(ctx)
-	}
-
-	confirmed := r.confirmedSpec(c)
-	a.spec = overlay(a.spec, confirmed)
-
-	if confirmed.Cleanup == job.CleanupNever {
-		if err := request.Jobs.holdDeletion(ctx, sess, r.Stores(), r.env.Actor+" chose to leave its files, with --cleanup=never"); err != nil {
-			return err
-		}
-	}
-
-	if request == nil || a.job == nil && !c.Plan.NeedsApproval() {
+// checkDigest returns an error if --digest does not match the digest of a plan, or if the plan needs that flag. After
+// a dry run, it prints the command with the flag.
+func (r *Reconciler) checkDigest(digest string) error {
+	if digest == "" {
 		return nil
 	}
 
-	r.jobs = storageOf(sess)
+	q := r.op.Job
+	approve := "to approve this plan: " + r.config.SameCommand(nil, advice.Yes, advice.Digest(digest))
+	isReviewed := r.config.Interactive || r.config.Digest != ""
 
-	if err := r.jobs.AddToHistory(ctx, &confirmed); err != nil {
-		return err
-	}
-
-	if err := r.storeJob(ctx, confirmed); err != nil {
-		return err
-	}
-
-	if err := r.shareKeepData(ctx, confirmed); err != nil {
-		return err
-	}
-
-	return r.beginJob(ctx)
-}
-
-// confirmedSpec returns the spec that a confirmation approves.
-func (r *Reconciler) confirmedSpec(c *Confirmation) job.Spec {
-	request, spec := r.op.Job, c.Spec.Clone()
-
-	for _, f := range c.Plan.Findings {
-		if isNewWarning(&spec, &f) {
-			spec.AcceptedWarnings = append(spec.AcceptedWarnings, f.Key())
-		}
-	}
-
-	if request == nil {
-		return spec
-	}
-
-	if request.Approved != nil {
-		spec.AcceptedWarnings = request.Approved.AcceptedWarnings
-	}
-
-	for i := range spec.Stores {
-		s := &spec.Stores[i]
-
-		// A store keeps the ID and the node that it has in the job, also if PD or the topology has dropped it.
-		if request.Previous != nil {
-			merged := overlay(request.Previous.Spec, spec)
-			*s = *merged.Store(s.ID, s.Node)
-		}
-
-		// The request has a cancelled store only if this decision, or an earlier one, has seen that cancellation.
-		seen := request.Jobs.Cancelled.Of(*s)
-		s.Lifts, s.LiftsStop = seen.ID, seen.StopID
-
-		if request.Deletes && (request.IsDecision || !request.Jobs.isHeld(*s)) {
-			s.LiftsHold = seen.Hold.ID
-		}
-	}
-
-	return spec
-}
-
-// overlay returns the spec top, together with those stores of base that top does not have.
-func overlay(base, top job.Spec) job.Spec {
-	result := top.Clone()
-	result.Stores = slices.Clone(base.Stores)
-
-	for _, s := range top.Stores {
-		result.Put(s)
-	}
-
-	return result
-}
-
-// storeJob creates the job, or puts a confirmed spec into the job that this process continues.
-func (r *Reconciler) storeJob(ctx context.Context, confirmed job.Spec) error {
-	request, a := r.op.Job, &r.approval
-
-	if a.job == nil && request.Previous == nil {
-		j := job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.session.Now())
-		j.Reason = r.config.Reason
-		j.Spec = a.spec
-
-		if err := r.jobs.Create(ctx, j); err != nil {
-			return err
-		}
-
-		a.job, a.created = j, true
-		r.saveLocalApproval()
-		r.deleteOldJobs(ctx)
-
-		return nil
-	}
-
-	seen := cmp.Or(a.job, request.Previous)
-
-	edit := func(stored *job.Job) { completeEntries(stored, confirmed) }
-	if request.IsDecision {
-		edit = func(stored *job.Job) { r.reapprove(stored, confirmed) }
-	}
-
-	if err := r.jobs.Update(ctx, seen.ID, edit); err != nil {
-		return err
-	}
-
-	if a.job = seen; request.IsDecision {
-		r.saveLocalApproval()
-	} else {
-		r.logLocalError(LocalApprovals(&r.env).Update(seen, edit))
+	switch {
+	case r.config.Digest != "" && r.config.Digest != digest:
+		return failure.Refused.New("the digest does not match the plan", "to review the plan: "+r.config.SameCommand(nil, advice.DryRun))
+	case r.IsDryRun():
+		r.env.Progressf("%s", approve)
+	case q.Resumed != nil && !q.isVerified && !isReviewed:
+		return failure.Refused.New("job "+q.Resumed.ID+" was not approved in this form on this machine", approve)
 	}
 
 	return nil
 }
 
-// completeEntries adds to a job what its first plan could not show: the node if that command had no topology, and
-// the directories if the host did not respond.
-func completeEntries(stored *job.Job, confirmed job.Spec) {
-	for _, s := range confirmed.Stores {
-		entry := stored.Spec.Store(s.ID, s.Node)
-		if entry == nil {
-			continue
-		}
+// storeApproval makes a confirmed plan the approval of this process, and records it in PD and on this machine.
+func (r *Reconciler) storeApproval(ctx context.Context, sess *session.Session, c *Confirmation) error {
+	q, a := r.op.Job, &r.approval // no background task runs during a confirmation
+	a.addShown(c.Plan)
+	a.spec = c.Spec.Clone()
 
-		if entry.Node = cmp.Or(entry.Node, s.Node); entry.Host == "" {
-			entry.Host, entry.Deletions = s.Host, s.Deletions
+	if q == nil {
+		return nil
+	}
+
+	r.jobs = storageOf(sess)
+
+	if q.isVerified { // the job can list more than the plan, if a host does not respond now
+		a.job, a.spec = q.Resumed, q.Resumed.Spec.Clone()
+		return r.beginJob(ctx)
+	}
+
+	if q.Resumed == nil {
+		if err := r.protectFiles(ctx, sess, q.Command.Stores); err != nil {
+			return err
 		}
 	}
+
+	if !c.Plan.NeedsApproval() {
+		return nil
+	}
+
+	if err := r.storeJob(ctx, q); err != nil {
+		return err
+	}
+
+	r.logLocalError(LocalApprovals(&r.env).Extend(a.job, &a.spec))
+
+	return r.beginJob(ctx)
 }
 
-// reapprove replaces the spec of a stored job after a decision.
-func (r *Reconciler) reapprove(stored *job.Job, confirmed job.Spec) {
-	before := stored.Spec
-	stored.Spec = overlay(before, confirmed)
-	stored.Reason = cmp.Or(r.config.Reason, stored.Reason)
+// storeJob creates the job, or adds the approval of this process to the job that it repeats.
+func (r *Reconciler) storeJob(ctx context.Context, q *JobRequest) error {
+	a, j := &r.approval, q.Decision.Job
 
-	for _, old := range before.Stores {
-		entry := stored.Spec.Store(old.ID, old.Node)
-		entry.KeepData = entry.KeepData || old.KeepData
-		entry.LiftsStop = r.op.Job.Jobs.Cancelled.Of(old).StopID // the queue continues, with or without the store
+	err := r.jobs.AddToHistory(ctx, &a.spec)
 
-		if entry.Lifts != old.Lifts {
-			stored.SetStatus(entry, job.StoreStatus{})
+	switch {
+	case err != nil, q.Resumed != nil: // ebb resume adds nothing
+
+	case j != nil:
+		err = r.jobs.Update(ctx, j.ID, func(stored *job.Job) {
+			stored.Spec.Extend(&a.spec)
+			stored.Reason = cmp.Or(r.config.Reason, stored.Reason)
+		})
+
+	default:
+		j = job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.session.Now())
+		j.Reason, j.Spec = r.config.Reason, a.spec
+
+		if err = r.jobs.Create(ctx, j); err == nil {
+			a.created = true
+			r.deleteOldJobs(ctx)
 		}
 	}
+
+	if err == nil {
+		a.job = j
+	}
+
+	return err
 }
 
 // beginJob marks the job as run by this process.
@@ -302,53 +219,14 @@ func (r *Reconciler) beginJob(ctx context.Context) error {
 	return nil
 }
 
-// holdAfterRepair makes the approved deletion of stores wait for a new decision.
-func (p *Pass) holdAfterRepair(ctx context.Context) error {
-	request := p.r.op.Job
-	deleted := p.Stores.Where(func(s Store) bool {
-		return request.Deletes || slices.ContainsFunc(request.Jobs.Containing(s.Node), (*job.Job).Deletes)
-	})
-
-	return request.Jobs.holdDeletion(ctx, p.Session, deleted, "it was set Offline for a repair, despite a warning that nobody has approved")
-}
-
-// shareKeepData applies the choice to keep the data of a store to every unfinished job, including the job of this process.
-func (r *Reconciler) shareKeepData(ctx context.Context, confirmed job.Spec) error {
-	stores := lists.Where(confirmed.Stores, func(s job.StoreSpec) bool { return s.KeepData })
-
-	for _, one := range lists.AppendNew(r.op.Job.Jobs.Unfinished(), r.approval.job) {
-		if !slices.ContainsFunc(stores, func(s job.StoreSpec) bool { return one.Spec.Store(s.ID, s.Node) != nil }) {
-			continue
-		}
-
-		err := r.jobs.Update(ctx, one.ID, func(stored *job.Job) {
-			for _, s := range stores {
-				if entry := stored.Spec.Store(s.ID, s.Node); entry != nil {
-					entry.KeepData = true
-				}
-			}
-		})
-		if err != nil && !isJobLost(err) {
-			return err
-		}
-	}
-
-	return nil
-}
-
-// saveLocalApproval lets this machine resume the job without a confirmation.
-func (r *Reconciler) saveLocalApproval() {
-	r.logLocalError(LocalApprovals(&r.env).Save(r.approvedJob()))
-}
-
 func (r *Reconciler) logLocalError(err error) {
 	if err != nil {
 		r.log.Warn("save the approval on this machine", "error", err) // ebb resume then asks again
 	}
 }
 
-// deleteOldJobs deletes the oldest finished jobs, and the cancellations of stores that no longer exist. A job stays
-// while one of its stores is leaving, because the job may have lifted its cancellation.
+// deleteOldJobs deletes the oldest finished jobs, and the protections of stores that no longer exist. A job stays
+// while one of its stores is leaving, because the job may have overridden its cancellation.
 func (r *Reconciler) deleteOldJobs(ctx context.Context) {
 	jobs := r.op.Job.Jobs
 	finished := lists.Where(jobs.All, func(j *job.Job) bool { return len(jobs.Remaining(j)) == 0 })
@@ -360,12 +238,13 @@ func (r *Reconciler) deleteOldJobs(ctx context.Context) {
 		}
 	}
 
-	for _, c := range jobs.Cancelled {
-		isListed := slices.ContainsFunc(jobs.All, func(j *job.Job) bool { return j.Spec.Store(c.Store.ID, c.Store.Node) != nil })
-		hasData := jobs.Hosts.Of(c.Store.ID).Instance != nil
+	for _, p := range lists.Where(jobs.Protections, job.Protection.IsReadable) {
+		store := p.Store.Spec()
+		isListed := slices.ContainsFunc(jobs.All, func(j *job.Job) bool { return j.Spec.Store(store.ID, store.Node) != nil })
+		hasData := jobs.Hosts.Of(store.ID).Instance != nil
 
-		if !isListed && !hasData && c.InvalidKey == "" && jobs.Stores[c.Store.ID] == nil && jobs.IsRemoved(&c.Store) {
-			_ = r.jobs.DeleteCancellation(ctx, c.Store) // the next job tries again
+		if !isListed && !hasData && jobs.Stores[store.ID] == nil && jobs.IsRemoved(store) {
+			_ = r.jobs.DeleteProtection(ctx, p) // the next job tries again
 		}
 	}
 }
@@ -383,7 +262,7 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 		return nil
 	}
 
-	stored, records, err := r.jobs.Get(ctx, id)
+	stored, protections, err := r.jobs.Get(ctx, id)
 	if isJobLost(err) {
 		return failure.WithHint(fmt.Errorf("%w; ebb cannot continue without the approved job", err),
 			"unless PD was restored from an older backup, find out who changed the key, and delete it if it is invalid; then run the command again")
@@ -393,32 +272,27 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 		return err
 	}
 
-	narrowed, cancelled := r.narrow(stored, records)
+	narrowed, cancelled := r.narrow(stored, protections)
 	if narrowed { // so that a replay of the earlier records cannot undo this
 		r.logLocalError(LocalApprovals(&r.env).Update(stored, func(local *job.Job) { local.Spec = local.Spec.Narrow(&stored.Spec) }))
 	}
 
 	for _, entry := range cancelled {
-		r.env.Warnf("%s cancelled %s; the job continues without it", actorOf(entry.Cancelled), &entry)
+		r.env.Warnf("%s cancelled %s; the job continues without it", entry.Cancellation().Who(), &entry)
 	}
 
 	return nil
 }
 
-// otherTool is the actor of a conflict.
-const otherTool = "another tool"
-
-func actorOf(c *job.Cancellation) string { return cmp.Or(c.Actor, otherTool) }
-
 // narrow applies a stored job to the approval and to the stores. It reports whether the approval has
 // changed, and returns the queued stores that were cancelled.
-func (r *Reconciler) narrow(stored *job.Job, records job.CancelledStores) (narrowed bool, cancelled []job.StoreSpec) {
+func (r *Reconciler) narrow(stored *job.Job, protections job.Protections) (narrowed bool, cancelled []job.StoreSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	before := r.approval.spec
 	r.approval.spec = before.Narrow(&stored.Spec)
-	records.Apply(&r.approval.spec) // a later decision in the same job does not revive the approval of this process
+	protections.Apply(&r.approval.spec) // an override that was added to the job does not apply to this process
 
 	for i := range r.stores {
 		s := &r.stores[i]
@@ -429,9 +303,9 @@ func (r *Reconciler) narrow(stored *job.Job, records job.CancelledStores) (narro
 		case entry == nil || !entry.Target.HasReached(r.op.Target):
 			r.failLocked(s, fmt.Errorf("job %s was modified and no longer includes the store", stored.ID))
 
-		case entry.Cancelled == nil:
-			if entry.DeletionHeld && r.op.Job.Deletes && (s.Phase == job.Tombstone || s.HasLeft()) {
-				r.failLocked(s, needsDecision("%s", cmp.Or(records.Of(*entry).Hold.Reason, "its deletion was withdrawn")))
+		case !entry.IsCancelled():
+			if blockers := r.op.Job.Command.Blockers(entry, s.knownPhase()); len(blockers) > 0 {
+				s.Err, s.dropped = newProtectedError(blockers), true
 			}
 
 		case s.Phase == job.Offline: // it is watched until it is Up again, or Tombstone after all
@@ -441,7 +315,7 @@ func (r *Reconciler) narrow(stored *job.Job, records job.CancelledStores) (narro
 				r.halted = cmp.Or(r.halted, r.cancelledError(entry))
 			}
 
-		case s.isUnstarted() && !entry.Cancelled.StopsQueue && r.op.SkipsCancelled:
+		case s.isUnstarted() && !entry.StopsQueue() && r.op.SkipsCancelled:
 			s.cancelled, s.dropped = true, true
 			cancelled = append(cancelled, *entry)
 
@@ -451,19 +325,22 @@ func (r *Reconciler) narrow(stored *job.Job, records job.CancelledStores) (narro
 	}
 
 	// The store can have been cancelled before this process started.
-	if stopper := stored.Spec.QueueStopper(); stopper != nil && !r.op.Job.IsRepair && r.stopQueueLocked() {
+	if stopper := stored.Spec.QueueStopper(); stopper != nil && !r.op.Job.Command.IsRepair && r.stopQueueLocked() {
 		r.halted = cmp.Or(r.halted, r.cancelledError(stopper))
 	}
 
 	return !r.approval.spec.Covers(&before), cancelled
 }
 
-// cancelledError reports the cancellation that stops a job. The hint is not ebb resume, because the job may
-// be finished or deleted when this run ends; ebb display prints that command for a job that remains.
-func (r *Reconciler) cancelledError(entry *job.StoreSpec) error {
-	return failure.Cancelled.Wrap(
-		fmt.Errorf("%s cancelled %s, which stopped the job", actorOf(entry.Cancelled), entry),
-		advice.New("to resume any queued stores, see: %v", advice.Display.On(r.clusterArgs)).Line())
+// cancelledError reports the cancellation that stops a job. r.mu must be held.
+func (r *Reconciler) cancelledError(stopper *job.StoreSpec) error {
+	rest := r.stores.Where(func(s Store) bool {
+		entry := s.In(&r.approval.spec)
+		return entry != nil && s.knownPhase() == job.Pending && entry.Protections.Find(job.Protection.IsCancellation) == nil
+	})
+	stopped := r.newStoppedError(stopper, session.NodeNames(rest.Nodes()))
+
+	return stopped.kind.New(stopped.reason, stopped.hint)
 }
 
 func (r *Reconciler) haltLocked(s *Store, err error) {
@@ -547,20 +424,19 @@ func (r *Reconciler) saveStatus(ctx context.Context) {
 
 	now := r.session.Now().UTC().Truncate(time.Second)
 
-	own := r.approvedJob().Spec
+	own := r.approvedSpec()
 
 	err := r.jobs.Update(ctx, id, func(stored *job.Job) {
 		for _, s := range stores {
-			// After a new decision, the status belongs to the process that has made it.
-			if entry, approved := s.In(&stored.Spec), s.In(&own); entry != nil && approved != nil && entry.Lifts == approved.Lifts {
+			if entry := s.In(&stored.Spec); entry != nil && s.In(&own) != nil {
 				setStatus(stored, entry, statusOf(s), now)
 			}
 		}
 	})
 
 	for _, s := range stores {
-		if entry := s.In(&own); s.cancelled && s.Phase != job.Pending && entry != nil && entry.Cancelled == nil {
-			err = errors.Join(err, r.jobs.SaveConflict(ctx, *entry, now)) // another tool has set it Up
+		if entry := s.In(&own); s.cancelled && s.Phase != job.Pending && entry != nil && !entry.IsCancelled() {
+			err = errors.Join(err, r.jobs.SaveConflict(ctx, entry, now)) // another tool has set it Up
 		}
 	}
 
@@ -602,7 +478,7 @@ func (r *Reconciler) closeJob(ctx context.Context, cause error) {
 	a := &r.approval
 
 	hasFailed := cause != nil && failure.KindOf(cause) != failure.InProgress
-	isWorthResuming := r.HasChanged() || r.op.Unattended || isUnapproved(cause) // else a restart would accept the warning
+	isWorthResuming := r.HasChanged() || r.op.Unattended
 
 	if a.created && hasFailed && !isWorthResuming {
 		r.deleteJob(ctx, a.job)

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -91,7 +92,12 @@ func (r *Reconciler) countFinished(err error) error {
 // summarize adds a line for each store to an error.
 func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) error {
 	kind := failure.KindOf(err)
-	if kind != failure.InProgress && kind != failure.Cancelled {
+
+	switch {
+	case errors.Is(err, errStoresFailed) && !halted:
+		failed := r.Stores().Where(func(s Store) bool { return s.Err != nil })
+		kind = r.combineKinds(lists.Map(failed, func(s Store) failure.Kind { return failure.KindOf(s.Err) }))
+	case kind != failure.InProgress && kind != failure.Cancelled:
 		kind = failure.Partial
 	}
 

@@ -32,15 +32,13 @@ type Confirmation struct {
 	Question string
 	// Phrases must all be typed to confirm an irreversible change.
 	Phrases []Phrase
-	// Spec is what the approval covers. The reconciler adds the warnings of Plan.
+	// Spec is what the approval covers.
 	Spec job.Spec
 	// Terms are the parts of the plan that its digest covers in addition to Spec, such as a window.
 	Terms []string
-	// HasStarted is set if all stores are already leaving. The warnings then change while Regions migrate, and block
-	// nothing, so they are not part of the digest.
+	// HasStarted is set if all stores are already leaving. The warnings then change while Regions migrate,
+	// so they are not part of the digest.
 	HasStarted bool
-	// IsReview is set by the reconciler if the plan is only shown. Confirm then returns its refusal or [ErrDryRun].
-	IsReview bool
 	// Leaving are the stores that the command scales in. The notes on store limits count them as Offline.
 	Leaving []cluster.StoreID
 	// Change is applied right after the approval. It is nil if only tasks make changes.

@@ -96,7 +96,7 @@ func (j *Jobs) Unfinished() []*job.Job {
 
 // isFinished reports whether a store of a job has reached its target without being cancelled.
 func (j *Jobs) isFinished(one *job.Job, s *job.StoreSpec) bool {
-	return s.Cancelled == nil && j.Phase(one, s).HasReached(s.Target)
+	return !s.IsCancelled() && j.Phase(one, s).HasReached(s.Target)
 }
 
 // EntryOf returns the entry for a node in a spec, or nil.

@@ -2,10 +2,11 @@ package reconcile
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
+	"strings"
 
-	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/x/lists"
@@ -17,12 +18,15 @@ type Outcome struct {
 	// StoreID is omitted for a node that PD has no record of.
 	StoreID cluster.StoreID `json:"store_id,omitempty"`
 	Address string          `json:"address"`
-	// Result is done, cancelled, needs-approval or unfinished.
+	// Result is done, cancelled, refused or unfinished.
 	Result StoreResult `json:"result"`
 	// Reason is why the store has not reached the target phase.
 	Reason string `json:"reason,omitempty"`
+	// Overrides are the values of --override with which the store would continue.
+	Overrides []string `json:"overrides,omitempty"`
 
-	name string
+	name    string
+	refusal *refusalError
 }
 
 // StoreResult classifies an [Outcome].
@@ -30,18 +34,77 @@ type StoreResult string
 
 // The results.
 const (
-	Reached       StoreResult = "done"           // the store has reached the target phase
-	Cancelled     StoreResult = "cancelled"      // a cancellation has withdrawn its approval, or stopped its queue
-	NeedsApproval StoreResult = "needs-approval" // it needs a new decision for another reason
-	Unfinished    StoreResult = "unfinished"     // it was refused, has failed, or is still in progress
+	Reached    StoreResult = "done"       // the store has reached the target phase
+	Cancelled  StoreResult = "cancelled"  // a cancellation has withdrawn its approval, or stopped its queue
+	Refused    StoreResult = "refused"    // another protection, or the queue of a job, keeps it from the target phase
+	Unfinished StoreResult = "unfinished" // a check or a step has failed, or it is still in progress
 )
+
+// Execute runs a command, and returns nil only if every store that it names has reached the target phase. A dry run
+// returns [ErrDryRun] if no store would be refused.
+func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, *Reconciler) error) error {
+	err := command(ctx, r)
+	if err != nil && !errors.Is(err, ErrDryRun) {
+		return err
+	}
+
+	var (
+		lines    []string
+		kinds    []failure.Kind
+		refusals []*refusalError
+	)
+
+	for _, o := range r.outcomes {
+		switch {
+		case o.refusal != nil:
+			lines = append(lines, o.name+" is protected: "+o.Reason)
+			kinds = append(kinds, o.refusal.kind)
+			refusals = append(refusals, o.refusal)
+
+			if len(o.Overrides) == 0 {
+				lines[len(lines)-1] = o.name + " cannot start: " + o.Reason
+			}
+
+		case o.Result == Unfinished && !r.IsDryRun():
+			lines = append(lines, o.name+" has not finished: "+o.Reason)
+			kinds = append(kinds, failure.Partial)
+		}
+	}
+
+	if len(lines) == 0 {
+		return err
+	}
+
+	err = errors.New(strings.Join(lines, "\n"))
+	for _, hint := range r.adviseOn(refusals...) {
+		err = failure.AddHint(err, hint)
+	}
+
+	return r.combineKinds(kinds).Wrap(err, "")
+}
+
+// combineKinds returns the kind of error for a command whose stores have failed with kinds.
+func (r *Reconciler) combineKinds(kinds []failure.Kind) failure.Kind {
+	mayHaveChanged := func(k failure.Kind) bool { return k != failure.Refused && k != failure.Inconclusive }
+
+	switch {
+	case slices.Contains(kinds, failure.Cancelled):
+		return failure.Cancelled
+	case r.HasChanged(), len(kinds) == 0, slices.ContainsFunc(kinds, mayHaveChanged):
+		return failure.Partial
+	case slices.Contains(kinds, failure.Refused):
+		return failure.Refused
+	}
+
+	return failure.Inconclusive
+}
 
 // Outcomes returns the result for each store of the command.
 func (r *Reconciler) Outcomes() []Outcome { return r.outcomes }
 
 // noteRemoved records that a named store was removed before this command, and shows a note.
 func (r *Reconciler) noteRemoved(store job.StoreSpec, note string) {
-	if _, shown := r.warned.LoadOrStore(store.Key()+" removed", true); !shown && r.round != reviewing {
+	if _, shown := r.warned.LoadOrStore(store.Key()+" removed", true); !shown {
 		r.env.Notef("%s", note)
 	}
 
@@ -51,36 +114,10 @@ func (r *Reconciler) noteRemoved(store job.StoreSpec, note string) {
 // NoteUnreached records that the command cannot take a named store to its target phase.
 func (r *Reconciler) NoteUnreached(store job.StoreSpec, reason error) { r.setOutcome(store, reason) }
 
-// deferToDecision records that a store cannot reach the target phase of the command without a new decision.
-func (r *Reconciler) deferToDecision(s Store, reason error) {
-	r.setOutcome(s.Spec(job.Pending), reason)
-	r.deferred = append(r.deferred, s)
-}
-
-// warnOfDeferred names the stores that are left out, before the work on the others, which can take days.
-func (r *Reconciler) warnOfDeferred() {
-	if r.round != continuing || len(r.deferred) == 0 {
-		return
-	}
-
-	for _, o := range r.outcomes {
-		if o.Result != Reached {
-			r.env.Warnf("%s will not be removed: %s", o.name, o.Reason)
-		}
-	}
-
-	r.env.Hintf("to review the whole plan: %s", r.config.SameCommand(advice.DryRun))
-}
-
 // recordOutcomes records the results of an operation that has ended with err.
 func (r *Reconciler) recordOutcomes(err error) {
 	for _, s := range r.Stores() {
-		reason := r.findShortfall(s, err)
-
-		// A deferred store has run toward an earlier target phase, which does not make it done.
-		if reason != nil || !slices.ContainsFunc(r.deferred, func(other Store) bool { return other.matches(s.Node) }) {
-			r.setOutcome(s.Spec(job.Pending), reason)
-		}
+		r.setOutcome(s.Spec(job.Pending), r.findShortfall(s, err))
 	}
 }
 
@@ -89,16 +126,18 @@ func (r *Reconciler) findShortfall(s Store, err error) error {
 	entry := s.In(&r.approval.spec)
 
 	switch {
-	case s.HasRetainedFiles && !r.config.Interactive: // a person is offered their deletion
-		return needsDecision("its job does not list all of its directories")
+	case len(s.unlisted) > 0:
+		return newProtectedError(s.unlisted)
 	case r.op.Target == job.Pending: // the operation has no phases
 		return err
 	case s.Phase.HasReached(r.op.Target):
 		return nil
-	case s.dropped && entry != nil && entry.Cancelled != nil:
-		return &decisionError{actorOf(entry.Cancelled) + " cancelled it", true}
+	case r.IsDryRun() && r.op.Job != nil && len(r.op.Job.DecisionFor(s).Blockers) > 0:
+		return r.refusalOf(r.op.Job.DecisionFor(s))
+	case s.dropped && entry != nil && entry.IsCancelled():
+		return newProtectedError(lists.Where(entry.Protections, job.Protection.IsCancellation))
 	case s.dropped && s.Err == nil && failure.KindOf(r.halted) == failure.Cancelled:
-		return &decisionError{reasonOf(r.halted), true}
+		return &refusalError{kind: failure.Cancelled, reason: reasonOf(r.halted)}
 	case s.Err == nil && errors.Is(err, failure.ErrDeclined) && r.HasChanged():
 		return errors.New("its plan was declined")
 	}
@@ -107,23 +146,20 @@ func (r *Reconciler) findShortfall(s Store, err error) error {
 }
 
 func (r *Reconciler) setOutcome(store job.StoreSpec, shortfall error) {
-	if r.round == reviewing {
-		return
-	}
-
-	o := Outcome{StoreID: store.ID, Address: store.Address, Result: Unfinished, name: store.String()}
-
-	switch decision, ok := errors.AsType[*decisionError](shortfall); {
-	case shortfall == nil:
-		o.Result = Reached
-	case ok && decision.isCancellation:
-		o.Result = Cancelled
-	case isUnapproved(shortfall):
-		o.Result = NeedsApproval
-	}
+	o := Outcome{StoreID: store.ID, Address: store.Address, Result: Reached, name: store.String()}
 
 	if shortfall != nil {
+		o.Result = Unfinished
 		o.Reason = reasonOf(shortfall)
+	}
+
+	if errors.As(shortfall, &o.refusal) {
+		o.Overrides = o.refusal.overrides
+
+		o.Result = Refused
+		if o.refusal.kind == failure.Cancelled {
+			o.Result = Cancelled
+		}
 	}
 
 	r.outcomes = append(lists.Without(r.outcomes, func(other Outcome) bool { return other.name == o.name }), o)

@@ -54,12 +54,7 @@ func (p *Pass) AllStores() Stores { return p.r.Stores() }
 func (p *Pass) Unfinished() Stores { return p.r.unfinished() }
 
 // Spec returns the current spec: the approval of this process, narrowed by the job in PD.
-func (p *Pass) Spec() job.Spec {
-	p.r.mu.Lock()
-	defer p.r.mu.Unlock()
-
-	return p.r.approval.spec.Clone()
-}
+func (p *Pass) Spec() job.Spec { return p.r.approvedSpec() }
 
 // HasChanged reports whether a step of this command has changed something.
 func (p *Pass) HasChanged() bool { return p.r.HasChanged() }
@@ -94,10 +89,10 @@ func (p *Pass) DeferTeardown(reason string, stores Stores) {
 	p.Advance(job.Removed, stores)
 }
 
-// MarkRetained records that unapproved files of the stores stay on their hosts, so that the command can offer
-// to delete them at its end.
-func (p *Pass) MarkRetained(stores Stores) {
-	p.r.update(stores, func(s *Store) { s.HasRetainedFiles = true })
+// MarkUnlisted records that directories stay on the hosts of stores because of protections. The stores continue, but
+// the command does not succeed.
+func (p *Pass) MarkUnlisted(protections job.Protections, stores Stores) {
+	p.r.update(stores, func(s *Store) { s.unlisted = protections })
 }
 
 // IsDryRun reports whether the operation ends after its plan.
@@ -125,9 +120,15 @@ func (p *Pass) Fail(err error, stores Stores) {
 	p.exclude(stores)
 }
 
+// FailSilently is like Fail for stores whose failure the plan shows. It does not warn.
+func (p *Pass) FailSilently(err error, stores Stores) {
+	p.r.update(stores, func(s *Store) { p.r.failLocked(s, err) })
+	p.exclude(stores)
+}
+
 // SameCommand returns the command line of this run with further options, and without its approval.
 func (p *Pass) SameCommand(options ...advice.Option) string {
-	return p.r.config.SameCommand(options...)
+	return p.r.config.SameCommand(nil, options...)
 }
 
 func (p *Pass) leaveOut(err error, stores Stores, announce bool) {

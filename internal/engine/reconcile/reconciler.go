@@ -27,12 +27,15 @@ type Config struct {
 	Frontend Frontend
 	// Backup is required, also for a dry run.
 	Backup Backup
-	// Interactive is set if a person answers the confirmations, and not a flag.
+	// Interactive is set if a person answers the confirmations, and not a flag. No plan depends on it.
 	Interactive bool
-	// Digest is the value of --digest, or "". It approves the plan that has this digest.
+	// Digest is the value of --digest, or "". A plan with another digest is refused.
 	Digest string
-	// SameCommand returns the command line with options in place of --yes, --digest and --dry-run.
-	SameCommand func(options ...advice.Option) string
+	// Overrides are the values of --override.
+	Overrides []string
+	// SameCommand returns the command line with options in place of --yes, --digest and --dry-run. Unless nodes is nil,
+	// it also replaces the values of -N.
+	SameCommand func(nodes []string, options ...advice.Option) string
 	// DryRun is set if the frontend approves nothing.
 	DryRun bool
 	// Limits is what the command does about ebb's store limits once it is approved.
@@ -68,12 +71,10 @@ type Reconciler struct {
 	// lockTurn is held while a task of this process holds the lock of the cluster or waits for it.
 	lockTurn *semaphore.Weighted
 
-	round round
-	// digest is that of the last plan of a job, or "" if the plan is refused.
-	digest string
-	// outcomes has an entry for each store of the command. deferred are the stores that need a new decision.
+	// request is nil until the command has decided what it may do, and for a command without a job.
+	request *JobRequest
+	// outcomes has an entry for each store of the command.
 	outcomes []Outcome
-	deferred Stores
 
 	op Operation
 	// results receives the result of each background task, of which detached are running.
@@ -133,10 +134,6 @@ func New(ctx context.Context, config Config) (*Reconciler, error) {
 	}
 	r.limits = newLimitRunner(r)
 
-	if !config.Interactive && !config.DryRun && config.Digest == "" {
-		r.round = continuing
-	}
-
 	return r, nil
 }
 
@@ -159,14 +156,8 @@ func (r *Reconciler) Reopen(ctx context.Context) error {
 	return nil
 }
 
-// IsInteractive reports whether a person answers the confirmations.
-func (r *Reconciler) IsInteractive() bool { return r.config.Interactive }
-
-// CanDecide reports whether a person or a digest can approve more than earlier commands have.
-func (r *Reconciler) CanDecide() bool { return r.round == deciding }
-
 // IsDryRun reports whether plans are only shown.
-func (r *Reconciler) IsDryRun() bool { return r.config.DryRun || r.round == reviewing }
+func (r *Reconciler) IsDryRun() bool { return r.config.DryRun }
 
 // HasChanged reports whether a step of this command has changed something.
 func (r *Reconciler) HasChanged() bool { return r.audit.hasChanged() }
@@ -186,14 +177,13 @@ func (r *Reconciler) Stores() Stores {
 }
 
 // Run takes the stores of nodes, which must be from the latest session, to the target of an operation.
-// It returns nil only if each store has reached the target, or was cancelled before it had started; see
+// It returns nil only if each store has reached the target, or is protected; see
 // [Reconciler.Execute] for the result of the command. After a change, the error includes the progress of the stores.
 func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Node) error {
 	r.start(op, nodes)
-	r.warnOfDeferred()
 
 	var err error
-	if op.Job != nil && op.Job.Previous != nil && !r.IsDryRun() {
+	if op.Job != nil && op.Job.Decision.IsRepeated && !r.IsDryRun() {
 		err = r.awaitResume(ctx)
 	}
 
@@ -207,11 +197,7 @@ func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Nod
 	}
 
 	r.cleanUp(ctx, err)
-
-	if !errors.Is(err, failure.ErrDeclined) || r.IsApproved() || len(r.outcomes) == 0 { // else it was only an offer
-		r.recordOutcomes(err)
-	}
-
+	r.recordOutcomes(err)
 	r.config.Frontend.Report(Finished{Err: err, Removed: r.Stores().Where(isClean).IDs()})
 
 	return r.explain(ctx, err)
@@ -220,13 +206,9 @@ func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Nod
 func isClean(s Store) bool { return s.Phase == job.Removed && s.leftover == "" }
 
 func (r *Reconciler) start(op Operation, nodes []topology.Node) {
-	r.op, r.stores, r.approval, r.approvedAt = op, nil, approval{}, time.Time{}
+	r.op, r.stores, r.approval, r.approvedAt = op, newStores(nodes), approval{}, time.Time{}
 	r.draining, r.halted, r.contactErr = false, nil, nil
 	r.results = make(chan finishedTask)
-
-	for i, n := range nodes {
-		r.stores = append(r.stores, newStore(n, i))
-	}
 }
 
 func (r *Reconciler) propose(ctx context.Context) error {
@@ -321,12 +303,12 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 	return r.outcome()
 }
 
-// outcome returns nil only if each store has reached the target, or was cancelled before it had started.
+// outcome returns nil only if each store has reached the target, or is protected.
 func (r *Reconciler) outcome() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	isLeftOut := func(s Store) bool { return !s.Phase.HasReached(r.op.Target) && !s.isSkipped() }
+	isLeftOut := func(s Store) bool { return !s.Phase.HasReached(r.op.Target) && !s.isSkipped() && !isRefusal(s.Err) }
 
 	// A cancellation has stopped the queue, although its store has become Tombstone after all.
 	if stopper := r.approval.spec.QueueStopper(); r.halted == nil && slices.ContainsFunc(r.stores, isLeftOut) {

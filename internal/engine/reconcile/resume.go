@@ -1,23 +1,16 @@
 package reconcile
 
 import (
-	"cmp"
-	"fmt"
-
-	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
-	"ebb/internal/failure"
 	"ebb/internal/x/lists"
 )
 
-// PrepareResume returns the request to continue an unfinished job, which is one of jobs. The request is nil if there
-// is nothing to run.
+// PrepareResume returns the request to continue an unfinished job, which is one of jobs.
 //
-// A job in PD proves no approval. Without a new decision, the job must have been approved on this machine.
+// A job in PD proves no approval. Unless it was approved on this machine, its plan needs a confirmation or a digest,
+// and it loses its accepted risks and its overrides.
 func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) {
-	if _, shown := r.warned.LoadOrStore(j.ID, true); !shown {
-		r.config.Frontend.Report(Resuming{j, r.session.Now()})
-	}
+	r.config.Frontend.Report(Resuming{j, r.session.Now()})
 
 	nodes, err := jobs.RemainingNodes(r.session, j)
 	if err != nil {
@@ -26,45 +19,34 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 
 	// The approval of finished stores is not verified, and their targets can be those of an earlier run.
 	rest := *j
-	rest.Spec.Stores = lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) })
+	rest.Spec.Stores = jobs.Remaining(j)
 
-	q := r.newRequest(jobs, Selection{Operation: j.Command, Target: rest.Spec.Target(), Deletes: rest.Deletes(), Nodes: nodes})
-	if q.Previous = &rest; q.IsDecision {
-		return q, nil
+	isVerified, err := LocalApprovals(&r.env).Covers(&rest)
+	if err != nil {
+		r.env.Warnf("read the approval of job %s: %v", j.ID, err)
 	}
 
-	unapproved := r.verifyApproval(jobs, j)
-	if unapproved != nil && !isUnapproved(unapproved) {
-		return nil, unapproved
+	if !isVerified {
+		rest.Spec.AcceptedRisks = nil
 	}
 
-	r.leaveOut(q, func(s Store) error { return cmp.Or(unapproved, q.checkNotWithdrawn(s), q.checkMayContinue(j, s)) })
+	q := &JobRequest{Jobs: jobs, Resumed: &rest, isVerified: isVerified}
+	q.Command = job.Command{Operation: j.Command, OneByOne: j.Spec.OneByOne}
 
-	if len(q.Nodes) == 0 {
-		return nil, nil
+	for _, s := range lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) }) {
+		entry := s.Ref().Spec()
+		entry.Target = rest.Spec.Target()
+		entry.KeepData = s.KeepData
+		entry.LeaveFiles = s.LeaveFiles
+		q.Command.Stores = append(q.Command.Stores, *entry)
 	}
 
-	q.Approved = &rest.Spec
-	q.Preapproved = true
+	if isVerified {
+		q.Command.Overrides = rest.Spec.Overrides()
+	}
+
+	r.decide(q, jobs.Records, nodes)
+	q.Decision.Job = j
 
 	return q, nil
-}
-
-// verifyApproval returns an error unless this machine proves that a job was approved.
-func (r *Reconciler) verifyApproval(jobs *Jobs, j *job.Job) error {
-	remaining := *j
-	remaining.Spec.Stores = jobs.Remaining(j)
-
-	switch covered, err := LocalApprovals(&r.env).Covers(&remaining); {
-	case err != nil:
-		return failure.Inconclusive.Wrap(fmt.Errorf("resume job %s: read its approval: %w", j.ID, err),
-			advice.New("confirm the plan in a terminal, or review it and its digest with: %v",
-				j.ResumeCommand(r.clusterArgs).With(advice.DryRun)).Line())
-	case covered:
-		return nil
-	case r.config.Digest != "":
-		return errDigestMismatch
-	}
-
-	return needsDecision("job %s was not approved in this form on this machine", j.ID)
 }

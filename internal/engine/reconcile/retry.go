@@ -73,7 +73,7 @@ func (r *Reconciler) mayRetry(failed Stores) bool {
 	}
 
 	others := r.unfinished().Except(func(s Store) bool { return s.Err != nil || len(failed.WithID(s.ID)) > 0 })
-	if r.op.Job != nil && r.op.Job.Previous != nil && len(others) > 0 {
+	if r.op.Job != nil && r.op.Job.Decision.IsRepeated && len(others) > 0 {
 		return true
 	}
 

@@ -149,11 +149,11 @@ type subject struct {
 func isShown(s subject) bool { return s.isShown }
 
 func (s subject) reaches(phase job.Phase) bool {
-	return s.entry != nil && s.entry.Cancelled == nil && s.entry.Target.HasReached(phase)
+	return s.entry != nil && !s.entry.IsCancelled() && s.entry.Target.HasReached(phase)
 }
 
 func (s subject) anyReaches(phase job.Phase) bool {
-	return slices.ContainsFunc(s.spec.Stores, func(entry job.StoreSpec) bool { return entry.Cancelled == nil && entry.Target.HasReached(phase) })
+	return slices.ContainsFunc(s.spec.Stores, func(entry job.StoreSpec) bool { return !entry.IsCancelled() && entry.Target.HasReached(phase) })
 }
 
 func (s subject) isScaledIn() bool { return s.operation == change.OpScaleIn && s.reaches(job.Offline) }
@@ -170,14 +170,15 @@ func (s subject) isPruned() bool {
 }
 
 func (s subject) hasPath() bool {
-	return s.isPruned() && !s.entry.DeletionHeld && s.spec.Cleanup != job.CleanupNever && s.entry.CoversPath(s.step.Host, s.step.Path)
+	return s.isPruned() && !s.entry.LeaveFiles && s.spec.Cleanup != job.CleanupNever && s.entry.CoversPath(s.step.Host, s.step.Path)
 }
 
 func (s subject) deletesPath() bool { return s.hasPath() && !s.entry.KeepData }
 
-// addShown records the steps of a confirmed plan.
+// addShown records the steps and the warnings of a confirmed plan.
 func (a *approval) addShown(plan *change.Plan) {
 	a.operation = plan.Command
+	a.warnings = warningsOf(plan)
 
 	for i := range plan.Steps {
 		for _, ref := range refsOf(&plan.Steps[i]) {

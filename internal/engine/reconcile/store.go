@@ -24,8 +24,6 @@ type Store struct {
 	Err error
 	// Busy is set while a background task works on the store.
 	Busy bool
-	// HasRetainedFiles is set if files stay on its host only because they were not approved.
-	HasRetainedFiles bool
 
 	// index is the position in Reconciler.stores, and nodeID the node when the operation began.
 	index  int
@@ -40,6 +38,8 @@ type Store struct {
 	escalated bool
 	// isBackedUp is set once PD's metadata was saved for the store in its current phase.
 	isBackedUp bool
+	// unlisted protect the directories that stay on the host because the job does not list them.
+	unlisted job.Protections
 	// leftover describes the remaining work on the host of a store that has left the topology.
 	leftover string
 	// failingSince is the time of the first failure in the current phase.
@@ -57,6 +57,14 @@ func newStore(n topology.Node, index int) Store {
 	}
 
 	return s
+}
+
+func newStores(nodes []topology.Node) (stores Stores) {
+	for i, n := range nodes {
+		stores = append(stores, newStore(n, i))
+	}
+
+	return stores
 }
 
 // String returns "store 4 (10.0.1.7:20160)", or the name of a node that PD has no record of.
@@ -79,6 +87,23 @@ func (s Store) isUnstarted() bool { return s.Phase == job.Pending && !s.started 
 
 // isSkipped reports whether the store was cancelled before it started.
 func (s Store) isSkipped() bool { return s.cancelled && s.Phase == job.Pending }
+
+// knownPhase returns Pending, Offline or Tombstone. Unlike Phase, it includes progress that no task has verified yet.
+func (s Store) knownPhase() job.Phase {
+	switch {
+	case s.Phase == job.Tombstone || s.HasLeft():
+		return job.Tombstone
+	case s.isUnstarted() && s.IsUp():
+		return job.Pending
+	}
+
+	return job.Offline
+}
+
+// is reports whether an entry is for this store.
+func (s Store) is(entry *job.StoreSpec) bool {
+	return s.In(&job.Spec{Stores: []job.StoreSpec{*entry}}) != nil
+}
 
 // Spec returns an entry for a job that takes the store to a phase, and approves no deletion.
 func (s Store) Spec(target job.Phase) job.StoreSpec {

@@ -84,7 +84,7 @@ func (p *Pass) checkNotCancelled(ctx context.Context) error {
 	}
 
 	for _, s := range p.Stores.In(job.Offline) { // checkCovered skips a store that has reached its target
-		if entry := s.In(new(p.Spec())); entry != nil && entry.Cancelled != nil {
+		if entry := s.In(new(p.Spec())); entry != nil && entry.IsCancelled() {
 			err := p.r.cancelledError(entry)
 			p.Halt(err, Stores{s})
 

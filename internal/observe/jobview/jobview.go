@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -139,7 +140,7 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 			store.Since = status.Since
 		}
 
-		if s.Cancelled == nil && !store.Phase.HasReached(s.Target) {
+		if !s.IsCancelled() && !store.Phase.HasReached(s.Target) {
 			store.WaitingFor = view.waitingFor(&store, ahead)
 			store.describeLimit(own)
 
@@ -158,16 +159,33 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 	return view
 }
 
+// ContinueCommand returns the command that continues the job. ebb resume would start no store of a stopped job.
+func (v *JobView) ContinueCommand(clusterArgs string) advice.Command {
+	if v.State != Stopped {
+		return v.Job.ResumeCommand(clusterArgs)
+	}
+
+	var rest []job.StoreSpec
+
+	for _, s := range v.Stores {
+		if !s.IsCancelled() && !s.Phase.HasReached(s.Target) {
+			rest = append(rest, s.StoreSpec)
+		}
+	}
+
+	return v.Job.RepeatCommand(clusterArgs, rest)
+}
+
 // IsPruning reports whether the teardown of a store is the job's next step for that store.
 func (v *JobView) IsPruning(id cluster.StoreID) bool {
 	return slices.ContainsFunc(v.Stores, func(s StoreView) bool {
-		return s.ID == id && s.Phase == job.Tombstone && s.Target == job.Removed && s.Cancelled == nil && !s.DeletionHeld
+		return s.ID == id && s.Phase == job.Tombstone && s.Target == job.Removed && len(v.Job.TeardownBlockers(&s.StoreSpec)) == 0
 	})
 }
 
 // findDeadStores returns the value of DeadStores.
 func (v *JobView) findDeadStores(snap *cluster.Snapshot) []cluster.StoreID {
-	if !slices.ContainsFunc(v.Stores, func(s StoreView) bool { return s.Phase == job.Pending && s.Cancelled == nil }) {
+	if !slices.ContainsFunc(v.Stores, func(s StoreView) bool { return s.Phase == job.Pending && !s.IsCancelled() }) {
 		return nil
 	}
 
@@ -179,9 +197,9 @@ func (v *JobView) findDeadStores(snap *cluster.Snapshot) []cluster.StoreID {
 func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
 	switch status := v.Job.Status.Stores[s.Key()]; {
 	case s.Phase == job.Pending && v.Spec.QueueStopper() != nil:
-		return "a new approval, because store " + v.Spec.QueueStopper().Key() + " was cancelled"
-	case s.Phase == job.Tombstone && s.DeletionHeld:
-		return "a new approval of its deletion"
+		return "a command without store " + v.Spec.QueueStopper().Key() + ", which was cancelled"
+	case s.Phase == job.Tombstone && len(v.Job.TeardownBlockers(&s.StoreSpec)) > 0:
+		return "an override: " + v.Job.TeardownBlockers(&s.StoreSpec).String()
 	case status.Error != "" && status.Phase == s.Phase:
 		return status.Error
 	case s.Phase == job.Offline:

@@ -38,7 +38,7 @@ func RunningTeardowns(ctx context.Context, sess *session.Session) map[cluster.St
 		}
 
 		for _, s := range j.Spec.Stores {
-			if s.ID != 0 && s.Target == job.Removed && s.Cancelled == nil && !s.DeletionHeld && !j.Status.Stores[s.Key()].Phase.HasReached(job.Removed) {
+			if s.ID != 0 && s.Target == job.Removed && len(j.TeardownBlockers(&s)) == 0 && !j.Status.Stores[s.Key()].Phase.HasReached(job.Removed) {
 				running[s.ID] = advice.RunningJob{ID: j.ID, Actor: command.Actor}
 			}
 		}

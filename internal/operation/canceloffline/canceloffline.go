@@ -183,7 +183,7 @@ func (c *canceller) recordCancellation(ctx context.Context, p *reconcile.Pass) {
 		switch {
 		case c.jobs.Hosts.Of(s.ID).Clean && c.jobs.IsRemoved(&entry): // every approval has been carried out
 		case hasJob, hasUnreadJobs, !s.IsUp(), awaitsResume:
-			c.unstored = cmp.Or(c.unstored, c.jobs.Cancel(ctx, sess, s))
+			c.unstored = cmp.Or(c.unstored, p.Cancel(ctx, c.jobs, s))
 			c.isStored = c.isStored || len(c.jobs.Containing(s.Node)) > 0
 		}
 
@@ -322,8 +322,8 @@ func (c *canceller) replan(ctx context.Context, p *reconcile.Pass) (*change.Plan
 		hadStarted := c.jobs.HasStarted(s)
 		s.Node.Store = cmp.Or(snap.Store(s.ID), s.Node.Store)
 
-		if len(jobs.Containing(s.Node)) > 0 || jobs.HasStarted(s) && !hadStarted || canReturn(s.Node.Store) && jobs.IsLifted(s.ID) {
-			c.unstored = cmp.Or(c.unstored, jobs.Cancel(ctx, sess, s))
+		if len(jobs.Containing(s.Node)) > 0 || jobs.HasStarted(s) && !hadStarted || canReturn(s.Node.Store) && jobs.IsReapproved(s.ID) {
+			c.unstored = cmp.Or(c.unstored, p.Cancel(ctx, jobs, s))
 		}
 	}
 

@@ -38,7 +38,7 @@ func (m *Monitor) listQueued(ctx context.Context, p *reconcile.Pass, latest *clu
 // listQueuedInJobs names the stores that will start in the jobs of the leaving stores.
 func (m *Monitor) listQueuedInJobs(latest *cluster.Snapshot) []string {
 	isLeaving := func(s job.StoreSpec) bool {
-		return s.Cancelled == nil && m.watch.Has(s.ID) && latest.Store(s.ID) != nil && latest.Store(s.ID).Leaving()
+		return !s.IsCancelled() && m.watch.Has(s.ID) && latest.Store(s.ID) != nil && latest.Store(s.ID).Leaving()
 	}
 
 	var queued []string
@@ -49,7 +49,7 @@ func (m *Monitor) listQueuedInJobs(latest *cluster.Snapshot) []string {
 		}
 
 		for _, s := range j.Spec.Stores {
-			if store := latest.Store(s.ID); s.Cancelled == nil && store != nil && store.State == cluster.Up {
+			if store := latest.Store(s.ID); !s.IsCancelled() && store != nil && store.State == cluster.Up {
 				queued = lists.AppendNew(queued, store.String())
 			}
 		}

@@ -88,8 +88,8 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 		return err
 	}
 
-	opts.Risks = request.Previous.Spec.AcceptedRisks
-	opts.KeepMonitoring = !request.Previous.Spec.RemovesTargets()
+	opts.Risks = request.Resumed.Spec.AcceptedRisks
+	opts.KeepMonitoring = !request.Resumed.Spec.RemovesTargets()
 
 	return (&removal{Options: opts, request: request}).run(ctx, r)
 }
@@ -156,12 +156,6 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return nil, err
 	}
 
-	if plan.Err() == nil && plan.WriteOff.PendingSteps() > 0 {
-		if err := o.request.CheckWarnings(plan.Findings); err != nil {
-			return nil, err
-		}
-	}
-
 	o.plan = plan
 	o.noteUnfenced(plan.WriteOff.Steps)
 
@@ -182,7 +176,7 @@ func (o *removal) confirmation(stores reconcile.Stores) *reconcile.Confirmation 
 	c := &reconcile.Confirmation{
 		Plan:     o.plan.Plan,
 		Document: o.plan,
-		Spec:     job.Spec{Stores: stores.Specs(job.Removed), AcceptedRisks: o.Risks},
+		Spec:     job.Spec{Stores: o.request.Entries(stores), AcceptedRisks: o.Risks},
 	}
 
 	for _, s := range stores {

@@ -27,18 +27,18 @@ func newTargetEditor(p *reconcile.Pass, hostCluster *host.Cluster) targetEditor 
 	return monitoring.NewEditor(hostCluster, p.WarnOnce)
 }
 
-// removesTargets reports whether the plan removes the targets of a store from Prometheus. Only a new decision
-// can add that to an earlier job.
+// removesTargets reports whether the plan removes the targets of a store from Prometheus. ebb resume
+// does not add that to a job.
 func (o *removal) removesTargets(hostCluster *host.Cluster, s reconcile.Store) bool {
 	if o.KeepMonitoring || s.Node.Instance == nil || !monitoring.IsDeployed(hostCluster.Topology) {
 		return false
 	}
 
-	if o.request.Approved == nil {
+	if o.request.Resumed == nil {
 		return true
 	}
 
-	entry := s.In(o.request.Approved)
+	entry := s.In(&o.request.Resumed.Spec)
 
 	return entry == nil || entry.RemoveTargets
 }

@@ -27,7 +27,7 @@ func (td *teardown) runChecks(ctx context.Context) {
 
 	td.checkHost(err)
 
-	if err != nil && runner != nil && td.planner.Cleanup != job.CleanupNow {
+	if err != nil && runner != nil && td.cleanup() != job.CleanupNow {
 		td.checkUnitWithoutFiles(ctx, runner)
 	}
 
@@ -418,7 +418,7 @@ func (td *teardown) checkSharedDirs() {
 		}
 	}
 
-	if td.planner.Cleanup == job.CleanupLater && !td.plan.DeletesNothing {
+	if td.cleanup() == job.CleanupLater && !td.plan.DeletesNothing {
 		td.planHost()
 	}
 }

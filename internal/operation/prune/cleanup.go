@@ -16,7 +16,7 @@ import (
 // planHost decides what happens on the host, and adapts the findings to that decision.
 func (td *teardown) planHost() {
 	in := td.inspection()
-	td.plan = decide(in, td.planner.Cleanup, td.planner.IsSweep)
+	td.plan = decide(in, td.cleanup(), td.planner.IsSweep)
 
 	if td.plan.DeletesNothing {
 		td.warnOfLeftFiles(in.Obstacles)
@@ -28,7 +28,7 @@ func (td *teardown) planHost() {
 // leftover returns the reason why the host still needs cleanup after the plan, or "".
 func (td *teardown) leftover() string {
 	switch {
-	case td.run.failure != nil && td.planner.Cleanup == job.CleanupLater:
+	case td.run.failure != nil && td.cleanup() == job.CleanupLater:
 		return td.run.failure.Error()
 	case td.plan.Disposition != hostDeferred:
 		return ""
@@ -73,7 +73,7 @@ func (td *teardown) pruneCommand(options ...advice.Option) advice.Advice {
 
 // withKeptChoices adds the options of this run that a recommended command must not lose.
 func (td *teardown) withKeptChoices(options []advice.Option) []advice.Option {
-	if td.KeepsData() && !slices.Contains(options, advice.CleanupNever) {
+	if td.planner.KeepData && !slices.Contains(options, advice.CleanupNever) {
 		options = slices.Insert(options, 0, advice.KeepData)
 	}
 
@@ -81,7 +81,7 @@ func (td *teardown) withKeptChoices(options []advice.Option) []advice.Option {
 		options = append(options, advice.KeepMonitoring)
 	}
 
-	return options
+	return append(options, advice.Override(td.planner.Overrides...))
 }
 
 // warnOfLeftFiles replaces the findings about the host with warnings about what stays there.

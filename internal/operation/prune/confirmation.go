@@ -29,7 +29,7 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *
 	}
 
 	confirmation := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
-		Stores:  entries(stores, planner, slices.Concat(shown, later)),
+		Stores:  pr.entries(stores, planner, slices.Concat(shown, later)),
 		Cleanup: pr.Options.Cleanup,
 	}}
 

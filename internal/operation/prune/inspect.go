@@ -27,7 +27,7 @@ const diskAttempts, diskRetryDelay = 3, 30 * time.Second
 
 // inspectWithRetries is like inspect, but a job that has to clean the host repeats it after a timeout of the disk.
 func (td *teardown) inspectWithRetries(ctx context.Context) (host.Runner, error) {
-	mayRetry := td.planner.Approved && td.planner.Cleanup != job.CleanupNever
+	mayRetry := td.planner.Approved && td.cleanup() != job.CleanupNever
 
 	for attempt := 1; ; attempt++ {
 		runner, err := td.inspect(ctx)
@@ -60,7 +60,7 @@ func (td *teardown) inspect(ctx context.Context) (host.Runner, error) {
 	}
 
 	// A hung disk would delay the next steps by minutes. Neither a repair nor a removal without deletions waits for it.
-	if td.planner.Cleanup == job.CleanupNever || td.isDead() {
+	if td.cleanup() == job.CleanupNever || td.isDead() {
 		if facts, err := td.Inspect(ctx, h, host.InspectProcesses); err != nil || facts.HasDiskTimedOut() {
 			return h, cmp.Or(err, ownership.ErrDiskTimeout)
 		}

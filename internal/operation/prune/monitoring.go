@@ -130,7 +130,7 @@ func (td *teardown) addTargetStep(targets []string) {
 func (p *planner) describeTargets(teardowns []*teardown) string {
 	var targets []string
 	for _, td := range teardowns {
-		if targets = lists.AppendNew(targets, td.storeTargets()...); p.Cleanup != job.CleanupNever {
+		if targets = lists.AppendNew(targets, td.storeTargets()...); td.cleanup() != job.CleanupNever {
 			targets = lists.AppendNew(targets, td.hostTargets()...)
 		}
 	}
@@ -145,7 +145,7 @@ func (p *planner) describeTargets(teardowns []*teardown) string {
 // retrySteps returns the steps that repeat failed edits of Prometheus. Only the plan of a prune has them,
 // because no job approves them.
 func (pr *Pruner) retrySteps(ctx context.Context, planner *planner) []change.Step {
-	if pr.Unattended || pr.Options.KeepMonitoring || pr.Request.Preapproved {
+	if pr.Unattended || pr.Options.KeepMonitoring || pr.Request.Resumed != nil {
 		return nil
 	}
 

@@ -47,8 +47,10 @@ type planner struct {
 	// Confirmed are the directories that are removed although evidence is missing.
 	Confirmed []HostDir
 
-	// KeepMonitoring is repeated in recommended commands.
+	// KeepData, KeepMonitoring and Overrides are the flags of the command, which recommended commands repeat.
+	KeepData       bool
 	KeepMonitoring bool
+	Overrides      []string
 	// Monitoring is required by Plan if a scope has RemoveTargets.
 	Monitoring targetEditor
 
@@ -192,7 +194,7 @@ func (p *planner) Plan() *change.Plan {
 		}
 	}
 
-	if !p.PostponeAll { // postponed stores get a separate plan
+	if !p.PostponeAll { // postponed stores need another command
 		plan.Stores = slices.DeleteFunc(plan.Stores, func(s change.PlannedStore) bool {
 			return slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.StoreID == s.ID && td.Postponed != nil })
 		})

@@ -27,7 +27,7 @@ func (pr *Pruner) Preview(
 	ctx context.Context, p *reconcile.Pass, plan *change.Plan,
 ) (approved []job.StoreSpec, recordIdentity func(context.Context) error, err error) {
 	for _, s := range p.Stores {
-		if s.Node.Instance == nil && !s.HasLeft() && pr.Request.Deletes {
+		if s.Node.Instance == nil && !s.HasLeft() && !pr.Request.DecisionFor(s).Entry.LeaveFiles {
 			return nil, nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("%s is not in the topology, so ebb cannot determine which data --prune would delete", s.Node.Name()),
 				fmt.Sprintf("scale it in without --prune; then run %v, which searches the host for the data",
@@ -37,7 +37,7 @@ func (pr *Pruner) Preview(
 
 	if err := p.Session.CheckEditable(p.Stores.Nodes(), true); err != nil {
 		needsRepair := func(s reconcile.Store) bool { return s.IsUp() && !p.Session.Snap.Can(s.Node.Store, cluster.Vote) }
-		if !pr.Request.IsRepair && !slices.ContainsFunc(p.Stores, needsRepair) {
+		if !pr.Request.Command.IsRepair && !slices.ContainsFunc(p.Stores, needsRepair) {
 			return nil, nil, p.CheckEditable(p.Stores, true)
 		}
 
@@ -51,12 +51,20 @@ func (pr *Pruner) Preview(
 		return nil, nil, err
 	}
 
-	if planner.Cleanup == job.CleanupNever {
-		plan.SetFollowUp(strings.TrimSpace(fmt.Sprintf("%s After the migration, ebb will remove %s from the topology, and disable each "+
-			"service that it can. No files will be deleted.", plan.View.FollowUp, humanize.Plural(len(p.Stores), "node"))))
-		plan.View.LaterTargets = planner.describeTargets(planner.Teardowns)
+	isBlocked := func(td *teardown) bool { return len(pr.Request.DecisionFor(storesOf(td, p.Stores)[0]).Blockers) > 0 }
+	leavesFiles := func(td *teardown) bool { return td.cleanup() == job.CleanupNever }
 
-		return entries(p.Stores, planner, nil), nil, nil
+	removed := lists.Without(planner.Teardowns, isBlocked)
+	planner.Teardowns = lists.Without(removed, leavesFiles)
+
+	if left := lists.Where(removed, leavesFiles); len(left) > 0 {
+		plan.SetFollowUp(strings.TrimSpace(fmt.Sprintf("%s After the migration, ebb will remove %s from the topology, and disable each "+
+			"service that it can. No files will be deleted there.", plan.View.FollowUp, humanize.Plural(len(left), "node"))))
+	}
+
+	if len(planner.Teardowns) == 0 {
+		plan.View.LaterTargets = planner.describeTargets(removed)
+		return pr.entries(p.Stores, planner, nil), nil, nil
 	}
 
 	for _, td := range planner.Teardowns {
@@ -65,21 +73,26 @@ func (pr *Pruner) Preview(
 
 	plan.Findings = append(plan.Findings, planner.Preview(ctx, pr.mayRefuse(p))...)
 	planner.announceTeardowns(plan, "After the migration", planner.Teardowns)
+	plan.View.LaterTargets = planner.describeTargets(removed)
 
-	return entries(p.Stores, planner, planner.Teardowns), planner.SaveDisks, ctx.Err()
+	if p.IsDryRun() {
+		markUnlisted(p, planner)
+	}
+
+	return pr.entries(p.Stores, planner, planner.Teardowns), planner.SaveDisks, ctx.Err()
 }
 
 // mayRefuse reports whether a host that cannot be cleaned refuses a scale-in. It neither delays the repair of a dead
 // store nor stops a scale-in that has started.
 func (pr *Pruner) mayRefuse(p *reconcile.Pass) bool {
 	isUrgent := func(s reconcile.Store) bool { return !s.IsUp() || !p.Session.Snap.Can(s.Node.Store, cluster.Vote) }
-	return pr.Options.Cleanup == job.CleanupNow && pr.Request.Previous == nil && !slices.ContainsFunc(p.Stores, isUrgent)
+	return pr.Options.Cleanup == job.CleanupNow && !pr.Request.Decision.IsRepeated && !slices.ContainsFunc(p.Stores, isUrgent)
 }
 
 // adviseInPreview sets the command that finishes the removal of a store. A refused command is repeated with more
 // options. If a command continues with several stores, the store gets a command of its own.
 func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *teardown) {
-	if pr.mayRefuse(p) || len(p.Stores) == 1 && pr.Request.Previous == nil {
+	if pr.mayRefuse(p) || len(p.Stores) == 1 && !pr.Request.Decision.IsRepeated {
 		td.finishWith = func(options ...advice.Option) advice.Advice { return advice.Text(p.SameCommand(options...)) }
 		td.finishesOthers = len(p.Stores) > 1
 
@@ -138,7 +151,7 @@ func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 			advice.Text("correct its directories in the topology"))
 	}
 
-	if td.planner.Cleanup == job.CleanupNow {
+	if td.cleanup() == job.CleanupNow {
 		td.offerToLeaveFiles()
 	}
 

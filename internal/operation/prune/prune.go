@@ -20,12 +20,10 @@ package prune
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
-	"ebb/internal/failure"
 	"ebb/internal/observe/probe"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
@@ -64,7 +62,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
-		Operation: change.OpPrune, Target: job.Removed, Deletes: opts.Cleanup != job.CleanupNever, Names: opts.Names, Nodes: nodes,
+		Operation: change.OpPrune, Target: job.Removed, Names: opts.Names, Nodes: nodes, KeepData: opts.KeepData, Cleanup: opts.Cleanup,
 	})
 	if err != nil || len(request.Nodes) == 0 && len(nodes) > 0 && len(opts.Names) > 0 {
 		return err
@@ -85,7 +83,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 
 // Resume continues a job of prune.
 func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, ssh *session.SSHOptions) error {
-	spec := &request.Previous.Spec
+	spec := &request.Resumed.Spec
 	opts := Options{Cleanup: spec.Cleanup, SSH: ssh}
 	opts.KeepMonitoring = !spec.RemovesTargets()
 	pr := &Pruner{Options: opts, Request: request}
@@ -99,10 +97,6 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler) error {
 		Target:  job.Removed,
 		Job:     pr.Request,
 		Propose: pr.Propose,
-
-		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
-		// their own. That terminates, because a plan is refused if none of its hosts responds.
-		Tasks: []reconcile.Task{reconcile.ProposeAgain("teardown")},
 	}, pr.Request.Nodes)
 
 	if r.IsApproved() && r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
@@ -142,6 +136,14 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		planned.Plan.Findings = append(planned.Plan.Findings, probe.NoteMachineNeeds(ctx, p.Session, stores.Nodes())...)
 	}
 
+	if !pr.Unattended { // nothing is approved for the stores that are left out
+		stores = p.Stores
+	}
+
+	if p.IsDryRun() {
+		markUnlisted(p, planner)
+	}
+
 	confirmation := pr.confirmation(stores, planner, planned.Plan)
 	confirmation.Change = planned
 
@@ -178,24 +180,4 @@ func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *pl
 		pr.finish(p, planner)
 		return nil
 	}}, nil
-}
-
-// OfferRetained offers to delete the files that the last operation retained because they were not approved
-// at its start. It does nothing unless the session is interactive.
-func (pr *Pruner) OfferRetained(ctx context.Context, r *reconcile.Reconciler) error {
-	retained := r.Stores().Where(func(s reconcile.Store) bool { return s.HasRetainedFiles })
-	if len(retained) == 0 || !r.IsInteractive() {
-		return nil
-	}
-
-	err := r.Reopen(ctx)
-	if err == nil {
-		err = Run(ctx, r, Options{Names: session.NodeNames(retained.Nodes()), KeepMonitoring: pr.Options.KeepMonitoring, SSH: pr.Options.SSH})
-	}
-
-	if err == nil || errors.Is(err, failure.ErrDeclined) {
-		return nil
-	}
-
-	return failure.Partial.Wrap(err, "")
 }

@@ -49,7 +49,7 @@ func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
 
 	spec := p.Spec()
 
-	planner, err := pr.newPlanner(ctx, p, func(s reconcile.Store) (deletionScope, error) { return approvedScope(&spec, s), nil })
+	planner, err := pr.newPlanner(ctx, p, func(s reconcile.Store) deletionScope { return approvedScope(&spec, s) })
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (pr *Pruner) tearDown(ctx context.Context, p *reconcile.Pass) error {
 	err = p.Apply(ctx, planned)
 
 	for _, td := range planner.Teardowns {
-		if _, needsPerson := errors.AsType[*change.PersistentError](td.run.failure); needsPerson && planner.Cleanup == job.CleanupNow {
+		if _, needsPerson := errors.AsType[*change.PersistentError](td.run.failure); needsPerson && td.cleanup() == job.CleanupNow {
 			p.Fail(td.run.failure, storesOf(td, p.Stores))
 
 			err = nil // the next pass plans again for the other stores
@@ -93,7 +93,7 @@ func storesOf(td *teardown, stores reconcile.Stores) reconcile.Stores {
 
 // newPlanner selects the paths and units to delete with each store of a pass.
 func (pr *Pruner) newPlanner(
-	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) (deletionScope, error),
+	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) deletionScope,
 ) (*planner, error) {
 	sess := p.Session
 	if sess.Snap.Members == nil {
@@ -119,17 +119,15 @@ func (pr *Pruner) newPlanner(
 		PostponeAll:    pr.Unattended,
 		Concurrent:     p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
 		KeepMonitoring: pr.Options.KeepMonitoring && monitoring.IsDeployed(sess.Topology),
+		KeepData:       pr.Options.KeepData,
+		Overrides:      pr.Request.Command.Overrides,
 		Disks:          disks,
 		Confirmed:      pr.Options.Confirmed,
 		Status:         sess.Status.StoreStatusVia,
 	}
 
 	for _, s := range p.Stores {
-		scope, err := scopeOf(s)
-		if err != nil {
-			return nil, err
-		}
-
+		scope := scopeOf(s)
 		scope.RemoveTargets = scope.RemoveTargets && pr.mayRemoveTargets(sess.Topology)
 		planner.Scopes[keyOf(s)] = scope
 	}
@@ -165,7 +163,7 @@ func (pr *Pruner) requeuePostponed(p *reconcile.Pass, planner *planner) {
 			p.Advance(job.Tombstone, waiting)
 			p.RequeueSilently(td.Postponed, waiting)
 		default:
-			p.RequeueSilently(td.Postponed, waiting)
+			p.FailSilently(td.Postponed, waiting)
 		}
 	}
 }
@@ -188,12 +186,13 @@ func (pr *Pruner) finish(p *reconcile.Pass, planner *planner) {
 		}
 	}
 
+	markUnlisted(p, planner)
+}
+
+// markUnlisted reports the directories that stay because no job lists them.
+func markUnlisted(p *reconcile.Pass, planner *planner) {
 	for _, td := range lists.Where(planner.Teardowns, isReady) {
-		if td.Retained != nil {
-			env := &p.Session.Env
-			env.Warnf("not deleted on %s, because the deletion was not approved: %s", td.Instance.Host, strings.Join(td.Retained, ", "))
-			p.MarkRetained(storesOf(td, p.Stores))
-		}
+		p.MarkUnlisted(lists.Map(td.Retained, td.protectionOf), storesOf(td, p.Stores))
 	}
 }
 

@@ -46,7 +46,7 @@ func (td *teardown) runOnHost(ctx context.Context, do func(context.Context) erro
 		td.run.failure = do(ctx)
 	}
 
-	if td.run.failure == nil || td.planner.Cleanup == job.CleanupNow || ctx.Err() != nil {
+	if td.run.failure == nil || td.cleanup() == job.CleanupNow || ctx.Err() != nil {
 		return td.run.failure
 	}
 

@@ -58,7 +58,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 	}
 
 	switch {
-	case endsClean && td.planner.Cleanup == job.CleanupLater:
+	case endsClean && td.cleanup() == job.CleanupLater:
 		s.Kind, s.Text = change.StepCleaned, "record whether "+td.name()+" is clean"
 	case endsClean:
 		s.Kind, s.Text = change.StepCleaned, "record that "+td.name()+" is clean"

@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
 	"ebb/internal/x/lists"
@@ -19,6 +20,8 @@ import (
 type deletionScope struct {
 	// KeepData moves the files instead of deleting them.
 	KeepData bool
+	// LeaveFiles has the effect of --cleanup=never for this store.
+	LeaveFiles bool
 	// RemoveTargets also removes the store and its exporters from Prometheus.
 	RemoveTargets bool
 	// IsUnlimited selects all files and units of the store, for a plan that is still to be confirmed. Otherwise
@@ -26,6 +29,8 @@ type deletionScope struct {
 	IsUnlimited bool
 	Host        string
 	Deletions   []string
+	// Overrides select further directories and units by the IDs of their protections.
+	Overrides []string
 }
 
 // A teardown is a deployment that is being removed from its host. Its fields are grouped by the stage that sets them.
@@ -165,6 +170,12 @@ func (td *teardown) limitDeletions(parts []string) {
 	dirs, units := td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits
 	td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits = nil, nil
 
+	for _, part := range append(topology.PathsOf(dirs), units...) {
+		if slices.Contains(td.scope().Overrides, td.protectionOf(part).ID) {
+			parts = append(slices.Clone(parts), part)
+		}
+	}
+
 	isApproved := func(dir topology.Directory) bool {
 		return slices.ContainsFunc(parts, func(part string) bool { return host.IsWithin(dir.Path, part) })
 	}
@@ -203,11 +214,31 @@ func (td *teardown) checkRemainingDirs() {
 		}
 	}
 
+	unlisted := job.Protections(lists.Map(td.Retained, td.protectionOf))
+
 	for _, part := range td.Retained {
 		td.AddFinding(finding.Warning, "paths",
 			fmt.Sprintf("%s will remain on %s: its deletion was not approved", part, td.Instance.Host),
-			advice.New("to check whether ebb can delete it: %v", td.Cluster.PruneWith.WithNodes(td.name()).With(advice.DryRun)))
+			advice.New("to override: %v", td.finishWith(advice.Override(unlisted.IDs()...))))
 	}
+}
+
+// protectionOf returns the protection of a directory or an exporter unit that the store's job does not list.
+func (td *teardown) protectionOf(part string) job.Protection {
+	return job.Protection{
+		ID:     job.ProtectionID(td.Key(), td.SSHAddress, part),
+		Kind:   job.KindUnlisted,
+		Reason: fmt.Sprintf("its job does not list %s on %s", part, td.Instance.Host),
+	}
+}
+
+// cleanup returns the value of --cleanup that applies to this store.
+func (td *teardown) cleanup() job.Cleanup {
+	if td.scope().LeaveFiles {
+		return job.CleanupNever
+	}
+
+	return td.planner.Cleanup
 }
 
 // DeletedDirs returns the outermost directories whose entries are removed with the store, including those of exporters.
@@ -230,7 +261,7 @@ func (td *teardown) IsRemovedBeforeCleanup() bool {
 // this host. It includes the other stores' directories, because a shared directory is removed with
 // whichever store is last.
 func (td *teardown) ShownScope(shown []*teardown) deletionScope {
-	scope := deletionScope{KeepData: td.KeepsData(), Host: td.SSHAddress}
+	scope := deletionScope{Host: td.SSHAddress}
 
 	for _, other := range shown {
 		if other.SSHAddress == td.SSHAddress {

@@ -53,13 +53,9 @@ type selection struct {
 	// idle are the unfinished jobs that need this process, and running the others.
 	idle    []*job.Job
 	running []state.Operation
-	// blocked are those of idle that have a process, and need this one only for a new decision.
-	blocked []*job.Job
 }
 
 // Run ends the selected pauses, and then runs the selected job. It calls [reconcile.Reconciler.Execute] itself.
-//
-// Without a person, it ends only the pauses of named stores. Otherwise a timer would end the pause of a colleague.
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	s, err := selectWork(ctx, r, opts)
 	if err != nil {
@@ -73,17 +69,13 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	return cmp.Or(s.checkNotCancelled(r.Session()), err)
 }
 
-func (s *selection) canEndPause(r *reconcile.Reconciler) bool {
-	return r.IsInteractive() || len(s.named) > 0
-}
-
 // checkNotCancelled returns an error if a named store stays Up because of a cancellation. No job reports such a store.
 func (s *selection) checkNotCancelled(sess *session.Session) error {
 	cancelled := lists.Where(s.named, func(id cluster.StoreID) bool {
 		store := s.jobs.Stores[id]
 		stays := store != nil && store.State == cluster.Up && len(s.jobs.Containing(topology.Node{Store: store})) == 0
 
-		return stays && s.jobs.Cancelled.Of(job.StoreSpec{ID: id}).ID != ""
+		return stays && s.jobs.Protections.Of(&job.StoreSpec{ID: id}).Find(job.Protection.IsCancellation) != nil
 	})
 	if len(cancelled) == 0 {
 		return nil
@@ -94,25 +86,14 @@ func (s *selection) checkNotCancelled(sess *session.Session) error {
 }
 
 func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Options) (err error) {
-	if len(s.paused) > 0 && s.canEndPause(r) {
+	if len(s.paused) > 0 {
 		return s.endPauseAndRun(ctx, r, opts)
 	}
 
-	if len(s.idle) == 0 && len(s.running) > 0 && len(s.named) == 0 && !r.IsDryRun() {
+	if len(s.idle) == 0 && len(s.running) > 0 && !r.IsDryRun() {
 		if s, err = s.awaitLease(ctx, r, opts); err != nil {
 			return err
 		}
-	}
-
-	if len(s.paused) > 0 {
-		kept := fmt.Errorf("%s, and %v ends a pause only for the stores that -N names", s.describePause(s.paused[:1]), advice.Yes)
-		hint := advice.New("to end the pause: %v", advice.Resume.On(r.Session().ClusterArgs, s.paused...).With(advice.Yes)).Line()
-
-		if len(s.idle) == 0 {
-			return failure.Refused.Wrap(fmt.Errorf("resume: %w", kept), hint)
-		}
-
-		r.Env().Warnf("%v; %s", kept, hint)
 	}
 
 	if len(s.idle) == 1 {
@@ -148,7 +129,7 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 	var expired []cluster.StoreID // a PD without TTLs keeps the limit of such a pause
 
 	for _, status := range s.own.Statuses() {
-		if status.Cause == limits.Paused && status.Effect == limits.LeftOver && s.canEndPause(r) {
+		if status.Cause == limits.Paused && status.Effect == limits.LeftOver {
 			expired = append(expired, status.Stores...)
 		}
 	}
@@ -156,7 +137,7 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 	s.selectPauses(sess.Snap.Stores, expired, selected, opts.JobID)
 
 	commands, _ := state.Operations(ctx, sess.State) // a second process for a job does no harm
-	s.classifyJobs(selected, commands, r.CanDecide())
+	s.classifyJobs(selected, commands)
 
 	return s, nil
 }
@@ -175,29 +156,26 @@ func (s *selection) selectPauses(stores []cluster.Store, expired []cluster.Store
 	}
 }
 
-// classifyJobs sets idle, blocked and running. commands are the entries of the audit log.
-func (s *selection) classifyJobs(selected []*job.Job, commands []state.Operation, canDecide bool) {
-	for _, j := range selected {
+// classifyJobs sets idle and running. commands are the entries of the audit log.
+func (s *selection) classifyJobs(selected []*job.Job, commands []state.Operation) {
+	for _, j := range slices.Clone(selected) {
 		i := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == j.ID && o.Result == state.Running })
 
-		// A running process never widens its approval, so the process that obtains a new one has to carry it out.
 		switch {
-		case i < 0:
-			s.idle = append(s.idle, j)
-		case canDecide && s.hasBlockedStore(j):
-			s.idle = append(s.idle, j)
-			s.blocked = append(s.blocked, j)
-		default:
+		case i >= 0:
 			s.running = append(s.running, commands[i])
+		case slices.ContainsFunc(selected, func(other *job.Job) bool { return s.supersedes(other, j) }):
+			selected = lists.Without(selected, func(other *job.Job) bool { return other == j }) // of two equal jobs, the newer one stays
+		default:
+			s.idle = append(s.idle, j)
 		}
 	}
 }
 
-// hasBlockedStore reports whether a store of a job may need a new decision.
-func (s *selection) hasBlockedStore(j *job.Job) bool {
-	return j.Spec.QueueStopper() != nil || slices.ContainsFunc(s.jobs.Remaining(j), func(store job.StoreSpec) bool {
-		return store.DeletionHeld || j.Status.Stores[store.Key()].Error != ""
-	})
+// supersedes reports whether job a does all the remaining work of job b.
+func (s *selection) supersedes(a, b *job.Job) bool {
+	remaining := job.Spec{Stores: s.jobs.Remaining(a)}
+	return a != b && a.Command == b.Command && a.Spec.QueueStopper() == nil && remaining.Includes(s.jobs.Remaining(b))
 }
 
 // awaitLease selects again until a job has lost its process, or a lease has expired. A process that was killed on
@@ -239,8 +217,6 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	sess := r.Session()
 	nodes := sess.FilterNodes(func(store *cluster.Store, _ time.Time) bool { return slices.Contains(s.paused, store.ID) })
 
-	isDryRun := r.IsDryRun() // a refused job ends with one
-
 	err := r.ApplyBeforeJob(ctx, nodes, reconcile.NewConfirmation(s.planEndOfPause(r), "End the pause?"))
 	if err == nil && len(s.idle)+len(s.running) == 0 && len(s.jobs.Invalid) > 0 {
 		return failure.Partial.New("the pause has ended, but key "+s.jobs.Invalid[0]+" is not a valid job", invalidJobHint)
@@ -255,12 +231,9 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	}
 
 	stopped := fmt.Errorf("the pause has ended, but no process is running job %s, so no window or rate applies", s.idle[0].ID)
-	if len(s.blocked) > 0 {
-		stopped = fmt.Errorf("the pause has ended, but this command has not finished job %s", s.idle[0].ID)
-	}
 
 	switch kind := failure.KindOf(err); {
-	case err == nil, isDryRun, kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
+	case err == nil, r.IsDryRun(), kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
 		return err
 	case kind == failure.Declined, kind == failure.Interrupted:
 		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.idle[0].ResumeCommand(sess.ClusterArgs)).Line())
@@ -286,23 +259,14 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 		note("pause", s.describePause(ids))
 	}
 
-	if r.IsDryRun() && len(s.named) == 0 {
-		note("pause", fmt.Sprintf("to end the pause with %v, add -N %s", advice.Yes, humanize.Join(s.paused, ",")))
-	}
-
 	for _, run := range s.running {
 		note("job", describeRun(run)+", so this command will not run it")
 	}
 
 	switch {
 	case len(s.idle) == 1:
-		why := "needs a process to run it"
-		if len(s.blocked) > 0 {
-			why = "is running, but has a blocked store"
-		}
-
 		plan.View.Title += ", and then run job " + s.idle[0].ID
-		note("job", fmt.Sprintf("job %s %s; its plan will follow", s.idle[0].ID, why))
+		note("job", "job "+s.idle[0].ID+" needs a process to run it; its plan will follow")
 	case len(s.idle) > 1:
 		for _, j := range s.idle {
 			plan.Findings = append(plan.Findings, finding.Finding{
@@ -365,7 +329,7 @@ func runJob(ctx context.Context, r *reconcile.Reconciler, id string, opts Option
 		}
 
 		request, err := r.PrepareResume(jobs, found[0])
-		if err != nil || request == nil {
+		if err != nil || len(request.Nodes) == 0 {
 			return err
 		}
 
@@ -389,14 +353,11 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 		ids := strings.Join(lists.Map(s.idle, func(j *job.Job) string { return j.ID }), ", ")
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there are %d unfinished jobs: %s", len(s.idle), ids), "select one with --job; "+list)
 
-	case len(s.running) > 0 && len(s.named) == 0 && !r.IsDryRun(): // a script would take exit 0 for the end of the job
+	case len(s.running) > 0: // a script would take exit 0 for the end of the job
 		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", advice.Watch.On(clusterArgs)).Line())
 
 	case s.own != nil && s.own.IsInvalid: // it can have a pause
 		return throttle.CheckRecord(r.Session(), s.own)
-
-	case len(s.running) > 0:
-		r.Env().Progressf("nothing to resume: %s, and %s", notPaused, describeRun(s.running[0]))
 
 	case slices.ContainsFunc(s.jobs.Unfinished(), hasID):
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s has no work left for %s", opts.JobID, cluster.StoresText(s.named)), list)

@@ -89,7 +89,7 @@ func (e *editRepeater) findLost(p *reconcile.Pass) reconcile.Stores {
 
 	return p.AllStores().Where(func(s reconcile.Store) bool {
 		entry := s.In(&spec)
-		if current == nil || entry == nil || entry.Cancelled != nil || e.isSettled[editOf(s)] {
+		if current == nil || entry == nil || entry.IsCancelled() || e.isSettled[editOf(s)] {
 			return false
 		}
 

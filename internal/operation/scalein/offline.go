@@ -81,12 +81,6 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		requireCanLower(offline.Plan, p.Session.Snap)
 	}
 
-	if o.isQueue(leaving) && offline.Plan.Err() == nil {
-		if err := o.addWarningsOfNext(ctx, p, offline.Plan, leaving); err != nil {
-			return nil, err
-		}
-	}
-
 	if o.lowersLimits() && offline.Plan.Err() == nil {
 		offline.Plan.Findings = append(offline.Plan.Findings, throttle.WarnIfSuspended(ctx, p.Session)...)
 	}
@@ -135,7 +129,7 @@ func (o *operation) isFirstRun(all, leaving reconcile.Stores) bool {
 
 	named := max(len(all), len(o.Names)) // all lacks the stores that were removed
 
-	return o.request.Previous == nil && o.request.Approved == nil && len(leaving) == named
+	return !o.continuesJob() && len(leaving) == named
 }
 
 func (o *operation) isQueue(leaving reconcile.Stores) bool { return o.OneByOne && len(leaving) > 1 }
@@ -150,34 +144,15 @@ func (o *operation) startsNow(leaving reconcile.Stores, isScheduled bool) bool {
 	return !isScheduled && !o.isQueue(leaving) && !o.lowersLimits()
 }
 
-// addWarningsOfNext adds to the plan of a queue the warnings that its next store has when it is checked
-// alone, as it will be. The other queued stores then count as staying, so the checks can find something
-// else, and a warning that no plan shows could never be approved.
-func (o *operation) addWarningsOfNext(ctx context.Context, p *reconcile.Pass, plan *change.Plan, queue reconcile.Stores) error {
-	queued := queue.Where(reconcile.Store.IsUp)
-	if len(queued) == 0 {
-		return nil
-	}
-
-	next, err := o.planOffline(ctx, p, queued[:1], o.spec(queue), false)
-	if err != nil {
-		return err
-	}
-
-	for _, f := range next.Plan.Findings {
-		isShown := func(other finding.Finding) bool { return other.IsWarning() && other.Key().Covers(f.Key()) }
-		if f.IsWarning() && !f.SpeedOnly && !slices.ContainsFunc(plan.Findings, isShown) {
-			plan.Findings = append(plan.Findings, f)
-		}
-	}
-
-	return nil
-}
-
 // spec returns the desired state that the options describe.
 func (o *operation) spec(stores reconcile.Stores) job.Spec {
+	entries := stores.Specs(o.Target)
+	if o.request != nil {
+		entries = o.request.Entries(stores)
+	}
+
 	return job.Spec{
-		Stores:        stores.Specs(o.Target),
+		Stores:        entries,
 		AcceptedRisks: o.Risks,
 		OneByOne:      o.OneByOne,
 		EvictLeader:   o.EvictLeader,
@@ -235,7 +210,7 @@ func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reco
 	names := lists.Map(p.Stores, func(s reconcile.Store) string { return s.Node.Name() })
 
 	phrase := reconcile.NewNodePhrase("apply this plan and delete the data", names...)
-	if !o.request.Deletes || o.Prune.KeepData {
+	if !slices.ContainsFunc(entries, func(s job.StoreSpec) bool { return len(s.Deletions) > 0 && !s.KeepData }) {
 		phrase.Action = "apply this plan"
 	}
 
@@ -274,11 +249,27 @@ func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile
 	switch {
 	case errors.Is(err, reconcile.ErrHeld):
 		return reconcile.Wait(limits.Interval)
+	case needsAcceptedRisk(err):
+		return reconcile.Fail(err)
 	case err != nil:
 		return reconcile.Retry(err)
 	}
 
 	return reconcile.Done()
+}
+
+// needsAcceptedRisk reports whether err refuses stores only because of risks that time does not cure. While the cluster
+// is degraded, the other risks can be effects of that.
+func needsAcceptedRisk(err error) bool {
+	refused, ok := errors.AsType[*change.RefusedError](err)
+	if !ok || refused.IsInconclusive() {
+		return false
+	}
+
+	return !slices.ContainsFunc(refused.Findings, func(f finding.Finding) bool {
+		mayPass := f.Risk == "" || f.Risk == "degraded"
+		return f.Blocks() && mayPass
+	})
 }
 
 // planOffline checks stores together, and returns the change that takes them offline. On the first run of
@@ -289,7 +280,7 @@ func (o *operation) planOffline(
 	sess := p.Session
 
 	req := evidence.NewRequest(ctx, sess, stores.Nodes())
-	req.EvictLeader, req.Risks = spec.EvictLeader, o.Risks // a risk is also a warning, which the spec must accept
+	req.EvictLeader, req.Risks = spec.EvictLeader, spec.AcceptedRisks
 	req.Watched, req.Started = o.Target.HasReached(job.Tombstone), !isFirstRun
 
 	if o.request == nil {

@@ -20,7 +20,7 @@ import (
 // If the plan starts no store, only the first check applies, and the returned plan is nil.
 //
 // As for every operation, [reconcile.Pass.Apply] checks the topology and the job before the call. Afterwards it
-// evaluates the findings, and compares the warnings with the approval.
+// evaluates the findings.
 func (o *operation) recheck(
 	ctx context.Context, p *reconcile.Pass, planned *preflight.Builder, startsStore bool,
 ) (*change.Plan, error) {
@@ -59,11 +59,10 @@ func (o *operation) checkMayStart(ctx context.Context, p *reconcile.Pass) error 
 
 	starting := p.Stores.Where(reconcile.Store.IsUp)
 	isHeld := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Settings[s.ID].IsHeld(now) })
-	mayBeCancelled := func(s reconcile.Store) bool { return o.request.Jobs.Cancelled.Of(s.Spec(o.Target)).InvalidKey != "" }
 
 	switch {
 	case o.isRepair() && starting.AreDead(p.Session.Snap):
-	case o.isRepair() && (isHeld || o.request.Approved != nil || slices.ContainsFunc(starting, mayBeCancelled)): // the store has lost its exemption
+	case o.isRepair(): // the store has lost its exemption
 		revived := cluster.StoresText(starting.IDs()) + " can no longer be treated as dead"
 		return &change.ClusterChangedError{Command: change.OpScaleIn, Changes: []string{revived}}
 	case isHeld:

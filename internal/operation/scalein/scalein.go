@@ -87,7 +87,7 @@ func (o *operation) tasks() []reconcile.Task {
 	}
 }
 
-// Run scales in the named stores. It continues the job of those that have one, and only a new decision widens that job.
+// Run scales in the named stores. It continues the job of those that have one.
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	sess := r.Session()
 
@@ -115,15 +115,20 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
+	// Only the wait verifies that no Region remains on a Tombstone store.
+	if opts.Target == job.Offline && !slices.ContainsFunc(nodes, func(n topology.Node) bool { return !n.Store.Gone() }) {
+		opts.Target = job.Tombstone
+	}
+
 	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
 		Operation: change.OpScaleIn, Target: opts.Target, Names: opts.Names, Nodes: nodes,
-		Deletes: opts.Target == job.Removed && opts.Prune.Cleanup != job.CleanupNever,
+		OneByOne: opts.OneByOne, KeepData: opts.Prune.KeepData, Cleanup: opts.Prune.Cleanup,
 	})
 	if err != nil || len(request.Nodes) == 0 {
 		return err
 	}
 
-	previous := cmp.Or(request.Previous, new(job.Job))
+	previous := cmp.Or(request.Decision.Job, new(job.Job))
 
 	// A job that has started must continue regardless of the state of its target stores.
 	added := lists.Without(opts.To, func(id cluster.StoreID) bool { return slices.Contains(previous.Spec.To, id) })
@@ -131,7 +136,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	if request.Previous != nil {
+	if request.Decision.IsRepeated {
 		warnOfReplacedSchedule(ctx, sess, opts.Schedule, request.Nodes)
 	}
 
@@ -140,42 +145,9 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 			cluster.StoresText(to), advice.To(to...))
 	}
 
-	opts.narrow(&sess.Env, request)
+	opts.OneByOne = request.Decision.OneByOne
 
 	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, request.Nodes)
-}
-
-// narrow reduces the options to what a request covers, and warns of those that it drops.
-func (o *Options) narrow(env *session.Env, request *reconcile.JobRequest) {
-	o.Target = request.Target
-
-	// Only the wait verifies that no Region remains on a Tombstone store.
-	if o.Target == job.Offline && !slices.ContainsFunc(request.Nodes, func(n topology.Node) bool { return !n.Store.Gone() }) {
-		o.Target = job.Tombstone
-	}
-
-	if request.Approved == nil {
-		return
-	}
-
-	asked := job.Spec{EvictLeader: o.EvictLeader, Speed: o.Speed, To: o.To}
-	common := asked.Narrow(request.Approved)
-
-	warnIf := func(isDropped bool, option advice.Option) {
-		if isDropped {
-			env.Warnf("%v has no effect, because the job was approved without it; to approve it, confirm the plan in a terminal, "+
-				"or with the digest that --dry-run prints", option)
-		}
-	}
-
-	warnIf(common.EvictLeader != asked.EvictLeader, advice.EvictLeader)
-	warnIf(common.Speed != asked.Speed, advice.Speed(string(asked.Speed)))
-	warnIf(len(common.To) != len(asked.To), advice.To(asked.To...))
-
-	o.OneByOne = o.OneByOne || common.OneByOne && !request.IsRepair
-	o.EvictLeader = common.EvictLeader
-	o.Speed = common.Speed
-	o.To = common.To
 }
 
 // warnOfReplacedSchedule warns if the flags of a repeated command differ from the stored schedule, which
@@ -238,10 +210,10 @@ func checkTargetsUsable(sess *session.Session, jobs *reconcile.Jobs, targets []c
 
 // Resume continues a job of scale-in.
 func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, runtime Runtime) error {
-	spec := &request.Previous.Spec
+	spec := &request.Resumed.Spec
 	opts := Options{
 		Target:      spec.Target(),
-		OneByOne:    spec.OneByOne,
+		OneByOne:    request.Decision.OneByOne,
 		EvictLeader: spec.EvictLeader,
 		Speed:       spec.Speed,
 		To:          spec.To,
@@ -254,10 +226,10 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 }
 
 // isRepair reports whether the command names only dead stores.
-func (o *operation) isRepair() bool { return o.request != nil && o.request.IsRepair }
+func (o *operation) isRepair() bool { return o.request != nil && o.request.Command.IsRepair }
 
 // continuesJob reports whether an earlier run has stored the job.
-func (o *operation) continuesJob() bool { return o.request != nil && o.request.Previous != nil }
+func (o *operation) continuesJob() bool { return o.request != nil && o.request.Decision.IsRepeated }
 
 func (o *Options) isUnattended() bool {
 	return o.Target == job.Removed || o.OneByOne || o.lowersLimits()
@@ -308,11 +280,11 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		}
 	}
 
-	if err != nil {
-		return err
+	if err == nil {
+		o.conclude(ctx, r, started)
 	}
 
-	return o.conclude(ctx, r, started)
+	return err
 }
 
 // auditTarget names the target phase in the audit log.
@@ -325,7 +297,7 @@ func (o *operation) auditTarget() string {
 }
 
 // conclude prints the next steps after the stores have reached the target phase.
-func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, started time.Time) error {
+func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
 	sess, stores := r.Session(), r.Stores().In(o.Target)
 
 	switch {
@@ -346,9 +318,5 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 	default:
 		o.pruner.RemindOfMonitoring(r)
 		probe.ReportRemainingNodes(ctx, r)
-
-		return o.pruner.OfferRetained(ctx, r)
 	}
-
-	return nil
 }

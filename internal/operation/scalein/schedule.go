@@ -88,7 +88,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 	record, _ := limits.ReadRecord(ctx, sess.State, sess.Now()) // it is read again before a store starts
 
-	isNewJob := o.request != nil && o.request.Previous == nil
+	isNewJob := o.request != nil && !o.continuesJob()
 	isNew := func(s reconcile.Store) bool {
 		return isNewJob && s.IsUp() && len(o.request.Jobs.Find(change.OpScaleIn, s.Node)) == 0
 	}

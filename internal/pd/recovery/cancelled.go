@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -18,17 +17,17 @@ import (
 // findCancelled returns the cancellations of the stores that were leaving in the backup. These stores stay Up.
 func findCancelled(
 	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, leaving []cluster.StoreID,
-) (map[cluster.StoreID]*job.CancelledStore, error) {
+) (map[cluster.StoreID]*job.Protection, error) {
 	records, err := job.Storage{Keys: sess.State, ClusterID: snap.ClusterID()}.List(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	cancelled := make(map[cluster.StoreID]*job.CancelledStore)
+	cancelled := make(map[cluster.StoreID]*job.Protection)
 
 	for _, id := range leaving {
-		if c := records.Cancelled.Of(job.StoreSpec{ID: id}); c.ID != "" && !records.IsLifted(id) {
-			cancelled[id] = &c
+		if c := records.Protections.Of(&job.StoreSpec{ID: id}).Find(job.Protection.IsCancellation); c != nil && !records.IsReapproved(id) {
+			cancelled[id] = c
 		}
 	}
 
@@ -39,14 +38,14 @@ func findCancelled(
 // stores whose cancellation the backup would lack: those that are leaving, or are queued in a job.
 func warnOfCancellations(
 	ctx context.Context, sess *session.Session, snap *cluster.Snapshot,
-	cancelled map[cluster.StoreID]*job.CancelledStore, leaving []cluster.StoreID,
+	cancelled map[cluster.StoreID]*job.Protection, leaving []cluster.StoreID,
 ) (found []finding.Finding) {
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
 		found = append(found, finding.Finding{
 			Name:        "cancelled",
 			Result:      finding.Warning,
 			Stores:      []cluster.StoreID{id},
-			Summary:     fmt.Sprintf("store %d was leaving in the backup, but stays Up: %s cancelled it", id, cmp.Or(cancelled[id].Actor, "another tool")),
+			Summary:     fmt.Sprintf("store %d was leaving in the backup, but stays Up: %v", id, cancelled[id]),
 			Remediation: advice.New("to scale it in again, %v", advice.CheckScaleIn(sess.ClusterArgs, id)),
 		})
 	}
@@ -56,7 +55,7 @@ func warnOfCancellations(
 
 	for _, j := range records.All {
 		for _, s := range j.Spec.Stores {
-			if s.Cancelled == nil && snap.Store(s.ID) != nil && !j.Status.Stores[s.Key()].Phase.HasReached(s.Target) {
+			if !s.IsCancelled() && snap.Store(s.ID) != nil && !j.Status.Stores[s.Key()].Phase.HasReached(s.Target) {
 				pending = lists.AppendNew(pending, s.ID)
 			}
 		}

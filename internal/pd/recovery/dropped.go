@@ -38,7 +38,7 @@ type droppedSet struct {
 	cancelled []cluster.StoreID
 }
 
-func newDroppedSet(nodes []topology.Node, cancelled map[cluster.StoreID]*job.CancelledStore) (d droppedSet) {
+func newDroppedSet(nodes []topology.Node, cancelled map[cluster.StoreID]*job.Protection) (d droppedSet) {
 	for _, n := range nodes {
 		if n.Store.Leaving() {
 			continue

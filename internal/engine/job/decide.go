@@ -1,0 +1,271 @@
+package job
+
+import (
+	"slices"
+
+	"ebb/internal/plan/change"
+	"ebb/internal/x/lists"
+)
+
+// This file decides what a command may do to each store. It does no I/O, and does not know whether a person or
+// --yes will approve the plan. docs/jobs.md has the rules.
+
+// A Command is what a command line asks for.
+type Command struct {
+	// Operation is scale-in, prune or force-remove.
+	Operation string
+	// Stores are the selected stores, with their target phase, KeepData and LeaveFiles.
+	Stores []StoreSpec
+	// Overrides are the values of --override.
+	Overrides []string
+	OneByOne  bool
+	// IsRepair is set for a scale-in that names only dead stores.
+	IsRepair bool
+}
+
+// A Decision is what a [Command] may do.
+type Decision struct {
+	// Stores has an element for each store of the command, in the order in which they start.
+	Stores []StoreDecision
+	// OneByOne is set if the command asks for it, or inherits it from the job in which one of its stores is queued.
+	OneByOne bool
+	// IsRepeated is set if unfinished jobs of the same operation have all stores that the command works on.
+	IsRepeated bool
+	// Job is the unfinished job that the command updates, or nil if the command gets a job of its own.
+	Job *Job
+}
+
+// A StoreDecision is what a command may do to one store.
+type StoreDecision struct {
+	// Entry is the store's entry in the job. It has the protections that the command obeys, and no deletions yet.
+	Entry StoreSpec
+	// Overridden are the protections that the command overrides.
+	Overridden Protections
+	// Listed has the deletions that all unfinished jobs list for the store. Any other directory is protected.
+	// Listed is nil if no job has a list.
+	Listed *StoreSpec
+
+	// IsLeftOut is set if the command may not work on the store at all. One of the fields below has the reason.
+	IsLeftOut bool
+	// Blockers are the protections that keep the store from its target phase. Unless the store is left out, it
+	// still becomes Tombstone.
+	Blockers Protections
+	// StoppedBy is another store of the command that was cancelled after it had started.
+	StoppedBy *StoreSpec
+	// Behind is a store that the command does not wait for, and that precedes this store in the job Queue.
+	Behind *StoreSpec
+	Queue  *Job
+}
+
+// Decide returns what a command may do, given the records and the observed state of the cluster.
+func Decide(c Command, records Records, observed Observation) Decision {
+	d := decider{command: c, observed: observed}
+	d.jobs = lists.Where(records.All, func(j *Job) bool { return len(observed.Remaining(j)) > 0 })
+
+	for _, store := range c.Stores {
+		d.stores = append(d.stores, d.applyProtections(store, records.Protections.Of(&store)))
+	}
+
+	oneByOne := c.OneByOne
+
+	if !c.IsRepair {
+		d.applyStop()
+
+		for _, queue := range lists.Where(d.jobs, d.isQueuedIn) {
+			oneByOne = true
+
+			d.applyQueue(queue)
+		}
+	}
+
+	return Decision{Stores: d.stores, OneByOne: oneByOne, IsRepeated: d.isRepeated(), Job: d.findJobToUpdate()}
+}
+
+// Blockers returns the protections that forbid the next step of a store in a phase. A running job calls it before
+// each pass, because protections can be added at any time.
+func (c *Command) Blockers(s *StoreSpec, phase Phase) Protections {
+	isForced := c.Operation == change.OpForceRemove
+	startsLiveStore := phase == Pending && !c.IsRepair
+	tearsDown := phase == Tombstone && s.Target == Removed && !isForced
+
+	return lists.Where(s.Protections, func(p Protection) bool {
+		switch {
+		case p.IsReadable():
+			return p.IsCancellation() || p.Kind == KindReusedAddress
+		case p.IsCancellation():
+			return isForced || startsLiveStore || tearsDown
+		}
+
+		return tearsDown && !s.LeaveFiles
+	})
+}
+
+// TeardownBlockers returns the protections that keep the job from removing one of its stores once that is Tombstone.
+func (j *Job) TeardownBlockers(s *StoreSpec) Protections {
+	return (&Command{Operation: j.Command}).Blockers(s, Tombstone)
+}
+
+// decider has the state of one call of [Decide].
+type decider struct {
+	command  Command
+	observed Observation
+	// jobs are the unfinished jobs, the oldest first.
+	jobs   []*Job
+	stores []StoreDecision
+}
+
+func (d *decider) applyProtections(store StoreSpec, protections Protections) StoreDecision {
+	s := StoreDecision{Entry: store, Listed: d.findListed(&store)}
+
+	for _, p := range protections {
+		if slices.Contains(d.command.Overrides, p.ID) {
+			s.Overridden = append(s.Overridden, p)
+		} else {
+			s.Entry.protect(p)
+		}
+	}
+
+	s.Entry.Overrides = s.Overridden.IDs()
+
+	now := d.command.Blockers(&s.Entry, d.observed.phaseInPD(&store))
+	s.IsLeftOut = len(now) > 0
+	s.Blockers = lists.AppendNew(now, d.command.Blockers(&s.Entry, Tombstone)...)
+
+	return s
+}
+
+// findListed returns the value of [StoreDecision.Listed].
+func (d *decider) findListed(store *StoreSpec) (listed *StoreSpec) {
+	for _, j := range d.jobs {
+		entry := d.remainingIn(j).Store(store.ID, store.Node)
+
+		switch {
+		case entry == nil || entry.Host == "":
+		case listed == nil:
+			listed = entry
+		default:
+			listed = new(listed.narrow(entry))
+		}
+	}
+
+	return listed
+}
+
+// applyStop starts no store if another one was cancelled after it had started.
+func (d *decider) applyStop() {
+	stopper := slices.IndexFunc(d.stores, func(s StoreDecision) bool { return s.Entry.StopsQueue() })
+	if stopper < 0 {
+		return
+	}
+
+	for i, s := range d.stores {
+		if d.wouldStart(s) {
+			d.stores[i].IsLeftOut = true
+			d.stores[i].StoppedBy = new(d.stores[stopper].Entry)
+		}
+	}
+}
+
+// isQueuedIn reports whether the command would start a store that waits in a job with --one-by-one.
+func (d *decider) isQueuedIn(j *Job) bool {
+	if j.Command != d.command.Operation || !j.Spec.OneByOne {
+		return false
+	}
+
+	return slices.ContainsFunc(d.stores, func(s StoreDecision) bool {
+		return d.wouldStart(s) && d.remainingIn(j).Store(s.Entry.ID, "") != nil
+	})
+}
+
+// applyQueue gives the stores the order of a job, so that two processes start the same store next. It leaves out the
+// stores that would jump the queue.
+func (d *decider) applyQueue(queue *Job) {
+	position := func(s StoreDecision) int {
+		if i := slices.IndexFunc(queue.Spec.Stores, func(other StoreSpec) bool { return other.ID == s.Entry.ID }); i >= 0 {
+			return i
+		}
+
+		return len(queue.Spec.Stores)
+	}
+	slices.SortStableFunc(d.stores, func(a, b StoreDecision) int { return position(a) - position(b) })
+
+	for i, s := range d.stores {
+		if ahead := d.findStoreAhead(queue, &s.Entry); ahead != nil && d.wouldStart(s) {
+			d.stores[i].IsLeftOut = true
+			d.stores[i].Behind = ahead
+			d.stores[i].Queue = queue
+		}
+	}
+}
+
+// findStoreAhead returns a store of a queue that has to leave before store, and that the command does not wait for.
+func (d *decider) findStoreAhead(queue *Job, store *StoreSpec) *StoreSpec {
+	isBefore := true
+
+	for _, other := range d.observed.Remaining(queue) {
+		phase := d.observed.phaseInPD(&other)
+		isIncluded := d.included().Store(other.ID, other.Node) != nil
+		isStartedByQueue := queue.Spec.QueueStopper() == nil && len(d.command.Blockers(&other, Pending)) == 0
+		willStart := isIncluded || isStartedByQueue
+
+		switch {
+		case other.ID == store.ID:
+			isBefore = false
+		case isIncluded && store.Target.HasReached(Tombstone):
+		case phase == Offline, phase == Pending && isBefore && willStart:
+			return &other
+		}
+	}
+
+	return nil
+}
+
+func (d *decider) isRepeated() bool {
+	stores := d.included().Stores
+
+	return len(stores) > 0 && !slices.ContainsFunc(stores, func(s StoreSpec) bool {
+		return !slices.ContainsFunc(d.jobs, func(j *Job) bool { return d.isPartOf(j, s) })
+	})
+}
+
+// findJobToUpdate returns the newest job that has the stores of the command, and no work beyond the command. A command
+// for only a part of a job gets a job of its own, so that it leaves the rest alone.
+func (d *decider) findJobToUpdate() *Job {
+	included := d.included()
+
+	for _, j := range slices.Backward(d.jobs) {
+		isStopped := slices.ContainsFunc(j.Spec.Stores, func(s StoreSpec) bool { return s.IsCancelled() && s.StopsQueue() })
+		hasAllStores := !slices.ContainsFunc(included.Stores, func(s StoreSpec) bool { return !d.isPartOf(j, s) })
+
+		if !isStopped && hasAllStores && included.Includes(d.observed.Remaining(j)) {
+			return j
+		}
+	}
+
+	return nil
+}
+
+// isPartOf reports whether a job of the command's operation approves a store.
+func (d *decider) isPartOf(j *Job, s StoreSpec) bool {
+	entry := j.Spec.Store(s.ID, s.Node)
+	return j.Command == d.command.Operation && entry != nil && !entry.IsCancelled()
+}
+
+func (d *decider) wouldStart(s StoreDecision) bool {
+	return !s.IsLeftOut && d.observed.phaseInPD(&s.Entry) == Pending
+}
+
+// included returns the stores that are not left out.
+func (d *decider) included() *Spec {
+	spec := new(Spec)
+
+	for _, s := range d.stores {
+		if !s.IsLeftOut {
+			spec.Stores = append(spec.Stores, s.Entry)
+		}
+	}
+
+	return spec
+}
+
+func (d *decider) remainingIn(j *Job) *Spec { return &Spec{Stores: d.observed.Remaining(j)} }

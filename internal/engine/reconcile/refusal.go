@@ -1,0 +1,174 @@
+package reconcile
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
+	"ebb/internal/failure"
+	"ebb/internal/plan/change"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+)
+
+// This file explains a [job.Decision] to the operator: who decided, why, and which command continues.
+
+// A refusalError is the reason why a protection or a queue keeps a store from its target phase.
+type refusalError struct {
+	// kind is Cancelled, Inconclusive or Refused.
+	kind   failure.Kind
+	reason string
+	// overrides are the values of --override that let the store continue. If there are none, hint has the way forward.
+	overrides []string
+	hint      string
+}
+
+func (e *refusalError) Error() string { return e.reason }
+
+func isRefusal(err error) bool {
+	_, ok := errors.AsType[*refusalError](err)
+	return ok
+}
+
+func newProtectedError(protections job.Protections) *refusalError {
+	e := &refusalError{kind: failure.Refused, reason: protections.String(), overrides: protections.IDs()}
+
+	for _, p := range protections {
+		switch {
+		case !p.IsReadable():
+			e.kind = failure.Inconclusive
+		case p.IsCancellation():
+			e.kind = failure.Cancelled
+			return e
+		}
+	}
+
+	return e
+}
+
+// refusalOf returns why a decision keeps a store from its target phase, or nil.
+func (r *Reconciler) refusalOf(d job.StoreDecision) *refusalError {
+	switch {
+	case d.StoppedBy != nil:
+		rest := lists.Without(r.request.Decision.Stores, func(d job.StoreDecision) bool { return d.IsLeftOut && d.StoppedBy == nil })
+		return r.newStoppedError(d.StoppedBy, lists.Map(rest, func(d job.StoreDecision) string { return d.Entry.Key() }))
+
+	case d.Behind != nil:
+		return &refusalError{
+			kind:   failure.Refused,
+			reason: fmt.Sprintf("it is queued behind store %d in job %s", d.Behind.ID, d.Queue.ID),
+			hint:   fmt.Sprintf("to run the whole queue: %v", d.Queue.RepeatCommand(r.clusterArgs, r.request.Jobs.Remaining(d.Queue))),
+		}
+
+	case len(d.Blockers) > 0:
+		return newProtectedError(d.Blockers)
+	}
+
+	return nil
+}
+
+// newStoppedError returns the refusal of a store that does not start because of stopper. rest names the stores that
+// can continue without it.
+func (r *Reconciler) newStoppedError(stopper *job.StoreSpec, rest []string) *refusalError {
+	e := &refusalError{kind: failure.Inconclusive, reason: fmt.Sprintf("%s may have been cancelled, which stopped the job", stopper)}
+
+	if c := stopper.Cancellation(); c != nil {
+		e.kind = failure.Cancelled
+		e.reason = fmt.Sprintf("%s cancelled %s, which stopped the job", c.Who(), stopper)
+	}
+
+	e.hint = fmt.Sprintf("to see when and why: %v", advice.Audit.On(r.clusterArgs))
+	if len(rest) > 0 {
+		e.hint = fmt.Sprintf("to continue without store %s: %s", stopper.Key(), r.repeatCommand(rest))
+	}
+
+	return e
+}
+
+// repeatCommand returns the command line with further options, and for other nodes unless nodes is nil. ebb resume
+// adds nothing to a job, so its command line is replaced by that of the job.
+func (r *Reconciler) repeatCommand(nodes []string, options ...advice.Option) string {
+	if q := r.request; q != nil && q.Resumed != nil {
+		stores := lists.Where(q.Resumed.Spec.Stores, func(s job.StoreSpec) bool { return nodes == nil || slices.Contains(nodes, s.Key()) })
+		return q.Resumed.RepeatCommand(r.clusterArgs, stores).With(advice.Override(q.Command.Overrides...)).With(options...).String()
+	}
+
+	if !r.config.Interactive && !r.config.DryRun {
+		options = append(options, advice.Yes)
+	}
+
+	return r.config.SameCommand(nodes, options...)
+}
+
+// adviseOn returns the ways forward after refusals. One command has all overrides, and comes last.
+func (r *Reconciler) adviseOn(refusals ...*refusalError) (hints []string) {
+	var overrides []string
+
+	for _, e := range refusals {
+		overrides = lists.AppendNew(overrides, e.overrides...)
+
+		if e.hint != "" {
+			hints = lists.AppendNew(hints, e.hint)
+		}
+	}
+
+	if len(overrides) > 0 {
+		hints = append(hints, "to override: "+r.repeatCommand(nil, advice.Override(overrides...)))
+	}
+
+	return hints
+}
+
+// describeDecision returns a finding for each store that is not treated as the command line asks, and for each override.
+func (r *Reconciler) describeDecision(q *JobRequest) (findings []finding.Finding) {
+	asked := job.Spec{Stores: q.Command.Stores}
+
+	for _, d := range q.Decision.Stores {
+		store := &d.Entry
+		add := func(result finding.Result, summary, hint string) {
+			findings = append(findings, finding.Finding{
+				Name: "protection", Result: result, Stores: []cluster.StoreID{store.ID}, Summary: summary, Remediation: advice.Text(hint),
+			})
+		}
+
+		if q.Resumed != nil && q.Resumed.Spec.Store(store.ID, store.Node) == nil {
+			continue
+		}
+
+		if refusal := r.refusalOf(d); refusal != nil {
+			add(finding.Warning, fmt.Sprintf("%s will not be removed: %v", store, refusal), r.adviseOn(refusal)[0])
+			continue
+		}
+
+		if len(d.Overridden) > 0 {
+			add(finding.Note, fmt.Sprintf("this plan overrides the protection of %s: %v", store, d.Overridden), "")
+		}
+
+		if keepers := q.findKeepers(store, asked.Store(store.ID, store.Node)); len(keepers) > 0 {
+			add(finding.Warning, fmt.Sprintf("the files of %s will not be deleted: %v", store, keepers), r.adviseOn(newProtectedError(keepers))[0])
+		}
+	}
+
+	return findings
+}
+
+// findKeepers returns the protections that keep more of a store's files than the command line has asked for.
+func (q *JobRequest) findKeepers(store, asked *job.StoreSpec) job.Protections {
+	if store.Target != job.Removed || q.Command.Operation == change.OpForceRemove {
+		return nil
+	}
+
+	return lists.Where(store.Protections, func(p job.Protection) bool {
+		switch {
+		case q.Resumed != nil: // its command line asks for nothing
+			return p.Kind == job.KindLeaveFiles || p.Kind == job.KindKeepData
+		case p.Kind == job.KindKeepData:
+			return !asked.KeepData && !asked.LeaveFiles
+		}
+
+		return p.Kind == job.KindLeaveFiles && !asked.LeaveFiles
+	})
+}
