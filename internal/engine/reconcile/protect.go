@@ -113,6 +113,10 @@ func (j *Jobs) identify(s Store, target job.Phase) job.StoreSpec {
 			continue
 		}
 
+		if s.ID == 0 && !j.Stores[known.ID].Gone() { // a forged job must not pass the node's approval to a live store
+			continue
+		}
+
 		entry.ID = cmp.Or(entry.ID, known.ID)
 		entry.Node = cmp.Or(entry.Node, known.Node)
 	}
