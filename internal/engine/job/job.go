@@ -370,6 +370,7 @@ func (j *Job) RepeatCommand(clusterArgs string, stores []StoreSpec) advice.Comma
 	addIf(isScaleIn && spec.Target() == Tombstone && !spec.OneByOne, advice.Wait)
 	addIf(isScaleIn && spec.Target() == Removed, advice.ThenPrune)
 	addIf(spec.Cleanup == CleanupLater, advice.CleanupLater)
+	addIf(spec.Target() == Removed && !spec.RemovesTargets(), advice.KeepMonitoring)
 	addIf(spec.EvictLeader, advice.EvictLeader)
 	addIf(spec.Speed != DefaultSpeed, advice.Speed(string(spec.Speed)))
 	addIf(len(spec.To) > 0, advice.To(spec.To...))

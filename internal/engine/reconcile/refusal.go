@@ -60,7 +60,7 @@ func (r *Reconciler) refusalOf(d job.StoreDecision) *refusalError {
 		return &refusalError{
 			kind:   failure.Refused,
 			reason: fmt.Sprintf("it is queued behind store %d in job %s", d.Behind.ID, d.Queue.ID),
-			hint:   fmt.Sprintf("to run the whole queue: %v", d.Queue.RepeatCommand(r.clusterArgs, r.request.Jobs.Remaining(d.Queue))),
+			hint:   fmt.Sprintf("to run the whole queue: %v", r.queueCommand(d)),
 		}
 
 	case len(d.Blockers) > 0:
@@ -68,6 +68,34 @@ func (r *Reconciler) refusalOf(d job.StoreDecision) *refusalError {
 	}
 
 	return nil
+}
+
+// queueCommand returns the command that runs the queue in which a store waits. A refused command stores no
+// protection, so this one repeats the choice to keep the files.
+func (r *Reconciler) queueCommand(d job.StoreDecision) advice.Command {
+	c := d.Queue.RepeatCommand(r.clusterArgs, r.request.Jobs.Remaining(d.Queue))
+	asked := (&job.Spec{Stores: r.request.Command.Stores}).Store(d.Entry.ID, d.Entry.Node)
+
+	switch {
+	case !c.Has(advice.ThenPrune):
+	case asked.LeaveFiles:
+		c.Options = lists.Without(c.Options, func(o advice.Option) bool { return o == advice.CleanupLater })
+		c = c.With(advice.CleanupNever)
+	case asked.KeepData:
+		c = c.With(advice.KeepData)
+	}
+
+	return r.WithOverrides(c)
+}
+
+// WithOverrides adds the overrides of this command to a command that continues its work, which would be refused
+// without them.
+func (r *Reconciler) WithOverrides(c advice.Command) advice.Command {
+	if r.request == nil || len(r.request.Command.Overrides) == 0 {
+		return c
+	}
+
+	return c.With(advice.Override(r.request.Command.Overrides...))
 }
 
 // newStoppedError returns the refusal of a store that does not start because of stopper. rest names the stores that
@@ -93,7 +121,13 @@ func (r *Reconciler) newStoppedError(stopper *job.StoreSpec, rest []string) *ref
 func (r *Reconciler) repeatCommand(nodes []string, options ...advice.Option) string {
 	if q := r.request; q != nil && q.Resumed != nil {
 		stores := lists.Where(q.Resumed.Spec.Stores, func(s job.StoreSpec) bool { return nodes == nil || slices.Contains(nodes, s.Key()) })
-		return q.Resumed.RepeatCommand(r.clusterArgs, stores).With(advice.Override(q.Command.Overrides...)).With(options...).String()
+
+		c := r.WithOverrides(q.Resumed.RepeatCommand(r.clusterArgs, stores))
+		if risks := q.Resumed.Spec.AcceptedRisks; len(risks) > 0 { // an unverified job has none
+			c = c.With(advice.AcceptRisk(risks...))
+		}
+
+		return c.With(options...).String()
 	}
 
 	if !r.config.Interactive && !r.config.DryRun {

@@ -51,5 +51,5 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		return
 	}
 
-	r.Env().Progressf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
+	r.Env().Progressf("Before you restart the cluster, run: %v", r.WithOverrides(advice.Prune.On(r.Session().ClusterArgs, rest...)))
 }

@@ -96,7 +96,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 
 func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 	nodes := o.request.Nodes
-	resume := advice.New("to resume: %v", advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(nodes)...))
+	resume := advice.New("to resume: %v", r.WithOverrides(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(nodes)...)))
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
 
 	o.note = r.Note
