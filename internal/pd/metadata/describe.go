@@ -80,7 +80,12 @@ func describeStateChange(name string, before, after *Key) string {
 	hasChanged := func(field string) bool { return !bytes.Equal(jsonField(before, field), jsonField(after, field)) }
 
 	if id, ok := strings.CutPrefix(name, "/ebb/job/"); ok && before != nil && after != nil && hasChanged("spec") {
-		return "job " + printable(id) + " changed: a store was cancelled, or the approval was edited"
+		return "the approval in job " + printable(id) + " changed"
+	}
+
+	if record, ok := strings.CutPrefix(name, "/ebb/protection/"); ok && after != nil {
+		store, kind, _ := strings.Cut(record, "/")
+		return "store " + printable(store) + " was protected: " + printable(kind)
 	}
 
 	if name == "/ebb/limits" && hasChanged("settings") {

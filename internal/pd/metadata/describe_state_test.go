@@ -9,7 +9,10 @@ func TestDescribeChangeOfOwnState(t *testing.T) {
 	const job = `{"spec":{"stores":[{"store_id":5}]},"status":{}}`
 
 	for _, tt := range []struct{ key, before, after, want string }{
-		{"/ebb/job/j1", job, `{"spec":{"stores":[{"store_id":5,"cancelled":{}}]},"status":{}}`, "job j1 changed: a store was cancelled, or the approval was edited"},
+		{"/ebb/job/j1", job, `{"spec":{"stores":[{"store_id":5,"keep_data":true}]},"status":{}}`, "the approval in job j1 changed"},
+		{"/ebb/protection/5/cancelled", "", `{"id":"a"}`, "store 5 was protected: cancelled"},
+		{"/ebb/protection/5/keep-data", `{"id":"a"}`, `{"id":"b"}`, "store 5 was protected: keep-data"},
+		{"/ebb/protection/5/cancelled", `{"id":"a"}`, "", ""},
 		{"/ebb/job/j1", job, `{"spec":{"stores":[{"store_id":5}]},"status":{"stores":{}}}`, ""},
 		{"/ebb/job/j1", "", job, ""},
 		{"/ebb/job/j1", job, "", ""},
