@@ -25,8 +25,7 @@ scheduler and the offline mark in the topology.
 The stores are removed from their jobs (see ebb display), whether or not a process
 is running those jobs. Cancelling a queued store affects only that store.
 Cancelling a store that has started also stops the queue of its job. To scale in
-a cancelled store, confirm the plan in a terminal, or use
-ebb scale-in --yes --digest.
+a cancelled store, add the --override that ebb scale-in prints.
 
 A store that is Tombstone or was force-removed cannot be set Up again. If a job
 is waiting to delete its data, ebb cancels the deletion and exits with status 8.

@@ -97,7 +97,7 @@ func checkOwnLimits(a *analyzer) {
 			f.withEvidence("the %s was set by %s", l.Kind, l.Actor)
 		}
 
-		// A job must not ask for a new approval because of a limit that comes and goes.
+		// The digest of a plan must not change because of a limit that comes and goes.
 		f.SpeedOnly, f.Concerns = true, l.Stores
 
 		if a.ownLimit == nil || f.Blocked > a.ownLimit.Blocked {

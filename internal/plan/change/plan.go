@@ -36,7 +36,7 @@ type Plan struct {
 	// Estimate is nil if no store limit constrains the scale-in.
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 
-	// Digest approves this plan with --yes --digest. It is omitted if the plan is refused or is not a new decision.
+	// Digest identifies this plan for --digest. It is omitted if the plan is refused, or if the command stores no job.
 	Digest string `json:"digest,omitempty"`
 
 	// FinishAt is the earliest end of a scale-in that has a window, a rate cap or a pause.
