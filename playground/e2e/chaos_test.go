@@ -108,15 +108,15 @@ func runChaos(t *testing.T, h *harness, rng *rand.Rand) {
 
 	finish(command)
 
-	// The same command never adds a cancelled store back. A new approval does.
+	// The same command never adds a cancelled store back. An override does.
 	for _, id := range leavers {
 		if mayBeCancelled && h.stateOf(id) != "none" {
 			single := fmt.Sprintf("ebb scale-in -N %s --prune --yes --interval 500ms --ssh-timeout 5s", id)
 
 			if _, err := os.Stat(h.store(id).DataDir); err == nil {
-				await("a plan for store "+id, func() bool { return try(func() { single = h.addDigest(single) }) == nil })
+				await("a plan for store "+id, func() bool { return try(func() { single = h.addOverride(single) }) == nil })
 			} else {
-				_ = try(func() { single = h.addDigest(single) }) // a finished teardown has no plan
+				_ = try(func() { single = h.addOverride(single) }) // a finished teardown has no plan
 			}
 
 			h.runLine("start %s", single)

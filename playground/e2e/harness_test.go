@@ -143,10 +143,12 @@ func (h *harness) runLine(format string, args ...any) {
 	h.runCommand(strings.Fields(fmt.Sprintf(format, args...))...)
 }
 
-// addDigest returns a command line with the digest of its current plan.
-func (h *harness) addDigest(command string) string {
-	h.runLine(`%s --dry-run | events("plan")[0].digest`, command)
-	return fmt.Sprint(command, " --digest ", h.value)
+var overridePattern = regexp.MustCompile(`--override=[a-z0-9,]+`)
+
+// addOverride returns a command line with the --override that its dry run prints, if it prints one.
+func (h *harness) addOverride(command string) string {
+	h.runLine("exitcode 0,11 %s --dry-run", command)
+	return command + " " + overridePattern.FindString(h.last.String())
 }
 
 // set sets a variable for the script and for programs.
@@ -425,6 +427,7 @@ const definitions = `
 	def cause($name): first(.causes[] | select(.name == $name)) // null;
 	def refused($check): any(.. | objects; .name == $check and .result == "problem");
 	def events($type): map(select(.type == $type) | .[$type]);
+	def overrides: [.. | objects | .outcomes[]?.overrides[]?] | join(",");
 	def store($id): .stores[] | select(.store_id == $id);
 `
 

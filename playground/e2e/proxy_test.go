@@ -110,7 +110,7 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 		for came := true; came; moment += 3 { // odd, so that both kinds of moments come
 			came = false
 
-			commands[0] = h.addDigest(scaleIn) // the store was cancelled
+			commands[0] = h.addOverride(scaleIn) // the store was cancelled
 
 			for i, command := range commands {
 				came = h.holdAt(p, writes, moment, command) || came
