@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/pdclient/cluster"
 )
@@ -15,14 +14,13 @@ func newFullSpec() *job.Spec {
 	return &job.Spec{
 		Stores: []job.StoreSpec{{
 			ID: 4, Node: node4, Address: node4, Target: job.Removed, Host: host4, Deletions: []string{"/data/tikv"},
-			KeepData: true, RemoveTargets: true, Cancelled: &job.Cancellation{Actor: "bob@ops", StopsQueue: true},
-			DeletionHeld: true, Lifts: "b", LiftsStop: "a", LiftsHold: "c",
+			KeepData: true, RemoveTargets: true, LeaveFiles: true,
+			Overrides: []string{"a"}, Protections: job.Protections{{ID: "b", Kind: job.KindCancelled}},
 		}},
-		AcceptedWarnings: []finding.Key{{Kind: "capacity", Stores: []cluster.StoreID{4}}},
-		AcceptedRisks:    []string{"unfenced"},
-		To:               []cluster.StoreID{7},
-		Speed:            job.MaxSpeed,
-		OneByOne:         true, EvictLeader: true, Cleanup: job.CleanupLater,
+		AcceptedRisks: []string{"unfenced"},
+		To:            []cluster.StoreID{7},
+		Speed:         job.MaxSpeed,
+		OneByOne:      true, EvictLeader: true, Cleanup: job.CleanupLater,
 	}
 }
 

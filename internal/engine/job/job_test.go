@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/pdclient/cluster"
 )
@@ -23,11 +22,10 @@ func newJob() *job.Job {
 	j := job.New(clusterID, "scale-in", "alice@ops", time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
 	j.Spec = job.Spec{
 		Stores: []job.StoreSpec{
-			{ID: 4, Node: node4, Target: job.Tombstone, Host: host4, Deletions: []string{"/data/tikv"}, KeepData: true},
+			{ID: 4, Node: node4, Target: job.Tombstone, Host: host4, Deletions: []string{"/data/tikv"}, KeepData: true, LeaveFiles: true},
 		},
-		AcceptedWarnings: []finding.Key{{Kind: "capacity", Stores: []cluster.StoreID{4}}},
-		OneByOne:         true,
-		Speed:            job.AutoSpeed,
+		OneByOne: true,
+		Speed:    job.AutoSpeed,
 	}
 
 	return j
@@ -35,25 +33,23 @@ func newJob() *job.Job {
 
 // widenings each make the spec of newJob approve something more.
 var widenings = map[string]func(*job.Spec){
-	"another store":       func(s *job.Spec) { s.Put(job.StoreSpec{ID: 5, Target: job.Offline}) },
-	"another store ID":    func(s *job.Spec) { s.Stores[0].ID = 5 },
-	"another node":        func(s *job.Spec) { s.Stores[0].Node = "10.0.1.5:20160" },
-	"another host":        func(s *job.Spec) { s.Stores[0].Host = "10.0.1.5:22" },
-	"another directory":   func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data/tikv", "/data/pd"} },
-	"parent directory":    func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data"} },
-	"later phase":         func(s *job.Spec) { s.Stores[0].Target = job.Removed },
-	"data not kept":       func(s *job.Spec) { s.Stores[0].KeepData = false },
-	"edit of Prometheus":  func(s *job.Spec) { s.Stores[0].RemoveTargets = true },
-	"cancellation lifted": func(s *job.Spec) { s.Stores[0].Lifts = "a" },
-	"queue restarted":     func(s *job.Spec) { s.Stores[0].LiftsStop = "a" },
-	"another warning":     func(s *job.Spec) { s.AcceptedWarnings[0].Kind = "isolation" },
-	"warning for others":  func(s *job.Spec) { s.AcceptedWarnings[0].Stores = []cluster.StoreID{4, 5} },
-	"risk":                func(s *job.Spec) { s.AcceptedRisks = []string{"unfenced"} },
-	"concurrently":        func(s *job.Spec) { s.OneByOne = false },
-	"evict leader":        func(s *job.Spec) { s.EvictLeader = true },
-	"faster":              func(s *job.Spec) { s.Speed = job.MaxSpeed },
-	"clean up later":      func(s *job.Spec) { s.Cleanup = job.CleanupLater },
-	"no cleanup":          func(s *job.Spec) { s.Cleanup = job.CleanupNever },
+	"another store":      func(s *job.Spec) { s.Put(job.StoreSpec{ID: 5, Target: job.Offline}) },
+	"another store ID":   func(s *job.Spec) { s.Stores[0].ID = 5 },
+	"another node":       func(s *job.Spec) { s.Stores[0].Node = "10.0.1.5:20160" },
+	"another host":       func(s *job.Spec) { s.Stores[0].Host = "10.0.1.5:22" },
+	"another directory":  func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data/tikv", "/data/pd"} },
+	"parent directory":   func(s *job.Spec) { s.Stores[0].Deletions = []string{"/data"} },
+	"later phase":        func(s *job.Spec) { s.Stores[0].Target = job.Removed },
+	"data not kept":      func(s *job.Spec) { s.Stores[0].KeepData = false },
+	"edit of Prometheus": func(s *job.Spec) { s.Stores[0].RemoveTargets = true },
+	"override":           func(s *job.Spec) { s.Stores[0].Overrides = []string{"a"} },
+	"files not left":     func(s *job.Spec) { s.Stores[0].LeaveFiles = false },
+	"risk":               func(s *job.Spec) { s.AcceptedRisks = []string{"unfenced"} },
+	"concurrently":       func(s *job.Spec) { s.OneByOne = false },
+	"evict leader":       func(s *job.Spec) { s.EvictLeader = true },
+	"faster":             func(s *job.Spec) { s.Speed = job.MaxSpeed },
+	"clean up later":     func(s *job.Spec) { s.Cleanup = job.CleanupLater },
+	"no cleanup":         func(s *job.Spec) { s.Cleanup = job.CleanupNever },
 }
 
 func TestWidenedJobIsNotApproved(t *testing.T) {
@@ -116,7 +112,7 @@ func TestDigestCoversTermsAndOrderOfQueue(t *testing.T) {
 		j := newJob()
 		j.Spec.OneByOne = oneByOne
 		j.Spec.Put(job.StoreSpec{ID: 3, Target: job.Offline})
-		j.Spec.AcceptedWarnings = slices.Clone(warnings)
+		j.Spec.AcceptedRisks = slices.Clone(risks)
 		original := toJSON(j)
 
 		before := digestOf(j, "a", "b")
@@ -129,7 +125,7 @@ func TestDigestCoversTermsAndOrderOfQueue(t *testing.T) {
 		}
 
 		slices.Reverse(j.Spec.Stores)
-		slices.Reverse(j.Spec.AcceptedWarnings)
+		slices.Reverse(j.Spec.AcceptedRisks)
 
 		if changed := digestOf(j, "b", "a") != before; changed != oneByOne {
 			t.Errorf("with OneByOne = %t, the order changes the digest: %t", oneByOne, changed)
@@ -157,16 +153,11 @@ func TestCoversPath(t *testing.T) {
 }
 
 var (
-	nodes    = []string{"", node4, "10.0.1.5:20160"}
-	hosts    = []string{"", host4, "10.0.1.5:22"}
-	dirs     = []string{"/data", "/data/tikv", "/deploy"}
-	risks    = []string{"unfenced", "capacity"}
-	speeds   = []job.Speed{job.DefaultSpeed, job.AutoSpeed, job.MaxSpeed}
-	warnings = []finding.Key{
-		{Kind: "isolation"},
-		{Kind: "capacity", Stores: []cluster.StoreID{4}},
-		{Kind: "capacity", Stores: []cluster.StoreID{4, 5}},
-	}
+	nodes  = []string{"", node4, "10.0.1.5:20160"}
+	hosts  = []string{"", host4, "10.0.1.5:22"}
+	dirs   = []string{"/data", "/data/tikv", "/deploy"}
+	risks  = []string{"unfenced", "capacity"}
+	speeds = []job.Speed{job.DefaultSpeed, job.AutoSpeed, job.MaxSpeed}
 )
 
 func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
@@ -178,7 +169,7 @@ func someOf[T any](r *rand.Rand, values []T) []T {
 // randomSpec draws from few values, so that two specs often overlap.
 func randomSpec(r *rand.Rand) *job.Spec {
 	spec := &job.Spec{
-		AcceptedWarnings: someOf(r, warnings), AcceptedRisks: someOf(r, risks), Speed: oneOf(r, speeds...),
+		AcceptedRisks: someOf(r, risks), Speed: oneOf(r, speeds...),
 		OneByOne: oneOf(r, true, false), EvictLeader: oneOf(r, true, false),
 		Cleanup: oneOf(r, job.CleanupNow, job.CleanupLater, job.CleanupNever),
 		To:      someOf(r, []cluster.StoreID{7, 8}),
@@ -189,7 +180,9 @@ func randomSpec(r *rand.Rand) *job.Spec {
 			ID: id, Node: oneOf(r, nodes...), Target: oneOf(r, job.Offline, job.Tombstone, job.Removed),
 			Host: oneOf(r, hosts...), Deletions: someOf(r, dirs), KeepData: oneOf(r, true, false),
 			RemoveTargets: oneOf(r, true, false),
-			Cancelled:     oneOf(r, nil, &job.Cancellation{}, &job.Cancellation{StopsQueue: true}),
+			LeaveFiles:    oneOf(r, true, false),
+			Overrides:     someOf(r, []string{"a", "b"}),
+			Protections:   someOf(r, []job.Protection{{Kind: job.KindDequeued}, {Kind: job.KindCancelled}}),
 		})
 	}
 
@@ -211,17 +204,18 @@ func permissions(s *job.Spec) []string {
 	allowIf(s.Speed == job.MaxSpeed, "remove limits")
 	allowIf(len(s.To) > 0, "cordon all stores but", s.To)
 
-	for _, warning := range warnings {
-		allowIf(s.Accepts(warning), warning)
-	}
-
 	for _, store := range s.Stores {
-		allowIf(!store.IsCancelled() || !store.Cancelled.StopsQueue, "continue after", store.ID)
+		allowIf(!store.StopsQueue(), "continue after", store.ID)
 		allowIf(!store.IsCancelled(), "change", store.ID, store.Node)
 		allowIf(store.Target.HasReached(job.Tombstone), "wait for", store.ID)
 		allowIf(store.Target.HasReached(job.Removed), "remove", store.ID)
 		allowIf(!store.KeepData, "delete data of", store.ID)
 		allowIf(store.RemoveTargets, "edit Prometheus for", store.ID)
+		allowIf(!store.LeaveFiles, "change the files of", store.ID)
+
+		for _, id := range store.Overrides {
+			allowIf(true, "override", store.ID, id)
+		}
 
 		for _, dir := range store.Deletions {
 			allowIf(true, "delete", store.ID, store.Host, dir)

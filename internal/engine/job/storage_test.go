@@ -65,7 +65,7 @@ func TestUpdateKeepsConcurrentChanges(t *testing.T) {
 		}
 
 		keepData := func(other *job.Job) { other.Spec.Stores[0].KeepData = true }
-		if err := errors.Join(storage.Update(t.Context(), j.ID, keepData), storage.Cancel(t.Context(), j.Spec.Stores[0], whileQueued)); err != nil {
+		if err := errors.Join(storage.Update(t.Context(), j.ID, keepData), storage.Protect(t.Context(), newProtection(4, job.KindDequeued))); err != nil {
 			t.Error(err)
 		}
 	})
@@ -74,7 +74,7 @@ func TestUpdateKeepsConcurrentChanges(t *testing.T) {
 	}
 
 	got, _, err := storage.Get(t.Context(), j.ID)
-	if err != nil || got.Spec.Stores[0].Cancelled == nil || !got.Spec.Stores[0].KeepData || got.Status.Stores["4"].Phase != job.Offline {
+	if err != nil || !got.Spec.Stores[0].IsCancelled() || !got.Spec.Stores[0].KeepData || got.Status.Stores["4"].Phase != job.Offline {
 		t.Errorf("Get = %s, %v; want all changes", toJSON(got), err)
 	}
 }

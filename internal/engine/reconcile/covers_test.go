@@ -26,7 +26,7 @@ func TestStoredJobDoesNotWidenApproval(t *testing.T) {
 
 func TestRejectNewWarnings(t *testing.T) {
 	listed := finding.Finding{Name: "capacity", Result: finding.Warning}
-	p := &Pass{r: &Reconciler{approval: approval{spec: job.Spec{AcceptedWarnings: []finding.Key{listed.Key()}}}}}
+	p := &Pass{r: &Reconciler{approval: approval{warnings: []finding.Key{listed.Key()}}}}
 
 	for name, test := range map[string]struct {
 		finding finding.Finding

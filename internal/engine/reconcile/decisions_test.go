@@ -40,7 +40,7 @@ func TestJobOnlyNarrows(t *testing.T) {
 
 	runInWorld(t, "an erased cancellation stays in force", func(w *world) {
 		w.atMinute(1, func() { w.cancel(5) })
-		w.atMinute(2, func() { w.pd.Delete(state.Prefix + "cancelled/5") })
+		w.atMinute(2, func() { w.pd.Delete(state.Prefix + "protection/5/dequeued") })
 		w.atMinute(3, w.endScaleIns)
 		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
 		w.wantTrace("start 4", "clean 4")
@@ -104,24 +104,32 @@ func TestCancellation(t *testing.T) {
 		w.wantTrace()
 	})
 
-	runInWorld(t, "is lifted by a person", func(w *world) {
+	runInWorld(t, "holds in a terminal", func(w *world) {
 		cancelled(w)
 		w.config.Interactive = true
-		w.must(w.run(w.queueOperation(), 4))
-		w.wantTrace("start 4", "clean 4")
+		w.wantKind(w.run(w.queueOperation(), 4), failure.Cancelled)
+		w.wantTrace()
 	})
 
-	runInWorld(t, "holds against a command with other names", func(w *world) {
+	runInWorld(t, "holds against the digest of the earlier plan", func(w *world) {
+		cancelled(w)
+		w.config.Digest = w.digest
+		w.wantKind(w.run(w.queueOperation(), 4), failure.Cancelled)
+		w.wantTrace()
+	})
+
+	runInWorld(t, "stops other stores until the command omits the store", func(w *world) {
 		cancelled(w)
 		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
+		w.wantTrace()
+		w.must(w.run(w.queueOperation(), 5))
 		w.wantTrace("start 5", "clean 5")
-		w.wantMessage("will not be removed")
 	})
 
-	runInWorld(t, "is lifted by the digest of the refusal", func(w *world) {
+	runInWorld(t, "is overridden by its ID", func(w *world) {
 		cancelled(w)
-		w.wantKind(w.run(w.queueOperation(), 4), failure.Cancelled)
-		w.config.Digest = w.digest
+		_, jobs := w.load()
+		w.config.Overrides = jobs.Protections.IDs()
 		w.must(w.run(w.queueOperation(), 4))
 		w.wantTrace("start 4", "clean 4")
 	})
@@ -155,8 +163,10 @@ func TestConflict(t *testing.T) {
 		w.deleteJobs()
 		w.atMinute(1, w.endScaleIns)
 		w.wantKind(w.run(w.queueOperation(), 4, 5), failure.Cancelled)
+		w.wantError(w.run(w.queueOperation(), 4), "another tool cancelled it")
+		w.wantTrace("start 4")
+		w.must(w.run(w.queueOperation(), 5))
 		w.wantTrace("start 4", "start 5", "clean 5")
-		w.wantMessage("another tool cancelled it")
 	})
 
 	runInWorld(t, "is found although no process was running", func(w *world) {
@@ -177,8 +187,8 @@ func TestRestore(t *testing.T) {
 		w.pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Up })
 	}
 	wantNoCancellation := func(w *world) {
-		if _, jobs := w.load(); len(jobs.Cancelled) > 0 {
-			w.Errorf("got the cancellations %v, want none", jobs.Cancelled)
+		if _, jobs := w.load(); len(jobs.Protections) > 0 {
+			w.Errorf("got the cancellations %v, want none", jobs.Protections)
 		}
 	}
 

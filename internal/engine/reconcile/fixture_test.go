@@ -41,7 +41,7 @@ type world struct {
 	config reconcile.Config
 	// onConfirm, if set, answers the confirmations.
 	onConfirm func() error
-	// digest is that of the last plan that was shown for review.
+	// digest is that of the last plan.
 	digest string
 	// onBackup, if set, is called for each backup of PD.
 	onBackup func()
@@ -71,10 +71,7 @@ func runInWorld(t *testing.T, name string, test func(w *world)) {
 }
 
 func (w *world) Confirm(_ context.Context, c *reconcile.Confirmation) error {
-	if c.IsReview {
-		w.digest = c.Plan.Digest
-		return reconcile.ErrDryRun
-	}
+	w.digest = c.Plan.Digest
 
 	if w.onConfirm == nil {
 		return nil
@@ -162,7 +159,9 @@ func (w *world) load() (*session.Session, *reconcile.Jobs) {
 func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 	config := w.config
 	config.Open, config.Frontend, config.Backup = w.open, w, w
-	config.SameCommand = func(options ...advice.Option) string { return fmt.Sprint("ebb scale-in ", options) }
+	config.SameCommand = func(nodes []string, options ...advice.Option) string {
+		return fmt.Sprint("ebb scale-in ", nodes, options)
+	}
 
 	r, err := reconcile.New(w.ctx, config)
 	w.must(err)
@@ -181,8 +180,25 @@ func (w *world) run(op reconcile.Operation, ids ...cluster.StoreID) error {
 			return err
 		}
 
-		return r.Run(ctx, op, op.Job.Nodes)
+		return r.Run(ctx, withOverrides(op), op.Job.Nodes)
 	})
+}
+
+// withOverrides adds the overrides of the request to the spec that an operation proposes.
+func withOverrides(op reconcile.Operation) reconcile.Operation {
+	propose := op.Propose
+	if len(op.Job.Command.Overrides) == 0 {
+		return op
+	}
+
+	op.Propose = func(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+		c, err := propose(ctx, p)
+		c.Spec.Stores = op.Job.Entries(p.Stores)
+
+		return c, err
+	}
+
+	return op
 }
 
 // step returns a step that only adds its kind and its store to the trace.
@@ -303,8 +319,13 @@ func (w *world) atMinute(minutes int, do func()) {
 // cancel stores a cancellation as ebb cancel-offline does. It does not set the store Up.
 func (w *world) cancel(id cluster.StoreID) {
 	sess, jobs := w.load()
-	node := topology.Node{Store: sess.Snap.Store(id)}
-	w.must(jobs.Cancel(w.Context(), sess, reconcile.Store{ID: id, Node: node}))
+	p := job.Protection{Kind: job.KindDequeued, Store: job.StoreRef{ID: id}, Actor: "alice@ops"}
+
+	if jobs.HasStarted(reconcile.Store{ID: id, Node: topology.Node{Store: sess.Snap.Store(id)}}) {
+		p.Kind = job.KindCancelled
+	}
+
+	w.must(job.Storage{Keys: sess.State}.Protect(w.Context(), p))
 }
 
 // forgeJob edits the newest job, as anyone with access to PD can.

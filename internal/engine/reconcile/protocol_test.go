@@ -129,20 +129,30 @@ func TestProtocol(t *testing.T) {
 	}
 
 	shown := finding.Finding{Name: "space", Result: finding.Warning, Stores: []cluster.StoreID{1}}
+	moved := finding.Finding{Name: "space", Result: finding.Warning, Stores: []cluster.StoreID{2}}
+	added := finding.Finding{Name: "quorum", Result: finding.Warning}
+	slow := finding.Finding{Name: "slow", Result: finding.Warning, SpeedOnly: true}
 
 	for name, test := range map[string]struct {
+		command   string
 		found     finding.Finding
 		isBlocked bool
 	}{
-		"continues under an approved warning":      {shown, false},
-		"continues under a new warning of speed":   {finding.Finding{Name: "slow", Result: finding.Warning, SpeedOnly: true}, false},
-		"stops at a new warning":                   {finding.Finding{Name: "quorum", Result: finding.Warning}, true},
-		"stops at the same warning of a new store": {finding.Finding{Name: "space", Result: finding.Warning, Stores: []cluster.StoreID{2}}, true},
-		"stops at an inconclusive check":           {finding.Finding{Name: "space", Result: finding.Inconclusive}, true},
+		"a scale-in continues under a new warning":         {change.OpScaleIn, added, false},
+		"a prune continues under a new warning":            {change.OpPrune, added, false},
+		"a scale-in stops at an inconclusive check":        {change.OpScaleIn, finding.Finding{Name: "space", Result: finding.Inconclusive}, true},
+		"a fence stops at a new warning":                   {change.OpFence, added, true},
+		"force-remove stops at a new warning":              {change.OpForceRemove, added, true},
+		"force-remove stops at the warning of a new store": {change.OpForceRemove, moved, true},
+		"force-remove continues under an approved warning": {change.OpForceRemove, shown, false},
+		"force-remove continues under a warning of speed":  {change.OpForceRemove, slow, false},
 	} {
 		runInWorld(t, name, func(w *world) {
 			op := operation(job.Offline, pendingTask(func(ctx context.Context, p *reconcile.Pass) error {
-				return p.Apply(ctx, leave(w, func() []finding.Finding { return []finding.Finding{test.found} })(p))
+				c := leave(w, func() []finding.Finding { return []finding.Finding{test.found} })(p)
+				c.Plan.Command = test.command
+
+				return p.Apply(ctx, c)
 			}))
 
 			propose := op.Propose

@@ -74,10 +74,12 @@ func TestApprovalCoversStep(t *testing.T) {
 		pruning   = approve(change.OpPrune, removal)
 		draining  = approve(change.OpScaleIn, job.StoreSpec{Target: job.Tombstone})
 		keeping   = approve(change.OpPrune, job.StoreSpec{Target: job.Removed, Host: host4, Deletions: []string{dir4}, KeepData: true})
-		cancelled = approve(change.OpScaleIn, job.StoreSpec{Target: job.Removed, Host: host4, Deletions: []string{dir4}, Cancelled: new(job.Cancellation)})
-		forcing   = approve(change.OpForceRemove, job.StoreSpec{Target: job.Removed}, step(change.StepForceDelete))
-		undoing   = approve(change.OpCancelOffline, job.StoreSpec{})
-		dropped   = change.Step{Kind: change.StepDeleteDir, Node: node4, Host: host4, Path: dir4}
+		cancelled = approve(change.OpScaleIn, job.StoreSpec{
+			Target: job.Removed, Host: host4, Deletions: []string{dir4}, Protections: job.Protections{{Kind: job.KindDequeued}},
+		})
+		forcing = approve(change.OpForceRemove, job.StoreSpec{Target: job.Removed}, step(change.StepForceDelete))
+		undoing = approve(change.OpCancelOffline, job.StoreSpec{})
+		dropped = change.Step{Kind: change.StepDeleteDir, Node: node4, Host: host4, Path: dir4}
 	)
 
 	for name, test := range map[string]struct {

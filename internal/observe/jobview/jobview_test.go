@@ -17,9 +17,9 @@ var (
 	queued    = job.StoreSpec{ID: 1, Target: job.Removed}
 	offline   = job.StoreSpec{ID: 2, Target: job.Removed}
 	tombstone = job.StoreSpec{ID: 3, Target: job.Removed}
-	held      = job.StoreSpec{ID: 3, Target: job.Removed, DeletionHeld: true}
+	protected = job.StoreSpec{ID: 3, Target: job.Removed, Protections: job.Protections{{Kind: job.KindInvalidJob, InvalidKey: "/ebb/job/b"}}}
 	reached   = job.StoreSpec{ID: 3, Target: job.Tombstone}
-	stopper   = job.StoreSpec{ID: 4, Target: job.Removed, Cancelled: &job.Cancellation{StopsQueue: true}}
+	stopper   = job.StoreSpec{ID: 4, Target: job.Removed, Protections: job.Protections{{Kind: job.KindCancelled}}}
 )
 
 // viewOf returns the view of job "a", which removes one store at a time. A process is running the job runningID.
@@ -43,7 +43,7 @@ func TestStateOfJob(t *testing.T) {
 		{"only another job runs", specs{offline}, "b", Interrupted},
 		{"stopped queue", specs{stopper, queued}, "b", Stopped},
 		{"stopped queue with a process", specs{tombstone, stopper, queued}, "a", Running},
-		{"held deletion", specs{held}, "b", Interrupted},
+		{"protected deletion", specs{protected}, "b", Interrupted},
 		{"each store is done or cancelled", specs{reached, stopper}, "a", Finished},
 	} {
 		if got := viewOf(test.stores, test.runningID).State; got != test.want {
@@ -61,8 +61,8 @@ func TestWhatTheLastStoreWaitsFor(t *testing.T) {
 		{"Offline needs no process", specs{offline}, "b", "PD to migrate"},
 		{"behind a leaving store", specs{offline, queued}, "a", "store 2"},
 		{"behind a Tombstone store", specs{tombstone, queued}, "a", "preflight checks"},
-		{"behind a cancellation", specs{stopper, queued}, "a", "a new approval"},
-		{"held deletion", specs{held}, "a", "a new approval"},
+		{"behind a cancellation", specs{stopper, queued}, "a", "a command without store 4"},
+		{"protected deletion", specs{protected}, "a", "an override"},
 		{"teardown", specs{tombstone}, "a", "cleanup"},
 		{"teardown without a process", specs{tombstone}, "b", "ebb resume"},
 	} {
@@ -82,8 +82,8 @@ func TestIsPruning(t *testing.T) {
 		{"approved", tombstone, true},
 		{"still Offline", offline, false},
 		{"without --prune", reached, false},
-		{"held deletion", held, false},
-		{"cancelled", job.StoreSpec{ID: 3, Target: job.Removed, Cancelled: new(job.Cancellation)}, false},
+		{"protected deletion", protected, false},
+		{"cancelled", job.StoreSpec{ID: 3, Target: job.Removed, Protections: job.Protections{{Kind: job.KindDequeued}}}, false},
 	} {
 		view := viewOf(specs{test.store}, "a")
 		if got := view.IsPruning(test.store.ID); got != test.want {

@@ -147,8 +147,8 @@ func TestQueueHasOnlyStoresThatWillStart(t *testing.T) {
 	}{
 		{"behind the watched store", stores{{ID: 5}, {ID: 6}}, []string{latest.Store(6).String()}},
 		{"in an unrelated job", stores{{ID: 6}}, nil},
-		{"cancelled", stores{{ID: 5}, {ID: 6, Cancelled: new(job.Cancellation)}}, nil},
-		{"stopped queue", stores{{ID: 4, Cancelled: &job.Cancellation{StopsQueue: true}}, {ID: 5}, {ID: 6}}, nil},
+		{"cancelled", stores{{ID: 5}, {ID: 6, Protections: job.Protections{{Kind: job.KindDequeued}}}}, nil},
+		{"stopped queue", stores{{ID: 4, Protections: job.Protections{{Kind: job.KindCancelled}}}, {ID: 5}, {ID: 6}}, nil},
 		{"not in PD", stores{{ID: 5}, {ID: 7}}, nil},
 	} {
 		m := Monitor{jobs: []*job.Job{{Spec: job.Spec{Stores: test.job}}}}

@@ -34,21 +34,6 @@ func newSelection(named ids, jobs ...*job.Job) *selection {
 	return s
 }
 
-func TestUnattendedRunEndsOnlyNamedPauses(t *testing.T) {
-	for _, test := range []struct {
-		name  string
-		named ids
-		want  bool
-	}{
-		{"without -N", nil, false},
-		{"with -N", ids{3}, true},
-	} {
-		if got := newSelection(test.named).canEndPause(new(reconcile.Reconciler)); got != test.want {
-			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
-		}
-	}
-}
-
 func TestSelectPauses(t *testing.T) {
 	paused := limits.Settings{Pause: new(limits.Pause)}
 
@@ -74,36 +59,31 @@ func TestSelectPauses(t *testing.T) {
 	}
 }
 
-func TestRunningJobIsJoinedOnlyForNewDecision(t *testing.T) {
-	type counts struct{ idle, blocked, running int }
+func TestOnlyJobWithoutProcessIsResumed(t *testing.T) {
+	type counts struct{ idle, running int }
 
 	running := state.Operation{Job: "a", Result: state.Running}
 
-	held, failing, stopped := newJob(3), newJob(3), newJob(3)
-	held.Spec.Stores[0].DeletionHeld = true
-	failing.Status.Stores = map[string]job.StoreStatus{"3": {Error: "a new warning"}}
-	stopped.Spec.Stores = append(stopped.Spec.Stores,
-		job.StoreSpec{ID: 1, Cancelled: &job.Cancellation{StopsQueue: true}})
+	failing := newJob(3)
+	failing.Status.Stores = map[string]job.StoreStatus{"3": {Error: "a check failed"}}
 
 	for _, test := range []struct {
-		name      string
-		job       *job.Job
-		process   state.Operation
-		canDecide bool
-		want      counts
+		name    string
+		jobs    []*job.Job
+		process state.Operation
+		want    counts
 	}{
-		{"its process has ended", newJob(3), state.Operation{Job: "a"}, false, counts{idle: 1}},
-		{"another job runs", newJob(3), state.Operation{Job: "b", Result: state.Running}, false, counts{idle: 1}},
-		{"running", newJob(3), running, true, counts{running: 1}},
-		{"held deletion", held, running, true, counts{idle: 1, blocked: 1}},
-		{"failing store", failing, running, true, counts{idle: 1, blocked: 1}},
-		{"stopped queue", stopped, running, true, counts{idle: 1, blocked: 1}},
-		{"nobody can decide", held, running, false, counts{running: 1}},
+		{"its process has ended", []*job.Job{newJob(3)}, state.Operation{Job: "a"}, counts{idle: 1}},
+		{"another job runs", []*job.Job{newJob(3)}, state.Operation{Job: "b", Result: state.Running}, counts{idle: 1}},
+		{"running", []*job.Job{newJob(3)}, running, counts{running: 1}},
+		{"running with a failing store", []*job.Job{failing}, running, counts{running: 1}},
+		{"two jobs with the same work", []*job.Job{newJob(3), newJob(3)}, state.Operation{}, counts{idle: 1}},
+		{"two jobs with different work", []*job.Job{newJob(2), newJob(3)}, state.Operation{}, counts{idle: 2}},
 	} {
-		s := newSelection(nil, test.job)
-		s.classifyJobs(s.jobs.All, []state.Operation{test.process}, test.canDecide)
+		s := newSelection(nil, test.jobs...)
+		s.classifyJobs(s.jobs.All, []state.Operation{test.process})
 
-		if got := (counts{len(s.idle), len(s.blocked), len(s.running)}); got != test.want {
+		if got := (counts{len(s.idle), len(s.running)}); got != test.want {
 			t.Errorf("%s: got %+v, want %+v", test.name, got, test.want)
 		}
 	}
@@ -121,7 +101,10 @@ func TestCancelledStoreIsNoSuccess(t *testing.T) {
 		{"queued again", newSelection(ids{1}, newJob(1)), failure.None},
 		{"Offline again", newSelection(ids{3}), failure.None},
 	} {
-		test.selection.jobs.Cancelled = job.CancelledStores{"1": {ID: "c"}, "3": {ID: "c"}}
+		test.selection.jobs.Protections = job.Protections{
+			{Kind: job.KindCancelled, Store: job.StoreRef{ID: 1}},
+			{Kind: job.KindCancelled, Store: job.StoreRef{ID: 3}},
+		}
 
 		if got := failure.KindOf(test.selection.checkNotCancelled(new(session.Session))); got != test.want {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)

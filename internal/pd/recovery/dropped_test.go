@@ -19,7 +19,7 @@ func TestOfflineAdviceOmitsCancelledStores(t *testing.T) {
 		{Store: &cluster.Store{ID: 6, State: cluster.Offline}},
 		{Store: &cluster.Store{ID: 7, State: cluster.Up}},
 		{Store: &cluster.Store{ID: 8, State: cluster.Up}},
-	}, map[cluster.StoreID]*job.CancelledStore{5: {}, 8: {}})
+	}, map[cluster.StoreID]*job.Protection{5: {}, 8: {}})
 
 	for id, want := range map[cluster.StoreID]string{
 		5: "ebb cancel-offline -N 5",
