@@ -185,13 +185,14 @@ func (e *Env) resumeHint(resume advice.Advice) string {
 
 // sameCommand returns the current command line, quoted for a shell, with -N added for stores that were
 // picked interactively.
-func (e *Env) sameCommand() string {
-	args := e.Args
+func (e *Env) sameCommand() string { return e.formatCommand(e.argsToResume()) }
+
+func (e *Env) argsToResume() []string {
 	if e.resumeArgs != nil {
-		args = e.resumeArgs
+		return e.resumeArgs
 	}
 
-	return e.formatCommand(args)
+	return e.Args
 }
 
 // commandWithApproval is like sameCommand, with options in place of the flags that concern the approval. Unless nodes is
