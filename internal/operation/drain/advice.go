@@ -46,10 +46,32 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		r.Env().Progressf("%v will prune store %d", teardowns[id], id)
 	}
 
-	rest := lists.Without(ids, hasJob)
+	rest := adviseOnCancelled(ctx, r, lists.Without(ids, hasJob))
 	if len(ids) > 0 && len(rest) == 0 {
 		return
 	}
 
-	r.Env().Progressf("Before you restart the cluster, run: %v", r.WithOverrides(advice.Prune.On(r.Session().ClusterArgs, rest...)))
+	r.Env().Progressf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
+}
+
+// adviseOnCancelled prints how to prune each store with a cancellation, and returns the other stores.
+func adviseOnCancelled(ctx context.Context, r *reconcile.Reconciler, ids []cluster.StoreID) (rest []cluster.StoreID) {
+	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	if err != nil { // ebb prune reports a cancellation itself
+		return ids
+	}
+
+	for _, id := range ids {
+		cancellations := lists.Where(jobs.Protections.Of(&job.StoreSpec{ID: id}), job.Protection.IsCancellation)
+		if len(cancellations) == 0 {
+			rest = append(rest, id)
+			continue
+		}
+
+		command := advice.Prune.On(r.Session().ClusterArgs, id).With(advice.Override(cancellations.IDs()...))
+		r.Env().Progressf("store %d is still protected: %v", id, cancellations)
+		r.Env().Progressf("To prune it before you restart the cluster, run: %v", command)
+	}
+
+	return rest
 }
