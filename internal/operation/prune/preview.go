@@ -99,11 +99,19 @@ func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *teardown) {
 		return
 	}
 
+	isQueued := pr.Request.Decision.OneByOne && slices.ContainsFunc(p.Stores, func(s reconcile.Store) bool {
+		return keyOf(s) == td.Key() && s.IsUp() && p.Session.Snap.Can(s.Node.Store, cluster.Vote)
+	})
+
 	td.finishWith = func(options ...advice.Option) advice.Advice {
-		command := td.Cluster.PruneWith.WithNodes(td.Key()).With(advice.ThenPrune).With(td.withKeptChoices(options)...)
+		command := td.Cluster.PruneWith.WithNodes(td.Key())
+		if isQueued { // a scale-in of this store alone would jump the queue
+			return advice.New("wait until the store is Tombstone, then run %v", command.With(td.withKeptChoices(options)...))
+		}
+
 		command.Action = advice.ScaleIn
 
-		return command.Advice()
+		return command.With(advice.ThenPrune).With(td.withKeptChoices(options)...).Advice()
 	}
 }
 
