@@ -89,10 +89,12 @@ func (c *Command) Blockers(s *StoreSpec, phase Phase) Protections {
 	tearsDown := phase == Tombstone && s.Target == Removed && !isForced
 
 	return lists.Where(s.Protections, func(p Protection) bool {
-		switch {
-		case p.IsReadable():
+		if p.IsReadable() { // the other kinds only change what happens to the files
 			return p.IsCancellation() || p.Kind == KindReusedAddress
-		case p.IsCancellation():
+		}
+
+		// An unreadable record forbids what it may have forbidden, but never delays a repair.
+		if p.IsCancellation() {
 			return isForced || startsLiveStore || tearsDown
 		}
 
@@ -127,9 +129,10 @@ func (d *decider) applyProtections(store StoreSpec, protections Protections) Sto
 
 	s.Entry.Overrides = s.Overridden.IDs()
 
-	now := d.command.Blockers(&s.Entry, d.observed.phaseInPD(&store))
-	s.IsLeftOut = len(now) > 0
-	s.Blockers = lists.AppendNew(now, d.command.Blockers(&s.Entry, Tombstone)...)
+	ofNextStep := d.command.Blockers(&s.Entry, d.observed.phaseInPD(&store))
+	ofTeardown := d.command.Blockers(&s.Entry, Tombstone)
+	s.IsLeftOut = len(ofNextStep) > 0
+	s.Blockers = lists.AppendNew(ofNextStep, ofTeardown...)
 
 	return s
 }
@@ -138,12 +141,13 @@ func (d *decider) applyProtections(store StoreSpec, protections Protections) Sto
 func (d *decider) findListed(store *StoreSpec) (listed *StoreSpec) {
 	for _, j := range d.jobs {
 		entry := d.remainingIn(j).Store(store.ID, store.Node)
+		if entry == nil || entry.Host == "" { // the job has no list
+			continue
+		}
 
-		switch {
-		case entry == nil || entry.Host == "":
-		case listed == nil:
+		if listed == nil {
 			listed = entry
-		default:
+		} else {
 			listed = new(listed.narrow(entry))
 		}
 	}
@@ -203,16 +207,22 @@ func (d *decider) findStoreAhead(queue *Job, store *StoreSpec) *StoreSpec {
 	isBefore := true
 
 	for _, other := range d.observed.Remaining(queue) {
-		phase := d.observed.phaseInPD(&other)
+		if other.ID == store.ID {
+			isBefore = false
+			continue
+		}
+
 		isIncluded := d.included().Store(other.ID, other.Node) != nil
+		if isIncluded && store.Target.HasReached(Tombstone) { // the command waits for it
+			continue
+		}
+
 		isStartedByQueue := queue.Spec.QueueStopper() == nil && len(d.command.Blockers(&other, Pending)) == 0
 		willStart := isIncluded || isStartedByQueue
+		phase := d.observed.phaseInPD(&other)
+		startsFirst := phase == Pending && isBefore && willStart
 
-		switch {
-		case other.ID == store.ID:
-			isBefore = false
-		case isIncluded && store.Target.HasReached(Tombstone):
-		case phase == Offline, phase == Pending && isBefore && willStart:
+		if phase == Offline || startsFirst {
 			return &other
 		}
 	}
@@ -220,12 +230,17 @@ func (d *decider) findStoreAhead(queue *Job, store *StoreSpec) *StoreSpec {
 	return nil
 }
 
+// isRepeated returns the value of [Decision.IsRepeated].
 func (d *decider) isRepeated() bool {
 	stores := d.included().Stores
 
-	return len(stores) > 0 && !slices.ContainsFunc(stores, func(s StoreSpec) bool {
-		return !slices.ContainsFunc(d.jobs, func(j *Job) bool { return d.isPartOf(j, s) })
-	})
+	for _, s := range stores {
+		if !slices.ContainsFunc(d.jobs, func(j *Job) bool { return d.isPartOf(j, s) }) {
+			return false
+		}
+	}
+
+	return len(stores) > 0
 }
 
 // findJobToUpdate returns the newest job that has the stores of the command, and no work beyond the command. A command
@@ -235,9 +250,10 @@ func (d *decider) findJobToUpdate() *Job {
 
 	for _, j := range slices.Backward(d.jobs) {
 		isStopped := slices.ContainsFunc(j.Spec.Stores, func(s StoreSpec) bool { return s.IsCancelled() && s.StopsQueue() })
-		hasAllStores := !slices.ContainsFunc(included.Stores, func(s StoreSpec) bool { return !d.isPartOf(j, s) })
+		lacksStore := slices.ContainsFunc(included.Stores, func(s StoreSpec) bool { return !d.isPartOf(j, s) })
+		hasOtherWork := !included.Includes(d.observed.Remaining(j))
 
-		if !isStopped && hasAllStores && included.Includes(d.observed.Remaining(j)) {
+		if !isStopped && !lacksStore && !hasOtherWork {
 			return j
 		}
 	}

@@ -230,12 +230,19 @@ func (s *Spec) Extend(added *Spec) {
 	}
 
 	for _, store := range added.Stores {
-		if old := s.Store(store.ID, store.Node); old != nil && (store.Host == "" || store.Host == old.Host) {
-			store.Host = old.Host
-			store.Deletions = lists.AppendNew(old.Deletions, store.Deletions...)
+		if old := s.Store(store.ID, store.Node); old != nil {
+			store.keepDeletions(old)
 		}
 
 		s.Put(store)
+	}
+}
+
+// keepDeletions adds the deletions of an earlier entry, unless s has a list for another host.
+func (s *StoreSpec) keepDeletions(old *StoreSpec) {
+	if s.Host == "" || s.Host == old.Host {
+		s.Host = old.Host
+		s.Deletions = lists.AppendNew(old.Deletions, s.Deletions...)
 	}
 }
 
