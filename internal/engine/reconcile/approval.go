@@ -167,45 +167,47 @@ func (r *Reconciler) storeApproval(ctx context.Context, sess *session.Session, c
 		return nil
 	}
 
-	if err := r.storeJob(ctx, q); err != nil {
+	stored, err := r.storeJob(ctx, q)
+	if err != nil {
 		return err
 	}
 
+	a.job = stored
 	r.logLocalError(LocalApprovals(&r.env).Extend(a.job, &a.spec))
 
 	return r.beginJob(ctx)
 }
 
 // storeJob creates the job, or adds the approval of this process to the job that it repeats.
-func (r *Reconciler) storeJob(ctx context.Context, q *JobRequest) error {
-	a, j := &r.approval, q.Decision.Job
+func (r *Reconciler) storeJob(ctx context.Context, q *JobRequest) (*job.Job, error) {
+	a := &r.approval
 
-	err := r.jobs.AddToHistory(ctx, &a.spec)
+	if err := r.jobs.AddToHistory(ctx, &a.spec); err != nil {
+		return nil, err
+	}
 
-	switch {
-	case err != nil, q.Resumed != nil: // ebb resume adds nothing
+	if q.Resumed != nil { // ebb resume adds nothing
+		return q.Decision.Job, nil
+	}
 
-	case j != nil:
-		err = r.jobs.Update(ctx, j.ID, func(stored *job.Job) {
+	if repeated := q.Decision.Job; repeated != nil {
+		return repeated, r.jobs.Update(ctx, repeated.ID, func(stored *job.Job) {
 			stored.Spec.Extend(&a.spec)
 			stored.Reason = cmp.Or(r.config.Reason, stored.Reason)
 		})
-
-	default:
-		j = job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.session.Now())
-		j.Reason, j.Spec = r.config.Reason, a.spec
-
-		if err = r.jobs.Create(ctx, j); err == nil {
-			a.created = true
-			r.deleteOldJobs(ctx)
-		}
 	}
 
-	if err == nil {
-		a.job = j
+	j := job.New(r.jobs.ClusterID, r.op.Name, r.env.Actor, r.session.Now())
+	j.Reason, j.Spec = r.config.Reason, a.spec
+
+	if err := r.jobs.Create(ctx, j); err != nil {
+		return nil, err
 	}
 
-	return err
+	a.created = true
+	r.deleteOldJobs(ctx)
+
+	return j, nil
 }
 
 // beginJob marks the job as run by this process.

@@ -57,16 +57,12 @@ func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, 
 	for _, o := range r.outcomes {
 		switch {
 		case o.refusal != nil:
-			lines = append(lines, o.name+" is protected: "+o.Reason)
+			lines = append(lines, o.describeShortfall())
 			kinds = append(kinds, o.refusal.kind)
 			refusals = append(refusals, o.refusal)
 
-			if len(o.Overrides) == 0 {
-				lines[len(lines)-1] = o.name + " cannot start: " + o.Reason
-			}
-
 		case o.Result == Unfinished && !r.IsDryRun():
-			lines = append(lines, o.name+" has not finished: "+o.Reason)
+			lines = append(lines, o.describeShortfall())
 			kinds = append(kinds, failure.Partial)
 		}
 	}
@@ -81,6 +77,18 @@ func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, 
 	}
 
 	return r.combineKinds(kinds).Wrap(err, "")
+}
+
+// describeShortfall returns the line of an error for a store that has not reached the target phase.
+func (o *Outcome) describeShortfall() string {
+	switch {
+	case o.refusal == nil:
+		return o.name + " has not finished: " + o.Reason
+	case len(o.Overrides) > 0:
+		return o.name + " is protected: " + o.Reason
+	}
+
+	return o.name + " cannot start: " + o.Reason
 }
 
 // combineKinds returns the kind of error for a command whose stores have failed with kinds.

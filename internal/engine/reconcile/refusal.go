@@ -181,16 +181,16 @@ func (r *Reconciler) describeDecision(q *JobRequest) (findings []finding.Finding
 			add(finding.Note, fmt.Sprintf("this plan overrides the protection of %s: %v", store, d.Overridden), "")
 		}
 
-		if keepers := q.findKeepers(store, asked.Store(store.ID, store.Node)); len(keepers) > 0 {
-			add(finding.Warning, fmt.Sprintf("the files of %s will not be deleted: %v", store, keepers), r.adviseOn(newProtectedError(keepers))[0])
+		if kept := q.findFileProtections(store, asked.Store(store.ID, store.Node)); len(kept) > 0 {
+			add(finding.Warning, fmt.Sprintf("the files of %s will not be deleted: %v", store, kept), r.adviseOn(newProtectedError(kept))[0])
 		}
 	}
 
 	return findings
 }
 
-// findKeepers returns the protections that keep more of a store's files than the command line has asked for.
-func (q *JobRequest) findKeepers(store, asked *job.StoreSpec) job.Protections {
+// findFileProtections returns the protections that keep more of a store's files than the command line has asked for.
+func (q *JobRequest) findFileProtections(store, asked *job.StoreSpec) job.Protections {
 	if store.Target != job.Removed || q.Command.Operation == change.OpForceRemove {
 		return nil
 	}
