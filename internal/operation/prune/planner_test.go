@@ -263,7 +263,7 @@ func TestPruneWantsProof(t *testing.T) {
 		{"no proof", noProof, inconclusive, "", "--confirm-dir 10.0.0.4:" + hosttest.TiKVData},
 		{"no proof for a rename", func(p *fixture) {
 			noProof(p)
-			p.Scopes = keepData
+			p.Scopes, p.KeepData = keepData, true
 		}, inconclusive, "", "--keep-data --confirm-dir"},
 		{"a person confirms the directory", func(p *fixture) {
 			noProof(p)
