@@ -27,8 +27,7 @@ func newForceRemoveCommand(env *Env) *cobra.Command {
 		Short:      "Remove stores whose hosts are permanently lost",
 		SuggestFor: []string{"force", "unsafe", "unsafe-recovery"},
 		Long: `Remove stores that send no heartbeats and will never come back. This cannot be
-undone. Without -N, you can select from the stores without heartbeats in a
-terminal.
+undone. Without -N, you can select from these stores in a terminal.
 
 For a dead host or disk, prefer ebb scale-in --prune --cleanup=never, which you
 can cancel. Use force-remove if a new store needs the address immediately.
@@ -47,8 +46,7 @@ topology. If ebb cannot reach a host, you must pass --fence-hook or
 To confirm, type the address of each store. In a script, pass both --yes and
 --cluster-id.
 
-While PD replaces the peers, Ctrl-C only stops waiting. To resume, run the same
-command again.` +
+While PD replaces the peers, Ctrl-C is safe. To resume, repeat the command.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  # Check whether a lost store can be removed
   ebb force-remove prod -N 10.0.1.7:20160 --dry-run
