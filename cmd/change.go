@@ -121,10 +121,6 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 
 	o.Options = withDefaultCluster(env, o.Options, args...)
 	o.sameCommandOn = env.newSameCommandOn(c, o.Options)
-
-	if o.digest != "" { // the plan for the remaining work has another digest
-		env.resumeArgs = replaceFlags(env.argsToResume(), []string{"--digest="})
-	}
 	o.reporter = newReporter(env, o)
 	o.reporter.clusterName = strings.Join(args, " ")
 	o.reporter.startHook(c.Context())

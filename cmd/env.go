@@ -178,6 +178,8 @@ func (e *Env) resumeHint(resume advice.Advice) string {
 		return "to resume: " + e.sameCommand()
 	case e.chosenStores != "": // the picker would no longer list these stores
 		return "to resume, run the same command with -N " + e.chosenStores + " again"
+	case len(withoutDigest(e.Args)) < len(e.Args):
+		return "to resume, run the same command without --digest"
 	}
 
 	return "to resume, run the same command again"
@@ -185,15 +187,17 @@ func (e *Env) resumeHint(resume advice.Advice) string {
 
 // sameCommand returns the current command line, quoted for a shell, with -N added for stores that were
 // picked interactively.
-func (e *Env) sameCommand() string { return e.formatCommand(e.argsToResume()) }
-
-func (e *Env) argsToResume() []string {
+func (e *Env) sameCommand() string {
+	args := e.Args
 	if e.resumeArgs != nil {
-		return e.resumeArgs
+		args = e.resumeArgs
 	}
 
-	return e.Args
+	return e.formatCommand(withoutDigest(args))
 }
+
+// withoutDigest removes --digest from a command that resumes, because the plan for the remaining work has another one.
+func withoutDigest(args []string) []string { return replaceFlags(args, []string{"--digest="}) }
 
 // commandWithApproval is like sameCommand, with options in place of the flags that concern the approval. Unless nodes is
 // nil, it selects those nodes instead.
