@@ -114,7 +114,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 		}
 
 		line := fmt.Errorf("%s %s", s, r.describe(s, cluster.IndexStores(records)[s.ID], readErr))
-		lines = append(lines, failure.WithHint(line, remediationOf(s.Err)))
+		lines = append(lines, r.addRiskHint(failure.WithHint(line, remediationOf(s.Err)), s.Err))
 	}
 
 	if len(r.unfinished()) == 0 && len(failure.Hints(errors.Join(lines...))) > 0 { // repeating the command would fail again
@@ -133,6 +133,29 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 	}
 
 	return kind.Wrap(errors.Join(lines...), "")
+}
+
+// addRiskHint adds to err the command that accepts the risks, if only risks have refused a store of a scale-in. No
+// plan has named the flag for a risk that arose later.
+func (r *Reconciler) addRiskHint(err, cause error) error {
+	refused, ok := errors.AsType[*change.RefusedError](cause)
+	if !ok || r.op.Name != change.OpScaleIn {
+		return err
+	}
+
+	var risks []string
+
+	for _, f := range refused.Findings {
+		if f.Blocks() {
+			risks = lists.AppendNew(risks, f.Risk)
+		}
+	}
+
+	if len(risks) == 0 || slices.Contains(risks, "") {
+		return err
+	}
+
+	return failure.AddHint(err, "to continue anyway: "+r.repeatCommand(nil, advice.AcceptRisk(risks...)))
 }
 
 // describe returns the progress of a store, and why it stopped. record is PD's record of it, unless PD could
