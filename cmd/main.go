@@ -165,7 +165,11 @@ func newRoot(env *Env) *cobra.Command {
 				return failure.InvalidInput.Wrap(err, "remove one of these flags")
 			}
 
-			return checkValues(c, env.Args)
+			if err := checkValues(c, env.Args); err != nil {
+				return err
+			}
+
+			return checkRisks(c)
 		},
 		SilenceUsage:  true,
 		SilenceErrors: true,

@@ -14,7 +14,6 @@ import (
 	"ebb/internal/analysis/loss"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/reconcile"
-	"ebb/internal/failure"
 	"ebb/internal/operation/orphans"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -244,10 +243,6 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 }
 
 func (o *orphansOptions) apply(c *cobra.Command, args []string) error {
-	if slices.ContainsFunc(o.risks, func(risk string) bool { return risk != loss.RiskNetwork }) {
-		return failure.InvalidInput.New("unknown --accept-risk", "the only risk that can be accepted is network")
-	}
-
 	return o.run(c, o.env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
 		return orphans.Remove(ctx, r, orphans.RemoveOptions{
 			Options:     o.options(),

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cli/ui"
+	"ebb/internal/failure"
 )
 
 // A knownRisk is a value of --accept-risk.
@@ -31,6 +32,18 @@ var knownRisks = []knownRisk{
 		commands: []string{"scale-in"},
 		text: "The data may not fit on the target stores within low-space-ratio. PD stops the migration when they " +
 			"are low on space.",
+	},
+	{
+		name:     "fault-tolerance",
+		commands: []string{"scale-in"},
+		text: "After the scale-in, losing one host or zone would make more Regions unavailable than now. " +
+			"A scale-in that names only dead stores does not need this flag.",
+	},
+	{
+		name:     "degraded",
+		commands: []string{"scale-in"},
+		text: "A healthy store would start to leave while another store of its engine is dead, hanging or " +
+			"partitioned, and still has peers. The migration competes with the repair of those Regions.",
 	},
 	{
 		name:     "wrong-engine",
@@ -125,10 +138,24 @@ func risksOf(c *cobra.Command) (names []string) {
 	return names
 }
 
+// checkRisks returns a usage error if --accept-risk has a value that is not a risk of c.
+func checkRisks(c *cobra.Command) error {
+	given, _ := c.Flags().GetStringSlice("accept-risk") // empty if c does not have the flag
+	known := risksOf(c)
+
+	for _, name := range given {
+		if !slices.Contains(known, name) {
+			return failure.InvalidInput.New(fmt.Sprintf("unknown risk %q", name), oneOfHint(known))
+		}
+	}
+
+	return nil
+}
+
 func newRisksTopic() *cobra.Command {
 	text := `If a refusal can be overridden, it names a risk. Read the plan, and then repeat
 the command with --accept-risk RISK. Separate several risks with commas. No flag
-skips all checks.`
+skips all checks. Accepting a risk that no check reports is not an error.`
 
 	for _, r := range knownRisks {
 		text += fmt.Sprintf("\n\n%s (%s)\n  %s",

@@ -169,7 +169,7 @@ func printBest(o *ui.Output, c *check.Choice, size int) []finding.Finding {
 			head = "Cannot tell which store can be scaled in"
 		}
 
-		if len(c.Common) == 0 || c.Common[0].Result == finding.Warning {
+		if finding.Verdict(c.Common) == finding.OK {
 			o.Line(ui.Red, head+".")
 			return c.Common
 		}

@@ -81,7 +81,7 @@ func printForecast(
 		}
 
 		printFact(o, "Data", regions+", "+humanize.FormatMiB(ahead.MiB))
-		printFact(o, "Duration", omitWarnings(describeDuration(ahead, faster), findings)...)
+		printFact(o, "Duration", omitFindings(describeDuration(ahead, faster), findings)...)
 	}
 
 	if view.SequentialStores > 1 && ahead.MinDuration > 0 && ahead.CountBlocked(0) == 0 {
@@ -120,11 +120,11 @@ func printForecast(
 // addressInName matches the address in "store 3 (10.0.1.3:20160)".
 var addressInName = regexp.MustCompile(` \(\S+:\d+\)`)
 
-// omitWarnings returns the sentences that the verdict has not already printed as warnings.
-func omitWarnings(sentences []string, findings []finding.Finding) []string {
+// omitFindings returns the sentences that the verdict has not already printed as findings.
+func omitFindings(sentences []string, findings []finding.Finding) []string {
 	return lists.Without(sentences, func(text string) bool {
 		return slices.ContainsFunc(findings, func(f finding.Finding) bool {
-			return f.IsWarning() && addressInName.ReplaceAllString(f.Summary, "") == text
+			return addressInName.ReplaceAllString(f.Summary, "") == text
 		})
 	})
 }

@@ -188,7 +188,14 @@ func printVerdict(
 		printCause(o, &f, false)
 	}
 
+	showsAdvice := against != nil || view.Verbose // the advice of a note can be what resolves a refusal
+
 	for _, f := range notes {
+		if showsAdvice && !f.Remediation.IsZero() {
+			printCause(o, &f, false)
+			continue
+		}
+
 		o.Hang("  note: ", f.Summary)
 	}
 

@@ -65,7 +65,7 @@ var adviceExemptions = []struct {
 }
 
 // quotesInput matches the lines that repeat a wrong command line, or the flags with which a job was approved.
-var quotesInput = regexp.MustCompile(`unknown (flag|speed)|no check reports that risk|invalid argument|chose --|` +
+var quotesInput = regexp.MustCompile(`unknown (flag|speed|risk)|no check reports that risk|invalid argument|chose --|` +
 	`^  (Options|Schedule) +--|\S@\S+  .*  --`)
 
 var placeholder = regexp.MustCompile(`\b[A-Z]{2,}\b`)

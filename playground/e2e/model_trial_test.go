@@ -72,10 +72,21 @@ func (c *trial) shape() string {
 // forecast is the result of ebb check for a scale-in.
 type forecast struct {
 	Safe     string
-	Findings []struct{ Name, Result, Summary string }
+	Findings []struct{ Name, Result, Summary, Risk string }
 	Estimate struct {
 		Left time.Duration `json:"time_left_ns"`
 	}
+}
+
+// hasObstacle reports whether a finding has the result. It ignores the risks that do not predict a stall.
+func (f *forecast) hasObstacle(result string) bool {
+	for _, found := range f.Findings {
+		if found.Result == result && found.Risk != "fault-tolerance" && found.Risk != "degraded" {
+			return true
+		}
+	}
+
+	return false
 }
 
 func (c *trial) run() {
@@ -108,8 +119,8 @@ func (c *trial) run() {
 	stay, took := c.drain(leaving)
 	c.t.Logf("%d peers stay after %s", stay, took.Round(time.Second))
 
-	want(stay > 0 || reported.ScaleIn.Safe != "no", "ebb refuses, and PD is done")
-	if stay > 0 && reported.ScaleIn.Safe == "yes" {
+	want(stay > 0 || !reported.ScaleIn.hasObstacle("problem"), "ebb refuses, and PD is done")
+	if stay > 0 && !reported.ScaleIn.hasObstacle("problem") && !reported.ScaleIn.hasObstacle("inconclusive") {
 		c.wantStallExplained(&reported.ScaleIn, stay)
 	}
 }
@@ -119,7 +130,8 @@ func (c *trial) run() {
 func (c *trial) wantStallExplained(reported *forecast, stay int) {
 	d := c.diagnosis()
 	for _, f := range reported.Findings {
-		if f.Result == "warning" && len(d.Causes) > 0 && f.Name == d.Causes[0].Name {
+		isReported := f.Result == "warning" || f.Result == "note"
+		if isReported && len(d.Causes) > 0 && f.Name == d.Causes[0].Name {
 			return
 		}
 	}
@@ -142,8 +154,8 @@ func (c *trial) startOtherScaleIn(leaver int) []int {
 		return nil
 	}
 
-	if try(func() { c.make("ebb scale-in -N %d --yes", other) }) != nil { // it gets stuck, whatever the leaver does
-		c.make("exitcode 0,3,4,5 ebb scale-in -N %d --yes --accept-risk stuck-regions", other)
+	if try(func() { c.make("ebb scale-in -N %d --yes --accept-risk fault-tolerance,degraded", other) }) != nil { // it gets stuck, whatever the leaver does
+		c.make("exitcode 0,3,4,5 ebb scale-in -N %d --yes --accept-risk stuck-regions,fault-tolerance,degraded", other)
 		return nil
 	}
 

@@ -29,6 +29,9 @@ const (
 
 	// RiskWrongEngine means that PD can move replicas to a store that cannot hold them.
 	RiskWrongEngine = "wrong-engine"
+
+	// RiskFaultTolerance means that more Regions than now will depend on one host or zone.
+	RiskFaultTolerance = "fault-tolerance"
 )
 
 const (
@@ -70,6 +73,10 @@ type Report struct {
 	// Checks holds the result of every cause, sorted by name.
 	Checks []CauseResult `json:"checks"`
 
+	// FailedStores lists the stores of the cluster that are dead, hanging or partitioned. Unlike PD's view, it
+	// includes the evidence from the hosts.
+	FailedStores []*cluster.Store `json:"-"`
+
 	// Tracks holds the progress history of each store being scaled in.
 	Tracks map[cluster.StoreID]movement.Track `json:"-"`
 
@@ -101,6 +108,10 @@ func Run(ev *Evidence) *Report {
 		Futile:    a.futileOperators(),
 		Tracks:    a.tracks,
 	}
+
+	r.FailedStores = a.all.filter(func(s *cluster.Store) bool {
+		return a.Has(s, cluster.Dead) || a.Has(s, cluster.Hanging) || a.Has(s, cluster.CutOff)
+	})
 
 	if a.wasRead(FieldRegions) {
 		r.Forecast = a.Forecast
@@ -161,14 +172,22 @@ func IsBlocking(c *finding.Finding) bool {
 
 // asPreflight converts the finding to a preflight check. A scale-in can be canceled until the store is
 // Tombstone, so the check fails only if Regions would be blocked, or if store limits already stall another
-// scale-in. Everything else is a warning.
+// scale-in. It is a warning if Regions of these stores may be blocked, or if data is in danger. Everything else
+// is a note.
 func (f findingBuilder) asPreflight() finding.Finding {
-	blocked := f.cause.stage.refuses || f.cause.stage.slows && f.Result == problem
+	stalls := f.cause.stage.slows && f.Result == problem
+	canRefuse := f.cause.stage.refuses || stalls
+	affectsRegions := f.Blocked > 0 || f.Risk != ""
 
-	if f.Result != warning && blocked && (f.Blocked > 0 || f.Risk != "") {
-		f.Risk = cmp.Or(f.Risk, RiskStuckRegions)
-	} else {
+	switch {
+	case canRefuse && affectsRegions:
+		if f.Result != warning {
+			f.Risk = cmp.Or(f.Risk, RiskStuckRegions)
+		}
+	case slices.Contains(harmfulCauses, f.Name):
 		f.Result = warning
+	default:
+		f.Result = note
 	}
 
 	return f.Finding

@@ -146,14 +146,15 @@ func regions(n int) string {
 // through recommend or, if ebb has no command for it, through recommendRestart.
 //
 // A diagnosis inspects too little to predict the preflight checks of such a command, so the advice begins
-// with the read-only command that runs them. The exception is a scale-in of subject stores: ebb does not
-// refuse it if they are Offline, and otherwise this diagnosis is part of its preflight checks.
+// with the read-only command that runs them. The exception is a scale-in of subject stores that are Offline,
+// which ebb does not refuse, or dead, for which this diagnosis has the checks that can refuse.
 func (a *analyzer) recommend(action advice.Action, stores storeList, options ...advice.Option) advice.Advice {
 	command := a.command(action, stores...).With(options...)
+	isPredictable := stores.filter(isUp) == nil || len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
 
 	switch {
 	case action != advice.ScaleIn:
-	case stores.without(a.subjects) == nil && !command.Has(advice.ThenPrune):
+	case stores.without(a.subjects) == nil && isPredictable && !command.Has(advice.ThenPrune):
 		return command.Advice()
 
 	// PD refuses a scale-in that leaves fewer Up stores, dead ones included, than replicas

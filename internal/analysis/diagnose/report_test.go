@@ -60,10 +60,10 @@ func TestPreflightChecks(t *testing.T) {
 		given("a peer too many", `ok`, addRegionOn(5, 1, 2, 3)),
 		given("half done for a moment", `ok`, addRegionOn(5, 1, 2, 3), lastRegionInJointState),
 		given("others restart", `ok`, singleRegionOn(5, 1, 2), noHeartbeatFor(30*second, 3, 4)),
-		given("another is dead", `ok dead-store warning`, singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 4)),
+		given("another is dead", `ok dead-store note`, singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 4)),
 		given("all are busy", `ok busy-targets warning`, busyStores(1, 2, 3, 4)),
 		given("an early Tombstone", `ok early-tombstone warning`, tombstoneStore8, addRegionOn(8, 1, 2)),
-		given("no list for the machine count", `ok shared-machine warning $`, store2OnHost1, regionListFails(1)),
+		given("no list for the machine count", `ok shared-machine note $`, store2OnHost1, regionListFails(1)),
 		given("another leaves too", `ok`, offlineStores(6), addRegionOn(6, 1, 2), lastRegionLeaderless),
 
 		given("halted", `problem scheduling-halted`+stuck, schedulingHalted),

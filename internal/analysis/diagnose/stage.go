@@ -26,7 +26,7 @@ type stage struct {
 	requirement string
 
 	// refuses is set if a failure of this stage refuses a scale-in, and slows if it only delays one. If
-	// neither is set, a failure is only a warning in the preflight checks.
+	// neither is set, a failure is at most a warning in the preflight checks.
 	refuses, slows bool
 
 	// needs lists the data required to rule out any cause of the stage.

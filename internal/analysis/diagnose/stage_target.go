@@ -218,6 +218,8 @@ func (a *analyzer) checkCapacity() {
 
 	var f *findingBuilder
 
+	risk := RiskLowSpace
+
 	switch {
 	case o.EnoughSpace == cluster.No && stores != nil:
 		f = a.reportStores(problem, stores, describeSpace,
@@ -236,7 +238,7 @@ func (a *analyzer) checkCapacity() {
 
 	case o.Misplaced > 0:
 		stores = a.stores(o.LowSpaceStores...)
-		excess = float64(o.Misplaced)
+		excess, risk = float64(o.Misplaced), RiskFaultTolerance
 		f = a.reportStores(warning, stores, describeSpace,
 			"%s will fill up: PD will put two replicas of %s of data in one location, "+
 				"so losing that location can lose data",
@@ -254,7 +256,7 @@ func (a *analyzer) checkCapacity() {
 
 	more := max(1, int(math.Ceil(excess/largest/a.schedule.LowSpaceRatio)))
 
-	f.Risk = RiskLowSpace
+	f.Risk = risk
 	f.withAdviceText(a.addTargetAdvice(o.Blocked[0], more, true), "free space on "+stores.String()).
 		withAdvice(a.cancelScaleInAdvice())
 }

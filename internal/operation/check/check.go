@@ -4,6 +4,7 @@ package check
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -19,8 +20,12 @@ import (
 // planner is a [preflight.Builder] with the checks of a scale-in.
 type planner struct{ *preflight.Builder }
 
+// newPlanner returns the planner for a scale-in that names exactly the targets of req.
 func newPlanner(snap *cluster.Snapshot, req *preflight.Request) *planner {
-	return &planner{preflight.NewBuilder(change.OpCheck, snap, req)}
+	p := &planner{preflight.NewBuilder(change.OpCheck, snap, req)}
+	p.Request.IsRepair = !slices.ContainsFunc(p.Targets, func(s *cluster.Store) bool { return !snap.Has(s, cluster.Dead) })
+
+	return p
 }
 
 // Header identifies the cluster and the time of a check.
@@ -138,6 +143,9 @@ func ScaleIn(b *preflight.Builder, report *diagnose.Report) ScaleInAssessment {
 		r.Estimate = placement.EstimateOf(forecast.MinDuration, forecast.LimitBottleneck)
 	}
 
+	p.enforceTolerance(r.Findings)
+
+	r.Findings = append(r.Findings, p.checkDegraded(report.FailedStores)...)
 	r.Safe = answerOf(r.Findings)
 
 	return r

@@ -138,7 +138,7 @@ func (p *planner) newScenario(report *diagnose.Report) *Scenario {
 		})
 	})
 
-	p = newPlanner(p.Snap, &preflight.Request{Targets: targets})
+	p = newPlanner(p.Snap, &preflight.Request{Targets: targets, ClusterArgs: p.Request.ClusterArgs})
 	scenario := &Scenario{Stores: p.Plan.Stores, ScaleInAssessment: ScaleIn(p.Builder, report), live: len(targets)}
 
 	scenario.Findings = slices.DeleteFunc(scenario.Findings, func(f finding.Finding) bool {
@@ -208,9 +208,11 @@ func (c *Choice) rank(scenarios []*Scenario) {
 
 	for _, scenario := range scenarios {
 		for _, f := range scenario.Findings {
-			// A warning counts as common if its cause is, even if the summary differs.
+			// A warning or a note counts as common if its cause is, even if the summary differs.
+			isAdvisory := f.Result == finding.Warning || f.Result == finding.Note
+
 			if !slices.ContainsFunc(c.Common, func(common finding.Finding) bool {
-				return common.Help == f.Help && (f.Result == finding.Warning || common.Summary == f.Summary)
+				return common.Help == f.Help && (isAdvisory || common.Summary == f.Summary)
 			}) {
 				scenario.WorstFinding = cmp.Or(scenario.WorstFinding, f.Summary)
 			}

@@ -13,18 +13,44 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+// enforceTolerance turns the findings with [diagnose.RiskFaultTolerance] into refusals. They are only warnings for
+// a repair, and if no store starts to leave.
+func (p *planner) enforceTolerance(findings []finding.Finding) {
+	startsStore := slices.ContainsFunc(p.Targets, func(s *cluster.Store) bool { return s.State == cluster.Up })
+
+	for i := range findings {
+		f := &findings[i]
+		if f.Risk != diagnose.RiskFaultTolerance {
+			continue
+		}
+
+		if startsStore && !p.Request.IsRepair {
+			f.Result = finding.Problem
+		} else {
+			f.Risk = ""
+		}
+	}
+}
+
 // checkTolerance warns if the failure of one host or zone would make more Regions unavailable after the
 // scale-in than now.
 func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 	forecast := report.Forecast
-	if forecast.Misplaced > 0 { // reported by the low-space check
-		return nil
+
+	if slices.ContainsFunc(report.Causes, func(c finding.Finding) bool { return c.Risk == diagnose.RiskFaultTolerance }) {
+		return nil // reported by the low-space check
 	}
 
 	f := finding.Finding{
 		Name:    faultToleranceName,
 		Result:  finding.OK,
 		Summary: "no Region will depend on fewer hosts or zones than now",
+	}
+
+	if forecast.Misplaced > 0 {
+		f.Result, f.Risk = finding.Warning, diagnose.RiskFaultTolerance
+		f.Summary = "stores will fill up, so PD will put two replicas of some Regions in one location"
+		f.Remediation = advice.Text("free space on " + cluster.StoresText(forecast.LowSpaceStores))
 	}
 
 	mislabelled := slices.IndexFunc(report.Causes, func(c finding.Finding) bool {
@@ -38,7 +64,7 @@ func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
 			continue
 		}
 
-		f.Result, f.Regions = finding.Warning, e.After.Examples
+		f.Result, f.Risk, f.Regions = finding.Warning, diagnose.RiskFaultTolerance, e.After.Examples
 		f.Variant, f.Concerns = e.DomainKind, cluster.StoreIDs(p.Targets)
 		f.Summary = fmt.Sprintf("after the scale-in, losing one %s would make up to %d more %s unavailable", e.DomainKind, more,
 			humanize.PluralWord(more, "Region", "Regions"))

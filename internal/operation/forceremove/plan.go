@@ -214,10 +214,7 @@ func (p *planner) acceptRisks() {
 		p.addFindings(one.Findings...)
 	}
 
-	unused := preflight.AcceptRisks(p.builder.Plan.Findings, p.cluster.Request.Risks)
-	if len(p.pending) == len(p.all) { // otherwise an interrupted run may have used them
-		p.addFindings(unused...)
-	}
+	p.addFindings(preflight.AcceptRisks(p.builder.Plan.Findings, p.cluster.Request.Risks)...)
 }
 
 // offerScaleIn puts a scale-in first in the advice for each host that cannot be fenced. A scale-in needs nothing from

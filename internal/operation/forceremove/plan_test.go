@@ -131,7 +131,7 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 	runCases(t, accepted, forceRemove, []testCase{
 		{"it is taken", func(*fixture) {}, done, forced, ""},
 		{"it is not taken", func(f *fixture) { f.Cluster.Request.Risks = nil }, refused, "", "store may still be running"},
-		{"it is not there", func(f *fixture) { f.LoginErr = nil }, refused, "", "remove the flag"},
+		{"it is not there", func(f *fixture) { f.LoginErr = nil }, done, "mask, " + forced, "is not needed"},
 		{"an empty name takes no other", func(f *fixture) {
 			f.Cluster.Request.Risks, f.Regions[0] = append(f.Cluster.Request.Risks, ""), clustertest.Region(1, 1, 4)
 		}, refused, "", "lose the majority"},

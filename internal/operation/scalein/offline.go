@@ -19,6 +19,7 @@ import (
 	"ebb/internal/migration/tune"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
+	"ebb/internal/operation/check"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -66,7 +67,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		return nil, nil
 	}
 
-	offline, err := o.planOffline(ctx, p, leaving, o.spec(all), o.isFirstRun(all, leaving))
+	offline, err := o.planOffline(ctx, p, leaving, o.spec(all))
 	if err != nil {
 		return nil, err
 	}
@@ -119,17 +120,6 @@ func postponeRefusals(plan *change.Plan) {
 			plan.Findings[i].Summary = "a queued store may not be able to start: " + f.Summary
 		}
 	}
-}
-
-// isFirstRun reports whether no earlier run has stored a job or finished one of the named stores.
-func (o *operation) isFirstRun(all, leaving reconcile.Stores) bool {
-	if o.request == nil {
-		return true
-	}
-
-	named := max(len(all), len(o.Names)) // all lacks the stores that were removed
-
-	return !o.continuesJob() && len(leaving) == named
 }
 
 func (o *operation) isQueue(leaving reconcile.Stores) bool { return o.OneByOne && len(leaving) > 1 }
@@ -241,7 +231,7 @@ func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
 
 // setOffline takes queued stores offline. Hours can have passed since the approval, so it checks them again.
 func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile.Result {
-	c, err := o.planOffline(ctx, p, p.Stores, p.Spec(), false)
+	c, err := o.planOffline(ctx, p, p.Stores, p.Spec())
 	if err == nil {
 		err = p.Apply(ctx, c)
 	}
@@ -267,21 +257,20 @@ func needsAcceptedRisk(err error) bool {
 	}
 
 	return !slices.ContainsFunc(refused.Findings, func(f finding.Finding) bool {
-		mayPass := f.Risk == "" || f.Risk == "degraded"
+		mayPass := f.Risk == "" || f.Risk == check.RiskDegraded
 		return f.Blocks() && mayPass
 	})
 }
 
-// planOffline checks stores together, and returns the change that takes them offline. On the first run of
-// a job, an accepted risk that no check names is a mistake; later it can have passed.
+// planOffline checks stores together, and returns the change that takes them offline.
 func (o *operation) planOffline(
-	ctx context.Context, p *reconcile.Pass, stores reconcile.Stores, spec job.Spec, isFirstRun bool,
+	ctx context.Context, p *reconcile.Pass, stores reconcile.Stores, spec job.Spec,
 ) (*reconcile.Change, error) {
 	sess := p.Session
 
 	req := evidence.NewRequest(ctx, sess, stores.Nodes())
 	req.EvictLeader, req.Risks = spec.EvictLeader, spec.AcceptedRisks
-	req.Watched, req.Started = o.Target.HasReached(job.Tombstone), !isFirstRun
+	req.Watched, req.IsRepair = o.Target.HasReached(job.Tombstone), o.isRepair()
 
 	if o.request == nil {
 		req.Topology = ""
@@ -370,9 +359,9 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	if o.Speed != job.DefaultSpeed {
 		plan.View.Speed = describeSpeed(sess, unlimited, forecast.LimitBottleneck.Stores)
 
-		// A warning needs no attention if this command remedies it.
+		// A note is not needed if this command remedies it.
 		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
-			return f.Result == finding.Warning && f.Remediation.Recommends(advice.Tune, advice.Speed(string(job.AutoSpeed)))
+			return f.Result == finding.Note && f.Remediation.Recommends(advice.Tune, advice.Speed(string(job.AutoSpeed)))
 		})
 	}
 

@@ -39,16 +39,15 @@ func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req prefl
 		})
 	}
 
+	p.Plan.Findings = append(p.Plan.Findings, preflight.AcceptRisks(p.Plan.Findings, req.Risks)...)
+
 	// If all stores are already Offline, refusals become warnings: waiting for the stores does no harm.
-	switch unused := preflight.AcceptRisks(p.Plan.Findings, req.Risks); {
-	case p.Plan.PendingSteps() == 0:
+	if p.Plan.PendingSteps() == 0 {
 		for i, f := range p.Plan.Findings {
 			if f.Result == finding.Problem || f.Result == finding.Inconclusive {
 				p.Plan.Findings[i].Result = finding.Warning
 			}
 		}
-	case p.Plan.PendingSteps() == len(p.Plan.Stores) && !req.Started:
-		p.Plan.Findings = append(p.Plan.Findings, unused...)
 	}
 
 	for _, s := range p.Plan.Stores {

@@ -37,7 +37,7 @@ func (o *operation) recheck(
 	}
 
 	req := *planned.Request
-	req.Started = true
+	req.IsRepair = req.IsRepair && p.Stores.Where(reconcile.Store.IsUp).AreDead(p.Session.Snap) // a store can recover
 
 	fresh, err := o.plan(ctx, p, req)
 	if err != nil {

@@ -102,8 +102,8 @@ func HasPDLeader(snap *cluster.Snapshot) bool {
 	return snap.Members != nil && (snap.Members.Leader.Name != "" || snap.Members.Leader.ID != 0)
 }
 
-// AcceptRisks marks the findings whose risk is listed in risks as accepted. It returns a refusal for each
-// listed risk that no finding has, because that is most likely a mistake.
+// AcceptRisks marks the findings whose risk is listed in risks as accepted. It returns a note for each
+// listed risk that no finding has.
 func AcceptRisks(findings []finding.Finding, risks []string) (unused []finding.Finding) {
 	for _, risk := range risks {
 		used := false
@@ -115,10 +115,9 @@ func AcceptRisks(findings []finding.Finding, risks []string) (unused []finding.F
 
 		if !used {
 			unused = append(unused, finding.Finding{
-				Name:        "accept-risk",
-				Result:      finding.Problem,
-				Remediation: advice.Text("remove the flag"),
-				Summary:     fmt.Sprintf("--accept-risk=%s was given, but no check reports that risk", risk),
+				Name:    "accept-risk",
+				Result:  finding.Note,
+				Summary: fmt.Sprintf("--accept-risk=%s is not needed: no check reports that risk", risk),
 			})
 		}
 	}

@@ -23,10 +23,10 @@ type Request struct {
 	ClusterArgs string
 	// EvictLeader adds the stores to PD's evict-leader scheduler.
 	EvictLeader bool
-	// Risks are the values of --accept-risk. Started is set if the scale-in has already started; a risk that
-	// no longer applies is then not an error.
-	Risks   []string
-	Started bool
+	// Risks are the values of --accept-risk.
+	Risks []string
+	// IsRepair is set if the command names only dead stores. Targets can be a subset of the named stores.
+	IsRepair bool
 	// Watched is set if the caller waits for the scale-in and unblocks PD while it waits. The plan then
 	// has no remediation steps.
 	Watched bool
