@@ -28,9 +28,9 @@ ebb playground --name demo --dir "$home/demo" --background --stores 5 --tiflash 
   --regions 500 --store-limit 600 --speed 10 >/dev/null
 cd "$home/demo"
 topology=topology.yaml
-tikv=$(ebb display "$topology" -R tikv -r --jq '.nodes[].id')
+tikv=$(ebb display "$topology" -R tikv -r --jq '.nodes[].store.store_id')
 a=$(sed -n 4p <<<"$tikv") b=$(sed -n 5p <<<"$tikv") c=$(sed -n 3p <<<"$tikv")
-flash=$(ebb display "$topology" -R tiflash -r --jq '.nodes[].id')
+flash=$(ebb display "$topology" -R tiflash -r --jq '.nodes[].store.store_id')
 # Read the cluster ID while all stores run. ebb display logs in to the host of a dead store, and would add
 # the host key to the user's own known_hosts.
 id=$(ebb display "$topology" -r --jq .cluster.id)

@@ -16,7 +16,7 @@ fencing=()     # such as (--fence-hook ./fence_ipmilan.sh), to power off hosts w
 usage() {
   cat <<'TEXT'
 usage: dead-host.sh [-n] [-C CLUSTER_ID] [-t FILE | -c CLUSTER] [-i KEY] [-k KNOWN_HOSTS]
-                    [-H HOOK | -U] NODE...
+                    [-H HOOK | -U] STORE...
 
   -n  dry run: check and show the plan; change nothing
   -C  cluster ID (ebb display CLUSTER -r --jq .cluster.id); skips the confirmation.
@@ -27,7 +27,8 @@ usage: dead-host.sh [-n] [-C CLUSTER_ID] [-t FILE | -c CLUSTER] [-i KEY] [-k KNO
   -U  the host is unreachable, and you are sure that it is off. A removed store that
       starts again can serve stale data.
 
-NODE is an ID from ebb display. Name all dead stores in one command.
+STORE is a store ID from ebb display. Avoid addresses: a new store can get the address of
+an old one. Name all dead stores in one command.
 
 Exit status: 0 if all stores were removed. Otherwise, the status of the ebb command that
 failed (see ebb help exit-codes).
@@ -78,6 +79,7 @@ otherwise() {
     8) stop "to resume, run the same command again" ;;
     9) stop "PD is not responding; fix PD, then run this script again" ;;
     10) stop "another operation is running (see ebb audit); retry when it has finished" ;;
+    11) stop "someone cancelled the removal; if they agree, run the command that ebb has printed above" ;;
     *) stop "fix the error above, then run this script again" ;;
   esac
 }

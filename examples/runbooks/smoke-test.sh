@@ -61,11 +61,11 @@ expect() {
 
 topology=topology.yaml
 expect 0 '' ebb playground --background --name "$name" --dir "$work/cluster" "${shape[@]}" -o json
-leaver=NODE store=ID
+node=NODE store=ID
 if [[ ! $dry ]]; then
   cd "$work/cluster"
-  leaver=$(ebb display -t "$topology" -R tikv -r --jq '.nodes[-1].id')
-  store=$(ebb display -t "$topology" -N "$leaver" -r --jq '.nodes[0].store.store_id')
+  store=$(ebb display -t "$topology" -R tikv -r --jq '.nodes[-1].store.store_id')
+  node=$(ebb display -t "$topology" -N "$store" -r --jq '.nodes[0].id')
 fi
 
 # Inspect the cluster.
@@ -75,36 +75,35 @@ expect 0 '' ebb orphans -t "$topology" -o json
 
 # Refused: no node, no --yes without a terminal, too few stores left, no PD.
 expect 4 '' ebb scale-in -t "$topology" --yes
-expect 4 '' ebb scale-in -t "$topology" -N "$leaver" </dev/null
+expect 4 '' ebb scale-in -t "$topology" -N "$store" </dev/null
 expect 3 '"no"' ebb check -t "$topology" -N 1,2 --jq .scale_in.safe
 expect 9 '' ebb display -u http://127.0.0.1:1 --pd-timeout 2s
 
 # A dry run changes nothing, and a scale-in can be cancelled. No Region moves meanwhile, or the
 # store could be Tombstone before the cancel.
 expect 0 '' ebb playground fault --name "$name" ignore-operators
-expect 0 '' ebb scale-in -t "$topology" -N "$leaver" --dry-run
-expect 0 '"Up"' ebb display -t "$topology" -N "$leaver" --jq '.nodes[0].store.state'
-expect 0 '' ebb scale-in -t "$topology" -N "$leaver" --yes
-expect 0 '' ebb cancel-offline -t "$topology" -N "$leaver" --yes
-expect 0 '"Up"' ebb display -t "$topology" -N "$leaver" --jq '.nodes[0].store.state'
+expect 0 '' ebb scale-in -t "$topology" -N "$store" --dry-run
+expect 0 '"Up"' ebb display -t "$topology" -N "$store" --jq '.nodes[0].store.state'
+expect 0 '' ebb scale-in -t "$topology" -N "$store" --yes
+expect 0 '' ebb cancel-offline -t "$topology" -N "$store" --yes
+expect 0 '"Up"' ebb display -t "$topology" -N "$store" --jq '.nodes[0].store.state'
 expect 0 '' ebb playground fault --name "$name" ignore-operators --undo
 
-# A cancelled store needs a new approval. Outside a test, a person reviews the plan that has the digest.
-expect 11 '' ebb scale-in -t "$topology" -N "$store" --wait --yes
-digest=DIGEST
-[[ $dry ]] || digest=$(ebb scale-in -t "$topology" -N "$store" --wait --dry-run -r --jq '.plan.digest // empty')
+# A cancelled store needs an override. Outside a test, a person first reads who cancelled it, and why.
+expect 11 '' ebb scale-in -t "$topology" -N "$store" --wait --yes -r --jq '.summary | .. | objects | .overrides[]?'
+override=ID
+[[ $dry ]] || override=$(cat "$work/out")
 
 # Scale in and prune. Repeating a finished command changes nothing.
-expect 0 '{"exit_code":0,"result":"done"}' ebb scale-in -t "$topology" -N "$store" --wait --timeout 5m --yes --digest "$digest" \
+expect 0 '{"exit_code":0,"result":"done"}' ebb scale-in -t "$topology" -N "$store" --wait --timeout 5m --yes --override="$override" \
   --jq 'select(.type == "summary").summary | {result, exit_code}'
-expect 0 'false' ebb scale-in -t "$topology" -N "$store" --yes --jq 'select(.type == "summary").summary.changed'
+expect 0 'false' ebb scale-in -t "$topology" -N "$store" --yes --override="$override" --jq 'select(.type == "summary").summary.changed'
 
-# That approval did not include the deletion of the data.
-prune=(ebb prune -t "$topology" -N "$leaver" -i ssh/id_ed25519 --known-hosts ssh/known_hosts)
+# An override applies only to its command, so the deletion of the data needs it again.
+prune=(ebb prune -t "$topology" -N "$store" -i ssh/id_ed25519 --known-hosts ssh/known_hosts)
 expect 11 '' "${prune[@]}" --yes
-[[ $dry ]] || digest=$("${prune[@]}" --dry-run -r --jq '.plan.digest // empty')
-expect 0 '' "${prune[@]}" --yes --digest "$digest"
-expect 4 '' ebb display -t "$topology" -N "$leaver"
+expect 0 '' "${prune[@]}" --yes --override="$override"
+expect 4 '' ebb display -t "$topology" -N "$node"
 expect 0 '3' ebb display -t "$topology" -R tikv --jq '.nodes | length'
 if [[ $dry ]]; then
   echo "nothing was run"

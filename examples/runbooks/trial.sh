@@ -71,25 +71,40 @@ fail() {
   exit "${2:-1}"
 }
 
-# run runs an ebb command for the report, and leaves its exit status in $status.
+# run runs an ebb command for the report, and leaves its exit status in $status and its
+# messages in $messages.
 run() {
   printf '\n$ ebb %s\n' "$*" >>"$report"
   status=0
-  ebb "$@" -o json >>"$report" 2>&1 </dev/null || status=$?
+  messages=$(ebb "$@" -o json 2>&1 >>"$report" </dev/null) || status=$?
+  printf '%s\n' "$messages" >>"$report"
 }
 
 # passed TEXT SINCE: the last ebb command must have succeeded, and no row be lost.
 passed() {
-  [[ $status -eq 0 ]] || fail "$1: exit status $status" "$status"
+  [[ $status -eq 0 ]] || fail "$1: exit status $status"$'\n'"$(tail -n 20 <<<"$messages")" "$status"
   read_rows "$1"
   say "ok, $((SECONDS - $2)) s  $1"
 }
 
-# step TEXT COMMAND...: one ebb command, and the rows after it.
+# needed_overrides COMMAND... prints the IDs of the protections that refuse an ebb command.
+needed_overrides() {
+  ebb "$@" --dry-run -r --jq '.summary | .. | objects | .overrides[]?' 2>>"$report" </dev/null || true
+}
+
+# step TEXT COMMAND...: one ebb command, and the rows after it. If a cancellation by an earlier
+# trial refuses the command, step overrides it. It never overrides anyone else's decision.
 step() {
-  local text=$1 since=$SECONDS
+  local text=$1 since=$SECONDS own
   shift
   run "$@"
+  if [[ $status -eq 11 && -s $cancellations ]]; then
+    mapfile -t own < <(needed_overrides "$@" | grep -xFf "$cancellations")
+    [[ ${#own[@]} -eq 0 ]] || run "$@" "${own[@]/#/--override=}"
+  fi
+  case $status in
+    3 | 5 | 11) ebb "$@" --dry-run >&2 </dev/null || true ;; # the plan has the reason for the refusal
+  esac
   passed "$text" "$since"
 }
 
@@ -114,21 +129,26 @@ read_rows() {
 # ask PROGRAM applies a jq program to the output of ebb display.
 ask() { ebb display "$cluster" -r --jq "$1" </dev/null; }
 
+# node_of prints the host and port of a store.
+node_of() { ask ".nodes[] | select(.store.store_id == $1) | .id"; }
+
 # kill_store simulates a permanent crash of a store, and waits until PD has noticed.
 kill_store() {
-  local unit=tikv-${1##*:} try
-  say "kill $1"
-  tiup cluster exec "$cluster" -N "${1%:*}" --sudo \
-    --command "systemctl kill --signal=KILL $unit && systemctl stop $unit" >>"$report" 2>&1 </dev/null || fail "cannot kill $1"
+  local node unit try
+  node=$(node_of "$1")
+  unit=tikv-${node##*:}
+  say "kill store $1 ($node)"
+  tiup cluster exec "$cluster" -N "${node%:*}" --sudo \
+    --command "systemctl kill --signal=KILL $unit && systemctl stop $unit" >>"$report" 2>&1 </dev/null || fail "cannot kill store $1"
   for ((try = 0; try < 60; try++)); do
-    [[ $(ask ".nodes[] | select(.id == \"$1\") | .store.state") != Disconnected ]] || return 0
+    [[ $(ask ".nodes[] | select(.store.store_id == $1) | .store.state") != Disconnected ]] || return 0
     sleep 2
   done
-  fail "PD still receives heartbeats from $1"
+  fail "PD still receives heartbeats from store $1"
 }
 
-# Make sure that the cluster is disposable.
-up=$(ask '.nodes[] | select(.role == "tikv" and .store.state == "Up") | .id') || exit $?
+# Make sure that the cluster is disposable. Stores are named by ID, because an address can be reused.
+up=$(ask '.nodes[] | select(.role == "tikv" and .store.state == "Up") | .store.store_id') || exit $?
 mapfile -t up <<<"$up"
 [[ ${#up[@]} -ge 6 ]] || refuse "the trial needs 6 TiKV stores that are Up, $cluster has ${#up[@]}"
 [[ ${#up[@]} -le 12 ]] || refuse "$cluster has ${#up[@]} TiKV stores, too many for a disposable cluster"
@@ -143,9 +163,9 @@ done
 leaver=${up[-1]} cancelled=${up[-2]} dead=${up[-3]} removed=${up[-4]}
 cat <<TEXT
 The trial will
-  scale in $leaver, and delete its data
-  scale in $cancelled, and cancel the scale-in
-  permanently kill $dead and $removed, and remove them
+  scale in store $leaver ($(node_of "$leaver")), and delete its data
+  scale in store $cancelled ($(node_of "$cancelled")), and cancel the scale-in
+  permanently kill stores $dead ($(node_of "$dead")) and $removed ($(node_of "$removed")), and remove them
 TEXT
 [[ -z $dry ]] || exit 0
 printf 'Type the name of the cluster to destroy these stores: '
@@ -156,15 +176,17 @@ say "report: $report"
 run version
 run display "$cluster"
 id=$(ask .cluster.id)
+cancellations=ebb-trial-$id.cancellations # the IDs of the cancellations that trials have made
 # Split the table into 100 Regions, so that every store has some of the rows.
 sql 'DROP DATABASE IF EXISTS ebb_trial; CREATE DATABASE ebb_trial;
   CREATE TABLE ebb_trial.t (id BIGINT PRIMARY KEY, v TEXT);
   SPLIT TABLE ebb_trial.t BETWEEN (0) AND (2000000) REGIONS 100;' >>"$report" || fail "cannot create a table"
 for _ in {1..10}; do write_rows "first rows"; done
 
-step "scale in $leaver" scale-in "$cluster" -N "$leaver" --wait --timeout "$timeout" --yes
-step "start to scale in $cancelled" scale-in "$cluster" -N "$cancelled" --yes
-step "cancel the scale-in of $cancelled" cancel-offline "$cluster" -N "$cancelled" --yes
+step "scale in store $leaver" scale-in "$cluster" -N "$leaver" --wait --timeout "$timeout" --yes
+step "start to scale in store $cancelled" scale-in "$cluster" -N "$cancelled" --yes
+step "cancel the scale-in of store $cancelled" cancel-offline "$cluster" -N "$cancelled" --yes
+needed_overrides scale-in "$cluster" -N "$cancelled" >>"$cancellations"
 
 kill_store "$dead"
 step "remove the dead store $dead" force-remove "$cluster" -N "$dead" --timeout "$timeout" --yes --cluster-id "$id"
@@ -173,9 +195,8 @@ step "remove the dead store $dead" force-remove "$cluster" -N "$dead" --timeout 
 # loses its majority.
 kill_store "$removed"
 version=$(ask .pd_version) pd=$(ask '[.nodes[] | select(.role == "pd") | .id][0]')
-store=$(ask ".nodes[] | select(.id == \"$removed\") | .store.store_id")
 since=$SECONDS
-tiup "ctl:$version" pd -u "http://$pd" unsafe remove-failed-stores "$store" >>"$report" 2>&1 </dev/null || fail "cannot make $removed Tombstone"
+tiup "ctl:$version" pd -u "http://$pd" unsafe remove-failed-stores "$removed" >>"$report" 2>&1 </dev/null || fail "cannot make store $removed Tombstone"
 for ((try = 0; try < 60; try++)); do
   run orphans apply "$cluster" --include-wait --yes
   run orphans "$cluster" --jq .summary
@@ -184,8 +205,8 @@ for ((try = 0; try < 60; try++)); do
 done
 passed "remove orphan peers (ebb removed $(grep -c '"kind":"remove-peer".*"result":"done"' "$report" || true), PD the others)" "$since"
 
-tombstones=$(ask '[.nodes[] | select(.in_topology and .store.state == "Tombstone") | .id] | join(",")')
-step "prune $tombstones" prune "$cluster" -N "$tombstones" --yes
+tombstones=$(ask '[.nodes[] | select(.in_topology and .store.state == "Tombstone") | .store.store_id] | join(",")')
+step "prune stores $tombstones" prune "$cluster" -N "$tombstones" --yes
 run display "$cluster"
 sql 'DROP DATABASE ebb_trial'
 say "Every step passed, and all $written rows are intact. Please submit $report"
