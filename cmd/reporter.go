@@ -26,6 +26,7 @@ import (
 	"ebb/internal/pd/recovery"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -187,6 +188,8 @@ func (r *reporter) newSummary(err error, changed bool) render.Event {
 		summary.Outcomes = r.outcomes
 	case code == ExitDone:
 		summary.Result = "dry-run"
+	default: // in a dry run, every store that may continue is unfinished
+		summary.Outcomes = lists.Without(r.outcomes, func(o reconcile.Outcome) bool { return o.Result == reconcile.Unfinished })
 	}
 
 	return render.Event{Type: "summary", Summary: summary, Error: errorText(err)}

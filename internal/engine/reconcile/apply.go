@@ -171,6 +171,12 @@ func (p *Pass) recheck(ctx context.Context, plan *change.Plan) (*change.Plan, er
 		return nil, &StalePlanError{err}
 	}
 
+	for _, f := range findings {
+		if p.isNewWarning(&f) {
+			p.WarnOnce(f.Summary)
+		}
+	}
+
 	return fresh, nil
 }
 
@@ -190,9 +196,7 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 
 	for i := range findings {
 		f := &findings[i]
-
-		wasShown := slices.ContainsFunc(p.r.approval.warnings, func(shown finding.Key) bool { return shown.Covers(f.Key()) })
-		if !isDanger(f) || wasShown {
+		if !p.isNewWarning(f) {
 			continue
 		}
 
@@ -202,6 +206,11 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 	}
 
 	return findings
+}
+
+func (p *Pass) isNewWarning(f *finding.Finding) bool {
+	wasShown := slices.ContainsFunc(p.r.approval.warnings, func(shown finding.Key) bool { return shown.Covers(f.Key()) })
+	return isDanger(f) && !wasShown
 }
 
 // isDanger reports whether a finding is an accepted risk, or a warning about more than the speed.

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"ebb/internal/engine/job"
+	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
 )
 
@@ -32,6 +33,9 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 
 	q := &JobRequest{Jobs: jobs, Resumed: &rest, isVerified: isVerified}
 	q.Command = job.Command{Operation: j.Command, OneByOne: j.Spec.OneByOne}
+
+	hasOnlyDeadStores := len(nodes) == len(j.Spec.Stores) && newStores(nodes).AreDead(r.session.Snap)
+	q.Command.IsRepair = j.Command == change.OpScaleIn && hasOnlyDeadStores
 
 	for _, s := range lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) }) {
 		entry := s.Ref().Spec()
