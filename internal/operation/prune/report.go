@@ -15,7 +15,7 @@ import (
 // reportNothingToPrune explains why PD still lists Tombstone stores, and what else a scale-in may have
 // left.
 func (pr *Pruner) reportNothingToPrune(p *reconcile.Pass, whyListed string) {
-	if len(pr.Options.Names) > 0 {
+	if len(pr.Options.Names) > 0 || pr.Unattended { // a scale-in always names its stores
 		p.Session.Env.Progressf("nothing to prune for the named stores")
 	} else {
 		p.Session.Env.Progressf("nothing to prune: no node in the topology is Tombstone")
