@@ -117,8 +117,7 @@ func (c *Confirmation) setDigest(clusterID uint64, operation string) {
 	c.Plan.Digest = c.Spec.Digest(clusterID, operation, terms)
 }
 
-// checkDigest returns an error if --digest does not match the digest of a plan, or if the plan needs that flag. After
-// a dry run, it prints the command with the flag.
+// checkDigest returns an error if --digest does not match the digest of a plan, or if the plan needs that flag.
 func (r *Reconciler) checkDigest(digest string) error {
 	if digest == "" {
 		return nil
@@ -132,7 +131,7 @@ func (r *Reconciler) checkDigest(digest string) error {
 	case r.config.Digest != "" && r.config.Digest != digest:
 		return failure.Refused.New("the digest does not match the plan", "to review the plan: "+r.config.SameCommand(nil, advice.DryRun))
 	case r.IsDryRun():
-		r.env.Progressf("%s", approve)
+		r.approvalHint = approve
 	case q.Resumed != nil && !q.isVerified && !isReviewed:
 		return failure.Refused.New("job "+q.Resumed.ID+" was not approved in this form on this machine", approve)
 	}

@@ -68,6 +68,10 @@ func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, 
 	}
 
 	if len(lines) == 0 {
+		if r.approvalHint != "" {
+			r.env.Progressf("%s", r.approvalHint)
+		}
+
 		return err
 	}
 

@@ -75,6 +75,8 @@ type Reconciler struct {
 	request *JobRequest
 	// outcomes has an entry for each store of the command.
 	outcomes []Outcome
+	// approvalHint has the command that approves the plan of a dry run. It is printed if the dry run succeeds.
+	approvalHint string
 
 	op Operation
 	// results receives the result of each background task, of which detached are running.
