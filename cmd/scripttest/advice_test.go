@@ -55,6 +55,7 @@ var adviceExemptions = []struct {
 }{
 	{regexp.MustCompile(`\b([Tt]hen|later|once Tombstone)\b[^.;]*COMMAND`), "it follows another step"},
 	{regexp.MustCompile(`[Ii]f (it|the host) comes back: COMMAND`), "it is for the time when the host is reachable again"},
+	{regexp.MustCompile(`if the host proves the ownership: COMMAND`), "ebb seeks no proof for a directory that it may not delete"},
 	{regexp.MustCompile(`when they are back, run: COMMAND`), "it is for the time when PD knows all Regions again"},
 	{regexp.MustCompile(`^hint: to resume: COMMAND`), "it repeats a command after its failure has been fixed"},
 	{regexp.MustCompile(`(^Undo: |"undo": ?")COMMAND`), "it is for the time after the change"},

@@ -24,6 +24,8 @@ type refusalError struct {
 	// overrides are the values of --override that let the store continue. If there are none, hint has the way forward.
 	overrides []string
 	hint      string
+	// needsProof is set if an override selects a directory whose owner ebb has not verified yet.
+	needsProof bool
 }
 
 func (e *refusalError) Error() string { return e.reason }
@@ -38,6 +40,8 @@ func newProtectedError(protections job.Protections) *refusalError {
 
 	for _, p := range protections {
 		switch {
+		case p.Kind == job.KindUnlisted:
+			e.needsProof = true
 		case !p.IsReadable():
 			e.kind = failure.Inconclusive
 		case p.IsCancellation():
@@ -149,8 +153,13 @@ func (r *Reconciler) adviseOn(refusals ...*refusalError) (hints []string) {
 		}
 	}
 
+	purpose := "to override: "
+	if slices.ContainsFunc(refusals, func(e *refusalError) bool { return e.needsProof }) {
+		purpose = "to override, if the host proves the ownership: "
+	}
+
 	if len(overrides) > 0 {
-		hints = append(hints, "to override: "+r.repeatCommand(nil, advice.Override(overrides...)))
+		hints = append(hints, purpose+r.repeatCommand(nil, advice.Override(overrides...)))
 	}
 
 	return hints

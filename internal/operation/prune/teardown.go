@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -219,16 +220,17 @@ func (td *teardown) checkRemainingDirs() {
 	for _, part := range td.Retained {
 		td.AddFinding(finding.Warning, "paths",
 			fmt.Sprintf("%s will remain on %s: its deletion was not approved", part, td.Instance.Host),
-			advice.New("to override: %v", td.finishWith(advice.Override(unlisted.IDs()...))))
+			advice.New("to override, if the host proves the ownership: %v", td.finishWith(advice.Override(unlisted.IDs()...))))
 	}
 }
 
 // protectionOf returns the protection of a directory or an exporter unit that the store's job does not list.
+// All protections of a teardown have the same reason, so that it is printed once.
 func (td *teardown) protectionOf(part string) job.Protection {
 	return job.Protection{
 		ID:     job.ProtectionID(td.Key(), td.SSHAddress, part),
 		Kind:   job.KindUnlisted,
-		Reason: fmt.Sprintf("its job does not list %s on %s", part, td.Instance.Host),
+		Reason: fmt.Sprintf("its job does not list %s on %s", strings.Join(td.Retained, ", "), td.Instance.Host),
 	}
 }
 
