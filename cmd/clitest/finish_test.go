@@ -261,7 +261,7 @@ func (r *removal) ebb(line string) (cmd.ExitCode, string) {
 }
 
 // printedRemoval matches a printed command that can remove a node.
-var printedRemoval = regexp.MustCompile(`\bebb ((?:scale-in|prune|force-remove|resume)(?: -[-\w=]+(?: [0-9a-f]{32}| [\d/][-\w./:]*\w| \d)?)+)`)
+var printedRemoval = regexp.MustCompile(`\bebb ((?:scale-in|prune|force-remove|resume)(?: -[-\w=]+(?:,\w+)*(?: [\d/][-\w./:]*\w| \d)?)+)`)
 
 // follow runs a command. While that fails, it runs the first command in the output. It adds only the approval.
 func (r *removal) follow(line string) {
@@ -359,7 +359,7 @@ func (r *removal) finish(c hostCondition, route removalRoute) string {
 	r.verifyHost(c, before, hadRecord)
 
 	cell := strconv.Itoa(len(r.commands))
-	if flag := regexp.MustCompile(`--(?:cleanup=)?(never|later|confirm-dir|keep-data|digest)`).FindStringSubmatch(r.lastCommand()); flag != nil {
+	if flag := regexp.MustCompile(`--(?:cleanup=)?(never|later|confirm-dir|keep-data|override)`).FindStringSubmatch(r.lastCommand()); flag != nil {
 		cell += ", `" + flag[1] + "`"
 	}
 

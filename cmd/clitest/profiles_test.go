@@ -48,17 +48,22 @@ func TestEveryVersion(t *testing.T) {
 			pd.AddRegions(12, 1, 2, 3, 4)
 			home := t.TempDir()
 
-			ebb := func(args ...string) string {
+			ebbExits := func(want cmd.ExitCode, args ...string) string {
 				t.Helper()
 				streams := ui.NewTestStreams("")
 				streams.Setenv("HOME", home)
 				args = append(args, "-u", strings.Join(pd.URLs(), ","))
 				stdout, stderr, code := ebbWith(t, streams, args...)
-				if code != cmd.ExitDone {
+				if code != want {
 					t.Fatalf("ebb %v: exit code %d\n%s%s", args, code, stdout, stderr)
 				}
 
 				return stdout
+			}
+
+			ebb := func(args ...string) string {
+				t.Helper()
+				return ebbExits(cmd.ExitDone, args...)
 			}
 
 			if ebb("display", "--jq", validDisplayQuery) != "true\n" {
@@ -97,8 +102,10 @@ func TestEveryVersion(t *testing.T) {
 				t.Errorf("under evict-leader after cancel-offline: %v", got)
 			}
 
-			digest := ebb("scale-in", "-N", "4", "--dry-run", "-r", "--jq", ".plan.digest // empty")
-			ebb("scale-in", "-N", "4", "--yes", "--digest", strings.TrimSpace(digest))
+			id := ebbExits(cmd.ExitCancelled, "scale-in", "-N", "4", "--dry-run", "-r", "--jq", ".. | .overrides? // empty | .[]")
+			override := "--override=" + strings.TrimSpace(id)
+			digest := ebb("scale-in", "-N", "4", override, "--dry-run", "-r", "--jq", ".plan.digest // empty")
+			ebb("scale-in", "-N", "4", override, "--yes", "--digest", strings.TrimSpace(digest))
 			pd.MoveRegions(4, 12)
 			pd.EndScaleIns()
 			ebb("watch", "-N", "4", "--interval", "100ms")
