@@ -252,6 +252,10 @@ func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (
 			continue
 		}
 
+		if !n.Missing() { // a Tombstone store has no Regions, and cannot be restarted
+			continue
+		}
+
 		r.addWarning("newer-store",
 			"the backup lacks "+n.Name()+", so queries on its Regions will fail until you restart it",
 			advice.Text("when PD is back, "+r.sess.RestartAdvice(&n)))
