@@ -58,7 +58,7 @@ var (
 	Full = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
 		return s.hasRecentHeartbeat(now) && s.LowSpace(snap.Schedule) == Yes
 	}}
-	// Busy stores are overloaded; see Snapshot.OverloadIndicators.
+	// Busy stores are overloaded, or are catching up after a restart; see Snapshot.OverloadIndicators.
 	Busy = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
 		return s.hasRecentHeartbeat(now) && len(snap.OverloadIndicators(s)) > 0
 	}}

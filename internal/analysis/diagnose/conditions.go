@@ -414,6 +414,9 @@ func checkPartitionedStores(a *analyzer) {
 
 // checkLeadersOnLeaving reports subject stores with many leaders. The leader generates and sends the
 // snapshots, which adds load to its store.
+//
+// Only slow writes show an overload. A store that catches up after a restart has pending peers, receives snapshots,
+// and reports is_busy for up to 5 minutes (check_store_is_busy_on_apply in fsm/store.rs, TiKV 8.5.7).
 func checkLeadersOnLeaving(a *analyzer) {
 	const many = 20
 
@@ -422,7 +425,7 @@ func checkLeadersOnLeaving(a *analyzer) {
 	for _, sum := range a.Summaries {
 		stores := a.filterByAbility(cluster.Lead, a.stores(sum.ID))
 
-		if busy := a.filterByCondition(cluster.Busy, stores); busy != nil && sum.Leaders > 0 {
+		if busy := stores.filter((*cluster.Store).Slow); busy != nil && sum.Leaders > 0 {
 			a.reportStores(warning, busy, a.describeLoad,
 				"%s is overloaded, and migrating its Regions adds more load").
 				withAdvice(advice.New("evict its leaders now: %v", a.recommend(advice.ScaleIn, busy, advice.EvictLeader))).
