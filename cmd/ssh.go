@@ -3,15 +3,20 @@ package cmd
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/failure"
 	"ebb/internal/host"
 	"ebb/internal/session"
 	"ebb/sshexec"
 	"ebb/topology"
+	"ebb/topology/file"
 )
 
 // sshTypeFlag is the value of --ssh.
@@ -44,7 +49,8 @@ func registerSSHFlags(c *cobra.Command, s *session.SSHOptions) {
 // sshDialer is a session.Dialer over SSH.
 type sshDialer struct {
 	*sshexec.Pool
-	env *Env
+	env  *Env
+	file *file.File
 }
 
 // newSSHDialer returns a dialer that logs in as tiup does: as the topology's user, first with the
@@ -84,11 +90,25 @@ func newSSHDialer(env *Env, sess *session.Session, opts *session.SSHOptions) ses
 		}
 	}
 
-	return sshDialer{sshexec.NewPool(options), env}
+	return sshDialer{sshexec.NewPool(options), env, sess.File}
 }
 
 func (d sshDialer) Host(ctx context.Context, address string, sudo bool) (host.Runner, error) {
-	return d.Connect(ctx, address, sudo)
+	runner, err := d.Connect(ctx, address, sudo)
+	return runner, explainMissingKey(err, d.file)
+}
+
+// explainMissingKey adds the cause to the error of a rejected login if the key of a tiup cluster does not exist.
+func explainMissingKey(err error, f *file.File) error {
+	if !errors.Is(err, sshexec.ErrNoKey) || f.ClusterDir() == "" {
+		return err
+	}
+
+	if _, statErr := os.Stat(f.SSHKey); !errors.Is(statErr, os.ErrNotExist) {
+		return err
+	}
+
+	return failure.WithHint(fmt.Errorf("tiup's key is missing: %w", err), "restore tiup's key "+f.SSHKey+", or specify another key with -i FILE")
 }
 
 func (d sshDialer) Close() {

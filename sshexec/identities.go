@@ -94,7 +94,7 @@ func (r *route) authenticationError(ids *identities, err error) error {
 		return &passphraseError{ids.opaque[0]}
 	}
 
-	return errorWithHint(hint, "log in to %s: %w%s", r, err, ids.details)
+	return &failure{fmt.Errorf("log in to %s: %w%s", r, err, ids.details), ErrNoKey, hint}
 }
 
 func (ids *identities) skip(source string, reason error) {

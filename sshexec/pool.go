@@ -38,6 +38,8 @@ var (
 	// ErrUnreachable means that no connection could be established. The host may still be running.
 	// A failure of a program or a socket on this machine does not match it.
 	ErrUnreachable = errors.New("host unreachable over ssh")
+	// ErrNoKey means that the host has accepted none of the keys, or that there was no key to offer.
+	ErrNoKey = errors.New("no key was accepted")
 	// ErrNoResponse means that the result of a read-only command was lost or timed out.
 	ErrNoResponse = errors.New("does not respond")
 	// ErrIndirect accompanies a login failure that is no evidence about the host, because the host is

@@ -296,6 +296,8 @@ func (r *route) programError(stderr string) error {
 	isNetworkFailure := networkFailurePattern.MatchString(messages)
 
 	switch {
+	case strings.Contains(messages, "Permission denied ("): // the methods of authentication follow
+		return &failure{fmt.Errorf("log in to %s: ssh failed: %s", r, messages), ErrNoKey, batchModeHint}
 	case containsAny(messages, refusalMessages):
 		return errorWithHint(batchModeHint, "log in to %s: ssh failed: %s", r, messages)
 	case isHangUp && (isNetworkFailure || r.proxy == "" || !hasUnknownMessage(stderr)):

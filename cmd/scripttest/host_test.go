@@ -22,7 +22,7 @@ import (
 type scriptHost struct {
 	*hosttest.Machine
 
-	down bool
+	down, rejectsKeys bool
 	// loginDelay is the time after which a login fails. failingLogins counts the next logins that do.
 	loginDelay    time.Duration
 	failingLogins int
@@ -68,6 +68,10 @@ func (s *script) Host(_ context.Context, address string, _ bool) (host.Runner, e
 	if h != nil && h.onLogin != nil {
 		h.onLogin()
 		h.onLogin = nil
+	}
+
+	if h != nil && h.rejectsKeys {
+		return nil, sshexec.ErrNoKey
 	}
 
 	if h != nil && h.failingLogins > 0 {
@@ -119,6 +123,8 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 		h.down, h.loginDelay = true, durationOf(ts, append(args, "0s")[2])
 	case "login-timeouts":
 		h.failingLogins, h.loginDelay = int(storeOf(ts, args[2])), 10*time.Second
+	case "rejects-keys":
+		h.rejectsKeys = true
 	case "up":
 		h.down = false
 	case "redeployed":

@@ -207,7 +207,12 @@ func (d *Deployment) AdviseOnLogin(err error) advice.Advice {
 		return advice.FromError(err, advice.Text("fix that on "+d.Instance.ManageHost+", then run the command again"))
 	}
 
-	return advice.FromError(err, advice.Text("specify a key with -i FILE or fix the SSH login, then run the command again"))
+	if IsUnreachable(err) {
+		return advice.FromError(err, advice.Text("check that "+d.Instance.ManageHost+" is running, and that this machine can reach "+
+			"its SSH port; then run the command again"))
+	}
+
+	return advice.FromError(err, advice.Text("fix the SSH login, then run the command again"))
 }
 
 // IsWithin reports whether p is dir or lies below it. The comparison is lexical.

@@ -277,3 +277,6 @@ func (o Option) String() string {
 
 	return o.prefix + shellword.Quote(o.value)
 }
+
+// IdentityFile returns the option that logs in to hosts with the private key in a file.
+func IdentityFile(path string) Option { return Option{"-i ", path, true} }

@@ -1,6 +1,7 @@
 package prune
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/x/lists"
+	"ebb/sshexec"
 )
 
 // This file calls decide, and adapts the findings and their advice to the result.
@@ -54,6 +56,10 @@ func (td *teardown) offerToLeaveFiles() {
 
 // adviseLeavingFiles adds the alternatives to the remediation of a host.
 func (td *teardown) adviseLeavingFiles(remediation advice.Advice) advice.Advice {
+	if errors.Is(td.inspectErr, sshexec.ErrNoKey) {
+		remediation = advice.New("%v. With another key: %v", remediation, td.finishWith(advice.IdentityFile("FILE")))
+	}
+
 	if td.finishesOthers {
 		return advice.OneOf(remediation, advice.New("to remove the node even if its host cannot be cleaned: %v", td.finishWith(advice.CleanupLater)))
 	}
