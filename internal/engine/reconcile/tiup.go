@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
+	"ebb/internal/migration/limits"
 	"ebb/internal/session"
 	"ebb/internal/session/tiup"
+	"ebb/pdclient/cluster"
 )
 
 const (
@@ -60,6 +63,7 @@ func (p *Pass) AwaitTiup(ctx context.Context) error {
 			return failure.InProgress.Wrap(fmt.Errorf("--timeout expired: %w", err), "")
 		}
 
+		p.warnOfRestart(busy.Command)
 		p.Session.Env.ProgressOnce(fmt.Sprintf("waiting for %v to finish, until %s at the latest", busy.Command, deadline.Format("15:04")))
 
 		if err := r.env.Sleep(ctx, tiupPollInterval); err != nil {
@@ -70,6 +74,47 @@ func (p *Pass) AwaitTiup(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// WarnOfTiupRestart warns if a running tiup command can fail on a store of the pass, because it cannot start a
+// Tombstone store. Waiting for tiup does not prevent that: PD continues the migration.
+func (p *Pass) WarnOfTiupRestart(ctx context.Context) {
+	if busy, ok := errors.AsType[*session.TiupBusyError](p.Session.CheckTiupIdle(ctx)); ok {
+		p.warnOfRestart(busy.Command)
+	}
+}
+
+func (p *Pass) warnOfRestart(command tiup.Command) {
+	if !command.CanStartStores() {
+		return
+	}
+
+	stores := p.Stores
+	if len(stores) == 0 { // the command has not selected its stores yet
+		stores = newStores(p.Session.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.Gone() }))
+	}
+
+	for _, s := range stores.Where(func(s Store) bool { return s.Node.Instance != nil }) {
+		p.WarnOnce(fmt.Sprintf("%v will fail if it restarts %s as a Tombstone store; %s", command, s, p.adviseOnRestart(s).Line()))
+	}
+}
+
+// adviseOnRestart returns how to get a tiup command past a store. It never advises to delay a repair.
+func (p *Pass) adviseOnRestart(s Store) advice.Advice {
+	const repeat = "if tiup fails, run it again after ebb has pruned the store"
+
+	snap := p.Session.Snap
+
+	switch {
+	case s.Phase.HasReached(job.Tombstone), !snap.Can(s.Node.Store, cluster.Vote):
+		return advice.Text(repeat)
+	case s.Phase == job.Pending && s.IsUp():
+		return advice.Text("let tiup finish before the scale-in starts; " + repeat)
+	case limits.CheckSupported(snap) != nil:
+		return advice.Text(repeat)
+	}
+
+	return advice.New("%s. To avoid that, pause the migration until tiup has finished: %v", repeat, advice.Pause.On(p.Session.ClusterArgs, s.ID))
 }
 
 // checkNotCancelled returns an error if a store of the pass has lost its approval. It ignores an outage of PD,

@@ -132,6 +132,8 @@ func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 
 	m.latest = latest
 
+	p.WarnOfTiupRestart(ctx)
+
 	return reconcile.Wait(m.Interval)
 }
 

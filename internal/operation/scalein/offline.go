@@ -67,6 +67,8 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		return nil, nil
 	}
 
+	p.WarnOfTiupRestart(ctx)
+
 	offline, err := o.planOffline(ctx, p, leaving, o.spec(all))
 	if err != nil {
 		return nil, err

@@ -34,6 +34,12 @@ type Command struct {
 
 func (c Command) String() string { return fmt.Sprintf("tiup cluster %s (PID %d)", c.Name, c.PID) }
 
+// CanStartStores reports whether the command can start existing stores. tiup does not skip a store that is marked as
+// offline or is Tombstone (Start and Upgrade in pkg/cluster/operation, tiup 1.16.5).
+func (c Command) CanStartStores() bool {
+	return slices.Contains([]string{"patch", "reload", "rename", "replay", "restart", "start", "tls", "upgrade"}, c.Name)
+}
+
 // The subcommands, from components/cluster/command. "backup" and "restore" follow "meta".
 var (
 	// changingCommands write meta.yaml, or change the instances that it lists.
