@@ -36,6 +36,8 @@ type changeOptions struct {
 	reporter *reporter
 	// sameCommandOn is set by run, for its sessions.
 	sameCommandOn func(clusterName string) string
+	// probeBudget is set by scale-in, for its sessions.
+	probeBudget *session.ProbeBudget
 	// picker lets the user select stores if -N is missing. It is nil if the command does not require -N.
 	picker *storePicker
 	// keepsTopology is set if the command can run without editing the topology. prunes is set if it
@@ -172,6 +174,7 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 	}
 
 	sess.SameCommandOn = o.sameCommandOn
+	sess.ProbeBudget = o.probeBudget
 
 	if sess.File == nil && o.prunes {
 		return nil, newPruneTopologyError()

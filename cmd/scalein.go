@@ -81,6 +81,8 @@ is safe; to resume, run the same command again. See also ebb help unattended
 				return err
 			}
 
+			opts.probeBudget = &session.ProbeBudget{Names: opts.nodes}
+
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
 				return opts.scaleIn(ctx, env, r)
 			})

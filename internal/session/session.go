@@ -79,6 +79,8 @@ type Session struct {
 
 	// SSH is the login for the inspection of the hosts of silent stores.
 	SSH SSHOptions
+	// ProbeBudget is nil except in a scale-in. Set it before the first snapshot.
+	ProbeBudget *ProbeBudget
 	// SkipClusterCheck accepts a cluster that the topology file is not bound to. Set it before the
 	// first request.
 	SkipClusterCheck bool

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -79,14 +80,24 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
+	limited, done := sess.LimitProbes(ctx, snap)
+	defer done()
+
+	repaired := sess.findRepairedStores(snap)
+
 	var mu sync.Mutex
 	responds := map[cluster.StoreID]cluster.Ternary{}
 
 	parallel.ForEach(len(stores), stores, func(_ int, s *cluster.Store) {
 		// Fast responses of other stores do not show how long an overloaded store needs.
 		responding := brief
-		if !isPreliminary && snap.Has(s, cluster.Silent) && wasOverloaded(s) {
+
+		switch {
+		case isPreliminary, !snap.Has(s, cluster.Silent), !wasOverloaded(s):
+		case slices.Contains(repaired, s.ID): // this probe decides whether the scale-in is a repair
 			responding = ctx
+		default:
+			responding = limited
 		}
 
 		answer := sess.probeStatusPort(brief, responding, s.StatusAddress)
@@ -95,6 +106,10 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 		defer mu.Unlock()
 
 		responds[s.ID] = answer
+
+		if answer == cluster.Inconclusive && errors.Is(context.Cause(responding), errRepairProbeTime) {
+			s.Doubt = cluster.DoubtUnverified
+		}
 	})
 
 	liveness.WeighStatusPorts(snap, responds, isPreliminary)

@@ -269,3 +269,49 @@ func TestSlowProbesAreExplainedOnce(t *testing.T) {
 		}
 	})
 }
+
+// Store 3 is dead. Store 2 is starved of CPU: it writes, but its status port needs 10 seconds.
+func TestOnlyRepairLimitsItsProbes(t *testing.T) {
+	for name, tt := range map[string]struct {
+		budget    *session.ProbeBudget
+		isLimited bool
+	}{
+		"scale-in of the dead store":    {&session.ProbeBudget{Names: []string{"3"}}, true},
+		"scale-in of a live store, too": {&session.ProbeBudget{Names: []string{"3", "1"}}, false},
+		"another command":               {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379"))
+				pd.AddStores(1, 2, 3)
+				time.Sleep(time.Hour) // the leader is no longer new
+				pd.EditStore(2, func(s *cluster.Store) { s.SlowScore, s.WriteLatency = 100, new(time.Second) })
+				pd.Silence(3, time.Minute)
+
+				delays := map[string]time.Duration{"10.0.1.2:20180": 10 * time.Second, "10.0.1.3:20180": time.Hour}
+				sess := openWithStatusPorts(t, pd, func(address string) string {
+					_ = pdclient.Sleep(t.Context(), delays[address])
+					return fmt.Sprintln(statusapi.RaftLogWrites, time.Now().Unix())
+				})
+				sess.ProbeBudget = tt.budget
+
+				// The recheck under the lock only verifies that store 3 is still dead.
+				for _, limit := range []time.Duration{5 * time.Second, 1500 * time.Millisecond} {
+					began := time.Now()
+
+					if err := sess.Refresh(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+
+					if took := time.Since(began); tt.isLimited && took > limit {
+						t.Errorf("the probes took %v of virtual time, want at most %v", took, limit)
+					}
+
+					if got := sess.Snap.Store(2).MayHang; got != tt.isLimited {
+						t.Errorf("the probe of store 2 is inconclusive: %t", got)
+					}
+				}
+			})
+		})
+	}
+}

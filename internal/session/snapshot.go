@@ -141,6 +141,10 @@ func (sess *Session) readSnapshot(ctx context.Context, awaitsSlowStores bool) (*
 			sess.addHostAliases(snap)
 			sess.noteUntested(snap)
 
+			if sess.probeForRepair(ctx, snap) {
+				return snap, ctx.Err()
+			}
+
 			needsProbes := awaitsSlowStores || snap.With(cluster.CutOff) != nil
 			silence.isPreliminary = !awaitsSlowStores && slices.ContainsFunc(snap.With(cluster.Silent), wasOverloaded)
 

@@ -81,8 +81,11 @@ func StreamSilentStores(
 		defer dialer.Close()
 	}
 
+	limited, done := sess.LimitProbes(ctx, snap)
+	defer done()
+
 	answers := parallel.Map(nodes, func(n topology.Node) liveness.Process {
-		p := inspectProcess(ctx, dialer, sess, n.Instance, snap.ReadAt)
+		p := inspectProcess(limited, dialer, sess, n.Instance, snap.ReadAt)
 		each(n.Store.ID, p)
 
 		return p

@@ -50,6 +50,10 @@ func findReturnedStores(ctx context.Context, sess *session.Session, needsRecord 
 	}
 
 	hosts, _ := sess.RemovedHosts(ctx)
+
+	ctx, done := sess.LimitProbes(ctx, sess.Snap)
+	defer done()
+
 	isRecorded := func(s *cluster.Store) bool {
 		return hosts.Of(s.ID).ID != 0 || slices.Contains(sess.Snap.Recovered, s.ID)
 	}

@@ -1,0 +1,86 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// repairProbeTime is the total time for which probes may delay a scale-in of dead stores.
+const repairProbeTime = 5 * time.Second
+
+var errRepairProbeTime = errors.New("a scale-in of dead stores does not wait for this probe")
+
+// A ProbeBudget limits the probes of a scale-in of dead stores until they are Offline. An inconclusive probe does not
+// refuse such a scale-in, so a longer wait would only delay the repair. All sessions of a command share one budget.
+type ProbeBudget struct {
+	// Names select the stores of the scale-in.
+	Names []string
+	// spent is in nanoseconds.
+	spent atomic.Int64
+}
+
+// LimitProbes returns the context for probes of the stores in snap. It has a deadline only while the session's
+// [ProbeBudget] applies. The caller must call done when the probes have ended.
+func (sess *Session) LimitProbes(ctx context.Context, snap *cluster.Snapshot) (_ context.Context, done func()) {
+	if sess.findRepairedStores(snap) == nil {
+		return ctx, func() {}
+	}
+
+	spent, began := &sess.ProbeBudget.spent, sess.Env.Now()
+	ctx, cancel := context.WithTimeoutCause(ctx, repairProbeTime-time.Duration(spent.Load()), errRepairProbeTime)
+
+	return ctx, func() {
+		cancel()
+		spent.Add(int64(sess.Env.Now().Sub(began)))
+	}
+}
+
+// findRepairedStores returns the stores of the session's scale-in if all are dead and one is still Up, or else nil.
+func (sess *Session) findRepairedStores(snap *cluster.Snapshot) []cluster.StoreID {
+	if sess.ProbeBudget == nil {
+		return nil
+	}
+
+	nodes, err := sess.Match(snap).Select(sess.ProbeBudget.Names)
+	if err != nil {
+		return nil
+	}
+
+	nodes = lists.Without(nodes, func(n topology.Node) bool { return n.Store.Gone() })
+	mayServe := func(n topology.Node) bool { return !snap.Has(n.Store, cluster.Dead) }
+	isUp := func(n topology.Node) bool { return n.Store.State == cluster.Up }
+
+	if slices.ContainsFunc(nodes, mayServe) || !slices.ContainsFunc(nodes, isUp) {
+		return nil
+	}
+
+	return StoreIDs(nodes)
+}
+
+// probeForRepair probes the stores of snap within the session's [ProbeBudget], and reports whether that applies. It
+// probes the silent stores first, because a store that responds is not dead.
+func (sess *Session) probeForRepair(ctx context.Context, snap *cluster.Snapshot) (isRepair bool) {
+	if sess.findRepairedStores(snap) == nil {
+		return false
+	}
+
+	sess.probeSilentStores(ctx, snap, false)
+
+	if sess.findRepairedStores(snap) == nil {
+		return false
+	}
+
+	ctx, done := sess.LimitProbes(ctx, snap)
+	defer done()
+
+	sess.probeWrites(ctx, snap, cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }))
+
+	return true
+}
