@@ -180,6 +180,10 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 		})
 	}
 
+	for _, id := range lists.AppendNew(c.nonVotingStores().ids(), c.stores(c.opts.Stores...).ids()...) {
+		c.addVisitor(id, c.addMissingVotes)
+	}
+
 	if ids := slices.Sorted(maps.Keys(c.visits)); all != nil {
 		c.visitRegions(all, ids...)
 	} else {
@@ -191,6 +195,13 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	slices.Sort(lost.Examples)
 	slices.Sort(c.ReportedDown)
 	c.Lost, c.Dead = *lost, survey.Forecast().Blocked
+}
+
+// addMissingVotes records why a Region has no live majority, if it has none.
+func (c *collector) addMissingVotes(r *cluster.Region) {
+	if cluster.EvaluateLoss(r, c.byID, nil, c.ReadAt).Safe == cluster.No {
+		c.MissingVotes.Add(r, c.Snapshot, c.byID, nil)
+	}
 }
 
 // visitRegions passes each Region in list to the visitors of the given stores.

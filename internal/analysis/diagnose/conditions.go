@@ -385,8 +385,10 @@ func (a *analyzer) adviseDuringOutage(next advice.Advice, stores storeList) advi
 		return next
 	}
 
-	return advice.New("if its data is permanently lost, Regions without a majority need an unsafe recovery. "+
+	recovery := advice.New("if its data is permanently lost, Regions without a majority need an unsafe recovery. "+
 		"To see the steps: %v", a.recommend(advice.ForceRemove, stores, advice.DryRun))
+
+	return advice.OneOf(a.adviseOnPendingVoters(), recovery)
 }
 
 const needNotStart = "; PD can copy {its|their} Regions from other replicas, so you do not need to start {it|them}"

@@ -6,6 +6,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/machine"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/pdhealth"
@@ -57,6 +58,9 @@ type Evidence struct {
 	// groups the replicas on silent stores by the cause that blocks their replacement.
 	Lost cluster.RegionCount `json:"lost"`
 	Dead blockedList         `json:"dead,omitempty"`
+
+	// MissingVotes explains the Regions that have no live majority.
+	MissingVotes loss.MissingVotes `json:"missing_votes,omitzero"`
 
 	// ReportedDown lists the silent stores of which a Region's leader reports a peer as down.
 	ReportedDown []cluster.StoreID `json:"reported_down,omitempty"`

@@ -7,6 +7,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -142,6 +143,13 @@ func checkUnavailableRegions(a *analyzer) {
 	f.withStores(failed, a.describeHeartbeat).
 		withAdvice(a.recoveryAdvice(failed)...)
 
+	f.Evidence = append(f.Evidence, a.MissingVotes.Describe(failed.ids()...)...)
+
+	// The advice of adviseDuringOutage already begins with the restart.
+	if !f.Remediation.Recommends(advice.ForceRemove, advice.DryRun) {
+		f.withAdvice(a.adviseOnPendingVoters())
+	}
+
 	switch {
 	case failed == nil && minority.Count == 0 && a.isPDStarting():
 		f.withAdviceText("retry in a minute: PD has just started, and may not have received all heartbeats; " +
@@ -155,6 +163,17 @@ func checkUnavailableRegions(a *analyzer) {
 	if leaderless.Count > 0 {
 		f.withDanger(cluster.PDLeaderWarning(a.PDVersion))
 	}
+}
+
+// adviseOnPendingVoters returns the restart that may restore a majority, or the zero value. Unlike recommendRestart,
+// it names no check, because none passes while another store has failed.
+func (a *analyzer) adviseOnPendingVoters() advice.Advice {
+	restart := a.MissingVotes.AdviseRestart()
+	if restart.IsZero() {
+		return restart
+	}
+
+	return advice.New("%v; %s", restart, loss.RestartDanger)
 }
 
 // searchLogsAdvice refers the user to the TiKV logs, for faults that PD cannot see.

@@ -43,6 +43,8 @@ type Summary struct {
 	Partitioned []cluster.StoreID `json:"partitioned,omitempty"`
 	// PossiblyPartitioned are stores whose votes are counted although they may be partitioned.
 	PossiblyPartitioned []cluster.StoreID `json:"possibly_partitioned,omitempty"`
+	// MissingVotes explains the votes that the lost Regions lack on other stores.
+	MissingVotes MissingVotes `json:"-"`
 
 	// voters has the stores of the remaining voters. The value is true if one of their Regions would be
 	// lost.
@@ -114,6 +116,10 @@ func NewSummary(
 
 		mu.Lock()
 		defer mu.Unlock()
+
+		if verdict.Safe == cluster.No {
+			l.MissingVotes.Add(r, snap, stores, lost)
+		}
 
 		if verdict.Safe == cluster.Yes && r.ApproximateSizeMiB == 0 {
 			l.unsized = append(l.unsized, evaluatedRegion{*r, verdict})
@@ -333,11 +339,11 @@ func (l *Summary) Findings(lossRemedy advice.Advice) (list []finding.Finding) {
 			refuse(finding.Inconclusive, advice.Text(lossAdvice[g.Reason]))
 
 		case g.Safe == cluster.No && len(l.Partitioned) == 0:
-			refuse(finding.Problem, lossRemedy)
+			refuse(finding.Problem, lossRemedy, l.MissingVotes.Describe()...)
 
 		case g.Safe == cluster.No:
 			refuse(finding.Problem, advice.Text("repair the network of "+cutOff),
-				"not counted: "+cutOff+", which the other stores cannot reach")
+				append(l.MissingVotes.Describe(l.Partitioned...), "not counted: "+cutOff+", which the other stores cannot reach")...)
 		}
 	}
 

@@ -161,6 +161,12 @@ func (p *planner) checkLosses(plan *Plan, pdctl string) {
 	if isDead && plan.Losses.Lost > 0 && len(plan.Losses.Partitioned) == 0 {
 		plan.Alternatives = p.alternatives(plan.Losses, pdctl)
 
+		if restart := plan.Losses.MissingVotes.AdviseRestart(); !restart.IsZero() {
+			next = advice.OneOf(advice.New("%v; %s", restart, loss.RestartDanger), next)
+			plan.Alternatives = slices.Insert(plan.Alternatives, len(plan.Alternatives)-1, // before the unsafe recovery
+				Alternative{Title: "Let the pending voter catch up", Procedure: restart, Drawback: loss.RestartDanger})
+		}
+
 		for _, risk := range p.cluster.Snap.DRAutoSync.RecoveryRisks() {
 			p.addFindings(finding.Finding{Name: "dr-auto-sync", Result: finding.Warning, Summary: risk})
 		}

@@ -12,6 +12,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/failure"
 	"ebb/internal/host"
 	"ebb/internal/observe/probe"
@@ -95,6 +96,8 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 	if err != nil {
 		return nil, err
 	}
+
+	s.warnOfPendingVoters(regions)
 
 	if s.evaluator.Operators, err = sess.PD.Operators(ctx); err != nil {
 		return nil, failure.Inconclusive.Wrap(err, "")
@@ -212,6 +215,25 @@ func (s *Survey) readRegions(ctx context.Context, stats *cluster.RegionStats) ([
 	}
 
 	return byStore, nil
+}
+
+// warnOfPendingVoters names the restart that may restore the majority of Regions without an unsafe recovery.
+func (s *Survey) warnOfPendingVoters(byStore [][]cluster.Region) {
+	var missing loss.MissingVotes
+
+	stores := cluster.IndexStores(s.snap.Stores)
+
+	for _, regions := range byStore {
+		for _, r := range regions {
+			if cluster.EvaluateLoss(&r, stores, nil, s.snap.ReadAt).Safe == cluster.No {
+				missing.Add(&r, s.snap, stores, nil)
+			}
+		}
+	}
+
+	if restart := missing.AdviseRestart(); !restart.IsZero() {
+		s.sess.Env.Warnf("if a Region stays without a majority, first %v; %s", restart, loss.RestartDanger)
+	}
 }
 
 func (s *Survey) addVoters(peers []cluster.Peer) {
