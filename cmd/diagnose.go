@@ -210,6 +210,9 @@ func (o *diagnoseOptions) loadEvidence(
 	go func() { unjoined <- probe.InspectUnjoinedNodes(ctx, sess, nodes, o.SSHOptions) }()
 
 	opts := diagnose.CollectOptions{Stores: cluster.LeavingStores(sess.Snap), For: o.sampleInterval}
+	opts.OnPending = func(stores []cluster.StoreID, maxWait time.Duration) {
+		sess.Env.Notef("checking for up to %s whether the pending peers on %s catch up", maxWait, cluster.StoresText(stores))
+	}
 
 	ev, err := o.collectEvidence(ctx, sess, opts)
 	if err != nil {

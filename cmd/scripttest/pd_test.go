@@ -343,6 +343,8 @@ func editStore(s *cluster.Store, w *words) {
 		s.RegionCount = w.int()
 	case "leaders":
 		s.LeaderCount = w.int()
+	case "pending-peers":
+		s.PendingPeerCount = w.int()
 	case "weights": // of leaders and of Regions
 		s.LeaderWeight, s.RegionWeight = new(parseNumber(w.next())), new(parseNumber(w.next()))
 	case "size-mib":

@@ -66,6 +66,10 @@ type CollectOptions struct {
 	// only when there is no other evidence of progress.
 	For time.Duration
 
+	// OnPending, if not nil, makes Collect observe whether the pending peers of live stores catch up, which requires
+	// Sleep. It is called before that wait.
+	OnPending func(stores []cluster.StoreID, maxWait time.Duration)
+
 	// Sleep waits between the two samples. If it is nil, For must be 0 and only one sample is taken.
 	Sleep func(context.Context, time.Duration) error
 }
@@ -109,6 +113,7 @@ func Collect(
 		c.readRegions(ctx, one, 0)
 		c.readLacking(one)
 	} else {
+		c.samplePendingPeers()
 		c.wg.Go(func() { c.readLacking(pd.RegionsMissingPeers(ctx)) })
 		c.readRegions(ctx, nil, sharedMachineReplicaLimit)
 		c.wg.Wait()
@@ -118,6 +123,7 @@ func Collect(
 	c.findFreeMoves(ctx)
 	c.readWaits(ctx)
 	c.readSecondSample(ctx)
+	c.observePendingPeers(ctx)
 
 	return c.Evidence, ctx.Err()
 }

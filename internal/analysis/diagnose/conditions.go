@@ -412,6 +412,8 @@ func checkPartitionedStores(a *analyzer) {
 		withEvidence("network_slow_score between it and most other stores is 100").
 		withAdviceText(cut.format("check the network between %s and the other TiKV stores")).
 		withDanger("until then, stopping another store can make Regions unavailable")
+
+	a.reportPendingPeers()
 }
 
 // checkLeadersOnLeaving reports subject stores with many leaders. The leader generates and sends the

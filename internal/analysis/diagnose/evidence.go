@@ -69,6 +69,9 @@ type Evidence struct {
 	// the only sign of a network partition.
 	Down []cluster.StoreID `json:"down,omitempty"`
 
+	// Pending has examples of the peers that stay pending on each live store.
+	Pending map[cluster.StoreID][]PendingPeer `json:"pending,omitempty"`
+
 	// Lacking groups under-replicated Regions by the reason PD has not added a replica.
 	Lacking blockedList `json:"lacking,omitempty"`
 
@@ -191,6 +194,7 @@ const (
 	fieldStats     = "region_stats"
 	fieldStatus    = "pd_status"
 	fieldLacking   = "lacking_peers"
+	fieldPending   = "pending_peers"
 	fieldOwnLimits = "own_limits"
 	fieldPeerRoles = "peer_roles"
 )

@@ -1,6 +1,8 @@
 package orphans
 
 import (
+	"slices"
+
 	"ebb/internal/analysis/advice"
 	"ebb/operators"
 	"ebb/pdclient/cluster"
@@ -31,4 +33,26 @@ func (s *Survey) advise(o *operators.Orphan) advice.Advice {
 	}
 
 	return advice.Text(o.Remediation)
+}
+
+// warnOfRejoining says how to keep out the stopped stores that have no Tombstone record. PD would accept them again,
+// but the other TiKVs ignore a store that PD has once reported as not found (src/server/resolve.rs, TiKV 8.5.7).
+// It omits a store with a peer that may not be removed, because that Region can still need the store.
+func (s *Survey) warnOfRejoining(orphans []operators.Orphan) {
+	var ids []cluster.StoreID
+
+	for _, g := range s.evaluator.Gone {
+		isRefused := func(o operators.Orphan) bool { return o.StoreID == g.ID && o.Verdict == operators.Refuse }
+		if g.State == operators.StateUnknown && !g.Running && !slices.ContainsFunc(orphans, isRefused) {
+			ids = append(ids, g.ID)
+		}
+	}
+
+	if len(ids) == 0 {
+		return
+	}
+
+	s.sess.Env.Warnf("PD has no Tombstone record of %s; such a store rejoins if its host returns, and the other TiKVs may then ignore it. "+
+		"To keep it out, disable its service (systemctl disable --now) before the host can reach PD again",
+		cluster.StoresText(ids))
 }

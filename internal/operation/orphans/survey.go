@@ -119,6 +119,8 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 		orphans[i].Remediation = s.advise(&orphans[i]).Line()
 	}
 
+	s.warnOfRejoining(orphans)
+
 	s.Report = Listing{
 		ClusterID: s.snap.Members.ClusterID,
 		ReadAt:    s.snap.ReadAt,
