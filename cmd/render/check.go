@@ -9,6 +9,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/cli/ui"
+	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/operation/check"
 	"ebb/internal/plan/change"
@@ -53,13 +54,15 @@ func Check(o *ui.Output, r *check.Assessment, view change.View) {
 		Loss(o, r)
 	}
 
+	printCancellations(o, r.Cancellations)
+
 	if possible {
-		printNext(o, r.Stores, r.TopologyErr, view)
+		printNext(o, r.Stores, r.Cancellations, r.TopologyErr, view)
 	}
 }
 
 // printNext prints the command that scales in the stores, or why it could not edit the topology.
-func printNext(o *ui.Output, stores []change.PlannedStore, topologyErr error, view change.View) {
+func printNext(o *ui.Output, stores []change.PlannedStore, cancellations job.Protections, topologyErr error, view change.View) {
 	if topologyErr != nil {
 		o.Line(ui.Yellow, "A scale-in cannot edit the topology yet: "+topologyErr.Error())
 
@@ -70,7 +73,15 @@ func printNext(o *ui.Output, stores []change.PlannedStore, topologyErr error, vi
 		return
 	}
 
-	o.Hang("", "Next (asks for confirmation): "+advice.ScaleIn.On(view.ClusterArgs, storeIDs(stores)...).String())
+	command := advice.ScaleIn.On(view.ClusterArgs, storeIDs(stores)...).With(advice.Override(cancellations.IDs()...))
+	o.Hang("", "Next (asks for confirmation): "+command.String())
+}
+
+// printCancellations prints who has cancelled an earlier scale-in, and why.
+func printCancellations(o *ui.Output, cancellations job.Protections) {
+	for _, c := range cancellations {
+		o.Line(ui.Yellow, fmt.Sprintf("Store %d is protected from a scale-in: %v.", c.Store.ID, c))
+	}
 }
 
 // Loss prints the consequences of losing the stores now.
@@ -154,7 +165,8 @@ func Choice(o *ui.Output, c *check.Choice, size int, view change.View) {
 
 	if len(c.Best) > 0 {
 		o.Blank()
-		printNext(o, c.Best[0].Stores, c.TopologyErr, view)
+		printCancellations(o, c.Cancellations)
+		printNext(o, c.Best[0].Stores, c.Cancellations, c.TopologyErr, view)
 	}
 }
 

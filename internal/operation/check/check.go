@@ -12,6 +12,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/placement"
+	"ebb/internal/engine/job"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
 	"ebb/pdclient/cluster"
@@ -46,6 +47,8 @@ type Assessment struct {
 	Stores  []change.PlannedStore `json:"stores"`
 	ScaleIn ScaleInAssessment     `json:"scale_in"`
 	Loss    LossAssessment        `json:"loss"`
+	// Cancellations protect the stores. A scale-in needs --override with their IDs.
+	Cancellations job.Protections `json:"cancellations,omitempty"`
 	// TopologyErr is why the stores cannot be marked offline in the topology, or nil.
 	TopologyErr error `json:"-"`
 }

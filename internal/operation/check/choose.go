@@ -11,6 +11,7 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
+	"ebb/internal/engine/job"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
 	"ebb/internal/x/lists"
@@ -31,6 +32,8 @@ type Choice struct {
 	// Common holds the findings that most candidates share, and that therefore concern the cluster. The
 	// Stores field of each names one such candidate.
 	Common []finding.Finding `json:"-"`
+	// Cancellations protect the best store.
+	Cancellations job.Protections `json:"-"`
 	// TopologyErr is why the best store cannot be marked offline in the topology, or nil.
 	TopologyErr error `json:"-"`
 }

@@ -7,6 +7,8 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/loss"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
@@ -71,6 +73,8 @@ func EvaluateStores(
 	req.TopologyErr = <-topologyErr
 
 	report := newReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
+	report.Cancellations = readCancellations(ctx, sess, nodes)
+
 	if len(opts.Hosts) > 0 {
 		report.Loss.addMachines(ctx, sess, opts.Hosts)
 	}
@@ -121,6 +125,7 @@ func RankStores(
 	if len(choice.Best) > 0 {
 		best := lists.Where(nodes, func(n topology.Node) bool { return n.Store.ID == choice.Best[0].Stores[0].ID })
 		choice.TopologyErr = checkTopology(sess, best)
+		choice.Cancellations = readCancellations(ctx, sess, best)
 	}
 
 	return choice, nil
@@ -137,4 +142,18 @@ func checkTopology(sess *session.Session, nodes []topology.Node) error {
 	}
 
 	return sess.CheckEditable(nodes, false)
+}
+
+// readCancellations returns the cancellations that a scale-in of the nodes would have to override.
+func readCancellations(ctx context.Context, sess *session.Session, nodes []topology.Node) (found job.Protections) {
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil { // ebb scale-in reports a cancellation itself
+		return nil
+	}
+
+	for _, id := range session.StoreIDs(nodes) {
+		found = append(found, lists.Where(jobs.Protections.Of(&job.StoreSpec{ID: id}), job.Protection.IsCancellation)...)
+	}
+
+	return found
 }
