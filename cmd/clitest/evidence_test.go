@@ -164,7 +164,10 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (cmd.ExitCode, str
 
 	pd.EditStore(5, func(s *cluster.Store) { s.State = cluster.Tombstone })
 	pd.Advance(10 * time.Minute) // PD has long started
-	pd.Silence(4, time.Hour)
+
+	if args[0] != "check" { // a healthy store may not leave while another has failed
+		pd.Silence(4, time.Hour)
+	}
 
 	if fault != nil {
 		pd.Inject(*fault)
