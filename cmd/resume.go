@@ -38,7 +38,7 @@ In a timer, repeat the original command instead, which never ends a pause.
 ebb runs only what the job still approves, and obeys later protections. Anyone
 who can write to PD can forge a job. On another machine, the plan therefore
 needs a confirmation or the --digest that --dry-run prints, and the job's
---accept-risk and --override do not apply.
+accepted risks and overrides do not apply.
 
 A job does not store programs (such as --notify) or SSH flags. Pass them again.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
