@@ -212,7 +212,9 @@ func (e *Env) commandWithApproval(nodes []string, options []advice.Option) strin
 	args = replaceFlags(args, []string{"-N=", "--node="})
 	args = lists.Without(args, func(arg string) bool { return strings.HasPrefix(arg, "-N") }) // as in -N5,6
 
-	return "ebb " + strings.Join(lists.Map(replaceFlags(args, nil, "-N", strings.Join(nodes, ",")), quoteArg), " ")
+	program, args := e.asTyped(args)
+
+	return program + " " + strings.Join(lists.Map(replaceFlags(args, nil, "-N", strings.Join(nodes, ",")), quoteArg), " ")
 }
 
 // newSameCommandOn returns a function for [session.Session.SameCommandOn]. The flags for PD come from opts, because
@@ -279,7 +281,17 @@ func replaceFlags(args, dropped []string, added ...string) (rest []string) {
 	return slices.Concat(rest, added, args[end:])
 }
 
-func (e *Env) formatCommand(args []string) string { return e.formatArgs("ebb", args) }
+func (e *Env) formatCommand(args []string) string { return e.formatArgs(e.asTyped(args)) }
+
+// asTyped returns the program and the arguments that an operator types to run ebb with args. ebb kube run adds the
+// flags for PD itself, and their values do not outlive the command.
+func (e *Env) asTyped(args []string) (program string, typed []string) {
+	if kubeRun := e.Streams.Getenv(advice.KubeRunVariable); advice.IsKube(kubeRun) {
+		return kubeRun, replaceFlags(args, []string{"--pd=", "--cacert=", "--cert=", "--key="})
+	}
+
+	return "ebb", args
+}
 
 // formatArgs returns the start of a command, followed by the quoted args and the interactively picked stores.
 func (e *Env) formatArgs(start string, args []string) string {

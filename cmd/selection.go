@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
@@ -51,6 +52,8 @@ func (s *clusterOptions) registerCluster(c *cobra.Command) {
 // withDefaultCluster returns s with the cluster argument applied. If no cluster is named, it falls back to
 // the cluster of ebb shell, then to $EBB_CLUSTER, then to the only tiup cluster.
 func withDefaultCluster(env *Env, s session.Options, args ...string) session.Options {
+	s.KubeRun = env.Streams.Getenv(advice.KubeRunVariable)
+
 	if len(args) == 1 {
 		s.Cluster = args[0]
 	}

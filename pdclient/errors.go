@@ -164,7 +164,7 @@ func (e *UnreachableError) Hint() string {
 			return "if PD uses TLS, set enable_tls: true in the topology, or use -u https://" + host +
 				" with the TLS files"
 		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
-			return "specify the cluster's CA with --cacert FILE; tiup keeps it in the cluster's tls/ca.crt"
+			return "specify the cluster's CA with --cacert FILE, such as tls/ca.crt in the directory of the cluster"
 		case strings.Contains(t.Err.Error(), "remote error: tls:"):
 			return "PD requires a client certificate of the cluster: specify --cert FILE and --key FILE"
 		case errors.Is(t.Err, ErrNotSupported):

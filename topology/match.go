@@ -169,7 +169,7 @@ func Successor(stores []cluster.Store, old *cluster.Store) (successor *cluster.S
 var ErrNode = errors.New("find node")
 
 // ErrNoSuchNode is returned together with [ErrNode] for a name that matches nothing.
-var ErrNoSuchNode = errors.New("no such tiup ID, store address or store ID")
+var ErrNoSuchNode = errors.New("no such node ID, store address or store ID")
 
 func unknownNodeError(name, advice string) error {
 	return &FixableError{fmt.Errorf("%w %q: %w", ErrNode, name, ErrNoSuchNode), advice}

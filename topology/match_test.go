@@ -112,8 +112,8 @@ func TestSelect(t *testing.T) {
 		"twice:20160":                      "twice:20160!=92",
 		"91":                               "twice:20160!=91",
 
-		"1,12345,kv1:1": `find node "12345": no such tiup ID, store address or store ID
-find node "kv1:1": no such tiup ID, store address or store ID`,
+		"1,12345,kv1:1": `find node "12345": no such node ID, store address or store ID
+find node "kv1:1": no such node ID, store address or store ID`,
 		"pd1:2379": `find node "pd1:2379": it is a pd, not a TiKV or TiFlash store`,
 		"kv7:20160": `find node "kv7:20160": it may be store 70 (kv7:20160, Up, last heartbeat 1970-01-01T00:00:00Z) ` +
 			`or store 71 (kv7:20160, Offline, last heartbeat 1970-01-01T00:05:00Z)`,

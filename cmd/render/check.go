@@ -74,6 +74,11 @@ func printNext(o *ui.Output, stores []change.PlannedStore, cancellations job.Pro
 	}
 
 	command := advice.ScaleIn.On(view.ClusterArgs, storeIDs(stores)...).With(advice.Override(cancellations.IDs()...))
+	if !command.IsAvailable() {
+		o.Hang("", "Next: "+command.String())
+		return
+	}
+
 	o.Hang("", "Next (asks for confirmation): "+command.String())
 }
 

@@ -50,6 +50,8 @@ type Options struct {
 	ClusterID uint64
 	// Mutating turns the warning that the topology belongs to another cluster into a refusal.
 	Mutating bool
+	// KubeRun is the value of [advice.KubeRunVariable]. If it is set, it names the cluster in hints.
+	KubeRun string
 }
 
 // A Session is an opened cluster. It is not safe for concurrent use, but sessions share no mutable
@@ -197,6 +199,10 @@ func (o *Options) IsNamed() bool {
 // Flags returns the shell-quoted arguments that name the same cluster, for use in hints. The
 // topology comes first, which package advice relies on.
 func (o *Options) Flags() string {
+	if advice.IsKube(o.KubeRun) {
+		return o.KubeRun
+	}
+
 	flags := formatFlag("", o.Cluster) + formatFlag(" -t", o.TopologyPath) + formatFlag(" -u", strings.Join(o.PDEndpoints, ","))
 	if o.UseProxy {
 		flags += " --pd-proxy"

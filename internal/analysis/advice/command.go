@@ -67,6 +67,8 @@ func CheckFirst(c Command) Advice {
 	switch {
 	case !c.IsDisruptive():
 		return c.Advice()
+	case c.Action != ScaleIn && !c.IsAvailable():
+		return c.Advice()
 	case c.Action != ScaleIn:
 		a := New("%v, then the same without %v", c.With(DryRun), DryRun)
 		a.commands = append(a.commands, c)
@@ -85,7 +87,7 @@ type Command struct {
 
 	// ClusterArgs holds the arguments with which this run selected the cluster and logged in to its
 	// hosts, such as "prod --ssh system". They are already quoted for a shell, and begin with -u only
-	// if they name no topology.
+	// if they name no topology. Under ebb kube run, they are the value of [KubeRunVariable].
 	ClusterArgs string
 
 	// Args are positional arguments other than the cluster, such as the ID of a Region.
@@ -147,12 +149,21 @@ func (c Command) lacksTopology() bool {
 // String returns the command line, quoted for a POSIX shell. If the command needs a topology that this run
 // does not have, the line has a placeholder for the cluster, and is followed by where to run it.
 func (c Command) String() string {
+	if IsKube(c.ClusterArgs) {
+		return c.formatForKube()
+	}
+
 	if c.lacksTopology() {
 		c.ClusterArgs = "CLUSTER"
 		return c.String() + " (on the machine that has the topology)"
 	}
 
-	words := []string{"ebb", string(c.Action), c.ClusterArgs, shellword.Join(c.Args...)}
+	return c.format("ebb", string(c.Action), c.ClusterArgs)
+}
+
+// format returns the words, followed by the arguments, targets and options of the command.
+func (c Command) format(words ...string) string {
+	words = append(words, shellword.Join(c.Args...))
 
 	var selected []string
 	for _, id := range c.Stores {

@@ -266,6 +266,9 @@ func FindKnownError(line string) string {
 	return regexp.MustCompile(classifyStartError(line).pattern).FindString(line)
 }
 
+// DescribeStartError returns the cause of a failed start, from the message of a FATAL log line.
+func DescribeStartError(message string) string { return classifyStartError(message).cause }
+
 // IsDataDamaged reports whether a FATAL log line shows that the data of the store is damaged.
 func IsDataDamaged(line string) bool { return classifyStartError(line).cause == damaged }
 

@@ -101,8 +101,10 @@ func (c Component) describeState() string {
 // selected.
 type Cluster struct {
 	// Name is tiup's name of the cluster, or "" if it is unknown.
-	Name       string      `json:"-"`
-	Components []Component `json:"components,omitempty"`
+	Name string `json:"-"`
+	// ClusterArgs are the arguments that select the cluster in advice.
+	ClusterArgs string      `json:"-"`
+	Components  []Component `json:"components,omitempty"`
 	// NeedsTSO and NeedsScheduling are set if PD runs with microservices, and does not take over that service
 	// when its last server stops.
 	NeedsTSO        bool `json:"needs_tso,omitempty"`

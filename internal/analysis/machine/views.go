@@ -98,6 +98,11 @@ func (c *Cluster) adviseRepair(n *need) advice.Advice {
 		return advice.Text("check the disks of the PD members that completed no test write")
 	}
 
+	return advice.Tiup(c.ClusterArgs, c.adviseStartOrScaleOut(n))
+}
+
+// adviseStartOrScaleOut returns the tiup command that starts or adds the components for a need.
+func (c *Cluster) adviseStartOrScaleOut(n *need) advice.Advice {
 	startable := lists.Where(n.others, func(one Component) bool { return one.State != Up && !one.IsDestroyed })
 	nodes := lists.Map(startable, func(one Component) string { return one.Node })
 

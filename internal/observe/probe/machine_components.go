@@ -65,7 +65,7 @@ func Cluster(ctx context.Context, sess *session.Session, snap *cluster.Snapshot,
 // listComponents returns the components with the states that PD reports.
 func listComponents(ctx context.Context, sess *session.Session, snap *cluster.Snapshot, m *Machines) *machine.Cluster {
 	t := topologyOf(sess)
-	c := &machine.Cluster{Name: t.ClusterName, Unread: map[machine.Role]string{}}
+	c := &machine.Cluster{Name: t.ClusterName, ClusterArgs: sess.ClusterArgs, Unread: map[machine.Role]string{}}
 
 	for _, in := range t.Instances {
 		if !in.Role.IsStore() {

@@ -107,7 +107,11 @@ func (c *canceller) find(ctx context.Context, sess *session.Session, names []str
 	return nodes, err
 }
 
-const reuseHint = "to reuse the host, prune the store with -N if it still has files there, and then run tiup cluster scale-out"
+// adviseReuse returns how the host of a removed store gets a new store.
+func adviseReuse(sess *session.Session) advice.Advice {
+	return advice.Tiup(sess.ClusterArgs,
+		advice.Text("to reuse the host, prune the store with -N if it still has files there, and then run tiup cluster scale-out"))
+}
 
 // canReturn reports whether PD can set a store Up. s is nil if PD has no record of the store.
 func canReturn(s *cluster.Store) bool { return !s.Gone() && !s.PhysicallyDestroyed }
@@ -138,7 +142,7 @@ func (c *canceller) reportLate(ctx context.Context, r *reconcile.Reconciler) err
 		r.NoteUnreached(s.Spec(job.Cancelled), errs[len(errs)-1])
 	}
 
-	return failure.Partial.Wrap(errors.Join(errs...), reuseHint)
+	return failure.Partial.Wrap(errors.Join(errs...), adviseReuse(r.Session()).Line())
 }
 
 // unstoredError names the jobs that may continue.
@@ -257,7 +261,7 @@ func (c *canceller) plan(ctx context.Context, p *reconcile.Pass, jobs *reconcile
 		if nodes, err := sess.FindStores([]string{s.ID.String()}); err == nil && (isTooLate || canReturn(nodes[0].Store)) {
 			returning = append(returning, nodes...)
 		} else {
-			lateFindings = append(lateFindings, describeLate(s, isTooLate))
+			lateFindings = append(lateFindings, describeLate(sess, s, isTooLate))
 		}
 	}
 
@@ -356,7 +360,7 @@ func planUnthrottle(ctx context.Context, plan *change.Plan, p *reconcile.Pass, i
 }
 
 // describeLate returns the finding for a store that cannot be set Up.
-func describeLate(s reconcile.Store, refuses bool) finding.Finding {
+func describeLate(sess *session.Session, s reconcile.Store, refuses bool) finding.Finding {
 	f := finding.Finding{
 		Name:    "store-state",
 		Result:  finding.Warning,
@@ -366,7 +370,7 @@ func describeLate(s reconcile.Store, refuses bool) finding.Finding {
 
 	if refuses {
 		f.Result = finding.Problem
-		f.Remediation = advice.Text(reuseHint)
+		f.Remediation = adviseReuse(sess)
 	}
 
 	return f

@@ -39,6 +39,10 @@ func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time
 // RemindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start. It names
 // the job instead if another process is about to prune them.
 func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.StoreID) {
+	if !advice.Prune.On(r.Session().ClusterArgs).IsAvailable() {
+		return
+	}
+
 	teardowns := jobview.RunningTeardowns(ctx, r.Session())
 	hasJob := func(id cluster.StoreID) bool { return teardowns[id].ID != "" }
 

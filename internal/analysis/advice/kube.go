@@ -1,0 +1,51 @@
+package advice
+
+import (
+	"slices"
+	"strings"
+)
+
+// KubeRunVariable is the environment variable in which ebb kube run passes the start of its own command line, up to
+// and including "--". Its value takes the place of [Command.ClusterArgs].
+const KubeRunVariable = "EBB_KUBE_RUN"
+
+// kubeSteps takes the place of every command that does not work on Kubernetes.
+const kubeSteps = "the steps for Kubernetes (see ebb kube run --help)"
+
+// KubeCommands returns the commands that ebb kube run supports. The others need the hosts or each member of PD, or
+// manage a scale-in, which TiDB Operator does.
+func KubeCommands() []string {
+	return []string{"audit", "cancel-offline", "check", "diagnose", "display", "orphans", "region", "store", "tune", "watch"}
+}
+
+// IsKube reports whether clusterArgs select a cluster through ebb kube run.
+func IsKube(clusterArgs string) bool { return strings.HasSuffix(clusterArgs, " --") }
+
+// Tiup returns a, which is advice to use tiup. On Kubernetes, it returns a reference to the steps that work there.
+func Tiup(clusterArgs string, a Advice) Advice {
+	if IsKube(clusterArgs) {
+		return Text(kubeSteps)
+	}
+
+	return a
+}
+
+// IsAvailable reports whether the command can run on its cluster. It is false if ebb kube run refuses the action.
+func (c Command) IsAvailable() bool {
+	name, _, _ := strings.Cut(string(c.Action), " ")
+	return !IsKube(c.ClusterArgs) || slices.Contains(KubeCommands(), name)
+}
+
+// formatForKube returns the command as a line of ebb kube run.
+func (c Command) formatForKube() string {
+	if !c.IsAvailable() {
+		return kubeSteps
+	}
+
+	line := c.format(c.ClusterArgs, string(c.Action))
+	if c.Action == CancelOffline { // ebb kube run checks this condition
+		return "make the spec keep the pod, then: " + line
+	}
+
+	return line
+}
