@@ -196,6 +196,10 @@ func (v *view) addEvidence(f *finding, s *store) {
 		f.note("Volume: %s%s", volume, prefixedList(", attached to ", volume.attachedTo))
 	}
 
+	if s.crash != nil {
+		f.note("Pod: %s", s.crash)
+	}
+
 	if s.pod.DeletionTimestamp != nil {
 		f.note("Pod: being deleted for %s%s", formatSince(deletionRequestedAt(s.pod)), prefixedList(", held by ", s.pod.Finalizers))
 	}
@@ -219,16 +223,14 @@ func prefixedList(text string, names []string) string {
 func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 	const wait = "keep the pod and add a store: PD replaces the replicas of a store that is Down for 30 minutes"
 
-	var scaleOut string
-	if c.Spec.TiKV != nil && s.isTiKV() {
-		scaleOut = k.kubectlCommand(`patch tidbcluster %s --type merge -p '{"spec":{"tikv":{"replicas":%d}}}'`,
-			c.Name, c.Spec.TiKV.Replicas+1)
-	}
-
+	scaleOut := k.scaleOutCommand(c, s.component)
 	node := s.pod.Spec.NodeName
 	local := find(s.volumes, func(v volume) bool { return v.host != "" })
 
 	switch {
+	case f.Result == no && s.isKubeletReporting() && s.crash != nil:
+		f.advise("a new pod would use the same volumes, so find out first why this one fails", k.selfCommand("stuck"))
+
 	case f.Result == no && s.isKubeletReporting():
 		f.advise("delete the pod normally; if it remains, check its finalizers and the volume's events",
 			k.kubectlCommand("delete pod %s", s.pod.Name))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -96,7 +97,16 @@ func (k *kube) display(ctx context.Context, args []string) error {
 		fmt.Fprintln(k.Err, k.Err.Paint(ui.Yellow, "warning:"), ui.Clean(gap.Error()))
 	}
 
-	if slices.ContainsFunc(v.stores, func(s *store) bool { return s.pd != nil && s.pd.Leaving() }) {
+	if !c.hasOwnPD() {
+		k.Err.Hang("note: ", fmt.Sprintf("%s uses the PD of TidbCluster %s", c.Name, c.rootName()))
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(v.otherStores)) {
+		k.Err.Hang("note: ", fmt.Sprintf("PD also has %s of TidbCluster %s", cluster.StoresText(v.otherStores[name]), name))
+	}
+
+	isUnsettled := func(s *store) bool { return s.isLeaving() || s.condition() != conditionNone }
+	if v.pdErr == nil && slices.ContainsFunc(v.stores, isUnsettled) {
 		k.Hint("to check whether a scale-in is stuck: %s", k.selfCommand("stuck"))
 	}
 
@@ -152,7 +162,7 @@ func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
 
 // problem returns the text of the Problem column, or "" if the store has no problem.
 func (v *view) problem(s *store) string {
-	switch {
+	switch condition := s.condition(); {
 	case s.pod == nil && s.alive:
 		return "has no pod here, but its process is alive"
 	case s.pod == nil:
@@ -162,14 +172,21 @@ func (v *view) problem(s *store) string {
 
 	case v.pdErr != nil:
 		return ""
+	case condition == conditionMislabelled:
+		return "TiDB Operator does not know the store ID"
+	case condition == conditionDrained:
+		return "waiting for TiDB Operator to remove the pod"
+	case condition == conditionKeptOffline:
+		return "is Offline, but the spec keeps the pod"
+	case condition == conditionKeptTombstone:
+		return "is Tombstone, but the spec keeps the pod"
+	case condition == conditionJoining:
+		return "the pod has not registered a new store yet"
+
+	case s.crash != nil:
+		return s.crash.String()
 	case s.pd == nil:
 		return "PD has no store for this pod"
-
-	case s.pd.State == cluster.Tombstone && s.pod.Labels[storeIDLabel] != s.pd.ID.String():
-		return "TiDB Operator does not know the store ID"
-	case s.pd.State == cluster.Tombstone:
-		return "waiting for TiDB Operator to remove the pod"
-
 	case !s.alive:
 		return "no heartbeat for " + humanize.Age(s.age)
 	case s.nodeState() == silent:

@@ -53,7 +53,7 @@ func newFixture(t *testing.T, manifest string, edits ...string) *fixture {
 
 	kinds := map[kind]string{}
 	for _, of := range []kind{
-		pods, nodes, events, claims, volumes, attachments, jobs, tikvs, tikvGroups,
+		pods, nodes, events, claims, volumes, attachments, jobs, tikvs, tikvGroups, tiflashes, tiflashGroups,
 		operator1.clusters, operator1.backups, operator1.restores,
 		operator2.clusters, operator2.backups, operator2.restores,
 	} {

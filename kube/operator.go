@@ -83,21 +83,15 @@ type tidbCluster struct {
 		SuspendAction struct{ SuspendCompute bool }
 		TLSCluster    struct{ Enabled bool }
 
-		TiKV *struct { // 1.x
-			Replicas int
-
-			// Spare is the number of extra pods that run while volumes are being replaced.
-			Spare *int `json:"spareVolReplaceReplicas"`
-		}
+		// The other fields exist only in 1.x.
+		TiKV, TiFlash *componentSpec
+		PD            *struct{ Replicas int }
+		Cluster       clusterName // the TidbCluster that this one joins
+		ClusterDomain string
+		AcrossK8s     bool
 	}
 
-	Status struct {
-		TiKV struct { // 1.x
-			// FailureStores are the stores that failed over. The operator runs one extra pod for each.
-			FailureStores        map[string]struct{}
-			VolReplaceInProgress bool
-		}
-	}
+	Status struct{ TiKV, TiFlash componentStatus } // 1.x
 
 	operator *operator
 }
@@ -120,7 +114,7 @@ func (k *kube) clusters(ctx context.Context) (all []*tidbCluster, err error) {
 	err = eachOperator(func(o *operator) error {
 		found, err := list[tidbCluster](ctx, k, o.clusters, "")
 		for _, c := range found {
-			c.operator = o
+			c.operator, c.Namespace = o, k.namespace
 			all = append(all, c)
 		}
 
@@ -150,7 +144,7 @@ func (k *kube) clusterOf(ctx context.Context, pod *corev1.Pod) (*tidbCluster, er
 		}
 	}
 
-	return &tidbCluster{ObjectMeta: metav1.ObjectMeta{Name: name}, operator: o}, err
+	return &tidbCluster{ObjectMeta: metav1.ObjectMeta{Namespace: k.namespace, Name: name}, operator: o}, err
 }
 
 // cluster returns the TiDB cluster with the given name. If name is empty, the namespace must have exactly
@@ -186,5 +180,5 @@ func (k *kube) podsOf(ctx context.Context, c *tidbCluster, components string) ([
 	o := c.operator
 	selector := fmt.Sprintf("%s=%s,%s in (%s)", o.clusterLabel, c.instance(), o.componentLabel, components)
 
-	return list[corev1.Pod](ctx, k, pods, selector)
+	return list[corev1.Pod](ctx, k.inNamespace(c.Namespace), pods, selector)
 }

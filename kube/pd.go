@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/portforward"
 	"k8s.io/client-go/transport/spdy"
 
+	"ebb/internal/text/shellword"
 	"ebb/pdclient"
 )
 
@@ -72,12 +74,19 @@ func (k *kube) connectPD(ctx context.Context, c *tidbCluster, t *tunnel) (err er
 // forwardAny forwards a local port to the first ready PD pod that is reachable, and returns the local
 // address.
 func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (string, error) {
-	members, err := k.podsOf(ctx, c, "pd")
+	const hint = "if PD is reachable another way, specify its URL with --pd"
+
+	owner, err := k.findPDOwner(ctx, c)
+	if err != nil {
+		return "", &failure{err, exitUnreachable, hint}
+	}
+
+	members, err := k.podsOf(ctx, owner, "pd")
 	if err != nil {
 		return "", err
 	}
 
-	lastErr := fmt.Errorf("connect to PD of %s/%s: no PD pod is ready", k.namespace, c.Name)
+	lastErr := errors.New("no PD pod is ready")
 
 	for _, pod := range members {
 		if podCondition(pod, corev1.PodReady).Status != corev1.ConditionTrue {
@@ -92,7 +101,7 @@ func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (strin
 		lastErr = fmt.Errorf("forward a port to pod/%s: %w", pod.Name, err)
 	}
 
-	return "", &failure{lastErr, exitUnreachable, "if PD is reachable another way, specify its URL with --pd"}
+	return "", fail(exitUnreachable, hint, "connect to PD of %s/%s: %w", owner.Namespace, owner.Name, lastErr)
 }
 
 // forwardTimeout limits the attempt for one pod. A node that hangs can still be reported as Ready.
@@ -105,12 +114,11 @@ func (k *kube) forward(ctx context.Context, pod *corev1.Pod, t *tunnel) ([]portf
 		return nil, err
 	}
 
-	target, _, err := rest.DefaultServerUrlFor(k.config)
+	target, err := k.podURL(pod, "portforward")
 	if err != nil {
 		return nil, err
 	}
 
-	target = target.JoinPath("api/v1/namespaces", pod.Namespace, "pods", pod.Name, "portforward")
 	dialer := spdy.NewDialer(upgrader, &http.Client{Transport: transport}, http.MethodPost, target)
 
 	stop, ready := make(chan struct{}), make(chan struct{})
@@ -139,6 +147,36 @@ func (k *kube) forward(ctx context.Context, pod *corev1.Pod, t *tunnel) ([]portf
 	case <-time.After(forwardTimeout):
 		return nil, fmt.Errorf("no response from the node within %s", forwardTimeout)
 	}
+}
+
+// podURL returns the URL of a subresource of a pod.
+func (k *kube) podURL(pod *corev1.Pod, subresource string) (*url.URL, error) {
+	server, _, err := rest.DefaultServerUrlFor(k.config)
+	if err != nil {
+		return nil, err
+	}
+
+	return server.JoinPath("api/v1/namespaces", pod.Namespace, "pods", pod.Name, subresource), nil
+}
+
+// pdCtlCommand returns a command line that runs pd-ctl. With TiDB Operator 1.x, it runs in a PD pod.
+func (k *kube) pdCtlCommand(c *tidbCluster, args string) string {
+	if c.operator != operator1 {
+		return "pd-ctl " + args
+	}
+
+	owner := clusterName{Namespace: c.Namespace, Name: c.Name}
+	if !c.hasOwnPD() {
+		owner = c.rootName()
+	}
+
+	if c.Spec.TLSCluster.Enabled {
+		const dir = "/var/lib/pd-tls"
+
+		args = fmt.Sprintf("-u https://127.0.0.1:2379 --cacert %[1]s/ca.crt --cert %[1]s/tls.crt --key %[1]s/tls.key %s", dir, args)
+	}
+
+	return k.inNamespace(owner.Namespace).kubectlCommand("exec %s -c pd -- /pd-ctl %s", shellword.Quote("svc/"+owner.Name+"-pd"), args)
 }
 
 // writeCertificates copies the cluster's client certificate from its secret to a temporary directory that

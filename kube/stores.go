@@ -11,6 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/utils/ptr"
 
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -19,6 +20,10 @@ type store struct {
 	pod     *corev1.Pod
 	node    *corev1.Node // also nil if the nodes could not be read
 	volumes []volume
+
+	component string // tikv or tiflash; empty without a pod
+	intent    intent
+	crash     *crash // nil unless the pod keeps failing
 
 	pd    *cluster.Store
 	age   time.Duration // of the last heartbeat, by PD's clock
@@ -56,6 +61,15 @@ type view struct {
 	pd    tunnel
 	pdErr error // set if PD could not be read
 
+	specErr error // set if the intents could not be read
+
+	// hasPausedScaleIn is set if a group of TiDB Operator 2 has too many instances. While the cluster is paused,
+	// TiDB Operator does not select the instances to remove.
+	hasPausedScaleIn bool
+
+	// otherStores has the stores of the other TidbClusters that share PD, by the name of their cluster.
+	otherStores map[string][]cluster.StoreID
+
 	// unread has an error for each resource type that could not be listed, usually for lack of permission.
 	unread []error
 }
@@ -63,7 +77,7 @@ type view struct {
 // readStores reads the stores of a cluster from Kubernetes and from PD. The view is never nil, even after
 // an error.
 func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
-	v := &view{cluster: c}
+	v := &view{cluster: c, otherStores: make(map[string][]cluster.StoreID)}
 
 	members, err := k.podsOf(ctx, c, "tikv,tiflash")
 	if err != nil {
@@ -83,7 +97,7 @@ func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 	}
 
 	for _, pod := range members {
-		s := &store{pod: pod, node: byName[pod.Spec.NodeName]}
+		s := &store{pod: pod, node: byName[pod.Spec.NodeName], component: pod.Labels[c.operator.componentLabel]}
 
 		for _, source := range pod.Spec.Volumes {
 			if claim := source.PersistentVolumeClaim; claim != nil {
@@ -96,9 +110,17 @@ func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 		v.stores = append(v.stores, s)
 	}
 
+	if v.specErr = k.readIntents(ctx, v); v.specErr != nil {
+		v.unread = append(v.unread, v.specErr)
+	}
+
 	v.pdErr = k.connectPD(ctx, c, &v.pd)
 	if v.pdErr == nil {
-		v.pdErr = v.joinPDStores(ctx)
+		v.pdErr = k.joinPDStores(ctx, v)
+	}
+
+	for _, s := range v.stores {
+		s.crash = k.readCrash(ctx, s)
 	}
 
 	return v, ctx.Err()
@@ -158,14 +180,26 @@ func hostOf(p *corev1.PersistentVolume) string {
 }
 
 // joinPDStores reads the stores from PD and matches them with the pods. Stores without a pod are appended,
-// unless they are Tombstone.
-func (v *view) joinPDStores(ctx context.Context) error {
-	records, now, err := v.pd.Stores(ctx)
+// unless they are Tombstone or belong to another TidbCluster.
+func (k *kube) joinPDStores(ctx context.Context, v *view) error {
+	all, now, err := v.pd.Stores(ctx)
 	if err != nil {
 		return err
 	}
 
-	slices.SortFunc(records, func(a, b cluster.Store) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(all, func(a, b cluster.Store) int { return cmp.Compare(a.ID, b.ID) })
+
+	var records []cluster.Store
+
+	owners := k.findOtherOwners(ctx, v, all)
+	for _, record := range all {
+		switch owner, isOther := owners[record.ID]; {
+		case !isOther:
+			records = append(records, record)
+		case !record.Gone():
+			v.otherStores[owner.String()] = append(v.otherStores[owner.String()], record.ID)
+		}
+	}
 
 	used := make(map[*cluster.Store]bool)
 	for _, s := range v.stores {
@@ -243,10 +277,7 @@ func (s *store) nodeReady() *corev1.NodeCondition {
 	return find(s.node.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == corev1.NodeReady })
 }
 
-func (s *store) isTiKV() bool {
-	if s.pd != nil {
-		return s.pd.Engine() == cluster.TiKV
-	}
-
-	return strings.Contains(s.pod.Name, "tikv")
+// storesOf returns the stores whose pods belong to a component, in ordinal order.
+func (v *view) storesOf(component string) []*store {
+	return lists.Where(v.stores, func(s *store) bool { return s.component == component })
 }

@@ -191,8 +191,8 @@ func TestStuckScaleIns(t *testing.T) {
 
 		{"Tombstone", "", exitDone, "TiDB Operator is removing pod/basic-tikv-2"},
 		{"Tombstone with a wrong label", `store-id: "4" => store-id: "3"`, exitRefused, "store-id=4 --overwrite"},
-		{"Tombstone that was not asked for", three, exitRefused, "no scale-in was requested | !kubectl"},
-		{"Tombstone and a new pod of its name", three + " | Running => Pending", exitDone, "No Backup, Restore or scale-in"},
+		{"Tombstone that was not asked for", three, exitRefused, "the spec keeps pod/basic-tikv-2 | keep the volumes | !kubectl"},
+		{"Tombstone and a new pod of its name", three + " | Running => Pending", exitDone, "has not registered a new store | !kubectl"},
 	})
 }
 
@@ -220,8 +220,13 @@ metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic, pingca
 	w := newFixture(t, manifest)
 	w.pd.AddStores(4)
 	w.run(exitRefused, "check x", "Store 4 sent a heartbeat")
-	w.run(exitRefused, "stuck", "has not started", "tikv/x (store 4) is marked offline", "edit clusters.core.pingcap.com/basic")
+	w.run(exitRefused, "stuck", "has not started", "The spec removes pod/x, but store 4 is Up", "edit clusters.core.pingcap.com/basic")
 
+	w.setState(4, cluster.Tombstone)
+	w.run(exitRefused, "stuck", "pod/x remains", "is paused")
+
+	w = newFixture(t, manifest, "paused: true => paused: false")
+	w.pd.AddStores(4)
 	w.setState(4, cluster.Tombstone)
 	w.run(exitDone, "stuck", "TiDB Operator is removing pod/x")
 

@@ -1,0 +1,201 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"k8s.io/client-go/rest"
+
+	"ebb/pdclient"
+	"ebb/pdclient/cluster"
+)
+
+// fivePods is a cluster whose spec keeps all of its five pods. Pod N has store N+1.
+var fivePods = strings.NewReplacer("replicas: 2", "replicas: 5", "claimName: tikv-", "claimName: data-basic-tikv-").
+	Replace(basic + storePod(0, 1, 1) + storePod(1, 1, 2) + storePod(2, 1, 3) + storePod(3, 1, 4) + storePod(4, 1, 5))
+
+// Edits of fivePods.
+const (
+	fourReplicas = "replicas: 5 => replicas: 4"
+	asTiFlash    = " | tikv => tiflash"
+	unlabelled   = ` | store-id: "3" => store-id: ""`
+	pod2Crashes  = "data-basic-tikv-2}}]\nstatus: { => data-basic-tikv-2}}]\nstatus: {" +
+		"containerStatuses: [{name: tikv, restartCount: 40, state: {waiting: {reason: CrashLoopBackOff}}}], "
+)
+
+// addFiveStores adds the stores of fivePods. Store 3 has no Regions.
+func (w *fixture) addFiveStores() {
+	w.pd.AddStores(1, 2, 3, 4, 5)
+	w.pd.AddRegions(10, 1, 2, 4)
+	w.pd.Advance(time.Hour)
+	w.setAddress(3, "basic-tikv-2.basic-tikv-peer.tidb.svc:20160")
+}
+
+func (w *fixture) setAddress(id cluster.StoreID, address string) {
+	w.pd.EditStore(id, func(s *cluster.Store) { s.Address = address })
+}
+
+// serveLog gives the last run of every container a fatal message. Without a message, logs cannot be read.
+func (w *fixture) serveLog(message string) {
+	server := httptest.NewServer(http.HandlerFunc(func(response http.ResponseWriter, r *http.Request) {
+		if message == "" || !strings.HasSuffix(r.URL.Path, "/log") || r.FormValue("previous") != "true" {
+			response.WriteHeader(http.StatusForbidden)
+			return
+		}
+
+		fmt.Fprintf(response, "[2026/05/01 02:00:00.000 +00:00] [FATAL] [server.rs:1] [%q] [thread_id=1]\n", message)
+	}))
+	w.Cleanup(server.Close)
+	w.kube.config = &rest.Config{Host: server.URL}
+}
+
+// The store of pod 2 is Tombstone. The text after the colon in a case's name is the pod's fatal message.
+func TestTombstoneStoreOfAMiddlePod(t *testing.T) {
+	const (
+		replace = "kubectl -n tidb delete pvc/data-basic-tikv-2 pod/basic-tikv-2 | !is removing"
+		slot    = fourReplicas + ` | {name: basic, => {name: basic, annotations: {tikv.tidb.pingcap.com/delete-slots: "[2]"},`
+	)
+
+	runCases(t, fivePods, "stuck", func(w *fixture, e testCase) {
+		_, message, _ := strings.Cut(e.name, ": ")
+		w.serveLog(message)
+		w.addFiveStores()
+
+		if strings.Contains(e.name, "peers") {
+			w.pd.EditRegion(w.firstRegion(), func(r *cluster.Region) { r.Peers = append(r.Peers, cluster.Peer{ID: 9999, StoreID: 3}) })
+		}
+
+		w.setState(3, cluster.Tombstone)
+	}, []testCase{
+		{"drained", "", exitRefused, replace + " | !replicas"},
+		{"with peers", "", exitRefused, "it still has 1 peer | keep the volumes | !delete"},
+		{"while the last pod is to go", fourReplicas, exitRefused, replace + " | The spec removes pod/basic-tikv-4"},
+		{"with a shared volume", "volumes: [ => volumes: [{name: b, persistentVolumeClaim: {claimName: nfs}}, ", exitRefused, replace + " | !nfs"},
+		{"TiFlash: store is tombstone", pod2Crashes + asTiFlash, exitRefused, "delete pvc/data-basic-tiflash-2 pod/ | !is removing"},
+		{"new pod on the old volume: store is tombstone", pod2Crashes + unlabelled, exitRefused, replace},
+
+		{"new pod", unlabelled, exitDone, "has not registered a new store | !delete"},
+		{"new volume: duplicated store address", pod2Crashes, exitDone, "has not registered a new store | !delete"},
+		{"in a delete slot", slot, exitDone, "is removing pod/basic-tikv-2 | !basic-tikv-4"},
+		{"being replaced", `annotations: {} => annotations: {tidb.pingcap.com/replace-volume: "true"}`, exitDone, "is removing"},
+	})
+}
+
+func (w *fixture) client() *pdclient.Client {
+	client, err := pdclient.New(pdclient.Config{Endpoints: w.pd.URLs()})
+	check(w.T, err)
+	w.Cleanup(client.Close)
+
+	return client
+}
+
+func (w *fixture) firstRegion() cluster.RegionID {
+	for r, err := range w.client().RegionsOfStore(w.Context(), 1) {
+		check(w.T, err)
+		return r.ID
+	}
+
+	return 0
+}
+
+func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
+	programs := t.TempDir()
+	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
+	check(t, os.WriteFile(programs+"/ebb", []byte("#!/bin/sh\necho started $EBB_KUBE_RUN $*"), 0o700))
+
+	w := newFixture(t, fivePods, fourReplicas)
+	w.addFiveStores()
+	w.setState(5, cluster.Offline)
+
+	for _, flags := range []string{"-N 5", "--yes -N5", "-yN 5", "--node=1,5", "-N 1 -o json --node 5"} {
+		w.run(exitRefused, "run basic -- cancel-offline "+flags, `{"tikv":{"replicas":5}}`, "!started")
+	}
+
+	w.run(exitUsage, "run basic -- cancel-offline", "no store given")
+	w.run(exitUsage, "run basic -- cancel-offline -N 77", "no pod of basic")
+
+	const cancel = "ebb kube run basic -n tidb -- cancel-offline -N 5"
+
+	w = newFixture(t, fivePods)
+	w.addFiveStores()
+	w.setState(5, cluster.Offline)
+	w.run(exitDone, "display", "is Offline, but the spec keeps the pod")
+	w.run(exitRefused, "stuck", "Store 5 is Offline, but the spec keeps pod/basic-tikv-4", cancel)
+	w.run(exitDone, strings.TrimPrefix(cancel, "ebb kube "), "started "+cancel)
+
+	w.setState(5, cluster.Tombstone)
+	w.run(exitRefused, "run basic -- cancel-offline -N 5", "is Tombstone", "ebb kube stuck")
+}
+
+func TestScaleInThatWasRevertedDuringTheEviction(t *testing.T) {
+	w := newFixture(t, fivePods, `annotations: {} => annotations: {tidb.pingcap.com/scale-in-time: "2026-05-01T02:00:00Z"}`)
+	w.addFiveStores()
+	w.run(exitDone, "stuck", "No Backup, Restore or scale-in")
+
+	check(t, w.client().AddEvictLeader(t.Context(), 5))
+	w.run(exitRefused, "stuck", "/pd-ctl scheduler remove evict-leader-scheduler-5")
+}
+
+func TestExtraPodAfterAFailover(t *testing.T) {
+	const failover = "replicas: 5}} => replicas: 4}}\n" + `status: {tikv: {failoverUID: u, failureStores: {"3": {podName: basic-tikv-2}}}}`
+
+	runCases(t, fivePods, "stuck", func(w *fixture, e testCase) {
+		if w.addFiveStores(); e.name == "still down" {
+			w.pd.Silence(3, time.Hour)
+		}
+	}, []testCase{
+		{"repaired", failover, exitRefused, `status.tikv.failureStores lists store 3 | "recoverByUID":"u" | "recoverFailover":true | !not started`},
+		{"TiFlash", failover + asTiFlash, exitRefused, `{"tiflash":{"recoverFailover":true}}`},
+		{"still down", failover, exitDone, "Only 3 of the first 4 pods"},
+		{"recovering", failover + " | replicas: 4 => replicas: 4, recoverFailover: true", exitDone, "!patch"},
+		{"recovering once", failover + " | replicas: 4 => replicas: 4, failover: {recoverByUID: u}", exitDone, "!patch"},
+	})
+}
+
+func TestPodWhoseClaimWasDeleted(t *testing.T) {
+	w := newFixture(t, fivePods, pod2Crashes)
+	w.addFiveStores()
+	w.pd.Silence(3, time.Hour)
+
+	w.serveLog("")
+	w.run(exitRefused, "stuck", "could not read the log", "kubectl -n tidb logs basic-tikv-2 -c tikv --previous")
+
+	const reason = "CrashLoopBackOff after 40 restarts: duplicated store address"
+
+	w.serveLog("failed to start node: duplicated store address: id:9 , already registered by id:3 ")
+	w.run(exitDone, "display", reason)
+	w.run(exitRefused, "check basic-tikv-2", reason, "ebb kube stuck", "!delete pod")
+	w.run(exitRefused, "stuck", reason, "-- check -N 3", "kubectl -n tidb exec svc/basic-pd -c pd -- /pd-ctl store delete 3")
+
+	w.setState(3, cluster.Offline)
+	w.run(exitRefused, "stuck", "wait until store 3 is Tombstone", "!cancel-offline")
+}
+
+func TestClustersThatSharePD(t *testing.T) {
+	const extra = `
+---
+apiVersion: pingcap.com/v1alpha1
+kind: TidbCluster
+metadata: {name: extra, namespace: tidb}
+spec: {cluster: {name: basic}, tikv: {replicas: 1}}`
+
+	w := newFixture(t, fivePods+pdPod+extra+strings.NewReplacer("basic", "extra", "v-0", "v-00").Replace(storePod(0, 1, 6)))
+	w.addFiveStores()
+	w.pd.AddStores(6, 7)
+	w.kube.config = startPortForwardServer(t, strings.TrimPrefix(w.pd.URLs()[0], "http://"))
+
+	// A pod of the same name in another namespace is being scaled in.
+	w.setAddress(7, "basic-tikv-0.basic-tikv-peer.other.svc:20160")
+	w.setState(7, cluster.Offline)
+
+	w.run(exitDone, "--pd= display extra", "extra uses the PD of TidbCluster tidb/basic", "!has no pod")
+	w.run(exitDone, "display basic", "store 6 of TidbCluster tidb/extra", "store 7 of TidbCluster other/basic", "!has no pod")
+	w.run(exitDone, "stuck", "No Backup, Restore or scale-in")
+
+	newFixture(t, extra).run(exitUnreachable, "--pd= display", "uses the PD of TidbCluster tidb/basic", "--pd")
+}
