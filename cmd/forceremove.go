@@ -16,6 +16,7 @@ type forceRemoveOptions struct {
 	waitOptions
 	risks          []string
 	keepMonitoring bool
+	rebuild        bool
 }
 
 func newForceRemoveCommand(env *Env) *cobra.Command {
@@ -32,24 +33,23 @@ undone. Without -N, you can select from these stores in a terminal.
 For a dead host or disk, prefer ebb scale-in --prune --cleanup=never, which you
 can cancel. Use force-remove if a new store needs the address immediately.
 
-ebb first checks every Region that has a peer on these stores. Without the
-stores, each Region must keep a live majority and its leader. All dead or
-disconnected stores count as lost, including those that you did not select. If
-even one Region would lose its majority, ebb refuses. The plan then lists the
-affected Regions, tables and keys, and the alternatives.
+ebb refuses unless every Region keeps a live majority and its leader without
+these stores and all other dead or disconnected stores. It then fences the
+stores (see ebb fence) and marks them as physically destroyed in PD. PD replaces
+their peers, and ebb removes the nodes from the topology. If ebb cannot reach a
+host, you must pass --fence-hook or --accept-risk=unfenced.
 
-Next, ebb fences the stores (see ebb fence) and marks them as physically
-destroyed in PD. PD replaces their peers, and ebb removes the nodes from the
-topology. If ebb cannot reach a host, you must pass --fence-hook or
---accept-risk=unfenced.
+With --rebuild, the node stays: ebb moves the data of one TiKV store aside, and
+starts an empty store on its host. It deletes nothing.
 
 To confirm, type the address of each store. In a script, pass both --yes and
---cluster-id.
-
-While PD replaces the peers, Ctrl-C is safe. To resume, repeat the command.` +
+--cluster-id. Ctrl-C is safe. To resume, repeat the command.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  # Check whether a lost store can be removed
   ebb force-remove prod -N 10.0.1.7:20160 --dry-run
+
+  # Rebuild a store whose files are damaged
+  ebb force-remove prod -N 10.0.1.7:20160 --rebuild
 
   # Remove two stores, and power off their hosts if they do not respond
   ebb force-remove -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --fence-hook ./fence_ipmilan.sh`,
@@ -64,10 +64,14 @@ While PD replaces the peers, Ctrl-C is safe. To resume, repeat the command.` +
 				)
 			}
 
+			if opts.rebuild && opts.hook != "" {
+				return failure.InvalidInput.New("--rebuild needs the host, and never powers it off", "omit --fence-hook")
+			}
+
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler, f fence.Options) error {
 				return forceremove.Run(ctx, r, forceremove.Options{
 					Fence: f, Reporter: opts.reporter, Risks: opts.risks, Timeout: opts.timeout, Interval: opts.interval,
-					KeepMonitoring: opts.keepMonitoring,
+					KeepMonitoring: opts.keepMonitoring, Rebuild: opts.rebuild,
 				})
 			})
 		},
@@ -80,6 +84,7 @@ While PD replaces the peers, Ctrl-C is safe. To resume, repeat the command.` +
 	opts.registerOverride(c)
 	opts.registerNotify(c)
 	registerRisks(c, &opts.risks)
+	c.Flags().BoolVar(&opts.rebuild, "rebuild", false, "replace a TiKV store with an empty one on its host")
 
 	return c
 }

@@ -29,9 +29,9 @@ var knownRisks = []knownRisk{
 	},
 	{
 		name:     "low-space",
-		commands: []string{"scale-in"},
+		commands: []string{"scale-in", "force-remove"},
 		text: "The data may not fit on the target stores within low-space-ratio. PD stops the migration when they " +
-			"are low on space.",
+			"are low on space. With --rebuild, the new copy may not fit beside the old one.",
 	},
 	{
 		name:     "fault-tolerance",

@@ -40,6 +40,8 @@ type sandbox struct {
 	statusAddress string
 	// isUnprivileged subjects the commands of ebb to file permissions.
 	isUnprivileged bool
+	// beforeRun, if set, is called before each command of ebb. If it returns an error, the command fails.
+	beforeRun func(context.Context, sshexec.Cmd) error
 }
 
 var checkNamespaces = sync.OnceValue(func() error {
@@ -157,6 +159,12 @@ while read -r pid; do [ ! -e "/proc/$pid/exe" ] || printf 'process %s\0' "$pid";
 func (s *sandbox) isUnitRunning() bool { return s.has("/run/" + finishUnit + ".pid") }
 
 func (s *sandbox) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
+	if s.beforeRun != nil {
+		if err := s.beforeRun(ctx, c); err != nil {
+			return "", err
+		}
+	}
+
 	if s.isUnprivileged {
 		c.Argv = append([]string{"setpriv", "--bounding-set=-all"}, c.Argv...)
 	}

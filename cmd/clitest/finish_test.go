@@ -126,6 +126,8 @@ type removal struct {
 	elapsed        atomic.Int64
 	// onMigration, if set, is called once, when the store is Offline.
 	onMigration func()
+	// onSleep, if set, is called whenever the time advances.
+	onSleep func()
 	// isPortOpen is set if the port of the store accepts connections whether or not its unit runs.
 	isPortOpen bool
 
@@ -210,6 +212,10 @@ func (r *removal) sleep(ctx context.Context, d time.Duration) error {
 	}
 
 	r.pd.Advance(d)
+
+	if r.onSleep != nil {
+		r.onSleep()
+	}
 
 	if s, ok := r.pd.Store(4); ok && s.State == cluster.Offline {
 		if event := r.onMigration; event != nil {

@@ -36,9 +36,12 @@ func Plan(o *ui.Output, plan *change.Plan) StepNumbers {
 	what := describePurpose(plan, pending)
 	title := capitalize(what)
 
-	if plan.Command == change.OpForceRemove { // the user needs the ID for --cluster-id
+	switch {
+	case plan.View.IsRebuild:
+		title += fmt.Sprint(" in cluster ", plan.ClusterID)
+	case plan.Command == change.OpForceRemove: // the user needs the ID for --cluster-id
 		title += fmt.Sprint(" from cluster ", plan.ClusterID)
-	} else if plan.Topology != "" {
+	case plan.Topology != "":
 		title += " of " + cmp.Or(change.ClusterOf(plan.Topology), plan.Topology)
 	}
 
@@ -84,6 +87,10 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 	words := planTitleFormats[plan.Command]
 	if plan.View.Speed != "" && !slices.ContainsFunc(pending, isOfflineStep) {
 		words = "speed up the scale-in of %s"
+	}
+
+	if plan.View.IsRebuild {
+		words = "rebuild %s"
 	}
 
 	return fmt.Sprintf(words, formatPlannedStores(plan.Stores))
@@ -249,7 +256,7 @@ func listSteps(o *ui.Output, steps []change.Step, perKind int) StepNumbers {
 	listed := 0
 
 	for _, s := range steps {
-		if counts[s.Kind]++; counts[s.Kind] > perKind {
+		if counts[s.Kind]++; counts[s.Kind] > perKind && s.Kind != change.StepMoveData { // the operator approves each path
 			continue
 		}
 
@@ -292,6 +299,7 @@ func printSteps(o *ui.Output, pending []change.Step) StepNumbers {
 	}
 
 	numbers := listSteps(o, pending, most)
+	printKept(o, "Will stay on %s, not recognized as the store's:", pending, false)
 	printUndo(o, undo)
 
 	return numbers

@@ -61,6 +61,14 @@ func CheckFence(clusterArgs string, stores ...cluster.StoreID) Advice {
 	return CheckFirst(Fence.On(clusterArgs, stores...))
 }
 
+// ReplaceTiFlash returns the steps that replace a TiFlash store whose replicas no other store can take.
+func ReplaceTiFlash(clusterArgs string, stores ...cluster.StoreID) Advice {
+	return New("replace the TiFlash, whose data TiKV still has: (1) note the tables in information_schema.tiflash_replica; "+
+		"(2) lower their replicas to the number of other TiFlash stores with ALTER TABLE ... SET TIFLASH REPLICA; "+
+		"(3) %v; (4) add the node again with tiup cluster scale-out; (5) restore the replicas",
+		CheckFirst(ScaleIn.On(clusterArgs, stores...).With(ThenPrune)))
+}
+
 // CheckFirst returns advice to run a command whose preflight checks have not run. If the command stops or
 // removes stores, the advice begins with the read-only command that runs those checks.
 func CheckFirst(c Command) Advice {
@@ -139,10 +147,10 @@ func (c Command) IsDisruptive() bool {
 // Advice returns advice that consists of the command alone.
 func (c Command) Advice() Advice { return New("%v", c) }
 
-// lacksTopology reports whether the command deletes data, but selects the cluster by its PD alone. Only the
+// lacksTopology reports whether the command deletes or moves data, but selects the cluster by its PD alone. Only the
 // topology has the directories of a store.
 func (c Command) lacksTopology() bool {
-	needsTopology := c.NeedsTopology || c.Action == Prune || c.Has(ThenPrune)
+	needsTopology := c.NeedsTopology || c.Action == Prune || c.Has(ThenPrune) || c.Has(Rebuild)
 	return needsTopology && strings.HasPrefix(c.ClusterArgs, "-u ")
 }
 
@@ -204,6 +212,7 @@ var (
 	Lost           = Option{prefix: "--lost"}
 	OneByOne       = Option{prefix: "--one-by-one"}
 	ThenPrune      = Option{prefix: "--prune"}
+	Rebuild        = Option{prefix: "--rebuild"}
 	Reset          = Option{prefix: "--reset"}
 	AnyRate        = Option{prefix: "--rate=none"}
 	Wait           = Option{prefix: "--wait"}

@@ -331,6 +331,10 @@ func checkProcesses(a *analyzer) {
 			f.Result = warning
 			f.withEvidence(mayBeNeeded)
 
+		case allSurvive && liveness.IsDataDamaged(a.Hosts[first].LastError) && a.lacksTargets(stores):
+			f.withEvidence("every Region has a live majority without it, but no other store can take its Regions")
+			f.Remediation = a.recommendRebuild(stores[:1])
+
 		case up == nil:
 			f.Result = note
 			f.Summary += humanize.Inflect(len(stores), needNotStart)
@@ -348,6 +352,20 @@ func checkProcesses(a *analyzer) {
 			}
 		}
 	}
+}
+
+// lacksTargets reports whether silent stores have replicas that no other store can take.
+func (a *analyzer) lacksTargets(stores storeList) bool {
+	return slices.Concat(a.Dead, a.blocked).onStores(stores.ids()...).withReason(placement.NoTarget) != nil
+}
+
+// recommendRebuild returns the advice to replace a store with an empty one on the same host.
+func (a *analyzer) recommendRebuild(store storeList) advice.Advice {
+	if store.withEngine(cluster.TiKV) == nil {
+		return advice.ReplaceTiFlash(a.clusterArgs(), store.ids()...)
+	}
+
+	return advice.New("rebuild it on its host, which keeps the old files: %v", a.recommend(advice.ForceRemove, store, advice.Rebuild))
 }
 
 // addAlternative adds an alternative after the repairs, and before force-remove, which cannot be cancelled.

@@ -207,6 +207,20 @@ func (r *Report) PreflightChecks() []finding.Finding {
 	return append(list, r.inconclusive...)
 }
 
+// PlacementProblems returns the preflight checks that fail because no store can take some of the Regions.
+func (r *Report) PlacementProblems() (list []finding.Finding) {
+	for _, f := range r.preflightFindings {
+		isOfStage := slices.ContainsFunc(targetStage.causes, func(c Cause) bool { return c.Name == f.Name })
+		keepsRegions := f.Blocked > 0 || f.Risk == RiskLowSpace
+
+		if f.Result == problem && isOfStage && keepsRegions {
+			list = append(list, f)
+		}
+	}
+
+	return list
+}
+
 // asFinding returns the finding for a cause that was ruled out or was inconclusive.
 func (j *CauseResult) asFinding() finding.Finding {
 	f := finding.Finding{Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}

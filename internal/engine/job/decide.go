@@ -14,7 +14,7 @@ import (
 type Command struct {
 	// Operation is scale-in, prune or force-remove.
 	Operation string
-	// Stores are the selected stores, with their target phase, KeepData and LeaveFiles.
+	// Stores are the selected stores, with their target phase, KeepData, LeaveFiles and Rebuild.
 	Stores []StoreSpec
 	// Overrides are the values of --override.
 	Overrides []string
@@ -86,9 +86,18 @@ func Decide(c Command, records Records, observed Observation) Decision {
 func (c *Command) Blockers(s *StoreSpec, phase Phase) Protections {
 	isForced := c.Operation == change.OpForceRemove
 	startsLiveStore := phase == Pending && !c.IsRepair
+	startsRepair := phase == Pending && c.IsRepair
 	tearsDown := phase == Tombstone && s.Target == Removed && !isForced
 
 	return lists.Where(s.Protections, func(p Protection) bool {
+		if p.IsRebuild() {
+			return !s.Rebuild && !startsRepair
+		}
+
+		if s.Rebuild && p.Kind == KindLeaveFiles { // a rebuild has to move the files
+			return true
+		}
+
 		if p.IsReadable() { // the other kinds only change what happens to the files
 			return p.IsCancellation() || p.Kind == KindReusedAddress
 		}

@@ -89,6 +89,8 @@ type StoreSpec struct {
 	// KeepData moves the files aside instead of deleting them. LeaveFiles leaves them where they are, and takes precedence.
 	KeepData   bool `json:"keep_data,omitempty"`
 	LeaveFiles bool `json:"leave_files,omitempty"`
+	// Rebuild replaces the store with an empty one. Its node stays, and the data in Deletions is only moved aside.
+	Rebuild bool `json:"rebuild,omitempty"`
 	// RemoveTargets approves the removal of the store, and of the exporters in Deletions, from Prometheus.
 	RemoveTargets bool `json:"remove_targets,omitempty"`
 	// Overrides are the IDs of the protections that this approval overrides.
@@ -264,6 +266,11 @@ func (s *Spec) RemovesTargets() bool {
 	return slices.ContainsFunc(s.Stores, func(store StoreSpec) bool { return store.RemoveTargets })
 }
 
+// HasRebuild reports whether any store is to be rebuilt.
+func (s *Spec) HasRebuild() bool {
+	return slices.ContainsFunc(s.Stores, func(store StoreSpec) bool { return store.Rebuild })
+}
+
 // QueueStopper returns the store whose cancellation has stopped the queue, or nil.
 func (s *Spec) QueueStopper() *StoreSpec {
 	for i, store := range s.Stores {
@@ -319,7 +326,8 @@ func (s *Spec) Narrow(other *Spec) Spec {
 	}
 
 	for _, store := range s.Stores {
-		if theirs := other.Store(store.ID, store.Node); theirs != nil && theirs.Node == store.Node {
+		// Neither a rebuild nor a removal includes the other.
+		if theirs := other.Store(store.ID, store.Node); theirs != nil && theirs.Node == store.Node && theirs.Rebuild == store.Rebuild {
 			narrowed.Stores = append(narrowed.Stores, store.narrow(theirs))
 		}
 	}
@@ -355,9 +363,13 @@ func (s *Spec) Covers(other *Spec) bool {
 	return s.Cleanup == other.Cleanup && encode(&common) == encode(new(other.Clone()))
 }
 
-// NeedsTopology reports whether the job prunes stores, which it cannot do without the topology.
+// NeedsTopology reports whether the job prunes or rebuilds stores, which it cannot do without the topology.
 func (j *Job) NeedsTopology() bool {
-	return j.Command != change.OpForceRemove && j.Spec.Target() == Removed
+	if j.Command == change.OpForceRemove {
+		return j.Spec.HasRebuild()
+	}
+
+	return j.Spec.Target() == Removed
 }
 
 // RepeatCommand returns a command line that does the work of the job for some of its stores. It has no accepted risks and
@@ -366,6 +378,10 @@ func (j *Job) RepeatCommand(clusterArgs string, stores []StoreSpec) advice.Comma
 	spec := &j.Spec
 	isScaleIn := j.Command == change.OpScaleIn
 	c := advice.Action(j.Command).On(clusterArgs).WithNodes(lists.Map(stores, func(s StoreSpec) string { return s.Key() })...)
+
+	if j.Command == change.OpForceRemove && spec.HasRebuild() {
+		return c.With(advice.Rebuild)
+	}
 
 	addIf := func(isSet bool, option advice.Option) {
 		if isSet {

@@ -261,3 +261,12 @@ func TestNarrowApprovesOnlyWhatBothSpecsApprove(t *testing.T) {
 		}
 	}
 }
+
+func TestRebuildAndRemovalDoNotCoverEachOther(t *testing.T) {
+	removal := &job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Removed}}}
+	rebuild := &job.Spec{Stores: []job.StoreSpec{{ID: 4, Target: job.Removed, Rebuild: true}}}
+
+	if removal.Covers(rebuild) || rebuild.Covers(removal) {
+		t.Error("an edit of the job can change what happens to the node")
+	}
+}

@@ -46,6 +46,7 @@ const (
 	KindDequeued   ProtectionKind = "dequeued"    // cancelled before the store had started to leave
 	KindLeaveFiles ProtectionKind = "leave-files" // --cleanup=never
 	KindKeepData   ProtectionKind = "keep-data"   // --keep-data
+	KindRebuild    ProtectionKind = "rebuild"     // --rebuild: the node and its directories are for a new store
 )
 
 // The protections that ebb derives from what it observes. They are not stored.
@@ -55,7 +56,7 @@ const (
 	KindInvalidJob    ProtectionKind = "invalid-job"    // a job is unreadable, and may list fewer directories
 )
 
-var storedKinds = []ProtectionKind{KindCancelled, KindDequeued, KindLeaveFiles, KindKeepData}
+var storedKinds = []ProtectionKind{KindCancelled, KindDequeued, KindLeaveFiles, KindKeepData, KindRebuild}
 
 // StoreRef identifies a store. Its fields are those of [StoreSpec].
 type StoreRef struct {
@@ -78,6 +79,9 @@ func ProtectionID(facts ...any) string {
 // IsCancellation reports whether the protection is a cancellation, readable or not.
 func (p Protection) IsCancellation() bool { return p.Kind == KindCancelled || p.Kind == KindDequeued }
 
+// IsRebuild reports whether the protection is that of a rebuild, readable or not.
+func (p Protection) IsRebuild() bool { return p.Kind == KindRebuild }
+
 // IsReadable reports whether ebb could read the record.
 func (p Protection) IsReadable() bool { return p.InvalidKey == "" }
 
@@ -97,6 +101,8 @@ func (p Protection) String() string {
 		text = p.Who() + " chose --cleanup=never"
 	case p.Kind == KindKeepData:
 		text = p.Who() + " chose --keep-data"
+	case p.IsRebuild():
+		text = p.Who() + " chose --rebuild, which keeps its node for a new store"
 	default:
 		return p.Reason
 	}

@@ -27,6 +27,7 @@ type Selection struct {
 
 	OneByOne bool
 	KeepData bool
+	Rebuild  bool
 	Cleanup  job.Cleanup
 }
 
@@ -65,6 +66,7 @@ func (r *Reconciler) NewJobRequest(ctx context.Context, jobs *Jobs, selected Sel
 	for _, s := range newStores(selected.Nodes) {
 		entry := jobs.identify(s, selected.Target)
 		entry.KeepData = selected.KeepData
+		entry.Rebuild = selected.Rebuild
 		entry.LeaveFiles = selected.Cleanup == job.CleanupNever
 
 		// A command without names does not select a cancelled store.

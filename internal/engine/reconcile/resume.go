@@ -42,6 +42,7 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 		entry.Target = rest.Spec.Target()
 		entry.KeepData = s.KeepData
 		entry.LeaveFiles = s.LeaveFiles
+		entry.Rebuild = s.Rebuild && j.Command == change.OpForceRemove
 		q.Command.Stores = append(q.Command.Stores, *entry)
 	}
 

@@ -63,6 +63,11 @@ var rules = map[change.Kind]rule{
 	change.StepForceDelete: {covers: subject.isForceRemoved, isIrreversible: true},
 	change.StepRemovePeer:  {covers: isShown, lock: lockedOrphans, isIrreversible: true},
 
+	// These steps are short. They hold the lock, so that no other rebuild starts the new store during a move.
+	change.StepKeepNode:  {covers: subject.isRebuilt, awaitsTiup: true},
+	change.StepMoveData:  {covers: subject.movesPath, isIrreversible: true, awaitsTiup: true},
+	change.StepStartUnit: {covers: subject.isRebuilt, isIrreversible: true, awaitsTiup: true},
+
 	change.StepStopUnit:       onHost(subject.isPruned),
 	change.StepDisableUnit:    onHost(subject.isPruned),
 	change.StepVerifyStopped:  onHost(subject.isPruned),
@@ -72,9 +77,9 @@ var rules = map[change.Kind]rule{
 	change.StepCleaned:        onHost(subject.isPruned),
 	change.StepCleanLater:     onHost(subject.isPruned),
 
-	change.StepRemoveTargets:      {covers: func(s subject) bool { return s.reaches(job.Removed) && s.entry.RemoveTargets }, lock: lockedChecks},
+	change.StepRemoveTargets:      {covers: func(s subject) bool { return s.removesNode() && s.entry.RemoveTargets }, lock: lockedChecks},
 	change.StepRemoveStaleTargets: {covers: isShown, lock: lockedChecks},
-	change.StepRemoveFromTopology: {covers: func(s subject) bool { return s.reaches(job.Removed) }, isIrreversible: true, awaitsTiup: true},
+	change.StepRemoveFromTopology: {covers: subject.removesNode, isIrreversible: true, awaitsTiup: true},
 	change.StepRemoveTombstone:    {covers: func(s subject) bool { return s.isShown || s.anyReaches(job.Removed) }, isIrreversible: true},
 
 	change.StepStopPD:           {covers: isShown},
@@ -165,8 +170,18 @@ func (s subject) isForceRemoved() bool {
 	return s.operation == change.OpForceRemove && s.isShown && s.reaches(job.Removed)
 }
 
+func (s subject) removesNode() bool { return s.reaches(job.Removed) && !s.entry.Rebuild }
+
+func (s subject) isRebuilt() bool {
+	return s.operation == change.OpForceRemove && s.reaches(job.Removed) && s.entry.Rebuild
+}
+
+func (s subject) movesPath() bool {
+	return s.isRebuilt() && s.isShown && !s.entry.LeaveFiles && s.entry.CoversPath(s.step.Host, s.step.Path)
+}
+
 func (s subject) isPruned() bool {
-	return (s.operation == change.OpScaleIn || s.operation == change.OpPrune) && s.reaches(job.Removed)
+	return (s.operation == change.OpScaleIn || s.operation == change.OpPrune) && s.removesNode()
 }
 
 func (s subject) hasPath() bool {

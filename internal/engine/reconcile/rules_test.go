@@ -77,9 +77,10 @@ func TestApprovalCoversStep(t *testing.T) {
 		cancelled = approve(change.OpScaleIn, job.StoreSpec{
 			Target: job.Removed, Host: host4, Deletions: []string{dir4}, Protections: job.Protections{{Kind: job.KindDequeued}},
 		})
-		forcing = approve(change.OpForceRemove, job.StoreSpec{Target: job.Removed}, step(change.StepForceDelete))
-		undoing = approve(change.OpCancelOffline, job.StoreSpec{})
-		dropped = change.Step{Kind: change.StepDeleteDir, Node: node4, Host: host4, Path: dir4}
+		rebuilding = approve(change.OpForceRemove, job.StoreSpec{Target: job.Removed, Rebuild: true}, step(change.StepMoveData))
+		forcing    = approve(change.OpForceRemove, job.StoreSpec{Target: job.Removed}, step(change.StepForceDelete))
+		undoing    = approve(change.OpCancelOffline, job.StoreSpec{})
+		dropped    = change.Step{Kind: change.StepDeleteDir, Node: node4, Host: host4, Path: dir4}
 	)
 
 	for name, test := range map[string]struct {
@@ -107,6 +108,10 @@ func TestApprovalCoversStep(t *testing.T) {
 		"Prometheus is edited if approved":      {approve(change.OpPrune, job.StoreSpec{Target: job.Removed, RemoveTargets: true}), step(change.StepRemoveTargets), true},
 		"an approved node leaves the topology":  {deleting, change.Step{Kind: change.StepRemoveFromTopology, Nodes: []string{node4}}, true},
 		"no other node leaves with it":          {deleting, change.Step{Kind: change.StepRemoveFromTopology, Nodes: []string{node4, "10.0.1.5:20160"}}, false},
+		"a rebuild starts the unit":             {rebuilding, step(change.StepStartUnit), true},
+		"a rebuild moves no unlisted path":      {rebuilding, step(change.StepMoveData), false},
+		"a rebuild keeps the node":              {rebuilding, step(change.StepRemoveFromTopology), false},
+		"a removal starts no unit":              {forcing, step(change.StepStartUnit), false},
 		"force-remove destroys its store":       {forcing, step(change.StepForceDelete), true},
 		"force-remove deletes no data":          {forcing, step(change.StepStopUnit), false},
 		"a scale-in destroys no store":          {deleting, step(change.StepForceDelete), false},

@@ -354,6 +354,16 @@ func (r *Comparison) deploymentConflict() string {
 // Found reports whether the host is proven to have the database or the deploy directory of the store.
 func (r *Comparison) Found() bool { return len(r.provenDatabases()) > 0 || r.isDeployed() }
 
+// HasOwnDatabase reports whether a database is proven to have the ID of the claimed store.
+func (r *Comparison) HasOwnDatabase() bool {
+	return slices.ContainsFunc(r.provenDatabases(), func(dir string) bool { return r.databases[dir].storeID == r.claim.StoreID })
+}
+
+// HasReplacement reports whether the store's unit has created a new database on a wiped disk, which PD has rejected.
+func (r *Comparison) HasReplacement() bool {
+	return slices.ContainsFunc(r.provenDatabases(), func(dir string) bool { return r.isRejectedReplacement(r.loadDatabase(dir)) })
+}
+
 // DataDirs returns the data directories that have a database of the store, or can have one: all that
 // were inspected, except those with conflicting evidence. A host is not clean while one of them remains.
 func (r *Comparison) DataDirs() []topology.Directory {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -31,6 +33,8 @@ type Options struct {
 	Risks []string
 	// KeepMonitoring leaves the configuration of Prometheus unchanged.
 	KeepMonitoring bool
+	// Rebuild replaces the store with an empty one on the same host, instead of removing its node.
+	Rebuild bool
 	// Timeout limits the wait for PD; 0 means no limit. Interval is the polling interval.
 	Timeout, Interval time.Duration
 }
@@ -65,6 +69,10 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
+	if opts.Rebuild {
+		nodes = selectRebuiltStores(r.Session().Snap, jobs, opts.Fence.Names, nodes)
+	}
+
 	for _, n := range nodes {
 		if r.Session().Snap.Store(n.Store.ID) == nil {
 			return failure.Refused.Wrap(fmt.Errorf("force-remove %s: PD no longer has a record of it", n.Store),
@@ -73,7 +81,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
-		Operation: change.OpForceRemove, Target: job.Removed, Names: opts.Fence.Names, Nodes: nodes,
+		Operation: change.OpForceRemove, Target: job.Removed, Names: opts.Fence.Names, Nodes: nodes, Rebuild: opts.Rebuild,
 	})
 	if err != nil || len(request.Nodes) == 0 {
 		return err
@@ -90,11 +98,16 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 
 	opts.Risks = request.Resumed.Spec.AcceptedRisks
 	opts.KeepMonitoring = !request.Resumed.Spec.RemovesTargets()
+	opts.Rebuild = request.Resumed.Spec.HasRebuild()
 
 	return (&removal{Options: opts, request: request}).run(ctx, r)
 }
 
 func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
+	if o.Rebuild {
+		return (&rebuild{removal: o}).run(ctx, r)
+	}
+
 	nodes := o.request.Nodes
 	resume := advice.New("to resume: %v", r.WithOverrides(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(nodes)...)))
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
@@ -129,11 +142,23 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 // propose checks all Regions and the hosts, and returns the plan that fences the stores and marks them as
 // destroyed in PD.
 func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
-	sess := p.Session
-
 	if err := p.CheckEditable(p.Stores, true); err != nil {
 		return nil, err
 	}
+
+	c, err := o.proposeWriteOff(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+
+	o.addTargetSteps(newTargetEditor(p, o.planner.cluster), p.Stores, &c.Spec)
+
+	return c, nil
+}
+
+// proposeWriteOff returns the part of the plan that a removal and a rebuild share.
+func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	sess := p.Session
 
 	if err := checkVotersKnown(ctx, sess); err != nil {
 		return nil, err
@@ -149,7 +174,12 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	f.Cluster.Request.Teardowns = evidence.NewRequest(ctx, sess, f.Nodes).Teardowns
 
 	planner := newPlanner(f, o.KeepMonitoring)
+	planner.isRebuild = o.Rebuild
 	o.planner = planner
+
+	if !o.Rebuild {
+		planner.placementProblems = findPlacementProblems(ctx, sess, p.Stores.Except(reconcile.Store.HasLeft).IDs())
+	}
 
 	plan, err := planner.buildPlan(ctx, pdctl)
 	if err != nil {
@@ -161,7 +191,6 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 	c := o.confirmation(p.Stores)
 	c.HasStarted = plan.WriteOff.PendingSteps() == 0
-	o.addTargetSteps(newTargetEditor(p, f.Cluster), p.Stores, &c.Spec)
 
 	c.Change = &reconcile.Change{Plan: &plan.WriteOff, Verify: func(ctx context.Context) error {
 		p.Advance(job.Offline, p.Stores)
@@ -169,6 +198,22 @@ func (o *removal) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 	}}
 
 	return c, nil
+}
+
+// findPlacementProblems runs the placement check of a scale-in.
+func findPlacementProblems(ctx context.Context, sess *session.Session, ids []cluster.StoreID) []finding.Finding {
+	if len(ids) == 0 {
+		return nil
+	}
+
+	ev, err := diagnose.Collect(ctx, sess.PD, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Sleep: sess.Env.Sleep})
+	if err != nil { // the majority check refuses if the Regions cannot be read
+		return nil
+	}
+
+	evidence.Describe(ctx, sess, ev)
+
+	return diagnose.Run(ev).PlacementProblems()
 }
 
 // confirmation asks for the address of every store.

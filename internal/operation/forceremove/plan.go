@@ -2,7 +2,6 @@ package forceremove
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"ebb/internal/analysis/advice"
@@ -48,6 +47,10 @@ type planner struct {
 	cluster *host.Cluster
 	// keepMonitoring is repeated in recommended commands.
 	keepMonitoring bool
+	// isRebuild keeps the nodes in the topology.
+	isRebuild bool
+	// placementProblems are the reasons for which a scale-in would find no target stores.
+	placementProblems []finding.Finding
 
 	builder *preflight.Builder
 	// all has one entry per node. pending omits the stores that are already deleted in PD.
@@ -80,7 +83,7 @@ func (p *planner) buildPlan(ctx context.Context, pdctl string) (*Plan, error) {
 	p.addFindings(p.fencer.CheckBystanders(ctx)...)
 	plan.Unfenced = p.fencer.AcceptUnfenced()
 	p.acceptRisks()
-	p.warnUnreplaced()
+	p.checkReplacement()
 	p.addFindings(diagnose.Check(p.cluster.Snap, p.cluster.Request.ClusterArgs, diagnose.UnsafeRecovery)...)
 	p.offerScaleIn()
 
@@ -107,7 +110,7 @@ func (p *planner) buildPlan(ctx context.Context, pdctl string) (*Plan, error) {
 
 		plan.Add(s)
 
-		one.Finished = one.Node != "" && !one.IsReplaced()
+		one.Finished = one.Node != "" && !one.IsReplaced() && !p.isRebuild
 		if one.Finished {
 			forgotten = append(forgotten, &one.Deployment)
 		}
@@ -172,8 +175,10 @@ func (p *planner) checkLosses(plan *Plan, pdctl string) {
 		}
 	}
 
+	mayMoveData := p.isRebuild && p.all[0].Node != "" // the node passes to the new store when that registers
+
 	for _, found := range plan.Losses.Findings(next) {
-		if p.pending == nil && (found.Result == finding.Problem || found.Result == finding.Inconclusive) {
+		if p.pending == nil && !mayMoveData && found.Blocks() {
 			found.Result, found.Risk = finding.Warning, ""
 			found.Summary = "PD cannot replace the peers: " + found.Summary
 		}
@@ -230,7 +235,7 @@ func (p *planner) offerScaleIn() {
 	others := lists.Without(findings, func(found finding.Finding) bool { return found.Name == "fencing" })
 	isStuck := slices.ContainsFunc(others, func(found finding.Finding) bool { return found.Name == "replacement" || found.Accepted })
 
-	if isStuck || finding.Verdict(others) != finding.OK {
+	if p.isRebuild || isStuck || finding.Verdict(others) != finding.OK {
 		return
 	}
 
@@ -257,38 +262,40 @@ func (p *planner) offerScaleIn() {
 	}
 }
 
-// warnUnreplaced warns if PD will not replace the lost peers. This is not a refusal, because the stores
+// checkReplacement warns if PD will not replace the lost peers. This is not a refusal, because the stores
 // are dead either way.
-func (p *planner) warnUnreplaced() {
-	var short string
-
-	for _, r := range p.cluster.Snap.Rules {
-		places := cluster.FilterStores(p.cluster.Snap.Stores, func(s *cluster.Store) bool {
-			return !p.builder.IsTarget[s.ID] && s.State == cluster.Up && p.cluster.Snap.Can(s, cluster.Vote) && r.Accepts(s)
+func (p *planner) checkReplacement() {
+	warn := func(variant, why string, next advice.Advice) {
+		p.addFindings(finding.Finding{
+			Name:        "replacement",
+			Result:      finding.Warning,
+			Summary:     "PD will not replace the lost replicas: " + why,
+			Variant:     variant,
+			Remediation: next,
 		})
-
-		if len(places) < r.Count && slices.ContainsFunc(p.builder.Targets, r.Accepts) {
-			short = fmt.Sprintf("rule %s requires %s, but only %s could hold one",
-				r.Name(), humanize.Plural(r.Count, string(r.Role)), humanize.Plural(len(places), "live store"))
-
-			break // one rule is enough
-		}
 	}
 
-	for _, why := range []struct{ variant, text string }{
-		{"scheduling-stopped", p.cluster.Snap.SchedulingStopReason()},
-		{"too-few-stores", short},
-	} {
-		if why.text != "" {
-			p.addFindings(finding.Finding{
-				Name:        "replacement",
-				Result:      finding.Warning,
-				Summary:     "PD will not replace the lost replicas: " + why.text,
-				Variant:     why.variant,
-				Remediation: advice.Diagnose.On(p.cluster.Request.ClusterArgs).Advice(),
-			})
-		}
+	if why := p.cluster.Snap.SchedulingStopReason(); why != "" {
+		warn("scheduling-stopped", why, advice.Diagnose.On(p.cluster.Request.ClusterArgs).Advice())
 	}
+
+	if slices.ContainsFunc(p.all, (*fence.Store).IsReplaced) { // the placement check does not know the new store
+		return
+	}
+
+	for _, found := range p.placementProblems {
+		warn(found.Name, found.Summary, advice.OneOf(p.offerRebuild(), found.Remediation))
+	}
+}
+
+// offerRebuild returns the advice to rebuild the store, or the zero value if that is not possible.
+func (p *planner) offerRebuild() advice.Advice {
+	one := p.all[0]
+	if len(p.all) > 1 || one.Node == "" || one.Unreachable || one.Record.Engine() != cluster.TiKV {
+		return advice.Advice{}
+	}
+
+	return advice.New("rebuild the store on its host: %v", advice.CheckFirst(one.Command(advice.ForceRemove).With(advice.Rebuild)))
 }
 
 // recheckBeforeDelete runs before the first store is deleted. It verifies that every store is cleared and
@@ -328,7 +335,7 @@ func (p *planner) saveHostRecords(ctx context.Context) error {
 			if err := one.SaveHostRecord(ctx, state.RemovedHost{}); err != nil {
 				return err
 			}
-		} else if one.Node != "" {
+		} else if one.IsReplaced() {
 			p.cluster.Notify(one.Address + " is free: the new TiKV at this address will join when it next starts, within 15 s")
 		}
 	}

@@ -183,8 +183,12 @@ func (td *teardown) isResuming() bool {
 	return td.facts != nil && td.run.startedOn != "" && td.run.startedOn == td.facts.Value("machine")
 }
 
-// mayHaveDeleted reports whether an earlier run can have deleted files on this machine. It removes the unit first.
-func (td *teardown) mayHaveDeleted() bool { return td.isResuming() && !td.facts.Unit.Exists() }
+// mayHaveDeleted reports whether an earlier run can have deleted files on this machine. A prune removes the unit
+// first, but a rebuild keeps it.
+func (td *teardown) mayHaveDeleted() bool {
+	isPastUnit := td.scope().IsRebuild || !td.facts.Unit.Exists()
+	return td.isResuming() && isPastUnit
+}
 
 func (td *teardown) hasData() bool {
 	return slices.ContainsFunc(td.dataDirs(), func(dir string) bool { return td.facts.Dirs[dir].HasData })

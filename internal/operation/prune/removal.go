@@ -34,6 +34,8 @@ type removal struct {
 	moveTo string
 	// moveToOnMount has such a directory for each mount point below the root.
 	moveToOnMount map[string]string
+	// keepsDirs leaves the empty directories. The user of a new store may be unable to create them.
+	keepsDirs bool
 }
 
 // entriesOf returns the distinct entries of directories.
@@ -156,6 +158,10 @@ func (r *removal) changes(entries []topology.Entries) (words []string) {
 		for _, e := range entries {
 			words = append(words, "move", ownership.EntriesArg(e), r.targetOf(e.Dir))
 		}
+	}
+
+	if r.keepsDirs {
+		return words
 	}
 
 	for _, dir := range slices.Backward(dirs) {

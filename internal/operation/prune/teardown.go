@@ -21,6 +21,8 @@ import (
 type deletionScope struct {
 	// KeepData moves the files instead of deleting them.
 	KeepData bool
+	// IsRebuild selects only the directories that hold data, and leaves them in place for a new store.
+	IsRebuild bool
 	// LeaveFiles has the effect of --cleanup=never for this store.
 	LeaveFiles bool
 	// RemoveTargets also removes the store and its exporters from Prometheus.
@@ -94,6 +96,10 @@ func (td *teardown) name() string { return cmp.Or(td.Node, td.Address) }
 // limited to the approved scope.
 func (td *teardown) selectDeletions() {
 	td.deletionPlan = topology.PlanDeletion(td.Cluster.Topology, td.Instance, td.removedFirst, td.Cluster.Tenants, td.Links)
+
+	if td.scope().IsRebuild {
+		td.selectOnlyData()
+	}
 
 	if td.ownership != nil {
 		td.keepLinkTargets()

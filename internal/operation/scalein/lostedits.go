@@ -93,6 +93,10 @@ func (e *editRepeater) findLost(p *reconcile.Pass) reconcile.Stores {
 			return false
 		}
 
+		if entry.Protections.Find(job.Protection.IsRebuild) != nil { // the node is for a new store
+			return false
+		}
+
 		in := current.Instance(nodeOf(s))
 		needsMark := s.Phase == job.Offline || s.Phase == job.Tombstone && e.target == job.Tombstone
 

@@ -36,6 +36,13 @@ const StepFence Kind = "fence"
 // StepForceDelete marks a store as physically destroyed in PD.
 const StepForceDelete Kind = "force-delete-store"
 
+// Step kinds of force-remove --rebuild.
+const (
+	StepKeepNode  Kind = "keep-node" // removes tiup's offline mark
+	StepMoveData  Kind = "move-data" // moves a store's files out of a directory, which stays
+	StepStartUnit Kind = "start-unit"
+)
+
 // Step kinds of prune.
 const (
 	StepStopUnit        Kind = "stop-unit"

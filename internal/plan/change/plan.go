@@ -88,6 +88,8 @@ func (s *PlannedStore) Name() string { return cluster.StoreName(s.ID, s.Address)
 type View struct {
 	// Title describes a plan that does not act on stores, such as "let PD schedule again".
 	Title string
+	// IsRebuild is set for force-remove --rebuild.
+	IsRebuild bool
 	// ClusterArgs is the arguments that selected the cluster, for use in suggested commands.
 	ClusterArgs string
 	// FlagOwner is the command that has the flags which the plan suggests, or "" for the command that shows the plan.

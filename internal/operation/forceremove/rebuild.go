@@ -1,0 +1,328 @@
+package forceremove
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
+	"ebb/internal/operation/drain"
+	"ebb/internal/operation/fence"
+	"ebb/internal/operation/prune"
+	"ebb/internal/plan/change"
+	"ebb/internal/plan/preflight"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// The wait for the new store. systemd restarts a TiKV that PD has rejected after 15 seconds.
+const (
+	registrationTimeout  = 5 * time.Minute
+	registrationInterval = 2 * time.Second
+)
+
+// rebuild is one run of force-remove --rebuild. It records no progress: PD and the host show what is left to do.
+//
+// PD marks a store as destroyed however few stores remain, and then lets a new store register at its address (8.5,
+// cluster.go, RemoveStore and putStoreImpl). The old store stays Offline until its peers are replaced.
+type rebuild struct {
+	removal *removal
+	// risks are the accepted risks that apply to a rebuild.
+	risks  []string
+	resume advice.Advice
+	// successor is nil until the new store has registered.
+	successor *cluster.Store
+}
+
+// selectRebuiltStores makes an address mean the old store again after the new one has registered, so that the same
+// command can be repeated. If the new store has failed after the rebuild, the address means that store.
+func selectRebuiltStores(snap *cluster.Snapshot, jobs *reconcile.Jobs, names []string, nodes []topology.Node) []topology.Node {
+	return lists.Map(nodes, func(n topology.Node) topology.Node {
+		if len(n.Former) == 0 || slices.Contains(names, n.Store.ID.String()) {
+			return n
+		}
+
+		old := &n.Former[len(n.Former)-1]
+		wasRebuilt := jobs.Protections.Of(&job.StoreSpec{ID: old.ID}).Find(job.Protection.IsRebuild) != nil
+		hasFailedAgain := old.Gone() && n.Store.Silent(snap.ReadAt)
+
+		if !wasRebuilt || hasFailedAgain || n.Store.State != cluster.Up {
+			return n
+		}
+
+		return topology.Node{Store: old}
+	})
+}
+
+func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
+	o := b.removal
+	if err := checkRebuildable(r.Session(), o.request.Nodes); err != nil {
+		return err
+	}
+
+	// No flag replaces the fence on the host, or the majority.
+	b.risks = lists.Where(o.Risks, func(risk string) bool { return risk == diagnose.RiskLowSpace })
+	o.Risks, o.Fence.Hook = nil, fence.Hook{}
+
+	old := o.request.Nodes[0].Store
+
+	command := r.WithOverrides(advice.ForceRemove.On(r.Session().ClusterArgs, old.ID).With(advice.Rebuild))
+	b.resume = advice.New("to resume: %v", command)
+	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: b.resume}
+
+	err := r.Run(ctx, reconcile.Operation{
+		Name:    change.OpForceRemove,
+		Target:  job.Removed,
+		Job:     o.request,
+		Propose: b.propose,
+		Tasks: []reconcile.Task{
+			{Name: "start-new-store", Due: b.dueForStart, Run: reconcile.Retrying(b.startNewStore), Refresh: true},
+			monitor.WaitForTombstone(job.Removed),
+			monitor.Unblock(),
+			{Name: "finish-rebuild", Due: b.dueForFinish, Run: finishRebuild},
+		},
+		Timeout: o.Timeout,
+		Resume:  b.resume,
+	}, o.request.Nodes)
+
+	if o.plan != nil && !r.IsApproved() {
+		o.Reporter.ShowAlternatives(o.plan.Alternatives)
+	}
+
+	if err == nil && len(r.Stores().In(job.Removed)) > 0 {
+		r.Env().Progressf("%s was rebuilt as store %d, and PD has replaced all of its peers", old, b.successor.ID)
+	}
+
+	return err
+}
+
+// checkRebuildable returns an error unless nodes is one TiKV store of the topology, or one that a new store has replaced.
+func checkRebuildable(sess *session.Session, nodes []topology.Node) error {
+	switch n := nodes[0]; {
+	case len(nodes) > 1:
+		return failure.InvalidInput.New("--rebuild takes one store", "rebuild the stores one after the other")
+
+	case n.Store.Engine() != cluster.TiKV:
+		return failure.Refused.New(fmt.Sprintf("rebuild %s: it is not a TiKV store", n.Store), advice.ReplaceTiFlash(sess.ClusterArgs, n.Store.ID).Line())
+
+	case sess.Topology == nil:
+		return failure.InvalidInput.New("--rebuild needs the topology", "specify the name of the cluster, or -t FILE")
+
+	case n.Instance == nil && topology.Successor(sess.Snap.Stores, n.Store) == nil:
+		return failure.Refused.New(fmt.Sprintf("rebuild %s: its node is not in the topology", n.Store),
+			"remove the store without --rebuild, prune it, and add the node with tiup cluster scale-out")
+	}
+
+	return nil
+}
+
+// propose returns the plan of a removal with the checks and the steps on the host.
+func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Confirmation, error) {
+	if err := p.CheckEditable(p.Stores.Where(isMarkedOffline), false); err != nil {
+		return nil, err
+	}
+
+	c, err := b.removal.proposeWriteOff(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+
+	pending := b.removal.planner.pending
+
+	onHost, err := b.planOnHost(ctx, p, len(pending) > 0 && !pending[0].IsReplaced())
+	if err != nil {
+		return nil, err
+	}
+
+	findings := slices.Clone(c.Plan.Findings)
+	if onHost.Err() != nil { // the refusal of the host has better advice than a fence hook
+		findings = lists.Without(findings, func(f finding.Finding) bool { return f.Risk == fence.RiskUnfenced })
+	}
+
+	c.Plan.Findings = append(withoutRisks(findings), onHost.Findings...)
+	c.Plan.Steps = slices.Concat(c.Plan.Steps, onHost.Steps)
+	c.Plan.View.IsRebuild = true
+	c.Phrases[0].Action = fmt.Sprintf("replace store %d with an empty store", p.Stores[0].ID)
+	c.Spec.AcceptedRisks = b.risks
+
+	entry := &c.Spec.Stores[0]
+
+	for _, step := range onHost.Steps {
+		if step.Kind == change.StepMoveData {
+			entry.Host, entry.Deletions = step.Host, append(entry.Deletions, step.Path)
+		}
+	}
+
+	return c, nil
+}
+
+func isMarkedOffline(s reconcile.Store) bool {
+	return s.Node.Instance != nil && s.Node.Instance.Offline
+}
+
+// withoutRisks returns the findings as refusals that --accept-risk cannot override.
+func withoutRisks(findings []finding.Finding) []finding.Finding {
+	return lists.Map(findings, func(f finding.Finding) finding.Finding {
+		f.Risk = ""
+		return f
+	})
+}
+
+// planOnHost returns what remains to be done once the store is marked as destroyed. It does not log in to the host if
+// PD has a newer store there.
+func (b *rebuild) planOnHost(ctx context.Context, p *reconcile.Pass, willFence bool) (*change.Plan, error) {
+	sess, old := p.Session, p.Stores[0].Node.Store
+	if err := checkRebuildable(sess, p.Stores.Nodes()); err != nil {
+		return nil, err
+	}
+
+	plan := change.NewPlan(change.OpForceRemove, sess.Snap)
+	plan.Steps = planUnmark(sess, old)
+
+	if topology.Successor(sess.Snap.Stores, old) != nil {
+		return plan, nil
+	}
+
+	onHost, err := prune.PlanRebuild(ctx, p, b.removal.request, b.removal.Fence.SSH, willFence)
+	if err != nil {
+		return nil, err
+	}
+
+	preflight.AcceptRisks(onHost.Findings, b.risks)
+
+	plan.Findings, plan.Steps = onHost.Findings, append(plan.Steps, onHost.Steps...)
+	plan.Recheck = func(ctx context.Context) (*change.Plan, error) { return nil, b.checkUnneeded(ctx, p) }
+
+	return plan, nil
+}
+
+// planUnmark returns the step that removes the offline mark of an earlier scale-in. With the mark, tiup cluster prune
+// could destroy the node. The mark stays if the new store is leaving, too.
+func planUnmark(sess *session.Session, old *cluster.Store) (steps []change.Step) {
+	for _, n := range sess.Match(sess.Snap).Nodes {
+		if !n.Instance.Offline || n.Store == nil || !topology.SameAddress(n.Store.Address, old.Address) {
+			continue
+		}
+
+		if n.Store.ID == old.ID || n.Store.State == cluster.Up {
+			steps = append(steps, change.Step{
+				Kind:    change.StepKeepNode,
+				StoreID: old.ID,
+				Text:    "remove the offline mark of " + n.Instance.ID + " from the topology",
+				Do: func(context.Context) (string, error) {
+					return sess.BaseRequest().Editor.MarkOffline([]string{n.Instance.ID}, false)
+				},
+			})
+		}
+	}
+
+	return steps
+}
+
+// checkUnneeded returns an error unless PD has given up the store, and every Region has a majority without it.
+func (b *rebuild) checkUnneeded(ctx context.Context, p *reconcile.Pass) error {
+	snap, err := p.Session.PD.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+
+	if old := snap.Store(p.Stores[0].ID); !old.Gone() && !old.PhysicallyDestroyed {
+		return &change.ClusterChangedError{Command: change.OpForceRemove, Changes: []string{old.String() + " is not marked as destroyed"}}
+	}
+
+	fencer := b.removal.Fence.NewFencer(ctx, p, change.OpForceRemove)
+	if err := fencer.ProbeWrites(ctx, snap); err != nil {
+		return err
+	}
+
+	losses := fencer.Losses(ctx, snap, p.Stores.IDs(), cluster.EvaluateLoss)
+
+	return b.checkFindings(losses.Findings(advice.Text("start the other dead stores")))
+}
+
+// checkFindings returns an error with the reason and the remediation of the findings, which no plan has shown.
+func (b *rebuild) checkFindings(findings []finding.Finding) error {
+	i := slices.IndexFunc(findings, func(f finding.Finding) bool { return f.Blocks() })
+	if i < 0 {
+		return nil
+	}
+
+	return failure.AddHint(failure.Refused.New("the rebuild has stopped: "+findings[i].Summary, findings[i].Remediation.Line()), b.resume.Line())
+}
+
+func (b *rebuild) dueForStart(stores reconcile.Stores) reconcile.Stores {
+	return stores.Where(func(s reconcile.Store) bool { return b.successor == nil && s.Phase.HasReached(job.Offline) })
+}
+
+// startNewStore inspects the fenced host again, applies the steps, and waits until PD has the new store.
+func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
+	plan, err := b.planOnHost(ctx, p, false)
+	if err != nil {
+		return err
+	}
+
+	if err := b.checkFindings(plan.Findings); err != nil {
+		return err
+	}
+
+	if err := p.Apply(ctx, &reconcile.Change{Plan: plan}); err != nil {
+		return err
+	}
+
+	if b.successor, err = b.awaitSuccessor(ctx, p.Session, p.Stores[0].Node.Store); err != nil {
+		return err
+	}
+
+	hostCluster, err := p.HostCluster(ctx, b.removal.Fence.SSH)
+	if err != nil || hostCluster.Removed.Of(p.Stores[0].ID).Abandoned {
+		return err
+	}
+
+	// With this record, every job of the old store ends when it is Tombstone. The host is not clean, so PD keeps that state.
+	deployment := hostCluster.DeploymentOf(&p.Stores[0].Node)
+
+	return deployment.SaveHostRecord(ctx, state.RemovedHost{Abandoned: true})
+}
+
+func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old *cluster.Store) (*cluster.Store, error) {
+	for waited := time.Duration(0); waited < registrationTimeout; waited += registrationInterval {
+		stores, _, err := sess.PD.Stores(ctx)
+		if err != nil {
+			return nil, err
+		}
+
+		if successor := topology.Successor(stores, old); successor != nil {
+			return successor, nil
+		}
+
+		sess.Env.ProgressOnce("waiting for the new store at " + old.Address + " to register with PD")
+
+		if err := sess.Env.Sleep(ctx, registrationInterval); err != nil {
+			return nil, err
+		}
+	}
+
+	err := failure.Partial.New(fmt.Sprintf("no new store has registered at %s within %v", old.Address, registrationTimeout),
+		"check the end of tikv.log and tikv_stderr.log on its host")
+
+	return nil, failure.AddHint(err, b.resume.Line())
+}
+
+func (b *rebuild) dueForFinish(stores reconcile.Stores) reconcile.Stores {
+	return stores.Where(func(s reconcile.Store) bool { return b.successor != nil && s.Phase == job.Tombstone })
+}
+
+// finishRebuild counts the old store as removed: its node now belongs to the new one.
+func finishRebuild(_ context.Context, p *reconcile.Pass) reconcile.Result {
+	p.Advance(job.Removed, p.Stores)
+	return reconcile.Done()
+}

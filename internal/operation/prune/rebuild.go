@@ -1,0 +1,294 @@
+package prune
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/engine/reconcile"
+	"ebb/internal/host"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
+	"ebb/internal/text/humanize"
+	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
+	"ebb/topology"
+)
+
+// This file has the work of force-remove --rebuild on a host. It uses the proofs and the script of --keep-data.
+
+// A Rebuild moves the data of a failed TiKV aside, and starts its unit on the empty directories.
+type Rebuild struct {
+	Findings []finding.Finding
+	// Steps is empty if a new TiKV is already running. Before they run, the caller must verify that no Region needs
+	// the store.
+	Steps []change.Step
+}
+
+// PlanRebuild inspects the host of the only store of a pass, which must be in the topology. willFence is set if the
+// unit will be stopped and masked before the steps run.
+func PlanRebuild(
+	ctx context.Context, p *reconcile.Pass, request *reconcile.JobRequest, ssh *session.SSHOptions, willFence bool,
+) (Rebuild, error) {
+	pr := &Pruner{Options: Options{SSH: ssh}, Request: request}
+
+	planner, err := pr.newPlanner(ctx, p, func(reconcile.Store) deletionScope {
+		return deletionScope{IsRebuild: true, KeepData: true, IsUnlimited: true}
+	})
+	if err != nil {
+		return Rebuild{}, err
+	}
+
+	planner.counts = &peerCounts{StoreList: planner.Cluster.ReadStores(ctx)}
+	td := planner.Teardowns[0]
+	steps := td.planRebuild(ctx, willFence)
+
+	return Rebuild{Findings: td.Findings, Steps: steps}, errors.Join(planner.counts.Err, ctx.Err())
+}
+
+// selectOnlyData takes everything that holds no data out of the deletion plan.
+func (td *teardown) selectOnlyData() {
+	plan := &td.deletionPlan
+	plan.Deletions = lists.Where(plan.Deletions, topology.Directory.HoldsData)
+	plan.Refused = lists.Where(plan.Refused, topology.Refusal.HoldsData)
+	plan.ExporterUnits = nil
+}
+
+func (td *teardown) planRebuild(ctx context.Context, willFence bool) []change.Step {
+	runner, err := td.inspect(ctx)
+	if err != nil {
+		td.reportUninspected(err)
+		return nil
+	}
+
+	isFenced := willFence || td.facts.Unit.IsMasked()
+
+	// The files of a TiKV that has not registered yet prove nothing, so they stay as they are.
+	if !isFenced && td.facts.Unit.IsActive() && !td.ownership.HasOwnDatabase() {
+		return nil
+	}
+
+	td.checkHost(nil)
+	td.checkUnitFile()
+
+	if slices.ContainsFunc(td.Findings, isObstacle) {
+		td.adviseManualMove()
+		return nil
+	}
+
+	var steps []change.Step
+
+	if !td.ownership.HasReplacement() {
+		steps = lists.Map(td.removals(), td.moveStep)
+	}
+
+	if pending := lists.Without(steps, func(s change.Step) bool { return s.Done }); len(pending) > 0 {
+		td.checkDisks(ctx, runner, pending)
+
+		if !isFenced {
+			td.refuse("unit", "its unit is not masked, so the old store can start",
+				advice.New("fence it, and then run the command again: %v", td.Command(advice.Fence)))
+		}
+	}
+
+	return append(steps, td.startStep())
+}
+
+// checkUnitFile refuses if ebb has no unit file with which to start the new store.
+func (td *teardown) checkUnitFile() {
+	if !td.facts.Unit.RunsPath(td.Instance.DeployDir + "/scripts/") {
+		td.refuse("unit", "no unit file of "+td.Instance.Unit+" starts the store",
+			advice.Text("restore the unit file with tiup cluster reload --skip-restart -N "+td.Node+", then run the command again"))
+	}
+}
+
+// adviseManualMove replaces the advice of a prune for the files that ebb may not move.
+func (td *teardown) adviseManualMove() {
+	for i, f := range td.Findings {
+		isRefusedPath := f.Name == "paths" && td.deletionPlan.Refused != nil
+		needsAdvice := f.Name == CheckOwnership || f.Remediation.IsZero() || isRefusedPath
+
+		if isObstacle(f) && needsAdvice {
+			td.Findings[i].Remediation = advice.OneOf(
+				advice.New("if the files are those of store %d, fence it, move them aside yourself, and run the command again: %v",
+					td.StoreID, td.Command(advice.Fence)),
+				advice.Text("if they are those of a new store, start "+td.Instance.Unit+", and run the command again"))
+		}
+	}
+}
+
+// diskScript prints the size and the free space in KiB, and the mount point, of the file system of the directory $1. It
+// fails unless $1 and $2 are writable.
+const diskScript = `for dir; do
+  [ -w "$dir" ] || { echo "$dir is not writable" >&2; exit 1; }
+done
+df -Pk -- "$1" | awk 'NR == 2 { print $2, $4, $6 }'`
+
+// defaultLowSpaceRatio is PD's default (8.5, schedule/config/config.go).
+const defaultLowSpaceRatio = 0.8
+
+// checkDisks checks that the moves are permitted, and that each file system has room for a second copy of its data.
+func (td *teardown) checkDisks(ctx context.Context, runner host.Runner, moves []change.Step) {
+	ratio := defaultLowSpaceRatio
+	if config := td.Cluster.Snap.Schedule; config != nil {
+		ratio = config.LowSpaceRatio
+	}
+
+	needed := make(map[string]uint64)
+
+	for _, move := range moves {
+		var sizeKiB, freeKiB uint64
+		var mount string
+
+		command := td.Script("inspect-disk", "", diskScript, move.Path, path.Dir(move.NewPath))
+		command.ReadOnly = true
+
+		out, err := runner.Run(ctx, command)
+		if err == nil {
+			_, err = fmt.Sscan(out, &sizeKiB, &freeKiB, &mount)
+		}
+
+		if err != nil {
+			td.AddFinding(finding.Inconclusive, "paths", "could not verify that "+move.Path+" can be moved", td.AdviseOnLogin(err), err.Error())
+			return
+		}
+
+		needed[mount] += move.Bytes
+		room := uint64(max(0, float64(freeKiB)-(1-ratio)*float64(sizeKiB))) << 10
+
+		if needed[mount] > room {
+			td.refuse(diagnose.RiskLowSpace,
+				fmt.Sprintf("the new copy of %s needs %s, but %s has room for %s within low-space-ratio",
+					move.Path, humanize.FormatBytes(needed[mount]), mount, humanize.FormatBytes(room)),
+				advice.Text("free space there; otherwise PD can stop copying Regions until you delete the old copy"))
+			td.Findings[len(td.Findings)-1].Risk = diagnose.RiskLowSpace
+		}
+	}
+}
+
+func (td *teardown) moveStep(r removal) change.Step {
+	r.keepsDirs, r.links = true, nil // the new store uses the same paths
+
+	s := change.Step{
+		Kind:    change.StepMoveData,
+		StoreID: td.StoreID,
+		Host:    td.SSHAddress,
+		Path:    r.root.Path,
+		NewPath: r.moveTo,
+		Bytes:   td.facts.Dirs[r.root.Path].Bytes,
+		Kept:    td.keptIn(r.root.Path),
+		Done:    !slices.ContainsFunc(td.dirsIn(r.root.Path), td.ownership.HasFiles),
+		Recheck: td.recheckFenced,
+	}
+	s.Text = fmt.Sprintf("move the store's files in %s (%s) to %s", s.Path, humanize.FormatBytes(s.Bytes), s.NewPath)
+
+	s.Do = func(ctx context.Context) (string, error) {
+		if _, err := td.run.runner.Run(ctx, r.command()); err != nil {
+			return "", &change.PartialStepError{Err: fmt.Errorf("%s: %w", s.Text, err)}
+		}
+
+		return "", nil
+	}
+
+	return s
+}
+
+// recheckHost returns an error if PD has a newer store at the address, or if the host has changed since its inspection.
+func (td *teardown) recheckHost(ctx context.Context) error {
+	now := td.Cluster.ReadStores(ctx)
+	if err := errors.Join(now.Err, td.CheckAddressFree(now.Stores, td.facts.Value("started"))); err != nil {
+		return err
+	}
+
+	return td.prepareHost(ctx, now)
+}
+
+// recheckFenced is like recheckHost, and also requires that the unit is masked and that no process of the store exists.
+func (td *teardown) recheckFenced(ctx context.Context) error {
+	if err := td.recheckHost(ctx); err != nil {
+		return err
+	}
+
+	now, err := td.Inspect(ctx, td.run.runner, host.InspectProcesses)
+	if err != nil {
+		return err
+	}
+
+	if running, isKilled := now.Running(); running != "" || isKilled || !now.Unit.IsMasked() {
+		return &change.PersistentError{
+			Err:         fmt.Errorf("move the data of %s: %s is not stopped and masked", td, td.Instance.Unit),
+			Remediation: advice.New("fence it, and then run the command again: %v", td.Command(advice.Fence)).Line(),
+		}
+	}
+
+	return nil
+}
+
+// startUnitScript undoes the fence of the unit $1, and starts it. One rename replaces the mask with the saved unit file.
+// The moves reach the disks first, so that a power failure cannot leave an enabled unit with the old data.
+const startUnitScript = `unit=$1 file=$units/$1
+shift
+for dir; do
+  [ ! -d "$dir" ] || sync -- "$dir"
+done
+[ -f "$file" ] || mv -T -- "$file.ebb-fenced" "$file" || exit
+ctl daemon-reload && ctl enable -- "$unit" && ctl start -- "$unit"`
+
+func (td *teardown) startStep() change.Step {
+	unit := td.Instance.Unit
+	command := td.Script("start-unit", "start "+unit, startUnitScript, append([]string{unit}, td.OwnDirs...)...)
+
+	return change.Step{
+		Kind:    change.StepStartUnit,
+		StoreID: td.StoreID,
+		Host:    td.SSHAddress,
+		Unit:    unit,
+		Text:    "unmask, enable and start " + unit + " on " + td.SSHAddress + ", as a new, empty store",
+		Undo:    change.NoUndo,
+		Recheck: td.recheckHost,
+		Do: func(ctx context.Context) (string, error) {
+			if err := td.reportOldCopy(ctx); err != nil {
+				return "", err
+			}
+
+			if _, err := td.run.runner.Run(ctx, command); err != nil {
+				return "", &change.PartialStepError{Err: fmt.Errorf("start %s: %w", unit, err)}
+			}
+
+			return "", nil
+		},
+	}
+}
+
+// reportOldCopy reports the directories to which this run, or an interrupted one, has moved the data.
+func (td *teardown) reportOldCopy(ctx context.Context) error {
+	var targets []string
+
+	for _, r := range td.removals() {
+		targets = append(targets, r.moveTo)
+
+		for _, dir := range subdirsOf(r.root.Path, entriesOf(td.dirsIn(r.root.Path))) {
+			if target, isMount := r.moveToOnMount[dir]; isMount {
+				targets = append(targets, target)
+			}
+		}
+	}
+
+	now, err := td.Inspect(ctx, td.run.runner, host.InspectFiles, lists.Map(targets, func(dir string) string { return "=" + dir })...)
+	if err != nil {
+		return err
+	}
+
+	if targets = lists.Where(targets, func(dir string) bool { return now.Dirs[dir].Exists }); len(targets) > 0 {
+		td.Cluster.Notify(fmt.Sprintf("the old data of store %d is in %s", td.StoreID, strings.Join(targets, ", ")))
+		td.Cluster.Notify(fmt.Sprintf("to delete it after the rebuild, run on %s: rm -rf %s", td.Instance.ManageHost, shellword.Join(targets...)))
+	}
+
+	return nil
+}
