@@ -19,14 +19,14 @@ func TestBackupWithWrongStorageIsDeletedOnceItIsCorrected(t *testing.T) {
 	s3.put(t, "wrong/backupmeta")
 	createStuckBackup(t, "wrong", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
 
-	stuck := ebb(t, 3, "stuck -n backup")
+	stuck := ebb(t, 3, "stuck -n managed")
 	for _, want := range []string{"backup/wrong", "clean-wrong", "connection refused"} {
 		if !strings.Contains(stuck.out, want) {
 			t.Errorf("stuck does not say %q:\n%s", want, stuck.out)
 		}
 	}
 	// br ran, so there can be data.
-	ebb(t, 5, "release backup/wrong -n backup --yes")
+	ebb(t, 5, "release backup/wrong -n managed --yes")
 
 	fixBackupEndpoint(t, "wrong", s3)
 	must(t, command(t, stuck.out, "kubectl", "delete job"))
@@ -39,13 +39,13 @@ func TestBackupWithWrongStorageIsDeletedOnceItIsCorrected(t *testing.T) {
 func TestReleaseEndsABackupWithoutData(t *testing.T) {
 	t.Run("br was never started", func(t *testing.T) {
 		createStuckBackup(t, "unstarted", "http://127.0.0.1:1", "Scheduled", "Prepare", "Failed")
-		ebb(t, 0, "release backup/unstarted -n backup --yes")
+		ebb(t, 0, "release backup/unstarted -n managed --yes")
 		waitForBackupDeletion(t, "unstarted")
 	})
 	t.Run("the storage is empty", func(t *testing.T) {
 		createStuckBackup(t, "empty", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
 		fixBackupEndpoint(t, "empty", newStorage(t))
-		ebb(t, 0, "release backup/empty -n backup --yes")
+		ebb(t, 0, "release backup/empty -n managed --yes")
 		waitForBackupDeletion(t, "empty")
 	})
 }
@@ -58,16 +58,16 @@ func TestReleaseByAPerson(t *testing.T) {
 		terminal() { tmux -S $DIR/tmux "$@"; }
 		await() { until terminal capture-pane -p | grep "$1"; do ((SECONDS < 120)) || exit 1; sleep 0.1; done; }
 		trap 'terminal capture-pane -p; terminal kill-server' EXIT
-		terminal new-session -d -x 200 -y 50 'ebb kube release backup/unknown -n backup; echo "exit code $?"; read'
+		terminal new-session -d -x 200 -y 50 'ebb kube release backup/unknown -n managed; echo "exit code $?"; read'
 		await 'Type "unknown" to'
 		%s
 		terminal send-keys unknown Enter
 		await 'exit code'`
-	changed := e2e.bash(t.Context(), fmt.Sprintf(release, "kubectl label -n backup backup/unknown changed=yes"))
+	changed := e2e.bash(t.Context(), fmt.Sprintf(release, "kubectl label -n managed backup/unknown changed=yes"))
 	if !strings.Contains(changed.out, "it has changed since") || !strings.Contains(changed.out, "exit code 3") {
 		t.Errorf("a Backup that changed meanwhile:\n%s%s", changed.out, changed.errs)
 	}
-	must(t, "kubectl get -n backup backup/unknown")
+	must(t, "kubectl get -n managed backup/unknown")
 	must(t, fmt.Sprintf(release, ""))
 	waitForBackupDeletion(t, "unknown")
 }
@@ -78,15 +78,15 @@ func TestReleaseRefusesABackupWithData(t *testing.T) {
 	s3.put(t, "data/backupmeta")
 	createStuckBackup(t, "data", s3.url, "Scheduled", "Prepare", "Running", "Complete")
 
-	refused := ebb(t, 3, "release backup/data -n backup --yes")
+	refused := ebb(t, 3, "release backup/data -n managed --yes")
 	if said := refused.out + refused.errs; !strings.Contains(said, "1 object") {
 		t.Errorf("release does not say what the storage holds:\n%s", said)
 	}
-	must(t, "kubectl get -n backup backup/data -o jsonpath='{.metadata.finalizers}' | grep backup-protection")
+	must(t, "kubectl get -n managed backup/data -o jsonpath='{.metadata.finalizers}' | grep backup-protection")
 
 	// The suggested commands let the operator complete the deletion.
 	s3.locked.Store(false)
-	must(t, "kubectl delete job -n backup clean-data")
+	must(t, "kubectl delete job -n managed clean-data")
 	waitForBackupDeletion(t, "data")
 }
 
@@ -99,8 +99,8 @@ func TestDataOfADeletedBackupCanBeKept(t *testing.T) {
 	createStuckBackup(t, "kept", s3.url, "Scheduled", "Prepare", "Running", "Complete")
 	s3.locked.Store(false)
 
-	must(t, `kubectl patch -n backup backup/kept --type=merge -p '{"spec": {"cleanPolicy": "Retain"}}'`)
-	stuck := ebb(t, 3, "stuck -n backup")
+	must(t, `kubectl patch -n managed backup/kept --type=merge -p '{"spec": {"cleanPolicy": "Retain"}}'`)
+	stuck := ebb(t, 3, "stuck -n managed")
 	if !strings.Contains(stuck.out, `cleanPolicy is "Retain"`) {
 		t.Error("stuck does not say that the policy is wrong")
 	}
@@ -120,7 +120,7 @@ func createStuckBackup(t *testing.T, name, endpoint string, conditions ...string
 		history += fmt.Sprintf("{type: %s, status: 'True'}, ", condition)
 	}
 	must(t, fmt.Sprintf(`
-		kubectl create -n backup -f - <<-END
+		kubectl create -n managed -f - <<-END
 		apiVersion: pingcap.com/v1alpha1
 		kind: Backup
 		metadata: {name: %[1]s, finalizers: [tidb.pingcap.com/backup-protection]}
@@ -135,19 +135,19 @@ func createStuckBackup(t *testing.T, name, endpoint string, conditions ...string
 		  backupPath: s3://backups/%[1]s
 		  conditions: [%[4]s]
 		END
-		kubectl delete -n backup backup/%[1]s --wait=false`, name, endpoint, conditions[len(conditions)-1], history))
-	wait(t, "kubectl wait -n backup --for=condition=Failed job/clean-"+name)
+		kubectl delete -n managed backup/%[1]s --wait=false`, name, endpoint, conditions[len(conditions)-1], history))
+	wait(t, "kubectl wait -n managed --for=condition=Failed job/clean-"+name)
 }
 
 // fixBackupEndpoint points the Backup at the working storage.
 func fixBackupEndpoint(t *testing.T, backup string, s3 *storage) {
 	t.Helper()
-	must(t, fmt.Sprintf(`kubectl patch -n backup backup/%s --type=merge -p '{"spec": {"s3": {"endpoint": "%s"}}}'`, backup, s3.url))
+	must(t, fmt.Sprintf(`kubectl patch -n managed backup/%s --type=merge -p '{"spec": {"s3": {"endpoint": "%s"}}}'`, backup, s3.url))
 }
 
 func waitForBackupDeletion(t *testing.T, backup string) {
 	t.Helper()
-	must(t, "kubectl wait -n backup --for=delete --timeout=2m backup/"+backup)
+	must(t, "kubectl wait -n managed --for=delete --timeout=2m backup/"+backup)
 }
 
 // storage is an S3 server with the bucket "backups".

@@ -34,6 +34,7 @@ type kubelet struct {
 	*harness
 	port   int32
 	silent sync.Map // names of nodes
+	pdURLs sync.Map // by NAMESPACE/POD
 }
 
 // spare is the node that gets the pods of jobs. It is never silent.
@@ -50,12 +51,13 @@ func startKubelet(ctx context.Context, b *harness) (*kubelet, error) {
 		return nil, err
 	}
 	k := &kubelet{Interface: client, harness: b}
+	k.pdURLs.Store("tidb/basic-pd-0", b.pd)
 	mux := http.NewServeMux()
 	mux.HandleFunc("/containerLogs/{namespace}/{pod}/{container}", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFile(w, r, k.log(r.PathValue("namespace"), r.PathValue("pod")))
 	})
 	mux.HandleFunc("/portForward/{namespace}/{pod}", func(w http.ResponseWriter, r *http.Request) {
-		portforward.ServePortForward(w, r, k, r.PathValue("pod"), "", nil, time.Minute, time.Minute, portforward.SupportedProtocols)
+		portforward.ServePortForward(w, r, k, r.PathValue("namespace")+"/"+r.PathValue("pod"), "", nil, time.Minute, time.Minute, portforward.SupportedProtocols)
 	})
 	if address, ok := httptest.NewTLSServer(mux).Listener.Addr().(*net.TCPAddr); ok {
 		k.port = int32(address.Port)
@@ -73,10 +75,11 @@ func startKubelet(ctx context.Context, b *harness) (*kubelet, error) {
 
 // PortForward connects a stream to PD, the only process that any pod of the cluster has.
 func (k *kubelet) PortForward(ctx context.Context, pod string, _ types.UID, port int32, stream io.ReadWriteCloser) error {
-	if pod != "basic-pd-0" || port != 2379 {
+	pd, ok := k.pdURLs.Load(pod)
+	if !ok || port != 2379 {
 		return fmt.Errorf("nothing listens on port %d of %s", port, pod)
 	}
-	connection, err := new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(k.pd, "http://"))
+	connection, err := new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(fmt.Sprint(pd), "http://"))
 	if err != nil {
 		return err
 	}
@@ -129,6 +132,7 @@ func (k *kubelet) sync(ctx context.Context) error {
 	for i := range pods.Items {
 		pod := &pods.Items[i]
 		switch {
+		case pod.Spec.NodeName == "" && !k.hasClaims(ctx, pod):
 		case pod.Spec.NodeName == "":
 			binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}, Target: corev1.ObjectReference{Kind: "Node", Name: spare}}
 			err = k.CoreV1().Pods(pod.Namespace).Bind(ctx, binding, metav1.CreateOptions{})
@@ -145,6 +149,19 @@ func (k *kubelet) sync(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// hasClaims reports whether all claims of a pod exist and are not being deleted, which the scheduler requires.
+func (k *kubelet) hasClaims(ctx context.Context, pod *corev1.Pod) bool {
+	for _, volume := range pod.Spec.Volumes {
+		if source := volume.PersistentVolumeClaim; source != nil {
+			claim, err := k.CoreV1().PersistentVolumeClaims(pod.Namespace).Get(ctx, source.ClaimName, metav1.GetOptions{})
+			if err != nil || claim.DeletionTimestamp != nil {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // heartbeat renews the lease of a node, and resets its Ready condition if the node controller has changed

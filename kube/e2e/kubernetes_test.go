@@ -66,14 +66,14 @@ func (b *harness) startControlPlane(ctx context.Context) error {
 		kubectl create -f $OPERATOR/manifests/crd.yaml
 		kubectl wait --for=condition=Established crd --all
 		kubectl create namespace tidb
-		kubectl create namespace backup
-		kubectl create secret generic s3 -n backup --from-literal=access_key=key --from-literal=secret_key=key`)
+		kubectl create namespace managed
+		kubectl create secret generic s3 -n managed --from-literal=access_key=key --from-literal=secret_key=key`)
 }
 
-// startOperator starts TiDB Operator for the namespace "backup" only: it would try to
+// startOperator starts TiDB Operator for the namespace "managed" only: it would try to
 // build the cluster "basic".
 func (b *harness) startOperator(ctx context.Context) error {
-	b.env = append(b.env, "NAMESPACE=backup")
+	b.env = append(b.env, "NAMESPACE=managed")
 	return b.start(ctx, "controller-manager", "-cluster-scoped=false", "-resync-duration=2s", "-tidb-backup-manager-image=backup-manager")
 }
 

@@ -2,7 +2,7 @@
 // are simulated; see kubelet_test.go.
 //
 // The namespace "tidb" has the cluster "basic", whose stores belong to a playground. TiDB Operator manages
-// the namespace "backup".
+// the namespace "managed".
 package e2e
 
 import (
@@ -80,7 +80,7 @@ func run(m *testing.M) (code int, err error) {
 
 // start runs a program until the tests end. Its output goes to a log.
 func (b *harness) start(ctx context.Context, name string, args ...string) error {
-	log, err := os.Create(filepath.Join(b.dir, name+".log"))
+	log, err := os.OpenFile(filepath.Join(b.dir, name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
@@ -139,22 +139,28 @@ func (b *harness) wait(ctx context.Context, script string) error {
 	}
 }
 
-func (b *harness) startPlayground(ctx context.Context) error {
-	if err := b.start(ctx, "ebb-playground", "--name=e2e", "--dir="+filepath.Join(b.dir, "playground"), "--tiflash=0", "--hosts=false", "--stores=4", "--zones=0", "--regions=40"); err != nil {
-		return err
-	}
-	if err := b.wait(ctx, "ebb-playground status --name e2e"); err != nil {
-		return err
-	}
-	facts := strings.Fields(b.bash(ctx, `
-		ebb-playground list -o json | jq -r '.[].pd[]'
-		ebb-playground status --name e2e -o json | jq '.stores[].store_id'`).out)
-	if len(facts) < 2 {
-		return errors.New("it does not say where PD is")
-	}
-	b.pd, b.stores = facts[0], facts[1:]
+func (b *harness) startPlayground(ctx context.Context) (err error) {
+	b.pd, b.stores, err = b.runPlayground(ctx, "e2e", "--stores=4", "--regions=40")
 	b.env = append(b.env, "PD="+b.pd)
-	return nil
+	return err
+}
+
+// runPlayground starts a playground, and returns the URL of its PD and the IDs of its stores.
+func (b *harness) runPlayground(ctx context.Context, name string, flags ...string) (pd string, stores []string, err error) {
+	flags = append(flags, "--name="+name, "--dir="+filepath.Join(b.dir, name), "--tiflash=0", "--hosts=false", "--zones=0")
+	if err := b.start(ctx, "ebb-playground", flags...); err != nil {
+		return "", nil, err
+	}
+	if err := b.wait(ctx, "ebb-playground status --name "+name); err != nil {
+		return "", nil, err
+	}
+	facts := strings.Fields(b.bash(ctx, fmt.Sprintf(`
+		ebb-playground list -o json | jq -r '.[] | select(.name == %[1]q) | .pd[]'
+		ebb-playground status --name %[1]s -o json | jq '.stores[].store_id'`, name)).out)
+	if len(facts) < 2 {
+		return "", nil, errors.New("it does not say where PD is")
+	}
+	return facts[0], facts[1:], nil
 }
 
 func must(t *testing.T, script string) {
