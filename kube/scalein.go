@@ -184,7 +184,8 @@ func (k *kube) explainCrash(f *finding, c *tidbCluster, s *store) *finding {
 	f.advise("if the data is lost, check that the store can be scaled in", advice.Check.On(k.runPrefix(c), s.pd.ID).String())
 	f.advise("if the check needs another store, add one", k.scaleOutCommand(c, s.component))
 
-	return f.advise("when the check passes, take the store offline", k.pdCtlCommand(c, "store delete "+s.pd.ID.String()))
+	return f.advise("if the data is lost and the check passes, take the store offline",
+		k.pdCtlCommand(c, "store delete "+s.pd.ID.String()))
 }
 
 // explainEviction reports a scale-in that was reverted before its store went Offline, or returns nil. TiDB Operator
