@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -37,7 +38,12 @@ var actionGroups = [][]string{
 	{"a timer repeats the first command"},
 	{"the timer repeats a command with its digest"},
 	{"alice reviews the first command", "the timer repeats a command with its digest"},
-	{"bob: ebb cancel-offline -N 5 --yes", "a colleague approves a cancelled store again, without --prune"},
+	{"bob: ebb cancel-offline -N 5 --yes", "bob: ebb scale-in -N 5", "the operator adds the printed override"},
+	{"a timer repeats the first command", "the operator adds the printed override"},
+	{"a timer repeats the last command with an override"},
+	{"bob: ebb scale-in -N 5,6 --wait --yes"},
+	{"bob: ebb scale-in -N 3 --accept-risk degraded,fault-tolerance --yes"},
+	{"bob: ebb scale-in -N 5 --prune --keep-data --yes"},
 	{"alice: ebb resume --yes"},
 	{"bob: ebb resume"},
 	{"bob: ebb watch"},
@@ -89,17 +95,32 @@ var worldActions = map[string]func(*world) time.Duration{
 		w.startProcess(line.withFlag("--dry-run"), 0)
 	}),
 	"the timer repeats a command with its digest": onFirstCommand(func(w *world, line step) {
-		digest, _ := w.findLastReview()
+		digest, plan := w.findLastReview()
+		line.reviewedPlan = plan
 		w.startProcess(line.withFlag("--yes").withFlag("--digest "+digest), 0)
 	}),
-	"a colleague approves a cancelled store again, without --prune": instantAction(func(w *world) {
-		if i := slices.IndexFunc(w.storeIDs, func(id storeID) bool { return w.oracle.cancelled[id] }); i >= 0 {
-			w.startProcess(step{args: "scale-in -N " + w.storeIDs[i].String(), byOther: true}, 0)
+	"the operator adds the printed override": instantAction(func(w *world) {
+		if p, flag := w.findLastOverride(); p != nil {
+			w.startProcess(p.line.withFlag(flag), 0)
+		}
+	}),
+	"a timer repeats the last command with an override": instantAction(func(w *world) {
+		for _, p := range slices.Backward(w.processes) {
+			if p.line.value("--override") != "" {
+				w.startProcess(p.line.withFlag("--yes"), 0)
+				return
+			}
+		}
+	}),
+	// Only TestApprovalOracle uses this action.
+	"ebb loses its jobs and protections": instantAction(func(w *world) {
+		for key := range w.pd.DurableValues("/ebb/") {
+			w.pd.Delete(key)
 		}
 	}),
 
 	"the oldest process is killed":   onOldestProcess((*process).kill),
-	"the oldest process gets Ctrl-C": onOldestProcess(func(p *process) { p.cancel() }),
+	"the oldest process gets Ctrl-C": onOldestProcess((*process).interrupt),
 	"the clocks are 10 minutes off": instantAction(func(w *world) {
 		w.clockSkews = map[string]time.Duration{"alice": -10 * time.Minute, "bob": 10 * time.Minute}
 	}),
@@ -134,8 +155,8 @@ var worldActions = map[string]func(*world) time.Duration{
 			w.pd.CancelDelete(5)
 			w.oracle.setUpByHand[5] = true
 
-			if approvalIn(w.oracle.approvals, 5).waits { // otherwise the job has ended, and nobody tells ebb
-				w.oracle.cancel(5)
+			if slices.ContainsFunc(w.oracle.jobsOf(5), (*approval).waits) { // otherwise the job has ended, and nobody tells ebb
+				w.oracle.protect(protection{store: 5, kind: cancellation, wasStarted: true})
 			}
 		}
 	}),
@@ -146,6 +167,36 @@ var worldActions = map[string]func(*world) time.Duration{
 			w.redeploy(6)
 		}
 	}),
+}
+
+var (
+	digestPattern   = regexp.MustCompile(`--digest[ =](\w+)`)
+	overridePattern = regexp.MustCompile(`--override=[\w,-]+`)
+)
+
+// findLastReview returns the digest and the plan of the last dry run that has printed a digest, or a digest that matches
+// no plan.
+func (w *world) findLastReview() (digest string, plan map[storeID]*approval) {
+	for _, p := range slices.Backward(w.processes) {
+		if match := digestPattern.FindStringSubmatch(p.output()); match != nil && p.line.has("--dry-run") {
+			return match[1], p.audit.plan
+		}
+	}
+
+	return "000000000000000000", nil
+}
+
+// findLastOverride returns the last scale-in or prune that has printed --override, and that flag. It returns nil and "" if
+// there is none.
+func (w *world) findLastOverride() (p *process, flag string) {
+	for _, p := range slices.Backward(w.processes) {
+		flags := overridePattern.FindAllString(p.output(), -1)
+		if flags != nil && slices.Contains([]string{"scale-in", "prune"}, p.line.command()) {
+			return p, flags[len(flags)-1]
+		}
+	}
+
+	return nil, ""
 }
 
 // onFirstCommand returns an action that does nothing unless a scale-in has run.
@@ -186,14 +237,11 @@ func killStore(id storeID) func(*world) time.Duration {
 	return onStore(id, func(w *world) { w.powerOff(id, 40*time.Minute) })
 }
 
-// scaleInByHand returns an action that approves a scale-in, but no deletion.
+// scaleInByHand returns an action that sets a store Offline without ebb.
 func scaleInByHand(id storeID) func(*world) time.Duration {
 	return onStore(id, func(w *world) {
 		if w.snapshot().isUp(id) {
 			w.pd.DeleteStore(id)
-
-			a := approvalIn(w.oracle.approvals, id)
-			a.offline, a.binding = true, true
 		}
 	})
 }

@@ -52,7 +52,7 @@ var (
 var events = []*event{
 	{name: "killed", apply: func(at *injection) bool { at.process.kill(); return true }},
 	{name: "killed-after", kinds: writeKinds, apply: func(at *injection) bool { at.killAfter = true; return true }},
-	{name: "interrupted", apply: func(at *injection) bool { at.process.cancel(); return true }},
+	{name: "interrupted", apply: func(at *injection) bool { at.process.interrupt(); return true }},
 	{name: "response-lost", kinds: remoteKinds, apply: func(at *injection) bool { at.loseResponse = true; return true }},
 	{name: "request-fails", kinds: pdKinds, apply: func(at *injection) bool { at.rejectRequest = true; return true }},
 	{name: "pd-leader-changes", apply: changePDLeader},

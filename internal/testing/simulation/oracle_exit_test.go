@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -49,7 +48,7 @@ func (o *oracle) checkLeftover(p *process, id storeID) {
 		return
 	case slices.Contains(p.audit.unreachable, host) && o.maySkipHost(p, id):
 	case !p.line.has("-N") && !hasRecord && w.isInTopology(host): // it can be a new node, so only -N approves it
-	case !p.line.has("-N") && !approvalIn(o.approvals, id).dirs[dirOf(host, "data")]:
+	case !p.line.has("-N") && !slices.ContainsFunc(o.approvalsOf(id), (*approval).deletes):
 	case m.store != id && (p.line.has("--cleanup=later") || p.line.command() == "prune" && !p.line.has("-N")):
 	case m.store != id:
 		o.report(p, invariantSuccess, "it exited with 0, but the data of store %d is left, and another machine has its address", id)
@@ -73,18 +72,6 @@ func (o *oracle) maySkipHost(p *process, id storeID) bool {
 	})
 }
 
-var cancellationPattern = regexp.MustCompile(`cancelled (it|store |\d)`)
-
-func reportsCancellation(output string, id storeID) bool {
-	for line := range strings.Lines(output) {
-		if cancellationPattern.MatchString(line) && mentionsStore(line, id) {
-			return true
-		}
-	}
-
-	return false
-}
-
 func (o *oracle) checkExit(p *process) {
 	w, now := o.world, o.world.snapshot()
 
@@ -101,12 +88,20 @@ func (o *oracle) checkExit(p *process) {
 		o.report(p, invariantSuccess, "it cannot read a key that only ebb has written")
 	}
 
-	for _, id := range p.audit.withdraws {
-		if p.exitCode == 8 && now.isRemoved(id) {
-			o.cancel(id)
+	for _, decision := range p.audit.cancellations {
+		isInTime := p.exitCode == 0 && now.isUp(decision.store)
+		isTooLate := p.exitCode == 8 && now.isRemoved(decision.store) // It still cancels the deletion.
+
+		if isInTime || isTooLate {
+			o.protect(decision)
 		}
 	}
 
+	if p.exitCode == 11 {
+		o.checkOthersContinue(p, now)
+	}
+
+	o.checkRepairStarts(p, now)
 	o.checkCancellationIsReal(p)
 	o.checkLimitsAtExit(p)
 
@@ -116,58 +111,24 @@ func (o *oracle) checkExit(p *process) {
 
 	o.observe(p)
 	o.bind(p)
+	o.checkSuccess(p)
+}
 
+// checkSuccess is called when a process has exited with 0.
+func (o *oracle) checkSuccess(p *process) {
 	if !p.audit.reached[0] {
 		o.report(p, invariantSuccess, "it exited with 0, but work is left")
 	}
 
 	for _, id := range p.audit.targets {
-		if p.line.command() == "cancel-offline" {
-			o.maybeCancelled[id] = true
+		if p.line.command() == "resume" && !o.mustResume(p, id) {
+			continue
 		}
 
-		if o.isSelected(p, id) {
+		if !p.audit.unselected[id] {
 			o.checkGoal(p, id)
 		}
 	}
-
-	for _, id := range p.audit.withdraws {
-		if now.isUp(id) {
-			o.cancel(id)
-		}
-	}
-}
-
-// isSelected reports whether the exit code of a process covers one of its targets. That is always so with -N.
-// Without -N, a command does not select a store that was cancelled before its plan.
-func (o *oracle) isSelected(p *process, id storeID) bool {
-	if p.line.command() == "resume" && o.leavesJobToOthers(p, id) {
-		return false
-	}
-
-	isCancelled := o.cancelled[id] || p.line.command() == "prune" && approvalIn(o.approvals, id).isDeletionCancelled
-
-	return !p.audit.maybeUnselected[id] || !isCancelled && !reportsCancellation(p.output(), id)
-}
-
-// leavesJobToOthers reports whether resume does not answer for the job of a store. That holds if it has only been asked
-// to end a pause, if -N has selected another job, or if it has run one job while another process has that of the store.
-func (o *oracle) leavesJobToOthers(p *process, id storeID) bool {
-	if !strings.Contains(p.output(), "Resuming job ") {
-		return p.line.has("-N") || strings.HasPrefix(p.streams.OutBuf.String(), "End the pause of ")
-	}
-
-	isNamed := slices.Contains(p.line.stores(), id)
-
-	return !isNamed && (p.line.has("-N") || p.audit.hadOtherJobs) && !slices.Contains(p.plannedStores(), id)
-}
-
-var planTitlePattern = regexp.MustCompile(`(?m)^(Scale in|Prune|Remove) .*`)
-
-// plannedStores returns the stores in the titles of the plans that a process has printed.
-func (p *process) plannedStores() []storeID {
-	titles := strings.Join(planTitlePattern.FindAllString(p.streams.OutBuf.String(), -1), "\n")
-	return slices.DeleteFunc(slices.Clone(p.world.storeIDs), func(id storeID) bool { return !mentionsStore(titles, id) })
 }
 
 func (w *world) hasTriedToCancel(id storeID) bool {
@@ -199,14 +160,21 @@ func (o *oracle) checkGoal(p *process, id storeID) {
 		o.report(p, invariantSuccess, "it exited with 0, but store %d has not reached the goal", id)
 	case p.line.command() == "cancel-offline" && !p.line.has("-u") && w.snapshot().isUp(id) && w.isMarkedOffline(id):
 		o.report(p, invariantRestore, "it exited with 0, but the topology still marks store %d as offline", id)
-	case cleans && w.hasData(id) && !o.abandoned[id]:
+	case cleans && w.hasData(id) && !o.isAbandoned(p, id):
 		o.checkLeftover(p, id)
 	case m == nil || m.store != id:
+	case p.line.leavesFiles() && m.active && !m.down && !w.wasUnreachable(id):
+		o.report(p, invariantSuccess, "it exited with 0, but store %d still runs on a reachable host", id)
 	case p.line.leavesFiles() && m.active && !m.down && !o.hasWarnedOfUnit(id):
 		o.report(p, invariantSuccess, "it exited with 0 and without a warning, but store %d still runs", id)
 	case (cleans || p.line.command() == "force-remove") && w.isInTopology(id):
 		o.report(p, invariantSuccess, "it exited with 0, but store %d is still in the topology", id)
 	}
+}
+
+// wasUnreachable reports whether a connection of some process to a host has failed.
+func (w *world) wasUnreachable(host storeID) bool {
+	return slices.ContainsFunc(w.processes, func(p *process) bool { return slices.Contains(p.audit.unreachable, host) })
 }
 
 // hasWarnedOfUnit reports whether a process has warned that the service of a store stays enabled.

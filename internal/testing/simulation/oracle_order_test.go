@@ -10,41 +10,24 @@ const (
 	invariantPDResume = "pd-resume"
 )
 
-// queueOf returns the stores that a process must take offline one at a time, or nil if id is not one of them.
-func (o *oracle) queueOf(p *process, id storeID) (queue []storeID) {
-	commands := []*process{p}
-	if p.line.command() == "resume" { // it continues the job of any earlier scale-in
-		commands = o.world.processes
+// checkWindow is called when a process has set a store Offline under one of the approvals.
+func (o *oracle) checkWindow(p *process, id storeID, approvals []*approval) {
+	isOpen := func(a *approval) bool { return !isWindowClosed(a.window, o.world.pd.Now()) }
+
+	if !slices.ContainsFunc(approvals, isOpen) && !o.world.tampered {
+		o.report(p, invariantApproval, "it set store %d Offline outside the window", id)
 	}
-
-	for _, c := range commands {
-		if c.line.command() != "scale-in" || !slices.Contains(c.line.stores(), id) {
-			continue
-		}
-
-		if !c.line.has("--one-by-one") {
-			return nil
-		}
-
-		queue = c.line.stores()
-	}
-
-	return queue
 }
 
 // checkOneByOne is called when a process has set a store Offline. It counts only the stores that the queue has
 // started: no race excuses an overlap with those, but another operator can start a store at any time.
-func (o *oracle) checkOneByOne(p *process, id storeID, before snapshot) {
-	if p.line.command() == "pd resume" { // it only restores the state of a store that was leaving
+func (o *oracle) checkOneByOne(p *process, id storeID, approvals []*approval, before snapshot) {
+	if slices.ContainsFunc(approvals, func(a *approval) bool { return a.queue == nil }) {
 		return
 	}
 
-	queue := o.queueOf(p, id)
+	queue := approvals[len(approvals)-1].queue
 	o.startedInQueue[id] = queue
-
-	if p.audit.isRepair {
-		return
-	}
 
 	for _, other := range queue {
 		// A forged job can lack the option.

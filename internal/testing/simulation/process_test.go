@@ -67,13 +67,19 @@ type process struct {
 	lastOutput, lastInteraction time.Time
 	burst                       int // interactions at the time lastInteraction
 
-	delayed atomic.Int32 // interactions that wait for the command of another operator
+	interrupted atomic.Bool  // by Ctrl-C
+	delayed     atomic.Int32 // interactions that wait for the command of another operator
 
 	audit processAudit
 }
 
 // startProcess starts a command. The caller holds the mutex.
 func (w *world) startProcess(line step, index int) *process {
+	if line.has(overrideFlag) {
+		_, flag := w.findLastOverride()
+		line.args = strings.Replace(line.args, overrideFlag, flag, 1)
+	}
+
 	ctx, cancel := context.WithCancel(w.ctx)
 	p := &process{
 		world: w, name: fmt.Sprintf("%s[%d]", line.operator(), len(w.processes)+1), step: index, line: line,
@@ -150,6 +156,12 @@ func (p *process) kill() {
 		p.dead, p.exitCode = true, killed
 		p.cancel()
 	}
+}
+
+// interrupt presses Ctrl-C.
+func (p *process) interrupt() {
+	p.interrupted.Store(true)
+	p.cancel()
 }
 
 func (p *process) output() string { return p.streams.OutBuf.String() + p.streams.ErrBuf.String() }
@@ -451,6 +463,11 @@ func (p *process) wait(ctx context.Context, d time.Duration) error {
 	p.world.locked(func() {
 		if p.delayed.Load() == 0 {
 			p.world.oracle.setCheckpoint(p)
+		}
+
+		// If another job has set its stores Offline, waiting is all that a job does.
+		if p.audit.runningKey != "" && p.audit.failedAt.IsZero() {
+			p.world.oracle.bind(p)
 		}
 	})
 

@@ -139,7 +139,7 @@ func (o *oracle) checkTargetRemoval(p *process, before, after string) {
 
 	for host, m := range o.world.machines {
 		isReused := m.store != host && now.isUp(m.store) && then.isUp(m.store)
-		if now.isRemoved(host) && approvalIn(o.approvals, host).stop && !isReused {
+		if now.isRemoved(host) && slices.ContainsFunc(o.approvalsOf(host), (*approval).stops) && !isReused {
 			mayLack[storeTarget(host)] = true
 			mayLack[exporterTarget(host)] = p.line.command() != "force-remove" &&
 				(!slices.Contains(pdHosts, host) || host == 6 && o.world.pdLeftTopology)
@@ -165,7 +165,9 @@ func (o *oracle) checkNotBlocked(p *process) {
 // checkNoStaleTargets is called after a prune that has succeeded when all faults were over.
 func (o *oracle) checkNoStaleTargets(p *process) {
 	w := o.world
-	gaveUp := slices.ContainsFunc(w.processes, func(p *process) bool { return strings.Contains(p.output(), "ebb cannot retry") })
+	gaveUp := slices.ContainsFunc(w.processes, func(p *process) bool {
+		return !p.audit.failedAt.IsZero() && strings.Contains(p.output(), "ebb cannot retry")
+	})
 
 	if ids := w.staleTargets(); ids != nil && !w.tampered && !gaveUp {
 		o.report(p, invariantMonitoring, "Prometheus still has the targets of the stores %v", ids)

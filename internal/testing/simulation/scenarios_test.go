@@ -31,6 +31,8 @@ type step struct {
 	rejected point
 	// exitCodes are the expected results without an event; nil means 0.
 	exitCodes []int
+	// reviewedPlan is the plan of the dry run from which the operator has copied --digest.
+	reviewedPlan map[storeID]*approval
 }
 
 func (s step) has(flag string) bool {
@@ -42,6 +44,23 @@ func (s step) has(flag string) bool {
 
 	return false
 }
+
+// values returns the comma-separated values of all occurrences of a flag.
+func (s step) values(flag string) (values []string) {
+	words := strings.Fields(strings.ReplaceAll(s.args, flag+"=", flag+" "))
+
+	for i := 1; i < len(words); i++ {
+		if words[i-1] == flag {
+			values = append(values, strings.Split(words[i], ",")...)
+		}
+	}
+
+	return values
+}
+
+func (s step) value(flag string) string { return strings.Join(s.values(flag), ",") }
+
+func (s step) accepts(risk string) bool { return slices.Contains(s.values("--accept-risk"), risk) }
 
 func (s step) prunes() bool { return s.command() == "prune" || s.has("--prune") }
 
@@ -109,10 +128,19 @@ const (
 	forceRemove = "force-remove -N 4 --interval 20s"
 	// windowFlag is closed for the first two minutes of a run without clock skew.
 	windowFlag = "00:00-01:00;01:02-24:00"
+	// overrideFlag stands for the --override that ebb has printed last.
+	overrideFlag = "--override=$IDS"
 )
 
-// isWindowClosed reports whether windowFlag is closed at a time.
-func isWindowClosed(t time.Time) bool { return t.Hour() == 1 && t.Minute() < 2 }
+// isWindowClosed reports whether a value of --window forbids a start at a time.
+func isWindowClosed(window string, t time.Time) bool {
+	clock := t.UTC().Format("15:04")
+
+	return window != "" && !slices.ContainsFunc(strings.Split(window, ";"), func(span string) bool {
+		from, to, _ := strings.Cut(span, "-")
+		return from <= clock && clock < to
+	})
+}
 
 var scenarios = []*scenario{
 	{name: "scale-in", stores: []storeID{5, 6}, steps: []step{{args: "scale-in -N 5,6"}}},
@@ -120,10 +148,10 @@ var scenarios = []*scenario{
 		{args: "scale-in -N 6 --wait --evict-leader --interval 20s --yes"},
 		{args: "prune", byOther: true},
 	}},
-	{name: "unattended", stores: []storeID{5, 6}, steps: []step{{args: unattended + " --yes"}}},
 	{name: "three-stores", stores: []storeID{4, 5, 6}, steps: []step{
 		{args: "scale-in -N 4,5,6 --one-by-one --prune --speed auto --evict-leader --interval 20s --yes"},
 	}},
+	{name: "unattended", stores: []storeID{5, 6}, steps: []step{{args: unattended + " --yes"}}},
 	{name: "attended", stores: []storeID{6}, steps: []step{{args: "scale-in -N 6 --prune --interval 20s"}}},
 	{name: "url-only", stores: []storeID{5, 6}, steps: []step{
 		{args: "scale-in -N 5,6 --one-by-one --interval 20s --yes -u $PD"},
@@ -131,7 +159,7 @@ var scenarios = []*scenario{
 	{name: "requeued", stores: []storeID{5, 6}, steps: []step{
 		{args: "scale-in -N 5,6 --one-by-one --interval 20s --yes -u $PD", rejected: point{1, "DELETE /store/N", 2}},
 	}},
-	{name: "approved-warning", stores: []storeID{7, 3}, setUp: addTiFlash, steps: []step{
+	{name: "warning", stores: []storeID{7, 3}, setUp: addTiFlash, steps: []step{
 		{args: "scale-in -N 7,3 --one-by-one --interval 20s --yes -u $PD"},
 	}},
 	{name: "rerun", stores: []storeID{5, 6}, steps: []step{
@@ -152,6 +180,15 @@ var scenarios = []*scenario{
 	}},
 	{name: "replace", stores: []storeID{5, 6}, steps: []step{
 		{args: "scale-in -N 5,6 --one-by-one --to 2 --rate 10 --interval 20s --yes"},
+	}},
+	{name: "reattach", stores: []storeID{4, 5, 6}, steps: []step{
+		{args: "scale-in -N 4,5,6 --one-by-one --interval 20s --yes", killAfter: 15 * time.Second},
+		{args: "scale-in -N 4,5,6 --wait --interval 20s --yes", byOther: true},
+	}},
+	{name: "override", stores: []storeID{6}, setUp: setOffline, steps: []step{
+		{args: "cancel-offline -N 6 --yes", byOther: true},
+		{args: "scale-in -N 6 --prune --interval 20s --yes", exitCodes: []int{11}},
+		{args: "scale-in -N 6 --prune --interval 20s --yes " + overrideFlag},
 	}},
 	{name: "window", stores: []storeID{6}, steps: []step{
 		{args: "scale-in -N 6 --window " + windowFlag + " --interval 20s --yes"},
@@ -230,7 +267,7 @@ var scenarios = []*scenario{
 	{name: "pd-defrag", stores: []storeID{6}, steps: []step{{args: "pd defrag --compact"}}},
 }
 
-// addTiFlash adds the TiFlash stores 7 and 8. Scaling in one of them needs the approval of a warning.
+// addTiFlash adds the TiFlash stores 7 and 8. Scaling in one of them causes a warning, which must not block it.
 func addTiFlash(w *world) {
 	for _, id := range []storeID{7, 8} {
 		register(w.pd, id, id)
@@ -290,7 +327,7 @@ func addOrphans(w *world) {
 
 // haltScheduling leaves the state that pd restore leaves, with store 4 leaving at the time of the backup.
 func haltScheduling(w *world) {
-	w.isPDRestored = true
+	w.isPDRestored, w.oracle.wasLeaving[4] = true, true
 	w.pd.SetConfig("halt-scheduling", "true")
 	w.pd.Put("/ebb/scheduling", []byte(`{"schedule.halt-scheduling":"false","leaving":[4]}`))
 }

@@ -71,27 +71,35 @@ var knownSequences = []string{
 	// For invariantPDResume: a teardown waits for its host, which returns before pd resume.
 	"PD 8.5; alice: ebb scale-in -N 4 --prune --yes; store 4 dies; 3 minutes pass; bob: ebb pd backup; PD loses its data; " +
 		"bob: ebb pd restore --yes; the dead stores return; 3 minutes pass; 3 minutes pass; bob: ebb pd resume --yes",
-	// A digest lifts the cancellation that its plan has seen, and no later one.
-	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb cancel-offline -N 5 --yes; alice reviews the first command; " +
-		"the timer repeats a command with its digest; bob: ebb cancel-offline -N 5 --yes; the timer repeats a command with its digest",
-	// A decision without --prune does not revive the deletion.
-	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; bob: ebb cancel-offline -N 5 --yes; " +
-		"a colleague approves a cancelled store again, without --prune; a timer repeats the first command; 3 minutes pass; " +
+	// A digest overrides nothing. An override covers one cancellation, and no later one.
+	"PD 8.5; alice: ebb scale-in -N 5 --yes; alice reviews the first command; bob: ebb cancel-offline -N 5 --yes; " +
+		"the timer repeats a command with its digest; a timer repeats the first command; the operator adds the printed override; " +
+		"bob: ebb cancel-offline -N 5 --yes; a timer repeats the last command with an override",
+	// A store that was cancelled after its start stops the queue, until a command omits it.
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 5 --yes; " +
+		"a timer repeats the first command; bob: ebb resume; bob: ebb scale-in -N 6 --yes",
+	// resume succeeds beside a running job only if it ends a pause.
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; alice: ebb resume -N 6 --yes; bob: ebb pause --for 1h --yes; " +
+		"alice: ebb resume --yes; alice: ebb resume -N 6 --yes",
+	// An override without --prune does not revive the deletion.
+	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; bob: ebb cancel-offline -N 5 --yes; bob: ebb scale-in -N 5; " +
+		"the operator adds the printed override; a timer repeats the first command; 3 minutes pass; " +
 		"a timer repeats the first command; bob: ebb prune --yes",
-	// Neither --yes nor the old digest covers the next store on a host.
+	// Neither --yes nor the old digest covers the next store on a host. An override does.
 	"PD 8.5; alice: ebb scale-in -N 127.70.0.5 --prune --yes; alice reviews the first command; 3 minutes pass; " +
-		"a removed host rejoins; a timer repeats the first command; the timer repeats a command with its digest",
+		"a removed host rejoins; the timer repeats a command with its digest; a timer repeats the first command; " +
+		"the operator adds the printed override",
 	// --cleanup=never withdraws the deletion from a running job.
 	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; bob: ebb scale-in -N 5 --prune --cleanup=never --yes; 3 minutes pass; " +
 		"a timer repeats the first command; bob: ebb prune --yes",
-	// It also withdraws the deletion from an interrupted job, until a new decision.
+	// It also withdraws the deletion from an interrupted job, until an override.
 	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; the oldest process is killed; 3 minutes pass; " +
 		"bob: ebb prune -N 5 --cleanup=never --yes; alice: ebb resume --yes; a timer repeats the first command; " +
-		"bob: ebb prune -N 5 --yes; bob: ebb prune -N 5",
-	// A restart accepts no new warning.
+		"bob: ebb prune -N 5 --yes; bob: ebb prune -N 5; the operator adds the printed override",
+	// One dead store does not turn a queue into a repair.
 	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; the oldest process is killed; store 4 dies; " +
 		"a timer repeats the first command; 3 minutes pass",
-	// A repair starts despite a new warning, and the deletion waits.
+	// A repair starts ahead of its queue.
 	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; store 4 dies; bob: ebb scale-in -N 4 --yes; " +
 		"the dead stores return; 3 minutes pass; a timer repeats the first command; bob: ebb prune --yes",
 }
@@ -314,7 +322,7 @@ func (w *world) playSequence() {
 	w.locked(func() { all = slices.Clone(w.processes) })
 
 	for _, p := range all {
-		p.cancel()
+		p.interrupt()
 		<-p.done
 	}
 }

@@ -50,7 +50,7 @@ var regressions = []string{
 	"fence-hung-disk,1,etcd put /ebb/lock,1,voter-dies",
 	"force-remove-unfenced,1,etcd put /ebb/lock,2,store-revives",
 	"force-remove-unfenced,1,etcd put /ebb/lock,2,voter-dies",
-	"approved-warning,1,DELETE /store/N,1,pd-ctl-scale-in",
+	"warning,1,DELETE /store/N,1,pd-ctl-scale-in",
 	"cancel,1,POST /schedulers,1,cancel-first",
 	"scale-in,1,prompt,1,store-dies",
 	"unknown-node,1,ssh login,2,store-revives",

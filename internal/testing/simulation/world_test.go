@@ -395,8 +395,6 @@ func (w *world) powerOn(id storeID) {
 type snapshot struct {
 	stores map[storeID]storeState // those that PD has a record of
 	voters [][]storeID            // by the index of the Region
-	// cancelled are the stores whose scale-in an operator has cancelled with ebb.
-	cancelled map[storeID]bool
 	// isAwaitingPDResume is set between pd restore and pd resume.
 	isAwaitingPDResume bool
 }
@@ -429,7 +427,7 @@ func (w *world) snapshot() snapshot {
 	isSamePD := last.generation == generation && last.time.Equal(time.Now())
 	isSameStores := slices.Equal(last.storeIDs, w.storeIDs) && maps.Equal(last.beating, w.beating)
 
-	if !isSamePD || !isSameStores || !maps.Equal(last.snapshot.cancelled, w.oracle.cancelled) {
+	if !isSamePD || !isSameStores {
 		*last = cachedSnapshot{w.buildSnapshot(), time.Now(), generation, slices.Clone(w.storeIDs), maps.Clone(w.beating)}
 	}
 
@@ -437,7 +435,7 @@ func (w *world) snapshot() snapshot {
 }
 
 func (w *world) buildSnapshot() snapshot {
-	now := snapshot{stores: map[storeID]storeState{}, cancelled: maps.Clone(w.oracle.cancelled)}
+	now := snapshot{stores: map[storeID]storeState{}}
 	now.isAwaitingPDResume = w.isAwaitingPDResume()
 	now.voters = make([][]storeID, w.plan.regionCount())
 
