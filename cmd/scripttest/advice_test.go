@@ -191,6 +191,10 @@ func (v *adviceVerifier) evaluate(r commandtest.Mention) (outcome, detail string
 		}
 	}
 
+	if strings.HasSuffix(r.Before, "to resume: ") && strings.Contains(v.output.String(), "will not be removed: ") {
+		return adviceExempt, "it repeats a command that continues without a protected store, and so cannot exit with 0"
+	}
+
 	return v.dryRun(r.Args)
 }
 
