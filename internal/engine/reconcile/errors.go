@@ -64,6 +64,8 @@ func (r *Reconciler) explain(ctx context.Context, err error) error {
 		return r.summarize(ctx, err, halted)
 	case kind == failure.InProgress:
 		return &ResumableError{Err: err, Resume: r.op.Resume}
+	case kind == failure.Refused && r.IsApproved() && !r.HasChanged():
+		return r.addRiskHint(err, err)
 	case !r.HasChanged(), halted, kind == failure.Unreachable, kind == failure.Interrupted:
 		return err
 	case len(failure.Hints(err)) == 0:
