@@ -8,6 +8,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/observe/jobview"
+	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -50,7 +51,7 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		r.Env().Progressf("%v will prune store %d", teardowns[id], id)
 	}
 
-	rest := adviseOnCancelled(ctx, r, lists.Without(ids, hasJob))
+	rest := adviseOnProtected(ctx, r, lists.Without(ids, hasJob))
 	if len(ids) > 0 && len(rest) == 0 {
 		return
 	}
@@ -58,22 +59,27 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 	r.Env().Progressf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
 }
 
-// adviseOnCancelled prints how to prune each store with a cancellation, and returns the other stores.
-func adviseOnCancelled(ctx context.Context, r *reconcile.Reconciler, ids []cluster.StoreID) (rest []cluster.StoreID) {
+// adviseOnProtected prints how to prune each store that needs an override, and returns the other stores.
+func adviseOnProtected(ctx context.Context, r *reconcile.Reconciler, ids []cluster.StoreID) (rest []cluster.StoreID) {
 	jobs, err := reconcile.LoadJobs(ctx, r.Session())
-	if err != nil { // ebb prune reports a cancellation itself
+	if err != nil { // ebb prune reports a protection itself
 		return ids
 	}
 
+	prune := job.Command{Operation: change.OpPrune}
+
 	for _, id := range ids {
-		cancellations := lists.Where(jobs.Protections.Of(&job.StoreSpec{ID: id}), job.Protection.IsCancellation)
-		if len(cancellations) == 0 {
+		store := &job.StoreSpec{ID: id, Target: job.Removed}
+		store.Protections = jobs.Protections.Of(store)
+
+		blockers := prune.Blockers(store, job.Tombstone)
+		if len(blockers) == 0 {
 			rest = append(rest, id)
 			continue
 		}
 
-		command := advice.Prune.On(r.Session().ClusterArgs, id).With(advice.Override(cancellations.IDs()...))
-		r.Env().Progressf("store %d is still protected: %v", id, cancellations)
+		command := advice.Prune.On(r.Session().ClusterArgs, id).With(advice.Override(blockers.IDs()...))
+		r.Env().Progressf("store %d is still protected: %v", id, blockers)
 		r.Env().Progressf("To prune it before you restart the cluster, run: %v", command)
 	}
 
