@@ -78,7 +78,12 @@ func Decide(c Command, records Records, observed Observation) Decision {
 		}
 	}
 
-	return Decision{Stores: d.stores, OneByOne: oneByOne, IsRepeated: d.isRepeated(), Job: d.findJobToUpdate()}
+	updated := d.findJobToUpdate()
+	if updated != nil {
+		d.adoptNodes(updated)
+	}
+
+	return Decision{Stores: d.stores, OneByOne: oneByOne, IsRepeated: d.isRepeated(), Job: updated}
 }
 
 // Blockers returns the protections that forbid the next step of a store in a phase. A running job calls it before
@@ -268,6 +273,16 @@ func (d *decider) findJobToUpdate() *Job {
 	}
 
 	return nil
+}
+
+// adoptNodes gives the stores that have left the topology the nodes that they have in a job. [Spec.Narrow] drops an
+// entry whose node differs.
+func (d *decider) adoptNodes(j *Job) {
+	for i, s := range d.stores {
+		if stored := j.Spec.Store(s.Entry.ID, ""); stored != nil && s.Entry.Node == "" {
+			d.stores[i].Entry.Node = stored.Node
+		}
+	}
 }
 
 // isPartOf reports whether a job of the command's operation approves a store.
