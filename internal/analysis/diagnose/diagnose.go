@@ -110,7 +110,7 @@ func Run(ev *Evidence) *Report {
 	}
 
 	r.FailedStores = a.all.filter(func(s *cluster.Store) bool {
-		return a.Has(s, cluster.Dead) || a.Has(s, cluster.Hanging) || a.Has(s, cluster.CutOff)
+		return a.Has(s, cluster.Silent) || a.Has(s, cluster.Hanging) || a.Has(s, cluster.CutOff)
 	})
 
 	if a.wasRead(FieldRegions) {
