@@ -74,6 +74,8 @@ var regressions = []string{
 	"cancel,2,etcd put /ebb/lock,1,request-fails",
 	"cancel,2,etcd put /ebb/lock,1,lock-corrupted",
 	"dead-host,1,etcd put /ebb/lock,1,lock-corrupted",
+	"prune,1,prompt,1,store-dies",
+	"three-stores,1,sleep,1,store-partitioned",
 }
 
 // TestSimulation runs the commands that change a cluster against a simulated cluster, in virtual time.
