@@ -85,15 +85,18 @@ func (s *selection) checkNotCancelled(sess *session.Session) error {
 		advice.New("to see who cancelled it, and why: %v", advice.Audit.On(sess.ClusterArgs)).Line())
 }
 
-func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Options) (err error) {
+func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	if len(s.paused) > 0 {
 		return s.endPauseAndRun(ctx, r, opts)
 	}
 
 	if len(s.idle) == 0 && len(s.running) > 0 && !r.IsDryRun() {
-		if s, err = s.awaitLease(ctx, r, opts); err != nil {
+		current, err := s.awaitLease(ctx, r, opts)
+		if err != nil {
 			return err
 		}
+
+		*s = *current // The caller must also see a cancellation that has ended the other process.
 	}
 
 	if len(s.idle) == 1 {

@@ -81,6 +81,8 @@ var knownSequences = []string{
 	// resume succeeds beside a running job only if it ends a pause.
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; alice: ebb resume -N 6 --yes; bob: ebb pause --for 1h --yes; " +
 		"alice: ebb resume --yes; alice: ebb resume -N 6 --yes",
+	// A store is cancelled while resume waits for the lease of its job.
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; alice: ebb resume -N 5 --yes; bob: ebb cancel-offline -N 5 --yes",
 	// An override without --prune does not revive the deletion.
 	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; bob: ebb cancel-offline -N 5 --yes; bob: ebb scale-in -N 5; " +
 		"the operator adds the printed override; a timer repeats the first command; 3 minutes pass; " +
