@@ -65,7 +65,7 @@ kube:
 	@mkdir -p $(BIN)
 	cd kube && $(GOBUILD) -o ../$(BIN)/ebb-kube .
 
-.PHONY: race cover fuzz exhaustive
+.PHONY: race race-long cover fuzz e2e-core exhaustive
 
 # The modules are tested in turn. Each has tests that use real time, and those fail if another module starves them.
 test: test-main test-playground test-kube ## run the tests of all modules with -short
@@ -85,6 +85,13 @@ test-kube: $(BIN)/testreport
 race: ## test the main module with the race detector
 	$(MAKE) --no-print-directory test-main RACE=1
 
+# The race detector is too slow for all generated cases, but gets a larger sample here than with -short.
+race-long: export CGO_ENABLED := 1
+race-long: $(BIN)/testreport
+	@.ci/deps gcc
+	$(GOTEST) -race $(LONG) ./internal/testing/simulation -run '^Test(Simulation|Sequences)$$' -sim.cover sample -seq.cover sample | $(REPORT)
+	$(GOTEST) -race $(LONG) ./cmd/clitest -run '^TestInterruptedAfterEachStep$$' | $(REPORT)
+
 cover: ## test the main module and print the coverage of each package
 	$(MAKE) --no-print-directory test-main COVER=1
 
@@ -92,21 +99,27 @@ fuzz: ## run every fuzz target briefly (FUZZTIME=1m for longer)
 	.ci/fuzz $(FUZZTIME)
 
 TEST_WITH_PD = cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' $(GOTEST) $(LONG)
+COMPAT_TESTS = ^TestCompat|^TestScripts$$/^compat_
+CORE_TESTS   = ^Test(PDConforms|SchedulingContract|RaisedLimitsTakeEffect|RepairsHavePriority|LiftTakesEffect)$$|$(COMPAT_TESTS)
 
 e2e: deps build $(BIN)/testreport ## run the tests with a real PD (PD_SERVER=FILE for another PD)
 	$(TEST_WITH_PD) ./e2e/... | $(REPORT)
+
+e2e-core: deps ebb playground $(BIN)/testreport ## run only the compatibility, contract and repair tests with a real PD
+	$(TEST_WITH_PD) ./e2e -run '$(CORE_TESTS)' | $(REPORT)
 
 # The list of expected skips is empty: a skipped script proves nothing about a version.
 compat: ## run the main commands against the PD in PD_SERVER=FILE
 	@[ -f '$(PD_SERVER)' ] && [ -x '$(PD_SERVER)' ] || { echo "PD_SERVER='$(PD_SERVER)' is not a program; run make compat PD_SERVER=/path/to/pd-server" >&2; exit 1; }
 	@'$(abspath $(PD_SERVER))' --version
 	@$(MAKE) --no-print-directory ebb $(BIN)/testreport
-	$(TEST_WITH_PD) ./e2e -run '^TestCompat|^TestScripts$$/^compat_' | $(CURDIR)/$(BIN)/testreport -strict -skips /dev/null
+	$(TEST_WITH_PD) ./e2e -run '$(COMPAT_TESTS)' | $(CURDIR)/$(BIN)/testreport -strict -skips /dev/null
 
 exhaustive: deps build $(BIN)/testreport ## run the tests of all modules without -short, and the fuzz targets
 	GOGC=400 $(GOTEST) $(LONG) -parallel 12 ./... | $(REPORT)
 	$(TEST_WITH_PD) ./... | $(REPORT)
 	cd kube && $(GOTEST) $(LONG) ./... | $(REPORT)
+	$(MAKE) --no-print-directory race-long
 	.ci/fuzz $(FUZZTIME)
 
 $(BIN)/testreport: $(wildcard internal/testing/testreport/*.go)

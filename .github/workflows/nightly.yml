@@ -5,6 +5,7 @@ on:
   schedule:
     - cron: "43 1 * * *"
   workflow_dispatch:
+  workflow_call: # from the release workflow
 
 permissions:
   contents: read

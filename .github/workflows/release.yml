@@ -12,8 +12,11 @@ jobs:
   ci:
     uses: ./.github/workflows/ci.yml
 
+  exhaustive:
+    uses: ./.github/workflows/nightly.yml
+
   release:
-    needs: ci
+    needs: [ci, exhaustive]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:

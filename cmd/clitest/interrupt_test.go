@@ -159,7 +159,7 @@ func interruptPoints(writes []string, pauses, requests int) []cut {
 		}})
 	}
 
-	if !hasSmallSample() {
+	if !testing.Short() {
 		return list
 	}
 

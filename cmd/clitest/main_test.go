@@ -41,7 +41,3 @@ func TestInstalledCompanionsAreHidden(t *testing.T) {
 		}
 	}
 }
-
-// hasSmallSample reports whether -short reduces the sample of a test. The race detector runs only with -short, so the
-// sample is not reduced there.
-func hasSmallSample() bool { return testing.Short() && !IsRaceEnabled }

@@ -21,10 +21,6 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// hasSmallSample reports whether -short reduces the sample of a test. The race detector runs only with -short, so it
-// gets the whole sample.
-func hasSmallSample() bool { return testing.Short() && !isRaceEnabled }
-
 // defaultCoverage returns the selection of cases if no flag names one: "sample" with -short, and otherwise exhaustive.
 func defaultCoverage(exhaustive string) string {
 	if testing.Short() {

@@ -182,7 +182,7 @@ func selectSequences(t *testing.T) iter.Seq[*testCase] {
 		t.Fatalf("unknown value -seq.cover=%s", coverage)
 	}
 
-	if hasSmallSample() && coverage == "sample" {
+	if testing.Short() && coverage == "sample" {
 		size.pairs, size.random = 2, 1
 	}
 

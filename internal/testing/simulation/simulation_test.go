@@ -279,7 +279,7 @@ func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 		t.Fatalf("unknown value -sim.cover=%s", coverage)
 	}
 
-	if hasSmallSample() && coverage == "sample" {
+	if testing.Short() && coverage == "sample" {
 		sizes.single, sizes.random = 9, 1
 	}
 
