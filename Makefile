@@ -1,5 +1,6 @@
 # ebb decommissions TiKV and TiFlash stores of a TiDB cluster. `make help` lists the targets. There are
 # three Go modules: the root, playground/ (embeds a real PD) and kube/ (uses the Kubernetes client).
+# The modules acceptance/ and kube/e2e/ contain only tests.
 
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -9,7 +10,8 @@ BASE     := $(shell sed -n 's/^const baseVersion = "\(.*\)"$$/\1/p' internal/cli
 COMMIT   := $(shell git rev-parse HEAD 2>/dev/null)
 DIRTY    := $(if $(shell git status --porcelain 2>/dev/null),.dirty)
 TAG      := $(if $(DIRTY),,$(shell git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null))
-VERSION  ?= $(or $(TAG:v%=%),$(BASE)-dev$(if $(COMMIT),$(shell printf .g%.8s $(COMMIT)))$(DIRTY))
+DETECTED := $(or $(TAG:v%=%),$(BASE)-dev$(if $(COMMIT),$(shell printf .g%.8s $(COMMIT)))$(DIRTY))
+VERSION  ?= $(DETECTED)
 DATE     := $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format=%cd 2>/dev/null)
 PREFIX   ?= /usr/local
 BIN      := bin
@@ -131,6 +133,23 @@ kube-e2e: deps ## run ebb kube against a real Kubernetes, TiDB Operator and PD
 	@echo "building Kubernetes and TiDB Operator: the first time takes about 15 minutes"
 	cd kube/e2e && go test -count=1 -v -timeout 60m .
 
+.PHONY: acceptance acceptance-clean $(BIN)/acceptance.test
+
+ACCEPTANCE = $(if $(filter 0,$(shell id -u)),,sudo -E) env PATH="$$PATH:/usr/sbin:/sbin" $(BIN)/acceptance.test
+
+# Here VERSION is the release of TiDB, so ebb is built with its own version.
+acceptance: $(BIN)/acceptance.test ## test ebb on a real TiDB cluster (VERSION=v7.5.7, RUN=REGEXP, KEEP=1)
+	@$(MAKE) --no-print-directory ebb VERSION=$(DETECTED)
+	@mkdir -p $(BIN)/acceptance
+	$(ACCEPTANCE) -test.v -test.run '$(value RUN)' -ebb $(BIN)/ebb -output $(BIN)/acceptance \
+		$(if $(filter file,$(origin VERSION)),,-version v$(VERSION:v%=%)) $(if $(KEEP),-keep)
+
+acceptance-clean: $(BIN)/acceptance.test ## remove the cluster that make acceptance KEEP=1 has left
+	$(ACCEPTANCE) -clean
+
+$(BIN)/acceptance.test:
+	go test -C acceptance -c -vet=off -o $(abspath $@)
+
 demo: ebb playground ## scale in stores of a local cluster, step by step
 	@PATH="$(CURDIR)/$(BIN):$$PATH" bash examples/demo.sh
 
@@ -143,6 +162,7 @@ lint: $(LINT) ## check the format, and run golangci-lint (with go vet) in all mo
 	$(LINT) run --allow-parallel-runners ./...
 	cd playground && ../$(LINT) run --allow-parallel-runners --config ../.golangci.yml ./...
 	cd kube && ../$(LINT) run --allow-parallel-runners --config ../.golangci.yml ./...
+	cd acceptance && ../$(LINT) run --allow-parallel-runners --config ../.golangci.yml ./...
 
 $(LINT):
 	@echo "installing golangci-lint $(LINT_VERSION): takes about a minute"
@@ -172,6 +192,7 @@ fmt: $(LINT) ## format all modules
 	$(LINT) fmt ./...
 	cd playground && ../$(LINT) fmt --config ../.golangci.yml ./...
 	cd kube && ../$(LINT) fmt --config ../.golangci.yml ./...
+	cd acceptance && ../$(LINT) fmt --config ../.golangci.yml ./...
 
 clean: ## remove the build output
 	rm -rf $(BIN) dist
@@ -249,4 +270,4 @@ deps: ## install the Debian packages that are missing for the tests
 	@.ci/deps git jq tmux ssh sshd sudo curl prometheus promtool prometheus-alertmanager $(if $(RACE),gcc)
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

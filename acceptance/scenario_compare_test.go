@@ -1,0 +1,96 @@
+package acceptance
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+// comparisonLimit lets a store receive 15 small Regions per minute, as many as PD's default allows of full-sized ones.
+const comparisonLimit = 3
+
+const comparisonFormat = `
+| Removal | Regions | Estimate at the store limit | Until Tombstone | Until pruned | Insert latency before | Insert latency during |
+|---|---:|---:|---:|---:|---:|---:|
+| tiup cluster scale-in, then prune | %s |
+| ebb scale-in --speed auto --prune | %s |
+
+Each removal ran once. The estimates are ebb's, and latencies are the median / the 99th percentile. The Regions had about
+3 MiB, so the store limit was %d: that admits 15 of them per minute, as PD's default does for full-sized Regions.
+
+The median of %d alternating runs was %v for tiup cluster display, and %v for ebb display.
+`
+
+// This scenario measures ebb and tiup for the report. It asserts nothing about their speed.
+func TestCompareWithTiup(t *testing.T) {
+	c := startScenario(t)
+
+	var tiupDisplay, ebbDisplay []time.Duration
+	for range 11 {
+		tiupDisplay = append(tiupDisplay, measureCommand(c, "tiup cluster display lab"))
+		ebbDisplay = append(ebbDisplay, measureCommand(c, "ebb display lab"))
+	}
+
+	withTiup := measureRemoval(c, func(s store) (finish func()) {
+		c.run("tiup cluster scale-in lab -N %s --yes %s", s.address, tiupTimeouts)
+		return func() { c.run("tiup cluster prune lab --yes %s", tiupTimeouts) }
+	})
+	withEbb := measureRemoval(c, func(s store) (finish func()) {
+		job := c.start("ebb scale-in lab -N %d --speed auto --prune --yes", s.id)
+		return func() { job.expectExit(0) }
+	})
+
+	report.measurements = fmt.Sprintf(comparisonFormat, withTiup, withEbb, comparisonLimit,
+		len(ebbDisplay), percentile(tiupDisplay, 50), percentile(ebbDisplay, 50))
+}
+
+func measureCommand(c *cluster, line string) time.Duration {
+	started := time.Now()
+	c.run("%s", line)
+
+	return time.Since(started)
+}
+
+// measureRemoval replaces the store of zone z1, and returns the cells of a row of the comparison. It calls finish
+// when the store is Tombstone.
+func measureRemoval(c *cluster, start func(store) (finish func())) string {
+	old := c.storeIn("z1")
+	target := c.addStore("z1")
+	target.setAddPeerLimit(comparisonLimit)
+	defer target.setAddPeerLimit(storeLimit)
+
+	inserts := c.writer.count()
+	c.waitForInserts(150)
+	before := c.writer.latenciesAfter(inserts)
+
+	var event struct {
+		Plan struct {
+			Estimate struct {
+				TimeLeft time.Duration `json:"time_left_ns"`
+			}
+		}
+	}
+	c.run("ebb scale-in lab -N %d --dry-run -o json", old.id).decode("plan", &event)
+
+	regions, inserts, started := len(old.regions()), c.writer.count(), time.Now()
+	finish := start(old)
+	old.waitForState("Tombstone", "absent")
+	migration, during := time.Since(started), c.writer.latenciesAfter(inserts)
+	finish()
+	total := time.Since(started)
+	old.host.expectNoFiles(tikvData)
+
+	return fmt.Sprintf("%d | %v | %v | %v | %v / %v | %v / %v", regions,
+		event.Plan.Estimate.TimeLeft.Round(time.Second), migration.Round(time.Second), total.Round(time.Second),
+		percentile(before, 50), percentile(before, 99), percentile(during, 50), percentile(during, 99))
+}
+
+// percentile returns 0 if there are no samples.
+func percentile(samples []time.Duration, percent int) time.Duration {
+	if len(samples) == 0 {
+		return 0
+	}
+
+	return slices.Sorted(slices.Values(samples))[len(samples)*percent/100].Round(time.Millisecond)
+}
