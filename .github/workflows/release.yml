@@ -15,8 +15,11 @@ jobs:
   exhaustive:
     uses: ./.github/workflows/nightly.yml
 
+  acceptance:
+    uses: ./.github/workflows/acceptance.yml
+
   release:
-    needs: [ci, exhaustive]
+    needs: [ci, exhaustive, acceptance]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:
