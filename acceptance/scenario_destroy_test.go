@@ -1,0 +1,124 @@
+package acceptance
+
+import (
+	"fmt"
+	"regexp"
+	"testing"
+)
+
+// The only store of a zone has damaged files, and a separate Raft directory. The operator runs what ebb prints.
+func TestRebuildDamagedStore(t *testing.T) {
+	c := startScenario(t)
+	old := c.storeIn("z3")
+
+	h := c.newHost()
+	h.run("mkdir -p -m 777 /nvme/raft")
+	damaged := h.addStore("z3", "raft-engine.dir: /nvme/raft")
+	h.addUnrelatedFiles("/nvme/raft/backup/full.tar")
+	old.prune()
+
+	h.crash(tikvUnit)
+	h.run("printf damaged >" + tikvData + " && systemctl start " + tikvUnit)
+	damaged.waitUntilSilent()
+	damaged.waitForElections()
+
+	diagnosis := c.start("ebb diagnose lab").expectExit(0, exitRefused)
+	dryRun := c.run("%s", diagnosis.printedCommand("--rebuild"))
+	rebuild := c.run("%s", dryRun.printedCommand("--cluster-id"))
+
+	damaged.expectState("Tombstone")
+	successor := h.adoptStore()
+	h.expectFiles(tikvAutostart, "/data/tikv-20160.ebb-*/db/*.sst", "/nvme/raft.ebb-*/*.raftlog")
+
+	if !h.isMonitored() {
+		t.Error("Prometheus has lost the targets of the host")
+	}
+
+	// Neither a repetition, a prune nor the deletion of the old copy touches the new store.
+	c.run("%s", rebuild.line)
+	c.run("ebb prune lab --yes")
+	h.run(regexp.MustCompile(`rm -rf .*`).FindString(rebuild.text()))
+	h.expectNoFiles("/data/*.ebb-*", "/nvme/*.ebb-*")
+	h.expectFiles(tikvData, "/nvme/raft/*.raftlog")
+	h.run("systemctl is-active " + tikvUnit)
+	successor.expectState("Up")
+}
+
+// PD loses the record of a dead store. Its own repairs are off, so only ebb can remove the peers.
+func TestOrphanPeers(t *testing.T) {
+	c := startScenario(t)
+	enableRepairs := c.configurePD("replica-schedule-limit", 0)
+	dead := loseHost(c)
+	peers := len(dead.regions())
+
+	c.callPD("POST", "/v3/kv/deleterange", object{"key": fmt.Appendf(nil, "/pd/%d/raft/s/%020d", c.id, dead.id)}, nil)
+	c.run("tiup cluster restart lab -R pd --yes %s", tiupTimeouts)
+	dead.expectState("absent")
+
+	// While the topology has the node, its store could still return.
+	c.start("ebb orphans apply lab --include-wait --yes").expectExit(exitRefused)
+	c.run("tiup cluster scale-in lab -N %s --force --yes", dead.address)
+
+	// ebb holds the peers back until their Regions have reported to the restarted PD.
+	c.waitUntil("ebb can remove every orphan peer", func() bool {
+		var list struct{ Summary struct{ Safe, Wait int } }
+		c.start("ebb orphans lab --jq '{type, summary}'").expectExit(exitRefused).decode("orphans", &list)
+
+		return list.Summary.Safe+list.Summary.Wait == peers
+	})
+
+	c.run("ebb orphans apply lab --include-wait --yes")
+
+	if left := len(dead.regions()); left > 0 {
+		t.Fatalf("%d of %d orphan peers are left", left, peers)
+	}
+
+	enableRepairs()
+	c.run("ebb orphans lab")
+}
+
+// A crashed store is fenced and marked as destroyed. Its files stay until a prune.
+func TestForceRemove(t *testing.T) {
+	c := startScenario(t)
+	dead := c.storeIn("z1")
+	c.addStore("z1")
+	dead.host.crash(tikvUnit)
+	dead.waitUntilSilent()
+	dead.waitForElections()
+
+	c.run("ebb force-remove lab -N %d --observe 20s --yes --cluster-id %d", dead.id, c.id)
+	dead.expectState("Tombstone")
+	dead.host.expectFiles(tikvData)
+	dead.host.run("! systemctl start " + tikvUnit)
+	c.must(c.checkTopology())
+
+	if !dead.refresh().isDestroyed {
+		t.Error("PD has not marked the store as destroyed")
+	}
+
+	c.run("ebb prune lab -N %d --yes", dead.id)
+	dead.expectPruned()
+}
+
+// With two of three stores down, every Region needs one of them back.
+func TestForceRemoveRefusesLostMajority(t *testing.T) {
+	c := startScenario(t)
+	first, second := c.storeIn("z1"), c.storeIn("z2")
+	first.host.crash(tikvUnit)
+	second.host.crash(tikvUnit)
+	first.waitUntilSilent()
+	second.waitUntilSilent()
+
+	var event struct {
+		Plan struct{ Losses struct{ Lost int } }
+	}
+	c.start("ebb force-remove lab -N %d --observe 20s --yes --cluster-id %d -o json", first.id, c.id).
+		expectExit(exitRefused).decode("plan", &event)
+
+	if got, want := event.Plan.Losses.Lost, len(first.regions()); got != want {
+		t.Errorf("the plan has %d lost Regions, want %d", got, want)
+	}
+
+	first.host.run("systemctl start " + tikvUnit)
+	second.host.run("systemctl start " + tikvUnit)
+}
