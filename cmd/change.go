@@ -12,6 +12,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/operation/scalein"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/pd/backup"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
@@ -158,6 +159,10 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 	o.reporter.clusterName = r.Session().ClusterArgs
 
 	err = do(c.Context(), r)
+	if err == nil && c.GroupID == groupControl {
+		o.reporter.pace = throttle.ReadPace(c.Context(), r)
+	}
+
 	o.reporter.outcomes = r.Outcomes()
 	err = o.reporter.finish(err, r.HasChanged())
 	r.Close(c.Context(), exitCodeOf(err).String(), err)

@@ -22,6 +22,7 @@ import (
 	"ebb/internal/operation/fence"
 	"ebb/internal/operation/forceremove"
 	"ebb/internal/operation/orphans"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/pd/defrag"
 	"ebb/internal/pd/recovery"
 	"ebb/internal/plan/change"
@@ -40,6 +41,8 @@ type reporter struct {
 	clusterName string
 	// outcomes is set when the command has ended.
 	outcomes []reconcile.Outcome
+	// pace is set when pause, resume or tune has succeeded, and a scale-in continues.
+	pace *throttle.Pace
 	// shownWarnings has the summaries of the warnings of earlier plans.
 	shownWarnings []string
 
@@ -181,7 +184,7 @@ func (r *reporter) finish(err error, changed bool) error {
 
 func (r *reporter) newSummary(err error, changed bool) render.Event {
 	code := exitCodeOf(err)
-	summary := &render.Summary{Result: code.String(), ExitCode: int(code), Changed: changed, Stores: r.watch.Stores}
+	summary := &render.Summary{Result: code.String(), ExitCode: int(code), Changed: changed, Stores: r.watch.Stores, Pace: r.pace}
 
 	switch {
 	case !r.opts.dryRun:

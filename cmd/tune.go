@@ -59,12 +59,12 @@ stays normal. ebb cannot detect slower reads, so monitor your application too.
 --speed max ignores latency; use it only on an idle cluster. With both, ebb runs
 until the stores are Tombstone. After Ctrl-C, PD returns to its default speed.
 
---rate and --window slow a scale-in down, and the value "none" removes them.
-They apply while an ebb process runs the scale-in, and yield to repairs.
+--rate sets a rate limit, and --window a window; "none" removes them. Both yield
+to repairs. If no other ebb process applies them, this one keeps running.
 A window is "[DAYS] HH:MM-HH:MM [ZONE]"; separate several with semicolons.
 
---reset ends the speed, the rate and the window, and restores the limits that a
-killed process has left. To end a pause, run ebb resume.` +
+--reset ends the speed, the rate limit and the window, and restores the store
+limits that a killed process has left. To end a pause, run ebb resume.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  # Speed up the running scale-in
   ebb tune prod --speed auto
@@ -104,9 +104,17 @@ func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
 		})
 	}
 
+	opts := throttle.TuneOptions{Names: o.nodes, Schedule: schedule, RestoresSpeed: o.pace.speed != "", Resets: o.reset, Risks: o.risks}
+
+	if schedule.IsRestrictive() {
+		return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
+			return scalein.SlowDown(ctx, r, opts, o.runtime(nil))
+		})
+	}
+
 	for _, name := range []string{"timeout", "interval", "notify"} {
 		if c.Flags().Changed(name) {
-			return failure.InvalidInput.New("--"+name+" has no effect, because only --speed auto and --speed max wait", "remove --"+name)
+			return failure.InvalidInput.New("--"+name+" has no effect, because this command does not wait", "remove --"+name)
 		}
 	}
 
@@ -114,11 +122,7 @@ func (o *tuneOptions) tune(c *cobra.Command, env *Env, args []string) error {
 		return o.showLimits(c.Context(), env, args)
 	}
 
-	return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-		return throttle.Tune(ctx, r, throttle.TuneOptions{
-			Names: o.nodes, Schedule: schedule, RestoresSpeed: o.pace.speed != "", Resets: o.reset, Risks: o.risks,
-		})
-	})
+	return o.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error { return throttle.Tune(ctx, r, opts) })
 }
 
 func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) error {
@@ -174,7 +178,7 @@ func (o *tuneOptions) showLimits(ctx context.Context, env *Env, args []string) e
 // paceFlags are --speed, --rate and --window, which scale-in and tune share.
 type paceFlags struct{ speed, rate, window string }
 
-// noLimit is the value that removes a window or a rate cap.
+// noLimit is the value that removes a window or a rate limit.
 const noLimit = "none"
 
 // speeds has the values of --speed.
@@ -182,7 +186,7 @@ var speeds = map[string]job.Speed{"default": job.DefaultSpeed, "auto": job.AutoS
 
 func (f *paceFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.speed, "speed", "", "`SPEED`: default, auto (watch latency) or max")
-	c.Flags().StringVar(&f.rate, "rate", "", "migrate at most `N` Regions/min from each store")
+	c.Flags().StringVar(&f.rate, "rate", "", "rate limit: `N` Regions/min from each store")
 	c.Flags().StringVar(&f.window, "window", "", "migrate only in `WINDOW`, such as 22:00-06:00")
 	completeValues(c, "speed", slices.Sorted(maps.Keys(speeds))...)
 }
@@ -206,7 +210,7 @@ func (f *paceFlags) parse(c *cobra.Command, clusterArgs string) (speed job.Speed
 	if s.SetRate && f.rate != noLimit {
 		rate, err := strconv.ParseUint(f.rate, 10, 20)
 		if err != nil || rate < limits.MinRate {
-			return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("invalid rate %.40q", f.rate),
+			return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("invalid rate limit %.40q", f.rate),
 				"specify a whole number of Regions per minute, at least 1; to stop the migration, use "+
 					advice.Pause.On(clusterArgs).String())
 		}

@@ -60,6 +60,12 @@ func printFact(o *ui.Output, label string, sentences ...string) {
 	}
 }
 
+func printFacts(o *ui.Output, facts []change.Fact) {
+	for _, f := range facts {
+		printFact(o, f.Label, f.Text)
+	}
+}
+
 // printForecast prints the forecast of a scale-in: data size, duration, fault tolerance and the usage of
 // each zone.
 func printForecast(
@@ -93,7 +99,7 @@ func printForecast(
 		printFact(o, "Speed", view.Speed)
 	}
 
-	printFact(o, "Schedule", view.Schedule...)
+	printFacts(o, view.Schedule)
 	printFact(o, "Targets", view.Targets...)
 
 	engines := make(map[cluster.Engine]bool)

@@ -10,7 +10,6 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/observe/jobview"
 	"ebb/internal/text/humanize"
-	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
@@ -88,22 +87,26 @@ func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
 	}
 }
 
-// printSchedule prints each distinct window and rate cap of the stores.
+// printSchedule prints each distinct window and rate limit of the stores.
 func printSchedule(o *ui.Output, stores []jobview.StoreView) {
-	var limits []string
+	var windows, rates []string
 
 	for _, s := range stores {
 		if s.Throttle.Window != nil {
-			limits = lists.AppendNew(limits, "--window "+shellword.Quote(s.Throttle.Window.String()))
+			windows = lists.AppendNew(windows, s.Throttle.Window.String())
 		}
 
 		if s.Throttle.Rate > 0 {
-			limits = lists.AppendNew(limits, fmt.Sprintf("--rate %g", s.Throttle.Rate))
+			rates = lists.AppendNew(rates, humanize.CountWithNoun(int(s.Throttle.Rate), "Region"))
 		}
 	}
 
-	if limits != nil {
-		o.Hang("  Schedule  ", strings.Join(limits, " "))
+	for _, window := range windows {
+		o.Hang("  Window    ", window)
+	}
+
+	for _, rate := range rates {
+		o.Hang("  Speed     ", "rate limit of "+rate+" per minute")
 	}
 }
 

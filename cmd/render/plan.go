@@ -87,6 +87,8 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 	words := planTitleFormats[plan.Command]
 	if plan.View.Speed != "" && !slices.ContainsFunc(pending, isOfflineStep) {
 		words = "speed up the scale-in of %s"
+	} else if plan.View.IsSpeedOnly {
+		words = "slow down the scale-in of %s"
 	}
 
 	if plan.View.IsRebuild {

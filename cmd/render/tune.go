@@ -47,7 +47,7 @@ func StoreLimits(o *ui.Output, stores []limits.StoreLimits, speed *limits.Speed,
 		func(s limits.StoreLimits) string { return s.DescribePause(now) })
 	printSetting("Window", func(s limits.StoreLimits) bool { return s.Window != nil },
 		func(s limits.StoreLimits) string { return fmt.Sprintf("%s, set by %s", s.Window, s.WindowActor) })
-	printSetting("Rate", func(s limits.StoreLimits) bool { return s.Rate > 0 },
+	printSetting("Rate limit", func(s limits.StoreLimits) bool { return s.Rate > 0 },
 		func(s limits.StoreLimits) string {
 			return fmt.Sprintf("%g Regions per minute, set by %s", s.Rate, s.RateActor)
 		})
@@ -71,7 +71,7 @@ func describeOrigin(s limits.StoreLimits) string {
 
 	for _, l := range []limits.EffectiveLimit{s.AddPeer, s.RemovePeer} {
 		if l.Cause != "" {
-			origins = lists.AppendNew(origins, fmt.Sprintf("%s (%s)", cmp.Or(l.Actor, "ebb"), l.Cause))
+			origins = lists.AppendNew(origins, fmt.Sprintf("%s (%s)", cmp.Or(l.Actor, "ebb"), cmp.Or(l.Cause.Noun(), string(l.Cause))))
 		} else if l.Rate != l.Configured {
 			origins = lists.AppendNew(origins, "another tool")
 		}
@@ -99,14 +99,21 @@ func formatLimit(l limits.EffectiveLimit) string {
 
 // printSpeedUp prints the plan for the speed of a scale-in that is already running.
 func printSpeedUp(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	printFact(o, "Speed", plan.View.Speed)
-	printFact(o, "Schedule", plan.View.Schedule...)
+	undo := "press Ctrl-C; the scale-in continues at PD's default speed"
+
+	if plan.View.Speed != "" {
+		printFact(o, "Speed", plan.View.Speed)
+
+		undo = "press Ctrl-C to stop raising the speed; the scale-in continues"
+	}
+
+	printFacts(o, plan.View.Schedule)
 
 	if plan.Forecast != nil {
 		printFact(o, "Duration", describeDuration(plan.Forecast, "")...)
 	}
 
-	printFact(o, "Undo", "press Ctrl-C; the scale-in continues at PD's default speed")
+	printFact(o, "Undo", undo)
 	printSteps(o, pending)
 	o.Blank()
 	o.Hang("", plan.View.FollowUp)

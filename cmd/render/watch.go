@@ -12,6 +12,7 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
 	"ebb/internal/operation/fence"
+	"ebb/internal/operation/throttle"
 	"ebb/internal/pd/defrag"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
@@ -63,6 +64,8 @@ type Summary struct {
 	Outcomes []reconcile.Outcome `json:"outcomes,omitempty"`
 	// Stores has the last progress of the stores that the command has waited for.
 	Stores []progress.StoreWatch `json:"stores,omitempty"`
+	// Pace is the state of the scale-ins that continue after a successful pause, resume or tune.
+	Pace *throttle.Pace `json:"pace,omitempty"`
 }
 
 // SpeedEvent reports a change of speed and its reason.
@@ -91,7 +94,7 @@ func Watch(w *progress.Watch, width int, color bool) []string {
 
 	headline := ui.HangLines("", Headline(w), width)
 	for _, status := range WatchedLimits(w) {
-		headline = append(headline, ui.HangLines("Limit: ", ui.Clean(status.String()), width)...)
+		headline = append(headline, ui.HangLines("", ui.Clean(capitalize(status.String())), width)...)
 	}
 
 	table := ui.TableLines(slices.Concat(rows, standing, moving), width, color)

@@ -67,7 +67,7 @@ var adviceExemptions = []struct {
 
 // quotesInput matches the lines that repeat a wrong command line, or the flags with which a job was approved.
 var quotesInput = regexp.MustCompile(`unknown (flag|speed|risk)|no check reports that risk|invalid argument|chose --|` +
-	`^  (Options|Schedule) +--|\S@\S+  .*  --`)
+	`^  Options +--|\S@\S+  .*  --`)
 
 var placeholder = regexp.MustCompile(`\b[A-Z]{2,}\b`)
 

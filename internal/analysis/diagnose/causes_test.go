@@ -351,7 +351,7 @@ var examples = []example{
 		storeLabel("specialUse", "reserved", 3)),
 	given("add-peer-limit the stores are slower", `warning 0: .* => check the disk, CPU`, regionMovedAgo(2*time.Second), regionMovedAgo(40*time.Second),
 		regionMovedAgo(78*time.Second)),
-	given("add-peer-limit a rate cap has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second),
+	given("add-peer-limit a rate limit has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second),
 		regionMovedAgo(40*time.Second), regionMovedAgo(78*time.Second),
 		editEvidence(func(ev *Evidence) { ev.Schedules = map[cluster.StoreID]movement.Restriction{5: {}} })),
 	given("add-peer-limit a stall has just ended", `warning 0: .* per minute => for id in`, regionMovedAgo(2*time.Second), regionMovedAgo(8*minute)),

@@ -100,7 +100,7 @@ type Evidence struct {
 
 	// The remaining fields do not come from PD. The caller of Collect sets them.
 
-	// Schedules has the pauses, windows and rate caps of the stores.
+	// Schedules has the pauses, windows and rate limits of the stores.
 	Schedules map[cluster.StoreID]movement.Restriction `json:"schedules,omitempty"`
 
 	// Tuned is set while ebb has raised the store limits. Restored is set between ebb pd restore and ebb

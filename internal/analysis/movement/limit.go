@@ -13,7 +13,7 @@ type LimitKind string
 const (
 	PauseLimit  LimitKind = "pause"
 	WindowLimit LimitKind = "closed window"
-	RateLimit   LimitKind = "rate cap"
+	RateLimit   LimitKind = "rate limit"
 	CordonLimit LimitKind = "cordon"
 )
 

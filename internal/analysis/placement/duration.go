@@ -247,5 +247,10 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 
 	stores := cluster.StoresText(slowest.Stores)
 
-	return &Estimate{d, fmt.Sprintf("store limit: %s %s %s per minute", stores, verb, slowest.Rate())}
+	limit := "store limit"
+	if slowest.IsRateLimit {
+		limit = "rate limit"
+	}
+
+	return &Estimate{d, fmt.Sprintf("%s: %s %s %s per minute", limit, stores, verb, slowest.Rate())}
 }

@@ -68,7 +68,7 @@ func (r *Reconciler) approvedSpec() job.Spec {
 // confirm asks for the approval of a plan, and stores it.
 func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	c.Plan.View.AfterChanges = r.HasChanged()
-	r.noteLimits(ctx, sess, c.Plan, c.Leaving)
+	r.noteLimits(ctx, sess, c)
 
 	if r.op.Job != nil {
 		c.Plan.Findings = append(c.Plan.Findings, r.describeDecision(r.op.Job)...)

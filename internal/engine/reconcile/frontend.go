@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"ebb/internal/engine/job"
+	"ebb/internal/migration/limits"
 	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
@@ -41,6 +42,8 @@ type Confirmation struct {
 	HasStarted bool
 	// Leaving are the stores that the command scales in. The notes on store limits count them as Offline.
 	Leaving []cluster.StoreID
+	// Replaces are the windows and rate limits that the command changes or starts to apply. The notes omit their current state.
+	Replaces []limits.Setting
 	// Change is applied right after the approval. It is nil if only tasks make changes.
 	Change *Change
 	// OnApproved, if set, is called after the approval and before the job is stored. A job that can be resumed

@@ -130,7 +130,8 @@ func (r *Reconciler) LimitController() *limits.Controller { return r.limits.cont
 func (p *Pass) LimitController() *limits.Controller { return p.r.limits.controller }
 
 // noteLimits adds the state of the lowered limits to the first plan of a command, whose approval starts the runner.
-func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan *change.Plan, leaving []cluster.StoreID) {
+func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, c *Confirmation) {
+	plan := c.Plan
 	startsRunner := r.config.Limits == ReconcilesLimits && !r.IsApproved()
 	isAboutLimits := plan.Command == change.OpResume // the notes would repeat the plan
 
@@ -138,7 +139,7 @@ func (r *Reconciler) noteLimits(ctx context.Context, sess *session.Session, plan
 		return
 	}
 
-	plan.LimitNotes = sess.Limits(ctx, sess.Snap).Forecast(leaving)
+	plan.LimitNotes = sess.Limits(ctx, sess.Snap).Without(c.Replaces).Forecast(c.Leaving)
 }
 
 // report describes the latest reconciliation, which has ended with err.
@@ -207,7 +208,7 @@ func (lr *limitRunner) reportUnmet(statuses []limits.Status, problem string) {
 				since = now
 			case !since.IsZero() && now.Sub(since) >= maxUnmetTime:
 				since = time.Time{}
-				text := fmt.Sprintf("%s is not following its schedule: %s", s, cmp.Or(problem, status.Reason))
+				text := fmt.Sprintf("the %s of %s is not in force: %s", status.Cause.Noun(), s, cmp.Or(problem, status.Reason))
 				lr.r.config.Frontend.Report(NeedsAttention{Text: text})
 			}
 
@@ -265,7 +266,7 @@ func (lr *limitRunner) warnOfUnfollowed() {
 		case status.Cause == limits.Paused && status.Effect == limits.InForce:
 			lr.r.warnOnce("the pause continues without ebb, and can delay repairs until " + s.DescribeExpiry(id))
 		case status.YieldsTo == limits.NoProcess && status.Effect == limits.Overridden:
-			lr.r.warnOnce("without ebb, PD will migrate the Regions at its default speed, regardless of any window or rate")
+			lr.r.warnOnce("without ebb, PD will migrate the Regions at its default speed, regardless of any window or rate limit")
 		}
 	}
 }

@@ -569,7 +569,7 @@ func TestStoreLimitV2(t *testing.T) {
 }
 
 func TestStatusNamesTheLimitThatPDHas(t *testing.T) {
-	runInWorld(t, "a pause that never replaced a rate cap", func(w *world) {
+	runInWorld(t, "a pause that never replaced a rate limit", func(w *world) {
 		a := w.start("a").runScaleIn()
 		a.setSettings(limits.Settings{Rate: 5})
 
@@ -580,7 +580,7 @@ func TestStatusNamesTheLimitThatPDHas(t *testing.T) {
 			r.Edit([]cluster.StoreID{1}, func(s *limits.Settings) { s.Pause = &limits.Pause{Actor: "bob", Until: time.Now().Add(time.Hour)} })
 		})
 
-		const want = "the rate cap of store 1 is still in force, although PD receives no heartbeats from store 2"
+		const want = "the rate limit of store 1 is still in force, although PD receives no heartbeats from store 2"
 		if got, _ := a.State().StatusOf(1); got.String() != want {
 			w.Errorf("status = %q, want %q", got, want)
 		}

@@ -48,7 +48,7 @@ type Settings struct {
 	AcceptsPermanent bool `json:"accepts_permanent,omitempty"`
 }
 
-// MinRate is the lowest rate cap. A slower scale-in could not be distinguished from a stalled one.
+// MinRate is the lowest rate limit. A slower scale-in could not be distinguished from a stalled one.
 const MinRate = 1
 
 // Pause stops a scale-in until a time.

@@ -17,6 +17,9 @@ var kinds = map[Cause]movement.LimitKind{
 	Cordoned:     movement.CordonLimit,
 }
 
+// Noun returns the name of the cause of a lowered limit, such as "rate limit".
+func (c Cause) Noun() string { return string(kinds[c]) }
+
 // OwnLimits returns the lowered limits that PD has, as evidence for a diagnosis.
 func (s *State) OwnLimits() (all []movement.OwnLimit) {
 	for _, status := range s.Statuses() {

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -89,4 +90,33 @@ func (s *State) UnwantedStores() (ids []cluster.StoreID) {
 	}
 
 	return ids
+}
+
+// Setting names the window or the rate limit of a store.
+type Setting struct {
+	Store cluster.StoreID
+	Cause Cause
+}
+
+// Without returns a state that has neither the wishes nor the limits of some settings, for the plan of a command
+// that replaces them.
+func (s *State) Without(settings []Setting) *State {
+	kept := *s
+	kept.wishes = lists.Without(s.wishes, func(w Wish) bool { return slices.Contains(settings, Setting{w.Store, w.Cause}) })
+	kept.inForce = lists.Without(s.inForce, func(w Written) bool { return slices.Contains(settings, Setting{w.Store, w.Cause}) })
+	kept.Settings = maps.Clone(s.Settings)
+
+	for id, stored := range kept.Settings {
+		if slices.Contains(settings, Setting{id, RateCapped}) {
+			stored.Rate = 0
+		}
+
+		if slices.Contains(settings, Setting{id, WindowClosed}) {
+			stored.Window = nil
+		}
+
+		kept.Settings[id] = stored
+	}
+
+	return &kept
 }

@@ -183,7 +183,7 @@ func (s *State) ConfiguredLimits(limits cluster.StoreLimits) cluster.StoreLimits
 	return limits
 }
 
-// EffectiveLimits returns a copy of PD's limits with the speed, the rate caps and the cordons applied. A store that
+// EffectiveLimits returns a copy of PD's limits with the speed, the rate limits and the cordons applied. A store that
 // is held keeps the limit that it has afterwards, so that a forecast measures the work that remains. So does a
 // cordoned store, because it is opened for the Regions that need it.
 func (s *State) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits {

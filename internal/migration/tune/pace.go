@@ -337,7 +337,7 @@ func (p *Pace) updateLatencies(at time.Time, r Observation) (worst cluster.Store
 func DescribeSpeed(speed float64) string {
 	switch speed {
 	case 0:
-		return "no limit"
+		return "maximum speed"
 
 	case 1:
 		return "PD's default speed"

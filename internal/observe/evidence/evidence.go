@@ -18,16 +18,19 @@ import (
 	"ebb/topology"
 )
 
-// Collect gathers the input of a diagnosis from PD, the hosts, TiDB and the topology.
+// Collect gathers the input of a diagnosis from PD, the hosts, TiDB and the topology. The store limits are those
+// that PD would have without the ignored settings.
 func Collect(
-	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, opts diagnose.CollectOptions,
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, opts diagnose.CollectOptions, ignored ...limits.Setting,
 ) (*diagnose.Evidence, error) {
 	var own *limits.State
 
 	opts.Sleep = sess.Env.Sleep
 	opts.Limits = func() (cluster.StoreLimits, []movement.OwnLimit, error) {
 		own = sess.Limits(ctx, snap)
-		return own.EffectiveLimits(snap.Limits), own.OwnLimits(), own.Err
+		kept := own.Without(ignored)
+
+		return kept.EffectiveLimits(own.ConfiguredLimits(snap.Limits)), kept.OwnLimits(), own.Err
 	}
 
 	if begun := cluster.LeavingStores(snap); len(begun) > 0 {

@@ -62,9 +62,9 @@ type StoreView struct {
 	Since time.Time `json:"since,omitzero"`
 	// WaitingFor describes the next required event. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
-	// Throttle contains the pause, the window and the rate cap of the store.
+	// Throttle contains the pause, the window and the rate limit of the store.
 	Throttle limits.Settings `json:"throttle,omitzero"`
-	// Limit reports whether the pause, the closed window or the rate cap of a leaving store is in force.
+	// Limit reports whether the pause, the closed window or the rate limit of a leaving store is in force.
 	Limit *limits.Status `json:"limit,omitempty"`
 }
 

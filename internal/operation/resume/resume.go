@@ -233,7 +233,7 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 		err = runJob(ctx, r, s.idle[0].ID, opts)
 	}
 
-	stopped := fmt.Errorf("the pause has ended, but no process is running job %s, so no window or rate applies", s.idle[0].ID)
+	stopped := fmt.Errorf("the pause has ended, but no process is running job %s, so no window or rate limit applies", s.idle[0].ID)
 
 	switch kind := failure.KindOf(err); {
 	case err == nil, r.IsDryRun(), kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
@@ -275,7 +275,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 			plan.Findings = append(plan.Findings, finding.Finding{
 				Name:        "job",
 				Result:      finding.Warning,
-				Summary:     fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate applies without a process", j.ID),
+				Summary:     fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate limit applies without a process", j.ID),
 				Remediation: j.ResumeCommand(sess.ClusterArgs).Advice(),
 			})
 		}

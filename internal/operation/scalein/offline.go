@@ -170,6 +170,11 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 	if o.request == nil {
 		plan.View.IsSpeedOnly = true
 		question = "Speed up the scale-in"
+
+		if o.Speed == job.DefaultSpeed {
+			plan.SetFollowUp("No other ebb process applies the " + o.Schedule.Name() + ", so this command must keep running until the scale-in finishes.")
+			question = "Slow down the scale-in"
+		}
 	}
 
 	if o.isQueue(leaving) {
@@ -326,7 +331,10 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 		opts.Stores = append(opts.Stores, target.StoreID)
 	}
 
-	ev, err := evidence.Collect(ctx, sess, withTargets(sess.Snap, opts.Stores, o.To), opts)
+	// The forecast ignores the current rate limits. addSchedule corrects it for those that apply after the command.
+	ignored := throttle.Schedule{SetRate: true, SetWindow: o.Schedule.SetWindow}.ListReplaced(slices.Concat(opts.Stores, o.others))
+
+	ev, err := evidence.Collect(ctx, sess, withTargets(sess.Snap, opts.Stores, o.To), opts, ignored...)
 	if err != nil {
 		return nil, err
 	}

@@ -1,5 +1,5 @@
 // Package scalein takes stores offline and follows them to a target phase. It implements scale-in, the
-// resumption of its job, and tune --speed, which controls the speed of a scale-in that is already running.
+// resumption of its job, and the forms of tune that keep running beside a scale-in.
 package scalein
 
 import (
@@ -37,7 +37,7 @@ type Options struct {
 	OneByOne    bool
 	EvictLeader bool
 	Speed       job.Speed
-	// Schedule sets the window and the rate cap.
+	// Schedule sets the window and the rate limit.
 	Schedule throttle.Schedule
 	// ToNames select the stores that should receive the Regions, and Run resolves them to To.
 	ToNames []string
@@ -63,8 +63,10 @@ type operation struct {
 	// name is the command. request is nil for one that only changes the speed.
 	name    string
 	request *reconcile.JobRequest
-	// queued are stores of other processes that get the schedule too.
-	queued []cluster.StoreID
+	// others are stores of other processes that get the schedule too.
+	others []cluster.StoreID
+	// restoresSpeed is set if the approval ends a speed that another process has raised.
+	restoresSpeed bool
 
 	monitor   *drain.Monitor
 	throttler *drain.Throttler
@@ -176,8 +178,8 @@ func warnOfReplacedSchedule(ctx context.Context, sess *session.Session, flags th
 	}
 
 	for _, group := range lists.Groups(replaced, describe) {
-		sess.Env.Warnf("this command replaces the current schedule of %s (%s); to keep it, use %v in place of --window and --rate",
-			cluster.StoresText(group), describe(group[0]), advice.Wait)
+		sess.Env.Warnf("this command replaces the current %s of %s (%s); to avoid that, use %v in place of --window and --rate",
+			flags.Name(), cluster.StoresText(group), describe(group[0]), advice.Wait)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
+	"ebb/internal/migration/tune"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
@@ -23,7 +24,7 @@ import (
 	"ebb/topology"
 )
 
-// This file adds the window, the rate cap and the target stores to the plan of a scale-in.
+// This file adds the window, the rate limit and the target stores to the plan of a scale-in.
 
 // lowersLimits reports whether the options require a lowered limit.
 func (o *Options) lowersLimits() bool { return o.Schedule.IsRestrictive() || len(o.To) > 0 }
@@ -92,30 +93,49 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	isNew := func(s reconcile.Store) bool {
 		return isNewJob && s.IsUp() && len(o.request.Jobs.Find(change.OpScaleIn, s.Node)) == 0
 	}
-	scheduled := slices.Concat(leaving.IDs(), o.queued)
+	scheduled := slices.Concat(leaving.IDs(), o.others)
 	edit := func(r *limits.Record) {
 		r.Edit(leaving.Where(isNew).IDs(), func(s *limits.Settings) { *s = limits.Settings{Pause: s.Pause} })
 		r.Edit(scheduled, func(s *limits.Settings) {
 			o.Schedule.ApplyTo(s, sess.Env.Actor)
 			s.AcceptsPermanent = s.AcceptsPermanent || slices.Contains(o.Risks, limits.RiskPermanent)
 		})
+
+		if o.restoresSpeed {
+			r.RestoreSpeed()
+		}
 	}
 
 	isStored := len(record.Settings) > 0
 	edit(record)
 
-	first := leaving[0] // the plan describes the schedule of only one store
+	// The plan describes the schedule of only one store: the first that has any.
+	first := leaving[max(0, slices.IndexFunc(leaving, func(s reconcile.Store) bool {
+		return throttle.ScheduleOf(record.Settings[s.ID]).IsRestrictive()
+	}))]
 	settings := record.Settings[first.ID]
 	isScheduled = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
 		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
 	})
 
 	plan.Findings = append(plan.Findings, o.checkScheduleApplies(sess, record, leaving)...)
-	slowDownForRate(plan, settings.Rate)
+	c.Replaces = o.Schedule.ListReplaced(scheduled)
 
-	if plan.View.Speed != "" && settings.Rate > 0 && !o.Schedule.SetRate {
-		plan.View.Speed += fmt.Sprintf(". The rate cap will still apply; to remove it: %v",
-			advice.Tune.On(sess.ClusterArgs, leaving.IDs()...).With(advice.AnyRate))
+	if isStored && o.Target.HasReached(job.Tombstone) {
+		c.Replaces = append(c.Replaces, listUnapplied(sess.Limits(ctx, sess.Snap), leaving.IDs())...)
+	}
+
+	for _, s := range plan.Stores {
+		slowDownForRate(plan, s, record.Settings[s.ID].Rate)
+	}
+
+	limited := lists.Where(leaving.IDs(), func(id cluster.StoreID) bool { return record.Settings[id].Rate > 0 })
+	if plan.View.Speed != "" && len(limited) > 0 && tune.CheckTunable(sess.Snap, o.Speed == job.MaxSpeed) == nil {
+		plan.View.Speed = "raised, but only up to the rate limit of " + cluster.StoresText(limited)
+
+		if !o.Schedule.SetRate {
+			plan.View.Speed += fmt.Sprintf("; to remove the rate limit: %v", advice.Tune.On(sess.ClusterArgs, limited...).With(advice.AnyRate))
+		}
 	}
 
 	if (isScheduled || settings.Rate > 0) && !o.isRepair() {
@@ -131,9 +151,8 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
 	plan.View.Targets = o.describeTargets(sess, plan, leaving)
 
-	if o.request == nil && o.Schedule != (throttle.Schedule{}) {
-		plan.View.Schedule = append(plan.View.Schedule, fmt.Sprintf("Ctrl-C will not undo the new schedule of %s: %s",
-			cluster.StoresText(scheduled), o.Schedule.Describe()))
+	if o.request == nil {
+		o.addTuning(ctx, sess, plan, scheduled)
 	}
 
 	if !isStored && !o.Schedule.IsRestrictive() {
@@ -158,6 +177,35 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	}
 
 	return isScheduled
+}
+
+// listUnapplied returns the windows and rate limits of stores that are out of force only because no process applies them.
+func listUnapplied(own *limits.State, ids []cluster.StoreID) (settings []limits.Setting) {
+	for _, id := range ids {
+		if status, _ := own.StatusOf(id); status.YieldsTo == limits.NoProcess {
+			settings = append(settings, limits.Setting{Store: id, Cause: status.Cause})
+		}
+	}
+
+	return settings
+}
+
+// addTuning adds to the plan of tune what outlasts the command, and which queued stores the command will not start.
+func (o *operation) addTuning(ctx context.Context, sess *session.Session, plan *change.Plan, scheduled []cluster.StoreID) {
+	if o.restoresSpeed {
+		plan.View.Schedule = append(plan.View.Schedule, change.Fact{Label: "Speed", Text: tune.DescribeSpeed(1)})
+	}
+
+	if o.Schedule == (throttle.Schedule{}) {
+		return
+	}
+
+	text := fmt.Sprintf("any ebb process will migrate %s %s", cluster.StoresText(scheduled), o.Schedule.Describe())
+	plan.View.Schedule = append(plan.View.Schedule, change.Fact{Label: "From now on", Text: text})
+
+	if len(o.others) > 0 && o.Schedule.IsRestrictive() {
+		plan.Findings = append(plan.Findings, throttle.CheckEnforced(ctx, sess, o.others, o.Schedule))
+	}
 }
 
 // requireCanLower refuses a schedule that ebb would not apply. The other failed checks are only warnings once the
@@ -188,10 +236,10 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 		}
 
 		findings = append(findings, finding.Finding{
-			Name:        "schedule",
+			Name:        throttle.FollowedName,
 			Result:      finding.Problem,
 			Stores:      []cluster.StoreID{s.ID},
-			Summary:     fmt.Sprintf("store %d is queued in job %s with a window or a rate cap, which only a running ebb applies", s.ID, jobs[0].ID),
+			Summary:     fmt.Sprintf("store %d is queued in job %s with a window or a rate limit, which only a running ebb applies", s.ID, jobs[0].ID),
 			Remediation: advice.New("add %v, or resume the job: %v", advice.Wait, jobs[0].ResumeCommand(sess.ClusterArgs)),
 		})
 	}
@@ -199,20 +247,30 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 	return findings
 }
 
-func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings limits.Settings) (lines []string) {
+func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, settings limits.Settings) (facts []change.Fact) {
 	now := sess.Now()
+	add := func(label, text string) { facts = append(facts, change.Fact{Label: label, Text: text}) }
 
-	if schedule := throttle.ScheduleOf(settings); schedule.IsRestrictive() {
-		lines = append(lines, "migrate "+schedule.Describe())
+	if settings.IsHeld(now) && o.isRepair() {
+		add("Repair", "the repair of a dead store will wait for no window and no pause")
+		return facts
 	}
 
-	if hold := settings.DescribePause(now); hold != "" && o.isRepair() {
-		return []string{"the repair of a dead store will wait for no window and no pause"}
-	} else if hold != "" {
-		lines = append(lines, hold)
+	if settings.Rate > 0 {
+		add("Rate limit", humanize.CountWithNoun(int(settings.Rate), "Region")+" per minute from each store")
 	}
 
-	if lines == nil {
+	if settings.Window != nil {
+		add("Window", "migrate only during "+settings.Window.String())
+	}
+
+	if settings.Pause != nil {
+		add("Pause", settings.DescribePause(now))
+	} else if settings.IsHeld(now) {
+		add("", settings.DescribePause(now))
+	}
+
+	if facts == nil {
 		return nil
 	}
 
@@ -220,14 +278,16 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 		work := max(f.MinDuration, o.durationAtRate(plan, settings.Rate))
 		plan.FinishAt = settings.Finish(now, work).UTC().Truncate(time.Second)
 
-		lines = append(lines, fmt.Sprintf("will finish on %s at the earliest, after %s of migration",
+		add("", fmt.Sprintf("will finish on %s at the earliest, after %s of migration",
 			limits.FormatTime(plan.FinishAt, now), humanize.FormatEstimate(work)))
 	}
 
-	return append(lines, "ebb will lift these limits if Regions need repair; "+throttle.DescribeCrash(sess, "the migration continues"))
+	add("", "repairs of Regions will have priority; "+throttle.DescribeCrash(sess, "the migration continues"))
+
+	return facts
 }
 
-// durationAtRate returns how long the stores of a plan need under a rate cap; 0 without one.
+// durationAtRate returns how long the stores of a plan need under a rate limit; 0 without one.
 func (o *operation) durationAtRate(plan *change.Plan, rate float64) time.Duration {
 	if rate == 0 {
 		return 0
@@ -321,23 +381,22 @@ func neededBesides(snap *cluster.Snapshot, plan *change.Plan, targets []cluster.
 	})
 }
 
-// slowDownForRate corrects the duration in a plan for a cap on the Regions that leave each store in a minute.
+// slowDownForRate corrects the duration in a plan for the rate limit of one of its stores.
 // Like the forecast, it assumes that the stores leave concurrently.
-func slowDownForRate(plan *change.Plan, rate float64) {
+func slowDownForRate(plan *change.Plan, store change.PlannedStore, rate float64) {
 	f := plan.Forecast
-	if f == nil || rate == 0 || f.UnknownTimeReason != "" || len(plan.Stores) == 0 {
+	if f == nil || rate == 0 || f.UnknownTimeReason != "" {
 		return
 	}
 
-	largest := slices.MaxFunc(plan.Stores, func(a, b change.PlannedStore) int { return a.Regions - b.Regions })
-	need := float64(largest.Regions) * f.Cost
+	need := float64(store.Regions) * f.Cost
 	duration := time.Duration(need / rate * float64(time.Minute))
 
 	f.MaxSpeedDuration = max(f.MaxSpeedDuration, duration)
 	if duration > f.MinDuration {
 		f.MinDuration = duration
 		f.LimitBottleneck = placement.Bottleneck{
-			Stores: []cluster.StoreID{largest.ID}, Required: need, Available: rate, Regions: largest.Regions, Leaving: true,
+			Stores: []cluster.StoreID{store.ID}, Required: need, Available: rate, Regions: store.Regions, Leaving: true, IsRateLimit: true,
 		}
 		plan.Estimate = placement.EstimateOf(f.MinDuration, f.LimitBottleneck)
 	}

@@ -5,51 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
-	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
 	"ebb/internal/operation/drain"
-	"ebb/internal/operation/throttle"
-	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
-	"ebb/topology"
 )
-
-// SpeedUp sets the speed and the schedule of running scale-ins, and waits until the stores that are leaving now are
-// Tombstone. It creates no job: the limits expire soon after the process ends.
-func SpeedUp(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
-	sess := r.Session()
-
-	if len(sess.LeavingNodes()) == 0 {
-		start := advice.ScaleIn.On(sess.ClusterArgs).WithNodes("NODE").With(advice.Speed(string(opts.Speed)))
-		return failure.Refused.New("tune: no store is being scaled in", advice.New("to start a scale-in: %v", start).Line())
-	}
-
-	nodes, err := throttle.FindActive(ctx, sess, change.OpTune, opts.Names)
-	if err != nil {
-		return err
-	}
-
-	isLeaving := func(n topology.Node) bool { return n.Store.Leaving() }
-	if !slices.ContainsFunc(nodes, isLeaving) {
-		return failure.Refused.New("tune: the named stores are still queued",
-			advice.New("to speed up the stores before them: %v", advice.Tune.On(sess.ClusterArgs).With(advice.Speed(string(opts.Speed)))).Line())
-	}
-
-	opts.Target = job.Tombstone
-	o := &operation{Options: opts, name: throttle.SpeedCommand + string(opts.Speed), queued: session.StoreIDs(lists.Without(nodes, isLeaving))}
-
-	return o.run(ctx, r, lists.Where(nodes, isLeaving))
-}
 
 // describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
 func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID) string {
@@ -228,7 +196,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
 	isWishInForce := t.wish != nil && own.Speed() == t.wish && own.IsSpeedInForce()
 
 	if isWishInForce && t.why != "" {
-		p.Report(reconcile.SpeedChanged{Times: speed, Why: t.why})
+		p.Report(reconcile.SpeedChanged{Times: speed, Why: t.why + describeLowered(own)})
 		t.why = ""
 	}
 }
@@ -239,6 +207,17 @@ func (t *tuner) stop(ctx context.Context, p *reconcile.Pass, why string) {
 
 	err := p.Wish(ctx, func(run *limits.ProcessWishes) { run.Speed = nil })
 	if err == nil && (t.wish.IsAboveDefault() || p.LimitController().IsSpeedRestored()) {
-		p.Report(reconcile.SpeedChanged{Times: 1, Why: why})
+		p.Report(reconcile.SpeedChanged{Times: 1, Why: why + describeLowered(p.Limits(ctx))})
 	}
+}
+
+// describeLowered returns a clause for each pause, window and rate limit that is in force, because no speed overrides them.
+func describeLowered(own *limits.State) (clauses string) {
+	for _, status := range own.Statuses() {
+		if status.Effect == limits.InForce && status.Cause != limits.Cordoned {
+			clauses += "; " + status.String()
+		}
+	}
+
+	return clauses
 }

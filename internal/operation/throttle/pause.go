@@ -102,10 +102,10 @@ func checkNoRepair(ctx context.Context, sess *session.Session) finding.Finding {
 
 // checkPauseFollowed warns if no process would lift a pause for a repair.
 func checkPauseFollowed(ctx context.Context, p *reconcile.Pass, until string) finding.Finding {
-	unfollowed := unfollowedStores(ctx, p, p.Stores.Except(reconcile.Store.IsUp))
+	unfollowed := FindUnfollowed(ctx, p.Session, p.Stores.Except(reconcile.Store.IsUp).IDs())
 	if len(unfollowed) == 0 {
 		summary := "the running ebb process will lift the pause if Regions need repair; " + DescribeCrash(p.Session, "the migration continues")
-		return finding.Finding{Name: followedName, Result: finding.OK, Summary: summary}
+		return finding.Finding{Name: FollowedName, Result: finding.OK, Summary: summary}
 	}
 
 	if limits.CheckSupported(p.Session.Snap) != nil {
@@ -113,7 +113,7 @@ func checkPauseFollowed(ctx context.Context, p *reconcile.Pass, until string) fi
 	}
 
 	return finding.Finding{
-		Name:        followedName,
+		Name:        FollowedName,
 		Result:      finding.Warning,
 		Stores:      unfollowed,
 		Summary:     "no ebb process is running this scale-in: if a store dies, the pause can delay repairs until " + until,

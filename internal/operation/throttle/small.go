@@ -48,12 +48,12 @@ func NoteSmallRegions(ctx context.Context, sess *session.Session, ids []cluster.
 	all := humanize.CountWithNoun(total, "Region")
 
 	if empty > 0 {
-		add("%s of %s will migrate regardless of a pause, window or rate: PD does not limit Regions of at most %d MiB",
+		add("%s of %s will migrate regardless of a pause, window or rate limit: PD does not limit Regions of at most %d MiB",
 			humanize.Count(empty), all, cluster.EmptyRegionMiB)
 	}
 
 	if small > 0 && hasRate {
-		add("%s of %s can migrate at five times the rate: PD counts a Region of at most %d MiB as one fifth",
+		add("%s of %s can migrate at five times the rate limit: PD counts a Region of at most %d MiB as one fifth",
 			humanize.Count(small), all, cluster.SmallRegionMiB)
 	}
 

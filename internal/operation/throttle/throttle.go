@@ -1,5 +1,5 @@
 // Package throttle implements the commands that edit the wishes for store limits, and then exit: pause, and tune
-// unless it raises the speed. Package limits turns the wishes into store limits.
+// unless it has to keep running. Package limits turns the wishes into store limits.
 package throttle
 
 import (
@@ -26,11 +26,11 @@ import (
 	"ebb/topology"
 )
 
-// followedName is the name of the finding about whether an ebb process follows the scale-in. The value is part of
+// FollowedName is the name of the finding about whether an ebb process follows the scale-in. The value is part of
 // the JSON output.
-const followedName = "running-process"
+const FollowedName = "running-process"
 
-// Schedule changes the window and the rate cap of a scale-in. The zero value changes neither.
+// Schedule changes the window and the rate limit of a scale-in. The zero value changes neither.
 type Schedule struct {
 	// Window replaces the window if SetWindow is set; nil removes it.
 	Window    *window.Window
@@ -61,6 +61,36 @@ func ScheduleOf(settings limits.Settings) Schedule {
 // IsRestrictive reports whether the schedule sets a window or a cap.
 func (s Schedule) IsRestrictive() bool { return s.Window != nil || s.Rate > 0 }
 
+// Name returns the user's name for what the schedule has or changes.
+func (s Schedule) Name() string {
+	var names []string
+
+	if s.SetWindow || s.Window != nil {
+		names = append(names, "window")
+	}
+
+	if s.SetRate || s.Rate > 0 {
+		names = append(names, "rate limit")
+	}
+
+	return strings.Join(names, " and ")
+}
+
+// ListReplaced returns the settings of stores that the schedule changes.
+func (s Schedule) ListReplaced(ids []cluster.StoreID) (settings []limits.Setting) {
+	for _, id := range ids {
+		if s.SetWindow {
+			settings = append(settings, limits.Setting{Store: id, Cause: limits.WindowClosed})
+		}
+
+		if s.SetRate {
+			settings = append(settings, limits.Setting{Store: id, Cause: limits.RateCapped})
+		}
+	}
+
+	return settings
+}
+
 // Describe returns the schedule as an adverbial phrase, such as "at any time"; "" for the zero value.
 func (s Schedule) Describe() string {
 	var parts []string
@@ -74,7 +104,7 @@ func (s Schedule) Describe() string {
 
 	switch {
 	case s.Rate > 0:
-		parts = append(parts, fmt.Sprintf("at up to %g Regions per minute from each store", s.Rate))
+		parts = append(parts, fmt.Sprintf("with a rate limit of %s per minute from each store", humanize.CountWithNoun(int(s.Rate), "Region")))
 	case s.SetRate:
 		parts = append(parts, "without a rate limit")
 	}
@@ -181,31 +211,31 @@ func WarnIfSuspended(ctx context.Context, sess *session.Session) []finding.Findi
 		Result:      finding.Warning,
 		SpeedOnly:   true,
 		Summary:     repair.Reason + ", so ebb will lower no store limit until that is repaired",
-		Evidence:    []string{"until then, a leaving store ignores the window, the rate cap and the target stores"},
+		Evidence:    []string{"until then, a leaving store ignores the window, the rate limit and the target stores"},
 		Remediation: advice.New("to find the cause: %v", advice.Diagnose.On(sess.ClusterArgs)),
 	}}
 }
 
-// checkEnforced warns if no process would apply a window or a cap.
-func checkEnforced(ctx context.Context, p *reconcile.Pass) finding.Finding {
-	unfollowed := unfollowedStores(ctx, p, p.Stores)
+// CheckEnforced warns if no process would apply a schedule to stores.
+func CheckEnforced(ctx context.Context, sess *session.Session, ids []cluster.StoreID, schedule Schedule) finding.Finding {
+	unfollowed := FindUnfollowed(ctx, sess, ids)
 	if len(unfollowed) == 0 {
-		summary := "the running ebb process will apply the schedule; " + DescribeCrash(p.Session, "the migration continues")
-		return finding.Finding{Name: followedName, Result: finding.OK, Summary: summary}
+		summary := "the running ebb process will apply the " + schedule.Name() + "; " + DescribeCrash(sess, "the migration continues")
+		return finding.Finding{Name: FollowedName, Result: finding.OK, Summary: summary}
 	}
 
 	return finding.Finding{
-		Name:        followedName,
+		Name:        FollowedName,
 		Result:      finding.Warning,
 		Stores:      unfollowed,
-		Summary:     "the schedule applies only while ebb runs the scale-in, and no ebb process is running for " + cluster.StoresText(unfollowed),
-		Remediation: adviseFollowing(ctx, p.Session, p.Stores.Where(func(s reconcile.Store) bool { return slices.Contains(unfollowed, s.ID) })),
+		Summary:     fmt.Sprintf("no ebb process is running for %s; the %s will apply when one does", cluster.StoresText(unfollowed), schedule.Name()),
+		Remediation: adviseFollowing(ctx, sess, unfollowed),
 	}
 }
 
 // adviseFollowing returns the commands that run the scale-in of stores. A job is resumed, because a new scale-in
 // would start all its queued stores concurrently, and without their schedule.
-func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcile.Stores) advice.Advice {
+func adviseFollowing(ctx context.Context, sess *session.Session, ids []cluster.StoreID) advice.Advice {
 	jobs, err := reconcile.LoadJobs(ctx, sess)
 	if err != nil {
 		return advice.New("to find the job to resume: %v", advice.Display.On(sess.ClusterArgs))
@@ -216,11 +246,11 @@ func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcil
 		withoutJob []cluster.StoreID
 	)
 
-	for _, s := range stores {
-		if found := jobs.Find(change.OpScaleIn, s.Node); len(found) > 0 {
+	for _, id := range ids {
+		if found := jobs.Find(change.OpScaleIn, topology.Node{Store: sess.Snap.Store(id)}); len(found) > 0 {
 			resumed = lists.AppendNew(resumed, found[len(found)-1])
 		} else {
-			withoutJob = append(withoutJob, s.ID)
+			withoutJob = append(withoutJob, id)
 		}
 	}
 
@@ -237,18 +267,18 @@ func adviseFollowing(ctx context.Context, sess *session.Session, stores reconcil
 	return next
 }
 
-// unfollowedStores returns the stores for which the audit log shows no running scale-in. If the log cannot be
+// FindUnfollowed returns the stores for which the audit log shows no running scale-in. If the log cannot be
 // read, that is all of them.
-func unfollowedStores(ctx context.Context, p *reconcile.Pass, stores reconcile.Stores) []cluster.StoreID {
-	operations, _ := state.Operations(ctx, p.Session.State)
+func FindUnfollowed(ctx context.Context, sess *session.Session, ids []cluster.StoreID) []cluster.StoreID {
+	operations, _ := state.Operations(ctx, sess.State)
 
-	return lists.Without(stores.IDs(), func(id cluster.StoreID) bool { return hasRunningScaleIn(operations, id) })
+	return lists.Without(ids, func(id cluster.StoreID) bool { return hasRunningScaleIn(operations, id) })
 }
 
 // hasRunningScaleIn reports whether one of the operations is running, and applies the limits of a store.
 func hasRunningScaleIn(operations []state.Operation, id cluster.StoreID) bool {
 	return slices.ContainsFunc(operations, func(o state.Operation) bool {
-		return o.Result == state.Running && (o.Command == change.OpScaleIn || strings.HasPrefix(o.Command, SpeedCommand)) &&
+		return o.Result == state.Running && (o.Command == change.OpScaleIn || strings.HasPrefix(o.Command, FollowerPrefix)) &&
 			slices.ContainsFunc(o.Stores, func(s state.StoreRef) bool { return s.ID == id })
 	})
 }

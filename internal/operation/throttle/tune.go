@@ -19,8 +19,8 @@ import (
 	"ebb/topology"
 )
 
-// SpeedCommand begins the name under which the audit log shows a process that raises the speed of a running scale-in.
-const SpeedCommand = change.OpTune + " --speed "
+// FollowerPrefix begins the name under which the audit log shows a tune that keeps running. Its flag follows.
+const FollowerPrefix = change.OpTune + " --"
 
 // TuneOptions configure [Tune].
 type TuneOptions struct {
@@ -29,7 +29,7 @@ type TuneOptions struct {
 	Schedule Schedule
 	// RestoresSpeed returns to PD's own speed, whichever process has raised it.
 	RestoresSpeed bool
-	// Resets also ends the windows and the rate caps, and restores the limits that a killed process has left. Schedule
+	// Resets also ends the windows and the rate limits, and restores the limits that a killed process has left. Schedule
 	// must then be zero.
 	Resets bool
 	Risks  []string
@@ -68,7 +68,7 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 
 	if opts.Resets {
 		plan.View.Title = "restore the configured store limits"
-		nothing = "no speed, window or rate is in force, and no process has left a limit"
+		nothing = "no speed, window or rate limit is in force, and no process has left a limit"
 
 		addReset(ctx, r, plan, own, session.StoreIDs(nodes))
 	}
@@ -105,7 +105,7 @@ func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.St
 		ids := p.Stores.IDs()
 
 		if opts.Schedule.IsRestrictive() {
-			plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), checkEnforced(ctx, p)}
+			plan.Findings = []finding.Finding{CheckCanLower(sess.Snap), CheckEnforced(ctx, sess, ids, opts.Schedule)}
 			plan.Findings = append(plan.Findings, WarnIfSuspended(ctx, sess)...)
 			plan.Findings = append(plan.Findings, NoteSmallRegions(ctx, sess, ids, opts.Schedule.Rate > 0)...)
 			plan.Findings = append(plan.Findings, preflight.AcceptRisks(plan.Findings, opts.Risks)...)
@@ -113,7 +113,7 @@ func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.St
 
 		edit := editSettings(ids, opts.Risks, func(s *limits.Settings) { opts.Schedule.ApplyTo(s, sess.Env.Actor) })
 
-		plan.View.Title = "change the schedule of " + cluster.StoresText(ids)
+		plan.View.Title = "change the " + opts.Schedule.Name() + " of " + cluster.StoresText(ids)
 		plan.Add(change.Step{
 			Kind: change.StepSetThrottle,
 			Text: fmt.Sprintf("migrate the Regions of %s %s", cluster.StoresText(ids), opts.Schedule.Describe()),
@@ -127,7 +127,10 @@ func changeSchedule(ctx context.Context, r *reconcile.Reconciler, own *limits.St
 			addSpeedRestore(r, plan, own.Speed())
 		}
 
-		return reconcile.NewConfirmation(plan, "Change the schedule?")
+		confirmation := reconcile.NewConfirmation(plan, "Change the "+opts.Schedule.Name()+"?")
+		confirmation.Replaces = opts.Schedule.ListReplaced(ids)
+
+		return confirmation
 	})
 }
 
@@ -181,9 +184,11 @@ func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, o
 		sess.Env.Notef("%v does not end the pause of %s; to end it: %v", advice.Reset, cluster.StoresText(paused), advice.Resume.On(sess.ClusterArgs, paused...))
 	}
 
-	if len(kept) > 0 {
-		sess.Env.Notef("the schedule of %s will apply again when the job is resumed; to remove it: %v",
-			cluster.StoresText(kept), advice.Tune.On(sess.ClusterArgs, kept...).With(advice.AnyTime, advice.AnyRate))
+	name := func(id cluster.StoreID) string { return ScheduleOf(own.Settings[id]).Name() }
+
+	for _, ids := range lists.Groups(kept, name) {
+		sess.Env.Notef("the %s of %s will apply again when the job is resumed; to remove it: %v",
+			name(ids[0]), cluster.StoresText(ids), advice.Tune.On(sess.ClusterArgs, ids...).With(advice.AnyTime, advice.AnyRate))
 	}
 
 	describe := func(id cluster.StoreID) string { return ScheduleOf(own.Settings[id]).Describe() }
@@ -192,7 +197,7 @@ func addReset(ctx context.Context, r *reconcile.Reconciler, plan *change.Plan, o
 	for _, ids := range lists.Groups(ended, describe) {
 		plan.Add(change.Step{
 			Kind: change.StepSetThrottle,
-			Text: fmt.Sprintf("remove the schedule of %s (was: %s)", cluster.StoresText(ids), describe(ids[0])),
+			Text: fmt.Sprintf("remove the %s of %s (was: %s)", name(ids[0]), cluster.StoresText(ids), describe(ids[0])),
 			Do: func(ctx context.Context) (string, error) {
 				r.Note("reset; was " + describe(ids[0]))
 				return "", r.LimitController().Edit(ctx, editSettings(ids, nil, remove))

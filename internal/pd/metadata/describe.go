@@ -89,7 +89,7 @@ func describeStateChange(name string, before, after *Key) string {
 	}
 
 	if name == "/ebb/limits" && hasChanged("settings") {
-		return "the pause, window or rate cap of a scale-in changed"
+		return "the pause, window or rate limit of a scale-in changed"
 	}
 
 	return ""

@@ -16,7 +16,7 @@ func TestDescribeChangeOfOwnState(t *testing.T) {
 		{"/ebb/job/j1", job, `{"spec":{"stores":[{"store_id":5}]},"status":{"stores":{}}}`, ""},
 		{"/ebb/job/j1", "", job, ""},
 		{"/ebb/job/j1", job, "", ""},
-		{"/ebb/limits", "", `{"settings":{"5":{"rate":2}}}`, "the pause, window or rate cap of a scale-in changed"},
+		{"/ebb/limits", "", `{"settings":{"5":{"rate":2}}}`, "the pause, window or rate limit of a scale-in changed"},
 		{"/ebb/limits", `{"settings":{"5":{"rate":2}}}`, `{"settings":{"5":{"rate":2}},"written":[{}]}`, ""},
 		{"/ebb/audit/1", "{}", `{"spec":1}`, ""},
 	} {

@@ -39,7 +39,7 @@ type Plan struct {
 	// Digest identifies this plan for --digest. It is omitted if the plan is refused, or if the command stores no job.
 	Digest string `json:"digest,omitempty"`
 
-	// FinishAt is the earliest end of a scale-in that has a window, a rate cap or a pause.
+	// FinishAt is the earliest end of a scale-in that has a window, a rate limit or a pause.
 	FinishAt time.Time `json:"finish_at,omitzero"`
 
 	// LimitNotes has a sentence for each store limit that ebb has lowered in the cluster: whether it is in force, and
@@ -109,9 +109,10 @@ type View struct {
 	// Speed describes the speed of a scale-in with --speed. IsSpeedOnly is set if the plan omits the rest of the scale-in.
 	Speed       string
 	IsSpeedOnly bool
-	// Schedule describes the window and the rate cap of a scale-in, and Targets the stores that receive its
+	// Schedule describes the window and the rate limit of a scale-in, and Targets the stores that receive its
 	// Regions. Each has one sentence per element.
-	Schedule, Targets []string
+	Schedule []Fact
+	Targets  []string
 	// SequentialStores is the number of stores that are scaled in one by one. The forecast assumes that they leave
 	// together.
 	SequentialStores int
@@ -194,3 +195,6 @@ func CheckFindings(command string, findings []finding.Finding) error {
 
 	return &RefusedError{Command: command, Findings: findings}
 }
+
+// A Fact is a line of a plan. Without a label, it continues the previous fact.
+type Fact struct{ Label, Text string }

@@ -14,7 +14,7 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 	switch {
 	case id == 0 && command == "orphans apply":
 		return !slices.ContainsFunc(slices.Concat(now.voters...), now.isRemoved)
-	case id == 0 && command == "tune" && p.line.followsMigration():
+	case id == 0 && command == "tune" && p.line.raisesSpeed():
 		return !slices.ContainsFunc(w.storeIDs, func(id storeID) bool { return !now.isUp(id) && !now.isRemoved(id) })
 	case id == 0 && command == "pd restore":
 		return !w.isPDLost()

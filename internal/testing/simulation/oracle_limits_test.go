@@ -81,7 +81,7 @@ func (p *process) isRunning() bool { return !p.dead && !p.ended }
 func (s step) followsMigration() bool {
 	switch s.command() {
 	case "tune":
-		return s.has("--speed") && !s.has("default")
+		return s.raisesSpeed() || s.has("--rate") // with a rate limit, it exits if another process applies that
 	case "scale-in":
 		return slices.ContainsFunc([]string{"--wait", "--prune", "--one-by-one", "--to", "--rate", "--window", "--speed"}, s.has)
 	case "resume", "watch", "force-remove":
@@ -90,6 +90,8 @@ func (s step) followsMigration() bool {
 
 	return false
 }
+
+func (s step) raisesSpeed() bool { return s.has("--speed") && !s.has("default") }
 
 func (s step) changesStore() bool {
 	return slices.Contains([]string{"scale-in", "resume", "cancel-offline", "prune", "force-remove", "pd resume"}, s.command())

@@ -194,7 +194,7 @@ var scenarios = []*scenario{
 		{args: "scale-in -N 6 --window " + windowFlag + " --interval 20s --yes"},
 	}},
 	{name: "throttle", stores: []storeID{6}, setUp: setOffline, steps: []step{
-		{args: "tune --rate 5 -u $PD", byOther: true},
+		{args: "tune --rate 5 --interval 20s -u $PD", byOther: true, killAfter: 10 * time.Second},
 		{args: "scale-in -N 6 --wait --interval 20s --yes"},
 	}},
 	{name: "pause", stores: []storeID{6}, setUp: setOffline, steps: []step{
