@@ -103,11 +103,12 @@ func (c *Command) Blockers(s *StoreSpec, phase Phase) Protections {
 			return true
 		}
 
-		if p.IsReadable() { // the other kinds only change what happens to the files
+		// The remaining kinds of readable records block nothing: they only change what happens to the files.
+		if p.IsReadable() {
 			return p.IsCancellation() || p.Kind == KindReusedAddress
 		}
 
-		// An unreadable record forbids what it may have forbidden, but never delays a repair.
+		// An unreadable record blocks every step that a record of its kind could forbid, but never delays a repair.
 		if p.IsCancellation() {
 			return isForced || startsLiveStore || tearsDown
 		}
@@ -143,10 +144,10 @@ func (d *decider) applyProtections(store StoreSpec, protections Protections) Sto
 
 	s.Entry.Overrides = s.Overridden.IDs()
 
-	ofNextStep := d.command.Blockers(&s.Entry, d.observed.phaseInPD(&store))
-	ofTeardown := d.command.Blockers(&s.Entry, Tombstone)
-	s.IsLeftOut = len(ofNextStep) > 0
-	s.Blockers = lists.AppendNew(ofNextStep, ofTeardown...)
+	nextStepBlockers := d.command.Blockers(&s.Entry, d.observed.phaseInPD(&store))
+	teardownBlockers := d.command.Blockers(&s.Entry, Tombstone)
+	s.IsLeftOut = len(nextStepBlockers) > 0
+	s.Blockers = lists.AppendNew(nextStepBlockers, teardownBlockers...)
 
 	return s
 }
@@ -169,7 +170,7 @@ func (d *decider) findListed(store *StoreSpec) (listed *StoreSpec) {
 	return listed
 }
 
-// applyStop starts no store if another one was cancelled after it had started.
+// applyStop leaves out all stores that have not started, if any store of the command was cancelled after its start.
 func (d *decider) applyStop() {
 	stopper := slices.IndexFunc(d.stores, func(s StoreDecision) bool { return s.Entry.StopsQueue() })
 	if stopper < 0 {
@@ -257,8 +258,8 @@ func (d *decider) isRepeated() bool {
 	return len(stores) > 0
 }
 
-// findJobToUpdate returns the newest job that has the stores of the command, and no work beyond the command. A command
-// for only a part of a job gets a job of its own, so that it leaves the rest alone.
+// findJobToUpdate returns the newest job that the command repeats as a whole, or nil. A command that repeats only
+// a part of a job gets a new job, so that the other stores keep their approval.
 func (d *decider) findJobToUpdate() *Job {
 	included := d.included()
 
@@ -275,8 +276,8 @@ func (d *decider) findJobToUpdate() *Job {
 	return nil
 }
 
-// adoptNodes gives the stores that have left the topology the nodes that they have in a job. [Spec.Narrow] drops an
-// entry whose node differs.
+// adoptNodes copies the node from a job to each store that has left the topology. Otherwise [Spec.Narrow] would
+// drop the store, because its nodes differ.
 func (d *decider) adoptNodes(j *Job) {
 	for i, s := range d.stores {
 		if stored := j.Spec.Store(s.Entry.ID, ""); stored != nil && s.Entry.Node == "" {

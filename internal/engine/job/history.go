@@ -1,7 +1,6 @@
 package job
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -31,13 +30,23 @@ func (s Storage) History(ctx context.Context) (all []FirstApproval, err error) {
 		name, address, _ := strings.Cut(strings.TrimPrefix(key, historyPrefix), "@")
 
 		id, err := strconv.ParseUint(name, 10, 64)
-		if err := cmp.Or(err, validate.Address(address)); err != nil {
+		if err == nil {
+			err = validate.Address(address)
+		}
+
+		if err != nil {
 			s.reportInvalid(key, err)
 			return
 		}
 
 		var first FirstApproval
-		if err := cmp.Or(state.Unmarshal(value, &first), first.Store.validate()); err != nil {
+
+		err = state.Unmarshal(value, &first)
+		if err == nil {
+			err = first.Store.validate()
+		}
+
+		if err != nil {
 			s.reportInvalid(key, err)
 			first = FirstApproval{}
 		}
@@ -61,7 +70,7 @@ func (s Storage) AddToHistory(ctx context.Context, spec *Spec) error {
 		identity := StoreSpec{ID: store.ID, Node: store.Node, Address: store.Address, Target: store.Target}
 		key := historyPrefix + store.Key() + "@" + store.Address
 
-		value, _ := state.Marshal(FirstApproval{identity, plan}) // strings and numbers always encode
+		value, _ := state.Marshal(FirstApproval{Store: identity, Plan: plan}) // strings and numbers always encode
 
 		if _, err := s.Keys.Swap(ctx, key, nil, value); err != nil {
 			return fmt.Errorf("record the approval of %s: %w", &store, err)

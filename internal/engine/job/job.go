@@ -127,6 +127,12 @@ const (
 // speeds are in rising order.
 var speeds = []Speed{DefaultSpeed, AutoSpeed, MaxSpeed}
 
+// slowerSpeed returns the slower of two speeds. An unknown speed counts as the default.
+func slowerSpeed(a, b Speed) Speed {
+	i := min(slices.Index(speeds, a), slices.Index(speeds, b))
+	return speeds[max(i, 0)]
+}
+
 // Cleanup is when the files of a store are deleted. Its node can leave the topology without that.
 type Cleanup string
 
@@ -150,12 +156,14 @@ func (s *StoreSpec) Key() string {
 
 // HasName reports whether name is the ID, the node, the address or the host of the store.
 func (s *StoreSpec) HasName(name string) bool {
-	return s.Key() == name || slices.ContainsFunc([]string{s.Node, s.Address}, func(address string) bool {
-		return address != "" && (topology.SameAddress(address, name) || topology.SameAddress(cluster.HostOf(address), name))
+	addresses := lists.Where([]string{s.Node, s.Address}, func(address string) bool { return address != "" })
+
+	return s.Key() == name || slices.ContainsFunc(addresses, func(address string) bool {
+		return topology.SameAddress(address, name) || topology.SameAddress(cluster.HostOf(address), name)
 	})
 }
 
-// CoversPath reports whether a path on the host with an SSH address is, or lies in, an approved directory.
+// CoversPath reports whether path is an approved directory, or lies below one. host is an SSH address.
 func (s *StoreSpec) CoversPath(host, path string) bool {
 	return host == s.Host && slices.ContainsFunc(s.Deletions, func(dir string) bool {
 		return strings.HasPrefix(path+"/", dir+"/")
@@ -171,8 +179,8 @@ func (s *StoreSpec) String() string {
 	return cluster.StoreName(s.ID, s.Address)
 }
 
-// Store returns the entry for a store, or nil. It points into s. With ID 0 it finds the entry by its
-// node, also if PD had a record of the store then. A node never stands for a store with another ID.
+// Store returns a pointer to the entry for a store, or nil. If id is not 0, only the ID is compared, because a new
+// store can have the same node. If id is 0, the entry is found by its node, even if that entry has an ID.
 func (s *Spec) Store(id cluster.StoreID, node string) *StoreSpec {
 	for i, store := range s.Stores {
 		hasID := id != 0 && store.ID == id
@@ -194,16 +202,22 @@ func (s *Spec) Put(store StoreSpec) {
 		return
 	}
 
-	store.ID, store.Node = old.ID, cmp.Or(store.Node, old.Node) // PD or the topology can have dropped it since
+	// PD or the topology may have dropped the store since, so the entry keeps its earlier names.
+	store.ID = old.ID
+	store.Node = cmp.Or(store.Node, old.Node)
 	*old = store
 }
 
 // Includes reports whether the spec takes each of the stores at least to its target phase.
 func (s *Spec) Includes(stores []StoreSpec) bool {
-	return !slices.ContainsFunc(stores, func(store StoreSpec) bool {
+	for _, store := range stores {
 		entry := s.Store(store.ID, store.Node)
-		return entry == nil || !entry.Target.HasReached(store.Target)
-	})
+		if entry == nil || !entry.Target.HasReached(store.Target) {
+			return false
+		}
+	}
+
+	return true
 }
 
 // Overrides returns the overrides of all stores.
@@ -282,11 +296,12 @@ func (s *Spec) QueueStopper() *StoreSpec {
 	return nil
 }
 
-// Clone returns a copy that can be changed without changing s. Its empty lists are nil wherever those of
-// [Spec.Narrow] are, so that the two can be compared.
+// Clone returns a deep copy. Like [Spec.Narrow], it returns nil for an empty list of stores, risks or deletions, so
+// that the two results can be compared.
 func (s *Spec) Clone() Spec {
 	clone := *s
-	clone.AcceptedRisks, clone.To = append([]string(nil), s.AcceptedRisks...), slices.Clone(s.To)
+	clone.AcceptedRisks = append([]string(nil), s.AcceptedRisks...)
+	clone.To = slices.Clone(s.To)
 	clone.Stores = nil
 
 	for _, store := range s.Stores {
@@ -316,11 +331,11 @@ func (s *Spec) Narrow(other *Spec) Spec {
 		AcceptedRisks: intersect(s.AcceptedRisks, other.AcceptedRisks),
 		OneByOne:      s.OneByOne || other.OneByOne,
 		EvictLeader:   s.EvictLeader && other.EvictLeader,
-		Speed:         speeds[max(0, min(slices.Index(speeds, s.Speed), slices.Index(speeds, other.Speed)))],
+		Speed:         slowerSpeed(s.Speed, other.Speed),
 		Cleanup:       s.Cleanup,
 	}
 
-	// Fewer targets would close more stores, so any difference drops the restriction.
+	// An intersection of the targets would cordon more stores than were approved. If the lists differ, PD chooses.
 	if slices.Equal(s.To, other.To) {
 		narrowed.To = slices.Clone(s.To)
 	}
@@ -412,7 +427,7 @@ func (j *Job) ResumeCommand(clusterArgs string) advice.Command {
 // Digest identifies a plan: 32 hexadecimal digits of a SHA-256 sum over the cluster, the operation, the spec
 // and further terms of the plan. The order of the stores counts only if they leave one by one.
 func (s *Spec) Digest(clusterID uint64, operation string, terms []string) string {
-	spec := s.withoutProtections() // their effects count, but not their IDs
+	spec := s.withoutProtections() // KeepData and LeaveFiles already contain their effects
 	terms = slices.Clone(terms)
 
 	slices.Sort(terms)
@@ -423,7 +438,9 @@ func (s *Spec) Digest(clusterID uint64, operation string, terms []string) string
 		slices.SortFunc(spec.Stores, func(a, b StoreSpec) int { return cmp.Compare(a.Key(), b.Key()) })
 	}
 
-	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(encode([]any{clusterID, operation, spec, slices.Compact(terms)}))))
+	text := encode([]any{clusterID, operation, spec, slices.Compact(terms)})
+
+	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(text)))
 }
 
 // SetStatus replaces the status of a store.

@@ -58,10 +58,14 @@ func (a Approvals) load(j *Job) (*Job, error) {
 // Covers reports whether a job was approved on this machine, and has only been narrowed since.
 func (a Approvals) Covers(j *Job) (bool, error) {
 	approved, err := a.load(j)
-	return approved != nil && approved.Command == j.Command && approved.Spec.Covers(&j.Spec), err
+	if approved == nil {
+		return false, err
+	}
+
+	return approved.Command == j.Command && approved.Spec.Covers(&j.Spec), nil
 }
 
-// Extend adds a confirmed spec to what this machine has approved of a job. It trusts nothing in the spec of j.
+// Extend adds a confirmed spec to the local approval of a job. It ignores j.Spec, which can be forged.
 func (a Approvals) Extend(j *Job, confirmed *Spec) error {
 	approved := *j
 	approved.Spec = Spec{}

@@ -48,7 +48,11 @@ var phaseNames = map[Phase]string{
 
 // HasReached reports whether p is other, or follows it on the same path.
 func (p Phase) HasReached(other Phase) bool {
-	return other == Pending || p.path == other.path && p.position >= other.position
+	if other == Pending { // every path starts there
+		return true
+	}
+
+	return p.path == other.path && p.position >= other.position
 }
 
 // Position returns the number of phases that precede p on its path.
@@ -131,33 +135,32 @@ func (o *Observation) contradicts(s *StoreSpec, phase Phase) bool {
 		return true
 	}
 
-	_, recorded := o.Hosts[s.Key()]
+	_, hasHostRecord := o.Hosts[s.Key()]
 
-	return phase == Removed && !recorded && o.isListed(s)
+	return phase == Removed && !hasHostRecord && o.isInTopology(s)
 }
 
-// isListed reports whether the topology is known, and has the node of a store.
-func (o *Observation) isListed(s *StoreSpec) bool {
+// isInTopology reports whether the topology is known, and has the node of a store.
+func (o *Observation) isInTopology(s *StoreSpec) bool {
 	return o.Topology != nil && o.Topology.Instance(s.Node) != nil && !o.hasSuccessor(s)
 }
 
 // IsRemoved reports whether nothing is left to do for a store, regardless of which tool removed it.
 func (o *Observation) IsRemoved(s *StoreSpec) bool {
 	store := o.Stores[s.ID]
-	if !store.Gone() {
+	if !store.Gone() || o.isInTopology(s) {
 		return false
 	}
 
-	host := o.Hosts.Find(s.ID, s.Address)
-	listed := o.isListed(s)
-
-	if host.Address != "" {
-		return !listed && (host.Clean || host.Abandoned || o.hasSuccessor(s))
+	if host := o.Hosts.Find(s.ID, s.Address); host.Address != "" {
+		return host.Clean || host.Abandoned || o.hasSuccessor(s)
 	}
 
-	return o.Topology != nil && !listed && store == nil
+	// ebb has no record of the host. Another tool has removed the store if neither the topology nor PD has it.
+	return o.Topology != nil && store == nil
 }
 
+// hasSuccessor reports whether another store, which is not Tombstone, has the address of s.
 func (o *Observation) hasSuccessor(s *StoreSpec) bool {
 	for _, other := range o.Stores {
 		if other.ID != s.ID && !other.Gone() && topology.SameAddress(other.Address, s.Address) {

@@ -79,7 +79,7 @@ func ProtectionID(facts ...any) string {
 // IsCancellation reports whether the protection is a cancellation, readable or not.
 func (p Protection) IsCancellation() bool { return p.Kind == KindCancelled || p.Kind == KindDequeued }
 
-// IsRebuild reports whether the protection is that of a rebuild, readable or not.
+// IsRebuild reports whether the protection was stored by --rebuild, readable or not.
 func (p Protection) IsRebuild() bool { return p.Kind == KindRebuild }
 
 // IsReadable reports whether ebb could read the record.
@@ -123,7 +123,9 @@ func (p *Protection) Validate(name string) error {
 	store := p.Store.Spec()
 
 	switch {
-	case store.Key() == "", name != "" && name != p.name():
+	case store.Key() == "":
+		return state.ErrKeyMismatch
+	case name != "" && name != p.name():
 		return state.ErrKeyMismatch
 	case !protectionIDPattern.MatchString(p.ID):
 		return fmt.Errorf("invalid ID %.40q", p.ID)
@@ -134,7 +136,8 @@ func (p *Protection) Validate(name string) error {
 	return store.validateAddresses()
 }
 
-// appliesTo reports whether the protection is for a store. A node that PD has no record of can be any store that was there.
+// appliesTo reports whether the protection is for a store. A node without a store ID gets the protections of all
+// earlier stores at its address, because it can be any of them.
 func (p Protection) appliesTo(s *StoreSpec) bool {
 	switch {
 	case p.Kind == KindInvalidJob:
@@ -290,7 +293,8 @@ func (s Storage) SaveConflict(ctx context.Context, entry *StoreSpec, since time.
 	return nil
 }
 
-// DeleteProtection deletes a record. No job may list its store, or the approval of that job would return.
+// DeleteProtection deletes a record. The caller must check that no job lists the store: without the protection,
+// the approval in that job would be valid again.
 func (s Storage) DeleteProtection(ctx context.Context, p Protection) error {
 	return state.Delete(ctx, s.Keys, protectionPrefix+p.name())
 }

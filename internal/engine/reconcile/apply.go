@@ -27,7 +27,7 @@ type Change struct {
 	IsPDUnwritable bool
 }
 
-// ErrHeld is the error of a [change.Plan.Recheck] whose stores may not start now, and will be started by a task.
+// ErrHeld is returned by a [change.Plan.Recheck] if a pause or a window delays its stores. A task starts them later.
 var ErrHeld = errors.New("the scale-in is paused")
 
 // ApplyOnce runs a command that makes one change, and has neither a job nor tasks. nodes can be nil.
@@ -51,24 +51,29 @@ func (r *Reconciler) ApplyBeforeJob(ctx context.Context, nodes []topology.Node, 
 // Apply makes a change, if its checks pass and the approval covers each of its steps. No prompt and no wait for
 // the lock comes between the checks and the steps.
 func (p *Pass) Apply(ctx context.Context, c *Change) error {
-	if p.r.approvedAt.IsZero() {
+	if !p.r.IsApproved() {
 		return fmt.Errorf("%s: no plan was approved", c.Plan.Command)
 	}
 
 	p.r.logFindings(ctx, "plan", c.Plan.Findings)
 
-	err := c.Plan.Err()
-
-	switch {
-	case err != nil || c.Plan.PendingSteps() == 0:
-	case c.IsPDUnwritable:
-		err = p.applyToUnwritablePD(ctx, c.Plan)
-	default:
-		err = p.applyPlan(ctx, c.Plan)
+	if err := c.Plan.Err(); err != nil {
+		return err
 	}
 
-	if err != nil || c.Verify == nil {
-		return err
+	apply := p.applyPlan
+	if c.IsPDUnwritable {
+		apply = p.applyToUnwritablePD
+	}
+
+	if c.Plan.PendingSteps() > 0 {
+		if err := apply(ctx, c.Plan); err != nil {
+			return err
+		}
+	}
+
+	if c.Verify == nil {
+		return nil
 	}
 
 	ctx, end := CleanupContext(ctx)
@@ -86,11 +91,12 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 
 	isUndo := hasStep(plan, func(r rule) bool { return r.isUndo })
 
-	switch err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.AuditTarget, r.Stores(), r.jobID()); {
-	case err != nil && isUndo && ctx.Err() == nil && !isFatal(err):
+	if err := r.audit.begin(ctx, cmp.Or(r.op.Name, plan.Command), r.op.AuditTarget, r.Stores(), r.jobID()); err != nil {
+		if !isUndo || ctx.Err() != nil || isFatal(err) {
+			return err
+		}
+
 		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
-	case err != nil:
-		return err
 	}
 
 	if plan.View.Announcement != "" {
@@ -98,7 +104,7 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 	}
 
 	lock := p.newLock(plan.Command, lockKeyOf(plan))
-	lock.isOptional = isUndo
+	lock.isUndo = isUndo
 
 	defer lock.release(ctx)
 
@@ -123,12 +129,13 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 		p.Report(StepFinished{plan, o})
 	})
 
-	return p.recordOutcome(err)
+	return p.recordChange(err)
 }
 
 // isBackedUp reports whether an earlier attempt has saved PD's metadata for all stores of the pass.
 func (p *Pass) isBackedUp() bool {
-	return len(p.Stores) > 0 && !slices.ContainsFunc(p.Stores, func(s Store) bool { return !s.isBackedUp })
+	needsBackup := func(s Store) bool { return !s.isBackedUp }
+	return len(p.Stores) > 0 && !slices.ContainsFunc(p.Stores, needsBackup)
 }
 
 func lockKeyOf(plan *change.Plan) string {
@@ -200,7 +207,9 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 			continue
 		}
 
-		f.Result, f.Accepted, f.Risk = finding.Problem, false, ""
+		f.Result = finding.Problem
+		f.Accepted = false
+		f.Risk = ""
 		f.Evidence = []string{"the approved plan did not have this warning"}
 		f.Remediation = advice.Text("run the command again to review and approve the new warning")
 	}
@@ -248,7 +257,7 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 		return err
 	}
 
-	// The mark is part of the plan of a repair, which must not wait. The scale-in writes it later.
+	// A repair must not wait for tiup, so the edit of the topology is skipped. The scale-in repeats it later.
 	if step.Kind == change.StepMarkOffline {
 		if err := p.Session.CheckTiupIdle(ctx); err != nil {
 			return &change.SkipError{Reason: err.Error()}
@@ -281,10 +290,10 @@ func (p *Pass) writeUndoRecord(ctx context.Context, s *change.PlannedStore) erro
 	return undo.Write(ctx, p.Session.State)
 }
 
-// noteStart records that a step has set a store Offline. A cancellation of that store no longer just skips it.
+// noteStart records that a step has set a store Offline. From now on, its cancellation stops the queue.
 func (r *Reconciler) noteStart(o change.Outcome) {
 	if o.Step.Kind == change.StepSetOffline && o.Result == change.Done {
-		r.update(r.Stores(), func(s *Store) { s.started = s.started || s.ID == o.Step.StoreID })
+		r.update(r.Stores().WithID(o.Step.StoreID), func(s *Store) { s.hasStarted = true })
 	}
 }
 
@@ -292,16 +301,16 @@ func logStep(log *slog.Logger, o change.Outcome) {
 	log.Info("step", "kind", string(o.Step.Kind), "text", o.Step.Text, "result", string(o.Result), "error", o.Err)
 }
 
-// recordOutcome notes whether the steps of a plan have changed something, and returns their error.
-func (p *Pass) recordOutcome(err error) error {
+// recordChange notes whether the steps of a plan have changed something, and returns their error.
+func (p *Pass) recordChange(err error) error {
 	_, isPartial := errors.AsType[*change.PartialError](err)
-	moved, isMoved := errors.AsType[*change.ClusterChangedError](err)
+	stale, isStale := errors.AsType[*change.ClusterChangedError](err)
 
 	switch {
 	case err == nil, isPartial:
 		p.r.audit.setChanged()
-	case isMoved && !p.HasChanged():
-		return failure.WithHint(err, moved.Hint()+"; nothing was changed")
+	case isStale && !p.HasChanged():
+		return failure.WithHint(err, stale.Hint()+"; nothing was changed")
 	}
 
 	return err
@@ -311,7 +320,7 @@ func (p *Pass) recordOutcome(err error) error {
 func (p *Pass) JobID() string { return p.r.jobID() }
 
 // WithLock calls do with the lock of the cluster held, if the spec still covers the stores of the task.
-// It is for a step that mostly waits without the lock, and makes its change in between.
+// It is for a long step that needs the lock only for a short part of its work.
 func (p *Pass) WithLock(ctx context.Context, operation string, do func(context.Context)) error {
 	lock := p.newLock(operation, state.ClusterLock)
 	defer lock.release(ctx)

@@ -19,18 +19,20 @@ import (
 	"ebb/internal/x/lists"
 )
 
-// approval is the only source of approval in a process. Only a confirmation widens it.
+// approval is what this process may do. Only a confirmation widens it.
 type approval struct {
-	// operation is the command of the confirmed plans, shown has their steps, and warnings those of the last plan.
+	// operation is the command that was confirmed.
 	operation string
-	shown     map[shownStep]bool
-	warnings  []finding.Key
-	spec      job.Spec
+	// shown has the steps of all confirmed plans. Only [ProposeAgain] leads to more than one plan.
+	shown map[shownStep]bool
+	// warnings are the warnings of the last confirmed plan.
+	warnings []finding.Key
+	spec     job.Spec
 	// job is nil if the approval is not stored in PD. Its Spec is not used.
 	job *job.Job
-	// created is set if this process has created the job.
-	created bool
-	// status is the status that this process last stored, by the key of the store.
+	// isNewJob is set if this process has created the job.
+	isNewJob bool
+	// status is the status that this process last stored, by the name of the store.
 	status map[string]job.StoreStatus
 }
 
@@ -151,7 +153,7 @@ func (r *Reconciler) storeApproval(ctx context.Context, sess *session.Session, c
 
 	r.jobs = storageOf(sess)
 
-	if q.isVerified { // the job can list more than the plan, if a host does not respond now
+	if q.isVerified { // the plan omits the directories of an unreachable host, so the verified spec is used instead
 		a.job, a.spec = q.Resumed, q.Resumed.Spec.Clone()
 		return r.beginJob(ctx)
 	}
@@ -186,7 +188,7 @@ func (r *Reconciler) storeJob(ctx context.Context, q *JobRequest) (*job.Job, err
 	}
 
 	if q.Resumed != nil { // ebb resume adds nothing
-		return q.Decision.Job, nil
+		return q.Resumed, nil
 	}
 
 	if repeated := q.Decision.Job; repeated != nil {
@@ -203,7 +205,7 @@ func (r *Reconciler) storeJob(ctx context.Context, q *JobRequest) (*job.Job, err
 		return nil, err
 	}
 
-	a.created = true
+	a.isNewJob = true
 	r.deleteOldJobs(ctx)
 
 	return j, nil
@@ -274,7 +276,7 @@ func (r *Reconciler) compareWithJob(ctx context.Context) error {
 	}
 
 	narrowed, cancelled := r.narrow(stored, protections)
-	if narrowed { // so that a replay of the earlier records cannot undo this
+	if narrowed { // otherwise someone could store the earlier job in PD again, and ebb resume would trust it
 		r.logLocalError(LocalApprovals(&r.env).Update(stored, func(local *job.Job) { local.Spec = local.Spec.Narrow(&stored.Spec) }))
 	}
 
@@ -297,27 +299,26 @@ func (r *Reconciler) narrow(stored *job.Job, protections job.Protections) (narro
 
 	for i := range r.stores {
 		s := &r.stores[i]
+		if !r.isUnfinished(*s) {
+			continue
+		}
 
 		switch entry := s.In(&r.approval.spec); {
-		case !r.isUnfinished(*s):
-
 		case entry == nil || !entry.Target.HasReached(r.op.Target):
 			r.failLocked(s, fmt.Errorf("job %s was modified and no longer includes the store", stored.ID))
 
 		case !entry.IsCancelled():
 			if blockers := r.op.Job.Command.Blockers(entry, s.knownPhase()); len(blockers) > 0 {
-				s.Err, s.dropped = newProtectedError(blockers), true
+				s.Err, s.isDropped = newProtectedError(blockers), true
 			}
 
-		case s.Phase == job.Offline: // it is watched until it is Up again, or Tombstone after all
-			s.cancelled = true
-
-			if r.stopQueueLocked() {
-				r.halted = cmp.Or(r.halted, r.cancelledError(entry))
-			}
+		// In the remaining cases, the store was cancelled.
+		case s.Phase == job.Offline: // the monitor follows it until it is either Up or Tombstone
+			s.isCancelled = true
+			r.cancelQueueLocked(entry)
 
 		case s.isUnstarted() && !entry.StopsQueue() && r.op.SkipsCancelled:
-			s.cancelled, s.dropped = true, true
+			s.isCancelled, s.isDropped = true, true
 			cancelled = append(cancelled, *entry)
 
 		default:
@@ -325,12 +326,20 @@ func (r *Reconciler) narrow(stored *job.Job, protections job.Protections) (narro
 		}
 	}
 
-	// The store can have been cancelled before this process started.
-	if stopper := stored.Spec.QueueStopper(); stopper != nil && !r.op.Job.Command.IsRepair && r.stopQueueLocked() {
-		r.halted = cmp.Or(r.halted, r.cancelledError(stopper))
+	// The loop misses a store of the job that was cancelled before this process started.
+	if stopper := stored.Spec.QueueStopper(); stopper != nil && !r.op.Job.Command.IsRepair {
+		r.cancelQueueLocked(stopper)
 	}
 
 	return !r.approval.spec.Covers(&before), cancelled
+}
+
+// cancelQueueLocked drops the queued stores because stopper was cancelled. If there are any, the operation will fail.
+func (r *Reconciler) cancelQueueLocked(stopper *job.StoreSpec) {
+	hadQueue := r.stopQueueLocked()
+	if hadQueue && r.finalErr == nil {
+		r.finalErr = r.cancelledError(stopper)
+	}
 }
 
 // cancelledError reports the cancellation that stops a job. r.mu must be held.
@@ -344,23 +353,31 @@ func (r *Reconciler) cancelledError(stopper *job.StoreSpec) error {
 	return stopped.kind.New(stopped.reason, stopped.hint)
 }
 
+// haltLocked implements [Pass.Halt] for one store.
 func (r *Reconciler) haltLocked(s *Store, err error) {
 	r.log.Warn("halted", "store", s.String(), "error", err)
 
-	s.dropped = true
-	s.cancelled = s.cancelled || failure.KindOf(err) == failure.Cancelled
+	isCancellation := failure.KindOf(err) == failure.Cancelled
+	s.isCancelled = s.isCancelled || isCancellation
+	s.isDropped = true
 	r.stopQueueLocked()
 
-	if r.halted == nil || errors.Is(r.halted, errStoresFailed) || failure.KindOf(err) != failure.Cancelled {
-		r.halted = err
+	// A cancellation must not hide the reason of an earlier halt.
+	if !isCancellation || !r.isHalted() {
+		r.finalErr = err
 	}
+}
+
+// isHalted reports whether the operation as a whole was stopped. The failure of single stores does not count.
+func (r *Reconciler) isHalted() bool {
+	return r.finalErr != nil && !errors.Is(r.finalErr, errStoresFailed)
 }
 
 // stopQueueLocked drops the stores that have not started to leave, and reports whether there were any.
 func (r *Reconciler) stopQueueLocked() (dropped bool) {
 	for i := range r.stores {
-		if s := &r.stores[i]; s.isUnstarted() && s.IsUp() && !s.dropped {
-			s.dropped, dropped = true, true
+		if s := &r.stores[i]; s.isQueued() && !s.isDropped {
+			s.isDropped, dropped = true, true
 		}
 	}
 
@@ -376,7 +393,7 @@ func (r *Reconciler) checkCovered(ctx context.Context, stores Stores) error {
 	all := r.Stores()
 
 	for _, s := range stores {
-		if now := all[s.index]; now.dropped || now.cancelled {
+		if now := all[s.index]; now.isDropped || now.isCancelled {
 			return fmt.Errorf("%s: %w", s, errStoreCancelled)
 		}
 	}
@@ -409,10 +426,12 @@ func (r *Reconciler) checkStepCovered(ctx context.Context, step *change.Step) er
 // saveStatus stores the phase and the error of each store, if they have changed. A failure is only
 // logged: progress follows from the cluster, and the next pass retries.
 func (r *Reconciler) saveStatus(ctx context.Context) {
-	id, stores, status := r.jobID(), r.Stores(), make(map[string]job.StoreStatus)
+	id, stores := r.jobID(), r.Stores()
 	if id == "" {
 		return
 	}
+
+	status := make(map[string]job.StoreStatus)
 
 	for _, s := range stores {
 		status[s.String()] = statusOf(s)
@@ -424,7 +443,6 @@ func (r *Reconciler) saveStatus(ctx context.Context) {
 	}
 
 	now := r.session.Now().UTC().Truncate(time.Second)
-
 	own := r.approvedSpec()
 
 	err := r.jobs.Update(ctx, id, func(stored *job.Job) {
@@ -436,7 +454,8 @@ func (r *Reconciler) saveStatus(ctx context.Context) {
 	})
 
 	for _, s := range stores {
-		if entry := s.In(&own); s.cancelled && s.Phase != job.Pending && entry != nil && !entry.IsCancelled() {
+		hasReturned := s.isCancelled && s.Phase != job.Pending
+		if entry := s.In(&own); hasReturned && entry != nil && !entry.IsCancelled() {
 			err = errors.Join(err, r.jobs.SaveConflict(ctx, entry, now)) // another tool has set it Up
 		}
 	}
@@ -455,7 +474,7 @@ func statusOf(s Store) job.StoreStatus {
 	switch {
 	case s.leftover != "":
 		return job.StoreStatus{Phase: job.Tombstone, Error: s.leftover}
-	case s.cancelled:
+	case s.isCancelled:
 		return job.StoreStatus{Phase: s.Phase, Error: "cancelled"}
 	case s.Err != nil:
 		return job.StoreStatus{Phase: s.Phase, Error: fmt.Sprintf("%.300s", reasonOf(s.Err))}
@@ -481,7 +500,7 @@ func (r *Reconciler) closeJob(ctx context.Context, cause error) {
 	hasFailed := cause != nil && failure.KindOf(cause) != failure.InProgress
 	isWorthResuming := r.HasChanged() || r.op.Unattended
 
-	if a.created && hasFailed && !isWorthResuming {
+	if a.isNewJob && hasFailed && !isWorthResuming {
 		r.deleteJob(ctx, a.job)
 		return
 	}

@@ -23,12 +23,13 @@ type auditEntry struct {
 	// mu guards the fields below. It is held during requests, and a wait for a sync.Mutex would stop the clock
 	// of testing/synctest.
 	mu *semaphore.Weighted
-	// operation is nil before the first change. A key marks it as running until release is called, or held ends.
+	// operation is nil before the first change.
 	operation *state.Operation
 	holder    state.Holder
-	held      context.Context
-	release   func()
-	changed   bool
+	// A key in PD marks the operation as running. release deletes that key, and running ends if PD loses it.
+	running context.Context
+	release func()
+	changed bool
 }
 
 func (a *auditEntry) lock()   { _ = a.mu.Acquire(context.Background(), 1) } // it fails only if the context ends
@@ -54,7 +55,7 @@ func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stor
 	operation := state.NewOperation(holder, refs)
 	operation.Job, operation.Reason, operation.TargetPhase = jobID, a.reason, target
 
-	held, release, err := operation.Begin(ctx, a.keys, holder)
+	running, release, err := operation.Begin(ctx, a.keys, holder)
 
 	switch {
 	case err != nil && a.changed:
@@ -63,7 +64,8 @@ func (a *auditEntry) begin(ctx context.Context, name, target string, stores Stor
 		return fmt.Errorf("%s: nothing was changed: %w", name, err)
 	}
 
-	a.operation, a.holder, a.held, a.release = operation, holder, held, release
+	a.operation, a.holder = operation, holder
+	a.running, a.release = running, release
 
 	return nil
 }
@@ -73,15 +75,15 @@ func (a *auditEntry) keepRunning(ctx context.Context) {
 	a.lock()
 	defer a.unlock()
 
-	if a.operation == nil || a.held.Err() == nil {
+	if a.operation == nil || a.running.Err() == nil {
 		return
 	}
 
 	a.release()
 	a.release = func() {}
 
-	if held, release, err := a.operation.Begin(ctx, a.keys, a.holder); err == nil { // else the next pass tries again
-		a.held, a.release = held, release
+	if running, release, err := a.operation.Begin(ctx, a.keys, a.holder); err == nil { // else the next pass tries again
+		a.running, a.release = running, release
 	}
 }
 

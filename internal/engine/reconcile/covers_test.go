@@ -53,7 +53,7 @@ func TestUnconfirmedChangeIsRefusedByItsPlan(t *testing.T) {
 }
 
 func TestPreflightRefusesCancelledStore(t *testing.T) {
-	p := &Pass{r: &Reconciler{stores: Stores{{ID: 4, cancelled: true}}}, Session: new(session.Session), Stores: Stores{{ID: 4}}}
+	p := &Pass{r: &Reconciler{stores: Stores{{ID: 4, isCancelled: true}}}, Session: new(session.Session), Stores: Stores{{ID: 4}}}
 
 	plan := &change.Plan{Steps: []change.Step{{Kind: change.StepSetOffline, StoreID: 4}}}
 

@@ -8,7 +8,7 @@
 // A task changes the cluster only through [Pass.Apply], which implements the protocol of every change:
 //
 //	acquire the lock → refresh → run the preflight checks → compare with the spec
-//	                 → write the undo record → apply → verify → release the lock
+//	                 → write the undo record → apply → release the lock → verify
 //
 // The package has no user interface. It reports events to a [Frontend], which also asks for confirmation,
 // and it returns errors that package failure classifies.

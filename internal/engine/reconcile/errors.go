@@ -35,38 +35,32 @@ var errStoresFailed = errors.New("not all stores have finished")
 // errTimeout ends an operation whose remaining work does not continue without this process.
 var errTimeout = errors.New("--timeout expired")
 
-// explain returns the error of an operation that has ended with err.
-func (r *Reconciler) explain(ctx context.Context, err error) error {
-	stores := r.Stores()
+// explainError returns the error of an operation that has ended with err.
+func (r *Reconciler) explainError(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
 
-	switch failed := stores.Where(func(s Store) bool { return s.Err != nil }); {
-	case errors.Is(err, ErrDryRun) && len(failed) > 0 && !r.op.Unattended:
-		return failed[0].Err // the plan has left the store out
-	case err == nil, errors.Is(err, ErrDryRun):
+	if errors.Is(err, ErrDryRun) {
+		if failed := r.Stores().Where(Store.hasFailed); len(failed) > 0 && !r.op.Unattended {
+			return failed[0].Err // the plan has left the store out
+		}
+
 		return err
 	}
 
-	halted := r.halted != nil && !errors.Is(r.halted, errStoresFailed)
-	if halted && !errors.Is(err, r.halted) {
-		err = errors.Join(r.halted, r.countFinished(err))
+	if r.isHalted() && !errors.Is(err, r.finalErr) {
+		err = errors.Join(r.finalErr, r.headlineOf(err))
 	}
 
-	// The error of a partly applied plan follows a line for each step, and needs no summary.
-	_, isPartial := errors.AsType[*change.PartialError](err)
-	isUneven := len(stores.In(r.op.Target)) > 0 && len(r.unfinished()) > 0 && !isPartial
-
-	kind := failure.KindOf(err)
-	storesCanDiffer := r.op.Unattended || isUneven
-	hasProgress := r.HasChanged() || kind == failure.InProgress
-
-	switch {
-	case storesCanDiffer && hasProgress, errors.Is(err, errDeadline), errors.Is(err, errTimeout), errors.Is(err, errStoresFailed):
-		return r.summarize(ctx, err, halted)
+	switch kind := failure.KindOf(err); {
+	case r.needsSummary(err):
+		return r.summarize(ctx, err)
 	case kind == failure.InProgress:
 		return &ResumableError{Err: err, Resume: r.op.Resume}
 	case kind == failure.Refused && r.IsApproved() && !r.HasChanged():
 		return r.addRiskHint(err, err)
-	case !r.HasChanged(), halted, kind == failure.Unreachable, kind == failure.Interrupted:
+	case !r.HasChanged(), r.isHalted(), kind == failure.Unreachable, kind == failure.Interrupted:
 		return err
 	case len(failure.Hints(err)) == 0:
 		return &ResumableError{Err: failure.Partial.Wrap(err, ""), Resume: r.op.Resume}
@@ -75,14 +69,36 @@ func (r *Reconciler) explain(ctx context.Context, err error) error {
 	return failure.Partial.Wrap(err, "")
 }
 
-// countFinished replaces an error that only reports that the operation has stopped with the number of
-// finished stores.
-func (r *Reconciler) countFinished(err error) error {
-	_, isRefused := errors.AsType[*change.RefusedError](err) // as its plan has shown
-	_, isPartial := errors.AsType[*change.PartialError](err)
+// needsSummary reports whether the error of an operation should list the progress of each store.
+func (r *Reconciler) needsSummary(err error) bool {
+	if isAnyOf(err, errDeadline, errTimeout, errStoresFailed) {
+		return true
+	}
 
-	generic := []error{errDeadline, errStoresFailed, failure.ErrDeclined, context.Canceled}
-	if (!isRefused || isPartial) && !slices.ContainsFunc(generic, func(g error) bool { return errors.Is(err, g) }) {
+	if !r.HasChanged() && failure.KindOf(err) != failure.InProgress {
+		return false
+	}
+
+	// A partly applied plan has already printed a line for each step.
+	_, isPartial := errors.AsType[*change.PartialError](err)
+	isUneven := len(r.Stores().In(r.op.Target)) > 0 && len(r.unfinished()) > 0 && !isPartial
+
+	return r.op.Unattended || isUneven
+}
+
+func isAnyOf(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}
+
+// headlineOf returns the first line of a summary. That is the number of finished stores, unless err has a reason
+// that the operator has not seen yet.
+func (r *Reconciler) headlineOf(err error) error {
+	_, isRefused := errors.AsType[*change.RefusedError](err)
+	_, isPartial := errors.AsType[*change.PartialError](err)
+	wasShownInPlan := isRefused && !isPartial
+	isGeneric := isAnyOf(err, errDeadline, errStoresFailed, failure.ErrDeclined, context.Canceled)
+
+	if !wasShownInPlan && !isGeneric {
 		return err
 	}
 
@@ -92,12 +108,12 @@ func (r *Reconciler) countFinished(err error) error {
 }
 
 // summarize adds a line for each store to an error.
-func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) error {
+func (r *Reconciler) summarize(ctx context.Context, err error) error {
 	kind := failure.KindOf(err)
 
 	switch {
-	case errors.Is(err, errStoresFailed) && !halted:
-		failed := r.Stores().Where(func(s Store) bool { return s.Err != nil })
+	case errors.Is(err, errStoresFailed) && !r.isHalted():
+		failed := r.Stores().Where(Store.hasFailed)
 		kind = r.combineKinds(lists.Map(failed, func(s Store) failure.Kind { return failure.KindOf(s.Err) }))
 	case kind != failure.InProgress && kind != failure.Cancelled:
 		kind = failure.Partial
@@ -108,14 +124,14 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 
 	records, _, readErr := r.session.PD.Stores(ctx)
 	refused, _ := errors.AsType[*change.RefusedError](err)
-	lines := []error{r.countFinished(err)}
+	lines := []error{r.headlineOf(err)}
 
 	for _, s := range r.Stores() {
-		if !r.op.Unattended && !s.dropped { // the last plan has checked the store again
+		if !r.op.Unattended && !s.isDropped { // the last plan has checked the store again
 			s.Err = refused.ForStore(s.ID)
 		}
 
-		line := fmt.Errorf("%s %s", s, r.describe(s, cluster.IndexStores(records)[s.ID], readErr))
+		line := fmt.Errorf("%s %s", s, r.describeStore(s, cluster.IndexStores(records)[s.ID], readErr))
 		lines = append(lines, r.addRiskHint(failure.WithHint(line, remediationOf(s.Err)), s.Err))
 	}
 
@@ -123,7 +139,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 		return kind.Wrap(errors.Join(lines...), "")
 	}
 
-	if !halted {
+	if !r.isHalted() {
 		return &ResumableError{Err: kind.Wrap(errors.Join(lines...), ""), HasSummary: true}
 	}
 
@@ -137,8 +153,8 @@ func (r *Reconciler) summarize(ctx context.Context, err error, halted bool) erro
 	return kind.Wrap(errors.Join(lines...), "")
 }
 
-// addRiskHint adds to err the command that accepts the risks, if only risks have refused a store of a scale-in. No
-// plan has named the flag for a risk that arose later.
+// addRiskHint adds a hint with --accept-risk to err, if that flag would resolve all of cause. A risk of a scale-in
+// can arise after the plan, so the plan may not have named the flag.
 func (r *Reconciler) addRiskHint(err, cause error) error {
 	refused, ok := errors.AsType[*change.RefusedError](cause)
 	if !ok || r.op.Name != change.OpScaleIn {
@@ -160,11 +176,12 @@ func (r *Reconciler) addRiskHint(err, cause error) error {
 	return failure.AddHint(err, "to continue anyway: "+r.repeatCommand(nil, advice.AcceptRisk(risks...)))
 }
 
-// describe returns the progress of a store, and why it stopped. record is PD's record of it, unless PD could
+// describeStore returns the progress of a store, and why it stopped. record is PD's record of it, unless PD could
 // not be read.
-func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) string {
+func (r *Reconciler) describeStore(s Store, record *cluster.Store, readErr error) string {
 	_, isPartial := errors.AsType[*change.PartialError](s.Err)
 	_, hasFailedStep := errors.AsType[*change.PersistentError](s.Err)
+	hasStartedTeardown := isPartial || hasFailedStep
 
 	var text string
 
@@ -185,7 +202,7 @@ func (r *Reconciler) describe(s Store, record *cluster.Store, readErr error) str
 		text = "was not removed"
 	case readErr != nil:
 		text = "has not finished; ebb could not read its state from PD"
-	case record.Gone() && (isPartial || hasFailedStep):
+	case record.Gone() && hasStartedTeardown:
 		text = "is Tombstone and partly pruned"
 	case record.Gone():
 		text = "is Tombstone; its data is still on the host"

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +21,8 @@ func (r *Reconciler) FindUnremoved(ctx context.Context, jobs *Jobs, names []stri
 	return r.find(ctx, jobs, names, true)
 }
 
-// FindUnremovedStores is like FindUnremoved for the other commands. Each node has a store, and a host stands for its
-// Tombstone stores only if it has no others.
+// FindUnremovedStores is like FindUnremoved for a command without a teardown. Each returned node has a store. The
+// name of a host selects its Tombstone stores only if the host has no other stores.
 func (r *Reconciler) FindUnremovedStores(ctx context.Context, jobs *Jobs, names []string) ([]topology.Node, error) {
 	return r.find(ctx, jobs, names, false)
 }
@@ -37,8 +36,8 @@ func (r *Reconciler) find(ctx context.Context, jobs *Jobs, names []string, tears
 	}
 
 	for _, name := range names {
-		found, failed := f.resolve(ctx, strings.TrimSpace(name))
-		err = errors.Join(err, failed)
+		found, nameErr := f.resolve(ctx, strings.TrimSpace(name))
+		err = errors.Join(err, nameErr)
 
 		for _, n := range found {
 			if !slices.Contains(session.NodeNames(nodes), session.NodeName(n)) {
@@ -60,10 +59,10 @@ type finder struct {
 
 func (f *finder) resolve(ctx context.Context, name string) ([]topology.Node, error) {
 	sess := f.r.session
-	nodes, unknown := sess.SelectNodes(f.match, []string{name})
+	nodes, lookupErr := sess.SelectNodes(f.match, []string{name})
 
-	if errors.Is(unknown, topology.ErrNoSuchNode) {
-		return f.resolveEarlier(ctx, name, unknown)
+	if errors.Is(lookupErr, topology.ErrNoSuchNode) {
+		return f.resolveEarlier(ctx, name, lookupErr)
 	}
 
 	var found []topology.Node
@@ -74,22 +73,27 @@ func (f *finder) resolve(ctx context.Context, name string) ([]topology.Node, err
 			continue
 		}
 
-		_, noStore := sess.FindStores([]string{n.Name()})
+		// The topology has the node, but PD has no store for it. PD may have dropped the record.
+		_, noStoreErr := sess.FindStores([]string{n.Name()})
 
-		dropped, err := f.resolveEarlier(ctx, n.Name(), noStore)
-		if err != nil || len(dropped) == 0 {
-			return nil, cmp.Or(err, noStore)
+		dropped, err := f.resolveEarlier(ctx, n.Name(), noStoreErr)
+		if err != nil {
+			return nil, err
+		}
+
+		if len(dropped) == 0 {
+			return nil, noStoreErr
 		}
 
 		found = append(found, dropped...)
 	}
 
-	return found, unknown
+	return found, lookupErr
 }
 
-// resolveEarlier resolves a name for which PD has no store. It returns unknown unless the name can only mean stores
+// resolveEarlier resolves a name for which PD has no store. It returns lookupErr unless the name can only mean stores
 // that have left.
-func (f *finder) resolveEarlier(ctx context.Context, name string, unknown error) (nodes []topology.Node, err error) {
+func (f *finder) resolveEarlier(ctx context.Context, name string, lookupErr error) (nodes []topology.Node, err error) {
 	sess := f.r.session
 
 	earlier, err := f.jobs.FindEarlier(ctx, sess, name)
@@ -102,25 +106,33 @@ func (f *finder) resolveEarlier(ctx context.Context, name string, unknown error)
 	}
 
 	if earlier == nil {
-		return nil, unknown
+		return nil, lookupErr
 	}
 
 	for _, store := range earlier {
-		gone, host := DroppedStore(store), f.jobs.Hosts.Find(store.ID, store.Address)
-		hasSuccessor := slices.ContainsFunc(sess.Snap.Stores, func(s cluster.Store) bool { return !s.Gone() && topology.SameAddress(s.Address, store.Address) })
-		listed := slices.IndexFunc(f.match.Nodes, func(n topology.Node) bool {
-			return n.Missing() && (n.Instance.ID == store.Node || topology.SameAddress(n.Address(), store.Address))
+		isReused := slices.ContainsFunc(sess.Snap.Stores, func(s cluster.Store) bool {
+			return !s.Gone() && topology.SameAddress(s.Address, store.Address)
 		})
+		isAmbiguous := isReused && name != store.ID.String()
+
+		if isAmbiguous || !sess.Snap.Store(store.ID).Gone() {
+			return nil, lookupErr
+		}
+
+		listed := slices.IndexFunc(f.match.Nodes, func(n topology.Node) bool { return isNodeOfDroppedStore(n, store) })
+		isInTopology := listed >= 0
+
+		host := f.jobs.Hosts.Find(store.ID, store.Address)
+		canCleanHost := f.tearsDown && host.Instance != nil
+		hasWork := isInTopology || canCleanHost
 
 		switch {
-		case !sess.Snap.Store(store.ID).Gone(), hasSuccessor && name != store.ID.String():
-			return nil, unknown
-		case listed >= 0 && f.tearsDown: // even if the host is clean: the removal can have edited another file
+		case isInTopology && f.tearsDown: // even if the host is clean: an earlier prune may have used another topology file
 			nodes = append(nodes, f.match.Nodes[listed])
 		case host.Clean:
 			f.r.noteRemoved(store, fmt.Sprintf("%s was removed by %s %s ago", &store, host.Actor, humanize.Age(sess.Now().Sub(host.Since))))
-		case store.ID != 0 && (listed >= 0 || host.Instance != nil && f.tearsDown):
-			nodes = append(nodes, topology.Node{Store: gone})
+		case store.ID != 0 && hasWork:
+			nodes = append(nodes, topology.Node{Store: DroppedStore(store)})
 		case host.Address != "":
 			f.r.noteRemoved(store, store.String()+" was removed from the topology and from PD, but its host was not verified as clean")
 		default:
@@ -129,6 +141,14 @@ func (f *finder) resolveEarlier(ctx context.Context, name string, unknown error)
 	}
 
 	return nodes, nil
+}
+
+func isNodeOfDroppedStore(n topology.Node, store job.StoreSpec) bool {
+	if !n.Missing() {
+		return false
+	}
+
+	return n.Instance.ID == store.Node || topology.SameAddress(n.Address(), store.Address)
 }
 
 // DroppedStore returns a Tombstone record in place of one that PD has dropped.
@@ -150,7 +170,7 @@ func (j *Jobs) FindEarlier(ctx context.Context, sess *session.Session, name stri
 
 	for _, s := range stores {
 		if s.HasName(name) {
-			found.Put(job.StoreSpec{ID: s.ID, Node: s.Node, Address: s.Address})
+			found.Put(*s.Ref().Spec())
 		}
 	}
 

@@ -20,7 +20,7 @@ type Jobs struct {
 	job.Records
 	job.Observation
 
-	// conflicts are shown as cancellations in All and Cancelled, but are not stored yet.
+	// conflicts are shown as cancellations in All and Protections, but are not stored yet.
 	conflicts []conflict
 }
 
@@ -108,14 +108,14 @@ func EntryOf(spec *job.Spec, n topology.Node) *job.StoreSpec {
 	return spec.Store(0, n.Instance.ID)
 }
 
-// Containing returns the jobs in which a node remains, the oldest first.
+// Containing returns the jobs that still have work for a node, the oldest first. See also [Jobs.Having].
 func (j *Jobs) Containing(n topology.Node) []*job.Job {
 	return lists.Where(j.All, func(one *job.Job) bool {
 		return EntryOf(&job.Spec{Stores: j.Remaining(one)}, n) != nil
 	})
 }
 
-// Find returns the jobs of one operation in which a node remains, the oldest first.
+// Find is like [Jobs.Containing] for the jobs of one operation.
 func (j *Jobs) Find(operation string, n topology.Node) []*job.Job {
 	return lists.Where(j.Containing(n), func(one *job.Job) bool { return one.Command == operation })
 }

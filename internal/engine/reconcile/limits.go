@@ -67,7 +67,7 @@ func (lr *limitRunner) start(ctx context.Context) {
 	lr.progress = -1
 	lr.stop = lr.r.env.Every(ctx, limits.Interval, func(ctx context.Context) {
 		lr.report(ctx, lr.controller.Reconcile(ctx))
-		lr.r.audit.keepRunning(ctx) // other processes would end the wishes of this one
+		lr.r.audit.keepRunning(ctx) // other processes discard the wishes of a process that is not marked as running
 	})
 }
 
@@ -77,11 +77,11 @@ func (lr *limitRunner) mayWrite() bool {
 
 func (lr *limitRunner) state() *limits.State { return cmp.Or(lr.controller.State(), new(limits.State)) }
 
-// isIdle reports whether there was neither a wish nor a limit when that was last read.
+// isIdle reports whether the last reconciliation has found neither a wish nor a limit.
 func (lr *limitRunner) isIdle() bool { return lr.controller.State() != nil && lr.state().IsEmpty() }
 
-// Limits returns the state of ebb's store limits. It is at most a few seconds old, and from after the last change
-// of a phase. It must be called in the foreground.
+// Limits returns the state of ebb's store limits. The state is at most a few seconds old, and is refreshed whenever
+// a store has changed its phase. It must be called in the foreground.
 func (p *Pass) Limits(ctx context.Context) *limits.State {
 	lr := p.r.limits
 
@@ -105,7 +105,9 @@ func (p *Pass) Wish(ctx context.Context, edit func(*limits.ProcessWishes)) error
 
 		err = lr.controller.Wish(ctx, func(run *limits.ProcessWishes) {
 			run.ID, run.Actor = id, r.env.Actor
-			if edit(run); !mayTune {
+			edit(run)
+
+			if !mayTune {
 				run.Speed = nil
 			}
 
@@ -177,13 +179,16 @@ func (lr *limitRunner) reportOverrides(statuses []limits.Status, isCurrent bool)
 		lr.isRepairing = true
 		lr.r.env.Warnf("%s, so ebb is restoring all lowered store limits to allow repairs", statuses[i].Reason)
 	case i < 0 && lr.isRepairing && isCurrent:
-		if lr.isRepairing = false; len(statuses) > 0 { // otherwise the controller has not checked for repairs
+		lr.isRepairing = false
+
+		if len(statuses) > 0 { // otherwise the controller has not checked for repairs
 			lr.r.env.Progressf("no Region needs repair anymore")
 		}
 	}
 
 	for _, s := range statuses {
-		if s.Effect == limits.Overridden && (s.YieldsTo == limits.ForLowSpace || s.YieldsTo == limits.ForScaleIn) {
+		yieldsToOtherStore := s.YieldsTo == limits.ForLowSpace || s.YieldsTo == limits.ForScaleIn
+		if s.Effect == limits.Overridden && yieldsToOtherStore {
 			lr.r.env.ProgressOnce(s.String())
 		}
 	}
@@ -196,7 +201,8 @@ func (lr *limitRunner) reportUnmet(statuses []limits.Status, problem string) {
 	lr.unmetSince = make(map[cluster.StoreID]time.Time)
 
 	for _, status := range statuses {
-		if status.Cause == limits.Cordoned || status.Effect == limits.InForce && problem == "" {
+		isMet := status.Effect == limits.InForce && problem == ""
+		if isMet || status.Cause == limits.Cordoned {
 			continue
 		}
 
@@ -226,14 +232,19 @@ func (lr *limitRunner) release(ctx context.Context, cause error) {
 
 	lr.stop, lr.hasRun = nil, true
 
-	// A pause takes no lock, so one can have come since the last reconciliation.
-	isUnknown := lr.controller.State() == nil || lr.isIdle()
-	if !lr.mayWrite() || isUnknown && failure.KindOf(cause) == failure.Unreachable {
+	if !lr.mayWrite() {
+		return
+	}
+
+	// Even without known limits, another process may have stored a pause since the last reconciliation. That
+	// possibility does not justify a wait for an unreachable PD.
+	hasKnownLimits := lr.controller.State() != nil && !lr.isIdle()
+	if !hasKnownLimits && failure.KindOf(cause) == failure.Unreachable {
 		return
 	}
 
 	// An interrupt does not shorten the restoring of known limits. A second interrupt kills the process.
-	if !isUnknown {
+	if hasKnownLimits {
 		ctx = context.WithoutCancel(ctx)
 
 		notice := time.AfterFunc(cleanupNoticeDelay, func() { lr.r.env.Notef("restoring the store limits; to abort that, press Ctrl-C again") })

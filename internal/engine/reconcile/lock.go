@@ -37,8 +37,9 @@ func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
 type clusterLock struct {
 	pass           *Pass
 	operation, key string
-	// isOptional lets the change continue if the lock cannot be stored, or another tool has PD's.
-	isOptional bool
+	// isUndo is set for a change that undoes a scale-in. It continues if the lock cannot be stored, or if another tool
+	// has PD's maintenance lock.
+	isUndo bool
 
 	// mu guards the fields below. It is held during requests, and a wait for a sync.Mutex would stop the clock
 	// of testing/synctest.
@@ -61,7 +62,11 @@ func (p *Pass) newLock(operation, key string) *clusterLock {
 
 // isUrgent reports whether the change continues if the key of the lock cannot be read: it is an undo or a repair.
 func (l *clusterLock) isUrgent() bool {
-	return l.isOptional || l.operation == change.OpScaleIn && l.pass.Stores.AreDead(l.pass.Session.Snap)
+	if l.isUndo {
+		return true
+	}
+
+	return l.operation == change.OpScaleIn && l.pass.Stores.AreDead(l.pass.Session.Snap)
 }
 
 // acquire takes the lock. If the lock is held already, it returns an error if the lock was lost.
@@ -69,7 +74,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	_ = l.mu.Acquire(context.WithoutCancel(ctx), 1) // it fails only if the context ends
 	defer l.mu.Release(1)
 
-	if l.isSkipped && !l.isUrgent() { // a store has revived during the wait
+	if l.isSkipped && !l.isUrgent() { // a dead store has recovered, so the change is no longer a repair
 		return &state.LockedError{Key: l.key}
 	}
 
@@ -86,11 +91,12 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	started := r.env.Now()
 	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, sess.Now())
 
-	// An unreadable lock may never end, and a store can become Tombstone while its cancellation waits.
+	// A cancellation does not wait for an unreadable lock: that lock may never expire, and the store would become
+	// Tombstone meanwhile. The holder of such a lock has the PID 0.
 	var isUnreadable bool
 
 	sleep := func(ctx context.Context, d time.Duration) error {
-		if isUnreadable && l.isOptional {
+		if isUnreadable && l.isUndo {
 			return &state.LockedError{Key: l.key}
 		}
 
@@ -112,7 +118,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 		err = nil
 	}
 
-	if l.isOptional && isStorageFailure(ctx, err) {
+	if l.isUndo && isStorageFailure(ctx, err) {
 		r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
 		l.held, l.unlock = context.WithoutCancel(ctx), func() {}
 
@@ -149,7 +155,7 @@ func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
 		err = l.pass.Session.PD.CheckMaintenance(ctx, maintenanceType)
 	}
 
-	if _, isBusy := errors.AsType[*pdclient.MaintenanceBusyError](err); isBusy && l.isOptional {
+	if _, isBusy := errors.AsType[*pdclient.MaintenanceBusyError](err); isBusy && l.isUndo {
 		l.pass.r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
 		return nil
 	}

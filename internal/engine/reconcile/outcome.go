@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -146,15 +145,19 @@ func (r *Reconciler) findShortfall(s Store, err error) error {
 		return nil
 	case r.IsDryRun() && r.op.Job != nil && len(r.op.Job.DecisionFor(s).Blockers) > 0:
 		return r.refusalOf(r.op.Job.DecisionFor(s))
-	case s.dropped && entry != nil && entry.IsCancelled():
+	case s.isDropped && entry != nil && entry.IsCancelled():
 		return newProtectedError(lists.Where(entry.Protections, job.Protection.IsCancellation))
-	case s.dropped && s.Err == nil && failure.KindOf(r.halted) == failure.Cancelled:
-		return &refusalError{kind: failure.Cancelled, reason: reasonOf(r.halted)}
+	case s.isDropped && s.Err == nil && failure.KindOf(r.finalErr) == failure.Cancelled:
+		return &refusalError{kind: failure.Cancelled, reason: reasonOf(r.finalErr)}
 	case s.Err == nil && errors.Is(err, failure.ErrDeclined) && r.HasChanged():
 		return errors.New("its plan was declined")
+	case s.Err != nil:
+		return s.Err
+	case err != nil:
+		return err
 	}
 
-	return cmp.Or(s.Err, err, errStoresFailed)
+	return errStoresFailed
 }
 
 func (r *Reconciler) setOutcome(store job.StoreSpec, shortfall error) {

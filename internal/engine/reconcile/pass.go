@@ -73,8 +73,10 @@ func (p *Pass) Advance(phase job.Phase, stores Stores) {
 	p.r.update(stores, func(s *Store) {
 		if !s.Phase.HasReached(phase) {
 			p.r.log.Info("phase", "store", s.String(), "from", s.Phase.String(), "to", phase.String())
-			s.Phase, s.Err, s.failingSince, s.retryAt = phase, nil, time.Time{}, time.Time{}
-			s.escalated = false
+			s.Phase = phase
+			s.Err = nil
+			s.failingSince, s.retryAt = time.Time{}, time.Time{}
+			s.isEscalated = false
 			s.isBackedUp = false
 		}
 
@@ -109,10 +111,16 @@ func (p *Pass) CheckEditable(stores Stores, removed bool) error {
 }
 
 // Requeue records a failure of some of the stores, and warns of it. The task continues with the others.
-func (p *Pass) Requeue(err error, stores Stores) { p.leaveOut(err, stores, true) }
+func (p *Pass) Requeue(err error, stores Stores) {
+	p.r.requeue(err, stores, true)
+	p.exclude(stores)
+}
 
 // RequeueSilently is like Requeue for stores whose failure the plan shows. It does not warn.
-func (p *Pass) RequeueSilently(err error, stores Stores) { p.leaveOut(err, stores, false) }
+func (p *Pass) RequeueSilently(err error, stores Stores) {
+	p.r.requeue(err, stores, false)
+	p.exclude(stores)
+}
 
 // Fail is like Requeue for a failure that only a person can resolve. The stores are not retried.
 func (p *Pass) Fail(err error, stores Stores) {
@@ -129,11 +137,6 @@ func (p *Pass) FailSilently(err error, stores Stores) {
 // SameCommand returns the command line of this run with further options, and without its approval.
 func (p *Pass) SameCommand(options ...advice.Option) string {
 	return p.r.config.SameCommand(nil, options...)
-}
-
-func (p *Pass) leaveOut(err error, stores Stores, announce bool) {
-	p.r.requeue(err, stores, announce)
-	p.exclude(stores)
 }
 
 func (p *Pass) exclude(stores Stores) {
@@ -153,5 +156,5 @@ func (p *Pass) Halted() error {
 	p.r.mu.Lock()
 	defer p.r.mu.Unlock()
 
-	return p.r.halted
+	return p.r.finalErr
 }

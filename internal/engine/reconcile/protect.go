@@ -65,8 +65,8 @@ func (j *Jobs) HasStarted(s Store) bool {
 	return !s.IsUp() || slices.ContainsFunc(j.conflicts, isConflict) || slices.ContainsFunc(j.Having(s.Node), wasOffline)
 }
 
-// Cancel withdraws every approval of a store, also in jobs that are newer than jobs. If the store has started,
-// the queues of its jobs stop.
+// Cancel withdraws every approval of a store, even one that was stored after jobs was read. If the store has
+// started, the queues of its jobs stop.
 func (p *Pass) Cancel(ctx context.Context, jobs *Jobs, s Store) error {
 	kind := job.KindDequeued
 	if jobs.HasStarted(s) {
@@ -104,8 +104,8 @@ func (r *Reconciler) protect(ctx context.Context, sess *session.Session, kind jo
 	})
 }
 
-// identify returns an entry for a store with both of its names. If PD has dropped the store, or the command has no
-// topology, only a job still has the other name.
+// identify returns an entry with both the ID and the node of a store. The jobs supply the ID if PD has dropped the
+// store, and the node if the command has no topology.
 func (j *Jobs) identify(s Store, target job.Phase) job.StoreSpec {
 	entry := s.Spec(target)
 

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,23 +78,23 @@ type Reconciler struct {
 	approvalHint string
 
 	op Operation
-	// results receives the result of each background task, of which detached are running.
-	results  chan finishedTask
+	// detached is the number of background tasks that are running. results receives the result of each.
 	detached int
+	results  chan finishedTask
 	// approvedAt is zero until the operation is approved.
 	approvedAt time.Time
 	// contactErr is why PD is unreachable, since lostAt; nil while it responds.
 	contactErr error
 	lostAt     time.Time
-	// awaitsResume is set between ebb pd restore and ebb pd resume. restoreMark identifies the last restore before
-	// the operation.
+	// awaitsResume is set between ebb pd restore and ebb pd resume. resumedAt is the time when it was last cleared.
 	awaitsResume bool
-	restoreMark  string
 	resumedAt    time.Time
+	// restoreMark identifies the last restore of PD before the operation.
+	restoreMark string
 	// startedBeforeResume is set if the plan was made while PD awaited ebb pd resume.
 	startedBeforeResume bool
-	// isHeld is set if a task of the last pass keeps stores waiting on request, so that no deadline applies.
-	isHeld bool
+	// hasDelayedStores is set if a task of the last pass has delayed stores on purpose, as for a pause. No deadline applies then.
+	hasDelayedStores bool
 	// waitingReportedAt is the time of the last note about stores that wait for a retry.
 	waitingReportedAt time.Time
 	// warned has the warnings that were shown, as keys.
@@ -110,8 +109,8 @@ type Reconciler struct {
 	approval approval
 	// draining is set while PD migrates Regions, so that the operation continues without this process.
 	draining bool
-	// halted is why the operation will fail although its remaining stores continue; nil if it will not.
-	halted error
+	// finalErr is the error with which the operation will end once its remaining stores have finished, or nil.
+	finalErr error
 }
 
 // New opens a session and returns a reconciler for its cluster. Call [Reconciler.Close] at the end.
@@ -184,32 +183,42 @@ func (r *Reconciler) Stores() Stores {
 func (r *Reconciler) Run(ctx context.Context, op Operation, nodes []topology.Node) error {
 	r.start(op, nodes)
 
-	var err error
-	if op.Job != nil && op.Job.Decision.IsRepeated && !r.IsDryRun() {
-		err = r.awaitResume(ctx)
-	}
-
-	if err == nil {
-		r.startedBeforeResume = op.Job != nil && r.session.IsAwaitingResume(ctx, r.session.Snap)
-		err = r.propose(ctx)
-	}
-
-	if err == nil {
-		err = r.reconcile(ctx)
-	}
+	err := r.runToTarget(ctx)
 
 	r.cleanUp(ctx, err)
 	r.recordOutcomes(err)
 	r.config.Frontend.Report(Finished{Err: err, Removed: r.Stores().Where(isClean).IDs()})
 
-	return r.explain(ctx, err)
+	return r.explainError(ctx, err)
 }
+
+func (r *Reconciler) runToTarget(ctx context.Context) error {
+	if r.isRepeated() && !r.IsDryRun() {
+		if err := r.awaitResume(ctx); err != nil {
+			return err
+		}
+	}
+
+	r.startedBeforeResume = r.op.Job != nil && r.session.IsAwaitingResume(ctx, r.session.Snap)
+
+	if err := r.propose(ctx); err != nil {
+		return err
+	}
+
+	return r.reconcile(ctx)
+}
+
+// isRepeated reports whether the operation continues the work of earlier jobs.
+func (r *Reconciler) isRepeated() bool { return r.op.Job != nil && r.op.Job.Decision.IsRepeated }
 
 func isClean(s Store) bool { return s.Phase == job.Removed && s.leftover == "" }
 
 func (r *Reconciler) start(op Operation, nodes []topology.Node) {
-	r.op, r.stores, r.approval, r.approvedAt = op, newStores(nodes), approval{}, time.Time{}
-	r.draining, r.halted, r.contactErr = false, nil, nil
+	r.op = op
+	r.stores = newStores(nodes)
+	r.approval, r.approvedAt = approval{}, time.Time{}
+	r.draining = false
+	r.finalErr, r.contactErr = nil, nil
 	r.results = make(chan finishedTask)
 }
 
@@ -229,7 +238,7 @@ func (r *Reconciler) propose(ctx context.Context) error {
 	switch {
 	case err == nil:
 		r.markApproved(ctx)
-	case errors.Is(err, ErrHeld):
+	case errors.Is(err, ErrHeld): // a task starts the stores later
 	case errors.Is(err, errStoreCancelled) && len(r.op.Tasks) > 0: // the tasks continue with the other stores
 	case ctx.Err() == nil && r.mayRetry(p.Stores) && !isFatal(err):
 		p.Requeue(err, p.Stores)
@@ -241,7 +250,10 @@ func (r *Reconciler) propose(ctx context.Context) error {
 }
 
 func (r *Reconciler) markApproved(ctx context.Context) {
-	r.approvedAt = cmp.Or(r.approvedAt, r.env.Now())
+	if !r.IsApproved() {
+		r.approvedAt = r.env.Now()
+	}
+
 	r.limits.start(ctx)
 }
 
@@ -283,7 +295,7 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		r.saveStatus(ctx)
 		before := r.progress()
 
-		delay, err := r.pass(background)
+		delay, err := r.runPass(background)
 		if err != nil {
 			return err
 		}
@@ -302,35 +314,36 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		r.op.Finish(ctx, p)
 	}
 
-	return r.outcome()
+	return r.checkAllFinished()
 }
 
-// outcome returns nil only if each store has reached the target, or is protected.
-func (r *Reconciler) outcome() error {
+// checkAllFinished returns nil only if each store has reached the target, or is protected.
+func (r *Reconciler) checkAllFinished() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	isLeftOut := func(s Store) bool { return !s.Phase.HasReached(r.op.Target) && !s.isSkipped() && !isRefusal(s.Err) }
+	fallsShort := func(s Store) bool { return !s.Phase.HasReached(r.op.Target) && !s.isSkipped() && !isRefusal(s.Err) }
 
-	// A cancellation has stopped the queue, although its store has become Tombstone after all.
-	if stopper := r.approval.spec.QueueStopper(); r.halted == nil && slices.ContainsFunc(r.stores, isLeftOut) {
-		r.halted = errStoresFailed
-		if stopper != nil {
-			r.halted = r.cancelledError(stopper)
+	if r.finalErr == nil && slices.ContainsFunc(r.stores, fallsShort) {
+		r.finalErr = errStoresFailed
+
+		// A cancellation stops the queue even if it came too late to keep its own store from becoming Tombstone.
+		if stopper := r.approval.spec.QueueStopper(); stopper != nil {
+			r.finalErr = r.cancelledError(stopper)
 		}
 	}
 
-	return r.halted
+	return r.finalErr
 }
 
-// pass runs each task that is due. It returns the shortest delay that a task has requested, or 0.
-func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) {
+// runPass runs each task that is due. It returns the shortest delay that a task has requested, or 0.
+func (r *Reconciler) runPass(ctx context.Context) (delay time.Duration, err error) {
 	contactErr := r.compareWithJob(ctx)
 	if contactErr == nil {
 		contactErr = r.checkRestore(ctx)
 	}
 
-	r.isHeld = false
+	r.hasDelayedStores = false
 
 	for _, task := range r.op.Tasks {
 		if r.awaitsResume {
@@ -338,7 +351,7 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 			continue
 		}
 
-		stores := r.due(task)
+		stores := r.dueStores(task)
 		waitsForPD := contactErr != nil && task.Mode != Monitor
 
 		if len(stores) == 0 || ctx.Err() != nil || waitsForPD {
@@ -354,13 +367,15 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 		if task.Mode == Monitor {
 			r.setDraining(result.kind == resultWait || result.kind == resultNoContact)
 		} else if result.kind == resultWait {
-			r.isHeld = true
+			r.hasDelayedStores = true
 		}
 
-		if result.kind == resultNoContact {
-			contactErr = cmp.Or(contactErr, result.err)
-		} else if err := r.handle(ctx, task, stores, result); err != nil {
-			return 0, err
+		if result.kind != resultNoContact {
+			if err := r.handleResult(ctx, task, stores, result); err != nil {
+				return 0, err
+			}
+		} else if contactErr == nil {
+			contactErr = result.err
 		}
 	}
 
@@ -377,11 +392,15 @@ func (r *Reconciler) pass(ctx context.Context) (delay time.Duration, err error) 
 
 // shorterDelay returns the shorter of two delays. current is 0 if none was requested yet.
 func shorterDelay(current, requested time.Duration) time.Duration {
-	return min(cmp.Or(current, requested), requested)
+	if current == 0 {
+		return requested
+	}
+
+	return min(current, requested)
 }
 
-// due returns the stores to run a task for now.
-func (r *Reconciler) due(task Task) Stores {
+// dueStores returns the stores to run a task for now.
+func (r *Reconciler) dueStores(task Task) Stores {
 	if task.Mode == Monitor || task.Mode == Optional {
 		return task.Due(r.unfinished())
 	}
@@ -390,7 +409,7 @@ func (r *Reconciler) due(task Task) Stores {
 
 	// A queued store that was refused gives up its turn until its retry.
 	stores := r.unfinished().Except(func(s Store) bool {
-		return s.isUnstarted() && s.IsUp() && failure.KindOf(s.Err) == failure.Refused && now.Before(s.retryAt)
+		return s.isQueued() && failure.KindOf(s.Err) == failure.Refused && now.Before(s.retryAt)
 	})
 
 	return task.Due(stores).Except(func(s Store) bool { return s.Busy || now.Before(s.retryAt) })
@@ -437,7 +456,7 @@ func (r *Reconciler) finishDetached(ctx context.Context, f finishedTask) error {
 	r.detached--
 	r.update(f.stores, func(s *Store) { s.Busy = false })
 
-	return r.handle(ctx, f.task, f.stores, f.result)
+	return r.handleResult(ctx, f.task, f.stores, f.result)
 }
 
 func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stores) Result {
@@ -448,12 +467,12 @@ func (r *Reconciler) runInForeground(ctx context.Context, task Task, stores Stor
 
 		r.resolve(r.session, r.unfinished().Except(func(s Store) bool { return s.Busy }))
 
-		if stores = r.due(task); len(stores) == 0 { // another operator has done the work
+		if stores = r.dueStores(task); len(stores) == 0 { // another operator has done the work
 			return Done()
 		}
 	}
 
-	return r.call(ctx, task, r.newPass(r.session, stores))
+	return r.callTask(ctx, task, r.newPass(r.session, stores))
 }
 
 func (r *Reconciler) runInOwnSession(ctx context.Context, task Task, stores Stores, previous *session.Session) Result {
@@ -471,10 +490,10 @@ func (r *Reconciler) runInOwnSession(ctx context.Context, task Task, stores Stor
 		return Done()
 	}
 
-	return r.call(ctx, task, r.newPass(sess, stores))
+	return r.callTask(ctx, task, r.newPass(sess, stores))
 }
 
-func (r *Reconciler) call(ctx context.Context, task Task, p *Pass) Result {
+func (r *Reconciler) callTask(ctx context.Context, task Task, p *Pass) Result {
 	defer p.close()
 
 	p.mode = task.Mode
@@ -523,7 +542,7 @@ func (r *Reconciler) update(stores Stores, edit func(*Store)) {
 }
 
 func (r *Reconciler) isUnfinished(s Store) bool {
-	return !s.dropped && !s.Phase.HasReached(r.op.Target)
+	return !s.isDropped && !s.Phase.HasReached(r.op.Target)
 }
 
 func (r *Reconciler) unfinished() Stores { return r.Stores().Where(r.isUnfinished) }
@@ -532,7 +551,7 @@ func (r *Reconciler) unfinished() Stores { return r.Stores().Where(r.isUnfinishe
 func (r *Reconciler) progress() (sum int) {
 	for _, s := range r.Stores() {
 		sum += s.Phase.Position()
-		if s.dropped { // this outweighs the return to Pending with which a restore drops a store
+		if s.isDropped { // the sum must grow even if a restore of PD has also reset the store to Pending
 			sum += job.Removed.Position() + 1
 		}
 	}
@@ -559,7 +578,7 @@ func (r *Reconciler) isDraining() bool {
 
 // cleanUp ends an approved operation, also after an interrupt.
 func (r *Reconciler) cleanUp(ctx context.Context, cause error) {
-	if r.approvedAt.IsZero() {
+	if !r.IsApproved() {
 		return
 	}
 

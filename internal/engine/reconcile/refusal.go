@@ -81,7 +81,7 @@ func (r *Reconciler) queueCommand(d job.StoreDecision) advice.Command {
 	asked := (&job.Spec{Stores: r.request.Command.Stores}).Store(d.Entry.ID, d.Entry.Node)
 
 	switch {
-	case !c.Has(advice.ThenPrune):
+	case !c.Has(advice.ThenPrune): // the command deletes no files
 	case asked.LeaveFiles:
 		c.Options = lists.Without(c.Options, func(o advice.Option) bool { return o == advice.CleanupLater })
 		c = c.With(advice.CleanupNever)
@@ -120,8 +120,8 @@ func (r *Reconciler) newStoppedError(stopper *job.StoreSpec, rest []string) *ref
 	return e
 }
 
-// repeatCommand returns the command line with further options, and for other nodes unless nodes is nil. ebb resume
-// adds nothing to a job, so its command line is replaced by that of the job.
+// repeatCommand returns the command line with further options. Unless nodes is nil, it replaces the values of -N.
+// ebb resume accepts no such options, so it gets the command that created the job instead.
 func (r *Reconciler) repeatCommand(nodes []string, options ...advice.Option) string {
 	if q := r.request; q != nil && q.Resumed != nil {
 		stores := lists.Where(q.Resumed.Spec.Stores, func(s job.StoreSpec) bool { return nodes == nil || slices.Contains(nodes, s.Key()) })

@@ -126,9 +126,11 @@ func (q *JobRequest) Entries(stores Stores) []job.StoreSpec {
 	return lists.Map(stores, func(s Store) job.StoreSpec { return q.DecisionFor(s).Entry })
 }
 
-// namesOnlyDeadStores reports whether a scale-in is a repair. A named store that has already left shows that the command
-// is for a queue, which must not become a repair when its last store is briefly silent. The name of a host selects such
-// stores without naming them.
+// namesOnlyDeadStores reports whether a scale-in is a repair.
+//
+// A command that also names a store that has already left is no repair. It continues a queue, and must not skip the
+// checks just because its last store briefly sends no heartbeats. Tombstone stores that are selected only by the name
+// of their host do not count.
 func (r *Reconciler) namesOnlyDeadStores(names []string, nodes []topology.Node) bool {
 	if len(r.outcomes) > 0 { // a named store was removed
 		return false
@@ -165,7 +167,7 @@ func placesOf(sess *session.Session, names []string, s Store) (places []string) 
 
 		places = append(places, name, s.Node.Name(), s.Node.Address())
 
-		if _, _, err := net.SplitHostPort(name); err != nil {
+		if _, _, err := net.SplitHostPort(name); err != nil { // the name is a host
 			places = append(places, cluster.HostOf(s.Node.Name()), cluster.HostOf(s.Node.Address()))
 		}
 	}
@@ -173,17 +175,24 @@ func placesOf(sess *session.Session, names []string, s Store) (places []string) 
 	return places
 }
 
-// findPredecessor returns another store that one of the places has meant in an earlier plan without s, or nil.
+// findPredecessor returns a store that had one of the addresses or hosts in places, and whose removal was approved
+// in a plan without s. It returns nil if there is none.
 func (j *Jobs) findPredecessor(history []job.FirstApproval, s Store, places []string) *job.StoreSpec {
 	wasApproved := slices.ContainsFunc(history, func(first job.FirstApproval) bool { return first.Store.ID == s.ID })
 
 	for _, first := range history {
-		switch other := first.Store; {
-		case !slices.ContainsFunc(places, other.HasName):
-		case other.ID == s.ID || slices.Contains(first.Plan, s.ID):
-		case wasApproved && s.ID < other.ID: // PD allocates IDs in ascending order, so the other store is the new one
-		case s.ID == 0 && !j.Hosts.Find(other.ID, other.Address).Clean: // the node is that store, which PD has dropped
-		default:
+		other := first.Store
+		if !slices.ContainsFunc(places, other.HasName) {
+			continue
+		}
+
+		isInSamePlan := other.ID == s.ID || slices.Contains(first.Plan, s.ID)
+		isSuccessor := wasApproved && s.ID < other.ID // PD allocates IDs in ascending order
+
+		// A node without an ID is the earlier store itself, which PD has dropped, until its host has been cleaned.
+		isSameStore := s.ID == 0 && !j.Hosts.Find(other.ID, other.Address).Clean
+
+		if !isInSamePlan && !isSuccessor && !isSameStore {
 			return &other
 		}
 	}

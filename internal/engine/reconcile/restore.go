@@ -12,8 +12,8 @@ import (
 	"ebb/internal/plan/change"
 )
 
-// Between ebb pd restore and ebb pd resume, PD shows the leaving stores as Up, and may lack Regions. Nothing follows
-// from that state, so operations wait.
+// Between ebb pd restore and ebb pd resume, PD shows the leaving stores as Up, and may lack Regions. That state is
+// not reliable, so operations wait.
 
 // restorePollInterval is the time between two checks whether a restored PD has resumed.
 const restorePollInterval = 10 * time.Second
@@ -25,7 +25,9 @@ func (r *Reconciler) checkRestore(ctx context.Context) error {
 		return err
 	}
 
-	if r.awaitsResume = awaits; !awaits {
+	r.awaitsResume = awaits
+
+	if !awaits {
 		r.resumedAt = r.env.Now()
 		r.env.Progressf("PD has resumed after its restore; continuing")
 		return nil
@@ -48,11 +50,11 @@ func (r *Reconciler) awaitResume(ctx context.Context) error {
 
 	for r.awaitsResume {
 		if r.op.Timeout > 0 && r.env.Now().Sub(started) >= r.op.Timeout {
-			return r.stopped(nil, "not finished in time")
+			return r.explainEarlyExit(nil, "not finished in time")
 		}
 
 		if err := r.env.Sleep(ctx, restorePollInterval); err != nil {
-			return r.stopped(err, "stopped waiting")
+			return r.explainEarlyExit(err, "stopped waiting")
 		}
 
 		if err := r.checkRestore(ctx); isFatal(err) {
@@ -84,9 +86,10 @@ func (p *Pass) ResumedAt() time.Time { return p.r.resumedAt }
 func (p *Pass) HaltReturned(ctx context.Context, stores Stores) {
 	r := p.r
 	mark, err := p.Session.ReadRestoreMark(ctx)
+	wasRestored := err == nil && mark != r.restoreMark
 
 	r.update(stores, func(s *Store) {
-		if err != nil || mark == r.restoreMark || s.cancelled {
+		if s.isCancelled || !wasRestored {
 			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s),
 				advice.New("%v shows who cancelled it", advice.Audit.On(p.Session.ClusterArgs)).Line()))
 

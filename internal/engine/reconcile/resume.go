@@ -18,7 +18,8 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 		return nil, err
 	}
 
-	// The approval of finished stores is not verified, and their targets can be those of an earlier run.
+	// Only the remaining stores are compared with the local approval. A finished store can still have the target phase
+	// of an earlier command.
 	rest := *j
 	rest.Spec.Stores = jobs.Remaining(j)
 

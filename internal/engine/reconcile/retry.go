@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,10 +34,11 @@ const (
 // errDeadline ends an operation whose remaining stores have all failed for too long.
 var errDeadline = errors.New("progress deadline exceeded")
 
-// handle applies the retry policy to the result of a task. It returns an error if the operation must end.
-func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, result Result) error {
+// handleResult applies the retry policy to the result of a task. It returns an error if the operation must end.
+func (r *Reconciler) handleResult(ctx context.Context, task Task, stores Stores, result Result) error {
 	switch err := result.err; {
-	case err == nil, errors.Is(err, errStoreCancelled): // the next pass plans without that store
+	case err == nil:
+	case errors.Is(err, errStoreCancelled): // the next pass plans without that store
 
 	case isFatal(err):
 		return err
@@ -65,26 +65,27 @@ func (r *Reconciler) handle(ctx context.Context, task Task, stores Stores, resul
 // another cluster than the one that responds now.
 func isFatal(err error) bool { return isJobLost(err) || errors.Is(err, pdclient.ErrOtherCluster) }
 
-// mayRetry reports whether a failure is retried. It is not while the operator who has just approved the
-// plan is still there to read the error, unless the rest of an earlier job can continue.
+// mayRetry reports whether a failure is retried. A failure right after the approval and before any change ends the
+// command instead, because the operator is still there to read the error. A repeated job is an exception if it has
+// other stores that can continue.
 func (r *Reconciler) mayRetry(failed Stores) bool {
-	if !r.op.Unattended || r.approvedAt.IsZero() {
+	if !r.op.Unattended || !r.IsApproved() {
 		return false
 	}
 
 	others := r.unfinished().Except(func(s Store) bool { return s.Err != nil || len(failed.WithID(s.ID)) > 0 })
-	if r.op.Job != nil && r.op.Job.Decision.IsRepeated && len(others) > 0 {
+	if r.isRepeated() && len(others) > 0 {
 		return true
 	}
 
 	return r.HasChanged() || r.env.Now().Sub(r.approvedAt) >= RetryDelay
 }
 
-// requeue records a failure of stores, and schedules their retry.
+// requeue records a failure of stores, and schedules their retry. With announce, it warns of each first failure.
 func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 	now := r.env.Now()
 
-	var first Stores
+	var newlyFailed Stores
 
 	r.update(stores, func(s *Store) {
 		if !r.isUnfinished(*s) {
@@ -92,7 +93,8 @@ func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 		}
 
 		if s.Err == nil {
-			first, s.failingSince = append(first, *s), now
+			newlyFailed = append(newlyFailed, *s)
+			s.failingSince = now
 		}
 
 		s.Err = err
@@ -103,8 +105,8 @@ func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 
 	r.log.Info("postponed", "stores", stores.IDs(), "error", err)
 
-	for _, s := range first {
-		if announce {
+	if announce {
+		for _, s := range newlyFailed {
 			r.env.Warnf("%s cannot continue yet and will be retried: %s", s, reasonOf(err))
 			r.showRemediation(err)
 		}
@@ -122,9 +124,9 @@ func (r *Reconciler) escalate(err error, stores Stores) {
 	var due Stores
 
 	r.update(stores, func(s *Store) {
-		needsPerson := isRefused || s.dropped || now.Sub(s.failingSince) >= escalationDelay
-		if s.Err != nil && needsPerson && !s.escalated {
-			s.escalated = true
+		needsPerson := isRefused || s.isDropped || now.Sub(s.failingSince) >= escalationDelay
+		if s.Err != nil && needsPerson && !s.isEscalated {
+			s.isEscalated = true
 			due = append(due, *s)
 		}
 	})
@@ -160,8 +162,11 @@ func (r *Reconciler) showRemediation(err error) {
 func (r *Reconciler) failLocked(s *Store, err error) {
 	r.log.Warn("store failed", "store", s.String(), "error", err)
 
-	s.Err, s.dropped = err, true
-	r.halted = cmp.Or(r.halted, errStoresFailed)
+	s.Err, s.isDropped = err, true
+
+	if r.finalErr == nil {
+		r.finalErr = errStoresFailed
+	}
 }
 
 func (r *Reconciler) warnOnce(text string) {
@@ -171,7 +176,8 @@ func (r *Reconciler) warnOnce(text string) {
 }
 
 func (r *Reconciler) setContact(err error) {
-	if (err == nil) != (r.contactErr == nil) {
+	isReachable, wasReachable := err == nil, r.contactErr == nil
+	if isReachable != wasReachable {
 		r.lostAt = r.env.Now()
 		r.config.Frontend.Report(ContactChanged{err})
 	}
@@ -197,7 +203,7 @@ func (r *Reconciler) awaitNextPass(ctx context.Context, delay time.Duration) err
 
 	if r.detached == 0 {
 		if r.env.Sleep(ctx, delay) != nil {
-			return r.stopped(context.Canceled, "stopped watching")
+			return r.explainEarlyExit(context.Canceled, "stopped watching")
 		}
 
 		return nil
@@ -209,12 +215,14 @@ func (r *Reconciler) awaitNextPass(ctx context.Context, delay time.Duration) err
 	case <-time.After(delay):
 		return nil
 	case <-ctx.Done():
-		return r.stopped(context.Canceled, "stopped watching")
+		return r.explainEarlyExit(context.Canceled, "stopped watching")
 	}
 }
 
 // isWaitingForOthers reports whether the operation waits for PD or for a person, so that no deadline applies.
-func (r *Reconciler) isWaitingForOthers() bool { return r.isDraining() || r.isHeld || r.awaitsResume }
+func (r *Reconciler) isWaitingForOthers() bool {
+	return r.isDraining() || r.hasDelayedStores || r.awaitsResume
+}
 
 // idleDelay returns the time until the next retry, and reports the waiting stores every few minutes.
 func (r *Reconciler) idleDelay() time.Duration {
@@ -222,7 +230,7 @@ func (r *Reconciler) idleDelay() time.Duration {
 		return contactRetryDelay
 	}
 
-	waiting, now := r.waiting(), r.env.Now()
+	waiting, now := r.waitingStores(), r.env.Now()
 	if len(waiting) == 0 {
 		return RetryDelay
 	}
@@ -238,8 +246,8 @@ func (r *Reconciler) idleDelay() time.Duration {
 	return max(next.retryAt.Sub(now), time.Second)
 }
 
-// waiting returns the stores that wait for a retry.
-func (r *Reconciler) waiting() Stores {
+// waitingStores returns the stores that wait for a retry.
+func (r *Reconciler) waitingStores() Stores {
 	return r.unfinished().Where(func(s Store) bool { return s.Err != nil && !s.Busy })
 }
 
@@ -259,12 +267,12 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 		maxOutage = ProgressDeadline
 	}
 
-	switch waiting := r.waiting(); {
+	switch waiting := r.waitingStores(); {
 	case ctx.Err() != nil:
-		return r.stopped(context.Canceled, "stopped watching")
+		return r.explainEarlyExit(context.Canceled, "stopped watching")
 
 	case r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
-		return r.stopped(errTimeout, "not finished in time")
+		return r.explainEarlyExit(errTimeout, "not finished in time")
 
 	case r.contactErr != nil && outage >= maxOutage:
 		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
@@ -279,17 +287,17 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	return nil
 }
 
-// stopped returns the error of an operation that ends early: err, or why if PD continues the work.
-func (r *Reconciler) stopped(err error, why string) error {
+// explainEarlyExit returns the error of an operation that ends early. If work is still in progress, the error
+// starts with why and describes that work. Otherwise it is err.
+func (r *Reconciler) explainEarlyExit(err error, why string) error {
 	switch {
 	case r.awaitsResume:
 		return failure.InProgress.New(why+"; the job is waiting for ebb pd resume", "")
 	case r.isDraining():
-	case r.isHeld:
+		return failure.InProgress.New(why+"; the scale-in continues", "")
+	case r.hasDelayedStores:
 		return failure.InProgress.New(why+"; the queued stores are still waiting", "")
-	default:
-		return err
 	}
 
-	return failure.InProgress.New(why+"; the scale-in continues", "")
+	return err
 }

@@ -41,12 +41,15 @@ const (
 
 // rules has the rule for each kind of step.
 var rules = map[change.Kind]rule{
-	change.StepSetOffline:    {covers: func(s subject) bool { return s.isScaledIn() || s.operation == change.OpPDResume && s.isShown }},
-	change.StepEvictLeader:   {covers: subject.isScaledIn},
-	change.StepMarkOffline:   {covers: subject.isScaledIn},
-	change.StepMoveRegion:    {covers: func(s subject) bool { return s.reaches(job.Offline) }},
-	change.StepCancelWaiting: {covers: func(s subject) bool { return s.isShown || s.anyReaches(job.Offline) }}, // its store is a dead target
-	change.StepStopEviction:  {},                                                                               // it only ends an effect of a scale-in that is over
+	change.StepSetOffline:  {covers: func(s subject) bool { return s.isScaledIn() || s.isShownBy(change.OpPDResume) }},
+	change.StepEvictLeader: {covers: subject.isScaledIn},
+	change.StepMarkOffline: {covers: subject.isScaledIn},
+	change.StepMoveRegion:  {covers: func(s subject) bool { return s.reaches(job.Offline) }},
+
+	// The store of this step is a dead target of PD's operators, so the spec need not list it.
+	change.StepCancelWaiting: {covers: func(s subject) bool { return s.isShown || s.anyReaches(job.Offline) }},
+	// This step needs no approval, because it only cleans up after a scale-in that has ended.
+	change.StepStopEviction: {},
 
 	change.StepCancelInJob:   {covers: subject.isCancelled, isUndo: true},
 	change.StepSetUp:         {covers: subject.isCancelled, isUndo: true},
@@ -57,7 +60,7 @@ var rules = map[change.Kind]rule{
 	change.StepSetSpeed:    {covers: isShown, lock: unlocked},
 
 	change.StepFence: {
-		covers: func(s subject) bool { return s.operation == change.OpFence && s.isShown || s.isForceRemoved() },
+		covers: func(s subject) bool { return s.isShownBy(change.OpFence) || s.isForceRemoved() },
 		lock:   lockedChecks,
 	},
 	change.StepForceDelete: {covers: subject.isForceRemoved, isIrreversible: true},
@@ -72,8 +75,8 @@ var rules = map[change.Kind]rule{
 	change.StepDisableUnit:    onHost(subject.isPruned),
 	change.StepVerifyStopped:  onHost(subject.isPruned),
 	change.StepRemoveUnitFile: onHost(subject.isPruned),
-	change.StepDeleteDir:      onHost(subject.deletesPath),
-	change.StepRename:         onHost(subject.hasPath),
+	change.StepDeleteDir:      onHost(subject.mayDeletePath),
+	change.StepRename:         onHost(subject.mayRenamePath),
 	change.StepCleaned:        onHost(subject.isPruned),
 	change.StepCleanLater:     onHost(subject.isPruned),
 
@@ -153,6 +156,9 @@ type subject struct {
 
 func isShown(s subject) bool { return s.isShown }
 
+func (s subject) isShownBy(operation string) bool { return s.operation == operation && s.isShown }
+
+// reaches reports whether the spec approves taking the store to a phase.
 func (s subject) reaches(phase job.Phase) bool {
 	return s.entry != nil && !s.entry.IsCancelled() && s.entry.Target.HasReached(phase)
 }
@@ -163,11 +169,12 @@ func (s subject) anyReaches(phase job.Phase) bool {
 
 func (s subject) isScaledIn() bool { return s.operation == change.OpScaleIn && s.reaches(job.Offline) }
 
-// isCancelled covers the steps of a cancellation, also those that only the plan under the lock has.
+// isCancelled covers all steps of a cancellation. They need not have been shown, because cancel-offline plans again
+// once it holds the lock.
 func (s subject) isCancelled() bool { return s.operation == change.OpCancelOffline && s.isNamed }
 
 func (s subject) isForceRemoved() bool {
-	return s.operation == change.OpForceRemove && s.isShown && s.reaches(job.Removed)
+	return s.isShownBy(change.OpForceRemove) && s.reaches(job.Removed)
 }
 
 func (s subject) removesNode() bool { return s.reaches(job.Removed) && !s.entry.Rebuild }
@@ -181,26 +188,31 @@ func (s subject) movesPath() bool {
 }
 
 func (s subject) isPruned() bool {
-	return (s.operation == change.OpScaleIn || s.operation == change.OpPrune) && s.removesNode()
+	hasTeardown := s.operation == change.OpScaleIn || s.operation == change.OpPrune
+	return hasTeardown && s.removesNode()
 }
 
-func (s subject) hasPath() bool {
-	return s.isPruned() && !s.entry.LeaveFiles && s.spec.Cleanup != job.CleanupNever && s.entry.CoversPath(s.step.Host, s.step.Path)
+func (s subject) mayRenamePath() bool {
+	if !s.isPruned() || s.entry.LeaveFiles || s.spec.Cleanup == job.CleanupNever {
+		return false
+	}
+
+	return s.entry.CoversPath(s.step.Host, s.step.Path)
 }
 
-func (s subject) deletesPath() bool { return s.hasPath() && !s.entry.KeepData }
+func (s subject) mayDeletePath() bool { return s.mayRenamePath() && !s.entry.KeepData }
 
 // addShown records the steps and the warnings of a confirmed plan.
 func (a *approval) addShown(plan *change.Plan) {
 	a.operation = plan.Command
 	a.warnings = warningsOf(plan)
 
+	if a.shown == nil {
+		a.shown = make(map[shownStep]bool)
+	}
+
 	for i := range plan.Steps {
 		for _, ref := range refsOf(&plan.Steps[i]) {
-			if a.shown == nil {
-				a.shown = make(map[shownStep]bool)
-			}
-
 			a.shown[shownStep{plan.Steps[i].Kind, ref}] = true
 		}
 	}
@@ -209,20 +221,29 @@ func (a *approval) addShown(plan *change.Plan) {
 // covers reports whether the approval covers a step for all of its stores. named are the stores of the operation.
 func (a *approval) covers(step *change.Step, named Stores) bool {
 	rule, isKnown := rules[step.Kind]
-	if !isKnown || rule.covers == nil {
-		return isKnown
+	if !isKnown {
+		return false
 	}
 
-	return !slices.ContainsFunc(refsOf(step), func(ref storeRef) bool {
-		return !rule.covers(subject{
+	if rule.covers == nil {
+		return true
+	}
+
+	for _, ref := range refsOf(step) {
+		s := subject{
 			step:      step,
 			operation: a.operation,
 			spec:      &a.spec,
 			entry:     a.spec.Store(ref.id, ref.node),
 			isShown:   a.shown[shownStep{step.Kind, ref}],
 			isNamed:   slices.ContainsFunc(named, ref.is),
-		})
-	})
+		}
+		if !rule.covers(s) {
+			return false
+		}
+	}
+
+	return true
 }
 
 // hasStep reports whether the rule of a pending step satisfies match.
@@ -233,7 +254,11 @@ func hasStep(plan *change.Plan, match func(rule) bool) bool {
 // leadsToIrreversibleStep reports whether an approval lets such a step run, now or in a later task. Every removal
 // ends with one, also if its first plan only sets a store Offline.
 func (c *Confirmation) leadsToIrreversibleStep() bool {
+	if c.Plan.Err() != nil {
+		return false
+	}
+
 	removesLater := c.Plan.HasLaterChanges && subject{spec: &c.Spec}.anyReaches(job.Removed)
 
-	return c.Plan.Err() == nil && (removesLater || hasStep(c.Plan, func(r rule) bool { return r.isIrreversible }))
+	return removesLater || hasStep(c.Plan, func(r rule) bool { return r.isIrreversible })
 }

@@ -28,17 +28,17 @@ type Store struct {
 	// index is the position in Reconciler.stores, and nodeID the node when the operation began.
 	index  int
 	nodeID string
-	// dropped is set once the store makes no further progress in this operation.
-	dropped bool
-	// started is set once this process has set the store Offline, which precedes the phase Offline.
-	started bool
-	// cancelled is set if it was taken out of the job.
-	cancelled bool
-	// escalated is set once [NeedsAttention] was reported in the current phase.
-	escalated bool
+	// isDropped is set once the store makes no further progress in this operation.
+	isDropped bool
+	// hasStarted is set once this process has set the store Offline. Phase changes only after that was verified.
+	hasStarted bool
+	// isCancelled is set if it was taken out of the job.
+	isCancelled bool
+	// isEscalated is set once [NeedsAttention] was reported in the current phase.
+	isEscalated bool
 	// isBackedUp is set once PD's metadata was saved for the store in its current phase.
 	isBackedUp bool
-	// unlisted protect the directories that stay on the host because the job does not list them.
+	// unlisted has the protections of the directories that stay on the host because the job does not list them.
 	unlisted job.Protections
 	// leftover describes the remaining work on the host of a store that has left the topology.
 	leftover string
@@ -83,17 +83,22 @@ func (s Store) HasLeft() bool { return s.Node.Store.Gone() }
 func (s Store) IsUp() bool { return s.Node.Store != nil && s.Node.Store.State == cluster.Up }
 
 // isUnstarted reports whether the store is Pending, and this process has not set it Offline.
-func (s Store) isUnstarted() bool { return s.Phase == job.Pending && !s.started }
+func (s Store) isUnstarted() bool { return s.Phase == job.Pending && !s.hasStarted }
+
+// isQueued reports whether neither this process nor anyone else has set the store Offline.
+func (s Store) isQueued() bool { return s.isUnstarted() && s.IsUp() }
+
+func (s Store) hasFailed() bool { return s.Err != nil }
 
 // isSkipped reports whether the store was cancelled before it started.
-func (s Store) isSkipped() bool { return s.cancelled && s.Phase == job.Pending }
+func (s Store) isSkipped() bool { return s.isCancelled && s.Phase == job.Pending }
 
 // knownPhase returns Pending, Offline or Tombstone. Unlike Phase, it includes progress that no task has verified yet.
 func (s Store) knownPhase() job.Phase {
 	switch {
 	case s.Phase == job.Tombstone || s.HasLeft():
 		return job.Tombstone
-	case s.isUnstarted() && s.IsUp():
+	case s.isQueued():
 		return job.Pending
 	}
 
@@ -115,18 +120,20 @@ func (s Store) In(spec *job.Spec) *job.StoreSpec { return spec.Store(s.ID, s.nod
 
 // resolve finds the store in a new session. It returns an error if it can no longer be identified.
 func (s *Store) resolve(sess *session.Session, nodes []topology.Node, target job.Phase) error {
-	i := slices.IndexFunc(nodes, s.matches)
+	if i := slices.IndexFunc(nodes, s.matches); i >= 0 {
+		if nodes[i].Store != nil || target == job.Removed { // only a teardown can use a node without a store
+			s.Node = nodes[i]
+			return nil
+		}
+	}
 
 	switch record := sess.Snap.Store(s.ID); {
-	case i >= 0 && (target == job.Removed || nodes[i].Store != nil):
-		s.Node = nodes[i]
-
-	case target == job.Fenced: // a store that PD has dropped can still run
+	case target == job.Fenced: // the earlier node stays, because a store that PD has dropped can still run
 
 	case record != nil: // another store has its address
 		s.Node = topology.Node{Store: record}
 
-	case s.ID != 0: // that PD has dropped it proves neither that its Regions nor that its data are gone
+	case s.ID != 0: // PD has dropped the store. It counts as Tombstone, so that its Regions and its host are still checked.
 		gone := cluster.Store{ID: s.ID, Address: s.Node.Address()}
 		if s.Node.Store != nil {
 			gone = *s.Node.Store
@@ -190,5 +197,6 @@ func (l Stores) Specs(target job.Phase) []job.StoreSpec {
 
 // AreDead reports whether the list is not empty, and a snapshot shows all of its stores as dead.
 func (l Stores) AreDead(snap *cluster.Snapshot) bool {
-	return len(l) > 0 && !slices.ContainsFunc(l, func(s Store) bool { return !snap.Has(snap.Store(s.ID), cluster.Dead) })
+	dead := l.Where(func(s Store) bool { return snap.Has(snap.Store(s.ID), cluster.Dead) })
+	return len(l) > 0 && len(dead) == len(l)
 }

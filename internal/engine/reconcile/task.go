@@ -78,7 +78,7 @@ func InPhase(phase job.Phase) func(Stores) Stores {
 	return func(stores Stores) Stores { return stores.In(phase) }
 }
 
-// Result is the outcome of one run of a task. The zero value is that of [Done].
+// Result is the outcome of one run of a task. The zero value means [Done].
 type Result struct {
 	kind  resultKind
 	delay time.Duration
@@ -102,7 +102,8 @@ func (k resultKind) String() string {
 // Done reports that the task has done its work.
 func Done() Result { return Result{kind: resultDone} }
 
-// Wait reports that the cluster is still working, or that stores are held on request. The next pass starts after at most delay.
+// Wait reports that the cluster is still working, or that stores are delayed on purpose, as by a pause.
+// The next pass starts after at most delay.
 func Wait(delay time.Duration) Result { return Result{kind: resultWait, delay: delay} }
 
 // Retry reports a failure that can be temporary. An unattended operation runs the task again after a

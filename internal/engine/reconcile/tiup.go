@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +53,11 @@ func (p *Pass) AwaitTiup(ctx context.Context) error {
 		}
 
 		now := r.env.Now()
-		deadline = r.rememberTiupDeadline(busy.Command, cmp.Or(deadline, now.Add(tiupTimeout)))
+		if deadline.IsZero() {
+			deadline = now.Add(tiupTimeout)
+		}
+
+		deadline = r.rememberTiupDeadline(busy.Command, deadline)
 
 		switch {
 		case !now.Before(deadline):
@@ -161,9 +164,12 @@ func (l *clusterLock) acquireAfterTiup(ctx context.Context, awaitsTiup bool) err
 			}
 		}
 
-		// tiup can start during the wait for the lock.
-		if err := l.acquire(ctx); err != nil || !isBlocked() {
+		if err := l.acquire(ctx); err != nil {
 			return err
+		}
+
+		if !isBlocked() { // tiup can start during the wait for the lock
+			return nil
 		}
 	}
 }

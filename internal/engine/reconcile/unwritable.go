@@ -52,7 +52,7 @@ func (p *Pass) applyToUnwritablePD(ctx context.Context, plan *change.Plan) error
 	p.Report(ChangeStarted{plan})
 	defer p.Report(ChangeFinished{plan})
 
-	if err := p.recordOutcome(ApplyWithoutPD(ctx, &r.env, r.config.Frontend, plan)); err != nil {
+	if err := p.recordChange(ApplyWithoutPD(ctx, &r.env, r.config.Frontend, plan)); err != nil {
 		return err
 	}
 
