@@ -140,11 +140,11 @@ func TestCoversPath(t *testing.T) {
 		host, path string
 		want       bool
 	}{
-		{host4, "/data/tikv", true},
-		{host4, "/data/tikv/db", true},
-		{host4, "/data/tikv-2", false},
-		{host4, "/data", false},
-		{"10.0.1.5:22", "/data/tikv", false},
+		{host: host4, path: "/data/tikv", want: true},
+		{host: host4, path: "/data/tikv/db", want: true},
+		{host: host4, path: "/data/tikv-2", want: false},
+		{host: host4, path: "/data", want: false},
+		{host: "10.0.1.5:22", path: "/data/tikv", want: false},
 	} {
 		if got := store.CoversPath(test.host, test.path); got != test.want {
 			t.Errorf("CoversPath(%q, %q) = %v, want %v", test.host, test.path, got, test.want)

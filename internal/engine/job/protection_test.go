@@ -56,14 +56,18 @@ func TestOverrideDoesNotCoverLaterDecisions(t *testing.T) {
 		overridden, later kinds
 		want              effect
 	}{
-		"cancelled while queued":        {nil, kinds{job.KindDequeued}, effect{isCancelled: true}},
-		"cancelled while leaving":       {nil, kinds{job.KindCancelled}, stopped},
-		"cancelled twice":               {nil, kinds{job.KindCancelled, job.KindDequeued}, stopped},
-		"overridden":                    {kinds{job.KindCancelled, job.KindKeepData, job.KindLeaveFiles}, nil, effect{}},
-		"cancelled again while queued":  {kinds{job.KindCancelled}, kinds{job.KindDequeued}, effect{isCancelled: true}},
-		"cancelled again while leaving": {kinds{job.KindCancelled}, kinds{job.KindCancelled}, stopped},
-		"--keep-data again":             {kinds{job.KindKeepData}, kinds{job.KindKeepData}, effect{keepsData: true}},
-		"--cleanup=never again":         {kinds{job.KindLeaveFiles}, kinds{job.KindLeaveFiles}, effect{leavesFiles: true}},
+		"cancelled while queued":  {later: kinds{job.KindDequeued}, want: effect{isCancelled: true}},
+		"cancelled while leaving": {later: kinds{job.KindCancelled}, want: stopped},
+		"cancelled twice":         {later: kinds{job.KindCancelled, job.KindDequeued}, want: stopped},
+		"overridden":              {overridden: kinds{job.KindCancelled, job.KindKeepData, job.KindLeaveFiles}, want: effect{}},
+		"cancelled again while queued": {
+			overridden: kinds{job.KindCancelled}, later: kinds{job.KindDequeued}, want: effect{isCancelled: true},
+		},
+		"cancelled again while leaving": {overridden: kinds{job.KindCancelled}, later: kinds{job.KindCancelled}, want: stopped},
+		"--keep-data again":             {overridden: kinds{job.KindKeepData}, later: kinds{job.KindKeepData}, want: effect{keepsData: true}},
+		"--cleanup=never again": {
+			overridden: kinds{job.KindLeaveFiles}, later: kinds{job.KindLeaveFiles}, want: effect{leavesFiles: true},
+		},
 	} {
 		storage := storageWith(map[string]string{})
 		entry := job.StoreSpec{ID: 4, Overrides: protect(t, storage, test.overridden...).IDs()}
@@ -82,11 +86,11 @@ func TestProtectionFollowsItsStore(t *testing.T) {
 		entry job.StoreSpec
 		want  bool
 	}{
-		"the store":                   {job.StoreSpec{ID: 4}, true},
-		"its node without a store":    {job.StoreSpec{Node: node4}, true},
-		"its address without a store": {job.StoreSpec{Address: "tikv-4:20160"}, true},
-		"a new store at the node":     {job.StoreSpec{ID: 9, Node: node4}, false},
-		"another node":                {job.StoreSpec{Node: "10.0.1.5:20160"}, false},
+		"the store":                   {entry: job.StoreSpec{ID: 4}, want: true},
+		"its node without a store":    {entry: job.StoreSpec{Node: node4}, want: true},
+		"its address without a store": {entry: job.StoreSpec{Address: "tikv-4:20160"}, want: true},
+		"a new store at the node":     {entry: job.StoreSpec{ID: 9, Node: node4}, want: false},
+		"another node":                {entry: job.StoreSpec{Node: "10.0.1.5:20160"}, want: false},
 	} {
 		if got := applyTo(test.entry, p).IsCancelled(); got != test.want {
 			t.Errorf("%s: IsCancelled = %t, want %t", name, got, test.want)
@@ -137,10 +141,10 @@ func TestConflictKeepsCancellationThatIsInForce(t *testing.T) {
 		entry  *job.StoreSpec
 		want   job.Protection
 	}{
-		"in force":                 {toJSON(earlier), plain, earlier},
-		"overridden":               {toJSON(earlier), overriding, conflict},
-		"saved by another process": {toJSON(conflict), overriding, conflict},
-		"unreadable":               {`{"version":2}`, overriding, conflict},
+		"in force":                 {stored: toJSON(earlier), entry: plain, want: earlier},
+		"overridden":               {stored: toJSON(earlier), entry: overriding, want: conflict},
+		"saved by another process": {stored: toJSON(conflict), entry: overriding, want: conflict},
+		"unreadable":               {stored: `{"version":2}`, entry: overriding, want: conflict},
 	} {
 		storage := storageWith(map[string]string{"/ebb/protection/4/cancelled": test.stored})
 

@@ -32,10 +32,10 @@ func TestRejectNewWarnings(t *testing.T) {
 		finding finding.Finding
 		blocks  bool
 	}{
-		"listed warning":      {listed, false},
-		"new warning":         {finding.Finding{Name: "isolation", Result: finding.Warning}, true},
-		"new speed warning":   {finding.Finding{Name: "store-limit", Result: finding.Warning, SpeedOnly: true}, false},
-		"new use of the risk": {finding.Finding{Name: "fencing", Result: finding.Problem, Accepted: true}, true},
+		"listed warning":      {finding: listed, blocks: false},
+		"new warning":         {finding: finding.Finding{Name: "isolation", Result: finding.Warning}, blocks: true},
+		"new speed warning":   {finding: finding.Finding{Name: "store-limit", Result: finding.Warning, SpeedOnly: true}, blocks: false},
+		"new use of the risk": {finding: finding.Finding{Name: "fencing", Result: finding.Problem, Accepted: true}, blocks: true},
 	} {
 		if got := p.RejectNewWarnings([]finding.Finding{test.finding})[0]; got.Blocks() != test.blocks {
 			t.Errorf("%s: Blocks = %v, want %v", name, got.Blocks(), test.blocks)

@@ -138,14 +138,16 @@ func TestProtocol(t *testing.T) {
 		found     finding.Finding
 		isBlocked bool
 	}{
-		"a scale-in continues under a new warning":         {change.OpScaleIn, added, false},
-		"a prune continues under a new warning":            {change.OpPrune, added, false},
-		"a scale-in stops at an inconclusive check":        {change.OpScaleIn, finding.Finding{Name: "space", Result: finding.Inconclusive}, true},
-		"a fence stops at a new warning":                   {change.OpFence, added, true},
-		"force-remove stops at a new warning":              {change.OpForceRemove, added, true},
-		"force-remove stops at the warning of a new store": {change.OpForceRemove, moved, true},
-		"force-remove continues under an approved warning": {change.OpForceRemove, shown, false},
-		"force-remove continues under a warning of speed":  {change.OpForceRemove, slow, false},
+		"a scale-in continues under a new warning": {command: change.OpScaleIn, found: added, isBlocked: false},
+		"a prune continues under a new warning":    {command: change.OpPrune, found: added, isBlocked: false},
+		"a scale-in stops at an inconclusive check": {
+			command: change.OpScaleIn, found: finding.Finding{Name: "space", Result: finding.Inconclusive}, isBlocked: true,
+		},
+		"a fence stops at a new warning":                   {command: change.OpFence, found: added, isBlocked: true},
+		"force-remove stops at a new warning":              {command: change.OpForceRemove, found: added, isBlocked: true},
+		"force-remove stops at the warning of a new store": {command: change.OpForceRemove, found: moved, isBlocked: true},
+		"force-remove continues under an approved warning": {command: change.OpForceRemove, found: shown, isBlocked: false},
+		"force-remove continues under a warning of speed":  {command: change.OpForceRemove, found: slow, isBlocked: false},
 	} {
 		runInWorld(t, name, func(w *world) {
 			op := operation(job.Offline, pendingTask(func(ctx context.Context, p *reconcile.Pass) error {
