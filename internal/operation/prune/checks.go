@@ -84,7 +84,7 @@ func (td *teardown) checkHost(err error) {
 	}
 
 	switch missing := td.missingAfterReturn(); {
-	case failures != nil:
+	case failures != nil: // reportOwnership has reported them
 
 	case !td.isStoreFound():
 		td.refuse("host", td.describeNotFound(), advice.Text("if its disk still exists, attach and mount it"))
@@ -105,8 +105,9 @@ func (td *teardown) checkHost(err error) {
 // absentVariant is the variant of the finding for a machine that has nothing of the store.
 const absentVariant = "absent"
 
-// missingAfterReturn returns the directories without data on a host that was left for later, unless ebb has deleted the
-// data or another check has failed. Such a host often boots without a failed disk, which can come back.
+// missingAfterReturn returns the data directories that are empty or absent on a host whose cleanup was deferred. Such
+// a host often boots without a failed disk, which can be attached again later. It returns nil if ebb may have deleted
+// the data itself, or if another check has already failed.
 func (td *teardown) missingAfterReturn() []string {
 	if td.isInTopology() || td.mayHaveDeleted() || slices.ContainsFunc(td.Findings, isObstacle) {
 		return nil
@@ -123,11 +124,15 @@ func (td *teardown) checkUnitWithoutFiles(ctx context.Context, runner host.Runne
 		return
 	}
 
-	if td.facts, _ = td.Inspect(ctx, runner, host.InspectProcesses); td.facts == nil { // the first error is reported
+	td.facts, _ = td.Inspect(ctx, runner, host.InspectProcesses) // checkHost has already reported an error
+	if td.facts == nil {
 		return
 	}
 
-	td.ownership = cmp.Or(td.ownership, new(ownership.Evidence).Check(td.claim(td.planner.counts.StoreList)))
+	if td.ownership == nil {
+		td.ownership = new(ownership.Evidence).Check(td.claim(td.planner.counts.StoreList))
+	}
+
 	td.reportOwnership(td.proveDeletions())
 	td.checkOtherClaims()
 	td.checkUnit()
@@ -190,7 +195,9 @@ func (td *teardown) mayHaveDeleted() bool {
 	return td.isResuming() && isPastUnit
 }
 
-func (td *teardown) hasData() bool {
+// hasDatabase reports whether any data directory contains the database of a store. In contrast, lacksData is about
+// one directory, and counts any file that ebb recognizes.
+func (td *teardown) hasDatabase() bool {
 	return slices.ContainsFunc(td.dataDirs(), func(dir string) bool { return td.facts.Dirs[dir].HasData })
 }
 
@@ -246,9 +253,11 @@ func (td *teardown) checkOtherClaims() {
 			hasSameAddress := other.Role.IsStore() && topology.SameAddress(other.StoreAddress, td.facts.Value("started"))
 
 			// Without proof of its own data, the store can also have been replaced while its node is still listed.
-			isReplaced := !td.isInTopology() || t != td.Cluster.Topology && !td.ownership.Found()
+			mayBeOtherCluster := t != td.Cluster.Topology && !td.ownership.Found()
+			mayBeReplaced := !td.isInTopology() || mayBeOtherCluster
+			isInItsPlace := hasSameUnit || hasSameAddress
 
-			if isReplaced && (hasSameUnit || hasSameAddress) {
+			if mayBeReplaced && isInItsPlace {
 				td.isForeign = !td.ownership.Found()
 				td.refuse(identityCheck, fmt.Sprintf("%s of %s has replaced it", other.ID, cmp.Or(t.ClusterName, t.File)), advice.Advice{})
 			}
@@ -308,35 +317,47 @@ func (td *teardown) isStoreUnit(u host.Unit) bool {
 	}
 
 	script := fmt.Sprintf("%s/scripts/run_%s.sh", td.Instance.DeployDir, td.Instance.Role)
-	isMaskedWithoutFence := u.IsMasked() && u["Fenced"] == ""
+	if u.RunsPath(script) {
+		return true
+	}
 
-	return u.RunsPath(script) || (isMaskedWithoutFence && td.Instance.Unit == td.DefaultUnit())
+	// Only a fence keeps a copy of the unit file. For any other masked unit, the name is the only evidence.
+	return u.IsMasked() && u["Fenced"] == "" && td.Instance.Unit == td.DefaultUnit()
 }
 
 // checkDataMounted refuses if the data is missing and can be on a disk that is not mounted. Otherwise missing
 // data means that the disk was wiped.
 func (td *teardown) checkDataMounted() {
-	isMissing := func(dir string) bool {
-		return !td.facts.Dirs[dir].Exists && (slices.Contains(td.OwnDirs, dir) || td.ownership.IsRedirected(dir))
-	}
-
-	disk := td.facts.UnmountedDisk(slices.Concat(td.Instance.DataDirs, td.dataDirs()))
-	if !td.mayHaveDeleted() { // after a reinstallation, fstab no longer lists the data disk
-		disk = cmp.Or(disk, td.facts.Value("disk"))
-	}
-
-	// prune removes the unit before any directory, so ebb cannot have deleted data while the unit file
-	// exists.
-	partial := td.facts.Unit["FragmentPath"] != "" && slices.ContainsFunc(td.dataDirs(), isMissing)
-
-	if td.hasData() && !partial { // the Raft log or other parts of the data can have disks of their own
-		disk = td.facts.UnmountedDisk(topology.PathsOf(lists.Where(td.directories(), td.lacksData)))
-	}
-
-	if td.StoreID != 0 && disk != "" {
+	if disk := td.findUnmountedDisk(); td.StoreID != 0 && disk != "" {
 		td.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", td.SSHAddress, disk),
 			advice.Text("mount the disk so that ebb can inspect it, then run the command again"), td.OwnDirs...)
 	}
+}
+
+// findUnmountedDisk returns an unmounted disk that can have missing data of the store, or "".
+func (td *teardown) findUnmountedDisk() string {
+	isMissing := func(dir string) bool {
+		isExpected := slices.Contains(td.OwnDirs, dir) || td.ownership.IsRedirected(dir)
+		return isExpected && !td.facts.Dirs[dir].Exists
+	}
+
+	// A prune removes the unit before any directory, so ebb cannot have deleted data while the unit file exists.
+	hasLostDataDir := td.facts.Unit["FragmentPath"] != "" && slices.ContainsFunc(td.dataDirs(), isMissing)
+
+	if td.hasDatabase() && !hasLostDataDir { // the Raft log or other parts of the data can have disks of their own
+		return td.facts.UnmountedDisk(topology.PathsOf(lists.Where(td.directories(), td.lacksData)))
+	}
+
+	if disk := td.facts.UnmountedDisk(slices.Concat(td.Instance.DataDirs, td.dataDirs())); disk != "" {
+		return disk
+	}
+
+	if td.mayHaveDeleted() {
+		return ""
+	}
+
+	// After a reinstallation, fstab no longer lists the data disk, so any unmounted disk counts.
+	return td.facts.Value("disk")
 }
 
 // lacksData reports whether a directory should hold data of the store, but has none.
@@ -361,7 +382,8 @@ func (td *teardown) checkDataLinks() {
 // checkDir refuses to work in a root that has become a symbolic link or is read-only, or whose entries contain a mount
 // or are used by a remaining instance.
 func (td *teardown) checkDir(dir topology.Directory) {
-	seen, at := td.facts.Dirs[dir.Path], fmt.Sprintf("%s directory %s", dir.Kind(), dir.Path)
+	seen := td.facts.Dirs[dir.Path]
+	at := fmt.Sprintf("%s directory %s", dir.Kind(), dir.Path)
 	if !seen.Exists {
 		return
 	}
@@ -405,10 +427,13 @@ func (td *teardown) checkDir(dir topology.Directory) {
 }
 
 // checkSharedDirs refuses to remove a directory that is shared with a store whose files stay. It needs the decisions
-// for the other stores, so it runs in Plan. With --cleanup=later, it repeats the decision for this host.
+// for the other stores, so it runs in Plan.
 func (td *teardown) checkSharedDirs() {
 	for _, other := range td.planner.Teardowns {
-		if other == td || td.plan.DeletesNothing || other.Postponed == nil && !other.plan.DeletesNothing || other.SSHAddress != td.SSHAddress {
+		isNeighbor := other != td && other.SSHAddress == td.SSHAddress
+		keepsFiles := other.Postponed != nil || other.plan.DeletesNothing
+
+		if !isNeighbor || !keepsFiles {
 			continue
 		}
 
@@ -420,9 +445,5 @@ func (td *teardown) checkSharedDirs() {
 					advice.Text("prune that node first"))
 			}
 		}
-	}
-
-	if td.cleanup() == job.CleanupLater && !td.plan.DeletesNothing {
-		td.planHost()
 	}
 }

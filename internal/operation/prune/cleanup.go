@@ -96,32 +96,42 @@ func (td *teardown) warnOfLeftFiles(obstacles []finding.Finding) {
 	td.Findings = lists.Where(td.Findings, func(f finding.Finding) bool { return f.Name == drainedCheck })
 
 	if len(obstacles) > 0 {
-		first, summary := obstacles[0], td.name()+" still needs cleanup: "
-		if td.isAbandoned() {
-			summary = "no files of " + td.String() + " will be deleted: "
-		}
-
-		for _, other := range obstacles[1:] {
-			if other.Result == finding.Problem {
-				first.Evidence = append(first.Evidence, strings.TrimPrefix(other.Summary, td.name()+": "))
-			}
-		}
-
-		switch {
-		case !td.isAbandoned() && td.StoreID != 0 && td.Cluster.Snap.Store(td.StoreID) == nil: // else addTombstoneRemoval has this advice
-			first.Remediation = advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever))
-		case td.isDown(), td.successor != nil, td.isAbandoned():
-			first.Remediation = advice.Advice{}
-		}
-
-		td.AddFinding(finding.Warning, "host", summary+strings.TrimPrefix(first.Summary, td.name()+": "), first.Remediation, first.Evidence...)
+		td.warnOfObstacles(obstacles)
 	}
 
 	isReplaced := td.successor != nil || td.hasForeignDeployment()
+	mayHaveUnit := td.facts == nil || td.facts.Unit.Exists()
 
-	if hasUnit := td.facts == nil || td.facts.Unit.Exists(); hasUnit && td.plan.Unit != disableUnit && !isReplaced {
+	if mayHaveUnit && td.plan.Unit != disableUnit && !isReplaced {
 		td.AddFinding(finding.Warning, "unit", td.describeEnabledUnit(), advice.Advice{})
 	}
+}
+
+// warnOfObstacles adds one warning that describes the first obstacle, and lists further problems as its evidence.
+func (td *teardown) warnOfObstacles(obstacles []finding.Finding) {
+	first := obstacles[0]
+
+	summary := td.name() + " still needs cleanup: "
+	if td.isAbandoned() {
+		summary = "no files of " + td.String() + " will be deleted: "
+	}
+
+	for _, other := range obstacles[1:] {
+		if other.Result == finding.Problem {
+			first.Evidence = append(first.Evidence, strings.TrimPrefix(other.Summary, td.name()+": "))
+		}
+	}
+
+	isDroppedByPD := td.StoreID != 0 && td.Cluster.Snap.Store(td.StoreID) == nil
+
+	switch {
+	case isDroppedByPD && !td.isAbandoned(): // addTombstoneRemoval gives this advice for the stores that PD still has
+		first.Remediation = advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever))
+	case td.isDown(), td.successor != nil, td.isAbandoned():
+		first.Remediation = advice.Advice{}
+	}
+
+	td.AddFinding(finding.Warning, "host", summary+strings.TrimPrefix(first.Summary, td.name()+": "), first.Remediation, first.Evidence...)
 }
 
 // describeEnabledUnit warns of a service that ebb has not disabled.

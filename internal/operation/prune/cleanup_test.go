@@ -80,12 +80,12 @@ func TestLaggingMetricsAreReadAgainAfterTimeout(t *testing.T) {
 	p.Status = func(context.Context, host.Runner, string) (*statusapi.StoreStatus, error) {
 		switch requests++; requests {
 		case 1:
-			return &statusapi.StoreStatus{Regions: 1}, nil
+			return &statusapi.StoreStatus{Regions: 1, DataDir: hosttest.TiKVData}, nil
 		case 2:
 			return nil, statusapi.ErrSlow
 		}
 
-		return new(statusapi.StoreStatus), nil
+		return &statusapi.StoreStatus{DataDir: hosttest.TiKVData}, nil
 	}
 	p.prune()
 

@@ -14,14 +14,17 @@ import (
 
 // confirmation asks for a typed phrase, because a prune cannot be undone even if it deletes no files.
 func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *change.Plan) *reconcile.Confirmation {
-	now := lists.Where(planner.Teardowns, isReady)
-	shown := lists.Where(now, (*teardown).IsInspected)
+	approved := lists.Where(planner.Teardowns, isReady)
+	shown := lists.Where(approved, (*teardown).IsInspected)
 
 	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
-	later := lists.Where(now, (*teardown).IsRemovedBeforeCleanup)
+	later := lists.Where(approved, (*teardown).IsRemovedBeforeCleanup)
 	if pr.Unattended {
-		now = planner.Teardowns
-		later = lists.Where(now, func(td *teardown) bool { return td.IsRemovedBeforeCleanup() || !isReady(td) && !td.isAbandoned() })
+		approved = planner.Teardowns
+		later = lists.Where(approved, func(td *teardown) bool {
+			willBeRetried := !isReady(td) && !td.isAbandoned()
+			return willBeRetried || td.IsRemovedBeforeCleanup()
+		})
 	}
 
 	if len(later) > 0 {
@@ -34,18 +37,19 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *
 	}}
 
 	_, laterDirs := locations(later)
-	dirs := len(laterDirs) + len(lists.Where(plan.Steps, func(s change.Step) bool { return s.Path != "" && s.Unit == "" && !s.Done }))
-	addresses := lists.Map(now, func(td *teardown) string { return cmp.Or(td.Address, td.Key()) })
+	removesDir := func(s change.Step) bool { return s.Path != "" && s.Unit == "" && !s.Done }
+	dirs := len(laterDirs) + len(lists.Where(plan.Steps, removesDir))
+	addresses := lists.Map(approved, func(td *teardown) string { return cmp.Or(td.Address, td.Key()) })
 	phrase := reconcile.NewNodePhrase("finish the removal without deleting files", addresses...)
 
 	switch {
-	case dirs > 0 && keepsAllData(now):
+	case dirs > 0 && keepsAllData(approved):
 		phrase.Action = "rename " + humanize.Plural(dirs, "directory")
 
 	case dirs > 0:
 		phrase.Action = "delete " + humanize.Plural(dirs, "directory")
 
-	case len(now) == 0:
+	case len(approved) == 0:
 		phrase = reconcile.Phrase{Action: "remove them from PD", Text: "Tombstone records"}
 	}
 
@@ -55,19 +59,21 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *
 }
 
 func keepsAllData(teardowns []*teardown) bool {
-	return !slices.ContainsFunc(teardowns, func(td *teardown) bool { return !td.KeepsData() })
+	return len(lists.Where(teardowns, (*teardown).KeepsData)) == len(teardowns)
 }
 
 // locations returns the distinct hosts and directories of teardowns.
 func locations(teardowns []*teardown) (hosts, dirs []string) {
 	for _, td := range teardowns {
-		hosts, dirs = lists.AppendNew(hosts, td.Instance.Host), lists.AppendNew(dirs, td.DeletedDirs()...)
+		hosts = lists.AppendNew(hosts, td.Instance.Host)
+		dirs = lists.AppendNew(dirs, td.DeletedDirs()...)
 	}
 
 	return hosts, dirs
 }
 
-// announceTeardowns adds the teardowns that follow its steps to a plan. when starts a sentence.
+// announceTeardowns describes in a plan the teardowns that will run later. when is the start of that sentence, such
+// as "After the migration".
 func (p *planner) announceTeardowns(plan *change.Plan, when string, teardowns []*teardown) {
 	plan.SetFollowUp(strings.TrimSpace(plan.View.FollowUp + " " + when + ", " + describeDeletions(teardowns)))
 	plan.View.LaterTargets = p.describeTargets(teardowns)

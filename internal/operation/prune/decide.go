@@ -26,7 +26,7 @@ type inspection struct {
 
 	// IsInTopology is false if the node has already left the topology.
 	IsInTopology bool
-	// IsStoreFound is set if the inspected machine is proven to be that of the store.
+	// IsStoreFound is set if the inspected machine is proven to be the store's host.
 	IsStoreFound bool
 	// HasRemovals is set if a unit or a directory that may be removed still exists.
 	HasRemovals bool

@@ -47,11 +47,13 @@ func (p *planner) countPeers(ctx context.Context, stores host.StoreList) *peerCo
 	}
 
 	stats, err := p.Cluster.Request.PD.RegionStats(ctx)
-	if err == nil {
-		c.RegionStats, err = *stats, p.Cluster.Request.PD.CheckRegionGaps(ctx)
+	if err != nil {
+		c.Err = err
+		return c
 	}
 
-	c.Err = err
+	c.RegionStats = *stats
+	c.Err = p.Cluster.Request.PD.CheckRegionGaps(ctx)
 
 	return c
 }
@@ -72,9 +74,14 @@ func (p *planner) waitForStableCounts(ctx context.Context) error {
 	}
 
 	stores := p.Cluster.SnapshotStores()
+	p.leaderless = math.MaxInt
 
-	for p.leaderless = math.MaxInt; wait == 0 || p.Cluster.Sleep(ctx, wait) == nil; wait = regionReportDelay {
+	for {
 		if wait > 0 {
+			if p.Cluster.Sleep(ctx, wait) != nil {
+				break
+			}
+
 			stores = p.Cluster.ReadStores(ctx)
 		}
 
@@ -89,6 +96,8 @@ func (p *planner) waitForStableCounts(ctx context.Context) error {
 
 		p.Cluster.Notify(fmt.Sprintf("PD reports no leader for %s; waiting %s in case the PD leader has just changed",
 			humanize.Plural(n, "Region"), regionReportDelay))
+
+		wait = regionReportDelay
 	}
 
 	return ctx.Err()
@@ -222,23 +231,34 @@ func (td *teardown) checkProcess(ctx context.Context, runner host.Runner) {
 		return
 	}
 
+	td.checkStatus(s)
+}
+
+// checkStatus refuses if the process at the store's address belongs to another store, or still holds Regions.
+func (td *teardown) checkStatus(s *statusapi.StoreStatus) {
 	own := slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.dataDirs(), td.Retained)
 	for _, kept := range td.deletionPlan.Refused {
 		own = append(own, kept.Path)
 	}
 
-	its := slices.ContainsFunc(own, func(dir string) bool { return host.IsWithin(s.DataDir, dir) })
-	if s.DataDir != "" && !its {
+	usesOwnDir := slices.ContainsFunc(own, func(dir string) bool { return host.IsWithin(s.DataDir, dir) })
+	if !usesOwnDir {
 		td.refuse(identityCheck,
 			"the process at its status port uses "+s.DataDir+", which is not one of its directories",
 			advice.Text("check whether another store is running at this address"))
 	}
 
+	// The Regions of another store do not keep this node in the topology.
+	isDeploymentFound := td.ownership != nil && td.ownership.Found()
+	isOtherStore := td.StoreID != 0 && !usesOwnDir && !isDeploymentFound
+
+	if isEmpty(s) || isOtherStore {
+		return
+	}
+
 	holds := humanize.Plural(s.Regions, "Region") + " and " + humanize.Plural(s.Leaders, "leader")
 
 	switch {
-	case isEmpty(s), td.StoreID != 0 && s.DataDir != "" && !its && (td.ownership == nil || !td.ownership.Found()):
-
 	case td.StoreID == 0: // PD may know this store under another address
 		td.refuse(drainedCheck, "PD has no store at this address, but the process there holds "+holds,
 			advice.New("leave it running, and find its store ID: %v", advice.Display.On(td.Cluster.Request.ClusterArgs)))
@@ -273,7 +293,7 @@ func (td *teardown) reportUnreadStatus(isSlow bool) {
 		advice.Text("allow this machine to reach "+cmp.Or(td.Instance.StatusAddress, "its status port")+otherwise))
 }
 
-// mayHaveOtherProcess reports whether a process at the store's address says nothing about the store.
+// mayHaveOtherProcess reports whether the process at the store's address may belong to another store.
 func (td *teardown) mayHaveOtherProcess() bool {
 	if td.facts == nil {
 		return !td.isInTopology()
@@ -285,11 +305,16 @@ func (td *teardown) mayHaveOtherProcess() bool {
 // hasForeignDeployment reports whether the unit and its process belong to another store. Conflicting evidence about
 // the data alone does not show that, because values from PD can cause a conflict.
 func (td *teardown) hasForeignDeployment() bool {
-	return td.isForeign && (!td.isInTopology() || td.UsesForeignPD(td.facts))
+	if !td.isForeign {
+		return false
+	}
+
+	return !td.isInTopology() || td.UsesForeignPD(td.facts)
 }
 
 // waitForEmptyStatus polls the status of the store's process until it reports no Regions. Its pauses add up to at
-// most maxMetricLag. It returns the last response, or nil if there was none; isSlow then reports an open port.
+// most maxMetricLag. It returns the last response, or nil if there was none. In that case, isSlow reports
+// whether the port accepted the connection and then timed out.
 func (td *teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) (_ *statusapi.StoreStatus, isSlow bool) {
 	if td.Instance.StatusAddress == "" {
 		return nil, false

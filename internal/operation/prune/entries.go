@@ -26,7 +26,7 @@ func (td *teardown) dirsIn(root string) []topology.Directory {
 	return lists.Where(td.deletionPlan.Deletions, func(dir topology.Directory) bool { return host.IsWithin(dir.Path, root) })
 }
 
-// removals returns a removal for each root. Each directory is removed before the one that has the evidence for it, so
+// removals returns a removal for each root. Directories that prove the ownership of others are removed last, so
 // that an interrupted prune can be resumed.
 func (td *teardown) removals() (removals []removal) {
 	byRank := func(a, b topology.Directory) int { return cmp.Compare(td.removalRank(a), td.removalRank(b)) }
@@ -82,7 +82,7 @@ func (td *teardown) removalRank(dir topology.Directory) int {
 		return rankLog
 	case td.proofs[dir].Basis() == ownership.Database:
 		return rankDatabase
-	case td.ownership.IsRedirected(dir.Path): // only the link leads to it
+	case td.ownership.IsRedirected(dir.Path): // it could not be found again once the directory with its link is gone
 		return rankLinkTarget
 	}
 

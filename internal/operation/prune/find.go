@@ -33,7 +33,7 @@ func Candidates(ctx context.Context, sess *session.Session) ([]topology.Node, er
 
 	nodes := append(sess.Match(sess.Snap).All(), droppedByPD(sess.Snap, hosts)...)
 
-	return slices.DeleteFunc(nodes, func(n topology.Node) bool { return !isCandidate(n) }), nil
+	return lists.Where(nodes, isCandidate), nil
 }
 
 // find is like Reconciler.FindUnremoved, but also finds a store with a deferred teardown by its ID after PD has
@@ -78,7 +78,7 @@ func droppedByPD(snap *cluster.Snapshot, hosts state.RemovedHosts) []topology.No
 	return nodes
 }
 
-// canHaveData reports whether something of a removed store can be at its address.
+// canHaveData reports whether the host of a removed store can still have its files.
 func canHaveData(snap *cluster.Snapshot, hosts state.RemovedHosts, s *cluster.Store) bool {
 	return !hosts.IsClean(s) && topology.Successor(snap.Stores, s) == nil
 }

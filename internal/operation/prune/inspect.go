@@ -1,7 +1,6 @@
 package prune
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +21,12 @@ import (
 // errNoDeployDir is returned for a store that does not have tiup's directory layout.
 var errNoDeployDir = errors.New("PD has no record of its deploy directory")
 
-// The attempts of a job to read a disk are few, because each leaves blocked processes on a host whose disk hangs.
-const diskAttempts, diskRetryDelay = 3, 30 * time.Second
+const (
+	// diskAttempts is how often a job tries to read a disk. It is low because each attempt leaves blocked processes
+	// on a host whose disk hangs.
+	diskAttempts   = 3
+	diskRetryDelay = 30 * time.Second
+)
 
 // inspectWithRetries is like inspect, but a job that has to clean the host repeats it after a timeout of the disk.
 func (td *teardown) inspectWithRetries(ctx context.Context) (host.Runner, error) {
@@ -61,8 +64,13 @@ func (td *teardown) inspect(ctx context.Context) (host.Runner, error) {
 
 	// A hung disk would delay the next steps by minutes. Neither a repair nor a removal without deletions waits for it.
 	if td.cleanup() == job.CleanupNever || td.isDead() {
-		if facts, err := td.Inspect(ctx, h, host.InspectProcesses); err != nil || facts.HasDiskTimedOut() {
-			return h, cmp.Or(err, ownership.ErrDiskTimeout)
+		facts, err := td.Inspect(ctx, h, host.InspectProcesses)
+		if err != nil {
+			return h, err
+		}
+
+		if facts.HasDiskTimedOut() {
+			return h, ownership.ErrDiskTimeout
 		}
 	}
 
@@ -75,18 +83,18 @@ func (td *teardown) inspect(ctx context.Context) (host.Runner, error) {
 		return h, err
 	}
 
-	more := slices.Clone(td.deletionPlan.ExporterUnits)
+	args := slices.Clone(td.deletionPlan.ExporterUnits)
 
 	for _, root := range td.DeletedDirs() {
-		more = append(more, lists.Map(entriesOf(td.dirsIn(root)), ownership.EntriesArg)...)
-		more = append(more, "="+root)
+		args = append(args, lists.Map(entriesOf(td.dirsIn(root)), ownership.EntriesArg)...)
+		args = append(args, "="+root)
 	}
 
 	for _, dir := range slices.Concat(td.deletionPlan.Others, td.dataDirs()) {
-		more = append(more, "="+dir)
+		args = append(args, "="+dir)
 	}
 
-	td.facts, err = td.Inspect(ctx, h, host.InspectSizes, more...)
+	td.facts, err = td.Inspect(ctx, h, host.InspectSizes, args...)
 
 	return h, err
 }

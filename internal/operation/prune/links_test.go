@@ -146,7 +146,8 @@ func (h *linkedHost) move(name, to string) {
 func (h *linkedHost) approvePreview() {
 	h.Select(h.NodesOf(4))
 	h.Preview(h.Context(), true)
-	h.Scopes["4"] = h.Teardowns[0].ShownScope(h.Teardowns)
+	td := h.Teardowns[0]
+	h.Scopes["4"] = deletionScope{Host: td.SSHAddress, Deletions: deletionsOn(td.SSHAddress, h.Teardowns)}
 	h.Teardowns = nil
 }
 

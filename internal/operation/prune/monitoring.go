@@ -44,8 +44,8 @@ func (pr *Pruner) mayRemoveTargets(t *topology.Topology) bool {
 	return !pr.Options.KeepMonitoring && monitoring.IsDeployed(t)
 }
 
-// noteKeptTargets reports the hosts whose targets stay after a plan, and records for RemindOfMonitoring whether
-// those of a node stay.
+// noteKeptTargets reports the hosts whose exporters stay in Prometheus after a plan. It also records for
+// RemindOfMonitoring whether a removed node stays there.
 func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *planner) {
 	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
 		p.Session.Env.ProgressOnce(monitoring.DescribeKeptHosts(planner.Cluster.Topology, hosts))
@@ -72,7 +72,7 @@ func (td *teardown) removesTargets() bool {
 // storeTargets returns the targets of the store that the plan removes from Prometheus. A store outside the
 // topology has none: its ports would come from etcd, and its targets were removed with its node.
 func (td *teardown) storeTargets() []string {
-	if !td.removesTargets() || td.Node == "" {
+	if !td.removesTargets() || !td.isInTopology() {
 		return nil
 	}
 
@@ -92,7 +92,10 @@ func (td *teardown) hostTargets() []string {
 // removing their exporters, and whose targets therefore stay.
 func (p *planner) hostsWithKeptTargets() (hosts []string) {
 	for _, td := range lists.Where(p.Teardowns, isReady) {
-		if (td.Node != "" || td.isAbandoned()) && !td.isForeign && len(td.hostTargets()) > 0 && !td.cleansHost() {
+		isLeaving := td.isInTopology() || td.isAbandoned()
+		keepsExporters := len(td.hostTargets()) > 0 && !td.cleansHost()
+
+		if isLeaving && keepsExporters && !td.isForeign {
 			hosts = lists.AppendNew(hosts, td.Instance.Host)
 		}
 	}
@@ -101,8 +104,8 @@ func (p *planner) hostsWithKeptTargets() (hosts []string) {
 }
 
 // addTargetStep adds the step that removes targets from Prometheus. It precedes the step that stops their
-// processes, so that no alert can fire in between. The last checks
-// come first: a store that fails them stays monitored.
+// processes, so that no alert can fire in between. It first repeats the checks of the teardown, so that
+// a store that fails them stays monitored.
 func (td *teardown) addTargetStep(targets []string) {
 	if len(targets) == 0 {
 		return
@@ -113,7 +116,7 @@ func (td *teardown) addTargetStep(targets []string) {
 	td.addStep(step, func(ctx context.Context) error {
 		_, err := td.recheckDrained(ctx)
 		if err == nil && td.cleansHost() {
-			err = td.runOnHost(ctx, func(context.Context) error { return nil })
+			err = td.runOnHost(ctx, func(context.Context) error { return nil }) // only for its checks
 		}
 
 		if _, isSkipped := errors.AsType[*change.SkipError](err); err != nil && !isSkipped {
@@ -130,7 +133,9 @@ func (td *teardown) addTargetStep(targets []string) {
 func (p *planner) describeTargets(teardowns []*teardown) string {
 	var targets []string
 	for _, td := range teardowns {
-		if targets = lists.AppendNew(targets, td.storeTargets()...); td.cleanup() != job.CleanupNever {
+		targets = lists.AppendNew(targets, td.storeTargets()...)
+
+		if td.cleanup() != job.CleanupNever {
 			targets = lists.AppendNew(targets, td.hostTargets()...)
 		}
 	}

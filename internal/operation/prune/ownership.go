@@ -107,7 +107,8 @@ func (td *teardown) claim(now host.StoreList) ownership.Claim {
 	}
 
 	for _, dir := range td.planner.Confirmed {
-		if topology.SameAddress(dir.Host, td.Instance.ManageHost) || td.isInTopology() && topology.SameAddress(dir.Host, td.Instance.Host) {
+		isTopologyHost := td.isInTopology() && topology.SameAddress(dir.Host, td.Instance.Host)
+		if isTopologyHost || topology.SameAddress(dir.Host, td.Instance.ManageHost) {
 			claim.Confirmed = append(claim.Confirmed, dir.Path)
 		}
 	}
@@ -115,8 +116,8 @@ func (td *teardown) claim(now host.StoreList) ownership.Claim {
 	return claim
 }
 
-// proveDeletions obtains the proof for each directory that is to be removed. It returns the errors of
-// those without one, and of data directories that stay but belong to another store.
+// proveDeletions obtains the proof for each directory that is to be removed. It returns an error for each
+// directory without a proof, and for each data directory that stays but belongs to another store.
 func (td *teardown) proveDeletions() []error {
 	var failures []error
 
@@ -217,7 +218,11 @@ func (td *teardown) keepUnprovenExporters() {
 
 	isForeign := func(name string) bool {
 		u := td.facts.Units[name]
-		return u.Exists() && !u.IsMasked() && (!u.RunsPath(dir+"/scripts/") || td.isLoadedElsewhere(u))
+		if !u.Exists() || u.IsMasked() {
+			return false
+		}
+
+		return !u.RunsPath(dir+"/scripts/") || td.isLoadedElsewhere(u)
 	}
 	isUnproven := func(d topology.Directory) bool { return d.IsExporter() && td.proofs[d].Dir() != d }
 
@@ -242,9 +247,10 @@ func (td *teardown) keepUnprovenExporters() {
 // saveDisk records where the data of the store is, and how to recognize it without logs or PD's record.
 func (td *teardown) saveDisk(ctx context.Context) error {
 	disk := td.diskRecord()
-	disk.StoreID, disk.Address = cmp.Or(td.StoreID, disk.StoreID), td.Address
+	disk.Address = td.Address
 
 	if td.ownership == nil {
+		disk.StoreID = cmp.Or(td.StoreID, disk.StoreID)
 		disk.DataDirs = lists.AppendNew(disk.DataDirs, td.Instance.DataDirs...)
 	} else {
 		f := td.ownership.Fingerprints()

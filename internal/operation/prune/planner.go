@@ -81,15 +81,15 @@ func (p *planner) Select(nodes []topology.Node) {
 		if n.Instance != nil {
 			gone[n.Instance] = true
 			td.removedFirst = maps.Clone(gone)
-			td.selectDeletions()
 		} else {
-			td.successor = topology.Successor(p.Cluster.Snap.Stores, n.Store)
 			if p.isClean(n.Store) {
 				continue
 			}
 
-			td.selectDeletions()
+			td.successor = topology.Successor(p.Cluster.Snap.Stores, n.Store)
 		}
+
+		td.selectDeletions()
 
 		p.Teardowns = append(p.Teardowns, td)
 		p.Cluster.Request.Targets = append(p.Cluster.Request.Targets, preflight.Target{StoreID: td.StoreID, Node: td.Node})
@@ -110,7 +110,10 @@ func (p *planner) isClean(s *cluster.Store) bool {
 // it will be clean or abandoned.
 func (p *planner) Leftover(n topology.Node) string {
 	for _, td := range p.Teardowns {
-		if n.Store != nil && td.StoreID == n.Store.ID || n.Store == nil && td.Node == n.Instance.ID {
+		hasID := n.Store != nil && td.StoreID == n.Store.ID
+		hasNode := n.Store == nil && td.Node == n.Instance.ID
+
+		if hasID || hasNode {
 			return td.leftover()
 		}
 	}
@@ -148,7 +151,8 @@ func (p *planner) Decide() {
 func (p *planner) Plan() *change.Plan {
 	builder := preflight.NewBuilder(change.OpPrune, p.Cluster.Snap, &p.Cluster.Request)
 	plan := builder.Plan
-	plan.Concurrency, plan.Findings = host.MaxConcurrency, []finding.Finding{builder.CheckPD()}
+	plan.Concurrency = host.MaxConcurrency
+	plan.Findings = []finding.Finding{builder.CheckPD()}
 	p.builder = builder
 
 	builder.AddOperatorCancellations(slices.DeleteFunc(p.futile, func(f movement.FutileOperators) bool {
@@ -159,16 +163,18 @@ func (p *planner) Plan() *change.Plan {
 	var leftUnclean []*cluster.Store
 
 	anyInspected := slices.ContainsFunc(p.Teardowns, (*teardown).IsInspected)
-
-	// If every store fails its checks before any approval, refuse the plan: waiting would not help.
-	anyMayPass := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool {
-		return finding.Verdict(td.Findings) != finding.Problem && td.plan.Disposition != hostRefused
-	})
-	postponesRefusals := p.PostponeAll && (p.Approved || anyMayPass)
+	postponesRefusals := p.postponesRefusals()
 
 	for _, td := range p.Teardowns {
 		waitsForHost := anyInspected && td.Unreachable && finding.Verdict(td.Findings) == finding.Inconclusive
-		td.checkSharedDirs()
+
+		if !td.plan.DeletesNothing {
+			td.checkSharedDirs()
+
+			if td.cleanup() == job.CleanupLater { // a shared directory defers the cleanup, like any other obstacle
+				td.planHost()
+			}
+		}
 
 		if postponesRefusals || waitsForHost {
 			td.postpone()
@@ -176,12 +182,10 @@ func (p *planner) Plan() *change.Plan {
 
 		plan.Findings = append(plan.Findings, td.Findings...)
 
-		if td.Postponed != nil && p.Approved && !td.isInTopology() { // only the record lets a later prune find the store
-			td.addRecordStep(false)
-		}
-
 		if td.Postponed == nil {
 			td.addSteps()
+		} else if p.Approved && !td.isInTopology() { // only the record lets a later prune find the store
+			td.addRecordStep(false)
 		}
 
 		endsClean := td.Postponed == nil && td.plan.EndsClean
@@ -189,7 +193,7 @@ func (p *planner) Plan() *change.Plan {
 			leftUnclean = append(leftUnclean, s)
 		}
 
-		if td.Postponed == nil && td.Node != "" {
+		if td.Postponed == nil && td.isInTopology() {
 			leavingTopology = append(leavingTopology, &td.Deployment)
 		}
 	}
@@ -212,6 +216,20 @@ func (p *planner) Plan() *change.Plan {
 	p.addTombstoneRemoval(leftUnclean)
 
 	return plan
+}
+
+// postponesRefusals reports whether the stores that fail their checks are postponed. If all stores fail before any
+// approval, the plan is refused instead, because waiting would not help.
+func (p *planner) postponesRefusals() bool {
+	if !p.PostponeAll {
+		return false
+	}
+
+	mayPass := func(td *teardown) bool {
+		return finding.Verdict(td.Findings) != finding.Problem && td.plan.Disposition != hostRefused
+	}
+
+	return p.Approved || slices.ContainsFunc(p.Teardowns, mayPass)
 }
 
 // titleWithoutStores returns the title of a plan that has no store of which PD has a record.

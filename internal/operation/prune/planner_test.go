@@ -94,7 +94,7 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 		{"all is well", func(*fixture) {}, done, pruned, "after 0s"},
 		{"still Offline", func(p *fixture) { clustertest.Offline(p.Store) }, refused, "", "ebb watch prod"},
 		{"a no is not waited out before the question", func(p *fixture) {
-			p.PostponeAll, p.status = true, &statusapi.StoreStatus{Regions: 70}
+			p.PostponeAll, p.status = true, &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
 		}, refused, "", "70 Regions"},
 		{"a Region names it", func(p *fixture) {
 			p.Regions[0] = clustertest.Region(1, 1, 2, 4)
@@ -129,14 +129,14 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 		{"it changes after the plan", func(p *fixture) { p.Leaderless = []int{0, 3} }, stopped, "", "may have just changed"},
 
 		{"its process holds Regions", func(p *fixture) {
-			p.status = &statusapi.StoreStatus{Regions: 70}
+			p.status = &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
 		}, refused, "", "70 Regions"},
 		{"its metrics lag behind", func(p *fixture) {
-			p.status = &statusapi.StoreStatus{Regions: 1}
-			p.Events[8*time.Second] = func() { p.status = new(statusapi.StoreStatus) }
+			p.status = &statusapi.StoreStatus{Regions: 1, DataDir: hosttest.TiKVData}
+			p.Events[8*time.Second] = func() { p.status = &statusapi.StoreStatus{DataDir: hosttest.TiKVData} }
 		}, done, pruned, "after 8s"},
 		{"its process holds a Region, and then stops responding", func(p *fixture) {
-			p.status = &statusapi.StoreStatus{Regions: 1}
+			p.status = &statusapi.StoreStatus{Regions: 1, DataDir: hosttest.TiKVData}
 			p.Events[8*time.Second] = func() { p.status = nil }
 		}, refused, "", "still holds 1 Region"},
 		{"it runs, and its status port is silent", func(p *fixture) {
@@ -549,7 +549,7 @@ func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
 	runCases(t, newFixture, (*fixture).prune, []testCase{
 		{"no record, and the process holds Regions", func(p *fixture) {
 			p.dropStoreRecord()
-			p.status = &statusapi.StoreStatus{Regions: 70}
+			p.status = &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
 		}, refused, "", "PD has no store at this address"},
 		{"Tombstone too early", func(p *fixture) {
 			p.Regions[0] = clustertest.Region(1, 1, 2, 4)

@@ -20,9 +20,11 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Preview adds to the plan of a scale-in the teardowns that follow once the stores of a pass are Tombstone. The plan
-// is a promise, so it has the results of all checks that do not depend on the migration. Preview returns the entries
-// that approve the deletions, and a function to call after the approval, which records the identity of the data.
+// Preview adds to the plan of a scale-in the teardowns that follow once the stores of a pass are Tombstone. It runs
+// all checks that do not depend on the migration, so that their failures show before the approval.
+//
+// Preview returns the entries that approve the deletions, and a function to call after the approval, which
+// records the identity of the data.
 func (pr *Pruner) Preview(
 	ctx context.Context, p *reconcile.Pass, plan *change.Plan,
 ) (approved []job.StoreSpec, recordIdentity func(context.Context) error, err error) {
@@ -92,7 +94,8 @@ func (pr *Pruner) mayRefuse(p *reconcile.Pass) bool {
 // adviseInPreview sets the command that finishes the removal of a store. A refused command is repeated with more
 // options. If a command continues with several stores, the store gets a command of its own.
 func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *teardown) {
-	if pr.mayRefuse(p) || len(p.Stores) == 1 && !pr.Request.Decision.IsRepeated {
+	isNewJobForOneStore := len(p.Stores) == 1 && !pr.Request.Decision.IsRepeated
+	if pr.mayRefuse(p) || isNewJobForOneStore {
 		td.finishWith = func(options ...advice.Option) advice.Advice { return advice.Text(p.SameCommand(options...)) }
 		td.finishesOthers = len(p.Stores) > 1
 
@@ -116,9 +119,9 @@ func (pr *Pruner) adviseInPreview(p *reconcile.Pass, td *teardown) {
 }
 
 // Preview inspects the hosts of stores that have not left yet, and returns the findings that need attention. A failed
-// check is only a warning if time can cure it, or if mayRefuse is false.
+// check is only a warning if the failure is transient, or if mayRefuse is false.
 func (p *planner) Preview(ctx context.Context, mayRefuse bool) (findings []finding.Finding) {
-	p.Approved = true // as the teardowns will be
+	p.Approved = true // the later teardowns run without a confirmation, and the checks must predict their results
 	p.counts = &peerCounts{StoreList: p.Cluster.SnapshotStores()}
 
 	host.ForEach(p.Teardowns, func(td *teardown) { td.preview(ctx, mayRefuse) })
@@ -133,7 +136,7 @@ func (p *planner) Preview(ctx context.Context, mayRefuse bool) (findings []findi
 func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 	runner, err := td.inspect(ctx)
 
-	// If the files prove nothing, the running store may. The evidence is then evaluated again.
+	// If the files do not prove the ownership, the data directory that the running store reports is further evidence.
 	if err == nil && td.proveDeletions() != nil && td.facts.Unit.IsActive() && td.facts.Ports != nil {
 		if status, _ := td.planner.Status(ctx, runner, td.Instance.StatusAddress); status != nil {
 			td.runningOn = status.DataDir
@@ -141,7 +144,9 @@ func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 		}
 	}
 
-	if td.checkHost(err); err != nil {
+	td.checkHost(err)
+
+	if err != nil { // checkHost has skipped this check, which also works without the host
 		td.checkRemainingDirs()
 	}
 
@@ -164,9 +169,13 @@ func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 	}
 
 	for i, f := range td.Findings {
-		if isObstacle(f) && (!mayRefuse || isTransient(err)) {
+		if !isObstacle(f) {
+			continue
+		}
+
+		if !mayRefuse || isTransient(err) {
 			td.Findings[i].Result = finding.Warning
-		} else if isObstacle(f) {
+		} else {
 			td.Findings[i].Summary = "--prune would fail on " + td.name() + ": " + strings.TrimPrefix(f.Summary, td.name()+": ")
 		}
 	}

@@ -64,11 +64,16 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	request, err := r.NewJobRequest(ctx, jobs, reconcile.Selection{
 		Operation: change.OpPrune, Target: job.Removed, Names: opts.Names, Nodes: nodes, KeepData: opts.KeepData, Cleanup: opts.Cleanup,
 	})
-	if err != nil || len(request.Nodes) == 0 && len(nodes) > 0 && len(opts.Names) > 0 {
+	if err != nil {
 		return err
 	}
 
-	pr := &Pruner{Options: opts, Request: request, hasLeftOutAll: len(request.Nodes) == 0 && len(nodes) > 0}
+	hasLeftOutAll := len(request.Nodes) == 0 && len(nodes) > 0
+	if hasLeftOutAll && len(opts.Names) > 0 {
+		return nil // Reconciler.Execute reports the refusals
+	}
+
+	pr := &Pruner{Options: opts, Request: request, hasLeftOutAll: hasLeftOutAll}
 
 	explainUnjoinedNodes(ctx, r, request.Nodes, opts.SSH)
 
@@ -84,8 +89,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 // Resume continues a job of prune.
 func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, ssh *session.SSHOptions) error {
 	spec := &request.Resumed.Spec
-	opts := Options{Cleanup: spec.Cleanup, SSH: ssh}
-	opts.KeepMonitoring = !spec.RemovesTargets()
+	opts := Options{Cleanup: spec.Cleanup, KeepMonitoring: !spec.RemovesTargets(), SSH: ssh}
 	pr := &Pruner{Options: opts, Request: request}
 
 	return pr.run(ctx, r)
@@ -99,7 +103,8 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler) error {
 		Propose: pr.Propose,
 	}, pr.Request.Nodes)
 
-	if r.IsApproved() && r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
+	hasFinishedAny := err == nil || len(r.Stores().In(job.Removed)) > 0
+	if r.IsApproved() && r.HasChanged() && hasFinishedAny {
 		pr.RemindOfMonitoring(r)
 		probe.ReportRemainingNodes(ctx, r)
 	}
@@ -119,7 +124,7 @@ func (pr *Pruner) Propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return nil, err
 	}
 
-	stores := p.Stores // the plan leaves out those that have to wait
+	stores := p.Stores // planChange removes the postponed stores from p.Stores
 
 	planned, err := pr.planChange(ctx, p, planner)
 	if err != nil {

@@ -140,14 +140,17 @@ func (pr *Pruner) newPlanner(
 
 // hasWork reports whether there is a host to clean, or a Tombstone record to remove.
 func (pr *Pruner) hasWork(p *reconcile.Pass, planner *planner) bool {
-	removedEarlier := len(p.Stores) == 0 && len(pr.Options.Names) > 0
-
-	hasWork := len(planner.Teardowns) > 0
-	if !hasWork {
-		hasWork, _ = planner.CanRemoveTombstones()
+	if len(p.Stores) == 0 && len(pr.Options.Names) > 0 { // the named stores were removed earlier
+		return false
 	}
 
-	return hasWork && !removedEarlier
+	if len(planner.Teardowns) > 0 {
+		return true
+	}
+
+	canRemove, _ := planner.CanRemoveTombstones()
+
+	return canRemove
 }
 
 // requeuePostponed takes the stores that the plan has postponed out of the pass.

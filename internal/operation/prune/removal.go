@@ -182,7 +182,7 @@ func (td *teardown) explainRemovalError(s change.Step, err error) error {
 	next := advice.New("fix that on %s, then run the same command again", td.Instance.ManageHost)
 
 	switch {
-	case s.Path == "" || s.Unit != "":
+	case s.Path == "" || s.Unit != "": // the step does not remove a directory
 
 	case strings.Contains(exit.Stderr, "Read-only file system"):
 		next = advice.New("on %s, make the file system of %s writable, then run the same command again",

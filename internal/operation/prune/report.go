@@ -47,12 +47,15 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 	var unmarked []topology.Node
 
 	for _, n := range sess.Match(sess.Snap).Nodes {
-		switch {
-		case !n.Missing() || slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() }):
-		case n.Instance.Offline:
+		wasPruned := slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() })
+		if !n.Missing() || wasPruned {
+			continue
+		}
+
+		if n.Instance.Offline {
 			r.Env().Progressf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
 				n.Instance.ID, advice.Prune.On(sess.ClusterArgs).WithNodes(n.Instance.ID))
-		default:
+		} else {
 			unmarked = append(unmarked, n)
 		}
 	}

@@ -42,7 +42,8 @@ func (td *teardown) runOnHost(ctx context.Context, do func(context.Context) erro
 		return err
 	}
 
-	if td.run.failure = td.prepareHost(ctx, now); td.run.failure == nil {
+	td.run.failure = td.prepareHost(ctx, now)
+	if td.run.failure == nil {
 		td.run.failure = do(ctx)
 	}
 
@@ -165,27 +166,25 @@ func (td *teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now 
 
 // verifyStopped waits up to 30 seconds for the store's processes to exit and its ports to close.
 func (td *teardown) verifyStopped(ctx context.Context) error {
-	var err error
-
-	for seconds := 30; err == nil; seconds-- {
-		now, failed := td.Inspect(ctx, td.run.runner, host.InspectProcesses)
-		if failed != nil {
-			return failed
+	for secondsLeft := 30; ; secondsLeft-- {
+		now, err := td.Inspect(ctx, td.run.runner, host.InspectProcesses)
+		if err != nil {
+			return err
 		}
 
 		switch running, _ := now.Running(); {
 		case running == "":
 			return nil
 
-		case seconds == 0:
+		case secondsLeft == 0:
 			return &change.PersistentError{
 				Err:         fmt.Errorf("verify that %s has stopped: still running: %s", td.name(), running),
 				Remediation: td.adviseLeavingFiles(advice.Text("stop that process, then run the same command again")).Line(),
 			}
 		}
 
-		err = td.Cluster.Sleep(ctx, time.Second)
+		if err := td.Cluster.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
 	}
-
-	return err
 }

@@ -54,10 +54,22 @@ func (pr *Pruner) entries(stores reconcile.Stores, p *planner, shown []*teardown
 		specs[i].RemoveTargets = p.Scopes[keyOf(s)].RemoveTargets
 
 		if at := slices.IndexFunc(shown, func(td *teardown) bool { return td.Key() == keyOf(s) }); at >= 0 {
-			scope := shown[at].ShownScope(shown)
-			specs[i].Host, specs[i].Deletions = scope.Host, scope.Deletions
+			specs[i].Host = shown[at].SSHAddress
+			specs[i].Deletions = deletionsOn(specs[i].Host, shown)
 		}
 	}
 
 	return specs
+}
+
+// deletionsOn returns the directories and exporter units of all teardowns on a host. Each store there is approved for
+// all of them, because a shared directory is removed with whichever store is last.
+func deletionsOn(sshAddress string, teardowns []*teardown) (deletions []string) {
+	for _, td := range teardowns {
+		if td.SSHAddress == sshAddress {
+			deletions = slices.Concat(deletions, td.DeletedDirs(), td.deletionPlan.ExporterUnits)
+		}
+	}
+
+	return deletions
 }

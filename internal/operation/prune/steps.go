@@ -50,11 +50,12 @@ func (td *teardown) hasRemovals() bool {
 // addRecordStep adds the last step of a host, which lets the node leave the topology.
 func (td *teardown) addRecordStep(endsClean bool) {
 	earlier := td.Cluster.Removed.Of(td.StoreID)
+	isRecorded := earlier.ID != 0 && earlier.Abandoned == td.isAbandoned()
 
 	s := change.Step{
 		Kind: change.StepCleanLater,
 		Text: fmt.Sprintf("record that %s on %s still needs cleanup", td.name(), td.SSHAddress),
-		Done: !endsClean && td.Node == "" && earlier.ID != 0 && earlier.Abandoned == td.isAbandoned(),
+		Done: !endsClean && !td.isInTopology() && isRecorded,
 	}
 
 	switch {
@@ -127,10 +128,11 @@ const disableUnitScript = host.StopUnitScript + `ctl disable -- "$1" && stopped 
 
 func (td *teardown) addDisableStep() {
 	u, name := td.facts.Unit, td.Instance.Unit
+	isDisabled := !u.Exists() || u.IsMasked() || u["UnitFileState"] == "disabled"
 
 	td.addCommand(change.Step{
 		Kind:   change.StepDisableUnit,
-		Done:   !u.IsActive() && (!u.Exists() || u.IsMasked() || u["UnitFileState"] == "disabled"),
+		Done:   !u.IsActive() && isDisabled,
 		Text:   "stop and disable " + name + " on " + td.SSHAddress,
 		Object: name + " on " + td.Instance.ManageHost,
 	}, td.Script("disable-unit", "stop "+name, disableUnitScript, name, host.StopSeconds))

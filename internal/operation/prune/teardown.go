@@ -112,7 +112,7 @@ func (td *teardown) selectDeletions() {
 	case scope.IsUnlimited:
 	case scope.Host == td.SSHAddress:
 		td.limitDeletions(scope.Deletions)
-	default:
+	default: // the approval is for another host
 		td.limitDeletions(nil)
 	}
 
@@ -122,7 +122,7 @@ func (td *teardown) selectDeletions() {
 		}
 	}
 
-	// The command line of a process has the configured paths.
+	// The links count as well, because the command line of a process has the paths before they are resolved.
 	for _, name := range slices.Sorted(maps.Keys(td.Links)) {
 		if slices.Contains(td.OwnDirs, td.Links[name]) {
 			td.OwnDirs = append(td.OwnDirs, name)
@@ -140,7 +140,8 @@ func (td *teardown) dataDirs() []string {
 	return topology.PathsOf(lists.Where(td.directories(), func(dir topology.Directory) bool { return dir.Role == topology.DataDir }))
 }
 
-// keepLinkTargets leaves the directories that only a link ties to the store, unless they may have its data.
+// keepLinkTargets takes the target of a link out of the deletions if it has no files of the store, or no proof. An
+// unproven data or deploy directory is not taken out, so that it fails the ownership check.
 func (td *teardown) keepLinkTargets() {
 	plan := &td.deletionPlan
 
@@ -164,8 +165,8 @@ func (td *teardown) keepLinkTargets() {
 	})
 }
 
-// isUnrelated reports whether only stored state ties a directory to the store, and it has only files of others. Anyone
-// can forge that state, so ebb does not work there at all.
+// isUnrelated reports whether a directory is known only from ebb's keys or PD's record, and has nothing but
+// unrecognized files. Anyone can forge those sources, so ebb does not touch the directory.
 func (td *teardown) isUnrelated(dir topology.Directory) bool {
 	proof, err := td.ownership.Prove(dir)
 	return !td.isInTopology() && err == nil && proof.Basis() == ownership.Empty && td.keptIn(dir.Path) != nil
@@ -175,7 +176,7 @@ func (td *teardown) isUnrelated(dir topology.Directory) bool {
 // are still deleted.
 func (td *teardown) limitDeletions(parts []string) {
 	dirs, units := td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits
-	td.deletionPlan.Deletions, td.deletionPlan.ExporterUnits = nil, nil
+	td.deletionPlan.ExporterUnits = nil
 
 	for _, part := range append(topology.PathsOf(dirs), units...) {
 		if slices.Contains(td.scope().Overrides, td.protectionOf(part).ID) {
@@ -263,19 +264,4 @@ func (td *teardown) IsInspected() bool { return td.facts != nil && !td.plan.Dele
 // IsRemovedBeforeCleanup reports whether the plan removes the node from the topology and leaves its host for later.
 func (td *teardown) IsRemovedBeforeCleanup() bool {
 	return td.plan.DeletesNothing && !td.isAbandoned() && td.isInTopology()
-}
-
-// ShownScope returns the scope that approves everything that a plan with the teardowns in shown lists for
-// this host. It includes the other stores' directories, because a shared directory is removed with
-// whichever store is last.
-func (td *teardown) ShownScope(shown []*teardown) deletionScope {
-	scope := deletionScope{Host: td.SSHAddress}
-
-	for _, other := range shown {
-		if other.SSHAddress == td.SSHAddress {
-			scope.Deletions = slices.Concat(scope.Deletions, other.DeletedDirs(), other.deletionPlan.ExporterUnits)
-		}
-	}
-
-	return scope
 }

@@ -17,36 +17,14 @@ import (
 )
 
 // addTombstoneRemoval adds the step that removes PD's Tombstone records, or a warning that explains why
-// they must stay. late are the stores of this plan whose hosts will not be clean.
-func (p *planner) addTombstoneRemoval(late []*cluster.Store) {
+// they must stay. leftUnclean are the stores of this plan whose hosts will not be clean.
+func (p *planner) addTombstoneRemoval(leftUnclean []*cluster.Store) {
 	// Whichever concurrent plan finishes last removes the records.
 	isConcurrent := func(s *cluster.Store) bool { return slices.Contains(p.Concurrent, s.ID) }
 
-	if unclean := append(slices.DeleteFunc(p.uncleanStores(p.Cluster.Snap.Stores), isConcurrent), late...); len(unclean) > 0 {
-		f := finding.Finding{
-			Name:    "records",
-			Result:  finding.Warning,
-			Stores:  cluster.StoreIDs(unclean),
-			Summary: p.describeKeptTombstones(unclean),
-		}
-
-		if gone := cluster.FilterStores(p.Cluster.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
-			f.Summary += "; the clean stores also stay listed for 30 days, because PD can only remove all records together"
-		}
-
-		// Refused and postponed stores already have their own advice.
-		waits := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.Postponed != nil })
-
-		deferred := lists.Map(lists.Where(p.Teardowns, func(td *teardown) bool { return td.leftover() != "" }), (*teardown).Key)
-
-		if len(deferred) > 0 && p.builder.Plan.Err() == nil && !waits {
-			f.Remediation = advice.OneOf(
-				advice.New("to clean up later: %v", p.Cluster.PruneWith),
-				advice.New("to leave the files there: %v", p.Cluster.PruneWith.WithNodes(deferred...).With(advice.CleanupNever)))
-		}
-
-		p.builder.Plan.Findings = append(p.builder.Plan.Findings, f)
-
+	unclean := append(lists.Without(p.uncleanStores(p.Cluster.Snap.Stores), isConcurrent), leftUnclean...)
+	if len(unclean) > 0 {
+		p.warnOfKeptTombstones(unclean)
 		return
 	}
 
@@ -65,11 +43,36 @@ func (p *planner) addTombstoneRemoval(late []*cluster.Store) {
 	})
 }
 
+func (p *planner) warnOfKeptTombstones(unclean []*cluster.Store) {
+	f := finding.Finding{
+		Name:    "records",
+		Result:  finding.Warning,
+		Stores:  cluster.StoreIDs(unclean),
+		Summary: p.describeKeptTombstones(unclean),
+	}
+
+	if gone := cluster.FilterStores(p.Cluster.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
+		f.Summary += "; the clean stores also stay listed for 30 days, because PD can only remove all records together"
+	}
+
+	// Refused and postponed stores already have their own advice.
+	anyPostponed := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.Postponed != nil })
+	deferred := lists.Map(lists.Where(p.Teardowns, func(td *teardown) bool { return td.leftover() != "" }), (*teardown).Key)
+
+	if len(deferred) > 0 && p.builder.Plan.Err() == nil && !anyPostponed {
+		f.Remediation = advice.OneOf(
+			advice.New("to clean up later: %v", p.Cluster.PruneWith),
+			advice.New("to leave the files there: %v", p.Cluster.PruneWith.WithNodes(deferred...).With(advice.CleanupNever)))
+	}
+
+	p.builder.Plan.Findings = append(p.builder.Plan.Findings, f)
+}
+
 const (
 	// slowSchedulerInterval is the longest time between two runs of a scheduler (MaxScheduleInterval, PD 8.1 and
 	// 8.5.7).
 	slowSchedulerInterval = 5 * time.Second
-	// slowSchedulerGrace is how long a scheduler whose list is unknown must have been able to run.
+	// slowSchedulerGrace is how long ebb lets a scheduler run if it cannot read that scheduler's list of slow stores.
 	slowSchedulerGrace = 3 * slowSchedulerInterval
 	// maxSlowSchedulerWait limits the wait for the schedulers.
 	maxSlowSchedulerWait = 30 * time.Second
@@ -95,10 +98,12 @@ func (p *planner) removeTombstones(ctx context.Context) (string, error) {
 			runnable = 0
 		}
 
-		// A scheduler drops only a Tombstone store from its list.
-		slow := cluster.StoreIDs(slices.DeleteFunc(candidates, func(s *cluster.Store) bool {
-			mayBeListed := eviction.Unknown && (runnable < slowSchedulerGrace || !s.Gone())
-			return !mayBeListed && !slices.Contains(eviction.Stores, s.ID)
+		slow := cluster.StoreIDs(lists.Where(candidates, func(s *cluster.Store) bool {
+			// A scheduler drops a store from its list when it runs and finds the store Tombstone.
+			wasDropped := s.Gone() && runnable >= slowSchedulerGrace
+			mayBeListed := eviction.Unknown && !wasDropped
+
+			return mayBeListed || slices.Contains(eviction.Stores, s.ID)
 		}))
 
 		switch {
@@ -135,7 +140,10 @@ func (p *planner) recheckTombstones(ctx context.Context) ([]*cluster.Store, erro
 		return nil, &change.SkipError{Reason: reason}
 	}
 
-	mayBeRemoved := func(s *cluster.Store) bool { return s.Gone() || s.Leaving() && s.RegionCount == 0 }
+	mayBeRemoved := func(s *cluster.Store) bool {
+		isDrained := s.Leaving() && s.RegionCount == 0
+		return s.Gone() || isDrained
+	}
 
 	return cluster.FilterStores(stores, mayBeRemoved), nil
 }
@@ -200,8 +208,8 @@ func (p *planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
 }
 
 // CanRemoveTombstones reports whether PD has Tombstone records that can be removed, as after a run that
-// was interrupted before its last step. If records must stay, stay is the reason.
-func (p *planner) CanRemoveTombstones() (removable bool, stay string) {
+// was interrupted before its last step. whyKept is set if the records must stay.
+func (p *planner) CanRemoveTombstones() (canRemove bool, whyKept string) {
 	if reason := p.explainKeptTombstones(p.Cluster.Snap.Stores); reason != "" {
 		return false, reason
 	}

@@ -20,9 +20,11 @@ func TestRecordsStayWhileTopologyHasCleanStore(t *testing.T) {
 		name, opened, current string
 		want                  []cluster.StoreID
 	}{
-		{"listed", listed, listed, []cluster.StoreID{4}},
-		{"listed under another name", "tikv_servers: [{host: tikv4}]", "tikv_servers: [{host: tikv4}]", []cluster.StoreID{4}},
-		{"removed meanwhile", listed, "tikv_servers: [{host: 10.0.0.1}]", nil},
+		{name: "listed", opened: listed, current: listed, want: []cluster.StoreID{4}},
+		{
+			name: "listed under another name", opened: "tikv_servers: [{host: tikv4}]", current: "tikv_servers: [{host: tikv4}]", want: []cluster.StoreID{4},
+		},
+		{name: "removed meanwhile", opened: listed, current: "tikv_servers: [{host: 10.0.0.1}]", want: nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := newFixture(hosttest.NewBench(t))
