@@ -17,16 +17,26 @@ func TestServingStoreKeepsItsNode(t *testing.T) {
 	serving := &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
 
 	runCases(t, newFixture, (*fixture).prune, []testCase{
-		{"PD's record makes the data look foreign", func(p *fixture) {
-			p.status = serving
-			p.Cleanup = job.CleanupLater
-			p.Store.LastHeartbeat = p.Clock.Add(-48 * time.Hour)
-		}, refused, "", "70 Regions"},
-		{"the login fails", func(p *fixture) {
-			p.status = serving
-			p.Cleanup = job.CleanupLater
-			p.LoginErr = errors.New("no key")
-		}, refused, "", "70 Regions"},
+		{
+			name: "PD's record makes the data look foreign",
+			setup: func(p *fixture) {
+				p.status = serving
+				p.Cleanup = job.CleanupLater
+				p.Store.LastHeartbeat = p.Clock.Add(-48 * time.Hour)
+			},
+			outcome: refused,
+			output:  "70 Regions",
+		},
+		{
+			name: "the login fails",
+			setup: func(p *fixture) {
+				p.status = serving
+				p.Cleanup = job.CleanupLater
+				p.LoginErr = errors.New("no key")
+			},
+			outcome: refused,
+			output:  "70 Regions",
+		},
 	})
 }
 
@@ -49,12 +59,12 @@ func TestSlowHostNeedsNoPerson(t *testing.T) {
 			p.DiskHangs = true
 			p.Events[diskRetryDelay] = func() { p.DiskHangs = false }
 		}},
-		"hung disk": {func(p *fixture) { p.DiskHangs = true }, true, true},
-		"slow status port": {func(p *fixture) {
+		"hung disk": {prepare: func(p *fixture) { p.DiskHangs = true }, isPostponed: true, needsPerson: true},
+		"slow status port": {prepare: func(p *fixture) {
 			p.Listens = true
 			p.statusErr = statusapi.ErrSlow
-		}, true, false},
-		"closed status port": {func(p *fixture) { p.Listens = true }, true, true},
+		}, isPostponed: true},
+		"closed status port": {prepare: func(p *fixture) { p.Listens = true }, isPostponed: true, needsPerson: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newFixture(hosttest.NewBench(t))

@@ -222,174 +222,350 @@ func runLinkCases(t *testing.T, cases []linkCase) {
 
 func TestLinksToOwnFiles(t *testing.T) {
 	runLinkCases(t, []linkCase{
-		{"parent", func(h *linkedHost) {
-			h.must(ownershiptest.Exporters(h.path("kv/monitor")).Write())
-			h.move("kv", "disk")
-		}, done, nodeAndRecord, "disk/data disk/deploy disk/log disk/monitor", ""},
-		{"data directory", func(h *linkedHost) {
-			h.move("kv/data", "disk/a")
-		}, done, nodeAndRecord, "disk/a kv/deploy kv/log", ""},
-		{"deploy directory", func(h *linkedHost) {
-			h.move("kv/deploy", "disk/a")
-		}, done, nodeAndRecord, "disk/a kv/data kv/log", ""},
-		{"parent of both TiFlash disks", func(h *linkedHost) {
-			h.useTiFlash()
-			h.move("kv", "disk")
-		}, done, nodeAndRecord, "disk/data disk/data2 disk/deploy disk/log", ""},
-		{"each TiFlash disk", func(h *linkedHost) {
-			h.useTiFlash()
-			h.move("kv/data", "disk1/a")
-			h.move("kv/data2", "disk2/a")
-		}, inconclusive, "", "", "--confirm-dir"},
-		{"each TiFlash disk with a confirmation", func(h *linkedHost) {
-			h.useTiFlash()
-			h.move("kv/data", "disk1/a")
-			h.move("kv/data2", "disk2/a")
-			h.Confirmed = []HostDir{{"10.0.0.4", h.path("disk2/a")}}
-		}, done, nodeAndRecord, "disk1/a disk2/a kv/deploy kv/log", ""},
-		{"data inside the log directory", func(h *linkedHost) {
-			h.move("kv/log", "disk")
-			h.move("kv/data", "disk/a")
-		}, done, nodeAndRecord, "disk kv/deploy", ""},
-		{"data on a detached disk", func(h *linkedHost) {
-			h.move("kv/data", "disk/a")
-			h.rename("disk", "detached")
-		}, refused, "", "", "which does not exist"},
+		{
+			name: "parent",
+			arrange: func(h *linkedHost) {
+				h.must(ownershiptest.Exporters(h.path("kv/monitor")).Write())
+				h.move("kv", "disk")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "disk/data disk/deploy disk/log disk/monitor",
+		},
+		{
+			name: "data directory",
+			arrange: func(h *linkedHost) {
+				h.move("kv/data", "disk/a")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "disk/a kv/deploy kv/log",
+		},
+		{
+			name: "deploy directory",
+			arrange: func(h *linkedHost) {
+				h.move("kv/deploy", "disk/a")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "disk/a kv/data kv/log",
+		},
+		{
+			name: "parent of both TiFlash disks",
+			arrange: func(h *linkedHost) {
+				h.useTiFlash()
+				h.move("kv", "disk")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "disk/data disk/data2 disk/deploy disk/log",
+		},
+		{
+			name: "each TiFlash disk",
+			arrange: func(h *linkedHost) {
+				h.useTiFlash()
+				h.move("kv/data", "disk1/a")
+				h.move("kv/data2", "disk2/a")
+			},
+			outcome: inconclusive,
+			output:  "--confirm-dir",
+		},
+		{
+			name: "each TiFlash disk with a confirmation",
+			arrange: func(h *linkedHost) {
+				h.useTiFlash()
+				h.move("kv/data", "disk1/a")
+				h.move("kv/data2", "disk2/a")
+				h.Confirmed = []HostDir{{"10.0.0.4", h.path("disk2/a")}}
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "disk1/a disk2/a kv/deploy kv/log",
+		},
+		{
+			name: "data inside the log directory",
+			arrange: func(h *linkedHost) {
+				h.move("kv/log", "disk")
+				h.move("kv/data", "disk/a")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "disk kv/deploy",
+		},
+		{
+			name: "data on a detached disk",
+			arrange: func(h *linkedHost) {
+				h.move("kv/data", "disk/a")
+				h.rename("disk", "detached")
+			},
+			outcome: refused,
+			output:  "which does not exist",
+		},
 	})
 }
 
 func TestLinksToForeignFiles(t *testing.T) {
 	runLinkCases(t, []linkCase{
-		{"data of a live store", func(h *linkedHost) {
-			h.deployLiveStore()
-			h.link("kv/data", "other/data")
-		}, refused, "", "", "does not belong"},
-		{"deploy directory of a live store", func(h *linkedHost) {
-			h.deployLiveStore()
-			h.link("kv/deploy", "other/deploy")
-		}, refused, "", "", "does not belong"},
-		{"data of another cluster", func(h *linkedHost) {
-			h.deploy("other", ownershiptest.Store{ClusterID: h.Owner.ClusterID + 1, ID: 4, Address: h.Owner.Address, PD: "10.9.0.1:2379"})
-			h.link("kv/data", "other/data")
-		}, refused, "", "", "does not belong"},
-		{"RocksDB of another program", func(h *linkedHost) {
-			h.must(ownershiptest.Files{h.path("other/db/IDENTITY"): {Content: "x", Modified: time.Now().Add(-48 * time.Hour)}}.Write())
-			h.link("kv/data", "other")
-		}, inconclusive, "", "", "--confirm-dir"},
-		{"root directory", func(h *linkedHost) {
-			h.link("kv/data", "/")
-		}, done, nodeAndRecord, "kv/deploy kv/log", "top-level directory"},
-		{"one directory by two paths", func(h *linkedHost) {
-			h.setTopology(withNeighbour)
-			h.move("kv/data", "disk/a")
-			h.link("other/data", "disk/a")
-		}, refused, "", "", "keep the data directory"},
+		{
+			name: "data of a live store",
+			arrange: func(h *linkedHost) {
+				h.deployLiveStore()
+				h.link("kv/data", "other/data")
+			},
+			outcome: refused,
+			output:  "does not belong",
+		},
+		{
+			name: "deploy directory of a live store",
+			arrange: func(h *linkedHost) {
+				h.deployLiveStore()
+				h.link("kv/deploy", "other/deploy")
+			},
+			outcome: refused,
+			output:  "does not belong",
+		},
+		{
+			name: "data of another cluster",
+			arrange: func(h *linkedHost) {
+				h.deploy("other", ownershiptest.Store{ClusterID: h.Owner.ClusterID + 1, ID: 4, Address: h.Owner.Address, PD: "10.9.0.1:2379"})
+				h.link("kv/data", "other/data")
+			},
+			outcome: refused,
+			output:  "does not belong",
+		},
+		{
+			name: "RocksDB of another program",
+			arrange: func(h *linkedHost) {
+				h.must(ownershiptest.Files{h.path("other/db/IDENTITY"): {Content: "x", Modified: time.Now().Add(-48 * time.Hour)}}.Write())
+				h.link("kv/data", "other")
+			},
+			outcome: inconclusive,
+			output:  "--confirm-dir",
+		},
+		{
+			name: "root directory",
+			arrange: func(h *linkedHost) {
+				h.link("kv/data", "/")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/deploy kv/log",
+			output:  "top-level directory",
+		},
+		{
+			name: "one directory by two paths",
+			arrange: func(h *linkedHost) {
+				h.setTopology(withNeighbour)
+				h.move("kv/data", "disk/a")
+				h.link("other/data", "disk/a")
+			},
+			outcome: refused,
+			output:  "keep the data directory",
+		},
 
-		{"log directory", func(h *linkedHost) {
-			h.write("other/tikv.log", "")
-			h.link("kv/log", "other")
-		}, done, nodeAndRecord, "kv/data kv/deploy", "keep the log directory"},
-		{"shared log directory", func(h *linkedHost) {
-			h.move("kv/log", "logs")
-			h.write("logs/billing/thesis", "")
-		}, done, nodeAndRecord, "kv/data kv/deploy logs", ""},
-		{"two links that resemble a linked parent", func(h *linkedHost) {
-			h.write("disk/log/tikv.log", "")
-			h.move("kv/data", "disk/data")
-			h.link("kv/log", "disk/log")
-		}, done, nodeAndRecord, "disk/data kv/deploy", "keep the log directory"},
-		{"tree with one writable directory", func(h *linkedHost) {
-			h.write("other/tikv.log", "")
-			h.move("kv/data", "other/uploads/a")
-			h.link("kv/log", "other")
-			h.write("kv/deploy/scripts/run_tikv.sh", "--addr 10.0.0.4:20160 --pd 10.0.0.1:2379 --data-dir @/kv/log/uploads/a")
-		}, done, nodeAndRecord, "kv/deploy other/uploads/a", "keep the log directory"},
-		{"Raft directory", func(h *linkedHost) {
-			h.setTopology(withRaftDir)
-			h.write("kv/deploy/conf/tikv.toml", "raft-engine.dir = '@/kv/raft'")
-			h.write("other/0000000000000001.raftlog", "")
-			h.link("kv/raft", "other")
-		}, inconclusive, "", "", "target of a symbolic link"},
-		{"exporter directory", func(h *linkedHost) {
-			h.write("other/conf/blackbox.yml", "")
-			h.link("kv/monitor", "other")
-		}, done, nodeAndRecord, "kv/data kv/deploy kv/log", "the exporters will remain"},
-		{"exporters of another cluster", func(h *linkedHost) {
-			h.must(ownershiptest.Exporters(h.path("other")).Write())
-			h.link("kv/monitor", "other")
-		}, done, nodeAndRecord, "kv/data kv/deploy kv/log", "the exporters will remain"},
+		{
+			name: "log directory",
+			arrange: func(h *linkedHost) {
+				h.write("other/tikv.log", "")
+				h.link("kv/log", "other")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/data kv/deploy",
+			output:  "keep the log directory",
+		},
+		{
+			name: "shared log directory",
+			arrange: func(h *linkedHost) {
+				h.move("kv/log", "logs")
+				h.write("logs/billing/thesis", "")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/data kv/deploy logs",
+		},
+		{
+			name: "two links that resemble a linked parent",
+			arrange: func(h *linkedHost) {
+				h.write("disk/log/tikv.log", "")
+				h.move("kv/data", "disk/data")
+				h.link("kv/log", "disk/log")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "disk/data kv/deploy",
+			output:  "keep the log directory",
+		},
+		{
+			name: "tree with one writable directory",
+			arrange: func(h *linkedHost) {
+				h.write("other/tikv.log", "")
+				h.move("kv/data", "other/uploads/a")
+				h.link("kv/log", "other")
+				h.write("kv/deploy/scripts/run_tikv.sh", "--addr 10.0.0.4:20160 --pd 10.0.0.1:2379 --data-dir @/kv/log/uploads/a")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/deploy other/uploads/a",
+			output:  "keep the log directory",
+		},
+		{
+			name: "Raft directory",
+			arrange: func(h *linkedHost) {
+				h.setTopology(withRaftDir)
+				h.write("kv/deploy/conf/tikv.toml", "raft-engine.dir = '@/kv/raft'")
+				h.write("other/0000000000000001.raftlog", "")
+				h.link("kv/raft", "other")
+			},
+			outcome: inconclusive,
+			output:  "target of a symbolic link",
+		},
+		{
+			name: "exporter directory",
+			arrange: func(h *linkedHost) {
+				h.write("other/conf/blackbox.yml", "")
+				h.link("kv/monitor", "other")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/data kv/deploy kv/log",
+			output:  "the exporters will remain",
+		},
+		{
+			name: "exporters of another cluster",
+			arrange: func(h *linkedHost) {
+				h.must(ownershiptest.Exporters(h.path("other")).Write())
+				h.link("kv/monitor", "other")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/data kv/deploy kv/log",
+			output:  "the exporters will remain",
+		},
 	})
 }
 
 func TestLinksThatChange(t *testing.T) {
 	runLinkCases(t, []linkCase{
-		{"during the prompt", func(h *linkedHost) {
-			h.deployLiveStore()
-			h.move("kv/data", "disk/a")
-			h.AfterApproval = func() { h.link("kv/data", "other/data") }
-		}, stopped, "", "", "the symbolic link in"},
-		{"from an empty directory during the prompt", func(h *linkedHost) {
-			h.move("kv/data", "disk/a")
-			h.must(os.Mkdir(h.path("empty"), 0o700))
-			h.link("kv/data", "empty")
-			h.AfterApproval = func() { h.link("kv/data", "disk/a") }
-		}, stopped, "", "", "the symbolic link in"},
-		{"during the migration", func(h *linkedHost) {
-			h.move("kv/data", "disk/a")
-			h.approvePreview()
-			h.move("disk/a", "disk/b")
-		}, done, nodeOnly, "kv/deploy kv/log", "disk/b will remain on 10.0.0.4: its deletion was not approved"},
-		{"to a live store during the migration", func(h *linkedHost) {
-			h.deployLiveStore()
-			h.move("kv/data", "disk/a")
-			h.approvePreview()
-			h.link("kv/data", "other/data")
-		}, refused, "", "", "does not belong"},
+		{
+			name: "during the prompt",
+			arrange: func(h *linkedHost) {
+				h.deployLiveStore()
+				h.move("kv/data", "disk/a")
+				h.AfterApproval = func() { h.link("kv/data", "other/data") }
+			},
+			outcome: stopped,
+			output:  "the symbolic link in",
+		},
+		{
+			name: "from an empty directory during the prompt",
+			arrange: func(h *linkedHost) {
+				h.move("kv/data", "disk/a")
+				h.must(os.Mkdir(h.path("empty"), 0o700))
+				h.link("kv/data", "empty")
+				h.AfterApproval = func() { h.link("kv/data", "disk/a") }
+			},
+			outcome: stopped,
+			output:  "the symbolic link in",
+		},
+		{
+			name: "during the migration",
+			arrange: func(h *linkedHost) {
+				h.move("kv/data", "disk/a")
+				h.approvePreview()
+				h.move("disk/a", "disk/b")
+			},
+			outcome: done,
+			changes: nodeOnly,
+			deleted: "kv/deploy kv/log",
+			output:  "disk/b will remain on 10.0.0.4: its deletion was not approved",
+		},
+		{
+			name: "to a live store during the migration",
+			arrange: func(h *linkedHost) {
+				h.deployLiveStore()
+				h.move("kv/data", "disk/a")
+				h.approvePreview()
+				h.link("kv/data", "other/data")
+			},
+			outcome: refused,
+			output:  "does not belong",
+		},
 	})
 }
 
 // A link that leads to the store does not make the other files there the store's.
 func TestLinkIntoSharedDirectory(t *testing.T) {
 	runLinkCases(t, []linkCase{
-		{"data in a shared directory", func(h *linkedHost) {
-			h.move("kv/data", "shared")
-			h.write("shared/alice/thesis", "")
-		}, done, nodeAndRecord, "kv/deploy kv/log shared", ""},
-		{"parent leads to a foreign sibling", func(h *linkedHost) {
-			h.rename("kv/log", "oldlog")
-			h.move("kv", "srv")
-			h.write("srv/log/thesis", "")
-		}, done, nodeAndRecord, "srv/data srv/deploy srv/log", ""},
+		{
+			name: "data in a shared directory",
+			arrange: func(h *linkedHost) {
+				h.move("kv/data", "shared")
+				h.write("shared/alice/thesis", "")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/deploy kv/log shared",
+		},
+		{
+			name: "parent leads to a foreign sibling",
+			arrange: func(h *linkedHost) {
+				h.rename("kv/log", "oldlog")
+				h.move("kv", "srv")
+				h.write("srv/log/thesis", "")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "srv/data srv/deploy srv/log",
+		},
 	})
 }
 
 func TestTiFlashLosesOnlyItsEntries(t *testing.T) {
 	runLinkCases(t, []linkCase{
-		{"everyday names", func(h *linkedHost) {
-			h.useTiFlash()
+		{
+			name: "everyday names",
+			arrange: func(h *linkedHost) {
+				h.useTiFlash()
 
-			for name := range strings.FieldsSeq(`data/data/t_9/stable/dmf_1/1.dat data/metadata/db_2.sql data/metadata/db_2/t_9.sql
+				for name := range strings.FieldsSeq(`data/data/t_9/stable/dmf_1/1.dat data/metadata/db_2.sql data/metadata/db_2/t_9.sql
 				data/tmp/tmp_sort_1 data/cores/core.7 data/page/kvstore/wal/log_1_0 data/status log/stdout log/tiflash.log.2026-01-31-23_59_59.123.gz
 				data/data/mysql/thesis data/tmp/thesis data/metadata/thesis data2/status/thesis deploy/bin/thesis`) {
-				h.write("kv/"+name, "")
-			}
-		}, done, nodeAndRecord, "kv/data kv/data2 kv/deploy kv/log", ""},
-		{"the proxy has other directories", func(h *linkedHost) {
-			h.useTiFlash()
-			h.rename("kv/data/flash", "nvme/flash")
-			h.write("kv/deploy/conf/tiflash-learner.toml", "storage.data-dir = '@/nvme/flash'\nraft-engine.dir = '../raft'")
-			h.write("kv/raft/0000000000000001.raftlog", "")
-			h.write("nvme/page/1", "")
-		}, done, nodeAndRecord, "kv/data kv/data2 kv/deploy kv/log kv/raft nvme/flash", ""},
+					h.write("kv/"+name, "")
+				}
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/data kv/data2 kv/deploy kv/log",
+		},
+		{
+			name: "the proxy has other directories",
+			arrange: func(h *linkedHost) {
+				h.useTiFlash()
+				h.rename("kv/data/flash", "nvme/flash")
+				h.write("kv/deploy/conf/tiflash-learner.toml", "storage.data-dir = '@/nvme/flash'\nraft-engine.dir = '../raft'")
+				h.write("kv/raft/0000000000000001.raftlog", "")
+				h.write("nvme/page/1", "")
+			},
+			outcome: done,
+			changes: nodeAndRecord,
+			deleted: "kv/data kv/data2 kv/deploy kv/log kv/raft nvme/flash",
+		},
 	})
 }
 
 func TestForgedRecordAddsNoDirectory(t *testing.T) {
 	runLinkCases(t, []linkCase{
-		{"it has only files of others", func(h *linkedHost) {
-			h.write("other/thesis", "")
-			h.forgeHostRecord(func(in *topology.Instance) { in.LogDir = h.path("other") })
-			h.setTopology("tikv_servers: [{host: 10.0.0.1}]")
-		}, done, "records", "kv/data kv/deploy kv/log", ""},
+		{
+			name: "it has only files of others",
+			arrange: func(h *linkedHost) {
+				h.write("other/thesis", "")
+				h.forgeHostRecord(func(in *topology.Instance) { in.LogDir = h.path("other") })
+				h.setTopology("tikv_servers: [{host: 10.0.0.1}]")
+			},
+			outcome: done,
+			changes: "records",
+			deleted: "kv/data kv/deploy kv/log",
+		},
 	})
 }

@@ -91,150 +91,391 @@ const (
 // Nothing is deleted until PD, the Regions and the process all confirm that the store is drained.
 func TestPruneWantsTheStoreDrained(t *testing.T) {
 	runCases(t, newFixture, (*fixture).prune, []testCase{
-		{"all is well", func(*fixture) {}, done, pruned, "after 0s"},
-		{"still Offline", func(p *fixture) { clustertest.Offline(p.Store) }, refused, "", "ebb watch prod"},
-		{"a no is not waited out before the question", func(p *fixture) {
-			p.PostponeAll, p.status = true, &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
-		}, refused, "", "70 Regions"},
-		{"a Region names it", func(p *fixture) {
-			p.Regions[0] = clustertest.Region(1, 1, 2, 4)
-		}, refused, "", "still has a peer"},
-		{"PD counts a peer", func(p *fixture) { p.PeerCounts[4] = 1 }, refused, "", "during this check"},
-		{"a peer comes after the plan", func(p *fixture) {
-			p.AfterApproval = func() { p.PeerCounts[4] = 1 }
-		}, stopped, "", "drained"},
-		{"PD has an old count in its record", func(p *fixture) {
-			p.Store.RegionCount = 1
-		}, done, pruned, ""},
-		{"PD knows no Region", func(p *fixture) { p.Regions = nil }, inconclusive, "", "cache may be empty"},
-		{"PD lacks some Regions", func(p *fixture) {
-			p.Errors["gap"] = clustertest.ErrLost
-		}, inconclusive, "", "could not count"},
+		{
+			name:    "the store is drained",
+			setup:   func(*fixture) {},
+			outcome: done,
+			changes: pruned,
+			output:  "after 0s",
+		},
+		{
+			name:    "still Offline",
+			setup:   func(p *fixture) { clustertest.Offline(p.Store) },
+			outcome: refused,
+			output:  "ebb watch prod",
+		},
+		{
+			name: "a refusal before the approval is not postponed",
+			setup: func(p *fixture) {
+				p.PostponeAll, p.status = true, &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
+			},
+			outcome: refused,
+			output:  "70 Regions",
+		},
+		{
+			name: "a Region has a peer on it",
+			setup: func(p *fixture) {
+				p.Regions[0] = clustertest.Region(1, 1, 2, 4)
+			},
+			outcome: refused,
+			output:  "still has a peer",
+		},
+		{
+			name:    "PD counts a peer",
+			setup:   func(p *fixture) { p.PeerCounts[4] = 1 },
+			outcome: refused,
+			output:  "during this check",
+		},
+		{
+			name: "a peer comes after the plan",
+			setup: func(p *fixture) {
+				p.AfterApproval = func() { p.PeerCounts[4] = 1 }
+			},
+			outcome: stopped,
+			output:  "drained",
+		},
+		{
+			name: "PD has an old count in its record",
+			setup: func(p *fixture) {
+				p.Store.RegionCount = 1
+			},
+			outcome: done,
+			changes: pruned,
+		},
+		{
+			name:    "PD knows no Region",
+			setup:   func(p *fixture) { p.Regions = nil },
+			outcome: inconclusive,
+			output:  "cache may be empty",
+		},
+		{
+			name: "PD lacks some Regions",
+			setup: func(p *fixture) {
+				p.Errors["gap"] = clustertest.ErrLost
+			},
+			outcome: inconclusive,
+			output:  "could not count",
+		},
 
-		{"Tombstone a moment ago", func(p *fixture) {
-			p.Store.LastHeartbeat = clustertest.Now.Add(-4 * time.Second)
-		}, done, pruned, "after 10s"},
-		{"it goes on sending heartbeats", func(p *fixture) {
-			p.Store.LastHeartbeat = clustertest.Now
-			p.Events[10*time.Second] = func() { p.Store.LastHeartbeat = p.Clock }
-		}, refused, "", "received a heartbeat"},
+		{
+			name: "Tombstone a moment ago",
+			setup: func(p *fixture) {
+				p.Store.LastHeartbeat = clustertest.Now.Add(-4 * time.Second)
+			},
+			outcome: done,
+			changes: pruned,
+			output:  "after 10s",
+		},
+		{
+			name: "it still sends heartbeats",
+			setup: func(p *fixture) {
+				p.Store.LastHeartbeat = clustertest.Now
+				p.Events[10*time.Second] = func() { p.Store.LastHeartbeat = p.Clock }
+			},
+			outcome: refused,
+			output:  "received a heartbeat",
+		},
 
-		{"PD's leader is new", func(p *fixture) { p.Leaderless = []int{3, 1, 0} }, done, pruned, "after 2m10s"},
-		{"a Region has no leader for good", func(p *fixture) {
-			p.Leaderless = []int{1}
-		}, done, pruned, "after 1m5s"},
-		{"PD's leader changes again", func(p *fixture) {
-			p.Leaderless = []int{1, 3}
-		}, inconclusive, "", "may have just changed"},
-		{"it changes after the plan", func(p *fixture) { p.Leaderless = []int{0, 3} }, stopped, "", "may have just changed"},
+		{
+			name:    "PD's leader is new",
+			setup:   func(p *fixture) { p.Leaderless = []int{3, 1, 0} },
+			outcome: done,
+			changes: pruned,
+			output:  "after 2m10s",
+		},
+		{
+			name: "a Region stays without a leader",
+			setup: func(p *fixture) {
+				p.Leaderless = []int{1}
+			},
+			outcome: done,
+			changes: pruned,
+			output:  "after 1m5s",
+		},
+		{
+			name: "PD's leader changes again",
+			setup: func(p *fixture) {
+				p.Leaderless = []int{1, 3}
+			},
+			outcome: inconclusive,
+			output:  "may have just changed",
+		},
+		{
+			name:    "PD's leader changes after the plan",
+			setup:   func(p *fixture) { p.Leaderless = []int{0, 3} },
+			outcome: stopped,
+			output:  "may have just changed",
+		},
 
-		{"its process holds Regions", func(p *fixture) {
-			p.status = &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
-		}, refused, "", "70 Regions"},
-		{"its metrics lag behind", func(p *fixture) {
-			p.status = &statusapi.StoreStatus{Regions: 1, DataDir: hosttest.TiKVData}
-			p.Events[8*time.Second] = func() { p.status = &statusapi.StoreStatus{DataDir: hosttest.TiKVData} }
-		}, done, pruned, "after 8s"},
-		{"its process holds a Region, and then stops responding", func(p *fixture) {
-			p.status = &statusapi.StoreStatus{Regions: 1, DataDir: hosttest.TiKVData}
-			p.Events[8*time.Second] = func() { p.status = nil }
-		}, refused, "", "still holds 1 Region"},
-		{"it runs, and its status port is silent", func(p *fixture) {
-			p.Listens = true
-		}, inconclusive, "", "is still running"},
+		{
+			name: "its process holds Regions",
+			setup: func(p *fixture) {
+				p.status = &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
+			},
+			outcome: refused,
+			output:  "70 Regions",
+		},
+		{
+			name: "its metrics lag behind",
+			setup: func(p *fixture) {
+				p.status = &statusapi.StoreStatus{Regions: 1, DataDir: hosttest.TiKVData}
+				p.Events[8*time.Second] = func() { p.status = &statusapi.StoreStatus{DataDir: hosttest.TiKVData} }
+			},
+			outcome: done,
+			changes: pruned,
+			output:  "after 8s",
+		},
+		{
+			name: "its process holds a Region, and then stops responding",
+			setup: func(p *fixture) {
+				p.status = &statusapi.StoreStatus{Regions: 1, DataDir: hosttest.TiKVData}
+				p.Events[8*time.Second] = func() { p.status = nil }
+			},
+			outcome: refused,
+			output:  "still holds 1 Region",
+		},
+		{
+			name: "it runs, and its status port is silent",
+			setup: func(p *fixture) {
+				p.Listens = true
+			},
+			outcome: inconclusive,
+			output:  "is still running",
+		},
 
-		{"PD has no record", (*fixture).dropStoreRecord, done, onHost + ", topology", ""},
-		{"no record, and a peer on an unknown store", func(p *fixture) {
-			p.dropStoreRecord()
-			p.PeerCounts[4] = 1
-		}, refused, "", "also unknown to PD"},
-		{"no record, and the stores cannot be read", func(p *fixture) {
-			p.dropStoreRecord()
-			p.PeerCounts[1], p.Leaderless, p.StoresErr = 3, []int{1, 0}, clustertest.ErrLost
-		}, inconclusive, "", "could not count"},
+		{
+			name:    "PD has no record",
+			setup:   (*fixture).dropStoreRecord,
+			outcome: done,
+			changes: onHost + ", topology",
+		},
+		{
+			name: "no record, and a peer on an unknown store",
+			setup: func(p *fixture) {
+				p.dropStoreRecord()
+				p.PeerCounts[4] = 1
+			},
+			outcome: refused,
+			output:  "also unknown to PD",
+		},
+		{
+			name: "no record, and the stores cannot be read",
+			setup: func(p *fixture) {
+				p.dropStoreRecord()
+				p.PeerCounts[1], p.Leaderless, p.StoresErr = 3, []int{1, 0}, clustertest.ErrLost
+			},
+			outcome: inconclusive,
+			output:  "could not count",
+		},
 	})
 }
 
 // Nothing is deleted that may belong to another store, instance or cluster.
 func TestPruneWantsItsOwn(t *testing.T) {
 	runCases(t, newFixture, (*fixture).prune, []testCase{
-		{"the unit runs something else", func(p *fixture) {
-			p.Unit["ExecStart"] = "/other"
-		}, refused, "", "owns the unit"},
-		{"the unit runs a store in a directory with the same suffix", func(p *fixture) {
-			p.Unit["ExecStart"] = "/other" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
-		}, refused, "", "owns the unit"},
-		{"the unit runs a store in a subdirectory", func(p *fixture) {
-			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/other/scripts/run_tikv.sh"
-		}, refused, "", "owns the unit"},
-		{"the unit file is elsewhere", func(p *fixture) {
-			p.Unit["FragmentPath"] = "/lib/x"
-		}, refused, "", "owns the unit"},
-		{"a stray process", func(p *fixture) {
-			p.Unit["ActiveState"], p.Process = "inactive", hosttest.TiKVData
-		}, refused, "", "a process is using"},
-		{"a stray listener", func(p *fixture) {
-			p.Unit["ActiveState"], p.Listens = "inactive", true
-		}, refused, "", "a process is listening"},
-		{"a process survives the stop", func(p *fixture) {
-			p.Process = hosttest.TiKVData
-		}, stopped, "stop", "process 42"},
-		{"another process has its status port", func(p *fixture) {
-			p.status = &statusapi.StoreStatus{DataDir: "/data/tikv-20161"}
-		}, refused, "", "not one of its directories"},
+		{
+			name: "the unit runs something else",
+			setup: func(p *fixture) {
+				p.Unit["ExecStart"] = "/other"
+			},
+			outcome: refused,
+			output:  "owns the unit",
+		},
+		{
+			name: "the unit runs a store in a directory with the same suffix",
+			setup: func(p *fixture) {
+				p.Unit["ExecStart"] = "/other" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
+			},
+			outcome: refused,
+			output:  "owns the unit",
+		},
+		{
+			name: "the unit runs a store in a subdirectory",
+			setup: func(p *fixture) {
+				p.Unit["ExecStart"] = hosttest.TiKVRoot + "/other/scripts/run_tikv.sh"
+			},
+			outcome: refused,
+			output:  "owns the unit",
+		},
+		{
+			name: "the unit file is elsewhere",
+			setup: func(p *fixture) {
+				p.Unit["FragmentPath"] = "/lib/x"
+			},
+			outcome: refused,
+			output:  "owns the unit",
+		},
+		{
+			name: "a stray process",
+			setup: func(p *fixture) {
+				p.Unit["ActiveState"], p.Process = "inactive", hosttest.TiKVData
+			},
+			outcome: refused,
+			output:  "a process is using",
+		},
+		{
+			name: "a stray listener",
+			setup: func(p *fixture) {
+				p.Unit["ActiveState"], p.Listens = "inactive", true
+			},
+			outcome: refused,
+			output:  "a process is listening",
+		},
+		{
+			name: "a process survives the stop",
+			setup: func(p *fixture) {
+				p.Process = hosttest.TiKVData
+			},
+			outcome: stopped,
+			changes: "stop",
+			output:  "process 42",
+		},
+		{
+			name: "another process has its status port",
+			setup: func(p *fixture) {
+				p.status = &statusapi.StoreStatus{DataDir: "/data/tikv-20161"}
+			},
+			outcome: refused,
+			output:  "not one of its directories",
+		},
 
-		{"a link", func(p *fixture) { p.Links[hosttest.TiKVData] = "/home/x" }, refused, "", "symbolic link"},
-		{"a read-only disk inside the deploy directory", func(p *fixture) {
-			p.ExtraLines = []string{"mount " + hosttest.TiKVRoot + "/log", "access ro " + hosttest.TiKVRoot + "/log"}
-		}, refused, "", "read-only"},
-		{"a mount below", func(p *fixture) {
-			p.ExtraLines = []string{"mount " + hosttest.TiKVData + "/raft"}
-		}, refused, "", "unmount"},
-		{"the files of a mount point are moved", func(p *fixture) {
-			p.Scopes, p.ExtraLines = keepData, []string{"mount " + hosttest.TiKVData}
-		}, done, strings.ReplaceAll(pruned, "delete", "rename"), ""},
-		{"the link of a neighbour leads into it", func(p *fixture) {
-			p.Cluster.Tenants = []*topology.Topology{p.ParseTopology("pd_servers: [{host: 10.0.0.4}]")}
-			p.Links["/data/pd-2379"] = hosttest.TiKVData + "/db"
-		}, refused, "", "a remaining instance"},
-		{"the other clusters are not known", func(p *fixture) {
-			p.Cluster.TenantsErr = clustertest.ErrLost
-		}, refused, "", "correct that topology"},
+		{
+			name:    "a link",
+			setup:   func(p *fixture) { p.Links[hosttest.TiKVData] = "/home/x" },
+			outcome: refused,
+			output:  "symbolic link",
+		},
+		{
+			name: "a read-only disk inside the deploy directory",
+			setup: func(p *fixture) {
+				p.ExtraLines = []string{"mount " + hosttest.TiKVRoot + "/log", "access ro " + hosttest.TiKVRoot + "/log"}
+			},
+			outcome: refused,
+			output:  "read-only",
+		},
+		{
+			name: "a mount below",
+			setup: func(p *fixture) {
+				p.ExtraLines = []string{"mount " + hosttest.TiKVData + "/raft"}
+			},
+			outcome: refused,
+			output:  "unmount",
+		},
+		{
+			name: "the files of a mount point are moved",
+			setup: func(p *fixture) {
+				p.Scopes, p.ExtraLines = keepData, []string{"mount " + hosttest.TiKVData}
+			},
+			outcome: done,
+			changes: strings.ReplaceAll(pruned, "delete", "rename"),
+		},
+		{
+			name: "the link of a neighbour leads into it",
+			setup: func(p *fixture) {
+				p.Cluster.Tenants = []*topology.Topology{p.ParseTopology("pd_servers: [{host: 10.0.0.4}]")}
+				p.Links["/data/pd-2379"] = hosttest.TiKVData + "/db"
+			},
+			outcome: refused,
+			output:  "a remaining instance",
+		},
+		{
+			name: "the other clusters are not known",
+			setup: func(p *fixture) {
+				p.Cluster.TenantsErr = clustertest.ErrLost
+			},
+			outcome: refused,
+			output:  "correct that topology",
+		},
 
-		{"another store is started there", func(p *fixture) {
-			p.StartAddress = p.AllStores[2].Address
-		}, refused, "", "store 3"},
-		{"a new store comes after the plan", func(p *fixture) {
-			p.AfterApproval = p.reuseAddress
-		}, stopped, "", "now use"},
-		{"a new store comes while it deletes", func(p *fixture) {
-			p.After["delete "+hosttest.TiKVRoot] = p.reuseAddress
-		}, done, onHost + ", records", ""},
-		{"it is of another cluster by now", func(p *fixture) {
-			p.PDs = "10.9.0.1:2379"
-		}, refused, "", "a PD that"},
-		{"its data is older than the cluster", func(p *fixture) {
-			p.dropStoreRecord()
-			p.Cluster.Snap.Members.ClusterID, p.LogsRotated = uint64(clustertest.Now.Unix())<<32, true
-		}, refused, "", "belongs to another cluster"},
-		{"its data is newer than its last heartbeat", func(p *fixture) {
-			p.DataAge = 3540 * time.Second
-		}, refused, "", "belongs to another store"},
-		{"it has lived for a second only", func(p *fixture) {
-			p.DataAge = 3599 * time.Second
-		}, done, pruned, ""},
+		{
+			name: "another store is started there",
+			setup: func(p *fixture) {
+				p.StartAddress = p.AllStores[2].Address
+			},
+			outcome: refused,
+			output:  "store 3",
+		},
+		{
+			name: "a new store comes after the plan",
+			setup: func(p *fixture) {
+				p.AfterApproval = p.reuseAddress
+			},
+			outcome: stopped,
+			output:  "now use",
+		},
+		{
+			name: "a new store comes while it deletes",
+			setup: func(p *fixture) {
+				p.After["delete "+hosttest.TiKVRoot] = p.reuseAddress
+			},
+			outcome: done,
+			changes: onHost + ", records",
+		},
+		{
+			name: "the deployment now belongs to another cluster",
+			setup: func(p *fixture) {
+				p.PDs = "10.9.0.1:2379"
+			},
+			outcome: refused,
+			output:  "a PD that",
+		},
+		{
+			name: "its data is older than the cluster",
+			setup: func(p *fixture) {
+				p.dropStoreRecord()
+				p.Cluster.Snap.Members.ClusterID, p.LogsRotated = uint64(clustertest.Now.Unix())<<32, true
+			},
+			outcome: refused,
+			output:  "belongs to another cluster",
+		},
+		{
+			name: "its data is newer than its last heartbeat",
+			setup: func(p *fixture) {
+				p.DataAge = 3540 * time.Second
+			},
+			outcome: refused,
+			output:  "belongs to another store",
+		},
+		{
+			name: "it has lived for a second only",
+			setup: func(p *fixture) {
+				p.DataAge = 3599 * time.Second
+			},
+			outcome: done,
+			changes: pruned,
+		},
 
-		{"its disk is not mounted", func(p *fixture) {
-			p.Dirs[hosttest.TiKVData], p.ExtraLines = 0, []string{"unmounted /data"}
-		}, refused, "", "mount the disk"},
-		{"its disk was wiped", func(p *fixture) { p.Dirs[hosttest.TiKVData] = 0 }, done, pruned, ""},
-		{"the same after a new installation", func(p *fixture) {
-			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"disk /dev/sdb"}
-		}, refused, "", "/dev/sdb"},
-		{"the same after a run that was cut off", func(p *fixture) {
-			p.Cluster.Removed["4"] = state.RemovedHost{ID: 4, StartedOn: "7f3a"}
-			p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"unmounted /data"}
-		}, refused, "", "not mounted: /data"},
+		{
+			name: "its disk is not mounted",
+			setup: func(p *fixture) {
+				p.Dirs[hosttest.TiKVData], p.ExtraLines = 0, []string{"unmounted /data"}
+			},
+			outcome: refused,
+			output:  "mount the disk",
+		},
+		{
+			name:    "its disk was wiped",
+			setup:   func(p *fixture) { p.Dirs[hosttest.TiKVData] = 0 },
+			outcome: done,
+			changes: pruned,
+		},
+		{
+			name: "the same after a new installation",
+			setup: func(p *fixture) {
+				p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"disk /dev/sdb"}
+			},
+			outcome: refused,
+			output:  "/dev/sdb",
+		},
+		{
+			name: "the same after a run that was cut off",
+			setup: func(p *fixture) {
+				p.Cluster.Removed["4"] = state.RemovedHost{ID: 4, StartedOn: "7f3a"}
+				p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"unmounted /data"}
+			},
+			outcome: refused,
+			output:  "not mounted: /data",
+		},
 	})
 }
 
@@ -255,153 +496,372 @@ func TestPruneWantsProof(t *testing.T) {
 	}
 
 	runCases(t, newFixture, (*fixture).prune, []testCase{
-		{"the log is the proof", func(*fixture) {}, done, pruned, "the log shows its last start as store 4"},
-		{"the logs were rotated", func(p *fixture) { p.LogsRotated = true }, done, pruned, "last_tikv.toml"},
-		{"all PD members were replaced while the store was down", func(p *fixture) {
-			p.Owner.PD, p.PDs = "10.0.0.9:2379", "10.0.0.9:2379"
-		}, done, pruned, "the log shows"},
-		{"no proof", noProof, inconclusive, "", "--confirm-dir 10.0.0.4:" + hosttest.TiKVData},
-		{"no proof for a rename", func(p *fixture) {
-			noProof(p)
-			p.Scopes, p.KeepData = keepData, true
-		}, inconclusive, "", "--keep-data --confirm-dir"},
-		{"a person confirms the directory", func(p *fixture) {
-			noProof(p)
-			p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
-		}, done, onHost + ", topology", "without proof"},
-		{"a person confirms it on another host", func(p *fixture) {
-			noProof(p)
-			p.Confirmed = []HostDir{{"10.0.0.5", hosttest.TiKVData}}
-		}, inconclusive, "", "--confirm-dir"},
-		{"the data is of another cluster", func(p *fixture) {
-			p.Owner.ClusterID++
-			p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
-		}, refused, "", "--cleanup=never"},
-		{"the same, and no deletion was approved", func(p *fixture) {
-			p.Owner.ClusterID++
-			p.Scopes = map[string]deletionScope{"4": {}}
-		}, refused, "", "does not belong to this store"},
-		{"the same, and the machine of the store was destroyed", func(p *fixture) {
-			p.Owner.ClusterID++
-			p.Cleanup = job.CleanupNever
-		}, done, "topology", "stays listed"},
-		{"that needs approval", func(p *fixture) {
-			p.Owner.ClusterID++
-			p.Cleanup = job.CleanupNever
-		}, done, "topology", "warning host no files of store 4"},
-		{"the data is replaced after the plan", func(p *fixture) {
-			p.AfterApproval = func() { p.Owner.ClusterID++ }
-		}, stopped, "", hosttest.TiKVData + " on 10.0.0.4:22 has changed"},
-		{"another store is deployed after the plan", func(p *fixture) {
-			p.AfterApproval = func() { p.StartAddress = "10.0.0.4:20161" }
-		}, stopped, "", "the machine or its deployment"},
+		{
+			name:    "the log is the proof",
+			setup:   func(*fixture) {},
+			outcome: done,
+			changes: pruned,
+			output:  "the log shows its last start as store 4",
+		},
+		{
+			name:    "the logs were rotated",
+			setup:   func(p *fixture) { p.LogsRotated = true },
+			outcome: done,
+			changes: pruned,
+			output:  "last_tikv.toml",
+		},
+		{
+			name: "all PD members were replaced while the store was down",
+			setup: func(p *fixture) {
+				p.Owner.PD, p.PDs = "10.0.0.9:2379", "10.0.0.9:2379"
+			},
+			outcome: done,
+			changes: pruned,
+			output:  "the log shows",
+		},
+		{
+			name:    "no proof",
+			setup:   noProof,
+			outcome: inconclusive,
+			output:  "--confirm-dir 10.0.0.4:" + hosttest.TiKVData,
+		},
+		{
+			name: "no proof for a rename",
+			setup: func(p *fixture) {
+				noProof(p)
+				p.Scopes, p.KeepData = keepData, true
+			},
+			outcome: inconclusive,
+			output:  "--keep-data --confirm-dir",
+		},
+		{
+			name: "a person confirms the directory",
+			setup: func(p *fixture) {
+				noProof(p)
+				p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
+			},
+			outcome: done,
+			changes: onHost + ", topology",
+			output:  "without proof",
+		},
+		{
+			name: "a person confirms it on another host",
+			setup: func(p *fixture) {
+				noProof(p)
+				p.Confirmed = []HostDir{{"10.0.0.5", hosttest.TiKVData}}
+			},
+			outcome: inconclusive,
+			output:  "--confirm-dir",
+		},
+		{
+			name: "the data belongs to another cluster",
+			setup: func(p *fixture) {
+				p.Owner.ClusterID++
+				p.Confirmed = []HostDir{{"10.0.0.4", hosttest.TiKVData}}
+			},
+			outcome: refused,
+			output:  "--cleanup=never",
+		},
+		{
+			name: "foreign data, and no deletion was approved",
+			setup: func(p *fixture) {
+				p.Owner.ClusterID++
+				p.Scopes = map[string]deletionScope{"4": {}}
+			},
+			outcome: refused,
+			output:  "does not belong to this store",
+		},
+		{
+			name: "foreign data, and the machine of the store was destroyed",
+			setup: func(p *fixture) {
+				p.Owner.ClusterID++
+				p.Cleanup = job.CleanupNever
+			},
+			outcome: done,
+			changes: "topology",
+			output:  "stays listed",
+		},
+		{
+			name: "that needs approval",
+			setup: func(p *fixture) {
+				p.Owner.ClusterID++
+				p.Cleanup = job.CleanupNever
+			},
+			outcome: done,
+			changes: "topology",
+			output:  "warning host no files of store 4",
+		},
+		{
+			name: "the data is replaced after the plan",
+			setup: func(p *fixture) {
+				p.AfterApproval = func() { p.Owner.ClusterID++ }
+			},
+			outcome: stopped,
+			output:  hosttest.TiKVData + " on 10.0.0.4:22 has changed",
+		},
+		{
+			name: "another store is deployed after the plan",
+			setup: func(p *fixture) {
+				p.AfterApproval = func() { p.StartAddress = "10.0.0.4:20161" }
+			},
+			outcome: stopped,
+			output:  "the machine or its deployment",
+		},
 
-		{"a key locates the store", func(p *fixture) { p.forgeHostRecord(func(*topology.Instance) {}) }, done, onHost + ", records", ""},
-		{"a key locates a live store", func(p *fixture) {
-			p.forgeHostRecord(func(*topology.Instance) {})
-			p.Owner.ID = 1
-		}, refused, "", "as store 1"},
-		{"a key names the unit of a neighbour in the same directory", func(p *fixture) {
-			p.forgeHostRecord(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
-			p.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_pd.sh"
-		}, refused, "", "owns the unit"},
-		{"a key names the unit of a live store, and the end of the path of its deploy directory", func(p *fixture) {
-			p.forgeHostRecord(func(in *topology.Instance) { in.Unit = "tikv-20161.service" })
-			p.Unit["ExecStart"] = "/live" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
-		}, refused, "", "owns the unit"},
-		{"a key names a unit, and nothing identifies the store", func(p *fixture) {
-			p.forgeHostRecord(func(*topology.Instance) {})
-			p.Dirs = nil
-		}, refused, "", "no files of store 4"},
-		{"a key hides the neighbours behind another name of the host", func(p *fixture) {
-			p.forgeHostRecord(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
-			p.Cluster.Topology = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
-		}, done, stopping + "delete " + hosttest.TiKVData + ", records", "keep the deploy directory"},
-		{"a key hides the status port", func(p *fixture) {
-			p.forgeHostRecord(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
-			p.Listens = true
-		}, inconclusive, "", "is still running"},
-		{"the exporters are another cluster's", func(p *fixture) {
-			p.Cluster.Topology, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
-		}, done, pruned, "warning paths the exporters will remain"},
+		{
+			name:    "a key locates the store",
+			setup:   func(p *fixture) { p.forgeHostRecord(func(*topology.Instance) {}) },
+			outcome: done,
+			changes: onHost + ", records",
+		},
+		{
+			name: "a key locates a live store",
+			setup: func(p *fixture) {
+				p.forgeHostRecord(func(*topology.Instance) {})
+				p.Owner.ID = 1
+			},
+			outcome: refused,
+			output:  "as store 1",
+		},
+		{
+			name: "a key names the unit of a neighbour in the same directory",
+			setup: func(p *fixture) {
+				p.forgeHostRecord(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
+				p.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_pd.sh"
+			},
+			outcome: refused,
+			output:  "owns the unit",
+		},
+		{
+			name: "a key names the unit of a live store, and the end of the path of its deploy directory",
+			setup: func(p *fixture) {
+				p.forgeHostRecord(func(in *topology.Instance) { in.Unit = "tikv-20161.service" })
+				p.Unit["ExecStart"] = "/live" + hosttest.TiKVRoot + "/scripts/run_tikv.sh"
+			},
+			outcome: refused,
+			output:  "owns the unit",
+		},
+		{
+			name: "a key names a unit, and nothing identifies the store",
+			setup: func(p *fixture) {
+				p.forgeHostRecord(func(*topology.Instance) {})
+				p.Dirs = nil
+			},
+			outcome: refused,
+			output:  "no files of store 4",
+		},
+		{
+			name: "a key hides the neighbours behind another name of the host",
+			setup: func(p *fixture) {
+				p.forgeHostRecord(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
+				p.Cluster.Topology = p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVRoot + "/pd}, {host: 10.0.0.1}]")
+			},
+			outcome: done,
+			changes: stopping + "delete " + hosttest.TiKVData + ", records",
+			output:  "keep the deploy directory",
+		},
+		{
+			name: "a key hides the status port",
+			setup: func(p *fixture) {
+				p.forgeHostRecord(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
+				p.Listens = true
+			},
+			outcome: inconclusive,
+			output:  "is still running",
+		},
+		{
+			name: "the exporters are another cluster's",
+			setup: func(p *fixture) {
+				p.Cluster.Topology, p.ExporterDir = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]"), "/other"
+			},
+			outcome: done,
+			changes: pruned,
+			output:  "warning paths the exporters will remain",
+		},
 	})
 }
 
 // PD's records stay until the host of every Tombstone store was verified clean.
 func TestPruneKeepsTheRecords(t *testing.T) {
 	runCases(t, newFixture, (*fixture).prune, []testCase{
-		{"its host is down", (*fixture).PowerOff, inconclusive, "", "--cleanup=later"},
-		{"down, and skipped", func(p *fixture) {
-			p.PowerOff()
-			p.Cleanup = job.CleanupLater
-		}, done, "topology", "stays listed"},
-		{"down, and destroyed", func(p *fixture) {
-			p.PowerOff()
-			p.Cleanup = job.CleanupNever
-		}, done, "topology", "stays listed"},
-		{"a destroyed machine needs approval", func(p *fixture) {
-			p.PowerOff()
-			p.Cleanup = job.CleanupNever
-		}, done, "topology", "warning host no files of"},
-		{"down, and postponed", func(p *fixture) {
-			p.PowerOff()
-			p.PostponeAll = true
-		}, done, "", "could not inspect"},
-		{"its disk hangs", func(p *fixture) {
-			p.DiskHangs = true
-		}, inconclusive, "", "check the disk"},
-		{"a refused login is left for later", func(p *fixture) {
-			p.LoginErr, p.Cleanup = errors.New("no key"), job.CleanupLater
-		}, done, "topology", "fix the SSH login"},
-		{"another machine has its address", func(p *fixture) {
-			p.Unit, p.Dirs, p.StartAddress = hosttest.NoUnit(), nil, ""
-		}, refused, "", "no files of store 4"},
-		{"the machine cannot be noted", func(p *fixture) { p.Errors["note"] = clustertest.ErrLost }, stopped, "", ""},
+		{
+			name:    "its host is down",
+			setup:   (*fixture).PowerOff,
+			outcome: inconclusive,
+			output:  "--cleanup=later",
+		},
+		{
+			name: "down, and skipped",
+			setup: func(p *fixture) {
+				p.PowerOff()
+				p.Cleanup = job.CleanupLater
+			},
+			outcome: done,
+			changes: "topology",
+			output:  "stays listed",
+		},
+		{
+			name: "down, and destroyed",
+			setup: func(p *fixture) {
+				p.PowerOff()
+				p.Cleanup = job.CleanupNever
+			},
+			outcome: done,
+			changes: "topology",
+			output:  "stays listed",
+		},
+		{
+			name: "a destroyed machine needs approval",
+			setup: func(p *fixture) {
+				p.PowerOff()
+				p.Cleanup = job.CleanupNever
+			},
+			outcome: done,
+			changes: "topology",
+			output:  "warning host no files of",
+		},
+		{
+			name: "down, and postponed",
+			setup: func(p *fixture) {
+				p.PowerOff()
+				p.PostponeAll = true
+			},
+			outcome: done,
+			output:  "could not inspect",
+		},
+		{
+			name: "its disk hangs",
+			setup: func(p *fixture) {
+				p.DiskHangs = true
+			},
+			outcome: inconclusive,
+			output:  "check the disk",
+		},
+		{
+			name: "a refused login is left for later",
+			setup: func(p *fixture) {
+				p.LoginErr, p.Cleanup = errors.New("no key"), job.CleanupLater
+			},
+			outcome: done,
+			changes: "topology",
+			output:  "fix the SSH login",
+		},
+		{
+			name: "another machine has its address",
+			setup: func(p *fixture) {
+				p.Unit, p.Dirs, p.StartAddress = hosttest.NoUnit(), nil, ""
+			},
+			outcome: refused,
+			output:  "no files of store 4",
+		},
+		{
+			name:    "the machine ID cannot be recorded",
+			setup:   func(p *fixture) { p.Errors["note"] = clustertest.ErrLost },
+			outcome: stopped,
+		},
 
-		{"another store is Tombstone", func(p *fixture) {
-			clustertest.Tombstone(&p.AllStores[6])
-		}, done, onHost + ", topology", "store 7"},
-		{"it becomes Tombstone meanwhile", func(p *fixture) {
-			p.After["stop"] = func() { clustertest.Tombstone(&p.AllStores[6]) }
-		}, done, onHost + ", topology", ""},
-		{"its host was seen clean", func(p *fixture) {
-			clustertest.Tombstone(&p.AllStores[6])
-			p.Cluster.Removed["7"] = state.RemovedHost{ID: 7, Clean: true, Since: clustertest.Now}
-		}, done, pruned, ""},
+		{
+			name: "another store is Tombstone",
+			setup: func(p *fixture) {
+				clustertest.Tombstone(&p.AllStores[6])
+			},
+			outcome: done,
+			changes: onHost + ", topology",
+			output:  "store 7",
+		},
+		{
+			name: "it becomes Tombstone meanwhile",
+			setup: func(p *fixture) {
+				p.After["stop"] = func() { clustertest.Tombstone(&p.AllStores[6]) }
+			},
+			outcome: done,
+			changes: onHost + ", topology",
+		},
+		{
+			name: "its host was seen clean",
+			setup: func(p *fixture) {
+				clustertest.Tombstone(&p.AllStores[6])
+				p.Cluster.Removed["7"] = state.RemovedHost{ID: 7, Clean: true, Since: clustertest.Now}
+			},
+			outcome: done,
+			changes: pruned,
+		},
 
-		{"a neighbour needs the data directory", func(p *fixture) {
-			p.Cluster.Tenants = []*topology.Topology{
-				p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVData + "/pd}]"),
-			}
-		}, refused, "", "its data would remain"},
-		{"a directory was not agreed to", func(p *fixture) {
-			p.Scopes = map[string]deletionScope{"4": {Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
-		}, done, stopping + "delete " + hosttest.TiKVData + ", topology",
-			"warning paths " + hosttest.TiKVRoot + " will remain on 10.0.0.4: its deletion was not approved"},
-		{"the list is of another host", func(p *fixture) {
-			p.Scopes = map[string]deletionScope{"4": {Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
-		}, done, stopping + "topology", "deletion was not approved"},
-		{"there is no list", func(p *fixture) {
-			p.Scopes = map[string]deletionScope{"4": {}}
-		}, done, stopping + "topology", "deletion was not approved"},
+		{
+			name: "a neighbour needs the data directory",
+			setup: func(p *fixture) {
+				p.Cluster.Tenants = []*topology.Topology{
+					p.ParseTopology("pd_servers: [{host: 10.0.0.4, data_dir: " + hosttest.TiKVData + "/pd}]"),
+				}
+			},
+			outcome: refused,
+			output:  "its data would remain",
+		},
+		{
+			name: "a directory was not approved",
+			setup: func(p *fixture) {
+				p.Scopes = map[string]deletionScope{"4": {Host: "10.0.0.4:22", Deletions: []string{hosttest.TiKVData}}}
+			},
+			outcome: done,
+			changes: stopping + "delete " + hosttest.TiKVData + ", topology",
+			output:  "warning paths " + hosttest.TiKVRoot + " will remain on 10.0.0.4: its deletion was not approved",
+		},
+		{
+			name: "the approval is for another host",
+			setup: func(p *fixture) {
+				p.Scopes = map[string]deletionScope{"4": {Host: "10.0.0.9:22", Deletions: []string{hosttest.TiKVData}}}
+			},
+			outcome: done,
+			changes: stopping + "topology",
+			output:  "deletion was not approved",
+		},
+		{
+			name: "the approval lists no deletions",
+			setup: func(p *fixture) {
+				p.Scopes = map[string]deletionScope{"4": {}}
+			},
+			outcome: done,
+			changes: stopping + "topology",
+			output:  "deletion was not approved",
+		},
 	})
 }
 
 func TestPruneTidiesUp(t *testing.T) {
 	runCases(t, newFixture, (*fixture).prune, []testCase{
-		{"--keep-data", func(p *fixture) {
-			p.Scopes = keepData
-		}, done, stopping + "rename " + hosttest.TiKVData + ", rename " + hosttest.TiKVRoot + ", topology, records", ""},
-		{"PD would keep evict-leader", func(p *fixture) {
-			p.Cluster.Snap.EvictLeader = []cluster.StoreID{4}
-		}, done, onHost + ", unevict, topology, records", ""},
-		{"an operator waits for the store", func(p *fixture) {
-			p.RunningOperators = []cluster.Operator{{RegionID: 7, Steps: []string{"add learner peer 5 on store 4"}}}
-		}, done, "cancel, " + pruned, ""},
-		{"the processes of exporters are not the store's", func(p *fixture) {
-			p.Cluster.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")
-			p.Unit["ActiveState"], p.Process = "inactive", "tee /deploy/monitor-9100/log/node_exporter.log"
-		}, done, "remove, remove, remove, delete " + hosttest.TiKVData + ", delete " + hosttest.TiKVRoot + ", topology, records", ""},
+		{
+			name: "--keep-data",
+			setup: func(p *fixture) {
+				p.Scopes = keepData
+			},
+			outcome: done,
+			changes: stopping + "rename " + hosttest.TiKVData + ", rename " + hosttest.TiKVRoot + ", topology, records",
+		},
+		{
+			name: "PD would keep evict-leader",
+			setup: func(p *fixture) {
+				p.Cluster.Snap.EvictLeader = []cluster.StoreID{4}
+			},
+			outcome: done,
+			changes: onHost + ", unevict, topology, records",
+		},
+		{
+			name: "an operator waits for the store",
+			setup: func(p *fixture) {
+				p.RunningOperators = []cluster.Operator{{RegionID: 7, Steps: []string{"add learner peer 5 on store 4"}}}
+			},
+			outcome: done,
+			changes: "cancel, " + pruned,
+		},
+		{
+			name: "the processes of exporters are not the store's",
+			setup: func(p *fixture) {
+				p.Cluster.Topology = p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")
+				p.Unit["ActiveState"], p.Process = "inactive", "tee /deploy/monitor-9100/log/node_exporter.log"
+			},
+			outcome: done,
+			changes: "remove, remove, remove, delete " + hosttest.TiKVData + ", delete " + hosttest.TiKVRoot + ", topology, records",
+		},
 	})
 }
 
@@ -547,17 +1007,32 @@ func TestFindInstance(t *testing.T) {
 
 func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
 	runCases(t, newFixture, (*fixture).prune, []testCase{
-		{"no record, and the process holds Regions", func(p *fixture) {
-			p.dropStoreRecord()
-			p.status = &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
-		}, refused, "", "PD has no store at this address"},
-		{"Tombstone too early", func(p *fixture) {
-			p.Regions[0] = clustertest.Region(1, 1, 2, 4)
-		}, refused, "", "PD reports store 4"},
-		{"a new node of the topology has its unit", func(p *fixture) {
-			p.forgeHostRecord(func(*topology.Instance) {})
-			p.Cluster.Tenants = []*topology.Topology{p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")}
-		}, refused, "", "has replaced it"},
+		{
+			name: "no record, and the process holds Regions",
+			setup: func(p *fixture) {
+				p.dropStoreRecord()
+				p.status = &statusapi.StoreStatus{Regions: 70, DataDir: hosttest.TiKVData}
+			},
+			outcome: refused,
+			output:  "PD has no store at this address",
+		},
+		{
+			name: "Tombstone too early",
+			setup: func(p *fixture) {
+				p.Regions[0] = clustertest.Region(1, 1, 2, 4)
+			},
+			outcome: refused,
+			output:  "PD reports store 4",
+		},
+		{
+			name: "a new node of the topology has its unit",
+			setup: func(p *fixture) {
+				p.forgeHostRecord(func(*topology.Instance) {})
+				p.Cluster.Tenants = []*topology.Topology{p.ParseTopology("tikv_servers: [{host: 10.0.0.4}]")}
+			},
+			outcome: refused,
+			output:  "has replaced it",
+		},
 	})
 }
 
