@@ -264,7 +264,7 @@ func (r *Reconciler) proposeAndApply(ctx context.Context, p *Pass) error {
 		return err
 	}
 
-	if c.leadsToIrreversibleStep() && !p.isBackedUp() {
+	if c.leadsToIrreversibleStep() {
 		c.Plan.MetadataBackupDir = r.config.Backup.Dir(&r.env)
 	}
 

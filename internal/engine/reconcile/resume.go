@@ -52,7 +52,6 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 	}
 
 	r.decide(q, jobs.Records, nodes)
-	q.Decision.Job = j
 
 	return q, nil
 }

@@ -36,10 +36,7 @@ func (o *operation) recheck(
 		return nil, err
 	}
 
-	req := *planned.Request
-	req.IsRepair = req.IsRepair && p.Stores.Where(reconcile.Store.IsUp).AreDead(p.Session.Snap) // a store can recover
-
-	fresh, err := o.plan(ctx, p, req)
+	fresh, err := o.plan(ctx, p, *planned.Request)
 	if err != nil {
 		return nil, err
 	}
