@@ -133,7 +133,10 @@ func (p *Pass) checkNotCancelled(ctx context.Context) error {
 
 	for _, s := range p.Stores.In(job.Offline) { // checkCovered skips a store that has reached its target
 		if entry := s.In(new(p.Spec())); entry != nil && entry.IsCancelled() {
+			p.r.mu.Lock()
 			err := p.r.cancelledError(entry)
+			p.r.mu.Unlock()
+
 			p.Halt(err, Stores{s})
 
 			return err
