@@ -46,6 +46,8 @@ type Env struct {
 	chosenStores string
 	// resumeArgs, if not nil, replace Args in the command that resumes the operation.
 	resumeArgs []string
+	// notifier is the implementation of Notifier.
+	notifier *notifier
 	// printedOnce has, as keys, the lines of progress that are not repeated.
 	printedOnce *sync.Map
 	// lastSession is the session that the command opened last.
@@ -121,7 +123,8 @@ func (e *Env) resetForCommand() {
 	e.PDAddresses = new(pdclient.Addresses)
 	e.ReportedKeys = new(sync.Map)
 	e.OnSlowPD = e.slowPD.newCallback(e)
-	e.Notifier = &notifier{env: e}
+	e.notifier = &notifier{env: e}
+	e.Notifier = e.notifier
 	e.StateDir = e.stateDir()
 }
 
@@ -171,18 +174,11 @@ func (e *Env) runChild(ctx context.Context, path string, args []string, replace 
 // resumeHint returns the hint for resuming an operation. resume is the zero value if repeating the command
 // is enough.
 func (e *Env) resumeHint(resume advice.Advice) string {
-	switch {
-	case !resume.IsZero():
+	if !resume.IsZero() {
 		return resume.Line()
-	case e.resumeArgs != nil:
-		return "to resume: " + e.sameCommand()
-	case e.chosenStores != "": // the picker would no longer list these stores
-		return "to resume, run the same command with -N " + e.chosenStores + " again"
-	case len(withoutDigest(e.Args)) < len(e.Args):
-		return "to resume, run the same command without --digest"
 	}
 
-	return "to resume, run the same command again"
+	return "to resume: " + e.sameCommand()
 }
 
 // sameCommand returns the current command line, quoted for a shell, with -N added for stores that were

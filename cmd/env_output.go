@@ -11,10 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/cmd/render"
 	"ebb/internal/cli/runlog"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/text/shellword"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -26,6 +28,8 @@ func (e *Env) printMessage(kind messageKind, format string, args ...any) {
 		e.printJSONMessage(messageDocument{newEnvelope(string(kind), e.clusterID()), text})
 	case kind == kindHint:
 		e.Streams.Hint("%s", text)
+	case kind == kindNote:
+		screen.Hang("note: ", text)
 	default:
 		label := screen.Paint(ui.Yellow, string(kind)+":")
 		screen.Hang(label+" ", text)
@@ -39,43 +43,61 @@ func (e *Env) noteUnlogged(text string) {
 		return
 	}
 
-	e.Streams.Err.HangUnobserved(e.Streams.Err.Paint(ui.Yellow, string(kindNote)+":")+" ", text)
+	e.Streams.Err.HangUnobserved("note: ", text)
 }
 
-// printError prints the final error of a command and its hints. Continuation lines are indented, so that a
-// newline in text from a remote machine cannot forge a message from ebb.
-func (e *Env) printError(err error, code ExitCode, asJSON bool) {
-	hints := failure.Hints(err)
-
-	if asJSON {
-		e.printJSONMessage(errorDocument{
-			envelope: newEnvelope("error", e.clusterID()),
-			Message:  err.Error(),
-			Hints:    hints,
-			Log:      e.logPath,
-			Code:     code.String(),
-			ExitCode: code,
-		})
+// printConclusion prints the last lines of a command: what it has achieved, why it has stopped, what remains, and
+// what to do next. err can be nil. In JSON, the summary event has the conclusion.
+func (e *Env) printConclusion(err error, code ExitCode) {
+	if e.wantsJSON() {
 		return
 	}
 
-	if code != ExitInProgress {
+	if err != nil && code != ExitInProgress {
 		e.printLogPath()
 	}
 
-	label, indent := e.Streams.Err.Paint(ui.Red, "ebb: "), "     "
-	if code == ExitInProgress {
-		label, indent = "", "  " // detaching from a running scale-in is not an error
+	c := e.notifier.currentConclusion()
+	c.PrintResults(e.Streams.Err)
+
+	if err != nil {
+		e.printError(err, code)
 	}
 
-	for line := range strings.SplitSeq(err.Error(), "\n") {
-		e.Streams.Err.Hang(label, line)
-		label = indent
-	}
+	c.PrintRemarks(e.Streams.Err)
 
-	for _, hint := range hints {
+	for _, hint := range lists.AppendNew(c.Hints, failure.Hints(err)...) {
 		e.Streams.Hint("%s", hint)
 	}
+}
+
+// printError prints an error without its hints. Continuation lines are indented, so that a newline in text from a
+// remote machine cannot forge a message from ebb.
+func (e *Env) printError(err error, code ExitCode) {
+	screen, lines := e.Streams.Err, strings.Split(err.Error(), "\n")
+	indent := "     "
+
+	if code == ExitInProgress { // leaving a running scale-in is not a failure
+		screen.Line(ui.Yellow, render.Sentence(lines[0]))
+		indent = "  "
+	} else {
+		screen.Hang(screen.Paint(ui.Red, "ebb: "), lines[0])
+	}
+
+	for _, line := range lines[1:] {
+		screen.Hang(indent, line)
+	}
+}
+
+func (e *Env) printJSONError(err error, code ExitCode) {
+	e.printJSONMessage(errorDocument{
+		envelope: newEnvelope("error", e.clusterID()),
+		Message:  err.Error(),
+		Hints:    failure.Hints(err),
+		Log:      e.logPath,
+		Code:     code.String(),
+		ExitCode: code,
+	})
 }
 
 func (e *Env) printJSONMessage(document any) {

@@ -52,7 +52,7 @@ func flagGroupOf(f *pflag.Flag) flagGroup {
 	return operationFlags
 }
 
-const verboseUsage = "also list the checks that passed"
+const verboseUsage = "also show the checks that passed, and each step"
 
 func registerVerbose(c *cobra.Command, verbose *bool, usage string) {
 	c.Flags().BoolVarP(verbose, "verbose", "v", false, usage)

@@ -45,10 +45,7 @@ starts an empty store on its host. It deletes nothing.
 To confirm, type the address of each store. In a script, pass both --yes and
 --cluster-id. Ctrl-C is safe. To resume, repeat the command.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
-		Example: `  # Check whether a lost store can be removed
-  ebb force-remove prod -N 10.0.1.7:20160 --dry-run
-
-  # Rebuild a store whose files are damaged
+		Example: `  # Rebuild a store whose files are damaged
   ebb force-remove prod -N 10.0.1.7:20160 --rebuild
 
   # Remove two stores, and power off their hosts if they do not respond

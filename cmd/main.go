@@ -76,9 +76,12 @@ func Run(ctx context.Context, env *Env, args []string) ExitCode {
 
 	switch {
 	case code == ExitDone:
+		env.printConclusion(nil, code)
 		return code
 	case errors.Is(err, errSilent):
 		env.printLogPath()
+		env.printConclusion(nil, code)
+
 		return code
 	case code == ExitUsage:
 		err = cmp.Or(explainTiupCommand(root, args), explainPDCtlCommand(args, err))
@@ -90,7 +93,13 @@ func Run(ctx context.Context, env *Env, args []string) ExitCode {
 
 	// Honor -o json even if the command line could not be parsed.
 	flags, _, _ := strings.Cut(strings.Join(args, " "), " -- ")
-	env.printError(addPDCommand(env, err), code, env.wantsJSON() || code == ExitUsage && jsonFlag.MatchString(flags))
+	hasJSONFlag := code == ExitUsage && jsonFlag.MatchString(flags)
+
+	if err = addPDCommand(env, err); env.wantsJSON() || hasJSONFlag {
+		env.printJSONError(err, code)
+	} else {
+		env.printConclusion(err, code)
+	}
 
 	return code
 }

@@ -15,7 +15,10 @@ import (
 	"ebb/internal/cli/tiupflag"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
+	"ebb/internal/plan/change"
+	"ebb/internal/session"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/jq"
 	"ebb/pdclient/cluster"
 )
@@ -174,6 +177,8 @@ const (
 type notifier struct {
 	mu  sync.Mutex
 	env *Env
+	// conclusion collects the lines with which the command ends.
+	conclusion render.Conclusion
 }
 
 func (n *notifier) Note(text string) { n.printMessage(kindNote, text) }
@@ -191,8 +196,48 @@ func (n *notifier) Progress(text string, once bool) {
 	}
 
 	if !n.env.wantsJSON() {
-		n.env.Streams.Err.Hang("", text)
+		render.ProgressLine(n.env.Streams.Err, n.env.Now(), render.Neutral, text)
 	}
+}
+
+func (n *notifier) Activity(text string) {
+	if screen := n.env.Streams.Err; screen.CanRedraw() && !n.env.wantsJSON() {
+		screen.ShowStatus("  " + render.Sentence(text))
+		return
+	}
+
+	n.Progress(text, true)
+}
+
+func (n *notifier) Conclude(part session.ConclusionPart, text string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	n.env.Log.Info("conclusion", "text", text)
+
+	switch c := &n.conclusion; part {
+	case session.Result:
+		c.Results = lists.AppendNew(c.Results, text)
+	case session.Remark:
+		c.Remarks = lists.AppendNew(c.Remarks, text)
+	case session.NextStep:
+		c.Hints = lists.AppendNew(c.Hints, text)
+	}
+}
+
+// concludeStep adds the files that a completed step has left to the conclusion.
+func (n *notifier) concludeStep(s *change.Step) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	n.conclusion.AddStep(s)
+}
+
+func (n *notifier) currentConclusion() *render.Conclusion {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	return new(n.conclusion)
 }
 
 func (n *notifier) printMessage(kind messageKind, text string) {

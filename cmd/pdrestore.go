@@ -51,7 +51,9 @@ To resume an interrupted restore, run the same command again.` +
 		RunE: func(c *cobra.Command, args []string) error {
 			opts.reporter = newReporter(env, &opts.changeOptions)
 
-			return opts.reporter.finish(opts.restore(c.Context(), env, args), false)
+			err := opts.restore(c.Context(), env, args)
+
+			return opts.reporter.finish(err, err == nil && !opts.dryRun)
 		},
 	}
 

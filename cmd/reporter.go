@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"ebb/cmd/render"
 	"ebb/internal/analysis/diagnose"
@@ -51,7 +50,8 @@ type reporter struct {
 	// frame is nil until there is progress to show, because a live frame would interfere with plans and
 	// prompts.
 	frame      *ui.Frame
-	lastLine   map[cluster.StoreID]time.Time
+	table      []string // the lines of the frame that stay on the screen after Ctrl-C
+	progress   *render.Progress
 	hasEmitted bool            // at least one JSON event was written
 	watch      *progress.Watch // the stores that the command waited for
 	limits     []limits.Status // the state of the store limits that was shown last
@@ -60,20 +60,17 @@ type reporter struct {
 	plannedClusterID atomic.Uint64
 	// endChange has, for each running plan, the function that restores the default handling of SIGPIPE.
 	endChange map[*change.Plan]func()
-	// hostSteps collects the prune steps of each host, which are printed as one summary line.
-	hostSteps map[string][]change.Outcome
-	// listedSteps are the steps that the last plan has listed.
-	listedSteps render.StepNumbers
+	// hasPlan is set once a plan was printed.
+	hasPlan bool
 }
 
 func newReporter(env *Env, out *changeOptions) *reporter {
 	return &reporter{
 		env:       env,
 		opts:      out,
-		lastLine:  make(map[cluster.StoreID]time.Time),
+		progress:  render.NewProgress(env.Streams.Err, env.Now, out.verbose),
 		watch:     new(progress.Watch),
 		endChange: make(map[*change.Plan]func()),
-		hostSteps: make(map[string][]change.Outcome),
 	}
 }
 
@@ -85,21 +82,28 @@ func (r *reporter) Report(event reconcile.Event) {
 	switch e := event.(type) {
 	case reconcile.ChangeStarted:
 		r.endChange[e.Plan] = r.env.Streams.IgnoreBrokenPipe()
+
+		if !r.opts.isJSON() {
+			r.progress.StartPlan(e.Plan)
+		}
 	case reconcile.ChangeFinished:
+		if !r.opts.isJSON() {
+			r.progress.FinishPlan(e.Plan)
+		}
+
 		r.endChange[e.Plan]()
 		delete(r.endChange, e.Plan)
 	case reconcile.StepFinished:
 		r.reportStep(e.Plan, e.Outcome)
 	case reconcile.Resuming:
 		if !r.opts.isJSON() {
-			r.printLine("Resuming job %s: %s", e.Job.ID, e.Job.Command)
+			r.separate()
+			r.env.Streams.Err.Hang("", "Resuming job "+e.Job.ID+": "+e.Job.Command)
 			render.JobApproval(r.env.Streams.Err, e.Job, e.Now)
 		}
-	case reconcile.CleanupFailed:
-		r.env.printError(e.Err, ExitFailed, r.opts.isJSON())
 	case reconcile.NeedsAttention:
 		event := render.Event{Type: eventNeedsAttention, Message: e.Text}
-		r.showEvent(event, "") // the text output has a warning or the final error
+		r.show(event, func(*ui.Output) {}) // the text output has a warning or the final error
 		r.notify(event, event.Message)
 	case reconcile.ContactChanged:
 		r.showContact(e.Err)
@@ -135,7 +139,7 @@ func (r *reporter) ShowFence(report *fence.Outcome) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.show(render.Event{Type: "fence", Fence: report}, func(o *ui.Output) { render.Fence(o, report) })
+	r.show(render.Event{Type: "fence", Fence: report}, func(*ui.Output) { r.progress.Fence(report) })
 }
 
 // ShowHookOutput implements [fence.Reporter].
@@ -160,6 +164,8 @@ func (r *reporter) finish(err error, changed bool) error {
 
 	switch {
 	case errors.Is(err, reconcile.ErrDryRun):
+		r.env.Resultf("dry run: nothing was changed")
+
 		err = nil
 	case exitCodeOf(err) == ExitInterrupted && changed:
 		err = failure.Partial.New("interrupted", "to resume: "+r.env.sameCommand())
@@ -171,7 +177,18 @@ func (r *reporter) finish(err error, changed bool) error {
 		err = failure.WithHint(err, "to resume: "+r.env.sameCommand())
 	}
 
-	if r.opts.isJSON() && (r.hasEmitted || err == nil || len(r.outcomes) > 0 && exitCodeOf(err) != ExitUsage) {
+	if err == nil {
+		r.completeResults(changed)
+	}
+
+	if !errors.Is(err, errSilent) {
+		r.separate()
+	}
+
+	hasOutcomes := len(r.outcomes) > 0 && exitCodeOf(err) != ExitUsage
+	needsSummary := r.hasEmitted || err == nil || hasOutcomes
+
+	if r.opts.isJSON() && needsSummary {
 		r.emit(r.newSummary(err, changed))
 	}
 
@@ -182,9 +199,29 @@ func (r *reporter) finish(err error, changed bool) error {
 	return err
 }
 
+// completeResults adds the pace to the results of a successful command, and ensures that there is a result.
+func (r *reporter) completeResults(changed bool) {
+	if r.pace != nil {
+		for _, text := range r.pace.Describe() {
+			r.env.Resultf("%s", text)
+		}
+	}
+
+	if len(r.env.notifier.currentConclusion().Results) > 0 {
+		return
+	}
+
+	if changed {
+		r.env.Resultf("applied the plan")
+	} else {
+		r.env.Resultf("nothing was changed")
+	}
+}
+
 func (r *reporter) newSummary(err error, changed bool) render.Event {
 	code := exitCodeOf(err)
 	summary := &render.Summary{Result: code.String(), ExitCode: int(code), Changed: changed, Stores: r.watch.Stores, Pace: r.pace}
+	summary.Conclusion = *r.env.notifier.currentConclusion()
 
 	switch {
 	case !r.opts.dryRun:
@@ -206,10 +243,11 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// printLine prints an informational line on stderr. It prints nothing with JSON output.
-func (r *reporter) printLine(format string, args ...any) {
-	if !r.opts.isJSON() {
-		r.env.Streams.Err.Hang("", fmt.Sprintf(format, args...))
+// separate ends the plan or the progress with an empty line, on a terminal.
+func (r *reporter) separate() {
+	hasOutput := r.hasPlan || len(r.watch.Stores) > 0
+	if hasOutput && !r.opts.isJSON() {
+		r.env.Streams.Err.Separate()
 	}
 }
 
@@ -241,6 +279,7 @@ func (r *reporter) showPlan(document any, text func(*ui.Output)) error {
 	}
 
 	text(r.env.Streams.Out)
+	r.hasPlan = true
 
 	return r.env.Streams.Out.TakeWriteError()
 }
@@ -265,46 +304,18 @@ func (r *reporter) isShownWarning(f finding.Finding) bool {
 	return f.Result == finding.Warning && slices.Contains(r.shownWarnings, f.Summary)
 }
 
-// reportStep prints the outcome of a step, unless the plan's command summarizes or omits such steps.
+// reportStep shows the outcome of a step.
 func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
-	host := o.Step.Host
-
-	switch {
-	case plan.Command == orphans.OpApply && o.Result == change.Pending:
-		return // there can be thousands, and the summary counts them
-
-	case plan.Command != change.OpPrune || r.opts.isJSON():
-
-	case o.Step.Unit != "" || o.Step.Path != "":
-		if r.hostSteps[host] = append(r.hostSteps[host], o); o.Err == nil {
-			return
-		}
-
-	case r.hostSteps[host] != nil: // the host record is the last step of a host
-		render.HostSummary(r.env.Streams.Err, r.hostSteps[host])
-		delete(r.hostSteps, host)
-
-		if o.Step.Kind == change.StepCleaned && o.Err == nil {
-			return
-		}
+	if o.Result == change.Done {
+		r.env.notifier.concludeStep(&o.Step)
 	}
 
-	r.showOutcome(o)
+	if plan.Command == orphans.OpApply && o.Result == change.Pending {
+		return // there can be thousands, and the result counts them
+	}
+
+	r.show(render.Event{Type: "step", Step: &o, Error: errorText(o.Err)}, func(*ui.Output) { r.progress.Step(plan, o) })
 }
-
-// showOutcome prints the result of a step. If the reader has seen the step in the plan, a success has only its number.
-func (r *reporter) showOutcome(o change.Outcome) {
-	r.show(render.Event{Type: "step", Step: &o, Error: errorText(o.Err)}, func(w *ui.Output) {
-		if number := r.listedSteps[o.Step.Text]; number > 0 && o.Result == change.Done && r.env.Streams.IsMerged() {
-			o.Step.Text = fmt.Sprint("step ", number)
-		}
-
-		render.Outcome(w, o)
-	})
-}
-
-// pipeInterval is the minimum time between two progress lines for a store if the output cannot be redrawn.
-const pipeInterval = 30 * time.Second
 
 // showProgress prints the events of one poll and updates the live frame.
 func (r *reporter) showProgress(p reconcile.Progress) {
@@ -312,35 +323,20 @@ func (r *reporter) showProgress(p reconcile.Progress) {
 	r.watch = w
 
 	if r.frame == nil && !r.opts.isJSON() && !w.Done() {
-		if !screen.IsTerminal() { // on a terminal, the frame has the headline
-			r.printLine("%s", render.Headline(w))
+		if r.frame = r.env.Streams.NewFrame(); !r.frame.IsLive() {
+			r.progress.Line(render.Neutral, render.Headline(w))
+			r.progress.Line(render.Neutral, "waiting until "+humanize.PluralWithVerb(len(w.Leaving()), "store", "is", "are")+" Tombstone")
 		}
-
-		waiting := "waiting until " + humanize.PluralWithVerb(len(w.Leaving()), "store", "is", "are") + " Tombstone. Ctrl-C is safe"
-		if p.Changes {
-			waiting += "; " + r.env.resumeHint(p.Resume)
-		}
-
-		r.printLine("%s", waiting)
-		r.frame = r.env.Streams.NewFrame()
 	}
 
 	r.showLimits(w)
 
 	for _, e := range p.Events {
-		var text string
-
-		switch s := e.Store; {
-		case e.Text != "":
-			text = cluster.StoreName(s.ID, s.Address) + " " + e.Text
-		case !screen.CanRedraw() && e.At.Sub(r.lastLine[s.ID]) >= pipeInterval:
-			text, r.lastLine[s.ID] = render.StoreLine(s), e.At
-		}
-
-		r.showEvent(render.Event{Type: e.Type, Store: e.Store}, text)
+		event := render.Event{Type: e.Type, Store: e.Store}
+		r.show(event, func(*ui.Output) { r.progress.Store(e) })
 
 		if slices.Contains(notifiedEvents, e.Type) {
-			r.notify(render.Event{Type: e.Type, Store: e.Store}, text)
+			r.notify(event, render.DescribeEvent(e))
 		}
 	}
 
@@ -348,7 +344,8 @@ func (r *reporter) showProgress(p reconcile.Progress) {
 	case w.Done():
 		r.closeFrame(nil)
 	case r.frame != nil:
-		r.frame.Update(append(render.Watch(w, width, screen.HasColor()), render.Queue(p.Queued, width)...)...)
+		r.table = append(render.Watch(w, width, screen.HasColor()), render.Queue(p.Queued, width)...)
+		r.frame.Update(slices.Concat(r.table, render.InterruptNote(p.WithoutEbb, width))...)
 	}
 }
 
@@ -363,42 +360,39 @@ func (r *reporter) showLimits(w *progress.Watch) {
 		for _, status := range render.WatchedLimits(w) {
 			text := status.String()
 			if _, isPrinted := r.env.printedOnce.Load(text); !o.CanRedraw() && !slices.ContainsFunc(before, status.IsSameLimit) && !isPrinted {
-				o.Hang(r.env.Now().Format("15:04:05  "), text)
+				r.progress.Event(render.Neutral, text)
 			}
 		}
 	})
 }
 
-// showEvent emits e with JSON output. Otherwise it prints text with a timestamp, unless text is empty.
-func (r *reporter) showEvent(e render.Event, text string) {
-	r.show(e, func(o *ui.Output) {
-		if text != "" {
-			o.Hang(r.env.Now().Format("15:04:05  "), text)
-		}
-	})
+// showEvent emits e with JSON output, and otherwise prints text with the time.
+func (r *reporter) showEvent(e render.Event, mark render.Mark, text string) {
+	r.show(e, func(*ui.Output) { r.progress.Event(mark, text) })
 }
 
 // showSpeed reports a new speed, as a multiple of PD's default speed, and the reason for the change.
 func (r *reporter) showSpeed(times float64, why string) {
 	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Factor: times, Reason: why}}
-	r.showEvent(e, tune.DescribeSpeed(times)+": "+why)
+	r.showEvent(e, render.Neutral, tune.DescribeSpeed(times)+": "+why)
 }
 
 // showContact reports that PD has stopped responding or, if err is nil, that it responds again.
 func (r *reporter) showContact(err error) {
 	if err == nil {
-		r.showEvent(render.Event{Type: "pd-reachable"}, "PD is responding again")
+		r.showEvent(render.Event{Type: "pd-reachable"}, render.Neutral, "PD is responding again")
 		return
 	}
 
 	r.watch.DiscardEstimates() // the summary has the last progress
 
 	if r.frame != nil {
-		r.frame.Update(render.OutdatedWatch(r.watch, r.env.Streams.Err.Width()-1)...)
+		r.table = render.OutdatedWatch(r.watch, r.env.Streams.Err.Width()-1)
+		r.frame.Update(r.table...)
 	}
 
 	text := "no response from PD; retrying: " + err.Error()
-	r.showEvent(render.Event{Type: "pd-unreachable", Error: err.Error()}, text)
+	r.showEvent(render.Event{Type: "pd-unreachable", Error: err.Error()}, render.Attention, text)
 }
 
 // closeFrame closes the live frame. The last progress stays on the screen if the scale-in continues.
@@ -408,9 +402,10 @@ func (r *reporter) closeFrame(err error) {
 	}
 
 	if exitCodeOf(err) != ExitInProgress {
-		r.frame.Update()
+		r.table = nil
 	}
 
+	r.frame.Update(r.table...)
 	r.frame.Close()
 	r.frame = nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ebb/cmd/render"
@@ -14,6 +15,7 @@ import (
 	"ebb/internal/operation/orphans"
 	"ebb/internal/pd/defrag"
 	"ebb/internal/pd/recovery"
+	"ebb/internal/plan/change"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 )
@@ -46,14 +48,21 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 	case refused != nil:
 		return refused
 	case r.opts.dryRun:
-		r.printLine("dry run: nothing was changed")
 		return reconcile.ErrDryRun
-	case !plan.NeedsApproval():
-		r.printLine("nothing to change now")
-		return nil
-	case r.opts.yes:
+	}
+
+	r.separate()
+
+	if !plan.NeedsApproval() {
+		r.env.Progressf("nothing to change now")
 		return nil
 	}
+
+	if r.opts.yes {
+		return nil
+	}
+
+	defer r.separate()
 
 	switch yes, err := r.promptConfirmation(ctx, c); {
 	case errors.Is(err, ui.ErrInterrupted):
@@ -70,30 +79,43 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 }
 
 func (r *reporter) printPlan(o *ui.Output, c *reconcile.Confirmation) {
-	var listed render.StepNumbers
-
 	switch d := c.Document.(type) {
 	case defrag.Plan:
-		listed = render.DefragPlan(o, d)
+		render.DefragPlan(o, d)
 	case orphans.Plan:
 		printOrphansPlan(o, d)
 	default:
 		plan := *c.Plan
 		if plan.Err() != nil { // a plan that can be approved shows all that the approval covers
 			plan.Findings = lists.Without(plan.Findings, r.isShownWarning)
+			r.omitHintedAdvice(&plan)
 		}
 
-		listed = render.Plan(o, &plan)
+		render.Plan(o, &plan)
 	}
 
 	if dir := c.Plan.MetadataBackupDir; dir != "" {
 		o.Hang("", "ebb will save PD's metadata in "+dir)
 	}
+}
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// omitHintedAdvice removes the advice that the error of a refused plan repeats as its hint, if one reader sees both.
+// A plan on a terminal is followed by no error.
+func (r *reporter) omitHintedAdvice(plan *change.Plan) {
+	streams := r.env.Streams
 
-	r.listedSteps = listed
+	seesBoth := streams.IsMerged() || streams.Err.IsTerminal()
+	if streams.Out.IsTerminal() || !seesBoth {
+		return
+	}
+
+	hints := failure.Hints(plan.Err())
+
+	for i, f := range plan.Findings {
+		if f.Blocks() && slices.Contains(hints, f.Hint()) {
+			plan.Findings[i].Remediation = advice.Advice{}
+		}
+	}
 }
 
 func (r *reporter) promptConfirmation(ctx context.Context, c *reconcile.Confirmation) (bool, error) {
@@ -117,7 +139,10 @@ func printOrphansPlan(out *ui.Output, plan orphans.Plan) {
 	render.Orphans(out, title, plan.Removed)
 
 	if len(plan.Removed) > 0 {
-		fmt.Fprintf(out, "\n%s\n\n", strings.Join(ui.Wrap(plan.Consequences, out.Width()), "\n"))
+		out.Blank()
+		out.Line(ui.Red, render.NoUndo)
+		out.Hang("", plan.Consequences)
+		out.Blank()
 	}
 
 	render.Orphans(out, humanize.CountWithNoun(len(plan.Kept), "peer")+" not removed", plan.Kept)

@@ -123,7 +123,7 @@ func runShell(ctx context.Context, env *Env, prompt string) error {
 		case err != nil:
 			return err
 		case syntaxErr != nil:
-			env.printError(syntaxErr, ExitUsage, false)
+			env.printConclusion(syntaxErr, ExitUsage)
 		case command == "help", command == "?":
 			Run(ctx, new(*env), []string{}) // the short help
 		case command != "":

@@ -7,33 +7,39 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/operation/fence"
 	"ebb/internal/operation/forceremove"
-	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
+// fenceFormats describe each verdict. %s is the store.
+var fenceFormats = map[fence.Verdict]string{
+	fence.FencedByHost: "fenced %s on its host",
+	fence.FencedByHook: "fenced %s with the hook",
+	fence.Fenceable:    "%s can be fenced",
+	fence.Alive:        "could not fence %s: it is alive",
+	fence.NotFenced:    "could not fence %s: it may still be running",
+}
+
 // Fence prints the result of fencing one store, and the checks that did not pass.
-func Fence(o *ui.Output, r *fence.Outcome) {
+func (p *Progress) Fence(r *fence.Outcome) {
 	open := lists.Without(r.Checks, func(f finding.Finding) bool {
 		return f.Result == finding.OK
 	})
 
-	verdict, style := string(r.Verdict), ui.Green
-
+	format := fenceFormats[r.Verdict]
 	if r.Verdict == fence.FencedByHost && !r.Changed {
-		verdict = "nothing to stop"
-	} else if r.Verdict == fence.Fenceable {
-		verdict = "can be fenced"
+		format = "found nothing to stop for %s"
 	}
 
+	mark := Success
 	if finding.Verdict(open) != finding.OK {
-		style = ui.Red
+		mark = Failure
 	}
 
-	passed := humanize.CountWithNoun(len(r.Checks)-len(open), "check")
-	o.Line(style, fmt.Sprintf("store %d (%s): %s, %s passed", r.StoreID, r.Address, verdict, passed))
+	p.Line(mark, fmt.Sprintf(format, cluster.StoreName(r.StoreID, r.Address)))
 
 	for _, f := range open {
-		printCause(o, &f, false)
+		printCause(p.out, &f, false)
 	}
 }
 

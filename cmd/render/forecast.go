@@ -1,7 +1,6 @@
 package render
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -47,8 +46,17 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		}
 	}
 
+	if !plan.HasLaterChanges {
+		text += " Nothing will be stopped or deleted."
+	}
+
 	o.Blank()
-	o.Hang("", text+" "+cmp.Or(plan.View.FollowUp, "Nothing will be stopped or deleted."))
+	o.Hang("", strings.TrimSpace(text+" "+plan.View.FollowUp))
+
+	if len(plan.View.LaterSteps) > 0 {
+		o.Blank()
+	}
+
 	printLaterDeletions(o, &plan.View)
 }
 
@@ -101,6 +109,16 @@ func printForecast(
 
 	printFacts(o, view.Schedule)
 	printFact(o, "Targets", view.Targets...)
+
+	if len(view.WithoutEbb) > 0 {
+		printFact(o, "Process", "ebb must keep running; otherwise "+humanize.JoinAnd(view.WithoutEbb))
+	}
+
+	// The first plan of a scale-in has shown how the cluster will look.
+	if view.HasStarted && !view.Verbose {
+		printFact(o, "Undo", undo...)
+		return
+	}
 
 	engines := make(map[cluster.Engine]bool)
 	for _, s := range stores {

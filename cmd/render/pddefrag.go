@@ -9,10 +9,10 @@ import (
 
 // DefragPlan prints the result of the preflight checks. If they allow the plan, it also prints the sizes of
 // the databases, and all steps in their order.
-func DefragPlan(o *ui.Output, plan defrag.Plan) StepNumbers {
+func DefragPlan(o *ui.Output, plan defrag.Plan) {
 	if !printVerdict(o, capitalize(plan.View.Title), plan.View.Title, nil, plan.Findings, plan.View) {
 		o.Printf("\nNothing was changed.\n")
-		return nil
+		return
 	}
 
 	o.Table(lists.Map(plan.Members, func(m defrag.Member) []ui.Cell {
@@ -33,7 +33,7 @@ func DefragPlan(o *ui.Output, plan defrag.Plan) StepNumbers {
 	}))
 	o.Blank()
 
-	return listSteps(o, plan.Steps, len(plan.Steps))
+	listSteps(o, plan.Steps, len(plan.Steps))
 }
 
 // DefragResult prints the size of each database before and after a defragmentation.

@@ -27,8 +27,8 @@ var planTitleFormats = map[string]string{
 }
 
 // Plan prints the result of the preflight checks. If they allow the plan, it also prints the changes,
-// their duration and how to undo them. It returns the steps that it has listed.
-func Plan(o *ui.Output, plan *change.Plan) StepNumbers {
+// their duration and how to undo them.
+func Plan(o *ui.Output, plan *change.Plan) {
 	pending := lists.Without(plan.Steps, func(s change.Step) bool {
 		return s.Done
 	})
@@ -72,10 +72,8 @@ func Plan(o *ui.Output, plan *change.Plan) StepNumbers {
 		printDeletions(o, plan, pending)
 
 	default:
-		return printSteps(o, pending)
+		printSteps(o, pending)
 	}
-
-	return nil
 }
 
 // describePurpose returns a verb phrase for the plan, such as "prune store 4".
@@ -170,7 +168,6 @@ func printVerdict(
 	view change.View,
 ) bool {
 	against, warnings, notes, passed := splitByResult(findings)
-	checks := humanize.CountWithNoun(len(passed), "check") + " passed"
 
 	switch {
 	case against != nil:
@@ -178,19 +175,14 @@ func printVerdict(
 
 	case warnings != nil:
 		o.Line(ui.Bold, title)
-		o.Line(ui.Yellow, "Allowed with "+humanize.CountWithNoun(len(warnings), "warning")+"; "+checks+".")
+		o.Line(ui.Yellow, "Allowed with "+humanize.CountWithNoun(len(warnings), "warning")+".")
 
 	case passed == nil:
 		o.Line(ui.Bold, title)
 
-	case !view.Verbose:
-		checks += " (-v lists them)"
-
-		fallthrough
-
 	default:
 		o.Line(ui.Bold, title)
-		o.Line(ui.Green, "Safe: "+checks+".")
+		o.Hang("", "All checks passed.")
 	}
 
 	for _, f := range warnings {
@@ -248,12 +240,8 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 	}
 }
 
-// StepNumbers maps the text of each step that a plan has listed to its number, or to 0 if several have that text.
-type StepNumbers map[string]int
-
 // listSteps prints a numbered list with at most perKind steps of each kind, and counts the rest.
-func listSteps(o *ui.Output, steps []change.Step, perKind int) StepNumbers {
-	numbers := make(StepNumbers)
+func listSteps(o *ui.Output, steps []change.Step, perKind int) {
 	counts := make(map[change.Kind]int)
 	listed := 0
 
@@ -264,24 +252,16 @@ func listSteps(o *ui.Output, steps []change.Step, perKind int) StepNumbers {
 
 		listed++
 		o.Hang(fmt.Sprintf("  %d. ", listed), s.Text)
-
-		if _, isAmbiguous := numbers[s.Text]; isAmbiguous {
-			numbers[s.Text] = 0
-		} else {
-			numbers[s.Text] = listed
-		}
 	}
 
 	if listed < len(steps) {
 		o.Printf("     and %s\n", humanize.Plural(len(steps)-listed, "more similar step"))
 	}
-
-	return numbers
 }
 
 // printSteps lists the first few pending steps of each kind. It then prints the undo instructions for all steps
 // of the first reversible kind.
-func printSteps(o *ui.Output, pending []change.Step) StepNumbers {
+func printSteps(o *ui.Output, pending []change.Step) {
 	const most = 2
 
 	var undo []string
@@ -300,41 +280,24 @@ func printSteps(o *ui.Output, pending []change.Step) StepNumbers {
 		}
 	}
 
-	numbers := listSteps(o, pending, most)
-	printKept(o, "Will stay on %s, not recognized as the store's:", pending, false)
+	listSteps(o, pending, most)
+	printKept(o, pending, false)
 	printUndo(o, undo)
-
-	return numbers
 }
+
+// NoUndo is the warning in the plan of an irreversible change.
+const NoUndo = "This cannot be undone."
 
 // printUndo prints how to undo a plan.
 func printUndo(o *ui.Output, undo []string) {
 	if slices.Contains(undo, change.NoUndo) { // one irreversible step makes the whole plan irreversible
-		o.Printf("This cannot be undone.\n")
+		o.Line(ui.Red, NoUndo)
 		return
 	}
 
 	for _, how := range undo {
 		o.Hang("Undo: ", how)
 	}
-}
-
-// Outcome prints the result of one step.
-func Outcome(o *ui.Output, outcome change.Outcome) {
-	text := outcome.Step.Text
-
-	if outcome.Result == change.Skipped {
-		text = outcome.Note // the step's text describes an action that was not taken
-	} else if outcome.Note != "" {
-		text += " (" + outcome.Note + ")"
-	}
-
-	printResult(o, outcome.Result, text)
-}
-
-// printResult prints a progress line with the result in the first column.
-func printResult(o *ui.Output, result change.StepResult, text string) {
-	o.Hang(fmt.Sprintf("%-8s ", result), text)
 }
 
 // capitalize converts the first letter to upper case.

@@ -2,9 +2,7 @@ package render
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -18,7 +16,7 @@ import (
 
 // removal summarizes the steps of a prune.
 type removal struct {
-	// dirs are the steps that delete or rename a directory, and hosts are their hosts.
+	// dirs are the steps that delete or rename a directory. hosts are the hosts of those and of the units.
 	dirs  []change.Step
 	hosts []string
 
@@ -42,6 +40,7 @@ func summarizeRemoval(steps []change.Step) (r removal) {
 
 		case change.StepStopUnit, change.StepRemoveUnitFile:
 			r.units = lists.AppendNew(r.units, s.Unit)
+			r.hosts = lists.AppendNew(r.hosts, hostOf(&s))
 		}
 	}
 
@@ -53,40 +52,49 @@ func hostOf(s *change.Step) string {
 	return cmp.Or(cluster.HostOf(s.Host), s.Host)
 }
 
-// printDirs prints the directories that steps delete, and then those that they rename.
-func printDirs(o *ui.Output, view *change.View, steps []change.Step, hasSizes bool) {
+// printHostChanges prints what steps delete on hosts, what they rename, and what they leave. subject starts each
+// sentence, and ends with "ebb".
+func printHostChanges(o *ui.Output, view *change.View, subject string, steps []change.Step) {
 	isRename := func(s change.Step) bool { return s.Kind == change.StepRename }
 
 	if deleted := summarizeRemoval(lists.Without(steps, isRename)); deleted.dirs != nil {
-		o.Hang("", "Will be permanently deleted on "+humanize.AbbreviateList(deleted.hosts)+":")
-		printDirTable(o, deleted, hasSizes)
+		o.Line(ui.Red, subject+" will permanently delete on "+humanize.AbbreviateList(deleted.hosts)+":")
+		printDirTable(o, deleted)
+
+		if deleted.units != nil {
+			o.Hang("  - ", humanize.AbbreviateList(deleted.units))
+		}
+
 		o.Hang("  ", "To rename the directories instead, use "+view.FormatOption(advice.KeepData)+".")
+	} else if deleted.units != nil {
+		o.Hang("", subject+" will stop and remove "+humanize.AbbreviateList(deleted.units)+" on "+humanize.AbbreviateList(deleted.hosts)+".")
 	}
 
 	if renamed := summarizeRemoval(lists.Where(steps, isRename)); renamed.dirs != nil {
-		o.Hang("", "Will be renamed on "+humanize.AbbreviateList(renamed.hosts)+":")
-		printDirTable(o, renamed, hasSizes)
+		o.Line(ui.Yellow, subject+" will rename on "+humanize.AbbreviateList(renamed.hosts)+":")
+		printDirTable(o, renamed)
 	}
 
 	for _, onHost := range lists.Groups(steps, func(s change.Step) string { return hostOf(&s) }) {
-		printKept(o, "Will stay on %s, not recognized as the store's:", onHost, view.Verbose)
+		printKept(o, onHost, view.Verbose)
 	}
 }
 
-// printKept prints the entries that the steps on one host leave in their directories. The argument of title is the host.
-func printKept(o *ui.Output, title string, steps []change.Step, listsAll bool) {
-	const maxPerDir = 20
+// maxListedPaths is the length at which a list of files that stay is cut off.
+const maxListedPaths = 20
 
+// printKept prints the entries that the steps on one host leave in their directories.
+func printKept(o *ui.Output, steps []change.Step, listsAll bool) {
 	steps = lists.Where(steps, hasKept)
 	if steps == nil {
 		return
 	}
 
-	o.Hang("", fmt.Sprintf(title, hostOf(&steps[0])))
+	o.Hang("", "ebb will leave on "+hostOf(&steps[0])+", not recognized as the store's:")
 
 	for _, s := range steps {
 		for i, name := range s.Kept {
-			if i == maxPerDir && !listsAll {
+			if i == maxListedPaths && !listsAll {
 				o.Printf("  and %s more in %s\n", humanize.Count(len(s.Kept)-i), s.Path)
 				break
 			}
@@ -99,14 +107,14 @@ func printKept(o *ui.Output, title string, steps []change.Step, listsAll bool) {
 func hasKept(s change.Step) bool { return s.Kept != nil }
 
 // printDirTable ignores the width of the terminal, because the operator must see each path in full to approve it.
-func printDirTable(o *ui.Output, all removal, hasSizes bool) {
-	for _, line := range ui.TableLines(dirRows(all, hasSizes), 0, false) {
+func printDirTable(o *ui.Output, all removal) {
+	for _, line := range ui.TableLines(dirRows(all), 0, false) {
 		o.Printf("%s\n", line)
 	}
 }
 
 // dirRows returns a row for each directory, sorted by size. A path that exists on several hosts is listed once.
-func dirRows(all removal, hasSizes bool) (rows [][]ui.Cell) {
+func dirRows(all removal) (rows [][]ui.Cell) {
 	paths := lists.Groups(all.dirs, func(s change.Step) string {
 		return s.Path + s.NewPath
 	})
@@ -132,8 +140,8 @@ func dirRows(all removal, hasSizes bool) (rows [][]ui.Cell) {
 			where = "on " + humanize.PluralWord(n, d.hosts[0], humanize.CountWithNoun(n, "host"))
 		}
 
-		row := []ui.Cell{ui.Text("", 0, "  "+path)}
-		if hasSizes {
+		row := []ui.Cell{ui.Text("", 0, "  - "+path)}
+		if all.bytes > 0 { // the sizes are unknown on a host that ebb could not inspect
 			row = append(row, ui.Number("", 0, humanize.FormatBytes(d.bytes)))
 		}
 
@@ -143,17 +151,9 @@ func dirRows(all removal, hasSizes bool) (rows [][]ui.Cell) {
 	return rows
 }
 
-// printUnits prints the systemd units that steps remove.
-func printUnits(o *ui.Output, steps []change.Step) {
-	if units := summarizeRemoval(steps).units; units != nil {
-		o.Hang("Will be stopped and removed: ", humanize.AbbreviateList(units))
-	}
-}
-
 // printLaterDeletions prints everything that the follow-up of a plan will remove.
 func printLaterDeletions(o *ui.Output, view *change.View) {
-	printDirs(o, view, view.LaterSteps, false)
-	printUnits(o, view.LaterSteps)
+	printHostChanges(o, view, view.LaterCondition+", ebb", view.LaterSteps)
 
 	if view.LaterTargets != "" {
 		o.Hang("", view.LaterTargets)
@@ -162,9 +162,8 @@ func printLaterDeletions(o *ui.Output, view *change.View) {
 
 // printDeletions prints everything that a prune will do. A kind of step that it does not summarize gets its own line.
 func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	printDirs(o, &plan.View, pending, true)
+	printHostChanges(o, &plan.View, "ebb", pending)
 	printProofs(o, plan)
-	printUnits(o, pending)
 
 	var records []string
 
@@ -175,13 +174,12 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 				change.TopologyName(plan.Topology)+" (a backup is kept)")
 
 		case change.StepDisableUnit:
-			o.Hang("Will be stopped and disabled: ", s.Object)
+			o.Hang("", "ebb will stop and disable "+s.Object+".")
 
-		case change.StepRemoveTombstone, change.StepStopEviction:
+		case change.StepRemoveTombstone, change.StepStopEviction, change.StepRemoveTargets, change.StepRemoveStaleTargets:
 			records = append(records, s.Object)
 
 		case change.StepDeleteDir, change.StepRename, change.StepStopUnit, change.StepRemoveUnitFile: // printed above
-		case change.StepRemoveTargets, change.StepRemoveStaleTargets: // printed below
 		case change.StepVerifyStopped, change.StepCleaned: // they verify and record the steps above
 
 		default:
@@ -190,11 +188,11 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	}
 
 	if records != nil {
-		o.Hang("Will be removed: ", strings.Join(records, ", "))
+		o.Hang("", "ebb will remove:")
 	}
 
-	for _, s := range lists.Where(pending, isMonitoringStep) {
-		o.Hang("Will be removed from Prometheus: ", s.Object)
+	for _, record := range records {
+		o.Hang("  - ", record)
 	}
 
 	if plan.View.FollowUp != "" {
@@ -223,55 +221,4 @@ func printProofs(o *ui.Output, plan *change.Plan) {
 	if len(proofs) > most {
 		o.Hang("Proof for ", humanize.CountWithNoun(len(proofs)-most, "more store")+": use -v to list all")
 	}
-}
-
-// HostSummary prints a one-line summary of the prune steps on one host. outcomes must not be empty.
-func HostSummary(o *ui.Output, outcomes []change.Outcome) {
-	var made []change.Step
-
-	undone := 0
-
-	for _, outcome := range outcomes {
-		if outcome.Result == change.Done {
-			made = append(made, outcome.Step)
-		} else if outcome.Result != change.AlreadyDone && !isMonitoringStep(outcome.Step) { // that has its own warning
-			undone++
-		}
-	}
-
-	var parts []string
-
-	r := summarizeRemoval(made)
-
-	if r.units != nil {
-		parts = append(parts, humanize.CountWithNoun(len(r.units), "service")+" removed")
-	}
-
-	dirs := humanize.Plural(len(r.dirs), "directory")
-	if slices.ContainsFunc(r.dirs, hasKept) {
-		dirs = "its files in " + dirs
-	}
-
-	if r.renames {
-		parts = append(parts, dirs+" renamed")
-	} else if r.dirs != nil {
-		parts = append(parts, dirs+" deleted ("+humanize.FormatBytes(r.bytes)+")")
-	}
-
-	result := change.Done
-	if undone > 0 {
-		result = change.Pending
-		parts = append(parts, humanize.Count(undone)+" of "+humanize.CountWithNoun(len(outcomes), "step")+" remaining")
-	}
-
-	first := &outcomes[0].Step
-	said := cmp.Or(strings.Join(parts, ", "), "nothing to clean up")
-
-	store := first.Node
-	if first.StoreID != 0 {
-		store = "store " + first.StoreID.String()
-	}
-
-	printResult(o, result, fmt.Sprintf("%s on %s: %s", store, hostOf(first), said))
-	printKept(o, "Left on %s, not recognized as the store's:", made, false)
 }

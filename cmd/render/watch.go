@@ -66,6 +66,8 @@ type Summary struct {
 	Stores []progress.StoreWatch `json:"stores,omitempty"`
 	// Pace is the state of the scale-ins that continue after a successful pause, resume or tune.
 	Pace *throttle.Pace `json:"pace,omitempty"`
+	// Conclusion has the lines with which the text output ends, without the error.
+	Conclusion Conclusion `json:"conclusion"`
 }
 
 // SpeedEvent reports a change of speed and its reason.
@@ -161,6 +163,17 @@ func Queue(stores []string, width int) []string {
 	}
 
 	return ui.HangLines("Queued: ", ui.Clean(humanize.AbbreviateList(stores)), width)
+}
+
+// InterruptNote returns the lines below the progress table that explain Ctrl-C, fitted to width. withoutEbb is
+// [change.View.WithoutEbb].
+func InterruptNote(withoutEbb []string, width int) []string {
+	text := "Ctrl-C does not stop the migration"
+	if len(withoutEbb) > 0 {
+		text += ", but without ebb, " + humanize.JoinAnd(withoutEbb)
+	}
+
+	return ui.Wrap(text+".", width)
 }
 
 // Headline returns a one-line summary of the running scale-ins.

@@ -71,8 +71,12 @@ var quotesInput = regexp.MustCompile(`unknown (flag|speed|risk)|no check reports
 
 var placeholder = regexp.MustCompile(`\b[A-Z]{2,}\b`)
 
+// wrappedHint matches a hint whose command has its own line on a terminal.
+var wrappedHint = regexp.MustCompile(`((?:hint|  or):.*:)\n +(ebb )`)
+
 // splitOutput returns the lines of text, and a line for each string in JSON.
 func splitOutput(output string) []string {
+	output = wrappedHint.ReplaceAllString(output, "$1 $2")
 	return strings.Split(strings.NewReplacer(`\n`, "\n", `","`, "\"\n\"").Replace(output), "\n")
 }
 
@@ -189,10 +193,6 @@ func (v *adviceVerifier) evaluate(r commandtest.Mention) (outcome, detail string
 		if e.pattern.MatchString(r.Before + "COMMAND" + r.After) {
 			return adviceExempt, e.reason
 		}
-	}
-
-	if strings.HasSuffix(r.Before, "to resume: ") && strings.Contains(v.output.String(), "will not be removed: ") {
-		return adviceExempt, "it repeats a command that continues without a protected store, and so cannot exit with 0"
 	}
 
 	return v.dryRun(r.Args)

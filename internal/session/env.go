@@ -85,6 +85,10 @@ type Notifier interface {
 	// Progress shows what a command is doing or has done. JSON output omits it, because the events have the same facts.
 	// With once, a text that was shown before is not repeated.
 	Progress(text string, once bool)
+	// Activity shows what a command is busy with. On a terminal, the next output replaces it.
+	Activity(text string)
+	// Conclude adds a text to the lines with which the command ends. A repeated text is added once.
+	Conclude(part ConclusionPart, text string)
 	// Note shows information.
 	Note(text string)
 	// Warn shows a problem that does not stop the command.
@@ -94,6 +98,31 @@ type Notifier interface {
 	// StartRegionScan starts a progress display. The caller passes the number of Regions read so far
 	// to update, and calls done to remove the display.
 	StartRegionScan() (update func(regions int), done func())
+}
+
+// ConclusionPart is a part of the lines with which a command ends.
+type ConclusionPart int
+
+// The parts, in the order in which they are shown.
+const (
+	Result   ConclusionPart = iota // what the command has achieved
+	Remark                         // what remains
+	NextStep                       // what the operator can do next
+)
+
+// Resultf reports at the end of the command what it has achieved.
+func (e *Env) Resultf(format string, args ...any) {
+	e.Notifier.Conclude(Result, fmt.Sprintf(format, args...))
+}
+
+// Remarkf reports at the end of the command what remains.
+func (e *Env) Remarkf(format string, args ...any) {
+	e.Notifier.Conclude(Remark, fmt.Sprintf(format, args...))
+}
+
+// NextStepf suggests an action at the end of the command.
+func (e *Env) NextStepf(format string, args ...any) {
+	e.Notifier.Conclude(NextStep, fmt.Sprintf(format, args...))
 }
 
 // Progressf formats a line of progress and sends it to the Notifier.

@@ -54,6 +54,10 @@ func (f *Frame) Close() {
 	if f.streams.frame.CompareAndSwap(f, nil) {
 		fmt.Fprint(f.streams.Err.w, "\r\x1b[K") // the terminal may have shown ^C
 		f.streams.Restore()
+
+		if len(f.lines) > 0 {
+			f.streams.isSeparated.Store(false)
+		}
 	}
 }
 

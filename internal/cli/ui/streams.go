@@ -12,6 +12,7 @@
 package ui
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -42,6 +43,8 @@ type Streams struct {
 	frame           atomic.Pointer[Frame]      // the live frame, or nil
 	mode            atomic.Pointer[term.State] // the terminal mode to restore, or nil
 	observer        atomic.Pointer[func(text string)]
+	isSeparated     atomic.Bool // the last output on the terminal was an empty line
+	hasStatus       atomic.Bool // the line of the cursor has the text of ShowStatus
 }
 
 // System returns the streams of the process.
@@ -80,9 +83,20 @@ func (s *Streams) notifyObserver(text string) {
 	}
 }
 
-// Hint prints a suggested action on stderr.
+// Hint prints a suggested action on stderr. On a terminal, each alternative starts a line, so that each command can
+// be copied.
 func (s *Streams) Hint(format string, args ...any) {
-	s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", fmt.Sprintf(format, args...))
+	text, label := fmt.Sprintf(format, args...), "hint:"
+
+	alternatives := []string{text}
+	if s.Err.tty {
+		alternatives = strings.Split(text, "; or ")
+	}
+
+	for _, alternative := range alternatives {
+		s.Err.Hang(s.Err.Paint(Cyan, label)+" ", alternative)
+		label = "  or:"
+	}
 }
 
 // IgnoreBrokenPipe keeps the process running if the reader of its output exits, as head(1) does, and discards
@@ -171,6 +185,10 @@ type Output struct {
 
 // Write implements [io.Writer]. While a [Frame] is live, terminal output appears above it.
 func (o *Output) Write(p []byte) (int, error) {
+	if o.tty && o.streams.hasStatus.Swap(false) {
+		fmt.Fprint(o.w, "\x1b[K")
+	}
+
 	if frame := o.streams.frame.Load(); frame != nil && o.tty {
 		frame.mu.Lock()
 		defer frame.mu.Unlock()
@@ -180,6 +198,10 @@ func (o *Output) Write(p []byte) (int, error) {
 	}
 
 	n, err := o.w.Write(p)
+
+	if o.tty && !bytes.HasSuffix(p, []byte("\r")) { // a status line does not stay
+		o.streams.isSeparated.Store(string(p) == "\n")
+	}
 
 	gone := errors.Is(err, syscall.EPIPE) || o.tty && errors.Is(err, syscall.EIO)
 	if gone && o.streams.ignorePipeCount.Load() > 0 {
@@ -191,6 +213,17 @@ func (o *Output) Write(p []byte) (int, error) {
 	}
 
 	return n, err
+}
+
+// ShowStatus shows a line until the next output replaces it. It does nothing if the output cannot be redrawn, or
+// while a [Frame] is live.
+func (o *Output) ShowStatus(text string) {
+	if !o.CanRedraw() || o.streams.frame.Load() != nil {
+		return
+	}
+
+	fmt.Fprint(o, truncate(Clean(text), o.Width()-1)+"\r")
+	o.streams.hasStatus.Store(true)
 }
 
 // TakeWriteError returns and clears the last write error, so that callers do not have to check every write.
@@ -207,6 +240,13 @@ func (o *Output) Printf(format string, args ...any) { fmt.Fprintf(o, format, arg
 
 // Blank prints an empty line.
 func (o *Output) Blank() { fmt.Fprintln(o) }
+
+// Separate prints an empty line on a terminal, unless the last line was empty.
+func (o *Output) Separate() {
+	if o.tty && !o.streams.isSeparated.Load() {
+		o.Blank()
+	}
+}
 
 // Hang cleans text and prints it after head, wrapped with a hanging indent. See [HangLines].
 func (o *Output) Hang(head, text string) {
@@ -255,6 +295,14 @@ func (o *Output) CanRedraw() bool { return o.tty && o.streams.Getenv("TERM") != 
 
 // HasColor reports whether colors are enabled (see https://no-color.org).
 func (o *Output) HasColor() bool { return o.CanRedraw() && o.streams.Getenv("NO_COLOR") == "" }
+
+// HasUTF8 reports whether the locale uses UTF-8.
+func (o *Output) HasUTF8() bool {
+	getenv := o.streams.Getenv
+	locale := strings.ToLower(cmp.Or(getenv("LC_ALL"), getenv("LC_CTYPE"), getenv("LANG")))
+
+	return strings.Contains(locale, "utf-8") || strings.Contains(locale, "utf8")
+}
 
 // Width returns the current number of columns, or 0 if the output is not a terminal.
 func (o *Output) Width() int {

@@ -90,11 +90,24 @@ const ebbCommand = `ebb (?:--[a-z]+|audit|cancel-offline|check|completion|diagno
 
 // trailingCommand matches a shell command that follows the last colon of a text, or is the whole text.
 var trailingCommand = regexp.MustCompile(
-	`^(.*: |- |)((?:` + ebbCommand + `|(?:pd-ctl|tiup|cp|curl|diff|loginctl|ssh-keygen|systemctl|ALTER TABLE) ).*)$`)
+	`^(.*: |- |)((?:` + ebbCommand + `|(?:pd-ctl|tiup|cp|curl|diff|loginctl|rm|ssh-keygen|systemctl|ALTER TABLE) ).*)$`)
 
 // sentenceVerb matches a sentence about a command, such as "ebb audit will not show this". A command has such a
 // word only in quotes.
 var sentenceVerb = regexp.MustCompile(`^[^'"]* (?:will|would|is|was|has|does|can|cannot|needs) `)
+
+// findTrailingCommand returns the submatches of trailingCommand, or nil if text does not end with a command.
+func findTrailingCommand(text string) []string {
+	found := trailingCommand.FindStringSubmatch(text)
+	if found == nil || sentenceVerb.MatchString(found[2]) {
+		return nil
+	}
+
+	return found
+}
+
+// EndsWithCommand reports whether text ends with a shell command.
+func EndsWithCommand(text string) bool { return findTrailingCommand(text) != nil }
 
 // minWrapWidth is the width at or below which text is not wrapped.
 const minWrapWidth = 20
@@ -106,10 +119,7 @@ func HangLines(head, text string, width int) (lines []string) {
 	indent := strings.Repeat(" ", Width(head))
 	room := width - len(indent)
 
-	found := trailingCommand.FindStringSubmatch(text)
-	if found != nil && sentenceVerb.MatchString(found[2]) {
-		found = nil
-	}
+	found := findTrailingCommand(text)
 
 	switch {
 	case room <= minWrapWidth, Width(text) <= room, found != nil && !strings.Contains(found[1], ":"):

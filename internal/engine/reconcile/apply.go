@@ -99,10 +99,6 @@ func (p *Pass) applyPlan(ctx context.Context, plan *change.Plan) error {
 		r.env.Warnf("ebb audit will not show this command: %v", errors.Unwrap(err))
 	}
 
-	if plan.View.Announcement != "" {
-		p.Session.Env.Progressf("%s", plan.View.Announcement)
-	}
-
 	lock := p.newLock(plan.Command, lockKeyOf(plan))
 	lock.isUndo = isUndo
 

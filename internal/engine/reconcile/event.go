@@ -3,7 +3,6 @@ package reconcile
 import (
 	"time"
 
-	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/engine/job"
 	"ebb/internal/migration/progress"
@@ -29,9 +28,6 @@ type (
 		Outcome change.Outcome
 	}
 
-	// CleanupFailed reports an error that the operator should know of, and that does not fail the operation.
-	CleanupFailed struct{ Err error }
-
 	// NeedsAttention reports that a store is unlikely to continue without a person: it was refused, has
 	// failed for good, or has been retried for some minutes. That is sent once in each phase of the store.
 	// It also reports a store that does not follow its schedule.
@@ -46,9 +42,8 @@ type (
 		Events []progress.Event
 		// Queued names the stores that have not started yet, in the order of their job.
 		Queued []string
-		// Changes is set if the operation does more than watch. Resume is then [Operation.Resume].
-		Changes bool
-		Resume  advice.Advice
+		// WithoutEbb is [change.View.WithoutEbb].
+		WithoutEbb []string
 	}
 
 	// Stalled reports the likely causes for a store from which no Region leaves.
@@ -80,7 +75,6 @@ type (
 func (ChangeStarted) isEvent()  {}
 func (ChangeFinished) isEvent() {}
 func (StepFinished) isEvent()   {}
-func (CleanupFailed) isEvent()  {}
 func (NeedsAttention) isEvent() {}
 func (ContactChanged) isEvent() {}
 func (Progress) isEvent()       {}

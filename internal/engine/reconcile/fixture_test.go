@@ -93,6 +93,9 @@ func (w *world) Note(text string)         { appendLocked(w, &w.messages, text) }
 func (w *world) Warn(text string)         { appendLocked(w, &w.messages, text) }
 func (w *world) Hint(text string)         { appendLocked(w, &w.messages, text) }
 
+func (w *world) Activity(string)                                {}
+func (w *world) Conclude(_ session.ConclusionPart, text string) { w.Note(text) }
+
 func (w *world) StartRegionScan() (update func(int), done func()) { return func(int) {}, func() {} }
 
 // Dir implements [reconcile.Backup].

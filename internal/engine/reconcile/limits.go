@@ -263,11 +263,11 @@ func (lr *limitRunner) release(ctx context.Context, cause error) {
 	}
 
 	lr.reportOverrides(lr.state().Statuses(), false)
-	lr.warnOfUnfollowed()
+	lr.reportUnfollowed()
 }
 
-// warnOfUnfollowed warns about the pauses and windows of stores that no process follows once this one exits.
-func (lr *limitRunner) warnOfUnfollowed() {
+// reportUnfollowed reports the pauses and windows of stores that no process follows once this one exits.
+func (lr *limitRunner) reportUnfollowed() {
 	s := lr.state()
 
 	for _, id := range lists.Without(lr.own.Stores, s.IsFollowed) {
@@ -275,9 +275,20 @@ func (lr *limitRunner) warnOfUnfollowed() {
 
 		switch {
 		case status.Cause == limits.Paused && status.Effect == limits.InForce:
-			lr.r.warnOnce("the pause continues without ebb, and can delay repairs until " + s.DescribeExpiry(id))
+			lr.r.env.Remarkf("the pause continues without ebb, and can delay repairs until %s", s.DescribeExpiry(id))
 		case status.YieldsTo == limits.NoProcess && status.Effect == limits.Overridden:
-			lr.r.warnOnce("without ebb, PD will migrate the Regions at its default speed, regardless of any window or rate limit")
+			lr.r.env.Remarkf("no window or rate limit applies without ebb, so PD now migrates at its default speed")
 		}
 	}
+}
+
+// arePaused reports whether a pause is in force for each of the stores.
+func (lr *limitRunner) arePaused(stores Stores) bool {
+	for _, s := range stores {
+		if status, _ := lr.state().StatusOf(s.ID); status.Cause != limits.Paused || status.Effect != limits.InForce {
+			return false
+		}
+	}
+
+	return true
 }

@@ -3,11 +3,11 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
+	"ebb/internal/failure"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/pdclient"
@@ -213,7 +213,11 @@ func (l *clusterLock) releaseLocked(ctx context.Context) {
 		defer end()
 
 		if err := l.pass.Session.PD.EndMaintenance(ctx, maintenanceType, r.audit.id()); err != nil {
-			l.pass.Report(CleanupFailed{fmt.Errorf("release PD's maintenance lock: %w", err)})
+			l.pass.r.env.Warnf("release PD's maintenance lock: %v", err)
+
+			for _, hint := range failure.Hints(err) {
+				l.pass.r.env.Hintf("%s", hint)
+			}
 		}
 	}
 

@@ -68,7 +68,7 @@ func (r *Reconciler) Execute(ctx context.Context, command func(context.Context, 
 
 	if len(lines) == 0 {
 		if r.approvalHint != "" {
-			r.env.Progressf("%s", r.approvalHint)
+			r.env.NextStepf("%s", r.approvalHint)
 		}
 
 		return err
@@ -108,6 +108,20 @@ func (r *Reconciler) combineKinds(kinds []failure.Kind) failure.Kind {
 	}
 
 	return failure.Inconclusive
+}
+
+// ReportRemoved adds the removal of stores to the result of the command.
+func (r *Reconciler) ReportRemoved(stores Stores) {
+	if len(stores) == 0 {
+		return
+	}
+
+	name := "the cluster"
+	if t := r.session.Topology; t != nil && t.ClusterName != "" {
+		name = t.ClusterName
+	}
+
+	r.env.Resultf("removed %s from %s", stores, name)
 }
 
 // Outcomes returns the result for each store of the command.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -203,7 +204,7 @@ func (r *Reconciler) awaitNextPass(ctx context.Context, delay time.Duration) err
 
 	if r.detached == 0 {
 		if r.env.Sleep(ctx, delay) != nil {
-			return r.explainEarlyExit(context.Canceled, "stopped watching")
+			return r.explainEarlyExit(context.Canceled, "interrupted")
 		}
 
 		return nil
@@ -215,7 +216,7 @@ func (r *Reconciler) awaitNextPass(ctx context.Context, delay time.Duration) err
 	case <-time.After(delay):
 		return nil
 	case <-ctx.Done():
-		return r.explainEarlyExit(context.Canceled, "stopped watching")
+		return r.explainEarlyExit(context.Canceled, "interrupted")
 	}
 }
 
@@ -237,7 +238,7 @@ func (r *Reconciler) idleDelay() time.Duration {
 
 	if now.Sub(r.waitingReportedAt) >= waitingReportInterval {
 		r.waitingReportedAt = now
-		r.env.Notef("retrying %s until %s (Ctrl-C is safe): %s",
+		r.env.Notef("retrying %s until %s: %s",
 			humanize.AbbreviateList(lists.Map(waiting, Store.String)), deadlineOf(waiting).Format("15:04"), reasonOf(waiting[0].Err))
 	}
 
@@ -269,10 +270,10 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 
 	switch waiting := r.waitingStores(); {
 	case ctx.Err() != nil:
-		return r.explainEarlyExit(context.Canceled, "stopped watching")
+		return r.explainEarlyExit(context.Canceled, "interrupted")
 
 	case r.op.Timeout > 0 && now.Sub(r.approvedAt) >= r.op.Timeout:
-		return r.explainEarlyExit(errTimeout, "not finished in time")
+		return r.explainEarlyExit(errTimeout, "timed out")
 
 	case r.contactErr != nil && outage >= maxOutage:
 		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
@@ -293,8 +294,10 @@ func (r *Reconciler) explainEarlyExit(err error, why string) error {
 	switch {
 	case r.awaitsResume:
 		return failure.InProgress.New(why+"; the job is waiting for ebb pd resume", "")
+	case r.isDraining() && r.limits.arePaused(r.unfinished().In(job.Offline)):
+		return failure.InProgress.New(why+"; the scale-in stays paused", "")
 	case r.isDraining():
-		return failure.InProgress.New(why+"; the scale-in continues", "")
+		return failure.InProgress.New(why+"; PD continues the migration", "")
 	case r.hasDelayedStores:
 		return failure.InProgress.New(why+"; the queued stores are still waiting", "")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"ebb/internal/engine/job"
 	"ebb/internal/session"
+	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -163,6 +164,18 @@ func (s *Store) matches(n topology.Node) bool {
 
 // Stores is a list of stores, in the order in which they were named.
 type Stores []Store
+
+// String returns "store 4 (10.0.1.7:20160)" for one store, and "stores 4 and 5" for several.
+func (l Stores) String() string {
+	if len(l) == 1 || slices.Contains(l.IDs(), 0) {
+		return humanize.AbbreviateList(lists.Map(l, Store.String))
+	}
+
+	return cluster.StoresText(l.IDs())
+}
+
+// WithVerb returns the result of String, followed by "is" or "are".
+func (l Stores) WithVerb() string { return l.String() + humanize.PluralWord(len(l), " is", " are") }
 
 // Where returns the stores that satisfy keep.
 func (l Stores) Where(keep func(Store) bool) Stores { return lists.Where(l, keep) }

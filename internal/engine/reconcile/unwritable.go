@@ -15,6 +15,9 @@ import (
 // neither the lock nor the audit entry before that. The lock is therefore a local one, which excludes only the
 // commands on this machine, and the caller writes the audit entry afterwards.
 func ApplyWithoutPD(ctx context.Context, env *session.Env, frontend Frontend, plan *change.Plan) error {
+	frontend.Report(ChangeStarted{plan})
+	defer frontend.Report(ChangeFinished{plan})
+
 	keys := &state.FileKeys{Path: filepath.Join(env.StateDir, "record", fmt.Sprint(plan.ClusterID))}
 	holder := state.NewHolder(plan.Command, env.Actor, env.PID, env.Now())
 
@@ -48,9 +51,6 @@ func ApplyWithoutPD(ctx context.Context, env *session.Env, frontend Frontend, pl
 
 func (p *Pass) applyToUnwritablePD(ctx context.Context, plan *change.Plan) error {
 	r := p.r
-
-	p.Report(ChangeStarted{plan})
-	defer p.Report(ChangeFinished{plan})
 
 	if err := p.recordChange(ApplyWithoutPD(ctx, &r.env, r.config.Frontend, plan)); err != nil {
 		return err

@@ -169,7 +169,7 @@ func (e *Editor) newStep(kind change.Kind, targets []string) change.Step {
 	return change.Step{
 		Kind:   kind,
 		Text:   "remove " + object + ", and reload Prometheus",
-		Object: object,
+		Object: "the Prometheus " + humanize.PluralWord(len(targets), "target ", "targets ") + object,
 		Undo:   "with tiup cluster reload, while the node is in the topology",
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -42,8 +43,8 @@ type Inventory struct {
 	// EarlyTombstones has the Regions that each Tombstone store still has. It lacks a store whose Regions
 	// could not be read.
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone
-	// Uncleaned has an entry for each removed store. It is true if the host still has to be cleaned.
-	Uncleaned map[cluster.StoreID]bool
+	// Removed has the record of the host of each store that ebb has removed.
+	Removed state.RemovedHosts
 	// Jobs are the unfinished jobs. They are nil if they could not be read.
 	Jobs []jobview.JobView
 	// Hosts has the state of the process of each store that sends no heartbeats.
@@ -98,14 +99,14 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)
 	inv.Limits = sess.Limits(ctx, snap)
 	inv.Leaving = scaleInProgress(ctx, sess, inv.Limits)
-	inv.Uncleaned = findUncleaned(ctx, sess)
+	inv.Removed = readRemovedHosts(ctx, sess)
 	inv.Jobs, _, err = jobview.Load(ctx, sess, inv.Limits)
 
 	return inv, err
 }
 
-// findUncleaned reports for each removed store whether its host is still to be cleaned.
-func findUncleaned(ctx context.Context, sess *session.Session) map[cluster.StoreID]bool {
+// readRemovedHosts returns the records of the removed stores, or nil if they cannot be read.
+func readRemovedHosts(ctx context.Context, sess *session.Session) state.RemovedHosts {
 	if sess.Snap.Members == nil {
 		return nil
 	}
@@ -116,12 +117,7 @@ func findUncleaned(ctx context.Context, sess *session.Session) map[cluster.Store
 		return nil
 	}
 
-	list := make(map[cluster.StoreID]bool)
-	for _, h := range hosts {
-		list[h.ID] = !h.Clean && !h.Abandoned
-	}
-
-	return list
+	return hosts
 }
 
 // scaleInProgress returns the progress of all running scale-ins according to the session's snapshot, and

@@ -9,6 +9,7 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/observe/jobview"
 	"ebb/internal/observe/probe"
+	"ebb/internal/state"
 	"ebb/internal/testing/clustertest"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -21,12 +22,12 @@ func TestPruneIsAdvisedOnlyIfSafeAndNeeded(t *testing.T) {
 	listed := topology.Node{Store: &store, Instance: new(topology.Instance)}
 	unlisted := topology.Node{Store: &store}
 	empty := regions{5: {}}
-	clean := map[cluster.StoreID]bool{5: false}
-	dirty := map[cluster.StoreID]bool{5: true}
+	clean := state.RemovedHosts{"5": {ID: 5, Clean: true}}
+	dirty := state.RemovedHosts{"5": {ID: 5}}
 
 	pruning := []jobview.StoreView{{StoreSpec: job.StoreSpec{ID: 5, Target: job.Removed}, Phase: job.Tombstone}}
-	running := []jobview.JobView{{State: jobview.Running, Stores: pruning}}
-	interrupted := []jobview.JobView{{State: jobview.Interrupted, Stores: pruning}}
+	running := []jobview.JobView{{Job: new(job.Job), State: jobview.Running, Stores: pruning}}
+	interrupted := []jobview.JobView{{Job: new(job.Job), State: jobview.Interrupted, Stores: pruning}}
 	replaced := clustertest.Snapshot(store, cluster.Store{ID: 6, Address: store.Address})
 
 	for _, test := range []struct {
@@ -41,9 +42,9 @@ func TestPruneIsAdvisedOnlyIfSafeAndNeeded(t *testing.T) {
 		{"a job will prune it", listed, Inventory{EarlyTombstones: empty, Jobs: interrupted}, false},
 		{"only in PD", unlisted, Inventory{EarlyTombstones: empty}, true},
 		{"a new store has its address", unlisted, Inventory{EarlyTombstones: empty, Snapshot: replaced}, false},
-		{"clean host", unlisted, Inventory{EarlyTombstones: empty, Uncleaned: clean}, false},
-		{"running cleanup", unlisted, Inventory{EarlyTombstones: empty, Uncleaned: dirty, Jobs: running}, false},
-		{"interrupted cleanup", unlisted, Inventory{EarlyTombstones: empty, Uncleaned: dirty, Jobs: interrupted}, true},
+		{"clean host", unlisted, Inventory{EarlyTombstones: empty, Removed: clean}, false},
+		{"running cleanup", unlisted, Inventory{EarlyTombstones: empty, Removed: dirty, Jobs: running}, false},
+		{"interrupted cleanup", unlisted, Inventory{EarlyTombstones: empty, Removed: dirty, Jobs: interrupted}, true},
 	} {
 		test.inv.Topology = new(topology.Topology)
 		test.inv.Snapshot = cmp.Or(test.inv.Snapshot, clustertest.Snapshot(store))

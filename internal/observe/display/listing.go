@@ -13,6 +13,7 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
 	"ebb/internal/observe/jobview"
+	"ebb/internal/state"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -202,6 +203,10 @@ func (inv *Inventory) newNode(node topology.Node) Node {
 			n.Status = "Pending Offline"
 		}
 
+		if record := inv.Removed.Of(s.ID); in == nil && s.Gone() && record.ID != 0 {
+			n.Status = describeRemoval(record)
+		}
+
 	case node.Ambiguous():
 		n.Status = "Ambiguous"
 
@@ -220,6 +225,18 @@ func (inv *Inventory) newNode(node topology.Node) Node {
 	}
 
 	return n
+}
+
+// describeRemoval returns the status of a Tombstone store whose node ebb has removed from the topology.
+func describeRemoval(record state.RemovedHost) string {
+	switch {
+	case record.Clean:
+		return "Removed"
+	case record.Abandoned:
+		return "Removed (files left)"
+	}
+
+	return "Removed (not cleaned)"
 }
 
 // memberStatus returns the status of a PD member in tiup's notation: "|L" marks the leader, and "|UI" the

@@ -132,7 +132,11 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 
 	early, wasRead := inv.EarlyTombstones[s.ID]
 
-	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
+	record := inv.Removed.Of(s.ID)
+	isRemoved := record.ID != 0
+	uncleaned := isRemoved && !record.Clean && !record.Abandoned
+
+	switch {
 	case early.Regions > 0: // reported by describeConditions
 
 	case s.Gone() && !wasRead:
@@ -159,7 +163,11 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	case !s.Gone():
 		return "in PD, but not in the topology: NODES"
 
-	case removed:
+	case record.Abandoned && topology.Successor(inv.Snapshot.Stores, s) == nil: // a new store can be using the disk
+		return "removed without deleting the files: NODES. PD lists such stores as Tombstone for 30 days; " +
+			"after that, nothing keeps their old data from rejoining, so erase it"
+
+	case isRemoved:
 		return "removed, no action needed: NODES. PD lists such stores as Tombstone for 30 days"
 
 	case topology.Successor(inv.Snapshot.Stores, s) == nil:

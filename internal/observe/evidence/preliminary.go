@@ -121,6 +121,9 @@ func (discardNotifier) Note(string)           {}
 func (discardNotifier) Warn(string)           {}
 func (discardNotifier) Hint(string)           {}
 
+func (discardNotifier) Activity(string)                         {}
+func (discardNotifier) Conclude(session.ConclusionPart, string) {}
+
 func (discardNotifier) StartRegionScan() (update func(regions int), done func()) {
 	return func(int) {}, func() {}
 }

@@ -72,7 +72,7 @@ func ReportRemainingNodes(ctx context.Context, r *reconcile.Reconciler) {
 	done := removal{sess: sess, nodes: removed, records: records}
 
 	for _, text := range slices.Concat(done.describeEmptied(ctx, emptied), done.describeOccupied(ctx, others)) {
-		r.Env().ProgressOnce(text)
+		r.Env().Remarkf("%s", text)
 	}
 }
 
@@ -105,7 +105,8 @@ func (r *removal) isDead(ctx context.Context, m *Machines) bool {
 	})
 }
 
-// describeEmptied returns the messages about the machines that have no store left.
+// describeEmptied returns the messages about the machines that have no store left, and advises how to remove
+// their nodes.
 func (r *removal) describeEmptied(ctx context.Context, emptied *Machines) (messages []string) {
 	if len(emptied.Hosts) == 0 {
 		return nil
@@ -128,7 +129,7 @@ func (r *removal) describeEmptied(ctx context.Context, emptied *Machines) (messa
 		messages = append(messages, "tiup does not check this: "+risk)
 	}
 
-	messages = append(messages, "to remove the remaining nodes: "+machine.RemoveCommand(c.Name, emptied.ServiceIDs(), hasDead))
+	r.sess.Env.NextStepf("to remove the remaining nodes: %s", machine.RemoveCommand(c.Name, emptied.ServiceIDs(), hasDead))
 
 	if !hasDead && hasDownNodeElsewhere(r.sess, c, emptied) {
 		messages = append(messages, "other nodes of the cluster are down; if one of their hosts is dead, tiup needs --force")

@@ -59,15 +59,21 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string) error {
 	err = r.Run(ctx, reconcile.Operation{Name: change.OpCancelOffline, Target: job.Cancelled, Propose: c.propose}, nodes)
 
 	if err != nil && c.isStored && c.unstored == nil {
-		r.Env().Notef("the cancellation is stored: no job will start or delete these stores")
+		r.Env().Remarkf("the cancellation is stored: no job will start or delete these stores")
 	}
 
 	if err != nil {
 		return err
 	}
 
-	if up := r.Stores().Except(func(s reconcile.Store) bool { return s.IsUp() || len(c.late.WithID(s.ID)) > 0 }); len(up) > 0 {
-		r.Env().Progressf("%s %s Up again", cluster.StoresText(up.IDs()), humanize.PluralWord(len(up), "is", "are"))
+	cancelled := r.Stores().Except(func(s reconcile.Store) bool { return len(c.late.WithID(s.ID)) > 0 })
+
+	if returned := cancelled.Except(reconcile.Store.IsUp); len(returned) > 0 {
+		r.Env().Resultf("cancelled the scale-in: %s Up again", returned.WithVerb())
+	}
+
+	if unstarted := cancelled.Where(reconcile.Store.IsUp); len(unstarted) > 0 && c.unstored == nil {
+		r.Env().Resultf("%s Up, and in no job", unstarted.WithVerb())
 	}
 
 	if err = c.reportLate(ctx, r); c.unstored != nil {
@@ -389,21 +395,22 @@ func (c *canceller) planWithdrawals(p *reconcile.Pass, jobs *reconcile.Jobs) (st
 				continue
 			}
 
-			text := fmt.Sprintf("remove %s from job %s of %s", s, j.ID, j.Actor)
+			object := fmt.Sprintf("%s from job %s of %s", s, j.ID, j.Actor)
 
 			hasQueue := slices.ContainsFunc(jobs.Remaining(j), func(other job.StoreSpec) bool {
 				return jobs.Phase(j, &other) == job.Pending && len(p.Stores.WithID(other.ID)) == 0
 			})
 
 			if hasQueue && (hadStarted || jobs.HasStarted(s)) {
-				text += "; its queued stores will not start"
+				object += "; its queued stores will not start"
 			}
 
 			steps = append(steps, change.Step{
 				Kind:    change.StepCancelInJob,
 				StoreID: s.ID,
 				Node:    reconcile.EntryOf(&j.Spec, s.Node).Node,
-				Text:    text,
+				Text:    "remove " + object,
+				Object:  object,
 				Do: func(context.Context) (string, error) {
 					if c.unstored != nil {
 						return "", &change.SkipError{Reason: c.unstored.Error()} // the next steps still set the stores Up

@@ -28,10 +28,12 @@ func AdviseWatching(sess *session.Session, nodes []topology.Node) advice.Advice 
 // minReportedWait is how long a wait has to be for a report to show more than its last line.
 const minReportedWait = time.Minute
 
-// ReportTombstones prints the next steps for the stores that have become Tombstone.
+// ReportTombstones reports the stores that have become Tombstone, and the next steps.
 func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
+	r.Env().Resultf("%s Tombstone", r.Stores().In(job.Tombstone).WithVerb())
+
 	if sess := r.Session(); sess.Env.Now().Sub(started) >= minReportedWait {
-		r.Env().Progressf("details: %v", advice.Audit.On(sess.ClusterArgs, r.Stores().IDs()...).With(advice.HTML("report.html")))
+		r.Env().NextStepf("for a report: %v", advice.Audit.On(sess.ClusterArgs, r.Stores().IDs()...).With(advice.HTML("report.html")))
 	}
 
 	RemindToPrune(ctx, r, r.Stores().In(job.Tombstone).IDs())
@@ -48,7 +50,7 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 	hasJob := func(id cluster.StoreID) bool { return teardowns[id].ID != "" }
 
 	for _, id := range lists.Where(ids, hasJob) {
-		r.Env().Progressf("%v will prune store %d", teardowns[id], id)
+		r.Env().Remarkf("%v will prune store %d", teardowns[id], id)
 	}
 
 	rest := adviseOnProtected(ctx, r, lists.Without(ids, hasJob))
@@ -56,7 +58,7 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		return
 	}
 
-	r.Env().Progressf("Before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
+	r.Env().NextStepf("before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
 }
 
 // adviseOnProtected prints how to prune each store that needs an override, and returns the other stores.
@@ -79,8 +81,8 @@ func adviseOnProtected(ctx context.Context, r *reconcile.Reconciler, ids []clust
 		}
 
 		command := advice.Prune.On(r.Session().ClusterArgs, id).With(advice.Override(blockers.IDs()...))
-		r.Env().Progressf("store %d is still protected: %v", id, blockers)
-		r.Env().Progressf("To prune it before you restart the cluster, run: %v", command)
+		r.Env().Remarkf("store %d is still protected: %v", id, blockers)
+		r.Env().NextStepf("to prune it before you restart the cluster, run: %v", command)
 	}
 
 	return rest

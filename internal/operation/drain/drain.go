@@ -29,8 +29,8 @@ type Monitor struct {
 	Operation string
 	// Interval is the polling interval.
 	Interval time.Duration
-	// Resume is the advice for continuing after an interrupt; see [reconcile.Operation].
-	Resume advice.Advice
+	// WithoutEbb is [change.View.WithoutEbb].
+	WithoutEbb []string
 
 	watch   progress.Watch
 	sampler *sampling.Sampler
@@ -171,7 +171,12 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluste
 
 	m.watch.PDElectedAt = p.Session.PDElectedAt
 	events, err := m.watch.Update(ctx, p.Session.PD, latest, p.Session.Env.Now())
-	p.Report(reconcile.Progress{Watch: &m.watch, Events: events, Queued: m.listQueued(ctx, p, latest), Changes: m.Operation != "", Resume: m.Resume})
+	p.Report(reconcile.Progress{
+		Watch:      &m.watch,
+		Events:     events,
+		Queued:     m.listQueued(ctx, p, latest),
+		WithoutEbb: m.WithoutEbb,
+	})
 
 	for _, e := range events {
 		m.sampler.RecordEvent(e)

@@ -55,7 +55,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	return r.Run(ctx, reconcile.Operation{
+	err = r.Run(ctx, reconcile.Operation{
 		Name:    change.OpFence,
 		Target:  job.Fenced,
 		Propose: opts.propose,
@@ -64,6 +64,11 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		// their own. That terminates, because a plan is refused if none of its hosts responds.
 		Tasks: []reconcile.Task{reconcile.ProposeAgain("fence")},
 	}, nodes)
+	if err == nil {
+		r.Env().Resultf("%s fenced, and cannot restart", r.Stores().WithVerb())
+	}
+
+	return err
 }
 
 // propose inspects the hosts, and returns the plan that fences the stores whose hosts respond.
@@ -85,7 +90,7 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		return o.propose(ctx, p)
 	}
 
-	plan.View.Announcement = fmt.Sprintf("waiting %s to verify that PD receives no heartbeat", o.Window)
+	plan.View.Activity = fmt.Sprintf("waiting %s to verify that PD receives no heartbeat", o.Window)
 
 	// Skip the observation window for a store that is known to be running.
 	if p.IsDryRun() && plan.Err() == nil && !f.stopsLiveStore() {
@@ -93,7 +98,7 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 			p.Session.Env.Warnf("%s", found.Summary)
 		}
 
-		f.Cluster.Notify(plan.View.Announcement)
+		p.Session.Env.Notifier.Activity(plan.View.Activity)
 
 		return nil, cmp.Or(f.Run(ctx), reconcile.ErrDryRun)
 	}

@@ -21,6 +21,7 @@ import (
 	"ebb/internal/operation/fence"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
+	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
 )
 
@@ -110,7 +111,8 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 
 	nodes := o.request.Nodes
 	resume := advice.New("to resume: %v", r.WithOverrides(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(nodes)...)))
-	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
+	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval}
+	monitor.WithoutEbb = []string{"no node leaves the topology"}
 
 	o.note = r.Note
 
@@ -132,11 +134,37 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 		o.Reporter.ShowAlternatives(o.plan.Alternatives)
 	}
 
+	if failure.KindOf(err) == failure.InProgress {
+		r.Env().Remarkf("without ebb, %s", humanize.JoinAnd(monitor.WithoutEbb))
+	}
+
 	if err == nil {
-		probe.ReportRemainingNodes(ctx, r)
+		reportRemoval(ctx, r)
 	}
 
 	return err
+}
+
+// reportRemoval reports the removed stores, and what remains on their hosts.
+func reportRemoval(ctx context.Context, r *reconcile.Reconciler) {
+	removed := r.Stores().In(job.Removed)
+	if len(removed) == 0 {
+		return
+	}
+
+	if !r.HasChanged() {
+		r.Env().Resultf("%s already removed", removed.WithVerb())
+		return
+	}
+
+	r.ReportRemoved(removed)
+	r.Env().Remarkf("no files were deleted")
+
+	if prune := advice.Prune.On(r.Session().ClusterArgs, removed.IDs()...); prune.IsAvailable() {
+		r.Env().NextStepf("to delete them later: %v", r.WithOverrides(prune))
+	}
+
+	probe.ReportRemainingNodes(ctx, r)
 }
 
 // propose checks all Regions and the hosts, and returns the plan that fences the stores and marks them as
@@ -303,7 +331,7 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 	}
 
 	if reminder := o.planner.describeKeptTargets(new(p.Spec())); reminder != "" {
-		p.Session.Env.ProgressOnce(reminder)
+		p.Session.Env.NextStepf("%s", reminder)
 	}
 
 	p.Advance(job.Removed, p.Stores)

@@ -77,7 +77,7 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 
 	command := r.WithOverrides(advice.ForceRemove.On(r.Session().ClusterArgs, old.ID).With(advice.Rebuild))
 	b.resume = advice.New("to resume: %v", command)
-	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: b.resume}
+	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval}
 
 	err := r.Run(ctx, reconcile.Operation{
 		Name:    change.OpForceRemove,
@@ -99,7 +99,7 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}
 
 	if err == nil && len(r.Stores().In(job.Removed)) > 0 {
-		r.Env().Progressf("%s was rebuilt as store %d, and PD has replaced all of its peers", old, b.successor.ID)
+		r.Env().Resultf("rebuilt %s as store %d; PD has replaced all of its peers", old, b.successor.ID)
 	}
 
 	return err
@@ -304,7 +304,7 @@ func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old
 			return successor, nil
 		}
 
-		sess.Env.ProgressOnce("waiting for the new store at " + old.Address + " to register with PD")
+		sess.Env.Notifier.Activity("waiting for the new store at " + old.Address + " to register with PD")
 
 		if err := sess.Env.Sleep(ctx, registrationInterval); err != nil {
 			return nil, err

@@ -59,7 +59,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	plan, total := s.planRemoval(opts.IncludeWait), len(s.Report.Orphans)
 	if len(plan.Steps) == 0 {
 		if total == 0 {
-			r.Env().Progressf("no Region has a peer%s", cmp.Or(s.Report.DescribeFilter(), " on a removed store"))
+			r.Env().Resultf("no Region has a peer%s", cmp.Or(s.Report.DescribeFilter(), " on a removed store"))
 		}
 
 		if err := opts.ShowEmptyPlan(plan); err != nil {
@@ -81,7 +81,7 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	s.WarnMissingReplicas(ctx)
 
 	if removed == total {
-		r.Env().Progressf("removed %s", humanize.CountWithNoun(removed, "orphan peer"))
+		r.Env().Resultf("removed %s", humanize.CountWithNoun(removed, "orphan peer"))
 		return nil
 	}
 
@@ -117,6 +117,7 @@ func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int
 func (s *Survey) planRemoval(includeWait bool) Plan {
 	plan := Plan{Plan: change.NewPlan(OpApply, s.snap), Consequences: s.describeConsequences()}
 	plan.Concurrency = concurrentRemovals
+	plan.View.Activity = "removing the orphan peers"
 
 	rm := &remover{survey: s, mu: semaphore.NewWeighted(1)}
 
@@ -134,7 +135,7 @@ func (s *Survey) planRemoval(includeWait bool) Plan {
 }
 
 func (s *Survey) describeConsequences() string {
-	text := "This cannot be undone. "
+	var text string
 
 	if slices.ContainsFunc(s.Report.Stores, func(g operators.RemovedStore) bool { return g.Address == "" }) {
 		text += "ebb has no address for some of these stores and cannot check whether they are still running. " +

@@ -122,16 +122,18 @@ func (td *teardown) warnOfObstacles(obstacles []finding.Finding) {
 		}
 	}
 
-	isDroppedByPD := td.StoreID != 0 && td.Cluster.Snap.Store(td.StoreID) == nil
-
-	switch {
-	case isDroppedByPD && !td.isAbandoned(): // addTombstoneRemoval gives this advice for the stores that PD still has
-		first.Remediation = advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever))
-	case td.isDown(), td.successor != nil, td.isAbandoned():
+	if td.isDown() || td.successor != nil || td.isAbandoned() {
 		first.Remediation = advice.Advice{}
 	}
 
-	td.AddFinding(finding.Warning, "host", summary+strings.TrimPrefix(first.Summary, td.name()+": "), first.Remediation, first.Evidence...)
+	result := finding.Warning
+	if td.isAbandoned() { // the operator has asked for it
+		result = finding.Note
+	} else if td.StoreID != 0 {
+		first.Remediation = advice.OneOf(first.Remediation, advice.New("to leave the files there: %v", td.finishWith(advice.CleanupNever)))
+	}
+
+	td.AddFinding(result, "host", summary+strings.TrimPrefix(first.Summary, td.name()+": "), first.Remediation, first.Evidence...)
 }
 
 // describeEnabledUnit warns of a service that ebb has not disabled.

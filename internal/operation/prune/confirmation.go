@@ -3,7 +3,6 @@ package prune
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
@@ -75,7 +74,8 @@ func locations(teardowns []*teardown) (hosts, dirs []string) {
 // announceTeardowns describes in a plan the teardowns that will run later. when is the start of that sentence, such
 // as "After the migration".
 func (p *planner) announceTeardowns(plan *change.Plan, when string, teardowns []*teardown) {
-	plan.SetFollowUp(strings.TrimSpace(plan.View.FollowUp + " " + when + ", " + describeDeletions(teardowns)))
+	plan.HasLaterChanges = true
+	plan.View.LaterCondition = when
 	plan.View.LaterTargets = p.describeTargets(teardowns)
 
 	for _, td := range teardowns {
@@ -89,16 +89,12 @@ func (p *planner) announceTeardowns(plan *change.Plan, when string, teardowns []
 		}
 
 		for _, dir := range td.DeletedDirs() {
-			plan.View.LaterSteps = append(plan.View.LaterSteps, change.Step{Kind: kind, Host: td.SSHAddress, Path: dir, Kept: td.keptIn(dir)})
+			step := change.Step{Kind: kind, Host: td.SSHAddress, Path: dir, Kept: td.keptIn(dir)}
+			if td.facts != nil {
+				step.Bytes = td.facts.Dirs[dir].Bytes
+			}
+
+			plan.View.LaterSteps = append(plan.View.LaterSteps, step)
 		}
 	}
-}
-
-// describeDeletions ends a sentence about a later teardown.
-func describeDeletions(teardowns []*teardown) string {
-	if _, dirs := locations(teardowns); len(dirs) == 0 {
-		return "no directory will be deleted."
-	}
-
-	return "ebb will prune " + humanize.Plural(len(teardowns), "node") + "."
 }

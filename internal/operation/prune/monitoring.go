@@ -45,10 +45,10 @@ func (pr *Pruner) mayRemoveTargets(t *topology.Topology) bool {
 }
 
 // noteKeptTargets reports the hosts whose exporters stay in Prometheus after a plan. It also records for
-// RemindOfMonitoring whether a removed node stays there.
+// remindOfMonitoring whether a removed node stays there.
 func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *planner) {
 	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
-		p.Session.Env.ProgressOnce(monitoring.DescribeKeptHosts(planner.Cluster.Topology, hosts))
+		p.Session.Env.NextStepf("%s", monitoring.DescribeKeptHosts(planner.Cluster.Topology, hosts))
 	}
 
 	for _, s := range p.Stores {
@@ -58,10 +58,10 @@ func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *planner) {
 	}
 }
 
-// RemindOfMonitoring prints the tiup command that updates Prometheus, if nodes were removed without that edit.
-func (pr *Pruner) RemindOfMonitoring(r *reconcile.Reconciler) {
+// remindOfMonitoring prints the tiup command that updates Prometheus, if nodes were removed without that edit.
+func (pr *Pruner) remindOfMonitoring(r *reconcile.Reconciler) {
 	if t := r.Session().Topology; pr.keptTargets.Load() && monitoring.IsDeployed(t) {
-		r.Env().ProgressOnce(monitoring.DescribeKeptNodes(t))
+		r.Env().NextStepf("%s", monitoring.DescribeKeptNodes(t))
 	}
 }
 
@@ -144,7 +144,7 @@ func (p *planner) describeTargets(teardowns []*teardown) string {
 		return ""
 	}
 
-	return fmt.Sprintf("The Prometheus targets %s will be removed from %s.", strings.Join(targets, ", "), p.Monitoring.Files())
+	return fmt.Sprintf("ebb will remove the Prometheus targets %s from %s.", strings.Join(targets, ", "), p.Monitoring.Files())
 }
 
 // retrySteps returns the steps that repeat failed edits of Prometheus. Only the plan of a prune has them,
@@ -167,7 +167,7 @@ func (pr *Pruner) proposeRetries(ctx context.Context, p *reconcile.Pass, planner
 	case plan.Steps != nil:
 		return reconcile.NewConfirmation(plan, "Remove the targets from Prometheus?")
 	case pr.hasLeftOutAll:
-		p.Session.Env.Progressf("nothing else to prune")
+		p.Session.Env.Resultf("nothing else to prune")
 	default:
 		_, whyListed := planner.CanRemoveTombstones()
 		pr.reportNothingToPrune(p, whyListed)

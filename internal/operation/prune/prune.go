@@ -103,13 +103,32 @@ func (pr *Pruner) run(ctx context.Context, r *reconcile.Reconciler) error {
 		Propose: pr.Propose,
 	}, pr.Request.Nodes)
 
-	hasFinishedAny := err == nil || len(r.Stores().In(job.Removed)) > 0
-	if r.IsApproved() && r.HasChanged() && hasFinishedAny {
-		pr.RemindOfMonitoring(r)
-		probe.ReportRemainingNodes(ctx, r)
+	pr.Conclude(ctx, r, err)
+
+	if err == nil && r.HasChanged() && len(r.Stores()) == 0 {
+		r.Env().Resultf("finished the cleanup after earlier removals")
 	}
 
 	return err
+}
+
+// Conclude reports the stores that an operation has removed, and what remains on their machines. err is the
+// error of the operation.
+func (pr *Pruner) Conclude(ctx context.Context, r *reconcile.Reconciler, err error) {
+	removed := r.Stores().In(job.Removed)
+	if !r.IsApproved() || !r.HasChanged() || len(removed) == 0 {
+		return
+	}
+
+	if err == nil { // an error has a line for each store
+		r.ReportRemoved(removed)
+	}
+
+	pr.remindOfMonitoring(r)
+
+	if ctx.Err() == nil { // the probes take time
+		probe.ReportRemainingNodes(ctx, r)
+	}
 }
 
 // Propose inspects and plans, and returns nil if there is nothing to do. The reconciler shows the plan, and
@@ -164,7 +183,7 @@ func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *pl
 	}
 
 	if hosts, _ := locations(planner.Teardowns); hosts != nil { // the inspection can be slow
-		p.Session.Env.ProgressOnce("inspecting " + humanize.AbbreviateList(hosts) + " …")
+		p.Session.Env.Notifier.Activity("inspecting " + humanize.AbbreviateList(hosts))
 	}
 
 	if err := planner.Inspect(ctx); err != nil {
@@ -178,7 +197,7 @@ func (pr *Pruner) planChange(ctx context.Context, p *reconcile.Pass, planner *pl
 	pr.requeuePostponed(p, planner)
 
 	if ready := lists.Where(planner.Teardowns, isReady); len(ready) > 0 {
-		plan.View.Announcement = "cleaning up " + humanize.Plural(len(ready), "node")
+		plan.View.Activity = "cleaning up " + humanize.Plural(len(ready), "node")
 	}
 
 	return &reconcile.Change{Plan: plan, Verify: func(context.Context) error {

@@ -176,7 +176,7 @@ func isReady(td *teardown) bool { return td.Postponed == nil }
 // finish advances the stores of a pass whose steps have succeeded.
 func (pr *Pruner) finish(p *reconcile.Pass, planner *planner) {
 	for _, td := range lists.Where(planner.Teardowns, isReady) {
-		warnOfLeftovers(p, td)
+		reportLeftovers(&p.Session.Env, td)
 	}
 
 	pr.noteKeptTargets(p, planner)
@@ -199,19 +199,30 @@ func markUnlisted(p *reconcile.Pass, planner *planner) {
 	}
 }
 
-// warnOfLeftovers reports what stays on a host, unless the plan was shown and has announced it.
-func warnOfLeftovers(p *reconcile.Pass, td *teardown) {
-	for _, f := range td.Findings {
-		if td.planner.Approved && td.plan.DeletesNothing && f.Result == finding.Warning {
-			p.WarnOnce(f.Summary)
+// reportLeftovers adds to the result of the command what stays on a host, and what to do about it.
+func reportLeftovers(env *session.Env, td *teardown) {
+	switch leftover := td.leftover(); {
+	case td.isAbandoned():
+		env.Remarkf("the files of %s stay on its host", td)
+
+		if td.successor == nil && !td.hasForeignDeployment() { // otherwise another store can be using the disk
+			env.NextStepf("erase the old data of %s before its disk is used again", td)
+		}
+
+	case leftover != "":
+		env.Remarkf("%s still needs cleanup: %s", td.name(), strings.TrimPrefix(leftover, td.name()+": "))
+
+		if len(td.Retained) == 0 { // otherwise the error has the command, with its overrides
+			env.NextStepf("to clean up later: %v", td.pruneCommand())
 		}
 	}
 
-	if td.run.failure != nil && !td.plan.DeletesNothing {
-		p.WarnOnce(fmt.Sprintf("%s still needs cleanup: %v", td.name(), td.run.failure))
-	}
+	// A plan that was shown has already warned of a unit that stays.
+	isUnitFinding := func(f finding.Finding) bool { return f.Name == "unit" }
+	keepsUnit := td.planner.Approved && td.plan.DeletesNothing && slices.ContainsFunc(td.Findings, isUnitFinding)
+	hasFailedOnUnit := td.run.failure != nil && td.facts.Unit.Exists() && !td.run.isUnitRemoved
 
-	if td.run.failure != nil && td.facts.Unit.Exists() && !td.run.isUnitRemoved {
-		p.WarnOnce(td.describeEnabledUnit())
+	if keepsUnit || hasFailedOnUnit {
+		env.Remarkf("%s", td.describeEnabledUnit())
 	}
 }

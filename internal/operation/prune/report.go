@@ -16,13 +16,13 @@ import (
 // left.
 func (pr *Pruner) reportNothingToPrune(p *reconcile.Pass, whyListed string) {
 	if len(pr.Options.Names) > 0 || pr.Unattended { // a scale-in always names its stores
-		p.Session.Env.Progressf("nothing to prune for the named stores")
+		p.Session.Env.Resultf("nothing to prune for the named stores")
 	} else {
-		p.Session.Env.Progressf("nothing to prune: no node in the topology is Tombstone")
+		p.Session.Env.Resultf("nothing to prune: no node in the topology is Tombstone")
 	}
 
 	if whyListed != "" {
-		p.Session.Env.Progressf("%s", whyListed)
+		p.Session.Env.Remarkf("%s", whyListed)
 	}
 }
 
@@ -31,11 +31,11 @@ func reportLeavingNodes(r *reconcile.Reconciler) {
 	sess := r.Session()
 
 	for _, n := range sess.LeavingNodes() {
-		sess.Env.Warnf("%s was not pruned: it is still Offline, with %s left", n.Store, humanize.Plural(n.Store.RegionCount, "Region"))
+		sess.Env.Remarkf("%s was not pruned: it is still Offline, with %s left", n.Store, humanize.Plural(n.Store.RegionCount, "Region"))
 	}
 
 	if len(sess.LeavingNodes()) > 0 {
-		sess.Env.Hintf("to wait until the migration has ended: %v", advice.Watch.On(sess.ClusterArgs))
+		sess.Env.NextStepf("to wait until the migration has ended: %v", advice.Watch.On(sess.ClusterArgs))
 	}
 }
 
@@ -53,7 +53,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 		}
 
 		if n.Instance.Offline {
-			r.Env().Progressf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
+			r.Env().NextStepf("%s was scaled in, and PD no longer has a record of it; to prune it: %v",
 				n.Instance.ID, advice.Prune.On(sess.ClusterArgs).WithNodes(n.Instance.ID))
 		} else {
 			unmarked = append(unmarked, n)
@@ -61,7 +61,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 	}
 
 	if len(unmarked) > 0 {
-		r.Env().Progressf("skipped, in the topology but not in PD (to prune, specify with -N): %s",
+		r.Env().Remarkf("skipped, in the topology but not in PD (to prune, specify with -N): %s",
 			humanize.AbbreviateList(session.NodeNames(unmarked)))
 		explainUnjoinedNodes(ctx, r, unmarked, ssh)
 	}
@@ -72,7 +72,7 @@ func reportUnknownNodes(ctx context.Context, r *reconcile.Reconciler, pruned []t
 func explainUnjoinedNodes(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node, ssh *session.SSHOptions) {
 	for _, n := range probe.InspectUnjoinedNodes(ctx, r.Session(), nodes, *ssh) {
 		if line := n.Process.FatalLine(); line != "" {
-			r.Env().Progressf("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
+			r.Env().Notef("%s has not joined the cluster; the last fatal line of its log: %s", n.Address, line)
 		}
 	}
 }

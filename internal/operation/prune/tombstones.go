@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
@@ -16,7 +15,7 @@ import (
 	"ebb/topology"
 )
 
-// addTombstoneRemoval adds the step that removes PD's Tombstone records, or a warning that explains why
+// addTombstoneRemoval adds the step that removes PD's Tombstone records, or a note that explains why
 // they must stay. leftUnclean are the stores of this plan whose hosts will not be clean.
 func (p *planner) addTombstoneRemoval(leftUnclean []*cluster.Store) {
 	// Whichever concurrent plan finishes last removes the records.
@@ -24,7 +23,7 @@ func (p *planner) addTombstoneRemoval(leftUnclean []*cluster.Store) {
 
 	unclean := append(lists.Without(p.uncleanStores(p.Cluster.Snap.Stores), isConcurrent), leftUnclean...)
 	if len(unclean) > 0 {
-		p.warnOfKeptTombstones(unclean)
+		p.noteKeptTombstones(unclean)
 		return
 	}
 
@@ -43,26 +42,16 @@ func (p *planner) addTombstoneRemoval(leftUnclean []*cluster.Store) {
 	})
 }
 
-func (p *planner) warnOfKeptTombstones(unclean []*cluster.Store) {
+func (p *planner) noteKeptTombstones(unclean []*cluster.Store) {
 	f := finding.Finding{
 		Name:    "records",
-		Result:  finding.Warning,
+		Result:  finding.Note,
 		Stores:  cluster.StoreIDs(unclean),
 		Summary: p.describeKeptTombstones(unclean),
 	}
 
 	if gone := cluster.FilterStores(p.Cluster.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
 		f.Summary += "; the clean stores also stay listed for 30 days, because PD can only remove all records together"
-	}
-
-	// Refused and postponed stores already have their own advice.
-	anyPostponed := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return td.Postponed != nil })
-	deferred := lists.Map(lists.Where(p.Teardowns, func(td *teardown) bool { return td.leftover() != "" }), (*teardown).Key)
-
-	if len(deferred) > 0 && p.builder.Plan.Err() == nil && !anyPostponed {
-		f.Remediation = advice.OneOf(
-			advice.New("to clean up later: %v", p.Cluster.PruneWith),
-			advice.New("to leave the files there: %v", p.Cluster.PruneWith.WithNodes(deferred...).With(advice.CleanupNever)))
 	}
 
 	p.builder.Plan.Findings = append(p.builder.Plan.Findings, f)

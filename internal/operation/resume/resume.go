@@ -221,6 +221,10 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	nodes := sess.FilterNodes(func(store *cluster.Store, _ time.Time) bool { return slices.Contains(s.paused, store.ID) })
 
 	err := r.ApplyBeforeJob(ctx, nodes, reconcile.NewConfirmation(s.planEndOfPause(r), "End the pause?"))
+	if err == nil {
+		r.Env().Resultf("ended the pause of %s", cluster.StoresText(s.paused))
+	}
+
 	if err == nil && len(s.idle)+len(s.running) == 0 && len(s.jobs.Invalid) > 0 {
 		return failure.Partial.New("the pause has ended, but key "+s.jobs.Invalid[0]+" is not a valid job", invalidJobHint)
 	}
@@ -269,7 +273,6 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 	switch {
 	case len(s.idle) == 1:
 		plan.View.Title += ", and then run job " + s.idle[0].ID
-		note("job", "job "+s.idle[0].ID+" needs a process to run it; its plan will follow")
 	case len(s.idle) > 1:
 		for _, j := range s.idle {
 			plan.Findings = append(plan.Findings, finding.Finding{
@@ -366,7 +369,7 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s has no work left for %s", opts.JobID, cluster.StoresText(s.named)), list)
 
 	case slices.ContainsFunc(s.jobs.All, hasID):
-		r.Env().Progressf("nothing to resume: job %s is finished", opts.JobID)
+		r.Env().Resultf("nothing to resume: job %s is finished", opts.JobID)
 
 	case len(s.jobs.Invalid) > 0:
 		return failure.Inconclusive.Wrap(fmt.Errorf("resume: key %s is not a valid job", s.jobs.Invalid[0]), invalidJobHint)
@@ -375,10 +378,10 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there is no job %q", opts.JobID), list)
 
 	case len(s.named) > 0:
-		r.Env().Progressf("nothing to resume: %s, and in no unfinished job", notPaused)
+		r.Env().Resultf("nothing to resume: %s, and in no unfinished job", notPaused)
 
 	default:
-		r.Env().Progressf("nothing to resume: no unfinished jobs, and %s", notPaused)
+		r.Env().Resultf("nothing to resume: no unfinished jobs, and %s", notPaused)
 	}
 
 	return nil

@@ -143,7 +143,7 @@ func (e *editRepeater) repeatMark(ctx context.Context, p *reconcile.Pass, s reco
 
 	builder := preflight.NewBuilder(change.OpScaleIn, sess.Snap, new(evidence.NewRequest(ctx, sess, leaving)))
 	builder.AddOfflineMark(true)
-	builder.Plan.View.Announcement = "the topology lacks the offline mark of " + s.String()
+	sess.Env.ProgressOnce("the topology lacks the offline mark of " + s.String())
 
 	return p.Apply(ctx, &reconcile.Change{Plan: builder.Plan})
 }
@@ -178,7 +178,7 @@ func (e *editRepeater) repeatRemoval(ctx context.Context, p *reconcile.Pass, s r
 	deployment.Finished = true
 
 	builder := preflight.NewBuilder(change.OpPrune, sess.Snap, &hostCluster.Request)
-	builder.Plan.View.Announcement = nodeOf(s) + " was pruned, but is in the topology again"
+	sess.Env.ProgressOnce(nodeOf(s) + " was pruned, but is in the topology again")
 	hostCluster.AddTopologyRemoval(builder, "", []*host.Deployment{&deployment})
 
 	err = p.Apply(ctx, &reconcile.Change{Plan: builder.Plan})

@@ -58,7 +58,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	case o.Target == job.Removed:
 		return o.pruner.Propose(ctx, p)
 	default:
-		p.Session.Env.Progressf("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
+		p.Session.Env.Notef("%s already Tombstone", humanize.PluralWithVerb(len(all), "store", "is", "are"))
 
 		if p.IsDryRun() {
 			return nil, reconcile.ErrDryRun
@@ -93,6 +93,8 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 	confirmation.Leaving = all.IDs()
 	confirmation.Terms = []string{o.Schedule.Describe()}
 	confirmation.HasStarted = !slices.ContainsFunc(all, reconcile.Store.IsUp)
+	confirmation.Plan.View.HasStarted = confirmation.HasStarted
+	confirmation.Plan.View.WithoutEbb = o.monitor.WithoutEbb
 
 	if o.Target == job.Removed {
 		if err := o.addDeletions(ctx, p, confirmation); err != nil {

@@ -16,13 +16,13 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/migration/tune"
 	"ebb/internal/migration/window"
-	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/operation/drain"
 	"ebb/internal/operation/prune"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
+	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -109,7 +109,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	if len(nodes) == 0 {
-		r.Env().Progressf("nothing left to do")
+		r.Env().Resultf("nothing left to do")
 		return nil
 	}
 
@@ -238,16 +238,22 @@ func (o *Options) isUnattended() bool {
 }
 
 func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
-	isUnattended := o.isUnattended() || isThrottled(ctx, r.Session(), nodes)
+	hasStoredSchedule := isThrottled(ctx, r.Session(), nodes)
+	isUnattended := o.isUnattended() || hasStoredSchedule
 
 	var resume advice.Advice // ebb watch would not start stores, prune them, apply a schedule or set the speed
 	if !isUnattended && o.Speed == job.DefaultSpeed {
 		resume = drain.AdviseWatching(r.Session(), nodes)
 	}
 
-	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval, Resume: resume}
+	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval}
 	if o.Speed != job.DefaultSpeed {
 		o.monitor.Interval = min(o.Interval, tune.ObserveInterval)
+	}
+
+	o.monitor.WithoutEbb = o.describeDependentWork(len(nodes) > 1)
+	if o.Schedule.IsRestrictive() || hasStoredSchedule {
+		o.monitor.WithoutEbb = append(o.monitor.WithoutEbb, "no window or rate limit applies")
 	}
 
 	o.throttler = drain.NewThrottler(o.monitor, o.isRepair())
@@ -282,9 +288,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 		}
 	}
 
-	if err == nil {
-		o.conclude(ctx, r, started)
-	}
+	o.conclude(ctx, r, started, err)
 
 	return err
 }
@@ -298,27 +302,49 @@ func (o *operation) auditTarget() string {
 	return o.Target.String()
 }
 
-// conclude prints the next steps after the stores have reached the target phase.
-func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, started time.Time) {
+// describeDependentWork returns a clause for each option that has no effect without this process. It leaves out
+// the window and the rate, which can change during the run, and which the limit controller reports at the end.
+func (o *Options) describeDependentWork(hasQueuedStores bool) (clauses []string) {
+	if o.OneByOne && hasQueuedStores {
+		clauses = append(clauses, "no queued store starts")
+	}
+
+	if len(o.To) > 0 {
+		clauses = append(clauses, "PD chooses the target stores")
+	}
+
+	if o.Speed != job.DefaultSpeed {
+		clauses = append(clauses, "PD returns to its default speed")
+	}
+
+	if o.Target == job.Removed {
+		clauses = append(clauses, "nothing is pruned")
+	}
+
+	return clauses
+}
+
+// conclude reports how things stand after the operation has ended with err.
+func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, started time.Time, err error) {
 	sess, stores := r.Session(), r.Stores().In(o.Target)
 
+	stopped := o.describeDependentWork(len(r.Stores().In(job.Pending)) > 0)
+	if failure.KindOf(err) == failure.InProgress && len(stopped) > 0 {
+		r.Env().Remarkf("without ebb, %s", humanize.JoinAnd(stopped))
+	}
+
 	switch {
-	case len(stores) == 0: // all were cancelled
+	case o.Target == job.Removed:
+		o.pruner.Conclude(ctx, r, err)
+
+	case err != nil, len(stores) == 0: // the error has the state of each store
 
 	case o.Target == job.Offline:
-		state := "is running"
-		if slices.ContainsFunc(stores, reconcile.Store.IsUp) {
-			state = "has started"
-		}
-
 		sampling.SampleStores(&sess.Env, sampling.ScalingIn, sess.Snap, stores.IDs())
-		r.Env().Progressf("the scale-in %s; to watch it: %v", state, drain.WatchCommand(sess, stores.Nodes()))
-
-	case o.Target == job.Tombstone:
-		drain.ReportTombstones(ctx, r, started)
+		r.Env().Resultf("%s Offline, and PD is migrating the Regions", stores.WithVerb())
+		r.Env().NextStepf("to watch the migration: %v", drain.WatchCommand(sess, stores.Nodes()))
 
 	default:
-		o.pruner.RemindOfMonitoring(r)
-		probe.ReportRemainingNodes(ctx, r)
+		drain.ReportTombstones(ctx, r, started)
 	}
 }

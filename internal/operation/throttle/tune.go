@@ -78,7 +78,7 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 	case own.Err != nil:
 		return failure.Inconclusive.Wrap(own.Err, "")
 	default:
-		r.Env().Progressf("nothing to restore: %s", nothing)
+		r.Env().Resultf("nothing to restore: %s", nothing)
 		return nil
 	}
 
@@ -86,7 +86,13 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 		nodes = sess.LeavingNodes()
 	}
 
-	return r.ApplyOnce(ctx, nodes, reconcile.NewConfirmation(plan, "Restore the store limits?"))
+	if err := r.ApplyOnce(ctx, nodes, reconcile.NewConfirmation(plan, "Restore the store limits?")); err != nil {
+		return err
+	}
+
+	r.Env().Resultf("restored the store limits")
+
+	return nil
 }
 
 // CheckRecord returns an error if the record of the limits is invalid, so that it is unknown which limits are ebb's.

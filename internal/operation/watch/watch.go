@@ -36,9 +36,9 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 
 	if len(nodes) == 0 {
 		if len(names) > 0 {
-			r.Env().Progressf("no scale-in is running for the named stores")
+			r.Env().Resultf("no scale-in is running for the named stores")
 		} else {
-			r.Env().Progressf("no scale-in is running")
+			r.Env().Resultf("no scale-in is running")
 		}
 
 		unpruned := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })

@@ -88,7 +88,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		opts.PDTimeout = session.DefaultPDTimeout
 	}
 
-	d := &defragmenter{opts: opts, sess: r.Session(), reportf: r.Env().Progressf}
+	d := &defragmenter{opts: opts, sess: r.Session(), reportf: r.Env().Resultf}
 
 	if err := d.discover(ctx); err != nil {
 		return err
@@ -101,7 +101,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		}
 
 		m := d.planned.largest()
-		r.Env().Progressf("nothing to do: no member reaches the threshold; the largest database has %s, of which %s is free",
+		r.Env().Resultf("nothing to do: no member reaches the threshold; the largest database has %s, of which %s is free",
 			formatBytes(m.Size), humanize.Percent(m.Fragmentation()))
 
 		return nil
@@ -115,6 +115,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
+	r.Env().Resultf("defragmented %s", humanize.Plural(len(selected), "PD member"))
 	d.reportResult(ctx)
 
 	return nil
@@ -160,16 +161,18 @@ func (d *defragmenter) plan(selected members) *change.Plan {
 
 		if m.Leader && !isFull && len(d.planned.healthy()) > 1 {
 			plan.Add(change.Step{
-				Kind: change.StepTransferLeader,
-				Text: "transfer the leadership away from " + m.Name + "; TiDB waits for the new PD leader",
-				Do:   func(ctx context.Context) (string, error) { return d.prepareToPause(ctx, m.ID) },
+				Kind:   change.StepTransferLeader,
+				Text:   "transfer the leadership away from " + m.Name + "; TiDB waits for the new PD leader",
+				Object: m.Name,
+				Do:     func(ctx context.Context) (string, error) { return d.prepareToPause(ctx, m.ID) },
 			})
 		}
 
 		plan.Add(change.Step{
-			Kind: change.StepDefragment,
-			Text: "defragment " + m.Name,
-			Do:   func(ctx context.Context) (string, error) { return d.defragment(ctx, m.ID) },
+			Kind:   change.StepDefragment,
+			Text:   "defragment " + m.Name,
+			Object: m.Name,
+			Do:     func(ctx context.Context) (string, error) { return d.defragment(ctx, m.ID) },
 		})
 	}
 
@@ -274,9 +277,9 @@ func (d *defragmenter) reportResult(ctx context.Context) {
 
 	if i := slices.IndexFunc(d.latest, Member.IsNearQuota); i >= 0 {
 		m := d.latest[i]
-		d.sess.Env.Warnf("the database of %s is still at %s; %s; %s",
+		d.sess.Env.Remarkf("the database of %s is still at %s; %s; %s",
 			m.Name, m.DescribeQuota(), d.describeContents(ctx, m), pdhealth.QuotaConsequence)
-		d.sess.Env.Hintf("%s", d.raiseQuotaAdvice())
+		d.sess.Env.NextStepf("%s", d.raiseQuotaAdvice())
 	}
 }
 

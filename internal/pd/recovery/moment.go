@@ -92,7 +92,7 @@ func (r *restorer) resumeMoment(clusterID uint64, until time.Time) (time.Time, e
 		return until, nil
 
 	case r.opts.Until == saved.Until:
-		r.env.Progressf("Resuming the restore to %s.", metadata.FormatTime(saved.Moment))
+		r.env.Notef("resuming the restore to %s", metadata.FormatTime(saved.Moment))
 		return saved.Moment, nil
 
 	case r.opts.Until == "":
@@ -214,31 +214,31 @@ func (r *restorer) reportLaterChanges(p *metadata.Point) {
 	switch {
 	case r.until.IsZero():
 	case r.clockErr != nil:
-		r.env.Progressf("The times of a backup are from PD's clock, which ebb could not read. "+
-			"If that clock differs from yours, adjust %s.", advice.FlagUntil)
+		r.env.Notef("the times of a backup are from PD's clock, which ebb could not read. "+
+			"If that clock differs from yours, adjust %s", advice.FlagUntil)
 	default:
-		r.env.Progressf("The times of a backup and of %s are from PD's clock.", advice.FlagUntil)
+		r.env.Notef("the times of a backup and of %s are from PD's clock", advice.FlagUntil)
 	}
 
 	moment, end := metadata.FormatTime(p.Moment), metadata.FormatTime(p.End)
 
 	if len(p.Later) == 0 {
-		r.env.Progressf("The backup is known to be complete up to %s. It has no changes after the restored moment.", end)
+		r.env.Notef("the backup is known to be complete up to %s. It has no changes after the restored moment", end)
 		return
 	}
 
-	r.env.Progressf("The backup is known to be complete up to %s. These changes will not be restored:", end)
+	r.env.Notef("the backup is known to be complete up to %s. These changes will not be restored:", end)
 
 	for i, c := range p.Later {
 		if i == maxListedChanges && !r.opts.Verbose {
-			r.env.Progressf("and %d more (-v lists them)", len(p.Later)-i)
+			r.env.Notef("and %d more (-v lists them)", len(p.Later)-i)
 			break
 		}
 
-		r.env.Progressf("%s %s", metadata.FormatTime(c.Before), c.Text)
+		r.env.Notef("%s %s", metadata.FormatTime(c.Before), c.Text)
 	}
 
-	r.env.Progressf("To restore the state just before a change, pass its time to %s.", advice.FlagUntil)
+	r.env.Notef("to restore the state just before a change, pass its time to %s", advice.FlagUntil)
 	r.addWarning("later-changes",
 		fmt.Sprintf("the restore will omit %s after %s", humanize.CountWithNoun(len(p.Later), "change"), moment),
 		advice.New("repeat the changes that you want to keep before you run %v", advice.PDResume.On(r.sess.ClusterArgs)))

@@ -119,7 +119,7 @@ func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
 	}
 
 	if r.opts.DryRun {
-		r.env.Progressf("PD is serving this cluster and needs no restore. After a loss of PD, the steps would be:")
+		r.env.Notef("PD is serving this cluster and needs no restore. After a loss of PD, the steps would be:")
 
 		return stepStop, nil
 	}
@@ -143,7 +143,7 @@ func (r *restorer) refuseRollback() error {
 	}
 
 	if r.opts.DryRun {
-		r.env.Progressf("PD is running, so ebb would refuse this restore. Instead, %s", way)
+		r.env.Notef("PD is running, so ebb would refuse this restore. Instead, %s", way)
 		return nil
 	}
 

@@ -166,22 +166,22 @@ func (r *restorer) apply(ctx context.Context) error {
 		r.env.Warnf("%v", err)
 	}
 
-	r.env.Progressf("The backup was written to PD. Next steps:")
+	r.env.Resultf("the backup was written to PD; scheduling stays halted for now")
 
 	if r.loginErr != nil {
 		r.reportManualSteps(stepStopAgain)
 	}
 
 	if len(r.opts.Cluster.PDEndpoints) > 0 {
-		r.env.Hintf("restart all PDs, and make them reachable for the stores")
+		r.env.NextStepf("restart all PDs, and make them reachable for the stores")
 	}
 
 	for _, f := range lists.Without(r.plan.Findings[1:], isClockProblem) {
-		r.env.Hintf("%s", f.Remediation)
+		r.env.NextStepf("%s", f.Remediation)
 	}
 
-	r.env.Hintf("when the stores are back, resume scheduling: %v", advice.PDResume.On(r.sess.ClusterArgs))
-	r.env.Hintf("then restart the TiDB servers one at a time; until then, they detect schema changes late")
+	r.env.NextStepf("when the stores are back, resume scheduling: %v", advice.PDResume.On(r.sess.ClusterArgs))
+	r.env.NextStepf("then restart the TiDB servers one at a time; until then, they detect schema changes late")
 
 	return nil
 }

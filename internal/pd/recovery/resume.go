@@ -52,7 +52,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 	}
 
 	if plan == nil {
-		r.Env().Progressf("nothing to do: no restore has halted scheduling")
+		r.Env().Resultf("nothing to do: no restore has halted scheduling")
 		return nil
 	}
 
@@ -60,7 +60,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 		return err
 	}
 
-	r.Env().Progressf("Scheduling has resumed.")
+	r.Env().Resultf("scheduling has resumed")
 
 	return nil
 }

@@ -98,12 +98,18 @@ type View struct {
 	Verbose bool
 	// FollowUp describes the work that follows the steps of the plan.
 	FollowUp string
-	// LaterSteps are the units and directories that the follow-up removes. They have no Do and no size.
+	// LaterSteps are the units and directories that the follow-up removes. They have no Do.
+	// LaterCondition says when that happens, such as "After the migration".
 	// LaterTargets is a sentence about the Prometheus targets that it removes, or "".
-	LaterSteps   []Step
-	LaterTargets string
-	// Announcement, if set, is reported before the first step.
-	Announcement string
+	LaterSteps     []Step
+	LaterCondition string
+	LaterTargets   string
+	// Activity, if set, is shown while the steps run, such as "cleaning up 2 nodes".
+	Activity string
+	// WithoutEbb has a clause for each thing that changes if the process ends early, such as "nothing is pruned".
+	WithoutEbb []string
+	// HasStarted is set if all stores of a scale-in are already leaving.
+	HasStarted bool
 	// AfterChanges is set if the command has already changed something before this plan.
 	AfterChanges bool
 	// Speed describes the speed of a scale-in with --speed. IsSpeedOnly is set if the plan omits the rest of the scale-in.

@@ -19,7 +19,7 @@ type Step struct {
 	Nodes   []string        `json:"nodes,omitempty"`    // set for topology steps
 	// Text describes the step, without a final period.
 	Text string `json:"text"`
-	// Object names the item that the step removes, such as "store 4 from PD", for use in lists. It can be
+	// Object names what the step acts on, such as "store 4 from PD", for lists and reports. It can be
 	// empty.
 	Object string `json:"-"`
 	// Undo describes how and until when the step can be reverted.

@@ -20,13 +20,15 @@ func (p *Builder) AddRemediation(futile []movement.FutileOperators, moves []move
 	p.AddOperatorCancellations(futile)
 
 	for _, m := range moves {
+		object := fmt.Sprintf("Region %d from store %d to store %d", m.Region, m.From, m.To)
+
 		p.Plan.Add(change.Step{
 			Kind:    change.StepMoveRegion,
 			StoreID: m.From,
 			Regions: []cluster.RegionID{m.Region},
 			Undo:    change.NoUndo,
-			Text: fmt.Sprintf("move Region %d from store %d to store %d; PD will then continue automatically",
-				m.Region, m.From, m.To),
+			Text:    "move " + object + "; PD will then continue automatically",
+			Object:  object,
 			Do: func(ctx context.Context) (string, error) {
 				return "", operators.PeerMove{Region: m.Region, From: m.From, To: m.To}.Create(ctx, p.Request.PD)
 			},

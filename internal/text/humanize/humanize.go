@@ -48,3 +48,14 @@ func AbbreviateList(names []string) string {
 
 	return fmt.Sprintf("%s and %d more", AbbreviateList(first), len(names)-len(first))
 }
+
+// JoinAnd joins items as in a sentence: "a", "a and b", "a, b and c".
+func JoinAnd(items []string) string {
+	if len(items) < 2 {
+		return strings.Join(items, "")
+	}
+
+	last := len(items) - 1
+
+	return strings.Join(items[:last], ", ") + " and " + items[last]
+}

@@ -1,0 +1,95 @@
+package render
+
+import (
+	"strings"
+
+	"ebb/internal/cli/ui"
+	"ebb/internal/plan/change"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
+)
+
+// A Conclusion says how things stand when a command ends. The text output ends with it.
+type Conclusion struct {
+	// Results has a sentence for each thing that the command has achieved.
+	Results []string `json:"results,omitempty"`
+	// Remarks has a sentence for each thing that remains.
+	Remarks []string `json:"remarks,omitempty"`
+	// Renamed lists the new paths of the files that --keep-data has kept.
+	Renamed []HostPaths `json:"renamed,omitempty"`
+	// Unrecognized lists what stays in the directories of a store, because ebb does not recognize it as the store's.
+	Unrecognized []HostPaths `json:"unrecognized,omitempty"`
+	// Hints say what the operator can do next.
+	Hints []string `json:"hints,omitempty"`
+}
+
+// HostPaths is a list of paths on one host.
+type HostPaths struct {
+	Host  string   `json:"host"`
+	Paths []string `json:"paths"`
+}
+
+// AddStep records the files that a completed step has left on its host.
+func (c *Conclusion) AddStep(s *change.Step) {
+	if s.Kind == change.StepRename {
+		c.Renamed = addPaths(c.Renamed, hostOf(s), s.NewPath)
+	}
+
+	if len(s.Kept) > 0 {
+		c.Unrecognized = addPaths(c.Unrecognized, hostOf(s), s.Kept...)
+	}
+}
+
+func addPaths(list []HostPaths, host string, paths ...string) []HostPaths {
+	for i := range list {
+		if list[i].Host == host {
+			list[i].Paths = lists.AppendNew(list[i].Paths, paths...)
+			return list
+		}
+	}
+
+	return append(list, HostPaths{Host: host, Paths: lists.AppendNew(nil, paths...)})
+}
+
+// PrintResults prints what the command has achieved.
+func (c *Conclusion) PrintResults(o *ui.Output) {
+	for _, text := range c.Results {
+		o.Line(ui.Green, Sentence(text))
+	}
+}
+
+// PrintRemarks prints what remains.
+func (c *Conclusion) PrintRemarks(o *ui.Output) {
+	for _, files := range c.Renamed {
+		printPaths(o, "The data was kept on "+files.Host+":", files.Paths)
+	}
+
+	for _, files := range c.Unrecognized {
+		printPaths(o, "Left on "+files.Host+", not recognized as the store's:", files.Paths)
+	}
+
+	for _, text := range c.Remarks {
+		o.Hang("", Sentence(text))
+	}
+}
+
+func printPaths(o *ui.Output, title string, paths []string) {
+	o.Hang("", title)
+
+	for _, path := range paths[:min(len(paths), maxListedPaths)] {
+		o.Printf("  %s\n", ui.Clean(path))
+	}
+
+	if more := len(paths) - maxListedPaths; more > 0 {
+		o.Printf("  and %s more\n", humanize.Count(more))
+	}
+}
+
+// Sentence capitalizes a text, and ends it with a period unless it ends with a command.
+func Sentence(text string) string {
+	if ui.EndsWithCommand(text) {
+		return startSentence(text)
+	}
+
+	return startSentence(strings.TrimSuffix(text, ".")) + "."
+}
