@@ -366,7 +366,7 @@ func (h *harness) runInTerminal(args ...string) {
 }
 
 // progressLine matches a line that reports a wait, with its indented continuation.
-var progressLine = regexp.MustCompile(`(?m)^(\d\d:\d\d:\d\d |waiting|inspecting|cleaning up) .*\n( +.*\n)*`)
+var progressLine = regexp.MustCompile(`(?m)^(\d\d:\d\d:\d\d)?  (Waiting|Inspecting|Cleaning up|Applying|Store) .*\n( +.*\n)*`)
 
 func (h *harness) expectLines(most ...string) {
 	limit, err := strconv.Atoi(most[0])
@@ -400,7 +400,7 @@ func (h *harness) waitOutput(text ...string) {
 
 	poll(5*time.Millisecond, "it prints "+text[0], func() bool {
 		hasExited := h.job.hasExited()
-		found := strings.Contains(h.job.String(), text[0])
+		found := containsPhrase(h.job.String(), text[0])
 		want(found || !hasExited, "it has ended without %q", text[0])
 
 		return found
@@ -418,8 +418,15 @@ func (h *harness) kill(...string) {
 func (h *harness) expectOutput(texts ...string) {
 	reported := strings.Join(strings.Fields(h.last.String()), " ")
 	for _, text := range texts {
-		want(strings.Contains(reported, text), "it does not say %q", text)
+		want(containsPhrase(reported, text), "it does not say %q", text)
 	}
+}
+
+// containsPhrase also finds a phrase that ebb has capitalized at the start of a sentence. Otherwise, a negated
+// assertion would miss it there.
+func containsPhrase(text, phrase string) bool {
+	capitalized := strings.ToUpper(phrase[:1]) + phrase[1:]
+	return strings.Contains(text, phrase) || strings.Contains(text, capitalized)
 }
 
 // definitions are available to all jq programs.
