@@ -32,6 +32,10 @@ func newDisplayCommand(env *Env) *cobra.Command {
 name for the state that PD calls Offline. The Disk column is the disk usage of
 the store.
 
+A store that ebb has removed is listed as "Removed" while PD keeps its Tombstone
+record. "Removed (not cleaned)" means that its host still needs ebb prune, and
+"Removed (files left)" that --cleanup=never has left its files.
+
 The unfinished jobs follow the table. A job is an approved plan of scale-in,
 prune or force-remove. ebb shows who approved it, whether a process runs it, and
 what each store waits for. For finished jobs, run ebb audit.

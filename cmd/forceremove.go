@@ -42,8 +42,8 @@ host, you must pass --fence-hook or --accept-risk=unfenced.
 With --rebuild, the node stays: ebb moves the data of one TiKV store aside, and
 starts an empty store on its host. It deletes nothing.
 
-To confirm, type the address of each store. In a script, pass both --yes and
---cluster-id. Ctrl-C is safe. To resume, repeat the command.` +
+Confirm by typing each address, or with --yes and --cluster-id. After Ctrl-C, PD
+still replaces the peers, but the other steps wait until you repeat the command.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  # Rebuild a store whose files are damaged
   ebb force-remove prod -N 10.0.1.7:20160 --rebuild

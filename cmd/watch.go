@@ -31,7 +31,8 @@ that are being scaled in.
 If Regions need repair, this command lifts the store limits that ebb has
 lowered, such as a pause. It does not lower them again.
 
-Ctrl-C is safe: the scale-in continues.` +
+After Ctrl-C, PD continues the migration, and a pause stays in force. This
+command then no longer lifts store limits or removes the scheduler.` +
 			readExitStatus(ExitRefused, ExitInconclusive, ExitInProgress, ExitPartial, ExitLocked, ExitCancelled),
 		Example: `  # Follow all running scale-ins
   ebb watch prod
