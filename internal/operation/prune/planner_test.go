@@ -460,7 +460,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			changes: pruned,
 		},
 		{
-			name: "the same after a new installation",
+			name: "its disk is not mounted after a reinstallation",
 			setup: func(p *fixture) {
 				p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"disk /dev/sdb"}
 			},
@@ -468,7 +468,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			output:  "/dev/sdb",
 		},
 		{
-			name: "the same after a run that was cut off",
+			name: "its disk is not mounted after an interrupted run",
 			setup: func(p *fixture) {
 				p.Cluster.Removed["4"] = state.RemovedHost{ID: 4, StartedOn: "7f3a"}
 				p.Unit, p.Dirs, p.ExtraLines = hosttest.NoUnit(), nil, []string{"unmounted /data"}
@@ -582,7 +582,7 @@ func TestPruneWantsProof(t *testing.T) {
 			output:  "stays listed",
 		},
 		{
-			name: "that needs approval",
+			name: "--cleanup=never warns of foreign data",
 			setup: func(p *fixture) {
 				p.Owner.ClusterID++
 				p.Cleanup = job.CleanupNever
@@ -711,7 +711,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			output:  "stays listed",
 		},
 		{
-			name: "a destroyed machine needs approval",
+			name: "--cleanup=never warns of an unreachable host",
 			setup: func(p *fixture) {
 				p.PowerOff()
 				p.Cleanup = job.CleanupNever
