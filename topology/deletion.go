@@ -159,7 +159,7 @@ func (p *DeletionPlan) classifyDirs(id string, dirs []Directory) {
 		reason := reasons[i]
 
 		for j, inner := range dirs {
-			if reasons[j] != "" && isWithin(path.Clean(inner.Path), dir.Path) {
+			if reasons[j] != "" && IsWithin(path.Clean(inner.Path), dir.Path) {
 				reason = cmp.Or(reason, "it contains "+DisplayPath(inner.Path)+", which is still in use")
 			}
 		}
@@ -310,13 +310,13 @@ func (h *protectedDir) overlapReason(p string) string {
 		how = "cannot be compared with"
 	case p == dir:
 		how = "is"
-	case isWithin(dir, p):
+	case IsWithin(dir, p):
 		how = "contains"
 	case mayContainInstances(h.Directory):
 		return ""
-	case isWithin(p, dir):
+	case IsWithin(p, dir):
 		how = "is inside"
-	case at != nil && (isWithin(p, dir[:at[0]]) || isWithin(dir[:at[0]], p)):
+	case at != nil && (IsWithin(p, dir[:at[0]]) || IsWithin(dir[:at[0]], p)):
 		how = "may overlap with"
 	default:
 		return ""
@@ -325,8 +325,8 @@ func (h *protectedDir) overlapReason(p string) string {
 	return fmt.Sprintf("it %s %s, the %s directory of %s", how, DisplayPath(h.Path), h.Kind(), h.holder)
 }
 
-// isWithin reports whether the clean path p is dir or is below it.
-func isWithin(p, dir string) bool {
+// IsWithin reports whether the clean path p is dir or is below it.
+func IsWithin(p, dir string) bool {
 	return p == dir || strings.HasPrefix(p, strings.TrimSuffix(dir, "/")+"/")
 }
 

@@ -83,7 +83,7 @@ func (d Directory) Entries() []Entries {
 
 // Covers reports whether the removal of the directory's entries includes a path; see [Entries.Covers].
 func (d Directory) Covers(name string) bool {
-	return isWithin(name, d.Path) && slices.ContainsFunc(d.Entries(), func(e Entries) bool { return e.Covers(name) })
+	return IsWithin(name, d.Path) && slices.ContainsFunc(d.Entries(), func(e Entries) bool { return e.Covers(name) })
 }
 
 // Entries selects entries of one directory by their names. Files and Trees are regular expressions without a slash
@@ -193,8 +193,8 @@ func PathsOf(dirs []Directory) (paths []string) {
 // Outermost returns the directories that are not inside another one. Of those with the same path, it keeps the first.
 func Outermost(dirs []Directory) (outermost []Directory) {
 	for _, dir := range dirs {
-		isOuter := func(d Directory) bool { return isWithin(dir.Path, d.Path) }
-		isInner := func(d Directory) bool { return isWithin(d.Path, dir.Path) }
+		isOuter := func(d Directory) bool { return IsWithin(dir.Path, d.Path) }
+		isInner := func(d Directory) bool { return IsWithin(d.Path, dir.Path) }
 
 		if !slices.ContainsFunc(outermost, isOuter) {
 			outermost = append(slices.DeleteFunc(outermost, isInner), dir)

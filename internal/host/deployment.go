@@ -215,9 +215,9 @@ func (d *Deployment) AdviseOnLogin(err error) advice.Advice {
 	return advice.FromError(err, advice.Text("fix the SSH login, then run the command again"))
 }
 
-// IsWithin reports whether p is dir or lies below it. The comparison is lexical.
+// IsWithin is like [topology.IsWithin] for paths that a host has reported, which need not be clean.
 func IsWithin(p, dir string) bool {
-	return strings.HasPrefix(path.Clean(p)+"/", strings.TrimSuffix(dir, "/")+"/")
+	return topology.IsWithin(path.Clean(p), strings.TrimSuffix(dir, "/"))
 }
 
 // SaveHostRecord completes h with the identity of the store and writes it to the state storage. Unless the

@@ -138,7 +138,7 @@ func (r *Comparison) loadDatabase(dir string) *database {
 // databaseOf returns the directory that a start has opened. If the log does not name it, it is that of
 // the deployment that writes the log.
 func (r *Comparison) databaseOf(s *start) string {
-	if s.database == "" && (slices.Contains(r.deployed.logDirs(), s.logDir) || within(s.logDir, r.claim.DeployDir)) {
+	if s.database == "" && (slices.Contains(r.deployed.logDirs(), s.logDir) || topology.IsWithin(s.logDir, r.claim.DeployDir)) {
 		return r.deployed.database
 	}
 

@@ -295,7 +295,7 @@ func (e *Evidence) isCopiedConfig(dir string) bool {
 
 // isInspected reports whether a path is in an inspected directory. The parent of a linked "db" is not.
 func (e *Evidence) isInspected(name string) bool {
-	return slices.ContainsFunc(e.inspected, func(dir topology.Directory) bool { return within(name, dir.Path) })
+	return slices.ContainsFunc(e.inspected, func(dir topology.Directory) bool { return topology.IsWithin(name, dir.Path) })
 }
 
 // namedDirs returns the directories that the evidence refers to.
@@ -354,9 +354,4 @@ func dataDirOf(database string) string {
 	}
 
 	return database
-}
-
-// within reports whether the clean path p is dir or lies below it.
-func within(p, dir string) bool {
-	return p == dir || strings.HasPrefix(p, strings.TrimSuffix(dir, "/")+"/")
 }

@@ -139,7 +139,7 @@ func (r *Comparison) attribute(dir topology.Directory) (evidence string, basis B
 
 	for _, database := range r.databasesIn(dir) {
 		switch v := r.databases[database]; {
-		case v.proof == "" && within(dir.Path, r.dataDir(database)):
+		case v.proof == "" && topology.IsWithin(dir.Path, r.dataDir(database)):
 			return "", 0, v.missing
 		case v.proof == "":
 			return "", 0, fmt.Sprintf("it contains the data directory %s; %s", r.dataDir(database), v.missing)
@@ -215,7 +215,7 @@ func (r *Comparison) namedBy(dir topology.Directory) string {
 	}
 
 	// Without its database, a data directory can be another disk at the same mount point.
-	if isDatabaseDir(dir) && !within(dir.Path, r.claim.DeployDir) {
+	if isDatabaseDir(dir) && !topology.IsWithin(dir.Path, r.claim.DeployDir) {
 		return ""
 	}
 
@@ -232,7 +232,7 @@ func (r *Comparison) namedBy(dir topology.Directory) string {
 	case !isConfigured || !r.isDeployed():
 		return ""
 
-	case !dir.HoldsData() || within(dir.Path, r.claim.DeployDir):
+	case !dir.HoldsData() || topology.IsWithin(dir.Path, r.claim.DeployDir):
 		return "its deploy directory is configured with its address and for this cluster"
 
 	// Without a database, only PD's record ties the address in the configuration to the store.
@@ -252,7 +252,7 @@ func (r *Comparison) namedByExporter(dir topology.Directory) string {
 			continue
 		}
 
-		if within(dir.Path, deployDir) || slices.Contains(e.resolveAll(e.scriptLogDirs(deployDir, exporter)), dir.Path) {
+		if topology.IsWithin(dir.Path, deployDir) || slices.Contains(e.resolveAll(e.scriptLogDirs(deployDir, exporter)), dir.Path) {
 			return "the start script of " + exporter + " refers to the directory"
 		}
 	}
