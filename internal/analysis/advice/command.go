@@ -275,9 +275,6 @@ func To(stores ...cluster.StoreID) Option { return Option{"--to ", humanize.Join
 // Speed returns the option that sets the speed of a scale-in to default, auto or max.
 func Speed(speed string) Option { return Option{"--speed ", speed, true} }
 
-// Window returns the option that limits a scale-in to a time window.
-func Window(window string) Option { return Option{"--window ", window, true} }
-
 // Rate returns the option that caps a scale-in, in Regions per minute.
 func Rate(rate float64) Option {
 	return Option{"--rate ", strconv.FormatFloat(rate, 'f', -1, 64), true}
