@@ -81,15 +81,20 @@ func (r *rebuild) dataFiles() []string {
 	return lists.Where(r.host.inventory(), regexp.MustCompile(` (`+finishData+`|/nvme/raft)/`).MatchString)
 }
 
-// run approves a command, verifies whether it succeeds, and returns its output, which must contain want.
-func (r *rebuild) run(line string, succeeds bool, want string) string {
-	r.t.Helper()
-
+// commandLine adds the cluster and the approval to a command.
+func (r *rebuild) commandLine(line string) string {
 	if !strings.HasPrefix(line, "di") { // diagnose and display change nothing
 		line += fmt.Sprint(" --yes --cluster-id ", r.store.ClusterID)
 	}
 
-	code, output := r.ebb(line + " -t " + r.topology)
+	return line + " -t " + r.topology
+}
+
+// run approves a command, verifies whether it succeeds, and returns its output, which must contain want.
+func (r *rebuild) run(line string, succeeds bool, want string) string {
+	r.t.Helper()
+
+	code, output := r.ebb(r.commandLine(line))
 	if (code == cmd.ExitDone) != succeeds || !strings.Contains(output, want) {
 		r.t.Fatalf("ebb %s: exit code %d, want success %t and %q", line, code, succeeds, want)
 	}
@@ -348,4 +353,70 @@ func TestRebuildDistrustsStoredJob(t *testing.T) {
 	r.interrupt("rename", 1, false)
 	r.home = t.TempDir()
 	r.complete("resume" + regexp.MustCompile(` --digest \w+`).FindString(r.refuse("resume", "was not approved")))
+}
+
+// A second rebuild runs to its end while the first one waits for its host, without the lock.
+func TestRebuildIsOvertaken(t *testing.T) {
+	t.Parallel()
+
+	for name, test := range map[string]struct {
+		// command is delayed at its nth call after the approval.
+		command string
+		n       int
+		want    string
+	}{
+		"before the mask":  {"inspect-process", 1, "may now run a new store"},
+		"before the moves": {"inspect-disk", 2, "now uses this address"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRebuild(t)
+			r.host.beforeRun = func(_ context.Context, c sshexec.Cmd) error {
+				if c.Name != test.command || len(r.pd.DurableValues("/ebb/job/")) == 0 {
+					return nil
+				}
+
+				if test.n--; test.n == 0 {
+					r.ebb(r.commandLine(rebuildCommand))
+				}
+
+				return nil
+			}
+
+			r.run(rebuildCommand, false, test.want)
+			r.verify()
+		})
+	}
+}
+
+func TestRepeatedRebuildLeavesFailedNewStore(t *testing.T) {
+	r := newRebuild(t)
+	line := "force-remove --rebuild -N " + r.store.Address
+	r.complete(line)
+
+	r.pd.Silence(9, time.Hour)
+	r.refuse(line, "protected")
+	r.verify()
+}
+
+// The older job has the approval to edit Prometheus once the store is Tombstone.
+func TestRebuildKeepsPrometheusTargets(t *testing.T) {
+	r := newRebuild(t)
+	r.editTopology("tikv_servers:", "monitoring_servers:\n  - host: "+finishHost+"\ntikv_servers:")
+	r.host.beforeRun = func(_ context.Context, c sshexec.Cmd) error {
+		if strings.Contains(strings.Join(c.Argv, " "), "prometheus.yml") {
+			t.Errorf("the command %s uses the configuration of Prometheus", c.Name)
+		}
+
+		return nil
+	}
+
+	r.onSleep = func() {
+		if time.Duration(r.elapsed.Load()) > time.Minute { // the job is waiting for PD
+			r.onSleep = r.runTiKV
+			r.run(rebuildCommand, true, "")
+		}
+	}
+	r.run("force-remove -N 4", false, "Prometheus")
+	r.run("prune", true, "")
+	r.verify()
 }

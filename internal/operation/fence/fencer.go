@@ -2,6 +2,7 @@ package fence
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -71,7 +72,7 @@ type Fencer struct {
 	all, pending []*Store
 	// approved is set when the first step runs. Until then, Run changes nothing.
 	approved bool
-	// lockErr is set if Run could not take the lock, and therefore changed nothing.
+	// lockErr is set if Run changed nothing, because it could not take the lock, or its plan was stale by then.
 	lockErr error
 	// unfenced are the stores for which the user accepted RiskUnfenced.
 	unfenced []cluster.StoreID
@@ -186,11 +187,10 @@ func (f *Fencer) Run(ctx context.Context) error {
 	var silent []*Store
 
 	if f.approved {
-		f.lockErr = f.WithLock(ctx, func(ctx context.Context) {
-			silent = f.maskUnits(ctx, f.filterSilent(ctx, f.pending))
-			f.switchOffHosts(ctx, silent)
-		})
-		if f.lockErr != nil {
+		var staleErr error
+
+		err := f.WithLock(ctx, func(ctx context.Context) { silent, staleErr = f.stopStores(ctx) })
+		if f.lockErr = errors.Join(err, staleErr); f.lockErr != nil {
 			return f.lockErr
 		}
 	} else {
@@ -220,6 +220,40 @@ func (f *Fencer) Run(ctx context.Context) error {
 	}
 
 	return change.CheckFindings(change.OpFence, checks)
+}
+
+// stopStores stops the stores that are still silent, and returns them. The caller holds the lock.
+func (f *Fencer) stopStores(ctx context.Context) ([]*Store, error) {
+	now := f.Cluster.ReadStores(ctx)
+
+	for _, one := range f.pending {
+		if one.mayHaveNewSuccessor(now.Stores) {
+			return nil, &change.ClusterChangedError{
+				Command: f.builder.Plan.Command,
+				Changes: []string{one.String() + " was removed, and its unit may now run a new store"},
+			}
+		}
+	}
+
+	silent := f.maskUnits(ctx, lists.Where(f.pending, func(one *Store) bool { return one.checkSilent(now) }))
+	f.switchOffHosts(ctx, silent)
+
+	return silent, nil
+}
+
+// mayHaveNewSuccessor reports whether PD has released the address of the store since the plan, or has given it to a
+// new store. The silence of the store then proves nothing about its unit, which a concurrent rebuild can have started.
+func (f *Store) mayHaveNewSuccessor(now cluster.Stores) bool {
+	for _, s := range now {
+		isNewlyDestroyed := s.ID == f.StoreID && s.PhysicallyDestroyed && !f.Record.PhysicallyDestroyed
+		isNewAtAddress := s.ID != f.StoreID && f.Cluster.Snap.Store(s.ID) == nil && topology.SameAddress(s.Address, f.Address)
+
+		if isNewlyDestroyed || isNewAtAddress {
+			return true
+		}
+	}
+
+	return false
 }
 
 // maskUnits stops and masks the units, except for stores whose votes Regions have come to need since the
