@@ -420,3 +420,12 @@ func TestRebuildKeepsPrometheusTargets(t *testing.T) {
 	r.run("prune", true, "")
 	r.verify()
 }
+
+func TestAbortedRebuildLeavesNoProtection(t *testing.T) {
+	r := newRebuild(t)
+	r.interrupt("mask-unit", 1, false)
+
+	r.addStore(5, "127.9.8.5", 20160)
+	r.run("scale-in -N 4 --prune", true, "")
+	r.run("resume", true, "no unfinished jobs")
+}

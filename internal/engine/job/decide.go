@@ -160,6 +160,10 @@ func (d *decider) findListed(store *StoreSpec) (listed *StoreSpec) {
 			continue
 		}
 
+		if j.Command == change.OpForceRemove { // a rebuild lists what it moves, and not what may be deleted
+			continue
+		}
+
 		if listed == nil {
 			listed = entry
 		} else {

@@ -76,14 +76,17 @@ func (p *Pass) Cancel(ctx context.Context, jobs *Jobs, s Store) error {
 	return p.r.protect(ctx, p.Session, kind, jobs.identify(s, job.Pending))
 }
 
-// protectFiles stores the choice of --rebuild, --cleanup=never or --keep-data for the stores of a command, so that it binds all jobs.
+// ProtectRebuild keeps all other jobs away from the node of a store, because a new store will have it.
+func (p *Pass) ProtectRebuild(ctx context.Context, s job.StoreSpec) error {
+	return p.r.protect(ctx, p.Session, job.KindRebuild, s)
+}
+
+// protectFiles stores the choice of --cleanup=never or --keep-data for the stores of a command, so that it binds all jobs.
 func (r *Reconciler) protectFiles(ctx context.Context, sess *session.Session, stores []job.StoreSpec) error {
 	for _, s := range stores {
 		var err error
 
 		switch {
-		case s.Rebuild:
-			err = r.protect(ctx, sess, job.KindRebuild, s)
 		case s.LeaveFiles:
 			err = r.protect(ctx, sess, job.KindLeaveFiles, s)
 		case s.KeepData:

@@ -162,7 +162,31 @@ func (b *rebuild) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 		}
 	}
 
+	protectNode(p, c)
+
 	return c, nil
+}
+
+// protectNode makes a rebuild store its protection immediately before it marks the store as destroyed. Until then the
+// store can still return, and a rebuild that ends earlier must not restrict its later removal.
+func protectNode(p *reconcile.Pass, c *reconcile.Confirmation) {
+	protect := func(ctx context.Context) error { return p.ProtectRebuild(ctx, c.Spec.Stores[0]) }
+	steps := c.Change.Plan.Steps
+
+	i := slices.IndexFunc(steps, func(s change.Step) bool { return s.Kind == change.StepForceDelete && !s.Done })
+	if i < 0 {
+		c.OnApproved = protect
+		return
+	}
+
+	markDestroyed := steps[i].Do
+	steps[i].Do = func(ctx context.Context) (string, error) {
+		if err := protect(ctx); err != nil {
+			return "", err
+		}
+
+		return markDestroyed(ctx)
+	}
 }
 
 func isMarkedOffline(s reconcile.Store) bool {
