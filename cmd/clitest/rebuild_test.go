@@ -167,6 +167,12 @@ func (r *rebuild) refuse(line, want string) string {
 	return output
 }
 
+// deleteOldCopy runs the command that ebb has printed, and verifies that no part of the old copy remains.
+func (r *rebuild) deleteOldCopy(output string) {
+	r.t.Helper()
+	r.host.shell(regexp.MustCompile(`rm -rf .*`).FindString(output) + `; [ -z "$(find /nvme /tidb-data /mnt -name '*ebb-*')" ]`)
+}
+
 var printedOverride = regexp.MustCompile(` --override=\w+`)
 
 func TestRebuildFollowsDiagnosis(t *testing.T) {
@@ -181,7 +187,7 @@ func TestRebuildFollowsDiagnosis(t *testing.T) {
 	r.refuse("prune -N 4"+printedOverride.FindString(r.refuse("prune -N 4", "chose --rebuild")), "now uses its address")
 	r.verify()
 
-	r.host.shell(regexp.MustCompile(`rm -rf .*`).FindString(output) + `; [ -z "$(find /nvme /tidb-data -name '*.ebb-*')" ]`)
+	r.deleteOldCopy(output)
 }
 
 func TestRebuildContinuesAfterInterruption(t *testing.T) {
@@ -202,7 +208,8 @@ func TestRebuildContinuesAfterInterruption(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRebuild(t)
 			r.interrupt(test.command, test.n, test.isApplied)
-			r.complete(test.next)
+			r.pd.Silence(4, 2*time.Hour) // a new PD leader reports an earlier heartbeat
+			r.deleteOldCopy(r.complete(test.next))
 		})
 	}
 }
@@ -428,4 +435,59 @@ func TestAbortedRebuildLeavesNoProtection(t *testing.T) {
 	r.addStore(5, "127.9.8.5", 20160)
 	r.run("scale-in -N 4 --prune", true, "")
 	r.run("resume", true, "no unfinished jobs")
+}
+
+func TestRebuildReportsOnlyItsOwnCopy(t *testing.T) {
+	r := newRebuild(t)
+	r.complete(rebuildCommand)
+
+	own := fmt.Sprintf("%s.ebb-%d-4", finishData, r.store.ClusterID)
+	record := r.pd.Value("/ebb/disk/4")
+	r.pd.Put("/ebb/disk/4", regexp.MustCompile(`/nvme/raft[^"]+`).ReplaceAll(record, []byte("/nvme/raft")))
+
+	r.run(rebuildCommand+" -o json", true,
+		fmt.Sprintf(`"rebuild":{"new_store_id":9,"host":%q,"old_copy":[%q],"delete_command":"rm -rf %[2]s"}`, finishHost, own))
+}
+
+// The host boots without a disk that fstab does not list. Its empty mount point looks like a finished move.
+func TestRebuildNeedsDiskAfterReboot(t *testing.T) {
+	r := newRebuild(t)
+	r.interrupt("start-unit", 1, false)
+
+	r.host.shell(`mv /tidb-data /away; mkdir -p $data; tool lsblk 'echo /dev/sdb ext4'`)
+	r.refuse(rebuildCommand, "not mounted")
+
+	r.host.shell(`rmdir $data /tidb-data; mv /away /tidb-data`) // another disk may stay unmounted
+	r.complete(rebuildCommand)
+}
+
+func TestRebuildMeasuresNestedMount(t *testing.T) {
+	r := newRebuild(t)
+	r.host.shell(`disk $data; mkdir $data/wal; mount -t tmpfs -o size=1m wal $data/wal; yes | head -c 500k >$data/wal/000007.log
+printf '[rocksdb]\nwal-dir = "%s/wal"\n' $data >>$deploy/conf/tikv.toml`)
+	r.refuse(rebuildCommand, finishData+"/wal has room for")
+
+	output := r.run(rebuildCommand+" --accept-risk=low-space", true, "")
+	r.host.shell(`ls $data/ebb-*/db/IDENTITY $data/wal/ebb-*/000007.log`)
+	r.deleteOldCopy(output)
+}
+
+func TestRebuildKeepsLinkToDataDirectory(t *testing.T) {
+	r := newRebuild(t)
+	r.host.shell(`mv $data /mnt/data; ln -s ../mnt/data $data`)
+	r.interrupt("start-unit", 1, false)
+
+	output := r.run(rebuildCommand, true, "/mnt/data.ebb-")
+	r.host.shell(`ls /mnt/data.ebb-*/db/IDENTITY`)
+	r.deleteOldCopy(output)
+	r.host.shell(`[ -L $data ]; ls /mnt/data/db/IDENTITY`)
+}
+
+func TestRebuildWarnsOfLinkedDatabase(t *testing.T) {
+	r := newRebuild(t)
+	r.host.shell(`relocate $data/db /mnt/db`)
+	r.refuse(rebuildCommand, "move them aside yourself")
+
+	r.host.shell(`mv /mnt/db /mnt/old; mkdir /mnt/db`)
+	r.run(rebuildCommand, true, "the new store will not use /mnt/db")
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"context"
+	"slices"
 
 	"ebb/internal/text/validate"
 	"ebb/pdclient/cluster"
@@ -20,6 +21,8 @@ type Disk struct {
 	DataDirs []string `json:"data_dirs,omitempty"`
 	// Fingerprints identify its databases; see ownership.Fingerprints.
 	Fingerprints []string `json:"fingerprints,omitempty"`
+	// OldCopy are the directories to which a rebuild has moved the data.
+	OldCopy []string `json:"old_copy,omitempty"`
 }
 
 // Disks are the Disk records of a cluster, by store ID.
@@ -45,7 +48,7 @@ func (d *Disk) Validate(id string) error {
 		return ErrKeyMismatch
 	}
 
-	for _, dir := range d.DataDirs {
+	for _, dir := range slices.Concat(d.DataDirs, d.OldCopy) {
 		if err := validate.Path(dir); err != nil {
 			return err
 		}

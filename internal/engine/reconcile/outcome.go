@@ -23,9 +23,22 @@ type Outcome struct {
 	Reason string `json:"reason,omitempty"`
 	// Overrides are the values of --override with which the store would continue.
 	Overrides []string `json:"overrides,omitempty"`
+	// Rebuild is set once force-remove --rebuild has started a new store in place of this one.
+	Rebuild *Rebuild `json:"rebuild,omitempty"`
 
 	name    string
 	refusal *refusalError
+}
+
+// Rebuild is the result of force-remove --rebuild on the host of a store.
+type Rebuild struct {
+	// NewStoreID is omitted until the new store has registered with PD.
+	NewStoreID cluster.StoreID `json:"new_store_id,omitempty"`
+	Host       string          `json:"host"`
+	// OldCopy are the directories to which ebb has moved the data. It is omitted if ebb has moved nothing.
+	OldCopy []string `json:"old_copy,omitempty"`
+	// DeleteCommand is the shell command that deletes those directories on the host.
+	DeleteCommand string `json:"delete_command,omitempty"`
 }
 
 // StoreResult classifies an [Outcome].
@@ -134,6 +147,15 @@ func (r *Reconciler) noteRemoved(store job.StoreSpec, note string) {
 	}
 
 	r.setOutcome(store, nil)
+}
+
+// NoteRebuild adds the result of a rebuild, which can be nil, to the outcome of a store. Call it after [Reconciler.Run].
+func (r *Reconciler) NoteRebuild(id cluster.StoreID, result *Rebuild) {
+	for i := range r.outcomes {
+		if r.outcomes[i].StoreID == id {
+			r.outcomes[i].Rebuild = result
+		}
+	}
 }
 
 // NoteUnreached records that the command cannot take a named store to its target phase.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -19,6 +20,7 @@ import (
 	"ebb/internal/plan/preflight"
 	"ebb/internal/session"
 	"ebb/internal/state"
+	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -41,6 +43,8 @@ type rebuild struct {
 	resume advice.Advice
 	// successor is nil until the new store has registered.
 	successor *cluster.Store
+	// result is nil until the unit of the new store has started.
+	result *reconcile.Rebuild
 }
 
 // selectRebuiltStores makes an address mean the old store again after the new one has registered, so that the same
@@ -76,6 +80,10 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 	old := o.request.Nodes[0].Store
 
 	command := r.WithOverrides(advice.ForceRemove.On(r.Session().ClusterArgs, old.ID).With(advice.Rebuild))
+	if len(b.risks) > 0 {
+		command = command.With(advice.AcceptRisk(b.risks...))
+	}
+
 	b.resume = advice.New("to resume: %v", command)
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval}
 
@@ -93,6 +101,7 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 		Timeout: o.Timeout,
 		Resume:  b.resume,
 	}, o.request.Nodes)
+	r.NoteRebuild(old.ID, b.result)
 
 	if o.plan != nil && !r.IsApproved() {
 		o.Reporter.ShowAlternatives(o.plan.Alternatives)
@@ -302,9 +311,17 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 		return err
 	}
 
-	if b.successor, err = b.awaitSuccessor(ctx, p.Session, p.Stores[0].Node.Store); err != nil {
+	old := p.Stores[0].Node.Store
+
+	if b.result, err = reportOldCopy(ctx, p.Session, old); err != nil {
 		return err
 	}
+
+	if b.successor, err = b.awaitSuccessor(ctx, p.Session, old); err != nil {
+		return err
+	}
+
+	b.result.NewStoreID = b.successor.ID
 
 	hostCluster, err := p.HostCluster(ctx, b.removal.Fence.SSH)
 	if err != nil || hostCluster.Removed.Of(p.Stores[0].ID).Abandoned {
@@ -315,6 +332,31 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 	deployment := hostCluster.DeploymentOf(&p.Stores[0].Node)
 
 	return deployment.SaveHostRecord(ctx, state.RemovedHost{Abandoned: true})
+}
+
+// reportOldCopy prints and returns where the data of the old store is. It does not wait for the end of the rebuild,
+// which can need the space.
+func reportOldCopy(ctx context.Context, sess *session.Session, old *cluster.Store) (*reconcile.Rebuild, error) {
+	dirs, err := prune.ReadOldCopy(ctx, sess, old.ID)
+	if err != nil {
+		return nil, err
+	}
+
+	result := &reconcile.Rebuild{Host: cluster.HostOf(old.Address), OldCopy: dirs}
+
+	for _, in := range sess.Topology.Instances {
+		if topology.SameAddress(in.StoreAddress, old.Address) {
+			result.Host = in.ManageHost
+		}
+	}
+
+	if len(dirs) > 0 {
+		result.DeleteCommand = "rm -rf " + shellword.Join(dirs...)
+		sess.Env.Progressf("the old data of store %d is in %s", old.ID, strings.Join(dirs, ", "))
+		sess.Env.Progressf("to delete it after the rebuild, run on %s: %s", result.Host, result.DeleteCommand)
+	}
+
+	return result, nil
 }
 
 func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old *cluster.Store) (*cluster.Store, error) {

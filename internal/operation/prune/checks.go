@@ -189,10 +189,13 @@ func (td *teardown) isResuming() bool {
 }
 
 // mayHaveDeleted reports whether an earlier run can have deleted files on this machine. A prune removes the unit
-// first, but a rebuild keeps it.
+// first, and a rebuild leaves the old copy on the same disk.
 func (td *teardown) mayHaveDeleted() bool {
-	isPastUnit := td.scope().IsRebuild || !td.facts.Unit.Exists()
-	return td.isResuming() && isPastUnit
+	if td.scope().IsRebuild {
+		return slices.ContainsFunc(td.dataDirs(), func(dir string) bool { return slices.Contains(td.oldCopy, td.moveTarget(dir)) })
+	}
+
+	return td.isResuming() && !td.facts.Unit.Exists()
 }
 
 // hasDatabase reports whether any data directory contains the database of a store. In contrast, lacksData is about

@@ -98,6 +98,10 @@ func (td *teardown) moveTarget(root string) string {
 	}
 
 	name := "ebb-" + at.UTC().Format("20060102T150405")
+	if td.scope().IsRebuild {
+		name = oldCopyName(td.Cluster.Snap, td.StoreID)
+	}
+
 	if slices.Contains(td.facts.Lines["mount"], root) {
 		return path.Join(root, name)
 	}

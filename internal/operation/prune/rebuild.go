@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -13,11 +14,13 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/host"
+	"ebb/internal/host/ownership"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/internal/text/humanize"
-	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
@@ -62,6 +65,10 @@ func (td *teardown) selectOnlyData() {
 
 func (td *teardown) planRebuild(ctx context.Context, willFence bool) []change.Step {
 	runner, err := td.inspect(ctx)
+	if err == nil {
+		td.oldCopy, err = td.findOldCopy(ctx, runner)
+	}
+
 	if err != nil {
 		td.reportUninspected(err)
 		return nil
@@ -88,8 +95,9 @@ func (td *teardown) planRebuild(ctx context.Context, willFence bool) []change.St
 		steps = lists.Map(td.removals(), td.moveStep)
 	}
 
-	if pending := lists.Without(steps, func(s change.Step) bool { return s.Done }); len(pending) > 0 {
-		td.checkDisks(ctx, runner, pending)
+	if slices.ContainsFunc(steps, func(s change.Step) bool { return !s.Done }) {
+		td.checkDisks(ctx, runner)
+		td.warnOfMovedLinks()
 
 		if !isFenced {
 			td.refuse("unit", "its unit is not masked, so the old store can start",
@@ -123,18 +131,83 @@ func (td *teardown) adviseManualMove() {
 	}
 }
 
-// diskScript prints the size and the free space in KiB, and the mount point, of the file system of the directory $1. It
-// fails unless $1 and $2 are writable.
+// warnOfMovedLinks warns of each link to another directory that moves with the data.
+func (td *teardown) warnOfMovedLinks() {
+	for _, link := range lists.Where(slices.Sorted(maps.Keys(td.Links)), td.deletionPlan.Covers) {
+		td.AddFinding(finding.Warning, "paths",
+			fmt.Sprintf("the link %s will move with the old data, so the new store will not use %s", link, topology.DisplayPath(td.Links[link])),
+			advice.Text("verify that "+path.Dir(link)+" has room for that data"))
+	}
+}
+
+func (td *teardown) hasFilesToMove(r removal) bool {
+	return slices.ContainsFunc(td.dirsIn(r.root.Path), td.ownership.HasFiles)
+}
+
+// A diskMove is the part of a removal that is on one mount.
+type diskMove struct {
+	// dir is the root of the removal, or a mount point below it.
+	dir, target string
+	entries     []topology.Entries
+}
+
+// splitByDisk returns the parts of the removals, with a separate one for each mount point below a root.
+func (td *teardown) splitByDisk(removals []removal) (moves []diskMove) {
+	for _, r := range removals {
+		rest := entriesOf(td.dirsIn(r.root.Path))
+		mounts := lists.Where(subdirsOf(r.root.Path, rest), func(dir string) bool { return r.moveToOnMount[dir] != "" })
+
+		for _, dir := range slices.Backward(append([]string{r.root.Path}, mounts...)) { // the innermost mount is first
+			isInside := func(e topology.Entries) bool { return host.IsWithin(e.Dir, dir) }
+			moves = append(moves, diskMove{dir: dir, target: r.targetOf(dir), entries: lists.Where(rest, isInside)})
+			rest = lists.Without(rest, isInside)
+		}
+	}
+
+	return moves
+}
+
+// diskScript prints the device number, the size and the free space in KiB, and the mount point, of the file system of
+// the directory $1. It fails unless $1 and $2 are writable.
 const diskScript = `for dir; do
   [ -w "$dir" ] || { echo "$dir is not writable" >&2; exit 1; }
 done
-df -Pk -- "$1" | awk 'NR == 2 { print $2, $4, $6 }'`
+stat -c %d -- "$1" && df -Pk -- "$1" | awk 'NR == 2 { print $2, $4, $6 }'`
+
+// diskUsage describes the file system of a [diskMove].
+type diskUsage struct {
+	// device is the same for all bind mounts of the file system.
+	device, mount    string
+	sizeKiB, freeKiB uint64
+	// dataBytes is the size of the entries that move.
+	dataBytes uint64
+}
+
+func (td *teardown) measureDisk(ctx context.Context, runner host.Runner, move diskMove) (diskUsage, error) {
+	facts, err := td.Inspect(ctx, runner, host.InspectSizes, append(lists.Map(move.entries, ownership.EntriesArg), "="+move.dir)...)
+	if err != nil {
+		return diskUsage{}, err
+	}
+
+	command := td.Script("inspect-disk", "", diskScript, move.dir, path.Dir(move.target))
+	command.ReadOnly = true
+
+	out, err := runner.Run(ctx, command)
+	if err != nil {
+		return diskUsage{}, err
+	}
+
+	disk := diskUsage{dataBytes: facts.Dirs[move.dir].Bytes}
+	_, err = fmt.Sscan(out, &disk.device, &disk.sizeKiB, &disk.freeKiB, &disk.mount)
+
+	return disk, err
+}
 
 // defaultLowSpaceRatio is PD's default (8.5, schedule/config/config.go).
 const defaultLowSpaceRatio = 0.8
 
 // checkDisks checks that the moves are permitted, and that each file system has room for a second copy of its data.
-func (td *teardown) checkDisks(ctx context.Context, runner host.Runner, moves []change.Step) {
+func (td *teardown) checkDisks(ctx context.Context, runner host.Runner) {
 	ratio := defaultLowSpaceRatio
 	if config := td.Cluster.Snap.Schedule; config != nil {
 		ratio = config.LowSpaceRatio
@@ -142,30 +215,20 @@ func (td *teardown) checkDisks(ctx context.Context, runner host.Runner, moves []
 
 	needed := make(map[string]uint64)
 
-	for _, move := range moves {
-		var sizeKiB, freeKiB uint64
-		var mount string
-
-		command := td.Script("inspect-disk", "", diskScript, move.Path, path.Dir(move.NewPath))
-		command.ReadOnly = true
-
-		out, err := runner.Run(ctx, command)
-		if err == nil {
-			_, err = fmt.Sscan(out, &sizeKiB, &freeKiB, &mount)
-		}
-
+	for _, move := range td.splitByDisk(lists.Where(td.removals(), td.hasFilesToMove)) {
+		disk, err := td.measureDisk(ctx, runner, move)
 		if err != nil {
-			td.AddFinding(finding.Inconclusive, "paths", "could not verify that "+move.Path+" can be moved", td.AdviseOnLogin(err), err.Error())
+			td.AddFinding(finding.Inconclusive, "paths", "could not verify that "+move.dir+" can be moved", td.AdviseOnLogin(err), err.Error())
 			return
 		}
 
-		needed[mount] += move.Bytes
-		room := uint64(max(0, float64(freeKiB)-(1-ratio)*float64(sizeKiB))) << 10
+		needed[disk.device] += disk.dataBytes
+		room := uint64(max(0, float64(disk.freeKiB)-(1-ratio)*float64(disk.sizeKiB))) << 10
 
-		if needed[mount] > room {
+		if needed[disk.device] > room {
 			td.refuse(diagnose.RiskLowSpace,
 				fmt.Sprintf("the new copy of %s needs %s, but %s has room for %s within low-space-ratio",
-					move.Path, humanize.FormatBytes(needed[mount]), mount, humanize.FormatBytes(room)),
+					move.dir, humanize.FormatBytes(needed[disk.device]), disk.mount, humanize.FormatBytes(room)),
 				advice.Text("free space there; otherwise PD can stop copying Regions until you delete the old copy"))
 			td.Findings[len(td.Findings)-1].Risk = diagnose.RiskLowSpace
 		}
@@ -183,7 +246,7 @@ func (td *teardown) moveStep(r removal) change.Step {
 		NewPath: r.moveTo,
 		Bytes:   td.facts.Dirs[r.root.Path].Bytes,
 		Kept:    td.keptIn(r.root.Path),
-		Done:    !slices.ContainsFunc(td.dirsIn(r.root.Path), td.ownership.HasFiles),
+		Done:    !td.hasFilesToMove(r),
 		Recheck: td.recheckFenced,
 	}
 	s.Text = fmt.Sprintf("move the store's files in %s (%s) to %s", s.Path, humanize.FormatBytes(s.Bytes), s.NewPath)
@@ -253,7 +316,7 @@ func (td *teardown) startStep() change.Step {
 		Undo:    change.NoUndo,
 		Recheck: td.recheckHost,
 		Do: func(ctx context.Context) (string, error) {
-			if err := td.reportOldCopy(ctx); err != nil {
+			if err := td.saveOldCopy(ctx); err != nil {
 				return "", err
 			}
 
@@ -266,29 +329,53 @@ func (td *teardown) startStep() change.Step {
 	}
 }
 
-// reportOldCopy reports the directories to which this run, or an interrupted one, has moved the data.
-func (td *teardown) reportOldCopy(ctx context.Context) error {
-	var targets []string
+// oldCopyName returns the end of the name of each directory to which a rebuild moves data. Unlike the time of the last
+// heartbeat, it does not change with PD's leader, so a repetition continues in the same directories.
+func oldCopyName(snap *cluster.Snapshot, id cluster.StoreID) string {
+	return fmt.Sprintf("ebb-%d-%d", snap.ClusterID(), id)
+}
 
-	for _, r := range td.removals() {
-		targets = append(targets, r.moveTo)
+// findOldCopy returns the directories to which this run, or an interrupted one, has moved the data.
+func (td *teardown) findOldCopy(ctx context.Context, runner host.Runner) ([]string, error) {
+	targets := lists.Map(td.splitByDisk(td.removals()), func(move diskMove) string { return move.target })
 
-		for _, dir := range subdirsOf(r.root.Path, entriesOf(td.dirsIn(r.root.Path))) {
-			if target, isMount := r.moveToOnMount[dir]; isMount {
-				targets = append(targets, target)
-			}
-		}
+	// The target of a link has no removal once it is empty.
+	for _, dir := range lists.Where(td.directories(), topology.Directory.HoldsData) {
+		targets = lists.AppendNew(targets, td.moveTarget(dir.Path))
 	}
 
-	now, err := td.Inspect(ctx, td.run.runner, host.InspectFiles, lists.Map(targets, func(dir string) string { return "=" + dir })...)
+	now, err := td.Inspect(ctx, runner, host.InspectFiles, lists.Map(targets, func(dir string) string { return "=" + dir })...)
+	if err != nil {
+		return nil, err
+	}
+
+	return lists.Where(targets, func(dir string) bool { return now.Dirs[dir].Exists }), nil
+}
+
+// saveOldCopy records where the data is, because a repetition does not log in to the host of the new store.
+func (td *teardown) saveOldCopy(ctx context.Context) error {
+	disks, err := state.ReadDisks(ctx, td.Cluster.State)
 	if err != nil {
 		return err
 	}
 
-	if targets = lists.Where(targets, func(dir string) bool { return now.Dirs[dir].Exists }); len(targets) > 0 {
-		td.Cluster.Notify(fmt.Sprintf("the old data of store %d is in %s", td.StoreID, strings.Join(targets, ", ")))
-		td.Cluster.Notify(fmt.Sprintf("to delete it after the rebuild, run on %s: rm -rf %s", td.Instance.ManageHost, shellword.Join(targets...)))
+	disk := disks[td.StoreID]
+	disk.StoreID, disk.Address = td.StoreID, td.Address
+
+	if disk.OldCopy, err = td.findOldCopy(ctx, td.run.runner); err != nil {
+		return err
 	}
 
-	return nil
+	return disk.Write(ctx, td.Cluster.State)
+}
+
+// ReadOldCopy returns the directories to which a rebuild has moved the data of a store. Anyone can write the record,
+// and the operator will delete these directories, so it returns only those that have the name of the store's copy.
+func ReadOldCopy(ctx context.Context, sess *session.Session, id cluster.StoreID) ([]string, error) {
+	disks, err := state.ReadDisks(ctx, sess.State)
+	if err != nil {
+		return nil, err
+	}
+
+	return lists.Where(disks[id].OldCopy, func(dir string) bool { return strings.HasSuffix(dir, oldCopyName(sess.Snap, id)) }), nil
 }

@@ -68,6 +68,8 @@ type teardown struct {
 	isForeign bool
 	// runningOn is the database directory that the store reports while it is Up.
 	runningOn string
+	// oldCopy are the directories to which an interrupted rebuild has moved data.
+	oldCopy []string
 
 	// The decision.
 
