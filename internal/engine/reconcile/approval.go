@@ -86,6 +86,10 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 		return refused
 	}
 
+	if later := c.LaterRefusal; later != nil && errors.Is(err, ErrDryRun) {
+		return r.addRiskHint(failure.Refused.New("a queued store cannot start: "+reasonOf(later), remediationOf(later)), later)
+	}
+
 	if err != nil {
 		return err
 	}

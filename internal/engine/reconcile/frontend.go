@@ -44,6 +44,9 @@ type Confirmation struct {
 	Leaving []cluster.StoreID
 	// Replaces are the windows and rate limits that the command changes or starts to apply. The notes omit their current state.
 	Replaces []limits.Setting
+	// LaterRefusal is a *change.RefusedError with which a task will fail a store, while the others continue. A dry
+	// run ends with it. It can be nil.
+	LaterRefusal error
 	// Change is applied right after the approval. It is nil if only tasks make changes.
 	Change *Change
 	// OnApproved, if set, is called after the approval and before the job is stored. A job that can be resumed

@@ -76,8 +76,10 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 
 	// The tasks check each store when it starts, so one store that cannot start does not stop the rest of its job.
 	startsSeparately := o.continuesJob() && o.Target != job.Offline && (o.isQueue(leaving) || hasBothStates(all))
+
+	var laterRefusal error
 	if startsSeparately {
-		postponeRefusals(offline.Plan)
+		laterRefusal = postponeRefusals(offline.Plan)
 	}
 
 	if o.Schedule.IsRestrictive() {
@@ -90,6 +92,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 
 	confirmation := o.confirmation(offline.Plan, leaving)
 	confirmation.Spec = o.spec(all)
+	confirmation.LaterRefusal = laterRefusal
 	confirmation.Leaving = all.IDs()
 	confirmation.Terms = []string{o.Schedule.Describe()}
 	confirmation.HasStarted = !slices.ContainsFunc(all, reconcile.Store.IsUp)
@@ -117,13 +120,22 @@ func hasBothStates(stores reconcile.Stores) bool {
 }
 
 // postponeRefusals turns the failed checks of a plan into warnings. They still refuse a store when it is to start.
-func postponeRefusals(plan *change.Plan) {
+// It returns the refusal if that will not be retried.
+func postponeRefusals(plan *change.Plan) error {
+	refusal := change.CheckFindings(plan.Command, slices.Clone(plan.Findings))
+
 	for i, f := range plan.Findings {
 		if finding.Verdict([]finding.Finding{f}) != finding.OK {
 			plan.Findings[i].Result = finding.Warning
 			plan.Findings[i].Summary = "a queued store may not be able to start: " + f.Summary
 		}
 	}
+
+	if !needsAcceptedRisk(refusal) {
+		return nil
+	}
+
+	return refusal
 }
 
 func (o *operation) isQueue(leaving reconcile.Stores) bool { return o.OneByOne && len(leaving) > 1 }
