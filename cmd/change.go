@@ -137,6 +137,7 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 		Interactive: !o.yes,
 		Digest:      o.digest,
 		Overrides:   o.overrides,
+		SSHFlags:    formatSSHFlags(c),
 		SameCommand: func(nodes []string, options ...advice.Option) string {
 			if c.Name() == change.OpForceRemove && o.ClusterID == 0 { // its --yes requires the ID
 				options = append([]advice.Option{advice.ClusterID(env.PinnedClusterID.Load())}, options...)

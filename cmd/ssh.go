@@ -46,6 +46,19 @@ func registerSSHFlags(c *cobra.Command, s *session.SSHOptions) {
 	setFlagGroup(f, sshFlags, "ssh", "ssh-user", "identity-file", "known-hosts", "ssh-timeout")
 }
 
+// formatSSHFlags returns the flags that select the login of a command. It returns "" for a command without such flags.
+func formatSSHFlags(c *cobra.Command) string {
+	f := c.Flags()
+	sshType, _ := f.GetString("ssh")
+
+	opts := session.SSHOptions{Type: topology.SSHType(sshType)}
+	opts.User, _ = f.GetString("ssh-user")
+	opts.IdentityFiles, _ = f.GetStringSlice("identity-file")
+	opts.KnownHostsFiles, _ = f.GetStringSlice("known-hosts")
+
+	return opts.Flags()
+}
+
 // sshDialer is a session.Dialer over SSH.
 type sshDialer struct {
 	*sshexec.Pool

@@ -146,7 +146,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error) error {
 	if rest := session.NodeNames(r.unfinished().Nodes()); len(rest) > 0 {
 		last := len(lines) - 1
 		cleanUp := advice.New("to clean up: fix the problems above, then run %v",
-			r.WithOverrides(advice.Prune.On(r.session.ClusterArgs).WithNodes(rest...)))
+			r.WithOwnFlags(advice.Prune.On(r.session.ClusterArgs).WithNodes(rest...)))
 		lines[last] = failure.AddHint(lines[last], cleanUp.Line())
 	}
 

@@ -32,6 +32,8 @@ type Config struct {
 	Digest string
 	// Overrides are the values of --override.
 	Overrides []string
+	// SSHFlags is the result of [session.SSHOptions.Flags] for the command.
+	SSHFlags string
 	// SameCommand returns the command line with options in place of --yes, --digest and --dry-run. Unless nodes is nil,
 	// it also replaces the values of -N.
 	SameCommand func(nodes []string, options ...advice.Option) string

@@ -89,12 +89,14 @@ func (r *Reconciler) queueCommand(d job.StoreDecision) advice.Command {
 		c = c.With(advice.KeepData)
 	}
 
-	return r.WithOverrides(c)
+	return r.WithOwnFlags(c)
 }
 
-// WithOverrides adds the overrides of this command to a command that continues its work, which would be refused
-// without them.
-func (r *Reconciler) WithOverrides(c advice.Command) advice.Command {
+// WithOwnFlags adds the SSH flags and the overrides of this command to a removal that continues its work, which would
+// fail without them.
+func (r *Reconciler) WithOwnFlags(c advice.Command) advice.Command {
+	c.ClusterArgs += r.config.SSHFlags
+
 	if r.request == nil || len(r.request.Command.Overrides) == 0 {
 		return c
 	}
@@ -126,7 +128,7 @@ func (r *Reconciler) repeatCommand(nodes []string, options ...advice.Option) str
 	if q := r.request; q != nil && q.Resumed != nil {
 		stores := lists.Where(q.Resumed.Spec.Stores, func(s job.StoreSpec) bool { return nodes == nil || slices.Contains(nodes, s.Key()) })
 
-		c := r.WithOverrides(q.Resumed.RepeatCommand(r.clusterArgs, stores))
+		c := r.WithOwnFlags(q.Resumed.RepeatCommand(r.clusterArgs, stores))
 		if risks := q.Resumed.Spec.AcceptedRisks; len(risks) > 0 { // an unverified job has none
 			c = c.With(advice.AcceptRisk(risks...))
 		}

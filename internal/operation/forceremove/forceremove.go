@@ -110,7 +110,7 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}
 
 	nodes := o.request.Nodes
-	resume := advice.New("to resume: %v", r.WithOverrides(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(nodes)...)))
+	resume := advice.New("to resume: %v", r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(nodes)...)))
 	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval}
 	monitor.WithoutEbb = []string{"no node leaves the topology"}
 
@@ -161,7 +161,7 @@ func reportRemoval(ctx context.Context, r *reconcile.Reconciler) {
 	r.Env().Remarkf("no files were deleted")
 
 	if prune := advice.Prune.On(r.Session().ClusterArgs, removed.IDs()...); prune.IsAvailable() {
-		r.Env().NextStepf("to delete them later: %v", r.WithOverrides(prune))
+		r.Env().NextStepf("to delete them later: %v", r.WithOwnFlags(prune))
 	}
 
 	probe.ReportRemainingNodes(ctx, r)

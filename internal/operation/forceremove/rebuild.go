@@ -79,7 +79,7 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 
 	old := o.request.Nodes[0].Store
 
-	command := r.WithOverrides(advice.ForceRemove.On(r.Session().ClusterArgs, old.ID).With(advice.Rebuild))
+	command := r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, old.ID).With(advice.Rebuild))
 	if len(b.risks) > 0 {
 		command = command.With(advice.AcceptRisk(b.risks...))
 	}
