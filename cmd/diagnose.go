@@ -221,6 +221,7 @@ func (o *diagnoseOptions) loadEvidence(
 
 	sampling.SampleLeavingStores(&sess.Env, sess.Snap)
 	ev.Teardowns = jobview.RunningTeardowns(ctx, sess)
+	ev.Cancellations = jobview.Cancellations(ctx, sess)
 	ev.Returned, ev.Unjoined = <-returned, <-unjoined
 	ev.Components = <-components
 	probe := <-probed

@@ -123,6 +123,8 @@ type Evidence struct {
 
 	// Teardowns has the running job that will prune each store.
 	Teardowns map[cluster.StoreID]advice.RunningJob `json:"teardowns,omitempty"`
+	// Cancellations are not part of a bundle, because their reasons are free text.
+	Cancellations []advice.Cancellation `json:"-"`
 
 	// Unwritable has the names of the PD members that respond, but cannot write, and WriteTimeouts of those that
 	// may only be slow. MembersProbed is set if that was tested.

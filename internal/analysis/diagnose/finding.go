@@ -149,11 +149,16 @@ func regions(n int) string {
 // with the read-only command that runs them. The exception is a scale-in of subject stores that are Offline,
 // which ebb does not refuse, or dead, for which this diagnosis has the checks that can refuse.
 func (a *analyzer) recommend(action advice.Action, stores storeList, options ...advice.Option) advice.Advice {
-	command := a.command(action, stores...).With(options...)
+	preface, command := advice.OverrideCancellations(a.command(action, stores...).With(options...), a.Cancellations)
+	return advice.New("%s%v", preface, a.addPrerequisites(command, stores))
+}
+
+// addPrerequisites returns the advice to run a command on stores, after what has to precede it.
+func (a *analyzer) addPrerequisites(command advice.Command, stores storeList) advice.Advice {
 	isPredictable := stores.filter(isUp) == nil || len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
 
 	switch {
-	case action != advice.ScaleIn:
+	case command.Action != advice.ScaleIn:
 	case stores.without(a.subjects) == nil && isPredictable && !command.Has(advice.ThenPrune):
 		return command.Advice()
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/liveness"
 	"ebb/internal/host"
@@ -47,6 +48,8 @@ type Inventory struct {
 	Removed state.RemovedHosts
 	// Jobs are the unfinished jobs. They are nil if they could not be read.
 	Jobs []jobview.JobView
+	// Cancellations are those that a suggested removal has to override.
+	Cancellations []advice.Cancellation
 	// Hosts has the state of the process of each store that sends no heartbeats.
 	Hosts map[cluster.StoreID]liveness.Process
 }
@@ -100,6 +103,7 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv.Limits = sess.Limits(ctx, snap)
 	inv.Leaving = scaleInProgress(ctx, sess, inv.Limits)
 	inv.Removed = readRemovedHosts(ctx, sess)
+	inv.Cancellations = jobview.Cancellations(ctx, sess)
 	inv.Jobs, _, err = jobview.Load(ctx, sess, inv.Limits)
 
 	return inv, err

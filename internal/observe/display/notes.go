@@ -145,14 +145,14 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	case s.Gone() && inv.hasPruningJob(s.ID, in == nil && uncleaned): // the job shows the next step
 
 	case in == nil && uncleaned:
-		return "host not cleaned yet: NODES. If it comes back: " + advice.Prune.On(inv.ClusterArgs).String()
+		return "host not cleaned yet: NODES. If it comes back: " + inv.formatRemoval(advice.Prune.On(inv.ClusterArgs), s)
 
 	case in != nil && s.Gone():
-		return "Tombstone: NODES. To delete their data and services: " + advice.Prune.On(inv.ClusterArgs).String()
+		return "Tombstone: NODES. To delete their data and services: " + inv.formatRemoval(advice.Prune.On(inv.ClusterArgs), s)
 
 	case in != nil && s.Leaving() && !marked && byTiup:
 		return "Offline in PD, but not marked offline in the topology: NODES. " +
-			"To add the mark: " + advice.ScaleIn.On(inv.ClusterArgs).WithNodes(n.Name()).String()
+			"To add the mark: " + inv.formatRemoval(advice.ScaleIn.On(inv.ClusterArgs).WithNodes(n.Name()), s)
 
 	case marked && !s.Leaving():
 		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
@@ -171,10 +171,20 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 		return "removed, no action needed: NODES. PD lists such stores as Tombstone for 30 days"
 
 	case topology.Successor(inv.Snapshot.Stores, s) == nil:
-		return "Tombstone in PD, but not in the topology: NODES. To clean up the host: " + advice.Prune.On(inv.ClusterArgs).String()
+		return "Tombstone in PD, but not in the topology: NODES. To clean up the host: " + inv.formatRemoval(advice.Prune.On(inv.ClusterArgs), s)
 	}
 
 	return ""
+}
+
+// formatRemoval returns a command that removes a store. A cancelled store gets a command of its own, with the override.
+func (inv *Inventory) formatRemoval(c advice.Command, s *cluster.Store) string {
+	preface, overriding := advice.OverrideCancellations(c.Action.On(c.ClusterArgs, s.ID), inv.Cancellations)
+	if preface == "" {
+		return c.String()
+	}
+
+	return preface + overriding.String()
 }
 
 // hasPruningJob reports whether an unfinished job is approved to prune a store.

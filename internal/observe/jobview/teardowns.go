@@ -5,6 +5,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
+	"ebb/internal/engine/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
@@ -45,4 +46,27 @@ func RunningTeardowns(ctx context.Context, sess *session.Session) map[cluster.St
 	}
 
 	return running
+}
+
+// Cancellations returns the cancellations that a recommended removal has to override. It returns nil if they cannot be
+// read, because the removal reports them too. It reads nothing while all stores are Up and live: the advice for such
+// stores is ebb check, which has the override.
+func Cancellations(ctx context.Context, sess *session.Session) (found []advice.Cancellation) {
+	mayNeedRemoval := func(s *cluster.Store) bool { return s.State != cluster.Up || !s.Live(sess.Snap.ReadAt) }
+	if len(cluster.FilterStores(sess.Snap.Stores, mayNeedRemoval)) == 0 {
+		return nil
+	}
+
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil {
+		return nil
+	}
+
+	for _, p := range jobs.Protections {
+		if p.IsCancellation() {
+			found = append(found, advice.Cancellation{ID: p.ID, Store: p.Store.ID, Text: p.String()})
+		}
+	}
+
+	return found
 }
