@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +25,22 @@ type ProbeBudget struct {
 	Names []string
 	// spent is in nanoseconds.
 	spent atomic.Int64
+	// unresponsive has the IDs of the named stores that did not respond to their last probe, as keys.
+	unresponsive sync.Map
+}
+
+// recordProbe records the result of the probe of a named store's status port.
+func (b *ProbeBudget) recordProbe(id cluster.StoreID, responds cluster.Ternary) {
+	if responds == cluster.Inconclusive {
+		b.unresponsive.Store(id, true)
+	} else {
+		b.unresponsive.Delete(id)
+	}
+}
+
+func (b *ProbeBudget) isUnresponsive(id cluster.StoreID) bool {
+	_, found := b.unresponsive.Load(id)
+	return found
 }
 
 // LimitProbes returns the context for probes of the stores in snap. It has a deadline only while the session's

@@ -91,16 +91,21 @@ func (sess *Session) probeSilentStores(ctx context.Context, snap *cluster.Snapsh
 	parallel.ForEach(len(stores), stores, func(_ int, s *cluster.Store) {
 		// Fast responses of other stores do not show how long an overloaded store needs.
 		responding := brief
+		isRepaired := slices.Contains(repaired, s.ID)
 
 		switch {
 		case isPreliminary, !snap.Has(s, cluster.Silent), !wasOverloaded(s):
-		case slices.Contains(repaired, s.ID): // this probe decides whether the scale-in is a repair
+		case isRepaired && sess.ProbeBudget.isUnresponsive(s.ID): // it has had its time
+		case isRepaired: // this probe decides whether the scale-in is a repair
 			responding = ctx
 		default:
 			responding = limited
 		}
 
 		answer := sess.probeStatusPort(brief, responding, s.StatusAddress)
+		if isRepaired {
+			sess.ProbeBudget.recordProbe(s.ID, answer)
+		}
 
 		mu.Lock()
 		defer mu.Unlock()

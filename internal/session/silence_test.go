@@ -315,3 +315,39 @@ func TestOnlyRepairLimitsItsProbes(t *testing.T) {
 		})
 	}
 }
+
+// Store 3 was busy before it froze, so only a long probe shows that it is dead.
+func TestRepairWaitsOnceForFrozenStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pd := pdtest.New(t, pdtest.V8_5, pdtest.InMemory("http://a:2379"))
+		pd.AddStores(1, 2, 3)
+		time.Sleep(time.Hour) // the leader is no longer new
+		pd.EditStore(3, func(s *cluster.Store) { s.IsBusy = true })
+		pd.Silence(3, time.Minute)
+
+		sess := openWithStatusPorts(t, pd, func(address string) string {
+			if address == "10.0.1.3:20180" {
+				_ = pdclient.Sleep(t.Context(), time.Hour)
+			}
+
+			return ""
+		})
+		sess.ProbeBudget = &session.ProbeBudget{Names: []string{"3"}}
+
+		for _, want := range []time.Duration{15 * time.Second, 1500 * time.Millisecond} {
+			began := time.Now()
+
+			if err := sess.Refresh(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+
+			if took := time.Since(began); took != want {
+				t.Errorf("the probes took %v of virtual time, want %v", took, want)
+			}
+
+			if !sess.Snap.Has(sess.Snap.Store(3), cluster.Dead) {
+				t.Error("store 3 is not dead")
+			}
+		}
+	})
+}
