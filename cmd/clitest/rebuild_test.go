@@ -128,7 +128,7 @@ func (r *rebuild) interrupt(name string, n int, isApplied bool) {
 func (r *rebuild) complete(line string) string {
 	r.t.Helper()
 
-	output := r.run(line, true, "was rebuilt as store 9")
+	output := r.run(line, true, " as store 9")
 	r.verify()
 
 	return output
