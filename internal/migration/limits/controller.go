@@ -1,12 +1,10 @@
 package limits
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"reflect"
 	"slices"
 	"sync/atomic"
@@ -16,30 +14,30 @@ import (
 
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
-	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
 )
 
 const (
-	// liftTTL is the TTL with which the configured rate replaces one of ebb. PD cannot drop a limit on request.
+	// liftTTL is the TTL of the write that lifts a limit. PD cannot delete a temporary limit, so ebb overwrites it with
+	// the configured rate, and lets that expire.
 	liftTTL = time.Second
 	// concurrentWrites is the number of limits that are set concurrently.
 	concurrentWrites = 8
 	// maxRounds bounds how often Reconcile writes while other processes change the wishes.
 	maxRounds = 3
-	// configAge is the age at which PD's configuration is read again.
-	configAge = time.Minute
+	// maxConfigAge is the age at which PD's configuration is read again.
+	maxConfigAge = time.Minute
 	// maxHeartbeatWait is the longest time for which PD elections can explain why stores appear silent.
 	maxHeartbeatWait = time.Minute
-	// startTime is how long a store that is about to be set Offline gets no limit.
-	startTime = 30 * time.Second
+	// startingPeriod is how long a store that is about to be set Offline gets no limit.
+	startingPeriod = 30 * time.Second
 )
 
 // Config has the dependencies of a controller. All functions must be set.
 type Config struct {
 	PD   PD
 	Keys state.Keys
-	// Regions returns all Regions. Only the first ones are read, as a rule.
+	// Regions returns all Regions. The controller usually stops after the first few.
 	Regions func(context.Context) iter.Seq2[cluster.Region, error]
 	// IsLeaderNew reports whether PD's leader is too new to have a heartbeat from every live store.
 	IsLeaderNew func(context.Context, *cluster.Snapshot) bool
@@ -47,7 +45,7 @@ type Config struct {
 	Warn func(text string)
 	// HasSchedulingService reports whether a microservice may schedule in place of PD's leader.
 	HasSchedulingService func(context.Context) bool
-	// OnlyLifts makes the controller restore the limits that are not desired, and set none.
+	// OnlyLifts makes the controller lift the limits that are not desired, and set none.
 	OnlyLifts bool
 }
 
@@ -56,26 +54,29 @@ type Controller struct {
 	config Config
 	latest atomic.Pointer[State]
 
-	// turn guards the fields below. It is held during requests.
-	turn *semaphore.Weighted
+	// lock guards the fields below. It is held during requests.
+	lock *semaphore.Weighted
 	// own has the wishes of this process. Unlike their copy in the record, they can be trusted.
 	own ProcessWishes
 	// isSpeedRestored is set once another command has ended the speed of this process.
 	isSpeedRestored atomic.Bool
-	// record and snap are the last ones that could be read. The configuration in snap is from configAt.
-	record   *Record
-	snap     *cluster.Snapshot
-	configAt time.Time
-	// silentSince is when stores began to appear silent, and blindSince when the check for repairs began to fail.
-	silentSince, blindSince time.Time
+	// record and snap are the results of the last successful reads.
+	record *Record
+	snap   *cluster.Snapshot
+	// configReadAt is when the configuration in snap was read. Its stores and limits are read in every round.
+	configReadAt time.Time
+	// silentSince is when stores began to appear silent. It is zero if no store is silent.
+	silentSince time.Time
+	// repairUnknownSince is when the check for repairs began to fail. It is zero if the last check succeeded.
+	repairUnknownSince time.Time
 }
 
 // NewController returns a controller without wishes of its own.
 func NewController(config Config) *Controller {
-	return &Controller{config: config, turn: semaphore.NewWeighted(1), record: new(Record)}
+	return &Controller{config: config, lock: semaphore.NewWeighted(1), record: new(Record)}
 }
 
-// State returns the state after the last reconciliation, or nil before the first that could read the record.
+// State returns the state after the last reconciliation. It returns nil until the record has been read once.
 func (c *Controller) State() *State { return c.latest.Load() }
 
 // IsSpeedRestored reports whether another command has ended the speed of this process, which then raises no limit again.
@@ -83,13 +84,15 @@ func (c *Controller) IsSpeedRestored() bool { return c.isSpeedRestored.Load() }
 
 // Wish changes the wishes of this process, and reconciles if they differ from the last ones.
 func (c *Controller) Wish(ctx context.Context, edit func(*ProcessWishes)) error {
-	if err := c.turn.Acquire(ctx, 1); err != nil {
+	if err := c.lock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer c.turn.Release(1)
+	defer c.lock.Release(1)
 
 	before := c.own
-	if edit(&c.own); reflect.DeepEqual(before, c.own) {
+	edit(&c.own)
+
+	if reflect.DeepEqual(before, c.own) {
 		return nil
 	}
 
@@ -126,8 +129,12 @@ func (c *Controller) PrepareOffline(ctx context.Context, id cluster.StoreID) err
 	now := c.config.PD.Now()
 
 	record, err := ReadRecord(ctx, c.config.Keys, now)
-	if err != nil || len(record.Processes)+len(record.Written) == 0 {
+	if err != nil {
 		return err
+	}
+
+	if len(record.Processes) == 0 && len(record.Written) == 0 {
+		return nil
 	}
 
 	err = updateRecord(ctx, c.config.Keys, now, func(r *Record) {
@@ -135,15 +142,22 @@ func (c *Controller) PrepareOffline(ctx context.Context, id cluster.StoreID) err
 			r.Starting = make(map[cluster.StoreID]time.Time)
 		}
 
-		r.Starting[id] = now.Add(startTime)
+		r.Starting[id] = now.Add(startingPeriod)
 	})
 	if err != nil {
 		return err
 	}
 
-	// The limits of other stores are no reason to keep this one from starting.
 	err = c.Reconcile(ctx)
-	if s := c.State(); s != nil && s.cluster.Snapshot != nil && !slices.ContainsFunc(s.inForce, func(w Written) bool { return w.Store == id }) {
+
+	s := c.State()
+	if s == nil || s.cluster.Snapshot == nil {
+		return err
+	}
+
+	// An error that concerns only the limits of other stores does not keep this store from starting.
+	hasLimit := slices.ContainsFunc(s.inForce, func(w Written) bool { return w.Store == id })
+	if !hasLimit {
 		return nil
 	}
 
@@ -152,30 +166,32 @@ func (c *Controller) PrepareOffline(ctx context.Context, id cluster.StoreID) err
 
 // Release ends the wishes of this process, and reconciles. A pause outlasts the process.
 func (c *Controller) Release(ctx context.Context) error {
-	if err := c.turn.Acquire(ctx, 1); err != nil {
+	if err := c.lock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer c.turn.Release(1)
+	defer c.lock.Release(1)
 
 	c.own = ProcessWishes{ID: c.own.ID}
 
 	return c.reconcile(ctx)
 }
 
-// Reconcile makes PD have the desired limits. If some of the state cannot be read, it still restores the limits that
-// are not desired, but sets none, so that the others expire.
+// Reconcile applies the desired limits to PD. If some of the state cannot be read, it still lifts the limits that
+// are not desired. It then sets and renews no limit, so that the remaining limits expire.
 func (c *Controller) Reconcile(ctx context.Context) error {
-	if err := c.turn.Acquire(ctx, 1); err != nil {
+	if err := c.lock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer c.turn.Release(1)
+	defer c.lock.Release(1)
 
 	return c.reconcile(ctx)
 }
 
-// reconcile reads again after each write. PD has no compare-and-swap for limits, so a write can have overtaken
-// that of a process with newer wishes.
-func (c *Controller) reconcile(ctx context.Context) (err error) {
+// reconcile reads and writes until nothing differs. It reads again after each write, because PD has no compare-and-swap
+// for limits: this process may have overwritten the limit of a process that had read newer wishes.
+func (c *Controller) reconcile(ctx context.Context) error {
+	var previousErr error
+
 	for round := 0; ; round++ {
 		s, maySet := c.read(ctx)
 		if s.cluster.Snapshot != nil || s.Err == nil {
@@ -183,22 +199,28 @@ func (c *Controller) reconcile(ctx context.Context) (err error) {
 		}
 
 		if c.record.IsInvalid && round == 0 {
-			if err := c.yieldInvalid(ctx); err != nil && ctx.Err() == nil {
+			if err := c.liftInvalidForRepair(ctx); err != nil && ctx.Err() == nil {
 				c.config.Warn("could not check whether a store limit delays a repair: " + err.Error())
 			}
 		}
 
-		d := c.diff(s, maySet)
-		if d.isEmpty() || err != nil || round == maxRounds {
-			return cmp.Or(err, s.Err)
+		// The error is returned only now, so that State shows what the failed round has changed.
+		if previousErr != nil {
+			return previousErr
 		}
 
-		err = cmp.Or(c.write(ctx, s, d), s.Err)
+		d := c.diff(s, maySet)
+		if d.isEmpty() || round == maxRounds {
+			return s.Err
+		}
+
+		writeErr := c.write(ctx, s, d)
+		previousErr = firstError(writeErr, s.Err)
 	}
 }
 
 // read returns the current state with the wishes of this process. maySet is false if it is unknown whether a lowered
-// limit would delay a repair, or is still wished.
+// limit would delay a repair, or whether the limit is still requested.
 func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 	now := c.config.PD.Now()
 
@@ -208,39 +230,47 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 	}
 
 	merged := *c.record
-	if c.mergeOwn(&merged, nil, now); merged.IsEmpty() && c.record.IsEmpty() {
-		c.silentSince, c.blindSince = time.Time{}, time.Time{}
+	c.mergeOwnWishes(&merged, nil, now)
+
+	if merged.IsEmpty() && c.record.IsEmpty() {
+		c.silentSince, c.repairUnknownSince = time.Time{}, time.Time{}
 		return &State{Now: now, Err: recordErr}, false
 	}
 
 	clusterErr := c.readCluster(ctx, now)
 	if c.snap == nil {
-		return &State{Record: merged, Now: now, Err: cmp.Or(recordErr, clusterErr)}, false
+		return &State{Record: merged, Now: now, Err: firstError(recordErr, clusterErr)}, false
 	}
 
 	etcdCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	if recordErr != nil { // a lift must not wait for etcd again
+	// If etcd has just failed, skip further requests to it. Their timeouts would delay a repair.
+	if recordErr != nil {
 		cancel()
 	}
 
 	s = observe(etcdCtx, c.config.PD, c.config.Keys, c.record, c.snap, c.own.ID)
-	c.mergeOwn(&s.Record, nil, now)
+	c.mergeOwnWishes(&s.Record, nil, now)
 
 	repair, repairErr := FindRepair(ctx, c.config.PD, c.snap)
-	repairErr = cmp.Or(clusterErr, repairErr)
-	s.Err = cmp.Or(recordErr, repairErr, s.Err)
+	repairErr = firstError(clusterErr, repairErr)
+	s.Err = firstError(recordErr, repairErr, s.Err)
 
 	if c.isAwaitingHeartbeats(ctx, now) {
 		s.decide(nil)
 		return s, false
 	}
 
-	// A limit with a TTL expires while ebb cannot check for repairs. One without is lifted after the same time.
-	if c.blindSince = cmp.Or(c.blindSince, now); repairErr == nil {
-		c.blindSince = time.Time{}
-	} else if repair == nil && now.Sub(c.blindSince) >= TTL {
+	if repairErr == nil {
+		c.repairUnknownSince = time.Time{}
+	} else if c.repairUnknownSince.IsZero() {
+		c.repairUnknownSince = now
+	}
+
+	// A limit with a TTL expires while ebb cannot check for repairs. A permanent limit is lifted after the same time.
+	isUnknownTooLong := repairErr != nil && now.Sub(c.repairUnknownSince) >= TTL
+	if repair == nil && isUnknownTooLong {
 		repair = &Override{ForRepair, "ebb could not check whether Regions need repair"}
 	}
 
@@ -249,23 +279,41 @@ func (c *Controller) read(ctx context.Context) (s *State, maySet bool) {
 	return s, s.Err == nil && !c.config.OnlyLifts
 }
 
-// readCluster refreshes c.snap. It keeps what it cannot read, except for the limits of a PD without TTLs: ebb
-// changes those, so old ones could hide a limit that has to be restored.
+// readCluster refreshes c.snap. It reads a whole snapshot if the configuration is old, and otherwise only the stores and
+// their limits.
 func (c *Controller) readCluster(ctx context.Context, now time.Time) error {
-	if c.snap == nil || now.Sub(c.configAt).Abs() >= configAge {
-		switch snap, err := c.readSnapshot(ctx); {
-		case err != nil && c.snap == nil:
-			return fmt.Errorf("read the cluster: %w", err)
-		case err != nil:
-		case snap.Unread[cluster.FieldLimits] == nil:
-			c.snap, c.configAt = snap, now
-			return nil
-		default:
-			snap.Limits = cmp.Or(c.snap, snap).Limits
-			c.snap, c.configAt = snap, now
-		}
+	isConfigFresh := c.snap != nil && now.Sub(c.configReadAt).Abs() < maxConfigAge
+	if isConfigFresh {
+		return c.readStoresAndLimits(ctx)
 	}
 
+	previous := c.snap
+
+	snap, err := c.readSnapshot(ctx)
+	if err != nil {
+		if previous == nil {
+			return fmt.Errorf("read the cluster: %w", err)
+		}
+
+		return c.readStoresAndLimits(ctx)
+	}
+
+	c.snap, c.configReadAt = snap, now
+
+	if snap.Unread[cluster.FieldLimits] == nil {
+		return nil
+	}
+
+	if previous != nil {
+		snap.Limits = previous.Limits
+	}
+
+	return c.readStoresAndLimits(ctx)
+}
+
+// readStoresAndLimits replaces c.snap with an updated copy. If a request fails, the copy keeps the old values. The limits
+// of a PD without TTLs are an exception: ebb changes them, so old values could hide a limit that has to be lifted.
+func (c *Controller) readStoresAndLimits(ctx context.Context) error {
 	snap := *c.snap
 	c.snap = &snap
 
@@ -290,10 +338,11 @@ func (c *Controller) readCluster(ctx context.Context, now time.Time) error {
 		snap.Limits = nil
 	}
 
-	return cmp.Or(err, fmt.Errorf("read the store limits: %w", limitsErr))
+	return firstError(err, fmt.Errorf("read the store limits: %w", limitsErr))
 }
 
-// readSnapshot waits only briefly if there is an older snapshot, because a lift can do with that.
+// readSnapshot reads a snapshot. It waits only briefly if there is an older one, because a stale snapshot suffices to
+// restore limits.
 func (c *Controller) readSnapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	if c.snap != nil {
 		var cancel context.CancelFunc
@@ -307,35 +356,51 @@ func (c *Controller) readSnapshot(ctx context.Context) (*cluster.Snapshot, error
 		return nil, err
 	}
 
-	return snap, cmp.Or(ctx.Err(), snap.Unread[cluster.FieldPDVersion]) // the version decides whether a limit expires
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+
+	// The version is required, because it determines whether a limit can expire.
+	if err := snap.Unread[cluster.FieldPDVersion]; err != nil {
+		return nil, err
+	}
+
+	return snap, nil
 }
 
-// isAwaitingHeartbeats reports whether stores may appear silent only to a new PD leader. Otherwise every election
-// would end a pause for some seconds, at PD's full speed.
+// isAwaitingHeartbeats reports whether stores may appear silent only because PD's leader is new. Without this wait, every
+// election would look like a failure, and PD would migrate a paused store at full speed for some seconds.
 func (c *Controller) isAwaitingHeartbeats(ctx context.Context, now time.Time) bool {
 	if len(silentStores(c.snap)) == 0 {
 		c.silentSince = time.Time{}
 		return false
 	}
 
-	c.silentSince = cmp.Or(c.silentSince, now)
+	if c.silentSince.IsZero() {
+		c.silentSince = now
+	}
 
 	return now.Sub(c.silentSince) < maxHeartbeatWait && c.config.IsLeaderNew(ctx, c.snap)
 }
 
-// mergeOwn replaces the entry of this process in a record with its current wishes, and deletes those of dead processes.
-func (c *Controller) mergeOwn(r *Record, dead []ProcessWishes, now time.Time) {
+// mergeOwnWishes replaces the entry of this process in r with its current wishes, and deletes the entries of dead
+// processes. It also notes whether another command has ended the speed of this process.
+func (c *Controller) mergeOwnWishes(r *Record, dead []ProcessWishes, now time.Time) {
 	own := c.own
 
-	r.Processes = lists.Without(r.Processes, func(process ProcessWishes) bool {
+	for _, process := range r.Processes {
 		if process.ID == own.ID && process.Speed != nil && process.Speed.Restoring {
 			c.isSpeedRestored.Store(true)
 		}
+	}
 
-		return process.ID == own.ID || slices.ContainsFunc(dead, func(other ProcessWishes) bool { return other.ID == process.ID })
+	r.Processes = lists.Without(r.Processes, func(process ProcessWishes) bool {
+		isDead := slices.ContainsFunc(dead, func(other ProcessWishes) bool { return other.ID == process.ID })
+		return isDead || process.ID == own.ID
 	})
 
-	if c.isSpeedRestored.Load() || slices.ContainsFunc(r.Processes, func(process ProcessWishes) bool { return process.Speed.isActive(now) }) {
+	isTunedByOther := slices.ContainsFunc(r.Processes, func(process ProcessWishes) bool { return process.Speed.isActive(now) })
+	if isTunedByOther || c.isSpeedRestored.Load() {
 		own.Speed = nil
 	}
 
@@ -343,198 +408,4 @@ func (c *Controller) mergeOwn(r *Record, dead []ProcessWishes, now time.Time) {
 	if hasSettings || len(own.Cordoned) > 0 || own.Speed != nil {
 		r.Processes = append(r.Processes, own)
 	}
-}
-
-// difference is the work of one round.
-type difference struct {
-	// lift are the entries of the undo record that are not desired, whether PD still has their limit or not.
-	lift []Written
-	set  []Written
-	// isRecordOutdated is set if the record has wishes that have ended, or lacks those of this process.
-	isRecordOutdated bool
-}
-
-func (d difference) isEmpty() bool { return len(d.lift)+len(d.set) == 0 && !d.isRecordOutdated }
-
-func (c *Controller) diff(s *State, maySet bool) (d difference) {
-	if s.cluster.Snapshot == nil {
-		return d
-	}
-
-	d.lift = lists.Without(s.Written, func(w Written) bool { return s.isDesired(w.Key) })
-
-	// The record can be forged, so only the process that tunes raises a limit, and by its own wish.
-	speed := s.Speed()
-	mayRaise := speed != nil && speed == c.own.Speed
-
-	for _, want := range s.desired {
-		have := s.findInForce(want.Key)
-
-		// Without a TTL, only the process that wants a limit writes it. A process that was killed appears alive until
-		// its lease ends, and would never restore the limit.
-		isForeign := want.IsPermanent() && want.Cause != Paused && !c.own.concerns(want.Store)
-
-		switch {
-		case have != nil && have.IsLowered() && !want.IsLowered(), // the bucket of a cordon has to be refreshed first
-			have != nil && have.Cause == Paused && isForeign:
-			d.lift = append(d.lift, *s.findWritten(want.Key))
-		case !maySet, isForeign, !want.IsLowered() && !mayRaise:
-		case have == nil:
-			d.set = append(d.set, Written{Limit: want, Unconfirmed: true})
-		case have.Rate != want.Rate || have.Cause != want.Cause || have.Unconfirmed || s.needsRenewal(have.Limit, want):
-			d.set = append(d.set, Written{Limit: want, Replaces: have.Rate, Unconfirmed: true})
-		}
-	}
-
-	for i := range d.set {
-		if w := &d.set[i]; w.IsPermanent() {
-			w.Original = s.cluster.configuredRate(w.Key)
-		}
-	}
-
-	isGone := func(id cluster.StoreID) bool { return s.cluster.Store(id).Gone() }
-	hasObsoleteSettings := slices.ContainsFunc(slices.Collect(maps.Keys(s.Settings)), isGone)
-	d.isRecordOutdated = s.Err == nil && (hasObsoleteSettings || !isSameProcesses(s.Processes, c.record.Processes))
-
-	return d
-}
-
-// needsRenewal reports whether a limit has the wrong TTL. Nobody renews a pause without a process, so its TTL has
-// to be exact.
-func (s *State) needsRenewal(have, want Limit) bool {
-	if want.Cause == Paused && !s.IsFollowed(want.Store) {
-		return !have.Until.Equal(want.Until)
-	}
-
-	return have.Until.Sub(want.Until).Abs() >= RenewAfter
-}
-
-func isSameProcesses(a, b []ProcessWishes) bool {
-	return len(a) == len(b) && !slices.ContainsFunc(a, func(process ProcessWishes) bool {
-		return !slices.ContainsFunc(b, process.isEqual)
-	})
-}
-
-func (r ProcessWishes) isEqual(other ProcessWishes) bool {
-	a, b := cmp.Or(r.Speed, new(Speed)), cmp.Or(other.Speed, new(Speed))
-
-	return r.ID == other.ID && slices.Equal(r.Stores, other.Stores) && slices.Equal(r.Cordoned, other.Cordoned) &&
-		a.Speed == b.Speed && a.Until.Equal(b.Until) && a.Restoring == b.Restoring && maps.Equal(a.AddPeer, b.AddPeer)
-}
-
-// write applies a difference, in steps 2 to 5 of the protocol in the package comment.
-func (c *Controller) write(ctx context.Context, s *State, d difference) error {
-	if err := c.prepareToReplace(ctx, c.record); err != nil {
-		return err
-	}
-
-	liftErrs := forEach(d.lift, func(w Written) error { return c.lift(ctx, s, w) })
-
-	var lifted []Written
-
-	for i, w := range d.lift {
-		if liftErrs[i] == nil {
-			lifted = append(lifted, w)
-		}
-	}
-
-	errs := append(liftErrs, c.refreshBuckets(ctx, s, lifted))
-	if errs[len(errs)-1] != nil { // they stay in the record, so that the next round tries again
-		lifted = lists.Without(lifted, func(w Written) bool { return w.Cause == Cordoned })
-	}
-
-	var set []Written
-
-	err := updateRecord(ctx, c.config.Keys, s.Now, func(r *Record) {
-		// A limit that another process has changed since the read waits for the next round. On a PD without TTLs,
-		// its Original could be the rate of that process.
-		set = lists.Without(d.set, func(w Written) bool { return r.hasChangedSince(&s.Record, w.Key) })
-
-		c.mergeOwn(r, s.dead, s.Now)
-		maps.DeleteFunc(r.Settings, func(id cluster.StoreID, _ Settings) bool { return s.Err == nil && s.cluster.Store(id).Gone() })
-
-		// An entry that another process has replaced meanwhile stays.
-		r.Written = lists.Without(r.Written, func(w Written) bool { return slices.ContainsFunc(lifted, w.isSameWrite) })
-
-		for _, w := range set {
-			r.putWritten(w)
-		}
-	})
-	if err != nil {
-		return cmp.Or(append(errs, fmt.Errorf("update the record of the store limits: %w", err))...)
-	}
-
-	if len(set) == 0 {
-		return cmp.Or(errs...)
-	}
-
-	setErrs := forEach(set, func(w Written) error { return c.set(ctx, w.Limit, w.Until.Sub(s.Now)) })
-
-	// Writing each entry again also records those that a concurrent lift has deleted too early.
-	err = updateRecord(ctx, c.config.Keys, s.Now, func(r *Record) {
-		for i, w := range set {
-			if setErrs[i] == nil {
-				w.Unconfirmed, w.Replaces = false, 0
-			}
-
-			r.putWritten(w)
-		}
-	})
-
-	return cmp.Or(slices.Concat(errs, setErrs, []error{err})...)
-}
-
-// isSameWrite reports whether an entry has not been written again since the other copy was read.
-func (w Written) isSameWrite(other Written) bool {
-	return w.Key == other.Key && w.Nonce == other.Nonce
-}
-
-// hasChangedSince reports whether a limit was written or lifted, or its store began to start, after old was read.
-func (r *Record) hasChangedSince(old *Record, k Key) bool {
-	before, now := cmp.Or(old.findWritten(k), new(Written)), cmp.Or(r.findWritten(k), new(Written))
-	return !before.isSameWrite(*now) || r.Starting[k.Store].After(old.Starting[k.Store])
-}
-
-// lift restores the configured limit, if PD can still have that of ebb.
-func (c *Controller) lift(ctx context.Context, s *State, w Written) error {
-	store := s.cluster.Store(w.Store)
-
-	// A write with an unknown outcome can still arrive, and overwriting a limit with a TTL does no harm.
-	mayStillArrive := w.Unconfirmed && w.Until.After(s.Now)
-	isUnverifiable := w.IsPermanent() && s.cluster.Limits == nil
-	mayBeInForce := s.findInForce(w.Key) != nil || mayStillArrive || isUnverifiable
-
-	if store.Gone() || !mayBeInForce {
-		return nil
-	}
-
-	if s.cluster.Limits == nil {
-		return errors.New("could not read the configured store limits")
-	}
-
-	w.Rate = s.cluster.configuredRate(w.Key)
-
-	return c.set(ctx, w.Limit, liftTTL)
-}
-
-func (c *Controller) set(ctx context.Context, l Limit, ttl time.Duration) error {
-	var err error
-	if l.IsPermanent() {
-		err = c.config.PD.SetStoreLimit(ctx, l.Store, l.Type, l.Rate)
-	} else {
-		err = c.config.PD.SetStoreLimitTTL(ctx, l.Store, l.Type, l.Rate, ttl)
-	}
-
-	if err != nil {
-		return fmt.Errorf("set the %s limit of store %d: %w", l.Type, l.Store, err)
-	}
-
-	return nil
-}
-
-func forEach(limits []Written, do func(Written) error) []error {
-	errs := make([]error, len(limits))
-	parallel.ForEach(concurrentWrites, limits, func(i int, w Written) { errs[i] = do(w) })
-
-	return errs
 }

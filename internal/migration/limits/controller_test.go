@@ -77,7 +77,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		}, withTTL)
 	}
 
-	runInWorld(t, "a limit that cannot be lifted keeps no other from it", func(w *world) {
+	runInWorld(t, "a limit that cannot be lifted does not block the others", func(w *world) {
 		a := w.start("a").runScaleIn(3, 4)
 
 		w.failAlways("POST /store/3/limit")
@@ -100,7 +100,7 @@ func TestRepairsHavePriority(t *testing.T) {
 		w.wantAddPeer(4, configured)
 	}, withTTL, withoutTTL)
 
-	runInWorld(t, "not for one failed check, long after another", func(w *world) {
+	runInWorld(t, "limits stay if two checks fail a long time apart", func(w *world) {
 		a, failOnce := w.start("a").runScaleIn(4), pdtest.Fault{On: "GET /regions/check/*", Status: 400}
 
 		w.failAlways(failOnce.On)
@@ -382,27 +382,29 @@ func TestForgedRecordChangesNoConfiguredLimit(t *testing.T) {
 	}
 }
 
-// wantRefresh verifies the number of permanent writes to the limits, and that of leader transfers.
-func (w *world) wantRefresh(permanent, transfers int) {
+// refreshes counts the requests that can refresh a token bucket.
+type refreshes struct{ permanentWrites, leaderTransfers int }
+
+func (w *world) wantRefresh(want refreshes) {
 	w.Helper()
 
-	got := 0
+	got := refreshes{leaderTransfers: w.pd.CountCalls("POST /operators")}
 
 	for _, write := range w.pd.Writes() {
 		if strings.HasSuffix(write, "/limit") {
-			got++
+			got.permanentWrites++
 		}
 	}
 
-	if got != permanent || w.pd.CountCalls("POST /operators") != transfers {
-		w.Errorf("writes = %q, want %d without a TTL and %d leader transfers", w.pd.Writes(), permanent, transfers)
+	if got != want {
+		w.Errorf("refreshes = %+v, want %+v; writes = %q", got, want, w.pd.Writes())
 	}
 }
 
 func TestLiftRefreshesBuckets(t *testing.T) {
 	runInWorld(t, "with the configured limit, also of an empty store", func(w *world) {
 		w.start("a").runScaleIn(4, 6).exit()
-		w.wantRefresh(4, 0)
+		w.wantRefresh(refreshes{permanentWrites: 4})
 		w.wantWarning("")
 
 		time.Sleep(time.Minute)
@@ -423,7 +425,7 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 		time.Sleep(2 * limits.TTL)
 
 		w.start("prune").exit()
-		w.wantRefresh(2, 0)
+		w.wantRefresh(refreshes{permanentWrites: 2})
 		w.wantRestored()
 	}, pdtest.V8_5)
 
@@ -435,14 +437,14 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 
 		w.pd.ClearFaults()
 		a.reconcile()
-		w.wantRefresh(0, 1)
+		w.wantRefresh(refreshes{leaderTransfers: 1})
 		w.wantRestored()
 	}, pdtest.V7_1)
 
 	runInWorld(t, "with a leader transfer", func(w *world) {
 		w.hasSchedulingService = true
 		w.start("a").runScaleIn(4).exit()
-		w.wantRefresh(0, 1)
+		w.wantRefresh(refreshes{leaderTransfers: 1})
 		w.wantWarning("")
 	}, pdtest.V7_1, pdtest.V8_5)
 
@@ -459,7 +461,7 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 
 	runInWorld(t, "or warns of a PD that cannot", func(w *world) {
 		w.start("a").runScaleIn(4).exit()
-		w.wantRefresh(0, 0)
+		w.wantRefresh(refreshes{})
 		w.wantWarning("limit of store 4 for up to 2 min")
 	}, pdtest.V6_1)
 
@@ -468,7 +470,7 @@ func TestLiftRefreshesBuckets(t *testing.T) {
 		a.pause(time.Hour)
 		a.setSettings(limits.Settings{})
 		a.exit()
-		w.wantRefresh(0, 0)
+		w.wantRefresh(refreshes{})
 	}, pdtest.V7_1, pdtest.V8_5)
 }
 
@@ -552,7 +554,7 @@ func TestLiftOnBetaTransfersLeader(t *testing.T) {
 		a.pd.version = "v9.0.0-beta.1"
 
 		a.runScaleIn(4).exit()
-		w.wantRefresh(4, 1)
+		w.wantRefresh(refreshes{permanentWrites: 4, leaderTransfers: 1})
 	}, pdtest.V8_1)
 }
 

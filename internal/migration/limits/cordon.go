@@ -35,11 +35,11 @@ const lowCordonRate, highCordonRate = 0.04, 0.5
 // IsCordonRate reports whether a rate is one that a cordon sets.
 func IsCordonRate(rate float64) bool { return rate == lowCordonRate || rate == highCordonRate }
 
-// Stores returns the stores to cordon. groups are those of the Regions that are leaving now.
+// Stores returns the stores to cordon. groups are the possible target stores of the Regions that are leaving now.
 //
 // PD waits for a store with the best isolation, and does not fall back to a worse one when that store is out of
-// tokens (SelectStoreToAdd in replica_strategy.go). So a store is opened if some Regions need it; a
-// queued store only if no other store can take them.
+// tokens (SelectStoreToAdd in replica_strategy.go). A store is therefore opened, which means not cordoned, if some
+// Regions need it. A queued store is opened only if no other store can take those Regions.
 func (c Cordon) Stores(snap *cluster.Snapshot, groups []placement.TargetGroup) []cluster.StoreID {
 	return c.openNeededStores(c.closedStores(snap), groups)
 }
@@ -68,9 +68,9 @@ func (c Cordon) openNeededStores(closed []cluster.StoreID, groups []placement.Ta
 		return slices.ContainsFunc(g.Stores, func(id cluster.StoreID) bool { return !slices.Contains(closed, id) })
 	}
 
-	var deferred []cluster.StoreID
+	var openedLater []cluster.StoreID
 	for _, g := range lists.Where(groups, hasOpenTarget) {
-		deferred = append(deferred, g.Stores...)
+		openedLater = append(openedLater, g.Stores...)
 	}
 
 	for _, g := range groups {
@@ -84,7 +84,7 @@ func (c Cordon) openNeededStores(closed []cluster.StoreID, groups []placement.Ta
 		}
 
 		closed = lists.Without(closed, func(id cluster.StoreID) bool {
-			return slices.Contains(needed, id) && !slices.Contains(deferred, id)
+			return slices.Contains(needed, id) && !slices.Contains(openedLater, id)
 		})
 	}
 
@@ -105,8 +105,13 @@ func (c Cordon) closedStores(snap *cluster.Snapshot) []cluster.StoreID {
 	}
 
 	closed := cluster.StoreIDs(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
+		if s.State != cluster.Up || slices.Contains(c.To, s.ID) {
+			return false
+		}
+
 		competes := hasTarget[s.Engine()] && isInvolved[domains.Of(s)]
-		return s.State == cluster.Up && !slices.Contains(c.To, s.ID) && (competes || c.isQueued(s.ID))
+
+		return competes || c.isQueued(s.ID)
 	}))
 	slices.Sort(closed)
 

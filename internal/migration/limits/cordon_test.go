@@ -20,12 +20,12 @@ func TestCordonOpensNeededStores(t *testing.T) {
 		groups         []ids
 		closed, needed ids
 	}{
-		"the target can take every Region":      {[]ids{{1, 2, 7}}, ids{1, 2, 3}, nil},
-		"a store in another zone opens at once": {[]ids{{1, 7}, {2}}, ids{1, 3}, ids{2}},
-		"a store that would compete opens last": {[]ids{{1, 2, 7}, {1, 2}}, ids{1, 2, 3}, ids{1, 2}},
-		"only such Regions remain":              {[]ids{{1, 2}}, ids{3}, ids{1, 2}},
-		"a queued store is not used instead":    {[]ids{{1, 7}, {1, 3}}, ids{1, 2, 3}, ids{1}},
-		"only a queued store fits":              {[]ids{{3}}, ids{1, 2}, ids{3}},
+		"the target can take every Region":      {groups: []ids{{1, 2, 7}}, closed: ids{1, 2, 3}, needed: nil},
+		"a store in another zone opens at once": {groups: []ids{{1, 7}, {2}}, closed: ids{1, 3}, needed: ids{2}},
+		"a store that would compete opens last": {groups: []ids{{1, 2, 7}, {1, 2}}, closed: ids{1, 2, 3}, needed: ids{1, 2}},
+		"only such Regions remain":              {groups: []ids{{1, 2}}, closed: ids{3}, needed: ids{1, 2}},
+		"a queued store is not used instead":    {groups: []ids{{1, 7}, {1, 3}}, closed: ids{1, 2, 3}, needed: ids{1}},
+		"only a queued store fits":              {groups: []ids{{3}}, closed: ids{1, 2}, needed: ids{3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var groups []placement.TargetGroup

@@ -14,11 +14,14 @@ import (
 // Wish is a limit that someone wants.
 type Wish struct {
 	Limit
-	// Process is the process that guards the limit, or nil if none does. Only a pause applies without one.
+	// Process is the running process that maintains the limit, or nil. Only a pause applies without one.
 	Process *ProcessWishes
 }
 
-// Cluster is the state of the cluster that decides about the wishes.
+// lacksProcess reports whether the wish needs a running process, and has none.
+func (w Wish) lacksProcess() bool { return w.Process == nil && w.Cause != Paused }
+
+// Cluster is the state of the cluster that determines which wishes apply.
 type Cluster struct {
 	// Snapshot has the configured limits, without those of ebb.
 	*cluster.Snapshot
@@ -31,7 +34,7 @@ type Cluster struct {
 // Priority is a reason to override a wish.
 type Priority string
 
-// The priorities, and the lack of a process.
+// The reasons. NoProcess means that no running process maintains the wish.
 const (
 	ForRepair   Priority = "repair"
 	ForLowSpace Priority = "low-space"
@@ -60,7 +63,9 @@ func Desired(wishes []Wish, c Cluster) []Limit {
 			continue
 		}
 
-		if configured := c.configuredRate(w.Key); w.IsLowered() {
+		// A speed never lowers the configured limit, and no other wish raises it.
+		configured := c.configuredRate(w.Key)
+		if w.IsLowered() {
 			w.Rate = min(w.Rate, configured)
 		} else if w.Rate <= configured {
 			continue
@@ -76,7 +81,7 @@ func Desired(wishes []Wish, c Cluster) []Limit {
 
 // applies reports whether the store of a wish is in the state that the wish is meant for. When a store goes Offline,
 // PD saves the limits that it has, and stores them without a TTL if the store is set Up again (RemoveStore and UpStore
-// in server/cluster/cluster.go, 8.1). So a store has none before it starts.
+// in server/cluster/cluster.go, 8.1). A store that is about to go Offline must therefore have no limit of ebb.
 func (c Cluster) applies(w Wish) bool {
 	switch s := c.Store(w.Store); {
 	case s.Gone():
@@ -92,19 +97,19 @@ func (c Cluster) applies(w Wish) bool {
 func (c Cluster) overrides(wishes []Wish) []*Override {
 	domains := NewDomains(c.Snapshot, nil)
 
-	held := make(map[cluster.StoreID]bool)
+	isStopped := make(map[cluster.StoreID]bool)
 	for _, w := range wishes {
-		if w.stops() && (w.Process != nil || w.Cause == Paused) {
-			held[w.Store] = true
+		if w.stopsMigration() && !w.lacksProcess() {
+			isStopped[w.Store] = true
 		}
 	}
 
 	full := lists.Where(c.With(cluster.Full), func(s *cluster.Store) bool { return s.State == cluster.Up && s.RegionCount > 0 })
-	moving := cluster.FilterStores(c.Stores, func(s *cluster.Store) bool { return s.Leaving() && s.RegionCount > 0 && !held[s.ID] })
+	moving := cluster.FilterStores(c.Stores, func(s *cluster.Store) bool { return s.Leaving() && s.RegionCount > 0 && !isStopped[s.ID] })
 
 	return lists.Map(wishes, func(w Wish) *Override {
 		switch {
-		case w.Process == nil && w.Cause != Paused:
+		case w.lacksProcess():
 			return &Override{NoProcess, "no ebb process is running the scale-in"}
 		case w.IsLowered() && c.Repair != nil:
 			return c.Repair
@@ -128,12 +133,17 @@ func (c Cluster) overrides(wishes []Wish) []*Override {
 	})
 }
 
-// configuredRate returns PD's own rate for a limit. PD takes 0 for unlimited.
+// configuredRate returns the rate that a limit has without ebb. PD treats 0 as unlimited.
 func (c Cluster) configuredRate(k Key) float64 {
-	return cmp.Or(c.LimitOf(c.Store(k.Store)).Rate(k.Type), cluster.LimitUnlimited)
+	rate := c.LimitOf(c.Store(k.Store)).Rate(k.Type)
+	if rate == 0 {
+		return cluster.LimitUnlimited
+	}
+
+	return rate
 }
 
-// wishes returns what the settings and the processes of a record want at a time. The processes must be alive.
+// wishes returns the limits that the settings and the processes of r request now. r must contain no dead process.
 func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 	if isVersion2(snap) {
 		return nil
@@ -146,15 +156,21 @@ func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 			until = time.Time{}
 		}
 
-		wishes = append(wishes, Wish{Limit{Key{id, t}, rate, cause, until}, process})
+		limit := Limit{Key: Key{id, t}, Rate: rate, Cause: cause, Until: until}
+		wishes = append(wishes, Wish{Limit: limit, Process: process})
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(r.Settings)) {
-		s, process, until := r.Settings[id], r.findFollower(id), now.Add(TTL)
+		s := r.Settings[id]
+		if !CanLower(snap, s.AcceptsPermanent) {
+			continue
+		}
+
+		process, until := r.findFollower(id), now.Add(TTL)
 
 		switch {
-		case !CanLower(snap, s.AcceptsPermanent):
-		case s.Pause != nil && process == nil: // it outlasts the processes
+		case s.Pause != nil && process == nil:
+			// No process renews the limit, so its TTL covers the whole pause.
 			add(nil, id, cluster.RemovePeer, Stopped, Paused, s.Pause.Until)
 		case s.Pause != nil:
 			add(process, id, cluster.RemovePeer, Stopped, Paused, until)
@@ -172,7 +188,8 @@ func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 			rate := cordonRate(snap, snap.Store(id))
 			add(process, id, cluster.AddPeer, rate, Cordoned, now.Add(TTL))
 
-			// PD would balance Regions from a store that stays to the empty ones, and move others back afterwards.
+			// A cordoned store that stays in the cluster must not lose Regions either. PD would balance them to the empty
+			// stores, and move others back when the cordon ends.
 			if !slices.Contains(process.Stores, id) {
 				add(process, id, cluster.RemovePeer, rate, Cordoned, now.Add(TTL))
 			}
@@ -192,20 +209,23 @@ func (r *Record) wishes(snap *cluster.Snapshot, now time.Time) (wishes []Wish) {
 	return wishes
 }
 
-// neededCordon returns the cordoned stores that exist. A cordon ends with the last store of its process, also if
-// the process was killed and appears alive until its lease ends.
+// neededCordon returns the cordoned stores that exist. It returns nil once all stores of the process are Tombstone.
+// That also ends the cordon of a process that was killed, but appears alive until its lease ends.
 func (r *ProcessWishes) neededCordon(snap *cluster.Snapshot) []cluster.StoreID {
-	if !slices.ContainsFunc(r.Stores, func(id cluster.StoreID) bool { return !snap.Store(id).Gone() }) {
+	hasStoresLeft := slices.ContainsFunc(r.Stores, func(id cluster.StoreID) bool { return !snap.Store(id).Gone() })
+	if !hasStoresLeft {
 		return nil
 	}
 
 	return lists.Without(r.Cordoned, func(id cluster.StoreID) bool { return snap.Store(id) == nil })
 }
 
-// findFollower returns a process that has a store, or nil.
+// findFollower returns a process that runs the scale-in of a store, or nil.
 func (r *Record) findFollower(id cluster.StoreID) *ProcessWishes {
-	if i := slices.IndexFunc(r.Processes, func(process ProcessWishes) bool { return slices.Contains(process.Stores, id) }); i >= 0 {
-		return &r.Processes[i]
+	for i := range r.Processes {
+		if slices.Contains(r.Processes[i].Stores, id) {
+			return &r.Processes[i]
+		}
 	}
 
 	return nil

@@ -46,30 +46,30 @@ func withFull(id cluster.StoreID) func(*Cluster) {
 
 // TestDesired documents the priorities. In each case, store 1 is leaving, and one process runs its scale-in.
 func TestDesired(t *testing.T) {
-	run := &ProcessWishes{Stores: []cluster.StoreID{1}}
-	wish := func(run *ProcessWishes, cause Cause, id cluster.StoreID, t cluster.LimitType, rate float64) Wish {
-		return Wish{Limit{Key: Key{id, t}, Rate: rate, Cause: cause}, run}
+	process := &ProcessWishes{Stores: []cluster.StoreID{1}}
+	wish := func(process *ProcessWishes, cause Cause, id cluster.StoreID, t cluster.LimitType, rate float64) Wish {
+		return Wish{Limit{Key: Key{id, t}, Rate: rate, Cause: cause}, process}
 	}
 
 	var (
-		pause  = wish(run, Paused, 1, cluster.RemovePeer, Stopped)
-		window = wish(run, WindowClosed, 1, cluster.RemovePeer, Stopped)
-		rate   = wish(run, RateCapped, 1, cluster.RemovePeer, 5)
-		cordon = wish(run, Cordoned, 4, cluster.AddPeer, lowCordonRate)
-		speed  = wish(run, Tuned, 4, cluster.AddPeer, 60)
+		pause  = wish(process, Paused, 1, cluster.RemovePeer, Stopped)
+		window = wish(process, WindowClosed, 1, cluster.RemovePeer, Stopped)
+		rate   = wish(process, RateCapped, 1, cluster.RemovePeer, 5)
+		cordon = wish(process, Cordoned, 4, cluster.AddPeer, lowCordonRate)
+		speed  = wish(process, Tuned, 4, cluster.AddPeer, 60)
 
-		unguardedPause = wish(nil, Paused, 1, cluster.RemovePeer, Stopped)
-		otherPause     = wish(nil, Paused, 7, cluster.RemovePeer, Stopped)
-		otherWindow    = wish(nil, WindowClosed, 7, cluster.RemovePeer, Stopped)
+		pauseWithoutProcess = wish(nil, Paused, 1, cluster.RemovePeer, Stopped)
+		otherPause          = wish(nil, Paused, 7, cluster.RemovePeer, Stopped)
+		otherWindow         = wish(nil, WindowClosed, 7, cluster.RemovePeer, Stopped)
 
-		repair   = func(c *Cluster) { c.Repair = &Override{ForRepair, "a store is down"} }
-		starting = func(c *Cluster) { c.Starting = []cluster.StoreID{4} }
-		setUp    = func(c *Cluster) { c.Store(1).State = cluster.Up }
-		buried   = func(c *Cluster) { c.Store(1).State = cluster.Tombstone }
-		dropped  = func(c *Cluster) { c.Stores = c.Stores[4:] }
-		drained  = func(c *Cluster) { withOffline(7)(c); c.Store(7).RegionCount = 0 }
-		noZones  = func(c *Cluster) { withOffline(2)(c); c.Rules[0].LocationLabels = nil }
-		healthy  = func(*Cluster) {}
+		repair    = func(c *Cluster) { c.Repair = &Override{ForRepair, "a store is down"} }
+		starting  = func(c *Cluster) { c.Starting = []cluster.StoreID{4} }
+		setUp     = func(c *Cluster) { c.Store(1).State = cluster.Up }
+		tombstone = func(c *Cluster) { c.Store(1).State = cluster.Tombstone }
+		dropped   = func(c *Cluster) { c.Stores = c.Stores[4:] }
+		drained   = func(c *Cluster) { withOffline(7)(c); c.Store(7).RegionCount = 0 }
+		noZones   = func(c *Cluster) { withOffline(2)(c); c.Rules[0].LocationLabels = nil }
+		healthy   = func(*Cluster) {}
 
 		configured = func(rate float64) func(*Cluster) {
 			return func(c *Cluster) { c.Limits[4] = cluster.StoreLimit{AddPeer: rate} }
@@ -83,41 +83,101 @@ func TestDesired(t *testing.T) {
 		state        func(*Cluster)
 		wishes, want wishes
 	}{
-		{"a repair overrides a pause", repair, wishes{pause}, nil},
-		{"a repair overrides a pause without a process", repair, wishes{unguardedPause}, nil},
-		{"a repair overrides a window", repair, wishes{window}, nil},
-		{"a repair overrides a rate", repair, wishes{rate}, nil},
-		{"a repair overrides a cordon", repair, wishes{cordon}, nil},
-		{"a repair keeps the speed", repair, wishes{cordon, speed}, wishes{speed}},
+		{name: "a repair overrides a pause", state: repair, wishes: wishes{pause}, want: nil},
+		{name: "a repair overrides a pause without a process", state: repair, wishes: wishes{pauseWithoutProcess}, want: nil},
+		{name: "a repair overrides a window", state: repair, wishes: wishes{window}, want: nil},
+		{name: "a repair overrides a rate", state: repair, wishes: wishes{rate}, want: nil},
+		{name: "a repair overrides a cordon", state: repair, wishes: wishes{cordon}, want: nil},
+		{name: "a repair keeps the speed", state: repair, wishes: wishes{cordon, speed}, want: wishes{speed}},
 
-		{"a pause precedes a window and a rate", healthy, wishes{rate, pause, window}, wishes{pause}},
-		{"a window precedes a rate", healthy, wishes{rate, window}, wishes{window}},
-		{"a cordon precedes the speed", healthy, wishes{speed, cordon}, wishes{cordon}},
-		{"limits of different stores are independent", healthy, wishes{speed, rate}, wishes{rate, speed}},
+		{
+			name:   "a pause precedes a window and a rate",
+			state:  healthy,
+			wishes: wishes{rate, pause, window},
+			want:   wishes{pause},
+		},
+		{name: "a window precedes a rate", state: healthy, wishes: wishes{rate, window}, want: wishes{window}},
+		{name: "a cordon precedes the speed", state: healthy, wishes: wishes{speed, cordon}, want: wishes{cordon}},
+		{
+			name:   "limits of different stores are independent",
+			state:  healthy,
+			wishes: wishes{speed, rate},
+			want:   wishes{rate, speed},
+		},
 
-		{"low space ends the cordon of the store, but no pause", withFull(4), wishes{pause, cordon}, wishes{pause}},
-		{"low space ends a cordon in the same zone", withFull(7), wishes{cordon}, nil},
-		{"low space keeps a cordon in another zone", withFull(2), wishes{cordon}, wishes{cordon}},
-		{"low space on TiFlash keeps a cordon of TiKV", withFull(10), wishes{cordon}, wishes{cordon}},
-		{"low space on the leaving store keeps the cordon", withFull(1), wishes{cordon}, wishes{cordon}},
+		{
+			name:   "low space ends the cordon of the store, but no pause",
+			state:  withFull(4),
+			wishes: wishes{pause, cordon},
+			want:   wishes{pause},
+		},
+		{name: "low space ends a cordon in the same zone", state: withFull(7), wishes: wishes{cordon}, want: nil},
+		{name: "low space keeps a cordon in another zone", state: withFull(2), wishes: wishes{cordon}, want: wishes{cordon}},
+		{
+			name:   "low space on TiFlash keeps a cordon of TiKV",
+			state:  withFull(10),
+			wishes: wishes{cordon},
+			want:   wishes{cordon},
+		},
+		{
+			name:   "low space on the leaving store keeps the cordon",
+			state:  withFull(1),
+			wishes: wishes{cordon},
+			want:   wishes{cordon},
+		},
 
-		{"another scale-in in the zone ends a cordon, but no pause", withOffline(7), wishes{pause, cordon}, wishes{pause}},
-		{"another scale-in ends a cordon in a cluster without zones", noZones, wishes{cordon}, nil},
-		{"a scale-in in another zone keeps a cordon", withOffline(2), wishes{cordon}, wishes{cordon}},
-		{"a scale-in without Regions keeps a cordon", drained, wishes{cordon}, wishes{cordon}},
-		{"a paused scale-in keeps a cordon", withOffline(7), wishes{cordon, otherPause}, wishes{cordon, otherPause}},
-		{"a window without a process neither applies nor keeps a cordon", withOffline(7), wishes{cordon, otherWindow}, nil},
+		{
+			name:   "another scale-in in the zone ends a cordon, but no pause",
+			state:  withOffline(7),
+			wishes: wishes{pause, cordon},
+			want:   wishes{pause},
+		},
+		{name: "another scale-in ends a cordon in a cluster without zones", state: noZones, wishes: wishes{cordon}, want: nil},
+		{
+			name:   "a scale-in in another zone keeps a cordon",
+			state:  withOffline(2),
+			wishes: wishes{cordon},
+			want:   wishes{cordon},
+		},
+		{name: "a scale-in without Regions keeps a cordon", state: drained, wishes: wishes{cordon}, want: wishes{cordon}},
+		{
+			name:   "a paused scale-in keeps a cordon",
+			state:  withOffline(7),
+			wishes: wishes{cordon, otherPause},
+			want:   wishes{cordon, otherPause},
+		},
+		{
+			name:   "a window without a process neither applies nor keeps a cordon",
+			state:  withOffline(7),
+			wishes: wishes{cordon, otherWindow},
+			want:   nil,
+		},
 
-		{"a pause needs no process", healthy, wishes{unguardedPause}, wishes{unguardedPause}},
-		{"a pause does not apply to a store that is Up", setUp, wishes{pause}, nil},
-		{"a Tombstone store has no limit", buried, wishes{pause}, nil},
-		{"an unknown store has no limit", dropped, wishes{pause, cordon, speed}, nil},
-		{"a store that is about to start has no limit", starting, wishes{cordon, speed}, nil},
-		{"a leaving store is neither cordoned nor tuned", withOffline(4), wishes{cordon, speed}, nil},
+		{
+			name:   "a pause needs no process",
+			state:  healthy,
+			wishes: wishes{pauseWithoutProcess},
+			want:   wishes{pauseWithoutProcess},
+		},
+		{name: "a pause does not apply to a store that is Up", state: setUp, wishes: wishes{pause}, want: nil},
+		{name: "a Tombstone store has no limit", state: tombstone, wishes: wishes{pause}, want: nil},
+		{name: "an unknown store has no limit", state: dropped, wishes: wishes{pause, cordon, speed}, want: nil},
+		{name: "a store that is about to start has no limit", state: starting, wishes: wishes{cordon, speed}, want: nil},
+		{
+			name:   "a leaving store is neither cordoned nor tuned",
+			state:  withOffline(4),
+			wishes: wishes{cordon, speed},
+			want:   nil,
+		},
 
-		{"a cordon never raises a limit", configured(0.01), wishes{cordon}, wishes{wish(run, Cordoned, 4, cluster.AddPeer, 0.01)}},
-		{"the speed never lowers a limit", configured(100), wishes{speed}, nil},
-		{"the speed never limits an unlimited store", configured(0), wishes{speed}, nil},
+		{
+			name:   "a cordon never raises a limit",
+			state:  configured(0.01),
+			wishes: wishes{cordon},
+			want:   wishes{wish(process, Cordoned, 4, cluster.AddPeer, 0.01)},
+		},
+		{name: "the speed never lowers a limit", state: configured(100), wishes: wishes{speed}, want: nil},
+		{name: "the speed never limits an unlimited store", state: configured(0), wishes: wishes{speed}, want: nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := newZonedCluster()

@@ -32,11 +32,13 @@ func NewDomains(snap *cluster.Snapshot, queued []cluster.StoreID) Domains {
 		return Domains{}
 	}
 
-	label, canReceive := rules[0].LocationLabels[0], make(map[string]bool)
+	label := rules[0].LocationLabels[0]
+	canReceive := make(map[string]bool) // has an entry for every zone
 
 	for _, s := range cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && s.Engine() == cluster.TiKV }) {
 		zone := s.Label(label)
-		canReceive[zone] = canReceive[zone] || isTarget(snap, s) && !slices.Contains(queued, s.ID)
+		isAvailable := isTarget(snap, s) && !slices.Contains(queued, s.ID)
+		canReceive[zone] = canReceive[zone] || isAvailable
 	}
 
 	_, hasUnlabeled := canReceive[""]
@@ -50,8 +52,8 @@ func NewDomains(snap *cluster.Snapshot, queued []cluster.StoreID) Domains {
 	return Domains{label}
 }
 
-// isTarget reports whether PD can move Regions to a store. A silent store that still has Regions counts: it may only
-// appear silent to a new PD leader, and otherwise all limits yield to its repair.
+// isTarget reports whether PD can move Regions to a store. A silent store that still has Regions counts as a target.
+// Either it only appears silent to a new PD leader, or it needs a repair, which overrides every cordon anyway.
 func isTarget(snap *cluster.Snapshot, s *cluster.Store) bool {
 	isDead := s.RegionCount == 0 && !s.MayReturn(snap.ReadAt)
 	return s.State == cluster.Up && !snap.Has(s, cluster.Full) && !isDead

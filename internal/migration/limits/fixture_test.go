@@ -19,7 +19,7 @@ import (
 
 const (
 	recordKey = state.Prefix + "limits"
-	// configured is the limit of each store, and cordoned that of a cordoned store from PD 7.1.
+	// configured is the limit of each store, and cordoned is the limit of a cordoned store from PD 7.1.
 	configured, cordoned = 15, 0.04
 	unlimited            = cluster.LimitUnlimited
 )
@@ -136,7 +136,7 @@ func (w *world) start(id string, options ...func(*limits.Config)) *process {
 		option(&config)
 	}
 
-	return &process{limits.NewController(config), w, id, pd, func() { w.pd.Delete(running) }}
+	return &process{Controller: limits.NewController(config), w: w, id: id, pd: pd, kill: func() { w.pd.Delete(running) }}
 }
 
 func (p *process) requestLimits(edit func(*limits.ProcessWishes)) error {
@@ -154,7 +154,7 @@ func (p *process) runScaleIn(cordon ...cluster.StoreID) *process {
 	return p
 }
 
-// tune wishes for a limit on store 5.
+// tune requests a raised limit on store 5.
 func (p *process) tune(rate float64) *process {
 	p.w.Helper()
 	p.w.must(p.requestLimits(func(run *limits.ProcessWishes) {

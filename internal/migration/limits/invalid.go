@@ -1,7 +1,6 @@
 package limits
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -11,7 +10,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// recordKeys sets IsInvalid in the record that is being read.
+// recordKeys wraps the state storage during a read. If the stored value is invalid, it sets IsInvalid in record.
 type recordKeys struct {
 	state.Keys
 	reporter state.InvalidKeyReporter
@@ -20,7 +19,10 @@ type recordKeys struct {
 
 // ReportInvalidKey implements [state.InvalidKeyReporter].
 func (k recordKeys) ReportInvalidKey(err *state.InvalidKeyError) {
-	k.record.IsInvalid = k.record.IsInvalid || err.Key == key
+	if err.Key == recordKey {
+		k.record.IsInvalid = true
+	}
+
 	k.reporter.ReportInvalidKey(err)
 }
 
@@ -39,14 +41,15 @@ func (c *Controller) prepareToReplace(ctx context.Context, r *Record) error {
 	return c.liftUnrecorded(ctx, snap)
 }
 
-// yieldInvalid lifts the limits of an invalid record if a repair is needed. Otherwise they stay, because they can be
+// liftInvalidForRepair lifts the limits of an invalid record if a repair is needed. Otherwise they stay, because they can be
 // the pause of a newer ebb.
-func (c *Controller) yieldInvalid(ctx context.Context) error {
+func (c *Controller) liftInvalidForRepair(ctx context.Context) error {
 	if err := c.readCluster(ctx, c.config.PD.Now()); err != nil {
 		return err
 	}
 
-	if repair, err := FindRepair(ctx, c.config.PD, c.snap); repair == nil {
+	repair, err := FindRepair(ctx, c.config.PD, c.snap)
+	if err != nil || repair == nil {
 		return err
 	}
 
@@ -64,18 +67,26 @@ func (c *Controller) liftUnrecorded(ctx context.Context, snap *cluster.Snapshot)
 	s := &State{Now: c.config.PD.Now(), cluster: Cluster{Snapshot: snap}}
 
 	for _, id := range slices.Sorted(maps.Keys(temporary)) {
+		if snap.Store(id).Gone() {
+			continue
+		}
+
 		for _, k := range []Key{{id, cluster.AddPeer}, {id, cluster.RemovePeer}} {
-			if rate := temporary[id].Rate(k.Type); rate > 0 && !snap.Store(id).Gone() && rate < s.cluster.configuredRate(k) {
+			rate := temporary[id].Rate(k.Type)
+			if rate > 0 && rate < s.cluster.configuredRate(k) {
+				// The cause is unknown. Assume a cordon, so that the token bucket is refreshed.
 				s.inForce = append(s.inForce, Written{Limit: Limit{Key: k, Rate: rate, Cause: Cordoned, Until: s.Now.Add(TTL)}})
 			}
 		}
 	}
 
-	if stores := slices.Compact(lists.Map(s.inForce, func(w Written) cluster.StoreID { return w.Store })); len(stores) > 0 {
-		c.config.Warn("ebb cannot read the key " + key + ", so it is lifting the lowered limits of " + cluster.StoresText(stores))
+	stores := slices.Compact(lists.Map(s.inForce, func(w Written) cluster.StoreID { return w.Store }))
+	if len(stores) > 0 {
+		c.config.Warn("ebb cannot read the key " + recordKey + ", so it is lifting the lowered limits of " + cluster.StoresText(stores))
 	}
 
-	errs := forEach(s.inForce, func(w Written) error { return c.lift(ctx, s, w) })
+	liftErrs := writeConcurrently(s.inForce, func(w Written) error { return c.lift(ctx, s, w) })
+	refreshErr := c.refreshBuckets(ctx, s, s.inForce)
 
-	return cmp.Or(cmp.Or(errs...), c.refreshBuckets(ctx, s, s.inForce))
+	return firstError(firstError(liftErrs...), refreshErr)
 }

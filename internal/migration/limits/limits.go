@@ -16,7 +16,7 @@ const (
 	RenewAfter = time.Minute
 )
 
-// Stopped is the rate that stops a migration. PD's API rejects 0, and PD itself takes it for unlimited.
+// Stopped is the rate that stops a migration. PD's API rejects 0, and PD's scheduler treats 0 as unlimited.
 // A few Regions still leave: those in flight, and those that the token bucket has room for.
 const Stopped = 0.001
 
@@ -57,8 +57,8 @@ func (l Limit) IsPermanent() bool { return l.Until.IsZero() }
 // IsLowered reports whether the limit slows PD down.
 func (l Limit) IsLowered() bool { return l.Cause != Tuned }
 
-// stops reports whether the limit lets no Region leave a leaving store.
-func (l Limit) stops() bool { return l.Cause == Paused || l.Cause == WindowClosed }
+// stopsMigration reports whether the limit lets no Region leave a leaving store.
+func (l Limit) stopsMigration() bool { return l.Cause == Paused || l.Cause == WindowClosed }
 
 // RiskPermanent names the risk of lowering a limit on a PD without TTLs.
 const RiskPermanent = "permanent-limit"
@@ -86,7 +86,23 @@ func isVersion2(snap *cluster.Snapshot) bool {
 // CanLower reports whether ebb may lower limits. acceptsPermanent is set if the user has accepted [RiskPermanent].
 func CanLower(snap *cluster.Snapshot, acceptsPermanent bool) bool {
 	err := CheckSupported(snap)
-	return err == nil || errors.Is(err, ErrNoTTL) && acceptsPermanent
+	if errors.Is(err, ErrNoTTL) {
+		return acceptsPermanent
+	}
+
+	return err == nil
+}
+
+// firstError returns the first error that is not nil. This package continues after most errors, so that a failed
+// request does not delay a repair, and then reports the first one.
+func firstError(errs ...error) error {
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // FormatTime formats t in the zone of now.

@@ -14,10 +14,10 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-const key = state.Prefix + "limits"
+const recordKey = state.Prefix + "limits"
 
 // Record has all wishes, and the undo record of the limits. The zero value has none. Anyone who can write to PD can
-// forge it, so it can make ebb lower a limit, but never raise one.
+// forge it, so a stored wish can make ebb lower a limit, but never raise one.
 type Record struct {
 	// Settings are the pauses, windows and rates. They are not part of a job's spec, because they also apply to a
 	// scale-in that tiup has started, and because changing them needs no approval.
@@ -60,7 +60,7 @@ type Pause struct {
 
 // ProcessWishes has the wishes of one process. They end with it.
 type ProcessWishes struct {
-	// ID is that of the process in the audit log, which shows whether it is running.
+	// ID identifies the process in the audit log, which shows whether the process is running.
 	ID    string `json:"id"`
 	Actor string `json:"actor"` // user@host
 	// Stores are the leaving and queued stores of the process. Their windows and rates apply.
@@ -71,7 +71,7 @@ type ProcessWishes struct {
 	Speed *Speed `json:"speed,omitempty"`
 }
 
-// IsCordonedFor reports whether a process that follows a store wishes for a cordon.
+// IsCordonedFor reports whether the process that runs the scale-in of a store has requested a cordon.
 func (r *Record) IsCordonedFor(id cluster.StoreID) bool {
 	return slices.ContainsFunc(r.Processes, func(process ProcessWishes) bool {
 		return len(process.Cordoned) > 0 && slices.Contains(process.Stores, id)
@@ -84,12 +84,13 @@ func (r *Record) Withdraw(ids []cluster.StoreID) {
 
 	for i, process := range r.Processes {
 		isWithdrawn := func(id cluster.StoreID) bool { return slices.Contains(ids, id) && slices.Contains(process.Stores, id) }
-		r.Processes[i].Stores, r.Processes[i].Cordoned = lists.Without(process.Stores, isWithdrawn), lists.Without(process.Cordoned, isWithdrawn)
+		r.Processes[i].Stores = lists.Without(process.Stores, isWithdrawn)
+		r.Processes[i].Cordoned = lists.Without(process.Cordoned, isWithdrawn)
 	}
 }
 
-// concerns reports whether the process follows or cordons a store.
-func (r ProcessWishes) concerns(id cluster.StoreID) bool {
+// followsOrCordons reports whether the process runs the scale-in of a store, or cordons the store.
+func (r ProcessWishes) followsOrCordons(id cluster.StoreID) bool {
 	return slices.Contains(r.Stores, id) || slices.Contains(r.Cordoned, id)
 }
 
@@ -112,7 +113,7 @@ type Speed struct {
 // IsAboveDefault reports whether any limit is raised. A process also stores its speed while that is 1. s may be nil.
 func (s *Speed) IsAboveDefault() bool { return s != nil && len(s.AddPeer) > 0 }
 
-// isActive reports whether the wish holds at a time. s may be nil.
+// isActive reports whether the wish has neither expired nor been ended. s may be nil.
 func (s *Speed) isActive(now time.Time) bool { return s != nil && !s.Restoring && s.Until.After(now) }
 
 // Written is the undo record of one limit.
@@ -136,13 +137,14 @@ func (r *Record) Validate(id string) error {
 	}
 
 	for store, s := range r.Settings {
-		if s.Rate != 0 && (s.Rate < MinRate || s.Rate > cluster.LimitUnlimited) {
+		isInRange := s.Rate >= MinRate && s.Rate <= cluster.LimitUnlimited
+		if s.Rate != 0 && !isInRange {
 			return fmt.Errorf("invalid rate %v for store %d", s.Rate, store)
 		}
 	}
 
 	for _, process := range r.Processes {
-		if s := process.Speed; s != nil && (s.Speed < 0 || slices.ContainsFunc(slices.Collect(maps.Values(s.AddPeer)), isNegative)) {
+		if s := process.Speed; s != nil && s.hasNegativeValue() {
 			return fmt.Errorf("invalid speed %v with the limits %v", s.Speed, s.AddPeer)
 		}
 	}
@@ -156,35 +158,55 @@ func (r *Record) Validate(id string) error {
 	return nil
 }
 
-func isNegative(rate float64) bool { return rate < 0 }
+func (s *Speed) hasNegativeValue() bool {
+	for _, rate := range s.AddPeer {
+		if rate < 0 {
+			return true
+		}
+	}
 
-// isValid reports whether ebb can have written the limit. Restoring a forged one would raise a configured limit.
+	return s.Speed < 0
+}
+
+// isValid reports whether ebb could have written the entry. Lifting a forged entry could raise a configured limit.
 func (w Written) isValid() bool {
-	switch {
-	case w.Type != cluster.AddPeer && w.Type != cluster.RemovePeer, w.Rate <= 0, !slices.Contains(causes, w.Cause):
-		return false
-	case !w.IsPermanent():
-		return true
-	case w.Cause == Tuned, w.Original <= 0:
+	isKnownType := w.Type == cluster.AddPeer || w.Type == cluster.RemovePeer
+	if !isKnownType || w.Rate <= 0 || !slices.Contains(causes, w.Cause) {
 		return false
 	}
 
-	return w.Type == cluster.RemovePeer || max(w.Rate, w.Replaces) <= highCordonRate
+	if !w.IsPermanent() {
+		return true
+	}
+
+	// ebb never raises a limit without a TTL, and always saves the rate to restore.
+	if w.Cause == Tuned || w.Original <= 0 {
+		return false
+	}
+
+	// Only a cordon lowers an add-peer limit.
+	return w.Type == cluster.RemovePeer || w.isWithinCordonRate()
 }
+
+// isWithinCordonRate reports whether both rates that PD may have for the entry are as low as the rate of a cordon.
+func (w Written) isWithinCordonRate() bool { return max(w.Rate, w.Replaces) <= highCordonRate }
 
 // ReadRecord returns the record without the wishes that have expired. It is empty after an error.
 func ReadRecord(ctx context.Context, keys state.Keys, now time.Time) (*Record, error) {
 	r := new(Record)
-	if reporter, ok := keys.(state.InvalidKeyReporter); ok { // otherwise an invalid record is an error
-		keys = recordKeys{keys, reporter, r}
+
+	// If keys cannot report an invalid record, state.Read returns an error for it.
+	if reporter, ok := keys.(state.InvalidKeyReporter); ok {
+		keys = recordKeys{Keys: keys, reporter: reporter, record: r}
 	}
 
-	err := state.Read(ctx, keys, key, func(_ string, stored Record) { *r = stored })
+	err := state.Read(ctx, keys, recordKey, func(_ string, stored Record) { *r = stored })
 	r.expire(now)
 
 	return r, err
 }
 
+// expire deletes the pauses and the entries of Starting that have ended, and then the empty settings.
 func (r *Record) expire(now time.Time) {
 	for id, s := range r.Settings {
 		if s.Pause != nil && !s.Pause.Until.After(now) {
@@ -205,15 +227,16 @@ func (r *Record) IsEmpty() bool {
 // updateRecord calls edit for the record, and stores the result with compare-and-swap. edit can be called several times.
 // An invalid record counts as empty.
 func updateRecord(ctx context.Context, keys state.Keys, now time.Time, edit func(*Record)) error {
-	return state.Update(ctx, keys, key, func(r *Record) (*Record, error) {
+	return state.Update(ctx, keys, recordKey, func(r *Record) (*Record, error) {
 		if r == nil {
 			r = new(Record)
 		}
 
 		r.expire(now)
 		edit(r)
+		r.expire(now)
 
-		if r.expire(now); r.IsEmpty() {
+		if r.IsEmpty() {
 			return nil, nil
 		}
 
@@ -251,15 +274,16 @@ func (r *Record) findWritten(k Key) *Written {
 	return nil
 }
 
+// putWritten adds or replaces the entry of a limit, with a new nonce.
 func (r *Record) putWritten(w Written) {
 	w.Nonce = rand.Uint32()
 	r.Written = append(slices.DeleteFunc(r.Written, func(other Written) bool { return other.Key == w.Key }), w)
 }
 
-// IsHeld reports whether no Region may leave at a time.
-func (s Settings) IsHeld(now time.Time) bool { return s.Pause != nil || !s.Window.IsOpen(now) }
+// IsPaused reports whether a pause or a closed window forbids Regions to leave now.
+func (s Settings) IsPaused(now time.Time) bool { return s.Pause != nil || !s.Window.IsOpen(now) }
 
-// DescribePause returns the reason for [Settings.IsHeld], as in "paused by alice@ops until Mon 2026-03-02 18:00".
+// DescribePause returns the reason for [Settings.IsPaused], as in "paused by alice@ops until Mon 2026-03-02 18:00".
 // It returns "" if Regions may leave.
 func (s Settings) DescribePause(now time.Time) string {
 	switch {
@@ -275,7 +299,7 @@ func (s Settings) DescribePause(now time.Time) string {
 	return ""
 }
 
-// Finish returns when work ends, given the pause and the window.
+// Finish returns when a migration that needs the duration work will end, given the pause and the window.
 func (s Settings) Finish(now time.Time, work time.Duration) time.Time {
 	if s.Pause != nil {
 		now = s.Pause.Until

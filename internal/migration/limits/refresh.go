@@ -30,15 +30,19 @@ func (c *Controller) refreshBuckets(ctx context.Context, s *State, lifted []Writ
 		store := s.cluster.Store(w.Store)
 		return w.Cause == Cordoned && !store.Gone() && store.State == cluster.Up && !slices.Contains(s.cluster.Starting, w.Store)
 	})
+	if len(stale) == 0 {
+		return nil
+	}
+
 	release := cluster.ParseRelease(s.cluster.PDVersion)
 
-	switch {
-	case len(stale) == 0:
-		return nil
-	case !release.Since("8.5.6"), release.Major == 9, c.config.HasSchedulingService(ctx):
-	case stale[0].IsPermanent(): // the lift was such a write
-		return nil
-	default:
+	refreshesOnPermanentWrite := release.Since("8.5.6") && release.Major != 9 && !c.config.HasSchedulingService(ctx)
+	if refreshesOnPermanentWrite {
+		// Lifting a permanent limit was already a permanent write.
+		if stale[0].IsPermanent() {
+			return nil
+		}
+
 		return c.rewriteConfigured(ctx, stale)
 	}
 
@@ -70,18 +74,20 @@ func (c *Controller) rewriteConfigured(ctx context.Context, stale []Written) err
 		return fmt.Errorf("read the store limits: %w", err)
 	}
 
-	return cmp.Or(forEach(stale, func(w Written) error {
+	errs := writeConcurrently(stale, func(w Written) error {
 		rate := configured[w.Store].Rate(w.Type)
 		if rate <= 0 { // PD has no limit for the store
 			return nil
 		}
 
 		return c.set(ctx, Limit{Key: w.Key, Rate: rate}, 0)
-	})...)
+	})
+
+	return firstError(errs...)
 }
 
 // transferLeaders involves each of the stale stores in a leader transfer, which is the only operator that copies no
-// data. It deletes the stores for which PD has accepted one.
+// data. It deletes a store from stale when PD has accepted a transfer from or to that store.
 func (c *Controller) transferLeaders(ctx context.Context, snap *cluster.Snapshot, stale map[cluster.StoreID]bool) error {
 	isLive := func(id cluster.StoreID) bool {
 		s := snap.Store(id)
@@ -91,9 +97,9 @@ func (c *Controller) transferLeaders(ctx context.Context, snap *cluster.Snapshot
 	hasVoters := func(id cluster.StoreID) bool {
 		return isLive(id) && snap.Store(id).Engine() == cluster.TiKV && snap.Store(id).RegionCount > 0
 	}
-	isWorthTrying := func() bool { return slices.ContainsFunc(slices.Collect(maps.Keys(stale)), hasVoters) }
+	hasCandidates := func() bool { return slices.ContainsFunc(slices.Collect(maps.Keys(stale)), hasVoters) }
 
-	if !isWorthTrying() {
+	if !hasCandidates() {
 		return nil
 	}
 
@@ -116,7 +122,7 @@ func (c *Controller) transferLeaders(ctx context.Context, snap *cluster.Snapshot
 			attempts--
 		}
 
-		if attempts == 0 || !isWorthTrying() {
+		if attempts == 0 || !hasCandidates() {
 			break
 		}
 	}
@@ -142,13 +148,18 @@ func selectNewLeader(r *cluster.Region, stale map[cluster.StoreID]bool, isLive f
 	}
 
 	for _, p := range r.Peers {
-		isEligible := p.StoreID != r.Leader.StoreID && p.Role == cluster.Voter && !p.IsWitness &&
-			!r.IsDown(p.ID) && !r.IsPending(p.ID) && isLive(p.StoreID)
+		isFollower := p.StoreID != r.Leader.StoreID && p.Role == cluster.Voter && !p.IsWitness
+		isHealthy := !r.IsDown(p.ID) && !r.IsPending(p.ID) && isLive(p.StoreID)
 
-		switch {
-		case isEligible && stale[p.StoreID]:
+		if !isFollower || !isHealthy {
+			continue
+		}
+
+		if stale[p.StoreID] {
 			return p.StoreID
-		case isEligible && stale[r.Leader.StoreID]:
+		}
+
+		if stale[r.Leader.StoreID] {
 			to = p.StoreID
 		}
 	}

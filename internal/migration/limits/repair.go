@@ -7,7 +7,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// FindRepair returns why PD may have to repair Regions, so that no limit may be lowered, or nil if it need not.
+// FindRepair returns the reason why PD may have to repair Regions, or nil if no repair is needed. No limit may be
+// lowered during a repair.
 //
 // A silent store counts long before PD replaces its peers. PD repairs only the first down or offline peer of a
 // Region (fixRulePeer in rule_checker.go), so the peer on a paused store can hide the one on a dead store.
@@ -27,8 +28,12 @@ func FindRepair(ctx context.Context, pd PD, snap *cluster.Snapshot) (*Override, 
 	return nil, nil
 }
 
+// silentStores returns the stores that have Regions, and that send no heartbeats or are marked as destroyed.
 func silentStores(snap *cluster.Snapshot) []*cluster.Store {
 	return cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
-		return s.RegionCount > 0 && !s.Gone() && (s.Silent(snap.ReadAt) || s.Unheard() || s.PhysicallyDestroyed)
+		hasRegions := s.RegionCount > 0 && !s.Gone()
+		isSilent := s.Silent(snap.ReadAt) || s.Unheard() || s.PhysicallyDestroyed
+
+		return hasRegions && isSilent
 	})
 }

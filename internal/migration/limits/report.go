@@ -1,7 +1,6 @@
 package limits
 
 import (
-	"cmp"
 	"slices"
 
 	"ebb/internal/analysis/movement"
@@ -50,37 +49,56 @@ func (s *State) Forecast(leaving []cluster.StoreID) (sentences []string) {
 		return nil
 	}
 
-	snap, after := *s.cluster.Snapshot, *s
-	snap.Stores, after.cluster.Snapshot = slices.Clone(snap.Stores), &snap
-
-	for _, id := range leaving {
-		if store := snap.Store(id); !store.Gone() {
-			store.State = cluster.Offline
-		}
-	}
-
-	after.decide(s.cluster.Repair)
+	after := s.withOfflineStores(leaving)
+	isLeaving := func(id cluster.StoreID) bool { return slices.Contains(leaving, id) }
 
 	for _, status := range s.Statuses() {
 		text := status.String()
 
-		switch {
-		case status.YieldsTo == NoProcess && slices.ContainsFunc(status.Stores, func(id cluster.StoreID) bool { return slices.Contains(leaving, id) }):
-			// The command can be the missing process.
-		case status.IsUnwanted():
-			text += "; this command will restore the store limits"
-		case status.Effect == NotApplied && status.Cause == Paused:
-			text += "; this command will apply the pause again"
-		case status.Effect == InForce && status.Cause == Cordoned:
-			if ids := after.yieldingStores(status.Stores); len(ids) > 0 {
-				text += "; this scale-in needs target stores, and will override the cordon of " + cluster.StoresText(ids)
-			}
+		// If the limit only lacks a process, this command may become that process, and keep the limit.
+		mayTakeOver := status.YieldsTo == NoProcess && slices.ContainsFunc(status.Stores, isLeaving)
+		if !mayTakeOver {
+			text += describeChange(status, after)
 		}
 
 		sentences = append(sentences, text)
 	}
 
 	return sentences
+}
+
+// withOfflineStores returns the state that would result if the stores were set Offline.
+func (s *State) withOfflineStores(ids []cluster.StoreID) *State {
+	snap := *s.cluster.Snapshot
+	snap.Stores = slices.Clone(snap.Stores)
+
+	for _, id := range ids {
+		if store := snap.Store(id); !store.Gone() {
+			store.State = cluster.Offline
+		}
+	}
+
+	after := *s
+	after.cluster.Snapshot = &snap
+	after.decide(s.cluster.Repair)
+
+	return &after
+}
+
+// describeChange returns a clause about what a command will do to a limit, or "" if the limit stays as it is.
+func describeChange(status Status, after *State) string {
+	switch {
+	case status.IsUnwanted():
+		return "; this command will restore the store limits"
+	case status.Effect == NotApplied && status.Cause == Paused:
+		return "; this command will apply the pause again"
+	case status.Effect == InForce && status.Cause == Cordoned:
+		if ids := after.yieldingStores(status.Stores); len(ids) > 0 {
+			return "; this scale-in needs target stores, and will override the cordon of " + cluster.StoresText(ids)
+		}
+	}
+
+	return ""
 }
 
 // yieldingStores returns those of the stores whose cordon yields to a scale-in.
@@ -132,10 +150,16 @@ func (s *State) ListStores(snap *cluster.Snapshot, temporary cluster.StoreLimits
 			return EffectiveLimit{Rate: w.Rate, Configured: rate, Cause: w.Cause, Actor: s.findActor(w.Limit)}
 		}
 
-		return EffectiveLimit{Rate: cmp.Or(temporary[k.Store].Rate(k.Type), rate), Configured: rate}
+		if ofOtherTool := temporary[k.Store].Rate(k.Type); ofOtherTool != 0 {
+			return EffectiveLimit{Rate: ofOtherTool, Configured: rate}
+		}
+
+		return EffectiveLimit{Rate: rate, Configured: rate}
 	}
 
-	return lists.Map(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() }), func(store *cluster.Store) StoreLimits {
+	stores := cluster.FilterStores(snap.Stores, func(store *cluster.Store) bool { return !store.Gone() })
+
+	return lists.Map(stores, func(store *cluster.Store) StoreLimits {
 		return StoreLimits{
 			ID:         store.ID,
 			Address:    store.Address,
@@ -146,17 +170,17 @@ func (s *State) ListStores(snap *cluster.Snapshot, temporary cluster.StoreLimits
 	})
 }
 
-// findActor returns who has wished for a limit, or "" if the record no longer has the wish.
+// findActor returns who has requested a limit, or "" if the record no longer has the wish.
 func (s *State) findActor(l Limit) string {
 	switch settings := s.Settings[l.Store]; l.Cause {
 	case Paused:
-		return cmp.Or(settings.Pause, new(Pause)).Actor
+		return valueOrZero(settings.Pause).Actor
 	case WindowClosed:
 		return settings.WindowActor
 	case RateCapped:
 		return settings.RateActor
 	case Tuned:
-		return cmp.Or(s.Speed(), new(Speed)).Actor
+		return valueOrZero(s.Speed()).Actor
 	}
 
 	for _, process := range slices.Concat(s.Processes, s.dead) {

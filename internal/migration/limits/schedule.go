@@ -10,7 +10,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Schedules returns how ebb restricts the scale-in of each store. A store counts as held only if PD has the limit.
+// Schedules returns how ebb restricts the scale-in of each store. A store counts as paused only if PD has the limit.
 func (s *State) Schedules() map[cluster.StoreID]movement.Restriction {
 	schedules := make(map[cluster.StoreID]movement.Restriction)
 
@@ -22,9 +22,10 @@ func (s *State) Schedules() map[cluster.StoreID]movement.Restriction {
 
 	for id, settings := range s.Settings {
 		schedule := schedules[id]
-		isOverridden := settings.IsHeld(s.Now) && !s.IsStopped(id)
+		isOverridden := settings.IsPaused(s.Now) && !s.IsStopped(id)
+		hasSchedule := settings.Window != nil || settings.Pause != nil
 
-		if !isOverridden && (settings.Window != nil || settings.Pause != nil) {
+		if hasSchedule && !isOverridden {
 			schedule.Finish = func(work time.Duration) time.Time { return settings.Finish(s.Now, work).In(s.Now.Location()) }
 		}
 
@@ -39,7 +40,7 @@ func (s *State) DescribeStop(id cluster.StoreID) string {
 	switch settings := s.Settings[id]; {
 	case !s.IsStopped(id):
 		return ""
-	case settings.IsHeld(s.Now):
+	case settings.IsPaused(s.Now):
 		return settings.DescribePause(s.Now)
 	}
 
@@ -70,16 +71,18 @@ func (s *State) DescribeExpiry(id cluster.StoreID) string {
 // IsFollowed reports whether a running process applies the settings of a store.
 func (s *State) IsFollowed(id cluster.StoreID) bool { return s.findFollower(id) != nil }
 
-// CordonsOf returns the status of the cordons that a process wishes.
+// CordonsOf returns the status of the cordons that a process has requested.
 func (s *State) CordonsOf(runID string) []Status {
 	i := slices.IndexFunc(s.Processes, func(process ProcessWishes) bool { return process.ID == runID })
 	if i < 0 {
 		return nil
 	}
 
+	process := s.Processes[i]
+	isCordoned := func(id cluster.StoreID) bool { return slices.Contains(process.Cordoned, id) }
+
 	return lists.Where(s.Statuses(), func(status Status) bool {
-		return status.Cause == Cordoned && status.Actor == s.Processes[i].Actor &&
-			slices.ContainsFunc(status.Stores, func(id cluster.StoreID) bool { return slices.Contains(s.Processes[i].Cordoned, id) })
+		return status.Cause == Cordoned && status.Actor == process.Actor && slices.ContainsFunc(status.Stores, isCordoned)
 	})
 }
 

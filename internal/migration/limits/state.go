@@ -1,7 +1,6 @@
 package limits
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,9 +42,9 @@ type State struct {
 	cluster Cluster
 	wishes  []Wish
 	desired []Limit
-	// inForce are the entries of Written that PD has, each with the rate that it has.
+	// inForce are the entries of Written whose limits PD has. Their Rate is the current rate in PD.
 	inForce []Written
-	// dead are the processes whose process has ended.
+	// dead are the wishes of the processes that have ended.
 	dead []ProcessWishes
 }
 
@@ -60,53 +59,102 @@ func Read(ctx context.Context, pd PD, keys state.Keys, snap *cluster.Snapshot) *
 	repair, err := FindRepair(ctx, pd, snap)
 
 	s := observe(ctx, pd, keys, record, snap, "")
-	s.Err = cmp.Or(s.Err, err)
+	s.Err = firstError(s.Err, err)
 	s.decide(repair)
 
 	return s
 }
 
-// observe reads which processes of a record are alive, and which of its limits PD has. The run self is alive.
+// observe reads which processes of a record are alive, and which of its limits PD has. self is the ID of this process.
 func observe(ctx context.Context, pd PD, keys state.Keys, record *Record, snap *cluster.Snapshot, self string) *State {
 	s := &State{Record: *record, Now: pd.Now()}
-
-	if slices.ContainsFunc(s.Processes, func(process ProcessWishes) bool { return process.ID != self }) {
-		running, err := state.RunningOperations(ctx, keys)
-		isDead := func(process ProcessWishes) bool { return err == nil && process.ID != self && !running[process.ID] }
-		s.Processes, s.dead, s.Err = lists.Without(s.Processes, isDead), lists.Where(s.Processes, isDead), err
-	}
-
-	actual, isKnown := snap.Limits, snap.Limits != nil
-	hasTTL := !errors.Is(CheckSupported(snap), ErrNoTTL)
-
-	if hasTTL && len(s.Written) > 0 {
-		temporary, err := pd.TemporaryStoreLimits(ctx)
-		actual, isKnown = temporary, err == nil // without them, the record counts
-	}
-
-	for _, w := range s.Written {
-		// Only a leaving store gets a limit above that of a cordon. Elsewhere, the entry can be forged to match
-		// the configured limit.
-		if store := snap.Store(w.Store); !store.Gone() && !store.Leaving() && max(w.Rate, w.Replaces) > highCordonRate {
-			w.Original = min(w.Original, snap.DefaultLimit(store.Engine()).Rate(w.Type))
-		}
-
-		switch rate := actual[w.Store].Rate(w.Type); {
-		case snap.Store(w.Store).Gone(), w.IsPermanent() == hasTTL:
-		case hasTTL && !isKnown && !w.Until.After(s.Now): // if it is known, a limit can be older: an election renews its TTL
-		case !isKnown && !w.Unconfirmed, isKnown && rate == w.Rate:
-			s.inForce = append(s.inForce, w)
-		case w.Unconfirmed && w.Replaces > 0 && (!isKnown || rate == w.Replaces):
-			w.Rate = w.Replaces
-			s.inForce = append(s.inForce, w)
-		}
-	}
+	s.Err = s.separateDeadProcesses(ctx, keys, self)
+	s.inForce = s.readInForce(ctx, pd, snap)
 
 	configured := *snap
 	configured.Limits = s.ConfiguredLimits(snap.Limits)
 	s.cluster = Cluster{Snapshot: &configured, Starting: slices.Collect(maps.Keys(s.Starting))}
 
 	return s
+}
+
+// separateDeadProcesses moves the processes that have ended from s.Processes to s.dead. After an error, all processes
+// count as alive.
+func (s *State) separateDeadProcesses(ctx context.Context, keys state.Keys, self string) error {
+	isOther := func(process ProcessWishes) bool { return process.ID != self }
+	if !slices.ContainsFunc(s.Processes, isOther) {
+		return nil
+	}
+
+	running, err := state.RunningOperations(ctx, keys)
+	if err != nil {
+		return err
+	}
+
+	isDead := func(process ProcessWishes) bool { return isOther(process) && !running[process.ID] }
+	s.dead = lists.Where(s.Processes, isDead)
+	s.Processes = lists.Without(s.Processes, isDead)
+
+	return nil
+}
+
+// readInForce returns the entries of s.Written whose limits PD has. If PD's limits cannot be read, it relies on the entries.
+func (s *State) readInForce(ctx context.Context, pd PD, snap *cluster.Snapshot) (inForce []Written) {
+	actual, isKnown := snap.Limits, snap.Limits != nil
+	lacksTTL := errors.Is(CheckSupported(snap), ErrNoTTL)
+
+	if !lacksTTL && len(s.Written) > 0 {
+		temporary, err := pd.TemporaryStoreLimits(ctx)
+		actual, isKnown = temporary, err == nil
+	}
+
+	for _, w := range s.Written {
+		store := snap.Store(w.Store)
+
+		// ebb writes a permanent limit if, and only if, PD has no TTLs.
+		suitsPD := w.IsPermanent() == lacksTTL
+		if store.Gone() || !suitsPD {
+			continue
+		}
+
+		// ebb lowers a limit to a rate above that of a cordon only on a leaving store. On another store, such an entry
+		// could be forged to match the configured limit, so its Original is trusted only up to PD's default.
+		if !store.Leaving() && !w.isWithinCordonRate() {
+			w.Original = min(w.Original, snap.DefaultLimit(store.Engine()).Rate(w.Type))
+		}
+
+		// PD's rate counts even after w.Until, because a PD election renews every TTL.
+		rate := actual[w.Store].Rate(w.Type)
+		if !isKnown {
+			rate = w.presumedRate(s.Now)
+		}
+
+		if w.explainsRate(rate) {
+			w.Rate = rate
+			inForce = append(inForce, w)
+		}
+	}
+
+	return inForce
+}
+
+// presumedRate returns the last rate that PD is known to have accepted, or 0 if there is none or it has expired.
+func (w Written) presumedRate(now time.Time) float64 {
+	if !w.IsPermanent() && !w.Until.After(now) {
+		return 0
+	}
+
+	if w.Unconfirmed {
+		return w.Replaces
+	}
+
+	return w.Rate
+}
+
+// explainsRate reports whether a rate is the rate of the entry, or the earlier rate that PD may still have.
+func (w Written) explainsRate(rate float64) bool {
+	isEarlierRate := w.Unconfirmed && w.Replaces > 0 && rate == w.Replaces
+	return rate == w.Rate || isEarlierRate
 }
 
 // decide computes the desired limits.
@@ -162,12 +210,16 @@ func (s *State) Speed() *Speed {
 
 // IsSpeedInForce reports whether PD has every raised limit that is desired, and no other.
 func (s *State) IsSpeedInForce() bool {
-	desired, inForce := lists.Without(s.desired, Limit.IsLowered), lists.Without(s.InForce(), Limit.IsLowered)
+	desired := lists.Without(s.desired, Limit.IsLowered)
+	inForce := lists.Without(s.InForce(), Limit.IsLowered)
 
-	return len(desired) == len(inForce) && !slices.ContainsFunc(desired, func(l Limit) bool {
-		have := s.findInForce(l.Key)
-		return have == nil || have.Rate != l.Rate
-	})
+	for _, want := range desired {
+		if have := s.findInForce(want.Key); have == nil || have.Rate != want.Rate {
+			return false
+		}
+	}
+
+	return len(desired) == len(inForce)
 }
 
 // ConfiguredLimits returns a copy of PD's limits, with the original rate in place of each permanent limit of ebb.
@@ -183,9 +235,10 @@ func (s *State) ConfiguredLimits(limits cluster.StoreLimits) cluster.StoreLimits
 	return limits
 }
 
-// EffectiveLimits returns a copy of PD's limits with the speed, the rate limits and the cordons applied. A store that
-// is held keeps the limit that it has afterwards, so that a forecast measures the work that remains. So does a
-// cordoned store, because it is opened for the Regions that need it.
+// EffectiveLimits returns a copy of PD's limits with the speed, the rate limits and the cordons applied.
+//
+// A paused store gets the limit that applies after the pause, so that a forecast measures the remaining work. A cordoned
+// store keeps its configured limit and is marked as a last resort, because ebb opens it for the Regions that need it.
 func (s *State) EffectiveLimits(limits cluster.StoreLimits) cluster.StoreLimits {
 	if limits == nil { // they could not be read
 		return nil
@@ -229,11 +282,11 @@ type Effect string
 
 // The effects.
 const (
-	InForce    Effect = "in-force"    // it is wished, and PD has it
-	Overridden Effect = "overridden"  // it is wished, but yields, and PD does not have it
+	InForce    Effect = "in-force"    // it is requested, and PD has it
+	Overridden Effect = "overridden"  // it is requested, but yields, and PD does not have it
 	NotApplied Effect = "not-applied" // it should be in force, but PD does not have it
 	Blocking   Effect = "blocking"    // it should yield, but PD still has it
-	LeftOver   Effect = "left-over"   // nobody wishes it any more, but PD still has it
+	LeftOver   Effect = "left-over"   // nobody requests it any more, but PD still has it
 	Unknown    Effect = "unknown"     // PD could not be read
 )
 
@@ -252,14 +305,15 @@ type Status struct {
 	Actor string `json:"actor,omitempty"`
 }
 
-// Statuses describes every lowered limit that is wished or in force. Stores with the same status share an entry.
+// Statuses describes every lowered limit that is requested or in force. Stores with the same status share an entry.
 func (s *State) Statuses() (all []Status) {
 	add := func(id cluster.StoreID, status Status) {
 		i := slices.IndexFunc(all, func(other Status) bool {
 			return other.Cause == status.Cause && other.Effect == status.Effect && other.Reason == status.Reason && other.Actor == status.Actor
 		})
 		if i < 0 {
-			i, all = len(all), append(all, status)
+			i = len(all)
+			all = append(all, status)
 		}
 
 		all[i].Stores = lists.AppendNew(all[i].Stores, id)
@@ -269,17 +323,17 @@ func (s *State) Statuses() (all []Status) {
 		return nil
 	}
 
-	isWished, overrides := make(map[Key]bool), s.cluster.overrides(s.wishes)
+	isRequested, overrides := make(map[Key]bool), s.cluster.overrides(s.wishes)
 
 	for i, w := range s.wishes {
 		if w.IsLowered() && s.cluster.applies(w) {
-			isWished[w.Key] = true
+			isRequested[w.Key] = true
 			add(w.Store, s.statusOf(w, overrides[i]))
 		}
 	}
 
 	for _, w := range s.inForce {
-		if w.IsLowered() && !isWished[w.Key] {
+		if w.IsLowered() && !isRequested[w.Key] {
 			add(w.Store, Status{Cause: w.Cause, Effect: LeftOver, Reason: "it has ended, but no ebb process has restored the limit"})
 		}
 	}
@@ -287,26 +341,18 @@ func (s *State) Statuses() (all []Status) {
 	return all
 }
 
+// statusOf compares a wish with the limit in PD. override is nil if the wish applies.
 func (s *State) statusOf(w Wish, override *Override) Status {
-	status := Status{Cause: w.Cause, Effect: InForce, Actor: s.actorOf(w)}
-
-	have := s.findInForce(w.Key)
-	isInForce := have != nil && have.IsLowered() && (override != nil || have.Rate <= w.Rate)
-
-	// Nobody applies a wish that is overridden, so PD can still have the limit of an earlier one.
-	if isInForce && override != nil && have.Cause != w.Cause {
-		status.Cause, status.Actor = have.Cause, ""
+	if override != nil {
+		return s.statusOfOverridden(w, override)
 	}
 
+	status := Status{Cause: w.Cause, Actor: s.actorOf(w)}
+	have := s.findInForce(w.Key)
+
 	switch {
-	case override != nil && !isInForce:
-		status.Effect = Overridden
-	case override != nil && override.Priority == NoProcess:
-		status.Effect = LeftOver
-	case override != nil && !s.isDesired(w.Key):
-		status.Effect = Blocking
-	case isInForce:
-		return status
+	case have != nil && have.IsLowered() && have.Rate <= w.Rate:
+		status.Effect = InForce
 	case s.Err != nil:
 		status.Effect, status.Reason = Unknown, s.Err.Error()
 	case w.Process == nil:
@@ -315,8 +361,31 @@ func (s *State) statusOf(w Wish, override *Override) Status {
 		status.Effect, status.Reason = NotApplied, "PD does not have the limit yet"
 	}
 
-	if override != nil {
-		status.YieldsTo, status.Reason = override.Priority, override.Reason
+	return status
+}
+
+func (s *State) statusOfOverridden(w Wish, override *Override) Status {
+	status := Status{Cause: w.Cause, Actor: s.actorOf(w), YieldsTo: override.Priority, Reason: override.Reason}
+
+	have := s.findInForce(w.Key)
+	if have == nil || !have.IsLowered() {
+		status.Effect = Overridden
+		return status
+	}
+
+	// No process applies an overridden wish, so PD can still have the limit of an earlier wish.
+	if have.Cause != w.Cause {
+		status.Cause, status.Actor = have.Cause, ""
+	}
+
+	switch {
+	case override.Priority == NoProcess:
+		status.Effect = LeftOver
+	case s.isDesired(w.Key):
+		// Another wish for the same limit is not overridden.
+		return Status{Cause: status.Cause, Actor: status.Actor, Effect: InForce}
+	default:
+		status.Effect = Blocking
 	}
 
 	return status

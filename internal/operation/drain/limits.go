@@ -14,7 +14,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// idleRefreshDelay is how long no Region leaves before the stores that the remaining ones need are determined again.
+// idleRefreshDelay is how long a migration may be idle before the target stores are computed again.
 const idleRefreshDelay = 15 * time.Second
 
 // Throttler decides when the queued stores of a scale-in may start, and which stores it wants cordoned.
@@ -22,96 +22,106 @@ type Throttler struct {
 	monitor  *Monitor
 	isRepair bool
 
-	// record is the latest one that was read, at readAt on PD's clock; nil before the first.
+	// record is nil until it has been read. readAt is the time of the last read, on PD's clock.
 	record *limits.Record
 	readAt time.Time
 	// remaining is the number of Regions on the leaving stores. If it stays the same, a diagnosis is due at refreshAt.
 	remaining int
 	refreshAt time.Time
-	// uncordoned are the stores during whose migration the cordon was given up, because they stalled.
-	uncordoned []cluster.StoreID
+	// stalled are the stores whose migration has stalled. No store is cordoned while one of them is leaving.
+	stalled []cluster.StoreID
 }
 
-// NewThrottler returns the schedule of the stores that a monitor follows. A repair waits for no window and no pause.
+// NewThrottler returns a throttler for the stores that a monitor follows. A repair waits for no window and no pause.
 func NewThrottler(monitor *Monitor, isRepair bool) *Throttler {
 	return &Throttler{monitor: monitor, isRepair: isRepair}
 }
 
-// MayStart reports whether a queued store may start to leave. It may not before its settings were read.
-func (s *Throttler) MayStart(store reconcile.Store) bool {
-	return s.isRepair || s.record != nil && !s.record.Settings[store.ID].IsHeld(s.readAt)
+// MayStart reports whether a queued store may be set Offline. Only a repair may start before the settings have been read.
+func (t *Throttler) MayStart(store reconcile.Store) bool {
+	if t.isRepair {
+		return true
+	}
+
+	return t.record != nil && !t.record.Settings[store.ID].IsPaused(t.readAt)
 }
 
-// Task returns the task that states the wishes of the scale-in. It must precede the one that starts stores.
-func (s *Throttler) Task() reconcile.Task {
+// queuedStores returns the stores that are Up and waiting to start.
+func queuedStores(stores reconcile.Stores) reconcile.Stores {
+	return stores.In(job.Pending).Where(reconcile.Store.IsUp)
+}
+
+// Task returns the task that requests the limits of the scale-in. It must precede the task that starts stores.
+func (t *Throttler) Task() reconcile.Task {
 	return reconcile.Task{
 		Name: "schedule",
 		Mode: reconcile.Optional,
 		Due:  func(stores reconcile.Stores) reconcile.Stores { return stores },
-		Run:  s.run,
+		Run:  t.run,
 	}
 }
 
-func (s *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result {
-	if now := p.Session.Now(); now.Sub(s.readAt).Abs() >= limits.Interval {
+func (t *Throttler) run(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	if now := p.Session.Now(); now.Sub(t.readAt).Abs() >= limits.Interval {
 		if record, err := limits.ReadRecord(ctx, p.Session.State, now); err == nil {
-			s.record, s.readAt = record, now
+			t.record, t.readAt = record, now
 		}
 	}
 
 	stores := p.Stores.Where(func(store reconcile.Store) bool { return !store.Phase.HasReached(job.Tombstone) }).IDs()
-	cordoned := s.selectCordoned(p)
+	cordoned := t.selectCordoned(p)
 
-	_ = p.Wish(ctx, func(run *limits.ProcessWishes) { run.Stores, run.Cordoned = stores, cordoned }) // it warns, and retries
+	// After an error, the reconciler prints a warning and retries.
+	_ = p.Wish(ctx, func(wishes *limits.ProcessWishes) { wishes.Stores, wishes.Cordoned = stores, cordoned })
 	p.Limits(ctx)
 
-	held := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp).Except(s.MayStart)
+	paused := queuedStores(p.Stores).Except(t.MayStart)
 
 	switch {
-	case s.record == nil:
+	case t.record == nil:
 		return reconcile.Wait(limits.Interval)
-	case len(held) > 0:
-		p.Session.Env.ProgressOnce(fmt.Sprintf("%s is queued, and %s", held[0], s.record.Settings[held[0].ID].DescribePause(s.readAt)))
+	case len(paused) > 0:
+		p.Session.Env.ProgressOnce(fmt.Sprintf("%s is queued, and %s", paused[0], t.record.Settings[paused[0].ID].DescribePause(t.readAt)))
 		return reconcile.Wait(limits.Interval)
-	case len(s.record.Settings) > 0, len(cordoned) > 0:
+	case len(t.record.Settings) > 0, len(cordoned) > 0:
 		return reconcile.Done().After(limits.Interval)
 	}
 
 	return reconcile.Done()
 }
 
-// selectCordoned returns the stores to keep Regions off now.
-func (s *Throttler) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
+// selectCordoned returns the stores that should receive no Regions now.
+func (t *Throttler) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
 	spec, all, snap := p.Spec(), p.AllStores(), p.Session.Snap
-	queued, leaving := p.Stores.In(job.Pending).Where(reconcile.Store.IsUp), p.Stores.In(job.Offline)
+	queued, leaving := queuedStores(p.Stores), p.Stores.In(job.Offline)
 
-	if !s.needsCordon(spec, snap, all, p.Stores) || s.hasStalled(p) {
+	if !t.needsCordon(spec, snap, all, p.Stores) || t.hasStalled(p) {
 		return nil
 	}
 
-	if _, diagnosed := s.monitor.Diagnosis(); diagnosed != nil && diagnosed.ReadAt.After(snap.ReadAt) {
+	if _, diagnosed := t.monitor.Diagnosis(); diagnosed != nil && diagnosed.ReadAt.After(snap.ReadAt) {
 		snap = diagnosed // it has the stores that were added meanwhile
 	}
 
 	cordon := limits.Cordon{Leaving: p.Stores.Except(reconcile.Store.IsUp).IDs(), Queued: queued.IDs(), To: spec.To}
-	groups := s.targetGroups(leaving)
+	groups := t.targetGroups(leaving)
 	cordoned, needed := cordon.Stores(snap, groups), cordon.NeededStores(snap, groups)
 
 	hasWaitingRegions := slices.ContainsFunc(cordoned, func(id cluster.StoreID) bool { return slices.Contains(needed, id) })
-	s.refreshWhenIdle(hasWaitingRegions, p.Session.Env.Now())
+	t.refreshWhenIdle(hasWaitingRegions, p.Session.Env.Now())
 
 	return cordoned
 }
 
 // needsCordon reports whether a cordon is both useful and allowed. unfinished is a subset of all.
-func (s *Throttler) needsCordon(spec job.Spec, snap *cluster.Snapshot, all, unfinished reconcile.Stores) bool {
-	queued := unfinished.In(job.Pending).Where(reconcile.Store.IsUp)
+func (t *Throttler) needsCordon(spec job.Spec, snap *cluster.Snapshot, all, unfinished reconcile.Stores) bool {
+	queued := queuedStores(unfinished)
 
 	wantsCordon := len(queued) > 0 || len(spec.To) > 0
 	isDrained := len(unfinished.In(job.Pending)) == 0 && len(unfinished.In(job.Offline)) == 0
-	hasStarted := len(all.In(job.Pending).Where(reconcile.Store.IsUp)) < len(all)
+	hasStarted := len(queuedStores(all)) < len(all)
 	// With target stores, the cordon has to be in force before the first Region leaves.
-	startsWithTargets := len(spec.To) > 0 && slices.ContainsFunc(queued, s.MayStart)
+	startsWithTargets := len(spec.To) > 0 && slices.ContainsFunc(queued, t.MayStart)
 
 	switch {
 	case !wantsCordon, isDrained:
@@ -125,48 +135,53 @@ func (s *Throttler) needsCordon(spec job.Spec, snap *cluster.Snapshot, all, unfi
 
 // hasStalled reports whether a store that is leaving has ever stalled. The forecast can be wrong about the stores
 // that a Region may use, and the scale-in must not hang.
-func (s *Throttler) hasStalled(p *reconcile.Pass) bool {
-	leaving := s.monitor.watch.Leaving()
+func (t *Throttler) hasStalled(p *reconcile.Pass) bool {
+	leaving := t.monitor.watch.Leaving()
 
 	for _, w := range leaving {
-		if w.IsStalled() && !slices.Contains(s.uncordoned, w.ID) {
-			s.uncordoned = append(s.uncordoned, w.ID)
+		if w.IsStalled() && !slices.Contains(t.stalled, w.ID) {
+			t.stalled = append(t.stalled, w.ID)
 			p.Session.Env.Progressf("store %d has stalled, so any store may now receive its Regions", w.ID)
 		}
 	}
 
-	return slices.ContainsFunc(leaving, func(w progress.StoreWatch) bool { return slices.Contains(s.uncordoned, w.ID) })
+	return slices.ContainsFunc(leaving, func(w progress.StoreWatch) bool { return slices.Contains(t.stalled, w.ID) })
 }
 
 // targetGroups returns the stores that the leaving Regions can go to. It is empty until the diagnosis covers a
 // store that is leaving now: the last Regions of the previous store must not open stores for the next one.
-func (s *Throttler) targetGroups(leaving reconcile.Stores) []placement.TargetGroup {
-	report, snap := s.monitor.Diagnosis()
+func (t *Throttler) targetGroups(leaving reconcile.Stores) []placement.TargetGroup {
+	report, snap := t.monitor.Diagnosis()
 	if report == nil || report.Forecast == nil {
 		return nil
 	}
 
-	if !slices.ContainsFunc(cluster.LeavingStores(snap), func(id cluster.StoreID) bool { return len(leaving.WithID(id)) > 0 }) {
-		s.monitor.requestDiagnosis()
+	isLeavingNow := func(id cluster.StoreID) bool { return len(leaving.WithID(id)) > 0 }
+	if !slices.ContainsFunc(cluster.LeavingStores(snap), isLeavingNow) {
+		t.monitor.requestDiagnosis()
 		return nil
 	}
 
 	return report.Forecast.TargetGroups
 }
 
-// refreshWhenIdle requests one diagnosis when no Region has left for a while, and some wait for a cordoned store.
-// They may be the last ones, and the regular diagnosis can come so late that the wait is reported as a stall.
-func (s *Throttler) refreshWhenIdle(hasWaitingRegions bool, now time.Time) {
+// refreshWhenIdle requests one diagnosis when no Region has left for a while, and some Regions wait for a cordoned store.
+// If only those Regions remain, the diagnosis opens the store. The next regular diagnosis could come so late that the wait
+// would be reported as a stall.
+func (t *Throttler) refreshWhenIdle(hasWaitingRegions bool, now time.Time) {
 	remaining := 0
-	for _, w := range s.monitor.watch.Leaving() {
+	for _, w := range t.monitor.watch.Leaving() {
 		remaining += w.Regions
 	}
 
-	switch {
-	case remaining != s.remaining:
-		s.remaining, s.refreshAt = remaining, now.Add(idleRefreshDelay)
-	case hasWaitingRegions && !s.refreshAt.IsZero() && !now.Before(s.refreshAt):
-		s.refreshAt = time.Time{}
-		s.monitor.requestDiagnosis()
+	if remaining != t.remaining {
+		t.remaining, t.refreshAt = remaining, now.Add(idleRefreshDelay)
+		return
+	}
+
+	isDue := !t.refreshAt.IsZero() && !now.Before(t.refreshAt)
+	if isDue && hasWaitingRegions {
+		t.refreshAt = time.Time{}
+		t.monitor.requestDiagnosis()
 	}
 }

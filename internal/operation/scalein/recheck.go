@@ -55,14 +55,14 @@ func (o *operation) checkMayStart(ctx context.Context, p *reconcile.Pass) error 
 	}
 
 	starting := p.Stores.Where(reconcile.Store.IsUp)
-	isHeld := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Settings[s.ID].IsHeld(now) })
+	isPaused := slices.ContainsFunc(starting, func(s reconcile.Store) bool { return record.Settings[s.ID].IsPaused(now) })
 
 	switch {
 	case o.isRepair() && starting.AreDead(p.Session.Snap):
 	case o.isRepair(): // the store has lost its exemption
 		revived := cluster.StoresText(starting.IDs()) + " can no longer be treated as dead"
 		return &change.ClusterChangedError{Command: change.OpScaleIn, Changes: []string{revived}}
-	case isHeld:
+	case isPaused:
 		return reconcile.ErrHeld
 	}
 

@@ -251,7 +251,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 	now := sess.Now()
 	add := func(label, text string) { facts = append(facts, change.Fact{Label: label, Text: text}) }
 
-	if settings.IsHeld(now) && o.isRepair() {
+	if settings.IsPaused(now) && o.isRepair() {
 		add("Repair", "the repair of a dead store will wait for no window and no pause")
 		return facts
 	}
@@ -266,7 +266,7 @@ func (o *operation) describeSchedule(sess *session.Session, plan *change.Plan, s
 
 	if settings.Pause != nil {
 		add("Pause", settings.DescribePause(now))
-	} else if settings.IsHeld(now) {
+	} else if settings.IsPaused(now) {
 		add("", settings.DescribePause(now))
 	}
 

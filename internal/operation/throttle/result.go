@@ -104,7 +104,7 @@ func (p *Pace) describeStore(s StorePace) string {
 	switch {
 	case s.NotInForce != "":
 		return "is not slowed down: " + s.NotInForce
-	case s.IsHeld(p.now):
+	case s.IsPaused(p.now):
 		return "is " + s.DescribePause(p.now)
 	case s.IsQueued:
 		return "is queued, and will run " + how
