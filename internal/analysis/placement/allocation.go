@@ -13,7 +13,7 @@ type amount struct{ regions, mib, cost float64 }
 
 // amountOf measures one Region, following PD's core.RegionInfo and storelimit (4.0 to master).
 func amountOf(r *cluster.Region) amount {
-	a := amount{1, float64(r.ApproximateSizeMiB), 1}
+	a := amount{regions: 1, mib: float64(r.ApproximateSizeMiB), cost: 1}
 	if a.mib <= cluster.EmptyRegionMiB {
 		a.cost = 0
 	} else if a.mib <= cluster.SmallRegionMiB {
@@ -33,11 +33,12 @@ func (a *amount) add(more amount) {
 type flowKey struct {
 	from *filteredStore
 	to   storeSet
-	// rivals is the number of new peers that each Region needs on the target stores at the same time.
-	rivals int
-	// asked is set if from is a subject store. moving is set if PD has already started the moves and
-	// charged them to the store limits.
-	asked, moving bool
+	// competingPeers is the number of new peers that each Region needs on the target stores at the same time.
+	competingPeers int
+	// isSubject is set if from is a subject store.
+	isSubject bool
+	// isMoving is set if PD has already started the moves and charged them to the store limits.
+	isMoving bool
 }
 
 // flow is the Regions that have the same source store and the same target stores.
@@ -47,8 +48,8 @@ type flow struct {
 }
 
 // dependsOn reports whether the flow has too few target stores without the given ones.
-func (f *flow) dependsOn(some storeSet) bool {
-	return f.to.without(some).size() < max(f.rivals, 1)
+func (f *flow) dependsOn(stores storeSet) bool {
+	return f.to.without(stores).size() < max(f.competingPeers, 1)
 }
 
 // flows keeps flows in insertion order, which makes the forecast deterministic.
@@ -57,18 +58,17 @@ type flows struct {
 	index map[flowKey]*flow
 }
 
-func (f *flows) add(way flowKey, a amount) {
+func (f *flows) add(key flowKey, a amount) {
 	if f.index == nil {
 		f.index = make(map[flowKey]*flow)
 	}
 
-	same := f.index[way]
-	if same == nil {
-		same = &flow{flowKey: way}
-		f.index[way], f.list = same, append(f.list, same)
+	if f.index[key] == nil {
+		f.index[key] = &flow{flowKey: key}
+		f.list = append(f.list, f.index[key])
 	}
 
-	same.add(a)
+	f.index[key].add(a)
 }
 
 // Bottleneck describes the stores that limit the amount or the speed of a migration.
@@ -97,6 +97,7 @@ type allocation struct {
 	piece float64
 	// Bottleneck describes the fullest of the stores that the subject Regions depend on.
 	Bottleneck
+	// full is the set of the stores in Bottleneck.
 	full storeSet
 	// fullest is the highest ratio of load to capacity of any store.
 	fullest float64
@@ -122,7 +123,7 @@ func (m *Model) allocate(list []*flow, capacity func(*filteredStore) float64, we
 		return !f.to.isEmpty() && weigh(f) > 0
 	})
 
-	given := make([]float64, len(list))
+	allocated := make([]float64, len(list))
 	weights := lists.Map(list, weigh)
 
 	for _, weight := range weights {
@@ -131,14 +132,19 @@ func (m *Model) allocate(list []*flow, capacity func(*filteredStore) float64, we
 
 	for round := 1.0; round <= rounds; round++ {
 		for i, f := range list {
-			for all := weights[i]; given[i] < all*(round/rounds); given[i] += alloc.piece {
-				to := alloc.emptiest(f)
-				part := min(alloc.piece, all-given[i]) / float64(len(to))
+			total := weights[i]
+			due := total * (round / rounds)
 
-				for _, at := range to {
-					alloc.load[at] += part
-					alloc.regions[at] += part / all * f.regions
+			for allocated[i] < due {
+				targets := alloc.emptiest(f)
+				part := min(alloc.piece, total-allocated[i]) / float64(len(targets))
+
+				for _, pos := range targets {
+					alloc.load[pos] += part
+					alloc.regions[pos] += part / total * f.regions
 				}
+
+				allocated[i] += alloc.piece
 			}
 		}
 	}
@@ -150,11 +156,14 @@ func (m *Model) allocate(list []*flow, capacity func(*filteredStore) float64, we
 
 // emptiest returns the target stores for the next piece of a flow, one per new peer of a Region.
 func (alloc *allocation) emptiest(f *flow) (to []int) {
-	for range max(f.rivals, 1) {
-		best, least := -1, 0.0
-		for at := range f.to.positions() {
-			if fill := alloc.nextFill(at); (best < 0 || fill < least) && !slices.Contains(to, at) {
-				best, least = at, fill
+	for range max(f.competingPeers, 1) {
+		best, lowestFill := -1, 0.0
+		for pos := range f.to.positions() {
+			fill := alloc.nextFill(pos)
+
+			isEmptier := best < 0 || fill < lowestFill
+			if isEmptier && !slices.Contains(to, pos) {
+				best, lowestFill = pos, fill
 			}
 		}
 
@@ -167,52 +176,57 @@ func (alloc *allocation) emptiest(f *flow) (to []int) {
 }
 
 // fill returns a store's ratio of load to capacity. It is 0 without load, even if the capacity is 0.
-func (alloc *allocation) fill(at int) float64 {
-	if alloc.load[at] == 0 {
+func (alloc *allocation) fill(pos int) float64 {
+	if alloc.load[pos] == 0 {
 		return 0
 	}
 
-	return alloc.load[at] / alloc.capacity[at]
+	return alloc.load[pos] / alloc.capacity[pos]
 }
 
 // nextFill returns a store's fill after one more piece.
-func (alloc *allocation) nextFill(at int) float64 {
-	return (alloc.load[at] + alloc.piece) / alloc.capacity[at]
+func (alloc *allocation) nextFill(pos int) float64 {
+	return (alloc.load[pos] + alloc.piece) / alloc.capacity[pos]
 }
 
 // findBottleneck finds the highest level to which a subject flow has filled all its target stores, and
 // records the stores at that level. Fuller stores affect only other flows.
 func (alloc *allocation) findBottleneck(m *Model, list []*flow) {
-	const near = 1.04
+	// The allocation is approximate, so stores within 4% of the level count as being at that level.
+	const tolerance = 1.04
 
 	level, regions := 0.0, 0.0
 
 	for _, f := range list {
-		// Cap the level at the fullest store. Another piece may far exceed the capacity of a nearly full
-		// store, even though its actual load fits.
-		reached := 0.0
-		for at := range f.to.positions() {
-			reached = max(reached, alloc.fill(at))
-		}
-
-		if to := alloc.emptiest(f); f.asked {
-			level = max(level, min(reached, alloc.nextFill(to[len(to)-1])))
-		}
-	}
-
-	for _, s := range m.stores {
-		if alloc.load[s.at] == 0 {
+		if !f.isSubject {
 			continue
 		}
 
-		fill := alloc.fill(s.at)
+		// Cap the level at the fullest store. Another piece may far exceed the capacity of a nearly full
+		// store, even though its actual load fits.
+		reached := 0.0
+		for pos := range f.to.positions() {
+			reached = max(reached, alloc.fill(pos))
+		}
+
+		next := alloc.emptiest(f)
+		fullestOfNext := next[len(next)-1]
+		level = max(level, min(reached, alloc.nextFill(fullestOfNext)))
+	}
+
+	for _, s := range m.stores {
+		if alloc.load[s.pos] == 0 {
+			continue
+		}
+
+		fill := alloc.fill(s.pos)
 		alloc.fullest = max(alloc.fullest, fill)
 
-		if fill <= level*near && level <= alloc.nextFill(s.at)*near {
+		if fill <= level*tolerance && level <= alloc.nextFill(s.pos)*tolerance {
 			alloc.full = alloc.full.union(setOf(s))
-			alloc.Required += alloc.load[s.at]
-			alloc.Available += alloc.capacity[s.at]
-			regions += alloc.regions[s.at]
+			alloc.Required += alloc.load[s.pos]
+			alloc.Available += alloc.capacity[s.pos]
+			regions += alloc.regions[s.pos]
 		}
 	}
 

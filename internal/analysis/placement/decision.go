@@ -10,7 +10,7 @@ import (
 // Reason explains why a Region still has a peer on a leaving store.
 type Reason string
 
-// Values of Reason. Those that mask all others come first.
+// Values of Reason. The reasons that take precedence over all others come first.
 const (
 	// MajorityUnknown means that quorum cannot be evaluated, because this PD leader has no heartbeat from
 	// too many voters' stores or the Region is malformed.
@@ -67,8 +67,8 @@ func (r Reason) IsPermanent() cluster.Ternary {
 // Decision is the predicted scheduling decision for one peer on a leaving store.
 type Decision struct {
 	Reason Reason
-	// Rule is the placement rule that requires the peer, or that keeps an extra peer because it lacks
-	// another. It is nil if there is none or the evaluation ended earlier.
+	// Rule is the placement rule that requires the peer. For an extra peer, it is the rule whose missing peer
+	// delays the removal. It is nil if there is no such rule, or if Reason was found before the rules were evaluated.
 	Rule *cluster.Rule
 	// Place holds the target stores of the replacement peer. It is nil if no replacement is needed or the
 	// evaluation ended earlier.
@@ -78,8 +78,8 @@ type Decision struct {
 	Needs, Missing int
 	// placedBy is the rule for which Place was selected.
 	placedBy *cluster.Rule
-	// rivals is the number of new peers, including this one, that compete for the same stores.
-	rivals int
+	// competingPeers is the number of new peers, including this one, that compete for the same stores.
+	competingPeers int
 	// surplus are the stores whose extra peers PD removes before it replaces this peer.
 	surplus storeSet
 	// awaited are the stores whose peers or new peers PD waits for. It applies only if Reason is OtherPeer.
@@ -90,26 +90,35 @@ type Decision struct {
 type layout struct {
 	*Model
 	peers []*placedPeer
-	// applying are the Region's placement rules. It is nil if they are unknown or the Region crosses a
+	// regionRules are the Region's placement rules. It is nil if they are unknown or the Region crosses a
 	// rule boundary.
-	applying []cluster.Rule
+	regionRules []cluster.Rule
 }
 
+// peerHealth is the state of a peer, in the order in which PD prefers to keep peers.
+type peerHealth int
+
+const (
+	peerHealthy peerHealth = iota
+	peerPending
+	peerDown
+)
+
+// placedPeer is a peer together with its store.
 type placedPeer struct {
 	cluster.Peer
-	on    *filteredStore
-	leads bool
-	// lag is 0 for a healthy peer, 1 for a pending one, and 2 for one that is down.
-	lag int
-	// expired is set if the leader reports the peer as down and its store has been silent for
+	store    *filteredStore
+	isLeader bool
+	health   peerHealth
+	// isExpired is set if the leader reports the peer as down and its store has been silent for
 	// max-store-down-time.
-	expired bool
+	isExpired bool
 	// mustMove is set if PD wants to replace the peer.
 	mustMove bool
 }
 
 // missingPeer is the sentinel for a peer that a rule requires and the Region lacks.
-var missingPeer = &placedPeer{on: unknownStore, mustMove: true}
+var missingPeer = &placedPeer{store: unknownStore, mustMove: true}
 
 // maxPeers bounds the search for a fit, which is exponential in the number of peers. Healthy Regions have
 // far fewer.
@@ -118,22 +127,22 @@ const maxPeers = 16
 func (m *Model) layoutOf(r *cluster.Region) *layout {
 	l := &layout{Model: m, peers: make([]*placedPeer, 0, len(r.Peers))}
 	if m.rules != nil && len(r.Peers) <= maxPeers {
-		l.applying = m.rules.At(r)
+		l.regionRules = m.rules.At(r)
 	}
 
-	keepsDown := m.rulesOff && m.snap.Schedule != nil && !m.snap.Schedule.RemoveDownReplica
+	keepsDownPeers := m.rulesOff && m.snap.Schedule != nil && !m.snap.Schedule.RemoveDownReplica
 
-	for _, one := range r.Peers {
-		p := &placedPeer{Peer: one, on: m.store(one.StoreID), leads: one.ID == r.Leader.ID}
+	for _, peer := range r.Peers {
+		p := &placedPeer{Peer: peer, store: m.store(peer.StoreID), isLeader: peer.ID == r.Leader.ID}
 
 		if r.IsDown(p.ID) {
-			p.lag = 2
-			p.expired = p.on.fails&Down != 0 && !keepsDown
+			p.health = peerDown
+			p.isExpired = p.store.failsAny(Down) && !keepsDownPeers
 		} else if r.IsPending(p.ID) {
-			p.lag = 1
+			p.health = peerPending
 		}
 
-		p.mustMove = p.expired || !p.on.stays()
+		p.mustMove = p.isExpired || !p.store.stays()
 		l.peers = append(l.peers, p)
 	}
 
@@ -144,51 +153,63 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 func (m *Model) Decide(r *cluster.Region, id cluster.StoreID) Decision {
 	l := m.layoutOf(r)
 
-	at := slices.IndexFunc(l.peers, func(p *placedPeer) bool {
+	i := slices.IndexFunc(l.peers, func(p *placedPeer) bool {
 		return p.StoreID == id
 	})
-	if at < 0 {
+	if i < 0 {
 		return Decision{Reason: NoPeer}
 	}
 
-	return l.decide(r, l.peers[at])
+	return l.decide(r, l.peers[i])
 }
 
 // decide predicts PD's decision for p. If p is missingPeer, it does so for the first peer the Region
 // lacks.
 func (l *layout) decide(r *cluster.Region, p *placedPeer) Decision {
-	switch quorum := cluster.EvaluateLoss(r, l.records, nil, l.snap.ReadAt); {
+	quorum := cluster.EvaluateLoss(r, l.records, nil, l.snap.ReadAt)
+
+	// A voter that may be hanging does not keep PD from scheduling a Region whose leader is live.
+	isScheduledAnyway := quorum.Reason == cluster.LossMayHang && cluster.LeaderLive(r, l.records, l.snap.ReadAt)
+
+	switch {
 	case quorum.Reason == cluster.LossMalformed, quorum.Reason == cluster.LossUnconfirmed:
 		return Decision{Reason: MajorityUnknown}
 	case quorum.Safe == cluster.No:
 		return Decision{Reason: NoMajority}
 	case !r.HasLeader() || quorum.Reason == cluster.LossLeaderGone:
 		return Decision{Reason: NoLeader}
-	case quorum.Reason == cluster.LossMayHang && cluster.LeaderLive(r, l.records, l.snap.ReadAt): // PD schedules it
-	case quorum.Safe == cluster.Inconclusive:
+	case quorum.Safe == cluster.Inconclusive && !isScheduledAnyway:
 		return Decision{Reason: MajorityUnknown}
 	}
 
-	f := l.findReplacement(p)
+	d := l.findReplacement(p)
 
-	switch op := l.running[r.ID]; {
-	case op != nil && (f.Reason != NoTarget || p == missingPeer || l.isUnblockedBy(op, p)):
-		f.Reason = Moving
+	op := l.running[r.ID]
+	isMoving := op != nil
+
+	// An unrelated operator must not hide that the peer has no target store.
+	if isMoving && d.Reason == NoTarget && p != missingPeer {
+		isMoving = l.isUnblockedBy(op, p)
+	}
+
+	switch {
+	case isMoving:
+		d.Reason = Moving
 	case !p.mustMove:
-		f.Reason = Staying
+		d.Reason = Staying
 	case r.InJointState():
-		f.Reason = JointState
+		d.Reason = JointState
 	}
 
 	if l.rulesOff {
-		f.Rule = nil
+		d.Rule = nil
 	}
 
-	return f
+	return d
 }
 
-// isUnblockedBy reports whether op removes p, which has no target store, or frees a store for it. Other
-// operators must not mask why the Region is blocked. It deletes the peers that op removes from l.peers.
+// isUnblockedBy reports whether op removes p, which has no target store, or frees a store for it.
+// As a side effect, it deletes the peers that op removes from l.peers.
 func (l *layout) isUnblockedBy(op *cluster.Operator, p *placedPeer) bool {
 	l.peers = lists.Without(l.peers, func(other *placedPeer) bool {
 		return op.RemovesPeerFrom(other.StoreID)

@@ -86,6 +86,7 @@ func runningOperator(brief string, kinds ...string) edit {
 }
 
 func fullStore4(s *fixture)        { s.Store(4).Available.Bytes = 10 * gib }
+func offlineStore4(s *fixture)     { s.Store(4).State = cluster.Offline }
 func busyStore4(s *fixture)        { s.Store(4).IsBusy = true }
 func zoneIsolation(s *fixture)     { s.Rules[0].IsolationLevel = "zone" }
 func singleReplica(s *fixture)     { s.Rules[0].Count, s.region.Peers = 1, s.region.Peers[:1] }
@@ -116,87 +117,189 @@ func tiflashPeerOnStore1(s *fixture) {
 
 // Store 1 leaves a cluster of three zones with two stores each. playground/e2e/model_test.go compares many
 // more cases with PD's own checker.
-func TestJudge(t *testing.T) {
-	given := func(name string, want Reason, best ids, edits ...edit) {
-		s := newFixture("abcabc", edits...)
+func TestDecide(t *testing.T) {
+	for _, tt := range []struct {
+		name        string
+		edits       []edit
+		want        Reason
+		wantTargets ids
+	}{
+		{name: "the other store of the zone", want: Waiting, wantTargets: ids{4}},
+		{
+			name:        "no location labels",
+			edits:       []edit{func(s *fixture) { s.Rules[0].LocationLabels = nil }},
+			want:        Waiting,
+			wantTargets: ids{4, 5, 6},
+		},
+		{name: "the best store is full", edits: []edit{fullStore4}, want: Waiting, wantTargets: ids{5, 6}},
+		{
+			name:        "the best store is down",
+			edits:       []edit{storeInState(4, cluster.StateDown)},
+			want:        Waiting,
+			wantTargets: ids{5, 6},
+		},
+		{
+			name:        "the best store is reserved",
+			edits:       []edit{storeLabel(4, "SPECIALUSE", "reserved")},
+			want:        Waiting,
+			wantTargets: ids{5, 6},
+		},
+		{name: "busy: PD waits", edits: []edit{busyStore4}, want: TargetBusy, wantTargets: ids{4}},
+		{
+			name:        "disconnected",
+			edits:       []edit{storeInState(4, cluster.StateDisconnected)},
+			want:        TargetBusy,
+			wantTargets: ids{4},
+		},
+		{
+			name:        "snapshots",
+			edits:       []edit{func(s *fixture) { s.Store(4).ReceivingSnapCount = 65 }},
+			want:        TargetBusy,
+			wantTargets: ids{4},
+		},
+		{
+			name:        "pending peers",
+			edits:       []edit{func(s *fixture) { s.Store(4).PendingPeerCount = 65 }},
+			want:        TargetBusy,
+			wantTargets: ids{4},
+		},
+		{
+			name:        "space not known",
+			edits:       []edit{func(s *fixture) { s.Store(4).Capacity.Known = false }},
+			want:        Waiting,
+			wantTargets: ids{4, 5, 6},
+		},
 
-		f := New(s.Snapshot, ids{1}, s.running).Decide(s.region, 1)
-		if f.Reason != want || best != nil && !slices.Equal(f.Place.Stores(), best) {
-			t.Errorf("%s: %s, %+v, want %s, %v", name, f.Reason, f.Place, want, best)
+		{name: "isolation, and the zone is full", edits: []edit{zoneIsolation, fullStore4}, want: NoTarget},
+		{
+			name:        "a single peer goes to another zone",
+			edits:       []edit{singleReplica, zoneIsolation},
+			want:        Waiting,
+			wantTargets: ids{2, 3, 5, 6},
+		},
+		{
+			name:  "an old PD cannot isolate a single peer",
+			edits: []edit{singleReplica, zoneIsolation, func(s *fixture) { s.PDVersion = "v8.1.0" }},
+			want:  NoTarget,
+		},
+		{name: "a rule for one zone", edits: []edit{leaderInA}, want: Waiting, wantTargets: ids{4}},
+		{name: "the only zone of a rule is full", edits: []edit{leaderInA, fullStore4}, want: NoTarget},
+		{
+			name:        "no other store may lead",
+			edits:       []edit{leaderInA, func(s *fixture) { s.EvictLeader = ids{4} }},
+			want:        NoNewLeader,
+			wantTargets: ids{4},
+		},
+		{
+			name:        "TiFlash",
+			edits:       []edit{tiflashPeerOnStore1, storeLabel(6, "engine", "tiflash")},
+			want:        Waiting,
+			wantTargets: ids{6},
+		},
+		{name: "no other TiFlash store", edits: []edit{tiflashPeerOnStore1}, want: NoTarget},
+
+		{name: "a peer is missing", edits: []edit{votersOn(1, 2)}, want: Waiting, wantTargets: ids{3, 4, 6}},
+		{name: "an extra peer leaves", edits: []edit{votersOn(4, 2, 3, 1)}, want: Waiting},
+		{name: "an extra peer goes first", edits: []edit{learnerOn(4)}, want: Waiting, wantTargets: ids{4}},
+		{
+			name:        "an extra peer stays while another is pending",
+			edits:       []edit{learnerOn(4), secondPeerPending},
+			want:        Waiting,
+			wantTargets: ids{5, 6},
+		},
+
+		{name: "no peer here", edits: []edit{votersOn(4, 2, 3)}, want: NoPeer},
+		{
+			name:  "joint state",
+			edits: []edit{func(s *fixture) { s.region.Peers[2].Role = cluster.DemotingVoter }},
+			want:  JointState,
+		},
+		{name: "a rule boundary", edits: []edit{func(s *fixture) { s.Rules[0].EndKey = []byte("m") }}, want: Split},
+		{name: "no leader", edits: []edit{func(s *fixture) { s.region.Leader = cluster.Peer{} }}, want: NoLeader},
+		{
+			name:  "no majority",
+			edits: []edit{storeInState(2, cluster.StateDown), storeInState(3, cluster.StateDown)},
+			want:  NoMajority,
+		},
+		{
+			name:  "rules not read",
+			edits: []edit{func(s *fixture) { s.Unread = cluster.Unread{cluster.FieldRules: io.EOF} }},
+			want:  Unknown,
+		},
+
+		{name: "rules off", edits: []edit{rulesOff}, want: Waiting, wantTargets: ids{4}},
+		{name: "rules off, an extra peer leaves", edits: []edit{rulesOff, votersOn(1, 2, 3, 4)}, want: Waiting},
+		{name: "rules off, a learner", edits: []edit{rulesOff, learnerOn(4)}, want: OtherPeer},
+		{name: "rules off, an unknown store", edits: []edit{rulesOff, votersOn(2, 9, 1, 3)}, want: UnknownStore},
+
+		// An operator masks the blocking reason only if it can resolve it.
+		{name: "an operator", edits: []edit{runningOperator("")}, want: Moving},
+		{name: "a leader transfer", edits: []edit{runningOperator("transfer leader: store 1 to 2", "leader")}, want: Waiting},
+		{
+			name:  "an operator moves the peer",
+			edits: []edit{zoneIsolation, offlineStore4, runningOperator("mv peer: store [1] to [9]", "leader", "region")},
+			want:  Moving,
+		},
+		{
+			name:  "an operator frees a target store",
+			edits: []edit{learnerOn(4), secondPeerPending, runningOperator("mv peer: store [2] to [4]", "region"), func(s *fixture) { s.Stores = s.Stores[:4] }},
+			want:  Moving,
+		},
+		{
+			name:  "an operator moves another peer",
+			edits: []edit{zoneIsolation, offlineStore4, runningOperator("mv peer: store [2] to [5]", "region")},
+			want:  NoTarget,
+		},
+	} {
+		s := newFixture("abcabc", tt.edits...)
+
+		d := New(s.Snapshot, ids{1}, s.running).Decide(s.region, 1)
+		if d.Reason != tt.want {
+			t.Errorf("%s: reason = %s, want %s", tt.name, d.Reason, tt.want)
+			continue
+		}
+
+		if tt.wantTargets != nil && !slices.Equal(d.Place.Stores(), tt.wantTargets) {
+			t.Errorf("%s: target stores = %v, want %v", tt.name, d.Place.Stores(), tt.wantTargets)
 		}
 	}
-
-	given("the other store of the zone", Waiting, ids{4})
-	given("no location labels", Waiting, ids{4, 5, 6}, func(s *fixture) { s.Rules[0].LocationLabels = nil })
-	given("full: the next best place", Waiting, ids{5, 6}, fullStore4)
-	given("down", Waiting, ids{5, 6}, storeInState(4, cluster.StateDown))
-	given("set aside", Waiting, ids{5, 6}, storeLabel(4, "SPECIALUSE", "reserved"))
-	given("busy: PD waits", TargetBusy, ids{4}, busyStore4)
-	given("disconnected", TargetBusy, ids{4}, storeInState(4, cluster.StateDisconnected))
-	given("snapshots", TargetBusy, ids{4}, func(s *fixture) { s.Store(4).ReceivingSnapCount = 65 })
-	given("pending peers", TargetBusy, ids{4}, func(s *fixture) { s.Store(4).PendingPeerCount = 65 })
-	given("space not known", Waiting, ids{4, 5, 6}, func(s *fixture) { s.Store(4).Capacity.Known = false })
-
-	given("isolation, and the zone is full", NoTarget, nil, zoneIsolation, fullStore4)
-	given("a single peer goes to another zone", Waiting, ids{2, 3, 5, 6}, singleReplica, zoneIsolation)
-	given("not so in an old PD", NoTarget, nil, singleReplica, zoneIsolation, func(s *fixture) { s.PDVersion = "v8.1.0" })
-	given("a rule for one zone", Waiting, ids{4}, leaderInA)
-	given("that zone is full", NoTarget, nil, leaderInA, fullStore4)
-	given("no other store may lead", NoNewLeader, ids{4}, leaderInA, func(s *fixture) { s.EvictLeader = ids{4} })
-	given("TiFlash", Waiting, ids{6}, tiflashPeerOnStore1, storeLabel(6, "engine", "tiflash"))
-	given("no other TiFlash store", NoTarget, nil, tiflashPeerOnStore1)
-
-	given("a peer is missing", Waiting, ids{3, 4, 6}, votersOn(1, 2))
-	given("an extra peer leaves", Waiting, nil, votersOn(4, 2, 3, 1))
-	given("an extra peer goes first", Waiting, ids{4}, learnerOn(4))
-	given("an extra peer stays while another is pending", Waiting, ids{5, 6}, learnerOn(4), secondPeerPending)
-
-	given("no peer here", NoPeer, nil, votersOn(4, 2, 3))
-	given("joint state", JointState, nil, func(s *fixture) { s.region.Peers[2].Role = cluster.DemotingVoter })
-	given("a rule boundary", Split, nil, func(s *fixture) { s.Rules[0].EndKey = []byte("m") })
-	given("no leader", NoLeader, nil, func(s *fixture) { s.region.Leader = cluster.Peer{} })
-	given("no majority", NoMajority, nil, storeInState(2, cluster.StateDown), storeInState(3, cluster.StateDown))
-	given("rules not read", Unknown, nil, func(s *fixture) { s.Unread = cluster.Unread{cluster.FieldRules: io.EOF} })
-
-	given("rules off", Waiting, ids{4}, rulesOff)
-	given("rules off, an extra peer leaves", Waiting, nil, rulesOff, votersOn(1, 2, 3, 4))
-	given("rules off, a learner", OtherPeer, nil, rulesOff, learnerOn(4))
-	given("rules off, an unknown store", UnknownStore, nil, rulesOff, votersOn(2, 9, 1, 3))
-
-	// An operator masks the blocking reason only if it can resolve it.
-	noZoneA := func(s *fixture) { s.Store(4).State = cluster.Offline }
-
-	given("an operator", Moving, nil, runningOperator(""))
-	given("one for the leader", Waiting, nil, runningOperator("transfer leader: store 1 to 2", "leader"))
-	given("one off the store", Moving, nil, zoneIsolation, noZoneA, runningOperator("mv peer: store [1] to [9]", "leader", "region"))
-	given("one that frees a store", Moving, nil, learnerOn(4), secondPeerPending, runningOperator("mv peer: store [2] to [4]", "region"),
-		func(s *fixture) { s.Stores = s.Stores[:4] })
-	given("one off another store", NoTarget, nil, zoneIsolation, noZoneA, runningOperator("mv peer: store [2] to [5]", "region"))
 }
 
 // The new peers of a Region need distinct stores. The decision reports how many stores are missing.
-func TestSeveralLeave(t *testing.T) {
-	given := func(zones string, first, second Reason, missing int, edits ...edit) {
-		s := newFixture(zones, edits...)
+func TestDecideWithTwoLeavingStores(t *testing.T) {
+	for _, tt := range []struct {
+		zones       string
+		edits       []edit
+		wantStore1  Reason
+		wantStore2  Reason
+		wantMissing int
+	}{
+		{zones: "abcab", wantStore1: Waiting, wantStore2: Waiting, wantMissing: 0},
+		{zones: "abca", wantStore1: Waiting, wantStore2: NoTarget, wantMissing: 1},
+		{zones: "abcaa", edits: []edit{zoneIsolation}, wantStore1: Waiting, wantStore2: NoTarget, wantMissing: 1},
+		{zones: "abc", wantStore1: NoTarget, wantStore2: NoTarget, wantMissing: 2},
+
+		// The first rule could take the only store of the second.
+		{
+			zones: "abcbc",
+			edits: []edit{func(s *fixture) {
+				inB := s.Rules[0]
+				inB.ID, inB.Count, s.Rules[0].Count = "in-b", 1, 2
+				inB.LabelConstraints = []cluster.LabelConstraint{{Key: "zone", Op: "in", Values: []string{"b"}}}
+				s.Rules = append(s.Rules, inB)
+			}},
+			wantStore1:  Waiting,
+			wantStore2:  Waiting,
+			wantMissing: 0,
+		},
+	} {
+		s := newFixture(tt.zones, tt.edits...)
 		m := New(s.Snapshot, ids{1, 2}, nil)
 
-		for id, want := range map[cluster.StoreID]Reason{1: first, 2: second} {
-			if f := m.Decide(s.region, id); f.Reason != want || f.Missing != missing {
-				t.Errorf("%s: store %d %s, %d missing, want %s and %d", zones, id, f.Reason, f.Missing, want, missing)
+		for id, want := range map[cluster.StoreID]Reason{1: tt.wantStore1, 2: tt.wantStore2} {
+			if d := m.Decide(s.region, id); d.Reason != want || d.Missing != tt.wantMissing {
+				t.Errorf("%s: store %d %s, %d missing, want %s and %d", tt.zones, id, d.Reason, d.Missing, want, tt.wantMissing)
 			}
 		}
 	}
-
-	given("abcab", Waiting, Waiting, 0)
-	given("abca", Waiting, NoTarget, 1)
-	given("abcaa", Waiting, NoTarget, 1, zoneIsolation)
-	given("abc", NoTarget, NoTarget, 2)
-
-	// The first rule could take the only store of the second.
-	given("abcbc", Waiting, Waiting, 0, func(s *fixture) {
-		inB := s.Rules[0]
-		inB.ID, inB.Count, s.Rules[0].Count = "in-b", 1, 2
-		inB.LabelConstraints = []cluster.LabelConstraint{{Key: "zone", Op: "in", Values: []string{"b"}}}
-		s.Rules = append(s.Rules, inB)
-	})
 }

@@ -1,7 +1,6 @@
 package placement
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -15,42 +14,45 @@ import (
 )
 
 // forecastTime estimates the duration under the current store limits and under the highest useful ones.
-func (s *Survey) forecastTime(o *Forecast) {
+func (s *Survey) forecastTime(forecast *Forecast) {
 	// snapshotMiB is the Region size that a TiKV can receive per minute. server.snap-io-max-bytes-per-sec
 	// is 100 MiB/s, and a snapshot is half the Region size that PD reports.
 	const snapshotMiB = 2 * 100 * 60
 
-	o.Cost = s.total.cost / max(s.total.regions, 1)
-	o.Fastest = math.Floor(snapshotMiB * s.total.cost / max(s.total.mib, 1))
+	forecast.Cost = s.total.cost / max(s.total.regions, 1)
+	forecast.Fastest = math.Floor(snapshotMiB * s.total.cost / max(s.total.mib, 1))
 
 	// Exclude Regions that are already moving, which appear to need yet another store.
 	queue := lists.Where(s.best.list, func(f *flow) bool {
-		return !f.moving && !f.to.isEmpty()
+		return !f.isMoving && !f.to.isEmpty()
 	})
 
-	targets := s.m.filter(s.m.all, func(one *filteredStore) bool {
-		return slices.ContainsFunc(s.best.list, func(f *flow) bool {
-			return f.to.contains(one) && (!f.moving || queue == nil)
-		})
-	})
-
-	queue = s.m.avoidLastResorts(queue)
-	own := s.allocateTime(queue, 0)
+	var targets storeSet
 
 	for _, f := range s.best.list {
-		if f.asked && !f.moving && !f.to.isEmpty() {
-			o.TargetGroups = append(o.TargetGroups, TargetGroup{Stores: s.m.ids(f.to)})
+		// The targets of moving Regions count only if no other Regions are left.
+		if !f.isMoving || len(queue) == 0 {
+			targets = targets.union(f.to)
 		}
 	}
 
-	o.TargetStores = s.m.ids(targets)
-	o.MinDuration = own.duration()
-	o.LimitBottleneck = own.Bottleneck
-	o.MaxSpeedDuration = s.allocateTime(queue, o.Fastest).duration()
+	queue = s.m.avoidLastResorts(queue)
+	current := s.allocateTime(queue, 0)
 
-	o.UnknownTimeReason = s.unknownTimeReason(o, own)
-	if o.UnknownTimeReason != "" {
-		o.MinDuration = 0
+	for _, f := range s.best.list {
+		if f.isSubject && !f.isMoving && !f.to.isEmpty() {
+			forecast.TargetGroups = append(forecast.TargetGroups, TargetGroup{Stores: s.m.ids(f.to)})
+		}
+	}
+
+	forecast.TargetStores = s.m.ids(targets)
+	forecast.MinDuration = current.duration()
+	forecast.LimitBottleneck = current.Bottleneck
+	forecast.MaxSpeedDuration = s.allocateTime(queue, forecast.Fastest).duration()
+
+	forecast.UnknownTimeReason = s.unknownTimeReason(forecast, current)
+	if forecast.UnknownTimeReason != "" {
+		forecast.MinDuration = 0
 	}
 }
 
@@ -72,8 +74,8 @@ func (m *Model) avoidLastResorts(queue []*flow) []*flow {
 }
 
 // allocateTime allocates the queue under the store limits, so that a store's fill is in minutes. Limits
-// of the remaining stores below least are raised to least.
-func (s *Survey) allocateTime(queue []*flow, least float64) *allocation {
+// of the remaining stores are raised to at least minLimit.
+func (s *Survey) allocateTime(queue []*flow, minLimit float64) *allocation {
 	m := s.m
 	if conf := m.snap.Schedule; conf != nil && conf.StoreLimitVersion == "v2" {
 		return new(allocation) // v2 limits snapshots by store load instead
@@ -81,25 +83,31 @@ func (s *Survey) allocateTime(queue []*flow, least float64) *allocation {
 
 	rate := func(s *filteredStore) float64 {
 		limit := m.snap.LimitOf(s.Store).AddPeer
+		if limit == 0 { // PD treats 0 as unlimited
+			limit = cluster.LimitUnlimited
+		}
 
-		return max(least, cmp.Or(limit, cluster.LimitUnlimited)) // PD treats 0 as unlimited
+		return max(minLimit, limit)
 	}
 
 	alloc := m.allocate(queue, rate, func(f *flow) float64 { return f.cost })
 
-	// PD lifts the remove-peer limit when a store goes Offline, but setting the limits of all
+	// PD removes the remove-peer limit when a store goes Offline, but setting the limits of all
 	// stores brings it back (tikv/pd#7091).
-	off := make(map[*filteredStore]amount)
+	bySource := make(map[*filteredStore]amount)
 
 	for _, f := range queue {
-		sum := off[f.from]
+		sum := bySource[f.from]
 		sum.add(f.amount)
-		off[f.from] = sum
+		bySource[f.from] = sum
 
 		limit := m.snap.Limits[f.from.ID].RemovePeer
-		limited := f.asked && f.from.StateName == cluster.StateOffline && limit > 0
+		isLimited := f.isSubject && f.from.StateName == cluster.StateOffline && limit > 0
 
-		if limited && sum.cost*alloc.Available > alloc.Required*limit {
+		// This compares the durations sum.cost/limit and Required/Available, without dividing by zero.
+		isSlower := sum.cost*alloc.Available > alloc.Required*limit
+
+		if isLimited && isSlower {
 			alloc.Bottleneck = Bottleneck{
 				Stores:    []cluster.StoreID{f.from.ID},
 				Required:  sum.cost,
@@ -110,25 +118,25 @@ func (s *Survey) allocateTime(queue []*flow, least float64) *allocation {
 		}
 	}
 
-	s.limitBySurplus(alloc, least)
+	s.limitBySurplus(alloc, minLimit)
 
 	return alloc
 }
 
 // limitBySurplus makes a store the bottleneck if dropping its extra peers takes longer than the moves. PD
 // removes the extra peers of a Region before it replaces another peer (RuleChecker.Check, PD 5.0 to master).
-func (s *Survey) limitBySurplus(alloc *allocation, least float64) {
+func (s *Survey) limitBySurplus(alloc *allocation, minLimit float64) {
 	const negligible = 10 * time.Second // a few extra peers are left by moves that have just ended
 
-	for at, sum := range s.surplus {
-		store := s.m.stores[at]
+	for pos, sum := range s.surplus {
+		store := s.m.stores[pos]
 
 		limit := s.m.snap.Limits[store.ID].RemovePeer
 		if limit <= 0 || !store.stays() || s.m.dead.contains(store) {
 			continue
 		}
 
-		limit = max(limit, least)
+		limit = max(limit, minLimit)
 		if sum.cost/limit > max(alloc.duration(), negligible).Minutes() {
 			alloc.Bottleneck = Bottleneck{
 				Stores:    []cluster.StoreID{store.ID},
@@ -143,50 +151,62 @@ func (s *Survey) limitBySurplus(alloc *allocation, least float64) {
 
 // duration returns the time that the bottleneck needs, or 0 if no limit applies.
 func (alloc *allocation) duration() time.Duration {
-	return time.Duration(alloc.Required / cmp.Or(alloc.Available, 1) * float64(time.Minute)).Round(time.Millisecond)
+	minutes := alloc.Required
+	if alloc.Available != 0 {
+		minutes /= alloc.Available
+	}
+
+	return time.Duration(minutes * float64(time.Minute)).Round(time.Millisecond)
 }
 
 // unknownTimeReason explains why the store limits do not predict the duration, or returns "" if they do.
-func (s *Survey) unknownTimeReason(o *Forecast, schedule *allocation) string {
-	const maxElsewhere = 8 // unrelated operators that have no noticeable effect
+func (s *Survey) unknownTimeReason(forecast *Forecast, alloc *allocation) string {
+	const maxOtherOperators = 8 // unrelated operators that have no noticeable effect
 
-	many := int(s.total.regions) / 5
-	elsewhere := len(s.m.running) - s.moving
-	atOnce := cmp.Or(s.m.snap.Schedule, new(cluster.ScheduleConfig)).ReplicaScheduleLimit
+	if s.total.regions == 0 {
+		return ""
+	}
+
+	significant := int(s.total.regions) / 5 // up to this many Regions do not invalidate the estimate
+	otherOperators := len(s.m.running) - s.moving
+
+	concurrency := 0
+	if conf := s.m.snap.Schedule; conf != nil {
+		concurrency = conf.ReplicaScheduleLimit
+	}
 
 	isBusy := func(id cluster.StoreID) bool { return s.m.store(id).IsBusy }
 
-	awaitsPeer := func(h BlockedRegions) bool { return len(h.Awaited) > 0 }
+	awaitsPeer := func(group BlockedRegions) bool { return len(group.Awaited) > 0 }
 
-	swaps := func(op *cluster.Operator) bool {
+	isSwap := func(op *cluster.Operator) bool {
 		return strings.Contains(op.Desc, "swap-fit")
 	}
 
 	switch {
-	case s.total.regions == 0:
 	case s.stranded > 0:
 		return fmt.Sprintf("%s for %s, which cannot receive Regions now",
 			humanize.PluralWithVerb(s.stranded, "Region", "is waiting", "are waiting"),
 			cluster.StoresText(s.m.ids(s.awaited)))
-	case s.unsized > many:
+	case s.unsized > significant:
 		return "PD does not yet know the size of " + humanize.Plural(s.unsized, "Region")
-	case o.Misplaced > 0:
-		return cluster.StoresText(o.LowSpaceStores) + " will fill up during the migration"
-	case slices.ContainsFunc(o.TargetStores, isBusy):
+	case forecast.Misplaced > 0:
+		return cluster.StoresText(forecast.LowSpaceStores) + " will fill up during the migration"
+	case slices.ContainsFunc(forecast.TargetStores, isBusy):
 		return "a target store is busy, so PD sends it no Regions"
-	case slices.ContainsFunc(o.Blocked, awaitsPeer):
+	case slices.ContainsFunc(forecast.Blocked, awaitsPeer):
 		return "Regions are waiting for a replica on a disconnected store"
-	case s.twice > many:
-		return "PD may move " + humanize.Plural(s.twice, "Region") +
+	case s.movedTwice > significant:
+		return "PD may move " + humanize.Plural(s.movedTwice, "Region") +
 			" twice, to keep the peers of several rules apart"
-	case atOnce > 0 && o.LimitBottleneck.PerMinute() > float64(60*atOnce): // each takes a second or more
-		return "PD moves only " + humanize.Plural(atOnce, "Region") +
+	case concurrency > 0 && forecast.LimitBottleneck.PerMinute() > float64(60*concurrency): // a move takes a second or more
+		return "PD moves only " + humanize.Plural(concurrency, "Region") +
 			" at a time (replica-schedule-limit)"
-	case elsewhere > maxElsewhere:
-		return "PD is also moving " + humanize.Plural(elsewhere, "other Region")
-	case slices.ContainsFunc(slices.Collect(maps.Values(s.m.running)), swaps):
+	case otherOperators > maxOtherOperators:
+		return "PD is also moving " + humanize.Plural(otherOperators, "other Region")
+	case slices.ContainsFunc(slices.Collect(maps.Values(s.m.running)), isSwap):
 		return "PD is moving replicas back and forth because a placement rule lacks a store"
-	case s.total != s.asked && s.dependsOnOrder(schedule):
+	case s.total != s.subject && s.dependsOnOrder(alloc):
 		return "other stores that are being scaled in share the same store limits"
 	}
 
@@ -195,20 +215,22 @@ func (s *Survey) unknownTimeReason(o *Forecast, schedule *allocation) string {
 
 // dependsOnOrder reports whether the duration depends on when PD schedules the Regions of other stores. It
 // does if those take longer, or if only a few subject Regions are queued among them.
-func (s *Survey) dependsOnOrder(schedule *allocation) bool {
+func (s *Survey) dependsOnOrder(alloc *allocation) bool {
 	const few = 10
 
 	waiting := 0.0
 
 	for _, f := range s.best.list {
-		if f.asked && !f.to.isEmpty() && f.dependsOn(schedule.full) {
+		if f.isSubject && !f.to.isEmpty() && f.dependsOn(alloc.full) {
 			waiting += f.regions
 		}
 	}
 
-	longer := schedule.fullest > max(schedule.duration()*5/4, schedule.duration()+10*time.Second).Minutes()
+	durationWithMargin := max(alloc.duration()*5/4, alloc.duration()+10*time.Second)
+	othersTakeLonger := alloc.fullest > durationWithMargin.Minutes()
+	hasFewInQueue := !alloc.Leaving && waiting < min(few, float64(alloc.Regions)*4/5)
 
-	return longer || !schedule.Leaving && waiting < min(few, float64(schedule.Regions)*4/5)
+	return othersTakeLonger || hasFewInQueue
 }
 
 // PerMinute returns the Regions per minute that the store limits allow, given the Regions' sizes.
@@ -252,5 +274,5 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 		limit = "rate limit"
 	}
 
-	return &Estimate{d, fmt.Sprintf("%s: %s %s %s per minute", limit, stores, verb, slowest.Rate())}
+	return &Estimate{TimeLeft: d, Basis: fmt.Sprintf("%s: %s %s %s per minute", limit, stores, verb, slowest.Rate())}
 }

@@ -34,8 +34,8 @@ func (m *Model) unsuitedFor(r *cluster.Rule) storeSet {
 }
 
 // addMisdirected counts the Region if an unsuited store passes the filters for its new peer.
-func (s *Survey) addMisdirected(r *cluster.Region, f Decision) {
-	p, unsuited := f.Place, s.m.unsuitedFor(f.placedBy)
+func (s *Survey) addMisdirected(r *cluster.Region, d Decision) {
+	p, unsuited := d.Place, s.m.unsuitedFor(d.placedBy)
 	if !p.passing.intersects(unsuited) {
 		return
 	}
@@ -45,24 +45,28 @@ func (s *Survey) addMisdirected(r *cluster.Region, f Decision) {
 		targets = p.passing
 	}
 
-	at := slices.IndexFunc(s.misdirected, func(g misdirectedGroup) bool {
-		return g.isFallback == isFallback && g.rule.ID == f.placedBy.ID && g.rule.GroupID == f.placedBy.GroupID
+	i := slices.IndexFunc(s.misdirected, func(g misdirectedGroup) bool {
+		return g.isFallback == isFallback && g.rule.ID == d.placedBy.ID && g.rule.GroupID == d.placedBy.GroupID
 	})
-	if at < 0 {
-		at = len(s.misdirected)
-		s.misdirected = append(s.misdirected, misdirectedGroup{rule: f.placedBy, isFallback: isFallback})
+	if i < 0 {
+		i = len(s.misdirected)
+		s.misdirected = append(s.misdirected, misdirectedGroup{rule: d.placedBy, isFallback: isFallback})
 	}
 
-	g := &s.misdirected[at]
-	g.targets = g.targets.union(targets.without(targets.without(unsuited)))
+	g := &s.misdirected[i]
+	g.targets = g.targets.union(targets.intersection(unsuited))
 	g.regions.Add(r.ID)
 }
 
-// forecastMisdirected sets o.Misdirected. It needs the result of forecastSpace.
-func (s *Survey) forecastMisdirected(o *Forecast) {
+// forecastMisdirected sets forecast.Misdirected. It needs the result of forecastSpace.
+func (s *Survey) forecastMisdirected(forecast *Forecast) {
 	for _, g := range s.misdirected {
-		if !g.isFallback || o.mayOverflow {
-			o.Misdirected = append(o.Misdirected, MisdirectedRegions{g.rule.Name(), s.m.ids(g.targets), g.regions})
+		if !g.isFallback || forecast.mayOverflow {
+			forecast.Misdirected = append(forecast.Misdirected, MisdirectedRegions{
+				Rule:    g.rule.Name(),
+				Targets: s.m.ids(g.targets),
+				Regions: g.regions,
+			})
 		}
 	}
 }

@@ -2,16 +2,23 @@
 //
 // A [Model] holds the input of PD's checkers and finds the [Place] for a new peer (model.go, place.go).
 // [Model.Decide] predicts the decision for one peer (decision.go). A [Survey] aggregates the decisions for
-// many Regions into an [Forecast] (survey.go). To do so, it allocates the Regions to their target stores
+// many Regions into a [Forecast] (survey.go). To do so, it allocates the Regions to their target stores
 // (allocation.go) and forecasts disk usage (space.go, weight.go) and duration (duration.go).
 //
 // The filters, their order and their arithmetic are those of PD's rule checker and replica checker
 // (pkg/schedule/checker and pkg/schedule/filter, PD 5.0 to master). PD's scheduling order is not modeled:
 // a Region in transition is treated as if its running change had finished.
+//
+// The comments use these terms:
+//
+//   - The subject stores are the stores whose scale-in a survey predicts. PD may be draining other stores too.
+//   - A fit assigns the peers of a Region to its placement rules (fit.go). An extra peer belongs to no rule.
+//   - A new peer is a peer that PD has to add, either to replace a peer or because a rule lacks one (replacement.go).
+//   - A flow is a group of Regions that have the same source store and the same possible target stores.
+//   - The position of a store is its index in the model. Sets and slices of stores use positions instead of IDs.
 package placement
 
 import (
-	"cmp"
 	"maps"
 	"math/bits"
 	"slices"
@@ -42,9 +49,10 @@ const (
 	Snapshots
 	PendingPeers
 
-	permanent = Disconnected - 1
-	// gone is the set of filters that indicate a store will lose all its peers.
-	gone = Removed | Removing | Down
+	// permanentFilters is the set of all filters before Disconnected.
+	permanentFilters = Disconnected - 1
+	// goneFilters is the set of filters that indicate a store will lose all its peers.
+	goneFilters = Removed | Removing | Down
 )
 
 var filterNames = []string{
@@ -74,8 +82,10 @@ func (f Filter) when(rejects bool) Filter {
 
 // list returns the filters of a set.
 func (f Filter) list() (list []Filter) {
-	for ; f != 0; f &= f - 1 {
-		list = append(list, f&-f)
+	for filter := HasPeer; filter <= PendingPeers; filter <<= 1 {
+		if f&filter != 0 {
+			list = append(list, filter)
+		}
 	}
 
 	return list
@@ -89,10 +99,16 @@ type Model struct {
 
 	stores []*filteredStore // sorted by id
 	byID   map[cluster.StoreID]*filteredStore
-	// all contains every store. barred stores fail a permanent filter, and waiting stores fail any filter.
-	// For unsure stores, PD's data does not show whether they are low on space. dead stores neither vote
-	// nor receive Regions, even if PD still waits for them.
-	all, barred, waiting, unsure, dead storeSet
+	// all contains every store.
+	all storeSet
+	// ineligible are the stores that fail a permanent filter.
+	ineligible storeSet
+	// unavailable are the stores that fail any filter, permanent or temporary.
+	unavailable storeSet
+	// unknownSpace are the stores for which PD's data does not show whether they are low on space.
+	unknownSpace storeSet
+	// dead are the stores that neither vote nor receive Regions, even if PD still waits for them.
+	dead storeSet
 	// otherEngines are the stores that are not TiKV.
 	otherEngines storeSet
 
@@ -101,11 +117,11 @@ type Model struct {
 	// rulesOff is set if PD runs the replica checker instead of the rule checker. The replication settings
 	// then form the only rule.
 	rulesOff bool
-	// singleApart is set if PD isolates the replacement of a rule's only peer from the source store.
-	// Before tikv/pd#7996, there was no store to compare it with.
-	singleApart bool
+	// isolatesOnlyPeer is set if PD isolates the replacement of a rule's only peer from the source store.
+	// Before tikv/pd#7996, PD compared a target only with the rule's other peers, and such a rule has none.
+	isolatesOnlyPeer bool
 
-	// Caches. locations is keyed by a rule's location labels and isolation level.
+	// The remaining fields are caches. locations is keyed by a rule's location labels and isolation level.
 	scopes    map[*cluster.Rule]ruleScope
 	unsuited  map[*cluster.Rule]storeSet
 	locations map[string]*locations
@@ -115,15 +131,18 @@ type Model struct {
 // filteredStore is a store and the Region-independent filters that it fails.
 type filteredStore struct {
 	*cluster.Store
-	at    int // position in the model
+	pos   int // position in the model
 	fails Filter
 }
 
+// failsAny reports whether at least one of the filters rejects the store.
+func (s *filteredStore) failsAny(filters Filter) bool { return s.fails&filters != 0 }
+
 // stays reports whether the store is Up and not simulated as leaving.
-func (s *filteredStore) stays() bool { return s.fails&(Removing|Removed) == 0 }
+func (s *filteredStore) stays() bool { return !s.failsAny(Removing | Removed) }
 
 // unknownStore is the sentinel for a store that PD has no record of.
-var unknownStore = &filteredStore{Store: &cluster.Store{}, at: -1, fails: Removed}
+var unknownStore = &filteredStore{Store: &cluster.Store{}, pos: -1, fails: Removed}
 
 // New returns a model of snap in which the stores in leaving are treated as Offline. running are PD's
 // current operators and may be nil.
@@ -131,15 +150,15 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 	release := cluster.ParseRelease(snap.PDVersion)
 
 	m := &Model{
-		snap:        snap,
-		records:     cluster.IndexStores(snap.Stores),
-		running:     make(map[cluster.RegionID]*cluster.Operator),
-		byID:        make(map[cluster.StoreID]*filteredStore),
-		singleApart: !release.Known() || release.Since("6.5.10", "7.1.6", "7.5.2", "8.1.1", "8.2"),
-		scopes:      make(map[*cluster.Rule]ruleScope),
-		unsuited:    make(map[*cluster.Rule]storeSet),
-		locations:   make(map[string]*locations),
-		places:      make(map[search]*Place),
+		snap:             snap,
+		records:          cluster.IndexStores(snap.Stores),
+		running:          make(map[cluster.RegionID]*cluster.Operator),
+		byID:             make(map[cluster.StoreID]*filteredStore),
+		isolatesOnlyPeer: !release.Known() || release.Since("6.5.10", "7.1.6", "7.5.2", "8.1.1", "8.2"),
+		scopes:           make(map[*cluster.Rule]ruleScope),
+		unsuited:         make(map[*cluster.Rule]storeSet),
+		locations:        make(map[string]*locations),
+		places:           make(map[search]*Place),
 	}
 
 	for _, op := range running {
@@ -148,20 +167,20 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		}
 	}
 
-	for at, id := range slices.Sorted(maps.Keys(m.records)) {
-		s := newStore(snap, m.records[id], slices.Contains(leaving, id))
-		s.at = at
+	for pos, id := range slices.Sorted(maps.Keys(m.records)) {
+		s := newFilteredStore(snap, m.records[id], slices.Contains(leaving, id))
+		s.pos = pos
 
 		m.byID[id] = s
 		m.stores = append(m.stores, s)
 		m.all = m.all.union(setOf(s))
 	}
 
-	m.barred = m.filter(m.all, func(s *filteredStore) bool {
-		return s.fails&permanent != 0
+	m.ineligible = m.filter(m.all, func(s *filteredStore) bool {
+		return s.failsAny(permanentFilters)
 	})
 
-	m.waiting = m.filter(m.all, func(s *filteredStore) bool { return s.fails != 0 })
+	m.unavailable = m.filter(m.all, func(s *filteredStore) bool { return s.fails != 0 })
 
 	m.dead = m.filter(m.all, func(s *filteredStore) bool {
 		return !snap.Can(s.Store, cluster.Vote)
@@ -169,12 +188,15 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 
 	m.otherEngines = m.filter(m.all, func(s *filteredStore) bool { return s.Engine() != cluster.TiKV })
 
-	m.unsure = m.filter(m.all, func(s *filteredStore) bool {
+	m.unknownSpace = m.filter(m.all, func(s *filteredStore) bool {
 		return s.LowSpace(snap.Schedule) == cluster.Inconclusive
 	})
 
+	if snap.Replication == nil {
+		return m
+	}
+
 	switch {
-	case snap.Replication == nil:
 	case !snap.Replication.EnablePlacementRules:
 		m.rulesOff = true
 		m.rules = cluster.NewRuleIndex([]cluster.Rule{snap.Replication.DefaultRule()}, nil)
@@ -185,9 +207,9 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 	return m
 }
 
-// newStore applies the Region-independent filters. It omits the add-peer limit, because PD does not expose
+// newFilteredStore applies the Region-independent filters. It omits the add-peer limit, because PD does not expose
 // the remaining tokens and refills them every second.
-func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredStore {
+func newFilteredStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredStore {
 	fails := Removed.when(s.Gone()) |
 		Removing.when(leaving || s.Leaving()) |
 		SpecialUse.when(s.SpecialUse()) |
@@ -199,7 +221,8 @@ func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredS
 		PendingPeers.when(snap.Schedule.TooManyPendingPeers(s))
 
 	// PD reports the state Down only for stores that are Up.
-	if age, _ := s.HeartbeatAge(snap.ReadAt); s.State != cluster.Up && snap.Schedule != nil {
+	if s.State != cluster.Up && snap.Schedule != nil {
+		age, _ := s.HeartbeatAge(snap.ReadAt)
 		fails |= Down.when(age > snap.Schedule.MaxStoreDownTime)
 	}
 
@@ -208,15 +231,19 @@ func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredS
 
 // store returns the store with the given ID, or unknownStore.
 func (m *Model) store(id cluster.StoreID) *filteredStore {
-	return cmp.Or(m.byID[id], unknownStore)
+	if s, ok := m.byID[id]; ok {
+		return s
+	}
+
+	return unknownStore
 }
 
 // filter returns the stores of set for which keep returns true.
 func (m *Model) filter(set storeSet, keep func(*filteredStore) bool) storeSet {
 	kept := make(setBuilder, 0, usualBitmapSize)
-	for at := range set.positions() {
-		if keep(m.stores[at]) {
-			kept = kept.with(at)
+	for pos := range set.positions() {
+		if keep(m.stores[pos]) {
+			kept = kept.with(pos)
 		}
 	}
 
@@ -225,8 +252,8 @@ func (m *Model) filter(set storeSet, keep func(*filteredStore) bool) storeSet {
 
 // ids returns the sorted IDs of the stores in set.
 func (m *Model) ids(set storeSet) (ids []cluster.StoreID) {
-	for at := range set.positions() {
-		ids = append(ids, m.stores[at].ID)
+	for pos := range set.positions() {
+		ids = append(ids, m.stores[pos].ID)
 	}
 
 	return ids

@@ -20,13 +20,14 @@ type ruleScope struct {
 // locations holds the distances between stores, indexed by position.
 type locations struct {
 	distance [][]float64
-	// cell is each store's location down to the isolation level. It is nil without an isolation level.
-	cell []string
+	// isolationKey is each store's location down to the isolation level. It is nil without an isolation level.
+	isolationKey []string
 }
 
+// scopeOf returns the scope of a rule, and caches it.
 func (m *Model) scopeOf(r *cluster.Rule) ruleScope {
-	if sc, ok := m.scopes[r]; ok {
-		return sc
+	if scope, ok := m.scopes[r]; ok {
+		return scope
 	}
 
 	labels := fmt.Sprint(r.LocationLabels, r.IsolationLevel)
@@ -43,6 +44,7 @@ func (m *Model) scopeOf(r *cluster.Rule) ruleScope {
 	return m.scopes[r]
 }
 
+// locate computes the locations of all stores under the location labels of a rule.
 func (m *Model) locate(r *cluster.Rule) *locations {
 	values := lists.Map(m.stores, func(s *filteredStore) []string {
 		return lists.Map(r.LocationLabels, s.Label)
@@ -59,7 +61,7 @@ func (m *Model) locate(r *cluster.Rule) *locations {
 		// the comparison is exact (filter.NewIsolationFilter).
 		if r.IsolationLevel != "" && a != nil {
 			depth := max(slices.Index(r.LocationLabels, r.IsolationLevel), 0) + 1
-			l.cell = append(l.cell, strings.Join(a[:depth], "\n"))
+			l.isolationKey = append(l.isolationKey, strings.Join(a[:depth], "\n"))
 		}
 	}
 
@@ -83,8 +85,10 @@ func distance(a, b []string) (score float64) {
 // search is the input of PD's selection of a store for a new peer.
 type search struct {
 	ruleScope
-	// apart are the stores of the rule's other peers. taken are the stores of all remaining peers.
-	apart, taken storeSet
+	// siblings are the stores of the rule's other peers, from which PD isolates the new peer.
+	siblings storeSet
+	// occupied are the stores of all peers that the Region keeps.
+	occupied storeSet
 }
 
 // Place holds the possible target stores for one new peer of a Region.
@@ -95,12 +99,12 @@ type Place struct {
 	// passing are the stores that pass all permanent filters. best are the best isolated of them. PD
 	// selects from best, and uses the others when those are low on space.
 	passing, best storeSet
-	// busy is set if every best store fails a temporary filter.
-	busy bool
-	// unsure is set if PD's data does not show whether a best store can take the peer now.
-	unsure bool
-	// twice caches the result of movesTwice.
-	twice bool
+	// isBusy is set if every best store fails a temporary filter.
+	isBusy bool
+	// isUncertain is set if PD's data does not show whether a best store can take the peer now.
+	isUncertain bool
+	// mayMoveTwice caches the result of movesTwice.
+	mayMoveTwice bool
 
 	// obstacle and rejected cache the results of findObstacle if the peer has no target store now.
 	obstacle Filter
@@ -109,37 +113,40 @@ type Place struct {
 
 // place selects target stores as PD does, and caches the result. If it is unknown whether a store passes,
 // the next best stores are included too.
-func (m *Model) place(wanted search) *Place {
-	if p := m.places[wanted]; p != nil {
+func (m *Model) place(query search) *Place {
+	if p := m.places[query]; p != nil {
 		return p
 	}
 
-	p := &Place{m: m, search: wanted}
-	m.places[wanted] = p
+	p := &Place{m: m, search: query}
+	m.places[query] = p
 
-	p.passing = p.accepted.without(m.barred.union(p.taken))
-	if p.cell != nil {
+	p.passing = p.accepted.without(m.ineligible.union(p.occupied))
+	if p.isolationKey != nil {
 		p.passing = m.filter(p.passing, func(s *filteredStore) bool {
 			return !p.violatesIsolation(s)
 		})
 	}
 
 	scores := p.scores()
-	top := -1.0 // the highest score of a store that is known to pass
+	topScore := -1.0 // the highest score of a store that is known to pass
 
-	for at := range p.passing.without(m.unsure).positions() {
-		top = max(top, scores[at])
+	for pos := range p.passing.without(m.unknownSpace).positions() {
+		topScore = max(topScore, scores[pos])
 	}
 
 	p.best = m.filter(p.passing, func(s *filteredStore) bool {
-		return scores[s.at] >= top
+		return scores[s.pos] >= topScore
 	})
 
-	p.busy = top >= 0 && p.best.isSubsetOf(m.waiting)
-	p.unsure = top < 0 || p.best.intersects(m.waiting) && p.best.intersects(m.unsure)
-	p.twice = p.movesTwice()
+	hasKnownTarget := topScore >= 0
+	mayBeBusy := p.best.intersects(m.unavailable) && p.best.intersects(m.unknownSpace)
 
-	if p.busy || p.best.isEmpty() {
+	p.isBusy = hasKnownTarget && p.best.isSubsetOf(m.unavailable)
+	p.isUncertain = !hasKnownTarget || mayBeBusy
+	p.mayMoveTwice = p.movesTwice()
+
+	if p.isBusy || p.best.isEmpty() {
 		p.obstacle, p.rejected = p.findObstacle()
 	}
 
@@ -150,9 +157,9 @@ func (m *Model) place(wanted search) *Place {
 func (p *Place) scores() []float64 {
 	scores := make([]float64, len(p.distance))
 
-	for other := range p.apart.positions() {
-		for at, d := range p.distance[other] {
-			scores[at] += d
+	for other := range p.siblings.positions() {
+		for pos, d := range p.distance[other] {
+			scores[pos] += d
 		}
 	}
 
@@ -161,18 +168,24 @@ func (p *Place) scores() []float64 {
 
 // violatesIsolation reports whether the isolation level rejects a store. It rejects every store if there
 // is no other peer to compare with (filter.isolationFilter).
-func (w *search) violatesIsolation(s *filteredStore) bool {
-	sameCell := func(other int) bool {
-		return w.cell[other] == w.cell[s.at]
+func (q *search) violatesIsolation(s *filteredStore) bool {
+	if q.isolationKey == nil {
+		return false
 	}
 
-	return w.cell != nil && (w.apart.isEmpty() || slices.ContainsFunc(slices.Collect(w.apart.positions()), sameCell))
+	for sibling := range q.siblings.positions() {
+		if q.isolationKey[sibling] == q.isolationKey[s.pos] {
+			return true
+		}
+	}
+
+	return q.siblings.isEmpty()
 }
 
 // failedFilters returns all filters that reject a store.
 func (p *Place) failedFilters(s *filteredStore) Filter {
 	return s.fails |
-		HasPeer.when(p.taken.contains(s)) |
+		HasPeer.when(p.occupied.contains(s)) |
 		Isolation.when(p.violatesIsolation(s)) |
 		LabelConstraint.when(!p.accepted.contains(s)) |
 		BestLocation.when(p.passing.contains(s) && !p.best.contains(s))
@@ -197,11 +210,11 @@ func (p *Place) Candidates() []Candidate {
 
 	for _, s := range p.m.stores {
 		better := p.m.filter(p.best, func(other *filteredStore) bool {
-			return scores[other.at] > scores[s.at]
+			return scores[other.pos] > scores[s.pos]
 		})
 
 		fails := p.failedFilters(s)
-		unknown := LowSpace.when(p.m.unsure.contains(s)) | BestLocation.when(p.best.contains(s) && !better.isEmpty())
+		unknown := LowSpace.when(p.m.unknownSpace.contains(s)) | BestLocation.when(p.best.contains(s) && !better.isEmpty())
 
 		c := Candidate{
 			Store:      s.ID,
@@ -228,29 +241,34 @@ func (p *Place) Candidates() []Candidate {
 // set is empty if more stores are needed or other peers of the Region occupy the best ones.
 func (p *Place) findObstacle() (Filter, storeSet) {
 	m := p.m
-	if p.busy {
+	if p.isBusy {
 		first := m.stores[p.best.first()].fails.list()[0]
 
 		return first, m.filter(p.best, func(s *filteredStore) bool {
-			return s.fails&first != 0
+			return s.failsAny(first)
 		})
 	}
 
-	failed := lists.Map(m.stores, func(s *filteredStore) Filter { return p.failedFilters(s) & permanent })
+	failed := lists.Map(m.stores, func(s *filteredStore) Filter { return p.failedFilters(s) & permanentFilters })
 
 	// Try the filters that are easiest to fix first. Skip impossible fixes: labels cannot turn a TiFlash
 	// store into a TiKV store, and a dead store cannot be kept.
 	for _, f := range []Filter{LowSpace, Down, Removing, SpecialUse, Isolation, LabelConstraint} {
-		curable := m.filter(m.all, func(s *filteredStore) bool {
-			alike := func(other *filteredStore) bool {
-				return other.Engine() == s.Engine()
+		fixable := m.filter(m.all, func(s *filteredStore) bool {
+			if failed[s.pos] != f {
+				return false
 			}
 
-			return failed[s.at] == f && (f != Removing || !m.dead.contains(s)) &&
-				!m.filter(p.accepted, alike).isEmpty()
+			if f == Removing && m.dead.contains(s) {
+				return false
+			}
+
+			sameEngine := m.filter(p.accepted, func(other *filteredStore) bool { return other.Engine() == s.Engine() })
+
+			return !sameEngine.isEmpty()
 		})
-		if !curable.isEmpty() {
-			return f, curable
+		if !fixable.isEmpty() {
+			return f, fixable
 		}
 	}
 
@@ -260,14 +278,14 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 // movesTwice reports whether PD may move the new peer again. PD first isolates the peers within each rule,
 // then looks for a better location considering the peers of all rules.
 func (p *Place) movesTwice() bool {
-	others := p.m.filter(p.taken.without(p.apart), func(s *filteredStore) bool {
-		return s.fails&gone == 0 && p.accepted.contains(s)
+	others := p.m.filter(p.occupied.without(p.siblings), func(s *filteredStore) bool {
+		return !s.failsAny(goneFilters) && p.accepted.contains(s)
 	})
 	if others.isEmpty() {
 		return false
 	}
 
-	better := p.m.place(search{p.ruleScope, p.apart.union(others), p.taken}).best
+	better := p.m.place(search{ruleScope: p.ruleScope, siblings: p.siblings.union(others), occupied: p.occupied}).best
 
 	return !better.isEmpty() && !p.best.isSubsetOf(better)
 }

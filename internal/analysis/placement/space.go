@@ -16,40 +16,42 @@ const nearlyFull = 0.85
 
 // forecastSpace determines whether the data fits. PD fills the best-isolated stores until they are low on
 // space, then uses stores in the same location as another peer.
-func (s *Survey) forecastSpace(o *Forecast) {
-	best, crowded := s.allocateSpace(s.best)
-	o.EnoughSpace, o.SpaceBottleneck, o.mayOverflow = best, crowded.Bottleneck, best != cluster.Yes
-	o.Zones = s.m.zones(s.balance(crowded, s.best))
+func (s *Survey) forecastSpace(forecast *Forecast) {
+	fitsOnBest, onBest := s.allocateSpace(s.best)
+	forecast.EnoughSpace, forecast.SpaceBottleneck = fitsOnBest, onBest.Bottleneck
+	forecast.mayOverflow = fitsOnBest != cluster.Yes
+	forecast.Zones = s.m.zones(s.balance(onBest, s.best))
 
-	needsOthers := func(f *flow) bool { return f.dependsOn(storeSet{}) }
-	if crowded.fullest <= nearlyFull && !slices.ContainsFunc(s.best.list, needsOthers) {
+	hasTooFewTargets := func(f *flow) bool { return f.to.size() < max(f.competingPeers, 1) }
+	if onBest.fullest <= nearlyFull && !slices.ContainsFunc(s.best.list, hasTooFewTargets) {
 		return
 	}
 
-	room, full := s.allocateSpace(s.anywhere)
-	o.EnoughSpace, o.SpaceBottleneck = room, full.Bottleneck
+	fitsAnywhere, anywhere := s.allocateSpace(s.anywhere)
+	forecast.EnoughSpace, forecast.SpaceBottleneck = fitsAnywhere, anywhere.Bottleneck
 
-	if room != cluster.Yes || best == cluster.Yes {
+	mayUseWorseLocations := fitsAnywhere == cluster.Yes && fitsOnBest != cluster.Yes
+	if !mayUseWorseLocations {
 		return
 	}
 
 	// Other Regions may fill the only target stores of this flow.
 	for _, f := range s.anywhere.list {
-		if !f.to.isEmpty() && f.to.isSubsetOf(crowded.full) {
-			o.EnoughSpace, o.SpaceBottleneck = cluster.Inconclusive, crowded.Bottleneck
+		if !f.to.isEmpty() && f.to.isSubsetOf(onBest.full) {
+			forecast.EnoughSpace, forecast.SpaceBottleneck = cluster.Inconclusive, onBest.Bottleneck
 		}
 	}
 
-	if best != cluster.No {
+	if fitsOnBest != cluster.No {
 		return
 	}
 
 	// The excess puts two replicas into one location.
-	o.Misplaced, o.LowSpaceStores = int64(crowded.Required-crowded.Available), crowded.Stores
-	regions := math.Ceil(float64(o.Misplaced) / cluster.MiB / max(s.asked.mib, 1) * s.asked.regions)
+	forecast.Misplaced, forecast.LowSpaceStores = int64(onBest.Required-onBest.Available), onBest.Stores
+	regions := math.Ceil(float64(forecast.Misplaced) / cluster.MiB / max(s.subject.mib, 1) * s.subject.regions)
 
-	for i := range o.Exposed {
-		if e := &o.Exposed[i]; e.DomainKind != "host" {
+	for i := range forecast.Exposed {
+		if e := &forecast.Exposed[i]; e.DomainKind != "host" {
 			e.After.Count = max(e.After.Count, e.Now.Count+int(regions))
 		}
 	}
@@ -58,25 +60,25 @@ func (s *Survey) forecastSpace(o *Forecast) {
 // allocateSpace allocates the bytes of the flows and reports whether they fit before the stores are low on
 // space. It returns Inconclusive if the margin is small.
 func (s *Survey) allocateSpace(all flows) (cluster.Ternary, *allocation) {
-	tikv, tiflash := s.m.density(cluster.TiKV), s.m.density(cluster.TiFlash)
+	tikvDensity, tiflashDensity := s.m.density(cluster.TiKV), s.m.density(cluster.TiFlash)
 
 	alloc := s.m.allocate(all.list, s.usableSpace, func(f *flow) float64 {
 		bytes := max(f.mib*cluster.MiB, 1)
 		if f.from.Engine() == cluster.TiKV {
-			return bytes * tikv
+			return bytes * tikvDensity
 		}
 
-		return bytes * tiflash
+		return bytes * tiflashDensity
 	})
 
 	// The last Region on each store may exceed the threshold and be larger than average. The data may also
 	// need less space after the move.
-	last := 2 * s.total.mib / s.total.regions * cluster.MiB
+	slackPerStore := 2 * s.total.mib / s.total.regions * cluster.MiB
 
 	switch {
 	case alloc.Required <= alloc.Available*nearlyFull:
 		return cluster.Yes, alloc
-	case alloc.Required/max(1, tikv, tiflash) > alloc.Available+last*float64(len(alloc.Stores)):
+	case alloc.Required/max(1, tikvDensity, tiflashDensity) > alloc.Available+slackPerStore*float64(len(alloc.Stores)):
 		return cluster.No, alloc
 	}
 
@@ -85,51 +87,61 @@ func (s *Survey) allocateSpace(all flows) (cluster.Ternary, *allocation) {
 
 // usableSpace returns a lower bound on the bytes a store can receive, since PD rounds its figures. PD's
 // filter accepts a store that reports no capacity, and one with few Regions while it has some free space.
-func (s *Survey) usableSpace(one *filteredStore) float64 {
+func (s *Survey) usableSpace(store *filteredStore) float64 {
 	conf := s.m.snap.Schedule
-	if one.DiskUsed(0) == 0 || conf == nil {
+	if store.DiskUsed(0) == 0 || conf == nil {
 		return math.MaxInt64
 	}
 
-	reserve := float64(one.Capacity.AtMost()) * (1 - conf.LowSpaceRatio)
-	if one.RegionCount+int(s.total.regions) < cluster.FewRegions {
+	reserve := float64(store.Capacity.AtMost()) * (1 - conf.LowSpaceRatio)
+	if store.RegionCount+int(s.total.regions) < cluster.FewRegions {
 		reserve = min(reserve, cluster.FewRegionsSpace)
 	}
 
-	return max(0, float64(one.Available.AtLeast())-reserve)
+	return max(0, float64(store.Available.AtLeast())-reserve)
 }
 
 // density returns the ratio of disk usage to Region size, which PD reports uncompressed, for an engine.
 // Offline stores are only a fallback because they retain files of migrated Regions.
 func (m *Model) density(engine cluster.Engine) float64 {
 	const (
-		muchData   = 10 << 30 // above this many bytes per store, other files are negligible
-		maxDensity = 1.3      // the highest ratio measured on a real TiKV
+		reliableStoreSize = 10 << 30 // above this many bytes per store, other files are negligible
+		maxDensity        = 1.3      // the highest ratio measured on a real TiKV
 	)
 
-	most := 0.0
+	// With little data, other files inflate the ratio, so it is capped at 1.
+	smallSampleDensity := 0.0
 
-	for _, without := range []string{cluster.StateOffline, cluster.StateTombstone} {
-		var size, used, much float64
+	// The first pass excludes the Offline stores, and the second includes them.
+	for _, excludedState := range []string{cluster.StateOffline, cluster.StateTombstone} {
+		var size, used, reliableSize float64
 
 		for _, s := range m.stores {
-			if s.Used.Known && !s.Gone() && s.StateName != without && s.Engine() == engine {
+			if s.Used.Known && !s.Gone() && s.StateName != excludedState && s.Engine() == engine {
 				size += float64(s.RegionSizeMiB) * cluster.MiB
 				used += float64(s.Used.AtMost())
-				much += muchData
+				reliableSize += reliableStoreSize
 			}
 		}
 
-		switch {
-		case size == 0 || used == 0:
-		case size < much:
-			most = cmp.Or(most, min(used/size, 1))
-		default:
-			return max(most, min(used/size, maxDensity))
+		if size == 0 || used == 0 {
+			continue
+		}
+
+		if size >= reliableSize {
+			return max(smallSampleDensity, min(used/size, maxDensity))
+		}
+
+		if smallSampleDensity == 0 {
+			smallSampleDensity = min(used/size, 1)
 		}
 	}
 
-	return cmp.Or(most, 1)
+	if smallSampleDensity == 0 {
+		return 1
+	}
+
+	return smallSampleDensity
 }
 
 // Zone describes the live stores of one engine that share their top-level location label and their Region weight.
@@ -199,30 +211,30 @@ func Zones(snap *cluster.Snapshot) []Zone {
 	return New(snap, nil, nil).NewSurvey().Forecast().Zones
 }
 
-// ZonesWithTargets returns the Zones that result if Regions go to other stores than the targets only where
-// the placement rules need that. ok is false if the data does not fit that way.
-func (o *Forecast) ZonesWithTargets(targets []cluster.StoreID) (zones []Zone, ok bool) {
-	s := o.survey
+// ZonesWithTargets returns the Zones that result if Regions go to the given target stores wherever
+// the placement rules allow that. ok is false if the data does not fit that way.
+func (fc *Forecast) ZonesWithTargets(targets []cluster.StoreID) (zones []Zone, ok bool) {
+	s := fc.survey
 	if s == nil {
-		return o.Zones, true
+		return fc.Zones, true
 	}
 
 	var directed flows
 
 	for _, f := range s.best.list {
-		way := f.flowKey
+		key := f.flowKey
 
-		named := s.m.filter(f.to, func(one *filteredStore) bool { return slices.Contains(targets, one.ID) })
-		if named.size() >= max(f.rivals, 1) {
-			way.to = named
+		named := s.m.filter(f.to, func(store *filteredStore) bool { return slices.Contains(targets, store.ID) })
+		if named.size() >= max(f.competingPeers, 1) {
+			key.to = named
 		}
 
-		directed.add(way, f.amount)
+		directed.add(key, f.amount)
 	}
 
-	room, alloc := s.allocateSpace(directed)
+	fits, alloc := s.allocateSpace(directed)
 
-	return s.m.zones(s.balance(alloc, directed)), room != cluster.No
+	return s.m.zones(s.balance(alloc, directed)), fits != cluster.No
 }
 
 func (m *Model) zones(alloc *allocation) (zones []Zone) {
@@ -233,7 +245,8 @@ func (m *Model) zones(alloc *allocation) (zones []Zone) {
 			return z.Name == name && z.Engine == s.Engine() && z.weight() == s.weight()
 		})
 		if i < 0 {
-			i, zones = len(zones), append(zones, Zone{Name: name, Engine: s.Engine(), Weight: s.RegionWeight})
+			i = len(zones)
+			zones = append(zones, Zone{Name: name, Engine: s.Engine(), Weight: s.RegionWeight})
 		}
 
 		if m.dead.contains(s) {
@@ -244,8 +257,8 @@ func (m *Model) zones(alloc *allocation) (zones []Zone) {
 		z.Now.add(s, 0, 0)
 
 		if s.stays() {
-			z.After.add(s, alloc.regions[s.at], alloc.load[s.at])
-			z.IsTarget = z.IsTarget || alloc.regions[s.at] > 0
+			z.After.add(s, alloc.regions[s.pos], alloc.load[s.pos])
+			z.IsTarget = z.IsTarget || alloc.regions[s.pos] > 0
 		}
 	}
 
@@ -257,8 +270,8 @@ func (m *Model) zones(alloc *allocation) (zones []Zone) {
 }
 
 // TiFlash counts the live TiFlash stores in zones where TiFlash has replicas.
-func (o *Forecast) TiFlash() (now, after int) {
-	for _, z := range o.Zones {
+func (fc *Forecast) TiFlash() (now, after int) {
+	for _, z := range fc.Zones {
 		if z.Engine == cluster.TiFlash && z.Now.Regions+z.After.Regions > 0 {
 			now += z.Now.Stores
 			after += z.After.Stores

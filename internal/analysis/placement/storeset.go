@@ -38,7 +38,9 @@ func (b setBuilder) with(position int) setBuilder {
 func (b setBuilder) build() storeSet { return storeSet{string(bytes.TrimRight(b, "\x00"))} }
 
 // setOf returns the set that contains only s, or the empty set for unknownStore.
-func setOf(s *filteredStore) storeSet { return make(setBuilder, 0, usualBitmapSize).with(s.at).build() }
+func setOf(s *filteredStore) storeSet {
+	return make(setBuilder, 0, usualBitmapSize).with(s.pos).build()
+}
 
 func (set storeSet) byteAt(i int) byte {
 	if i >= len(set.bitmap) {
@@ -59,13 +61,14 @@ func (set storeSet) size() (n int) {
 }
 
 func (set storeSet) contains(s *filteredStore) bool {
-	return s.at >= 0 && set.byteAt(s.at/8)&(1<<(s.at%8)) != 0
+	return s.pos >= 0 && set.byteAt(s.pos/8)&(1<<(s.pos%8)) != 0
 }
 
 // positions yields the positions in ascending order.
 func (set storeSet) positions() iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i := range len(set.bitmap) {
+			// Each iteration yields the lowest bit that is set, and clears it.
 			for rest := set.bitmap[i]; rest != 0; rest &= rest - 1 {
 				if !yield(8*i + bits.TrailingZeros8(rest)) {
 					return
@@ -112,6 +115,8 @@ func (set storeSet) union(other storeSet) storeSet {
 
 	return b.build()
 }
+
+func (set storeSet) intersection(other storeSet) storeSet { return set.without(set.without(other)) }
 
 func (set storeSet) without(other storeSet) storeSet {
 	if !set.intersects(other) {

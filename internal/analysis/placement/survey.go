@@ -21,11 +21,16 @@ type Survey struct {
 	// uses when those are full.
 	best, anywhere flows
 
-	// asked measures the Regions of the subject stores. total also includes other stores that PD is
+	// subject measures the Regions of the subject stores. total also includes other stores that PD is
 	// draining.
-	asked, total amount
-	// These count the Regions that make the duration uncertain.
-	unsized, twice, moving, stranded int
+	subject, total amount
+
+	// The following Regions make the duration uncertain.
+	unsized    int // PD does not know their size
+	movedTwice int // PD may move their new peer again
+	moving     int // they have an operator
+	stranded   int // all their best target stores are dead
+
 	// awaited are the dead stores that the stranded Regions are waiting for.
 	awaited storeSet
 	// surplus measures the extra peers that each store must drop before the subject Regions can move. It
@@ -141,6 +146,7 @@ func (m *Model) NewSurvey() *Survey {
 	return s
 }
 
+// exposure returns the failure domains of one level, with no Regions counted yet.
 func (m *Model) exposure(level cluster.Level) Exposure {
 	members := make(map[string]storeSet)
 	staying := make(map[string]bool)
@@ -149,6 +155,7 @@ func (m *Model) exposure(level cluster.Level) Exposure {
 		for i, place := range level.With[s.ID] {
 			members[place] = members[place].union(setOf(s))
 
+			// A host can have several names. Count it under the first one only.
 			if i == 0 && s.stays() && s.Engine() == cluster.TiKV {
 				staying[place] = true
 			}
@@ -196,12 +203,13 @@ func (s *Survey) flush() {
 	s.batch = s.batch[:0]
 }
 
+// add counts a Region of a subject store, and evaluates its exposure before and after its peer on store id has moved.
 func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 	var targets storeSet
 
 	to := s.count(r, id, s.m.Decide(r, id), true)
 
-	today := make([]*filteredStore, 0, maxPeers)
+	before := make([]*filteredStore, 0, maxPeers)
 	after := make([]*filteredStore, 0, maxPeers)
 
 	for _, p := range r.Peers {
@@ -210,7 +218,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 		}
 
 		voter := s.m.store(p.StoreID)
-		today = append(today, voter)
+		before = append(before, voter)
 
 		if p.StoreID == id && !to.isEmpty() {
 			targets = to
@@ -224,7 +232,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 
 	for i := range s.exposed {
 		e := &s.exposed[i]
-		if s.m.losesQuorum(e, today, storeSet{}) {
+		if s.m.losesQuorum(e, before, storeSet{}) {
 			e.Now.Add(r.ID)
 		}
 
@@ -237,8 +245,8 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 // losesQuorum reports whether the failure of one domain costs the voters their quorum. If targets is not
 // empty, one more voter is assumed on the worst of those stores.
 func (m *Model) losesQuorum(e *Exposure, voters []*filteredStore, targets storeSet) bool {
-	comes := min(targets.size(), 1)
-	need := cluster.Majority(len(voters) + comes)
+	newVoters := min(targets.size(), 1)
+	majority := cluster.Majority(len(voters) + newVoters)
 
 	survivors := func(failed storeSet) (n int) {
 		for _, s := range voters {
@@ -252,67 +260,78 @@ func (m *Model) losesQuorum(e *Exposure, voters []*filteredStore, targets storeS
 
 	for _, s := range voters {
 		for _, failed := range e.failures[s.ID] {
-			if n := survivors(failed); n+comes < need || n < need && targets.intersects(failed) {
+			remaining := survivors(failed)
+			if !targets.intersects(failed) {
+				remaining += newVoters
+			}
+
+			if remaining < majority {
 				return true
 			}
 		}
 	}
 
-	return comes > 0 && survivors(storeSet{}) < need // the target store fails
+	// The remaining case is that only the domain of the new voter fails.
+	return newVoters > 0 && survivors(storeSet{}) < majority
 }
 
 // AddLacking counts an under-replicated Region under store ID 0. It ignores Regions with enough peers.
 func (s *Survey) AddLacking(r *cluster.Region) {
 	l, wanted := s.m.layoutOf(r), 0
-	for _, rule := range l.applying {
+	for _, rule := range l.regionRules {
 		wanted += rule.Count
 	}
 
 	if len(r.Peers) >= wanted {
-		return // PD replaces a peer, if anything
+		return
 	}
 
-	f := l.decide(r, missingPeer)
+	d := l.decide(r, missingPeer)
 
-	switch f.Reason {
+	switch d.Reason {
 	case Undecided:
-		f.Reason = NoTarget
+		d.Reason = NoTarget
 	case Unknown, OtherPeer:
-		f.Reason = Waiting
+		d.Reason = Waiting
 	}
 
-	s.count(r, 0, f, true)
+	s.count(r, 0, d, true)
 }
 
-// AddOther is like Add for a store that PD is draining regardless of this scale-in, whose Regions compete
-// for space and store limits. A blocked Region is reported only if the store is Offline and the reason
-// differs in today, the model without this scale-in.
-func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, today *Model) {
-	f := s.m.Decide(r, id)
-
-	switch {
-	case f.Reason == Staying:
+// AddOther is like Add for a store that PD is draining regardless of this scale-in. Its Regions compete for space and
+// store limits. baseline is the model without this scale-in.
+//
+// The Region is reported as blocked only if its store is Offline, and this scale-in changes the reason. Otherwise it
+// counts as waiting if it will move eventually, and is ignored if it may never move.
+func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, baseline *Model) {
+	d := s.m.Decide(r, id)
+	if d.Reason == Staying {
 		return
-	case f.Reason == Waiting || f.Reason == Moving:
-	case s.m.store(id).State != cluster.Up && today.Decide(r, id).Reason != f.Reason:
-	case f.Reason.IsPermanent() != cluster.No:
-		return
-	default:
-		f.Reason = Waiting
 	}
 
-	s.count(r, id, f, false)
+	isBlocked := d.Reason != Waiting && d.Reason != Moving
+	isBlockedByScaleIn := isBlocked && s.m.store(id).State != cluster.Up && baseline.Decide(r, id).Reason != d.Reason
+
+	if isBlocked && !isBlockedByScaleIn {
+		if d.Reason.IsPermanent() != cluster.No {
+			return
+		}
+
+		d.Reason = Waiting
+	}
+
+	s.count(r, id, d, false)
 }
 
 // count adds a Region to the totals and returns its live best target stores.
-func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Decision, asked bool) storeSet {
-	s.addToGroup(r, id, f)
+func (s *Survey) count(r *cluster.Region, id cluster.StoreID, d Decision, isSubject bool) storeSet {
+	s.addToGroup(r, id, d)
 
 	size := amountOf(r)
 	s.total.add(size)
 
-	if asked {
-		s.asked.add(size)
+	if isSubject {
+		s.subject.add(size)
 	}
 
 	if size.cost == 0 {
@@ -327,111 +346,115 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Decision, asked 
 		s.unsized++ // no Region heartbeat since PD started
 	}
 
-	if f.Reason == Moving {
+	if d.Reason == Moving {
 		s.moving++
 	}
 
-	p := f.Place
+	p := d.Place
 	if p == nil {
 		return storeSet{}
 	}
 
-	if asked && p.passing.intersects(s.m.otherEngines) {
-		s.addMisdirected(r, f)
+	if isSubject && p.passing.intersects(s.m.otherEngines) {
+		s.addMisdirected(r, d)
 	}
 
-	if p.twice {
-		s.twice++
+	if p.mayMoveTwice {
+		s.movedTwice++
 	}
 
-	if !f.surplus.isEmpty() && asked && f.Reason == Waiting {
-		s.addSurplus(f, size)
+	if !d.surplus.isEmpty() && isSubject && d.Reason == Waiting {
+		s.addSurplus(d, size)
 	}
 
-	way := flowKey{
-		from:   s.m.store(id),
-		to:     p.passing.without(s.m.dead),
-		rivals: f.rivals,
-		asked:  asked,
-		moving: f.Reason == Moving,
+	key := flowKey{
+		from:           s.m.store(id),
+		to:             p.passing.without(s.m.dead),
+		competingPeers: d.competingPeers,
+		isSubject:      isSubject,
+		isMoving:       d.Reason == Moving,
 	}
-	s.anywhere.add(way, size)
+	s.anywhere.add(key, size)
 
-	way.to = p.best.without(s.m.dead)
-	s.best.add(way, size)
+	key.to = p.best.without(s.m.dead)
+	s.best.add(key, size)
 
-	if way.to.isEmpty() && !p.best.isEmpty() {
+	if key.to.isEmpty() && !p.best.isEmpty() {
 		s.stranded++
 		s.awaited = s.awaited.union(p.best)
 	}
 
-	return way.to
+	return key.to
 }
 
 // addSurplus counts the extra peers of a Region. A Region is added once for each of its leaving peers, so
 // each call counts only a share.
-func (s *Survey) addSurplus(f Decision, size amount) {
+func (s *Survey) addSurplus(d Decision, size amount) {
 	if s.surplus == nil {
 		s.surplus = make([]amount, len(s.m.stores))
 	}
 
-	n := float64(max(f.Needs, 1))
-	for at := range f.surplus.positions() {
-		s.surplus[at].add(amount{size.regions / n, size.mib / n, size.cost / n})
+	n := float64(max(d.Needs, 1))
+	for pos := range d.surplus.positions() {
+		s.surplus[pos].add(amount{regions: size.regions / n, mib: size.mib / n, cost: size.cost / n})
 	}
 }
 
 // addToGroup adds a Region to the group that is waiting for the same reason.
-func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Decision) {
-	h := BlockedRegions{Store: id, Reason: f.Reason}
+func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, d Decision) {
+	key := BlockedRegions{Store: id, Reason: d.Reason}
 
-	if f.Reason == NoTarget || f.Reason == TargetBusy {
-		h.Filter, h.Targets, h.Missing = f.Place.obstacle.String(), s.m.ids(f.Place.rejected), f.Missing
-		h.HasFallback = f.Reason == TargetBusy && f.Place.best != f.Place.passing
+	if d.Reason == NoTarget || d.Reason == TargetBusy {
+		key.Filter = d.Place.obstacle.String()
+		key.Targets = s.m.ids(d.Place.rejected)
+		key.Missing = d.Missing
+		key.HasFallback = d.Reason == TargetBusy && d.Place.best != d.Place.passing
 
-		if f.Rule != nil {
-			h.Rule = f.Rule.Name()
+		if d.Rule != nil {
+			key.Rule = d.Rule.Name()
 		}
 	}
 
-	at := slices.IndexFunc(s.groups, func(o BlockedRegions) bool {
-		return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule &&
-			o.Filter == h.Filter && o.Missing == h.Missing && o.HasFallback == h.HasFallback
+	i := slices.IndexFunc(s.groups, func(g BlockedRegions) bool {
+		return g.Store == key.Store && g.Reason == key.Reason && g.Rule == key.Rule &&
+			g.Filter == key.Filter && g.Missing == key.Missing && g.HasFallback == key.HasFallback
 	})
-	if at < 0 {
-		at, s.groups = len(s.groups), append(s.groups, h)
+	if i < 0 {
+		i = len(s.groups)
+		s.groups = append(s.groups, key)
 	}
 
-	same := &s.groups[at]
-	same.Regions.Add(r.ID)
-	same.MiB += r.ApproximateSizeMiB
+	group := &s.groups[i]
+	group.Regions.Add(r.ID)
+	group.MiB += r.ApproximateSizeMiB
 
-	same.Targets = lists.AppendNew(same.Targets, h.Targets...)
-	slices.Sort(same.Targets)
+	group.Targets = lists.AppendNew(group.Targets, key.Targets...)
+	slices.Sort(group.Targets)
 
-	if f.Reason == OtherPeer {
-		disconnected := s.m.filter(f.awaited, func(s *filteredStore) bool { return s.fails&Disconnected != 0 })
-		same.Awaited = lists.AppendNew(same.Awaited, s.m.ids(disconnected)...)
-		slices.Sort(same.Awaited)
+	if d.Reason == OtherPeer {
+		disconnected := s.m.filter(d.awaited, func(s *filteredStore) bool { return s.failsAny(Disconnected) })
+		group.Awaited = lists.AppendNew(group.Awaited, s.m.ids(disconnected)...)
+		slices.Sort(group.Awaited)
 	}
 }
 
-// CountUnlimited returns the number of Regions on a store that are too small for store limits to apply. o can be nil.
-func (o *Forecast) CountUnlimited(id cluster.StoreID) int {
-	if o == nil || o.survey == nil {
+// CountUnlimited returns the number of Regions on a store that are too small for store limits to apply.
+// The forecast can be nil.
+func (fc *Forecast) CountUnlimited(id cluster.StoreID) int {
+	if fc == nil || fc.survey == nil {
 		return 0
 	}
 
-	return o.survey.unlimited[id]
+	return fc.survey.unlimited[id]
 }
 
 // Forecast returns the forecast for the Regions added so far.
 func (s *Survey) Forecast() Forecast {
 	s.flush()
 
-	o := Forecast{
-		Regions: int(s.asked.regions),
-		MiB:     int64(s.asked.mib),
+	forecast := Forecast{
+		Regions: int(s.subject.regions),
+		MiB:     int64(s.subject.mib),
 		Stopped: s.m.snap.SchedulingStopReason(),
 		Blocked: slices.Clone(s.groups),
 		Exposed: slices.Clone(s.exposed),
@@ -439,25 +462,28 @@ func (s *Survey) Forecast() Forecast {
 		survey:  s,
 	}
 
-	slices.SortStableFunc(o.Blocked, func(a, b BlockedRegions) int {
+	slices.SortStableFunc(forecast.Blocked, func(a, b BlockedRegions) int {
 		return cmp.Or(b.Regions.Count-a.Regions.Count, cmp.Compare(a.Store, b.Store))
 	})
 
-	s.forecastSpace(&o)
-	s.forecastTime(&o)
-	s.forecastMisdirected(&o)
+	s.forecastSpace(&forecast)
+	s.forecastTime(&forecast)
+	s.forecastMisdirected(&forecast)
 
-	return o
+	return forecast
 }
 
 // CountBlocked returns the number of Regions that are blocked until someone intervenes, on store id or, if id is
 // 0, on all stores.
-func (o *Forecast) CountBlocked(id cluster.StoreID) (n int) {
-	for _, h := range o.Blocked {
-		if (id == 0 || h.Store == id) && (o.Stopped != "" || h.Reason.IsPermanent() == cluster.Yes) {
-			n += h.Regions.Count
+func (fc *Forecast) CountBlocked(id cluster.StoreID) (n int) {
+	for _, group := range fc.Blocked {
+		isSelected := id == 0 || group.Store == id
+		isStuck := fc.Stopped != "" || group.Reason.IsPermanent() == cluster.Yes
+
+		if isSelected && isStuck {
+			n += group.Regions.Count
 		}
 	}
 
-	return min(n, o.Regions)
+	return min(n, fc.Regions)
 }

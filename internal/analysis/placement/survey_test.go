@@ -8,7 +8,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// forecast returns the forecast for the leaving stores with n copies of the scene's Region.
+// forecast returns the forecast for the leaving stores with n copies of the fixture's Region.
 func (s *fixture) forecast(n int, leaving ...cluster.StoreID) Forecast {
 	survey := New(s.Snapshot, leaving, nil).NewSurvey()
 	for _, id := range leaving {
@@ -21,13 +21,7 @@ func (s *fixture) forecast(n int, leaving ...cluster.StoreID) Forecast {
 }
 
 // Each store takes 40 GiB until it is low on space, and 500 Regions have 46.9 GiB.
-func TestRoom(t *testing.T) {
-	given := func(name string, o Forecast, want cluster.Ternary, misplacedGiB int64) {
-		if o.EnoughSpace != want || o.Misplaced/gib != misplacedGiB {
-			t.Errorf("%s: room %v, %d bytes misplaced, full %+v", name, o.EnoughSpace, o.Misplaced, o.SpaceBottleneck)
-		}
-	}
-
+func TestEnoughSpace(t *testing.T) {
 	compressed := func(s *fixture) {
 		s.Stores[0].RegionSizeMiB, s.Stores[0].Used = 48000, cluster.Size{Bytes: 24000 * cluster.MiB, Known: true}
 	}
@@ -40,22 +34,50 @@ func TestRoom(t *testing.T) {
 
 	large := func(s *fixture) { s.Store(5).Available.Bytes, s.Store(6).Available.Bytes = 900*gib, 900*gib }
 
-	given("too much", newFixture("abca").forecast(500, 1), cluster.No, 0)
-	given("close", newFixture("abca").forecast(400, 1), cluster.Inconclusive, 0)
-	given("compressed", newFixture("abca", compressed).forecast(500, 1), cluster.Yes, 0)
-	given("not compressed, as only the store that leaves shows", newFixture("abca", bloated).forecast(330, 1), cluster.Inconclusive, 0)
-	given("the rest goes to another zone", newFixture("abcab").forecast(500, 1), cluster.Yes, 6)
+	for _, tt := range []struct {
+		name             string
+		forecast         Forecast
+		want             cluster.Ternary
+		wantMisplacedGiB int64
+	}{
+		{name: "too much data", forecast: newFixture("abca").forecast(500, 1), want: cluster.No},
+		{name: "a small margin", forecast: newFixture("abca").forecast(400, 1), want: cluster.Inconclusive},
+		{name: "compressed", forecast: newFixture("abca", compressed).forecast(500, 1), want: cluster.Yes},
+		{
+			name:     "only the leaving store shows that the data is not compressed",
+			forecast: newFixture("abca", bloated).forecast(330, 1),
+			want:     cluster.Inconclusive,
+		},
+		{
+			name:             "the rest goes to another zone",
+			forecast:         newFixture("abcab").forecast(500, 1),
+			want:             cluster.Yes,
+			wantMisplacedGiB: 6,
+		},
 
-	// Each of three new stores gets a replica of everything.
-	given("three leave", newFixture("aaaaaa", large).forecast(300, 1, 2, 3), cluster.Yes, 0)
-	given("one new store is too small", newFixture("aaaaaa", large).forecast(500, 1, 2, 3), cluster.No, 0)
-	given("also without rules", newFixture("aaaaaa", large, rulesOff).forecast(500, 1, 2, 3), cluster.No, 0)
-	given("two in each zone", newFixture("abcaabbcc", zoneIsolation).forecast(700, 1, 2, 3), cluster.Yes, 0)
-	given("these are too few", newFixture("abcaabbcc", zoneIsolation).forecast(1000, 1, 2, 3), cluster.No, 0)
+		// Each of three new stores gets a replica of everything.
+		{name: "three leave", forecast: newFixture("aaaaaa", large).forecast(300, 1, 2, 3), want: cluster.Yes},
+		{name: "one new store is too small", forecast: newFixture("aaaaaa", large).forecast(500, 1, 2, 3), want: cluster.No},
+		{
+			name:     "one new store is too small, without rules",
+			forecast: newFixture("aaaaaa", large, rulesOff).forecast(500, 1, 2, 3),
+			want:     cluster.No,
+		},
+		{name: "two in each zone", forecast: newFixture("abcaabbcc", zoneIsolation).forecast(700, 1, 2, 3), want: cluster.Yes},
+		{
+			name:     "two in each zone are too few",
+			forecast: newFixture("abcaabbcc", zoneIsolation).forecast(1000, 1, 2, 3),
+			want:     cluster.No,
+		},
+	} {
+		if tt.forecast.EnoughSpace != tt.want || tt.forecast.Misplaced/gib != tt.wantMisplacedGiB {
+			t.Errorf("%s: room %v, %d bytes misplaced, full %+v", tt.name, tt.forecast.EnoughSpace, tt.forecast.Misplaced, tt.forecast.SpaceBottleneck)
+		}
+	}
 }
 
 // A store with little room, which takes one small Region, must not hide one that overflows.
-func TestRoomBesideNearlyFullStore(t *testing.T) {
+func TestEnoughSpaceWithNearlyFullStore(t *testing.T) {
 	s := newFixture("abcab", zoneIsolation)
 	s.Store(5).Available.Bytes -= 40*gib - 10*cluster.MiB
 
@@ -76,7 +98,7 @@ func TestRoomBesideNearlyFullStore(t *testing.T) {
 }
 
 // 60 Regions leave store 1.
-func TestTime(t *testing.T) {
+func TestDuration(t *testing.T) {
 	given := func(zones, want string, edits ...edit) {
 		o := newFixture(zones, edits...).forecast(60, 1)
 
@@ -121,31 +143,41 @@ func TestTime(t *testing.T) {
 }
 
 // The duration is unknown if it depends on PD's other work.
-func TestTimeBesideOtherWork(t *testing.T) {
-	given := func(asked, others int, want string, edits ...edit) {
-		s := newFixture("abcaa", edits...)
+func TestDurationWithOtherWork(t *testing.T) {
+	swaps := func(s *fixture) { s.running = []cluster.Operator{{RegionID: 7, Desc: "replace-rule-swap-fit-peer"}} }
+
+	for _, tt := range []struct {
+		subjectRegions int
+		otherRegions   int
+		edits          []edit
+		want           string
+	}{
+		{subjectRegions: 40, otherRegions: 40, want: ""},
+		{subjectRegions: 2, otherRegions: 40, want: "other stores that are being scaled in share the same store limits"},
+		{
+			subjectRegions: 40,
+			otherRegions:   0,
+			edits:          []edit{swaps},
+			want:           "PD is moving replicas back and forth because a placement rule lacks a store",
+		},
+	} {
+		s := newFixture("abcaa", tt.edits...)
 		s.Store(4).State = cluster.Offline
 
 		survey := New(s.Snapshot, ids{1}, s.running).NewSurvey()
-		for range asked {
+		for range tt.subjectRegions {
 			survey.Add(s.region, 1)
 		}
 
 		votersOn(4, 2, 3)(s)
-		for range others {
+		for range tt.otherRegions {
 			survey.AddOther(s.region, 4, New(s.Snapshot, nil, nil))
 		}
 
-		if got := survey.Forecast().UnknownTimeReason; got != want {
-			t.Errorf("%d beside %d: %q, want %q", asked, others, got, want)
+		if got := survey.Forecast().UnknownTimeReason; got != tt.want {
+			t.Errorf("%d beside %d: %q, want %q", tt.subjectRegions, tt.otherRegions, got, tt.want)
 		}
 	}
-
-	swaps := func(s *fixture) { s.running = []cluster.Operator{{RegionID: 7, Desc: "replace-rule-swap-fit-peer"}} }
-
-	given(40, 40, "")
-	given(2, 40, "other stores that are being scaled in share the same store limits")
-	given(40, 0, "PD is moving replicas back and forth because a placement rule lacks a store", swaps)
 }
 
 // The reported filter is the only one that rejects a target store.
@@ -179,19 +211,29 @@ func TestLackingReplicas(t *testing.T) {
 
 // The cases count how many of 10 Regions lose quorum if a zone fails, before and after the scale-in.
 func TestExposure(t *testing.T) {
-	given := func(name string, s *fixture, today, after int) {
-		if e := s.forecast(10, 1).Exposed[0]; e.Now.Count != today || e.After.Count != after {
-			t.Errorf("%s: %+v, want %d and %d", name, e, today, after)
-		}
-	}
-
 	unlabelled := func(s *fixture) { s.Rules[0].LocationLabels, s.Replication.LocationLabels = nil, []string{"zone"} }
 
-	given("another zone is free", newFixture("abcd"), 0, 0)
-	given("two replicas share a zone", newFixture("abcb"), 0, 10)
-	given("they do already", newFixture("abcb", votersOn(1, 2, 4)), 10, 10)
-	given("a replica too many", newFixture("abcd", votersOn(1, 2, 3, 4)), 0, 0)
-	given("PD drops it, and then takes either store", newFixture("abcdb", votersOn(1, 2, 3, 4), unlabelled), 0, 10)
+	for _, tt := range []struct {
+		name      string
+		cluster   *fixture
+		wantNow   int
+		wantAfter int
+	}{
+		{name: "another zone is free", cluster: newFixture("abcd"), wantNow: 0, wantAfter: 0},
+		{name: "two replicas share a zone", cluster: newFixture("abcb"), wantNow: 0, wantAfter: 10},
+		{name: "two replicas share a zone already", cluster: newFixture("abcb", votersOn(1, 2, 4)), wantNow: 10, wantAfter: 10},
+		{name: "a replica too many", cluster: newFixture("abcd", votersOn(1, 2, 3, 4)), wantNow: 0, wantAfter: 0},
+		{
+			name:      "PD removes the extra replica, and then selects either store",
+			cluster:   newFixture("abcdb", votersOn(1, 2, 3, 4), unlabelled),
+			wantNow:   0,
+			wantAfter: 10,
+		},
+	} {
+		if e := tt.cluster.forecast(10, 1).Exposed[0]; e.Now.Count != tt.wantNow || e.After.Count != tt.wantAfter {
+			t.Errorf("%s: %+v, want %d and %d", tt.name, e, tt.wantNow, tt.wantAfter)
+		}
+	}
 }
 
 // A Region's target stores are based on its current peers, even while PD moves another of them.
@@ -211,9 +253,16 @@ func TestZones(t *testing.T) {
 	zones := newFixture("abcaad", storeInState(6, cluster.StateDown)).forecast(320, 1).Zones
 	a, b, d := zones[0], zones[1], zones[3]
 
-	if !a.IsTarget || a.Now.Stores != 3 || a.After.Stores != 2 || a.After.Disk != 0.55 || a.After.Regions != 1160 ||
-		b.IsTarget || b.After != b.Now || d.Now.Stores != 0 {
-		t.Errorf("%+v", zones)
+	if !a.IsTarget || a.Now.Stores != 3 || a.After.Stores != 2 || a.After.Disk != 0.55 || a.After.Regions != 1160 {
+		t.Errorf("zone a = %+v, want its two remaining stores to share the Regions", a)
+	}
+
+	if b.IsTarget || b.After != b.Now {
+		t.Errorf("zone b = %+v, want no change", b)
+	}
+
+	if d.Now.Stores != 0 {
+		t.Errorf("zone d = %+v, want no live store", d)
 	}
 }
 

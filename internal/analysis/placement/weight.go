@@ -20,8 +20,11 @@ type StoreWeights struct {
 
 func (m *Model) unusualWeights() (list []StoreWeights) {
 	for _, s := range m.stores {
-		if leader, region := s.Weights(); s.stays() && (leader != 1 || region != 1) {
-			list = append(list, StoreWeights{s.ID, s.Engine(), leader, region})
+		leader, region := s.Weights()
+
+		isDefault := leader == 1 && region == 1
+		if s.stays() && !isDefault {
+			list = append(list, StoreWeights{Store: s.ID, Engine: s.Engine(), Leader: leader, Region: region})
 		}
 	}
 
@@ -38,18 +41,18 @@ func (s *filteredStore) weight() float64 {
 // balance returns the allocation after PD has balanced the target stores that differ in weight. The load of a store
 // is negative if it loses Regions.
 //
-// Weights change neither whether the data fits nor the duration. They are no filter: PD selects even a store of
+// Weights change neither whether the data fits nor the duration. They are not a filter: PD selects even a store of
 // weight 0 while the others are full or out of tokens, and moves those Regions again later.
 func (s *Survey) balance(alloc *allocation, all flows) *allocation {
-	if !slices.ContainsFunc(s.m.stores, func(one *filteredStore) bool { return one.weight() != 1 }) {
+	if !slices.ContainsFunc(s.m.stores, func(store *filteredStore) bool { return store.weight() != 1 }) {
 		return alloc
 	}
 
 	balanced := &allocation{load: slices.Clone(alloc.load), regions: slices.Clone(alloc.regions)}
 
 	for _, pool := range findPools(all.list) {
-		stores := lists.Map(slices.Collect(pool.positions()), func(at int) *filteredStore { return s.m.stores[at] })
-		if slices.ContainsFunc(stores, func(one *filteredStore) bool { return one.weight() != stores[0].weight() }) {
+		stores := lists.Map(slices.Collect(pool.positions()), func(pos int) *filteredStore { return s.m.stores[pos] })
+		if slices.ContainsFunc(stores, func(store *filteredStore) bool { return store.weight() != stores[0].weight() }) {
 			s.balancePool(balanced, stores)
 		}
 	}
@@ -62,7 +65,7 @@ func (s *Survey) balance(alloc *allocation, all flows) *allocation {
 func findPools(list []*flow) (pools []storeSet) {
 	targets := make(map[int]storeSet)
 	for _, f := range list {
-		targets[f.from.at] = targets[f.from.at].union(f.to)
+		targets[f.from.pos] = targets[f.from.pos].union(f.to)
 	}
 
 	for _, from := range slices.Sorted(maps.Keys(targets)) {
@@ -84,12 +87,12 @@ func (s *Survey) balancePool(alloc *allocation, stores []*filteredStore) {
 
 	zoneOf, inZone := make([]string, len(stores)), make(map[string]float64)
 
-	for i, one := range stores {
-		total += float64(one.RegionCount) + alloc.regions[one.at]
-		added += alloc.regions[one.at]
-		addedBytes += alloc.load[one.at]
+	for i, store := range stores {
+		total += float64(store.RegionCount) + alloc.regions[store.pos]
+		added += alloc.regions[store.pos]
+		addedBytes += alloc.load[store.pos]
 
-		zoneOf[i], _, _ = strings.Cut(s.m.snap.Zone(one.Store), "/")
+		zoneOf[i], _, _ = strings.Cut(s.m.snap.Zone(store.Store), "/")
 		inZone[zoneOf[i]] = 0
 	}
 
@@ -98,23 +101,23 @@ func (s *Survey) balancePool(alloc *allocation, stores []*filteredStore) {
 	}
 
 	// A store has at most one peer of each Region, and balancing does not put more peers into one zone than needed.
-	perStore := max(s.m.regionCount(), 1)
-	perZone := perStore * math.Ceil(math.Round(total)/perStore/float64(len(inZone)))
+	maxPerStore := max(s.m.regionCount(), 1)
+	maxPerZone := maxPerStore * math.Ceil(math.Round(total)/maxPerStore/float64(len(inZone)))
 
 	piece := max(1, total/(pieces*4))
-	mib, bytes := max(s.total.mib/s.total.regions, 1), addedBytes/added
+	regionMiB, regionBytes := max(s.total.mib/s.total.regions, 1), addedBytes/added
 	counts := make([]float64, len(stores))
 
 	// nextScore returns the score of a store with one more piece, or infinity if the store cannot take it.
 	nextScore := func(i int) float64 {
-		one, n := stores[i], counts[i]+piece
+		store, n := stores[i], counts[i]+piece
 
-		more := (counts[i] - float64(one.RegionCount)) * bytes
-		if counts[i] >= perStore || more > s.usableSpace(one) {
+		receivedBytes := (counts[i] - float64(store.RegionCount)) * regionBytes
+		if counts[i] >= maxPerStore || receivedBytes > s.usableSpace(store) {
 			return math.Inf(1)
 		}
 
-		return s.m.regionScore(one, n*mib, more+piece*bytes)
+		return s.m.regionScore(store, n*regionMiB, receivedBytes+piece*regionBytes)
 	}
 
 	scores := make([]float64, len(stores))
@@ -128,7 +131,7 @@ func (s *Survey) balancePool(alloc *allocation, stores []*filteredStore) {
 			return
 		}
 
-		part := min(piece, left, perStore-counts[i], perZone-inZone[zoneOf[i]])
+		part := min(piece, left, maxPerStore-counts[i], maxPerZone-inZone[zoneOf[i]])
 		if part <= 0 {
 			scores[i] = math.Inf(1)
 			continue
@@ -140,29 +143,29 @@ func (s *Survey) balancePool(alloc *allocation, stores []*filteredStore) {
 		scores[i] = nextScore(i)
 	}
 
-	for i, one := range stores {
-		alloc.regions[one.at] = counts[i] - float64(one.RegionCount)
-		alloc.load[one.at] = alloc.regions[one.at] * bytes
+	for i, store := range stores {
+		alloc.regions[store.pos] = counts[i] - float64(store.RegionCount)
+		alloc.load[store.pos] = alloc.regions[store.pos] * regionBytes
 	}
 }
 
 // regionCount estimates the number of Regions in the cluster from the counts of the stores.
 func (m *Model) regionCount() float64 {
-	leaders, most := 0, 0
+	leaders, maxPeersOnStore := 0, 0
 
 	for _, s := range m.stores {
 		if !s.Gone() {
-			leaders, most = leaders+s.LeaderCount, max(most, s.RegionCount)
+			leaders, maxPeersOnStore = leaders+s.LeaderCount, max(maxPeersOnStore, s.RegionCount)
 		}
 	}
 
-	return float64(max(leaders, most))
+	return float64(max(leaders, maxPeersOnStore))
 }
 
-// regionScore returns PD's score of a store that has mib MiB of Regions after it has received more bytes. PD prefers
+// regionScore returns PD's score of a store that has mib MiB of Regions after it has grown by receivedBytes. PD prefers
 // the store with the lowest score. The formula is that of region-score-formula-version v2, the default since 5.0
 // (pkg/core/store.go, PD 8.5.7).
-func (m *Model) regionScore(s *filteredStore, mib, more float64) float64 {
+func (m *Model) regionScore(s *filteredStore, mib, receivedBytes float64) float64 {
 	const (
 		bytesPerGiB = 1 << 30
 		minWeight   = 1e-6
@@ -171,19 +174,21 @@ func (m *Model) regionScore(s *filteredStore, mib, more float64) float64 {
 	)
 
 	capacity := float64(s.Capacity.Bytes) / bytesPerGiB
-	free := min(capacity, (float64(s.Available.Bytes)-more)/bytesPerGiB)
+	free := min(capacity, (float64(s.Available.Bytes)-receivedBytes)/bytesPerGiB)
 
 	reserve := float64(reserveGiB)
 	if conf := m.snap.Schedule; conf != nil {
 		reserve = max(reserve, capacity*(1-conf.LowSpaceRatio))
 	}
 
-	score := mib
+	var score float64
 
-	switch spare := free - reserve + 1; {
+	switch {
 	case capacity < 1:
+		score = mib
 	case free > reserve:
-		score *= 1 + spaceFactor*math.Log(capacity/spare)/(capacity-spare)
+		spare := free - reserve + 1
+		score = mib * (1 + spaceFactor*math.Log(capacity/spare)/(capacity-spare))
 	default:
 		score = mib*(1+spaceFactor*math.Log(capacity)/capacity) + lowSpaceScore*(1-free/reserve)
 	}
