@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -18,12 +19,25 @@ import (
 // EBB_TRIALS is the range of seeds, such as 1-200. Each takes one to three minutes, mostly waiting, and
 // logs the cluster, the forecast and PD's behavior.
 func TestTrial(t *testing.T) {
+	var started, compared atomic.Int64
+
+	// A single seed may end without a comparison, if scheduling does not converge or PD refuses the scale-in.
+	t.Cleanup(func() {
+		if started.Load() > 0 && compared.Load() == 0 && !t.Failed() {
+			t.Error("no seed has compared a forecast with a scale-in; select other seeds with EBB_TRIALS")
+		}
+	})
+
 	eachSeed(t, "EBB_TRIALS", "1-2", func(t *testing.T, seed uint64) {
 		c := &trial{t: t, rand: rand.New(rand.NewPCG(seed, 2))}
 
 		runOnPlayground(t, c.shape(), func(h *harness) {
+			started.Add(1)
+
 			c.harness = h
-			c.run()
+			if c.run() {
+				compared.Add(1)
+			}
 		})
 	})
 }
@@ -89,7 +103,8 @@ func (f *forecast) hasObstacle(result string) bool {
 	return false
 }
 
-func (c *trial) run() {
+// run compares the forecast for one store with its scale-in. It returns false if PD refuses to start the scale-in.
+func (c *trial) run() bool {
 	c.labels()
 	c.policy()
 	c.waitUntilIdle()
@@ -113,7 +128,7 @@ func (c *trial) run() {
 
 	if status, text := c.sendRequest(http.MethodDelete, fmt.Sprint("/store/", leaver), ""); status != http.StatusOK {
 		c.t.Log("PD refuses:", text)
-		return
+		return false
 	}
 
 	stay, took := c.drain(leaving)
@@ -123,6 +138,8 @@ func (c *trial) run() {
 	if stay > 0 && !reported.ScaleIn.hasObstacle("problem") && !reported.ScaleIn.hasObstacle("inconclusive") {
 		c.wantStallExplained(&reported.ScaleIn, stay)
 	}
+
+	return true
 }
 
 // wantStallExplained fails for a stuck scale-in that ebb called safe, unless ebb warned of a transient cause or PD
@@ -238,13 +255,13 @@ func (c *trial) policy() {
 func (c *trial) waitUntilIdle() {
 	deadline := time.Now().Add(2 * time.Minute)
 
-	for calm := 0; calm < 6; calm++ {
+	for idleSeconds := 0; idleSeconds < 6; idleSeconds++ {
 		if time.Now().After(deadline) {
-			c.skip("PD finds no rest")
+			c.skip("scheduling did not converge")
 		}
 
 		if strings.Contains(c.read("/operators", "."), "region") {
-			calm = -1
+			idleSeconds = -1
 		}
 
 		time.Sleep(time.Second)
