@@ -34,9 +34,9 @@ func TestReturnedStoreDetection(t *testing.T) {
 		replicas   bool // PD lists the replicas that the store has
 		warns      bool
 	}{
-		"removed and back":        {0, false, true},
-		"PD's leader is new":      {12, false, false},
-		"cut off from the others": {0, true, false},
+		"removed and back":        {warns: true},
+		"PD's leader is new":      {leaderless: 12},
+		"cut off from the others": {replicas: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pd := pdtest.New(t, pdtest.V8_5)
@@ -78,20 +78,27 @@ func TestLaggingMetricsAreNotAReturnedStore(t *testing.T) {
 		fails   bool // the status port fails after the lag
 		want    string
 		reports bool
+		// diagnoseCode is the exit code of diagnose. For check, a returned store is only a warning.
+		diagnoseCode cmd.ExitCode
 	}{
 		{name: "usual lag", lag: 10 * time.Second},
 		{name: "long lag", lag: 40 * time.Second},
 		{name: "status port fails", lag: 10 * time.Second, fails: true, want: "could not verify"},
-		{name: "contradiction persists", lag: time.Hour, reports: true},
+		{name: "contradiction persists", lag: time.Hour, reports: true, diagnoseCode: cmd.ExitRefused},
 	} {
-		for _, command := range []string{"check", "diagnose"} {
+		for command, wantCode := range map[string]cmd.ExitCode{"check": cmd.ExitDone, "diagnose": test.diagnoseCode} {
 			t.Run(test.name+"/"+command, func(t *testing.T) {
-				var elapsed atomic.Int64
+				var (
+					elapsed        atomic.Int64
+					isReadAfterLag atomic.Bool
+				)
 
 				metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 					count := 1
 					if time.Duration(elapsed.Load()) > test.lag {
 						count = 0
+
+						isReadAfterLag.Store(true)
 					}
 
 					if count == 0 && test.fails {
@@ -119,9 +126,17 @@ func TestLaggingMetricsAreNotAReturnedStore(t *testing.T) {
 					return ctx.Err()
 				}
 
-				cmd.Run(t.Context(), env, []string{command, "-u", pd.URLs()[0]})
+				code := cmd.Run(t.Context(), env, []string{command, "-u", pd.URLs()[0]})
 
 				got := strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
+				if code != wantCode {
+					t.Errorf("exit code = %d, want %d; output:\n%s", code, wantCode, got)
+				}
+
+				if !test.reports && !isReadAfterLag.Load() {
+					t.Errorf("the command did not read the metrics again after the lag; output:\n%s", got)
+				}
+
 				if strings.Contains(got, claim) != test.reports || strings.Contains(got, "ebb fence") != test.reports ||
 					!strings.Contains(got, test.want) {
 					t.Errorf("want a returned store: %t, and %q; got:\n%s", test.reports, test.want, got)
