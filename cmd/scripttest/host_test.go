@@ -165,6 +165,8 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 			scriptOf(ts).commands[args[2]](ts, false, args[3:])
 			return nil
 		}
+	case "delete-waits-for":
+		scriptOf(ts).blockDeletion(h, storeOf(ts, args[2]))
 	case "delete-fails":
 		h.OnDelete = func() error { return &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]} }
 	case "new-disk":
@@ -177,6 +179,34 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 	default:
 		ts.Fatalf("a host cannot be %s", args[1])
 	}
+}
+
+// blockDeletion makes the next deletion on a host wait, in real time, until another store is Tombstone. A failure
+// that is already planned for the deletion happens afterwards.
+func (s *script) blockDeletion(h *scriptHost, other cluster.StoreID) {
+	s.detachesTeardowns = true
+	planned := h.OnDelete
+
+	h.OnDelete = func() error {
+		if err := s.awaitTombstone(other); err != nil || planned == nil {
+			return err
+		}
+
+		return planned()
+	}
+}
+
+// awaitTombstone lets PD finish the scale-ins of empty stores until a store is Tombstone.
+func (s *script) awaitTombstone(id cluster.StoreID) error {
+	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+		s.pd.EndScaleIns()
+
+		if store, _ := s.pd.Store(id); store.State == cluster.Tombstone {
+			return nil
+		}
+	}
+
+	return fmt.Errorf("the deletion has blocked store %d", id)
 }
 
 func (h *scriptHost) logFatal(message string) {

@@ -78,6 +78,8 @@ type simulation struct {
 	flow    []string
 	// tiupArgs are the arguments of the running tiup command.
 	tiupArgs []string
+	// detachesTeardowns lets slow teardowns continue in the background, as they do outside the tests.
+	detachesTeardowns bool
 	// limits holds the lines of the file "limits"; budget is the number of Regions that may move.
 	limits []string
 	budget float64
@@ -175,7 +177,6 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 	env.ListTiup = func(context.Context) ([]tiup.Process, error) {
 		return []tiup.Process{{PID: 4242, Args: s.tiupArgs}}, nil
 	}
-	env.DetachAfter = 0 // the clock of a simulated run serves one goroutine
 	env.Now = func() time.Time { return start.Add(s.advance(0)) }
 	env.Printed = func(document []byte) { ts.Check(clitest.CheckJSON(env.Command, document)) }
 
@@ -215,6 +216,16 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 		}
 
 		return ctx.Err()
+	}
+
+	// The events, ticks and checks in env.Sleep support only one goroutine.
+	if s.detachesTeardowns {
+		env.Sleep = func(ctx context.Context, d time.Duration) error {
+			s.advance(d)
+			return ctx.Err()
+		}
+	} else {
+		env.DetachAfter = 0
 	}
 
 	line := slices.Clone(args)
