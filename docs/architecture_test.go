@@ -28,7 +28,8 @@ func TestArchitectureMatchesTree(t *testing.T) {
 		}
 	}
 
-	diagram := strings.Split(string(text), "```")[1]
+	_, packages, _ := strings.Cut(string(text), "\n## Packages\n")
+	diagram := strings.Split(packages, "```")[1]
 	isSummarized := regexp.MustCompile(`internal/(text|x|cli|testing)/|test$|testdata$`).MatchString
 
 	for _, file := range glob("../internal/*/*/*.go") {

@@ -45,7 +45,7 @@ func TestNewRestoreRejectsInconsistentBackup(t *testing.T) {
 }
 
 // pd resume sends these settings to PD.
-func TestReadHeldRejectsOtherSettings(t *testing.T) {
+func TestSavedSchedulingRejectsOtherSettings(t *testing.T) {
 	_, _, err := ParseSavedScheduling([]byte(`{"schedule.leader-schedule-limit":4,"replication.max-replicas":1}`), true)
 	if err == nil || !strings.Contains(err.Error(), "max-replicas") {
 		t.Errorf("got error %v, want one that names the setting", err)
