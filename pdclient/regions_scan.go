@@ -65,9 +65,9 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 	defer cancel()
 
 	var (
-		held  []rawRegion
-		next  []byte // the key at which the next Region begins
-		waits int
+		buffered []rawRegion
+		next     []byte // the key at which the next Region begins
+		waits    int
 	)
 
 	for {
@@ -76,16 +76,16 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 			return err
 		}
 
-		i, stale := findSuperseded(held, page)
+		i, stale := findSuperseded(buffered, page)
 		page, gap := contiguousPrefix(page, next)
 
 		switch problem := cmp.Or(stale, gap); {
 		case i >= 0:
-			held, next = held[:i], held[i].StartKey
+			buffered, next = buffered[:i], buffered[i].StartKey
 		case problem != nil: // the next heartbeat may fix it
 			waits++
 			if waits == gapAttempts {
-				if err := visitRegions(held, each); err != nil {
+				if err := visitRegions(buffered, each); err != nil {
 					return err
 				}
 
@@ -94,10 +94,10 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 
 			err = c.config.Sleep(ctx, 200*time.Millisecond<<waits)
 		case len(page[len(page)-1].EndKey) == 0:
-			return visitRegions(append(held, page...), each)
+			return visitRegions(append(buffered, page...), each)
 		default:
-			err = visitRegions(held, each)
-			held, next, waits = page, page[len(page)-1].EndKey, 0
+			err = visitRegions(buffered, each)
+			buffered, next, waits = page, page[len(page)-1].EndKey, 0
 		}
 
 		if err != nil {
@@ -118,21 +118,21 @@ func visitRegions(page []rawRegion, each func(*rawRegion) error) error {
 
 // findSuperseded returns the index of the first buffered Region that the next page supersedes, or -1. That is an
 // older version of the page's first Region, or a Region that was merged into it.
-func findSuperseded(held, page []rawRegion) (int, error) {
+func findSuperseded(buffered, page []rawRegion) (int, error) {
 	if len(page) == 0 {
 		return -1, nil
 	}
 
 	first := &page[0]
-	for i := range held {
+	for i := range buffered {
 		// A new PD leader can lack the last split or merge.
-		if r := &held[i]; r.ID == first.ID && r.Epoch.Version > first.Epoch.Version {
+		if r := &buffered[i]; r.ID == first.ID && r.Epoch.Version > first.Epoch.Version {
 			return -1, fmt.Errorf("scan Regions: PD returned the older version %d of Region %d, after version %d",
 				first.Epoch.Version, r.ID, r.Epoch.Version)
 		}
 	}
 
-	return slices.IndexFunc(held, func(r rawRegion) bool {
+	return slices.IndexFunc(buffered, func(r rawRegion) bool {
 		return r.ID == first.ID || bytes.Compare(r.EndKey, first.StartKey) > 0
 	}), nil
 }

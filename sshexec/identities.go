@@ -236,8 +236,8 @@ func (r *route) readKey(file string, inAgent []ssh.Signer) (ssh.Signer, error) {
 		public = missing.PublicKey
 	}
 
-	if held := findSigner(inAgent, public); held != nil {
-		return held, nil
+	if agentSigner := findSigner(inAgent, public); agentSigner != nil {
+		return agentSigner, nil
 	}
 
 	if !isEncrypted {

@@ -263,7 +263,7 @@ func TestUnsafePaths(t *testing.T) {
 }
 
 func TestProtectedDirectories(t *testing.T) {
-	for _, tc := range []struct{ held, path, want string }{
+	for _, tc := range []struct{ protected, path, want string }{
 		{"/x/y", "/x/y", "it is /x/y, the log directory of H"}, {"/x//y/", "/x/y", "it is /x//y/, the log directory of H"},
 		{"/x/y", "/x", "it contains /x/y, the log directory of H"}, {"/x/y", "/x/y/z", "it is inside /x/y, the log directory of H"},
 		{"/", "/x/y", "it is inside /, the log directory of H"},
@@ -273,9 +273,9 @@ func TestProtectedDirectories(t *testing.T) {
 		{"/x/~/y", "/x/y", ""},
 		{"/$x/y", "/z/y", "it may overlap with /$x/y, the log directory of H"}, {"/x/$y", "/z/y", ""}, {"/x/a~b", "/x/y", ""},
 	} {
-		h := protectedDir{Directory{Path: tc.held, Role: LogDir}, "H"}
+		h := protectedDir{Directory{Path: tc.protected, Role: LogDir}, "H"}
 		if got := h.overlapReason(tc.path); got != tc.want {
-			t.Errorf("%q beside %q: %q, want %q", tc.path, tc.held, got, tc.want)
+			t.Errorf("%q beside %q: %q, want %q", tc.path, tc.protected, got, tc.want)
 		}
 	}
 }

@@ -29,8 +29,8 @@ func (sess *Session) IsAwaitingResume(ctx context.Context, snap *cluster.Snapsho
 
 // hasSavedScheduling reports whether PD has the key that ebb pd resume deletes. It is false after an error.
 func (sess *Session) hasSavedScheduling(ctx context.Context) bool {
-	held, _ := sess.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
-	return held != nil
+	saved, _ := sess.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
+	return saved != nil
 }
 
 // WarnIfRestored warns, once, if PD was restored and has not resumed. [Session.Snapshot] does the same, so

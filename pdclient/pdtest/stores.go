@@ -244,7 +244,7 @@ func (pd *PD) onStore(r *parsedCall) any {
 	return "The store is set as Offline."
 }
 
-// DeleteStore sets an Up store Offline and lifts its remove-peer limit, as pd-ctl does.
+// DeleteStore sets an Up store Offline and makes its remove-peer limit unlimited, as pd-ctl does.
 func (pd *PD) DeleteStore(id cluster.StoreID) {
 	defer pd.lock()()
 	pd.deleteStore(id)

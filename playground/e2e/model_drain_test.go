@@ -128,17 +128,17 @@ func (d *drainer) fill() (open int) {
 
 // patrol runs PD's checker on each Region and reports whether any changed.
 func (d *drainer) patrol() (changed bool) {
-	held := make(map[string]bool) // Regions with the same placement are blocked alike
+	isBlocked := make(map[string]bool) // Regions with the same placement are blocked alike
 
 	for i := range d.regions {
 		r := &d.regions[i]
 		kind := fmt.Sprint(string(r.StartKey) < string(policyStart), r.Leader.StoreID, storesOf(r))
-		if held[kind] || d.operators[r.ID] >= maxOperators {
+		if isBlocked[kind] || d.operators[r.ID] >= maxOperators {
 			continue
 		}
 
-		held[kind] = !d.operate(r)
-		changed = changed || !held[kind]
+		isBlocked[kind] = !d.operate(r)
+		changed = changed || !isBlocked[kind]
 	}
 
 	return changed

@@ -27,8 +27,8 @@ type Change struct {
 	IsPDUnwritable bool
 }
 
-// ErrHeld is returned by a [change.Plan.Recheck] if a pause or a window delays its stores. A task starts them later.
-var ErrHeld = errors.New("the scale-in is paused")
+// ErrPaused is returned by a [change.Plan.Recheck] if a pause or a window delays its stores. A task starts them later.
+var ErrPaused = errors.New("the scale-in is paused")
 
 // ApplyOnce runs a command that makes one change, and has neither a job nor tasks. nodes can be nil.
 func (r *Reconciler) ApplyOnce(ctx context.Context, nodes []topology.Node, c *Confirmation) error {

@@ -240,7 +240,7 @@ func (r *Reconciler) propose(ctx context.Context) error {
 	switch {
 	case err == nil:
 		r.markApproved(ctx)
-	case errors.Is(err, ErrHeld): // a task starts the stores later
+	case errors.Is(err, ErrPaused): // a task starts the stores later
 	case errors.Is(err, errStoreCancelled) && len(r.op.Tasks) > 0: // the tasks continue with the other stores
 	case ctx.Err() == nil && r.mayRetry(p.Stores) && !isFatal(err):
 		p.Requeue(err, p.Stores)

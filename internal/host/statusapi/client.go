@@ -40,8 +40,8 @@ const (
 	// RaftLogWrites counts the writes to the Raft log (6.1 and later).
 	RaftLogWrites = "raft_engine_write_duration_seconds_count"
 
-	regionsHeld = `tikv_raftstore_region_count{type="region"}`
-	leadersHeld = `tikv_raftstore_region_count{type="leader"}`
+	regionCountMetric = `tikv_raftstore_region_count{type="region"}`
+	leaderCountMetric = `tikv_raftstore_region_count{type="leader"}`
 )
 
 // A Client queries status ports. The zero value uses plain HTTP. It is safe for concurrent use.
@@ -122,15 +122,15 @@ func (c Client) StoreStatus(ctx context.Context, address string) (*StoreStatus, 
 		return nil, errors.New("GET /config: the response has no absolute data directory")
 	}
 
-	metrics, err := c.readMetrics(ctx, address, regionsHeld, leadersHeld) // missing for the first seconds after a start
+	metrics, err := c.readMetrics(ctx, address, regionCountMetric, leaderCountMetric) // missing for the first seconds after a start
 	if err != nil {
 		return nil, err
 	}
 
 	return &StoreStatus{
 		DataDir: path.Clean(config.Storage.DataDir),
-		Regions: int(metrics[regionsHeld]),
-		Leaders: int(metrics[leadersHeld]),
+		Regions: int(metrics[regionCountMetric]),
+		Leaders: int(metrics[leaderCountMetric]),
 	}, nil
 }
 

@@ -93,7 +93,7 @@ func CheckTunable(snap *cluster.Snapshot, unlimited bool) error {
 	return nil
 }
 
-// Unlimited is the speed at which the store limits are lifted completely.
+// Unlimited is the speed at which the store limits are unlimited.
 const Unlimited = 0
 
 // Limits returns the add-peer limits for a speed. It omits stores whose configured limit would not be

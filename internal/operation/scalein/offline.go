@@ -258,7 +258,7 @@ func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile
 	}
 
 	switch {
-	case errors.Is(err, reconcile.ErrHeld):
+	case errors.Is(err, reconcile.ErrPaused):
 		return reconcile.Wait(limits.Interval)
 	case needsAcceptedRisk(err):
 		return reconcile.Fail(err)

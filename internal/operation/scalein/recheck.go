@@ -44,7 +44,7 @@ func (o *operation) recheck(
 	return planned.Plan.WithFindings(fresh.Plan.Findings), nil
 }
 
-// checkMayStart returns [reconcile.ErrHeld] if a pause or a window delays a store of the pass. A repair is exempt
+// checkMayStart returns [reconcile.ErrPaused] if a pause or a window delays a store of the pass. A repair is exempt
 // while its stores are dead.
 func (o *operation) checkMayStart(ctx context.Context, p *reconcile.Pass) error {
 	now := p.Session.Now()
@@ -63,7 +63,7 @@ func (o *operation) checkMayStart(ctx context.Context, p *reconcile.Pass) error 
 		revived := cluster.StoresText(starting.IDs()) + " can no longer be treated as dead"
 		return &change.ClusterChangedError{Command: change.OpScaleIn, Changes: []string{revived}}
 	case isPaused:
-		return reconcile.ErrHeld
+		return reconcile.ErrPaused
 	}
 
 	return nil

@@ -289,7 +289,7 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 		return errors.New("it has no PD configuration")
 	}
 
-	wasHeld := string(schedule["leader-schedule-limit"]) == "0"
+	wasHalted := string(schedule["leader-schedule-limit"]) == "0"
 	before := map[string]any{haltSetting: "false", "leaving": leaving}
 
 	for name, value := range haltedSettings {
@@ -301,9 +301,9 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 	schedule["halt-scheduling"] = json.RawMessage(`"true"`)
 
 	// A backup that was taken while scheduling was halted already has the original settings.
-	held := b.value(pdkeys.SchedulingKey)
-	if held == nil || !wasHeld {
-		held, _ = state.Marshal(before) // maps of valid JSON can always be encoded
+	saved := b.value(pdkeys.SchedulingKey)
+	if saved == nil || !wasHalted {
+		saved, _ = state.Marshal(before) // maps of valid JSON can always be encoded
 	}
 
 	config["schedule"], _ = json.Marshal(schedule)
@@ -311,7 +311,7 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 
 	r.puts = append(r.puts,
 		pdclient.KV{Key: []byte(key), Value: halted},
-		pdclient.KV{Key: []byte(pdkeys.SchedulingKey), Value: held},
+		pdclient.KV{Key: []byte(pdkeys.SchedulingKey), Value: saved},
 	)
 
 	return err
@@ -323,14 +323,14 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 //
 // It returns an error if the value has a setting that a restore does not change.
 func ParseSavedScheduling(value []byte, supportsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
-	var held struct{ Leaving []cluster.StoreID }
+	var saved struct{ Leaving []cluster.StoreID }
 
 	if err := state.Unmarshal(value, &settings); err != nil {
-		return nil, nil, &invalidHeldError{err}
+		return nil, nil, &invalidSchedulingError{err}
 	}
 
-	if err := json.Unmarshal(value, &held); err != nil {
-		return nil, nil, &invalidHeldError{err}
+	if err := json.Unmarshal(value, &saved); err != nil {
+		return nil, nil, &invalidSchedulingError{err}
 	}
 
 	delete(settings, "leaving")
@@ -338,7 +338,7 @@ func ParseSavedScheduling(value []byte, supportsHalt bool) (settings map[string]
 
 	for name := range settings {
 		if short, ok := strings.CutPrefix(name, "schedule."); !ok || haltedSettings[short] == "" {
-			return nil, nil, &invalidHeldError{fmt.Errorf("unexpected setting %.200q", name)}
+			return nil, nil, &invalidSchedulingError{fmt.Errorf("unexpected setting %.200q", name)}
 		}
 	}
 
@@ -346,18 +346,18 @@ func ParseSavedScheduling(value []byte, supportsHalt bool) (settings map[string]
 		delete(settings, haltSetting)
 	}
 
-	return settings, held.Leaving, nil
+	return settings, saved.Leaving, nil
 }
 
-// invalidHeldError reports an invalid value of pdkeys.SchedulingKey.
-type invalidHeldError struct{ err error }
+// invalidSchedulingError reports an invalid value of pdkeys.SchedulingKey.
+type invalidSchedulingError struct{ err error }
 
-func (e *invalidHeldError) Error() string {
+func (e *invalidSchedulingError) Error() string {
 	return fmt.Sprintf("read %s: %v", pdkeys.SchedulingKey, e.err)
 }
 
 // Hint returns how to resume scheduling without the key.
-func (e *invalidHeldError) Hint() string {
+func (e *invalidSchedulingError) Hint() string {
 	return "when all stores are back, restore these settings with pd-ctl config set: " +
 		strings.Join(slices.Sorted(maps.Keys(haltedSettings)), ", ") +
 		"; then delete the key " + pdkeys.SchedulingKey + " from PD's etcd"

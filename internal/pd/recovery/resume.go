@@ -68,8 +68,8 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) er
 // plan returns the plan that ends a restore, or nil if no restore has halted scheduling. The first finding
 // of the plan is OK only if all stores and Regions are back.
 func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan, error) {
-	held, err := sess.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
-	if held == nil {
+	saved, err := sess.PD.Keys().Value(ctx, pdkeys.SchedulingKey)
+	if saved == nil {
 		return nil, err
 	}
 
@@ -88,7 +88,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 		return nil, err
 	}
 
-	settings, leaving, err := metadata.ParseSavedScheduling(held, snap.Schedule.HaltScheduling)
+	settings, leaving, err := metadata.ParseSavedScheduling(saved, snap.Schedule.HaltScheduling)
 	if err != nil {
 		return nil, err
 	}
