@@ -93,7 +93,7 @@ func NewEnv(streams *ui.Streams) *Env {
 			Dial:     new(net.Dialer).DialContext,
 			Lookup:   net.DefaultResolver.LookupHost,
 			ListTiup: tiup.ListProcesses,
-			Actor:    currentUser().Username + "@" + host,
+			Actor:    operatorName(streams) + "@" + host,
 			PID:      os.Getpid(),
 			Version:  buildinfo.Read().Version,
 		},
@@ -126,6 +126,11 @@ func (e *Env) resetForCommand() {
 	e.notifier = &notifier{env: e}
 	e.Notifier = e.notifier
 	e.StateDir = e.stateDir()
+}
+
+// operatorName returns the account of the person who runs ebb. Under sudo, the process has a shared account instead.
+func operatorName(streams *ui.Streams) string {
+	return cmp.Or(ui.Clean(streams.Getenv("SUDO_USER")), currentUser().Username)
 }
 
 func currentUser() *user.User {
