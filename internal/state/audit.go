@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,8 @@ type Operation struct {
 	// Job is the ID of the job that the command ran. Reason is the value of --reason.
 	Job    string `json:"job,omitempty"`
 	Reason string `json:"reason,omitempty"`
+	// Retry counts the earlier runs of the same command: for the same job, or since its last success.
+	Retry int `json:"retry,omitempty"`
 	// EndedAt is zero if the operation is running or its process died.
 	StartedAt time.Time `json:"started_at"`
 	EndedAt   time.Time `json:"ended_at,omitzero"`
@@ -33,10 +36,11 @@ type Operation struct {
 	Note string `json:"note,omitempty"`
 }
 
-// Results of an operation that has not ended.
+// Results of an operation.
 const (
-	Running = "running"
-	Aborted = "aborted"
+	Done    = "done"    // the name of exit code 0
+	Running = "running" // it has not ended
+	Aborted = "aborted" // its process has died
 )
 
 // StoreRef identifies a store even after PD has deleted its record.
@@ -63,10 +67,56 @@ func (o *Operation) AddStores(stores []StoreRef) {
 	o.Stores = lists.AppendNew(o.Stores, stores...)
 }
 
+// isSameCommand reports whether the same user has requested the same change in both operations. A later run of a job
+// omits the stores that have finished.
+func (o *Operation) isSameCommand(other Operation) bool {
+	hasSameStores := o.Job != "" || slices.Equal(o.Stores, other.Stores)
+
+	return hasSameStores && o.Job == other.Job && o.Command == other.Command && o.TargetPhase == other.TargetPhase &&
+		o.Actor == other.Actor && o.Reason == other.Reason
+}
+
+// countRetry returns the value of Retry for the operation. log is the audit log, oldest first.
+func (o *Operation) countRetry(log []Operation) int {
+	for _, earlier := range slices.Backward(log) {
+		if earlier.ID >= o.ID || !o.isSameCommand(earlier) {
+			continue
+		}
+
+		if earlier.Result == Done && o.Job == "" {
+			return 0
+		}
+
+		return earlier.Retry + 1
+	}
+
+	return 0
+}
+
+// IsSuperseded reports whether the operation is a retry that one of the later operations has repeated. The first and the
+// last run of a command are never superseded, and neither is the last one with a note.
+func (o *Operation) IsSuperseded(later []Operation) bool {
+	if o.Retry == 0 || o.Result == Running {
+		return false
+	}
+
+	next := slices.IndexFunc(later, o.isSameCommand)
+
+	return next >= 0 && later[next].Retry > 0 && later[next].Note == o.Note
+}
+
 // Begin adds the operation to the audit log, and marks it as running until end is called or held ends. To keep the log
-// small, it first deletes entries beyond the last 100 or older than 90 days.
+// small, it first deletes old entries.
 func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (held context.Context, end func(), err error) {
-	if err := trimAuditLog(ctx, keys, h.Since); err != nil {
+	log, err := listAuditLog(ctx, keys)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	log = lists.Without(log, func(entry Operation) bool { return entry.ID == o.ID }) // Begin is repeated after an outage
+	o.Retry = o.countRetry(log)
+
+	if err := trimAuditLog(ctx, keys, append(log, *o), h.Since); err != nil {
 		return nil, nil, err
 	}
 
@@ -89,22 +139,37 @@ const (
 	maxAgeDays    = 90
 )
 
-// trimAuditLog deletes expired entries, and makes room for one new entry.
-func trimAuditLog(ctx context.Context, keys Keys, now time.Time) error {
-	var entries []string
+// listAuditLog returns all stored entries, oldest first. An unreadable entry has only its ID.
+func listAuditLog(ctx context.Context, keys Keys) (log []Operation, err error) {
+	err = keys.List(ctx, operationPrefix, func(key string, text []byte) {
+		id := strings.TrimPrefix(key, operationPrefix)
 
-	if err := keys.List(ctx, operationPrefix, func(key string, _ []byte) { entries = append(entries, key) }); err != nil {
-		return err
-	}
+		entry, err := Decode[Operation](text, id)
+		if err != nil {
+			entry = &Operation{ID: id}
+		}
 
-	oldest := operationPrefix + now.AddDate(0, 0, -maxAgeDays).Format(idTimeLayout)
+		log = append(log, *entry)
+	})
 
-	for i, key := range entries {
-		if i > len(entries)-maxOperations && key >= oldest {
+	return log, err
+}
+
+// trimAuditLog deletes the entries of log that exceed the limits. Superseded retries are counted separately, so that a
+// timer that repeats a failing command does not displace the other commands.
+func trimAuditLog(ctx context.Context, keys Keys, log []Operation, now time.Time) error {
+	oldest := now.AddDate(0, 0, -maxAgeDays).Format(idTimeLayout)
+	counts := make(map[bool]int)
+
+	for i, entry := range slices.Backward(log) {
+		isSuperseded := entry.IsSuperseded(log[i+1:])
+		counts[isSuperseded]++
+
+		if counts[isSuperseded] <= maxOperations && entry.ID >= oldest {
 			continue
 		}
 
-		if err := Delete(ctx, keys, key); err != nil {
+		if err := Delete(ctx, keys, operationPrefix+entry.ID); err != nil {
 			return err
 		}
 	}

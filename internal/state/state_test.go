@@ -207,6 +207,46 @@ func TestOldOperationsAreDeleted(t *testing.T) {
 	}
 }
 
+func TestRetriesDoNotDisplaceOtherCommands(t *testing.T) {
+	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+
+	run := func(command, result string) {
+		now = now.Add(time.Minute)
+		h := state.NewHolder(command, "ann@a", 7, now)
+		o := state.NewOperation(h, nil)
+		_, end, err := o.Begin(t.Context(), keys, h)
+		must(t, err)
+		must(t, o.End(t.Context(), keys, now, result, nil))
+		end()
+	}
+
+	run("scale-in", state.Done)
+
+	for range 60 { // two timers
+		run("prune", "partial")
+		run("fence", "failed")
+	}
+
+	run("prune", state.Done)
+	run("prune", state.Done)
+
+	log, err := state.Operations(t.Context(), keys)
+	must(t, err)
+
+	got := ""
+
+	for i, o := range log {
+		if !o.IsSuperseded(log[i+1:]) {
+			got += fmt.Sprintf("%s %d; ", o.Command, o.Retry)
+		}
+	}
+
+	if want := "scale-in 0; prune 0; fence 0; fence 59; prune 60; prune 0; "; got != want || len(log) != 106 {
+		t.Errorf("got %q and %d entries, want %q and 106", got, len(log), want)
+	}
+}
+
 // lock acquires the cluster lock. pass is called for each second of waiting.
 func lock(
 	t *testing.T, keys state.Keys, actor string, pid int, pass func(),
