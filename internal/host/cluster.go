@@ -53,6 +53,8 @@ type Cluster struct {
 	State   state.Keys
 	Actor   string
 	Removed state.RemovedHosts
+	// Reason is the value of --reason, for the host records.
+	Reason string
 
 	// LogIn connects to "host:port". It is nil without a topology, which supplies the SSH settings.
 	LogIn func(ctx context.Context, address string, sudo bool) (Runner, error)

@@ -226,6 +226,13 @@ func (d *Deployment) SaveHostRecord(ctx context.Context, h state.RemovedHost) er
 	h.ID, h.Address, h.Node, h.Addresses = d.StoreID, d.Address, d.Instance.ID, d.Instance.Addresses()
 	h.Actor, h.Since = d.Cluster.Actor, d.Cluster.PDNow().UTC()
 
+	earlier := d.Cluster.Removed.Of(d.StoreID)
+	h.Reason = cmp.Or(d.Cluster.Reason, earlier.Reason)
+
+	if h.Items == nil {
+		h.Items = earlier.Items
+	}
+
 	if !h.Clean {
 		h.Instance = d.Instance
 	}

@@ -34,7 +34,34 @@ type RemovedHost struct {
 	Instance *topology.Instance `json:"instance,omitempty"`
 	Actor    string             `json:"actor"` // user@host
 	Since    time.Time          `json:"since"`
+	// Reason is the value of --reason.
+	Reason string `json:"reason,omitempty"`
+	// Items lists what the teardown has deleted or left. It is only displayed, and approves nothing.
+	Items []HostItem `json:"items,omitempty"`
 }
+
+// A HostItem is a directory or a systemd unit of a removed store.
+type HostItem struct {
+	// Name is an absolute path, or the name of a unit.
+	Name string `json:"name"`
+	// Action is deleted, moved, disabled or left.
+	Action string `json:"action"`
+	// Unconfirmed is set if the action was planned, and ebb has not recorded its success.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Bytes is the size of the store's files before the action, or 0 if it is unknown.
+	Bytes   uint64 `json:"bytes,omitempty"`
+	MovedTo string `json:"moved_to,omitempty"`
+	// Kept names the entries that ebb did not recognize, and left in the directory. A long list is abbreviated.
+	Kept string `json:"kept,omitempty"`
+}
+
+// The actions of a [HostItem].
+const (
+	ItemDeleted  = "deleted"
+	ItemMoved    = "moved"
+	ItemDisabled = "disabled"
+	ItemLeft     = "left"
+)
 
 // key returns the store ID, because a store on another machine can reuse the address. For a node that PD
 // had no record of, it returns the address. Such a record does not apply to any store.

@@ -23,6 +23,8 @@ type UndoRecord struct {
 	// Since is the start time of the scale-in. Actor is the user@host that started it.
 	Since time.Time `json:"since"`
 	Actor string    `json:"actor"`
+	// Reason is the value of --reason.
+	Reason string `json:"reason,omitempty"`
 }
 
 // UndoRecords indexes undo records by store ID.

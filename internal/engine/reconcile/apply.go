@@ -280,6 +280,7 @@ func (p *Pass) writeUndoRecord(ctx context.Context, s *change.PlannedStore) erro
 		EvictLeader: s.EvictLeader,
 		Regions:     s.Regions,
 		Actor:       p.r.env.Actor,
+		Reason:      p.r.reason(),
 		Since:       p.Session.Now().UTC().Truncate(time.Second),
 	}
 

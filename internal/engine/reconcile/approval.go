@@ -59,6 +59,18 @@ func (r *Reconciler) jobID() string {
 	return r.approval.job.ID
 }
 
+// reason returns the value of --reason, or else the reason of the job that the command continues.
+func (r *Reconciler) reason() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.config.Reason != "" || r.approval.job == nil {
+		return r.config.Reason
+	}
+
+	return r.approval.job.Reason
+}
+
 // approvedSpec returns a copy of the approval of this process.
 func (r *Reconciler) approvedSpec() job.Spec {
 	r.mu.Lock()

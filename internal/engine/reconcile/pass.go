@@ -42,6 +42,7 @@ func (p *Pass) HostCluster(ctx context.Context, ssh *session.SSHOptions) (*host.
 	}
 
 	site, err := p.Session.HostCluster(ctx, p.dialer, ssh)
+	site.Reason = p.r.reason()
 	site.Notify = p.Session.Env.ProgressOnce
 
 	return site, err

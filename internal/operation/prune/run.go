@@ -26,6 +26,8 @@ type hostRun struct {
 	startedOn string
 	// isUnitRemoved is set once this run has removed the unit file of the store.
 	isUnitRemoved bool
+	// commands are the steps that run a command on the host.
+	commands []*hostCommand
 	// failure is the error of a step on the host.
 	failure error
 }
@@ -95,7 +97,7 @@ func (td *teardown) prepareHost(ctx context.Context, now host.StoreList) error {
 
 	if machine := td.facts.Value("machine"); td.StoreID != 0 && td.run.startedOn != machine && !td.plan.DeletesNothing {
 		td.run.startedOn = machine
-		if err := td.SaveHostRecord(ctx, state.RemovedHost{StartedOn: machine}); err != nil {
+		if err := td.SaveHostRecord(ctx, state.RemovedHost{StartedOn: machine, Items: td.listItems()}); err != nil {
 			return err
 		}
 	}

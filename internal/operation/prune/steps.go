@@ -79,6 +79,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 			Abandoned: td.isAbandoned(),
 			Destroyed: td.isDestroyed(),
 			StartedOn: td.run.startedOn,
+			Items:     td.listItems(),
 		}
 
 		err := td.SaveHostRecord(ctx, record)
@@ -103,11 +104,16 @@ func (td *teardown) addStep(s change.Step, do func(context.Context) error) {
 
 // addCommand adds a step that runs a command on the host.
 func (td *teardown) addCommand(s change.Step, command sshexec.Cmd) {
+	planned := &hostCommand{step: s}
+	td.run.commands = append(td.run.commands, planned)
+
 	td.addStep(s, func(ctx context.Context) error {
 		return td.runOnHost(ctx, func(ctx context.Context) error {
 			if _, err := td.run.runner.Run(ctx, command); err != nil {
 				return td.explainRemovalError(s, fmt.Errorf("%s: %w", s.Text, err))
 			}
+
+			planned.hasSucceeded = true
 
 			if s.Kind == change.StepRemoveUnitFile && s.Unit == td.Instance.Unit {
 				td.run.isUnitRemoved = true
