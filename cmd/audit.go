@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/cmd/render"
 	"ebb/internal/analysis/advice"
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
@@ -19,9 +18,7 @@ import (
 	"ebb/internal/observe/jobview"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/session"
-	"ebb/internal/state"
 	"ebb/internal/text/humanize"
-	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -55,30 +52,31 @@ func newAuditCommand(env *Env) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:        "audit [CLUSTER] [-N NODE[,NODE]]",
-		Short:      "Show past commands, jobs and migrations",
+		Short:      "Show who removed which stores, when and why",
 		SuggestFor: []string{"history", "journal", "log", "logs", "report"},
-		Long: `Show the history of a cluster in four tables:
+		Long: `Show one line for each removal of a store: when it started, its result, who
+started it, and why (the value of --reason). A second table lists the commands
+that changed the cluster, from any machine. Of a command that was retried, it
+shows the first and the last run. Under sudo, ebb records SUDO_USER.
 
-  Commands       who changed the cluster, from any machine, and the result
-  Finished jobs  what was approved; ebb display shows the unfinished jobs
-  Stores         the current state of each affected store
-  Migrations     the duration, the stalls and the write latency of each scale-in
+Scale-ins started by tiup or pd-ctl are also listed. They have no date and no
+user, because PD does not record them.
 
-Scale-ins started by tiup or pd-ctl are also listed. They have no date, because
-PD does not record one.
+--html saves a report for a change ticket: one self-contained page with the
+approvals, a timeline, what was deleted or left on each host, and charts of the
+migrations. Use -N or --since to select the change.
 
-The audit log is stored in PD's etcd under /ebb/. It keeps up to 100 commands
-from the last 90 days, and all stores that ebb has removed.
+The history is stored in PD's etcd under /ebb/. It keeps all stores that ebb has
+removed, and up to 100 commands from the last 90 days, not counting retries.
 
-The migrations are based on samples that ebb records when it starts a scale-in
-and while it waits for one. This machine keeps them for 30 days. If PD is
-unreachable, ebb still shows them, and exits with 9. --html saves them as a
-self-contained web page, with charts of the Region counts and the write latency.` +
+Stalls, write latencies and charts are based on samples that ebb records while
+it waits for a scale-in. This machine keeps them for 30 days. If PD is
+unreachable, ebb still shows them, and exits with 9.` +
 			readExitStatus(ExitInconclusive),
 		Example: `  # Show the last 30 days
   ebb audit prod --since 30d
 
-  # Save the migration of one store as a web page
+  # Save a report on one store for a change ticket
   ebb audit prod -N 10.0.1.7:20160 --html report.html
 
   # List the stores that were removed
@@ -90,7 +88,7 @@ self-contained web page, with charts of the Region counts and the write latency.
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	c.Flags().StringVar(&opts.since, "since", "", "show only entries since `TIME`: a date, or an age such as 7d")
-	c.Flags().StringVar(&opts.html, "html", "", "save the migrations as a web page with charts in `FILE`")
+	c.Flags().StringVar(&opts.html, "html", "", "save a report as a web page in `FILE`")
 
 	return c
 }
@@ -137,24 +135,25 @@ func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
 			advice.New("to show all entries: %v", advice.Audit.On(sess.ClusterArgs)).Line()))
 	}
 
+	report := o.newReport(env, args, sess, doc)
+
 	if o.html != "" {
-		if err := o.savePage(env, doc); err != nil {
+		if err := o.savePage(env, report); err != nil {
 			return cmp.Or(samplesErr, err)
 		}
 	}
 
 	err = o.show(ctx, env, doc, func(*ui.Output) {
+		report.PrintTables(env.Streams.Out)
+		report.PrintStalls(env.Streams.Err)
+
 		if sess == nil {
-			doc.writeTables(env, time.UTC)
 			return
 		}
 
-		zone := sess.Now().Location()
-		doc.writeTables(env, zone)
-
 		if len(doc.Operations)+len(o.nodes) == 0 {
 			env.printMessage(kindNote, "ebb has made no changes to this cluster since %s",
-				cmp.Or(formatDate(since, zone), "90 days ago"))
+				cmp.Or(report.FormatDate(since), "90 days ago"))
 		}
 
 		doc.writeNotes(env, sess.ClusterArgs, jobview.RunningTeardowns(ctx, sess), sess.Now())
@@ -204,41 +203,6 @@ func (o *auditOptions) loadRecords(
 	return sess, nil
 }
 
-// resultLabels replaces the stored results that are unclear in a table.
-var resultLabels = map[string]string{
-	"usage":       "failed",
-	"in-progress": "wait ended",
-	"partial":     "partly done",
-	"unreachable": "PD unreachable",
-}
-
-// writeTables prints each table that has rows on stdout, and the stalls on stderr.
-func (doc *auditDocument) writeTables(env *Env, zone *time.Location) {
-	type table struct {
-		title string
-		rows  [][]ui.Cell
-	}
-
-	out := env.Streams.Out
-	tables := []table{
-		{"Commands", lists.Map(doc.Operations, func(o state.Operation) []ui.Cell { return operationRow(o, zone) })},
-		{"Finished jobs", render.FinishedJobRows(doc.Jobs, zone)},
-		{"Stores", lists.Map(doc.Stores, func(s *audit.StoreHistory) []ui.Cell { return historyRow(s, zone) })},
-		{"Migrations", lists.Map(doc.ScaleIns, render.MigrationRow)},
-	}
-
-	for i, t := range lists.Where(tables, func(t table) bool { return len(t.rows) > 0 }) {
-		if i > 0 {
-			out.Blank()
-		}
-
-		out.Line(ui.Bold, t.title)
-		out.Table(t.rows)
-	}
-
-	render.Stalls(env.Streams.Err, doc.ScaleIns)
-}
-
 // writeNotes prints the remaining work on stderr.
 func (doc *auditDocument) writeNotes(
 	env *Env, clusterArgs string, teardowns map[cluster.StoreID]advice.RunningJob, now time.Time,
@@ -247,7 +211,11 @@ func (doc *auditDocument) writeNotes(
 	commands := make(map[string]advice.Command)
 
 	for _, s := range doc.Stores {
-		if s.ReplacedBy != 0 {
+		if s.ID == 0 { // doc.Hosts has the node
+			continue
+		}
+
+		if s.ReplacedBy != 0 && s.State == cluster.StateTombstone {
 			env.printMessage(kindNote, "store %d has reused the address of store %d, so there is nothing to prune",
 				s.ReplacedBy, s.ID)
 		} else if running, ok := teardowns[s.ID]; ok && nextCommandByState[s.State].action == advice.Prune {
@@ -275,76 +243,4 @@ func (doc *auditDocument) writeNotes(
 	}
 
 	env.printMessage(kindNote, "times are in %s; stores pruned by tiup or pd-ctl may be missing", now.Format("MST"))
-}
-
-// operationRow defines the columns of the table of commands.
-func operationRow(o state.Operation, zone *time.Location) []ui.Cell {
-	result, style := resultLabels[o.Result], ui.Yellow
-	if o.Result == ExitDone.String() {
-		result, style = o.TargetPhase, ui.Green
-	}
-
-	if o.Result == ExitInProgress.String() { // the rest, such as "the scale-in continues", was true only then
-		o.Error, _, _ = strings.Cut(o.Error, "; ")
-	}
-
-	return []ui.Cell{
-		ui.Text("When", 0, formatDate(o.StartedAt, zone)),
-		ui.Text("Who", 0, o.Actor).WithMinWidth(12),
-		ui.Text("What", 0, o.Command),
-		ui.Text("Store", 0, formatStores(o.Stores...)).WithMinWidth(20),
-		ui.Text("Result", 0, cmp.Or(result, o.Result)).WithStyle(style),
-		ui.Text("Note", 1, cmp.Or(o.Error, o.Note, o.Reason)).Optional(),
-	}
-}
-
-// historyRow defines the columns of the table of stores.
-func historyRow(s *audit.StoreHistory, zone *time.Location) []ui.Cell {
-	style := ui.Green
-	if s.IsUnfinished() {
-		style = ui.Yellow
-	}
-
-	now := s.State
-	if s.FilesLeft {
-		now += ", files left"
-	}
-
-	return []ui.Cell{
-		ui.Text("Store", 0, formatStores(s.StoreRef)),
-		ui.Text("State", 0, now).WithStyle(style),
-		ui.Text("Started", 0, formatDate(s.StartedAt, zone)),
-		ui.Text("By", 0, cmp.Or(s.StartedBy, "not ebb")),
-		ui.Text("Ended", 1, formatDate(s.EndedAt, zone)).Optional(),
-		ui.Text("Ended by", 2, s.EndedBy).Optional(),
-	}
-}
-
-// formatDate formats a time in a time zone. It returns "" for the zero time.
-func formatDate(at time.Time, zone *time.Location) string {
-	if at.IsZero() {
-		return ""
-	}
-
-	return at.In(zone).Format("2006-01-02 15:04")
-}
-
-// formatStores formats a single store with its address, and several stores as a list of IDs.
-func formatStores(stores ...state.StoreRef) string {
-	var ids []cluster.StoreID
-
-	for _, s := range stores {
-		switch {
-		case len(stores) > 1 || s.Address == "":
-			ids = append(ids, s.ID)
-
-		case s.ID == 0:
-			return s.Address
-
-		default:
-			return fmt.Sprintf("%d (%s)", s.ID, s.Address)
-		}
-	}
-
-	return cluster.IDList(ids)
 }

@@ -3,7 +3,6 @@ package cmd
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"ebb/internal/observe/sampling"
 	"ebb/internal/session"
 	"ebb/internal/state"
+	"ebb/pdclient/cluster"
 )
 
 // findOnlySampledCluster returns the ID of the only cluster of which this machine has samples, or 0.
@@ -45,14 +45,28 @@ func (o *auditOptions) findClusterID(env *Env, sess *session.Session) uint64 {
 	return id
 }
 
-// savePage writes the sampled scale-ins to the file of --html.
-func (o *auditOptions) savePage(env *Env, doc *auditDocument) error {
-	if len(doc.ScaleIns) == 0 {
-		return newNoSamplesError()
+// newReport returns the history with the facts that identify it. sess is nil if PD was not read.
+func (o *auditOptions) newReport(env *Env, args []string, sess *session.Session, doc *auditDocument) *render.Audit {
+	report := &render.Audit{
+		History: &doc.History,
+		Cluster: cluster.Ref{ID: doc.Cluster.ID, Name: withDefaultCluster(env, o.Options, args...).Cluster},
+		Nodes:   o.nodes,
+		Since:   o.since,
+		Actor:   env.Actor,
+		Version: env.Version,
+		Now:     env.Now(),
 	}
 
-	page := func(w io.Writer) error { return render.Page(w, fmt.Sprint("cluster ", doc.Cluster.ID), doc.ScaleIns) }
-	if err := writePage(o.html, page); err != nil {
+	if sess != nil {
+		report.Cluster.Name, report.Now, report.HasRecords = sess.Name(), sess.Now(), true
+	}
+
+	return report
+}
+
+// savePage writes the report to the file of --html.
+func (o *auditOptions) savePage(env *Env, report *render.Audit) error {
+	if err := writePage(o.html, report.WritePage); err != nil {
 		return err
 	}
 

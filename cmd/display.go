@@ -38,7 +38,7 @@ record. "Removed (not cleaned)" means that its host still needs ebb prune, and
 
 The unfinished jobs follow the table. A job is an approved plan of scale-in,
 prune or force-remove. ebb shows who approved it, whether a process runs it, and
-what each store waits for. For finished jobs, run ebb audit.
+what each store waits for. For past removals, run ebb audit.
 
 At the end, ebb reports problems, the progress of any scale-in, and
 differences between the topology and PD. To find out whether a slow store is

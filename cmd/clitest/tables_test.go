@@ -108,9 +108,9 @@ func TestTables(t *testing.T) {
 	fill := strings.NewReplacer("$PD", pd.URLs()[0], "$CALM", other.URLs()[0], "topology.yaml", topologyFile)
 	env, _ := newTableEnv(t, pd, home)
 	for _, line := range []string{
-		"scale-in -u $CALM -N 4 --yes",
-		"cancel-offline -u $CALM -N 4 --yes",
-		"scale-in -u $CALM -N 3 --yes",
+		"scale-in -u $CALM -N 2 --yes",
+		"cancel-offline -u $CALM -N 2 --yes",
+		"scale-in -u $CALM -N 3 --yes --reason CHG-1042",
 	} {
 		cmd.Run(context.Background(), env, strings.Fields(fill.Replace(line)))
 	}

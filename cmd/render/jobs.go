@@ -53,26 +53,6 @@ func countJobLines(jobs []jobview.JobView) (lines int) {
 	return lines
 }
 
-// FinishedJobRows returns a table with a row for each store of the jobs.
-func FinishedJobRows(jobs []jobview.JobView, zone *time.Location) (rows [][]ui.Cell) {
-	for _, j := range jobs {
-		for _, s := range j.Stores {
-			rows = append(rows, []ui.Cell{
-				ui.Text("Job", 0, j.ID),
-				ui.Text("Approved", 4, j.CreatedAt.In(zone).Format("2006-01-02 15:04")),
-				ui.Text("By", 2, j.Actor),
-				ui.Text("What", 0, j.Command),
-				ui.Text("Store", 0, s.Key()),
-				ui.Text("Target", 0, describeTarget(s)),
-				ui.Text("Options", 1, strings.Join(jobOptions(&j.Spec), " ")).Optional(),
-				ui.Text("Reason", 3, j.Reason).Optional(),
-			})
-		}
-	}
-
-	return rows
-}
-
 // JobApproval prints who approved a job, when, why, and with which options.
 func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
 	o.Hang("  Approved  ", fmt.Sprintf("by %s, %s ago (%s)",

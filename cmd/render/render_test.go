@@ -70,7 +70,7 @@ func labelled(pairs ...string) func(*cluster.Store) {
 	}
 }
 
-func state(st cluster.StoreState) func(*cluster.Store) {
+func inState(st cluster.StoreState) func(*cluster.Store) {
 	return func(s *cluster.Store) { s.State, s.StateName = st, st.String() }
 }
 
@@ -95,9 +95,9 @@ func newTestInventory(t *testing.T) *display.Inventory {
 		},
 		Stores: []cluster.Store{
 			store(1, "10.0.2.1:20160", labelled("zone=北京一区", "host=主机-01")),
-			store(2, "10.0.2.2:20160", state(cluster.Offline), labelled("zone=上海", "host=主机-02")),
+			store(2, "10.0.2.2:20160", inState(cluster.Offline), labelled("zone=上海", "host=主机-02")),
 			store(3, "10.0.2.3:20160", silent(95*time.Second, cluster.StateDisconnected), labelled("zone=\x1b[31m北京")),
-			store(4, "10.0.2.4:20160", state(cluster.Tombstone), silent(50*time.Hour, cluster.StateTombstone)),
+			store(4, "10.0.2.4:20160", inState(cluster.Tombstone), silent(50*time.Hour, cluster.StateTombstone)),
 			store(7, "10.0.3.1:3930", labelled("engine=tiflash")),
 			store(9007199254740993, "10.0.9.9:20160", func(s *cluster.Store) { s.LastHeartbeat = time.Time{} }),
 		},

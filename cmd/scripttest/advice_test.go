@@ -65,9 +65,10 @@ var adviceExemptions = []struct {
 	{regexp.MustCompile(`^hint: (did you mean|.*to (speed up a|cancel the|stop the) \S+, use) `), "it corrects a usage error"},
 }
 
-// quotesInput matches the lines that repeat a wrong command line, or the flags with which a job was approved.
+// quotesInput matches the lines that repeat a wrong command line, the flags with which a job was approved, or
+// the error of a past command in ebb audit.
 var quotesInput = regexp.MustCompile(`unknown (flag|speed|risk)|no check reports that risk|invalid argument|chose --|` +
-	`^  Options +--|\S@\S+  .*  --`)
+	`^  Options +--|\S@\S+  +--`)
 
 var placeholder = regexp.MustCompile(`\b[A-Z]{2,}\b`)
 

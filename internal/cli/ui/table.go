@@ -16,11 +16,12 @@ import (
 type Cell struct {
 	Name, Text string
 
-	style     Style
-	align     tw.Align
-	dropOrder int
-	minWidth  int
-	optional  bool
+	style       Style
+	align       tw.Align
+	dropOrder   int
+	minWidth    int
+	optional    bool
+	splitsWords bool
 }
 
 // Wide is the drop order of a column that is shown only with --wide.
@@ -61,6 +62,13 @@ func (c Cell) Optional() Cell {
 // truncated.
 func (c Cell) WithMinWidth(least int) Cell {
 	c.minWidth = least
+	return c
+}
+
+// SplitWords continues a long word on the next line instead of truncating it. It is for free text, which can be
+// a URL, or Chinese without spaces.
+func (c Cell) SplitWords() Cell {
+	c.splitsWords = true
 	return c
 }
 
@@ -177,6 +185,9 @@ func fitColumns(columns []column, width int) (_ []column, missing []string) {
 func (c *column) wrap() (cut bool) {
 	for i, cell := range c.cells {
 		lines := Wrap(cell.Text, c.width)
+		if c.splitsWords {
+			lines = splitLines(lines, c.width)
+		}
 
 		for j, line := range lines {
 			lines[j] = truncate(line, c.width)
@@ -187,6 +198,25 @@ func (c *column) wrap() (cut bool) {
 	}
 
 	return cut
+}
+
+// splitLines breaks the lines that are wider than width between two characters.
+func splitLines(lines []string, width int) (split []string) {
+	for _, line := range lines {
+		part := ""
+
+		for _, char := range line {
+			if Width(part+string(char)) > width {
+				split, part = append(split, part), ""
+			}
+
+			part += string(char)
+		}
+
+		split = append(split, part)
+	}
+
+	return split
 }
 
 // redundantReset matches the second color reset that tablewriter adds after the padding of a colored cell.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
 	"ebb/internal/observe/jobview"
@@ -16,11 +17,18 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/state"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
-// StateNotClean is the state of a removed store whose host still has to be cleaned.
-const StateNotClean = "not clean"
+// The states of a store, besides Offline and Tombstone.
+const (
+	StateUp       = "Up"
+	StateRemoved  = "Removed"
+	StateNotClean = "not clean" // the node has left the topology, and its host still has to be cleaned
+	StateNotInPD  = "not in PD" // another tool, or PD itself, has deleted the record
+)
 
 // History lists the changes to a cluster and their outcome. If PD was not read, it has only ScaleIns.
 type History struct {
@@ -34,7 +42,7 @@ type History struct {
 	Speed *limits.Speed `json:"speed,omitempty"`
 	// Hosts lists the hosts that still need cleanup.
 	Hosts []state.RemovedHost `json:"hosts,omitzero"`
-	// Jobs lists the finished jobs, oldest first.
+	// Jobs lists the jobs, oldest first.
 	Jobs []jobview.JobView `json:"jobs,omitzero"`
 	// ScaleIns has the migrations that this machine has sampled, oldest first. A store can appear more than once.
 	ScaleIns []*sampling.ScaleIn `json:"scale_ins"`
@@ -47,13 +55,16 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	undoRecords, undoErr := sess.UndoRecords(ctx)
 	own := sess.Limits(ctx, sess.Snap)
 	hosts, hostsErr := state.ReadHosts(ctx, sess.State)
-	_, jobs, jobsErr := jobview.Load(ctx, sess, own)
+	unfinished, jobs, jobsErr := jobview.Load(ctx, sess, own)
 
 	for _, err := range []error{operationsErr, undoErr, own.Err, hostsErr, jobsErr} {
 		if err != nil {
 			return nil, failure.Inconclusive.Wrap(err, "")
 		}
 	}
+
+	jobs = append(jobs, unfinished...)
+	slices.SortStableFunc(jobs, func(a, b jobview.JobView) int { return a.CreatedAt.Compare(b.CreatedAt) })
 
 	// The lists are not nil, so that JSON distinguishes an empty list from one that was not read.
 	history := &History{
@@ -65,6 +76,8 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 	}
 
 	for _, s := range storeHistories(sess.Snap, operations, undoRecords, hosts) {
+		s.addApprovals(jobs)
+
 		if s.IsUnfinished() || !s.StartedAt.Before(since) || !s.EndedAt.Before(since) {
 			history.Stores = append(history.Stores, s)
 		}
@@ -86,7 +99,7 @@ func Load(ctx context.Context, sess *session.Session, since time.Time) (*History
 
 	history.Jobs = slices.DeleteFunc(jobs, func(j jobview.JobView) bool {
 		hasRunSince := slices.ContainsFunc(history.Operations, func(o state.Operation) bool { return o.Job == j.ID })
-		return j.CreatedAt.Before(since) && !hasRunSince
+		return j.CreatedAt.Before(since) && !hasRunSince && j.State == jobview.Finished
 	})
 
 	return history, nil
@@ -126,13 +139,27 @@ type StoreHistory struct {
 	// scale-in was cancelled.
 	EndedAt time.Time `json:"ended_at,omitzero"`
 	EndedBy string    `json:"ended_by,omitempty"`
-	// ReplacedBy is the store that now has the address of this Tombstone store, or 0. The directories in the
+	// ReplacedBy is the store that now has the address of this former store, or 0. The directories in the
 	// topology then belong to the new store, so there is nothing to prune.
 	ReplacedBy cluster.StoreID `json:"replaced_by,omitzero"`
+	// Reason is the value of --reason.
+	Reason string `json:"reason,omitempty"`
+	// Regions is the Region count when ebb set the store Offline, and Migrated is how many of them have left. Both
+	// are omitted if the count is unknown.
+	Regions  int `json:"regions,omitempty"`
+	Migrated int `json:"migrated_regions,omitempty"`
+	// Items lists the directories and units that ebb has deleted or left on the host.
+	Items []state.HostItem `json:"items,omitempty"`
+	// Cancellation is set if the last job of the store was cancelled.
+	Cancellation *job.Protection `json:"cancellation,omitempty"`
+	// Rebuilt is set if force-remove --rebuild has replaced the store on its host.
+	Rebuilt bool `json:"rebuilt,omitempty"`
+	// Host is the record of the teardown, or the zero value.
+	Host state.RemovedHost `json:"-"`
 }
 
 // storeHistories merges the audit log, the undo records and the host records with PD's current stores. The
-// result is sorted by store ID.
+// result is sorted by store ID, and ends with the nodes that had none.
 func storeHistories(
 	snap *cluster.Snapshot, operations []state.Operation, undoRecords state.UndoRecords, hosts state.RemovedHosts,
 ) []*StoreHistory {
@@ -161,17 +188,18 @@ func storeHistories(
 				first := scaleIns[ref.ID]
 				byID[ref.ID] = &StoreHistory{
 					StoreRef: ref, StartedAt: first.StartedAt, StartedBy: first.Actor, EndedAt: o.StartedAt, EndedBy: o.Actor,
+					Reason: first.Reason,
 				}
 
 			case o.Command == change.OpForceRemove && !up && byID[ref.ID] == nil:
-				byID[ref.ID] = &StoreHistory{StoreRef: ref, StartedAt: o.StartedAt, StartedBy: o.Actor}
+				byID[ref.ID] = &StoreHistory{StoreRef: ref, StartedAt: o.StartedAt, StartedBy: o.Actor, Reason: o.Reason}
 			}
 		}
 	}
 
 	for id, undo := range undoRecords {
 		s := ensure(id, undo.Address)
-		*s = StoreHistory{StoreRef: s.StoreRef, StartedAt: undo.Since, StartedBy: undo.Actor}
+		*s = StoreHistory{StoreRef: s.StoreRef, StartedAt: undo.Since, StartedBy: undo.Actor, Reason: undo.Reason, Regions: undo.Regions}
 	}
 
 	for _, s := range snap.Stores {
@@ -180,55 +208,134 @@ func storeHistories(
 		}
 	}
 
-	for _, host := range hosts {
-		ensure(host.ID, host.Address)
+	var unregistered []*StoreHistory
+
+	for _, key := range slices.Sorted(maps.Keys(hosts)) {
+		if host := hosts[key]; host.ID == 0 {
+			unregistered = append(unregistered, &StoreHistory{StoreRef: state.StoreRef{Address: host.Address}, Host: host})
+		} else {
+			ensure(host.ID, host.Address).Host = host
+		}
 	}
 
 	delete(byID, 0) // ID 0 is a node that never registered as a store
 
-	for id, s := range byID {
-		s.setState(snap.Store(id), hosts)
+	all := slices.SortedFunc(maps.Values(byID), func(a, b *StoreHistory) int { return cmp.Compare(a.ID, b.ID) })
+	all = append(all, unregistered...)
 
-		for _, other := range snap.Stores {
-			if s.State == cluster.StateTombstone && !other.Gone() && other.Address == s.Address {
-				s.ReplacedBy = other.ID
-			}
-		}
+	for _, s := range all {
+		s.setState(snap.Store(s.ID), hosts)
+		s.countMigrated(snap.Store(s.ID))
+		s.findSuccessor(snap)
+		s.Items = listItems(&s.Host)
 	}
 
-	return slices.SortedFunc(maps.Values(byID), func(a, b *StoreHistory) int {
-		return cmp.Compare(a.ID, b.ID)
-	})
+	return all
 }
 
 // setState derives the state from PD's current record of the store, which is nil if PD has none.
 func (s *StoreHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
-	switch host := hosts.Of(s.ID); {
+	isClean := s.Host.Clean
+	if now != nil {
+		isClean = hosts.IsClean(now)
+	}
+
+	switch {
 	case now != nil && now.State == cluster.Up:
-		s.State = "Up"
+		s.State = StateUp
 
 	case now != nil && now.State == cluster.Offline:
 		s.State = cluster.StateOffline
 
-	case host.Clean && (now == nil || hosts.IsClean(now)):
-		s.State, s.EndedAt, s.EndedBy = "Removed", host.Since, host.Actor
+	case isClean || s.Host.Abandoned:
+		s.State, s.EndedAt, s.EndedBy = StateRemoved, s.Host.Since, s.Host.Actor
+		s.FilesLeft = !isClean
 
-	case host.Abandoned:
-		s.State, s.EndedAt, s.EndedBy = "Removed", host.Since, host.Actor
-		s.FilesLeft = true
-
-	case host.ID != 0:
+	case s.HasHostRecord():
 		s.State = StateNotClean
 
 	case now != nil:
 		s.State = cluster.StateTombstone
-	default: // another tool, or PD itself, has deleted the record
-		s.State = "not in PD"
+
+	default:
+		s.State = StateNotInPD
 	}
+}
+
+// HasHostRecord reports whether ebb has started the teardown, or has removed the node without one.
+func (s *StoreHistory) HasHostRecord() bool { return s.Host.ID != 0 || s.Host.Address != "" }
+
+// countMigrated sets Migrated from PD's current record of the store, so that it does not depend on when ebb was watching.
+func (s *StoreHistory) countMigrated(now *cluster.Store) {
+	switch {
+	case now == nil:
+		s.Migrated = s.Regions
+	case now.State == cluster.Up: // Regions have returned since the cancellation
+		s.Regions = 0
+	default:
+		s.Migrated = max(s.Regions-now.RegionCount, 0)
+	}
+}
+
+// findSuccessor sets ReplacedBy.
+func (s *StoreHistory) findSuccessor(snap *cluster.Snapshot) {
+	if s.State == StateUp {
+		return
+	}
+
+	for _, other := range snap.Stores {
+		if other.ID != s.ID && !other.Gone() && other.Address == s.Address {
+			s.ReplacedBy = other.ID
+		}
+	}
+}
+
+// addApprovals adds the facts from the jobs of the store. jobs are sorted from old to new.
+func (s *StoreHistory) addApprovals(jobs []jobview.JobView) {
+	for _, j := range jobs {
+		entry := j.Spec.Store(s.ID, s.Host.Node)
+		if entry == nil {
+			continue
+		}
+
+		s.Cancellation = entry.Cancellation()
+		s.Rebuilt = entry.Rebuild && s.Host.Abandoned
+
+		if !entry.IsCancelled() {
+			s.Reason = cmp.Or(s.Reason, j.Reason)
+		}
+
+		if s.Rebuilt {
+			s.Items = lists.Map(entry.Deletions, func(dir string) state.HostItem {
+				return state.HostItem{Name: dir, Action: state.ItemMoved}
+			})
+		}
+	}
+
+	s.Reason = cmp.Or(s.Reason, s.Host.Reason)
+}
+
+// listItems returns the recorded items of a host. Unless a deletion was started, it adds the unit and the directories
+// that the topology had.
+func listItems(host *state.RemovedHost) []state.HostItem {
+	items := slices.Clone(host.Items)
+	if host.Instance == nil || host.StartedOn != "" {
+		return items
+	}
+
+	dirs := topology.PathsOf(topology.Outermost(host.Instance.Directories()))
+
+	for _, name := range append([]string{host.Instance.Unit}, dirs...) {
+		if !slices.ContainsFunc(items, func(item state.HostItem) bool { return item.Name == name }) {
+			items = append(items, state.HostItem{Name: name, Action: state.ItemLeft})
+		}
+	}
+
+	return items
 }
 
 // IsUnfinished reports whether the store is still being scaled in, or still has to be pruned.
 func (s *StoreHistory) IsUnfinished() bool {
-	return s.State == cluster.StateOffline || s.State == StateNotClean ||
-		s.State == cluster.StateTombstone && s.ReplacedBy == 0
+	needsPrune := s.State == cluster.StateTombstone && s.ReplacedBy == 0
+	return needsPrune || s.State == cluster.StateOffline || s.State == StateNotClean
 }

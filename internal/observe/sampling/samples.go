@@ -21,6 +21,8 @@ type Measurement struct {
 	Latency time.Duration `json:"write_latency_ns,omitempty"`
 	// Gap is set if ebb was not watching just before this sample.
 	Gap bool `json:"gap_before,omitempty"`
+	// Paused is set if a pause or a closed window had stopped the migration.
+	Paused bool `json:"paused,omitempty"`
 }
 
 // Sample is an observation of one store.
@@ -31,6 +33,8 @@ type Sample struct {
 	Node    string          `json:"node,omitempty"`
 	Phase   string          `json:"phase"` // as in ebb watch
 	Stalled bool            `json:"stalled,omitempty"`
+	// InitialRegions is the Region count when the store went Offline, or 0 if it is unknown.
+	InitialRegions int `json:"initial_regions,omitempty"`
 	// Causes are the causes of a stall that were found since the last sample.
 	Causes []StallCause `json:"causes,omitempty"`
 	// Every is the longest time until the next sample, in seconds.
@@ -126,6 +130,8 @@ type ScaleIn struct {
 	LastSeen     time.Time     `json:"last_seen"`
 	Stalls       []*Stall      `json:"stalls"`
 	Measurements []Measurement `json:"measurements"`
+	// InitialRegions is the Region count at the start. Regions can leave before the first measurement.
+	InitialRegions int `json:"initial_regions"`
 
 	due, moved time.Time // when the next sample has to be there; when a Region moved last
 	regions    int       // at the last sample
@@ -140,9 +146,9 @@ type Stall struct {
 	Causes  []StallCause `json:"causes"`
 }
 
-// Moved is the number of Regions that were moved off the store while ebb was watching.
+// Moved is the number of Regions that had left the store at the last sample.
 func (s *ScaleIn) Moved() int {
-	return max(s.Measurements[0].Regions-s.regions, 0)
+	return s.InitialRegions - s.regions
 }
 
 // ScaleIns returns the scale-ins of some samples, in the order of their beginning. A store can have several.
@@ -191,8 +197,12 @@ func (s *ScaleIn) add(sample Sample) {
 	sample.Gap = unwatched && s.Measurements != nil
 	s.Measurements = append(s.Measurements, sample.Measurement)
 	s.Result, s.LastSeen, s.regions = sample.Phase, sample.Time, sample.Regions
+	s.InitialRegions = max(s.InitialRegions, sample.InitialRegions, sample.Regions)
 	s.Node = cmp.Or(sample.Node, s.Node)
 
-	// A sample can be late, because PD or this machine is busy.
-	s.due = sample.Time.Add(time.Duration(2*sample.Every+20) * time.Second)
+	// A sample can be late, because PD or this machine is busy. The single sample of another command does not
+	// shorten the interval of a process that is watching.
+	if due := sample.Time.Add(time.Duration(2*sample.Every+20) * time.Second); due.After(s.due) {
+		s.due = due
+	}
 }

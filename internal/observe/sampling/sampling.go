@@ -63,14 +63,15 @@ func (s *Sampler) RecordEvent(e progress.Event) {
 	}
 
 	sample := Sample{
-		Measurement: Measurement{Time: e.At, Regions: w.Regions, Latency: s.latency},
-		StoreID:     w.ID,
-		Address:     w.Address,
-		Node:        w.Node,
-		Phase:       string(w.Phase),
-		Stalled:     w.IsStalled(),
-		Causes:      s.causes[w.ID],
-		Every:       max(pause, s.interval).Seconds(),
+		Measurement:    Measurement{Time: e.At, Regions: w.Regions, Latency: s.latency, Paused: w.Movement.State == movement.Paused},
+		InitialRegions: w.InitialRegions,
+		StoreID:        w.ID,
+		Address:        w.Address,
+		Node:           w.Node,
+		Phase:          string(w.Phase),
+		Stalled:        w.IsStalled(),
+		Causes:         s.causes[w.ID],
+		Every:          max(pause, s.interval).Seconds(),
 	}
 
 	s.last[w.ID], s.causes[w.ID] = e.At, nil
