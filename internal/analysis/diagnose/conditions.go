@@ -347,11 +347,25 @@ func checkProcesses(a *analyzer) {
 		default:
 			f.withEvidence("%s", humanize.Inflect(len(up), a.describeReplacement(up)))
 
-			if process := a.Hosts[first]; allSurvive && process.RemovalCondition() != "" {
-				f.Remediation = addAlternative(f.Remediation, advice.New("%s: %v", process.RemovalCondition(), a.recommendRemoval(up)))
+			if removal := a.offerRemoval(a.Hosts[first], up); allSurvive && !removal.IsZero() {
+				f.Remediation = addAlternative(f.Remediation, removal)
 			}
 		}
 	}
+}
+
+// offerRemoval returns the alternative to a repair of the process, or no advice if its fault calls for none.
+func (a *analyzer) offerRemoval(process liveness.Process, stores storeList) advice.Advice {
+	switch {
+	case process.RemovalCondition() != "":
+		return advice.New("%s: %v", process.RemovalCondition(), a.recommendRemoval(stores))
+	case !process.HasUnexplainedExit():
+		return advice.Advice{}
+	case a.lacksTargets(stores):
+		return advice.New("if it cannot be repaired, %v", a.recommendRebuild(stores[:1]))
+	}
+
+	return advice.New("if it cannot be repaired: %v", a.recommend(advice.ScaleIn, stores, advice.ThenPrune))
 }
 
 // lacksTargets reports whether silent stores have replicas that no other store can take.

@@ -398,11 +398,14 @@ func (h *Process) fault() processFault {
 			manual("on HOST: SYSTEMCTL start UNIT")}
 	}
 
-	return processFault{
-		"{fails|fail} to start: {its process on HOST exits|their processes on HOST exit} without logging a reason",
-		manual("on HOST: journalctl -u UNIT -n 50"),
-	}
+	return processFault{unexplainedExit, manual("on HOST: journalctl -u UNIT -n 50")}
 }
+
+const unexplainedExit = "{fails|fail} to start: {its process on HOST exits|their processes on HOST exit} without logging a reason"
+
+// HasUnexplainedExit reports whether the process exits without logging a reason. Any start error can look like that,
+// because TiKV does not flush its FATAL line before it exits (fatal! in components/server/src/setup.rs, TiKV 8.5.7).
+func (h *Process) HasUnexplainedExit() bool { return h.fault().summary == unexplainedExit }
 
 // ExplainSilentStores returns findings that explain why stores send no heartbeats, one per distinct fault, with the
 // fastest remediation first. clusterArgs selects the cluster in advice.
@@ -431,6 +434,10 @@ func ExplainSilentStores(hosts map[cluster.StoreID]Process, clusterArgs string) 
 
 		if means := classifyStartError(first.LastError).detail; means != "" {
 			f.Evidence = []string{means}
+		}
+
+		if first.HasUnexplainedExit() {
+			f.Evidence = append(f.Evidence, "a store can exit before its error reaches the log, for example if its data is damaged")
 		}
 
 		if first.LastError != "" {
