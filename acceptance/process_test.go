@@ -191,10 +191,10 @@ func (p *process) decode(documentType string, document any) {
 	p.c.t.Fatalf("%s: printed no document of the type %s\n%s", p.line, documentType, p.text())
 }
 
-// commandPattern matches an ebb command for the cluster, up to the end of its line or clause.
-var commandPattern = regexp.MustCompile(`(?m)(ebb (?:[a-z-]+ ){1,2}lab\b.*?)(?:$|[;,] | +\()`)
+// commandPattern matches an ebb or tiup command for the cluster, up to the end of its line or clause.
+var commandPattern = regexp.MustCompile(`(?m)((?:ebb|tiup) (?:[a-z-]+ ){1,2}lab\b.*?)(?:$|[;,] | +\()`)
 
-// printedCommand returns the first ebb command in the output that contains the text.
+// printedCommand returns the first command in the output that contains the text.
 func (p *process) printedCommand(text string) string {
 	p.c.t.Helper()
 

@@ -56,8 +56,8 @@ func TestOrphanPeers(t *testing.T) {
 	dead.expectState("absent")
 
 	// While the topology has the node, its store could still return.
-	c.start("ebb orphans apply lab --include-wait --yes").expectExit(exitRefused)
-	c.run("tiup cluster scale-in lab -N %s --force --yes", dead.address)
+	refusal := c.start("ebb orphans apply lab --include-wait --yes").expectExit(exitRefused)
+	c.run("%s --yes", refusal.printedCommand("tiup cluster scale-in"))
 
 	// ebb holds the peers back until their Regions have reported to the restarted PD.
 	c.waitUntil("ebb can remove every orphan peer", func() bool {

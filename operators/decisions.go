@@ -26,9 +26,10 @@ const (
 
 // Values of [Decision.Reason] that a caller can resolve with its own checks or options.
 const (
-	ReasonPDRepairs   = "pd-repairs-it"    // PD will replace the peer
-	ReasonNetwork     = "network"          // a voter is in [Evaluator.Partitioned]
-	ReasonProcessRuns = "process-responds" // [RemovedStore.Running] is set
+	ReasonPDRepairs   = "pd-repairs-it"     // PD will replace the peer
+	ReasonNetwork     = "network"           // a voter is in [Evaluator.Partitioned]
+	ReasonProcessRuns = "process-responds"  // [RemovedStore.Running] is set
+	ReasonInTopology  = "store-in-topology" // [RemovedStore.MayBeInTopology] is set
 )
 
 const (
@@ -158,11 +159,10 @@ var (
 	}
 
 	inTopology = Decision{
-		Verdict: Refuse,
-		Reason:  "store-in-topology",
-		Text:    "the topology has a store that is unknown to PD, which may be this store",
-		Remediation: restart + "if its machine is lost, remove the node from the topology first: " +
-			"tiup cluster scale-in --force",
+		Verdict:     Refuse,
+		Reason:      ReasonInTopology,
+		Text:        "the topology has a store that is unknown to PD, which may be this store",
+		Remediation: restart + "if its machine is lost, remove the node from the topology first",
 	}
 
 	tombstoneEarly = Decision{

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/machine"
 	"ebb/internal/failure"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
@@ -75,6 +76,12 @@ func (sess *Session) UnregisteredNodes(snap *cluster.Snapshot) []topology.Node {
 	return slices.DeleteFunc(sess.Match(snap).Nodes, func(n topology.Node) bool {
 		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
 	})
+}
+
+// AdviseOnUnregistered returns the ways forward for one of the [Session.UnregisteredNodes].
+func (sess *Session) AdviseOnUnregistered(n *topology.Node) string {
+	return fmt.Sprintf("restart %s, so that it registers with PD again: %s; if it is lost: %s",
+		n.Name(), sess.RestartAdvice(n), machine.RemoveCommand(sess.Topology.ClusterName, []string{n.Name()}, true))
 }
 
 // NodeNames returns the NodeName of each node.

@@ -289,9 +289,7 @@ func checkVotersKnown(ctx context.Context, sess *session.Session) error {
 
 	node := &unregistered[0]
 	unknown := "force-remove: PD has no record of " + node.Name()
-	hint := fmt.Sprintf("restart it first, so that it registers with PD again: %s; "+
-		"if it is lost: tiup cluster scale-in %s -N %s --force",
-		sess.RestartAdvice(node), cmp.Or(sess.Topology.ClusterName, "<cluster-name>"), node.Name())
+	hint := sess.AdviseOnUnregistered(node)
 
 	stats, err := sess.PD.RegionStats(ctx)
 	if err != nil {

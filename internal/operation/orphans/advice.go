@@ -30,6 +30,8 @@ func (s *Survey) advise(o *operators.Orphan) advice.Advice {
 			"to remove the peer anyway: %v", apply.With(advice.AcceptRisk("network")))
 	case operators.ReasonProcessRuns:
 		return advice.New("restart its process, so that it registers with PD again; then %v", takeOut)
+	case operators.ReasonInTopology:
+		return advice.Text(s.sess.AdviseOnUnregistered(&s.unregistered[0]))
 	}
 
 	return advice.Text(o.Remediation)

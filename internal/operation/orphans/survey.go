@@ -20,6 +20,7 @@ import (
 	"ebb/internal/x/lists"
 	"ebb/operators"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 // Options select the orphans and the checks. The zero value selects all of both.
@@ -67,6 +68,8 @@ type Survey struct {
 	applyCommand advice.Command
 	// voters are the stores that must be able to reach each other.
 	voters []cluster.StoreID
+	// unregistered are the stores of the topology that are unknown to PD.
+	unregistered []topology.Node
 }
 
 // Find finds the orphans and evaluates each one. It reads only the Regions of removed stores for which
@@ -254,6 +257,8 @@ func (s *Survey) addVoters(peers []cluster.Peer) {
 // are partitioned. The address of a removed store comes from its Tombstone record or its undo record.
 // A store without either can be any node of the topology that PD does not know.
 func (s *Survey) probeStores(ctx context.Context) {
+	s.unregistered = s.sess.UnregisteredNodes(s.snap)
+
 	if len(s.evaluator.Gone) == 0 {
 		return
 	}
@@ -288,7 +293,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 
 		addresses := []string{g.Address}
 		if g.Address == "" {
-			addresses, g.MayBeInTopology = unknown, len(s.sess.UnregisteredNodes(s.snap)) > 0
+			addresses, g.MayBeInTopology = unknown, len(s.unregistered) > 0
 		}
 
 		wg.Go(func() { g.Running = g.Running || slices.ContainsFunc(addresses, isRunning) })

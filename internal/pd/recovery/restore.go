@@ -10,6 +10,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/machine"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/host"
@@ -296,7 +297,8 @@ func (r *restorer) logIn(ctx context.Context, hosts session.Dialer) error {
 
 		default:
 			r.addWarning("lost-pd", pd.ID+" does not respond, and will be left out",
-				advice.Text("replace "+pd.ID+": tiup cluster scale-in --force, then scale-out"))
+				advice.New("after the restore, replace %s: %s, then scale out",
+					pd.ID, machine.RemoveCommand(r.sess.Topology.ClusterName, []string{pd.ID}, true)))
 		}
 	}
 
