@@ -332,8 +332,11 @@ func (td *teardown) isStoreUnit(u host.Unit) bool {
 // data means that the disk was wiped.
 func (td *teardown) checkDataMounted() {
 	if disk := td.findUnmountedDisk(); td.StoreID != 0 && disk != "" {
+		empty := topology.Outermost(lists.Where(td.directories(), td.lacksData))
+		evidence := lists.Map(empty, func(dir topology.Directory) string { return "no data was found in " + dir.Path })
+
 		td.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", td.SSHAddress, disk),
-			advice.Text("mount the disk so that ebb can inspect it, then run the command again"), td.OwnDirs...)
+			advice.Text("mount the disk so that ebb can inspect it, then run the command again"), evidence...)
 	}
 }
 

@@ -1036,6 +1036,26 @@ func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
 	})
 }
 
+func TestUnmountedDiskNamesOnlyMissingData(t *testing.T) {
+	p := newFixture(hosttest.NewBench(t))
+	p.Dirs[hosttest.TiKVData], p.ExtraLines = 0, []string{"unmounted /data"}
+	p.Select(p.NodesOf(4))
+
+	plan, err := p.inspectAndPlan()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var got []string
+	for _, f := range plan.Findings {
+		got = append(got, f.Evidence...)
+	}
+
+	if want := []string{"no data was found in " + hosttest.TiKVData}; !slices.Equal(got, want) {
+		t.Errorf("the evidence is %q, want %q", got, want)
+	}
+}
+
 func TestPruneRefusesTwoRecordsAtOneAddress(t *testing.T) {
 	p := newFixture(hosttest.NewBench(t))
 	nodes := p.NodesOf(4)
