@@ -76,6 +76,7 @@ func (c *cluster) prepare() {
 	var err error
 	c.transcript, err = os.Create(filepath.Join(*outputDir, c.t.Name()+".log"))
 	c.must(err)
+	c.must(os.RemoveAll(c.logArchive())) // It would pass for a failure of this run.
 	c.unrelatedFiles = make(map[host][]string)
 
 	started := time.Now()
@@ -166,9 +167,11 @@ func (c *cluster) discardRemovedStores() {
 	c.pd("DELETE", "/stores/remove-tombstone", nil, nil)
 }
 
+func (c *cluster) logArchive() string { return filepath.Join(*outputDir, c.t.Name()+".tar.gz") }
+
 // saveLogs archives the logs of ebb, tiup and the hosts.
 func (c *cluster) saveLogs() {
-	archive := filepath.Join(*outputDir, c.t.Name()+".tar.gz")
+	archive := c.logArchive()
 
 	// tar fails for a log that is missing or growing, and still writes the archive.
 	runScript("exec >%q; cd %s; tar -cz hosts/*/console.log hosts/*/root/deploy/*/log home/.tiup/logs home/.local/state/ebb/logs",

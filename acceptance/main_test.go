@@ -89,6 +89,7 @@ func checkPrerequisites() error {
 		{"debootstrap", "apt-get install debootstrap debian-archive-keyring"},
 		{"ip", "apt-get install iproute2"},
 		{"ssh", "apt-get install openssh-client"},
+		{"unshare", "apt-get install util-linux"},
 		{"tiup", "install it from https://tiup.io, and add it to PATH"},
 		{*ebbBinary, "make ebb"},
 	} {

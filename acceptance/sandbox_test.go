@@ -70,7 +70,7 @@ func runReaper() error {
 
 func createSandbox() error {
 	if *keep && exists(readyFile) && exists("/run/netns/"+bridgeNamespace) {
-		return nil
+		return checkRoute()
 	}
 
 	if err := removeSandbox(); err != nil {
@@ -93,7 +93,7 @@ func createSandbox() error {
 		return fmt.Errorf("could not create %s/cgroup.kill\nhint: use Linux 5.14 or later, with a writable cgroup2 file system", cgroup)
 	}
 
-	return runScript(`
+	err = runScript(`
 		mkdir -m 700 %[1]s
 		ssh-keygen -q -t ed25519 -N '' -f %[2]s
 		ip netns add %[3]s
@@ -102,6 +102,26 @@ func createSandbox() error {
 		ip -n %[3]s link set control master br0 up
 		ip address add %[5]s.254/24 dev %[4]s`,
 		sandboxDir, sshKey, bridgeNamespace, sandboxName, subnet)
+	if err != nil {
+		return err
+	}
+
+	return checkRoute()
+}
+
+// checkRoute verifies that packets for the hosts stay on this machine. A VPN can divert them with a routing rule,
+// which takes precedence over the route of the link.
+func checkRoute() error {
+	route, err := output(exec.Command("ip", "route", "get", subnet+".1"))
+	if err != nil {
+		return err
+	}
+
+	if !strings.Contains(route, " dev "+sandboxName+" ") {
+		return fmt.Errorf("the network %s.0/24 is routed elsewhere\nhint: disconnect the VPN, or see ip rule", subnet)
+	}
+
+	return nil
 }
 
 // removeSandbox also works on a sandbox that is incomplete or absent.
@@ -141,6 +161,7 @@ func controlEnv() []string {
 		"TMPDIR=" + homeDir,
 		"TIUP_HOME=" + homeDir + "/.tiup",
 		"TIUP_MIRRORS=" + mirror,
+		"TIUP_CLUSTER_PROGRESS_REFRESH_RATE=1m", // Each refresh repeats all progress lines in the transcript.
 	}
 }
 

@@ -51,6 +51,10 @@ func TestOrphanPeers(t *testing.T) {
 	dead := loseHost(c)
 	peers := len(dead.regions())
 
+	if peers == 0 {
+		t.Fatal("the dead store has no peers")
+	}
+
 	c.callPD("POST", "/v3/kv/deleterange", object{"key": fmt.Appendf(nil, "/pd/%d/raft/s/%020d", c.id, dead.id)}, nil)
 	c.run("tiup cluster restart lab -R pd --yes %s", tiupTimeouts)
 	dead.expectState("absent")
