@@ -11,13 +11,14 @@ import (
 const comparisonLimit = 3
 
 const comparisonFormat = `
-| Removal | Regions | Estimate at the store limit | Until Tombstone | Until pruned | Insert latency before | Insert latency during |
-|---|---:|---:|---:|---:|---:|---:|
+| Removal | Regions | Estimate at the store limit | Highest store limit | Until Tombstone | Until pruned | Insert latency before | Insert latency during |
+|---|---:|---:|---:|---:|---:|---:|---:|
 | tiup cluster scale-in, then prune | %s |
 | ebb scale-in --speed auto --prune | %s |
 
 Each removal ran once. The estimates are ebb's, and latencies are the median / the 99th percentile. The Regions had about
 3 MiB, so the store limit was %d: that admits 15 of them per minute, as PD's default does for full-sized Regions.
+--speed auto measures the write latency for a minute before it raises a limit, so a removal this short shows only its first steps.
 
 The median of %d alternating runs was %v for tiup cluster display, and %v for ebb display.
 `
@@ -75,14 +76,22 @@ func measureRemoval(c *cluster, start func(store) (finish func())) string {
 
 	regions, inserts, started := len(old.regions()), c.writer.count(), time.Now()
 	finish := start(old)
-	old.waitForState("Tombstone", "absent")
+	highestLimit := float64(comparisonLimit)
+
+	c.waitUntil("the store is Tombstone", func() bool {
+		limit, _ := target.temporaryLimit("add-peer")
+		highestLimit = max(highestLimit, limit)
+
+		return slices.Contains([]string{"Tombstone", "absent"}, old.refresh().state)
+	})
+
 	migration, during := time.Since(started), c.writer.latenciesAfter(inserts)
 	finish()
 	total := time.Since(started)
 	old.host.expectNoFiles(tikvData)
 
-	return fmt.Sprintf("%d | %v | %v | %v | %v / %v | %v / %v", regions,
-		event.Plan.Estimate.TimeLeft.Round(time.Second), migration.Round(time.Second), total.Round(time.Second),
+	return fmt.Sprintf("%d | %v | %v | %v | %v | %v / %v | %v / %v", regions,
+		event.Plan.Estimate.TimeLeft.Round(time.Second), highestLimit, migration.Round(time.Second), total.Round(time.Second),
 		percentile(before, 50), percentile(before, 99), percentile(during, 50), percentile(during, 99))
 }
 
