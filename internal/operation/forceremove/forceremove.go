@@ -324,6 +324,10 @@ func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) rec
 		}
 	}
 
+	// The steps were planned in an earlier pass, whose connections are closed.
+	current, _ := p.HostCluster(ctx, o.Fence.SSH) // a login does not need the stored hosts
+	o.planner.cluster.LogIn = current.LogIn
+
 	if err := p.Apply(ctx, &reconcile.Change{Plan: &o.plan.Forget}); err != nil {
 		return reconcile.Retry(err)
 	}
