@@ -124,10 +124,10 @@ func (td *teardown) addCommand(s change.Step, command sshexec.Cmd) {
 	})
 }
 
-// removeUnitScript disables the unit $1 and removes its file. A symbolic link there, such as a mask, is
-// safe to remove: only root or the login user can have created it.
+// removeUnitScript disables the unit $1 and removes its file, also if a fence has moved it aside. A symbolic link
+// there, such as a mask, is safe to remove: only root or the login user can have created it.
 const removeUnitScript = `[ -L "$units/$1" ] || [ ! -e "$units/$1" ] || ctl disable -- "$1" || exit
-rm -f -- "$units/$1" && ctl daemon-reload`
+rm -f -- "$units/$1" "$units/$1.ebb-fenced" && ctl daemon-reload`
 
 // disableUnitScript stops and disables the unit $1, and fails if the unit survives that.
 const disableUnitScript = host.StopUnitScript + `ctl disable -- "$1" && stopped "$1"`
