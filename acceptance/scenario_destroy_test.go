@@ -35,7 +35,7 @@ func TestRebuildDamagedStore(t *testing.T) {
 	}
 
 	// Neither a repetition, a prune nor the deletion of the old copy touches the new store.
-	c.run("%s", rebuild.line)
+	c.run("ebb force-remove lab -N %d --rebuild --yes --cluster-id %d", damaged.id, c.id)
 	c.run("ebb prune lab --yes")
 	h.run(regexp.MustCompile(`rm -rf .*`).FindString(rebuild.text()))
 	h.expectNoFiles("/data/*.ebb-*", "/nvme/*.ebb-*")
