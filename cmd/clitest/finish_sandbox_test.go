@@ -191,5 +191,3 @@ func (s *sandbox) Host(_ context.Context, address string, _ bool) (host.Runner, 
 
 	return s, nil
 }
-
-func (s *sandbox) Close() {}

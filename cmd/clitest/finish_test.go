@@ -21,6 +21,7 @@ import (
 
 	"ebb/cmd"
 	"ebb/internal/cli/ui"
+	"ebb/internal/host/hosttest"
 	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
@@ -253,7 +254,7 @@ func (r *removal) ebb(line string) (cmd.ExitCode, string) {
 	env.Now = func() time.Time { return r.start.Add(time.Duration(r.elapsed.Load())) }
 	env.Sleep = r.sleep
 	env.Dial = r.dial
-	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return r.host }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return &hosttest.Pool{LogIn: r.host.Host} }
 	env.NewPD = func(c pdclient.Config) (*pdclient.Client, error) {
 		c.Transport = r.pd
 		return pdclient.New(c)

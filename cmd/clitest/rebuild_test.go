@@ -190,6 +190,25 @@ func TestRebuildFollowsDiagnosis(t *testing.T) {
 	r.deleteOldCopy(output)
 }
 
+// A real TiKV can exit before it has written its FATAL line.
+func TestDiagnoseOffersRebuildWithoutFatalLine(t *testing.T) {
+	r := newRebuild(t)
+	r.host.shell(`sed -i /FATAL/d $deploy/log/tikv.log
+mv $(command -v systemctl) /run/systemctl
+tool systemctl '/run/systemctl "$@" | sed "s/^ActiveState=.*/ActiveState=activating/; s/^MainPID=.*/MainPID=0/"'`)
+	r.run("diagnose", false, "-N 4 --rebuild --dry-run")
+}
+
+func TestPruneRemovesFencedUnitFile(t *testing.T) {
+	r := newRebuild(t)
+	r.addStore(5, "127.9.8.5", 20160)
+	r.run("force-remove -N 4", true, "")
+	r.host.shell(`[ -f $unit.ebb-fenced ]`)
+
+	r.run("prune -N 4", true, "")
+	r.host.shell(`[ ! -e $unit.ebb-fenced ]`)
+}
+
 func TestRebuildContinuesAfterInterruption(t *testing.T) {
 	t.Parallel()
 

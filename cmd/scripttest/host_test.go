@@ -56,8 +56,6 @@ func (s *script) machine(h *scriptHost) *hosttest.Machine {
 	return h.Machine
 }
 
-func (s *script) Close() {}
-
 func (s *script) Host(_ context.Context, address string, _ bool) (host.Runner, error) {
 	name, _, _ := strings.Cut(address, ":")
 	if name == prometheusHostName {

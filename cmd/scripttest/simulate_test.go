@@ -16,6 +16,7 @@ import (
 	"ebb/cmd"
 	"ebb/cmd/clitest"
 	"ebb/internal/cli/ui"
+	"ebb/internal/host/hosttest"
 	"ebb/internal/migration/limits"
 	"ebb/internal/session"
 	"ebb/internal/session/tiup"
@@ -172,7 +173,7 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 
 	env := cmd.NewEnv(streams.Streams)
 	env.Prompter = scriptPrompter{script: s, ts: ts}
-	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return s }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return &hosttest.Pool{LogIn: s.Host} }
 	env.Dial, env.NewPD = s.dial, s.newPDClient
 	env.ListTiup = func(context.Context) ([]tiup.Process, error) {
 		return []tiup.Process{{PID: 4242, Args: s.tiupArgs}}, nil

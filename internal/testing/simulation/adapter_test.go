@@ -10,6 +10,7 @@ import (
 	"ebb/cmd"
 	"ebb/internal/cli/ui"
 	"ebb/internal/host"
+	"ebb/internal/host/hosttest"
 	"ebb/internal/session"
 	"ebb/pdclient"
 	"ebb/sshexec"
@@ -40,7 +41,9 @@ func runSimulated(ctx context.Context, system simulatedSystem, streams *ui.Strea
 	env.Actor, env.Prompter = actor, system
 	env.Now, env.Sleep, env.Dial = system.Now, system.Sleep, system.Dial
 	env.Lookup = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
-	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return simulatedDialer{system} }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer {
+		return &hosttest.Pool{LogIn: simulatedDialer{system}.Host}
+	}
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Transport = system
 		if config.Logger != nil {
@@ -61,8 +64,6 @@ func (h infoHandler) Enabled(ctx context.Context, level slog.Level) bool {
 }
 
 type simulatedDialer struct{ system simulatedSystem }
-
-func (simulatedDialer) Close() {}
 
 func (d simulatedDialer) Host(ctx context.Context, address string, _ bool) (host.Runner, error) {
 	return d.system.Connect(ctx, address)
