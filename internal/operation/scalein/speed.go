@@ -117,7 +117,7 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 		t.wish, t.pace = nil, tune.NewPace(t.decidedAt)
 		_ = p.Wish(ctx, func(run *limits.ProcessWishes) { run.Speed = nil }) // it warns, and retries
 	default:
-		t.raise(ctx, p, t.decide(p, own))
+		t.raise(ctx, p, t.decide(ctx, p, own))
 	}
 
 	return nil
@@ -129,7 +129,7 @@ func (t *tuner) isTakenBy(speed *limits.Speed) bool {
 }
 
 // decide returns the speed for the latest snapshot of the stores.
-func (t *tuner) decide(p *reconcile.Pass, own *limits.State) float64 {
+func (t *tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State) float64 {
 	report, diagnosed := t.monitor.Diagnosis()
 
 	// Refresh the target stores. An empty set matters only if Regions are blocked: it is also empty at the
@@ -165,7 +165,9 @@ func (t *tuner) decide(p *reconcile.Pass, own *limits.State) float64 {
 	}
 
 	before := t.pace.Speed()
-	pace, why := t.pace.Step(t.decidedAt, t.scope.Measure(t.baseline, latest, before))
+	observation := t.scope.Measure(t.baseline, latest, before)
+	pace, why := t.pace.Step(t.decidedAt, observation)
+	t.env.Log.DebugContext(ctx, "speed", "speed", pace.Speed(), "observation", observation)
 
 	t.pace, t.why = pace, cmp.Or(why, t.why)
 	if pace.Speed() != before {
