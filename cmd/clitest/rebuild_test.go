@@ -14,6 +14,7 @@ import (
 	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
 )
 
@@ -197,6 +198,23 @@ func TestDiagnoseOffersRebuildWithoutFatalLine(t *testing.T) {
 mv $(command -v systemctl) /run/systemctl
 tool systemctl '/run/systemctl "$@" | sed "s/^ActiveState=.*/ActiveState=activating/; s/^MainPID=.*/MainPID=0/"'`)
 	r.run("diagnose", false, "-N 4 --rebuild --dry-run")
+}
+
+// A real TiKV registers some seconds before its first heartbeat.
+func TestRebuildWaitsForFirstHeartbeat(t *testing.T) {
+	r := newRebuild(t)
+	r.onSleep = func() {
+		r.runTiKV()
+
+		if _, exists := r.pd.Store(9); exists {
+			r.pd.EditStore(9, func(s *cluster.Store) { s.LastHeartbeat = pdtest.NeverBeat })
+		}
+	}
+	r.run(rebuildCommand, false, "sent a heartbeat")
+
+	r.onSleep = r.runTiKV
+	r.pd.Revive(9)
+	r.complete(rebuildCommand)
 }
 
 func TestPruneRemovesFencedUnitFile(t *testing.T) {

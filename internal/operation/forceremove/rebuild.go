@@ -366,7 +366,8 @@ func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old
 			return nil, err
 		}
 
-		if successor := topology.Successor(stores, old); successor != nil {
+		// Before its first heartbeat, the new store would be reported as the reason why no Region migrates.
+		if successor := topology.Successor(stores, old); successor != nil && !successor.Unheard() {
 			return successor, nil
 		}
 
@@ -377,7 +378,7 @@ func (b *rebuild) awaitSuccessor(ctx context.Context, sess *session.Session, old
 		}
 	}
 
-	err := failure.Partial.New(fmt.Sprintf("no new store has registered at %s within %v", old.Address, registrationTimeout),
+	err := failure.Partial.New(fmt.Sprintf("no new store has registered at %s and sent a heartbeat within %v", old.Address, registrationTimeout),
 		"check the end of tikv.log and tikv_stderr.log on its host")
 
 	return nil, failure.AddHint(err, b.resume.Line())
