@@ -205,11 +205,13 @@ func (c *cluster) topologyStores() []string {
 }
 
 // isMonitored reports whether the running Prometheus has a target on the host.
-func (h host) isMonitored() bool {
-	var config struct{ Data struct{ YAML string } }
-	h.c.must(h.c.request("GET", "http://"+prometheusAddress+"/api/v1/status/config", nil, &config))
+func (h host) isMonitored() bool { return h.c.hasScrapeTarget(h.ip() + ":") }
 
-	return strings.Contains(config.Data.YAML, h.ip()+":")
+func (c *cluster) hasScrapeTarget(prefix string) bool {
+	var config struct{ Data struct{ YAML string } }
+	c.must(c.request("GET", "http://"+prometheusAddress+"/api/v1/status/config", nil, &config))
+
+	return strings.Contains(config.Data.YAML, prefix)
 }
 
 func (c *cluster) logf(format string, args ...any) {

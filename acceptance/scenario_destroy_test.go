@@ -96,6 +96,10 @@ func TestForceRemove(t *testing.T) {
 	dead.host.run("! systemctl start " + tikvUnit)
 	c.must(c.checkTopology())
 
+	if c.hasScrapeTarget(dead.host.ip() + ":20180") {
+		t.Error("Prometheus still scrapes the store")
+	}
+
 	if !dead.refresh().isDestroyed {
 		t.Error("PD has not marked the store as destroyed")
 	}

@@ -18,7 +18,8 @@ const comparisonFormat = `
 
 Each removal ran once. The estimates are ebb's, and latencies are the median / the 99th percentile. The Regions had about
 3 MiB, so the store limit was %d: that admits 15 of them per minute, as PD's default does for full-sized Regions.
---speed auto measures the write latency for a minute before it raises a limit, so a removal this short shows only its first steps.
+--speed auto measures the write latency for a minute before it raises a limit, and raises none while that latency is unsteady.
+A removal this short shows at most its first steps.
 
 The median of %d alternating runs was %v for tiup cluster display, and %v for ebb display.
 `
@@ -42,6 +43,8 @@ func TestCompareWithTiup(t *testing.T) {
 		return func() { job.expectExit(0) }
 	})
 
+	c.start("grep -rh msg=speed .local/state/ebb/logs").wait() // The transcript shows why the speed has changed or not.
+
 	report.measurements = fmt.Sprintf(comparisonFormat, withTiup, withEbb, comparisonLimit,
 		len(ebbDisplay), percentile(tiupDisplay, 50), percentile(ebbDisplay, 50))
 }
@@ -60,6 +63,9 @@ func measureRemoval(c *cluster, start func(store) (finish func())) string {
 	target := c.addStore("z1")
 	target.setAddPeerLimit(comparisonLimit)
 	defer target.setAddPeerLimit(storeLimit)
+
+	// The latency that TiKV reports is a mean over 30 seconds. It must no longer include the scale-out.
+	c.waitForInserts(250)
 
 	inserts := c.writer.count()
 	c.waitForInserts(150)
