@@ -13,6 +13,7 @@ func loseHost(c *cluster) (dead store) {
 	c.addStore("z1")
 	dead.host.powerOff()
 	dead.waitUntilSilent()
+	dead.waitForElections()
 
 	return dead
 }
@@ -90,6 +91,7 @@ func TestRepairBesideOverloadedStore(t *testing.T) {
 		[ ! -e /proc/$pid/autogroup ] || echo 19 >/proc/$pid/autogroup`)
 	dead.host.powerOff()
 	dead.waitUntilSilent()
+	dead.waitForElections()
 	c.waitUntil("PD reports a slow store", func() bool { return target.refresh().slowScore >= 80 })
 
 	job := c.start("ebb scale-in lab -N %d --prune --cleanup=never --yes", dead.id)

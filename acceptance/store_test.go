@@ -171,8 +171,8 @@ func (s store) waitUntilSilent() {
 	s.waitForState("Disconnected", "Down")
 }
 
-// waitForElections waits until other stores lead the Regions of a dead store. Until then, force-remove cannot verify
-// their majorities.
+// waitForElections waits until other stores lead the Regions of a dead store. Until then, ebb cannot verify
+// their majorities, and refuses a removal.
 func (s store) waitForElections() {
 	s.c.t.Helper()
 	s.c.waitUntil(fmt.Sprintf("store %d leads no Region", s.id), func() bool {
