@@ -190,6 +190,8 @@ var examples = []example{
 		runningOperator(2*minute, "", leadTo2, removeFrom5)),
 	given("no-leader-or-majority no leader", `problem 1: 1 Region has no leader`, lastRegionLeaderless),
 	given("no-leader-or-majority no leader after a PD restart", `problem 1: .* => retry in a minute: PD has just started`, lastRegionLeaderless, pdJustRestarted),
+	given("no-leader-or-majority during an election", `problem .* no leader.* => retry in a minute: .* electing`,
+		lastRegionLeaderless, noHeartbeatFor(30*second, 5)),
 	given("no-leader-or-majority in a part of the list", `problem 1`, singleRegionOn(5, 1, 2), lastRegionLeaderless, addRegionOn(5, 1, 2), func(f *fakePD) { f.cutAt = 1 }),
 	given("no-leader-or-majority on two leaving stores", `problem 2: 1 Region has lost`, singleRegionOn(4, 5, 1), plannedScaleIn(4, 5),
 		noHeartbeatFor(hour, 4, 5)),

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -94,6 +95,13 @@ func (a *analyzer) isRepair() bool {
 	return stores != nil && len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
 }
 
+// hasJustFailed reports whether a store has been silent for less than a minute. PD can call it Disconnected before
+// the election timeout of its Regions has passed, which is 10 to 20 seconds.
+func (a *analyzer) hasJustFailed(s *cluster.Store) bool {
+	age, _ := s.HeartbeatAge(a.ReadAt)
+	return s.Silent(a.ReadAt) && age < time.Minute
+}
+
 func checkUnavailableRegions(a *analyzer) {
 	a.markUnknownMajorities()
 
@@ -139,6 +147,10 @@ func checkUnavailableRegions(a *analyzer) {
 	failed := a.all.withEngine(cluster.TiKV).filter(func(s *cluster.Store) bool {
 		return slices.Contains(voteless, s) || slices.Contains(a.Down, s.ID) && !s.Gone()
 	})
+
+	if minority.Count == 0 && slices.ContainsFunc(failed, a.hasJustFailed) {
+		f.withAdviceText("retry in a minute: the other replicas may still be electing a leader")
+	}
 
 	f.withStores(failed, a.describeHeartbeat).
 		withAdvice(a.recoveryAdvice(failed)...)
