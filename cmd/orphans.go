@@ -14,6 +14,7 @@ import (
 	"ebb/internal/analysis/loss"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/reconcile"
+	"ebb/internal/failure"
 	"ebb/internal/operation/orphans"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
@@ -244,12 +245,20 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 
 func (o *orphansOptions) apply(c *cobra.Command, args []string) error {
 	return o.run(c, o.env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-		return orphans.Remove(ctx, r, orphans.RemoveOptions{
+		isAdviceShown := false
+
+		err := orphans.Remove(ctx, r, orphans.RemoveOptions{
 			Options:     o.options(),
 			IncludeWait: o.includeWait,
 			ShowEmptyPlan: func(plan orphans.Plan) error {
+				isAdviceShown = o.env.Streams.IsMerged() && !o.isJSON()
 				return o.reporter.showPlan(plan, func(out *ui.Output) { printOrphansPlan(out, plan) })
 			},
 		})
+		if isAdviceShown && failure.KindOf(err) == failure.Refused {
+			return failure.Refused.New(err.Error(), "")
+		}
+
+		return err
 	})
 }

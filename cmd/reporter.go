@@ -345,7 +345,7 @@ func (r *reporter) showProgress(p reconcile.Progress) {
 		r.closeFrame(nil)
 	case r.frame != nil:
 		r.table = append(render.Watch(w, width, screen.HasColor()), render.Queue(p.Queued, width)...)
-		r.frame.Update(slices.Concat(r.table, render.InterruptNote(p.WithoutEbb, width))...)
+		r.frame.Update(slices.Concat(r.frameMargin(), render.WatchHeadlines(w, width), r.table, render.InterruptNote(p.WithoutEbb, width))...)
 	}
 }
 
@@ -395,17 +395,28 @@ func (r *reporter) showContact(err error) {
 	r.showEvent(render.Event{Type: "pd-unreachable", Error: err.Error()}, render.Attention, text)
 }
 
-// closeFrame closes the live frame. The last progress stays on the screen if the scale-in continues.
+// frameMargin returns the empty line between the steps of a plan and the frame, if one is needed.
+func (r *reporter) frameMargin() []string {
+	if !r.hasPlan || r.env.Streams.IsSeparated() {
+		return nil
+	}
+
+	return []string{""}
+}
+
+// closeFrame closes the live frame. The table stays on the screen if the scale-in continues. The headlines do not,
+// because the speed and the limits can end with this process.
 func (r *reporter) closeFrame(err error) {
 	if r.frame == nil {
 		return
 	}
 
-	if exitCodeOf(err) != ExitInProgress {
-		r.table = nil
+	if exitCodeOf(err) == ExitInProgress {
+		r.frame.Update(append(r.frameMargin(), r.table...)...)
+	} else {
+		r.frame.Update()
 	}
 
-	r.frame.Update(r.table...)
 	r.frame.Close()
 	r.frame = nil
 }

@@ -185,10 +185,10 @@ func (c *Causes) Write(o *ui.Output) {
 	}
 
 	for i, cause := range c.Causes {
-		o.Hang("  ", fmt.Sprintf("%d. %s: %s", i+1, cause.Name, cause.Summary))
+		o.Hang(fmt.Sprintf("  %d. ", i+1), cause.Name+": "+cause.Summary)
 
 		if !cause.Remediation.IsZero() {
-			o.Hang("     ", "next: "+cause.Hint())
+			o.Hang("     "+o.Paint(ui.Cyan, "do")+"  ", cause.Hint())
 		}
 	}
 }

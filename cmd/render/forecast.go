@@ -148,7 +148,7 @@ var addressInName = regexp.MustCompile(` \(\S+:\d+\)`)
 func omitFindings(sentences []string, findings []finding.Finding) []string {
 	return lists.Without(sentences, func(text string) bool {
 		return slices.ContainsFunc(findings, func(f finding.Finding) bool {
-			return addressInName.ReplaceAllString(f.Summary, "") == text
+			return strings.HasPrefix(addressInName.ReplaceAllString(f.Summary, ""), text)
 		})
 	})
 }

@@ -71,6 +71,9 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	case plan.Command == change.OpPrune:
 		printDeletions(o, plan, pending)
 
+	case plan.Command == change.OpResume && len(pending) == 1: // the title names the step
+		printUndo(o, []string{pending[0].Undo})
+
 	default:
 		printSteps(o, pending)
 	}

@@ -77,6 +77,16 @@ type SpeedEvent struct {
 	Reason string  `json:"reason"`
 }
 
+// WatchHeadlines returns the lines above the progress table, fitted to width.
+func WatchHeadlines(w *progress.Watch, width int) []string {
+	lines := ui.HangLines("", Headline(w), width)
+	for _, status := range WatchedLimits(w) {
+		lines = append(lines, ui.HangLines("", ui.Clean(capitalize(status.String())), width)...)
+	}
+
+	return lines
+}
+
 // Watch returns the lines of the live progress table, fitted to width. It has one row per store, and a
 // total if there are several. Stalled stores come first, in case the screen is too short.
 func Watch(w *progress.Watch, width int, color bool) []string {
@@ -94,14 +104,7 @@ func Watch(w *progress.Watch, width int, color bool) []string {
 		rows = append(rows, watchRow(progress.Total(w), "all"))
 	}
 
-	headline := ui.HangLines("", Headline(w), width)
-	for _, status := range WatchedLimits(w) {
-		headline = append(headline, ui.HangLines("", ui.Clean(capitalize(status.String())), width)...)
-	}
-
-	table := ui.TableLines(slices.Concat(rows, standing, moving), width, color)
-
-	return append(headline, table...)
+	return ui.TableLines(slices.Concat(rows, standing, moving), width, color)
 }
 
 // OutdatedWatch returns the lines that replace the progress table while PD does not respond, fitted to width.

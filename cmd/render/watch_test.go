@@ -32,7 +32,8 @@ func newTestWatch() *progress.Watch {
 func TestWatch(t *testing.T) {
 	for _, width := range []int{60, 200} {
 		t.Run(fmt.Sprint(width), func(t *testing.T) {
-			text := strings.Join(Watch(newTestWatch(), width, false), "\n") + "\n"
+			w := newTestWatch()
+			text := strings.Join(append(WatchHeadlines(w, width), Watch(w, width, false)...), "\n") + "\n"
 			golden.Check(t, fmt.Sprintf("watch-%d.txt", width), []byte(text))
 		})
 	}

@@ -63,6 +63,9 @@ func System() *Streams {
 // IsMerged reports whether the reader of stderr also sees stdout, as in a terminal or with 2>&1.
 func (s *Streams) IsMerged() bool { return s.isSameFile || s.Out.tty && s.Err.tty }
 
+// IsSeparated reports whether the last line on the terminal, above any [Frame], is empty.
+func (s *Streams) IsSeparated() bool { return s.isSeparated.Load() }
+
 // CanPrompt reports whether stdin and stderr are both terminals. stdout may be redirected, because it
 // carries only data.
 func (s *Streams) CanPrompt() bool { return s.inTTY && s.Err.tty }

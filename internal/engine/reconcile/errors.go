@@ -211,7 +211,7 @@ func (r *Reconciler) describeStore(s Store, record *cluster.Store, readErr error
 	case record.State == cluster.Up:
 		text = "is Up; its scale-in has not started"
 	default:
-		text = "is Offline; its Regions are still migrating"
+		text = "is still Offline"
 	}
 
 	if s.Err != nil {

@@ -64,7 +64,13 @@ func (p *Pass) HasChanged() bool { return p.r.HasChanged() }
 func (p *Pass) MarkChanged() { p.r.audit.setChanged() }
 
 // Report passes an event to the frontend.
-func (p *Pass) Report(e Event) { p.r.config.Frontend.Report(e) }
+func (p *Pass) Report(e Event) {
+	if latest, ok := e.(Progress); ok {
+		p.r.isStalled.Store(latest.Watch.IsStalled())
+	}
+
+	p.r.config.Frontend.Report(e)
+}
 
 // WarnOnce shows a warning, unless this command has shown it before.
 func (p *Pass) WarnOnce(text string) { p.r.warnOnce(text) }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -97,6 +98,8 @@ type Reconciler struct {
 	startedBeforeResume bool
 	// hasDelayedStores is set if a task of the last pass has delayed stores on purpose, as for a pause. No deadline applies then.
 	hasDelayedStores bool
+	// isStalled is set if all leaving stores were stalled in the last [Progress].
+	isStalled atomic.Bool
 	// waitingReportedAt is the time of the last note about stores that wait for a retry.
 	waitingReportedAt time.Time
 	// warned has the warnings that were shown, as keys.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/failure"
 	"ebb/internal/text/humanize"
@@ -296,6 +297,9 @@ func (r *Reconciler) explainEarlyExit(err error, why string) error {
 		return failure.InProgress.New(why+"; the job is waiting for ebb pd resume", "")
 	case r.isDraining() && r.limits.arePaused(r.unfinished().In(job.Offline)):
 		return failure.InProgress.New(why+"; the scale-in stays paused", "")
+	case r.isDraining() && r.isStalled.Load():
+		r.env.NextStepf("for the causes and their remediation: %v", advice.Diagnose.On(r.session.ClusterArgs))
+		return failure.InProgress.New(why+"; the migration is stalled", "")
 	case r.isDraining():
 		return failure.InProgress.New(why+"; PD continues the migration", "")
 	case r.hasDelayedStores:

@@ -127,6 +127,11 @@ func (w *Watch) Leaving() []StoreWatch {
 // Done reports whether all stores have reached a final phase.
 func (w *Watch) Done() bool { return len(w.Leaving()) == 0 }
 
+// IsStalled reports whether stores are leaving, and all of them are stalled.
+func (w *Watch) IsStalled() bool {
+	return !w.Done() && !slices.ContainsFunc(w.Leaving(), func(s StoreWatch) bool { return !s.IsStalled() })
+}
+
 // ResetHistory discards the earlier Region counts, so that the time until now does not count as a stall.
 func (w *Watch) ResetHistory() {
 	for i := range w.Stores {

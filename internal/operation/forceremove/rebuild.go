@@ -352,8 +352,8 @@ func reportOldCopy(ctx context.Context, sess *session.Session, old *cluster.Stor
 
 	if len(dirs) > 0 {
 		result.DeleteCommand = "rm -rf " + shellword.Join(dirs...)
-		sess.Env.Progressf("the old data of store %d is in %s", old.ID, strings.Join(dirs, ", "))
-		sess.Env.Progressf("to delete it after the rebuild, run on %s: %s", result.Host, result.DeleteCommand)
+		sess.Env.Remarkf("the old data of store %d was moved to %s", old.ID, strings.Join(dirs, ", "))
+		sess.Env.Progressf("to delete the old data after the rebuild, run on %s: %s", result.Host, result.DeleteCommand)
 	}
 
 	return result, nil

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/plan/change"
@@ -78,7 +79,10 @@ func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) er
 	defer end()
 
 	s.stats = new(cluster.RegionStats) // the earlier counts include the removed peers
-	s.WarnMissingReplicas(ctx)
+	if f := diagnose.CheckUnderReplicated(ctx, s.sess.PD, s.snap, s.stats, s.sess.ClusterArgs); f != nil {
+		r.Env().Remarkf("%s", f.Summary)
+		r.Env().NextStepf("%s", f.Hint())
+	}
 
 	if removed == total {
 		r.Env().Resultf("removed %s", humanize.CountWithNoun(removed, "orphan peer"))
