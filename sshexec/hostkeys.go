@@ -10,6 +10,8 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/user"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,7 +50,7 @@ func (p *Pool) userKnownHostsFiles(config *hostConfig) []string {
 	}
 
 	if files := config.pathList("userknownhostsfile"); len(files) > 0 {
-		return files
+		return p.preferHome(files)
 	}
 
 	return []string{os.DevNull}
@@ -363,4 +365,19 @@ func (c *hostConfig) checkRSASize(key ssh.PublicKey) error {
 	}
 
 	return nil
+}
+
+// preferHome puts the default known_hosts file in Home before that of the account. "ssh -G" expands "~" in this option,
+// and ignores HOME. The file of the account is still read, so that a changed key is refused.
+func (p *Pool) preferHome(files []string) []string {
+	const name = ".ssh/known_hosts"
+
+	inHome := filepath.Join(p.Home, name)
+
+	account, err := user.Current()
+	if err != nil || files[0] == inHome || files[0] != filepath.Join(account.HomeDir, name) {
+		return files
+	}
+
+	return append([]string{inHome}, files...)
 }

@@ -91,6 +91,8 @@ func (p *Pool) loginFlags(config *hostConfig) ([]string, error) {
 		knownHosts = append([]string{file}, knownHosts[1:]...)
 	}
 
+	_ = os.MkdirAll(filepath.Dir(knownHosts[0]), 0o700) // ssh creates it only in the home of the account, and works without it
+
 	checking := "accept-new"
 	if config.isEnabled("stricthostkeychecking") || !p.hasAcceptNew() {
 		checking = "yes"
