@@ -61,7 +61,8 @@ func Check(o *ui.Output, r *check.Assessment, view change.View) {
 	}
 }
 
-// printNext prints the command that scales in the stores, or why it could not edit the topology.
+// printNext prints the command that scales in the stores, or why it could not edit the topology. If the user has
+// chosen no stores, it prints the command that checks a choice.
 func printNext(o *ui.Output, stores []change.PlannedStore, cancellations job.Protections, topologyErr error, view change.View) {
 	if topologyErr != nil {
 		o.Line(ui.Yellow, "A scale-in cannot edit the topology yet: "+topologyErr.Error())
@@ -70,6 +71,11 @@ func printNext(o *ui.Output, stores []change.PlannedStore, cancellations job.Pro
 			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", hint)
 		}
 
+		return
+	}
+
+	if len(stores) == 0 {
+		o.Hang("", "To check the stores that you choose: "+advice.Check.On(view.ClusterArgs).WithNodes("STORE").String())
 		return
 	}
 
@@ -171,7 +177,7 @@ func Choice(o *ui.Output, c *check.Choice, size int, view change.View) {
 	if len(c.Best) > 0 {
 		o.Blank()
 		printCancellations(o, c.Cancellations)
-		printNext(o, c.Best[0].Stores, c.Cancellations, c.TopologyErr, view)
+		printNext(o, nil, nil, c.TopologyErr, view)
 	}
 }
 
@@ -210,19 +216,20 @@ func printBest(o *ui.Output, c *check.Choice, size int) []finding.Finding {
 	for i, best := range c.Best {
 		outcome := "no Region has to move"
 		if best.TargetLoad.Stores > 0 {
-			outcome = "target stores would reach " + formatLoad(best.TargetLoad)
+			outcome = fmt.Sprintf("the target stores would be %s full, with %s",
+				formatDiskUsage(best.TargetLoad.Disk), humanize.CountWithNoun(best.TargetLoad.Regions, "Region"))
 		}
 
 		stores := cluster.StoresText(change.IDsOf(best.Stores))
-		printFact(o, "Best "+humanize.Count(i+1), stores+": "+outcome)
+		o.Hang("  ", fmt.Sprintf("To remove %s, choose %s: %s.", humanize.CountWithNoun(i+1, "store"), stores, outcome))
 
 		if best.WorstFinding != "" && i > 0 {
-			printFact(o, "", "but "+best.WorstFinding)
+			o.Hang("    warning: ", best.WorstFinding)
 		}
 	}
 
 	if len(c.Best) < size {
-		printFact(o, "Best "+humanize.Count(len(c.Best)+1), "found no stores that can be scaled in together")
+		o.Hang("  ", fmt.Sprintf("ebb found no %d stores that can be scaled in together.", len(c.Best)+1))
 	}
 
 	return c.Common
@@ -247,7 +254,7 @@ func candidateRow(c check.RatedStore) []ui.Cell {
 		possible, style = "inconclusive", ui.Yellow
 
 	case c.WorstFinding != "":
-		possible, style = "yes, but", ui.Yellow
+		possible, style = "with warning", ui.Yellow
 	}
 
 	if c.Safe == cluster.Yes {

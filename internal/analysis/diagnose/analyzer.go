@@ -174,6 +174,8 @@ func (a *analyzer) summarize(r *Report) (finding.Result, string) {
 		return undecided, a.movement.String() + "; " + couldNot
 	case unchecked > 0:
 		return undecided, "cannot tell: " + couldNot
+	case a.started && a.movement.State == movement.NoProgress && top.Name != UnconfirmedName:
+		return result, a.movement.String() + "; check again in a minute"
 	case a.started:
 		return result, Headline(a.movement, r.Causes)
 	case top.Result == warning:

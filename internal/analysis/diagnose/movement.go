@@ -13,10 +13,6 @@ import (
 // endangers data or availability, or blocks no Region.
 func Headline(m movement.Movement, causes []finding.Finding) string {
 	if len(causes) == 0 || causes[0].Result != problem && causes[0].Name != UnconfirmedName {
-		if m.State == movement.NoProgress {
-			return m.String() + "; check again in a minute"
-		}
-
 		return m.String()
 	}
 
@@ -27,6 +23,8 @@ func Headline(m movement.Movement, causes []finding.Finding) string {
 		return top.Summary
 	case !IsBlocking(&top) || slices.Contains(harmfulCauses, top.Name):
 		return top.Summary + "; " + m.String()
+	case m.IsUnmeasured():
+		return "the scale-in of " + cluster.StoresText(m.Stores) + " has a problem: " + top.Summary
 	case m.State == movement.Stalled || m.State == movement.NoProgress:
 		return m.String() + ": " + top.Summary
 	default:

@@ -123,7 +123,7 @@ type Restriction struct {
 	// PauseReason is the reason why no Region may leave now; "" if they may.
 	PauseReason string `json:"pause_reason,omitempty"`
 	// IsCapped is set if ebb has lowered the remove-peer limit.
-	IsCapped bool `json:"capped,omitempty"`
+	IsCapped bool `json:"rate_limited,omitempty"`
 	// Rate is the cap that is in force, in Regions per minute; 0 if there is none.
 	Rate float64 `json:"rate,omitempty"`
 	// Finish, if set, returns when an amount of work ends, given the window and the pause.
@@ -179,6 +179,9 @@ func (m Movement) DescribePause() string {
 	return fmt.Sprintf("%s, except for %s of at most %d MiB", m.PauseReason, humanize.CountWithNoun(m.Unlimited, "Region"), cluster.EmptyRegionMiB)
 }
 
+// IsUnmeasured reports whether the stores were observed too briefly to tell whether Regions are leaving.
+func (m Movement) IsUnmeasured() bool { return m.State == NoProgress && m.Idle < SampleInterval }
+
 // String summarizes the progress in a sentence without a final period.
 func (m Movement) String() string {
 	stores := cluster.StoresText(m.Stores)
@@ -190,6 +193,8 @@ func (m Movement) String() string {
 		return "no Region is left on " + stores + "; PD will set Tombstone within ten seconds"
 	case m.State == Paused:
 		text = "the scale-in of " + stores + " is " + m.DescribePause()
+	case m.IsUnmeasured():
+		return stores + humanize.Inflect(len(m.Stores), " {is|are} being scaled in; the progress is not measured yet")
 	case m.State == NoProgress:
 		return "no Region has left " + stores + " for " + span
 	case m.State == Stalled:

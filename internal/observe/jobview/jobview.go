@@ -63,7 +63,7 @@ type StoreView struct {
 	// WaitingFor describes the next required event. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Throttle contains the pause, the window and the rate limit of the store.
-	Throttle limits.Settings `json:"throttle,omitzero"`
+	Throttle limits.Settings `json:"pace,omitzero"`
 	// Limit reports whether the pause, the closed window or the rate limit of a leaving store is in force.
 	Limit *limits.Status `json:"limit,omitempty"`
 }

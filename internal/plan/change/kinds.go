@@ -70,7 +70,7 @@ const StepRemovePeer Kind = "remove-peer"
 
 // Step kinds that concern store limits.
 const (
-	StepSetThrottle Kind = "set-throttle"
+	StepSetThrottle Kind = "set-pace"
 	StepSetSpeed    Kind = "set-speed"
 )
 
