@@ -14,7 +14,7 @@ func newCancelOfflineCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:        "cancel-offline [CLUSTER] -N NODE[,NODE]",
 		Short:      "Cancel a scale-in and set the stores Up again",
-		SuggestFor: []string{"cancel-delete", "recommission", "undo"},
+		SuggestFor: []string{"abort", "cancel-delete", "online", "recommission", "rollback", "undo"},
 		Long: `Set Offline stores back to Up. The Regions that have not migrated yet stay on
 them. Without -N, you can select the stores from a list in a terminal.
 

@@ -3,7 +3,6 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +83,7 @@ func Run(ctx context.Context, env *Env, args []string) ExitCode {
 
 		return code
 	case code == ExitUsage:
-		err = cmp.Or(explainTiupCommand(root, args), explainPDCtlCommand(args, err))
+		err = explainUsage(env, err)
 	case code == ExitUnreachable:
 		err = explainUnreachablePD(ctx, env, err)
 	case code == ExitInterrupted && !failure.HasKind(err):

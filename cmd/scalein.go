@@ -37,7 +37,7 @@ func newScaleInCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:        "scale-in [CLUSTER] -N NODE[,NODE]",
 		Short:      "Take TiKV and TiFlash stores offline",
-		SuggestFor: []string{"decommission", "delete", "drain", "offline", "remove"},
+		SuggestFor: []string{"decommission", "delete", "drain", "offline", "remove", "retire", "rm", "scale-down", "shrink"},
 		Long: `Take stores offline: PD migrates their Regions to other stores, and then sets
 them Tombstone. Until then, ebb cancel-offline sets them Up again. ebb first
 runs its checks, shows the plan, and asks for confirmation. Without -N, you can

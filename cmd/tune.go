@@ -50,7 +50,7 @@ func newTuneCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:        "tune [CLUSTER] [-N NODE[,NODE]]",
 		Short:      "Speed up or slow down a scale-in, or show the store limits",
-		SuggestFor: []string{"limit", "limits", "slow", "speed", "store-limit", "throttle", "window"},
+		SuggestFor: []string{"limit", "limits", "rate", "rate-limit", "slow", "speed", "store-limit", "throttle", "window"},
 		Long: `Change how fast and when a running scale-in migrates Regions. Without flags,
 show the store limits that are in force, and who set them.
 

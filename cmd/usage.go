@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,7 +56,11 @@ func argsError(c *cobra.Command, args []string, format string, values ...any) er
 	similar := slices.Compact(c.SuggestionsFor(args[0]))
 	safe := lists.Where(similar, func(name string) bool { return canSuggest(c, name, args[0]) })
 
+	topic := findTopic(c, args[0])
+
 	switch {
+	case topic != "":
+		hint = "did you mean ebb help " + topic + "?"
 	case len(safe) > 0:
 		hint = "did you mean " + strings.Join(safe, " or ") + "?"
 	case len(similar) > 0: // a list of the subcommands would suggest the destructive one too
@@ -68,6 +71,28 @@ func argsError(c *cobra.Command, args []string, format string, values ...any) er
 	}
 
 	return failure.InvalidInput.Wrap(fmt.Errorf(format, values...), hint)
+}
+
+// topicSynonyms has other names of the help topics.
+var topicSynonyms = map[string][]string{
+	"environment": {"env", "files", "variables"},
+	"exit-codes":  {"codes", "errors", "exit", "exit-code", "exit-status", "exitcodes"},
+	"flags":       {"connection", "options", "ssh", "tls"},
+	"json":        {"format", "jq", "output", "schema"},
+	"risks":       {"accept-risk", "risk"},
+	"topology":    {"tiup", "yaml"},
+	"unattended":  {"automation", "ci", "cron", "notify", "scripting", "systemd"},
+}
+
+// findTopic returns the help topic below parent for which word is another name, or "".
+func findTopic(parent *cobra.Command, word string) string {
+	for _, c := range parent.Commands() {
+		if slices.Contains(topicSynonyms[c.Name()], word) {
+			return c.Name()
+		}
+	}
+
+	return ""
 }
 
 // destructiveCommands are never suggested for a typo: the user may have meant a harmless command, and
@@ -103,6 +128,8 @@ func flagError(c *cobra.Command, err error) error {
 			"no flag skips the checks; if a refusal can be overridden, it names the risk for --accept-risk")
 	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // do not echo a URL that may contain a password
 		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
+	case isInvalid && invalid.GetFlag().Name == "store":
+		hint = advice.New("specify the store by its ID, as listed by %v", advice.Display.On("CLUSTER")).Line()
 	case isInvalid && invalid.GetFlag().Value.Type() == "duration":
 		hint = "a duration needs a unit, such as 90s, 10m or 1h30m"
 	}
@@ -219,22 +246,4 @@ func joinJQArgs(words []string) []string {
 	}
 
 	return words
-}
-
-// tiupCommand matches the start of a command line of tiup cluster, and captures the subcommand.
-var tiupCommand = regexp.MustCompile(`^(?:tiup )?cluster ([a-z][a-z-]*)( |$)`)
-
-// explainTiupCommand returns a usage error if args look like a command of tiup cluster, and otherwise nil.
-func explainTiupCommand(root *cobra.Command, args []string) error {
-	found := tiupCommand.FindStringSubmatch(strings.Join(args, " "))
-	if found == nil || found[1] == "status" { // "cluster status" belongs to pd-ctl
-		return nil
-	}
-
-	hint := "to manage a cluster, use tiup cluster; see " + root.CommandPath() + " --help"
-	if c, _, _ := root.Find(found[1:2]); c != root && c.Runnable() {
-		hint = "did you mean " + c.CommandPath() + "?"
-	}
-
-	return failure.InvalidInput.New(`"cluster" is a tiup command, not an ebb command`, hint)
 }

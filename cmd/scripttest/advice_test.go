@@ -67,7 +67,7 @@ var adviceExemptions = []struct {
 
 // quotesInput matches the lines that repeat a wrong command line, the flags with which a job was approved, or
 // the error of a past command in ebb audit.
-var quotesInput = regexp.MustCompile(`unknown (flag|speed|risk)|no check reports that risk|invalid argument|chose --|` +
+var quotesInput = regexp.MustCompile(`unknown (flag|shorthand|speed|risk)|no check reports that risk|invalid argument|chose --|` +
 	`^  Options +--|\S@\S+  +--`)
 
 var placeholder = regexp.MustCompile(`\b[A-Z]{2,}\b`)

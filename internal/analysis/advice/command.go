@@ -224,6 +224,7 @@ var (
 var (
 	SomeRegion = Option{prefix: "--region ID"}
 	SomeStore  = Option{prefix: "--store ID"}
+	ToNewStore = Option{prefix: "--to NEW"}
 )
 
 // AcceptRisk returns the option that overrides the checks with the named risks.
