@@ -293,7 +293,7 @@ func (r *removal) follow(line string) {
 			return
 		}
 
-		r.brokePromise = r.brokePromise || strings.HasPrefix(line, "scale-in") && strings.Contains(output, "\nSafe: ")
+		r.brokePromise = r.brokePromise || strings.HasPrefix(line, "scale-in") && strings.Contains(output, "\nAll checks passed.")
 
 		next := printedRemoval.FindStringSubmatch(output)
 		if next == nil {

@@ -47,7 +47,7 @@ func TestIrreversibleStepVerifiesReplicas(t *testing.T) {
 			func(t *testing.T, _ cluster.StoreID) string { return statusPort(t, true) },
 			"unfenced",
 			cmd.ExitDone,
-			"5 checks passed",
+			"Allowed with 1 warning.",
 		},
 		"store 2 does not": {
 			func(t *testing.T, id cluster.StoreID) string { return statusPort(t, id != 2) }, "unfenced",
@@ -64,7 +64,7 @@ func TestIrreversibleStepVerifiesReplicas(t *testing.T) {
 			func(*testing.T, cluster.StoreID) string { return "127.0.0.1:1" },
 			"unfenced,network",
 			cmd.ExitDone,
-			"dry run",
+			"Dry run",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -305,7 +305,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"one has PD's data | --yes | 3 | 2: PD's data is in":                            func(c *lostPDs) { c.data("2", lostData) },
 		"which is of no use | --dry-run --accept-risk old-data | 0 | start empty PDs":   func(c *lostPDs) { c.data("2", lostData) },
 		"cut off after the first write | --dry-run | 0 | start empty PDs":               func(c *lostPDs) { c.simulateInterruptedRestore("123", "") },
-		"cut off after the last write | --yes | 0 | done start PD on its usual":         func(c *lostPDs) { c.simulateInterruptedRestore("123", lostData) },
+		"cut off after the last write | --yes | 0 | Started PD on its usual":            func(c *lostPDs) { c.simulateInterruptedRestore("123", lostData) },
 		"only one host has what was written | --yes | 3 | 1: PD's data is in":           func(c *lostPDs) { c.simulateInterruptedRestore("1", lostData) },
 		"the data cannot be read | --yes | 5 | search for PD's data on":                 func(c *lostPDs) { c.write("1/data/member/snap/db/x", "") },
 		"one does not answer | --yes | 5 | PD may still be running":                     func(c *lostPDs) { c.down = "3" },
@@ -366,12 +366,12 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"another restore advances during the confirmation |  | 3 | now at a different step": func(c *lostPDs) {
 			c.meanwhile = func() { c.pd("12379", emptyPD, 3) }
 		},
-		"one is still at its new port | --dry-run | 0 | them). 1. start PD on its usual port": func(c *lostPDs) {
+		"one is still at its new port | --dry-run | 0 | passed. 1. start PD on its usual port": func(c *lostPDs) {
 			c.pd("2379", lostID, 1)
 			c.simulateInterruptedRestore("123", lostData)
 		},
 
-		"one was not started again | --dry-run | 0 | them). 1. start PD on its usual port": func(c *lostPDs) {
+		"one was not started again | --dry-run | 0 | passed. 1. start PD on its usual port": func(c *lostPDs) {
 			c.pd("2379", lostID, 1)
 			c.data("123", c.backup(lostBackups, time.Second)+lostData)
 		},
@@ -386,7 +386,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.pd("12379", emptyPD, 1)
 			c.down = "1"
 		},
-		"another restore has left half of a backup | --yes | 0 | done write the backup": func(c *lostPDs) {
+		"another restore has left half of a backup | --yes | 0 | Wrote the backup": func(c *lostPDs) {
 			pd := c.pd("12379", emptyPD, 3)
 			pd.Put(lostRoot+"rules/half", []byte("{}"))
 			c.down = "1"
@@ -429,7 +429,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.down = "1"
 		},
 		// An interrupted step is repeated on all hosts. The new PDs join only members with the same token.
-		"they do not start, twice | --yes | 8 | done move the old data aside": func(c *lostPDs) {
+		"they do not start, twice | --yes | 8 | Moved the old data aside": func(c *lostPDs) {
 			c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes")
 
 			c.Cleanup(func() {
@@ -502,7 +502,7 @@ func TestPDRestoreResumesWithSameMoment(t *testing.T) {
 	}
 
 	for flags, want := range map[string]string{
-		"--until=2h ago": "Resuming the restore to ",
+		"--until=2h ago": "resuming the restore to ",
 		"--verbose":      "was interrupted",
 		"--until=latest": "It has no changes after the restored moment",
 	} {

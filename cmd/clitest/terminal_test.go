@@ -209,7 +209,7 @@ func TestDialogues(t *testing.T) {
 		"paste": {"shell", "", []string{
 			prompt, paste + "scale-in -N 41 --yes\r  --dry-run\r" + pasted,
 			"␊  --dry-run␊", "\r",
-			"dry run", "",
+			"Dry run", "",
 			prompt, paste + "scale-in\t-N\t10.0.1.4\t--yes" + pasted + "\r",
 			`find node "10.0.1.4"`, "exit\r",
 		}, cmd.ExitDone, nil},

@@ -33,7 +33,7 @@ func TestSlowPD(t *testing.T) {
 	}{
 		{"pd health", 3, []string{`^PD works, but slowly: a write through pd-1 took \d+(\.\d)?s$`}},
 		{"scale-in -N 4 --dry-run", cmd.ExitDone, []string{
-			`^Safe: `,
+			`^All checks passed`,
 			`no response from PD for 2s; still waiting$`,
 			`PD is slow: its response to /regions/store/4 took [12]\d(\.\d)?s$`,
 		}},

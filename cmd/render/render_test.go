@@ -291,7 +291,7 @@ func TestCleaned(t *testing.T) {
 			outcomes = append(outcomes, change.Outcome{Step: s, Result: result})
 		}
 
-		HostSummary(streams.Err, outcomes)
+		NewProgress(streams.Err, zeroTime, false).printTeardown(outcomes)
 	}
 
 	golden.Check(t, "cleaned.txt", []byte(streams.ErrBuf.String()))
@@ -300,9 +300,11 @@ func TestCleaned(t *testing.T) {
 // The text output does not show the raw JSON verdict.
 func TestFenceDryRun(t *testing.T) {
 	streams := ui.NewTestStreams("")
-	Fence(streams.Out, &fence.Outcome{StoreID: 4, Verdict: fence.Fenceable})
+	NewProgress(streams.Out, zeroTime, false).Fence(&fence.Outcome{StoreID: 4, Verdict: fence.Fenceable})
 
 	if screen := streams.OutBuf.String(); !strings.Contains(screen, "can be fenced") {
 		t.Error(screen)
 	}
 }
+
+func zeroTime() time.Time { return time.Time{} }
