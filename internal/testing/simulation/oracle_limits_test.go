@@ -247,6 +247,10 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 
 		case !write.isPermanent && slices.ContainsFunc(w.processes, o.appearsToMigrate): // the limit is that of its job
 
+		// Two processes of one job can write the same limit. Which of them was last does not matter: the limit stays
+		// for the other one, even if that was killed a moment ago.
+		case write.by == p && !isConfigured && o.appearsNeeded(b):
+
 		case write.by == p && !isConfigured:
 			o.report(p, invariantRestore, "it exited, and left the %s limit of store %d at %v", b.Kind, b.Store, rate)
 
