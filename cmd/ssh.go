@@ -72,7 +72,11 @@ func newSSHDialer(env *Env, sess *session.Session, opts *session.SSHOptions) ses
 	var prompting atomic.Bool
 
 	w := &hostWaitTracker{notify: func(text string) {
-		if !opts.Quiet && !prompting.Load() {
+		switch screen := env.Streams.Err; {
+		case opts.Quiet, prompting.Load():
+		case screen.CanShowStatus() && !env.wantsJSON():
+			screen.ShowStatus("note: " + text)
+		default:
 			env.printMessage(kindNote, "%s", text)
 		}
 	}}

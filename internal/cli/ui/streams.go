@@ -218,10 +218,12 @@ func (o *Output) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// ShowStatus shows a line until the next output replaces it. It does nothing if the output cannot be redrawn, or
-// while a [Frame] is live.
+// CanShowStatus reports whether the output can be redrawn, and no [Frame] is live.
+func (o *Output) CanShowStatus() bool { return o.CanRedraw() && o.streams.frame.Load() == nil }
+
+// ShowStatus shows a line until the next output replaces it, if [Output.CanShowStatus].
 func (o *Output) ShowStatus(text string) {
-	if !o.CanRedraw() || o.streams.frame.Load() != nil {
+	if !o.CanShowStatus() {
 		return
 	}
 
