@@ -177,7 +177,7 @@ docs: ## regenerate the help texts in docs/commands and the JSON schemas
 golden: ## regenerate all expected output: tables, screens, help, schema, and the files in scripts
 	go test ./cmd/render ./internal/cli/ui -count=1 -update
 	go test ./cmd ./cmd/clitest ./cmd/scripttest -short -parallel 12 -count=1 -update \
-		-run '^Test(Help|Schema|Tables|Moments|.*OnATerminal|WatchManyStores|Scripts)$$'
+		-run '^Test(Help|Schema|Tables|Moments|Transcripts|.*OnATerminal|WatchManyStores|Scripts)$$'
 	go test -C kube . -run '^TestSchema$$' -count=1 -update
 
 readme: ebb playground ## record a scale-in on a playground for the animation in both READMEs

@@ -244,9 +244,8 @@ func (r *removal) dial(_ context.Context, _, address string) (net.Conn, error) {
 	return nil, syscall.ECONNREFUSED
 }
 
-// ebb runs a command line, and returns its standard output followed by its standard error.
-func (r *removal) ebb(line string) (cmd.ExitCode, string) {
-	streams := ui.NewTestStreams("")
+// newEnv returns the environment of a command, with the simulated time, PD and host.
+func (r *removal) newEnv(streams *ui.TestStreams) *cmd.Env {
 	streams.Setenv("HOME", r.home)
 
 	env := cmd.NewEnv(streams.Streams)
@@ -259,6 +258,14 @@ func (r *removal) ebb(line string) (cmd.ExitCode, string) {
 		c.Transport = r.pd
 		return pdclient.New(c)
 	}
+
+	return env
+}
+
+// ebb runs a command line, and returns its standard output followed by its standard error.
+func (r *removal) ebb(line string) (cmd.ExitCode, string) {
+	streams := ui.NewTestStreams("")
+	env := r.newEnv(streams)
 
 	code := cmd.Run(r.t.Context(), env, strings.Fields(line))
 	output := streams.OutBuf.String() + streams.ErrBuf.String()

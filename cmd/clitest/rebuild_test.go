@@ -33,7 +33,12 @@ type rebuild struct {
 func newRebuild(t *testing.T) *rebuild {
 	t.Parallel()
 
-	r := &rebuild{removal: newRemoval(t, t.TempDir())}
+	return damageStore(newRemoval(t, t.TempDir()))
+}
+
+// damageStore turns a removal into a rebuild.
+func damageStore(base *removal) *rebuild {
+	r := &rebuild{removal: base}
 	r.onSleep = r.runTiKV
 	r.pd.Silence(4, time.Hour)
 	r.pd.DropStore(1)

@@ -83,3 +83,6 @@ func (b *Buffer) Reset() {
 func (s *Streams) Tee(b *Buffer) {
 	s.Out.w, s.Err.w = io.MultiWriter(b, s.Out.w), io.MultiWriter(b, s.Err.w)
 }
+
+// Merge sends both streams to b, as 2>&1 does.
+func (t *TestStreams) Merge(b *Buffer) { t.Out.w, t.Err.w, t.isSameFile = b, b, true }
