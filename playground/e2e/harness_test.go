@@ -366,7 +366,8 @@ func (h *harness) runInTerminal(args ...string) {
 }
 
 // progressLine matches a line that reports a wait, with its indented continuation.
-var progressLine = regexp.MustCompile(`(?m)^(\d\d:\d\d:\d\d)?  (Waiting|Inspecting|Cleaning up|Applying|Store) .*\n( +.*\n)*`)
+var progressLine = regexp.MustCompile(`(?m)^((\d\d:\d\d:\d\d)?  (Waiting|Inspecting|Cleaning up|Applying|Store|Regions are|No Region)|` +
+	`note: (waiting for|no response from PD|PD is slow:)) .*\n( +.*\n)*`)
 
 func (h *harness) expectLines(most ...string) {
 	limit, err := strconv.Atoi(most[0])
