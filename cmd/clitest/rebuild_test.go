@@ -188,7 +188,7 @@ func TestRebuildFollowsDiagnosis(t *testing.T) {
 
 	r.complete(rebuildCommand)
 	r.complete("force-remove --rebuild -N " + r.store.Address)
-	r.run("prune", true, "nothing to prune")
+	r.run("prune", true, "Nothing to prune")
 	r.refuse("prune -N "+r.store.Address, "protected")
 	r.refuse("prune -N 4"+printedOverride.FindString(r.refuse("prune -N 4", "chose --rebuild")), "now uses its address")
 	r.verify()
