@@ -242,5 +242,5 @@ func (doc *auditDocument) writeNotes(
 		env.printMessage(kindHint, "to restore PD's default speed: %v", advice.Tune.On(clusterArgs).With(advice.Speed("default")))
 	}
 
-	env.printMessage(kindNote, "times are in %s; stores pruned by tiup or pd-ctl may be missing", now.Format("MST"))
+	env.printMessage(kindNote, "times are in %s; stores pruned by other tools may be missing", now.Format("MST"))
 }

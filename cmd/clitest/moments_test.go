@@ -115,7 +115,7 @@ func moments(n int) map[string]moment {
 				pd.EditStore(id+1, func(s *cluster.Store) { s.IsBusy = s.State == cluster.Up })
 			}
 		}, []string{"diagnose", "topology.yaml"}, "(use --rules to show all)"},
-		"check":   {leave, []string{"check", "topology.yaml"}, "ebb scale-in topology.yaml -N"},
+		"check":   {leave, []string{"check", "topology.yaml"}, "ebb check topology.yaml -N STORE"},
 		"display": {leave, []string{"display", "topology.yaml"}, "ebb watch topology.yaml"},
 	}
 }

@@ -131,6 +131,8 @@ func trimStoreName(sentence string, s *change.PlannedStore) string {
 		return "the store " + rest
 	}
 
+	sentence = strings.TrimPrefix(sentence, s.Address+": ")
+
 	return strings.TrimPrefix(sentence, s.Name()+": ")
 }
 

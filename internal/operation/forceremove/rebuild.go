@@ -313,7 +313,7 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 
 	old := p.Stores[0].Node.Store
 
-	if b.result, err = reportOldCopy(ctx, p.Session, old); err != nil {
+	if b.result, err = b.reportOldCopy(ctx, p.Session, old); err != nil {
 		return err
 	}
 
@@ -334,9 +334,8 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 	return deployment.SaveHostRecord(ctx, state.RemovedHost{Abandoned: true})
 }
 
-// reportOldCopy prints and returns where the data of the old store is. It does not wait for the end of the rebuild,
-// which can need the space.
-func reportOldCopy(ctx context.Context, sess *session.Session, old *cluster.Store) (*reconcile.Rebuild, error) {
+// reportOldCopy prints and returns where the data of the old store is.
+func (b *rebuild) reportOldCopy(ctx context.Context, sess *session.Session, old *cluster.Store) (*reconcile.Rebuild, error) {
 	dirs, err := prune.ReadOldCopy(ctx, sess, old.ID)
 	if err != nil {
 		return nil, err
@@ -353,7 +352,13 @@ func reportOldCopy(ctx context.Context, sess *session.Session, old *cluster.Stor
 	if len(dirs) > 0 {
 		result.DeleteCommand = "rm -rf " + shellword.Join(dirs...)
 		sess.Env.Remarkf("the old data of store %d was moved to %s", old.ID, strings.Join(dirs, ", "))
-		sess.Env.Progressf("to delete the old data after the rebuild, run on %s: %s", result.Host, result.DeleteCommand)
+		hint := fmt.Sprintf("to delete the old data after the rebuild, run on %s: %s", result.Host, result.DeleteCommand)
+
+		if slices.Contains(b.risks, diagnose.RiskLowSpace) { // the rebuild may not end without the space
+			sess.Env.Hintf("%s", hint)
+		} else {
+			sess.Env.NextStepf("%s", hint)
+		}
 	}
 
 	return result, nil
