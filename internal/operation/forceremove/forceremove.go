@@ -235,8 +235,18 @@ func findPlacementProblems(ctx context.Context, sess *session.Session, ids []clu
 	}
 
 	ev, err := diagnose.Collect(ctx, sess.PD, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Sleep: sess.Env.Sleep})
-	if err != nil { // the majority check refuses if the Regions cannot be read
+	if err != nil { // only if ctx has ended
 		return nil
+	}
+
+	if reason, isUnread := ev.Unread[diagnose.FieldRegions]; isUnread {
+		return []finding.Finding{{
+			Name:        "replacement",
+			Result:      finding.Inconclusive,
+			Summary:     "could not check where PD can place the Regions",
+			Evidence:    []string{reason},
+			Remediation: advice.Text("run the command again"),
+		}}
 	}
 
 	evidence.Describe(ctx, sess, ev)

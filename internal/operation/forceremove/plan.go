@@ -284,6 +284,11 @@ func (p *planner) checkReplacement() {
 	}
 
 	for _, found := range p.placementProblems {
+		if found.Result == finding.Inconclusive {
+			p.addFindings(found)
+			continue
+		}
+
 		warn(found.Name, found.Summary, advice.OneOf(p.offerRebuild(), found.Remediation))
 	}
 }
