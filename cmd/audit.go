@@ -55,7 +55,7 @@ func newAuditCommand(env *Env) *cobra.Command {
 		Short:      "Show who removed which stores, when and why",
 		SuggestFor: []string{"history", "journal", "log", "logs", "report"},
 		Long: `Show one line for each removal of a store: when it started, its result, who
-started it, and why (the value of --reason). A second table lists the commands
+started it, and why, if a reason was given. A second table lists the commands
 that changed the cluster, from any machine. Of a command that was retried, it
 shows the first and the last run. Under sudo, ebb records SUDO_USER.
 

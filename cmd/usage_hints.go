@@ -281,7 +281,7 @@ func (l *typedLine) explainFlag(err error) error {
 	case synonym != "":
 		hint = "did you mean ebb " + quoteArgs(renameFlag(l.args, typed, synonym)) + "?"
 	case !c.HasParent() && on != "":
-		hint = "did you mean ebb shell " + on + "?"
+		hint = suggest(advice.Shell.On(on)).Line()
 	case c.Name() == "store" && slices.Contains([]string{"-N", "--node", "--state"}, typed):
 		hint = suggest(advice.Display.On(on).WithNodes(l.nodes...)).Line()
 	case slices.Contains([]string{"-R", "--role"}, typed) && c.Flags().Lookup("node") != nil:

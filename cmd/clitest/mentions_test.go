@@ -13,7 +13,7 @@ import (
 
 // otherFlags matches the files in which a flag outside a command can be for another program.
 var otherFlags = regexp.MustCompile(`^(kube/|playground/|docs/(kubernetes|playground|scripts|development|releasing|comparison)\.md|` +
-	`cmd/usage\.go|internal/analysis/machine/)`)
+	`cmd/usage(_hints)?\.go|internal/analysis/machine/)`)
 
 // ebb accepts each command, topic, flag and value that its help, documents, examples and messages mention. The
 // modules kube and playground have the same test for their commands.

@@ -34,6 +34,7 @@ const (
 	Region        Action = "region"
 	Resume        Action = "resume"
 	ScaleIn       Action = "scale-in"
+	Shell         Action = "shell"
 	Tune          Action = "tune"
 	Watch         Action = "watch"
 )

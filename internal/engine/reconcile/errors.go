@@ -103,8 +103,13 @@ func (r *Reconciler) headlineOf(err error) error {
 	}
 
 	stores := r.Stores()
+	text := fmt.Sprintf("%d of %s finished", len(stores.In(r.op.Target)), humanize.Plural(len(stores), "store"))
 
-	return fmt.Errorf("%d of %s finished", len(stores.In(r.op.Target)), humanize.Plural(len(stores), "store"))
+	if errors.Is(err, context.Canceled) {
+		text = "interrupted; " + text
+	}
+
+	return errors.New(text)
 }
 
 // summarize adds a line for each store to an error.

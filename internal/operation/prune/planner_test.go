@@ -582,14 +582,14 @@ func TestPruneWantsProof(t *testing.T) {
 			output:  "stays listed",
 		},
 		{
-			name: "--cleanup=never warns of foreign data",
+			name: "--cleanup=never names foreign data",
 			setup: func(p *fixture) {
 				p.Owner.ClusterID++
 				p.Cleanup = job.CleanupNever
 			},
 			outcome: done,
 			changes: "topology",
-			output:  "warning host no files of store 4",
+			output:  "note host no files of store 4",
 		},
 		{
 			name: "the data is replaced after the plan",
@@ -711,14 +711,14 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			output:  "stays listed",
 		},
 		{
-			name: "--cleanup=never warns of an unreachable host",
+			name: "--cleanup=never names an unreachable host",
 			setup: func(p *fixture) {
 				p.PowerOff()
 				p.Cleanup = job.CleanupNever
 			},
 			outcome: done,
 			changes: "topology",
-			output:  "warning host no files of",
+			output:  "note host no files of",
 		},
 		{
 			name: "down, and postponed",
