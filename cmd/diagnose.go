@@ -187,6 +187,11 @@ func (o *diagnoseOptions) loadEvidence(
 		return nil, err
 	}
 
+	return o.observeCluster(ctx, env, sess)
+}
+
+// observeCluster collects the evidence from PD and from the probes, which run concurrently.
+func (o *diagnoseOptions) observeCluster(ctx context.Context, env *Env, sess *session.Session) (*diagnose.Evidence, error) {
 	sess.WarnScaleOut()
 	sess.SSH, sess.ShowsDiagnosis = o.SSHOptions, true
 

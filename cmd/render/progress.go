@@ -317,11 +317,27 @@ var fixedReports = map[change.Kind]string{
 	change.StepSetThrottle: "",
 }
 
+// objectReports has the words that precede the object of a step in its report.
+var objectReports = map[change.Kind]string{
+	change.StepMoveRegion:         "asked PD to move",
+	change.StepDisableUnit:        "stopped and disabled",
+	change.StepTransferLeader:     "transferred the leadership away from",
+	change.StepDefragment:         "defragmented",
+	change.StepCancelInJob:        "removed",
+	change.StepRemoveTombstone:    "removed",
+	change.StepRemoveTargets:      "removed",
+	change.StepRemoveStaleTargets: "removed",
+}
+
 // describeDone reports a completed step in the past tense. It returns "" for a step that is shown only with -v.
 func describeDone(plan *change.Plan, o change.Outcome) string {
 	s := &o.Step
 	if text, isFixed := fixedReports[s.Kind]; isFixed {
 		return text
+	}
+
+	if words, ok := objectReports[s.Kind]; ok {
+		return words + " " + s.Object
 	}
 
 	store, file := storeOf(s), filepath.Base(plan.Topology)
@@ -343,22 +359,12 @@ func describeDone(plan *change.Plan, o change.Outcome) string {
 		return "restored the limits of " + store
 	case change.StepCancelWaiting:
 		return "cancelled " + humanize.Plural(len(s.Regions), "operator") + " that waited for " + store
-	case change.StepMoveRegion:
-		return "asked PD to move " + s.Object
 	case change.StepForceDelete:
 		return "marked " + store + " as physically destroyed in PD"
 	case change.StepMoveData:
 		return "moved the store's files out of " + s.Path
 	case change.StepStartUnit:
 		return "started an empty store on " + hostOf(s)
-	case change.StepDisableUnit:
-		return "stopped and disabled " + s.Object
-	case change.StepTransferLeader:
-		return "transferred the leadership away from " + s.Object
-	case change.StepDefragment:
-		return "defragmented " + s.Object
-	case change.StepCancelInJob, change.StepRemoveTombstone, change.StepRemoveTargets, change.StepRemoveStaleTargets:
-		return "removed " + s.Object
 
 	case change.StepRemoveFromTopology: // the note has the nodes that have left, which can be fewer than planned
 		if o.Note == "" {

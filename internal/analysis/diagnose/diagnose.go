@@ -24,9 +24,6 @@ const (
 	// RiskStuckRegions means that Regions will stay on the stores until the cause is fixed.
 	RiskStuckRegions = "stuck-regions"
 
-	// RiskLowSpace means that the data does not fit on the target stores within low-space-ratio.
-	RiskLowSpace = "low-space"
-
 	// RiskWrongEngine means that PD can move replicas to a store that cannot hold them.
 	RiskWrongEngine = "wrong-engine"
 
@@ -211,7 +208,7 @@ func (r *Report) PreflightChecks() []finding.Finding {
 func (r *Report) PlacementProblems() (list []finding.Finding) {
 	for _, f := range r.preflightFindings {
 		isOfStage := slices.ContainsFunc(targetStage.causes, func(c Cause) bool { return c.Name == f.Name })
-		keepsRegions := f.Blocked > 0 || f.Risk == RiskLowSpace
+		keepsRegions := f.Blocked > 0 || f.Risk == finding.RiskLowSpace
 
 		if f.Result == problem && isOfStage && keepsRegions {
 			list = append(list, f)

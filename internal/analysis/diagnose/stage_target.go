@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -218,7 +219,7 @@ func (a *analyzer) checkCapacity() {
 
 	var f *findingBuilder
 
-	risk := RiskLowSpace
+	risk := finding.RiskLowSpace
 
 	switch {
 	case o.EnoughSpace == cluster.No && stores != nil:

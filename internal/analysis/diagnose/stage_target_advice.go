@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -52,7 +53,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 		f.withAdviceText(a.waitForDownAdvice(h))
 	case cause == "low-space":
 		explainUnhealthy("{is|are} low on space", describeSpace, advice.Text("free space on "+stores.String()))
-		f.Risk = RiskLowSpace
+		f.Risk = finding.RiskLowSpace
 	case cause == "busy-targets":
 		explainUnhealthy("{is|are} busy", a.describeLoad, advice.Text("check the disk and CPU of "+stores.String()))
 	case cause == "labels-or-isolation":

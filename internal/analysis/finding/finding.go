@@ -123,3 +123,7 @@ func Verdict(findings []Finding) Result {
 
 	return verdict
 }
+
+// RiskLowSpace is the risk that the replicas which PD will copy do not fit within low-space-ratio. Both a scale-in
+// and a rebuild can have it.
+const RiskLowSpace = "low-space"

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
@@ -74,7 +73,7 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}
 
 	// No flag replaces the fence on the host, or the majority.
-	b.risks = lists.Where(o.Risks, func(risk string) bool { return risk == diagnose.RiskLowSpace })
+	b.risks = lists.Where(o.Risks, func(risk string) bool { return risk == finding.RiskLowSpace })
 	o.Risks, o.Fence.Hook = nil, fence.Hook{}
 
 	old := o.request.Nodes[0].Store
@@ -354,7 +353,7 @@ func (b *rebuild) reportOldCopy(ctx context.Context, sess *session.Session, old 
 		sess.Env.Remarkf("the old data of store %d was moved to %s", old.ID, strings.Join(dirs, ", "))
 		hint := fmt.Sprintf("to delete the old data after the rebuild, run on %s: %s", result.Host, result.DeleteCommand)
 
-		if slices.Contains(b.risks, diagnose.RiskLowSpace) { // the rebuild may not end without the space
+		if slices.Contains(b.risks, finding.RiskLowSpace) { // the rebuild may not end without the space
 			sess.Env.Hintf("%s", hint)
 		} else {
 			sess.Env.NextStepf("%s", hint)

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/host"
@@ -226,11 +225,11 @@ func (td *teardown) checkDisks(ctx context.Context, runner host.Runner) {
 		room := uint64(max(0, float64(disk.freeKiB)-(1-ratio)*float64(disk.sizeKiB))) << 10
 
 		if needed[disk.device] > room {
-			td.refuse(diagnose.RiskLowSpace,
+			td.refuse(finding.RiskLowSpace,
 				fmt.Sprintf("the new copy of %s needs %s, but %s has room for %s within low-space-ratio",
 					move.dir, humanize.FormatBytes(needed[disk.device]), disk.mount, humanize.FormatBytes(room)),
 				advice.Text("free space there; otherwise PD can stop copying Regions until you delete the old copy"))
-			td.Findings[len(td.Findings)-1].Risk = diagnose.RiskLowSpace
+			td.Findings[len(td.Findings)-1].Risk = finding.RiskLowSpace
 		}
 	}
 }

@@ -109,15 +109,6 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 	isStored := len(record.Settings) > 0
 	edit(record)
 
-	// The plan describes the schedule of only one store: the first that has any.
-	first := leaving[max(0, slices.IndexFunc(leaving, func(s reconcile.Store) bool {
-		return throttle.ScheduleOf(record.Settings[s.ID]).IsRestrictive()
-	}))]
-	settings := record.Settings[first.ID]
-	isScheduled = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
-		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
-	})
-
 	plan.Findings = append(plan.Findings, o.checkScheduleApplies(sess, record, leaving)...)
 	c.Replaces = o.Schedule.ListReplaced(scheduled)
 
@@ -125,30 +116,7 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 		c.Replaces = append(c.Replaces, listUnapplied(sess.Limits(ctx, sess.Snap), leaving.IDs())...)
 	}
 
-	for _, s := range plan.Stores {
-		slowDownForRate(plan, s, record.Settings[s.ID].Rate)
-	}
-
-	limited := lists.Where(leaving.IDs(), func(id cluster.StoreID) bool { return record.Settings[id].Rate > 0 })
-	if plan.View.Speed != "" && len(limited) > 0 && tune.CheckTunable(sess.Snap, o.Speed == job.MaxSpeed) == nil {
-		plan.View.Speed = "raised, but only up to the rate limit of " + cluster.StoresText(limited)
-
-		if !o.Schedule.SetRate {
-			plan.View.Speed += fmt.Sprintf("; to remove the rate limit: %v", advice.Tune.On(sess.ClusterArgs, limited...).With(advice.AnyRate))
-		}
-	}
-
-	if (isScheduled || settings.Rate > 0) && !o.isRepair() {
-		plan.Findings = append(plan.Findings, throttle.NoteSmallRegions(ctx, sess, leaving.IDs(), settings.Rate > 0)...)
-	}
-
-	if settings.Pause != nil && !first.IsUp() {
-		if status, _ := sess.Limits(ctx, sess.Snap).StatusOf(first.ID); status.YieldsTo == limits.ForRepair {
-			settings.Pause = nil // the notes of the plan say that it is overridden
-		}
-	}
-
-	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
+	isScheduled = o.showSchedule(ctx, sess, plan, record, leaving)
 	plan.View.Targets = o.describeTargets(sess, plan, leaving)
 
 	if o.request == nil {
@@ -175,6 +143,47 @@ func (o *operation) addSchedule(ctx context.Context, p *reconcile.Pass, c *recon
 
 		return next(ctx)
 	}
+
+	return isScheduled
+}
+
+// showSchedule adds the effects of the settings in record to a plan. It reports whether a store has a window or a pause.
+func (o *operation) showSchedule(
+	ctx context.Context, sess *session.Session, plan *change.Plan, record *limits.Record, leaving reconcile.Stores,
+) (isScheduled bool) {
+	// The plan describes the schedule of only one store: the first that has any.
+	first := leaving[max(0, slices.IndexFunc(leaving, func(s reconcile.Store) bool {
+		return throttle.ScheduleOf(record.Settings[s.ID]).IsRestrictive()
+	}))]
+	settings := record.Settings[first.ID]
+	isScheduled = slices.ContainsFunc(leaving, func(s reconcile.Store) bool {
+		return record.Settings[s.ID].Window != nil || record.Settings[s.ID].Pause != nil
+	})
+
+	for _, s := range plan.Stores {
+		slowDownForRate(plan, s, record.Settings[s.ID].Rate)
+	}
+
+	limited := lists.Where(leaving.IDs(), func(id cluster.StoreID) bool { return record.Settings[id].Rate > 0 })
+	if plan.View.Speed != "" && len(limited) > 0 && tune.CheckTunable(sess.Snap, o.Speed == job.MaxSpeed) == nil {
+		plan.View.Speed = "raised, but only up to the rate limit of " + cluster.StoresText(limited)
+
+		if !o.Schedule.SetRate {
+			plan.View.Speed += fmt.Sprintf("; to remove the rate limit: %v", advice.Tune.On(sess.ClusterArgs, limited...).With(advice.AnyRate))
+		}
+	}
+
+	if (isScheduled || settings.Rate > 0) && !o.isRepair() {
+		plan.Findings = append(plan.Findings, throttle.NoteSmallRegions(ctx, sess, leaving.IDs(), settings.Rate > 0)...)
+	}
+
+	if settings.Pause != nil && !first.IsUp() {
+		if status, _ := sess.Limits(ctx, sess.Snap).StatusOf(first.ID); status.YieldsTo == limits.ForRepair {
+			settings.Pause = nil // the notes of the plan say that it is overridden
+		}
+	}
+
+	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
 
 	return isScheduled
 }
