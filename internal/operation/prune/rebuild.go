@@ -205,13 +205,26 @@ func (td *teardown) measureDisk(ctx context.Context, runner host.Runner, move di
 // defaultLowSpaceRatio is PD's default (8.5, schedule/config/config.go).
 const defaultLowSpaceRatio = 0.8
 
-// checkDisks checks that the moves are permitted, and that each file system has room for a second copy of its data.
-func (td *teardown) checkDisks(ctx context.Context, runner host.Runner) {
+// roomOn returns how many bytes the new store can write to a file system before PD considers it low on space.
+func (td *teardown) roomOn(disk diskUsage) uint64 {
 	ratio := defaultLowSpaceRatio
 	if config := td.Cluster.Snap.Schedule; config != nil {
 		ratio = config.LowSpaceRatio
 	}
 
+	// PD applies the ratio to the capacity that TiKV reports, which raftstore.capacity can make less than the disk.
+	capacity := disk.sizeKiB << 10
+	if old := td.Cluster.Snap.Store(td.StoreID); old != nil && old.Capacity.Bytes > 0 {
+		capacity = min(capacity, old.Capacity.Bytes)
+	}
+
+	reserve := (1 - ratio) * float64(capacity)
+
+	return uint64(max(0, float64(disk.freeKiB<<10)-reserve))
+}
+
+// checkDisks checks that the moves are permitted, and that each file system has room for a second copy of its data.
+func (td *teardown) checkDisks(ctx context.Context, runner host.Runner) {
 	needed := make(map[string]uint64)
 
 	for _, move := range td.splitByDisk(lists.Where(td.removals(), td.hasFilesToMove)) {
@@ -222,7 +235,7 @@ func (td *teardown) checkDisks(ctx context.Context, runner host.Runner) {
 		}
 
 		needed[disk.device] += disk.dataBytes
-		room := uint64(max(0, float64(disk.freeKiB)-(1-ratio)*float64(disk.sizeKiB))) << 10
+		room := td.roomOn(disk)
 
 		if needed[disk.device] > room {
 			td.refuse(finding.RiskLowSpace,
