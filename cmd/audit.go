@@ -44,7 +44,7 @@ var nextCommandByState = map[string]struct {
 }{
 	cluster.StateOffline:   {"To watch the scale-in of %s: %v", advice.Watch},
 	cluster.StateTombstone: {"To delete the data of %s: %v", advice.Prune},
-	audit.StateNotClean:    {"The host of %s has not been cleaned. When it is reachable again: %v", advice.Prune},
+	audit.StateNotClean:    {"The host of %s has not been cleaned. To clean it, if it is reachable: %v", advice.Prune},
 }
 
 func newAuditCommand(env *Env) *cobra.Command {

@@ -203,6 +203,7 @@ func TestDiagnoseOffersRebuildWithoutFatalLine(t *testing.T) {
 mv $(command -v systemctl) /run/systemctl
 tool systemctl '/run/systemctl "$@" | sed "s/^ActiveState=.*/ActiveState=activating/; s/^MainPID=.*/MainPID=0/"'`)
 	r.run("diagnose", false, "-N 4 --rebuild --dry-run")
+	r.run(rebuildCommand+" --dry-run", true, "keeps restarting")
 }
 
 // A real TiKV registers some seconds before its first heartbeat.
@@ -341,6 +342,15 @@ func TestRebuildChecksHostFirst(t *testing.T) {
 			r.complete(rebuildCommand + test.flag)
 		})
 	}
+}
+
+func TestRebuildUsesCapacityOfStore(t *testing.T) {
+	r := newRebuild(t)
+	r.host.shell(`tool df 'echo; echo disk 100000000 90000000 10000000 90% /'`)
+	r.refuse(rebuildCommand, "--accept-risk=low-space")
+
+	r.pd.EditStore(4, func(s *cluster.Store) { s.Capacity.Bytes, s.Available.Bytes = 20<<30, 9<<30 }) // raftstore.capacity
+	r.complete(rebuildCommand)
 }
 
 func TestRebuildNeedsFenceOnHost(t *testing.T) {

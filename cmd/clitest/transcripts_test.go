@@ -70,6 +70,9 @@ var transcriptScenarios = map[string]func(*transcript){
 // TIUP_HOME belongs to the process.
 func TestTranscripts(t *testing.T) {
 	sizes := map[string]screenSize{"80x24": {columns: 80, rows: 24}, "120x40": {columns: 120, rows: 40}, "pipe": {}}
+	if testing.Short() && !golden.Update() {
+		delete(sizes, "120x40")
+	}
 
 	for scenario, play := range transcriptScenarios {
 		for name, size := range sizes {

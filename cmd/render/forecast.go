@@ -26,7 +26,7 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		"until the "+are+" Tombstone:",
 		advice.CancelOffline.On(plan.View.ClusterArgs, storeIDs(plan.Stores)...).String())
 
-	text := "The scale-in is already running."
+	var text string
 	if slices.ContainsFunc(pending, isOfflineStep) {
 		text = "PD will migrate the Regions to other stores."
 	}
@@ -50,8 +50,10 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		text += " Nothing will be stopped or deleted."
 	}
 
-	o.Blank()
-	o.Hang("", strings.TrimSpace(text+" "+plan.View.FollowUp))
+	if text = strings.TrimSpace(text + " " + plan.View.FollowUp); text != "" {
+		o.Blank()
+		o.Hang("", text)
+	}
 
 	if len(plan.View.LaterSteps) > 0 {
 		o.Blank()

@@ -86,14 +86,16 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 	}
 
 	words := planTitleFormats[plan.Command]
-	if plan.View.Speed != "" && !slices.ContainsFunc(pending, isOfflineStep) {
-		words = "speed up the scale-in of %s"
-	} else if plan.View.IsSpeedOnly {
-		words = "slow down the scale-in of %s"
-	}
 
-	if plan.View.IsRebuild {
+	switch view := &plan.View; {
+	case view.IsRebuild:
 		words = "rebuild %s"
+	case view.Speed != "" && !slices.ContainsFunc(pending, isOfflineStep):
+		words = "speed up the scale-in of %s"
+	case view.IsSpeedOnly:
+		words = "slow down the scale-in of %s"
+	case view.HasStarted:
+		words = "continue the scale-in of %s"
 	}
 
 	return fmt.Sprintf(words, formatPlannedStores(plan.Stores))
@@ -239,9 +241,16 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 	for i, f := range against {
 		printCause(o, &f, i == 0)
 
-		if f.Risk != "" {
-			o.Hang("    or    ", "continue anyway with "+view.FormatOption(advice.AcceptRisk(f.Risk)))
+		if f.Risk == "" {
+			continue
 		}
+
+		label := "    or    "
+		if f.Remediation.IsZero() { // there is no advice to which this could be the alternative
+			label = "    risk  "
+		}
+
+		o.Hang(label, "continue anyway with "+view.FormatOption(advice.AcceptRisk(f.Risk)))
 	}
 }
 

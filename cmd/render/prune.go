@@ -65,7 +65,9 @@ func printHostChanges(o *ui.Output, view *change.View, subject string, steps []c
 			o.Hang("  - ", humanize.AbbreviateList(deleted.units))
 		}
 
-		o.Hang("  ", "To rename the directories instead, use "+view.FormatOption(advice.KeepData)+".")
+		if view.FlagOwner == "" {
+			o.Hang("  ", "To rename the directories instead, use "+view.FormatOption(advice.KeepData)+".")
+		}
 	} else if deleted.units != nil {
 		o.Hang("", subject+" will stop and remove "+humanize.AbbreviateList(deleted.units)+" on "+humanize.AbbreviateList(deleted.hosts)+".")
 	}

@@ -172,9 +172,13 @@ func (f *Store) previewStop() {
 			advice.Text("mount it and start the store: if that works, you do not need to remove the store"))
 
 	case running != "" && !f.stopsAlive:
+		format := "%s is still running on %s, although PD receives no heartbeat from it; it will be stopped"
+		if f.facts.Unit["ActiveState"] == "activating" { // systemd waits for RestartSec
+			format = "%s keeps restarting on %s; it will be stopped"
+		}
+
 		f.AddWarning("fencing", "still-running",
-			fmt.Sprintf("%s is still running on %s, although PD receives no heartbeat from it; it will be stopped",
-				f, f.SSHAddress),
+			fmt.Sprintf(format, f, f.SSHAddress),
 			advice.Text("find out why PD receives no heartbeat: if you can fix that, you do not need to remove the store"),
 			running)
 
