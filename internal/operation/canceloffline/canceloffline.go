@@ -278,7 +278,7 @@ func (c *canceller) plan(ctx context.Context, p *reconcile.Pass, jobs *reconcile
 	}
 
 	plan := buildPlan(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, undoRecords)
-	plan.View.Title = "cancel the deletion of the data"
+	plan.View.Title = "cancel the deletion of the data of " + cluster.StoresText(p.Stores.IDs())
 	plan.Steps = append(withdrawals, plan.Steps...)
 	plan.Findings = append(plan.Findings, lateFindings...)
 	planUnthrottle(ctx, plan, p, session.StoreIDs(returning))
