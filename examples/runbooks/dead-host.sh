@@ -105,8 +105,8 @@ risk=()
 case $status in
   0) ;;
   3) stop "a store is running, or its host responds; follow the hint above. If the store has just died, retry in 20 seconds" ;;
-  5)
-    [[ $unfenced ]] || stop "the host is unreachable: power it off with -H HOOK, or make sure that it is off and pass -U"
+  5 | 8) # 8 means that the other stores were fenced
+    [[ $unfenced ]] || stop "a store is not fenced; if its host is unreachable, power it off with -H HOOK, or make sure that it is off and pass -U"
     echo "continuing, because -U confirms that the host is off"
     risk=(--accept-risk unfenced)
     ;;
