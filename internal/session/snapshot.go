@@ -58,8 +58,8 @@ func (sess *Session) refresh(ctx context.Context, mayRecover func() bool) error 
 
 		sess.Snap = snap
 
-		unwell := slices.ContainsFunc(sess.Snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
-		if !unwell || attempt >= refreshAttempts || !mayRecover() {
+		hasUnhealthyMember := slices.ContainsFunc(sess.Snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
+		if !hasUnhealthyMember || attempt >= refreshAttempts || !mayRecover() {
 			return nil
 		}
 

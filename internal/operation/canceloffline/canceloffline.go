@@ -469,7 +469,11 @@ func checkUnmarkable(ctx context.Context, sess *session.Session, req *preflight.
 		return nil
 	}
 
-	if err := cmp.Or(sess.File.CheckScaleOut(), sess.CheckTiupIdle(ctx)); err != nil {
+	if err := sess.File.CheckScaleOut(); err != nil {
+		return err
+	}
+
+	if err := sess.CheckTiupIdle(ctx); err != nil {
 		return err
 	}
 

@@ -9,7 +9,6 @@
 package fence
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -100,7 +99,11 @@ func (o *Options) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.Co
 
 		p.Session.Env.Notifier.Activity(plan.View.Activity)
 
-		return nil, cmp.Or(f.Run(ctx), reconcile.ErrDryRun)
+		if err := f.Run(ctx); err != nil {
+			return nil, err
+		}
+
+		return nil, reconcile.ErrDryRun
 	}
 
 	c := reconcile.NewConfirmation(plan, "Fence "+cluster.StoresText(plan.StoreIDs())+"?")

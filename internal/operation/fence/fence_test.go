@@ -46,37 +46,102 @@ func runFence(f *fixture) (outcome, output string) {
 // A store that sends heartbeats is left alone, and silence counts only if PD's data is current.
 func TestFenceWatchesHeartbeats(t *testing.T) {
 	runCases(t, fencetest.New, runFence, []testCase{
-		{"all is well", func(*fixture) {}, "FENCED", "mask", "after 30s"},
-		{"recent", func(f *fixture) { *f.Store = clustertest.TiKV(4) }, refused, "", "ebb check"},
-		{"none yet", func(f *fixture) {
-			f.Store.LastHeartbeat = time.Time{}
-		}, inconclusive, "", "no heartbeat yet"},
-		{"later than PD's clock", func(f *fixture) {
-			f.Store.LastHeartbeat = clustertest.Now.Add(time.Hour)
-		}, inconclusive, "", ""},
-		{"PD cannot be read", func(f *fixture) {
-			f.StoresErr = clustertest.ErrLost
-		}, "ALIVE", "", "cannot read the heartbeats"},
-		{"one after the plan", func(f *fixture) {
-			f.AfterApproval = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp }
-		}, "ALIVE", "", "may still be running"},
-		{"one while the majorities are checked again", func(f *fixture) {
-			f.Unit["MainPID"] = "7"
-			f.AfterApproval = func() { f.After["scan"] = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp } }
-		}, "ALIVE", "", "may still be running"},
-		{"one at the end", func(f *fixture) {
-			f.Events[29*time.Second] = f.SendHeartbeat
-		}, "ALIVE", "mask", "sent a heartbeat"},
-		{"none from any store", func(f *fixture) { f.Stale = true }, unfenced, "mask", "from any store"},
-		{"PD forgets the store", func(f *fixture) {
-			f.Events[10*time.Second] = func() { *f.Store = clustertest.TiKV(8) }
-		}, unfenced, "mask", "no record of it"},
-		{"a new PD leader knows an older one", func(f *fixture) {
-			f.Events[20*time.Second] = func() { f.Store.LastHeartbeat = clustertest.Now.Add(-4 * time.Minute) }
-		}, "FENCED", "mask", "after 50s"},
-		{"an interrupt has no verdict", func(f *fixture) {
-			f.Ctx, f.Events[10*time.Second] = context.WithCancel(f.Ctx)
-		}, stopped, "mask", "interrupted"},
+		{
+			name:    "all is well",
+			setup:   func(*fixture) {},
+			outcome: "FENCED",
+			changes: "mask",
+			output:  "after 30s",
+		},
+		{
+			name:    "recent",
+			setup:   func(f *fixture) { *f.Store = clustertest.TiKV(4) },
+			outcome: refused,
+			output:  "ebb check",
+		},
+		{
+			name: "none yet",
+			setup: func(f *fixture) {
+				f.Store.LastHeartbeat = time.Time{}
+			},
+			outcome: inconclusive,
+			output:  "no heartbeat yet",
+		},
+		{
+			name: "later than PD's clock",
+			setup: func(f *fixture) {
+				f.Store.LastHeartbeat = clustertest.Now.Add(time.Hour)
+			},
+			outcome: inconclusive,
+		},
+		{
+			name: "PD cannot be read",
+			setup: func(f *fixture) {
+				f.StoresErr = clustertest.ErrLost
+			},
+			outcome: "ALIVE",
+			output:  "cannot read the heartbeats",
+		},
+		{
+			name: "one after the plan",
+			setup: func(f *fixture) {
+				f.AfterApproval = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp }
+			},
+			outcome: "ALIVE",
+			output:  "may still be running",
+		},
+		{
+			name: "one while the majorities are checked again",
+			setup: func(f *fixture) {
+				f.Unit["MainPID"] = "7"
+				f.AfterApproval = func() { f.After["scan"] = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp } }
+			},
+			outcome: "ALIVE",
+			output:  "may still be running",
+		},
+		{
+			name: "one at the end",
+			setup: func(f *fixture) {
+				f.Events[29*time.Second] = f.SendHeartbeat
+			},
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "sent a heartbeat",
+		},
+		{
+			name:    "none from any store",
+			setup:   func(f *fixture) { f.Stale = true },
+			outcome: unfenced,
+			changes: "mask",
+			output:  "from any store",
+		},
+		{
+			name: "PD forgets the store",
+			setup: func(f *fixture) {
+				f.Events[10*time.Second] = func() { *f.Store = clustertest.TiKV(8) }
+			},
+			outcome: unfenced,
+			changes: "mask",
+			output:  "no record of it",
+		},
+		{
+			name: "a new PD leader knows an older one",
+			setup: func(f *fixture) {
+				f.Events[20*time.Second] = func() { f.Store.LastHeartbeat = clustertest.Now.Add(-4 * time.Minute) }
+			},
+			outcome: "FENCED",
+			changes: "mask",
+			output:  "after 50s",
+		},
+		{
+			name: "an interrupt has no verdict",
+			setup: func(f *fixture) {
+				f.Ctx, f.Events[10*time.Second] = context.WithCancel(f.Ctx)
+			},
+			outcome: stopped,
+			changes: "mask",
+			output:  "interrupted",
+		},
 	})
 }
 
@@ -93,81 +158,257 @@ func TestFenceInspectsHost(t *testing.T) {
 	}
 
 	runCases(t, fencetest.New, runFence, []testCase{
-		{"no login", func(f *fixture) {
-			f.LoginErr = errors.New("its key has changed")
-		}, refused, "", "its key has changed"},
-		{"no answer", func(f *fixture) { f.Errors["look"] = clustertest.ErrLost }, refused, "", "reply lost"},
-		{"no deploy path", func(f *fixture) { f.Store.DeployPath = "" }, "FENCED", "mask", ""},
-		{"another deploy path", func(f *fixture) {
-			f.Store.DeployPath = "/disk/bin"
-		}, refused, "", "a different deploy directory"},
-		{"a link leads there", func(f *fixture) {
-			f.Store.DeployPath, f.Links[hosttest.TiKVRoot] = "/disk/bin", "/disk"
-		}, "FENCED", "mask", ""},
-		{"another store", func(f *fixture) {
-			f.StartAddress = "kv4:20160"
-		}, refused, "", "is a different store: kv4:20160"},
-		{"another store after the plan", func(f *fixture) {
-			f.AfterApproval = func() { f.StartAddress = "kv4:20160" }
-		}, unfenced, "", "is a different store"},
-		{"another cluster", func(f *fixture) {
-			f.PDs = "10.9.0.1:2379"
-		}, refused, "", "a PD that is not in this cluster"},
-		{"no unit", func(f *fixture) { f.Unit = hosttest.NoUnit() }, refused, "", "no unit file shows"},
-		{"a unit of something else", func(f *fixture) {
-			f.Unit["ExecStart"] = hosttest.TiKVRoot + "0/run"
-		}, refused, "", "a different program"},
-		{"masked before", func(f *fixture) {
-			f.Unit["LoadState"], f.Unit["ActiveState"] = "masked", "inactive"
-		}, "FENCED", "", ""},
+		{
+			name: "no login",
+			setup: func(f *fixture) {
+				f.LoginErr = errors.New("its key has changed")
+			},
+			outcome: refused,
+			output:  "its key has changed",
+		},
+		{
+			name:    "no answer",
+			setup:   func(f *fixture) { f.Errors["look"] = clustertest.ErrLost },
+			outcome: refused,
+			output:  "reply lost",
+		},
+		{
+			name:    "no deploy path",
+			setup:   func(f *fixture) { f.Store.DeployPath = "" },
+			outcome: "FENCED",
+			changes: "mask",
+		},
+		{
+			name: "another deploy path",
+			setup: func(f *fixture) {
+				f.Store.DeployPath = "/disk/bin"
+			},
+			outcome: refused,
+			output:  "a different deploy directory",
+		},
+		{
+			name: "a link leads there",
+			setup: func(f *fixture) {
+				f.Store.DeployPath, f.Links[hosttest.TiKVRoot] = "/disk/bin", "/disk"
+			},
+			outcome: "FENCED",
+			changes: "mask",
+		},
+		{
+			name: "another store",
+			setup: func(f *fixture) {
+				f.StartAddress = "kv4:20160"
+			},
+			outcome: refused,
+			output:  "is a different store: kv4:20160",
+		},
+		{
+			name: "another store after the plan",
+			setup: func(f *fixture) {
+				f.AfterApproval = func() { f.StartAddress = "kv4:20160" }
+			},
+			outcome: unfenced,
+			output:  "is a different store",
+		},
+		{
+			name: "another cluster",
+			setup: func(f *fixture) {
+				f.PDs = "10.9.0.1:2379"
+			},
+			outcome: refused,
+			output:  "a PD that is not in this cluster",
+		},
+		{
+			name:    "no unit",
+			setup:   func(f *fixture) { f.Unit = hosttest.NoUnit() },
+			outcome: refused,
+			output:  "no unit file shows",
+		},
+		{
+			name: "a unit of something else",
+			setup: func(f *fixture) {
+				f.Unit["ExecStart"] = hosttest.TiKVRoot + "0/run"
+			},
+			outcome: refused,
+			output:  "a different program",
+		},
+		{
+			name: "masked before",
+			setup: func(f *fixture) {
+				f.Unit["LoadState"], f.Unit["ActiveState"] = "masked", "inactive"
+			},
+			outcome: "FENCED",
+		},
 
-		{"another store has the disk", func(f *fixture) {
-			f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{fencetest.DuplicatedAddress + ` "]`}, host.PortOpen
-		}, "FENCED", "", "empty disk"},
-		{"it waits for yet another store", func(f *fixture) {
-			f.ExtraLines = []string{fencetest.DuplicatedAddress + `4 "]`}
-		}, "FENCED", "mask", ""},
-		{"the old disk is back meanwhile", func(f *fixture) {
-			f.ExtraLines = []string{fencetest.DuplicatedAddress + ` "]`}
-			f.Events[15*time.Second] = func() { f.ExtraLines = nil }
-		}, "ALIVE", "", "is active"},
+		{
+			name: "another store has the disk",
+			setup: func(f *fixture) {
+				f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{fencetest.DuplicatedAddress + ` "]`}, host.PortOpen
+			},
+			outcome: "FENCED",
+			output:  "empty disk",
+		},
+		{
+			name: "it waits for yet another store",
+			setup: func(f *fixture) {
+				f.ExtraLines = []string{fencetest.DuplicatedAddress + `4 "]`}
+			},
+			outcome: "FENCED",
+			changes: "mask",
+		},
+		{
+			name: "the old disk is back meanwhile",
+			setup: func(f *fixture) {
+				f.ExtraLines = []string{fencetest.DuplicatedAddress + ` "]`}
+				f.Events[15*time.Second] = func() { f.ExtraLines = nil }
+			},
+			outcome: "ALIVE",
+			output:  "is active",
+		},
 
-		{"it does not stop", func(f *fixture) {
-			f.Errors["mask"] = hosttest.ErrExit
-		}, "ALIVE", "mask", "mask its unit manually"},
-		{"it starts again", afterMask("ActiveState", "activating"), "ALIVE", "mask", "is activating"},
-		{"it is unmasked again", afterMask("LoadState", "loaded"), unfenced, "mask", "not masked"},
-		{"the host says no more", afterMask("LoadState", ""), unfenced, "mask", "incomplete response"},
-		{"a process is left", func(f *fixture) { f.Process = hosttest.TiKVData }, "ALIVE", "mask", "process 42"},
-		{"a listener is left", func(f *fixture) { f.Listens = true }, "ALIVE", "mask", "listener on ports"},
-		{"a killed process waits for its disk", listening(killed, "owner 7001 killed 42"),
-			"FENCED", "mask", "its process was killed"},
-		{"it is closing its files", listening(killed, "owner 7001 none"),
-			"FENCED", "mask", "its process was killed"},
-		{"another process has its port", listening(killed, "owner 7001 runs 43"),
-			"ALIVE", "mask", "listener on ports"},
-		{"the owner of its port is unknown", listening(killed), "ALIVE", "mask", "listener on ports"},
-		{"nothing explains its open port", listening("owner 7001 none"), "ALIVE", "mask", "listener on ports"},
-		{"it is killed, and its address answers elsewhere", func(f *fixture) {
-			f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{killed}, host.PortOpen
-		}, "ALIVE", "mask", "its ports accept connections"},
-		{"a firewall", func(f *fixture) { f.SetPorts(host.PortSilent) }, "FENCED", "mask", ""},
-		{"its port answers from here", func(f *fixture) {
-			f.Ports[hosttest.TiKVAddress] = host.PortOpen
-		}, "ALIVE", "mask", hosttest.TiKVAddress},
-		{"its status address means this machine", func(f *fixture) {
-			f.Store.StatusAddress, f.Ports["0.0.0.0:20180"] = "0.0.0.0:20180", host.PortOpen
-		}, "FENCED", "mask", ""},
+		{
+			name: "it does not stop",
+			setup: func(f *fixture) {
+				f.Errors["mask"] = hosttest.ErrExit
+			},
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "mask its unit manually",
+		},
+		{
+			name:    "it starts again",
+			setup:   afterMask("ActiveState", "activating"),
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "is activating",
+		},
+		{
+			name:    "it is unmasked again",
+			setup:   afterMask("LoadState", "loaded"),
+			outcome: unfenced,
+			changes: "mask",
+			output:  "not masked",
+		},
+		{
+			name:    "the host says no more",
+			setup:   afterMask("LoadState", ""),
+			outcome: unfenced,
+			changes: "mask",
+			output:  "incomplete response",
+		},
+		{
+			name:    "a process is left",
+			setup:   func(f *fixture) { f.Process = hosttest.TiKVData },
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "process 42",
+		},
+		{
+			name:    "a listener is left",
+			setup:   func(f *fixture) { f.Listens = true },
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "listener on ports",
+		},
+		{
+			name:    "a killed process waits for its disk",
+			setup:   listening(killed, "owner 7001 killed 42"),
+			outcome: "FENCED",
+			changes: "mask",
+			output:  "its process was killed",
+		},
+		{
+			name:    "it is closing its files",
+			setup:   listening(killed, "owner 7001 none"),
+			outcome: "FENCED",
+			changes: "mask",
+			output:  "its process was killed",
+		},
+		{
+			name:    "another process has its port",
+			setup:   listening(killed, "owner 7001 runs 43"),
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "listener on ports",
+		},
+		{
+			name:    "the owner of its port is unknown",
+			setup:   listening(killed),
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "listener on ports",
+		},
+		{
+			name:    "nothing explains its open port",
+			setup:   listening("owner 7001 none"),
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "listener on ports",
+		},
+		{
+			name: "it is killed, and its address answers elsewhere",
+			setup: func(f *fixture) {
+				f.ExtraLines, f.Ports[hosttest.TiKVAddress] = []string{killed}, host.PortOpen
+			},
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  "its ports accept connections",
+		},
+		{
+			name:    "a firewall",
+			setup:   func(f *fixture) { f.SetPorts(host.PortSilent) },
+			outcome: "FENCED",
+			changes: "mask",
+		},
+		{
+			name: "its port answers from here",
+			setup: func(f *fixture) {
+				f.Ports[hosttest.TiKVAddress] = host.PortOpen
+			},
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  hosttest.TiKVAddress,
+		},
+		{
+			name: "its status address means this machine",
+			setup: func(f *fixture) {
+				f.Store.StatusAddress, f.Ports["0.0.0.0:20180"] = "0.0.0.0:20180", host.PortOpen
+			},
+			outcome: "FENCED",
+			changes: "mask",
+		},
 
-		{"a dry run of one that runs", func(f *fixture) { f.DryRun = true }, "ALIVE", "", ""},
-		{"a dry run of a stopped one", func(f *fixture) {
-			f.DryRun, f.Unit["ActiveState"] = true, "failed"
-		}, "FENCEABLE", "", ""},
-		{"a dry run warns that it is not masked", func(f *fixture) {
-			f.DryRun, f.Unit["ActiveState"] = true, "failed"
-		}, "FENCEABLE", "", "warning unit"},
-		{"a dry run calls no hook", func(f *fixture) { f.PowerOffWithHook(); f.DryRun = true }, unfenced, "", ""},
-		{"no hook is needed", func(f *fixture) { f.Hook = "hook" }, "FENCED", "mask", ""},
+		{
+			name:    "a dry run of one that runs",
+			setup:   func(f *fixture) { f.DryRun = true },
+			outcome: "ALIVE",
+		},
+		{
+			name: "a dry run of a stopped one",
+			setup: func(f *fixture) {
+				f.DryRun, f.Unit["ActiveState"] = true, "failed"
+			},
+			outcome: "FENCEABLE",
+		},
+		{
+			name: "a dry run warns that it is not masked",
+			setup: func(f *fixture) {
+				f.DryRun, f.Unit["ActiveState"] = true, "failed"
+			},
+			outcome: "FENCEABLE",
+			output:  "warning unit",
+		},
+		{
+			name:    "a dry run calls no hook",
+			setup:   func(f *fixture) { f.PowerOffWithHook(); f.DryRun = true },
+			outcome: unfenced,
+		},
+		{
+			name:    "no hook is needed",
+			setup:   func(f *fixture) { f.Hook = "hook" },
+			outcome: "FENCED",
+			changes: "mask",
+		},
 	})
 }
 
@@ -187,54 +428,148 @@ func TestFenceByHook(t *testing.T) {
 	}
 
 	runCases(t, hooked, runFence, []testCase{
-		{"all is well", func(*fixture) {}, "FENCED-BY-HOOK", off, ""},
-		{"not in the topology", func(f *fixture) {
-			f.Cluster.Topology.Instances, f.Named = nil, []string{hosttest.TiKVAddress}
-		}, "FENCED-BY-HOOK", off, ""},
-		{"there is none", func(f *fixture) { f.Hook = "" }, inconclusive, "", "--fence-hook"},
-		{"it fails", func(f *fixture) { f.Errors[off] = hosttest.ErrExit }, unfenced, off, "exit status 1"},
-		{"the machine answers afterwards", afterHook(host.PortClosed), "ALIVE", off, "although hook reported"},
-		{"its name is gone afterwards", afterHook(host.PortUnknown), unfenced, off, "cannot determine whether"},
-		{"a heartbeat afterwards", func(f *fixture) {
-			f.Events[15*time.Second] = f.SendHeartbeat
-		}, "ALIVE", off, "sent a heartbeat"},
+		{
+			name:    "all is well",
+			setup:   func(*fixture) {},
+			outcome: "FENCED-BY-HOOK",
+			changes: off,
+		},
+		{
+			name: "not in the topology",
+			setup: func(f *fixture) {
+				f.Cluster.Topology.Instances, f.Named = nil, []string{hosttest.TiKVAddress}
+			},
+			outcome: "FENCED-BY-HOOK",
+			changes: off,
+		},
+		{
+			name:    "there is none",
+			setup:   func(f *fixture) { f.Hook = "" },
+			outcome: inconclusive,
+			output:  "--fence-hook",
+		},
+		{
+			name:    "it fails",
+			setup:   func(f *fixture) { f.Errors[off] = hosttest.ErrExit },
+			outcome: unfenced,
+			changes: off,
+			output:  "exit status 1",
+		},
+		{
+			name:    "the machine answers afterwards",
+			setup:   afterHook(host.PortClosed),
+			outcome: "ALIVE",
+			changes: off,
+			output:  "although hook reported",
+		},
+		{
+			name:    "its name is gone afterwards",
+			setup:   afterHook(host.PortUnknown),
+			outcome: unfenced,
+			changes: off,
+			output:  "cannot determine whether",
+		},
+		{
+			name: "a heartbeat afterwards",
+			setup: func(f *fixture) {
+				f.Events[15*time.Second] = f.SendHeartbeat
+			},
+			outcome: "ALIVE",
+			changes: off,
+			output:  "sent a heartbeat",
+		},
 
-		{"it refuses connections", func(f *fixture) {
-			f.Ports[hosttest.TiKVAddress] = host.PortClosed
-		}, refused, "", "10.0.0.4 responds"},
-		{"it does so after the plan", func(f *fixture) {
-			f.AfterApproval = func() { f.SetPorts(host.PortClosed) }
-		}, unfenced, "", "was not called"},
-		{"something runs there", func(f *fixture) {
-			f.Ports[hosttest.TiKVAddress] = host.PortOpen
-		}, refused, "", "its ports accept connections"},
-		{"its name leads nowhere", func(f *fixture) {
-			f.Ports["10.0.0.4:22"] = host.PortUnknown
-		}, inconclusive, "", "not be probed"},
-		{"a jump host", func(f *fixture) {
-			f.LoginErr = sshexec.ErrIndirect
-		}, inconclusive, "", "may still be up"},
-		{"no live store answers", func(f *fixture) {
-			f.LiveAddresses = []string{"10.0.0.1:22"}
-		}, inconclusive, "", "cut off from the cluster"},
-		{"live stores respond only on another network", func(f *fixture) {
-			f.LiveAddresses = []string{"10.0.0.1:20160"}
-			f.Ports["10.0.0.1:20160"] = host.PortOpen
-			f.DialDirectly = func(context.Context, string) host.PortState { return host.PortSilent }
-		}, inconclusive, "", "cut off from the cluster"},
-		{"a neighbour", func(f *fixture) {
-			f.Neighbors.Obstacles = []string{"store 5 is on"}
-		}, inconclusive, "", "store 5 is on"},
-		{"another store has its address", func(f *fixture) {
-			f.AllStores[6].Address = hosttest.TiKVAddress
-		}, inconclusive, "", "PD has another store at its address"},
-		{"a neighbour starts after the plan", func(f *fixture) {
-			f.AfterApproval = func() { f.Neighbors.Obstacles = []string{"store 5 is on"} }
-		}, unfenced, "", "store 5 is on"},
-		{"a TiDB server there answers", func(f *fixture) {
-			f.Neighbors.Services = []*topology.Instance{{Host: "10.0.0.4", Port: 4000}}
-			f.Ports["10.0.0.4:4000"] = host.PortOpen
-		}, refused, "", "10.0.0.4:4000 accepts connections"},
+		{
+			name: "it refuses connections",
+			setup: func(f *fixture) {
+				f.Ports[hosttest.TiKVAddress] = host.PortClosed
+			},
+			outcome: refused,
+			output:  "10.0.0.4 responds",
+		},
+		{
+			name: "it does so after the plan",
+			setup: func(f *fixture) {
+				f.AfterApproval = func() { f.SetPorts(host.PortClosed) }
+			},
+			outcome: unfenced,
+			output:  "was not called",
+		},
+		{
+			name: "something runs there",
+			setup: func(f *fixture) {
+				f.Ports[hosttest.TiKVAddress] = host.PortOpen
+			},
+			outcome: refused,
+			output:  "its ports accept connections",
+		},
+		{
+			name: "its name leads nowhere",
+			setup: func(f *fixture) {
+				f.Ports["10.0.0.4:22"] = host.PortUnknown
+			},
+			outcome: inconclusive,
+			output:  "not be probed",
+		},
+		{
+			name: "a jump host",
+			setup: func(f *fixture) {
+				f.LoginErr = sshexec.ErrIndirect
+			},
+			outcome: inconclusive,
+			output:  "may still be up",
+		},
+		{
+			name: "no live store answers",
+			setup: func(f *fixture) {
+				f.LiveAddresses = []string{"10.0.0.1:22"}
+			},
+			outcome: inconclusive,
+			output:  "cut off from the cluster",
+		},
+		{
+			name: "live stores respond only on another network",
+			setup: func(f *fixture) {
+				f.LiveAddresses = []string{"10.0.0.1:20160"}
+				f.Ports["10.0.0.1:20160"] = host.PortOpen
+				f.DialDirectly = func(context.Context, string) host.PortState { return host.PortSilent }
+			},
+			outcome: inconclusive,
+			output:  "cut off from the cluster",
+		},
+		{
+			name: "a neighbour",
+			setup: func(f *fixture) {
+				f.Neighbors.Obstacles = []string{"store 5 is on"}
+			},
+			outcome: inconclusive,
+			output:  "store 5 is on",
+		},
+		{
+			name: "another store has its address",
+			setup: func(f *fixture) {
+				f.AllStores[6].Address = hosttest.TiKVAddress
+			},
+			outcome: inconclusive,
+			output:  "PD has another store at its address",
+		},
+		{
+			name: "a neighbour starts after the plan",
+			setup: func(f *fixture) {
+				f.AfterApproval = func() { f.Neighbors.Obstacles = []string{"store 5 is on"} }
+			},
+			outcome: unfenced,
+			output:  "store 5 is on",
+		},
+		{
+			name: "a TiDB server there answers",
+			setup: func(f *fixture) {
+				f.Neighbors.Services = []*topology.Instance{{Host: "10.0.0.4", Port: 4000}}
+				f.Ports["10.0.0.4:4000"] = host.PortOpen
+			},
+			outcome: refused,
+			output:  "10.0.0.4:4000 accepts connections",
+		},
 	})
 }
 
@@ -248,46 +583,113 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 	}
 
 	runCases(t, needed, runFence, []testCase{
-		{"it does not run", func(*fixture) {}, "FENCED", "mask", ""},
-		{"it has only lost its way to PD", func(f *fixture) { f.Unit["MainPID"] = "7" }, refused, "", lost},
-		{"it listens, and its log has an error", func(f *fixture) {
-			f.Unit["MainPID"], f.Listens, f.ExtraLines = "7", true, []string{"stderr warning"}
-		}, refused, "", lost},
-		{"a thread of it waits for the disk", func(f *fixture) {
-			f.Unit["MainPID"], f.ExtraLines = "7", []string{"stuck D"}
-		}, refused, "", lost},
-		{"it ends at every start", func(f *fixture) {
-			f.Unit["MainPID"], f.ExtraLines = "7", []string{"stderr Corruption"}
-		}, "FENCED", "mask", ""},
-		{"it starts after the plan", func(f *fixture) {
-			f.AfterApproval = func() { f.Unit["MainPID"] = "7" }
-		}, "ALIVE", "", lost},
-		{"the hook would switch it off", (*fixture).PowerOffWithHook, refused, "", lost},
-		{"its host stops answering after the plan", func(f *fixture) {
-			f.Hook, f.AfterApproval = "hook", f.PowerOff
-		}, unfenced, "", lost},
-		{"its host stops answering during the stop", func(f *fixture) {
-			f.Hook, f.Errors["mask"], f.After["mask"] = "hook", clustertest.ErrLost, f.PowerOff
-		}, "ALIVE", "mask", lost},
-		{"its disk hangs", func(f *fixture) {
-			*f.Store = clustertest.TiKV(4)
-			f.Store.Hangs = true
-		}, refused, "", "check the disk"},
-		{"its disk hangs, and it is not needed", func(f *fixture) {
-			f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
-			f.Store.Hangs = true
-		}, "FENCED", "mask", "can be stopped and masked"},
-		{"the writes of a needed store become unknown before the stop", func(f *fixture) {
-			f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
-			f.Store.Hangs = true
-			f.ProbeWrites = func(_ context.Context, snap *cluster.Snapshot) error {
-				snap.Store(2).MayHang = true
-				return nil
-			}
-		}, "ALIVE", "", "depend on slow stores"},
-		{"it was removed, and is back", func(f *fixture) {
-			*f.Store, f.Returned = clustertest.TiKV(4), map[cluster.StoreID]int{4: 0}
-		}, refused, "", "ebb check prod -N 4"},
+		{
+			name:    "it does not run",
+			setup:   func(*fixture) {},
+			outcome: "FENCED",
+			changes: "mask",
+		},
+		{
+			name:    "it has only lost its way to PD",
+			setup:   func(f *fixture) { f.Unit["MainPID"] = "7" },
+			outcome: refused,
+			output:  lost,
+		},
+		{
+			name: "it listens, and its log has an error",
+			setup: func(f *fixture) {
+				f.Unit["MainPID"], f.Listens, f.ExtraLines = "7", true, []string{"stderr warning"}
+			},
+			outcome: refused,
+			output:  lost,
+		},
+		{
+			name: "a thread of it waits for the disk",
+			setup: func(f *fixture) {
+				f.Unit["MainPID"], f.ExtraLines = "7", []string{"stuck D"}
+			},
+			outcome: refused,
+			output:  lost,
+		},
+		{
+			name: "it ends at every start",
+			setup: func(f *fixture) {
+				f.Unit["MainPID"], f.ExtraLines = "7", []string{"stderr Corruption"}
+			},
+			outcome: "FENCED",
+			changes: "mask",
+		},
+		{
+			name: "it starts after the plan",
+			setup: func(f *fixture) {
+				f.AfterApproval = func() { f.Unit["MainPID"] = "7" }
+			},
+			outcome: "ALIVE",
+			output:  lost,
+		},
+		{
+			name:    "the hook would switch it off",
+			setup:   (*fixture).PowerOffWithHook,
+			outcome: refused,
+			output:  lost,
+		},
+		{
+			name: "its host stops answering after the plan",
+			setup: func(f *fixture) {
+				f.Hook, f.AfterApproval = "hook", f.PowerOff
+			},
+			outcome: unfenced,
+			output:  lost,
+		},
+		{
+			name: "its host stops answering during the stop",
+			setup: func(f *fixture) {
+				f.Hook, f.Errors["mask"], f.After["mask"] = "hook", clustertest.ErrLost, f.PowerOff
+			},
+			outcome: "ALIVE",
+			changes: "mask",
+			output:  lost,
+		},
+		{
+			name: "its disk hangs",
+			setup: func(f *fixture) {
+				*f.Store = clustertest.TiKV(4)
+				f.Store.Hangs = true
+			},
+			outcome: refused,
+			output:  "check the disk",
+		},
+		{
+			name: "its disk hangs, and it is not needed",
+			setup: func(f *fixture) {
+				f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
+				f.Store.Hangs = true
+			},
+			outcome: "FENCED",
+			changes: "mask",
+			output:  "can be stopped and masked",
+		},
+		{
+			name: "the writes of a needed store become unknown before the stop",
+			setup: func(f *fixture) {
+				f.AllStores[1], *f.Store = clustertest.TiKV(2), clustertest.TiKV(4)
+				f.Store.Hangs = true
+				f.ProbeWrites = func(_ context.Context, snap *cluster.Snapshot) error {
+					snap.Store(2).MayHang = true
+					return nil
+				}
+			},
+			outcome: "ALIVE",
+			output:  "depend on slow stores",
+		},
+		{
+			name: "it was removed, and is back",
+			setup: func(f *fixture) {
+				*f.Store, f.Returned = clustertest.TiKV(4), map[cluster.StoreID]int{4: 0}
+			},
+			outcome: refused,
+			output:  "ebb check prod -N 4",
+		},
 	})
 }
 
@@ -311,41 +713,91 @@ func TestFenceDistrustsPD(t *testing.T) {
 	}
 
 	runCases(t, fencetest.New, runFence, []testCase{
-		{"a genuine record", func(f *fixture) { returned(f) }, "FENCED", "mask", ""},
-		{"the record names another service", func(f *fixture) {
-			in := returned(f)
-			in.Unit, in.DeployDir, f.Store.DeployPath = "ssh.service", "/usr", ""
-			f.Unit["ExecStart"], f.StartAddress, f.PDs = "/usr/sbin/sshd -D", "", ""
-		}, refused, "", unproven},
-		{"it names the parent directory of another store", func(f *fixture) {
-			returned(f).DeployDir, f.StartAddress, f.PDs = "/deploy", "", ""
-		}, refused, "", unproven},
-		{"it names another unit in the deploy directory", func(f *fixture) {
-			returned(f).Unit = "node_exporter-9100.service"
-			f.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_node_exporter.sh"
-		}, refused, "", unproven},
-		{"the host does not tell its cluster", func(f *fixture) { returned(f); f.PDs = "" }, refused, "", unproven},
-		{"PD's deploy path is a parent directory", func(f *fixture) {
-			returned(f)
-			f.Cluster.Removed, f.Store.DeployPath, f.StartAddress, f.PDs = nil, "/deploy/bin", "", ""
-		}, refused, "", unproven},
-		{"PD has another store at the address", func(f *fixture) {
-			f.AllStores[4].Address = hosttest.TiKVAddress
-		}, refused, "", "may be a different store"},
+		{
+			name:    "a genuine record",
+			setup:   func(f *fixture) { returned(f) },
+			outcome: "FENCED",
+			changes: "mask",
+		},
+		{
+			name: "the record names another service",
+			setup: func(f *fixture) {
+				in := returned(f)
+				in.Unit, in.DeployDir, f.Store.DeployPath = "ssh.service", "/usr", ""
+				f.Unit["ExecStart"], f.StartAddress, f.PDs = "/usr/sbin/sshd -D", "", ""
+			},
+			outcome: refused,
+			output:  unproven,
+		},
+		{
+			name: "it names the parent directory of another store",
+			setup: func(f *fixture) {
+				returned(f).DeployDir, f.StartAddress, f.PDs = "/deploy", "", ""
+			},
+			outcome: refused,
+			output:  unproven,
+		},
+		{
+			name: "it names another unit in the deploy directory",
+			setup: func(f *fixture) {
+				returned(f).Unit = "node_exporter-9100.service"
+				f.Unit["ExecStart"] = hosttest.TiKVRoot + "/scripts/run_node_exporter.sh"
+			},
+			outcome: refused,
+			output:  unproven,
+		},
+		{
+			name:    "the host does not tell its cluster",
+			setup:   func(f *fixture) { returned(f); f.PDs = "" },
+			outcome: refused,
+			output:  unproven,
+		},
+		{
+			name: "PD's deploy path is a parent directory",
+			setup: func(f *fixture) {
+				returned(f)
+				f.Cluster.Removed, f.Store.DeployPath, f.StartAddress, f.PDs = nil, "/deploy/bin", "", ""
+			},
+			outcome: refused,
+			output:  unproven,
+		},
+		{
+			name: "PD has another store at the address",
+			setup: func(f *fixture) {
+				f.AllStores[4].Address = hosttest.TiKVAddress
+			},
+			outcome: refused,
+			output:  "may be a different store",
+		},
 
-		{"the record names another machine for the hook", func(f *fixture) {
-			removed(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}
-			f.PowerOffWithHook()
-		}, "FENCED-BY-HOOK", "off 10.0.0.4", ""},
-		{"it does so for a returned store", func(f *fixture) {
-			returned(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}
-			f.PowerOffWithHook()
-			f.Ports["10.0.0.9:22"] = host.PortSilent
-		}, inconclusive, "", "does not confirm"},
-		{"only PD names the machine for the hook", func(f *fixture) {
-			f.Cluster.Topology.Instances, f.Named = nil, []string{"4"}
-			f.PowerOffWithHook()
-		}, inconclusive, "", "-N " + hosttest.TiKVAddress},
+		{
+			name: "the record names another machine for the hook",
+			setup: func(f *fixture) {
+				removed(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}
+				f.PowerOffWithHook()
+			},
+			outcome: "FENCED-BY-HOOK",
+			changes: "off 10.0.0.4",
+		},
+		{
+			name: "it does so for a returned store",
+			setup: func(f *fixture) {
+				returned(f).ManageHost, f.Named = "10.0.0.9", []string{hosttest.TiKVAddress}
+				f.PowerOffWithHook()
+				f.Ports["10.0.0.9:22"] = host.PortSilent
+			},
+			outcome: inconclusive,
+			output:  "does not confirm",
+		},
+		{
+			name: "only PD names the machine for the hook",
+			setup: func(f *fixture) {
+				f.Cluster.Topology.Instances, f.Named = nil, []string{"4"}
+				f.PowerOffWithHook()
+			},
+			outcome: inconclusive,
+			output:  "-N " + hosttest.TiKVAddress,
+		},
 	})
 }
 
@@ -358,18 +810,38 @@ func TestFenceRechecksBeforeHook(t *testing.T) {
 	}
 
 	runCases(t, hooked, runFence, []testCase{
-		{"a new warning", func(f *fixture) {
-			f.RejectNewWarnings = fencetest.RejectWarnings
-			f.AfterApproval = func() { f.Errors["regions"] = clustertest.ErrLost }
-		}, unfenced, "", "inconclusive majority hook was not called: could not read all Regions"},
-		{"the PD members cannot be read", func(f *fixture) {
-			f.AfterApproval = func() { f.Cluster.Snap.Unread[cluster.FieldHealth] = clustertest.ErrLost }
-		}, unfenced, "", "could not read the cluster from PD before the change"},
-		{"another service has come to the machine", func(f *fixture) {
-			f.AfterApproval = func() { f.Neighbors.Obstacles = []string{"store 5 sends heartbeats"} }
-		}, unfenced, "", "inconclusive hook hook was not called"},
-		{"a heartbeat while the Regions are read", func(f *fixture) {
-			f.AfterApproval = func() { f.After["scan"] = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp } }
-		}, "ALIVE", "", "may still be running"},
+		{
+			name: "a new warning",
+			setup: func(f *fixture) {
+				f.RejectNewWarnings = fencetest.RejectWarnings
+				f.AfterApproval = func() { f.Errors["regions"] = clustertest.ErrLost }
+			},
+			outcome: unfenced,
+			output:  "inconclusive majority hook was not called: could not read all Regions",
+		},
+		{
+			name: "the PD members cannot be read",
+			setup: func(f *fixture) {
+				f.AfterApproval = func() { f.Cluster.Snap.Unread[cluster.FieldHealth] = clustertest.ErrLost }
+			},
+			outcome: unfenced,
+			output:  "could not read the cluster from PD before the change",
+		},
+		{
+			name: "another service has come to the machine",
+			setup: func(f *fixture) {
+				f.AfterApproval = func() { f.Neighbors.Obstacles = []string{"store 5 sends heartbeats"} }
+			},
+			outcome: unfenced,
+			output:  "inconclusive hook hook was not called",
+		},
+		{
+			name: "a heartbeat while the Regions are read",
+			setup: func(f *fixture) {
+				f.AfterApproval = func() { f.After["scan"] = func() { f.SendHeartbeat(); f.Store.StateName = cluster.StateUp } }
+			},
+			outcome: "ALIVE",
+			output:  "may still be running",
+		},
 	})
 }

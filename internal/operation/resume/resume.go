@@ -66,7 +66,11 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	return cmp.Or(s.checkNotCancelled(r.Session()), err)
+	if cancelled := s.checkNotCancelled(r.Session()); cancelled != nil {
+		return cancelled
+	}
+
+	return err
 }
 
 // checkNotCancelled returns an error if a named store stays Up because of a cancellation. No job reports such a store.
