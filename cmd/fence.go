@@ -38,12 +38,13 @@ about to restart.
 ebb first verifies that the systemd unit and the directories on the host belong
 to the store. It stops, disables and masks the unit. It then verifies that no
 process uses the store's directories or listens on its ports, and that PD
-receives no heartbeat during --observe. A store that may still be running is
-stopped only if every Region keeps its majority.
+receives no heartbeat during --observe. ebb refuses if a Region would lose its
+majority. If ebb cannot verify the majority, the plan may only warn.
 
 ebb refuses to fence a store that sends heartbeats; use ebb scale-in instead.
-The exception is a removed store that has come back with its old data. Without
--N, you can select from the stores without heartbeats in a terminal.
+The exceptions are a removed store that has come back with its old data, and a
+store whose disk hangs or may hang, which ebb kills immediately. Without -N, you
+can select from the stores without heartbeats in a terminal.
 
 Use --fence-hook to power off a host that does not respond. For the limits of
 the hook, the results, and how to undo the fencing, see ebb help fencing.` +

@@ -77,7 +77,7 @@ func TestChooseNodes(t *testing.T) {
 
 	// The preflight checks use PD's state after the selection, not before it.
 	meanwhile := func(pd *pdtest.PD) { pd.Inject(pdtest.Fault{On: "GET /stores", Then: setOffline(4)}) }
-	given("scale-in", meanwhile, cmd.ExitDone, "already", uitest.Choose(which, "store 4"))
+	given("scale-in", meanwhile, cmd.ExitDone, "Continue the scale-in", uitest.Choose(which, "store 4"))
 	pd.ExpectWrites(t)
 
 	// A single candidate needs no selection.
