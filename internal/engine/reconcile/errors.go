@@ -137,6 +137,10 @@ func (r *Reconciler) summarize(ctx context.Context, err error) error {
 		}
 
 		line := fmt.Errorf("%s %s", s, r.describeStore(s, cluster.IndexStores(records)[s.ID], readErr))
+		if repeatsHeadline := strings.HasPrefix(lines[0].Error(), line.Error()+":"); repeatsHeadline && s.Err == nil {
+			continue
+		}
+
 		lines = append(lines, r.addRiskHint(failure.WithHint(line, remediationOf(s.Err)), s.Err))
 	}
 

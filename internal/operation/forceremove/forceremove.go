@@ -161,7 +161,7 @@ func reportRemoval(ctx context.Context, r *reconcile.Reconciler) {
 	r.Env().Remarkf("no files were deleted")
 
 	if prune := advice.Prune.On(r.Session().ClusterArgs, removed.IDs()...); prune.IsAvailable() {
-		r.Env().NextStepf("to delete them later: %v", r.WithOwnFlags(prune))
+		r.Env().NextStepf("to delete the files later: %v", r.WithOwnFlags(prune))
 	}
 
 	probe.ReportRemainingNodes(ctx, r)
