@@ -330,8 +330,12 @@ func (o *oracle) checkRisks(p *process, id storeID, now snapshot) {
 	}
 }
 
-// risksOf returns the risks of scaling in a store.
+// risksOf returns the risks of scaling in a store. A dead store has none: its Regions have already lost its replicas.
 func (s snapshot) risksOf(id storeID) (risks []string) {
+	if !s.isLive(id) {
+		return nil
+	}
+
 	var hasZoneMate, hasFailedStore bool
 
 	store := s.stores[id]
@@ -350,7 +354,7 @@ func (s snapshot) risksOf(id storeID) (risks []string) {
 		risks = append(risks, "fault-tolerance")
 	}
 
-	if hasFailedStore && s.isLive(id) {
+	if hasFailedStore {
 		risks = append(risks, "degraded")
 	}
 
@@ -384,7 +388,7 @@ func (o *oracle) checkRepairStarts(p *process, now snapshot) {
 			return now.stores[other].silent || now.stores[other].full
 		}
 		isProtected := a.isAddressReused || o.mayHaveLeftJob(id)
-		isPossible := !p.line.has("--to") && len(now.risksOf(id)) == 0 && !slices.ContainsFunc(o.world.storeIDs, isFailed)
+		isPossible := !p.line.has("--to") && !slices.ContainsFunc(o.world.storeIDs, isFailed)
 
 		if now.isUp(id) && !now.isLive(id) && isPossible && !isProtected {
 			o.report(p, invariantPriority, "it has not started the repair of store %d", id)

@@ -43,6 +43,7 @@ var (
 // regressions are cases that have found a defect. They are part of every selection.
 var regressions = []string{
 	"seed-10064",
+	"seed-10164",
 	"unattended,1,sleep,1,cancel-last",
 	"tune-max,1,sleep,3,pd-ctl-cancel",
 	"unknown-node,1,sleep,9,host-replaced",
