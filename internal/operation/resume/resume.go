@@ -57,7 +57,7 @@ type selection struct {
 
 // Run ends the selected pauses, and then runs the selected job. It calls [reconcile.Reconciler.Execute] itself.
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
-	s, err := selectWork(ctx, r, opts)
+	s, err := selectWork(ctx, r, opts, nil)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,9 @@ func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Optio
 	return s.explainNoJob(r, opts)
 }
 
-func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*selection, error) {
+// selectWork returns what opts select now. The jobs of the awaited processes stay selected until they are finished,
+// even if the named stores have finished.
+func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options, awaited []state.Operation) (*selection, error) {
 	sess := r.Session()
 
 	nodes, err := sess.FindStores(opts.Names)
@@ -129,7 +131,12 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 	}
 
 	selected := lists.Where(s.jobs.Unfinished(), func(j *job.Job) bool {
+		if slices.ContainsFunc(awaited, func(o state.Operation) bool { return o.Job == j.ID }) {
+			return true
+		}
+
 		hasNode := slices.ContainsFunc(nodes, func(n topology.Node) bool { return slices.Contains(s.jobs.Containing(n), j) })
+
 		return (opts.JobID == "" || j.ID == opts.JobID) && (len(nodes) == 0 || hasNode)
 	})
 
@@ -212,7 +219,7 @@ func (s *selection) awaitLease(ctx context.Context, r *reconcile.Reconciler, opt
 			return nil, err
 		}
 
-		if s, err = selectWork(ctx, r, opts); err != nil {
+		if s, err = selectWork(ctx, r, opts, s.running); err != nil {
 			return nil, err
 		}
 	}
