@@ -34,7 +34,7 @@ const invalidJobHint = "delete the key, and run the original command again"
 
 // Options configure [Run].
 type Options struct {
-	// Names select the pauses of these stores, and the jobs that have one of them; nil for all.
+	// Names select the pauses of these stores, and the jobs that have one of them, finished or not; nil for all.
 	Names []string
 	// JobID selects one job and the pauses of its stores; "" for all.
 	JobID string
@@ -57,7 +57,7 @@ type selection struct {
 
 // Run ends the selected pauses, and then runs the selected job. It calls [reconcile.Reconciler.Execute] itself.
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
-	s, err := selectWork(ctx, r, opts, nil)
+	s, err := selectWork(ctx, r, opts)
 	if err != nil {
 		return err
 	}
@@ -110,9 +110,7 @@ func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Optio
 	return s.explainNoJob(r, opts)
 }
 
-// selectWork returns what opts select now. The jobs of the awaited processes stay selected until they are finished,
-// even if the named stores have finished.
-func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options, awaited []state.Operation) (*selection, error) {
+func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*selection, error) {
 	sess := r.Session()
 
 	nodes, err := sess.FindStores(opts.Names)
@@ -131,12 +129,7 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options, awai
 	}
 
 	selected := lists.Where(s.jobs.Unfinished(), func(j *job.Job) bool {
-		if slices.ContainsFunc(awaited, func(o state.Operation) bool { return o.Job == j.ID }) {
-			return true
-		}
-
-		hasNode := slices.ContainsFunc(nodes, func(n topology.Node) bool { return slices.Contains(s.jobs.Containing(n), j) })
-
+		hasNode := slices.ContainsFunc(nodes, func(n topology.Node) bool { return slices.Contains(s.jobs.Having(n), j) })
 		return (opts.JobID == "" || j.ID == opts.JobID) && (len(nodes) == 0 || hasNode)
 	})
 
@@ -219,7 +212,7 @@ func (s *selection) awaitLease(ctx context.Context, r *reconcile.Reconciler, opt
 			return nil, err
 		}
 
-		if s, err = selectWork(ctx, r, opts, s.running); err != nil {
+		if s, err = selectWork(ctx, r, opts); err != nil {
 			return nil, err
 		}
 	}

@@ -36,7 +36,7 @@ const (
 // They are part of every selection.
 var knownSequences = []string{
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --speed max --yes; the clocks are 10 minutes off; " +
-		"the disk of store 3 fills up; alice: ebb resume -N 5 --yes",
+		"the disk of store 3 fills up; alice: ebb resume -N 5 --yes; 3 minutes pass; alice: ebb resume -N 5 --yes",
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; store 4 dies; bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes; " +
 		"PD loses its data; bob: ebb pd restore --yes",
 	"PD 26.3; alice: ebb scale-in -N 5 --rate 2 --prune; the oldest process is killed; alice: ebb resume --yes; 3 minutes pass; " +
