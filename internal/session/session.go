@@ -103,7 +103,7 @@ type Session struct {
 	// matchedStores is the number of stores when MatchAddresses last ran.
 	matchedStores int
 	// removedHosts caches the result of RemovedHosts.
-	removedHosts state.RemovedHosts
+	removedHosts atomic.Pointer[state.RemovedHosts]
 	// caches has the values of [Cache], by their type.
 	caches sync.Map
 }

@@ -193,15 +193,15 @@ func (k *StateStorage) Swap(ctx context.Context, key string, old, value []byte) 
 }
 
 // RemovedHosts returns the removed stores and their hosts from the state storage. A successful result
-// is cached.
+// is cached. Probes call it concurrently.
 func (sess *Session) RemovedHosts(ctx context.Context) (state.RemovedHosts, error) {
-	if sess.removedHosts != nil {
-		return sess.removedHosts, nil
+	if cached := sess.removedHosts.Load(); cached != nil {
+		return *cached, nil
 	}
 
 	hosts, err := state.ReadHosts(ctx, sess.State)
 	if err == nil {
-		sess.removedHosts = hosts
+		sess.removedHosts.Store(&hosts)
 	}
 
 	return hosts, err
