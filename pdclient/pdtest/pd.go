@@ -344,9 +344,13 @@ func (c Call) IsWrite() bool {
 }
 
 // matches reports whether a call has the method and the path of a pattern, in which one "*" matches
-// any text.
+// any text. A pattern with a "?" must also match the query.
 func (c Call) matches(pattern string) bool {
 	text := c.Method + " " + c.Path
+	if strings.Contains(pattern, "?") {
+		text = c.String()
+	}
+
 	before, after, open := strings.Cut(pattern, "*")
 
 	return text == pattern || open && strings.HasPrefix(text, before) && strings.HasSuffix(text, after)
