@@ -40,10 +40,10 @@ export GOFLAGS     := -trimpath $(GOFLAGS)
 export CGO_ENABLED := $(if $(RACE),1,0)
 # The checks of go vet run in make lint.
 GOTEST   := go test -json -vet=off $(if $(RACE),-race)
-# These tests mostly run shell commands. The race detector gets them in make exhaustive.
-SANDBOXED := ^Test(Transcripts|Rebuild.*)$$
+# These tests take most of the race detector's time, so it runs them only in make exhaustive.
+RACE_SLOW := ^Test(Scripts|Transcripts|Rebuild.*)$$
 # Many tests wait on timers, so parallelism exceeds the number of cores. The race detector leaves less idle time.
-SHORT    := -short -timeout 30m $(if $(RACE),-p 2 -parallel 6 -skip '$(SANDBOXED)',-p 4 -parallel 12)
+SHORT    := -short -timeout 30m $(if $(RACE),-p 2 -parallel 6 -skip '$(RACE_SLOW)',-p 4 -parallel 12)
 # The exhaustive tests use every core, and would starve the tests of another package that use real time.
 LONG     := -count=1 -timeout 60m -p 1
 REPORT   := $(CURDIR)/$(BIN)/testreport -skips $(CURDIR)/.ci/skips $(if $(STRICT),-strict)
@@ -94,7 +94,7 @@ race-long: export CGO_ENABLED := 1
 race-long: $(BIN)/testreport
 	@.ci/deps gcc
 	$(GOTEST) -race $(LONG) ./internal/testing/simulation -run '^Test(Simulation|Sequences)$$' -sim.cover sample -seq.cover sample | $(REPORT)
-	$(GOTEST) -race $(LONG) ./cmd/clitest -run '^TestInterruptedAfterEachStep$$|$(SANDBOXED)' | $(REPORT)
+	$(GOTEST) -race $(LONG) ./cmd/clitest ./cmd/scripttest -run '^TestInterruptedAfterEachStep$$|$(RACE_SLOW)' | $(REPORT)
 
 cover: ## test the main module and print the coverage of each package
 	$(MAKE) --no-print-directory test-main COVER=1
