@@ -27,7 +27,7 @@ var transcriptScenarios = map[string]func(*transcript){
 	},
 	"dead-host": func(s *transcript) {
 		s.pd.Silence(4, time.Hour)
-		s.electLeadersElsewhere()
+		s.pd.MoveLeaders(4)
 		s.host.loginErr = sshexec.ErrUnreachable
 		s.run("scale-in prod -N 4 --prune --cleanup=never")
 		s.run("display prod -R tikv")
@@ -45,7 +45,7 @@ var transcriptScenarios = map[string]func(*transcript){
 		s.run("scale-in prod -N 4 --wait --timeout 90s")
 	},
 	"orphans": func(s *transcript) {
-		s.electLeadersElsewhere()
+		s.pd.MoveLeaders(4)
 		s.pd.DropStore(4)
 		s.pd.SetConfig("halt-scheduling", true)
 		s.pd.Edit(func(state *pdtest.State) { state.Obey = true })
@@ -133,17 +133,6 @@ func newTranscript(t *testing.T, size screenSize) *transcript {
 }
 
 func (s *transcript) startStore() { s.host.shell("systemctl start " + finishUnit) }
-
-// electLeadersElsewhere moves the leaders off store 4, as its failure does.
-func (s *transcript) electLeadersElsewhere() {
-	for i := range cluster.RegionID(transcriptRegions) {
-		s.pd.EditRegion(1000+i, func(r *cluster.Region) {
-			if r.Leader.StoreID == 4 {
-				r.Leader = r.Peers[1]
-			}
-		})
-	}
-}
 
 // run records a command that ends by itself.
 func (s *transcript) run(line string) { s.interrupt(line, time.Hour) }

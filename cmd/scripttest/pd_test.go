@@ -154,6 +154,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	"pause-checker": func(pd *pdtest.PD, w *words) {
 		pd.Edit(func(s *pdtest.State) { s.Paused = append(s.Paused, w.next()) })
 	},
+	"move-leaders": func(pd *pdtest.PD, w *words) { pd.MoveLeaders(id(w)) },
 	"move-regions": func(pd *pdtest.PD, w *words) {
 		store, n := id(w), w.int()
 		if moved := pd.MoveRegions(store, n); moved != n {

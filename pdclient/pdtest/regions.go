@@ -64,6 +64,18 @@ func (pd *PD) EditRegion(id cluster.RegionID, edit func(*cluster.Region)) {
 	edit(pd.region(id))
 }
 
+// MoveLeaders gives each Region that a store leads another leader, as the failure of that store does.
+func (pd *PD) MoveLeaders(from cluster.StoreID) {
+	defer pd.lock()()
+
+	for _, r := range pd.regions {
+		i := slices.IndexFunc(r.Peers, func(p cluster.Peer) bool { return p.StoreID != from && p.Role == cluster.Voter })
+		if r.Leader.StoreID == from && i >= 0 {
+			r.Leader = r.Peers[i]
+		}
+	}
+}
+
 // DropRegion deletes a Region and records its key range as a hole.
 func (pd *PD) DropRegion(id cluster.RegionID) {
 	defer pd.lock()()
