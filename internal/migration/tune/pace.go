@@ -3,10 +3,12 @@ package tune
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
 
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -71,6 +73,9 @@ const (
 // the scale-in was the cause and resumes at a lower speed. Otherwise it resumes at about the previous
 // speed.
 //
+// The speed is above 1 only while every store has a baseline. A latency of [cluster.SlowLatency] or more is never a
+// baseline: TiKV caps what it reports, so further harm to such a store would not show.
+//
 // Step is a pure function of the state, the time and the observation.
 type Pace struct {
 	speed float64
@@ -89,6 +94,8 @@ type Pace struct {
 	trigger  slowdown
 	lastHarm time.Time
 	missing  int
+	// overloaded is the store that was last reported as overloaded, or 0 once there is a new baseline.
+	overloaded cluster.StoreID
 }
 
 type latencies = map[cluster.StoreID]time.Duration
@@ -127,13 +134,23 @@ func BestCaseDuration(own, fastest time.Duration) time.Duration {
 // Speed returns the current speed as a multiple of PD's configured limits.
 func (p *Pace) Speed() float64 { return p.speed }
 
-// Step evaluates an observation and returns the next state. why explains a change of speed to the user,
-// and can be empty.
+// Step evaluates an observation and returns the next state. why explains to the user why the speed changes
+// or is held, and can be empty.
 func (p Pace) Step(at time.Time, r Observation) (next Pace, why string) {
+	if id := findOverloaded(r.Latency); id != 0 {
+		p.backOff(at, slowdown{id, r.Latency[id], p.speed})
+
+		if id != p.overloaded {
+			p.overloaded, why = id, describeOverload(id)
+		}
+
+		return p, why
+	}
+
 	if r.Unknown != "" {
 		p.missing++
 		if p.missing == maxMissing {
-			p.backOff(at, slowdown{speed: max(p.speed, p.trigger.speed)})
+			p.backOff(at, slowdown{speed: p.speed})
 			why = r.Unknown
 		}
 
@@ -141,29 +158,64 @@ func (p Pace) Step(at time.Time, r Observation) (next Pace, why string) {
 	}
 
 	p.missing = 0
-	if p.measuring {
+
+	switch added := findAdded(r.Latency, p.baseline); {
+	case p.measuring:
 		why = p.measureBaseline(at, r)
-	} else {
+	case added != 0:
+		p.backOff(at, slowdown{speed: p.speed})
+		why = fmt.Sprintf("measuring the write latency again, because store %d has appeared", added)
+	default:
 		why = p.adjustSpeed(at, r)
 	}
 
 	return p, why
 }
 
+// findOverloaded returns the lowest ID of a store whose latency is too high for a baseline, or 0.
+func findOverloaded(now latencies) cluster.StoreID {
+	return findStore(now, func(id cluster.StoreID) bool { return now[id] >= cluster.SlowLatency })
+}
+
+func describeOverload(id cluster.StoreID) string {
+	return fmt.Sprintf("store %d is overloaded", id)
+}
+
+// findAdded returns the lowest ID of a store that is in now but not in before, or 0.
+func findAdded(now, before latencies) cluster.StoreID {
+	return findStore(now, func(id cluster.StoreID) bool {
+		_, isKnown := before[id]
+		return !isKnown
+	})
+}
+
+func findStore(stores latencies, matches func(cluster.StoreID) bool) cluster.StoreID {
+	return cmp.Or(lists.Where(slices.Sorted(maps.Keys(stores)), matches)...)
+}
+
 func (p *Pace) setSpeed(at time.Time, speed float64) {
 	p.speed, p.since, p.recent, p.reports = speed, at, nil, 0
 }
 
-// backOff returns to speed 1 and starts to measure a new baseline.
+// backOff returns to speed 1 and starts to measure a new baseline. At speed 1, the scale-in cannot be the cause,
+// and the trigger of an unfinished backoff stays.
 func (p *Pace) backOff(at time.Time, trigger slowdown) {
+	if p.speed > 1 {
+		p.trigger = trigger
+	}
+
 	p.setSpeed(at, 1)
-	p.measuring, p.seen, p.trigger = true, nil, trigger
+	p.measuring, p.seen = true, nil
 }
 
 // measureBaseline collects one sample. When there are enough, it sets the baseline and the next speed.
 func (p *Pace) measureBaseline(at time.Time, r Observation) (why string) {
 	if at.Sub(p.since) < settleTime || r.Queued >= fewQueued {
 		return ""
+	}
+
+	if len(p.seen) > 0 && findAdded(r.Latency, p.seen[0]) != 0 { // a new store needs as many samples as the others
+		p.seen = nil
 	}
 
 	p.seen = append(slices.Clone(p.seen), r.Latency)
@@ -173,7 +225,7 @@ func (p *Pace) measureBaseline(at time.Time, r Observation) (why string) {
 
 	before := p.baseline
 	p.baseline = averageBaseline(p.seen, before)
-	p.measuring, p.measured, p.lastBusy = false, at, at
+	p.measuring, p.measured, p.lastBusy, p.overloaded = false, at, at, 0
 
 	return p.resume(at, before)
 }
@@ -265,15 +317,12 @@ func (p *Pace) adjustSpeed(at time.Time, r Observation) (why string) {
 
 	switch {
 	case ratio > severeRatio, ratio > slowRatio && p.reports > 1:
-		trigger := slowdown{worst, p.recent[worst], p.speed}
-		why = fmt.Sprintf("write latency of store %d is %s, normally %s; checking the cause", worst,
-			p.recent[worst].Round(displayPrecision), p.baseline[worst].Round(displayPrecision))
-
-		if p.speed == 1 {
-			trigger, why = slowdown{}, ""
+		if p.speed > 1 {
+			why = fmt.Sprintf("write latency of store %d is %s, normally %s; checking the cause", worst,
+				p.recent[worst].Round(displayPrecision), p.baseline[worst].Round(displayPrecision))
 		}
 
-		p.backOff(at, trigger)
+		p.backOff(at, slowdown{worst, p.recent[worst], p.speed})
 
 		return why
 	case at.Sub(p.lastBusy) > quietTimeout, at.Sub(p.measured) > baselineTTL:
@@ -311,10 +360,7 @@ func (p *Pace) updateLatencies(at time.Time, r Observation) (worst cluster.Store
 
 	recent := make(latencies, len(r.Latency))
 	for id, latency := range r.Latency {
-		baseline, ok := p.baseline[id]
-		if !ok {
-			continue // the store has no baseline until the next measurement
-		}
+		baseline := p.baseline[id]
 
 		recent[id] = max(latency, noiseFloor)
 		if last, ok := p.recent[id]; ok && p.reports > 0 && float64(latency) < severeRatio*float64(baseline) {

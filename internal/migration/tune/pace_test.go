@@ -276,26 +276,79 @@ func TestPaceBacksOffWithoutLatencies(t *testing.T) {
 	}
 }
 
-// Stores that appear or disappear do not trigger a backoff.
-func TestPaceToleratesChangingStores(t *testing.T) {
-	begin := time.Unix(0, 0)
-	p := NewPace(begin)
-	for i := range 100 {
-		l := latencies{1: 3 * time.Millisecond}
-		if i > 50 {
-			l = latencies{cluster.StoreID(i / 10): 9 * time.Millisecond}
+// observe gives a controller the same latencies for a while. It returns the highest speed and all messages.
+func observe(p *Pace, at *time.Time, d time.Duration, stores latencies) (highest float64, said []string) {
+	for end := at.Add(d); at.Before(end); *at = at.Add(ObserveInterval) {
+		var why string
+		if *p, why = p.Step(*at, Observation{Latency: stores, Used: 1, MaxSpeed: 8}); why != "" {
+			said = append(said, why)
 		}
 
-		next, why := p.Step(begin.Add(time.Duration(i)*ObserveInterval), Observation{Latency: l, Used: 1, MaxSpeed: 8})
-		if next.Speed() < p.Speed() || next.Speed() > 8 {
-			t.Fatalf("from %.1f to %.1f: %s", p.Speed(), next.Speed(), why)
-		}
-
-		p = next
+		highest = max(highest, p.Speed())
 	}
 
-	if p.Speed() != 8 {
-		t.Errorf("speed %.1f", p.Speed())
+	return highest, said
+}
+
+const normal = 5 * time.Millisecond
+
+func TestOverloadedStoreHoldsSpeed(t *testing.T) {
+	for _, latency := range []time.Duration{cluster.SlowLatency, worstLatency} {
+		p, at := NewPace(time.Time{}), time.Unix(0, 0)
+
+		highest, said := observe(&p, &at, time.Hour, latencies{1: normal, 2: latency, 3: latency})
+		if highest != 1 || len(said) != 1 || !strings.Contains(said[0], "store 2") {
+			t.Errorf("at %s: speed %.1f, messages %q", latency, highest, said)
+		}
+
+		if highest, _ = observe(&p, &at, 10*time.Minute, latencies{1: normal, 2: normal, 3: normal}); highest != 8 {
+			t.Errorf("speed %.1f after the recovery from %s", highest, latency)
+		}
+	}
+}
+
+// The latency rises by less than slowRatio. Once the store has recovered, the speed is lower than before.
+func TestOverloadEndsRaisedSpeed(t *testing.T) {
+	p, at := NewPace(time.Time{}), time.Unix(0, 0)
+	before, _ := observe(&p, &at, 10*time.Minute, latencies{1: 160 * time.Millisecond})
+
+	if highest, _ := observe(&p, &at, 5*time.Minute, latencies{1: cluster.SlowLatency}); before != 8 || highest != 1 {
+		t.Errorf("speed %.1f during the overload, and %.1f before", highest, before)
+	}
+
+	if after, _ := observe(&p, &at, 2*time.Minute, latencies{1: 160 * time.Millisecond}); after == 1 || after >= before {
+		t.Errorf("speed %.1f after the overload, and %.1f before", after, before)
+	}
+}
+
+func TestNewStoreGetsBaseline(t *testing.T) {
+	const measurement = (baselineSamples - 1) * ObserveInterval
+
+	for _, appearsAfter := range []time.Duration{measurement, 10 * time.Minute} {
+		p, at := NewPace(time.Time{}), time.Unix(0, 0)
+		observe(&p, &at, appearsAfter, latencies{1: normal})
+
+		if highest, _ := observe(&p, &at, measurement, latencies{1: normal, 2: normal}); highest != 1 {
+			t.Errorf("after %s: speed %.1f without a baseline", appearsAfter, highest)
+		}
+
+		if highest, _ := observe(&p, &at, 10*time.Minute, latencies{1: normal, 2: normal}); highest != 8 {
+			t.Errorf("after %s: speed %.1f with a baseline", appearsAfter, highest)
+		}
+
+		highest, said := observe(&p, &at, ObserveInterval, latencies{1: normal, 2: 10 * normal})
+		if highest != 1 || len(said) != 1 || !strings.Contains(said[0], "store 2") {
+			t.Errorf("after %s: speed %.1f beside the slow store, messages %q", appearsAfter, highest, said)
+		}
+	}
+}
+
+func TestRemovedStoreKeepsSpeed(t *testing.T) {
+	p, at := NewPace(time.Time{}), time.Unix(0, 0)
+	observe(&p, &at, 10*time.Minute, latencies{1: normal, 2: normal})
+
+	if _, said := observe(&p, &at, time.Minute, latencies{1: normal}); p.Speed() != 8 || said != nil {
+		t.Errorf("speed %.1f, messages %q", p.Speed(), said)
 	}
 }
 

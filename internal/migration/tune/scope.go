@@ -9,10 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -81,13 +83,21 @@ func CheckSupported(snap *cluster.Snapshot) error {
 
 // CheckTunable returns an error if a scale-in has to stay at PD's configured limits. In addition to
 // [CheckSupported], it requires the write latencies of the stores, unless the speed is unlimited.
-func CheckTunable(snap *cluster.Snapshot, unlimited bool) error {
-	if err := CheckSupported(snap); err != nil {
+// leaving are the stores of the scale-in, which can still be Up.
+func CheckTunable(snap *cluster.Snapshot, leaving []cluster.StoreID, unlimited bool) error {
+	if err := CheckSupported(snap); err != nil || unlimited {
 		return err
 	}
 
-	if _, unknown := Latencies(snap.Stores, snap.ReadAt); unknown != "" && !unlimited {
+	isRepaired := func(s cluster.Store) bool { return slices.Contains(leaving, s.ID) && s.Silent(snap.ReadAt) }
+
+	byStore, unknown := Latencies(lists.Without(snap.Stores, isRepaired), snap.ReadAt)
+	if unknown != "" {
 		return errors.New(unknown)
+	}
+
+	if id := findOverloaded(byStore); id != 0 {
+		return errors.New(describeOverload(id))
 	}
 
 	return nil

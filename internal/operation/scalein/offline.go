@@ -376,12 +376,12 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 
 	forecast, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
 
-	if tune.CheckTunable(sess.Snap, unlimited) != nil {
+	if tune.CheckTunable(sess.Snap, opts.Stores, unlimited) != nil {
 		forecast.MaxSpeedDuration = forecast.MinDuration
 	}
 
 	if o.Speed != job.DefaultSpeed {
-		plan.View.Speed = describeSpeed(sess, unlimited, forecast.LimitBottleneck.Stores)
+		plan.View.Speed = describeSpeed(sess, unlimited, opts.Stores, forecast.LimitBottleneck.Stores)
 
 		// A note is not needed if this command remedies it.
 		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {

@@ -165,7 +165,7 @@ func (o *operation) showSchedule(
 	}
 
 	limited := lists.Where(leaving.IDs(), func(id cluster.StoreID) bool { return record.Settings[id].Rate > 0 })
-	if plan.View.Speed != "" && len(limited) > 0 && tune.CheckTunable(sess.Snap, o.Speed == job.MaxSpeed) == nil {
+	if plan.View.Speed != "" && len(limited) > 0 && tune.CheckTunable(sess.Snap, leaving.IDs(), o.Speed == job.MaxSpeed) == nil {
 		plan.View.Speed = "raised, but only up to the rate limit of " + cluster.StoresText(limited)
 
 		if !o.Schedule.SetRate {

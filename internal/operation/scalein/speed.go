@@ -20,9 +20,9 @@ import (
 )
 
 // describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
-func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID) string {
+func describeSpeed(sess *session.Session, unlimited bool, leaving, slow []cluster.StoreID) string {
 	snap := sess.Snap
-	err := tune.CheckTunable(snap, unlimited)
+	err := tune.CheckTunable(snap, leaving, unlimited)
 	isPDUnsupported := tune.CheckSupported(snap) != nil || !snap.HasWriteLatency()
 	hasCommand := len(slow) > 0 && snap.LeaderURL() != ""
 
