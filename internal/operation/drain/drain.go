@@ -60,9 +60,6 @@ type Monitor struct {
 	remediable  bool
 }
 
-// Latest returns the stores as they were read in this pass; nil if none is leaving.
-func (m *Monitor) Latest() *cluster.Snapshot { return m.latest }
-
 // Diagnosis returns the latest diagnosis, and the snapshot that it was made from. Both are nil before the first.
 func (m *Monitor) Diagnosis() (*diagnose.Report, *cluster.Snapshot) {
 	return m.watch.Report, m.diagnosed

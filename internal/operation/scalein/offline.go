@@ -11,15 +11,14 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
-	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/migration/limits"
-	"ebb/internal/migration/tune"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
 	"ebb/internal/operation/check"
+	"ebb/internal/operation/drain"
 	"ebb/internal/operation/throttle"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
@@ -373,16 +372,9 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	})
 
 	directToTargets(plan, o.To)
-
-	forecast, unlimited := cmp.Or(plan.Forecast, new(placement.Forecast)), o.Speed == job.MaxSpeed
-
-	if tune.CheckTunable(sess.Snap, opts.Stores, unlimited) != nil {
-		forecast.MaxSpeedDuration = forecast.MinDuration
-	}
+	drain.PlanSpeed(sess, plan, plan.Forecast, o.Speed)
 
 	if o.Speed != job.DefaultSpeed {
-		plan.View.Speed = describeSpeed(sess, unlimited, opts.Stores, forecast.LimitBottleneck.Stores)
-
 		// A note is not needed if this command remedies it.
 		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
 			return f.Result == finding.Note && f.Remediation.Recommends(advice.Tune, advice.Speed(string(job.AutoSpeed)))

@@ -14,7 +14,6 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/migration/tune"
 	"ebb/internal/migration/window"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/operation/drain"
@@ -70,7 +69,7 @@ type operation struct {
 
 	monitor   *drain.Monitor
 	throttler *drain.Throttler
-	tuner     *tuner
+	tuner     *drain.Tuner
 	pruner    *prune.Pruner
 	edits     *editRepeater
 }
@@ -82,8 +81,8 @@ func (o *operation) tasks() []reconcile.Task {
 		{Name: "set-offline", Due: o.nextToLeave, Run: o.setOffline, Refresh: true},
 		o.monitor.WaitForTombstone(o.Target),
 		o.monitor.Unblock(),
-		o.tuner.task(),
-		o.tuner.restoreTask(),
+		o.tuner.Task(),
+		o.tuner.RestoreTask(),
 		o.edits.task(),
 		o.pruner.Task(),
 	}
@@ -247,9 +246,6 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	}
 
 	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval}
-	if o.Speed != job.DefaultSpeed {
-		o.monitor.Interval = min(o.Interval, tune.ObserveInterval)
-	}
 
 	o.monitor.WithoutEbb = o.describeDependentWork(len(nodes) > 1)
 	if o.Schedule.IsRestrictive() || hasStoredSchedule {
@@ -258,7 +254,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 
 	o.throttler = drain.NewThrottler(o.monitor, o.isRepair())
 	o.edits = &editRepeater{r: r, target: o.Target, ssh: o.SSH, isSettled: make(map[edit]bool)}
-	o.tuner = &tuner{env: &r.Session().Env, monitor: o.monitor, stopped: o.Speed == job.DefaultSpeed}
+	o.tuner = drain.NewTuner(&r.Session().Env, o.monitor, o.Speed)
 	o.Prune.SSH = o.SSH
 	o.pruner = &prune.Pruner{Options: o.Prune, Request: o.request, Unattended: true}
 

@@ -1,4 +1,4 @@
-package scalein
+package drain
 
 import (
 	"cmp"
@@ -13,11 +13,24 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/tune"
-	"ebb/internal/operation/drain"
+	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
+
+// PlanSpeed adds the speed to a plan whose stores leave as in forecast, which may be nil.
+func PlanSpeed(sess *session.Session, plan *change.Plan, forecast *placement.Forecast, speed job.Speed) {
+	forecast, unlimited := cmp.Or(forecast, new(placement.Forecast)), speed == job.MaxSpeed
+
+	if tune.CheckTunable(sess.Snap, plan.StoreIDs(), unlimited) != nil {
+		forecast.MaxSpeedDuration = forecast.MinDuration
+	}
+
+	if speed != job.DefaultSpeed {
+		plan.View.Speed = describeSpeed(sess, unlimited, plan.StoreIDs(), forecast.LimitBottleneck.Stores)
+	}
+}
 
 // describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
 func describeSpeed(sess *session.Session, unlimited bool, leaving, slow []cluster.StoreID) string {
@@ -41,11 +54,11 @@ func describeSpeed(sess *session.Session, unlimited bool, leaving, slow []cluste
 	return "raised gradually while write latency stays normal"
 }
 
-// tuner sets the speed while a monitor follows a scale-in. Its failures never end the operation, because
+// Tuner sets the speed while a monitor follows a scale-in. Its failures never end the operation, because
 // PD returns to its own speed by itself.
-type tuner struct {
+type Tuner struct {
 	env     *session.Env
-	monitor *drain.Monitor
+	monitor *Monitor
 
 	// scope is nil until a diagnosis has found the target stores.
 	scope *tune.Scope
@@ -62,13 +75,23 @@ type tuner struct {
 	stopped bool
 }
 
-// task returns the task that adjusts the speed, once for each report of the stores to PD.
-func (t *tuner) task() reconcile.Task {
+// NewTuner returns the tuner of the stores that a monitor follows, and makes the monitor poll often enough for it.
+// At the default speed, the tasks of the tuner are never due.
+func NewTuner(env *session.Env, monitor *Monitor, speed job.Speed) *Tuner {
+	if speed != job.DefaultSpeed {
+		monitor.Interval = min(monitor.Interval, tune.ObserveInterval)
+	}
+
+	return &Tuner{env: env, monitor: monitor, stopped: speed == job.DefaultSpeed}
+}
+
+// Task returns the task that adjusts the speed, once for each report of the stores to PD.
+func (t *Tuner) Task() reconcile.Task {
 	return reconcile.Task{
 		Name: "control-speed",
 		Mode: reconcile.Optional,
 		Due: func(stores reconcile.Stores) reconcile.Stores {
-			if t.stopped || t.monitor.Latest() == nil || t.env.Now().Sub(t.decidedAt) < tune.ObserveInterval {
+			if t.stopped || t.monitor.latest == nil || t.env.Now().Sub(t.decidedAt) < tune.ObserveInterval {
 				return nil
 			}
 
@@ -78,9 +101,9 @@ func (t *tuner) task() reconcile.Task {
 	}
 }
 
-// restoreTask returns the task that restores PD's own speed once all stores are Tombstone. Nothing watches
+// RestoreTask returns the task that restores PD's own speed once all stores are Tombstone. Nothing watches
 // the raised limits during the teardown that follows.
-func (t *tuner) restoreTask() reconcile.Task {
+func (t *Tuner) RestoreTask() reconcile.Task {
 	return reconcile.Task{
 		Name: "restore-speed",
 		Mode: reconcile.Optional,
@@ -99,7 +122,7 @@ func (t *tuner) restoreTask() reconcile.Task {
 }
 
 // adjust wishes for a speed, if it has to change or would expire.
-func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
+func (t *Tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 	t.decidedAt = t.env.Now()
 
 	_, diagnosed := t.monitor.Diagnosis()
@@ -124,12 +147,12 @@ func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 }
 
 // isTakenBy reports whether a speed is that of another process. speed may be nil.
-func (t *tuner) isTakenBy(speed *limits.Speed) bool {
+func (t *Tuner) isTakenBy(speed *limits.Speed) bool {
 	return speed != nil && (t.wish == nil || speed.ID != t.wish.ID)
 }
 
 // decide returns the speed for the latest snapshot of the stores.
-func (t *tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State) float64 {
+func (t *Tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State) float64 {
 	report, diagnosed := t.monitor.Diagnosis()
 
 	// Refresh the target stores. An empty set matters only if Regions are blocked: it is also empty at the
@@ -145,7 +168,7 @@ func (t *tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State
 		}
 	}
 
-	latest := t.monitor.Latest()
+	latest := t.monitor.latest
 
 	if t.baseline == nil {
 		var movedUntil time.Time // an earlier speed can still affect the latency
@@ -178,7 +201,7 @@ func (t *tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State
 }
 
 // raise wishes for the store limits of a speed, and reports why once they are in force.
-func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
+func (t *Tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
 	now := p.Session.Now()
 
 	if t.wish == nil || t.wish.Speed != speed || t.wish.Until.Sub(now) <= limits.TTL-limits.RenewAfter {
@@ -204,7 +227,7 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, speed float64) {
 }
 
 // stop returns to PD's own speed for good, and reports why.
-func (t *tuner) stop(ctx context.Context, p *reconcile.Pass, why string) {
+func (t *Tuner) stop(ctx context.Context, p *reconcile.Pass, why string) {
 	t.stopped = true
 
 	err := p.Wish(ctx, func(run *limits.ProcessWishes) { run.Speed = nil })
