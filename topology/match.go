@@ -27,7 +27,7 @@ type Node struct {
 	// it is unknown which store owns the data on the host.
 	Candidates []cluster.Store
 
-	// Former are the Tombstone records of earlier stores at the address.
+	// Former are the records of earlier stores at the address. Each is Tombstone, or marked as destroyed.
 	Former []cluster.Store
 }
 
@@ -65,14 +65,34 @@ type Match struct {
 	// PDOnly are the stores whose addresses are not in the topology, sorted by ID.
 	PDOnly []Node
 
+	// Replaced are the former stores of Nodes that are not Tombstone yet, such as the old store of a rebuild. They
+	// have no Instance, because the host belongs to their [Successor].
+	Replaced []Node
+
 	// IncludeTombstones makes Select include the Tombstone stores of a host that also has other stores.
 	IncludeTombstones bool
 
 	topology *Topology
 }
 
-// All returns Nodes followed by PDOnly.
+// All returns Nodes followed by PDOnly: everything that can run on a host.
 func (m *Match) All() []Node { return slices.Concat(m.Nodes, m.PDOnly) }
+
+// Stores returns a node for each store of PD, as its ID selects it. It omits only the Tombstone stores that are
+// former stores of a node.
+func (m *Match) Stores() (nodes []Node) {
+	for _, n := range slices.Concat(m.Nodes, m.Replaced, m.PDOnly) {
+		if n.Store != nil {
+			nodes = append(nodes, n)
+		}
+
+		for _, s := range n.Candidates {
+			nodes = append(nodes, *n.withID(s.ID.String()))
+		}
+	}
+
+	return nodes
+}
 
 // MatchStores matches the stores of a topology with those of PD by address. stores must
 // include Offline and Tombstone stores. t can be nil.
@@ -95,7 +115,14 @@ func MatchStores(t *Topology, stores []cluster.Store) Match {
 	for _, in := range m.topology.Stores() {
 		address := normalizeAddress(cmp.Or(in.KnownAs, in.StoreAddress))
 		inTopology[address] = true
-		m.Nodes = append(m.Nodes, newNode(in, records[address]))
+		n := newNode(in, records[address])
+		m.Nodes = append(m.Nodes, n)
+
+		for _, s := range n.Former {
+			if !s.Gone() {
+				m.Replaced = append(m.Replaced, Node{Store: &s})
+			}
+		}
 	}
 
 	for i := range stores {

@@ -74,6 +74,22 @@ func formatNodes(nodes []Node) (text string) {
 	return strings.TrimSpace(text)
 }
 
+func TestStoresHidesNoUnfinishedStore(t *testing.T) {
+	m := MatchStores(mustParse(t, "t.yaml", matchTopology), []cluster.Store{
+		{ID: 1, Address: "kv1:20160", State: cluster.Tombstone},
+		{ID: 2, Address: "kv1:20160", State: cluster.Offline, PhysicallyDestroyed: true},
+		{ID: 3, Address: "kv1:20160", State: cluster.Up},
+		{ID: 4, Address: "kv2:20160", State: cluster.Up},
+		{ID: 5, Address: "kv2:20160", State: cluster.Offline},
+		{ID: 6, Address: "gone:20160", State: cluster.Offline},
+	})
+
+	const want = "kv1:20160=3[][1 2] KV2:20160=4[5][] KV2:20160=5[4][] kv1:20160!=2 gone:20160!=6"
+	if got := formatNodes(m.Stores()); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestSelect(t *testing.T) {
 	var stores []cluster.Store
 

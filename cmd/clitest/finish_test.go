@@ -129,6 +129,8 @@ type removal struct {
 	onMigration func()
 	// onSleep, if set, is called whenever the time advances.
 	onSleep func()
+	// isCopyHeld keeps the Regions on store 4.
+	isCopyHeld bool
 	// isPortOpen is set if the port of the store accepts connections whether or not its unit runs.
 	isPortOpen bool
 
@@ -218,7 +220,7 @@ func (r *removal) sleep(ctx context.Context, d time.Duration) error {
 		r.onSleep()
 	}
 
-	if s, ok := r.pd.Store(4); ok && s.State == cluster.Offline {
+	if s, ok := r.pd.Store(4); ok && s.State == cluster.Offline && !r.isCopyHeld {
 		if event := r.onMigration; event != nil {
 			r.onMigration = nil
 			event()

@@ -179,6 +179,27 @@ func (r *rebuild) deleteOldCopy(output string) {
 	r.host.shell(regexp.MustCompile(`rm -rf .*`).FindString(output) + `; [ -z "$(find /nvme /tidb-data /mnt -name '*ebb-*')" ]`)
 }
 
+// ebbWhileCopying is like ebb, but no Region moves. On a real cluster, the copy takes hours.
+func (r *rebuild) ebbWhileCopying(line string) (cmd.ExitCode, string) {
+	defer func(before bool) { r.isCopyHeld = before }(r.isCopyHeld)
+
+	r.isCopyHeld = true
+
+	return r.ebb(line)
+}
+
+// startCopying runs a rebuild until store 9 has registered. Store 4 stays Offline, with all of its peers.
+func (r *rebuild) startCopying(flags string) string {
+	r.t.Helper()
+
+	code, output := r.ebbWhileCopying(r.commandLine(rebuildCommand + flags))
+	if _, exists := r.pd.Store(9); !exists || code != cmd.ExitInProgress {
+		r.t.Fatal("the rebuild is not in progress")
+	}
+
+	return output
+}
+
 var printedOverride = regexp.MustCompile(` --override=\w+`)
 
 func TestRebuildFollowsDiagnosis(t *testing.T) {

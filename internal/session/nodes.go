@@ -60,9 +60,7 @@ func (sess *Session) FindStores(names []string) ([]topology.Node, error) {
 func (sess *Session) FilterNodes(
 	wanted func(s *cluster.Store, now time.Time) bool,
 ) []topology.Node {
-	return slices.DeleteFunc(sess.Match(sess.Snap).All(), func(n topology.Node) bool {
-		return n.Store == nil || !wanted(n.Store, sess.Snap.ReadAt)
-	})
+	return lists.Where(sess.Match(sess.Snap).Stores(), func(n topology.Node) bool { return wanted(n.Store, sess.Snap.ReadAt) })
 }
 
 // LeavingNodes returns the nodes that are being scaled in.

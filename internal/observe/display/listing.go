@@ -111,7 +111,7 @@ func NewReport(inv *Inventory) *Listing {
 		SchemaVersion: cluster.SchemaVersion,
 		Type:          "display",
 		Cluster:       cluster.Ref{Name: inv.Cluster},
-		Nodes:         lists.Map(inv.Match.Nodes, inv.newNode),
+		Nodes:         lists.Map(slices.Concat(inv.Match.Replaced, inv.Match.Nodes), inv.newNode),
 		Jobs:          slices.Clone(inv.Jobs),
 	}
 
