@@ -156,7 +156,7 @@ func (o *auditOptions) run(ctx context.Context, env *Env, args []string) error {
 				cmp.Or(report.FormatDate(since), "90 days ago"))
 		}
 
-		doc.writeNotes(env, sess.ClusterArgs, jobview.RunningTeardowns(ctx, sess), sess.Now())
+		doc.writeNotes(env, sess.ClusterArgs, jobview.Works(ctx, sess, sess.Snap), sess.Now())
 	})
 
 	return cmp.Or(err, readErr)
@@ -204,9 +204,7 @@ func (o *auditOptions) loadRecords(
 }
 
 // writeNotes prints the remaining work on stderr.
-func (doc *auditDocument) writeNotes(
-	env *Env, clusterArgs string, teardowns map[cluster.StoreID]advice.RunningJob, now time.Time,
-) {
+func (doc *auditDocument) writeNotes(env *Env, clusterArgs string, works advice.Works, now time.Time) {
 	todo := make(map[string][]cluster.StoreID)
 	commands := make(map[string]advice.Command)
 
@@ -218,9 +216,9 @@ func (doc *auditDocument) writeNotes(
 		if s.ReplacedBy != 0 && s.State == cluster.StateTombstone {
 			env.printMessage(kindNote, "store %d has reused the address of store %d, so there is nothing to prune",
 				s.ReplacedBy, s.ID)
-		} else if running, ok := teardowns[s.ID]; ok && nextCommandByState[s.State].action == advice.Prune {
-			env.printMessage(kindNote, "%v is pruning store %d", running, s.ID)
-		} else if next, ok := nextCommandByState[s.State]; ok {
+		} else if work := works[s.ID]; work.IsPruning() && nextCommandByState[s.State].action == advice.Prune {
+			env.printMessage(kindNote, "%s is pruning store %d", work.DescribeJob(), s.ID)
+		} else if next, ok := nextCommandByState[s.State]; ok && !work.Rebuilds {
 			todo[next.format] = append(todo[next.format], s.ID)
 			commands[next.format] = next.action.On(clusterArgs)
 		}
@@ -228,6 +226,11 @@ func (doc *auditDocument) writeNotes(
 
 	for _, next := range slices.Sorted(maps.Keys(todo)) {
 		env.Streams.Err.Hang("", fmt.Sprintf(next, cluster.StoresText(todo[next]), commands[next]))
+	}
+
+	for _, rebuild := range works.Rebuilds(clusterArgs) {
+		env.printMessage(kindNote, "%v", rebuild)
+		env.printMessage(kindHint, "%v", rebuild.Advise(clusterArgs))
 	}
 
 	for _, h := range doc.Hosts {

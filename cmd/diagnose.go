@@ -16,7 +16,6 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/failure"
 	"ebb/internal/observe/evidence"
-	"ebb/internal/observe/jobview"
 	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/session"
@@ -225,8 +224,6 @@ func (o *diagnoseOptions) observeCluster(ctx context.Context, env *Env, sess *se
 	}
 
 	sampling.SampleLeavingStores(&sess.Env, sess.Snap)
-	ev.Teardowns = jobview.RunningTeardowns(ctx, sess)
-	ev.Cancellations = jobview.Cancellations(ctx, sess)
 	ev.Returned, ev.Unjoined = <-returned, <-unjoined
 	ev.Components = <-components
 	probe := <-probed

@@ -98,6 +98,7 @@ func jobOptions(spec *job.Spec) []string {
 		isSet bool
 		flag  string
 	}{
+		{spec.HasRebuild(), "--rebuild"},
 		{spec.OneByOne, "--one-by-one"},
 		{spec.EvictLeader, "--evict-leader"},
 		{spec.Speed != job.DefaultSpeed, "--speed " + string(spec.Speed)},
@@ -120,6 +121,8 @@ func describeTarget(s jobview.StoreView) string {
 	case s.IsCancelled():
 		return "cancelled by " + s.Cancellation().Who()
 	case s.Target != job.Removed:
+	case s.Rebuild:
+		return "rebuilt"
 	case s.LeaveFiles:
 		return s.Target.String() + ", files left"
 	case s.KeepData:

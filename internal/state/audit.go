@@ -230,6 +230,17 @@ func HasOperation(ctx context.Context, keys Keys, id string) (bool, error) {
 	return value != nil, err
 }
 
+// FindRun returns the entry of the process that is running a job, or nil if no process is.
+func FindRun(operations []Operation, jobID string) *Operation {
+	for i, o := range operations {
+		if o.Job == jobID && o.Result == Running {
+			return &operations[i]
+		}
+	}
+
+	return nil
+}
+
 // RunningOperations returns the IDs of the operations whose process is alive.
 func RunningOperations(ctx context.Context, keys Keys) (map[string]bool, error) {
 	live := make(map[string]bool)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
@@ -48,6 +49,9 @@ type Report struct {
 	Result   finding.Result `json:"result"`
 	Headline string         `json:"headline"`
 	Stores   []StoreSummary `json:"stores"`
+
+	// Rebuilds lists the unfinished rebuilds.
+	Rebuilds []advice.RebuildStatus `json:"rebuilds,omitempty"`
 
 	// TopInHeadline is set if Headline includes the summary of the first cause.
 	TopInHeadline bool `json:"-"`
@@ -101,6 +105,7 @@ func Run(ev *Evidence) *Report {
 		ClusterID: a.ClusterID(),
 		PDVersion: a.PDVersion,
 		Stores:    a.Summaries,
+		Rebuilds:  a.Works.Rebuilds(a.clusterArgs()),
 		Causes:    []finding.Finding{},
 		Futile:    a.futileOperators(),
 		Tracks:    a.tracks,

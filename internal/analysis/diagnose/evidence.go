@@ -121,10 +121,8 @@ type Evidence struct {
 	// Unjoined lists the nodes of the topology that PD has no record of. It is nil if they were not inspected.
 	Unjoined []liveness.UnjoinedNode `json:"unjoined"`
 
-	// Teardowns has the running job that will prune each store.
-	Teardowns map[cluster.StoreID]advice.RunningJob `json:"teardowns,omitempty"`
-	// Cancellations are not part of a bundle, because their reasons are free text.
-	Cancellations []advice.Cancellation `json:"-"`
+	// Works has what the jobs and the cancellations mean for each store.
+	Works advice.Works `json:"works,omitempty"`
 
 	// Unwritable has the names of the PD members that respond, but cannot write, and WriteTimeouts of those that
 	// may only be slow. MembersProbed is set if that was tested.

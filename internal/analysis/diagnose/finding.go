@@ -149,8 +149,9 @@ func regions(n int) string {
 // with the read-only command that runs them. The exception is a scale-in of subject stores that are Offline,
 // which ebb does not refuse, or dead, for which this diagnosis has the checks that can refuse.
 func (a *analyzer) recommend(action advice.Action, stores storeList, options ...advice.Option) advice.Advice {
-	preface, command := advice.OverrideCancellations(a.command(action, stores...).With(options...), a.Cancellations)
-	return advice.New("%s%v", preface, a.addPrerequisites(command, stores))
+	return a.Works.Recommend(a.command(action, stores...).With(options...), func(c advice.Command) advice.Advice {
+		return a.addPrerequisites(c, a.stores(c.Stores...))
+	})
 }
 
 // addPrerequisites returns the advice to run a command on stores, after what has to precede it.

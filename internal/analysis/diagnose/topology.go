@@ -33,7 +33,7 @@ func checkMissingFromTopology(a *analyzer) {
 	}
 
 	extra := a.all.filter(func(s *cluster.Store) bool {
-		return !s.Gone() && a.topologyNode(s) == nil
+		return !s.Gone() && !s.PhysicallyDestroyed && a.topologyNode(s) == nil // a destroyed store needs no node
 	})
 
 	removed := a.filterByCondition(cluster.Dead, extra.filter(isUp).without(a.subjects))
@@ -74,10 +74,10 @@ func checkPruneState(a *analyzer) {
 	var pruning, tombstones, back, inherited, unmarked storeList
 
 	for _, s := range a.unreported(a.all) {
-		_, hasJob := a.Teardowns[s.ID]
+		hasJob := a.Works[s.ID].IsPruning()
 
 		switch n := a.topologyNode(s); {
-		case n == nil:
+		case n == nil, a.Works[s.ID].Rebuilds:
 		case s.Gone() && hasJob:
 			pruning = append(pruning, s)
 		case s.Gone():
@@ -91,8 +91,8 @@ func checkPruneState(a *analyzer) {
 		}
 	}
 
-	for _, stores := range lists.Groups(pruning, func(s *cluster.Store) string { return a.Teardowns[s.ID].ID }) {
-		running := a.Teardowns[stores[0].ID]
+	for _, stores := range lists.Groups(pruning, func(s *cluster.Store) string { return a.Works[s.ID].Job }) {
+		running := a.Works[stores[0].ID].DescribeJob()
 
 		a.reportStores(note, stores, a.describeHeartbeat, "%s {is|are} Tombstone, and %v is pruning {it|them}", running).
 			withAdvice(advice.New("to see its progress: %v", a.command(advice.Display)))

@@ -26,6 +26,11 @@ type Jobs struct {
 
 // LoadJobs reads the jobs of the cluster of a session that has a snapshot.
 func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
+	return LoadJobsAt(ctx, sess, sess.Snap)
+}
+
+// LoadJobsAt is like [LoadJobs], but takes the states of the stores from a later snapshot than the session's.
+func LoadJobsAt(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) (*Jobs, error) {
 	if sess.Snap.Members == nil {
 		return nil, failure.Inconclusive.Wrap(
 			fmt.Errorf("could not read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers]), "")
@@ -37,7 +42,7 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 	}
 
 	jobs := &Jobs{Records: records}
-	jobs.Observation = job.Observation{Stores: cluster.IndexStores(sess.Snap.Stores), Topology: sess.Topology}
+	jobs.Observation = job.Observation{Stores: cluster.IndexStores(snap.Stores), Topology: sess.Topology}
 
 	if len(jobs.All) == 0 {
 		return jobs, nil

@@ -48,8 +48,8 @@ type Inventory struct {
 	Removed state.RemovedHosts
 	// Jobs are the unfinished jobs. They are nil if they could not be read.
 	Jobs []jobview.JobView
-	// Cancellations are those that a suggested removal has to override.
-	Cancellations []advice.Cancellation
+	// Works has what the jobs and the cancellations mean for each store.
+	Works advice.Works
 	// Hosts has the state of the process of each store that sends no heartbeats.
 	Hosts map[cluster.StoreID]liveness.Process
 }
@@ -103,7 +103,7 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv.Limits = sess.Limits(ctx, snap)
 	inv.Leaving = scaleInProgress(ctx, sess, inv.Limits)
 	inv.Removed = readRemovedHosts(ctx, sess)
-	inv.Cancellations = jobview.Cancellations(ctx, sess)
+	inv.Works = jobview.Works(ctx, sess, snap)
 	inv.Jobs, _, err = jobview.Load(ctx, sess, inv.Limits)
 
 	return inv, err

@@ -10,7 +10,6 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/liveness"
 	"ebb/internal/migration/progress"
-	"ebb/internal/observe/jobview"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -136,13 +135,17 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 	isRemoved := record.ID != 0
 	uncleaned := isRemoved && !record.Clean && !record.Abandoned
 
+	// An interrupted job does not clean a host that has been left for later.
+	work := inv.Works[s.ID]
+	awaitsTeardown := work.IsPruning() || work.Prunes && (in != nil || !uncleaned)
+
 	switch {
 	case early.Regions > 0: // reported by describeConditions
 
 	case s.Gone() && !wasRead:
 		return "Tombstone, but ebb could not check that no Region has a peer there: NODES"
 
-	case s.Gone() && inv.hasPruningJob(s.ID, in == nil && uncleaned): // the job shows the next step
+	case s.Gone() && awaitsTeardown, work.Rebuilds: // the job shows the next step
 
 	case in == nil && uncleaned:
 		return "host not cleaned yet: NODES. If it comes back: " + inv.formatRemoval(advice.Prune.On(inv.ClusterArgs), s)
@@ -179,17 +182,9 @@ func (inv *Inventory) driftTemplate(n topology.Node) string {
 
 // formatRemoval returns a command that removes a store. A cancelled store gets a command of its own, with the override.
 func (inv *Inventory) formatRemoval(c advice.Command, s *cluster.Store) string {
-	preface, overriding := advice.OverrideCancellations(c.Action.On(c.ClusterArgs, s.ID), inv.Cancellations)
-	if preface == "" {
-		return c.String()
+	if len(inv.Works[s.ID].Cancellations) > 0 {
+		c = c.Action.On(c.ClusterArgs, s.ID)
 	}
 
-	return preface + overriding.String()
-}
-
-// hasPruningJob reports whether an unfinished job is approved to prune a store.
-func (inv *Inventory) hasPruningJob(id cluster.StoreID, mustBeRunning bool) bool {
-	return slices.ContainsFunc(inv.Jobs, func(j jobview.JobView) bool {
-		return j.IsPruning(id) && (j.State == jobview.Running || !mustBeRunning)
-	})
+	return inv.Works.Recommend(c, advice.Command.Advice).String()
 }

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/analysis/machine"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/limits"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/observe/probe"
 	"ebb/internal/observe/sampling"
 	"ebb/internal/session"
@@ -61,6 +62,10 @@ func Collect(
 	ev.Tuned = own.Speed().IsAboveDefault()
 	ev.Restored = sess.IsAwaitingResume(ctx, snap)
 	Describe(ctx, sess, ev)
+
+	if !opts.Preflight { // a command that runs preflight checks reports jobs and protections itself
+		ev.Works = jobview.Works(ctx, sess, snap)
+	}
 
 	if ev.MayBeAdvancing() {
 		ev.PDElected = sess.PDElectedAt(ctx, snap.ClusterID())

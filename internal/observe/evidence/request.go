@@ -24,7 +24,7 @@ func NewRequest(ctx context.Context, sess *session.Session, nodes []topology.Nod
 	}
 
 	if slices.ContainsFunc(nodes, func(n topology.Node) bool { return n.Store.Gone() }) {
-		req.Teardowns = jobview.RunningTeardowns(ctx, sess)
+		req.Works = jobview.Works(ctx, sess, sess.Snap)
 	}
 
 	return req

@@ -120,14 +120,14 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 		AwaitsResume: jobs.AwaitsResume,
 	}
 
-	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
+	run := state.FindRun(commands, one.ID)
 
 	switch {
 	case len(jobs.Remaining(one)) == 0:
 		view.State = Finished
-	case running >= 0:
-		view.State, view.RunBy = Running, commands[running].Actor
-		view.Cordons = own.CordonsOf(commands[running].ID)
+	case run != nil:
+		view.State, view.RunBy = Running, run.Actor
+		view.Cordons = own.CordonsOf(run.ID)
 	case one.Spec.QueueStopper() != nil:
 		view.State = Stopped
 	}
@@ -174,13 +174,6 @@ func (v *JobView) ContinueCommand(clusterArgs string) advice.Command {
 	}
 
 	return v.Job.RepeatCommand(clusterArgs, rest)
-}
-
-// IsPruning reports whether the teardown of a store is the job's next step for that store.
-func (v *JobView) IsPruning(id cluster.StoreID) bool {
-	return slices.ContainsFunc(v.Stores, func(s StoreView) bool {
-		return s.ID == id && s.Phase == job.Tombstone && s.Target == job.Removed && len(v.Job.TeardownBlockers(&s.StoreSpec)) == 0
-	})
 }
 
 // findDeadStores returns the value of DeadStores.

@@ -1,9 +1,11 @@
 package jobview
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/migration/limits"
@@ -73,21 +75,35 @@ func TestWhatTheLastStoreWaitsFor(t *testing.T) {
 	}
 }
 
-func TestIsPruning(t *testing.T) {
+func TestWorkOfStore(t *testing.T) {
+	cancelled := job.StoreSpec{ID: 3, Target: job.Removed, Protections: job.Protections{{Kind: job.KindDequeued}}}
+	rebuilt := job.StoreSpec{ID: 2, Target: job.Removed, Rebuild: true}
+	snap := &cluster.Snapshot{Stores: []cluster.Store{
+		{ID: 2, Address: "kv2:20160", State: cluster.Offline, PhysicallyDestroyed: true},
+		{ID: 3, Address: "kv3:20160", State: cluster.Tombstone},
+		{ID: 9, Address: "kv2:20160"},
+	}}
+
 	for _, test := range []struct {
-		name  string
-		store job.StoreSpec
-		want  bool
+		name      string
+		store     job.StoreSpec
+		runningID string
+		want      advice.Work
 	}{
-		{"approved", tombstone, true},
-		{"still Offline", offline, false},
-		{"without --prune", reached, false},
-		{"protected deletion", protected, false},
-		{"cancelled", job.StoreSpec{ID: 3, Target: job.Removed, Protections: job.Protections{{Kind: job.KindDequeued}}}, false},
+		{"approved", tombstone, "a", advice.Work{Job: "a", RunBy: "alice", Prunes: true}},
+		{"interrupted", tombstone, "b", advice.Work{Job: "a", Prunes: true}},
+		{"rebuild", rebuilt, "b", advice.Work{Job: "a", Rebuilds: true, NewStoreID: 9}},
+		{"without --prune", reached, "a", advice.Work{}},
+		{"protected deletion", protected, "a", advice.Work{}},
+		{"cancelled", cancelled, "a", advice.Work{}},
 	} {
-		view := viewOf(specs{test.store}, "a")
-		if got := view.IsPruning(test.store.ID); got != test.want {
-			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
+		jobs := new(reconcile.Jobs)
+		jobs.Stores = cluster.IndexStores(snap.Stores)
+		jobs.All = []*job.Job{{ID: "a", Spec: job.Spec{Stores: specs{test.store}}}}
+		commands := []state.Operation{{Job: test.runningID, Result: state.Running, Actor: "alice"}}
+
+		if got := newWorks(jobs, commands, snap)[test.store.ID]; !reflect.DeepEqual(got, test.want) {
+			t.Errorf("%s: got %+v, want %+v", test.name, got, test.want)
 		}
 	}
 }

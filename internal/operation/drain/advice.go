@@ -2,6 +2,7 @@ package drain
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"ebb/internal/analysis/advice"
@@ -10,7 +11,6 @@ import (
 	"ebb/internal/observe/jobview"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
-	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -40,25 +40,52 @@ func ReportTombstones(ctx context.Context, r *reconcile.Reconciler, started time
 }
 
 // RemindToPrune advises pruning Tombstone stores soon, because tiup would wait for them to start. It names
-// the job instead if another process is about to prune them.
+// the job instead if another process is about to prune them, and the new store if one has taken their place.
 func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.StoreID) {
-	if !advice.Prune.On(r.Session().ClusterArgs).IsAvailable() {
+	sess := r.Session()
+	if !advice.Prune.On(sess.ClusterArgs).IsAvailable() {
 		return
 	}
 
-	teardowns := jobview.RunningTeardowns(ctx, r.Session())
-	hasJob := func(id cluster.StoreID) bool { return teardowns[id].ID != "" }
-
-	for _, id := range lists.Where(ids, hasJob) {
-		r.Env().Remarkf("%v will prune store %d", teardowns[id], id)
+	// The snapshot of the session is from before the wait.
+	snap := *sess.Snap
+	if stores, _, err := sess.PD.Stores(ctx); err == nil {
+		snap.Stores = stores
 	}
 
-	rest := adviseOnProtected(ctx, r, lists.Without(ids, hasJob))
+	works := jobview.Works(ctx, sess, &snap)
+
+	for _, rebuild := range works.Rebuilds(sess.ClusterArgs) {
+		if slices.Contains(ids, rebuild.StoreID) && rebuild.NewStoreID == 0 {
+			r.Env().Remarkf("%v", rebuild)
+			r.Env().NextStepf("%v", rebuild.Advise(sess.ClusterArgs))
+		}
+	}
+
+	var unpruned []cluster.StoreID
+
+	for _, id := range ids {
+		var successor *cluster.Store
+		if old := snap.Store(id); old != nil {
+			successor = topology.Successor(snap.Stores, old)
+		}
+
+		switch work := works[id]; {
+		case successor != nil:
+			r.Env().Remarkf("store %d has replaced store %d at its address, so there is nothing to prune", successor.ID, id)
+		case work.IsPruning():
+			r.Env().Remarkf("%s will prune store %d", work.DescribeJob(), id)
+		case !work.Rebuilds:
+			unpruned = append(unpruned, id)
+		}
+	}
+
+	rest := adviseOnProtected(ctx, r, unpruned)
 	if len(ids) > 0 && len(rest) == 0 {
 		return
 	}
 
-	r.Env().NextStepf("before you restart the cluster, run: %v", advice.Prune.On(r.Session().ClusterArgs, rest...))
+	r.Env().NextStepf("before you restart the cluster, run: %v", advice.Prune.On(sess.ClusterArgs, rest...))
 }
 
 // adviseOnProtected prints how to prune each store that needs an override, and returns the other stores.

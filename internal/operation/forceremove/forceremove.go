@@ -199,7 +199,7 @@ func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reco
 
 	f := o.Fence.NewFencer(ctx, p, change.OpForceRemove)
 	f.Cluster.Request.Risks = o.Risks
-	f.Cluster.Request.Teardowns = evidence.NewRequest(ctx, sess, f.Nodes).Teardowns
+	f.Cluster.Request.Works = evidence.NewRequest(ctx, sess, f.Nodes).Works
 
 	planner := newPlanner(f, o.KeepMonitoring)
 	planner.isRebuild = o.Rebuild

@@ -166,11 +166,9 @@ func (s *selection) selectPauses(stores []cluster.Store, expired []cluster.Store
 // classifyJobs sets idle and running. commands are the entries of the audit log.
 func (s *selection) classifyJobs(selected []*job.Job, commands []state.Operation) {
 	for _, j := range slices.Clone(selected) {
-		i := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == j.ID && o.Result == state.Running })
-
-		switch {
-		case i >= 0:
-			s.running = append(s.running, commands[i])
+		switch run := state.FindRun(commands, j.ID); {
+		case run != nil:
+			s.running = append(s.running, *run)
 		case slices.ContainsFunc(selected, func(other *job.Job) bool { return s.supersedes(other, j) }):
 			selected = lists.Without(selected, func(other *job.Job) bool { return other == j }) // of two equal jobs, the newer one stays
 		default:

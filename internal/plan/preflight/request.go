@@ -35,15 +35,15 @@ type Request struct {
 	Editor   change.TopologyEditor
 	// TopologyErr is why the topology cannot be edited. Only ebb check sets it; other commands refuse.
 	TopologyErr error
-	// Teardowns has the running job that will prune each store. It can be nil if no target is Tombstone.
-	Teardowns map[cluster.StoreID]advice.RunningJob
+	// Works has what the jobs mean for each store. It can be nil if no target is Tombstone.
+	Works advice.Works
 }
 
 // AdviseOnTombstone returns prune, the advice to prune a Tombstone store, unless a running job already prunes the
 // store. The advice then names that job.
 func (r *Request) AdviseOnTombstone(id cluster.StoreID, prune advice.Advice) advice.Advice {
-	if running, ok := r.Teardowns[id]; ok {
-		return advice.New("%s is pruning the store; to see its progress: %v", running.String(), advice.Display.On(r.ClusterArgs))
+	if work := r.Works[id]; work.IsPruning() {
+		return advice.New("%s is pruning the store; to see its progress: %v", work.DescribeJob(), advice.Display.On(r.ClusterArgs))
 	}
 
 	return prune
