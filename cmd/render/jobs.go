@@ -120,6 +120,8 @@ func describeTarget(s jobview.StoreView) string {
 	switch {
 	case s.IsCancelled():
 		return "cancelled by " + s.Cancellation().Who()
+	case s.ApprovalEnded:
+		return "none: the store has returned"
 	case s.Target != job.Removed:
 	case s.Rebuild:
 		return "rebuilt"

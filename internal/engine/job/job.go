@@ -93,6 +93,8 @@ type StoreSpec struct {
 	Rebuild bool `json:"rebuild,omitempty"`
 	// RemoveTargets approves the removal of the store, and of the exporters in Deletions, from Prometheus.
 	RemoveTargets bool `json:"remove_targets,omitempty"`
+	// ApprovedAt is when a force-remove of the store was last approved, on PD's clock. Other commands omit it.
+	ApprovedAt time.Time `json:"approved_at,omitzero"`
 	// Overrides are the IDs of the protections that this approval overrides.
 	Overrides []string `json:"overrides,omitempty"`
 	// Protections are the other protections of the store. They have records of their own, and are not stored in the job.
@@ -358,6 +360,10 @@ func (s *StoreSpec) narrow(other *StoreSpec) StoreSpec {
 	narrowed.LeaveFiles = s.LeaveFiles || other.LeaveFiles
 	narrowed.Overrides = intersect(s.Overrides, other.Overrides)
 	narrowed.Deletions = nil
+
+	if other.ApprovedAt.Before(s.ApprovedAt) {
+		narrowed.ApprovedAt = other.ApprovedAt
+	}
 
 	if s.Host == other.Host {
 		narrowed.Deletions = lists.Where(s.Deletions, func(path string) bool { return other.CoversPath(s.Host, path) })

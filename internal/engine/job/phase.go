@@ -2,7 +2,9 @@ package job
 
 import (
 	"fmt"
+	"time"
 
+	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -96,6 +98,8 @@ type Observation struct {
 	Topology *topology.Topology
 	// AwaitsResume is set between ebb pd restore and ebb pd resume, when PD shows the leaving stores as Up.
 	AwaitsResume bool
+	// ApprovedAt is the result of [Records.LastApprovals].
+	ApprovedAt map[cluster.StoreID]time.Time
 }
 
 // Phase returns the phase of a store of a job.
@@ -178,13 +182,26 @@ func (o *Observation) HasConflict(j *Job, s *StoreSpec) bool {
 	return hasStarted && !s.IsCancelled() && o.Phase(j, s) == Pending && !o.AwaitsResume
 }
 
-// Remaining returns the stores of a job that have not reached their target phase and are not cancelled.
+// HasApprovalEnded reports whether a store of a force-remove has sent a heartbeat since its approval, which was for one
+// failure. A new PD leader can hide up to five minutes of heartbeats, because PD persists them only that often.
+func (o *Observation) HasApprovalEnded(j *Job, s *StoreSpec) bool {
+	store := o.Stores[s.ID]
+	if j.Command != change.OpForceRemove || store == nil || !store.LastHeartbeat.After(s.ApprovedAt) {
+		return false
+	}
+
+	// The removal of a destroyed store has to be finished, but only by its latest job.
+	return !store.PhysicallyDestroyed || o.ApprovedAt[s.ID].After(s.ApprovedAt)
+}
+
+// Remaining returns the stores of a job that have not reached their target phase and are still approved.
 // The job is finished if there are none.
 func (o *Observation) Remaining(j *Job) []StoreSpec {
 	var remaining []StoreSpec
 
 	for _, s := range j.Spec.Stores {
-		if !s.IsCancelled() && !o.HasConflict(j, &s) && !o.Phase(j, &s).HasReached(s.Target) {
+		isWithdrawn := s.IsCancelled() || o.HasConflict(j, &s) || o.HasApprovalEnded(j, &s)
+		if !isWithdrawn && !o.Phase(j, &s).HasReached(s.Target) {
 			remaining = append(remaining, s)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"ebb/internal/state"
 	"ebb/internal/text/validate"
@@ -41,6 +42,21 @@ func (r *Records) IsReapproved(id cluster.StoreID) bool {
 		entry := j.Spec.Store(id, "")
 		return entry != nil && entry.Protections.Find(Protection.IsCancellation) == nil
 	})
+}
+
+// LastApprovals returns the latest [StoreSpec.ApprovedAt] of each store that has one.
+func (r *Records) LastApprovals() map[cluster.StoreID]time.Time {
+	last := make(map[cluster.StoreID]time.Time)
+
+	for _, j := range r.All {
+		for _, s := range j.Spec.Stores {
+			if s.ApprovedAt.After(last[s.ID]) {
+				last[s.ID] = s.ApprovedAt
+			}
+		}
+	}
+
+	return last
 }
 
 // List reads all jobs and protections.

@@ -174,6 +174,12 @@ func (r *Reconciler) storeApproval(ctx context.Context, sess *session.Session, c
 		return r.beginJob(ctx)
 	}
 
+	if r.op.Name == change.OpForceRemove {
+		for i := range a.spec.Stores {
+			a.spec.Stores[i].ApprovedAt = sess.Now().UTC().Truncate(time.Second)
+		}
+	}
+
 	if q.Resumed == nil {
 		if err := r.protectFiles(ctx, sess, q.Command.Stores); err != nil {
 			return err

@@ -43,6 +43,7 @@ func LoadJobsAt(ctx context.Context, sess *session.Session, snap *cluster.Snapsh
 
 	jobs := &Jobs{Records: records}
 	jobs.Observation = job.Observation{Stores: cluster.IndexStores(snap.Stores), Topology: sess.Topology}
+	jobs.ApprovedAt = records.LastApprovals()
 
 	if len(jobs.All) == 0 {
 		return jobs, nil

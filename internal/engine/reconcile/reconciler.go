@@ -204,6 +204,12 @@ func (r *Reconciler) runToTarget(ctx context.Context) error {
 		}
 	}
 
+	if q := r.op.Job; q != nil && q.Resumed != nil { // a store can have returned during that wait
+		if err := r.CheckStillApproved(q.Jobs, q.Resumed, q.Resumed.Spec.Stores...); err != nil {
+			return err
+		}
+	}
+
 	r.startedBeforeResume = r.op.Job != nil && r.session.IsAwaitingResume(ctx, r.session.Snap)
 
 	if err := r.propose(ctx); err != nil {

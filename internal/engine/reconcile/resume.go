@@ -1,9 +1,14 @@
 package reconcile
 
 import (
+	"fmt"
+
+	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
+	"ebb/internal/failure"
 	"ebb/internal/plan/change"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
 // PrepareResume returns the request to continue an unfinished job, which is one of jobs.
@@ -54,4 +59,24 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 	r.decide(q, jobs.Records, nodes)
 
 	return q, nil
+}
+
+// CheckStillApproved returns a refusal if the approval of one of the stores of a job has ended, as of the latest session.
+func (r *Reconciler) CheckStillApproved(jobs *Jobs, j *job.Job, stores ...job.StoreSpec) error {
+	now := jobs.Observation
+	now.Stores = cluster.IndexStores(r.session.Snap.Stores)
+
+	for _, s := range stores {
+		if !now.HasApprovalEnded(j, &s) {
+			continue
+		}
+
+		renewal := j.RepeatCommand(r.clusterArgs, []job.StoreSpec{s}).With(advice.DryRun)
+
+		return failure.Refused.New(
+			fmt.Sprintf("resume job %s: the approval to force-remove %s has ended, because the store has sent a heartbeat since", j.ID, &s),
+			advice.New("if the store fails again, then review a new plan: %v", renewal).Line())
+	}
+
+	return nil
 }

@@ -24,7 +24,7 @@ const (
 	Running     = "running"     // a process is running it
 	Interrupted = "interrupted" // it is unfinished, and no process is running it
 	Stopped     = "stopped"     // a cancellation has stopped its queue
-	Finished    = "finished"    // each store has reached its target or was cancelled
+	Finished    = "finished"    // each store has reached its target, or is no longer approved
 )
 
 // JobView is a job with its progress, as the cluster shows it now.
@@ -62,6 +62,8 @@ type StoreView struct {
 	Since time.Time `json:"since,omitzero"`
 	// WaitingFor describes the next required event. It is omitted for a finished or cancelled store.
 	WaitingFor string `json:"waiting_for,omitempty"`
+	// ApprovalEnded is set if the store of a force-remove has sent a heartbeat since its approval.
+	ApprovalEnded bool `json:"approval_ended,omitempty"`
 	// Throttle contains the pause, the window and the rate limit of the store.
 	Throttle limits.Settings `json:"pace,omitzero"`
 	// Limit reports whether the pause, the closed window or the rate limit of a leaving store is in force.
@@ -135,12 +137,12 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 	var ahead *job.StoreSpec // the store that a queued one waits for
 
 	for i, s := range one.Spec.Stores {
-		store := StoreView{StoreSpec: s, Phase: jobs.Phase(one, &s)}
+		store := StoreView{StoreSpec: s, Phase: jobs.Phase(one, &s), ApprovalEnded: jobs.HasApprovalEnded(one, &s)}
 		if status := one.Status.Stores[s.Key()]; status.Phase == store.Phase {
 			store.Since = status.Since
 		}
 
-		if !s.IsCancelled() && !store.Phase.HasReached(s.Target) {
+		if store.isRemaining() {
 			store.WaitingFor = view.waitingFor(&store, ahead)
 			store.describeLimit(own)
 
@@ -161,19 +163,21 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 
 // ContinueCommand returns the command that continues the job. ebb resume would start no store of a stopped job.
 func (v *JobView) ContinueCommand(clusterArgs string) advice.Command {
-	if v.State != Stopped {
-		return v.Job.ResumeCommand(clusterArgs)
+	rest := lists.Map(lists.Where(v.Stores, StoreView.isRemaining), func(s StoreView) job.StoreSpec { return s.StoreSpec })
+
+	switch {
+	case v.State == Stopped:
+		return v.Job.RepeatCommand(clusterArgs, rest)
+	case slices.ContainsFunc(v.Stores, func(s StoreView) bool { return s.ApprovalEnded }): // the whole job would be refused
+		return v.Job.ResumeCommand(clusterArgs).WithNodes(lists.Map(rest, func(s job.StoreSpec) string { return s.Key() })...)
 	}
 
-	var rest []job.StoreSpec
+	return v.Job.ResumeCommand(clusterArgs)
+}
 
-	for _, s := range v.Stores {
-		if !s.IsCancelled() && !s.Phase.HasReached(s.Target) {
-			rest = append(rest, s.StoreSpec)
-		}
-	}
-
-	return v.Job.RepeatCommand(clusterArgs, rest)
+// isRemaining reports whether the job still has work for the store.
+func (s StoreView) isRemaining() bool {
+	return !s.IsCancelled() && !s.ApprovalEnded && !s.Phase.HasReached(s.Target)
 }
 
 // findDeadStores returns the value of DeadStores.

@@ -62,6 +62,10 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
+	if err = s.checkStillApproved(r, opts.JobID); err != nil {
+		return err
+	}
+
 	if err = s.run(ctx, r, opts); err != nil && !errors.Is(err, reconcile.ErrDryRun) {
 		return err
 	}
@@ -71,6 +75,30 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	return err
+}
+
+// checkStillApproved returns a refusal if the command names a force-remove whose approval has ended. It does so by the
+// ID of the job, or by a store that has no later job and nothing else to resume.
+func (s *selection) checkStillApproved(r *reconcile.Reconciler, jobID string) error {
+	for _, j := range s.jobs.All {
+		named := lists.Where(j.Spec.Stores, func(entry job.StoreSpec) bool {
+			if jobID != "" {
+				return j.ID == jobID && (len(s.named) == 0 || slices.Contains(s.named, entry.ID))
+			}
+
+			node := topology.Node{Store: &cluster.Store{ID: entry.ID}}
+			hasLaterJob := slices.ContainsFunc(s.jobs.Having(node), func(other *job.Job) bool { return other.CreatedAt.After(j.CreatedAt) })
+			hasOtherWork := len(s.jobs.Containing(node)) > 0 || slices.Contains(s.paused, entry.ID)
+
+			return slices.Contains(s.named, entry.ID) && !hasLaterJob && !hasOtherWork
+		})
+
+		if err := r.CheckStillApproved(s.jobs, j, named...); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // checkNotCancelled returns an error if a named store stays Up because of a cancellation. No job reports such a store.
