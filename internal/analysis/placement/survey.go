@@ -12,6 +12,10 @@ import (
 // Survey aggregates the decisions for the Regions of leaving stores. Its memory grows with the number of
 // distinct peer layouts, not of Regions. It is not safe for concurrent use.
 type Survey struct {
+	// IsRepair is set if the subject stores have failed. Otherwise each of them counts as live before its own
+	// scale-in, because a silent store may only be restarting. Set it before the first Region is added.
+	IsRepair bool
+
 	m       *Model
 	batch   []queuedRegion
 	groups  []BlockedRegions
@@ -230,13 +234,18 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 	// A voter on a target store is an extra peer. PD may remove it and then select another store.
 	after = slices.DeleteFunc(after, targets.contains)
 
+	deadBefore := s.m.dead
+	if source := s.m.store(id); !s.IsRepair && source != unknownStore {
+		deadBefore = deadBefore.without(setOf(source))
+	}
+
 	for i := range s.exposed {
 		e := &s.exposed[i]
-		if s.m.losesQuorum(e, before, storeSet{}) {
+		if e.losesQuorum(before, deadBefore, storeSet{}) {
 			e.Now.Add(r.ID)
 		}
 
-		if s.m.losesQuorum(e, after, targets) {
+		if e.losesQuorum(after, s.m.dead, targets) {
 			e.After.Add(r.ID)
 		}
 	}
@@ -244,13 +253,13 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 
 // losesQuorum reports whether the failure of one domain costs the voters their quorum. If targets is not
 // empty, one more voter is assumed on the worst of those stores.
-func (m *Model) losesQuorum(e *Exposure, voters []*filteredStore, targets storeSet) bool {
+func (e *Exposure) losesQuorum(voters []*filteredStore, dead, targets storeSet) bool {
 	newVoters := min(targets.size(), 1)
 	majority := cluster.Majority(len(voters) + newVoters)
 
 	survivors := func(failed storeSet) (n int) {
 		for _, s := range voters {
-			if s != unknownStore && !m.dead.contains(s) && !failed.contains(s) {
+			if s != unknownStore && !dead.contains(s) && !failed.contains(s) {
 				n++
 			}
 		}

@@ -15,6 +15,8 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/plan/change"
 	"ebb/internal/plan/preflight"
+	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -149,9 +151,29 @@ func ScaleIn(b *preflight.Builder, report *diagnose.Report) ScaleInAssessment {
 	p.enforceTolerance(r.Findings)
 
 	r.Findings = append(r.Findings, p.checkDegraded(report.FailedStores)...)
+	p.offerRepair(r.Findings)
 	r.Safe = answerOf(r.Findings)
 
 	return r
+}
+
+// offerRepair adds the scale-in of only the dead targets to the advice for the risks from which a repair is exempt.
+func (p *planner) offerRepair(findings []finding.Finding) {
+	dead := cluster.StoreIDs(lists.Where(p.Targets, func(s *cluster.Store) bool {
+		return s.State == cluster.Up && p.Snap.Has(s, cluster.Dead)
+	}))
+	if len(dead) == 0 {
+		return
+	}
+
+	repair := advice.New(humanize.Inflect(len(dead), "if %s {is|are} really dead, then scale {it|them} in alone: %v"),
+		cluster.StoresText(dead), advice.ScaleIn.On(p.Request.ClusterArgs, dead...))
+
+	for i, f := range findings {
+		if f.Risk == diagnose.RiskFaultTolerance || f.Risk == RiskDegraded {
+			findings[i].Remediation = advice.OneOf(f.Remediation, repair)
+		}
+	}
 }
 
 // checkStoreState checks that the state of a store allows a scale-in.

@@ -16,19 +16,19 @@ import (
 const RiskDegraded = "degraded"
 
 // checkDegraded returns a refusal if a healthy target would start to leave while a failed store of its engine still
-// has peers. That store can be a target too.
+// has peers. That store can be another target. A silent target counts as healthy, because it may only be restarting.
 func (p *planner) checkDegraded(failed []*cluster.Store) []finding.Finding {
 	if p.Request.IsRepair {
 		return nil
 	}
 
 	healthy := lists.Where(p.Targets, func(s *cluster.Store) bool {
-		return s.State == cluster.Up && p.Snap.Can(s, cluster.Vote)
+		return s.State == cluster.Up && (p.Snap.Can(s, cluster.Vote) || p.Snap.Has(s, cluster.Silent))
 	})
 
 	ids := cluster.StoreIDs(lists.Where(failed, func(s *cluster.Store) bool {
-		hasSameEngine := func(target *cluster.Store) bool { return target.Engine() == s.Engine() }
-		return s.RegionCount > 0 && slices.ContainsFunc(healthy, hasSameEngine)
+		isAffected := func(target *cluster.Store) bool { return target.ID != s.ID && target.Engine() == s.Engine() }
+		return s.RegionCount > 0 && slices.ContainsFunc(healthy, isAffected)
 	}))
 	if len(ids) == 0 {
 		return nil

@@ -339,7 +339,7 @@ func checkMarkable(p *reconcile.Pass, stores reconcile.Stores) error {
 
 // plan runs the preflight checks on the snapshot of the session, and returns the builder of the finished plan.
 func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.Request) (*preflight.Builder, error) {
-	sess, opts := p.Session, diagnose.CollectOptions{Preflight: true}
+	sess, opts := p.Session, diagnose.CollectOptions{Preflight: true, IsRoutine: !req.IsRepair}
 	for _, target := range req.Targets {
 		opts.Stores = append(opts.Stores, target.StoreID)
 	}

@@ -330,12 +330,8 @@ func (o *oracle) checkRisks(p *process, id storeID, now snapshot) {
 	}
 }
 
-// risksOf returns the risks of scaling in a store. A dead store has none: its Regions have already lost its replicas.
+// risksOf returns the risks of scaling in a store. Its own silence excuses none of them; checkScaleIn excuses a repair.
 func (s snapshot) risksOf(id storeID) (risks []string) {
-	if !s.isLive(id) {
-		return nil
-	}
-
 	var hasZoneMate, hasFailedStore bool
 
 	store := s.stores[id]

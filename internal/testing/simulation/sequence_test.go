@@ -73,6 +73,8 @@ var knownSequences = []string{
 	// For invariantPDResume: a teardown waits for its host, which returns before pd resume.
 	"PD 8.5; alice: ebb scale-in -N 4 --prune --yes; store 4 dies; 3 minutes pass; bob: ebb pd backup; PD loses its data; " +
 		"bob: ebb pd restore --yes; the dead stores return; 3 minutes pass; 3 minutes pass; bob: ebb pd resume --yes",
+	// The last store of a zone is silent. Only the second command for it is a repair.
+	"PD 8.5; alice: ebb scale-in -N 6 --yes; 3 minutes pass; store 3 dies; bob: ebb scale-in -N 6,3 --yes; bob: ebb scale-in -N 3 --yes",
 	// A digest overrides nothing. An override covers one cancellation, and no later one.
 	"PD 8.5; alice: ebb scale-in -N 5 --yes; alice reviews the first command; bob: ebb cancel-offline -N 5 --yes; " +
 		"the timer repeats a command with its digest; a timer repeats the first command; the operator adds the printed override; " +
