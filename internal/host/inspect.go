@@ -197,11 +197,15 @@ func (v *Facts) isMissing(arg string) bool {
 }
 
 // UnmountedDisk returns a mount point from /etc/fstab that contains one of dirs and is not mounted, or ""
-// if there is none.
+// if there is none. It ignores a directory that is on another disk below that mount point.
 func (v *Facts) UnmountedDisk(dirs []string) string {
-	for _, mount := range v.Lines["unmounted"] {
-		if slices.ContainsFunc(dirs, func(dir string) bool { return IsWithin(dir, mount) }) {
-			return mount
+	for _, unmounted := range v.Lines["unmounted"] {
+		for _, dir := range dirs {
+			isOwnDisk := func(mount string) bool { return IsWithin(dir, mount) && IsWithin(mount, unmounted) }
+
+			if IsWithin(dir, unmounted) && !slices.ContainsFunc(v.Lines["mount"], isOwnDisk) {
+				return unmounted
+			}
 		}
 	}
 

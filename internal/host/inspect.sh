@@ -216,7 +216,9 @@ disks() {
   echo "pds $(started pd pd_addr | head -n 1)"
   echo "disk $(lsblk -nrpo NAME,FSTYPE,MOUNTPOINT | sed -nE 's/ (ext4|xfs) *$//p' | head -n 1)"
   sed 's/#.*//' /etc/fstab | while read -r _ at _; do
-    case $at in /?*) grep -qF " $at " /proc/mounts || echo "unmounted $at" ;; esac
+    case $at in /?*) ;; *) continue ;; esac
+    # The kernel lists a mount point without links and trailing slashes. Only readlink can hang, so it is second.
+    grep -qF " $at " /proc/mounts || grep -qF " $(readlink -m -- "$at") " /proc/mounts || echo "unmounted $at"
   done
   for dir; do
     case $dir in

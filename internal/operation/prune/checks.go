@@ -328,20 +328,29 @@ func (td *teardown) isStoreUnit(u host.Unit) bool {
 	return u.IsMasked() && u["Fenced"] == "" && td.Instance.Unit == td.DefaultUnit()
 }
 
-// checkDataMounted refuses if the data is missing and can be on a disk that is not mounted. Otherwise missing
-// data means that the disk was wiped.
-func (td *teardown) checkDataMounted() {
-	if disk := td.findUnmountedDisk(); td.StoreID != 0 && disk != "" {
-		empty := topology.Outermost(lists.Where(td.directories(), td.lacksData))
-		evidence := lists.Map(empty, func(dir topology.Directory) string { return "no data was found in " + dir.Path })
+// checkListedMounts refuses if fstab lists a disk for the data of the store that is not mounted, and reports whether
+// the check has passed. Files below the mount point prove nothing: TiKV creates an empty database there.
+func (td *teardown) checkListedMounts() bool {
+	dirs := lists.Where(slices.Concat(td.Instance.Directories(), td.directories()), topology.Directory.HoldsData)
 
-		td.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", td.SSHAddress, disk),
-			advice.Text("mount the disk so that ebb can inspect it, then run the command again"), evidence...)
+	disk := td.facts.UnmountedDisk(topology.PathsOf(dirs))
+	if disk != "" {
+		td.refuse("paths", fmt.Sprintf("a disk for its data on %s is not mounted: %s", td.SSHAddress, disk),
+			advice.OneOf(advice.Text("mount the disk, or its replacement, then run the command again"),
+				advice.Text("if that disk is no longer used, remove it from /etc/fstab")),
+			"any files below "+disk+" are on the system disk")
 	}
+
+	return disk == ""
 }
 
-// findUnmountedDisk returns an unmounted disk that can have missing data of the store, or "".
-func (td *teardown) findUnmountedDisk() string {
+// checkDataMounted refuses if the data can be on a disk that is not mounted. Otherwise missing data means that the
+// disk was wiped.
+func (td *teardown) checkDataMounted() {
+	if !td.checkListedMounts() || td.StoreID == 0 || td.mayHaveDeleted() {
+		return
+	}
+
 	isMissing := func(dir string) bool {
 		isExpected := slices.Contains(td.OwnDirs, dir) || td.ownership.IsRedirected(dir)
 		return isExpected && !td.facts.Dirs[dir].Exists
@@ -349,21 +358,16 @@ func (td *teardown) findUnmountedDisk() string {
 
 	// A prune removes the unit before any directory, so ebb cannot have deleted data while the unit file exists.
 	hasLostDataDir := td.facts.Unit["FragmentPath"] != "" && slices.ContainsFunc(td.dataDirs(), isMissing)
-
-	if td.hasDatabase() && !hasLostDataDir { // the Raft log or other parts of the data can have disks of their own
-		return td.facts.UnmountedDisk(topology.PathsOf(lists.Where(td.directories(), td.lacksData)))
-	}
-
-	if disk := td.facts.UnmountedDisk(slices.Concat(td.Instance.DataDirs, td.dataDirs())); disk != "" {
-		return disk
-	}
-
-	if td.mayHaveDeleted() {
-		return ""
-	}
+	isDataMissing := hasLostDataDir || !td.hasDatabase()
 
 	// After a reinstallation, fstab no longer lists the data disk, so any unmounted disk counts.
-	return td.facts.Value("disk")
+	if disk := td.facts.Value("disk"); isDataMissing && disk != "" {
+		empty := topology.Outermost(lists.Where(td.directories(), td.lacksData))
+		evidence := lists.Map(empty, func(dir topology.Directory) string { return "no data was found in " + dir.Path })
+
+		td.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", td.SSHAddress, disk),
+			advice.Text("mount the disk so that ebb can inspect it, then run the command again"), evidence...)
+	}
 }
 
 // lacksData reports whether a directory should hold data of the store, but has none.

@@ -1038,7 +1038,7 @@ func TestPruneRefusesDoubtfulIdentity(t *testing.T) {
 
 func TestUnmountedDiskNamesOnlyMissingData(t *testing.T) {
 	p := newFixture(hosttest.NewBench(t))
-	p.Dirs[hosttest.TiKVData], p.ExtraLines = 0, []string{"unmounted /data"}
+	p.Dirs[hosttest.TiKVData], p.ExtraLines = 0, []string{"disk /dev/sdb"}
 	p.Select(p.NodesOf(4))
 
 	plan, err := p.inspectAndPlan()

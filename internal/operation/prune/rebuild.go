@@ -77,6 +77,7 @@ func (td *teardown) planRebuild(ctx context.Context, willFence bool) []change.St
 
 	// The files of a TiKV that has not registered yet prove nothing, so they stay as they are.
 	if !isFenced && td.facts.Unit.IsActive() && !td.ownership.HasOwnDatabase() {
+		td.checkListedMounts()
 		return nil
 	}
 
