@@ -352,6 +352,25 @@ func checkProcesses(a *analyzer) {
 			}
 		}
 	}
+
+	a.warnOfSystemDisks()
+}
+
+// systemDiskVariant is the only failure of a process that a scale-in makes worse.
+const systemDiskVariant = "system-disk"
+
+// warnOfSystemDisks reports the leaving stores whose disks are not mounted. Their units create empty stores below the
+// mount points, which PD rejects only while the old stores have the addresses.
+func (a *analyzer) warnOfSystemDisks() {
+	for _, s := range a.filterByCondition(cluster.Dead, a.subjects) {
+		if h := a.Hosts[s.ID]; h.Unmounted != "" && h.State != "masked" && h.State != "not-found" {
+			a.reportStores(warning, storeList{s}, a.describeHeartbeat,
+				"once %s is Tombstone, its %s will register as a new store on the system disk, because %s is not mounted",
+				s.Engine().Name(), h.Unmounted).
+				withVariant(systemDiskVariant).
+				withAdvice(advice.New("keep it from starting: %v", a.recommend(advice.Fence, storeList{s})))
+		}
+	}
 }
 
 // offerRemoval returns the alternative to a repair of the process, or no advice if its fault calls for none.

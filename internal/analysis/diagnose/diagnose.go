@@ -186,7 +186,7 @@ func (f findingBuilder) asPreflight() finding.Finding {
 		if f.Result != warning {
 			f.Risk = cmp.Or(f.Risk, RiskStuckRegions)
 		}
-	case slices.Contains(harmfulCauses, f.Name):
+	case slices.Contains(harmfulCauses, f.Name), f.Variant == systemDiskVariant:
 		f.Result = warning
 	default:
 		f.Result = note
