@@ -247,7 +247,7 @@ func (d *Deployment) CheckAddressFree(stores cluster.Stores, started string) err
 		there := topology.SameAddress(s.Address, d.Address) ||
 			started != "" && topology.SameAddress(s.Address, started)
 
-		if there && !s.Gone() && s.ID != d.StoreID {
+		if there && topology.IsRival(s, stores[d.StoreID]) {
 			return fmt.Errorf("%s was left unchanged: %s now uses this address", d.Address, s)
 		}
 	}

@@ -164,10 +164,10 @@ func (o *Observation) IsRemoved(s *StoreSpec) bool {
 	return o.Topology != nil && store == nil
 }
 
-// hasSuccessor reports whether another store, which is not Tombstone, has the address of s.
+// hasSuccessor reports whether the node of s has passed to another store, which is not Tombstone.
 func (o *Observation) hasSuccessor(s *StoreSpec) bool {
 	for _, other := range o.Stores {
-		if other.ID != s.ID && !other.Gone() && topology.SameAddress(other.Address, s.Address) {
+		if topology.SameAddress(other.Address, s.Address) && topology.IsRival(other, o.Stores[s.ID]) {
 			return true
 		}
 	}

@@ -111,7 +111,7 @@ func (f *finder) resolveEarlier(ctx context.Context, name string, lookupErr erro
 
 	for _, store := range earlier {
 		isReused := slices.ContainsFunc(sess.Snap.Stores, func(s cluster.Store) bool {
-			return !s.Gone() && topology.SameAddress(s.Address, store.Address)
+			return topology.SameAddress(s.Address, store.Address) && topology.IsRival(&s, sess.Snap.Store(store.ID))
 		})
 		isAmbiguous := isReused && name != store.ID.String()
 

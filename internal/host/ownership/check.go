@@ -267,7 +267,7 @@ func (r *Comparison) configConflict(db *database) string {
 	c := db.config
 
 	for _, s := range r.claim.Stores {
-		if s.ID != r.claim.StoreID && !s.Gone() && hasAddress(c.address, s.Address, s.PeerAddress) {
+		if hasAddress(c.address, s.Address, s.PeerAddress) && topology.IsRival(s, r.claim.Stores[r.claim.StoreID]) {
 			return fmt.Sprintf("last_tikv.toml has the address of store %d, which is %s", s.ID, s.StateName)
 		}
 	}

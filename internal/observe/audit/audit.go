@@ -284,7 +284,7 @@ func (s *StoreHistory) findSuccessor(snap *cluster.Snapshot) {
 	}
 
 	for _, other := range snap.Stores {
-		if other.ID != s.ID && !other.Gone() && other.Address == s.Address {
+		if topology.SameAddress(other.Address, s.Address) && topology.IsRival(&other, snap.Store(s.ID)) {
 			s.ReplacedBy = other.ID
 		}
 	}

@@ -19,12 +19,11 @@ import (
 	"ebb/topology"
 )
 
-// addressRival returns another store that PD lists at the address of this one; nil if there is none. PD
-// itself registers no such store, so one of the two records is not genuine.
+// addressRival returns another store that the unit at the address of this one may run; nil if there is none.
 func (f *Store) addressRival() *cluster.Store {
 	for i := range f.Cluster.Snap.Stores {
 		s := &f.Cluster.Snap.Stores[i]
-		if s.ID != f.StoreID && !s.Gone() && !s.PhysicallyDestroyed && topology.SameAddress(s.Address, f.Address) {
+		if topology.SameAddress(s.Address, f.Address) && topology.IsRival(s, f.Record) {
 			return s
 		}
 	}
