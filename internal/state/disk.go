@@ -2,9 +2,13 @@ package state
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"ebb/internal/text/validate"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -40,6 +44,28 @@ func (d Disks) Of(id cluster.StoreID, address string) Disk {
 	}
 
 	return found
+}
+
+// OldCopyOf returns the directories to which a rebuild has moved the data of a store. Anyone can write the record,
+// and the operator will delete these directories, so it returns only those that have the name of the store's copy.
+func (d Disks) OldCopyOf(clusterID uint64, id cluster.StoreID) []string {
+	return lists.Where(d[id].OldCopy, func(dir string) bool { return OldCopyOwner(clusterID, dir) == id })
+}
+
+// OldCopyName returns the end of the name of each directory to which a rebuild moves data. Unlike the time of the last
+// heartbeat, it does not change with PD's leader, so a repetition continues in the same directories.
+func OldCopyName(clusterID uint64, id cluster.StoreID) string {
+	return fmt.Sprintf("ebb-%d-%d", clusterID, id)
+}
+
+// OldCopyOwner returns the store with whose [OldCopyName] a path ends, or 0.
+func OldCopyOwner(clusterID uint64, dir string) cluster.StoreID {
+	id, err := strconv.ParseUint(dir[strings.LastIndex(dir, "-")+1:], 10, 64)
+	if err != nil || !strings.HasSuffix(dir, OldCopyName(clusterID, cluster.StoreID(id))) {
+		return 0
+	}
+
+	return cluster.StoreID(id)
 }
 
 // Validate checks a value that was read from the key with the given suffix.

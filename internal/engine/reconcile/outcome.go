@@ -37,7 +37,8 @@ type Rebuild struct {
 	Host       string          `json:"host"`
 	// OldCopy are the directories to which ebb has moved the data. It is omitted if ebb has moved nothing.
 	OldCopy []string `json:"old_copy,omitempty"`
-	// DeleteCommand is the shell command that deletes those directories on the host.
+	// DeleteCommand is the shell command that deletes those directories on the host. It is omitted until the rebuild
+	// has finished.
 	DeleteCommand string `json:"delete_command,omitempty"`
 }
 

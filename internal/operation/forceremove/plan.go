@@ -175,6 +175,10 @@ func (p *planner) checkLosses(plan *Plan, pdctl string) {
 		}
 	}
 
+	if p.isRebuild && p.pending == nil { // the store cannot start again
+		next = advice.Text("start the other dead stores, and keep the old data of this one")
+	}
+
 	mayMoveData := p.isRebuild && p.all[0].Node != "" // the node passes to the new store when that registers
 
 	for _, found := range plan.Losses.Findings(next) {

@@ -19,7 +19,6 @@ import (
 	"ebb/internal/plan/preflight"
 	"ebb/internal/session"
 	"ebb/internal/state"
-	"ebb/internal/text/shellword"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -106,11 +105,18 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 		o.Reporter.ShowAlternatives(o.plan.Alternatives)
 	}
 
-	if err == nil && len(r.Stores().In(job.Removed)) > 0 {
-		r.Env().Resultf("rebuilt %s as store %d; PD has replaced all of its peers", old, b.successor.ID)
+	if err != nil || len(r.Stores().In(job.Removed)) == 0 {
+		return err
 	}
 
-	return err
+	r.Env().Resultf("rebuilt %s as store %d; PD has replaced all of its peers", old, b.successor.ID)
+
+	if dirs := b.result.OldCopy; len(dirs) > 0 {
+		b.result.DeleteCommand = advice.DeleteCommand(dirs)
+		r.Env().NextStepf("%s", advice.DeleteOldCopy(old.ID, b.result.Host, dirs))
+	}
+
+	return nil
 }
 
 // checkRebuildable returns an error unless nodes is one TiKV store of the topology, or one that a new store has replaced.
@@ -312,7 +318,7 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 
 	old := p.Stores[0].Node.Store
 
-	if b.result, err = b.reportOldCopy(ctx, p.Session, old); err != nil {
+	if b.result, err = reportOldCopy(ctx, p.Session, old); err != nil {
 		return err
 	}
 
@@ -334,12 +340,13 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 }
 
 // reportOldCopy prints and returns where the data of the old store is.
-func (b *rebuild) reportOldCopy(ctx context.Context, sess *session.Session, old *cluster.Store) (*reconcile.Rebuild, error) {
-	dirs, err := prune.ReadOldCopy(ctx, sess, old.ID)
+func reportOldCopy(ctx context.Context, sess *session.Session, old *cluster.Store) (*reconcile.Rebuild, error) {
+	disks, err := state.ReadDisks(ctx, sess.State)
 	if err != nil {
 		return nil, err
 	}
 
+	dirs := disks.OldCopyOf(sess.Snap.ClusterID(), old.ID)
 	result := &reconcile.Rebuild{Host: cluster.HostOf(old.Address), OldCopy: dirs}
 
 	for _, in := range sess.Topology.Instances {
@@ -349,15 +356,7 @@ func (b *rebuild) reportOldCopy(ctx context.Context, sess *session.Session, old 
 	}
 
 	if len(dirs) > 0 {
-		result.DeleteCommand = "rm -rf " + shellword.Join(dirs...)
 		sess.Env.Remarkf("the old data of store %d was moved to %s", old.ID, strings.Join(dirs, ", "))
-		hint := fmt.Sprintf("to delete the old data after the rebuild, run on %s: %s", result.Host, result.DeleteCommand)
-
-		if slices.Contains(b.risks, finding.RiskLowSpace) { // the rebuild may not end without the space
-			sess.Env.Hintf("%s", hint)
-		} else {
-			sess.Env.NextStepf("%s", hint)
-		}
 	}
 
 	return result, nil
