@@ -210,6 +210,14 @@ measure() {
   find_entries "$parent" -exec du -skx -- {} + | awk '{ sum += $1 } END { printf "%.0f\n", sum }'
 }
 
+# Prints the directories to which rebuilds have moved the data in $1: beside it, or inside a mount point.
+old_copies() {
+  for copy in "$1".ebb-*-* "$1"/ebb-*-*; do
+    case ${copy#"$1"?ebb-} in *[!0-9-]*) continue ;; esac
+    [ ! -d "$copy" ] || [ -L "$copy" ] || say "old-copy $copy"
+  done
+}
+
 disks() {
   size=0
   echo "started $(started advertise-addr service_addr | head -n 1)"
@@ -232,6 +240,7 @@ disks() {
     if [ -e "$dir/db" ] || [ -e "$dir/raft-engine" ] || [ -e "$dir/flash" ]; then data=data; fi
     printf 'dir %s\t%s\t%s\t%s\t%s\n' "$dir" "$(readlink -m -- "$dir")" "$exists" "$size" "$data"
     size=0
+    [ -z "$own" ] || old_copies "$dir"
     if [ "$what" = why ] && [ -n "$own" ]; then
       # A TiKV needs some space to start.
       df -Pk -- "$dir" | while read -r _ size _ free _ at; do

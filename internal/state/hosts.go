@@ -23,7 +23,8 @@ type RemovedHost struct {
 	// Clean is set if ebb verified at Since that nothing of the store remains on the host. Until then PD
 	// must keep the Tombstone record, which prevents the old TiKV from rejoining.
 	Clean bool `json:"clean,omitempty"`
-	// Abandoned is set if Actor has chosen --cleanup=never. The removal is finished, but the host is not Clean.
+	// Abandoned is set if Actor has chosen --cleanup=never, or if the old copy of a rebuild stays. The removal is
+	// finished, but the host is not Clean.
 	Abandoned bool `json:"abandoned,omitempty"`
 	// Destroyed is set if the machine was unreachable when it was abandoned. ebb stops trying to reach it.
 	Destroyed bool `json:"destroyed,omitempty"`

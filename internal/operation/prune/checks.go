@@ -26,6 +26,7 @@ func (td *teardown) runChecks(ctx context.Context) {
 	drained := td.checkDrained(ctx, td.planner.counts)
 
 	td.checkHost(err)
+	td.oldCopies = td.findOldCopies(ctx)
 
 	if err != nil && runner != nil && td.cleanup() != job.CleanupNow {
 		td.checkUnitWithoutFiles(ctx, runner)
@@ -46,6 +47,7 @@ func (td *teardown) inspection() inspection {
 		IsInTopology:  td.isInTopology(),
 		IsStoreFound:  td.isStoreFound(),
 		HasUnapproved: td.Retained != nil,
+		HasOldCopy:    td.ownOldCopy() != nil,
 	}
 
 	if in.IsStoreFound {
@@ -192,7 +194,7 @@ func (td *teardown) isResuming() bool {
 // first, and a rebuild leaves the old copy on the same disk.
 func (td *teardown) mayHaveDeleted() bool {
 	if td.scope().IsRebuild {
-		return slices.ContainsFunc(td.dataDirs(), func(dir string) bool { return slices.Contains(td.oldCopy, td.moveTarget(dir)) })
+		return slices.ContainsFunc(td.dataDirs(), func(dir string) bool { return slices.Contains(td.movedTo, td.moveTarget(dir)) })
 	}
 
 	return td.isResuming() && !td.facts.Unit.Exists()

@@ -32,6 +32,8 @@ type inspection struct {
 	HasRemovals bool
 	// HasUnapproved is set if a directory or an exporter stays only because its deletion was not approved.
 	HasUnapproved bool
+	// HasOldCopy is set if a rebuild has moved data of the store aside.
+	HasOldCopy bool
 }
 
 // A disposition is the state in which a plan leaves a host.
@@ -42,7 +44,7 @@ const (
 	hostRefused disposition = iota
 	// hostRetried means that the node stays, and that a later attempt can succeed without a person.
 	hostRetried
-	// hostCleaned means that the store's files and its unit are removed.
+	// hostCleaned means that the store's files and its unit are removed, except for an old copy.
 	hostCleaned
 	// hostDeferred means that the node leaves the topology, and that a later prune has to clean the host.
 	hostDeferred
@@ -112,7 +114,7 @@ func isSkippedBySweep(in inspection) bool {
 // planRemoval returns the plan that removes everything that is approved.
 func planRemoval(in inspection) hostPlan {
 	if in.IsStoreFound && !in.HasUnapproved {
-		return hostPlan{Disposition: hostCleaned, Unit: removeUnit, EndsClean: true}
+		return hostPlan{Disposition: hostCleaned, Unit: removeUnit, EndsClean: !in.HasOldCopy}
 	}
 
 	plan := hostPlan{Disposition: hostDeferred}

@@ -9,6 +9,7 @@ import (
 
 	"ebb/internal/host"
 	"ebb/internal/host/ownership"
+	"ebb/internal/state"
 	"ebb/internal/x/lists"
 	"ebb/topology"
 )
@@ -99,7 +100,7 @@ func (td *teardown) moveTarget(root string) string {
 
 	name := "ebb-" + at.UTC().Format("20060102T150405")
 	if td.scope().IsRebuild {
-		name = oldCopyName(td.Cluster.Snap, td.StoreID)
+		name = state.OldCopyName(td.Cluster.Snap.ClusterID(), td.StoreID)
 	}
 
 	if slices.Contains(td.facts.Lines["mount"], root) {

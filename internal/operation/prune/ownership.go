@@ -258,6 +258,8 @@ func (td *teardown) saveDisk(ctx context.Context) error {
 		disk.DataDirs = lists.AppendNew(disk.DataDirs, topology.PathsOf(topology.Outermost(td.ownership.DataDirs()))...)
 	}
 
+	disk.OldCopy = lists.AppendNew(disk.OldCopy, td.ownOldCopy()...) // the settings that lead there can be deleted
+
 	if disk.StoreID == 0 {
 		return nil
 	}

@@ -180,7 +180,7 @@ func (p *planner) Plan() *change.Plan {
 			td.postpone()
 		}
 
-		plan.Findings = append(plan.Findings, td.Findings...)
+		plan.Findings = slices.Concat(plan.Findings, td.Findings, td.warnOfOldCopies())
 
 		if td.Postponed == nil {
 			td.addSteps()

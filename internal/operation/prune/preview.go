@@ -145,6 +145,8 @@ func (td *teardown) preview(ctx context.Context, mayRefuse bool) {
 	}
 
 	td.checkHost(err)
+	td.oldCopies = td.findOldCopies(ctx)
+	td.Findings = append(td.Findings, td.warnOfOldCopies()...)
 
 	if err != nil { // checkHost has skipped this check, which also works without the host
 		td.checkRemainingDirs()

@@ -217,6 +217,11 @@ func reportLeftovers(env *session.Env, td *teardown) {
 		}
 	}
 
+	for _, f := range td.warnOfOldCopies() {
+		env.Remarkf("%s", f.Summary)
+		env.NextStepf("%v", f.Remediation)
+	}
+
 	// A plan that was shown has already warned of a unit that stays.
 	isUnitFinding := func(f finding.Finding) bool { return f.Name == "unit" }
 	keepsUnit := td.planner.Approved && td.plan.DeletesNothing && slices.ContainsFunc(td.Findings, isUnitFinding)

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -19,7 +18,6 @@ import (
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
-	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
@@ -65,7 +63,7 @@ func (td *teardown) selectOnlyData() {
 func (td *teardown) planRebuild(ctx context.Context, willFence bool) []change.Step {
 	runner, err := td.inspect(ctx)
 	if err == nil {
-		td.oldCopy, err = td.findOldCopy(ctx, runner)
+		td.movedTo, err = td.findMoveTargets(ctx, runner)
 	}
 
 	if err != nil {
@@ -342,14 +340,8 @@ func (td *teardown) startStep() change.Step {
 	}
 }
 
-// oldCopyName returns the end of the name of each directory to which a rebuild moves data. Unlike the time of the last
-// heartbeat, it does not change with PD's leader, so a repetition continues in the same directories.
-func oldCopyName(snap *cluster.Snapshot, id cluster.StoreID) string {
-	return fmt.Sprintf("ebb-%d-%d", snap.ClusterID(), id)
-}
-
-// findOldCopy returns the directories to which this run, or an interrupted one, has moved the data.
-func (td *teardown) findOldCopy(ctx context.Context, runner host.Runner) ([]string, error) {
+// findMoveTargets returns the directories to which this run, or an interrupted one, has moved the data.
+func (td *teardown) findMoveTargets(ctx context.Context, runner host.Runner) ([]string, error) {
 	targets := lists.Map(td.splitByDisk(td.removals()), func(move diskMove) string { return move.target })
 
 	// The target of a link has no removal once it is empty.
@@ -375,20 +367,9 @@ func (td *teardown) saveOldCopy(ctx context.Context) error {
 	disk := disks[td.StoreID]
 	disk.StoreID, disk.Address = td.StoreID, td.Address
 
-	if disk.OldCopy, err = td.findOldCopy(ctx, td.run.runner); err != nil {
+	if disk.OldCopy, err = td.findMoveTargets(ctx, td.run.runner); err != nil {
 		return err
 	}
 
 	return disk.Write(ctx, td.Cluster.State)
-}
-
-// ReadOldCopy returns the directories to which a rebuild has moved the data of a store. Anyone can write the record,
-// and the operator will delete these directories, so it returns only those that have the name of the store's copy.
-func ReadOldCopy(ctx context.Context, sess *session.Session, id cluster.StoreID) ([]string, error) {
-	disks, err := state.ReadDisks(ctx, sess.State)
-	if err != nil {
-		return nil, err
-	}
-
-	return lists.Where(disks[id].OldCopy, func(dir string) bool { return strings.HasSuffix(dir, oldCopyName(sess.Snap, id)) }), nil
 }

@@ -50,7 +50,8 @@ func (td *teardown) hasRemovals() bool {
 // addRecordStep adds the last step of a host, which lets the node leave the topology.
 func (td *teardown) addRecordStep(endsClean bool) {
 	earlier := td.Cluster.Removed.Of(td.StoreID)
-	isRecorded := earlier.ID != 0 && earlier.Abandoned == td.isAbandoned()
+	leavesOnlyOldCopy := td.Postponed == nil && td.plan.Disposition == hostCleaned && !endsClean
+	isRecorded := earlier.ID != 0 && earlier.Abandoned == (td.isAbandoned() || leavesOnlyOldCopy)
 
 	s := change.Step{
 		Kind: change.StepCleanLater,
@@ -63,7 +64,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 		s.Kind, s.Text = change.StepCleaned, "record whether "+td.name()+" is clean"
 	case endsClean:
 		s.Kind, s.Text = change.StepCleaned, "record that "+td.name()+" is clean"
-	case td.isAbandoned():
+	case td.isAbandoned(), leavesOnlyOldCopy:
 		s.Text = "record that any remaining files of " + td.name() + " stay on its host"
 	}
 
@@ -76,7 +77,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 
 		record := state.RemovedHost{
 			Clean:     endsClean && td.run.failure == nil,
-			Abandoned: td.isAbandoned(),
+			Abandoned: td.isAbandoned() || leavesOnlyOldCopy && td.run.failure == nil,
 			Destroyed: td.isDestroyed(),
 			StartedOn: td.run.startedOn,
 			Items:     td.listItems(),

@@ -68,8 +68,10 @@ type teardown struct {
 	isForeign bool
 	// runningOn is the database directory that the store reports while it is Up.
 	runningOn string
-	// oldCopy are the directories to which an interrupted rebuild has moved data.
-	oldCopy []string
+	// movedTo are the directories to which an interrupted rebuild has moved data. Only a rebuild sets it.
+	movedTo []string
+	// oldCopies are what earlier rebuilds have left on the host.
+	oldCopies []oldCopy
 
 	// The decision.
 
