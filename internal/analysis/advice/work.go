@@ -23,6 +23,9 @@ type Work struct {
 	Rebuilds bool `json:"rebuilds,omitempty"`
 	// NewStoreID is the store that replaces a rebuilt one. It is omitted until that store has registered with PD.
 	NewStoreID cluster.StoreID `json:"new_store_id,omitempty"`
+	// OldCopy are the directories to which a rebuild has moved the data, also after its job has finished. They are not
+	// part of a bundle, which must not select what the operator deletes.
+	OldCopy []string `json:"-"`
 	// Cancellations are not part of a bundle, because their reasons are free text.
 	Cancellations []Cancellation `json:"-"`
 }

@@ -387,9 +387,14 @@ func (a *analyzer) offerRemoval(process liveness.Process, stores storeList) advi
 	return advice.New("if it cannot be repaired: %v", a.recommend(advice.ScaleIn, stores, advice.ThenPrune))
 }
 
-// lacksTargets reports whether silent stores have replicas that no other store can take.
+// lacksTargets reports whether silent stores have, or are to receive, replicas that no other store can take.
 func (a *analyzer) lacksTargets(stores storeList) bool {
-	return slices.Concat(a.Dead, a.blocked).onStores(stores.ids()...).withReason(placement.NoTarget) != nil
+	needsStores := func(h placement.BlockedRegions) bool {
+		return len(h.Targets) > 0 && !h.HasFallback && a.stores(h.Targets...).without(stores) == nil
+	}
+
+	return slices.Concat(a.Dead, a.blocked).onStores(stores.ids()...).withReason(placement.NoTarget) != nil ||
+		slices.ContainsFunc(a.blocked, needsStores)
 }
 
 // recommendRebuild returns the advice to replace a store with an empty one on the same host.

@@ -260,6 +260,12 @@ func (a *analyzer) checkCapacity() {
 	f.Risk = risk
 	f.withAdviceText(a.addTargetAdvice(o.Blocked[0], more, true), "free space on "+stores.String()).
 		withAdvice(a.cancelScaleInAdvice())
+
+	if o.EnoughSpace == cluster.No {
+		a.adviseOnOldCopies(f, stores, a.subjects.ids())
+	} else {
+		a.adviseOnOldCopies(f, stores, nil)
+	}
 }
 
 // checkEvictLeader reports Regions whose leader is on a leaving store and cannot be transferred.

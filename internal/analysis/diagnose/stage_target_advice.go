@@ -40,7 +40,12 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 			withAdviceText(a.addTargetAdvice(h, 1, h.Reason == placement.TargetBusy))
 	}
 
+	rebuild := a.findAwaitedRebuild(h)
+
 	switch cause := a.causeOf(h); {
+	case rebuild != nil:
+		f.Summary = cannot + rebuild.String()
+		f.withAdvice(rebuild.Advise(a.clusterArgs()))
 	case a.Tables[tableOf(h)].Gone:
 		f.Summary = cannot + "TiDB has dropped " + a.tableName(h) + ", but its placement rule remains"
 
@@ -53,6 +58,7 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 		f.withAdviceText(a.waitForDownAdvice(h))
 	case cause == "low-space":
 		explainUnhealthy("{is|are} low on space", describeSpace, advice.Text("free space on "+stores.String()))
+		a.adviseOnOldCopies(f, stores, f.Concerns)
 		f.Risk = finding.RiskLowSpace
 	case cause == "busy-targets":
 		explainUnhealthy("{is|are} busy", a.describeLoad, advice.Text("check the disk and CPU of "+stores.String()))

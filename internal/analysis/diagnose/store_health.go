@@ -132,6 +132,8 @@ func (a *analyzer) describeReplacement(dead storeList) string {
 // recoveryAdvice returns remediations that let the stores vote again, fastest first. It reuses the advice
 // of earlier findings that explain why a store cannot vote.
 func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
+	stores = stores.without(stores.filter(a.isRebuilt))
+
 	for _, f := range a.found {
 		rest := stores.without(a.stores(f.Stores...))
 
@@ -174,11 +176,13 @@ func checkFullStores(a *analyzer) {
 		used = max(used, 100*s.DiskUsed(0))
 	}
 
-	a.reportStores(warning, full, describeSpace,
+	f := a.reportStores(warning, full, describeSpace,
 		"the {disk|disks} of %s {is|are up to} %.0f %% full: PD sends no Regions there, and %s stops when its disk is full",
 		used, engine.Name()).
 		withVariant("disk-full").
 		withAdviceText("free space on "+full.String(), addStoresAdvice(1, engine)+": PD then moves Regions there")
+
+	a.adviseOnOldCopies(f, full, nil)
 }
 
 // checkBusyStores reports Regions blocked by a busy store, and stores that PD avoids. PD evicts all

@@ -2,6 +2,7 @@ package jobview
 
 import (
 	"context"
+	"slices"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
@@ -35,7 +36,20 @@ func Works(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) a
 		}
 	}
 
-	return newWorks(jobs, commands, snap)
+	works := newWorks(jobs, commands, snap)
+
+	if slices.ContainsFunc(jobs.Protections, job.Protection.IsRebuild) {
+		disks, _ := state.ReadDisks(ctx, sess.State) // the advice is then without the old copies
+
+		for id := range disks {
+			work := works[id]
+			if work.OldCopy = disks.OldCopyOf(snap.ClusterID(), id); work.OldCopy != nil {
+				works[id] = work
+			}
+		}
+	}
+
+	return works
 }
 
 // newWorks implements [Works]. commands are the entries of the audit log.
