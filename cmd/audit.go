@@ -242,7 +242,7 @@ func (doc *auditDocument) writeNotes(env *Env, clusterArgs string, works advice.
 
 	if r := doc.Speed; r.IsAboveDefault() {
 		env.printMessage(kindNote, "%s has been speeding up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
-		env.printMessage(kindHint, "to restore PD's default speed: %v", advice.Tune.On(clusterArgs).With(advice.Speed("default")))
+		env.printMessage(kindHint, "to restore the configured speed: %v", advice.Tune.On(clusterArgs).With(advice.Speed("default")))
 	}
 
 	env.printMessage(kindNote, "times are in %s; stores pruned by other tools may be missing", now.Format("MST"))

@@ -371,7 +371,7 @@ func (r *reporter) showEvent(e render.Event, mark render.Mark, text string) {
 	r.show(e, func(*ui.Output) { r.progress.Event(mark, text) })
 }
 
-// showSpeed reports a new speed, as a multiple of PD's default speed, and the reason for the change.
+// showSpeed reports a new speed, as a multiple of the configured speed, and the reason for the change.
 func (r *reporter) showSpeed(times float64, why string) {
 	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Factor: times, Reason: why}}
 	r.showEvent(e, render.Neutral, tune.DescribeSpeed(times)+": "+why)

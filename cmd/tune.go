@@ -57,7 +57,7 @@ show the store limits that are in force, and who set them.
 --speed auto raises the limits in steps while the write latency of the stores
 stays normal. ebb cannot detect slower reads, so monitor your application too.
 --speed max ignores latency; use it only on an idle cluster. With both, ebb runs
-until the stores are Tombstone. After Ctrl-C, PD returns to its default speed.
+until the stores are Tombstone. Ctrl-C restores the configured speed.
 
 --rate sets a rate limit, and --window a window; "none" removes them. Both yield
 to repairs. If no other ebb process applies them, this one keeps running.

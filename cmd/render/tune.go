@@ -99,7 +99,7 @@ func formatLimit(l limits.EffectiveLimit) string {
 
 // printSpeedUp prints the plan for the speed of a scale-in that is already running.
 func printSpeedUp(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	undo := "press Ctrl-C; the scale-in continues at PD's default speed"
+	undo := "press Ctrl-C; the scale-in continues at the configured speed"
 
 	if plan.View.Speed != "" {
 		printFact(o, "Speed", plan.View.Speed)

@@ -72,7 +72,7 @@ type Summary struct {
 
 // SpeedEvent reports a change of speed and its reason.
 type SpeedEvent struct {
-	// Factor is the speed as a multiple of PD's default speed. 0 means unlimited.
+	// Factor is the speed as a multiple of the configured speed. 0 means unlimited.
 	Factor float64 `json:"factor"`
 	Reason string  `json:"reason"`
 }

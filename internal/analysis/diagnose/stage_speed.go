@@ -87,7 +87,7 @@ func checkAddPeerLimit(a *analyzer) {
 	usual := cluster.DefaultStoreLimit(first.Engine()).AddPeer
 
 	f := a.report(warning, humanize.Inflect(len(stores),
-		"store limit: %s {accepts|together accept} %s per minute"), stores, slowest.Rate()).
+		"store limit: %s {accepts|together accept} %s"), stores, slowest.Rate()).
 		withEvidence("stores/limit: add-peer of store %d is %g", first.ID, limit)
 
 	f.Stores, f.SpeedOnly = slowest.Stores, true
@@ -107,7 +107,7 @@ func checkAddPeerLimit(a *analyzer) {
 	case crawls && limit < usual:
 		f.withAdviceText(raise(a.staying.withEngine(first.Engine()), usual))
 	case a.movement.State == movement.Moving && a.movement.TimeLeft > 2*least && len(a.Schedules) == 0: // a cap slows the last minute too
-		f.Summary += " at most; the actual rate is lower, so the target stores are the bottleneck"
+		f.Summary += "; the actual rate is lower, so the target stores are the bottleneck"
 		f.withAdviceText("check the disk, CPU and network of " + stores.String())
 	case a.Tuned:
 	case !a.release.HasLimitTTL() || !a.HasWriteLatency(): // ebb tune does not change the limits in these cases
@@ -165,7 +165,7 @@ func checkSurplusPeers(a *analyzer) {
 	limit := a.Limits[slowest.Stores[0]]
 
 	f := a.reportStores(warning, stores, a.describeHeartbeat,
-		"%s must first remove its surplus peers of %s; its remove-peer limit allows %s per minute",
+		"%s must first remove its surplus peers of %s; its remove-peer limit allows %s",
 		regions(slowest.Regions), slowest.Rate()).
 		speedOnly().
 		withEvidence("stores/limit: remove-peer of store %d is %g", slowest.Stores[0], limit.RemovePeer)

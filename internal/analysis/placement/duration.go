@@ -238,13 +238,18 @@ func (b *Bottleneck) PerMinute() float64 {
 	return float64(b.Regions) * b.Available / b.Required
 }
 
-// Rate formats PerMinute, for example as "45 Regions".
+// Rate formats PerMinute, for example as "45 Regions per minute". It explains a rate that exceeds the limit.
 func (b *Bottleneck) Rate() string {
-	if rate := b.PerMinute(); rate >= 1 {
-		return fmt.Sprintf("%.0f Regions", rate)
+	rate := b.PerMinute()
+
+	switch {
+	case rate < 1:
+		return "less than one Region per minute"
+	case math.Round(rate) > math.Ceil(b.Available):
+		return fmt.Sprintf("%.0f Regions per minute (the limit is %g, but small Regions count less)", rate, b.Available)
 	}
 
-	return "less than one Region"
+	return fmt.Sprintf("%.0f Regions per minute", rate)
 }
 
 // Estimate is the time needed to drain the stores under the store limits, with an explanation.
@@ -274,5 +279,5 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 		limit = "rate limit"
 	}
 
-	return &Estimate{TimeLeft: d, Basis: fmt.Sprintf("%s: %s %s %s per minute", limit, stores, verb, slowest.Rate())}
+	return &Estimate{TimeLeft: d, Basis: fmt.Sprintf("%s: %s %s %s", limit, stores, verb, slowest.Rate())}
 }

@@ -122,7 +122,7 @@ func TestDuration(t *testing.T) {
 	given("abcab", "4m0s, store limit: store 4 accepts 15 Regions per minute")
 	given("abcaa", "1m0s, store limit: stores 4 and 5 together accept 60 Regions per minute", limit(4, 45, 15))
 	given("abcaa", "4m0s, store limit: store 4 accepts 15 Regions per minute", storeInState(5, cluster.StateDisconnected))
-	given("abca", "48s, store limit: store 4 accepts 75 Regions per minute", size(20))
+	given("abca", "48s, store limit: store 4 accepts 75 Regions per minute (the limit is 15, but small Regions count less)", size(20))
 	given("abca", "6m0s, store limit: store 1 releases 10 Regions per minute", limit(1, 15, 10), offline)
 	given("abca", "4m0s, store limit: store 4 accepts 15 Regions per minute", limit(1, 15, 10))
 

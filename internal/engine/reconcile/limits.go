@@ -277,7 +277,7 @@ func (lr *limitRunner) reportUnfollowed() {
 		case status.Cause == limits.Paused && status.Effect == limits.InForce:
 			lr.r.env.Remarkf("the pause continues without ebb, and can delay repairs until %s", s.DescribeExpiry(id))
 		case status.YieldsTo == limits.NoProcess && status.Effect == limits.Overridden:
-			lr.r.env.Remarkf("no window or rate limit applies without ebb, so PD now migrates at its default speed")
+			lr.r.env.Remarkf("no window or rate limit applies without ebb, so PD now migrates at the configured speed")
 		}
 	}
 }

@@ -108,7 +108,8 @@ type slowdown struct {
 }
 
 // NewPace returns a controller that starts at speed 1. since is when an earlier, higher speed may have
-// ended, or the zero time.
+// ended, or the zero time. If that speed is unknown and inflates the baseline, the stores then appear less busy, which
+// prevents an increase until the next measurement.
 func NewPace(since time.Time) Pace {
 	return Pace{speed: 1, since: since, measuring: true}
 }
@@ -386,8 +387,8 @@ func DescribeSpeed(speed float64) string {
 		return "maximum speed"
 
 	case 1:
-		return "PD's default speed"
+		return "the configured speed"
 	}
 
-	return fmt.Sprintf("%.1f times PD's default speed", speed)
+	return fmt.Sprintf("%.1f times the configured speed", speed)
 }

@@ -251,7 +251,7 @@ func TestPaceIgnoresUnrelatedSlowdown(t *testing.T) {
 	}
 
 	if r.speed < 0.8*before.speed {
-		t.Errorf("%.2f times PD's default speed, and %.2f before", r.speed, before.speed)
+		t.Errorf("%.2f times the configured speed, and %.2f before", r.speed, before.speed)
 	}
 }
 
@@ -262,7 +262,7 @@ func TestPaceBacksOffWithoutLatencies(t *testing.T) {
 
 	m.missing = func(time.Duration) bool { return true }
 	if r := m.run(time.Hour, 1); r.speed > 1.01 || len(r.said) != 1 || !strings.Contains(r.said[0], "no latency") {
-		t.Errorf("%.2f times PD's default speed, and it said %q", r.speed, r.said)
+		t.Errorf("%.2f times the configured speed, and it said %q", r.speed, r.said)
 	}
 
 	m.missing = func(at time.Duration) bool { return at == 20*time.Minute }

@@ -82,7 +82,7 @@ func NewTuner(env *session.Env, monitor *Monitor, speed job.Speed) *Tuner {
 		monitor.Interval = min(monitor.Interval, tune.ObserveInterval)
 	}
 
-	return &Tuner{env: env, monitor: monitor, stopped: speed == job.DefaultSpeed}
+	return &Tuner{env: env, monitor: monitor, pace: tune.NewPace(time.Time{}), stopped: speed == job.DefaultSpeed}
 }
 
 // Task returns the task that adjusts the speed, once for each report of the stores to PD.
@@ -169,15 +169,7 @@ func (t *Tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State
 	}
 
 	latest := t.monitor.latest
-
-	if t.baseline == nil {
-		var movedUntil time.Time // an earlier speed can still affect the latency
-		if len(cluster.LeavingStores(p.Session.Snap)) > 0 {
-			movedUntil = t.decidedAt
-		}
-
-		t.baseline, t.pace = latest, tune.NewPace(movedUntil)
-	}
+	t.baseline = cmp.Or(t.baseline, latest)
 
 	if p.Spec().Speed == job.MaxSpeed && t.scope.Err == nil {
 		if t.wish == nil || t.wish.Speed != tune.Unlimited {
@@ -189,6 +181,11 @@ func (t *Tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State
 
 	before := t.pace.Speed()
 	observation := t.scope.Measure(t.baseline, latest, before)
+
+	if t.wish == nil && observation.Unknown == "" {
+		p.Session.Env.ProgressOnce("measuring write latency for about a minute before raising the speed")
+	}
+
 	pace, why := t.pace.Step(t.decidedAt, observation)
 	t.env.Log.DebugContext(ctx, "speed", "speed", pace.Speed(), "observation", observation)
 

@@ -310,7 +310,7 @@ func (o *Options) describeDependentWork(hasQueuedStores bool) (clauses []string)
 	}
 
 	if o.Speed != job.DefaultSpeed {
-		clauses = append(clauses, "PD returns to its default speed")
+		clauses = append(clauses, "PD returns to the configured speed")
 	}
 
 	if o.Target == job.Removed {

@@ -18,7 +18,7 @@ import (
 // Pace is when and how fast the Regions of the unfinished stores of a command migrate after it.
 type Pace struct {
 	Stores []StorePace `json:"stores"`
-	// Speed is the multiple of PD's default speed. 0 means the maximum speed.
+	// Speed is the multiple of the configured speed. 0 means the maximum speed.
 	Speed float64 `json:"speed"`
 
 	now time.Time

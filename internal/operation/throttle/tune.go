@@ -61,7 +61,7 @@ func Tune(ctx context.Context, r *reconcile.Reconciler, opts TuneOptions) error 
 	}
 
 	plan := change.NewPlan(change.OpTune, sess.Snap)
-	plan.View.Title = "restore PD's default speed"
+	plan.View.Title = "restore the configured speed"
 	nothing := "ebb has not raised the speed"
 
 	addSpeedRestore(r, plan, own.Speed())
@@ -150,7 +150,7 @@ func addSpeedRestore(r *reconcile.Reconciler, plan *change.Plan, raised *limits.
 
 	plan.Add(change.Step{
 		Kind: change.StepSetSpeed,
-		Text: fmt.Sprintf("return to PD's default speed (was: %s)", speed),
+		Text: fmt.Sprintf("return to the configured speed (was: %s)", speed),
 		Do: func(ctx context.Context) (string, error) {
 			r.Note("was " + speed)
 			return "", r.LimitController().Edit(ctx, (*limits.Record).RestoreSpeed)
