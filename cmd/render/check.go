@@ -277,7 +277,7 @@ func candidateRow(c check.RatedStore) []ui.Cell {
 		ui.Number("Regions", ui.Wide, humanize.Count(c.Regions)),
 		ui.Number("Disk", 0, formatDiskUsage(c.DiskUsed)),
 		ui.Text("Possible", 0, possible).WithStyle(style),
-		ui.Text("Time", 0, took),
+		ui.Text("Min. time", 0, took),
 		ui.Text("Targets after", 0, receivers).Optional(),
 	}
 }

@@ -91,18 +91,12 @@ func printForecast(
 	} else {
 		regions := humanize.CountWithNoun(ahead.Regions, "Region")
 
-		var faster string
-		if view.Speed == "" {
-			faster = view.FormatOption(advice.Speed("auto"))
-		}
-
 		printFact(o, "Data", regions+", "+humanize.FormatMiB(ahead.MiB))
-		printFact(o, "Duration", omitFindings(describeDuration(ahead, faster), findings)...)
+		printFact(o, "Duration", omitFindings(describeDuration(ahead, &view), findings)...)
 	}
 
 	if view.SequentialStores > 1 && ahead.MinDuration > 0 && ahead.CountBlocked(0) == 0 {
-		inTurns := ahead.MinDuration * time.Duration(view.SequentialStores)
-		printFact(o, "", "one by one: up to "+formatEstimate(inTurns))
+		printFact(o, "", fmt.Sprintf("one by one: up to %d times as long", view.SequentialStores))
 	}
 
 	if view.Speed != "" {
@@ -182,9 +176,9 @@ func describeWeights(all []placement.StoreWeights, engines map[cluster.Engine]bo
 	return sentences
 }
 
-// describeDuration returns the estimated duration of a scale-in and its basis. It adds the estimate with
-// --speed auto if that is much shorter. faster spells that flag, and is "" if the speed is raised already.
-func describeDuration(o *placement.Forecast, faster string) []string {
+// describeDuration returns the least time that the store limits allow for a scale-in, and its basis. It adds the
+// time with --speed auto if that is much shorter.
+func describeDuration(o *placement.Forecast, view *change.View) []string {
 	const until = " until the problem above is fixed"
 
 	own := placement.EstimateOf(o.MinDuration, o.LimitBottleneck)
@@ -206,24 +200,18 @@ func describeDuration(o *placement.Forecast, faster string) []string {
 		return []string{"depends on disks and network; no store limit slows it down"}
 	}
 
+	least := humanize.FormatMinimum(own.TimeLeft)
 	best := tune.BestCaseDuration(own.TimeLeft, o.MaxSpeedDuration)
-	most := formatEstimate(own.TimeLeft)
-	least := formatEstimate(best)
+	isMuchShorter := best <= own.TimeLeft*3/4 && humanize.FormatMinimum(best) != least
 
-	if best > own.TimeLeft*3/4 || least == most {
-		return []string{most, own.Basis}
+	switch {
+	case view.Speed != "":
+		least += " at the current limit"
+	case isMuchShorter:
+		least += "; with " + view.FormatOption(advice.Speed("auto")) + " " + humanize.FormatMinimum(best)
 	}
 
-	if _, unit := humanize.RoundEstimate(own.TimeLeft); unit != "" { // both have the same unit, so print it once
-		least, _ = humanize.RoundEstimate(best)
-	}
-
-	between := "between " + least + " and " + most
-	if faster != "" {
-		between = most + "; with " + faster + " " + between
-	}
-
-	return []string{between, own.Basis}
+	return []string{least, own.Basis}
 }
 
 // formatEstimate formats a rounded duration for a context that already marks it as an estimate.

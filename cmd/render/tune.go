@@ -110,7 +110,7 @@ func printSpeedUp(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	printFacts(o, plan.View.Schedule)
 
 	if plan.Forecast != nil {
-		printFact(o, "Duration", describeDuration(plan.Forecast, "")...)
+		printFact(o, "Duration", describeDuration(plan.Forecast, &plan.View)...)
 	}
 
 	printFact(o, "Undo", undo)

@@ -227,7 +227,7 @@ func StoreLine(s *progress.StoreWatch) string {
 	if note, _ := watchNote(s); note != "" {
 		line += ", " + note
 	} else if s.Movement.TimeLeft > 0 {
-		line += ", " + humanize.FormatEstimate(s.Movement.TimeLeft) + " remaining"
+		line += ", " + s.Movement.DescribeTimeLeft()
 	}
 
 	return line

@@ -81,6 +81,9 @@ type Movement struct {
 	// TimeLeft is the estimated remaining time, or 0 if unknown.
 	TimeLeft time.Duration `json:"time_left_ns"`
 
+	// IsMinimum is set if TimeLeft is a lower bound from the store limits, and does not follow from the measured rate.
+	IsMinimum bool `json:"time_left_is_minimum,omitempty"`
+
 	// PauseReason describes who paused the scale-in and until when, if State is Paused.
 	PauseReason string `json:"pause_reason,omitempty"`
 
@@ -134,7 +137,8 @@ type Restriction struct {
 // unlimited is the number of those to which no store limit applies.
 func (m Movement) Under(s Restriction, work time.Duration, unlimited int) Movement {
 	if s.PauseReason != "" && m.State != Drained {
-		m = Movement{State: Paused, Stores: m.Stores, PauseReason: s.PauseReason, Unlimited: unlimited, TimeLeft: work.Round(time.Second)}
+		m = Movement{State: Paused, Stores: m.Stores, PauseReason: s.PauseReason, Unlimited: unlimited}
+		m.TimeLeft, m.IsMinimum = work.Round(time.Second), work > 0
 	}
 
 	if s.Finish != nil && m.TimeLeft > 0 {
@@ -158,7 +162,10 @@ func Combine(moves []Movement) (all Movement) {
 				all.PerSecond += m.PerSecond
 				all.Unlimited += m.Unlimited
 				all.Idle = min(all.Idle, m.Idle)
-				all.TimeLeft = max(all.TimeLeft, m.TimeLeft)
+
+				if m.TimeLeft > all.TimeLeft {
+					all.TimeLeft, all.IsMinimum = m.TimeLeft, m.IsMinimum
+				}
 
 				if m.FinishAt.After(all.FinishAt) {
 					all.FinishAt = m.FinishAt
@@ -215,10 +222,19 @@ func (m Movement) String() string {
 	}
 
 	if m.TimeLeft > 0 {
-		text += "; " + humanize.FormatEstimate(m.TimeLeft) + " remaining"
+		text += "; " + m.DescribeTimeLeft()
 	}
 
 	return text
+}
+
+// DescribeTimeLeft formats TimeLeft: "about 7 min remaining", or "at least 7 min remaining".
+func (m Movement) DescribeTimeLeft() string {
+	if m.IsMinimum {
+		return humanize.FormatMinimum(m.TimeLeft) + " remaining"
+	}
+
+	return humanize.FormatEstimate(m.TimeLeft) + " remaining"
 }
 
 // PerMinute formats a per-second rate as a per-minute number, with one decimal below 10: "45", "2.9".

@@ -167,6 +167,7 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 		}
 	}
 
+	m.IsMinimum = limits > m.TimeLeft*5/4 // a migration that runs at its limit is measured slightly above or below it
 	m.TimeLeft = max(m.TimeLeft, limits).Round(time.Second)
 
 	return m

@@ -148,7 +148,7 @@ func (w *Watch) DiscardEstimates() {
 
 func (s *StoreWatch) discardEstimates() {
 	s.Movement.PerSecond = 0
-	s.Movement.TimeLeft = 0
+	s.Movement.TimeLeft, s.Movement.IsMinimum = 0, false
 	s.Movement.FinishAt = time.Time{}
 }
 

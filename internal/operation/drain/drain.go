@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -39,6 +41,9 @@ type Monitor struct {
 
 	// resumedAt is the end of the last restore that the watch has taken into account.
 	resumedAt time.Time
+
+	// raised are the rates of the limits that ebb had raised at the last poll, in any process.
+	raised map[limits.Key]float64
 
 	// jobs were read at jobsReadAt, for the queue of a command that only watches.
 	jobs       []*job.Job
@@ -203,6 +208,16 @@ func (m *Monitor) observeLimits(own *limits.State) {
 		if s.Rate != before[id].Rate { // the remaining time depends on the cap
 			m.requestDiagnosis()
 		}
+	}
+
+	raised := make(map[limits.Key]float64)
+	for _, l := range lists.Without(own.InForce(), limits.Limit.IsLowered) {
+		raised[l.Key] = l.Rate
+	}
+
+	if !maps.Equal(raised, m.raised) { // and on the speed
+		m.raised = raised
+		m.requestDiagnosis()
 	}
 }
 

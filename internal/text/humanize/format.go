@@ -56,6 +56,13 @@ func FormatEstimate(d time.Duration) string {
 	return "about " + amount + unit
 }
 
+// FormatMinimum formats a lower bound of a duration, rounded like an estimate: "at least 7 min".
+func FormatMinimum(d time.Duration) string {
+	amount, unit := RoundEstimate(d)
+
+	return "at least " + amount + unit
+}
+
 // RoundEstimate returns a rounded estimate in two parts: "2.5" and " min", or "1h23m" and "". The minimum
 // is one minute.
 func RoundEstimate(d time.Duration) (amount, unit string) {
