@@ -17,6 +17,7 @@ type forceRemoveOptions struct {
 	risks          []string
 	keepMonitoring bool
 	rebuild        bool
+	speed          string
 }
 
 func newForceRemoveCommand(env *Env) *cobra.Command {
@@ -45,8 +46,8 @@ starts an empty store on its host. It deletes nothing.
 Confirm by typing each address, or with --yes and --cluster-id. After Ctrl-C, PD
 still replaces the peers, but the other steps wait until you repeat the command.` +
 			changeExitStatus(ExitInProgress, ExitCancelled),
-		Example: `  # Rebuild a store whose files are damaged
-  ebb force-remove prod -N 10.0.1.7:20160 --rebuild
+		Example: `  # Rebuild a store whose files are damaged, as fast as write latency allows
+  ebb force-remove prod -N 10.0.1.7:20160 --rebuild --speed auto
 
   # Remove two stores, and power off their hosts if they do not respond
   ebb force-remove -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --fence-hook ./fence_ipmilan.sh`,
@@ -65,10 +66,15 @@ still replaces the peers, but the other steps wait until you repeat the command.
 				return failure.InvalidInput.New("--rebuild needs the host, and never powers it off", "omit --fence-hook")
 			}
 
+			speed, err := parseSpeed(c, opts.speed)
+			if err != nil {
+				return err
+			}
+
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler, f fence.Options) error {
 				return forceremove.Run(ctx, r, forceremove.Options{
 					Fence: f, Reporter: opts.reporter, Risks: opts.risks, Timeout: opts.timeout, Interval: opts.interval,
-					KeepMonitoring: opts.keepMonitoring, Rebuild: opts.rebuild,
+					KeepMonitoring: opts.keepMonitoring, Rebuild: opts.rebuild, Speed: speed,
 				})
 			})
 		},
@@ -81,6 +87,7 @@ still replaces the peers, but the other steps wait until you repeat the command.
 	opts.registerOverride(c)
 	opts.registerNotify(c)
 	registerRisks(c, &opts.risks)
+	registerSpeed(c, &opts.speed)
 	c.Flags().BoolVar(&opts.rebuild, "rebuild", false, "replace a TiKV store with an empty one on its host")
 
 	return c

@@ -184,18 +184,30 @@ const noLimit = "none"
 // speeds has the values of --speed.
 var speeds = map[string]job.Speed{"default": job.DefaultSpeed, "auto": job.AutoSpeed, "max": job.MaxSpeed}
 
-func (f *paceFlags) register(c *cobra.Command) {
-	c.Flags().StringVar(&f.speed, "speed", "", "`SPEED`: default, auto (watch latency) or max")
-	c.Flags().StringVar(&f.rate, "rate", "", "rate limit: `N` Regions/min from each store")
-	c.Flags().StringVar(&f.window, "window", "", "migrate only in `WINDOW`, such as 22:00-06:00")
+func registerSpeed(c *cobra.Command, value *string) {
+	c.Flags().StringVar(value, "speed", "", "`SPEED`: default, auto or max (slows SQL)")
 	completeValues(c, "speed", slices.Sorted(maps.Keys(speeds))...)
 }
 
-func (f *paceFlags) parse(c *cobra.Command, clusterArgs string) (speed job.Speed, s throttle.Schedule, err error) {
-	speed, isKnown := speeds[f.speed]
+func parseSpeed(c *cobra.Command, value string) (job.Speed, error) {
+	speed, isKnown := speeds[value]
 	if !isKnown && c.Flags().Changed("speed") {
-		return speed, s, failure.InvalidInput.Wrap(fmt.Errorf("unknown speed %.40q", f.speed),
+		return speed, failure.InvalidInput.Wrap(fmt.Errorf("unknown speed %.40q", value),
 			"use --speed auto to speed up while latency stays normal, --speed max to ignore latency, or --speed default")
+	}
+
+	return speed, nil
+}
+
+func (f *paceFlags) register(c *cobra.Command) {
+	registerSpeed(c, &f.speed)
+	c.Flags().StringVar(&f.rate, "rate", "", "rate limit: `N` Regions/min from each store")
+	c.Flags().StringVar(&f.window, "window", "", "migrate only in `WINDOW`, such as 22:00-06:00")
+}
+
+func (f *paceFlags) parse(c *cobra.Command, clusterArgs string) (speed job.Speed, s throttle.Schedule, err error) {
+	if speed, err = parseSpeed(c, f.speed); err != nil {
+		return speed, s, err
 	}
 
 	s.SetWindow = c.Flags().Changed("window")

@@ -139,6 +139,10 @@ type removal struct {
 	output   string
 	// brokePromise is set if a scale-in has failed although its plan was "Safe".
 	brokePromise bool
+
+	// migrationRate, if set, returns how many Regions leave store 4 in a minute. moveBudget is the fraction that is due.
+	migrationRate func() float64
+	moveBudget    float64
 }
 
 func newRemoval(t *testing.T, home string) *removal {
@@ -226,7 +230,14 @@ func (r *removal) sleep(ctx context.Context, d time.Duration) error {
 			event()
 		}
 
-		r.pd.MoveRegions(4, s.RegionCount)
+		moves := s.RegionCount
+		if r.migrationRate != nil {
+			r.moveBudget += r.migrationRate() * d.Minutes()
+			moves = int(r.moveBudget)
+			r.moveBudget -= float64(moves)
+		}
+
+		r.pd.MoveRegions(4, moves)
 		r.pd.EndScaleIns()
 	}
 

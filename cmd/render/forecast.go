@@ -62,6 +62,22 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	printLaterDeletions(o, &plan.View)
 }
 
+// printForceRemove prints the duration of the repair, and the steps.
+func printForceRemove(o *ui.Output, view *change.View, pending []change.Step) {
+	duration := describeRepair(view)
+	printFact(o, "Duration", duration...)
+
+	if view.Speed != "" {
+		printFact(o, "Speed", view.Speed)
+	}
+
+	if duration != nil || view.Speed != "" {
+		o.Blank()
+	}
+
+	printSteps(o, pending)
+}
+
 // printFact prints one sentence per line, with a label before the first.
 func printFact(o *ui.Output, label string, sentences ...string) {
 	for _, text := range sentences {
@@ -181,6 +197,10 @@ func describeWeights(all []placement.StoreWeights, engines map[cluster.Engine]bo
 func describeDuration(o *placement.Forecast, view *change.View) []string {
 	const until = " until the problem above is fixed"
 
+	if sentences := describeRepair(view); sentences != nil {
+		return sentences
+	}
+
 	own := placement.EstimateOf(o.MinDuration, o.LimitBottleneck)
 
 	switch stay := o.CountBlocked(0); {
@@ -212,6 +232,32 @@ func describeDuration(o *placement.Forecast, view *change.View) []string {
 	}
 
 	return []string{least, own.Basis}
+}
+
+// describeRepair returns how long replicas stay missing, and how to shorten that. It returns nil without an estimate.
+func describeRepair(view *change.View) []string {
+	repair := view.Repair
+	if repair == nil || repair.Estimate == nil {
+		return nil
+	}
+
+	sentences := []string{
+		"replicas will be missing for " + humanize.FormatMinimum(repair.Estimate.TimeLeft) + " at the current limit",
+		repair.Estimate.Basis,
+	}
+
+	if repair.Doubt != "" {
+		sentences = append(sentences, "uncertain: "+repair.Doubt)
+	}
+
+	switch {
+	case view.Speed != "":
+		return sentences
+	case repair.Untunable != "":
+		return append(sentences, "ebb cannot raise the speed: "+repair.Untunable)
+	}
+
+	return append(sentences, "to shorten the repair, use "+view.FormatOption(advice.Speed("auto")))
 }
 
 // formatEstimate formats a rounded duration for a context that already marks it as an estimate.

@@ -68,6 +68,9 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	case plan.Command == change.OpScaleIn:
 		printScaleIn(o, plan, pending)
 
+	case plan.Command == change.OpForceRemove:
+		printForceRemove(o, &plan.View, pending)
+
 	case plan.Command == change.OpPrune:
 		printDeletions(o, plan, pending)
 
@@ -90,6 +93,7 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 	switch view := &plan.View; {
 	case view.IsRebuild:
 		words = "rebuild %s"
+	case plan.Command != change.OpScaleIn:
 	case view.Speed != "" && !slices.ContainsFunc(pending, isOfflineStep):
 		words = "speed up the scale-in of %s"
 	case view.IsSpeedOnly:

@@ -150,10 +150,10 @@ func (s *Survey) limitBySurplus(alloc *allocation, minLimit float64) {
 }
 
 // duration returns the time that the bottleneck needs, or 0 if no limit applies.
-func (alloc *allocation) duration() time.Duration {
-	minutes := alloc.Required
-	if alloc.Available != 0 {
-		minutes /= alloc.Available
+func (b *Bottleneck) duration() time.Duration {
+	minutes := b.Required
+	if b.Available != 0 {
+		minutes /= b.Available
 	}
 
 	return time.Duration(minutes * float64(time.Minute)).Round(time.Millisecond)
@@ -258,6 +258,16 @@ type Estimate struct {
 	Basis    string        `json:"basis"`
 }
 
+// RepairEstimate returns the estimate even if there is an UnknownTimeReason: the operator of a repair has to choose
+// a speed with whatever is known. It returns nil if no store limit applies, or if Regions are blocked.
+func (f *Forecast) RepairEstimate() *Estimate {
+	if f.CountBlocked(0) > 0 {
+		return nil
+	}
+
+	return EstimateOf(f.LimitBottleneck.duration(), f.LimitBottleneck)
+}
+
 // EstimateOf returns the estimate for duration d and its bottleneck, or nil if d rounds to zero seconds.
 func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 	d = d.Round(time.Second)
@@ -273,6 +283,9 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 	}
 
 	stores := cluster.StoresText(slowest.Stores)
+	if len(slowest.Stores) == 0 { // one of them has not registered yet, and has no ID
+		stores, verb = "the target stores", "accept"
+	}
 
 	limit := "store limit"
 	if slowest.IsRateLimit {

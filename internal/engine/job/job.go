@@ -400,21 +400,20 @@ func (j *Job) RepeatCommand(clusterArgs string, stores []StoreSpec) advice.Comma
 	isScaleIn := j.Command == change.OpScaleIn
 	c := advice.Action(j.Command).On(clusterArgs).WithNodes(lists.Map(stores, func(s StoreSpec) string { return s.Key() })...)
 
-	if j.Command == change.OpForceRemove && spec.HasRebuild() {
-		return c.With(advice.Rebuild)
-	}
-
 	addIf := func(isSet bool, option advice.Option) {
 		if isSet {
 			c = c.With(option)
 		}
 	}
 
+	isRebuild := j.Command == change.OpForceRemove && spec.HasRebuild()
+
+	addIf(isRebuild, advice.Rebuild)
 	addIf(spec.OneByOne, advice.OneByOne)
 	addIf(isScaleIn && spec.Target() == Tombstone && !spec.OneByOne, advice.Wait)
 	addIf(isScaleIn && spec.Target() == Removed, advice.ThenPrune)
 	addIf(spec.Cleanup == CleanupLater, advice.CleanupLater)
-	addIf(spec.Target() == Removed && !spec.RemovesTargets(), advice.KeepMonitoring)
+	addIf(!isRebuild && spec.Target() == Removed && !spec.RemovesTargets(), advice.KeepMonitoring)
 	addIf(spec.EvictLeader, advice.EvictLeader)
 	addIf(spec.Speed != DefaultSpeed, advice.Speed(string(spec.Speed)))
 	addIf(len(spec.To) > 0, advice.To(spec.To...))

@@ -20,41 +20,57 @@ import (
 )
 
 // PlanSpeed adds the speed to a plan whose stores leave as in forecast, which may be nil.
-func PlanSpeed(sess *session.Session, plan *change.Plan, forecast *placement.Forecast, speed job.Speed) {
-	forecast, unlimited := cmp.Or(forecast, new(placement.Forecast)), speed == job.MaxSpeed
+func PlanSpeed(sess *session.Session, plan *change.Plan, forecast *placement.Forecast, speed job.Speed, isRepair bool) {
+	forecast = cmp.Or(forecast, new(placement.Forecast))
+	if isRepair {
+		plan.Estimate = forecast.RepairEstimate()
+		plan.View.Repair = &change.RepairView{Estimate: plan.Estimate, Doubt: forecast.UnknownTimeReason}
+	}
 
-	if tune.CheckTunable(sess.Snap, plan.StoreIDs(), unlimited) != nil {
+	isSupported := tune.CheckSupported(sess.Snap) == nil && sess.Snap.HasWriteLatency()
+
+	text := "raised gradually while write latency stays normal"
+	if speed == job.MaxSpeed {
+		text = "as fast as disks and network allow; queries will be slower"
+	}
+
+	if err := tune.CheckTunable(sess.Snap, plan.StoreIDs(), speed == job.MaxSpeed); err != nil {
 		forecast.MaxSpeedDuration = forecast.MinDuration
+
+		why := err.Error()
+		if !isSupported {
+			why += describeManualSpeed(sess, forecast.LimitBottleneck.Stores)
+		}
+
+		if !isSupported && isRepair {
+			plan.View.Repair.Untunable = why
+		}
+
+		text = "not raised: " + why
 	}
 
 	if speed != job.DefaultSpeed {
-		plan.View.Speed = describeSpeed(sess, unlimited, plan.StoreIDs(), forecast.LimitBottleneck.Stores)
+		plan.View.Speed = text
 	}
 }
 
-// describeSpeed returns the plan text for setting the speed. slow are the stores that limit it.
-func describeSpeed(sess *session.Session, unlimited bool, leaving, slow []cluster.StoreID) string {
-	snap := sess.Snap
-	err := tune.CheckTunable(snap, leaving, unlimited)
-	isPDUnsupported := tune.CheckSupported(snap) != nil || !snap.HasWriteLatency()
-	hasCommand := len(slow) > 0 && snap.LeaderURL() != ""
-
-	switch {
-	case err != nil && isPDUnsupported && hasCommand:
-		configured := tune.ConfiguredLimit(snap, slow[0]).AddPeer
-
-		return fmt.Sprintf("not raised: %s. To raise it manually (restore %.0f afterwards): %s store limit %d %.0f add-peer",
-			err, configured, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*configured)
-	case err != nil:
-		return "not raised: " + err.Error()
-	case unlimited:
-		return "as fast as disks and network allow; queries will be slower"
+// describeManualSpeed returns a further sentence with the command that raises the limit of a slow store, or "".
+func describeManualSpeed(sess *session.Session, slow []cluster.StoreID) string {
+	url := sess.Snap.LeaderURL()
+	if len(slow) == 0 || url == "" {
+		return ""
 	}
 
-	return "raised gradually while write latency stays normal"
+	configured := tune.ConfiguredLimit(sess.Snap, slow[0]).AddPeer
+
+	return fmt.Sprintf(". To raise it manually (restore %.0f afterwards): %s store limit %d %.0f add-peer",
+		configured, sess.PDCtlCommand(url), slow[0], 2*configured)
 }
 
-// Tuner sets the speed while a monitor follows a scale-in. Its failures never end the operation, because
+// WithoutTuner is the clause of [Monitor.WithoutEbb] for an operation that raises the speed.
+const WithoutTuner = "PD returns to the configured speed"
+
+// Tuner sets the speed while a monitor follows a migration. Its failures never end the operation, because
 // PD returns to its own speed by itself.
 type Tuner struct {
 	env     *session.Env

@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/diagnose"
-	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -36,6 +35,8 @@ type Options struct {
 	KeepMonitoring bool
 	// Rebuild replaces the store with an empty one on the same host, instead of removing its node.
 	Rebuild bool
+	// Speed is how far to raise the store limits while PD replaces the peers.
+	Speed job.Speed
 	// Timeout limits the wait for PD; 0 means no limit. Interval is the polling interval.
 	Timeout, Interval time.Duration
 }
@@ -100,6 +101,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 	opts.Risks = request.Resumed.Spec.AcceptedRisks
 	opts.KeepMonitoring = !request.Resumed.Spec.RemovesTargets()
 	opts.Rebuild = request.Resumed.Spec.HasRebuild()
+	opts.Speed = request.Resumed.Spec.Speed
 
 	return (&removal{Options: opts, request: request}).run(ctx, r)
 }
@@ -110,9 +112,10 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}
 
 	nodes := o.request.Nodes
-	resume := advice.New("to resume: %v", r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(nodes)...)))
-	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval}
-	monitor.WithoutEbb = []string{"no node leaves the topology"}
+	resume := advice.New("to resume: %v", o.repeatCommand(r))
+	monitor, waitTasks := o.newMonitor(r)
+	monitor.WithoutEbb = append(monitor.WithoutEbb, "no node leaves the topology")
+	removeNodes := reconcile.Task{Name: "remove-from-topology", Due: reconcile.InPhase(job.Tombstone), Run: o.removeFromTopology}
 
 	o.note = r.Note
 
@@ -121,11 +124,7 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 		Target:  job.Removed,
 		Job:     o.request,
 		Propose: o.propose,
-		Tasks: []reconcile.Task{
-			monitor.WaitForTombstone(job.Removed),
-			monitor.Unblock(),
-			{Name: "remove-from-topology", Due: reconcile.InPhase(job.Tombstone), Run: o.removeFromTopology},
-		},
+		Tasks:   append(waitTasks, removeNodes),
 		Timeout: o.Timeout,
 		Resume:  resume,
 	}, nodes)
@@ -143,6 +142,28 @@ func (o *removal) run(ctx context.Context, r *reconcile.Reconciler) error {
 	}
 
 	return err
+}
+
+// repeatCommand returns the command that continues the removal, without the flags that only a rebuild has.
+func (o *removal) repeatCommand(r *reconcile.Reconciler) advice.Command {
+	command := r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, session.StoreIDs(o.request.Nodes)...))
+	if o.Speed == job.DefaultSpeed {
+		return command
+	}
+
+	return command.With(advice.Speed(string(o.Speed)))
+}
+
+// newMonitor returns the monitor of the stores, and the tasks that run while PD replaces their peers.
+func (o *removal) newMonitor(r *reconcile.Reconciler) (*drain.Monitor, []reconcile.Task) {
+	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval}
+	if o.Speed != job.DefaultSpeed {
+		monitor.WithoutEbb = []string{drain.WithoutTuner}
+	}
+
+	tuner := drain.NewTuner(&r.Session().Env, monitor, o.Speed)
+
+	return monitor, []reconcile.Task{monitor.WaitForTombstone(job.Removed), monitor.Unblock(), tuner.Task(), tuner.RestoreTask()}
 }
 
 // reportRemoval reports the removed stores, and what remains on their hosts.
@@ -205,14 +226,23 @@ func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reco
 	planner.isRebuild = o.Rebuild
 	o.planner = planner
 
+	var forecast *placement.Forecast
+
+	leaving := p.Stores.Except(reconcile.Store.HasLeft).IDs()
 	if !o.Rebuild {
-		planner.placementProblems = findPlacementProblems(ctx, sess, p.Stores.Except(reconcile.Store.HasLeft).IDs())
+		planner.placementProblems, forecast = checkPlacement(ctx, sess, sess.Snap, leaving)
 	}
 
 	plan, err := planner.buildPlan(ctx, pdctl)
 	if err != nil {
 		return nil, err
 	}
+
+	if replaced := planner.listReplaced(); len(replaced) > 0 {
+		forecast = forecastWithNewStores(ctx, sess, leaving, replaced)
+	}
+
+	drain.PlanSpeed(sess, plan.Plan, forecast, o.Speed, true)
 
 	o.plan = plan
 	o.noteUnfenced(plan.WriteOff.Steps)
@@ -228,38 +258,12 @@ func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reco
 	return c, nil
 }
 
-// findPlacementProblems runs the placement check of a scale-in.
-func findPlacementProblems(ctx context.Context, sess *session.Session, ids []cluster.StoreID) []finding.Finding {
-	if len(ids) == 0 {
-		return nil
-	}
-
-	ev, err := diagnose.Collect(ctx, sess.PD, sess.Snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Sleep: sess.Env.Sleep})
-	if err != nil { // only if ctx has ended
-		return nil
-	}
-
-	if reason, isUnread := ev.Unread[diagnose.FieldRegions]; isUnread {
-		return []finding.Finding{{
-			Name:        "replacement",
-			Result:      finding.Inconclusive,
-			Summary:     "could not check where PD can place the Regions",
-			Evidence:    []string{reason},
-			Remediation: advice.Text("run the command again"),
-		}}
-	}
-
-	evidence.Describe(ctx, sess, ev)
-
-	return diagnose.Run(ev).PlacementProblems()
-}
-
 // confirmation asks for the address of every store.
 func (o *removal) confirmation(stores reconcile.Stores) *reconcile.Confirmation {
 	c := &reconcile.Confirmation{
 		Plan:     o.plan.Plan,
 		Document: o.plan,
-		Spec:     job.Spec{Stores: o.request.Entries(stores), AcceptedRisks: o.Risks},
+		Spec:     job.Spec{Stores: o.request.Entries(stores), AcceptedRisks: o.Risks, Speed: o.Speed},
 	}
 
 	for _, s := range stores {

@@ -12,7 +12,6 @@ import (
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
-	"ebb/internal/operation/drain"
 	"ebb/internal/operation/fence"
 	"ebb/internal/operation/prune"
 	"ebb/internal/plan/change"
@@ -77,25 +76,22 @@ func (b *rebuild) run(ctx context.Context, r *reconcile.Reconciler) error {
 
 	old := o.request.Nodes[0].Store
 
-	command := r.WithOwnFlags(advice.ForceRemove.On(r.Session().ClusterArgs, old.ID).With(advice.Rebuild))
+	command := o.repeatCommand(r).With(advice.Rebuild)
 	if len(b.risks) > 0 {
 		command = command.With(advice.AcceptRisk(b.risks...))
 	}
 
 	b.resume = advice.New("to resume: %v", command)
-	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval}
+	_, waitTasks := o.newMonitor(r)
+	start := reconcile.Task{Name: "start-new-store", Due: b.dueForStart, Run: reconcile.Retrying(b.startNewStore), Refresh: true}
+	finish := reconcile.Task{Name: "finish-rebuild", Due: b.dueForFinish, Run: finishRebuild}
 
 	err := r.Run(ctx, reconcile.Operation{
 		Name:    change.OpForceRemove,
 		Target:  job.Removed,
 		Job:     o.request,
 		Propose: b.propose,
-		Tasks: []reconcile.Task{
-			{Name: "start-new-store", Due: b.dueForStart, Run: reconcile.Retrying(b.startNewStore), Refresh: true},
-			monitor.WaitForTombstone(job.Removed),
-			monitor.Unblock(),
-			{Name: "finish-rebuild", Due: b.dueForFinish, Run: finishRebuild},
-		},
+		Tasks:   slices.Concat([]reconcile.Task{start}, waitTasks, []reconcile.Task{finish}),
 		Timeout: o.Timeout,
 		Resume:  b.resume,
 	}, o.request.Nodes)

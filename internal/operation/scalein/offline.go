@@ -372,7 +372,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.R
 	})
 
 	directToTargets(plan, o.To)
-	drain.PlanSpeed(sess, plan, plan.Forecast, o.Speed)
+	drain.PlanSpeed(sess, plan, plan.Forecast, o.Speed, o.isRepair())
 
 	if o.Speed != job.DefaultSpeed {
 		// A note is not needed if this command remedies it.

@@ -310,7 +310,7 @@ func (o *Options) describeDependentWork(hasQueuedStores bool) (clauses []string)
 	}
 
 	if o.Speed != job.DefaultSpeed {
-		clauses = append(clauses, "PD returns to the configured speed")
+		clauses = append(clauses, drain.WithoutTuner)
 	}
 
 	if o.Target == job.Removed {

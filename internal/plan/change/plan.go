@@ -33,7 +33,7 @@ type Plan struct {
 	// Forecast is the forecast of a scale-in: the target stores and the minimum duration. It is nil for
 	// other commands.
 	Forecast *placement.Forecast `json:"forecast,omitempty"`
-	// Estimate is nil if no store limit constrains the scale-in.
+	// Estimate is nil if no store limit constrains the scale-in or the repair.
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 
 	// Digest identifies this plan for --digest. It is omitted if the plan is refused, or if the command stores no job.
@@ -112,9 +112,11 @@ type View struct {
 	HasStarted bool
 	// AfterChanges is set if the command has already changed something before this plan.
 	AfterChanges bool
-	// Speed describes the speed of a scale-in with --speed. IsSpeedOnly is set if the plan omits the rest of the scale-in.
+	// Speed describes the speed with --speed. IsSpeedOnly is set if the plan omits the rest of the scale-in.
 	Speed       string
 	IsSpeedOnly bool
+	// Repair is nil unless the plan replaces the replicas of dead stores.
+	Repair *RepairView
 	// Schedule describes the window and the rate limit of a scale-in, and Targets the stores that receive its
 	// Regions. Each has one sentence per element.
 	Schedule []Fact
@@ -122,6 +124,16 @@ type View struct {
 	// SequentialStores is the number of stores that are scaled in one by one. The forecast assumes that they leave
 	// together.
 	SequentialStores int
+}
+
+// RepairView describes how long the replicas of dead stores stay missing.
+type RepairView struct {
+	// Estimate is the time under the store limits, or nil if they do not determine it.
+	Estimate *placement.Estimate
+	// Doubt is why the store limits do not predict the time, or "".
+	Doubt string
+	// Untunable is why --speed auto cannot shorten the repair on this cluster, and what can; otherwise "".
+	Untunable string
 }
 
 // FormatOption returns a flag for a suggestion, after the name of its command if that is another one.

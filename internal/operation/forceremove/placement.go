@@ -1,0 +1,95 @@
+package forceremove
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/placement"
+	"ebb/internal/observe/evidence"
+	"ebb/internal/session"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// checkPlacement runs the placement check of a scale-in. The forecast is nil if the Regions were not read.
+func checkPlacement(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, ids []cluster.StoreID,
+) ([]finding.Finding, *placement.Forecast) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+
+	ev, err := diagnose.Collect(ctx, sess.PD, snap, diagnose.CollectOptions{Stores: ids, Preflight: true, Sleep: sess.Env.Sleep})
+	if err != nil { // only if ctx has ended
+		return nil, nil
+	}
+
+	if reason, isUnread := ev.Unread[diagnose.FieldRegions]; isUnread {
+		return []finding.Finding{{
+			Name:        "replacement",
+			Result:      finding.Inconclusive,
+			Summary:     "could not check where PD can place the Regions",
+			Evidence:    []string{reason},
+			Remediation: advice.Text("run the command again"),
+		}}, nil
+	}
+
+	evidence.Describe(ctx, sess, ev)
+
+	report := diagnose.Run(ev)
+
+	return report.PlacementProblems(), report.Forecast
+}
+
+// listReplaced returns the stores whose address a new store will take, or has taken.
+func (p *planner) listReplaced() (replaced []*cluster.Store) {
+	for _, one := range p.all {
+		if p.isRebuild || one.IsReplaced() {
+			replaced = append(replaced, one.Record)
+		}
+	}
+
+	return replaced
+}
+
+// forecastWithNewStores returns the forecast for a cluster in which each replaced store has its successor, or nil.
+// Only the duration is meaningful: a successor that has not registered yet has an invented ID, and enough space.
+func forecastWithNewStores(
+	ctx context.Context, sess *session.Session, leaving []cluster.StoreID, replaced []*cluster.Store,
+) *placement.Forecast {
+	snap := *sess.Snap
+	snap.Stores, snap.Limits = slices.Clone(snap.Stores), maps.Clone(snap.Limits)
+	petabyte := cluster.Size{Bytes: 1 << 50, Known: true}
+
+	for i, old := range replaced {
+		if topology.Successor(snap.Stores, old) != nil {
+			continue
+		}
+
+		id := math.MaxUint64 - cluster.StoreID(i)
+		snap.Stores = append(snap.Stores, cluster.Store{
+			ID: id, Address: old.Address, Version: old.Version, Labels: old.Labels,
+			StateName: cluster.StateUp, NodeState: cluster.Serving, LastHeartbeat: snap.ReadAt,
+			Capacity: petabyte, Available: petabyte,
+		})
+
+		// Setting the limit of all stores also sets that of new ones, which only a PD with default-store-limit shows.
+		if limit, ok := snap.Limits[old.ID]; ok && snap.Schedule != nil && snap.Schedule.DefaultStoreLimit == nil {
+			snap.Limits[id] = limit
+		}
+	}
+
+	_, forecast := checkPlacement(ctx, sess, &snap, leaving)
+
+	isInvented := func(id cluster.StoreID) bool { return sess.Snap.Store(id) == nil }
+	if forecast != nil && slices.ContainsFunc(forecast.LimitBottleneck.Stores, isInvented) {
+		forecast.LimitBottleneck.Stores = nil
+	}
+
+	return forecast
+}
