@@ -164,6 +164,11 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 		o.reporter.pace = throttle.ReadPace(c.Context(), r)
 	}
 
+	hasActed := r.HasChanged() || len(o.reporter.watch.Stores) > 0
+	if hasActed && failure.KindOf(err) != failure.Unreachable {
+		o.reporter.recountReplicas(c.Context(), r.Session())
+	}
+
 	o.reporter.outcomes = r.Outcomes()
 	err = o.reporter.finish(err, r.HasChanged())
 	r.Close(c.Context(), exitCodeOf(err).String(), err)

@@ -32,6 +32,9 @@ func newDisplayCommand(env *Env) *cobra.Command {
 name for the state that PD calls Offline. The Disk column is the disk usage of
 the store.
 
+While a store has failed, the first line counts the Regions that lack live
+replicas.
+
 A store that ebb has removed is listed as "Removed" while PD keeps its Tombstone
 record. "Removed (not cleaned)" means that its host still needs ebb prune, and
 "Removed (files left)" that --cleanup=never has left its files.
@@ -108,6 +111,12 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	}
 
 	err = o.show(ctx, env, doc, func(out *ui.Output) {
+		render.Replicas(env.Streams.Err, doc.Replicas)
+
+		for _, rebuild := range doc.Rebuilds { // its job has the command that continues it
+			env.Streams.Err.Hang("", render.Sentence(rebuild.String()))
+		}
+
 		if doc.Headline != "" {
 			env.Streams.Err.Hang("", doc.Headline)
 		}

@@ -225,6 +225,14 @@ func (n *notifier) Conclude(part session.ConclusionPart, text string) {
 	}
 }
 
+// concludeRepair sets the first sentences of the conclusion.
+func (n *notifier) concludeRepair(sentences []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	n.conclusion.Repair = sentences
+}
+
 // concludeStep adds the files that a completed step has left to the conclusion.
 func (n *notifier) concludeStep(s *change.Step) {
 	n.mu.Lock()

@@ -8,10 +8,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"ebb/cmd/render"
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -25,6 +28,7 @@ import (
 	"ebb/internal/pd/defrag"
 	"ebb/internal/pd/recovery"
 	"ebb/internal/plan/change"
+	"ebb/internal/session"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -42,6 +46,9 @@ type reporter struct {
 	outcomes []reconcile.Outcome
 	// pace is set when pause, resume or tune has succeeded, and a scale-in continues.
 	pace *throttle.Pace
+	// replicas and rebuilds are the state of the repair when the command has ended.
+	replicas *loss.Replicas
+	rebuilds []advice.RebuildStatus
 	// shownWarnings has the summaries of the warnings of earlier plans.
 	shownWarnings []string
 
@@ -62,6 +69,11 @@ type reporter struct {
 	endChange map[*change.Plan]func()
 	// hasPlan is set once a plan was printed.
 	hasPlan bool
+	// hasSeenRepair is set once a plan or the progress has shown missing replicas.
+	hasSeenRepair atomic.Bool
+	// shownRepair has the sentences about the repair that were printed last, for the diagnosis shownReport.
+	shownRepair []string
+	shownReport *diagnose.Report
 }
 
 func newReporter(env *Env, out *changeOptions) *reporter {
@@ -186,7 +198,7 @@ func (r *reporter) finish(err error, changed bool) error {
 	}
 
 	hasOutcomes := len(r.outcomes) > 0 && exitCodeOf(err) != ExitUsage
-	needsSummary := r.hasEmitted || err == nil || hasOutcomes
+	needsSummary := r.hasEmitted || err == nil || hasOutcomes || r.replicas != nil
 
 	if r.opts.isJSON() && needsSummary {
 		r.emit(r.newSummary(err, changed))
@@ -221,6 +233,7 @@ func (r *reporter) completeResults(changed bool) {
 func (r *reporter) newSummary(err error, changed bool) render.Event {
 	code := exitCodeOf(err)
 	summary := &render.Summary{Result: code.String(), ExitCode: int(code), Changed: changed, Stores: r.watch.Stores, Pace: r.pace}
+	summary.Replicas, summary.Rebuilds = r.replicas, r.rebuilds
 	summary.Conclusion = *r.env.notifier.currentConclusion()
 
 	switch {
@@ -322,6 +335,8 @@ func (r *reporter) showProgress(p reconcile.Progress) {
 	screen, w := r.env.Streams.Err, p.Watch
 	r.watch = w
 
+	r.showRepair(w)
+
 	if r.frame == nil && !r.opts.isJSON() && !w.Done() {
 		if r.frame = r.env.Streams.NewFrame(); !r.frame.IsLive() {
 			r.progress.Line(render.Neutral, render.Headline(w))
@@ -347,6 +362,64 @@ func (r *reporter) showProgress(p reconcile.Progress) {
 		r.table = append(render.Watch(w, width, screen.HasColor()), render.Queue(p.Queued, width)...)
 		r.frame.Update(slices.Concat(r.frameMargin(), render.WatchHeadlines(w, width), r.table, render.InterruptNote(p.WithoutEbb, width))...)
 	}
+}
+
+// showRepair reports the missing replicas and the rebuilds after a diagnosis that has changed them. A live frame has
+// the current state instead.
+func (r *reporter) showRepair(w *progress.Watch) {
+	sentences := render.DescribeRepair(w)
+
+	if w.Replicas.IsLacking() {
+		r.hasSeenRepair.Store(true)
+	}
+
+	isNew := w.Report != r.shownReport && !slices.Equal(sentences, r.shownRepair)
+	if r.shownReport = w.Report; !isNew || w.Done() {
+		return
+	}
+
+	r.show(render.Event{Type: "repair", Replicas: w.Replicas, Rebuilds: w.Report.Rebuilds}, func(o *ui.Output) {
+		for _, text := range sentences {
+			if !o.CanRedraw() && !slices.Contains(r.shownRepair, text) {
+				r.progress.Line(render.Attention, text)
+			}
+		}
+	})
+
+	r.shownRepair = sentences
+}
+
+// ConcludeRepair implements [watch.Reporter].
+func (r *reporter) ConcludeRepair(replicas *loss.Replicas, rebuilds []advice.RebuildStatus) {
+	r.replicas, r.rebuilds = replicas, rebuilds
+	r.env.notifier.concludeRepair(append(replicas.Describe(), render.DescribeRebuilds(rebuilds)...))
+}
+
+// recountTimeout bounds the last count of the replicas, for which the operator is waiting.
+const recountTimeout = 3 * time.Second
+
+// recountReplicas begins the conclusion of a command that has shown missing replicas with their current count. It
+// adds nothing if PD does not respond in time.
+func (r *reporter) recountReplicas(ctx context.Context, sess *session.Session) {
+	if !r.hasSeenRepair.Load() {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recountTimeout)
+	defer cancel()
+
+	snap, err := sess.SnapshotForDisplay(ctx)
+	if err != nil {
+		return
+	}
+
+	if count := diagnose.CountReplicas(ctx, sess.PD, snap); count.IsLacking() {
+		r.ConcludeRepair(count, nil)
+		return
+	}
+
+	r.replicas = &loss.Replicas{NoMajority: new(0)}
+	r.env.notifier.concludeRepair([]string{"no Region lacks a replica because of a failed store"})
 }
 
 // showLimits reports a change in the state of ebb's store limits. A live frame has the current state instead.

@@ -31,6 +31,10 @@ func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error
 
 	r.plannedClusterID.Store(plan.ClusterID)
 
+	if plan.Replicas.IsLacking() {
+		r.hasSeenRepair.Store(true)
+	}
+
 	var document any = plan
 	if c.Document != nil {
 		document = c.Document

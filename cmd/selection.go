@@ -136,7 +136,7 @@ func (s *selection) collectEvidence(
 			return nil, err
 		}
 
-		opts.Stores = session.StoreIDs(nodes)
+		opts.Stores = session.StoreIDs(session.PreferReplaced(nodes, s.nodes))
 	}
 
 	return evidence.Collect(ctx, sess, sess.Snap, opts)

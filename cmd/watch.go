@@ -26,7 +26,11 @@ it is Tombstone in PD and no Region has a peer on it. ebb then removes the
 store's evict-leader scheduler.
 
 You can run this command from any machine. Without -N, ebb follows all stores
-that are being scaled in.
+that are being scaled in or rebuilt.
+
+While a store has failed, the first line counts the Regions that lack live
+replicas. If they have lacked them for a minute, and there is nothing to follow,
+ebb exits with 3.
 
 If Regions need repair, this command lifts the store limits that ebb has
 lowered, such as a pause. It does not lower them again.
@@ -42,7 +46,7 @@ command then no longer lifts store limits or removes the scheduler.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				return watch.Run(ctx, r, opts.nodes, watch.Options{Timeout: opts.timeout, Interval: opts.interval})
+				return watch.Run(ctx, r, opts.nodes, watch.Options{Timeout: opts.timeout, Interval: opts.interval, Reporter: opts.reporter})
 			})
 		},
 	}

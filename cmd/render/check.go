@@ -23,6 +23,8 @@ func Check(o *ui.Output, r *check.Assessment, view change.View) {
 	name := formatPlannedStores(r.Stores)
 	possible := r.ScaleIn.Safe == cluster.Yes
 
+	Replicas(o, r.Replicas)
+
 	title := "Can be scaled in: " + name
 	if printVerdict(o, title, "scale in "+name, r.Stores, r.ScaleIn.Findings, view) {
 		printForecast(o, r.Stores, r.ScaleIn.Forecast, r.ScaleIn.Findings, view)
@@ -33,7 +35,7 @@ func Check(o *ui.Output, r *check.Assessment, view change.View) {
 	these := humanize.PluralWord(len(r.Stores), "this store", "these stores")
 
 	switch l := r.Loss.Losses; {
-	case r.Loss.Safe == cluster.No && l.Err == nil && l.Lost > 0:
+	case r.Loss.Safe == cluster.No && l.Err == nil && l.Lost > 0 && !r.Loss.HasFailed:
 		regions := humanize.CountWithNoun(l.Lost, "Region")
 
 		warning := "Do not shut down " + these + ": " + regions + " would become unavailable."
@@ -44,7 +46,11 @@ func Check(o *ui.Output, r *check.Assessment, view change.View) {
 		o.Line(ui.Yellow, warning)
 
 	case r.Loss.Safe == cluster.Yes && l.LastTiFlash.Count == 0 && !r.Loss.StopsServices():
-		o.Hang("", "If "+these+" failed now, all data would stay available.")
+		if r.Loss.HasFailed {
+			o.Hang("", capitalize(these)+humanize.Inflect(len(r.Stores), " {has|have} already failed; all data is available without {it|them}."))
+		} else {
+			o.Hang("", "If "+these+" failed now, all data would stay available.")
+		}
 
 		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
 			o.Hang("", "This PD version does not report connectivity between stores. To check it, use --lost.")

@@ -11,6 +11,8 @@ import (
 
 // A Conclusion says how things stand when a command ends. The text output ends with it.
 type Conclusion struct {
+	// Repair has the sentences about missing replicas and unfinished rebuilds.
+	Repair []string `json:"repair,omitempty"`
 	// Results has a sentence for each thing that the command has achieved.
 	Results []string `json:"results,omitempty"`
 	// Remarks has a sentence for each thing that remains.
@@ -51,8 +53,12 @@ func addPaths(list []HostPaths, host string, paths ...string) []HostPaths {
 	return append(list, HostPaths{Host: host, Paths: lists.AppendNew(nil, paths...)})
 }
 
-// PrintResults prints what the command has achieved.
+// PrintResults prints the state of a repair, and what the command has achieved.
 func (c *Conclusion) PrintResults(o *ui.Output) {
+	for _, text := range c.Repair {
+		o.Line(ui.Bold, Sentence(text))
+	}
+
 	for _, text := range c.Results {
 		o.Line(ui.Green, Sentence(text))
 	}

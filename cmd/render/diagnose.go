@@ -35,6 +35,12 @@ const maxListed = 4
 // Diagnose prints the headline, then the causes with their advice. If all is set, it also prints the notes
 // and the result of every check.
 func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
+	Replicas(o, r.Replicas)
+
+	for _, text := range DescribeRebuilds(r.Rebuilds) {
+		o.Hang("", Sentence(text))
+	}
+
 	o.Line(headlineStyles[r.Result], capitalize(r.Headline))
 
 	notes := 0

@@ -46,7 +46,7 @@ func Display(o *ui.Output, d *display.Listing) {
 	}
 
 	zones := zoneLines(d.Zones, d.HasForecast, o.Width())
-	room := o.Height() - len(d.Notes) - countJobLines(d.Jobs) - spareRows
+	room := o.Height() - len(d.Replicas.Describe()) - len(d.Rebuilds) - len(d.Notes) - countJobLines(d.Jobs) - spareRows
 
 	if len(d.Nodes) > room && !o.IsWide() {
 		printNodeSummary(o, d, room-len(zones))

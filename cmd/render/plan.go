@@ -49,6 +49,10 @@ func Plan(o *ui.Output, plan *change.Plan) {
 		o.Blank()
 	}
 
+	if plan.Err() == nil { // a refusal comes first
+		Replicas(o, plan.Replicas)
+	}
+
 	allowed := printVerdict(o, title, what, plan.Stores, plan.Findings, plan.View)
 
 	if allowed && len(plan.LimitNotes) > 0 {
@@ -60,7 +64,9 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	case !allowed && plan.View.AfterChanges:
 
 	case !allowed:
-		o.Printf("\nNothing was changed.\n")
+		o.Blank()
+		Replicas(o, plan.Replicas)
+		o.Printf("Nothing was changed.\n")
 
 	case plan.View.IsSpeedOnly:
 		printSpeedUp(o, plan, pending)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/cli/ui"
 	"ebb/internal/engine/reconcile"
@@ -42,6 +44,10 @@ type Event struct {
 	// Limits is set for type "limits": the state of all store limits that ebb has lowered. It is omitted if none is left.
 	Limits []limits.Status `json:"limits,omitempty"`
 
+	// Replicas and Rebuilds are set for type "repair", which reports a change in either.
+	Replicas *loss.Replicas         `json:"replicas,omitempty"`
+	Rebuilds []advice.RebuildStatus `json:"rebuilds,omitempty"`
+
 	// Defrag is set for type "defrag": the sizes of PD's databases before and after.
 	Defrag *defrag.Result `json:"defrag,omitempty"`
 
@@ -64,6 +70,11 @@ type Summary struct {
 	Outcomes []reconcile.Outcome `json:"outcomes,omitempty"`
 	// Stores has the last progress of the stores that the command has waited for.
 	Stores []progress.StoreWatch `json:"stores,omitempty"`
+	// Replicas counts the Regions that lack live replicas when the command ends. It is omitted unless the command
+	// has seen such Regions.
+	Replicas *loss.Replicas `json:"replicas,omitempty"`
+	// Rebuilds lists the unfinished rebuilds, if watch has found nothing to follow.
+	Rebuilds []advice.RebuildStatus `json:"rebuilds,omitempty"`
 	// Pace is the state of the scale-ins that continue after a successful pause, resume or tune.
 	Pace *throttle.Pace `json:"pace,omitempty"`
 	// Conclusion has the lines with which the text output ends, without the error.
@@ -77,9 +88,24 @@ type SpeedEvent struct {
 	Reason string  `json:"reason"`
 }
 
+// DescribeRepair returns the sentences about the missing replicas and the rebuilds that a watch has seen.
+func DescribeRepair(w *progress.Watch) []string {
+	if w.Report == nil {
+		return nil
+	}
+
+	return append(w.Replicas.Describe(), DescribeRebuilds(w.Report.Rebuilds)...)
+}
+
 // WatchHeadlines returns the lines above the progress table, fitted to width.
 func WatchHeadlines(w *progress.Watch, width int) []string {
-	lines := ui.HangLines("", Headline(w), width)
+	var lines []string
+	for _, text := range DescribeRepair(w) {
+		lines = append(lines, ui.HangLines("", ui.Clean(Sentence(text)), width)...)
+	}
+
+	lines = append(lines, ui.HangLines("", Headline(w), width)...)
+
 	for _, status := range WatchedLimits(w) {
 		lines = append(lines, ui.HangLines("", ui.Clean(capitalize(status.String())), width)...)
 	}

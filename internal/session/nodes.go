@@ -68,6 +68,28 @@ func (sess *Session) LeavingNodes() []topology.Node {
 	return sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
 }
 
+// PreferReplaced makes an address or a host mean the store that is still leaving it, if a new store that is Up has
+// taken its place, as during a rebuild. names are those that have selected nodes. It is only for commands that
+// follow or pace a migration, and never for one that changes a host.
+func PreferReplaced(nodes []topology.Node, names []string) (preferred []topology.Node) {
+	ids := strings.Split(strings.Join(names, ","), ",")
+
+	for _, n := range nodes {
+		leaving := lists.Where(n.Former, func(s cluster.Store) bool { return s.Leaving() && !slices.Contains(ids, s.ID.String()) })
+
+		if len(leaving) == 0 || n.Store == nil || n.Store.State != cluster.Up || slices.Contains(ids, n.Store.ID.String()) {
+			preferred = append(preferred, n)
+			continue
+		}
+
+		for i := range leaving {
+			preferred = append(preferred, topology.Node{Store: &leaving[i]})
+		}
+	}
+
+	return preferred
+}
+
 // UnregisteredNodes returns the stores of the topology that PD does not know, except those marked
 // offline.
 func (sess *Session) UnregisteredNodes(snap *cluster.Snapshot) []topology.Node {

@@ -163,6 +163,21 @@ func NewRuleIndex(rules []Rule, groups []RuleGroup) *RuleIndex {
 	return x
 }
 
+// RuleIndex returns the index of the rules by which PD places replicas, or nil if they could not be read. Without
+// placement rules, it has only the rule that max-replicas implies.
+func (s *Snapshot) RuleIndex() *RuleIndex {
+	switch {
+	case s.Replication == nil:
+		return nil
+	case !s.Replication.EnablePlacementRules:
+		return NewRuleIndex([]Rule{s.Replication.DefaultRule()}, nil)
+	case s.Unread[FieldRules] != nil || s.Unread[FieldRuleGroups] != nil:
+		return nil
+	}
+
+	return NewRuleIndex(s.Rules, s.RuleGroups)
+}
+
 // Applies reports whether the rule applies to any key, that is, other rules do not override it everywhere.
 func (x *RuleIndex) Applies(r *Rule) bool {
 	isSame := func(other Rule) bool { return other.GroupID == r.GroupID && other.ID == r.ID }

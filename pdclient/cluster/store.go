@@ -257,6 +257,13 @@ func (s *Store) Disconnected() bool {
 	return s.StateName == StateDisconnected || s.StateName == StateDown
 }
 
+// HasJustFailed reports whether the store has been silent for less than a minute. It may only be restarting, and PD
+// can call it Disconnected before the election timeout of its Regions has passed, which is 10 to 20 seconds.
+func (s *Store) HasJustFailed(now time.Time) bool {
+	age, _ := s.HeartbeatAge(now)
+	return s.Silent(now) && age < time.Minute
+}
+
 // RestartTime is how long a TiKV with much data can take to start again.
 const RestartTime = 10 * time.Minute
 

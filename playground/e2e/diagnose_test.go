@@ -15,6 +15,11 @@ type diagnosis struct {
 	Result   string
 	Headline string
 	Causes   []namedCause
+	Replicas struct {
+		NoMajority   int      `json:"no_majority"`
+		FailedStores []uint64 `json:"failed_stores"`
+		Unconfirmed  bool
+	}
 }
 
 type namedCause struct {

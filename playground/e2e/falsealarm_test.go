@@ -411,6 +411,11 @@ func (u *disturber) falseAlarm(d diagnosis, began time.Time) string {
 		}
 	}
 
+	blamesLiveStore := slices.ContainsFunc(d.Replicas.FailedStores, func(id uint64) bool { return !u.wasDown(id, began) })
+	if d.Replicas.NoMajority > 0 || blamesLiveStore && !d.Replicas.Unconfirmed {
+		return fmt.Sprintf("missing replicas: %+v", d.Replicas)
+	}
+
 	if d.Result == "inconclusive" && !u.wasPDFrozen(began) {
 		return d.Headline
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
@@ -55,6 +56,9 @@ type CollectOptions struct {
 	// Region restricts the diagnosis to one Region. If nil, all Regions of Stores are examined.
 	Region *cluster.Region
 
+	// SkipsRegions reads no list of Regions. The checks that need one are then inconclusive.
+	SkipsRegions bool
+
 	// Each, if not nil, is called for every Region of Stores. Calls do not overlap.
 	Each func(*cluster.Region, cluster.StoreID)
 
@@ -93,6 +97,10 @@ type collector struct {
 	denied  []cluster.KeyRange
 	overdue map[cluster.RegionID]cluster.Operator
 
+	// replicas is nil if the replicas are not counted. isCountIncomplete is set if a list for it could not be read.
+	replicas          *loss.ReplicaCounter
+	isCountIncomplete bool
+
 	wg     sync.WaitGroup
 	mu     sync.Mutex
 	visits map[cluster.StoreID][]func(*cluster.Region)
@@ -107,7 +115,8 @@ func Collect(
 	c.readClusterState(ctx)
 	c.prepareSurvey(&c.Subjects, opts.Stores)
 
-	if r := opts.Region; r != nil {
+	switch r := opts.Region; {
+	case r != nil:
 		c.Region = r.ID
 		one := func(yield func(cluster.Region, error) bool) {
 			yield(*r, nil)
@@ -115,11 +124,16 @@ func Collect(
 
 		c.readRegions(ctx, one, 0)
 		c.readLacking(one)
-	} else {
+
+	case opts.SkipsRegions:
+		c.Unread[FieldRegions] = "the failed stores have too many Regions to list them now"
+		c.Replicas = loss.EstimateReplicas(c.Snapshot, c.Stats.Regions)
+
+	default:
 		c.samplePendingPeers()
-		c.wg.Go(func() { c.readLacking(pd.RegionsMissingPeers(ctx)) })
+		c.startReplicaCount(ctx)
 		c.readRegions(ctx, nil, sharedMachineReplicaLimit)
-		c.wg.Wait()
+		c.finishReplicaCount()
 	}
 
 	c.finishSurvey(ctx, &c.Subjects)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
@@ -185,17 +186,69 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 		c.addVisitor(id, c.addMissingVotes)
 	}
 
-	if ids := slices.Sorted(maps.Keys(c.visits)); all != nil {
-		c.visitRegions(all, ids...)
+	if all != nil {
+		c.visitRegions(all, slices.Sorted(maps.Keys(c.visits))...)
 	} else {
-		parallel.ForEach(maxStreams, ids, func(_ int, id cluster.StoreID) {
-			c.visitRegions(c.regionsOn(ctx, id), id)
-		})
+		c.visitStores(ctx)
 	}
 
 	slices.Sort(lost.Examples)
 	slices.Sort(c.ReportedDown)
 	c.Lost, c.Dead = *lost, survey.Forecast().Blocked
+}
+
+// visitStores reads the Region list of each store that has visitors.
+func (c *collector) visitStores(ctx context.Context) {
+	parallel.ForEach(maxStreams, slices.Sorted(maps.Keys(c.visits)), func(_ int, id cluster.StoreID) {
+		c.visitRegions(c.regionsOn(ctx, id), id)
+	})
+}
+
+// CountReplicas counts the Regions that lack live replicas, as a diagnosis does. It sends no request, and returns
+// nil, if no store has failed. It returns an estimate if the Regions cannot be read, or not quickly.
+func CountReplicas(ctx context.Context, pd Reader, snap *cluster.Snapshot) *loss.Replicas {
+	if len(loss.FailedStores(snap)) == 0 {
+		return nil
+	}
+
+	c := newCollector(pd, snap, CollectOptions{})
+	if stats, err := pd.RegionStats(ctx); err == nil {
+		c.Stats = *stats
+	}
+
+	if !loss.IsQuickToCount(snap) {
+		return loss.EstimateReplicas(snap, c.Stats.Regions)
+	}
+
+	c.startReplicaCount(ctx)
+	c.visitStores(ctx)
+	c.finishReplicaCount()
+
+	return c.Replicas
+}
+
+// startReplicaCount registers the visitors that count the live replicas, and starts to read the Regions that miss peers.
+func (c *collector) startReplicaCount(ctx context.Context) {
+	c.replicas = loss.NewReplicaCounter(c.Snapshot, c.Stats.Regions)
+
+	for _, s := range loss.FailedStores(c.Snapshot) {
+		c.addVisitor(s.ID, func(r *cluster.Region) { c.replicas.Add(r, s.ID) })
+	}
+
+	c.wg.Go(func() { c.readLacking(c.pd.RegionsMissingPeers(ctx)) })
+}
+
+// finishReplicaCount sets Replicas, after the visitors have run.
+func (c *collector) finishReplicaCount() {
+	c.wg.Wait()
+
+	switch {
+	case c.isCountIncomplete:
+		c.Replicas = loss.EstimateReplicas(c.Snapshot, c.Stats.Regions)
+	case c.replicas.IsLacking() || len(c.replicas.FailedStores) > 0:
+		c.Replicas = c.replicas.Replicas
+		c.Replicas.IsEstimate = c.Stats.Regions == 0 || !c.wasRead(FieldRegionGaps, fieldLacking)
+	}
 }
 
 // addMissingVotes records why a Region has no live majority, if it has none.
@@ -235,6 +288,10 @@ func (c *collector) discardPartialCounts(ids []cluster.StoreID, err error) {
 
 	for _, s := range c.stores(ids...) {
 		delete(c.Bound, s.ID)
+
+		if slices.Contains(loss.FailedStores(c.Snapshot), s) {
+			c.isCountIncomplete = true
+		}
 
 		if c.WrongEngine[s.ID] != nil {
 			c.Unread[fieldPeerRoles] = err.Error()
@@ -338,6 +395,12 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 		}
 
 		survey.AddLacking(&r)
+
+		if c.replicas != nil {
+			c.mu.Lock()
+			c.replicas.Add(&r, 0)
+			c.mu.Unlock()
+		}
 	}
 
 	c.Lacking = survey.Forecast().Blocked

@@ -15,6 +15,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/pdclient/cluster"
@@ -49,6 +50,10 @@ type Report struct {
 	Result   finding.Result `json:"result"`
 	Headline string         `json:"headline"`
 	Stores   []StoreSummary `json:"stores"`
+
+	// Replicas counts the Regions that lack live replicas. It is omitted if no store has failed and no Region misses
+	// a peer.
+	Replicas *loss.Replicas `json:"replicas,omitempty"`
 
 	// Rebuilds lists the unfinished rebuilds.
 	Rebuilds []advice.RebuildStatus `json:"rebuilds,omitempty"`
@@ -105,6 +110,7 @@ func Run(ev *Evidence) *Report {
 		ClusterID: a.ClusterID(),
 		PDVersion: a.PDVersion,
 		Stores:    a.Summaries,
+		Replicas:  a.Replicas,
 		Rebuilds:  a.Works.Rebuilds(a.clusterArgs()),
 		Causes:    []finding.Finding{},
 		Futile:    a.futileOperators(),

@@ -59,6 +59,10 @@ type Evidence struct {
 	Lost cluster.RegionCount `json:"lost"`
 	Dead blockedList         `json:"dead,omitempty"`
 
+	// Replicas counts the Regions that lack live replicas. It is nil if no store has failed and no Region misses a
+	// peer, and in the diagnosis of one Region.
+	Replicas *loss.Replicas `json:"replicas,omitempty"`
+
 	// MissingVotes explains the Regions that have no live majority.
 	MissingVotes loss.MissingVotes `json:"missing_votes,omitzero"`
 

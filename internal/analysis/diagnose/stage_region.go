@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -95,12 +94,7 @@ func (a *analyzer) isRepair() bool {
 	return stores != nil && len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
 }
 
-// hasJustFailed reports whether a store has been silent for less than a minute. PD can call it Disconnected before
-// the election timeout of its Regions has passed, which is 10 to 20 seconds.
-func (a *analyzer) hasJustFailed(s *cluster.Store) bool {
-	age, _ := s.HeartbeatAge(a.ReadAt)
-	return s.Silent(a.ReadAt) && age < time.Minute
-}
+func (a *analyzer) hasJustFailed(s *cluster.Store) bool { return s.HasJustFailed(a.ReadAt) }
 
 func checkUnavailableRegions(a *analyzer) {
 	a.markUnknownMajorities()

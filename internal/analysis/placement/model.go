@@ -192,17 +192,8 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		return s.LowSpace(snap.Schedule) == cluster.Inconclusive
 	})
 
-	if snap.Replication == nil {
-		return m
-	}
-
-	switch {
-	case !snap.Replication.EnablePlacementRules:
-		m.rulesOff = true
-		m.rules = cluster.NewRuleIndex([]cluster.Rule{snap.Replication.DefaultRule()}, nil)
-	case snap.Unread[cluster.FieldRules] == nil && snap.Unread[cluster.FieldRuleGroups] == nil:
-		m.rules = cluster.NewRuleIndex(snap.Rules, snap.RuleGroups)
-	}
+	m.rules = snap.RuleIndex()
+	m.rulesOff = snap.Replication != nil && !snap.Replication.EnablePlacementRules
 
 	return m
 }

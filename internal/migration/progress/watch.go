@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/limits"
 	"ebb/internal/plan/change"
@@ -70,6 +71,8 @@ type Watch struct {
 	Stores []StoreWatch
 	// Report is the latest diagnosis of the stores, or nil if there is none yet.
 	Report *diagnose.Report
+	// Replicas is the count of Report, brought up to date by the latest update. It can be nil.
+	Replicas *loss.Replicas
 	// PDElectedAt returns when the PD leader last changed, on PD's clock, or zero if that is unknown. It can be nil.
 	PDElectedAt func(ctx context.Context, clusterID uint64) time.Time
 }
@@ -176,6 +179,10 @@ func (w *Watch) readElection(ctx context.Context, snap *cluster.Snapshot) time.T
 // Tombstone store cannot be read, that store stays in PhaseLeaving, the others are still updated, and
 // Update returns the first such error.
 func (w *Watch) Update(ctx context.Context, pd change.PDClient, snap *cluster.Snapshot, now time.Time) (events []Event, err error) {
+	if w.Report != nil {
+		w.Replicas = w.Report.Replicas.At(snap)
+	}
+
 	for i := range w.Stores {
 		s := &w.Stores[i]
 		store, before := snap.Store(s.ID), *s

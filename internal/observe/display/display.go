@@ -9,6 +9,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/host"
 	"ebb/internal/migration/limits"
 	"ebb/internal/migration/progress"
@@ -50,6 +51,8 @@ type Inventory struct {
 	Jobs []jobview.JobView
 	// Works has what the jobs and the cancellations mean for each store.
 	Works advice.Works
+	// Replicas counts the Regions that lack live replicas. It is nil if no store has failed.
+	Replicas *loss.Replicas
 	// Hosts has the state of the process of each store that sends no heartbeats.
 	Hosts map[cluster.StoreID]liveness.Process
 }
@@ -106,6 +109,13 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv.Works = jobview.Works(ctx, sess, snap)
 	inv.Jobs, _, err = jobview.Load(ctx, sess, inv.Limits)
 
+	if report := inv.Leaving.Report; report == nil {
+		// This returns the result of the inspection above.
+		inv.Replicas = diagnose.CountReplicas(ctx, sess.PD, liveness.WeighProcesses(snap, probe.InspectSilentStores(ctx, sess, snap)))
+	} else if len(loss.FailedStores(snap)) > 0 {
+		inv.Replicas = report.Replicas
+	}
+
 	return inv, err
 }
 
@@ -132,8 +142,10 @@ func scaleInProgress(ctx context.Context, sess *session.Session, own *limits.Sta
 	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
 		w.Stores = sampling.StoreWatches(ctx, sess, nodes)
 		w.Schedules, w.Limits = own.Schedules(), own.Statuses()
-		w.Report, _ = evidence.DiagnoseLeaving(ctx, sess, sess.Snap, session.StoreIDs(nodes)) // nil if it cannot be read
-		_, _ = w.Update(ctx, sess.PD, sess.Snap, sess.Env.Now())                              // fails only for a store that has left
+
+		opts := diagnose.CollectOptions{Stores: session.StoreIDs(nodes), SkipsRegions: !loss.IsQuickToCount(sess.Snap)}
+		w.Report, _ = evidence.Diagnose(ctx, sess, sess.Snap, opts) // nil if it cannot be read
+		_, _ = w.Update(ctx, sess.PD, sess.Snap, sess.Env.Now())    // fails only for a store that has left
 	}
 
 	sampling.SampleLeavingStores(&sess.Env, sess.Snap)

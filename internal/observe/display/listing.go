@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/pdhealth"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/migration/limits"
@@ -39,6 +41,10 @@ type Listing struct {
 	// Notes describe problems, scale-in progress, and differences between the topology and PD.
 	Notes []string `json:"notes"`
 
+	// Replicas counts the Regions that lack live replicas. It is omitted if no store has failed.
+	Replicas *loss.Replicas `json:"replicas,omitempty"`
+	// Rebuilds lists the unfinished rebuilds.
+	Rebuilds []advice.RebuildStatus `json:"rebuilds,omitempty"`
 	// Headline summarizes the running scale-ins, if there are any.
 	Headline string `json:"headline,omitempty"`
 	// Jobs lists the unfinished jobs, oldest first. It is omitted if they could not be read.
@@ -113,6 +119,8 @@ func NewReport(inv *Inventory) *Listing {
 		Cluster:       cluster.Ref{Name: inv.Cluster},
 		Nodes:         lists.Map(slices.Concat(inv.Match.Replaced, inv.Match.Nodes), inv.newNode),
 		Jobs:          slices.Clone(inv.Jobs),
+		Replicas:      inv.Replicas,
+		Rebuilds:      inv.Works.Rebuilds(inv.ClusterArgs),
 	}
 
 	if t := inv.Topology; t != nil {

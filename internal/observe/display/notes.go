@@ -23,15 +23,6 @@ func (inv *Inventory) describeConditions() (notes []string) {
 		notes = append(notes, text)
 	}
 
-	silent := lists.Where(snap.With(cluster.Dead), func(s *cluster.Store) bool {
-		return s.Engine() == cluster.TiKV && s.RegionCount > 0
-	})
-
-	if len(silent) > 1 {
-		notes = append(notes, humanize.Count(len(silent))+" TiKV stores send no heartbeats: "+
-			"Regions with replicas on several of them may be unavailable")
-	}
-
 	if slow := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }); len(slow) > 0 {
 		notes = append(notes, "PD reports slow writes on "+cluster.StoresText(cluster.StoreIDs(slow))+
 			": the cause can be overload or a hanging disk")
@@ -47,8 +38,11 @@ func (inv *Inventory) describeConditions() (notes []string) {
 		}
 	}
 
-	if notes != nil {
-		notes[len(notes)-1] += ". Details: " + advice.Diagnose.On(inv.ClusterArgs).String()
+	switch details := advice.Diagnose.On(inv.ClusterArgs).String(); {
+	case notes != nil:
+		notes[len(notes)-1] += ". Details: " + details
+	case inv.Replicas.IsLacking():
+		notes = append(notes, "for the cause of the missing replicas: "+details)
 	}
 
 	for _, name := range inv.Probe.Unwritable {

@@ -105,11 +105,9 @@ func Describe(ctx context.Context, sess *session.Session, ev *diagnose.Evidence)
 	}
 }
 
-// DiagnoseLeaving reports why Regions remain on the given leaving stores.
-func DiagnoseLeaving(
-	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, leaving []cluster.StoreID,
-) (*diagnose.Report, error) {
-	ev, err := Collect(ctx, sess, snap, diagnose.CollectOptions{Stores: leaving})
+// Diagnose collects the evidence and analyzes it.
+func Diagnose(ctx context.Context, sess *session.Session, snap *cluster.Snapshot, opts diagnose.CollectOptions) (*diagnose.Report, error) {
+	ev, err := Collect(ctx, sess, snap, opts)
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,8 @@ type Assessment struct {
 	Stores  []change.PlannedStore `json:"stores"`
 	ScaleIn ScaleInAssessment     `json:"scale_in"`
 	Loss    LossAssessment        `json:"loss"`
+	// Replicas counts the Regions that lack live replicas now. It is omitted if no store has failed.
+	Replicas *loss.Replicas `json:"replicas,omitempty"`
 	// Cancellations protect the stores. A scale-in needs --override with their IDs.
 	Cancellations job.Protections `json:"cancellations,omitempty"`
 	// TopologyErr is why the stores cannot be marked offline in the topology, or nil.
@@ -69,6 +71,8 @@ type LossAssessment struct {
 	Safe     cluster.Ternary   `json:"safe"`
 	Findings []finding.Finding `json:"findings"`
 	Losses   *loss.Summary     `json:"losses"`
+	// HasFailed is set if all the stores are already dead.
+	HasFailed bool `json:"already_failed,omitempty"`
 	// Hosts are the machines that are lost as a whole. It is empty if only stores are lost.
 	Hosts []string `json:"hosts,omitempty"`
 }
@@ -98,7 +102,8 @@ func newReport(
 		Stores:      p.Plan.Stores,
 		ScaleIn:     leave,
 		TopologyErr: req.TopologyErr,
-		Loss:        LossAssessment{Safe: answerOf(lossFindings), Findings: lossFindings, Losses: losses},
+		Loss:        LossAssessment{Safe: answerOf(lossFindings), Findings: lossFindings, Losses: losses, HasFailed: p.Request.IsRepair},
+		Replicas:    report.Replicas,
 	}
 }
 
@@ -128,6 +133,7 @@ func answerOf(findings []finding.Finding) cluster.Ternary {
 // counts in the plan of b, which come from PD's store list, with those that the diagnosis counted.
 func ScaleIn(b *preflight.Builder, report *diagnose.Report) ScaleInAssessment {
 	p := &planner{b}
+	p.Plan.Replicas = report.Replicas
 	r := ScaleInAssessment{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
 
 	for i, s := range p.Targets {

@@ -39,6 +39,9 @@ type Monitor struct {
 	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
 	latest *cluster.Snapshot
 
+	// live has the stores that sent heartbeats at the last poll, sorted by ID.
+	live []cluster.StoreID
+
 	// resumedAt is the end of the last restore that the watch has taken into account.
 	resumedAt time.Time
 
@@ -168,6 +171,7 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, latest *cluste
 
 	m.addWatches(ctx, p)
 	m.observeLimits(p.Limits(ctx))
+	m.observeHeartbeats(latest)
 	m.diagnose(ctx, p, latest)
 	m.sampler.ObserveLatency(latest.Stores, latest.ReadAt)
 
@@ -217,6 +221,17 @@ func (m *Monitor) observeLimits(own *limits.State) {
 
 	if !maps.Equal(raised, m.raised) { // and on the speed
 		m.raised = raised
+		m.requestDiagnosis()
+	}
+}
+
+// observeHeartbeats requests a diagnosis if a store has failed, returned or joined, which changes the live replicas.
+func (m *Monitor) observeHeartbeats(latest *cluster.Snapshot) {
+	live := cluster.StoreIDs(cluster.FilterStores(latest.Stores, func(s *cluster.Store) bool { return s.Live(latest.ReadAt) }))
+	slices.Sort(live)
+
+	if !slices.Equal(live, m.live) {
+		m.live = live
 		m.requestDiagnosis()
 	}
 }
@@ -300,7 +315,7 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, latest *clust
 		return
 	}
 
-	report, err := evidence.DiagnoseLeaving(ctx, sess, snap, leaving)
+	report, err := evidence.Diagnose(ctx, sess, snap, diagnose.CollectOptions{Stores: leaving})
 	if err != nil {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
@@ -243,6 +244,7 @@ func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reco
 	}
 
 	drain.PlanSpeed(sess, plan.Plan, forecast, o.Speed, true)
+	plan.Replicas = diagnose.CountReplicas(ctx, sess.PD, f.Cluster.Snap)
 
 	o.plan = plan
 	o.noteUnfenced(plan.WriteOff.Steps)

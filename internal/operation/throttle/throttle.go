@@ -145,6 +145,8 @@ func FindActive(ctx context.Context, sess *session.Session, operation string, na
 		if nodes, err = sess.FindStores(names); err != nil {
 			return nil, err
 		}
+
+		nodes = session.PreferReplaced(nodes, names)
 	}
 
 	hint := advice.New("to see the state of the stores: %v", advice.Display.On(sess.ClusterArgs)).Line()

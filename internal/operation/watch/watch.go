@@ -2,6 +2,7 @@
 package watch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +10,12 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/diagnose"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/operation/drain"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
@@ -23,32 +27,43 @@ import (
 type Options struct {
 	// Timeout ends the wait; 0 means never. Interval is the time between two polls of PD.
 	Timeout, Interval time.Duration
+	// Reporter must be set.
+	Reporter Reporter
+}
+
+// A Reporter shows the state of the cluster if there is nothing to follow.
+type Reporter interface {
+	// ConcludeRepair begins the last lines with the missing replicas and the unfinished rebuilds. Both can be nil.
+	ConcludeRepair(*loss.Replicas, []advice.RebuildStatus)
 }
 
 // Run follows the named stores until they are Tombstone; without names, all that are leaving.
 func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Options) error {
 	sess := r.Session()
 
-	nodes, err := findLeaving(ctx, r, names)
+	waited, err := awaitFence(ctx, sess, names, opts)
 	if err != nil {
 		return err
 	}
 
+	if opts.Timeout > 0 {
+		opts.Timeout = max(opts.Timeout-waited, time.Nanosecond)
+	}
+
+	nodes, err := findLeaving(ctx, r, names)
+	if err != nil && failure.KindOf(err) != failure.Refused {
+		return err
+	}
+
 	if len(nodes) == 0 {
-		if len(names) > 0 {
-			r.Env().Resultf("no scale-in is running for the named stores")
-		} else {
-			r.Env().Resultf("no scale-in is running")
+		replicas := diagnose.CountReplicas(ctx, sess.PD, sess.Snap)
+		opts.Reporter.ConcludeRepair(replicas, jobview.Works(ctx, sess, sess.Snap).Rebuilds(sess.ClusterArgs))
+
+		if err != nil {
+			return err
 		}
 
-		unpruned := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
-		unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
-
-		if len(unpruned) > 0 {
-			drain.RemindToPrune(ctx, r, session.StoreIDs(unpruned))
-		}
-
-		return nil
+		return reportIdle(ctx, r, names, replicas)
 	}
 
 	monitor, started := &drain.Monitor{Interval: opts.Interval}, sess.Env.Now()
@@ -64,6 +79,67 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 	}
 
 	return err
+}
+
+// awaitFence waits while another process rebuilds a store that is still Up, and returns how long that took. With
+// names, it waits only for those stores.
+func awaitFence(ctx context.Context, sess *session.Session, names []string, opts Options) (waited time.Duration, _ error) {
+	named, _ := sess.FindNodes(names) // findLeaving reports a wrong name
+
+	isFenced := func(rebuild advice.RebuildStatus) bool {
+		s := sess.Snap.Store(rebuild.StoreID)
+		isSelected := len(names) == 0 || slices.Contains(session.NodeNames(named), rebuild.StoreID.String())
+
+		return isSelected && rebuild.RunBy != "" && s != nil && s.State == cluster.Up
+	}
+
+	for ; ; waited += opts.Interval {
+		fenced := lists.Where(jobview.Works(ctx, sess, sess.Snap).Rebuilds(sess.ClusterArgs), isFenced)
+		if len(fenced) == 0 {
+			return waited, nil
+		}
+
+		if waited == 0 {
+			for _, text := range append(diagnose.CountReplicas(ctx, sess.PD, sess.Snap).Describe(), fenced[0].String()) {
+				sess.Env.Progressf("%s", text)
+			}
+		}
+
+		if opts.Timeout > 0 && waited >= opts.Timeout {
+			return waited, failure.InProgress.New("timed out; "+fenced[0].String(), fenced[0].Advise(sess.ClusterArgs).Line())
+		}
+
+		if err := cmp.Or(sess.Env.Sleep(ctx, opts.Interval), sess.Refresh(ctx)); err != nil {
+			return waited, err
+		}
+	}
+}
+
+// reportIdle ends a watch that has nothing to follow. Without names, it returns an error if Regions have lacked
+// replicas for a minute, so that nobody takes the cluster for healthy.
+func reportIdle(ctx context.Context, r *reconcile.Reconciler, names []string, replicas *loss.Replicas) error {
+	sess := r.Session()
+
+	switch {
+	case len(names) > 0:
+		r.Env().Resultf("no scale-in is running for the named stores")
+
+	case replicas.IsLacking() && len(replicas.FailedStores) > 0 && replicas.RecentSilence == 0:
+		return failure.Refused.New("watch: no scale-in is running for the failed "+cluster.StoresText(replicas.FailedStores),
+			advice.New("to find the cause, and what to do: %v", advice.Diagnose.On(sess.ClusterArgs)).Line())
+
+	default:
+		r.Env().Resultf("no scale-in is running")
+	}
+
+	unpruned := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
+	unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
+
+	if len(unpruned) > 0 {
+		drain.RemindToPrune(ctx, r, session.StoreIDs(unpruned))
+	}
+
+	return nil
 }
 
 // findLeaving returns the named stores that are not Up; without names, all that are leaving.
@@ -82,6 +158,8 @@ func findLeaving(ctx context.Context, r *reconcile.Reconciler, names []string) (
 	if err != nil {
 		return nil, err
 	}
+
+	nodes = session.PreferReplaced(nodes, names)
 
 	for _, n := range lists.Where(nodes, isUp) {
 		r.NoteUnreached(job.StoreSpec{ID: n.Store.ID, Address: n.Store.Address}, errors.New("it was not being scaled in"))

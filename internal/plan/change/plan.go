@@ -10,6 +10,7 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
+	"ebb/internal/analysis/loss"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -30,6 +31,9 @@ type Plan struct {
 	RemainingStores []cluster.StoreID `json:"remaining_stores,omitempty"`
 	Steps           []Step            `json:"steps,omitempty"`
 	Findings        []finding.Finding `json:"findings,omitempty"`
+	// Replicas counts the Regions that lack live replicas. It is omitted if no store has failed, and is not part of
+	// the digest.
+	Replicas *loss.Replicas `json:"replicas,omitempty"`
 	// Forecast is the forecast of a scale-in: the target stores and the minimum duration. It is nil for
 	// other commands.
 	Forecast *placement.Forecast `json:"forecast,omitempty"`
