@@ -408,6 +408,8 @@ func (r *reporter) recountReplicas(ctx context.Context, sess *session.Session) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recountTimeout)
 	defer cancel()
 
+	sess.IsHurried = true // the command has ended
+
 	snap, err := sess.SnapshotForDisplay(ctx)
 	if err != nil {
 		return

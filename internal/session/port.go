@@ -15,19 +15,27 @@ import (
 // is retransmitted after a second.
 const dialTimeout = 2 * time.Second
 
+// HurriedDialTimeout replaces dialTimeout for a command that only shows the cluster. It allows for no lost packet.
+const HurriedDialTimeout = 300 * time.Millisecond
+
 // ProbePort tries to connect to a TCP address, also at the manage_host of its instance. Only a refusal counts
 // as closed, because a timeout can be caused by a firewall. It is safe for concurrent use.
 func (sess *Session) ProbePort(ctx context.Context, address string) host.PortState {
-	return probePort(ctx, sess.withManageHost(sess.Env.Dial), address)
+	timeout := dialTimeout
+	if sess.IsHurried {
+		timeout = HurriedDialTimeout
+	}
+
+	return probePort(ctx, sess.withManageHost(sess.Env.Dial), address, timeout)
 }
 
 // ProbePortDirectly is like ProbePort, but ignores manage_host. It tests a network, and not an instance.
 func (sess *Session) ProbePortDirectly(ctx context.Context, address string) host.PortState {
-	return probePort(ctx, sess.Env.Dial, address)
+	return probePort(ctx, sess.Env.Dial, address, dialTimeout)
 }
 
-func probePort(ctx context.Context, dial dialFunc, address string) host.PortState {
-	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+func probePort(ctx context.Context, dial dialFunc, address string, timeout time.Duration) host.PortState {
+	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	conn, err := dial(dialing, "tcp", address)

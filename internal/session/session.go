@@ -83,6 +83,9 @@ type Session struct {
 	SSH SSHOptions
 	// ProbeBudget is nil except in a scale-in. Set it before the first snapshot.
 	ProbeBudget *ProbeBudget
+	// IsHurried makes probes wait only [HurriedDialTimeout] for a host. No check may use such a session. Set it before
+	// the first snapshot.
+	IsHurried bool
 	// SkipClusterCheck accepts a cluster that the topology file is not bound to. Set it before the
 	// first request.
 	SkipClusterCheck bool

@@ -59,10 +59,12 @@ type Inventory struct {
 
 // Collect queries PD and probes the other components concurrently. If PD cannot be read, it returns
 // the error together with an inventory of the topology. If only the jobs cannot be read, the inventory lacks only
-// them. It preloads the state storage, so the session must not be used for changes afterwards.
+// them. It preloads the state storage and hurries the probes, so the session must not be used for checks or changes
+// afterwards.
 func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv := &Inventory{Cluster: sess.Name(), ClusterArgs: sess.ClusterArgs, Topology: sess.Topology}
 	inv.PortOpen = make(map[string]bool)
+	sess.IsHurried = true
 
 	var (
 		mu sync.Mutex

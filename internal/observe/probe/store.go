@@ -149,6 +149,10 @@ func inspectProcess(
 		}
 	}
 
+	if sess.IsHurried && isHostSilent(ctx, sess, in) {
+		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, Err: fmt.Sprint("it has not answered within ", session.HurriedDialTimeout)}
+	}
+
 	var answer liveness.Process
 
 	runner, err := dialer.Host(ctx, session.SSHAddress(in), false)
@@ -161,6 +165,16 @@ func inspectProcess(
 	}
 
 	return answer
+}
+
+// isHostSilent reports whether neither the SSH port nor the status port of an instance accepts or refuses a
+// connection. One port is not enough, because a firewall can drop either.
+func isHostSilent(ctx context.Context, sess *session.Session, in *topology.Instance) bool {
+	ports := parallel.Map([]string{session.SSHAddress(in), in.StatusAddress}, func(address string) host.PortState {
+		return sess.ProbePort(ctx, address)
+	})
+
+	return ports[0] == host.PortSilent && ports[1] == host.PortSilent
 }
 
 // findStopper returns who stopped a store's unit with ebb at the given time, or "" if the audit log
