@@ -21,9 +21,11 @@ import (
 
 	"ebb/cmd"
 	"ebb/internal/cli/ui"
+	"ebb/internal/host"
 	"ebb/internal/host/hosttest"
 	"ebb/internal/host/ownership/ownershiptest"
 	"ebb/internal/session"
+	"ebb/internal/testing/advicetest"
 	"ebb/internal/x/lists"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -129,6 +131,8 @@ type removal struct {
 	onMigration func()
 	// onSleep, if set, is called whenever the time advances.
 	onSleep func()
+	// verifiesAdvice makes the dry run of each recommended command a part of the test.
+	verifiesAdvice bool
 	// isCopyHeld keeps the Regions on store 4.
 	isCopyHeld bool
 	// isPortOpen is set if the port of the store accepts connections whether or not its unit runs.
@@ -280,11 +284,50 @@ func (r *removal) ebb(line string) (cmd.ExitCode, string) {
 	streams := ui.NewTestStreams("")
 	env := r.newEnv(streams)
 
+	if r.verifiesAdvice && !IsRaceEnabled {
+		defer r.verifyAdvice(env, strings.Fields(line))()
+	}
+
 	code := cmd.Run(r.t.Context(), env, strings.Fields(line))
 	output := streams.OutBuf.String() + streams.ErrBuf.String()
 	r.t.Logf("$ ebb %s\n%sexit code %d", line, output, code)
 
 	return code, output
+}
+
+// verifyAdvice runs the dry run of each command that a run of ebb recommends, before the clock advances and when
+// finish is called.
+func (r *removal) verifyAdvice(env *cmd.Env, args []string) (finish func()) {
+	verifier := &advicetest.Verifier{Args: args, World: &advicetest.World{
+		Home:      r.home,
+		StateHome: filepath.Join(r.home, ".local/state"),
+		Now:       env.Now,
+		PD:        r.pd,
+		Dial:      r.dial,
+		LogIn:     func(address string) (host.Runner, error) { return r.host.Host(r.t.Context(), address, false) },
+	}}
+	env.Streams.Tee(&verifier.Output)
+
+	verify := func() {
+		beforeRun := r.host.beforeRun
+		r.host.beforeRun = nil
+
+		for _, result := range verifier.Verify() {
+			if result.Outcome == advicetest.Wrong {
+				r.t.Errorf("wrong advice: %s", strings.ReplaceAll(result.Detail, `\n`, "\n\t"))
+			}
+		}
+
+		r.host.beforeRun = beforeRun
+	}
+
+	sleep := env.Sleep
+	env.Sleep = func(ctx context.Context, d time.Duration) error {
+		verify()
+		return sleep(ctx, d)
+	}
+
+	return verify
 }
 
 // printedRemoval matches a printed command that can remove a node.

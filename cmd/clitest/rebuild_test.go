@@ -39,7 +39,7 @@ func newRebuild(t *testing.T) *rebuild {
 // damageStore turns a removal into a rebuild.
 func damageStore(base *removal) *rebuild {
 	r := &rebuild{removal: base}
-	r.onSleep = r.runTiKV
+	r.onSleep, r.verifiesAdvice = r.runTiKV, true
 	r.pd.Silence(4, time.Hour)
 	r.pd.DropStore(1)
 	r.pd.AddRegions(2, 2, 3, 4)

@@ -30,8 +30,8 @@ func TestMain(m *testing.M) { clitest.Main(m, runProcess) }
 
 // runProcess is the main function of ebb in a script.
 func runProcess(env *cmd.Env, args []string) int {
-	verifier := &adviceVerifier{args: args, getenv: os.Getenv, now: time.Now}
-	env.Streams.Tee(&verifier.output)
+	verifier := newAdviceVerifier(args, os.Getenv, time.Now, nil)
+	env.Streams.Tee(&verifier.Output)
 	markCancellation(env)
 
 	code := clitest.RunChecked(env, args)
@@ -180,7 +180,7 @@ func setUpAdviceReport(env *testscript.Env, tally *adviceTally) error {
 		}
 
 		if wrong := tally.add(string(report)); len(wrong) > 0 {
-			env.T().Fatal("wrong advice; fix it, or give a reason in adviceExemptions:\n" + strings.Join(wrong, ""))
+			env.T().Fatal("wrong advice; fix it, or give a reason in the exemptions of package advicetest:\n" + strings.Join(wrong, ""))
 		}
 	})
 

@@ -20,6 +20,7 @@ import (
 	"ebb/internal/migration/limits"
 	"ebb/internal/session"
 	"ebb/internal/session/tiup"
+	"ebb/internal/testing/advicetest"
 	"ebb/internal/testing/commandtest"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -182,8 +183,8 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 	env.Printed = func(document []byte) { ts.Check(clitest.CheckJSON(env.Command, document)) }
 
 	// Advice is verified before the clock advances, in the state for which it was given.
-	verifier := &adviceVerifier{args: args, getenv: ts.Getenv, now: env.Now, script: s}
-	streams.Tee(&verifier.output)
+	verifier := newAdviceVerifier(args, ts.Getenv, env.Now, s)
+	streams.Tee(&verifier.Output)
 
 	ticker := &virtualTicker{now: env.Now}
 	env.Every = ticker.every
@@ -255,9 +256,9 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 func runFollowHint(ts *testscript.TestScript, neg bool, args []string) {
 	stderr := ts.ReadFile("stderr")
 	checker := commandtest.New(cmd.NewCommandTree(), "ebb")
-	checker.Clusters = (&adviceVerifier{getenv: ts.Getenv}).clusterNames()
+	checker.Clusters = listClusters(ts.Getenv)
 
-	found := findRecommendations(checker, stderr[max(0, strings.LastIndex(stderr, "hint:")):])
+	found := advicetest.FindRecommendations(checker, stderr[max(0, strings.LastIndex(stderr, "hint:")):])
 	if len(found) == 0 || len(args) == 0 {
 		ts.Fatalf("usage: follow-hint exit=N [ARGS...], after a hint with a command")
 	}
