@@ -20,6 +20,7 @@ const waitTimeout = 10 * time.Minute
 const (
 	exitRefused      = 3
 	exitInconclusive = 5
+	exitInProgress   = 7
 	exitCancelled    = 11
 )
 

@@ -19,6 +19,8 @@ type runReport struct {
 	// results are the rows of the table of scenarios.
 	results      []string
 	measurements string
+	// repairs are the items of a list of measurements with a failed store.
+	repairs []string
 }
 
 var report = runReport{started: time.Now(), versions: "none; no cluster started"}
@@ -119,7 +121,7 @@ func (r *runReport) write() error {
 
 	text := fmt.Sprintf(reportFormat, r.started.UTC().Format(time.DateOnly), strings.TrimSpace(ebb), r.versions,
 		*version, describeMirror(), selection, time.Since(r.started).Round(time.Second), runtime.NumCPU(), runtime.GOARCH,
-		strings.Join(r.results, "\n"), r.measurements)
+		strings.Join(r.results, "\n"), r.measurements+"\n"+strings.Join(r.repairs, "\n")+"\n")
 	fmt.Print("\n", text)
 
 	return os.WriteFile(reportFile(), []byte(text), 0o644)

@@ -24,10 +24,16 @@ func TestRebuildDamagedStore(t *testing.T) {
 
 	diagnosis := c.start("ebb diagnose lab").expectExit(0, exitRefused)
 	dryRun := c.run("%s", diagnosis.printedCommand("--rebuild"))
-	rebuild := c.run("%s", dryRun.printedCommand("--cluster-id"))
+
+	// This is also the limit of a store that registers later.
+	c.pd("POST", "/stores/limit", object{"type": "add-peer", "rate": comparisonLimit}, nil)
+
+	rebuild := c.start("%s", dryRun.printedCommand("--cluster-id"))
+	successor := c.findStore("in place of the damaged one", func(s store) bool { return s.host == h && s.id != damaged.id })
+	damaged.followRepair(rebuild, successor)
+	c.pd("POST", "/stores/limit", object{"rate": storeLimit}, nil)
 
 	damaged.expectState("Tombstone")
-	successor := h.adoptStore()
 	h.expectFiles(tikvAutostart, "/data/tikv-20160.ebb-*/db/*.sst", "/nvme/raft.ebb-*/*.raftlog")
 
 	if !h.isMonitored() {

@@ -10,6 +10,9 @@ import (
 // comparisonLimit lets a store receive 15 small Regions per minute, as many as PD's default allows of full-sized ones.
 const comparisonLimit = 3
 
+// displayRuns is how often each display is timed.
+const displayRuns = 11
+
 const comparisonFormat = `
 | Removal | Regions | Estimate at the store limit | Highest store limit | Until Tombstone | Until pruned | Insert latency before | Insert latency during |
 |---|---:|---:|---:|---:|---:|---:|---:|
@@ -28,11 +31,7 @@ The median of %d alternating runs was %v for tiup cluster display, and %v for eb
 func TestCompareWithTiup(t *testing.T) {
 	c := startScenario(t)
 
-	var tiupDisplay, ebbDisplay []time.Duration
-	for range 11 {
-		tiupDisplay = append(tiupDisplay, measureCommand(c, "tiup cluster display lab"))
-		ebbDisplay = append(ebbDisplay, measureCommand(c, "ebb display lab"))
-	}
+	tiupDisplay, ebbDisplay := compareDisplays(c)
 
 	withTiup := measureRemoval(c, func(s store) (finish func()) {
 		c.run("tiup cluster scale-in lab -N %s --yes %s", s.address, tiupTimeouts)
@@ -45,8 +44,7 @@ func TestCompareWithTiup(t *testing.T) {
 
 	c.start("grep -rh msg=speed .local/state/ebb/logs").wait() // The transcript shows why the speed has changed or not.
 
-	report.measurements = fmt.Sprintf(comparisonFormat, withTiup, withEbb, comparisonLimit,
-		len(ebbDisplay), percentile(tiupDisplay, 50), percentile(ebbDisplay, 50))
+	report.measurements = fmt.Sprintf(comparisonFormat, withTiup, withEbb, comparisonLimit, displayRuns, tiupDisplay, ebbDisplay)
 }
 
 func measureCommand(c *cluster, line string) time.Duration {

@@ -22,10 +22,20 @@ func loseHost(c *cluster) (dead store) {
 func TestDeadHost(t *testing.T) {
 	c := startScenario(t)
 	dead := loseHost(c)
+	target := c.storeIn("z1")
+	target.setAddPeerLimit(comparisonLimit)
+
+	tiup, ebb := compareDisplays(c)
+	report.repairs = append(report.repairs, fmt.Sprintf("- With a host powered off, the median of %d alternating runs "+
+		"was %v for tiup cluster display, and %v for ebb display.", displayRuns, tiup, ebb))
+
+	c.waitUntil("the store has been silent for a minute", func() bool { return c.start("ebb watch lab").wait() != 0 })
+	dead.expectReplicaCounts(exitRefused)
 
 	diagnosis := c.run("ebb diagnose lab")
 	c.run("%s", diagnosis.printedCommand(fmt.Sprintf("check lab -N %d", dead.id)))
-	c.run("ebb scale-in lab -N %d --prune --cleanup=later --yes", dead.id)
+	dead.followRepair(c.start("ebb scale-in lab -N %d --prune --cleanup=later --yes", dead.id), target)
+	target.setAddPeerLimit(storeLimit)
 	dead.expectState("Tombstone")
 	c.must(c.checkTopology())
 
