@@ -133,6 +133,8 @@ type removal struct {
 	onSleep func()
 	// verifiesAdvice makes the dry run of each recommended command a part of the test.
 	verifiesAdvice bool
+	// stalePeers is the number of Regions that the process of store 4 counts, in addition to those that PD knows.
+	stalePeers atomic.Int32
 	// isCopyHeld keeps the Regions on store 4.
 	isCopyHeld bool
 	// isPortOpen is set if the port of the store accepts connections whether or not its unit runs.
@@ -174,7 +176,7 @@ func newRemoval(t *testing.T, home string) *removal {
 
 	status := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if s, _ := r.pd.Store(4); req.URL.Path == "/metrics" {
-			fmt.Fprintln(w, `tikv_raftstore_region_count{type="region"}`, s.RegionCount)
+			fmt.Fprintln(w, `tikv_raftstore_region_count{type="region"}`, s.RegionCount+int(r.stalePeers.Load()))
 		} else {
 			fmt.Fprintf(w, `{"storage":{"data-dir":%q}}`, finishData)
 		}

@@ -131,8 +131,8 @@ func runChaos(t *testing.T, h *harness, rng *rand.Rand) {
 }
 
 // attendJob returns the exit code of the job. A store that boots just before it becomes Tombstone keeps its stale
-// replicas, so ebb refuses to delete its data and asks to stop the process. attendJob does that, but only for the
-// stores in rebooted.
+// replicas, so ebb waits for them, or refuses to delete its data. A simulated store never drops them, so attendJob stops
+// the process, but only for the stores in rebooted.
 func attendJob(h *harness, rebooted []string) int {
 	stopped := make(map[string]bool)
 
@@ -141,7 +141,9 @@ func attendJob(h *harness, rebooted []string) int {
 
 		for _, id := range rebooted {
 			refusal := h.store(id).Address + ": PD reports it as Tombstone, but its process still holds"
-			if !stopped[id] && strings.Contains(h.job.String(), refusal) {
+			wait := "stale peers of store " + id + " "
+
+			if output := h.job.String(); !stopped[id] && (strings.Contains(output, refusal) || strings.Contains(output, wait)) {
 				h.runLine("fault stop %s", id)
 				stopped[id] = true
 			}

@@ -82,7 +82,7 @@ func (p *Pass) Advance(phase job.Phase, stores Stores) {
 			p.r.log.Info("phase", "store", s.String(), "from", s.Phase.String(), "to", phase.String())
 			s.Phase = phase
 			s.Err = nil
-			s.failingSince, s.retryAt = time.Time{}, time.Time{}
+			s.failingSince, s.retryAt, s.waitsUntil = time.Time{}, time.Time{}, time.Time{}
 			s.isEscalated = false
 			s.isBackedUp = false
 		}
@@ -126,6 +126,15 @@ func (p *Pass) Requeue(err error, stores Stores) {
 // RequeueSilently is like Requeue for stores whose failure the plan shows. It does not warn.
 func (p *Pass) RequeueSilently(err error, stores Stores) {
 	p.r.requeue(err, stores, false)
+	p.exclude(stores)
+}
+
+// RequeueUntil is like RequeueSilently for a wait that is no failure, and so needs no attention. No deadline applies to
+// it: the task has to give up at the local time end.
+func (p *Pass) RequeueUntil(end time.Time, reason error, stores Stores) {
+	retryAt := p.r.env.Now().Add(RetryDelay)
+
+	p.r.update(stores, func(s *Store) { s.Err, s.retryAt, s.waitsUntil = reason, retryAt, end })
 	p.exclude(stores)
 }
 

@@ -94,9 +94,9 @@ func (r *Reconciler) requeue(err error, stores Stores, announce bool) {
 			return
 		}
 
-		if s.Err == nil {
+		if s.Err == nil || s.isWaitExpected() {
 			newlyFailed = append(newlyFailed, *s)
-			s.failingSince = now
+			s.failingSince, s.waitsUntil = now, time.Time{}
 		}
 
 		s.Err = err
@@ -255,8 +255,7 @@ func (r *Reconciler) waitingStores() Stores {
 
 // deadlineOf returns the time at which all the waiting stores have exceeded their progress deadline.
 func deadlineOf(waiting Stores) time.Time {
-	latest := slices.MaxFunc(waiting, func(a, b Store) int { return a.failingSince.Compare(b.failingSince) })
-	return latest.failingSince.Add(ProgressDeadline)
+	return slices.MaxFunc(lists.Map(waiting, Store.deadline), time.Time.Compare)
 }
 
 // checkDeadlines returns why the operation must not wait any longer, or nil.
@@ -279,7 +278,7 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	case r.contactErr != nil && outage >= maxOutage:
 		return failure.Unreachable.Wrap(fmt.Errorf("watch: no response from PD for %s: %w", outage, r.contactErr), "")
 
-	case r.contactErr != nil, r.isWaitingForOthers(), r.detached > 0:
+	case r.contactErr != nil, r.isWaitingForOthers(), r.detached > 0, slices.ContainsFunc(waiting, Store.isWaitExpected):
 		return nil //nolint:nilerr // an outage is an error only once it has lasted too long
 
 	case len(waiting) == 0 || !now.Before(deadlineOf(waiting)):

@@ -45,6 +45,8 @@ type Store struct {
 	leftover string
 	// failingSince is the time of the first failure in the current phase.
 	failingSince, retryAt time.Time
+	// waitsUntil is set while Err is the reason for an expected wait; see [Pass.RequeueUntil].
+	waitsUntil time.Time
 }
 
 func newStore(n topology.Node, index int) Store {
@@ -90,6 +92,17 @@ func (s Store) isUnstarted() bool { return s.Phase == job.Pending && !s.hasStart
 func (s Store) isQueued() bool { return s.isUnstarted() && s.IsUp() }
 
 func (s Store) hasFailed() bool { return s.Err != nil }
+
+func (s Store) isWaitExpected() bool { return !s.waitsUntil.IsZero() }
+
+// deadline returns the time until which a waiting store is retried at least.
+func (s Store) deadline() time.Time {
+	if s.isWaitExpected() {
+		return s.waitsUntil
+	}
+
+	return s.failingSince.Add(ProgressDeadline)
+}
 
 // isSkipped reports whether the store was cancelled before it started.
 func (s Store) isSkipped() bool { return s.isCancelled && s.Phase == job.Pending }

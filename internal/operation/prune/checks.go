@@ -33,7 +33,7 @@ func (td *teardown) runChecks(ctx context.Context) {
 	}
 
 	if td.Cluster.Snap.Store(td.StoreID).Gone() { // otherwise checkDrained has already refused
-		td.checkProcess(ctx, runner)
+		td.checkProcess(ctx, runner, drained.Result)
 	}
 
 	td.Findings = slices.Insert(td.Findings, 0, drained)

@@ -24,6 +24,10 @@ func (pr *Pruner) confirmation(stores reconcile.Stores, planner *planner, plan *
 			willBeRetried := !isReady(td) && !td.isAbandoned()
 			return willBeRetried || td.IsRemovedBeforeCleanup()
 		})
+
+		if slices.ContainsFunc(approved, func(td *teardown) bool { return !isReady(td) && td.isAbandoned() }) {
+			plan.SetFollowUp("Once a store passes its checks, ebb will remove its node from the topology, and leave its files.")
+		}
 	}
 
 	if len(later) > 0 {

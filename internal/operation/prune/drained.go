@@ -205,8 +205,8 @@ func (td *teardown) findUse(ctx context.Context, counts *peerCounts) (summary st
 }
 
 // checkProcess verifies with the store's own process that it holds no Regions. PD may have marked it
-// Tombstone too early, and responses from PD can be forged.
-func (td *teardown) checkProcess(ctx context.Context, runner host.Runner) {
+// Tombstone too early, and responses from PD can be forged. drained is the result of checkDrained.
+func (td *teardown) checkProcess(ctx context.Context, runner host.Runner, drained finding.Result) {
 	// Only the host shows whose process has the address. A node without a store ID could be any store.
 	if td.StoreID != 0 && td.mayHaveOtherProcess() {
 		return
@@ -222,6 +222,10 @@ func (td *teardown) checkProcess(ctx context.Context, runner host.Runner) {
 		s, isSlow = td.waitForEmptyStatus(ctx, runner)
 	}
 
+	if s == nil && td.staleWait.status != nil { // only the process itself can report that its Regions are gone
+		s, td.hasProcessExited = td.staleWait.status, !isRunning
+	}
+
 	if s == nil {
 		// A Tombstone TiKV exits right after each start, so open ports are suspicious.
 		if isRunning {
@@ -231,11 +235,11 @@ func (td *teardown) checkProcess(ctx context.Context, runner host.Runner) {
 		return
 	}
 
-	td.checkStatus(s)
+	td.checkStatus(s, drained)
 }
 
 // checkStatus refuses if the process at the store's address belongs to another store, or still holds Regions.
-func (td *teardown) checkStatus(s *statusapi.StoreStatus) {
+func (td *teardown) checkStatus(s *statusapi.StoreStatus, drained finding.Result) {
 	own := slices.Concat(td.OwnDirs, td.Instance.DataDirs, td.dataDirs(), td.Retained)
 	for _, kept := range td.deletionPlan.Refused {
 		own = append(own, kept.Path)
@@ -250,9 +254,10 @@ func (td *teardown) checkStatus(s *statusapi.StoreStatus) {
 
 	// The Regions of another store do not keep this node in the topology.
 	isDeploymentFound := td.ownership != nil && td.ownership.Found()
-	isOtherStore := td.StoreID != 0 && !usesOwnDir && !isDeploymentFound
+	isOtherStore := td.StoreID != 0 && !usesOwnDir && !isDeploymentFound && td.staleWait.status == nil
 
 	if isEmpty(s) || isOtherStore {
+		td.staleWait.status = nil
 		return
 	}
 
@@ -267,7 +272,7 @@ func (td *teardown) checkStatus(s *statusapi.StoreStatus) {
 		td.refuse(drainedCheck, "PD reports it as Tombstone, but a process at its address holds "+holds,
 			advice.Text("restore SSH access, so that ebb can tell whose process that is"))
 
-	default:
+	case !td.awaitStalePeers(s, drained):
 		td.refuse(drainedCheck, "PD reports it as Tombstone, but its process still holds "+holds,
 			advice.Text("check that this is the right PD; if it is, stop the process, keep its data, "+
 				"and run the command again in two minutes"))
@@ -325,6 +330,10 @@ func (td *teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) 
 		return s, errors.Is(err, statusapi.ErrSlow)
 	}
 
+	if td.staleWait.status != nil { // the next retry reads the status again
+		return s, false
+	}
+
 	hasTimedOut := false
 
 	for left := maxMetricLag; left > 0 && !isEmpty(s); left -= metricPollInterval {
@@ -339,6 +348,7 @@ func (td *teardown) waitForEmptyStatus(ctx context.Context, runner host.Runner) 
 		}
 
 		if err != nil { // each further request could take its whole timeout
+			td.hasProcessExited = !errors.Is(err, statusapi.ErrSlow)
 			break
 		}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/movement"
@@ -32,7 +33,8 @@ type planner struct {
 	// AwaitsResume is set between ebb pd restore and ebb pd resume.
 	AwaitsResume bool
 	// PostponeAll postpones every store that cannot be torn down now, instead of refusing the plan.
-	// Otherwise a store is postponed only if its host is unreachable while another host responds.
+	// Otherwise a store is postponed only if its host is unreachable while another host responds, or if it waits for
+	// stale peers while another store does not.
 	PostponeAll bool
 
 	// Scopes limit the paths and units that may be removed with each store. The key is [teardown.Key].
@@ -41,6 +43,8 @@ type planner struct {
 	Approved bool
 	// Concurrent are the stores that other plans of this process are tearing down.
 	Concurrent []cluster.StoreID
+	// Now is the local time at which the planning has started.
+	Now time.Time
 
 	// Disks are the data directories that earlier runs recorded.
 	Disks state.Disks
@@ -74,6 +78,7 @@ func (p *planner) Select(nodes []topology.Node) {
 			Deployment: p.Cluster.DeploymentOf(&n),
 			planner:    p,
 			candidates: n.Candidates,
+			staleWait:  new(staleWait),
 		}
 		td.finishWith = td.pruneCommand
 		td.run.startedOn = p.Cluster.Removed.Of(td.StoreID).StartedOn
@@ -163,6 +168,7 @@ func (p *planner) Plan() *change.Plan {
 	var leftUnclean []*cluster.Store
 
 	anyInspected := slices.ContainsFunc(p.Teardowns, (*teardown).IsInspected)
+	anyProceeds := slices.ContainsFunc(p.Teardowns, func(td *teardown) bool { return !td.isWaiting })
 	postponesRefusals := p.postponesRefusals()
 
 	for _, td := range p.Teardowns {
@@ -176,7 +182,7 @@ func (p *planner) Plan() *change.Plan {
 			}
 		}
 
-		if postponesRefusals || waitsForHost {
+		if postponesRefusals || waitsForHost || td.isWaiting && anyProceeds {
 			td.postpone()
 		}
 

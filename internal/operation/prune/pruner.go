@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"ebb/internal/analysis/finding"
@@ -33,6 +34,8 @@ type Pruner struct {
 	hasLeftOutAll bool
 	// keptTargets is set once a node was removed without the approval to edit Prometheus.
 	keptTargets atomic.Bool
+	// staleWaits maps each [teardown.Key] to its *staleWait.
+	staleWaits sync.Map
 }
 
 // Task returns the task that tears down Tombstone stores in the background, as far as the spec approves.
@@ -118,6 +121,7 @@ func (pr *Pruner) newPlanner(
 		AwaitsResume:   sess.IsAwaitingResume(ctx, sess.Snap),
 		PostponeAll:    pr.Unattended,
 		Concurrent:     p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
+		Now:            sess.Env.Now(),
 		KeepMonitoring: pr.Options.KeepMonitoring && monitoring.IsDeployed(sess.Topology),
 		KeepData:       pr.Options.KeepData,
 		Overrides:      pr.Request.Command.Overrides,
@@ -134,6 +138,11 @@ func (pr *Pruner) newPlanner(
 
 	planner.Select(p.Stores.Nodes())
 	planner.Monitoring = newTargetEditor(p, planner)
+
+	for _, td := range planner.Teardowns {
+		stored, _ := pr.staleWaits.LoadOrStore(td.Key(), td.staleWait)
+		td.staleWait, _ = stored.(*staleWait)
+	}
 
 	return planner, nil
 }
@@ -158,8 +167,15 @@ func (pr *Pruner) requeuePostponed(p *reconcile.Pass, planner *planner) {
 	for _, td := range planner.Teardowns {
 		switch waiting := storesOf(td, p.Stores); {
 		case td.Postponed == nil:
-		case planner.Approved && td.plan.Disposition == hostRefused:
+		case planner.Approved && (td.plan.Disposition == hostRefused || td.staleWait.hasFailed):
 			p.Fail(td.Postponed, waiting)
+		case pr.Unattended && td.isWaiting:
+			if planner.Approved { // otherwise the plan reports it
+				p.Session.Env.ProgressOnce("waiting until TiKV has dropped the stale peers of " + td.String())
+			}
+
+			p.Advance(job.Tombstone, waiting)
+			p.RequeueUntil(td.staleWait.end, td.Postponed, waiting)
 		case planner.Approved:
 			p.Requeue(td.Postponed, waiting)
 		case pr.Unattended:

@@ -52,6 +52,7 @@ type teardown struct {
 	finishWith func(...advice.Option) advice.Advice
 	// finishesOthers is set if that command also names other stores, whose hosts should still be cleaned.
 	finishesOthers bool
+	staleWait      *staleWait
 
 	// The inspection.
 
@@ -72,6 +73,10 @@ type teardown struct {
 	movedTo []string
 	// oldCopies are what earlier rebuilds have left on the host.
 	oldCopies []oldCopy
+	// hasProcessExited is set if the process of the store has reported Regions, and is gone now.
+	hasProcessExited bool
+	// isWaiting is set if the store waits until TiKV has dropped its stale peers.
+	isWaiting bool
 
 	// The decision.
 
