@@ -289,7 +289,7 @@ func describeFaultTolerance(o *placement.Forecast, engines map[cluster.Engine]bo
 	case len(o.Exposed) == 0:
 		sentences = []string{"losing the only host would make all Regions unavailable"}
 
-	case safe != nil:
+	case safe != nil && o.ExposureUnknown == 0:
 		sentences = slices.Insert(sentences, 0,
 			"migrated Regions will survive the loss of any one "+strings.Join(safe, " or "))
 	}

@@ -137,6 +137,7 @@ func Run(ev *Evidence) *Report {
 		}
 	}
 
+	a.adviseRestoringZones()
 	a.rankFindings()
 
 	for _, f := range a.found {

@@ -157,6 +157,7 @@ func (a *analyzer) recommend(action advice.Action, stores storeList, options ...
 // addPrerequisites returns the advice to run a command on stores, after what has to precede it.
 func (a *analyzer) addPrerequisites(command advice.Command, stores storeList) advice.Advice {
 	isPredictable := stores.filter(isUp) == nil || len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
+	missing := a.replication.MaxReplicas - len(a.staying.withEngine(cluster.TiKV).without(stores))
 
 	switch {
 	case command.Action != advice.ScaleIn:
@@ -165,9 +166,8 @@ func (a *analyzer) addPrerequisites(command advice.Command, stores storeList) ad
 
 	// PD refuses a scale-in that leaves fewer Up stores, dead ones included, than replicas
 	// (ErrStoresNotEnough, 4.0 to master).
-	case stores.withEngine(cluster.TiKV) != nil &&
-		len(a.staying.withEngine(cluster.TiKV).without(stores)) < a.replication.MaxReplicas:
-		return advice.New("add a TiKV store, then: %v", advice.CheckFirst(command))
+	case stores.withEngine(cluster.TiKV) != nil && missing > 0:
+		return advice.New("%s, then: %v", addStoresAdvice(missing, cluster.TiKV), advice.CheckFirst(command))
 	}
 
 	return advice.CheckFirst(command)

@@ -11,6 +11,7 @@ import (
 	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -32,12 +33,13 @@ func checkSilentStores(a *analyzer) {
 
 	staying := unexplained.filter(isUp).without(a.subjects)
 
+	// If a Region had lost its majority without these stores, checkUnavailableRegions would have reported them.
 	if dead := a.filterByCondition(cluster.Silent, staying); dead != nil {
 		a.reportStores(warning, dead, a.describeHeartbeat,
 			"%s {sends|send} no heartbeats; "+a.describeReplacement(dead)).
 			withVariant("silent").
 			withAdviceText("start " + dead.String()).
-			withAdvice(advice.New("if the host is permanently lost: %v", a.recommendRemoval(dead[:1])))
+			withAdvice(advice.New(humanize.Inflect(len(dead), "if the {host is|hosts are} permanently lost: %v"), a.recommendRemoval(dead)))
 	}
 
 	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,
@@ -65,6 +67,56 @@ func checkSilentStores(a *analyzer) {
 	}
 
 	a.reportStores(note, leaving, a.describeHeartbeat, "%s {sends|send} no heartbeats"+needNotStart)
+}
+
+// adviseRestoringZones puts the return of a lost zone first in the advice for its stores. A zone is lost if all of its
+// hosts are dead, and there are several. They have then probably failed together, and no store can be added there.
+func (a *analyzer) adviseRestoringZones() {
+	if a.UnsafeRecovery != "" { // no store may be started
+		return
+	}
+
+	labels := a.LocationLabels()
+	stores := a.all.withEngine(cluster.TiKV).filter(func(s *cluster.Store) bool { return !s.Gone() && !s.PhysicallyDestroyed })
+
+	for depth, label := range labels {
+		for _, zone := range lists.Groups(stores, func(s *cluster.Store) string { return s.Location(labels[:depth+1]) }) {
+			isDead := len(storeList(zone).filter(a.isHostDead)) == len(zone)
+			isOneHost := label == "host" || cluster.MachineOfAll(zone) != ""
+
+			if !isDead || isOneHost || zone[0].Location(labels[:depth+1]) == "" {
+				continue
+			}
+
+			a.adviseFirst(zone, advice.New("restore %s %s, where all TiKV hosts are dead", label, zone[0].Label(label)))
+			stores = stores.without(zone)
+		}
+	}
+}
+
+// isHostDead reports whether a store is dead, and its host is not known to respond.
+func (a *analyzer) isHostDead(s *cluster.Store) bool {
+	return a.Has(s, cluster.Dead) && a.Hosts[s.ID].State == ""
+}
+
+// adviseFirst adds a first alternative to the findings that name one of the stores, or lack targets for its Regions.
+func (a *analyzer) adviseFirst(stores storeList, first advice.Advice) {
+	for _, f := range a.found {
+		concerned := a.stores(f.Stores...)
+		if f.cause.stage == &targetStage {
+			concerned = slices.Concat(concerned, a.subjects)
+		}
+
+		if f.Result == note || f.Remediation.IsZero() || len(stores.without(concerned)) == len(stores) {
+			continue
+		}
+
+		if f.needed > 1 {
+			f.Remediation = f.Remediation.Inline()
+		}
+
+		f.Remediation = advice.OneOf(first, f.Remediation)
+	}
 }
 
 // timeUntilDown returns the time until all the stores have exceeded max-store-down-time.

@@ -20,6 +20,8 @@ type Survey struct {
 	batch   []queuedRegion
 	groups  []BlockedRegions
 	exposed []Exposure
+	// unpredictable counts the Regions that exposed leaves out.
+	unpredictable int
 
 	// best groups the Regions by their live best target stores. anywhere also includes the stores that PD
 	// uses when those are full.
@@ -73,6 +75,8 @@ type Forecast struct {
 	Weights []StoreWeights `json:"weights,omitempty"`
 	// Exposed counts the Regions that depend on one host or one zone.
 	Exposed []Exposure `json:"exposed"`
+	// ExposureUnknown counts the Regions that Exposed leaves out: in a repair, those with more voters than their rules want.
+	ExposureUnknown int `json:"exposure_unknown,omitempty"`
 
 	// MinDuration is the minimum duration under the store limits. LimitBottleneck describes the limiting stores.
 	MinDuration     time.Duration `json:"min_duration_ns"`
@@ -231,6 +235,12 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 		}
 	}
 
+	// PD drops the surplus voters, which lowers the majority. Counting them would report an outage that cannot happen.
+	if s.IsRepair && s.m.hasSurplusVoters(r, len(before)) {
+		s.unpredictable++
+		return
+	}
+
 	// A voter on a target store is an extra peer. PD may remove it and then select another store.
 	after = slices.DeleteFunc(after, targets.contains)
 
@@ -249,6 +259,19 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 			e.After.Add(r.ID)
 		}
 	}
+}
+
+// hasSurplusVoters reports whether a Region has more voters than its rules want. It is false if they are unknown.
+func (m *Model) hasSurplusVoters(r *cluster.Region, voters int) bool {
+	wanted := 0
+
+	for _, rule := range m.layoutOf(r).regionRules {
+		if rule.Role != cluster.RoleLearner {
+			wanted += rule.Count
+		}
+	}
+
+	return wanted > 0 && voters > wanted
 }
 
 // losesQuorum reports whether the failure of one domain costs the voters their quorum. If targets is not
@@ -469,6 +492,8 @@ func (s *Survey) Forecast() Forecast {
 		Exposed: slices.Clone(s.exposed),
 		Weights: s.m.unusualWeights(),
 		survey:  s,
+
+		ExposureUnknown: s.unpredictable,
 	}
 
 	slices.SortStableFunc(forecast.Blocked, func(a, b BlockedRegions) int {
