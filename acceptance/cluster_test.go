@@ -205,13 +205,11 @@ func (c *cluster) topologyStores() []string {
 }
 
 // isMonitored reports whether the running Prometheus has a target on the host.
-func (h host) isMonitored() bool { return h.c.hasScrapeTarget(h.ip() + ":") }
-
-func (c *cluster) hasScrapeTarget(prefix string) bool {
+func (h host) isMonitored() bool {
 	var config struct{ Data struct{ YAML string } }
-	c.must(c.request("GET", "http://"+prometheusAddress+"/api/v1/status/config", nil, &config))
+	h.c.must(h.c.request("GET", "http://"+prometheusAddress+"/api/v1/status/config", nil, &config))
 
-	return strings.Contains(config.Data.YAML, prefix)
+	return strings.Contains(config.Data.YAML, h.ip()+":")
 }
 
 func (c *cluster) logf(format string, args ...any) {

@@ -102,8 +102,8 @@ func TestForceRemove(t *testing.T) {
 	dead.host.run("! systemctl start " + tikvUnit)
 	c.must(c.checkTopology())
 
-	if c.hasScrapeTarget(dead.host.ip() + ":20180") {
-		t.Error("Prometheus still scrapes the store")
+	if dead.host.isMonitored() {
+		t.Error("Prometheus still scrapes the store or its host")
 	}
 
 	if !dead.refresh().isDestroyed {

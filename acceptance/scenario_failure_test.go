@@ -39,6 +39,10 @@ func TestDeadHost(t *testing.T) {
 	dead.expectState("Tombstone")
 	c.must(c.checkTopology())
 
+	if dead.host.isMonitored() {
+		t.Error("Prometheus still scrapes the dead host")
+	}
+
 	dead.host.powerOn()
 	c.run("ebb prune lab --yes")
 	dead.expectPruned()

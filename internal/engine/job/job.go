@@ -91,7 +91,7 @@ type StoreSpec struct {
 	LeaveFiles bool `json:"leave_files,omitempty"`
 	// Rebuild replaces the store with an empty one. Its node stays, and the data in Deletions is only moved aside.
 	Rebuild bool `json:"rebuild,omitempty"`
-	// RemoveTargets approves the removal of the store, and of the exporters in Deletions, from Prometheus.
+	// RemoveTargets approves the removal of the store from Prometheus, and of its host if that has no other instance.
 	RemoveTargets bool `json:"remove_targets,omitempty"`
 	// ApprovedAt is when a force-remove of the store was last approved, on PD's clock. Other commands omit it.
 	ApprovedAt time.Time `json:"approved_at,omitzero"`

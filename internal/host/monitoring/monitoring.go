@@ -30,7 +30,7 @@ const rolePrometheus topology.Role = "prometheus"
 // IsDeployed reports whether a topology has a Prometheus server. t can be nil.
 func IsDeployed(t *topology.Topology) bool { return t != nil && len(t.WithRole(rolePrometheus)) > 0 }
 
-// HostTargets returns the targets that end when the exporter units of a host are removed.
+// HostTargets returns the targets of the exporter units of a host.
 func HostTargets(t *topology.Topology, hostName string, units []string) (targets []string) {
 	ports := []int{t.Monitored.NodeExporterPort, t.Monitored.BlackboxExporterPort}
 
@@ -51,12 +51,6 @@ func HostTargets(t *topology.Topology, hostName string, units []string) (targets
 // DescribeKeptNodes returns the reminder for nodes that have left t without an edit of Prometheus.
 func DescribeKeptNodes(t *topology.Topology) string {
 	return "Prometheus still scrapes the removed nodes; to remove them: " + regenerateCommand(t)
-}
-
-// DescribeKeptHosts returns the reminder for hosts that have left t while their exporters were not removed.
-func DescribeKeptHosts(t *topology.Topology, hosts []string) string {
-	return fmt.Sprintf("ebb did not remove the exporters on %s, so Prometheus still raises alerts for them; to stop the alerts: %s",
-		humanize.AbbreviateList(hosts), regenerateCommand(t))
 }
 
 // regenerateCommand returns the command that writes the configuration of Prometheus from the topology.

@@ -1,6 +1,7 @@
 package forceremove
 
 import (
+	"context"
 	"slices"
 
 	"ebb/internal/engine/job"
@@ -50,27 +51,55 @@ func (p *planner) leavesTopology(s reconcile.Store) bool {
 }
 
 // addTargetSteps adds the steps that remove the stores from Prometheus once they are Tombstone, and
-// approves them in spec. The exporters are not removed, so the targets of the hosts stay.
+// approves them in spec. The exporters of a host lose their targets with its last node.
 func (o *removal) addTargetSteps(editor targetEditor, stores reconcile.Stores, spec *job.Spec) {
 	hostCluster := o.planner.cluster
 
-	var steps []change.Step
+	var (
+		steps []change.Step
+		gone  []string
+	)
 
 	for _, s := range stores {
-		if o.planner.leavesTopology(s) && o.removesTargets(hostCluster, s) {
-			d := hostCluster.DeploymentOf(&s.Node)
-			step := editor.Step(&d, d.Instance.MetricsAddresses())
-			step.Text = "once Tombstone, " + step.Text
-			s.In(spec).RemoveTargets = true
+		if !o.planner.leavesTopology(s) || !o.removesTargets(hostCluster, s) {
+			continue
+		}
 
-			if editor.HasServers() {
-				steps = append(steps, step)
-			}
+		d := hostCluster.DeploymentOf(&s.Node)
+		gone = append(gone, d.Node)
+		planned, goneWithIt := listTargets(&d, hostCluster.Topology, gone), gone
+
+		step := editor.Step(&d, planned)
+		step.Text = "once Tombstone, " + step.Text
+		step.Do = func(ctx context.Context) (string, error) { // the host can have got a new node during the wait
+			current := listTargets(&d, hostCluster.ReloadTopology(), goneWithIt)
+			isUnused := func(target string) bool { return slices.Contains(current, target) }
+
+			return editor.Step(&d, lists.Where(planned, isUnused)).Do(ctx)
+		}
+
+		s.In(spec).RemoveTargets = true
+
+		if editor.HasServers() {
+			steps = append(steps, step)
 		}
 	}
 
 	o.plan.Forget.Steps = slices.Concat(steps, o.plan.Forget.Steps)
 	o.plan.Steps = slices.Concat(o.plan.WriteOff.Steps, o.plan.Forget.Steps)
+}
+
+// listTargets returns the targets of a store. It adds those of the host, unless the exporters are still needed
+// after the nodes have left t.
+func listTargets(d *host.Deployment, t *topology.Topology, nodes []string) []string {
+	gone := make(map[*topology.Instance]bool)
+	for _, node := range nodes {
+		gone[t.Instance(node)] = true
+	}
+
+	units := topology.PlanDeletion(t, d.Instance, gone, d.Cluster.Tenants, nil).ExporterUnits
+
+	return append(d.Instance.MetricsAddresses(), monitoring.HostTargets(t, d.Instance.Host, units)...)
 }
 
 // dropUnapprovedTargetSteps applies a change of the job that was made during the wait.
@@ -83,29 +112,13 @@ func (o *removal) dropUnapprovedTargetSteps(spec *job.Spec) {
 
 // describeKeptTargets returns a reminder of the targets that Prometheus still scrapes after the plan, or "".
 func (p *planner) describeKeptTargets(spec *job.Spec) string {
-	t := p.cluster.Topology
-	if !monitoring.IsDeployed(t) {
+	keepsTargets := slices.ContainsFunc(p.all, func(one *fence.Store) bool {
+		entry := spec.Store(one.StoreID, "")
+		return one.Finished && (entry == nil || !entry.RemoveTargets)
+	})
+	if !keepsTargets || !monitoring.IsDeployed(p.cluster.Topology) {
 		return ""
 	}
 
-	var hosts []string
-
-	gone := make(map[*topology.Instance]bool)
-
-	for _, one := range lists.Where(p.all, func(one *fence.Store) bool { return one.Finished }) {
-		if entry := spec.Store(one.StoreID, ""); entry == nil || !entry.RemoveTargets {
-			return monitoring.DescribeKeptNodes(t)
-		}
-
-		gone[one.Instance] = true
-		if topology.PlanDeletion(t, one.Instance, gone, p.cluster.Tenants, nil).ExporterUnits != nil {
-			hosts = append(hosts, one.Instance.Host)
-		}
-	}
-
-	if hosts == nil {
-		return ""
-	}
-
-	return monitoring.DescribeKeptHosts(t, hosts)
+	return monitoring.DescribeKeptNodes(p.cluster.Topology)
 }

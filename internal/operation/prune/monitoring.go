@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 
 	"ebb/internal/engine/job"
@@ -44,13 +45,8 @@ func (pr *Pruner) mayRemoveTargets(t *topology.Topology) bool {
 	return !pr.Options.KeepMonitoring && monitoring.IsDeployed(t)
 }
 
-// noteKeptTargets reports the hosts whose exporters stay in Prometheus after a plan. It also records for
-// remindOfMonitoring whether a removed node stays there.
+// noteKeptTargets records for remindOfMonitoring whether a removed node stays in Prometheus.
 func (pr *Pruner) noteKeptTargets(p *reconcile.Pass, planner *planner) {
-	if hosts := planner.hostsWithKeptTargets(); hosts != nil {
-		p.Session.Env.NextStepf("%s", monitoring.DescribeKeptHosts(planner.Cluster.Topology, hosts))
-	}
-
 	for _, s := range p.Stores {
 		if s.Node.Instance != nil && !planner.Scopes[keyOf(s)].RemoveTargets {
 			pr.keptTargets.Store(true)
@@ -88,19 +84,22 @@ func (td *teardown) hostTargets() []string {
 	return monitoring.HostTargets(td.Cluster.Topology, td.Instance.Host, td.deletionPlan.ExporterUnits)
 }
 
-// hostsWithKeptTargets returns the hosts that the plan removes from the topology or abandons without
-// removing their exporters, and whose targets therefore stay.
-func (p *planner) hostsWithKeptTargets() (hosts []string) {
-	for _, td := range lists.Where(p.Teardowns, isReady) {
-		isLeaving := td.isInTopology() || td.isAbandoned()
-		keepsExporters := len(td.hostTargets()) > 0 && !td.cleansHost()
-
-		if isLeaving && keepsExporters && !td.isForeign {
-			hosts = lists.AppendNew(hosts, td.Instance.Host)
-		}
+// leftHostTargets returns the targets of the exporters that stay on a host, although its last node leaves the topology.
+// Prometheus would otherwise alert for a dead host that is no longer part of the cluster.
+func (td *teardown) leftHostTargets() []string {
+	if td.storeTargets() == nil || td.isForeign {
+		return nil
 	}
 
-	return hosts
+	gone := maps.Clone(td.removedFirst)
+
+	for _, other := range lists.Without(td.planner.Teardowns, isReady) {
+		delete(gone, other.Instance)
+	}
+
+	units := topology.PlanDeletion(td.Cluster.Topology, td.Instance, gone, td.Cluster.Tenants, nil).ExporterUnits
+
+	return monitoring.HostTargets(td.Cluster.Topology, td.Instance.Host, units)
 }
 
 // addTargetStep adds the step that removes targets from Prometheus. It precedes the step that stops their
@@ -135,8 +134,10 @@ func (p *planner) describeTargets(teardowns []*teardown) string {
 	for _, td := range teardowns {
 		targets = lists.AppendNew(targets, td.storeTargets()...)
 
-		if td.cleanup() != job.CleanupNever {
+		if td.cleanup() == job.CleanupNow {
 			targets = lists.AppendNew(targets, td.hostTargets()...)
+		} else {
+			targets = lists.AppendNew(targets, td.leftHostTargets()...)
 		}
 	}
 

@@ -16,7 +16,12 @@ import (
 
 // addSteps adds the steps that carry out the decision for the host.
 func (td *teardown) addSteps() {
-	td.addTargetStep(td.storeTargets())
+	targets := td.storeTargets()
+	if td.plan.Unit != removeUnit {
+		targets = append(targets, td.leftHostTargets()...)
+	}
+
+	td.addTargetStep(targets)
 
 	switch td.plan.Unit {
 	case keepUnit:

@@ -116,14 +116,22 @@ func editPrometheus(at *injection) bool {
 func (w *world) dropTargets(host storeID) {
 	if server := w.prometheus; server != nil {
 		server.file = strings.Replace(server.file, storeTarget(host), "", 1)
+		if !slices.Contains(pdHosts, host) {
+			server.file = strings.Replace(server.file, exporterTarget(host), "", 1)
+		}
+
 		server.loaded = server.file
 	}
 }
 
 // staleTargets returns the stores that have left the topology, and that Prometheus scrapes now or after a restart.
+// The exporter of a host without other instances counts for its store.
 func (w *world) staleTargets() (ids []storeID) {
 	for id := storeID(1); w.prometheus != nil && id <= tikvCount; id++ {
-		if !w.isInTopology(id) && strings.Contains(w.prometheus.file+w.prometheus.loaded, storeTarget(id)) {
+		config := w.prometheus.file + w.prometheus.loaded
+		hasUnusedExporter := !slices.Contains(pdHosts, id) && strings.Contains(config, exporterTarget(id))
+
+		if !w.isInTopology(id) && (strings.Contains(config, storeTarget(id)) || hasUnusedExporter) {
 			ids = append(ids, id)
 		}
 	}
@@ -141,8 +149,7 @@ func (o *oracle) checkTargetRemoval(p *process, before, after string) {
 		isReused := m.store != host && now.isUp(m.store) && then.isUp(m.store)
 		if now.isRemoved(host) && slices.ContainsFunc(o.approvalsOf(host), (*approval).stops) && !isReused {
 			mayLack[storeTarget(host)] = true
-			mayLack[exporterTarget(host)] = p.line.command() != "force-remove" &&
-				(!slices.Contains(pdHosts, host) || host == 6 && o.world.pdLeftTopology)
+			mayLack[exporterTarget(host)] = !slices.Contains(pdHosts, host) || host == 6 && o.world.pdLeftTopology
 		}
 	}
 
