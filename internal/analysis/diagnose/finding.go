@@ -3,6 +3,7 @@ package diagnose
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -135,6 +136,11 @@ func (f *findingBuilder) speedOnly() *findingBuilder {
 func (f *findingBuilder) withDanger(danger string) *findingBuilder {
 	f.Danger = danger
 	return f
+}
+
+// addDanger is like withDanger, but keeps an earlier description.
+func (f *findingBuilder) addDanger(danger string) {
+	f.Danger = strings.TrimPrefix(f.Danger+"; "+danger, "; ")
 }
 
 // regions returns "1 Region" or "2 Regions".

@@ -198,10 +198,11 @@ func checkTooFewStores(a *analyzer) {
 	// PD does not plan ahead, so the order of its moves can matter. This is reported only before the
 	// scale-in; afterwards, the actual state shows the outcome.
 	if some := a.blocked.withReason(placement.Undecided); some != nil && a.planned != nil {
-		a.reportRegions(undecided, some.countRegions(),
+		f := a.reportRegions(undecided, some.countRegions(),
 			"%s could get stuck, depending on which replicas PD moves first").
 			withVariant("may-get-stuck").
 			withAdviceText(a.addTargetAdvice(some[0], 1, true))
+		a.predictScaleOutError(f)
 	}
 }
 
@@ -256,6 +257,8 @@ func (a *analyzer) checkCapacity() {
 	}
 
 	more := max(1, int(math.Ceil(excess/largest/a.schedule.LowSpaceRatio)))
+
+	a.predictScaleOutError(f)
 
 	f.Risk = risk
 	f.withAdviceText(a.addTargetAdvice(o.Blocked[0], more, true), "free space on "+stores.String()).
@@ -364,6 +367,7 @@ func checkRefusedByPD(a *analyzer) {
 		a.PDVersion, humanize.Plural(replicas-missing, "store"), replicas).
 		withEvidence("config/replicate: max-replicas is %d", replicas).
 		withAdviceText(addStoresAdvice(missing, cluster.TiKV), a.fewerReplicasAdvice(missing))
+	a.predictScaleOutError(f)
 
 	f.Risk = RiskStuckRegions
 

@@ -76,6 +76,10 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 		a.adviseLeavingSite(f, groups)
 	}
 
+	if !a.Tables[tableOf(h)].Gone {
+		a.predictScaleOutError(f)
+	}
+
 	f.Variant = "no-target"
 	if !slices.ContainsFunc(groups, a.isPersistent) {
 		f.Result, f.Variant, f.awaited = warning, "waits-for-target", stores
@@ -84,6 +88,18 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	if h.Reason == placement.NoTarget {
 		f.withEvidence("config/rules: %s requires %s", a.ruleName(h), describeRule(rule))
 	}
+}
+
+// predictScaleOutError warns of the error with which tiup adds a store while a host is dead. tiup starts the new
+// store first, and then fails to rewrite the configuration of all other nodes (measured with tiup 1.16.5).
+func (a *analyzer) predictScaleOutError(f *findingBuilder) {
+	dead := a.all.filter(func(s *cluster.Store) bool { return a.isHostDead(s) && a.topologyNode(s) != nil })
+	if dead == nil {
+		return
+	}
+
+	f.addDanger(fmt.Sprintf(`while %s is unreachable, tiup cluster scale-out adds a store, but ends with "init config failed". `+
+		"Do not repeat it; verify that the new store is Up: %v", cluster.HostOf(dead[0].Address), a.command(advice.Display)))
 }
 
 // waitForDownAdvice recommends waiting for max-store-down-time if PD would then select other stores.

@@ -46,8 +46,7 @@ func (a *analyzer) adviseLeavingSite(f *findingBuilder, groups blockedList) {
 		humanize.Inflect(len(names), "to leave the site, delete {rule|rules} %s (the other rules keep %s): %s"),
 		strings.Join(names, ", "), humanize.Plural(voters, "voter"), strings.Join(commands, "; "))))
 
-	const danger = "without the rule, PD removes its replicas, so the data no longer has a copy on that site"
-	f.Danger = strings.TrimPrefix(f.Danger+"; "+danger, "; ")
+	f.addDanger("without the rule, PD removes its replicas, so the data no longer has a copy on that site")
 }
 
 // votersWithout returns the lowest number of voters that a Region of the named rules would have without them. It

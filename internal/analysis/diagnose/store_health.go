@@ -35,11 +35,15 @@ func checkSilentStores(a *analyzer) {
 
 	// If a Region had lost its majority without these stores, checkUnavailableRegions would have reported them.
 	if dead := a.filterByCondition(cluster.Silent, staying); dead != nil {
-		a.reportStores(warning, dead, a.describeHeartbeat,
+		f := a.reportStores(warning, dead, a.describeHeartbeat,
 			"%s {sends|send} no heartbeats; "+a.describeReplacement(dead)).
 			withVariant("silent").
 			withAdviceText("start " + dead.String()).
 			withAdvice(advice.New(humanize.Inflect(len(dead), "if the {host is|hosts are} permanently lost: %v"), a.recommendRemoval(dead)))
+
+		if a.lacksTargets(dead) {
+			a.predictScaleOutError(f)
+		}
 	}
 
 	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,

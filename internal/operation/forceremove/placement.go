@@ -11,6 +11,7 @@ import (
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/probe"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -39,6 +40,7 @@ func checkPlacement(
 		}}, nil
 	}
 
+	ev.Hosts = probe.InspectSilentStores(ctx, sess, sess.Snap) // the advice depends on whether the hosts are dead
 	evidence.Describe(ctx, sess, ev)
 
 	report := diagnose.Run(ev)

@@ -269,18 +269,19 @@ func (p *planner) offerScaleIn() {
 // checkReplacement warns if PD will not replace the lost peers. This is not a refusal, because the stores
 // are dead either way.
 func (p *planner) checkReplacement() {
-	warn := func(variant, why string, next advice.Advice) {
+	warn := func(variant, why string, next advice.Advice, danger string) {
 		p.addFindings(finding.Finding{
 			Name:        "replacement",
 			Result:      finding.Warning,
 			Summary:     "PD will not replace the lost replicas: " + why,
 			Variant:     variant,
 			Remediation: next,
+			Danger:      danger,
 		})
 	}
 
 	if why := p.cluster.Snap.SchedulingStopReason(); why != "" {
-		warn("scheduling-stopped", why, advice.Diagnose.On(p.cluster.Request.ClusterArgs).Advice())
+		warn("scheduling-stopped", why, advice.Diagnose.On(p.cluster.Request.ClusterArgs).Advice(), "")
 	}
 
 	if slices.ContainsFunc(p.all, (*fence.Store).IsReplaced) { // the placement check does not know the new store
@@ -293,7 +294,7 @@ func (p *planner) checkReplacement() {
 			continue
 		}
 
-		warn(found.Name, found.Summary, advice.OneOf(p.offerRebuild(), found.Remediation))
+		warn(found.Name, found.Summary, advice.OneOf(p.offerRebuild(), found.Remediation), found.Danger)
 	}
 }
 
