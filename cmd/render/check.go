@@ -62,7 +62,9 @@ func Check(o *ui.Output, r *check.Assessment, view change.View) {
 
 	printCancellations(o, r.Cancellations)
 
-	if possible {
+	printRebuilds(o, r.Rebuilds)
+
+	if possible && len(r.Rebuilds) == 0 {
 		printNext(o, r.Stores, r.Cancellations, r.TopologyErr, view)
 	}
 }

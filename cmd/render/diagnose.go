@@ -36,11 +36,7 @@ const maxListed = 4
 // and the result of every check.
 func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 	Replicas(o, r.Replicas)
-
-	for _, text := range DescribeRebuilds(r.Rebuilds) {
-		o.Hang("", Sentence(text))
-	}
-
+	printRebuilds(o, r.Rebuilds)
 	o.Line(headlineStyles[r.Result], capitalize(r.Headline))
 
 	notes := 0

@@ -18,6 +18,12 @@ func Replicas(o *ui.Output, count *loss.Replicas) {
 	}
 }
 
+func printRebuilds(o *ui.Output, rebuilds []advice.RebuildStatus) {
+	for _, text := range DescribeRebuilds(rebuilds) {
+		o.Hang("", Sentence(text))
+	}
+}
+
 // DescribeRebuilds returns a sentence for each rebuild, and one for the command that continues it.
 func DescribeRebuilds(rebuilds []advice.RebuildStatus) (sentences []string) {
 	for _, rebuild := range rebuilds {

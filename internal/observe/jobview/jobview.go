@@ -143,7 +143,7 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 		}
 
 		if store.isRemaining() {
-			store.WaitingFor = view.waitingFor(&store, ahead)
+			store.WaitingFor = view.waitingFor(&store, ahead, jobs.HasSuccessor(&s))
 			store.describeLimit(own)
 
 			if jobs.AwaitsResume {
@@ -191,7 +191,7 @@ func (v *JobView) findDeadStores(snap *cluster.Snapshot) []cluster.StoreID {
 	})
 }
 
-func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
+func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec, hasSuccessor bool) string {
 	switch status := v.Job.Status.Stores[s.Key()]; {
 	case s.Phase == job.Pending && v.Spec.QueueStopper() != nil:
 		return "a command without store " + v.Spec.QueueStopper().Key() + ", which was cancelled"
@@ -199,6 +199,8 @@ func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
 		return "an override: " + v.Job.TeardownBlockers(&s.StoreSpec).String()
 	case status.Error != "" && status.Phase == s.Phase:
 		return status.Error
+	case s.Rebuild && s.Phase != job.Pending && !hasSuccessor:
+		return "the start of its new store"
 	case s.Phase == job.Offline:
 		return "PD to migrate its Regions"
 	case s.Phase == job.Pending && v.Spec.OneByOne && ahead != nil:

@@ -51,6 +51,8 @@ type Assessment struct {
 	Loss    LossAssessment        `json:"loss"`
 	// Replicas counts the Regions that lack live replicas now. It is omitted if no store has failed.
 	Replicas *loss.Replicas `json:"replicas,omitempty"`
+	// Rebuilds lists the checked stores that are being rebuilt.
+	Rebuilds []advice.RebuildStatus `json:"rebuilds,omitempty"`
 	// Cancellations protect the stores. A scale-in needs --override with their IDs.
 	Cancellations job.Protections `json:"cancellations,omitempty"`
 	// TopologyErr is why the stores cannot be marked offline in the topology, or nil.

@@ -3,7 +3,9 @@ package check
 import (
 	"context"
 	"errors"
+	"slices"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/liveness"
 	"ebb/internal/analysis/loss"
@@ -11,6 +13,7 @@ import (
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
 	"ebb/internal/observe/evidence"
+	"ebb/internal/observe/jobview"
 	"ebb/internal/observe/probe"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
@@ -74,6 +77,9 @@ func EvaluateStores(
 
 	report := newReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
 	report.Cancellations = readCancellations(ctx, sess, nodes)
+	report.Rebuilds = lists.Where(jobview.Works(ctx, sess, sess.Snap).Rebuilds(sess.ClusterArgs), func(r advice.RebuildStatus) bool {
+		return slices.Contains(ids, r.StoreID)
+	})
 
 	if len(opts.Hosts) > 0 {
 		report.Loss.addMachines(ctx, sess, opts.Hosts)
