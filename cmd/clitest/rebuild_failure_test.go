@@ -71,6 +71,8 @@ func TestRemovalWithoutDataDisk(t *testing.T) {
 				t.Error("the plan does not name ebb fence")
 			}
 
+			r.verifiesAdvice = false // a scale-in recommends a prune without inspecting the host
+
 			for _, line := range lines {
 				if strings.Contains(r.run(line, true, ""), "will register") {
 					t.Errorf("%s warns of a unit that is masked", line)
@@ -129,6 +131,7 @@ func TestFilesOfDestroyedSuccessorStay(t *testing.T) {
 	r.failNewStore()
 	r.run("force-remove -N 9 --timeout 10s", false, "")
 
+	r.verifiesAdvice = false // the override does not cover the files of another store
 	r.refuse("prune -N 4"+printedOverride.FindString(r.refuse("prune -N 4", "chose --rebuild")), "now uses its address")
 }
 
