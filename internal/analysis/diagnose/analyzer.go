@@ -224,6 +224,9 @@ type analyzer struct {
 
 	// ownLimit is the finding about a limit of ebb that blocks the most Regions, or nil.
 	ownLimit *findingBuilder
+
+	// hasPredictedScaleOutError is set once a finding has that warning, so that a report has it only once.
+	hasPredictedScaleOutError bool
 }
 
 var defaultSchedule = cluster.ScheduleConfig{

@@ -94,9 +94,11 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 // store first, and then fails to rewrite the configuration of all other nodes (measured with tiup 1.16.5).
 func (a *analyzer) predictScaleOutError(f *findingBuilder) {
 	dead := a.all.filter(func(s *cluster.Store) bool { return a.isHostDead(s) && a.topologyNode(s) != nil })
-	if dead == nil {
+	if dead == nil || a.hasPredictedScaleOutError {
 		return
 	}
+
+	a.hasPredictedScaleOutError = true
 
 	f.addDanger(fmt.Sprintf(`while %s is unreachable, tiup cluster scale-out adds a store, but ends with "init config failed". `+
 		"Do not repeat it; verify that the new store is Up: %v", cluster.HostOf(dead[0].Address), a.command(advice.Display)))
