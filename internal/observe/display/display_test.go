@@ -5,9 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/pdhealth"
-	"ebb/internal/engine/job"
-	"ebb/internal/observe/jobview"
 	"ebb/internal/observe/probe"
 	"ebb/internal/state"
 	"ebb/internal/testing/clustertest"
@@ -25,9 +24,9 @@ func TestPruneIsAdvisedOnlyIfSafeAndNeeded(t *testing.T) {
 	clean := state.RemovedHosts{"5": {ID: 5, Clean: true}}
 	dirty := state.RemovedHosts{"5": {ID: 5}}
 
-	pruning := []jobview.StoreView{{StoreSpec: job.StoreSpec{ID: 5, Target: job.Removed}, Phase: job.Tombstone}}
-	running := []jobview.JobView{{Job: new(job.Job), State: jobview.Running, Stores: pruning}}
-	interrupted := []jobview.JobView{{Job: new(job.Job), State: jobview.Interrupted, Stores: pruning}}
+	running := advice.Works{5: {Job: "a", RunBy: "alice", Prunes: true}}
+	interrupted := advice.Works{5: {Job: "a", Prunes: true}}
+	rebuilding := advice.Works{5: {Job: "a", Rebuilds: true}}
 	replaced := clustertest.Snapshot(store, cluster.Store{ID: 6, Address: store.Address})
 
 	for _, test := range []struct {
@@ -39,12 +38,13 @@ func TestPruneIsAdvisedOnlyIfSafeAndNeeded(t *testing.T) {
 		{"no Region is left", listed, Inventory{EarlyTombstones: empty}, true},
 		{"one Region is left", listed, Inventory{EarlyTombstones: regions{5: {Regions: 1}}}, false},
 		{"the Regions were not read", listed, Inventory{}, false},
-		{"a job will prune it", listed, Inventory{EarlyTombstones: empty, Jobs: interrupted}, false},
+		{"a job will prune it", listed, Inventory{EarlyTombstones: empty, Works: interrupted}, false},
+		{"a rebuild keeps the node", listed, Inventory{EarlyTombstones: empty, Works: rebuilding}, false},
 		{"only in PD", unlisted, Inventory{EarlyTombstones: empty}, true},
 		{"a new store has its address", unlisted, Inventory{EarlyTombstones: empty, Snapshot: replaced}, false},
 		{"clean host", unlisted, Inventory{EarlyTombstones: empty, Removed: clean}, false},
-		{"running cleanup", unlisted, Inventory{EarlyTombstones: empty, Removed: dirty, Jobs: running}, false},
-		{"interrupted cleanup", unlisted, Inventory{EarlyTombstones: empty, Removed: dirty, Jobs: interrupted}, true},
+		{"running cleanup", unlisted, Inventory{EarlyTombstones: empty, Removed: dirty, Works: running}, false},
+		{"interrupted cleanup", unlisted, Inventory{EarlyTombstones: empty, Removed: dirty, Works: interrupted}, true},
 	} {
 		test.inv.Topology = new(topology.Topology)
 		test.inv.Snapshot = cmp.Or(test.inv.Snapshot, clustertest.Snapshot(store))
