@@ -121,7 +121,7 @@ func describeTarget(s jobview.StoreView) string {
 	case s.IsCancelled():
 		return "cancelled by " + s.Cancellation().Who()
 	case s.ApprovalEnded:
-		return "none: the store has returned"
+		return "approval ended"
 	case s.Target != job.Removed:
 	case s.Rebuild:
 		return "rebuilt"

@@ -194,13 +194,19 @@ func (o *Observation) HasApprovalEnded(j *Job, s *StoreSpec) bool {
 	return !store.PhysicallyDestroyed || o.ApprovedAt[s.ID].After(s.ApprovedAt)
 }
 
+// isOvertaken reports whether PD has dropped a store that a force-remove has never marked. Something else has removed
+// it, and the record that showed the end of the approval is gone.
+func (o *Observation) isOvertaken(j *Job, s *StoreSpec) bool {
+	return j.Command == change.OpForceRemove && o.Stores[s.ID] == nil && !j.Status.Stores[s.Key()].Phase.HasReached(Offline)
+}
+
 // Remaining returns the stores of a job that have not reached their target phase and are still approved.
 // The job is finished if there are none.
 func (o *Observation) Remaining(j *Job) []StoreSpec {
 	var remaining []StoreSpec
 
 	for _, s := range j.Spec.Stores {
-		isWithdrawn := s.IsCancelled() || o.HasConflict(j, &s) || o.HasApprovalEnded(j, &s)
+		isWithdrawn := s.IsCancelled() || o.HasConflict(j, &s) || o.HasApprovalEnded(j, &s) || o.isOvertaken(j, &s)
 		if !isWithdrawn && !o.Phase(j, &s).HasReached(s.Target) {
 			remaining = append(remaining, s)
 		}

@@ -253,6 +253,12 @@ func (p *Pass) admitStep(ctx context.Context, lock *clusterLock, plan *change.Pl
 		return err
 	}
 
+	if rules[step.Kind].needsSilence {
+		if err := p.checkSilentSinceApproval(ctx); err != nil {
+			return err
+		}
+	}
+
 	// A repair must not wait for tiup, so the edit of the topology is skipped. The scale-in repeats it later.
 	if step.Kind == change.StepMarkOffline {
 		if err := p.Session.CheckTiupIdle(ctx); err != nil {

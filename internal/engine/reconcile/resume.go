@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"context"
 	"fmt"
 
 	"ebb/internal/analysis/advice"
@@ -63,8 +64,13 @@ func (r *Reconciler) PrepareResume(jobs *Jobs, j *job.Job) (*JobRequest, error) 
 
 // CheckStillApproved returns a refusal if the approval of one of the stores of a job has ended, as of the latest session.
 func (r *Reconciler) CheckStillApproved(jobs *Jobs, j *job.Job, stores ...job.StoreSpec) error {
+	return r.checkApprovedAt(r.session.Snap.Stores, jobs, j, stores)
+}
+
+// checkApprovedAt implements [Reconciler.CheckStillApproved] for the given records of PD.
+func (r *Reconciler) checkApprovedAt(records []cluster.Store, jobs *Jobs, j *job.Job, stores []job.StoreSpec) error {
 	now := jobs.Observation
-	now.Stores = cluster.IndexStores(r.session.Snap.Stores)
+	now.Stores = cluster.IndexStores(records)
 
 	for _, s := range stores {
 		if !now.HasApprovalEnded(j, &s) {
@@ -79,4 +85,21 @@ func (r *Reconciler) CheckStillApproved(jobs *Jobs, j *job.Job, stores ...job.St
 	}
 
 	return nil
+}
+
+// checkSilentSinceApproval returns an error if a store of a resumed job has sent a heartbeat since the job was
+// approved. That can have happened after [Reconciler.CheckStillApproved], during a prompt or the wait for the lock. The
+// fence compares the heartbeats with its own first observation, which is enough only for a new approval.
+func (p *Pass) checkSilentSinceApproval(ctx context.Context) error {
+	q := p.r.op.Job
+	if q == nil || q.Resumed == nil {
+		return nil
+	}
+
+	stores, _, err := p.Session.PD.Stores(ctx)
+	if err != nil {
+		return err
+	}
+
+	return p.r.checkApprovedAt(stores, q.Jobs, q.Resumed, q.Resumed.Spec.Stores)
 }

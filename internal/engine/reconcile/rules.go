@@ -17,6 +17,8 @@ type rule struct {
 	lock   lockUse
 	// isIrreversible saves PD's metadata before the change.
 	isIrreversible bool
+	// needsSilence is set for a step of a force-remove, whose approval ends with the next heartbeat of the store.
+	needsSilence bool
 	// isUndo is set for a step that only undoes a scale-in. A store loses Regions for as long as such a step waits,
 	// so it also runs if etcd stores neither the audit entry nor the lock, or another tool has PD's maintenance lock.
 	isUndo bool
@@ -60,10 +62,11 @@ var rules = map[change.Kind]rule{
 	change.StepSetSpeed:    {covers: isShown, lock: unlocked},
 
 	change.StepFence: {
-		covers: func(s subject) bool { return s.isShownBy(change.OpFence) || s.isForceRemoved() },
-		lock:   lockedChecks,
+		covers:       func(s subject) bool { return s.isShownBy(change.OpFence) || s.isForceRemoved() },
+		lock:         lockedChecks,
+		needsSilence: true,
 	},
-	change.StepForceDelete: {covers: subject.isForceRemoved, isIrreversible: true},
+	change.StepForceDelete: {covers: subject.isForceRemoved, isIrreversible: true, needsSilence: true},
 	change.StepRemovePeer:  {covers: isShown, lock: lockedOrphans, isIrreversible: true},
 
 	// These steps are short. They hold the lock, so that no other rebuild starts the new store during a move.

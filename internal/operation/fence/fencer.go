@@ -156,8 +156,11 @@ func (f *Store) runStep(ctx context.Context) (note string, err error) {
 	default:
 		err = fmt.Errorf("%s is %s: %w", f, f.verdict, err)
 
-		if !all.Fallback.IsZero() && !f.lastHeartbeat.IsZero() { // the store is silent, so its host is the obstacle
+		switch isSilent := !f.lastHeartbeat.IsZero(); {
+		case isSilent && !all.Fallback.IsZero(): // its host is the obstacle
 			err = &change.PersistentError{Err: err, Remediation: advice.OneOf(all.Fallback, advice.FromError(err, advice.Advice{})).Line()}
+		case !isSilent && f.verdict == Alive: // a repetition would be refused
+			err = &change.PersistentError{Err: err, Remediation: advice.FromError(err, advice.Text("leave the store running")).Line()}
 		}
 	}
 
