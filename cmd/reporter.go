@@ -415,13 +415,16 @@ func (r *reporter) recountReplicas(ctx context.Context, sess *session.Session) {
 		return
 	}
 
-	if count := diagnose.CountReplicas(ctx, sess.PD, snap); count.IsLacking() {
-		r.ConcludeRepair(count, nil)
-		return
-	}
+	count := diagnose.CountReplicas(ctx, sess.PD, snap)
 
-	r.replicas = &loss.Replicas{NoMajority: new(0)}
-	r.env.notifier.concludeRepair([]string{"no Region lacks a replica because of a failed store"})
+	switch mayHang := cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool { return s.CanHang(snap.ReadAt) }); {
+	case count.IsLacking():
+		r.ConcludeRepair(count, nil)
+
+	case mayHang == nil && !count.IsEstimate: // this snapshot does not tell a hung disk from a slow one
+		r.replicas = count
+		r.env.notifier.concludeRepair([]string{"no Region lacks a replica because of a failed store"})
+	}
 }
 
 // showLimits reports a change in the state of ebb's store limits. A live frame has the current state instead.

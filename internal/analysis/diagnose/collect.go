@@ -97,9 +97,9 @@ type collector struct {
 	denied  []cluster.KeyRange
 	overdue map[cluster.RegionID]cluster.Operator
 
-	// replicas is nil if the replicas are not counted. isCountIncomplete is set if a list for it could not be read.
-	replicas          *loss.ReplicaCounter
-	isCountIncomplete bool
+	// replicas is nil if the replicas are not counted. The flags are set if a list for the count could not be read.
+	replicas                                *loss.ReplicaCounter
+	isStoreListUnread, isMissPeerListUnread bool
 
 	wg     sync.WaitGroup
 	mu     sync.Mutex
@@ -133,7 +133,10 @@ func Collect(
 		c.samplePendingPeers()
 		c.startReplicaCount(ctx)
 		c.readRegions(ctx, nil, sharedMachineReplicaLimit)
-		c.finishReplicaCount()
+
+		if count := c.finishReplicaCount(); count.IsLacking() || loss.FailedStores(c.Snapshot) != nil {
+			c.Replicas = count
+		}
 	}
 
 	c.finishSurvey(ctx, &c.Subjects)

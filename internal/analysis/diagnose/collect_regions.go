@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"iter"
 	"maps"
@@ -204,13 +205,9 @@ func (c *collector) visitStores(ctx context.Context) {
 	})
 }
 
-// CountReplicas counts the Regions that lack live replicas, as a diagnosis does. It sends no request, and returns
-// nil, if no store has failed. It returns an estimate if the Regions cannot be read, or not quickly.
+// CountReplicas counts the Regions that lack live replicas, as a diagnosis does. It returns an estimate if the Regions
+// cannot be read, or not quickly.
 func CountReplicas(ctx context.Context, pd Reader, snap *cluster.Snapshot) *loss.Replicas {
-	if len(loss.FailedStores(snap)) == 0 {
-		return nil
-	}
-
 	c := newCollector(pd, snap, CollectOptions{})
 	if stats, err := pd.RegionStats(ctx); err == nil {
 		c.Stats = *stats
@@ -222,9 +219,8 @@ func CountReplicas(ctx context.Context, pd Reader, snap *cluster.Snapshot) *loss
 
 	c.startReplicaCount(ctx)
 	c.visitStores(ctx)
-	c.finishReplicaCount()
 
-	return c.Replicas
+	return c.finishReplicaCount()
 }
 
 // startReplicaCount registers the visitors that count the live replicas, and starts to read the Regions that miss peers.
@@ -238,17 +234,18 @@ func (c *collector) startReplicaCount(ctx context.Context) {
 	c.wg.Go(func() { c.readLacking(c.pd.RegionsMissingPeers(ctx)) })
 }
 
-// finishReplicaCount sets Replicas, after the visitors have run.
-func (c *collector) finishReplicaCount() {
+// finishReplicaCount returns the count, after the visitors have run.
+func (c *collector) finishReplicaCount() *loss.Replicas {
 	c.wg.Wait()
 
-	switch {
-	case c.isCountIncomplete:
-		c.Replicas = loss.EstimateReplicas(c.Snapshot, c.Stats.Regions)
-	case c.replicas.IsLacking() || len(c.replicas.FailedStores) > 0:
-		c.Replicas = c.replicas.Replicas
-		c.Replicas.IsEstimate = c.Stats.Regions == 0 || !c.wasRead(FieldRegionGaps, fieldLacking)
+	if c.isStoreListUnread {
+		return loss.EstimateReplicas(c.Snapshot, c.Stats.Regions)
 	}
+
+	count := c.replicas.Result()
+	count.IsEstimate = c.isMissPeerListUnread || !c.wasRead(FieldRegionGaps)
+
+	return count
 }
 
 // addMissingVotes records why a Region has no live majority, if it has none.
@@ -290,7 +287,7 @@ func (c *collector) discardPartialCounts(ids []cluster.StoreID, err error) {
 		delete(c.Bound, s.ID)
 
 		if slices.Contains(loss.FailedStores(c.Snapshot), s) {
-			c.isCountIncomplete = true
+			c.isStoreListUnread = true
 		}
 
 		if c.WrongEngine[s.ID] != nil {
@@ -370,27 +367,25 @@ const (
 // readLacking evaluates the under-replicated Regions. It skips the request if the list could be long, such
 // as after max-replicas was raised in a large cluster, because PD builds the whole response in memory.
 func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
-	if c.Region == 0 && c.Replication != nil && c.Stats.Regions > smallClusterRegions {
-		missing := c.Stats.Regions * c.Replication.MaxReplicas
-
-		for id, peers := range c.Stats.PeerCount {
-			if s := c.byID[id]; s == nil || s.Engine() == cluster.TiKV {
-				missing -= peers
-			}
-		}
-
-		if missing <= 0 || missing > maxLackingReplicas { // TiFlash may lack any number of replicas
-			c.Absent[fieldLacking] = "PD would have to list too many Regions"
-		}
+	// Preflight checks do not depend on the list, but the count of the replicas of a repair does.
+	isEvaluated := c.Absent[fieldLacking] == ""
+	if !isEvaluated && loss.FailedStores(c.Snapshot) == nil {
+		return
 	}
 
-	if c.Absent[fieldLacking] != "" {
+	if c.mayLackManyReplicas() {
+		c.Absent[fieldLacking] = cmp.Or(c.Absent[fieldLacking], "PD would have to list too many Regions")
 		return
 	}
 
 	survey := c.newModel().NewSurvey()
+
 	for r, err := range list {
-		if c.recordError(fieldLacking, err) {
+		if c.isMissPeerListUnread = err != nil; err != nil {
+			if isEvaluated {
+				c.recordError(fieldLacking, err)
+			}
+
 			return
 		}
 
@@ -403,5 +398,24 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 		}
 	}
 
-	c.Lacking = survey.Forecast().Blocked
+	if isEvaluated {
+		c.Lacking = survey.Forecast().Blocked
+	}
+}
+
+// mayLackManyReplicas reports whether PD's list of the Regions that miss peers could be long.
+func (c *collector) mayLackManyReplicas() bool {
+	if c.Region != 0 || c.Replication == nil || c.Stats.Regions <= smallClusterRegions {
+		return false
+	}
+
+	missing := c.Stats.Regions * c.Replication.MaxReplicas
+
+	for id, peers := range c.Stats.PeerCount {
+		if s := c.byID[id]; s == nil || s.Engine() == cluster.TiKV {
+			missing -= peers
+		}
+	}
+
+	return missing <= 0 || missing > maxLackingReplicas // TiFlash may lack any number of replicas
 }

@@ -31,12 +31,12 @@ type Replicas struct {
 	// LackingTiFlash is the number of Regions with fewer live TiFlash replicas than their placement rules want.
 	LackingTiFlash int `json:"lacking_tiflash"`
 
-	// IsEstimate is set if the numbers are derived from the stores' Region counts. If several stores have failed,
-	// Lacking is then the lower bound, and LackingAtMost the upper one.
+	// IsEstimate is set if the numbers are derived from the stores' Region counts. If the Regions were not read,
+	// Lacking is the lower bound, and LackingAtMost the upper one.
 	IsEstimate    bool `json:"estimated"`
 	LackingAtMost int  `json:"lacking_at_most,omitempty"`
 
-	// FailedStores are the stores that have peers, but cannot vote. IsUnconfirmed is set if one of them sends no
+	// FailedStores are the stores that have peers of these Regions, but cannot vote. IsUnconfirmed is set if one of them sends no
 	// heartbeats, but may be serving.
 	FailedStores  []cluster.StoreID `json:"failed_stores,omitempty"`
 	IsUnconfirmed bool              `json:"unconfirmed,omitempty"`
@@ -77,10 +77,9 @@ func IsQuickToCount(snap *cluster.Snapshot) bool {
 	return peers <= maxListedPeers
 }
 
-// newReplicas returns a count without Regions. regions is the number of all Regions, or 0.
-func newReplicas(snap *cluster.Snapshot, regions int) *Replicas {
-	failed := lists.Where(FailedStores(snap), func(s *cluster.Store) bool { return s.RegionCount > 0 })
-	c := &Replicas{Regions: regions, FailedStores: cluster.StoreIDs(failed)}
+// setFailedStores sets the fields that describe the stores on which Regions lack a replica.
+func (c *Replicas) setFailedStores(snap *cluster.Snapshot, failed []*cluster.Store) {
+	c.FailedStores = cluster.StoreIDs(failed)
 	c.peers = c.countPeers(snap)
 
 	isRecent := true
@@ -95,8 +94,6 @@ func newReplicas(snap *cluster.Snapshot, regions int) *Replicas {
 	if !isRecent {
 		c.RecentSilence = 0
 	}
-
-	return c
 }
 
 func (c *Replicas) countPeers(snap *cluster.Snapshot) map[cluster.Engine]int {
@@ -114,46 +111,53 @@ func (c *Replicas) countPeers(snap *cluster.Snapshot) map[cluster.Engine]int {
 // EstimateReplicas derives the count from the store records, which do not show how the Regions of several stores
 // overlap. regions is the number of all Regions, or 0 if that is unknown.
 func EstimateReplicas(snap *cluster.Snapshot, regions int) *Replicas {
-	c := newReplicas(snap, regions)
-	c.IsEstimate = true
+	failed := lists.Where(FailedStores(snap), func(s *cluster.Store) bool { return s.RegionCount > 0 })
 
-	for _, s := range FailedStores(snap) {
-		if s.Engine() == cluster.TiKV {
-			c.Lacking = max(c.Lacking, s.RegionCount)
-		} else {
-			c.LackingTiFlash = max(c.LackingTiFlash, s.RegionCount)
+	c := &Replicas{Regions: regions, IsEstimate: true}
+	c.setFailedStores(snap, failed)
+
+	bounds := func(engine cluster.Engine) (least, most int) {
+		for _, s := range lists.Where(failed, func(s *cluster.Store) bool { return s.Engine() == engine }) {
+			least = max(least, s.RegionCount)
 		}
+
+		return least, max(least, min(c.peers[engine], cmp.Or(regions, c.peers[engine])))
 	}
 
-	if most := min(c.peers[cluster.TiKV], cmp.Or(regions, c.peers[cluster.TiKV])); most > c.Lacking {
-		c.LackingAtMost = most
-	}
+	c.Lacking, c.LackingAtMost = bounds(cluster.TiKV)
+	_, c.LackingTiFlash = bounds(cluster.TiFlash) // most tables have one TiFlash replica, so the stores do not overlap
 
 	return c
 }
 
 // A ReplicaCounter fills a [Replicas]. It is not safe for concurrent use.
 type ReplicaCounter struct {
-	*Replicas
+	count  Replicas
 	snap   *cluster.Snapshot
 	stores cluster.Stores
-	failed []*cluster.Store
+	// failed are all failed stores, and isMissed has those with a peer of a counted Region.
+	failed   []*cluster.Store
+	isMissed map[cluster.StoreID]bool
 	// rules is nil if they are unknown.
 	rules *cluster.RuleIndex
 }
 
 // NewReplicaCounter returns an empty count. regions is the number of all Regions, or 0 if that is unknown.
 func NewReplicaCounter(snap *cluster.Snapshot, regions int) *ReplicaCounter {
-	c := &ReplicaCounter{
-		Replicas: newReplicas(snap, regions),
+	return &ReplicaCounter{
+		count:    Replicas{Regions: regions, NoMajority: new(0)},
 		snap:     snap,
 		stores:   cluster.IndexStores(snap.Stores),
 		failed:   FailedStores(snap),
+		isMissed: make(map[cluster.StoreID]bool),
 		rules:    snap.RuleIndex(),
 	}
-	c.NoMajority = new(0)
+}
 
-	return c
+// Result returns the count, after the last call of Add.
+func (c *ReplicaCounter) Result() *Replicas {
+	c.count.setFailedStores(c.snap, lists.Where(c.failed, func(s *cluster.Store) bool { return c.isMissed[s.ID] }))
+	return &c.count
 }
 
 // Add counts a Region from the list of one of the [FailedStores] or, if store is 0, from PD's list of Regions that
@@ -169,7 +173,8 @@ func (c *ReplicaCounter) Add(r *cluster.Region, store cluster.StoreID) {
 	}
 
 	if c.lacksTiFlash(r, rules) {
-		c.LackingTiFlash++
+		c.count.LackingTiFlash++
+		c.markMissed(r, cluster.TiFlash)
 	}
 
 	verdict := cluster.EvaluateLoss(r, c.stores, nil, c.snap.ReadAt)
@@ -181,15 +186,24 @@ func (c *ReplicaCounter) Add(r *cluster.Region, store cluster.StoreID) {
 
 	switch {
 	case verdict.Safe == cluster.No:
-		*c.NoMajority++
+		*c.count.NoMajority++
 	case live >= wanted:
 		return
 	case verdict.Safe == cluster.Inconclusive:
-		c.MajorityUnknown++
+		c.count.MajorityUnknown++
 	}
 
-	c.Lacking++
-	c.addToGroup(live, wanted)
+	c.count.Lacking++
+	c.count.addToGroup(live, wanted)
+	c.markMissed(r, cluster.TiKV)
+}
+
+func (c *ReplicaCounter) markMissed(r *cluster.Region, engine cluster.Engine) {
+	for _, s := range c.failed {
+		if s.Engine() == engine && r.PeerOn(s.ID) != nil {
+			c.isMissed[s.ID] = true
+		}
+	}
 }
 
 // firstFailedStore returns the first failed store that has a peer of r, or 0.
@@ -364,7 +378,7 @@ func (c *Replicas) describeRegions(regions, most int, one, many string) string {
 
 func (c *Replicas) describeMajorities() string {
 	if c.NoMajority == nil {
-		return "their majorities were not checked"
+		return "ebb did not check their majorities"
 	}
 
 	lost := humanize.Count(*c.NoMajority) + humanize.PluralWord(*c.NoMajority, " has", " have") + " no majority"

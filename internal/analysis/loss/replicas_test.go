@@ -67,7 +67,7 @@ func count(snap *cluster.Snapshot, regions ...[]cluster.StoreID) *Replicas {
 		}
 	}
 
-	return counter.Replicas
+	return counter.Result()
 }
 
 func TestDescribeReplicas(t *testing.T) {
@@ -133,7 +133,7 @@ func TestEstimateIsRangeForSeveralStores(t *testing.T) {
 		dead                 []cluster.StoreID
 		regions, least, most int
 	}{
-		{[]cluster.StoreID{1}, 100, 10, 0},
+		{[]cluster.StoreID{1}, 100, 10, 10},
 		{[]cluster.StoreID{1, 2}, 100, 10, 20},
 		{[]cluster.StoreID{1, 2}, 15, 10, 15},
 	} {

@@ -111,14 +111,24 @@ func Collect(ctx context.Context, sess *session.Session) (*Inventory, error) {
 	inv.Works = jobview.Works(ctx, sess, snap)
 	inv.Jobs, _, err = jobview.Load(ctx, sess, inv.Limits)
 
-	if report := inv.Leaving.Report; report == nil {
-		// This returns the result of the inspection above.
-		inv.Replicas = diagnose.CountReplicas(ctx, sess.PD, liveness.WeighProcesses(snap, probe.InspectSilentStores(ctx, sess, snap)))
-	} else if len(loss.FailedStores(snap)) > 0 {
-		inv.Replicas = report.Replicas
-	}
+	inv.Replicas = countReplicas(ctx, sess, inv.Leaving.Report)
 
 	return inv, err
+}
+
+// countReplicas returns the count of the diagnosis, which can be nil, or else makes one. It returns nil without a
+// request if no store has failed.
+func countReplicas(ctx context.Context, sess *session.Session, diagnosis *diagnose.Report) *loss.Replicas {
+	switch {
+	case loss.FailedStores(sess.Snap) == nil:
+		return nil
+	case diagnosis != nil:
+		return diagnosis.Replicas
+	}
+
+	hosts := probe.InspectSilentStores(ctx, sess, sess.Snap) // the session caches the inspection
+
+	return diagnose.CountReplicas(ctx, sess.PD, liveness.WeighProcesses(sess.Snap, hosts))
 }
 
 // readRemovedHosts returns the records of the removed stores, or nil if they cannot be read.

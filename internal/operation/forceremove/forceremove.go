@@ -11,7 +11,6 @@ import (
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
-	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -227,11 +226,11 @@ func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reco
 	planner.isRebuild = o.Rebuild
 	o.planner = planner
 
-	var forecast *placement.Forecast
+	var report *diagnose.Report
 
 	leaving := p.Stores.Except(reconcile.Store.HasLeft).IDs()
 	if !o.Rebuild {
-		planner.placementProblems, forecast = checkPlacement(ctx, sess, sess.Snap, leaving)
+		planner.placementProblems, report = checkPlacement(ctx, sess, sess.Snap, leaving)
 	}
 
 	plan, err := planner.buildPlan(ctx, pdctl)
@@ -240,11 +239,12 @@ func (o *removal) proposeWriteOff(ctx context.Context, p *reconcile.Pass) (*reco
 	}
 
 	if replaced := planner.listReplaced(); len(replaced) > 0 {
-		forecast = forecastWithNewStores(ctx, sess, leaving, replaced)
+		report = diagnoseWithNewStores(ctx, sess, leaving, replaced)
 	}
 
-	drain.PlanSpeed(sess, plan.Plan, forecast, o.Speed, true)
-	plan.Replicas = diagnose.CountReplicas(ctx, sess.PD, f.Cluster.Snap)
+	report = cmp.Or(report, new(diagnose.Report))
+	plan.Replicas = report.Replicas
+	drain.PlanSpeed(sess, plan.Plan, report.Forecast, o.Speed, true)
 
 	o.plan = plan
 	o.noteUnfenced(plan.WriteOff.Steps)

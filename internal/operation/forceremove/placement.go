@@ -9,7 +9,6 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
-	"ebb/internal/analysis/placement"
 	"ebb/internal/observe/evidence"
 	"ebb/internal/observe/probe"
 	"ebb/internal/session"
@@ -17,10 +16,10 @@ import (
 	"ebb/topology"
 )
 
-// checkPlacement runs the placement check of a scale-in. The forecast is nil if the Regions were not read.
+// checkPlacement runs the placement check of a scale-in. The report is nil if the Regions were not read.
 func checkPlacement(
 	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, ids []cluster.StoreID,
-) ([]finding.Finding, *placement.Forecast) {
+) ([]finding.Finding, *diagnose.Report) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
@@ -45,7 +44,7 @@ func checkPlacement(
 
 	report := diagnose.Run(ev)
 
-	return report.PlacementProblems(), report.Forecast
+	return report.PlacementProblems(), report
 }
 
 // listReplaced returns the stores whose address a new store will take, or has taken.
@@ -59,11 +58,12 @@ func (p *planner) listReplaced() (replaced []*cluster.Store) {
 	return replaced
 }
 
-// forecastWithNewStores returns the forecast for a cluster in which each replaced store has its successor, or nil.
-// Only the duration is meaningful: a successor that has not registered yet has an invented ID, and enough space.
-func forecastWithNewStores(
+// diagnoseWithNewStores returns the report for a cluster in which each replaced store has its successor, or nil. Only
+// its duration and its count of replicas are meaningful: a successor that has not registered yet has an invented ID,
+// and enough space.
+func diagnoseWithNewStores(
 	ctx context.Context, sess *session.Session, leaving []cluster.StoreID, replaced []*cluster.Store,
-) *placement.Forecast {
+) *diagnose.Report {
 	snap := *sess.Snap
 	snap.Stores, snap.Limits = slices.Clone(snap.Stores), maps.Clone(snap.Limits)
 	petabyte := cluster.Size{Bytes: 1 << 50, Known: true}
@@ -80,18 +80,18 @@ func forecastWithNewStores(
 			Capacity: petabyte, Available: petabyte,
 		})
 
-		// Setting the limit of all stores also sets that of new ones, which only a PD with default-store-limit shows.
+		// A new store gets PD's default-store-limit. If PD does not show that, the old store's limit is the best guess.
 		if limit, ok := snap.Limits[old.ID]; ok && snap.Schedule != nil && snap.Schedule.DefaultStoreLimit == nil {
 			snap.Limits[id] = limit
 		}
 	}
 
-	_, forecast := checkPlacement(ctx, sess, &snap, leaving)
+	_, report := checkPlacement(ctx, sess, &snap, leaving)
 
 	isInvented := func(id cluster.StoreID) bool { return sess.Snap.Store(id) == nil }
-	if forecast != nil && slices.ContainsFunc(forecast.LimitBottleneck.Stores, isInvented) {
-		forecast.LimitBottleneck.Stores = nil
+	if report != nil && slices.ContainsFunc(report.Forecast.LimitBottleneck.Stores, isInvented) {
+		report.Forecast.LimitBottleneck.Stores = nil
 	}
 
-	return forecast
+	return report
 }

@@ -31,7 +31,7 @@ type Plan struct {
 	RemainingStores []cluster.StoreID `json:"remaining_stores,omitempty"`
 	Steps           []Step            `json:"steps,omitempty"`
 	Findings        []finding.Finding `json:"findings,omitempty"`
-	// Replicas counts the Regions that lack live replicas. It is omitted if no store has failed, and is not part of
+	// Replicas counts the Regions that lack live replicas. It is omitted if no store has failed. It is not part of
 	// the digest.
 	Replicas *loss.Replicas `json:"replicas,omitempty"`
 	// Forecast is the forecast of a scale-in: the target stores and the minimum duration. It is nil for
