@@ -29,8 +29,8 @@ You can run this command from any machine. Without -N, ebb follows all stores
 that are being scaled in or rebuilt.
 
 While a store has failed, the first line counts the Regions that lack live
-replicas. If they have lacked them for a minute, and there is nothing to follow,
-ebb exits with 3.
+replicas. Without -N, ebb exits with 3 if they have lacked them for a minute,
+and there is nothing to follow.
 
 If Regions need repair, this command lifts the store limits that ebb has
 lowered, such as a pause. It does not lower them again.

@@ -95,7 +95,7 @@ func TestEveryCommandSeesRunningRebuild(t *testing.T) {
 		}
 
 		r.host.beforeRun = nil
-		r.expectRebuild(viewCommands[:2], 0, true)
+		r.expectRebuild(viewCommands, 0, true)
 
 		if code, _ := r.ebbWhileCopying("watch --timeout 4s -t " + r.topology); code != cmd.ExitInProgress {
 			t.Errorf("watch exits with %d during the fence", code)
@@ -119,6 +119,21 @@ func TestEveryCommandSeesRunningRebuild(t *testing.T) {
 	r.complete(rebuildCommand)
 }
 
+// Another store has taken the Regions, so nothing is missing, but the node stays fenced.
+func TestDiagnoseWarnsOfRebuildWithoutNewStore(t *testing.T) {
+	r := newRebuild(t)
+	r.addStore(5, "127.9.8.5", 20160)
+	r.interrupt("start-unit", 1, false)
+	r.ebb("watch -t " + r.topology)
+
+	if code, _ := r.ebb("diagnose --fail-on-warning -t " + r.topology); code != cmd.ExitRefused {
+		t.Errorf("diagnose exits with %d", code)
+	}
+
+	r.run("diagnose --jq .causes[].variant", true, "rebuild")
+	r.complete("resume")
+}
+
 func TestWatchFollowsRebuild(t *testing.T) {
 	r := newRebuild(t)
 	r.startCopying(" --timeout 20s")
@@ -129,9 +144,12 @@ func TestWatchFollowsRebuild(t *testing.T) {
 		}
 	}
 
-	if code, output := r.ebb("watch -t " + r.topology); code != cmd.ExitDone || strings.Contains(output, "ebb prune") {
+	code, output := r.ebb("watch -t " + r.topology)
+	if code != cmd.ExitDone || strings.Contains(output, "ebb prune") {
 		t.Errorf("watch exits with %d after the copy, or advises to prune the node of the new store", code)
 	}
+
+	r.deleteOldCopy(output)
 }
 
 func TestTuneSpeedsUpRebuild(t *testing.T) {

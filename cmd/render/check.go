@@ -56,6 +56,10 @@ func Check(o *ui.Output, r *check.Assessment, view change.View) {
 			o.Hang("", "This PD version does not report connectivity between stores. To check it, use --lost.")
 		}
 
+	case r.Loss.HasFailed:
+		o.Hang("", capitalize(these)+humanize.Inflect(len(r.Stores), " {has|have} already failed."))
+		Loss(o, r)
+
 	default:
 		Loss(o, r)
 	}

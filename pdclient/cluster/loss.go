@@ -232,6 +232,8 @@ type EarlyTombstone struct {
 	Needed RegionCount `json:"needed"`
 	// Recovered: an unsafe recovery has removed the store.
 	Recovered bool `json:"recovered,omitempty"`
+	// Replaced is set if a new store has the address, so that the process there is not this store's.
+	Replaced bool `json:"replaced,omitempty"`
 	// SingleVoter counts the Regions that have only one voter outside removed stores.
 	SingleVoter int `json:"single_voter,omitzero"`
 	// Stopped is the result of [Snapshot.SchedulingStopReason] if Recovered is set.
@@ -251,6 +253,11 @@ func EvaluateTombstone(
 	regions iter.Seq2[Region, error], id StoreID, stores Stores, now time.Time,
 ) (EarlyTombstone, error) {
 	var e EarlyTombstone
+
+	for _, s := range stores {
+		e.Replaced = e.Replaced || stores[id] != nil && s.ID != id && !s.Gone() && s.Address == stores[id].Address
+	}
+
 	for r, err := range regions {
 		if err != nil {
 			return e, fmt.Errorf("read the Regions of store %d: %w", id, err)
@@ -313,6 +320,8 @@ const (
 // Advice returns the remediation for the store's process and data.
 func (e *EarlyTombstone) Advice() string {
 	switch {
+	case e.Replaced:
+		return "keep its old data, and leave the new store at its address running; PD removes the peers"
 	case e.Recovered && e.Stopped != "":
 		return "keep its host off, and resume scheduling: PD adds no voters and removes no replicas while " +
 			e.Stopped

@@ -71,6 +71,15 @@ func checkPruneState(a *analyzer) {
 		return
 	}
 
+	for _, rebuild := range a.Works.Rebuilds(a.clusterArgs()) {
+		if rebuild.RunBy == "" && rebuild.NewStoreID == 0 {
+			a.reportStores(warning, a.stores(rebuild.StoreID).filter((*cluster.Store).Gone), a.describeHeartbeat,
+				"%s is Tombstone, but its rebuild has not started the new store").
+				withVariant("rebuild").
+				withAdvice(rebuild.Advise(a.clusterArgs()))
+		}
+	}
+
 	var pruning, tombstones, back, inherited, unmarked storeList
 
 	for _, s := range a.unreported(a.all) {

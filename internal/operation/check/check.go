@@ -51,7 +51,7 @@ type Assessment struct {
 	Loss    LossAssessment        `json:"loss"`
 	// Replicas counts the Regions that lack live replicas now. It is omitted if no store has failed.
 	Replicas *loss.Replicas `json:"replicas,omitempty"`
-	// Rebuilds lists the checked stores that are being rebuilt.
+	// Rebuilds lists the unfinished rebuilds whose old or new store is checked.
 	Rebuilds []advice.RebuildStatus `json:"rebuilds,omitempty"`
 	// Cancellations protect the stores. A scale-in needs --override with their IDs.
 	Cancellations job.Protections `json:"cancellations,omitempty"`
@@ -184,6 +184,9 @@ func (p *planner) offerRepair(findings []finding.Finding) {
 	}
 }
 
+// VariantDestroyed identifies the warning that a leaving store is marked as destroyed.
+const VariantDestroyed = "destroyed"
+
 // checkStoreState checks that the state of a store allows a scale-in.
 func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 	const copies = "; PD will copy the Regions that still have a majority from their other replicas"
@@ -199,7 +202,7 @@ func (p *planner) checkStoreState(s *cluster.Store) finding.Finding {
 		f.Remediation = p.Request.AdviseOnTombstone(s.ID,
 			advice.New("to clean up its host, if needed: %v", advice.Prune.On(p.Request.ClusterArgs, s.ID)))
 	case s.Leaving() && s.PhysicallyDestroyed:
-		f.Variant = "destroyed"
+		f.Variant = VariantDestroyed
 		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"
 	case s.Leaving():
 		f.Result, f.Summary = finding.OK, "is already being scaled in"

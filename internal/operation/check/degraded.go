@@ -34,7 +34,12 @@ func (p *planner) checkDegraded(failed []*cluster.Store) []finding.Finding {
 		return nil
 	}
 
-	stores := cluster.StoresText(ids)
+	stores, way := cluster.StoresText(ids), "let PD replace the peers"
+
+	isDestroyed := func(id cluster.StoreID) bool { return p.Snap.Store(id).PhysicallyDestroyed }
+	if recoverable := lists.Without(ids, isDestroyed); len(recoverable) > 0 {
+		way = "recover " + cluster.StoresText(recoverable) + ", or " + way
+	}
 
 	return []finding.Finding{{
 		Name:    RiskDegraded,
@@ -42,7 +47,7 @@ func (p *planner) checkDegraded(failed []*cluster.Store) []finding.Finding {
 		Risk:    RiskDegraded,
 		Stores:  ids,
 		Summary: fmt.Sprintf(humanize.Inflect(len(ids), "%s {has|have} failed, and still {has|have} peers"), stores),
-		Remediation: advice.New("first recover %s, or let PD replace the peers; for details: %v",
-			stores, advice.Diagnose.On(p.Request.ClusterArgs)),
+		Remediation: advice.New("first %s; for details: %v",
+			way, advice.Diagnose.On(p.Request.ClusterArgs)),
 	}}
 }

@@ -78,7 +78,7 @@ func EvaluateStores(
 	report := newReport(sess.Snap, diagnose.Run(ev), losses, tables, req)
 	report.Cancellations = readCancellations(ctx, sess, nodes)
 	report.Rebuilds = lists.Where(jobview.Works(ctx, sess, sess.Snap).Rebuilds(sess.ClusterArgs), func(r advice.RebuildStatus) bool {
-		return slices.Contains(ids, r.StoreID)
+		return slices.Contains(ids, r.StoreID) || slices.Contains(ids, r.NewStoreID)
 	})
 
 	if len(opts.Hosts) > 0 {

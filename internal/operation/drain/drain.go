@@ -219,7 +219,7 @@ func (m *Monitor) observeLimits(own *limits.State) {
 		raised[l.Key] = l.Rate
 	}
 
-	if !maps.Equal(raised, m.raised) { // and on the speed
+	if !maps.Equal(raised, m.raised) { // the remaining time also depends on the speed
 		m.raised = raised
 		m.requestDiagnosis()
 	}
@@ -318,6 +318,10 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, latest *clust
 	report, err := evidence.Diagnose(ctx, sess, snap, diagnose.CollectOptions{Stores: leaving})
 	if err != nil {
 		return
+	}
+
+	if spec := p.Spec(); spec.HasRebuild() { // it reports its own progress
+		report.Rebuilds = lists.Without(report.Rebuilds, func(r advice.RebuildStatus) bool { return m.watch.Has(r.StoreID) })
 	}
 
 	m.watch.Report, m.diagnosed = report, snap

@@ -323,6 +323,7 @@ func (b *rebuild) startNewStore(ctx context.Context, p *reconcile.Pass) error {
 	}
 
 	b.result.NewStoreID = b.successor.ID
+	p.Session.Env.Progressf("store %d has registered in place of store %d", b.successor.ID, old.ID)
 
 	hostCluster, err := p.HostCluster(ctx, b.removal.Fence.SSH)
 	if err != nil || hostCluster.Removed.Of(p.Stores[0].ID).Abandoned {

@@ -18,6 +18,7 @@ import (
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
 // Preview adds to the plan of a scale-in the teardowns that follow once the stores of a pass are Tombstone. It runs
@@ -30,6 +31,11 @@ func (pr *Pruner) Preview(
 ) (approved []job.StoreSpec, recordIdentity func(context.Context) error, err error) {
 	for _, s := range p.Stores {
 		if s.Node.Instance == nil && !s.HasLeft() && !pr.Request.DecisionFor(s).Entry.LeaveFiles {
+			if successor := topology.Successor(p.Session.Snap.Stores, s.Node.Store); successor != nil {
+				return nil, nil, failure.InvalidInput.New(fmt.Sprintf("prune store %d: its host now belongs to %s", s.ID, successor),
+					advice.New("to wait until it is Tombstone: %v", advice.Watch.On(p.Session.ClusterArgs, s.ID)).Line())
+			}
+
 			return nil, nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("%s is not in the topology, so ebb cannot determine which data --prune would delete", s.Node.Name()),
 				fmt.Sprintf("scale it in without --prune; then run %v, which searches the host for the data",

@@ -181,6 +181,8 @@ func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *r
 	}
 
 	if o.request == nil {
+		// How a store has come to leave does not matter for its speed.
+		plan.Findings = lists.Without(plan.Findings, func(f finding.Finding) bool { return f.Variant == check.VariantDestroyed })
 		plan.View.IsSpeedOnly = true
 		question = "Speed up the scale-in"
 

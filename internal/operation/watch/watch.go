@@ -56,14 +56,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 	}
 
 	if len(nodes) == 0 {
-		replicas := diagnose.CountReplicas(ctx, sess.PD, sess.Snap)
-		opts.Reporter.ConcludeRepair(replicas, jobview.Works(ctx, sess, sess.Snap).Rebuilds(sess.ClusterArgs))
-
-		if err != nil {
-			return err
-		}
-
-		return reportIdle(ctx, r, names, replicas)
+		return reportIdle(ctx, r, names, opts.Reporter, err)
 	}
 
 	monitor, started := &drain.Monitor{Interval: opts.Interval}, sess.Env.Now()
@@ -86,27 +79,33 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 func awaitFence(ctx context.Context, sess *session.Session, names []string, opts Options) (waited time.Duration, _ error) {
 	named, _ := sess.FindNodes(names) // findLeaving reports a wrong name
 
-	isFenced := func(rebuild advice.RebuildStatus) bool {
+	isAwaitingFence := func(rebuild advice.RebuildStatus) bool {
 		s := sess.Snap.Store(rebuild.StoreID)
 		isSelected := len(names) == 0 || slices.Contains(session.NodeNames(named), rebuild.StoreID.String())
 
-		return isSelected && rebuild.RunBy != "" && s != nil && s.State == cluster.Up
+		return isSelected && rebuild.RunBy != "" && sess.Snap.Has(s, cluster.Silent) && s.State == cluster.Up
 	}
 
+	var rebuilds []advice.RebuildStatus
+
 	for ; ; waited += opts.Interval {
-		fenced := lists.Where(jobview.Works(ctx, sess, sess.Snap).Rebuilds(sess.ClusterArgs), isFenced)
-		if len(fenced) == 0 {
+		if works := jobview.Works(ctx, sess, sess.Snap); works != nil { // otherwise the last read of the jobs counts
+			rebuilds = works.Rebuilds(sess.ClusterArgs)
+		}
+
+		if rebuilds = lists.Where(rebuilds, isAwaitingFence); len(rebuilds) == 0 {
 			return waited, nil
 		}
 
 		if waited == 0 {
-			for _, text := range append(diagnose.CountReplicas(ctx, sess.PD, sess.Snap).Describe(), fenced[0].String()) {
+			for _, text := range append(countReplicas(ctx, sess).Describe(), rebuilds[0].String()) {
 				sess.Env.Progressf("%s", text)
 			}
 		}
 
 		if opts.Timeout > 0 && waited >= opts.Timeout {
-			return waited, failure.InProgress.New("timed out; "+fenced[0].String(), fenced[0].Advise(sess.ClusterArgs).Line())
+			opts.Reporter.ConcludeRepair(countReplicas(ctx, sess), rebuilds)
+			return waited, failure.InProgress.New("timed out; the rebuild continues", rebuilds[0].Advise(sess.ClusterArgs).Line())
 		}
 
 		if err := cmp.Or(sess.Env.Sleep(ctx, opts.Interval), sess.Refresh(ctx)); err != nil {
@@ -115,24 +114,39 @@ func awaitFence(ctx context.Context, sess *session.Session, names []string, opts
 	}
 }
 
-// reportIdle ends a watch that has nothing to follow. Without names, it returns an error if Regions have lacked
-// replicas for a minute, so that nobody takes the cluster for healthy.
-func reportIdle(ctx context.Context, r *reconcile.Reconciler, names []string, replicas *loss.Replicas) error {
+// countReplicas returns nil if no store has failed.
+func countReplicas(ctx context.Context, sess *session.Session) *loss.Replicas {
+	if loss.FailedStores(sess.Snap) == nil {
+		return nil
+	}
+
+	return diagnose.CountReplicas(ctx, sess.PD, sess.Snap)
+}
+
+// reportIdle ends a watch that has nothing to follow. refusal is set if the named stores are Up. Without names, it
+// returns an error if Regions have lacked replicas for a minute, so that nobody takes the cluster for healthy.
+func reportIdle(ctx context.Context, r *reconcile.Reconciler, names []string, reporter Reporter, refusal error) error {
 	sess := r.Session()
+	replicas, works := countReplicas(ctx, sess), jobview.Works(ctx, sess, sess.Snap)
+	reporter.ConcludeRepair(replicas, works.Rebuilds(sess.ClusterArgs))
+
+	needsAttention := replicas.IsLacking() && len(replicas.FailedStores) > 0 && replicas.RecentSilence == 0
+	hint := advice.New("to find the cause, and what to do: %v", advice.Diagnose.On(sess.ClusterArgs)).Line()
 
 	switch {
+	case refusal != nil && needsAttention:
+		return failure.AddHint(refusal, hint)
+	case refusal != nil:
+		return refusal
 	case len(names) > 0:
 		r.Env().Resultf("no scale-in is running for the named stores")
-
-	case replicas.IsLacking() && len(replicas.FailedStores) > 0 && replicas.RecentSilence == 0:
-		return failure.Refused.New("watch: no scale-in is running for the failed "+cluster.StoresText(replicas.FailedStores),
-			advice.New("to find the cause, and what to do: %v", advice.Diagnose.On(sess.ClusterArgs)).Line())
-
+	case needsAttention:
+		return failure.Refused.New("watch: no scale-in is running for the failed "+cluster.StoresText(replicas.FailedStores), hint)
 	default:
 		r.Env().Resultf("no scale-in is running")
 	}
 
-	unpruned := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
+	unpruned := sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone && !works[s.ID].Rebuilds })
 	unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
 
 	if len(unpruned) > 0 {
