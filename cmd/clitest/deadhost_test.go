@@ -46,7 +46,7 @@ func TestOnlyDisplayHurriesPastDeadHost(t *testing.T) {
 		pd.AddRegions(3, 1, 2, 3, 4)
 		pd.Silence(4, time.Hour)
 
-		if waited, output := runBesideDeadHost(t, pd, "display", topology); waited >= time.Second || !strings.Contains(output, "has not answered") {
+		if waited, output := runBesideDeadHost(t, pd, "display", topology); waited >= time.Second || !strings.Contains(output, "no response within") {
 			t.Errorf("display has waited for %v, and printed:\n%s", waited, output)
 		}
 

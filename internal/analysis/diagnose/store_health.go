@@ -92,7 +92,7 @@ func (a *analyzer) adviseRestoringZones() {
 				continue
 			}
 
-			a.adviseFirst(zone, advice.New("restore %s %s, where all TiKV hosts are dead", label, zone[0].Label(label)))
+			a.adviseFirst(zone, advice.New("restore %s %s, where all TiKV stores are dead", label, zone[0].Label(label)))
 			stores = stores.without(zone)
 		}
 	}
@@ -100,7 +100,7 @@ func (a *analyzer) adviseRestoringZones() {
 
 // isHostDead reports whether a store is dead, and its host is not known to respond.
 func (a *analyzer) isHostDead(s *cluster.Store) bool {
-	return a.Has(s, cluster.Dead) && a.Hosts[s.ID].State == ""
+	return a.Has(s, cluster.Dead) && a.Hosts[s.ID].State == "" && !a.Hosts[s.ID].IsReachable
 }
 
 // adviseFirst adds a first alternative to the findings that name one of the stores, or lack targets for its Regions.

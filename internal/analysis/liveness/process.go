@@ -25,6 +25,8 @@ type Process struct {
 
 	// Err is the reason the host could not be inspected.
 	Err string `json:"err,omitempty"`
+	// IsReachable is set with Err if the host has responded, for example by rejecting the login.
+	IsReachable bool `json:"reachable,omitempty"`
 
 	// State is the systemd state of the unit: "active", "activating", "inactive", "failed", "not-found" or
 	// "masked". Since is when the unit entered that state.

@@ -3,6 +3,7 @@ package probe
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	"ebb/internal/x/lists"
 	"ebb/internal/x/parallel"
 	"ebb/pdclient/cluster"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
@@ -150,7 +152,7 @@ func inspectProcess(
 	}
 
 	if sess.IsHurried && isHostSilent(ctx, sess, in) {
-		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, Err: fmt.Sprint("it has not answered within ", session.HurriedDialTimeout)}
+		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, Err: fmt.Sprint("no response within ", session.HurriedDialTimeout)}
 	}
 
 	var answer liveness.Process
@@ -161,20 +163,23 @@ func inspectProcess(
 	}
 
 	if err != nil {
-		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
+		isReachable := runner != nil || errors.Is(err, sshexec.ErrNoKey)
+		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, Err: err.Error(), IsReachable: isReachable}
 	}
 
 	return answer
 }
 
 // isHostSilent reports whether neither the SSH port nor the status port of an instance accepts or refuses a
-// connection. One port is not enough, because a firewall can drop either.
+// connection. One port is not enough, because a firewall can drop either. It returns false if a live store is silent
+// too, as behind a jump host.
 func isHostSilent(ctx context.Context, sess *session.Session, in *topology.Instance) bool {
-	ports := parallel.Map([]string{session.SSHAddress(in), in.StatusAddress}, func(address string) host.PortState {
-		return sess.ProbePort(ctx, address)
-	})
+	live := LiveAddresses(sess)
+	addresses := append([]string{session.SSHAddress(in), in.StatusAddress}, live[:min(len(live), 1)]...)
 
-	return ports[0] == host.PortSilent && ports[1] == host.PortSilent
+	isSilent := parallel.Map(addresses, func(address string) bool { return sess.ProbePort(ctx, address) == host.PortSilent })
+
+	return isSilent[0] && isSilent[1] && !slices.Contains(isSilent[2:], true)
 }
 
 // findStopper returns who stopped a store's unit with ebb at the given time, or "" if the audit log
