@@ -69,6 +69,8 @@ func (s store) followRepair(job *process, target store) {
 	s.expectReplicaCounts(exitInProgress)
 
 	tune := c.start("%s --yes", c.run("ebb diagnose lab --rules").printedCommand("--speed auto"))
+	tune.waitForOutput("Measuring write latency")
+
 	highestLimit := float64(comparisonLimit)
 
 	c.waitUntil("the replicas are replaced", func() bool {

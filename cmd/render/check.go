@@ -277,7 +277,7 @@ func candidateRow(c check.RatedStore) []ui.Cell {
 		if c.Regions == 0 {
 			took = "immediate"
 		} else if c.Estimate != nil {
-			took = formatEstimate(c.Estimate.TimeLeft)
+			took = humanize.FormatRoundedDown(c.Estimate.TimeLeft)
 		}
 	}
 

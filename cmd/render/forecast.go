@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
@@ -246,25 +245,18 @@ func describeRepair(view *change.View) []string {
 		repair.Estimate.Basis,
 	}
 
-	if repair.Doubt != "" {
-		sentences = append(sentences, "uncertain: "+repair.Doubt)
+	if repair.UnknownTimeReason != "" {
+		sentences = append(sentences, "uncertain: "+repair.UnknownTimeReason)
 	}
 
 	switch {
 	case view.Speed != "":
 		return sentences
-	case repair.Untunable != "":
-		return append(sentences, "ebb cannot raise the speed: "+repair.Untunable)
+	case repair.UntunableReason != "":
+		return append(sentences, "ebb cannot raise the speed: "+repair.UntunableReason)
 	}
 
 	return append(sentences, "to shorten the repair, use "+view.FormatOption(advice.Speed("auto")))
-}
-
-// formatEstimate formats a rounded duration for a context that already marks it as an estimate.
-func formatEstimate(d time.Duration) string {
-	amount, unit := humanize.RoundEstimate(d)
-
-	return amount + unit
 }
 
 // describeFaultTolerance describes the effect of one more failure on the moved Regions. It omits anything

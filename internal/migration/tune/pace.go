@@ -108,8 +108,7 @@ type slowdown struct {
 }
 
 // NewPace returns a controller that starts at speed 1. since is when an earlier, higher speed may have
-// ended, or the zero time. If that speed is unknown and inflates the baseline, the stores then appear less busy, which
-// prevents an increase until the next measurement.
+// ended, or the zero time. The baseline is measured only after the stores have recovered from that speed.
 func NewPace(since time.Time) Pace {
 	return Pace{speed: 1, since: since, measuring: true}
 }

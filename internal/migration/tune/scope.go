@@ -89,9 +89,9 @@ func CheckTunable(snap *cluster.Snapshot, leaving []cluster.StoreID, unlimited b
 		return err
 	}
 
-	isRepaired := func(s cluster.Store) bool { return slices.Contains(leaving, s.ID) && s.Silent(snap.ReadAt) }
+	isUnderRepair := func(s cluster.Store) bool { return slices.Contains(leaving, s.ID) && s.Silent(snap.ReadAt) }
 
-	byStore, unknown := Latencies(lists.Without(snap.Stores, isRepaired), snap.ReadAt)
+	byStore, unknown := Latencies(lists.Without(snap.Stores, isUnderRepair), snap.ReadAt)
 	if unknown != "" {
 		return errors.New(unknown)
 	}

@@ -24,7 +24,7 @@ func PlanSpeed(sess *session.Session, plan *change.Plan, forecast *placement.For
 	forecast = cmp.Or(forecast, new(placement.Forecast))
 	if isRepair {
 		plan.Estimate = forecast.RepairEstimate()
-		plan.View.Repair = &change.RepairView{Estimate: plan.Estimate, Doubt: forecast.UnknownTimeReason}
+		plan.View.Repair = &change.RepairView{Estimate: plan.Estimate, UnknownTimeReason: forecast.UnknownTimeReason}
 	}
 
 	isSupported := tune.CheckSupported(sess.Snap) == nil && sess.Snap.HasWriteLatency()
@@ -43,10 +43,13 @@ func PlanSpeed(sess *session.Session, plan *change.Plan, forecast *placement.For
 		}
 
 		if !isSupported && isRepair {
-			plan.View.Repair.Untunable = why
+			plan.View.Repair.UntunableReason = why
 		}
 
 		text = "not raised: " + why
+		if isSupported { // the tuner tries again
+			text = "not raised for now: " + why
+		}
 	}
 
 	if speed != job.DefaultSpeed {

@@ -73,9 +73,9 @@ func (o *removal) addTargetSteps(editor targetEditor, stores reconcile.Stores, s
 		step.Text = "once Tombstone, " + step.Text
 		step.Do = func(ctx context.Context) (string, error) { // the host can have got a new node during the wait
 			current := listTargets(&d, hostCluster.ReloadTopology(), goneWithIt)
-			isUnused := func(target string) bool { return slices.Contains(current, target) }
+			isStillRemovable := func(target string) bool { return slices.Contains(current, target) }
 
-			return editor.Step(&d, lists.Where(planned, isUnused)).Do(ctx)
+			return editor.Step(&d, lists.Where(planned, isStillRemovable)).Do(ctx)
 		}
 
 		s.In(spec).RemoveTargets = true

@@ -13,7 +13,6 @@ import (
 
 // A peer that has missed its own removal stays on a Tombstone store until TiKV notices that it is stale. The last copy of
 // a Region looks the same from outside, so nothing is deleted before the process reports no Regions.
-
 const (
 	// maxStalePeers is the highest number of Regions for which stale peers are a likelier cause than a mistaken PD.
 	maxStalePeers = 10

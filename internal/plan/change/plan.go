@@ -134,10 +134,10 @@ type View struct {
 type RepairView struct {
 	// Estimate is the time under the store limits, or nil if they do not determine it.
 	Estimate *placement.Estimate
-	// Doubt is why the store limits do not predict the time, or "".
-	Doubt string
-	// Untunable is why --speed auto cannot shorten the repair on this cluster, and what can; otherwise "".
-	Untunable string
+	// UnknownTimeReason is why the store limits do not predict the time, or "".
+	UnknownTimeReason string
+	// UntunableReason is why --speed auto cannot shorten the repair on this cluster, and what can; otherwise "".
+	UntunableReason string
 }
 
 // FormatOption returns a flag for a suggestion, after the name of its command if that is another one.

@@ -56,11 +56,18 @@ func FormatEstimate(d time.Duration) string {
 	return "about " + amount + unit
 }
 
-// FormatMinimum formats a lower bound of a duration, rounded like an estimate: "at least 7 min".
-func FormatMinimum(d time.Duration) string {
-	amount, unit := RoundEstimate(d)
+// FormatMinimum formats a lower bound of a duration, which is never rounded up: "at least 6 min".
+func FormatMinimum(d time.Duration) string { return "at least " + FormatRoundedDown(d) }
 
-	return "at least " + amount + unit
+// FormatRoundedDown formats a duration like an estimate, but rounds it down, and has seconds below a minute.
+func FormatRoundedDown(d time.Duration) string {
+	if d = d.Round(time.Second); d < time.Minute {
+		return FormatDuration(d)
+	}
+
+	amount, unit := RoundEstimate(d.Truncate(time.Minute))
+
+	return amount + unit
 }
 
 // RoundEstimate returns a rounded estimate in two parts: "2.5" and " min", or "1h23m" and "". The minimum
