@@ -59,12 +59,13 @@ var requiredRequests = map[string]string{
 	"GET /operators/records":                            "check",
 	"GET /admin/unsafe/remove-failed-stores/show":       "check force-remove orphans",
 
-	"GET /regions/store/*":     "check force-remove orphans prune",
-	"GET /regions/key":         "check force-remove orphans prune", // the last one is counted by hand
-	"GET /regions/range-holes": "check force-remove orphans prune",
-	"GET /regions/count":       "",
-	"GET /stats/region":        "orphans prune",
-	"POST /v3/kv/range":        "fence prune force-remove", // which hosts are clean, and which stores were cancelled
+	"GET /regions/store/*":         "check force-remove orphans prune",
+	"GET /regions/key":             "check force-remove orphans prune", // the last one is counted by hand
+	"GET /regions/range-holes":     "check force-remove orphans prune",
+	"GET /regions/count":           "",
+	"GET /regions/check/miss-peer": "", // for the count of the replicas, which is a note
+	"GET /stats/region":            "orphans prune",
+	"POST /v3/kv/range":            "fence prune force-remove", // which hosts are clean, and which stores were cancelled
 }
 
 // responseFaults are faults that make a response useless or stale.

@@ -131,7 +131,7 @@ func TestFilesOfDestroyedSuccessorStay(t *testing.T) {
 	r.failNewStore()
 	r.run("force-remove -N 9 --timeout 10s", false, "")
 
-	r.verifiesAdvice = false // the override does not cover the files of another store
+	r.exemptsOverrides = true // the override does not cover the files of another store
 	r.refuse("prune -N 4"+printedOverride.FindString(r.refuse("prune -N 4", "chose --rebuild")), "now uses its address")
 }
 

@@ -210,6 +210,8 @@ func TestRebuildFollowsDiagnosis(t *testing.T) {
 	r.complete(rebuildCommand)
 	r.complete("force-remove --rebuild -N " + r.store.Address)
 	r.run("prune", true, "Nothing to prune")
+
+	r.exemptsOverrides = true // no override reaches the files of the new store
 	r.refuse("prune -N "+r.store.Address, "protected")
 	r.refuse("prune -N 4"+printedOverride.FindString(r.refuse("prune -N 4", "chose --rebuild")), "now uses its address")
 	r.verify()
@@ -293,6 +295,8 @@ func TestRebuildProtectsUnregisteredStore(t *testing.T) {
 	r.isRegistrationHeld = true
 	r.run(rebuildCommand, false, "no new store has registered")
 	r.refuse(rebuildCommand, "no new store has registered")
+
+	r.exemptsOverrides = true // no override reaches the files of the new store
 
 	for _, line := range []string{"prune", "prune -N 4 --cleanup=never", "scale-in --prune -N 4", "force-remove -N " + r.store.Address} {
 		r.refuse(line, "chose --rebuild")
@@ -474,6 +478,7 @@ func TestRepeatedRebuildLeavesFailedNewStore(t *testing.T) {
 	r.complete(line)
 
 	r.pd.Silence(9, time.Hour)
+	r.exemptsOverrides = true // the log on the host does not prove the files of store 9
 	r.refuse(line, "protected")
 	r.verify()
 }

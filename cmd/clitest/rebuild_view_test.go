@@ -130,7 +130,7 @@ func TestDiagnoseWarnsOfRebuildWithoutNewStore(t *testing.T) {
 		t.Errorf("diagnose exits with %d", code)
 	}
 
-	r.run("diagnose --jq .causes[].variant", true, "rebuild")
+	r.run("diagnose --jq .causes[0].remediation", true, "ebb resume")
 	r.complete("resume")
 }
 

@@ -114,6 +114,9 @@ type Verifier struct {
 	Clusters []string
 	// World is where the dry runs take place. If it is nil, the commands are only parsed.
 	World *World
+	// ExemptsOverrides excuses a refused command that overrides a protection. ebb prints the override before it has
+	// run the checks of the store and its host, and those still apply.
+	ExemptsOverrides bool
 	// Output receives what the run prints.
 	Output ui.Buffer
 
@@ -187,6 +190,10 @@ func (v *Verifier) evaluate(r commandtest.Mention) (_ Outcome, detail string) {
 
 	if slices.Contains(r.Flags, "dry-run") {
 		return Exempt, "it is recommended for what it shows, which can be a refusal"
+	}
+
+	if v.ExemptsOverrides && slices.Contains(r.Flags, "override") {
+		return Exempt, "the test expects a check to refuse it"
 	}
 
 	for _, e := range exemptions {
