@@ -254,8 +254,10 @@ func EvaluateTombstone(
 ) (EarlyTombstone, error) {
 	var e EarlyTombstone
 
-	for _, s := range stores {
-		e.Replaced = e.Replaced || stores[id] != nil && s.ID != id && !s.Gone() && s.Address == stores[id].Address
+	if old := stores[id]; old != nil && old.Address != "" {
+		for _, s := range stores {
+			e.Replaced = e.Replaced || s.ID != id && !s.Gone() && s.Address == old.Address
+		}
 	}
 
 	for r, err := range regions {

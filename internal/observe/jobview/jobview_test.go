@@ -61,7 +61,7 @@ func TestWhatTheLastStoreWaitsFor(t *testing.T) {
 		runningID, want string
 	}{
 		{"Offline needs no process", specs{offline}, "b", "PD to migrate"},
-		{"rebuild", specs{{ID: 2, Target: job.Removed, Rebuild: true}}, "b", "its new store"},
+		{"rebuild", specs{{ID: 2, Address: "kv2:20160", Target: job.Removed, Rebuild: true}}, "b", "its new store"},
 		{"behind a leaving store", specs{offline, queued}, "a", "store 2"},
 		{"behind a Tombstone store", specs{tombstone, queued}, "a", "preflight checks"},
 		{"behind a cancellation", specs{stopper, queued}, "a", "a command without store 4"},
