@@ -248,7 +248,7 @@ linters:
               desc: this family is for tests
         no-terminal:
           list-mode: lax
-          files: ["$all", "!$test", "!**/cmd/**", "!**/internal/cli/{ui,tiupflag}/**", "!**/commandtest/**", "!**/playground/**", "!**/kube/**"]
+          files: ["$all", "!$test", "!**/cmd/**", "!**/internal/cli/{ui,tiupflag}/**", "!**/{advicetest,commandtest}/**", "!**/playground/**", "!**/kube/**"]
           deny:
             - pkg: ebb/cmd
               desc: the command line depends on the engine, not the reverse

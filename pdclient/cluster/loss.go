@@ -323,7 +323,7 @@ const (
 func (e *EarlyTombstone) Advice() string {
 	switch {
 	case e.Replaced:
-		return "keep its old data, and leave the new store at its address running; PD removes the peers"
+		return "keep its old data, and leave the new store at its address running"
 	case e.Recovered && e.Stopped != "":
 		return "keep its host off, and resume scheduling: PD adds no voters and removes no replicas while " +
 			e.Stopped

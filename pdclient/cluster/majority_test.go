@@ -263,3 +263,13 @@ func TestJudgeTombstone(t *testing.T) {
 		}
 	}
 }
+
+// After a rebuild, the process at the address of the old store is the new store.
+func TestEarlyTombstoneSparesSuccessor(t *testing.T) {
+	stores := IndexStores([]Store{{ID: 4, Address: "kv4:20160", State: Tombstone}, {ID: 9, Address: "kv4:20160"}})
+
+	e, err := EvaluateTombstone(func(func(Region, error) bool) {}, 4, stores, testNow)
+	if err != nil || e.Advice() == StopProcess {
+		t.Errorf("got %q, %v", e.Advice(), err)
+	}
+}

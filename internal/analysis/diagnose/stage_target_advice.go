@@ -30,7 +30,25 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 
 	h := groups[0]
 	stores := a.stores(slices.Compact(targets)...)
-	rule := a.ruleFor(h)
+	a.explainCauseOfNoTarget(f, groups, stores, cannot)
+
+	if !a.Tables[tableOf(h)].Gone {
+		a.predictScaleOutError(f)
+	}
+
+	f.Variant = "no-target"
+	if !slices.ContainsFunc(groups, a.isPersistent) {
+		f.Result, f.Variant, f.awaited = warning, "waits-for-target", stores
+	}
+
+	if h.Reason == placement.NoTarget {
+		f.withEvidence("config/rules: %s requires %s", a.ruleName(h), describeRule(a.ruleFor(h)))
+	}
+}
+
+// explainCauseOfNoTarget adds the summary and the remediations. stores are the targets that cannot take the replicas now.
+func (a *analyzer) explainCauseOfNoTarget(f *findingBuilder, groups blockedList, stores storeList, cannot string) {
+	h := groups[0]
 
 	explainUnhealthy := func(state string, fact func(*cluster.Store) string, remedies ...advice.Advice) {
 		f.Summary += " can go only to " + stores.String() + ", which " + humanize.Inflect(len(stores), state)
@@ -74,19 +92,6 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	default:
 		f.Summary = cannot + a.explainShortage(f, groups)
 		a.adviseLeavingSite(f, groups)
-	}
-
-	if !a.Tables[tableOf(h)].Gone {
-		a.predictScaleOutError(f)
-	}
-
-	f.Variant = "no-target"
-	if !slices.ContainsFunc(groups, a.isPersistent) {
-		f.Result, f.Variant, f.awaited = warning, "waits-for-target", stores
-	}
-
-	if h.Reason == placement.NoTarget {
-		f.withEvidence("config/rules: %s requires %s", a.ruleName(h), describeRule(rule))
 	}
 }
 

@@ -260,12 +260,12 @@ type Estimate struct {
 
 // RepairEstimate returns the estimate even if there is an UnknownTimeReason: the operator of a repair has to choose
 // a speed with whatever is known. It returns nil if no store limit applies, or if Regions are blocked.
-func (f *Forecast) RepairEstimate() *Estimate {
-	if f.CountBlocked(0) > 0 {
+func (fc *Forecast) RepairEstimate() *Estimate {
+	if fc.CountBlocked(0) > 0 {
 		return nil
 	}
 
-	return EstimateOf(f.LimitBottleneck.duration(), f.LimitBottleneck)
+	return EstimateOf(fc.LimitBottleneck.duration(), fc.LimitBottleneck)
 }
 
 // EstimateOf returns the estimate for duration d and its bottleneck, or nil if d rounds to zero seconds.

@@ -211,7 +211,7 @@ func (w *World) dryRun(args []string) (_ Outcome, detail string) {
 	if err != nil {
 		return Wrong, err.Error()
 	}
-	defer os.RemoveAll(stateHome)
+	defer func() { _ = os.RemoveAll(stateHome) }() // a leftover changes no result
 
 	err = os.CopyFS(stateHome, os.DirFS(w.StateHome))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
