@@ -87,6 +87,16 @@ func (s store) followRepair(job *process, target store) {
 
 	tune.expectExit(0)
 	job.expectExit(0)
+
+	// PD cannot delete a temporary limit, so ebb sets it to the configured one. It must expire before that one changes.
+	if limit, ok := target.temporaryLimit("add-peer"); ok && limit != comparisonLimit {
+		c.t.Errorf("tune has left the temporary add-peer limit %v", limit)
+	}
+
+	c.waitUntil("the temporary limit has expired", func() bool {
+		_, ok := target.temporaryLimit("add-peer")
+		return !ok
+	})
 }
 
 // compareDisplays returns the median durations of display, in alternating runs.
