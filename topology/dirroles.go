@@ -58,8 +58,12 @@ const (
 	// walFiles, manifestFiles and rocksDBFiles are from TiKV's RocksDB, file/filename.cc.
 	walFiles      = `([0-9]{6,7}|([013-9][0-9]|2[1-9])[0-9]{6,})\.log` // but not a date, such as 20260131.log
 	manifestFiles = `CURRENT|MANIFEST-[0-9]+|[0-9]+\.dbtmp`
-	rocksDBFiles  = diskFiles + `|` + walFiles + `|` + manifestFiles + `|IDENTITY|OPTIONS-[0-9]+(\.dbtmp)?|[0-9]+\.sst|LOG(\.old\.[0-9]+)?`
+	rocksDBData   = diskFiles + `|` + walFiles + `|` + manifestFiles + `|OPTIONS-[0-9]+(\.dbtmp)?|[0-9]+\.sst|LOG(\.old\.[0-9]+)?`
+	rocksDBFiles  = rocksDBData + `|IDENTITY`
 	infoLogFiles  = `(rocksdb|raftdb)` + rotated + `\.info(\.[0-9][-0-9T:.]*)?`
+
+	// tabletTrees are the databases of partitioned-raft-kv, one for each Region (TiKV 8.5, engine_traits/src/tablet.rs).
+	tabletTrees = `((split|merge-source|merge-in-progress)_)?[0-9]+_[0-9]+(\.tmp)?`
 
 	// TiFlash names tables and databases by their IDs.
 	tableTrees = `(\.?ks_[0-9]+_)?(t|db)_[0-9]+`
@@ -72,7 +76,7 @@ const (
 
 // dirLayouts is the one list of what ebb may delete. The topology, the inspection of a host and the removal all use it.
 //
-// A subdirectory with an everyday name, such as bin or tmp, is never among the Trees, so it loses only the entries
+// A subdirectory with an everyday name, such as bin, db or tmp, is never among the Trees, so it loses only the entries
 // that are listed for it. The sources are TiKV 6.5 and 8.5 (components/server/src, src/config/mod.rs), TiFlash 6.5 to
 // 8.5 (Server.cpp, PathPool.cpp, BaseDaemon.cpp) and tiup 1.16 (manager/deploy.go, spec/tiflash.go, task/tls.go).
 // The proxy of TiFlash is a TiKV, so its settings name directories of the component TiKV.
@@ -85,12 +89,18 @@ var dirLayouts = []dirLayout{
 			{Dir: "snap", Files: `((gen|rev)_[0-9]+_[0-9]+_|del_range_)[0-9]` + anyName},
 			{Dir: "raft-engine", Files: raftLogFiles},
 			{Dir: "raft", Files: rocksDBFiles, Trees: `titandb`},
+			{Dir: "tablets", Trees: tabletTrees},
+			{Dir: "db/archive", Files: walFiles},
+			{Dir: "db/raft-engine", Files: raftLogFiles},
+			{Dir: "db", Files: rocksDBData, Trees: `titandb`},
 			{Trees: `heap-[a-z0-9]{0,5}[A-Z][A-Za-z0-9]{0,5}`}, // six random characters; without a capital, it can be a word
 			{
 				Files: diskFiles + `|` + infoLogFiles +
 					`|(last|tmp)_tikv\.toml|panic_mark_file|(key|file)\.(dict|[0-9]+\.tmp)|MIGRATING-RAFT`,
-				Trees: `db|tablets|tablet_snap|snap_v2|log-backup-temp|(raft|raft-engine)\.REMOVE`,
+				Trees: `tablet_snap|snap_v2|log-backup-temp|(raft|raft-engine)\.REMOVE`,
 			},
+			// ebb has recorded this file, whereas last_tikv.toml is no proof without PD's record of the store.
+			{Dir: "db", Files: `IDENTITY`},
 		},
 	},
 	{
@@ -120,7 +130,7 @@ var dirLayouts = []dirLayout{
 	{
 		component: RoleTiKV, role: TabletDir, holdsData: true,
 		linkNames: []string{"tablets"},
-		entries:   []Entries{{Trees: `[0-9]+_[0-9]+`}},
+		entries:   []Entries{{Trees: tabletTrees}},
 	},
 	{
 		// Its subdirectories have the names of backup tasks, which ebb cannot recognize. They stay, and are reported.

@@ -70,7 +70,7 @@ var hostConditions = []hostCondition{
 	{name: "The data disk was wiped", script: stopUnit + `rm -r $data`},
 	{name: "The data directory is a mount point", script: `disk $data`},
 	{name: "A disk is mounted below the data directory", script: `disk $data/backup`},
-	{name: "A disk is mounted inside the database", script: `mkdir $data/db/old; echo 1 >$data/db/old/file; disk $data/db/old`, wantText: "mounted below"},
+	{name: "A disk is mounted inside the database", script: `disk $data/db/titandb`, wantText: "mounted below"},
 	{name: "The data directory is at the top level", prepare: (*removal).useTopLevelData, wantText: "/data1/backup/"},
 	{name: "The Raft log, the WAL and Titan have their own directories", prepare: (*removal).useSeparateDirs, wantText: "/mnt/raft/backup/"},
 	{name: "Only the host has the settings for those directories", wantText: "/mnt/titan/backup/", prepare: func(r *removal) {
@@ -118,7 +118,7 @@ var hostConditions = []hostCondition{
 	{name: "The parent of the data directory is a link", script: `relocate /tidb-data /mnt/nvme0`, wantText: "/mnt/nvme0/tikv-20160"},
 	{name: "The data and deploy directories are links", script: `relocate $data /mnt/data; relocate $deploy /mnt/deploy`},
 	{name: "The log directory is a link to shared logs", script: `relocate $deploy/log /mnt/log; echo 1 >/mnt/log/messages`},
-	{name: "The data directory contains links", script: `ln -s / $data/root; ln -s ${data}0 $data/db/old`, ownLink: finishData + "/db/old"},
+	{name: "The data directory contains links", script: `ln -s / $data/root; ln -s ${data}0 $data/db/titandb/old`, ownLink: finishData + "/db/titandb/old"},
 	{
 		name:     "The database is a link",
 		prepare:  func(r *removal) { r.addUnrelatedFiles(finishData + "/db") },

@@ -21,7 +21,8 @@ func ordinaryFiles() ownershiptest.Files {
 
 	for dir, names := range map[string]string{
 		finishData: `LOCK space_placeholder_file rocksdb.info raftdb.info rocksdb-2026-01-31T23-59-59.123.info db/000021.sst
-			db/titandb/000007.blob import/.temp/upload snap/gen_12_6_7_default.sst raft-engine/LOCK
+			db/000022.log db/MANIFEST-000005 db/OPTIONS-000007 db/LOCK db/archive/000019.log db/titandb/000007.blob
+			tablets/12_5/CURRENT tablets/split_14_5/CURRENT import/.temp/upload snap/gen_12_6_7_default.sst raft-engine/LOCK
 			raft-engine/0000000000000001.raftlog raft-engine/.raft_disk_fail_fast_probe.tmp`,
 		finishDeploy: `bin/tikv-server bin.old.v8.5.6/tikv-server conf/tikv.toml tls/ca.crt tls/tikv.pem log/tikv_stderr.log
 			log/tikv-2026-01-31T23-59-59.123.log`,
@@ -38,7 +39,7 @@ func ordinaryFiles() ownershiptest.Files {
 // unrelatedNames are everyday names, names that resemble those of a store, and names that attack a shell or a terminal.
 var unrelatedNames = []string{
 	"backup/backupmeta", "data/mysql/ibdata1", "tmp/dump.sql", "log/access.log", "bin/mysqld", "scripts/run_backup.sh",
-	"import/orders.csv", "archive/2025.tar", "raft-engine/notes",
+	"import/orders.csv", "archive/2025.tar", "raft-engine/notes", "db/mysql/ibdata1", "db/dump.sql", "tablets/inventory.xlsx",
 	"db.bak/CURRENT", "tikv.log.bak", "2026-report.log", "20260131.log", "heap-backup/file", "snap/rev2-schema.sql", "000099.log/file", "lock",
 	"-rf", "*", " ", "$(reboot)", "a'b\"c\\", "x\ndb", "LOCK\n", "\nend\n", "\x1b[2J", "\xff", ".hidden", "scripts/run_\n.sh",
 }

@@ -56,7 +56,7 @@ func (r *rebuild) runTiKV() {
 		return
 	}
 
-	if !r.host.has(finishData + "/db") {
+	if !r.host.has(finishData + "/db/IDENTITY") {
 		r.writeNewStore()
 	}
 
@@ -282,7 +282,7 @@ func TestRebuildContinuesAfterInterruption(t *testing.T) {
 
 func TestRebuildContinuesPartialMove(t *testing.T) {
 	r := newRebuild(t)
-	r.host.shell(`tool mv 'case "$*" in *./db*) exit 1 ;; esac; exec /bin/mv "$@"'`)
+	r.host.shell(`tool mv 'case "$*" in *./IDENTITY*) exit 1 ;; esac; exec /bin/mv "$@"'`)
 	r.run(rebuildCommand, false, "move the store's files")
 	r.host.shell(`[ -L $unit ]; [ ! -e $data/last_tikv.toml ]; rm /tools/mv`)
 	r.complete(rebuildCommand)
@@ -561,11 +561,27 @@ func TestRebuildKeepsLinkToDataDirectory(t *testing.T) {
 	r.host.shell(`[ -L $data ]; ls /mnt/data/db/IDENTITY`)
 }
 
-func TestRebuildWarnsOfLinkedDatabase(t *testing.T) {
+func TestRebuildKeepsLinkToDatabase(t *testing.T) {
 	r := newRebuild(t)
 	r.host.shell(`relocate $data/db /mnt/db`)
 	r.refuse(rebuildCommand, "move them aside yourself")
 
-	r.host.shell(`mv /mnt/db /mnt/old; mkdir /mnt/db`)
-	r.run(rebuildCommand, true, "the new store will not use /mnt/db")
+	r.host.shell(`mv /mnt/db /mnt/old; mkdir /mnt/db; ln -sfn ../../mnt/db $data/db`)
+	r.run(rebuildCommand, true, "")
+	r.host.shell(`[ -L $data/db ]; ls /mnt/db/IDENTITY`)
+}
+
+func TestRebuildWarnsOfLinkThatMoves(t *testing.T) {
+	r := newRebuild(t)
+	r.host.shell(`mkdir /mnt/titan; rm -rf $data/db/titandb; ln -s /mnt/titan $data/db/titandb`)
+	r.run(rebuildCommand, true, "the new store will not use /mnt/titan")
+}
+
+// A data directory can be a whole disk, on which others use the everyday name db, too. TiKV takes an empty directory
+// named tablets for data, so that one must not stay.
+func TestRebuildMovesOnlyOwnFilesOfDatabase(t *testing.T) {
+	r := newRebuild(t)
+	r.host.shell(`mkdir -p $data/db/mysql $data/tablets/12_5; echo 1 >$data/db/mysql/ibdata1; echo 1 >$data/tablets/12_5/CURRENT`)
+	r.complete(rebuildCommand)
+	r.host.shell(`[ ! -e $data/tablets ]; [ ! -e "$1/db/mysql" ]; ls $data/db/mysql/ibdata1 "$1/tablets/12_5/CURRENT"`, r.oldCopyOf(4))
 }

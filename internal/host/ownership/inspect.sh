@@ -89,6 +89,7 @@ export print_file print_entry_links search_entries
 print_entries() {
   select_entries "$1"
   [ -d "$parent" ] || [ -L "$parent" ] || return 0
+  [ ! -L "${parent%/*}" ] || return 0 # such as db/archive; the target of that link is inspected separately
   key=$(encode "$1")
   export key
   if [ -L "$parent" ]; then
@@ -99,7 +100,7 @@ print_entries() {
   state=empty
   if has_files "$parent"; then
     state=used
-    find_entries "$parent" ! -type f -exec sh -c 'eval "$search_entries"' sh {} +
+    find_entries "$parent" \( ! -type f -o -name IDENTITY \) -exec sh -c 'eval "$search_entries"' sh {} +
   fi
   others=$(find_entries "$parent" -o -type d -printf '%f/\0' -o -printf '%f\0' | head -c 262144 | base64 -w 0)
   echo "entries $key $state $others"

@@ -277,14 +277,14 @@ func TestProve(t *testing.T) {
 			s.Created = s.Created.Add(time.Hour)
 		})}, "unproven: no log shows"},
 		{"the files of another program", []edit{remove("/data"), write("/data/ibdata1", "")}, hasNoFiles},
-		{"the same, with a name that TiKV uses", []edit{remove("/data"), write("/data/db/ibdata1", "")}, "unproven: it has no database"},
-		{"the parent of the data directory", []edit{write("/db/x", ""), dirToProve(topology.DataDir, "")}, "unproven: it has no database"},
+		{"the same, with a name that TiKV uses", []edit{remove("/data"), write("/data/db/000001.sst", "")}, "unproven: it has no database"},
+		{"the parent of the data directory", []edit{write("/db/LOCK", ""), dirToProve(topology.DataDir, "")}, "unproven: it has no database"},
 		{"a copy that only stored state names", []edit{identityRecorded, copyData("/backup"), dirToProve(topology.DataDir, "/backup")},
 			"unproven: no store was started on it"},
-		{"the log directory in the role of data", []edit{write("/log/db/x", ""), dirToProve(topology.DataDir, "/log")}, "unproven: it has no database"},
+		{"the log directory in the role of data", []edit{write("/log/db/LOCK", ""), dirToProve(topology.DataDir, "/log")}, "unproven: it has no database"},
 		{"the data directory in the role of a WAL", []edit{write("/data/000001.log", ""), dirToProve(topology.WALDir, "/data")}, "unproven: it has no database"},
 		{"a copy beside the database", []edit{copyData("/data/old")}, byLog},
-		{"a copy inside the database", []edit{copyData("/data/db/old")}, "unproven: it contains the data directory"},
+		{"a copy inside the database", []edit{copyData("/data/db/titandb")}, "unproven: it contains the data directory"},
 		{"the fingerprint of another store", []edit{identityRecorded, logsRotatedAway, recordDropped, func(_ *testing.T, f *fixture) {
 			f.claim.StoreID = 0
 			f.claim.Recorded.StoreID = 4242
@@ -352,7 +352,7 @@ func TestProve(t *testing.T) {
 		}, "unproven: it has no database"},
 		{"a home directory with a copy of the log", []edit{
 			appendTo("/home/tikv.log", func(f *fixture) string { return f.store.Start(f.store.Created) }),
-			write("/home/db/dump.sql", ""), dirToProve(topology.DataDir, "/home"),
+			write("/home/db/LOCK", ""), dirToProve(topology.DataDir, "/home"),
 		}, "unproven: it has no database"},
 		{"a deploy directory that a PD shares", []edit{write("/deploy/scripts/run_pd.sh", "exec"), dirToProve(topology.DeployDir, "/deploy")},
 			"unproven: it contains the start script"},

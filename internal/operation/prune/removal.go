@@ -34,7 +34,8 @@ type removal struct {
 	moveTo string
 	// moveToOnMount has such a directory for each mount point below the root.
 	moveToOnMount map[string]string
-	// keepsDirs leaves the empty directories. The user of a new store may be unable to create them.
+	// keepsDirs leaves the directories of the proofs. The user of a new store may be unable to create them. Their empty
+	// subdirectories are still removed: TiKV takes an empty "tablets" for data (TiKV 8.5, src/config/mod.rs).
 	keepsDirs bool
 }
 
@@ -161,7 +162,7 @@ func (r *removal) changes(entries []topology.Entries) (words []string) {
 	}
 
 	if r.keepsDirs {
-		return words
+		dirs = subdirsOnSameDisk(r.root.Path, lists.Map(r.proofs, ownership.Proof.Dir))
 	}
 
 	for _, dir := range slices.Backward(dirs) {
@@ -192,11 +193,6 @@ func (td *teardown) explainRemovalError(s change.Step, err error) error {
 		next = advice.New("on %s, find immutable or append-only files with lsattr -Ra %s, "+
 			"clear the attribute with chattr -ia FILE, then run the same command again",
 			td.Instance.ManageHost, shellword.Quote(s.Path))
-
-		if s.Kind == change.StepDeleteDir { // this helps if the file is in an entry that moves as a whole, such as db
-			next = advice.OneOf(next,
-				advice.New("keep the remaining files: %v", td.finishWith(advice.KeepData)))
-		}
 	}
 
 	return &change.PersistentError{Err: err, Remediation: td.adviseLeavingFiles(next).Line()}

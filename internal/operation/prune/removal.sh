@@ -56,8 +56,7 @@ verify_unwritten() {
   [ -z "$pid" ] || fail "process $pid ($(tr -cd '[:print:]' <"/proc/$pid/comm")) has a file of the store in $parent open for writing"
 }
 
-# The files that prove the owner are removed last, so that an interrupted removal can be proven again. db/IDENTITY
-# is the very last, because ebb has recorded it, whereas last_tikv.toml is no proof without PD's record of the store.
+# The files that prove the owner are removed last, so that an interrupted removal can be proven again.
 evidence='IDENTITY|last_tikv[.]toml|tiflash[.]toml|(tiflash_)?tikv(-2[^/]*)?[.]log'
 export evidence
 
@@ -90,7 +89,7 @@ move() {
   exec 3<"$target/."
   (change_to /proc/self/fd/3 "$target") || exit
   [ "$(stat -c %d .)" = "$(stat -c %d /proc/self/fd/3/.)" ] || fail "$target is on another file system than $parent"
-  move_matching \( -type l -o ! -regex ".*/(db|flash|$evidence)" \) &&
+  move_matching \( -type l -o ! -regex ".*/(flash|$evidence)" \) &&
     move_matching -name last_tikv.toml &&
     move_matching
 }

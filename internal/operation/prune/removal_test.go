@@ -147,7 +147,7 @@ func TestRealMounts(t *testing.T) {
 	for _, tt := range []struct {
 		at      string
 		emptied bool
-	}{{at: "", emptied: true}, {at: "/raft"}, {at: "/db"}, {at: "/db/a b"}} {
+	}{{at: "", emptied: true}, {at: "/raft"}, {at: "/db"}, {at: "/db/titandb/a b"}} {
 		h, disk := hosttest.NewLocal(t, ""), t.TempDir()
 		h.WriteFile(disk+"/LOCK", "")
 		dir := filepath.Join(t.TempDir(), "tikv 1")
