@@ -33,7 +33,7 @@ done
 exec 3<>"/dev/tcp/$report" || exit 1
 
 empty=
-[ -e "$data/db/IDENTITY" ] || empty=" empty"
+[ -e "$data/db" ] || empty=" empty"
 mkdir -p "$logs" "$data"/{db,import,raft-engine,snap} || exit 1
 data=$(cd "$data" && pwd -P) || exit 1
 for file in LOCK rocksdb.info raftdb.info space_placeholder_file; do : >>"$data/$file"; done
