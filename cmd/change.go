@@ -128,16 +128,23 @@ func (o *changeOptions) withReconciler(c *cobra.Command, env *Env, args []string
 	o.reporter.clusterName = strings.Join(args, " ")
 	o.reporter.startHook(c.Context())
 
+	login := loginOf(c)
+
 	r, err := reconcile.New(c.Context(), reconcile.Config{
 		Open: func(ctx context.Context, previous *session.Session) (*session.Session, error) {
-			return o.openForChange(ctx, env, previous != nil)
+			sess, err := o.openForChange(ctx, env, previous != nil)
+			if sess != nil {
+				sess.SSH = login
+			}
+
+			return sess, err
 		},
 		Frontend:    o.reporter,
 		Backup:      backup.Automatic{},
 		Interactive: !o.yes,
 		Digest:      o.digest,
 		Overrides:   o.overrides,
-		SSHFlags:    formatSSHFlags(c),
+		SSHFlags:    login.Flags(),
 		SameCommand: func(nodes []string, options ...advice.Option) string {
 			if c.Name() == change.OpForceRemove && o.ClusterID == 0 { // its --yes requires the ID
 				options = append([]advice.Option{advice.ClusterID(env.PinnedClusterID.Load())}, options...)

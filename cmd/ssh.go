@@ -46,8 +46,9 @@ func registerSSHFlags(c *cobra.Command, s *session.SSHOptions) {
 	setFlagGroup(f, sshFlags, "ssh", "ssh-user", "identity-file", "known-hosts", "ssh-timeout")
 }
 
-// formatSSHFlags returns the flags that select the login of a command. It returns "" for a command without such flags.
-func formatSSHFlags(c *cobra.Command) string {
+// loginOf returns the login that the flags of a command select, without prompts. It returns the zero value for a
+// command without such flags.
+func loginOf(c *cobra.Command) session.SSHOptions {
 	f := c.Flags()
 	sshType, _ := f.GetString("ssh")
 
@@ -56,7 +57,7 @@ func formatSSHFlags(c *cobra.Command) string {
 	opts.IdentityFiles, _ = f.GetStringSlice("identity-file")
 	opts.KnownHostsFiles, _ = f.GetStringSlice("known-hosts")
 
-	return opts.Flags()
+	return opts
 }
 
 // sshDialer is a session.Dialer over SSH.
