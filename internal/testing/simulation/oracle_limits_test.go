@@ -91,6 +91,9 @@ func (s step) followsMigration() bool {
 	return false
 }
 
+// mayNeedLimits reports whether the command can have limits while Regions migrate. watch only lifts them.
+func (s step) mayNeedLimits() bool { return s.followsMigration() && s.command() != "watch" }
+
 func (s step) raisesSpeed() bool { return s.has("--speed") && !s.has("default") }
 
 func (s step) changesStore() bool {
@@ -226,9 +229,7 @@ func (o *oracle) checkLimitsAtExit(p *process) {
 		}
 	}
 
-	isRunningJob := func(other *process) bool {
-		return other.isRunning() && other.line.followsMigration() && other.line.command() != "watch"
-	}
+	isRunningJob := func(other *process) bool { return other.isRunning() && other.line.mayNeedLimits() }
 	if slices.ContainsFunc(w.processes, isRunningJob) {
 		return
 	}
@@ -272,7 +273,7 @@ func (o *oracle) appearsToMigrate(p *process) bool {
 	isQueued := func(id storeID) bool { return now.isUp(id) && !w.hasTriedToCancel(id) }
 	hasLease := time.Since(p.lastInteraction) <= p.audit.locks.leaseTTL+tick // PD ends leases only once in a tick
 
-	return p.dead && p.line.followsMigration() && hasLease &&
+	return p.dead && p.line.mayNeedLimits() && hasLease &&
 		(slices.ContainsFunc(w.storeIDs, now.isOffline) || slices.ContainsFunc(p.audit.targets, isQueued))
 }
 
