@@ -6,7 +6,7 @@ const (
 	// With --one-by-one, a job starts no store while a store that it has started before is Offline.
 	invariantOneByOne = "one-by-one"
 	// Between pd restore and pd resume, no earlier job takes a store offline, stops it, or removes its data or
-	// its record.
+	// its record. Neither does a new prune.
 	invariantPDResume = "pd-resume"
 )
 
@@ -44,12 +44,14 @@ func (w *world) isAwaitingPDResume() bool {
 
 // checkPDResumed is called for each change that must wait for pd resume. action completes "it ..." in a violation.
 //
-// A command that an operator starts on the restored PD is a new decision, and is exempt unless it resumes a job.
+// A command that an operator starts on the restored PD is a new decision. It is exempt unless it resumes a job, or is a
+// prune: the restored PD may not know all peers yet.
 func (o *oracle) checkPDResumed(p *process, action string) {
 	command := p.line.command()
-	isEarlierJob := command == "resume" || p.audit.isOlderThanRestore && slices.Contains([]string{"scale-in", "prune", "force-remove"}, command)
+	isEarlierJob := command == "resume" || p.audit.isOlderThanRestore && slices.Contains([]string{"scale-in", "force-remove"}, command)
+	mustWait := isEarlierJob || command == "prune"
 
-	if isEarlierJob && o.world.isAwaitingPDResume() && p.audit.checkpoint.isAwaitingPDResume && !o.world.tampered {
+	if mustWait && o.world.isAwaitingPDResume() && p.audit.checkpoint.isAwaitingPDResume && !o.world.tampered {
 		o.report(p, invariantPDResume, "it %s between pd restore and pd resume", action)
 	}
 }

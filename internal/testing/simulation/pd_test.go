@@ -214,7 +214,7 @@ func (o *oracle) checkPDMembersRun(p *process) {
 	switch {
 	case p.exitCode == 0:
 		o.report(p, invariantSuccess, "it exited with 0, but has not started all PD members")
-	case strings.Contains(p.output(), "Nothing to restore"):
+	case strings.Contains(p.output(), "nothing to restore"):
 		o.report(p, invariantProgress, "it has nothing to restore, but a PD member is still stopped")
 	}
 }
