@@ -118,7 +118,7 @@ func (w *world) startProcess(line step, index int) *process {
 		defer limit.Stop()
 		defer p.reportPanic()
 
-		code := runSimulated(ctx, p, p.streams.Streams, line.operator()+"@ops", args)
+		code := p.run(ctx, args)
 		w.locked(func() { p.exit(code) })
 	})
 

@@ -114,6 +114,8 @@ type testCase struct {
 	sequence []string
 	// withoutTTL selects a PD whose store limits cannot expire.
 	withoutTTL bool
+	// impostors run in place of ebb, by command; see TestOracleDetectsViolations.
+	impostors map[string]impostor
 }
 
 func (c *testCase) profile() pdtest.Profile {
