@@ -270,7 +270,7 @@ func (e *StatusError) isAmbiguous() bool {
 }
 
 var hintsByCode = map[string]string{
-	"PD:core:ErrStoresNotEnough":        "add a store or lower max-replicas before you take this store offline",
+	"PD:core:ErrStoresNotEnough":        "add a store before you take this store offline",
 	"PD:core:ErrNoStoreForRegionLeader": "remove evict-leader or grant-leader from the remaining stores",
 	"PD:core:ErrStoreDestroyed":         "the store was removed by force, which cannot be cancelled",
 	"PD:cluster:ErrNotBootstrapped":     "PD has no bootstrapped cluster; check the PD address",

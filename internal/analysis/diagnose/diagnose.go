@@ -189,6 +189,7 @@ func (f findingBuilder) asPreflight() finding.Finding {
 	affectsRegions := f.Blocked > 0 || f.Risk != ""
 
 	switch {
+	case f.Name == refusedByPD, IsRefusedByPD(f.Finding): // there is no risk to accept
 	case canRefuse && affectsRegions:
 		if f.Result != warning {
 			f.Risk = cmp.Or(f.Risk, RiskStuckRegions)

@@ -164,15 +164,14 @@ func (a *analyzer) recommend(action advice.Action, stores storeList, options ...
 func (a *analyzer) addPrerequisites(command advice.Command, stores storeList) advice.Advice {
 	isPredictable := stores.filter(isUp) == nil || len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
 	missing := a.replication.MaxReplicas - len(a.staying.withEngine(cluster.TiKV).without(stores))
+	needsStores := stores.withEngine(cluster.TiKV) != nil && missing > 0
+	isRefused := needsStores && stores.filter(isUp) != nil
 
 	switch {
 	case command.Action != advice.ScaleIn:
-	case stores.without(a.subjects) == nil && isPredictable && !command.Has(advice.ThenPrune):
+	case stores.without(a.subjects) == nil && isPredictable && !isRefused && !command.Has(advice.ThenPrune):
 		return command.Advice()
-
-	// PD refuses a scale-in that leaves fewer Up stores, dead ones included, than replicas
-	// (ErrStoresNotEnough, 4.0 to master).
-	case stores.withEngine(cluster.TiKV) != nil && missing > 0:
+	case needsStores:
 		return advice.New("%s, then: %v", addStoresAdvice(missing, cluster.TiKV), advice.CheckFirst(command))
 	}
 

@@ -75,7 +75,7 @@ var targetStage = stage{
 			check: checkEvictLeader,
 		},
 		{
-			Name:  "refused-by-pd",
+			Name:  refusedByPD,
 			Title: "PD refuses to take the stores offline",
 			check: checkRefusedByPD,
 		},
@@ -327,51 +327,4 @@ func checkEvictLeader(a *analyzer) {
 	f.withEvidence(list, cmp.Or(cluster.IDList(evicted), "none")).
 		withAdviceText(remedy).
 		withDanger(danger)
-}
-
-// checkRefusedByPD predicts whether PD will reject the store deletions. At least max-replicas stores, dead
-// ones included, must remain Up (checkReplicaBeforeOfflineStore, 6.1 and later). Up to 26.2, TiFlash
-// stores count toward that number and are subject to the same check.
-func checkRefusedByPD(a *analyzer) {
-	if a.planned == nil {
-		a.skip("none of the selected stores is Up")
-		return
-	}
-
-	reported := slices.ContainsFunc(a.found, func(f *findingBuilder) bool {
-		return f.Result == problem &&
-			(f.Name == "not-enough-stores" || f.Name == "concurrent-scale-in")
-	})
-
-	replicas := a.replication.MaxReplicas
-	byAll := replicas - len(a.staying)
-	byTiKV := replicas - len(a.staying.withEngine(cluster.TiKV))
-
-	if a.planned.withEngine(cluster.TiKV) == nil {
-		byTiKV = 0
-	}
-
-	switch a.release.Reached(26, 3) {
-	case cluster.Yes:
-		byAll = byTiKV
-	case cluster.No:
-		byTiKV = byAll
-	}
-
-	missing := max(byAll, byTiKV)
-	if missing <= 0 || reported || !a.require(cluster.FieldPDVersion) {
-		return
-	}
-
-	f := a.report(problem, "PD %s will refuse the scale-in: %s would remain Up, but max-replicas is %d",
-		a.PDVersion, humanize.Plural(replicas-missing, "store"), replicas).
-		withEvidence("config/replicate: max-replicas is %d", replicas).
-		withAdviceText(addStoresAdvice(missing, cluster.TiKV), a.fewerReplicasAdvice(missing))
-	a.predictScaleOutError(f)
-
-	f.Risk = RiskStuckRegions
-
-	if min(byAll, byTiKV) <= 0 { // the outcome depends on the PD version, which is unknown
-		f.Result = warning
-	}
 }

@@ -44,6 +44,10 @@ func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot
 	if h.Reason == placement.NoTarget {
 		f.withEvidence("config/rules: %s requires %s", a.ruleName(h), describeRule(a.ruleFor(h)))
 	}
+
+	if f.Name == "not-enough-stores" && a.ruleFor(h).Name() == defaultRule {
+		a.warnOfFewerReplicas(f)
+	}
 }
 
 // explainCauseOfNoTarget adds the summary and the remediations. stores are the targets that cannot take the replicas now.

@@ -132,8 +132,9 @@ func answerOf(findings []finding.Finding) cluster.Ternary {
 }
 
 // ScaleIn runs all preflight checks of a scale-in of the targets of b. It also replaces the Region and leader
-// counts in the plan of b, which come from PD's store list, with those that the diagnosis counted.
-func ScaleIn(b *preflight.Builder, report *diagnose.Report) ScaleInAssessment {
+// counts in the plan of b, which come from PD's store list, with those that the diagnosis counted. extra has the
+// findings of the caller's own checks.
+func ScaleIn(b *preflight.Builder, report *diagnose.Report, extra ...finding.Finding) ScaleInAssessment {
 	p := &planner{b}
 	p.Plan.Replicas = report.Replicas
 	r := ScaleInAssessment{Findings: []finding.Finding{p.CheckPD()}, Forecast: report.Forecast}
@@ -160,6 +161,15 @@ func ScaleIn(b *preflight.Builder, report *diagnose.Report) ScaleInAssessment {
 
 	r.Findings = append(r.Findings, p.checkDegraded(report.FailedStores)...)
 	p.offerRepair(r.Findings)
+	r.Findings = append(r.Findings, extra...)
+
+	// No flag lets the scale-in continue if PD will reject it.
+	if slices.ContainsFunc(r.Findings, diagnose.IsRefusedByPD) {
+		for i := range r.Findings {
+			r.Findings[i].Risk = ""
+		}
+	}
+
 	r.Safe = answerOf(r.Findings)
 
 	return r

@@ -130,7 +130,7 @@ func postponeRefusals(plan *change.Plan) error {
 		}
 	}
 
-	if !needsAcceptedRisk(refusal) {
+	if !needsOperator(refusal) {
 		return nil
 	}
 
@@ -261,7 +261,7 @@ func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile
 	switch {
 	case errors.Is(err, reconcile.ErrPaused):
 		return reconcile.Wait(limits.Interval)
-	case needsAcceptedRisk(err):
+	case needsOperator(err):
 		return reconcile.Fail(err)
 	case err != nil:
 		return reconcile.Retry(err)
@@ -270,12 +270,16 @@ func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile
 	return reconcile.Done()
 }
 
-// needsAcceptedRisk reports whether err refuses stores only because of risks that time does not cure. While the cluster
-// is degraded, the other risks can be effects of that.
-func needsAcceptedRisk(err error) bool {
+// needsOperator reports whether err refuses stores for a reason that time does not cure: a refusal by PD, or only
+// risks. While the cluster is degraded, the other risks can be effects of that.
+func needsOperator(err error) bool {
 	refused, ok := errors.AsType[*change.RefusedError](err)
 	if !ok || refused.IsInconclusive() {
 		return false
+	}
+
+	if slices.ContainsFunc(refused.Findings, diagnose.IsRefusedByPD) {
+		return true
 	}
 
 	return !slices.ContainsFunc(refused.Findings, func(f finding.Finding) bool {

@@ -21,8 +21,8 @@ type planner struct{ *preflight.Builder }
 // contains all findings even if some of them refuse it.
 func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request, extra ...finding.Finding) *preflight.Builder {
 	p := &planner{preflight.NewBuilder(change.OpScaleIn, snap, &req)}
-	leave := check.ScaleIn(p.Builder, report)
-	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = append(leave.Findings, extra...), leave.Forecast, leave.Estimate
+	leave := check.ScaleIn(p.Builder, report, extra...)
+	p.Plan.Findings, p.Plan.Forecast, p.Plan.Estimate = leave.Findings, leave.Forecast, leave.Estimate
 
 	p.Plan.RemainingStores = cluster.StoreIDs(cluster.FilterStores(snap.Stores, func(s *cluster.Store) bool {
 		return s.State == cluster.Up && !p.IsTarget[s.ID]
