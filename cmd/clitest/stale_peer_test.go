@@ -97,3 +97,20 @@ func TestPruneNamesCommandThatAwaitsStalePeer(t *testing.T) {
 		t.Errorf("the command has exited with %d, or has not waited", code)
 	}
 }
+
+// Nothing has failed when the timeout expires between Tombstone and the teardown.
+func TestTimeoutDuringWaitForStalePeer(t *testing.T) {
+	t.Parallel()
+
+	r := newStaleRemoval(t, 6*time.Minute, dropStalePeers)
+	line := "scale-in -N 4 --prune --yes -t " + r.topology
+
+	code, output := r.ebb(line + " --timeout 3m")
+	if code != cmd.ExitInProgress || !strings.Contains(output, "the teardown continues only when you run the command again") {
+		t.Errorf("exit code %d; want 7, and that the teardown needs the command", code)
+	}
+
+	if code, _ := r.ebb(line); code != cmd.ExitDone {
+		t.Errorf("the second run has exited with %d", code)
+	}
+}

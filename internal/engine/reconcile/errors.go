@@ -12,6 +12,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/plan/change"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
@@ -32,7 +33,7 @@ func (e *ResumableError) Unwrap() error { return e.Err }
 // errStoresFailed ends an operation in which a store has failed for good. The store has the reason.
 var errStoresFailed = errors.New("not all stores have finished")
 
-// errTimeout ends an operation whose remaining work does not continue without this process.
+// errTimeout ends an operation in which a store has failed, and no migration continues without this process.
 var errTimeout = errors.New("--timeout expired")
 
 // explainError returns the error of an operation that has ended with err.
@@ -136,7 +137,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error) error {
 			s.Err = refused.ForStore(s.ID)
 		}
 
-		line := fmt.Errorf("%s %s", s, r.describeStore(s, cluster.IndexStores(records)[s.ID], readErr))
+		line := fmt.Errorf("%s %s", s, r.describeStore(ctx, s, cluster.IndexStores(records)[s.ID], readErr))
 		if repeatsHeadline := strings.HasPrefix(lines[0].Error(), line.Error()+":"); repeatsHeadline && s.Err == nil {
 			continue
 		}
@@ -154,7 +155,7 @@ func (r *Reconciler) summarize(ctx context.Context, err error) error {
 
 	if rest := session.NodeNames(r.unfinished().Nodes()); len(rest) > 0 {
 		last := len(lines) - 1
-		cleanUp := advice.New("to clean up: fix the problems above, then run %v",
+		cleanUp := advice.New("to clean up: fix the reported problems, then run %v",
 			r.WithOwnFlags(advice.Prune.On(r.session.ClusterArgs).WithNodes(rest...)))
 		lines[last] = failure.AddHint(lines[last], cleanUp.Line())
 	}
@@ -187,11 +188,7 @@ func (r *Reconciler) addRiskHint(err, cause error) error {
 
 // describeStore returns the progress of a store, and why it stopped. record is PD's record of it, unless PD could
 // not be read.
-func (r *Reconciler) describeStore(s Store, record *cluster.Store, readErr error) string {
-	_, isPartial := errors.AsType[*change.PartialError](s.Err)
-	_, hasFailedStep := errors.AsType[*change.PersistentError](s.Err)
-	hasStartedTeardown := isPartial || hasFailedStep
-
+func (r *Reconciler) describeStore(ctx context.Context, s Store, record *cluster.Store, readErr error) string {
 	var text string
 
 	switch {
@@ -211,10 +208,8 @@ func (r *Reconciler) describeStore(s Store, record *cluster.Store, readErr error
 		text = "was not removed"
 	case readErr != nil:
 		text = "has not finished; ebb could not read its state from PD"
-	case record.Gone() && hasStartedTeardown:
-		text = "is Tombstone and partly pruned"
 	case record.Gone():
-		text = "is Tombstone; its data is still on the host"
+		text = r.describeTombstone(ctx, s)
 	case record.State == cluster.Up && s.Phase != job.Pending:
 		text = "is Up again"
 	case record.State == cluster.Up:
@@ -228,6 +223,22 @@ func (r *Reconciler) describeStore(s Store, record *cluster.Store, readErr error
 	}
 
 	return text
+}
+
+// describeTombstone returns how far the teardown of a Tombstone store has come, in this run or in another one.
+func (r *Reconciler) describeTombstone(ctx context.Context, s Store) string {
+	hosts, err := state.ReadHosts(ctx, r.session.State)
+
+	switch host := hosts.Of(s.ID); {
+	case host.Clean:
+		return "is Tombstone, and its host is clean"
+	case host.StartedOn != "":
+		return "is Tombstone and partly pruned"
+	case err != nil:
+		return "is Tombstone"
+	}
+
+	return "is Tombstone; its data is still on the host"
 }
 
 // remediationOf returns what a person can do about the failure of one store, or "".

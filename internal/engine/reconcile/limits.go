@@ -282,13 +282,11 @@ func (lr *limitRunner) reportUnfollowed() {
 	}
 }
 
-// arePaused reports whether a pause is in force for each of the stores.
-func (lr *limitRunner) arePaused(stores Stores) bool {
-	for _, s := range stores {
-		if status, _ := lr.state().StatusOf(s.ID); status.Cause != limits.Paused || status.Effect != limits.InForce {
-			return false
-		}
-	}
+// IsPaused reports whether a limit keeps the Regions of a store from leaving, and stays in force after this process: a
+// pause, or a closed window that another process applies.
+func (r *Reconciler) IsPaused(s Store) bool {
+	status, _ := r.limits.state().StatusOf(s.ID)
+	isWindowOfOthers := status.Cause == limits.WindowClosed && !slices.Contains(r.limits.own.Stores, s.ID)
 
-	return true
+	return status.Effect == limits.InForce && (status.Cause == limits.Paused || isWindowOfOthers)
 }

@@ -22,9 +22,9 @@ const (
 	// as long as other stores make progress.
 	ProgressDeadline = 30 * time.Minute
 
-	// contactTimeout is how long PD may be unreachable while an operator is present. An election takes
+	// ContactTimeout is how long PD may be unreachable while an operator is present. An election takes
 	// seconds, so a longer outage needs attention. An unattended operation waits for ProgressDeadline.
-	contactTimeout = 5 * time.Minute
+	ContactTimeout = 5 * time.Minute
 	// contactRetryDelay is the delay between two passes while PD is unreachable and no task sets one.
 	contactRetryDelay = 10 * time.Second
 	// escalationDelay is how long a store is retried before it needs attention.
@@ -263,7 +263,7 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	now := r.env.Now()
 	outage := now.Sub(r.lostAt).Round(time.Second)
 
-	maxOutage := contactTimeout
+	maxOutage := ContactTimeout
 	if r.op.Unattended {
 		maxOutage = ProgressDeadline
 	}
@@ -288,13 +288,16 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 	return nil
 }
 
-// explainEarlyExit returns the error of an operation that ends early. If work is still in progress, the error
-// starts with why and describes that work. Otherwise it is err.
+// explainEarlyExit returns the error of an operation that ends early. If work is still in progress, or only
+// lacks time, the error starts with why and describes that work. Otherwise it is err.
 func (r *Reconciler) explainEarlyExit(err error, why string) error {
 	switch {
 	case r.awaitsResume:
 		return failure.InProgress.New(why+"; the job is waiting for ebb pd resume", "")
-	case r.isDraining() && r.limits.arePaused(r.unfinished().In(job.Offline)):
+	case r.isDraining() && r.contactErr != nil:
+		r.env.NextStepf("to check PD: %v", advice.PDHealth.On(r.clusterArgs))
+		return failure.InProgress.New(why+"; PD does not respond, so the state of the migration is unknown", "")
+	case r.isDraining() && len(r.unfinished().In(job.Offline).Except(r.IsPaused)) == 0:
 		return failure.InProgress.New(why+"; the scale-in stays paused", "")
 	case r.isDraining() && r.isStalled.Load():
 		r.env.NextStepf("for the causes and their remediation: %v", advice.Diagnose.On(r.session.ClusterArgs))
@@ -303,7 +306,24 @@ func (r *Reconciler) explainEarlyExit(err error, why string) error {
 		return failure.InProgress.New(why+"; PD continues the migration", "")
 	case r.hasDelayedStores:
 		return failure.InProgress.New(why+"; the queued stores are still waiting", "")
+	case r.hasFailedStores():
+		return err
+	case !errors.Is(err, errTimeout) && !slices.ContainsFunc(r.unfinished(), Store.isWaitExpected): // Ctrl-C has aborted a task
+		return err
+	case len(r.unfinished().In(job.Tombstone)) > 0:
+		return failure.InProgress.New(why+"; the teardown continues only when you run the command again", "")
 	}
 
-	return err
+	return failure.InProgress.New(why+"; the job continues only when you run the command again", "")
+}
+
+// hasFailedStores reports whether a store of the command has failed, or was refused or cancelled. A store that waits
+// for TiKV or for tiup has not failed.
+func (r *Reconciler) hasFailedStores() bool {
+	hasFailed := func(s Store) bool {
+		isWaiting := s.isWaitExpected() || failure.KindOf(s.Err) == failure.InProgress
+		return s.isDropped || len(s.unlisted) > 0 || s.Err != nil && !isWaiting
+	}
+
+	return slices.ContainsFunc(r.Stores(), hasFailed) || slices.ContainsFunc(r.outcomes, func(o Outcome) bool { return o.refusal != nil })
 }
