@@ -73,6 +73,8 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) (*reconcile.
 		return nil, err
 	}
 
+	o.forecast = offline.Plan.Forecast
+
 	// The tasks check each store when it starts, so one store that cannot start does not stop the rest of its job.
 	startsSeparately := o.continuesJob() && o.Target != job.Offline && (o.isQueue(leaving) || hasBothStates(all))
 

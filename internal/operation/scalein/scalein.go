@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ebb/internal/analysis/advice"
+	"ebb/internal/analysis/placement"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
 	"ebb/internal/failure"
@@ -66,6 +67,8 @@ type operation struct {
 	others []cluster.StoreID
 	// restoresSpeed is set if the approval ends a speed that another process has raised.
 	restoresSpeed bool
+	// forecast is that of the plan, or nil.
+	forecast *placement.Forecast
 
 	monitor   *drain.Monitor
 	throttler *drain.Throttler
@@ -337,10 +340,31 @@ func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, start
 
 	case o.Target == job.Offline:
 		sampling.SampleStores(&sess.Env, sampling.ScalingIn, sess.Snap, stores.IDs())
-		r.Env().Resultf("%s Offline, and PD is migrating the Regions", stores.WithVerb())
-		r.Env().NextStepf("to watch the migration: %v", drain.WatchCommand(sess, stores.Nodes()))
+		o.reportOffline(r, stores)
 
 	default:
 		drain.ReportTombstones(ctx, r, started)
 	}
+}
+
+// reportOffline reports the stores that are Offline, and whether their Regions are leaving.
+func (o *operation) reportOffline(r *reconcile.Reconciler, stores reconcile.Stores) {
+	env, sess := r.Env(), r.Session()
+
+	if paused := stores.Where(r.IsPaused); len(paused) > 0 {
+		env.Resultf("%s Offline, and the migration is paused", paused.WithVerb())
+	}
+
+	switch rest := stores.Except(r.IsPaused); {
+	case len(rest) == 0:
+	case o.forecast == nil, o.forecast.Regions == 0:
+		env.Resultf("%s Offline", rest.WithVerb())
+	case o.forecast.CountBlocked(0) > 0:
+		env.Resultf("%s Offline, but %s cannot migrate", rest.WithVerb(), humanize.Plural(o.forecast.CountBlocked(0), "Region"))
+		env.NextStepf("for the causes and their remediation: %v", advice.Diagnose.On(sess.ClusterArgs))
+	default:
+		env.Resultf("%s Offline, and PD is migrating the Regions", rest.WithVerb())
+	}
+
+	env.NextStepf("to watch the migration: %v", drain.WatchCommand(sess, stores.Nodes()))
 }
