@@ -3,6 +3,7 @@ package clitest
 import (
 	"context"
 	"encoding/json"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"ebb/cmd"
 	"ebb/pdclient/cluster"
+	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
 )
 
@@ -99,6 +101,16 @@ func TestEveryCommandSeesRunningRebuild(t *testing.T) {
 
 		if code, _ := r.ebbWhileCopying("watch --timeout 4s -t " + r.topology); code != cmd.ExitInProgress {
 			t.Errorf("watch exits with %d during the fence", code)
+		}
+
+		onSleep := r.onSleep
+		r.onSleep = func() {
+			r.onSleep = onSleep
+			r.pd.Inject(pdtest.Fault{On: "GET /stores", Status: http.StatusBadRequest})
+		}
+
+		if code, _ := r.ebbWhileCopying("watch --timeout 4s -t " + r.topology); code != cmd.ExitInProgress {
+			t.Errorf("watch exits with %d after an error of PD during the fence", code)
 		}
 
 		return nil

@@ -2,7 +2,6 @@
 package watch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 	"ebb/internal/operation/drain"
 	"ebb/internal/session"
 	"ebb/internal/x/lists"
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -88,7 +88,7 @@ func awaitFence(ctx context.Context, sess *session.Session, names []string, opts
 
 	var rebuilds []advice.RebuildStatus
 
-	for ; ; waited += opts.Interval {
+	for started := sess.Env.Now(); ; waited = sess.Env.Now().Sub(started) {
 		if works := jobview.Works(ctx, sess, sess.Snap); works != nil { // otherwise the last read of the jobs counts
 			rebuilds = works.Rebuilds(sess.ClusterArgs)
 		}
@@ -103,14 +103,38 @@ func awaitFence(ctx context.Context, sess *session.Session, names []string, opts
 			}
 		}
 
-		if opts.Timeout > 0 && waited >= opts.Timeout {
+		hint := rebuilds[0].Advise(sess.ClusterArgs).Line()
+		isTimedOut := func() bool { return opts.Timeout > 0 && sess.Env.Now().Sub(started) >= opts.Timeout }
+
+		if isTimedOut() {
 			opts.Reporter.ConcludeRepair(countReplicas(ctx, sess), rebuilds)
-			return waited, failure.InProgress.New("timed out; the rebuild continues", rebuilds[0].Advise(sess.ClusterArgs).Line())
+			return waited, failure.InProgress.New("timed out; the rebuild continues", hint)
 		}
 
-		if err := cmp.Or(sess.Env.Sleep(ctx, opts.Interval), sess.Refresh(ctx)); err != nil {
+		switch err := refreshAfter(ctx, sess, opts.Interval, isTimedOut); {
+		case ctx.Err() != nil:
+			return waited, failure.InProgress.New("interrupted; this does not stop the rebuild", hint)
+		case err != nil && isTimedOut():
+			return waited, failure.InProgress.New("timed out; PD does not respond, so the state of the rebuild is unknown", hint)
+		case err != nil:
 			return waited, err
 		}
+	}
+}
+
+// refreshAfter reads the cluster after interval. Like the reconciler, it retries during an outage of PD.
+func refreshAfter(ctx context.Context, sess *session.Session, interval time.Duration, isTimedOut func() bool) error {
+	for deadline := sess.Env.Now().Add(reconcile.ContactTimeout); ; {
+		if err := sess.Env.Sleep(ctx, interval); err != nil {
+			return err
+		}
+
+		err := sess.Refresh(ctx)
+		if err == nil || ctx.Err() != nil || errors.Is(err, pdclient.ErrOtherCluster) || isTimedOut() || sess.Env.Now().After(deadline) {
+			return err
+		}
+
+		sess.Env.ProgressOnce("no response from PD; retrying: " + err.Error())
 	}
 }
 
