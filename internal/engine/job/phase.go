@@ -2,10 +2,13 @@ package job
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
+	"ebb/internal/analysis/advice"
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -213,4 +216,15 @@ func (o *Observation) Remaining(j *Job) []StoreSpec {
 	}
 
 	return remaining
+}
+
+// ResumeCommand is like [Job.ResumeCommand], but names the remaining stores if the approval of another store has ended.
+// The whole job would be refused then.
+func (o *Observation) ResumeCommand(j *Job, clusterArgs string) advice.Command {
+	c := j.ResumeCommand(clusterArgs)
+	if !slices.ContainsFunc(j.Spec.Stores, func(s StoreSpec) bool { return o.HasApprovalEnded(j, &s) }) {
+		return c
+	}
+
+	return c.WithNodes(lists.Map(o.Remaining(j), func(s StoreSpec) string { return s.Key() })...)
 }

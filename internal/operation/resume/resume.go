@@ -62,7 +62,12 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	if err = s.checkStillApproved(r, opts.JobID); err != nil {
+	if len(opts.Names) > 0 && len(s.named) == 0 {
+		r.Env().Resultf("nothing to resume: the named stores were removed")
+		return nil
+	}
+
+	if err = cmp.Or(s.checkInJob(r.Session(), opts.JobID), s.checkStillApproved(r, opts.JobID)); err != nil {
 		return err
 	}
 
@@ -70,11 +75,61 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		return err
 	}
 
-	if cancelled := s.checkNotCancelled(r.Session()); cancelled != nil {
-		return cancelled
+	if hasRunJob := len(s.idle) == 1 && !r.IsDryRun(); hasRunJob {
+		return s.checkOtherStores(ctx, r)
 	}
 
-	return err
+	return cmp.Or(s.checkNotCancelled(r.Session()), err)
+}
+
+// checkInJob returns an error if the command names a job, and a store that the job does not have.
+func (s *selection) checkInJob(sess *session.Session, jobID string) error {
+	for _, j := range s.jobs.All {
+		strangers := lists.Where(s.named, func(id cluster.StoreID) bool { return j.Spec.Store(id, "") == nil })
+		if j.ID == jobID && len(strangers) > 0 {
+			return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s does not have %s", jobID, cluster.StoresText(strangers)), adviseListing(sess))
+		}
+	}
+
+	return nil
+}
+
+// checkOtherStores is called after a job has finished. It returns an error if a named store was cancelled, or has not
+// reached the target of a job that another process was running.
+func (s *selection) checkOtherStores(ctx context.Context, r *reconcile.Reconciler) (err error) {
+	if len(s.named) > 0 && len(s.running) > 0 { // the job can have taken hours
+		if err = r.Reopen(ctx); err == nil {
+			s.jobs, err = r.LoadJobs(ctx)
+		}
+
+		if err != nil {
+			return failure.Partial.Wrap(fmt.Errorf("read the other jobs of the named stores: %w", err), "")
+		}
+	}
+
+	var unfinished []error
+
+	for _, j := range s.jobs.All {
+		isRunByOthers := slices.ContainsFunc(s.running, func(run state.Operation) bool { return run.Job == j.ID })
+
+		for _, entry := range j.Spec.Stores {
+			if isRunByOthers && slices.Contains(s.named, entry.ID) && !s.jobs.Phase(j, &entry).HasReached(entry.Target) {
+				reason := fmt.Errorf("it belongs to job %s, which this command has left to another process", j.ID)
+				r.NoteUnreached(entry, reason)
+				unfinished = append(unfinished, fmt.Errorf("%s has not finished: %w", &entry, reason))
+			}
+		}
+	}
+
+	if err := s.checkNotCancelled(r.Session()); err != nil || len(unfinished) == 0 {
+		return err
+	}
+
+	return failure.InProgress.Wrap(errors.Join(unfinished...), adviseListing(r.Session()))
+}
+
+func adviseListing(sess *session.Session) string {
+	return advice.New("to list the jobs: %v", advice.Display.On(sess.ClusterArgs)).Line()
 }
 
 // checkStillApproved returns a refusal if the command names a force-remove whose approval has ended. It does so by the
@@ -101,13 +156,25 @@ func (s *selection) checkStillApproved(r *reconcile.Reconciler, jobID string) er
 	return nil
 }
 
-// checkNotCancelled returns an error if a named store stays Up because of a cancellation. No job reports such a store.
+// checkNotCancelled returns an error if a cancellation keeps a named store Up, or keeps a Tombstone store from its
+// teardown. No job reports such a store.
 func (s *selection) checkNotCancelled(sess *session.Session) error {
 	cancelled := lists.Where(s.named, func(id cluster.StoreID) bool {
-		store := s.jobs.Stores[id]
-		stays := store != nil && store.State == cluster.Up && len(s.jobs.Containing(topology.Node{Store: store})) == 0
+		store, node := s.jobs.Stores[id], topology.Node{Store: &cluster.Store{ID: id}}
 
-		return stays && s.jobs.Protections.Of(&job.StoreSpec{ID: id}).Find(job.Protection.IsCancellation) != nil
+		switch jobs := s.jobs.Having(node); {
+		case len(s.jobs.Containing(node)) > 0:
+			return false
+		case store.Gone() && len(jobs) > 0:
+			latest := jobs[len(jobs)-1]
+			entry := latest.Spec.Store(id, "")
+
+			return entry.IsCancelled() && !s.jobs.Phase(latest, entry).HasReached(entry.Target)
+		}
+
+		isUp := store != nil && store.State == cluster.Up
+
+		return isUp && s.jobs.Protections.Of(&job.StoreSpec{ID: id}).Find(job.Protection.IsCancellation) != nil
 	})
 	if len(cancelled) == 0 {
 		return nil
@@ -141,24 +208,29 @@ func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Optio
 func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*selection, error) {
 	sess := r.Session()
 
-	nodes, err := sess.FindStores(opts.Names)
+	jobs, err := r.LoadJobs(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	s := &selection{named: session.StoreIDs(nodes), own: sess.Limits(ctx, sess.Snap)}
+	var nodes []topology.Node
 
-	if s.jobs, err = r.LoadJobs(ctx); err != nil {
-		return nil, err
+	if len(opts.Names) > 0 {
+		if nodes, err = r.FindUnremovedStores(ctx, jobs, opts.Names); err != nil {
+			return nil, err
+		}
+
+		nodes = session.PreferReplaced(nodes, opts.Names)
 	}
 
+	s := &selection{jobs: jobs, named: session.StoreIDs(nodes), own: sess.Limits(ctx, sess.Snap)}
 	if s.own.Err != nil && s.own.IsEmpty() {
 		return nil, failure.Inconclusive.Wrap(s.own.Err, "")
 	}
 
 	selected := lists.Where(s.jobs.Unfinished(), func(j *job.Job) bool {
 		hasNode := slices.ContainsFunc(nodes, func(n topology.Node) bool { return slices.Contains(s.jobs.Having(n), j) })
-		return (opts.JobID == "" || j.ID == opts.JobID) && (len(nodes) == 0 || hasNode)
+		return (opts.JobID == "" || j.ID == opts.JobID) && (len(opts.Names) == 0 || hasNode)
 	})
 
 	var expired []cluster.StoreID // a PD without TTLs keeps the limit of such a pause
@@ -169,7 +241,7 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 		}
 	}
 
-	s.selectPauses(sess.Snap.Stores, expired, selected, opts.JobID)
+	s.selectPauses(sess.Snap.Stores, expired, selected, opts)
 
 	commands, _ := state.Operations(ctx, sess.State) // a second process for a job does no harm
 	s.classifyJobs(selected, commands)
@@ -179,10 +251,10 @@ func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*se
 
 // selectPauses sets paused. The stores in expired count as paused. With a job ID, only the stores of the selected
 // jobs count.
-func (s *selection) selectPauses(stores []cluster.Store, expired []cluster.StoreID, selected []*job.Job, jobID string) {
+func (s *selection) selectPauses(stores []cluster.Store, expired []cluster.StoreID, selected []*job.Job, opts Options) {
 	for _, store := range stores {
 		isInJob := slices.ContainsFunc(selected, func(j *job.Job) bool { return j.Spec.Store(store.ID, "") != nil })
-		isSelected := (jobID == "" || isInJob) && (len(s.named) == 0 || slices.Contains(s.named, store.ID))
+		isSelected := (opts.JobID == "" || isInJob) && (len(opts.Names) == 0 || slices.Contains(s.named, store.ID))
 		isPaused := s.own.Settings[store.ID].Pause != nil || slices.Contains(expired, store.ID)
 
 		if isSelected && !store.Gone() && isPaused {
@@ -273,7 +345,7 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	case err == nil, r.IsDryRun(), kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
 		return err
 	case kind == failure.Declined, kind == failure.Interrupted:
-		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.idle[0].ResumeCommand(sess.ClusterArgs)).Line())
+		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.jobs.ResumeCommand(s.idle[0], sess.ClusterArgs)).Line())
 	}
 
 	return failure.Partial.Wrap(errors.Join(stopped, err), "")
@@ -309,7 +381,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 				Name:        "job",
 				Result:      finding.Warning,
 				Summary:     fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate limit applies without a process", j.ID),
-				Remediation: j.ResumeCommand(sess.ClusterArgs).Advice(),
+				Remediation: s.jobs.ResumeCommand(j, sess.ClusterArgs).Advice(),
 			})
 		}
 	case len(s.running)+len(s.jobs.Invalid) == 0:
@@ -376,7 +448,7 @@ func runJob(ctx context.Context, r *reconcile.Reconciler, id string, opts Option
 // explainNoJob reports why no job is run. It returns nil if there is nothing to do.
 func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 	clusterArgs := r.Session().ClusterArgs
-	list := advice.New("to list the jobs: %v", advice.Display.On(clusterArgs)).Line()
+	list := adviseListing(r.Session())
 	hasID := func(j *job.Job) bool { return j.ID == opts.JobID }
 
 	notPaused := "no scale-in is paused"
@@ -395,8 +467,8 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 	case s.own != nil && s.own.IsInvalid: // it can have a pause
 		return throttle.CheckRecord(r.Session(), s.own)
 
-	case slices.ContainsFunc(s.jobs.Unfinished(), hasID):
-		return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s has no work left for %s", opts.JobID, cluster.StoresText(s.named)), list)
+	case slices.ContainsFunc(s.jobs.Unfinished(), hasID): // its named stores were removed during the wait for the lease
+		r.Env().Resultf("nothing to resume: job %s has no work left for the named stores", opts.JobID)
 
 	case slices.ContainsFunc(s.jobs.All, hasID):
 		r.Env().Resultf("nothing to resume: job %s is finished", opts.JobID)
