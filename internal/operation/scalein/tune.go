@@ -2,6 +2,7 @@ package scalein
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"ebb/internal/analysis/advice"
@@ -34,6 +35,12 @@ func SpeedUp(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	if !slices.ContainsFunc(nodes, isLeaving) {
 		return failure.Refused.New("tune: the named stores are still queued",
 			advice.New("to speed up the stores before them: %v", advice.Tune.On(sess.ClusterArgs).With(advice.Speed(string(opts.Speed)))).Line())
+	}
+
+	if len(opts.Names) > 0 {
+		for _, n := range lists.Without(nodes, isLeaving) {
+			r.NoteUnreached(job.StoreSpec{ID: n.Store.ID, Address: n.Store.Address}, errors.New("it was still queued when this command started"))
+		}
 	}
 
 	o := &operation{Options: opts, name: throttle.FollowerPrefix + "speed " + string(opts.Speed)}
