@@ -31,8 +31,12 @@ type HostPaths struct {
 	Paths []string `json:"paths"`
 }
 
-// AddStep records the files that a completed step has left on its host.
+// AddStep records the files that a completed step, and earlier runs, have left on its host.
 func (c *Conclusion) AddStep(s *change.Step) {
+	if len(s.RenamedEarlier) > 0 {
+		c.Renamed = addPaths(c.Renamed, hostOf(s), s.RenamedEarlier...)
+	}
+
 	if s.Kind == change.StepRename {
 		c.Renamed = addPaths(c.Renamed, hostOf(s), s.NewPath)
 	}
@@ -67,7 +71,7 @@ func (c *Conclusion) PrintResults(o *ui.Output) {
 // PrintRemarks prints what remains.
 func (c *Conclusion) PrintRemarks(o *ui.Output) {
 	for _, files := range c.Renamed {
-		printPaths(o, "The data was kept on "+files.Host+":", files.Paths)
+		printPaths(o, "Kept on "+files.Host+":", files.Paths)
 	}
 
 	for _, files := range c.Unrecognized {

@@ -1,12 +1,14 @@
 package prune
 
 import (
+	"path"
 	"slices"
 
 	"ebb/internal/plan/change"
 	"ebb/internal/state"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
+	"ebb/topology"
 )
 
 // A hostCommand is a step on a host, with its result in this run.
@@ -27,7 +29,9 @@ func (td *teardown) listItems() []state.HostItem {
 		}
 
 		isPlanned := func(old state.HostItem) bool { return old.Name == item.Name && old.Action == item.Action }
-		if i := slices.IndexFunc(items, isPlanned); i >= 0 {
+		if i := slices.IndexFunc(items, isPlanned); i >= 0 && c.step.Done { // the earlier run knew where the files went
+			item = items[i]
+		} else if i >= 0 {
 			item.Bytes = max(item.Bytes, items[i].Bytes)
 		} else if c.step.Done && item.Action != state.ItemDisabled { // it was gone before ebb started
 			continue
@@ -73,4 +77,45 @@ func (td *teardown) itemOf(s *change.Step) (item state.HostItem, ok bool) {
 	}
 
 	return item, item.Action != ""
+}
+
+// listEarlier returns the directories that an earlier run has started to delete or to move, as action selects.
+func (td *teardown) listEarlier(action string) []state.HostItem {
+	return lists.Where(td.Cluster.Removed.Of(td.StoreID).Items, func(item state.HostItem) bool {
+		return item.Action == action && path.IsAbs(item.Name)
+	})
+}
+
+// hasHappened reports whether an earlier run has deleted or moved a directory as an item says. An interrupted run
+// confirms nothing, so then the directory must be gone, and no later run may have planned something else for it.
+func (td *teardown) hasHappened(item state.HostItem) bool {
+	items := td.Cluster.Removed.Of(td.StoreID).Items
+	later := items[slices.Index(items, item)+1:]
+
+	isReplanned := slices.ContainsFunc(later, func(other state.HostItem) bool { return other.Name == item.Name })
+	isGone := td.isResuming() && !td.facts.Dirs[item.Name].Exists
+
+	return !item.Unconfirmed || isGone && !isReplanned
+}
+
+// listEarlierMoves returns the directories to which earlier runs have moved files of the store.
+func (td *teardown) listEarlierMoves() []string {
+	return lists.Map(lists.Where(td.listEarlier(state.ItemMoved), td.hasHappened), func(item state.HostItem) string { return item.MovedTo })
+}
+
+// describeEarlierDeletion returns what an earlier run has done to the files that this run leaves or moves, or "".
+func (td *teardown) describeEarlierDeletion() string {
+	exporterDirs := topology.PathsOf(lists.Where(td.deletionPlan.Deletions, topology.Directory.IsExporter))
+
+	started := lists.Without(td.listEarlier(state.ItemDeleted), func(item state.HostItem) bool { return slices.Contains(exporterDirs, item.Name) })
+	if len(started) == 0 || !td.KeepsData() && !td.isAbandoned() {
+		return ""
+	}
+
+	deleted := lists.Map(lists.Where(started, td.hasHappened), func(item state.HostItem) string { return topology.DisplayPath(item.Name) })
+	if len(deleted) == 0 {
+		return "an earlier run had already started to delete the files of " + td.String() + ", so they may be incomplete"
+	}
+
+	return "the files of " + td.String() + " are incomplete: an earlier run has already deleted " + humanize.JoinAnd(deleted)
 }

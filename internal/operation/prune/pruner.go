@@ -217,9 +217,17 @@ func markUnlisted(p *reconcile.Pass, planner *planner) {
 
 // reportLeftovers adds to the result of the command what stays on a host, and what to do about it.
 func reportLeftovers(env *session.Env, td *teardown) {
+	files := "files"
+
+	if text := td.describeEarlierDeletion(); text != "" {
+		env.Remarkf("%s", text)
+
+		files = "remaining files"
+	}
+
 	switch leftover := td.leftover(); {
 	case td.isAbandoned():
-		env.Remarkf("the files of %s stay on its host", td)
+		env.Remarkf("the %s of %s stay on its host", files, td)
 
 		if td.successor == nil && !td.hasForeignDeployment() { // otherwise another store can be using the disk
 			env.NextStepf("erase the old data of %s before its disk is used again", td)

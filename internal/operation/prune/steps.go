@@ -103,6 +103,7 @@ func (td *teardown) addRecordStep(endsClean bool) {
 func (td *teardown) addStep(s change.Step, do func(context.Context) error) {
 	s.StoreID, s.Node, s.Host = td.StoreID, td.Node, td.SSHAddress
 	s.Group = "host " + td.SSHAddress
+	s.RenamedEarlier = td.listEarlierMoves()
 	s.Do = func(ctx context.Context) (string, error) { return "", do(ctx) }
 
 	td.planner.builder.Plan.Add(s)

@@ -40,6 +40,8 @@ type Step struct {
 	// Kept lists what stays in Path, or behind links there, because ebb does not recognize it as the store's. The path of
 	// a subdirectory ends with a slash. A path with blanks or unprintable characters is quoted as in Go.
 	Kept []string `json:"kept,omitempty"`
+	// RenamedEarlier are the values of NewPath that earlier runs have created for the same store.
+	RenamedEarlier []string `json:"-"`
 	// Guessed is set if the previous limit is unknown and Limit was copied from the other stores. Such a
 	// limit is applied only if PD has left the store unlimited.
 	Guessed bool `json:"guessed,omitempty"`
