@@ -35,6 +35,9 @@ func TestHints(t *testing.T) {
 		{"refused", &change.RefusedError{Findings: []finding.Finding{
 			{Result: finding.Inconclusive, Remediation: advice.Text("look")}, {Result: finding.Problem, Remediation: advice.Text("fix it")},
 		}}, []string{"fix it"}},
+		{"refused twice", &change.RefusedError{Findings: []finding.Finding{
+			{Result: finding.Problem, Remediation: advice.Text("fix one")}, {Result: finding.Problem, Remediation: advice.Text("fix two")},
+		}}, []string{"fix one", "fix two"}},
 		{"partial", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint()}},
 	}
 

@@ -3,6 +3,7 @@ package clitest
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 
@@ -53,11 +54,18 @@ func validateJSON(name string, value any) error {
 	return s.Validate(value)
 }
 
+// screenReference matches a text that points to another place on the screen, which a document does not have.
+var screenReference = regexp.MustCompile(`\w+ (above|below)["),;.]`)
+
 // CheckJSON validates a document that a command has printed.
 func CheckJSON(c *cobra.Command, document []byte) error {
 	var value map[string]any
 	if err := json.Unmarshal(document, &value); err != nil {
 		return fmt.Errorf("printed what is no JSON object: %w: %.200s", err, document)
+	}
+
+	if text := screenReference.Find(document); text != nil {
+		return fmt.Errorf("printed a document that does not stand alone: %s in %.2000s", text, document)
 	}
 
 	name, _ := value["type"].(string)

@@ -17,9 +17,14 @@ func (e *hintedError) Unwrap() error { return e.error }
 func WithHint(err error, hint string) error { return &hintedError{err, hint} }
 
 // Hints returns the outermost hint of each error that is joined in err, without duplicates. A hint is
-// the result of a method Hint() string. An empty hint does not hide the hint of the cause.
+// the result of a method Hint() string. An empty hint does not hide the hint of the cause. An error with a
+// method Hints() []string has several.
 func Hints(err error) []string {
 	// Unwrap by hand: errors.As would stop at the first of the joined errors that has a hint.
+	if hinted, ok := err.(interface{ Hints() []string }); ok {
+		return hinted.Hints()
+	}
+
 	if hinted, ok := err.(interface{ Hint() string }); ok && hinted.Hint() != "" {
 		return []string{hinted.Hint()}
 	}

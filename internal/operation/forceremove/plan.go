@@ -211,10 +211,10 @@ func (p *planner) adviseOnLoss() (next advice.Advice, isDead bool) {
 
 	if p.hasOnlyEmptyDisks() {
 		return advice.Text("the data is no longer on the host: reattach the old disk, " +
-			"or run the unsafe recovery below"), true
+			"or run an online unsafe recovery, which can lose data"), true
 	}
 
-	return advice.Text("start one of the dead stores, or see the alternatives below"), true
+	return advice.Text("start one of the dead stores, or move its data directory to another host"), true
 }
 
 // hasOnlyEmptyDisks reports whether every store was replaced by a TiKV with an empty disk, so that starting

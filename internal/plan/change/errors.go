@@ -77,24 +77,19 @@ func (e *RefusedError) blockingFindings() []finding.Finding {
 	})
 }
 
-// Hint returns the remediation if there is exactly one. Several are printed with their findings instead.
-func (e *RefusedError) Hint() string {
-	var fixes []string
+// Hints returns the distinct remediations of the findings that caused the refusal.
+func (e *RefusedError) Hints() (fixes []string) {
 	for _, f := range e.blockingFindings() {
 		if fix := f.Hint(); fix != "" {
 			fixes = lists.AppendNew(fixes, fix)
 		}
 	}
 
-	switch len(fixes) {
-	case 0:
-		return ""
-	case 1:
-		return fixes[0]
-	}
-
-	return fmt.Sprintf("see the %d failed checks above", len(fixes))
+	return fixes
 }
+
+// Hint returns the result of [RefusedError.Hints] as one line.
+func (e *RefusedError) Hint() string { return strings.Join(e.Hints(), "; ") }
 
 // PartialError reports that a plan was only partly applied.
 type PartialError struct {
