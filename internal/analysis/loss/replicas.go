@@ -88,7 +88,7 @@ func (c *Replicas) setFailedStores(snap *cluster.Snapshot, failed []*cluster.Sto
 		age, _ := s.HeartbeatAge(snap.ReadAt)
 		c.RecentSilence = max(c.RecentSilence, age)
 		c.IsUnconfirmed = c.IsUnconfirmed || snap.Has(s, cluster.Unconfirmed)
-		isRecent = isRecent && s.HasJustFailed(snap.ReadAt)
+		isRecent = isRecent && s.HasJustFailed(snap.ReadAt) && !s.PhysicallyDestroyed
 	}
 
 	if !isRecent {

@@ -76,6 +76,10 @@ func TestDescribeReplicas(t *testing.T) {
 	restarting := newCluster()
 	restarting.Stores[2].LastHeartbeat = restarting.ReadAt.Add(-25 * time.Second)
 
+	destroyed := newCluster()
+	destroyed.Stores[2] = restarting.Stores[2]
+	destroyed.Stores[2].PhysicallyDestroyed = true
+
 	unconfirmed := newCluster(3)
 	unconfirmed.Stores[2].Doubt = cluster.DoubtResponds
 
@@ -116,6 +120,10 @@ func TestDescribeReplicas(t *testing.T) {
 		{
 			"a restart", restarting, regions{{1, 2, 3}},
 			[]string{"1 of 100 Regions has 2 of 3 live replicas; none has lost its majority", "store 3 has been silent for only 25s"},
+		},
+		{
+			"a destroyed store cannot be restarting", destroyed, regions{{1, 2, 3}},
+			[]string{"1 of 100 Regions has 2 of 3 live replicas; none has lost its majority"},
 		},
 		{
 			"a store that may be serving", unconfirmed, regions{{1, 2, 3}},
