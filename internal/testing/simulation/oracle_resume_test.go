@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -56,19 +57,20 @@ func (o *oracle) hasPauseEnded(pause *process) bool {
 	})
 }
 
-// mustResume reports whether resume may exit with 0 only when a store has reached its target. Ending a pause is enough if
-// the job has a process, or is one of several. Running another job is enough if this one has a process, and is not named.
+// mustResume reports whether resume may exit with 0 only when a store has reached its target. Only ending a pause is enough
+// if the job has a process, or is one of several. Running another job is enough if this one has a process, and is not named.
 func (o *oracle) mustResume(p *process, id storeID) bool {
 	isRunByOthers, hasWorked := p.audit.runByOthers[id], p.audit.runningKey != ""
+	isNamed, hasRunJob := slices.Contains(p.line.stores(), id), strings.Contains(p.output(), "Resuming job")
 
 	switch {
-	case !hasWorked:
+	case !hasWorked, isNamed && hasRunJob:
 		return true
 	case p.audit.mayEndPause:
 		return !isRunByOthers && !o.hasSeveralJobs()
 	}
 
-	return !isRunByOthers || slices.Contains(p.line.stores(), id)
+	return !isRunByOthers || isNamed
 }
 
 // hasSeveralJobs reports whether different command lines have stored a job.

@@ -85,6 +85,9 @@ var knownSequences = []string{
 	// resume succeeds beside a running job only if it ends a pause.
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; alice: ebb resume -N 6 --yes; bob: ebb pause --for 1h --yes; " +
 		"alice: ebb resume --yes; alice: ebb resume -N 6 --yes",
+	// resume ends a pause and finishes one job, but also names the store of a running job.
+	"PD 8.5; alice: ebb scale-in -N 5 --prune --yes; the oldest process is killed; bob: ebb pause --for 1h --yes; " +
+		"bob: ebb scale-in -N 6 --window 12:00-13:00 --yes; alice: ebb resume -N 5,6 --yes; 3 minutes pass",
 	// A store is cancelled while resume waits for the lease of its job.
 	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; alice: ebb resume -N 5 --yes; bob: ebb cancel-offline -N 5 --yes",
 	// An override without --prune does not revive the deletion.
