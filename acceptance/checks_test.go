@@ -11,13 +11,26 @@ import (
 )
 
 // runFinalChecks ends every scenario. TestChecksDetectDamage shows that each check can fail.
+//
+// A failure does not skip the other checks, because the rows matter most when something else is wrong.
 func (c *cluster) runFinalChecks() {
-	// The settings come first, because a temporary one could expire during the waits.
-	c.must(c.checkSettings())
-	c.eventually("every Region has its replicas", c.checkReplicas)
-	c.waitForInserts(10)
-	c.writer.stop()
-	c.must(errors.Join(c.checkRows(), c.checkUnrelatedFiles(), c.checkTopology(), c.checkReload()))
+	runAll(
+		func() { c.must(c.checkSettings()) }, // first, because a temporary setting could expire during the waits
+		func() { c.eventually("every Region has its replicas", c.checkReplicas) },
+		func() { c.waitForInserts(10) },
+		c.writer.stop,
+		func() { c.must(c.checkRows()) },
+		func() { c.must(c.checkUnrelatedFiles()) },
+		func() { c.must(c.checkTopology()) },
+		func() { c.must(c.checkReload()) },
+	)
+}
+
+// runAll calls the functions in order. It defers them, so that t.Fatal in one does not skip the others.
+func runAll(steps ...func()) {
+	for _, step := range slices.Backward(steps) {
+		defer step()
+	}
 }
 
 // checkRows verifies that each loaded or acknowledged row exists with its value.

@@ -117,13 +117,30 @@ func checkMirror() error {
 		}
 	}
 
+	// These components have versions of their own.
+	for _, component := range []string{"cluster", "node_exporter", "blackbox_exporter"} {
+		found, err := isInMirror(component)
+		if err != nil {
+			return fmt.Errorf("could not read the mirror: %w", err)
+		}
+
+		if !found {
+			return fmt.Errorf("the mirror has no %s\nhint: docs/acceptance.md lists the components that a mirror needs", component)
+		}
+	}
+
 	return nil
+}
+
+// isInMirror reports whether the mirror has any version of a component.
+func isInMirror(name string) (bool, error) {
+	components, err := output(controlCommand("tiup list --all"))
+	return strings.Contains(components, "\n"+name+" "), err
 }
 
 // hasComponent reports whether the mirror has the selected release of a component.
 func hasComponent(name string) (bool, error) {
-	components, err := output(controlCommand("tiup list --all"))
-	if err != nil || !strings.Contains(components, "\n"+name+" ") {
+	if found, err := isInMirror(name); err != nil || !found {
 		return false, err
 	}
 

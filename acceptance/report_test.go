@@ -63,7 +63,7 @@ func (c *cluster) readVersions() string {
 	c.pd("GET", fmt.Sprintf("/store/%d", c.stores()[0].id), nil, &tikv)
 
 	var tidb string
-	c.must(c.db.QueryRow("select substring_index(version(), 'TiDB-', -1)").Scan(&tidb))
+	c.must(c.db.QueryRow("select tidb_version()").Scan(&tidb))
 
 	var prometheus struct{ Data struct{ Version string } }
 	c.must(c.request("GET", "http://"+prometheusAddress+"/api/v1/status/buildinfo", nil, &prometheus))
@@ -73,7 +73,25 @@ func (c *cluster) readVersions() string {
 	tiup, _, _ = strings.Cut(strings.TrimPrefix(tiup, "tiup version "), " ")
 
 	return fmt.Sprintf("PD %s, TiKV %s, TiDB %s, Prometheus %s, tiup cluster %s",
-		strings.TrimPrefix(pd.Version, "v"), tikv.Store.Version, strings.TrimPrefix(tidb, "v"), prometheus.Data.Version, tiup)
+		strings.TrimPrefix(pd.Version, "v"), tikv.Store.Version, describeTiDB(tidb), prometheus.Data.Version, tiup)
+}
+
+// describeTiDB returns the version in the result of tidb_version(). The version is only a label that the build has set, so
+// the commit follows. An official build always has one.
+func describeTiDB(info string) string {
+	field := func(name string) string {
+		_, rest, _ := strings.Cut(info, name+": ")
+		value, _, _ := strings.Cut(rest, "\n")
+
+		return value
+	}
+
+	label, commit := strings.TrimPrefix(field("Release Version"), "v"), field("Git Commit Hash")
+	if commit == "" || commit == "None" {
+		return "of an unknown commit, labelled " + label
+	}
+
+	return fmt.Sprintf("%s (commit %.8s)", label, commit)
 }
 
 // describeMirror returns the origin of the components. The address of a private mirror is not published.

@@ -148,7 +148,7 @@ func installTools() error {
 		install %[3]q %[1]s/ebb
 		install "$(command -v tiup)" %[1]s/tiup
 		printf '#!/bin/sh\nexec %%s -F /dev/null -o UserKnownHostsFile=%[2]s/known_hosts -i %[4]s "$@"\n' "$(command -v ssh)" >%[1]s/ssh
-		printf '#!/bin/sh\ncd %[2]s && exec env -i TERM="$TERM" %%s bash\n' %[5]q >%[6]s
+		printf '#!/bin/sh\ncd %[2]s && exec env -i TERM="$TERM" %%s bash "$@"\n' %[5]q >%[6]s
 		chmod +x %[1]s/ssh %[6]s`,
 		binDir, homeDir, *ebbBinary, sshKey, strings.Join(controlEnv(), " "), shellScript)
 }

@@ -126,7 +126,7 @@ func TestForceRemoveRefusesLostMajority(t *testing.T) {
 	var event struct {
 		Plan struct{ Losses struct{ Lost int } }
 	}
-	c.start("ebb force-remove lab -N %d --observe 20s --yes --cluster-id %d -o json", first.id, c.id).
+	c.start("ebb force-remove lab -N %d --observe 20s --timeout 2m --yes --cluster-id %d -o json", first.id, c.id).
 		expectExit(exitRefused).decode("plan", &event)
 
 	if got, want := event.Plan.Losses.Lost, len(first.regions()); got != want {
