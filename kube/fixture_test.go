@@ -29,16 +29,29 @@ const namespace = `
 {apiVersion: v1, kind: Namespace, metadata: {name: tidb}}
 `
 
+// edit replaces a text everywhere in a manifest.
+type edit struct{ old, replacement string }
+
+func applyEdits(t *testing.T, manifest string, edits ...edit) string {
+	t.Helper()
+
+	for _, e := range edits {
+		if !strings.Contains(manifest, e.old) {
+			t.Fatalf("there is no %q", e.old)
+		}
+
+		manifest = strings.ReplaceAll(manifest, e.old, e.replacement)
+	}
+
+	return manifest
+}
+
 // newFixture loads the YAML documents in manifest, after it has applied edits of the form "old => new".
 func newFixture(t *testing.T, manifest string, edits ...string) *fixture {
 	manifest += namespace
-	for _, edit := range edits {
-		old, now, _ := strings.Cut(edit, " =>")
-		if !strings.Contains(manifest, old) {
-			t.Fatalf("there is no %q", old)
-		}
-
-		manifest = strings.ReplaceAll(manifest, old, strings.TrimPrefix(now, " "))
+	for _, text := range edits {
+		old, now, _ := strings.Cut(text, " =>")
+		manifest = applyEdits(t, manifest, edit{old, strings.TrimPrefix(now, " ")})
 	}
 
 	var objects []runtime.Object
@@ -76,7 +89,30 @@ func check(t *testing.T, err error) {
 
 // run runs a command line and checks its exit code. The output must contain each text, and must not
 // contain a text that is prefixed with "!".
-func (w *fixture) run(want int, line string, texts ...string) {
+func (w *fixture) run(code int, line string, texts ...string) {
+	w.Helper()
+
+	want := expectation{code: code}
+
+	for _, text := range texts {
+		if bare, isNegated := strings.CutPrefix(text, "!"); isNegated {
+			want.lacks = append(want.lacks, bare)
+		} else {
+			want.has = append(want.has, text)
+		}
+	}
+
+	w.expect(line, want)
+}
+
+// expectation is the exit code of a command, and the texts that its output has and lacks.
+type expectation struct {
+	code       int
+	has, lacks []string
+}
+
+// expect runs a command line and checks its result.
+func (w *fixture) expect(line string, want expectation) {
 	w.Helper()
 	w.OutBuf.Reset()
 	w.ErrBuf.Reset()
@@ -85,13 +121,19 @@ func (w *fixture) run(want int, line string, texts ...string) {
 	code := k.main(w.Context(), strings.Fields("ebb-kube -n tidb --pd="+w.pd.URLs()[0]+" "+line))
 	out := strings.ReplaceAll(w.OutBuf.String()+w.ErrBuf.String(), " --pd="+w.pd.URLs()[0], "")
 
-	if code != want {
-		w.Errorf("%s: exit code %d, want %d\n%s", line, code, want, out)
+	if code != want.code {
+		w.Errorf("%s: exit code %d, want %d\n%s", line, code, want.code, out)
 	}
 
-	for _, text := range texts {
-		if bare, not := strings.CutPrefix(text, "!"); strings.Contains(out, bare) == not {
+	for _, text := range want.has {
+		if !strings.Contains(out, text) {
 			w.Errorf("want %q in\n%s", text, out)
+		}
+	}
+
+	for _, text := range want.lacks {
+		if strings.Contains(out, text) {
+			w.Errorf("want no %q in\n%s", text, out)
 		}
 	}
 }

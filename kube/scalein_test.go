@@ -20,13 +20,23 @@ var fivePods = strings.NewReplacer("replicas: 2", "replicas: 5", "claimName: tik
 	Replace(basic + storePod(0, 1, 1) + storePod(1, 1, 2) + storePod(2, 1, 3) + storePod(3, 1, 4) + storePod(4, 1, 5))
 
 // Edits of fivePods.
-const (
-	fourReplicas = "replicas: 5 => replicas: 4"
-	asTiFlash    = " | tikv => tiflash"
-	unlabelled   = ` | store-id: "3" => store-id: ""`
-	pod2Crashes  = "data-basic-tikv-2}}]\nstatus: { => data-basic-tikv-2}}]\nstatus: {" +
-		"containerStatuses: [{name: tikv, restartCount: 40, state: {waiting: {reason: CrashLoopBackOff}}}], "
+var (
+	fourReplicas = edit{"replicas: 5", "replicas: 4"}
+	asTiFlash    = edit{"tikv", "tiflash"}
+	unlabelled   = edit{`store-id: "3"`, `store-id: ""`}
+	pod2Crashes  = edit{
+		"data-basic-tikv-2}}]\nstatus: {",
+		"data-basic-tikv-2}}]\nstatus: {containerStatuses: [{name: tikv, restartCount: 40, state: {waiting: {reason: CrashLoopBackOff}}}], ",
+	}
 )
+
+// newFivePods returns a fixture with the edited manifest fivePods, and its stores.
+func newFivePods(t *testing.T, edits ...edit) *fixture {
+	w := newFixture(t, applyEdits(t, fivePods, edits...))
+	w.addFiveStores()
+
+	return w
+}
 
 // addFiveStores adds the stores of fivePods. Store 3 has no Regions.
 func (w *fixture) addFiveStores() {
@@ -54,36 +64,77 @@ func (w *fixture) serveLog(message string) {
 	w.kube.config = &rest.Config{Host: server.URL}
 }
 
-// The store of pod 2 is Tombstone. The text after the colon in a case's name is the pod's fatal message.
+// The store of pod 2 is Tombstone.
 func TestTombstoneStoreOfAMiddlePod(t *testing.T) {
 	const (
-		replace = "kubectl -n tidb delete pvc/data-basic-tikv-2 pod/basic-tikv-2 | !is removing"
-		slot    = fourReplicas + ` | {name: basic, => {name: basic, annotations: {tikv.tidb.pingcap.com/delete-slots: "[2]"},`
+		replace    = "kubectl -n tidb delete pvc/data-basic-tikv-2 pod/basic-tikv-2"
+		isRemoving = "is removing"
+		noNewStore = "has not registered a new store"
 	)
 
-	runCases(t, fivePods, "stuck", func(w *fixture, e testCase) {
-		_, message, _ := strings.Cut(e.name, ": ")
-		w.serveLog(message)
-		w.addFiveStores()
+	for _, tc := range []struct {
+		name     string
+		edits    []edit
+		fatalLog string // of the pod's last run
+		hasPeer  bool
+		want     expectation
+	}{{
+		name: "drained",
+		want: expectation{code: exitRefused, has: []string{replace}, lacks: []string{isRemoving, "replicas"}},
+	}, {
+		name:    "with peers",
+		hasPeer: true,
+		want:    expectation{code: exitRefused, has: []string{"it still has 1 peer", "keep the volumes"}, lacks: []string{"delete"}},
+	}, {
+		name:  "while the last pod is to go",
+		edits: []edit{fourReplicas},
+		want:  expectation{code: exitRefused, has: []string{replace, "The spec removes pod/basic-tikv-4"}, lacks: []string{isRemoving}},
+	}, {
+		name:  "with a shared volume",
+		edits: []edit{{"volumes: [", "volumes: [{name: b, persistentVolumeClaim: {claimName: nfs}}, "}},
+		want:  expectation{code: exitRefused, has: []string{replace}, lacks: []string{isRemoving, "nfs"}},
+	}, {
+		name:     "TiFlash",
+		edits:    []edit{pod2Crashes, asTiFlash},
+		fatalLog: "store is tombstone",
+		want:     expectation{code: exitRefused, has: []string{"delete pvc/data-basic-tiflash-2 pod/"}, lacks: []string{isRemoving}},
+	}, {
+		name:     "new pod on the old volume",
+		edits:    []edit{pod2Crashes, unlabelled},
+		fatalLog: "store is tombstone",
+		want:     expectation{code: exitRefused, has: []string{replace}, lacks: []string{isRemoving}},
+	}, {
+		name:  "new pod",
+		edits: []edit{unlabelled},
+		want:  expectation{code: exitDone, has: []string{noNewStore}, lacks: []string{"delete"}},
+	}, {
+		name:     "new volume",
+		edits:    []edit{pod2Crashes},
+		fatalLog: "duplicated store address",
+		want:     expectation{code: exitDone, has: []string{noNewStore}, lacks: []string{"delete"}},
+	}, {
+		name:  "in a delete slot",
+		edits: []edit{fourReplicas, {"{name: basic,", `{name: basic, annotations: {tikv.tidb.pingcap.com/delete-slots: "[2]"},`}},
+		want:  expectation{code: exitDone, has: []string{"is removing pod/basic-tikv-2"}, lacks: []string{"basic-tikv-4"}},
+	}, {
+		name:  "being replaced",
+		edits: []edit{{"annotations: {}", `annotations: {tidb.pingcap.com/replace-volume: "true"}`}},
+		want:  expectation{code: exitDone, has: []string{isRemoving}},
+	}} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
 
-		if strings.Contains(e.name, "peers") {
-			w.pd.EditRegion(w.firstRegion(), func(r *cluster.Region) { r.Peers = append(r.Peers, cluster.Peer{ID: 9999, StoreID: 3}) })
-		}
+			w := newFivePods(t, tc.edits...)
+			w.serveLog(tc.fatalLog)
 
-		w.setState(3, cluster.Tombstone)
-	}, []testCase{
-		{"drained", "", exitRefused, replace + " | !replicas"},
-		{"with peers", "", exitRefused, "it still has 1 peer | keep the volumes | !delete"},
-		{"while the last pod is to go", fourReplicas, exitRefused, replace + " | The spec removes pod/basic-tikv-4"},
-		{"with a shared volume", "volumes: [ => volumes: [{name: b, persistentVolumeClaim: {claimName: nfs}}, ", exitRefused, replace + " | !nfs"},
-		{"TiFlash: store is tombstone", pod2Crashes + asTiFlash, exitRefused, "delete pvc/data-basic-tiflash-2 pod/ | !is removing"},
-		{"new pod on the old volume: store is tombstone", pod2Crashes + unlabelled, exitRefused, replace},
+			if tc.hasPeer {
+				w.pd.EditRegion(w.firstRegion(), func(r *cluster.Region) { r.Peers = append(r.Peers, cluster.Peer{ID: 9999, StoreID: 3}) })
+			}
 
-		{"new pod", unlabelled, exitDone, "has not registered a new store | !delete"},
-		{"new volume: duplicated store address", pod2Crashes, exitDone, "has not registered a new store | !delete"},
-		{"in a delete slot", slot, exitDone, "is removing pod/basic-tikv-2 | !basic-tikv-4"},
-		{"being replaced", `annotations: {} => annotations: {tidb.pingcap.com/replace-volume: "true"}`, exitDone, "is removing"},
-	})
+			w.setState(3, cluster.Tombstone)
+			w.expect("stuck", tc.want)
+		})
+	}
 }
 
 func (w *fixture) client() *pdclient.Client {
@@ -108,8 +159,7 @@ func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
 	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
 	check(t, os.WriteFile(programs+"/ebb", []byte("#!/bin/sh\necho started $EBB_KUBE_RUN $*"), 0o700))
 
-	w := newFixture(t, fivePods, fourReplicas)
-	w.addFiveStores()
+	w := newFivePods(t, fourReplicas)
 	w.setState(5, cluster.Offline)
 
 	for _, flags := range []string{"-N 5", "--yes -N5", "-yN 5", "--node=1,5", "-N 1 -o json --node 5"} {
@@ -121,8 +171,7 @@ func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
 
 	const cancel = "ebb kube run basic -n tidb -- cancel-offline -N 5"
 
-	w = newFixture(t, fivePods)
-	w.addFiveStores()
+	w = newFivePods(t)
 	w.setState(5, cluster.Offline)
 	w.run(exitDone, "display", "is Offline, but the spec keeps the pod")
 	w.run(exitRefused, "stuck", "Store 5 is Offline, but the spec keeps pod/basic-tikv-4", cancel)
@@ -133,8 +182,7 @@ func TestCancellingNeedsASpecThatKeepsThePod(t *testing.T) {
 }
 
 func TestScaleInThatWasRevertedDuringTheEviction(t *testing.T) {
-	w := newFixture(t, fivePods, `annotations: {} => annotations: {tidb.pingcap.com/scale-in-time: "2026-05-01T02:00:00Z"}`)
-	w.addFiveStores()
+	w := newFivePods(t, edit{"annotations: {}", `annotations: {tidb.pingcap.com/scale-in-time: "2026-05-01T02:00:00Z"}`})
 	w.run(exitDone, "stuck", "No Backup, Restore or scale-in")
 
 	check(t, w.client().AddEvictLeader(t.Context(), 5))
@@ -142,24 +190,54 @@ func TestScaleInThatWasRevertedDuringTheEviction(t *testing.T) {
 }
 
 func TestExtraPodAfterAFailover(t *testing.T) {
-	const failover = "replicas: 5}} => replicas: 4}}\n" + `status: {tikv: {failoverUID: u, failureStores: {"3": {podName: basic-tikv-2}}}}`
+	failover := edit{"replicas: 5}}", "replicas: 4}}\n" + `status: {tikv: {failoverUID: u, failureStores: {"3": {podName: basic-tikv-2}}}}`}
 
-	runCases(t, fivePods, "stuck", func(w *fixture, e testCase) {
-		if w.addFiveStores(); e.name == "still down" {
-			w.pd.Silence(3, time.Hour)
-		}
-	}, []testCase{
-		{"repaired", failover, exitRefused, `status.tikv.failureStores lists store 3 | "recoverByUID":"u" | "recoverFailover":true | !not started`},
-		{"TiFlash", failover + asTiFlash, exitRefused, `{"tiflash":{"recoverFailover":true}}`},
-		{"still down", failover, exitDone, "Only 3 of the first 4 pods"},
-		{"recovering", failover + " | replicas: 4 => replicas: 4, recoverFailover: true", exitDone, "!patch"},
-		{"recovering once", failover + " | replicas: 4 => replicas: 4, failover: {recoverByUID: u}", exitDone, "!patch"},
-	})
+	for _, tc := range []struct {
+		name   string
+		edits  []edit
+		isDown bool // store 3
+		want   expectation
+	}{{
+		name:  "repaired",
+		edits: []edit{failover},
+		want: expectation{
+			code:  exitRefused,
+			has:   []string{"status.tikv.failureStores lists store 3", `"recoverByUID":"u"`, `"recoverFailover":true`},
+			lacks: []string{"not started"},
+		},
+	}, {
+		name:  "TiFlash",
+		edits: []edit{failover, asTiFlash},
+		want:  expectation{code: exitRefused, has: []string{`{"tiflash":{"recoverFailover":true}}`}},
+	}, {
+		name:   "still down",
+		edits:  []edit{failover},
+		isDown: true,
+		want:   expectation{code: exitDone, has: []string{"Only 3 of the first 4 pods"}},
+	}, {
+		name:  "recovering",
+		edits: []edit{failover, {"replicas: 4", "replicas: 4, recoverFailover: true"}},
+		want:  expectation{code: exitDone, lacks: []string{"patch"}},
+	}, {
+		name:  "recovering once",
+		edits: []edit{failover, {"replicas: 4", "replicas: 4, failover: {recoverByUID: u}"}},
+		want:  expectation{code: exitDone, lacks: []string{"patch"}},
+	}} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+
+			w := newFivePods(t, tc.edits...)
+			if tc.isDown {
+				w.pd.Silence(3, time.Hour)
+			}
+
+			w.expect("stuck", tc.want)
+		})
+	}
 }
 
 func TestPodWhoseClaimWasDeleted(t *testing.T) {
-	w := newFixture(t, fivePods, pod2Crashes)
-	w.addFiveStores()
+	w := newFivePods(t, pod2Crashes)
 	w.pd.Silence(3, time.Hour)
 
 	w.serveLog("")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -131,16 +130,19 @@ func TestCheck(t *testing.T) {
 		return ` | managedFields: [] => managedFields: [{manager: ` + manager + `, time: "2026-05-01T02:00:00Z", fieldsV1: {"f:taints": {}}}]`
 	}
 
-	runCases(t, basic+storePod(2, 2, 4), "check basic-tikv-2", func(w *fixture, e testCase) {
-		if w.pd.AddStores(4); !strings.Contains(e.name, "alive") {
-			w.pd.Silence(4, time.Hour)
-		}
-	}, []testCase{
+	manifest := basic + storePod(2, 2, 4)
+
+	runCases(t, manifest, "check basic-tikv-2", func(w *fixture, _ testCase) { w.pd.AddStores(4) }, []testCase{
 		{"alive", movable, exitRefused, `sent a heartbeat to PD 0s ago. Only the kubelet | "replicas":3 | !--force | !power off`},
 		{"alive, whatever a person says", outOfService, exitRefused, "is alive"},
 		{"alive, whatever the cloud says", shutDown, exitRefused, "is alive"},
 		{"alive in another process", "nodeName: worker-2 =>", exitRefused, "is alive"},
+	})
 
+	runCases(t, manifest, "check basic-tikv-2", func(w *fixture, _ testCase) {
+		w.pd.AddStores(4)
+		w.pd.Silence(4, time.Hour)
+	}, []testCase{
 		{"never scheduled", "nodeName: worker-2 =>", exitDone, "never run"},
 		{"shut down", shutDown + movable, exitDone, "is shut down | --force | !power off"},
 		{"shut down with a local volume", shutDown, exitDone, "exists only on worker-2 | !--force"},
@@ -161,7 +163,7 @@ func TestCheck(t *testing.T) {
 	})
 }
 
-// Three pods run, and the spec has two replicas. The first word of a case's name is the state of store 4.
+// Three pods run, and the spec has two replicas.
 func TestStuckScaleIns(t *testing.T) {
 	const (
 		three = "replicas: 2 => replicas: 3"
@@ -172,23 +174,31 @@ func TestStuckScaleIns(t *testing.T) {
 
 	begun := `annotations: {} => annotations: {tidb.pingcap.com/scale-in-time: "` + time.Now().Format(time.RFC3339) + `"}`
 
-	runCases(t, basic+storePod(0, 1, 1)+storePod(1, 1, 2)+storePod(2, 1, 4)+event, "stuck", func(w *fixture, e testCase) {
-		w.pd.AddStores(1, 2, 4)
-		w.pd.Advance(time.Hour)
-		w.pd.EditStore(4, func(s *cluster.Store) { s.Address = "basic-tikv-2.basic-tikv-peer.tidb.svc:20160" })
+	manifest := basic + storePod(0, 1, 1) + storePod(1, 1, 2) + storePod(2, 1, 4) + event
 
-		switch strings.Fields(e.name)[0] {
-		case "Offline":
-			w.pd.AddRegions(10, 1, 2, 4)
-			w.setState(4, cluster.Offline)
-		case "Tombstone":
-			w.setState(4, cluster.Tombstone)
+	withStore4 := func(state cluster.StoreState) func(*fixture, testCase) {
+		return func(w *fixture, _ testCase) {
+			w.pd.AddStores(1, 2, 4)
+			w.pd.Advance(time.Hour)
+			w.setAddress(4, "basic-tikv-2.basic-tikv-peer.tidb.svc:20160")
+			w.setState(4, state)
+
+			if state == cluster.Offline {
+				w.pd.AddRegions(10, 1, 2, 4)
+			}
 		}
-	}, []testCase{
+	}
+
+	runCases(t, manifest, "stuck", withStore4(cluster.Up), []testCase{
 		{"Up", "", exitRefused, "The scale-in of basic has not started | TiDB Operator: too few"},
 		{"Up while leaders move", begun, exitDone, "is evicting the leaders from pod/basic-tikv-"},
-		{"Offline without a place to go", "", exitRefused, "ebb kube run basic -n tidb -- diagnose"},
+	})
 
+	runCases(t, manifest, "stuck", withStore4(cluster.Offline), []testCase{
+		{"Offline without a place to go", "", exitRefused, "ebb kube run basic -n tidb -- diagnose"},
+	})
+
+	runCases(t, manifest, "stuck", withStore4(cluster.Tombstone), []testCase{
 		{"Tombstone", "", exitDone, "TiDB Operator is removing pod/basic-tikv-2"},
 		{"Tombstone with a wrong label", `store-id: "4" => store-id: "3"`, exitRefused, "store-id=4 --overwrite"},
 		{"Tombstone that was not asked for", three, exitRefused, "the spec keeps pod/basic-tikv-2 | keep the volumes | !kubectl"},
