@@ -22,6 +22,7 @@ import (
 	"ebb/internal/session/tiup"
 	"ebb/internal/testing/advicetest"
 	"ebb/internal/testing/commandtest"
+	"ebb/internal/x/lists"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -68,6 +69,21 @@ var simulationCommands = map[string]func(*testscript.TestScript, bool, []string)
 			return strings.HasPrefix(line, "delete ") && strings.Contains(line, strings.Join(args[1:], " "))
 		}) {
 			ts.Fatalf("the commands on that host were %q", commands)
+		}
+	},
+
+	"renamed": func(ts *testscript.TestScript, neg bool, args []string) {
+		commands := scriptOf(ts).hosts["127.9.9."+args[0]].Changes
+		renames := lists.Where(commands, func(line string) bool { return strings.HasPrefix(line, "rename ") })
+
+		if neg && len(renames) > 0 || !neg && len(renames) != 2 {
+			ts.Fatalf("the commands on that host were %q", commands)
+		}
+	},
+
+	"expect-no-plan": func(ts *testscript.TestScript, _ bool, _ []string) {
+		if output := ts.ReadFile("stdout"); output != "" {
+			ts.Fatalf("the command has printed a plan:\n%s", output)
 		}
 	},
 }
