@@ -14,7 +14,7 @@ echo "units $units"
 # The machine ID survives changes of name and address. It combines two sources: clones of a virtual
 # machine can share the first, and only root can read the second.
 echo "machine $(cat /etc/machine-id /sys/class/dmi/id/product_uuid 2>/dev/null | sha256sum | cut -c 1-16)"
-awk '{ print "mount " $5; print (($6 "," $NF) ~ /(^|,)ro(,|$)/ ? "access ro " : "access rw ") $5 }' /proc/self/mountinfo || exit
+awk '{ print "mount " $5; print (($6 "," $NF) ~ /(^|,)(emergency_)?ro(,|$)/ ? "access ro " : "access rw ") $5 }' /proc/self/mountinfo || exit
 
 # Filter here, because a host can have 100,000 connections. IPv6 may be disabled.
 listeners='$2 == "local_address" { ok = 1 } $4 == "0A" { print "listener " $2 " " $10 } END { exit !ok }'
@@ -190,16 +190,17 @@ search_log() {
 }
 
 # Prints the log lines that record the result of a start, and the last line of standard error if it is
-# newer than the log. A store that cannot write its log reports the reason there. A healthy TiFlash names
-# its logs there (TiFlash 6.5 to 8.5, BaseDaemon.cpp).
+# newer than the log. A store that cannot write its log reports the reason there. A healthy start writes
+# deprecated settings there (TiKV 8.5, src/config/mod.rs), and the names of the logs (TiFlash 6.5 to 8.5, BaseDaemon.cpp).
 logs() {
   for log in tikv.log tiflash_tikv.log; do
     search_log log "$1/$log" 'TiKV is ready to serve|FATAL'
   done
   search_log exception "$1/tiflash_error.log" '^[^]]*] \[(FATAL]|ERROR] \[Exception\.cpp:|ERROR].*Server::main)'
   for log in "$1/tikv" "$1/tiflash"; do
-    [ ! -f "${log}_stderr.log" ] || [ "$log.log" -nt "${log}_stderr.log" ] ||
-      tail -n 20 "${log}_stderr.log" | grep -a . | tail -n 1 | sed '/^Logging /d; s/^/stderr /'
+    [ -f "${log}_stderr.log" ] && [ ! "$log.log" -nt "${log}_stderr.log" ] || continue
+    date -r "${log}_stderr.log" '+stderr-time %F %T'
+    tail -n 20 "${log}_stderr.log" | grep -a . | tail -n 1 | sed -E '/^(Logging|deprecated configuration,|override log[.a-z_]*) /d; s/^/stderr /'
   done
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -180,6 +181,49 @@ func TestInspectReadsLog(t *testing.T) {
 		earliest, latest := 2*time.Minute-2*time.Second, 2*time.Minute+time.Since(started)+2*time.Second
 		if age := clustertest.Now.Sub(p.FirstTry); name == "in vain" && (age < earliest || age > latest) {
 			t.Errorf("first try %s ago", age)
+		}
+	}
+}
+
+// A start that cannot open its logs writes its reason only to standard error.
+func TestInspectReportsLatestStart(t *testing.T) {
+	const (
+		crash    = "failed to get snapshot after 5 times"
+		damage   = "Corruption: bad block"
+		readOnly = "failed to initialize rocksdb log with file /data/rocksdb.info: Read-only file system (os error 30)"
+		noise    = "pure virtual method called"
+	)
+
+	h := hosttest.NewLocal(t, `printf 'LoadState=loaded\nActiveState=activating\nMainPID=0\n'`)
+	crashedAt := time.Now().Add(-time.Hour)
+
+	for name, tt := range map[string]struct {
+		logged, stderr string
+		delay          time.Duration
+		want           string
+	}{
+		"later start":             {logged: crash, stderr: readOnly, delay: time.Minute, want: readOnly},
+		"earlier start":           {logged: crash, stderr: readOnly, delay: -time.Minute, want: crash},
+		"noise of the same start": {logged: crash, stderr: noise, delay: time.Second, want: crash},
+		"noise after damage":      {logged: damage, stderr: noise, delay: time.Minute, want: damage},
+		"deprecated setting": {
+			logged: crash, stderr: "deprecated configuration, log-level has been moved to log.level", delay: time.Minute, want: crash,
+		},
+	} {
+		dir := t.TempDir()
+		writeAt := func(file, line string, at time.Time) {
+			h.WriteFile(dir+file, line+"\n")
+
+			if err := os.Chtimes(dir+file, at, at); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		writeAt("/tikv.log", fmt.Sprintf("[%s] [FATAL] [lib.rs:1] [%q]", crashedAt.Format(time.DateTime), tt.logged), crashedAt)
+		writeAt("/tikv_stderr.log", tt.stderr, crashedAt.Add(tt.delay))
+
+		if got := h.Process(hosttest.DeployedIn(dir)).LastError; got != tt.want {
+			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
 	}
 }

@@ -35,6 +35,7 @@ func (d *Deployment) Process(v *Facts, now time.Time) liveness.Process {
 	p := liveness.Process{
 		Name:      d.Instance.ManageHost,
 		Unit:      d.Instance.Unit,
+		LogDir:    d.Instance.LogDir,
 		UserUnits: d.HasUserUnits(),
 		State:     v.Unit["LoadState"],
 		Since:     v.parseTime(v.Unit["StateChangeTimestamp"], now),
@@ -55,6 +56,12 @@ func (d *Deployment) Process(v *Facts, now time.Time) liveness.Process {
 
 	if p.State == "loaded" {
 		p.State = v.Unit["ActiveState"]
+	}
+
+	for _, dir := range d.Instance.Directories() {
+		if dir.HoldsData() || dir.Role == topology.LogDir {
+			p.ReadOnly = cmp.Or(p.ReadOnly, v.ReadOnlyMount(cmp.Or(v.Dirs[dir.Path].Resolved, dir.Path)))
+		}
 	}
 
 	for _, line := range v.Lines["full"] {
@@ -94,12 +101,25 @@ func (v *Facts) readLog(p *liveness.Process, now time.Time) {
 	}
 
 	v.readExceptions(p, now)
-
-	p.LastError = cmp.Or(p.LastError, v.Value("stderr")) // only reported if newer than the log
+	v.readStderr(p, now)
 
 	if p.IsErrorOutdated(now) {
 		p.OutdatedError = p.LastError
 		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
+	}
+}
+
+// minRestartDelay is the shortest time between the output of two starts. tiup's units have RestartSec=15s.
+const minRestartDelay = 10 * time.Second
+
+// readStderr reports the last line of standard error, unless the log has the reason of the latest start. A start
+// that fails before it has opened its logs, as on a read-only data disk, writes only there (TiKV 8.5, setup.rs).
+func (v *Facts) readStderr(p *liveness.Process, now time.Time) {
+	line := v.Value("stderr") // only reported if newer than the log
+	isFromLaterStart := !p.Running && v.parseTime(v.Value("stderr-time"), now).Sub(p.LastTry) >= minRestartDelay
+
+	if line != "" && (p.LastError == "" || isFromLaterStart && liveness.Supersedes(line, p.LastError)) {
+		p.LastError, p.Tries, p.FirstTry = line, 0, time.Time{}
 	}
 }
 

@@ -23,7 +23,7 @@ var failedStarts = []struct{ log, summary, next string }{
 		"free space",
 	},
 	{"disk probe timed out", "disk probe timed out", "check the disk"},
-	{"failed to open log file: Read-only file system (os error 30)", "read-only file system", "check the disk"},
+	{"failed to open log file: Read-only file system (os error 30)", "read-only file system", "repair the disk"},
 	{
 		"failed to create raft engine: Other(\"IO Error: Input/output error (os error 5)\")",
 		"input/output error",

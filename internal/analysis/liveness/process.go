@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -22,6 +23,8 @@ import (
 type Process struct {
 	Name string `json:"host,omitempty"`
 	Unit string `json:"unit,omitempty"`
+	// LogDir is the log directory that the topology names.
+	LogDir string `json:"log_dir,omitempty"`
 
 	// Err is the reason the host could not be inspected.
 	Err string `json:"err,omitempty"`
@@ -44,7 +47,8 @@ type Process struct {
 	DiskTimedOut bool `json:"disk_timed_out,omitempty"`
 
 	// Ready is when the store last became ready. Since then it has failed to start Tries times, between
-	// FirstTry and LastTry. LastError is the last FATAL line of its log, or the exception that ended a TiFlash.
+	// FirstTry and LastTry. LastError is the last FATAL line of its log, the exception that ended a TiFlash, or the
+	// last line of its standard error. Tries does not count the starts that have left only such a line.
 	Ready     time.Time `json:"ready,omitzero"`
 	Tries     int       `json:"tries,omitempty"`
 	FirstTry  time.Time `json:"first_try,omitzero"`
@@ -64,9 +68,10 @@ type Process struct {
 	// UserUnits is set if the unit is managed by systemctl --user.
 	UserUnits bool `json:"user_units,omitempty"`
 
-	// Unmounted is a file system of the store that is in fstab but not mounted. Full is one that is out of
-	// space; FullFree and FullSize are in bytes.
+	// Unmounted is a file system of the store that is in fstab but not mounted. ReadOnly is a read-only one with
+	// its data or its logs. Full is one that is out of space; FullFree and FullSize are in bytes.
 	Unmounted string `json:"unmounted,omitempty"`
+	ReadOnly  string `json:"read_only,omitempty"`
 	Full      string `json:"full,omitempty"`
 	FullFree  uint64 `json:"full_free,omitempty"`
 	FullSize  uint64 `json:"full_size,omitempty"`
@@ -130,7 +135,9 @@ var (
 
 	forceRemoveRemedy = []remedy{{command: forceRemove}}
 	checkDisk         = manual("check the disk on HOST: dmesg | tail")
-	keepDisk          = []remedy{{
+	repairDisk        = manual("on HOST: look for disk errors with dmesg, and in LOGFILES; " +
+		"repair the disk, and mount it for writing, then: SYSTEMCTL restart UNIT")
+	keepDisk = []remedy{{
 		text:    "keep its disk, which may hold the last copy of some data. To see what would be lost: ",
 		command: forceRemove.With(advice.DryRun),
 	}}
@@ -181,7 +188,7 @@ var startErrors = []startError{
 		pattern:     "Read-only file system",
 		cause:       "read-only file system",
 		detail:      "Linux remounts a file system read-only after disk errors",
-		next:        checkDisk,
+		next:        repairDisk,
 		isDiskError: true,
 		transient:   true,
 	},
@@ -258,7 +265,7 @@ func classifyStartError(line string) startError {
 
 	return startError{
 		cause:     strconv.Quote(unwrapLogLine(line)),
-		next:      manual("check the end of LOGFILES in its deploy directory on HOST"),
+		next:      manual("check the end of LOGFILES on HOST"),
 		transient: true,
 	}
 }
@@ -280,11 +287,22 @@ var errorWrapping = regexp.MustCompile(`\\*"|\[[^][ ]+\.rs:\d+\]: ?|\b[A-Z]\w*\(
 
 // unwrapLogLine removes errorWrapping from a log line and truncates it for display.
 func unwrapLogLine(line string) string {
-	return fmt.Sprintf("%.160s", strings.TrimRight(errorWrapping.ReplaceAllString(line, ""), ") "))
+	text := strings.TrimRight(errorWrapping.ReplaceAllString(line, ""), ") ")
+	if strings.LastIndex(text, "(") > strings.LastIndex(text, ")") { // as in "(os error 30)"
+		text += ")"
+	}
+
+	return fmt.Sprintf("%.160s", text)
 }
 
 // FatalLine returns the last FATAL line since the store was ready, shortened for display, or "".
 func (h *Process) FatalLine() string { return unwrapLogLine(cmp.Or(h.LastError, h.OutdatedError)) }
+
+// Supersedes reports whether the error of a later start explains a failure better than an earlier error. An unknown
+// line on standard error can be noise from the exit, so it does not hide an error that no restart cures.
+func Supersedes(later, earlier string) bool {
+	return FindKnownError(later) != "" || classifyStartError(earlier).transient
+}
 
 // IsErrorOutdated reports whether LastError no longer describes the process: the unit has since been stopped, or
 // the process has been running for longer than it would in a crash loop. Only transient errors become
@@ -323,7 +341,8 @@ func (h *Process) RemovalCondition() string {
 	switch {
 	case h.State == "not-found", h.State == "masked" && !h.Running:
 		return "to remove the store"
-	case h.DiskHangs, h.DiskTimedOut, h.Unmounted != "" && !h.IsServing(), classifyStartError(h.LastError).isDiskError:
+	case h.DiskHangs, h.DiskTimedOut, h.ReadOnly != "", h.Unmounted != "" && !h.IsServing(),
+		classifyStartError(h.LastError).isDiskError:
 		return "if the disk is dead"
 	}
 
@@ -368,6 +387,9 @@ func (h *Process) fault() processFault {
 			manual("on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT"),
 		}
 
+	case h.ReadOnly != "" && e.transient:
+		return processFault{"cannot run: " + h.ReadOnly + " on HOST is a read-only file system", repairDisk}
+
 	case h.Full != "" && e.transient:
 		return processFault{
 			fmt.Sprintf("{fails|fail} to start: %s on HOST is full, %s of %s free",
@@ -383,7 +405,7 @@ func (h *Process) fault() processFault {
 	case h.Running && h.Ready.Before(h.Since):
 		return processFault{
 			"{has|have} been starting since SINCE on HOST",
-			manual("wait, and check LOGFILES in its deploy directory on HOST"),
+			manual("wait, and check LOGFILES on HOST"),
 		}
 
 	case h.Running:
@@ -418,7 +440,7 @@ func ExplainSilentStores(hosts map[cluster.StoreID]Process, clusterArgs string) 
 			return ""
 		}
 
-		return fmt.Sprint(h.fault(), h.Unit) // two stores on one machine have different units
+		return fmt.Sprint(h.fault(), h.Unit, h.LogDir) // two stores on one machine have different units
 	}
 
 	for _, ids := range lists.Groups(slices.Sorted(maps.Keys(hosts)), alike) {
@@ -503,14 +525,16 @@ func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Proces
 		units = "~/.config/systemd/user"
 	}
 
-	logs, pdSetting := "log/tikv.log", "--pd in scripts/run_tikv.sh"
+	logs, pdSetting := []string{"tikv.log", "tikv_stderr.log"}, "--pd in scripts/run_tikv.sh"
 	if strings.HasPrefix(first.Unit, "tiflash") {
-		logs = "log/tiflash_error.log, log/tiflash_tikv.log and log/tiflash_stderr.log"
+		logs = []string{"tiflash_error.log", "tiflash_tikv.log", "tiflash_stderr.log"}
 		pdSetting = "pd_addr in conf/tiflash.toml"
 	}
 
+	logs = lists.Map(logs, func(name string) string { return path.Join(first.LogDir, name) })
+
 	return strings.NewReplacer(
-		"LOGFILES", logs, "PDSETTING", pdSetting,
+		"LOGFILES", humanize.JoinAnd(logs), "PDSETTING", pdSetting,
 		"HOST", strings.Join(names, ", "),
 		"SYSTEMCTL", ctl, "UNITS", units, "UNIT", first.Unit, "SINCE", at, "TRIES", tries)
 }

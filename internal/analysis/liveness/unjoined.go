@@ -45,7 +45,7 @@ func (n *UnjoinedNode) Explain(clusterArgs string) finding.Finding {
 	}
 
 	if ways == nil {
-		ways = append(ways, advice.Text(filled.Replace("check the log in its deploy directory on HOST")))
+		ways = append(ways, advice.Text(filled.Replace("check LOGFILES on HOST")))
 	}
 
 	if !h.IsServing() { // otherwise it can be a store that PD knows under another address

@@ -164,7 +164,7 @@ func inspectProcess(
 
 	if err != nil {
 		isReachable := runner != nil || errors.Is(err, sshexec.ErrNoKey)
-		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, Err: err.Error(), IsReachable: isReachable}
+		return liveness.Process{Name: in.ManageHost, Unit: in.Unit, LogDir: in.LogDir, Err: err.Error(), IsReachable: isReachable}
 	}
 
 	return answer
