@@ -2,6 +2,7 @@ package acceptance
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -117,4 +118,54 @@ func TestRepairBesideOverloadedStore(t *testing.T) {
 	target.host.run("systemctl start " + tikvUnit)
 	job.expectExit(0)
 	dead.expectState("Tombstone")
+}
+
+// The data disk of a store becomes read-only, and its logs are elsewhere. Only standard error has the reason.
+func TestReadOnlyDisk(t *testing.T) {
+	c := startScenario(t)
+	old := c.storeIn("z1")
+
+	h := c.newHost()
+	topology := fmt.Sprintf("tikv_servers: [{host: %s, log_dir: /logs/tikv, config: {server.labels: {zone: z1, host: %s}}}]",
+		h.ip(), h.name())
+	c.run("%s --yes", c.scaleOutCommand(topology))
+	s := h.adoptStore()
+	old.prune()
+
+	// Only a disk error makes a file system read-only while it has writers. The test therefore kills TiKV, and logs the
+	// crash that follows such an error.
+	h.crash(tikvUnit)
+	h.run(`set -e
+		date '+[%Y/%m/%d %T.000 %:z] [FATAL] [lib.rs:1] ["failed to get snapshot after 5 times"]' >>/logs/tikv/tikv.log
+		mount --bind /data /data
+		mount -o remount,bind,ro /data
+		systemctl start ` + tikvUnit)
+	s.waitUntilSilent()
+	s.waitForElections()
+
+	var diagnosis *process
+
+	c.waitUntil("the diagnosis quotes the latest start", func() bool {
+		diagnosis = c.start(`ebb diagnose lab --jq '.causes[] | select(.name == "process-failure") | . + {type: "cause"}'`)
+		diagnosis.wait()
+
+		return strings.Contains(diagnosis.text(), "Read-only file system (os error 30)")
+	})
+
+	var cause struct{ Summary, Remediation string }
+	diagnosis.decode("cause", &cause)
+
+	if !strings.Contains(cause.Summary, "/data on "+h.ip()) || !strings.Contains(cause.Remediation, "/logs/tikv/tikv_stderr.log") {
+		t.Errorf("the diagnosis lacks the mount point or the log: %+v", cause)
+	}
+
+	c.start("ebb diagnose lab").expectExit(0, exitRefused) // for the transcript
+
+	h.run("umount -l /data && systemctl restart " + tikvUnit)
+	s.waitForState("Up")
+	c.eventually("every Region has its replicas", c.checkReplicas)
+
+	c.addStore("z1")
+	s.prune()
+	h.expectNoFiles("/logs/tikv")
 }
