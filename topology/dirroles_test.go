@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -42,6 +43,32 @@ func TestEntriesAreSpecificAndPortable(t *testing.T) {
 					t.Errorf("the %s directory of %s loses everything named %s", layout.role, layout.component, name)
 				}
 			}
+		}
+	}
+}
+
+// The list is from the host of a real TiFlash 8.5.1 with two data directories.
+func TestEntriesIncludeAllFilesOfRealTiFlash(t *testing.T) {
+	list, err := os.ReadFile("testdata/tiflash-files.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	store := Instance{
+		Role: RoleTiFlash, DataDirs: []string{"/disk1/flash", "/disk2/flash"},
+		DeployDir: "/deploy/tiflash-9000", LogDir: "/deploy/tiflash-9000/log",
+	}
+	exporters := Monitored{DataDir: "/data/monitor-9100", DeployDir: "/deploy/monitor-9100", LogDir: "/deploy/monitor-9100/log"}
+
+	var entries []Entries
+	for _, dir := range append(store.Directories(), exporters.Directories()...) {
+		entries = append(entries, dir.Entries()...)
+	}
+
+	for name := range strings.FieldsSeq(string(list)) {
+		isListed := func(e Entries) bool { return e.Covers("/"+name) || IsWithin(e.Dir, "/"+name) }
+		if !slices.ContainsFunc(entries, isListed) {
+			t.Errorf("%s would remain", name)
 		}
 	}
 }

@@ -196,7 +196,7 @@ logs() {
   for log in tikv.log tiflash_tikv.log; do
     search_log log "$1/$log" 'TiKV is ready to serve|FATAL'
   done
-  search_log exception "$1/tiflash_error.log" '^[^]]*] \[(FATAL]|ERROR] \[Exception\.cpp:|ERROR].*Server::main)'
+  search_log exception "$1/tiflash_error.log" '^[^]]*] \[(FATAL]|ERROR] \[(Exception\.cpp:|<unknown>)|ERROR].*Server::main)'
   for log in "$1/tikv" "$1/tiflash"; do
     [ -f "${log}_stderr.log" ] && [ ! "$log.log" -nt "${log}_stderr.log" ] || continue
     date -r "${log}_stderr.log" '+stderr-time %F %T'

@@ -128,11 +128,12 @@ func (v *Facts) readStderr(p *liveness.Process, now time.Time) {
 const maxExitDelay = 2 * time.Minute
 
 // exceptionWrapping matches the code before the reason of an exception, and the stack trace after it.
-var exceptionWrapping = regexp.MustCompile(`(?s)^.*?DB::\w*Exception: |, e\.what\(\) = .*`)
+var exceptionWrapping = regexp.MustCompile(`(?s)^.*?DB::\w*Exception: |, (e\.what\(\) = |[Ss]tack trace:).*`)
 
 // readExceptions reports the exception that has ended the engine of a TiFlash, unless its proxy has failed since.
 // TiFlash logs the exceptions that it survives in the same way (6.5 to 8.5, Exception.cpp), so only the last one
-// before the end of a process counts, with its earlier occurrences.
+// before the end of a process counts, with its earlier occurrences. An exception that nothing catches during the start
+// has the source position <unknown> (seen in 8.5.1).
 func (v *Facts) readExceptions(p *liveness.Process, now time.Time) {
 	var reason string
 	var last time.Time

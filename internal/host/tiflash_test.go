@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"ebb/internal/host"
@@ -165,5 +166,28 @@ func TestInspectReadsLogsOfTiFlash(t *testing.T) {
 				t.Errorf("got %q after %d tries, want %q after %d", p.LastError, p.Tries, tt.wantError, tt.wantTries)
 			}
 		})
+	}
+}
+
+// The logs are from a real TiFlash 8.5.1 with an invalid metadata file. Their long lines are truncated.
+func TestInspectReadsExceptionOfRealTiFlash(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS("testdata/tiflash")); err != nil {
+		t.Fatal(err)
+	}
+
+	h := hosttest.NewLocal(t,
+		`printf '%s\n' LoadState=loaded ActiveState=activating MainPID=0 'StateChangeTimestamp=Wed 2026-12-30 05:12:38 UTC'`)
+
+	p := h.Process(hosttest.DeployedIn(dir))
+	if !strings.HasPrefix(p.LastError, "Cannot create table from metadata file") || !strings.HasSuffix(p.LastError, "TEMPORARY") || p.Tries != 2 {
+		t.Errorf("got %q after %d tries", p.LastError, p.Tries)
+	}
+
+	// Every start writes those lines to standard error.
+	h.WriteFile(dir+"/tiflash_error.log", "")
+
+	if p := h.Process(hosttest.DeployedIn(dir)); !p.HasUnexplainedExit() {
+		t.Errorf("got %q without an exception", p.LastError)
 	}
 }

@@ -378,7 +378,7 @@ func (a *analyzer) offerRemoval(process liveness.Process, stores storeList) advi
 	switch {
 	case process.RemovalCondition() != "":
 		return advice.New("%s: %v", process.RemovalCondition(), a.recommendRemoval(stores))
-	case !process.HasUnexplainedExit():
+	case !process.HasUnknownFault():
 		return advice.Advice{}
 	case a.lacksTargets(stores):
 		return advice.New("if it cannot be repaired, %v", a.recommendRebuild(stores[:1]))

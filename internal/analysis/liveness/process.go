@@ -431,6 +431,11 @@ const unexplainedExit = "{fails|fail} to start: {its process on HOST exits|their
 // because TiKV does not flush its FATAL line before it exits (fatal! in components/server/src/setup.rs, TiKV 8.5.7).
 func (h *Process) HasUnexplainedExit() bool { return h.fault().summary == unexplainedExit }
 
+// HasUnknownFault reports whether the process fails for a reason for which ebb knows no remedy.
+func (h *Process) HasUnknownFault() bool {
+	return h.HasUnexplainedExit() || h.LastError != "" && FindKnownError(h.LastError) == ""
+}
+
 // ExplainSilentStores returns findings that explain why stores send no heartbeats, one per distinct fault, with the
 // fastest remediation first. clusterArgs selects the cluster in advice.
 func ExplainSilentStores(hosts map[cluster.StoreID]Process, clusterArgs string) (list []finding.Finding) {
