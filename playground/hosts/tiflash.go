@@ -19,6 +19,7 @@ const tiflashCommand = `exec bin/tiflash/tiflash server --config-file conf/tifla
 //
 //   - The process is named TiFlashMain (Server.cpp).
 //   - Each start names the logs on standard error. Warnings and errors go to both logs (BaseDaemon.cpp).
+//   - The proxy then reports there that tiup's setting log-file is deprecated.
 //   - Only the first directory has files that identify the store (Server.cpp, PathPool.cpp).
 //   - The state of the Regions is in page/kvstore (RegionPersister.cpp).
 //   - The file status has the PID, and disappears at a clean exit (StatusFile.cpp).
@@ -26,6 +27,8 @@ const tiflashStart = `
 printf TiFlashMain >/proc/$$/comm
 echo "Logging information to $logs/tiflash.log" >&2
 echo "Logging errors to $logs/tiflash_error.log" >&2
+echo "deprecated configuration, log-file has been moved to log.file.filename" >&2
+echo "override log.file.filename with log-file, \"$logs/tiflash_tikv.log\"" >&2
 : >>"$logs/tiflash.log" >>"$logs/tiflash_error.log"
 log_engine() {
 	printf '%s\n' "$1" >>"$logs/tiflash.log"
@@ -33,9 +36,9 @@ log_engine() {
 }
 
 log=tiflash_tikv.log data=${dirs[0]}/flash
-mkdir -p "${dirs[0]}"/{flags,format_schemas,metadata,page/kvstore,tmp,user_files} || exit 1
-for dir in "${dirs[@]}"; do mkdir -p "$dir/data"; done
-for dir in "${latest[@]}"; do mkdir -p "$dir/page"; done
+mkdir -p "${dirs[0]}"/{flags,flash/snap_v2,format_schemas,metadata/system,page/kvstore/wal,tmp,user_files} || exit 1
+for dir in "${dirs[@]}"; do mkdir -p "$dir/data/system"; done
+for dir in "${latest[@]}"; do mkdir -p "$dir"/page/{data,log,meta}/wal; done
 echo "PID: $$" >"${dirs[0]}/status"
 trap 'rm -f "${dirs[0]}/status"' EXIT
 `

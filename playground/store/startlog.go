@@ -76,7 +76,7 @@ func (p *process) logConfig() {
 	}
 
 	if p.store.spec.Engine == TiFlash {
-		p.writeLog(engineLine("INFO", "BaseDaemon.cpp:1178", "Welcome to TiFlash"))
+		p.writeLog(engineLine("INFO", "BaseDaemon.cpp:1174", "Welcome to TiFlash"))
 	}
 
 	p.writeLog(logLine("INFO", "lib.rs:86", startLog[p.store.spec.Engine].welcome) +
@@ -131,7 +131,7 @@ func readyLine(engine string) string {
 
 // fatalLine returns the last log line of a failed process. TiKV has a dedicated error for a Tombstone
 // store, and wraps all other errors from PD. Any other failure of TiFlash is an exception of its engine, which has
-// the level ERROR and is not in the log of the proxy (TiFlash 6.5 to 8.5, Server.cpp and Exception.cpp).
+// the level ERROR and no source position, and is not in the log of the proxy (seen in TiFlash 8.5.1).
 func fatalLine(engine string, err error) string {
 	log, message := startLog[engine], err.Error()
 
@@ -141,8 +141,8 @@ func fatalLine(engine string, err error) string {
 	case ok:
 		message = fmt.Sprintf("%s: Other(%q)", log.failure, "[components/pd_client/src/util.rs:953]: "+message)
 	case engine == TiFlash:
-		return engineLine("ERROR", "Exception.cpp:96",
-			"Code: 49, e.displayText() = DB::Exception: "+message+", e.what() = DB::Exception, Stack trace:\n\n0x1\tDB::Server::main")
+		return engineLine("ERROR", "<unknown>",
+			"DB::Exception: "+message+", stack trace:\n\n       0x1b5dd5e\t<unknown symbol> [tiflash+28695902]")
 	}
 
 	return logLine("FATAL", log.refused, message)

@@ -57,7 +57,7 @@ func (s Store) Files() Files {
 			// The engine has logs of its own, and names them on standard error (TiFlash 8.5, BaseDaemon.cpp).
 			s.LogDir + "/tiflash.log":        "",
 			s.LogDir + "/tiflash_error.log":  "",
-			s.LogDir + "/tiflash_stderr.log": "Logging errors to " + s.LogDir + "/tiflash_error.log\n",
+			s.LogDir + "/tiflash_stderr.log": fmt.Sprintf(tiflashStderr, s.LogDir),
 
 			// The proxy has a configuration of its own (tiup 1.16, pkg/cluster/spec/tiflash.go).
 			s.DeployDir + "/conf/tiflash-learner.toml": fmt.Sprintf("[storage]\ndata-dir = %q\n", database),
@@ -360,3 +360,10 @@ func splitStarts(log string) string {
 
 	return out.String()
 }
+
+// tiflashStderr is what each start of TiFlash 8.5.1 writes to standard error. Its argument is the log directory.
+const tiflashStderr = `Logging information to %[1]s/tiflash.log
+Logging errors to %[1]s/tiflash_error.log
+deprecated configuration, log-file has been moved to log.file.filename
+override log.file.filename with log-file, "%[1]s/tiflash_tikv.log"
+`
