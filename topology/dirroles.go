@@ -57,13 +57,14 @@ const (
 	raftLogFiles = diskFiles + `|[0-9]+\.(raftlog|rewrite|raftlog\.reserved)`
 	// walFiles, manifestFiles and rocksDBFiles are from TiKV's RocksDB, file/filename.cc.
 	walFiles      = `([0-9]{6,7}|([013-9][0-9]|2[1-9])[0-9]{6,})\.log` // but not a date, such as 20260131.log
-	manifestFiles = `CURRENT|MANIFEST-[0-9]+|[0-9]+\.dbtmp`
+	manifestFiles = `CURRENT|MANIFEST-[0-9]+|[0-9]+\.dbtmp(\.plain)?`
 	rocksDBData   = diskFiles + `|` + walFiles + `|` + manifestFiles + `|OPTIONS-[0-9]+(\.dbtmp)?|[0-9]+\.sst|LOG(\.old\.[0-9]+)?`
 	rocksDBFiles  = rocksDBData + `|IDENTITY`
 	infoLogFiles  = `(rocksdb|raftdb)` + rotated + `\.info(\.[0-9][-0-9T:.]*)?`
 
 	// tabletTrees are the databases of partitioned-raft-kv, one for each Region (TiKV 8.5, engine_traits/src/tablet.rs).
-	tabletTrees = `((split|merge-source|merge-in-progress)_)?[0-9]+_[0-9]+(\.tmp)?`
+	// TiKV renames one to TRASH-NAME before it deletes it (encryption/src/lib.rs). Unlike in a date, no number starts with 0.
+	tabletTrees = `(TRASH-)?((split|merge-source|merge-in-progress)_)?[1-9][0-9]*_(0|[1-9][0-9]*)(\.tmp)?`
 
 	// TiFlash names tables and databases by their IDs.
 	tableTrees = `(\.?ks_[0-9]+_)?(t|db)_[0-9]+`
@@ -119,7 +120,7 @@ var dirLayouts = []dirLayout{
 	},
 	{
 		component: RoleTiKV, role: WALDir, holdsData: true,
-		keys:    []string{"rocksdb.wal-dir", "raftdb.wal-dir"},
+		keys: []string{"rocksdb.wal-dir", "raftdb.wal-dir"}, linkNames: []string{"archive"},
 		entries: []Entries{{Dir: "archive", Files: walFiles}, {Files: walFiles}},
 	},
 	{

@@ -22,7 +22,8 @@ func ordinaryFiles() ownershiptest.Files {
 	for dir, names := range map[string]string{
 		finishData: `LOCK space_placeholder_file rocksdb.info raftdb.info rocksdb-2026-01-31T23-59-59.123.info db/000021.sst
 			db/000022.log db/MANIFEST-000005 db/OPTIONS-000007 db/LOCK db/archive/000019.log db/titandb/000007.blob
-			tablets/12_5/CURRENT tablets/split_14_5/CURRENT import/.temp/upload snap/gen_12_6_7_default.sst raft-engine/LOCK
+			tablets/12_5/CURRENT tablets/split_14_5/CURRENT tablets/TRASH-16_5/CURRENT db/000023.dbtmp.plain
+			import/.temp/upload snap/gen_12_6_7_default.sst raft-engine/LOCK
 			raft-engine/0000000000000001.raftlog raft-engine/.raft_disk_fail_fast_probe.tmp`,
 		finishDeploy: `bin/tikv-server bin.old.v8.5.6/tikv-server conf/tikv.toml tls/ca.crt tls/tikv.pem log/tikv_stderr.log
 			log/tikv-2026-01-31T23-59-59.123.log`,
@@ -40,6 +41,7 @@ func ordinaryFiles() ownershiptest.Files {
 var unrelatedNames = []string{
 	"backup/backupmeta", "data/mysql/ibdata1", "tmp/dump.sql", "log/access.log", "bin/mysqld", "scripts/run_backup.sh",
 	"import/orders.csv", "archive/2025.tar", "raft-engine/notes", "db/mysql/ibdata1", "db/dump.sql", "tablets/inventory.xlsx",
+	"tablets/2025_01/sales.csv",
 	"db.bak/CURRENT", "tikv.log.bak", "2026-report.log", "20260131.log", "heap-backup/file", "snap/rev2-schema.sql", "000099.log/file", "lock",
 	"-rf", "*", " ", "$(reboot)", "a'b\"c\\", "x\ndb", "LOCK\n", "\nend\n", "\x1b[2J", "\xff", ".hidden", "scripts/run_\n.sh",
 }
@@ -182,4 +184,42 @@ func TestFailedPruneDoesNotExcuseMissingData(t *testing.T) {
 	if _, hasRecord := r.pd.Store(4); !hasRecord || !strings.Contains(r.output, "is not attached") {
 		t.Error("the host counts as clean")
 	}
+}
+
+// The data disk is not mounted, and fstab does not list it. Another program's db below the mount point is not the data.
+func TestUnrelatedDBDoesNotHideMissingData(t *testing.T) {
+	t.Parallel()
+
+	r := newRemoval(t, t.TempDir())
+	r.makeTombstone()
+	r.host.shell(stopUnit + `mv $data /mnt/detached; mkdir -p $data/db/mysql; tool lsblk 'echo /dev/sdb ext4'`)
+
+	if code, output := r.ebb("prune -N 4 --yes -t " + r.topology); code != cmd.ExitRefused || !strings.Contains(output, "/dev/sdb") {
+		t.Errorf("prune exits with %d, or does not name the disk", code)
+	}
+}
+
+// Archived write-ahead logs have rows, also behind a link.
+func TestLinkedArchiveIsData(t *testing.T) {
+	t.Parallel()
+
+	r := newRemoval(t, t.TempDir())
+	r.makeTombstone()
+	r.host.shell(`relocate $data/db/archive /mnt/wal`)
+
+	if code, _ := r.ebb("prune -N 4 --yes -t " + r.topology); code != cmd.ExitInconclusive {
+		t.Errorf("prune exits with %d without a proof for the target", code)
+	}
+
+	r.follow("prune -N 4 --confirm-dir " + finishHost + ":/mnt/wal -t " + r.topology)
+
+	if r.host.has("/mnt/wal") || r.host.has(finishData) {
+		t.Error("files of the store remain")
+	}
+}
+
+// makeTombstone drains store 4.
+func (r *removal) makeTombstone() {
+	r.pd.DeleteStore(4)
+	_ = r.sleep(r.t.Context(), time.Minute)
 }

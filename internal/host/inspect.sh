@@ -238,7 +238,7 @@ disks() {
     esac
     exists= data=
     if [ -e "$dir" ] || [ -L "$dir" ]; then exists=exists; fi
-    if [ -e "$dir/db" ] || [ -e "$dir/raft-engine" ] || [ -e "$dir/flash" ]; then data=data; fi
+    for name in db/IDENTITY last_tikv.toml raft-engine flash; do [ ! -e "$dir/$name" ] || data=data; done
     printf 'dir %s\t%s\t%s\t%s\t%s\n' "$dir" "$(readlink -m -- "$dir")" "$exists" "$size" "$data"
     size=0
     [ -z "$own" ] || old_copies "$dir"
