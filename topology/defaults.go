@@ -126,6 +126,7 @@ func (e *entry) resolveDirs(g *Global, configs storeConfigs) {
 
 	tikv, tiflash := e.settings(configs)
 	own := e.Directories()
+	e.MasterKeyFiles = tikv.MasterKeyFiles(e.DeployDir)
 
 	for _, dir := range slices.Concat(tiflash.Directories(RoleTiFlash, e.DeployDir), tikv.Directories(RoleTiKV, e.DeployDir)) {
 		if !slices.Contains(own, dir) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/text/validate"
 	"ebb/internal/x/lists"
 )
 
@@ -85,6 +86,18 @@ func (s Settings) Directories(component Role, deployDir string) (dirs []Director
 	}
 
 	return dirs
+}
+
+// MasterKeyFiles returns the files with the master keys of encryption at rest (TiKV 8.5, encryption/src/config.rs).
+// It treats invalid and relative paths as [Settings.Directories] does.
+func (s Settings) MasterKeyFiles(deployDir string) (files []string) {
+	for _, value := range s.Strings("security.encryption.master-key.path", "security.encryption.previous-master-key.path") {
+		if file := resolvePath(deployDir, value); validate.Path(file) == nil {
+			files = append(files, file)
+		}
+	}
+
+	return files
 }
 
 // dirOfLog returns the directory of a configured log. A log with a default name is in an ordinary log directory.

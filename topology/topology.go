@@ -102,6 +102,8 @@ type Instance struct {
 	LogDir    string      `json:"log_dir" yaml:"log_dir"`
 	DataDirs  []string    `json:"data_dirs" yaml:"-"`
 	OtherDirs []Directory `json:"other_dirs" yaml:"-"`
+	// MasterKeyFiles are the absolute paths of the keys of a store with encryption at rest.
+	MasterKeyFiles []string `json:"master_key_files,omitempty" yaml:"-"`
 
 	// StoreAddress is the address of a store in PD; "" for other roles.
 	StoreAddress string `json:"store_address" yaml:"advertise_addr"`

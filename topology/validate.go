@@ -82,6 +82,8 @@ func (in *Instance) Validate() error {
 		c.add("config", dir.validate())
 	}
 
+	c.checkIfSet("config", validate.Path, in.MasterKeyFiles...)
+
 	return c.err
 }
 

@@ -223,3 +223,49 @@ func (r *removal) makeTombstone() {
 	r.pd.DeleteStore(4)
 	_ = r.sleep(r.t.Context(), time.Minute)
 }
+
+// The topology names the current key. Only the host names the previous one, by a relative path.
+func TestMasterKeysStay(t *testing.T) {
+	t.Parallel()
+
+	const key, previous = "/etc/keys/master.key", finishDeploy + "/conf/old.key"
+
+	r := newRemoval(t, t.TempDir())
+	r.editTopology("port: 20160}", "port: 20160, config: {security.encryption.master-key: {type: file, path: "+key+"}}}")
+	r.host.write(otherFileMode, ownershiptest.Files{key: {}, previous: {}})
+	r.host.shell(`printf '[security.encryption.previous-master-key]\npath = "conf/old.key"\n' >$deploy/conf/tikv.toml`)
+
+	_, plan := r.ebb("scale-in --prune -N 4 --dry-run -t " + r.topology)
+	_, result := r.ebb("scale-in --prune -N 4 --yes --jq .summary.conclusion.remarks -t " + r.topology)
+
+	for _, name := range []string{key, previous} {
+		if text := "master key file " + name; !strings.Contains(plan, text) || !strings.Contains(result, text) || !r.host.has(name) {
+			t.Errorf("%s is not named twice, or was deleted", name)
+		}
+	}
+
+	if r.host.has(finishData) {
+		t.Error("the data remains")
+	}
+}
+
+func TestMasterKeyAmongEntriesIsNotDeleted(t *testing.T) {
+	t.Parallel()
+
+	const key = finishData + "/db/titandb/master.key"
+
+	r := newRemoval(t, t.TempDir())
+	r.makeTombstone()
+	r.host.shell(`echo secret >$1; ln -s $1 /etc/master.key
+printf '[security.encryption.master-key]\npath = "/etc/master.key"\n' >>$data/last_tikv.toml`, key)
+
+	if code, _ := r.ebb("prune -N 4 --yes -t " + r.topology); code != cmd.ExitRefused || !r.host.has(key) {
+		t.Fatalf("prune exits with %d, or has deleted the key", code)
+	}
+
+	r.host.shell(`mv $1 /etc/master.key`, key)
+
+	if code, _ := r.ebb("prune -N 4 --yes -t " + r.topology); code != cmd.ExitDone || !r.host.has("/etc/master.key") {
+		t.Errorf("prune exits with %d after the key was moved, or has deleted it", code)
+	}
+}

@@ -420,6 +420,20 @@ func (r *Comparison) FurtherDirs(known []topology.Directory) []topology.Director
 	return all[len(known):]
 }
 
+// MasterKeyFiles returns the key files that the configuration in the deploy directory names, and that of the last
+// start. The paths are not resolved.
+func (r *Comparison) MasterKeyFiles() (files []string) {
+	for _, name := range []string{"/conf/tikv.toml", "/conf/tiflash-learner.toml"} {
+		files = append(files, r.evidence.settings(r.claim.DeployDir+name).MasterKeyFiles(r.claim.DeployDir)...)
+	}
+
+	for _, database := range r.evidence.databases() {
+		files = append(files, r.evidence.settings(path.Join(database, lastConfigFile)).MasterKeyFiles(r.claim.DeployDir)...)
+	}
+
+	return files
+}
+
 // Fingerprints returns the fingerprints of the proven databases, together with those of the claim.
 // With them a later inspection needs neither the logs nor PD's record.
 func (r *Comparison) Fingerprints() Fingerprints {

@@ -80,6 +80,7 @@ func (td *teardown) checkHost(err error) {
 	td.checkUnit()
 	td.checkDataMounted()
 	td.checkDataLinks()
+	td.checkMasterKeys()
 
 	for _, dir := range td.roots() {
 		td.checkDir(dir)
@@ -387,6 +388,30 @@ func (td *teardown) checkDataLinks() {
 		if dir.Path != "/" && !td.ownership.Exists(dir.Path) && td.ownership.IsRedirected(dir.Path) {
 			td.refuse("paths", fmt.Sprintf("its %s directory is a link to %s, which does not exist", dir.Kind(), dir.Path),
 				advice.Text("mount the disk, or remove the link if the data is gone"))
+		}
+	}
+}
+
+// masterKeyCheck is the name of the note about a key file that stays.
+const masterKeyCheck = "master-key"
+
+// checkMasterKeys names the key files of an encrypted store. They stay, because the operator has created them, and a
+// lost key cannot be recovered. It refuses if a key is among the entries, for example inside flash of a TiFlash.
+func (td *teardown) checkMasterKeys() {
+	for _, name := range td.Instance.MasterKeyFiles {
+		file := td.facts.Dirs[name]
+		key := fmt.Sprintf("the master key file %s on %s", topology.DisplayPath(file.Resolved), td.Instance.ManageHost)
+
+		switch {
+		case !file.Exists:
+
+		case td.deletionPlan.Covers(file.Resolved):
+			td.refuse("paths", key+" would be removed with the store's files",
+				advice.Text("move the key to another directory; if the store is still to run, also change its path in security.encryption"))
+
+		case !td.scope().IsRebuild: // otherwise the new store uses the key
+			td.AddFinding(finding.Note, masterKeyCheck,
+				"ebb does not delete "+key+": other stores and copies of the data can need it", advice.Advice{})
 		}
 	}
 }

@@ -90,7 +90,7 @@ func (td *teardown) inspect(ctx context.Context) (host.Runner, error) {
 		args = append(args, "="+root)
 	}
 
-	for _, dir := range slices.Concat(td.deletionPlan.Others, td.dataDirs(), td.recordedOldCopies()) {
+	for _, dir := range slices.Concat(td.deletionPlan.Others, td.dataDirs(), td.recordedOldCopies(), td.Instance.MasterKeyFiles) {
 		args = append(args, "="+dir)
 	}
 

@@ -64,6 +64,7 @@ func (td *teardown) inspectOwnership(ctx context.Context, h host.Runner, now hos
 	// The store can have files where the topology does not point: after an edit of data_dir, or behind a link.
 	in := *td.Instance
 	in.OtherDirs = slices.Concat(in.OtherDirs, td.ownership.FurtherDirs(in.Directories()))
+	in.MasterKeyFiles = lists.AppendNew(nil, slices.Concat(in.MasterKeyFiles, td.ownership.MasterKeyFiles())...)
 
 	td.Instance = &in
 	td.selectDeletions()

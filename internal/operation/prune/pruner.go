@@ -246,6 +246,12 @@ func reportLeftovers(env *session.Env, td *teardown) {
 		env.NextStepf("%v", f.Remediation)
 	}
 
+	for _, f := range td.Findings {
+		if f.Name == masterKeyCheck {
+			env.Remarkf("%s", f.Summary)
+		}
+	}
+
 	// A plan that was shown has already warned of a unit that stays.
 	isUnitFinding := func(f finding.Finding) bool { return f.Name == "unit" }
 	keepsUnit := td.planner.Approved && td.plan.DeletesNothing && slices.ContainsFunc(td.Findings, isUnitFinding)
