@@ -41,7 +41,8 @@ func (a *analyzer) adviseOnOldCopies(f *findingBuilder, full storeList, blocked 
 			continue
 		}
 
-		f.Summary += fmt.Sprintf("; a rebuild has left the old data of store %d there", old.ID)
+		// Only the record of the rebuild is known. A diagnosis does not log in to the host of a live store.
+		f.Summary += fmt.Sprintf("; the old data of store %d is also there, unless it was deleted after its rebuild started", old.ID)
 		f.withEvidence("the old data of store %d was moved to %s on %s", old.ID, strings.Join(dirs, ", "), host)
 
 		isRepaired := old.Gone() && a.wasRead(fieldStats) && a.Stats.PeerCount[old.ID] == 0
