@@ -138,7 +138,7 @@ func Loss(o *ui.Output, r *check.Assessment) {
 		printEvidence(o, "    ", f.Evidence)
 
 		if !f.Remediation.IsZero() && f.Result != finding.OK {
-			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", f.Remediation.String())
+			o.HangList("    "+o.Paint(ui.Cyan, "do")+"  ", f.Remediation.String())
 		}
 	}
 }

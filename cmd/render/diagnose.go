@@ -190,7 +190,7 @@ func (c *Causes) Write(o *ui.Output) {
 		o.Hang(fmt.Sprintf("  %d. ", i+1), cause.Name+": "+cause.Summary)
 
 		if !cause.Remediation.IsZero() {
-			o.Hang("     "+o.Paint(ui.Cyan, "do")+"  ", cause.Hint())
+			o.HangList("     "+o.Paint(ui.Cyan, "do")+"  ", cause.Hint())
 		}
 	}
 }
@@ -212,12 +212,7 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 		printEvidence(o, "    why   ", c.Evidence)
 	}
 
-	head := "    " + o.Paint(ui.Cyan, "do") + "    "
-
-	for line := range strings.Lines(c.Remediation.String()) {
-		o.Hang(head, strings.TrimSuffix(line, "\n"))
-		head = "          "
-	}
+	o.HangList("    "+o.Paint(ui.Cyan, "do")+"    ", c.Remediation.String())
 
 	if c.Danger != "" && !c.Remediation.IsZero() {
 		o.Hang("    "+o.Paint(ui.Cyan, "risk")+"  ", c.Danger)

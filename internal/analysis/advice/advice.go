@@ -92,6 +92,16 @@ func Choose(n int, alternatives ...Advice) Advice {
 	return a
 }
 
+// InOrder lists numbered steps below a title. Each step has a line of its own, also in a hint.
+func InOrder(title string, steps ...Advice) Advice {
+	a := Text(title + ":")
+	for i, step := range steps {
+		a = New("%v\n%d. %v", a, i+1, step)
+	}
+
+	return a
+}
+
 // IsZero reports whether there is nothing to do.
 func (a Advice) IsZero() bool { return a.text == "" }
 

@@ -64,10 +64,12 @@ func CheckFence(clusterArgs string, stores ...cluster.StoreID) Advice {
 
 // ReplaceTiFlash returns the steps that replace a TiFlash store whose replicas no other store can take.
 func ReplaceTiFlash(clusterArgs string, stores ...cluster.StoreID) Advice {
-	return New("replace the TiFlash, whose data TiKV still has: (1) note the tables in information_schema.tiflash_replica; "+
-		"(2) lower their replicas to the number of other TiFlash stores with ALTER TABLE ... SET TIFLASH REPLICA; "+
-		"(3) %v; (4) add the node again with tiup cluster scale-out; (5) restore the replicas",
-		CheckFirst(ScaleIn.On(clusterArgs, stores...).With(ThenPrune)))
+	return InOrder("replace the TiFlash, whose data TiKV still has",
+		Text("note the tables in information_schema.tiflash_replica"),
+		Text("lower their replicas to the number of other TiFlash stores with ALTER TABLE ... SET TIFLASH REPLICA"),
+		CheckFirst(ScaleIn.On(clusterArgs, stores...).With(ThenPrune)),
+		Text("add the node again with tiup cluster scale-out"),
+		Text("restore the replicas"))
 }
 
 // CheckFirst returns advice to run a command whose preflight checks have not run. If the command stops or

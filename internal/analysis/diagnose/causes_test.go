@@ -83,7 +83,7 @@ var examples = []example{
 		hostProcess(2, liveness.Process{State: "inactive"}), hostProcess(3, liveness.Process{State: "inactive", Name: "h2", Unit: "other.service"})),
 	given("process-failure damaged, and not needed", `problem .* damaged => .* ebb check CLUSTER -N 2, then: ebb scale-in CLUSTER -N 2 --prune$`,
 		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "activating", LastError: "Corruption"})),
-	given("process-failure a damaged TiFlash without a target", `problem .* damaged => replace the TiFlash.* -N 91 --prune; .* scale-out`,
+	given("process-failure a damaged TiFlash without a target", `problem .* damaged => replace the TiFlash(?s:.*) -N 91 --prune\s4\. .* scale-out`,
 		offlineTiFlashStore, noHeartbeatFor(hour, 91), hostProcess(91, liveness.Process{State: "activating", LastError: "Corruption"})),
 	given("process-failure damaged, and PD lacks Regions", `problem .* damaged => keep its disk`, keyRangeGap,
 		singleRegionOn(5, 1, 2), noHeartbeatFor(hour, 2), hostProcess(2, liveness.Process{State: "activating", LastError: "Corruption"})),

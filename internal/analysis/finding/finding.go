@@ -68,7 +68,7 @@ type Finding struct {
 	SpeedOnly bool `json:"-"`
 }
 
-// Hint returns Remediation on one line.
+// Hint returns Remediation with its alternatives on one line.
 func (f *Finding) Hint() string { return f.Remediation.Line() }
 
 // Key identifies the danger that a finding reports, independently of its wording and its numbers.

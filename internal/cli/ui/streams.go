@@ -97,7 +97,7 @@ func (s *Streams) Hint(format string, args ...any) {
 	}
 
 	for _, alternative := range alternatives {
-		s.Err.Hang(s.Err.Paint(Cyan, label)+" ", alternative)
+		s.Err.HangList(s.Err.Paint(Cyan, label)+" ", alternative)
 		label = "  or:"
 	}
 }
@@ -257,6 +257,14 @@ func (o *Output) Separate() {
 func (o *Output) Hang(head, text string) {
 	o.streams.notifyObserver(head + text)
 	o.HangUnobserved(head, text)
+}
+
+// HangList is Hang for text with several lines, which are aligned with the first.
+func (o *Output) HangList(head, text string) {
+	for line := range strings.Lines(text) {
+		o.Hang(head, strings.TrimSuffix(line, "\n"))
+		head = strings.Repeat(" ", Width(head))
+	}
 }
 
 // HangUnobserved is Hang for text that can contain secrets. It bypasses [Streams.Observe].
