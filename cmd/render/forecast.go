@@ -27,7 +27,7 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	var text string
 	if slices.ContainsFunc(pending, isOfflineStep) {
-		text = "PD will migrate the Regions to other stores."
+		text = describePeerChanges(plan.Forecast)
 	}
 
 	for _, s := range pending {
@@ -59,6 +59,20 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	}
 
 	printLaterDeletions(o, &plan.View)
+}
+
+// describePeerChanges returns what PD will do with the peers of the leaving stores. The forecast can be nil.
+func describePeerChanges(ahead *placement.Forecast) string {
+	if ahead == nil || ahead.DroppedPeers == 0 {
+		return "PD will migrate the Regions to other stores."
+	}
+
+	text := "PD will drop " + humanize.CountWithNoun(ahead.DroppedPeers, "peer") + " that no placement rule needs"
+	if !ahead.DropsAllPeers {
+		text += ", and migrate the rest to other stores"
+	}
+
+	return text + "."
 }
 
 // printForceRemove prints the duration of the repair, and the steps.

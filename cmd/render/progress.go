@@ -459,8 +459,12 @@ func (p *Progress) Store(e progress.Event) {
 
 	switch {
 	case isDrained && m.regions > 0:
-		p.Line(Success, fmt.Sprintf("migrated %s from store %d in %s",
-			humanize.CountWithNoun(m.regions, "Region"), s.ID, humanize.FormatDuration(e.At.Sub(m.since))))
+		done := "migrated " + humanize.CountWithNoun(m.regions, "Region")
+		if s.MayDropPeers {
+			done = "removed " + humanize.CountWithNoun(m.regions, "peer")
+		}
+
+		p.Line(Success, fmt.Sprintf("%s from store %d in %s", done, s.ID, humanize.FormatDuration(e.At.Sub(m.since))))
 	case isDrained:
 		p.Line(Success, DescribeEvent(e))
 	case e.Type == progress.EventMoving, e.Type == progress.EventResumed:

@@ -247,7 +247,7 @@ func StoreLine(s *progress.StoreWatch) string {
 		humanize.FormatMiB(s.RegionSizeMiB))
 
 	if done := progress.MovedShare(s); done > 0 {
-		line += ", " + ui.FormatShare(done) + " migrated"
+		line += ", " + ui.FormatShare(done) + " " + s.Verb()
 	}
 
 	if note, _ := watchNote(s); note != "" {

@@ -226,6 +226,9 @@ func (o *Operator) RemovesPeerFrom(store StoreID) bool {
 	return (change == "mv" || change == "rm") && slices.Contains(strings.Fields(list), store.String())
 }
 
+// OnlyRemovesPeers reports whether the operator removes peers without a replacement.
+func (o *Operator) OnlyRemovesPeers() bool { return strings.HasPrefix(o.Brief, "rm peer") }
+
 // RemainingSteps returns the steps from the current one on.
 func (o *Operator) RemainingSteps() []string {
 	return o.Steps[min(max(o.CurrentStep, 0), len(o.Steps)):]

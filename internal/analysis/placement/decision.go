@@ -80,6 +80,8 @@ type Decision struct {
 	placedBy *cluster.Rule
 	// competingPeers is the number of new peers, including this one, that compete for the same stores.
 	competingPeers int
+	// isDropped is set if no rule wants the peer, so that PD removes it without a replacement.
+	isDropped bool
 	// surplus are the stores whose extra peers PD removes before it replaces this peer.
 	surplus storeSet
 	// awaited are the stores whose peers or new peers PD waits for. It applies only if Reason is OtherPeer.
@@ -195,6 +197,7 @@ func (l *layout) decide(r *cluster.Region, p *placedPeer) Decision {
 	switch {
 	case isMoving:
 		d.Reason = Moving
+		d.isDropped = d.isDropped && op.OnlyRemovesPeers() // the last steps of a move also leave an extra peer
 	case !p.mustMove:
 		d.Reason = Staying
 	case r.InJointState():

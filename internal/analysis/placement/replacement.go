@@ -38,7 +38,10 @@ func (l *layout) findReplacement(p *placedPeer) Decision {
 		return d
 	}
 
-	return l.adjustForExtraPeers(p, d, fits, fitted, newPeers)
+	d = l.adjustForExtraPeers(p, d, fits, fitted, newPeers)
+	d.isDropped = p != missingPeer && !slices.Contains(fitted, p)
+
+	return d
 }
 
 // adjustForExtraPeers returns the decision for p in a Region that has extra peers. fitted are the peers of fits.

@@ -30,6 +30,8 @@ type Survey struct {
 	// subject measures the Regions of the subject stores. total also includes other stores that PD is
 	// draining.
 	subject, total amount
+	// dropped counts the peers of the subject stores that need no replacement.
+	dropped int
 
 	// The following Regions make the duration uncertain.
 	unsized    int // PD does not know their size
@@ -53,6 +55,11 @@ type Survey struct {
 type Forecast struct {
 	Regions int   `json:"regions"`
 	MiB     int64 `json:"region_size_mib"`
+	// DroppedPeers is the number of peers that no placement rule wants, such as those of a table whose TiFlash replicas
+	// were set to 0. PD removes them without a replacement.
+	DroppedPeers int `json:"dropped_peers,omitempty"`
+	// DropsAllPeers is set if there are such peers, and no others.
+	DropsAllPeers bool `json:"-"`
 	// Stopped is the reason PD moves no Regions at all, or "" if scheduling is running.
 	Stopped string `json:"-"`
 	// Blocked groups the Regions by the reason for their wait, largest group first.
@@ -366,6 +373,10 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, d Decision, isSubj
 		s.subject.add(size)
 	}
 
+	if isSubject && d.isDropped {
+		s.dropped++
+	}
+
 	if size.cost == 0 {
 		if s.unlimited == nil {
 			s.unlimited = make(map[cluster.StoreID]int)
@@ -494,6 +505,8 @@ func (s *Survey) Forecast() Forecast {
 		survey:  s,
 
 		ExposureUnknown: s.unpredictable,
+		DroppedPeers:    s.dropped,
+		DropsAllPeers:   s.dropped > 0 && s.dropped == int(s.subject.regions),
 	}
 
 	slices.SortStableFunc(forecast.Blocked, func(a, b BlockedRegions) int {

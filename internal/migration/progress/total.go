@@ -4,6 +4,7 @@ package progress
 func Total(w *Watch) (all StoreWatch) {
 	for _, s := range w.Stores {
 		all.Regions += s.Regions
+		all.MayDropPeers = all.MayDropPeers || s.MayDropPeers
 		all.Leaders += s.Leaders
 		all.RegionSizeMiB += s.RegionSizeMiB
 		all.InitialRegions += s.InitialRegions

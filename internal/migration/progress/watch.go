@@ -98,6 +98,10 @@ type StoreWatch struct {
 	// Blocked is the number of Regions that cannot leave without intervention, or nil if unknown.
 	Blocked *int `json:"blocked_regions,omitempty"`
 
+	// MayDropPeers is set if PD can remove peers of the store without migrating them. That always applies to TiFlash:
+	// the replicas of a table can be lowered at any time, and their peers can be gone before the next forecast.
+	MayDropPeers bool `json:"-"`
+
 	// Remaining describes the Regions that are left in PhaseEarlyTombstone.
 	Remaining cluster.EarlyTombstone `json:"-"`
 
@@ -112,6 +116,15 @@ type StoreWatch struct {
 	// lastHeartbeat is the newest heartbeat that PD has reported. staleSince is when PD started to report
 	// an older one, or zero.
 	lastHeartbeat, staleSince time.Time
+}
+
+// Verb returns what has happened to the peers that have left the store.
+func (s *StoreWatch) Verb() string {
+	if s.MayDropPeers {
+		return "removed"
+	}
+
+	return "migrated"
 }
 
 // IsStalled reports whether Regions have stopped leaving the store.
@@ -197,6 +210,7 @@ func (w *Watch) Update(ctx context.Context, pd change.PDClient, snap *cluster.Sn
 		if store != nil {
 			s.Address, s.State, s.NoHeartbeat = store.Address, store.StateName, store.Silent(snap.ReadAt)
 			s.Regions, s.Leaders, s.RegionSizeMiB = store.RegionCount, store.LeaderCount, store.RegionSizeMiB
+			s.MayDropPeers = s.MayDropPeers || store.Engine() == cluster.TiFlash
 		}
 
 		switch {
@@ -299,6 +313,7 @@ func (s *StoreWatch) measure(r *diagnose.Report, schedule movement.Restriction, 
 		s.perRegion = r.Forecast.MinDuration / time.Duration(max(s.Regions, 1))
 		s.unlimited = r.Forecast.CountUnlimited(s.ID)
 		s.limited = max(s.Regions-s.unlimited, 0)
+		s.MayDropPeers = s.MayDropPeers || r.Forecast.DroppedPeers > 0
 	}
 
 	if schedule.PauseReason != "" { // the time of a pause must not count as a stall afterwards

@@ -80,7 +80,7 @@ func (inv *Inventory) describeProgress() string {
 	// The total is known only if ebb recorded the initial Region count.
 	how := humanize.CountWithNoun(all.Regions, "Region") + " remaining"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, "Region") + " migrated"
+		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, "Region") + " " + all.Verb()
 	}
 
 	action := advice.Watch
