@@ -362,6 +362,8 @@ func (o *operation) reportOffline(r *reconcile.Reconciler, stores reconcile.Stor
 	case o.forecast.CountBlocked(0) > 0:
 		env.Resultf("%s Offline, but %s cannot migrate", rest.WithVerb(), humanize.Plural(o.forecast.CountBlocked(0), "Region"))
 		env.NextStepf("for the causes and their remediation: %v", advice.Diagnose.On(sess.ClusterArgs))
+	case o.forecast.DropsAllPeers:
+		env.Resultf("%s Offline, and PD is dropping the peers", rest.WithVerb())
 	default:
 		env.Resultf("%s Offline, and PD is migrating the Regions", rest.WithVerb())
 	}
