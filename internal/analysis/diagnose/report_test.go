@@ -3,6 +3,7 @@ package diagnose
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"testing"
 	"time"
 
@@ -132,6 +133,28 @@ func TestStoreThatJoinsDuringTheDiagnosisHasNoOrphans(t *testing.T) {
 	for _, f := range Run(newHealthyCluster(5, 40).collect(t, addRegionOn(1, 2, 99), joins)).Causes {
 		if f.Name == "orphan-peers" {
 			t.Errorf("got the finding %q", f.Summary)
+		}
+	}
+}
+
+func TestSlowScaleInHasOneBottleneck(t *testing.T) {
+	slowly := []edit{operatorLimit(1), regionMovedAgo(2 * second), regionMovedAgo(40 * second), regionMovedAgo(78 * second)}
+
+	for _, e := range []example{
+		given("operators finish quickly", "replica-schedule-limit", runningOperator(second, toStore4)),
+		given("operators wait for the target store", "add-peer-limit", runningOperator(45*second, toStore4)),
+		given("the store limits allow no more", "add-peer-limit", runningOperator(second, toStore4), addPeerLimit(0.5, 1, 2, 3, 4)),
+	} {
+		var got []string
+
+		for _, f := range Run(newHealthyCluster(5, 40).collect(t, slices.Concat(slowly, e.edits)...)).Causes {
+			if f.SpeedOnly {
+				got = append(got, f.Name)
+			}
+		}
+
+		if !slices.Equal(got, []string{e.want}) {
+			t.Errorf("%s: the bottlenecks are %v, want %s", e.name, got, e.want)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"net/url"
 
 	"ebb/internal/analysis/advice"
-	"ebb/internal/analysis/movement"
 	"ebb/internal/analysis/placement"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
@@ -165,8 +164,7 @@ func checkReplicaLimit(a *analyzer) {
 			f.Result = note
 		}
 
-	// A higher limit helps only if the running operators are making progress.
-	case a.movement.State == movement.Moving && a.isReplicaLimitReached() && a.futileOperators() == nil:
+	case a.isReplicaLimitBottleneck():
 		f := a.report(warning, "replica-schedule-limit allows %s at a time, and all are running",
 			humanize.Plural(limit, "operator")).
 			withVariant("saturated").

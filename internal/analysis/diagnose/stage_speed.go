@@ -59,14 +59,35 @@ var speedStage = stage{
 	},
 }
 
-// hasStoreLimits reports whether store limits apply to the remaining Regions and could be read.
+// isBelowStoreLimits reports whether Regions move at less than half the rate that the store limits allow.
+func (a *analyzer) isBelowStoreLimits() bool {
+	return a.movement.State == movement.Moving && a.movement.TimeLeft > 2*a.Forecast.MinDuration
+}
+
+// isReplicaLimitBottleneck reports whether replica-schedule-limit determines the speed. More operators do not help if
+// the running ones wait for their stores, or if the measured rate is that of the store limits.
+func (a *analyzer) isReplicaLimitBottleneck() bool {
+	if a.movement.State != movement.Moving || !a.isReplicaLimitReached() || a.futileOperators() != nil {
+		return false
+	}
+
+	slow := lists.Where(a.Running, func(op cluster.Operator) bool {
+		return addsReplica(op) && a.operatorAge(op) >= movement.LongStep
+	})
+	areStoresSlow := 4*len(slow) >= a.schedule.ReplicaScheduleLimit // a few large Regions are always slow
+	isMeasured := a.movement.TimeLeft > 0 && !a.movement.IsMinimum
+
+	return !areStoresSlow && (!isMeasured || a.isBelowStoreLimits())
+}
+
+// hasStoreLimits reports whether store limits could be read, and can determine the speed of the remaining Regions.
 func (a *analyzer) hasStoreLimits() bool {
 	if a.schedule.StoreLimitVersion == "v2" { // v2 adapts to store load (7.1 and later)
 		a.skip("store-limit-version is v2: PD has no per-minute limits")
 		return false
 	}
 
-	return a.remaining > 0 && a.require(cluster.FieldSchedule, cluster.FieldLimits)
+	return a.remaining > 0 && a.require(cluster.FieldSchedule, cluster.FieldLimits) && !a.isReplicaLimitBottleneck()
 }
 
 // checkAddPeerLimit reports when the add-peer limits of the target stores determine the speed. If Regions
@@ -106,7 +127,7 @@ func checkAddPeerLimit(a *analyzer) {
 	switch {
 	case crawls && limit < usual:
 		f.withAdviceText(raise(a.staying.withEngine(first.Engine()), usual))
-	case a.movement.State == movement.Moving && a.movement.TimeLeft > 2*least && len(a.Schedules) == 0: // a cap slows the last minute too
+	case a.isBelowStoreLimits() && len(a.Schedules) == 0: // a cap slows the last minute too
 		f.Summary += "; the actual rate is lower, so the target stores are the bottleneck"
 		f.withAdviceText("check the disk, CPU and network of " + stores.String())
 	case a.Tuned:
