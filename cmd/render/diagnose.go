@@ -96,11 +96,11 @@ func dropRepeats(c *finding.Finding, printed map[string]bool) {
 func printRemaining(o *ui.Output, r *diagnose.Report) {
 	o.Blank()
 
-	var regions int
+	var replicas int
 	var mib int64
 
 	for _, s := range r.Stores {
-		regions += s.Regions
+		replicas += s.Regions
 		mib += s.RegionSizeMiB
 
 		if s.HeartbeatAge > 0 {
@@ -120,8 +120,8 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 	}
 
 	if len(r.Stores) > maxListed {
-		o.Hang("Remaining ", fmt.Sprintf("%d Regions, %s on %d stores",
-			regions, humanize.FormatMiB(mib), len(r.Stores)))
+		o.Hang("Remaining ", fmt.Sprintf("%d replicas, %s on %d stores",
+			replicas, humanize.FormatMiB(mib), len(r.Stores)))
 	}
 }
 

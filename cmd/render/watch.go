@@ -118,8 +118,10 @@ func WatchHeadlines(w *progress.Watch, width int) []string {
 func Watch(w *progress.Watch, width int, color bool) []string {
 	var standing, moving, rows [][]ui.Cell
 
+	unit := movement.Unit(len(w.Leaving()))
+
 	for _, s := range w.Leaving() {
-		if row := watchRow(s, s.ID.String()); s.IsStalled() {
+		if row := watchRow(s, s.ID.String(), unit); s.IsStalled() {
 			standing = append(standing, row)
 		} else {
 			moving = append(moving, row)
@@ -127,7 +129,7 @@ func Watch(w *progress.Watch, width int, color bool) []string {
 	}
 
 	if len(w.Leaving()) > 1 {
-		rows = append(rows, watchRow(progress.Total(w), "all"))
+		rows = append(rows, watchRow(progress.Total(w), "all", unit))
 	}
 
 	return ui.TableLines(slices.Concat(rows, standing, moving), width, color)
@@ -135,7 +137,7 @@ func Watch(w *progress.Watch, width int, color bool) []string {
 
 // OutdatedWatch returns the lines that replace the progress table while PD does not respond, fitted to width.
 func OutdatedWatch(w *progress.Watch, width int) []string {
-	left := humanize.CountWithNoun(progress.Total(w).Regions, "Region")
+	left := humanize.CountWithNoun(progress.Total(w).Regions, movement.Unit(len(w.Leaving())))
 	return ui.HangLines("", "The progress is unknown. PD last reported "+left+" left.", width)
 }
 
@@ -146,8 +148,8 @@ func WatchedLimits(w *progress.Watch) []limits.Status {
 	})
 }
 
-// watchRow defines the columns of ebb watch, for one store or the total.
-func watchRow(s progress.StoreWatch, name string) []ui.Cell {
+// watchRow defines the columns of ebb watch, for one store or the total. unit is the result of [movement.Unit].
+func watchRow(s progress.StoreWatch, name, unit string) []ui.Cell {
 	var moved, speed string
 
 	if s.InitialRegions > 0 {
@@ -164,7 +166,7 @@ func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 		ui.Number("Store", 0, name),
 		ui.Text("Address", 3, s.Address),
 		ui.Text("State", 4, s.State).WithStyle(statusStyle(s.State)),
-		ui.Number("Regions", 0, humanize.Count(s.Regions)),
+		ui.Number(capitalize(unit)+"s", 0, humanize.Count(s.Regions)),
 		ui.Number("Leaders", 6, humanize.Count(s.Leaders)),
 		ui.Number("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
 		ui.Text("Progress", 1, progressBar(progress.MovedShare(&s))),

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ebb/internal/text/humanize"
+	"ebb/internal/x/lists"
 )
 
 // RegionID identifies a Region. 0 means none.
@@ -132,9 +133,9 @@ func (c RegionCount) String() string {
 	return text
 }
 
-// Plus returns the sum of two counts.
+// Plus returns the sum of two counts. It lists an example of both only once.
 func (c RegionCount) Plus(other RegionCount) RegionCount {
-	sum := RegionCount{Count: c.Count + other.Count, Examples: slices.Concat(c.Examples, other.Examples)}
+	sum := RegionCount{Count: c.Count + other.Count, Examples: lists.AppendNew(slices.Clone(c.Examples), other.Examples...)}
 	sum.Examples = sum.Examples[:min(len(sum.Examples), MaxExamples)]
 	return sum
 }

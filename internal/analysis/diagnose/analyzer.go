@@ -202,7 +202,7 @@ type analyzer struct {
 	// are still Up, and staying are the other Up stores that can hold replicas.
 	all, subjects, planned, staying storeList
 
-	// remaining is the number of Regions on the subjects.
+	// remaining is the number of Regions on the subjects, each counted once.
 	remaining int
 
 	tracks   map[cluster.StoreID]movement.Track
@@ -252,8 +252,9 @@ func newAnalyzer(ev *Evidence) *analyzer {
 		return isUp(s) && s.Engine() != cluster.TiFlashCompute
 	})
 
+	a.remaining = ev.Forecast.Regions
 	for _, s := range ev.Summaries {
-		a.remaining += s.Regions
+		a.remaining = max(a.remaining, s.Regions) // a summary has PD's count if the Regions could not be read
 	}
 
 	a.tracks, a.movement = ev.buildTracks()

@@ -193,7 +193,7 @@ var examples = []example{
 	given("no-leader-or-majority during an election", `problem .* no leader.* => retry in a minute: .* electing`,
 		lastRegionLeaderless, noHeartbeatFor(30*second, 5)),
 	given("no-leader-or-majority in a part of the list", `problem 1`, singleRegionOn(5, 1, 2), lastRegionLeaderless, addRegionOn(5, 1, 2), func(f *fakePD) { f.cutAt = 1 }),
-	given("no-leader-or-majority on two leaving stores", `problem 2: 1 Region has lost`, singleRegionOn(4, 5, 1), plannedScaleIn(4, 5),
+	given("no-leader-or-majority on two leaving stores", `problem 1: 1 Region has lost`, singleRegionOn(4, 5, 1), plannedScaleIn(4, 5),
 		noHeartbeatFor(hour, 4, 5)),
 	given("no-leader-or-majority led by a forced store that runs", `ok`, forceDeletedStores(5), addRegionOn(1, 5, 2)),
 	given("no-leader-or-majority a forced store that runs still votes", `ok`, singleRegionOn(4, 1, 5), offlineStores(4), forceDeletedStores(4), noHeartbeatFor(30*second, 5)),

@@ -37,7 +37,7 @@ func (c *collector) addVisitor(store cluster.StoreID, visit func(*cluster.Region
 // prepareSurvey registers the visitors that fill q for a scale-in of the given stores.
 func (c *collector) prepareSurvey(q *Subjects, asked []cluster.StoreID) {
 	q.Asked = c.stores(asked...).ids()
-	q.survey = c.newModel(q.Asked...).NewSurvey()
+	q.survey = c.newModel(q.Asked...).NewSurvey(q.Asked...)
 	q.survey.IsRepair = !c.opts.IsRoutine && len(c.filterByCondition(cluster.Dead, c.stores(asked...))) == len(q.Asked)
 	q.Summaries = make([]StoreSummary, len(q.Asked))
 
@@ -81,6 +81,15 @@ func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Regio
 		sum.Leaders++
 	}
 
+	if c.opts.Each != nil {
+		c.opts.Each(r, id)
+	}
+
+	// The remaining counts are for all subject stores together, so only the first store of a Region adds it.
+	if slices.ContainsFunc(q.Asked, func(other cluster.StoreID) bool { return other < id && r.PeerOn(other) != nil }) {
+		return
+	}
+
 	count := func(into *cluster.RegionCount, is bool) {
 		if is {
 			into.Add(r.ID)
@@ -88,13 +97,13 @@ func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Regio
 	}
 
 	if op, ok := c.overdue[r.ID]; ok {
-		count(&q.TimedOut, op.RemovesPeerFrom(id))
-		count(&q.HalfDone, r.InJointState() &&
-			(op.RemovesPeerFrom(id) || op.Desc == leaveJointState))
+		drains := slices.ContainsFunc(q.Asked, op.RemovesPeerFrom)
+		count(&q.TimedOut, drains)
+		count(&q.HalfDone, r.InJointState() && (drains || op.Desc == leaveJointState))
 	}
 
 	down := slices.ContainsFunc(r.Down, func(d cluster.DownPeer) bool {
-		return d.Peer.StoreID != id
+		return !slices.Contains(q.Asked, d.Peer.StoreID)
 	})
 
 	count(&q.Fragile, down && cluster.EvaluateLoss(r, c.byID, nil, c.ReadAt).Safe != cluster.No)
@@ -108,10 +117,6 @@ func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Regio
 		return (len(k.End) == 0 || bytes.Compare(r.StartKey, k.End) < 0) &&
 			(len(r.EndKey) == 0 || bytes.Compare(k.Start, r.EndKey) < 0)
 	}))
-
-	if c.opts.Each != nil {
-		c.opts.Each(r, id)
-	}
 }
 
 // countUnavailable registers visitors that count the Regions that become unavailable if all the stores
@@ -171,7 +176,7 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 
 	dead := storeList(c.With(cluster.Silent))
 	lost := c.countUnavailable(c.nonVotingStores(), false)
-	survey := c.newModel(slices.Concat(c.Asked, dead.ids())...).NewSurvey()
+	survey := c.newModel(slices.Concat(c.Asked, dead.ids())...).NewSurvey(dead.ids()...)
 
 	for _, s := range dead {
 		c.addVisitor(s.ID, func(r *cluster.Region) {
@@ -347,7 +352,7 @@ func (c *collector) finishSurvey(ctx context.Context, q *Subjects) {
 		})
 
 		if stay == nil {
-			*h = placement.BlockedRegions{Store: h.Store, Reason: placement.Moving, Regions: h.Regions, MiB: h.MiB}
+			*h = placement.BlockedRegions{Store: h.Store, Reason: placement.Moving, Regions: h.Regions, MiB: h.MiB, Repeated: h.Repeated}
 		} else {
 			h.Regions.Count -= len(h.Regions.Examples) - len(stay)
 			h.Regions.Examples = stay

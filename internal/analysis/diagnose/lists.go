@@ -27,15 +27,13 @@ func (l blockedList) onStores(stores ...cluster.StoreID) blockedList {
 	})
 }
 
-// countRegions sums the groups blocked for any of the reasons, or all groups if no reason is given.
-func (l blockedList) countRegions(reasons ...placement.Reason) (sum cluster.RegionCount) {
-	for _, h := range l {
-		if reasons == nil || slices.Contains(reasons, h.Reason) {
-			sum = sum.Plus(h.Regions)
-		}
+// countRegions counts the Regions that are blocked for any of the reasons, or all Regions if no reason is given.
+func (l blockedList) countRegions(reasons ...placement.Reason) cluster.RegionCount {
+	if reasons == nil {
+		return placement.CountRegions(l)
 	}
 
-	return sum
+	return placement.CountRegions(l.withReason(reasons...))
 }
 
 // storeList is a list of stores that can be filtered and formatted for a message.

@@ -145,8 +145,8 @@ func checkNoTarget(a *analyzer) {
 			withBlocked(some.Count)
 
 		cannot := f.Summary + " cannot leave: "
-		if some.Count > 1 && a.isEveryRegion(groups) {
-			cannot = "none of the " + regions(some.Count) + " can leave: "
+		if a.remaining > 1 && a.isEveryRegion(groups) {
+			cannot = "none of the " + regions(a.remaining) + " can leave: "
 		}
 
 		f.Regions = some.Examples
@@ -178,7 +178,7 @@ func (a *analyzer) cancelScaleInAdvice() advice.Advice {
 func (a *analyzer) describeShare(groups blockedList) string {
 	switch n := groups.countRegions().Count; {
 	case a.isEveryRegion(groups):
-		return humanize.PluralWord(n, "the only Region", "all "+regions(n))
+		return humanize.PluralWord(a.remaining, "the only Region", "all "+regions(a.remaining))
 	case len(groups.onStores(a.Asked...)) < len(groups): // includes other stores that are already being drained
 		return regions(n)
 	default:

@@ -183,7 +183,8 @@ func (m Movement) DescribePause() string {
 		return m.PauseReason
 	}
 
-	return fmt.Sprintf("%s, except for %s of at most %d MiB", m.PauseReason, humanize.CountWithNoun(m.Unlimited, "Region"), cluster.EmptyRegionMiB)
+	return fmt.Sprintf("%s, except for %s of at most %d MiB", m.PauseReason,
+		humanize.CountWithNoun(m.Unlimited, Unit(len(m.Stores))), cluster.EmptyRegionMiB)
 }
 
 // IsUnmeasured reports whether the stores were observed too briefly to tell whether Regions are leaving.
@@ -212,7 +213,7 @@ func (m Movement) String() string {
 		return stores + humanize.Inflect(len(m.Stores), " {has|have} been stalled for ") + span
 
 	case m.State == Moving && m.PerSecond > 0:
-		text = PerMinute(m.PerSecond) + " Regions per minute are leaving " + stores
+		text = PerMinute(m.PerSecond) + " " + Unit(len(m.Stores)) + "s per minute are leaving " + stores
 	case m.State == Moving:
 		text = "Regions are leaving " + stores
 	}
@@ -235,6 +236,16 @@ func (m Movement) DescribeTimeLeft() string {
 	}
 
 	return humanize.FormatEstimate(m.TimeLeft) + " remaining"
+}
+
+// Unit returns the noun for the sum of the Region counts of a number of stores. A Region can have a replica on each of
+// them, so the sum for several stores is not a number of Regions.
+func Unit(stores int) string {
+	if stores > 1 {
+		return "replica"
+	}
+
+	return "Region"
 }
 
 // PerMinute formats a per-second rate as a per-minute number, with one decimal below 10: "45", "2.9".

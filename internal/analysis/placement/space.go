@@ -52,7 +52,7 @@ func (s *Survey) forecastSpace(forecast *Forecast) {
 
 	for i := range forecast.Exposed {
 		if e := &forecast.Exposed[i]; e.DomainKind != "host" {
-			e.After.Count = max(e.After.Count, e.Now.Count+int(regions))
+			e.After.Count = max(e.After.Count, min(e.Now.Count+int(regions), s.regions))
 		}
 	}
 }

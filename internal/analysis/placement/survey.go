@@ -16,6 +16,10 @@ type Survey struct {
 	// scale-in, because a silent store may only be restarting. Set it before the first Region is added.
 	IsRepair bool
 
+	// subjects are the stores that are passed to Add. regions counts their Regions, each once.
+	subjects []cluster.StoreID
+	regions  int
+
 	m       *Model
 	batch   []queuedRegion
 	groups  []BlockedRegions
@@ -53,6 +57,7 @@ type Survey struct {
 
 // Forecast is the forecast for draining the stores of a [Survey].
 type Forecast struct {
+	// Regions counts a Region once, even if it has peers on several stores. MiB is the size of all those peers.
 	Regions int   `json:"regions"`
 	MiB     int64 `json:"region_size_mib"`
 	// DroppedPeers is the number of peers that no placement rule wants, such as those of a table whose TiFlash replicas
@@ -125,6 +130,25 @@ type BlockedRegions struct {
 	Missing int                 `json:"missing,omitempty"`
 	Regions cluster.RegionCount `json:"regions"`
 	MiB     int64               `json:"region_size_mib"`
+	// Repeated is the number of these Regions that the group of another store has too, for the same reason.
+	Repeated int `json:"repeated_regions,omitempty"`
+}
+
+// CountRegions returns the Regions of the groups. A Region that waits for the same reason on several stores counts once.
+func CountRegions(groups []BlockedRegions) (all cluster.RegionCount) {
+	repeated, mostOnOneStore := 0, 0
+	byStore := make(map[cluster.StoreID]int)
+
+	for _, g := range groups {
+		all = all.Plus(g.Regions)
+		repeated += g.Repeated
+		byStore[g.Store] += g.Regions.Count
+		mostOnOneStore = max(mostOnOneStore, byStore[g.Store])
+	}
+
+	all.Count = max(all.Count-repeated, mostOnOneStore) // the groups may lack the store that counts a repeated Region
+
+	return all
 }
 
 // TargetGroup is the stores that PD selects from for some Regions.
@@ -147,10 +171,10 @@ type Exposure struct {
 	failures map[cluster.StoreID][]storeSet
 }
 
-// NewSurvey returns an empty survey. It computes exposure for each level that has at least two failure
-// domains.
-func (m *Model) NewSurvey() *Survey {
-	s := &Survey{m: m}
+// NewSurvey returns an empty survey of the subject stores. It computes exposure for each level that has at least two
+// failure domains.
+func (m *Model) NewSurvey(subjects ...cluster.StoreID) *Survey {
+	s := &Survey{m: m, subjects: subjects}
 
 	for _, level := range m.snap.Levels() {
 		if e := m.exposure(level); e.Domains > 1 {
@@ -218,11 +242,77 @@ func (s *Survey) flush() {
 	s.batch = s.batch[:0]
 }
 
-// add counts a Region of a subject store, and evaluates its exposure before and after its peer on store id has moved.
-func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
-	var targets storeSet
+// peerDecision is the decision for the peer of a Region on one store.
+type peerDecision struct {
+	Decision
+	store cluster.StoreID
+}
 
-	to := s.count(r, id, s.m.Decide(r, id), true)
+// decideEarlierPeers returns the decisions for the peers of a Region that the survey counts before its peer on store id.
+// The subject stores come first, and then the other Offline stores. Comparing with these decisions counts a Region once,
+// without a record of the Regions that were seen.
+func (s *Survey) decideEarlierPeers(r *cluster.Region, id cluster.StoreID) (earlier []peerDecision) {
+	isSubject := slices.Contains(s.subjects, id)
+
+	for _, p := range r.Peers {
+		isEarlier := !isSubject && p.StoreID < id && s.m.store(p.StoreID).Leaving()
+		if slices.Contains(s.subjects, p.StoreID) {
+			isEarlier = !isSubject || p.StoreID < id
+		}
+
+		if isEarlier {
+			earlier = append(earlier, peerDecision{s.m.Decide(r, p.StoreID), p.StoreID})
+		}
+	}
+
+	return earlier
+}
+
+// add counts a Region of a subject store, and its exposure before and after its peer on store id has moved.
+func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
+	d, earlier := s.m.Decide(r, id), s.decideEarlierPeers(r, id)
+	s.count(r, id, d, earlier, true)
+
+	// PD drops the surplus voters, which lowers the majority. Counting them would report an outage that cannot happen.
+	isUnpredictable := s.IsRepair && s.m.hasSurplusVoters(r)
+
+	if earlier == nil {
+		s.regions++
+
+		if isUnpredictable {
+			s.unpredictable++
+		}
+	}
+
+	if isUnpredictable {
+		return
+	}
+
+	now, after := s.evaluateExposure(r, peerDecision{d, id})
+
+	for _, other := range earlier {
+		countedNow, countedAfter := s.evaluateExposure(r, other)
+		now, after = now&^countedNow, after&^countedAfter
+	}
+
+	for i := range s.exposed {
+		if now&(1<<i) != 0 {
+			s.exposed[i].Now.Add(r.ID)
+		}
+
+		if after&(1<<i) != 0 {
+			s.exposed[i].After.Add(r.ID)
+		}
+	}
+}
+
+// evaluateExposure returns the levels at which one failure costs a Region its quorum, before and after the peer of d has
+// moved. Bit i stands for s.exposed[i].
+func (s *Survey) evaluateExposure(r *cluster.Region, d peerDecision) (levelsNow, levelsAfter uint64) {
+	var targets, to storeSet
+	if d.Place != nil {
+		to = d.Place.best.without(s.m.dead)
+	}
 
 	before := make([]*filteredStore, 0, maxPeers)
 	after := make([]*filteredStore, 0, maxPeers)
@@ -235,41 +325,38 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 		voter := s.m.store(p.StoreID)
 		before = append(before, voter)
 
-		if p.StoreID == id && !to.isEmpty() {
+		if p.StoreID == d.store && !to.isEmpty() {
 			targets = to
 		} else {
 			after = append(after, voter)
 		}
 	}
 
-	// PD drops the surplus voters, which lowers the majority. Counting them would report an outage that cannot happen.
-	if s.IsRepair && s.m.hasSurplusVoters(r, len(before)) {
-		s.unpredictable++
-		return
-	}
-
 	// A voter on a target store is an extra peer. PD may remove it and then select another store.
 	after = slices.DeleteFunc(after, targets.contains)
 
 	deadBefore := s.m.dead
-	if source := s.m.store(id); !s.IsRepair && source != unknownStore {
+	if source := s.m.store(d.store); !s.IsRepair && source != unknownStore {
 		deadBefore = deadBefore.without(setOf(source))
 	}
 
 	for i := range s.exposed {
 		e := &s.exposed[i]
 		if e.losesQuorum(before, deadBefore, storeSet{}) {
-			e.Now.Add(r.ID)
+			levelsNow |= 1 << i
 		}
 
 		if e.losesQuorum(after, s.m.dead, targets) {
-			e.After.Add(r.ID)
+			levelsAfter |= 1 << i
 		}
 	}
+
+	return levelsNow, levelsAfter
 }
 
 // hasSurplusVoters reports whether a Region has more voters than its rules want. It is false if they are unknown.
-func (m *Model) hasSurplusVoters(r *cluster.Region, voters int) bool {
+func (m *Model) hasSurplusVoters(r *cluster.Region) bool {
+	voters := len(lists.Without(r.Peers, func(p cluster.Peer) bool { return p.Role == cluster.Learner }))
 	wanted := 0
 
 	for _, rule := range m.layoutOf(r).regionRules {
@@ -334,7 +421,8 @@ func (s *Survey) AddLacking(r *cluster.Region) {
 		d.Reason = Waiting
 	}
 
-	s.count(r, 0, d, true)
+	s.regions++
+	s.count(r, 0, d, nil, true)
 }
 
 // AddOther is like Add for a store that PD is draining regardless of this scale-in. Its Regions compete for space and
@@ -359,12 +447,12 @@ func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, baseline *Model
 		d.Reason = Waiting
 	}
 
-	s.count(r, id, d, false)
+	s.count(r, id, d, s.decideEarlierPeers(r, id), false)
 }
 
-// count adds a Region to the totals and returns its live best target stores.
-func (s *Survey) count(r *cluster.Region, id cluster.StoreID, d Decision, isSubject bool) storeSet {
-	s.addToGroup(r, id, d)
+// count adds the peer of a Region on store id to the totals. earlier is the result of decideEarlierPeers.
+func (s *Survey) count(r *cluster.Region, id cluster.StoreID, d Decision, earlier []peerDecision, isSubject bool) {
+	s.addToGroup(r, id, d, earlier)
 
 	size := amountOf(r)
 	s.total.add(size)
@@ -395,10 +483,13 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, d Decision, isSubj
 
 	p := d.Place
 	if p == nil {
-		return storeSet{}
+		return
 	}
 
-	if isSubject && p.passing.intersects(s.m.otherEngines) {
+	isMisdirected := func(d peerDecision) bool { return d.Place != nil && d.Place.passing.intersects(s.m.otherEngines) }
+	isCounted := func(other peerDecision) bool { return other.Rule == d.Rule && isMisdirected(other) }
+
+	if isSubject && isMisdirected(peerDecision{d, id}) && !slices.ContainsFunc(earlier, isCounted) {
 		s.addMisdirected(r, d)
 	}
 
@@ -426,8 +517,6 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, d Decision, isSubj
 		s.stranded++
 		s.awaited = s.awaited.union(p.best)
 	}
-
-	return key.to
 }
 
 // addSurplus counts the extra peers of a Region. A Region is added once for each of its leaving peers, so
@@ -443,24 +532,35 @@ func (s *Survey) addSurplus(d Decision, size amount) {
 	}
 }
 
-// addToGroup adds a Region to the group that is waiting for the same reason.
-func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, d Decision) {
-	key := BlockedRegions{Store: id, Reason: d.Reason}
+// newGroup returns the empty group for the peers on store id with this decision.
+func (s *Survey) newGroup(id cluster.StoreID, d Decision) BlockedRegions {
+	g := BlockedRegions{Store: id, Reason: d.Reason}
 
 	if d.Reason == NoTarget || d.Reason == TargetBusy {
-		key.Filter = d.Place.obstacle.String()
-		key.Targets = s.m.ids(d.Place.rejected)
-		key.Missing = d.Missing
-		key.HasFallback = d.Reason == TargetBusy && d.Place.best != d.Place.passing
+		g.Filter = d.Place.obstacle.String()
+		g.Targets = s.m.ids(d.Place.rejected)
+		g.Missing = d.Missing
+		g.HasFallback = d.Reason == TargetBusy && d.Place.best != d.Place.passing
 
 		if d.Rule != nil {
-			key.Rule = d.Rule.Name()
+			g.Rule = d.Rule.Name()
 		}
 	}
 
+	return g
+}
+
+// hasSameReason reports whether the Regions of two groups wait for the same reason.
+func (g *BlockedRegions) hasSameReason(other BlockedRegions) bool {
+	return g.Reason == other.Reason && g.Rule == other.Rule && g.Filter == other.Filter
+}
+
+// addToGroup adds a Region to the group that is waiting for the same reason.
+func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, d Decision, earlier []peerDecision) {
+	key := s.newGroup(id, d)
+
 	i := slices.IndexFunc(s.groups, func(g BlockedRegions) bool {
-		return g.Store == key.Store && g.Reason == key.Reason && g.Rule == key.Rule &&
-			g.Filter == key.Filter && g.Missing == key.Missing && g.HasFallback == key.HasFallback
+		return g.Store == key.Store && key.hasSameReason(g) && g.Missing == key.Missing && g.HasFallback == key.HasFallback
 	})
 	if i < 0 {
 		i = len(s.groups)
@@ -470,6 +570,10 @@ func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, d Decision) {
 	group := &s.groups[i]
 	group.Regions.Add(r.ID)
 	group.MiB += r.ApproximateSizeMiB
+
+	if slices.ContainsFunc(earlier, func(e peerDecision) bool { return key.hasSameReason(s.newGroup(e.store, e.Decision)) }) {
+		group.Repeated++
+	}
 
 	group.Targets = lists.AppendNew(group.Targets, key.Targets...)
 	slices.Sort(group.Targets)
@@ -496,7 +600,7 @@ func (s *Survey) Forecast() Forecast {
 	s.flush()
 
 	forecast := Forecast{
-		Regions: int(s.subject.regions),
+		Regions: s.regions,
 		MiB:     int64(s.subject.mib),
 		Stopped: s.m.snap.SchedulingStopReason(),
 		Blocked: slices.Clone(s.groups),
@@ -522,15 +626,11 @@ func (s *Survey) Forecast() Forecast {
 
 // CountBlocked returns the number of Regions that are blocked until someone intervenes, on store id or, if id is
 // 0, on all stores.
-func (fc *Forecast) CountBlocked(id cluster.StoreID) (n int) {
-	for _, group := range fc.Blocked {
+func (fc *Forecast) CountBlocked(id cluster.StoreID) int {
+	stuck := lists.Where(fc.Blocked, func(group BlockedRegions) bool {
 		isSelected := id == 0 || group.Store == id
-		isStuck := fc.Stopped != "" || group.Reason.IsPermanent() == cluster.Yes
+		return isSelected && (fc.Stopped != "" || group.Reason.IsPermanent() == cluster.Yes)
+	})
 
-		if isSelected && isStuck {
-			n += group.Regions.Count
-		}
-	}
-
-	return min(n, fc.Regions)
+	return min(CountRegions(stuck).Count, fc.Regions)
 }

@@ -1,6 +1,7 @@
 package progress
 
-// Total returns the sum of the counters of all stores, including those that have finished.
+// Total returns the sum of the counters of all stores, including those that have finished. A Region counts once for
+// each store that has a replica of it.
 func Total(w *Watch) (all StoreWatch) {
 	for _, s := range w.Stores {
 		all.Regions += s.Regions

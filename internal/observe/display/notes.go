@@ -9,6 +9,7 @@ import (
 	"ebb/internal/analysis/diagnose"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/analysis/liveness"
+	"ebb/internal/analysis/movement"
 	"ebb/internal/migration/progress"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
@@ -75,12 +76,12 @@ func (inv *Inventory) describeProgress() string {
 		stores = append(stores, s.ID)
 	}
 
-	all := progress.Total(inv.Leaving)
+	all, unit := progress.Total(inv.Leaving), movement.Unit(len(inv.Leaving.Stores))
 
 	// The total is known only if ebb recorded the initial Region count.
-	how := humanize.CountWithNoun(all.Regions, "Region") + " remaining"
+	how := humanize.CountWithNoun(all.Regions, unit) + " remaining"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, "Region") + " " + all.Verb()
+		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, unit) + " " + all.Verb()
 	}
 
 	action := advice.Watch

@@ -3,6 +3,7 @@ package throttle
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"ebb/internal/analysis/finding"
@@ -15,8 +16,7 @@ import (
 const countTimeout = 5 * time.Second
 
 // NoteSmallRegions returns notes about the Regions of stores that a lowered limit does not stop. With hasRate, it
-// also reports those that can exceed the rate (StoreInfluence.AdjustStepCost, PD 8.5.7). A Region counts once for
-// each of the stores that has a peer of it.
+// also reports those that can exceed the rate (StoreInfluence.AdjustStepCost, PD 8.5.7).
 func NoteSmallRegions(ctx context.Context, sess *session.Session, ids []cluster.StoreID, hasRate bool) (notes []finding.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
@@ -29,12 +29,14 @@ func NoteSmallRegions(ctx context.Context, sess *session.Session, ids []cluster.
 
 	var total, empty, small int
 
-	for _, id := range ids {
+	for i, id := range ids {
 		for r, err := range sess.PD.RegionsOfStore(ctx, id) {
 			switch {
 			case err != nil:
 				add("PD does not limit Regions of at most %d MiB, and ebb could not count them: %v", cluster.EmptyRegionMiB, err)
 				return notes
+			case slices.ContainsFunc(ids[:i], func(earlier cluster.StoreID) bool { return r.PeerOn(earlier) != nil }):
+				continue // it was counted with that store
 			case r.ApproximateSizeMiB <= cluster.EmptyRegionMiB:
 				empty++
 			case r.ApproximateSizeMiB <= cluster.SmallRegionMiB:
