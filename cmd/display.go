@@ -35,8 +35,8 @@ the store.
 While a store has failed, the first line counts the Regions that lack live
 replicas.
 
-A store that ebb has removed is listed as "Removed" while PD keeps its Tombstone
-record. "Removed (not cleaned)" means that its host still needs ebb prune, and
+One note names the stores that ebb has removed, while PD keeps their Tombstone
+records. "Removed (not cleaned)" means that a host still needs ebb prune, and
 "Removed (files left)" that --cleanup=never has left its files.
 
 The unfinished jobs follow the table. A job is an approved plan of scale-in,
@@ -119,6 +119,10 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 
 		if doc.Headline != "" {
 			env.Streams.Err.Hang("", doc.Headline)
+		}
+
+		if len(o.nodes) == 0 && !out.IsWide() {
+			doc.OmitRemoved()
 		}
 
 		render.Display(out, doc)

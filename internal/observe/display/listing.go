@@ -235,11 +235,14 @@ func (inv *Inventory) newNode(node topology.Node) Node {
 	return n
 }
 
+// statusRemoved is the status of a Tombstone store whose host ebb has cleaned.
+const statusRemoved = "Removed"
+
 // describeRemoval returns the status of a Tombstone store whose node ebb has removed from the topology.
 func describeRemoval(record state.RemovedHost) string {
 	switch {
 	case record.Clean:
-		return "Removed"
+		return statusRemoved
 	case record.Abandoned:
 		return "Removed (files left)"
 	}
@@ -372,6 +375,11 @@ func (r *Listing) Filter(match *topology.Match, names, roles []string) error {
 	}
 
 	return firstErr
+}
+
+// OmitRemoved drops the nodes that ebb has removed and that need no action. One of the notes names them.
+func (r *Listing) OmitRemoved() {
+	r.Nodes = slices.DeleteFunc(r.Nodes, func(n Node) bool { return n.Status == statusRemoved && n.Store.Regions == 0 })
 }
 
 // hasStore reports whether the report lists the node of a store of a job.
