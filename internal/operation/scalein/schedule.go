@@ -173,6 +173,10 @@ func (o *operation) showSchedule(
 		}
 	}
 
+	if isScheduled && o.Speed != job.DefaultSpeed {
+		plan.Findings = append(plan.Findings, warnOfPause(ctx, sess, leaving)...)
+	}
+
 	if (isScheduled || settings.Rate > 0) && !o.isRepair() {
 		plan.Findings = append(plan.Findings, throttle.NoteSmallRegions(ctx, sess, leaving.IDs(), settings.Rate > 0)...)
 	}
@@ -186,6 +190,28 @@ func (o *operation) showSchedule(
 	plan.View.Schedule = o.describeSchedule(sess, plan, settings)
 
 	return isScheduled
+}
+
+// warnOfPause returns a warning if a pause is in force for some of the stores, so that a higher speed has no effect.
+func warnOfPause(ctx context.Context, sess *session.Session, leaving reconcile.Stores) []finding.Finding {
+	own := sess.Limits(ctx, sess.Snap)
+
+	paused := lists.Where(leaving.IDs(), func(id cluster.StoreID) bool {
+		status, ok := own.StatusOf(id)
+		return ok && status.Cause == limits.Paused && status.Effect == limits.InForce
+	})
+	if len(paused) == 0 {
+		return nil
+	}
+
+	return []finding.Finding{{
+		Name:        "paused",
+		Result:      finding.Warning,
+		Stores:      paused,
+		Summary:     "the speed has no effect while the scale-in of " + cluster.StoresText(paused) + " is paused",
+		Remediation: advice.New("first end the pause: %v", advice.Resume.On(sess.ClusterArgs, paused...)),
+		SpeedOnly:   true,
+	}}
 }
 
 // listUnapplied returns the windows and rate limits of stores that are out of force only because no process applies them.
