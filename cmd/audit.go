@@ -87,7 +87,7 @@ unreachable, ebb still shows them, and exits with 9.` +
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	c.Flags().StringVar(&opts.since, "since", "", "show only entries since `TIME`: a date, or an age such as 7d")
+	c.Flags().StringVar(&opts.since, "since", "", "show only entries since `TIME`: today, a date, or an age such as 7d")
 	c.Flags().StringVar(&opts.html, "html", "", "save a report as a web page in `FILE`")
 
 	return c

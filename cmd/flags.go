@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -72,8 +73,14 @@ func toStoreIDs(ids []uint) []cluster.StoreID {
 	return lists.Map(ids, func(id uint) cluster.StoreID { return cluster.StoreID(id) })
 }
 
-// parseTime parses a date, or an age relative to now. It returns the zero time for "".
+// parseTime parses a date, "today", "yesterday", or an age relative to now. It returns the zero time for "".
 func parseTime(text string, now time.Time) (time.Time, error) {
+	if daysAgo := slices.Index([]string{"today", "yesterday"}, strings.ToLower(text)); daysAgo >= 0 {
+		return time.Date(now.Year(), now.Month(), now.Day()-daysAgo, 0, 0, 0, 0, now.Location()), nil
+	}
+
+	text = strings.TrimSuffix(text, " ago")
+
 	number, inDays := strings.CutSuffix(text, "d")
 	if days, err := strconv.ParseUint(number, 10, 16); err == nil && inDays {
 		return now.AddDate(0, 0, -int(days)), nil
@@ -91,6 +98,6 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 
 	return now, failure.InvalidInput.Wrap(
 		fmt.Errorf("invalid time %q", text),
-		"use a date such as 2026-12-21 or '2026-12-21 02:10', or an age such as 90m or 7d",
+		"use today, yesterday, a date such as 2026-12-21 or '2026-12-21 02:10', or an age such as 90m or 7d",
 	)
 }
