@@ -233,6 +233,7 @@ func newRoot(env *Env) *cobra.Command {
 	addGroup(root, groupOther, "Other:",
 		newRegionCommand(env),
 		newStoreCommand(env),
+		newOperatorCommand(env),
 		newShellCommand(env),
 		newPlaygroundCommand(env),
 		newCompletionCommand(env),

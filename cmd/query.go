@@ -8,28 +8,34 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/go-json-experiment/json"
 	"github.com/spf13/cobra"
 
 	"ebb/internal/analysis/advice"
 	"ebb/internal/failure"
 	"ebb/internal/session"
+	"ebb/internal/x/lists"
 	"ebb/jq"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
-// queryOptions implements ebb region and ebb store, which print PD's JSON unchanged.
+// queryOptions implements ebb region, ebb store and ebb operator, which print PD's JSON unchanged.
 type queryOptions struct {
 	selection
 	outputOptions
-	noun  string
+	noun  string   // what the ID argument identifies
+	array string   // the field that holds the list, or "" if the list is the whole document
 	args  []string // variables of the jq program, as NAME=VALUE
 	store uint64
 }
 
+// A printFunc prints the object with an ID, or the list if id is 0.
+type printFunc func(ctx context.Context, out *lineWriter, sess *session.Session, id uint64) error
+
 func newRegionCommand(env *Env) *cobra.Command {
-	q := &queryOptions{noun: "Region"}
-	c := q.command(env, &cobra.Command{
+	q := &queryOptions{noun: "Region", array: "regions"}
+	c := q.command(env, q.printRegions, &cobra.Command{
 		Use:   "region [CLUSTER] [ID]",
 		Short: "Print Regions as JSON, like pd-ctl",
 		Long: `Print all Regions, one Region, or the Regions of one store, in PD's JSON format.
@@ -66,9 +72,9 @@ truncated, the output ends with an error.` +
 }
 
 func newStoreCommand(env *Env) *cobra.Command {
-	q := &queryOptions{noun: "store"}
+	q := &queryOptions{noun: "store", array: "stores"}
 
-	return q.command(env, &cobra.Command{
+	return q.command(env, q.printStores, &cobra.Command{
 		Use:   "store [CLUSTER] [ID]",
 		Short: "Print stores as JSON, like pd-ctl",
 		Long: `Print all stores or one store, in PD's JSON format. A list is printed as
@@ -88,7 +94,34 @@ select(.store.state_name != "Tombstone").` +
 	})
 }
 
-func (q *queryOptions) command(env *Env, c *cobra.Command) *cobra.Command {
+func newOperatorCommand(env *Env) *cobra.Command {
+	q := &queryOptions{noun: "Region"}
+
+	return q.command(env, q.printOperators, &cobra.Command{
+		Use:   "operator [CLUSTER] [REGION]",
+		Short: "Print PD's running operators as JSON, like pd-ctl",
+		Long: `Print the operators that PD is running, in PD's JSON format: an array with one
+string for each operator, as from pd-ctl operator show. With --jq, each result
+is printed on one line.
+
+With the ID of a Region, print the operator of that Region as one string that
+starts with its status. PD reports an operator for ten minutes after its end.
+If the Region has none, the output is null.
+
+To find out why operators are slow or missing, run ebb diagnose.` +
+			readExitStatus(),
+		Example: `  # Print all running operators
+  ebb operator prod
+
+  # Print the operator of Region 1042
+  ebb operator -u http://10.0.1.4:2379 1042
+
+  # Print the operators that move a peer off store 4, without quotes
+  ebb operator prod -r --jq '.[] | select(contains("mv peer: store [4]"))'`,
+	})
+}
+
+func (q *queryOptions) command(env *Env, printResult printFunc, c *cobra.Command) *cobra.Command {
 	q.registerCluster(c)
 	q.outputOptions.register(c)
 	c.Flags().StringArrayVar(&q.args, "arg", nil,
@@ -96,12 +129,12 @@ func (q *queryOptions) command(env *Env, c *cobra.Command) *cobra.Command {
 
 	c.Args = clusterAndID
 	c.PreRunE = nil // run compiles the jq program itself, with --arg
-	c.RunE = func(c *cobra.Command, args []string) error { return q.run(c.Context(), env, args) }
+	c.RunE = func(c *cobra.Command, args []string) error { return q.run(c.Context(), env, args, printResult) }
 
 	return c
 }
 
-func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err error) {
+func (q *queryOptions) run(ctx context.Context, env *Env, args []string, printResult printFunc) (err error) {
 	var id uint64
 
 	// A numeric argument is an ID. Anything else is a cluster name.
@@ -124,8 +157,7 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 		)
 	}
 
-	array := strings.ToLower(q.noun) + "s"
-	if err := q.compile(array); err != nil {
+	if err := q.compile(); err != nil {
 		return err
 	}
 
@@ -138,16 +170,7 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 
 	out := newLineWriter(env.Streams.Out)
 
-	switch {
-	case id != 0:
-		err = q.printOne(ctx, out, sess, id)
-	case q.noun == "store":
-		err = q.printList(ctx, out, array, sess.PD.RawStores(ctx))
-	default:
-		err = q.printList(ctx, out, array, sess.PD.RawRegions(ctx, cluster.StoreID(q.store)))
-	}
-
-	if err = out.finish(err); err != nil && out.hasOutput {
+	if err = out.finish(printResult(ctx, out, sess, id)); err != nil && out.hasOutput {
 		return fmt.Errorf("the output is incomplete: %w", err)
 	}
 
@@ -155,7 +178,7 @@ func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err er
 }
 
 // compile validates the output flags and compiles the jq program, if there is one.
-func (q *queryOptions) compile(array string) error {
+func (q *queryOptions) compile() error {
 	args := make(map[string]string)
 
 	for _, pair := range q.args {
@@ -174,18 +197,15 @@ func (q *queryOptions) compile(array string) error {
 		return failure.InvalidInput.New("--arg requires --jq", "add --jq PROGRAM, or remove --arg")
 	}
 
-	return q.validate(jq.Options{Args: args, Array: array})
+	return q.validate(jq.Options{Args: args, Array: q.array})
 }
 
-// printOne prints one store or Region, filtered by the jq program if there is one.
-func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *session.Session, id uint64) (err error) {
-	var text []byte
-
-	if q.noun == "store" {
-		text, err = sess.PD.RawStore(ctx, cluster.StoreID(id))
-	} else {
-		text, err = sess.PD.RawRegion(ctx, cluster.RegionID(id))
+func (q *queryOptions) printStores(ctx context.Context, out *lineWriter, sess *session.Session, id uint64) error {
+	if id == 0 {
+		return q.printList(ctx, out, sess.PD.RawStores(ctx))
 	}
+
+	text, err := sess.PD.RawStore(ctx, cluster.StoreID(id))
 
 	switch {
 	case errors.Is(err, pdclient.ErrNotFound):
@@ -193,7 +213,22 @@ func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *sess
 			fmt.Errorf("store %d not found in PD: %w", id, err),
 			"PD may have removed its Tombstone record; to list the store IDs: "+advice.Display.On(sess.ClusterArgs).String(),
 		)
-	case errors.Is(err, pdclient.ErrPanicked) && q.noun == "Region":
+	case err != nil:
+		return err
+	}
+
+	return q.printDocument(ctx, out, text)
+}
+
+func (q *queryOptions) printRegions(ctx context.Context, out *lineWriter, sess *session.Session, id uint64) error {
+	if id == 0 {
+		return q.printList(ctx, out, sess.PD.RawRegions(ctx, cluster.StoreID(q.store)))
+	}
+
+	text, err := sess.PD.RawRegion(ctx, cluster.RegionID(id))
+
+	switch {
+	case errors.Is(err, pdclient.ErrPanicked):
 		return failure.WithHint(
 			fmt.Errorf("read Region %d: this version of PD panics on a Region that has no leader", id),
 			"search the full list instead: "+
@@ -206,7 +241,47 @@ func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *sess
 			fmt.Errorf("read Region %d: not found in PD", id),
 			"it may have been merged into another Region; if the PD leader has just changed, retry in a minute",
 		)
-	case q.program != nil:
+	}
+
+	return q.printDocument(ctx, out, text)
+}
+
+// printOperators prints operators as strings, which all versions of PD return. The objects that PD 8.0 and later can
+// return instead lack the steps and the times.
+func (q *queryOptions) printOperators(ctx context.Context, out *lineWriter, sess *session.Session, id uint64) error {
+	var document any
+
+	if id == 0 {
+		running, err := sess.PD.Operators(ctx)
+		if err != nil {
+			return err
+		}
+
+		document = lists.Map(running, func(op cluster.Operator) string { return op.Text })
+	} else {
+		op, ok, err := sess.PD.Operator(ctx, cluster.RegionID(id))
+
+		switch {
+		case err != nil:
+			return err
+		case ok:
+			document = op.Text
+		default:
+			sess.Env.Notef("PD has had no operator for Region %d in the last ten minutes, or since its leader changed", id)
+		}
+	}
+
+	text, err := json.Marshal(document) // it encodes a nil slice as []
+	if err != nil {
+		return err
+	}
+
+	return q.printDocument(ctx, out, text)
+}
+
+// printDocument prints a JSON document, filtered by the jq program if there is one.
+func (q *queryOptions) printDocument(ctx context.Context, out *lineWriter, text []byte) error {
+	if q.program != nil {
 		return out.writeLines(q.program.Run(ctx, text))
 	}
 
@@ -216,15 +291,13 @@ func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *sess
 // printList streams {ARRAY: [...], "count": N}, filtered by the jq program if there is one. The count
 // comes last because it is not known in advance. After an error the document is left unterminated, so that
 // no consumer mistakes it for complete.
-func (q *queryOptions) printList(
-	ctx context.Context, out *lineWriter, array string, elements iter.Seq2[[]byte, error],
-) error {
+func (q *queryOptions) printList(ctx context.Context, out *lineWriter, elements iter.Seq2[[]byte, error]) error {
 	if q.program != nil {
 		err := out.writeLines(q.program.RunElements(ctx, elements))
 		if errors.Is(err, jq.ErrTooLarge) {
 			return failure.InvalidInput.Wrap(
 				err,
-				"start the program with ."+array+"[] and read no other field, "+
+				"start the program with ."+q.array+"[] and read no other field, "+
 					"or omit --jq and pipe the output into jq",
 			)
 		}
@@ -232,7 +305,7 @@ func (q *queryOptions) printList(
 		return err
 	}
 
-	last := []byte(`{"` + array + `":[`) // held back, because a comma may have to follow
+	last := []byte(`{"` + q.array + `":[`) // held back, because a comma may have to follow
 	n := 0
 
 	for text, err := range elements {

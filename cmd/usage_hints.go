@@ -37,7 +37,7 @@ func explainUsage(env *Env, err error) error {
 	line := parseTypedLine(env)
 
 	// After any other command, the words are its arguments.
-	if slices.Contains([]string{"ebb", "help", "pd", "region", "store"}, env.Command.Name()) && len(line.words) > 0 {
+	if slices.Contains([]string{"ebb", "help", "operator", "pd", "region", "store"}, env.Command.Name()) && len(line.words) > 0 {
 		for _, explain := range []func(error) error{line.explainTiupCommand, line.explainPDCtlCommand, line.explainTask} {
 			if better := explain(err); better != nil {
 				return better
@@ -178,13 +178,13 @@ func (l *typedLine) listPDCtlCommands() []pdctlCommand {
 
 	return []pdctlCommand{
 		{"config|scheduler", advice.New("%v lists the settings and schedulers that block a scale-in; otherwise use: PDCTL", advice.Diagnose.On(on))},
-		{"member (delete|leader_priority|leader (resign|transfer))|operator remove|store (label|weight|limit-scene)", advice.Text("use: PDCTL")},
+		{"member (delete|leader_priority|leader (resign|transfer))|operator (history|remove)|store (label|weight|limit-scene)", advice.Text("use: PDCTL")},
 		{"members?|health|ping", suggest(advice.PDHealth.On(on))},
 		{"cluster|labels?", suggest(advice.Display.On(on).With(advice.Wide))},
 		{"hot|keyspace(-group)?|min-resolved-ts|plugin|resource-manager|service-gc-safepoint|tso", advice.Text("use: PDCTL")},
 		{"operator add", advice.New("for peers on a store that is gone, see %v; otherwise use: PDCTL", advice.Orphans.On("").With(advice.Help))},
 		{"operator check", suggest(advice.Diagnose.On(on).With(advice.SomeRegion))},
-		{"operators?", suggest(advice.Diagnose.On(on))},
+		{"operator show", suggest(advice.Operator.On(on))},
 		{"region store", suggest(ofStore)},
 		{"region scan", suggest(advice.Region.On(on))},
 		{"region check down-peer", selectRegions(".down_peers")},

@@ -22,6 +22,7 @@ const (
 	Display       Action = "display"
 	Fence         Action = "fence"
 	ForceRemove   Action = "force-remove"
+	Operator      Action = "operator"
 	Orphans       Action = "orphans"
 	OrphansApply  Action = "orphans apply"
 	Pause         Action = "pause"

@@ -15,7 +15,7 @@ const kubeSteps = "the steps for Kubernetes (see ebb kube run --help)"
 // KubeCommands returns the commands that ebb kube run supports. The others need the hosts or each member of PD, or
 // manage a scale-in, which TiDB Operator does.
 func KubeCommands() []string {
-	return []string{"audit", "cancel-offline", "check", "diagnose", "display", "orphans", "region", "store", "tune", "watch"}
+	return []string{"audit", "cancel-offline", "check", "diagnose", "display", "operator", "orphans", "region", "store", "tune", "watch"}
 }
 
 // IsKube reports whether clusterArgs select a cluster through ebb kube run.

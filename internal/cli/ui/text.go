@@ -85,7 +85,7 @@ func Wrap(text string, width int) (lines []string) {
 
 // ebbCommand matches the start of a command of ebb, but not a sentence such as "ebb will retry".
 const ebbCommand = `ebb (?:--[a-z]+|audit|cancel-offline|check|completion|diagnose|display|fence|force-remove|` +
-	`help|kube|orphans|pause|pd|playground|prune|region|resume|scale-in|shell|store|tune|` +
+	`help|kube|operator|orphans|pause|pd|playground|prune|region|resume|scale-in|shell|store|tune|` +
 	`version|watch)\b`
 
 // trailingCommand matches a shell command that follows the last colon of a text, or is the whole text.
