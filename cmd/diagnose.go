@@ -54,7 +54,8 @@ func newDiagnoseCommand(env *Env) *cobra.Command {
 		SuggestFor: []string{"doctor", "explain", "why"},
 		Long: `Explain why Regions remain on the stores that are being scaled in, or why the
 migration is slow. The first line is the conclusion. The causes follow, most
-severe first, each with a recommended fix.
+severe first, each with a recommended fix. One line summarizes PD's operators;
+ebb operator lists them.
 
 If an outage delays the report, ebb prints an early result to stderr. It
 lists the failed PD members and stores, followed by the status of each host.

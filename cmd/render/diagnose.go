@@ -12,6 +12,7 @@ import (
 	"ebb/internal/cli/ui"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
+	"ebb/pdclient/cluster"
 )
 
 // headlineStyles and causeStyles are the colors of the headline and of the name of a finding.
@@ -55,6 +56,14 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 
 	if len(r.Stores) > 0 {
 		printRemaining(o, r)
+	}
+
+	if r.Operators != nil {
+		if len(r.Stores) == 0 {
+			o.Blank()
+		}
+
+		o.Hang("Operators ", describeOperators(r.Operators))
 	}
 
 	printChecks(o, r.Checks, all)
@@ -123,6 +132,16 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 		o.Hang("Remaining ", fmt.Sprintf("%d replicas, %s on %d stores",
 			replicas, humanize.FormatMiB(mib), len(r.Stores)))
 	}
+}
+
+// describeOperators returns a phrase such as "15 running, the oldest for 2m10s (Region 7); target: store 4".
+func describeOperators(s *diagnose.OperatorSummary) string {
+	text := fmt.Sprintf("%d running, the oldest for %s (Region %d)", s.Count, humanize.FormatDuration(s.OldestAge), s.OldestRegion)
+	if len(s.TargetStores) == 0 {
+		return text
+	}
+
+	return text + humanize.Inflect(len(s.TargetStores), "; {target|targets}: ") + cluster.StoresText(s.TargetStores)
 }
 
 // printChecks prints each distinct reason why checks could not run. If all is set, it also lists every

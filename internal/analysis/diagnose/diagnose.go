@@ -70,6 +70,9 @@ type Report struct {
 	// Movement is nil when no store is being scaled in.
 	Movement *movement.Movement `json:"movement,omitempty"`
 
+	// Operators is omitted if PD runs no operator, or if they could not be read.
+	Operators *OperatorSummary `json:"operators,omitempty"`
+
 	// Futile lists the operators that are waiting for an unresponsive store.
 	Futile []movement.FutileOperators `json:"futile_operators,omitempty"`
 
@@ -113,6 +116,7 @@ func Run(ev *Evidence) *Report {
 		Replicas:  a.Replicas,
 		Rebuilds:  a.Works.Rebuilds(a.clusterArgs()),
 		Causes:    []finding.Finding{},
+		Operators: a.summarizeOperators(),
 		Futile:    a.futileOperators(),
 		Tracks:    a.tracks,
 	}

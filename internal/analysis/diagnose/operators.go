@@ -11,6 +11,38 @@ import (
 	"ebb/pdclient/cluster"
 )
 
+// OperatorSummary summarizes all operators that PD is running, including those of other stores.
+type OperatorSummary struct {
+	Count int `json:"count"`
+
+	// OldestAge is how long the oldest operator has been running, and OldestRegion is its Region.
+	OldestAge    time.Duration    `json:"oldest_age_ns"`
+	OldestRegion cluster.RegionID `json:"oldest_region_id"`
+
+	// TargetStores are the stores to which the operators add peers, in ascending order.
+	TargetStores []cluster.StoreID `json:"target_stores,omitempty"`
+}
+
+// summarizeOperators returns nil if no operator is running.
+func (ev *Evidence) summarizeOperators() *OperatorSummary {
+	if len(ev.Running) == 0 {
+		return nil
+	}
+
+	oldest := slices.MaxFunc(ev.Running, func(a, b cluster.Operator) int { return cmp.Compare(ev.operatorAge(a), ev.operatorAge(b)) })
+	sum := &OperatorSummary{Count: len(ev.Running), OldestAge: max(ev.operatorAge(oldest), 0), OldestRegion: oldest.RegionID}
+
+	for _, op := range ev.Running {
+		if !op.MovesLeaderOnly() {
+			sum.TargetStores = lists.AppendNew(sum.TargetStores, movement.BriefTargets(op)...)
+		}
+	}
+
+	slices.Sort(sum.TargetStores)
+
+	return sum
+}
+
 // Wait describes a long-running operator and the store it is waiting for.
 type Wait struct {
 	Region cluster.RegionID `json:"region_id"`

@@ -45,7 +45,7 @@ func FindOperatorsOnDeadStores(running []cluster.Operator, stores cluster.Stores
 		// If PD reports no steps, fall back to the brief, which omits intermediate leaders.
 		awaited := StepTargets(op.RemainingSteps()...)
 		if StepTargets(op.Steps...) == nil {
-			awaited = matchStoreIDs(briefTargets, op.Brief)
+			awaited = BriefTargets(op)
 		}
 
 		dead := lists.Where(awaited, func(id cluster.StoreID) bool {
@@ -86,3 +86,8 @@ func matchStoreIDs(pattern *regexp.Regexp, lines ...string) (ids []cluster.Store
 
 // StepTargets returns the stores that receive a peer or the leadership in the steps of an operator.
 func StepTargets(steps ...string) []cluster.StoreID { return matchStoreIDs(stepTargets, steps...) }
+
+// BriefTargets returns the stores that have gained a peer or the leadership once an operator has finished.
+func BriefTargets(op cluster.Operator) []cluster.StoreID {
+	return matchStoreIDs(briefTargets, op.Brief)
+}
