@@ -37,17 +37,14 @@ type Reporter interface {
 	ConcludeRepair(*loss.Replicas, []advice.RebuildStatus)
 }
 
-// Run follows the named stores until they are Tombstone; without names, all that are leaving.
+// Run follows the named stores until they are Tombstone. Without names, it follows stores until none is leaving.
 func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Options) error {
-	sess := r.Session()
+	sess, started := r.Session(), r.Env().Now()
 
-	waited, err := awaitFence(ctx, sess, names, opts)
-	if err != nil {
-		return err
-	}
-
-	if opts.Timeout > 0 {
-		opts.Timeout = max(opts.Timeout-waited, time.Nanosecond)
+	if len(names) > 0 || len(sess.LeavingNodes()) == 0 {
+		if err := awaitFence(ctx, sess, names, opts); err != nil {
+			return err
+		}
 	}
 
 	nodes, err := findLeaving(ctx, r, names)
@@ -59,24 +56,47 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 		return reportIdle(ctx, r, names, opts.Reporter, err)
 	}
 
-	monitor, started := &drain.Monitor{Interval: opts.Interval}, sess.Env.Now()
+	for len(nodes) > 0 {
+		monitor := &drain.Monitor{Interval: opts.Interval}
+		op := reconcile.Operation{
+			Target: job.Tombstone,
+			Tasks:  []reconcile.Task{monitor.WaitForTombstone(job.Tombstone)},
+			Resume: drain.AdviseWatching(sess, nodes),
+		}
 
-	err = r.Run(ctx, reconcile.Operation{
-		Target:  job.Tombstone,
-		Tasks:   []reconcile.Task{monitor.WaitForTombstone(job.Tombstone)},
-		Timeout: opts.Timeout,
-		Resume:  drain.AdviseWatching(sess, nodes),
-	}, nodes)
-	if err == nil {
-		drain.ReportTombstones(ctx, r, started)
+		if opts.Timeout > 0 {
+			op.Timeout = max(opts.Timeout-r.Env().Now().Sub(started), time.Nanosecond)
+		}
+
+		if err := r.Run(ctx, op, nodes); err != nil {
+			return err
+		}
+
+		if nodes = nil; len(names) == 0 {
+			nodes = addNewlyLeaving(ctx, r)
+		}
 	}
 
-	return err
+	drain.ReportTombstones(ctx, r, started)
+
+	return nil
 }
 
-// awaitFence waits while another process rebuilds a store that is still Up, and returns how long that took. With
-// names, it waits only for those stores.
-func awaitFence(ctx context.Context, sess *session.Session, names []string, opts Options) (waited time.Duration, _ error) {
+// addNewlyLeaving returns the stores that were followed, together with those that have started to leave meanwhile. It
+// returns nil if there is no new one, or if PD does not respond.
+func addNewlyLeaving(ctx context.Context, r *reconcile.Reconciler) []topology.Node {
+	stores, _, err := r.Session().PD.Stores(ctx)
+	if err != nil || len(cluster.FilterStores(stores, (*cluster.Store).Leaving)) == 0 || r.Reopen(ctx) != nil {
+		return nil
+	}
+
+	followed := r.Stores().IDs()
+
+	return r.Session().FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() || slices.Contains(followed, s.ID) })
+}
+
+// awaitFence waits while another process rebuilds a store that is still Up. With names, it waits only for those stores.
+func awaitFence(ctx context.Context, sess *session.Session, names []string, opts Options) error {
 	named, _ := sess.FindNodes(names) // findLeaving reports a wrong name
 
 	isAwaitingFence := func(rebuild advice.RebuildStatus) bool {
@@ -88,16 +108,16 @@ func awaitFence(ctx context.Context, sess *session.Session, names []string, opts
 
 	var rebuilds []advice.RebuildStatus
 
-	for started := sess.Env.Now(); ; waited = sess.Env.Now().Sub(started) {
+	for started, isFirst := sess.Env.Now(), true; ; isFirst = false {
 		if works := jobview.Works(ctx, sess, sess.Snap); works != nil { // otherwise the last read of the jobs counts
 			rebuilds = works.Rebuilds(sess.ClusterArgs)
 		}
 
 		if rebuilds = lists.Where(rebuilds, isAwaitingFence); len(rebuilds) == 0 {
-			return waited, nil
+			return nil
 		}
 
-		if waited == 0 {
+		if isFirst {
 			for _, text := range append(countReplicas(ctx, sess).Describe(), rebuilds[0].String()) {
 				sess.Env.Progressf("%s", text)
 			}
@@ -108,16 +128,16 @@ func awaitFence(ctx context.Context, sess *session.Session, names []string, opts
 
 		if isTimedOut() {
 			opts.Reporter.ConcludeRepair(countReplicas(ctx, sess), rebuilds)
-			return waited, failure.InProgress.New("timed out; the rebuild continues", hint)
+			return failure.InProgress.New("timed out; the rebuild continues", hint)
 		}
 
 		switch err := refreshAfter(ctx, sess, opts.Interval, isTimedOut); {
 		case ctx.Err() != nil:
-			return waited, failure.InProgress.New("interrupted; this does not stop the rebuild", hint)
+			return failure.InProgress.New("interrupted; this does not stop the rebuild", hint)
 		case err != nil && isTimedOut():
-			return waited, failure.InProgress.New("timed out; PD does not respond, so the state of the rebuild is unknown", hint)
+			return failure.InProgress.New("timed out; PD does not respond, so the state of the rebuild is unknown", hint)
 		case err != nil:
-			return waited, err
+			return err
 		}
 	}
 }
