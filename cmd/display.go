@@ -126,7 +126,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		}
 
 		render.Display(out, doc)
-		render.Jobs(out, doc.Jobs, sess.ClusterArgs, sess.Now())
+		render.Jobs(out, doc.Jobs, sess.Now())
 
 		for _, note := range doc.Notes {
 			env.printMessage(kindNote, "%s", note)

@@ -11,11 +11,10 @@ import (
 	"ebb/internal/observe/jobview"
 	"ebb/internal/text/humanize"
 	"ebb/internal/x/lists"
-	"ebb/pdclient/cluster"
 )
 
-// Jobs prints each job with a table of its stores. clusterArgs name the cluster in advice.
-func Jobs(o *ui.Output, jobs []jobview.JobView, clusterArgs string, now time.Time) {
+// Jobs prints each job with a table of its stores.
+func Jobs(o *ui.Output, jobs []jobview.JobView, now time.Time) {
 	for _, j := range jobs {
 		o.Blank()
 
@@ -30,14 +29,11 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, clusterArgs string, now time.Tim
 		o.Table(lists.Map(j.Stores, jobRow))
 
 		switch {
-		case j.State != jobview.Interrupted && j.State != jobview.Stopped:
-		case j.AwaitsResume:
-			o.Hang("", advice.New("Wait until scheduling is resumed, and then run: %v", j.ContinueCommand(clusterArgs)).Line())
-		case len(j.DeadStores) > 0:
-			o.Hang("", advice.New("Check why PD receives no heartbeats from %s, and then run: %v",
-				cluster.StoresText(j.DeadStores), j.ContinueCommand(clusterArgs)).Line())
+		case j.State != jobview.Interrupted && j.State != jobview.Stopped, j.Continue == nil:
+		case j.Prerequisite != "":
+			o.Hang("", startSentence(advice.After(j.Prerequisite, *j.Continue).Line()))
 		default:
-			o.Hang("", advice.New("To resume: %v", j.ContinueCommand(clusterArgs)).Line())
+			o.Hang("", advice.New("To resume: %v", *j.Continue).Line())
 		}
 	}
 }

@@ -23,6 +23,10 @@ type Work struct {
 	Rebuilds bool `json:"rebuilds,omitempty"`
 	// NewStoreID is the store that replaces a rebuilt one. It is omitted until that store has registered with PD.
 	NewStoreID cluster.StoreID `json:"new_store_id,omitempty"`
+	// Prerequisite is what the operator should do before an interrupted rebuild continues, or "".
+	Prerequisite string `json:"-"`
+	// IsHostSilent is set if the store is Tombstone, and its host accepts no connection.
+	IsHostSilent bool `json:"host_silent,omitempty"`
 	// OldCopy are the directories to which a rebuild has moved the data, also after its job has finished. They are not
 	// part of a bundle, which must not select what the operator deletes.
 	OldCopy []string `json:"-"`
@@ -44,6 +48,15 @@ func (w Work) IsPruning() bool { return w.Prunes && w.RunBy != "" }
 // DescribeJob returns "job ID (run by user@host)" for a running job.
 func (w Work) DescribeJob() string { return "job " + w.Job + " (run by " + w.RunBy + ")" }
 
+// After returns the advice to run c after a step, which can be "".
+func After(step string, c Command) Advice {
+	if step == "" {
+		return c.Advice()
+	}
+
+	return New("%s, and then run: %v", step, c)
+}
+
 // Works has the Work of each store that has any.
 type Works map[cluster.StoreID]Work
 
@@ -52,7 +65,8 @@ type RebuildStatus struct {
 	// StoreID is the old store.
 	StoreID cluster.StoreID `json:"store_id"`
 	Work
-	// Continue is the command that continues the rebuild. It is omitted while a process runs the job.
+	// Continue is the command that continues the rebuild, after a step that must come first, if there is one. It is
+	// omitted while a process runs the job.
 	Continue Advice `json:"continue,omitzero"`
 }
 
@@ -68,7 +82,7 @@ func (all Works) Rebuilds(clusterArgs string) (list []RebuildStatus) {
 		if rebuild.RunBy == "" {
 			resume := Resume.On(clusterArgs).With(Job(rebuild.Job))
 			resume.NeedsTopology = true
-			rebuild.Continue = resume.Advice()
+			rebuild.Continue = After(rebuild.Prerequisite, resume)
 		}
 
 		list = append(list, rebuild)
@@ -100,9 +114,9 @@ func (r RebuildStatus) Advise(clusterArgs string) Advice {
 	return New("continue the rebuild of store %d: %v", r.StoreID, r.Continue)
 }
 
-// Recommend returns the advice to run c. If c removes stores, it gets the overrides that they need, and loses the
-// stores that are being rebuilt; if none remains, the advice refers to the rebuild instead. phrase turns the final
-// command into advice, as [Command.Advice] and [CheckFirst] do.
+// Recommend returns the advice to run c. If c removes stores, it gets the overrides and the --cleanup that they need,
+// and loses the stores that are being rebuilt; if none remains, the advice refers to the rebuild instead. phrase turns
+// the final command into advice, as [Command.Advice] and [CheckFirst] do.
 func (all Works) Recommend(c Command, phrase func(Command) Advice) Advice {
 	if !slices.Contains([]Action{ForceRemove, Prune, ScaleIn}, c.Action) || !c.IsAvailable() {
 		return phrase(c)
@@ -119,6 +133,10 @@ func (all Works) Recommend(c Command, phrase func(Command) Advice) Advice {
 		}
 	}
 
+	if c.Action == Prune && all.hasSilentHost(c.Stores) {
+		c = c.With(CleanupLater)
+	}
+
 	var ids, reasons []string
 
 	for _, store := range c.Stores {
@@ -133,4 +151,15 @@ func (all Works) Recommend(c Command, phrase func(Command) Advice) Advice {
 	}
 
 	return New("%s; to override: %v", strings.Join(reasons, "; "), phrase(c.With(Override(ids...))))
+}
+
+// hasSilentHost reports whether the host of one of the stores is silent. No stores means all.
+func (all Works) hasSilentHost(stores []cluster.StoreID) bool {
+	for id, work := range all {
+		if work.IsHostSilent && (len(stores) == 0 || slices.Contains(stores, id)) {
+			return true
+		}
+	}
+
+	return false
 }

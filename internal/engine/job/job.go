@@ -421,14 +421,6 @@ func (j *Job) RepeatCommand(clusterArgs string, stores []StoreSpec) advice.Comma
 	return c
 }
 
-// ResumeCommand returns the command that resumes the job. See [advice.Command] for clusterArgs.
-func (j *Job) ResumeCommand(clusterArgs string) advice.Command {
-	c := advice.Resume.On(clusterArgs).With(advice.Job(j.ID))
-	c.NeedsTopology = j.NeedsTopology()
-
-	return c
-}
-
 // Digest identifies a plan: 32 hexadecimal digits of a SHA-256 sum over the cluster, the operation, the spec
 // and further terms of the plan. The order of the stores counts only if they leave one by one.
 func (s *Spec) Digest(clusterID uint64, operation string, terms []string) string {

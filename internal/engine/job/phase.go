@@ -218,13 +218,23 @@ func (o *Observation) Remaining(j *Job) []StoreSpec {
 	return remaining
 }
 
-// ResumeCommand is like [Job.ResumeCommand], but names the remaining stores if the approval of another store has ended.
-// The whole job would be refused then.
-func (o *Observation) ResumeCommand(j *Job, clusterArgs string) advice.Command {
-	c := j.ResumeCommand(clusterArgs)
-	if !slices.ContainsFunc(j.Spec.Stores, func(s StoreSpec) bool { return o.HasApprovalEnded(j, &s) }) {
-		return c
+// IsStopped reports whether the cancellation of a store, by ebb or by another tool, keeps a job from starting others.
+func (o *Observation) IsStopped(j *Job) bool {
+	return j.Spec.QueueStopper() != nil || slices.ContainsFunc(j.Spec.Stores, func(s StoreSpec) bool { return o.HasConflict(j, &s) })
+}
+
+// ContinueCommand returns the command that does the remaining work of a job. See [advice.Command] for clusterArgs.
+func (o *Observation) ContinueCommand(j *Job, clusterArgs string) advice.Command {
+	if o.IsStopped(j) { // ebb resume would start no store
+		return j.RepeatCommand(clusterArgs, o.Remaining(j))
 	}
 
-	return c.WithNodes(lists.Map(o.Remaining(j), func(s StoreSpec) string { return s.Key() })...)
+	c := advice.Resume.On(clusterArgs).With(advice.Job(j.ID))
+	c.NeedsTopology = j.NeedsTopology()
+
+	if slices.ContainsFunc(j.Spec.Stores, func(s StoreSpec) bool { return o.HasApprovalEnded(j, &s) }) { // the whole job would be refused
+		return c.WithNodes(lists.Map(o.Remaining(j), func(s StoreSpec) string { return s.Key() })...)
+	}
+
+	return c
 }

@@ -46,11 +46,10 @@ type JobView struct {
 	Stores []StoreView `json:"stores"`
 	// Cordons reports whether the cordons of the process that runs the job are in force.
 	Cordons []limits.Status `json:"cordons,omitempty"`
-	// DeadStores are the other stores that send no heartbeats, if the job has queued stores. They can make the
-	// preflight checks fail.
-	DeadStores []cluster.StoreID `json:"-"`
-	// AwaitsResume is set between ebb pd restore and ebb pd resume.
-	AwaitsResume bool `json:"-"`
+	// Prerequisite is what the operator should do before the job continues, or "".
+	Prerequisite string `json:"-"`
+	// Continue is the command that continues an unfinished job. It is nil if a later job has taken over its stores.
+	Continue *advice.Command `json:"-"`
 }
 
 // StoreView is the progress of one store of a job.
@@ -100,7 +99,13 @@ func Load(ctx context.Context, sess *session.Session, own *limits.State) (unfini
 		if view := newView(jobs, j, commands, own); view.State == Finished {
 			finished = append(finished, view)
 		} else {
-			view.DeadStores = view.findDeadStores(sess.Snap)
+			view.Prerequisite = findPrerequisite(jobs, j, sess.Snap)
+			view.Continue = new(jobs.ContinueCommand(j, sess.ClusterArgs))
+
+			if view.State == Stopped && isTakenOver(jobs, j) {
+				view.Continue = nil
+			}
+
 			unfinished = append(unfinished, view)
 		}
 	}
@@ -111,15 +116,14 @@ func Load(ctx context.Context, sess *session.Session, own *limits.State) (unfini
 // newView returns the progress of a job. commands are the entries of the audit log.
 func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own *limits.State) JobView {
 	view := JobView{
-		Job:          one,
-		ID:           one.ID,
-		Command:      one.Command,
-		Actor:        one.Actor,
-		Reason:       one.Reason,
-		CreatedAt:    one.CreatedAt,
-		Spec:         one.Spec,
-		State:        Interrupted,
-		AwaitsResume: jobs.AwaitsResume,
+		Job:       one,
+		ID:        one.ID,
+		Command:   one.Command,
+		Actor:     one.Actor,
+		Reason:    one.Reason,
+		CreatedAt: one.CreatedAt,
+		Spec:      one.Spec,
+		State:     Interrupted,
 	}
 
 	run := state.FindRun(commands, one.ID)
@@ -130,7 +134,7 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 	case run != nil:
 		view.State, view.RunBy = Running, run.Actor
 		view.Cordons = own.CordonsOf(run.ID)
-	case one.Spec.QueueStopper() != nil:
+	case jobs.IsStopped(one):
 		view.State = Stopped
 	}
 
@@ -161,34 +165,40 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 	return view
 }
 
-// ContinueCommand returns the command that continues the job. ebb resume would start no store of a stopped job.
-func (v *JobView) ContinueCommand(clusterArgs string) advice.Command {
-	rest := lists.Map(lists.Where(v.Stores, StoreView.isRemaining), func(s StoreView) job.StoreSpec { return s.StoreSpec })
-
-	switch {
-	case v.State == Stopped:
-		return v.Job.RepeatCommand(clusterArgs, rest)
-	case slices.ContainsFunc(v.Stores, func(s StoreView) bool { return s.ApprovalEnded }): // the whole job would be refused
-		return v.Job.ResumeCommand(clusterArgs).WithNodes(lists.Map(rest, func(s job.StoreSpec) string { return s.Key() })...)
-	}
-
-	return v.Job.ResumeCommand(clusterArgs)
-}
-
 // isRemaining reports whether the job still has work for the store.
 func (s StoreView) isRemaining() bool {
 	return !s.IsCancelled() && !s.ApprovalEnded && !s.Phase.HasReached(s.Target)
 }
 
-// findDeadStores returns the value of DeadStores.
-func (v *JobView) findDeadStores(snap *cluster.Snapshot) []cluster.StoreID {
-	if !slices.ContainsFunc(v.Stores, func(s StoreView) bool { return s.Phase == job.Pending && !s.IsCancelled() }) {
-		return nil
+// isTakenOver reports whether a job that is not stopped has all the remaining stores of j.
+func isTakenOver(jobs *reconcile.Jobs, j *job.Job) bool {
+	return slices.ContainsFunc(jobs.Unfinished(), func(other *job.Job) bool {
+		return !jobs.IsStopped(other) && other.Spec.Includes(jobs.Remaining(j))
+	})
+}
+
+// findPrerequisite returns what the operator should do before an unfinished job continues, or "". It names what is
+// known to make the checks of the job fail, without running them.
+func findPrerequisite(jobs *reconcile.Jobs, j *job.Job, snap *cluster.Snapshot) string {
+	if jobs.AwaitsResume {
+		return "wait until scheduling is resumed"
 	}
 
-	return lists.Without(cluster.StoreIDs(snap.With(cluster.Dead)), func(id cluster.StoreID) bool {
-		return slices.ContainsFunc(v.Stores, func(s StoreView) bool { return s.ID == id })
-	})
+	dead := lists.Without(cluster.StoreIDs(snap.With(cluster.Dead)), func(id cluster.StoreID) bool { return j.Spec.Store(id, "") != nil })
+
+	for _, s := range jobs.Remaining(j) {
+		phase, status := jobs.Phase(j, &s), j.Status.Stores[s.Key()]
+		checksOtherStores := phase == job.Pending || s.Rebuild && !jobs.HasSuccessor(&s)
+
+		switch {
+		case checksOtherStores && len(dead) > 0:
+			return "check why PD receives no heartbeats from " + cluster.StoresText(dead)
+		case status.Error != "" && status.Phase == phase:
+			return "fix what has stopped store " + s.Key()
+		}
+	}
+
+	return ""
 }
 
 func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec, hasSuccessor bool) string {

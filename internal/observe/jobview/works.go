@@ -7,6 +7,7 @@ import (
 	"ebb/internal/analysis/advice"
 	"ebb/internal/engine/job"
 	"ebb/internal/engine/reconcile"
+	"ebb/internal/observe/probe"
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/x/lists"
@@ -38,6 +39,12 @@ func Works(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) a
 
 	works := newWorks(jobs, commands, snap)
 
+	for _, id := range probe.FindSilentTombstoneHosts(ctx, sess, snap) {
+		work := works[id]
+		work.IsHostSilent = true
+		works[id] = work
+	}
+
 	if slices.ContainsFunc(jobs.Protections, job.Protection.IsRebuild) {
 		disks, _ := state.ReadDisks(ctx, sess.State) // the advice is then without the old copies
 
@@ -68,6 +75,8 @@ func newWorks(jobs *reconcile.Jobs, commands []state.Operation, snap *cluster.Sn
 			}
 
 			if old := snap.Store(s.ID); s.Rebuild && old != nil {
+				work.Prerequisite = findPrerequisite(jobs, j, snap)
+
 				if successor := topology.Successor(snap.Stores, old); successor != nil {
 					work.NewStoreID = successor.ID
 				}

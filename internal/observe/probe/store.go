@@ -170,6 +170,22 @@ func inspectProcess(
 	return answer
 }
 
+// FindSilentTombstoneHosts returns the Tombstone stores of the topology whose hosts accept no connection.
+func FindSilentTombstoneHosts(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) []cluster.StoreID {
+	nodes := lists.Where(sess.Match(snap).Nodes, func(n topology.Node) bool { return n.Store != nil && n.Store.Gone() })
+	isSilent := parallel.Map(nodes, func(n topology.Node) bool { return isHostSilent(ctx, sess, n.Instance) })
+
+	var ids []cluster.StoreID
+
+	for i, n := range nodes {
+		if isSilent[i] {
+			ids = append(ids, n.Store.ID)
+		}
+	}
+
+	return ids
+}
+
 // isHostSilent reports whether neither the SSH port nor the status port of an instance accepts or refuses a
 // connection. One port is not enough, because a firewall can drop either. It returns false if a live store is silent
 // too, as behind a jump host.

@@ -89,7 +89,7 @@ func RemindToPrune(ctx context.Context, r *reconcile.Reconciler, ids []cluster.S
 		return
 	}
 
-	r.Env().NextStepf("before you restart the cluster, run: %v", advice.Prune.On(sess.ClusterArgs, rest...))
+	r.Env().NextStepf("before you restart the cluster, run: %v", works.Recommend(advice.Prune.On(sess.ClusterArgs, rest...), advice.Command.Advice))
 }
 
 // adviseOnProtected prints how to prune each store that needs an override, and returns the other stores.

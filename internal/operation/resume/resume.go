@@ -345,7 +345,7 @@ func (s *selection) endPauseAndRun(ctx context.Context, r *reconcile.Reconciler,
 	case err == nil, r.IsDryRun(), kind == failure.InProgress, kind == failure.Cancelled && r.IsApproved():
 		return err
 	case kind == failure.Declined, kind == failure.Interrupted:
-		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.jobs.ResumeCommand(s.idle[0], sess.ClusterArgs)).Line())
+		return failure.Partial.Wrap(stopped, advice.New("to run the job: %v", s.jobs.ContinueCommand(s.idle[0], sess.ClusterArgs)).Line())
 	}
 
 	return failure.Partial.Wrap(errors.Join(stopped, err), "")
@@ -381,7 +381,7 @@ func (s *selection) planEndOfPause(r *reconcile.Reconciler) *change.Plan {
 				Name:        "job",
 				Result:      finding.Warning,
 				Summary:     fmt.Sprintf("this command will not run job %s, because it is one of several; no window or rate limit applies without a process", j.ID),
-				Remediation: s.jobs.ResumeCommand(j, sess.ClusterArgs).Advice(),
+				Remediation: s.jobs.ContinueCommand(j, sess.ClusterArgs).Advice(),
 			})
 		}
 	case len(s.running)+len(s.jobs.Invalid) == 0:

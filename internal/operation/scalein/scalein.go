@@ -135,7 +135,14 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	previous := cmp.Or(request.Decision.Job, new(job.Job))
 
 	// A job that has started must continue regardless of the state of its target stores.
-	added := lists.Without(opts.To, func(id cluster.StoreID) bool { return slices.Contains(previous.Spec.To, id) })
+	added := opts.To
+
+	for _, n := range request.Nodes {
+		for _, j := range jobs.Find(change.OpScaleIn, n) {
+			added = lists.Without(added, func(id cluster.StoreID) bool { return slices.Contains(j.Spec.To, id) })
+		}
+	}
+
 	if err := checkTargetsUsable(sess, jobs, added); err != nil {
 		return err
 	}
@@ -197,6 +204,10 @@ func isSameWindow(a, b *window.Window) bool {
 func checkTargetsUsable(sess *session.Session, jobs *reconcile.Jobs, targets []cluster.StoreID) error {
 	for _, id := range targets {
 		s := sess.Snap.Store(id)
+
+		if s.State != cluster.Up {
+			return newTargetError(sess, s, "it is "+s.StateName)
+		}
 
 		if s.Silent(sess.Snap.ReadAt) {
 			return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: PD receives no heartbeats from it", s),

@@ -64,8 +64,6 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 		switch s := n.Store; {
 		case slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store != nil && l.Store.ID == s.ID }):
 			why = "it is being scaled in"
-		case s.State != cluster.Up:
-			why = "it is " + s.StateName
 		case s.Engine() == cluster.TiFlashCompute:
 			why = "a TiFlash compute node holds no Regions"
 		case !slices.ContainsFunc(leaving, func(l topology.Node) bool { return l.Store == nil || l.Store.Engine() == s.Engine() }):
@@ -74,11 +72,15 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 			continue
 		}
 
-		return nil, failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: %s", n.Store, why),
-			advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.ClusterArgs)).Line())
+		return nil, newTargetError(sess, n.Store, why)
 	}
 
 	return slices.Sorted(slices.Values(session.StoreIDs(nodes))), nil
+}
+
+func newTargetError(sess *session.Session, s *cluster.Store, why string) error {
+	return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: %s", s, why),
+		advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.ClusterArgs)).Line())
 }
 
 // addSchedule describes the throttling in the plan of a confirmation, and stores the settings on approval.
@@ -275,7 +277,7 @@ func (o *operation) checkScheduleApplies(sess *session.Session, record *limits.R
 			Result:      finding.Problem,
 			Stores:      []cluster.StoreID{s.ID},
 			Summary:     fmt.Sprintf("store %d is queued in job %s with a window or a rate limit, which only a running ebb applies", s.ID, jobs[0].ID),
-			Remediation: advice.New("add %v, or resume the job: %v", advice.Wait, jobs[0].ResumeCommand(sess.ClusterArgs)),
+			Remediation: advice.New("add %v, or resume the job: %v", advice.Wait, o.request.Jobs.ContinueCommand(jobs[0], sess.ClusterArgs)),
 		})
 	}
 

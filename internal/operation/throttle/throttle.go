@@ -256,7 +256,7 @@ func adviseFollowing(ctx context.Context, sess *session.Session, ids []cluster.S
 		}
 	}
 
-	commands := lists.Map(resumed, func(j *job.Job) advice.Command { return j.ResumeCommand(sess.ClusterArgs) })
+	commands := lists.Map(resumed, func(j *job.Job) advice.Command { return jobs.ContinueCommand(j, sess.ClusterArgs) })
 	if len(withoutJob) > 0 {
 		commands = append(commands, advice.ScaleIn.On(sess.ClusterArgs, withoutJob...).With(advice.Wait))
 	}
