@@ -71,8 +71,6 @@ func TestRemovalWithoutDataDisk(t *testing.T) {
 				t.Error("the plan does not name ebb fence")
 			}
 
-			r.verifiesAdvice = false // a scale-in recommends a prune without inspecting the host
-
 			for _, line := range lines {
 				if strings.Contains(r.run(line, true, ""), "will register") {
 					t.Errorf("%s warns of a unit that is masked", line)
@@ -131,8 +129,7 @@ func TestFilesOfDestroyedSuccessorStay(t *testing.T) {
 	r.failNewStore()
 	r.run("force-remove -N 9 --timeout 10s", false, "")
 
-	r.exemptsOverrides = true // the override does not cover the files of another store
-	r.refuse("prune -N 4"+printedOverride.FindString(r.refuse("prune -N 4", "chose --rebuild")), "now uses its address")
+	r.refuse("prune -N 4"+r.overrideRebuild(), "now uses its address")
 }
 
 // expectOldCopy verifies that an output names the old copy of store 4, and whether it has the command that deletes it.

@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -173,6 +174,23 @@ func (r *rebuild) refuse(line, want string) string {
 	return output
 }
 
+// overrideRebuild returns the flag that overrides the protection of store 4. ebb does not offer it once a new store
+// has the node.
+func (r *rebuild) overrideRebuild() string {
+	r.t.Helper()
+
+	if printedOverride.MatchString(r.refuse("prune -N 4", "chose --rebuild")) {
+		r.t.Error("ebb offers an override that cannot work")
+	}
+
+	var protection struct{ ID string }
+	if err := json.Unmarshal(r.pd.Value("/ebb/protection/4/rebuild"), &protection); err != nil {
+		r.t.Fatal(err)
+	}
+
+	return " --override=" + protection.ID
+}
+
 // deleteOldCopy runs the command that ebb has printed, and verifies that no part of the old copy remains.
 func (r *rebuild) deleteOldCopy(output string) {
 	r.t.Helper()
@@ -211,9 +229,8 @@ func TestRebuildFollowsDiagnosis(t *testing.T) {
 	r.complete("force-remove --rebuild -N " + r.store.Address)
 	r.run("prune", true, "Nothing to prune")
 
-	r.exemptsOverrides = true // no override reaches the files of the new store
 	r.refuse("prune -N "+r.store.Address, "protected")
-	r.refuse("prune -N 4"+printedOverride.FindString(r.refuse("prune -N 4", "chose --rebuild")), "now uses its address")
+	r.refuse("prune -N 4"+r.overrideRebuild(), "now uses its address")
 	r.verify()
 
 	r.deleteOldCopy(output)
@@ -295,8 +312,6 @@ func TestRebuildProtectsUnregisteredStore(t *testing.T) {
 	r.isRegistrationHeld = true
 	r.run(rebuildCommand, false, "no new store has registered")
 	r.refuse(rebuildCommand, "no new store has registered")
-
-	r.exemptsOverrides = true // no override reaches the files of the new store
 
 	for _, line := range []string{"prune", "prune -N 4 --cleanup=never", "scale-in --prune -N 4", "force-remove -N " + r.store.Address} {
 		r.refuse(line, "chose --rebuild")
@@ -478,7 +493,6 @@ func TestRepeatedRebuildLeavesFailedNewStore(t *testing.T) {
 	r.complete(line)
 
 	r.pd.Silence(9, time.Hour)
-	r.exemptsOverrides = true // the log on the host does not prove the files of store 9
 	r.refuse(line, "protected")
 	r.verify()
 }

@@ -101,7 +101,7 @@ func (o *Outcome) describeShortfall() string {
 	switch {
 	case o.refusal == nil:
 		return o.name + " has not finished: " + o.Reason
-	case len(o.Overrides) > 0:
+	case o.refusal.isProtected:
 		return o.name + " is protected: " + o.Reason
 	}
 

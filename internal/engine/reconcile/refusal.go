@@ -24,6 +24,8 @@ type refusalError struct {
 	// overrides are the values of --override that let the store continue. If there are none, hint has the way forward.
 	overrides []string
 	hint      string
+	// isProtected is set if a protection is the reason.
+	isProtected bool
 	// needsProof is set if an override selects a directory whose owner ebb has not verified yet.
 	needsProof bool
 }
@@ -36,7 +38,7 @@ func isRefusal(err error) bool {
 }
 
 func newProtectedError(protections job.Protections) *refusalError {
-	e := &refusalError{kind: failure.Refused, reason: protections.String(), overrides: protections.IDs()}
+	e := &refusalError{kind: failure.Refused, reason: protections.String(), overrides: protections.IDs(), isProtected: true}
 
 	for _, p := range protections {
 		switch {
@@ -68,10 +70,25 @@ func (r *Reconciler) refusalOf(d job.StoreDecision) *refusalError {
 		}
 
 	case len(d.Blockers) > 0:
-		return newProtectedError(d.Blockers)
+		e := newProtectedError(d.Blockers)
+		if r.isOverrideFutile(d) {
+			e.overrides = nil
+			e.hint = fmt.Sprintf("its node is in use; to see the store at that address: %v", advice.Display.On(r.clusterArgs))
+		}
+
+		return e
 	}
 
 	return nil
+}
+
+// isOverrideFutile reports whether a protected store would still be refused after an override: it is not ready for a
+// prune, or a rebuild has given its node to a new store.
+func (r *Reconciler) isOverrideFutile(d job.StoreDecision) bool {
+	jobs := r.request.Jobs
+	isTooEarly := r.request.Command.Operation == change.OpPrune && !jobs.Stores[d.Entry.ID].Gone()
+
+	return isTooEarly || slices.ContainsFunc(d.Blockers, job.Protection.IsRebuild) && jobs.HasSuccessor(&d.Entry)
 }
 
 // queueCommand returns the command that runs the queue in which a store waits. A refused command stores no

@@ -162,3 +162,6 @@ func isTransient(err error) bool {
 func isObstacle(f finding.Finding) bool {
 	return f.Name != drainedCheck && finding.Verdict([]finding.Finding{f}) != finding.OK
 }
+
+// isInUse reports whether a finding shows that the store is not drained.
+func isInUse(f finding.Finding) bool { return f.Name == drainedCheck && f.Result == finding.Problem }

@@ -186,6 +186,10 @@ func (p *planner) Plan() *change.Plan {
 			td.postpone()
 		}
 
+		if inUse := lists.Where(td.Findings, isInUse); len(inUse) > 0 { // no advice for its host would work yet
+			td.Findings = inUse
+		}
+
 		plan.Findings = slices.Concat(plan.Findings, td.Findings, td.warnOfOldCopies())
 
 		if td.Postponed == nil {
