@@ -248,10 +248,12 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 
 	o.Line(ui.Red, head+what+": "+reason)
 
+	isOverridable := !slices.ContainsFunc(against, func(f finding.Finding) bool { return f.Risk == "" })
+
 	for i, f := range against {
 		printCause(o, &f, i == 0)
 
-		if f.Risk == "" {
+		if !isOverridable {
 			continue
 		}
 
