@@ -33,7 +33,7 @@ const minute, hour = time.Minute, time.Hour
 var examples = []example{
 	// Conditions of stores.
 	given("no-leader-or-majority the only copy was deleted by force",
-		`problem 1: 1 Region has lost .* => start store 5 .*; or if the data is permanently lost: ebb force-remove CLUSTER -N 5`,
+		`problem 1: 1 Region has lost .* => start store 5 .*; or if the data is permanently lost.* ebb force-remove CLUSTER -N 5`,
 		noHeartbeatFor(hour, 5), forceDeletedStores(5), addRegionOn(5)),
 	given("early-force-delete still alive", `problem 0: .* still sends heartbeats => keep store 5 .* running`, forceDeletedStores(5)),
 	given("early-force-delete dead, and not needed", `ok`, noHeartbeatFor(hour, 5), forceDeletedStores(5)),
@@ -200,7 +200,7 @@ var examples = []example{
 	given("no-leader-or-majority malformed", `inconclusive`, addRegionOn(5, 1, 1)),
 	given("no-leader-or-majority an election in between", `ok`, func(f *fakePD) { f.reread[1039] = f.regions[39] }, lastRegionLeaderless),
 	given("no-leader-or-majority the soonest cure first",
-		`problem .* => on h3: systemctl start .*; or if its data is permanently lost.* unsafe recovery.* CLUSTER -N 2 --dry-run`,
+		`problem .* => on h3: systemctl start .*; or if the data is permanently lost.* unsafe recovery.* CLUSTER -N 2 --dry-run`,
 		noHeartbeatFor(hour, 2, 3), hostProcess(2, liveness.Process{State: "not-found"}), hostProcess(3, liveness.Process{State: "inactive"})),
 	given("orphan-peers elsewhere", `problem 0: 3 peers on 2 stores`, addRegionOn(1, 2, 99), addRegionOn(1, 99, 98)),
 	given("orphan-peers without rules", `problem 1`, noRules, addRegionOn(99, 1, 5)),

@@ -441,10 +441,13 @@ func (a *analyzer) adviseDuringOutage(next advice.Advice, stores storeList) advi
 		return next
 	}
 
-	recovery := advice.New("if its data is permanently lost, Regions without a majority need an unsafe recovery. "+
-		"To see the steps: %v", a.recommend(advice.ForceRemove, stores, advice.DryRun))
+	return advice.OneOf(a.adviseOnPendingVoters(), a.recommendRecovery(stores))
+}
 
-	return advice.OneOf(a.adviseOnPendingVoters(), recovery)
+// recommendRecovery returns the advice for stores that Regions need for their majority.
+func (a *analyzer) recommendRecovery(stores storeList) advice.Advice {
+	return advice.New("if the data is permanently lost, Regions without a majority need an unsafe recovery. "+
+		"To see the steps: %v", a.recommend(advice.ForceRemove, stores, advice.DryRun))
 }
 
 const needNotStart = "; PD can copy {its|their} Regions from other replicas, so you do not need to start {it|them}"

@@ -181,6 +181,10 @@ func (a *analyzer) addPrerequisites(command advice.Command, stores storeList) ad
 // recommendRemoval returns the advice to scale in stores whose files ebb may be unable to delete. If the topology has
 // their nodes, the same command removes them.
 func (a *analyzer) recommendRemoval(stores storeList) advice.Advice {
+	if a.Restored { // a scale-in waits for ebb pd resume, which waits for these stores
+		return a.recommend(advice.ForceRemove, stores)
+	}
+
 	if stores.filter(func(s *cluster.Store) bool { return a.topologyNode(s) == nil }) != nil {
 		return a.recommend(advice.ScaleIn, stores)
 	}

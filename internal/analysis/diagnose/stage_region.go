@@ -163,7 +163,7 @@ func checkUnavailableRegions(a *analyzer) {
 	case failed == nil:
 		f.withAdviceText(searchLogsAdvice(both))
 	case len(a.filterByCondition(cluster.Dead, failed)) == len(failed): // a running store still has its data
-		f.withAdvice(advice.New("if the data is permanently lost: %v", a.recommend(advice.ForceRemove, failed, advice.DryRun)))
+		f.withAdvice(a.recommendRecovery(failed))
 	}
 
 	if leaderless.Count > 0 {

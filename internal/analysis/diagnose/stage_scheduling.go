@@ -111,7 +111,7 @@ func checkSchedulingHalted(a *analyzer) {
 		a.reportStopped("PD was restored, and does not schedule until you run ebb pd resume", "").
 			withVariant("restored").
 			withEvidence("config/schedule: ebb pd restore has stopped scheduling").
-			withAdvice(a.command(advice.PDResume).Advice())
+			withAdvice(advice.New("when the stores are back, resume scheduling: %v", a.command(advice.PDResume)))
 
 	case halted:
 		f := a.reportStopped("scheduling is halted", "PD does not move any Region")

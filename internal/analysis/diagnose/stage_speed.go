@@ -130,7 +130,7 @@ func checkAddPeerLimit(a *analyzer) {
 	case a.isBelowStoreLimits() && len(a.Schedules) == 0: // a cap slows the last minute too
 		f.Summary += "; the actual rate is lower, so the target stores are the bottleneck"
 		f.withAdviceText("check the disk, CPU and network of " + stores.String())
-	case a.Tuned:
+	case a.Tuned, a.movement.State == movement.Drained:
 	case !a.release.HasLimitTTL() || !a.HasWriteLatency(): // ebb tune does not change the limits in these cases
 		f.withAdviceText(raise(stores, 2*limit)).
 			withDanger(fmt.Sprintf("%s; the limit stays until you restore it to %.0f",

@@ -49,7 +49,12 @@ func (n *UnjoinedNode) Explain(clusterArgs string) finding.Finding {
 	}
 
 	if !h.IsServing() { // otherwise it can be a store that PD knows under another address
-		ways = append(ways, advice.New("to remove the node: %v", advice.CheckFirst(advice.Prune.On(clusterArgs).WithNodes(n.Address))))
+		prune := advice.Prune.On(clusterArgs).WithNodes(n.Address)
+		if h.Err != "" { // ebb cannot clean a host that it cannot inspect
+			prune = prune.With(advice.CleanupLater)
+		}
+
+		ways = append(ways, advice.New("to remove the node: %v", advice.CheckFirst(prune)))
 	}
 
 	f.Remediation = advice.OneOf(ways...)
