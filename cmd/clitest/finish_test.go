@@ -133,8 +133,6 @@ type removal struct {
 	onSleep func()
 	// verifiesAdvice makes the dry run of each recommended command a part of the test.
 	verifiesAdvice bool
-	// exemptsOverrides is [advicetest.Verifier.ExemptsOverrides].
-	exemptsOverrides bool
 	// stalePeers is the number of Regions that the process of store 4 counts, in addition to those that PD knows.
 	stalePeers atomic.Int32
 	// isCopyHeld keeps the Regions on store 4.
@@ -302,7 +300,7 @@ func (r *removal) ebb(line string) (cmd.ExitCode, string) {
 // verifyAdvice runs the dry run of each command that a run of ebb recommends, before the clock advances and when
 // finish is called.
 func (r *removal) verifyAdvice(env *cmd.Env, args []string) (finish func()) {
-	verifier := &advicetest.Verifier{Args: args, ExemptsOverrides: r.exemptsOverrides, World: &advicetest.World{
+	verifier := &advicetest.Verifier{Args: args, World: &advicetest.World{
 		Home:      r.home,
 		StateHome: filepath.Join(r.home, ".local/state"),
 		Now:       env.Now,

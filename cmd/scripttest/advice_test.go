@@ -47,6 +47,7 @@ func newAdviceVerifier(args []string, getenv func(string) string, now func() tim
 	v.World = &advicetest.World{
 		Home:      getenv("HOME"),
 		StateHome: getenv("XDG_STATE_HOME"),
+		Cluster:   getenv("EBB_CLUSTER"),
 		Now:       now,
 		PD:        &http.Transport{DialContext: dialLoopback},
 		Dial:      func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED },

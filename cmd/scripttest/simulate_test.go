@@ -255,8 +255,11 @@ func runSimulate(ts *testscript.TestScript, _ bool, args []string) {
 		line[i] = ts.MkAbs(line[i])
 	}
 
+	verifier.Args = line
+
 	code := cmd.Run(context.Background(), env, line)
 	s.took = s.advance(0) - began
+	verifier.WasInterrupted = code == cmd.ExitInProgress
 
 	ts.Check(verifier.verify())
 

@@ -49,8 +49,9 @@ func (pd *PD) respondToObserver(call Call, member int, lead time.Duration) (stat
 		}
 	}
 
-	calls, offset := pd.calls, pd.offset
-	defer func() { pd.calls, pd.offset = calls, offset }()
+	// A call that only a fault of the test answers is no violation.
+	calls, offset, violations := pd.calls, pd.offset, pd.violations
+	defer func() { pd.calls, pd.offset, pd.violations = calls, offset, violations }()
 
 	if !strings.HasPrefix(call.Path, "/v3/") {
 		pd.offset += lead

@@ -175,7 +175,7 @@ func (h *Machine) inspect(c sshexec.Cmd) (string, error) {
 	case c.Name == "inspect-process":
 		return h.InspectOutput(c.Argv[6:]), h.Errors["look"]
 	case c.Name == "inspect-disk":
-		return "100000000 90000000 /\n", nil
+		return "2049\n100000000 90000000 /\n", nil
 	case c.Name != "find-files", len(h.Dirs) == 0:
 		return "end\n", nil
 	case h.DeployedByHand:

@@ -3,6 +3,7 @@
 package advicetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,28 +43,13 @@ const (
 	Wrong    Outcome = "wrong"
 )
 
-// A Result is the outcome of one recommendation. Detail is one line that names the command and the advice.
+// A Result is the outcome of one recommendation.
 type Result struct {
 	Outcome Outcome
-	Detail  string
-}
-
-// exemptions lists the advice that may be refused in the current state. A pattern matches the line,
-// in which COMMAND stands for the command.
-var exemptions = []struct {
-	pattern *regexp.Regexp
-	reason  string
-}{
-	{regexp.MustCompile(`\b([Tt]hen|later|once Tombstone)\b[^.;]*COMMAND`), "it follows another step"},
-	{regexp.MustCompile(`[Ii]f (it|the host) comes back: COMMAND`), "it is for the time when the host is reachable again"},
-	{regexp.MustCompile(`if the host proves the ownership: COMMAND`), "ebb seeks no proof for a directory that it may not delete"},
-	{regexp.MustCompile(`when they are back, run: COMMAND`), "it is for the time when PD knows all Regions again"},
-	{regexp.MustCompile(`^hint: to resume: COMMAND`), "it repeats a command after its failure has been fixed"},
-	{regexp.MustCompile(`(^Undo: |"undo": ?")COMMAND`), "it is for the time after the change"},
-	{regexp.MustCompile(`^ {14}COMMAND$`), "a plan offers it until the store is Tombstone, which the same run awaits"},
-	{regexp.MustCompile(`if all PDs have lost their data: COMMAND`), "its condition does not hold"},
-	{regexp.MustCompile(`if ebb is killed, .*COMMAND`), "it is for the time after a crash"},
-	{regexp.MustCompile(`^hint: (did you mean|.*to (speed up a|cancel the|stop the) \S+, use) `), "it corrects a usage error"},
+	// Line is the text that recommends the command, up to its name. Reason is why it is Exempt.
+	Line, Reason string
+	// Detail is one line that names the command and the advice.
+	Detail string
 }
 
 // quotesInput matches the lines that repeat a wrong command line, the flags with which a job was approved, or
@@ -98,7 +84,15 @@ var ErrNoSuchHost = errors.New("the test has no such host")
 type World struct {
 	// Home and StateHome are the values of HOME and XDG_STATE_HOME. A dry run gets a copy of StateHome.
 	Home, StateHome string
-	Now             func() time.Time
+	// Cluster is the value of EBB_CLUSTER.
+	Cluster string
+	// TempDir receives that copy. If it is "", that is the default directory for temporary files.
+	TempDir string
+	Now     func() time.Time
+	// Actor is the operator, as user@host. If it is "", it is the user of the test.
+	Actor string
+	// RejectsWrites is set if PD changes nothing, not even ebb's keys. ebb watch and ebb check are then tried, too.
+	RejectsWrites bool
 	// PD sends requests to a PD of package pdtest.
 	PD   http.RoundTripper
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -114,15 +108,15 @@ type Verifier struct {
 	Clusters []string
 	// World is where the dry runs take place. If it is nil, the commands are only parsed.
 	World *World
-	// ExemptsOverrides excuses a refused command that overrides a protection. ebb prints the override before it has
-	// run the checks of the store and its host, and those still apply.
-	ExemptsOverrides bool
+	// WasInterrupted is set if the run has ended because of Ctrl-C or its timeout, and nothing has failed.
+	WasInterrupted bool
 	// Output receives what the run prints.
 	Output ui.Buffer
+	// Tried has the commands that need no further trial. If it is nil, the verifier creates it.
+	Tried map[string]bool
 
 	mu     sync.Mutex
 	offset int // of the output that is not verified yet
-	seen   map[string]bool
 	// checker and command, which is the one that runs, are set at the first use.
 	checker *commandtest.Checker
 	command *cobra.Command
@@ -144,9 +138,12 @@ func (v *Verifier) Verify() (results []Result) {
 		return nil
 	}
 
-	if v.seen == nil {
+	if v.Tried == nil {
+		v.Tried = make(map[string]bool)
+	}
+
+	if v.checker == nil {
 		root := cmd.NewCommandTree()
-		v.seen = make(map[string]bool)
 		v.checker = commandtest.New(root, "ebb")
 		v.checker.Clusters = slices.Concat(v.Clusters, v.Args[1:])
 		v.command, _, _ = root.Find(v.Args)
@@ -154,24 +151,60 @@ func (v *Verifier) Verify() (results []Result) {
 
 	for _, line := range splitOutput(output) {
 		if err := v.checker.Check(line, v.command); err != nil && !quotesInput.MatchString(line) {
-			results = append(results, Result{Wrong, fmt.Sprintf("ebb %s prints %q", shellword.Join(v.Args...), err)})
+			results = append(results, Result{Outcome: Wrong, Detail: fmt.Sprintf("ebb %s prints %q", shellword.Join(v.Args...), err)})
 		}
 	}
 
 	for _, r := range FindRecommendations(v.checker, output) {
 		command := shellword.Join(r.Args...)
-		if v.seen[command] || r.Err != nil {
+		if v.Tried[command] || r.Err != nil {
 			continue
 		}
 
 		outcome, detail := v.evaluate(r)
-		v.seen[command] = outcome != Exempt // another line can recommend it without a condition
+		v.Tried[command] = outcome != Exempt // another line can recommend it without a condition
 
-		results = append(results, Result{outcome, fmt.Sprintf("ebb %s recommends ebb %s in %q: %q",
-			shellword.Join(v.Args...), command, r.Before+"COMMAND"+r.After, detail)})
+		result := Result{Outcome: outcome, Line: r.Before + r.Command.CommandPath()}
+		result.Detail = fmt.Sprintf("ebb %s recommends ebb %s in %q: %q", shellword.Join(v.Args...), command, r.Before+"COMMAND"+r.After, detail)
+
+		if outcome == Exempt {
+			result.Reason = detail
+		}
+
+		results = append(results, result)
 	}
 
-	return results
+	return append(results, v.verifyOfferedRisks(output)...)
+}
+
+// offeredRisk matches the offer of a flag without its command.
+var offeredRisk = regexp.MustCompile(`continue anyway with (--accept-risk=\S+)`)
+
+// verifyOfferedRisks tries the command that has printed the output again, with all flags that it offers.
+func (v *Verifier) verifyOfferedRisks(output string) []Result {
+	var flags []string
+	for _, match := range offeredRisk.FindAllStringSubmatch(output, -1) {
+		flags = append(flags, match[1])
+	}
+
+	if flags == nil || v.World == nil || v.command == nil || v.command.Flag("dry-run") == nil {
+		return nil
+	}
+
+	result := Result{Line: "continue anyway with "}
+
+	outcome, detail := v.World.try(slices.Concat(v.Args, flags, []string{"--dry-run"}), cmd.ExitDone)
+	if outcome == Wrong {
+		result.Reason = v.findExemption(result.Line+"COMMAND", detail)
+	}
+
+	if result.Outcome = outcome; result.Reason != "" {
+		result.Outcome = Exempt
+	}
+
+	result.Detail = fmt.Sprintf("ebb %s offers %s: %q", shellword.Join(v.Args...), flags, detail)
+
+	return []Result{result}
 }
 
 func (v *Verifier) evaluate(r commandtest.Mention) (_ Outcome, detail string) {
@@ -184,56 +217,106 @@ func (v *Verifier) evaluate(r commandtest.Mention) (_ Outcome, detail string) {
 	}
 
 	namesCluster := slices.Contains(r.Flags, "pd") || slices.Contains(r.Flags, "topology") || len(r.Operands) > 0
-	if r.Command.Flag("dry-run") == nil || hasPlaceholder || !namesCluster || v.World == nil {
+	if hasPlaceholder || !namesCluster || v.World == nil {
 		return Parsed, ""
 	}
 
-	if slices.Contains(r.Flags, "dry-run") {
-		return Exempt, "it is recommended for what it shows, which can be a refusal"
+	flags, exitCodes := v.World.planTrial(r.Command)
+	if exitCodes == nil {
+		return Parsed, ""
 	}
 
-	if v.ExemptsOverrides && slices.Contains(r.Flags, "override") {
-		return Exempt, "the test expects a check to refuse it"
+	line := r.Before + "COMMAND" + r.After
+	if reason := v.findExemption(line, ""); reason != "" {
+		return Exempt, reason
 	}
 
-	for _, e := range exemptions {
-		if e.pattern.MatchString(r.Before + "COMMAND" + r.After) {
-			return Exempt, e.reason
-		}
+	outcome, detail := v.World.try(slices.Concat(r.Args, flags), exitCodes...)
+	if reason := v.findExemption(line, detail); outcome == Wrong && reason != "" {
+		return Exempt, reason
 	}
 
-	return v.World.dryRun(r.Args)
+	return outcome, detail
 }
 
-// dryRun runs a command with --dry-run, on a copy of the local state and with a clock of its own.
-func (w *World) dryRun(args []string) (_ Outcome, detail string) {
-	stateHome, err := os.MkdirTemp("", "ebb-advice")
-	if err != nil {
-		return Wrong, err.Error()
+// planTrial returns the flags with which a command changes nothing, and the exit codes that show that it works. It
+// returns no exit codes for a command that cannot be tried.
+func (w *World) planTrial(c *cobra.Command) (flags []string, exitCodes []cmd.ExitCode) {
+	switch {
+	case c.Flag("dry-run") != nil:
+		return []string{"--dry-run"}, []cmd.ExitCode{cmd.ExitDone}
+	case w.RejectsWrites && c.Name() == "watch":
+		return []string{"--timeout=1ms"}, []cmd.ExitCode{cmd.ExitDone, cmd.ExitInProgress}
+	case w.RejectsWrites && c.Name() == "check": // every verdict answers the question
+		return nil, []cmd.ExitCode{cmd.ExitDone, cmd.ExitRefused, cmd.ExitInconclusive}
 	}
-	defer func() { _ = os.RemoveAll(stateHome) }() // a leftover changes no result
 
-	err = os.CopyFS(stateHome, os.DirFS(w.StateHome))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	return nil, nil
+}
+
+// try runs a command, which must end with one of the exit codes. detail is its output, as text.
+func (w *World) try(args []string, exitCodes ...cmd.ExitCode) (_ Outcome, detail string) {
+	if i := slices.Index(args, "-o"); i >= 0 && !slices.Contains(args, "--jq") {
+		args = slices.Delete(args, i, i+2)
+	}
+
+	run, err := w.Run(args...)
+	if err != nil {
 		return Unknown, err.Error()
 	}
 
-	streams := ui.NewTestStreams("")
-	streams.Setenv("HOME", w.Home)
-	streams.Setenv("XDG_STATE_HOME", stateHome)
-
-	hosts := &observedHosts{world: w}
-	code := cmd.Run(context.Background(), w.newEnv(streams.Streams, hosts), append(slices.Clone(args), "--dry-run"))
-	detail = fmt.Sprintf("exit code %d\n%s%s", code, streams.OutBuf, streams.ErrBuf)
+	detail = fmt.Sprintf("exit code %d\n%s%s", run.ExitCode, run.Stdout, run.Stderr)
 
 	switch {
-	case code == cmd.ExitDone:
+	case slices.Contains(exitCodes, run.ExitCode):
 		return Accepted, ""
-	case code == cmd.ExitUnreachable, code != cmd.ExitUsage && hosts.missed.Load():
+	case run.ExitCode == cmd.ExitUnreachable, run.ExitCode != cmd.ExitUsage && run.hasMissedHost:
 		return Unknown, detail
 	}
 
 	return Wrong, detail
+}
+
+// A Run is a command that has ended.
+type Run struct {
+	ExitCode       cmd.ExitCode
+	Stdout, Stderr string
+
+	// hasMissedHost is set if the command needed a host that the test does not simulate.
+	hasMissedHost bool
+}
+
+// Run runs a command that changes nothing, on a copy of the local state and with a clock of its own. It returns an
+// error if it cannot make that copy.
+func (w *World) Run(args ...string) (Run, error) {
+	stateHome, err := os.MkdirTemp(w.TempDir, "ebb-advice")
+	if err != nil {
+		return Run{}, err
+	}
+	defer func() { _ = os.RemoveAll(stateHome) }() // a leftover changes no result
+
+	err = os.CopyFS(stateHome, withoutLogs{os.DirFS(w.StateHome)})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return Run{}, err
+	}
+
+	streams := ui.NewTestStreams("")
+	streams.Setenv("HOME", w.Home)
+	streams.Setenv("EBB_CLUSTER", w.Cluster)
+	streams.Setenv("XDG_STATE_HOME", stateHome)
+
+	hosts := &observedHosts{world: w}
+	code := cmd.Run(context.Background(), w.newEnv(streams.Streams, hosts), args)
+
+	return Run{code, streams.OutBuf.String(), streams.ErrBuf.String(), hosts.missed.Load()}, nil
+}
+
+// withoutLogs hides the logs of a state directory, which no command reads.
+type withoutLogs struct{ fs.FS }
+
+func (f withoutLogs) ReadDir(name string) ([]fs.DirEntry, error) {
+	entries, err := fs.ReadDir(f.FS, name)
+	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.Name() == "logs" }), err
 }
 
 func (w *World) newEnv(streams *ui.Streams, hosts session.Dialer) *cmd.Env {
@@ -244,6 +327,7 @@ func (w *World) newEnv(streams *ui.Streams, hosts session.Dialer) *cmd.Env {
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return hosts }
 	env.Now = func() time.Time { return w.Now().Add(observer.Lead()) }
 	env.Dial = w.Dial
+	env.Actor = cmp.Or(w.Actor, env.Actor)
 
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
 		observer.Advance(d)
