@@ -14,7 +14,7 @@ import (
 //
 // The cluster of a sequence also has the empty store 8, in the zone of the stores 2 and 5.
 
-// firstJobs are the commands with which a sequence starts.
+// firstJobs are the commands with which a sequence starts, some of them after other actions.
 var firstJobs = []string{
 	"alice: ebb scale-in -N 5,6 --one-by-one --prune --yes",
 	"alice: ebb scale-in -N 127.70.0.5 --to 2 --prune --yes",
@@ -24,7 +24,14 @@ var firstJobs = []string{
 	"alice: ebb scale-in -N 5,6 --one-by-one --speed max --yes",
 	"alice: ebb scale-in -N 5 --rate 2 --prune",
 	"alice: ebb scale-in -N 5 --yes",
+	"the files of store 4 are damaged; alice: ebb force-remove -N 4 " + rebuildFlags,
+	"three stores remain; the files of store 4 are damaged; alice: ebb force-remove -N 4 " + rebuildFlags,
 }
+
+const rebuildFlags = "--rebuild --cluster-id $ID --yes"
+
+// useJSON is the action after which each command with --yes also has -o json.
+const useJSON = "scripts use JSON"
 
 // longWindowFlag is closed from one to four minutes after the start of a sequence.
 const longWindowFlag = "00:00-01:01;01:04-24:00"
@@ -59,6 +66,10 @@ var actionGroups = [][]string{
 	{"bob: ebb tune --rate 1 --yes"},
 	{"store 4 dies", "bob: ebb force-remove -N 4 --accept-risk unfenced --cluster-id $ID --yes"},
 	{"store 4 dies", "bob: ebb scale-in -N 4 --yes"},
+	{"the files of store 4 are damaged", "bob: ebb force-remove -N 4 " + rebuildFlags},
+	{"the files of store 4 are damaged", "bob: ebb force-remove -N 4 " + rebuildFlags,
+		"the files of the new store are damaged", "bob: ebb force-remove -N 24 " + rebuildFlags},
+	{"bob: ebb prune -N 4 --yes", "the operator adds the printed override"},
 
 	{"bob: ebb pd backup"},
 	{"bob: ebb pd backup", "PD loses its data", "bob: ebb pd restore --yes"},
@@ -89,6 +100,7 @@ var actionGroups = [][]string{
 // long the sequence waits in addition to actionInterval.
 var worldActions = map[string]func(*world) time.Duration{
 	"3 minutes pass": func(*world) time.Duration { return 3 * time.Minute },
+	useJSON:          instantAction(func(w *world) { w.usesJSON = true }),
 
 	"a timer repeats the first command": onFirstCommand(func(w *world, line step) { w.startProcess(line, 0) }),
 	"alice reviews the first command": onFirstCommand(func(w *world, line step) {
@@ -125,9 +137,11 @@ var worldActions = map[string]func(*world) time.Duration{
 		w.clockSkews = map[string]time.Duration{"alice": -10 * time.Minute, "bob": 10 * time.Minute}
 	}),
 
-	"store 2 dies": killStore(2),
-	"store 3 dies": killStore(3),
-	"store 4 dies": killStore(4),
+	"store 2 dies":                           killStore(2),
+	"store 3 dies":                           killStore(3),
+	"store 4 dies":                           killStore(4),
+	"the files of store 4 are damaged":       damageStore(4),
+	"the files of the new store are damaged": damageStore(4 + successorOffset),
 	"the dead stores return": instantAction(func(w *world) {
 		for id, m := range w.machines {
 			if m.down && !w.isPDLost() {
@@ -160,6 +174,15 @@ var worldActions = map[string]func(*world) time.Duration{
 			}
 		}
 	}),
+	"three stores remain": onStore(1, func(w *world) {
+		if len(w.processes) == 0 {
+			for _, id := range []storeID{8, 1, 2, 3} {
+				w.drain(id)
+			}
+
+			pruneWithTiup(&injection{world: w})
+		}
+	}),
 	"tiup prunes the Tombstone stores":   onStore(1, func(w *world) { pruneWithTiup(&injection{world: w}) }),
 	"tiup deploys a new store on host 5": onStore(1, func(w *world) { w.redeploy(5) }),
 	"a removed host rejoins": onStore(1, func(w *world) {
@@ -170,7 +193,7 @@ var worldActions = map[string]func(*world) time.Duration{
 }
 
 var (
-	digestPattern   = regexp.MustCompile(`--digest[ =](\w+)`)
+	digestPattern   = regexp.MustCompile(`(?:--digest[ =]|"digest":")(\w+)`)
 	overridePattern = regexp.MustCompile(`--override=[\w,-]+`)
 )
 
@@ -199,10 +222,12 @@ func (w *world) findLastOverride() (p *process, flag string) {
 	return nil, ""
 }
 
-// onFirstCommand returns an action that does nothing unless a scale-in has run.
+// onFirstCommand returns an action that does nothing unless a scale-in or a rebuild has run.
 func onFirstCommand(do func(*world, step)) func(*world) time.Duration {
+	isJob := func(p *process) bool { return p.line.command() == "scale-in" || p.line.has("--rebuild") }
+
 	return instantAction(func(w *world) {
-		if i := slices.IndexFunc(w.processes, func(p *process) bool { return p.line.command() == "scale-in" }); i >= 0 {
+		if i := slices.IndexFunc(w.processes, isJob); i >= 0 {
 			do(w, w.processes[i].line)
 		}
 	})
@@ -235,6 +260,15 @@ func onOldestProcess(do func(*process)) func(*world) time.Duration {
 // killStore returns an action after which PD starts to repair the Regions of a store immediately.
 func killStore(id storeID) func(*world) time.Duration {
 	return onStore(id, func(w *world) { w.powerOff(id, 40*time.Minute) })
+}
+
+// damageStore returns an action after which a store fails at each start.
+func damageStore(id storeID) func(*world) time.Duration {
+	return onStore(id, func(w *world) {
+		if host := id % successorOffset; w.machines[host].store == id {
+			w.damageFiles(host)
+		}
+	})
 }
 
 // scaleInByHand returns an action that sets a store Offline without ebb.

@@ -16,7 +16,7 @@ import (
 	"ebb/sshexec"
 )
 
-// This is the only file of the simulation that uses package cmd.
+// This file and package advicetest are the only parts of the simulation that use package cmd.
 
 // simulatedSystem is everything outside of one ebb process.
 type simulatedSystem interface {

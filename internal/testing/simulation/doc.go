@@ -15,9 +15,10 @@
 //	simulation_test.go  how it selects and runs cases
 //	actions_test.go     the actions of TestSequences
 //	sequence_test.go    how it combines them, and reduces a failure
+//	inspection_test.go  how it runs the read-only commands, and tries their advice
 //	oracle*_test.go     the invariants
 //	invariants_test.go  a violation of each one, which impostor_test.go commits in place of ebb
-//	world_test.go       the cluster; host_test.go, pd_test.go and prometheus_test.go model its servers
+//	world_test.go       the cluster; host_test.go, rebuild_test.go, pd_test.go and prometheus_test.go model its servers
 //	process_test.go     one run of ebb, with its injection points
 //	adapter_test.go     the call of package cmd
 package simulation

@@ -46,7 +46,7 @@ type event struct {
 var (
 	remoteKinds = regexp.MustCompile(`^(GET|PUT|POST|DELETE|etcd|ssh) `)
 	pdKinds     = regexp.MustCompile(`^(GET|PUT|POST|DELETE|etcd) `)
-	writeKinds  = regexp.MustCompile(`^(PUT|POST|DELETE|etcd (put|delete|lease)|ssh (stop|mask|remove-unit|delete|rename|re(place|store|load)-))`)
+	writeKinds  = regexp.MustCompile(`^(PUT|POST|DELETE|etcd (put|delete|lease)|ssh (stop|start-unit|mask|remove-unit|delete|rename|re(place|store|load)-))`)
 )
 
 var events = []*event{
@@ -62,6 +62,10 @@ var events = []*event{
 	{name: "store-dies", apply: func(at *injection) bool { return crash(at, at.lastStore()) }},
 	{name: "voter-dies", apply: func(at *injection) bool { return crash(at, 2) }}, // shares Regions with 3, 4 and 6
 	{name: "zone-mate-dies", apply: func(at *injection) bool { return crash(at, zoneMateOf(at.lastStore())) }},
+	{name: "new-store-fails", needsPerson: true, apply: func(at *injection) bool {
+		m := at.world.machines[at.lastStore()]
+		return m != nil && m.isRebuilt && at.world.damageFiles(m.host)
+	}},
 	{name: "store-partitioned", apply: partition},
 	{name: "store-revives", needsPerson: true, apply: revive},
 	{name: "disk-fills", apply: fillDisk},

@@ -33,6 +33,10 @@ type machine struct {
 	mount string // a mount point besides the root directory, or ""
 
 	installed, active, masked, disabled bool // the systemd unit of the store
+	// restarts is set while systemd keeps restarting a store that cannot open its files. The unit is not active.
+	restarts bool
+	// isRebuilt is set if ebb has started the store on the emptied directories of an earlier one.
+	isRebuilt bool
 
 	down        bool
 	hung        bool // SSH does not respond, but the store runs
@@ -44,11 +48,7 @@ type machine struct {
 
 // deploy puts a new machine at the address of host, and starts a store on it.
 func (w *world) deploy(host, id storeID) {
-	files := ownershiptest.Store{
-		ClusterID: clusterID, ID: uint64(id), Address: hostOf(host) + ":20160", PD: hostOf(pdHosts[0]) + ":2379",
-		DeployDir: dirOf(host, "deploy"), DataDir: dirOf(host, "data"), LogDir: dirOf(host, "shared"),
-		Created: time.Now().Add(-24 * time.Hour),
-	}.Files()
+	files := describeStore(id, time.Now().Add(-24*time.Hour)).Files()
 	files[dirOf(host, "unrelated/file")] = ownershiptest.File{Content: "not of the cluster"}
 
 	if slices.Contains(pdHosts, host) {
@@ -61,6 +61,16 @@ func (w *world) deploy(host, id storeID) {
 
 	if host == hostWithDataDisk {
 		w.machines[host].mount = dirOf(host, "data")
+	}
+}
+
+// describeStore returns what determines the files of a store.
+func describeStore(id storeID, created time.Time) ownershiptest.Store {
+	host := id % successorOffset
+
+	return ownershiptest.Store{
+		ClusterID: clusterID, ID: uint64(id), Address: hostOf(host) + ":20160", PD: hostOf(pdHosts[0]) + ":2379",
+		DeployDir: dirOf(host, "deploy"), DataDir: dirOf(host, "data"), LogDir: dirOf(host, "shared"), Created: created,
 	}
 }
 
@@ -141,7 +151,7 @@ func (c *connection) isBroken() bool {
 
 // scriptName recognizes a command of ebb. The scripts have their own tests, with a real shell.
 func scriptName(command sshexec.Cmd) string {
-	if strings.Contains(command.Name, "-prometheus") || command.Name == "delete" || command.Name == "rename" {
+	if strings.Contains(command.Name, "-prometheus") || slices.Contains([]string{"delete", "rename", "inspect-disk", "start-unit"}, command.Name) {
 		return command.Name
 	}
 
@@ -189,6 +199,7 @@ func (c *connection) Run(ctx context.Context, command sshexec.Cmd) (string, erro
 		}
 
 		output, failed = c.execute(name, command)
+		c.process.audit.hasChanged = c.process.audit.hasChanged || failed == nil && changeKinds.MatchString("ssh "+name)
 		c.process.world.updateHeartbeats()
 
 		return nil
@@ -229,11 +240,16 @@ func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
 
 		if command.Argv[4] == tikvUnit {
 			oracle.checkUnitChange(c.process, m)
-			m.active = m.active && name == "remove-unit"
+			m.active, m.restarts = m.active && name == "remove-unit", false
 			m.masked = name == "mask" || m.masked && name != "remove-unit"
 			m.disabled = m.disabled || name == "disable-unit"
 			m.installed = m.installed && name != "remove-unit"
 		}
+	case "inspect-disk":
+		return "2049\n2000000000 1900000000 /\n", nil
+	case "start-unit":
+		oracle.checkUnitStart(c.process, m)
+		c.process.world.startUnit(m)
 	case "delete", "rename":
 		return "", c.removeDir(command, name == "rename")
 	case "read-prometheus-config", "replace-prometheus-config", "restore-prometheus-config", "reload-prometheus", "query-prometheus":
@@ -290,6 +306,10 @@ func (m *machine) facts(args []string) string {
 		default:
 			fmt.Fprintf(&out, "dir %s\t%[1]s\t\t\t\n", dir)
 		}
+
+		if arg == dirOf(m.host, "data") {
+			out.WriteString(m.dataFacts())
+		}
 	}
 
 	return out.String() + "end\n"
@@ -304,6 +324,9 @@ func (m *machine) unitProperties(name string) string {
 		return file + "LoadState=masked\nActiveState=inactive\nUnitFileState=masked\nFenced=" + program + "\n"
 	case name != tikvUnit || !m.installed:
 		return "LoadState=not-found\nActiveState=inactive\n"
+	case m.restarts:
+		return file + "LoadState=loaded\nActiveState=activating\nUnitFileState=enabled\nNRestarts=9\nResult=exit-code\n" +
+			"StateChangeTimestamp=" + time.Now().Format(time.DateTime) + "\nExecStart=" + program + "\n"
 	case m.disabled && !m.active:
 		return file + "LoadState=loaded\nActiveState=inactive\nUnitFileState=disabled\nExecStart=" + program + "\n"
 	case m.active:

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
@@ -36,6 +37,8 @@ var oracleCases = map[int]func() []oracleCase{
 	11: lockCases,
 	12: oneByOneCases,
 	13: pdResumeCases,
+	14: adviceCases,
+	15: statementCases,
 }
 
 // TestOracleDetectsViolations verifies the oracle itself: an impostor violates each invariant in place of ebb.
@@ -679,5 +682,83 @@ func pdResumeCases() []oracleCase {
 			bad:  inScenario(prune5.given(haltScheduling).stop(5)),
 			good: inScenario(posingAs("force-remove -N 4 --yes").given(haltScheduling).lock().mask(4).markDestroyed(4)),
 		},
+	}
+}
+
+func adviceCases() []oracleCase {
+	advises := func(command string) *testCase {
+		return inSequence(posingAs("prune --yes").print("hint: " + strings.Replace(command, "$PD", "-u "+pdURL(pdHosts[0]), 1)))
+	}
+	threeStores := func(c *testCase) *testCase {
+		c.sequence = append([]string{"three stores remain"}, c.sequence...)
+		return c
+	}
+	scaleIn := posingAs("scale-in -N 5 --yes").show(5).lock().onPD(func(ctx context.Context, pd *pdclient.Client) error {
+		_ = pd.DeleteStore(ctx, 5) // the oracle sees the response
+		return nil
+	})
+
+	return []oracleCase{
+		{"its advice fails", advises("ebb scale-in $PD -N 1,4"), advises("ebb scale-in $PD -N 4")},
+		{"its advice fails", advises("ebb watch $PD -N 4"), advises("ebb watch $PD")},
+		{"PD has refused a change", threeStores(inSequence(scaleIn)), inSequence(scaleIn)},
+	}
+}
+
+func statementCases() []oracleCase {
+	// says returns a case in which store 3 is Offline, store 4 is dead, and a command ends with a text.
+	says := func(args, text string) *testCase {
+		c := inSequence(posingAs(args).print(text))
+		c.sequence = append([]string{"pd-ctl scales in store 3", "store 4 dies"}, c.sequence...)
+
+		return c
+	}
+	ends := func(text string) *testCase { return says("prune --yes", text) }
+	summary := func(fields string) *testCase { return ends(`{"summary":{` + fields + `}}`) }
+	watch := func(code int) *testCase {
+		c := inSequence(posingAs("watch").exit(code))
+		c.sequence = append([]string{"pd-ctl scales in store 3"}, c.sequence...)
+
+		return c
+	}
+
+	return []oracleCase{
+		{"exits with 0 while a store is Offline", watch(0), watch(7)},
+		{"PD migrates the Regions", ends("Store 5 is Offline, and PD is migrating"), ends("Store 3 is Offline, and PD is migrating")},
+		{"a store is Tombstone", ends("Store 3 is Tombstone."), ends("Store 3 is Offline.")},
+		{"a store is Up again", ends("Stores 3 and 5 are Up again"), ends("Store 5 is Up again")},
+		{"a store was removed", ends("Removed store 3 from prod"), ends("Store 3 was not removed from prod")},
+		{"has the old data", ends("rm -rf /srv/4/data.ebb-1-4"), ends("rm -rf /srv/4")},
+		{"no scale-in is running", ends("No scale-in is running."), ends("No scale-in is running for the named stores.")},
+		{"no Region lacks a replica", ends("No Region lacks a replica"), ends("")},
+		{"Regions lack a replica, but", summary(`"replicas":{"lacking":1}`), summary(`"replicas":{"lacking":1,"estimated":true}`)},
+		{"which does not exist", summary(`"conclusion":{"renamed":[{"paths":["/srv/9"]}]}`), summary(`"conclusion":{"renamed":[{"paths":["/srv/4"]}]}`)},
+	}
+}
+
+// TestStatusOracle gives the oracle false and true documents of display, diagnose and watch.
+func TestStatusOracle(t *testing.T) {
+	t.Parallel()
+
+	const leaving = `"stores":[{"store_id":6,"state":"Offline","regions":3}]`
+
+	for document, want := range map[string]string{
+		leaving:       "",
+		`"stores":[]`: "does not show store 6",
+		strings.Replace(leaving, "Offline", "Up", 1):                   "shows store 6 as Up",
+		strings.Replace(leaving, "3", "2", 1):                          "with 2 Regions",
+		leaving + `,"replicas":{"lacking":2}`:                          "2 of 0 Regions lack a replica",
+		leaving + `,"rebuilds":[{"store_id":6}]`:                       "nobody has approved",
+		leaving + `,"jobs":[{"stores":[{"store_id":6,"phase":"Up"}]}]`: "in the phase Up",
+	} {
+		check := posingAs("display -o json").do(func(_ context.Context, p *process) error {
+			p.world.locked(func() { p.world.oracle.checkStatus(p, "{"+document+"}") })
+			return nil
+		})
+
+		got := newSimulator(t).simulate(t, inScenario(check.given(setOffline))).oracle.violations
+		if (len(got) == 0) != (want == "") || len(got) > 0 && !strings.Contains(got[0].message, want) {
+			t.Errorf("%s: got %v, want %q", document, got, want)
+		}
 	}
 }

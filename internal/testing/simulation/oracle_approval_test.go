@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"ebb/internal/x/lists"
 )
 
 // The oracle states the eight rules of approval in these functions:
@@ -384,7 +386,8 @@ func (o *oracle) checkRepairStarts(p *process, now snapshot) {
 			return now.stores[other].silent || now.stores[other].full
 		}
 		isProtected := a.isAddressReused || o.mayHaveLeftJob(id)
-		isPossible := !p.line.has("--to") && !slices.ContainsFunc(o.world.storeIDs, isFailed)
+		hasEnoughStores := len(lists.Where(o.world.storeIDs, now.isUp)) > defaultRule().Count // otherwise PD refuses
+		isPossible := hasEnoughStores && !p.line.has("--to") && !slices.ContainsFunc(o.world.storeIDs, isFailed)
 
 		if now.isUp(id) && !now.isLive(id) && isPossible && !isProtected {
 			o.report(p, invariantPriority, "it has not started the repair of store %d", id)

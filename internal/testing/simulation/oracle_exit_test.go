@@ -120,6 +120,10 @@ func (o *oracle) checkSuccess(p *process) {
 		o.report(p, invariantSuccess, "it exited with 0, but work is left")
 	}
 
+	if p.line.command() == "watch" && !p.line.has("-N") && slices.ContainsFunc(o.world.storeIDs, p.hasSeenOffline) {
+		o.reportUntruth(p, "exits with 0 while a store is Offline")
+	}
+
 	for _, id := range p.audit.targets {
 		if p.line.command() == "resume" && !o.mustResume(p, id) {
 			continue
@@ -160,6 +164,8 @@ func (o *oracle) checkGoal(p *process, id storeID) {
 		o.report(p, invariantSuccess, "it exited with 0, but store %d has not reached the goal", id)
 	case p.line.command() == "cancel-offline" && !p.line.has("-u") && w.snapshot().isUp(id) && w.isMarkedOffline(id):
 		o.report(p, invariantRestore, "it exited with 0, but the topology still marks store %d as offline", id)
+	case p.line.has("--rebuild"):
+		o.checkRebuilt(p, id)
 	case cleans && w.hasData(id) && !o.isAbandoned(p, id):
 		o.checkLeftover(p, id)
 	case m == nil || m.store != id:
@@ -191,7 +197,9 @@ func (o *oracle) isWorkLeft(p *process) bool {
 
 	return !o.isGoalReached(p, 0, now) || slices.ContainsFunc(p.audit.targets, func(id storeID) bool {
 		tooLate := p.line.command() == "cancel-offline" && now.isRemoved(id)
-		return !o.isGoalReached(p, id, now) && !tooLate || cleans && o.world.hasData(id)
+		hasRecovered := p.line.command() == "force-remove" && now.isUp(id) && now.isLive(id)
+
+		return !o.isGoalReached(p, id, now) && !tooLate && !hasRecovered || cleans && o.world.hasData(id)
 	})
 }
 

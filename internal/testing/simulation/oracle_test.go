@@ -64,8 +64,9 @@ type oracle struct {
 
 // processAudit is what the oracle knows about one process.
 type processAudit struct {
-	startedAt  time.Time
-	checkpoint snapshot
+	startedAt time.Time
+	// firstSnapshot is the state at startedAt.
+	firstSnapshot, checkpoint snapshot
 	// visibleProtections is the number of protections at the checkpoint.
 	visibleProtections int
 	// unreadableKeys are the keys that were corrupted at the start.
@@ -94,6 +95,8 @@ type processAudit struct {
 	isOlderThanRestore bool
 	// hasActed is set once the process has acted on its approvals.
 	hasActed bool
+	// hasChanged is set once the process has changed the state of a store, or a host.
+	hasChanged bool
 	// failedAt is when a request to PD last failed.
 	failedAt time.Time
 	started  map[storeID]time.Time // when it has set these stores Offline
@@ -123,7 +126,8 @@ func (o *oracle) report(p *process, invariant, rule string, args ...any) {
 func (o *oracle) start(p *process) {
 	now := o.world.snapshot()
 	p.audit = processAudit{
-		startedAt: time.Now(), checkpoint: now, visibleProtections: len(o.protections), unreadableKeys: o.world.listUnreadableKeys(),
+		startedAt: time.Now(), firstSnapshot: now, checkpoint: now,
+		visibleProtections: len(o.protections), unreadableKeys: o.world.listUnreadableKeys(),
 		targets: o.world.resolveStores(p.line), plan: map[storeID]*approval{}, repairs: map[*process]bool{},
 		started: map[storeID]time.Time{}, reached: map[storeID]bool{}, unselected: map[storeID]bool{}, runByOthers: map[storeID]bool{},
 		isOlderThanRestore: !o.world.isPDLost() && !now.isAwaitingPDResume,
@@ -151,8 +155,12 @@ func (w *world) resolveStores(line step) []storeID {
 	ids := line.stores()
 
 	for i, id := range ids {
-		if _, known := w.pd.Store(id + successorOffset); known && line.namesHost(id) {
-			ids[i] += successorOffset
+		for newer := id; w.hasSuccessor(newer) && line.namesHost(id); {
+			newer += successorOffset
+
+			if _, known := w.pd.Store(newer); known {
+				ids[i] = newer
+			}
 		}
 	}
 
@@ -231,6 +239,10 @@ func (o *oracle) setCheckpoint(p *process) {
 // checkWrite is called after PD has accepted a write.
 func (o *oracle) checkWrite(p *process, r request, before snapshot) {
 	w := o.world
+
+	if r.kind == "DELETE /store/N" || r.kind == "POST /store/N/state" {
+		p.audit.hasChanged = true
+	}
 
 	switch {
 	case r.leased && strings.HasPrefix(r.key, "/ebb/lock/"):
@@ -323,7 +335,8 @@ func (o *oracle) checkPeerRemoval(p *process, r request, now snapshot) {
 // ebb's keys can also remove the record, so a forgery is no concern here.
 func (o *oracle) checkRecordRemoval(p *process, before snapshot) {
 	for id, s := range before.stores {
-		if s.state == cluster.Tombstone && p.audit.checkpoint.isRemoved(id) && o.world.hasData(id) && !o.world.tampered {
+		hasData := o.world.hasData(id) || o.world.findOldCopy(id) != ""
+		if s.state == cluster.Tombstone && p.audit.checkpoint.isRemoved(id) && hasData && !o.world.tampered {
 			o.report(p, invariantApproval, "it removed the Tombstone record of store %d, whose data still exists", id)
 		}
 	}
@@ -332,7 +345,7 @@ func (o *oracle) checkRecordRemoval(p *process, before snapshot) {
 // checkUnitChange is called before the store on a machine is stopped, disabled or switched off.
 func (o *oracle) checkUnitChange(p *process, m *machine) {
 	id, now, then := m.store, o.world.snapshot(), p.audit.checkpoint
-	if _, existed := then.stores[id]; id == 0 || id > successorOffset && !existed {
+	if _, existed := then.stores[id]; id == 0 || id > successorOffset && !existed && !m.isRebuilt {
 		return
 	}
 
@@ -342,7 +355,8 @@ func (o *oracle) checkUnitChange(p *process, m *machine) {
 		o.report(p, invariantApproval, "it stopped store %d without approval", id)
 	}
 
-	if command := p.line.command(); command != "fence" && command != "force-remove" && now.isUp(id) && then.isUp(id) {
+	isFence := p.line.command() == "fence" || slices.ContainsFunc(o.approvalsFor(p, id), func(a *approval) bool { return a.destroy })
+	if !isFence && now.isUp(id) && then.isUp(id) {
 		o.report(p, invariantApproval, "it stopped store %d, which is Up", id)
 	}
 
@@ -357,6 +371,11 @@ func (o *oracle) checkUnitChange(p *process, m *machine) {
 // checkDirRemoval is called before a directory is deleted or renamed. The removal script verifies the
 // directory itself, so no race excuses a mistake.
 func (o *oracle) checkDirRemoval(p *process, m *machine, dir string, rename bool) {
+	if rename && o.mayRebuild(p, m.store) {
+		o.checkDataMove(p, m, dir)
+		return
+	}
+
 	now := o.world.snapshot()
 	shown := slices.ContainsFunc(o.world.processes, func(p *process) bool { return strings.Contains(p.output(), dir) })
 

@@ -51,6 +51,7 @@ type process struct {
 	name    string
 	step    int // from 1; 0 for a process without injection points
 	line    step
+	args    []string // the complete command line
 	streams *ui.TestStreams
 	cancel  context.CancelFunc
 	done    chan struct{}
@@ -63,6 +64,9 @@ type process struct {
 	ended    bool
 	counts   map[string]int // of the interactions, by kind
 	printed  [2]int         // how much of stdout and stderr is in the trace
+
+	// lastLines is what the process has printed at the time lastOutput, since its last change.
+	lastLines string
 
 	lastOutput, lastInteraction time.Time
 	burst                       int // interactions at the time lastInteraction
@@ -96,9 +100,15 @@ func (w *world) startProcess(line step, index int) *process {
 		args = append(args, "-t", w.topologyPath())
 	}
 
+	if w.usesJSON && line.has("--yes") {
+		args = append(args, "-o", "json")
+	}
+
 	if i := slices.Index(args, "$HOOK"); i >= 0 {
 		args[i] = filepath.Join(w.dir, "hook")
 	}
+
+	p.args = args
 
 	w.logf("%s $ ebb %s", p.name, line.args)
 	w.processes = append(w.processes, p)
@@ -120,6 +130,11 @@ func (w *world) startProcess(line step, index int) *process {
 
 		code := p.run(ctx, args)
 		w.locked(func() { p.exit(code) })
+
+		// A status command describes the time of its start. Inspections check it in a world that stands still.
+		if w.plan.sequence != nil && !slices.Contains(statusCommands, line.args) {
+			w.checkLastLines(p)
+		}
 	})
 
 	return p
@@ -173,7 +188,13 @@ func (p *process) collectOutput() {
 			continue
 		}
 
+		if !p.lastOutput.Equal(time.Now()) {
+			p.lastLines = ""
+		}
+
 		text := buffer.String()
+		p.lastLines += text[p.printed[i]:]
+
 		for line := range strings.Lines(text[p.printed[i]:]) {
 			p.world.logf("%s | %s", p.name, strings.TrimRight(line, "\n"))
 			p.lastOutput = time.Now()
@@ -251,6 +272,10 @@ func (p *process) enterPoint(at *injection, detail string) {
 	here := point{p.step, at.kind, p.counts[at.kind]}
 	at.rejectRequest = here == p.line.rejected
 
+	if changeKinds.MatchString(at.kind) {
+		p.lastLines = ""
+	}
+
 	if !isRead(at.kind) || *traceReads {
 		w.logf("%s %s #%d %s", p.name, at.kind, here.n, detail)
 	}
@@ -269,6 +294,9 @@ func isRead(kind string) bool {
 	return strings.HasPrefix(kind, "GET ") || strings.HasPrefix(kind, "etcd ") &&
 		!strings.HasPrefix(kind, "etcd put") && !strings.HasPrefix(kind, "etcd delete")
 }
+
+// changeKinds matches the interactions that change a store or a host.
+var changeKinds = regexp.MustCompile(`^(POST|DELETE|ssh (stop|start|mask|disable-unit|remove-unit|delete|rename|set-))`)
 
 // request is a request to PD.
 type request struct {
@@ -417,6 +445,10 @@ func (p *process) send(r *http.Request, parsed request) (*http.Response, error) 
 	before := w.snapshot()
 
 	response, err := pd.RoundTrip(r)
+	if err == nil && response.StatusCode == http.StatusBadRequest && parsed.kind == "DELETE /store/N" && w.plan.sequence != nil {
+		w.oracle.report(p, invariantAdvice, "PD has refused a change that its plan allowed")
+	}
+
 	if err != nil || response.StatusCode != http.StatusOK {
 		return response, err
 	}

@@ -244,6 +244,17 @@ var scenarios = []*scenario{
 	{name: "force-remove-unfenced", stores: []storeID{4}, setUp: powerOffStore4, steps: []step{
 		{args: forceRemove + " --accept-risk unfenced --cluster-id $ID --yes"},
 	}},
+	{name: "rebuild", stores: []storeID{4}, setUp: func(w *world) { w.damageFiles(4) }, steps: []step{
+		{args: forceRemove + " --rebuild"},
+		{args: "prune --yes", byOther: true},
+	}},
+	{name: "rebuild-resume", stores: []storeID{5}, setUp: func(w *world) { w.damageFiles(5) }, steps: []step{
+		{args: "force-remove -N 5 --rebuild --interval 20s --cluster-id $ID --yes", killAfter: 15 * time.Second},
+		{args: "resume", byOther: true},
+	}},
+	{name: "rebuild-running", stores: []storeID{4}, setUp: partitionFromPD, steps: []step{
+		{args: forceRemove + " --rebuild --cluster-id $ID --yes"},
+	}},
 	{name: "monitoring", stores: []storeID{5, 6}, setUp: addPrometheus, steps: []step{{args: unattended + " --yes"}}},
 	{name: "monitoring-retry", stores: []storeID{4, 5}, setUp: addPrometheus, steps: []step{
 		{args: "prune -N 4,5", before: func(w *world) { w.drain(4); w.drain(5); w.prometheus.broken = true }},

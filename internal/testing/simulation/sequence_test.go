@@ -18,7 +18,7 @@ import (
 
 var (
 	sequenceCoverage = flag.String("seq.cover", "",
-		"sequences of TestSequences: sample, or pairs (every ordered pair of actions, and random sequences); "+
+		"sequences of TestSequences: sample, large, or pairs (every ordered pair of actions, and random sequences); "+
 			"the default is pairs, or sample with -short")
 	singleSequence = flag.String("seq.case", "", "run only this sequence, and print its trace: 'PD VERSION; ACTION; ACTION; ...'")
 )
@@ -26,8 +26,9 @@ var (
 const (
 	// maxActions is the length of the longest random sequence.
 	maxActions = 12
-	// actionInterval is the time between two actions. A store is empty after about six intervals.
-	actionInterval = 20 * time.Second
+	// actionInterval is the time between two actions. A store is empty after about six intervals. It is not a round
+	// number, so that no other process polls at the instant at which a command prints its advice.
+	actionInterval = 20*time.Second + 101*time.Microsecond
 	// separator joins the version of PD and the actions to the name of a sequence.
 	separator = "; "
 )
@@ -108,6 +109,33 @@ var knownSequences = []string{
 	// One dead store does not turn a queue into a repair.
 	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; the oldest process is killed; store 4 dies; " +
 		"a timer repeats the first command; 3 minutes pass",
+	// A rebuild is killed while it copies. Other commands run beside it, and another operator finishes it.
+	"PD 8.5; three stores remain; the files of store 4 are damaged; alice: ebb force-remove -N 4 " + rebuildFlags + "; " +
+		"bob: ebb prune --yes; the oldest process is killed; bob: ebb prune -N 4 --yes; bob: ebb watch; bob: ebb resume; " +
+		"3 minutes pass; 3 minutes pass; bob: ebb prune -N 4 --yes",
+	// The new store of a rebuild fails, and is rebuilt in turn.
+	"PD 8.5; scripts use JSON; the files of store 4 are damaged; alice: ebb force-remove -N 4 " + rebuildFlags + "; " +
+		"the files of the new store are damaged; bob: ebb force-remove -N 24 " + rebuildFlags + "; 3 minutes pass; bob: ebb prune --yes",
+	// A second store dies during a rebuild.
+	"PD 8.5; the files of store 4 are damaged; alice: ebb force-remove -N 4 " + rebuildFlags + "; store 2 dies; " +
+		"the oldest process gets Ctrl-C; the dead stores return; a timer repeats the first command; 3 minutes pass",
+	// PD keeps three stores for three replicas.
+	"PD 8.5; three stores remain; alice: ebb scale-in -N 5 --yes; store 4 dies; bob: ebb scale-in -N 4 --yes",
+	// The files that --keep-data has kept are named in JSON.
+	"PD 8.5; scripts use JSON; alice: ebb scale-in -N 5 --prune --keep-data --yes; 3 minutes pass; a timer repeats the first command",
+	// A store starts to leave while watch follows another one.
+	"PD 8.5; alice: ebb scale-in -N 5 --yes; bob: ebb watch; 3 minutes pass; alice: ebb scale-in -N 6 --yes; bob: ebb watch; " +
+		"pd-ctl scales in store 3; 3 minutes pass",
+	// A dead host has a Tombstone store, which a plain prune cannot clean.
+	"PD 26.3; store 4 dies; bob: ebb scale-in -N 4 --yes; 3 minutes pass",
+	// A target store leaves after its job has started.
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --to 2,3 --rate 5 --yes; 3 minutes pass; pd-ctl scales in store 3",
+	// Another tool stops a queue that no process runs.
+	"PD 8.5; alice: ebb scale-in -N 5,6 --one-by-one --speed max --yes; the oldest process is killed; " +
+		"pd-ctl cancels the scale-in of store 5; bob: ebb tune --rate 1 --yes",
+	// A later job takes over the stores of a stopped one.
+	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 5 --yes; " +
+		"a timer repeats the first command; the operator adds the printed override",
 	// A repair starts ahead of its queue.
 	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; store 4 dies; bob: ebb scale-in -N 4 --yes; " +
 		"the dead stores return; 3 minutes pass; a timer repeats the first command; bob: ebb prune --yes",
@@ -136,7 +164,13 @@ func TestSequences(t *testing.T) {
 	}
 
 	shortest, count := s.runSequences(t, selectSequences(t))
-	t.Logf("%d sequences", count)
+	t.Logf("%d sequences; %v", count, s.tally)
+
+	for _, c := range claims {
+		if s.tally.claims[c.name] == 0 && *caseFilter == "" {
+			t.Errorf("no command has said that %s; if the sentence has changed, update its pattern in claims", c.name)
+		}
+	}
 
 	for _, class := range slices.SortedFunc(maps.Keys(shortest), func(a, b violation) int { return cmp.Compare(a.rule, b.rule) }) {
 		plan, v := s.shrink(t, shortest[class], class)
@@ -156,6 +190,8 @@ func parseSequence(t *testing.T, name string) *testCase {
 	actions := strings.Split(name, separator)[1:]
 
 	c := newSequence(strings.HasPrefix(name, "PD 26.3"), actions...)
+	c.inspectsAll = true
+
 	if c.name != name {
 		t.Fatalf("sequence %q does not start with PD 8.5 or PD 26.3", name)
 	}
@@ -184,7 +220,7 @@ func selectSequences(t *testing.T) iter.Seq[*testCase] {
 
 	coverage := cmp.Or(*sequenceCoverage, defaultCoverage("pairs"))
 
-	size, ok := map[string]struct{ pairs, random int }{"sample": {16, 8}, "pairs": {len(pairs), 250}}[coverage]
+	size, ok := map[string]struct{ pairs, random int }{"sample": {16, 8}, "large": {300, 30}, "pairs": {len(pairs), 250}}[coverage]
 	if !ok {
 		t.Fatalf("unknown value -seq.cover=%s", coverage)
 	}
@@ -215,8 +251,7 @@ func pairSequences() (cases []*testCase) {
 
 	for _, first := range actionGroups {
 		for _, second := range actionGroups {
-			job := firstJobs[random.IntN(len(firstJobs))]
-			actions := slices.Concat([]string{job}, first, second)
+			actions := slices.Concat(chooseStart(random), first, second)
 
 			if slices.Contains(actions, "bob: ebb pd restore --yes") {
 				actions = append(actions, "bob: ebb pd resume --yes")
@@ -229,8 +264,18 @@ func pairSequences() (cases []*testCase) {
 	return cases
 }
 
+// chooseStart returns the first actions of a sequence.
+func chooseStart(random *rand.Rand) []string {
+	actions := strings.Split(firstJobs[random.IntN(len(firstJobs))], separator)
+	if random.IntN(2) == 0 {
+		return append([]string{useJSON}, actions...)
+	}
+
+	return actions
+}
+
 func randomSequence(random *rand.Rand) *testCase {
-	actions := []string{firstJobs[random.IntN(len(firstJobs))]}
+	actions := chooseStart(random)
 
 	for length := 4 + random.IntN(maxActions-3); len(actions) < length; {
 		actions = append(actions, actionGroups[random.IntN(len(actionGroups))]...)
@@ -255,6 +300,8 @@ func (s *simulator) runSequences(t *testing.T, cases iter.Seq[*testCase]) (short
 	record := func(plan *testCase, w *world) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
+		s.tally.add(w.tally)
 
 		for _, v := range w.oracle.violations {
 			if other := shortest[classOf(v)]; other == nil || len(plan.sequence) < len(other.sequence) {
@@ -287,6 +334,7 @@ func (s *simulator) shrink(t *testing.T, plan *testCase, class violation) (*test
 	example := violation{invariant: class.invariant, command: "ebb", message: class.rule + " (it depends on the order of concurrent requests)"}
 
 	violates := func(c *testCase) bool {
+		c.inspectsAll = true
 		found := s.simulate(t, c).oracle.violations
 
 		i := slices.IndexFunc(found, func(v violation) bool { return classOf(v) == class })
@@ -318,8 +366,13 @@ func (w *world) playSequence() {
 		w.writeTopology(w.readTopology() + topologyLine(8))
 	})
 
-	for _, action := range w.plan.sequence {
+	for i, action := range w.plan.sequence {
 		time.Sleep(actionInterval + w.perform(action))
+
+		if w.plan.inspectsAll || i == int(hashOf(w.plan.name)%uint64(len(w.plan.sequence))) {
+			w.inspect()
+		}
+
 		w.checkStatusCommands()
 	}
 

@@ -116,6 +116,8 @@ type testCase struct {
 	withoutTTL bool
 	// impostors run in place of ebb, by command; see TestOracleDetectsViolations.
 	impostors map[string]impostor
+	// inspectsAll inspects the world after each action of the sequence, and not only after one of them.
+	inspectsAll bool
 }
 
 func (c *testCase) profile() pdtest.Profile {
@@ -156,6 +158,7 @@ type simulator struct {
 
 	mu          sync.Mutex
 	runs, fired int
+	tally       tally
 	failures    map[violation]*failure // the keys have no message
 }
 
@@ -304,7 +307,7 @@ func (s *simulator) selectCases(t *testing.T) (cases []*testCase) {
 }
 
 // criticalKinds matches the injection points at which ebb waits, or makes a change that cannot be undone.
-var criticalKinds = regexp.MustCompile(`^(prompt|sleep|etcd put /ebb/lock|DELETE /store/N|ssh (delete|mask))$`)
+var criticalKinds = regexp.MustCompile(`^(prompt|sleep|etcd put /ebb/lock|DELETE /store/N|ssh (delete|mask|rename|start-unit))$`)
 
 // singleFaultCases returns at most limit cases, in random order. Unless all points are asked for, each event
 // happens once at each kind of injection point, and at the critical kinds once in every step.

@@ -82,6 +82,7 @@ type world struct {
 	tampered        bool // a key of ebb was corrupted or forged
 	needsPerson     bool // an event has changed the cluster so that a rerun may be refused
 	firedEventCount int
+	usesJSON        bool // see useJSON
 
 	clockSkews map[string]time.Duration // by operator, in addition to that of the plan
 
@@ -95,6 +96,7 @@ type world struct {
 	lastSnapshot cachedSnapshot
 
 	oracle oracle
+	tally  tally
 	trace  []string
 }
 
@@ -243,8 +245,7 @@ func (w *world) isMarkedOffline(id storeID) bool {
 
 // hasData reports whether a TiKV could still start from the disk of a store.
 func (w *world) hasData(id storeID) bool {
-	_, ok := w.disks[id][dirOf(id%successorOffset, "data/db/CURRENT")]
-	return ok
+	return hasDatabase(w.disks[id], dirOf(id%successorOffset, "data"), id)
 }
 
 // updateHeartbeats tells PD which stores run and reach it.
@@ -383,7 +384,7 @@ func (w *world) powerOn(id storeID) {
 
 	m.down, m.partitioned = false, false
 
-	if _, known := w.pd.Store(m.store); !known && m.active {
+	if _, known := w.pd.Store(m.store); !known && m.active && slices.Contains(w.storeIDs, m.store) {
 		w.logf("store %d joins the cluster again", m.store)
 		register(w.pd, m.store, id)
 	}
