@@ -224,6 +224,22 @@ func (x *RuleIndex) At(r *Region) []Rule {
 	return x.rules[i]
 }
 
+// CountPeers returns the number of peers that the selected rules want.
+func CountPeers(rules []Rule, isSelected func(Rule) bool) (peers int) {
+	for _, rule := range rules {
+		if isSelected(rule) {
+			peers += rule.Count
+		}
+	}
+
+	return peers
+}
+
+// CountVoters returns the number of voters that the rules want.
+func CountVoters(rules []Rule) int {
+	return CountPeers(rules, func(rule Rule) bool { return rule.Role != RoleLearner })
+}
+
 // Suits reports whether a store has an engine that can hold the peers of the rule. PD does not check this: it
 // selects any store that the rule accepts, and the rules of TiDB's placement policies exclude only engine=tiflash
 // (pingcap/tidb#58633). Other engines than TiKV suit only a learner rule that asks for them.

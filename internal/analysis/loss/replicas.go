@@ -181,7 +181,7 @@ func (c *ReplicaCounter) Add(r *cluster.Region, store cluster.StoreID) {
 	live, wanted := min(verdict.Old.Live, verdict.New.Live), verdict.New.Voters
 
 	if rules != nil {
-		wanted = countPeersOfRules(rules, func(rule cluster.Rule) bool { return rule.Role != cluster.RoleLearner })
+		wanted = cluster.CountVoters(rules)
 	}
 
 	switch {
@@ -237,17 +237,7 @@ func (c *ReplicaCounter) lacksTiFlash(r *cluster.Region, rules []cluster.Rule) b
 		return failed != nil
 	}
 
-	return live < countPeersOfRules(rules, func(rule cluster.Rule) bool { return rule.Suits(failed) })
-}
-
-func countPeersOfRules(rules []cluster.Rule, isCounted func(cluster.Rule) bool) (peers int) {
-	for _, rule := range rules {
-		if isCounted(rule) {
-			peers += rule.Count
-		}
-	}
-
-	return peers
+	return live < cluster.CountPeers(rules, func(rule cluster.Rule) bool { return rule.Suits(failed) })
 }
 
 // addToGroup keeps the groups sorted, with the fewest missing voters first.

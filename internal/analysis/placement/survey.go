@@ -357,13 +357,7 @@ func (s *Survey) evaluateExposure(r *cluster.Region, d peerDecision) (levelsNow,
 // hasSurplusVoters reports whether a Region has more voters than its rules want. It is false if they are unknown.
 func (m *Model) hasSurplusVoters(r *cluster.Region) bool {
 	voters := len(lists.Without(r.Peers, func(p cluster.Peer) bool { return p.Role == cluster.Learner }))
-	wanted := 0
-
-	for _, rule := range m.layoutOf(r).regionRules {
-		if rule.Role != cluster.RoleLearner {
-			wanted += rule.Count
-		}
-	}
+	wanted := cluster.CountVoters(m.layoutOf(r).regionRules)
 
 	return wanted > 0 && voters > wanted
 }
