@@ -28,12 +28,8 @@ func Jobs(o *ui.Output, jobs []jobview.JobView, now time.Time) {
 		printSchedule(o, j.Stores)
 		o.Table(lists.Map(j.Stores, jobRow))
 
-		switch {
-		case j.State != jobview.Interrupted && j.State != jobview.Stopped, j.Continue == nil:
-		case j.Prerequisite != "":
-			o.Hang("", startSentence(advice.After(j.Prerequisite, *j.Continue).Line()))
-		default:
-			o.Hang("", advice.New("To resume: %v", *j.Continue).Line())
+		if !j.NextStep.IsZero() {
+			o.Hang("", startSentence(j.NextStep.Line()))
 		}
 	}
 }

@@ -46,10 +46,9 @@ type JobView struct {
 	Stores []StoreView `json:"stores"`
 	// Cordons reports whether the cordons of the process that runs the job are in force.
 	Cordons []limits.Status `json:"cordons,omitempty"`
-	// Prerequisite is what the operator should do before the job continues, or "".
-	Prerequisite string `json:"-"`
-	// Continue is the command that continues an unfinished job. It is nil if a later job has taken over its stores.
-	Continue *advice.Command `json:"-"`
+	// NextStep is how to continue the job. It is zero if the job is running or finished, or if another job has taken
+	// over its stores.
+	NextStep advice.Advice `json:"-"`
 }
 
 // StoreView is the progress of one store of a job.
@@ -99,13 +98,7 @@ func Load(ctx context.Context, sess *session.Session, own *limits.State) (unfini
 		if view := newView(jobs, j, commands, own); view.State == Finished {
 			finished = append(finished, view)
 		} else {
-			view.Prerequisite = findPrerequisite(jobs, j, sess.Snap)
-			view.Continue = new(jobs.ContinueCommand(j, sess.ClusterArgs))
-
-			if view.State == Stopped && isTakenOver(jobs, j) {
-				view.Continue = nil
-			}
-
+			view.NextStep = view.adviseContinuing(jobs, sess)
 			unfinished = append(unfinished, view)
 		}
 	}
@@ -168,6 +161,20 @@ func newView(jobs *reconcile.Jobs, one *job.Job, commands []state.Operation, own
 // isRemaining reports whether the job still has work for the store.
 func (s StoreView) isRemaining() bool {
 	return !s.IsCancelled() && !s.ApprovalEnded && !s.Phase.HasReached(s.Target)
+}
+
+// adviseContinuing returns the NextStep of an unfinished job.
+func (v *JobView) adviseContinuing(jobs *reconcile.Jobs, sess *session.Session) advice.Advice {
+	if v.State == Running || v.State == Stopped && isTakenOver(jobs, v.Job) {
+		return advice.Advice{}
+	}
+
+	command := jobs.ContinueCommand(v.Job, sess.ClusterArgs)
+	if step := findPrerequisite(jobs, v.Job, sess.Snap); step != "" {
+		return advice.After(step, command)
+	}
+
+	return advice.New("to resume: %v", command)
 }
 
 // isTakenOver reports whether a job that is not stopped has all the remaining stores of j.
