@@ -121,6 +121,7 @@ To find out why operators are slow or missing, run ebb diagnose.` +
 	})
 }
 
+// command adds the shared flags to c, and makes it print its result with printResult.
 func (q *queryOptions) command(env *Env, printResult printFunc, c *cobra.Command) *cobra.Command {
 	q.registerCluster(c)
 	q.outputOptions.register(c)

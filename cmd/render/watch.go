@@ -249,7 +249,7 @@ func StoreLine(s *progress.StoreWatch) string {
 		humanize.FormatMiB(s.RegionSizeMiB))
 
 	if done := progress.MovedShare(s); done > 0 {
-		line += ", " + ui.FormatShare(done) + " " + s.Verb()
+		line += ", " + ui.FormatShare(done) + " " + s.DescribeDeparture()
 	}
 
 	if note, _ := watchNote(s); note != "" {

@@ -14,6 +14,7 @@ echo "units $units"
 # The machine ID survives changes of name and address. It combines two sources: clones of a virtual
 # machine can share the first, and only root can read the second.
 echo "machine $(cat /etc/machine-id /sys/class/dmi/id/product_uuid 2>/dev/null | sha256sum | cut -c 1-16)"
+# After an error, newer kernels mark an ext4 file system with emergency_ro instead of ro.
 awk '{ print "mount " $5; print (($6 "," $NF) ~ /(^|,)(emergency_)?ro(,|$)/ ? "access ro " : "access rw ") $5 }' /proc/self/mountinfo || exit
 
 # Filter here, because a host can have 100,000 connections. IPv6 may be disabled.

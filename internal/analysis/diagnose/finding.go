@@ -164,6 +164,9 @@ func (a *analyzer) recommend(action advice.Action, stores storeList, options ...
 func (a *analyzer) addPrerequisites(command advice.Command, stores storeList) advice.Advice {
 	isPredictable := stores.filter(isUp) == nil || len(a.filterByCondition(cluster.Dead, stores)) == len(stores)
 	missing := a.replication.MaxReplicas - len(a.staying.withEngine(cluster.TiKV).without(stores))
+
+	// PD refuses a scale-in that leaves fewer Up stores, dead ones included, than replicas
+	// (ErrStoresNotEnough, 4.0 to master).
 	needsStores := stores.withEngine(cluster.TiKV) != nil && missing > 0
 	isRefused := needsStores && stores.filter(isUp) != nil
 

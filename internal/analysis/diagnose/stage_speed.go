@@ -80,8 +80,8 @@ func (a *analyzer) isReplicaLimitBottleneck() bool {
 	return !areStoresSlow && (!isMeasured || a.isBelowStoreLimits())
 }
 
-// hasStoreLimits reports whether store limits could be read, and can determine the speed of the remaining Regions.
-func (a *analyzer) hasStoreLimits() bool {
+// canStoreLimitsSetSpeed reports whether store limits could be read, and can determine the speed of the remaining Regions.
+func (a *analyzer) canStoreLimitsSetSpeed() bool {
 	if a.schedule.StoreLimitVersion == "v2" { // v2 adapts to store load (7.1 and later)
 		a.skip("store-limit-version is v2: PD has no per-minute limits")
 		return false
@@ -98,7 +98,7 @@ func checkAddPeerLimit(a *analyzer) {
 	stores := a.stores(slowest.Stores...)
 
 	crawls := least >= movement.StallThreshold*time.Duration(a.remaining) // less than a Region a minute
-	if !a.hasStoreLimits() || least < time.Second || slowest.Leaving || slowest.Surplus || stores == nil ||
+	if !a.canStoreLimitsSetSpeed() || least < time.Second || slowest.Leaving || slowest.Surplus || stores == nil ||
 		(a.stalled || a.movement.State == movement.Paused) && !crawls {
 		return
 	}
@@ -155,7 +155,7 @@ func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.
 // checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
 func checkRemovePeerLimit(a *analyzer) {
 	slowest := a.Forecast.LimitBottleneck
-	if !a.hasStoreLimits() || !slowest.Leaving || a.Schedules[cmp.Or(slowest.Stores...)].IsCapped {
+	if !a.canStoreLimitsSetSpeed() || !slowest.Leaving || a.Schedules[cmp.Or(slowest.Stores...)].IsCapped {
 		return
 	}
 
@@ -173,7 +173,7 @@ func checkRemovePeerLimit(a *analyzer) {
 // peers that no placement rule requires.
 func checkSurplusPeers(a *analyzer) {
 	slowest := a.Forecast.LimitBottleneck
-	if !a.hasStoreLimits() || !slowest.Surplus {
+	if !a.canStoreLimitsSetSpeed() || !slowest.Surplus {
 		return
 	}
 

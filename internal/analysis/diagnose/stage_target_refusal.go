@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"ebb/internal/analysis/advice"
 	"ebb/internal/analysis/finding"
 	"ebb/internal/text/humanize"
 	"ebb/pdclient/cluster"
@@ -102,8 +101,9 @@ func (a *analyzer) addRefusalTo(reason string, causes ...string) bool {
 
 // warnOfFewerReplicas explains why a shortage of stores is not to be resolved with a lower max-replicas. It adds
 // nothing while a store has failed, because the operator then wants to replace a store, not to shrink the cluster.
+// It deliberately has no command that lowers max-replicas.
 func (a *analyzer) warnOfFewerReplicas(f *findingBuilder) {
 	if a.replication.MaxReplicas >= 3 && len(a.staying.withEngine(cluster.TiKV)) < 3 && len(a.nonVotingStores()) == 0 {
-		f.withEvidence("%s", advice.FewerThanThreeReplicas)
+		f.withEvidence("three replicas need three stores; with fewer than three replicas, one failure stops the cluster")
 	}
 }

@@ -118,8 +118,8 @@ type StoreWatch struct {
 	lastHeartbeat, staleSince time.Time
 }
 
-// Verb returns what has happened to the peers that have left the store.
-func (s *StoreWatch) Verb() string {
+// DescribeDeparture returns what has happened to the peers that have left the store: "migrated" or "removed".
+func (s *StoreWatch) DescribeDeparture() string {
 	if s.MayDropPeers {
 		return "removed"
 	}

@@ -81,7 +81,7 @@ func (inv *Inventory) describeProgress() string {
 	// The total is known only if ebb recorded the initial Region count.
 	how := humanize.CountWithNoun(all.Regions, unit) + " remaining"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, unit) + " " + all.Verb()
+		how = humanize.Count(moved) + " of " + humanize.CountWithNoun(all.InitialRegions, unit) + " " + all.DescribeDeparture()
 	}
 
 	action := advice.Watch

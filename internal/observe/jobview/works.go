@@ -16,8 +16,9 @@ import (
 )
 
 // Works returns what the jobs and the cancellations mean for each store of snap. They only select advice, and the
-// recommended commands read them again, so Works returns nil if they cannot be read. It reads nothing while all
-// stores are Up and live: the advice for such stores is ebb check, which has the override.
+// recommended commands read them again, so Works returns nil if they cannot be read. It also probes the hosts of the
+// Tombstone stores in the topology. It reads nothing while all stores are Up and live: the advice for such stores is
+// ebb check, which has the override.
 func Works(ctx context.Context, sess *session.Session, snap *cluster.Snapshot) advice.Works {
 	mayHaveWork := func(s *cluster.Store) bool { return s.State != cluster.Up || !s.Live(snap.ReadAt) }
 	if len(cluster.FilterStores(snap.Stores, mayHaveWork)) == 0 {

@@ -68,8 +68,8 @@ type Monitor struct {
 	remediable  bool
 }
 
-// Diagnosis returns the latest diagnosis, and the snapshot that it was made from. Both are nil before the first.
-func (m *Monitor) Diagnosis() (*diagnose.Report, *cluster.Snapshot) {
+// latestDiagnosis returns the latest diagnosis, and the snapshot that it was made from. Both are nil before the first.
+func (m *Monitor) latestDiagnosis() (*diagnose.Report, *cluster.Snapshot) {
 	return m.watch.Report, m.diagnosed
 }
 

@@ -99,7 +99,7 @@ func (t *Throttler) selectCordoned(p *reconcile.Pass) []cluster.StoreID {
 		return nil
 	}
 
-	if _, diagnosed := t.monitor.Diagnosis(); diagnosed != nil && diagnosed.ReadAt.After(snap.ReadAt) {
+	if _, diagnosed := t.monitor.latestDiagnosis(); diagnosed != nil && diagnosed.ReadAt.After(snap.ReadAt) {
 		snap = diagnosed // it has the stores that were added meanwhile
 	}
 
@@ -151,7 +151,7 @@ func (t *Throttler) hasStalled(p *reconcile.Pass) bool {
 // targetGroups returns the stores that the leaving Regions can go to. It is empty until the diagnosis covers a
 // store that is leaving now: the last Regions of the previous store must not open stores for the next one.
 func (t *Throttler) targetGroups(leaving reconcile.Stores) []placement.TargetGroup {
-	report, snap := t.monitor.Diagnosis()
+	report, snap := t.monitor.latestDiagnosis()
 	if report == nil || report.Forecast == nil {
 		return nil
 	}

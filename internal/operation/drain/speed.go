@@ -144,7 +144,7 @@ func (t *Tuner) RestoreTask() reconcile.Task {
 func (t *Tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 	t.decidedAt = t.env.Now()
 
-	_, diagnosed := t.monitor.Diagnosis()
+	_, diagnosed := t.monitor.latestDiagnosis()
 
 	switch own := p.Limits(ctx); {
 	case p.Spec().Speed == job.DefaultSpeed:
@@ -172,7 +172,7 @@ func (t *Tuner) isTakenBy(speed *limits.Speed) bool {
 
 // decide returns the speed for the latest snapshot of the stores.
 func (t *Tuner) decide(ctx context.Context, p *reconcile.Pass, own *limits.State) float64 {
-	report, diagnosed := t.monitor.Diagnosis()
+	report, diagnosed := t.monitor.latestDiagnosis()
 
 	// Refresh the target stores. An empty set matters only if Regions are blocked: it is also empty at the
 	// very end, and when the Regions could not be read.

@@ -29,11 +29,13 @@ func (td *teardown) listItems() []state.HostItem {
 		}
 
 		isPlanned := func(old state.HostItem) bool { return old.Name == item.Name && old.Action == item.Action }
-		if i := slices.IndexFunc(items, isPlanned); i >= 0 && c.step.Done { // the earlier run knew where the files went
+
+		switch i := slices.IndexFunc(items, isPlanned); {
+		case i >= 0 && c.step.Done: // only the earlier run has recorded where the files went
 			item = items[i]
-		} else if i >= 0 {
+		case i >= 0:
 			item.Bytes = max(item.Bytes, items[i].Bytes)
-		} else if c.step.Done && item.Action != state.ItemDisabled { // it was gone before ebb started
+		case c.step.Done && item.Action != state.ItemDisabled: // it was gone before ebb started
 			continue
 		}
 
@@ -79,8 +81,8 @@ func (td *teardown) itemOf(s *change.Step) (item state.HostItem, ok bool) {
 	return item, item.Action != ""
 }
 
-// listEarlier returns the directories that an earlier run has started to delete or to move, as action selects.
-func (td *teardown) listEarlier(action string) []state.HostItem {
+// listEarlierItems returns the directories that an earlier run has started to delete or to move, as action selects.
+func (td *teardown) listEarlierItems(action string) []state.HostItem {
 	return lists.Where(td.Cluster.Removed.Of(td.StoreID).Items, func(item state.HostItem) bool {
 		return item.Action == action && path.IsAbs(item.Name)
 	})
@@ -100,14 +102,14 @@ func (td *teardown) hasHappened(item state.HostItem) bool {
 
 // listEarlierMoves returns the directories to which earlier runs have moved files of the store.
 func (td *teardown) listEarlierMoves() []string {
-	return lists.Map(lists.Where(td.listEarlier(state.ItemMoved), td.hasHappened), func(item state.HostItem) string { return item.MovedTo })
+	return lists.Map(lists.Where(td.listEarlierItems(state.ItemMoved), td.hasHappened), func(item state.HostItem) string { return item.MovedTo })
 }
 
 // describeEarlierDeletion returns what an earlier run has done to the files that this run leaves or moves, or "".
 func (td *teardown) describeEarlierDeletion() string {
 	exporterDirs := topology.PathsOf(lists.Where(td.deletionPlan.Deletions, topology.Directory.IsExporter))
 
-	started := lists.Without(td.listEarlier(state.ItemDeleted), func(item state.HostItem) bool { return slices.Contains(exporterDirs, item.Name) })
+	started := lists.Without(td.listEarlierItems(state.ItemDeleted), func(item state.HostItem) bool { return slices.Contains(exporterDirs, item.Name) })
 	if len(started) == 0 || !td.KeepsData() && !td.isAbandoned() {
 		return ""
 	}

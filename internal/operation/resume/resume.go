@@ -85,9 +85,9 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 // checkInJob returns an error if the command names a job, and a store that the job does not have.
 func (s *selection) checkInJob(sess *session.Session, jobID string) error {
 	for _, j := range s.jobs.All {
-		strangers := lists.Where(s.named, func(id cluster.StoreID) bool { return j.Spec.Store(id, "") == nil })
-		if j.ID == jobID && len(strangers) > 0 {
-			return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s does not have %s", jobID, cluster.StoresText(strangers)), adviseListing(sess))
+		missing := lists.Where(s.named, func(id cluster.StoreID) bool { return j.Spec.Store(id, "") == nil })
+		if j.ID == jobID && len(missing) > 0 {
+			return failure.InvalidInput.Wrap(fmt.Errorf("resume: job %s does not have %s", jobID, cluster.StoresText(missing)), adviseListing(sess))
 		}
 	}
 
@@ -128,6 +128,7 @@ func (s *selection) checkOtherStores(ctx context.Context, r *reconcile.Reconcile
 	return failure.InProgress.Wrap(errors.Join(unfinished...), adviseListing(r.Session()))
 }
 
+// adviseListing returns the hint that shows how to list the jobs.
 func adviseListing(sess *session.Session) string {
 	return advice.New("to list the jobs: %v", advice.Display.On(sess.ClusterArgs)).Line()
 }

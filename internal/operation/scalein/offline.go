@@ -132,7 +132,7 @@ func postponeRefusals(plan *change.Plan) error {
 		}
 	}
 
-	if !needsOperator(refusal) {
+	if !isLastingRefusal(refusal) {
 		return nil
 	}
 
@@ -263,7 +263,7 @@ func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile
 	switch {
 	case errors.Is(err, reconcile.ErrPaused):
 		return reconcile.Wait(limits.Interval)
-	case needsOperator(err):
+	case isLastingRefusal(err):
 		return reconcile.Fail(err)
 	case err != nil:
 		return reconcile.Retry(err)
@@ -272,9 +272,9 @@ func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) reconcile
 	return reconcile.Done()
 }
 
-// needsOperator reports whether err refuses stores for a reason that time does not cure: a refusal by PD, or only
+// isLastingRefusal reports whether err refuses stores for a reason that outlasts a wait: a refusal by PD, or only
 // risks. While the cluster is degraded, the other risks can be effects of that.
-func needsOperator(err error) bool {
+func isLastingRefusal(err error) bool {
 	refused, ok := errors.AsType[*change.RefusedError](err)
 	if !ok || refused.IsInconclusive() {
 		return false

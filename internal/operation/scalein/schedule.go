@@ -78,6 +78,7 @@ func findTargets(sess *session.Session, names []string, leaving []topology.Node)
 	return slices.Sorted(slices.Values(session.StoreIDs(nodes))), nil
 }
 
+// newTargetError returns the error for a store that --to must not name.
 func newTargetError(sess *session.Session, s *cluster.Store, why string) error {
 	return failure.InvalidInput.Wrap(fmt.Errorf("%s cannot be a target store: %s", s, why),
 		advice.New("specify Up stores that will remain; %v lists them", advice.Display.On(sess.ClusterArgs)).Line())

@@ -72,9 +72,11 @@ func Run(ctx context.Context, r *reconcile.Reconciler, names []string, opts Opti
 			return err
 		}
 
-		if nodes = nil; len(names) == 0 {
-			nodes = addNewlyLeaving(ctx, r)
+		if len(names) > 0 {
+			break
 		}
+
+		nodes = addNewlyLeaving(ctx, r)
 	}
 
 	drain.ReportTombstones(ctx, r, started)

@@ -88,7 +88,7 @@ func (e *RefusedError) Hints() (fixes []string) {
 	return fixes
 }
 
-// Hint returns the result of [RefusedError.Hints] as one line.
+// Hint returns the result of [RefusedError.Hints] as one line, for advice.FromError.
 func (e *RefusedError) Hint() string { return strings.Join(e.Hints(), "; ") }
 
 // PartialError reports that a plan was only partly applied.
