@@ -84,10 +84,10 @@ var ErrNoSuchHost = errors.New("the test has no such host")
 type World struct {
 	// Home and StateHome are the values of HOME and XDG_STATE_HOME. A dry run gets a copy of StateHome.
 	Home, StateHome string
-	// Cluster is the value of EBB_CLUSTER.
-	Cluster string
 	// TempDir receives that copy. If it is "", that is the default directory for temporary files.
 	TempDir string
+	// Cluster is the value of EBB_CLUSTER.
+	Cluster string
 	Now     func() time.Time
 	// Actor is the operator, as user@host. If it is "", it is the user of the test.
 	Actor string
@@ -191,15 +191,11 @@ func (v *Verifier) verifyOfferedRisks(output string) []Result {
 		return nil
 	}
 
-	result := Result{Line: "continue anyway with "}
-
 	outcome, detail := v.World.try(slices.Concat(v.Args, flags, []string{"--dry-run"}), cmd.ExitDone)
-	if outcome == Wrong {
-		result.Reason = v.findExemption(result.Line+"COMMAND", detail)
-	}
+	result := Result{Outcome: outcome, Line: "continue anyway with "}
 
-	if result.Outcome = outcome; result.Reason != "" {
-		result.Outcome = Exempt
+	if reason := v.findExemption(result.Line+"COMMAND", detail); outcome == Wrong && reason != "" {
+		result.Outcome, result.Reason = Exempt, reason
 	}
 
 	result.Detail = fmt.Sprintf("ebb %s offers %s: %q", shellword.Join(v.Args...), flags, detail)
@@ -207,6 +203,7 @@ func (v *Verifier) verifyOfferedRisks(output string) []Result {
 	return []Result{result}
 }
 
+// evaluate returns the outcome of a recommendation. detail is the reason if it is Exempt, and otherwise what has failed.
 func (v *Verifier) evaluate(r commandtest.Mention) (_ Outcome, detail string) {
 	hasPlaceholder := slices.ContainsFunc(r.Args, func(arg string) bool {
 		return !strings.HasPrefix(arg, "/") && placeholder.MatchString(arg)

@@ -17,40 +17,40 @@ type exemption struct {
 // exemptions lists every exemption, for all tests.
 var exemptions = []exemption{
 	// The advice names its condition.
-	{line(`\b[Tt]hen\b[^.;]*COMMAND|^ {6}[2-9]\. .*COMMAND`), nil, "it follows another step"},
-	{line(`once Tombstone: COMMAND`), nil, "it is for the time after the migration"},
-	{line(`(^Undo: |"undo": ?")COMMAND`), nil, "it is for the time after the change"},
-	{line(`^ {14}COMMAND$`), nil, "a plan offers it until the store is Tombstone, which the same run awaits"},
-	{line(`if ebb is killed, .*COMMAND`), nil, "it is for the time after a crash"},
-	{line(`if all PDs have lost their data: COMMAND`), nil, "its condition does not hold"},
-	{line(`when they are back, run: COMMAND`), nil, "it is for the time when PD knows all Regions again"},
-	{line(`([Ii]f (it|the host) comes back|later): COMMAND`), nil, "it is for the time when the host can be cleaned"},
-	{line(`if the host proves the ownership: COMMAND`), nil, "ebb seeks no proof for a directory that it may not delete"},
-	{line(`(when the stores are back, resume scheduling|resumed? with): COMMAND`), contains("refused by missing-stores"),
+	{matches(`\b[Tt]hen\b[^.;]*COMMAND|^ {6}[2-9]\. .*COMMAND`), nil, "it follows another step"},
+	{matches(`once Tombstone: COMMAND`), nil, "it is for the time after the migration"},
+	{matches(`(^Undo: |"undo": ?")COMMAND`), nil, "it is for the time after the change"},
+	{matches(`^ {14}COMMAND$`), nil, "a plan offers it until the store is Tombstone, which the same run awaits"},
+	{matches(`if ebb is killed, .*COMMAND`), nil, "it is for the time after a crash"},
+	{matches(`if all PDs have lost their data: COMMAND`), nil, "its condition does not hold"},
+	{matches(`when they are back, run: COMMAND`), nil, "it is for the time when PD knows all Regions again"},
+	{matches(`([Ii]f (it|the host) comes back|later): COMMAND`), nil, "it is for the time when the host can be cleaned"},
+	{matches(`if the host proves the ownership: COMMAND`), nil, "ebb seeks no proof for a directory that it may not delete"},
+	{matches(`(when the stores are back, resume scheduling|resumed? with): COMMAND`), contains("refused by missing-stores"),
 		"it is for the time when the stores are back"},
-	{line(`^hint: (did you mean|.*to (speed up a|cancel the|stop the) \S+, use) `), nil, "it corrects a usage error"},
-	{line(`([Tt]o see (the steps|how to recover)|to review the plan|to identify it|to list such stores): COMMAND`), nil,
+	{matches(`^hint: (did you mean|.*to (speed up a|cancel the|stop the) \S+, use) `), nil, "it corrects a usage error"},
+	{matches(`([Tt]o see (the steps|how to recover)|to review the plan|to identify it|to list such stores): COMMAND`), nil,
 		"it is a dry run that is recommended for what it shows, which can be a refusal"},
-	{line(`^FAILED to resume: COMMAND`), nil, "it repeats a command that has failed, once the reported cause has been fixed"},
+	{matches(`^FAILED to resume: COMMAND`), nil, "it repeats a command that has failed, once the reported cause has been fixed"},
 
 	// The advice has no condition, but ebb cannot know better when it prints it.
-	{line(`([Tt]o (resume|restore|override|run the whole queue|continue it|continue without store \d+)|"continue"): ?"?COMMAND`),
+	{matches(`([Tt]o (resume|restore|override|run the whole queue|continue it|continue without store \d+)|"continue"): ?"?COMMAND`),
 		isRefusedOnlyByRisks,
 		"it continues a removal, and only a risk refuses it; advice never accepts a risk that the operator has not seen"},
-	{line(`COMMAND, then the same without --dry-run`), isRefusedOnlyByRisks,
+	{matches(`COMMAND, then the same without --dry-run`), isRefusedOnlyByRisks,
 		"it is the dry run that shows the risks of a command; advice never accepts a risk that the operator has not seen"},
-	{line(`^continue anyway with COMMAND`), isRefusedOnlyByRisks, "a later check has a risk of its own"},
-	{line(`to resume: COMMAND`), contains("will not be removed: "), "it continues the other stores, and reports a protected one again"},
-	{line(`COMMAND`), contains("does not belong to this store"),
+	{matches(`^continue anyway with COMMAND`), isRefusedOnlyByRisks, "a later check has a risk of its own"},
+	{matches(`to resume: COMMAND`), contains("will not be removed: "), "it continues the other stores, and reports a protected one again"},
+	{matches(`COMMAND`), contains("does not belong to this store"),
 		"the host has a new store that PD does not know, which only a login shows"},
-	{line(`COMMAND, then the same without --dry-run`), contains("the store may still be running"),
+	{matches(`COMMAND, then the same without --dry-run`), contains("the store may still be running"),
 		"it is the dry run that shows whether ebb can fence a store"},
-	{line(`([Tt]o resume|[Tt]o continue it|"continue"): ?"?COMMAND`), contains("host unreachable over ssh"),
+	{matches(`([Tt]o resume|[Tt]o continue it|"continue"): ?"?COMMAND`), contains("host unreachable over ssh"),
 		"it continues work on a host that is down, which only a login shows"},
-	{line(`run: COMMAND`), contains("is not mounted"), "the disk is not mounted, which only a login shows"},
+	{matches(`run: COMMAND`), contains("is not mounted"), "the disk is not mounted, which only a login shows"},
 }
 
-// The statements that the simulation does not compare with its world.
+// The reasons why the simulation does not compare a statement with its world.
 const (
 	ForgottenStore = "a restored PD lacks a store that has peers, so nobody can tell whether they vote"
 	AwaitsPDResume = "watch shows no stores until ebb pd resume, because PD's state is not reliable"
@@ -58,7 +58,7 @@ const (
 	FilesDeleted   = "another command has deleted the files since this one left them"
 )
 
-func line(pattern string) *regexp.Regexp { return regexp.MustCompile(pattern) }
+func matches(pattern string) *regexp.Regexp { return regexp.MustCompile(pattern) }
 
 func contains(text string) func(string) bool {
 	return func(trial string) bool { return strings.Contains(trial, text) }

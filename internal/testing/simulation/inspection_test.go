@@ -46,6 +46,7 @@ func (t *tally) add(other tally) {
 	}
 }
 
+// addCount adds n to a count, and creates the map if it is nil.
 func addCount(counts *map[string]int, key string, n int) {
 	if *counts == nil {
 		*counts = map[string]int{}
@@ -186,6 +187,7 @@ func (o observer) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
+// logIn connects to the host at an address, unless it is down or hangs.
 func (o observer) logIn(address string) (runner host.Runner, err error) {
 	o.process.world.locked(func() {
 		if m := o.process.world.machineAt(address); m != nil && !m.down && !m.hung {

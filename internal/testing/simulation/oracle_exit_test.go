@@ -241,3 +241,8 @@ func (o *oracle) checkFinalState(p *process) {
 		}
 	}
 }
+
+// hasSeenOffline reports whether a store is Offline, and was so at the checkpoint of the process.
+func (p *process) hasSeenOffline(id storeID) bool {
+	return p.world.snapshot().isOffline(id) && p.audit.checkpoint.isOffline(id)
+}

@@ -123,13 +123,19 @@ func (o *oracle) checkStatus(p *process, stdout string) {
 			d = *d.Summary
 		}
 
-		for _, node := range append(d.Nodes, struct{ Store *shownStore }{d.Store}) {
+		all.Stores = append(all.Stores, d.Stores...)
+		all.Jobs = append(all.Jobs, d.Jobs...)
+		all.Rebuilds = append(all.Rebuilds, d.Rebuilds...)
+
+		for _, node := range d.Nodes {
 			if node.Store != nil {
-				d.Stores = append(d.Stores, *node.Store)
+				all.Stores = append(all.Stores, *node.Store)
 			}
 		}
 
-		all.Stores, all.Jobs, all.Rebuilds = append(all.Stores, d.Stores...), append(all.Jobs, d.Jobs...), append(all.Rebuilds, d.Rebuilds...)
+		if d.Store != nil {
+			all.Stores = append(all.Stores, *d.Store)
+		}
 
 		if d.Replicas != nil {
 			all.Replicas = d.Replicas
@@ -223,8 +229,8 @@ func (o *oracle) compareRebuilds(p *process, shown []shownRebuild) {
 
 	for _, r := range shown {
 		_, isSuccessorKnown := now.stores[r.ID+successorOffset]
-		runs := func(other *process) bool {
-			return other.isRunning() && other.audit.runningKey != "" && o.mayRebuild(other, r.ID)
+		runsRebuild := func(other *process) bool {
+			return other.isRunning() && other.audit.runningKey != "" && o.mayRebuild(other, r.ID) && other.line.has("--rebuild")
 		}
 		appearsToRun := func(other *process) bool {
 			return w.pd.Value(other.audit.runningKey) != nil && o.mayRebuild(other, r.ID)
@@ -237,9 +243,7 @@ func (o *oracle) compareRebuilds(p *process, shown []shownRebuild) {
 			o.reportUntruth(p, "says that the new store of store %d is %d", r.ID, r.NewStore)
 		case r.RunBy != "" && !slices.ContainsFunc(w.processes, appearsToRun):
 			o.reportUntruth(p, "says that %s runs the rebuild of store %d, but no process does", r.RunBy, r.ID)
-		case r.RunBy == "" && !w.hasRun("pd restore") && slices.ContainsFunc(w.processes, func(other *process) bool {
-			return runs(other) && other.line.has("--rebuild")
-		}):
+		case r.RunBy == "" && !w.hasRun("pd restore") && slices.ContainsFunc(w.processes, runsRebuild):
 			o.reportUntruth(p, "says that no process runs the rebuild of store %d", r.ID)
 		}
 	}
@@ -402,9 +406,4 @@ func (o *oracle) checkClaims(p *process) {
 			}
 		}
 	}
-}
-
-// hasSeenOffline reports whether a store is Offline, and was so at the checkpoint of the process.
-func (p *process) hasSeenOffline(id storeID) bool {
-	return p.world.snapshot().isOffline(id) && p.audit.checkpoint.isOffline(id)
 }
