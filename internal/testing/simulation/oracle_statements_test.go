@@ -360,7 +360,7 @@ var claims = []claim{
 			return c.disks[id].Has(dirOf(id%successorOffset, "deploy")) ||
 				c.isExempt(slices.ContainsFunc(c.oracle.approvalsOf(id), deletesLater), advicetest.FilesDeleted)
 		})},
-	{"a directory has the old data", regexp.MustCompile(`(?:was moved to|rm -rf[^/\n]*|was kept on \S+\n +) ?(/srv/[\w/.-]*\d)`),
+	{"a directory has the old data", regexp.MustCompile(`(?:was moved to|rm -rf[^/\n]*|Kept on \S+\n +) ?(/srv/[\w/.-]*\d)`),
 		func(c claimContext, dir string) bool { return c.hasFiles(dir) }},
 	{"no scale-in is running", regexp.MustCompile(`[Nn]o scale-in is running()[."]`),
 		func(c claimContext, _ string) bool { return !slices.ContainsFunc(c.storeIDs, c.now.isOffline) }},
