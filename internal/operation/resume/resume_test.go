@@ -11,6 +11,7 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/state"
 	"ebb/internal/testing/clustertest"
+	"ebb/internal/x/lists"
 	"ebb/pdclient/cluster"
 )
 
@@ -51,7 +52,7 @@ func TestSelectPauses(t *testing.T) {
 	} {
 		s := newSelection(test.named, newJob(3))
 		s.own.Settings = map[cluster.StoreID]limits.Settings{1: {Rate: 5}, 2: paused, 3: paused, 4: paused}
-		s.selectPauses(stores, test.expired, s.jobs.All, test.jobID)
+		s.selectPauses(stores, test.expired, s.jobs.All, Options{JobID: test.jobID, Names: lists.Map(test.named, cluster.StoreID.String)})
 
 		if got := s.paused; !slices.Equal(got, test.want) {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
