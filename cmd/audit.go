@@ -206,7 +206,7 @@ func (o *auditOptions) loadRecords(
 // writeNotes prints the remaining work on stderr.
 func (doc *auditDocument) writeNotes(env *Env, clusterArgs string, works advice.Works, now time.Time) {
 	todo := make(map[string][]cluster.StoreID)
-	commands := make(map[string]advice.Command)
+	commands := make(map[string]advice.Advice)
 
 	for _, s := range doc.Stores {
 		if s.ID == 0 { // doc.Hosts has the node
@@ -220,7 +220,7 @@ func (doc *auditDocument) writeNotes(env *Env, clusterArgs string, works advice.
 			env.printMessage(kindNote, "%s is pruning store %d", work.DescribeJob(), s.ID)
 		} else if next, ok := nextCommandByState[s.State]; ok && !work.Rebuilds {
 			todo[next.format] = append(todo[next.format], s.ID)
-			commands[next.format] = next.action.On(clusterArgs)
+			commands[next.format] = works.Recommend(next.action.On(clusterArgs), advice.Command.Advice)
 		}
 	}
 
