@@ -183,7 +183,7 @@ func (l *typedLine) listPDCtlCommands() []pdctlCommand {
 		{"cluster|labels?", suggest(advice.Display.On(on).With(advice.Wide))},
 		{"hot|keyspace(-group)?|min-resolved-ts|plugin|resource-manager|service-gc-safepoint|tso", advice.Text("use: PDCTL")},
 		{"operator add", advice.New("for peers on a store that is gone, see %v; otherwise use: PDCTL", advice.Orphans.On("").With(advice.Help))},
-		{"operator check", suggest(advice.Diagnose.On(on).With(advice.SomeRegion))},
+		{"operator check", suggest(advice.Operator.On(on).WithArgs("ID"))},
 		{"operator show", suggest(advice.Operator.On(on))},
 		{"region store", suggest(ofStore)},
 		{"region scan", suggest(advice.Region.On(on))},

@@ -226,7 +226,6 @@ var (
 
 // The options with a placeholder for an ID.
 var (
-	SomeRegion = Option{prefix: "--region ID"}
 	SomeStore  = Option{prefix: "--store ID"}
 	ToNewStore = Option{prefix: "--to NEW"}
 )
