@@ -351,6 +351,11 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 	case len(o.To) > 0:
 		lines = append(lines, cluster.StoresText(o.To)+"; other stores only where a placement rule or a repair needs them")
 
+		isLeaving := func(id cluster.StoreID) bool { s := sess.Snap.Store(id); return s.Gone() || s.Leaving() }
+		if leavingTargets := lists.Where(o.To, isLeaving); len(leavingTargets) > 0 { // a job that has started keeps its targets
+			lines = append(lines, cluster.StoresText(leavingTargets)+" cannot receive Regions, because of a scale-in")
+		}
+
 		if needed := neededBesides(sess.Snap, plan, o.To); len(needed) > 0 {
 			lines = append(lines, "the placement rules also need "+cluster.StoresText(needed))
 		}
@@ -361,7 +366,7 @@ func (o *operation) describeTargets(sess *session.Session, plan *change.Plan, le
 
 		return append(lines, "balancing of the other stores will be suspended; "+throttle.DescribeCrash(sess, "PD chooses the targets again"))
 
-	case len(empty) > 0 && canLower && o.request != nil:
+	case len(empty) > 0 && canLower && o.request != nil && o.request.Resumed == nil: // only ebb scale-in has the flag
 		lines = append(lines, fmt.Sprintf("%s %s almost empty; to copy each replica only once, add %v",
 			cluster.StoresText(empty), humanize.PluralWord(len(empty), "is", "are"), advice.To(empty...)))
 	}
