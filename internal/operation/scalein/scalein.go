@@ -135,13 +135,13 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	previous := cmp.Or(request.Decision.Job, new(job.Job))
 
 	// A job that has started must continue regardless of the state of its target stores.
-	added := opts.To
+	added := lists.Where(opts.To, func(id cluster.StoreID) bool {
+		hasTarget := func(j *job.Job) bool { return slices.Contains(j.Spec.To, id) }
 
-	for _, n := range request.Nodes {
-		for _, j := range jobs.Find(change.OpScaleIn, n) {
-			added = lists.Without(added, func(id cluster.StoreID) bool { return slices.Contains(j.Spec.To, id) })
-		}
-	}
+		return slices.ContainsFunc(request.Nodes, func(n topology.Node) bool {
+			return !n.Store.Gone() && !slices.ContainsFunc(jobs.Find(change.OpScaleIn, n), hasTarget)
+		})
+	})
 
 	if err := checkTargetsUsable(sess, jobs, added); err != nil {
 		return err
