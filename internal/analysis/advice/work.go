@@ -23,6 +23,8 @@ type Work struct {
 	Rebuilds bool `json:"rebuilds,omitempty"`
 	// NewStoreID is the store that replaces a rebuilt one. It is omitted until that store has registered with PD.
 	NewStoreID cluster.StoreID `json:"new_store_id,omitempty"`
+	// IsAbandonable is set if a rebuild was interrupted before it marked the store as destroyed.
+	IsAbandonable bool `json:"-"`
 	// Prerequisite is what the operator should do before an interrupted rebuild continues, or "".
 	Prerequisite string `json:"-"`
 	// IsHostSilent is set if the store is Tombstone, and its host accepts no connection.
@@ -124,6 +126,10 @@ func (all Works) Recommend(c Command, phrase func(Command) Advice) Advice {
 
 	for _, rebuild := range all.Rebuilds(c.ClusterArgs) {
 		if c.Has(DryRun) || !slices.Contains(c.Stores, rebuild.StoreID) { // a dry run is recommended for what it shows
+			continue
+		}
+
+		if c.Action == ScaleIn && rebuild.IsAbandonable { // unlike the rebuild, a scale-in does not need the host
 			continue
 		}
 

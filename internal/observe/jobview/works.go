@@ -77,6 +77,7 @@ func newWorks(jobs *reconcile.Jobs, commands []state.Operation, snap *cluster.Sn
 
 			if old := snap.Store(s.ID); s.Rebuild && old != nil {
 				work.Prerequisite = findPrerequisite(jobs, j, snap)
+				work.IsAbandonable = work.RunBy == "" && !old.PhysicallyDestroyed
 
 				if successor := topology.Successor(snap.Stores, old); successor != nil {
 					work.NewStoreID = successor.ID
