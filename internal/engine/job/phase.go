@@ -197,10 +197,18 @@ func (o *Observation) HasApprovalEnded(j *Job, s *StoreSpec) bool {
 	return !store.PhysicallyDestroyed || o.ApprovedAt[s.ID].After(s.ApprovedAt)
 }
 
-// isOvertaken reports whether PD has dropped a store that a force-remove has never marked. Something else has removed
-// it, and the record that showed the end of the approval is gone.
+// isOvertaken reports whether something else has removed a store that a force-remove has never marked. If PD has dropped
+// the store, the record that showed the end of the approval is gone.
 func (o *Observation) isOvertaken(j *Job, s *StoreSpec) bool {
-	return j.Command == change.OpForceRemove && o.Stores[s.ID] == nil && !j.Status.Stores[s.Key()].Phase.HasReached(Offline)
+	if j.Command != change.OpForceRemove {
+		return false
+	}
+
+	if store := o.Stores[s.ID]; store != nil {
+		return store.Gone() && !store.PhysicallyDestroyed
+	}
+
+	return !j.Status.Stores[s.Key()].Phase.HasReached(Offline)
 }
 
 // Remaining returns the stores of a job that have not reached their target phase and are still approved.
