@@ -203,7 +203,7 @@ func (s *selection) run(ctx context.Context, r *reconcile.Reconciler, opts Optio
 		return runJob(ctx, r, s.idle[0].ID, opts)
 	}
 
-	return s.explainNoJob(r, opts)
+	return s.explainNoJob(ctx, r, opts)
 }
 
 func selectWork(ctx context.Context, r *reconcile.Reconciler, opts Options) (*selection, error) {
@@ -434,7 +434,7 @@ func runJob(ctx context.Context, r *reconcile.Reconciler, id string, opts Option
 
 		found := lists.Where(jobs.Unfinished(), func(j *job.Job) bool { return j.ID == id })
 		if len(found) == 0 {
-			return (&selection{jobs: jobs}).explainNoJob(r, Options{JobID: id})
+			return (&selection{jobs: jobs}).explainNoJob(ctx, r, Options{JobID: id})
 		}
 
 		request, err := r.PrepareResume(jobs, found[0])
@@ -447,7 +447,7 @@ func runJob(ctx context.Context, r *reconcile.Reconciler, id string, opts Option
 }
 
 // explainNoJob reports why no job is run. It returns nil if there is nothing to do.
-func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
+func (s *selection) explainNoJob(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	clusterArgs := r.Session().ClusterArgs
 	list := adviseListing(r.Session())
 	hasID := func(j *job.Job) bool { return j.ID == opts.JobID }
@@ -463,7 +463,13 @@ func (s *selection) explainNoJob(r *reconcile.Reconciler, opts Options) error {
 		return failure.InvalidInput.Wrap(fmt.Errorf("resume: there are %d unfinished jobs: %s", len(s.idle), ids), "select one with --job; "+list)
 
 	case len(s.running) > 0: // a script would take exit 0 for the end of the job
-		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", advice.Watch.On(clusterArgs)).Line())
+		// watch follows only a migration, which can have ended during the wait for the lease.
+		follow := advice.Watch
+		if r.Session().Refresh(ctx) == nil && len(r.Session().LeavingNodes()) == 0 {
+			follow = advice.Display
+		}
+
+		return failure.InProgress.New("nothing to resume: "+describeRun(s.running[0]), advice.New("to follow it: %v", follow.On(clusterArgs)).Line())
 
 	case s.own != nil && s.own.IsInvalid: // it can have a pause
 		return throttle.CheckRecord(r.Session(), s.own)
