@@ -262,12 +262,14 @@ func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (
 			advice.Text("when PD is back, "+r.sess.RestartAdvice(&n)))
 	}
 
-	for _, n := range droppedNodes(r.sess, saved) {
-		s := n.Store
+	dropped := droppedNodes(r.sess, saved)
+	ids := session.StoreIDs(dropped)
+
+	for _, n := range dropped { // pd resume needs all of them in one command
 		r.addWarning(riskDroppedStores,
-			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", s),
+			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", n.Store),
 			advice.New("if store %d was removed after the backup, do not start it, "+
-				"and resume with: %v", s.ID, advice.PDResume.On(r.sess.ClusterArgs).With(advice.Offline(s.ID))))
+				"and resume with: %v", n.Store.ID, advice.PDResume.On(r.sess.ClusterArgs).With(advice.Offline(ids...))))
 	}
 
 	return shared
