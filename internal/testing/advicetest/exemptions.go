@@ -29,9 +29,11 @@ var exemptions = []exemption{
 	{matches(`(when the stores are back, resume scheduling|resumed? with): COMMAND`), contains("refused by missing-stores"),
 		"it is for the time when the stores are back"},
 	{matches(`^hint: (did you mean|.*to (speed up a|cancel the|stop the) \S+, use) `), nil, "it corrects a usage error"},
-	{matches(`([Tt]o see (the steps|how to recover)|to review the plan|to identify it|to list such stores): COMMAND`), nil,
+	{matches(`([Tt]o see (the steps|how to recover|what would be lost)|to review the plan|to identify it|to list such stores): COMMAND`), nil,
 		"it is a dry run that is recommended for what it shows, which can be a refusal"},
 	{matches(`^FAILED to resume: COMMAND`), nil, "it repeats a command that has failed, once the reported cause has been fixed"},
+	{matches(`if the files are those of store \d+, .*COMMAND`), nil, "only the operator can tell whose files they are"},
+	{matches(`resume scheduling: COMMAND`), contains("refused by dropped-stores"), "the hint before it has the flag for a dropped store"},
 
 	// The advice has no condition, but ebb cannot know better when it prints it.
 	{matches(`([Tt]o (resume|restore|override|run the whole queue|continue it|continue without store \d+)|"continue"): ?"?COMMAND`),
@@ -41,6 +43,8 @@ var exemptions = []exemption{
 		"it is the dry run that shows the risks of a command; advice never accepts a risk that the operator has not seen"},
 	{matches(`^continue anyway with COMMAND`), isRefusedOnlyByRisks, "a later check has a risk of its own"},
 	{matches(`to resume: COMMAND`), contains("will not be removed: "), "it continues the other stores, and reports a protected one again"},
+	{matches(`to resume: COMMAND`), contains(" is running job "), "another process has taken over the job"},
+	{matches(`to override: COMMAND`), contains("cannot be a target store"), "it repeats a --to whose store has failed since"},
 	{matches(`COMMAND`), contains("does not belong to this store"),
 		"the host has a new store that PD does not know, which only a login shows"},
 	{matches(`COMMAND, then the same without --dry-run`), contains("the store may still be running"),

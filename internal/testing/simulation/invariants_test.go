@@ -727,7 +727,7 @@ func statementCases() []oracleCase {
 		{"PD migrates the Regions", ends("Store 5 is Offline, and PD is migrating"), ends("Store 3 is Offline, and PD is migrating")},
 		{"a store is Tombstone", ends("Store 3 is Tombstone."), ends("Store 3 is Offline.")},
 		{"a store is Up again", ends("Stores 3 and 5 are Up again"), ends("Store 5 is Up again")},
-		{"a store was removed", ends("Removed store 3 from prod"), ends("Store 3 was not removed from prod")},
+		{"a store was removed", ends("Removed store 3 from the cluster"), ends("Removed store 3 from job 1")},
 		{"has the old data", ends("rm -rf /srv/4/data.ebb-1-4"), ends("rm -rf /srv/4")},
 		{"no scale-in is running", ends("No scale-in is running."), ends("No scale-in is running for the named stores.")},
 		{"no Region lacks a replica", ends("No Region lacks a replica"), ends("")},

@@ -59,3 +59,9 @@ func (o *oracle) checkRebuilt(p *process, id storeID) {
 		o.report(p, invariantApproval, "it exited with 0, but the old copy of store %d is gone", id)
 	}
 }
+
+// isOnlyRebuilt reports whether a job rebuilds a store, and no plain force-remove can have ended its approval.
+func (o *oracle) isOnlyRebuilt(id storeID) bool {
+	forced := slices.DeleteFunc(o.approvalsOf(id), func(a *approval) bool { return !a.destroy || !a.isStored() })
+	return len(forced) > 0 && !slices.ContainsFunc(forced, func(a *approval) bool { return !a.rebuilds() })
+}

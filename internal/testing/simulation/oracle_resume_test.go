@@ -64,7 +64,9 @@ func (o *oracle) mustResume(p *process, id storeID) bool {
 	isNamed, hasRunJob := slices.Contains(p.line.stores(), id), strings.Contains(p.output(), "Resuming job")
 
 	switch {
-	case !hasWorked, isNamed && hasRunJob:
+	case !hasWorked:
+		return isNamed || !p.line.has("-N")
+	case isNamed && hasRunJob:
 		return true
 	case p.audit.mayEndPause:
 		return !isRunByOthers && !o.hasSeveralJobs()

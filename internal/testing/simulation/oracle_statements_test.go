@@ -219,7 +219,7 @@ func (o *oracle) compareRebuilds(p *process, shown []shownRebuild) {
 	w, now := o.world, o.world.snapshot()
 
 	for _, id := range w.storeIDs {
-		isRebuilding := now.isOffline(id) && now.stores[id].forced && slices.ContainsFunc(o.jobsOf(id), (*approval).rebuilds)
+		isRebuilding := now.isOffline(id) && now.stores[id].forced && o.isOnlyRebuilt(id)
 		isShown := slices.ContainsFunc(shown, func(r shownRebuild) bool { return r.ID == id })
 
 		if isRebuilding && !isShown && !o.mayHaveLeftJob(id) {
@@ -347,13 +347,13 @@ var claims = []claim{
 		forEachStore(func(c claimContext, id storeID) bool { return c.now.isRemoved(id) })},
 	{"a store is Up again", regexp.MustCompile(storesPattern + ` (?:is|are) Up again`),
 		forEachStore(func(c claimContext, id storeID) bool { return c.now.isUp(id) })},
-	{"a store was removed", regexp.MustCompile(`[Rr]emoved ` + storesPattern + ` from `),
+	{"a store was removed", regexp.MustCompile(`[Rr]emoved ` + storesPattern + ` from the cluster`),
 		forEachStore(func(c claimContext, id storeID) bool {
 			return c.now.isRemoved(id) && (!c.isInTopology(id%successorOffset) || c.hasSuccessor(id))
 		})},
 	{"a store was rebuilt", regexp.MustCompile(`[Rr]ebuilt ` + storesPattern + ` as store`),
 		forEachStore(func(c claimContext, id storeID) bool { return c.now.isRemoved(id) && c.hasSuccessor(id) })},
-	{"the files of a store stay", regexp.MustCompile(`files of ` + storesPattern + ` stay`),
+	{"the files of a store stay", regexp.MustCompile(`[Tt]he files of ` + storesPattern + ` stay`),
 		forEachStore(func(c claimContext, id storeID) bool {
 			deletesLater := func(a *approval) bool { return a.deletes() && a.by.audit.startedAt.After(c.process.audit.startedAt) }
 
@@ -374,7 +374,9 @@ var claims = []claim{
 			first, _ := c.process.audit.firstSnapshot.countLacking()
 			isRefused := c.process.exitCode == 3 || c.process.exitCode == 5
 
-			return count == strconv.Itoa(now) || c.isExempt(isRefused && count == strconv.Itoa(first), advicetest.CountOfPlan) ||
+			shown, _ := strconv.Atoi(count)
+
+			return shown == now || c.isExempt(isRefused && now < shown && shown <= first, advicetest.CountOfPlan) ||
 				c.isExempt(c.now.hasForgottenStore(), advicetest.ForgottenStore)
 		}},
 }

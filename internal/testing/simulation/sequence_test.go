@@ -136,6 +136,12 @@ var knownSequences = []string{
 	// A later job takes over the stores of a stopped one.
 	"PD 26.3; alice: ebb scale-in -N 5,6 --one-by-one --prune --yes; bob: ebb cancel-offline -N 5 --yes; " +
 		"a timer repeats the first command; the operator adds the printed override",
+	// The host of an interrupted rebuild dies, and its store is scaled in instead.
+	"PD 8.5; the files of store 4 are damaged; alice: ebb force-remove -N 4 " + rebuildFlags + "; the oldest process is killed; " +
+		"store 4 dies; bob: ebb scale-in -N 4 --yes; 3 minutes pass",
+	// The backup has two stores that the topology marks as scaled in.
+	"PD 8.5; alice: ebb scale-in -N 5,1 --yes; pd-ctl cancels the scale-in of store 5; bob: ebb pd backup; PD loses its data; " +
+		"bob: ebb pd restore --yes",
 	// A repair starts ahead of its queue.
 	"PD 8.5; alice: ebb scale-in -N 5,4 --one-by-one --prune --yes; store 4 dies; bob: ebb scale-in -N 4 --yes; " +
 		"the dead stores return; 3 minutes pass; a timer repeats the first command; bob: ebb prune --yes",
